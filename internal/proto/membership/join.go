@@ -59,6 +59,9 @@ func (m *Machine) HandleJoin(now time.Duration, from netip.AddrPort, probe bool,
 	m.refreshSelf(now)
 	m.noteLists(r, j, slots, fx)
 	m.noteNumber(r, fx)
+	if !before.has(r.slot) {
+		m.prepareMerge(now, r, fx)
+	}
 	m.review(now, r, m.rows[0].heard != before, fx)
 }
 

@@ -290,7 +290,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 			switch {
 			case m.refusing:
 				m.limitAt = now + m.cfg.StoreRetry
-				m.storeAhead(fx)
+				m.storeAhead(m.known, fx)
 			case m.name.waiting: // until the name is free
 			default:
 				m.settled, m.courtUntil = true, now+m.commitTimeout(m.core.len())

@@ -93,6 +93,10 @@ type row struct {
 	refused   bool // its process has probably ended
 	misjudged bool // it has sent a packet after that
 
+	// A merge with it waits for stable storage (stores.go).
+	needs      uint64        // the ring number to store
+	needsUntil time.Duration // the longest wait
+
 	vetoUntil    time.Duration // until then my row says that I do not hear it
 	backoffUntil time.Duration // until then I start no merge with it
 	backoffStep  int
@@ -285,7 +289,7 @@ func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots []in
 
 // hears reports whether I count r as heard. The limit of silence depends on how often r sends.
 func (m *Machine) hears(now time.Duration, r *row) bool {
-	if !r.usable() || r.refused || r.kept || now < r.vetoUntil || m.isolated || r.barred {
+	if !r.usable() || r.refused || r.kept || now < r.vetoUntil || m.isolated || r.barred || m.awaitsStore(now, r) {
 		return false
 	}
 	window := m.windowOf(r)

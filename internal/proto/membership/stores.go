@@ -11,6 +11,9 @@ import (
 	"evensong/internal/proto/packet"
 )
 
+// A daemon stores a ring's number before it installs the ring (EVS-8). The Commit token cannot wait long for a disk, so
+// daemons write earlier: some numbers ahead of their own, and those of another daemon before they merge with it.
+
 // store makes m.known stable, with some numbers ahead, and continues when it is: at once if it already is.
 func (m *Machine) store(now time.Duration, fx *Effects) {
 	if !m.cfg.Stable {
@@ -18,23 +21,45 @@ func (m *Machine) store(now time.Duration, fx *Effects) {
 		m.afterStore(now, fx)
 		return
 	}
-	m.storeAhead(fx)
+	m.storeAhead(m.known, fx)
 	if m.stored >= m.known {
 		m.afterStore(now, fx)
 	}
 }
 
-// storeAhead begins a write when half of the numbers stored ahead are used up, unless a sufficient one is under way.
-func (m *Machine) storeAhead(fx *Effects) {
+// storeAhead begins a write if fewer than half of the numbers ahead of seq are stored, or are being stored.
+func (m *Machine) storeAhead(seq uint64, fx *Effects) {
 	ahead := uint64(m.cfg.StoreAhead)
-	enough := after(m.known, ahead/2)
+	enough := after(seq, ahead/2)
 	if m.stored >= enough || slices.ContainsFunc(m.stores, func(s Store) bool { return s.RingSeq >= enough }) {
 		return
 	}
 	m.storeID++
-	s := Store{ID: m.storeID, RingSeq: after(m.known, ahead)}
+	s := Store{ID: m.storeID, RingSeq: after(seq, ahead)}
 	m.stores = append(m.stores, s)
 	fx.Stores = append(fx.Stores, s)
+}
+
+// prepareMerge stores the number of a ring with r, a foreign daemon that this one is about to hear. A restarted daemon
+// always needs that: it continues above the numbers that it had stored ahead. This daemon does not hear r until the
+// write has ended, so a slow disk delays the merge and does not break it up. If the write fails or hangs, the merge
+// begins anyway, and leaves this daemon out.
+func (m *Machine) prepareMerge(now time.Duration, r *row, fx *Effects) {
+	needed := after(r.ringSeq, 1)
+	if !m.cfg.Stable || needed <= m.stored || r.needs > m.stored || m.confSet.has(r.slot) || !m.hears(now, r) {
+		return
+	}
+	if after(needed, uint64(m.cfg.StoreAhead)) > MaxStoredRing {
+		return // this daemon could not start again (numbers.go)
+	}
+	r.needs, r.needsUntil = needed, now+m.cfg.StoreRetry
+	m.storeAhead(needed, fx)
+	m.refreshSelf(now)
+}
+
+// awaitsStore reports whether a merge with r waits for the write that prepareMerge began.
+func (m *Machine) awaitsStore(now time.Duration, r *row) bool {
+	return r.needs > m.stored && now < r.needsUntil && !m.storeFails
 }
 
 // HandleStored takes the outcome of the Store with this id. After an error the daemon refuses the ring in question and
@@ -104,12 +129,17 @@ func (m *Machine) afterStore(now time.Duration, fx *Effects) {
 		switch {
 		case !m.refusing:
 		case m.stored < m.known:
-			m.storeAhead(fx) // others have gone on meanwhile
+			m.storeAhead(m.known, fx) // others have gone on meanwhile
 		default:
 			m.refusing, m.unstoredAt = false, never
 			m.beginGather(now, m.confSet, nil, fx)
 		}
-	case StateRecover, StateOperational, StateLeaving, StateLeft:
+	case StateOperational:
+		before := m.rows[0].heard
+		if m.refreshSelf(now); m.rows[0].heard != before {
+			m.sendSoon(now, 0, fx) // a merge waits for this news
+		}
+	case StateRecover, StateLeaving, StateLeft:
 	default:
 		panic("membership: unknown state")
 	}

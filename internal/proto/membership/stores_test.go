@@ -4,9 +4,11 @@ package membership
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
+	"evensong/internal/proto/evs"
 	"evensong/internal/testseed"
 )
 
@@ -67,5 +69,47 @@ func TestStoreFailsSoon(t *testing.T) {
 	}
 	if soon < runs*9/10 {
 		t.Errorf("%d of %d times within 1.5 s", soon, runs)
+	}
+}
+
+// A restarted daemon continues above the numbers that it had stored ahead, so all others must write before the merge.
+// Slow disks delay the merge, but do not separate the members.
+func TestRestartWithSlowDisks(t *testing.T) {
+	for seed := range testseed.Of(t, 30, 300) {
+		n := 3 + int(seed%3)
+		c := settled(t, seed, n)
+		c.quiet = true
+		for i := range n {
+			c.writes[i] = time.Duration(c.Rand.Int64N(int64(1500 * time.Millisecond)))
+		}
+		restarted, begin := c.Rand.IntN(n), c.Now
+		c.kill(restarted)
+		c.Pass(time.Duration(c.Rand.Int64N(int64(time.Second))))
+		c.start(restarted)
+		c.within(5*time.Second, "merge", func() bool { return c.together(c.all()...) })
+		for i, d := range c.nodes {
+			for _, in := range d.installs {
+				others := slices.DeleteFunc(slices.Clone(in.members), func(p evs.ProcID) bool { return int(p.Rank) == restarted })
+				if i != restarted && in.at > begin && len(others) != n-1 {
+					t.Errorf("seed %d: d%02d restarted, and d%02d installed %v", seed, restarted, i, in.members)
+				}
+			}
+		}
+	}
+}
+
+// A member whose disk is full or hangs does not keep a restarted daemon out for long.
+func TestRestartBesideBrokenDisk(t *testing.T) {
+	for _, hangs := range []bool{false, true} {
+		t.Run(fmt.Sprintf("hangs=%t", hangs), func(t *testing.T) {
+			c := settled(t, 1, 4)
+			if c.failing[1] = !hangs; hangs {
+				c.writes[1] = time.Minute
+			}
+			c.kill(3)
+			c.Pass(time.Second)
+			c.start(3)
+			c.within(6*time.Second, "merge without the broken disk", func() bool { return c.together(0, 2, 3) })
+		})
 	}
 }
