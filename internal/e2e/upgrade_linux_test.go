@@ -64,6 +64,7 @@ func TestRollingUpgrade(t *testing.T) {
 	var ledgers []*ledger
 	for i, d := range c.daemons {
 		d.bin = old
+		d.stateInMemory()
 		d.start()
 		c.addMember(d, "c"+d.name, room, usual[1+i%2])
 	}
@@ -121,6 +122,24 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	c.quiesce(20 * time.Second)
 	c.judge(true)
+}
+
+// stateInMemory puts the daemon's state directory into memory. When another daemon restarts, a daemon of the release
+// writes a ring number while the Commit token waits. On a busy disk that takes too long, and the members separate.
+func (d *daemon) stateInMemory() {
+	t := d.c.t
+	dir, err := os.MkdirTemp("/dev/shm", prefix)
+	if err != nil {
+		t.Logf("the state of %s stays on disk: %v", d.name, err)
+		return
+	}
+	t.Cleanup(func() {
+		d.kill()
+		os.RemoveAll(dir)
+	})
+	if err := os.Symlink(dir, d.path(".state")); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // replace ends a daemon in order or by kill -9, starts its next program, and waits until all clients have returned to
