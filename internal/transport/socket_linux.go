@@ -1,0 +1,135 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package transport
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+)
+
+// group makes the datagrams of a group arrive, and says how ours leave.
+func (b *Batch) group(cfg Config, g Group, index int) error {
+	if err := b.prepareSend(cfg, g, index); err != nil {
+		return fmt.Errorf("prepare to send to group %v: %w", g.Addr, err)
+	}
+	if !g.Join {
+		return nil
+	}
+	fd := b.fds[0]
+	if !cfg.joinsOnMain(g, b.local) {
+		if err := b.socket(cfg, scoped(g.Addr, index), true); err != nil {
+			return fmt.Errorf("listen udp %v: %w", g.Addr, err)
+		}
+		fd = b.fds[len(b.fds)-1]
+	}
+	if err := join(fd, g.Addr.Addr(), index); err != nil {
+		return fmt.Errorf("join group %v: %w", g.Addr, err)
+	}
+	return nil
+}
+
+// scoped adds the interface to a link-local IPv6 group address: the system does not bind one without it.
+func scoped(group netip.AddrPort, index int) netip.AddrPort {
+	a := group.Addr()
+	if index == 0 || a.Zone() != "" || !a.IsLinkLocalMulticast() && !a.IsInterfaceLocalMulticast() || a.Is4() {
+		return group
+	}
+	return netip.AddrPortFrom(a.WithZone(strconv.Itoa(index)), group.Port())
+}
+
+// socket adds a socket bound to addr. With shared, other daemons of this host can bind the same group address. The main
+// socket must not be shared: a second daemon would silently take half of the first one's datagrams.
+func (b *Batch) socket(cfg Config, addr netip.AddrPort, shared bool) error {
+	family := unix.AF_INET6
+	if b.is4 {
+		family = unix.AF_INET
+	}
+	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return os.NewSyscallError("socket", err)
+	}
+	b.fds = append(b.fds, fd)
+	if family == unix.AF_INET6 {
+		only := 1
+		if addr.Addr().IsUnspecified() {
+			only = 0
+		}
+		if err := unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, only); err != nil && only == 1 {
+			return os.NewSyscallError("setsockopt IPV6_V6ONLY", err)
+		}
+	}
+	if shared {
+		if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
+			return os.NewSyscallError("setsockopt SO_REUSEADDR", err)
+		}
+	}
+	// Receive only groups that this socket has joined, not those of other programs on this host.
+	if b.is4 {
+		_ = unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_ALL, 0)
+	} else {
+		_ = unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_ALL, 0)
+	}
+	keepAnswers(fd)
+	bufferOption(fd, unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, cfg.bufferBytes())
+	bufferOption(fd, unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, cfg.bufferBytes())
+	var sa unix.Sockaddr
+	if b.is4 {
+		sa = &unix.SockaddrInet4{Port: int(addr.Port()), Addr: addr.Addr().As4()}
+	} else {
+		zone, err := b.zone(addr.Addr().Zone())
+		if err != nil {
+			return err
+		}
+		sa = &unix.SockaddrInet6{Port: int(addr.Port()), Addr: addr.Addr().As16(), ZoneId: zone}
+	}
+	return os.NewSyscallError("bind", unix.Bind(fd, sa))
+}
+
+// bufferOption asks for a buffer of n bytes: past the system's limit where this process may, else up to it.
+func bufferOption(fd, force, plain, n int) {
+	if unix.SetsockoptInt(fd, unix.SOL_SOCKET, force, n) != nil {
+		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, plain, n)
+	}
+}
+
+// prepareSend sets on the main socket how datagrams to g leave.
+func (b *Batch) prepareSend(cfg Config, g Group, index int) error {
+	fd := b.fds[0]
+	loop := 0
+	if cfg.Loop {
+		loop = 1
+	}
+	switch {
+	case !g.Addr.Addr().IsMulticast():
+		return os.NewSyscallError("setsockopt SO_BROADCAST", unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_BROADCAST, 1))
+	case b.is4:
+		return errors.Join(
+			os.NewSyscallError("setsockopt IP_MULTICAST_IF", unix.SetsockoptIPMreqn(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_IF, &unix.IPMreqn{Ifindex: int32(index)})),
+			os.NewSyscallError("setsockopt IP_MULTICAST_TTL", unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_TTL, cfg.ttl())),
+			os.NewSyscallError("setsockopt IP_MULTICAST_LOOP", unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_LOOP, loop)))
+	default:
+		return errors.Join(
+			os.NewSyscallError("setsockopt IPV6_MULTICAST_IF", unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_IF, index)),
+			os.NewSyscallError("setsockopt IPV6_MULTICAST_HOPS", unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_HOPS, cfg.ttl())),
+			os.NewSyscallError("setsockopt IPV6_MULTICAST_LOOP", unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_LOOP, loop)))
+	}
+}
+
+// join makes datagrams to the multicast address arrive at fd. A broadcast address needs no joining.
+func join(fd int, group netip.Addr, index int) error {
+	switch {
+	case !group.IsMulticast():
+		return nil
+	case group.Is4():
+		return os.NewSyscallError("setsockopt IP_ADD_MEMBERSHIP",
+			unix.SetsockoptIPMreqn(fd, unix.IPPROTO_IP, unix.IP_ADD_MEMBERSHIP, &unix.IPMreqn{Multiaddr: group.As4(), Ifindex: int32(index)}))
+	default:
+		return os.NewSyscallError("setsockopt IPV6_JOIN_GROUP",
+			unix.SetsockoptIPv6Mreq(fd, unix.IPPROTO_IPV6, unix.IPV6_JOIN_GROUP, &unix.IPv6Mreq{Multiaddr: group.As16(), Interface: uint32(index)}))
+	}
+}
