@@ -104,6 +104,42 @@ func (m *Machine) message(p *ring.Packet, index uint32, service evs.Service, pay
 	}
 }
 
+// Deliver delivers a portion of the messages that data and visits have made ready, and reports whether there were any.
+// The owner calls it until it returns false, each time when nothing refers to the events before. Only datagrams may
+// come in between. So an input that may have to send the token never waits for deliveries, of which there may be
+// hundreds. And a portion is still in the processor's caches when the layers above read it.
+func (m *Machine) Deliver(fx *Effects) bool {
+	if !m.more {
+		return false
+	}
+	if m.more = !m.deliverSome(&m.cursor, m.ring.Stable(), fx); !m.more {
+		m.ring.Discard(min(m.cursor.pos, m.ring.Stable()))
+	}
+	return true
+}
+
+// More reports whether Deliver would return true.
+func (m *Machine) More() bool { return m.more }
+
+// Received returns the position of the last packet of the current ring that has arrived without a gap.
+func (m *Machine) Received() seq.Num {
+	if m.ring == nil {
+		return 0
+	}
+	return m.ring.ARU()
+}
+
+// HandedUp returns the position up to which the events have all messages.
+func (m *Machine) HandedUp() seq.Num { return m.cursor.pos }
+
+// deliverAll delivers all messages that are ready, before an event that must come after them.
+func (m *Machine) deliverAll(fx *Effects) {
+	if m.more {
+		m.more = false
+		m.deliver(&m.cursor, m.ring.Stable(), fx)
+	}
+}
+
 // deliver delivers all messages that are ready: Agreed after all messages before them, Safe up to the line stable
 // (ring.md, step 10). It stops at a gap, and at a Safe message that is not stable yet, because no message may overtake
 // that one.

@@ -4,6 +4,7 @@ package order
 
 import (
 	"encoding/binary"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -288,4 +289,61 @@ func (m *Machine) install(now time.Duration, fx *Effects) {
 	// (e)
 	m.ring.Operational()
 	m.membership.HandleInstalled(now, m.conf, &m.mfx)
+}
+
+// abandon ends the attempt, if there is one. It drops the data of that ring, and keeps the old ring's data and the
+// obligation (recovery.md, step 7).
+func (m *Machine) abandon() {
+	m.banned = false
+	if m.next != nil {
+		m.next.ring.Drop()
+		m.next = nil
+	}
+}
+
+// singleton installs the first configuration of this incarnation. EVS-18.
+func (m *Machine) singleton(now time.Duration, id evs.RingID, primary evs.Primary, fx *Effects) {
+	m.conf = &evs.Configuration{ID: evs.RegularID(id), Members: []evs.ProcID{m.cfg.Me}, Origins: []evs.RingID{{}}, Primary: primary, Features: m.cfg.Membership.Features}
+	m.ring = ring.New(m.ringConfigFor(m.conf.Features), id, m.conf.Members, []netip.AddrPort{{}}, 0, false, m.sealer, m.pool, now)
+	m.cursor = newCursor(m.ring, 1, m.cfg.Buffers)
+	m.obligation = packet.MakeBits(1)
+	m.obligation.Set(0)
+	m.ring.Operational()
+	m.configure(m.conf, fx)
+	m.ring.Start(now)
+	m.visit(now, m.ring, fx)
+}
+
+// configure delivers a configuration.
+func (m *Machine) configure(c *evs.Configuration, fx *Effects) {
+	m.at = c.ID
+	if c.ID.Kind == evs.Regular {
+		m.stats.Installs++
+		m.lastMine = 0
+	}
+	fx.Events = append(fx.Events, Event{Kind: Configured, Conf: c})
+	if m.cfg.Trace {
+		m.trace(fx, evs.Trace{Kind: evs.TraceConf, Conf: c.ID, Members: c.Members, Origins: c.Origins, Primary: c.Primary})
+	}
+}
+
+// entry is what this member says of its current ring in a Commit token.
+func (m *Machine) entry() packet.CommitEntry {
+	if m.ring == nil {
+		return packet.CommitEntry{}
+	}
+	return packet.CommitEntry{
+		OldRing:    m.conf.ID.New,
+		OldARU:     uint64(m.ring.ARU()),
+		OldHigh:    uint64(m.ring.High()),
+		OldStable:  uint64(m.ring.Stable()),
+		Obligation: append(packet.Bits(nil), m.obligation...),
+	}
+}
+
+func (m *Machine) nextRing() *ring.Machine {
+	if m.next == nil {
+		return nil
+	}
+	return m.next.ring
 }

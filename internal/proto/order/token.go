@@ -1,0 +1,166 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/packet"
+	"evensong/internal/proto/ring"
+)
+
+func (m *Machine) handleToken(now time.Duration, body []byte, fx *Effects) {
+	t := &m.token
+	if packet.ParseToken(body, t) != nil {
+		m.drop(DropPacket)
+		return
+	}
+	r := m.ring
+	switch {
+	case m.next != nil && t.Ring == m.next.conf.ID.New:
+		r = m.next.ring
+		m.membership.HandleToken(now, t.Ring, &m.mfx)
+	case m.ring != nil && t.Ring == m.conf.ID.New:
+	default:
+		m.drop(DropForeign)
+		return
+	}
+	verdict := r.Accept(now, t)
+	if verdict == ring.Dropped {
+		m.drop(DropToken)
+		m.ringEffects(now, r, fx)
+		return
+	}
+	if m.cfg.Trace {
+		m.trace(fx, evs.Trace{Kind: evs.TraceToken, Conf: evs.RegularID(r.ID()), Number: t.TokenSeq})
+	}
+	m.accepted(now, r, verdict, fx)
+}
+
+// accepted continues after ring r has accepted a token.
+func (m *Machine) accepted(now time.Duration, r *ring.Machine, verdict ring.Verdict, fx *Effects) {
+	switch verdict {
+	case ring.AcceptedInstall:
+		m.install(now, fx)
+		m.visit(now, r, fx)
+	case ring.Accepted:
+		m.visit(now, r, fx)
+	case ring.Held:
+		m.deliver(&m.cursor, r.Stable(), fx)
+		if m.backlog.Pending() > 0 && r.Wake(now, &m.rfx) {
+			m.visit(now, r, fx)
+		}
+	}
+}
+
+// visit lets ring r, which has the token, do its work. If the token stays, visit delivers the messages that are ready.
+// Otherwise, Deliver does.
+func (m *Machine) visit(now time.Duration, r *ring.Machine, fx *Effects) {
+	// A ring with one member gets its token back at once. After a few rounds, other inputs have their turn.
+	for round := 1; ; round++ {
+		var src ring.Source = m.backlog
+		switch {
+		case m.next != nil && r == m.next.ring:
+			src = &m.next.source
+		case m.said:
+			src = &m.nothing
+		}
+		r.Visit(now, src, &m.rfx)
+		fx.Trace = append(fx.Trace, m.originations...)
+		m.originations = m.originations[:0]
+		m.ringEffects(now, r, fx)
+		if m.next != nil && r == m.next.ring {
+			if r.Promised() {
+				m.promise()
+			}
+			m.deliver(&m.next.cursor, 0, fx)
+			// All members have unwrapped these, and a ring's storage is limited.
+			r.Discard(min(m.next.cursor.pos, r.Stable()))
+		} else if r == m.ring {
+			if r.Away() {
+				m.more = true
+				if r.Quiet() {
+					m.membership.Awake(now, &m.mfx)
+				}
+				return
+			}
+			m.deliver(&m.cursor, r.Stable(), fx)
+			r.Discard(min(m.cursor.pos, r.Stable()))
+			if m.cursor.pos < r.ARU() && !r.Asking() && r.Release() {
+				continue // a Safe message waits for the token to come round
+			}
+		}
+		if round == 8 || !r.Passing() || !m.pass(now, r, fx) {
+			return
+		}
+	}
+}
+
+// pass returns the token of a ring with one member to it, and reports whether the ring needs a visit.
+func (m *Machine) pass(now time.Duration, r *ring.Machine, fx *Effects) bool {
+	switch r.Pass(now) {
+	case ring.Dropped:
+		return false
+	case ring.AcceptedInstall:
+		m.install(now, fx)
+		return true
+	case ring.Accepted:
+		return true
+	}
+	m.deliver(&m.cursor, r.Stable(), fx)
+	return m.backlog.Pending() > 0 && r.Wake(now, &m.rfx)
+}
+
+// ringEffects takes over what ring r wants done.
+func (m *Machine) ringEffects(now time.Duration, r *ring.Machine, fx *Effects) {
+	e := &m.rfx
+	fx.Sends = append(fx.Sends, e.Sends...)
+	m.stats.Retried += uint64(e.Retried)
+	m.stats.TokenRepeats += uint64(e.Repeats)
+	m.stats.Sent += uint64(e.Sent)
+	m.stats.Rotations += uint64(e.Released)
+	lost, suspect, reach, path := e.Lost, e.Suspect, e.Reach, e.PathKnown
+	e.Reset()
+	if lost == 0 && reach == 0 && !path {
+		return
+	}
+	members := m.conf.Members
+	if m.next != nil && r == m.next.ring {
+		members = m.next.conf.Members
+	}
+	if reach != 0 {
+		noteReach(reach, r.Status().Group, members, fx)
+	}
+	if path {
+		m.notePath(r.Status().Path, members, fx)
+	}
+	if lost == 0 {
+		return
+	}
+	if m.cfg.Trace {
+		m.trace(fx, evs.Trace{Kind: evs.TraceTokenLost, Conf: evs.RegularID(r.ID())})
+	}
+	switch lost {
+	case ring.MemberCannotReceive:
+		m.membership.Suspect(now, members[suspect], membership.ReasonFailedToReceive, &m.mfx)
+	case ring.CannotReceive:
+		// Alone in the next configuration: with the others it would fail them again.
+		m.membership.Suspect(now, m.cfg.Me, membership.ReasonFailedToReceive, &m.mfx)
+	case ring.PacketsTooLong:
+		// With the same members again: recovery brings them the long packets in pieces.
+		m.membership.HandleTokenLost(now, membership.ReasonPacketTooLong, &m.mfx)
+	default:
+		m.membership.HandleTokenLost(now, membership.ReasonTokenLost, &m.mfx)
+	}
+}
+
+// TokenAsked reports whether the holder of the ring's token was asked for it, and has not passed it yet.
+func (m *Machine) TokenAsked() bool { return m.ring != nil && m.next == nil && m.ring.Asked() }
+
+// TokenNear reports whether the ring's token should arrive in a moment. Messages submitted until then are sent as early
+// as those submitted at once.
+func (m *Machine) TokenNear(now time.Duration) bool {
+	return m.ring != nil && m.next == nil && m.ring.TokenNear(now)
+}
