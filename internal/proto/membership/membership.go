@@ -343,22 +343,6 @@ func (m *Machine) Deadline() time.Duration {
 	return d
 }
 
-func (m *Machine) State() State { return m.state }
-
-// FeaturesOf returns the features that a daemon's latest packet offers: none if it has sent nothing.
-func (m *Machine) FeaturesOf(p evs.ProcID) evs.Features {
-	if p == m.cfg.Me {
-		return m.cfg.Features
-	}
-	if r := m.byInc[p.Inc]; r != nil {
-		return r.features
-	}
-	return 0
-}
-
-// RingSeq is the highest ring sequence known, attempted numbers included.
-func (m *Machine) RingSeq() uint64 { return m.known }
-
 // sendSoon sends a Join or probe to all, at the earliest gap after the previous one.
 func (m *Machine) sendSoon(now, gap time.Duration, fx *Effects) {
 	if now-m.sentAt >= gap {
@@ -440,58 +424,4 @@ func (m *Machine) transition(now time.Duration, to State, why Reason, who evs.Pr
 	fx.Notes = append(fx.Notes, Note{Kind: NoteState, From: m.state, To: to, Reason: why, Peer: who, Ring: ring})
 	m.state = to
 	m.limitAt, m.tickAt, m.soonAt, m.probeAt = 0, 0, 0, 0
-}
-
-// CheckInvariants states what holds between inputs.
-func (m *Machine) CheckInvariants() error {
-	bad := func(format string, args ...any) error { return fmt.Errorf("membership: "+format, args...) }
-	if m.known < m.ring.Seq {
-		return bad("known ring sequence %d below that of the ring %v", m.known, m.ring)
-	}
-	if m.ring.Seq != 0 && !m.confSet.has(0) {
-		return bad("not a member of my configuration")
-	}
-	if !slices.IsSortedFunc(m.order, func(a, b int) int { return m.rows[a].id.Compare(m.rows[b].id) }) || len(m.order) != len(m.byInc) {
-		return bad("table out of order")
-	}
-	if m.refusing && m.unstoredAt == never {
-		return bad("out of all rings for want of a stored number, and not since when")
-	}
-	forming := m.state == StateCommit || m.state == StateRecover
-	if forming != (m.attempt != nil) {
-		return bad("attempt %v in state %v", m.attempt, m.state)
-	}
-	if m.state == StateGather && !m.proposal.has(0) {
-		return bad("my proposal is without me")
-	}
-	if forming && (!m.attempt.set.has(0) || m.attempt.ring.Seq <= m.ring.Seq || m.attempt.ring.Seq > m.known) {
-		return bad("attempt %v with known %d, ring %v", m.attempt.ring, m.known, m.ring)
-	}
-	if m.state == StateRecover && m.stored < m.attempt.ring.Seq || m.state == StateOperational && m.stored < m.ring.Seq {
-		return bad("ring %v is not stored (%d)", m.ring, m.stored)
-	}
-	name := m.twice(&m.proposal)
-	if name == "" && m.confSet != m.proposal {
-		name = m.twice(&m.confSet)
-	}
-	if name != "" {
-		return bad("two incarnations of %q together", name)
-	}
-	return nil
-}
-
-// twice returns a name that two daemons of a set have; empty: there is none.
-func (m *Machine) twice(c *set) string {
-	for i, a := range m.order {
-		if !c.has(a) {
-			continue
-		}
-		name := m.rows[a].id.Name
-		for _, b := range m.order[i+1:] {
-			if m.rows[b].id.Name == name && c.has(b) {
-				return name
-			}
-		}
-	}
-	return ""
 }

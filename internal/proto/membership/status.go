@@ -4,6 +4,22 @@ package membership
 
 import "evensong/internal/proto/evs"
 
+func (m *Machine) State() State { return m.state }
+
+// FeaturesOf returns the features that a daemon's latest packet offers: none if it has sent nothing.
+func (m *Machine) FeaturesOf(p evs.ProcID) evs.Features {
+	if p == m.cfg.Me {
+		return m.cfg.Features
+	}
+	if r := m.byInc[p.Inc]; r != nil {
+		return r.features
+	}
+	return 0
+}
+
+// RingSeq is the highest ring sequence known, attempted numbers included.
+func (m *Machine) RingSeq() uint64 { return m.known }
+
 // Causes say why the previous configuration ended. They must not be changed.
 func (m *Machine) Causes() []Cause { return m.told }
 
