@@ -47,6 +47,7 @@ void ev_leave(struct ev_mailbox *box) {
 		return;
 	int fd = box->fd;
 	ev_input_end(&box->input);
+	ev_output_drop(&box->output);
 	atomic_store(&box->free, true);
 	close(fd); /* now the system may give the number to a new connection, which reuses the mailbox */
 }
@@ -176,6 +177,7 @@ bool ev_mailbox_open(int fd, bool tcp, const char own_name[EV_NAME]) {
 	atomic_store(&box->broken, false);
 	const char *ahead = getenv("EVENSONG_READ_AHEAD");
 	ev_input_start(&box->input, ahead && !strcmp(ahead, "0") ? EV_READ_EXACTLY : EV_READ_AHEAD);
+	ev_output_drop(&box->output); /* if the program closed the last socket by itself */
 	ev_output_start(&box->output);
 	atomic_store(&box->users, 1);
 

@@ -78,6 +78,15 @@ static void jump_out_of_half_a_message(void) {
 	}
 }
 
+// The thread sanitizer delays a signal while its thread waits for another thread. The handler would jump too late.
+#if defined(__SANITIZE_THREAD__)
+#define SIGNALS_ARE_LATE 1
+#elif defined(__has_feature)
+#define SIGNALS_ARE_LATE __has_feature(thread_sanitizer)
+#else
+#define SIGNALS_ARE_LATE 0
+#endif
+
 enum { LONG = 140000 };
 
 static mailbox shared;
@@ -97,6 +106,7 @@ static void jump_out_of_shared_multicast(void) {
 	const int small = 1 << 14;
 	int16 types[] = {0, 1, 2};
 	pthread_t threads[3];
+	if (SIGNALS_ARE_LATE) return;
 	signal(SIGALRM, jump);
 	shared = fake_daemon();
 	setsockopt(shared, SOL_SOCKET, SO_SNDBUF, &small, sizeof small);
@@ -106,14 +116,108 @@ static void jump_out_of_shared_multicast(void) {
 		sleep_for(50); // the first message fills the socket, and the others wait
 	}
 	EQUAL(recv(peer, bytes, sizeof bytes, MSG_WAITALL), sizeof bytes);
-	int writer = bytes[sizeof bytes - 48 + 41]; // the type of the second message
-	pthread_kill(threads[writer], SIGALRM);
+	for (int i = 1; i < 3; i++) { // either thread can be the writer
+		sleep_for(100);
+		pthread_kill(threads[i], SIGALRM);
+	}
 	for (int i = 0; i < 3; i++) pthread_join(threads[i], NULL);
 }
 
 static void *receive_until_end(void *m) {
 	CHECK(receive(*(mailbox *)m) < 0);
 	return NULL;
+}
+
+// Overwrites the stack frames of a call that the program jumped out of.
+static __attribute__((noinline)) void reuse_stack(void) {
+	volatile char junk[1 << 17];
+	for (size_t i = 0; i < sizeof junk; i++) junk[i] = 0x55;
+}
+
+// Starts a thread that does not take SIGALRM, and gives it time to block.
+static pthread_t start_thread(void *(*run)(void *), void *argument) {
+	pthread_t thread;
+	sigset_t alarm_only;
+	sigemptyset(&alarm_only);
+	sigaddset(&alarm_only, SIGALRM);
+	pthread_sigmask(SIG_BLOCK, &alarm_only, NULL);
+	EQUAL(pthread_create(&thread, NULL, run, argument), 0);
+	pthread_sigmask(SIG_UNBLOCK, &alarm_only, NULL);
+	sleep_for(50);
+	return thread;
+}
+
+static void *send_long(void *type) {
+	EQUAL(SP_multicast(shared, FIFO_MESS, "x", *(int16 *)type, LONG, got.data), LONG);
+	return NULL;
+}
+
+// Reads the header and the data of the next message to the fake daemon, and returns its type.
+static int read_sent(char *data, int length) {
+	char head[48 + MAX_GROUP_NAME];
+	EQUAL(recv(peer, head, sizeof head, MSG_WAITALL), sizeof head);
+	EQUAL(recv(peer, data, (size_t)length, MSG_WAITALL), length);
+	return head[41];
+}
+
+// A thread jumps out of SP_multicast while it waits for another sender. All messages stay whole and in order.
+static void jump_out_of_waiting_multicast(void) {
+	static char data[LONG], text[3000];
+	struct itimerval soon = {.it_value = {0, 50000}};
+	const int small = 1 << 14;
+	int16 first = 1, last = 3;
+	if (SIGNALS_ARE_LATE) return;
+	signal(SIGALRM, jump);
+	shared = fake_daemon();
+	setsockopt(shared, SOL_SOCKET, SO_SNDBUF, &small, sizeof small);
+	setsockopt(peer, SOL_SOCKET, SO_RCVBUF, &small, sizeof small);
+	pthread_t writer = start_thread(send_long, &first);
+	CHECK(is_ready(peer, 5000)); // its message fills the socket
+	memset(text, 't', sizeof text);
+	if (sigsetjmp(before_call, 1) == 0) {
+		setitimer(ITIMER_REAL, &soon, NULL);
+		SP_multicast(shared, FIFO_MESS, "x", 2, sizeof text, text);
+		CHECK(!"the socket is full");
+	}
+	reuse_stack();
+	memset(text, 0, sizeof text);
+	pthread_t waiter = start_thread(send_long, &last);
+	EQUAL(read_sent(data, LONG), first);
+	EQUAL(read_sent(data, sizeof text), 2);
+	for (size_t i = 0; i < sizeof text; i++) EQUAL(data[i], 't');
+	EQUAL(read_sent(data, LONG), last);
+	pthread_join(writer, NULL);
+	pthread_join(waiter, NULL);
+	EQUAL(SP_multicast(shared, FIFO_MESS, "x", 4, 1, "x"), 1);
+	EQUAL(read_sent(data, 1), 4);
+	EQUAL(SP_disconnect(shared), 0);
+}
+
+static void *receive_one(void *unused) {
+	static struct message own;
+	EQUAL(SP_receive(shared, &own.service, own.sender, 400, &own.num_groups, own.groups, &own.type,
+		&own.endian_mismatch, sizeof own.data, own.data), 1);
+	return unused;
+}
+
+// A thread jumps out of SP_receive while it waits for another receiver. Both can receive afterwards.
+static void jump_out_of_waiting_receive(void) {
+	struct itimerval soon = {.it_value = {0, 50000}};
+	name own;
+	if (SIGNALS_ARE_LATE) return;
+	signal(SIGALRM, jump);
+	shared = connect_as("waiter", false, own);
+	pthread_t receiver = start_thread(receive_one, NULL);
+	if (sigsetjmp(before_call, 1) == 0) {
+		setitimer(ITIMER_REAL, &soon, NULL);
+		receive(shared);
+		CHECK(!"no message was sent");
+	}
+	reuse_stack();
+	for (int i = 0; i < 2; i++) EQUAL(SP_multicast(shared, FIFO_MESS, own, 0, 1, "x"), 1);
+	EQUAL(receive(shared), 1);
+	pthread_join(receiver, NULL);
+	EQUAL(SP_disconnect(shared), 0);
 }
 
 static void kill_wakes_receiver(void) {
@@ -213,6 +317,7 @@ static void disconnect_loses_nothing(void) {
 }
 
 const struct test mailbox_tests[] = {TEST(jump_out_of_receive), TEST(jump_out_of_multicast),
-	TEST(jump_out_of_half_a_message), TEST(jump_out_of_shared_multicast), TEST(kill_wakes_receiver),
+	TEST(jump_out_of_half_a_message), TEST(jump_out_of_shared_multicast), TEST(jump_out_of_waiting_multicast),
+	TEST(jump_out_of_waiting_receive), TEST(kill_wakes_receiver),
 	TEST(child_kills_its_copy), TEST(program_closes_the_socket), TEST(fork_after_close), TEST(fork_after_close_of_the_pipe),
 	TEST(disconnect_loses_nothing), {0}};
