@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,12 +26,12 @@ import (
 )
 
 // linked makes a program with the library. In a run of everything, sanitizers end it at the first undefined behavior.
-func linked(t *testing.T, dir, file string) string {
+func linked(t *testing.T, dir, file string, args ...string) string {
 	t.Helper()
 	if !all {
-		return compile(t, dir, nil, append(objects(t, dir, file), filepath.Join(dir, "build", "libevensong.a"))...)
+		return compile(t, dir, nil, slices.Concat(objects(t, dir, file), args, []string{filepath.Join(dir, "build", "libevensong.a")})...)
 	}
-	return compile(t, dir, []string{file}, sanitized(t, dir, "address,undefined")...)
+	return compile(t, dir, []string{file}, append(sanitized(t, dir, "address,undefined"), args...)...)
 }
 
 // TestFlushMachine runs the scripts of our Go package with the C library's state machine: both must do the same.
@@ -50,11 +51,15 @@ func TestFlushCalls(t *testing.T) {
 	t.Parallel()
 	dir := build(t)
 	unix, tcp := start(t)
-	program := linked(t, dir, "test/flush_calls.c")
+	var wrap []string
+	if runtime.GOOS == "linux" { // the program makes allocations fail
+		wrap = []string{"-Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc"}
+	}
+	program := linked(t, dir, "test/flush_calls.c", wrap...)
 	command(t, dir, nil, program, unix)
 	command(t, dir, nil, program, tcp)
 	if all {
-		command(t, dir, nil, compile(t, dir, []string{"test/flush_calls.c"}, sanitized(t, dir, "thread")...), tcp)
+		command(t, dir, nil, compile(t, dir, []string{"test/flush_calls.c"}, append(sanitized(t, dir, "thread"), wrap...)...), tcp)
 	}
 }
 

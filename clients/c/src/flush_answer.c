@@ -49,11 +49,12 @@ static void start_answering(struct ev_fl *fl) {
 		pthread_detach(thread);
 }
 
-/* Leaves an answer to a thread of its own. */
-static int send_later(struct ev_fl *fl, const struct ev_reply *reply) {
-	struct ev_answer *answer = malloc(sizeof *answer), **last = &fl->answers;
+/* Leaves an answer to a thread of its own. Uses the memory in *spare if there is some. */
+static int send_later(struct ev_fl *fl, const struct ev_reply *reply, struct ev_answer **spare) {
+	struct ev_answer *answer = *spare ? *spare : malloc(sizeof *answer), **last = &fl->answers;
 	if (!answer)
 		return SP_BUG;
+	*spare = NULL;
 	*answer = (struct ev_answer){NULL, *reply};
 	pthread_mutex_lock(&fl->state);
 	while (*last)
@@ -67,11 +68,11 @@ static int send_later(struct ev_fl *fl, const struct ev_reply *reply) {
 	return 0;
 }
 
-int ev_fl_answer(struct ev_fl *fl, const struct ev_reply *reply) {
+int ev_fl_answer(struct ev_fl *fl, const struct ev_reply *reply, struct ev_answer **spare) {
 	if (reply->kind == EV_NOTHING)
 		return 0;
 	if (!ev_turn_take(fl, &fl->sending, false))
-		return send_later(fl, reply);
+		return send_later(fl, reply, spare);
 	struct pollfd socket = {.fd = fl->mbox, .events = POLLOUT};
 	pthread_mutex_lock(&fl->state);
 	bool first = !fl->answering;
@@ -79,5 +80,5 @@ int ev_fl_answer(struct ev_fl *fl, const struct ev_reply *reply) {
 	bool now = first && poll(&socket, 1, 0) > 0;
 	int result = now ? send_reply(fl->mbox, reply) : 0;
 	ev_turn_end(&fl->sending);
-	return now ? result : send_later(fl, reply);
+	return now ? result : send_later(fl, reply, spare);
 }

@@ -120,6 +120,7 @@ static int receive(struct ev_fl *fl) {
 /* Takes one message of the daemon. Returns 0 or an error. */
 static int advance(struct ev_fl *fl) {
 	struct ev_reply reply;
+	struct ev_answer *spare = NULL;
 	int error = receive(fl);
 	if (error)
 		return error;
@@ -128,7 +129,7 @@ static int advance(struct ev_fl *fl) {
 	bool broken = fl->machine.broken;
 	pthread_mutex_unlock(&fl->state);
 	/* Without memory, the answer is lost, and the group would wait for it. Other errors come back from SP_receive. */
-	return ev_fl_answer(fl, &reply) == SP_BUG || broken ? SP_BUG : 0;
+	return ev_fl_answer(fl, &reply, &spare) == SP_BUG || broken ? SP_BUG : 0;
 }
 
 static bool is_readable(mailbox mbox) {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sending with view synchrony. */
+#include <stdlib.h>
 #include <string.h>
 #include "flush_session.h"
 
@@ -44,11 +45,14 @@ int FL_flush(mailbox mbox, const char *group) {
 	struct ev_fl *fl = ev_fl_hold(mbox);
 	if (!fl)
 		return ILLEGAL_SESSION;
+	/* Allocate before the state changes: after that, the program cannot repeat the call. */
+	struct ev_answer *spare = malloc(sizeof *spare);
 	pthread_mutex_lock(&fl->state);
-	int result = fl->closed ? ILLEGAL_SESSION : ev_flush_answer(&fl->machine, group, &reply);
+	int result = fl->closed ? ILLEGAL_SESSION : !spare ? SP_BUG : ev_flush_answer(&fl->machine, group, &reply);
 	pthread_mutex_unlock(&fl->state);
 	if (result == 0)
-		result = ev_fl_answer(fl, &reply);
+		result = ev_fl_answer(fl, &reply, &spare);
+	free(spare);
 	ev_fl_release(fl);
 	return result;
 }

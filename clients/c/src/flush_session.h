@@ -47,8 +47,9 @@ void ev_fl_release(struct ev_fl *fl);
 bool ev_turn_take(struct ev_fl *fl, struct ev_turn *turn, bool wait);
 void ev_turn_end(struct ev_turn *turn);
 
-/* Sends an answer of the machine, but never waits for room in the socket. Returns 0 or an error. */
-int ev_fl_answer(struct ev_fl *fl, const struct ev_reply *reply);
+/* Sends an answer of the machine, but never waits for room in the socket. Returns 0 or an error.
+ * An answer that must wait needs memory. It takes *spare and sets it to NULL, or allocates if *spare is NULL. */
+int ev_fl_answer(struct ev_fl *fl, const struct ev_reply *reply, struct ev_answer **spare);
 
 /* Ends a connection that the caller holds. Returns 0, or ILLEGAL_SESSION if it has ended before. */
 int ev_fl_disconnect(struct ev_fl *fl);

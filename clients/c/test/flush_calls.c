@@ -266,6 +266,86 @@ static void threads(void) {
 		CHECK(pthread_join(receivers[i], NULL) == 0);
 }
 
+/* ---- no memory ---- */
+
+#ifdef __linux__ /* the linker redirects allocations here: see TestFlushCalls */
+static _Thread_local bool no_memory;
+static atomic_int refusals;
+
+void *__real_malloc(size_t size), *__real_calloc(size_t count, size_t size), *__real_realloc(void *old, size_t size);
+
+static void *refuse(void) {
+	refusals++;
+	return NULL;
+}
+
+void *__wrap_malloc(size_t size) {
+	return no_memory ? refuse() : __real_malloc(size);
+}
+
+void *__wrap_calloc(size_t count, size_t size) {
+	return no_memory ? refuse() : __real_calloc(count, size);
+}
+
+void *__wrap_realloc(void *old, size_t size) {
+	return no_memory ? refuse() : __real_realloc(old, size);
+}
+
+/* Requests need no memory. FL_receive without memory disconnects, so the group does not wait for this member. */
+static void calls_without_memory(void) {
+	name own, other;
+	mailbox a = alone("memory", "memory", own), b = connect_as("memory2", other);
+	no_memory = true;
+	EQUAL(FL_multicast(a, FIFO_MESS | SELF_DISCARD, "memory", 1, 1, "x"), 1);
+	EQUAL(FL_join(b, "memory"), 0);
+	EQUAL(receive(a), SP_BUG);
+	EQUAL(FL_disconnect(a), ILLEGAL_SESSION);
+	no_memory = false;
+	CHECK(receive(b) >= 0);
+	CHECK(Is_reg_memb_mess(got.service));
+	EQUAL(got.num_groups, 1);
+	no_memory = true;
+	EQUAL(FL_leave(b, "memory"), 0);
+	await(b, CAUSED_BY_LEAVE);
+	EQUAL(FL_disconnect(b), 0);
+	no_memory = false;
+}
+
+/* The socket is full, so the answer needs memory. The call fails, and the program can repeat it. */
+static void flush_without_memory(mailbox m, const char *group) {
+	no_memory = true;
+	EQUAL(FL_flush(m, group), SP_BUG);
+	no_memory = false;
+}
+
+/* Sends until a message has met another sender, and the library had no memory for a copy. */
+static void *send_without_memory(void *m) {
+	no_memory = true;
+	for (int before = refusals; refusals == before;)
+		EQUAL(SP_multicast(*(mailbox *)m, FIFO_MESS, "nowhere", 1, 1, "x"), 1);
+	no_memory = false;
+	return NULL;
+}
+
+/* A sender without memory waits for the other sender, and loses nothing. */
+static void senders_without_memory(void) {
+	pthread_t thread;
+	name own;
+	mailbox m;
+	int before = refusals;
+	EQUAL(SP_connect(server, "copies", 0, 0, &m, own), ACCEPT_SESSION);
+	CHECK(pthread_create(&thread, NULL, send_without_memory, &m) == 0);
+	while (refusals == before)
+		EQUAL(SP_multicast(m, FIFO_MESS, "nowhere", 1, LARGE, got.data), LARGE);
+	CHECK(pthread_join(thread, NULL) == 0);
+	EQUAL(SP_multicast(m, FIFO_MESS, own, 1, 3, "end"), 3); /* the daemon has read whole messages only */
+	got.service = 0;
+	EQUAL(SP_receive(m, &got.service, got.sender, MAX_GROUPS, &got.num_groups, got.groups, &got.type, &got.endian,
+		LARGE, got.data), 3);
+	EQUAL(SP_disconnect(m), 0);
+}
+#endif
+
 /* ---- a daemon that does not read ---- */
 
 static int listener, daemon_end;
@@ -342,6 +422,9 @@ static void full_socket(void) {
 	do
 		CHECK(receive(m) >= 0);
 	while (got.service != FLUSH_REQ_MESS);
+#ifdef __linux__
+	flush_without_memory(m, "full");
+#endif
 	EQUAL(FL_flush(m, "full"), 0);
 	EQUAL(FL_multicast(b, AGREED_MESS, own, 7, 4, "read"), 4);
 	do
@@ -458,6 +541,10 @@ int main(int argc, char **argv) {
 	short_buffers();
 	view_that_waits();
 	threads();
+#ifdef __linux__
+	calls_without_memory();
+	senders_without_memory();
+#endif
 	full_socket();
 	fork_goes_on();
 	jump_out_of_receive();

@@ -36,7 +36,10 @@ int FL_disconnect(mailbox mbox);
 
 int FL_join(mailbox mbox, const char *group); /* the first view confirms it; until then, a second call has no effect */
 int FL_leave(mailbox mbox, const char *group);
-int FL_flush(mailbox mbox, const char *group); /* answers a flush request: no more messages in this view */
+
+/* Answers a flush request: no more messages in this view. Without memory, it returns SP_BUG and changes nothing.
+ * Then call it again, or disconnect: the group waits for the answer. */
+int FL_flush(mailbox mbox, const char *group);
 
 /* Sending to a group, to one member, and to several members. The functions return the number of data bytes.
  * Only a member may send to a group, from its first view on. Before, the result is ILLEGAL_GROUP.
