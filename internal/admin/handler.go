@@ -32,166 +32,217 @@ const (
 // handler is the API.
 func (s *Server) handler() http.Handler {
 	mux := http.NewServeMux()
-	get := func(path string, answer func(ctx context.Context, r *http.Request) (any, error)) {
-		mux.HandleFunc(path, s.admit(func(w http.ResponseWriter, r *http.Request, _ *peer) {
-			if !methodIs(w, r, http.MethodGet) {
-				return
-			}
-			ctx, cancel := context.WithTimeout(r.Context(), requestTime)
-			defer cancel()
-			v, err := answer(ctx, r)
-			reply(w, v, err)
-		}))
-	}
-	get("/v1/status", func(ctx context.Context, _ *http.Request) (any, error) {
-		st, err := s.daemon.Status(ctx)
-		if s.cfg.Events != nil {
-			st.LastEvent = s.cfg.Events.Last()
-		}
-		return st, err
-	})
-	get("/v1/members", func(ctx context.Context, _ *http.Request) (any, error) { return s.daemon.Members(ctx) })
-	get("/v1/groups", func(ctx context.Context, r *http.Request) (any, error) {
-		limit, err := pageLimit(r)
-		if err != nil {
-			return nil, err
-		}
-		return s.daemon.Groups(ctx, r.URL.Query().Get("after"), limit)
-	})
-	get("/v1/groups/{name}", func(ctx context.Context, r *http.Request) (any, error) {
-		return s.daemon.Group(ctx, r.PathValue("name"))
-	})
-	get("/v1/sessions", func(ctx context.Context, r *http.Request) (any, error) {
-		limit, err := pageLimit(r)
-		if err != nil {
-			return nil, err
-		}
-		var after uint64
-		if text := r.URL.Query().Get("after"); text != "" {
-			if after, err = strconv.ParseUint(text, 10, 64); err != nil {
-				return nil, Invalid("use the value of \"next\" from the previous page", "after=%q is not a session ID", text)
-			}
-		}
-		return s.daemon.Sessions(ctx, after, limit)
-	})
-	get("/v1/paths", func(ctx context.Context, _ *http.Request) (any, error) { return s.paths(ctx) })
-	get("/v1/drained", func(ctx context.Context, _ *http.Request) (any, error) {
-		ctx, cancel := context.WithTimeout(ctx, drainedTime)
-		defer cancel()
-		return s.daemon.Drained(ctx)
-	})
-
-	s.command(mux, "/v1/session/{id}/close", everywhere, func(ctx context.Context, r *http.Request, c *command) (any, error) {
-		id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
-		if err != nil {
-			return nil, Invalid("list the sessions with: evensong monitor sessions", "%q is not a session ID", r.PathValue("id"))
-		}
-		c.what = fmt.Sprintf("session %d", id)
-		return Done{fmt.Sprintf("session %d is closed", id)}, s.daemon.CloseSession(ctx, id)
-	})
-	s.command(mux, "/v1/set", harmless, func(ctx context.Context, r *http.Request, c *command) (any, error) {
-		var set Settings
-		if err := decode(r, &set); err != nil {
-			return nil, err
-		}
-		c.what = describe(&set)
-		for _, n := range []*int{set.Window, set.PersonalWindow, set.AcceleratedWindow} {
-			if n != nil && *n < 1 {
-				return nil, Invalid("use a positive number of packets", "the window cannot be %d packets", *n)
-			}
-		}
-		if set.Windows() {
-			if err := s.permit(c, everywhere); err != nil {
-				return nil, err
-			}
-		}
-		return s.daemon.Set(ctx, set)
-	})
-	s.command(mux, "/v1/partition", everywhere, func(ctx context.Context, r *http.Request, c *command) (any, error) {
-		var p Partition
-		if err := decode(r, &p); err != nil {
-			return nil, err
-		}
-		if p.Lease == 0 {
-			p.Lease = Duration(DefaultLease)
-		}
-		switch {
-		case len(p.Components) == 0:
-			return nil, Invalid("set \"components\" to the component of each daemon", "the partition names no daemons")
-		case len(p.Components) > MaxComponents:
-			return nil, Invalid("omit the daemons of component 0", "the partition names %d daemons; the limit is %d", len(p.Components), MaxComponents)
-		case p.Lease < 0 || time.Duration(p.Lease) > MaxLease:
-			return nil, Invalid("use a shorter lease, and repeat the request to renew it", "the lease cannot be %v; the limit is %v", p.Lease, MaxLease)
-		case p.Delay < 0 || time.Duration(p.Delay) > MaxDelay:
-			return nil, Invalid("use a shorter delay", "the delay cannot be %v; the limit is %v", p.Delay, MaxDelay)
-		}
-		c.what = fmt.Sprintf("%s for %v", components(p.Components), p.Lease)
-		return Done{"partitioned: " + c.what}, s.daemon.Partition(ctx, p)
-	})
-	s.command(mux, "/v1/heal", everywhere, func(ctx context.Context, _ *http.Request, _ *command) (any, error) {
-		text := "there was no partition"
-		ended, err := s.daemon.Heal(ctx)
-		if ended {
-			text = "the partition has ended"
-		}
-		return Done{text}, err
-	})
-	s.command(mux, "/v1/reload", overTCP, func(ctx context.Context, _ *http.Request, _ *command) (any, error) {
-		return s.daemon.Reload(ctx)
-	})
-	s.command(mux, "/v1/drain", overTCP, func(ctx context.Context, r *http.Request, c *command) (any, error) {
-		var d Drain
-		if err := decode(r, &d); err != nil {
-			return nil, err
-		}
-		wait := cmp.Or(time.Duration(d.Deadline), DefaultDrain)
-		switch {
-		case wait == releasedNoWait:
-			wait = 0
-		case wait < 0:
-			return nil, Invalid("use 1ms to disconnect all clients immediately", "the deadline cannot be %v", wait)
-		case wait > MaxDrain:
-			return nil, Invalid("use a shorter deadline", "the deadline cannot be %v; the limit is %v", wait, MaxDrain)
-		}
-		c.what = "within " + wait.String()
-		return Done{"the daemon accepts no new clients, and will stop within " + wait.String()}, s.daemon.Drain(ctx, wait)
-	})
-	s.command(mux, "/v1/terminate", everywhere, func(ctx context.Context, _ *http.Request, _ *command) (any, error) {
-		return Done{"the daemon is stopping immediately, without a graceful shutdown"}, s.daemon.Terminate(ctx)
-	})
-
-	s.command(mux, "/v1/voters", overTCP, func(ctx context.Context, r *http.Request, c *command) (any, error) {
-		var v VoterChange
-		if err := decode(r, &v); err != nil {
-			return nil, err
-		}
-		if c.what = "add " + v.Add; v.Add == "" {
-			c.what = "remove " + v.Remove
-		}
-		if (v.Add == "") == (v.Remove == "") {
-			return nil, Invalid("set one of them to the name of a daemon", "the request needs either \"add\" or \"remove\"")
-		}
-		return s.daemon.ChangeVoters(ctx, v)
-	})
-	s.command(mux, "/v1/recover", overTCP, func(ctx context.Context, r *http.Request, c *command) (any, error) {
-		var v Recovery
-		if err := decode(r, &v); err != nil {
-			return nil, err
-		}
-		if c.what = "from " + v.From; v.Empty {
-			c.what = "empty"
-		}
-		if v.Empty == (v.From != "") {
-			return nil, Invalid("set \"from\" to the name of a daemon, or \"empty\" to true", "the request needs either \"from\" or \"empty\"")
-		}
-		return s.daemon.RecoverData(ctx, v)
-	})
-
+	s.addQueries(mux)
+	s.addCommands(mux)
 	s.handleData(mux)
 	s.handleOthers(mux)
 	s.handlePage(mux)
 	mux.HandleFunc("/v1/events", s.admit(s.serveEvents))
+	s.addHealth(mux)
+	s.addProfiles(mux)
+	mux.HandleFunc("/", s.admit(func(w http.ResponseWriter, r *http.Request, _ *peer) {
+		reply(w, nil, &Error{Code: CodeNotFound, Text: fmt.Sprintf("unknown path %.200q", r.URL.Path), Next: "list the paths with: evensong help operate"})
+	}))
+	return mux
+}
 
+// addQueries adds the paths that read the state of the daemon.
+func (s *Server) addQueries(mux *http.ServeMux) {
+	s.query(mux, "/v1/status", s.getStatus)
+	s.query(mux, "/v1/members", func(ctx context.Context, _ *http.Request) (any, error) { return s.daemon.Members(ctx) })
+	s.query(mux, "/v1/groups", s.getGroups)
+	s.query(mux, "/v1/groups/{name}", func(ctx context.Context, r *http.Request) (any, error) {
+		return s.daemon.Group(ctx, r.PathValue("name"))
+	})
+	s.query(mux, "/v1/sessions", s.getSessions)
+	s.query(mux, "/v1/paths", func(ctx context.Context, _ *http.Request) (any, error) { return s.paths(ctx) })
+	s.query(mux, "/v1/drained", s.getDrained)
+}
+
+// query adds a path that changes nothing. It requires GET.
+func (s *Server) query(mux *http.ServeMux, path string, answer func(context.Context, *http.Request) (any, error)) {
+	mux.HandleFunc(path, s.admit(func(w http.ResponseWriter, r *http.Request, _ *peer) {
+		if !methodIs(w, r, http.MethodGet) {
+			return
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), requestTime)
+		defer cancel()
+		v, err := answer(ctx, r)
+		reply(w, v, err)
+	}))
+}
+
+// getStatus returns the daemon's status, with the ID of its last event.
+func (s *Server) getStatus(ctx context.Context, _ *http.Request) (any, error) {
+	st, err := s.daemon.Status(ctx)
+	if s.cfg.Events != nil {
+		st.LastEvent = s.cfg.Events.Last()
+	}
+	return st, err
+}
+
+// getGroups returns one page of groups.
+func (s *Server) getGroups(ctx context.Context, r *http.Request) (any, error) {
+	limit, err := pageLimit(r)
+	if err != nil {
+		return nil, err
+	}
+	return s.daemon.Groups(ctx, r.URL.Query().Get("after"), limit)
+}
+
+// getSessions returns one page of sessions.
+func (s *Server) getSessions(ctx context.Context, r *http.Request) (any, error) {
+	limit, err := pageLimit(r)
+	if err != nil {
+		return nil, err
+	}
+	var after uint64
+	if text := r.URL.Query().Get("after"); text != "" {
+		if after, err = strconv.ParseUint(text, 10, 64); err != nil {
+			return nil, Invalid("use the value of \"next\" from the previous page", "after=%q is not a session ID", text)
+		}
+	}
+	return s.daemon.Sessions(ctx, after, limit)
+}
+
+// getDrained waits at most drainedTime for the end of a drain.
+func (s *Server) getDrained(ctx context.Context, _ *http.Request) (any, error) {
+	ctx, cancel := context.WithTimeout(ctx, drainedTime)
+	defer cancel()
+	return s.daemon.Drained(ctx)
+}
+
+// addCommands adds the paths that change the daemon or the cluster.
+func (s *Server) addCommands(mux *http.ServeMux) {
+	s.command(mux, "/v1/session/{id}/close", everywhere, s.postClose)
+	s.command(mux, "/v1/set", harmless, s.postSet)
+	s.command(mux, "/v1/partition", everywhere, s.postPartition)
+	s.command(mux, "/v1/heal", everywhere, s.postHeal)
+	s.command(mux, "/v1/reload", overTCP, func(ctx context.Context, _ *http.Request, _ *command) (any, error) {
+		return s.daemon.Reload(ctx)
+	})
+	s.command(mux, "/v1/drain", overTCP, s.postDrain)
+	s.command(mux, "/v1/terminate", everywhere, func(ctx context.Context, _ *http.Request, _ *command) (any, error) {
+		return Done{"the daemon is stopping immediately, without a graceful shutdown"}, s.daemon.Terminate(ctx)
+	})
+	s.command(mux, "/v1/voters", overTCP, s.postVoters)
+	s.command(mux, "/v1/recover", overTCP, s.postRecover)
+}
+
+// postClose closes one session.
+func (s *Server) postClose(ctx context.Context, r *http.Request, c *command) (any, error) {
+	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
+	if err != nil {
+		return nil, Invalid("list the sessions with: evensong monitor sessions", "%q is not a session ID", r.PathValue("id"))
+	}
+	c.what = fmt.Sprintf("session %d", id)
+	return Done{fmt.Sprintf("session %d is closed", id)}, s.daemon.CloseSession(ctx, id)
+}
+
+// postSet changes windows or the log level. Only the windows are dangerous.
+func (s *Server) postSet(ctx context.Context, r *http.Request, c *command) (any, error) {
+	var set Settings
+	if err := decode(r, &set); err != nil {
+		return nil, err
+	}
+	c.what = describe(&set)
+	for _, n := range []*int{set.Window, set.PersonalWindow, set.AcceleratedWindow} {
+		if n != nil && *n < 1 {
+			return nil, Invalid("use a positive number of packets", "the window cannot be %d packets", *n)
+		}
+	}
+	if set.Windows() {
+		if err := s.permit(c, everywhere); err != nil {
+			return nil, err
+		}
+	}
+	return s.daemon.Set(ctx, set)
+}
+
+// postPartition partitions the cluster until a lease ends.
+func (s *Server) postPartition(ctx context.Context, r *http.Request, c *command) (any, error) {
+	var p Partition
+	if err := decode(r, &p); err != nil {
+		return nil, err
+	}
+	if p.Lease == 0 {
+		p.Lease = Duration(DefaultLease)
+	}
+	switch {
+	case len(p.Components) == 0:
+		return nil, Invalid("set \"components\" to the component of each daemon", "the partition names no daemons")
+	case len(p.Components) > MaxComponents:
+		return nil, Invalid("omit the daemons of component 0", "the partition names %d daemons; the limit is %d", len(p.Components), MaxComponents)
+	case p.Lease < 0 || time.Duration(p.Lease) > MaxLease:
+		return nil, Invalid("use a shorter lease, and repeat the request to renew it", "the lease cannot be %v; the limit is %v", p.Lease, MaxLease)
+	case p.Delay < 0 || time.Duration(p.Delay) > MaxDelay:
+		return nil, Invalid("use a shorter delay", "the delay cannot be %v; the limit is %v", p.Delay, MaxDelay)
+	}
+	c.what = fmt.Sprintf("%s for %v", components(p.Components), p.Lease)
+	return Done{"partitioned: " + c.what}, s.daemon.Partition(ctx, p)
+}
+
+// postHeal ends an operator's partition.
+func (s *Server) postHeal(ctx context.Context, _ *http.Request, _ *command) (any, error) {
+	text := "there was no partition"
+	ended, err := s.daemon.Heal(ctx)
+	if ended {
+		text = "the partition has ended"
+	}
+	return Done{text}, err
+}
+
+// postDrain starts a drain.
+func (s *Server) postDrain(ctx context.Context, r *http.Request, c *command) (any, error) {
+	var d Drain
+	if err := decode(r, &d); err != nil {
+		return nil, err
+	}
+	wait := cmp.Or(time.Duration(d.Deadline), DefaultDrain)
+	switch {
+	case wait == releasedNoWait:
+		wait = 0
+	case wait < 0:
+		return nil, Invalid("use 1ms to disconnect all clients immediately", "the deadline cannot be %v", wait)
+	case wait > MaxDrain:
+		return nil, Invalid("use a shorter deadline", "the deadline cannot be %v; the limit is %v", wait, MaxDrain)
+	}
+	c.what = "within " + wait.String()
+	return Done{"the daemon accepts no new clients, and will stop within " + wait.String()}, s.daemon.Drain(ctx, wait)
+}
+
+// postVoters adds or removes one voter.
+func (s *Server) postVoters(ctx context.Context, r *http.Request, c *command) (any, error) {
+	var v VoterChange
+	if err := decode(r, &v); err != nil {
+		return nil, err
+	}
+	if c.what = "add " + v.Add; v.Add == "" {
+		c.what = "remove " + v.Remove
+	}
+	if (v.Add == "") == (v.Remove == "") {
+		return nil, Invalid("set one of them to the name of a daemon", "the request needs either \"add\" or \"remove\"")
+	}
+	return s.daemon.ChangeVoters(ctx, v)
+}
+
+// postRecover recovers the replicated data from one daemon, or starts with empty data.
+func (s *Server) postRecover(ctx context.Context, r *http.Request, c *command) (any, error) {
+	var v Recovery
+	if err := decode(r, &v); err != nil {
+		return nil, err
+	}
+	if c.what = "from " + v.From; v.Empty {
+		c.what = "empty"
+	}
+	if v.Empty == (v.From != "") {
+		return nil, Invalid("set \"from\" to the name of a daemon, or \"empty\" to true", "the request needs either \"from\" or \"empty\"")
+	}
+	return s.daemon.RecoverData(ctx, v)
+}
+
+// addHealth adds the paths for metrics and probes.
+func (s *Server) addHealth(mux *http.ServeMux) {
 	metrics := promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: requestTime})
 	mux.HandleFunc("/metrics", s.admit(func(w http.ResponseWriter, r *http.Request, _ *peer) {
 		if methodIs(w, r, http.MethodGet) {
@@ -210,33 +261,34 @@ func (s *Server) handler() http.Handler {
 		}
 		return st.NotReady
 	}))
-	profile := func(path string, h http.HandlerFunc) {
-		mux.HandleFunc(path, s.admit(func(w http.ResponseWriter, r *http.Request, _ *peer) {
-			if !methodIs(w, r, http.MethodGet) {
-				return
-			}
-			seconds, _ := strconv.Atoi(r.URL.Query().Get("seconds"))
-			if seconds < 0 || seconds > 300 {
-				reply(w, nil, Invalid("use a shorter time", "a profile cannot take %d seconds; the limit is 300", seconds))
-				return
-			}
-			if seconds == 0 {
-				seconds = 30
-			}
-			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(time.Duration(seconds)*time.Second + answerTime))
-			h(w, r)
-		}))
-	}
-	profile("/debug/pprof/", pprof.Index)
-	profile("/debug/pprof/cmdline", pprof.Cmdline)
-	profile("/debug/pprof/profile", pprof.Profile)
-	profile("/debug/pprof/symbol", pprof.Symbol)
-	profile("/debug/pprof/trace", pprof.Trace)
+}
 
-	mux.HandleFunc("/", s.admit(func(w http.ResponseWriter, r *http.Request, _ *peer) {
-		reply(w, nil, &Error{Code: CodeNotFound, Text: fmt.Sprintf("unknown path %.200q", r.URL.Path), Next: "list the paths with: evensong help operate"})
+// addProfiles adds the paths of Go's profiler.
+func (s *Server) addProfiles(mux *http.ServeMux) {
+	s.profile(mux, "/debug/pprof/", pprof.Index)
+	s.profile(mux, "/debug/pprof/cmdline", pprof.Cmdline)
+	s.profile(mux, "/debug/pprof/profile", pprof.Profile)
+	s.profile(mux, "/debug/pprof/symbol", pprof.Symbol)
+	s.profile(mux, "/debug/pprof/trace", pprof.Trace)
+}
+
+// profile adds one path of the profiler. It extends the write deadline by the duration of the profile.
+func (s *Server) profile(mux *http.ServeMux, path string, h http.HandlerFunc) {
+	mux.HandleFunc(path, s.admit(func(w http.ResponseWriter, r *http.Request, _ *peer) {
+		if !methodIs(w, r, http.MethodGet) {
+			return
+		}
+		seconds, _ := strconv.Atoi(r.URL.Query().Get("seconds"))
+		if seconds < 0 || seconds > 300 {
+			reply(w, nil, Invalid("use a shorter time", "a profile cannot take %d seconds; the limit is 300", seconds))
+			return
+		}
+		if seconds == 0 {
+			seconds = 30
+		}
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(time.Duration(seconds)*time.Second + answerTime))
+		h(w, r)
 	}))
-	return mux
 }
 
 // admit accepts only operators: on the Unix socket the daemon's user and root, over TCP holders of a token with the
