@@ -3,6 +3,7 @@
 package user
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -189,19 +190,12 @@ func Explain(err error, o Options) error {
 	if !o.Verbose {
 		e.Err = forCommands{err}
 	}
-	native := IsNative(o.Address)
-	another := "choose a different name with -u, or omit -u to let the daemon choose one"
-	if o.Named {
-		another = "choose a different name with -u, or let the daemon choose one with -r"
-	}
 	code, _ := errors.AsType[client.Code](err)
 	said, _ := errors.AsType[*client.Error](err)
 	if o.Long && said != nil && strings.HasSuffix(said.Detail, "for a Spread daemon, dial without evensong://") {
 		return &ExitError{ExitUsage, "use at most 31 characters from '$' to '~' for a group, and 10 for a client",
 			errors.New("this daemon speaks only the Spread protocol, which has no names like these")}
 	}
-	// If the error names the broken rule, the hint need not.
-	explained := said != nil && (said.Detail != "" || said.Err != nil)
 	switch code {
 	case client.ErrIllegalAddress:
 		e.Code = ExitUsage
@@ -211,62 +205,94 @@ func Explain(err error, o Options) error {
 		}
 	case client.ErrIllegalName:
 		e.Code = ExitUsage
-		switch {
-		case !native:
-			e.Hint = fmt.Sprintf("use 1 to %d characters from '$' to '~', or an evensong:// address for longer names; %s", client.MaxPrivateName, another)
-		case explained:
-			e.Hint = another
-		default:
-			e.Hint = "use at most 253 bytes of UTF-8, together with the daemon's name. The name must not contain # or control characters, and must not begin with !; " + another
-		}
+		e.Hint = nameHint(said, o)
 	case client.ErrIllegalGroup:
 		e.Code = ExitUsage
-		switch {
-		case explained:
-		case native:
-			e.Hint = "use 1 to 255 bytes of UTF-8 without # and control characters, or a private group such as #name#daemon"
-		default:
-			e.Hint = "use 1 to 31 characters from '$' to '~', or a private group such as #name#daemon"
-		}
+		e.Hint = groupHint(said, o)
 	case client.ErrCouldNotConnect:
 		e.Hint = "start a daemon there, or choose a different address with -s. \"evensong dev\" starts three daemons for testing"
 	case client.ErrNotUnique:
 		e.Code = ExitRefused
-		e.Hint = another + "; a name becomes available again shortly after its session ends"
+		e.Hint = otherNameHint(o) + "; a name becomes available again shortly after its session ends"
 	case client.ErrQuota:
 		e.Code = ExitRefused
 		e.Hint = "connect to another daemon with -s. \"evensong status\" shows why this daemon accepts no more sessions"
 	case client.ErrAuth:
 		e.Code = ExitRefused
-		e.Hint = "read the reason in the daemon's log. The daemon may need a login and a password (-n, -p), or its spread.access_ip may not list this address"
-		switch {
-		case said != nil && o.Login != "" && strings.HasSuffix(said.Detail, ", not PWORD"):
-			e.Hint = "this daemon accepts clients without a password: omit -n and -p"
-		case o.Login != "" && o.Password == "":
-			e.Hint = "set the password with -p, or in EVENSONG_PASSWORD, which other users cannot see"
-		case o.Login != "":
-			e.Hint = "check the login (-n) and the password (-p)"
-		case said != nil && strings.Contains(said.Detail, "PWORD"):
-			e.Hint = "set the login with -n, and the password with -p or in EVENSONG_PASSWORD"
-		}
-		if h := tlsHint(err, &o.TLS); h != "" {
-			e.Hint = h
-		}
+		e.Hint = cmp.Or(tlsHint(err, &o.TLS), authHint(said, o))
 	case client.ErrVersion, client.ErrNoName:
 		e.Code = ExitRefused
 	case client.ErrConnectionClosed:
-		switch {
-		case errors.Is(err, context.DeadlineExceeded):
-			e.Hint = "a program accepts connections at this address but does not answer; check that the address is the client address of a daemon"
-		case isWithoutTLS(err):
-			e.Hint = "without TLS, connect to HOST:PORT or evensong://HOST:PORT, and omit --tls, --ca, --cert and --key"
-		case said != nil && said.Reason != "":
-			e.Hint = "the daemon closed the session; run this command again"
-		default: // a killed daemon logs nothing
-			e.Hint = "the connection was lost; check the daemon with \"evensong status\", and read the daemon's log"
-		}
+		e.Hint = closedHint(err, said)
 	}
 	return e
+}
+
+// isExplained reports whether an error names the broken rule, so that the hint need not. said may be nil.
+func isExplained(said *client.Error) bool {
+	return said != nil && (said.Detail != "" || said.Err != nil)
+}
+
+// otherNameHint says how to get a different private name.
+func otherNameHint(o Options) string {
+	if o.Named {
+		return "choose a different name with -u, or let the daemon choose one with -r"
+	}
+	return "choose a different name with -u, or omit -u to let the daemon choose one"
+}
+
+// nameHint is the hint for an illegal private name.
+func nameHint(said *client.Error, o Options) string {
+	another := otherNameHint(o)
+	switch {
+	case !IsNative(o.Address):
+		return fmt.Sprintf("use 1 to %d characters from '$' to '~', or an evensong:// address for longer names; %s", client.MaxPrivateName, another)
+	case isExplained(said):
+		return another
+	default:
+		return "use at most 253 bytes of UTF-8, together with the daemon's name. The name must not contain # or control characters, and must not begin with !; " + another
+	}
+}
+
+// groupHint is the hint for an illegal group name. It may be empty.
+func groupHint(said *client.Error, o Options) string {
+	switch {
+	case isExplained(said):
+		return ""
+	case IsNative(o.Address):
+		return "use 1 to 255 bytes of UTF-8 without # and control characters, or a private group such as #name#daemon"
+	default:
+		return "use 1 to 31 characters from '$' to '~', or a private group such as #name#daemon"
+	}
+}
+
+// authHint is the hint for a failed authentication.
+func authHint(said *client.Error, o Options) string {
+	switch {
+	case said != nil && o.Login != "" && strings.HasSuffix(said.Detail, ", not PWORD"):
+		return "this daemon accepts clients without a password: omit -n and -p"
+	case o.Login != "" && o.Password == "":
+		return "set the password with -p, or in EVENSONG_PASSWORD, which other users cannot see"
+	case o.Login != "":
+		return "check the login (-n) and the password (-p)"
+	case said != nil && strings.Contains(said.Detail, "PWORD"):
+		return "set the login with -n, and the password with -p or in EVENSONG_PASSWORD"
+	}
+	return "read the reason in the daemon's log. The daemon may need a login and a password (-n, -p), or its spread.access_ip may not list this address"
+}
+
+// closedHint is the hint for a closed connection.
+func closedHint(err error, said *client.Error) string {
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		return "a program accepts connections at this address but does not answer; check that the address is the client address of a daemon"
+	case isWithoutTLS(err):
+		return "without TLS, connect to HOST:PORT or evensong://HOST:PORT, and omit --tls, --ca, --cert and --key"
+	case said != nil && said.Reason != "":
+		return "the daemon closed the session; run this command again"
+	default: // a killed daemon logs nothing
+		return "the connection was lost; check the daemon with \"evensong status\", and read the daemon's log"
+	}
 }
 
 // Refused gives err the exit code for requests that a daemon refused.
