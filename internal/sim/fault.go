@@ -73,7 +73,6 @@ func (w *World) inject(k faultKind, on *host) {
 			return
 		}
 	}
-	n := len(w.hosts)
 	timeout := w.ring.TokenTimeout
 	w.count(k, on)
 	switch k {
@@ -85,27 +84,11 @@ func (w *World) inject(k faultKind, on *host) {
 			w.after(w.between(0, 3*timeout), func() { w.split(1 + w.rnd.IntN(3)) })
 		}
 	case faultOneWay:
-		for range 1 + w.rnd.IntN(n) {
-			if a, b := w.rnd.IntN(n), w.rnd.IntN(n); a != b {
-				w.net.setCut(a, b, true)
-			}
-		}
+		w.injectOneWay()
 	case faultNoTransit:
-		for range 1 + w.rnd.IntN(2) {
-			if a, b := w.rnd.IntN(n), w.rnd.IntN(n); a != b {
-				w.net.setCut(a, b, true)
-				w.net.setCut(b, a, true)
-			}
-		}
+		w.injectNoTransit()
 	case faultDeaf:
-		for j := range n {
-			if j != on.i {
-				w.net.setCut(j, on.i, true)
-			}
-		}
-		if w.chance(0.7) {
-			w.after(w.between(time.Millisecond, 4*timeout), func() { w.split(1) })
-		}
+		w.injectDeaf(on, timeout)
 	case faultHeal:
 		w.net.heal(w.now)
 	case faultCrashQuick:
@@ -117,42 +100,11 @@ func (w *World) inject(k faultKind, on *host) {
 			w.restart(h, w.between(time.Millisecond, 2*timeout))
 		}
 	case faultLeave:
-		on.leave()
-		life := on.life
-		w.after(w.between(timeout, 8*timeout), func() {
-			if on.life == life {
-				on.crash() // if it has not ended on its own
-				on.start()
-			}
-		})
+		w.injectLeave(on, timeout)
 	case faultPause:
-		on.pause()
-		life, d := on.life, w.between(timeout/50, timeout)
-		if w.chance(0.5) {
-			d = w.between(timeout, 4*timeout)
-		}
-		w.after(d, func() {
-			if on.life == life {
-				on.resume()
-			}
-		})
+		w.injectPause(on, timeout)
 	case faultWeather:
-		q := &w.net.now
-		*q = w.net.base
-		q.Loss = 0.3 * w.rnd.Float64() * w.rnd.Float64()
-		q.Dup = 0.3 * w.rnd.Float64() * w.rnd.Float64()
-		q.Reorder = 0.5 * w.rnd.Float64() * w.rnd.Float64()
-		if w.chance(0.3) {
-			q.Corrupt = 0.1 * w.rnd.Float64()
-		}
-		if w.chance(0.4) {
-			q.Straggle, q.Late = 0.1*w.rnd.Float64(), w.between(timeout/10, 3*timeout)
-		}
-		if w.chance(0.2) {
-			q.Delay += w.between(0, timeout/20)
-			q.Jitter += w.between(0, timeout/20)
-		}
-		w.after(w.between(timeout/2, 6*timeout), func() { w.net.now = w.net.base })
+		w.injectWeather(timeout)
 	case faultDiskSlow:
 		on.diskDelay = w.between(time.Millisecond, timeout)
 		w.after(w.between(timeout, 8*timeout), func() { on.diskDelay = 200 * time.Microsecond })
@@ -164,34 +116,9 @@ func (w *World) inject(k faultKind, on *host) {
 			w.clientGone(w.clients[w.rnd.IntN(len(w.clients))])
 		}
 	case faultClientSlow:
-		c := w.clients[w.rnd.IntN(len(w.clients))]
-		c.slow = w.between(time.Millisecond, 40*time.Millisecond)
-		if w.pressure && w.chance(0.4) {
-			c.slow = 4 * time.Second // it reads almost nothing
-		}
-		w.after(w.between(timeout, 12*timeout), func() { c.slow = 0 })
+		w.injectSlowClient(timeout)
 	case faultLastWords:
-		on.mumbles = w.now + w.between(0, 4*time.Millisecond)
-		for _, c := range w.clients {
-			if c.host == on.i && c.state == clientOpen {
-				for range 4 {
-					w.after(w.between(0, 3*time.Millisecond), func() { w.say(c) })
-				}
-			}
-		}
-		crash := w.chance(0.4)
-		w.at(on.mumbles, func() {
-			if crash {
-				w.restart(on, w.between(timeout/10, 6*timeout))
-				return
-			}
-			for j := range n {
-				if j != on.i && !w.over {
-					w.net.setCut(j, on.i, true)
-					w.net.setCut(on.i, j, true)
-				}
-			}
-		})
+		w.injectLastWords(on, timeout)
 	case faultTrap:
 		w.setTrap()
 	case faultReconfigure:
@@ -206,6 +133,121 @@ func (w *World) inject(k faultKind, on *host) {
 		w.limit(on.i)
 	case faultEnd:
 	}
+}
+
+// injectOneWay cuts some paths in one direction.
+func (w *World) injectOneWay() {
+	n := len(w.hosts)
+	for range 1 + w.rnd.IntN(n) {
+		if a, b := w.rnd.IntN(n), w.rnd.IntN(n); a != b {
+			w.net.setCut(a, b, true)
+		}
+	}
+}
+
+// injectNoTransit cuts one or two paths in both directions.
+func (w *World) injectNoTransit() {
+	n := len(w.hosts)
+	for range 1 + w.rnd.IntN(2) {
+		if a, b := w.rnd.IntN(n), w.rnd.IntN(n); a != b {
+			w.net.setCut(a, b, true)
+			w.net.setCut(b, a, true)
+		}
+	}
+}
+
+// injectDeaf cuts all paths to a host, usually for a limited time.
+func (w *World) injectDeaf(on *host, timeout time.Duration) {
+	for j := range len(w.hosts) {
+		if j != on.i {
+			w.net.setCut(j, on.i, true)
+		}
+	}
+	if w.chance(0.7) {
+		w.after(w.between(time.Millisecond, 4*timeout), func() { w.split(1) })
+	}
+}
+
+// injectLeave lets a daemon leave, and starts it again later.
+func (w *World) injectLeave(on *host, timeout time.Duration) {
+	on.leave()
+	life := on.life
+	w.after(w.between(timeout, 8*timeout), func() {
+		if on.life == life {
+			on.crash() // if it has not ended on its own
+			on.start()
+		}
+	})
+}
+
+// injectPause pauses a daemon for less or more than the token timeout.
+func (w *World) injectPause(on *host, timeout time.Duration) {
+	on.pause()
+	life, d := on.life, w.between(timeout/50, timeout)
+	if w.chance(0.5) {
+		d = w.between(timeout, 4*timeout)
+	}
+	w.after(d, func() {
+		if on.life == life {
+			on.resume()
+		}
+	})
+}
+
+// injectWeather degrades the whole network for a limited time.
+func (w *World) injectWeather(timeout time.Duration) {
+	q := &w.net.now
+	*q = w.net.base
+	q.Loss = 0.3 * w.rnd.Float64() * w.rnd.Float64()
+	q.Dup = 0.3 * w.rnd.Float64() * w.rnd.Float64()
+	q.Reorder = 0.5 * w.rnd.Float64() * w.rnd.Float64()
+	if w.chance(0.3) {
+		q.Corrupt = 0.1 * w.rnd.Float64()
+	}
+	if w.chance(0.4) {
+		q.Straggle, q.Late = 0.1*w.rnd.Float64(), w.between(timeout/10, 3*timeout)
+	}
+	if w.chance(0.2) {
+		q.Delay += w.between(0, timeout/20)
+		q.Jitter += w.between(0, timeout/20)
+	}
+	w.after(w.between(timeout/2, 6*timeout), func() { w.net.now = w.net.base })
+}
+
+// injectSlowClient lets one client read slowly for a limited time.
+func (w *World) injectSlowClient(timeout time.Duration) {
+	c := w.clients[w.rnd.IntN(len(w.clients))]
+	c.slow = w.between(time.Millisecond, 40*time.Millisecond)
+	if w.pressure && w.chance(0.4) {
+		c.slow = 4 * time.Second // it reads almost nothing
+	}
+	w.after(w.between(timeout, 12*timeout), func() { c.slow = 0 })
+}
+
+// injectLastWords lets a host's clients send just before the host crashes or is cut off.
+func (w *World) injectLastWords(on *host, timeout time.Duration) {
+	n := len(w.hosts)
+	on.mumbles = w.now + w.between(0, 4*time.Millisecond)
+	for _, c := range w.clients {
+		if c.host == on.i && c.state == clientOpen {
+			for range 4 {
+				w.after(w.between(0, 3*time.Millisecond), func() { w.say(c) })
+			}
+		}
+	}
+	crash := w.chance(0.4)
+	w.at(on.mumbles, func() {
+		if crash {
+			w.restart(on, w.between(timeout/10, 6*timeout))
+			return
+		}
+		for j := range n {
+			if j != on.i && !w.over {
+				w.net.setCut(j, on.i, true)
+				w.net.setCut(on.i, j, true)
+			}
+		}
+	})
 }
 
 // limit lets paths to host x, from it, or both ways drop datagrams above some length, or all paths carry any again.

@@ -17,28 +17,13 @@ import (
 // do performs one command.
 func (s *script) do(f []string) error {
 	w := s.w
-	arg := func(i int) string {
-		if i < len(f) {
-			return f[i]
-		}
-		return ""
-	}
 	switch f[0] {
 	case "daemons":
 		return s.daemons(f[1:])
 	case "groups":
 		w.groups = f[1:]
 	case "clients":
-		for _, x := range f[1:] {
-			name, at, _ := strings.Cut(x, "@")
-			h, err := s.host(at)
-			if err != nil {
-				return err
-			}
-			c := w.addClient(name, h.i)
-			s.clients[name] = c
-			c.dialLater(time.Millisecond)
-		}
+		return s.addClients(f)
 	case "start":
 		return s.each(f[1:], func(h *host) {
 			if h.node == nil {
@@ -71,82 +56,15 @@ func (s *script) do(f []string) error {
 	case "edit":
 		return s.edit(f[1:])
 	case "disk":
-		h, err := s.host(arg(1))
-		if err != nil {
-			return err
-		}
-		switch arg(2) {
-		case "fails":
-			h.diskFails = true
-		case "works":
-			h.diskFails, h.diskDelay = false, 200*time.Microsecond
-		case "lost":
-			h.disk = 0
-		case "high":
-			h.disk = math.MaxUint64 - 200
-		case "slow":
-			h.diskDelay, err = time.ParseDuration(arg(3))
-			return err
-		default:
-			return fmt.Errorf("a disk fails, works, is lost, high or slow")
-		}
+		return s.setDisk(f)
 	case "partition":
-		part := make([]int, len(w.hosts))
-		k := 0
-		for _, x := range f[1:] {
-			if x == "|" {
-				k++
-				continue
-			}
-			h, err := s.host(x)
-			if err != nil {
-				return err
-			}
-			part[h.i] = k
-		}
-		w.net.partition(w.now, part)
+		return s.partition(f)
 	case "cut", "mend", "unheard", "heard":
-		for _, x := range f[1:] {
-			from, to, _ := strings.Cut(x, ">")
-			a, err := s.host(from)
-			if err != nil {
-				return err
-			}
-			b, err := s.host(to)
-			if err != nil {
-				return err
-			}
-			switch f[0] {
-			case "unheard", "heard":
-				w.net.unheard[a.i*w.net.n+b.i] = f[0] == "unheard"
-			default:
-				w.net.setCut(a.i, b.i, f[0] == "cut")
-				w.net.mended = w.now
-			}
-		}
+		return s.setPaths(f)
 	case "heal":
 		w.net.heal(w.now)
 	case "weather":
-		w.net.now = w.net.base
-		for _, x := range f[1:] {
-			key, value, _ := strings.Cut(x, "=")
-			p, err := strconv.ParseFloat(value, 64)
-			if err != nil {
-				return err
-			}
-			switch key {
-			case "loss":
-				w.net.now.Loss = p
-			case "dup":
-				w.net.now.Dup = p
-			case "reorder":
-				w.net.now.Reorder = p
-			case "corrupt":
-				w.net.now.Corrupt = p
-			default:
-				return fmt.Errorf("no weather is called %q", key)
-			}
-		}
+		return s.setWeather(f)
 	case "drop", "replay":
 		return s.filter(f)
 	case "on":
@@ -154,7 +72,7 @@ func (s *script) do(f []string) error {
 	case "join", "part", "close", "kill", "abort", "connect", "send":
 		return s.clientCommand(f)
 	case "advance":
-		d, err := time.ParseDuration(arg(1))
+		d, err := time.ParseDuration(wordAt(f, 1))
 		w.runUntil(w.now + d)
 		return err
 	case "until":
@@ -167,6 +85,124 @@ func (s *script) do(f []string) error {
 		s.nosettle = true
 	default:
 		return fmt.Errorf("no such command")
+	}
+	return nil
+}
+
+// wordAt returns word i of a command, or "" if the command is shorter.
+func wordAt(f []string, i int) string {
+	if i < len(f) {
+		return f[i]
+	}
+	return ""
+}
+
+// addClients is clients NAME@HOST ...
+func (s *script) addClients(f []string) error {
+	w := s.w
+	for _, x := range f[1:] {
+		name, at, _ := strings.Cut(x, "@")
+		h, err := s.host(at)
+		if err != nil {
+			return err
+		}
+		c := w.addClient(name, h.i)
+		s.clients[name] = c
+		c.dialLater(time.Millisecond)
+	}
+	return nil
+}
+
+// setDisk is disk HOST STATE, or disk HOST slow DELAY.
+func (s *script) setDisk(f []string) error {
+	h, err := s.host(wordAt(f, 1))
+	if err != nil {
+		return err
+	}
+	switch wordAt(f, 2) {
+	case "fails":
+		h.diskFails = true
+	case "works":
+		h.diskFails, h.diskDelay = false, 200*time.Microsecond
+	case "lost":
+		h.disk = 0
+	case "high":
+		h.disk = math.MaxUint64 - 200
+	case "slow":
+		h.diskDelay, err = time.ParseDuration(wordAt(f, 3))
+		return err
+	default:
+		return fmt.Errorf("a disk fails, works, is lost, high or slow")
+	}
+	return nil
+}
+
+// partition is partition a b | c ...
+func (s *script) partition(f []string) error {
+	w := s.w
+	part := make([]int, len(w.hosts))
+	k := 0
+	for _, x := range f[1:] {
+		if x == "|" {
+			k++
+			continue
+		}
+		h, err := s.host(x)
+		if err != nil {
+			return err
+		}
+		part[h.i] = k
+	}
+	w.net.partition(w.now, part)
+	return nil
+}
+
+// setPaths is cut, mend, unheard or heard, followed by FROM>TO ...
+func (s *script) setPaths(f []string) error {
+	w := s.w
+	for _, x := range f[1:] {
+		from, to, _ := strings.Cut(x, ">")
+		a, err := s.host(from)
+		if err != nil {
+			return err
+		}
+		b, err := s.host(to)
+		if err != nil {
+			return err
+		}
+		switch f[0] {
+		case "unheard", "heard":
+			w.net.unheard[a.i*w.net.n+b.i] = f[0] == "unheard"
+		default:
+			w.net.setCut(a.i, b.i, f[0] == "cut")
+			w.net.mended = w.now
+		}
+	}
+	return nil
+}
+
+// setWeather is weather KEY=PROBABILITY ...
+func (s *script) setWeather(f []string) error {
+	w := s.w
+	w.net.now = w.net.base
+	for _, x := range f[1:] {
+		key, value, _ := strings.Cut(x, "=")
+		p, err := strconv.ParseFloat(value, 64)
+		if err != nil {
+			return err
+		}
+		switch key {
+		case "loss":
+			w.net.now.Loss = p
+		case "dup":
+			w.net.now.Dup = p
+		case "reorder":
+			w.net.now.Reorder = p
+		case "corrupt":
+			w.net.now.Corrupt = p
+		default:
+			return fmt.Errorf("no weather is called %q", key)
+		}
 	}
 	return nil
 }
