@@ -12,6 +12,7 @@ import (
 	"io"
 	"path/filepath"
 	"regexp"
+	"runtime/pprof"
 	"strings"
 	"testing"
 	"time"
@@ -100,15 +101,16 @@ func TestOverTheRing(t *testing.T) {
 // A request to a process that ends fails, also if the next one of its name is there at once.
 func TestRestartDuringRequest(t *testing.T) {
 	t.Parallel()
-	r := newRing(t, true, "a", "b")
+	var r *ring
+	pprof.Do(t.Context(), pprof.Labels("test", t.Name()), func(context.Context) { r = newRing(t, true, "a", "b") })
 	a := admin.NewClient(r.hosts["a"].AdminAddrs()[0], admin.DialOptions{})
 	defer a.Close()
-	ended := make(chan error)
+	ended := make(chan error, 1)
 	go func() {
 		_, err := a.On("b").Drained(t.Context()) // it answers after a second
 		ended <- err
 	}()
-	time.Sleep(100 * time.Millisecond)
+	r.wait("the request at b", func() bool { return isRunning(t, "control.(*Control).Drained") })
 	r.hosts["b"].Stop()
 	<-r.hosts["b"].Done()
 	if err := r.begin(1); err != nil {
@@ -117,6 +119,22 @@ func TestRestartDuringRequest(t *testing.T) {
 	if err := <-ended; err == nil || !strings.Contains(err.Error(), "restarted") && !strings.Contains(err.Error(), "not connected") {
 		t.Errorf("got %v", err)
 	}
+}
+
+// isRunning reports whether a goroutine with the test's name as its label is inside a function. Goroutines inherit
+// labels, which tells the daemons of this test from those of parallel tests.
+func isRunning(t *testing.T, function string) bool {
+	t.Helper()
+	var b strings.Builder
+	if err := pprof.Lookup("goroutine").WriteTo(&b, 1); err != nil {
+		t.Fatal(err)
+	}
+	for stack := range strings.SplitSeq(b.String(), "\n\n") {
+		if strings.Contains(stack, `"`+t.Name()+`"`) && strings.Contains(stack, function) {
+			return true
+		}
+	}
+	return false
 }
 
 // Without a cluster key, any host can send datagrams to the daemons. So they take no commands from each other.
