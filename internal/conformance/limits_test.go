@@ -5,6 +5,7 @@ package conformance
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"net/netip"
 	"testing"
 	"time"
@@ -28,7 +29,7 @@ func everyWay(t *testing.T, s *server, f func(c *conversation)) {
 // code, and delay no other client.
 func TestDeadlines(t *testing.T) {
 	s := start(t, "hasty", func(_ *host.Config, nc *node.Config) {
-		nc.Session.ConnectTimeout, nc.Session.AuthTimeout = 100*time.Millisecond, 100*time.Millisecond
+		nc.Session.ConnectTimeout, nc.Session.AuthTimeout = hastyTimeout, hastyTimeout
 	})
 	everyWay(t, s, func(c *conversation) {
 		rows := []struct {
@@ -45,22 +46,59 @@ func TestDeadlines(t *testing.T) {
 		}
 		var waiting []*peer // all at the same time
 		for _, x := range rows {
-			p := c.dial(x.what)
-			p.send(x.say)
-			waiting = append(waiting, p)
+			waiting = append(waiting, c.dialInTime(x.what, func(p *peer) { p.send(x.say) }))
 		}
 		for i, p := range waiting {
 			p.want("its answer", rows[i].hear)
 			p.wantEnd()
 		}
 		// The names are free again, and an accepted client has no time limit.
-		a := c.open("a")
+		a := c.openInTime("a")
 		a.send(a.message(fifo, "half").bytes()[:50])
-		time.Sleep(150 * time.Millisecond)
+		time.Sleep(hastyTimeout * 3 / 2)
 		a.send(a.message(fifo, "half").bytes()[50:])
 		a.nothing()
-		c.open("b").nothing()
+		c.openInTime("b").nothing()
 	})
+}
+
+// hastyTimeout is the handshake timeout of the daemon in TestDeadlines.
+const hastyTimeout = 100 * time.Millisecond
+
+// dialInTime connects and calls talk. If that takes hastyTimeout or longer, the machine has stalled and the daemon may
+// have timed out. Then dialInTime starts again with a new connection.
+func (c *conversation) dialInTime(what string, talk func(*peer)) *peer {
+	c.Helper()
+	for end := time.Now().Add(patience); time.Now().Before(end); {
+		began := time.Now()
+		p := c.dial(what)
+		if talk(p); time.Since(began) < hastyTimeout {
+			return p
+		}
+		_ = p.conn.(interface{ CloseWrite() error }).CloseWrite() // fails if the daemon has closed
+		_, _ = io.Copy(io.Discard, p.conn)                        // until the daemon closes, which frees the name
+	}
+	c.Fatalf("%s: no attempt took less than %v", what, hastyTimeout)
+	return nil
+}
+
+// openInTime is like open, and checks the daemon's answers in the first handshake without a stall.
+func (c *conversation) openInTime(s string) *peer {
+	c.Helper()
+	var got []byte
+	methods, accepted := list("NULL"), accept(c.private(s))
+	p := c.dialInTime(s, func(p *peer) {
+		p.send(connect(c.user(s), 1))
+		first, _ := p.read(len(methods)) // after an error, bytes are missing
+		p.send(choice("NULL"))
+		second, _ := p.read(len(accepted))
+		got = slicesJoin(first, second)
+	})
+	if want := slicesJoin(methods, accepted); !bytes.Equal(got, want) {
+		c.Fatalf("%s wants the list and acceptance\n%s", s, differ(got, want))
+	}
+	p.me = c.private(s)
+	return p
 }
 
 // TestSilentClientsDelayNobody: client-protocol 1.4; features G14, W24. The daemon of this test would wait for silent
