@@ -81,6 +81,7 @@ func testLatest(t *testing.T, daemons []*daemon.Daemon, address func(i int) stri
 			t.Fatal(err)
 		}
 	}
+	// The lease must end within this time. A slow machine only adds time, and cannot renew the lease.
 	soon, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 	defer cancel()
 	for soon.Err() == nil { // until the lease has ended
