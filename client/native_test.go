@@ -339,3 +339,20 @@ func TestRoamer(t *testing.T) {
 		t.Errorf("behind Close: %v", err)
 	}
 }
+
+// TestWithPing: the session has the requested interval of pings, within the daemon's limits.
+func TestWithPing(t *testing.T) {
+	_, addrs := cluster(t, 1)
+	for i, row := range []struct{ asked, want time.Duration }{
+		{2500 * time.Millisecond, 2500 * time.Millisecond},
+		{time.Millisecond, time.Second},
+		{2 * time.Hour, time.Hour},
+		{0, 0},
+		{-time.Second, 0},
+	} {
+		c := dialDaemon(t, "evensong://"+addrs[0], fmt.Sprint("c", i), client.WithPing(row.asked))
+		if s, ok := c.Session(); !ok || s.Ping != row.want {
+			t.Errorf("WithPing(%v): interval %v, %v, want %v", row.asked, s.Ping, ok, row.want)
+		}
+	}
+}
