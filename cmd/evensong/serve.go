@@ -339,7 +339,7 @@ func giveUpRights(c *config.Config, h *setup.Config, events *eventlog.Log, log *
 	}
 	return func(sockets []string) error {
 		uid, gid := rights.IDs()
-		extras := []error{events.Own(uid, gid)}
+		extras := []error{events.Chown(uid, gid)}
 		for _, path := range sockets {
 			extras = append(extras, rights.Give(path))
 		}

@@ -151,9 +151,9 @@ func (l *Log) Level() *slog.LevelVar { return &l.level }
 // Lost counts the lines that were dropped because the log was blocked.
 func (l *Log) Lost() uint64 { return l.lost.Load() }
 
-// Own changes the owner of the file, so that this user can open it again. Without a regular file it does nothing:
+// Chown changes the owner of the file, so that this user can open it again. Without a regular file it does nothing:
 // devices belong to the system.
-func (l *Log) Own(uid, gid int) error {
+func (l *Log) Chown(uid, gid int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.file == nil {
