@@ -426,7 +426,7 @@ func newLinkSendCommand() *cobra.Command {
 	f.IntVar(&s.Bytes, "size", link.DefaultBytes, "packet size in `BYTES`, "+strconv.Itoa(link.MinBytes)+" to "+strconv.Itoa(link.MaxBytes))
 	f.StringVarP(&output, "output", "o", "table", "output `FORMAT`: table or json")
 	zeroIsFine(cmd, "interval")
-	ownBounds(cmd, "port", "size", "count")
+	useCustomBounds(cmd, "port", "size", "count")
 	for _, name := range []string{"to", "from", "port", "burst", "interval", "count", "size"} {
 		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
 	}
@@ -497,7 +497,7 @@ Exit status: 0 all packets arrived, 1 packets lost or damaged, or none arrived, 
 	f.DurationVar(&r.Idle, "idle", 3*time.Second, "stop after this `DURATION` without a packet")
 	f.DurationVar(&timeout, "timeout", 0, "stop after this `DURATION` (default: no limit)")
 	f.StringVarP(&output, "output", "o", "table", "output `FORMAT`: table or json")
-	ownBounds(cmd, "port")
+	useCustomBounds(cmd, "port")
 	for _, name := range []string{"address", "interface", "port", "idle", "timeout"} {
 		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
 	}

@@ -87,7 +87,7 @@ the daemon takes a free one, and prints it. The data is in a temporary directory
 	}
 	cmd.Flags().DurationVar(&seconds, "for", 0, "stop after this `DURATION` (default: run until Ctrl-C)")
 	cmd.Flags().IntVar(&o.Port, "port", 0, "TCP `PORT` of the first daemon (default: 4803, or a free port if 4803 is taken)")
-	ownBounds(cmd, "port")
+	useCustomBounds(cmd, "port")
 	return cmd
 }
 

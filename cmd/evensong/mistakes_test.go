@@ -131,7 +131,7 @@ func TestNegative(t *testing.T) {
 			switch a := f.Annotations[boundsKey]; {
 			case f.Value.Type() == "duration":
 				value = "-1ms"
-			case f.Value.Type() != "int" || a != nil && a[0] == own:
+			case f.Value.Type() != "int" || a != nil && a[0] == customBounds:
 				return
 			}
 			if err := f.Value.Set(value); err != nil {

@@ -157,7 +157,7 @@ Dangerous: the daemons need DangerousMonitor in their configuration.`,
 	cmd.Flags().IntVar(&window, "window", 0, "maximum number of `PACKETS` that all daemons together send in a token round")
 	cmd.Flags().IntVar(&personal, "personal-window", 0, "maximum number of `PACKETS` that one daemon sends in a token round")
 	cmd.Flags().IntVar(&accelerated, "accelerated-window", 0, "maximum number of `PACKETS` that one daemon sends after passing the token on")
-	ownBounds(cmd, "window", "personal-window", "accelerated-window")
+	useCustomBounds(cmd, "window", "personal-window", "accelerated-window")
 	f.bindAll(cmd, "ask all reachable daemons")
 	return cmd
 }

@@ -15,20 +15,20 @@ import (
 )
 
 // These functions check numbers and durations in flags, for all commands: they must be positive. zeroIsFine marks a
-// flag that may be zero, ownBounds one with its own bounds.
+// flag that may be zero, useCustomBounds one whose command checks it.
 
 const (
-	boundsKey  = "evensong_bounds"
-	fromZero   = "from zero"
-	own        = "own"
-	exampleKey = "evensong_example"
+	boundsKey    = "evensong_bounds"
+	fromZero     = "from zero"
+	customBounds = "own"
+	exampleKey   = "evensong_example"
 )
 
 // zeroIsFine lets flags be zero.
 func zeroIsFine(cmd *cobra.Command, names ...string) { setBounds(cmd, fromZero, names) }
 
-// ownBounds leaves flags to their command.
-func ownBounds(cmd *cobra.Command, names ...string) { setBounds(cmd, own, names) }
+// useCustomBounds leaves flags to their command.
+func useCustomBounds(cmd *cobra.Command, names ...string) { setBounds(cmd, customBounds, names) }
 
 func setBounds(cmd *cobra.Command, bounds string, names []string) {
 	for _, name := range names {
@@ -90,7 +90,7 @@ func checkNumber(f *pflag.Flag) error {
 	default:
 		return nil
 	}
-	if sign > 0 || bounds == own || bounds == fromZero && sign == 0 {
+	if sign > 0 || bounds == customBounds || bounds == fromZero && sign == 0 {
 		return nil
 	}
 	if bounds == fromZero {

@@ -54,7 +54,7 @@ The command ends when the daemons have ordered the last message.
 	for _, name := range []string{"type", "repeat", "rate", "timeout"} {
 		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
 	}
-	ownBounds(cmd, "type")
+	useCustomBounds(cmd, "type")
 	session = bindSession(cmd, &p.Options, "")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var err error
