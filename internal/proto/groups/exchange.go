@@ -23,13 +23,13 @@ type exchange struct {
 
 // stream is the received part of one table set's state.
 type stream struct {
-	cover []uint16
-	own   bool     // it includes this daemon, which has that table: its parts are only compared
-	sum   tableSum // its digest; without digests, the sum of an own one's parts so far
-	next  uint32   // part expected
-	end   position // of the received parts
-	done  bool
-	parts [][]byte // the groups of a foreign one, as received
+	cover      []uint16
+	includesMe bool     // it includes this daemon, which has that table: its parts are only compared
+	sum        tableSum // its digest; without digests, the sum of its parts so far if includesMe
+	next       uint32   // part expected
+	end        position // of the received parts
+	done       bool
+	parts      [][]byte // the groups of a foreign one, as received
 }
 
 // tellAhead is how many parts of a state are under way at once. More would fill the memory with copies of the table.
@@ -233,7 +233,7 @@ func (m *Machine) streamOf(cover []uint16) *stream {
 			return nil
 		}
 	}
-	s := &stream{cover: cover, own: slices.Contains(cover, uint16(m.index[m.cfg.Me]))}
+	s := &stream{cover: cover, includesMe: slices.Contains(cover, uint16(m.index[m.cfg.Me]))}
 	m.ex.streams = slices.Insert(m.ex.streams, i, s)
 	return s
 }
@@ -254,7 +254,7 @@ func (m *Machine) addSum(h *stateHead, fx *Effects) Drop {
 	if s == nil || len(m.ex.streams) == known {
 		return DropStatePart
 	}
-	if s.sum = t; s.own {
+	if s.sum = t; s.includesMe {
 		m.compare(s, fx)
 	}
 	if m.ex.sums -= len(s.cover); m.ex.sums > 0 {
@@ -263,7 +263,7 @@ func (m *Machine) addSum(h *stateHead, fx *Effects) Drop {
 	var own, teacher *stream
 	full := 0
 	for _, s := range m.ex.streams {
-		if s.own {
+		if s.includesMe {
 			own = s
 		}
 		if s.sum.groups > 0 {
@@ -333,7 +333,7 @@ func (m *Machine) addPart(h *stateHead, fx *Effects) Drop {
 	}
 	sum, name := s.sum, s.end.group.name
 	var visit func(g *groupEntry, x *memberEntry)
-	if s.own && !digests {
+	if s.includesMe && !digests {
 		visit = func(g *groupEntry, x *memberEntry) {
 			if string(g.name) != string(name) {
 				name = g.name
@@ -349,7 +349,7 @@ func (m *Machine) addPart(h *stateHead, fx *Effects) Drop {
 	}
 	s.sum, s.end = sum, end.keep()
 	s.next++
-	if !s.own && len(h.rest) > 0 {
+	if !s.includesMe && len(h.rest) > 0 {
 		s.parts = append(s.parts, slices.Clone(h.rest))
 	}
 	switch {
@@ -357,11 +357,11 @@ func (m *Machine) addPart(h *stateHead, fx *Effects) Drop {
 		// The other daemons have the table, and the changes since.
 		m.lesson, m.telling, m.peers = nil, nil, slices.Clone(m.conf.Members)
 	case h.last:
-		if m.finish(s); s.own && !digests {
+		if m.finish(s); s.includesMe && !digests {
 			m.compare(s, fx)
 		}
 	}
-	if t := m.telling; t != nil && s.own {
+	if t := m.telling; t != nil && s.includesMe {
 		t.away--
 		m.tell(fx)
 	}

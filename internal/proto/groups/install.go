@@ -45,7 +45,7 @@ func (m *Machine) beginInstall(fx *Effects) {
 		for _, d := range s.cover {
 			in.set[d] = i
 		}
-		if !s.own && len(s.parts) > 0 {
+		if !s.includesMe && len(s.parts) > 0 {
 			in.from = append(in.from, source{parts: s.parts})
 			in.from[len(in.from)-1].next()
 		}
