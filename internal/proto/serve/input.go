@@ -231,7 +231,8 @@ func (a *sessionSet) list() []uint64 {
 	return a.ids
 }
 
-func (a *sessionSet) own() {
+// unshare copies the IDs before a change, if list has returned them.
+func (a *sessionSet) unshare() {
 	if a.shared {
 		a.ids, a.shared = slices.Clone(a.ids), false
 	}
@@ -239,14 +240,14 @@ func (a *sessionSet) own() {
 
 func (a *sessionSet) add(id uint64) {
 	if i, found := slices.BinarySearch(a.ids, id); !found {
-		a.own()
+		a.unshare()
 		a.ids = slices.Insert(a.ids, i, id)
 	}
 }
 
 func (a *sessionSet) remove(id uint64) {
 	if i, found := slices.BinarySearch(a.ids, id); found {
-		a.own()
+		a.unshare()
 		a.ids = slices.Delete(a.ids, i, i+1)
 	}
 }
