@@ -14,14 +14,14 @@ import (
 // SessionStatus is the state of one client connection, for operators who look for slow clients. Times are those of the
 // machine's inputs.
 type SessionStatus struct {
-	ID      uint64
-	Name    string         // private name; during the handshake the known part, else empty
-	Peer    netip.AddrPort // invalid for a Unix socket
-	State   session.State
-	Dialect string        // its protocol, as session.Machine names it
-	Since   time.Duration // when it was accepted
-	TLS     bool          // through TLS
-	Cert    string        // the name in its certificate; empty: none
+	ID       uint64
+	Name     string         // private name; during the handshake the known part, else empty
+	Peer     netip.AddrPort // invalid for a Unix socket
+	State    session.State
+	Protocol string        // its protocol, as session.Machine names it
+	Since    time.Duration // when it was accepted
+	TLS      bool          // through TLS
+	Cert     string        // the name in its certificate; empty: none
 
 	// What waits for the client to read.
 	QueuedBytes    int
@@ -51,7 +51,7 @@ func (m *Machine) Sessions() []SessionStatus {
 
 func (m *Machine) sessionStatus(c *conn) SessionStatus {
 	s := SessionStatus{
-		ID: c.id, Name: c.session.Info().Private, Peer: c.peer, State: c.session.State(), Dialect: c.session.Dialect(), Since: c.since,
+		ID: c.id, Name: c.session.Info().Private, Peer: c.peer, State: c.session.State(), Protocol: c.session.Protocol(), Since: c.since,
 		QueuedBytes: c.queue.Bytes(), QueuedMessages: c.queue.Messages(), HighBytes: c.queue.High(), PinnedBytes: c.queue.Pinned(),
 		WrittenBytes: c.queue.Wrote(), Dropped: c.dropped, InputBytes: m.order.Queued(c.id), InputStalled: c.stalled,
 	}

@@ -47,9 +47,10 @@ type native struct {
 // Native reports whether the client uses the Evensong protocol. It is false until the first bytes have arrived.
 func (m *Machine) Native() bool { return m.native != nil }
 
-// Dialect returns the client's protocol and version: "original 4.4.0" for the Spread protocol, "own 1" for the Evensong
-// protocol. It is empty until the client has sent them. The admin interface shows these words, so they cannot change.
-func (m *Machine) Dialect() string {
+// Protocol returns the client's protocol and version: "original 4.4.0" for the Spread protocol, "own 1" for the
+// Evensong protocol. It is empty until the client has sent them. The admin interface shows these words, so they cannot
+// change.
+func (m *Machine) Protocol() string {
 	switch {
 	case m.native != nil && m.info.MessageLimit > 0:
 		return fmt.Sprintf("own %d", frame.NativeVersion)
