@@ -27,14 +27,14 @@ func (m *Machine) page(now time.Duration) replica.Page {
 	if m.data.fault != serve.NoFault {
 		return replica.Page{}
 	}
-	return m.replica.Page(now, uint64(m.order.Received()), uint64(m.order.HandedUp()))
+	return m.replica.Page(now, uint64(m.order.Received()), uint64(m.order.Delivered()))
 }
 
 // answerReads answers the latest reads for which the replica has all messages. If clients lack changes, package serve
 // sends these before the answer.
 func (m *Machine) answerReads(now time.Duration, fx *Effects) {
 	if m.replica.Reading() {
-		m.replica.HandleDelivered(uint64(m.order.HandedUp()), &m.rfx)
+		m.replica.HandleDelivered(uint64(m.order.Delivered()), &m.rfx)
 	}
 	if len(m.rfx.Reads) == 0 {
 		return

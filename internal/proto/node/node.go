@@ -402,7 +402,7 @@ func (m *Machine) Deliver(now time.Duration, fx *Effects) bool {
 		return false
 	}
 	for m.order.Deliver(&m.ofx) {
-		m.rise(now, fx)
+		m.handleOrderEffects(now, fx)
 	}
 	m.finish(now, fx)
 	return true
@@ -411,11 +411,11 @@ func (m *Machine) Deliver(now time.Duration, fx *Effects) bool {
 // finish passes events of the order upwards and their results downwards, until nothing is left or Deliver must
 // continue.
 func (m *Machine) finish(now time.Duration, fx *Effects) {
-	m.rise(now, fx)
+	m.handleOrderEffects(now, fx)
 	for m.wake && !m.order.More() {
 		m.wake = false
 		m.order.Kick(now, &m.ofx)
-		m.rise(now, fx)
+		m.handleOrderEffects(now, fx)
 	}
 	if !m.order.More() {
 		m.throttle()
@@ -438,8 +438,8 @@ func (m *Machine) unlist(fx *Effects) {
 	}
 }
 
-// rise takes the order's effects and passes its events through groups to the clients.
-func (m *Machine) rise(now time.Duration, fx *Effects) {
+// handleOrderEffects takes the order's effects and passes its events through groups to the clients.
+func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 	o := &m.ofx
 	for i := range o.Events {
 		e := &o.Events[i]

@@ -104,10 +104,8 @@ func (m *Machine) message(p *ring.Packet, index uint32, service evs.Service, pay
 	}
 }
 
-// Deliver delivers a portion of the messages that data and visits have made ready, and reports whether there were any.
-// The owner calls it until it returns false, each time when nothing refers to the events before. Only datagrams may
-// come in between. So an input that may have to send the token never waits for deliveries, of which there may be
-// hundreds. And a portion is still in the processor's caches when the layers above read it.
+// Deliver delivers one batch of ready messages and reports whether there were any. The owner consumes the events and
+// calls it again until it returns false. Only datagrams may come in between, so the token never waits for deliveries.
 func (m *Machine) Deliver(fx *Effects) bool {
 	if !m.more {
 		return false
@@ -129,8 +127,8 @@ func (m *Machine) Received() seq.Num {
 	return m.ring.ARU()
 }
 
-// HandedUp returns the position up to which the events have all messages.
-func (m *Machine) HandedUp() seq.Num { return m.cursor.pos }
+// Delivered returns the position up to which the events have all messages.
+func (m *Machine) Delivered() seq.Num { return m.cursor.pos }
 
 // deliverAll delivers all messages that are ready, before an event that must come after them.
 func (m *Machine) deliverAll(fx *Effects) {
@@ -148,7 +146,8 @@ func (m *Machine) deliver(c *cursor, stable seq.Num, fx *Effects) {
 	}
 }
 
-// portion is how many packets are prefetched, and then delivered, together: some 12 KB.
+// portion is how many packets are prefetched, and then delivered, together: some 12 KB. They are still in the
+// processor's caches when the layers above read them.
 const portion = 8
 
 // deliverSome is deliver for at most one portion. It reports whether nothing is left to deliver.

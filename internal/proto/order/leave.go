@@ -26,12 +26,12 @@ func (m *Machine) maybeLeave(now time.Duration, fx *Effects) {
 	if !m.leaving || m.stopped {
 		return
 	}
-	if !m.said {
+	if !m.leaveAnnounced {
 		idle := m.ring == nil || m.backlog.count == 0 && m.next == nil && m.ring.Phase() == ring.Operational && m.ring.Stable() >= m.lastMine
 		if !idle && now < m.leaveAt {
 			return
 		}
-		m.said = true
+		m.leaveAnnounced = true
 		if m.ring != nil && m.ring.Release() {
 			m.visit(now, m.ring, fx)
 		}

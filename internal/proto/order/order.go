@@ -76,20 +76,20 @@ type Machine struct {
 
 	more bool // there may be something to deliver: Deliver
 
-	leaving      bool
-	leaveAt      time.Duration // give up waiting
-	said         bool          // membership.Leave was called
-	stopped      bool
-	lastMine     seq.Num // position of my last packet in the current ring
-	sent         uint64  // messages originated, for the trace
-	token        packet.Token
-	foreignAt    time.Duration // last note about another cluster
-	partition    partition     // by an operator
-	join         packet.Join   // the last one read
-	rfx          ring.Effects
-	mfx          membership.Effects
-	now          time.Duration
-	originations []evs.Trace // of the visit under way
+	leaving        bool
+	leaveAt        time.Duration // give up waiting
+	leaveAnnounced bool          // membership.Leave was called
+	stopped        bool
+	lastMine       seq.Num // position of my last packet in the current ring
+	sent           uint64  // messages originated, for the trace
+	token          packet.Token
+	foreignAt      time.Duration // last note about another cluster
+	partition      partition     // by an operator
+	join           packet.Join   // the last one read
+	rfx            ring.Effects
+	mfx            membership.Effects
+	now            time.Duration
+	originations   []evs.Trace // of the visit under way
 }
 
 // New returns a machine that does nothing until Start. It reports everything that is wrong with cfg.
@@ -145,7 +145,7 @@ func (m *Machine) HandleDatagram(now time.Duration, from netip.AddrPort, b []byt
 	switch {
 	case err == packet.ErrCluster:
 		m.drop(DropPacket)
-		m.foreigner(now, from, fx)
+		m.noteForeignCluster(now, from, fx)
 		return
 	case err != nil:
 		m.drop(DropPacket)
@@ -203,13 +203,13 @@ func (m *Machine) HandleDatagram(now time.Duration, from netip.AddrPort, b []byt
 	m.finish(now, fx)
 }
 
-// foreignerNote is how often packets of other clusters are worth a note.
-const foreignerNote = 10 * time.Second
+// foreignNotePause is the shortest time between two notes about packets of other clusters.
+const foreignNotePause = 10 * time.Second
 
-// foreigner notes that a daemon of another cluster sends here. It may be a daemon of this cluster with a wrong
-// configuration.
-func (m *Machine) foreigner(now time.Duration, from netip.AddrPort, fx *Effects) {
-	if m.foreignAt != 0 && now-m.foreignAt < foreignerNote {
+// noteForeignCluster notes that a daemon of another cluster sends here. It may be a daemon of this cluster with
+// a wrong configuration.
+func (m *Machine) noteForeignCluster(now time.Duration, from netip.AddrPort, fx *Effects) {
+	if m.foreignAt != 0 && now-m.foreignAt < foreignNotePause {
 		return
 	}
 	m.foreignAt = max(now, 1)
@@ -369,7 +369,7 @@ func (m *Machine) Deadline() time.Duration {
 		}
 		add(r.Deadline())
 	}
-	if m.leaving && !m.said {
+	if m.leaving && !m.leaveAnnounced {
 		add(m.leaveAt)
 	}
 	if m.partition.on {

@@ -47,7 +47,7 @@ func (m *Machine) Throttle(on bool) {
 
 // Kick wakes the token for submitted messages if it rests.
 func (m *Machine) Kick(now time.Duration, fx *Effects) {
-	if m.ring == nil || m.said || m.backlog.Pending() == 0 {
+	if m.ring == nil || m.leaveAnnounced || m.backlog.Pending() == 0 {
 		return
 	}
 	m.now = now

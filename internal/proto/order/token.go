@@ -55,16 +55,19 @@ func (m *Machine) accepted(now time.Duration, r *ring.Machine, verdict ring.Verd
 	}
 }
 
+// maxRoundsAlone bounds the rounds of one visit. A ring with one member gets its token back at once, and would
+// otherwise keep other inputs waiting.
+const maxRoundsAlone = 8
+
 // visit lets ring r, which has the token, do its work. If the token stays, visit delivers the messages that are ready.
 // Otherwise, Deliver does.
 func (m *Machine) visit(now time.Duration, r *ring.Machine, fx *Effects) {
-	// A ring with one member gets its token back at once. After a few rounds, other inputs have their turn.
 	for round := 1; ; round++ {
 		var src ring.Source = m.backlog
 		switch {
 		case m.next != nil && r == m.next.ring:
 			src = &m.next.source
-		case m.said:
+		case m.leaveAnnounced:
 			src = &m.nothing
 		}
 		r.Visit(now, src, &m.rfx)
@@ -92,7 +95,7 @@ func (m *Machine) visit(now time.Duration, r *ring.Machine, fx *Effects) {
 				continue // a Safe message waits for the token to come round
 			}
 		}
-		if round == 8 || !r.Passing() || !m.pass(now, r, fx) {
+		if round == maxRoundsAlone || !r.Passing() || !m.pass(now, r, fx) {
 			return
 		}
 	}
@@ -113,7 +116,8 @@ func (m *Machine) pass(now time.Duration, r *ring.Machine, fx *Effects) bool {
 	return m.backlog.Pending() > 0 && r.Wake(now, &m.rfx)
 }
 
-// ringEffects takes over what ring r wants done.
+// ringEffects moves the sends of ring r to fx, and adds its counters to the statistics. It notes changes of reach and
+// path, and tells membership if the ring has failed.
 func (m *Machine) ringEffects(now time.Duration, r *ring.Machine, fx *Effects) {
 	e := &m.rfx
 	fx.Sends = append(fx.Sends, e.Sends...)
