@@ -27,7 +27,7 @@ type attempt struct {
 }
 
 func (m *Machine) commitTimeout(members int) time.Duration {
-	return m.patient(m.cfg.CommitTimeout + time.Duration(members)*m.cfg.TokenTimeout/25)
+	return m.stretchWait(m.cfg.CommitTimeout + time.Duration(members)*m.cfg.TokenTimeout/25)
 }
 
 // startCommit forms the ring of my proposal, as its representative (membership.md, Commit). The entries are order's to

@@ -48,7 +48,7 @@ func (m *Machine) beginGather(now time.Duration, expected set, trigger *row, fx 
 	}
 	m.limitAt = now + m.gatherWindow()
 	if m.hold {
-		m.limitAt = now + m.patient(m.scaled(m.cfg.StartHold))
+		m.limitAt = now + m.stretchWait(m.scaled(m.cfg.StartHold))
 	}
 	if trigger != nil {
 		m.widen(trigger)

@@ -158,8 +158,8 @@ func (m *Machine) keepPace(now time.Duration) {
 	}
 }
 
-// patient stretches the time to wait for other daemons.
-func (m *Machine) patient(d time.Duration) time.Duration {
+// stretchWait stretches the time to wait for other daemons.
+func (m *Machine) stretchWait(d time.Duration) time.Duration {
 	return stretch(d, m.pace.Slowest, m.cfg.TokenTimeout)
 }
 

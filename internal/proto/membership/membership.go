@@ -71,13 +71,13 @@ type Machine struct {
 	unstoredAt time.Duration // since when I am in no ring because my number is not stored; never: I am not
 	cause      Reason        // why the last configuration was left, as it seemed at first
 	causedBy   evs.ProcID    // and the daemon that caused it, if any
-	told       []Cause       // why it was left, as it turned out, for reports to operators
+	lastCauses []Cause       // why it was left, as it turned out, for reports to operators
 	deaf       set           // members suspected since the last configuration because they cannot receive
 	isolated   bool          // I am the failing member: alone in the next configuration
 	gatheredAt time.Duration // when the gather began
 	agreedAt   time.Duration // since when all agree and the Commit token is waited for; never: not agreed
 
-	said       verdict    // my verdict on my configuration
+	myVerdict  verdict    // my verdict on my configuration
 	votes      []Vote     // and those of the others; replaced, never changed
 	pastVoters [][]string // lists of voters that count besides the one of the configuration (primary.go)
 
@@ -122,7 +122,7 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 		return nil, err
 	}
 	cfg = cfg.WithDefaults()
-	cfg.own()
+	cfg.unshare()
 	me := &row{mine: true, unlistedAt: never, id: cfg.Me, rowAt: now, heardAt: now, spokeAt: now, admittedAt: never, version: 1}
 	return &Machine{
 		cfg: cfg, sealer: sealer, rnd: rnd, state: StateStarting,
@@ -142,7 +142,7 @@ func (m *Machine) Start(now time.Duration, fx *Effects) {
 		panic("membership: started twice")
 	}
 	m.known = after(m.known, 1)
-	m.cause, m.told = ReasonStart, []Cause{{Reason: ReasonStart}}
+	m.cause, m.lastCauses = ReasonStart, []Cause{{Reason: ReasonStart}}
 	m.unstoredAt = now
 	if m.claims() {
 		m.startClaim(now, fx)
@@ -206,7 +206,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	}
 	m.prevConf, m.prevRing = m.confSet, m.ring
 	gone := m.prevConf.minus(members)
-	m.told, m.deaf = m.causes(now, members), set{}
+	m.lastCauses, m.deaf = m.causes(now, members), set{}
 	m.ring, m.confSet, m.since = conf.ID.New, members, now
 	for _, s := range m.order {
 		r := m.rows[s]
@@ -234,7 +234,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 		// Earlier packets do not count: a merge needs news from after the change.
 		r.heardAt = never
 	}
-	fx.Notes = append(fx.Notes, Note{Kind: NoteInstalled, Ring: m.ring, Members: slices.Clone(conf.Members), Gone: m.ids(gone), Causes: m.told})
+	fx.Notes = append(fx.Notes, Note{Kind: NoteInstalled, Ring: m.ring, Members: slices.Clone(conf.Members), Gone: m.ids(gone), Causes: m.lastCauses})
 	m.entered(m.attempt.token.Entries, verdict{m.attempt.mine.Rule, m.attempt.mine.Vouches})
 	if m.ring.Seq > maxHeardRing && !m.toldHigh {
 		m.toldHigh = true
@@ -377,6 +377,8 @@ func (m *Machine) takeCensus(now time.Duration) {
 	m.forgetTheDead(now)
 }
 
+// scaled stretches an interval in proportion to the living daemons, once there are more than crowdAt. That bounds the
+// rate of packets that each daemon receives.
 func (m *Machine) scaled(d time.Duration) time.Duration {
 	return d * time.Duration(m.crowd) / crowdAt
 }
@@ -387,7 +389,9 @@ func (m *Machine) windowOf(r *row) time.Duration {
 }
 
 // gatherWindow is the same time for daemons that send Joins.
-func (m *Machine) gatherWindow() time.Duration { return m.patient(m.scaled(m.cfg.ConsensusTimeout)) }
+func (m *Machine) gatherWindow() time.Duration {
+	return m.stretchWait(m.scaled(m.cfg.ConsensusTimeout))
+}
 
 // jitter spreads d by a quarter to both sides, so that daemons do not fall into step.
 func (m *Machine) jitter(d time.Duration) time.Duration {

@@ -72,7 +72,7 @@ func (m *Machine) outOfReach(now time.Duration) (a, b int, found bool) {
 					break
 				}
 			}
-			if now-since > m.patient(m.scaled(m.cfg.ReachTimeout)) && !found {
+			if now-since > m.stretchWait(m.scaled(m.cfg.ReachTimeout)) && !found {
 				a, b, found = s, t, true
 			}
 			if len(next) < maxApart {

@@ -185,7 +185,7 @@ func primaryOf(entries []packet.CommitEntry) evs.Primary {
 // entered stores this daemon's verdict on the configuration just installed. It forgets lists by which no configuration
 // can become primary.
 func (m *Machine) entered(entries []packet.CommitEntry, said verdict) {
-	m.said, m.votes = said, nil
+	m.myVerdict, m.votes = said, nil
 	for i := range entries {
 		if e := &entries[i]; e.ID != m.cfg.Me {
 			m.votes = append(m.votes, Vote{Name: e.ID.Name, Rule: e.Rule != 0, SameList: e.Rule == said.rule, Vouches: e.Vouches})
@@ -202,10 +202,10 @@ func (m *Machine) entered(entries []packet.CommitEntry, said verdict) {
 // changedVerdict reports whether this daemon would judge its configuration differently than when it was formed.
 func (m *Machine) changedVerdict() bool {
 	if m.cfg.Voters == nil {
-		return m.said.rule != 0
+		return m.myVerdict.rule != 0
 	}
 	now := m.judge(m.ids(m.confSet))
-	return now.vouches != m.said.vouches || (now.rule == 0) != (m.said.rule == 0)
+	return now.vouches != m.myVerdict.vouches || (now.rule == 0) != (m.myVerdict.rule == 0)
 }
 
 // keepVoters remembers the list that another one replaces.

@@ -28,7 +28,7 @@ func (m *Machine) Reconfigure(now time.Duration, cfg Config, fx *Effects) {
 	ahead := cfg.StoreAhead
 	cfg = cfg.WithDefaults()
 	cfg.StoreAhead = ahead // here, zero means none, not the default
-	cfg.own()
+	cfg.unshare()
 	old := m.cfg
 	m.cfg = cfg
 	if !slices.Equal(cfg.Daemons, old.Daemons) {
@@ -63,8 +63,8 @@ func (m *Machine) Reconfigure(now time.Duration, cfg Config, fx *Effects) {
 	m.sendSoon(now, m.scaled(cfg.JoinInterval)/4, fx)
 }
 
-// own makes cfg's slices the machine's, and peer addresses comparable.
-func (c *Config) own() {
+// unshare copies the slices, so that the caller may change its own. It also makes peer addresses comparable.
+func (c *Config) unshare() {
 	c.Peers = slices.Clone(c.Peers)
 	for i, a := range c.Peers {
 		c.Peers[i] = unmap(a)

@@ -21,7 +21,7 @@ func (m *Machine) FeaturesOf(p evs.ProcID) evs.Features {
 func (m *Machine) RingSeq() uint64 { return m.known }
 
 // Causes say why the previous configuration ended. They must not be changed.
-func (m *Machine) Causes() []Cause { return m.told }
+func (m *Machine) Causes() []Cause { return m.lastCauses }
 
 // Name is the name of the daemon with this incarnation, if it is known.
 func (m *Machine) Name(inc evs.Incarnation) (string, bool) {

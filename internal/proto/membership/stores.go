@@ -117,8 +117,8 @@ func (m *Machine) afterStore(now time.Duration, fx *Effects) {
 			m.ring = evs.RingID{Seq: m.known, Rep: m.cfg.Me.Inc}
 			m.confSet.add(0)
 			m.since = now
-			m.said = m.judge([]evs.ProcID{m.cfg.Me})
-			alone := []packet.CommitEntry{{Rule: m.said.rule, Vouches: m.said.vouches}}
+			m.myVerdict = m.judge([]evs.ProcID{m.cfg.Me})
+			alone := []packet.CommitEntry{{Rule: m.myVerdict.rule, Vouches: m.myVerdict.vouches}}
 			fx.Steps = append(fx.Steps, Step{Kind: StepSingleton, Ring: m.ring, Primary: primaryOf(alone)})
 			m.hold = len(m.cfg.Peers) > 0
 			m.enterGather(now, ReasonStart, evs.ProcID{}, set{}, nil, fx)
