@@ -21,12 +21,12 @@ const (
 	// slotBytes is the size of a receive buffer. It holds one datagram or a run of them, and is a little larger than
 	// packet.MaxDatagram. Pages that small datagrams never touch stay unallocated.
 	slotBytes = 64 << 10
-	// leastLent is the number of used bytes from which the receiver of datagrams may keep the buffer. Otherwise it
+	// minLentBytes is the number of used bytes from which the receiver of datagrams may keep the buffer. Otherwise it
 	// copies them.
-	leastLent = slotBytes / 4
-	// mostOut limits the buffers that receivers keep. All daemons together send at most 1024 packets of 1472 bytes in a
-	// rotation, and packets are kept for up to three rotations: these are 69 buffers.
-	mostOut = 96
+	minLentBytes = slotBytes / 4
+	// maxLentBuffers limits the buffers that receivers keep. All daemons together send at most 1024 packets of 1472
+	// bytes in a rotation, and packets are kept for up to three rotations: these are 69 buffers.
+	maxLentBuffers = 96
 	// trimAfter is the number of receives after which unused buffers go.
 	trimAfter = 4096
 	// batchOut is the number of messages of one send call: usually all packets of a token visit. With segmentation, a
@@ -166,12 +166,12 @@ func (b *Batch) open(cfg Config) error {
 		index = ifi.Index
 	}
 	for _, g := range cfg.Groups {
-		own := len(b.fds)
+		firstGroupFD := len(b.fds)
 		if err := b.group(cfg, g, index); err != nil {
-			for _, fd := range b.fds[own:] {
+			for _, fd := range b.fds[firstGroupFD:] {
 				unix.Close(fd)
 			}
-			b.fds = b.fds[:own]
+			b.fds = b.fds[:firstGroupFD]
 			b.stats.groupError(err)
 			b.plan.without(g.Addr)
 		}

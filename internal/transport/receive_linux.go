@@ -15,7 +15,7 @@ import (
 func (b *Batch) Full() bool { return b.in.full }
 
 // Receive returns the datagrams that wait at socket i, at most a batch of slots, in the order of their arrival. It does
-// not wait. The result is borrowed until the next Receive, except for data kept through a Room.
+// not wait. The result is borrowed until the next Receive, unless the caller retains a datagram's Room buffer.
 func (b *Batch) Receive(i int) ([]Datagram, error) {
 	for j := range b.in.hdrs {
 		h := &b.in.hdrs[j]
@@ -38,7 +38,7 @@ func (b *Batch) Receive(i int) ([]Datagram, error) {
 		return nil, err
 	}
 	b.in.full, b.in.used = n == batchIn, n
-	lend := mostOut + batchIn - b.in.pool.Lent() // how many buffers
+	lend := maxLentBuffers + batchIn - b.in.pool.Lent() // how many buffers
 	out := b.in.out[:0]
 	var bytes, runs, inRuns uint64
 	for j := range n {
@@ -54,7 +54,7 @@ func (b *Batch) Receive(i int) ([]Datagram, error) {
 		bytes += uint64(h.n)
 		slot, end := b.in.rooms[j].Bytes, int(h.n)
 		var room *buf.Buffer
-		if end >= leastLent && lend > 0 {
+		if end >= minLentBytes && lend > 0 {
 			room = b.in.rooms[j]
 			lend--
 		}

@@ -31,18 +31,18 @@ func sendAndReceive(t *testing.T, a, b *Batch, sends []packet.Send) []Datagram {
 	return ds
 }
 
-// Kept parts of a run do not change during later receives. When mostOut slots are kept, the transport lends no more
-// until one of them is released, and then uses that one.
+// Kept parts of a run do not change during later receives. When maxLentBuffers slots are kept, the transport lends no
+// more until one of them is released, and then uses that one.
 func TestKeptSlots(t *testing.T) {
 	a, b := openSegment(t, "127.0.0.1:0"), openSegment(t, "127.0.0.1:0")
 	var kept []Datagram
-	for i := range mostOut + 20 {
+	for i := range maxLentBuffers + 20 {
 		ds := sendAndReceive(t, a, b, runOf(b, i, 20, 1472))
 		if len(ds) != 20 {
 			t.Fatalf("round %d: %d datagrams", i, len(ds))
 		}
 		for _, d := range ds {
-			if (d.Room != nil) != (i < mostOut) || d.Room != ds[0].Room {
+			if (d.Room != nil) != (i < maxLentBuffers) || d.Room != ds[0].Room {
 				t.Fatalf("round %d: room %v of a run in %v", i, d.Room, ds[0].Room)
 			}
 			if cap(d.Bytes) != 1472 || d.Bytes[0] != byte(i) {
@@ -59,8 +59,8 @@ func TestKeptSlots(t *testing.T) {
 			t.Errorf("what was kept in round %d has changed", i)
 		}
 	}
-	if b.in.pool.Lent()-batchIn != mostOut {
-		t.Errorf("%d slots are out, want %d", b.in.pool.Lent()-batchIn, mostOut)
+	if b.in.pool.Lent()-batchIn != maxLentBuffers {
+		t.Errorf("%d slots are out, want %d", b.in.pool.Lent()-batchIn, maxLentBuffers)
 	}
 	kept[7].Room.Release()
 	if d := sendAndReceive(t, a, b, runOf(b, 0, 20, 1472))[0]; d.Room == nil {
@@ -115,7 +115,7 @@ func TestSmallIsNotLent(t *testing.T) {
 	for _, r := range []struct {
 		n, size int
 		lent    bool
-	}{{1, 100, false}, {1, leastLent - 1, false}, {1, leastLent, true}, {1, packet.MaxDatagram, true}, {11, 1472, false}, {12, 1472, true}, {44, 1472, true}} {
+	}{{1, 100, false}, {1, minLentBytes - 1, false}, {1, minLentBytes, true}, {1, packet.MaxDatagram, true}, {11, 1472, false}, {12, 1472, true}, {44, 1472, true}} {
 		ds := sendAndReceive(t, a, b, runOf(b, 1, r.n, r.size))
 		if len(ds) != r.n || (ds[0].Room != nil) != r.lent {
 			t.Errorf("%d of %d bytes: %d datagrams, lent %v", r.n, r.size, len(ds), ds[0].Room != nil)

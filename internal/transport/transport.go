@@ -245,7 +245,7 @@ func (s *Stats) dropError(err error) {
 }
 
 // Datagram is one received packet. Bytes is borrowed and writable until the next receive of the same transport. If Room
-// is not nil, it is valid for as long as the receiving goroutine keeps Room; only that goroutine keeps and leaves it.
+// is not nil, it is the buffer that holds Bytes. The receiving goroutine, and no other, may retain it to keep Bytes.
 // The capacity of Bytes contains no other datagram's memory.
 type Datagram struct {
 	From  netip.AddrPort
