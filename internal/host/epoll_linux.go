@@ -264,9 +264,8 @@ func (l *epollLoop) watch(fd int, t target, events uint32) error {
 	return nil
 }
 
-// run implements loop. The loop forwards the token as soon as possible, and the process keeps its usual priority and
-// time slices: pacing the token, or changing the others, made latency worse at half of the maximum rate. So did
-// sleeping while the token is away, although that saves processor time.
+// run implements loop. It forwards the token as soon as possible, at the process's usual priority
+// (docs/decisions/0004-event-loop.md).
 func (l *epollLoop) run() error {
 	for l.begin(); ; {
 		l.settle()
