@@ -17,7 +17,7 @@ const (
 	tickTime = 250 * time.Millisecond
 	// patience is how many ticks a call waits while no call of the space gets an answer: 5 s.
 	patience = 20
-	// probeTicks without an answer make the space send its oldest operation again, and a ping.
+	// probeTicks without an answer make the space retransmit its oldest operation, and send a ping.
 	probeTicks = 4
 	// silentTicks without a frame make the space give up its session and connect to another daemon.
 	silentTicks = 12

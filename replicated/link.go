@@ -54,7 +54,7 @@ type link struct {
 	ticking  bool
 	timer    *time.Timer
 	progress int // tick of the last answer
-	resent   int // tick at which all operations were sent again
+	resent   int // tick at which all operations were retransmitted
 	again    bool
 	idle     int  // ticks in which the daemon could not serve the calls under way
 	moves    int  // times that the space has left such a daemon

@@ -130,7 +130,7 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 }
 
 // registerAgain begins with a new registration, because the daemons have dropped the old one. An operation that was
-// sent once did not take effect, and is sent again. Another one may have. The caller holds the lock.
+// sent once did not take effect, and is retransmitted. Another one may have. The caller holds the lock.
 func (s *Space) registerAgain() {
 	var again []*operation
 	for _, op := range s.sent {
@@ -218,8 +218,8 @@ func (s *Space) giveUp(op *operation, why error) {
 	}
 }
 
-// forget keeps only the number of an operation that was sent. If it is sent again, then as a cancellation: it must not
-// take effect much later. The caller holds the lock.
+// forget keeps only the number of an operation that was sent. If it is retransmitted, then as a cancellation: it must
+// not take effect much later. The caller holds the lock.
 func (s *Space) forget(op *operation) {
 	op.gaveUp = true
 	s.bytes -= op.size()

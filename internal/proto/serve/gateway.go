@@ -15,7 +15,7 @@ import (
 const (
 	// patience is how long a request waits until updates commit, and then again until its own update has.
 	patience = 5 * time.Second
-	// resendTime without progress makes the gateway send its oldest updates again, resendBytes of them. Each further
+	// resendTime without progress makes the gateway retransmit its oldest updates, resendBytes of them. Each further
 	// time doubles it, at most maxResends times: while the disks of most voters are full, repeated updates only make
 	// the log longer.
 	resendTime  = time.Second
@@ -256,7 +256,7 @@ func (g *Gateway) settle(now time.Duration, seen bool, fx *Effects) {
 func (g *Gateway) oldest() uint64 { return g.number - uint64(len(g.open)) + 1 }
 
 // unregistered handles the end of the registration. The operations that were open then never take effect, so they are
-// sent again under another one. But if the gateway has missed updates, they may have taken effect before.
+// retransmitted under another one. But if the gateway has missed updates, they may have taken effect before.
 func (g *Gateway) unregistered(now time.Duration, seen bool, fx *Effects) {
 	var again []request
 	for i := range g.open {
@@ -386,7 +386,7 @@ func (g *Gateway) Advance(now time.Duration, fx *Effects) {
 	for i := g.given(); i < len(g.open) && g.open[i].until <= now; i++ {
 		g.finish(&g.open[i], Answer{Outcome: Unknown, Text: fmt.Sprintf("no majority has confirmed the change within %v, and it may have taken effect; read the value before you try again", patience)}, fx)
 		g.open[i].over = true
-		// The gateway only sends a cancellation again.
+		// The gateway retransmits only a cancellation.
 		g.open[i].Value, g.open[i].Bytes, g.open[i].If, g.open[i].Then = nil, nil, nil, nil
 	}
 	if g.status.Commits && g.underWay() && now >= g.moved+resendTime<<g.resends {
