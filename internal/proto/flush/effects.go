@@ -203,7 +203,7 @@ const (
 
 var dropTexts = [...]string{
 	DropNoRecord: "not a member of the group", DropNotInView: "the sender is not in the view", DropOtherView: "sent in another view",
-	DropMalformed: "malformed", DropNotMember: "an answer from a session that is no member", DropViewTwice: "duplicate view ID",
+	DropMalformed: "malformed", DropNotMember: "an answer from a session that is not a member", DropViewTwice: "duplicate view ID",
 	DropViewWithoutMe: "a view without this session", DropEarlyFull: "too many answers for unknown views",
 	DropEarlyOld: "answers for a view that never came", DropGivenUp: "the group was given up",
 }

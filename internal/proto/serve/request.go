@@ -39,7 +39,7 @@ const (
 	NotFound   = "not found"   // the key or counter does not exist
 	Conflict   = "conflict"    // the key has another version
 	Full       = "full"        // the space has no room
-	WrongKind  = "wrong kind"  // the object is no map, or no counter
+	WrongKind  = "wrong kind"  // the object is not a map, or not a counter
 	Frozen     = "frozen"      // the object takes no more operations
 	TooLarge   = "too large"   // the value does not fit into an answer
 	Refused    = "refused"     // the access rules do not permit it

@@ -39,7 +39,7 @@ func (c *cluster) dial(i int) client.DialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		k := slices.IndexFunc(c.addresses(), func(a string) bool { return a == address })
 		if k < 0 {
-			return nil, fmt.Errorf("%s is no daemon of this demo", address)
+			return nil, fmt.Errorf("%s is not a daemon of this demo", address)
 		}
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
 		if err != nil {
