@@ -181,14 +181,11 @@ func (m *Machine) deliverSome(c *cursor, stable seq.Num, fx *Effects) bool {
 	return true
 }
 
-// fetch prefetches the contents of the packets up to last, which exist, and the headers of the next portion. Packets
-// that waited after a gap have left the processor's caches. Without prefetch, each read would wait for memory.
+// fetch prefetches the contents of the packets up to last, which exist. Packets that waited after a gap have left the
+// processor's caches. Without prefetch, each read would wait for memory.
 func (c *cursor) fetch(last seq.Num) {
 	for n := c.pos + 1; n <= last; n++ {
 		prefetch.Read(c.r.Packet(n).Pieces())
-	}
-	for n := last + 1; n <= last+portion && n <= c.r.ARU(); n++ {
-		c.r.Packet(n).Fetch()
 	}
 }
 

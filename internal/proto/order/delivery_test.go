@@ -54,7 +54,7 @@ func give(t *testing.T, m *Machine, packets ...string) {
 			p.Buf = append(p.Buf, text...)
 		}
 		p.Describe(&packet.Data{Seq: seq.Num(n), Sender: uint16(sender), Count: uint64(count)})
-		if !m.ring.Give(p) {
+		if !m.ring.Give(&p) {
 			t.Fatalf("%q: not new", line)
 		}
 	}

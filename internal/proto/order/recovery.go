@@ -229,8 +229,8 @@ func (m *Machine) unwrap(b []byte, fx *Effects) {
 	p.Buf = append(p.Buf[:packet.DataOffset], pieces...)
 	p.Describe(&d)
 	packet.PutDataHeader(p.Buf, &d)
-	if !m.ring.Give(p) {
-		m.pool.Put(p)
+	if !m.ring.Give(&p) {
+		m.pool.Put(&p)
 		return
 	}
 	m.stats.Recovered++

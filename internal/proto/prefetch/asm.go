@@ -11,9 +11,6 @@ func Read(b []byte) {
 	}
 }
 
-// Line asks for the cache line that p is in, which will be read.
-func Line(p *byte) { read(p, 1) }
-
 // read prefetches the cache lines that begin at p, and 64 bytes further, up to n bytes after p.
 //
 //go:noescape

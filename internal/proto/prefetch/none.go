@@ -6,6 +6,3 @@ package prefetch
 
 // Read asks for b, which will be read.
 func Read([]byte) {}
-
-// Line asks for the cache line that p is in, which will be read.
-func Line(*byte) {}

@@ -5,11 +5,11 @@ package ring
 import (
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/packet"
-	"evensong/internal/proto/prefetch"
 	"evensong/internal/proto/seq"
 )
 
 // Packet is one packet that a ring holds. Buf is the whole datagram with its headers, ready for a retransmission.
+// Packets lie in the window by value, so that the ring reads them in the order of their addresses.
 type Packet struct {
 	Seq    seq.Num
 	Visit  uint64
@@ -21,9 +21,6 @@ type Packet struct {
 	in     *buf.Buffer // has Buf
 }
 
-// Fetch prefetches p itself, so that the address and length of its buffer can be read soon.
-func (p *Packet) Fetch() { prefetch.Line(&p.Filler) }
-
 // Pieces returns the well-formed pieces of the packet.
 func (p *Packet) Pieces() []byte { return p.Buf[packet.DataOffset : len(p.Buf)-int(p.Filler)] }
 
@@ -32,16 +29,12 @@ func (p *Packet) Describe(d *packet.Data) {
 	p.Seq, p.Visit, p.Count, p.Sender, p.Filler, p.Early = d.Seq, d.Visit, d.Count, d.Sender, d.Filler, false
 }
 
-// Pool lends packets. Effects of the present input may refer to a returned packet, so its buffer is released only by
-// Settle. A daemon has one Pool, and settles it at the start of every input.
+// Pool lends the memory of packets. Effects of the present input may refer to a returned packet, so its buffer is
+// released only by Settle. A daemon has one Pool, and settles it at the start of every input.
 type Pool struct {
-	memory *buf.Pool
-	free   []*Packet // without buffers
-	limbo  []*Packet
+	memory   *buf.Pool
+	returned []*buf.Buffer
 }
-
-// maxFree is the number of free packets that a Pool keeps.
-const maxFree = 4096
 
 // NewPool returns a pool that takes its buffers from memory. Nil means memory of its own.
 func NewPool(memory *buf.Pool) *Pool {
@@ -51,40 +44,26 @@ func NewPool(memory *buf.Pool) *Pool {
 	return &Pool{memory: memory}
 }
 
-// Get lends a packet with an empty buffer for at least n bytes.
-func (p *Pool) Get(n int) *Packet {
+// Get returns a packet with an empty buffer for at least n bytes.
+func (p *Pool) Get(n int) Packet {
 	b := p.memory.Get(n)
-	return p.packet(b, b.Bytes)
+	return Packet{Buf: b.Bytes, in: b}
 }
 
-// In lends a packet for datagram b, which stays in its buffer. Nothing is ever written behind b.
-func (p *Pool) In(room *buf.Buffer, b []byte) *Packet {
+// In returns a packet for datagram b, which stays in its buffer. Nothing is ever written behind b.
+func (p *Pool) In(room *buf.Buffer, b []byte) Packet {
 	room.Retain()
-	return p.packet(room, b[:len(b):len(b)])
+	return Packet{Buf: b[:len(b):len(b)], in: room}
 }
 
-func (p *Pool) packet(in *buf.Buffer, b []byte) *Packet {
-	k := len(p.free) - 1
-	if k < 0 {
-		return &Packet{Buf: b, in: in}
-	}
-	q := p.free[k]
-	p.free = p.free[:k]
-	q.Buf, q.in = b, in
-	return q
-}
+// Put returns the memory of a packet.
+func (p *Pool) Put(q *Packet) { p.returned = append(p.returned, q.in) }
 
-// Put returns a packet.
-func (p *Pool) Put(q *Packet) { p.limbo = append(p.limbo, q) }
-
-// Settle makes returned packets available again.
+// Settle releases the buffers of returned packets.
 func (p *Pool) Settle() {
-	for _, q := range p.limbo {
-		q.in.Release()
-		q.Buf, q.in = nil, nil
-		if len(p.free) < maxFree {
-			p.free = append(p.free, q)
-		}
+	for i, b := range p.returned {
+		b.Release()
+		p.returned[i] = nil
 	}
-	p.limbo = p.limbo[:0]
+	p.returned = p.returned[:0]
 }

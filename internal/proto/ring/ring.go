@@ -197,7 +197,7 @@ type Machine struct {
 	phase   Phase
 	noAccel bool
 
-	win    seq.Window[*Packet]
+	win    seq.Window[Packet]
 	count  uint64 // packets that this member originated in this ring
 	newest newest
 	line   line
@@ -265,11 +265,8 @@ func (m *Machine) Install() (seq.Num, bool) { return m.recovery.install, m.recov
 // the others.
 func (m *Machine) Promised() bool { return m.recovery.promised }
 
-// Packet is the packet at position n, or nil. It stays valid until Discard.
-func (m *Machine) Packet(n seq.Num) *Packet {
-	p, _ := m.win.Get(n)
-	return p
-}
+// Packet is the packet at position n, or nil. The pointer is valid until the ring stores or discards a packet.
+func (m *Machine) Packet(n seq.Num) *Packet { return m.win.At(n) }
 
 // Has reports whether the packet at position n has arrived. It may be discarded since.
 func (m *Machine) Has(n seq.Num) bool { return m.win.Has(n) }
@@ -286,11 +283,11 @@ func (m *Machine) Discard(n seq.Num) {
 // Drop gives all packets back. The machine must not be used afterwards.
 func (m *Machine) Drop() {
 	for n := m.win.Base() + 1; n <= m.win.High(); n++ {
-		if p, ok := m.win.Get(n); ok {
+		if p := m.win.At(n); p != nil {
 			m.pool.Put(p)
 		}
 	}
-	m.win = seq.Window[*Packet]{}
+	m.win = seq.Window[Packet]{}
 	m.phase = Lost
 }
 
@@ -300,7 +297,7 @@ func (m *Machine) Give(p *Packet) bool {
 	if p.Seq > m.win.Base()+storeSpan {
 		return false
 	}
-	return m.win.Put(p.Seq, p)
+	return m.win.Put(p.Seq, *p)
 }
 
 // Operational ends recovery: order has installed the configuration.
@@ -355,7 +352,7 @@ func (m *Machine) HandleData(now time.Duration, d *packet.Data, datagram []byte,
 	if d.Flags&packet.FlagAck != 0 {
 		m.owe(d)
 	}
-	var p *Packet
+	var p Packet
 	if room != nil {
 		p = m.pool.In(room, datagram)
 	} else {
@@ -363,7 +360,7 @@ func (m *Machine) HandleData(now time.Duration, d *packet.Data, datagram []byte,
 		p.Buf = append(p.Buf[:0], datagram...)
 	}
 	p.Describe(d)
-	m.store(p)
+	m.store(&p)
 	if m.rest.hurryAt != 0 && m.newest.sender != m.rest.asked {
 		m.rest.hurryAt = now // another member holds the token
 	}
@@ -375,7 +372,7 @@ func (m *Machine) HandleData(now time.Duration, d *packet.Data, datagram []byte,
 
 // store keeps a new packet.
 func (m *Machine) store(p *Packet) {
-	m.win.Put(p.Seq, p)
+	m.win.Put(p.Seq, *p)
 	if p.Seq > m.newest.seq {
 		m.newest.sender, m.newest.seq = int(p.Sender), p.Seq
 	}

@@ -104,14 +104,13 @@ func (m *Machine) fill(t *packet.Token, src Source, fx *Effects) (b batch) {
 	send := packet.Send{To: m.others, Kind: packet.KindData, Ring: m.path.ToGroup(), Single: m.path.Single()}
 	for b.units < allowed {
 		room := (allowed - b.units) * m.cfg.PacketBytes
-		p := m.originate(t, src, min(room, length), room > length)
-		if p == nil {
+		send.Bytes = m.originate(t, src, min(room, length), room > length)
+		if send.Bytes == nil {
 			break
 		}
-		b.units += m.units(len(p.Buf))
+		b.units += m.units(len(send.Bytes))
 		b.packets++
 		if m.n > 1 {
-			send.Bytes = p.Buf
 			fx.Sends = append(fx.Sends, send)
 		}
 	}
@@ -123,13 +122,13 @@ func (m *Machine) fill(t *packet.Token, src Source, fx *Effects) (b batch) {
 	return b
 }
 
-// originate fills the next packet, of at most room bytes, or returns nil if the source has nothing.
-func (m *Machine) originate(t *packet.Token, src Source, room int, more bool) *Packet {
+// originate fills the next packet, of at most room bytes, and returns its bytes; nil if the source has nothing.
+func (m *Machine) originate(t *packet.Token, src Source, room int, more bool) []byte {
 	p := m.pool.Get(room)
 	buf := p.Buf[:room]
 	n := src.Fill(t.Seq+1, buf[packet.DataOffset:], more)
 	if n == 0 {
-		m.pool.Put(p)
+		m.pool.Put(&p)
 		return nil
 	}
 	t.Seq++
@@ -138,12 +137,12 @@ func (m *Machine) originate(t *packet.Token, src Source, room int, more bool) *P
 	if len(p.Buf) <= m.cfg.PacketBytes && room > m.cfg.PacketBytes { // a short packet must not keep a large buffer
 		q := m.pool.Get(m.cfg.PacketBytes)
 		q.Buf = append(q.Buf[:0], p.Buf...)
-		m.pool.Put(p)
+		m.pool.Put(&p)
 		p = q
 	}
 	p.Describe(&packet.Data{Seq: t.Seq, Visit: m.accepted, Count: m.count, Sender: uint16(m.me)})
-	m.store(p)
-	return p
+	m.store(&p)
+	return p.Buf
 }
 
 // The token stays with a lone sender for Config.Linger, but no longer than an idle one in all. Meanwhile, the member

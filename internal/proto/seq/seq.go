@@ -55,13 +55,15 @@ func (w *Window[T]) Put(n Num, v T) bool {
 	return true
 }
 
-// Get returns the value at n, if stored.
-func (w *Window[T]) Get(n Num) (v T, ok bool) {
+// At returns the value at n, or nil. The pointer is valid until the next Put or Discard.
+func (w *Window[T]) At(n Num) *T {
 	if n <= w.base || n > w.high {
-		return v, false
+		return nil
 	}
-	s := &w.slots[w.index(n)]
-	return s.val, s.set
+	if s := &w.slots[w.index(n)]; s.set {
+		return &s.val
+	}
+	return nil
 }
 
 // Has reports whether position n is stored or was discarded, so that no packet is needed for it.
@@ -73,7 +75,7 @@ func (w *Window[T]) Has(n Num) bool {
 }
 
 // Discard removes everything up to n, which must not exceed the ARU. It passes each value to free, which may be nil.
-func (w *Window[T]) Discard(n Num, free func(T)) {
+func (w *Window[T]) Discard(n Num, free func(*T)) {
 	if n > w.aru {
 		panic("seq: discard above the all-received mark")
 	}
@@ -82,7 +84,7 @@ func (w *Window[T]) Discard(n Num, free func(T)) {
 		w.base++
 		s := &w.slots[w.index(w.base)]
 		if free != nil {
-			free(s.val)
+			free(&s.val)
 		}
 		s.set, s.val = false, zero
 		w.held--

@@ -47,15 +47,18 @@ func TestWindowAgainstNaive(t *testing.T) {
 				}
 			case 2:
 				n := o.base + Num(rnd.IntN(320))
-				got, ok := w.Get(n)
+				got, ok := 0, w.At(n) != nil
+				if ok {
+					got = *w.At(n)
+				}
 				want, wok := o.vals[n]
 				if ok != wok || got != want || w.Has(n) != o.has(n) {
-					t.Fatalf("seed %d step %d: Get(%d) = %d, %v; want %d, %v", seed, step, n, got, ok, want, wok)
+					t.Fatalf("seed %d step %d: At(%d) = %d, %v; want %d, %v", seed, step, n, got, ok, want, wok)
 				}
 			case 3:
 				upTo := o.base + Num(rnd.IntN(int(o.aru()-o.base)+1))
 				freed := 0
-				w.Discard(upTo, func(int) { freed++ })
+				w.Discard(upTo, func(*int) { freed++ })
 				for n := o.base + 1; n <= upTo; n++ {
 					delete(o.vals, n)
 					freed--
