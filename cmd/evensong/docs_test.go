@@ -32,6 +32,7 @@ import (
 	"evensong/daemon"
 	"evensong/docs"
 	"evensong/internal/testcert"
+	"evensong/internal/testport"
 	"evensong/internal/tidy/docscript"
 )
 
@@ -152,7 +153,7 @@ func runDocument(t *testing.T, blocks []docscript.Block) {
 			cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 			cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 			if b.Daemon {
-				cmd.Env = append(slices.Clip(env), "EVENSONG_BIND="+freePort(t), "EVENSONG_LISTEN=127.0.0.1:0",
+				cmd.Env = append(slices.Clip(env), "EVENSONG_BIND="+testport.Addr(t).String(), "EVENSONG_LISTEN=127.0.0.1:0",
 					"EVENSONG_UNIX_SOCKET=none", "EVENSONG_ADMIN_SOCKET=./admin")
 			}
 			if strings.HasPrefix(c.Text, "go run ") { // with the packages that the program above has, too
@@ -323,16 +324,6 @@ func freeNumber(t *testing.T) string {
 	}
 	t.Fatal("no free port")
 	return ""
-}
-
-// freePort returns a free address for datagrams. The system assigns such a port to other programs last.
-func freePort(t *testing.T) string {
-	c, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	return c.LocalAddr().String()
 }
 
 func judge(t *testing.T, c docscript.Command, err error, want int, out *output) {

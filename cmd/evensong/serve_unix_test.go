@@ -13,12 +13,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"evensong/internal/host"
+	"evensong/internal/testport"
 	"evensong/internal/testwait"
 )
 
@@ -118,7 +120,7 @@ func TestDevIntoHead(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "run")
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "evensong", "dev")
+	cmd := exec.CommandContext(ctx, "evensong", "dev", "--port", strconv.Itoa(testport.Reserve(t)))
 	cmd.Env = append(os.Environ(), envRuntimeDir+"="+dir)
 	out, err := cmd.StdoutPipe()
 	if err != nil {

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"evensong/internal/testport"
 )
 
 // openTerminal is a new terminal, from the side of its user and from the side of a program.
@@ -57,7 +59,7 @@ func TestDevKeys(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 		defer cancel()
-		cmd := exec.CommandContext(ctx, "evensong", "dev")
+		cmd := exec.CommandContext(ctx, "evensong", "dev", "--port", strconv.Itoa(testport.Reserve(t)))
 		cmd.Env = append(os.Environ(), "TERM=xterm", envRuntimeDir+"="+filepath.Join(t.TempDir(), "run"))
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = program, program, program
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}

@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,6 +22,7 @@ import (
 
 	"evensong/internal/check"
 	"evensong/internal/proto/evs"
+	"evensong/internal/testport"
 )
 
 // tokenTimeout is the default of the daemons, which all tests use.
@@ -88,32 +88,12 @@ func makeCluster(t *testing.T, daemons int, cabled bool) *cluster {
 	for i := range daemons {
 		d := &daemon{c: c, i: i, name: "d" + strconv.Itoa(i+1), port: 4803}
 		if !cabled {
-			d.port = freePort(t)
+			d.port = testport.Reserve(t)
 		}
 		c.daemons = append(c.daemons, d)
 	}
 	t.Cleanup(c.end)
 	return c
-}
-
-// freePort returns a free port of the loopback interface, for datagrams and connections.
-func freePort(t *testing.T) int {
-	t.Helper()
-	for range 20 {
-		l, err := net.Listen("tcp4", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		port := l.Addr().(*net.TCPAddr).Port
-		u, err := net.ListenPacket("udp4", "127.0.0.1:"+strconv.Itoa(port))
-		l.Close()
-		if err == nil {
-			u.Close()
-			return port
-		}
-	}
-	t.Fatal("no free port")
-	return 0
 }
 
 // end stops everything that runs.

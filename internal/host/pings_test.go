@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"evensong/internal/admin"
+	"evensong/internal/testport"
 )
 
 // All daemons measure their paths, with and without encryption. A daemon that does not run gives no answer.
@@ -21,7 +22,7 @@ func TestMeasurePaths(t *testing.T) {
 	for _, sealed := range []bool{false, true} {
 		t.Run(fmt.Sprint("sealed=", sealed), func(t *testing.T) {
 			t.Parallel()
-			addrs := []netip.AddrPort{freeAddr(t), freeAddr(t), freeAddr(t)}
+			addrs := []netip.AddrPort{testport.Addr(t), testport.Addr(t), testport.Addr(t)}
 			// A socket that only hears itself keeps other tests from the address of the daemon that does not run.
 			gone := net.UDPAddrFromAddrPort(addrs[2])
 			keep, err := net.DialUDP("udp4", gone, gone)

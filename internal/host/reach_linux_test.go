@@ -12,6 +12,7 @@ import (
 	"evensong/client"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/path"
+	"evensong/internal/testport"
 	"evensong/internal/testwait"
 )
 
@@ -30,7 +31,7 @@ func TestGroupAddress(t *testing.T) {
 	} {
 		t.Run(r.addr, func(t *testing.T) {
 			t.Parallel()
-			text := fmt.Sprintf("Spread_Segment %s:%d { a 127.0.0.1  b 127.0.0.2  c 127.0.0.3 }\n", r.addr, freeAddr(t).Port())
+			text := fmt.Sprintf("Spread_Segment %s:%d { a 127.0.0.1  b 127.0.0.2  c 127.0.0.3 }\n", r.addr, testport.Addr(t).Port())
 			var daemons []*filed
 			var conns []*client.Conn
 			for _, name := range []string{"a", "b", "c"} {

@@ -20,6 +20,7 @@ import (
 	"evensong/internal/host"
 	"evensong/internal/proto/node"
 	"evensong/internal/setup"
+	"evensong/internal/testport"
 	"evensong/internal/testwait"
 )
 
@@ -122,17 +123,6 @@ func (f *filed) until(members string) {
 	testwait.Until(f.t, func() bool { return f.members() == members }, "members ", members, "\n", f.log)
 }
 
-// freeAddr returns a free address of the loopback interface.
-func freeAddr(t *testing.T) netip.AddrPort {
-	t.Helper()
-	c, err := net.ListenPacket("udp4", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	return c.LocalAddr().(*net.UDPAddr).AddrPort()
-}
-
 // segment is a segment with one daemon.
 func segment(name string, a netip.AddrPort) string {
 	_, port, _ := strings.Cut(a.String(), ":")
@@ -142,7 +132,7 @@ func segment(name string, a netip.AddrPort) string {
 // Reload reads the file again. A valid file takes effect. An invalid file changes nothing and stops no client, and an
 // unchanged file does nothing.
 func TestReload(t *testing.T) {
-	addr, other := freeAddr(t), freeAddr(t)
+	addr, other := testport.Addr(t), testport.Addr(t)
 	me := segment("a", addr)
 	f := startFiled(t, "a", me+"Window = 100\nPersonalWindow = 50\n")
 	var installs uint64
@@ -214,7 +204,7 @@ func TestReload(t *testing.T) {
 // A daemon is added and another one removed by files alone, while those that stay stay together.
 func TestReloadAddsAndRemoves(t *testing.T) {
 	t.Parallel()
-	a, b, c := freeAddr(t), freeAddr(t), freeAddr(t)
+	a, b, c := testport.Addr(t), testport.Addr(t), testport.Addr(t)
 	timers := "TokenTimeout = 1000\n" // a ring that is lost because the machine is busy would be a configuration more
 	two := segment("a", a) + segment("b", b) + timers
 	three := segment("a", a) + segment("c", c) + segment("b", b) + timers
@@ -264,7 +254,7 @@ func TestReloadAddsAndRemoves(t *testing.T) {
 // A reload through the admin plane returns its changes, or all errors. The rights and the view of operators follow the
 // new file. Parts of the shell can refuse the reload, and are asked only if it concerns them.
 func TestReloadByOperator(t *testing.T) {
-	addr, other := freeAddr(t), freeAddr(t)
+	addr, other := testport.Addr(t), testport.Addr(t)
 	me := segment("a", addr)
 	var prepared, applied, discarded int
 	f := startFiled(t, "a", me, setup.Reloadable{Keys: []string{"EventTimeStamp"}, Prepare: func(c *config.Config) (apply, discard func(), err error) {
@@ -333,7 +323,7 @@ func TestReloadOfAccessFilesKeepsWindows(t *testing.T) {
 	if err := os.WriteFile(networks, []byte("local\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	addr := freeAddr(t)
+	addr := testport.Addr(t)
 	f := startFiled(t, "a", segment("a", addr)+"AllowedAuthMethods = IP\nAccessIPFile = \""+networks+"\"\n")
 	f.look(func(m *node.Machine) {
 		if err := m.SetWindows(time.Second, 200, 50, 0); err != nil {
@@ -365,7 +355,7 @@ func TestReloadOfAccessFilesKeepsWindows(t *testing.T) {
 // TestReloadPrimaryRule: the rule takes effect with the reload. A list with too many changes is refused, with the
 // remedy.
 func TestReloadPrimaryRule(t *testing.T) {
-	base := fmt.Sprintf("Spread_Segment unicast:%d { a 127.0.0.1 }\n", freeAddr(t).Port())
+	base := fmt.Sprintf("Spread_Segment unicast:%d { a 127.0.0.1 }\n", testport.Addr(t).Port())
 	f := startFiled(t, "a", base)
 	f.until("a")
 	status := func() string {

@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/node"
 	"evensong/internal/setup"
+	"evensong/internal/testport"
 )
 
 // lent is a machine that counts datagrams with a room.
@@ -41,7 +42,7 @@ func TestRooms(t *testing.T) {
 	for name, line := range map[string]string{"as they are": "", "sealed": keyLine(t, secretA)} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			text := fmt.Sprintf("Spread_Segment unicast:%d { a 127.0.0.1  b 127.0.0.2 }\nDatagramPath = segment\nTokenTimeout = 3000\n%s", freeAddr(t).Port(), line)
+			text := fmt.Sprintf("Spread_Segment unicast:%d { a 127.0.0.1  b 127.0.0.2 }\nDatagramPath = segment\nTokenTimeout = 3000\n%s", testport.Addr(t).Port(), line)
 			machines := make([]lent, 2)
 			var ds []*filed
 			for i, n := range []string{"a", "b"} {

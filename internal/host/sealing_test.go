@@ -24,6 +24,7 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/seal"
 	"evensong/internal/setup"
+	"evensong/internal/testport"
 	"evensong/internal/testwait"
 )
 
@@ -93,7 +94,7 @@ func exchange(t *testing.T, cs []*client.Conn, round string) {
 // file changes nothing.
 func TestSealedCluster(t *testing.T) {
 	t.Parallel()
-	addrs := []netip.AddrPort{freeAddr(t), freeAddr(t), freeAddr(t)}
+	addrs := []netip.AddrPort{testport.Addr(t), testport.Addr(t), testport.Addr(t)}
 	text := "TokenTimeout = 3000\n" // a test machine may be busy
 	names := []string{"a", "b", "c"}
 	for i, n := range names {
@@ -207,7 +208,7 @@ func TestKeysThatDiffer(t *testing.T) {
 		{"one key", keyLine(t, secretA), "", "ignoring unencrypted datagrams", "ignoring encrypted datagrams, because this daemon has no cluster key"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			addrA, addrB := freeAddr(t), freeAddr(t)
+			addrA, addrB := testport.Addr(t), testport.Addr(t)
 			text := segment("a", addrA) + segment("b", addrB) + "TokenTimeout = 50\n"
 			a, b := startFiled(t, "a", text+x.a), startFiled(t, "b", text+x.b)
 			said := func(f *filed, what, peer string) bool {
@@ -241,13 +242,13 @@ func ignored(f *filed) (n uint64) {
 // An outsider who reads all traffic and sends arbitrary datagrams learns nothing, and changes nothing. Recorded
 // datagrams only cause a hello. A daemon that has not been asked by its own cluster does not answer invented datagrams.
 func TestOutsider(t *testing.T) {
-	outside, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(freeAddr(t)))
+	outside, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(testport.Addr(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer outside.Close()
 	here := outside.LocalAddr().(*net.UDPAddr).AddrPort()
-	addrA, addrB := freeAddr(t), freeAddr(t)
+	addrA, addrB := testport.Addr(t), testport.Addr(t)
 	// The third daemon of the file is where the outsider listens.
 	text := segment("alpha-bravo", addrA) + segment("b", addrB) + segment("c", here) + "TokenTimeout = 100\n" + keyLine(t, secretA)
 	a := startFiled(t, "alpha-bravo", text)

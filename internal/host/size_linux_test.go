@@ -12,6 +12,7 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/path"
 	"evensong/internal/proto/ring"
+	"evensong/internal/testport"
 )
 
 // TestLargerPackets: three real daemons on loopback, which carries 64 KB in one piece. Under load their packets grow.
@@ -25,7 +26,7 @@ func TestLargerPackets(t *testing.T) {
 	}{{"segment", 6 * 1472}, {"batch", 22 * 1472}} {
 		t.Run(r.path, func(t *testing.T) {
 			t.Parallel()
-			text := fmt.Sprintf("Spread_Segment unicast:%d { a 127.0.0.1  b 127.0.0.2  c 127.0.0.3 }\nDatagramPath = %s\n", freeAddr(t).Port(), r.path)
+			text := fmt.Sprintf("Spread_Segment unicast:%d { a 127.0.0.1  b 127.0.0.2  c 127.0.0.3 }\nDatagramPath = %s\n", testport.Addr(t).Port(), r.path)
 			var daemons []*filed
 			for _, name := range []string{"a", "b", "c"} {
 				daemons = append(daemons, startFiled(t, name, text))

@@ -25,6 +25,7 @@ import (
 	"evensong/internal/host"
 	"evensong/internal/setup"
 	"evensong/internal/testcert"
+	"evensong/internal/testport"
 	"evensong/internal/testwait"
 )
 
@@ -204,7 +205,7 @@ func TestReloadOfTLS(t *testing.T) {
 	dir := t.TempDir()
 	first := ca.Sign(nil)
 	cert, key := first.Files(t, dir, "daemon")
-	me := segment("a", freeAddr(t))
+	me := segment("a", testport.Addr(t))
 	with := me + fmt.Sprintf("TLSCertificate = %q\nTLSKey = %q\n", cert, key)
 	f := startFiled(t, "a", with)
 	if log := f.log.String(); !strings.Contains(log, `msg="TLS is enabled for clients" certificate="certificate for localhost, `) {

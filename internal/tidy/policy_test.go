@@ -83,6 +83,7 @@ var policy = []struct{ name, dir, may string }{
 	{"testcert", "internal/testcert", ""},               // certificates for tests
 	{"testbrowser", "internal/testbrowser", ""},         // Chromium for tests of pages
 	{"testwait", "internal/testwait", ""},               // waits for conditions in tests
+	{"testport", "internal/testport", ""},               // reserves ports for tests
 	{"testseed", "internal/testseed", ""},               // chooses the seeds of random tests
 	{"testmutant", "internal/testmutant", ""},           // plants errors in the source of a package under test
 	{"testrelease", "internal/testrelease", ""},         // source of the release for tests

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/testport"
 )
 
 // end is a transport under test, with its way to receive.
@@ -239,15 +240,6 @@ func TestTakenAddress(t *testing.T) {
 	}
 }
 
-func freePort(t *testing.T) uint16 {
-	c, err := net.ListenPacket("udp4", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	return c.LocalAddr().(*net.UDPAddr).AddrPort().Port()
-}
-
 func TestGroups(t *testing.T) {
 	for _, tc := range []struct{ name, group, a, b, c, iface string }{
 		{"multicast IPv4", "239.11.22.33", "127.0.0.1", "127.0.0.2", "127.0.0.3", "lo"},
@@ -259,7 +251,7 @@ func TestGroups(t *testing.T) {
 					t.Skip("the loopback interface has another name here")
 				}
 				// One port for all: the addresses differ.
-				port := freePort(t)
+				port := testport.Addr(t).Port()
 				at := func(s string) netip.AddrPort { return netip.AddrPortFrom(netip.MustParseAddr(s), port) }
 				cfg := func(s string) Config {
 					return Config{Bind: at(s), Interface: tc.iface, Loop: true, Groups: []Group{{
@@ -297,7 +289,7 @@ func TestGroupAlone(t *testing.T) {
 			t.Skip("the loopback interface has another name here")
 		}
 		for _, bind := range []string{"0.0.0.0", "127.0.0.1"} {
-			port := freePort(t)
+			port := testport.Addr(t).Port()
 			group := netip.AddrPortFrom(netip.MustParseAddr("239.11.22.34"), port)
 			x, y := netip.MustParseAddrPort("127.0.0.2:1"), netip.MustParseAddrPort("127.0.0.3:1")
 			g := Group{Addr: group, Members: []netip.AddrPort{x, y}, Join: true}
@@ -326,7 +318,7 @@ func TestMulticastIPv6(t *testing.T) {
 		}
 		// Groups that mean another network on each interface, by a socket for all addresses and by one of its own.
 		for _, r := range []struct{ bind, group string }{{"::", "ff01::1234"}, {"::", "ff02::1234"}, {"::1", "ff01::1234"}, {"::1", "ff02::1234"}, {"::1", "ff05::1234"}} {
-			port := freePort(t)
+			port := testport.Addr(t).Port()
 			group := netip.AddrPortFrom(netip.MustParseAddr(r.group), port)
 			x, y := netip.MustParseAddrPort("[::1]:1"), netip.MustParseAddrPort("[::1]:2")
 			a := open(Config{Bind: netip.AddrPortFrom(netip.MustParseAddr(r.bind), port), Interface: "lo", Loop: true,
@@ -352,7 +344,7 @@ func TestGroupRefused(t *testing.T) {
 		if _, err := net.InterfaceByName("lo"); err != nil {
 			t.Skip("the loopback interface has another name here")
 		}
-		port := freePort(t)
+		port := testport.Addr(t).Port()
 		group := netip.AddrPortFrom(netip.MustParseAddr("127.255.255.255"), port)
 		taken, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(group)) // by a program that does not share it
 		if err != nil {
@@ -469,7 +461,7 @@ func TestMem(t *testing.T) {
 
 func TestSeveralAddresses(t *testing.T) {
 	forEachKind(t, func(t *testing.T, open func(Config) opened) {
-		port := freePort(t)
+		port := testport.Addr(t).Port()
 		at := func(s string) netip.AddrPort { return netip.AddrPortFrom(netip.MustParseAddr(s), port) }
 		a := open(Config{Bind: at("127.0.0.1"), Also: []netip.AddrPort{at("127.0.0.2"), at("127.0.0.3")}})
 		b := open(Config{Bind: at("127.0.0.4")})

@@ -14,6 +14,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -22,6 +23,7 @@ import (
 	"evensong/client"
 	"evensong/internal/admin"
 	"evensong/internal/testbrowser"
+	"evensong/internal/testport"
 )
 
 func TestMain(m *testing.M) { os.Exit(testbrowser.Main(m)) }
@@ -138,7 +140,7 @@ func TestPage(t *testing.T) {
 func TestDev(t *testing.T) {
 	t.Parallel()
 	b := testbrowser.Start(t)
-	dev := newCluster(t).command("dev")
+	dev := newCluster(t).command("dev", "--port", strconv.Itoa(testport.Reserve(t)))
 	in, err := dev.StdinPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -10,11 +10,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 
+	"evensong/internal/testport"
 	"evensong/internal/testwait"
 )
 
@@ -49,9 +49,9 @@ func newCluster(t *testing.T, names ...string) *cluster {
 	}
 	conf := "DangerousMonitor = true\nTokenTimeout = 3000\n" // a busy machine must not look like a failure
 	for _, name := range names {
-		conf += fmt.Sprintf("Spread_Segment unicast:%d { %s 127.0.0.1 }\n", freePort(t), name)
+		conf += fmt.Sprintf("Spread_Segment unicast:%d { %s 127.0.0.1 }\n", testport.Reserve(t), name)
 		c.daemons[name] = &daemon{
-			name: name, clients: fmt.Sprintf("127.0.0.1:%d", freePort(t)), page: fmt.Sprintf("127.0.0.1:%d", freePort(t)),
+			name: name, clients: fmt.Sprintf("127.0.0.1:%d", testport.Reserve(t)), page: fmt.Sprintf("127.0.0.1:%d", testport.Reserve(t)),
 		}
 	}
 	for file, text := range map[string]string{"conf": conf, "token": c.token + "\n"} {
@@ -63,24 +63,6 @@ func newCluster(t *testing.T, names ...string) *cluster {
 		c.start(name)
 	}
 	return c
-}
-
-// freePort returns an unused port.
-func freePort(t *testing.T) int {
-	t.Helper()
-	for {
-		l, err := net.Listen("tcp4", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		port := l.Addr().(*net.TCPAddr).Port
-		u, err := net.ListenPacket("udp4", "127.0.0.1:"+strconv.Itoa(port))
-		l.Close()
-		if err == nil {
-			u.Close()
-			return port
-		}
-	}
 }
 
 // command is the program, without variables that would change its behavior.

@@ -19,6 +19,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/testbrowser"
+	"evensong/internal/testport"
 )
 
 // TestMain lets several demos run at a time, because they mostly wait. Nothing keeps running after the last one.
@@ -50,12 +51,7 @@ func (o *output) Write(b []byte) (int, error) { // the printer serializes
 // The main purpose, as the README promises it: three daemons form a ring, the talkers' messages have one order, and a
 // program from outside joins. Nothing keeps running.
 func TestRun(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port := l.Addr().(*net.TCPAddr).Port
-	l.Close()
+	port := testport.Reserve(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	out := &output{port: make(chan string, 1)}
@@ -144,7 +140,7 @@ func (o *transcript) String() string {
 func open3(t *testing.T, restart time.Duration) *stage {
 	in, steps := io.Pipe()
 	s := &stage{t: t, steps: steps, heard: &transcript{}, done: make(chan error, 1)}
-	o := Options{RuntimeDir: t.TempDir(), Pause: 20 * time.Millisecond, Restart: restart, In: in}
+	o := Options{RuntimeDir: t.TempDir(), Port: testport.Reserve(t), Pause: 20 * time.Millisecond, Restart: restart, In: in}
 	go func() { s.done <- Run(t.Context(), o, s.heard) }()
 	return s
 }

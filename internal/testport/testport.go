@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package testport reserves ports of the loopback interface for tests. A port stays free while a test restarts its
+// daemon: other tests respect the reservation, also in other processes, and the system assigns only higher ports.
+package testport
+
+import (
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"testing"
+)
+
+// Ports come in blocks. A listener at the last port of a block reserves it.
+const (
+	lowest    = 20000
+	blocks    = 3000 // the last port is below 32768, where the range of Linux for outgoing connections begins
+	blockSize = 4
+)
+
+// Reserve returns the first of three consecutive ports that are free for TCP and UDP until the test ends.
+func Reserve(t testing.TB) int {
+	t.Helper()
+	var err error
+	for range 100 {
+		first := lowest + blockSize*rand.IntN(blocks)
+		var guard net.Listener
+		if guard, err = net.Listen("tcp4", loopback(first+blockSize-1).String()); err != nil {
+			continue
+		}
+		for port := first; port < first+blockSize-1 && err == nil; port++ {
+			err = probe(port)
+		}
+		if err == nil {
+			t.Cleanup(func() { guard.Close() })
+			return first
+		}
+		guard.Close()
+	}
+	t.Fatal("no free port: ", err)
+	return 0
+}
+
+// Addr returns a reserved port with the address 127.0.0.1.
+func Addr(t testing.TB) netip.AddrPort {
+	t.Helper()
+	return loopback(Reserve(t))
+}
+
+func loopback(port int) netip.AddrPort {
+	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(port))
+}
+
+// probe returns an error if another program uses the port.
+func probe(port int) error {
+	l, err := net.Listen("tcp4", loopback(port).String())
+	if err != nil {
+		return err
+	}
+	defer l.Close()
+	c, err := net.ListenPacket("udp4", loopback(port).String())
+	if err != nil {
+		return err
+	}
+	return c.Close()
+}
