@@ -4,6 +4,9 @@
 #include "mailbox.h"
 #include "socket.h"
 
+/* The most messages in the queue. Further senders wait for room. */
+enum { MAX_QUEUED = EV_MAX_PARTS };
+
 void ev_output_new_lock(struct ev_output *output) {
 	pthread_mutex_init(&output->lock, NULL);
 }
@@ -98,8 +101,10 @@ static bool is_busy(const struct ev_output *output) {
 static int send_behind_others(struct ev_mailbox *box, struct iovec *parts, int count) {
 	struct ev_output *output = &box->output;
 	int error = 0;
-	if (enqueue(output, parts, count)) {
-		for (unsigned long long own = output->queued; !error && output->sent < own;)
+	while (!error && output->queued - output->sent >= MAX_QUEUED)
+		error = advance_queue(box);
+	if (!error && enqueue(output, parts, count)) {
+		for (unsigned long long position = output->queued; !error && output->sent < position;)
 			error = advance_queue(box);
 		return error;
 	}

@@ -7,6 +7,7 @@
 #include <pthread.h>
 #include <setjmp.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -193,6 +194,47 @@ static void jump_out_of_waiting_multicast(void) {
 	EQUAL(SP_disconnect(shared), 0);
 }
 
+static atomic_int senders_started;
+
+static void *send_until_jump(void *unused) {
+	if (sigsetjmp(before_call, 1) == 0) {
+		atomic_fetch_add(&senders_started, 1);
+		SP_multicast(shared, FIFO_MESS, "x", 2, 1, "x");
+		CHECK(!"the socket is full");
+	}
+	return unused;
+}
+
+// Calls that time out by a jump leave at most 128 messages behind, however long the socket stays full.
+static void many_jumps_leave_few_messages(void) {
+	enum { SENDERS = 140 };
+	static char data[LONG];
+	const int small = 1 << 14;
+	int16 first = 1, last = 3;
+	pthread_t senders[SENDERS];
+	if (SIGNALS_ARE_LATE) return;
+	signal(SIGALRM, jump);
+	shared = fake_daemon();
+	setsockopt(shared, SOL_SOCKET, SO_SNDBUF, &small, sizeof small);
+	setsockopt(peer, SOL_SOCKET, SO_RCVBUF, &small, sizeof small);
+	pthread_t writer = start_thread(send_long, &first);
+	CHECK(is_ready(peer, 5000));
+	for (int i = 0; i < SENDERS; i++) EQUAL(pthread_create(&senders[i], NULL, send_until_jump, NULL), 0);
+	while (atomic_load(&senders_started) < SENDERS) sleep_for(1);
+	sleep_for(200); // until all wait
+	for (int i = 0; i < SENDERS; i++) {
+		pthread_kill(senders[i], SIGALRM);
+		pthread_join(senders[i], NULL);
+	}
+	pthread_t waiter = start_thread(send_long, &last);
+	EQUAL(read_sent(data, LONG), first);
+	for (int i = 0; i < 128; i++) EQUAL(read_sent(data, 1), 2);
+	EQUAL(read_sent(data, LONG), last);
+	pthread_join(writer, NULL);
+	pthread_join(waiter, NULL);
+	EQUAL(SP_disconnect(shared), 0);
+}
+
 static void *receive_one(void *unused) {
 	static struct message own;
 	EQUAL(SP_receive(shared, &own.service, own.sender, 400, &own.num_groups, own.groups, &own.type,
@@ -318,6 +360,7 @@ static void disconnect_loses_nothing(void) {
 
 const struct test mailbox_tests[] = {TEST(jump_out_of_receive), TEST(jump_out_of_multicast),
 	TEST(jump_out_of_half_a_message), TEST(jump_out_of_shared_multicast), TEST(jump_out_of_waiting_multicast),
+	TEST(many_jumps_leave_few_messages),
 	TEST(jump_out_of_waiting_receive), TEST(kill_wakes_receiver),
 	TEST(child_kills_its_copy), TEST(program_closes_the_socket), TEST(fork_after_close), TEST(fork_after_close_of_the_pipe),
 	TEST(disconnect_loses_nothing), {0}};
