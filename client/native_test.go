@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 
 	"evensong/client"
 	"evensong/daemon"
+	"evensong/internal/testport"
 )
 
 // cluster starts n daemons that form one ring. It returns them with their addresses for clients.
@@ -27,17 +27,8 @@ func cluster(t *testing.T, n int) ([]*daemon.Daemon, []string) {
 func clusterWith(t *testing.T, n int, set func(*daemon.Config)) ([]*daemon.Daemon, []string) {
 	t.Helper()
 	var peers []netip.AddrPort
-	var held []net.PacketConn
 	for range n {
-		c, err := net.ListenPacket("udp4", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		held = append(held, c)
-		peers = append(peers, c.LocalAddr().(*net.UDPAddr).AddrPort())
-	}
-	for _, c := range held {
-		c.Close()
+		peers = append(peers, testport.Addr(t))
 	}
 	var ds []*daemon.Daemon
 	var addrs []string

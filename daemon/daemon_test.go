@@ -19,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	"evensong/client"
+	"evensong/internal/testport"
 	"evensong/internal/testwait"
 )
 
@@ -35,13 +36,7 @@ func keyed(t *testing.T, n int, file string) []*Daemon {
 	t.Helper()
 	var peers []netip.AddrPort
 	for range n {
-		c, err := net.ListenPacket("udp4", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		peers = append(peers, c.LocalAddr().(*net.UDPAddr).AddrPort())
-		c.Close()
+		peers = append(peers, testport.Addr(t))
 	}
 	var ds []*Daemon
 	for i, p := range peers {

@@ -14,8 +14,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -99,7 +97,7 @@ func runDocument(t *testing.T, blocks []docscript.Block) {
 	for _, b := range blocks {
 		checkout = checkout || b.Checkout
 		for _, p := range b.Ports {
-			ports = append(ports, p, freeNumber(t))
+			ports = append(ports, p, strconv.Itoa(testport.Reserve(t)))
 		}
 	}
 	free := strings.NewReplacer(ports...)
@@ -302,28 +300,6 @@ func replaceAll(r *strings.Replacer, lines []string) []string {
 		lines[i] = r.Replace(lines[i])
 	}
 	return lines
-}
-
-// freeNumber returns a port that is free on loopback for datagrams and for connections. It stays free while other
-// programs ask the system for any port, because a document may use it minutes later. Systems assign such ports from
-// 32768 on.
-func freeNumber(t *testing.T) string {
-	for range 100 {
-		port := strconv.Itoa(10000 + rand.IntN(20000))
-		c, err := net.ListenPacket("udp", "127.0.0.1:"+port)
-		if err != nil {
-			continue
-		}
-		c.Close()
-		l, err := net.Listen("tcp", "127.0.0.1:"+port)
-		if err != nil {
-			continue
-		}
-		l.Close()
-		return port
-	}
-	t.Fatal("no free port")
-	return ""
 }
 
 func judge(t *testing.T, c docscript.Command, err error, want int, out *output) {

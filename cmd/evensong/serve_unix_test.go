@@ -27,12 +27,7 @@ import (
 // serveInside runs "evensong serve" in this process, on loopback, until cancel is called.
 func serveInside(t *testing.T, log io.Writer, args ...string) (cancel func(), ended <-chan error) {
 	t.Helper()
-	free, err := net.ListenPacket("udp4", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	bind := free.LocalAddr().String()
-	free.Close()
+	bind := testport.Addr(t).String()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() {
