@@ -97,7 +97,7 @@ func wordAt(f []string, i int) string {
 	return ""
 }
 
-// addClients is clients NAME@HOST ...
+// addClients runs the command: clients NAME@HOST ...
 func (s *script) addClients(f []string) error {
 	w := s.w
 	for _, x := range f[1:] {
@@ -113,7 +113,7 @@ func (s *script) addClients(f []string) error {
 	return nil
 }
 
-// setDisk is disk HOST STATE, or disk HOST slow DELAY.
+// setDisk runs the command: disk HOST STATE, or disk HOST slow DELAY.
 func (s *script) setDisk(f []string) error {
 	h, err := s.host(wordAt(f, 1))
 	if err != nil {
@@ -137,7 +137,7 @@ func (s *script) setDisk(f []string) error {
 	return nil
 }
 
-// partition is partition a b | c ...
+// partition runs the command: partition a b | c ...
 func (s *script) partition(f []string) error {
 	w := s.w
 	part := make([]int, len(w.hosts))
@@ -157,7 +157,7 @@ func (s *script) partition(f []string) error {
 	return nil
 }
 
-// setPaths is cut, mend, unheard or heard, followed by FROM>TO ...
+// setPaths runs the command: cut, mend, unheard or heard, followed by FROM>TO ...
 func (s *script) setPaths(f []string) error {
 	w := s.w
 	for _, x := range f[1:] {
@@ -181,7 +181,7 @@ func (s *script) setPaths(f []string) error {
 	return nil
 }
 
-// setWeather is weather KEY=PROBABILITY ...
+// setWeather runs the command: weather KEY=PROBABILITY ...
 func (s *script) setWeather(f []string) error {
 	w := s.w
 	w.net.now = w.net.base
@@ -272,7 +272,7 @@ func (s *script) daemons(f []string) error {
 	return nil
 }
 
-// edit is edit a b key=value ...
+// edit runs the command: edit a b key=value ...
 func (s *script) edit(f []string) error {
 	n := slices.IndexFunc(f, func(x string) bool { return strings.Contains(x, "=") })
 	if n < 0 {

@@ -12,7 +12,7 @@ import (
 )
 
 // A daemon stores a ring's number before it installs the ring (EVS-8). The Commit token cannot wait long for a disk, so
-// daemons write earlier: some numbers ahead of their own, and those of another daemon before they merge with it.
+// a daemon writes earlier. It stores some numbers ahead. Before a merge, it also stores the other daemon's number.
 
 // store makes m.known stable, with some numbers ahead, and continues when it is: at once if it already is.
 func (m *Machine) store(now time.Duration, fx *Effects) {
