@@ -23,6 +23,9 @@ import (
 //
 // A daemon with a list of daemons introduces itself only to listed ones. To others, it sends at most as many bytes as
 // they send.
+//
+// A daemon does not repeat the rows that only a stranger reports: they would make its Joins too long for some paths.
+// The choice of members does not need them, because the two daemons of each mutual pair answer each other.
 
 // maxCredit bounds the credit of an address, in bytes. An introduction has a few hundred.
 const maxCredit = 2048
@@ -35,6 +38,14 @@ func (m *Machine) arrived(r *row, from netip.AddrPort, j *packet.Join, slots []i
 	}
 	if i := slices.Index(slots, 0); i >= 0 && j.Procs[0].Heard.Has(i) {
 		r.answered = true
+	}
+	r.vouched = true
+	if r.answered || slices.Contains(m.cfg.Peers, from) {
+		for _, s := range slots {
+			if s > 0 {
+				m.rows[s].vouched = true
+			}
+		}
 	}
 	r.credit = min(r.credit+j.Length, maxCredit)
 	share := max(j.Length-len(j.Facts), 0) / len(j.Procs)
@@ -128,7 +139,7 @@ func (m *Machine) fresh(now time.Duration) []int {
 		r := m.rows[s]
 		// Rows of replaced incarnations stay at home: others learn of the new one from itself. A row without a version
 		// has no content yet.
-		if s != 0 && !r.dead && r.version > 0 && (pinned.has(s) || now-r.rowAt <= m.windowOf(r)) {
+		if s != 0 && !r.dead && r.version > 0 && (pinned.has(s) || r.vouched && now-r.rowAt <= m.windowOf(r)) {
 			// Only some 200 daemons with names of 255 bytes come near the bound. Other daemons send the rows that do
 			// not fit.
 			if room -= fixed + len(r.id.Name); room < 0 {

@@ -148,3 +148,20 @@ func TestAddressMustAnswer(t *testing.T) {
 		t.Errorf("%d bytes go there", got)
 	}
 }
+
+// A daemon does not repeat the list of a stranger. Its Joins would grow, and some paths drop long packets.
+func TestLiesAreNotRepeated(t *testing.T) {
+	c := settled(t, 1, 3)
+	j, length := lie(40, func(int) netip.AddrPort { return netip.MustParseAddrPort("10.99.0.1:7") }, true)
+	j.Length = length
+	d := c.nodes[0]
+	d.input(func(now time.Duration, fx *Effects) {
+		d.m.HandleJoin(now, netip.MustParseAddrPort("10.99.0.2:7"), false, j, fx)
+	})
+	c.Pass(500 * time.Millisecond)
+	for i, d := range c.nodes {
+		if n := len(d.m.fresh(d.local())); n > 4 {
+			t.Errorf("the Joins of d%02d name %d daemons, want at most the three members and the stranger", i, n)
+		}
+	}
+}

@@ -75,6 +75,7 @@ type row struct {
 	addr          netip.AddrPort
 	addrDirect    bool   // a packet came from addr; otherwise it is hearsay
 	answered      bool   // it has answered, so packets sent there arrive (addresses.go)
+	vouched       bool   // the row came from the daemon itself, or from an address that is configured or has answered
 	credit        int    // bytes that may go to addr although it has not answered
 	directVersion uint64 // newest version that came from the daemon itself
 	heardAt       time.Duration
