@@ -82,12 +82,14 @@ func TestReleasedDaemons(t *testing.T) {
 		}
 		return string(b)
 	}
-	packages := []string{"packet", "frame", "ring", "membership", "order", "groups", "access", "session", "node"}
-	var imports []string
+	packages := []string{"seq", "packet", "frame", "ring", "membership", "order", "groups", "access", "session", "node"}
+	var rewrites []string
 	for _, p := range packages {
-		imports = append(imports, `"evensong/internal/proto/`+p+`"`, `"evensong/internal/released/`+p+`"`)
+		rewrites = append(rewrites, `"evensong/internal/proto/`+p+`"`, `"evensong/internal/released/`+p+`"`)
 	}
-	imports = append(imports, `"evensong/internal/proto/prefetch"`, `"evensong/internal/released/prefetch"`)
+	rewrites = append(rewrites, `"evensong/internal/proto/prefetch"`, `"evensong/internal/released/prefetch"`)
+	// The release has its own window, but shares the type of positions with package evs.
+	rewrites = append(rewrites, "type Num uint64", "import shared \"evensong/internal/proto/seq\"\n\ntype Num = shared.Num")
 	add("internal/released/prefetch/none.go", "package prefetch\n\nfunc Read([]byte) {}\n\nfunc Write([]byte) {}\n\nfunc Line(*byte) {}\n")
 	for _, p := range packages {
 		files, err := filepath.Glob(filepath.Join(source, "internal", "proto", p, "*.go"))
@@ -95,7 +97,7 @@ func TestReleasedDaemons(t *testing.T) {
 			t.Fatalf("package %s of the release: %v", p, err)
 		}
 		for _, f := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
-			add("internal/released/"+p+"/"+filepath.Base(f), strings.NewReplacer(imports...).Replace(read(f)))
+			add("internal/released/"+p+"/"+filepath.Base(f), strings.NewReplacer(rewrites...).Replace(read(f)))
 		}
 	}
 	add("internal/sim/releasedmachine.go", read("testdata/released/machine.go.txt"))
