@@ -7,8 +7,7 @@ import "evensong/internal/proto/data"
 // Log is the replica of a daemon.
 type Log interface {
 	Data() uint64
-	Entry(position uint64) (update []byte, ok bool)
-	Begins(position uint64) (data uint64)
+	Update(position uint64) []byte
 }
 
 // log finds the places of calls.
@@ -42,21 +41,18 @@ func (l *log) Commit(r Log, position uint64) {
 		l.states[began] = s
 	}
 	switch {
-	case position < s.At():
+	case position < s.Index():
 		return // another daemon was faster
-	case position > s.At():
+	case position > s.Index():
 		panic("testlinear: entries are missing")
 	}
-	update, ok := r.Entry(position)
-	if name := r.Begins(position); name != 0 {
-		update, ok = data.AppendBegin(nil, name), true
-	}
-	if !ok {
+	update := r.Update(position)
+	if update == nil {
 		s.Skip()
 		return
 	}
 	a := s.Apply(update)
-	c := l.sent[operation{began, a.Client, a.Number}]
+	c := l.sent[operation{s.Began(), a.Client, a.Number}]
 	if c != nil && c.place == 0 && (a.Answer.Outcome == data.Done || a.Answer.Outcome == data.Conflict) {
 		l.places++
 		c.place = l.places

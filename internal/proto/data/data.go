@@ -13,6 +13,7 @@
 //	clients.go   the table of clients        snapshot.go, restore.go   the whole state as bytes
 //	sessions.go  entries of a session        read.go, view.go          reads of daemons and programs
 //	rules.go     versions of the rules       sum.go                    finds replicas that differ
+//	versions.go  versions follow the clock
 package data
 
 import (
@@ -121,6 +122,9 @@ type State struct {
 	names  keys[*space]
 	homes  map[uint64]*home
 
+	skipped uint64 // versions that belong to no update: see versions.go
+	gaps    []gap  // the last of them
+
 	unsummed cursor // the next part of the entries for the sum
 
 	changes []Change // of the last update
@@ -138,10 +142,10 @@ func New(began uint64) *State {
 	return &State{began: began, rules: 1, limit: DefaultBytes, room: SpaceBytes, table: newTable(), spaces: map[string]*space{}, homes: map[uint64]*home{}}
 }
 
-// Began returns the time when the data began, in microseconds.
+// Began returns the identity of the data for programs: a time in microseconds.
 func (s *State) Began() uint64 { return s.began }
 
-// At is the position after the last update applied.
+// At is the position after the last update applied, as programs count it: the version of that update.
 func (s *State) At() uint64 { return s.at }
 
 // Bytes is the size of all spaces, as the limits count it.
@@ -164,7 +168,7 @@ func (s *State) grow(sp *space, n int) bool {
 // Skip passes a position of the log that has no update.
 func (s *State) Skip() { s.advance() }
 
-// Apply applies the update at position At. Slices of the result refer to the state and the update. They must not be
+// Apply applies the update at position Index. Slices of the result refer to the state and the update. They must not be
 // changed, and are valid until the next update.
 func (s *State) Apply(update []byte) Applied {
 	if !s.Known() {
@@ -213,9 +217,11 @@ func (s *State) apply(u *update) Applied {
 	case verbLimit:
 		s.limit = int(min(u.id, math.MaxInt))
 		return Applied{}
-	case verbBegin: // others may have seen updates of the old clients that are not here
-		s.endSessions(func(*client) bool { return true })
-		s.began, s.table = u.id, newTable()
+	case verbBegin:
+		s.begin(u.id)
+		return Applied{}
+	case verbRaise:
+		s.raise(u.id)
 		return Applied{}
 	default:
 		return s.operate(u)

@@ -26,6 +26,9 @@ func Restore(pieces [][]byte) (*State, error) {
 		return s, nil
 	}
 	s.at, s.sum, s.limit = r.uvarint(), r.uvarint(), int(r.uvarint())
+	if s.rules >= 2 {
+		r.versions(s)
+	}
 	s.unsummed = cursor{r.string(), r.string(), r.string()}
 	for range r.count() {
 		s.homes[r.uvarint()] = &home{kept: r.uvarint()}

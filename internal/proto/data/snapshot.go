@@ -15,6 +15,9 @@ func (s *State) Snapshot() [][]byte {
 	w.uint64(s.at)
 	w.uint64(s.sum)
 	w.uint64(uint64(s.limit))
+	if s.rules >= 2 {
+		w.versions(s)
+	}
 	w.string(s.unsummed.space)
 	w.string(s.unsummed.object)
 	w.string(s.unsummed.key)

@@ -46,7 +46,8 @@ func (s *State) mix(words ...uint64) {
 
 // advance continues to the next position.
 func (s *State) advance() {
-	if s.at++; s.at%SumEvery == 0 {
+	s.at++
+	if s.Index()%SumEvery == 0 {
 		s.sumEntries()
 	}
 }

@@ -22,6 +22,7 @@ import (
 //	lost    verb 1 · home 8 · kept 8        all sessions of the home have ended, unless it was kept again
 //	rules   verb 1 · version 8              the updates that follow can need this version: see rules.go
 //	sum     verb 1 · daemon 8 · position 8 · sum 8      the state of the daemon had this sum: see sum.go
+//	raise   verb 1 · clock 8                versions catch up with the clock: see versions.go
 //	others  verb 1 · client 8 · number 8 · confirmed 8 · space · object · arguments
 //	        space, object: length 1, bytes
 //
@@ -56,6 +57,7 @@ const (
 	verbLost
 	verbRules
 	verbSum
+	verbRaise
 
 	verbInvalid verb = 255 // an operation whose arguments are malformed; never sent
 )
@@ -73,7 +75,7 @@ func (v verb) deletes() bool { return v == verbDelete || v == verbRemove || v ==
 
 type update struct {
 	verb          verb
-	id            uint64 // enter, begin; limit: bytes; attach, keep, lost: home; rules: version; sum: daemon
+	id            uint64 // enter, begin; limit: bytes; attach, keep, lost: home; rules: version; sum: daemon; raise: clock
 	client        uint64
 	number        uint64 // sum: the sum
 	confirmed     uint64 // the client has the answers up to this number
@@ -176,7 +178,7 @@ func appendKey(b []byte, key string) []byte {
 func parse(b []byte) (u update, err error) {
 	r := field.Reader{Rest: b}
 	switch u.verb = verb(r.Byte()); u.verb {
-	case verbEnter, verbLimit, verbBegin, verbRules:
+	case verbEnter, verbLimit, verbBegin, verbRules, verbRaise:
 		u.id = r.Uint64()
 	case verbLeave:
 		u.client = r.Uint64()

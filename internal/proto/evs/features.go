@@ -33,6 +33,9 @@ const (
 	FeatureAcks
 	// FeatureAdmin: the admin plane of the daemon answers other daemons.
 	FeatureAdmin
+	// FeatureDataChecks: replicas compare their logs before they join them, and do not count voters with a damaged
+	// disk. They know rules 2 of the replicated data.
+	FeatureDataChecks
 )
 
 // InPlace is not a feature. In a Join or probe it says that the sender is at the address that its configuration gives
@@ -51,7 +54,8 @@ const Kept Features = 1 << 13
 const Said = InPlace | Healed | Kept
 
 // AllFeatures are the features that a daemon of this version offers.
-const AllFeatures = FeatureGroupDigests | FeatureRingLimit | FeatureParts | FeatureOneName | FeatureData | FeatureAcks | FeatureAdmin
+const AllFeatures = FeatureGroupDigests | FeatureRingLimit | FeatureParts | FeatureOneName | FeatureData | FeatureAcks |
+	FeatureAdmin | FeatureDataChecks
 
 // features are the names and texts for operators, by bit.
 var features = [...]struct{ name, text string }{
@@ -62,6 +66,7 @@ var features = [...]struct{ name, text string }{
 	{"data", "the daemons keep replicated data"},
 	{"acks", "on an idle ring, a Safe message waits for one round trip instead of the token"},
 	{"admin", "operators can ask any daemon about all daemons"},
+	{"data-checks", "the daemons compare their logs of replicated data, and do not trust a damaged disk"},
 }
 
 // Has reports whether all features of g are in f.

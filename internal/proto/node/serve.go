@@ -256,19 +256,6 @@ func (m *Machine) handStatus() {
 	d.queue = append(d.queue, serve.Input{Kind: serve.InputStatus, Status: s, Data: began, Snapshot: state, Number: m.replica.Committed(), Limit: limit, Daemons: daemons})
 }
 
-// shorten asks for a snapshot when the log is half as long as the last one, and longer than the least length. A shorter
-// log would save memory, but disks would have to write snapshots more often.
-func (m *Machine) shorten() {
-	least := cmp.Or(m.cfg.DataLog, logBytes)
-	if old := m.replica.Snapshot(); old != nil {
-		least = max(least, old.Length/2)
-	}
-	if !m.data.asked && m.replica.Bytes() > least {
-		m.data.asked = true
-		m.data.queue = append(m.data.queue, serve.Input{Kind: serve.InputSnapshot})
-	}
-}
-
 // handEntries hands over committed entries, as many as may wait.
 func (m *Machine) handEntries() {
 	d := &m.data
@@ -276,13 +263,7 @@ func (m *Machine) handEntries() {
 		entries := make([][]byte, 0, min(m.replica.Committed()-d.next, handBytes/entryCost/2))
 		bytes := 0
 		for ; d.next < m.replica.Committed() && bytes < handBytes; d.next++ {
-			e, ok := m.replica.Entry(d.next)
-			if !ok {
-				e = nil
-				if began := m.replica.Begins(d.next); began != 0 {
-					e = data.AppendBegin(nil, began)
-				}
-			}
+			e := m.replica.Update(d.next)
 			entries = append(entries, e)
 			bytes += len(e) + entryCost
 		}

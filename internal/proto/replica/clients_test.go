@@ -59,11 +59,8 @@ func (w *world) apply(d int) {
 	j := w.judgeOf(m.data)
 	for s := dm.state; s.At() < m.Committed(); {
 		p := s.At()
-		u, ok := m.Entry(p)
-		if began := m.Begins(p); began != 0 {
-			u, ok = data.AppendBegin(nil, began), true
-		}
-		if !ok {
+		u := m.Update(p)
+		if u == nil {
 			s.Skip()
 		} else if a := s.Apply(u); p == uint64(len(j.sums)) && len(a.Changes) > 0 {
 			o := op{w.ids[row{m.data, a.Client}], a.Number}

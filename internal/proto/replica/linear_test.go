@@ -123,14 +123,7 @@ func (l *linear) serve(d int) *station {
 	}
 	var entries [][]byte
 	for ; s.next < m.Committed(); s.next++ {
-		e, ok := m.Entry(s.next)
-		if !ok {
-			e = nil
-		}
-		if began := m.Begins(s.next); began != 0 {
-			e = data.AppendBegin(nil, began)
-		}
-		entries = append(entries, e)
+		entries = append(entries, m.Update(s.next))
 	}
 	if entries != nil {
 		l.hand(d, serve.Input{Kind: serve.InputEntries, Entries: entries})

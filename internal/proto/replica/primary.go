@@ -216,7 +216,7 @@ func (m *Machine) adopt(fx *Effects) {
 	for p := next; p < m.waiting.length; p++ {
 		m.append(m.waiting.at(p))
 	}
-	m.waiting = log{}
+	m.waiting, m.health = log{}, Sound
 	m.votes, m.data, m.last, m.adopted = true, m.name, m.ring, true
 	if m.version++; loses {
 		m.replaced = m.version

@@ -3,11 +3,13 @@
 package replica
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"testing"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 )
 
@@ -107,7 +109,8 @@ func TestRecover(t *testing.T) {
 	r.order(d, &fx)
 	started(t, 3, c, d) // with the entry that begins the data
 	r.update(c)
-	if c.Data() != 5001 || c.Begins(2) != 5001 || c.Begins(0) != 1000 || c.Begins(1) != 0 {
+	begins := func(p, name uint64) bool { return bytes.Equal(c.Update(p), data.AppendBegin(nil, name)) }
+	if c.Data() != 5001 || !begins(2, 5001) || !begins(0, 1000) || string(c.Update(1)) != "x" {
 		t.Errorf("the data is %d", c.Data())
 	}
 

@@ -23,6 +23,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 )
 
@@ -44,6 +45,7 @@ type Machine struct {
 
 	// Memory. It lasts from one configuration to the next; see Memory.
 	votes    bool       // the replica has its memory, and votes
+	health   Health     // of the memory from the disk, until the replica adopts a log
 	data     uint64     // when the data began, in microseconds; it names them
 	last     evs.RingID // the newest primary whose updates the log has
 	log      log
@@ -85,6 +87,7 @@ func New(cfg Config, memory *Memory) *Machine {
 	if memory != nil {
 		m.leases[unknown] = cfg.Now + waitTime
 		m.votes, m.data, m.last, m.committed = true, memory.Data, memory.Last, memory.Committed
+		m.health = memory.Health
 		m.log, m.lists, m.snapshot = memory.log.clone(), slices.Clone(memory.lists), memory.snapshot
 	}
 	return m
@@ -95,6 +98,7 @@ type Memory struct {
 	Data      uint64     // when the data began, in microseconds; it names them
 	Last      evs.RingID // newest primary whose order the log has
 	Committed uint64     // entries before this position are committed
+	Health    Health     // the owner sets it after it has read the disk
 	log       log
 	lists     []List
 	snapshot  *Snapshot
@@ -106,7 +110,7 @@ func (m *Machine) Memory() (mem *Memory, version, length uint64) {
 	if !m.votes {
 		return nil, m.version, m.log.length
 	}
-	return &Memory{m.data, m.last, m.committed, m.log.clone(), slices.Clone(m.lists), m.snapshot}, m.version, m.log.length
+	return &Memory{m.data, m.last, m.committed, m.health, m.log.clone(), slices.Clone(m.lists), m.snapshot}, m.version, m.log.length
 }
 
 // AppendUpdate appends the payload of a message that carries an update. It must be sent as a Safe message.
@@ -258,12 +262,18 @@ func (m *Machine) Entry(p uint64) (update []byte, ok bool) {
 	return e[1:], kind(e[0]) == kindUpdate
 }
 
-// Begins is the name that the data has from a position on; zero if the entry there does not change it.
-func (m *Machine) Begins(p uint64) (data uint64) {
-	if e := m.log.at(p); kind(e[0]) == kindBegin {
-		_, data, _ = parseList(e)
+// Update returns the update that package data applies for the entry at a position; nil: there is none. The bytes stay
+// valid, and must not be changed.
+func (m *Machine) Update(p uint64) []byte {
+	switch e := m.log.at(p); kind(e[0]) {
+	case kindUpdate:
+		return e[1:]
+	case kindBegin:
+		_, name, _ := parseList(e)
+		return data.AppendBegin(nil, name)
+	default:
+		return nil
 	}
-	return data
 }
 
 // State is the progress of a replica in the present configuration.

@@ -19,6 +19,8 @@ type Snapshot struct {
 	List   List     // the voters there
 	State  [][]byte // opaque, in pieces; they never change
 	Length int      // of State
+
+	Lineage Lineage // of the entries that the snapshot replaces
 }
 
 func newSnapshot(at uint64, l List, state [][]byte) *Snapshot {

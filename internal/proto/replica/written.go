@@ -29,13 +29,36 @@ type Change struct {
 	From      uint64           // the log keeps the entries before this position,
 	Entries   iter.Seq[[]byte] // and continues with these, which have at least one byte each
 	Replaces  bool             // other data replaces updates. The owner must keep the old log, perhaps their only copy
+
+	// Whole: the change has the whole memory, and nothing on the disk counts after it. Data can be the same as before,
+	// with an earlier snapshot or none.
+	Whole bool
+	// Dropped has the updates that leave the log, and may be in no other one. The owner must keep them.
+	Dropped []Dropped
+	// Unconfirmed: the memory was Doubtful, and there is no other voter that could have the lost updates.
+	Unconfirmed bool
+}
+
+// Dropped is an update that has left the log.
+type Dropped struct {
+	Data, Position uint64
+	Update         []byte // in the encoding of package data
+}
+
+// Stored returns the mark of the memory that New was given. The owner calls it before the first input. If that memory
+// is Damaged, the mark stands for an empty disk.
+func (m *Machine) Stored() Mark {
+	if !m.votes || m.health == Damaged {
+		return Mark{}
+	}
+	return Mark{m.version, m.log.length, m.data, m.committed, m.base()}
 }
 
 // Since returns the change of the memory since a mark, and the mark of the present moment. The change is nil if nothing
 // needs to be written. Another goroutine may read the entries while the replica continues.
 func (m *Machine) Since(mark Mark) (*Change, Mark) {
 	now := Mark{m.version, m.log.length, m.data, m.committed, m.base()}
-	if !m.votes {
+	if !m.votes || m.health != Sound {
 		return nil, mark
 	}
 	from := mark.Length
@@ -55,7 +78,10 @@ func (m *Machine) Since(mark Mark) (*Change, Mark) {
 		return nil, now
 	}
 	from = max(from, m.base())
-	return &Change{m.data, m.last, m.committed, snapshot, from, m.log.from(from), m.replaced > mark.Version}, now
+	return &Change{
+		Data: m.data, Last: m.last, Committed: m.committed, Snapshot: snapshot, From: from, Entries: m.log.from(from),
+		Replaces: m.replaced > mark.Version, Whole: m.data != mark.data,
+	}, now
 }
 
 // from yields the entries from position p on. Another goroutine may read them, because the log never changes an entry.
@@ -86,7 +112,7 @@ var ErrChange = errors.New("replica: the change does not follow the stored data"
 // used.
 func (mem *Memory) Apply(c *Change) error {
 	m := Machine{data: c.Data}
-	if c.Data == mem.Data {
+	if c.Data == mem.Data && !c.Whole {
 		m.log, m.lists, m.snapshot = mem.log, mem.lists, mem.snapshot
 	}
 	if s := c.Snapshot; s != nil {
@@ -115,6 +141,6 @@ func (mem *Memory) Apply(c *Change) error {
 		}
 		m.append(e)
 	}
-	*mem = Memory{c.Data, c.Last, c.Committed, m.log, m.lists, m.snapshot}
+	*mem = Memory{c.Data, c.Last, c.Committed, Sound, m.log, m.lists, m.snapshot}
 	return nil
 }

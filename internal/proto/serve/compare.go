@@ -37,7 +37,7 @@ func (c *comparing) begin(daemons int) { c.daemons, c.sums, c.told = daemons, ni
 
 // look reports the sum of the state if it is time.
 func (c *comparing) look(m *Machine, fx *Effects) {
-	at := m.state.At()
+	at := m.state.Index()
 	if at%data.SumEvery != 0 || at <= m.limit.behind || !m.status.Commits {
 		return
 	}

@@ -211,7 +211,7 @@ func (g *Gateway) HandleEntries(now time.Duration, fx *Effects) {
 
 // canRead reports whether the state answers the oldest reads.
 func (g *Gateway) canRead() bool {
-	return len(g.reading) > 0 && g.question == 0 && g.state != nil && g.position <= g.state.At()
+	return len(g.reading) > 0 && g.question == 0 && g.state != nil && g.position <= g.state.Index()
 }
 
 // askAgain forgets the position for reads. Entries before it may be lost with the last configuration, or belong to

@@ -25,7 +25,7 @@ func (l *limiting) set(in *Input, fresh bool) {
 
 // propose sends the setting if the log has another one.
 func (l *limiting) propose(m *Machine, fx *Effects) {
-	if !l.open || l.proposed || !m.status.Commits || m.state == nil || m.state.At() < l.behind {
+	if !l.open || l.proposed || !m.status.Commits || m.state == nil || m.state.Index() < l.behind {
 		return
 	}
 	if l.open = uint64(m.state.Limit()) != l.setting; l.open {

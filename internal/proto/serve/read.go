@@ -61,7 +61,7 @@ func (m *Machine) takeFound(in *Input, fx *Effects) {
 // answerFound answers the reads whose positions the state has reached.
 func (m *Machine) answerFound() {
 	n := 0
-	for ; n < len(m.found) && m.state != nil && m.found[n].position <= m.state.At(); n++ {
+	for ; n < len(m.found) && m.state != nil && m.found[n].position <= m.state.Index(); n++ {
 		r := m.found[n]
 		r.session.reads--
 		m.enqueue(r.session, func(b []byte) []byte {

@@ -126,7 +126,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	case InputSnapshot:
 		fx.Snapshot = &Snapshot{}
 		if m.state != nil {
-			fx.Snapshot = &Snapshot{m.data, m.state.At(), m.state.Snapshot()}
+			fx.Snapshot = &Snapshot{m.data, m.state.Index(), m.state.Snapshot()}
 		}
 	default:
 		panic("serve: impossible input")
@@ -308,7 +308,7 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 		}
 		m.state = s
 		if again := s.Snapshot(); isSame(again, in.Snapshot) {
-			fx.Snapshot = &Snapshot{in.Data, s.At(), again}
+			fx.Snapshot = &Snapshot{in.Data, s.Index(), again}
 		}
 	case in.Data != 0:
 		m.state = data.New(in.Data)

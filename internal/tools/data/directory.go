@@ -45,11 +45,9 @@ func OpenDirectory(path string, stale bool) (*Directory, error) {
 			return nil, fail(user.ExitFailure, "%s: %w", files, err)
 		}
 	}
-	for at := state.At(); at < log.Len(); at++ {
-		if update, ok := log.Entry(at); ok {
+	for at := state.Index(); at < log.Len(); at++ {
+		if update := log.Update(at); update != nil {
 			state.Apply(update)
-		} else if began := log.Begins(at); began != 0 {
-			state.Apply(store.AppendBegin(nil, began))
 		} else {
 			state.Skip()
 		}
