@@ -14,12 +14,15 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/serve"
 	"evensong/internal/virtual"
 )
 
 const (
 	// diskTime is how long a write to disk takes.
 	diskTime = 200 * time.Microsecond
+	// applyTime bounds how long committed updates wait until the daemon applies them.
+	applyTime = 300 * time.Microsecond
 	// socketBytes of datagrams wait for a paused daemon. It loses the others, as with a kernel.
 	socketBytes = 208 << 10
 	// slicesAtOnce bounds the output that a daemon writes to a connection at once.
@@ -46,8 +49,10 @@ type daemon struct {
 	conns   map[uint64]*conn
 	outputs []uint64 // connections with bytes to write
 	fx      node.Effects
-	status  string // of the replicated data
-	told    string // likewise, the last one in the history
+	serve   *serve.Machine
+	handed  []serve.Input // that serve has not handled
+	status  string        // of the replicated data
+	told    string        // likewise, the last one in the history
 
 	// The disk.
 	ringSeq uint64
@@ -63,7 +68,7 @@ func (d *daemon) clock() time.Duration { return d.c.now() - d.born + 1 }
 func (d *daemon) start() {
 	c := d.c
 	d.life++
-	d.born, d.timerAt, d.mark, d.writing, d.status, d.told = c.now(), 0, replica.Mark{}, false, "", ""
+	d.born, d.timerAt, d.writing, d.status, d.told = c.now(), 0, false, "", ""
 	d.me = evs.ProcID{Rank: uint16(d.i), Name: d.name, Inc: evs.Incarnation(c.rnd.Uint64() | 1)}
 	d.conns = map[uint64]*conn{}
 	cfg := node.Config{
@@ -80,10 +85,8 @@ func (d *daemon) start() {
 	if err != nil {
 		panic("evensongtest: " + err.Error())
 	}
-	if d.memory != nil {
-		_, d.mark = n.Replica().Since(replica.Mark{})
-	}
-	d.node = n
+	d.node, d.mark = n, n.Replica().Stored()
+	d.serve, d.handed = serve.New(c.rnd.Uint64()), nil
 	d.fx.Reset()
 	n.Start(d.clock(), &d.fx)
 	d.perform()
@@ -188,6 +191,10 @@ func (d *daemon) perform() {
 				d.perform()
 			})
 		}
+		if len(d.handed) == 0 && len(fx.Data) > 0 {
+			d.after(time.Duration(d.c.rnd.Int64N(int64(applyTime))), d.apply)
+		}
+		d.handed = append(d.handed, fx.Data...)
 		for i := range fx.Notes {
 			d.c.history.note(d, &fx.Notes[i])
 		}
@@ -222,6 +229,16 @@ func (d *daemon) perform() {
 	d.save()
 	d.c.history.data(d)
 	d.arm()
+}
+
+// apply applies the committed updates and serves their clients. A real daemon does that in another goroutine.
+func (d *daemon) apply() {
+	done := d.handed
+	d.handed = nil
+	var out serve.Effects
+	d.serve.HandleInputs(d.clock(), done, &out)
+	d.node.HandleServed(d.clock(), done, &out, &d.fx)
+	d.perform()
 }
 
 // save writes changes of the replicated data to disk, one after the other.
@@ -265,7 +282,7 @@ func (d *daemon) settled() bool {
 		}
 	}
 	undecided, _ := m.Replica().Undecided()
-	return n == len(conf.Members) && (m.DataStatus().Commits || undecided)
+	return n == len(conf.Members) && len(d.handed) == 0 && (m.DataStatus().Commits || undecided)
 }
 
 // send transmits a datagram.

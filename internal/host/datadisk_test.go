@@ -106,7 +106,7 @@ func (k *keeper) start(durability string) error {
 		if err = cmp.Or(err, k.fail); err != nil {
 			return nil, err
 		}
-		n := node.Config{Me: evs.ProcID{Name: "a", Inc: inc}, Accelerated: true, DataVoters: []string{"a"}, DataDurable: cfg.DataOnDisk, DataApart: true, Started: uint64(time.Now().UnixMicro())}
+		n := node.Config{Me: evs.ProcID{Name: "a", Inc: inc}, Accelerated: true, DataVoters: []string{"a"}, DataDurable: cfg.DataOnDisk, Started: uint64(time.Now().UnixMicro())}
 		n.Membership.Features = evs.AllFeatures
 		b.Configure(&n)
 		k.node, err = node.New(n, rnd, 0)

@@ -90,7 +90,7 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 	build := func(b host.Boot) (host.Machine, error) {
 		b.NoGroup = b.NoGroup || len(h.Transport.Groups) == 0
 		n := booted(n, c, self, b)
-		n.Started, n.DataApart = uint64(time.Now().UnixMicro()), true
+		n.Started = uint64(time.Now().UnixMicro())
 		m, err := node.New(n, rnd, 0)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", host.ErrConfig, err)

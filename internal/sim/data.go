@@ -9,11 +9,13 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/serve"
 )
 
 // keeper is a daemon that keeps replicated data. The released daemons do not.
 type keeper interface {
 	Update(now time.Duration, update []byte, fx *node.Effects)
+	HandleServed(now time.Duration, done []serve.Input, out *serve.Effects, fx *node.Effects)
 	Replica() *replica.Machine
 }
 

@@ -82,6 +82,8 @@ type host struct {
 	waiting      []*datagram // while paused
 	waitingBytes int
 	waitingDone  []uint64 // stores that ended while paused
+	waitingWork  []func() // of other goroutines, likewise
+	applier      applier
 	conns        []*conn
 	byID         map[uint64]*conn
 
@@ -161,6 +163,7 @@ func (h *host) start() {
 		panic("sim: a daemon's configuration is wrong: " + err.Error())
 	}
 	h.node, h.page = n, &shown{h: h, born: h.born}
+	h.applier, h.waitingWork = newApplier(w.lags), nil
 	h.fx.Reset()
 	n.Start(h.clock(), &h.fx)
 	h.perform()
@@ -296,6 +299,10 @@ func (h *host) resume() {
 	for _, n := range done {
 		h.stored(h.life, n)
 	}
+	for _, do := range h.waitingWork {
+		h.soon(0, do)
+	}
+	h.waitingWork = nil
 	for _, c := range slices.Clone(h.conns) {
 		c.wake()
 	}
@@ -441,7 +448,7 @@ func (h *host) perform() {
 			h.closes = h.closes[:0]
 			continue
 		}
-		if !h.busy && h.node.Deliver(h.clock(), &h.fx) {
+		if !h.busy && (h.node.Deliver(h.clock(), &h.fx) || h.applyInLoop()) {
 			continue
 		}
 		if h.busy || len(h.outputs) == 0 {
@@ -505,6 +512,7 @@ func (h *host) performOne() bool {
 		h.writes = append(h.writes, write{s.ID, s.RingSeq})
 		w.events.Push(w.now+h.diskDelay+time.Duration(w.rnd.Uint64N(uint64(h.diskDelay))), event{kind: evStored, a: int32(h.i), b: int32(h.life), n: s.ID})
 	}
+	h.applier.queue = append(h.applier.queue, fx.Data...)
 	h.outputs = append(h.outputs, fx.Outputs...)
 	h.closes = append(h.closes, fx.Closes...)
 	for _, id := range fx.Resumes {

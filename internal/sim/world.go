@@ -28,6 +28,8 @@ type World struct {
 	strangers *rand.Rand                                // of strangers
 	releases  *rand.Rand                                // of daemons of an older release
 	updates   *rand.Rand                                // of replicated data
+	lags      *rand.Rand                                // of the applying of updates
+	stalls    int                                       // percent of these delays that are long
 	voters    []string                                  // names of the daemons that keep the data
 	dataLog   int                                       // bytes of updates that they keep
 	changes   uint64                                    // updates so far
@@ -95,6 +97,8 @@ func newWorld(seed uint64) *World {
 		votes: rand.New(rand.NewPCG(seed, 0x707e)), lending: rand.New(rand.NewPCG(seed, 0x200e)), tables: rand.New(rand.NewPCG(seed, 0x7ab1)), refusals: rand.New(rand.NewPCG(seed, 0x2ef0)),
 		releases: rand.New(rand.NewPCG(seed, 0x01de)), limits: rand.New(rand.NewPCG(seed, 0x3705)), updates: rand.New(rand.NewPCG(seed, 0xda7a)), strangers: rand.New(rand.NewPCG(seed, 0x57a6)), debts: map[debt]int{},
 		offers: map[evs.Incarnation]evs.Features{}, rooms: new(buf.Pool), now: time.Millisecond}
+	w.lags = rand.New(rand.NewPCG(seed, 0x1a95))
+	w.stalls = w.lags.IntN(3)
 	w.stats.Faults, w.stats.Steps = map[string]int{}, map[string]int{}
 	return w
 }

@@ -114,7 +114,7 @@ func TestNoRights(t *testing.T) {
 	if got := c.dataEvents(x); len(got) != 4 || !strings.HasPrefix(got[0], "reject 0 UPDATE -9") || !strings.HasPrefix(got[2], "reject 1 UPDATE -9") || !strings.HasPrefix(got[3], "reject 9 READ -9") {
 		t.Errorf("%q", got)
 	}
-	if last, ok := c.nodes[0].m.data.serve.State().Client(client, 77); last != 0 || !ok {
+	if last, ok := c.nodes[0].serve.State().Client(client, 77); last != 0 || !ok {
 		t.Errorf("the registration is there: %v, its last operation is %d", ok, last)
 	}
 }
@@ -278,7 +278,7 @@ func TestAsksUnderFaults(t *testing.T) {
 		c.side = []int{0, 0, 0}
 		c.Pass(15 * time.Second)
 		collect()
-		state := c.nodes[1].m.data.serve.State()
+		state := c.nodes[1].serve.State()
 		for i := range asked {
 			v, _ := state.Value("main", fmt.Sprint("n", i), "")
 			n := 0
@@ -318,7 +318,7 @@ func TestAskAcrossRecovery(t *testing.T) {
 	c.after(0)
 	c.Pass(10 * time.Second)
 	got := c.answers(x, "#!data#a")
-	v, version := a.m.data.serve.State().Value("main", "m", "new")
+	v, version := a.serve.State().Value("main", "m", "new")
 	if version == 0 || len(got) != 1 || !strings.Contains(got[0], `"outcome":"done"`) {
 		t.Errorf("answers %q; the value is %q, version %d", got, v, version)
 	}

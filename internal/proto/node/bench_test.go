@@ -13,6 +13,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/serve"
 )
 
 // payloads are those by which group communication systems are compared.
@@ -23,6 +24,8 @@ type solo struct {
 	t     testing.TB
 	m     *Machine
 	fx    Effects
+	serve *serve.Machine
+	out   serve.Effects
 	now   time.Duration
 	ids   []uint64
 	vec   [][]byte
@@ -40,7 +43,7 @@ func startSolo(t testing.TB) *solo {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &solo{t: t, m: m}
+	s := &solo{t: t, m: m, serve: serve.New(1 << 32)}
 	m.Start(0, &s.fx)
 	s.settle()
 	return s
@@ -79,6 +82,12 @@ func (s *solo) input(id uint64, b []byte) {
 // settle performs effects and runs due timers until nothing is left.
 func (s *solo) settle() {
 	for {
+		for done := s.fx.Data; len(done) > 0; done = s.fx.Data {
+			s.fx.Data = nil
+			s.serve.HandleInputs(s.now, done, &s.out)
+			s.m.HandleServed(s.now, done, &s.out, &s.fx)
+			s.out.Reset()
+		}
 		s.dirty = append(s.dirty[:0], s.fx.Outputs...)
 		s.fx.Reset()
 		for _, id := range s.dirty {
@@ -177,7 +186,7 @@ func BenchmarkUpdate(b *testing.B) {
 				s.input(s.ids[i], frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 1, Kind: uint8(data.Map), Space: []byte("s"), Object: []byte("m")}))
 			}
 			s.input(s.ids[0], frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, 7)))
-			o := data.Operation{Client: s.m.data.serve.State().Find(7), Space: "s", Object: "m"}
+			o := data.Operation{Client: s.serve.State().Find(7), Space: "s", Object: "m"}
 			value := make([]byte, 100)
 			keys := make([]string, 100)
 			for i := range keys {

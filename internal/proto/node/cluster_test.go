@@ -22,14 +22,14 @@ import (
 // network faults.
 type cluster struct {
 	virtual.Network
-	t      *testing.T
-	nodes  []*testNode
-	side   []int // component of each node
-	disk   disk
-	handed []serve.Input // with Config.DataApart
-	notes  []string
-	shown  []string // those that operators see by default
-	admin  []string // messages that admin planes got, as "daemon: text"
+	t     *testing.T
+	nodes []*testNode
+	side  []int // component of each node
+	disk  disk
+	lags  bool // the test itself calls testNode.apply
+	notes []string
+	shown []string // those that operators see by default
+	admin []string // messages that admin planes got, as "daemon: text"
 }
 
 // disk is what stable storage does where Config.Stable is set.
@@ -42,13 +42,15 @@ const (
 )
 
 type testNode struct {
-	c     *cluster
-	i     int
-	m     *Machine
-	fx    Effects
-	conns map[uint64]*testConn
-	hung  []order.Store
-	next  []func() // inputs that follow from effects
+	c      *cluster
+	i      int
+	m      *Machine
+	fx     Effects
+	conns  map[uint64]*testConn
+	hung   []order.Store
+	serve  *serve.Machine
+	handed []serve.Input
+	next   []func() // inputs that follow from effects
 }
 
 // testConn is a client's end of a connection.
@@ -95,7 +97,7 @@ func newTunedCluster(t *testing.T, tune func(*Config), names ...string) *cluster
 
 // boot starts node i.
 func (c *cluster) boot(i int, m *Machine) {
-	n := &testNode{c: c, i: i, m: m, conns: map[uint64]*testConn{}}
+	n := &testNode{c: c, i: i, m: m, serve: serve.New(uint64(m.cfg.Me.Inc) << 32), conns: map[uint64]*testConn{}}
 	c.nodes[i], c.Hosts[i] = n, n
 	m.Start(c.Now, &n.fx)
 	c.after(i)
@@ -114,6 +116,17 @@ func (n *testNode) Receive(from int, b []byte) {
 	n.m.HandleDatagram(n.c.Now, virtual.Address(from), room.Bytes, room, &n.fx)
 	room.Release()
 	n.c.after(n.i)
+}
+
+// apply lets package serve handle its inputs.
+func (n *testNode) apply() {
+	done := n.handed
+	n.handed = nil
+	if len(done) > 0 {
+		var out serve.Effects
+		n.serve.HandleInputs(n.c.Now, done, &out)
+		n.m.HandleServed(n.c.Now, done, &out, &n.fx)
+	}
 }
 
 // after performs what an input of node i asked for, and what follows from it.
@@ -163,7 +176,10 @@ func (c *cluster) perform(i int) {
 		}
 		n.hung = nil
 	}
-	c.handed = append(c.handed, n.fx.Data...)
+	n.handed = append(n.handed, n.fx.Data...)
+	if len(n.fx.Data) > 0 && !c.lags {
+		n.next = append(n.next, n.apply)
+	}
 	for _, note := range n.fx.Notes {
 		if c.notes = append(c.notes, note.Text); note.Level >= evs.Info {
 			c.shown = append(c.shown, note.Text)

@@ -79,7 +79,6 @@ type Config struct {
 	DataLimit   uint64          // bytes of all data, for the log; zero: no setting
 	DataMemory  *replica.Memory // the replica's state when the daemon stopped
 	DataLog     int             // bytes of entries that the log keeps at least; zero: a useful value
-	DataApart   bool            // the owner applies the data in another goroutine: see Effects.Data
 
 	// Clients that read more slowly than they are sent to: see pressure.go for what happens at each bound.
 	SlowPolicy       session.Policy // while a session is over its budget
@@ -147,7 +146,7 @@ type Effects struct {
 	Stores  []order.Store
 	Trace   []evs.Trace
 	Notes   []evs.Note
-	Data    []serve.Input // with Config.DataApart: for package serve, in order; HandleServed answers
+	Data    []serve.Input // for package serve, in order; HandleServed answers
 	Replies []serve.Reply // to requests of HandleAsk
 	Admin   []AdminMessage
 	Stopped bool // the leave is complete
@@ -292,7 +291,7 @@ func New(cfg Config, rnd *rand.Rand, now time.Duration) (*Machine, error) {
 	m.announced = cutListeners(cfg.Listeners)
 	m.dataName = frame.PrivateName(evs.DataUser, cfg.Me.Name)
 	m.replica = replica.New(replica.Config{Me: cfg.Me.Name, Daemons: len(cfg.Listed), ID: cfg.DataID, Voters: cfg.DataVoters, Durable: cfg.DataDurable, Now: now}, cfg.DataMemory)
-	m.data.init(&cfg)
+	m.data.changed = true
 	m.groups.Open(evs.AdminSession, evs.AdminUser, false)
 	m.arena = session.NewArena(&m.pool)
 	o, orderErr := order.New(order.Config{
@@ -493,7 +492,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 	g.Reset()
 	m.tellDaemons(now, fx)
 	if m.data.changed {
-		m.serve(now, fx)
+		m.serve(fx)
 	}
 
 	fx.Sends = append(fx.Sends, o.Sends...)

@@ -36,7 +36,7 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	was := &m.cfg
 	next.Me, next.Cluster, next.LeaveTime, next.Trace = was.Me, was.Cluster, was.LeaveTime, was.Trace
 	next.Stable, next.StoredRingSeq = was.Stable, was.StoredRingSeq
-	next.DataID, next.DataVoters, next.DataDurable, next.DataMemory, next.DataApart = was.DataID, was.DataVoters, was.DataDurable, was.DataMemory, was.DataApart
+	next.DataID, next.DataVoters, next.DataDurable, next.DataMemory = was.DataID, was.DataVoters, was.DataDurable, was.DataMemory
 	next.Ring.PacketBytes = was.Ring.PacketBytes
 	next = next.WithDefaults()
 	next.Session.Buffers = &m.pool

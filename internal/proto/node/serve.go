@@ -17,10 +17,10 @@ import (
 )
 
 // Clients and the replicated data. An update goes from its session straight into the order. Everything else is for
-// package serve, which applies committed updates and talks to clients: at once, or in a goroutine of the owner
-// (Config.DataApart).
+// package serve, which applies committed updates and talks to clients. The owner runs it: Effects.Data has its inputs,
+// and HandleServed takes its effects.
 //
-// That goroutine may be slow. Committed entries then wait in the log, where they are anyway: at most aheadBytes are
+// Package serve may be slow. Committed entries then wait in the log, where they are anyway: at most aheadBytes are
 // handed over. Requests count as input of their sessions until they are handled, so a session that asks too much is
 // not read. Neither the token nor other messages wait.
 
@@ -36,9 +36,7 @@ const (
 
 // dataSide is a node's state for package serve.
 type dataSide struct {
-	serve   *serve.Machine // nil: the owner has it
-	out     serve.Effects  // its effects
-	changed bool           // there may be inputs to hand over
+	changed bool // there may be inputs to hand over
 	queue   []serve.Input
 
 	status   serve.Status // handed over last,
@@ -56,12 +54,6 @@ type dataSide struct {
 	deadline time.Duration // for serve.InputTime; zero: none
 	asked    bool          // for a snapshot in place of old entries
 	usage    serve.Usage
-}
-
-func (d *dataSide) init(cfg *Config) {
-	if d.changed = true; !cfg.DataApart {
-		d.serve = serve.New(uint64(cfg.Me.Inc) << 32) // no two starts of daemons have one incarnation
-	}
 }
 
 // handOver queues what concerns a session.
@@ -180,32 +172,19 @@ func (m *Machine) submitUpdate(lane uint64, update []byte) {
 }
 
 // serve gives package serve the new entries.
-func (m *Machine) serve(now time.Duration, fx *Effects) {
+func (m *Machine) serve(fx *Effects) {
 	d := &m.data
 	if d.fault != serve.NoFault {
 		m.giveUp(fx)
+		return
 	}
-	for d.changed && d.fault == serve.NoFault {
-		d.changed = false
-		m.handStatus()
-		m.handEntries()
-		m.shorten()
-		queue := d.queue
-		d.queue = nil
-		d.handed += len(queue)
-		for i := range queue {
-			queue[i].Now = now
-		}
-		if d.serve == nil {
-			fx.Data = append(fx.Data, queue...)
-			return
-		}
-		for i := range queue {
-			d.serve.HandleInput(&queue[i], &d.out)
-		}
-		m.served(now, queue, &d.out, fx)
-		d.out.Reset()
-	}
+	d.changed = false
+	m.handStatus()
+	m.handEntries()
+	m.shorten()
+	d.handed += len(d.queue)
+	fx.Data = append(fx.Data, d.queue...)
+	d.queue = nil
 }
 
 // giveUp drops the data of a daemon whose package serve has failed, once the log is long, because no snapshot will

@@ -15,7 +15,6 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
-	"evensong/internal/proto/serve"
 	"evensong/internal/proto/session"
 )
 
@@ -31,7 +30,7 @@ func (c *cluster) dialData(node int, user string) *nativeConn {
 }
 
 // registration returns the registration of the client with an id.
-func (c *cluster) registration(id uint64) uint64 { return c.nodes[0].m.data.serve.State().Find(id) }
+func (c *cluster) registration(id uint64) uint64 { return c.nodes[0].serve.State().Find(id) }
 
 // dataEvents are the frames about data that came, in words, without the random registrations.
 func (c *cluster) dataEvents(k *nativeConn) (list []string) {
@@ -243,7 +242,7 @@ func TestDataLimit(t *testing.T) {
 	c.reconfigure(1, func(next *Config) { next.MaxSessions = 7 }) // without a setting
 	c.Pass(50 * time.Millisecond)
 	for _, n := range c.nodes {
-		if got := n.m.data.serve.State().Limit(); got != 5<<20 {
+		if got := n.serve.State().Limit(); got != 5<<20 {
 			t.Errorf("the limit is %d", got)
 		}
 	}
@@ -364,7 +363,7 @@ func TestWrongData(t *testing.T) {
 	o := data.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
 	update(o.AppendPut(nil, "k", []byte("value")))
 	c.Pass(50 * time.Millisecond)
-	v, _ := c.nodes[0].m.data.serve.State().Value("main", "m", "k")
+	v, _ := c.nodes[0].serve.State().Value("main", "m", "k")
 	v[0]++
 	for sent := 0; sent < data.SumEvery; sent += 100 {
 		for range 100 {
@@ -403,7 +402,7 @@ func TestForeignOperations(t *testing.T) {
 	o.Client, o.Space = c.registration(77), "main"
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", []byte("v"))))
 	c.Pass(50 * time.Millisecond)
-	if v, version := c.nodes[0].m.data.serve.State().Value("main", "m", "k"); string(v) != "v" {
+	if v, version := c.nodes[0].serve.State().Value("main", "m", "k"); string(v) != "v" {
 		t.Errorf("the value is %q, with version %d", v, version)
 	}
 }
@@ -431,21 +430,15 @@ func TestDataFail(t *testing.T) {
 }
 
 // The owner of the data is slow. Entries wait in the log, its clients are not read, and other clients do not notice.
-func TestDataApart(t *testing.T) {
+func TestDataLags(t *testing.T) {
 	c := newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.Membership.Features, cfg.DataApart = []string{"a"}, evs.AllFeatures, true
+		cfg.DataVoters, cfg.Membership.Features = []string{"a"}, evs.AllFeatures
 	}, "a")
+	c.lags = true
 	n := c.nodes[0]
-	s := serve.New(1)
 	work := func() {
-		for len(c.handed) > 0 {
-			done := c.handed
-			c.handed = nil
-			var out serve.Effects
-			for i := range done {
-				s.HandleInput(&done[i], &out)
-			}
-			n.m.HandleServed(c.Now, done, &out, &n.fx)
+		for len(n.handed) > 0 {
+			n.apply()
 			c.after(0)
 		}
 	}
@@ -455,14 +448,14 @@ func TestDataApart(t *testing.T) {
 	c.Pass(50 * time.Millisecond)
 	work()
 	c.dataEvents(x)
-	o := data.Operation{Client: s.State().Find(77), Space: "main", Object: "m"}
+	o := data.Operation{Client: n.serve.State().Find(77), Space: "main", Object: "m"}
 	for range 40 {
 		o.Number++
 		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", make([]byte, 100_000))))
 		c.Pass(10 * time.Millisecond)
 	}
 	bytes := 0
-	for _, in := range c.handed {
+	for _, in := range n.handed {
 		for _, e := range in.Entries {
 			bytes += len(e)
 		}

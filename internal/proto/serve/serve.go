@@ -4,7 +4,7 @@
 // in order, answers the clients that sent them, and keeps the clients' copies up to date.
 //
 // The node passes on everything in order, as Input. A daemon runs the machine in a goroutine of its own: applying an
-// update or copying a large map must not delay the token. The simulator runs it at once.
+// update or copying a large map must not delay the token. So the machine can lag behind the log, also in the simulator.
 //
 //	serve.go    updates and answers           read.go      reads of the newest state
 //	copies.go   copies of objects             sessions.go  leases of clients, and the end of their sessions
@@ -86,6 +86,14 @@ func New(id uint64) *Machine {
 
 // State returns the state of the data; nil if there is none.
 func (m *Machine) State() *data.State { return m.state }
+
+// HandleInputs takes the next inputs of the node, all at one time.
+func (m *Machine) HandleInputs(now time.Duration, list []Input, fx *Effects) {
+	for i := range list {
+		list[i].Now = now
+		m.HandleInput(&list[i], fx)
+	}
+}
 
 // HandleInput takes the next input of the node.
 func (m *Machine) HandleInput(in *Input, fx *Effects) {

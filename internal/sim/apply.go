@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"evensong/internal/proto/serve"
+)
+
+// A real daemon applies updates in a goroutine that lags behind its log, or in its loop if there is little to do. The
+// seed chooses between both, how long the inputs wait, and how long the effects wait for the loop.
+
+// lagged counts inputs of package serve that have waited for so long that the ring may have changed.
+const lagged = "long waits for the applying"
+
+// applier runs package serve for one life of a daemon.
+type applier struct {
+	*serve.Machine
+	queue []serve.Input
+	busy  bool // the goroutine has taken inputs, or is about to
+}
+
+// lag draws a delay of the goroutine.
+func (w *World) lag() time.Duration {
+	most := 200 * time.Microsecond
+	switch x := w.lags.IntN(100); {
+	case x < w.stalls:
+		w.stats.Steps[lagged]++
+		most = w.ring.TokenTimeout
+	case x < 20:
+		most = 10 * time.Millisecond
+	}
+	return time.Duration(w.lags.Int64N(int64(most)))
+}
+
+func newApplier(r *rand.Rand) applier { return applier{Machine: serve.New(r.Uint64())} }
+
+// applyInLoop begins to handle the waiting inputs of package serve. It reports whether the loop has done that itself.
+// The caller then performs the effects.
+func (h *host) applyInLoop() bool {
+	a := &h.applier
+	if a.busy || len(a.queue) == 0 {
+		return false
+	}
+	if len(h.w.voters) == 0 || h.w.lags.IntN(2) == 0 {
+		done, out := h.apply(len(a.queue))
+		h.node.(keeper).HandleServed(h.clock(), done, out, &h.fx)
+		return true
+	}
+	a.busy = true
+	h.soon(h.w.lag(), func() {
+		done, out := h.apply(1 + h.w.lags.IntN(2*len(a.queue)))
+		h.soon(h.w.lag(), func() {
+			a.busy = false
+			h.node.(keeper).HandleServed(h.clock(), done, out, &h.fx)
+			h.perform()
+		})
+	})
+	return false
+}
+
+// apply lets package serve handle up to n inputs.
+func (h *host) apply(n int) (done []serve.Input, out *serve.Effects) {
+	a := &h.applier
+	n = min(n, len(a.queue))
+	done, a.queue, out = a.queue[:n:n], a.queue[n:], new(serve.Effects)
+	a.HandleInputs(h.clock(), done, out)
+	return done, out
+}
+
+// soon calls do after a delay, if this daemon still runs. A paused daemon calls it when it continues.
+func (h *host) soon(delay time.Duration, do func()) {
+	life := h.life
+	h.w.after(delay, func() {
+		h.deliver()
+		switch {
+		case h.node == nil || h.life != life:
+		case h.paused:
+			h.waitingWork = append(h.waitingWork, do)
+		default:
+			do()
+		}
+	})
+}
