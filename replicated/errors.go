@@ -3,6 +3,7 @@
 package replicated
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -22,7 +23,8 @@ var (
 	// ErrNotFound means that the map has no such key.
 	ErrNotFound = errors.New("no such key")
 	// ErrFull means that the space has reached its maximum size, or all spaces together have reached DataLimit, or this
-	// program has 10,000 ephemeral entries. Delete entries, and try again.
+	// program has 10,000 ephemeral entries. The error names the limit. Delete entries, and try again. Locks, elections
+	// and splits have a reserve beyond the limits of size.
 	ErrFull = errors.New("the space is full")
 	// ErrSlow means that a loop over [Map.Watch] had more than 8 MiB of changes to read. Call Watch again. For a state
 	// machine it means that Apply was 128 MiB of operations behind. Open it again.
@@ -37,16 +39,19 @@ var (
 	ErrStopped = errors.New("the program's copy has stopped")
 )
 
-// errTies matches ErrFull, and names the limits of ephemeral entries.
-var errTies error = tiesError{}
+// A fullError matches ErrFull, and names the limit that was reached.
+type fullError string
 
-type tiesError struct{}
+func (fullError) Is(target error) bool { return target == ErrFull }
 
-func (tiesError) Is(target error) bool { return target == ErrFull }
+func (e fullError) Error() string { return string(e) }
 
-func (tiesError) Error() string {
-	return fmt.Sprintf("too many ephemeral entries; a program can have %d, and %d programs can have some", data.MaxTies, data.MaxHolders)
-}
+// eitherLimit is the text for a daemon of an older release, which does not name the limit.
+const eitherLimit = "the space is full, or all spaces together have reached DataLimit"
+
+// errTies names the limits of ephemeral entries.
+var errTies = fullError(fmt.Sprintf("too many ephemeral entries; a program can have %d, and %d programs can have some",
+	data.MaxTies, data.MaxHolders))
 
 // errReplaced is the reason if the data began anew.
 var errReplaced = fmt.Errorf("%w: the daemons have replaced the data; open the object again", ErrStopped)
@@ -60,7 +65,7 @@ func failure(outcome data.Outcome, text []byte) error {
 	case data.Done:
 		return nil
 	case data.Full:
-		return ErrFull
+		return fullError(cmp.Or(string(text), eitherLimit))
 	case data.TooManyTies:
 		return errTies
 	case data.Frozen:

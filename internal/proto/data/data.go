@@ -13,7 +13,7 @@
 //	clients.go   the table of clients        snapshot.go, restore.go   the whole state as bytes
 //	sessions.go  entries of a session        read.go, view.go          reads of daemons and programs
 //	rules.go     versions of the rules       sum.go                    finds replicas that differ
-//	versions.go  versions follow the clock
+//	versions.go  versions follow the clock   room.go, invariants.go    the reserve of full data; checks for tests
 package data
 
 import (
@@ -84,7 +84,7 @@ func (o Outcome) String() string {
 type Answer struct {
 	Outcome Outcome
 	Version uint64 // position of the last change of the key or counter; zero: it does not exist
-	Value   []byte // the result
+	Value   []byte // the result; with Full and Frozen, the reason
 }
 
 // Applied describes the effects of one update.
@@ -121,6 +121,8 @@ type State struct {
 	spaces map[string]*space
 	names  keys[*space]
 	homes  map[uint64]*home
+
+	ceiling int // of bytes, without the reserve: see room.go
 
 	skipped uint64 // versions that belong to no update: see versions.go
 	gaps    []gap  // the last of them
@@ -175,6 +177,7 @@ func (s *State) Apply(update []byte) Applied {
 		return Applied{}
 	}
 	s.advance()
+	s.moveCeiling()
 	u, err := parse(update)
 	if err != nil {
 		return Applied{}
@@ -185,6 +188,9 @@ func (s *State) Apply(update []byte) Applied {
 	s.changes = s.changes[:0]
 	a := s.apply(&u)
 	a.Changes = s.changes
+	if a.Answer.Outcome == Full {
+		a.Answer.Value = s.whyRefused(&u)
+	}
 	return a
 }
 

@@ -287,6 +287,10 @@ func FuzzUpdate(f *testing.F) {
 		if again := s.Apply(b); a.Number > 0 && (again.Answer.Outcome != a.Answer.Outcome && again.Answer.Outcome != 0 || len(again.Changes) > 0) {
 			t.Errorf("%v, and then %v with %d changes", a.Answer.Outcome, again.Answer.Outcome, len(again.Changes))
 		}
+		err = s.CheckInvariants()
+		if err != nil {
+			t.Error(err)
+		}
 		if r, err := Restore(s.Snapshot()); err != nil || s.Known() && show(r) != show(s) {
 			t.Errorf("restored: %v", err)
 		}

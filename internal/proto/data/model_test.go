@@ -440,7 +440,7 @@ func TestModel(t *testing.T) {
 		for step := range 600 {
 			err := w.step()
 			if err == nil {
-				err = cmp.Or(w.c.compare(w.m), w.list())
+				err = cmp.Or(w.c.compare(w.m), w.list(), w.s.CheckInvariants())
 			}
 			if got, want := show(w.s), w.m.String(); err != nil || got != want {
 				t.Fatalf("seed %d, step %d: %v\n%s\nwant\n%s", seed, step, err, got, want)

@@ -8,6 +8,7 @@ package data
 // feature.
 //
 // Rules 2 let versions follow the clock (versions.go).
+// They give full data a reserve for locks (room.go).
 const Rules = 2
 
 // AppendRules appends an update. The updates after it follow the rules of this version.

@@ -52,7 +52,7 @@ func (s *State) transact(u *update, c *client) (a Answer) {
 		return a
 	case !r.Done():
 		return Answer{Outcome: Invalid}
-	case s.bytes > before && (sp.bytes > s.room || s.bytes > s.limit):
+	case s.bytes > before && !s.admits(u, sp):
 		return Answer{Outcome: Full}
 	case !tied && len(c.ties) > 0:
 		s.attach(c.row, cmp.Or(c.home, c.row)) // an update that is about to end the session does not know these ties

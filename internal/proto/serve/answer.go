@@ -29,7 +29,7 @@ func (r *Request) outcome(s *data.State, a data.Answer) Answer {
 	case data.Conflict:
 		return r.conflict(a.Version)
 	case data.Full:
-		return Answer{Outcome: Full, Text: fmt.Sprintf("the space %q is full, or the daemons have reached DataLimit; delete keys that are not needed", r.Space)}
+		return Answer{Outcome: Full, Text: s.WhyFull(r.Space)}
 	case data.WrongKind:
 		return r.wrongKind(s)
 	case data.Frozen:

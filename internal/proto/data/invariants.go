@@ -1,0 +1,187 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// CheckInvariants returns an error if the parts of the state contradict each other. It reads the whole state, so it is
+// for tests. Call it between updates.
+func (s *State) CheckInvariants() error {
+	var err error
+	if s.later || len(s.undo) > 0 {
+		err = errors.New("a transaction has not ended")
+	}
+	for _, check := range []func() error{s.checkSpaces, s.checkTable, s.checkHomes} {
+		if err == nil {
+			err = check()
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("data at position %d: %w", s.at, err)
+	}
+	return nil
+}
+
+// checkSpaces checks that the sizes add up, and that clients have as many ties as there are tied entries.
+func (s *State) checkSpaces() error {
+	err := checkNames(&s.names, s.spaces)
+	if err != nil {
+		return fmt.Errorf("spaces: %w", err)
+	}
+	size, ties := 0, 0
+	for sp := range s.names.from("") {
+		n, err := s.checkSpace(sp)
+		if err != nil {
+			return fmt.Errorf("space %q: %w", sp.name, err)
+		}
+		size, ties = size+sp.bytes, ties+n
+	}
+	if size != s.bytes {
+		return fmt.Errorf("the spaces have %d bytes, but the state counts %d", size, s.bytes)
+	}
+	for _, c := range s.table.rows {
+		ties -= len(c.ties)
+	}
+	if ties != 0 {
+		return fmt.Errorf("%d ties of clients have no entry", -ties)
+	}
+	return nil
+}
+
+// checkNames checks that a sorted list has the same elements as a map.
+func checkNames[V comparable](list *keys[V], byName map[string]V) error {
+	n, last := 0, ""
+	for _, block := range list.blocks {
+		for _, e := range block {
+			if n > 0 && e.key <= last || byName[e.key] != e.value {
+				return fmt.Errorf("the name %q is out of order, or unknown", e.key)
+			}
+			n, last = n+1, e.key
+		}
+	}
+	if n != len(byName) {
+		return fmt.Errorf("%d of %d names are in the sorted list", n, len(byName))
+	}
+	return nil
+}
+
+// checkSpace returns the number of tied entries of a sound space.
+func (s *State) checkSpace(sp *space) (ties int, err error) {
+	err = checkNames(&sp.names, sp.objects)
+	if err != nil {
+		return 0, err
+	}
+	size, frozen := sp.cost(), false
+	for o := range sp.names.from("") {
+		if o.frozen != "" { // it has failed halfway, so its size is unknown
+			frozen = true
+			continue
+		}
+		if o.space != sp || o.isEmpty() || (o.kind == Counter) != (o.name == "") {
+			return 0, fmt.Errorf("the %v %q is empty, or misplaced", o.kind, o.name)
+		}
+		n, tied, err := s.checkEntries(o)
+		if err != nil {
+			return 0, fmt.Errorf("%v %q: %w", o.kind, o.name, err)
+		}
+		size, ties = size+o.cost()+n, ties+tied
+	}
+	switch {
+	case len(sp.objects) == 0:
+		return 0, errors.New("it is empty")
+	case size != sp.bytes && !frozen:
+		return 0, fmt.Errorf("it has %d bytes, but counts %d", size, sp.bytes)
+	}
+	return ties, nil
+}
+
+// checkEntries returns the size of the entries of a sound object, and how many are tied.
+func (s *State) checkEntries(o *object) (size, ties int, err error) {
+	var last []byte
+	count := 0
+	for k, l := range o.entries.leaves {
+		if l == nil || !l.isSound() {
+			return 0, 0, fmt.Errorf("leaf %d is damaged", k)
+		}
+		for i := range l.ends {
+			e := l.entry(i)
+			switch {
+			case bytes.Compare(last, e.key) >= 0:
+				return 0, 0, fmt.Errorf("the key %q follows %q", e.key, last)
+			case e.version == 0 || e.version > s.at:
+				return 0, 0, fmt.Errorf("the key %q has version %d", e.key, e.version)
+			case e.client == 0:
+			case !s.table.rows[e.client].hasTie(tied{o, string(e.key)}):
+				return 0, 0, fmt.Errorf("the client of the tied key %q lacks the tie", e.key)
+			default:
+				ties++
+			}
+			last, size, count = e.key, size+e.size(), count+1
+		}
+	}
+	if count != o.entries.count {
+		return 0, 0, fmt.Errorf("it has %d entries, but counts %d", count, o.entries.count)
+	}
+	return size, ties, nil
+}
+
+// hasTie reports whether a client exists and has a tie.
+func (c *client) hasTie(t tied) bool {
+	if c == nil {
+		return false
+	}
+	_, found := slices.BinarySearchFunc(c.ties, t, tied.compare)
+	return found
+}
+
+// checkTable checks that each client is in both maps and in the right ring, with all its answers.
+func (s *State) checkTable() error {
+	t := &s.table
+	holders := t.holders.all()
+	all, answers := slices.Concat(holders, t.ring.all()), 0
+	for i, c := range all {
+		switch holds := i < len(holders); {
+		case t.rows[c.row] != c || t.ids[c.id] != c:
+			return fmt.Errorf("client %x is in a ring, but not in the table", c.row)
+		case c.holds != holds || (len(c.ties) > 0) != holds || c.newer.older != c:
+			return fmt.Errorf("client %x with %d ties is in the wrong ring, or badly linked", c.row, len(c.ties))
+		case c.first == 0 || c.last+1-c.first != uint64(len(c.answers)):
+			return fmt.Errorf("client %x has %d answers for operations %d to %d", c.row, len(c.answers), c.first, c.last)
+		}
+		answers += len(c.answers)
+	}
+	if len(all) != len(t.rows) || len(all) != len(t.ids) || len(holders) != t.held || answers != t.answers {
+		return fmt.Errorf("the rings have %d clients, %d holders and %d answers, but the table counts %d, %d and %d",
+			len(all), len(holders), answers, len(t.rows), t.held, t.answers)
+	}
+	return nil
+}
+
+// checkHomes checks that each session has a home, and each home counts its sessions.
+func (s *State) checkHomes() error {
+	clients := map[uint64]int{}
+	for _, c := range slices.Concat(s.table.holders.all(), s.table.ring.all()) {
+		switch h := s.homes[c.home]; {
+		case c.home == 0 && len(c.ties) == 0:
+		case h == nil:
+			return fmt.Errorf("the session of client %x has no home", c.row)
+		case c.since > h.kept || h.kept > s.at:
+			return fmt.Errorf("client %x was attached at %d, and its home was kept at %d", c.row, c.since, h.kept)
+		default:
+			clients[c.home]++
+		}
+	}
+	var err error
+	s.Homes(func(id, _ uint64) bool {
+		if clients[id] == 0 || clients[id] != s.homes[id].clients {
+			err = fmt.Errorf("home %x has %d clients, but counts %d", id, clients[id], s.homes[id].clients)
+		}
+		return err == nil
+	})
+	return err
+}

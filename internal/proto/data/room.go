@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"evensong/internal/proto/field"
+)
+
+// Full data must not stop the programs that could make room. So with rules 2, the entries by which programs coordinate
+// may exceed the limits by a reserve. These entries are small, and end with their sessions.
+
+const (
+	// ReserveBytes is the size of the reserve. It has room for about 8,000 locks.
+	ReserveBytes = 4 << 20
+	// reserveEntry bounds the key and value of an entry that may use the reserve.
+	reserveEntry = 512
+)
+
+// rosterPrefixes begin the names of the maps of locks, elections and splits.
+var rosterPrefixes = [][]byte{[]byte("lock:"), []byte("lead:"), []byte("split:")}
+
+// moveCeiling sets the size above which the reserve begins. That is the limit, unless an operator has lowered the limit
+// below the size of the data. Then the ceiling follows the data down to the limit.
+func (s *State) moveCeiling() {
+	if s.rules < 2 {
+		s.ceiling = s.bytes // snapshots of these rules have no ceiling
+	}
+	s.ceiling = max(s.limit, min(s.ceiling, s.bytes))
+}
+
+// admits reports whether the limits permit a transaction that has made a space larger.
+func (s *State) admits(u *update, sp *space) bool {
+	if sp.bytes <= s.room && s.bytes <= s.limit {
+		return true
+	}
+	return s.rules >= 2 && sp.bytes-ReserveBytes <= s.room && s.bytes-ReserveBytes <= s.ceiling && u.coordinates()
+}
+
+// coordinates reports whether an update adds only entries that may use the reserve.
+func (u *update) coordinates() bool {
+	if u.verb != verbTransact {
+		return false
+	}
+	r := field.Reader{Rest: u.value}
+	for range r.Uint16() {
+		readCheck(&r)
+	}
+	for range r.Uint16() {
+		w := readWrite(&r)
+		if w.do != WriteDelete && w.do != WriteTrim && !w.coordinates() {
+			return false
+		}
+	}
+	return true
+}
+
+// coordinates reports whether a write ties an entry of a roster, or one that the copies of a state machine keep for
+// themselves.
+func (w *write) coordinates() bool {
+	if w.do != WriteTie || len(w.key)+len(w.value) > reserveEntry {
+		return false
+	}
+	if w.kind == Log {
+		return bytes.HasPrefix(w.key, []byte("!"))
+	}
+	return slices.ContainsFunc(rosterPrefixes, func(p []byte) bool { return bytes.HasPrefix(w.object, p) })
+}
+
+// WhyFull names the limit that leaves a space the least room, and says what to do. It explains the outcome Full.
+func (s *State) WhyFull(space string) string {
+	if s.room-s.Size(space) < s.limit-s.bytes {
+		return fmt.Sprintf("the space is full: %q has reached the limit of %s for one space; "+
+			"delete keys that are not needed, or use further spaces", space, sizeText(s.room))
+	}
+	return fmt.Sprintf("all spaces together have reached DataLimit (%s); "+
+		"delete keys that are not needed, or raise DataLimit", sizeText(s.limit))
+}
+
+// whyRefused explains the outcome Full of an operation. The text is no part of the state or its sum.
+func (s *State) whyRefused(u *update) []byte {
+	why := s.WhyFull(string(u.space))
+	switch {
+	case !u.coordinates():
+	case s.rules < 2:
+		why += ". To get a reserve for locks and elections, run: evensong data upgrade"
+	default:
+		why += fmt.Sprintf(". Locks and elections have used up their reserve of %s", sizeText(ReserveBytes))
+	}
+	return []byte(why)
+}
+
+// sizeText returns a size for people.
+func sizeText(bytes int) string { return fmt.Sprintf("%.5g MiB", float64(bytes)/(1<<20)) }

@@ -1,0 +1,145 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// filled returns a state in which the space "web" has no room for another entry.
+func filled(rules uint64, limit, room int) (*State, *session) {
+	s := New(1000)
+	s.room = room
+	s.Apply(AppendRules(nil, rules))
+	s.Apply(AppendLimit(nil, uint64(limit)))
+	c := enter(s, 1)
+	c.Space = "web"
+	for size := 1 << 16; size > 0; c.Confirmed = c.Number {
+		if c.transact(nil, put("cache", fmt.Sprint(c.Number), strings.Repeat("x", size))).Answer.Outcome == Full {
+			size /= 2
+		}
+	}
+	return s, c
+}
+
+// lockAll takes locks until one is refused, and returns their number and the refusal.
+func lockAll(c *session) (n int, why string) {
+	for ; ; n++ {
+		c.Confirmed = c.Number
+		w := tie(fmt.Sprint("lock:", c.Number), "key")
+		w.Value = make([]byte, 100)
+		a := c.transact(nil, w).Answer
+		if a.Outcome != Done {
+			return n, string(a.Value)
+		}
+	}
+}
+
+// Only small entries by which programs coordinate get the reserve, at either limit, and only with rules 2.
+func TestReserve(t *testing.T) {
+	large := tie("lock:l", "large")
+	large.Value = make([]byte, reserveEntry)
+	for _, x := range []struct {
+		name   string
+		want   Outcome
+		writes []Write
+	}{
+		{"lock", Done, []Write{tie("lock:l", "k")}},
+		{"election", Done, []Write{tie("lead:l", "k")}},
+		{"split", Done, []Write{tie("split:l", "k"), {Do: WriteDelete, Kind: Map, Object: "split:l", Key: "old"}}},
+		{"copy of a state machine", Done, []Write{{Do: WriteTie, Kind: Log, Object: "sum", Key: "!copy/p"}}},
+		{"answer of a state machine", Full, []Write{{Do: WriteTie, Kind: Log, Object: "sum:answers", Key: "q/1"}}},
+		{"ephemeral entry", Full, []Write{tie("servers", "k")}},
+		{"lasting entry in a lock", Full, []Write{put("lock:l", "k", "")}},
+		{"large entry in a lock", Full, []Write{large}},
+		{"data beside a lock", Full, []Write{tie("lock:l", "k"), put("m", "k", "")}},
+	} {
+		for _, limits := range [][2]int{{1 << 20, SpaceBytes}, {DefaultBytes, 1 << 20}} {
+			for rules, want := range map[uint64]Outcome{1: Full, 2: x.want} {
+				s, c := filled(rules, limits[0], limits[1])
+				got := c.transact(nil, x.writes...).Answer.Outcome
+				if got != want || s.CheckInvariants() != nil {
+					t.Errorf("RESERVE: %s, rules %d, limits %d: %v, want %v; %v", x.name, rules, limits, got, want, s.CheckInvariants())
+				}
+			}
+		}
+	}
+}
+
+// The reserve ends, whatever an operator does with the limit, and returns when its entries end.
+func TestReserveIsBounded(t *testing.T) {
+	for _, x := range []struct{ limit, room, lowered int }{
+		{8 << 20, SpaceBytes, 8 << 20}, {8 << 20, SpaceBytes, 1 << 20}, {DefaultBytes, 1 << 20, DefaultBytes},
+	} {
+		s, c := filled(2, x.limit, x.room)
+		before := s.Bytes()
+		s.Apply(AppendLimit(nil, uint64(x.lowered)))
+		n, why := lockAll(c)
+		if n < 5000 || s.Bytes() > before+ReserveBytes+200 || !strings.Contains(why, "used up their reserve of 4 MiB") {
+			t.Errorf("RESERVE: %+v: %d locks in %d bytes: %s", x, n, s.Bytes()-before, why)
+		}
+		s.Apply(AppendLimit(nil, uint64(x.lowered)))
+		s, err := Restore(s.Snapshot())
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.room, c.s = x.room, s
+		if more, _ := lockAll(c); more > 0 {
+			t.Errorf("RESERVE: %+v: %d more locks after a restore", x, more)
+		}
+		s.Apply(AppendLeave(nil, c.Client))
+		c = enter(s, 2)
+		c.Space = "web"
+		if again, _ := lockAll(c); again < n-100 {
+			t.Errorf("RESERVE: %+v: %d locks after %d have ended", x, again, n)
+		}
+	}
+}
+
+// Data that exceeds its limit gets the reserve with rules 2. A daemon that has restored it computes the same state.
+func TestReserveAfterUpgrade(t *testing.T) {
+	s, c := filled(1, 8<<20, SpaceBytes)
+	s.Apply(AppendLimit(nil, 1<<20))
+	s.Apply(c.next("cache").AppendDelete(nil, "0"))
+	if _, why := lockAll(c); !strings.Contains(why, "evensong data upgrade") {
+		t.Errorf("with rules 1: %s", why)
+	}
+	s.Apply(c.next("cache").AppendDelete(nil, "1"))
+	restored, _ := Restore(s.Snapshot())
+	s.Apply(AppendRules(nil, 2))
+	restored.Apply(AppendRules(nil, 2))
+	if !slices.Equal(slices.Concat(s.Snapshot()...), slices.Concat(restored.Snapshot()...)) {
+		t.Error("RESERVE: the restored state differs")
+	}
+	if n, why := lockAll(c); n < 5000 {
+		t.Errorf("RESERVE: %d locks: %s", n, why)
+	}
+}
+
+// A refusal names one limit, also when the client repeats the operation. The sum does not depend on the text.
+func TestWhyFull(t *testing.T) {
+	for _, x := range []struct {
+		limit, room      int
+		space, want, not string
+	}{
+		{1 << 20, SpaceBytes, "web", "DataLimit (1 MiB)", "space is full"},
+		{3 << 19, SpaceBytes, "empty", "DataLimit (1.5 MiB)", "space is full"},
+		{DefaultBytes, 1 << 20, "web", `"web" has reached the limit of 1 MiB`, "DataLimit"},
+	} {
+		s, c := filled(1, x.limit, x.room)
+		c.Space = x.space
+		u := c.next("n").AppendAdd(nil, 1)
+		without := *s
+		without.at++
+		without.digest(&Applied{Client: c.Client, Number: c.Number, Answer: Answer{Outcome: Full}})
+		for range 2 {
+			why := string(s.Apply(u).Answer.Value)
+			if !strings.Contains(why, x.want) || strings.Contains(why, x.not) || s.Sum() != without.Sum() {
+				t.Errorf("%+v: %s; sum %x, want %x", x, why, s.Sum(), without.Sum())
+			}
+		}
+	}
+}
