@@ -19,24 +19,42 @@
 //
 // # Losses of power
 //
-// The writer begins a record only when the previous one is on disk. So at most one record can be torn. The reader drops
-// a torn record at the end: the daemon has not reported it as written. If a good record follows a bad one, the disk has
-// lost written data: this is an error. A damaged last record looks like a torn one.
+// The writer begins a record only when the previous one is on disk. So at most one record can be torn, at the end.
 //
 // The writer never continues after an error, and never a segment of an earlier process: the system may have lost data
 // that it could not write. It begins another segment, which repeats the last record if that one is in doubt. A segment
 // gets its name when its first records are on disk. Records with the same or a higher number in earlier segments do not
 // count then.
 //
-//	datalog.go  writes    read.go  reads    snapshot.go  snapshots    dir.go  the directory
+// # Damage
+//
+// The reader drops the tail: the bytes after the last good record. A damaged last record looks like a torn one, so the
+// memory is Doubtful then. It is Damaged if a record, segment or snapshot that it needs is bad or missing. The reader
+// changes none of these files, so each start finds the same. A whole change replaces them all, in a segment with a
+// higher number.
+//
+// # Other files
+//
+//	snapshot-DATA-POSITION  replaces the entries before the position (snapshot.go)
+//	lineage-DATA-POSITION   which primaries wrote those entries. Without this file, that is unknown (lineage.go)
+//	bounds                  a record that the log must reach, so that a lost end is noticed (bounds.go)
+//	dropped                 updates and tails that have left the log (dropped.go)
+//
+// Earlier releases ignore the last three and never update them. Their content stays true while such a release runs.
+// Names that end in ".new" belong to incomplete files.
+//
+//	datalog.go  writes    read.go  reads    check.go  finds later damage    file.go  whole files    dir.go  the directory
 package datalog
 
 import (
 	"bufio"
 	crand "crypto/rand"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
+	"sync/atomic"
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
@@ -77,8 +95,9 @@ func (h *head) append(b []byte) []byte {
 
 // segment is a file of the log.
 type segment struct {
-	first uint64 // number of its first record
-	from  uint64 // least position that a record in it continues from
+	first  uint64 // number of its first record
+	from   uint64 // least position that a record in it continues from
+	marker uint64
 }
 
 func (s segment) name() string { return fmt.Sprintf("log-%016x", s.first) }
@@ -86,56 +105,111 @@ func (s segment) name() string { return fmt.Sprintf("log-%016x", s.first) }
 // temporary is the name of a segment that is not complete.
 const temporary = "new"
 
-// Log writes. Its methods must not be called concurrently.
+// Log writes. Its methods must not be called concurrently, unless they say so.
 type Log struct {
 	dir      Dir
 	id       uint64
-	next     uint64 // number of the next record
-	doubt    *record
+	next     uint64  // number of the next record
+	doubt    *record // the last record of an earlier process
 	segments []segment
 	start    place   // where the log begins; at is zero without a snapshot
 	old      []place // other snapshots
 
-	limit  uint64 // length from which on another segment begins
-	file   File   // the last segment; nil: the next record begins another one
-	marker uint64
-	size   uint64
+	damage error    // why the memory was Damaged; nil after the first write
+	tail   *Dropped // why the memory was Doubtful; nil after the first write
+	last   bounds   // the last record that this process has written; zero: none
+
+	limit  uint64        // length from which on another segment begins
+	file   *summed       // the last segment; nil: the next record begins another one
 	buf    *bufio.Writer // after an error, all writes fail until the next segment
 	prefix [4]byte       // of an entry
+
+	temporaries atomic.Uint64 // counts the files of replace
+	written     inventory
 }
 
-// Write appends a change, and returns when it is on disk. After an error, call it again with the change since the same
-// mark, which includes this one.
-func (l *Log) Write(c *replica.Change) error {
-	if c.Snapshot != nil {
-		if err := l.Snapshot(c.Data, c.Snapshot); err != nil {
-			return err
-		}
-		l.beginWith(place{c.Data, c.Snapshot.At})
+// Damage returns why Open has found the memory Damaged or Doubtful. It is nil if the memory was Sound, and after a
+// successful Write. The reason of a Damaged memory is an ErrDamaged.
+func (l *Log) Damage() error {
+	if l.damage == nil && l.tail != nil {
+		return fmt.Errorf("%s ends with an incomplete record", l.segments[len(l.segments)-1].name())
 	}
-	if c.Data != l.start.data {
-		l.beginWith(place{c.Data, 0})
+	return l.damage
+}
+
+// errPartial is the error of a change that would build on damaged files.
+var errPartial = errors.New("the files are damaged, and the change does not replace them")
+
+// Write appends a change, and returns when it is on disk. After an error, call it again with the change since the same
+// mark, which includes this one. A change that is Whole needs none of the old files. It must be the first one after
+// damage.
+func (l *Log) Write(c *replica.Change) error {
+	err := l.write(c)
+	if err != nil {
+		l.Close()
+		return fmt.Errorf("write replicated data: %w", err)
+	}
+	return nil
+}
+
+func (l *Log) write(c *replica.Change) error {
+	if l.damage != nil && !c.Whole {
+		return errPartial
+	}
+	err := l.keepDropped(c.Dropped)
+	if err == nil {
+		err = l.prepareStart(c)
+	}
+	if err != nil {
+		return err
 	}
 	h := head{number: l.next, data: c.Data, last: c.Last, committed: c.Committed, base: l.start.at, from: c.From}
 	for e := range c.Entries {
 		h.sum = crc32.Update(crc32.Update(h.sum, castagnoli, l.lengthOf(e)), castagnoli, e)
 		h.length += 4 + uint64(len(e))
 	}
-	var err error
-	if l.file == nil || l.size >= l.limit {
+	if l.file == nil || l.file.size >= l.limit || c.Whole {
 		err = l.begin(&h, c)
 	} else {
-		l.put(&h, c)
+		l.put(&h, c, l.last.marker)
 		err = l.flush()
 	}
 	if err != nil {
-		l.Close()
-		return fmt.Errorf("write replicated data: %w", err)
+		return err
 	}
-	l.next = h.number + 1
 	s := &l.segments[len(l.segments)-1]
 	s.from = min(s.from, h.from)
+	l.next, l.last = h.number+1, bounds{segment: s.first, record: h.number, marker: s.marker}
+	l.doubt, l.damage, l.tail = nil, nil, nil
+	l.written.grow(l.file.size, l.file.sum)
 	l.clean()
+	if c.Data == 0 {
+		l.Close() // a torn record behind this one would look like lost data
+	}
+	return nil
+}
+
+// prepareStart writes the snapshot of a change, and sets the start of the log for its record.
+func (l *Log) prepareStart(c *replica.Change) error {
+	start := place{c.Data, 0}
+	if c.Snapshot != nil {
+		var err error
+		if len(l.segments) == 0 && l.damage == nil {
+			err = l.writeBounds(bounds{}) // or a crash would leave a snapshot that seems to have lost its log
+		}
+		if err == nil {
+			err = l.Snapshot(c.Data, c.Snapshot)
+		}
+		if err != nil {
+			return err
+		}
+		start.at = c.Snapshot.At
+	}
+	if c.Whole {
+		l.old, l.start = append(l.old, l.start), start
+	} else if start.at > 0 || start.data != l.start.data {
+		l.beginWith(start)
+	}
 	return nil
 }
 
@@ -161,57 +235,62 @@ func (l *Log) beginWith(p place) {
 func (l *Log) Clear() error { return l.Write(Nothing()) }
 
 // Nothing returns the change after which the disk has no memory.
-func Nothing() *replica.Change { return &replica.Change{Entries: func(func([]byte) bool) {}} }
+func Nothing() *replica.Change {
+	return &replica.Change{Whole: true, Entries: func(func([]byte) bool) {}}
+}
 
 // begin makes another segment, with a record.
-func (l *Log) begin(h *head, c *replica.Change) (err error) {
+func (l *Log) begin(h *head, c *replica.Change) error {
 	l.Close()
-	if l.file, err = l.dir.Create(temporary); err != nil {
+	file, err := l.dir.Create(temporary)
+	if err != nil {
 		return err
 	}
-	l.marker, l.size = random(), 0
+	l.file = &summed{File: file}
 	l.buf.Reset(l.file)
+	s := segment{first: h.number, from: h.from, marker: random()}
 	again := l.doubt
-	if again != nil && h.from <= max(again.from, h.base) { // it replaces the segment
-		h.number, again = again.number, nil
+	if h.from <= h.base { // the record needs no earlier one
+		again = nil
 	}
-	s := segment{first: h.number, from: h.from}
 	if again != nil {
-		s = segment{first: again.number, from: again.from}
+		s.first, s.from = again.number, again.from
 	}
-	l.buf.Write(appendHeader(nil, l.id, l.marker, s.first))
+	l.buf.Write(appendHeader(nil, l.id, s.marker, s.first))
 	if again != nil {
-		again.marker = l.marker
+		again.marker = s.marker
 		l.buf.Write(again.head.append(nil))
 		l.buf.Write(again.entries)
 	}
-	l.put(h, c)
+	l.put(h, c, s.marker)
 	if err := l.flush(); err != nil {
+		l.Close()
+		l.dir.Remove(temporary) // a full disk needs the space
 		return err
 	}
+	l.written.remove(s.name())
 	if err := l.dir.Rename(temporary, s.name()); err != nil {
 		return err
 	}
+	l.segments = append(slices.DeleteFunc(l.segments, func(x segment) bool { return x.first == s.first }), s)
 	if err := l.dir.Sync(); err != nil {
 		return err
 	}
-	l.doubt = nil
-	if k := len(l.segments); k > 0 && l.segments[k-1].first == s.first {
-		l.segments = l.segments[:k-1] // replaced
+	if err := l.writeBounds(bounds{segment: s.first, record: h.number}); err != nil {
+		return err
 	}
-	l.segments = append(l.segments, s)
+	l.written.addGrowing(s.name())
 	return nil
 }
 
 // put writes a record to the buffer.
-func (l *Log) put(h *head, c *replica.Change) {
-	h.marker = l.marker
+func (l *Log) put(h *head, c *replica.Change, marker uint64) {
+	h.marker = marker
 	l.buf.Write(h.append(nil))
 	for e := range c.Entries {
 		l.buf.Write(l.lengthOf(e))
 		l.buf.Write(e)
 	}
-	l.size += headBytes + h.length
 }
 
 func (l *Log) flush() error {
@@ -225,7 +304,8 @@ func (l *Log) flush() error {
 func (l *Log) clean() {
 	for _, p := range l.old {
 		if p != l.start && p.at > 0 {
-			l.dir.Remove(p.name())
+			l.remove(p.name())
+			l.remove(p.lineageName())
 		}
 	}
 	l.old = l.old[:0]
@@ -234,11 +314,16 @@ func (l *Log) clean() {
 			continue
 		}
 		for _, s := range l.segments[:k] {
-			l.dir.Remove(s.name())
+			l.remove(s.name())
 		}
 		l.segments = l.segments[k:]
 		return
 	}
+}
+
+func (l *Log) remove(name string) {
+	l.written.remove(name)
+	l.dir.Remove(name)
 }
 
 // Close closes the last segment. The next Write begins another one.

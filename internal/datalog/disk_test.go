@@ -3,7 +3,9 @@
 package datalog
 
 import (
+	"bytes"
 	"errors"
+	"io"
 	"io/fs"
 	"maps"
 	"math"
@@ -122,6 +124,29 @@ func (d *disk) Read(name string) ([]byte, error) {
 		return slices.Clone(c.now), nil
 	}
 	return nil, fs.ErrNotExist
+}
+
+func (d *disk) open(name string) (io.ReadCloser, error) {
+	b, err := d.Read(name)
+	return io.NopCloser(bytes.NewReader(b)), err
+}
+
+// clone returns a disk with the same files, all of them synced.
+func (d *disk) clone(r *rand.Rand) *disk {
+	c := newDisk(r)
+	for name, f := range d.now {
+		c.put(name, f.now)
+	}
+	return c
+}
+
+// put sets the content of a file behind the back of the log; nil removes the file.
+func (d *disk) put(name string, b []byte) {
+	delete(d.now, name)
+	if b != nil {
+		d.now[name] = &content{now: slices.Clone(b), safe: slices.Clone(b)}
+	}
+	d.safe = maps.Clone(d.now)
 }
 
 func (d *disk) Create(name string) (File, error) {

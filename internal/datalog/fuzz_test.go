@@ -5,6 +5,8 @@ package datalog
 import (
 	"encoding/binary"
 	"testing"
+
+	"evensong/internal/proto/replica"
 )
 
 // FuzzOpen reads two segments. It corrects checksums first, otherwise it would not test the code after them. A readable
@@ -36,11 +38,42 @@ func FuzzOpen(f *testing.F) {
 		s := stateOf(mem)
 		from := len(s.log)
 		s.data, s.log = max(s.data, 1), append(s.log, "\x00one more")
-		if err := l.Write(s.since(from)); err != nil {
+		c := s.since(from)
+		if healthOf(mem) == replica.Damaged {
+			c = s.whole(0)
+		}
+		if l.next < 1 || l.next > 1<<62 {
+			return // no log counts so far
+		}
+		if err := l.Write(c); err != nil {
 			t.Fatal(err)
 		}
-		if _, mem, err = Open(d, 7); err != nil || !stateOf(mem).equal(s) {
+		if _, mem, err = Open(d, 7); err != nil || mem.Health != replica.Sound || !stateOf(mem).equal(s) {
 			t.Fatalf("got %v, %v; want %v", stateOf(mem), err, s)
+		}
+	})
+}
+
+// FuzzOtherFiles reads the files beside the log, with correct checksums too. None of them changes the memory.
+func FuzzOtherFiles(f *testing.F) {
+	d, s := history(f, true)
+	lineage := place{s.data, historyBase}.lineageName()
+	f.Add(d.now[boundsFile].now[len(boundsLine):][:32])
+	f.Add(d.now[lineage].now[len(lineageLine):])
+	f.Add(Dropped{Data: 1, Position: 2, Tail: true, Bytes: make([]byte, 100)}.encode())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		for _, files := range [][2][]byte{{b, b}, {seal(boundsLine, b), seal(lineageLine, b)}} {
+			d := d.clone(nil)
+			d.put(boundsFile, files[0])
+			d.put(lineage, files[1])
+			d.put(droppedFile, b)
+			if _, mem, err := Open(d, 7); err == nil && !stateOf(mem).equal(s) {
+				t.Fatalf("got %v, want %v", stateOf(mem), s)
+			}
+			list, _ := ReadDropped(d)
+			for _, item := range append(list, Dropped{Tail: true, Bytes: b}) {
+				item.Updates()
+			}
 		}
 	})
 }

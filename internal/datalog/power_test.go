@@ -3,6 +3,7 @@
 package datalog
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
@@ -18,7 +19,7 @@ import (
 
 func TestMutantsMatch(t *testing.T) { testmutant.Match(t) }
 
-func TestMutants(t *testing.T) { testmutant.Run(t, "TestModel") }
+func TestMutants(t *testing.T) { testmutant.Run(t, "TestModel|TestEachDamage|TestRepair|TestDropped") }
 
 // state is a memory as the test sees it. The zero state belongs to an empty disk.
 type state struct {
@@ -57,16 +58,36 @@ func (s *state) snapshot(at int) *replica.Snapshot {
 	return snap
 }
 
+// whole is the change with all of the state, and a snapshot unless at is zero.
+func (s *state) whole(at int) *replica.Change {
+	c := s.since(at)
+	if c.Whole = true; at > 0 {
+		c.Snapshot = s.snapshot(at)
+	}
+	return c
+}
+
+func healthOf(mem *replica.Memory) replica.Health {
+	if mem == nil {
+		return replica.Sound
+	}
+	return mem.Health
+}
+
 func stateOf(mem *replica.Memory) *state {
 	s := new(state)
-	if mem != nil {
-		c, _ := replica.New(replica.Config{}, mem).Since(replica.Mark{})
+	if mem != nil && mem.Data != 0 {
+		sound := *mem
+		sound.Health = replica.Sound
+		c, _ := replica.New(replica.Config{}, &sound).Since(replica.Mark{})
 		s.data, s.last, s.committed = c.Data, c.Last, c.Committed
 		if c.Snapshot != nil {
 			for e := range (&record{entries: c.Snapshot.State[0]}).change(0).Entries {
 				s.log = append(s.log, string(e))
 			}
-			if !reflect.DeepEqual(c.Snapshot, s.snapshot(len(s.log))) {
+			want := s.snapshot(len(s.log))
+			want.Lineage = c.Snapshot.Lineage
+			if !reflect.DeepEqual(c.Snapshot, want) {
 				panic(fmt.Sprintf("a snapshot has changed: %v", c.Snapshot))
 			}
 		}
@@ -150,10 +171,14 @@ func TestModel(t *testing.T) {
 		}
 		w := writer{r: r}
 		possible := []state{{}} // the last reported one, and later attempts
+		stopped := false
 		for range 50 {
 			l, mem, err := Open(d, 7)
-			if err != nil {
-				t.Fatalf("seed %d: OPEN: %v", seed, err)
+			if err != nil || healthOf(mem) == replica.Damaged {
+				t.Fatalf("seed %d: OPEN: %v", seed, cmp.Or(err, l.Damage()))
+			}
+			if stopped && healthOf(mem) != replica.Sound {
+				t.Fatalf("seed %d: OPEN: after an orderly stop: %v", seed, l.Damage())
 			}
 			got := stateOf(mem)
 			if !slices.ContainsFunc(possible, func(s state) bool { return s.equal(got) }) {
@@ -166,14 +191,22 @@ func TestModel(t *testing.T) {
 			w.now, w.same = *got, len(got.log)
 			l.limit = uint64(r.IntN(10000))
 			d.left = r.IntN(60)
-			for d.left >= 0 {
+			for stopped = false; d.left >= 0; {
 				w.update()
-				if l.Write(w.change(l)) == nil {
+				err := l.Write(w.change(l))
+				if err == nil {
 					possible = possible[:0]
 					w.same = len(w.now.log)
 					written++
 				}
 				possible = append(possible, w.now)
+				if r.IntN(20) == 0 {
+					stopped = l.Stop() == nil && err == nil
+					break
+				}
+			}
+			if err := l.Check(d.open); err != nil {
+				t.Fatalf("seed %d: CHECK: %v", seed, err)
 			}
 			segments = max(segments, len(l.segments))
 			power := r.IntN(4) > 0

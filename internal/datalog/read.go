@@ -17,7 +17,7 @@ import (
 	"evensong/internal/proto/replica"
 )
 
-// ErrDamaged marks errors of Open after which the data of this daemon cannot be used.
+// ErrDamaged marks the reason of a Damaged memory.
 var ErrDamaged = errors.New("replicated data on disk is damaged")
 
 // ErrNewer is the error of Open for files of a later release.
@@ -30,45 +30,46 @@ type record struct {
 }
 
 // Open reads the memory on disk, nil if there is none, and returns the Log that continues it. daemon is the ID of the
-// daemon, which it keeps in its state directory. Logs of other daemons are errors. With ErrDamaged, the memory can have
-// the part before the damage. It is too old to vote with.
+// daemon, which it keeps in its state directory. Damage is no error: the memory has its Health, and Log.Damage has the
+// reason. A Damaged memory has the part before the damage, which may be nothing. Errors are for files that cannot be
+// read, or are newer.
 func Open(dir Dir, daemon uint64) (*Log, *replica.Memory, error) {
-	names, err := dir.Names()
-	if err != nil {
-		return nil, nil, fmt.Errorf("read replicated data: %w", err)
-	}
 	r := reading{Log: &Log{dir: dir, id: daemon, next: 1, limit: segmentBytes, buf: bufio.NewWriterSize(nil, bufferBytes)}}
-	var snapshots []place
-	for _, name := range names {
-		var s segment
-		var p place
-		if n, _ := fmt.Sscanf(name, "log-%x", &s.first); n == 1 && s.name() == name {
-			r.segments = append(r.segments, s)
-		} else if n, _ := fmt.Sscanf(name, "snapshot-%x-%x", &p.data, &p.at); n == 2 && p.name() == name {
-			snapshots = append(snapshots, p)
-		} else if strings.HasSuffix(name, unfinished) {
-			dir.Remove(name) // if it stays, it does no harm
-		}
-	}
-	slices.SortFunc(r.segments, func(a, b segment) int { return cmp.Compare(a.first, b.first) })
-	if err := r.begin(); err != nil {
+	files, err := list(dir)
+	if err != nil {
 		return nil, nil, err
 	}
-	for i := range r.segments {
-		end := uint64(math.MaxUint64)
-		if i+1 < len(r.segments) {
-			end = r.segments[i+1].first
-		}
-		if err := r.segment(&r.segments[i], end); err != nil {
-			return nil, nil, err
+	r.segments = files.segments
+	noted, err := r.readBounds()
+	if err == nil {
+		_, err = readFile(dir, droppedFile) // now, or the first write would fail
+	}
+	if err == nil {
+		err = r.log()
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, name := range files.unfinished {
+		dir.Remove(name) // if it stays, it does no harm
+	}
+	r.old = slices.Concat(files.snapshots, files.lineages)
+	r.damage = cmp.Or(r.badSnapshot, r.lost, r.lostEnd(noted, files))
+	if r.damage == nil && len(r.rest) > 0 && !r.stoppedAtEnd(noted) {
+		r.tail, r.mem.Health = tailOf(r.rest, r.doubt), replica.Doubtful
+		if r.mem.Data == 0 {
+			r.damage = fmt.Errorf("%w: %w", ErrDamaged, r.Damage())
 		}
 	}
-	if r.lost != nil {
-		return nil, &r.mem, r.lost
+	if r.damage != nil {
+		r.giveUp(noted)
+		return r.Log, &r.mem, nil
 	}
-	r.old = slices.DeleteFunc(snapshots, func(p place) bool { return p == r.start })
 	if r.doubt != nil {
 		r.doubt.entries = bytes.Clone(r.doubt.entries) // so that the segment's memory can be freed
+		if noted == nil {
+			r.restoreBounds()
+		}
 	}
 	if r.mem.Data == 0 {
 		return r.Log, nil, nil
@@ -76,20 +77,65 @@ func Open(dir Dir, daemon uint64) (*Log, *replica.Memory, error) {
 	return r.Log, &r.mem, nil
 }
 
+// listing has the files of a directory, by kind.
+type listing struct {
+	segments            []segment // sorted
+	snapshots, lineages []place
+	unfinished          []string
+	bounds              bool
+}
+
+func list(dir Dir) (files listing, err error) {
+	names, err := dir.Names()
+	if err != nil {
+		return files, fmt.Errorf("read replicated data: %w", err)
+	}
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		var s segment
+		var p place
+		if n, _ := fmt.Sscanf(name, "log-%x", &s.first); n == 1 && s.name() == name {
+			files.segments = append(files.segments, s)
+		} else if n, _ := fmt.Sscanf(name, "snapshot-%x-%x", &p.data, &p.at); n == 2 && p.name() == name {
+			files.snapshots = append(files.snapshots, p)
+		} else if n, _ := fmt.Sscanf(name, "lineage-%x-%x", &p.data, &p.at); n == 2 && p.lineageName() == name {
+			files.lineages = append(files.lineages, p)
+		} else if strings.HasSuffix(name, unfinished) {
+			files.unfinished = append(files.unfinished, name)
+		} else if name == boundsFile {
+			files.bounds = true
+		}
+	}
+	return files, nil
+}
+
 // reading is the state of Open.
 type reading struct {
 	*Log
-	mem  replica.Memory
-	lost error // records are missing, and no later one begins at the start
+	mem         replica.Memory
+	lost        error  // records are missing, and no later one begins at the start
+	badSnapshot error  // then the memory has the entries from position 0 on, if the segments still have them
+	rest        []byte // of the segment that was read last, after its last good record
 }
 
-// begin finds the last record, and reads the snapshot that it names.
-func (r *reading) begin() error {
-	if len(r.segments) == 0 {
-		return nil
-	}
-	if err := r.segment(&r.segments[len(r.segments)-1], math.MaxUint64); err != nil {
+// log reads the snapshot and all segments.
+func (r *reading) log() error {
+	if err := r.begin(); err != nil {
 		return err
+	}
+	for i := range r.segments {
+		if err := r.segment(i); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// begin finds the last good record, and reads the snapshot that it names.
+func (r *reading) begin() error {
+	for i := len(r.segments) - 1; i >= 0 && r.doubt == nil; i-- {
+		if err := r.segment(i); err != nil {
+			return err
+		}
 	}
 	last := r.doubt
 	r.mem, r.lost, r.doubt = replica.Memory{}, nil, nil
@@ -101,10 +147,28 @@ func (r *reading) begin() error {
 		return nil
 	}
 	s, err := r.readSnapshot(r.start)
+	if errors.Is(err, ErrDamaged) {
+		r.badSnapshot, r.start.at = err, 0
+		return nil
+	}
 	if err != nil {
 		return err
 	}
-	return r.mem.Apply(&replica.Change{Data: last.data, Last: last.last, Committed: last.base, Snapshot: s, From: last.base, Entries: (&record{}).change(0).Entries})
+	c := (&record{head: head{data: last.data, last: last.last}}).change(last.base)
+	c.Snapshot = s
+	return r.mem.Apply(c)
+}
+
+// giveUp makes the log forget its files, except for their names. The next record has a higher number than all in them.
+func (r *reading) giveUp(noted *bounds) {
+	if len(r.segments) > 0 {
+		r.next = max(r.next, r.segments[len(r.segments)-1].first+1)
+	}
+	if noted != nil {
+		r.next = max(r.next, noted.record+1)
+	}
+	r.mem.Health, r.doubt, r.start = replica.Damaged, nil, place{}
+	r.written.clear()
 }
 
 // lose notes the first place where records or entries are missing.
@@ -114,8 +178,12 @@ func (r *reading) lose(s *segment, at int, reason string) {
 	}
 }
 
-// segment reads a file. Records from end on are in the next one.
-func (r *reading) segment(s *segment, end uint64) error {
+// segment reads the segment with this index.
+func (r *reading) segment(i int) error {
+	s, end := &r.segments[i], uint64(math.MaxUint64) // records from end on are in the next one
+	if i+1 < len(r.segments) {
+		end = r.segments[i+1].first
+	}
 	b, err := r.dir.Read(s.name())
 	if err != nil {
 		return fmt.Errorf("read replicated data: %w", err)
@@ -123,7 +191,7 @@ func (r *reading) segment(s *segment, end uint64) error {
 	if r.doubt != nil && r.next != s.first {
 		r.lose(s, 0, "records before this file are missing")
 	}
-	r.next, s.from = s.first, math.MaxUint64
+	r.next, s.from, r.rest = s.first, math.MaxUint64, nil
 	id, marker, err := parseHeader(b, s.first)
 	switch {
 	case errors.Is(err, ErrNewer):
@@ -132,9 +200,12 @@ func (r *reading) segment(s *segment, end uint64) error {
 		r.lose(s, 0, err.Error())
 		return nil
 	case r.id != id:
-		return fmt.Errorf("%w: %s belongs to another daemon", ErrDamaged, s.name())
+		r.lose(s, 0, "the file belongs to another daemon")
+		return nil
 	}
-	for at := headerBytes; r.next < end; {
+	s.marker = marker
+	at := headerBytes
+	for r.next < end {
 		rec := parse(b[at:], marker)
 		if rec == nil || rec.number != r.next {
 			skip, number := find(b[at:], marker, r.next, end)
@@ -142,7 +213,7 @@ func (r *reading) segment(s *segment, end uint64) error {
 				r.lose(s, at, "a record is damaged")
 			}
 			if number == 0 {
-				return nil
+				break
 			}
 			at, r.next = at+skip, number
 			continue
@@ -151,7 +222,7 @@ func (r *reading) segment(s *segment, end uint64) error {
 			if rec.from <= r.start.at {
 				r.lost = nil
 			}
-			if r.lost == nil && r.mem.Apply(rec.change(r.start.at)) != nil {
+			if r.lost == nil && !r.apply(rec) {
 				r.lose(s, at, "entries before this record are missing")
 			}
 		}
@@ -159,7 +230,17 @@ func (r *reading) segment(s *segment, end uint64) error {
 		at += headBytes + len(rec.entries)
 		r.next++
 	}
+	r.rest = b[at:]
+	r.written.add(s.name(), b[:at])
 	return nil
+}
+
+// apply adds a record to the memory, and reports whether the memory has the entries before it.
+func (r *reading) apply(rec *record) bool {
+	if r.badSnapshot != nil && rec.last != r.mem.Last && rec.from > r.mem.Committed {
+		return false // the record continues the snapshot of another daemon, not the entries here
+	}
+	return r.mem.Apply(rec.change(r.start.at)) == nil
 }
 
 // errHeader is the error of a damaged header.
@@ -169,11 +250,10 @@ func parseHeader(b []byte, first uint64) (id, marker uint64, err error) {
 	if len(b) < headerBytes {
 		return 0, 0, errHeader
 	}
-	digit := len(firstLine) - 2
-	if string(b[:digit]) == firstLine[:digit] && b[digit] > firstLine[digit] {
+	if hasLaterVersion(b, firstLine) && !endsWithSum(firstLine, b[:headerBytes]) {
 		return 0, 0, ErrNewer
 	}
-	id, marker = binary.BigEndian.Uint64(b[digit+2:]), binary.BigEndian.Uint64(b[digit+10:])
+	id, marker = binary.BigEndian.Uint64(b[len(firstLine):]), binary.BigEndian.Uint64(b[len(firstLine)+8:])
 	if !bytes.Equal(b[:headerBytes], appendHeader(nil, id, marker, first)) {
 		return 0, 0, errHeader
 	}

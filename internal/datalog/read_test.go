@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"evensong/internal/proto/replica"
 )
 
 // written is a folder with a log of eleven entries, one for each record, in segments of three records.
@@ -31,6 +33,7 @@ func written(t testing.TB) (Folder, *state) {
 	return dir, s
 }
 
+// names lists segments and snapshots.
 func names(t testing.TB, dir Folder) []string {
 	t.Helper()
 	names, err := dir.Names()
@@ -38,14 +41,14 @@ func names(t testing.TB, dir Folder) []string {
 		t.Fatal(err)
 	}
 	slices.Sort(names)
-	return names
+	return slices.DeleteFunc(names, func(s string) bool { return s == boundsFile || strings.HasPrefix(s, "lineage-") })
 }
 
 func TestDamage(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		harm func(t *testing.T, dir Folder)
-		want string // of the error; empty: only the last entry is missing
+		want string // of the reason; empty: only the last entry is missing
 	}{
 		{"torn end", func(t *testing.T, dir Folder) { cut(t, dir, 3, 20) }, ""},
 		{"last record", func(t *testing.T, dir Folder) { flip(t, dir, 3, -1) }, ""},
@@ -58,21 +61,25 @@ func TestDamage(t *testing.T) {
 		{"missing beginning", func(t *testing.T, dir Folder) { dir.Remove(names(t, dir)[0]) }, "log-0000000000000004, byte 44: entries before this record are missing"},
 		{"other daemon", func(t *testing.T, dir Folder) {
 			edit(t, dir, 3, func(b []byte) []byte { return append(appendHeader(nil, 8, 1, 10), b[headerBytes:]...) })
-		}, "log-000000000000000a belongs to another daemon"},
-		{"newer release", func(t *testing.T, dir Folder) { flip(t, dir, 3, 14) }, ErrNewer.Error()},
+		}, "log-000000000000000a, byte 0: the file belongs to another daemon"},
+		{"digit of the version", func(t *testing.T, dir Folder) { flip(t, dir, 3, 14) }, "log-000000000000000a, byte 0: the header is damaged"},
+		{"missing end", func(t *testing.T, dir Folder) { dir.Remove(names(t, dir)[3]) }, "log-000000000000000a is missing"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir, s := written(t)
 			c.harm(t, dir)
 			l, mem, err := Open(dir, 7)
-			if c.want != "" {
-				if err == nil || !strings.Contains(err.Error(), c.want) || errors.Is(err, ErrDamaged) == errors.Is(err, ErrNewer) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err = l.Damage(); c.want != "" {
+				if mem.Health != replica.Damaged || !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), c.want) {
 					t.Fatalf("got %v, want %s", err, c.want)
 				}
 				return
 			}
-			if err != nil {
-				t.Fatal(err)
+			if mem.Health != replica.Doubtful || err == nil || errors.Is(err, ErrDamaged) {
+				t.Fatalf("got %v, %v", mem.Health, err)
 			}
 			s.log, s.committed = s.log[:10], 9
 			if got := stateOf(mem); !got.equal(s) {
@@ -113,7 +120,7 @@ func TestRepeated(t *testing.T) {
 	}
 }
 
-// TestSnapshot: the log begins with a snapshot, and older files are removed. A damaged one is an error.
+// TestSnapshot: the log begins with a snapshot, and older files are removed. A damaged one is noticed.
 func TestSnapshot(t *testing.T) {
 	dir, s := written(t)
 	l, _, err := Open(dir, 7)
@@ -137,13 +144,13 @@ func TestSnapshot(t *testing.T) {
 	}
 	for _, at := range []int{3, 30, 62, 70, -1} {
 		flip(t, dir, 2, at)
-		if _, _, err := Open(dir, 7); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), want[2]) {
+		if _, err := Read(dir); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), want[2]) {
 			t.Errorf("byte %d: %v", at, err)
 		}
 		flip(t, dir, 2, at)
 	}
 	dir.Remove(want[2])
-	if _, _, err := Open(dir, 7); !errors.Is(err, ErrDamaged) {
+	if _, err := Read(dir); !errors.Is(err, ErrDamaged) {
 		t.Error(err)
 	}
 }

@@ -3,10 +3,11 @@
 package datalog
 
 import (
-	"bufio"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
+	"io/fs"
 
 	"evensong/internal/proto/replica"
 )
@@ -14,10 +15,6 @@ import (
 const (
 	snapshotLine = "evensong snap 1\n"
 	snapshotHead = len(snapshotLine) + 44
-	// unfinished ends the names of snapshots that are not complete.
-	unfinished = ".new"
-	// syncBytes is how much of a snapshot is written between two syncs: the syncs of the log would wait for more.
-	syncBytes = 4 << 20
 )
 
 // place is the position of a snapshot in the data with this name.
@@ -34,90 +31,69 @@ func (p place) name() string { return fmt.Sprintf("snapshot-%016x-%016x", p.data
 // Snapshot writes a snapshot, and returns when it is on disk. It may run beside all other methods. The log uses it from
 // the call of Compact on.
 func (l *Log) Snapshot(data uint64, s *replica.Snapshot) error {
-	name := place{data, s.At}.name()
-	temporary := fmt.Sprintf("%s-%x%s", name, random(), unfinished)
-	f, err := l.dir.Create(temporary)
-	if err != nil {
-		return fmt.Errorf("write a snapshot of replicated data: %w", err)
-	}
-	defer f.Close()
+	p := place{data, s.At}
 	list := s.List.Append(nil)
 	b := binary.BigEndian.AppendUint64([]byte(snapshotLine), l.id)
 	for _, v := range [...]uint64{data, s.At, uint64(len(list)), uint64(s.Length)} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
 	check := uint32(0)
-	for _, p := range s.State {
-		check = crc32.Update(check, castagnoli, p)
+	for _, part := range s.State {
+		check = crc32.Update(check, castagnoli, part)
 	}
 	b = binary.BigEndian.AppendUint32(b, check)
 	b = append(b, list...)
-	b = binary.BigEndian.AppendUint32(b, sum(b))
-	w := &steady{file: f}
-	buf := bufio.NewWriterSize(w, bufferBytes)
-	buf.Write(b)
-	for _, p := range s.State {
-		buf.Write(p)
-	}
-	if err = buf.Flush(); err == nil {
-		err = f.Sync()
-	}
+	check = sum(b)
+	err := l.writeLineage(p, check, s.Lineage)
 	if err == nil {
-		err = l.dir.Rename(temporary, name)
-	}
-	if err == nil {
-		err = l.dir.Sync()
+		err = l.replace(p.name(), append([][]byte{binary.BigEndian.AppendUint32(b, check)}, s.State...)...)
 	}
 	if err != nil {
-		l.dir.Remove(temporary) // a full disk needs the space
 		return fmt.Errorf("write a snapshot of replicated data: %w", err)
 	}
 	return nil
 }
 
-// steady writes to a file, and syncs it after each syncBytes.
-type steady struct {
-	file File
-	open int // bytes since the last sync
-}
-
-func (w *steady) Write(b []byte) (n int, err error) {
-	for err == nil && n < len(b) {
-		part := b[n:min(len(b), n+syncBytes-w.open)]
-		if _, err = w.file.Write(part); err != nil {
-			break
-		}
-		n += len(part)
-		if w.open += len(part); w.open == syncBytes {
-			w.open, err = 0, w.file.Sync()
-		}
-	}
-	return n, err
-}
-
 // readSnapshot reads the snapshot at the beginning of the log.
 func (l *Log) readSnapshot(p place) (*replica.Snapshot, error) {
-	damaged := fmt.Errorf("%w: %s is damaged", ErrDamaged, p.name())
 	b, err := l.dir.Read(p.name())
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, fmt.Errorf("%w: %s is missing", ErrDamaged, p.name())
+	case err != nil:
+		return nil, fmt.Errorf("read replicated data: %w", err)
 	}
-	if len(b) < snapshotHead+4 || string(b[:len(snapshotLine)]) != snapshotLine {
-		return nil, damaged
+	s, check, ok := l.parseSnapshot(b, p)
+	if ok && string(b[:len(snapshotLine)]) == snapshotLine {
+		l.written.add(p.name(), b)
+		s.Lineage, err = l.readLineage(p, check)
+		return s, err
+	}
+	if !ok && hasLaterVersion(b, snapshotLine) {
+		return nil, ErrNewer
+	}
+	return nil, fmt.Errorf("%w: %s is damaged", ErrDamaged, p.name())
+}
+
+// parseSnapshot reads a snapshot as if its first line were right. check is the checksum that covers all of the file.
+func (l *Log) parseSnapshot(b []byte, p place) (s *replica.Snapshot, check uint32, ok bool) {
+	if len(b) < snapshotHead+4 {
+		return nil, 0, false
 	}
 	var v [5]uint64
 	for i := range v {
 		v[i] = binary.BigEndian.Uint64(b[len(snapshotLine)+8*i:])
 	}
 	if v[3] > uint64(len(b)-snapshotHead-4) {
-		return nil, damaged
+		return nil, 0, false
 	}
 	end := snapshotHead + int(v[3])
 	state := b[end+4:]
+	check = sumAs(snapshotLine, b[:end])
 	list, ok := replica.ParseList(b[snapshotHead:end])
-	if !ok || sum(b[:end]) != binary.BigEndian.Uint32(b[end:]) || v[0] != l.id || (place{v[1], v[2]}) != p ||
+	if !ok || check != binary.BigEndian.Uint32(b[end:]) || v[0] != l.id || (place{v[1], v[2]}) != p ||
 		v[4] != uint64(len(state)) || sum(state) != binary.BigEndian.Uint32(b[snapshotHead-4:]) {
-		return nil, damaged
+		return nil, 0, false
 	}
-	return &replica.Snapshot{At: p.at, List: list, State: [][]byte{state}, Length: len(state)}, nil
+	return &replica.Snapshot{At: p.at, List: list, State: [][]byte{state}, Length: len(state)}, check, true
 }

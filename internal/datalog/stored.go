@@ -3,37 +3,54 @@
 package datalog
 
 import (
-	"fmt"
+	"errors"
+	"slices"
 
 	"evensong/internal/proto/replica"
 )
 
 // Read reads the memory that a daemon has left in a directory, and changes nothing there. It is nil if there is none.
-// With ErrDamaged, it can have the updates before the damage.
+// With ErrDamaged, it has the updates before the damage.
 func Read(dir Dir) (*replica.Memory, error) {
-	names, err := dir.Names()
+	l, mem, err := inspect(dir)
 	if err != nil {
-		return nil, fmt.Errorf("read replicated data: %w", err)
+		return nil, err
 	}
-	var id uint64 // of the daemon
-	for _, name := range names {
-		var s segment
-		if n, _ := fmt.Sscanf(name, "log-%x", &s.first); n != 1 || s.name() != name {
-			continue
-		}
-		b, err := dir.Read(name)
-		if err != nil {
-			return nil, fmt.Errorf("read replicated data: %w", err)
-		}
-		if id, _, err = parseHeader(b, s.first); err == nil {
-			break
-		}
-	}
-	_, mem, err := Open(readOnly{dir}, id)
-	return mem, err
+	return mem, l.damage
 }
 
-// readOnly keeps the files that Open would remove.
+// inspect opens the log of any daemon, and changes nothing.
+func inspect(dir Dir) (*Log, *replica.Memory, error) {
+	id, err := Owner(dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	return Open(readOnly{dir}, id)
+}
+
+// Owner returns the ID of the daemon that has written a directory; zero if no file tells it.
+func Owner(dir Dir) (daemon uint64, err error) {
+	files, err := list(dir)
+	if err != nil {
+		return 0, err
+	}
+	for _, s := range slices.Backward(files.segments) {
+		b, err := readFile(dir, s.name())
+		if err != nil {
+			return 0, err
+		}
+		if id, _, err := parseHeader(b, s.first); err == nil {
+			return id, nil
+		}
+	}
+	b, err := readFile(dir, boundsFile)
+	daemon, _, _ = parseBounds(b)
+	return daemon, err
+}
+
+// readOnly keeps the files that Open would remove or replace.
 type readOnly struct{ Dir }
 
-func (readOnly) Remove(string) error { return nil }
+func (readOnly) Create(string) (File, error) { return nil, errors.ErrUnsupported }
+func (readOnly) Remove(string) error         { return nil }
+func (readOnly) Sync() error                 { return nil }

@@ -112,6 +112,9 @@ func openDataDisk(dir string, durable bool, folder func(path string) datalog.Dir
 		return nil, fmt.Errorf("state directory: %w", err)
 	}
 	d.log, d.memory, err = datalog.Open(folder(path), d.id)
+	if err == nil && d.memory != nil && d.memory.Health == replica.Damaged {
+		err = d.log.Damage()
+	}
 	switch {
 	case errors.Is(err, datalog.ErrDamaged):
 		return nil, fmt.Errorf("%s: %w. Move this directory away and start the daemon again. It copies the data from the other daemons", path, err)
@@ -137,8 +140,8 @@ func (d *dataDisk) forget() error {
 // attach connects the machine that was built with d.memory.
 func (d *dataDisk) attach(c *core, m *node.Machine) {
 	d.core, d.m = c, m
-	if d.durable && d.memory != nil {
-		_, d.mark = m.Replica().Since(replica.Mark{})
+	if d.durable {
+		d.mark = m.Replica().Stored()
 	}
 	d.memory = nil
 }
