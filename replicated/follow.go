@@ -38,7 +38,7 @@ type machineCopy struct {
 	storing  atomic.Bool // this program claims or writes a snapshot
 	entering atomic.Bool // this program ties its entry to the session
 	entered  bool        // once. Only run uses it
-	trouble  atomic.Pointer[error]
+	trouble  atomic.Pointer[failedSnapshot]
 }
 
 // show implements contents.
@@ -82,9 +82,7 @@ func (f *machineCopy) run() {
 				return
 			}
 		}
-		if c := f.moved.Swap(nil); c != nil {
-			close(*c)
-		}
+		f.move()
 		f.mu.RLock()
 		_, here := f.replay.members[f.replay.self]
 		f.mu.RUnlock()
@@ -101,7 +99,14 @@ func (f *machineCopy) run() {
 	}
 }
 
-// moves returns a channel that closes when the copy has applied further entries.
+// move wakes the callers of moves.
+func (f *machineCopy) move() {
+	if c := f.moved.Swap(nil); c != nil {
+		close(*c)
+	}
+}
+
+// moves returns a channel that closes when the copy has applied further entries, or an attempt at a snapshot has ended.
 func (f *machineCopy) moves() <-chan struct{} {
 	c := make(chan struct{})
 	for !f.moved.CompareAndSwap(nil, &c) {
@@ -229,14 +234,9 @@ func (f *machineCopy) do(ctx context.Context, operation []byte) (result, error) 
 	if err := f.why(); err != nil {
 		return result{}, err
 	}
-	f.mu.RLock()
-	err := f.replay.full()
-	f.mu.RUnlock()
+	err := f.awaitRoom(ctx)
 	if err != nil {
-		if t := f.trouble.Load(); t != nil {
-			err = fmt.Errorf("%w: %w", err, *t)
-		}
-		return result{}, fmt.Errorf("%w: %w", ErrFull, err)
+		return result{}, err
 	}
 	number, done := f.last.Add(1), make(chan result, 1)
 	f.callsMu.Lock()

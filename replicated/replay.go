@@ -24,16 +24,17 @@ const (
 )
 
 const (
-	// maxLog ends operations when no program can write a snapshot.
-	maxLog = 64 << 20
 	// maxCompared is how large a snapshot may be that all copies take, to compare its hash.
 	maxCompared = 4 << 20
 	// maxRecent bounds the results that a copy keeps for comparison.
 	maxRecent = 20000
 )
 
-// minLog is how many bytes of operations are worth a snapshot. There are as many as the snapshot has, at least.
+// minLog is how many bytes of operations are worth a snapshot. A larger snapshot waits for more: see needsSnapshot.
 var minLog = 1 << 20
+
+// maxLog ends operations when no program can write a snapshot.
+var maxLog = 64 << 20
 
 // A logEntry is an entry of the log, in the order of the positions.
 type logEntry struct {
@@ -173,12 +174,12 @@ func (r *replay) apply(e *logEntry) (fx effects, err error) {
 		}
 		err = r.operate(e, &fx)
 		// The sender is alive, so it takes care of the log.
-		fx.claim = fx.number != 0 && r.writer == "" && r.bytes > max(r.retry, r.base.Bytes)
+		fx.claim = fx.number != 0 && r.needsSnapshot()
 	} else {
 		err = r.keep(e, &fx)
 	}
 	if fx.claim {
-		r.retry = r.bytes + minLog
+		r.retry = r.bytes + max(minLog, r.bytes/8)
 	}
 	return fx, err
 }
@@ -367,12 +368,4 @@ func (r *replay) proposal() int {
 		v = min(v, m)
 	}
 	return max(v, r.version)
-}
-
-// full refuses operations when the log is too long.
-func (r *replay) full() error {
-	if r.bytes > maxLog {
-		return errors.New("the log has 64 MiB of operations, because no program could write a snapshot")
-	}
-	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"evensong/internal/proto/data"
 )
@@ -15,13 +16,16 @@ import (
 // claim tries to become the program that writes the next snapshot.
 func (f *machineCopy) claim() {
 	_, err := f.space.transact(f.space.ctx, f.writes(0), []data.Write{f.entry(data.WriteTie, writerKey, []byte(f.replay.self))})
+	if errors.Is(err, errConflict) {
+		f.reach(f.space.ctx) // operations that wait must see the other writer
+	}
 	if err != nil {
 		f.settled(err)
 		return
 	}
 	// run writes the snapshot when it comes to the entry, unless that has ended with a session.
 	if f.reach(f.space.ctx) == nil && !f.isWriter() {
-		f.storing.Store(false)
+		f.settled(nil)
 	}
 }
 
@@ -33,17 +37,19 @@ func (f *machineCopy) isWriter() bool {
 
 // settled ends an attempt to write a snapshot.
 func (f *machineCopy) settled(err error) {
+	f.trouble.Store(nil)
 	if err != nil && !errors.Is(err, errConflict) {
-		f.trouble.Store(&err)
+		f.trouble.Store(&failedSnapshot{err, time.Now()})
 		f.mu.RLock()
 		mine, at := f.replay.writer == f.replay.self, f.replay.written
 		f.mu.RUnlock()
 		if mine {
-			// If this fails, the entry ends with the session.
-			f.space.transact(f.space.ctx, f.writes(at), []data.Write{f.entry(data.WriteDelete, writerKey, nil)})
+			// Operations wait for a writer, so it must not stay.
+			f.space.insist(f.writes(at), []data.Write{f.entry(data.WriteDelete, writerKey, nil), f.dropPieces(at + 1)})
 		}
 	}
 	f.storing.Store(false)
+	f.move()
 }
 
 // writes is the condition that this program writes the snapshot of a position; 0: that no program writes one.
@@ -79,7 +85,11 @@ func (f *machineCopy) agree(ctx context.Context, at uint64) error {
 func (f *machineCopy) store(s *snapshot) error {
 	ctx, p := f.space.ctx, s.info.Position
 	mine := f.writes(p)
-	for _, w := range f.pieces(s) {
+	if err := f.fits(s); err != nil {
+		return err
+	}
+	// A writer that has crashed has left its pieces.
+	for _, w := range append([]data.Write{f.dropPieces(p)}, f.pieces(s)...) {
 		if _, err := f.space.transact(ctx, mine, []data.Write{w}); err != nil {
 			return err
 		}

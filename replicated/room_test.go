@@ -1,0 +1,177 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/internal/proto/data"
+)
+
+// bulk is a state machine whose snapshot has a size, from its first operation on. Its operations are bytes, too.
+type bulk struct {
+	size, next int
+	refuses    *atomic.Bool // Snapshot fails
+}
+
+func (b *bulk) Apply(Moment, []byte) int { b.size = b.next; return 0 }
+
+func (b *bulk) Snapshot(w io.Writer) error {
+	if b.refuses.Load() {
+		return errors.New("not now")
+	}
+	_, err := w.Write(make([]byte, b.size))
+	return err
+}
+
+func (b *bulk) Restore(r io.Reader) error {
+	n, err := io.Copy(io.Discard, r)
+	b.size = int(n)
+	return err
+}
+
+// openBulk returns a function that performs an operation of 512 KiB.
+func openBulk(t *testing.T, s *Space, size int, refuses *atomic.Bool) func() error {
+	t.Helper()
+	o, err := OpenMachine(t.Context(), s, "bulk", func() *bulk { return &bulk{next: size, refuses: refuses} })
+	if err != nil {
+		t.Fatal(err)
+	}
+	operation := make([]byte, 384<<10) // base64 adds a third
+	return func() error {
+		_, err := o.Do(t.Context(), operation)
+		return err
+	}
+}
+
+// shortMaxLog lets the log end at 3 MiB.
+func shortMaxLog(t *testing.T) {
+	before := maxLog
+	maxLog = 3 << 20
+	t.Cleanup(func() { maxLog = before })
+}
+
+// size returns the size of the space.
+func (c *cluster) size() int {
+	synctest.Wait()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.daemons[0].state.Size("test")
+}
+
+// apply commits an update of the daemons.
+func (c *cluster) apply(update []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.commit(update)
+}
+
+// A state that is larger than the longest log goes on, also if operations come faster than its snapshots.
+func TestLargeMachine(t *testing.T) {
+	shortMaxLog(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.delay = time.Millisecond
+		do := openBulk(t, c.open(), 4<<20, new(atomic.Bool))
+		for i := range 20 {
+			err := do()
+			if err != nil {
+				t.Fatalf("FULL: operation %d: %v", i, err)
+			}
+		}
+	})
+}
+
+// The log leaves room for the next snapshot, and a snapshot begins before the log has used that room.
+func TestLogRoom(t *testing.T) {
+	for _, state := range []int{0, 10, 65, 96, 110, 124} {
+		r := replay{base: snapshotInfo{Bytes: state << 20}, retry: minLog}
+		r.bytes = r.logRoom()
+		if !r.needsSnapshot() || r.bytes > maxLog || 2*r.base.Bytes+r.bytes > data.SpaceBytes {
+			t.Errorf("FULL: a state of %d MiB has room for %d bytes; snapshot: %t", state, r.bytes, r.needsSnapshot())
+		}
+	}
+}
+
+// A log that is full because snapshots have failed takes operations again when they work.
+func TestFullLog(t *testing.T) {
+	shortMaxLog(t)
+	synctest.Test(t, func(t *testing.T) {
+		var refuses atomic.Bool
+		do := openBulk(t, newCluster(t, 1).open(), 100, &refuses)
+		refuses.Store(true)
+		err := do()
+		for i := 0; err == nil && i < 10; i++ {
+			err = do()
+		}
+		if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "not now") {
+			t.Fatal(err)
+		}
+		refuses.Store(false)
+		time.Sleep(snapshotPause)
+		err = do()
+		if err != nil {
+			t.Errorf("FULL: %v", err)
+		}
+	})
+}
+
+// A snapshot without room leaves no pieces behind.
+func TestSnapshotWithoutRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.apply(data.AppendLimit(nil, 6<<20))
+		do := openBulk(t, c.open(), 8<<20, new(atomic.Bool))
+		for i := range 8 {
+			err := do()
+			if size := c.size(); err != nil || size > (i+1)<<19+10000 {
+				t.Fatalf("FULL: operation %d: %v; the space has %d bytes", i, err, size)
+			}
+		}
+	})
+}
+
+// While one application has filled DataLimit, others coordinate. A job under a lock can make room.
+func TestLocksInFullData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := newCluster(t, 1), t.Context()
+		c.apply(data.AppendRules(nil, 2))
+		c.apply(data.AppendLimit(nil, 1<<20))
+		s := c.open()
+		openNotes(t, s)
+		cache, err := OpenMap[string](ctx, s, "cache")
+		for i, size := 0, 1<<18; size > 0 && err == nil; i++ {
+			if errors.Is(cache.Put(ctx, fmt.Sprint(i), strings.Repeat("x", size)), ErrFull) {
+				size /= 2
+			}
+		}
+		other := c.open()
+		nothing := func(context.Context, Token) error { return nil }
+		err = errors.Join(err, other.Lead(ctx, "cron", nothing),
+			other.Split(ctx, "mail", func(context.Context, Share) error { return nil }))
+		openNotes(t, other)
+		if err != nil {
+			t.Error(err)
+		}
+		_, newMachine := OpenMachine(ctx, other, "new", newNotes)
+		_, newCounter := other.Counter("new").Add(ctx, 1)
+		for _, err := range []error{newMachine, newCounter, cache.PutEphemeral(ctx, "here", "")} {
+			if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "have reached DataLimit (1 MiB)") {
+				t.Error(err)
+			}
+		}
+		err = other.Lock(ctx, "purge", func(ctx context.Context, _ Token) error { return cache.Delete(ctx, "0") })
+		err = errors.Join(err, cache.Put(ctx, "new", "fits"))
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
