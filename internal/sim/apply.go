@@ -67,6 +67,9 @@ func (h *host) apply(n int) (done []serve.Input, out *serve.Effects) {
 	n = min(n, len(a.queue))
 	done, a.queue, out = a.queue[:n:n], a.queue[n:], new(serve.Effects)
 	a.HandleInputs(h.clock(), done, out)
+	if err := a.CheckInvariants(); err != nil && !h.w.unchecked {
+		h.w.fail("INVARIANT", "%v: serve: %v", h.me, err)
+	}
 	return done, out
 }
 

@@ -45,19 +45,21 @@ func TestAsks(t *testing.T) {
 	x, y := c.connect(0, "x", false), c.dialNative(1, "y")
 	c.askPlain(x, "#x#a", `{"id":"1","do":"put","map":"m","key":"k","value":7}`)
 	c.Pass(50 * time.Millisecond)
-	if got := c.answers(x, "#!data#a"); len(got) != 1 || got[0] != `{"id":"1","outcome":"done","version":3}` {
+	if got := c.answers(x, "#!data#a"); len(got) != 1 || got[0] != `{"id":"1","outcome":"done","version":5}` {
 		t.Errorf("put: %q", got)
 	}
 	c.send(y.testConn, castNative(9, evs.Safe, []byte(`{"do":"get","map":"m","key":"k"}`), "#!data#b"))
 	c.Pass(50 * time.Millisecond)
-	want := []string{"receipt 9", `message "#!data#b" FIFO 0 ["#y#b"] "{\"outcome\":\"done\",\"version\":3,\"value\":7}"`}
+	want := []string{"receipt 9", `message "#!data#b" FIFO 0 ["#y#b"] "{\"outcome\":\"done\",\"version\":5,\"value\":7}"`}
 	if got := c.events(y, map[evs.ViewID]string{}); !reflect.DeepEqual(got, want) {
 		t.Errorf("get: %q, want %q", got, want)
 	}
 	// A request that came by another way.
 	n := c.nodes[2]
 	n.m.HandleAsk(c.Now, &serve.Ask{From: Outside + 5, Body: []byte(`{"do":"get","map":"m","key":"k","stale":true}`), Most: 1000}, &n.fx)
-	if r := n.fx.Replies; len(r) != 1 || r[0].To != Outside+5 || string(r[0].Body) != `{"outcome":"done","version":3,"value":7}` {
+	n.handed, n.fx.Data = n.fx.Data, nil
+	n.apply()
+	if r := n.fx.Replies; len(r) != 1 || r[0].To != Outside+5 || string(r[0].Body) != `{"outcome":"done","version":5,"value":7}` {
 		t.Errorf("replies %+v", r)
 	}
 	c.after(2)
@@ -228,7 +230,7 @@ func TestDataUnderRules(t *testing.T) {
 	c.Pass(50 * time.Millisecond)
 	got := slices.DeleteFunc(c.dataEvents(x), func(s string) bool { return strings.HasPrefix(s, "data ") })
 	slices.Sort(got)
-	want := []string{"answer 0 at 2: done 77 ", "answer 1 at 3: done 3 ", "answer 2 at 4: canceled 0 ",
+	want := []string{"answer 0 at 4: done 77 ", "answer 1 at 5: done 5 ", "answer 2 at 6: canceled 0 ",
 		"reject 2 UPDATE -9: the access rules do not permit this: no rule allows change space=other",
 		"reject 5 OPEN -9: the access rules do not permit this: no rule allows read space=other"}
 	if !reflect.DeepEqual(got, want) {

@@ -42,7 +42,7 @@ func (m *Machine) configureReplica(now time.Duration, conf *evs.Configuration) {
 		m.keepNothing()
 		return
 	}
-	m.replica.HandleConfiguration(now, conf.ID.New, conf.Members, m.cfg.Started+uint64(now/time.Microsecond), &m.rfx)
+	m.replica.HandleConfiguration(now, conf, m.cfg.Started+uint64(now/time.Microsecond), &m.rfx)
 	if m.data.gone { // the others wait for its state, which says that it has no data
 		m.keepNothing()
 	}

@@ -27,7 +27,19 @@ func (m *Machine) page(now time.Duration) replica.Page {
 	if m.data.fault != serve.NoFault {
 		return replica.Page{}
 	}
-	return m.replica.Page(now, uint64(m.order.Received()), uint64(m.order.Delivered()))
+	p := m.replica.Page(now, uint64(m.order.Received()), uint64(m.order.Delivered()))
+	if p.Until == 0 {
+		return p
+	}
+	// Programs count positions as the state does, and that may lag.
+	state := &m.data.progress
+	p.Data = state.Began
+	if m.data.statuses > 0 || state.Index < m.replica.Opened() {
+		p.Position = replica.NoPosition
+	} else if p.Position != replica.NoPosition {
+		p.Position += state.Skipped
+	}
+	return p
 }
 
 // answerReads answers the latest reads for which the replica has all messages. If clients lack changes, package serve
@@ -45,7 +57,7 @@ func (m *Machine) answerReads(now time.Duration, fx *Effects) {
 		case r.Position != 0 && m.isServed(r.Position):
 			m.discharge(r.Session)
 			if c := m.conns[r.Session]; c != nil && !c.closing {
-				ready := frame.NativeReadyInfo{Request: r.Request, Position: r.Position, Clock: uint64(now)}
+				ready := frame.NativeReadyInfo{Request: r.Request, Position: r.Position + m.data.progress.Skipped, Clock: uint64(now)}
 				m.push(now, c, m.arena.End(frame.AppendNativeReady(m.arena.Begin(readyBytes), ready)), fx)
 			}
 		default:
@@ -73,5 +85,5 @@ const readyBytes = frame.NativeHeaderSize + 24
 // isServed reports whether clients have been sent all changes before a position.
 func (m *Machine) isServed(position uint64) bool {
 	d := &m.data
-	return d.handed == 0 && len(d.queue) == 0 && d.began == m.replica.Data() && d.next >= position
+	return d.handed == 0 && len(d.queue) == 0 && d.began == m.replica.Data() && d.next >= max(position, m.replica.Opened())
 }

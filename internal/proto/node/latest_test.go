@@ -25,7 +25,7 @@ func TestLatestRead(t *testing.T) {
 		t.Errorf("without a lease: %q", got)
 	}
 	c.Pass(10 * time.Millisecond)
-	c.wantData(x, "ready 1 at 1")
+	c.wantData(x, "ready 1 at 3")
 	for i := range uint32(20) { // each is soon enough to renew the lease
 		if got := read(2 + i); len(got) != 1 || !strings.HasPrefix(got[0], "ready") {
 			t.Errorf("read %d, with a lease: %q", 2+i, got)

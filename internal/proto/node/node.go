@@ -465,6 +465,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 	}
 	m.answerReads(now, fx)
 	m.found()
+	m.noteDiverged(fx)
 	m.sendReplica()
 	g := &m.gfx
 	for _, s := range g.Submits {
@@ -568,6 +569,9 @@ func (m *Machine) CheckInvariants() error {
 	}
 	if err := m.groups.CheckInvariants(); err != nil {
 		return err
+	}
+	if err := m.replica.CheckInvariants(); err != nil {
+		return fmt.Errorf("replica: %w", err)
 	}
 	for user, id := range m.names {
 		c := m.conns[id]

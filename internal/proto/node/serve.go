@@ -4,7 +4,6 @@ package node
 
 import (
 	"cmp"
-	"strings"
 	"time"
 
 	"evensong/internal/proto/access"
@@ -43,6 +42,8 @@ type dataSide struct {
 	began    uint64       // with these data,
 	ring     evs.RingID   // in this configuration
 	limit    uint64       // Config.DataLimit, handed over last
+	resets   uint64       // of the replica, likewise
+	statuses int          // that package serve has not handled
 	reported bool         // there was a first status
 	next     uint64       // position of the next entry to hand over
 	ahead    int          // see aheadBytes
@@ -54,6 +55,7 @@ type dataSide struct {
 	deadline time.Duration // for serve.InputTime; zero: none
 	asked    bool          // for a snapshot in place of old entries
 	usage    serve.Usage
+	progress serve.Progress
 }
 
 // handOver queues what concerns a session.
@@ -220,6 +222,14 @@ func (m *Machine) handStatus() {
 		ring, daemons = m.conf.ID.New, len(m.conf.Members)
 	}
 	began := m.replica.Data()
+	if resets := m.replica.Resets(); resets != d.resets {
+		d.resets = resets
+		if began != 0 && began == d.began { // the state may come from other entries
+			d.began = 0
+			d.statuses++
+			d.queue = append(d.queue, serve.Input{Kind: serve.InputStatus, Status: serve.Status{Text: serve.Synchronizing}})
+		}
+	}
 	if began != d.began {
 		d.next = 0
 	}
@@ -232,7 +242,11 @@ func (m *Machine) handStatus() {
 		return
 	}
 	d.reported, d.status, d.ring, d.began, d.limit = true, s, ring, began, limit
-	d.queue = append(d.queue, serve.Input{Kind: serve.InputStatus, Status: s, Data: began, Snapshot: state, Number: m.replica.Committed(), Limit: limit, Daemons: daemons})
+	d.statuses++
+	d.queue = append(d.queue, serve.Input{
+		Kind: serve.InputStatus, Status: s, Data: began, Snapshot: state, Number: m.replica.Committed(),
+		Position: m.replica.Named(), Limit: limit, Daemons: daemons,
+	})
 }
 
 // handEntries hands over committed entries, as many as may wait.
@@ -270,10 +284,16 @@ func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effec
 	if out.Doubt {
 		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "the replicated data of half of the daemons differs from that of this one; find out which is right, as \"evensong help keep-data\" says"})
 	}
+	if out.Lost {
+		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "a program has seen an update that the daemons have lost, because a disk was damaged or restored. The program opens its copies again. Check the disks, and look for the update with \"evensong data dropped\""})
+	}
 	for i := range done {
 		in := &done[i]
 		for _, e := range in.Entries {
 			m.data.ahead -= len(e) + entryCost
+		}
+		if in.Kind == serve.InputStatus {
+			m.data.statuses--
 		}
 		if in.Session != 0 {
 			m.discharge(in.Session)
@@ -296,7 +316,7 @@ func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effec
 		m.replica.Find(id, &m.rfx)
 	}
 	m.sendReplica()
-	m.data.deadline, m.data.usage = out.Deadline, out.Usage
+	m.data.deadline, m.data.usage, m.data.progress = out.Deadline, out.Usage, out.Progress
 	for i := range out.Replies {
 		m.reply(now, &out.Replies[i], fx)
 	}
@@ -352,60 +372,3 @@ func (m *Machine) sendFailed(now time.Duration, c *conn, fx *Effects) {
 	i := frame.NativeDataInfo{Sentence: m.data.fault.String()}
 	m.push(now, c, m.arena.End(frame.AppendNativeData(m.arena.Begin(frame.NativeSize(12+len(i.Sentence))), &i)), fx)
 }
-
-// dataStatus says whether updates commit, and if not, why and what to do.
-func (m *Machine) dataStatus() serve.Status {
-	switch {
-	case m.data.fault != serve.NoFault:
-		return serve.Status{Text: m.data.fault.String()}
-	case m.conf == nil:
-		return serve.Status{Text: "this daemon has just started, and is searching for the other daemons"}
-	case !m.conf.Features.Has(evs.FeatureData):
-		return serve.Status{Text: "a connected daemon runs an older release without replicated data; upgrade or stop it to resume updates"}
-	}
-	if m.replica.Blocked() {
-		return serve.Status{Text: m.blockedText()}
-	}
-	switch m.replica.State() {
-	case replica.StateStarted:
-		if m.data.full {
-			return serve.Status{Text: "most voters cannot write updates to disk, or are slow; free space on their disks"}
-		}
-		return serve.Status{Commits: true, Disk: m.replica.OnDisk()}
-	case replica.StateCopying, replica.StateHolding:
-		return serve.Status{Text: dataSoon}
-	case replica.StateWaiting:
-	}
-	if len(m.cfg.DataVoters) == 0 && m.replica.Data() == 0 {
-		return serve.Status{Text: "this daemon has no list of voters, so it keeps no data; start all daemons with the same configuration file, or with --data-voters"}
-	}
-	absent := m.replica.Absent()
-	undecided, lost := m.replica.Undecided()
-	switch {
-	case len(absent) > 0:
-		return serve.Status{Text: "too few of the voters that have the data are connected; start " + strings.Join(absent, ", ") + ", or repair the network; if their data is permanently lost, choose a copy: evensong data recover"}
-	case lost:
-		return serve.Status{Text: dataLost}
-	case undecided && m.replica.Few():
-		return serve.Status{Text: "the cluster has not created its data yet, because most daemons in the file are not connected and may have older data; start them, or start without data: evensong data recover --empty"}
-	case undecided:
-		return serve.Status{Text: "the daemons have different lists of voters; start all with the same configuration file, or the same --data-voters"}
-	}
-	return serve.Status{Text: dataSoon}
-}
-
-// blockedText names the voters that cannot write to disk.
-func (m *Machine) blockedText() string {
-	var list []string
-	for _, v := range m.replica.VoterStates() {
-		if v.Disk != "" {
-			list = append(list, "the disk of "+v.Name+" "+v.Disk)
-		}
-	}
-	return "too few voters can write updates: " + strings.Join(list, ", ") + "; free some space there, or repair the disk"
-}
-
-const (
-	dataSoon = "the daemons are synchronizing the data; updates resume when they have finished"
-	dataLost = "most voters have lost the data. Choose the copy to continue with: evensong data recover"
-)

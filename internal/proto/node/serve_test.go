@@ -97,16 +97,16 @@ func TestDataOfClients(t *testing.T) {
 	c.send(y.testConn, frame.AppendNativeOpen(nil, &open))
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, 77)))
 	c.Pass(50 * time.Millisecond)
-	c.wantData(x, "answer 0 at 2: done 77 ")
-	c.wantData(y, "copy 4 flags 3 at 1:")
+	c.wantData(x, "answer 0 at 4: done 77 ")
+	c.wantData(y, "copy 4 flags 3 at 3:")
 
 	o := data.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", []byte("v"))))
 	o.Number, o.Object = 2, "n"
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendAdd(nil, 5)))
 	c.Pass(50 * time.Millisecond)
-	c.wantData(x, "answer 1 at 3: done 3 ", "answer 2 at 4: done 4 0000000000000005")
-	c.wantData(y, "change 4 at 3: k=v false")
+	c.wantData(x, "answer 1 at 5: done 5 ", "answer 2 at 6: done 6 0000000000000005")
+	c.wantData(y, "change 4 at 5: k=v false")
 
 	c.send(y.testConn, frame.AppendNativeRead(nil, 9))
 	open.Copy = 5
@@ -114,8 +114,8 @@ func TestDataOfClients(t *testing.T) {
 	open.Kind = uint8(data.Counter)
 	c.send(x.testConn, frame.AppendNativeOpen(nil, &open))
 	c.Pass(50 * time.Millisecond)
-	c.wantData(y, "ready 9 at 4")
-	c.wantData(x, "copy 5 flags 3 at 4: k=v/3", `reject 5 OPEN -24: "m" in the space "main" is a map`)
+	c.wantData(y, "ready 9 at 6")
+	c.wantData(x, "copy 5 flags 3 at 6: k=v/5", `reject 5 OPEN -24: "m" in the space "main" is a map`)
 }
 
 // Without a majority updates wait, and clients know why.
@@ -196,7 +196,7 @@ func TestDataRights(t *testing.T) {
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendCancel(nil)))
 	c.Pass(50 * time.Millisecond)
 	got := c.dataEvents(x)
-	if len(got) != 4 || !strings.HasPrefix(got[0], "reject 1 UPDATE -9") || got[1] != "copy 7 flags 3 at 2:" || !strings.HasPrefix(got[2], "reject 8 OPEN -9") || got[3] != "answer 1 at 3: canceled 0 " {
+	if len(got) != 4 || !strings.HasPrefix(got[0], "reject 1 UPDATE -9") || got[1] != "copy 7 flags 3 at 4:" || !strings.HasPrefix(got[2], "reject 8 OPEN -9") || got[3] != "answer 1 at 5: canceled 0 " {
 		t.Errorf("%q", got)
 	}
 }

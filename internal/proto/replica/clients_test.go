@@ -45,20 +45,20 @@ func (w *world) judgeOf(began uint64) *judge {
 func (w *world) apply(d int) {
 	dm := &w.daemons[d]
 	m := dm.replica
-	if dm.state == nil || dm.stateOf != m.data {
-		dm.state, dm.stateOf = data.New(m.data), m.data
+	if dm.state == nil || dm.stateOf != m.data || dm.resets != m.Resets() {
+		dm.state, dm.stateOf, dm.resets = data.New(m.data), m.data, m.Resets()
 	}
-	if at := m.base(); dm.state.At() < at {
+	if at := m.base(); dm.state.Index() < at {
 		s, err := data.Restore(m.Snapshot().State)
-		if err != nil || s.At() != at {
+		if err != nil || s.Index() != at {
 			w.fail("SNAPSHOT: %v", err)
 			return
 		}
 		dm.state = s
 	}
 	j := w.judgeOf(m.data)
-	for s := dm.state; s.At() < m.Committed(); {
-		p := s.At()
+	for s := dm.state; s.Index() < m.Committed(); {
+		p := s.Index()
 		u := m.Update(p)
 		if u == nil {
 			s.Skip()
@@ -77,6 +77,7 @@ func (w *world) apply(d int) {
 		} else if u[0] == 1 { // a registration
 			w.ids[row{m.data, a.Client}] = binary.BigEndian.Uint64(u[1:])
 		}
+		w.judgeToken(m.log.at(p), s)
 		if p == uint64(len(j.sums)) {
 			j.sums = append(j.sums, s.Sum())
 		} else if j.sums[p] != s.Sum() {
@@ -131,14 +132,14 @@ func (w *world) follow(c *client) {
 	}
 	dm := &w.daemons[c.at]
 	s := dm.state
-	if dm.stateOf < c.data || dm.stateOf == c.data && s.At() < c.seen {
+	if dm.stateOf < c.data || dm.stateOf == c.data && s.Index() < c.seen {
 		return
 	}
 	if c.data != dm.stateOf { // the data began anew: open operations are unknown forever
 		w.rename(c)
 		c.data = dm.stateOf
 	}
-	c.seen = s.At()
+	c.seen = s.Index()
 	if c.row == 0 {
 		c.row = s.Find(c.id)
 		return

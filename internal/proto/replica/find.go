@@ -21,13 +21,13 @@ type Found struct {
 // configuration when the read began. So all updates that had ended by then have committed here, too: the order has
 // their messages before this one. The message is no entry of the log, so no disk writes it.
 func (m *Machine) Find(id uint64, fx *Effects) {
-	if !m.ended && m.started {
+	if m.state == StateStarted {
 		fx.send(evs.Safe, binary.BigEndian.AppendUint64(appendHead(nil, kindFind, m.ring), id))
 	}
 }
 
 func (m *Machine) takeFind(from string, id uint64, fx *Effects) {
-	if from == m.cfg.Me && m.started {
+	if from == m.cfg.Me && m.state == StateStarted {
 		fx.Found = append(fx.Found, Found{id, m.committed})
 	}
 }

@@ -2,6 +2,11 @@
 
 package replica
 
+import (
+	"bytes"
+	"slices"
+)
+
 // Health says how far a replica can trust the memory that its owner has read from the disk. The replica is Sound again
 // when it has adopted a log.
 type Health uint8
@@ -15,3 +20,79 @@ const (
 	// Damaged: the disk has lost data. The memory has the part that could be read, which may be nothing.
 	Damaged
 )
+
+// String is the health as operators read it.
+func (h Health) String() string { return [...]string{"sound", "doubtful", "damaged"}[h] }
+
+// Health returns the health of this replica.
+func (m *Machine) Health() Health { return m.health }
+
+// droppedBytes bounds the dropped updates that wait for the disk. The oldest ones go first.
+const droppedBytes = 16 << 20
+
+// losses says what adoptions have removed from the log. The owner keeps a trace of it on the disk. The numbers are
+// versions of the log; zero: never.
+type losses struct {
+	cleared     uint64 // kept nothing of the log before
+	replaced    uint64 // lacks updates that may have committed
+	unconfirmed uint64 // continued the doubtful log of a lone voter
+	dropping    uint64 // dropped the last of these updates
+	dropped     []Dropped
+	written     uint64 // is on the disk, with the traces of all earlier losses
+}
+
+// forget notes that the disk has a version.
+func (l *losses) forget(version uint64) {
+	l.written = max(l.written, version)
+	if version >= l.dropping {
+		l.dropped = nil
+	}
+}
+
+// Resets changes when the replica replaces its whole log. The owner must then apply the log from its beginning.
+func (m *Machine) Resets() uint64 { return m.cleared }
+
+// noteLosses compares the adopted log with the old one, which own describes. Both have the entries before sure.
+func (m *Machine) noteLosses(own *extent, old *log, sure uint64) {
+	if m.loses(own) {
+		m.replaced = m.version
+	}
+	lone := m.best.list.count() == 1 && slices.ContainsFunc(m.best.list.Voters, Voter{m.cfg.Me, m.cfg.ID}.is)
+	if own.health == Doubtful && lone {
+		m.unconfirmed = m.version
+	}
+	if !m.cfg.Durable {
+		return
+	}
+	// The stored committed position lags behind. So an update may have committed although this replica does not know it.
+	shared := own.shared(&m.best)
+	for p := sure; p < old.length; p++ {
+		e := old.at(p)
+		kept := p < shared && p < m.base() || p >= m.base() && p < m.log.length && bytes.Equal(e, m.log.at(p))
+		if !kept && kind(e[0]) == kindUpdate {
+			m.dropped, m.dropping = append(m.dropped, Dropped{own.data, p, e[1:]}), m.version
+		}
+	}
+	size := 0
+	for i, d := range slices.Backward(m.dropped) {
+		size += len(d.Update)
+		if size > droppedBytes {
+			m.dropped = slices.Clone(m.dropped[i+1:])
+			break
+		}
+	}
+}
+
+// loses reports whether the best log may lack updates of own that have committed. Either the logs conflict, or the
+// best one is of another family: an operator has chosen it, or its voters have begun without this replica.
+func (m *Machine) loses(own *extent) bool {
+	switch {
+	case own.length <= 1 || own.blank:
+		return false
+	case own.family() == m.family:
+		return own.conflicts(&m.best)
+	case own.data == m.best.data && own.length <= m.best.length:
+		return own.conflicts(&m.best)
+	}
+	return own.shared(&m.best) < own.length
+}

@@ -42,17 +42,17 @@ func TestLateFounder(t *testing.T) {
 	ring := func(n uint64) evs.RingID { return evs.RingID{Seq: n, Rep: 1} }
 
 	var first, alone, second Effects
-	voter.HandleConfiguration(0, ring(1), procs("a", "b"), 10, &first)
+	voter.HandleConfiguration(0, regular(ring(1), procs("a", "b"), false), 10, &first)
 	deliver("a", &first, "a")
 	voter.HandleSignal(&Effects{})
-	voter.HandleConfiguration(0, ring(2), procs("a"), 20, &alone)
+	voter.HandleConfiguration(0, regular(ring(2), procs("a"), false), 20, &alone)
 	deliver("a", &alone, "a")
 	deliver("a", &Effects{Sends: []Send{{evs.Safe, AppendUpdate(nil, []byte("x"))}}}, "a")
 	if voter.Committed() != 2 {
 		t.Fatalf("%d entries are committed, want the list and the update", voter.Committed())
 	}
 
-	late.HandleConfiguration(0, ring(1), procs("a", "b"), 30, &second)
+	late.HandleConfiguration(0, regular(ring(1), procs("a", "b"), false), 30, &second)
 	second.Sends = append(first.Sends[:1:1], second.Sends...)
 	deliver("a", &Effects{Sends: second.Sends[:1]}, "b")
 	deliver("b", &Effects{Sends: second.Sends[1:]}, "b")
@@ -60,8 +60,8 @@ func TestLateFounder(t *testing.T) {
 
 	var again, joins Effects
 	voter.HandleSignal(&Effects{})
-	voter.HandleConfiguration(0, ring(3), procs("a", "b"), 40, &again)
-	late.HandleConfiguration(0, ring(3), procs("a", "b"), 40, &joins)
+	voter.HandleConfiguration(0, regular(ring(3), procs("a", "b"), false), 40, &again)
+	late.HandleConfiguration(0, regular(ring(3), procs("a", "b"), false), 40, &joins)
 	deliver("b", &joins, "a", "b")
 	deliver("a", &again, "a", "b")
 	for name, m := range all {

@@ -51,7 +51,7 @@ type Read struct {
 // received counts the messages of this configuration that the daemon has received without a gap, delivered or not.
 // HandleDelivered answers the read in Effects.Reads. Leases cost ticks only while there are reads.
 func (m *Machine) Read(now time.Duration, r Read, received uint64, fx *Effects) bool {
-	if m.ended || !m.started {
+	if m.state != StateStarted {
 		return false
 	}
 	if m.ticked == 0 || now-m.ticked >= renewTime {
@@ -104,7 +104,7 @@ const NoPosition = 1<<64 - 1
 //
 // If the daemon is paused or crashes, the page stays valid until the lease ends.
 func (m *Machine) Page(now time.Duration, received, delivered uint64) Page {
-	if m.ended || !m.started || now >= m.until {
+	if m.state != StateStarted || now >= m.until {
 		return Page{}
 	}
 	p := Page{Until: m.until, Data: m.Data(), Position: m.log.length}
@@ -124,7 +124,7 @@ func (m *Machine) takeTick(from string, p *message) {
 		if i := slices.Index(m.members, from); i >= 0 {
 			m.leases[m.procs[i].Inc] = m.now + waitTime
 		}
-	} else if m.started && !m.ended {
+	} else if m.state == StateStarted {
 		m.until = p.at + leaseTime
 	}
 }

@@ -4,9 +4,20 @@ package replica
 
 import (
 	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"slices"
 
 	"evensong/internal/proto/field"
 )
+
+// Each primary begins with an entry that names its ring, and no two rings have one name. A primary gives all its
+// replicas the same log. So two logs that have the same such entry are equal up to it, and on to the next one in either
+// log. Replicas therefore compare logs by the positions and hashes of these entries. That costs updates nothing, and
+// still works when snapshots have replaced the entries.
+//
+// Primaries with a daemon of an older release write no such entry, and its snapshots have no Lineage. Replicas may then
+// be unable to compare two logs. That is no mismatch.
 
 // maxOrigins is how many primaries a Lineage remembers.
 const maxOrigins = 128
@@ -22,6 +33,78 @@ type Lineage struct {
 type origin struct {
 	position uint64
 	hash     uint32 // of its first entry
+}
+
+// note takes the entry at a position, which is the last one of the log.
+func (l *Lineage) note(position uint64, entry []byte) {
+	switch kind(entry[0]) {
+	case kindBegin:
+		_, l.family, _ = parseList(entry)
+	case kindPrimary:
+		_, l.family = parsePrimary(entry)
+		if len(l.origins) == maxOrigins {
+			l.from, l.origins = l.origins[0].position+1, l.origins[1:]
+		}
+		l.origins = append(l.origins, origin{position, crc32.ChecksumIEEE(entry)})
+	default:
+	}
+}
+
+// before returns the lineage of the entries before a position, in memory of its own.
+func (l Lineage) before(position uint64) Lineage {
+	k := len(l.origins)
+	for k > 0 && l.origins[k-1].position >= position {
+		k--
+	}
+	return Lineage{l.family, min(l.from, position), slices.Clone(l.origins[:k])}
+}
+
+// end is the position after the first entry of the last primary; zero: the lineage has none.
+func (l *Lineage) end() uint64 {
+	if len(l.origins) == 0 {
+		return 0
+	}
+	return l.origins[len(l.origins)-1].position + 1
+}
+
+// shared returns the position up to which two logs are known to be equal.
+func (e *extent) shared(f *extent) uint64 {
+	end := func(x *extent, i int) uint64 { // of the entries of a primary
+		if i+1 < len(x.lineage.origins) {
+			return x.lineage.origins[i+1].position
+		}
+		return x.length
+	}
+	for i, o := range slices.Backward(e.lineage.origins) {
+		if k := slices.Index(f.lineage.origins, o); k >= 0 {
+			return min(end(e, i), end(f, k))
+		}
+	}
+	return 0
+}
+
+// conflicts reports whether f is known to lack a committed entry of e. Both are logs of one family.
+func (e *extent) conflicts(f *extent) bool {
+	if shared := e.shared(f); shared > 0 {
+		return shared < e.committed
+	}
+	known := max(e.lineage.from, f.lineage.from)
+	alone := func(o origin) bool { return known <= o.position && o.position < e.committed }
+	return e.committed > f.length ||
+		slices.ContainsFunc(e.lineage.origins, alone) || slices.ContainsFunc(f.lineage.origins, alone)
+}
+
+// check compares the lineage with the entries that a log still has.
+func (l *Lineage) check(log *log) error {
+	next := l.from
+	for _, o := range l.origins {
+		if o.position < next || o.position >= log.length ||
+			o.position >= log.base && o.hash != crc32.ChecksumIEEE(log.at(o.position)) {
+			return fmt.Errorf("the lineage has a primary at position %d, which the log lacks", o.position)
+		}
+		next = o.position + 1
+	}
+	return nil
 }
 
 // Append appends the lineage as replicas send it, and as files have it. Numbers of variable length are varints.

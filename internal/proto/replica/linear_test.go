@@ -31,6 +31,8 @@ type station struct {
 	began   uint64
 	next    uint64
 	page    *shown
+	resets  uint64
+	state   serve.Progress
 
 	data, noted uint64 // the history has the entries of data up to this position
 }
@@ -65,7 +67,8 @@ func newLinear(seed uint64, verbose bool) *linear {
 				if u.at == nil || !l.w.holds(u.at.page) {
 					return 0, 0, false
 				}
-				return u.at.page.Data, u.at.page.Position, true
+				s := u.at
+				return s.state.Began, s.page.Position + s.state.Skipped, s.began == s.page.Data && s.state.Index >= s.replica.Opened()
 			}
 		}
 	}
@@ -110,6 +113,10 @@ func (l *linear) serve(d int) *station {
 	if commits {
 		ring = m.ring
 	}
+	if m.Resets() != s.resets {
+		s.resets, s.began = m.Resets(), 0
+		l.hand(d, serve.Input{Kind: serve.InputStatus})
+	}
 	if m.Data() != s.began {
 		s.next = 0
 	}
@@ -119,7 +126,7 @@ func (l *linear) serve(d int) *station {
 	}
 	if !s.told || commits != s.commits || ring != s.ring || m.Data() != s.began || state != nil {
 		s.told, s.commits, s.ring, s.began = true, commits, ring, m.Data()
-		l.hand(d, serve.Input{Kind: serve.InputStatus, Status: serve.Status{Commits: commits}, Data: s.began, Snapshot: state})
+		l.hand(d, serve.Input{Kind: serve.InputStatus, Status: serve.Status{Commits: commits}, Data: s.began, Snapshot: state, Position: m.Named()})
 	}
 	var entries [][]byte
 	for ; s.next < m.Committed(); s.next++ {
@@ -136,6 +143,10 @@ func (l *linear) hand(d int, in serve.Input) {
 	var fx serve.Effects
 	s := l.stations[d]
 	s.serve.HandleInput(&in, &fx)
+	s.state = fx.Progress
+	if err := s.serve.CheckInvariants(); err != nil {
+		l.w.fail("INVARIANT: %v", err)
+	}
 	for _, u := range fx.Updates {
 		l.submit(d, u)
 	}
@@ -311,7 +322,7 @@ func runLinear(seed uint64, verbose bool) (l *linear) {
 	}()
 	users := 10 + l.r.IntN(60) // of 100 steps
 	sum := 0
-	actions := slices.Concat(daemonActions, []action{{8, (*world).part}})
+	actions := slices.Concat(daemonActions, []action{{8, (*world).part}, {1, (*world).damage}})
 	if w.leased {
 		actions = append(actions, leaseActions...)
 	}

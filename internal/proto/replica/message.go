@@ -25,6 +25,7 @@ const Op = 65
 //	recover ring · data 8 · from · list                  new data begins: with the log of a replica, or empty
 //	state   ring · id 8 · daemons 8 · flags 1 (1: votes) · clock 8 · data 8 · last ring · length 8 · wait 4 ·
 //	        since 8 · voters
+//	checked state      as state, then health 1 · blank 1 · committed 8 · Lineage      with FeatureDataChecks
 //	hold    ring · trouble 1 · through 8      with a Trouble, it says only that the sender cannot write to disk
 //	want    ring · from 8 · donor · snapshot 8 · offset 8      at which position, and how much of it is here
 //	snap    ring · at 8 · to · length 8 · offset 8 · list · bytes
@@ -34,23 +35,26 @@ const Op = 65
 //	voters  count 1 · per voter: id 8 · name           names, donor, to, from of recover: length 1, bytes
 //
 // An entry of the log is the kind and what follows it, without the ring: of updates the bytes, of lists since and
-// voters. A list that does not count is an entry without these. One kind of entry is no message:
+// voters. A list that does not count is an entry without these. Two kinds of entries are no messages:
 //
 //	begin   data 8 · since 8 · voters                    the data has this name and these voters from here on
+//	primary clock 8 · family 8 · ring                    a primary with FeatureDataChecks begins: see lineage.go
 type kind uint8
 
 const (
-	kindUpdate   kind = iota // an entry for the log, delivered Safe
-	kindList                 // another list of voters, also an entry
-	kindState                // the extent of the sender's log when a configuration begins
-	kindHold                 // the sender holds the whole log of this primary, up to a position
-	kindWant                 // the sender lacks entries that the donor has
-	kindCopy                 // these entries
-	kindSnapshot             // a part of the snapshot, for entries that the donor has dropped
-	kindRecover              // an operator lets new data begin, because a majority of the voters is lost
-	kindBegin                // an entry only: the data begins, or continues with another name
-	kindTick                 // the sender wants to read without messages: see lease.go
-	kindFind                 // the sender wants to know which entries a read must see: see find.go
+	kindUpdate       kind = iota // an entry for the log, delivered Safe
+	kindList                     // another list of voters, also an entry
+	kindState                    // the extent of the sender's log when a configuration begins
+	kindHold                     // the sender holds the whole log of this primary, up to a position
+	kindWant                     // the sender lacks entries that the donor has
+	kindCopy                     // these entries
+	kindSnapshot                 // a part of the snapshot, for entries that the donor has dropped
+	kindRecover                  // an operator lets new data begin, because a majority of the voters is lost
+	kindBegin                    // an entry only: the data begins, or continues with another name
+	kindTick                     // the sender wants to read without messages: see lease.go
+	kindFind                     // the sender wants to know which entries a read must see: see find.go
+	kindPrimary                  // an entry only: the first one of a primary
+	kindCheckedState             // a state with the facts for comparing logs
 	kinds
 )
 
@@ -82,6 +86,24 @@ type extent struct {
 	length  uint64        // of its log
 	wait    time.Duration // for so long, a daemon that is absent may have a lease; microseconds in the message
 	list    List          // the newest list of voters in it
+
+	// Only a checked state has these fields. Of other ones, the lineage is unknown, and blank follows from the length.
+	health    Health
+	blank     bool // see content.isBlank
+	committed uint64
+	lineage   Lineage
+}
+
+// family is the name that the data had before the replicas renamed it after a mismatch.
+func (e *extent) family() uint64 { return cmp.Or(e.lineage.family, e.data) }
+
+// unchecked returns e for replicas that know no damaged disks. They must not count a damaged replica, and must not let
+// new data begin beside it. So it poses as a replica without a vote that has updates.
+func (e *extent) unchecked() *extent {
+	if e.health != Damaged {
+		return e
+	}
+	return &extent{id: e.id, daemons: e.daemons, clock: e.clock, length: 2, wait: e.wait, list: e.list}
 }
 
 // List is a list of voters.
@@ -132,18 +154,26 @@ func (l List) Append(b []byte) []byte {
 	return b
 }
 
-func appendState(b []byte, ring evs.RingID, e *extent) []byte {
-	b = binary.BigEndian.AppendUint64(appendHead(b, kindState, ring), e.id)
+func appendState(b []byte, k kind, ring evs.RingID, e *extent) []byte {
+	b = binary.BigEndian.AppendUint64(appendHead(b, k, ring), e.id)
 	b = binary.BigEndian.AppendUint64(b, e.daemons)
-	votes := byte(0)
-	if e.votes {
-		votes = 1
-	}
-	b = binary.BigEndian.AppendUint64(append(b, votes), e.clock)
+	b = binary.BigEndian.AppendUint64(append(b, flag(e.votes)), e.clock)
 	b = binary.BigEndian.AppendUint64(b, e.data)
 	b = binary.BigEndian.AppendUint64(appendRing(b, e.last), e.length)
 	b = binary.BigEndian.AppendUint32(b, uint32((e.wait+time.Microsecond-1)/time.Microsecond))
 	return e.list.Append(b)
+}
+
+func appendCheckedState(b []byte, ring evs.RingID, e *extent) []byte {
+	b = append(appendState(b, kindCheckedState, ring, e), byte(e.health), flag(e.blank))
+	return e.lineage.Append(binary.BigEndian.AppendUint64(b, e.committed))
+}
+
+func flag(set bool) byte {
+	if set {
+		return 1
+	}
+	return 0
 }
 
 func appendHold(b []byte, ring evs.RingID, t Trouble, through uint64) []byte {
@@ -164,13 +194,24 @@ func appendBegin(b []byte, data uint64, l List) []byte {
 	return l.Append(binary.BigEndian.AppendUint64(append(b, byte(kindBegin)), data))
 }
 
+// appendPrimary appends the entry with which a primary begins.
+func appendPrimary(b []byte, clock, family uint64, ring evs.RingID) []byte {
+	b = binary.BigEndian.AppendUint64(append(b, byte(kindPrimary)), clock)
+	return appendRing(binary.BigEndian.AppendUint64(b, family), ring)
+}
+
+func parsePrimary(entry []byte) (clock, family uint64) {
+	r := newReader(entry[1:])
+	return r.Uint64(), r.Uint64()
+}
+
 func appendTransfer(b []byte, k kind, ring evs.RingID, from uint64, to string) []byte {
 	return field.AppendName(binary.BigEndian.AppendUint64(appendHead(b, k, ring), from), to)
 }
 
 // parse reads the payload of an ordered message.
 func parse(b []byte) (m message, err error) {
-	if len(b) < 2 || b[0] != Op || kind(b[1]) == kindBegin || kind(b[1]) >= kinds {
+	if len(b) < 2 || b[0] != Op || kind(b[1]) == kindBegin || kind(b[1]) == kindPrimary || kind(b[1]) >= kinds {
 		return m, errShort
 	}
 	m.kind = kind(b[1])
@@ -187,11 +228,15 @@ func parse(b []byte) (m message, err error) {
 		m.ring = r.ring()
 	}
 	switch m.kind {
-	case kindState:
+	case kindState, kindCheckedState:
 		m.id, m.daemons, m.votes = r.Uint64(), r.Uint64(), r.Byte() == 1
 		m.clock, m.data, m.last, m.length = r.Uint64(), r.Uint64(), r.ring(), r.Uint64()
 		m.wait = min(time.Duration(r.Uint32())*time.Microsecond, waitTime)
-		m.list = r.list()
+		m.list, m.blank, m.lineage.from = r.list(), m.length <= 1, m.length
+		if m.kind == kindCheckedState {
+			m.health, m.blank, m.committed = min(Health(r.Byte()), Damaged), r.Byte() == 1, r.Uint64()
+			m.lineage = readLineage(&r.Reader)
+		}
 	case kindTick:
 		m.at = time.Duration(r.Uint64())
 	case kindFind:
@@ -209,7 +254,7 @@ func parse(b []byte) (m message, err error) {
 		m.entries, r.Rest = r.Rest, nil
 	case kindRecover:
 		m.data, m.to, m.list = r.Uint64(), r.name(), r.list()
-	case kindUpdate, kindList, kindBegin, kinds:
+	case kindUpdate, kindList, kindBegin, kindPrimary, kinds:
 	}
 	if !r.Done() {
 		return m, errShort

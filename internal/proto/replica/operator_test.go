@@ -36,6 +36,9 @@ func newOperator() operator {
 
 // knows stores the data of a daemon at the moment when it reads a configuration.
 func (w *world) knows(d int, ring evs.RingID) {
+	if w.forks != nil {
+		return // there is no operator
+	}
 	m := w.daemons[d].replica
 	if _, ok := w.chosen[m.data]; ok {
 		w.known[ring] = max(w.known[ring], m.data)

@@ -35,10 +35,10 @@ var (
 // wall clock in microseconds. The replicas refuse that if a majority of the voters has the data.
 func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 	switch {
-	case !m.complete():
-		return ErrComparing
-	case m.decided:
+	case m.isDecided():
 		return ErrCommits
+	case m.state != StateWaiting:
+		return ErrComparing
 	case from != "" && !slices.Contains(m.members, from):
 		return ErrAway
 	case from != "" && m.stateOf(from) == nil:
@@ -75,7 +75,7 @@ func (m *Machine) stateOf(name string) *stateOf {
 
 // takeRecover begins new data, unless the replicas have found a majority since that was proposed.
 func (m *Machine) takeRecover(p *message, fx *Effects) {
-	if m.decided || !m.complete() {
+	if m.state != StateWaiting {
 		return
 	}
 	var from extent
@@ -97,22 +97,31 @@ type Copy struct {
 	Data    uint64 // when the data began, in microseconds; zero: the daemon has none
 	Updates uint64 // length of its log
 	Newest  bool   // no other copy is newer
+	Health  Health
+}
+
+// compareCopies orders copies by how many updates they are likely to have. A damaged log can lack any entry.
+func (e *extent) compareCopies(f *extent) int {
+	if e.health == Damaged || f.health == Damaged {
+		return cmp.Or(cmp.Compare(e.family(), f.family()), cmp.Compare(e.length, f.length), cmp.Compare(f.health, e.health))
+	}
+	return cmp.Or(cmp.Compare(e.family(), f.family()), e.compare(f))
 }
 
 // Copies lists the copies that the members of the present configuration had when it began, by name.
 func (m *Machine) Copies() []Copy {
 	var best *stateOf
 	for i := range m.states {
-		if s := &m.states[i]; s.votes && (best == nil || s.data > best.data || s.data == best.data && s.compare(&best.extent) > 0) {
+		if s := &m.states[i]; s.votes && (best == nil || s.compareCopies(&best.extent) > 0) {
 			best = s
 		}
 	}
 	out := make([]Copy, 0, len(m.states))
 	for i := range m.states {
 		s := &m.states[i]
-		c := Copy{Name: s.name}
+		c := Copy{Name: s.name, Health: s.health}
 		if s.votes {
-			c.Data, c.Updates, c.Newest = s.data, s.length, s.data == best.data && s.compare(&best.extent) == 0
+			c.Data, c.Updates, c.Newest = s.data, s.length, s.compareCopies(&best.extent) == 0
 		}
 		out = append(out, c)
 	}

@@ -18,6 +18,8 @@ type ringOf struct {
 	t   *testing.T
 	all []*Machine
 	n   uint64
+
+	checks bool // the replicas offer FeatureDataChecks
 }
 
 // form begins a configuration of the replicas.
@@ -33,7 +35,7 @@ func (r *ringOf) form(all ...*Machine) {
 	}
 	out := make([]Effects, len(all))
 	for i, m := range all {
-		m.HandleConfiguration(r.now(), evs.RingID{Seq: r.n, Rep: 1}, procs(names...), 1000*r.n, &out[i])
+		m.HandleConfiguration(r.now(), regular(evs.RingID{Seq: r.n, Rep: 1}, procs(names...), r.checks), 1000*r.n, &out[i])
 	}
 	for i := range out {
 		r.order(all[i], &out[i])
@@ -239,7 +241,7 @@ func TestNeeded(t *testing.T) {
 	ring, names, out := evs.RingID{Seq: r.n, Rep: 1}, []string{"a", "b", "c"}, make([]Effects, 3)
 	for i, m := range []*Machine{a, b, c} {
 		m.HandleSignal(&Effects{})
-		m.HandleConfiguration(r.now(), ring, procs(names...), 9000, &out[i])
+		m.HandleConfiguration(r.now(), regular(ring, procs(names...), r.checks), 9000, &out[i])
 	}
 	for i, m := range []*Machine{a, b, c} {
 		r.order(m, &out[i])

@@ -9,17 +9,18 @@
 // An update is opaque here. The owner applies committed entries elsewhere: identical replicas would all fail on the
 // same bad update.
 //
-//	log.go      entries by position        primary.go  how a configuration starts as a primary
-//	message.go  what replicas tell others  voters.go   which daemons count
-//	written.go  the memory on disk         snapshot.go what takes the place of old entries
-//	trouble.go  disks that cannot write
+//	state.go    states and invariants      primary.go  how a configuration starts as a primary
+//	log.go      entries by position        choose.go   which log it continues
+//	message.go  what replicas tell others  adopt.go    how a replica gets that log
+//	written.go  the memory on disk         lineage.go  how replicas compare logs
+//	trouble.go  disks that cannot write    voters.go   which daemons count
+//	health.go   disks that have lost data  snapshot.go what takes the place of old entries
 //	recover.go  what an operator does when a majority of the voters is lost
 //	find.go     reads of the newest state
 //	lease.go    reads of the newest state without a message between daemons
 package replica
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -43,23 +44,23 @@ type Config struct {
 type Machine struct {
 	cfg Config
 
+	state State
+
 	// Memory. It lasts from one configuration to the next; see Memory.
-	votes    bool       // the replica has its memory, and votes
-	health   Health     // of the memory from the disk, until the replica adopts a log
-	data     uint64     // when the data began, in microseconds; it names them
-	last     evs.RingID // the newest primary whose updates the log has
-	log      log
-	lists    []List    // of voters, by position; the last one counts
-	snapshot *Snapshot // nil: the log begins at zero
+	votes  bool       // the replica has a log
+	health Health     // of the memory from the disk, until the replica adopts a log
+	data   uint64     // when the data began, in microseconds; it names them
+	last   evs.RingID // the newest primary whose updates the log has
+	content
 
-	attempt        // state of the present configuration
-	leases         // of other daemons
-	version uint64 // counts replacements of the log
+	attempt // state of the present configuration
+	leases  // of other daemons
+	losses  // that the disk must keep
 
+	version   uint64        // counts replacements of the log
 	committed uint64        // entries before this position are committed
 	now       time.Duration // of the last input that has a time
 	trouble   Trouble       // with the disk here
-	replaced  uint64        // version with which other data took the place of updates; zero: never
 }
 
 // Send is an ordered message that the replica wants to send.
@@ -73,6 +74,9 @@ type Effects struct {
 	Sends []Send
 	Reads []Read // see Machine.Read
 	Found []Found
+
+	// Diverged names daemons that have committed updates which the chosen log lacks. They replace their data.
+	Diverged []string
 }
 
 func (fx *Effects) send(s evs.Service, payload []byte) {
@@ -83,12 +87,11 @@ func (fx *Effects) send(s evs.Service, payload []byte) {
 func New(cfg Config, memory *Memory) *Machine {
 	m := &Machine{cfg: cfg}
 	m.cfg.Voters = slices.Compact(slices.Sorted(slices.Values(cfg.Voters)))
-	m.ended, m.leases = true, leases{}
+	m.leases = leases{}
 	if memory != nil {
 		m.leases[unknown] = cfg.Now + waitTime
-		m.votes, m.data, m.last, m.committed = true, memory.Data, memory.Last, memory.Committed
-		m.health = memory.Health
-		m.log, m.lists, m.snapshot = memory.log.clone(), slices.Clone(memory.lists), memory.snapshot
+		m.votes, m.data, m.last, m.committed = memory.Data != 0, memory.Data, memory.Last, memory.Committed
+		m.health, m.content = memory.Health, memory.clone()
 	}
 	return m
 }
@@ -99,9 +102,7 @@ type Memory struct {
 	Last      evs.RingID // newest primary whose order the log has
 	Committed uint64     // entries before this position are committed
 	Health    Health     // the owner sets it after it has read the disk
-	log       log
-	lists     []List
-	snapshot  *Snapshot
+	content
 }
 
 // Memory returns the present memory, or nil if the replica has none. The owner of a durable replica writes it, and then
@@ -110,7 +111,7 @@ func (m *Machine) Memory() (mem *Memory, version, length uint64) {
 	if !m.votes {
 		return nil, m.version, m.log.length
 	}
-	return &Memory{m.data, m.last, m.committed, m.health, m.log.clone(), slices.Clone(m.lists), m.snapshot}, m.version, m.log.length
+	return &Memory{m.data, m.last, m.committed, m.health, m.clone()}, m.version, m.log.length
 }
 
 // AppendUpdate appends the payload of a message that carries an update. It must be sent as a Safe message.
@@ -118,29 +119,38 @@ func AppendUpdate(b, update []byte) []byte {
 	return append(append(b, Op, byte(kindUpdate)), update...)
 }
 
-// HandleConfiguration begins a regular configuration. clock is the wall clock in microseconds. If the data begins here,
-// it distinguishes new data from old.
-func (m *Machine) HandleConfiguration(now time.Duration, ring evs.RingID, members []evs.ProcID, clock uint64, fx *Effects) {
+// HandleConfiguration begins a regular configuration. clock is the wall clock in microseconds. It distinguishes new
+// data from old, and keeps fencing tokens from falling.
+func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration, clock uint64, fx *Effects) {
 	m.now = now
 	m.endReads(fx)
-	m.attempt = attempt{ring: ring, procs: members}
-	for _, p := range members {
+	m.transition(StateComparing)
+	m.attempt = attempt{ring: conf.ID.New, procs: conf.Members, checks: conf.Features.Has(evs.FeatureDataChecks)}
+	for _, p := range conf.Members {
 		m.members = append(m.members, p.Name)
 	}
 	e := m.extent()
-	e.clock, e.wait = clock, m.leases.rest(now, members)
-	fx.send(evs.Agreed, appendState(nil, ring, e))
+	e.clock, e.wait = clock, m.leases.rest(now, conf.Members)
+	if m.checks {
+		fx.send(evs.Agreed, appendCheckedState(nil, m.ring, e))
+	} else {
+		fx.send(evs.Agreed, appendState(nil, kindState, m.ring, e.unchecked()))
+	}
 	m.tellTrouble(fx)
 }
 
 // HandleSignal ends the configuration: other daemons may lack what follows.
 func (m *Machine) HandleSignal(fx *Effects) {
-	m.ended = true
 	m.endReads(fx)
+	if m.isPrimary() || m.state == StateDraining {
+		m.transition(StateDraining)
+	} else {
+		m.transition(StateIdle)
+	}
 }
 
 // HandleHole reports that a message is missing after the signal. The replica takes nothing more of this configuration.
-func (m *Machine) HandleHole() { m.hole = true }
+func (m *Machine) HandleHole() { m.transition(StateIdle) }
 
 // HandleMessage takes an ordered message between replicas. b is only borrowed. Malformed ones are an error and change
 // nothing.
@@ -155,16 +165,17 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 		return nil
 	}
 	if p.kind == kindUpdate || p.kind == kindList {
-		if m.take(&p); p.kind == kindList {
+		m.take(&p)
+		if p.kind == kindList {
 			m.claim(fx)
 		}
 		return nil
 	}
-	if m.ended || p.ring != m.ring {
+	if m.isEnded() || p.ring != m.ring {
 		return nil // it speaks of an earlier configuration
 	}
 	switch p.kind {
-	case kindState:
+	case kindState, kindCheckedState:
 		m.takeState(from, &p.extent, fx)
 	case kindRecover:
 		m.takeRecover(&p, fx)
@@ -178,7 +189,7 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 		m.takeSnapshot(&p, fx)
 	case kindFind:
 		m.takeFind(from, p.find, fx)
-	case kindUpdate, kindList, kindBegin, kindTick, kinds:
+	case kindUpdate, kindList, kindBegin, kindPrimary, kindTick, kinds:
 	}
 	m.claim(fx)
 	return nil
@@ -187,7 +198,7 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 // Advance lets updates commit at the time of Deadline.
 func (m *Machine) Advance(now time.Duration, fx *Effects) {
 	m.now = now
-	if !m.ended && !m.started {
+	if m.state == StateHolding {
 		m.start()
 		m.commit()
 		m.claim(fx)
@@ -196,7 +207,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 
 // Deadline is when Advance must be called next; zero: never.
 func (m *Machine) Deadline() time.Duration {
-	if m.ended || !m.adopted || m.started || m.quiet <= m.now {
+	if m.state != StateHolding || m.quiet <= m.now {
 		return 0
 	}
 	return m.quiet
@@ -208,26 +219,25 @@ func (m *Machine) take(p *message) {
 	if p.kind == kindList && p.ring != m.ring {
 		entry = entry[:1] // proposed in an earlier configuration, where others held the log
 	}
-	switch {
-	case m.hole:
-	case m.adopted:
-		m.append(entry)
-		m.commit()
-	default:
+	switch m.state {
+	case StateIdle:
+	case StateComparing, StateWaiting, StateCopying:
 		m.waiting.append(entry)
+	case StateHolding, StateStarted, StateDraining:
+		m.append(entry)
+		if p.kind == kindList && m.state == StateStarted {
+			m.start()
+		}
+		m.commit()
 	}
-}
-
-func (m *Machine) append(entry []byte) {
-	m.log.append(entry)
-	m.enlist(entry)
 }
 
 // HandleWritten reports that the owner has written the memory of this version to disk, with all entries before a
 // position.
 func (m *Machine) HandleWritten(version, length uint64, fx *Effects) {
 	m.trouble = NoTrouble
-	if version == m.version && m.adopted && !m.ended {
+	m.losses.forget(version)
+	if version == m.version && m.isPrimary() {
 		m.hold(length, fx)
 	}
 }
@@ -235,7 +245,7 @@ func (m *Machine) HandleWritten(version, length uint64, fx *Effects) {
 // commit commits updates. An update commits when it is delivered before the signal in a started primary, because every
 // member has received it then. In the majority that holds it, each replica with a disk must have written it.
 func (m *Machine) commit() {
-	if m.ended || !m.started {
+	if m.state != StateStarted {
 		return
 	}
 	m.committed = max(m.committed, min(m.log.length, m.covered))
@@ -248,6 +258,12 @@ func (m *Machine) Data() uint64 {
 	}
 	return m.data
 }
+
+// Named is the position after the entry that has renamed the data; zero: the log has none.
+func (m *Machine) Named() uint64 { return m.named }
+
+// Opened is the position after the last entry that may change the identity of the data, or skip versions.
+func (m *Machine) Opened() uint64 { return max(m.named, m.lineage.end()) }
 
 // Committed is the position after the last committed entry.
 func (m *Machine) Committed() uint64 { return m.committed }
@@ -271,44 +287,10 @@ func (m *Machine) Update(p uint64) []byte {
 	case kindBegin:
 		_, name, _ := parseList(e)
 		return data.AppendBegin(nil, name)
+	case kindPrimary:
+		clock, _ := parsePrimary(e)
+		return data.AppendRaise(nil, clock)
 	default:
 		return nil
 	}
-}
-
-// State is the progress of a replica in the present configuration.
-type State uint8
-
-const (
-	// StateWaiting: not enough voters with memory are here. Updates wait.
-	StateWaiting State = iota
-	// StateCopying: the replica fetches entries from another one.
-	StateCopying
-	// StateHolding: the replica holds the log, and waits until a majority does.
-	StateHolding
-	// StateStarted: updates commit.
-	StateStarted
-)
-
-var stateNames = [...]string{"waiting", "copying", "holding", "started"}
-
-// String is the state as operators read it.
-func (s State) String() string { return stateNames[s] }
-
-// State is the present one.
-func (m *Machine) State() State {
-	switch {
-	case m.ended || !m.decided:
-		return StateWaiting
-	case !m.adopted:
-		return StateCopying
-	case !m.started:
-		return StateHolding
-	}
-	return StateStarted
-}
-
-// compare orders extents of the same data. Replicas continue the greatest: the newest primary decides, then the length.
-func (e *extent) compare(f *extent) int {
-	return cmp.Or(e.last.Compare(f.last), cmp.Compare(e.length, f.length))
 }

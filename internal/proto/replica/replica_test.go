@@ -11,3 +11,13 @@ func procs(names ...string) (out []evs.ProcID) {
 	}
 	return out
 }
+
+// regular is a configuration, with or without FeatureDataChecks.
+func regular(ring evs.RingID, members []evs.ProcID, checks bool) *evs.Configuration {
+	conf := &evs.Configuration{Members: members, Features: evs.FeatureData}
+	conf.ID.New = ring
+	if checks {
+		conf.Features |= evs.FeatureDataChecks
+	}
+	return conf
+}

@@ -23,8 +23,8 @@ type Snapshot struct {
 	Lineage Lineage // of the entries that the snapshot replaces
 }
 
-func newSnapshot(at uint64, l List, state [][]byte) *Snapshot {
-	s := &Snapshot{At: at, List: l, State: state}
+func newSnapshot(at uint64, l List, lineage Lineage, state [][]byte) *Snapshot {
+	s := &Snapshot{At: at, List: l, Lineage: lineage, State: state}
 	for _, b := range state {
 		s.Length += len(b)
 	}
@@ -43,14 +43,6 @@ func (s *Snapshot) append(b []byte, offset, n int) []byte {
 		}
 	}
 	return b
-}
-
-// base is the position of the first entry of the log.
-func (m *Machine) base() uint64 {
-	if m.snapshot == nil {
-		return 0
-	}
-	return m.snapshot.At
 }
 
 // Snapshot returns the snapshot that the log begins with; nil: the log has all entries.
@@ -79,7 +71,7 @@ func (m *Machine) Compact(data, at uint64, state [][]byte) {
 		return
 	}
 	if at == m.base() {
-		m.snapshot = newSnapshot(at, m.snapshot.List, state)
+		m.snapshot = newSnapshot(at, m.snapshot.List, m.snapshot.Lineage, state)
 		return
 	}
 	if at > m.committed {
@@ -89,9 +81,9 @@ func (m *Machine) Compact(data, at uint64, state [][]byte) {
 	for k+1 < len(m.lists) && m.lists[k+1].Since <= at {
 		k++
 	}
-	m.lists = m.lists[k:]
-	m.snapshot = newSnapshot(at, m.lists[0], state)
-	m.log.drop(at)
+	lineage := m.lineage.before(at)
+	lineage.family = m.extent().family()
+	m.compact(newSnapshot(at, m.lists[k], lineage, state))
 }
 
 // giveSnapshot sends the next part of the snapshot to a replica that lacks entries before it.
@@ -108,7 +100,7 @@ func (m *Machine) giveSnapshot(to string, p *message, fx *Effects) {
 
 // takeSnapshot takes a part of the donor's snapshot. The donor may have made a later one: then it begins again.
 func (m *Machine) takeSnapshot(p *message, fx *Effects) {
-	if p.to != m.cfg.Me || m.adopted || !m.decided {
+	if p.to != m.cfg.Me || m.state != StateCopying {
 		return
 	}
 	if c := m.parts; c == nil || c.At != p.from {

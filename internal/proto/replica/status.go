@@ -16,7 +16,7 @@ func (m *Machine) VoterStates() []VoterState {
 	var out []VoterState
 	l := m.voters()
 	for _, v := range l.Voters {
-		complete := !m.ended && m.holds(v) && (v.names(m.voter(v.Name)) || l.count() == 1)
+		complete := !m.isEnded() && m.holds(v) && (v.names(m.voter(v.Name)) || l.count() == 1)
 		out = append(out, VoterState{v.Name, complete, troubleTexts[m.troubleOf(v.Name)]})
 	}
 	return out
@@ -36,8 +36,29 @@ func (m *Machine) Absent() (names []string) {
 // state. lost says that some of them have updates, but too few of their voters: others have lost their memory. Else the
 // members have different lists of voters.
 func (m *Machine) Undecided() (undecided, lost bool) {
-	undecided = !m.ended && !m.decided && len(m.states) == len(m.members)
-	return undecided, undecided && slices.ContainsFunc(m.states, func(s stateOf) bool { return s.length > 1 })
+	undecided = m.state == StateWaiting
+	return undecided, undecided && slices.ContainsFunc(m.states, func(s stateOf) bool { return !s.blank })
+}
+
+// Unsound returns the names of the members that had a health when the configuration began.
+func (m *Machine) Unsound(h Health) (names []string) {
+	for i := range m.states {
+		s := &m.states[i]
+		if s.health == h || h == Damaged && !s.votes && !s.blank { // see extent.unchecked
+			names = append(names, s.name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Conflicting reports whether two members had logs that conflict when the configuration began.
+func (m *Machine) Conflicting() bool {
+	return slices.ContainsFunc(m.states, func(s stateOf) bool {
+		return slices.ContainsFunc(m.states, func(o stateOf) bool {
+			return s.family() == o.family() && s.conflicts(&o.extent) && o.conflicts(&s.extent)
+		})
+	})
 }
 
 // Few reports that at most half of the daemons are connected. Data does not begin then: an absent daemon may have older
@@ -48,7 +69,7 @@ func (m *Machine) Few() bool {
 
 // Needed reports that other voters of this configuration still copy the data, and would lose it without this replica.
 func (m *Machine) Needed() bool {
-	if m.ended || !m.decided || !m.votes {
+	if !m.isDecided() || !m.votes {
 		return false
 	}
 	l := m.voters()

@@ -43,7 +43,7 @@ func (m *Machine) HandleTrouble(t Trouble, fx *Effects) {
 }
 
 func (m *Machine) tellTrouble(fx *Effects) {
-	if m.trouble != NoTrouble && !m.ended {
+	if m.trouble != NoTrouble && !m.isEnded() {
 		fx.send(evs.Agreed, appendHold(nil, m.ring, m.trouble, 0))
 	}
 }

@@ -57,18 +57,6 @@ func (m *Machine) voters() List {
 	return m.lists[len(m.lists)-1]
 }
 
-// enlist puts a list of voters in force if it replaces the present list. entry is the last entry of the log.
-func (m *Machine) enlist(entry []byte) {
-	l, data, ok := parseList(entry)
-	if !ok || data == 0 && len(m.lists) > 0 && l.Since != m.voters().Since {
-		return
-	}
-	m.lists = append(m.lists, List{m.log.length, l.Voters})
-	if m.started {
-		m.start()
-	}
-}
-
 // majorityHolds is the position up to which a majority of the voters has the log.
 func (m *Machine) majorityHolds() uint64 {
 	var through []uint64
@@ -133,7 +121,7 @@ func (m *Machine) propose(voters []Voter, fx *Effects) error {
 	now := m.voters()
 	next := List{now.Since, voters}
 	switch {
-	case m.ended || !m.started:
+	case m.state != StateStarted:
 		return ErrNotStarted
 	case now.Since > m.committed:
 		return ErrChanging
@@ -151,7 +139,7 @@ func (m *Machine) propose(voters []Voter, fx *Effects) error {
 // its state directory is gone or new. Once it holds the data, the old daemon leaves the list, and its seat is vacant.
 // Then this one takes the seat.
 func (m *Machine) claim(fx *Effects) {
-	if !m.started || m.ended {
+	if m.state != StateStarted {
 		return
 	}
 	now, me := m.voters(), m.voter(m.cfg.Me)

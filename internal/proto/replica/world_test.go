@@ -56,10 +56,13 @@ type daemon struct {
 	judged  uint64 // committed positions that the judge has seen,
 	data    uint64 // of these data
 	state   *data.State
-	stateOf uint64 // the data of state
-	reading *conf  // of the event that the replica has read last,
-	read    int    // and how many of its messages
-	page    *shown // to programs on its host
+	stateOf uint64   // the data of state
+	reading *conf    // of the event that the replica has read last,
+	read    int      // and how many of its messages
+	page    *shown   // to programs on its host
+	resets  uint64   // of the replica, when state began
+	names   []uint64 // of all data that the replica has had
+	past             // see forks_test.go
 }
 
 type world struct {
@@ -85,6 +88,7 @@ type world struct {
 	judges    map[uint64]*judge
 	operator
 	timing
+	disks
 	ids       map[row]uint64 // of the clients, by registration
 	outcomes  int
 	performed func(d int) // called when a replica may have committed something; may be nil
@@ -103,7 +107,10 @@ func (w *world) fail(f string, a ...any) {
 	}
 }
 
-func newWorld(seed uint64, verbose bool) *world {
+func newWorld(seed uint64, verbose bool) *world { return newWorldWith(seed, verbose, nil) }
+
+// newWorldWith lets tune change the world before its daemons start.
+func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
 	w := &world{r: rand.New(rand.NewPCG(seed, 7)), verbose: verbose, committed: map[uint64][][]byte{}, judges: map[uint64]*judge{}, ids: map[row]uint64{}, operator: newOperator()}
 	voters := 3 + w.r.IntN(4)%3
 	w.daemons = make([]daemon, voters+w.r.IntN(maxDaemons+1-voters))
@@ -119,9 +126,13 @@ func newWorld(seed uint64, verbose bool) *world {
 	w.voters = w.names[:voters]
 	w.named = w.r.IntN(8) == 0
 	w.listed = w.r.IntN(2) * len(w.daemons)
+	w.disks = newDisks(w.r)
+	if tune != nil {
+		tune(w)
+	}
 	for d := range w.daemons {
 		w.daemons[d].c = &conf{}
-		if w.named || w.r.IntN(2) == 0 {
+		if w.named || w.forks != nil || w.r.IntN(2) == 0 {
 			w.daemons[d].id, w.others[d].id = uint64(2*d+1), uint64(2*d+2)
 		}
 		w.boot(d, nil)
@@ -147,7 +158,7 @@ func newWorld(seed uint64, verbose bool) *world {
 func (w *world) boot(d int, m *Memory) {
 	w.daemons[d].replica = New(Config{Me: w.names[d], ID: w.daemons[d].id, Voters: w.voters, Daemons: w.listed, Durable: w.durable[d], Now: w.clock(d)}, m)
 	w.daemons[d].judged, w.daemons[d].page = 0, w.newPage(d)
-	_, w.daemons[d].written = w.daemons[d].replica.Since(Mark{})
+	w.daemons[d].written = w.daemons[d].replica.Stored()
 }
 
 // stable reports whether all members have message i, if it asks for that.
@@ -178,10 +189,18 @@ func (w *world) perform(d int, fx *Effects) {
 		w.found(d, f)
 	}
 	m := dm.replica
+	if err := m.CheckInvariants(); err != nil {
+		w.fail("INVARIANT: daemon %s: %v", w.names[d], err)
+	}
+	if w.forks != nil {
+		w.judgeForks(d)
+		return
+	}
+	w.judgeHealth(d, fx)
 	if dm.data != m.data {
 		w.begin(m.data)
 		w.logf("daemon %s has data %d, last %v, len %d, lists %v", w.names[d], m.data, m.last, m.log.length, m.lists)
-		dm.data, dm.judged = m.data, 0
+		dm.data, dm.judged, dm.names = m.data, 0, append(dm.names, m.data)
 	}
 	for dm.judged = max(dm.judged, m.base()); dm.judged < m.Committed(); dm.judged++ {
 		e, order := m.log.at(dm.judged), w.committed[m.data]
@@ -208,7 +227,7 @@ func (w *world) begin(next uint64) {
 		return
 	}
 	for old, order := range w.committed {
-		if old > next || !slices.ContainsFunc(order, func(e []byte) bool { return e[0] == byte(kindUpdate) }) {
+		if old > next || !slices.ContainsFunc(order, func(e []byte) bool { return e[0] == byte(kindUpdate) && !bytes.Equal(e, firstUpdate) }) {
 			continue // the newer data win
 		}
 		have := 0
@@ -264,6 +283,7 @@ func (w *world) regroup(set uint8) *conf {
 	}
 	w.confs++
 	next.ring.Rep = evs.Incarnation(w.confs)
+	w.floors[next.ring] = w.token
 	for d := range w.daemons {
 		if set&(1<<d) != 0 {
 			next.ring.Seq = max(next.ring.Seq, w.daemons[d].number+1)
@@ -347,7 +367,7 @@ func (w *world) step(d int) bool {
 				members = append(members, evs.ProcID{Name: name, Inc: w.runs[i]})
 			}
 		}
-		m.HandleConfiguration(w.clock(d), e.c.ring, members, w.confs<<16, &fx) // fewer updates than microseconds: see data.New
+		m.HandleConfiguration(w.clock(d), regular(e.c.ring, members, e.c.members&w.older == 0), w.confs<<16, &fx) // fewer updates than microseconds: see data.New
 	case e.hole:
 		m.HandleHole()
 	case e.m == nil:
@@ -379,11 +399,13 @@ func (w *world) save(d int) {
 	if dm.disk == nil {
 		dm.disk = new(Memory)
 	}
+	w.judgeChange(d, change)
 	if err := dm.disk.Apply(change); err != nil {
 		w.fail("DISK: %v", err)
 		return
 	}
 	dm.written = mark
+	w.backUp(d)
 	if mem, _, _ := dm.replica.Memory(); !dm.disk.follows(mem) {
 		w.fail("DISK: daemon %s has written something else than its memory", w.names[d])
 	}
@@ -549,8 +571,8 @@ var daemonActions = []action{
 	}},
 	{3, func(w *world, d int) { w.save(d) }},
 	{3, func(w *world, d int) {
-		if dm := &w.daemons[d]; dm.state != nil && dm.stateOf == dm.replica.data {
-			dm.replica.Compact(dm.stateOf, dm.state.At(), dm.state.Snapshot())
+		if dm := &w.daemons[d]; dm.state != nil && dm.stateOf == dm.replica.data && dm.resets == dm.replica.Resets() {
+			dm.replica.Compact(dm.stateOf, dm.state.Index(), dm.state.Snapshot())
 		}
 	}},
 	{3, func(w *world, _ int) { w.cut() }},
@@ -613,6 +635,12 @@ func run(seed uint64, verbose bool) (w *world) {
 	}
 	if w.r.IntN(3) == 0 {
 		actions = append([]action{{2, (*world).disaster}}, actions...)
+	}
+	if w.r.IntN(2) == 0 {
+		actions = append([]action{{3, (*world).damage}, {1, (*world).loseTail}}, actions...)
+	}
+	if w.r.IntN(4) == 0 {
+		actions = append([]action{{2, (*world).forgetLineage}}, actions...)
 	}
 	if w.leased {
 		actions = append(leaseActions, actions...)
@@ -743,24 +771,34 @@ func (w *world) heal() {
 	w.late, w.slow = 0, 0
 	c := w.regroup(set)
 	var best extent
-	here, voting, updates := map[Voter]bool{}, map[Voter]bool{}, false
+	here, voting, sound := map[Voter]bool{}, map[Voter]bool{}, map[Voter]bool{}
+	updates, doubts, chosen := false, false, uint64(0)
 	for d := range w.daemons {
 		if set&(1<<d) == 0 {
 			continue
 		}
 		for w.step(d) {
 		}
-		e := w.daemons[d].replica.extent()
-		here[Voter{Name: w.names[d]}], updates = true, updates || e.length > 1
-		if e.votes {
+		m := w.daemons[d].replica
+		e := m.extent()
+		here[Voter{Name: w.names[d]}], updates = true, updates || !e.blank || !m.checks && e.length > 1
+		doubts = doubts || e.health == Doubtful && m.checks
+		if recovered(e.data) {
+			chosen = max(chosen, e.data)
+		}
+		if e.votes && e.health != Damaged {
 			if !best.votes || cmp.Or(cmp.Compare(e.data, best.data), e.compare(&best)) > 0 {
 				if e.data != best.data {
 					clear(voting)
+					clear(sound)
 				}
 				best = *e
 			}
 			if e.data == best.data {
 				voting[Voter{w.names[d], e.id}] = true
+				if e.health == Sound {
+					sound[Voter{w.names[d], e.id}] = true
+				}
 			}
 		}
 	}
@@ -773,6 +811,12 @@ func (w *world) heal() {
 			}
 		}
 		return n
+	}
+	if chosen > best.data {
+		return // only a damaged daemon has the data that an operator has chosen
+	}
+	if doubts && count(best.list.Voters, voting) < best.list.count() {
+		voting = sound
 	}
 	var first, last []Voter
 	for _, name := range w.voters {
@@ -817,7 +861,7 @@ func (w *world) heal() {
 
 // TestModel plays random schedules.
 func TestModel(t *testing.T) {
-	committed, healed, changes, outcomes, recoveries, reads, pages := 0, 0, 0, 0, 0, 0, 0
+	committed, healed, changes, outcomes, recoveries, repairs, reads, pages := 0, 0, 0, 0, 0, 0, 0, 0
 	for seed := range testseed.Of(t, 1000, 10_000) {
 		w := run(seed, false)
 		if w.bad != "" {
@@ -833,13 +877,14 @@ func TestModel(t *testing.T) {
 		outcomes += w.outcomes
 		recoveries += w.recoveries
 		reads += w.answered
+		repairs += w.repairs
 		pages += w.seen
 		if w.healed {
 			healed++
 		}
 	}
-	t.Logf("%d entries committed, %d operations ended, %d schedules healed, %d changes of voters, %d recoveries, %d latest reads, %d pages", committed, outcomes, healed, changes, recoveries, reads, pages)
-	if testseed.Several() && (reads == 0 || pages == 0 || outcomes == 0 || healed == 0 || changes == 0 || recoveries == 0) {
+	t.Logf("%d entries committed, %d operations ended, %d schedules healed, %d changes of voters, %d recoveries, %d repairs, %d latest reads, %d pages", committed, outcomes, healed, changes, recoveries, repairs, reads, pages)
+	if testseed.Several() && (reads == 0 || pages == 0 || outcomes == 0 || healed == 0 || changes == 0 || recoveries == 0 || repairs == 0) {
 		t.Error("the model did nothing")
 	}
 }

@@ -55,22 +55,24 @@ func (m *Machine) Stored() Mark {
 }
 
 // Since returns the change of the memory since a mark, and the mark of the present moment. The change is nil if nothing
-// needs to be written. Another goroutine may read the entries while the replica continues.
+// needs to be written. A memory that is not Sound has no change, so the disk keeps the evidence for the next start.
+// Another goroutine may read the entries while the replica continues.
 func (m *Machine) Since(mark Mark) (*Change, Mark) {
-	now := Mark{m.version, m.log.length, m.data, m.committed, m.base()}
 	if !m.votes || m.health != Sound {
 		return nil, mark
 	}
+	now := Mark{m.version, m.log.length, m.data, m.committed, m.base()}
+	whole := m.data != mark.data || m.cleared > mark.Version
 	from := mark.Length
 	var snapshot *Snapshot
-	if m.data != mark.data || m.base() > mark.snapshot {
+	if whole || m.base() > mark.snapshot {
 		snapshot = m.snapshot
 	} else {
 		// With the log of another daemon, the memory can begin earlier than the disk. The disk keeps its snapshot.
 		now.snapshot = mark.snapshot
 	}
 	switch {
-	case m.data != mark.data:
+	case whole:
 		from = 0
 	case m.version != mark.Version:
 		from = mark.committed // another log, which has all committed entries unchanged
@@ -78,10 +80,14 @@ func (m *Machine) Since(mark Mark) (*Change, Mark) {
 		return nil, now
 	}
 	from = max(from, m.base())
-	return &Change{
+	c := &Change{
 		Data: m.data, Last: m.last, Committed: m.committed, Snapshot: snapshot, From: from, Entries: m.log.from(from),
-		Replaces: m.replaced > mark.Version, Whole: m.data != mark.data,
-	}, now
+		Replaces: m.replaced > max(mark.Version, m.written), Whole: whole, Unconfirmed: m.unconfirmed > max(mark.Version, m.written),
+	}
+	if m.dropping > mark.Version {
+		c.Dropped = slices.Clip(m.dropped)
+	}
+	return c, now
 }
 
 // from yields the entries from position p on. Another goroutine may read them, because the log never changes an entry.
@@ -111,36 +117,28 @@ var ErrChange = errors.New("replica: the change does not follow the stored data"
 // Apply applies a change to mem. The zero Memory is the one before the first change. After an error, mem must not be
 // used.
 func (mem *Memory) Apply(c *Change) error {
-	m := Machine{data: c.Data}
-	if c.Data == mem.Data && !c.Whole {
-		m.log, m.lists, m.snapshot = mem.log, mem.lists, mem.snapshot
+	if c.Data != mem.Data || c.Whole {
+		mem.content = content{}
 	}
-	if s := c.Snapshot; s != nil {
-		lists := []List{s.List}
-		for _, l := range m.lists {
-			if l.Since > s.At {
-				lists = append(lists, l)
-			}
-		}
-		if s.At < m.log.base {
-			return ErrChange
-		}
-		if m.log.length < s.At {
-			m.log = newLog(s.At)
-		}
-		m.log.drop(s.At)
-		m.lists, m.snapshot = lists, s
+	switch s := c.Snapshot; {
+	case s == nil:
+	case s.At < mem.log.base:
+		return ErrChange
+	case s.At >= min(mem.log.length, c.From):
+		mem.content = contentOf(s) // the change has all entries after it
+	default:
+		mem.compact(s)
 	}
-	if c.From > m.log.length || c.From < m.log.base {
+	if c.From > mem.log.length || c.From < mem.log.base {
 		return ErrChange
 	}
-	m.replace(c.From, newLog(c.From))
+	mem.cut(c.From)
 	for e := range c.Entries {
 		if len(e) == 0 {
 			return ErrChange
 		}
-		m.append(e)
+		mem.append(e)
 	}
-	*mem = Memory{c.Data, c.Last, c.Committed, Sound, m.log, m.lists, m.snapshot}
+	mem.Data, mem.Last, mem.Committed, mem.Health = c.Data, c.Last, c.Committed, Sound
 	return nil
 }

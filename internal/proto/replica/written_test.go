@@ -9,9 +9,9 @@ import "testing"
 func TestOlderSnapshot(t *testing.T) {
 	voters := List{1, []Voter{{"a", 1}}}
 	log := func(version, base, length uint64) *Machine {
-		m := &Machine{votes: true, version: version, data: 1, committed: 6, log: newLog(base), lists: []List{voters}}
+		m := &Machine{votes: true, version: version, data: 1, committed: 6, content: content{log: newLog(base), lists: []List{voters}}}
 		if base > 0 {
-			m.snapshot = newSnapshot(base, voters, [][]byte{{byte(base)}})
+			m.snapshot = newSnapshot(base, voters, Lineage{}, [][]byte{{byte(base)}})
 		}
 		for p := base; p < length; p++ {
 			m.append([]byte{byte(kindUpdate), byte(p)})

@@ -106,6 +106,11 @@ func (m *Machine) openLate(fx *Effects) {
 // begin sends the first part of a copy, and its changes from now on. Where many copies begin in one step, this part has
 // no entries.
 func (m *Machine) begin(c *copying, entries bool, fx *Effects) {
+	if c.data == m.state.Began() && m.state.Skipped(c.at) {
+		m.startOver(c.session, fx)
+		m.drop(c)
+		return
+	}
 	if k := m.state.Kind(c.object.space, c.object.name); k != 0 && k != c.kind {
 		m.wrongKind(c, k)
 		return

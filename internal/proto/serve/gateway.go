@@ -52,10 +52,11 @@ type Reply struct {
 // Its owner reports each update as soon as the state has applied it. So the gateway finds the outcome of each operation
 // in the state. Methods must not be called concurrently. now never goes back.
 type Gateway struct {
-	seed   uint64
-	id     uint64 // by which the state finds the registration; see HandleState
-	state  *data.State
-	status Status
+	seed          uint64
+	name, renames uint64 // of the data; how often that has changed
+	id            uint64 // by which the state finds the registration; see HandleState
+	state         *data.State
+	status        Status
 
 	client    uint64 // registration; zero: none
 	entering  bool   // an update that registers is under way
@@ -169,7 +170,10 @@ func (g *Gateway) HandleStatus(now time.Duration, s Status, fx *Effects) {
 // there is no data. Data with another name may begin with the log of the present data, and apply it again. The gateway
 // has another id there. Otherwise it would take its old operations for those that wait.
 func (g *Gateway) HandleState(now time.Duration, name uint64, s *data.State, fx *Effects) {
-	g.id = g.seed + name
+	if name != g.name {
+		g.name, g.renames = name, g.renames+1
+	}
+	g.id = g.seed + name + g.renames<<48 // a name can come again
 	if g.state = s; s != nil {
 		g.settle(now, false, fx)
 	}

@@ -17,8 +17,8 @@ const (
 	// InputEntries: the next committed entries of the log. Entries.
 	InputEntries InputKind = iota + 1
 	// InputStatus: the data is other data, or updates have begun or ceased to commit. Each new configuration repeats
-	// it. Status, Data, Limit, Daemons, Number: how many entries are committed, and Snapshot if the entries that follow
-	// continue one.
+	// it. Status, Data, Limit, Daemons, Number: how many entries are committed, Position: after the entry that has renamed
+	// the data, and Snapshot if the entries that follow continue one.
 	InputStatus
 	// InputSession and InputGone: a session with the capability has begun or ended. Session.
 	InputSession
@@ -89,7 +89,8 @@ type Effects struct {
 	Replies []Reply  // to requests in JSON
 	// Deadline is when InputTime must come; zero: never. It replaces all earlier ones.
 	Deadline time.Duration
-	Usage    Usage // after the last input
+	Usage    Usage    // after the last input
+	Progress Progress // likewise
 	// Snapshot is the state of the data that began at Data, at position At. It answers InputSnapshot. After an input
 	// with a Snapshot it is the same state, in memory that this package needs anyway.
 	Snapshot *Snapshot
@@ -97,6 +98,8 @@ type Effects struct {
 	Fault Fault
 	// Doubt: half of the daemons have other data. An operator must decide which data is right.
 	Doubt bool
+	// Lost: a client has seen an update that the daemons do not have.
+	Lost bool
 
 	spare [][]byte // buffers of earlier frames
 	joint joint    // the last CHANGE

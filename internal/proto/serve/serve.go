@@ -11,6 +11,7 @@
 //	input.go    inputs and effects            limit.go     the limit of all data
 //	gateway.go  requests in JSON, with request.go, answer.go and transact.go
 //	compare.go  finds out whether this daemon has wrong data
+//	status.go   whether updates commit, and the identity of the data
 package serve
 
 import (
@@ -34,8 +35,10 @@ const (
 // Machine has the state of the data at one daemon. Methods must not be called concurrently.
 type Machine struct {
 	state     *data.State // nil: there is no data yet
-	data      uint64      // its name; state has this name once it has applied all entries before its beginning
-	status    Status
+	data      uint64      // its name among the replicas
+	named     uint64      // the state has its identity at this position; zero: it has
+	reported  Status      // by the node
+	status    Status      // in force
 	gateway   *Gateway
 	announced frame.NativeDataInfo // the last DATA to all sessions
 	sessions  map[uint64]*session
@@ -76,6 +79,8 @@ type session struct {
 	copies  map[uint32]*copying
 	keeps   int      // KEEPs that wait
 	kept    []uint64 // clients of its KEEPs
+
+	startedOver bool // see startOver
 }
 
 // New returns a machine without data. Its questions and registrations get numbers from id on. Other daemons must have
@@ -102,6 +107,9 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		for _, e := range in.Entries {
 			m.apply(in.Now, e, fx)
 			m.compare.look(m, fx)
+		}
+		if m.named != 0 && m.isNamed() {
+			m.announce(in.Now, fx)
 		}
 		m.answerFound()
 		m.gateway.HandleEntries(in.Now, fx)
@@ -147,6 +155,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	if len(m.scheduled) > 0 {
 		fx.Deadline = 1 // at once
 	}
+	fx.Progress = m.progress()
 	fx.Usage = Usage{Copies: m.copies}
 	if m.state != nil {
 		fx.Usage.Bytes, fx.Usage.Limit = m.state.Bytes(), m.state.Limit()
@@ -272,35 +281,6 @@ func (m *Machine) answer(s *session, a *data.Applied) {
 			Client: a.Client, Number: a.Number, Position: m.state.At(), Version: a.Answer.Version, Outcome: uint8(a.Answer.Outcome), Value: a.Answer.Value,
 		})
 	})
-}
-
-// setStatus takes another status, and with it perhaps other data.
-func (m *Machine) setStatus(in *Input, fx *Effects) {
-	m.status = in.Status
-	m.limit.set(in, in.Data != m.data)
-	m.compare.begin(in.Daemons)
-	if in.Snapshot != nil || in.Data != m.data {
-		m.setState(in, fx)
-		m.gateway.HandleState(in.Now, in.Data, m.state, fx)
-	}
-	m.gateway.HandleStatus(in.Now, m.status, fx)
-	if m.status.Commits {
-		m.resumeLeases(in.Now, fx)
-	}
-	m.watch(in.Now, fx)
-	m.askAgain(fx)
-	now := frame.NativeDataInfo{Data: in.Data, Sentence: m.status.Text}
-	if m.status.Commits {
-		now.Flags |= frame.NativeDataCommits
-	}
-	if m.status.Disk {
-		now.Flags |= frame.NativeDataOnDisk
-	}
-	if now != m.announced || m.status.Commits { // clients send again what may be lost
-		m.announced = now
-		fx.frame(m.all.list(), frame.AppendNativeData(nil, &now))
-	}
-	m.limit.propose(m, fx)
 }
 
 // setState continues with other data, or with a later state of the same data.

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"strings"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/replica"
+	"evensong/internal/proto/serve"
+)
+
+// dataStatus says whether updates commit, and if not, why and what to do.
+func (m *Machine) dataStatus() serve.Status {
+	switch {
+	case m.data.fault != serve.NoFault:
+		return serve.Status{Text: m.data.fault.String()}
+	case m.conf == nil:
+		return serve.Status{Text: "this daemon has just started, and is searching for the other daemons"}
+	case !m.conf.Features.Has(evs.FeatureData):
+		return serve.Status{Text: "a connected daemon runs an older release without replicated data; upgrade or stop it to resume updates"}
+	}
+	if m.replica.Blocked() {
+		return serve.Status{Text: m.blockedText()}
+	}
+	switch m.replica.State() {
+	case replica.StateStarted:
+		if m.data.full {
+			return serve.Status{Text: "most voters cannot write updates to disk, or are slow; free space on their disks"}
+		}
+		return serve.Status{Commits: true, Disk: m.replica.OnDisk()}
+	case replica.StateCopying, replica.StateHolding:
+		return serve.Status{Text: serve.Synchronizing}
+	case replica.StateIdle, replica.StateComparing, replica.StateWaiting, replica.StateDraining:
+	}
+	if len(m.cfg.DataVoters) == 0 && m.replica.Data() == 0 {
+		return serve.Status{Text: "this daemon has no list of voters, so it keeps no data; start all daemons with the same configuration file, or with --data-voters"}
+	}
+	absent := m.replica.Absent()
+	undecided, lost := m.replica.Undecided()
+	distrust := m.distrustText()
+	switch {
+	case undecided && distrust != "":
+		return serve.Status{Text: distrust}
+	case len(absent) > 0:
+		return serve.Status{Text: "too few of the voters that have the data are connected; start " + strings.Join(absent, ", ") + ", or repair the network; if their data is permanently lost, choose a copy: evensong data recover"}
+	case lost:
+		return serve.Status{Text: dataLost}
+	case undecided && m.replica.Few():
+		return serve.Status{Text: "the cluster has not created its data yet, because most daemons in the file are not connected and may have older data; start them, or start without data: evensong data recover --empty"}
+	case undecided:
+		return serve.Status{Text: "the daemons have different lists of voters; start all with the same configuration file, or the same --data-voters"}
+	}
+	return serve.Status{Text: serve.Synchronizing}
+}
+
+// blockedText names the voters that cannot write to disk.
+func (m *Machine) blockedText() string {
+	var list []string
+	for _, v := range m.replica.VoterStates() {
+		if v.Disk != "" {
+			list = append(list, "the disk of "+v.Name+" "+v.Disk)
+		}
+	}
+	return "too few voters can write updates: " + strings.Join(list, ", ") + "; free some space there, or repair the disk"
+}
+
+// distrustText names the voters that do not count because of their disks or logs, and says what to do. It is empty if
+// there are none.
+func (m *Machine) distrustText() string {
+	var causes []string
+	if names := m.replica.Unsound(replica.Damaged); len(names) > 0 {
+		causes = append(causes, "the data on the disk of "+strings.Join(names, ", ")+" is damaged")
+	}
+	if names := m.replica.Unsound(replica.Doubtful); len(names) > 0 {
+		causes = append(causes, "the log of "+strings.Join(names, ", ")+" has lost its end, as after a loss of power")
+	}
+	if m.replica.Conflicting() {
+		causes = append(causes, "the daemons have different updates, as after a restored disk")
+	}
+	if len(causes) == 0 {
+		return ""
+	}
+	text := strings.Join(causes, ", and ") + "; "
+	if absent := m.replica.Absent(); len(absent) > 0 {
+		names := strings.Join(absent, ", ")
+		return text + "start " + names + ", which may have more updates. To go on without " + names + ": evensong data recover"
+	}
+	return text + "too few voters have a whole copy. Choose the copy to continue with: evensong data recover"
+}
+
+const dataLost = "most voters have lost the data. Choose the copy to continue with: evensong data recover"
+
+// noteDiverged logs the daemons whose logs conflict with the chosen one.
+func (m *Machine) noteDiverged(fx *Effects) {
+	for _, name := range m.rfx.Diverged {
+		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Attrs: []evs.Attr{{Key: "peer", Value: name}},
+			Text: "a daemon has acknowledged updates that the majority lacks, because a disk was damaged or restored. The data of the majority goes on, and programs open their copies again. That daemon keeps its old data in its state directory"})
+	}
+	m.rfx.Diverged = nil
+}

@@ -1,0 +1,199 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"cmp"
+	"slices"
+)
+
+// All replicas of a configuration have the same states, and choose the same log from them.
+//
+// Without a damaged disk, the greatest log has all committed entries. A disk that has lost entries unnoticed can let a
+// majority go on without them. Then two logs conflict. The replicas continue the log that a majority of the voters
+// agrees with, and rename the data, so that programs open their copies again. The old and the new name are one family:
+// a voter counts for both, because a configuration can end when only some replicas have the new name.
+
+// compare orders extents of one family. The newest primary decides, then the length.
+func (e *extent) compare(f *extent) int {
+	return cmp.Or(e.last.Compare(f.last), cmp.Compare(e.length, f.length))
+}
+
+// decide chooses the newest data for which a majority of its voters is connected, and reports whether there is any.
+// Newer data without its voters does not block older data, unless an operator has chosen it.
+func (m *Machine) decide(fx *Effects) bool {
+	for _, logs := range slices.Backward(m.families()) {
+		if best := choose(logs); best != nil {
+			m.join(best, logs, fx)
+			return true
+		}
+		if recovered(logs[0].family()) {
+			break
+		}
+	}
+	return false
+}
+
+// families groups the states that have a log, from the oldest family to the newest. In each, the greatest log is first.
+func (m *Machine) families() (families [][]*stateOf) {
+	var logs []*stateOf
+	oldest := map[uint64]uint64{} // family by name. A replica that has lost its lineage knows only the name
+	for i := range m.states {
+		if s := &m.states[i]; s.votes {
+			logs = append(logs, s)
+			oldest[s.data] = min(cmp.Or(oldest[s.data], s.family()), s.family())
+		}
+	}
+	for _, s := range logs {
+		s.lineage.family = oldest[s.data]
+	}
+	slices.SortStableFunc(logs, func(a, b *stateOf) int {
+		return cmp.Or(cmp.Compare(a.family(), b.family()), b.compare(&a.extent), cmp.Compare(a.lineage.from, b.lineage.from))
+	})
+	for i, s := range logs {
+		if i == 0 || s.family() != logs[i-1].family() {
+			families = append(families, nil)
+		}
+		families[len(families)-1] = append(families[len(families)-1], s)
+	}
+	return families
+}
+
+// choose returns the greatest log of a family that has a quorum; nil: there is none. It passes over a log only if that
+// lacks committed entries. A damaged log can lack any entry, whatever primary it names.
+func choose(logs []*stateOf) *extent {
+	for _, s := range logs {
+		if s.health == Damaged {
+			continue
+		}
+		if s.hasQuorum(logs) {
+			return &s.extent
+		}
+		if !slices.ContainsFunc(logs, func(o *stateOf) bool { return o.conflicts(&s.extent) }) {
+			break
+		}
+	}
+	return nil
+}
+
+// hasQuorum reports whether a majority of the voters of e is connected, with logs that do not conflict with it.
+//
+// A doubtful voter may have lost an update that only absent voters have. So it counts only if no voter is absent.
+func (e *extent) hasQuorum(logs []*stateOf) bool {
+	logOf := func(v Voter) *stateOf {
+		i := slices.IndexFunc(logs, func(s *stateOf) bool { return s.health != Damaged && v.is(Voter{s.name, s.id}) })
+		if i < 0 {
+			return nil
+		}
+		return logs[i]
+	}
+	absent := slices.ContainsFunc(e.list.Voters, func(v Voter) bool { return v.ID != vacant && logOf(v) == nil })
+	return e.list.majority(func(v Voter) bool {
+		s := logOf(v)
+		return s != nil && (s.health == Sound || !absent) && !s.conflicts(e)
+	})
+}
+
+// join continues the best log of a family, with another name if programs may have seen other entries.
+func (m *Machine) join(best *extent, logs []*stateOf, fx *Effects) {
+	rename, name := false, m.clock(best.list)
+	for _, s := range logs {
+		conflicts := s.conflicts(best)
+		if conflicts {
+			fx.Diverged = append(fx.Diverged, s.name)
+		}
+		// A newer name is from a renaming that no majority has stored.
+		rename = rename || s.data > best.data || s.data == best.data && conflicts
+		name = max(name, s.data+s.length+1)
+	}
+	if !rename {
+		m.open(*best, best.data, best.family())
+		return
+	}
+	name = founded(name) | best.data&1 // replicas of older releases read the last bit: see recovered
+	m.open(*best, name, best.family(), appendBegin(nil, name, best.list))
+}
+
+// found begins the data if all voters are connected, they agree on the list, and no daemon has an update. Some daemons
+// may have the first entries already, from a configuration that ended at once. It reports whether the data begins.
+func (m *Machine) found() bool {
+	if m.Few() {
+		return false
+	}
+	var list []Voter
+	for i := range m.states {
+		s := &m.states[i]
+		if !s.blank {
+			return false
+		}
+		if slices.ContainsFunc(s.list.Voters, func(v Voter) bool { return v.Name == s.name }) {
+			list = s.list.Voters
+		}
+	}
+	list = slices.Clone(list)
+	for k, v := range list {
+		i := slices.IndexFunc(m.states, func(s stateOf) bool { return s.name == v.Name })
+		if i < 0 || !slices.EqualFunc(m.states[i].list.Voters, list, func(a, b Voter) bool { return a.Name == b.Name }) {
+			return false
+		}
+		list[k] = m.voter(v.Name)
+	}
+	if len(list) == 0 {
+		return false
+	}
+	name := uint64(0)
+	for i := range m.states {
+		s := &m.states[i]
+		name = max(name, s.data+1)
+		// Another daemon may read this configuration late, when the voters have begun the data in the next one. Its
+		// clock would make this beginning the newer one.
+		if slices.Contains(list, Voter{s.name, s.id}) {
+			name = max(name, s.clock)
+		}
+	}
+	m.begin(extent{}, founded(name), List{Voters: list})
+	return true
+}
+
+// begin begins a new family with the log of from, which may be empty.
+func (m *Machine) begin(from extent, name uint64, list List) {
+	first := [][]byte{appendBegin(nil, name, list)}
+	if m.checks && from.length == 0 {
+		first = append(first, firstUpdate)
+	}
+	from.list = list
+	m.open(from, name, name, first...)
+}
+
+// open makes the choice of a log final. The primary continues it with the first entries, the one that names the
+// primary, and the updates of this configuration.
+func (m *Machine) open(best extent, name, family uint64, first ...[]byte) {
+	m.transition(StateCopying)
+	m.best, m.name, m.family = best, name, family
+	if m.checks {
+		first = append(first, appendPrimary(nil, m.clock(best.list), family, m.ring))
+	}
+	var next log
+	for _, e := range first {
+		next.append(e)
+	}
+	for e := range m.waiting.from(0) {
+		next.append(e)
+	}
+	m.waiting = next
+}
+
+// clock returns the median of the wall clocks of the connected voters. Of three or more, one can be far off.
+func (m *Machine) clock(list List) uint64 {
+	var clocks []uint64
+	for i := range m.states {
+		if s := &m.states[i]; slices.ContainsFunc(list.Voters, Voter{s.name, s.id}.is) {
+			clocks = append(clocks, s.clock)
+		}
+	}
+	if len(clocks) == 0 {
+		return 0
+	}
+	slices.Sort(clocks)
+	return clocks[len(clocks)/2]
+}

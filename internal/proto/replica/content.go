@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"bytes"
+	"slices"
+
+	"evensong/internal/proto/data"
+)
+
+// content is a log with its snapshot, and the facts that follow from their entries.
+type content struct {
+	log      log
+	snapshot *Snapshot // nil: the log begins at zero
+	lists    []List    // of voters, by position; the last one counts
+	lineage  Lineage
+	named    uint64 // see Machine.Named
+}
+
+// contentOf returns a log without entries that continues a snapshot.
+func contentOf(s *Snapshot) content {
+	c := content{log: newLog(s.At), snapshot: s, lists: []List{s.List}, lineage: s.Lineage.before(s.At)}
+	if s.Lineage.family == 0 {
+		c.lineage = Lineage{from: s.At}
+	}
+	return c
+}
+
+// clone returns a copy. A change of one does not change the other.
+func (c *content) clone() content {
+	return content{c.log.clone(), c.snapshot, slices.Clone(c.lists), c.lineage.before(c.log.length), c.named}
+}
+
+// base is the position of the first entry of the log.
+func (c *content) base() uint64 {
+	if c.snapshot == nil {
+		return 0
+	}
+	return c.snapshot.At
+}
+
+// append copies an entry to the end of the log.
+func (c *content) append(entry []byte) {
+	c.log.append(entry)
+	if kind(entry[0]) != kindUpdate {
+		c.enlist(entry)
+		c.lineage.note(c.log.length-1, entry)
+	}
+}
+
+// enlist puts a list of voters in force if it replaces the present list. entry is the last entry of the log.
+func (c *content) enlist(entry []byte) {
+	l, name, ok := parseList(entry)
+	if !ok || name == 0 && len(c.lists) > 0 && l.Since != c.lists[len(c.lists)-1].Since {
+		return
+	}
+	c.lists = append(c.lists, List{c.log.length, l.Voters})
+	if name != 0 && c.log.length > 1 {
+		c.named = c.log.length
+	}
+}
+
+// cut removes the entries from position p on.
+func (c *content) cut(p uint64) {
+	if p == c.log.length {
+		return
+	}
+	c.log.cut(p)
+	for len(c.lists) > 0 && c.lists[len(c.lists)-1].Since > p {
+		c.lists = c.lists[:len(c.lists)-1]
+	}
+	c.lineage, c.named = c.lineage.before(p), min(c.named, p)
+}
+
+// compact replaces the entries before a snapshot by it. The log must have them.
+func (c *content) compact(s *Snapshot) {
+	c.lists = slices.DeleteFunc(c.lists, func(l List) bool { return l.Since <= s.At })
+	c.lists, c.snapshot = slices.Insert(c.lists, 0, s.List), s
+	c.log.drop(s.At)
+}
+
+// firstUpdate follows the first entry of data that replicas with FeatureDataChecks begin.
+var firstUpdate = data.AppendRules([]byte{byte(kindUpdate)}, 2)
+
+// isBlank reports whether the replicas themselves have made all entries. Such data can begin again without a loss.
+func (c *content) isBlank() bool {
+	if c.log.length <= 1 {
+		return true
+	}
+	if c.snapshot != nil {
+		return false
+	}
+	for p := uint64(1); p < c.log.length; p++ {
+		if e := c.log.at(p); kind(e[0]) != kindPrimary && !bytes.Equal(e, firstUpdate) {
+			return false
+		}
+	}
+	return true
+}

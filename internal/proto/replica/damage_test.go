@@ -1,0 +1,187 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"math/rand/v2"
+	"slices"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
+)
+
+// Disks lose data in ways that their daemons notice. All rules of the model still hold, and the judge demands that
+//
+//	EMPTY   no data begins by itself beside a damaged daemon
+//	ALARM   no daemon reports a mismatch, and none keeps a copy of data that goes on
+//	FENCE   with rules 2, the tokens of a primary exceed all that were given before its configuration
+
+// disks is the state of the adversary that damages disks.
+type disks struct {
+	older   uint8               // daemons whose configurations lack FeatureDataChecks
+	backups map[uint64][]backup // earlier contents of the disks, by ID and name
+	few     bool                // there was a list of fewer than three voters: one disk can have the only copy
+	damaged map[evs.RingID]bool // configurations with a damaged member
+	repairs int
+
+	token  uint64                // the highest one so far
+	floors map[evs.RingID]uint64 // and before each configuration
+
+	forks *forks // nil: the daemons notice all damage
+}
+
+type backup struct {
+	memory *Memory
+	number uint64
+}
+
+func newDisks(r *rand.Rand) disks {
+	k := disks{backups: map[uint64][]backup{}, damaged: map[evs.RingID]bool{}, floors: map[evs.RingID]uint64{}}
+	if r.IntN(3) == 0 {
+		k.older = uint8(r.IntN(32) & r.IntN(32))
+	}
+	return k
+}
+
+func (mem *Memory) copyWith(h Health) *Memory {
+	return &Memory{mem.Data, mem.Last, mem.Committed, h, mem.clone()}
+}
+
+func (w *world) diskOf(d int) uint64 { return w.daemons[d].id<<8 | uint64(d) }
+
+func (w *world) backUp(d int) {
+	dm := &w.daemons[d]
+	w.backups[w.diskOf(d)] = append(w.backups[w.diskOf(d)], backup{dm.disk.copyWith(Sound), dm.number})
+}
+
+// earlier returns an earlier content of a disk, often a recent one. The caller restores it, so later ones are gone.
+func (w *world) earlier(d int) (b backup, ok bool) {
+	list := w.backups[w.diskOf(d)]
+	if len(list) == 0 || !w.durable[d] || w.daemons[d].disk == nil {
+		return b, false
+	}
+	k := len(list) - w.r.IntN(1+w.r.IntN(len(list)))
+	w.backups[w.diskOf(d)] = list[:k]
+	return list[k-1], true
+}
+
+// isSound reports whether all disks are sound, also those of daemons that are off.
+func (w *world) isSound() bool {
+	for d := range w.daemons {
+		for _, disk := range []*Memory{w.daemons[d].disk, w.others[d].disk} {
+			if disk != nil && disk.Health != Sound {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// damage restarts a daemon with a disk that has a fault.
+func (w *world) damage(d int) {
+	dm := &w.daemons[d]
+	if !w.durable[d] || dm.disk == nil {
+		return
+	}
+	switch w.r.IntN(5) {
+	case 0: // a torn write, which the daemon has not reported
+		dm.disk.Health = max(dm.disk.Health, Doubtful)
+	case 1: // the ring number is lost
+		if dm.disk.Health == Sound && !w.named {
+			dm.number = dm.disk.Last.Seq
+		}
+	case 2:
+		dm.disk = &Memory{Health: Damaged}
+	case 3: // only the snapshot is left, with the name of the last primary
+		dm.disk.cut(dm.disk.base())
+		dm.disk.Committed, dm.disk.Health = dm.disk.base(), Damaged
+		if dm.disk.log.length == 0 {
+			dm.disk = &Memory{Health: Damaged}
+		}
+	default:
+		if b, ok := w.earlier(d); ok {
+			dm.disk = b.memory.copyWith(Damaged)
+		}
+	}
+	w.logf("the disk of %s is %v", w.names[d], dm.disk.Health)
+	w.again(d, w.crash)
+}
+
+// loseTail lets a majority commit updates. Then one of its disks loses them, and its daemon meets others.
+func (w *world) loseTail(d int) {
+	c := w.regroup(1<<d | uint8(w.r.IntN(1<<len(w.daemons))))
+	w.settle(c, 4)
+	w.update(d)
+	w.settle(c, 3)
+	if w.few || w.older != 0 || w.recoveries > 0 || !w.isSound() {
+		return
+	}
+	if b, ok := w.earlier(d); ok && b.memory.Data == w.daemons[d].disk.Data {
+		w.daemons[d].disk = b.memory.copyWith(Doubtful)
+		w.logf("the log of %s loses its end", w.names[d])
+		w.again(d, w.crash)
+	}
+}
+
+// forgetLineage restarts a daemon with a snapshot as an older release writes it.
+func (w *world) forgetLineage(d int) {
+	dm := &w.daemons[d]
+	if dm.disk == nil || dm.disk.snapshot == nil {
+		return
+	}
+	s := *dm.disk.snapshot
+	s.Lineage = Lineage{}
+	old := dm.disk.log
+	dm.disk.content = contentOf(&s)
+	for e := range old.from(s.At) {
+		dm.disk.append(e)
+	}
+	w.again(d, w.crash)
+}
+
+// judgeHealth judges a replica after an input.
+func (w *world) judgeHealth(d int, fx *Effects) {
+	dm := &w.daemons[d]
+	m := dm.replica
+	w.few = w.few || len(m.lists) > 0 && m.voters().count() < 3
+	if m.health == Damaged && !m.isEnded() {
+		w.damaged[m.ring] = true
+	}
+	if m.isDecided() && w.damaged[m.ring] && m.best.length == 0 && !recovered(m.name) {
+		w.fail("EMPTY: data begins in %v, beside a damaged daemon", m.ring)
+	}
+	if len(fx.Diverged) > 0 {
+		w.fail("ALARM: daemon %s reports a mismatch with %v", w.names[d], fx.Diverged)
+	}
+}
+
+// judgeChange judges a change before the disk of a daemon takes it.
+func (w *world) judgeChange(d int, c *Change) {
+	dm := &w.daemons[d]
+	if dm.disk.Health == Damaged {
+		w.repairs++
+		if !c.Whole {
+			w.fail("DISK: daemon %s continues a damaged log", w.names[d])
+		}
+	}
+	if w.forks != nil {
+		w.judgeTrace(d, c)
+		return
+	}
+	if c.Replaces && c.Data == dm.disk.Data && !slices.ContainsFunc(dm.names, func(n uint64) bool { return n != c.Data }) {
+		w.fail("ALARM: daemon %s keeps a copy of data that goes on", w.names[d])
+	}
+}
+
+// judgeToken judges the state after an entry.
+func (w *world) judgeToken(entry []byte, s *data.State) {
+	token := s.Began() + s.At()
+	if kind(entry[0]) == kindPrimary && s.Rules() >= 2 {
+		r := newReader(entry[17:])
+		ring := r.ring()
+		if token <= w.floors[ring] {
+			w.fail("FENCE: %v begins with token %d, after %d", ring, token, w.floors[ring])
+		}
+	}
+	w.token = max(w.token, token)
+}

@@ -1,0 +1,220 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"encoding/binary"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/testseed"
+)
+
+// A disk goes back to an earlier content, and its daemon cannot notice that. A majority may then go on without
+// committed updates. Here the state of a daemon is the list of the entries that it has applied. The judge demands that
+//
+//	MET       all daemons of a primary apply the same entries, from the first one on
+//	RENAMED   a daemon that gives up committed entries gets another name for the data
+//	REPORTED  and tells its owner to keep the old data
+//	TRACE     each update that leaves a disk is in the new log, or among the dropped ones
+//	LIVE      with all daemons together, updates commit again
+
+type forks struct {
+	states  [][]string // that snapshots refer to
+	longest map[evs.RingID][]string
+	unknown bool // snapshots may lack their lineage, so daemons may be unable to compare
+	renamed int
+	dropped int
+}
+
+// past is what a daemon has applied.
+type past struct {
+	applied []string
+	name    uint64
+	version uint64
+	owes    bool // its next change must keep the old data
+}
+
+// entries returns the entries of a log before a position, with those that its snapshot replaces.
+func (f *forks) entries(c *content, end uint64) (all []string) {
+	if c.snapshot != nil {
+		all = slices.Clone(f.states[binary.BigEndian.Uint64(slices.Concat(c.snapshot.State...))])
+	}
+	for p := c.base(); p < end; p++ {
+		all = append(all, string(c.log.at(p)))
+	}
+	return all
+}
+
+func isPrefix(a, b []string) bool { return len(a) <= len(b) && slices.Equal(a, b[:len(a)]) }
+
+// judgeForks lets a daemon apply its log as package node does, and judges the result.
+func (w *world) judgeForks(d int) {
+	dm, f := &w.daemons[d], w.forks
+	m := dm.replica
+	if m.version != dm.version && !isPrefix(dm.applied, f.entries(&m.content, m.Len())) && !f.unknown {
+		f.renamed++
+		dm.owes = dm.owes || slices.ContainsFunc(dm.applied, func(e string) bool {
+			return kind(e[0]) == kindUpdate && e != string(firstUpdate)
+		})
+		if m.data == dm.name {
+			w.fail("RENAMED: daemon %s gives up committed entries of data %d, which keeps its name", w.names[d], m.data)
+		}
+	}
+	if m.data != dm.name || m.Resets() != dm.resets {
+		dm.applied = nil
+	}
+	dm.name, dm.resets, dm.version = m.data, m.Resets(), m.version
+	if uint64(len(dm.applied)) < m.base() {
+		dm.applied = f.entries(&m.content, m.base())
+	}
+	for p := uint64(len(dm.applied)); p < m.Committed(); p++ {
+		dm.applied = append(dm.applied, string(m.log.at(p)))
+	}
+	if m.State() != StateStarted {
+		return
+	}
+	switch longest := f.longest[m.ring]; {
+	case isPrefix(dm.applied, longest):
+	case isPrefix(longest, dm.applied):
+		f.longest[m.ring] = slices.Clone(dm.applied)
+	default:
+		w.fail("MET: daemon %s has applied other entries than others in %v", w.names[d], m.ring)
+	}
+}
+
+// judgeTrace judges a change before the disk takes it.
+func (w *world) judgeTrace(d int, c *Change) {
+	dm, f := &w.daemons[d], w.forks
+	if dm.owes && !c.Replaces {
+		w.fail("REPORTED: daemon %s replaces committed entries without a copy", w.names[d])
+	}
+	dm.owes = false
+	if dm.written.Version == dm.replica.version {
+		return
+	}
+	next := f.entries(&dm.replica.content, dm.replica.Len())
+	for p := dm.disk.base(); p < dm.disk.log.length && !c.Replaces; p++ {
+		e := dm.disk.log.at(p)
+		if kind(e[0]) != kindUpdate || p < uint64(len(next)) && next[p] == string(e) || f.unknown && p < dm.replica.base() {
+			continue
+		}
+		f.dropped++
+		if !slices.ContainsFunc(c.Dropped, func(x Dropped) bool { return x.Position == p && string(x.Update) == string(e[1:]) }) {
+			w.fail("TRACE: daemon %s removes the update at %d from its disk", w.names[d], p)
+		}
+	}
+}
+
+func (w *world) compactHistory(d int) {
+	dm, f := &w.daemons[d], w.forks
+	i := slices.IndexFunc(f.states, func(s []string) bool { return slices.Equal(s, dm.applied) })
+	if i < 0 {
+		i, f.states = len(f.states), append(f.states, slices.Clone(dm.applied))
+	}
+	dm.replica.Compact(dm.name, uint64(len(dm.applied)), [][]byte{binary.BigEndian.AppendUint64(nil, uint64(i))})
+}
+
+// restore lets some daemons commit updates, and gives one of them an earlier disk. It meets the others first.
+func (w *world) restore(d int) {
+	all := uint8(1<<len(w.daemons) - 1)
+	set := 1<<d | uint8(w.r.IntN(int(all)+1))
+	work := func(set uint8) {
+		c := w.regroup(set)
+		w.settle(c, 4)
+		for range w.r.IntN(4) {
+			w.update(d)
+			w.settle(c, 1+w.r.IntN(3))
+		}
+	}
+	work(set)
+	b, ok := w.earlier(d)
+	if !ok {
+		return
+	}
+	dm := &w.daemons[d]
+	dm.disk = b.memory.copyWith(Sound)
+	if w.r.IntN(2) == 0 {
+		dm.number = b.number
+	}
+	w.logf("the disk of %s goes back to %d entries", w.names[d], dm.disk.log.length)
+	w.crash(d)
+	work(all&^set | 1<<d)
+}
+
+// reunite brings all daemons together until they commit.
+func (w *world) reunite() {
+	w.late, w.slow = 0, 0
+	c := w.regroup(1<<len(w.daemons) - 1)
+	for range 100 {
+		w.settle(c, 1)
+		if w.bad != "" || !slices.ContainsFunc(w.daemons, func(dm daemon) bool {
+			m := dm.replica
+			return m.ring != c.ring || m.State() != StateStarted || m.Committed() < m.Len() || dm.written.Version != m.version
+		}) {
+			return
+		}
+	}
+	for d, dm := range w.daemons {
+		w.logf("%s is %v with %+v", w.names[d], dm.replica.State(), *dm.replica.extent())
+	}
+	w.fail("LIVE: all daemons are together, and updates do not commit")
+}
+
+// runForks plays one schedule. One disk goes back at a time.
+func runForks(seed uint64, verbose bool) (w *world) {
+	w = newWorldWith(seed, verbose, func(w *world) {
+		w.forks = &forks{longest: map[evs.RingID][]string{}, unknown: w.r.IntN(4) == 0}
+		w.older, w.named, w.leased = 0, false, false
+		for d := range w.durable {
+			w.durable[d] = true
+		}
+	})
+	defer func() {
+		if p := recover(); p != nil {
+			w.fail("INVARIANT: %v", p)
+		}
+	}()
+	// Without changes of the voters, one of two conflicting logs always has a majority.
+	actions := slices.Concat(daemonActions[:len(daemonActions)-2], []action{{6, (*world).update}, {6, (*world).compactHistory}})
+	if w.forks.unknown {
+		actions = append(actions, action{4, (*world).forgetLineage})
+	}
+	play := func() {
+		for range w.r.IntN(25) {
+			a := actions[w.r.IntN(len(actions))]
+			if w.r.IntN(10) < 2+a.weight {
+				a.do(w, w.r.IntN(len(w.daemons)))
+			}
+		}
+	}
+	w.reunite()
+	for range 1 + w.r.IntN(2) {
+		play()
+		w.restore(w.r.IntN(len(w.daemons)))
+		play()
+		w.reunite()
+	}
+	return w
+}
+
+// TestForks plays random schedules with disks that lose updates unnoticed.
+func TestForks(t *testing.T) {
+	var renamed, dropped atomic.Int64
+	testseed.Each(t, 500, 5000, func(seed uint64) string {
+		w := runForks(seed, false)
+		renamed.Add(int64(w.forks.renamed))
+		dropped.Add(int64(w.forks.dropped))
+		if w.bad != "" {
+			return w.bad + "\n" + strings.Join(runForks(seed, true).trace, "\n")
+		}
+		return ""
+	})
+	t.Logf("%d daemons gave up committed entries, %d updates were dropped", renamed.Load(), dropped.Load())
+	if testseed.Several() && (renamed.Load() == 0 || dropped.Load() == 0) {
+		t.Error("no disk lost an update")
+	}
+}

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"fmt"
+	"slices"
+)
+
+// State is the progress of a replica in the present configuration.
+//
+//	state      configuration  signal    update   state message       copy     hold
+//	Idle       Comparing      ignore    ignore   ignore              ignore   ignore
+//	Comparing  Comparing      Idle      queue    Waiting, Copying    ignore   note
+//	Waiting    Comparing      Idle      queue    ignore              ignore   note
+//	Copying    Comparing      Idle      queue    ignore              Holding  note
+//	Holding    Comparing      Draining  append   ignore              ignore   Started
+//	Started    Comparing      Draining  commit   ignore              ignore   commit
+//	Draining   Comparing      ignore    append   ignore              ignore   ignore
+type State uint8
+
+const (
+	// StateIdle: the replica takes part in no configuration, and ignores all messages.
+	StateIdle State = iota
+	// StateComparing: the replica waits for the states of all members.
+	StateComparing
+	// StateWaiting: the members cannot choose a log, because too few voters have one. An operator can choose.
+	StateWaiting
+	// StateCopying: the members have chosen a log. The replica fetches the entries that it lacks.
+	StateCopying
+	// StateHolding: the replica has adopted the log, and waits until a majority holds it.
+	StateHolding
+	// StateStarted: updates commit.
+	StateStarted
+	// StateDraining: the signal has ended the primary. The log still takes its updates, because other replicas may have
+	// committed them. A missing message ends this state.
+	StateDraining
+)
+
+var stateNames = [...]string{"idle", "comparing", "waiting", "copying", "holding", "started", "draining"}
+
+// String is the state as operators read it.
+func (s State) String() string { return stateNames[s] }
+
+// moves lists the states that can follow each one. A new configuration can begin in every state.
+var moves = [...][]State{
+	StateIdle:      {},
+	StateComparing: {StateIdle, StateWaiting, StateCopying},
+	StateWaiting:   {StateIdle, StateCopying},
+	StateCopying:   {StateIdle, StateHolding},
+	StateHolding:   {StateDraining, StateStarted},
+	StateStarted:   {StateDraining, StateHolding}, // another list of voters can lack its majority
+	StateDraining:  {StateIdle},
+}
+
+// transition is the only way to another state.
+func (m *Machine) transition(to State) {
+	if to != m.state && to != StateComparing && !slices.Contains(moves[m.state], to) {
+		panic(fmt.Sprintf("replica: no transition from %v to %v", m.state, to))
+	}
+	m.state = to
+}
+
+// State returns the present state.
+func (m *Machine) State() State { return m.state }
+
+// isEnded reports whether the replica is between two configurations.
+func (m *Machine) isEnded() bool { return m.state == StateIdle || m.state == StateDraining }
+
+// isPrimary reports whether the replica has adopted the log of a configuration that goes on.
+func (m *Machine) isPrimary() bool { return m.state == StateHolding || m.state == StateStarted }
+
+// isDecided reports whether the members of a configuration that goes on have chosen a log.
+func (m *Machine) isDecided() bool { return m.state == StateCopying || m.isPrimary() }
+
+// CheckInvariants states what holds between inputs.
+func (m *Machine) CheckInvariants() error {
+	adopted := m.isPrimary() || m.state == StateDraining
+	switch {
+	case m.log.base != m.base() || m.committed < m.base() || m.committed > m.log.length:
+		return fmt.Errorf("the log has the entries from %d to %d, with a snapshot at %d and %d committed",
+			m.log.base, m.log.length, m.base(), m.committed)
+	case m.log.length > 0 && (!m.votes || len(m.lists) == 0):
+		return fmt.Errorf("a log of %d entries lacks its name or its voters", m.log.length)
+	case m.voters().Since > m.log.length || m.named > m.log.length:
+		return fmt.Errorf("the voters or the name come from an entry after the log's end at %d", m.log.length)
+	case adopted && (m.last != m.ring || m.health != Sound || m.waiting.length > 0):
+		return fmt.Errorf("the replica is %v in %v, but has not adopted its log", m.state, m.ring)
+	case m.state == StateStarted && !m.voters().majority(m.holds):
+		return fmt.Errorf("updates commit in %v, where no majority holds the log", m.ring)
+	case m.state == StateComparing && len(m.states) >= len(m.members):
+		return fmt.Errorf("all members of %v have sent their states, and the replica still waits for them", m.ring)
+	}
+	return m.lineage.check(&m.log)
+}

@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package serve
+
+import (
+	"time"
+
+	"evensong/internal/proto/frame"
+)
+
+// Clients know the data by the identity that its state has (data.State.Began). When the replicas rename the data, the
+// state begins again with old entries, and gets the new identity from a later one. Until then clients get no data.
+
+// Synchronizing is the text of a Status while the daemon catches up.
+const Synchronizing = "the daemons are synchronizing the data; updates resume when they have finished"
+
+// Progress says how far the state is. The node needs it to give programs positions without a request to this package.
+type Progress struct {
+	Index   uint64 // entries of the log that are applied
+	Began   uint64 // identity of the data for programs
+	Skipped uint64 // a position for programs is greater by this than the one in the log
+	Rules   uint64 // see data.Rules; zero: there is no data
+}
+
+func (m *Machine) progress() Progress {
+	s := m.state
+	if s == nil {
+		return Progress{}
+	}
+	return Progress{s.Index(), s.Began(), s.At() - s.Index(), s.Rules()}
+}
+
+// setStatus takes another status, and with it perhaps other data.
+func (m *Machine) setStatus(in *Input, fx *Effects) {
+	m.reported, m.named = in.Status, in.Position
+	m.limit.set(in, in.Data != m.data)
+	m.compare.begin(in.Daemons)
+	if in.Snapshot != nil || in.Data != m.data {
+		m.setState(in, fx)
+		m.gateway.HandleState(in.Now, in.Data, m.state, fx)
+	}
+	m.announce(in.Now, fx)
+}
+
+// isNamed reports whether the state has the present identity of the data.
+func (m *Machine) isNamed() bool { return m.state == nil || m.state.Index() >= m.named }
+
+// announce puts the status of the node in force, and tells the clients.
+func (m *Machine) announce(now time.Duration, fx *Effects) {
+	m.status = m.reported
+	info := frame.NativeDataInfo{Data: m.progress().Began}
+	if m.isNamed() {
+		m.named = 0
+	} else {
+		info.Data = 0
+		if m.status.Commits {
+			m.status = Status{Text: Synchronizing}
+		}
+	}
+	m.gateway.HandleStatus(now, m.status, fx)
+	if m.status.Commits {
+		m.resumeLeases(now, fx)
+	}
+	m.watch(now, fx)
+	m.askAgain(fx)
+	info.Sentence = m.status.Text
+	if m.status.Commits {
+		info.Flags |= frame.NativeDataCommits
+	}
+	if m.status.Disk {
+		info.Flags |= frame.NativeDataOnDisk
+	}
+	if info != m.announced || m.status.Commits { // clients send again what may be lost
+		m.announced = info
+		fx.frame(m.all.list(), frame.AppendNativeData(nil, &info))
+	}
+	m.limit.propose(m, fx)
+}
+
+// startOver makes a client open all its copies again, because it has seen an update that the daemons have lost. Clients
+// do that when the identity of the data changes. So this one is told another identity, and then the right one.
+func (m *Machine) startOver(s *session, fx *Effects) {
+	if s.startedOver {
+		return // for another one of its copies
+	}
+	s.startedOver, fx.Lost = true, true
+	other := m.announced
+	other.Data++
+	m.enqueue(s, func(b []byte) []byte {
+		return frame.AppendNativeData(frame.AppendNativeData(b, &other), &m.announced)
+	})
+}
