@@ -59,6 +59,10 @@ type History struct {
 	// these messages (M-8). Otherwise the checkers treat them as Reliable, because all daemons order them alike.
 	Lossy bool
 
+	// Forked says that a disk has lost committed entries, and its daemon could not notice that. Daemons may then commit
+	// different entries at one position (DATA-4), until they meet (DATA-5).
+	Forked bool
+
 	// TokenTimeout in nanoseconds lets the report count restarts that happened inside it. Zero: not counted.
 	TokenTimeout int64
 

@@ -33,7 +33,7 @@ func checkDATA4(x *index, s *sink) {
 		at, found := first[p]
 		if !found {
 			first[p] = int32(i)
-		} else if o := &x.recs[at]; o.Digest != t.Digest || o.Length != t.Length {
+		} else if o := &x.recs[at]; !x.h.Forked && (o.Digest != t.Digest || o.Length != t.Length) {
 			s.fail(x.window(at, int32(i)), "%s and %s have different %s at position %d", o.Proc, t.Proc, what, p.number)
 		}
 	}

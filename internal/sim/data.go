@@ -16,6 +16,11 @@ import (
 type keeper interface {
 	Update(now time.Duration, update []byte, fx *node.Effects)
 	HandleServed(now time.Duration, done []serve.Input, out *serve.Effects, fx *node.Effects)
+	HandleAsk(now time.Duration, a *serve.Ask, fx *node.Effects)
+	HandleDataWritten(now time.Duration, mark replica.Mark, fx *node.Effects)
+	HandleDataTrouble(now time.Duration, t replica.Trouble, fx *node.Effects)
+	RecoverData(now time.Duration, from string, fx *node.Effects) error
+	DataStatus() serve.Status
 	Replica() *replica.Machine
 }
 
@@ -56,13 +61,6 @@ func (h *host) update() {
 		h.w.changes++
 		k.Update(h.clock(), data.AppendLeave(nil, h.w.changes), &h.fx)
 		h.perform()
-	}
-}
-
-// save writes the memory of the replica to disk after an orderly stop.
-func (h *host) save() {
-	if k, ok := h.node.(keeper); ok && h.stable {
-		h.data, _, _ = k.Replica().Memory()
 	}
 }
 

@@ -57,7 +57,7 @@ type host struct {
 	stable     bool
 	storeAhead int // see membership.Config
 	disk       uint64
-	data       *replica.Memory
+	data       dataDisk
 	writes     []write
 	diskDelay  time.Duration
 	diskFails  bool
@@ -157,12 +157,16 @@ func (h *host) start() {
 	h.byID, h.conns, h.writes, h.conf = map[uint64]*conn{}, nil, nil, nil
 	w.offers[h.me.Inc] = w.offer(h)
 	cfg := h.config()
-	cfg.DataMemory, h.data = h.data, nil // read and deleted
+	h.openData(&cfg)
 	n, err := h.newMachine(cfg, rand.New(rand.NewPCG(w.rnd.Uint64(), w.rnd.Uint64())), h.clock())
 	if err != nil {
 		panic("sim: a daemon's configuration is wrong: " + err.Error())
 	}
 	h.node, h.page = n, &shown{h: h, born: h.born}
+	h.data.mark = replica.Mark{}
+	if k, ok := n.(keeper); ok && h.data.durable {
+		h.data.mark = k.Replica().Stored()
+	}
 	h.applier, h.waitingWork = newApplier(w.lags), nil
 	h.fx.Reset()
 	n.Start(h.clock(), &h.fx)
@@ -235,6 +239,7 @@ func (h *host) crash() {
 		}
 		h.disk = max(h.disk, wr.seq)
 	}
+	h.tearData()
 	h.end(true)
 }
 
@@ -453,6 +458,7 @@ func (h *host) perform() {
 		}
 		if h.busy || len(h.outputs) == 0 {
 			h.sendLater()
+			h.writeData()
 			h.arm()
 			return
 		}
@@ -530,7 +536,7 @@ func (h *host) performOne() bool {
 	}
 	if stopped {
 		h.sendLater()
-		h.save()
+		h.stopData()
 		h.end(false)
 		return false
 	}

@@ -34,6 +34,7 @@ type Profile struct {
 	strangers                        float64       // how often daemons and datagrams from outside of the cluster appear
 	pressure                         bool          // small budgets for readers, a policy for slow ones, many messages
 	table                            bool          // many groups
+	damage                           bool          // disks lose replicated data
 }
 
 var everything = [faultEnd]int{
@@ -82,6 +83,9 @@ func Profiles() []Profile {
 		{Name: "path", Text: "paths that drop long packets, in one direction or both, from some time on", hosts: [2]int{2, 6}, clients: [2]int{6, 20}, messages: [2]int{120, 180}, faults: [2]int{2, 5},
 			length: 8 * time.Second, kinds: 1, limits: 1,
 			weights: [faultEnd]int{faultPartition: 3, faultHeal: 4, faultCrashQuick: 2, faultPause: 1, faultWeather: 2, faultTrap: 1, faultClientGone: 1}},
+		{Name: "damage", Text: "files of replicated data get shortened, flipped, lost or restored, on one disk at a time", hosts: [2]int{3, 5}, clients: [2]int{2, 4}, messages: [2]int{10, 20}, faults: [2]int{1, 5},
+			length: 10 * time.Second, kinds: 1, damage: true,
+			weights: [faultEnd]int{faultPartition: 3, faultHeal: 5, faultCrashQuick: 4, faultCrashAll: 1, faultLeave: 2, faultPause: 2, faultDiskSlow: 2, faultDiskFails: 1, faultTrap: 1}},
 		{Name: "wide", Text: "up to 80 ms from daemon to daemon, some loss, and the timers of a wide-area network", hosts: [2]int{3, 6}, clients: [2]int{6, 12}, messages: [2]int{100, 150}, faults: [2]int{2, 4},
 			length: 60 * time.Second, least: 60 * time.Second, weights: everything, kinds: 2, wide: true},
 	}
@@ -113,7 +117,7 @@ func (w *World) build(p *Profile) time.Duration {
 	if p.wide {
 		q = Quality{Delay: w.between(5*time.Millisecond, 80*time.Millisecond), Jitter: w.between(time.Millisecond, 10*time.Millisecond), Loss: 0.01 * w.rnd.Float64()}
 	}
-	allStable := w.chance(0.6)
+	allStable := w.chance(0.6) || p.damage
 	accelerated := w.chance(0.8)
 	if !p.calm && !p.wide { // a window of one packet carries hardly anything over such distances
 		w.vary(&q)
@@ -142,7 +146,11 @@ func (w *World) build(p *Profile) time.Duration {
 	w.startDaemons(p, n, allStable, accelerated)
 	w.mixed = w.releases.IntN(2) == 0
 	w.net.rejects, w.net.silent = w.refusals.IntN(4) == 0, w.refusals.IntN(5)
-	w.keep(time.Second + p.length)
+	if p.damage {
+		w.planDamage(time.Second + p.length)
+	} else {
+		w.keep(time.Second + p.length)
+	}
 	if w.votes.Float64() < p.primary {
 		w.vote(time.Second, p.length)
 	}
@@ -170,6 +178,7 @@ func (w *World) build(p *Profile) time.Duration {
 func (w *World) startDaemons(p *Profile, n int, allStable, accelerated bool) {
 	r := w.rnd
 	smallBudget, smallInput, noneAhead := w.chance(0.1), w.chance(0.2), w.chance(0.5)
+	durable := w.disks.IntN(3) // in halves
 	var slow slowLimits
 	if p.pressure {
 		slow = slowLimits{policy: session.Policy(r.IntN(len(session.Policies()))), stall: w.between(300*time.Millisecond, time.Second), wait: w.between(500*time.Millisecond, 2*time.Second)}
@@ -181,6 +190,7 @@ func (w *World) startDaemons(p *Profile, n int, allStable, accelerated bool) {
 	for i := range n {
 		h := w.addHost("d"+strconv.Itoa(i), allStable || w.chance(0.5))
 		h.accelerated, h.slow = accelerated, slow
+		h.data.durable = p.damage || w.disks.IntN(2) < durable
 		if p.table || w.tables.IntN(2) == 0 {
 			h.groups = groups.Config{Steps: 1 + w.tables.IntN(12), StateBytes: 100 + w.tables.IntN(1000)}
 		}

@@ -118,9 +118,10 @@ func (w *World) judge() *Result {
 		TokenTimeout: int64(w.ring.TokenTimeout), MaxPrivateName: frame.MaxPrivateName, MaxGroupName: frame.MaxGroupName,
 	}
 	h.Volatile[highName] = true
+	h.Forked = w.damage != nil && w.damage.unnoticed
 	for _, host := range w.hosts {
 		h.Lossy = h.Lossy || host.slow.policy == session.PolicyDrop
-		if !host.stable || host.twinned {
+		if !host.stable || host.twinned || host.data.restored {
 			h.Volatile[host.name] = true
 		}
 	}
@@ -153,6 +154,9 @@ func (w *World) liveness(found []check.Violation) []check.RuleReport {
 		{Rule: "LIVE-10", Title: "the group address is used where it reaches everybody", Antecedents: int64(w.net.grouped)},
 		{Rule: "LIVE-11", Title: "a path that drops long packets costs no member", Antecedents: int64(w.stats.Steps[narrowed])},
 		{Rule: "DATA-1", Title: "updates go on after faults", Antecedents: int64(w.stats.Steps[updated])},
+		{Rule: "DATA-5", Title: "daemons and programs agree after they have met", Antecedents: int64(w.stats.Steps[damaged])},
+		{Rule: "DATA-6", Title: "no acknowledged update is lost in silence", Antecedents: int64(w.stats.Steps[damaged])},
+		{Rule: "DATA-7", Title: "fencing tokens do not fall", Antecedents: int64(w.stats.Steps[damaged])},
 	}
 	for i := range rules {
 		r := &rules[i]

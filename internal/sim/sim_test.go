@@ -55,6 +55,7 @@ func TestSchedules(t *testing.T) {
 		{"strangers", 2, 25, nil},
 		{"table", 2, 20, []string{slicedWork, learnedTables}},
 		{"path", 2, 25, nil},
+		{"damage", 2, 60, []string{damaged, unnoticed, lostKept, lagged}},
 		{"wide", 2, 10, nil},
 		{"big", 0, 1, nil}, // as slow as ten others
 	} {

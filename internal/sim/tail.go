@@ -294,6 +294,9 @@ func (w *World) settle() {
 		w.complain("LIVE-1", "did not stay converged: %s", why)
 	}
 	w.kept()
+	if w.damage != nil && w.failure == nil {
+		w.damage.judge()
+	}
 	for _, h := range w.hosts {
 		if conf := h.node.Configuration(); w.voting && conf.Primary != evs.PrimaryYes {
 			w.complain("PC-7", "%s is with all others in %v, and primary is %v", h.name, conf.ID, conf.Primary)

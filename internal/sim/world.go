@@ -29,6 +29,8 @@ type World struct {
 	releases  *rand.Rand                                // of daemons of an older release
 	updates   *rand.Rand                                // of replicated data
 	lags      *rand.Rand                                // of the applying of updates
+	disks     *rand.Rand                                // of the disks with replicated data
+	damage    *damage                                   // nil: no disk is damaged
 	stalls    int                                       // percent of these delays that are long
 	voters    []string                                  // names of the daemons that keep the data
 	dataLog   int                                       // bytes of updates that they keep
@@ -98,6 +100,7 @@ func newWorld(seed uint64) *World {
 		releases: rand.New(rand.NewPCG(seed, 0x01de)), limits: rand.New(rand.NewPCG(seed, 0x3705)), updates: rand.New(rand.NewPCG(seed, 0xda7a)), strangers: rand.New(rand.NewPCG(seed, 0x57a6)), debts: map[debt]int{},
 		offers: map[evs.Incarnation]evs.Features{}, rooms: new(buf.Pool), now: time.Millisecond}
 	w.lags = rand.New(rand.NewPCG(seed, 0x1a95))
+	w.disks = rand.New(rand.NewPCG(seed, 0xd15c))
 	w.stalls = w.lags.IntN(3)
 	w.stats.Faults, w.stats.Steps = map[string]int{}, map[string]int{}
 	return w

@@ -57,7 +57,7 @@ var policy = []struct{ name, dir, may string }{
 	{"seal", "internal/seal", ""},
 	{"config", "internal/config", "node descrypt seal"},
 	{"virtual", "internal/virtual", "packet"},
-	{"sim", "internal/sim", "node check virtual"},
+	{"sim", "internal/sim", "node check virtual datalog"},
 	{"transport", "internal/transport", "packet"},
 	{"eventlog", "internal/eventlog", "config plain"},
 	{"host", "internal/host", "node transport seal admin datalog page"},

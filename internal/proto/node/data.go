@@ -64,6 +64,10 @@ func (m *Machine) advanceReplica(now time.Duration) {
 
 // traceCommits traces the entries that the replica has committed.
 func (m *Machine) traceCommits(fx *Effects) {
+	if resets := m.replica.Resets(); resets != m.tracedResets { // the replica continues from an empty state
+		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceState, Proc: m.cfg.Me})
+		m.tracedResets, m.tracedData, m.traced, m.tracedState = resets, 0, 0, 0
+	}
 	if m.tracedData != m.replica.Data() {
 		m.tracedData, m.traced, m.tracedState = m.replica.Data(), 0, 0
 	}

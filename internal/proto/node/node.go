@@ -232,7 +232,7 @@ type Machine struct {
 	data dataSide
 
 	// With Config.Trace: entries before traced of tracedData are written down, and the state at tracedState.
-	traced, tracedData, tracedState uint64
+	traced, tracedData, tracedState, tracedResets uint64
 
 	ofx   order.Effects
 	gfx   groups.Effects

@@ -64,7 +64,7 @@ func (m *Machine) noteLosses(own *extent, old *log, sure uint64) {
 	if !m.cfg.Durable {
 		return
 	}
-	// The stored committed position lags behind. So an update may have committed although this replica does not know it.
+	// The stored committed position lags behind. So an update may have committed without this replica knowing.
 	shared := own.shared(&m.best)
 	for p := sure; p < old.length; p++ {
 		e := old.at(p)

@@ -100,12 +100,21 @@ type Copy struct {
 	Health  Health
 }
 
-// compareCopies orders copies by how many updates they are likely to have. A damaged log can lack any entry.
+// compareCopies orders copies by how many updates they are likely to have. A damaged log can lack any entry, whatever
+// primary it names. So it beats another log only if it is also longer.
 func (e *extent) compareCopies(f *extent) int {
-	if e.health == Damaged || f.health == Damaged {
-		return cmp.Or(cmp.Compare(e.family(), f.family()), cmp.Compare(e.length, f.length), cmp.Compare(f.health, e.health))
+	if e.family() != f.family() {
+		return cmp.Compare(e.family(), f.family())
 	}
-	return cmp.Or(cmp.Compare(e.family(), f.family()), e.compare(f))
+	switch {
+	case e.health == Damaged && f.health == Damaged:
+		return cmp.Compare(e.length, f.length)
+	case e.health == Damaged && e.length <= f.length:
+		return -1
+	case f.health == Damaged && f.length <= e.length:
+		return 1
+	}
+	return e.compare(f)
 }
 
 // Copies lists the copies that the members of the present configuration had when it began, by name.

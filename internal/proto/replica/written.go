@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 )
 
@@ -141,4 +142,23 @@ func (mem *Memory) Apply(c *Change) error {
 	}
 	mem.Data, mem.Last, mem.Committed, mem.Health = c.Data, c.Last, c.Committed, Sound
 	return nil
+}
+
+// Replay returns the state after all entries of a memory, committed or not.
+func Replay(mem *Memory) (state *data.State, err error) {
+	m := New(Config{}, mem)
+	state = data.New(m.data)
+	if m.snapshot != nil {
+		if state, err = data.Restore(m.snapshot.State); err != nil {
+			return nil, err
+		}
+	}
+	for p := m.base(); p < m.log.length; p++ {
+		if update := m.Update(p); update != nil {
+			state.Apply(update)
+		} else {
+			state.Skip()
+		}
+	}
+	return state, nil
 }

@@ -17,8 +17,8 @@ const (
 	// InputEntries: the next committed entries of the log. Entries.
 	InputEntries InputKind = iota + 1
 	// InputStatus: the data is other data, or updates have begun or ceased to commit. Each new configuration repeats
-	// it. Status, Data, Limit, Daemons, Number: how many entries are committed, Position: after the entry that has renamed
-	// the data, and Snapshot if the entries that follow continue one.
+	// it. Status, Data, Limit, Daemons, Number: how many entries are committed, Position: after the entry that has
+	// renamed the data, and Snapshot if the entries that follow continue one.
 	InputStatus
 	// InputSession and InputGone: a session with the capability has begun or ended. Session.
 	InputSession

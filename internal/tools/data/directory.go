@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 
 	"evensong/internal/datalog"
-	store "evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/serve"
 	"evensong/internal/tools/kv"
@@ -38,19 +37,9 @@ func OpenDirectory(path string, stale bool) (*Directory, error) {
 	case memory == nil:
 		return nil, fail(user.ExitFailure, "%s has no replicated data", path)
 	}
-	log := replica.New(replica.Config{}, memory)
-	state := store.New(log.Data())
-	if s := log.Snapshot(); s != nil {
-		if state, err = store.Restore(s.State); err != nil {
-			return nil, fail(user.ExitFailure, "%s: %w", files, err)
-		}
-	}
-	for at := state.Index(); at < log.Len(); at++ {
-		if update := log.Update(at); update != nil {
-			state.Apply(update)
-		} else {
-			state.Skip()
-		}
+	state, err := replica.Replay(memory)
+	if err != nil {
+		return nil, fail(user.ExitFailure, "%s: %w", files, err)
 	}
 	if !state.Known() {
 		return nil, fail(user.ExitFailure, "%s: the data needs a later release of this program", files)
