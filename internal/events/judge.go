@@ -18,6 +18,7 @@ const (
 	CauseLink       = "link"        // the network did not carry packets between daemons
 	CausePacketSize = "packet-size" // the network drops long packets
 	CauseSlowClient = "slow-client" // a client did not read its messages
+	CauseMemory     = "memory"      // a daemon cannot hold the replicated data
 	CauseOperator   = "operator"    // a command
 	CauseCrash      = "crash"       // a daemon ended without a shutdown
 	CauseShutdown   = "shutdown"    // a daemon shut down
@@ -371,6 +372,9 @@ func (j *inquiry) again(c Cause) Finding {
 		return f
 	case membership.ReasonPrimaryRule.String():
 		f.Kind, f.Certain, f.Text = CauseOperator, true, "a daemon has read another list of daemons for PrimaryRule"
+		return f
+	case membership.ReasonDataDropped.String():
+		f.Kind, f.Certain, f.Text = CauseMemory, true, "a daemon has too little memory for the replicated data, and continues without it"
 		return f
 	}
 	for _, x := range j.change.Members {

@@ -51,7 +51,8 @@ type core struct {
 	stats *Stats
 	notes *notes
 	store *store
-	disk  *dataDisk    // nil: no state directory
+	disk  *dataDisk    // nil: no state directory, or its data are too large
+	needs int64        // memory for these data
 	data  *dataSide    // nil: the machine has no replicated data
 	page  *page.Writer // nil: no program reads it
 	mail  *mailbox

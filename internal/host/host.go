@@ -236,11 +236,14 @@ type Boot struct {
 	// DataID and DataMemory are the replica's part of the state directory; zero and nil without one.
 	DataID     uint64
 	DataMemory *replica.Memory
+	// DataNeeds is the memory for data that the host has not loaded; zero: it has loaded them.
+	DataNeeds int64
 }
 
 // Configure completes the configuration of a daemon's machine.
 func (b *Boot) Configure(n *node.Config) {
 	n.Stable, n.StoredRingSeq, n.DataID, n.DataMemory = b.Stable, b.RingSeq, b.DataID, b.DataMemory
+	n.DataNeeds = b.DataNeeds
 }
 
 // Host is a running machine. Its methods may be called concurrently.
@@ -302,7 +305,10 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 		if err := c.openState(); err != nil {
 			return nil, err
 		}
-		undo = append(undo, func() { c.store.lock.Close() }, c.disk.log.Close)
+		undo = append(undo, func() { c.store.lock.Close() })
+	}
+	if c.disk != nil {
+		undo = append(undo, c.disk.log.Close)
 	}
 	ls, err := bindListeners(&cfg)
 	if err != nil {
@@ -367,7 +373,7 @@ func (c *core) openState() (err error) {
 	if c.store.made {
 		c.cfg.Logger.Warn("state directory created; if this daemon has run before, check the path", "path", c.cfg.StateDir)
 	}
-	if c.disk, err = openDataDisk(c.cfg.StateDir, c.cfg.DataOnDisk, c.cfg.folder); err != nil {
+	if err = c.openData(); err != nil {
 		c.store.lock.Close()
 	}
 	return err
@@ -381,7 +387,10 @@ func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
 	}
 	boot := Boot{Addr: h.addr, Stable: c.store != nil, NoGroup: groupErr != nil, Listen: h.tcp, Segments: c.stats.Transport.Path() == transport.PathSegment}
 	if c.store != nil {
-		boot.RingSeq, boot.DataID, boot.DataMemory = c.store.last, c.disk.id, c.disk.memory
+		boot.RingSeq, boot.DataNeeds = c.store.last, c.needs
+	}
+	if c.disk != nil {
+		boot.DataID, boot.DataMemory = c.disk.id, c.disk.memory
 	}
 	if c.m, err = build(boot); err != nil {
 		return err

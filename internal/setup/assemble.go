@@ -258,6 +258,7 @@ func isForeign(a netip.Addr) bool {
 // budget gives n the memory that fits m, as far as c leaves it open.
 func budget(m host.Memory, c *config.Config, n *node.Config) {
 	n.InputMemory, n.UnfinishedMemory = m.Share(node.DefaultInputMemory), m.Share(node.DefaultUnfinishedMemory)
+	n.Memory = m.Bytes
 	if c.Sessions.TotalBytes == 0 {
 		n.QueueMemory = m.Share(node.DefaultQueueMemory)
 	}

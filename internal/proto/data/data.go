@@ -14,6 +14,7 @@
 //	sessions.go  entries of a session        read.go, view.go          reads of daemons and programs
 //	rules.go     versions of the rules       sum.go                    finds replicas that differ
 //	versions.go  versions follow the clock   room.go, invariants.go    the reserve of full data; checks for tests
+//	limit.go     the limit of all data
 package data
 
 import (
@@ -155,7 +156,7 @@ func (s *State) Bytes() int { return s.bytes }
 
 // Limit is the limit of Bytes. Updates that need more room are refused. After an update that lowers the limit, Bytes
 // can exceed it: then only updates that need no room succeed.
-func (s *State) Limit() int { return s.limit }
+func (s *State) Limit() int { return s.LimitInForce().Bytes }
 
 // grow adds n bytes to a space, if there is room.
 func (s *State) grow(sp *space, n int) bool {

@@ -77,7 +77,7 @@ func (s *State) WhyFull(space string) string {
 			"delete keys that are not needed, or use further spaces", space, sizeText(s.room))
 	}
 	return fmt.Sprintf("all spaces together have reached DataLimit (%s); "+
-		"delete keys that are not needed, or raise DataLimit", sizeText(s.limit))
+		"delete keys that are not needed, or raise DataLimit", sizeText(s.Limit()))
 }
 
 // whyRefused explains the outcome Full of an operation. The text is no part of the state or its sum.

@@ -145,6 +145,8 @@ const (
 	// ReasonPrimaryRule: with its new list of daemons, this daemon would judge differently whether its configuration is
 	// primary.
 	ReasonPrimaryRule
+	// ReasonDataDropped: this daemon has given up replicated data that it cannot hold.
+	ReasonDataDropped
 	// ReasonFailedToReceive: a member did not receive messages that the others have.
 	ReasonFailedToReceive
 	// ReasonRecoveryFailed: recovery on the new ring gave up.
@@ -212,6 +214,7 @@ var reasonTexts = [...]string{
 	ReasonUnreachable:     "members cannot reach each other",
 	ReasonRemoved:         "no file lists the member",
 	ReasonPrimaryRule:     "the list of daemons for PrimaryRule has changed",
+	ReasonDataDropped:     "the replicated data needs more memory",
 	ReasonFailedToReceive: "member could not receive a packet",
 	ReasonRecoveryFailed:  "recovery failed",
 	ReasonChangedMind:     "member proposed a different membership",

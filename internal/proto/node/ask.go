@@ -45,7 +45,7 @@ func (m *Machine) ask(now time.Duration, c *conn, op *session.Op, here bool, fx 
 	case !here:
 		m.reply(now, new(serve.Refuse(a, serve.Invalid, "send this request to the daemon to which the client is connected: "+m.dataName)), fx)
 	case m.data.fault != serve.NoFault:
-		m.reply(now, new(serve.Refuse(a, serve.Failed, m.data.fault.String())), fx)
+		m.reply(now, new(serve.Refuse(a, serve.Failed, m.faultText())), fx)
 	default:
 		m.handOver(c, serve.Input{Kind: serve.InputAsk, Ask: a})
 	}
@@ -62,7 +62,7 @@ const Outside = 1 << 63
 func (m *Machine) HandleAsk(now time.Duration, a *serve.Ask, fx *Effects) {
 	m.begin()
 	if m.data.fault != serve.NoFault {
-		m.reply(now, new(serve.Refuse(a, serve.Failed, m.data.fault.String())), fx)
+		m.reply(now, new(serve.Refuse(a, serve.Failed, m.faultText())), fx)
 	} else {
 		m.data.queue = append(m.data.queue, serve.Input{Kind: serve.InputAsk, Ask: a})
 		m.data.changed = true

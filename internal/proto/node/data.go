@@ -24,6 +24,7 @@ func (m *Machine) handleReplica(now time.Duration, msg *order.Message) bool {
 	if msg.BehindHole {
 		m.replica.HandleHole()
 	}
+	m.noteOffer(msg.Payload)
 	if m.replica.HandleMessage(now, m.conf.Members[msg.Sender].Name, msg.Payload, &m.rfx) != nil {
 		m.stats.GroupDrops++
 	}

@@ -14,7 +14,7 @@ import (
 func (m *Machine) dataStatus() serve.Status {
 	switch {
 	case m.data.fault != serve.NoFault:
-		return serve.Status{Text: m.data.fault.String()}
+		return serve.Status{Text: m.faultText()}
 	case m.conf == nil:
 		return serve.Status{Text: "this daemon has just started, and is searching for the other daemons"}
 	case !m.conf.Features.Has(evs.FeatureData):
@@ -70,7 +70,7 @@ func (m *Machine) blockedText() string {
 func (m *Machine) distrustText() string {
 	var causes []string
 	if names := m.replica.Unsound(replica.Damaged); len(names) > 0 {
-		causes = append(causes, "the data on the disk of "+strings.Join(names, ", ")+" is damaged")
+		causes = append(causes, "the data on the disk of "+strings.Join(names, ", ")+" is damaged, or needs more memory")
 	}
 	if names := m.replica.Unsound(replica.Doubtful); len(names) > 0 {
 		causes = append(causes, "the log of "+strings.Join(names, ", ")+" has lost its end, as after a loss of power")

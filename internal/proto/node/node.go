@@ -79,6 +79,8 @@ type Config struct {
 	DataLimit   uint64          // bytes of all data, for the log; zero: no setting
 	DataMemory  *replica.Memory // the replica's state when the daemon stopped
 	DataLog     int             // bytes of entries that the log keeps at least; zero: a useful value
+	DataNeeds   int64           // memory for the data on disk, which the owner has not loaded; zero: it has loaded them
+	Memory      int64           // bytes that the daemon may use (memory.go); zero: unknown
 
 	// Clients that read more slowly than they are sent to: see pressure.go for what happens at each bound.
 	SlowPolicy       session.Policy // while a session is over its budget
@@ -292,6 +294,7 @@ func New(cfg Config, rnd *rand.Rand, now time.Duration) (*Machine, error) {
 	m.dataName = frame.PrivateName(evs.DataUser, cfg.Me.Name)
 	m.replica = replica.New(replica.Config{Me: cfg.Me.Name, Daemons: len(cfg.Listed), ID: cfg.DataID, Voters: cfg.DataVoters, Durable: cfg.DataDurable, Now: now}, cfg.DataMemory)
 	m.data.changed = true
+	m.maybeStartWithoutData()
 	m.groups.Open(evs.AdminSession, evs.AdminUser, false)
 	m.arena = session.NewArena(&m.pool)
 	o, orderErr := order.New(order.Config{
@@ -355,6 +358,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 	m.watchOutside(now, fx)
 	m.advanceReplica(now)
 	m.advanceData(now)
+	m.advanceMemory(now)
 	if m.groups.More() {
 		m.groups.Continue(&m.gfx)
 	}
@@ -371,7 +375,7 @@ func (m *Machine) Deadline() time.Duration {
 	if len(m.timers) > 0 && (d == 0 || m.timers[0].at < d) {
 		d = m.timers[0].at
 	}
-	for _, at := range []time.Duration{m.outsideDeadline(), m.data.deadline, m.replica.Deadline()} {
+	for _, at := range []time.Duration{m.outsideDeadline(), m.data.deadline, m.replica.Deadline(), m.memoryDeadline()} {
 		if at != 0 && (d == 0 || at < d) {
 			d = at
 		}
@@ -493,6 +497,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 	g.Reset()
 	m.tellDaemons(now, fx)
 	if m.data.changed {
+		m.checkMemory(now, fx)
 		m.serve(fx)
 	}
 

@@ -55,6 +55,8 @@ type dataSide struct {
 	deadline time.Duration // for serve.InputTime; zero: none
 	asked    bool          // for a snapshot in place of old entries
 	usage    serve.Usage
+	memory   memoryState
+	shrink   shrinking
 	progress serve.Progress
 }
 
@@ -207,7 +209,7 @@ func (m *Machine) giveUp(fx *Effects) {
 // dropReplica forgets the data and their log.
 func (m *Machine) dropReplica() {
 	m.data.gone = true
-	m.replica = replica.New(replica.Config{Me: m.cfg.Me.Name, Voters: m.cfg.DataVoters}, nil)
+	m.replica = replica.New(replica.Config{Me: m.cfg.Me.Name, Voters: m.cfg.DataVoters}, m.remains())
 	m.replica.HandleHole()
 }
 
@@ -238,14 +240,15 @@ func (m *Machine) handStatus() {
 		state, d.next = old.State, old.At
 	}
 	limit := m.cfg.DataLimit
-	if d.reported && s == d.status && ring == d.ring && began == d.began && limit == d.limit && state == nil {
+	memory, resized := m.defaultLimit(ring != d.ring || began != d.began)
+	if d.reported && s == d.status && ring == d.ring && began == d.began && limit == d.limit && !resized && state == nil {
 		return
 	}
 	d.reported, d.status, d.ring, d.began, d.limit = true, s, ring, began, limit
 	d.statuses++
 	d.queue = append(d.queue, serve.Input{
 		Kind: serve.InputStatus, Status: s, Data: began, Snapshot: state, Number: m.replica.Committed(),
-		Position: m.replica.Named(), Limit: limit, Daemons: daemons,
+		Position: m.replica.Named(), Limit: limit, Memory: memory, Daemons: daemons,
 	})
 }
 
@@ -317,6 +320,7 @@ func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effec
 	}
 	m.sendReplica()
 	m.data.deadline, m.data.usage, m.data.progress = out.Deadline, out.Usage, out.Progress
+	m.noteSize(now, done)
 	for i := range out.Replies {
 		m.reply(now, &out.Replies[i], fx)
 	}
@@ -369,6 +373,6 @@ func (m *Machine) stopData(now time.Duration, why serve.Fault, fx *Effects) {
 
 // sendFailed tells a client that the data of this daemon has failed.
 func (m *Machine) sendFailed(now time.Duration, c *conn, fx *Effects) {
-	i := frame.NativeDataInfo{Sentence: m.data.fault.String()}
+	i := frame.NativeDataInfo{Sentence: m.faultText()}
 	m.push(now, c, m.arena.End(frame.AppendNativeData(m.arena.Begin(frame.NativeSize(12+len(i.Sentence))), &i)), fx)
 }

@@ -4,19 +4,78 @@ package node
 
 import (
 	"cmp"
+	"time"
 
 	"evensong/internal/proto/serve"
 )
 
-// shorten asks for a snapshot when the log is half as long as the last one, and longer than the least length. A shorter
-// log would save memory, but disks would have to write snapshots more often.
+// A snapshot takes the place of the log when the log has grown, and when the data has shrunk. Until then, deleted
+// values stay in the last snapshot and in the log, in memory and on disk.
+
+const (
+	shrinkBytes = 1 << 20         // the least loss of size that is worth a snapshot
+	shrinkTime  = 3 * time.Second // for further deletes, before that snapshot
+)
+
+// shrinking is a node's state about data that becomes smaller.
+type shrinking struct {
+	peak int           // greatest size of the data since the last snapshot
+	due  time.Duration // of the next snapshot; zero: none
+}
+
+// shorten asks for a snapshot if the log is long.
 func (m *Machine) shorten() {
+	if !m.data.asked && m.isLogLong() {
+		m.askSnapshot()
+	}
+}
+
+func (m *Machine) askSnapshot() {
+	d := &m.data
+	d.asked, d.shrink = true, shrinking{peak: d.usage.Bytes}
+	d.queue = append(d.queue, serve.Input{Kind: serve.InputSnapshot})
+}
+
+// noteSize plans a snapshot if the data has lost a quarter of its size. done are the inputs that have led to this size.
+func (m *Machine) noteSize(now time.Duration, done []serve.Input) {
+	s, bytes := &m.data.shrink, m.data.usage.Bytes
+	for i := range done {
+		restored := 0
+		for _, piece := range done[i].Snapshot {
+			restored += len(piece)
+		}
+		s.peak = max(s.peak, restored)
+	}
+	s.peak = max(s.peak, bytes)
+	switch {
+	case s.peak-bytes < max(shrinkBytes, s.peak/4):
+		s.due = 0
+	case s.due == 0:
+		s.due = now + shrinkTime
+	}
+}
+
+// advanceShrinking asks for the planned snapshot when it is due.
+func (m *Machine) advanceShrinking(now time.Duration) {
+	switch d := &m.data; {
+	case d.shrink.due == 0 || now < d.shrink.due:
+	case d.fault != serve.NoFault:
+		d.shrink.due = 0
+	case d.asked:
+		d.shrink.due = now + shrinkTime
+	default:
+		m.askSnapshot()
+		d.changed = true
+	}
+}
+
+// isLogLong reports whether the log is half as long as the last snapshot, and longer than the least length. A shorter
+// log would save memory, but disks would have to write snapshots more often.
+func (m *Machine) isLogLong() bool {
+	size := m.replica.Size()
 	least := cmp.Or(m.cfg.DataLog, logBytes)
-	if old := m.replica.Snapshot(); old != nil {
-		least = max(least, old.Length/2)
+	if m.cfg.Memory != 0 {
+		least = int(min(int64(least), m.cfg.Memory/DataFactor/2))
 	}
-	if !m.data.asked && m.replica.Bytes() > least {
-		m.data.asked = true
-		m.data.queue = append(m.data.queue, serve.Input{Kind: serve.InputSnapshot})
-	}
+	return size.Entries > max(least, size.Snapshot/2)
 }

@@ -61,6 +61,7 @@ type Input struct {
 	Data     uint64   // when the data began, in microseconds; zero: there is none
 	Snapshot [][]byte // a state in pieces
 	Limit    uint64   // see limiting
+	Memory   *Memory  // likewise
 	Daemons  int      // in the configuration
 	Ask      *Ask
 	Judge    *access.Judge // nothing else uses it
@@ -134,6 +135,8 @@ const (
 	FaultRules
 	// FaultDiffers: most other daemons have other data. No daemon must copy the data of this one.
 	FaultDiffers
+	// FaultMemory: the daemon has too little memory for the data. The node finds that out.
+	FaultMemory
 )
 
 // String describes the problem, and what an operator must do.
@@ -142,6 +145,7 @@ func (f Fault) String() string {
 		"an internal error has stopped the replicated data on this daemon. Restart the daemon, or connect to another one. The daemon's log has the reason",
 		"the replicated data needs a later release; upgrade this daemon",
 		"the replicated data of this daemon differs from that of the other daemons; restart this daemon",
+		"the replicated data needs more memory than this daemon has",
 	}[f]
 }
 

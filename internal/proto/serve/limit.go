@@ -2,41 +2,92 @@
 
 package serve
 
-import "evensong/internal/proto/data"
+import (
+	"slices"
 
-// limiting brings the limit of all data from the configuration of this daemon into the log, where it counts for all
-// daemons. A daemon proposes its setting once: when it starts, when an operator changes the setting, and when new data
-// begin. So daemons with different settings do not undo each other's proposals. The last one to read its setting
-// decides.
+	"evensong/internal/proto/data"
+)
+
+// Memory describes the default limit of a voter.
+type Memory struct {
+	Limit  data.Limit  // that fits its memory
+	Voters []data.Mark // all voters
+	All    bool        // they are connected
+}
+
+// limiting brings the limit of all data into the log, where it counts for all daemons.
+//
+// A daemon proposes its setting once: when it starts, when an operator changes the setting, and when new data begin. So
+// daemons with different settings do not undo each other's proposals. The last one to read its setting decides. A
+// setting always replaces a default.
+//
+// A voter without a setting lowers a default that does not fit its memory, unless the data is larger already. It raises
+// its own default when it has more memory, and the default of a daemon that is no voter any more. Smaller voters then
+// lower that again. A daemon sends nothing unless the limit changes: only a log without updates can begin anew.
 type limiting struct {
-	setting  uint64 // zero: there is none
-	open     bool   // the log may have another limit
-	behind   uint64 // position that the state must reach before its limit counts
-	proposed bool   // since the last status; an older proposal may be lost
+	setting int    // zero: there is none
+	memory  Memory // zero: this daemon is no voter, or does not know its memory
+
+	open     bool       // the setting or the memory is not compared with the log yet
+	accepted data.Limit // needs no proposal
+	behind   uint64     // position that the state must reach before its limit counts
+	proposed data.Limit // since the last status, and not applied; an older proposal may be lost
 }
 
-// set takes the setting of an InputStatus.
+// set takes the setting and the memory of an InputStatus.
 func (l *limiting) set(in *Input, fresh bool) {
-	if fresh || in.Limit != l.setting {
-		l.setting, l.open = in.Limit, in.Limit != 0
+	var memory Memory
+	if in.Memory != nil && in.Limit == 0 {
+		memory = *in.Memory
 	}
-	l.behind, l.proposed = in.Number, false
+	setting := int(in.Limit)
+	if fresh || setting != l.setting || memory.Limit != l.memory.Limit || !slices.Equal(memory.Voters, l.memory.Voters) {
+		l.open = true
+	}
+	l.setting, l.memory, l.behind, l.proposed = setting, memory, in.Number, data.Limit{}
 }
 
-// propose sends the setting if the log has another one.
+// propose sends another limit if this daemon needs one.
 func (l *limiting) propose(m *Machine, fx *Effects) {
-	if !l.open || l.proposed || !m.status.Commits || m.state == nil || m.state.Index() < l.behind {
+	if l.proposed.Bytes != 0 || !m.status.Commits || m.state == nil || m.state.Index() < l.behind {
 		return
 	}
-	if l.open = uint64(m.state.Limit()) != l.setting; l.open {
-		l.proposed = true
-		fx.Updates = append(fx.Updates, data.AppendLimit(nil, l.setting))
+	now := m.state.LimitInForce()
+	if !l.open && now == l.accepted {
+		return
 	}
+	switch next := l.wanted(now, m.state.Bytes()); {
+	case next == now:
+		l.open, l.accepted = false, now
+	case next.Voter != 0 && next.Bytes > now.Bytes && !l.memory.All: // an absent voter may have less memory
+	default:
+		l.proposed = next
+		fx.Updates = append(fx.Updates, next.Append(nil))
+	}
+}
+
+// wanted returns the limit that this daemon wants for data of a size.
+func (l *limiting) wanted(now data.Limit, bytes int) data.Limit {
+	own, isDefault := l.memory.Limit, now.Voter != 0
+	switch {
+	case l.setting != 0 && (l.open || isDefault):
+		return data.Setting(l.setting)
+	case own.Bytes == 0:
+	case own.Bytes < now.Bytes:
+		if isDefault && bytes <= own.Bytes+data.ReserveBytes || l.open && now.Bytes == data.DefaultBytes && bytes <= own.Bytes {
+			return own
+		}
+	case own.Bytes > now.Bytes:
+		if l.open && isDefault && (now.Voter == own.Voter || !slices.Contains(l.memory.Voters, now.Voter)) {
+			return own
+		}
+	}
+	return now
 }
 
 // look notes after each update whether it was the proposal.
 func (l *limiting) look(s *data.State) {
-	if l.open && l.proposed && uint64(s.Limit()) == l.setting {
-		l.open = false
+	if l.proposed.Bytes != 0 && s.LimitInForce() == l.proposed {
+		l.open, l.accepted, l.proposed = false, l.proposed, data.Limit{}
 	}
 }

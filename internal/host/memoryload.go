@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+
+	"evensong/internal/proto/node"
+	"evensong/internal/proto/replica"
+)
+
+// A daemon that loads more data than it can hold would be killed at each start, and could not serve its groups. So it
+// leaves such data on the disk. The sizes of the files decide first, and then the log that they contain.
+
+// filesNeed returns the memory that the data in a state directory need, if the daemon must not read them; else zero.
+func filesNeed(state string, memory int64) int64 {
+	var all replica.Size
+	first := 0                                            // the oldest segment can have entries that the snapshot replaces
+	files, _ := os.ReadDir(filepath.Join(state, dataDir)) // sorted; the next reader reports errors
+	for _, f := range files {
+		info, err := f.Info()
+		switch {
+		case err != nil:
+		case strings.HasPrefix(f.Name(), "log-"):
+			if all.Entries == 0 {
+				first = int(info.Size())
+			}
+			all.Entries += int(info.Size())
+		case strings.HasPrefix(f.Name(), "snapshot-") && filepath.Ext(f.Name()) == "" && all.Snapshot == 0:
+			all.Snapshot = int(info.Size()) // the oldest one stays until the log begins with the next
+		}
+	}
+	least := replica.Size{Snapshot: all.Snapshot, Entries: all.Entries - first}
+	if node.CanLoad(memory, least) && (memory == 0 || int64(all.Snapshot)+int64(all.Entries) <= node.Usable(memory)) {
+		return 0
+	}
+	return node.MemoryFor(all)
+}
+
+// openData opens the replicated data of the state directory, unless the daemon cannot hold them.
+func (c *core) openData() (err error) {
+	memory := c.cfg.Memory.Bytes
+	c.needs = filesNeed(c.cfg.StateDir, memory)
+	if c.needs != 0 {
+		return nil
+	}
+	c.disk, err = openDataDisk(c.cfg.StateDir, c.cfg.DataOnDisk, c.cfg.folder)
+	if err != nil || c.disk.memory == nil || node.CanLoad(memory, c.disk.memory.Size()) {
+		return err
+	}
+	c.disk.log.Close()
+	c.disk, c.needs = nil, node.MemoryFor(c.disk.memory.Size())
+	return nil
+}

@@ -1,0 +1,173 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/replica"
+	"evensong/internal/proto/serve"
+)
+
+// The replicated data must fit into the memory of the daemon, or the system would kill the daemon, and end its groups.
+// The default limit ensures that for voters. A daemon that meets larger data all the same continues without them. Its
+// files stay as they are, and its replica neither votes nor lets new data begin.
+
+// DataFactor is how much memory a daemon can need for its replicated data, in multiples of their size.
+const DataFactor = 4
+
+// Usable returns the part of a daemon's memory that it can use while it loads data.
+func Usable(memory int64) int64 { return memory / 8 * 7 }
+
+// CanLoad reports whether a daemon with some memory can load a log. For a moment, it has the log and the state that
+// the log makes. Zero memory is unknown.
+func CanLoad(memory int64, s replica.Size) bool {
+	snapshot, entries := int64(s.Snapshot), int64(s.Entries)
+	return memory == 0 || snapshot+entries+max(snapshot, entries) <= Usable(memory)
+}
+
+// MemoryFor returns the memory with which a daemon loads a log, and can work with the data.
+func MemoryFor(s replica.Size) int64 { return DataFactor * (int64(s.Snapshot) + int64(s.Entries)) }
+
+// memoryState is a node's state about the memory for its data.
+type memoryState struct {
+	offered int   // length of the snapshot that the replica copies
+	needs   int64 // for the data that the daemon does not hold; zero: it holds them
+	told    bool  // the log says so
+	reform  bool  // the other replicas count on this one until the configuration ends
+
+	// The default limit that was handed over last, and what it depends on.
+	handed *serve.Memory
+	bytes  int64
+	since  uint64
+}
+
+// noteOffer notes the length of a snapshot from a message between replicas.
+func (m *Machine) noteOffer(payload []byte) {
+	if m.replica.State() == replica.StateCopying {
+		m.data.memory.offered = cmp.Or(m.replica.Offered(payload), m.data.memory.offered)
+	}
+}
+
+// checkMemory gives up data that do not fit.
+func (m *Machine) checkMemory(now time.Duration, fx *Effects) {
+	s := &m.data.memory
+	if m.data.fault == serve.NoFault {
+		s.needs = m.lacksMemory()
+	}
+	if s.needs == 0 || s.told {
+		return
+	}
+	if m.data.fault == serve.NoFault {
+		m.stopData(now, serve.FaultMemory, fx)
+		m.dropReplica()
+		m.data.usage, s.reform = serve.Usage{}, true
+	}
+	s.told = true
+	fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: m.faultText()})
+}
+
+// advanceMemory handles the timers of memoryDeadline.
+func (m *Machine) advanceMemory(now time.Duration) {
+	if m.data.memory.reform {
+		m.data.memory.reform = false
+		m.order.Reform(now, membership.ReasonDataDropped, &m.ofx)
+	}
+	m.advanceShrinking(now)
+}
+
+// memoryDeadline is when advanceMemory must be called; zero: never.
+func (m *Machine) memoryDeadline() time.Duration {
+	if m.data.memory.reform {
+		return 1 // at once
+	}
+	return m.data.shrink.due
+}
+
+// lacksMemory returns the memory that the data need if the daemon cannot hold them; else zero.
+func (m *Machine) lacksMemory() int64 {
+	memory := m.cfg.Memory
+	if memory == 0 {
+		return 0
+	}
+	if m.replica.State() != replica.StateCopying {
+		m.data.memory.offered = 0
+	}
+	in := replica.Size{Snapshot: m.data.memory.offered, Entries: m.replica.Copied()}
+	if m.replica.State() == replica.StateCopying && !CanLoad(memory, in) {
+		return MemoryFor(in)
+	}
+	bytes := int64(m.data.usage.Bytes)
+	if bytes <= memory/DataFactor+data.ReserveBytes {
+		return 0
+	}
+	// The data have outgrown the daemon when state and log leave no room for garbage. Small entries count more bytes
+	// than they take, but a state is no larger than its log.
+	s := m.replica.Size()
+	if min(bytes, int64(s.Snapshot+s.Entries))+int64(s.Entries) <= memory/4*3 {
+		return 0
+	}
+	if m.isVoter() && !m.cfg.DataDurable {
+		return 0 // it may have the only copy
+	}
+	return MemoryFor(s)
+}
+
+func (m *Machine) isVoter() bool {
+	return slices.ContainsFunc(m.replica.VoterList().Voters, func(v replica.Voter) bool { return v.Name == m.cfg.Me.Name })
+}
+
+// maybeStartWithoutData drops the replica if the owner has not loaded the data.
+func (m *Machine) maybeStartWithoutData() {
+	if m.cfg.DataNeeds != 0 {
+		m.data.memory.needs, m.data.fault = m.cfg.DataNeeds, serve.FaultMemory
+		m.dropReplica()
+	}
+}
+
+// remains returns the memory of a replica that has dropped its data. The data may still be on disk, so new data must
+// not begin.
+func (m *Machine) remains() *replica.Memory {
+	if m.data.fault != serve.FaultMemory {
+		return nil
+	}
+	return &replica.Memory{Health: replica.Damaged}
+}
+
+// faultText says why the daemon continues without its data, and what to do.
+func (m *Machine) faultText() string {
+	if m.data.fault != serve.FaultMemory {
+		return m.data.fault.String()
+	}
+	return fmt.Sprintf("the replicated data needs %d MiB of memory, and this daemon has %d MiB. "+
+		"It serves groups, and leaves its files as they are. Restart it with more memory",
+		(m.data.memory.needs+1<<20-1)>>20, m.cfg.Memory>>20)
+}
+
+// defaultLimit returns the default limit of this daemon; nil: it has none. changed says that the last call has returned
+// another one. newRing says that the configuration has changed since then.
+func (m *Machine) defaultLimit(newRing bool) (_ *serve.Memory, changed bool) {
+	s := &m.data.memory
+	if m.cfg.Memory == 0 || m.replica.Data() == 0 {
+		return nil, false
+	}
+	list := m.replica.VoterList()
+	if !newRing && list.Since == s.since && m.cfg.Memory == s.bytes {
+		return s.handed, false
+	}
+	s.handed, s.bytes, s.since = nil, m.cfg.Memory, list.Since
+	if m.isVoter() {
+		share := int(min(m.cfg.Memory/DataFactor, data.DefaultBytes))
+		s.handed = &serve.Memory{Limit: data.Default(data.MarkOf(m.cfg.Me.Name), share), All: len(m.replica.Absent()) == 0}
+		for _, v := range list.Voters {
+			s.handed.Voters = append(s.handed.Voters, data.MarkOf(v.Name))
+		}
+	}
+	return s.handed, true
+}

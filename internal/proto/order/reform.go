@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"time"
+
+	"evensong/internal/proto/membership"
+)
+
+// Reform ends the configuration, so that the daemons agree on a new one. It does nothing while they do so anyway.
+func (m *Machine) Reform(now time.Duration, reason membership.Reason, fx *Effects) {
+	m.now = now
+	m.membership.HandleTokenLost(now, reason, &m.mfx)
+	m.finish(now, fx)
+}
