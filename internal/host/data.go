@@ -38,8 +38,7 @@ type dataSide struct {
 	serve  *serve.Machine      // belongs to the goroutine while that is busy, otherwise to the loop
 	ahead  chan struct{}       // has an entry for each batch that the loop has not taken
 	spare  chan *serve.Effects // for reuse
-	large  bool                // see collect; belongs to the loop
-	told   bool                // the log has the warning of collect; belongs to the loop
+	memory dataMemory          // belongs to the loop
 
 	mu     sync.Mutex
 	filled sync.Cond // signaled when queue becomes non-empty
@@ -123,7 +122,7 @@ func (d *dataSide) effects() *serve.Effects {
 // served gives the machine the effects of a list of inputs.
 func (d *dataSide) served(done []serve.Input, out *serve.Effects) {
 	d.m.HandleServed(d.core.now, done, out, &d.core.fx)
-	d.collect(out.Usage.Bytes)
+	d.memory.follow(d.core, out)
 	out.Reset()
 	select {
 	case d.spare <- out:
@@ -228,35 +227,6 @@ func (d *dataSide) give(done []serve.Input, out *serve.Effects) bool {
 		d.served(done, out)
 		d.core.perform()
 	})
-}
-
-// Garbage may take as much memory as all live data. With largeData, the collector runs when garbage takes largePercent
-// of that. The data have few pointers, so this costs little.
-const (
-	largeData    = 64 << 20
-	largePercent = 30
-)
-
-// dataFactor is how much memory a daemon can need for its replicated data, in multiples of their size.
-const dataFactor = 4
-
-// collect adapts the garbage collector to the size of the data, and warns if the memory may be too small for them.
-func (d *dataSide) collect(bytes int) {
-	if m := d.core.cfg.Memory; !d.told && m.Bytes > 0 && int64(bytes) > m.Bytes/dataFactor {
-		d.told = true
-		d.core.note(slog.LevelWarn, "the replicated data may need more memory than is available; delete entries, lower DataLimit, or give the daemon more memory",
-			slog.Int("bytes", bytes), slog.Int64("memory", m.Bytes), slog.String("reason", m.By))
-	}
-	large := bytes > largeData || d.large && bytes > largeData/2
-	if large == d.large || !d.core.cfg.ownMemory {
-		return
-	}
-	d.large = large
-	percent := 100
-	if large {
-		percent = largePercent
-	}
-	go debug.SetGCPercent(percent) // it waits for a running collection
 }
 
 // close ends run.

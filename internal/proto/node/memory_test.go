@@ -169,6 +169,9 @@ func TestDataOutgrowsDaemon(t *testing.T) {
 	x, ring := c.connect(2, "x", true), c.nodes[0].m.conf.ID
 	c.writer()(0, 40, true)
 	c.wantNoData(2, "this daemon has 12 MiB")
+	if c.nodes[2].serve.State() != nil {
+		t.Error("MEMORY: the state stays in memory")
+	}
 	if s := c.nodes[1].m.DataStatus(); !s.Commits || x.closed || c.nodes[0].m.conf.ID == ring {
 		t.Errorf("MEMORY: the small voter: %+v; the client is closed: %t; the ring is %v", s, x.closed, c.nodes[0].m.conf.ID)
 	}
