@@ -1925,7 +1925,7 @@ _OUTCOMES = {1: "done", 2: "conflict", 3: "full", 4: "wrong kind", 5: "frozen", 
 _GONE, _EARLY = 8, 9
 _REASONS = {
     "conflict": "another program has changed a key",
-    "full": "the space is full; delete keys that are not needed",
+    "full": "the space is full, or all spaces together have reached DataLimit; delete keys that are not needed",
     "wrong kind": "an object of another kind has this name",
     "frozen": "a fault in the daemons has frozen the object; use another name",
     "unknown": "the update was given up",
@@ -2489,6 +2489,8 @@ class Space(Data):
 
     def _failure(self, op: _Operation) -> DataError:
         text = op.text or _REASONS.get(op.outcome, "")
+        if op.outcome == "full" and op.value:  # an older daemon does not name the limit
+            text = op.value.decode(errors="replace")
         if op.outcome == "conflict" and op.verb in (_SWAP, _REMOVE):
             text = "/".join(op.writes[0]) + (" has version %d" % op.version if op.version else " does not exist")
         return (UnknownOutcome if op.outcome == "unknown" else DataError)(op.outcome, text)

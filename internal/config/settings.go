@@ -185,7 +185,7 @@ var settings = []Setting{
 	{"Replicated data", "DataDurability", "data-durability", "WORD", "disk with --state-dir, else memory", OnRestart,
 		"Where voters store updates: disk or memory. With disk, completed updates survive a power failure. memory is faster. Must be the same on all daemons.",
 		func(c *Config) field { return word(&c.Data.Durability, DataDisk, DataMemory) }},
-	{"Replicated data", "DataLimit", "data-limit", "BYTES", "512MiB, or the value of another daemon", OnReload,
+	{"Replicated data", "DataLimit", "data-limit", "BYTES", "the value of another daemon, or 1/4 of the smallest voter's memory, at most 512MiB", OnReload,
 		"Maximum size of all replicated data, 1MiB to 64GiB. Every daemon needs up to four times as much memory. The value that any daemon read most recently applies to all daemons. Should be the same on all daemons.",
 		func(c *Config) field { return size(&c.Data.Limit, "1MiB", "64GiB") }},
 

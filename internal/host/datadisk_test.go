@@ -204,12 +204,16 @@ func TestLittleMemory(t *testing.T) {
 	}
 	err := k.host.Do(context.Background(), func(time.Duration) {
 		k.host.core.cfg.Memory = Memory{400 << 20, "a test"}
-		k.host.core.data.collect(99 << 20)
+		use := func(bytes, limit int) {
+			k.host.core.data.memory.warn(k.host.core, serve.Usage{Bytes: bytes << 20, Limit: limit << 20})
+		}
+		use(99, 512)
+		use(101, 100) // locks in the reserve
 		if strings.Contains(k.log.String(), "more memory") {
 			t.Error("a warning of data that fit")
 		}
-		k.host.core.data.collect(101 << 20)
-		k.host.core.data.collect(102 << 20)
+		use(101, 512)
+		use(102, 512)
 	})
 	if err != nil {
 		t.Fatal(err)
