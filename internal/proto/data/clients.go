@@ -27,6 +27,7 @@ type answer struct {
 	count   uint64 // the new value of a counter
 	outcome Outcome
 	counter bool
+	refused bool // see refusal.go; snapshots do not have it
 }
 
 // answer returns the answer to an operation, and a zero one if the client has confirmed it. The answer of a frozen
@@ -36,6 +37,9 @@ func (c *client) answer(number uint64) Answer {
 		return Answer{}
 	}
 	k := &c.answers[number-c.first]
+	if k.refused {
+		return Answer{Outcome: Full, Value: []byte(refusalText)}
+	}
 	a := Answer{Outcome: k.outcome, Version: k.version}
 	if k.counter {
 		a.Value = binary.BigEndian.AppendUint64(nil, k.count)

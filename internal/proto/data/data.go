@@ -14,7 +14,7 @@
 //	sessions.go  entries of a session        read.go, view.go          reads of daemons and programs
 //	rules.go     versions of the rules       sum.go                    finds replicas that differ
 //	versions.go  versions follow the clock   room.go, invariants.go    the reserve of full data; checks for tests
-//	limit.go     the limit of all data
+//	limit.go     the limit of all data       refusal.go, describe.go   full disks; updates for operators
 package data
 
 import (
@@ -189,7 +189,7 @@ func (s *State) Apply(update []byte) Applied {
 	s.changes = s.changes[:0]
 	a := s.apply(&u)
 	a.Changes = s.changes
-	if a.Answer.Outcome == Full {
+	if a.Answer.Outcome == Full && a.Answer.Value == nil {
 		a.Answer.Value = s.whyRefused(&u)
 	}
 	return a
@@ -269,6 +269,9 @@ func (s *State) operate(u *update) Applied {
 	s.table.add(c, a.Answer)
 	s.touch(c)
 	s.digest(&a)
+	if u.refusal {
+		a.Answer = s.explainRefusal(c)
+	}
 	return a
 }
 

@@ -84,6 +84,7 @@ type update struct {
 	key           []byte
 	version       uint64 // part: since; lost: kept; keep: clock; sum: position
 	value         []byte // transact: all arguments
+	refusal       bool   // see refusal.go
 }
 
 // Operation has the client of an operation, its number, and the object.
@@ -206,6 +207,7 @@ func (u *update) parseOperation(r *field.Reader, long bool) error {
 	if u.space, u.object = r.Name(), r.Name(); u.verb == verbSwap || u.verb == verbRemove {
 		u.version = r.Uint64()
 	}
+	u.refusal = u.verb == verbCancel && string(u.object) == refusalObject
 	hasKey := false
 	switch u.verb {
 	case verbAdd:

@@ -170,6 +170,9 @@ func (m *Machine) submitUpdate(lane uint64, update []byte) {
 		m.data.full, m.data.changed = true, true
 		return
 	}
+	if m.replica.LacksRoom() {
+		update = data.WithoutRoom(update)
+	}
 	p, buf := m.order.Begin(lane, evs.Safe)
 	m.order.End(p, replica.AppendUpdate(buf, update))
 	m.wake = true

@@ -33,6 +33,7 @@ type attempt struct {
 
 	holders  []holder
 	troubled []troubled
+	shorts   []string      // daemons that are short of room
 	covered  uint64        // position up to which a majority of the voters has the log
 	claimed  uint64        // the list of voters in which this daemon has asked for its seat; see claim
 	quiet    time.Duration // no update commits before: an absent daemon may have a lease
@@ -97,6 +98,10 @@ func (m *Machine) hold(through uint64, fx *Effects) {
 }
 
 func (m *Machine) takeHold(from string, t Trouble, through uint64) {
+	if t == diskShort {
+		m.takeRoom(from, through != 0)
+		return
+	}
 	m.troubled = slices.DeleteFunc(m.troubled, func(x troubled) bool { return x.name == from })
 	if t != NoTrouble {
 		m.troubled = append(m.troubled, troubled{from, t})

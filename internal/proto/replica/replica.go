@@ -61,6 +61,7 @@ type Machine struct {
 	committed uint64        // entries before this position are committed
 	now       time.Duration // of the last input that has a time
 	trouble   Trouble       // with the disk here
+	short     bool          // of room there
 }
 
 // Send is an ordered message that the replica wants to send.
@@ -137,6 +138,9 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 		fx.send(evs.Agreed, appendState(nil, kindState, m.ring, e.unchecked()))
 	}
 	m.tellTrouble(fx)
+	if m.short {
+		m.tellRoom(fx)
+	}
 }
 
 // HandleSignal ends the configuration: other daemons may lack what follows.

@@ -23,10 +23,13 @@ const (
 	DiskFails
 	// DiskSlow: a write takes long.
 	DiskSlow
+	// diskShort: the voter writes, but has little space left. It is independent of the others, and has a message of its
+	// own: through is 1 when it begins, and 0 when it ends.
+	diskShort
 	troubles
 )
 
-var troubleTexts = [troubles]string{"", "is full", "fails", "is slow"}
+var troubleTexts = [troubles]string{"", "is full", "fails", "is slow", "is full"}
 
 // troubled is a daemon with its trouble.
 type troubled struct {
@@ -48,6 +51,39 @@ func (m *Machine) tellTrouble(fx *Effects) {
 	}
 }
 
+// HandleRoom reports whether the owner's disk is short of room for further data.
+func (m *Machine) HandleRoom(short bool, fx *Effects) {
+	if short != m.short {
+		m.short = short
+		m.tellRoom(fx)
+	}
+}
+
+func (m *Machine) tellRoom(fx *Effects) {
+	through := uint64(0)
+	if m.short {
+		through = 1
+	}
+	if m.checks && !m.isEnded() {
+		fx.send(evs.Agreed, appendHold(nil, m.ring, diskShort, through))
+	}
+}
+
+func (m *Machine) takeRoom(from string, short bool) {
+	m.shorts = slices.DeleteFunc(m.shorts, func(name string) bool { return name == from })
+	if short {
+		m.shorts = append(m.shorts, from)
+	}
+}
+
+// LacksRoom reports whether there is no majority without voters that are short of room. The owner must then refuse
+// updates that need room, or these voters could soon not even write deletes.
+func (m *Machine) LacksRoom() bool {
+	return len(m.shorts) > 0 && !m.voters().majority(func(v Voter) bool {
+		return m.canWrite(v) && !slices.Contains(m.shorts, v.Name)
+	})
+}
+
 // troubleOf is the trouble of a daemon in the present configuration.
 func (m *Machine) troubleOf(name string) Trouble {
 	for _, x := range m.troubled {
@@ -55,14 +91,19 @@ func (m *Machine) troubleOf(name string) Trouble {
 			return x.trouble
 		}
 	}
+	if slices.Contains(m.shorts, name) {
+		return diskShort
+	}
 	return NoTrouble
 }
 
 // Blocked reports whether updates wait for disks that do not write: without their voters, there is no majority. Slow
 // disks do not count: clients send all open updates again after each interruption.
 func (m *Machine) Blocked() bool {
-	return len(m.troubled) > 0 && !m.voters().majority(func(v Voter) bool {
-		t := m.troubleOf(v.Name)
-		return slices.Contains(m.members, v.Name) && (t == NoTrouble || t == DiskSlow)
-	})
+	return len(m.troubled) > 0 && !m.voters().majority(m.canWrite)
+}
+
+func (m *Machine) canWrite(v Voter) bool {
+	t := m.troubleOf(v.Name)
+	return slices.Contains(m.members, v.Name) && t != DiskFull && t != DiskFails
 }

@@ -4,6 +4,7 @@ package serve
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -29,7 +30,7 @@ func (r *Request) outcome(s *data.State, a data.Answer) Answer {
 	case data.Conflict:
 		return r.conflict(a.Version)
 	case data.Full:
-		return Answer{Outcome: Full, Text: s.WhyFull(r.Space)}
+		return Answer{Outcome: Full, Text: cmp.Or(string(a.Value), s.WhyFull(r.Space))}
 	case data.WrongKind:
 		return r.wrongKind(s)
 	case data.Frozen:

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import "evensong/internal/proto/field"
+
+// Intent is one change that an update asks for.
+type Intent struct {
+	Write
+	Space       string
+	Conditional bool // it depends on the versions of keys
+}
+
+// Describe returns the changes that an update asks for, in their order. The update of a daemon or a registration has
+// none. Dropping a counter is a WriteDelete of the kind Counter.
+func Describe(update []byte) (list []Intent) {
+	u, err := parse(update)
+	if err != nil {
+		return nil
+	}
+	w := Write{Do: WritePut, Kind: u.verb.kind(), Object: string(u.object), Key: string(u.key), Value: u.value, Delta: u.delta}
+	switch {
+	case u.verb == verbTransact:
+		return u.describeWrites()
+	case u.verb == verbAdd:
+		w.Do = WriteAdd
+	case u.verb.deletes():
+		w.Do = WriteDelete
+	case u.verb != verbPut && u.verb != verbSwap:
+		return nil
+	}
+	return []Intent{{w, string(u.space), u.verb == verbSwap || u.verb == verbRemove}}
+}
+
+func (u *update) describeWrites() (list []Intent) {
+	r := field.Reader{Rest: u.value}
+	checks := r.Uint16()
+	for range checks {
+		readCheck(&r)
+	}
+	for range r.Uint16() {
+		w := readWrite(&r)
+		if r.Short || !w.isValid() {
+			return nil
+		}
+		write := Write{w.do, w.kind, string(w.object), string(w.key), string(w.end), w.value, w.delta}
+		list = append(list, Intent{write, string(u.space), checks > 0})
+	}
+	return list
+}
