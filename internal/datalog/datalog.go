@@ -168,7 +168,7 @@ func (l *Log) write(c *replica.Change) error {
 		h.sum = crc32.Update(crc32.Update(h.sum, castagnoli, l.lengthOf(e)), castagnoli, e)
 		h.length += 4 + uint64(len(e))
 	}
-	if l.file == nil || l.file.size >= l.limit || c.Whole {
+	if l.file == nil || l.file.size >= l.limit || c.Whole || l.supersedes(&h) {
 		err = l.begin(&h, c)
 	} else {
 		l.put(&h, c, l.last.marker)
@@ -187,6 +187,12 @@ func (l *Log) write(c *replica.Change) error {
 		l.Close() // a torn record behind this one would look like lost data
 	}
 	return nil
+}
+
+// supersedes reports whether a record makes the last segment useless: that has entries before the snapshot, and the
+// record has all after it.
+func (l *Log) supersedes(h *head) bool {
+	return h.from <= h.base && l.segments[len(l.segments)-1].from < h.base
 }
 
 // prepareStart writes the snapshot of a change, and sets the start of the log for its record.
@@ -233,6 +239,23 @@ func (l *Log) beginWith(p place) {
 
 // Clear removes the memory from the disk, and returns when it is removed finally.
 func (l *Log) Clear() error { return l.Write(Nothing()) }
+
+// Discard removes the log and its snapshots, to get room for a change that is Whole. Until that is written, Open finds
+// the memory Damaged. No call of Snapshot may run beside it.
+func (l *Log) Discard() error {
+	l.Close()
+	l.damage, l.last, l.doubt = fmt.Errorf("%w: the disk was full", ErrDamaged), bounds{}, nil
+	l.next++ // a failed write may have left a record
+	if err := l.writeBounds(bounds{segment: l.next, record: l.next}); err != nil {
+		return err
+	}
+	for _, s := range l.segments {
+		l.remove(s.name())
+	}
+	l.old, l.start, l.segments = append(l.old, l.start), place{}, nil
+	l.clean()
+	return nil
+}
 
 // Nothing returns the change after which the disk has no memory.
 func Nothing() *replica.Change {

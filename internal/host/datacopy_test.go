@@ -13,7 +13,7 @@ import (
 )
 
 // TestKeepData: a copy of the data does not change while the daemon continues with other data. The newest copies are
-// kept.
+// kept, and those with a notice.
 func TestKeepData(t *testing.T) {
 	k := &keeper{t: t, dir: t.TempDir()}
 	if err := k.start("disk"); err != nil {
@@ -23,25 +23,30 @@ func TestKeepData(t *testing.T) {
 	k.commits(2)
 	k.host.Close()
 	var copies []string
-	for i := range 5 {
-		path, err := keepData(k.dir, time.UnixMilli(int64(i)))
-		if err != nil {
-			t.Fatal(err)
+	for i := range 6 {
+		c := openCopies(k.dir)
+		for again := range 2 {
+			path, fresh, err := c.keep(replacedCopy, time.UnixMilli(int64(2*i+again)))
+			if err != nil || fresh != (again == 0) {
+				t.Fatal(fresh, err)
+			}
+			copies = append(copies[:i], path)
 		}
-		copies = append(copies, path)
+		if i != 1 { // the second copy keeps its notice
+			os.Remove(filepath.Join(copies[i], noticeFile))
+		}
+		k.run("disk")
+		k.update()
+		k.commits(uint64(3 + i))
+		k.host.Close()
 	}
-	if err := k.start("disk"); err != nil {
-		t.Fatal(err)
-	}
-	k.update()
-	k.commits(3)
-	k.host.Close()
 	for i, path := range copies {
-		if _, err := os.Stat(path); (err == nil) != (i >= 2) {
+		if _, err := os.Stat(path); (err == nil) != (i == 1 || i >= 3) {
 			t.Errorf("copy %d: %v", i, err)
 		} else if err == nil {
-			if mem, err := datalog.Read(datalog.Folder(path)); err != nil || mem == nil || replica.New(replica.Config{}, mem).Len() != 2 {
-				t.Errorf("copy %d: %+v, %v", i, mem, err)
+			mem, err := datalog.Read(datalog.Folder(path))
+			if r := replica.New(replica.Config{}, mem); err != nil || counted(r, r.Len()) != uint64(2+i) {
+				t.Errorf("copy %d: %d entries, %v", i, r.Len(), err)
 			}
 		}
 	}

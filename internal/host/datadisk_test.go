@@ -24,29 +24,23 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
+	"evensong/internal/proto/replica"
 	"evensong/internal/proto/serve"
 	"evensong/internal/testwait"
 	"evensong/internal/transport"
 )
 
-func TestDaemonID(t *testing.T) {
-	dir := t.TempDir()
-	id, err := readID(dir)
-	if again, _ := readID(dir); id == 0 || err != nil || again != id {
-		t.Fatalf("got %x, %v, then %x", id, err, again)
-	}
-	if err := os.WriteFile(filepath.Join(dir, idFile), encodeID(id)[:30], 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := readID(dir); err == nil || !strings.Contains(err.Error(), "is damaged. Restore it from a backup, or remove it") {
-		t.Fatal(err)
-	}
-}
-
 // moody is a directory of a disk that is full at times.
 type moody struct {
 	datalog.Folder
 	full *atomic.Bool
+	size *atomic.Int64 // zero: unknown
+}
+
+// Space counts the files of the state directory against the size.
+func (m moody) Space() (free, size int64) {
+	state := filepath.Dir(string(m.Folder))
+	return m.size.Load() - DataFiles(state) - sizeOfFile(filepath.Join(state, reserveFile)), m.size.Load()
 }
 
 type moodyFile struct {
@@ -68,14 +62,16 @@ func (f moodyFile) Write(b []byte) (int, error) {
 
 // keeper is a cluster with one daemon that keeps its data in a directory.
 type keeper struct {
-	t    *testing.T
-	dir  string
-	host *Host
-	node *node.Machine
-	full atomic.Bool
-	fail error // of each start; nil: it succeeds
-	log  lockedBuffer
-	n    uint64
+	t     *testing.T
+	dir   string
+	host  *Host
+	node  *node.Machine
+	full  atomic.Bool
+	size  atomic.Int64  // of the disk
+	pause time.Duration // between checks of the files
+	fail  error         // of each start; nil: it succeeds
+	log   lockedBuffer
+	n     uint64
 }
 
 type lockedBuffer struct {
@@ -98,7 +94,8 @@ func (l *lockedBuffer) String() string {
 func (k *keeper) start(durability string) error {
 	cfg := Config{
 		Name: "a", Transport: transport.Config{Bind: netip.MustParseAddrPort("127.0.0.1:0")}, StateDir: k.dir, DataOnDisk: durability == "disk",
-		Logger: slog.New(slog.NewTextHandler(&k.log, nil)), folder: func(path string) datalog.Dir { return moody{datalog.Folder(path), &k.full} },
+		Logger: slog.New(slog.NewTextHandler(&k.log, nil)), folder: func(path string) datalog.Dir { return moody{datalog.Folder(path), &k.full, &k.size} },
+		checkPause: k.pause,
 	}
 	var err error
 	k.host, err = Start(cfg, func(b Boot) (Machine, error) {
@@ -115,12 +112,23 @@ func (k *keeper) start(durability string) error {
 	return err
 }
 
-// commits waits until n entries are committed, and fails if there are more.
+// counted returns how many of the first entries of a log begin the data, or come from keeper.update.
+func counted(r *replica.Machine, entries uint64) uint64 {
+	n, leave := min(entries, 1), data.AppendLeave(nil, 0)
+	for p := range entries {
+		if u := r.Update(p); len(u) == len(leave) && u[0] == leave[0] {
+			n++
+		}
+	}
+	return n
+}
+
+// commits waits until n counted entries are committed, and fails if there are more.
 func (k *keeper) commits(n uint64) {
 	k.t.Helper()
 	var now uint64
 	testwait.Until(k.t, func() bool {
-		do(k.t, k.host, func() { now = k.node.Replica().Committed() })
+		do(k.t, k.host, func() { now = counted(k.node.Replica(), k.node.Replica().Committed()) })
 		return now >= n
 	}, n, "committed entries\n", &k.log)
 	if now > n {
@@ -170,9 +178,10 @@ func TestFullDisk(t *testing.T) {
 	if s := k.await("a limit", func(s *admin.DataState) bool { return s.Limit > 0 }); s.Writes == 0 || s.WriteTime <= 0 || s.LogBytes == 0 || s.Limit != data.DefaultBytes || DataFiles(k.dir) < 100 {
 		t.Errorf("%+v, %d bytes on disk", s, DataFiles(k.dir))
 	}
+	before := k.status().Updates
 	k.full.Store(true)
 	k.update()
-	if s := k.await("a full disk", func(s *admin.DataState) bool { return !s.Commits }); !strings.Contains(s.Reason, "the disk of a is full") || s.Durability != "disk" || s.Updates != 2 || len(s.Voters) != 1 || !s.Voters[0].Complete ||
+	if s := k.await("a full disk", func(s *admin.DataState) bool { return !s.Commits }); !strings.Contains(s.Reason, "the disk of a is full") || s.Durability != "disk" || s.Updates != before || len(s.Voters) != 1 || !s.Voters[0].Complete ||
 		s.Voters[0].Disk != "is full" || !strings.Contains(s.Disk, "no space") {
 		t.Errorf("status of a full disk: %+v", s)
 	}
@@ -230,14 +239,8 @@ func TestLongLog(t *testing.T) {
 	if err := k.start("disk"); err != nil {
 		t.Fatal(err)
 	}
-	k.commits(1)
-	n := uint64(1)
-	update := func(b []byte) {
-		t.Helper()
-		k.submit(b)
-		n++
-		k.commits(n)
-	}
+	var n uint64
+	update := func(b []byte) { n = k.commit(b) }
 	log := func(pattern string) []string {
 		files, _ := filepath.Glob(filepath.Join(k.dir, dataDir, pattern))
 		return files
@@ -252,10 +255,10 @@ func TestLongLog(t *testing.T) {
 		update([]byte{1})
 		k.host.Stop()
 		<-k.host.done
-		if err := k.start("disk"); err != nil {
-			t.Fatal(err)
+		if k.stored() < n {
+			t.Errorf("%d of %d entries are on disk", k.stored(), n)
 		}
-		k.commits(n)
+		k.run("disk")
 		if first == "" {
 			first = log("log-*")[0]
 		}
@@ -320,28 +323,5 @@ func TestWrongData(t *testing.T) {
 	}
 	if m, err := datalog.Read(datalog.Folder(filepath.Join(k.dir, dataDir))); m != nil && m.Data != 0 || err != nil {
 		t.Errorf("the disk has %+v, %v", m, err)
-	}
-}
-
-// TestDamagedData: the daemon does not start with damaged data, and says what to do.
-func TestDamagedData(t *testing.T) {
-	k := &keeper{t: t, dir: t.TempDir()}
-	if err := k.start("disk"); err != nil {
-		t.Fatal(err)
-	}
-	k.update()
-	k.commits(2)
-	k.host.Close()
-	files, _ := filepath.Glob(filepath.Join(k.dir, dataDir, "log-*"))
-	b, err := os.ReadFile(files[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	b[60] ^= 1
-	if err := os.WriteFile(files[0], b, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := k.start("disk"); err == nil || !strings.Contains(err.Error(), "Move this directory away and start the daemon again") {
-		t.Fatal(err)
 	}
 }

@@ -199,6 +199,8 @@ type Config struct {
 	// ownProc says that the loop may keep a processor of the Go runtime while it waits: see epollLoop.block.
 	ownProc bool
 	folder  func(path string) datalog.Dir // storage of replicated data; nil: the file system
+	// checkPause replaces the constant with this name, unless it is zero.
+	checkPause time.Duration
 }
 
 // Validate returns all errors of c, or nil.
@@ -375,8 +377,10 @@ func (c *core) openState() (err error) {
 	}
 	if err = c.openData(); err != nil {
 		c.store.lock.Close()
+		return err
 	}
-	return err
+	c.repairState()
+	return nil
 }
 
 // build builds the machine.

@@ -43,6 +43,7 @@ type Stats struct {
 	StoreErrors                     atomic.Uint64
 	DataWrites                      atomic.Uint64          // of replicated data, to disk
 	DataWriteTime                   atomic.Int64           // that they took
+	DataRepairs                     atomic.Uint64          // of damaged files in the state directory
 	DataError                       atomic.Pointer[string] // of the last write of replicated data; nil: it succeeded
 	StoreError                      atomic.Pointer[string] // of the last write; nil: it succeeded, or there was none
 	NotesSuppressed, NotesLost      atomic.Uint64          // log lines omitted by the rate limit; lost in a slow log

@@ -4,23 +4,30 @@ package host
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"runtime"
-	"strconv"
 	"sync"
 	"time"
 
 	"evensong/internal/proto/membership"
 )
 
-// ringFile is the only file of the state directory: the highest ring sequence number of this daemon. It is a line of
-// text with a checksum, so that an operator can read it and damage is noticed.
+// ringFile of the state directory has the highest ring sequence number of this daemon. It is a line of text with a
+// checksum, so that an operator can read it and damage is noticed.
 const ringFile = "ring"
+
+// errDamaged and errNewer are the errors for the content of a file with one line.
+var (
+	errDamaged = errors.New("the file is damaged")
+	errNewer   = errors.New("the file was written by a newer release; use that release or a later one")
+)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -34,22 +41,24 @@ func withChecksum(b []byte) []byte {
 }
 
 // decodeRing accepts exactly what encodeRing writes.
-func decodeRing(b []byte) (uint64, error) {
-	f := bytes.Fields(b)
-	if len(f) < 4 {
-		return 0, errors.New("too short")
+func decodeRing(b []byte) (uint64, error) { return decodeLine(b, "evensong ring ", "%d", encodeRing) }
+
+// decodeLine reads the number of a file that begins with a title and the digit of its version. A higher digit means a
+// newer file, unless the rest of the line is right for version 1: then the disk has changed the digit.
+func decodeLine(b []byte, title, format string, encode func(uint64) []byte) (n uint64, err error) {
+	rest, ok := bytes.CutPrefix(b, []byte(title))
+	if !ok || len(rest) < 2 || rest[1] != ' ' {
+		return 0, errDamaged
 	}
-	if string(f[0]) != "evensong" || string(f[1]) != "ring" {
-		return 0, errors.New("not a ring file")
+	_, err = fmt.Sscanf(string(rest[2:]), format, &n)
+	intact := err == nil && bytes.Equal(rest[1:], encode(n)[len(title)+1:])
+	switch {
+	case intact && rest[0] == '1':
+		return n, nil
+	case !intact && rest[0] > '1' && rest[0] <= '9':
+		return 0, errNewer
 	}
-	if string(f[2]) != "1" {
-		return 0, fmt.Errorf("unknown format %q; this release reads format 1", f[2])
-	}
-	seq, err := strconv.ParseUint(string(f[3]), 10, 64)
-	if err != nil || !bytes.Equal(b, encodeRing(seq)) {
-		return 0, errors.New("wrong checksum")
-	}
-	return seq, nil
+	return 0, errDamaged
 }
 
 // readRing returns the stored ring sequence number, or zero if there was never one.
@@ -64,14 +73,36 @@ func readRing(dir string) (uint64, error) {
 	}
 	seq, err := decodeRing(b)
 	if err != nil {
-		return 0, fmt.Errorf("%s is damaged: %w. Restore it from a backup. Without a backup, first check that "+
-			"\"evensong members\" on the other daemons does not list this daemon. Then remove the file", path, err)
+		return 0, fmt.Errorf("%s: %w", path, err)
 	}
 	return seq, nil
 }
 
-// writeRing replaces the stored number.
-func writeRing(dir string, seq uint64) error { return writeState(dir, ringFile, encodeRing(seq)) }
+// withAdvice adds to the error of a file that cannot be read what the operator must do.
+func withAdvice(err error) error {
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w. Give all files of the state directory to the user of the daemon, and start it again", err)
+	}
+	return err
+}
+
+// writeRing replaces the stored number. On a full disk it overwrites the file, which needs no space. The line is shorter
+// than a sector, so a loss of power does not tear it.
+func writeRing(dir string, seq uint64) error {
+	line := encodeRing(seq)
+	err := writeState(dir, ringFile, line)
+	if !isFull(err) {
+		return err
+	}
+	f, openErr := os.OpenFile(filepath.Join(dir, ringFile), os.O_WRONLY, 0)
+	if openErr != nil {
+		return err
+	}
+	if _, err = f.Write(line); err == nil {
+		err = f.Truncate(int64(len(line)))
+	}
+	return errors.Join(err, f.Sync(), f.Close())
+}
 
 // writeState replaces a file. At every moment, either the old or the new one is there, and the new one survives a crash
 // after writeState has returned.
@@ -126,11 +157,14 @@ func cleanState(dir string) {
 
 // store writes ring numbers in a separate goroutine, because fsync may take longer than a token may wait.
 type store struct {
-	dir    string
-	stats  *Stats
-	stored func(id uint64, err error) // called from run
-	lock   *os.File
-	made   bool // the directory is new
+	dir      string
+	stats    *Stats
+	stored   func(id uint64, err error) // called from run
+	repaired func(name string)          // called from any goroutine
+	lock     *os.File
+	made     bool // the directory is new
+	bad      bool // the file was damaged at the start
+	copies   *dataCopies
 
 	mu     sync.Mutex
 	wake   sync.Cond
@@ -145,6 +179,7 @@ type store struct {
 type storeJob struct {
 	ID      uint64
 	RingSeq uint64
+	Check   bool // no number: read the file again, and repair it
 }
 
 // openStore locks dir and reads its content.
@@ -155,22 +190,65 @@ func openStore(dir string, stats *Stats) (*store, error) {
 	}
 	lock, err := lockFile(filepath.Join(dir, "lock"))
 	if err != nil {
-		return nil, fmt.Errorf("state directory %s: %w", dir, err)
+		return nil, fmt.Errorf("state directory %s: %w", dir, withAdvice(err))
 	}
 	cleanState(dir)
 	seq, err := readRing(dir)
-	if err != nil {
+	bad := errors.Is(err, errDamaged)
+	if err != nil && !bad {
 		lock.Close()
-		return nil, err
+		return nil, withAdvice(err)
 	}
 	if err := membership.CheckStoredRing(seq); err != nil {
 		lock.Close()
 		return nil, fmt.Errorf("%s: %w. The number comes from a damaged disk or from another daemon. Stop all daemons "+
 			"with such a number, remove this file from each state directory, and start them again", filepath.Join(dir, ringFile), err)
 	}
-	s := &store{dir: dir, stats: stats, lock: lock, last: seq, made: missing != nil, done: make(chan struct{})}
+	s := &store{dir: dir, stats: stats, lock: lock, last: seq, made: missing != nil, bad: bad, done: make(chan struct{})}
+	s.copies, s.repaired = openCopies(dir), func(string) {}
 	s.wake.L = &s.mu
 	return s, nil
+}
+
+// repairState logs the open notices, and repairs the files "ring" and "id". The ring number must not be below that of
+// the log, or the next primary would seem older than the last one. Membership needs no more: after a lost number, the
+// incarnation still distinguishes the rings of this daemon from its earlier ones.
+func (c *core) repairState() {
+	s := c.store
+	s.repaired = func(name string) {
+		c.stats.DataRepairs.Add(1)
+		c.cfg.Logger.Warn("a file of the state directory was damaged, missing or too old. The daemon has repaired it; check the disk",
+			slog.String("path", filepath.Join(s.dir, name)))
+	}
+	for _, n := range s.copies.list() {
+		c.cfg.Logger.LogAttrs(context.Background(), slog.LevelWarn, noticeLine, n.attrs()...)
+	}
+	least := uint64(0)
+	if c.disk != nil && c.disk.memory != nil && membership.CheckStoredRing(c.disk.memory.Last.Seq) == nil {
+		least = c.disk.memory.Last.Seq
+	}
+	if s.bad || s.last < least {
+		s.last = max(s.last, least)
+		s.repair()
+	}
+	if c.disk != nil && c.disk.newID {
+		s.repaired(idFile)
+	}
+}
+
+// check repairs the file if it does not have the last number.
+func (s *store) check() {
+	seq, err := readRing(s.dir)
+	if errors.Is(err, errDamaged) || err == nil && seq < s.last {
+		s.repair()
+	}
+}
+
+// repair writes the last number again. If that fails, the next number takes its place.
+func (s *store) repair() {
+	if writeRing(s.dir, s.last) == nil {
+		s.repaired(ringFile)
+	}
 }
 
 // put queues a write. It does not wait.
@@ -213,7 +291,11 @@ func (s *store) run() {
 			}
 		}
 		for _, st := range batch {
-			s.stored(st.ID, err)
+			if st.Check {
+				s.check()
+			} else {
+				s.stored(st.ID, err)
+			}
 		}
 	}
 }
@@ -226,7 +308,7 @@ const storeEnd = time.Second
 // continues without its daemon, and keeps the lock until it ends.
 func (s *store) close() {
 	s.mu.Lock()
-	s.closed = true
+	s.queue, s.closed = append(s.queue, storeJob{Check: true}), true
 	s.wake.Signal()
 	s.mu.Unlock()
 	select {

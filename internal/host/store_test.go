@@ -49,27 +49,31 @@ func TestDamagedRingFile(t *testing.T) {
 			bad = append(bad, b)
 		}
 	}
-	bad = append(bad, append(append([]byte(nil), whole...), '\n'), []byte("evensong ring 2 5 crc32c 00000000\n"), make([]byte, len(whole)))
+	bad = append(bad, append(append([]byte(nil), whole...), '\n'), make([]byte, len(whole)))
 	for _, b := range bad {
-		if seq, err := decodeRing(b); err == nil {
-			t.Errorf("%q read as %d", b, seq)
+		if seq, err := decodeRing(b); err != errDamaged {
+			t.Errorf("%q read as %d, %v", b, seq, err)
 		}
 	}
-	if err := os.WriteFile(filepath.Join(dir, ringFile), whole[:9], 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, ringFile), []byte("evensong ring 2 5 crc32c 00000000\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	_, err := Start(Config{Transport: local(LoopAuto).Transport, StateDir: dir}, func(Boot) (Machine, error) { return &echo{}, nil })
-	if err == nil || !strings.Contains(err.Error(), "is damaged") || !strings.Contains(err.Error(), "remove the file") {
-		t.Errorf("start over a damaged file: %v", err)
+	if err == nil || strings.Contains(err.Error(), "is damaged") || !strings.Contains(err.Error(), "newer release") {
+		t.Errorf("start over a newer file: %v", err)
 	}
 }
 
 func FuzzRingFile(f *testing.F) {
 	f.Add(encodeRing(1))
+	f.Add(encodeID(1))
 	f.Add([]byte("evensong ring 1 01 crc32c 00000000\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if seq, err := decodeRing(b); err == nil && string(encodeRing(seq)) != string(b) {
 			t.Errorf("%q accepted as %d", b, seq)
+		}
+		if id, err := decodeID(b); err == nil && string(encodeID(id)) != string(b) {
+			t.Errorf("%q accepted as %d", b, id)
 		}
 	})
 }
