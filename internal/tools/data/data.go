@@ -5,6 +5,7 @@
 //	export.go  writes a backup                  file.go       reads one, and knows its form
 //	import.go  restores it                      directory.go  reads the data of a stopped daemon
 //	voters.go  shows and changes the voters     recover.go    goes on without a majority of them
+//	dropped.go lists dropped updates
 package data
 
 import (

@@ -22,10 +22,7 @@ type Directory struct{ gateway *serve.Gateway }
 // updates that the daemon has written. The last ones may be in it although their clients got no confirmation. With
 // stale, it accepts the data before a damage on the disk.
 func OpenDirectory(path string, stale bool) (*Directory, error) {
-	files := path
-	if info, err := os.Stat(filepath.Join(path, "data")); err == nil && info.IsDir() {
-		files = filepath.Join(path, "data")
-	}
+	files := dataFiles(path)
 	memory, err := datalog.Read(datalog.Folder(files))
 	switch {
 	case errors.Is(err, os.ErrNotExist) && !errors.Is(err, datalog.ErrDamaged):
@@ -47,6 +44,15 @@ func OpenDirectory(path string, stale bool) (*Directory, error) {
 	d := &Directory{serve.NewGateway(1)}
 	d.gateway.HandleState(0, 0, state, &serve.Effects{})
 	return d, nil
+}
+
+// dataFiles returns the data directory in a state directory, and any other directory as it is.
+func dataFiles(path string) string {
+	files := filepath.Join(path, "data")
+	if info, err := os.Stat(files); err == nil && info.IsDir() {
+		return files
+	}
+	return path
 }
 
 // Ask answers a request for an export or for the spaces.

@@ -1,0 +1,42 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"evensong/internal/tools/data"
+)
+
+func dataDropped() *cobra.Command {
+	var dir, output string
+	cmd := &cobra.Command{
+		Use:   "dropped --dir DIRECTORY",
+		Short: "List the updates that a daemon has dropped from its log",
+		Long: `List the updates that a daemon has dropped from its log, the oldest first. The daemon keeps the last 8 MiB of them.
+
+Most of these updates were never acknowledged, and their programs have sent them again. But after a damaged or restored disk,
+the list can be the last trace of acknowledged ones. Compare it with the present data, and redo what is missing.
+
+A "tail" is an incomplete record at the end of the log. The updates that can be read in it follow it, and may be damaged.`,
+		Example: `  evensong data dropped --dir /var/lib/evensong
+  evensong data dropped --dir /var/lib/evensong -o json | jq '.[] | select(.object == "orders")'`,
+		Args: arguments(0, 0),
+	}
+	cmd.Flags().StringVar(&dir, "dir", "", "the state `DIRECTORY` of the daemon, or a copy of its data in there")
+	_ = cmd.MarkFlagDirname("dir")
+	cmd.Flags().StringVarP(&output, "output", "o", "table", "output `FORMAT`: table or json")
+	bindOutputCompletion(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := checkOutput(output); err != nil {
+			return err
+		}
+		if dir == "" {
+			return usage(errors.New("name the state directory with --dir"))
+		}
+		return data.Dropped(dir, output == "json", cmd.OutOrStdout())
+	}
+	return cmd
+}
