@@ -203,6 +203,15 @@ func (cn *conn) end() {
 	}
 }
 
+// checkSuspect closes a connection if the machine of its program does not answer.
+func (d *daemon) checkSuspect(id uint64) {
+	if cn := d.conns[id]; cn != nil && cn.isCut() {
+		cn.end()
+		d.node.HandleClosed(d.clock(), id, &d.fx)
+		d.perform()
+	}
+}
+
 // forget removes the connection from the cluster, when both ends know that it is over.
 func (cn *conn) forget() {
 	if i := slices.Index(cn.c.conns, cn); i >= 0 && cn.over && (cn.eof || cn.closed) {

@@ -204,6 +204,9 @@ func (d *daemon) perform() {
 				cn.push()
 			}
 		}
+		for _, id := range fx.Suspects {
+			d.after(0, func() { d.checkSuspect(id) })
+		}
 		d.outputs = append(d.outputs, fx.Outputs...)
 		closes := fx.Closes
 		fx.Closes = nil

@@ -35,6 +35,7 @@ type shell interface {
 	Send([]packet.Send) // unchanged; core.send seals them first
 	markOutput(id uint64)
 	markResume(id uint64)
+	markSuspect(id uint64)  // if the system can tell whether its host answers
 	beginCloseOf(id uint64) // ends a session for the machine; may call the machine
 	closeAll()              // the same for all sessions
 	connections() int       // including closing ones
@@ -137,6 +138,9 @@ func (c *core) performOne() {
 	}
 	for _, id := range fx.Resumes {
 		c.shell.markResume(id)
+	}
+	for _, id := range fx.Suspects {
+		c.shell.markSuspect(id)
 	}
 	for _, id := range fx.Pages {
 		c.shell.passPage(id)

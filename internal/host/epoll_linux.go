@@ -69,6 +69,7 @@ type epollLoop struct {
 	restMost  int           // limit from which reads become short
 	swept     int           // the next descriptor for sweep
 	sweepAt   time.Duration // time of the next sweep
+	suspects  []uint64      // see checkSuspects
 	shared    *sharedPage   // nil: no program has requested it
 	noPage    bool          // this system cannot share such memory
 
@@ -434,6 +435,7 @@ const dropsEvery = time.Second
 // settle does the queued work.
 func (l *epollLoop) settle() {
 	l.sweep()
+	l.checkSuspects()
 	if l.now-l.counted >= dropsEvery {
 		l.counted = l.now
 		l.udp.CountDrops()

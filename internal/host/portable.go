@@ -115,6 +115,9 @@ func (l *portableLoop) release() {
 	}
 }
 
+// markSuspect implements shell. This loop cannot tell a program that is cut off from one that hangs.
+func (l *portableLoop) markSuspect(uint64) {}
+
 // passPage implements shell. Without a page, programs ask the daemon.
 func (l *portableLoop) passPage(uint64) {}
 

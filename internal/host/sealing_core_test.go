@@ -58,6 +58,7 @@ func (s *sent) beginCloseOf(uint64) {}
 func (s *sent) closeAll()           {}
 func (s *sent) connections() int    { return 0 }
 func (s *sent) passPage(uint64)     {}
+func (s *sent) markSuspect(uint64)  {}
 func (s *sent) writeFirst()         {}
 
 // Sealed datagrams keep their order, addresses, and equal lengths. Each is sealed once for all receivers, in batches of

@@ -3,7 +3,6 @@
 package host
 
 import (
-	"log/slog"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -35,8 +34,7 @@ func (l *epollLoop) sweep() {
 		}
 		looked++
 		if i := c.tcpInfo(); i != nil && i.Unacked+i.Notsent_bytes > 0 && i.Last_ack_recv >= silent {
-			l.note(slog.LevelInfo, "client timed out: its host has stopped acknowledging data", slog.Uint64("session", c.id), slog.Duration("for", time.Duration(i.Last_ack_recv)*time.Millisecond))
-			l.lost(c)
+			l.timedOut(c, i)
 		}
 	}
 	l.sweepAt = l.now + sweepPause

@@ -122,6 +122,8 @@ type State struct {
 	spaces map[string]*space
 	names  keys[*space]
 	homes  map[uint64]*home
+	kept   uint64 // see Kept
+	lease  Lease  // zero: the shortest one
 
 	ceiling int // of bytes, without the reserve: see room.go
 
@@ -226,6 +228,12 @@ func (s *State) apply(u *update) Applied {
 		return Applied{}
 	case verbBegin:
 		s.begin(u.id)
+		return Applied{}
+	case verbLease:
+		s.setLease(u.id)
+		return Applied{}
+	case verbSettle:
+		s.settle(u.id)
 		return Applied{}
 	case verbRaise:
 		s.raise(u.id)

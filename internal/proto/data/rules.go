@@ -9,6 +9,7 @@ package data
 //
 // Rules 2 let versions follow the clock (versions.go).
 // They give full data a reserve for locks (room.go).
+// They put the lease of sessions into the log (sessions_lease.go).
 const Rules = 2
 
 // AppendRules appends an update. The updates after it follow the rules of this version.

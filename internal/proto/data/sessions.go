@@ -49,6 +49,9 @@ func (s *State) Homes(yield func(home, kept uint64) bool) {
 	}
 }
 
+// Kept returns a number that changes whenever a home begins or proves to be alive. It is no part of a snapshot.
+func (s *State) Kept() uint64 { return s.kept }
+
 // Session returns the home of a client's session, the position of the attach, and the number of tied entries. home is
 // zero if the client is not attached. ok is false if its registration has ended.
 func (s *State) Session(client uint64) (home, since uint64, ties int, ok bool) {
@@ -70,7 +73,7 @@ func (s *State) attach(client, id uint64) {
 		h = &home{}
 		s.homes[id] = h
 	}
-	h.kept = s.at
+	h.kept, s.kept = s.at, s.at
 	h.clients++
 	c.home, c.since = id, s.at
 }
@@ -87,7 +90,7 @@ func (s *State) detach(c *client) {
 
 func (s *State) keep(id uint64) {
 	if h := s.homes[id]; h != nil {
-		h.kept = s.at
+		h.kept, s.kept = s.at, s.at
 	}
 }
 

@@ -23,6 +23,8 @@ import (
 //	rules   verb 1 · version 8              the updates that follow can need this version: see rules.go
 //	sum     verb 1 · daemon 8 · position 8 · sum 8      the state of the daemon had this sum: see sum.go
 //	raise   verb 1 · clock 8                versions catch up with the clock: see versions.go
+//	lease   verb 1 · milliseconds 8         the length of the lease of sessions: see sessions_lease.go
+//	settle  verb 1 · since 8                longer leases from before have run out
 //	others  verb 1 · client 8 · number 8 · confirmed 8 · space · object · arguments
 //	        space, object: length 1, bytes
 //
@@ -58,6 +60,8 @@ const (
 	verbRules
 	verbSum
 	verbRaise
+	verbLease
+	verbSettle
 
 	verbInvalid verb = 255 // an operation whose arguments are malformed; never sent
 )
@@ -75,7 +79,7 @@ func (v verb) deletes() bool { return v == verbDelete || v == verbRemove || v ==
 
 type update struct {
 	verb          verb
-	id            uint64 // enter, begin; limit: bytes; attach, keep, lost: home; rules: version; sum: daemon; raise: clock
+	id            uint64 // the only number of a verb; attach, keep, lost: home; sum: daemon
 	client        uint64
 	number        uint64 // sum: the sum
 	confirmed     uint64 // the client has the answers up to this number
@@ -179,7 +183,7 @@ func appendKey(b []byte, key string) []byte {
 func parse(b []byte) (u update, err error) {
 	r := field.Reader{Rest: b}
 	switch u.verb = verb(r.Byte()); u.verb {
-	case verbEnter, verbLimit, verbBegin, verbRules, verbRaise:
+	case verbEnter, verbLimit, verbBegin, verbRules, verbRaise, verbLease, verbSettle:
 		u.id = r.Uint64()
 	case verbLeave:
 		u.client = r.Uint64()

@@ -153,6 +153,9 @@ type Effects struct {
 	Admin   []AdminMessage
 	Stopped bool // the leave is complete
 
+	// Suspects are connections that were sent a ping in vain. Close those whose peers have not acknowledged its bytes.
+	Suspects []uint64
+
 	Page  replica.Page // the present one, which Reset keeps: programs on this host must see it before Sends and Outputs
 	Pages []uint64     // sessions that want to see it
 }
@@ -170,7 +173,7 @@ func (e *Effects) Reset() {
 	// One by one, since that writes lengths only.
 	e.Sends, e.Outputs, e.Resumes, e.Closes = e.Sends[:0], e.Outputs[:0], e.Resumes[:0], e.Closes[:0]
 	e.Stores, e.Trace, e.Notes, e.Stopped = e.Stores[:0], e.Trace[:0], e.Notes[:0], false
-	e.Replies, e.Admin, e.Pages = e.Replies[:0], e.Admin[:0], e.Pages[:0]
+	e.Replies, e.Admin, e.Pages, e.Suspects = e.Replies[:0], e.Admin[:0], e.Pages[:0], e.Suspects[:0]
 }
 
 // Stats counts what happened since the start.

@@ -52,6 +52,7 @@ type dataSide struct {
 	gone     bool         // and the replica, too: see giveUp
 	full     bool         // see openBytes
 
+	lease    time.Duration // that the timers need, handed over last
 	deadline time.Duration // for serve.InputTime; zero: none
 	asked    bool          // for a snapshot in place of old entries
 	usage    serve.Usage
@@ -244,14 +245,17 @@ func (m *Machine) handStatus() {
 	}
 	limit := m.cfg.DataLimit
 	memory, resized := m.defaultLimit(ring != d.ring || began != d.began)
-	if d.reported && s == d.status && ring == d.ring && began == d.began && limit == d.limit && !resized && state == nil {
+	lease := serve.LeaseFor(m.order.Membership().Pause())
+	sameSettings := limit == d.limit && !resized && lease == d.lease
+	if d.reported && s == d.status && ring == d.ring && began == d.began && sameSettings && state == nil {
 		return
 	}
 	d.reported, d.status, d.ring, d.began, d.limit = true, s, ring, began, limit
+	d.lease = lease
 	d.statuses++
 	d.queue = append(d.queue, serve.Input{
 		Kind: serve.InputStatus, Status: s, Data: began, Snapshot: state, Number: m.replica.Committed(),
-		Position: m.replica.Named(), Limit: limit, Memory: memory, Daemons: daemons,
+		Position: m.replica.Named(), Limit: limit, Memory: memory, Daemons: daemons, Lease: lease,
 	})
 }
 
@@ -318,6 +322,7 @@ func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effec
 	for _, u := range out.Updates {
 		m.submitUpdate(replicaLane, u)
 	}
+	fx.Suspects = append(fx.Suspects, out.Suspects...)
 	for _, id := range out.Finds {
 		m.replica.Find(id, &m.rfx)
 	}

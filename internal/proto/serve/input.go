@@ -65,6 +65,7 @@ type Input struct {
 	Daemons  int      // in the configuration
 	Ask      *Ask
 	Judge    *access.Judge // nothing else uses it
+	Lease    time.Duration // that the timers of the ring need: see LeaseFor
 }
 
 // Open asks for a copy of an object.
@@ -88,6 +89,8 @@ type Effects struct {
 	Updates [][]byte // for the order
 	Finds   []uint64 // ids of questions about the entries that a read must see. InputFound or a new status answers each
 	Replies []Reply  // to requests in JSON
+	// Suspects are sessions whose clients have let their leases run out. End those whose hosts do not answer.
+	Suspects []uint64
 	// Deadline is when InputTime must come; zero: never. It replaces all earlier ones.
 	Deadline time.Duration
 	Usage    Usage    // after the last input

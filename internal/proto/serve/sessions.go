@@ -4,6 +4,8 @@ package serve
 
 import (
 	"container/heap"
+	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -26,14 +28,21 @@ import (
 // Only the rates of clocks matter. They may differ by 10 %.
 
 const (
-	// SessionTime is the length of a lease. It begins when the daemon sends a keep, and counts once that is applied.
-	SessionTime = 3 * time.Second
-	// keepTime is the interval of keeps.
-	keepTime = SessionTime / 3
-	// idleTime is how long a session lasts without a KEEP while the connection does.
+	// SessionTime is the shortest lease. A lease begins when the daemon sends a keep, and counts once that is applied.
+	// sessions_length.go sets its length.
+	SessionTime = data.MinLease
+	// renewals is how many keeps a home sends during a lease, at least.
+	renewals = 3
+	// freshParts divides a lease. The answer to a KEEP lacks at most one such part, so that the rest outlasts a pause.
+	freshParts = 12
+	// idleTime is how long a session lasts without a KEEP while the client's host answers, if the lease is shorter.
 	idleTime = 10 * time.Second
-	// lookTime is how often a daemon looks for lost homes.
-	lookTime = SessionTime / 10
+	// pingTime without a KEEP makes the daemon send a ping, which the host of a client that hangs still acknowledges.
+	pingTime = SessionTime / 2
+	// pingStep is the precision of that time. It bounds the wake-ups of a daemon with many clients.
+	pingStep = 100 * time.Millisecond
+	// retryTime is the time after which a daemon repeats an update that has had no effect.
+	retryTime = time.Second
 	// MaxKeeps is how many KEEPs of a connection can wait for an answer.
 	MaxKeeps = 100
 )
@@ -41,20 +50,40 @@ const (
 // later is d by the slowest clock.
 func later(d time.Duration) time.Duration { return d + d/10 }
 
+// sooner returns the earlier of two times. Zero is never.
+func sooner(a, b time.Duration) time.Duration {
+	if a == 0 || b != 0 && b < a {
+		return b
+	}
+	return a
+}
+
+// longAgo is before every time of a daemon.
+const longAgo = time.Duration(math.MinInt64 / 2)
+
 // leases has the sessions of a daemon's clients, beside the state.
 type leases struct {
-	home    uint64            // this daemon
-	until   time.Duration     // the leases of its sessions
-	next    time.Duration     // when to send the next keep
-	resumed time.Duration     // when updates began to commit
-	clients map[uint64]*lease // at least those with this home
-	checks  checks            // one or more for each client
-	asking  []*lease          // those with asks
-	news    bool              // an attach or keep of this home was applied
+	home    uint64        // this daemon
+	began   time.Duration // when it sent its newest keep that is applied
+	length  time.Duration // of the lease that this keep gives
+	sent    time.Duration // when it sent the last keep
+	next    time.Duration // when to send the next one
+	lengths lengths
 
-	watching bool // there are other homes
-	looked   time.Duration
-	homes    map[uint64]seen // at the last look
+	paused   bool          // updates do not commit,
+	pausedAt time.Duration // since then
+	grace    time.Duration // no session ends before: clients come back after a time without updates
+
+	clients   map[uint64]*lease // at least those with this home
+	connected int               // those with a session
+	checks    checks            // one or more for each client
+	asking    []*lease          // those with asks
+	news      bool              // an attach or keep of this home was applied
+
+	homes  map[uint64]seen // other homes, at the last look
+	kept   uint64          // State.Kept at that time
+	looked time.Duration
+	lookAt time.Duration // time of the next look; zero: none
 }
 
 // lease is the lease of one client.
@@ -62,10 +91,12 @@ type lease struct {
 	client    uint64
 	session   *session      // that sent the last KEEP; nil: it has ended
 	heard     time.Duration // when the last KEEP came
+	pinged    bool          // after that KEEP
 	until     time.Duration // latest end of the lease that the client knows
 	parted    uint64        // position of the attachment that a part may end at any moment; zero: none
 	attaching bool          // an attach is under way
 	check     time.Duration // when to look whether the session has ended; earlier checks do not count
+	overdue   bool          // the last check has found the session over
 	asking    bool          // in leases.asking
 	asks      []ask
 }
@@ -86,10 +117,13 @@ type check struct {
 // checks is a heap: the first one is the soonest.
 type checks []check
 
-func (c checks) Len() int           { return len(c) }
-func (c checks) Less(i, j int) bool { return c[i].at < c[j].at }
-func (c checks) Swap(i, j int)      { c[i], c[j] = c[j], c[i] }
-func (c *checks) Push(x any)        { *c = append(*c, x.(check)) }
+func (c checks) Len() int      { return len(c) }
+func (c checks) Swap(i, j int) { c[i], c[j] = c[j], c[i] }
+func (c *checks) Push(x any)   { *c = append(*c, x.(check)) }
+
+func (c checks) Less(i, j int) bool {
+	return c[i].at < c[j].at || c[i].at == c[j].at && c[i].client < c[j].client
+}
 
 func (c *checks) Pop() any {
 	last := len(*c) - 1
@@ -98,13 +132,9 @@ func (c *checks) Pop() any {
 	return x
 }
 
-// seen describes another home.
-type seen struct {
-	kept uint64        // position of its last keep
-	at   time.Duration // when this daemon has noticed that
+func newLeases(home uint64) leases {
+	return leases{home: home, began: longAgo, sent: longAgo, paused: true, pausedAt: longAgo, clients: map[uint64]*lease{}}
 }
-
-func newLeases(home uint64) leases { return leases{home: home, clients: map[uint64]*lease{}} }
 
 // lease returns the lease of a client. If there is none, it makes one, and checks it at a time.
 func (l *leases) lease(client uint64, at time.Duration) *lease {
@@ -122,6 +152,22 @@ func (l *leases) check(at time.Duration, c *lease) {
 	heap.Push(&l.checks, check{at, c.client})
 }
 
+// connect notes the session that asks for the lease of a client; nil: none does.
+func (l *leases) connect(c *lease, s *session) {
+	if c.session != nil {
+		l.connected--
+	}
+	if s != nil {
+		l.connected++
+	}
+	c.session = s
+}
+
+func (l *leases) forget(c *lease) {
+	l.connect(c, nil)
+	delete(l.clients, c.client)
+}
+
 // keep takes a KEEP.
 func (m *Machine) keep(s *session, in *Input, fx *Effects) {
 	l := &m.leases
@@ -129,9 +175,12 @@ func (m *Machine) keep(s *session, in *Input, fx *Effects) {
 		m.reject(s, frame.ErrRejectQuota, frame.NativeKeep, uint32(in.Number), "too many KEEP requests of this session are waiting; wait for answers before you send more")
 		return
 	}
-	c := l.lease(in.Client, in.Now+idleTime)
+	c := l.lease(in.Client, pingAt(in.Now))
+	if c.check > pingAt(in.Now) {
+		l.check(pingAt(in.Now), c)
+	}
 	if c.session != s {
-		c.session = s
+		l.connect(c, s)
 		if !slices.Contains(s.kept, c.client) {
 			if len(s.kept) == maxRoutes {
 				m.releaseLease(s, s.kept[0])
@@ -141,7 +190,10 @@ func (m *Machine) keep(s *session, in *Input, fx *Effects) {
 		}
 	}
 	s.keeps++
-	c.heard, c.asks = in.Now, append(c.asks, ask{s, uint32(in.Number), in.Now})
+	c.heard, c.pinged, c.asks = in.Now, false, append(c.asks, ask{s, uint32(in.Number), in.Now})
+	if !l.isFresh(l.sent, in.Now) {
+		l.next = in.Now
+	}
 	m.renew(in.Now, fx)
 	if m.answerKeeps(in.Now, c, fx); len(c.asks) > 0 && !c.asking {
 		c.asking = true
@@ -149,12 +201,30 @@ func (m *Machine) keep(s *session, in *Input, fx *Effects) {
 	}
 }
 
-// renew sends a keep if it is time.
+// pingAt returns when to ping a client that sends no further KEEP.
+func pingAt(heard time.Duration) time.Duration { return (heard + pingTime).Truncate(pingStep) }
+
+// isFresh reports whether a keep is new enough for the answer to a KEEP.
+func (l *leases) isFresh(sent, asked time.Duration) bool { return asked-sent <= l.length/freshParts }
+
+// renew sends a keep if it is time. A home without connected clients sends none, so that the other daemons can end its
+// sessions in time if it fails.
 func (m *Machine) renew(now time.Duration, fx *Effects) {
-	if l := &m.leases; len(l.clients) > 0 && now >= l.next && m.status.Commits {
-		l.next = now + keepTime
-		fx.Updates = append(fx.Updates, data.AppendKeep(nil, l.home, uint64(now)))
+	l := &m.leases
+	if l.connected == 0 || now < l.next || !m.status.Commits {
+		return
 	}
+	m.proposeLength(now, fx) // first, so that it counts for this keep
+	l.sent, l.next = now, now+m.lease().Length/renewals
+	fx.Updates = append(fx.Updates, data.AppendKeep(nil, l.home, uint64(now)))
+}
+
+// lease returns the lease of all sessions.
+func (m *Machine) lease() data.Lease {
+	if m.state == nil {
+		return data.Lease{Length: SessionTime, Longest: SessionTime}
+	}
+	return m.state.Lease()
 }
 
 // answerKeeps answers the KEEPs of a client, as far as its lease permits.
@@ -170,9 +240,11 @@ func (m *Machine) answerKeeps(now time.Duration, c *lease, fx *Effects) {
 		}
 		return
 	}
-	left := l.until - now
-	for len(c.asks) > 0 && (left >= SessionTime/2 || left >= time.Millisecond && l.until-SessionTime >= c.asks[0].at) {
-		c.until = max(c.until, now+later(left))
+	for len(c.asks) > 0 && l.isFresh(l.began, c.asks[0].at) && now < l.began+l.length {
+		// The client counts from the time when it sent the KEEP, which was before the KEEP arrived.
+		asked := c.asks[0].at
+		left := l.length - max(asked-l.began, 0)
+		c.until = max(c.until, asked+later(left))
 		m.answerKeep(c, left)
 	}
 }
@@ -192,18 +264,21 @@ func (m *Machine) applied(now time.Duration, a *data.Applied) {
 	l := &m.leases
 	l.news = true
 	if a.Client == 0 {
-		l.until = max(l.until, time.Duration(a.Clock)+SessionTime)
+		if sent := time.Duration(a.Clock); sent >= l.began && sent != 0 { // zero: the update was a lost
+			l.began, l.length = sent, m.state.Lease().Length
+			l.next = min(l.next, l.sent+l.length/renewals)
+		}
 		return
 	}
 	// Another daemon may have promised a lease before this position.
-	until := now + later(SessionTime)
+	until := now + later(m.state.Lease().Longest)
 	c := l.lease(a.Client, until)
 	c.attaching, c.until = false, max(c.until, until)
 	if _, _, _, ok := m.state.Session(a.Client); !ok {
 		for len(c.asks) > 0 {
 			m.answerKeep(c, 0) // the registration has ended
 		}
-		delete(l.clients, a.Client)
+		l.forget(c)
 	}
 }
 
@@ -220,22 +295,49 @@ func (m *Machine) answerAll(now time.Duration, fx *Effects) {
 	})
 }
 
-// resumeLeases begins a configuration in which updates commit. Updates under way may be lost.
-func (m *Machine) resumeLeases(now time.Duration, fx *Effects) {
+// setLeaseStatus takes a status. If updates commit, those under way may be lost.
+func (m *Machine) setLeaseStatus(now time.Duration, fx *Effects) {
 	l := &m.leases
-	l.resumed, l.next = now, now
-	for _, c := range l.clients {
+	l.lookAt = longAgo // the caller calls watch next
+	if !m.status.Commits {
+		if !l.paused {
+			l.paused, l.pausedAt = true, now
+		}
+		return
+	}
+	if l.paused {
+		l.paused, l.grace = false, max(l.grace, now+graceAfter(now-l.pausedAt, m.lease().Length))
+	}
+	l.next = now
+	for _, c := range l.clients { // in any order: checks are a heap by time and client
 		c.attaching = false
+		if c.overdue {
+			c.overdue = false
+			l.check(now, c)
+		}
+	}
+	for home, h := range l.homes {
+		l.homes[home] = seen{kept: h.kept, at: h.at}
 	}
 	m.renew(now, fx)
 	m.answerAll(now, fx)
+}
+
+// graceAfter returns how long clients have to come back after a time without updates. Safety does not depend on it.
+// Short pauses give little time, or a daemon that restarts again and again would keep dead sessions for ever.
+func graceAfter(pause, lease time.Duration) time.Duration {
+	if pause >= lease {
+		return later(lease)
+	}
+	return pause / 5
 }
 
 // otherState continues with another state. That may have unknown sessions with this home, so the home gets another
 // number. Clients attach with their next KEEP.
 func (l *leases) otherState() {
 	l.home++
-	l.homes, l.watching = nil, false
+	l.began, l.sent = longAgo, longAgo
+	l.homes, l.lookAt, l.lengths.seen = nil, 0, data.Lease{}
 }
 
 // advanceLeases renews and ends the leases whose time has come.
@@ -248,26 +350,26 @@ func (m *Machine) advanceLeases(now time.Duration, fx *Effects) {
 			m.checkSession(now, c, fx)
 		}
 	}
-	if l.watching && now >= l.looked+lookTime {
-		m.look(now, fx)
-	}
+	m.watch(now, fx)
 }
 
 // checkSession ends the session of a client that is gone.
 func (m *Machine) checkSession(now time.Duration, c *lease, fx *Effects) {
 	l := &m.leases
-	due := c.until
-	if c.session != nil {
-		due = max(due, c.heard+idleTime)
+	c.overdue = false
+	if c.session != nil && now < c.heard+idleTime {
+		l.check(min(m.probe(now, c, fx), c.heard+idleTime), c)
+		return
 	}
-	if due = max(due, l.resumed+later(SessionTime)); now < due { // clients come back after a time without updates
+	if due := max(c.until, l.grace); now < due {
 		l.check(due, c)
 		return
 	}
+	c.overdue = true
 	if len(c.asks) == 0 && m.state != nil {
 		home, since, _, _ := m.state.Session(c.client)
 		if home != l.home {
-			delete(l.clients, c.client)
+			l.forget(c)
 			return
 		}
 		if m.status.Commits {
@@ -275,40 +377,21 @@ func (m *Machine) checkSession(now time.Duration, c *lease, fx *Effects) {
 			fx.Updates = append(fx.Updates, data.AppendPart(nil, c.client, since))
 		}
 	}
-	l.check(now+keepTime, c)
+	l.check(now+retryTime, c)
 }
 
-// look looks for homes that are lost.
-func (m *Machine) look(now time.Duration, fx *Effects) {
-	l := &m.leases
-	homes := map[uint64]seen{}
-	for home, kept := range m.state.Homes {
-		if home == l.home {
-			continue
-		}
-		h := l.homes[home]
-		if h.kept != kept {
-			h = seen{kept, now}
-		}
-		if m.status.Commits && now >= max(h.at, l.resumed)+later(SessionTime) {
-			h.at = now
-			fx.Updates = append(fx.Updates, data.AppendLost(nil, home, kept))
-		}
-		homes[home] = h
+// probe tells a connected client that is cut off from one that hangs. Both send no KEEP, but only the host of the
+// second one acknowledges a ping. probe returns when to call it again.
+func (m *Machine) probe(now time.Duration, c *lease, fx *Effects) time.Duration {
+	if at := pingAt(c.heard); now < at {
+		return at
 	}
-	l.homes, l.looked, l.watching = homes, now, len(homes) > 0
-}
-
-// watch starts to watch other homes, if there are any.
-func (m *Machine) watch(now time.Duration, fx *Effects) {
-	if l := &m.leases; !l.watching && m.state != nil {
-		for home := range m.state.Homes {
-			if home != l.home {
-				m.look(now, fx)
-				return
-			}
-		}
+	if c.pinged && now >= c.until {
+		fx.Suspects = append(fx.Suspects, c.session.id[0])
 	}
+	c.pinged = true
+	m.enqueue(c.session, func(b []byte) []byte { return frame.AppendNativePing(b, [8]byte{}) })
+	return max(c.until, now+retryTime)
 }
 
 // releaseLease notes that a session no longer asks for the lease of a client.
@@ -321,26 +404,60 @@ func (m *Machine) releaseLease(s *session, client uint64) {
 	c.asks = slices.DeleteFunc(c.asks, func(a ask) bool { return a.session == s })
 	s.keeps -= asks - len(c.asks)
 	if c.session == s {
-		c.session = nil
+		m.leases.connect(c, nil)
 		m.leases.check(c.until, c)
 	}
 }
 
 // deadline is when advanceLeases must be called next; zero: never.
-func (l *leases) deadline(commits bool) (at time.Duration) {
-	sooner := func(t time.Duration) {
-		if at == 0 || t < at {
-			at = max(t, 1)
-		}
-	}
-	if len(l.clients) > 0 && commits {
-		sooner(l.next)
+func (l *leases) deadline(commits bool) time.Duration {
+	at := sooner(l.lookAt, l.lengths.due)
+	if l.connected > 0 && commits {
+		at = sooner(at, max(l.next, 1))
 	}
 	if len(l.checks) > 0 {
-		sooner(l.checks[0].at)
-	}
-	if l.watching {
-		sooner(l.looked + lookTime)
+		at = sooner(at, max(l.checks[0].at, 1))
 	}
 	return at
+}
+
+// checkInvariants returns an error if the leases contradict each other.
+func (l *leases) checkInvariants() error {
+	checked, listed, connected := map[uint64]bool{}, map[*lease]bool{}, 0
+	for i, k := range l.checks {
+		if i > 0 && l.checks.Less(i, (i-1)/2) {
+			return fmt.Errorf("serve: check %d of the leases is before its parent in the heap", i)
+		}
+		if c := l.clients[k.client]; c != nil && c.check == k.at {
+			checked[k.client] = true
+		}
+	}
+	for _, c := range l.asking {
+		if !c.asking || listed[c] {
+			return fmt.Errorf("serve: client %d is listed as asking by mistake, or twice", c.client)
+		}
+		listed[c] = true
+	}
+	for client, c := range l.clients {
+		switch {
+		case c.client != client || !checked[client]:
+			return fmt.Errorf("serve: no check would end the lease of client %d", client)
+		case c.asking != listed[c] || len(c.asks) > 0 && !c.asking:
+			return fmt.Errorf("serve: no keep would answer the %d KEEPs of client %d", len(c.asks), client)
+		case c.session != nil && (c.session.gone || !slices.Contains(c.session.kept, client)):
+			return fmt.Errorf("serve: the end of its connection would not release the lease of client %d", client)
+		case c.session != nil:
+			connected++
+		}
+	}
+	_, own := l.homes[l.home]
+	switch {
+	case connected != l.connected:
+		return fmt.Errorf("serve: %d clients with leases are connected, but the count is %d", connected, l.connected)
+	case own:
+		return fmt.Errorf("serve: the daemon waits for the loss of its own home %d", l.home)
+	case l.began > l.sent:
+		return fmt.Errorf("serve: the lease began at %v, after the last keep at %v", l.began, l.sent)
+	}
+	return nil
 }

@@ -35,6 +35,7 @@ type cluster struct {
 	ended    int          // sessions with ties that an update has ended
 	moved    int          // sessions that continued at another daemon
 	calm     bool         // updates are fast
+	lossless bool         // no configuration ends
 	broken   string
 	margin   time.Duration // sessions must last so much longer; then all clocks have the same rate
 }
@@ -63,6 +64,7 @@ type fakeDaemon struct {
 	m       *Machine // nil: it has crashed
 	clock   clock
 	applied int
+	lease   time.Duration // that its timers need
 	cut     bool          // from the majority
 	paused  time.Duration // until then it does nothing
 	slow    time.Duration // until then it gets no updates
@@ -110,13 +112,13 @@ func newCluster(t *testing.T, seed uint64, daemons, programs int, margin time.Du
 // start starts a daemon, which takes the state from others or the log from its disk.
 func (w *cluster) start(d *fakeDaemon) {
 	w.ids++
-	*d = fakeDaemon{i: d.i, m: New(w.ids << 32), clock: w.clock()}
+	*d = fakeDaemon{i: d.i, m: New(w.ids << 32), clock: w.clock(), lease: d.lease}
 	w.status(d)
 }
 
 // status reports to a daemon whether it has a majority.
 func (w *cluster) status(d *fakeDaemon) {
-	in := Input{Kind: InputStatus, Status: Status{Commits: !d.cut}, Data: w.began}
+	in := Input{Kind: InputStatus, Status: Status{Commits: !d.cut}, Data: w.began, Lease: d.lease}
 	if !d.cut && w.r.IntN(2) == 0 {
 		in.Snapshot = w.state.Snapshot()
 		d.applied = len(w.log)
@@ -153,6 +155,9 @@ func (w *cluster) input(d *fakeDaemon, in Input) {
 	}
 	in.Now = d.clock.at(w.now)
 	d.m.HandleInput(&in, &d.fx)
+	if err := d.m.leases.checkInvariants(); err != nil {
+		w.t.Fatal(err)
+	}
 	for _, u := range d.fx.Updates {
 		if !d.cut {
 			late := 20 * time.Millisecond
@@ -239,7 +244,7 @@ func (w *cluster) step() {
 		switch {
 		case s.at > w.now:
 			w.sent = append(w.sent, s)
-		case s.from.cut || w.r.IntN(200) == 0: // lost with its configuration
+		case s.from.cut || !w.lossless && w.r.IntN(200) == 0: // lost with its configuration
 			if !s.from.cut {
 				w.status(s.from)
 			}
@@ -340,6 +345,27 @@ func (w *cluster) trouble() {
 	}
 }
 
+// changeTimers sometimes gives a daemon slow timers, or all daemons the usual ones. With rules 1 that changes nothing.
+func (w *cluster) changeTimers() {
+	slow, how := w.daemons[w.r.IntN(len(w.daemons))], w.r.IntN(8)
+	for _, d := range w.daemons {
+		switch {
+		case how == 0 && d == slow:
+			d.lease = SessionTime + time.Duration(w.r.IntN(int((slowLease-SessionTime)/time.Second))+1)*time.Second
+		case how == 1 || how == 2:
+			d.lease = SessionTime
+		default:
+			continue
+		}
+		if d.m != nil {
+			w.status(d)
+		}
+	}
+}
+
+// slowLease is the longest lease that a daemon of the cluster wants.
+const slowLease = 12 * time.Second
+
 func (w *cluster) crash(d *fakeDaemon) {
 	d.m, d.inputs, d.due, d.slow = nil, nil, 0, 0
 	for _, p := range w.programs {
@@ -358,8 +384,12 @@ func TestSessions(t *testing.T) {
 			margin = SessionTime / 20
 		}
 		w := newCluster(t, seed, 3, 4, margin)
+		if seed%2 == 0 {
+			w.commit(data.AppendRules(nil, 2))
+		}
 		for range 60 {
 			w.trouble()
+			w.changeTimers()
 			w.run(time.Duration(w.r.Int64N(int64(2 * time.Second))))
 			if w.broken != "" {
 				t.Fatalf("seed %d: SESSION: %s", seed, w.broken)
@@ -392,7 +422,8 @@ func (w *cluster) heal(seed uint64) {
 			w.connect(p, w.daemons[i%len(w.daemons)])
 		}
 	}
-	w.run(idleTime + 2*later(SessionTime))
+	w.run(idleTime + 2*later(w.state.Lease().Longest))
+	w.checkLength(seed)
 	for _, p := range w.programs {
 		if _, _, ties, _ := w.state.Session(p.client); ties == 0 {
 			w.tie(p)
@@ -400,7 +431,7 @@ func (w *cluster) heal(seed uint64) {
 			w.t.Errorf("seed %d: LIVE: the entry of client %d, which is gone, is still there", seed, p.id)
 		}
 	}
-	w.run(later(SessionTime) + 3*time.Second)
+	w.run(later(w.state.Lease().Longest) + 3*time.Second)
 	for _, p := range w.programs {
 		if _, _, ties, _ := w.state.Session(p.client); ties > 0 == p.dead || !p.dead && p.until < p.clock.at(w.now) {
 			w.t.Errorf("seed %d: LIVE: client %d, connected %t, has %d entries and counts on its session until %v; now %v", seed, p.id, !p.dead, ties, p.until, p.clock.at(w.now))
@@ -410,7 +441,7 @@ func (w *cluster) heal(seed uint64) {
 		w.disconnect(p)
 		p.dead = true
 	}
-	w.run(2 * idleTime)
+	w.run(idleTime + 2*later(w.state.Lease().Longest))
 	before := w.updates
 	if w.run(time.Minute); w.updates != before {
 		w.t.Errorf("seed %d: LIVE: daemons sent %d updates for no session", seed, w.updates-before)
@@ -420,6 +451,30 @@ func (w *cluster) heal(seed uint64) {
 	}
 	if w.broken != "" {
 		w.t.Errorf("seed %d: SESSION: %s", seed, w.broken)
+	}
+}
+
+// checkLength demands that the lease has the length that the slowest daemon wants, and stays so.
+func (w *cluster) checkLength(seed uint64) {
+	want := SessionTime
+	for _, d := range w.daemons {
+		if w.state.Rules() >= 2 {
+			want = max(want, d.lease)
+		}
+	}
+	if !slices.ContainsFunc(w.programs, func(p *fakeClient) bool { return !p.dead }) {
+		return // the length is of no use
+	}
+	w.lossless = true
+	defer func() { w.lossless = false }()
+	for _, d := range w.daemons {
+		w.status(d)
+	}
+	w.run(3 * time.Second)
+	before := w.state.Lease()
+	w.run(later(slowLease) + time.Second)
+	if got := w.state.Lease(); got != (data.Lease{Length: want, Longest: want, Since: before.Since}) {
+		w.t.Errorf("seed %d: LIVE: the lease is %+v after %+v, want %v", seed, got, before, want)
 	}
 }
 
@@ -452,11 +507,16 @@ func (w *oneDaemon) input(now time.Duration, in Input) {
 				case frame.NativeKept:
 					k, _ := frame.ParseNativeKept(body)
 					w.got = append(w.got, fmt.Sprintf("kept %d %d", k.Request, k.Time))
+				case frame.NativePing:
+					w.got = append(w.got, "ping")
 				case frame.NativeReject:
 					r, _ := frame.ParseNativeReject(body)
 					w.got = append(w.got, fmt.Sprintf("reject %d %v %d", r.Request, r.Type, r.Code))
 				}
 			}
+		}
+		for _, id := range w.fx.Suspects {
+			w.got = append(w.got, fmt.Sprint("suspect ", id))
 		}
 		entries := w.fx.Updates
 		w.sent = append(w.sent, entries...)
@@ -480,8 +540,11 @@ func TestKeep(t *testing.T) {
 	if got := w.keep(time.Second, 1, client); got != "[kept 1 3000]" || len(w.sent) != 2 {
 		t.Errorf("the first KEEP sends %d updates and gets %s", len(w.sent), got)
 	}
-	if got := w.keep(1500*time.Millisecond, 2, client); got != "[kept 2 2500]" || len(w.sent) != 2 {
+	if got := w.keep(1200*time.Millisecond, 2, client); got != "[kept 2 2800]" || len(w.sent) != 2 {
 		t.Errorf("with %d updates, the second KEEP gets %s", len(w.sent), got)
+	}
+	if got := w.keep(1500*time.Millisecond, 2, client); got != "[kept 2 3000]" || len(w.sent) != 3 {
+		t.Errorf("with %d updates, a later KEEP gets %s", len(w.sent), got)
 	}
 	if got := w.keep(5*time.Second, 3, client); got != "[kept 3 3000]" {
 		t.Errorf("behind the end of the lease: %s", got)

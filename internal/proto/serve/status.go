@@ -34,6 +34,7 @@ func (m *Machine) progress() Progress {
 func (m *Machine) setStatus(in *Input, fx *Effects) {
 	m.reported, m.named = in.Status, in.Position
 	m.limit.set(in, in.Data != m.data)
+	m.leases.lengths.set(in.Lease)
 	m.compare.begin(in.Daemons)
 	if in.Snapshot != nil || in.Data != m.data {
 		m.setState(in, fx)
@@ -58,9 +59,7 @@ func (m *Machine) announce(now time.Duration, fx *Effects) {
 		}
 	}
 	m.gateway.HandleStatus(now, m.status, fx)
-	if m.status.Commits {
-		m.resumeLeases(now, fx)
-	}
+	m.setLeaseStatus(now, fx)
 	m.watch(now, fx)
 	m.askAgain(fx)
 	info.Sentence = m.status.Text

@@ -1,0 +1,11 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import "time"
+
+// Pause returns the longest time for which the ring is expected to stand still when a member hangs. The others miss the
+// token, wait for that member to gather, and form the next ring. It follows the timers of the slowest daemon.
+func (m *Machine) Pause() time.Duration {
+	return m.pace.Slowest + m.gatherWindow() + m.stretchWait(m.cfg.CommitTimeout)
+}
