@@ -39,6 +39,7 @@ type Conn struct {
 	data   datalink.Handler // nil unless package replicated uses the session
 
 	takeFile atomic.Pointer[func(int)] // see dataSession.TakeFile
+	heard    atomic.Bool               // see dataSession.Heard
 
 	readerDone, writerDone, beatDone chan struct{}
 

@@ -32,6 +32,9 @@ func (s dataSession) TakeFile(take func(file int)) bool {
 	return true
 }
 
+// Heard implements [datalink.Session].
+func (s dataSession) Heard() bool { return s.c.heard.Swap(false) }
+
 // Break implements [datalink.Session].
 func (s dataSession) Break() { s.c.nc.Close() }
 

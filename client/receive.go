@@ -177,6 +177,9 @@ func (r *reader) fill() error {
 		n, err = r.read(r.buf[r.tail:], nil)
 		r.tail += n
 	}
+	if n > 0 && r.conn.data != nil {
+		r.conn.heard.Store(true)
+	}
 	if n > 0 && err != nil {
 		// Deliver the received bytes first. The next read returns the error again.
 		return nil

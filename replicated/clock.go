@@ -17,12 +17,21 @@ const (
 	tickTime = 250 * time.Millisecond
 	// patience is how many ticks a call waits while no call of the space gets an answer: 5 s.
 	patience = 20
-	// probeTicks without an answer make the space retransmit its oldest operation, and send a ping.
+	// probeTicks without an answer make the space retransmit its oldest operation.
 	probeTicks = 4
-	// silentTicks without a frame make the space give up its session and connect to another daemon.
+	// pingTicks without a byte from the daemon make the space send a ping. The tick that finds a byte is the first.
+	pingTicks = 2
+	// deafTicks without a byte make the space search for a better daemon.
+	deafTicks = 4
+	// silentTicks without a byte make the space give up its session, even if it has found no better daemon.
 	silentTicks = 12
-	// moveTicks in which the daemon cannot serve waiting calls have the same effect.
-	moveTicks = 5
+	// moveTicks without a majority make the space search for a better daemon.
+	moveTicks = 2
+	// slowBytes is what a slow link carries in a tick.
+	slowBytes = 128 << 10
+	// watchTime is the time between two checks of the daemon while the program only has copies. A check counts as a tick
+	// for the limits of silence, but not for calls.
+	watchTime = time.Second
 )
 
 // wake makes the clock tick while calls are under way. The caller holds the lock.
@@ -45,11 +54,25 @@ func (s *Space) advance() {
 	if s.closed {
 		return
 	}
-	s.tick++
-	if s.alive.Swap(false) {
-		s.silent = 0
+	if s.ticking {
+		s.tick++
+		s.ticking = s.advanceCalls()
 	}
-	s.silent++
+	switch {
+	case s.ticking:
+		s.timer.Reset(tickTime)
+		s.checkDaemon()
+		s.probe()
+	case len(s.objects) > 0:
+		s.timer.Reset(watchTime)
+		s.checkDaemon()
+	default:
+		s.stopSeeking()
+	}
+}
+
+// advanceCalls does the work of a tick. It reports whether calls or the session need further ticks.
+func (s *Space) advanceCalls() bool {
 	if s.again && s.commits {
 		s.sendAll()
 	}
@@ -83,11 +106,7 @@ func (s *Space) advance() {
 	for _, o := range s.objects {
 		busy = s.advanceObject(o) || busy
 	}
-	busy = s.advanceKeep() || busy
-	if s.ticking = busy; busy {
-		s.timer.Reset(tickTime)
-		s.probe()
-	}
+	return s.advanceKeep() || busy
 }
 
 // late reports whether a call has waited for too long. Answers to other calls show that the daemons work.
@@ -129,29 +148,40 @@ func (s *Space) tooLate(ctx context.Context) error {
 	return fmt.Errorf("%w: %v", ctx.Err(), s.errNoMajority())
 }
 
-// probe finds out why no answer comes, if it does not come for some time.
-func (s *Space) probe() {
+// checkDaemon finds out whether the daemon is silent or has no majority, and then searches for a better one.
+func (s *Space) checkDaemon() {
 	if s.session == nil {
 		return
 	}
-	if s.idle++; s.commits {
-		s.idle, s.moves = 0, 0
+	if s.session.Heard() {
+		s.silent = 0
 	}
-	// Another daemon may be better connected. If none is, the space moves ever more rarely.
-	if s.silent >= silentTicks || s.isDeaf() || s.idle >= moveTicks<<min(s.moves, 5) {
-		if s.idle >= moveTicks {
-			s.moves++
-		}
-		if s.silent >= silentTicks || s.isDeaf() {
-			s.status = Status{Advice: "the daemon does not answer"}
-		}
-		s.silent, s.idle, s.left = 0, 0, true
+	s.silent++
+	s.idle++
+	if s.commits {
+		s.idle = 0
+	}
+	deaf := deafTicks
+	if s.slowLink && !s.needsSession() { // the ping waits behind the updates
+		deaf += s.bytes / slowBytes
+	}
+	switch {
+	case s.silent >= silentTicks:
+		s.status = Status{Advice: "the daemon does not answer"}
+		s.silent, s.left = 0, true
 		s.session.Break()
-		return
+	case s.silent >= deaf || s.idle >= moveTicks:
+		s.seekBetter()
+	default:
+		s.stopSeeking()
 	}
-	if s.silent > 0 && s.silent%probeTicks == 0 {
+	if s.silent == pingTicks { // a daemon that works answers at once, also while updates wait
 		s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativePing(b, [8]byte{}) })
 	}
+}
+
+// probe repeats requests that get no answer for some time.
+func (s *Space) probe() {
 	if !s.commits || (s.tick-s.progress)%probeTicks != 0 {
 		return
 	}

@@ -3,6 +3,7 @@
 package replicated
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
@@ -16,8 +17,13 @@ type link struct {
 	usable  bool             // the daemon has the data of our copies
 	commits bool             // and updates commit
 	status  Status
-	silent  int         // ticks without a frame
-	alive   atomic.Bool // a frame has come since the last tick
+	silent  int // ticks without a frame
+
+	route     route
+	endSearch context.CancelFunc // ends the search for a better daemon; nil: there is none
+	spare     *candidate         // the session that follows this one
+	movedAt   int                // tick at which the space has last left a silent daemon
+	slowLink  bool               // it has left two without an answer in between
 
 	began    uint64 // start of the data; zero: not known yet
 	position uint64 // of the last update that the copies include
@@ -56,9 +62,8 @@ type link struct {
 	progress int // tick of the last answer
 	resent   int // tick at which all operations were retransmitted
 	again    bool
-	idle     int  // ticks in which the daemon could not serve the calls under way
-	moves    int  // times that the space has left such a daemon
-	left     bool // it has left one, and has no report of another one: the status says why
+	idle     int  // ticks in which the daemon had no majority
+	left     bool // the space has left a daemon, and has no report of another one: the status says why
 }
 
 // handler receives the frames of one session.
@@ -67,13 +72,15 @@ type handler struct {
 	session datalink.Session
 }
 
-// start begins a session. Package client calls it.
-func (s *Space) start(session datalink.Session) datalink.Handler {
+// start begins a session.
+func (s *Space) start(c *candidate) *handler {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.session, s.usable, s.commits, s.silent = session, false, false, 0
-	s.takePage(session)
-	return &handler{s, session}
+	s.session, s.usable, s.commits, s.silent, s.idle = c.session, false, false, 0, 0
+	s.route.here = c.address
+	s.route.learn(c.conn.Peers())
+	s.takePage(c.session)
+	return &handler{s, c.session}
 }
 
 // End implements [datalink.Handler].
@@ -85,6 +92,8 @@ func (h *handler) End() {
 		return
 	}
 	s.forgetChanges()
+	s.forgetAddresses()
+	s.stopSeeking()
 	s.keep.asked = time.Time{}
 	s.session, s.usable, s.commits = nil, false, false
 	s.nearby.Store(nil)
@@ -99,9 +108,6 @@ func (h *handler) End() {
 // Frame implements [datalink.Handler].
 func (h *handler) Frame(t frame.NativeType, body []byte) (fault frame.NativeFault) {
 	s := h.s
-	if !s.alive.Load() {
-		s.alive.Store(true)
-	}
 	switch t {
 	case frame.NativeData:
 		var d frame.NativeDataInfo
@@ -158,6 +164,7 @@ func (s *Space) push(encode func(buf []byte, stream func() uint16) []byte) {
 func (s *Space) handleData(d *frame.NativeDataInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.forgetAddresses()
 	s.left = false
 	s.status = Status{
 		Majority: d.Flags&frame.NativeDataCommits != 0, Flushed: d.Flags&frame.NativeDataOnDisk != 0, Advice: d.Sentence,

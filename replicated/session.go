@@ -9,14 +9,11 @@ import (
 	"evensong/internal/proto/frame"
 )
 
-// The daemons keep the session of a program for 3 s after its last KEEP, also if its connection is lost. Entries that
-// are tied to the session end with it.
-const (
-	// keepTicks is the time between two KEEPs.
-	keepTicks = 4
-	// deafTicks without any frame after a KEEP make the space connect to another daemon, before the session ends.
-	deafTicks = 3
-)
+// The daemons keep the session of a program for a lease after its last KEEP, also if its connection is lost. Entries
+// that are tied to the session end with it.
+
+// keepTicks is the time between two KEEPs. Of the shortest lease, over 2 s are always left for a failure.
+const keepTicks = 2
 
 // keeping is the state of a space's session. The lock of the space guards it.
 type keeping struct {
@@ -69,10 +66,7 @@ func (s *Space) sendKeep() {
 		k.request++
 		k.asked = time.Now()
 	}
-	s.push(func(b []byte, _ func() uint16) []byte {
-		// A daemon that works answers the ping at once, also while updates wait.
-		return frame.AppendNativePing(frame.AppendNativeKeep(b, k.request, s.client), [8]byte{})
-	})
+	s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeKeep(b, k.request, s.client) })
 }
 
 func (s *Space) handleKept(r frame.NativeKeptInfo) {
@@ -95,6 +89,9 @@ func (s *Space) handleKept(r frame.NativeKeptInfo) {
 		return
 	}
 	s.checkTies(gap)
+	if time.Since(asked) >= keepTicks*tickTime { // much of this lease has passed
+		k.tick = s.tick - keepTicks
+	}
 	if until := asked.Add(time.Duration(r.Time) * time.Millisecond); until.After(k.until) {
 		k.until = until
 		s.tellSession()
@@ -137,8 +134,3 @@ func (s *Space) advanceKeep() bool {
 }
 
 func (s *Space) needsSession() bool { return s.keep.users > 0 || len(s.ties) > 0 }
-
-// isDeaf reports whether the daemon does not answer a KEEP. The caller holds the lock.
-func (s *Space) isDeaf() bool {
-	return !s.keep.asked.IsZero() && s.tick-s.keep.tick >= deafTicks && s.silent > deafTicks
-}

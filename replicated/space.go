@@ -9,12 +9,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 	"unicode"
 	"unicode/utf8"
 
 	"evensong/client"
-	"evensong/internal/datalink"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 )
@@ -30,11 +28,12 @@ const mainSpace = "main"
 type Space struct {
 	name   string
 	codec  Codec
-	leased bool // see WithLatest
-	roamer *client.Roamer
+	leased bool            // see WithLatest
 	ctx    context.Context // ends with the space
 	cancel context.CancelFunc
 	work   sync.WaitGroup
+
+	dialOptions []client.Option
 
 	view view
 
@@ -81,11 +80,13 @@ func Open(ctx context.Context, address, space string, opts ...Option) (*Space, e
 	s.objects = map[uint32]*object{}
 	s.ties = map[place]ephemeral{}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	var err error
-	if s.roamer, err = client.Roam(ctx, addrs, append(o.client, datalink.Option(s.start).(client.Option))...); err != nil {
+	s.dialOptions, s.route.given = o.client, addrs
+	c, err := s.connect(ctx)
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", op, explain(err))
 	}
-	s.work.Go(s.roam)
+	s.adopt(c)
+	s.work.Go(func() { s.roam(c) })
 	if err := s.found(ctx); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("%s: %w", op, err)
@@ -113,36 +114,6 @@ func (s *Space) found(ctx context.Context) error {
 	s.wake()
 	s.mu.Unlock()
 	return s.wait(ctx, c, func(err error) { s.finish(c, err) })
-}
-
-// roam connects to another daemon whenever the session is lost. The frames about data go to the handler of each
-// session.
-func (s *Space) roam() {
-	for {
-		event, err := s.roamer.Next(s.ctx)
-		if s.ctx.Err() != nil {
-			return
-		}
-		if err == nil {
-			if lost, ok := event.(*client.Lost); ok {
-				s.mu.Lock()
-				if !s.left {
-					s.status.Advice = lost.String()
-				}
-				s.mu.Unlock()
-			}
-			continue
-		}
-		// All daemons refuse, for a reason that does not pass by itself. An operator can change it.
-		s.mu.Lock()
-		s.status.Advice = explain(err).Error()
-		s.mu.Unlock()
-		select {
-		case <-time.After(time.Second):
-		case <-s.ctx.Done():
-			return
-		}
-	}
 }
 
 // wait waits until a call is over. giveUp ends it when ctx ends first.
@@ -252,7 +223,9 @@ func (s *Space) Close() error {
 	s.mu.Unlock()
 	s.cancel()
 	s.work.Wait()
-	s.roamer.Close()
+	if s.spare != nil {
+		s.spare.conn.Abort()
+	}
 	return err
 }
 

@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"evensong/client"
+)
+
+// connect opens the first session, with one attempt at each address.
+func (s *Space) connect(ctx context.Context) (*candidate, error) {
+	var errs dialErrors
+	c := s.search(ctx, s.route.given, firstPlan, func(all []error) { errs = all })
+	switch {
+	case c != nil:
+		return c, nil
+	case len(errs) == 1:
+		return nil, errs[0]
+	}
+	return nil, errs
+}
+
+// dialErrors has the error of each address.
+type dialErrors []error
+
+func (e dialErrors) Error() string { return errors.Join(e...).Error() }
+
+// Unwrap returns the last error first, so that errors.AsType finds it.
+func (e dialErrors) Unwrap() []error {
+	errs := slices.Clone(e)
+	slices.Reverse(errs)
+	return errs
+}
+
+// roam follows a session that the space has adopted, and after its end the next one, until the space closes. The frames
+// about data go to the handler of each session.
+func (s *Space) roam(c *candidate) {
+	for {
+		err := s.readEvents(c.conn)
+		if s.ctx.Err() != nil {
+			c.conn.Close()
+			return
+		}
+		c.conn.Abort()
+		s.mu.Lock()
+		if !s.left {
+			s.status.Advice = (&client.Lost{Address: c.address, Err: err}).String()
+		}
+		c, s.spare = s.spare, nil
+		addresses := s.route.others()
+		s.mu.Unlock()
+		if c == nil {
+			c = s.search(s.ctx, addresses, lostPlan, s.noteRefusal)
+		}
+		if c == nil {
+			return
+		}
+		s.adopt(c)
+	}
+}
+
+// readEvents learns addresses until the session or the space ends.
+func (s *Space) readEvents(conn *client.Conn) error {
+	for {
+		event, err := conn.Next(s.ctx)
+		if err != nil {
+			return err
+		}
+		if p, ok := event.(*client.Peers); ok {
+			s.mu.Lock()
+			s.forgetAddresses()
+			s.route.learn(p.List)
+			s.mu.Unlock()
+		}
+	}
+}
+
+// noteRefusal puts the reason into the status if all daemons refuse, and an operator must change that.
+func (s *Space) noteRefusal(errs []error) {
+	last := errs[len(errs)-1]
+	for _, lasting := range []error{client.ErrIllegalName, client.ErrAuth, client.ErrVersion, client.ErrIllegalAddress} {
+		if errors.Is(last, lasting) {
+			s.mu.Lock()
+			s.status.Advice = explain(last).Error()
+			s.mu.Unlock()
+		}
+	}
+}
+
+// seekBetter searches for a daemon with a majority, unless a search is under way, and moves there. The caller holds the
+// lock.
+func (s *Space) seekBetter() {
+	if s.endSearch != nil || s.spare != nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(s.ctx)
+	s.endSearch = cancel
+	addresses := s.route.others()
+	s.work.Go(func() {
+		c := s.search(ctx, addresses, betterPlan, func([]error) {})
+		if c != nil && !s.moveTo(ctx, c) {
+			c.conn.Abort()
+		}
+	})
+}
+
+// stopSeeking ends the search for a better daemon, if there is one. The caller holds the lock.
+func (s *Space) stopSeeking() {
+	if s.endSearch != nil {
+		s.endSearch()
+		s.endSearch = nil
+	}
+}
+
+// moveTo gives up the session for that of a search, unless the daemon has recovered meanwhile.
+func (s *Space) moveTo(search context.Context, c *candidate) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if search.Err() != nil {
+		return false
+	}
+	s.stopSeeking()
+	if s.commits && s.session.Heard() {
+		s.silent = 0
+		return false
+	}
+	if s.commits {
+		s.slowLink = s.slowLink || s.movedAt > s.progress
+		s.movedAt = s.tick
+	}
+	s.spare, s.left = c, true
+	s.session.Break()
+	return true
+}

@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"evensong/client"
+)
+
+const (
+	// forgetTime is how long a majority must have worked without a daemon until the space forgets its addresses. A
+	// daemon that is cut off reports the loss of all others, and the space needs just their addresses then.
+	forgetTime = 10 * time.Second
+	// maxFormer bounds such addresses. The oldest ones go first.
+	maxFormer = 256
+)
+
+// route has the addresses of the daemons. The mutex of the space guards it.
+type route struct {
+	given   []string
+	learned []string  // from the last list of a daemon
+	former  []string  // from earlier lists, the newest first
+	listed  time.Time // when the last list came
+	here    string    // of the present or last session
+}
+
+// learn takes a daemon's list of the other daemons.
+func (r *route) learn(list []client.Peer) {
+	scheme := "evensong://"
+	if strings.HasPrefix(r.here, "evensongs://") {
+		scheme = "evensongs://" // never continue without TLS
+	}
+	learned := []string{r.here}
+	for _, p := range list {
+		for _, a := range p.Addresses {
+			learned = append(learned, scheme+a)
+		}
+	}
+	former := slices.DeleteFunc(slices.Concat(r.learned, r.former), func(a string) bool { return slices.Contains(learned, a) })
+	r.learned, r.former, r.listed = learned, former[:min(len(former), maxFormer)], time.Now()
+}
+
+// forgetAddresses drops the addresses of daemons that have left long ago. Call it before the list or the status changes.
+// The caller holds the lock.
+func (s *Space) forgetAddresses() {
+	if s.commits && time.Since(s.route.listed) >= forgetTime {
+		s.route.former = nil
+	}
+}
+
+// others returns all addresses in the order in which to try them. The present one is the last.
+func (r *route) others() []string {
+	var list []string
+	seen := map[string]bool{r.here: true}
+	next := slices.Index(r.given, r.here) + 1
+	for _, a := range slices.Concat(r.given[next:], r.learned, r.given[:next], r.former) {
+		if !seen[a] {
+			seen[a] = true
+			list = append(list, a)
+		}
+	}
+	return append(list, r.here)
+}

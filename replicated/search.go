@@ -1,0 +1,202 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"evensong/client"
+	"evensong/internal/datalink"
+	"evensong/internal/proto/frame"
+)
+
+// A search dials the daemons one shortly after the other, and takes the first that answers. So daemons that are silent
+// cost little time. While the space has a session, the search takes only a daemon with a majority, and the space keeps
+// its session until then.
+
+// plan says how to search.
+type plan struct {
+	headStart time.Duration // of each address before the next one
+	maxPause  time.Duration // between two attempts at one address; zero: there is only one attempt
+	majority  bool          // the daemon must have one
+}
+
+var (
+	// firstPlan is for Open. The first address gets time, because the program prefers it.
+	firstPlan = plan{headStart: 500 * time.Millisecond}
+	// lostPlan is for a space without a session.
+	lostPlan = plan{headStart: 50 * time.Millisecond, maxPause: 2 * time.Second}
+	// betterPlan is for a space whose daemon is silent, or has no majority.
+	betterPlan = plan{headStart: 50 * time.Millisecond, maxPause: 4 * time.Second, majority: true}
+)
+
+// firstPause is the time before the second attempt at an address. It doubles with each further one.
+const firstPause = 50 * time.Millisecond
+
+var errNoBetter = errors.New("the daemon has no majority")
+
+// A candidate is a session that the space does not use yet. It passes frames on once the space has adopted it.
+type candidate struct {
+	address string
+	conn    *client.Conn
+	told    chan bool // whether the daemon has a majority
+	handler atomic.Pointer[handler]
+
+	mu      sync.Mutex // guards what follows, and the adoption
+	session datalink.Session
+	report  []byte // the last DATA
+	ended   bool
+}
+
+// Frame implements [datalink.Handler].
+func (c *candidate) Frame(t frame.NativeType, body []byte) frame.NativeFault {
+	if h := c.handler.Load(); h != nil {
+		return h.Frame(t, body)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if h := c.handler.Load(); h != nil {
+		return h.Frame(t, body)
+	}
+	if t != frame.NativeData {
+		return frame.NativeFine // no request was sent
+	}
+	d, fault := frame.ParseNativeData(body)
+	if fault == frame.NativeFine {
+		c.report = bytes.Clone(body)
+		c.tell(d.Flags&frame.NativeDataCommits != 0)
+	}
+	return fault
+}
+
+// End implements [datalink.Handler].
+func (c *candidate) End() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ended = true
+	c.tell(false)
+	if h := c.handler.Load(); h != nil {
+		h.End()
+	}
+}
+
+func (c *candidate) tell(majority bool) {
+	select {
+	case c.told <- majority:
+	default:
+	}
+}
+
+// adopt makes a candidate the session of the space. The last session has ended.
+func (s *Space) adopt(c *candidate) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	h := s.start(c)
+	if c.report != nil {
+		h.Frame(frame.NativeData, c.report)
+	}
+	if c.ended {
+		h.End()
+	}
+	c.handler.Store(h)
+}
+
+// dial opens a session that suits a plan.
+func (s *Space) dial(ctx context.Context, address string, p plan) (*candidate, error) {
+	c := &candidate{address: address, told: make(chan bool, 1)}
+	start := datalink.Option(func(session datalink.Session) datalink.Handler {
+		c.session = session
+		return c
+	})
+	var err error
+	c.conn, err = client.Dial(ctx, address, append(slices.Clip(s.dialOptions), start.(client.Option))...)
+	if err != nil {
+		return nil, err
+	}
+	if !p.majority {
+		return c, nil
+	}
+	select {
+	case majority := <-c.told:
+		if majority {
+			return c, nil
+		}
+	case <-time.After(connectTimeout):
+	case <-ctx.Done():
+	}
+	c.conn.Abort()
+	return nil, errNoBetter
+}
+
+// attempt is the result of dialing the address with an index.
+type attempt struct {
+	i   int
+	c   *candidate
+	err error
+}
+
+// search returns the first session that suits a plan. It calls failed with the last error of each address, whenever all
+// have one. It returns nil if ctx ends, or if the plan permits no further attempt.
+func (s *Space) search(ctx context.Context, addresses []string, p plan, failed func([]error)) (found *candidate) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	attempts := make(chan attempt)
+	errs := make([]error, len(addresses))
+	for next, running := 0, 0; running > 0 || next < len(addresses) && found == nil; {
+		var turn <-chan time.Time
+		if next < len(addresses) && found == nil {
+			go s.redial(ctx, addresses[next], next, p, attempts)
+			next, running, turn = next+1, running+1, time.After(p.headStart)
+		}
+		select {
+		case <-turn:
+		case a := <-attempts:
+			switch {
+			case a.err != nil:
+				errs[a.i] = a.err
+				if found == nil && !slices.Contains(errs, nil) {
+					failed(errs)
+				}
+				continue
+			case a.c == nil:
+			case found == nil:
+				found = a.c
+				cancel()
+			default:
+				a.c.conn.Abort()
+			}
+			running--
+		}
+	}
+	return found
+}
+
+// redial dials one address of a search. It reports each error, and in the end an attempt without one.
+func (s *Space) redial(ctx context.Context, address string, i int, p plan, attempts chan<- attempt) {
+	for pause := firstPause; ; pause = min(2*pause, p.maxPause) {
+		c, err := s.dial(ctx, address, p)
+		if err != nil {
+			attempts <- attempt{i: i, err: err}
+		}
+		if err == nil || p.maxPause == 0 || !sleep(ctx, pause) {
+			attempts <- attempt{i: i, c: c}
+			return
+		}
+	}
+}
+
+// sleep waits, and reports whether ctx has lasted so long.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
