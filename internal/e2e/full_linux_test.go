@@ -16,8 +16,10 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"evensong/client"
 	"evensong/internal/testwait"
@@ -155,7 +157,7 @@ func beyondMemory(t *testing.T, durability string) {
 	if out := v.output(setup.binary, "kv", "add", "n"); strings.TrimSpace(out) != "1" {
 		t.Errorf("data above the default limit: %s", out)
 	}
-	warning := regexp.MustCompile(`may need more memory.*limit=536870912`)
+	warning := regexp.MustCompile(`may need more memory.*"limit":536870912`)
 	testwait.Until(t, func() bool { return warning.MatchString(v.logged()) }, "a warning")
 
 	v.signal(syscall.SIGTERM)
@@ -187,4 +189,36 @@ func beyondMemory(t *testing.T, durability string) {
 		_, size := v.files()
 		return size < 1<<20
 	}, "small files")
+}
+
+// The files shrink after deletes while other updates keep the disk busy.
+func TestRoomAfterDeletes(t *testing.T) {
+	v := newLoneVoter(t)
+	v.restart()
+	s, cache := v.cache()
+	defer s.Close()
+	var work sync.WaitGroup
+	defer work.Wait()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for range 8 {
+		work.Go(func() {
+			for ctx.Err() == nil {
+				s.Counter("n").Add(ctx, 1)
+			}
+		})
+	}
+	var err error
+	for i := range 20 {
+		err = errors.Join(err, cache.Put(ctx, fmt.Sprint(i), strings.Repeat("x", 512<<10)))
+	}
+	for i := range 20 {
+		err = errors.Join(err, cache.Delete(ctx, fmt.Sprint(i)))
+	}
+	for _, size := v.files(); size > 5<<20; _, size = v.files() {
+		if err != nil || ctx.Err() != nil {
+			t.Fatalf("%d bytes on disk; %v", size, err)
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
 }

@@ -194,8 +194,9 @@ func (d *dataDisk) nextClearing() dataWrite {
 
 // shortens reports whether the next change should repeat the entries after the saved snapshot. With such a change, the
 // log can remove all of its segments. Under load the log soon begins another segment anyway, unless space is tight.
+// After deletes, that could take too long.
 func (d *dataDisk) shortens(next *replica.Change) bool {
-	if d.saved.at == 0 || next != nil && (!d.room.tight || next.Whole || next.Snapshot != nil) {
+	if d.saved.at == 0 || next != nil && (!d.room.tight && !d.m.DataShrunk() || next.Whole || next.Snapshot != nil) {
 		return false
 	}
 	r := d.m.Replica()

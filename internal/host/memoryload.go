@@ -47,8 +47,12 @@ func (c *core) openData() (err error) {
 		return nil
 	}
 	c.disk, err = openDataDisk(c.cfg.StateDir, c.cfg.DataOnDisk, c.cfg.folder)
-	if err != nil || c.disk.memory == nil || node.CanLoad(memory, c.disk.memory.Size()) {
+	if err != nil {
 		return err
+	}
+	if c.disk.memory == nil || node.CanLoad(memory, c.disk.memory.Size()) {
+		c.disk.log.FitMemory(memory)
+		return nil
 	}
 	c.disk.log.Close()
 	c.disk, c.needs = nil, node.MemoryFor(c.disk.memory.Size())

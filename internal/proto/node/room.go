@@ -21,6 +21,7 @@ func (m *Machine) ShortenData(now time.Duration, fx *Effects) {
 	m.begin()
 	if !m.data.asked && m.data.fault == serve.NoFault {
 		m.askSnapshot()
+		m.data.changed = true
 	}
 	m.finish(now, fx)
 }

@@ -21,7 +21,11 @@ const (
 type shrinking struct {
 	peak int           // greatest size of the data since the last snapshot
 	due  time.Duration // of the next snapshot; zero: none
+	last bool          // it was the reason for the last snapshot
 }
+
+// DataShrunk reports whether the last snapshot has followed deletes. The disk should then drop the old log at once.
+func (m *Machine) DataShrunk() bool { return m.data.shrink.last }
 
 // shorten asks for a snapshot if the log is long.
 func (m *Machine) shorten() {
@@ -65,7 +69,7 @@ func (m *Machine) advanceShrinking(now time.Duration) {
 		d.shrink.due = now + shrinkTime
 	default:
 		m.askSnapshot()
-		d.changed = true
+		d.changed, d.shrink.last = true, true
 	}
 }
 
