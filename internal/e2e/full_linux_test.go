@@ -169,7 +169,7 @@ func beyondMemory(t *testing.T, durability string) {
 	for _, text := range []string{
 		v.output(setup.binary, "status", "--admin", v.path(".admin")), v.output(setup.binary, "kv", "add", "n"), v.logged(),
 	} {
-		named = needs.FindStringSubmatch(text)
+		named = needs.FindStringSubmatch(strings.Join(strings.Fields(text), " "))
 		if named == nil {
 			t.Fatalf("no word of the memory: %s", text)
 		}
