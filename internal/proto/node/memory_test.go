@@ -5,10 +5,12 @@ package node
 import (
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+	"weak"
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
@@ -208,5 +210,18 @@ func TestShrink(t *testing.T) {
 	c.Pass(time.Minute)
 	if r.Snapshot() != last {
 		t.Error("SHRINK: another snapshot")
+	}
+}
+
+// A daemon lets go of the log that it has started with.
+func TestFirstLogIsFreed(t *testing.T) {
+	c := memoryCluster(t, 1, 0)
+	c.writer()(0, 1, true)
+	memory, _, _ := c.nodes[0].m.replica.Memory()
+	first := weak.Make(memory)
+	c.restartWith(0, func(cfg *Config) { cfg.DataMemory, memory = memory, nil })
+	runtime.GC()
+	if bytes := c.nodes[0].m.DataUsage().Bytes; bytes == 0 || first.Value() != nil {
+		t.Errorf("the data has %d bytes; the first log is in memory: %t", bytes, first.Value() != nil)
 	}
 }
