@@ -35,7 +35,8 @@ const (
 // stop, and the next start removes it. After a later crash, that memory would be too old to vote with.
 //
 //	datadisk_write.go  the goroutine that writes    datadisk_check.go  damage and its repair
-//	datadisk_room.go   the free space               datacopy.go        copies of old data, and their notices
+//	datadisk_room.go   what a full disk changes     datadisk_space.go  the free space and its reserve
+//	datacopy.go        copies of old data, and their notices
 type dataDisk struct {
 	core    *core
 	log     *datalog.Log
@@ -207,7 +208,7 @@ func (d *dataDisk) shortens(next *replica.Change) bool {
 func (d *dataDisk) written(w *dataWrite, err error) {
 	if err != nil {
 		d.room.stuck = isFull(err)
-		d.m.HandleDataTrouble(d.core.now, troubleOf(err), &d.core.fx)
+		d.tell(troubleOf(err))
 		time.AfterFunc(writeAgain, func() { d.inLoop(func() { d.busy = false }) })
 		return
 	}
@@ -221,6 +222,13 @@ func (d *dataDisk) written(w *dataWrite, err error) {
 	}
 	if d.durable {
 		d.m.HandleDataWritten(d.core.now, w.mark, &d.core.fx)
+	}
+}
+
+// tell informs the other daemons why this one does not write, if updates wait for that.
+func (d *dataDisk) tell(t replica.Trouble) {
+	if d.durable {
+		d.m.HandleDataTrouble(d.core.now, t, &d.core.fx)
 	}
 }
 

@@ -5,6 +5,7 @@ package host
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"evensong/internal/admin"
 	"evensong/internal/testwait"
@@ -38,4 +39,17 @@ func TestDiskFilledByOthers(t *testing.T) {
 	k.size.Store(64 << 20)
 	k.await("room", func(s *admin.DataState) bool { return s.Voters[0].Disk == "" })
 	testwait.Until(t, func() bool { return sizeOfFile(k.dir+"/"+reserveFile) == reserveBytes }, "the reserve")
+}
+
+// TestFullDiskInMemory: updates in memory do not wait for a repair that finds no room.
+func TestFullDiskInMemory(t *testing.T) {
+	k, _ := filled(t, "memory", time.Millisecond)
+	k.host.Close()
+	k.run("memory")
+	k.full.Store(true)
+	k.edit("data/log-*", removed)
+	k.logged("cannot write replicated data", 1)
+	k.confirmed()
+	k.full.Store(false)
+	k.logged(wholeLine, 1)
 }

@@ -73,7 +73,7 @@ func (d *dataDisk) write(w *dataWrite) error {
 	slow := time.AfterFunc(slowWrite, func() {
 		d.inLoop(func() {
 			if d.busy && d.turn == w.turn { // else the write has ended
-				d.m.HandleDataTrouble(d.core.now, replica.DiskSlow, &d.core.fx)
+				d.tell(replica.DiskSlow)
 			}
 		})
 	})

@@ -456,14 +456,14 @@ func (h *Host) run(l loop) {
 		}
 		c.history.end(h.err, c.stopped, c.drained)
 		l.release()
-		if c.store != nil {
-			c.store.close()
-		}
 		if c.data != nil {
 			c.data.close()
 		}
 		if c.disk != nil {
 			c.disk.close(h.err == nil && c.stopped, h.quit)
+		}
+		if c.store != nil {
+			c.store.close() // its lock keeps the next daemon away from the last writes
 		}
 		side.Wait()
 		h.releaseProcs()
