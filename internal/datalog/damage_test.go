@@ -136,6 +136,19 @@ func TestEachDamageAfterRestart(t *testing.T) {
 	}
 }
 
+// TestEachDamageAfterRelease: an earlier release can replace the last segment, and repeat the number of the noted record.
+func TestEachDamageAfterRelease(t *testing.T) {
+	d, _ := history(t, true)
+	daemon, noted, _ := parseBounds(d.now[boundsFile].now)
+	name := segment{first: noted.segment}.name()
+	d.put(name, append(d.now[name].now, "torn"...))
+	noted.marker++
+	must(t, (&Log{dir: d, id: daemon}).writeBounds(noted))
+	if _, mem := reopen(t, d); mem.Health != replica.Doubtful {
+		t.Errorf("UNNOTICED: got health %v", mem.Health)
+	}
+}
+
 // TestRepair cuts the power at each step of the write that replaces damaged files.
 func TestRepair(t *testing.T) {
 	good, old := history(t, true)
@@ -181,6 +194,18 @@ func repairs(t *testing.T, d *disk, old *state, base, steps int) bool {
 		t.Fatalf("REPAIR: base %d, %d steps: health %v with %v", base, steps, mem.Health, got)
 	}
 	return enough
+}
+
+// TestRepairOfOlderFiles: the new segment has a number above the bounds, however much of the log is missing.
+func TestRepairOfOlderFiles(t *testing.T) {
+	d, s := history(t, true)
+	files, _ := list(d)
+	d.put(files.segments[len(files.segments)-1].name(), nil)
+	l, _ := reopen(t, d)
+	must(t, l.Write(s.whole(0)))
+	if first := l.segments[0].first; first <= uint64(len(s.log)) {
+		t.Errorf("REPAIR: the log goes on with record %d of %d", first, len(s.log))
+	}
 }
 
 // TestRepairWhileRunning: a whole change needs none of the files.
@@ -296,5 +321,27 @@ func TestOwner(t *testing.T) {
 	}
 	if id, err := Owner(d); id != 0 || err != nil {
 		t.Errorf("without files: got %d, %v", id, err)
+	}
+}
+
+// TestDiscard cuts the power at each step of Discard and the write after it.
+func TestDiscard(t *testing.T) {
+	good, old := history(t, false)
+	r := rand.New(rand.NewPCG(1, 2))
+	for steps := range 40 {
+		for range 20 {
+			d, s := good.clone(r), &state{data: old.data, log: slices.Clone(old.log)}
+			l, _ := reopen(t, d)
+			s.grow(t, l)
+			d.left = steps
+			if l.Discard() == nil && d.left >= 0 && len(d.now) != 1 {
+				t.Fatalf("the files are %v", d.sorted())
+			}
+			err := l.Write(s.whole(historyBase))
+			d.restart(true)
+			if _, mem := reopen(t, d); (err == nil || healthOf(mem) != replica.Damaged) && !stateOf(mem).equal(s) {
+				t.Fatalf("UNNOTICED: %d steps: health %v with %v", steps, healthOf(mem), stateOf(mem))
+			}
+		}
 	}
 }

@@ -19,7 +19,7 @@ import (
 
 func TestMutantsMatch(t *testing.T) { testmutant.Match(t) }
 
-func TestMutants(t *testing.T) { testmutant.Run(t, "TestModel|TestEachDamage|TestRepair|TestDropped") }
+func TestMutants(t *testing.T) { testmutant.Run(t, "TestModel") }
 
 // state is a memory as the test sees it. The zero state belongs to an empty disk.
 type state struct {

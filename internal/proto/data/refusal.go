@@ -30,7 +30,8 @@ func WithoutRoom(update []byte) []byte {
 // explainRefusal changes the answer to the last operation of a client, and returns it.
 func (s *State) explainRefusal(c *client) Answer {
 	k := &c.answers[len(c.answers)-1]
-	if k.refused = true; s.rules >= 2 {
+	k.refused = true
+	if s.rules >= 2 {
 		k.outcome = Full
 	}
 	return c.answer(c.last)

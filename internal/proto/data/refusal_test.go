@@ -52,7 +52,7 @@ func TestRefusal(t *testing.T) {
 		}
 		same := bytes.Equal(bytes.Join(s.Snapshot(), nil), bytes.Join(plain.Snapshot(), nil))
 		if same != (rules == 0) {
-			t.Errorf("rules %d: the state is as after an invalid operation: %v", rules+1, same)
+			t.Errorf("RULES: rules %d: the state is as after an invalid operation: %v", rules+1, same)
 		}
 	}
 }
