@@ -63,11 +63,13 @@ func (f *machineCopy) awaitRoom(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, full, _ = f.logState(); !full {
+	_, full, _ = f.logState()
+	if !full {
 		return nil
 	}
 	err = fullError(fmt.Sprintf("the log has %d MiB of operations, because no program could write a snapshot", maxLog>>20))
-	if last = f.trouble.Load(); last != nil {
+	last = f.trouble.Load()
+	if last != nil {
 		return fmt.Errorf("%w: %w", err, last.err)
 	}
 	return err
@@ -100,8 +102,9 @@ func (f *machineCopy) fits(s *snapshot) error {
 	if s.info.Bytes+f.replay.base.Bytes+f.replay.claimed <= data.SpaceBytes {
 		return nil
 	}
-	return fullError(fmt.Sprintf("a snapshot of %d MiB does not fit beside the last one and the log, in the %d MiB of a space; "+
-		"make the state smaller, or divide it among spaces", s.info.Bytes>>20, data.SpaceBytes>>20))
+	return fullError(fmt.Sprintf("a snapshot of %d MiB does not fit beside the last one and the log, "+
+		"in the %d MiB of a space; make the state smaller, or divide it among spaces",
+		s.info.Bytes>>20, data.SpaceBytes>>20))
 }
 
 // dropPieces returns the write that removes the pieces of invalid snapshots before a position. Only the writer of the

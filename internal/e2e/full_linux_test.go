@@ -51,7 +51,8 @@ func (v loneVoter) restart(env ...string) {
 // output runs a program as a client and operator of the daemon.
 func (v loneVoter) output(program string, args ...string) string {
 	cmd := exec.CommandContext(v.t.Context(), program, args...)
-	cmd.Env = append(os.Environ(), "EVENSONG_SERVER=unix:"+v.socket(), "PYTHONPATH=../../clients/python", "PYTHONDONTWRITEBYTECODE=1")
+	cmd.Env = append(os.Environ(), "EVENSONG_SERVER=unix:"+v.socket(),
+		"PYTHONPATH=../../clients/python", "PYTHONDONTWRITEBYTECODE=1")
 	out, _ := cmd.CombinedOutput()
 	return string(out)
 }

@@ -61,6 +61,8 @@ func (m *dataMemory) warn(c *core, u serve.Usage) {
 		return
 	}
 	m.warned = true
-	c.note(slog.LevelWarn, "the replicated data may need more memory than is available; delete entries, lower DataLimit, or give the daemon more memory",
-		slog.Int("bytes", u.Bytes), slog.Int("limit", u.Limit), slog.Int64("memory", memory.Bytes), slog.String("reason", memory.By))
+	c.note(slog.LevelWarn, "the replicated data may need more memory than is available; "+
+		"delete entries, lower DataLimit, or give the daemon more memory",
+		slog.Int("bytes", u.Bytes), slog.Int("limit", u.Limit),
+		slog.Int64("memory", memory.Bytes), slog.String("reason", memory.By))
 }

@@ -16,7 +16,8 @@ func TestLimitInForce(t *testing.T) {
 	for _, l := range limits {
 		s := New(1000)
 		s.Apply(l.Append(nil))
-		if got := s.LimitInForce(); got != l || s.limit > l.Bytes || l.Voter != 0 && (l.Bytes < 1<<20 || l.Bytes > DefaultBytes) {
+		got := s.LimitInForce()
+		if got != l || s.limit > l.Bytes || l.Voter != 0 && (l.Bytes < 1<<20 || l.Bytes > DefaultBytes) {
 			t.Fatalf("%+v is %+v, with %d bytes", l, got, s.limit)
 		}
 	}

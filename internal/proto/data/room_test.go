@@ -62,7 +62,8 @@ func TestReserve(t *testing.T) {
 				s, c := filled(rules, limits[0], limits[1])
 				got := c.transact(nil, x.writes...).Answer.Outcome
 				if got != want || s.CheckInvariants() != nil {
-					t.Errorf("RESERVE: %s, rules %d, limits %d: %v, want %v; %v", x.name, rules, limits, got, want, s.CheckInvariants())
+					t.Errorf("RESERVE: %s, rules %d, limits %d: %v, want %v; %v",
+						x.name, rules, limits, got, want, s.CheckInvariants())
 				}
 			}
 		}

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"errors"
 	"hash/fnv"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/serve"
 )
 
 // The replica of a daemon reads all messages that the order delivers. Its own messages are ordered like those of
@@ -140,6 +142,9 @@ func (m *Machine) RecoverData(now time.Duration, from string, fx *Effects) error
 }
 
 func (m *Machine) operate(now time.Duration, do func() error, fx *Effects) error {
+	if m.data.fault == serve.FaultMemory {
+		return errors.New(m.faultText())
+	}
 	m.begin()
 	err := do()
 	m.sendReplica()

@@ -175,7 +175,7 @@ func TestDataOutgrowsDaemon(t *testing.T) {
 		t.Error("MEMORY: the state stays in memory")
 	}
 	if s := c.nodes[1].m.DataStatus(); !s.Commits || x.closed || c.nodes[0].m.conf.ID == ring {
-		t.Errorf("MEMORY: the small voter: %+v; the client is closed: %t; the ring is %v", s, x.closed, c.nodes[0].m.conf.ID)
+		t.Errorf("MEMORY: the small voter: %+v; the client is closed: %t; the ring was %v", s, x.closed, ring)
 	}
 }
 
@@ -185,6 +185,10 @@ func TestUnloadedDataStays(t *testing.T) {
 	c.writer()(0, 1, true)
 	c.restartWith(2, func(cfg *Config) { cfg.Memory, cfg.DataNeeds = 100<<20, 700<<20 })
 	c.wantNoData(2, "needs 700 MiB of memory, and this daemon has 100 MiB")
+	err := c.nodes[2].m.RecoverData(c.Now, "", &c.nodes[2].fx)
+	if err == nil || !strings.Contains(err.Error(), "needs 700 MiB") {
+		t.Errorf("recover: %v", err)
+	}
 	for _, i := range []int{1, 0} {
 		c.restartWith(i, func(*Config) {})
 		if s := c.nodes[0].m.DataStatus(); s.Commits || !strings.Contains(s.Text, "needs more memory") {

@@ -74,7 +74,11 @@ func (l *limiting) wanted(now data.Limit, bytes int) data.Limit {
 		return data.Setting(l.setting)
 	case own.Bytes == 0:
 	case own.Bytes < now.Bytes:
-		if isDefault && bytes <= own.Bytes+data.ReserveBytes || l.open && now.Bytes == data.DefaultBytes && bytes <= own.Bytes {
+		// Data that was full under an equal default can exceed this one by the reserve.
+		if isDefault && bytes <= own.Bytes+data.ReserveBytes {
+			return own
+		}
+		if l.open && now.Bytes == data.DefaultBytes && bytes <= own.Bytes {
 			return own
 		}
 	case own.Bytes > now.Bytes:
