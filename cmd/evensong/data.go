@@ -28,7 +28,7 @@ func newDataCommand() *cobra.Command {
 		Args: knownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(dataExport(), dataImport(), dataSpaces(), dataDropped(), dataVoters(), dataRecover())
+	cmd.AddCommand(dataExport(), dataImport(), dataSpaces(), dataDropped(), dataVoters(), dataRecover(), dataAcknowledge(), dataUpgrade())
 	return cmd
 }
 

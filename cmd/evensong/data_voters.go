@@ -52,6 +52,67 @@ Exit status: 0 success, 1 failure, or nothing to recover, 2 nothing changed with
 	return cmd
 }
 
+// dataAcknowledge is "evensong data acknowledge".
+func dataAcknowledge() *cobra.Command {
+	f := &adminFlags{}
+	cmd := &cobra.Command{
+		Use:   "acknowledge",
+		Short: "End the warnings of a daemon about lost updates",
+		Long: `End the warnings of a daemon about lost updates, in its log, in "evensong status", "evensong doctor" and its metrics.
+
+The daemon has kept the old data in its state directory. First save the updates that you need: "evensong help keep-data" says how.
+The command deletes nothing, but the daemon keeps only the last three acknowledged copies.
+
+` + reachHelp + `
+
+Exit status: 0 success, 1 failure, 2 wrong usage, 5 refused by the daemon.`,
+		Example: "  evensong data acknowledge\n  evensong data acknowledge --admin c",
+		Args:    arguments(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			ctx, err := f.ready(cmd)
+			if err != nil {
+				return err
+			}
+			return data.Command(ctx, f.reach, (*admin.Client).AcknowledgeData, cmd.OutOrStdout())
+		},
+	}
+	f.bind(cmd)
+	return cmd
+}
+
+// dataUpgrade is "evensong data upgrade".
+func dataUpgrade() *cobra.Command {
+	f := &adminFlags{}
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "upgrade",
+		Short: "Let older replicated data follow the newest rules",
+		Long: `Let replicated data of an older release follow the newest rules. "evensong help upgrade" says what they bring.
+
+All voters must be connected, and all connected daemons must run this release. Afterwards you cannot go back to the older release.
+Programs need no change.
+
+` + reachHelp + `
+
+Exit status: 0 success, 1 failure, 2 nothing changed without --yes, or wrong usage, 5 refused by the daemon.`,
+		Example: "  evensong data upgrade --yes",
+		Args:    arguments(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			ctx, err := f.ready(cmd)
+			if err != nil {
+				return err
+			}
+			if !yes {
+				return usage(errors.New("nothing is changed: afterwards, older releases cannot use the data. To upgrade it, add --yes"))
+			}
+			return data.Command(ctx, f.reach, (*admin.Client).UpgradeData, cmd.OutOrStdout())
+		},
+	}
+	f.bind(cmd)
+	cmd.Flags().BoolVar(&yes, "yes", false, "upgrade the data, although older releases cannot use it afterwards")
+	return cmd
+}
+
 // dataVoters is "evensong data voters".
 func dataVoters() *cobra.Command {
 	f := &adminFlags{}

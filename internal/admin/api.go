@@ -135,6 +135,20 @@ type DataState struct {
 	// Disk says why this daemon cannot write the data. Empty: it can.
 	Disk string `json:"disk,omitempty"`
 
+	// Damage says what is wrong with the files of this daemon. Empty: nothing, or the daemon has a whole copy again.
+	Damage string `json:"damage,omitempty"`
+	// Repairs counts how often this daemon has replaced damaged files.
+	Repairs uint64 `json:"repairs"`
+	// Notices are the losses at this daemon that no operator has acknowledged.
+	Notices []DataNotice `json:"notices,omitempty"`
+	// Unacknowledged names the connected daemons that have notices.
+	Unacknowledged []string `json:"unacknowledged,omitempty"`
+	// Checks says that the daemons compare their logs, and distrust damaged disks. All members must support that.
+	Checks bool `json:"checks"`
+	// Rules is the version of the rules that the data follows; zero: there is no data. The first release with replicated
+	// data knows only version 1.
+	Rules uint64 `json:"rules"`
+
 	Bytes     int      `json:"bytes"`      // of all data, with 64 for each entry and more for names
 	Limit     int      `json:"limit"`      // of Bytes; further updates are refused
 	Copies    int      `json:"copies"`     // of maps and counters, at clients of this daemon
@@ -142,6 +156,13 @@ type DataState struct {
 	DiskBytes int64    `json:"disk_bytes"` // files of this daemon
 	Writes    uint64   `json:"writes"`     // to disk; a write can have many updates
 	WriteTime Duration `json:"write_time"` // that they took together
+}
+
+// DataNotice reports that a daemon has given up updates that may have been acknowledged.
+type DataNotice struct {
+	Time time.Time `json:"time"`
+	Path string    `json:"path"` // where the daemon keeps them
+	Text string    `json:"text"`
 }
 
 // DataVoter is a daemon that votes on replicated data.
@@ -158,6 +179,8 @@ type DataCopy struct {
 	Began   time.Time `json:"began,omitzero"` // when the data began; zero: the daemon has none
 	Updates uint64    `json:"updates"`        // with changes of the voters
 	Newest  bool      `json:"newest"`         // no connected daemon has a newer copy
+	// Health is "doubtful" if the log has lost its end, and "damaged" after other damage. Empty: it is sound.
+	Health string `json:"health,omitempty"`
 }
 
 // VoterChange adds or removes a voter. Exactly one field is set.

@@ -229,6 +229,16 @@ func (c *Client) RecoverData(ctx context.Context, r Recovery) (d Done, err error
 	return d, c.call(ctx, http.MethodPost, "/v1/recover", r, &d)
 }
 
+// UpgradeData lets the replicated data follow the newest rules.
+func (c *Client) UpgradeData(ctx context.Context) (d Done, err error) {
+	return d, c.call(ctx, http.MethodPost, "/v1/upgrade", nil, &d)
+}
+
+// AcknowledgeData ends the notices of the daemon about lost updates.
+func (c *Client) AcknowledgeData(ctx context.Context) (d Done, err error) {
+	return d, c.call(ctx, http.MethodPost, "/v1/acknowledge", nil, &d)
+}
+
 // Drain begins an orderly stop.
 func (c *Client) Drain(ctx context.Context, d Drain) (done Done, err error) {
 	return done, c.call(ctx, http.MethodPost, "/v1/drain", d, &done)

@@ -70,6 +70,8 @@ func (f *fake) ChangeVoters(_ context.Context, v VoterChange) (Done, error) {
 func (f *fake) RecoverData(_ context.Context, r Recovery) (Done, error) {
 	return Done{}, f.note("recover %+v", r)
 }
+func (f *fake) UpgradeData(context.Context) (Done, error)     { return Done{}, f.note("upgrade") }
+func (f *fake) AcknowledgeData(context.Context) (Done, error) { return Done{}, f.note("acknowledge") }
 func (f *fake) Data(_ context.Context, r DataRequest) (DataAnswer, error) {
 	what := fmt.Sprintf("%s %s/%s/%s %s", r.Do, r.Space, r.Map, r.Key, r.Value)
 	if r.Version != nil {

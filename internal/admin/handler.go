@@ -127,6 +127,12 @@ func (s *Server) addCommands(mux *http.ServeMux) {
 	})
 	s.command(mux, "/v1/voters", overTCP, s.postVoters)
 	s.command(mux, "/v1/recover", overTCP, s.postRecover)
+	s.command(mux, "/v1/upgrade", overTCP, func(ctx context.Context, _ *http.Request, _ *command) (any, error) {
+		return s.daemon.UpgradeData(ctx)
+	})
+	s.command(mux, "/v1/acknowledge", overTCP, func(ctx context.Context, _ *http.Request, _ *command) (any, error) {
+		return s.daemon.AcknowledgeData(ctx)
+	})
 }
 
 // postClose closes one session.

@@ -213,6 +213,8 @@ func TestRequests(t *testing.T) {
 		{"POST", "/v1/voters", ``, 400, CodeInvalid},
 		{"POST", "/v1/recover", `{"empty": true}`, 200, ""},
 		{"POST", "/v1/recover", `{"empty": true, "from": "a"}`, 400, CodeInvalid},
+		{"POST", "/v1/upgrade", ``, 200, ""},
+		{"POST", "/v1/acknowledge", ``, 200, ""},
 		{"POST", "/v1/recover", ``, 400, CodeInvalid},
 		{"POST", "/v1/drain", `{"deadline_seconds": 1e300}`, 400, CodeInvalid},
 		{"POST", "/v1/set", `{"log_level": "` + strings.Repeat("x", maxRequestBytes) + `"}`, 413, CodeTooLarge},

@@ -168,6 +168,12 @@ var metrics = []metric{
 		}
 		return 0
 	})},
+	{"evensong_data_notices", "Losses of updates at this daemon that no operator has acknowledged.", gauge, "",
+		ofData(func(d *DataState) int { return len(d.Notices) })},
+	{"evensong_data_damaged", "1 while the files of replicated data are damaged or doubtful.", gauge, "",
+		ofData(func(d *DataState) int { return min(len(d.Damage), 1) })},
+	{"evensong_data_repairs_total", "Replacements of damaged files by a whole copy.", counter, "",
+		ofData(func(d *DataState) uint64 { return d.Repairs })},
 	{"evensong_data_updates_total", "Updates of replicated data that have taken effect.", counter, "", ofData(func(d *DataState) uint64 { return d.Updates })},
 	{"evensong_data_bytes", "Size of the replicated data.", gauge, "", ofData(func(d *DataState) int { return d.Bytes })},
 	{"evensong_data_bytes_max", "Limit of that size, in the whole cluster.", gauge, "", ofData(func(d *DataState) int { return d.Limit })},

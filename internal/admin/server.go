@@ -56,6 +56,10 @@ type Daemon interface {
 	// end of the change, and report its progress.
 	ChangeVoters(ctx context.Context, v VoterChange) (Done, error)
 	RecoverData(ctx context.Context, r Recovery) (Done, error)
+	// UpgradeData lets the replicated data of the cluster follow the newest rules.
+	UpgradeData(ctx context.Context) (Done, error)
+	// AcknowledgeData ends the notices of this daemon about lost updates.
+	AcknowledgeData(ctx context.Context) (Done, error)
 	// Data reads or changes replicated data. The caller has checked the right to do so.
 	Data(ctx context.Context, r DataRequest) (DataAnswer, error)
 }

@@ -7,10 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"evensong/internal/admin"
 	"evensong/internal/host"
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 )
@@ -30,7 +32,8 @@ func (c *Control) ChangeVoters(ctx context.Context, v admin.VoterChange) (admin.
 	}
 	over, err := c.agree(ctx, name, func(m *node.Machine, now time.Duration, fx *host.Effects) error {
 		return change(m, now, name, fx)
-	}, func(r *replica.Machine) bool {
+	}, func(m *node.Machine) bool {
+		r := m.Replica()
 		votes := slices.ContainsFunc(r.VoterStates(), func(s replica.VoterState) bool { return s.Name == name })
 		return votes == (v.Add != "") && r.Agreed()
 	})
@@ -44,7 +47,7 @@ func (c *Control) ChangeVoters(ctx context.Context, v admin.VoterChange) (admin.
 func (c *Control) RecoverData(ctx context.Context, r admin.Recovery) (admin.Done, error) {
 	over, err := c.agree(ctx, r.From, func(m *node.Machine, now time.Duration, fx *host.Effects) error {
 		return m.RecoverData(now, r.From, fx)
-	}, func(r *replica.Machine) bool { return r.State() == replica.StateStarted })
+	}, func(m *node.Machine) bool { return m.Replica().State() == replica.StateStarted })
 	done := "recovered: the daemons accept updates again, and the data is empty"
 	if r.From != "" {
 		done = "recovered: the daemons accept updates again, with the data of " + r.From
@@ -55,9 +58,42 @@ func (c *Control) RecoverData(ctx context.Context, r admin.Recovery) (admin.Done
 	return admin.Done{Text: done}, err
 }
 
+// UpgradeData implements admin.Daemon.
+func (c *Control) UpgradeData(ctx context.Context) (admin.Done, error) {
+	over, err := c.agree(ctx, "", (*node.Machine).UpgradeData, func(m *node.Machine) bool { return m.DataRules() >= data.Rules })
+	if err == nil && !over {
+		err = &admin.Error{Code: admin.CodeUnavailable, Text: "the daemons have not agreed on the new rules yet", Next: "run: evensong status"}
+	}
+	return admin.Done{Text: fmt.Sprintf("the data follows rules %d", data.Rules)}, err
+}
+
+// AcknowledgeData implements admin.Daemon.
+func (c *Control) AcknowledgeData(ctx context.Context) (admin.Done, error) {
+	notices, err := c.host.AcknowledgeData()
+	if err != nil {
+		return admin.Done{}, err
+	}
+	var lines, others []string
+	for _, n := range notices {
+		lines = append(lines, "acknowledged: "+n.Text+". The files stay in "+n.Path)
+	}
+	err = c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
+		m.HandleDataNotice(now, len(c.host.DataNotices()) > 0, fx)
+		others = m.Replica().Noticed()
+	})
+	switch {
+	case len(notices) > 0:
+		return admin.Done{Text: strings.Join(lines, "\n")}, nil
+	case len(others) > 0:
+		return admin.Done{}, &admin.Error{Code: admin.CodeConflict, Text: "this daemon has nothing to acknowledge",
+			Next: "run the command on the host of " + strings.Join(others, ", ")}
+	}
+	return admin.Done{Text: "there is nothing to acknowledge"}, err
+}
+
 // agree requests a change for a daemon. It waits until the change has taken effect, or for agreeTime. If the replica
 // refuses only because the daemons are agreeing on another change, agree tries again.
-func (c *Control) agree(ctx context.Context, daemon string, wish func(*node.Machine, time.Duration, *host.Effects) error, done func(*replica.Machine) bool) (over bool, err error) {
+func (c *Control) agree(ctx context.Context, daemon string, wish func(*node.Machine, time.Duration, *host.Effects) error, done func(*node.Machine) bool) (over bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, agreeTime)
 	defer cancel()
 	made := false
@@ -69,7 +105,7 @@ func (c *Control) agree(ctx context.Context, daemon string, wish func(*node.Mach
 				made = refused == nil
 				return
 			}
-			over = done(m.Replica())
+			over = done(m)
 		})
 		again := errors.Is(refused, replica.ErrChanging) || errors.Is(refused, replica.ErrComparing)
 		switch {

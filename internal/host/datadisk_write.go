@@ -139,8 +139,15 @@ func (d *dataDisk) keepLosses(w *dataWrite) error {
 	path, fresh, err := d.core.store.copies.keep(kind, time.Now())
 	if fresh {
 		d.say(slog.LevelWarn, noticeLine, kind.notice(path).attrs()...)
+		d.core.mail.post(d.tellNotices)
 	}
 	return err
+}
+
+// tellNotices lets the other daemons know whether this one has open notices. It belongs to the loop.
+func (d *dataDisk) tellNotices() {
+	d.m.HandleDataNotice(d.core.now, len(d.core.store.copies.list()) > 0, &d.core.fx)
+	d.core.perform()
 }
 
 // troubleOf returns what the other daemons learn of an error.

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
+	"evensong/internal/proto/replica"
 )
 
 // DataState returns the state of the replicated data of m. It must be called in the loop.
@@ -21,12 +23,23 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	if s.Disk || !s.Commits && h.core.cfg.DataOnDisk {
 		out.Durability = "disk"
 	}
+	out.Damage, out.Repairs, out.Unacknowledged = h.DataDamage(), h.stats.DataRepairs.Load(), r.Noticed()
+	for _, n := range h.DataNotices() {
+		out.Notices = append(out.Notices, admin.DataNotice{Time: n.Time, Path: n.Path, Text: n.Text})
+	}
+	out.Rules = m.DataRules()
+	if conf := m.Configuration(); conf != nil {
+		out.Checks = conf.Features.Has(evs.FeatureDataChecks)
+	}
 	for _, v := range r.VoterStates() {
 		out.Voters = append(out.Voters, admin.DataVoter(v))
 	}
 	if undecided, _ := r.Undecided(); undecided {
 		for _, c := range r.Copies() {
 			copied := admin.DataCopy{Name: c.Name, Updates: c.Updates, Newest: c.Newest}
+			if c.Health != replica.Sound {
+				copied.Health = c.Health.String()
+			}
 			if c.Data != 0 {
 				copied.Began = time.UnixMicro(int64(c.Data)).UTC()
 			}

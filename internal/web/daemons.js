@@ -103,6 +103,8 @@ function facts(own) {
   const items = [];
   if (own.primary !== "unclaimed") items.push(["Primary component", own.primary]);
   items.push(["Replicated data", own.data.commits ? "accepts updates" : own.data.reason || "no updates"]);
+  if (own.data.damage) items.push(["Damaged data", own.data.damage]);
+  if (own.data.unacknowledged) items.push(["Updates may be lost", `see the status of ${own.data.unacknowledged.join(", ")}`]);
   fill($("facts"), items, ([name]) => name, ([name]) => {
     const e = make("div");
     say(make("dt", "", e), name);

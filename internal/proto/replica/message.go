@@ -32,6 +32,7 @@ const Op = 65
 //	copy    ring · from 8 · to · per entry: length 4, kind 1, bytes
 //	tick    ring · clock 8                    asks for a lease
 //	find    ring · id 8                       asks which entries a read must see
+//	notice  ring · open 1
 //	voters  count 1 · per voter: id 8 · name           names, donor, to, from of recover: length 1, bytes
 //
 // An entry of the log is the kind and what follows it, without the ring: of updates the bytes, of lists since and
@@ -55,6 +56,7 @@ const (
 	kindFind                     // the sender wants to know which entries a read must see: see find.go
 	kindPrimary                  // an entry only: the first one of a primary
 	kindCheckedState             // a state with the facts for comparing logs
+	kindNotice                   // the sender has given up updates, or an operator has acknowledged that: see notice.go
 	kinds
 )
 
@@ -67,6 +69,7 @@ type message struct {
 	trouble Trouble       // hold
 	through uint64        // hold
 	at      time.Duration // tick: when it was sent, on the clock of its sender
+	open    bool          // notice
 	find    uint64        // find: its id
 	from    uint64        // want, copy, snapshot: its position
 	to      string        // want: the donor; copy, snapshot: the receiver; recover: the daemon with the log to continue
@@ -239,6 +242,8 @@ func parse(b []byte) (m message, err error) {
 		}
 	case kindTick:
 		m.at = time.Duration(r.Uint64())
+	case kindNotice:
+		m.open = r.Byte() == 1
 	case kindFind:
 		m.find = r.Uint64()
 	case kindHold:

@@ -34,6 +34,7 @@ type attempt struct {
 	holders  []holder
 	troubled []troubled
 	shorts   []string      // daemons that are short of room
+	noticed  []string      // see Noticed
 	covered  uint64        // position up to which a majority of the voters has the log
 	claimed  uint64        // the list of voters in which this daemon has asked for its seat; see claim
 	quiet    time.Duration // no update commits before: an absent daemon may have a lease

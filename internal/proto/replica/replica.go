@@ -16,6 +16,7 @@
 //	trouble.go  disks that cannot write    voters.go   which daemons count
 //	health.go   disks that have lost data  snapshot.go what takes the place of old entries
 //	recover.go  what an operator does when a majority of the voters is lost
+//	notice.go   losses that an operator must acknowledge
 //	find.go     reads of the newest state
 //	lease.go    reads of the newest state without a message between daemons
 package replica
@@ -62,6 +63,7 @@ type Machine struct {
 	now       time.Duration // of the last input that has a time
 	trouble   Trouble       // with the disk here
 	short     bool          // of room there
+	notice    bool          // see HandleNotice
 }
 
 // Send is an ordered message that the replica wants to send.
@@ -141,6 +143,9 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 	if m.short {
 		m.tellRoom(fx)
 	}
+	if m.notice {
+		m.tellNotice(fx)
+	}
 }
 
 // HandleSignal ends the configuration: other daemons may lack what follows.
@@ -191,6 +196,8 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 		m.takeCopy(&p, fx)
 	case kindSnapshot:
 		m.takeSnapshot(&p, fx)
+	case kindNotice:
+		m.takeNotice(from, p.open)
 	case kindFind:
 		m.takeFind(from, p.find, fx)
 	case kindUpdate, kindList, kindBegin, kindPrimary, kindTick, kinds:

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"evensong/internal/admin"
 	"evensong/internal/tools/monitor"
@@ -67,13 +68,17 @@ func writeCopies(w io.Writer, d *admin.DataState) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "DAEMON\tUPDATES\tDATA BEGAN\tCOPY")
 	for _, c := range d.Choices {
-		switch {
-		case c.Began.IsZero():
-			fmt.Fprintf(tw, "%s\t-\t-\tnone\n", c.Name)
-		case c.Newest:
-			fmt.Fprintf(tw, "%s\t%d\t%s\tnewest\n", c.Name, c.Updates, c.Began.Format("2006-01-02 15:04:05"))
-		default:
-			fmt.Fprintf(tw, "%s\t%d\t%s\tolder\n", c.Name, c.Updates, c.Began.Format("2006-01-02 15:04:05"))
+		age, health := "older", ""
+		if c.Newest {
+			age = "newest"
+		}
+		if c.Health != "" {
+			health = ", " + c.Health
+		}
+		if c.Began.IsZero() {
+			fmt.Fprintf(tw, "%s\t-\t-\tnone%s\n", c.Name, health)
+		} else {
+			fmt.Fprintf(tw, "%s\t%d\t%s\t%s%s\n", c.Name, c.Updates, c.Began.Format(time.DateTime), age, health)
 		}
 	}
 	fmt.Fprintln(tw)
@@ -104,6 +109,10 @@ func losses(d *admin.DataState, r *admin.Recovery) (string, error) {
 		return "", fmt.Errorf("%s is not connected", r.From)
 	case d.Choices[i].Began.IsZero():
 		return "", fmt.Errorf("%s has no copy of the data", r.From)
+	case d.Choices[i].Health == "damaged":
+		return fmt.Sprintf("the copy of %s is damaged: all updates after the damage would be lost.", r.From), nil
+	case d.Choices[i].Newest && slices.ContainsFunc(d.Choices, func(c admin.DataCopy) bool { return c.Health != "" }):
+		return "updates that only absent daemons have, or that a disk has lost, would be lost.", nil
 	case d.Choices[i].Newest:
 		return "updates that only absent daemons have would be lost.", nil
 	}

@@ -60,8 +60,13 @@ func Voters(ctx context.Context, r monitor.Reach, o monitor.Output, w io.Writer)
 
 // ChangeVoters adds or removes a voter.
 func ChangeVoters(ctx context.Context, r monitor.Reach, v admin.VoterChange, w io.Writer) error {
+	return Command(ctx, r, func(c *admin.Client, ctx context.Context) (admin.Done, error) { return c.ChangeVoters(ctx, v) }, w)
+}
+
+// Command sends a command to a daemon, and prints its answer.
+func Command(ctx context.Context, r monitor.Reach, do func(*admin.Client, context.Context) (admin.Done, error), w io.Writer) error {
 	return ask(ctx, &r, func(ctx context.Context, c *admin.Client) error {
-		done, err := c.ChangeVoters(ctx, v)
+		done, err := do(c, ctx)
 		if err == nil {
 			_, err = fmt.Fprintln(w, done.Text)
 		}

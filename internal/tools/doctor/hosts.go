@@ -55,6 +55,7 @@ func JudgeHosts(daemons []Daemon, now time.Time) (out []Finding) {
 				"the file does not list daemon %s, which wants to join", m.Name)
 		}
 		judgeBuffer(&s.Host, find)
+		judgeData(&s.Data, find)
 		if t := s.TLS; t != nil && !t.Expires.IsZero() && t.Expires.Sub(now) < certificateTime {
 			find("replace the certificate, and run: evensong monitor reload",
 				"the certificate %q ends on %s", t.Certificate, t.Expires.Format(time.DateOnly))
@@ -69,6 +70,19 @@ func JudgeHosts(daemons []Daemon, now time.Time) (out []Finding) {
 		out = append(out, Finding{"all", text, "upgrade one daemon after the other: evensong help upgrade"})
 	}
 	return out
+}
+
+// judgeData reports damaged files and lost updates of replicated data.
+func judgeData(d *admin.DataState, find func(next, format string, args ...any)) {
+	for _, n := range d.Notices {
+		find("save what you need (evensong help keep-data), then run on that host: evensong data acknowledge",
+			"%s; kept in %s", n.Text, n.Path)
+	}
+	if d.Damage != "" {
+		find(cmp.Or(d.Reason, "wait until the daemon has copied the data"), "%s", d.Damage)
+	} else if d.Repairs > 0 {
+		find("check the disk of the state directory", "the daemon has replaced damaged files of replicated data")
+	}
 }
 
 // judgeFiles finds the files that differ from the others. If two daemons see a difference, the one that differs from

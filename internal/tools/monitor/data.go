@@ -5,6 +5,7 @@ package monitor
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"evensong/internal/admin"
 )
@@ -46,5 +47,45 @@ func dataText(d *admin.DataState) string {
 	if d.Disk != "" {
 		text += "; " + d.Disk
 	}
+	if warning := dataWarning(d); warning != "" {
+		text += "; " + warning
+	}
 	return text
+}
+
+// dataWarning says in a few words that data is damaged or lost; empty: it is not.
+func dataWarning(d *admin.DataState) string {
+	var parts []string
+	if len(d.Unacknowledged) > 0 {
+		parts = append(parts, "UPDATES MAY BE LOST: see the status of "+strings.Join(d.Unacknowledged, " "))
+	}
+	if d.Damage != "" {
+		parts = append(parts, "this daemon waits for a whole copy of the data")
+	}
+	return strings.Join(parts, "; ")
+}
+
+// dataRows returns labels and texts of the lines after that of the data.
+func dataRows(d *admin.DataState) (rows [][2]string) {
+	if d.Damage != "" {
+		rows = append(rows, [2]string{"damage", d.Damage})
+	}
+	for _, n := range d.Notices {
+		rows = append(rows, [2]string{"loss", fmt.Sprintf("%s: %s; kept in %s", n.Time.Format(time.DateTime), n.Text, n.Path)})
+	}
+	if len(d.Notices) > 0 {
+		rows = append(rows, [2]string{"", "save what you need (evensong help keep-data), then run on that host: evensong data acknowledge"})
+	}
+	switch {
+	case d.Rules == 1 && d.Checks:
+		rows = append(rows, [2]string{"data rules", "1: you can go back to the previous release. For the newer rules: evensong data upgrade"})
+	case d.Rules == 1:
+		rows = append(rows, [2]string{"data rules", "1: you can go back to the previous release"})
+	case d.Rules > 1:
+		rows = append(rows, [2]string{"data rules", fmt.Sprintf("%d: you cannot go back to a release that knows only rules 1", d.Rules)})
+	}
+	if d.Rules > 0 && !d.Checks {
+		rows = append(rows, [2]string{"", "beside a daemon of an older release, the daemons do not compare their logs, and trust a log that has lost its end"})
+	}
+	return rows
 }

@@ -276,6 +276,9 @@ func remark(s *admin.Status, now time.Time) string {
 	if s.Data.Disk != "" {
 		parts = append(parts, s.Data.Disk)
 	}
+	if warning := dataWarning(&s.Data); warning != "" {
+		parts = append(parts, warning)
+	}
 	if p := s.Partition; p != nil {
 		parts = append(parts, fmt.Sprintf("partitioned, component %d for %v", p.Component, p.Remaining))
 	}
@@ -406,6 +409,9 @@ func writeMembership(row rowFunc, s *admin.Status) {
 	row("members", "%s", names(s.Members))
 	if text := dataText(&s.Data); text != "" {
 		row("data", "%s", text)
+	}
+	for _, r := range dataRows(&s.Data) {
+		row(r[0], "%s", r[1])
 	}
 	if used := usedFeatures(s.Features); used != "" {
 		row("features", "%s", used)

@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
+)
+
+// HandleDataNotice reports whether the daemon has given up updates, and no operator has acknowledged that.
+func (m *Machine) HandleDataNotice(now time.Duration, open bool, fx *Effects) {
+	m.begin()
+	m.replica.HandleNotice(open, &m.rfx)
+	m.finish(now, fx)
+}
+
+// DataRules returns the version of the rules that the data follows; zero: there is no data.
+func (m *Machine) DataRules() uint64 { return m.data.progress.Rules }
+
+// UpgradeData proposes that the data follows the newest rules. Daemons of older releases cannot apply it afterwards.
+// So all voters must be connected, and all members must know these rules.
+func (m *Machine) UpgradeData(now time.Duration, fx *Effects) error {
+	if s := m.dataStatus(); !s.Commits {
+		return errors.New("updates are waiting: " + s.Text)
+	}
+	if !m.conf.Features.Has(evs.FeatureDataChecks) {
+		return errors.New(`a connected daemon runs an older release; upgrade all daemons first. "evensong status" names them`)
+	}
+	if absent := m.replica.Absent(); len(absent) > 0 {
+		return fmt.Errorf("start %s first: an absent voter may run an older release", strings.Join(absent, ", "))
+	}
+	if m.DataRules() < data.Rules {
+		m.Update(now, data.AppendRules(nil, data.Rules), fx)
+	}
+	return nil
+}
