@@ -14,24 +14,33 @@ import (
 	"evensong/internal/testrelease"
 )
 
-// releasedSurface is what surface lists for the source of the release.
-const releasedSurface = "testdata/2c9308f.txt"
+// releasedSurfaces has, for each release, the file with what surface lists for its source.
+var releasedSurfaces = map[string]string{
+	testrelease.First: "testdata/2c9308f.txt", testrelease.WithData: "testdata/9a6e7e61.txt",
+}
 
 var record = flag.Bool("record", false, "list the surface of the release anew, from its source")
 
-// TestReleasedSurface: everything that users can rely on in the release 2c9308f is still there, and means the same.
+// TestReleasedSurface: everything that users can rely on in a release is still there, and means the same.
 //
 //	go test -v -run TestReleasedSurface ./cmd/evensong                   # also lists what is new
 //	go test -v -run TestReleasedSurface ./cmd/evensong -record           # with a list made from the release's source
 func TestReleasedSurface(t *testing.T) {
+	today := surface(t, "../..")
+	for commit, file := range releasedSurfaces {
+		t.Run(commit[:7], func(t *testing.T) { checkReleasedSurface(t, commit, file, today) })
+	}
+}
+
+func checkReleasedSurface(t *testing.T, commit, releasedSurface string, today []string) {
 	if *record {
-		recordReleasedSurface(t)
+		recordReleasedSurface(t, commit, releasedSurface)
 	}
 	b, err := os.ReadFile(releasedSurface)
 	if err != nil {
 		t.Fatal(err)
 	}
-	released, today := strings.Split(strings.TrimSpace(string(b)), "\n"), surface(t, "../..")
+	released := strings.Split(strings.TrimSpace(string(b)), "\n")
 	for _, line := range released {
 		if _, found := slices.BinarySearch(today, line); !found {
 			t.Errorf("removed or changed: %s", line)
@@ -45,9 +54,9 @@ func TestReleasedSurface(t *testing.T) {
 }
 
 // recordReleasedSurface compiles surface_test.go with the source of the release.
-func recordReleasedSurface(t *testing.T) {
+func recordReleasedSurface(t *testing.T, commit, releasedSurface string) {
 	dir := t.TempDir()
-	if err := testrelease.Source(dir); err != nil {
+	if err := testrelease.Source(commit, dir); err != nil {
 		t.Fatal(err)
 	}
 	const lister = "surface_test.go"

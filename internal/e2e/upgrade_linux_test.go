@@ -23,32 +23,39 @@ import (
 	"evensong/internal/testrelease"
 )
 
-// releaseSource is the directory with the release's source.
-var releaseSource = sync.OnceValues(func() (string, error) {
-	dir := filepath.Join(setup.dir, "release")
-	return dir, testrelease.Source(dir)
-})
+// builds has, for each release, the function that builds its program once.
+var builds = map[string]func() (dir string, missing, err error){
+	testrelease.First: buildOnce(testrelease.First), testrelease.WithData: buildOnce(testrelease.WithData),
+}
 
-// buildRelease builds the release's program there.
-var buildRelease = sync.OnceValue(func() error {
-	dir, _ := releaseSource()
-	build := exec.Command("go", "build", "-o", "evensong", "./cmd/evensong")
-	build.Dir, build.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("%w: %s", err, out)
+func buildOnce(commit string) func() (dir string, missing, err error) {
+	var once sync.Once
+	var missing, err error
+	return func() (string, error, error) {
+		dir := filepath.Join(setup.dir, "release-"+commit[:7])
+		once.Do(func() {
+			if missing = testrelease.Source(commit, dir); missing != nil {
+				return
+			}
+			build := exec.Command("go", "build", "-o", "evensong", "./cmd/evensong")
+			build.Dir, build.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
+			if out, failure := build.CombinedOutput(); failure != nil {
+				err = fmt.Errorf("%w: %s", failure, out)
+			}
+		})
+		return dir, missing, err
 	}
-	return nil
-})
+}
 
-// released is the path of the release's program. Its directory has the source.
-func released(t *testing.T) string {
+// released is the path of a release's program. Its directory has the source.
+func released(t *testing.T, commit string) string {
 	t.Helper()
 	enabled(t)
-	dir, err := releaseSource()
-	if err != nil {
-		t.Skip("NOT RUN: needs the source of the release: ", err)
+	dir, missing, err := builds[commit]()
+	if missing != nil {
+		t.Skip("NOT RUN: needs the source of the release: ", missing)
 	}
-	if err := buildRelease(); err != nil {
+	if err != nil {
 		t.Fatal("build the release: ", err)
 	}
 	return filepath.Join(dir, "evensong")
@@ -59,7 +66,7 @@ func released(t *testing.T) string {
 // leave and return. In the end, all programs have the same list. EVENSONG_E2E_UPGRADES is how often the three are
 // replaced.
 func TestRollingUpgrade(t *testing.T) {
-	old := released(t)
+	old := released(t, testrelease.First)
 	c := newCluster(t, 3)
 	var ledgers []*ledger
 	for i, d := range c.daemons {
@@ -212,7 +219,7 @@ func (c *cluster) statusOfUpgrade(old string) {
 // Clients of both releases work at daemons of both, in one ring: the Go client by the commands pub and sub, the Python
 // client by its own tests.
 func TestClientsOfBothReleases(t *testing.T) {
-	old := released(t)
+	old := released(t, testrelease.First)
 	c := newCluster(t, 2)
 	c.daemons[0].bin = old
 	c.started()

@@ -230,6 +230,7 @@ type client struct {
 	slow    time.Duration // a slow reader waits this long between reads
 	wanted  []bool        // groups it wants to be a member of, by number
 	stray   bool          // sometimes connects to another daemon than home
+	loyal   bool          // waits for its home while that is down
 
 	state    clientState
 	tries    int
@@ -271,7 +272,7 @@ func (c *client) dial(try int) {
 		return
 	}
 	c.host = c.home
-	if w.hosts[c.host].node == nil || c.stray && w.chance(0.3) {
+	if w.hosts[c.host].node == nil && !c.loyal || c.stray && w.chance(0.3) {
 		c.host = w.rnd.IntN(len(w.hosts))
 	}
 	h := w.hosts[c.host]

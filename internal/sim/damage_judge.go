@@ -49,6 +49,7 @@ func (d *damage) planLedger(end time.Duration) {
 	for i := range w.hosts {
 		f := &follower{c: w.addClient("follower"+strconv.Itoa(i), i), keys: map[string]uint64{}}
 		f.c.native, f.c.stray, f.c.data = &nativeState{}, i%2 == 0, f.frame
+		f.c.loyal = !f.c.stray
 		f.c.dialLater(time.Duration(r.Int64N(int64(700 * time.Millisecond))))
 		d.followers = append(d.followers, f)
 	}

@@ -60,7 +60,7 @@ func TestReleasedDaemons(t *testing.T) {
 		t.Skip("EVENSONG_RELEASED is not set")
 	}
 	source, build := t.TempDir(), t.TempDir()
-	if err := testrelease.Source(source, "internal/proto"); err != nil {
+	if err := testrelease.Source(testrelease.First, source, "internal/proto"); err != nil {
 		t.Skip("NOT RUN: ", err)
 	}
 	abs, err := filepath.Abs("../..")

@@ -123,6 +123,25 @@ func (w *world) loseTail(d int) {
 	}
 }
 
+// withoutVolume starts all daemons once without their disks, and then with them again.
+func (w *world) withoutVolume(d int) {
+	if slices.Contains(w.durable, false) {
+		return
+	}
+	volumes := make([]*Memory, len(w.daemons))
+	for range 2 {
+		for i := range w.daemons {
+			w.daemons[i].disk, volumes[i] = volumes[i], w.daemons[i].disk
+			w.crash(i)
+		}
+		w.late, w.slow = 0, 0
+		c := w.regroup(1<<len(w.daemons) - 1)
+		w.settle(c, 4)
+		w.update(d)
+		w.settle(c, 3)
+	}
+}
+
 // forgetLineage restarts a daemon with a snapshot as an older release writes it.
 func (w *world) forgetLineage(d int) {
 	dm := &w.daemons[d]

@@ -637,7 +637,7 @@ func run(seed uint64, verbose bool) (w *world) {
 		actions = append([]action{{2, (*world).disaster}}, actions...)
 	}
 	if w.r.IntN(2) == 0 {
-		actions = append([]action{{3, (*world).damage}, {1, (*world).loseTail}}, actions...)
+		actions = append([]action{{3, (*world).damage}, {1, (*world).loseTail}, {1, (*world).withoutVolume}}, actions...)
 	}
 	if w.r.IntN(4) == 0 {
 		actions = append([]action{{2, (*world).forgetLineage}}, actions...)

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// operator runs commands at a cluster with replicated data on the loopback interface.
+type operator struct {
+	*cluster
+	ctx context.Context
+	bin string // of the commands
+}
+
+// newOperator starts daemons that all vote. bin is their program; empty: the one under test.
+func newOperator(t *testing.T, daemons int, bin string) *operator {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	t.Cleanup(cancel)
+	o := &operator{makeCluster(t, daemons, false), ctx, setup.binary}
+	var voters []string
+	for _, d := range o.daemons {
+		voters = append(voters, d.name)
+	}
+	for _, d := range o.daemons {
+		d.env, d.bin = []string{"EVENSONG_DATA_VOTERS=" + strings.Join(voters, ",")}, bin
+		d.start()
+	}
+	o.complete()
+	return o
+}
+
+// run runs a command, whose words are in line. Commands of operators ask the admin socket, the others connect.
+func (o *operator) run(d *daemon, line string, more ...string) (string, error) {
+	args := strings.Fields(line)
+	switch {
+	case strings.Contains(line, "--dir"):
+	case args[0] == "kv" || args[0] == "lock" || strings.HasPrefix(line, "data export") || strings.HasPrefix(line, "data import"):
+		args = append(args, "-s", "unix:"+d.socket())
+	default:
+		args = append(args, "--admin", d.path(".admin"))
+	}
+	out, err := exec.CommandContext(o.ctx, o.bin, append(args, more...)...).CombinedOutput()
+	return strings.TrimSpace(string(out)), err
+}
+
+// until repeats a command until its output has a text, and returns that output. With an empty text, it must succeed.
+func (o *operator) until(d *daemon, want, line string, more ...string) string {
+	o.t.Helper()
+	for last := ""; ; time.Sleep(20 * time.Millisecond) {
+		out, err := o.run(d, line, more...)
+		if strings.Contains(out, want) && (err == nil || want != "") {
+			return out
+		}
+		if o.ctx.Err() != nil {
+			o.logTails()
+			o.t.Fatalf("%s at %s: want %q, got:\n%s", line, d.name, want, last)
+		}
+		last = out
+	}
+}
+
+// complete waits until each daemon knows that all have the data.
+func (o *operator) complete() {
+	o.t.Helper()
+	want := "VOTER  COMPLETE"
+	for _, d := range o.daemons {
+		want += "\n" + d.name + "     yes"
+	}
+	for _, d := range o.daemons {
+		o.until(d, want, "data voters")
+	}
+}
+
+func (o *operator) stop(daemons ...*daemon) {
+	o.t.Helper()
+	for _, d := range daemons {
+		d.signal(syscall.SIGTERM)
+	}
+	for _, d := range daemons {
+		d.await()
+	}
+}
+
+func (o *operator) start(daemons ...*daemon) {
+	o.t.Helper()
+	for _, d := range daemons {
+		d.start()
+	}
+}
+
+// move renames a directory of a daemon that does not run.
+func (o *operator) move(d *daemon, from, to string) {
+	o.t.Helper()
+	if err := os.RemoveAll(d.path(to)); err != nil {
+		o.t.Fatal(err)
+	}
+	if err := os.Rename(d.path(from), d.path(to)); err != nil {
+		o.t.Fatal(err)
+	}
+}
+
+// token takes a lock, and returns its fencing token.
+func (o *operator) token(d *daemon) uint64 {
+	o.t.Helper()
+	out := o.until(d, "token=", "lock report", "--", "sh", "-c", "echo token=$EVENSONG_TOKEN")
+	n, err := strconv.ParseUint(out[strings.Index(out, "token=")+len("token="):], 10, 64)
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	return n
+}

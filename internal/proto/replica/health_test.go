@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"slices"
+	"testing"
+)
+
+// restarted returns a replica that starts with the memory of another one.
+func restarted(m *Machine, h Health) *Machine {
+	mem, _, _ := m.Memory()
+	mem.Health = h
+	return New(m.cfg, mem)
+}
+
+// A doubtful voter counts only when all voters are there.
+func TestDoubt(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	r.update(a)
+	a, b = restarted(a, Doubtful), restarted(b, Doubtful)
+	r.form(a, c)
+	if a.State() != StateWaiting || !slices.Equal(c.Unsound(Doubtful), []string{"a"}) {
+		t.Errorf("without b, a is %v; doubtful: %v", a.State(), c.Unsound(Doubtful))
+	}
+	if change, _ := a.Since(Mark{}); change != nil {
+		t.Error("a doubtful replica has a change for its disk")
+	}
+	r.form(a, b, c)
+	r.form(a, b) // they have adopted a log
+	r.update(a)
+	started(t, 7, a, b)
+}
+
+// A lone voter goes on after a dropped tail. It tells its owner once.
+func TestLoneVoter(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a := New(Config{Me: "a", ID: 1, Voters: []string{"a"}}, nil)
+	r.form(a)
+	r.update(a)
+	a = restarted(a, Doubtful)
+	mark := a.Stored()
+	r.form(a)
+	started(t, 5, a)
+	change, mark := a.Since(mark)
+	if !change.Unconfirmed {
+		t.Error("the owner does not learn that updates may be lost")
+	}
+	a.HandleWritten(mark.Version, mark.Length, &Effects{})
+	if change, _ := a.Since(Mark{}); change.Unconfirmed {
+		t.Error("the owner learns it again when it rewrites its files")
+	}
+}
+
+// An operator continues with the rest of a damaged log, because there is no other one.
+func TestRecoverDamaged(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	r.update(a)
+	a, b, c = restarted(a, Damaged), New(b.cfg, &Memory{Health: Damaged}), replicaOf("c", 3)
+	r.form(a, b, c)
+	if copies := c.Copies(); c.State() != StateWaiting || !copies[0].Newest || copies[1].Health != Damaged {
+		t.Fatalf("c is %v, with the copies %+v", c.State(), copies)
+	}
+	defer func() {
+		if p := recover(); p != nil {
+			t.Errorf("LIVE: %v", p)
+		}
+	}()
+	var fx Effects
+	if err := c.Recover("a", 5000, &fx); err != nil {
+		t.Fatal(err)
+	}
+	r.order(c, &fx)
+	started(t, 6, a, b, c)
+}
+
+// All members know which of them have a notice, also in later configurations.
+func TestNotices(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	tell := func(open bool) {
+		var fx Effects
+		c.HandleNotice(open, &fx)
+		r.order(c, &fx)
+	}
+	r.form(b, c)
+	tell(true)
+	r.form(a, b, c)
+	if !slices.Equal(a.Noticed(), []string{"c"}) {
+		t.Errorf("a knows of notices at %v", a.Noticed())
+	}
+	tell(false)
+	if len(a.Noticed())+len(c.Noticed()) > 0 {
+		t.Errorf("after the acknowledgment: %v, %v", a.Noticed(), c.Noticed())
+	}
+}
+
+// FuzzMessage: no message makes the parser panic, and a lineage that is accepted can be written again.
+func FuzzMessage(f *testing.F) {
+	e := &extent{votes: true, lineage: Lineage{7, 2, []origin{{2, 9}, {40, 8}}}, list: List{1, []Voter{{"a", 1}}}}
+	f.Add(appendCheckedState(nil, e.last, e))
+	f.Add(e.lineage.Append(nil))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		_, _ = parse(b)
+		if l, ok := ParseLineage(b); ok {
+			again, ok := ParseLineage(l.Append(nil))
+			if !ok || again.family != l.family || again.from != l.from || !slices.Equal(again.origins, l.origins) {
+				t.Errorf("%+v becomes %+v", l, again)
+			}
+		}
+	})
+}
