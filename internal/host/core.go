@@ -179,6 +179,9 @@ func (c *core) performOne() {
 	}
 	c.stopped = c.stopped || fx.Stopped
 	fx.Reset()
+	if c.data != nil {
+		c.data.readClock()
+	}
 	if c.disk != nil {
 		c.disk.look()
 	}

@@ -17,6 +17,7 @@ import (
 type dataMachine interface {
 	HandleServed(now time.Duration, done []serve.Input, out *serve.Effects, fx *Effects)
 	HandleDataFailed(now time.Duration, fx *Effects)
+	SetStarted(started uint64)
 }
 
 const (
@@ -40,6 +41,8 @@ type dataSide struct {
 	spare  chan *serve.Effects // for reuse
 	memory dataMemory          // belongs to the loop
 
+	clockAt time.Duration // when the loop has last read the wall clock
+
 	mu     sync.Mutex
 	filled sync.Cond // signaled when queue becomes non-empty
 	queue  []serve.Input
@@ -52,6 +55,16 @@ func newDataSide(c *core, m dataMachine) *dataSide {
 	d := &dataSide{core: c, m: m, serve: serve.New(rand.Uint64()), ahead: make(chan struct{}, servedAhead), spare: make(chan *serve.Effects, servedAhead), done: make(chan struct{})}
 	d.filled.L = &d.mu
 	return d
+}
+
+// readClock tells the machine the wall clock once a second. It may have been set, or the host may have slept.
+func (d *dataSide) readClock() {
+	if d.core.now-d.clockAt < time.Second {
+		return
+	}
+	t := time.Now()
+	d.clockAt = d.core.now
+	d.m.SetStarted(uint64(t.UnixMicro() - t.Sub(d.core.start).Microseconds()))
 }
 
 // put takes inputs from the machine. It does not wait.

@@ -36,6 +36,7 @@ func (d *dataDisk) run() {
 	defer watchers.Wait()
 	defer d.side.Wait()
 	defer d.log.Close()
+	d.core.mail.post(d.tellNotices)
 	watchers.Go(d.watchFiles)
 	watchers.Go(d.watchRoom)
 	for w := range d.work {

@@ -97,6 +97,7 @@ type Applied struct {
 	Clock   uint64   // of a home that was kept
 	Home    uint64   // that has a session now, was kept, or is lost
 	Report  Report   // of a daemon
+	Lost    bool     // the client has the answer to an operation that the daemons have lost
 }
 
 // Change is a new value of an object, or of one key of a map or a log.
@@ -249,6 +250,11 @@ func (s *State) operate(u *update) Applied {
 	c := s.table.rows[u.client]
 	if c == nil {
 		a.Answer.Outcome = Gone
+		return a
+	}
+	if u.confirmed > c.last && s.rules >= 2 { // no later operation could ever take effect
+		s.remove(c)
+		a.Answer.Outcome, a.Lost = Gone, true
 		return a
 	}
 	s.table.confirm(c, u.confirmed)

@@ -45,10 +45,18 @@ func (m *Machine) configureReplica(now time.Duration, conf *evs.Configuration) {
 		m.keepNothing()
 		return
 	}
-	m.replica.HandleConfiguration(now, conf, m.cfg.Started+uint64(now/time.Microsecond), &m.rfx)
+	m.replica.HandleConfiguration(now, conf, m.wallClock(now), &m.rfx)
 	if m.data.gone { // the others wait for its state, which says that it has no data
 		m.keepNothing()
 	}
+}
+
+// SetStarted corrects Config.Started, because the wall clock may have been set. Fencing tokens depend on it.
+func (m *Machine) SetStarted(started uint64) { m.data.started = started }
+
+// wallClock returns the wall clock in microseconds.
+func (m *Machine) wallClock(now time.Duration) uint64 {
+	return m.data.started + uint64(now/time.Microsecond)
 }
 
 // keepNothing makes the replica ignore the messages of a configuration: they belong to no log.
@@ -137,7 +145,7 @@ func (m *Machine) RemoveVoter(now time.Duration, name string, fx *Effects) error
 // RecoverData lets new data begin with the copy of a daemon, or without updates if from is empty.
 func (m *Machine) RecoverData(now time.Duration, from string, fx *Effects) error {
 	return m.operate(now, func() error {
-		return m.replica.Recover(from, m.cfg.Started+uint64(now/time.Microsecond), &m.rfx)
+		return m.replica.Recover(from, m.wallClock(now), &m.rfx)
 	}, fx)
 }
 

@@ -46,6 +46,8 @@ type dataSide struct {
 	statuses int          // that package serve has not handled
 	reported bool         // there was a first status
 	next     uint64       // position of the next entry to hand over
+	void     int          // of the inputs that package serve has not handled, so many are from before the last reset
+	started  uint64       // see Config.Started
 	ahead    int          // see aheadBytes
 	handed   int          // inputs that package serve has, and has not handled
 	fault    serve.Fault  // package serve is gone for this reason,
@@ -229,7 +231,7 @@ func (m *Machine) handStatus() {
 	}
 	began := m.replica.Data()
 	if resets := m.replica.Resets(); resets != d.resets {
-		d.resets = resets
+		d.resets, d.void = resets, d.handed+len(d.queue)
 		if began != 0 && began == d.began { // the state may come from other entries
 			d.began = 0
 			d.statuses++
@@ -238,6 +240,9 @@ func (m *Machine) handStatus() {
 	}
 	if began != d.began {
 		d.next = 0
+		for _, c := range m.conns {
+			c.client = 0 // package serve forgets which sessions get the answers
+		}
 	}
 	var state [][]byte
 	if old := m.replica.Snapshot(); old != nil && d.next < old.At { // from another replica, or from disk
@@ -313,8 +318,10 @@ func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effec
 	if m.data.next < m.replica.Committed() {
 		m.data.changed = true
 	}
+	void := m.data.void > 0 // a snapshot may be of a log that the replica has replaced
+	m.data.void = max(m.data.void-len(done), 0)
 	if s := out.Snapshot; s != nil {
-		if !m.cfg.Trace || m.isTraced(s.At, fx) { // else again soon: the trace needs the entries
+		if !void && (!m.cfg.Trace || m.isTraced(s.At, fx)) { // else again soon: the trace needs the entries
 			m.replica.Compact(s.Data, s.At, s.State)
 		}
 		m.data.asked = false

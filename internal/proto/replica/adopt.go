@@ -52,6 +52,12 @@ func (m *Machine) adopt(fx *Effects) {
 	for e := range m.waiting.from(m.log.length - m.best.length) { // the snapshot may have some of the entries that wait
 		m.append(e)
 	}
+	if s := m.snapshot; s != nil && s.Lineage.family != 0 && m.name != m.data {
+		// The snapshot may be all that a damaged disk leaves. It must not name the family before.
+		lineage := s.Lineage
+		lineage.family = m.family
+		m.snapshot = newSnapshot(s.At, s.List, lineage, s.State)
+	}
 	m.version++
 	m.noteLosses(own, &old, sure)
 	m.transfer, m.waiting = transfer{}, log{}

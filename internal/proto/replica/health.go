@@ -65,12 +65,19 @@ func (m *Machine) noteLosses(own *extent, old *log, sure uint64) {
 		return
 	}
 	// The stored committed position lags behind. So an update may have committed without this replica knowing.
-	shared := own.shared(&m.best)
+	shared := own.shared(&m.best) // the snapshot has the entries before it
+	if len(own.lineage.origins) == 0 && m.replaced != m.version {
+		shared = own.committed // a log of an older release, with no sign of a conflict
+	}
 	for p := sure; p < old.length; p++ {
 		e := old.at(p)
 		kept := p < shared && p < m.base() || p >= m.base() && p < m.log.length && bytes.Equal(e, m.log.at(p))
-		if !kept && kind(e[0]) == kindUpdate {
-			m.dropped, m.dropping = append(m.dropped, Dropped{own.data, p, e[1:]}), m.version
+		if kept || kind(e[0]) != kindUpdate {
+			continue
+		}
+		m.dropped, m.dropping = append(m.dropped, Dropped{own.data, p, e[1:]}), m.version
+		if p >= m.base() && p < own.committed && !own.blank { // the lineages could not show this conflict
+			m.replaced = m.version
 		}
 	}
 	size := 0

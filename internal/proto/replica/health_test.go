@@ -5,6 +5,8 @@ package replica
 import (
 	"slices"
 	"testing"
+
+	"evensong/internal/proto/evs"
 )
 
 // restarted returns a replica that starts with the memory of another one.
@@ -113,4 +115,87 @@ func FuzzMessage(f *testing.F) {
 			}
 		}
 	})
+}
+
+func compact(m *Machine) { m.Compact(m.data, m.Committed(), [][]byte{{1}}) }
+
+// adoption restarts a replica with a disk, and returns its first change in a configuration with others.
+func (r *ringOf) adoption(m *Machine, others ...*Machine) *Change {
+	m.cfg.Durable = true
+	m = restarted(m, Sound)
+	mark := m.Stored()
+	r.form(append(others, m)...)
+	change, _ := m.Since(mark)
+	return change
+}
+
+// The last daemon of an upgrade cannot compare its log. It reports no loss, unless the entries differ.
+func TestFirstComparison(t *testing.T) {
+	for _, differs := range []bool{false, true} {
+		r := &ringOf{t: t}
+		a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+		r.form(a, b, c)
+		r.update(a)
+		if differs {
+			oldA, oldB := restarted(a, Sound), restarted(b, Sound)
+			r.order(a, &Effects{Sends: []Send{{evs.Safe, AppendUpdate(nil, []byte("lost"))}}})
+			a, b = oldA, oldB
+			r.form(a, b)
+		}
+		r.update(a)
+		r.checks = true
+		r.form(a, b)
+		if !differs {
+			compact(a)
+			compact(b)
+		}
+		if change := r.adoption(c, a, b); change.Replaces != differs || (len(change.Dropped) > 0) != differs {
+			t.Errorf("the logs differ: %t; a copy is kept: %t; dropped: %v", differs, change.Replaces, change.Dropped)
+		}
+	}
+}
+
+// An operator has recovered the data beside an older daemon. A daemon that returns with more updates keeps a copy.
+func TestRecoveredBesideOlderDaemon(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	old := restarted(a, Sound)
+	r.update(a)
+	compact(b)
+	a, r.checks = old, false
+	r.form(a)
+	r.recover(a)
+	r.update(a)
+	r.checks = true
+	if !r.adoption(b, a).Replaces {
+		t.Error("b keeps no copy")
+	}
+}
+
+func (r *ringOf) recover(m *Machine) {
+	r.t.Helper()
+	var fx Effects
+	if err := m.Recover(m.cfg.Me, 9000, &fx); err != nil {
+		r.t.Fatal(err)
+	}
+	r.order(m, &fx)
+}
+
+// A damaged daemon has only a snapshot from before a recovery. The old voters still must not win.
+func TestDamageAfterRecovery(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a, b, c, x := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3), replicaOf("x", 4)
+	r.form(a, b, c, x)
+	compact(x)
+	r.form(a, x)
+	r.recover(a)
+	chosen := a.Data()
+	x = New(x.cfg, &Memory{x.data, x.last, x.base(), Damaged, contentOf(x.snapshot)})
+	r.form(a, x)
+	r.form(b, c)
+	r.form(a, b, c, x)
+	if a.Data() != chosen || b.Data() != chosen {
+		t.Errorf("the data is %d and %d, and the operator has chosen %d", a.Data(), b.Data(), chosen)
+	}
 }

@@ -29,7 +29,7 @@ type Lineage struct {
 	origins []origin // by position
 }
 
-// origin is the beginning of a primary in a log.
+// origin is the beginning of a primary in a log. An entry that renames the data is one, too: older releases write it.
 type origin struct {
 	position uint64
 	hash     uint32 // of its first entry
@@ -40,14 +40,18 @@ func (l *Lineage) note(position uint64, entry []byte) {
 	switch kind(entry[0]) {
 	case kindBegin:
 		_, l.family, _ = parseList(entry)
+		if position == 0 {
+			return
+		}
 	case kindPrimary:
 		_, l.family = parsePrimary(entry)
-		if len(l.origins) == maxOrigins {
-			l.from, l.origins = l.origins[0].position+1, l.origins[1:]
-		}
-		l.origins = append(l.origins, origin{position, crc32.ChecksumIEEE(entry)})
 	default:
+		return
 	}
+	if len(l.origins) == maxOrigins {
+		l.from, l.origins = l.origins[0].position+1, l.origins[1:]
+	}
+	l.origins = append(l.origins, origin{position, crc32.ChecksumIEEE(entry)})
 }
 
 // before returns the lineage of the entries before a position, in memory of its own.

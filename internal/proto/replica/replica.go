@@ -274,7 +274,7 @@ func (m *Machine) Data() uint64 {
 func (m *Machine) Named() uint64 { return m.named }
 
 // Opened is the position after the last entry that may change the identity of the data, or skip versions.
-func (m *Machine) Opened() uint64 { return max(m.named, m.lineage.end()) }
+func (m *Machine) Opened() uint64 { return m.lineage.end() }
 
 // Committed is the position after the last committed entry.
 func (m *Machine) Committed() uint64 { return m.committed }

@@ -107,7 +107,9 @@ func (m *Machine) openLate(fx *Effects) {
 // no entries.
 func (m *Machine) begin(c *copying, entries bool, fx *Effects) {
 	if c.data == m.state.Began() && m.state.Skipped(c.at) {
-		m.startOver(c.session, fx)
+		if c.at > c.session.startedOver { // else another one of its copies has shown this loss
+			m.startOver(c.session, fx)
+		}
 		m.drop(c)
 		return
 	}

@@ -80,7 +80,8 @@ type session struct {
 	keeps   int      // KEEPs that wait
 	kept    []uint64 // clients of its KEEPs
 
-	startedOver bool // see startOver
+	startedOver uint64 // position at which the client was told to begin again; zero: never
+	startsOver  bool   // it is told so at the end of this input
 }
 
 // New returns a machine without data. Its questions and registrations get numbers from id on. Other daemons must have
@@ -260,6 +261,9 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	m.compare.take(a.Report)
 	m.gateway.HandleApplied(now, &a, fx)
 	m.sendChanges(a.Changes, fx)
+	if s := m.clients[a.Client]; a.Lost && s != nil && s.startedOver == 0 {
+		m.startOver(s, fx)
+	}
 	if a.Home == m.leases.home {
 		m.applied(now, &a)
 	}
@@ -355,6 +359,9 @@ func (m *Machine) reject(s *session, code frame.Code, t frame.NativeType, reques
 // flush appends the answers to the frames. They come after the changes.
 func (m *Machine) flush(fx *Effects) {
 	for _, s := range m.pending {
+		if s.startsOver && !s.gone {
+			s.out, s.startsOver = m.appendStartOver(s.out), false
+		}
 		if len(s.out) > 0 {
 			fx.build(s.id, len(s.out), func(b []byte) []byte { return append(b, s.out...) })
 			if cap(s.out) <= joinBytes && len(m.buffers) < maxBuffers {

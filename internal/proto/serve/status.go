@@ -76,16 +76,16 @@ func (m *Machine) announce(now time.Duration, fx *Effects) {
 	m.limit.propose(m, fx)
 }
 
-// startOver makes a client open all its copies again, because it has seen an update that the daemons have lost. Clients
-// do that when the identity of the data changes. So this one is told another identity, and then the right one.
+// startOver makes a client open all its copies again, because it has seen an update that the daemons have lost.
 func (m *Machine) startOver(s *session, fx *Effects) {
-	if s.startedOver {
-		return // for another one of its copies
-	}
-	s.startedOver, fx.Lost = true, true
+	s.startedOver, s.startsOver, fx.Lost = m.state.At(), true, true
+	m.pending = append(m.pending, s)
+}
+
+// appendStartOver appends the frames for that. Clients begin again when the identity of the data changes. So this one
+// is told another identity, and then the right one.
+func (m *Machine) appendStartOver(b []byte) []byte {
 	other := m.announced
 	other.Data++
-	m.enqueue(s, func(b []byte) []byte {
-		return frame.AppendNativeData(frame.AppendNativeData(b, &other), &m.announced)
-	})
+	return frame.AppendNativeData(frame.AppendNativeData(b, &other), &m.announced)
 }

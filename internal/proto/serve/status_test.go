@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package serve
+
+import (
+	"bytes"
+	"testing"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
+)
+
+// A client that has seen a lost update begins again, and ends with the right identity and status.
+func TestStartOver(t *testing.T) {
+	entries := [][]byte{data.AppendBegin(nil, 1000), data.AppendRules(nil, 2), data.AppendEnter(nil, 7), data.AppendRaise(nil, 5000)}
+	later := data.New(1000)
+	for _, e := range entries {
+		later.Apply(e)
+	}
+	commits := Input{Kind: InputStatus, Data: 1000, Status: Status{Commits: true}}
+	copied := commits
+	copied.Snapshot = later.Snapshot()
+	open := func(position uint64) Input {
+		return Input{Kind: InputOpen, Session: 1, Open: &Open{Copy: 1, Kind: uint8(data.Map), Data: 1000, Position: position, Space: "s", Object: "m"}}
+	}
+	all := Input{Kind: InputEntries, Entries: entries}
+	o := data.Operation{Client: later.Find(7), Number: 2, Confirmed: 1, Space: "s", Object: "n"}
+	for name, x := range map[string]struct {
+		inputs []Input
+		lost   bool
+	}{
+		"version before the gap": {[]Input{commits, all, open(3)}, false},
+		"version after the gap":  {[]Input{commits, all, open(4000)}, false},
+		"skipped version":        {[]Input{commits, all, open(4)}, true},
+		"second copy":            {[]Input{commits, all, open(4), open(5)}, false},
+		"daemon copies the data": {[]Input{{Kind: InputStatus, Data: 1000}, open(7), copied}, true},
+		"lost operation": {[]Input{commits, all, {Kind: InputClient, Session: 1, Number: o.Client},
+			{Kind: InputEntries, Entries: [][]byte{o.AppendAdd(nil, 1)}}}, true},
+	} {
+		m := New(1 << 32)
+		var fx Effects
+		for _, in := range append([]Input{{Kind: InputSession, Session: 1}}, x.inputs...) {
+			fx.Reset()
+			m.HandleInput(&in, &fx)
+		}
+		var got []byte
+		for _, f := range fx.Frames {
+			got = append(got, f.Bytes...)
+		}
+		want := frame.AppendNativeData(nil, &frame.NativeDataInfo{Data: 1001, Flags: frame.NativeDataCommits})
+		want = frame.AppendNativeData(want, &frame.NativeDataInfo{Data: 1000, Flags: frame.NativeDataCommits})
+		if fx.Lost != x.lost || bytes.HasSuffix(got, want) != x.lost {
+			t.Errorf("%s: lost is %t, and the frames are %q", name, fx.Lost, got)
+		}
+	}
+}
