@@ -203,6 +203,9 @@ func listSource(t *testing.T, root string, add func(string, ...any)) {
 				return err
 			}
 			rel, _ := filepath.Rel(root, filepath.Dir(path))
+			if strings.HasPrefix(filepath.ToSlash(rel), "internal/test") { // only tests use these packages
+				return nil
+			}
 			ast.Inspect(f, func(n ast.Node) bool {
 				switch n := n.(type) {
 				case *ast.TypeSpec:

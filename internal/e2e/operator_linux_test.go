@@ -23,7 +23,7 @@ type operator struct {
 // newOperator starts daemons that all vote. bin is their program; empty: the one under test.
 func newOperator(t *testing.T, daemons int, bin string) *operator {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	t.Cleanup(cancel)
 	o := &operator{makeCluster(t, daemons, false), ctx, setup.binary}
 	var voters []string
@@ -38,7 +38,8 @@ func newOperator(t *testing.T, daemons int, bin string) *operator {
 	return o
 }
 
-// run runs a command, whose words are in line. Commands of operators ask the admin socket, the others connect.
+// run runs a command, whose words are in line. Commands of operators ask the admin socket, the others connect. The
+// output has single spaces between its words.
 func (o *operator) run(d *daemon, line string, more ...string) (string, error) {
 	args := strings.Fields(line)
 	switch {
@@ -49,7 +50,7 @@ func (o *operator) run(d *daemon, line string, more ...string) (string, error) {
 		args = append(args, "--admin", d.path(".admin"))
 	}
 	out, err := exec.CommandContext(o.ctx, o.bin, append(args, more...)...).CombinedOutput()
-	return strings.TrimSpace(string(out)), err
+	return strings.Join(strings.Fields(string(out)), " "), err
 }
 
 // until repeats a command until its output has a text, and returns that output. With an empty text, it must succeed.
@@ -71,9 +72,9 @@ func (o *operator) until(d *daemon, want, line string, more ...string) string {
 // complete waits until each daemon knows that all have the data.
 func (o *operator) complete() {
 	o.t.Helper()
-	want := "VOTER  COMPLETE"
+	want := "VOTER COMPLETE"
 	for _, d := range o.daemons {
-		want += "\n" + d.name + "     yes"
+		want += " " + d.name + " yes"
 	}
 	for _, d := range o.daemons {
 		o.until(d, want, "data voters")
