@@ -145,8 +145,8 @@ type DataState struct {
 	Unacknowledged []string `json:"unacknowledged,omitempty"`
 	// Checks says that the daemons compare their logs, and distrust damaged disks. All members must support that.
 	Checks bool `json:"checks"`
-	// Rules is the version of the rules that the data follows; zero: there is no data. The first release with replicated
-	// data knows only version 1.
+	// Rules is the version of the rules that the data follows; zero: there is no data. The first release with
+	// replicated data knows only version 1.
 	Rules uint64 `json:"rules"`
 
 	Bytes     int      `json:"bytes"`      // of all data, with 64 for each entry and more for names
