@@ -136,7 +136,7 @@ func TestEachDamageAfterRestart(t *testing.T) {
 	}
 }
 
-// TestEachDamageAfterRelease: an earlier release can replace the last segment, and repeat the number of the noted record.
+// TestEachDamageAfterRelease: an earlier release can replace the last segment, and repeat the noted record's number.
 func TestEachDamageAfterRelease(t *testing.T) {
 	d, _ := history(t, true)
 	daemon, noted, _ := parseBounds(d.now[boundsFile].now)

@@ -43,7 +43,8 @@
 // Earlier releases ignore the last three and never update them. Their content stays true while such a release runs.
 // Names that end in ".new" belong to incomplete files.
 //
-//	datalog.go  writes    read.go  reads    check.go  finds later damage    file.go  whole files    dir.go  the directory
+//	datalog.go  writes         read.go    reads               check.go  finds later damage
+//	file.go     whole files    stored.go  reads for tools     dir.go    the directory
 package datalog
 
 import (

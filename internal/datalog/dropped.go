@@ -130,7 +130,7 @@ func (l *Log) keepDropped(updates []replica.Dropped) error {
 }
 
 // ReadDropped returns the updates and tails that a daemon has dropped from the log in a directory, the oldest first.
-// The last one can be a tail that the log still has. It changes nothing. With ErrDamaged, the list has the intact items.
+// The last one can be a tail that the log still has. It changes nothing. With ErrDamaged, it returns the intact items.
 func ReadDropped(dir Dir) (list []Dropped, err error) {
 	l, _, err := inspect(dir)
 	if err != nil {

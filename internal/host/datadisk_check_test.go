@@ -103,7 +103,7 @@ func (k *keeper) stored() uint64 {
 	return replica.New(replica.Config{}, mem).Len()
 }
 
-// TestDamagedData: the only voter starts with damaged data. It stays damaged through restarts, and begins no empty data.
+// TestDamagedData: the only voter starts with damaged data. It stays so through restarts, and begins no empty data.
 // It keeps its files aside once, and is whole again when an operator has chosen its data.
 func TestDamagedData(t *testing.T) {
 	for _, durability := range []string{"disk", "memory"} {

@@ -9,9 +9,9 @@ import (
 	"evensong/internal/proto/replica"
 )
 
-// Deletes must be written too, and they free space only when a snapshot has replaced the old files. So a disk is *short*
+// Deletes must be written too, and they free space only when a snapshot has replaced the old files. So a disk is short
 // while it has no room for a snapshot and a margin. If most voters say so, the daemons refuse updates that need room.
-// Before that, the disk is *tight*: snapshots then come as soon as they free some space.
+// Before that, the disk is tight: snapshots then come as soon as they free some space.
 
 const (
 	// roomPause is the time between two measurements of an idle disk, and between two requests for a snapshot.

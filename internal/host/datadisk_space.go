@@ -102,8 +102,8 @@ func (s *space) sizeOf(c *replica.Change) (bytes int) {
 	return bytes
 }
 
-// use calls a function that writes so many bytes, and gives it a part of the reserve if it needs one. It refuses a write
-// that cannot succeed: that one would take the last space of the disk for nothing.
+// use calls a function that writes so many bytes, and gives it a part of the reserve if it needs one. It refuses a
+// write that cannot succeed, which would take the last space of the disk for nothing.
 func (s *space) use(bytes int, write func() error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

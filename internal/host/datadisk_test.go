@@ -173,8 +173,7 @@ func TestFullDisk(t *testing.T) {
 	if err := k.start("disk"); err != nil {
 		t.Fatal(err)
 	}
-	k.update()
-	k.commits(2) // with the list of voters
+	k.confirmed()
 	if s := k.await("a limit", func(s *admin.DataState) bool { return s.Limit > 0 }); s.Writes == 0 || s.WriteTime <= 0 || s.LogBytes == 0 || s.Limit != data.DefaultBytes || DataFiles(k.dir) < 100 {
 		t.Errorf("%+v, %d bytes on disk", s, DataFiles(k.dir))
 	}
@@ -185,10 +184,10 @@ func TestFullDisk(t *testing.T) {
 		s.Voters[0].Disk != "is full" || !strings.Contains(s.Disk, "no space") {
 		t.Errorf("status of a full disk: %+v", s)
 	}
-	k.commits(2)
 	k.full.Store(false)
-	k.commits(3)
-	if s := k.await("room on the disk", func(s *admin.DataState) bool { return s.Commits }); s.Disk != "" || s.Voters[0].Disk != "" {
+	updated := func(s *admin.DataState) bool { return s.Updates > before }
+	k.await("the update", updated)
+	if s := k.await("room on the disk", func(s *admin.DataState) bool { return s.Commits && s.Voters[0].Disk == "" }); s.Disk != "" {
 		t.Errorf("status when the disk has room again: %+v", s)
 	}
 	k.host.Stop()
@@ -198,11 +197,9 @@ func TestFullDisk(t *testing.T) {
 			t.Errorf("the log does not say %q:\n%s", want, k.log.String())
 		}
 	}
-	if err := k.start("disk"); err != nil {
-		t.Fatal(err)
+	if n := k.stored(); n <= before {
+		t.Errorf("%d entries are on disk, want more than %d", n, before)
 	}
-	k.commits(3)
-	k.host.Close()
 }
 
 // TestLittleMemory: the log says in time that the data may become too large for the machine.

@@ -6,7 +6,7 @@ package host
 
 import "golang.org/x/sys/unix"
 
-// diskSpace returns the bytes that a user may still write to the file system of a directory, and its size; zero: unknown.
+// diskSpace returns the bytes that a user may still write to the disk of a directory, and its size; zero: unknown.
 func diskSpace(dir string) (free, size int64) {
 	var s unix.Statfs_t
 	if unix.Statfs(dir, &s) != nil {

@@ -86,8 +86,8 @@ func withAdvice(err error) error {
 	return err
 }
 
-// writeRing replaces the stored number. On a full disk it overwrites the file, which needs no space. The line is shorter
-// than a sector, so a loss of power does not tear it.
+// writeRing replaces the stored number. On a full disk it overwrites the file, which needs no space. The line is
+// shorter than a sector, so a loss of power does not tear it.
 func writeRing(dir string, seq uint64) error {
 	line := encodeRing(seq)
 	err := writeState(dir, ringFile, line)

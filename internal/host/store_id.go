@@ -39,8 +39,8 @@ func storedID(dir string) (id uint64, exists bool, err error) {
 	return id, true, nil
 }
 
-// readID returns the number of the daemon, and draws it at the first start. If its file is damaged or missing, the files
-// of the data tell the number.
+// readID returns the number of the daemon, and draws it at the first start. If its file is damaged or missing, the
+// files of the data tell the number.
 func readID(dir string, data datalog.Dir) (id uint64, repaired bool, err error) {
 	id, exists, err := storedID(dir)
 	if id != 0 || err != nil {

@@ -29,8 +29,8 @@ func TestWithoutRoom(t *testing.T) {
 	}
 }
 
-// TestRefusal: a refused operation never takes effect, and a refusal does not undo one that has. With rules 1, the state
-// is the one after an invalid operation.
+// TestRefusal: a refused operation never takes effect, and a refusal does not undo one that has. With rules 1, the
+// state is the one after an invalid operation.
 func TestRefusal(t *testing.T) {
 	for rules := range uint64(2) {
 		s, plain := New(1), New(1)

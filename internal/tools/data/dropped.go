@@ -43,8 +43,8 @@ var operations = map[store.WriteVerb]string{
 	store.WriteAppend: "append", store.WriteTrim: "trim",
 }
 
-// Dropped lists the updates that a daemon has dropped from its log, as a table or in JSON. path is as for OpenDirectory.
-// If the list itself is damaged, the error follows its intact part.
+// Dropped lists the updates that a daemon has dropped from its log, as a table or in JSON. If the list itself is
+// damaged, the error follows its intact part. path is as for OpenDirectory.
 func Dropped(path string, asJSON bool, w io.Writer) error {
 	items, err := datalog.ReadDropped(datalog.Folder(dataFiles(path)))
 	switch {
