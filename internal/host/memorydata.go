@@ -19,7 +19,7 @@ const (
 )
 
 // An idle process collects no garbage for minutes. So the daemon returns memory to the system when the data has lost a
-// quarter of its size, and at least freeBytes. It waits freeTime for the disk to let go of the old log.
+// quarter of its size, and at least freeBytes. It repeats that after freeTime, when the disk has let go of the log.
 const (
 	freeBytes = 4 << 20
 	freeTime  = 2 * time.Second
@@ -40,6 +40,7 @@ func (m *dataMemory) follow(c *core, out *serve.Effects) {
 	logIsGone := out.Snapshot != nil || out.Usage.Limit == 0 // without a limit, there is no state either
 	if logIsGone && c.cfg.Alone && m.peak-bytes >= max(freeBytes, m.peak/4) {
 		m.peak = bytes
+		go debug.FreeOSMemory()
 		time.AfterFunc(freeTime, debug.FreeOSMemory)
 	}
 	large := bytes > largeData || m.large && bytes > largeData/2
