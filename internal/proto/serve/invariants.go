@@ -39,9 +39,9 @@ func (m *Machine) CheckInvariants() error {
 	case m.status.Commits && !m.isNamed():
 		return errors.New("clients may send updates before the state has its identity")
 	case m.state == nil:
-		return nil
+		return m.leases.checkInvariants()
 	}
-	return nil
+	return errors.Join(m.leases.checkInvariants(), m.state.CheckInvariants())
 }
 
 // isWatched reports whether a copy gets the changes of its object.
