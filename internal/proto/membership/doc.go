@@ -82,5 +82,5 @@
 // attempt differs in any case (recovery.md, step 7). Some daemons keep sending, but a ring could not keep them. The
 // next merge with them waits for a back-off, which doubles each time except the first. Silence in between ends the
 // back-off, because the circumstances have changed. The back-off delays the daemon that starts a merge, not an invited
-// one.
+// one. A ring without a majority excuses one more failure. loss.go keeps daemons on lossy links out.
 package membership

@@ -140,6 +140,8 @@ const (
 	ReasonMerge
 	// ReasonUnreachable: two members have not heard each other for longer than the reach timeout.
 	ReasonUnreachable
+	// ReasonLossy: too many packets of a daemon get lost on their way here.
+	ReasonLossy
 	// ReasonRemoved: the last configuration that listed a member has dropped it.
 	ReasonRemoved
 	// ReasonPrimaryRule: with its new list of daemons, this daemon would judge differently whether its configuration is
@@ -212,6 +214,7 @@ var reasonTexts = [...]string{
 	ReasonHearsNobody:     "member is receiving nothing from the other daemons",
 	ReasonMerge:           "merge with reachable daemons",
 	ReasonUnreachable:     "members cannot reach each other",
+	ReasonLossy:           "too many of its packets get lost",
 	ReasonRemoved:         "no file lists the member",
 	ReasonPrimaryRule:     "the list of daemons for PrimaryRule has changed",
 	ReasonDataDropped:     "the replicated data needs more memory",

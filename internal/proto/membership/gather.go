@@ -122,7 +122,7 @@ func (m *Machine) candidates(now time.Duration) set {
 	}
 	for _, s := range m.order {
 		r := m.rows[s]
-		if s == 0 || !r.usable() || r.refused || r.kept || now < r.vetoUntil || r.barred {
+		if s == 0 || !r.usable() || r.refused || r.kept || now < r.vetoUntil || r.loss.vetoed || r.barred {
 			continue
 		}
 		if !m.settled && m.expected.has(s) ||

@@ -62,7 +62,9 @@ func (m *Machine) HandleJoin(now time.Duration, from netip.AddrPort, probe bool,
 	if !before.has(r.slot) {
 		m.prepareMerge(now, r, fx)
 	}
-	m.review(now, r, m.rows[0].heard != before, fx)
+	if !m.vetoLossy(now, r, fx) {
+		m.review(now, r, m.rows[0].heard != before, fx)
+	}
 }
 
 // senderOf returns the row of the daemon that has sent a Join; nil: the Join is ignored.
@@ -91,6 +93,7 @@ func (m *Machine) senderOf(now time.Duration, from netip.AddrPort, j *packet.Joi
 	if r == nil {
 		return nil
 	}
+	r.noteVersion(self.Version)
 	if self.Version <= r.directVersion {
 		m.drop(ReasonStale, self.ID, fx)
 		return nil

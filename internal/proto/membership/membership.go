@@ -94,7 +94,9 @@ type Machine struct {
 
 	toldHigh bool // noted that ring numbers are near their end
 
-	apart []apart // pairs of members out of reach of each other
+	apart      []apart       // pairs of members out of reach of each other
+	lossyUntil time.Duration // a link to a member was bad: until then poor links are given up, too (loss.go)
+	helpedAt   time.Duration // until then the vetoes of lossy links were of use (loss.go)
 
 	// Timers; zero: not set.
 	limitAt time.Duration // the time limit of the state
@@ -225,9 +227,12 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 			if r.admittedAt != never && now-r.admittedAt > forgiveAfter*m.cfg.TokenTimeout {
 				r.backoffStep = 0
 			}
-			if r.backoffStep == 0 {
-				r.backoffStep = 1 // once may be chance
-			} else {
+			switch {
+			case r.backoffStep == 0:
+				r.backoffStep, r.excused = 1, false // once may be chance
+			case !r.excused && m.isMinority(members):
+				r.excused = true // a third daemon may have spoiled the first attempt, and a majority may need this one
+			default:
 				m.raiseBackoff(now, r)
 			}
 		}

@@ -14,6 +14,7 @@ import (
 // daemons could join. It also checks whether the files still agree with the verdict on the primary configuration.
 func (m *Machine) tickOperational(now time.Duration, fx *Effects) {
 	m.refreshSelf(now)
+	m.forgiveLoss(now)
 	if r := m.unwelcome(); r != nil {
 		m.enterGather(now, ReasonRemoved, r.id, set{}, nil, fx)
 		return

@@ -78,6 +78,7 @@ type row struct {
 	vouched       bool   // the row came from the daemon itself, or from an address that is configured or has answered
 	credit        int    // bytes that may go to addr although it has not answered
 	directVersion uint64 // newest version that came from the daemon itself
+	loss          loss   // of those packets (loss.go)
 	heardAt       time.Duration
 	spokeAt       time.Duration // when it last sent anything to me; like heardAt, but never reset
 	proposed      bool          // it sent a Join in this gather, with proposal
@@ -101,6 +102,7 @@ type row struct {
 	vetoUntil    time.Duration // until then my row says that I do not hear it
 	backoffUntil time.Duration // until then I start no merge with it
 	backoffStep  int
+	excused      bool          // a second failure has caused no back-off
 	admittedAt   time.Duration // when it came into my configuration
 
 	// From its last packet about its configuration, and from the lists of all daemons (lists.go).
@@ -290,7 +292,7 @@ func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots []in
 
 // hears reports whether I count r as heard. The limit of silence depends on how often r sends.
 func (m *Machine) hears(now time.Duration, r *row) bool {
-	if !r.usable() || r.refused || r.kept || now < r.vetoUntil || m.isolated || r.barred || m.awaitsStore(now, r) {
+	if !r.usable() || r.refused || r.kept || now < r.vetoUntil || r.loss.vetoed || m.isolated || r.barred || m.awaitsStore(now, r) {
 		return false
 	}
 	window := m.windowOf(r)

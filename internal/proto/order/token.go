@@ -123,6 +123,9 @@ func (m *Machine) ringEffects(now time.Duration, r *ring.Machine, fx *Effects) {
 	fx.Sends = append(fx.Sends, e.Sends...)
 	m.stats.Retried += uint64(e.Retried)
 	m.stats.TokenRepeats += uint64(e.Repeats)
+	if e.Repeats > 0 {
+		m.membership.HandleStall(now)
+	}
 	m.stats.Sent += uint64(e.Sent)
 	m.stats.Rotations += uint64(e.Released)
 	lost, suspect, reach, path := e.Lost, e.Suspect, e.Reach, e.PathKnown

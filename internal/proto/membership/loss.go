@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+)
+
+// A ring is as slow as its worst link. With a member that loses half of its datagrams, it hardly delivers and hardly
+// recovers, although each timer sees a packet just in time. So a daemon measures the loss from each other one, by the
+// gaps in the versions of its Joins and probes. It does not hear a daemon on a bad link. That is a veto in its own row,
+// so daemons of the release respect it.
+//
+// A faulty host usually spoils all its links. If only some were given up, the cliques could divide the sound daemons.
+// So a daemon that finds a bad link gives up its merely poor links, too. A failed link between other members is weaker
+// evidence. It has that effect only on the links to its ends, and only in a ring without a majority.
+
+const (
+	// outageMisses in a row are an outage, which says nothing about the link.
+	outageMisses = 12
+	// The score of a bad link grows above a loss of 40 %, and that of a poor link above 15 %. Only the first misses of
+	// a gap count, so that a single burst decides nothing.
+	badMiss, badHit, badMisses, badScore     = 3, 2, 4, 24
+	poorMiss, poorHit, poorMisses, poorScore = 6, 1, 2, 13
+	// maxPoor is the score of a link that is poor beyond doubt.
+	maxPoor = 36
+	// doubtTime is for how many token timeouts after the failure of a link the poor links of its ends are given up.
+	doubtTime = 4
+	// soundRun packets without a gap end a veto.
+	soundRun = 8
+	// lossPatience is how many token timeouts the vetoes may leave all daemons without a majority.
+	lossPatience = 8
+)
+
+// loss estimates the loss on the link from a daemon.
+type loss struct {
+	bad, poor int // scores
+	run       int // packets since the last gap, up to soundRun
+	vetoed    bool
+	lasting   bool          // a score has reached its maximum, so the veto outlasts the doubt
+	doubted   time.Duration // a link of this daemon has failed, by the row of a member; that counts until then
+}
+
+// note takes a packet, and the number of packets that are missing before it. For a packet that a later one has
+// overtaken, that is -1: it has counted as missing.
+func (l *loss) note(missing int) {
+	l.bad = min(max(l.bad+min(missing, badMisses)*badMiss-badHit, 0), badScore)
+	l.poor = min(max(l.poor+min(missing, poorMisses)*poorMiss-poorHit, 0), maxPoor)
+	l.run = min(l.run+1, soundRun)
+	if missing > 0 {
+		l.run = 0
+	}
+	l.lasting = l.lasting || l.bad == badScore || l.poor == maxPoor
+	if l.run == soundRun && l.vetoed {
+		l.vetoed, l.poor = false, min(l.poor, poorScore-1)
+	}
+	l.lasting = l.lasting && l.run < soundRun
+}
+
+// noteVersion measures the loss by the version of a packet that came from r itself.
+func (r *row) noteVersion(version uint64) {
+	switch {
+	case r.directVersion == 0:
+	case version < r.directVersion:
+		r.loss.note(-1)
+	case version > r.directVersion && version-r.directVersion <= outageMisses:
+		r.loss.note(int(version - r.directVersion - 1))
+	}
+}
+
+// HandleStall: the ring has retransmitted its token. An additional probe lets the others measure the loss while it
+// matters. The probe waits a little, so that it does not share the fate of the token in a short burst.
+func (m *Machine) HandleStall(now time.Duration) {
+	if m.soonAt == 0 && (m.state == StateOperational || m.state == StateRecover) {
+		m.soonAt = now + m.scaled(m.cfg.JoinInterval)
+	}
+}
+
+// vetoLossy gives up the links that lose too much. It ends a ring or an attempt that has such a link, and reports that.
+func (m *Machine) vetoLossy(now time.Duration, trigger *row, fx *Effects) bool {
+	m.noteFailedLinks(now, trigger)
+	minority := m.isMinority(m.confSet)
+	var member *row
+	for _, s := range m.order {
+		r := m.rows[s]
+		doubted := now < m.lossyUntil || minority && now < max(r.loss.doubted, m.rows[0].loss.doubted)
+		r.loss.vetoed = r.loss.vetoed && (doubted || r.loss.lasting)
+		if s == 0 || r.loss.vetoed || !r.usable() || r.loss.bad < badScore && (!doubted || r.loss.poor < poorScore) {
+			continue
+		}
+		r.loss.vetoed, m.helpedAt = true, now
+		fx.Notes = append(fx.Notes, Note{Kind: NoteSuspect, Reason: ReasonLossy, Peer: r.id})
+		if r.loss.bad == badScore && (m.confSet.has(s) || m.attempt != nil && m.attempt.set.has(s)) {
+			m.lossyUntil = now + doubtTime*m.cfg.TokenTimeout
+		}
+		if m.state == StateOperational && m.confSet.has(s) || m.attempt != nil && m.attempt.set.has(s) {
+			member = r
+		}
+	}
+	if member != nil {
+		m.enterGather(now, ReasonUnreachable, member.id, set{}, trigger, fx)
+	}
+	return member != nil
+}
+
+// noteFailedLinks doubts both ends of each link on which the member q does not hear a member that is alive.
+func (m *Machine) noteFailedLinks(now time.Duration, q *row) {
+	unheard := m.confSet.minus(q.heard)
+	if !m.confSet.has(q.slot) || q.ring != m.ring || unheard.empty() {
+		return
+	}
+	for _, s := range m.order {
+		r := m.rows[s]
+		if unheard.has(s) && r.usable() && (s == 0 || now-r.spokeAt <= m.gatherWindow()) {
+			m.doubt(now, q)
+			m.doubt(now, r)
+		}
+	}
+}
+
+func (m *Machine) doubt(now time.Duration, r *row) {
+	r.loss.doubted = now + doubtTime*m.cfg.TokenTimeout
+}
+
+// isMinority reports whether some daemons are at most half of those in the file.
+func (m *Machine) isMinority(c set) bool { return 2*c.len() <= len(m.cfg.Listed) }
+
+// forgiveLoss ends the vetoes if no ring has a majority of the daemons that answer. Then the loss is probably that of
+// the whole network, and a slow ring is better than none.
+func (m *Machine) forgiveLoss(now time.Duration) {
+	vetoes := false
+	for _, s := range m.order {
+		vetoes = vetoes || m.rows[s].loss.vetoed
+	}
+	if !vetoes || m.seesMajority(now) {
+		m.helpedAt = now
+	}
+	if now-m.helpedAt < lossPatience*m.cfg.TokenTimeout {
+		return
+	}
+	for _, s := range m.order {
+		m.rows[s].loss = loss{}
+	}
+}
+
+// seesMajority reports whether more than half of the living daemons are in one ring.
+func (m *Machine) seesMajority(now time.Duration) bool {
+	rings, living, largest := map[evs.RingID]int{}, 0, 0
+	for _, s := range m.order {
+		r := m.rows[s]
+		if !r.usable() || now-r.rowAt > m.windowOf(r) {
+			continue
+		}
+		living++
+		if r.state == packet.StateOperational {
+			rings[r.ring]++
+			largest = max(largest, rings[r.ring])
+		}
+	}
+	return 2*largest > living
+}
