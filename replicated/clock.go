@@ -27,10 +27,12 @@ const (
 	silentTicks = 12
 	// moveTicks without a majority make the space search for a better daemon.
 	moveTicks = 2
+	// stallTicks without an answer have the same effect.
+	stallTicks = 3
 	// slowBytes is what a slow link carries in a tick.
 	slowBytes = 128 << 10
-	// watchTime is the time between two checks of the daemon while the program only has copies. A check counts as a tick
-	// for the limits of silence, but not for calls.
+	// watchTime is the time between two checks of the daemon while the program only has copies. A check counts as a
+	// tick for the limits of silence, but not for calls.
 	watchTime = time.Second
 )
 
@@ -161,16 +163,12 @@ func (s *Space) checkDaemon() {
 	if s.commits {
 		s.idle = 0
 	}
-	deaf := deafTicks
-	if s.slowLink && !s.needsSession() { // the ping waits behind the updates
-		deaf += s.bytes / slowBytes
-	}
 	switch {
 	case s.silent >= silentTicks:
 		s.status = Status{Advice: "the daemon does not answer"}
 		s.silent, s.left = 0, true
 		s.session.Break()
-	case s.silent >= deaf || s.idle >= moveTicks:
+	case s.isDeaf() || s.isStalled() || s.idle >= moveTicks:
 		s.seekBetter()
 	default:
 		s.stopSeeking()
@@ -178,6 +176,22 @@ func (s *Space) checkDaemon() {
 	if s.silent == pingTicks { // a daemon that works answers at once, also while updates wait
 		s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativePing(b, [8]byte{}) })
 	}
+}
+
+// isDeaf reports whether the daemon does not answer a ping.
+func (s *Space) isDeaf() bool {
+	if s.slowLink && !s.needsSession() { // the ping waits behind the updates
+		return s.silent >= deafTicks+s.bytes/slowBytes
+	}
+	return s.silent >= deafTicks
+}
+
+// isStalled reports whether requests get no answer. A daemon that has lost its ring may take long to find that out.
+func (s *Space) isStalled() bool {
+	waits := func(c *call) bool { return s.tick-max(c.since, s.progress) >= stallTicks }
+	return len(s.sent) > 0 && waits(&s.sent[0].call) || len(s.waiting) > 0 && waits(&s.waiting[0].call) ||
+		len(s.reading) > 0 && waits(s.reading[0]) ||
+		s.needsSession() && !s.keep.asked.IsZero() && time.Since(s.keep.asked) >= stallTicks*tickTime
 }
 
 // probe repeats requests that get no answer for some time.

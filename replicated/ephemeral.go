@@ -9,8 +9,8 @@ import (
 )
 
 // PutEphemeral sets the value of a key for as long as this program runs. The entry is deleted when the program closes
-// the space, crashes, or has no connection to the daemons for more than 3 s. So other programs see which ones run. The
-// program renews its entries by itself.
+// the space, crashes, or has no connection to the daemons for a lease: 3 s with default timers. So other programs see
+// which ones run. The program renews its entries by itself.
 //
 // The entry survives the failure of a daemon, because the program connects to another one. A program that was cut off
 // for longer puts its entries again when it is back, unless another program has set the key. Any later Put or Update of

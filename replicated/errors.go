@@ -30,7 +30,7 @@ var (
 	// machine it means that Apply was 128 MiB of operations behind. Open it again.
 	ErrSlow = errors.New("the program is too slow")
 	// ErrLost means that the program lost a lock before the function of [Space.Lock] returned. It had no connection to
-	// a majority of the daemons for about 3 s, or was paused for so long.
+	// a majority of the daemons for a lease (3 s with default timers), or was paused for so long.
 	ErrLost = errors.New("lost; another program may have taken over")
 	// ErrStopped means that the program's copy receives no more updates. Peek still reads the old copy. The rest
 	// of the error has the reason, and what to do. Either the daemons have replaced the data, for example after most of

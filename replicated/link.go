@@ -19,6 +19,7 @@ type link struct {
 	status  Status
 	silent  int // ticks without a frame
 
+	daemon    string // name of the present one
 	route     route
 	endSearch context.CancelFunc // ends the search for a better daemon; nil: there is none
 	spare     *candidate         // the session that follows this one
@@ -77,7 +78,7 @@ func (s *Space) start(c *candidate) *handler {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.session, s.usable, s.commits, s.silent, s.idle = c.session, false, false, 0, 0
-	s.route.here = c.address
+	s.daemon, s.route.here = c.daemon(), c.address
 	s.route.learn(c.conn.Peers())
 	s.takePage(c.session)
 	return &handler{s, c.session}

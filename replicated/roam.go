@@ -115,6 +115,24 @@ func (s *Space) stopSeeking() {
 	}
 }
 
+// isBetter reports whether a daemon with a majority is a reason to leave the present one. If that one answers and
+// reports a majority, updates may wait at all daemons. Then only its absence from the other's ring is a reason.
+func (s *Space) isBetter(c *candidate) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.commits || s.isDeaf() || !c.lists(s.daemon)
+}
+
+// lists reports whether a daemon is that of the candidate, or in its ring.
+func (c *candidate) lists(daemon string) bool {
+	return c.daemon() == daemon || slices.ContainsFunc(c.conn.Peers(), func(p client.Peer) bool { return p.Name == daemon })
+}
+
+func (c *candidate) daemon() string {
+	session, _ := c.conn.Session()
+	return session.Daemon
+}
+
 // moveTo gives up the session for that of a search, unless the daemon has recovered meanwhile.
 func (s *Space) moveTo(search context.Context, c *candidate) bool {
 	s.mu.Lock()
@@ -123,11 +141,11 @@ func (s *Space) moveTo(search context.Context, c *candidate) bool {
 		return false
 	}
 	s.stopSeeking()
-	if s.commits && s.session.Heard() {
-		s.silent = 0
-		return false
-	}
-	if s.commits {
+	if s.commits && c.lists(s.daemon) {
+		if s.session.Heard() {
+			s.silent = 0
+			return false
+		}
 		s.slowLink = s.slowLink || s.movedAt > s.progress
 		s.movedAt = s.tick
 	}

@@ -43,8 +43,8 @@ func (r *route) learn(list []client.Peer) {
 	r.learned, r.former, r.listed = learned, former[:min(len(former), maxFormer)], time.Now()
 }
 
-// forgetAddresses drops the addresses of daemons that have left long ago. Call it before the list or the status changes.
-// The caller holds the lock.
+// forgetAddresses drops the addresses of daemons that have left long ago. Call it before the list or the status
+// changes. The caller holds the lock.
 func (s *Space) forgetAddresses() {
 	if s.commits && time.Since(s.route.listed) >= forgetTime {
 		s.route.former = nil

@@ -36,10 +36,10 @@ var (
 	betterPlan = plan{headStart: 50 * time.Millisecond, maxPause: 4 * time.Second, majority: true}
 )
 
-// firstPause is the time before the second attempt at an address. It doubles with each further one.
-const firstPause = 50 * time.Millisecond
+// firstPause is the time before the second attempt at an address. Each further pause is a quarter longer.
+const firstPause = 100 * time.Millisecond
 
-var errNoBetter = errors.New("the daemon has no majority")
+var errNoBetter = errors.New("the daemon is no better than the present one")
 
 // A candidate is a session that the space does not use yet. It passes frames on once the space has adopted it.
 type candidate struct {
@@ -124,7 +124,7 @@ func (s *Space) dial(ctx context.Context, address string, p plan) (*candidate, e
 	}
 	select {
 	case majority := <-c.told:
-		if majority {
+		if majority && s.isBetter(c) {
 			return c, nil
 		}
 	case <-time.After(connectTimeout):
@@ -179,7 +179,7 @@ func (s *Space) search(ctx context.Context, addresses []string, p plan, failed f
 
 // redial dials one address of a search. It reports each error, and in the end an attempt without one.
 func (s *Space) redial(ctx context.Context, address string, i int, p plan, attempts chan<- attempt) {
-	for pause := firstPause; ; pause = min(2*pause, p.maxPause) {
+	for pause := firstPause; ; pause = min(pause+pause/4, p.maxPause) {
 		c, err := s.dial(ctx, address, p)
 		if err != nil {
 			attempts <- attempt{i: i, err: err}

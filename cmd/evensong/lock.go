@@ -30,8 +30,8 @@ func newLockCommand() *cobra.Command {
 		`Only one command at a time runs under a lock, on all machines. The others wait, in the order in which they came. The lock ends with
 the command, and also if its machine crashes.
 
-If this machine has no connection to a majority of the daemons for about 3 s, the lock is lost. The command then gets SIGTERM, and
-0.1 s later SIGKILL, before another command starts. `+lockHelp,
+If this machine has no connection to a majority of the daemons for about 3 s (longer with slow timers), the lock is lost. The
+command then gets SIGTERM, and 0.1 s later SIGKILL, before another command starts. `+lockHelp,
 		`Exit status: that of the command; 128 and more if a signal has ended it. Otherwise 1 interrupted, or daemon not reached, 2 wrong
 usage, 5 refused, 6 the lock was lost while the command ran, 7 not free within --wait, 126 or 127 the command cannot be started.`,
 		"  evensong lock report -- make report\n  evensong lock --wait 1s backup -- ./backup.sh    # for cron on several hosts\n  evensong kv list lock:report    # the programs that have or want the lock")
@@ -45,8 +45,8 @@ func newElectCommand() *cobra.Command {
 COMMAND should run until it is stopped, such as a server. If it ends, with any status, this machine leaves the election, and the
 command starts on the next one. Use "evensong lock" for a job that ends.
 
-A leader that has no connection to a majority of the daemons for about 3 s leads no more. Its command gets SIGTERM, and 0.1 s later
-SIGKILL, before another one starts. It starts again when this machine is elected again. `+lockHelp,
+A leader that has no connection to a majority of the daemons for about 3 s (longer with slow timers) leads no more. Its command gets
+SIGTERM, and 0.1 s later SIGKILL, before another one starts. It starts again when this machine is elected again. `+lockHelp,
 		`Exit status: that of the command, when it ends by itself; 128 and more if a signal has ended it. Otherwise 1 interrupted, or daemon
 not reached, 2 wrong usage, 5 refused, 7 not elected within --wait, 126 or 127 the command cannot be started.`,
 		"  evensong elect scheduler -- ./scheduler --port 8080\n  evensong kv list lead:scheduler    # the programs that lead or want to")

@@ -34,8 +34,8 @@ const TokenVariable = "EVENSONG_TOKEN"
 
 const (
 	// lostTime is the time between SIGTERM and SIGKILL for a command that has lost its lock. SIGTERM comes when the
-	// lease of the program ends. The daemons wait for another 10 % of the lease, of which at least half was left at the
-	// last renewal. So the next program gets the lock 0.15 s after SIGTERM, or later.
+	// lease of the program ends. The daemons wait for another 10 % of the lease, of which nearly all was left at the
+	// last renewal. Released daemons leave half. So the next program gets the lock 0.15 s after SIGTERM, or later.
 	lostTime = serve.SessionTime / 30
 	// killTime is the same time for processes that are left when their command ends. The program still has the lock.
 	killTime = 5 * time.Second
