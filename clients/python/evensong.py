@@ -1934,12 +1934,20 @@ _REASONS = {
 
 # Seconds:
 _TICK = 0.25  # between checks of the time
-_DEAF = 1.5  # until the program leaves a silent daemon
-_STUCK = 2.0  # until it leaves a daemon without a majority
+_SEARCH_TICK = 0.02  # the same while the program searches for a better daemon
+_QUIET, _QUIET_WATCH = 0.2, 1.5  # of silence until a ping; the second while the program only watches
+_DEAF = 0.45  # without an answer to it, until the program searches for a better daemon
+_MUTE = 3.0  # the same, until it gives up the connection in any case
+_ALONE = 0.2  # without a majority, until it searches
+_STALLED = 0.7  # without an answer to a request, until it searches
+_STUCK = 2.0  # the same, until it sends its changes again
+_FORGET = 10.0  # for which a majority works without a daemon, until the program forgets its addresses
 _UNSENT = 5.0  # until a call fails if no daemon accepts its change
-_ASK = 1.0  # between requests about the session
+_ASK = 0.45  # between requests about the session
 # The most bytes that may wait for a loop over watch.
 _BEHIND = 8 << 20
+# The most addresses of daemons that have left.
+_MOST_FORMER = 256
 # Operations without an answer. The daemons keep 10,000 answers for a program.
 _MOST_SENT = 4096
 
@@ -1988,12 +1996,12 @@ class _Fields:
     def rest(self) -> bytes:
         return self.take(len(self.body) - self.at)
 
-    def daemons(self) -> List[str]:
-        """Returns the addresses of other daemons (6.4)."""
-        found = []
+    def daemons(self) -> Dict[str, List[str]]:
+        """Returns the names and addresses of other daemons (6.4)."""
+        found = {}
         for _ in range(self.numbers("H")[0]):
-            self.name()
-            found += [self.name() for _ in range(self.take(1)[0])]
+            name = self.name()
+            found[name] = [self.name() for _ in range(self.take(1)[0])]
         return found
 
 
@@ -2041,6 +2049,7 @@ class _Link:
         self._out: List[bytes] = []
         self._more = threading.Condition()
         self._open = True
+        self.heard = time.monotonic()  # when the last byte came
         try:
             _watch(sock)
             if context is not None:
@@ -2096,7 +2105,8 @@ class _Link:
                     self.interval = interval / 1000 or 1e9
                     f.name()
                     f.name()
-                    self.data = "#!data#" + f.name()
+                    self.daemon = f.name()
+                    self.data = "#!data#" + self.daemon
                     for _ in range(2 + count):
                         f.name()
                     self.peers = f.daemons()
@@ -2121,7 +2131,24 @@ class _Link:
             raise Error(Code.CONNECTION_CLOSED, "%s: %s" % (e, _LOST)) from e
         if not data:
             raise Error(Code.CONNECTION_CLOSED, _LOST)
+        self.heard = time.monotonic()
         return self.decoder.feed(data)
+
+    def has_majority(self, timeout: float) -> bool:
+        """Waits for the first DATA (7.1), and reports whether changes take effect. The frames stay for read."""
+        until = time.monotonic() + timeout
+        frames: List[Tuple[int, bytes]] = []
+        while time.monotonic() < until:
+            frames += self.read(_TICK)
+            reports = [body for kind, body in frames if kind == _DATA and body]
+            if reports:
+                self.frames = frames
+                return bool(reports[-1][0] & 1)
+        return False
+
+    def lists(self, daemon: str) -> bool:
+        """Reports whether a daemon was this one, or in its ring, when the connection began."""
+        return daemon == self.daemon or daemon in self.peers
 
     def _write(self) -> None:
         with contextlib.suppress(OSError):
@@ -2140,6 +2167,65 @@ class _Link:
             self._open = False
             self._more.notify()
         self._sock.close()
+
+
+class _Search:
+    """Connects to daemons one shortly after the other, and takes the first that answers. So daemons that are silent
+    cost little time. connect may raise Error. Without a longest pause, each address gets one attempt."""
+
+    def __init__(self, addresses: Sequence[str], connect: Callable[[str], _Link], head_start: float,
+                 longest_pause: Optional[float]) -> None:
+        self._connect, self._longest_pause = connect, longest_pause
+        self._news = threading.Condition()  # guards what follows
+        self._errors: List[Optional[Error]] = [None] * len(addresses)
+        self._link: Optional[_Link] = None
+        self._over = False
+        for i, address in enumerate(addresses):
+            threading.Thread(target=self._try, args=(i, address, i * head_start), name="evensong.Space connects", daemon=True).start()
+
+    def _try(self, i: int, address: str, delay: float) -> None:
+        with self._news:
+            self._news.wait_for(lambda: self._over or all(self._errors[:i]), delay)
+        pause = 2 * _PAUSE
+        while not self._over:
+            try:
+                link = self._connect(address)
+            except Error as e:
+                with self._news:
+                    self._errors[i] = e
+                    self._news.notify_all()
+                    if self._longest_pause is None:
+                        return
+                    self._news.wait_for(lambda: self._over, pause)
+                pause = min(1.25 * pause, self._longest_pause)
+                continue
+            with self._news:
+                if self._over:
+                    link.close()
+                else:
+                    self._link, self._over = link, True
+                self._news.notify_all()
+
+    def take(self, timeout: float) -> Optional[_Link]:
+        """Returns the connection, or None after a timeout. It returns early if no attempt is left."""
+        with self._news:
+            self._news.wait_for(lambda: self._over or self._longest_pause is None and all(self._errors), timeout)
+            link, self._link = self._link, None
+            return link
+
+    def refusal(self) -> Optional[Error]:
+        """Returns the error of the last address, once all have one."""
+        with self._news:
+            return self._errors[-1] if all(self._errors) and not self._over else None
+
+    def end(self) -> None:
+        """Ends the attempts, and closes a connection that was not taken."""
+        with self._news:
+            self._over = True
+            self._news.notify_all()
+        link = self.take(0)
+        if link is not None:
+            link.close()
 
 
 def _closed(f: _Fields) -> Error:
@@ -2235,8 +2321,8 @@ class Lock:
         writes with a lower one: a program that was paused can write once more before it calls held."""
 
     def held(self) -> bool:
-        """Reports whether the program still holds the lock. It loses the lock after about 3 s without a majority of the
-        daemons."""
+        """Reports whether the program still holds the lock. It loses the lock after a lease without a majority of the
+        daemons: about 3 s, or longer with slow timers."""
         with self._space._news:
             self._lost = self._lost or self._ended() or not self._first()
             return not self._lost
@@ -2289,8 +2375,15 @@ class Space(Data):
         self._refusal: Optional[Error] = None  # ends the space
         self._why = "the program has no connection to a daemon"  # updates wait
         self._pinged: Optional[float] = None  # when the oldest ping without an answer was sent
-        self._next_ping = 0.0
-        self._served = self._moved = 0.0  # times of the daemon's last useful answer, and of the last answer to a change
+        self._last_ping = 0.0
+        self._served = self._moved = 0.0  # when the daemon last had a majority, and when it last answered a change
+        self._waited = 0.0  # since when requests wait without any answer
+        self._search: Optional[_Search] = None  # for a better daemon
+        self._spare: Optional[_Link] = None  # the connection that follows this one
+        self._unanswered = False  # the program has left a silent daemon, and has got no answer to a change since
+        self._slow = False  # it has left two in a row: probably its own link is slow
+        self._former: List[str] = []  # addresses that the daemon no longer lists, the newest first
+        self._listed = 0.0  # when the last list came
         self._end = 0.0  # after close
         self._began = 0  # the data that the program knows
         self._usable = self._commits = False  # the daemon has this data, and takes changes
@@ -2314,14 +2407,15 @@ class Space(Data):
             _PING: self._on_ping, _CLOSE: self._on_close, _DAEMONS: self._on_daemons, _MESSAGE: self._on_message, _REJECT: self._on_reject,
             _DATA: self._on_data, _ANSWERED: self._on_answer, _COPY: self._on_copy, _CHANGED: self._on_changed, _KEPT: self._on_kept,
         }
-        left = len(self._route.addresses)
-        while self._link is None:
-            left -= 1
-            try:
-                self._link = _Link(self._route.next()[0], *self._options)
-            except Error:
-                if left == 0:
-                    raise
+        search = _Search(self._route.addresses, self._connect, 0.5, None)  # the program prefers the first address
+        try:
+            while self._link is None:
+                self._link = search.take(_TICK)
+                refusal = search.refusal()
+                if refusal is not None:
+                    raise refusal
+        finally:
+            search.end()
         self._thread = threading.Thread(target=self._run, name="evensong.Space", daemon=True)
         self._thread.start()
 
@@ -2366,9 +2460,9 @@ class Space(Data):
 
     def put_ephemeral(self, map: str, key: str, value: Any) -> int:
         """Sets a key for as long as this program runs, and returns its version. The entry is deleted when the program
-        closes the space, ends, or has no connection to the daemons for more than 3 s. When it is back after that, it
-        sets the key again, unless another program has set it. Any later put of the key makes the entry an ordinary
-        one."""
+        closes the space, ends, or has no connection to the daemons for a lease: 3 s with default timers. When it is
+        back after that, it sets the key again, unless another program has set it. Any later put of the key makes the
+        entry an ordinary one."""
         raw = _raw(_stored(value))
         op = self._tie(map, key, raw)
         op.ties = {(map, key): raw}
@@ -2380,7 +2474,7 @@ class Space(Data):
         get it in the order in which they asked. It is the same lock as in Go and in "evensong lock". Raises
         TimeoutError after timeout seconds.
 
-        If the program has no connection to a majority of the daemons for about 3 s, another program can get the lock.
+        If the program has no connection to a majority of the daemons for a lease, another program can get the lock.
         So call held in long work, and use the token. If the lock is lost before the block ends, the end raises
         DataError."""
         until = _until(timeout)
@@ -2598,9 +2692,13 @@ class Space(Data):
                     why = e.detail if isinstance(e, Error) else str(e)
                 link.close()
                 with self._news:
-                    self._link, self._usable, self._commits, self._why = None, False, False, why
+                    self._stop_searching()
+                    self._forget_addresses()
+                    self._link, self._spare = self._spare, None
+                    self._usable, self._commits, self._why = False, False, why
                     self._news.notify_all()
-                self._connect_next()
+                if self._link is None:
+                    self._connect_next(link.address)
         except Error as e:
             self._refusal = e
         finally:
@@ -2608,38 +2706,75 @@ class Space(Data):
                 self._closed = True
                 self._news.notify_all()
 
-    def _connect_next(self) -> None:
-        while True:
-            address, pause = self._route.next()
-            with self._news:
-                if self._news.wait_for(lambda: self._closed, pause):
-                    return
-            try:
-                link = _Link(address, *self._options)
-            except Error as e:
-                self._why = str(e)
-                self._route.refuse(e)
-                continue
-            self._route.arrive()
-            with self._news:
-                self._link = link
-            return
+    def _connect(self, address: str) -> _Link:
+        """The caller does not hold the lock."""
+        return _Link(address, *self._options)
+
+    def _connect_better(self, address: str, daemon: str) -> _Link:
+        """Connects to a daemon that is a reason to leave the present one. If that one answers and reports a majority,
+        changes may wait at all daemons. Then only its absence from the other's ring is a reason. The caller does not
+        hold the lock."""
+        link = self._connect(address)
+        try:
+            if link.has_majority(_UNSENT):
+                with self._news:
+                    if not self._commits or self._is_deaf(time.monotonic()) or not link.lists(daemon):
+                        return link
+            raise Error(Code.CONNECTION_CLOSED, "the daemon is no better than the present one")
+        except Error:
+            link.close()
+            raise
+
+    def _connect_next(self, lost: str) -> None:
+        """Connects to any daemon, unless the space closes. The caller does not hold the lock."""
+        search = _Search(self._others(lost), self._connect, _PAUSE, _LONGEST_PAUSE)
+        try:
+            while self._link is None and not self._closed:
+                link, refusal = search.take(_TICK), search.refusal()
+                if refusal is not None and refusal.code in _LASTING:
+                    raise refusal
+                with self._news:
+                    self._link, self._why = link, str(refusal or self._why)
+        finally:
+            search.end()
+
+    def _others(self, here: str) -> List[str]:
+        """Returns all addresses in the order in which to try them. The present one is the last."""
+        known = self._route.addresses
+        i = known.index(here) if here in known else 0
+        return [a for a in (*known[i:], *known[:i], *self._former) if a != here] + [here]
+
+    def _learn(self, here: str, daemons: Dict[str, List[str]]) -> None:
+        """Takes a list of the other daemons. A daemon that is cut off reports the loss of all others, and the program
+        needs just their addresses then. So it keeps them for some time."""
+        self._forget_addresses()
+        before = (*self._route.addresses, *self._former)
+        self._route.learn(here, [a for addresses in daemons.values() for a in addresses])
+        self._former = [a for a in before if a not in self._route.addresses][:_MOST_FORMER]
+        self._listed = time.monotonic()
+
+    def _forget_addresses(self) -> None:
+        """Drops the addresses of daemons that have left long ago. Call it before the list or the status changes."""
+        if self._commits and time.monotonic() - self._listed >= _FORGET:
+            self._former = []
 
     def _follow(self, link: _Link) -> None:
         """Handles the frames of a daemon until it is lost or useless."""
         with self._news:
-            self._route.learn(link.address, link.peers)
-            self._pinged, self._next_ping, self._asked = None, 0.0, None
-            self._served = time.monotonic()
+            self._learn(link.address, link.peers)
+            self._pinged, self._asked = None, None
+            self._served = self._waited = self._last_ping = time.monotonic()
             for _, body in self._reads.values():
                 self._ask_daemon(body)
         while True:
-            frames = link.read(_TICK)
+            frames = link.read(_TICK if self._search is None else _SEARCH_TICK)
             with self._news:
                 now = time.monotonic()
-                if frames:
+                if self._pinged is not None and link.heard >= self._pinged:
                     self._pinged = None
                 for kind, body in frames:
+                    if kind in (_ANSWERED, _MESSAGE, _KEPT):
+                        self._waited = now
                     handle = self._handlers.get(kind)
                     if handle is not None:
                         handle(_Fields(body))
@@ -2647,23 +2782,54 @@ class Space(Data):
                 if frames:
                     self._news.notify_all()
 
+    def _needs_session(self) -> bool:
+        return self._locks > 0 or len(self._ties) > 0
+
+    def _is_deaf(self, now: float) -> bool:
+        """Reports whether the daemon does not answer a ping. On a slow link, the ping waits behind the changes."""
+        if self._pinged is None or self._slow and self._sent and not self._needs_session():
+            return False
+        return now - self._pinged >= _DEAF
+
+    def _check_daemon(self, link: _Link, now: float) -> None:
+        """Finds out whether the daemon is silent or has no majority, and then searches for a better one."""
+        waits = bool(self._sent or self._waiting or self._reads) or self._needs_session() and self._asked is not None
+        busy = waits or self._needs_session()
+        if self._pinged is not None and now - self._pinged > (_MUTE if busy else _SILENCE):
+            raise Error(Code.CONNECTION_CLOSED, "the daemon does not answer")
+        quiet = _QUIET if busy else _QUIET_WATCH if self._copies else link.interval
+        if self._pinged is None and (now - link.heard >= quiet or now - self._last_ping >= link.interval / 3):
+            self._pinged = self._last_ping = now
+            link.push(_PING, bytes(8))
+        if self._commits:
+            self._served = now
+        if not waits:
+            self._waited = now
+        troubled = self._is_deaf(now) or now - self._served >= _ALONE or now - self._waited >= _STALLED
+        if not troubled or not (busy or self._copies) or self._closed:
+            self._stop_searching()
+            return
+        if self._search is None:
+            self._search = _Search(self._others(link.address), lambda a: self._connect_better(a, link.daemon), _PAUSE, 2 * _LONGEST_PAUSE)
+        self._spare = self._search.take(0)
+        if self._spare is not None:
+            if self._is_deaf(now):
+                self._slow, self._unanswered = self._slow or self._unanswered and bool(self._sent), bool(self._sent)
+            raise Error(Code.CONNECTION_CLOSED, "the daemon does not answer" if self._commits else self._why)
+
+    def _stop_searching(self) -> None:
+        if self._search is not None:
+            self._search.end()
+            self._search = None
+
     def _advance(self, link: _Link, now: float) -> None:
         """Does what is due. An Error means that another daemon may do better."""
         if self._closed and now > self._end:
             raise Error(Code.ILLEGAL_SESSION)
-        needs = self._locks > 0 or len(self._ties) > 0
+        needs = self._needs_session()
         if not needs:
             self._until = 0.0
-        busy = needs or bool(self._sent or self._waiting or self._reads)
-        if self._pinged is not None and now - self._pinged > (_DEAF if busy else _SILENCE):
-            raise Error(Code.CONNECTION_CLOSED, "the daemon does not answer")
-        if self._pinged is None and now >= self._next_ping:
-            self._pinged, self._next_ping = now, now + (2 * _TICK if busy else link.interval / 3)
-            link.push(_PING, bytes(8))
-        if self._commits or not busy:
-            self._served = now
-        elif now - self._served > _STUCK and len(self._route.addresses) > 1:
-            raise Error(Code.CONNECTION_CLOSED, self._why)
+        self._check_daemon(link, now)
         if not self._commits:
             return
         if self._sent and now - self._moved > _STUCK:
@@ -2693,7 +2859,7 @@ class Space(Data):
 
     def _on_daemons(self, f: _Fields) -> None:
         if self._link is not None:
-            self._route.learn(self._link.address, f.daemons())
+            self._learn(self._link.address, f.daemons())
 
     def _on_message(self, f: _Fields) -> None:
         """Takes an answer to a read (6)."""
@@ -2708,6 +2874,7 @@ class Space(Data):
     def _on_data(self, f: _Fields) -> None:
         """Handles DATA, the state of the daemon's data (7.1)."""
         flags, began = f.numbers("B3xQ")
+        self._forget_addresses()
         if began and began != self._began and (began > self._began or flags & 1):
             if self._began:
                 self._lose_data()
@@ -2764,7 +2931,7 @@ class Space(Data):
             if time.monotonic() - self._moved > _TICK:
                 self._send_all()
             return
-        op, self._moved = self._sent[i], time.monotonic()
+        op, self._moved, self._unanswered = self._sent[i], time.monotonic(), False
         op.answered, op.client = True, client
         if not op.outcome:
             op.outcome, op.version, op.value = _OUTCOMES.get(outcome, "invalid"), version, f.rest()
