@@ -40,6 +40,8 @@ type Cluster struct {
 	t    testing.TB
 	seed uint64
 
+	tokenTimeout time.Duration
+
 	mu      sync.Mutex // guards everything below, also in daemons and connections
 	clock              // of the simulation
 	rnd     *rand.Rand
@@ -61,10 +63,16 @@ func Start(t testing.TB, daemons ...string) *Cluster {
 // Start is like the function [Start], with this configuration.
 func (cfg Config) Start(t testing.TB, daemons ...string) *Cluster {
 	t.Helper()
+	return cfg.start(t, 0, daemons)
+}
+
+// start starts a cluster with a token timeout. Zero is the default.
+func (cfg Config) start(t testing.TB, tokenTimeout time.Duration, daemons []string) *Cluster {
+	t.Helper()
 	if !inBubble() {
 		t.Fatal("evensongtest needs virtual time: call Start in a function that synctest.Test of testing/synctest runs")
 	}
-	c := &Cluster{t: t, seed: cfg.Seed, rnd: rand.New(rand.NewPCG(cfg.Seed, 0))}
+	c := &Cluster{t: t, seed: cfg.Seed, tokenTimeout: tokenTimeout, rnd: rand.New(rand.NewPCG(cfg.Seed, 0))}
 	for i, name := range daemons {
 		if err := checkName(name); err != nil {
 			t.Fatalf("start daemon %q: %v", name, err)

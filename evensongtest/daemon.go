@@ -37,6 +37,8 @@ type daemon struct {
 	name string
 	part int // the daemon reaches the daemons of the same part
 
+	faults faults
+
 	// The process.
 	node    *node.Machine // nil: there is none
 	me      evs.ProcID
@@ -80,6 +82,7 @@ func (d *daemon) start() {
 	for _, o := range c.daemons {
 		cfg.Peers, cfg.Listed = append(cfg.Peers, virtual.Address(o.i)), append(cfg.Listed, o.name)
 	}
+	cfg.Ring.TokenTimeout, cfg.Membership.TokenTimeout = c.tokenTimeout, c.tokenTimeout
 	cfg.Daemons, cfg.Voters, cfg.DataVoters = cfg.Listed, cfg.Listed, replica.DefaultVoters(cfg.Listed)
 	n, err := node.New(cfg, rand.New(rand.NewPCG(c.rnd.Uint64(), c.rnd.Uint64())), d.clock())
 	if err != nil {
@@ -185,9 +188,11 @@ func (d *daemon) perform() {
 			d.c.send(d, &fx.Sends[i])
 		}
 		for _, s := range fx.Stores {
-			d.after(diskTime, func() {
-				d.ringSeq = max(d.ringSeq, s.RingSeq)
-				d.node.HandleStored(d.clock(), s.ID, nil, &d.fx)
+			d.after(d.faults.writeTime(), func() {
+				if !d.faults.fullDisk {
+					d.ringSeq = max(d.ringSeq, s.RingSeq)
+				}
+				d.node.HandleStored(d.clock(), s.ID, d.faults.writeError(), &d.fx)
 				d.perform()
 			})
 		}
@@ -254,7 +259,12 @@ func (d *daemon) save() {
 		return
 	}
 	d.writing = true
-	d.after(diskTime, func() {
+	d.after(d.faults.writeTime(), func() {
+		if d.faults.fullDisk { // and stays so
+			d.node.HandleDataTrouble(d.clock(), replica.DiskFull, &d.fx)
+			d.perform()
+			return
+		}
 		if d.memory == nil {
 			d.memory = &replica.Memory{}
 		}
@@ -292,7 +302,7 @@ func (d *daemon) settled() bool {
 func (c *Cluster) send(from *daemon, s *packet.Send) {
 	for _, addr := range s.To {
 		i := virtual.Index(addr, len(c.daemons))
-		if i < 0 || i == from.i || c.daemons[i].part != from.part {
+		if i < 0 || i == from.i || c.daemons[i].part != from.part || loses(from, c.daemons[i]) {
 			continue
 		}
 		to := c.daemons[i]

@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package evensongtest
+
+import (
+	"syscall"
+	"time"
+)
+
+// faults are those of a machine that only the tests of this package set.
+type faults struct {
+	drops    func(from, to *daemon) bool // whether a datagram from or to this machine is lost; nil: none is
+	slowDisk time.Duration               // added to each write
+	fullDisk bool
+}
+
+// loses reports whether a datagram between two machines is lost.
+func loses(from, to *daemon) bool {
+	return from.faults.drops != nil && from.faults.drops(from, to) || to.faults.drops != nil && to.faults.drops(from, to)
+}
+
+// writeTime returns how long a write to disk takes.
+func (f *faults) writeTime() time.Duration { return diskTime + f.slowDisk }
+
+// writeError returns the error of a write to disk.
+func (f *faults) writeError() error {
+	if f.fullDisk {
+		return syscall.ENOSPC
+	}
+	return nil
+}

@@ -1,0 +1,403 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package evensongtest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/client"
+	"evensong/internal/testseed"
+	"evensong/replicated"
+)
+
+// The times that docs/replicated.md promises with default timers.
+const (
+	maxPause    = 1500 * time.Millisecond // of updates
+	maxBlind    = 5 * time.Second         // of a watch
+	maxQuiet    = 3500 * time.Millisecond // until a dead holder is replaced
+	maxChanging = 4500 * time.Millisecond // the same beside changes of the ring
+	hangTime    = 10 * time.Second        // for which a program that hangs keeps its lock
+)
+
+// A minorityFault happens to each daemon of a minority. The caller holds the mutex of the cluster.
+type minorityFault struct {
+	name   string
+	steady bool // the ring does not change
+	begin  func(d *daemon)
+}
+
+func lossy(share float64, in, out bool) func(*daemon) {
+	return func(d *daemon) {
+		d.faults.drops = func(from, _ *daemon) bool { return (from == d && out || from != d && in) && d.c.rnd.Float64() < share }
+	}
+}
+
+// apart cuts a daemon from the last one that has no fault.
+func apart(in, out bool) func(*daemon) {
+	return func(d *daemon) {
+		peer := d.c.daemons[(d.i+len(d.c.daemons)/2)%len(d.c.daemons)]
+		d.faults.drops = func(from, to *daemon) bool { return in && from == peer || out && to == peer }
+	}
+}
+
+// every2s interrupts a daemon every 2 s for a time.
+func every2s(length time.Duration, stop, start func(*daemon)) func(*daemon) {
+	var again func(d *daemon)
+	again = func(d *daemon) {
+		stop(d)
+		d.c.after(length, func() { start(d) })
+		d.c.after(2*time.Second, func() { again(d) })
+	}
+	return again
+}
+
+func hang(d *daemon) { d.paused = true }
+
+var minorityFaults = []minorityFault{
+	{"none", true, func(*daemon) {}},
+	{"crashed", false, (*daemon).crash},
+	{"hung", false, hang},
+	{"without power", false, func(d *daemon) { d.paused, d.part = true, 1+d.i }},
+	{"hung every 2 s", false, every2s(time.Second, hang, (*daemon).resume)},
+	{"restarting at once", false, every2s(50*time.Millisecond, (*daemon).crash, (*daemon).start)},
+	{"restarting after 1 s", false, every2s(time.Second, (*daemon).crash, (*daemon).start)},
+	{"loses 10 %", false, lossy(0.1, true, true)},
+	{"loses 30 %", false, lossy(0.3, true, true)},
+	{"loses 40 %", false, lossy(0.4, true, true)},
+	{"loses 50 %", false, lossy(0.5, true, true)},
+	{"loses 70 %", false, lossy(0.7, true, true)},
+	{"loses 90 %", false, lossy(0.9, true, true)},
+	{"receives 50 %", false, lossy(0.5, true, false)},
+	{"sends 50 %", false, lossy(0.5, false, true)},
+	{"receives 30 %", false, lossy(0.7, true, false)},
+	{"sends 30 %", false, lossy(0.7, false, true)},
+	{"cut from the daemons", false, lossy(1, true, true)},
+	{"receives nothing", false, lossy(1, true, false)},
+	{"sends nothing", false, lossy(1, false, true)},
+	{"cut from one peer", false, apart(true, true)},
+	{"does not hear one peer", false, apart(true, false)},
+	{"does not reach one peer", false, apart(false, true)},
+	{"slow disk", true, func(d *daemon) { d.faults.slowDisk = 4 * time.Second }},
+	{"full disk", true, func(d *daemon) { d.faults.fullDisk = true }},
+	{"restarting with a slow disk", false, func(d *daemon) {
+		d.faults.slowDisk = 700 * time.Millisecond
+		every2s(50*time.Millisecond, (*daemon).crash, (*daemon).start)(d)
+	}},
+}
+
+// program runs on a machine without a daemon. It knows the address of one daemon.
+type program struct {
+	*replicated.Space
+	c       *Cluster
+	machine *daemon
+
+	mu      sync.Mutex
+	conns   []net.Conn
+	running chan struct{} // closed unless the program hangs
+	dead    bool
+}
+
+// hangable is a connection that the program neither reads, writes nor closes while it hangs.
+type hangable struct {
+	net.Conn
+	p *program
+}
+
+func (h hangable) Read(b []byte) (int, error) {
+	defer h.p.wait()
+	return h.Conn.Read(b)
+}
+
+func (h hangable) Write(b []byte) (int, error) {
+	h.p.wait()
+	return h.Conn.Write(b)
+}
+
+func (h hangable) Close() error {
+	select {
+	case <-h.p.gate():
+		return h.Conn.Close()
+	default:
+		return nil
+	}
+}
+
+func (p *program) gate() chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.running
+}
+
+func (p *program) wait() { <-p.gate() }
+
+func (p *program) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	p.wait()
+	nc, err := p.c.dial(ctx, p.machine, network, address)
+	if err != nil {
+		return nil, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.dead {
+		nc.Close()
+		return nil, errors.New("the program has crashed")
+	}
+	p.conns = append(p.conns, nc)
+	return hangable{nc, p}, nil
+}
+
+func newProgram(t *testing.T, c *Cluster, at *daemon) *program {
+	p := &program{c: c, machine: &daemon{c: c, i: len(c.daemons), name: "far"}, running: make(chan struct{})}
+	close(p.running)
+	var err error
+	p.Space, err = replicated.Open(t.Context(), at.name+":"+portText, "", replicated.WithClient(client.WithDialFunc(p.dial)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { p.Close() })
+	return p
+}
+
+func (p *program) crash() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.dead = true
+	for _, nc := range p.conns {
+		nc.Close()
+	}
+}
+
+func (p *program) cutOff() {
+	p.c.mu.Lock()
+	defer p.c.mu.Unlock()
+	p.machine.part = -1
+}
+
+// hang stops the program until the end of the test.
+func (p *program) hang() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	running := make(chan struct{})
+	p.running = running
+	context.AfterFunc(p.c.t.Context(), func() {
+		p.crash()
+		close(running)
+	})
+}
+
+// term is the time in which a program has a lock.
+type term struct{ began, lost atomic.Pointer[time.Time] }
+
+// hold asks for a lock, and keeps it as long as possible.
+func (p *program) hold(name string) *term {
+	t := &term{}
+	go p.Lock(p.c.t.Context(), name, func(ctx context.Context, _ replicated.Token) error {
+		t.began.Store(new(time.Now()))
+		<-ctx.Done()
+		t.lost.Store(new(time.Now()))
+		return nil
+	})
+	time.Sleep(10 * time.Millisecond) // the next program asks later
+	return t
+}
+
+// gaps finds the longest time between two events.
+type gaps struct {
+	mu      sync.Mutex
+	last    time.Time
+	longest time.Duration
+}
+
+func (g *gaps) note() time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.last.IsZero() {
+		g.longest = max(g.longest, time.Since(g.last))
+	}
+	g.last = time.Now()
+	return g.longest
+}
+
+// update changes a key again and again, and notes each success.
+func (p *program) update(t *testing.T, key string) *gaps {
+	m, g := p.limits(t), &gaps{}
+	go func() {
+		for i := 0; t.Context().Err() == nil; i++ {
+			if m.Put(t.Context(), key, i) == nil {
+				g.note()
+			}
+			select {
+			case <-time.After(50 * time.Millisecond):
+			case <-t.Context().Done():
+			}
+		}
+	}()
+	return g
+}
+
+// watch notes each change.
+func (p *program) watch(t *testing.T) *gaps {
+	m, g := p.limits(t), &gaps{}
+	go func() {
+		for range m.Watch(t.Context()) {
+			g.note()
+		}
+	}()
+	return g
+}
+
+func (p *program) limits(t *testing.T) *replicated.Map[int] {
+	m, err := replicated.OpenMap[int](t.Context(), p.Space, "limits")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
+// succession is a holder that fails, and the program that waits for its lock.
+type succession struct {
+	holder      *program
+	first, next *term
+}
+
+func newSuccession(t *testing.T, c *Cluster, name string, at, nextAt *daemon) *succession {
+	s := &succession{holder: newProgram(t, c, at)}
+	s.first = s.holder.hold(name)
+	s.next = newProgram(t, c, nextAt).hold(name)
+	return s
+}
+
+// took returns how long after a time the next program got the lock.
+func (s *succession) took(t *testing.T, since time.Time) time.Duration {
+	began, lost := s.next.began.Load(), s.first.lost.Load()
+	if began == nil {
+		return time.Since(since)
+	}
+	if lost == nil || lost.After(*began) {
+		t.Error("HOLDERS: two programs have one lock")
+	}
+	return began.Sub(since)
+}
+
+// TestTimes: no fault of a minority costs a program its lock, or makes it wait longer than the manual says. The
+// programs begin at a daemon with the fault, and at a sound one.
+func TestTimes(t *testing.T) {
+	for i, f := range minorityFaults {
+		t.Run(f.name, func(t *testing.T) {
+			t.Parallel()
+			var worst times
+			for seed := range testseed.Of(t, 1, 10) {
+				synctest.Test(t, func(t *testing.T) { worst.add(runTimes(t, f, seed, 3+2*int((seed+uint64(i))%2))) })
+			}
+			t.Logf("%s: at worst, %v", f.name, worst)
+		})
+	}
+}
+
+// times are the longest ones of a run.
+type times struct{ pause, blind, replaced time.Duration }
+
+func (a times) String() string {
+	return fmt.Sprintf("updates pause for %.2f s, a watch for %.2f s, a holder is replaced after %.2f s",
+		a.pause.Seconds(), a.blind.Seconds(), a.replaced.Seconds())
+}
+
+func (a *times) add(b times) {
+	*a = times{max(a.pause, b.pause), max(a.blind, b.blind), max(a.replaced, b.replaced)}
+}
+
+func runTimes(t *testing.T, f minorityFault, seed uint64, daemons int) (got times) {
+	r := rand.New(rand.NewPCG(seed, 1))
+	c := Config{Seed: seed}.Start(t, strings.Fields("a b c d e")[:daemons]...)
+	first := r.IntN(daemons)
+	nth := func(i int) *daemon { return c.daemons[(first+i)%daemons] }
+	faulty, sound := nth(0), nth(daemons-1)
+	holders, updates, watches := map[string]*term{}, map[string]*gaps{}, map[string]*gaps{}
+	for _, d := range []*daemon{faulty, sound} {
+		holders[d.name] = newProgram(t, c, d).hold(d.name)
+		updates[d.name] = newProgram(t, c, d).update(t, d.name)
+		watches[d.name] = newProgram(t, c, d).watch(t)
+	}
+	crashed, cut := newSuccession(t, c, "crashed", sound, faulty), newSuccession(t, c, "cut", sound, faulty)
+	hung := newSuccession(t, c, "hung", sound, sound)
+	time.Sleep(time.Second + time.Duration(r.Int64N(int64(2*time.Second))))
+
+	c.mu.Lock()
+	c.history.add("", fmt.Sprintf("%s, from %s on", f.name, faulty.name))
+	for i := range daemons / 2 {
+		f.begin(nth(i))
+	}
+	c.mu.Unlock()
+	time.Sleep(time.Duration(r.Int64N(int64(2 * time.Second))))
+	failed := time.Now()
+	crashed.holder.crash()
+	cut.holder.cutOff()
+	hung.holder.hang()
+	time.Sleep(hangTime + 2*time.Second)
+
+	for at, h := range holders {
+		if h.began.Load() == nil || h.lost.Load() != nil {
+			t.Errorf("seed %d: KEPT: the program of %s has lost its lock", seed, at)
+		}
+		got.add(times{pause: updates[at].note(), blind: watches[at].note()})
+	}
+	got.replaced = max(crashed.took(t, failed), cut.took(t, failed))
+	limit := maxChanging
+	if f.steady {
+		limit = maxQuiet
+	}
+	if got.pause > maxPause || got.blind > maxBlind || got.replaced > limit {
+		t.Errorf("seed %d: TIMES: %v", seed, got)
+	}
+	least := hangTime - time.Second // the 10 s count from the last KEEP
+	if took := hung.took(t, failed); took < least || took > hangTime+maxPause {
+		t.Errorf("seed %d: HANGS: a program that hangs has kept its lock for %v", seed, took)
+	}
+	return got
+}
+
+// With slow timers, a host that hangs costs no program its lock, and a dead holder is replaced after the longer lease.
+func TestTimesWithSlowTimers(t *testing.T) {
+	for timeout, lease := range map[time.Duration]time.Duration{2 * time.Second: 11 * time.Second, 5 * time.Second: 27 * time.Second} {
+		for seed := range testseed.Of(t, 2, 20) {
+			synctest.Test(t, func(t *testing.T) {
+				r := rand.New(rand.NewPCG(seed, 2))
+				c := Config{Seed: seed}.start(t, timeout, strings.Fields("a b c d e")[:3+2*(seed%2)])
+				var holders []*term
+				for _, d := range c.daemons {
+					holders = append(holders, newProgram(t, c, d).hold(d.name))
+				}
+				dead := newSuccession(t, c, "dead", c.daemons[0], c.daemons[1])
+				for range 3 {
+					time.Sleep(time.Duration(r.Int64N(int64(lease))))
+					name := c.daemons[r.IntN(len(c.daemons))].name
+					c.Pause(name)
+					time.Sleep(time.Duration(r.Int64N(int64(2 * lease))))
+					c.Resume(name)
+				}
+				time.Sleep(lease)
+				for i, h := range append(holders, dead.first) {
+					if h.began.Load() == nil || h.lost.Load() != nil {
+						t.Errorf("seed %d, token timeout %v: KEPT: program %d has lost its lock", seed, timeout, i)
+					}
+				}
+				failed := time.Now()
+				dead.holder.crash()
+				time.Sleep(2 * lease)
+				if took := dead.took(t, failed); took < lease*3/4 || took > lease+lease/10+100*time.Millisecond {
+					t.Errorf("seed %d, token timeout %v: TIMES: the lock has passed on after %v", seed, timeout, took)
+				}
+			})
+		}
+	}
+}
