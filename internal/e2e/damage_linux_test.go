@@ -18,6 +18,7 @@ import (
 
 	"evensong/internal/datalog"
 	"evensong/internal/proto/replica"
+	"evensong/internal/testrelease"
 	"evensong/replicated"
 )
 
@@ -372,6 +373,33 @@ func (k *keepers) loseLogs(r *rand.Rand, damaged int) {
 			}
 		}
 		for _, d := range k.daemons {
+			d.kill()
+		}
+	}
+}
+
+// TestNoDamageAfterRelease: the release and this source take turns on the same directories, with snapshots, stops and
+// kills. Neither finds damage.
+func TestNoDamageAfterRelease(t *testing.T) {
+	t.Parallel()
+	old := released(t, testrelease.WithData)
+	k := newKeepers(t, 3)
+	for turn := range 6 {
+		for _, d := range k.daemons {
+			d.bin = []string{old, ""}[turn%2]
+		}
+		k.begin()
+		if turn == 1 || turn == 2 {
+			k.snapshots()
+		}
+		k.add(k.daemons[0], 3)
+		for i, d := range k.daemons {
+			if d.said("damaged") {
+				k.fatalf("turn %d: %s has found damage", turn, d.name)
+			}
+			if (turn/2+i)%2 == 0 {
+				d.stop()
+			}
 			d.kill()
 		}
 	}
