@@ -22,7 +22,7 @@ the list can be the last trace of acknowledged ones. Compare it with the present
 
 A "tail" is an incomplete record at the end of the log. The updates that can be read in it follow it, and may be damaged.`,
 		Example: `  evensong data dropped --dir /var/lib/evensong
-  evensong data dropped --dir /var/lib/evensong -o json | jq '.[] | select(.object == "orders")'`,
+  evensong data dropped --dir /var/lib/evensong -o json | jq .[].key`,
 		Args: arguments(0, 0),
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "the state `DIRECTORY` of the daemon, or a copy of its data in there")
