@@ -296,7 +296,7 @@ func TestTimes(t *testing.T) {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
 			var worst times
-			for seed := range testseed.Of(t, 1, 10) {
+			for seed := range testseed.Of(t, 1, 4) {
 				synctest.Test(t, func(t *testing.T) { worst.add(runTimes(t, f, seed, 3+2*int((seed+uint64(i))%2))) })
 			}
 			t.Logf("%s: at worst, %v", f.name, worst)

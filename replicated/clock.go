@@ -190,8 +190,7 @@ func (s *Space) isDeaf() bool {
 func (s *Space) isStalled() bool {
 	waits := func(c *call) bool { return s.tick-max(c.since, s.progress) >= stallTicks }
 	return len(s.sent) > 0 && waits(&s.sent[0].call) || len(s.waiting) > 0 && waits(&s.waiting[0].call) ||
-		len(s.reading) > 0 && waits(s.reading[0]) ||
-		s.needsSession() && !s.keep.asked.IsZero() && time.Since(s.keep.asked) >= stallTicks*tickTime
+		len(s.reading) > 0 && waits(s.reading[0]) || s.isKeepLate()
 }
 
 // probe repeats requests that get no answer for some time.

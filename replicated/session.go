@@ -22,6 +22,7 @@ type keeping struct {
 	asked   time.Time     // when the last KEEP was sent; zero: it is answered
 	tick    int           // tick at which it was last sent
 	until   time.Time     // the session holds at least so long; zero: perhaps there is none
+	lease   time.Duration // that the last KEPT gave
 	changed chan struct{} // closed when until or the registration changes; nil: no caller waits
 }
 
@@ -92,7 +93,8 @@ func (s *Space) handleKept(r frame.NativeKeptInfo) {
 	if time.Since(asked) >= keepTicks*tickTime { // much of this lease has passed
 		k.tick = s.tick - keepTicks
 	}
-	if until := asked.Add(time.Duration(r.Time) * time.Millisecond); until.After(k.until) {
+	k.lease = time.Duration(r.Time) * time.Millisecond
+	if until := asked.Add(k.lease); until.After(k.until) {
 		k.until = until
 		s.tellSession()
 	}
@@ -131,6 +133,13 @@ func (s *Space) advanceKeep() bool {
 		s.sendKeep()
 	}
 	return true
+}
+
+// isKeepLate reports whether a KEEP has waited for a quarter of the lease. With slow timers, shorter pauses are usual.
+// The caller holds the lock.
+func (s *Space) isKeepLate() bool {
+	k := &s.keep
+	return s.needsSession() && !k.asked.IsZero() && time.Since(k.asked) >= max(k.lease/4, stallTicks*tickTime)
 }
 
 func (s *Space) needsSession() bool { return s.keep.users > 0 || len(s.ties) > 0 }

@@ -2401,6 +2401,7 @@ class Space(Data):
         self._question = 0
         self._asked: Optional[float] = None  # when the unanswered request was sent
         self._due = 0.0  # when to ask next
+        self._lease = 0.0  # that the last answer gave
         self._until = 0.0  # tied entries stay at least so long
 
         self._handlers: Dict[int, Callable[[_Fields], None]] = {
@@ -2773,7 +2774,7 @@ class Space(Data):
                 if self._pinged is not None and link.heard >= self._pinged:
                     self._pinged = None
                 for kind, body in frames:
-                    if kind in (_ANSWERED, _MESSAGE, _KEPT):
+                    if kind in (_ANSWERED, _MESSAGE):
                         self._waited = now
                     handle = self._handlers.get(kind)
                     if handle is not None:
@@ -2793,7 +2794,7 @@ class Space(Data):
 
     def _check_daemon(self, link: _Link, now: float) -> None:
         """Finds out whether the daemon is silent or has no majority, and then searches for a better one."""
-        waits = bool(self._sent or self._waiting or self._reads) or self._needs_session() and self._asked is not None
+        waits = bool(self._sent or self._waiting or self._reads)
         busy = waits or self._needs_session()
         if self._pinged is not None and now - self._pinged > (_MUTE if busy else _SILENCE):
             raise Error(Code.CONNECTION_CLOSED, "the daemon does not answer")
@@ -2805,7 +2806,9 @@ class Space(Data):
             self._served = now
         if not waits:
             self._waited = now
-        troubled = self._is_deaf(now) or now - self._served >= _ALONE or now - self._waited >= _STALLED
+        # With slow timers the lease is longer, and so are the usual pauses.
+        late = self._needs_session() and self._asked is not None and now - self._asked >= max(self._lease / 4, _STALLED)
+        troubled = late or self._is_deaf(now) or now - self._served >= _ALONE or now - self._waited >= _STALLED
         if not troubled or not (busy or self._copies) or self._closed:
             self._stop_searching()
             return
@@ -3021,7 +3024,8 @@ class Space(Data):
                 self._due = 0.0
                 return
             self._return_ties(gone=False)
-        self._until = max(self._until, asked + duration / 1000)
+        self._lease = duration / 1000
+        self._until = max(self._until, asked + self._lease)
 
 
 def _write(do: int, map: str, key: str, arguments: bytes = b"") -> bytes:

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/client"
+)
+
+// A space keeps the addresses that a daemon no longer lists, until a majority has worked without them for some time.
+func TestRoute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Space{}
+		s.route.given, s.route.here = []string{"evensongs://a", "evensongs://b"}, "evensongs://a"
+		for _, step := range []struct {
+			commits      bool
+			after        time.Duration
+			listed, want string
+		}{
+			{true, 0, "b c d", "b c d a"},
+			{true, time.Minute, "d", "b d c a"},
+			{false, time.Minute, "", "b d c a"},
+			{true, time.Second, "e", "b e d c a"},
+			{true, forgetTime, "e", "b e a"},
+		} {
+			s.commits = step.commits
+			time.Sleep(step.after)
+			s.forgetAddresses()
+			s.route.learn([]client.Peer{{Addresses: strings.Fields(step.listed)}})
+			if got := strings.ReplaceAll(strings.Join(s.route.others(), " "), "evensongs://", ""); got != step.want {
+				t.Errorf("after the list %q: %s, want %s", step.listed, got, step.want)
+			}
+		}
+	})
+}
+
+// Open does not wait long for daemons that are silent.
+func TestOpenBesideSilentDaemons(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+			if address != "c:1" {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return c.dial(ctx, network, address)
+		}
+		began := time.Now()
+		s, err := Open(t.Context(), "a:1,b:1,c:1", "test", WithClient(client.WithDialFunc(dial)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		if took := time.Since(began); took > 1100*time.Millisecond {
+			t.Errorf("Open took %v", took)
+		}
+	})
+}
+
+// narrow is a connection that sends 512 KiB in a second.
+type narrow struct{ net.Conn }
+
+func (n narrow) Write(b []byte) (written int, err error) {
+	for piece := range slices.Chunk(b, 16<<10) {
+		time.Sleep(time.Duration(len(piece)) * time.Second / (512 << 10))
+		k, err := n.Conn.Write(piece)
+		if written += k; err != nil {
+			return written, err
+		}
+	}
+	return written, nil
+}
+
+// On a slow link the ping waits behind a large update. The space learns that, and does not move for ever.
+func TestSlowLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+			nc, err := c.dial(ctx, network, address)
+			return narrow{nc}, err
+		}
+		s, err := Open(t.Context(), "a:1", "test", WithClient(client.WithDialFunc(dial)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		m, err := OpenMap[string](t.Context(), s, "m")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := m.Put(t.Context(), "k", strings.Repeat("x", 900<<10)); err != nil {
+			t.Error(err)
+		}
+	})
+}
