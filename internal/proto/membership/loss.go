@@ -81,6 +81,10 @@ func (m *Machine) HandleStall(now time.Duration) {
 
 // vetoLossy gives up the links that lose too much. It ends a ring or an attempt that has such a link, and reports that.
 func (m *Machine) vetoLossy(now time.Duration, trigger *row, fx *Effects) bool {
+	m.tolerant = m.tolerant && trigger.loss.poor > 0
+	if m.tolerant {
+		return false
+	}
 	m.noteFailedLinks(now, trigger)
 	minority := m.isMinority(m.confSet)
 	var member *row
@@ -129,7 +133,7 @@ func (m *Machine) doubt(now time.Duration, r *row) {
 func (m *Machine) isMinority(c set) bool { return 2*c.len() <= len(m.cfg.Listed) }
 
 // forgiveLoss ends the vetoes if no ring has a majority of the daemons that answer. Then the loss is probably that of
-// the whole network, and a slow ring is better than none.
+// the whole network, and a slow ring is better than none. No further veto follows until one link is sound.
 func (m *Machine) forgiveLoss(now time.Duration) {
 	vetoes := false
 	for _, s := range m.order {
@@ -142,8 +146,10 @@ func (m *Machine) forgiveLoss(now time.Duration) {
 		return
 	}
 	for _, s := range m.order {
-		m.rows[s].loss = loss{}
+		l := &m.rows[s].loss
+		*l = loss{poor: l.poor}
 	}
+	m.tolerant = true
 }
 
 // seesMajority reports whether more than half of the living daemons are in one ring.

@@ -62,6 +62,19 @@ func TestLossEverywhere(t *testing.T) {
 	}
 	c.within(3*time.Second, "apart", func() bool { return c.together(0) && c.together(1) && c.together(2) })
 	c.within(10*time.Second, "LOSSY: together again", func() bool { return c.together(c.all()...) })
+	// Each second probe is lost, which would make a single link bad.
+	c.Drop = func(from, to int, s *packet.Send) bool {
+		if s.Kind != packet.KindProbe {
+			return false
+		}
+		sent[[2]int{from, to}]++
+		return sent[[2]int{from, to}]%2 == 0
+	}
+	since := c.Now
+	c.Pass(time.Minute)
+	if n := c.installsSince(0, since); n > 0 {
+		t.Errorf("LOSSY: %d more configurations, although no link is sound", n)
+	}
 }
 
 // Neither outages nor packets that overtake each other make a link bad.

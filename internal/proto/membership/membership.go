@@ -96,6 +96,7 @@ type Machine struct {
 
 	apart      []apart       // pairs of members out of reach of each other
 	lossyUntil time.Duration // a link to a member was bad: until then poor links are given up, too (loss.go)
+	tolerant   bool          // all links are lossy, and vetoes were of no use (loss.go)
 	helpedAt   time.Duration // until then the vetoes of lossy links were of use (loss.go)
 
 	// Timers; zero: not set.
