@@ -368,8 +368,9 @@ func runTimes(t *testing.T, f minorityFault, seed uint64, daemons int) (got time
 
 // With slow timers, a host that hangs costs no program its lock, and a dead holder is replaced after the longer lease.
 func TestTimesWithSlowTimers(t *testing.T) {
-	for timeout, lease := range map[time.Duration]time.Duration{2 * time.Second: 11 * time.Second, 5 * time.Second: 27 * time.Second} {
-		for seed := range testseed.Of(t, 2, 20) {
+	leases := map[time.Duration]time.Duration{2 * time.Second: 11 * time.Second, 5 * time.Second: 27 * time.Second}
+	for seed := range testseed.Of(t, 2, 20) {
+		for timeout, lease := range leases {
 			synctest.Test(t, func(t *testing.T) {
 				r := rand.New(rand.NewPCG(seed, 2))
 				c := Config{Seed: seed}.start(t, timeout, strings.Fields("a b c d e")[:3+2*(seed%2)])

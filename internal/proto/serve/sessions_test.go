@@ -156,7 +156,7 @@ func (w *cluster) input(d *fakeDaemon, in Input) {
 	in.Now = d.clock.at(w.now)
 	d.m.HandleInput(&in, &d.fx)
 	if err := d.m.leases.checkInvariants(); err != nil {
-		w.t.Fatal(err)
+		w.t.Fatalf("at %v: LEASES: %v", w.now, err)
 	}
 	for _, u := range d.fx.Updates {
 		if !d.cut {
