@@ -163,6 +163,9 @@ func (s *Space) checkDaemon() {
 	if s.commits {
 		s.idle = 0
 	}
+	if s.silent == deafTicks {
+		s.stopSeeking() // begin again, so that the other daemons get their head start
+	}
 	switch {
 	case s.silent >= silentTicks:
 		s.status = Status{Advice: "the daemon does not answer"}

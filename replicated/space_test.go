@@ -402,7 +402,7 @@ func TestLonelyDaemon(t *testing.T) {
 	})
 }
 
-// A daemon that hangs loses its clients after 3 s, and they lose nothing.
+// A daemon that hangs loses its clients after a second, and they lose nothing.
 func TestHungDaemon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
@@ -413,7 +413,7 @@ func TestHungDaemon(t *testing.T) {
 		c.daemons[0].silent = true
 		c.mu.Unlock()
 		start := time.Now()
-		if n, err := s.Counter("n").Add(ctx, 1); n != 2 || err != nil || time.Since(start) > 4*time.Second {
+		if n, err := s.Counter("n").Add(ctx, 1); n != 2 || err != nil || time.Since(start) > 1500*time.Millisecond {
 			t.Error(n, err, time.Since(start))
 		}
 		s.Close()

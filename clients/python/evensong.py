@@ -2379,6 +2379,7 @@ class Space(Data):
         self._served = self._moved = 0.0  # when the daemon last had a majority, and when it last answered a change
         self._waited = 0.0  # since when requests wait without any answer
         self._search: Optional[_Search] = None  # for a better daemon
+        self._deaf = False  # the daemon was silent at the last check of that search
         self._spare: Optional[_Link] = None  # the connection that follows this one
         self._unanswered = False  # the program has left a silent daemon, and has got no answer to a change since
         self._slow = False  # it has left two in a row: probably its own link is slow
@@ -2812,11 +2813,14 @@ class Space(Data):
         if not troubled or not (busy or self._copies) or self._closed:
             self._stop_searching()
             return
+        if self._is_deaf(now) and not self._deaf:
+            self._stop_searching()  # begin again, so that the other daemons get their head start
+        self._deaf = self._is_deaf(now)
         if self._search is None:
             self._search = _Search(self._others(link.address), lambda a: self._connect_better(a, link.daemon), _PAUSE, 2 * _LONGEST_PAUSE)
         self._spare = self._search.take(0)
         if self._spare is not None:
-            if self._is_deaf(now):
+            if self._deaf:
                 self._slow, self._unanswered = self._slow or self._unanswered and bool(self._sent), bool(self._sent)
             raise Error(Code.CONNECTION_CLOSED, "the daemon does not answer" if self._commits else self._why)
 
