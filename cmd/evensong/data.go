@@ -48,10 +48,14 @@ func dataSource(cmd *cobra.Command) (open func(ctx context.Context, stale bool) 
 	_ = cmd.MarkFlagDirname("dir")
 	session := dataSession(cmd)
 	return func(ctx context.Context, stale bool) (data.Session, error) {
-		if *dir != "" {
-			return data.OpenDirectory(*dir, stale)
+		if *dir == "" {
+			return session(ctx)
 		}
-		return session(ctx)
+		d, err := data.OpenDirectory(*dir, stale)
+		if err == nil && d.Damage != nil {
+			cmd.PrintErrf("warning: %v\nLater updates are missing here. To list them: evensong data dropped --dir %s\n", d.Damage, *dir)
+		}
+		return d, err
 	}
 }
 

@@ -103,7 +103,7 @@ Exit status: 0 success, 1 failure, 2 nothing changed without --yes, or wrong usa
 				return err
 			}
 			if !yes {
-				return usage(errors.New("nothing is changed: afterwards, older releases cannot use the data. To upgrade it, add --yes"))
+				return usage(errors.New("older releases cannot use upgraded data; to upgrade it all the same, add --yes"))
 			}
 			return data.Command(ctx, f.reach, (*admin.Client).UpgradeData, cmd.OutOrStdout())
 		},

@@ -5,6 +5,7 @@ package admin
 import (
 	"encoding/json"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -164,6 +165,15 @@ type DataNotice struct {
 	Path string    `json:"path"` // where the daemon keeps them
 	Text string    `json:"text"`
 }
+
+// NoticeAdvice says what to do about a notice with this path.
+func NoticeAdvice(path string) string {
+	return "on that host, list the lost updates: evensong data dropped --dir " + filepath.Dir(path) +
+		". Save what you need (evensong help keep-data). Then run: evensong data acknowledge"
+}
+
+// IsFull reports whether the data has nearly reached its limit.
+func (d *DataState) IsFull() bool { return d.Bytes > d.Limit/10*9 }
 
 // DataVoter is a daemon that votes on replicated data.
 type DataVoter struct {

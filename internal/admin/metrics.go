@@ -170,7 +170,7 @@ var metrics = []metric{
 	})},
 	{"evensong_data_notices", "Losses of updates at this daemon that no operator has acknowledged.", gauge, "",
 		ofData(func(d *DataState) int { return len(d.Notices) })},
-	{"evensong_data_damaged", "1 while the files of replicated data are damaged or doubtful.", gauge, "",
+	{"evensong_data_damaged", "1 while the files of replicated data are damaged.", gauge, "",
 		ofData(func(d *DataState) int { return min(len(d.Damage), 1) })},
 	{"evensong_data_repairs_total", "Replacements of damaged files by a whole copy.", counter, "",
 		ofData(func(d *DataState) uint64 { return d.Repairs })},

@@ -109,6 +109,7 @@ const temporary = "new"
 // Log writes. Its methods must not be called concurrently, unless they say so.
 type Log struct {
 	dir      Dir
+	stranded []*record // intact, but after damage; only for ReadDropped
 	id       uint64
 	next     uint64  // number of the next record
 	doubt    *record // the last record of an earlier process

@@ -46,13 +46,19 @@ func (d Dropped) Updates() (list []replica.Dropped) {
 	if !d.Tail {
 		return []replica.Dropped{{Data: d.Data, Position: d.Position, Update: d.Bytes}}
 	}
-	position := d.Position
-	for e := range (&record{entries: d.Bytes[min(len(d.Bytes), headBytes):]}).change(0).Entries {
+	r := record{head{data: d.Data, from: d.Position}, d.Bytes[min(len(d.Bytes), headBytes):]}
+	return r.updates()
+}
+
+// updates returns the entries of a record that are updates.
+func (r *record) updates() (list []replica.Dropped) {
+	position := r.from
+	for e := range r.change(0).Entries {
 		if len(e) == 0 {
 			break // the disk has not written this part
 		}
 		if e[0] == 0 { // the kind of an entry with an update
-			list = append(list, replica.Dropped{Data: d.Data, Position: position, Update: e[1:]})
+			list = append(list, replica.Dropped{Data: r.data, Position: position, Update: e[1:]})
 		}
 		position++
 	}
@@ -130,7 +136,8 @@ func (l *Log) keepDropped(updates []replica.Dropped) error {
 }
 
 // ReadDropped returns the updates and tails that a daemon has dropped from the log in a directory, the oldest first.
-// The last one can be a tail that the log still has. It changes nothing. With ErrDamaged, it returns the intact items.
+// The last ones can still be in the log: a tail, or intact updates after damage. It changes nothing. With ErrDamaged,
+// it returns the intact items.
 func ReadDropped(dir Dir) (list []Dropped, err error) {
 	l, _, err := inspect(dir)
 	if err != nil {
@@ -143,6 +150,11 @@ func ReadDropped(dir Dir) (list []Dropped, err error) {
 	items, intact := splitItems(file)
 	for _, item := range items {
 		list = append(list, decodeItem(item))
+	}
+	for _, r := range l.stranded {
+		for _, u := range r.updates() {
+			list = append(list, Dropped{Data: u.Data, Position: u.Position, Bytes: u.Update})
+		}
 	}
 	if l.tail != nil && !bytes.Contains(file, l.tail.encode()) {
 		list = append(list, *l.tail)

@@ -138,7 +138,7 @@ func (r *reading) begin() error {
 		}
 	}
 	last := r.doubt
-	r.mem, r.lost, r.doubt = replica.Memory{}, nil, nil
+	r.mem, r.lost, r.doubt, r.stranded = replica.Memory{}, nil, nil, nil
 	if last == nil {
 		return nil // the second pass finds the reason
 	}
@@ -225,6 +225,7 @@ func (r *reading) segment(i int) error {
 			if r.lost == nil && !r.apply(rec) {
 				r.lose(s, at, "entries before this record are missing")
 			}
+			r.noteStranded(rec)
 		}
 		r.doubt, s.from = rec, min(s.from, rec.from)
 		at += headBytes + len(rec.entries)
@@ -233,6 +234,16 @@ func (r *reading) segment(i int) error {
 	r.rest = b[at:]
 	r.written.add(s.name(), b[:at])
 	return nil
+}
+
+// noteStranded keeps the intact records after the damage, for a reader that does not write.
+func (r *reading) noteStranded(rec *record) {
+	_, reads := r.dir.(readOnly)
+	if r.lost == nil {
+		r.stranded = nil
+	} else if reads {
+		r.stranded = append(r.stranded, rec)
+	}
 }
 
 // apply adds a record to the memory, and reports whether the memory has the entries before it.

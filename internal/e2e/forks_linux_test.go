@@ -63,7 +63,7 @@ func restoreDirectory(t *testing.T, o *operator) {
 		if out := o.until(d, "later", "kv list orders"); strings.Contains(out, "paid") {
 			t.Errorf("%s has the lost order:\n%s", d.name, out)
 		}
-		o.until(d, "UPDATES MAY BE LOST: see the status of d3", "status")
+		o.until(d, "UPDATES MAY BE LOST at d3", "status")
 	}
 	for err = nil; !errors.Is(err, replicated.ErrStopped); _, err = orders.Get(o.ctx, "1") {
 		if o.ctx.Err() != nil {

@@ -16,6 +16,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"evensong/internal/admin"
 )
 
 // Before a daemon replaces files that may have the only trace of updates, it keeps a copy of them in the state
@@ -32,16 +34,14 @@ const (
 // copyKind is a reason for a copy.
 type copyKind struct {
 	prefix string // of its name, before the time
-	text   string // of its notice, with a place for the path; empty: it has none
+	text   string // of its notice; empty: it has none
 }
 
 var (
-	replacedCopy = copyKind{dataDir + ".replaced-", "the data of the cluster has replaced other data of this daemon: a disk was " +
-		"damaged or restored, the other voters started with new data, or an operator chose the data of another daemon. " +
-		"To read the old data: evensong data export --stale --dir %s -f FILE"}
-	unconfirmedCopy = copyKind{dataDir + ".unconfirmed-", "the only voter has dropped an incomplete record at the end of its log. " +
-		"After a loss of power that is harmless, but a damaged disk may have lost acknowledged updates. " +
-		"To see the record: evensong data dropped --dir %s"}
+	replacedCopy = copyKind{dataDir + ".replaced-", "the daemon has given up its data for that of the cluster, " +
+		"after a damaged or restored disk, a start without the state directories, or an operator's choice"}
+	unconfirmedCopy = copyKind{dataDir + ".unconfirmed-", "the only voter has dropped an incomplete record at the end " +
+		"of its log. After a loss of power that is harmless, but a damaged disk may have lost acknowledged updates"}
 	damagedCopy = copyKind{prefix: dataDir + ".damaged-"}
 )
 
@@ -49,16 +49,17 @@ var (
 type DataNotice struct {
 	Time time.Time
 	Path string // of the copy of the old data
-	Text string // what has happened, and how to read the copy
+	Text string // what has happened
 }
 
 func (k copyKind) notice(path string) DataNotice {
 	at, _ := time.Parse(copyTime, strings.TrimPrefix(filepath.Base(path), k.prefix)) // zero after a renaming
-	return DataNotice{Time: at, Path: path, Text: fmt.Sprintf(k.text, path)}
+	return DataNotice{Time: at, Path: path, Text: k.text}
 }
 
 func (n DataNotice) attrs() []slog.Attr {
-	return []slog.Attr{slog.String("path", n.Path), slog.String("reason", n.Text), slog.String("next", "to end this notice: evensong data acknowledge")}
+	return []slog.Attr{slog.String("path", n.Path), slog.String("reason", n.Text),
+		slog.String("next", admin.NoticeAdvice(n.Path))}
 }
 
 // DataNotices returns the open notices, the oldest first. It does not wait for the disk.

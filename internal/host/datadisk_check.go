@@ -45,12 +45,12 @@ func (d *dataDisk) noteDamage() {
 		return
 	}
 	if !errors.Is(why, datalog.ErrDamaged) {
-		log.Warn("the log of the replicated data has lost its end, as after a loss of power. The daemon compares it with the logs of the other voters",
+		log.Warn("the log of the replicated data has lost its end, as after a loss of power. If there are other voters, the daemon compares it with their logs",
 			slog.String("path", path), slog.String("reason", why.Error()))
 		return
 	}
 	d.damage.Store(new(why.Error()))
-	log.Error("the replicated data on disk is damaged. The daemon serves groups, and votes again when it has copied the data from the other daemons; check the disk",
+	log.Error("the replicated data on disk is damaged. The daemon serves groups, and votes again when it has a whole copy; check the disk, and see \"evensong status\"",
 		slog.String("path", path), slog.String("reason", why.Error()))
 	d.aside = true
 	d.keepDamaged() // after an error, the first write tries again
@@ -63,7 +63,7 @@ func (d *dataDisk) keepDamaged() error {
 	}
 	path, fresh, err := d.core.store.copies.keep(damagedCopy, time.Now())
 	if fresh {
-		d.core.cfg.Logger.Info("the daemon keeps a copy of the damaged files; remove it when the data is whole again", slog.String("path", path))
+		d.core.cfg.Logger.Info("the daemon keeps a copy of the damaged files; you can remove it when the daemon has copied the data from other daemons", slog.String("path", path))
 	}
 	d.aside = err != nil
 	return err

@@ -156,8 +156,9 @@ func TestUnconfirmedTail(t *testing.T) {
 				k.run(durability)
 				k.confirmed()
 				k.logged(noticeLine, starts)
+				k.logged("evensong data dropped --dir "+k.dir, starts)
 				list := k.host.DataNotices()
-				if len(list) != 1 || time.Since(list[0].Time) > time.Hour || !strings.Contains(list[0].Text, "data dropped --dir "+list[0].Path) {
+				if len(list) != 1 || time.Since(list[0].Time) > time.Hour || !strings.Contains(list[0].Text, "incomplete record") {
 					t.Fatalf("the notices are %+v", list)
 				}
 				if dropped, err := datalog.ReadDropped(datalog.Folder(list[0].Path)); len(dropped) != 1 || err != nil {

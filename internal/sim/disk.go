@@ -18,7 +18,7 @@ type dataDisk struct {
 	durable bool     // updates wait for the disk. Otherwise only an orderly stop writes them
 	files   folder   // nil: the host has never had data
 	copies  []folder // of data that other data has replaced
-	orderly bool     // the last daemon has stopped in order
+	orderly bool     // the last daemon has written, and has stopped in order
 
 	restored bool // the ring number has gone back with the files
 
@@ -26,12 +26,13 @@ type dataDisk struct {
 	log     *datalog.Log // nil: it keeps no data on disk
 	mark    replica.Mark
 	writing *replica.Change
+	wrote   bool
 }
 
 // openData reads the disk for a daemon that starts.
 func (h *host) openData(cfg *node.Config) {
 	d := &h.data
-	d.log, d.writing, d.orderly = nil, nil, false
+	d.log, d.writing, d.wrote, d.orderly = nil, nil, false, false
 	if !h.stable || len(h.w.voters) == 0 {
 		return
 	}
@@ -78,6 +79,7 @@ func (h *host) writeData() {
 }
 
 func (d *dataDisk) write(c *replica.Change) {
+	d.wrote = true
 	if c.Replaces {
 		d.copies = append(d.copies, d.files.clone())
 	}
@@ -99,7 +101,7 @@ func (h *host) stopData() {
 	if err := d.log.Stop(); err != nil {
 		panic("sim: " + err.Error())
 	}
-	d.orderly = true
+	d.orderly = d.wrote
 }
 
 // tearData ends a write in a crash. The disk has all of it, a part, or nothing.

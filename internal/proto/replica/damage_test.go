@@ -158,17 +158,27 @@ func (w *world) forgetLineage(d int) {
 	w.again(d, w.crash)
 }
 
+// noteLists notes whether a replica proposes fewer than three voters. Another one may read that much later.
+func (w *world) noteLists(fx *Effects) {
+	for _, s := range fx.Sends {
+		if l, _, ok := parseList(s.Payload[1:max(len(s.Payload)-16, 2)]); ok && l.count() < 3 {
+			w.few = true
+		}
+	}
+}
+
 // judgeHealth judges a replica after an input.
 func (w *world) judgeHealth(d int, fx *Effects) {
 	dm := &w.daemons[d]
 	m := dm.replica
-	w.few = w.few || len(m.lists) > 0 && m.voters().count() < 3
+	w.noteLists(fx)
 	if m.health == Damaged && !m.isEnded() {
 		w.damaged[m.ring] = true
 	}
 	if m.isDecided() && w.damaged[m.ring] && m.best.length == 0 && !recovered(m.name) {
 		w.fail("EMPTY: data begins in %v, beside a damaged daemon", m.ring)
 	}
+	w.few = w.few || len(m.lists) > 0 && m.voters().count() < 3
 	if len(fx.Diverged) > 0 {
 		w.fail("ALARM: daemon %s reports a mismatch with %v", w.names[d], fx.Diverged)
 	}

@@ -94,6 +94,9 @@ func (m *Machine) noteLosses(own *extent, old *log, sure uint64) {
 // best one is of another family: an operator has chosen it, or its voters have begun without this replica.
 func (m *Machine) loses(own *extent) bool {
 	switch {
+	case own.health == Damaged && recovered(m.family) && own.family() != m.family:
+		// The disk had more than the replica could read. That counts if the operator's choice came after the damage.
+		return own.votes || m.name == m.family && m.name != m.best.data
 	case own.length <= 1 || own.blank:
 		return false
 	case own.family() == m.family:

@@ -78,6 +78,11 @@ func TestRecoverDamaged(t *testing.T) {
 	}
 	r.order(c, &fx)
 	started(t, 6, a, b, c)
+	for _, m := range r.all {
+		if change, _ := m.Since(Mark{}); change.Replaces != (m != c) {
+			t.Errorf("%s reports a loss: %t", m.cfg.Me, change.Replaces)
+		}
+	}
 }
 
 // All members know which of them have a notice, also in later configurations.

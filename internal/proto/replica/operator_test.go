@@ -101,6 +101,7 @@ func (w *world) inherit(next uint64) bool {
 
 // propose sends what an operator wants.
 func (w *world) propose(d int, fx *Effects) {
+	w.noteLists(fx)
 	for _, s := range fx.Sends {
 		w.daemons[d].out = append(w.daemons[d].out, &sent{d, true, s.Payload})
 	}

@@ -16,7 +16,10 @@ import (
 )
 
 // Directory is the replicated data in the state directory of a stopped daemon.
-type Directory struct{ gateway *serve.Gateway }
+type Directory struct {
+	Damage  error // not nil: the data ends at this damage
+	gateway *serve.Gateway
+}
 
 // OpenDirectory reads a state directory, or the data directory in it, and changes nothing there. The result has all
 // updates that the daemon has written. The last ones may be in it although their clients got no confirmation. With
@@ -34,6 +37,7 @@ func OpenDirectory(path string, stale bool) (*Directory, error) {
 	case memory == nil:
 		return nil, fail(user.ExitFailure, "%s has no replicated data", path)
 	}
+	damage := err
 	state, err := replica.Replay(memory)
 	if err != nil {
 		return nil, fail(user.ExitFailure, "%s: %w", files, err)
@@ -41,7 +45,7 @@ func OpenDirectory(path string, stale bool) (*Directory, error) {
 	if !state.Known() {
 		return nil, fail(user.ExitFailure, "%s: the data needs a later release of this program", files)
 	}
-	d := &Directory{serve.NewGateway(1)}
+	d := &Directory{damage, serve.NewGateway(1)}
 	d.gateway.HandleState(0, 0, state, &serve.Effects{})
 	return d, nil
 }

@@ -53,6 +53,9 @@ func Dropped(path string, asJSON bool, w io.Writer) error {
 	case err != nil && !errors.Is(err, datalog.ErrDamaged):
 		return fail(user.ExitFailure, "%s: %w", path, err)
 	}
+	if owner, _ := datalog.Owner(datalog.Folder(dataFiles(path))); owner == 0 && len(items) == 0 && err == nil {
+		return fail(user.ExitFailure, "%s has no replicated data", path)
+	}
 	changes := []droppedChange{}
 	for _, item := range items {
 		changes = append(changes, changesOf(item)...)
@@ -126,7 +129,7 @@ func optional(name string) string {
 
 func droppedTable(changes []droppedChange, w io.Writer) error {
 	if len(changes) == 0 {
-		_, err := fmt.Fprintln(w, "the daemon has dropped no updates of programs")
+		_, err := fmt.Fprintln(w, "this directory lists no dropped updates of programs. For a copy of old data, also try the state directory")
 		return err
 	}
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -72,16 +72,22 @@ func JudgeHosts(daemons []Daemon, now time.Time) (out []Finding) {
 	return out
 }
 
-// judgeData reports damaged files and lost updates of replicated data.
+// judgeData reports replicated data that waits, is full, damaged or lost.
 func judgeData(d *admin.DataState, find func(next, format string, args ...any)) {
+	if !d.Commits && len(d.Voters) > 0 {
+		find(d.Reason, "updates of replicated data are waiting")
+	}
+	if d.IsFull() {
+		find("delete entries, or raise DataLimit", "the replicated data is nearly full")
+	}
 	for _, n := range d.Notices {
-		find("save what you need (evensong help keep-data), then run on that host: evensong data acknowledge",
-			"%s; kept in %s", n.Text, n.Path)
+		find(admin.NoticeAdvice(n.Path), "updates may be lost: %s; kept in %s", n.Text, n.Path)
 	}
 	if d.Damage != "" {
-		find(cmp.Or(d.Reason, "wait until the daemon has copied the data"), "%s", d.Damage)
+		find("check the disk. The daemon copies the data when a majority of sound voters is connected", "%s", d.Damage)
 	} else if d.Repairs > 0 {
-		find("check the disk of the state directory", "the daemon has replaced damaged files of replicated data")
+		find("check the disk; the log names the files. You can remove data.damaged-* from the state directory",
+			"since its start, the daemon has replaced damaged files of replicated data")
 	}
 }
 

@@ -41,8 +41,9 @@ func dataText(d *admin.DataState) string {
 			text += "; the disk of " + v.Name + " " + v.Disk
 		}
 	}
-	if d.Bytes > d.Limit/10*9 {
-		text += fmt.Sprintf("; %d of %d MiB are used: delete entries, or raise DataLimit", d.Bytes>>20, d.Limit>>20)
+	if d.IsFull() {
+		text += fmt.Sprintf("; nearly full: %.1f of %.1f MiB are used: delete entries, or raise DataLimit",
+			float64(d.Bytes)/(1<<20), float64(d.Limit)/(1<<20))
 	}
 	if d.Disk != "" {
 		text += "; " + d.Disk
@@ -57,10 +58,28 @@ func dataText(d *admin.DataState) string {
 func dataWarning(d *admin.DataState) string {
 	var parts []string
 	if len(d.Unacknowledged) > 0 {
-		parts = append(parts, "UPDATES MAY BE LOST: see the status of "+strings.Join(d.Unacknowledged, " "))
+		parts = append(parts, "UPDATES MAY BE LOST at "+strings.Join(d.Unacknowledged, " "))
 	}
 	if d.Damage != "" {
 		parts = append(parts, "this daemon waits for a whole copy of the data")
+	}
+	if d.Rules > 1 && !d.Checks {
+		parts = append(parts, "daemons of an older release cannot serve this data: upgrade them")
+	}
+	return strings.Join(parts, "; ")
+}
+
+// dataRemark is the part of the replicated data in the table of all daemons; empty: all is well.
+func dataRemark(d *admin.DataState) string {
+	var parts []string
+	if !d.Commits && len(d.Voters) > 0 {
+		parts = append(parts, "updates are waiting: "+d.Reason)
+	}
+	if d.IsFull() {
+		parts = append(parts, "the data is nearly full")
+	}
+	if warning := dataWarning(d); warning != "" {
+		parts = append(parts, warning)
 	}
 	return strings.Join(parts, "; ")
 }
@@ -74,7 +93,7 @@ func dataRows(d *admin.DataState) (rows [][2]string) {
 		rows = append(rows, [2]string{"loss", fmt.Sprintf("%s: %s; kept in %s", n.Time.Format(time.DateTime), n.Text, n.Path)})
 	}
 	if len(d.Notices) > 0 {
-		rows = append(rows, [2]string{"", "save what you need (evensong help keep-data), then run on that host: evensong data acknowledge"})
+		rows = append(rows, [2]string{"", admin.NoticeAdvice(d.Notices[0].Path)})
 	}
 	switch {
 	case d.Rules == 1 && d.Checks:

@@ -276,8 +276,8 @@ func remark(s *admin.Status, now time.Time) string {
 	if s.Data.Disk != "" {
 		parts = append(parts, s.Data.Disk)
 	}
-	if warning := dataWarning(&s.Data); warning != "" {
-		parts = append(parts, warning)
+	if text := dataRemark(&s.Data); text != "" {
+		parts = append(parts, text)
 	}
 	if p := s.Partition; p != nil {
 		parts = append(parts, fmt.Sprintf("partitioned, component %d for %v", p.Component, p.Remaining))
