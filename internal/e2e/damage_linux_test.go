@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -12,162 +11,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"evensong/internal/datalog"
 	"evensong/internal/proto/replica"
-	"evensong/internal/testrelease"
-	"evensong/replicated"
 )
-
-// keepers is a cluster on the loopback interface that keeps replicated data on disk.
-type keepers struct {
-	*cluster
-	acked int64 // additions to the counter
-}
-
-func newKeepers(t *testing.T, daemons int) *keepers {
-	return &keepers{cluster: makeCluster(t, daemons, false)}
-}
-
-// begin starts the daemons, and waits until they have the data. All of them vote, but of two only the first.
-func (k *keepers) begin() {
-	k.t.Helper()
-	var names []string
-	for _, d := range k.daemons {
-		names = append(names, d.name)
-	}
-	for _, d := range k.daemons {
-		d.env = []string{"EVENSONG_DATA_VOTERS=" + strings.Join(replica.DefaultVoters(names), ",")}
-		d.start()
-	}
-	k.whole()
-}
-
-func (k *keepers) fatalf(format string, args ...any) {
-	k.t.Helper()
-	k.logTails()
-	k.t.Fatalf(format, args...)
-}
-
-// until waits for a function to return no complaint.
-func (k *keepers) until(complaint func() string) {
-	k.t.Helper()
-	for begin := time.Now(); ; time.Sleep(20 * time.Millisecond) {
-		text := complaint()
-		if text == "" {
-			return
-		}
-		if time.Since(begin) > time.Minute {
-			k.fatalf("after a minute: %s", text)
-		}
-	}
-}
-
-// tool runs a command of an operator at a daemon, and returns its output.
-func (d *daemon) tool(args ...string) string {
-	out, _ := exec.Command(setup.binary, append(args, "--admin", d.path(".admin"))...).CombinedOutput()
-	return string(out)
-}
-
-// whole waits until each daemon knows that all voters have the data.
-func (k *keepers) whole() {
-	k.t.Helper()
-	for _, d := range k.daemons {
-		k.until(func() string {
-			out := d.tool("data", "voters")
-			if n := strings.Count(out, " yes"); n > 0 && n == strings.Count(out, "\n")-1 {
-				return ""
-			}
-			return d.name + " says: " + out
-		})
-	}
-}
-
-// with calls f with a program that is connected to one daemon.
-func (k *keepers) with(d *daemon, f func(ctx context.Context, s *replicated.Space) error) {
-	k.t.Helper()
-	ctx, cancel := context.WithTimeout(k.t.Context(), time.Minute)
-	defer cancel()
-	s, err := replicated.Open(ctx, "unix:"+d.socket(), "main")
-	if err == nil {
-		err = f(ctx, s)
-		s.Close()
-	}
-	if err != nil {
-		k.fatalf("at %s: %v", d.name, err)
-	}
-}
-
-// withMap calls f with a map of large values.
-func (k *keepers) withMap(f func(ctx context.Context, m *replicated.Map[string]) error) {
-	k.t.Helper()
-	k.with(k.daemons[0], func(ctx context.Context, s *replicated.Space) error {
-		m, err := replicated.OpenMap[string](ctx, s, "large")
-		if err != nil {
-			return err
-		}
-		return f(ctx, m)
-	})
-}
-
-// add makes updates at a daemon. The counter must have all earlier ones.
-func (k *keepers) add(d *daemon, updates int) {
-	k.t.Helper()
-	k.with(d, func(ctx context.Context, s *replicated.Space) error {
-		for range updates {
-			n, err := s.Counter("n").Add(ctx, 1)
-			if k.acked++; err != nil || n != k.acked {
-				return fmt.Errorf("the counter is %d (%v), want %d", n, err, k.acked)
-			}
-		}
-		return nil
-	})
-}
-
-// snapshots lets all daemons write a snapshot.
-func (k *keepers) snapshots() {
-	k.t.Helper()
-	k.withMap(func(ctx context.Context, m *replicated.Map[string]) (err error) {
-		for i := 0; i < 20 && err == nil; i++ {
-			err = m.Put(ctx, "k", strings.Repeat("x", 900_000))
-		}
-		if err != nil {
-			return err
-		}
-		return m.Put(ctx, "k", "small")
-	})
-	for _, d := range k.daemons {
-		k.until(func() string {
-			if len(d.files("data/snapshot-*[0-9a-f]")) == 0 {
-				return d.name + " has no snapshot"
-			}
-			return ""
-		})
-	}
-}
-
-// files returns the files of the state directory that match the patterns.
-func (d *daemon) files(patterns ...string) (paths []string) {
-	for _, pattern := range patterns {
-		list, _ := filepath.Glob(filepath.Join(d.path(".state"), pattern))
-		paths = append(paths, list...)
-	}
-	return paths
-}
-
-func (d *daemon) stop() {
-	d.c.t.Helper()
-	d.signal(syscall.SIGTERM)
-	d.await()
-}
-
-func (d *daemon) said(text string) bool {
-	b, _ := os.ReadFile(d.log())
-	return strings.Contains(string(b), text)
-}
 
 // complaintAboutDisk says why the files of a daemon are not whole.
 func (d *daemon) complaintAboutDisk() string {
@@ -238,7 +87,7 @@ func TestDamagedFiles(t *testing.T) {
 	all.Wait()
 }
 
-// damageOne is a round, and returns what it has done.
+// damageOne damages one file, and waits for the repair. It returns a description of the damage.
 func (k *keepers) damageOne(r *rand.Rand) (story string) {
 	d, other := k.daemons[r.IntN(len(k.daemons))], k.daemons[0]
 	if d == other {
@@ -263,7 +112,8 @@ func (k *keepers) damageOne(r *rand.Rand) (story string) {
 		if len(files) == 0 {
 			continue
 		}
-		if path := files[r.IntN(len(files))]; harm(k.t, r, how, path, older[path]) {
+		path := files[r.IntN(len(files))]
+		if harm(k.t, r, how, path, older[path]) {
 			story = fmt.Sprintf("%s of %d: %s, %s, %s", d.name, len(k.daemons), filepath.Base(path), how, when)
 		}
 	}
@@ -281,7 +131,7 @@ func (k *keepers) damageOne(r *rand.Rand) (story string) {
 	}
 	d.start()
 	k.whole()
-	k.until(d.complaintAboutDisk)
+	k.eventually(d.complaintAboutDisk)
 	k.add(d, 1)
 	if notices := d.files("data.replaced-*", "data.unconfirmed-*"); len(notices) > 0 {
 		k.fatalf("an operator must look at %v", notices)
@@ -291,8 +141,8 @@ func (k *keepers) damageOne(r *rand.Rand) (story string) {
 
 // repairs counts the repairs in the log of a daemon.
 func (d *daemon) repairs() int {
-	b, _ := os.ReadFile(d.log())
-	return strings.Count(string(b), "is whole again\"") + strings.Count(string(b), "has repaired it")
+	log := d.logged()
+	return strings.Count(log, "is whole again\"") + strings.Count(log, "has repaired it")
 }
 
 // restartAll shows that each disk has all updates.
@@ -345,7 +195,7 @@ func (k *keepers) loseLogs(r *rand.Rand, damaged int) {
 		d.stop()
 	}
 	for _, d := range k.daemons[:damaged] {
-		// Damage in a record that a later one repeats is none.
+		// Damage is harmless if a later record repeats the damaged one.
 		for d.complaintAboutDisk() == "" {
 			files := d.files("data/log-*")
 			path := files[r.IntN(len(files))]
@@ -356,7 +206,7 @@ func (k *keepers) loseLogs(r *rand.Rand, damaged int) {
 		for _, d := range k.daemons {
 			d.start()
 		}
-		k.until(func() string {
+		k.eventually(func() string {
 			// Only when all daemons have compared their data can an operator choose a copy.
 			out := k.daemons[0].tool("data", "recover")
 			if slices.ContainsFunc(k.daemons, func(d *daemon) bool { return !strings.Contains(out, "\n"+d.name+" ") }) {
@@ -373,33 +223,6 @@ func (k *keepers) loseLogs(r *rand.Rand, damaged int) {
 			}
 		}
 		for _, d := range k.daemons {
-			d.kill()
-		}
-	}
-}
-
-// TestNoDamageAfterRelease: the release and this source take turns on the same directories, with snapshots, stops and
-// kills. Neither finds damage.
-func TestNoDamageAfterRelease(t *testing.T) {
-	t.Parallel()
-	old := released(t, testrelease.WithData)
-	k := newKeepers(t, 3)
-	for turn := range 6 {
-		for _, d := range k.daemons {
-			d.bin = []string{old, ""}[turn%2]
-		}
-		k.begin()
-		if turn == 1 || turn == 2 {
-			k.snapshots()
-		}
-		k.add(k.daemons[0], 3)
-		for i, d := range k.daemons {
-			if d.said("damaged") {
-				k.fatalf("turn %d: %s has found damage", turn, d.name)
-			}
-			if (turn/2+i)%2 == 0 {
-				d.stop()
-			}
 			d.kill()
 		}
 	}

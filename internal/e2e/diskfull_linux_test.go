@@ -22,13 +22,7 @@ func smallDisks(t *testing.T, small int) *keepers {
 	t.Helper()
 	k := newKeepers(t, 3)
 	for _, d := range k.daemons[:small] {
-		if err := os.Mkdir(d.path(".state"), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := syscall.Mount("none", d.path(".state"), "tmpfs", 0, "size=32m,mode=700"); err != nil {
-			t.Skip("NOT RUN: needs a small file system: ", err)
-		}
-		t.Cleanup(func() { syscall.Unmount(d.path(".state"), syscall.MNT_DETACH) })
+		mountState(d, "-t", "tmpfs", "-o", "size=32m", "none")
 	}
 	k.begin()
 	return k
@@ -36,7 +30,7 @@ func smallDisks(t *testing.T, small int) *keepers {
 
 var largeValue = strings.Repeat("x", 900_000)
 
-// fill puts large values until the daemons refuse one, or so many are there. It returns their number.
+// fill puts up to most large values, until the daemons refuse one. It returns the number of accepted values.
 func (k *keepers) fill(most int) (n int) {
 	k.t.Helper()
 	k.withMap(func(ctx context.Context, m *replicated.Map[string]) error {
@@ -103,7 +97,7 @@ func (k *keepers) worksWhileFull() {
 
 func (k *keepers) awaitRoom() {
 	k.t.Helper()
-	k.until(func() string {
+	k.eventually(func() string {
 		if out := k.daemons[0].tool("data", "voters", "-o", "json"); strings.Contains(out, "is full") {
 			return out
 		}
@@ -124,8 +118,9 @@ func TestDisksFilledByData(t *testing.T) {
 		k.worksWhileFull()
 		k.remove(0, n)
 		k.awaitRoom()
-		k.until(func() string {
-			if d := k.daemons[0]; d.bytes() > 8<<20 {
+		k.eventually(func() string {
+			d := k.daemons[0]
+			if d.bytes() > 8<<20 {
 				return fmt.Sprint("the files stay: ", d.files("data/*"))
 			}
 			return ""
@@ -192,7 +187,7 @@ func TestOneDiskTooSmall(t *testing.T) {
 	if n := k.fill(45); n < 45 {
 		k.fatalf("the daemons have taken only %d values", n)
 	}
-	k.until(func() string {
+	k.eventually(func() string {
 		if !k.daemons[0].said("cannot write replicated data") {
 			return "the small disk is not full"
 		}

@@ -17,6 +17,9 @@
 //	EVENSONG_E2E_CYCLES  how many random faults are survived (default 10)
 //	EVENSONG_E2E_CAUSES  all: inject twenty causes for "evensong explain", not one of each kind
 //	EVENSONG_E2E_UPGRADES how often all daemons are replaced, by the release and back (default 2)
+//	EVENSONG_E2E_DAMAGES how many files of replicated data are damaged, one at a time (default 6)
+//	EVENSONG_E2E_LOSSES  how often the logs of all voters are damaged together (default 1)
+//	EVENSONG_E2E_TIMES   under how many kinds of faults the times of locks and updates are measured (default 1)
 //	EVENSONG_E2E_SEED    of the random faults (default: another one each time; it is printed)
 //	EVENSONG_E2E_LOG     log level of the daemons
 //	EVENSONG_E2E_KEY     a file with a cluster's key: all daemons seal their datagrams

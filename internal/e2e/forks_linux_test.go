@@ -5,10 +5,7 @@ package e2e
 import (
 	"errors"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -58,18 +55,14 @@ func restoreDirectory(t *testing.T, o *operator) {
 	o.start(a, b)
 	o.until(b, "", "kv put orders/2 later")
 	o.start(c)
-	o.complete()
+	o.whole()
 	for _, d := range o.daemons {
 		if out := o.until(d, "later", "kv list orders"); strings.Contains(out, "paid") {
 			t.Errorf("%s has the lost order:\n%s", d.name, out)
 		}
 		o.until(d, "UPDATES MAY BE LOST at d3", "status")
 	}
-	for err = nil; !errors.Is(err, replicated.ErrStopped); _, err = orders.Get(o.ctx, "1") {
-		if o.ctx.Err() != nil {
-			t.Fatalf("a program goes on with its copy: %v", err)
-		}
-	}
+	o.awaitStopped(orders)
 	if after := o.token(a); after <= before {
 		t.Errorf("the token %d follows %d", after, before)
 	}
@@ -90,6 +83,20 @@ func restoreDirectory(t *testing.T, o *operator) {
 	}
 }
 
+// awaitStopped waits until a program learns that its copy of a map is invalid.
+func (o *operator) awaitStopped(m *replicated.Map[string]) {
+	o.t.Helper()
+	for {
+		_, err := m.Get(o.ctx, "1")
+		if errors.Is(err, replicated.ErrStopped) {
+			return
+		}
+		if o.ctx.Err() != nil {
+			o.t.Fatalf("a program goes on with its copy: %v", err)
+		}
+	}
+}
+
 // The log of a voter loses its end while the only other voter with those updates is away. The data waits for that one.
 func TestLogLosesItsEnd(t *testing.T) {
 	t.Parallel()
@@ -107,7 +114,7 @@ func TestLogLosesItsEnd(t *testing.T) {
 		o.until(b, "doubtful", "data recover")
 	}
 	o.start(c)
-	o.complete()
+	o.whole()
 	o.until(b, "paid", "kv get orders/1")
 	if out := o.until(a, "accepts updates", "status"); strings.Contains(out, "LOST") || strings.Contains(out, "damage") {
 		t.Errorf("nothing is lost, and the status is:\n%s", out)
@@ -117,8 +124,7 @@ func TestLogLosesItsEnd(t *testing.T) {
 // cutLog removes the last bytes of the log of a daemon that does not run.
 func (o *operator) cutLog(d *daemon) {
 	o.t.Helper()
-	logs, _ := filepath.Glob(d.path(".state/data/log-*"))
-	newest := slices.Max(logs)
+	newest := slices.Max(d.files("data/log-*"))
 	info, err := os.Stat(newest)
 	if err == nil {
 		err = os.Truncate(newest, info.Size()-3)
@@ -149,11 +155,7 @@ func TestLoneVoterLosesItsEnd(t *testing.T) {
 	o.cutLog(a)
 	a.start()
 	o.until(a, "UPDATES MAY BE LOST", "status")
-	for err = nil; !errors.Is(err, replicated.ErrStopped); _, err = orders.Get(o.ctx, "1") {
-		if o.ctx.Err() != nil {
-			t.Fatalf("a program goes on with its copy: %v", err)
-		}
-	}
+	o.awaitStopped(orders)
 	if orders, err = replicated.OpenMap[string](o.ctx, s, "orders"); err == nil {
 		err = orders.Put(o.ctx, "2", "later")
 	}
@@ -184,82 +186,10 @@ func TestTokensWithoutVolume(t *testing.T) {
 			o.until(a, "", "data recover --from d1 --yes")
 		}
 		o.start(b, c)
-		o.complete()
+		o.whole()
 		tokens = append(tokens, o.token(c))
 	}
 	if !slices.IsSorted(tokens) {
 		t.Errorf("the tokens are %v", tokens)
 	}
-}
-
-// Daemons of the release and of this source take turns on the same directories. Programs of both work all the time, and
-// no daemon reports damage. Then an operator upgrades the data.
-func TestDataOfRelease(t *testing.T) {
-	t.Parallel()
-	old := released(t, testrelease.WithData)
-	o := newOperator(t, 3, old)
-	a, c := o.daemons[0], o.daemons[2]
-	value := filepath.Join(o.dir, "value")
-	if err := os.WriteFile(value, []byte(strings.Repeat("x", 900_000)), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	token, visits := uint64(0), 0
-	work := func() {
-		for _, o.bin = range []string{old, setup.binary} {
-			for _, d := range o.daemons {
-				o.until(d, "", "kv add visits")
-				visits++
-			}
-			next := o.token(a)
-			if next <= token {
-				t.Errorf("the token %d follows %d", next, token)
-			}
-			token = next
-		}
-	}
-	replace := func(d *daemon, bin string) {
-		o.stop(d)
-		d.bin = bin
-		d.start()
-		o.complete()
-		work()
-	}
-	for _, bin := range []string{"", old, ""} {
-		for range 20 { // so that the daemons write a snapshot
-			put := exec.CommandContext(o.ctx, "sh", "-c", `"$0" kv put -s "$1" big/k - <"$2"`, old, "unix:"+a.socket(), value)
-			if out, err := put.CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
-			}
-		}
-		replace(a, bin)
-		if bin == "" {
-			o.until(a, "the daemons do not compare their logs", "status")
-			o.until(a, "older release", "data upgrade --yes")
-		}
-		replace(o.daemons[1], bin)
-		replace(c, bin)
-	}
-	for _, d := range o.daemons {
-		out := o.until(d, "you can go back", "status")
-		kept, _ := filepath.Glob(d.path(".state/data.*"))
-		if strings.Contains(out, "LOST") || strings.Contains(out, "damage") || len(kept) > 0 {
-			t.Errorf("%s has kept %v, and says:\n%s", d.name, kept, out)
-		}
-	}
-
-	backup := filepath.Join(o.dir, "backup")
-	o.bin = old
-	o.until(a, "", "data export -f "+backup)
-	o.bin = setup.binary
-	o.until(a, "rules 2", "data upgrade --yes")
-	o.until(c, "you cannot go back", "status")
-	o.until(a, "", "data import --space again "+backup)
-	if got := o.until(c, "", "kv get --space again visits"); got != strconv.Itoa(visits) {
-		t.Errorf("the backup has %s visits, want %d", got, visits)
-	}
-	replace(a, "") // with raised versions
-	o.stop(c)
-	c.bin = old
-	c.start()
-	o.until(c, "needs a later release", "status")
 }

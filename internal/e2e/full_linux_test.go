@@ -13,11 +13,9 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -37,8 +35,7 @@ func newLoneVoter(t *testing.T) loneVoter { return loneVoter{makeCluster(t, 1, f
 // restart stops the daemon in order if it runs, and starts it with some variables.
 func (v loneVoter) restart(env ...string) {
 	if v.running() {
-		v.signal(syscall.SIGTERM)
-		<-v.gone
+		v.stop()
 	}
 	v.env = append(env, "EVENSONG_DATA_VOTERS=d1")
 	v.start()
@@ -70,23 +67,17 @@ func (v loneVoter) cache() (*replicated.Space, *replicated.Map[string]) {
 	return s, m
 }
 
-// files returns the contents of the data directory, and their size.
-func (v loneVoter) files() (files map[string][]byte, size int) {
+// contents returns the files of the data directory, and their size.
+func (v loneVoter) contents() (files map[string][]byte, size int) {
 	files = map[string][]byte{}
-	paths, _ := filepath.Glob(filepath.Join(v.path(".state"), "data", "*"))
-	for _, path := range paths {
+	for _, path := range v.files("data/*") {
 		files[path], _ = os.ReadFile(path) // the daemon may have removed it
 		size += len(files[path])
 	}
 	return files, size
 }
 
-func (v loneVoter) logged() string {
-	b, _ := os.ReadFile(v.log())
-	return string(b)
-}
-
-// With DataLimit reached, a job gets its lock at each door, and each refusal names the limit.
+// With DataLimit reached, a job gets its lock through each interface, and each refusal names the limit.
 func TestFullAtEachDoor(t *testing.T) {
 	v := newLoneVoter(t)
 	v.restart("EVENSONG_DATA_LIMIT=1MiB")
@@ -127,8 +118,8 @@ func TestFullAtEachDoor(t *testing.T) {
 	}
 }
 
-// A daemon meets its data with less and less memory. At last it leaves them on disk, and names the memory with which it
-// loads them again. Its files shrink after deletes, without further updates.
+// A daemon restarts with less and less memory. At last it leaves its data on disk, and says how much memory it needs.
+// With that much, it loads the data. Its files shrink after deletes, without further updates.
 func TestDataBeyondMemory(t *testing.T) {
 	for _, durability := range []string{"disk", "memory"} {
 		t.Run(durability, func(t *testing.T) { beyondMemory(t, "EVENSONG_DATA_DURABILITY="+durability) })
@@ -161,9 +152,8 @@ func beyondMemory(t *testing.T, durability string) {
 	warning := regexp.MustCompile(`may need more memory.*"limit":536870912`)
 	testwait.Until(t, func() bool { return warning.MatchString(v.logged()) }, "a warning")
 
-	v.signal(syscall.SIGTERM)
-	<-v.gone
-	before, _ := v.files()
+	v.stop()
+	before, _ := v.contents()
 	v.restart(durability, "GOMEMLIMIT=32MiB")
 	needs := regexp.MustCompile(`needs (\d+) MiB of memory, and this daemon has 32 MiB`)
 	var named []string
@@ -175,9 +165,8 @@ func beyondMemory(t *testing.T, durability string) {
 			t.Fatalf("no word of the memory: %s", text)
 		}
 	}
-	v.signal(syscall.SIGTERM)
-	<-v.gone
-	if after, _ := v.files(); !maps.EqualFunc(before, after, bytes.Equal) {
+	v.stop()
+	if after, _ := v.contents(); !maps.EqualFunc(before, after, bytes.Equal) {
 		t.Error("the daemon has changed files that it has not loaded")
 	}
 
@@ -187,7 +176,7 @@ func beyondMemory(t *testing.T, durability string) {
 		return errors.Join(err, m.Delete(t.Context(), key))
 	})
 	testwait.Until(t, func() bool {
-		_, size := v.files()
+		_, size := v.contents()
 		return size < 1<<20
 	}, "small files")
 }
@@ -216,7 +205,7 @@ func TestRoomAfterDeletes(t *testing.T) {
 	for i := range 20 {
 		err = errors.Join(err, cache.Delete(ctx, fmt.Sprint(i)))
 	}
-	for _, size := v.files(); size > 5<<20; _, size = v.files() {
+	for _, size := v.contents(); size > 5<<20; _, size = v.contents() {
 		if err != nil || ctx.Err() != nil {
 			t.Fatalf("%d bytes on disk; %v", size, err)
 		}

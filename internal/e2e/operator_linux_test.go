@@ -15,26 +15,21 @@ import (
 
 // operator runs commands at a cluster with replicated data on the loopback interface.
 type operator struct {
-	*cluster
+	*keepers
 	ctx context.Context
-	bin string // of the commands
+	bin string // the program that runs the commands
 }
 
-// newOperator starts daemons that all vote. bin is their program; empty: the one under test.
+// newOperator starts a cluster. bin is the program of the daemons; empty: the one under test.
 func newOperator(t *testing.T, daemons int, bin string) *operator {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	t.Cleanup(cancel)
-	o := &operator{makeCluster(t, daemons, false), ctx, setup.binary}
-	var voters []string
+	o := &operator{newKeepers(t, daemons), ctx, setup.binary}
 	for _, d := range o.daemons {
-		voters = append(voters, d.name)
+		d.bin = bin
 	}
-	for _, d := range o.daemons {
-		d.env, d.bin = []string{"EVENSONG_DATA_VOTERS=" + strings.Join(voters, ",")}, bin
-		d.start()
-	}
-	o.complete()
+	o.begin()
 	return o
 }
 
@@ -66,18 +61,6 @@ func (o *operator) until(d *daemon, want, line string, more ...string) string {
 			o.t.Fatalf("%s at %s: want %q, got:\n%s", line, d.name, want, last)
 		}
 		last = out
-	}
-}
-
-// complete waits until each daemon knows that all have the data.
-func (o *operator) complete() {
-	o.t.Helper()
-	want := "VOTER COMPLETE"
-	for _, d := range o.daemons {
-		want += " " + d.name + " yes"
-	}
-	for _, d := range o.daemons {
-		o.until(d, want, "data voters")
 	}
 }
 

@@ -227,7 +227,9 @@ func mountState(d *daemon, args ...string) {
 		t.Skip("NOT RUN: ", err)
 	}
 	t.Cleanup(func() { _ = command("", "umount", "--lazy", d.path(".state")) })
-	d.c.net.must("", "chmod", "700", d.path(".state"))
+	if err := os.Chmod(d.path(".state"), 0o700); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // A timesFault happens to the first daemons, which are a minority.
@@ -252,7 +254,7 @@ var timesFaults = []timesFault{
 	{name: "none", daemons: 3},
 	{name: "hung", daemons: 3, begin: func(_ stage, d *daemon) { d.hold() }},
 	{name: "killed every 2 s", daemons: 3, every2s: func(d *daemon) { d.kill(); d.start() }},
-	{name: "restarted every 2 s", daemons: 3, every2s: func(d *daemon) { d.signal(syscall.SIGTERM); d.await(); d.start() }},
+	{name: "restarted every 2 s", daemons: 3, every2s: func(d *daemon) { d.stop(); d.start() }},
 	{name: "loses 10 %", daemons: 3, begin: lossOf(10)},
 	{name: "loses 30 %", daemons: 3, begin: lossOf(30)},
 	{name: "loses 60 %", daemons: 3, begin: lossOf(60)},

@@ -23,42 +23,44 @@ import (
 	"evensong/internal/testrelease"
 )
 
-// builds has, for each release, the function that builds its program once.
-var builds = map[string]func() (dir string, missing, err error){
-	testrelease.First: buildOnce(testrelease.First), testrelease.WithData: buildOnce(testrelease.WithData),
+// releaseBuild is the outcome of building the program of a release.
+type releaseBuild struct {
+	dir     string // has the source and the program
+	missing error  // the history of the repository lacks the release
+	err     error  // the compiler has failed
 }
 
-func buildOnce(commit string) func() (dir string, missing, err error) {
-	var once sync.Once
-	var missing, err error
-	return func() (string, error, error) {
-		dir := filepath.Join(setup.dir, "release-"+commit[:7])
-		once.Do(func() {
-			if missing = testrelease.Source(commit, dir); missing != nil {
-				return
-			}
-			build := exec.Command("go", "build", "-o", "evensong", "./cmd/evensong")
-			build.Dir, build.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
-			if out, failure := build.CombinedOutput(); failure != nil {
-				err = fmt.Errorf("%w: %s", failure, out)
-			}
-		})
-		return dir, missing, err
+// builds has, for each release, the function that builds its program once.
+var builds = map[string]func() releaseBuild{
+	testrelease.First:    sync.OnceValue(func() releaseBuild { return buildRelease(testrelease.First) }),
+	testrelease.WithData: sync.OnceValue(func() releaseBuild { return buildRelease(testrelease.WithData) }),
+}
+
+func buildRelease(commit string) releaseBuild {
+	dir := filepath.Join(setup.dir, "release-"+commit[:7])
+	if err := testrelease.Source(commit, dir); err != nil {
+		return releaseBuild{missing: err}
 	}
+	build := exec.Command("go", "build", "-o", "evensong", "./cmd/evensong")
+	build.Dir, build.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := build.CombinedOutput(); err != nil {
+		return releaseBuild{err: fmt.Errorf("%w: %s", err, out)}
+	}
+	return releaseBuild{dir: dir}
 }
 
 // released is the path of a release's program. Its directory has the source.
 func released(t *testing.T, commit string) string {
 	t.Helper()
 	enabled(t)
-	dir, missing, err := builds[commit]()
-	if missing != nil {
-		t.Skip("NOT RUN: needs the source of the release: ", missing)
+	b := builds[commit]()
+	if b.missing != nil {
+		t.Skip("NOT RUN: needs the source of the release: ", b.missing)
 	}
-	if err != nil {
-		t.Fatal("build the release: ", err)
+	if b.err != nil {
+		t.Fatal("build the release: ", b.err)
 	}
-	return filepath.Join(dir, "evensong")
+	return filepath.Join(b.dir, "evensong")
 }
 
 // Three daemons are replaced one by one, by those of this source and then by those of the release again, in a busy

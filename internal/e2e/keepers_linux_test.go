@@ -1,0 +1,175 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/replica"
+	"evensong/replicated"
+)
+
+// keepers is a cluster on the loopback interface that keeps replicated data on disk.
+type keepers struct {
+	*cluster
+	acked int64 // additions to the counter
+}
+
+func newKeepers(t *testing.T, daemons int) *keepers {
+	return &keepers{cluster: makeCluster(t, daemons, false)}
+}
+
+// voters returns the names of the daemons that vote. Of two daemons, only the first one does.
+func (k *keepers) voters() []string {
+	var names []string
+	for _, d := range k.daemons {
+		names = append(names, d.name)
+	}
+	return replica.DefaultVoters(names)
+}
+
+// begin starts the daemons, and waits until they have the data.
+func (k *keepers) begin() {
+	k.t.Helper()
+	for _, d := range k.daemons {
+		d.env = []string{"EVENSONG_DATA_VOTERS=" + strings.Join(k.voters(), ",")}
+		d.start()
+	}
+	k.whole()
+}
+
+func (k *keepers) fatalf(format string, args ...any) {
+	k.t.Helper()
+	k.logTails()
+	k.t.Fatalf(format, args...)
+}
+
+// eventually waits until a function returns no complaint.
+func (k *keepers) eventually(complaint func() string) {
+	k.t.Helper()
+	for begin := time.Now(); ; time.Sleep(20 * time.Millisecond) {
+		text := complaint()
+		if text == "" {
+			return
+		}
+		if time.Since(begin) > time.Minute {
+			k.fatalf("after a minute: %s", text)
+		}
+	}
+}
+
+// tool runs a command of an operator at a daemon, and returns its output.
+func (d *daemon) tool(args ...string) string {
+	out, _ := exec.Command(setup.binary, append(args, "--admin", d.path(".admin"))...).CombinedOutput()
+	return string(out)
+}
+
+// whole waits until each daemon knows that all voters have the data.
+func (k *keepers) whole() {
+	k.t.Helper()
+	want := "VOTER COMPLETE " + strings.Join(k.voters(), " yes ") + " yes"
+	for _, d := range k.daemons {
+		k.eventually(func() string {
+			out := d.tool("data", "voters")
+			if strings.Join(strings.Fields(out), " ") == want {
+				return ""
+			}
+			return d.name + " says: " + out
+		})
+	}
+}
+
+// with calls f with a program that is connected to one daemon.
+func (k *keepers) with(d *daemon, f func(ctx context.Context, s *replicated.Space) error) {
+	k.t.Helper()
+	ctx, cancel := context.WithTimeout(k.t.Context(), time.Minute)
+	defer cancel()
+	s, err := replicated.Open(ctx, "unix:"+d.socket(), "main")
+	if err == nil {
+		err = f(ctx, s)
+		s.Close()
+	}
+	if err != nil {
+		k.fatalf("at %s: %v", d.name, err)
+	}
+}
+
+// withMap calls f with a map of large values.
+func (k *keepers) withMap(f func(ctx context.Context, m *replicated.Map[string]) error) {
+	k.t.Helper()
+	k.with(k.daemons[0], func(ctx context.Context, s *replicated.Space) error {
+		m, err := replicated.OpenMap[string](ctx, s, "large")
+		if err != nil {
+			return err
+		}
+		return f(ctx, m)
+	})
+}
+
+// add makes updates at a daemon. The counter must have all earlier ones.
+func (k *keepers) add(d *daemon, updates int) {
+	k.t.Helper()
+	k.with(d, func(ctx context.Context, s *replicated.Space) error {
+		for range updates {
+			n, err := s.Counter("n").Add(ctx, 1)
+			k.acked++
+			if err != nil || n != k.acked {
+				return fmt.Errorf("the counter is %d (%v), want %d", n, err, k.acked)
+			}
+		}
+		return nil
+	})
+}
+
+// snapshots lets all daemons write a snapshot.
+func (k *keepers) snapshots() {
+	k.t.Helper()
+	k.withMap(func(ctx context.Context, m *replicated.Map[string]) (err error) {
+		for i := 0; i < 20 && err == nil; i++ {
+			err = m.Put(ctx, "k", strings.Repeat("x", 900_000))
+		}
+		if err != nil {
+			return err
+		}
+		return m.Put(ctx, "k", "small")
+	})
+	for _, d := range k.daemons {
+		k.eventually(func() string {
+			if len(d.files("data/snapshot-*[0-9a-f]")) == 0 {
+				return d.name + " has no snapshot"
+			}
+			return ""
+		})
+	}
+}
+
+// files returns the files of the state directory that match the patterns.
+func (d *daemon) files(patterns ...string) (paths []string) {
+	for _, pattern := range patterns {
+		list, _ := filepath.Glob(filepath.Join(d.path(".state"), pattern))
+		paths = append(paths, list...)
+	}
+	return paths
+}
+
+func (d *daemon) stop() {
+	d.c.t.Helper()
+	d.signal(syscall.SIGTERM)
+	d.await()
+}
+
+// logged returns the log of the daemon's last start.
+func (d *daemon) logged() string {
+	b, _ := os.ReadFile(d.log())
+	return string(b)
+}
+
+func (d *daemon) said(text string) bool { return strings.Contains(d.logged(), text) }
