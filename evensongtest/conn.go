@@ -205,7 +205,8 @@ func (cn *conn) end() {
 
 // checkSuspect closes a connection if the machine of its program does not answer.
 func (d *daemon) checkSuspect(id uint64) {
-	if cn := d.conns[id]; cn != nil && cn.isCut() {
+	cn := d.conns[id]
+	if cn != nil && cn.isCut() {
 		cn.end()
 		d.node.HandleClosed(d.clock(), id, &d.fx)
 		d.perform()

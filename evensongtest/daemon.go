@@ -52,9 +52,9 @@ type daemon struct {
 	outputs []uint64 // connections with bytes to write
 	fx      node.Effects
 	serve   *serve.Machine
-	handed  []serve.Input // that serve has not handled
+	handed  []serve.Input // inputs that serve has not handled yet
 	status  string        // of the replicated data
-	told    string        // likewise, the last one in the history
+	told    string        // the last status that the history has
 
 	// The disk.
 	ringSeq uint64
@@ -260,7 +260,7 @@ func (d *daemon) save() {
 	}
 	d.writing = true
 	d.after(d.faults.writeTime(), func() {
-		if d.faults.fullDisk { // and stays so
+		if d.faults.fullDisk { // the disk stays full, so the daemon does not retry
 			d.node.HandleDataTrouble(d.clock(), replica.DiskFull, &d.fx)
 			d.perform()
 			return

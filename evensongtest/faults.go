@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// faults are those of a machine that only the tests of this package set.
+// faults describes the faults of a machine. Only the tests of this package set them.
 type faults struct {
 	drops    func(from, to *daemon) bool // whether a datagram from or to this machine is lost; nil: none is
 	slowDisk time.Duration               // added to each write

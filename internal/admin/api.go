@@ -162,7 +162,7 @@ type DataState struct {
 // DataNotice reports that a daemon has given up updates that may have been acknowledged.
 type DataNotice struct {
 	Time time.Time `json:"time"`
-	Path string    `json:"path"` // where the daemon keeps them
+	Path string    `json:"path"` // where the daemon keeps these updates
 	Text string    `json:"text"`
 }
 

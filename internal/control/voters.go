@@ -60,9 +60,11 @@ func (c *Control) RecoverData(ctx context.Context, r admin.Recovery) (admin.Done
 
 // UpgradeData implements admin.Daemon.
 func (c *Control) UpgradeData(ctx context.Context) (admin.Done, error) {
-	over, err := c.agree(ctx, "", (*node.Machine).UpgradeData, func(m *node.Machine) bool { return m.DataRules() >= data.Rules })
+	upgraded := func(m *node.Machine) bool { return m.DataRules() >= data.Rules }
+	over, err := c.agree(ctx, "", (*node.Machine).UpgradeData, upgraded)
 	if err == nil && !over {
-		err = &admin.Error{Code: admin.CodeUnavailable, Text: "the daemons have not agreed on the new rules yet", Next: "run: evensong status"}
+		err = &admin.Error{Code: admin.CodeUnavailable, Text: "the daemons have not agreed on the new rules yet",
+			Next: "run: evensong status"}
 	}
 	return admin.Done{Text: fmt.Sprintf("the data follows rules %d", data.Rules)}, err
 }
@@ -93,7 +95,8 @@ func (c *Control) AcknowledgeData(ctx context.Context) (admin.Done, error) {
 
 // agree requests a change for a daemon. It waits until the change has taken effect, or for agreeTime. If the replica
 // refuses only because the daemons are agreeing on another change, agree tries again.
-func (c *Control) agree(ctx context.Context, daemon string, wish func(*node.Machine, time.Duration, *host.Effects) error, done func(*node.Machine) bool) (over bool, err error) {
+func (c *Control) agree(ctx context.Context, daemon string, wish func(*node.Machine, time.Duration, *host.Effects) error,
+	done func(*node.Machine) bool) (over bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, agreeTime)
 	defer cancel()
 	made := false

@@ -10,7 +10,7 @@ import (
 )
 
 // A real daemon applies updates in a goroutine that lags behind its log, or in its loop if there is little to do. The
-// seed chooses between both, how long the inputs wait, and how long the effects wait for the loop.
+// seed chooses which of them applies, how long the inputs wait, and how long the effects wait for the loop.
 
 // lagged counts inputs of package serve that have waited for so long that the ring may have changed.
 const lagged = "long waits for the applying"

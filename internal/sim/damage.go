@@ -75,7 +75,7 @@ func (d *damage) written(h *host) {
 	d.backups[h] = append(d.backups[h], backup{h.data.files.clone(), h.disk})
 }
 
-// round stops some daemons, lets the others commit, and damages a disk of those.
+// round stops some daemons, lets the others commit, and damages the disk of a daemon that has committed.
 func (d *damage) round() {
 	w, r := d.w, d.w.disks
 	timeout := w.ring.TokenTimeout
@@ -149,7 +149,8 @@ func (d *damage) harm(h *host) {
 	h.data.files, d.victim = files, h
 	d.count++
 	w.stats.Faults[damageNames[kind]]++
-	if after := stored(files); after.health != replica.Sound || after.log == before.log {
+	after := stored(files)
+	if after.health != replica.Sound || after.log == before.log {
 		return
 	}
 	// The files show an earlier memory. After a crash, a log that ends with a whole record looks the same.

@@ -28,7 +28,7 @@ const (
 // ledger has the puts, and the programs that follow them.
 type ledger struct {
 	puts      []put
-	token     uint64 // the highest one of an acknowledged put
+	token     uint64 // the highest fencing token of an acknowledged put
 	followers []*follower
 }
 
@@ -150,7 +150,7 @@ const (
 	lostDropped = "lost updates among the dropped ones"
 )
 
-// judge judges a cluster that has settled.
+// judge checks DATA-5 and DATA-6 in a cluster that has settled.
 func (d *damage) judge() {
 	w := d.w
 	if d.count == 0 {
@@ -158,10 +158,11 @@ func (d *damage) judge() {
 	}
 	w.stats.Steps[damaged]++
 	d.recover()
-	w.runUntil(w.now + 8*w.ring.TokenTimeout) // the applying may lag
+	w.runUntil(w.now + 8*w.ring.TokenTimeout) // daemons may lag in applying updates
 	var keys map[string]uint64
 	for _, h := range w.hosts {
-		if s := h.node.(keeper).DataStatus(); !s.Commits {
+		s := h.node.(keeper).DataStatus()
+		if !s.Commits {
 			w.complain("DATA-5", "the data at %s needs an operator: %s", h.name, s.Text)
 			return
 		}

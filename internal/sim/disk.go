@@ -17,12 +17,12 @@ const tornWrites = "torn writes"
 type dataDisk struct {
 	durable bool     // updates wait for the disk. Otherwise only an orderly stop writes them
 	files   folder   // nil: the host has never had data
-	copies  []folder // of data that other data has replaced
+	copies  []folder // kept copies of replaced data
 	orderly bool     // the last daemon has written, and has stopped in order
 
 	restored bool // the ring number has gone back with the files
 
-	// Of the running daemon.
+	// These fields belong to the running daemon.
 	log     *datalog.Log // nil: it keeps no data on disk
 	mark    replica.Mark
 	writing *replica.Change
@@ -95,7 +95,8 @@ func (h *host) stopData() {
 	if !ok || d.log == nil || h.diskFails {
 		return
 	}
-	if change, _ := k.Replica().Since(d.mark); change != nil {
+	change, _ := k.Replica().Since(d.mark)
+	if change != nil {
 		d.write(change)
 	}
 	if err := d.log.Stop(); err != nil {

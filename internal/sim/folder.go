@@ -51,7 +51,7 @@ func (f folder) Remove(name string) error {
 	return nil
 }
 
-// clone returns a copy of the files as they are now. Appending to one does not change the other.
+// clone returns a copy of the files. Later appends to the original or the copy do not affect the other.
 func (f folder) clone() folder {
 	c := folder{}
 	for name, file := range f {

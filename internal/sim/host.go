@@ -82,7 +82,7 @@ type host struct {
 	waiting      []*datagram // while paused
 	waitingBytes int
 	waitingDone  []uint64 // stores that ended while paused
-	waitingWork  []func() // of other goroutines, likewise
+	waitingWork  []func() // work of other goroutines that became due while paused
 	applier      applier
 	conns        []*conn
 	byID         map[uint64]*conn

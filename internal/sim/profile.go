@@ -83,7 +83,8 @@ func Profiles() []Profile {
 		{Name: "path", Text: "paths that drop long packets, in one direction or both, from some time on", hosts: [2]int{2, 6}, clients: [2]int{6, 20}, messages: [2]int{120, 180}, faults: [2]int{2, 5},
 			length: 8 * time.Second, kinds: 1, limits: 1,
 			weights: [faultEnd]int{faultPartition: 3, faultHeal: 4, faultCrashQuick: 2, faultPause: 1, faultWeather: 2, faultTrap: 1, faultClientGone: 1}},
-		{Name: "damage", Text: "files of replicated data get shortened, flipped, lost or restored, on one disk at a time", hosts: [2]int{3, 5}, clients: [2]int{2, 4}, messages: [2]int{10, 20}, faults: [2]int{1, 5},
+		{Name: "damage", Text: "files of replicated data get shortened, flipped, lost or restored, on one disk at a time",
+			hosts: [2]int{3, 5}, clients: [2]int{2, 4}, messages: [2]int{10, 20}, faults: [2]int{1, 5},
 			length: 10 * time.Second, kinds: 1, damage: true,
 			weights: [faultEnd]int{faultPartition: 3, faultHeal: 5, faultCrashQuick: 4, faultCrashAll: 1, faultLeave: 2, faultPause: 2, faultDiskSlow: 2, faultDiskFails: 1, faultTrap: 1}},
 		{Name: "wide", Text: "up to 80 ms from daemon to daemon, some loss, and the timers of a wide-area network", hosts: [2]int{3, 6}, clients: [2]int{6, 12}, messages: [2]int{100, 150}, faults: [2]int{2, 4},
@@ -178,7 +179,7 @@ func (w *World) build(p *Profile) time.Duration {
 func (w *World) startDaemons(p *Profile, n int, allStable, accelerated bool) {
 	r := w.rnd
 	smallBudget, smallInput, noneAhead := w.chance(0.1), w.chance(0.2), w.chance(0.5)
-	durable := w.disks.IntN(3) // in halves
+	durable := w.disks.IntN(3) // the share of daemons with durable data, in halves: none, half or all
 	var slow slowLimits
 	if p.pressure {
 		slow = slowLimits{policy: session.Policy(r.IntN(len(session.Policies()))), stall: w.between(300*time.Millisecond, time.Second), wait: w.between(500*time.Millisecond, 2*time.Second)}

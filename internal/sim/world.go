@@ -28,10 +28,10 @@ type World struct {
 	strangers *rand.Rand                                // of strangers
 	releases  *rand.Rand                                // of daemons of an older release
 	updates   *rand.Rand                                // of replicated data
-	lags      *rand.Rand                                // of the applying of updates
+	lags      *rand.Rand                                // of the delays in applying updates
 	disks     *rand.Rand                                // of the disks with replicated data
 	damage    *damage                                   // nil: no disk is damaged
-	stalls    int                                       // percent of these delays that are long
+	stalls    int                                       // percent of the delays in applying updates that are long
 	voters    []string                                  // names of the daemons that keep the data
 	dataLog   int                                       // bytes of updates that they keep
 	changes   uint64                                    // updates so far

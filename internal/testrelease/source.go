@@ -32,7 +32,8 @@ func Source(commit, dir string, paths ...string) error {
 	archive.Dir = strings.TrimSpace(string(root))
 	files, err := archive.Output()
 	if e := (*exec.ExitError)(nil); errors.As(err, &e) {
-		return fmt.Errorf("the history lacks commit %.7s; in a shallow clone, git fetch --unshallow brings it: %s", commit, bytes.TrimSpace(e.Stderr))
+		return fmt.Errorf("the history lacks commit %.7s; in a shallow clone, git fetch --unshallow brings it: %s",
+			commit, bytes.TrimSpace(e.Stderr))
 	}
 	if err != nil {
 		return err

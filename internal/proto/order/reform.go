@@ -8,7 +8,7 @@ import (
 	"evensong/internal/proto/membership"
 )
 
-// Reform ends the configuration, so that the daemons agree on a new one. It does nothing while they do so anyway.
+// Reform ends the configuration, so that the daemons agree on a new one. It does nothing during such a change.
 func (m *Machine) Reform(now time.Duration, reason membership.Reason, fx *Effects) {
 	m.now = now
 	m.membership.HandleTokenLost(now, reason, &m.mfx)

@@ -15,7 +15,7 @@ const copyBytes = 128 << 10
 // transfer has the parts of the best log that a replica has received.
 type transfer struct {
 	began      bool      // the replica has asked for entries
-	anew       bool      // it keeps nothing of its own log
+	anew       bool      // the replica keeps nothing of its own log
 	parts      *Snapshot // received parts of the snapshot that the log begins with
 	copiedFrom *Snapshot // the complete snapshot
 	copied     log       // received entries
@@ -30,12 +30,12 @@ func (m *Machine) adopt(fx *Effects) {
 		return
 	}
 	own, old := m.own(), m.log.clone()
-	sure := m.committed // the new log has the entries before it
+	sure := m.committed // the old and the new log are equal before this position
 	switch {
 	case m.best.length == 0:
 		sure = m.clear()
 	case has:
-		if m.name != m.data { // an operator gives up the updates after it
+		if m.name != m.data { // an operator gives up the updates after the best log
 			m.committed = min(m.committed, m.best.length)
 			sure = m.committed
 		}
@@ -52,8 +52,9 @@ func (m *Machine) adopt(fx *Effects) {
 	for e := range m.waiting.from(m.log.length - m.best.length) { // the snapshot may have some of the entries that wait
 		m.append(e)
 	}
-	if s := m.snapshot; s != nil && s.Lineage.family != 0 && m.name != m.data {
-		// The snapshot may be all that a damaged disk leaves. It must not name the family before.
+	s := m.snapshot
+	if s != nil && s.Lineage.family != 0 && m.name != m.data {
+		// The snapshot may be all that a damaged disk leaves. So it must name the new family.
 		lineage := s.Lineage
 		lineage.family = m.family
 		m.snapshot = newSnapshot(s.At, s.List, lineage, s.State)
@@ -75,14 +76,15 @@ func (m *Machine) own() *extent {
 	e := m.extent()
 	e.lineage = e.lineage.before(e.length)
 	e.lineage.family = e.data
-	if s := m.stateOf(m.cfg.Me); s != nil {
+	s := m.stateOf(m.cfg.Me)
+	if s != nil {
 		e.lineage.family = s.family()
 	}
 	return e
 }
 
-// hasBest reports whether the log of this replica begins with the best log. A damaged replica takes another one's log,
-// unless an operator has chosen its own.
+// hasBest reports whether the log of this replica begins with the best log. A damaged replica copies the log of
+// another replica, unless an operator has chosen the damaged log.
 func (m *Machine) hasBest() bool {
 	if m.best.length == 0 {
 		return true
@@ -98,7 +100,7 @@ func (m *Machine) clear() (base uint64) {
 	return base
 }
 
-// install replaces the log by the snapshot of another replica. That is committed, because its owner has applied it.
+// install replaces the log by the snapshot of another replica. Its entries are committed, because they were applied.
 func (m *Machine) install(s *Snapshot) {
 	if m.checks {
 		s.Lineage = m.best.lineage.before(m.best.length)
@@ -122,7 +124,7 @@ func (m *Machine) replace(p uint64, next log) {
 	}
 }
 
-// keeps returns how much of its log this replica can keep. ok is false if the best log may begin otherwise.
+// keeps returns how much of its log this replica can keep. ok is false if the best log may have another beginning.
 func (m *Machine) keeps() (length uint64, ok bool) {
 	switch own := m.extent(); {
 	case m.data != m.name || m.health == Damaged || m.committed > m.best.length:
@@ -145,7 +147,8 @@ func (m *Machine) want(fx *Effects) {
 	if donor == "" {
 		var donors []string
 		for i := range m.states {
-			if s := &m.states[i]; s.votes && s.health != Damaged && s.compare(&m.best) == 0 {
+			s := &m.states[i]
+			if s.votes && s.health != Damaged && s.compare(&m.best) == 0 {
 				donors = append(donors, s.name)
 			}
 		}

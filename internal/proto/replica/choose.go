@@ -37,9 +37,10 @@ func (m *Machine) decide(fx *Effects) bool {
 // families groups the states that have a log, from the oldest family to the newest. In each, the greatest log is first.
 func (m *Machine) families() (families [][]*stateOf) {
 	var logs []*stateOf
-	oldest := map[uint64]uint64{} // family by name. A replica that has lost its lineage knows only the name
+	oldest := map[uint64]uint64{} // the family of each name; a replica without its lineage knows only the name
 	for i := range m.states {
-		if s := &m.states[i]; s.votes {
+		s := &m.states[i]
+		if s.votes {
 			logs = append(logs, s)
 			oldest[s.data] = min(cmp.Or(oldest[s.data], s.family()), s.family())
 		}
@@ -59,7 +60,7 @@ func (m *Machine) families() (families [][]*stateOf) {
 	return families
 }
 
-// choose returns the greatest log of a family that has a quorum; nil: there is none. It passes over a log only if that
+// choose returns the greatest log of a family that has a quorum; nil: there is none. It skips a log only if that log
 // lacks committed entries. A damaged log can lack any entry, whatever primary it names.
 func choose(logs []*stateOf) *extent {
 	for _, s := range logs {
@@ -183,11 +184,12 @@ func (m *Machine) open(best extent, name, family uint64, first ...[]byte) {
 	m.waiting = next
 }
 
-// clock returns the median of the wall clocks of the connected voters. Of three or more, one can be far off.
+// clock returns the median of the wall clocks of the connected voters. Among three, one wrong clock is harmless.
 func (m *Machine) clock(list List) uint64 {
 	var clocks []uint64
 	for i := range m.states {
-		if s := &m.states[i]; slices.ContainsFunc(list.Voters, Voter{s.name, s.id}.is) {
+		s := &m.states[i]
+		if slices.ContainsFunc(list.Voters, Voter{s.name, s.id}.is) {
 			clocks = append(clocks, s.clock)
 		}
 	}

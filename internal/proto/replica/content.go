@@ -27,7 +27,7 @@ func contentOf(s *Snapshot) content {
 	return c
 }
 
-// clone returns a copy. A change of one does not change the other.
+// clone returns an independent copy.
 func (c *content) clone() content {
 	return content{c.log.clone(), c.snapshot, slices.Clone(c.lists), c.lineage.before(c.log.length), c.named}
 }
@@ -73,7 +73,7 @@ func (c *content) cut(p uint64) {
 	c.lineage, c.named = c.lineage.before(p), min(c.named, p)
 }
 
-// compact replaces the entries before a snapshot by it. The log must have them.
+// compact installs a snapshot, and drops the entries that it replaces. The log must have these entries.
 func (c *content) compact(s *Snapshot) {
 	c.lists = slices.DeleteFunc(c.lists, func(l List) bool { return l.Since <= s.At })
 	c.lists, c.snapshot = slices.Insert(c.lists, 0, s.List), s
@@ -92,7 +92,8 @@ func (c *content) isBlank() bool {
 		return false
 	}
 	for p := uint64(1); p < c.log.length; p++ {
-		if e := c.log.at(p); kind(e[0]) != kindPrimary && !bytes.Equal(e, firstUpdate) {
+		e := c.log.at(p)
+		if kind(e[0]) != kindPrimary && !bytes.Equal(e, firstUpdate) {
 			return false
 		}
 	}

@@ -30,18 +30,18 @@ func (m *Machine) Health() Health { return m.health }
 // droppedBytes bounds the dropped updates that wait for the disk. The oldest ones go first.
 const droppedBytes = 16 << 20
 
-// losses says what adoptions have removed from the log. The owner keeps a trace of it on the disk. The numbers are
-// versions of the log; zero: never.
+// losses records the updates that the replica has lost by adopting logs. The owner keeps a trace of them on disk.
+// Each number is the last version of the log at which an event happened; zero: never.
 type losses struct {
-	cleared     uint64 // kept nothing of the log before
-	replaced    uint64 // lacks updates that may have committed
-	unconfirmed uint64 // continued the doubtful log of a lone voter
-	dropping    uint64 // dropped the last of these updates
+	cleared     uint64 // the replica replaced its whole log
+	replaced    uint64 // the adopted log lacked updates that may have committed
+	unconfirmed uint64 // a lone voter continued its doubtful log
+	dropping    uint64 // the replica added an update to dropped
 	dropped     []Dropped
-	written     uint64 // is on the disk, with the traces of all earlier losses
+	written     uint64 // the owner wrote the log, with the traces of all earlier losses
 }
 
-// forget notes that the disk has a version.
+// forget notes that a version is on disk, and releases the dropped updates that were written with it.
 func (l *losses) forget(version uint64) {
 	l.written = max(l.written, version)
 	if version >= l.dropping {
@@ -65,7 +65,7 @@ func (m *Machine) noteLosses(own *extent, old *log, sure uint64) {
 		return
 	}
 	// The stored committed position lags behind. So an update may have committed without this replica knowing.
-	shared := own.shared(&m.best) // the snapshot has the entries before it
+	shared := own.shared(&m.best) // a snapshot of the new log has the old entries before this position
 	if len(own.lineage.origins) == 0 && m.replaced != m.version {
 		shared = own.committed // a log of an older release, with no sign of a conflict
 	}

@@ -17,14 +17,14 @@ import (
 // still works when snapshots have replaced the entries.
 //
 // Primaries with a daemon of an older release write no such entry, and its snapshots have no Lineage. Replicas may then
-// be unable to compare two logs. That is no mismatch.
+// be unable to compare two logs. That is no conflict.
 
 // maxOrigins is how many primaries a Lineage remembers.
 const maxOrigins = 128
 
 // Lineage says which primaries have written a log. The zero Lineage is unknown.
 type Lineage struct {
-	family  uint64   // name of the data, before the replicas gave it others after a mismatch
+	family  uint64   // first name of the data; the replicas rename it after a conflict
 	from    uint64   // origins has all primaries that began at this position or later
 	origins []origin // by position
 }
@@ -32,7 +32,7 @@ type Lineage struct {
 // origin is the beginning of a primary in a log. An entry that renames the data is one, too: older releases write it.
 type origin struct {
 	position uint64
-	hash     uint32 // of its first entry
+	hash     uint32 // of the primary's first entry
 }
 
 // note takes the entry at a position, which is the last one of the log.
@@ -73,14 +73,15 @@ func (l *Lineage) end() uint64 {
 
 // shared returns the position up to which two logs are known to be equal.
 func (e *extent) shared(f *extent) uint64 {
-	end := func(x *extent, i int) uint64 { // of the entries of a primary
+	end := func(x *extent, i int) uint64 { // the position after the entries of primary i
 		if i+1 < len(x.lineage.origins) {
 			return x.lineage.origins[i+1].position
 		}
 		return x.length
 	}
 	for i, o := range slices.Backward(e.lineage.origins) {
-		if k := slices.Index(f.lineage.origins, o); k >= 0 {
+		k := slices.Index(f.lineage.origins, o)
+		if k >= 0 {
 			return min(end(e, i), end(f, k))
 		}
 	}
@@ -89,7 +90,8 @@ func (e *extent) shared(f *extent) uint64 {
 
 // conflicts reports whether f is known to lack a committed entry of e. Both are logs of one family.
 func (e *extent) conflicts(f *extent) bool {
-	if shared := e.shared(f); shared > 0 {
+	shared := e.shared(f)
+	if shared > 0 {
 		return shared < e.committed
 	}
 	known := max(e.lineage.from, f.lineage.from)

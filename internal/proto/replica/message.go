@@ -90,14 +90,14 @@ type extent struct {
 	wait    time.Duration // for so long, a daemon that is absent may have a lease; microseconds in the message
 	list    List          // the newest list of voters in it
 
-	// Only a checked state has these fields. Of other ones, the lineage is unknown, and blank follows from the length.
+	// Only a checked state has these fields. In other states, the lineage is unknown, and the length decides blank.
 	health    Health
 	blank     bool // see content.isBlank
 	committed uint64
 	lineage   Lineage
 }
 
-// family is the name that the data had before the replicas renamed it after a mismatch.
+// family is the name that the data had before the replicas renamed it after a conflict.
 func (e *extent) family() uint64 { return cmp.Or(e.lineage.family, e.data) }
 
 // unchecked returns e for replicas that know no damaged disks. They must not count a damaged replica, and must not let

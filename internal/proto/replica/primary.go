@@ -21,12 +21,12 @@ type attempt struct {
 	ring    evs.RingID
 	procs   []evs.ProcID
 	members []string // their names
-	checks  bool     // all offer FeatureDataChecks
+	checks  bool     // all members offer FeatureDataChecks
 
 	states  []stateOf // by arrival
 	best    extent    // the log to continue
-	name    uint64    // of the data from then on. It differs from the log's name if new data begins
-	family  uint64    // of that name
+	name    uint64    // name of the data in this primary; differs from best.data if the data begins or is renamed
+	family  uint64    // family of that name
 	donor   string    // daemon with that log, by an operator's choice; empty: all daemons whose states have it
 	waiting log       // entries of this configuration, to append to that log
 	transfer
@@ -34,7 +34,7 @@ type attempt struct {
 	holders  []holder
 	troubled []troubled
 	shorts   []string      // daemons that are short of room
-	noticed  []string      // see Noticed
+	noticed  []string      // daemons with a notice that no operator has acknowledged
 	covered  uint64        // position up to which a majority of the voters has the log
 	claimed  uint64        // the list of voters in which this daemon has asked for its seat; see claim
 	quiet    time.Duration // no update commits before: an absent daemon may have a lease

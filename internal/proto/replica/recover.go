@@ -121,7 +121,8 @@ func (e *extent) compareCopies(f *extent) int {
 func (m *Machine) Copies() []Copy {
 	var best *stateOf
 	for i := range m.states {
-		if s := &m.states[i]; s.votes && (best == nil || s.compareCopies(&best.extent) > 0) {
+		s := &m.states[i]
+		if s.votes && (best == nil || s.compareCopies(&best.extent) > 0) {
 			best = s
 		}
 	}

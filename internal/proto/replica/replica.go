@@ -17,6 +17,7 @@
 //	health.go   disks that have lost data  snapshot.go what takes the place of old entries
 //	recover.go  what an operator does when a majority of the voters is lost
 //	notice.go   losses that an operator must acknowledge
+//	content.go  a log with its snapshot    size.go     the bytes that a log takes
 //	find.go     reads of the newest state
 //	lease.go    reads of the newest state without a message between daemons
 package replica
@@ -49,21 +50,21 @@ type Machine struct {
 
 	// Memory. It lasts from one configuration to the next; see Memory.
 	votes  bool       // the replica has a log
-	health Health     // of the memory from the disk, until the replica adopts a log
+	health Health     // health of the memory that was read from disk; Sound after adopting a log
 	data   uint64     // when the data began, in microseconds; it names them
 	last   evs.RingID // the newest primary whose updates the log has
 	content
 
 	attempt // state of the present configuration
 	leases  // of other daemons
-	losses  // that the disk must keep
+	losses  // lost updates that the disk must record
 
 	version   uint64        // counts replacements of the log
 	committed uint64        // entries before this position are committed
 	now       time.Duration // of the last input that has a time
 	trouble   Trouble       // with the disk here
-	short     bool          // of room there
-	notice    bool          // see HandleNotice
+	short     bool          // the disk is short of room
+	notice    bool          // the owner has a notice that no operator has acknowledged
 }
 
 // Send is an ordered message that the replica wants to send.

@@ -4,13 +4,13 @@ package replica
 
 import "math"
 
-// Size is the length of a snapshot, and of the entries behind it, in bytes.
+// Size is the length of a snapshot, and of the entries after it, in bytes.
 type Size struct{ Snapshot, Entries int }
 
 // Size returns the size of the log.
 func (m *Machine) Size() Size { return sizeOf(m.snapshot, &m.log) }
 
-// Size returns the size of the log.
+// Size returns the size of the stored log.
 func (mem *Memory) Size() Size { return sizeOf(mem.snapshot, &mem.log) }
 
 func sizeOf(s *Snapshot, l *log) Size {

@@ -53,7 +53,7 @@ var moves = [...][]State{
 	StateDraining:  {StateIdle},
 }
 
-// transition is the only way to another state.
+// transition changes the state. No other function does.
 func (m *Machine) transition(to State) {
 	if to != m.state && to != StateComparing && !slices.Contains(moves[m.state], to) {
 		panic(fmt.Sprintf("replica: no transition from %v to %v", m.state, to))
@@ -73,7 +73,7 @@ func (m *Machine) isPrimary() bool { return m.state == StateHolding || m.state =
 // isDecided reports whether the members of a configuration that goes on have chosen a log.
 func (m *Machine) isDecided() bool { return m.state == StateCopying || m.isPrimary() }
 
-// CheckInvariants states what holds between inputs.
+// CheckInvariants checks the conditions that must hold between inputs.
 func (m *Machine) CheckInvariants() error {
 	adopted := m.isPrimary() || m.state == StateDraining
 	switch {

@@ -40,7 +40,7 @@ func (m *Machine) Undecided() (undecided, lost bool) {
 	return undecided, undecided && slices.ContainsFunc(m.states, func(s stateOf) bool { return !s.blank })
 }
 
-// Unsound returns the names of the members that had a health when the configuration began.
+// Unsound returns the names of the members whose health was h when the configuration began.
 func (m *Machine) Unsound(h Health) (names []string) {
 	for i := range m.states {
 		s := &m.states[i]

@@ -34,7 +34,7 @@ type Change struct {
 	// Whole: the change has the whole memory, and nothing on the disk counts after it. Data can be the same as before,
 	// with an earlier snapshot or none.
 	Whole bool
-	// Dropped has the updates that leave the log, and may be in no other one. The owner must keep them.
+	// Dropped has the updates that leave the log, and may be in no other log. The owner must keep them.
 	Dropped []Dropped
 	// Unconfirmed: the memory was Doubtful, and there is no other voter that could have the lost updates.
 	Unconfirmed bool
@@ -154,7 +154,8 @@ func Replay(mem *Memory) (state *data.State, err error) {
 		}
 	}
 	for p := m.base(); p < m.log.length; p++ {
-		if update := m.Update(p); update != nil {
+		update := m.Update(p)
+		if update != nil {
 			state.Apply(update)
 		} else {
 			state.Skip()

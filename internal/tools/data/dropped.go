@@ -21,7 +21,7 @@ import (
 
 // droppedChange is one change of a dropped update. A value has the same three forms as in an export.
 type droppedChange struct {
-	Began       time.Time       `json:"began"` // of the data
+	Began       time.Time       `json:"began"` // when the data began
 	Position    uint64          `json:"position"`
 	Operation   string          `json:"operation"`
 	Space       string          `json:"space,omitempty"`
@@ -32,7 +32,7 @@ type droppedChange struct {
 	Text        *string         `json:"text,omitempty"`
 	Bytes       []byte          `json:"bytes,omitzero"`
 	Conditional bool            `json:"conditional,omitempty"`
-	Incomplete  bool            `json:"incomplete,omitempty"` // of a record without a right checksum
+	Incomplete  bool            `json:"incomplete,omitempty"` // the change is from a record without a valid checksum
 }
 
 // opTail is the operation of the bytes of an incomplete record.

@@ -48,7 +48,8 @@ func dataText(d *admin.DataState) string {
 	if d.Disk != "" {
 		text += "; " + d.Disk
 	}
-	if warning := dataWarning(d); warning != "" {
+	warning := dataWarning(d)
+	if warning != "" {
 		text += "; " + warning
 	}
 	return text
@@ -78,13 +79,14 @@ func dataRemark(d *admin.DataState) string {
 	if d.IsFull() {
 		parts = append(parts, "the data is nearly full")
 	}
-	if warning := dataWarning(d); warning != "" {
+	warning := dataWarning(d)
+	if warning != "" {
 		parts = append(parts, warning)
 	}
 	return strings.Join(parts, "; ")
 }
 
-// dataRows returns labels and texts of the lines after that of the data.
+// dataRows returns labels and texts of the lines that follow the line "data" in the status.
 func dataRows(d *admin.DataState) (rows [][2]string) {
 	if d.Damage != "" {
 		rows = append(rows, [2]string{"damage", d.Damage})
@@ -97,14 +99,16 @@ func dataRows(d *admin.DataState) (rows [][2]string) {
 	}
 	switch {
 	case d.Rules == 1 && d.Checks:
-		rows = append(rows, [2]string{"data rules", "1: you can go back to the previous release. For the newer rules: evensong data upgrade"})
+		rows = append(rows, [2]string{"data rules",
+			"1: you can go back to the previous release. For the newer rules: evensong data upgrade"})
 	case d.Rules == 1:
 		rows = append(rows, [2]string{"data rules", "1: you can go back to the previous release"})
 	case d.Rules > 1:
 		rows = append(rows, [2]string{"data rules", fmt.Sprintf("%d: you cannot go back to a release that knows only rules 1", d.Rules)})
 	}
 	if d.Rules > 0 && !d.Checks {
-		rows = append(rows, [2]string{"", "beside a daemon of an older release, the daemons do not compare their logs, and trust a log that has lost its end"})
+		rows = append(rows, [2]string{"",
+			"beside a daemon of an older release, the daemons do not compare their logs, and trust a log that has lost its end"})
 	}
 	return rows
 }
