@@ -39,7 +39,7 @@ func (d *dataDisk) lookAtRoom() {
 	r, s := &d.room, d.space
 	free, margin, starved := s.free.Load(), s.margin.Load(), s.starved.Load()
 	live := int64(d.m.DataUsage().Bytes)
-	if free > live+plentySpace && !starved && !r.tight && !r.stuck {
+	if free > live+plentySpace && !starved && !r.tight && !r.short && !r.stuck {
 		return
 	}
 	free -= int64(d.m.Replica().Uncommitted())

@@ -35,6 +35,7 @@ type moody struct {
 	datalog.Folder
 	full *atomic.Bool
 	size *atomic.Int64 // zero: unknown
+	snap *sync.Mutex   // while it is held, no snapshot can begin
 }
 
 // Space counts the files of the state directory against the size.
@@ -49,6 +50,10 @@ type moodyFile struct {
 }
 
 func (m moody) Create(name string) (datalog.File, error) {
+	if strings.HasPrefix(name, "snapshot-") {
+		m.snap.Lock()
+		defer m.snap.Unlock()
+	}
 	f, err := m.Folder.Create(name)
 	return moodyFile{f, m.full}, err
 }
@@ -67,7 +72,8 @@ type keeper struct {
 	host  *Host
 	node  *node.Machine
 	full  atomic.Bool
-	size  atomic.Int64  // of the disk
+	size  atomic.Int64 // of the disk
+	snap  sync.Mutex
 	pause time.Duration // between checks of the files
 	fail  error         // of each start; nil: it succeeds
 	log   lockedBuffer
@@ -94,7 +100,7 @@ func (l *lockedBuffer) String() string {
 func (k *keeper) start(durability string) error {
 	cfg := Config{
 		Name: "a", Transport: transport.Config{Bind: netip.MustParseAddrPort("127.0.0.1:0")}, StateDir: k.dir, DataOnDisk: durability == "disk",
-		Logger: slog.New(slog.NewTextHandler(&k.log, nil)), folder: func(path string) datalog.Dir { return moody{datalog.Folder(path), &k.full, &k.size} },
+		Logger: slog.New(slog.NewTextHandler(&k.log, nil)), folder: func(path string) datalog.Dir { return moody{datalog.Folder(path), &k.full, &k.size, &k.snap} },
 		checkPause: k.pause,
 	}
 	var err error
@@ -321,4 +327,32 @@ func TestWrongData(t *testing.T) {
 	if m, err := datalog.Read(datalog.Folder(filepath.Join(k.dir, dataDir))); m != nil && m.Data != 0 || err != nil {
 		t.Errorf("the disk has %+v, %v", m, err)
 	}
+}
+
+// An operator frees much space while the daemon writes a snapshot. The disk is not short of room afterwards.
+func TestRoomDuringSnapshot(t *testing.T) {
+	k := &keeper{t: t, dir: t.TempDir()}
+	k.size.Store(64 << 20)
+	k.run("disk")
+	k.confirmed()
+	k.snap.Lock()
+	release := sync.OnceFunc(k.snap.Unlock)
+	defer release()
+	k.commit(make([]byte, 700<<10))
+	k.size.Store(reserveBytes + DataFiles(k.dir) + 400<<10)
+	d := k.host.core.disk
+	k.await("a full disk and a snapshot", func(s *admin.DataState) bool {
+		saving := false
+		do(t, k.host, func() { saving = d.saving })
+		return saving && s.Voters[0].Disk == "is full"
+	})
+	k.size.Store(100 << 30)
+	k.await("free space", func(*admin.DataState) bool {
+		tight := true
+		do(t, k.host, func() { tight = d.room.tight })
+		return !tight
+	})
+	release()
+	k.confirmed()
+	k.await("room", func(s *admin.DataState) bool { return s.Voters[0].Disk == "" })
 }

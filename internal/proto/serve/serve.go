@@ -36,6 +36,7 @@ const (
 type Machine struct {
 	state     *data.State // nil: there is no data yet
 	data      uint64      // its name among the replicas
+	identity  uint64      // that clients were told last
 	named     uint64      // the state has its identity at this position; zero: it has
 	reported  Status      // by the node
 	status    Status      // in force

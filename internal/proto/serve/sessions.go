@@ -68,6 +68,7 @@ type leases struct {
 	length  time.Duration // of the lease that this keep gives
 	sent    time.Duration // when it sent the last keep
 	next    time.Duration // when to send the next one
+	quiet   time.Duration // a keep from before gives no lease: see Machine.outlastLeases
 	lengths lengths
 
 	paused   bool          // updates do not commit,
@@ -238,6 +239,9 @@ func (m *Machine) answerKeeps(now time.Duration, c *lease, fx *Effects) {
 			c.attaching = true
 			fx.Updates = append(fx.Updates, data.AppendAttach(nil, c.client, l.home))
 		}
+		return
+	}
+	if l.quiet != 0 && l.began < l.quiet {
 		return
 	}
 	for len(c.asks) > 0 && l.isFresh(l.began, c.asks[0].at) && now < l.began+l.length {

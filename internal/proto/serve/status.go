@@ -58,6 +58,7 @@ func (m *Machine) announce(now time.Duration, fx *Effects) {
 			m.status = Status{Text: Synchronizing}
 		}
 	}
+	m.outlastLeases(now, info.Data)
 	m.gateway.HandleStatus(now, m.status, fx)
 	m.setLeaseStatus(now, fx)
 	m.watch(now, fx)
@@ -74,6 +75,18 @@ func (m *Machine) announce(now time.Duration, fx *Effects) {
 		fx.frame(m.all.list(), frame.AppendNativeData(nil, &info))
 	}
 	m.limit.propose(m, fx)
+}
+
+// outlastLeases gives no lease for some time after the identity has changed. That ends all sessions at once, and a
+// program that is cut off still counts on its own.
+func (m *Machine) outlastLeases(now time.Duration, identity uint64) {
+	if identity == 0 {
+		return
+	}
+	if m.identity != 0 && m.identity != identity {
+		m.leases.quiet = now + later(m.state.Lease().Longest)
+	}
+	m.identity = identity
 }
 
 // startOver makes a client open all its copies again, because it has seen an update that the daemons have lost.
