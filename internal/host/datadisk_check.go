@@ -41,7 +41,8 @@ func (h *Host) DataDamage() string {
 // noteDamage logs what the start has found, and keeps damaged files.
 func (d *dataDisk) noteDamage() {
 	why, log, path := d.log.Damage(), d.core.cfg.Logger, filepath.Join(d.state, dataDir)
-	if d.unsound = why != nil; why == nil {
+	d.unsound = why != nil
+	if why == nil {
 		return
 	}
 	if !errors.Is(why, datalog.ErrDamaged) {

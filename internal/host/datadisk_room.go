@@ -113,7 +113,8 @@ func (d *dataDisk) watchRoom() {
 		if least := min(free, was); least < 2*d.space.files.Load()+plentySpace || d.space.starved.Load() {
 			d.inLoop(func() {})
 		}
-		if was = free; !d.sleep(roomPause) {
+		was = free
+		if !d.sleep(roomPause) {
 			return
 		}
 	}

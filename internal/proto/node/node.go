@@ -13,6 +13,8 @@
 //	clients.go      sessions: requests down, deliveries up    native.go, access.go, pressure.go: their special cases
 //	daemons.go      listeners of other daemons, in ordered messages of the node
 //	data.go         the replica, and clients of the replicated data
+//	data_status.go  why updates wait                          data_operator.go: commands for the data
+//	room.go         updates while the disks are full
 //	memory.go       the data and the memory of the daemon     shorten.go: when a snapshot replaces the log
 //	admin.go        messages between the admin planes of daemons
 //	reconfigure.go  a new configuration file at run time      status.go, status_sessions.go: status for operators

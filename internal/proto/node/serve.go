@@ -42,11 +42,11 @@ type dataSide struct {
 	began    uint64       // with these data,
 	ring     evs.RingID   // in this configuration
 	limit    uint64       // Config.DataLimit, handed over last
-	resets   uint64       // of the replica, likewise
-	statuses int          // that package serve has not handled
+	resets   uint64       // how often the replica had replaced its whole log at the last status
+	statuses int          // status inputs that package serve has not handled
 	reported bool         // there was a first status
 	next     uint64       // position of the next entry to hand over
-	void     int          // of the inputs that package serve has not handled, so many are from before the last reset
+	void     int          // unhandled inputs from before the replica replaced its log
 	started  uint64       // see Config.Started
 	ahead    int          // see aheadBytes
 	handed   int          // inputs that package serve has, and has not handled
@@ -54,7 +54,7 @@ type dataSide struct {
 	gone     bool         // and the replica, too: see giveUp
 	full     bool         // see openBytes
 
-	lease    time.Duration // that the timers need, handed over last
+	lease    time.Duration // length of the lease that the timers need, as handed over last
 	deadline time.Duration // for serve.InputTime; zero: none
 	asked    bool          // for a snapshot in place of old entries
 	usage    serve.Usage

@@ -53,7 +53,7 @@ type Reply struct {
 // in the state. Methods must not be called concurrently. now never goes back.
 type Gateway struct {
 	seed          uint64
-	name, renames uint64 // of the data; how often that has changed
+	name, renames uint64 // the name of the data, and how often it has changed
 	id            uint64 // by which the state finds the registration; see HandleState
 	state         *data.State
 	status        Status

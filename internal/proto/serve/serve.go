@@ -12,6 +12,8 @@
 //	gateway.go  requests in JSON, with request.go, answer.go and transact.go
 //	compare.go  finds out whether this daemon has wrong data
 //	status.go   whether updates commit, and the identity of the data
+//	sessions_homes.go, sessions_length.go  lost daemons, and the length of leases
+//	invariants.go  what holds between inputs
 package serve
 
 import (
