@@ -93,7 +93,7 @@ func (m *Machine) senderOf(now time.Duration, from netip.AddrPort, j *packet.Joi
 	if r == nil {
 		return nil
 	}
-	r.noteVersion(self.Version)
+	r.noteVersion(self.Version, len(j.Procs))
 	if self.Version <= r.directVersion {
 		m.drop(ReasonStale, self.ID, fx)
 		return nil

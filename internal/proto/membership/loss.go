@@ -31,7 +31,8 @@ const (
 	doubtTime = 4
 	// soundRun packets without a gap end a veto.
 	soundRun = 8
-	// lossPatience is how many token timeouts the vetoes may leave all daemons without a majority.
+	// lossPatience is how many token timeouts the vetoes may leave all daemons without a majority. With 4, a lossy
+	// daemon sometimes returns while the sound ones still form their ring.
 	lossPatience = 8
 )
 
@@ -60,10 +61,14 @@ func (l *loss) note(missing int) {
 	l.lasting = l.lasting && l.run < soundRun
 }
 
-// noteVersion measures the loss by the version of a packet that came from r itself.
-func (r *row) noteVersion(version uint64) {
+// noteVersion measures the loss by the version of a packet that came from r itself, with so many rows. A packet with
+// two rows shows no loss. Either it is an introduction, which skips versions (addresses.go), or only two daemons are
+// left, and they need each other.
+func (r *row) noteVersion(version uint64, rows int) {
 	switch {
 	case r.directVersion == 0:
+	case version > r.directVersion && rows == 2:
+		r.loss.note(0)
 	case version < r.directVersion:
 		r.loss.note(-1)
 	case version > r.directVersion && version-r.directVersion <= outageMisses:
@@ -133,11 +138,15 @@ func (m *Machine) doubt(now time.Duration, r *row) {
 func (m *Machine) isMinority(c set) bool { return 2*c.len() <= len(m.cfg.Listed) }
 
 // forgiveLoss ends the vetoes if no ring has a majority of the daemons that answer. Then the loss is probably that of
-// the whole network, and a slow ring is better than none. No further veto follows until one link is sound.
+// the whole network, and a slow ring is better than none. No further veto follows until one link is sound, or the
+// others have a majority without this daemon.
 func (m *Machine) forgiveLoss(now time.Duration) {
 	vetoes := false
 	for _, s := range m.order {
 		vetoes = vetoes || m.rows[s].loss.vetoed
+	}
+	if m.tolerant && m.isMinority(m.confSet) && m.seesMajority(now) {
+		m.tolerant = false
 	}
 	if !vetoes || m.seesMajority(now) {
 		m.helpedAt = now

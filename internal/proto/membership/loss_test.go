@@ -91,11 +91,73 @@ func TestLossEstimate(t *testing.T) {
 	} {
 		var r row
 		for _, v := range x.versions {
-			r.noteVersion(v)
+			r.noteVersion(v, 3)
 			r.directVersion = max(r.directVersion, v)
 		}
 		if bad := r.loss.bad == badScore; bad != x.bad {
 			t.Errorf("%s: %+v", x.name, r.loss)
 		}
 	}
+}
+
+// vetoes counts the links that daemons have given up as lossy.
+func (c *cluster) vetoes() (n int) {
+	for _, d := range c.nodes {
+		for _, note := range d.notes {
+			if note.Reason == ReasonLossy {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// Introductions go out only as credit allows, so their versions have gaps on a link that loses nothing.
+func TestIntroductionsShowNoLoss(t *testing.T) {
+	for seed := range testseed.Of(t, 3, 30) {
+		c := seeded(t, seed, 3)
+		c.Cut = func(from, to int) bool { return from == 1 && to == 2 }
+		c.startAll(100 * time.Millisecond)
+		c.Pass(20 * time.Second)
+		if n := c.vetoes(); n > 0 {
+			t.Errorf("seed %d: LOSSY: %d vetoes of a sound link", seed, n)
+		}
+	}
+}
+
+// Two daemons have no majority without each other, so a veto is of no use.
+func TestLossBetweenTwo(t *testing.T) {
+	c := newCluster(t, 1, 2)
+	c.quiet = true
+	c.startAll(100 * time.Millisecond)
+	c.within(2*time.Second, "start", func() bool { return c.together(c.all()...) })
+	c.Loss = 0.5
+	c.Pass(20 * time.Second)
+	if n := c.vetoes(); n > 0 {
+		t.Errorf("LOSSY: %d vetoes", n)
+	}
+}
+
+// A daemon that took its own loss for that of the network vetoes again when the others have a majority without it.
+func TestToleranceEnds(t *testing.T) {
+	c := newCluster(t, 1, 3)
+	c.tweak = func(_ int, cfg *Config) { cfg.Listed = []string{"d00", "d01", "d02"} }
+	c.quiet = true
+	c.startAll(100 * time.Millisecond)
+	c.within(2*time.Second, "start", func() bool { return c.together(c.all()...) })
+	sent := map[int]int{}
+	c.Drop = func(from, to int, s *packet.Send) bool {
+		if to != 0 || s.Kind != packet.KindJoin && s.Kind != packet.KindProbe {
+			return to == 0
+		}
+		sent[from]++
+		return sent[from]%3 != 0
+	}
+	c.Pass(10 * time.Second)
+	m := c.nodes[0].m
+	for _, r := range m.rows[1:] {
+		r.loss = loss{poor: maxPoor}
+	}
+	m.tolerant = true
+	c.within(10*time.Second, "LOSSY: vetoes again", func() bool { return m.rows[1].loss.vetoed && m.rows[2].loss.vetoed })
 }

@@ -292,7 +292,8 @@ func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots []in
 
 // hears reports whether I count r as heard. The limit of silence depends on how often r sends.
 func (m *Machine) hears(now time.Duration, r *row) bool {
-	if !r.usable() || r.refused || r.kept || now < r.vetoUntil || r.loss.vetoed || m.isolated || r.barred || m.awaitsStore(now, r) {
+	if !r.usable() || r.refused || r.kept || now < r.vetoUntil || r.loss.vetoed ||
+		m.isolated || r.barred || m.awaitsStore(now, r) {
 		return false
 	}
 	window := m.windowOf(r)
