@@ -93,6 +93,7 @@ func (w *World) kept() {
 	for limit := w.now + boundDeliver*w.ring.TokenTimeout; ; {
 		w.runUntil(w.now + w.ring.TokenTimeout/5)
 		if _, all := started(); all || w.failure != nil {
+			w.runUntil(w.now + 2*w.ring.TokenTimeout) // the last replicas write, and their holds arrive
 			return
 		}
 		if w.now > limit {

@@ -149,7 +149,7 @@ func Run(t *testing.T, usual string) {
 	for _, m := range all {
 		t.Run(m.Name, func(t *testing.T) {
 			t.Parallel()
-			cmd := exec.Command(program, "-test.run=^"+cmp.Or(m.test, usual)+"$", "-test.timeout=3m")
+			cmd := exec.Command(program, "-test.run=^"+cmp.Or(m.test, usual)+"$", "-test.timeout=10m")
 			// Some errors show in one of thousands of runs only.
 			cmd.Env = append(os.Environ(), planted+"="+m.Name, "EVENSONG_SEEDS=40000")
 			out, err := cmd.CombinedOutput()

@@ -283,7 +283,6 @@ func (w *world) regroup(set uint8) *conf {
 	}
 	w.confs++
 	next.ring.Rep = evs.Incarnation(w.confs)
-	w.floors[next.ring] = w.token
 	for d := range w.daemons {
 		if set&(1<<d) != 0 {
 			next.ring.Seq = max(next.ring.Seq, w.daemons[d].number+1)
@@ -296,6 +295,7 @@ func (w *world) regroup(set uint8) *conf {
 			dm.queue = append(dm.queue, event{c: next})
 		}
 	}
+	w.floors[next.ring] = w.token
 	w.logf("daemons %05b form configuration %v", set, next.ring)
 	return next
 }
