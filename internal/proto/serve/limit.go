@@ -22,7 +22,7 @@ type Memory struct {
 // setting always replaces a default.
 //
 // A voter without a setting lowers a default that does not fit its memory, unless the data is larger already. It raises
-// its own default when it has more memory, and the default of a daemon that is no voter any more. Smaller voters then
+// its own default when it has more memory, and the default of a daemon that has left the voters. Smaller voters then
 // lower that again. A daemon sends nothing unless the limit changes: only a log without updates can begin anew.
 type limiting struct {
 	setting int    // zero: there is none
