@@ -18,14 +18,15 @@ func newStatusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the state of daemons, their membership and clients",
-		Long: `Show the state of daemons: membership and the reason for its last change, traffic, windows, clients, and slow clients.
+		Long: `Show the state of daemons: version, membership and the reason for its last change, replicated data, clients, and all troubles.
 
-The command shows one daemon with all fields, and several as a table with the last change of their membership. --long shows all fields of each.
+On a terminal, the command shows a summary of one daemon, or a table of several. -v shows all fields of each, with traffic and windows. In a pipe, it always shows all fields of a single daemon.
 
 ` + reachHelp + `
 
 Exit status: 0 all daemons answered, 1 a daemon did not answer, 2 wrong usage, 5 refused by a daemon.`,
 		Example: `  evensong status
+  evensong status -v
   evensong status --admin a -o json
   evensong status --all --watch --interval 2s
   evensong status --admin 10.0.0.1:4899 --admin-token-file ~/.evensong-token`,
@@ -39,6 +40,7 @@ Exit status: 0 all daemons answered, 1 a daemon did not answer, 2 wrong usage, 5
 			o := f.out()
 			o.Long = long
 			if f, ok := fileOf(cmd.OutOrStdout()); ok && isTerminal(f) {
+				o.Summary = true
 				o.Columns, _ = terminalSize(f)
 				o.Screen = &monitor.Screen{W: f, Size: func() (int, int) { return terminalSize(f) }}
 			}
@@ -52,7 +54,8 @@ Exit status: 0 all daemons answered, 1 a daemon did not answer, 2 wrong usage, 5
 	f.bind(cmd)
 	f.bindOutput(cmd)
 	f.bindAll(cmd, "ask all daemons of the cluster; missing ones mean status 1")
-	cmd.Flags().BoolVar(&long, "long", false, "show all fields of each daemon")
+	cmd.Flags().BoolVarP(&long, "verbose", "v", false, "show all fields of each daemon")
+	cmd.Flags().BoolVar(&long, "long", false, "the same as --verbose")
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "repeat, and show rates")
 	cmd.Flags().DurationVar(&interval, "interval", 10*time.Second, "repeat every `DURATION`; implies --watch")
 	return cmd

@@ -175,6 +175,16 @@ func NoticeAdvice(path string) string {
 // IsFull reports whether the data has nearly reached its limit.
 func (d *DataState) IsFull() bool { return d.Bytes > d.Limit/10*9 }
 
+// CompleteVoters returns the number of voters that have all updates.
+func (d *DataState) CompleteVoters() (n int) {
+	for _, v := range d.Voters {
+		if v.Complete {
+			n++
+		}
+	}
+	return n
+}
+
 // DataVoter is a daemon that votes on replicated data.
 type DataVoter struct {
 	Name     string `json:"name"`

@@ -87,7 +87,10 @@ func dataRemark(d *admin.DataState) string {
 }
 
 // dataRows returns labels and texts of the lines that follow the line "data" in the status.
-func dataRows(d *admin.DataState) (rows [][2]string) {
+func dataRows(d *admin.DataState) [][2]string { return append(lossRows(d), rulesRows(d)...) }
+
+// lossRows returns the lines about damaged files and lost updates.
+func lossRows(d *admin.DataState) (rows [][2]string) {
 	if d.Damage != "" {
 		rows = append(rows, [2]string{"damage", d.Damage})
 	}
@@ -97,6 +100,11 @@ func dataRows(d *admin.DataState) (rows [][2]string) {
 	if len(d.Notices) > 0 {
 		rows = append(rows, [2]string{"", admin.NoticeAdvice(d.Notices[0].Path)})
 	}
+	return rows
+}
+
+// rulesRows returns the lines about the rules that the data follows.
+func rulesRows(d *admin.DataState) (rows [][2]string) {
 	switch {
 	case d.Rules == 1 && d.Checks:
 		rows = append(rows, [2]string{"data rules",

@@ -14,6 +14,8 @@ import (
 type Output struct {
 	JSON bool
 	Long bool // every field of a status even if there are several daemons
+	// Summary shortens a status to a few lines and the troubles, unless Long is set. It is for terminals.
+	Summary bool
 	// Columns is the width of a status. Zero means usualColumns.
 	Columns int
 	// Screen shows a repeated status in place of the previous one. nil: all reports follow each other.
@@ -71,6 +73,9 @@ func (o Output) reports(w io.Writer, rs []*Report, stream bool) error {
 // writeReports prints all fields of one daemon and a table of its cluster, or a table of several daemons. On a screen,
 // the table comes first, because the end may not fit.
 func (o Output) writeReports(w io.Writer, rs []*Report) error {
+	if o.Summary && !o.Long && len(rs) > 1 {
+		return o.writeOverview(w, rs)
+	}
 	if len(rs) > 1 && !o.Long {
 		if err := o.writeTable(w, rs); err != nil {
 			return err
@@ -94,6 +99,9 @@ func (o Output) writeReport(w io.Writer, r *Report) error {
 		name, text := silence(r)
 		writeFolded(w, o.columns(), "daemon "+name+text)
 		return nil
+	}
+	if o.Summary && !o.Long {
+		return writeSummary(w, o.columns(), r)
 	}
 	status := func() error { return writeStatus(w, o.columns(), r) }
 	table := func() error { return o.writeTable(w, r.Cluster) }

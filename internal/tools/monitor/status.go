@@ -268,8 +268,10 @@ func familiar(state string, by map[string]string) string {
 }
 
 // remark returns the warnings about a daemon in one line.
-func remark(s *admin.Status, now time.Time) string {
-	var parts []string
+func remark(s *admin.Status, now time.Time) string { return strings.Join(warnings(s, now), "; ") }
+
+// warnings returns the troubles of a daemon, each in a few words.
+func warnings(s *admin.Status, now time.Time) (parts []string) {
 	if s.NotReady != "" {
 		parts = append(parts, s.NotReady)
 	}
@@ -310,7 +312,7 @@ func remark(s *admin.Status, now time.Time) string {
 			break
 		}
 	}
-	return strings.Join(parts, "; ")
+	return parts
 }
 
 // primaryText says whether the configuration is primary, and why; empty without a rule.
@@ -373,15 +375,20 @@ func groupText(g *admin.GroupAddress) string {
 // keyColumns is the width of the names of fields, with the space around them.
 const keyColumns = 17
 
-// writeStatus prints every field of a status, in lines of at most so many columns.
-func writeStatus(w io.Writer, columns int, r *Report) error {
-	t := newTable(w)
-	row := func(key, format string, a ...any) {
+// rowsOf returns a function that prints fields to t, in lines of at most so many columns.
+func rowsOf(t table, columns int) rowFunc {
+	return func(key, format string, a ...any) {
 		for _, line := range fold(fmt.Sprintf(format, a...), columns-keyColumns) {
 			fmt.Fprintf(t, "  %-*s\t%s\n", keyColumns-4, key, line)
 			key = ""
 		}
 	}
+}
+
+// writeStatus prints every field of a status, in lines of at most so many columns.
+func writeStatus(w io.Writer, columns int, r *Report) error {
+	t := newTable(w)
+	row := rowsOf(t, columns)
 	writeFolded(w, columns, fmt.Sprintf("daemon %s, version %s, up %v", r.Status.Name, r.Status.Version, r.Status.Uptime))
 	writeMembership(row, r.Status)
 	writeTraffic(row, r.Status)
@@ -416,6 +423,21 @@ func writeMembership(row rowFunc, s *admin.Status) {
 	if used := usedFeatures(s.Features); used != "" {
 		row("features", "%s", used)
 	}
+	writeMemberTroubles(row, s)
+	for i, c := range s.Changes {
+		if i == 3 {
+			break
+		}
+		key := ""
+		if i == 0 {
+			key = "last changes"
+		}
+		row(key, "%s", changeText(&c))
+	}
+}
+
+// writeMemberTroubles prints the daemons that are missing, or need an operator for another reason.
+func writeMemberTroubles(row rowFunc, s *admin.Status) {
 	for i, line := range olderRelease(s.Features) {
 		row([]string{"older release", ""}[min(i, 1)], "%s", line)
 	}
@@ -441,16 +463,6 @@ func writeMembership(row rowFunc, s *admin.Status) {
 	}
 	for _, text := range differing(s.Members, s.Missing, s.Others) {
 		row("differs", "%s", text)
-	}
-	for i, c := range s.Changes {
-		if i == 3 {
-			break
-		}
-		key := ""
-		if i == 0 {
-			key = "last changes"
-		}
-		row(key, "%s", changeText(&c))
 	}
 }
 
@@ -502,10 +514,14 @@ func writeClients(row rowFunc, s *admin.Status, now time.Time) {
 		s.Clients.SlowClients, amount.Of(s.Clients.SlowTimes, "time"), amount.Of(s.Clients.Dropped, "message"), s.Clients.BlockedTime, blocked)
 	row("calls", "%d to read from clients, %d to write to clients; event loop wake-ups %d", s.Clients.ReadCalls, s.Clients.WriteCalls, s.Host.Wakeups)
 	row("waiting", "%s of %s for the token; clients that do not read: %d", amount.Of(s.Clients.WaitingBytes, "byte"), amount.Of(s.Clients.WaitingClients, "client"), s.Clients.BlockedClients)
-	if s.Slow.Daemon != "" {
-		row("slow", "daemon %s: the ring has waited for its acknowledgment for %s", s.Slow.Daemon, amount.Of(s.Slow.Rounds, "round"))
+	writeSlow(row, s.Slow)
+}
+
+func writeSlow(row rowFunc, slow admin.Slow) {
+	if slow.Daemon != "" {
+		row("slow", "daemon %s: the ring has waited for its acknowledgment for %s", slow.Daemon, amount.Of(slow.Rounds, "round"))
 	}
-	for _, x := range s.Slow.Sessions {
+	for _, x := range slow.Sessions {
 		row("slow", "client %s (session %d, protocol %s): %s queued, nothing read for %v", x.Name, x.ID, nameOr(protocolText(x.Dialect), "unknown"), amount.Of(x.QueuedBytes, "byte"), x.Stalled)
 	}
 }
@@ -516,14 +532,19 @@ func writeHost(row rowFunc, s *admin.Status) {
 	if n := s.Host.MemoryLimit; n > 0 {
 		row("memory", "at most %d MiB (%s)", n>>20, s.Host.MemoryLimitBy)
 	}
+	writeOperations(row, s)
+	row("control", "dangerous commands %s, log level %s, clients at %s, daemons at %s", permitted(s.DangerousMonitor), nameOr(s.LogLevel, "fixed"),
+		strings.Join(s.Host.Listen, " "), s.Host.Datagrams)
+}
+
+// writeOperations prints the commands of operators that are under way.
+func writeOperations(row rowFunc, s *admin.Status) {
 	if p := s.Partition; p != nil {
 		row("partition", "component %d of %s; ends in %v unless it is renewed", p.Component, componentsText(p.Components), p.Remaining)
 	}
 	if d := s.Draining; d != nil {
 		row("draining", "%s left, for %v at most", amount.Of(d.Sessions, "session"), d.Remaining)
 	}
-	row("control", "dangerous commands %s, log level %s, clients at %s, daemons at %s", permitted(s.DangerousMonitor), nameOr(s.LogLevel, "fixed"),
-		strings.Join(s.Host.Listen, " "), s.Host.Datagrams)
 }
 
 // names lists daemons.

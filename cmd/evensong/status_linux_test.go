@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"io"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/internal/host"
+	"evensong/internal/testport"
+)
+
+// onTerminal runs the program with a terminal of 80 columns, and returns its output.
+func onTerminal(t *testing.T, args ...string) string {
+	t.Helper()
+	person, program := openTerminal(t, 80)
+	cmd := exec.CommandContext(t.Context(), "evensong", args...)
+	cmd.Stdout, cmd.Stderr = program, program
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	program.Close()
+	out, _ := io.ReadAll(person) // it ends with an error when the program has closed the terminal
+	_ = cmd.Wait()               // the output says more
+	return strings.ReplaceAll(string(out), "\r", "")
+}
+
+// TestStatusOnTerminal: a terminal gets a summary of three real daemons. A pipe and -v get all fields.
+func TestStatusOnTerminal(t *testing.T) {
+	dir, err := os.MkdirTemp("", "evensong") // the paths of t.TempDir are too long for sockets
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	t.Setenv(envRuntimeDir, dir)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	dev := exec.CommandContext(ctx, "evensong", "dev", "--port", strconv.Itoa(testport.Reserve(t)))
+	if err := dev.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		cancel()
+		_ = dev.Wait() // it was killed
+	}()
+	for _, args := range [][]string{{"status", "--admin", "a"}, {"status", "--all"}} {
+		text := ""
+		for !strings.Contains(text, "complete at a b c") {
+			if ctx.Err() != nil {
+				t.Fatalf("%v: the data is not complete:\n%s", args, text)
+			}
+			time.Sleep(50 * time.Millisecond)
+			text = onTerminal(t, args...)
+		}
+		t.Log("\n" + text)
+		// On a busy machine, the daemons have stalls to report.
+		if lines := strings.Count(text, "\n"); lines > 10 && !strings.Contains(text, "since start") {
+			t.Errorf("%v: %d lines", args, lines)
+		}
+		if !strings.Contains(text, host.Version()) || strings.Contains(text, "aru") {
+			t.Errorf("%v: want the version %s, and no details", args, host.Version())
+		}
+	}
+	_, piped, _ := evensong("status", "--admin", "a")
+	for how, text := range map[string]string{
+		"pipe": piped, "-v": onTerminal(t, "status", "--admin", "a", "-v"), "--long": onTerminal(t, "status", "--all", "--long"),
+	} {
+		if !strings.Contains(text, "(1 OP)") || !strings.Contains(text, "my aru") {
+			t.Errorf("%s: fields are missing in\n%s", how, text)
+		}
+	}
+}

@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package monitor
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf8"
+
+	"evensong/internal/admin"
+)
+
+// healthy returns the reports of a healthy cluster. format makes the name of a daemon from its number.
+func healthy(daemons int, format string) (rs []*Report) {
+	var members []admin.Member
+	var voters []admin.DataVoter
+	change := admin.Change{Age: admin.Duration(time.Hour), Ring: "7.ab3b774f", Causes: []admin.Cause{{Reason: "another ring was heard"}}}
+	for i := range daemons {
+		name := fmt.Sprintf(format, i)
+		members, change.Members = append(members, admin.Member{Name: name}), append(change.Members, name)
+		if i < 7 {
+			voters = append(voters, admin.DataVoter{Name: name, Complete: true})
+		}
+	}
+	change.Joined = change.Members[daemons/2:]
+	for _, m := range members {
+		s := &admin.Status{
+			Name: m.Name, Version: "0.2.0", Ready: true, State: "operational", GroupState: "stable", Ring: change.Ring,
+			Members: members, Changes: []admin.Change{change}, Primary: "yes",
+			Data: admin.DataState{Commits: true, Voters: voters, Rules: 1, Checks: true, Bytes: 1 << 20, Limit: 512 << 20},
+			Host: admin.HostState{ReceiveBuffer: 1, ReceiveWanted: 8 << 20}, // as on most hosts; it is no trouble yet
+		}
+		s.Slow.Sessions = []admin.Session{{Name: "#busy#" + m.Name, QueuedBytes: 100}}
+		rs = append(rs, &Report{Daemon: m.Name, Status: s, when: time.Now()})
+	}
+	return rs
+}
+
+// onTerminal returns the output of "status" at the first daemon, and of "status --all".
+func onTerminal(t *testing.T, rs []*Report) (one, all string) {
+	t.Helper()
+	first := *rs[0]
+	first.Cluster = rs
+	var out [2]strings.Builder
+	for i, list := range [][]*Report{{&first}, rs} {
+		if err := (Output{Summary: true, Columns: 80}).writeReports(&out[i], list); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return out[0].String(), out[1].String()
+}
+
+func TestSummaryHasTenLines(t *testing.T) {
+	for _, format := range []string{"%d", "host-%d", "long-name-of-host%02d"} {
+		for _, daemons := range []int{1, 2, 3, 5, 6, 7, 64} {
+			one, all := onTerminal(t, healthy(daemons, format))
+			for _, text := range []string{one, all} {
+				if strings.Count(text, "\n") > 10 || !strings.Contains(text, "0.2.0") || !strings.Contains(text, "accepts updates") {
+					t.Errorf("%d daemons: want at most ten lines, with the version and the data:\n%s", daemons, text)
+				}
+				for _, jargon := range []string{"OP", "aru", "features", "ab3b774f", "representative", "token"} {
+					if strings.Contains(text, jargon) {
+						t.Errorf("%q in\n%s", jargon, text)
+					}
+				}
+				for line := range strings.Lines(text) {
+					if utf8.RuneCountInString(line) > 81 {
+						t.Errorf("too long: %s", line)
+					}
+				}
+			}
+		}
+	}
+}
+
+// TestSummaryShowsTroubles: a summary has each trouble of the daemon. Present troubles of the last of many daemons are
+// in the summary of the first one, and in the table.
+func TestSummaryShowsTroubles(t *testing.T) {
+	type status = admin.Status
+	for _, c := range []struct {
+		own, other string // other is empty if only the daemon's own summary must have the trouble
+		make       func(s *status)
+	}{
+		{"not ready: leaving", "leaving", func(s *status) { s.Ready, s.NotReady = false, "leaving" }},
+		{"primary no: too few", "", func(s *status) { s.Primary, s.PrimaryReason = "no", "too few" }},
+		{"missing x;", "missing x", func(s *status) { s.Missing = []admin.Member{{Name: "x"}} }},
+		{"excluded x", "x: excluded", func(s *status) { s.Others = []admin.Member{{Name: "x", KeptOut: true}} }},
+		{"file: port", "different conf", func(s *status) { s.Others = []admin.Member{{Name: "x", Differs: []string{"port"}}} }},
+		{"not an address", "not an address", func(s *status) { s.Members = []admin.Member{{Name: "x", Foreign: true}} }},
+		{"x: upgrade", "older release on x", func(s *status) { s.Features = []admin.Feature{{Lacking: []string{"x"}}} }},
+		{"waiting: why", "waiting: why", func(s *status) { s.Data.Commits, s.Data.Reason = false, "why" }},
+		{"not complete at x", "", func(s *status) { s.Data.Voters = []admin.DataVoter{{Name: "x"}} }},
+		{"disk of x is full", "", func(s *status) { s.Data.Voters = []admin.DataVoter{{Name: "x", Complete: true, Disk: "is full"}} }},
+		{"no space", "no space", func(s *status) { s.Data.Disk = "no space" }},
+		{"nearly full", "nearly full", func(s *status) { s.Data.Bytes = s.Data.Limit }},
+		{"damage bad sum", "whole copy", func(s *status) { s.Data.Damage = "bad sum" }},
+		{"LOST at x", "LOST at x", func(s *status) { s.Data.Unacknowledged = []string{"x"} }},
+		{"data acknowledge", "", func(s *status) { s.Data.Notices = []admin.DataNotice{{}} }},
+		{"do not compare their logs", "", func(s *status) { s.Data.Checks = false }},
+		{"partition component 1", "partitioned", func(s *status) { s.Partition = &admin.PartitionState{Component: 1} }},
+		{"draining 2 sessions", "", func(s *status) { s.Draining = &admin.DrainState{Sessions: 2} }},
+		{"slow daemon x", "waiting for daemon x", func(s *status) { s.Slow.Daemon = "x" }},
+		{"slow client #busy", "slow client", func(s *status) { s.Slow.Sessions[0].Slow = true }},
+		{"all clients wait", "", func(s *status) { s.Clients.Blocked = true }},
+		{"has expired", "has expired", func(s *status) { s.TLS = &admin.TLSState{Expires: time.Unix(1, 0)} }},
+		{"(missing x)", "does not reach x", func(s *status) { s.GroupAddress = &admin.GroupAddress{Missing: []string{"x"}} }},
+		{"do not reach x", "", func(s *status) { s.Windows.PacketLimits = []string{"x"} }},
+		{"version 0.1.0", "0.1.0", func(s *status) { s.Version = "0.1.0" }},
+		{"2 stalls", "", func(s *status) { s.Host.Stalls = 2 }},
+		{"rmem_max to 4194304", "", func(s *status) { s.Host.ReceiveDrops = 2 }},
+		{"2 datagrams not sent", "", func(s *status) { s.Host.SendErrors = 2 }},
+		{"500 retransmissions", "", func(s *status) { s.Packets.Sent, s.Packets.Retransmitted = 1000, 500 }},
+		{"wrong cluster key", "", func(s *status) { s.Packets.Ignored = map[string]uint64{"key": 1} }},
+		{"2 clients refused", "", func(s *status) { s.Clients.RefusedSessions = 2 }},
+		{"2 failed writes", "", func(s *status) { s.Host.StoreErrors = 2 }},
+		{"1 repair", "", func(s *status) { s.Data.Repairs = 1 }},
+	} {
+		has := func(text, want string) bool { return strings.Contains(strings.Join(strings.Fields(text), " "), want) }
+		rs := healthy(20, "host-%02d")
+		if one, all := onTerminal(t, rs); has(one, c.own) || c.other != "" && has(one+all, c.other) {
+			t.Errorf("a healthy cluster has %q or %q:\n%s%s", c.own, c.other, one, all)
+		}
+		c.make(rs[19].Status)
+		if one, all := onTerminal(t, rs); !has(one, c.other) || !has(all, c.other) {
+			t.Errorf("another daemon: no %q in both\n%s%s", c.other, one, all)
+		}
+		if one, _ := onTerminal(t, rs[19:]); !has(one, c.own) {
+			t.Errorf("no %q in\n%s", c.own, one)
+		}
+	}
+	rs := healthy(20, "host-%02d")
+	rs[19] = &Report{Daemon: "host-19", Error: "timed out"}
+	if one, all := onTerminal(t, rs); !strings.Contains(one, "host-19: timed out") || !strings.Contains(all, "host-19: timed out") {
+		t.Errorf("a silent daemon is not in both\n%s%s", one, all)
+	}
+}
