@@ -108,7 +108,7 @@ func release(out, only, version string) error {
 	if version != "" {
 		b.version = versionOf(version, b.commit, b.time)
 		text := "v" + version + " " + b.commit + "\n" // as git archive writes it for a tag
-		if err := write(filepath.Join(b.source, "cmd", "evensong", "version.txt"), []byte(text), 0o644); err != nil {
+		if err := write(filepath.Join(b.source, "internal", "version", "version.txt"), []byte(text), 0o644); err != nil {
 			return err
 		}
 	}
@@ -201,7 +201,7 @@ func versionOf(described, commit string, at time.Time) string {
 	return strings.ReplaceAll(version, "-", "~") // packagers sort 0.1.0~rc1 below 0.1.0
 }
 
-// export writes the files of a commit to a directory. git archive fills in cmd/evensong/version.txt.
+// export writes the files of a commit to a directory. git archive fills in internal/version/version.txt.
 func export(root, commit, dir string) error {
 	cmd := exec.Command("git", "archive", "--format=tar", commit)
 	cmd.Dir, cmd.Stderr = root, os.Stderr

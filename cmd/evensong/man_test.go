@@ -38,20 +38,3 @@ func TestManPages(t *testing.T) {
 		}
 	}
 }
-
-// TestVersionOfArchive: a program that was built from an archive of git names the version of the archive.
-func TestVersionOfArchive(t *testing.T) {
-	const commit = "2c9308f0cb3a6e8c5b8a0d9f8b7e6d5c4b3a2910"
-	for _, c := range []struct{ name, text, version, revision string }{
-		{"checkout", "$Format:%(describe:tags,match=v[0-9]*) %H$\n", "", ""},
-		{"tag", "v0.1.0 " + commit + "\n", "v0.1.0", commit},
-		{"after a tag", "v0.1.0-5-g2c9308f " + commit + "\n", "v0.1.0-5-g2c9308f", commit},
-		{"no tag", " " + commit + "\n", "", commit},
-		{"old git", "%(describe:tags,match=v[0-9]*) " + commit + "\n", "", commit},
-		{"empty", "", "", ""},
-	} {
-		if version, revision := versionOf(c.text); version != c.version || revision != c.revision {
-			t.Errorf("%s: version %q, revision %q", c.name, version, revision)
-		}
-	}
-}

@@ -5,11 +5,11 @@ package host
 import (
 	"context"
 	"errors"
-	"runtime/debug"
 	"time"
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
+	"evensong/internal/version"
 )
 
 // Read runs f in the loop, between two inputs of the machine. It fails like Do.
@@ -62,9 +62,4 @@ func Names(ps []evs.ProcID) []string {
 }
 
 // Version returns the version of this build.
-func Version() string {
-	if b, ok := debug.ReadBuildInfo(); ok && b.Main.Version != "" && b.Main.Version != "(devel)" {
-		return b.Main.Version
-	}
-	return "development"
-}
+func Version() string { return version.This().Version }
