@@ -149,7 +149,7 @@ func TestTokenFile(t *testing.T) {
 	}{
 		{testToken, 0o600, ""},
 		{"# nothing\n\nalice " + testToken + " # hers\nbob " + testToken + "1\n", 0o400, ""},
-		{testToken, 0o640, "chmod 600"},
+		{testToken, 0o660, "chmod 600"},
 		{testToken, 0o604, "chmod 600"},
 		{"short", 0o600, "characters"},
 		{"a b c", 0o600, ":1: expected a token"},

@@ -4,15 +4,17 @@ package admin
 
 import (
 	"bufio"
+	"bytes"
 	"crypto/sha256"
 	"crypto/subtle"
+	"errors"
 	"fmt"
-	"io"
-	"os"
 	"path"
-	"runtime"
+	"regexp"
 	"slices"
 	"strings"
+
+	"evensong/internal/secret"
 )
 
 // Bounds of a token file.
@@ -73,30 +75,47 @@ func fits(patterns []string, space string) bool {
 	})
 }
 
-// fieldsOf splits a line of a token file: a token, or a name, a token and its rights. # begins a comment.
-func fieldsOf(line string) (name, token string, rights []string) {
+// Forms of the words in a token file.
+var (
+	spaceRight = regexp.MustCompile(`(?i)^(read|change)=`)
+	likeRight  = regexp.MustCompile(`^(operate$|[A-Za-z]+[=:][^=])`) // also a misspelled one, but no padding of base64
+	hexDigits  = regexp.MustCompile(`^[0-9A-Fa-f]+$`)
+)
+
+// fieldsOf splits a line of a token file: a token, or a name, a token and its rights. # begins a comment. It refuses
+// words in the wrong places: a text that is easy to guess would become a token, and the log would show the real one.
+func fieldsOf(line string) (name, token string, rights []string, err error) {
 	line, _, _ = strings.Cut(line, "#")
 	switch f := strings.Fields(line); len(f) {
 	case 0:
-		return "", "", nil
+		return "", "", nil, nil
 	case 1:
-		return "admin", f[0], nil
+		name, token = "admin", f[0]
 	default:
-		return f[0], f[1], f[2:]
+		name, token, rights = f[0], f[1], f[2:]
 	}
+	tokenFirst := len(name) >= minToken &&
+		(likeRight.MatchString(token) || hexDigits.MatchString(name) && !hexDigits.MatchString(token))
+	if tokenFirst || spaceRight.MatchString(name) || spaceRight.MatchString(token) {
+		return "", "", nil, errors.New("write the name first, then the token, then its rights: shop TOKEN read=orders")
+	}
+	return name, token, rights, nil
 }
 
 // ReadTokens reads a token file. Each line has a token. Before it may stand its holder's name ("admin" if missing), and
-// after it its rights (operate if missing). # begins a comment. Group and others must have no permission for the file.
+// after it its rights (operate if missing). # begins a comment. Package secret says which modes the file may have.
 func ReadTokens(path string) (*Tokens, error) {
-	text, err := readSecret(path)
+	text, err := secret.Read(path)
 	if err != nil {
 		return nil, err
 	}
 	t := &Tokens{}
-	lines := bufio.NewScanner(strings.NewReader(text))
+	lines := bufio.NewScanner(bytes.NewReader(text))
 	for n := 1; lines.Scan(); n++ {
-		name, token, words := fieldsOf(lines.Text())
+		name, token, words, err := fieldsOf(lines.Text())
+		if err != nil {
+			return nil, fmt.Errorf("%s:%d: %w", path, n, err)
+		}
 		if token == "" {
 			continue
 		}
@@ -125,34 +144,18 @@ func ReadTokens(path string) (*Tokens, error) {
 
 // FirstToken returns the first token of a token file, for a client.
 func FirstToken(path string) (string, error) {
-	text, err := readSecret(path)
+	text, err := secret.Read(path)
 	if err != nil {
 		return "", err
 	}
-	for line := range strings.Lines(text) {
-		if _, token, _ := fieldsOf(line); token != "" {
+	for i, line := range strings.Split(string(text), "\n") {
+		if _, token, _, err := fieldsOf(line); err != nil {
+			return "", fmt.Errorf("%s:%d: %w", path, i+1, err)
+		} else if token != "" {
 			return token, nil
 		}
 	}
 	return "", fmt.Errorf("%s: the file has no token", path)
-}
-
-// readSecret reads a file that only its owner can read.
-func readSecret(path string) (string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return "", err
-	}
-	if runtime.GOOS != "windows" && info.Mode().Perm()&0o077 != 0 {
-		return "", fmt.Errorf("%s: other users can read this file (mode %04o); protect it with: chmod 600 %s", path, info.Mode().Perm(), path)
-	}
-	b, err := io.ReadAll(io.LimitReader(f, 64<<10))
-	return string(b), err
 }
 
 // holder returns the name and the rights of the token's holder; empty: the token is unknown. It takes the same time for

@@ -5,12 +5,11 @@ package config
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"runtime"
 
 	"evensong/internal/proto/packet"
 	"evensong/internal/seal"
+	"evensong/internal/secret"
 )
 
 const (
@@ -67,9 +66,9 @@ func ReadKeys(path string) (*seal.Keys, error) {
 
 // readKeys reads a file of keys. where is the setting that names the file.
 func readKeys(path, where string) (*seal.Keys, Problems) {
-	data, err := readSecret(path)
+	data, err := secret.Read(path)
 	if err != nil {
-		return nil, Problems{{File: where, Severity: Error, Text: fmt.Sprintf("cluster key: %v", err), Hint: hintOf(err, path)}}
+		return nil, Problems{unreadKeys(err, path, where)}
 	}
 	return parseKeys(path, data)
 }
@@ -79,7 +78,7 @@ func parseKeys(file string, data []byte) (*seal.Keys, Problems) {
 	r := &accessReader{file: file}
 	var list []seal.Key
 	r.each(data, func(text string, col int) {
-		secret, err := seal.ParseSecret(text)
+		parsed, err := seal.ParseSecret(text)
 		if err != nil {
 			hint := keyHint
 			if len(text) > 2*seal.KeySize {
@@ -88,7 +87,7 @@ func parseKeys(file string, data []byte) (*seal.Keys, Problems) {
 			r.report(Error, col, hint, "%v", err)
 			return
 		}
-		k, err := seal.NewKey(secret)
+		k, err := seal.NewKey(parsed)
 		if err != nil {
 			r.report(Error, col, keyHint, "invalid key: %v", err)
 			return
@@ -113,40 +112,18 @@ func parseKeys(file string, data []byte) (*seal.Keys, Problems) {
 	return keys, r.problems
 }
 
-// errExposed reports a secret that other users can read.
-var errExposed = errors.New("other users can read or write the key file")
-
-func hintOf(err error, path string) string {
-	switch {
-	case errors.Is(err, errExposed):
-		return "run: chmod 600 " + path + ". Create a new key if other users could have read the file"
-	case errors.Is(err, os.ErrNotExist):
-		return "copy the key file from another daemon of the cluster. For the first daemon, " + keyHint + fromHere(path)
+// unreadKeys is the problem of a key file that secret.Read refused.
+func unreadKeys(err error, path, where string) Problem {
+	p := Problem{File: where, Severity: Error, Text: fmt.Sprintf("cluster key: %v", err)}
+	if e, ok := errors.AsType[*secret.ExposedError](err); ok {
+		p.Text = fmt.Sprintf("cluster key: %s: other users can read or write the key file (mode %04o)", path, e.Mode)
+		p.Hint = "run: " + e.Fix + ". Create a new key if other users could have read the file"
+	} else if errors.Is(err, os.ErrNotExist) {
+		p.Hint = "copy the key file from another daemon of the cluster. For the first daemon, " + keyHint + fromHere(path)
+	} else {
+		p.Hint = "name a key file that only root and the daemon's user can read"
 	}
-	return "let only the daemon's user read the file"
-}
-
-// readSecret reads a file that only its owner can read.
-func readSecret(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	switch {
-	case err != nil:
-		return nil, err
-	case info.IsDir():
-		return nil, fmt.Errorf("%s is a directory", path)
-	case runtime.GOOS != "windows" && info.Mode().Perm()&0o077 != 0:
-		return nil, fmt.Errorf("%s: %w (mode %04o)", path, errExposed, info.Mode().Perm())
-	}
-	data, err := io.ReadAll(io.LimitReader(f, MaxFileSize+1))
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return data, nil
+	return p
 }
 
 // changedKeys describes how the keys of now and next differ. Whether a cluster has keys at all is a setting of its own.

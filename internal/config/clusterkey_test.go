@@ -62,13 +62,13 @@ func TestKeyFileRefused(t *testing.T) {
 	if err := os.WriteFile(open, []byte(strings.Repeat("01", 31)+"02"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Chmod(open, 0o640); err != nil {
+	if err := os.Chmod(open, 0o660); err != nil {
 		t.Fatal(err)
 	}
 	for path, want := range map[string][]string{
 		filepath.Join(dir, "none"): {"test.conf:2:", "no such file", "evensong config key FILE"},
 		dir:                        {"test.conf:2:", "is a directory"},
-		open:                       {"test.conf:2:", "other users can read or write the key file (mode 0640)", "chmod 600"},
+		open:                       {"test.conf:2:", "other users can read or write the key file (mode 0660)", "chmod 600"},
 	} {
 		if runtime.GOOS == "windows" && path != dir {
 			continue // other words, and no modes
