@@ -19,6 +19,7 @@ const checkBytes = 256 << 10
 // Check reads the files again, and compares them with what the log has read or written. It returns an ErrDamaged for
 // the first one that differs or is missing. A change that is Whole repairs that. Check may run beside all other
 // methods. open opens a file of the directory, and can pace the reads. Its other errors are returned as they are.
+// Before the log replaces or removes a file, it closes the file for Check, also during a read.
 func (l *Log) Check(open func(name string) (io.ReadCloser, error)) error {
 	buf := make([]byte, checkBytes)
 	for _, f := range l.written.list() {
@@ -40,21 +41,21 @@ func (l *Log) Bytes() (n uint64) {
 
 // known is the beginning of a file, as the log has read or written it.
 type known struct {
-	name   string
-	serial uint64 // distinguishes files with the same name
-	size   uint64
-	sum    uint32 // see summed
+	name    string
+	readers *readers // also distinguishes files with the same name
+	size    uint64
+	sum     uint32 // see summed
 }
 
 func (f known) check(open func(name string) (io.ReadCloser, error), buf []byte) error {
-	r, err := open(f.name)
+	r, err := f.readers.add(f.name, open)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %s is missing", ErrDamaged, f.name)
 	}
 	if err != nil {
 		return err
 	}
-	defer r.Close()
+	defer f.readers.close(r)
 	h := crc32.NewIEEE()
 	n, err := io.CopyBuffer(h, io.LimitReader(r, int64(f.size)), buf)
 	switch {
@@ -87,7 +88,6 @@ type inventory struct {
 	mu      sync.Mutex
 	files   map[string]*known
 	growing *known // the last segment
-	serial  uint64
 }
 
 func (v *inventory) put(name string, size uint64, sum uint32) *known {
@@ -96,8 +96,7 @@ func (v *inventory) put(name string, size uint64, sum uint32) *known {
 	if v.files == nil {
 		v.files = map[string]*known{}
 	}
-	v.serial++
-	v.files[name] = &known{name, v.serial, size, sum}
+	v.files[name] = &known{name, new(readers), size, sum}
 	return v.files[name]
 }
 
@@ -114,10 +113,15 @@ func (v *inventory) grow(size uint64, sum uint32) {
 	v.growing.size, v.growing.sum = size, sum
 }
 
+// remove forgets a file, and returns when no check has it open.
 func (v *inventory) remove(name string) {
 	v.mu.Lock()
-	defer v.mu.Unlock()
+	f := v.files[name]
 	delete(v.files, name)
+	v.mu.Unlock()
+	if f != nil {
+		f.readers.evict()
+	}
 }
 
 func (v *inventory) clear() {
@@ -129,7 +133,7 @@ func (v *inventory) clear() {
 func (v *inventory) has(f known) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.files[f.name] != nil && v.files[f.name].serial == f.serial
+	return v.files[f.name] != nil && v.files[f.name].readers == f.readers
 }
 
 func (v *inventory) list() (files []known) {

@@ -271,8 +271,9 @@ func (l *Log) begin(h *head, c *replica.Change) error {
 	if err != nil {
 		return err
 	}
-	l.file = &summed{File: file}
-	l.buf.Reset(l.file)
+	f := &summed{File: file}
+	l.file = f
+	l.buf.Reset(f)
 	s := segment{first: h.number, from: h.from, marker: random()}
 	again := l.doubt
 	if h.from <= h.base { // the record needs no earlier one
@@ -293,11 +294,16 @@ func (l *Log) begin(h *head, c *replica.Change) error {
 		l.dir.Remove(temporary) // a full disk needs the space
 		return err
 	}
+	l.Close() // Windows renames no open file
 	l.written.remove(s.name())
 	if err := l.dir.Rename(temporary, s.name()); err != nil {
 		return err
 	}
 	l.segments = append(slices.DeleteFunc(l.segments, func(x segment) bool { return x.first == s.first }), s)
+	if f.File, err = l.dir.Append(s.name()); err != nil {
+		return err
+	}
+	l.file = f
 	if err := l.dir.Sync(); err != nil {
 		return err
 	}

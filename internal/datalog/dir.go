@@ -3,18 +3,18 @@
 package datalog
 
 import (
-	"errors"
 	"io"
 	"os"
 	"path/filepath"
-	"runtime"
 )
 
-// Dir is a directory for a Log. Tests simulate losses of power with a directory of their own.
+// Dir is a directory for a Log. Tests simulate losses of power with a directory of their own. The log never renames,
+// replaces or removes a file that it has open, because Windows refuses that.
 type Dir interface {
 	Names() ([]string, error)
 	Read(name string) ([]byte, error)
 	Create(name string) (File, error) // an empty file, which replaces one with that name
+	Append(name string) (File, error) // an existing file
 	Rename(from, to string) error     // replaces a file with that name
 	Remove(name string) error
 	Sync() error // writes the names to disk
@@ -48,20 +48,16 @@ func (f Folder) Create(name string) (File, error) {
 	return os.OpenFile(f.path(name), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 }
 
-// Rename renames a file.
-func (f Folder) Rename(from, to string) error { return os.Rename(f.path(from), f.path(to)) }
+// Append opens a file to continue it.
+func (f Folder) Append(name string) (File, error) {
+	return os.OpenFile(f.path(name), os.O_WRONLY|os.O_APPEND, 0)
+}
+
+// Rename renames a file or a directory. The new name is on disk after Sync.
+func (f Folder) Rename(from, to string) error { return rename(f.path(from), f.path(to)) }
 
 // Remove removes a file.
 func (f Folder) Remove(name string) error { return os.Remove(f.path(name)) }
 
-// Sync writes the names to disk. Windows has no such call and needs none.
-func (f Folder) Sync() error {
-	if runtime.GOOS == "windows" {
-		return nil
-	}
-	d, err := os.Open(string(f))
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}
+// Sync writes the names to disk.
+func (f Folder) Sync() error { return syncNames(string(f)) }

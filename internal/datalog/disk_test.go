@@ -4,6 +4,7 @@ package datalog
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"io/fs"
@@ -14,7 +15,8 @@ import (
 )
 
 // disk is a directory on a disk that can lose its power at any operation, and reports errors now and then. After a loss
-// of power, each unsynced sector and name may be there or not.
+// of power, each unsynced sector and name may be there or not. Like Windows, it refuses to rename, replace or remove
+// an open file.
 type disk struct {
 	r      *rand.Rand
 	now    map[string]*content // what processes see
@@ -23,12 +25,15 @@ type disk struct {
 	left   int // operations until the end; negative: none are done
 	faults int // one of so many operations fails; zero: none
 	all    []*content
+
+	refused []string // names of the open files that a process has tried to rename, replace or remove
 }
 
 // content is the content of a file.
 type content struct {
 	now, safe []byte
 	writes    []write // not synced
+	handles   int
 }
 
 type write struct {
@@ -42,6 +47,7 @@ var (
 	errPower = errors.New("the power is gone")
 	errFull  = errors.New("no space left on device")
 	errIO    = errors.New("input/output error")
+	errInUse = errors.New("the file is open")
 )
 
 func newDisk(r *rand.Rand) *disk {
@@ -62,6 +68,9 @@ func (d *disk) step() error {
 // restart gives the disk to a new process. After a loss of power, it has only the surviving content.
 func (d *disk) restart(power bool) {
 	d.left = math.MaxInt
+	for _, c := range d.now {
+		c.handles = 0
+	}
 	if !power {
 		return
 	}
@@ -128,7 +137,21 @@ func (d *disk) Read(name string) ([]byte, error) {
 
 func (d *disk) open(name string) (io.ReadCloser, error) {
 	b, err := d.Read(name)
-	return io.NopCloser(bytes.NewReader(b)), err
+	if err != nil {
+		return nil, err
+	}
+	return &readHandle{d.handle(d.now[name]), bytes.NewReader(b)}, nil
+}
+
+// refuse returns an error if one of the files is open.
+func (d *disk) refuse(names ...string) error {
+	for _, name := range names {
+		if c := d.now[name]; c != nil && c.handles > 0 {
+			d.refused = append(d.refused, name)
+			return errInUse
+		}
+	}
+	return nil
 }
 
 // clone returns a disk with the same files, all of them synced.
@@ -156,11 +179,18 @@ func (d *disk) Create(name string) (File, error) {
 	c := new(content)
 	d.all = append(d.all, c)
 	d.change(func(m map[string]*content) { m[name] = c })
-	return &handle{d, c}, nil
+	return d.handle(c), nil
+}
+
+func (d *disk) Append(name string) (File, error) {
+	if err := d.step(); err != nil {
+		return nil, err
+	}
+	return d.handle(d.now[name]), nil
 }
 
 func (d *disk) Rename(from, to string) error {
-	if err := d.step(); err != nil {
+	if err := cmp.Or(d.step(), d.refuse(from, to)); err != nil {
 		return err
 	}
 	c := d.now[from]
@@ -174,7 +204,7 @@ func (d *disk) Rename(from, to string) error {
 }
 
 func (d *disk) Remove(name string) error {
-	if err := d.step(); err != nil {
+	if err := cmp.Or(d.step(), d.refuse(name)); err != nil {
 		return err
 	}
 	d.change(func(m map[string]*content) { delete(m, name) })
@@ -192,11 +222,33 @@ func (d *disk) Sync() error {
 
 // handle is an open file.
 type handle struct {
-	d *disk
-	c *content
+	d      *disk
+	c      *content
+	closed bool
+}
+
+func (d *disk) handle(c *content) *handle {
+	c.handles++
+	return &handle{d: d, c: c}
+}
+
+// readHandle is a file that is open for reading.
+type readHandle struct {
+	*handle
+	rest io.Reader
+}
+
+func (h *readHandle) Read(b []byte) (int, error) {
+	if h.closed {
+		return 0, fs.ErrClosed
+	}
+	return h.rest.Read(b)
 }
 
 func (h *handle) Write(b []byte) (int, error) {
+	if h.closed {
+		return 0, fs.ErrClosed
+	}
 	err := h.d.step()
 	n := len(b)
 	if err != nil {
@@ -225,4 +277,11 @@ func (h *handle) Sync() error {
 	return err
 }
 
-func (h *handle) Close() error { return nil }
+func (h *handle) Close() error {
+	if h.closed {
+		return fs.ErrClosed
+	}
+	h.closed = true
+	h.c.handles--
+	return nil
+}

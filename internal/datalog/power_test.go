@@ -208,6 +208,9 @@ func TestModel(t *testing.T) {
 			if err := l.Check(d.open); err != nil {
 				t.Fatalf("seed %d: CHECK: %v", seed, err)
 			}
+			if len(d.refused) > 0 {
+				t.Fatalf("seed %d: the log has renamed or removed open files: %v", seed, d.refused)
+			}
 			segments = max(segments, len(l.segments))
 			power := r.IntN(4) > 0
 			d.restart(power)

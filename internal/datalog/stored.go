@@ -52,5 +52,6 @@ func Owner(dir Dir) (daemon uint64, err error) {
 type readOnly struct{ Dir }
 
 func (readOnly) Create(string) (File, error) { return nil, errors.ErrUnsupported }
+func (readOnly) Append(string) (File, error) { return nil, errors.ErrUnsupported }
 func (readOnly) Remove(string) error         { return nil }
 func (readOnly) Sync() error                 { return nil }

@@ -58,6 +58,11 @@ func (m moody) Create(name string) (datalog.File, error) {
 	return moodyFile{f, m.full}, err
 }
 
+func (m moody) Append(name string) (datalog.File, error) {
+	f, err := m.Folder.Append(name)
+	return moodyFile{f, m.full}, err
+}
+
 func (f moodyFile) Write(b []byte) (int, error) {
 	if f.full.Load() {
 		return 0, syscall.ENOSPC

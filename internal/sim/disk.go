@@ -36,9 +36,7 @@ func (h *host) openData(cfg *node.Config) {
 	if !h.stable || len(h.w.voters) == 0 {
 		return
 	}
-	if d.files == nil {
-		d.files = folder{}
-	}
+	d.files = d.files.clone() // the end of a process closes its files
 	var err error
 	d.log, cfg.DataMemory, err = datalog.Open(d.files, cfg.DataID)
 	if err == nil && !d.durable && cfg.DataMemory != nil {

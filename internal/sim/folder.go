@@ -11,14 +11,22 @@ import (
 	"evensong/internal/datalog"
 )
 
-// folder is a directory in memory. It implements datalog.Dir.
+// folder is a directory in memory. It implements datalog.Dir. Like Windows, it cannot rename, replace or remove an open
+// file.
 type folder map[string]*content
 
 // content is a file of a folder.
-type content struct{ bytes []byte }
+type content struct {
+	bytes []byte
+	open  bool
+}
 
-func (c *content) Sync() error  { return nil }
-func (c *content) Close() error { return nil }
+func (c *content) Sync() error { return nil }
+
+func (c *content) Close() error {
+	c.open = false
+	return nil
+}
 
 func (c *content) Write(b []byte) (int, error) {
 	c.bytes = append(c.bytes, b...)
@@ -37,25 +45,40 @@ func (f folder) Read(name string) ([]byte, error) {
 
 func (f folder) Create(name string) (datalog.File, error) {
 	f[name] = new(content)
+	return f.Append(name)
+}
+
+func (f folder) Append(name string) (datalog.File, error) {
+	f[name].open = true
 	return f[name], nil
 }
 
+// mustBeClosed panics for an open file. An error would not do, because the log ignores the errors of Remove.
+func (f folder) mustBeClosed(name string) {
+	if f[name] != nil && f[name].open {
+		panic("sim: the log renames, replaces or removes the open file " + name)
+	}
+}
+
 func (f folder) Rename(from, to string) error {
+	f.mustBeClosed(from)
+	f.mustBeClosed(to)
 	f[to] = f[from]
 	delete(f, from)
 	return nil
 }
 
 func (f folder) Remove(name string) error {
+	f.mustBeClosed(name)
 	delete(f, name)
 	return nil
 }
 
-// clone returns a copy of the files. Later appends to the original or the copy do not affect the other.
+// clone returns a closed copy of the files. Later appends to the original or the copy do not affect the other.
 func (f folder) clone() folder {
 	c := folder{}
 	for name, file := range f {
-		c[name] = &content{slices.Clip(file.bytes)}
+		c[name] = &content{bytes: slices.Clip(file.bytes)}
 	}
 	return c
 }
