@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"evensong/internal/errno"
 	"evensong/internal/proto/frame"
 )
 
@@ -71,7 +72,7 @@ func Dial(ctx context.Context, addr string, opts ...Option) (*Conn, error) {
 		e := &Error{Op: op, Code: ErrCouldNotConnect, Err: err}
 		if _, ok := errors.AsType[*net.DNSError](err); ok && ctx.Err() == nil {
 			e.Code = ErrIllegalAddress
-		} else if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist) {
+		} else if errno.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist) {
 			e.Detail = "start a daemon at this address, or choose another address" // the usual mistake of a new user
 		}
 		return nil, e

@@ -19,6 +19,7 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/config"
+	"evensong/internal/errno"
 	"evensong/internal/eventlog"
 	"evensong/internal/host"
 	"evensong/internal/setup"
@@ -224,9 +225,9 @@ func serve(ctx context.Context, c config.Config, reread func() (config.Config, e
 // withStatus gives the error of a daemon its exit status, with advice.
 func withStatus(err error) error {
 	switch {
-	case errors.Is(err, syscall.EADDRINUSE):
+	case errno.Is(err, syscall.EADDRINUSE):
 		return failure{fmt.Errorf("%w; another program is using this address. Stop that program, or choose a different address with --listen (for clients) or --bind (for daemons)", err), exitBind}
-	case errors.Is(err, syscall.EADDRNOTAVAIL):
+	case errno.Is(err, syscall.EADDRNOTAVAIL):
 		return failure{fmt.Errorf("%w; the address does not belong to this machine. Correct the file, --listen or --bind", err), exitBind}
 	case isPortForbidden(err):
 		return failure{fmt.Errorf("%w; ports below 1024 need root or CAP_NET_BIND_SERVICE. Choose a higher port with --listen (for clients) or --bind (for daemons), or start the daemon as root with --user", err), exitBind}

@@ -19,6 +19,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"evensong/internal/errno"
 )
 
 // maxAnswerBytes bounds the length of an answer that a client reads.
@@ -109,7 +111,7 @@ func (e *UnreachableError) next(cause error) string {
 
 // Refused reports whether no daemon listens there: a daemon has left its socket, or the port is unused.
 func (e *UnreachableError) Refused() bool {
-	return errors.Is(e.Err, syscall.ECONNREFUSED) || errors.Is(e.Err, fs.ErrNotExist)
+	return errno.Is(e.Err, syscall.ECONNREFUSED) || errors.Is(e.Err, fs.ErrNotExist)
 }
 
 // Is reports whether the socket is closed to this user: ErrNotOwner.

@@ -77,7 +77,7 @@ func (w *steady) Write(b []byte) (n int, err error) {
 func readFile(dir Dir, name string) ([]byte, error) {
 	b, err := dir.Read(name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("read replicated data: %w", err)
+		return nil, fmt.Errorf("cannot read the replicated data: %w", err)
 	}
 	return b, nil
 }

@@ -88,7 +88,7 @@ type listing struct {
 func list(dir Dir) (files listing, err error) {
 	names, err := dir.Names()
 	if err != nil {
-		return files, fmt.Errorf("read replicated data: %w", err)
+		return files, fmt.Errorf("cannot read the replicated data: %w", err)
 	}
 	for _, name := range slices.Sorted(slices.Values(names)) {
 		var s segment
@@ -186,7 +186,7 @@ func (r *reading) segment(i int) error {
 	}
 	b, err := r.dir.Read(s.name())
 	if err != nil {
-		return fmt.Errorf("read replicated data: %w", err)
+		return fmt.Errorf("cannot read the replicated data: %w", err)
 	}
 	if r.doubt != nil && r.next != s.first {
 		r.lose(s, 0, "records before this file are missing")

@@ -61,7 +61,7 @@ func (l *Log) readSnapshot(p place) (*replica.Snapshot, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf("%w: %s is missing", ErrDamaged, p.name())
 	case err != nil:
-		return nil, fmt.Errorf("read replicated data: %w", err)
+		return nil, fmt.Errorf("cannot read the replicated data: %w", err)
 	}
 	s, check, ok := l.parseSnapshot(b, p)
 	if ok && string(b[:len(snapshotLine)]) == snapshotLine {

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/datalog"
 )
 
 // Before a daemon replaces files that may have the only trace of updates, it keeps a copy of them in the state
@@ -156,7 +157,7 @@ func (c *dataCopies) keep(kind copyKind, now time.Time) (path string, fresh bool
 	temporary := filepath.Join(c.state, dataDir+".copy")
 	path = filepath.Join(c.state, kind.prefix+now.UTC().Format(copyTime))
 	if err = copyFiles(from, temporary, kind.text != ""); err == nil {
-		err = os.Rename(temporary, path)
+		err = datalog.Folder(c.state).Rename(filepath.Base(temporary), filepath.Base(path))
 	}
 	if err == nil {
 		err = syncDir(c.state)

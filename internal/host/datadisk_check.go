@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/internal/datalog"
+	"evensong/internal/errno"
 )
 
 // A daemon that starts with damaged files copies the data from the others. A running daemon has the data in memory. So
@@ -118,7 +119,7 @@ func (d *dataDisk) sleep(span time.Duration) bool {
 
 // isDamaged reports whether a check has found damage, and logs it.
 func (d *dataDisk) isDamaged(err error) bool {
-	if !errors.Is(err, datalog.ErrDamaged) && !errors.Is(err, syscall.EIO) {
+	if !errors.Is(err, datalog.ErrDamaged) && !errno.Is(err, syscall.EIO) {
 		return false
 	}
 	if d.damage.Swap(new(err.Error())) == nil {

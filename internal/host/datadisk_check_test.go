@@ -3,6 +3,8 @@
 package host
 
 import (
+	"bytes"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -254,6 +256,47 @@ func TestUnusableFiles(t *testing.T) {
 	_, err := openDataDisk(t.TempDir(), true, func(path string) datalog.Dir { return forbidden{datalog.Folder(path)} })
 	if err == nil || strings.Contains(err.Error(), "damaged") || !strings.Contains(err.Error(), "to the user of the daemon") {
 		t.Error(err)
+	}
+}
+
+// TestThreeAnswers: for each kind of file, a start tells apart a file that it cannot read, a damaged one and a newer
+// one. It changes no file that is unreadable or newer.
+func TestThreeAnswers(t *testing.T) {
+	digit := func(b []byte) []byte { b[bytes.IndexByte(b, '1')] ^= 2; return b }
+	newer := func(b []byte) []byte { return append(b[:bytes.IndexByte(b, '1')], "2 "+strings.Repeat("new", 40)...) }
+	for _, pattern := range []string{ringFile, idFile, "data/log-*", "data/snapshot-*"} {
+		for answer, change := range map[string]func([]byte) []byte{"cannot read": removed, "damaged": digit, "newer": newer} {
+			k, _ := filled(t, "disk", 0)
+			testwait.Until(t, func() bool {
+				k.host.core.disk.inLoop(func() { k.node.ShortenData(k.host.core.now, &k.host.core.fx) })
+				k.confirmed()
+				mem, _ := datalog.Read(datalog.Folder(filepath.Join(k.dir, dataDir)))
+				return mem != nil && mem.Health == replica.Sound && replica.New(replica.Config{}, mem).Snapshot() != nil
+			}, "a snapshot")
+			k.host.Close()
+			files := k.files(pattern)
+			path := files[len(files)-1]
+			k.edit(pattern, change)
+			if answer == "cannot read" {
+				os.Mkdir(path, 0o700) // even root cannot read it as a file
+			}
+			before, _ := os.ReadFile(path)
+			err := k.start("disk")
+			said := fmt.Sprint(err)
+			if err == nil {
+				k.host.Close()
+				said = k.log.String()
+			} else if after, _ := os.ReadFile(path); !bytes.Equal(after, before) {
+				t.Errorf("%s, %s: the start has changed the file", pattern, answer)
+			}
+			said = strings.ReplaceAll(said, k.dir, "")
+			for _, word := range []string{"cannot read", "damaged", "newer"} {
+				if strings.Contains(said, word) != (word == answer) || (err == nil) != (answer == "damaged") {
+					t.Errorf("%s, %s: %s", pattern, answer, said)
+					break
+				}
+			}
+		}
 	}
 }
 

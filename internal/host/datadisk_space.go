@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/internal/datalog"
+	"evensong/internal/errno"
 	"evensong/internal/proto/replica"
 )
 
@@ -71,9 +72,7 @@ func sizeOfFile(path string) int64 {
 }
 
 // isFull reports whether a write has failed for lack of space.
-func isFull(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, errDiskFull)
-}
+func isFull(err error) bool { return errno.Is(err, syscall.ENOSPC) || errno.Is(err, syscall.EDQUOT) }
 
 func (s *space) measure() {
 	free, size := s.disk()

@@ -14,5 +14,3 @@ func diskSpace(dir string) (free, size int64) {
 	}
 	return max(int64(s.Bavail), 0) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize)
 }
-
-var errDiskFull error = unix.ENOSPC

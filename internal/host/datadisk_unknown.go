@@ -4,9 +4,5 @@
 
 package host
 
-import "syscall"
-
 // diskSpace returns zero: the free space is unknown, and only a failed write shows a full disk.
 func diskSpace(string) (free, size int64) { return 0, 0 }
-
-var errDiskFull error = syscall.ENOSPC

@@ -13,5 +13,3 @@ func diskSpace(dir string) (free, size int64) {
 	}
 	return int64(available), int64(total)
 }
-
-var errDiskFull error = windows.ERROR_DISK_FULL

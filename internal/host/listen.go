@@ -16,6 +16,8 @@ import (
 	"strconv"
 	"syscall"
 	"time"
+
+	"evensong/internal/errno"
 )
 
 // Listener is an address for clients.
@@ -40,7 +42,7 @@ func bindListeners(cfg *Config) (_ []*Listener, err error) {
 			lc.Control = noReuse
 		}
 		ln, err := lc.Listen(context.Background(), listenNetwork(a, cfg.Listen), a.String())
-		if errors.Is(err, syscall.EAFNOSUPPORT) && a.Addr().IsUnspecified() { // a system without IPv6
+		if errno.Is(err, syscall.EAFNOSUPPORT) && a.Addr().IsUnspecified() { // a system without IPv6
 			ln, err = lc.Listen(context.Background(), "tcp4", netip.AddrPortFrom(netip.IPv4Unspecified(), a.Port()).String())
 		}
 		if err != nil {
@@ -141,7 +143,7 @@ func ListenUnix(path string, mode fs.FileMode, group string) (*Listener, error) 
 		case err == nil:
 			c.Close()
 			return nil, errRunning
-		case !isRefused(err):
+		case !errno.Is(err, syscall.ECONNREFUSED):
 			return nil, fmt.Errorf("cannot test whether another daemon uses this socket: %w", err)
 		}
 		if err := os.Remove(path); errors.Is(err, fs.ErrPermission) {

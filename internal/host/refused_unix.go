@@ -9,9 +9,6 @@ import (
 	"syscall"
 )
 
-// isRefused reports that no program listens on an existing socket.
-func isRefused(err error) bool { return errors.Is(err, syscall.ECONNREFUSED) }
-
 // isExhausted reports that the system is out of descriptors or memory for the moment.
 func isExhausted(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOBUFS) || errors.Is(err, syscall.ENOMEM)

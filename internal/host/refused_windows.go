@@ -8,9 +8,6 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// isRefused reports that no program listens on an existing socket.
-func isRefused(err error) bool { return errors.Is(err, windows.WSAECONNREFUSED) }
-
 // isExhausted reports that the system is out of descriptors or memory for the moment.
 func isExhausted(err error) bool {
 	return errors.Is(err, windows.WSAEMFILE) || errors.Is(err, windows.WSAENOBUFS)

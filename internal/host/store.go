@@ -12,10 +12,12 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"runtime"
 	"sync"
+	"syscall"
 	"time"
 
+	"evensong/internal/datalog"
+	"evensong/internal/errno"
 	"evensong/internal/proto/membership"
 )
 
@@ -126,22 +128,32 @@ func writeState(dir, name string, content []byte) (err error) {
 	if err = f.Close(); err != nil {
 		return err
 	}
-	if err = os.Rename(f.Name(), filepath.Join(dir, name)); err != nil {
+	if err = datalog.Folder(dir).Rename(filepath.Base(f.Name()), name); err != nil {
 		return err
 	}
 	return syncDir(dir)
 }
 
-// syncDir makes a rename durable. Windows has no such call and needs none.
-func syncDir(dir string) error {
-	if runtime.GOOS == "windows" {
-		return nil
-	}
-	d, err := os.Open(dir)
+// syncDir makes the names in a directory durable.
+func syncDir(dir string) error { return datalog.Folder(dir).Sync() }
+
+// syncParents makes the path of a new state directory durable, also if another program has just created it. Otherwise a
+// loss of power could remove the directory with all synced files. Only the error of a failing disk counts, because a
+// parent may be read-only, or closed to this user.
+func syncParents(dir string, sync func(dir string) error) error {
+	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err
 	}
-	return errors.Join(d.Sync(), d.Close())
+	if target, err := filepath.EvalSymlinks(dir); err == nil {
+		dir = target
+	}
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if err := sync(filepath.Dir(dir)); errno.Is(err, syscall.EIO) {
+			return err
+		}
+	}
+	return nil
 }
 
 // cleanState removes the files of a crash between create and rename.
@@ -194,6 +206,9 @@ func openStore(dir string, stats *Stats) (*store, error) {
 	}
 	cleanState(dir)
 	seq, err := readRing(dir)
+	if seq == 0 && err == nil { // the first start
+		err = syncParents(dir, syncDir)
+	}
 	bad := errors.Is(err, errDamaged)
 	if err != nil && !bad {
 		lock.Close()

@@ -31,7 +31,7 @@ func storedID(dir string) (id uint64, exists bool, err error) {
 		return 0, false, nil
 	}
 	if err != nil {
-		return 0, true, err
+		return 0, true, fmt.Errorf("cannot read the ID of the daemon: %w", err)
 	}
 	if id, err = decodeID(b); errors.Is(err, errNewer) {
 		return 0, true, fmt.Errorf("%s: %w", path, err)

@@ -9,8 +9,10 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -172,6 +174,25 @@ func TestStateDirectoryMade(t *testing.T) {
 		start(t, cfg, &echo{}).Close()
 		if got := strings.Contains(log.String(), "state directory created") && strings.Contains(log.String(), "path="+cfg.StateDir); got != want {
 			t.Errorf("said: %v, want %v\n%s", got, want, &log)
+		}
+	}
+}
+
+// TestParentsSynced: each directory on the way to a new state directory is synced, and only a failing disk is an error.
+func TestParentsSynced(t *testing.T) {
+	top, err := filepath.EvalSymlinks(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Chdir(top)
+	for answer, want := range map[error]error{nil: nil, syscall.EACCES: nil, syscall.EINVAL: nil, syscall.EIO: syscall.EIO} {
+		var synced []string
+		err := syncParents(filepath.Join("a", "b")+"/", func(dir string) error {
+			synced = append(synced, dir)
+			return answer
+		})
+		if err != want || err == nil && !slices.Equal(synced[:3], []string{filepath.Join(top, "a"), top, filepath.Dir(top)}) {
+			t.Errorf("sync answers %v: got %v after %q", answer, err, synced)
 		}
 	}
 }

@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"evensong/internal/errno"
 )
 
 // TLS of clients. A connection over TCP whose first byte is recordHandshake begins with a TLS hello (evensong-protocol
@@ -185,7 +187,7 @@ func (g *gated) Write(b []byte) (int, error) {
 // write writes b to a client. If the kernel has no memory for it, which is not the client's fault, write tries again.
 func (s *Stats) write(c net.Conn, b []byte) (int, error) {
 	n, err := c.Write(b)
-	for errors.Is(err, syscall.ENOBUFS) || errors.Is(err, syscall.ENOMEM) {
+	for errno.Is(err, syscall.ENOBUFS) || errors.Is(err, syscall.ENOMEM) {
 		s.ClientWritesNoMemory.Add(1)
 		time.Sleep(memoryPause)
 		var more int

@@ -45,6 +45,7 @@ var policy = []struct{ name, dir, may string }{
 	{"node", "internal/proto/node", "order groups session frame replica serve"},
 
 	{"plain", "internal/plain", ""},
+	{"errno", "internal/errno", ""},
 	{"secret", "internal/secret", ""},
 	{"version", "internal/version", ""},
 	{"page", "internal/page", ""},
@@ -54,13 +55,13 @@ var policy = []struct{ name, dir, may string }{
 	{"simpage", "internal/simpage", ""}, // it has the simulator as a file, and imports none of it
 	{"events", "internal/events", "membership"},
 	{"ping", "internal/ping", "packet"},
-	{"admin", "internal/admin", "evs events web ping simpage secret"},
+	{"admin", "internal/admin", "errno evs events web ping simpage secret"},
 	{"descrypt", "internal/descrypt", ""},
 	{"seal", "internal/seal", ""},
 	{"config", "internal/config", "node descrypt seal secret"},
 	{"virtual", "internal/virtual", "packet"},
 	{"sim", "internal/sim", "node check virtual datalog"},
-	{"transport", "internal/transport", "packet"},
+	{"transport", "internal/transport", "packet errno"},
 	{"eventlog", "internal/eventlog", "config plain"},
 	{"host", "internal/host", "node transport seal admin datalog page version"},
 	{"control", "internal/control", "host config"},
@@ -69,7 +70,7 @@ var policy = []struct{ name, dir, may string }{
 
 	{"datalink", "internal/datalink", "frame"},
 	{"inbox", "internal/inbox", ""},
-	{"client", "client", "frame datalink inbox"},
+	{"client", "client", "frame datalink inbox errno"},
 	{"vsync", "vsync", "client flush"},
 	{"replicated", "replicated", "vsync data page"},
 	{"evensongtest", "evensongtest", "sim replicated"},

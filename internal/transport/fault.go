@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"evensong/internal/errno"
 	"evensong/internal/proto/packet"
 )
 
@@ -72,11 +73,11 @@ func faultOf(err error) string {
 	switch {
 	case err == nil:
 		return FaultPort
-	case errors.Is(err, syscall.EPERM), errors.Is(err, syscall.EACCES):
+	case errno.Is(err, syscall.EPERM), errno.Is(err, syscall.EACCES):
 		return FaultForbidden
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case errno.Is(err, syscall.ECONNREFUSED):
 		return FaultRefused
-	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
+	case errno.Is(err, syscall.EHOSTUNREACH), errno.Is(err, syscall.ENETUNREACH):
 		return FaultUnreachable
 	}
 	return ""
