@@ -13,8 +13,13 @@ import (
 	"evensong/internal/setup"
 )
 
+// dataChecks is how many checks one step of the replicated data may last: a minute with the unit of the packages. The
+// longest step loads or writes a snapshot of all data.
+const dataChecks = 12
+
 // manager informs the service manager, if there is one (systemd's notification socket), of the daemon's state: ready,
-// alive, stopping. It reports "alive" only while the loop answers and, in a ring of several, the token moves.
+// alive, stopping. It reports "alive" only while the loop answers, the token moves in a ring of several, and the daemon
+// applies the updates that wait.
 type manager struct {
 	log  *slog.Logger
 	stop chan struct{}
@@ -35,10 +40,18 @@ func (m *manager) started(h *setup.Daemon) {
 	m.end.Go(func() { m.watch(h, every/2) })
 }
 
-func (m *manager) watch(h *setup.Daemon, every time.Duration) {
+// watched is the part of a daemon that watch needs.
+type watched interface {
+	Done() <-chan struct{}
+	Progress(context.Context) (steps uint64, moving bool, err error)
+	DataProgress() (steps uint64, moving bool)
+}
+
+func (m *manager) watch(h watched, every time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
-	var p progress
+	var p, data progress
+	stalled := 0 // checks since the last step of the data
 	for {
 		select {
 		case <-m.stop:
@@ -54,11 +67,19 @@ func (m *manager) watch(h *setup.Daemon, every time.Duration) {
 			m.log.Error("the daemon is stuck or getting no processor time; the service manager will restart it", "moving", moving, "steps", steps)
 			continue
 		}
+		if stalled++; data.well(h.DataProgress()) {
+			stalled = 0
+		}
+		if stalled >= dataChecks {
+			m.log.Error("the daemon is stuck or getting no processor time; the service manager will restart it",
+				"reason", "it applies no updates of the replicated data", "steps", data.steps)
+			continue
+		}
 		m.say(daemon.SdNotifyWatchdog)
 	}
 }
 
-// progress has the state of a ring at the last check.
+// progress has the state of a ring, or of the data, at the last check.
 type progress struct {
 	steps  uint64
 	moving bool

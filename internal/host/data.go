@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"evensong/internal/proto/serve"
@@ -42,6 +43,8 @@ type dataSide struct {
 	memory dataMemory          // belongs to the loop
 
 	clockAt time.Duration // when the loop has last read the wall clock
+
+	steps atomic.Uint64 // inputs that the goroutine has handled
 
 	mu     sync.Mutex
 	filled sync.Cond // signaled when queue becomes non-empty
@@ -202,6 +205,7 @@ func (d *dataSide) run() {
 					bytes += len(r.Body)
 				}
 				n++
+				d.steps.Add(1)
 			}
 			if !d.give(queue[:n:n], out) {
 				return
@@ -209,6 +213,18 @@ func (d *dataSide) run() {
 			queue = queue[n:]
 		}
 	}
+}
+
+// progress returns a number that rises while the goroutine is busy. After a panic it is not busy: see fail.
+func (d *dataSide) progress() (steps uint64, busy bool) {
+	select {
+	case <-d.done:
+		return d.steps.Load(), false
+	default:
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.steps.Load(), d.busy
 }
 
 // take waits for the queue; nil: it is closed.

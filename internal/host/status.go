@@ -42,6 +42,14 @@ func (h *Host) Progress(ctx context.Context) (steps uint64, moving bool, err err
 	return steps, moving, err
 }
 
+// DataProgress is Progress for the goroutine that applies updates of replicated data. One step can take seconds.
+func (h *Host) DataProgress() (steps uint64, moving bool) {
+	if h.core.data == nil {
+		return 0, false
+	}
+	return h.core.data.progress()
+}
+
 // Members returns the members of the installed configuration, in ring order; none before the first.
 func (h *Host) Members(ctx context.Context) (members []evs.ProcID, err error) {
 	err = h.Read(ctx, func(m *node.Machine, _ time.Duration) {

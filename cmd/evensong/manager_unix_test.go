@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+// scripted is a daemon that ends after a number of checks.
+type scripted struct {
+	checks, last int
+	done         chan struct{}
+	loop         error
+	data         func(check int) (uint64, bool)
+}
+
+func (s *scripted) Done() <-chan struct{}        { return s.done }
+func (s *scripted) DataProgress() (uint64, bool) { return s.data(s.checks) }
+
+func (s *scripted) Progress(context.Context) (uint64, bool, error) {
+	if s.checks++; s.checks <= s.last {
+		return 0, false, s.loop
+	}
+	if s.checks == s.last+1 {
+		close(s.done)
+	}
+	return 0, false, context.Canceled
+}
+
+// TestHangEndsSignsOfLife: systemd hears nothing from a daemon whose loop or data hangs, but hears a slow one.
+func TestHangEndsSignsOfLife(t *testing.T) {
+	const checks = 3 * dataChecks
+	idle := func(int) (uint64, bool) { return 7, false }
+	for _, c := range []struct {
+		name   string
+		daemon scripted
+		want   int
+	}{
+		{"idle", scripted{data: idle}, checks},
+		{"slow data", scripted{data: func(n int) (uint64, bool) { return uint64(n / dataChecks), true }}, checks},
+		{"hung data", scripted{data: func(int) (uint64, bool) { return 7, true }}, dataChecks},
+		{"hung loop", scripted{data: idle, loop: context.DeadlineExceeded}, 0},
+	} {
+		dir, err := os.MkdirTemp("", "evensong") // the paths of t.TempDir are too long for sockets
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer os.RemoveAll(dir)
+		said, err := net.ListenPacket("unixgram", filepath.Join(dir, "notify"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer said.Close()
+		t.Setenv("NOTIFY_SOCKET", filepath.Join(dir, "notify"))
+		c.daemon.last, c.daemon.done = checks, make(chan struct{})
+		m := &manager{log: slog.New(slog.DiscardHandler)}
+		go func() {
+			m.watch(&c.daemon, time.Millisecond)
+			m.stopping()
+		}()
+		said.SetReadDeadline(time.Now().Add(30 * time.Second))
+		alive := 0
+		for b := make([]byte, 100); ; alive++ {
+			if n, _, err := said.ReadFrom(b); err != nil {
+				t.Fatal(err)
+			} else if string(b[:n]) != "WATCHDOG=1" {
+				break
+			}
+		}
+		if alive != c.want {
+			t.Errorf("%s: %d signs of life, want %d", c.name, alive, c.want)
+		}
+	}
+}
