@@ -570,6 +570,8 @@ func (d *DrainEnd) Text() string {
 type Reloaded struct {
 	Changed []string `json:"changed"` // in sentences; empty if nothing changed
 	Ignored []string `json:"ignored"` // settings that need a restart
+	// Earlier are those of Ignored that the previous reload has reported, too.
+	Earlier []string `json:"earlier,omitempty"`
 }
 
 // Done reports the result of a command.

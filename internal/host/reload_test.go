@@ -22,6 +22,7 @@ import (
 	"evensong/internal/setup"
 	"evensong/internal/testport"
 	"evensong/internal/testwait"
+	"evensong/internal/tools/monitor"
 )
 
 // filed is a daemon that was started from a file.
@@ -376,5 +377,28 @@ func TestReloadPrimaryRule(t *testing.T) {
 	}
 	if got := status(); got != "yes" {
 		t.Errorf("after a refusal primary is %s", got)
+	}
+}
+
+// A setting that waits for a restart is in the report of each reload, but the log and the command name it once.
+func TestReloadNamesRestartOnce(t *testing.T) {
+	me := segment("a", testport.Addr(t))
+	f := startFiled(t, "a", me)
+	for i, x := range []struct {
+		file   string
+		said   bool
+		logged int
+	}{{"DaemonUser = y", true, 1}, {"DaemonUser = y", false, 1}, {"DaemonUser = z", true, 2}, {"", false, 2},
+		{"DaemonUser = z", true, 3}} {
+		f.write(me + x.file)
+		var out strings.Builder
+		reach := monitor.Reach{Admin: []string{f.socket()}}
+		if err := monitor.Reload(t.Context(), reach, monitor.Output{}, &out); err != nil {
+			t.Fatal(err)
+		}
+		logged := strings.Count(f.log.String(), "restart the daemon to apply")
+		if strings.Contains(out.String(), "only after a restart") != x.said || logged != x.logged {
+			t.Errorf("reload %d: %q, %d warnings", i, out.String(), logged)
+		}
 	}
 }

@@ -20,10 +20,11 @@ import (
 // ErrReload marks a reload that was refused. The daemon keeps its settings.
 var ErrReload = errors.New("cannot reload the configuration; the daemon keeps its old settings")
 
-// ReloadReport lists the changes of a reload, as sentences. Both lists are empty if the files have not changed.
+// ReloadReport lists the changes of a reload, as sentences. The lists are empty if the files have not changed.
 type ReloadReport struct {
 	Changed []string // in force
 	Restart []string // in force after a restart
+	Earlier []string // those of Restart that the previous reload has reported, too
 }
 
 // Reloadable is a part of the program that takes over new settings while the daemon runs.
@@ -55,8 +56,13 @@ func (d *Daemon) Reload(ctx context.Context) (ReloadReport, error) {
 		log.Info("configuration: setting applied", "reason", s)
 	}
 	for _, s := range r.Restart {
-		log.Warn("configuration: restart the daemon to apply a setting", "reason", s)
+		if slices.Contains(d.waiting, s) {
+			r.Earlier = append(r.Earlier, s)
+		} else {
+			log.Warn("configuration: restart the daemon to apply a setting", "reason", s)
+		}
 	}
+	d.waiting = r.Restart
 	for _, s := range d.removedVoters(ctx) {
 		log.Warn("configuration: a voter is missing from the file", "reason", s)
 		r.Changed = append(r.Changed, s)
@@ -71,7 +77,8 @@ func (d *Daemon) reloadByOperator(ctx context.Context) (admin.Reloaded, error) {
 	if errors.Is(err, ErrReload) {
 		return admin.Reloaded{}, &admin.Error{Code: admin.CodeRefused, Text: err.Error()}
 	}
-	return admin.Reloaded{Changed: append([]string{}, r.Changed...), Ignored: append([]string{}, r.Restart...)}, err
+	return admin.Reloaded{Changed: append([]string{}, r.Changed...), Ignored: append([]string{}, r.Restart...),
+		Earlier: r.Earlier}, err
 }
 
 // readdress looks up the host names of the file that have no address yet. With the addresses it updates the peers, the

@@ -48,6 +48,7 @@ type Daemon struct {
 	reloading sync.Mutex     // held by a reload
 	now       *config.Config // in force, except for settings that need a restart; reloading guards it and parts
 	parts     parts
+	waiting   []string // settings that the last reload has left for a restart
 }
 
 // Start binds all addresses, builds the machine and runs it. It returns once clients can connect.

@@ -483,8 +483,9 @@ func reloadText(x *admin.Reloaded) string {
 	if len(x.Changed) > 0 {
 		text = "reloaded: " + strings.Join(x.Changed, "; ")
 	}
-	if len(x.Ignored) > 0 {
-		text += "; only after a restart: " + strings.Join(x.Ignored, "; ")
+	news := slices.DeleteFunc(slices.Clone(x.Ignored), func(s string) bool { return slices.Contains(x.Earlier, s) })
+	if len(news) > 0 {
+		text += "; only after a restart: " + strings.Join(news, "; ")
 	}
 	return text
 }
