@@ -16,6 +16,9 @@ import (
 	"strings"
 )
 
+// soname is the name by which programs load the library. clients/c/Makefile sets it.
+const soname = "libevensong.so.1"
+
 // processors are the names that C compilers and packages have for a target.
 var processors = map[string]struct{ compiler, debian string }{
 	"amd64": {"x86_64-linux-gnu-gcc", "x86_64-linux-gnu"},
@@ -52,7 +55,8 @@ func (b *build) library(t target) error {
 			return nil, err
 		}
 		defer os.RemoveAll(dir)
-		if _, err := output(source, "make", "install", "CC="+compiler, "CFLAGS=-O2", "PREFIX=/usr", "LIBDIR="+libraries, "DESTDIR="+dir); err != nil {
+		if _, err := output(source, "make", "install", "CC="+compiler, "CFLAGS=-O2", "LDFLAGS=-s -Wl,-z,relro,-z,now",
+			"PREFIX=/usr", "LIBDIR="+libraries, "DESTDIR="+dir); err != nil {
 			return nil, err
 		}
 		return files(dir)
@@ -87,7 +91,11 @@ func (b *build) library(t target) error {
 			return err
 		}
 		for _, e := range docs {
-			e.name = "usr/share/doc/libevensong/" + strings.ReplaceAll(e.name, "LICENSE", "copyright")
+			if e.name == "LICENSE" {
+				list = append(list, b.papers(format, "libevensong", e.data)...)
+				continue
+			}
+			e.name = "usr/share/doc/libevensong/" + e.name
 			list = append(list, e)
 		}
 		if err := b.libraryPackage(format, t, list, p.depends); err != nil {
@@ -117,25 +125,31 @@ func (b *build) libraryPackage(format string, t target, list []entry, depends st
 		return err
 	}
 	defer os.RemoveAll(work)
-	var contents []content
-	for i, e := range list {
-		c := content{e.link, "/" + e.name, "symlink", fileInfo{e.mode, b.time}}
-		if e.link == "" {
-			c.Source, c.Type = filepath.Join(work, fmt.Sprint(i)), ""
-			if err := write(c.Source, e.data, e.mode); err != nil {
-				return err
-			}
-		}
-		contents = append(contents, c)
+	if format == "rpm" { // its tools look for symbols only in executable libraries
+		list[slices.IndexFunc(list, func(e entry) bool { return e.name == "usr/lib64/"+soname })].mode = 0o755
 	}
-	return b.nfpm(format, t, work, map[string]any{
+	contents, err := b.contentsOf(list, work)
+	if err != nil {
+		return err
+	}
+	ldconfig := filepath.Join(b.source, "release", "files", "ldconfig.rpm")
+	err = b.nfpm(format, t, work, map[string]any{
 		"name": "libevensong", "section": "libdevel", "contents": contents, "depends": []string{depends},
 		"description": "C library for Evensong and programs written for the Spread toolkit\n" +
 			"It connects programs to a daemon that orders their messages. This package has\n" +
 			"the shared library, the static one, and the headers.",
 		"deb": map[string]any{"triggers": map[string][]string{"activate_noawait": {"ldconfig"}}},
 		"rpm": map[string]string{"buildhost": "localhost", "summary": "C library for Evensong and programs written for the Spread toolkit"},
+		"overrides": map[string]any{"rpm": map[string]any{
+			"provides": []string{soname + "()(64bit)"},
+			"scripts":  map[string]string{"postinstall": ldconfig, "postremove": ldconfig},
+		}},
 	})
+	if err != nil || format != "deb" {
+		return err
+	}
+	shlibs := strings.Replace(soname, ".so.", " ", 1) + " libevensong (>= " + b.version + ")\n"
+	return addControl(filepath.Join(b.packageDir(t), "libevensong_"+b.version+"_"+t.arch+".deb"), "shlibs", shlibs)
 }
 
 // files are those below dir, with names relative to it.

@@ -14,7 +14,6 @@ import (
 	"archive/tar"
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"debug/elf"
 	"errors"
 	"flag"
@@ -26,6 +25,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -34,7 +34,7 @@ import (
 )
 
 func main() {
-	dir := flag.String("o", "", "write to `DIR` (default: dist in the root of the repository)")
+	dir := flag.String("o", "", "write to `DIR`, in place of an earlier release (default: dist in the repository)")
 	only := flag.String("only", "", "build for these `SYSTEMS` only, such as linux/amd64,darwin/arm64")
 	version := flag.String("version", "", "call the release `VERSION`, such as 0.1.0 (default: by the commit's tag)")
 	flag.Parse()
@@ -74,25 +74,30 @@ type build struct {
 	time    time.Time // of the commit: every file in an archive has it
 	version string    // without v, as packages want it: 0.1.0, or 0.1.0+5.g1234567 for the fifth commit after that tag
 	source  string    // directory with the files of the commit
-	out     string
-	page    []byte // the simulator
+	out     string    // temporary directory for the files of the release
+	page    []byte    // the simulator
 }
 
 func release(out, only, version string) error {
 	if version != "" && !plainVersion.MatchString(version) {
 		return fmt.Errorf("version %q: write it like 0.1.0 or 0.1.0-rc1", version)
 	}
+	for name := range strings.SplitSeq(only, ",") {
+		if only != "" && !slices.ContainsFunc(targets, func(t target) bool { return t.String() == name }) {
+			return fmt.Errorf("unknown system %q: choose from %v", name, targets)
+		}
+	}
 	root, err := output("", "git", "rev-parse", "--show-toplevel")
 	if err != nil {
 		return err
 	}
-	b := build{out: out}
-	if b.out == "" {
-		b.out = filepath.Join(root, "dist")
+	if out == "" {
+		out = filepath.Join(root, "dist")
 	}
-	if b.out, err = filepath.Abs(b.out); err != nil {
+	if _, err := earlier(out); err != nil { // before minutes of work
 		return err
 	}
+	var b build
 	if err := b.read(root); err != nil {
 		return err
 	}
@@ -101,7 +106,7 @@ func release(out, only, version string) error {
 		return err
 	}
 	defer os.RemoveAll(work)
-	b.source = filepath.Join(work, "source")
+	b.source, b.out = filepath.Join(work, "source"), filepath.Join(work, "out")
 	if err := export(root, b.commit, b.source); err != nil {
 		return err
 	}
@@ -111,9 +116,6 @@ func release(out, only, version string) error {
 		if err := write(filepath.Join(b.source, "internal", "version", "version.txt"), []byte(text), 0o644); err != nil {
 			return err
 		}
-	}
-	if err := errors.Join(os.RemoveAll(b.out), os.MkdirAll(b.out, 0o755)); err != nil {
-		return err
 	}
 	fmt.Printf("evensong %s, commit %s, %s\n", b.version, b.commit[:12], runtime.Version())
 
@@ -150,7 +152,7 @@ func release(out, only, version string) error {
 			}
 		}
 	}
-	return b.checksums()
+	return publish(b.out, out)
 }
 
 // simulator builds the simulator's page, which each program then contains.
@@ -258,28 +260,6 @@ func (b *build) compile(t target, program string) error {
 		return fmt.Errorf("the program for %s is not static: it needs %v %w", t, libraries, err)
 	}
 	return nil
-}
-
-// checksums writes SHA256SUMS, which "sha256sum -c" reads.
-func (b *build) checksums() error {
-	var sums strings.Builder
-	err := filepath.WalkDir(b.out, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		data, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		name, err := filepath.Rel(b.out, path)
-		fmt.Fprintf(&sums, "%x  %s\n", sha256.Sum256(data), filepath.ToSlash(name))
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	fmt.Print(sums.String())
-	return write(filepath.Join(b.out, "SHA256SUMS"), []byte(sums.String()), 0o644)
 }
 
 // write writes a file and the directories above it.

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// imageUser is the user of the daemon in a root file system, which has no other.
+// imageUser is the user of the daemon in a root file system, which has no other. Images name it by this number.
 const imageUser = 4803
 
 // packages writes the deb, the rpm and the root file system for one processor.
@@ -68,29 +68,33 @@ func (b *build) packageOf(format string, t target, program string, extras []entr
 	ours := func(name string) string { return filepath.Join(b.source, "release", "files", name) }
 	contents := []content{
 		{program, "/usr/bin/evensong", "", fileInfo{0o755, b.time}},
-		{ours("evensong.conf"), "/etc/evensong/evensong.conf", "config|noreplace", fileInfo{0o644, b.time}},
+		{ours("evensong.conf"), configurations[format].path, configurations[format].kind, fileInfo{0o644, b.time}},
 		{ours("evensong.service"), "/usr/lib/systemd/system/evensong.service", "", fileInfo{0o644, b.time}},
 		// A low number, so that other files win.
 		{ours("sysctl.conf"), "/usr/lib/sysctl.d/10-evensong.conf", "", fileInfo{0o644, b.time}},
 	}
+	var list []entry
 	for _, e := range extras {
-		path, name, data := filepath.Join(work, fmt.Sprint(len(contents))), "", e.data
-		parts := strings.Split(e.name, "/")
-		switch parts[0] {
+		switch parts := strings.Split(e.name, "/"); parts[0] {
 		case "CHANGELOG.md":
-			name, data = "/usr/share/doc/evensong/changelog.gz", compressed(data)
+			e.name, e.data = "usr/share/doc/evensong/NEWS.gz", compressed(e.data)
 		case "LICENSE":
-			name = "/usr/share/doc/evensong/copyright"
+			list = append(list, b.papers(format, "evensong", e.data)...)
+			continue
 		case "man":
-			name, data = "/usr/share/"+e.name+".gz", compressed(data)
+			e.name, e.data = "usr/share/"+e.name+".gz", compressed(e.data)
 		case "completions":
-			name = completionDirs[format][parts[1]] + parts[2]
+			e.name = completionDirs[format][parts[1]][1:] + parts[2]
+		default:
+			e.name = "usr/share/evensong/" + e.name
 		}
-		if err := write(path, data, 0o644); err != nil {
-			return err
-		}
-		contents = append(contents, content{path, name, "", fileInfo{0o644, b.time}})
+		list = append(list, e)
 	}
+	more, err := b.contentsOf(list, work)
+	if err != nil {
+		return err
+	}
+	contents = append(contents, more...)
 	common, err := os.ReadFile(ours("postinst"))
 	if err != nil {
 		return err
@@ -116,13 +120,42 @@ func (b *build) packageOf(format string, t target, program string, extras []entr
 	})
 }
 
+// configurations says where a package has the configuration file. The deb's postinst copies it to /etc once. If dpkg
+// managed that file, each change of its comments would stop an upgrade with a question.
+var configurations = map[string]struct{ path, kind string }{
+	"deb": {"/usr/share/evensong/evensong.conf", ""},
+	"rpm": {"/etc/evensong/evensong.conf", "config|noreplace"},
+}
+
+// papers are the files that describe a package.
+func (b *build) papers(format, name string, license []byte) []entry {
+	if format == "deb" {
+		return b.debianPapers(name)
+	}
+	return []entry{{name: "usr/share/doc/" + name + "/copyright", data: license, mode: 0o644}}
+}
+
+// contentsOf writes entries to the directory work, and describes them for nfpm.
+func (b *build) contentsOf(list []entry, work string) (contents []content, err error) {
+	for i, e := range list {
+		c := content{e.link, "/" + e.name, "symlink", fileInfo{e.mode, b.time}}
+		if e.link == "" {
+			c.Source, c.Type = filepath.Join(work, fmt.Sprint(i)), ""
+			if err := write(c.Source, e.data, e.mode); err != nil {
+				return nil, err
+			}
+		}
+		contents = append(contents, c)
+	}
+	return contents, nil
+}
+
 // nfpm writes the package that a description has, with the version and what all our packages share. The tool nfpm makes
-// it, which tools/go.mod pins. Packages for amd64 stand beside the archives, the others in a directory of their own:
-// there "apt install ./evensong_*.deb" finds one file.
+// it, which tools/go.mod pins.
 func (b *build) nfpm(format string, t target, work string, description map[string]any) error {
 	maps.Copy(description, map[string]any{
 		"version": b.version, "version_schema": "none", "arch": t.arch, "platform": t.system, "mtime": b.time,
-		"priority": "optional", "license": "Apache-2.0", "maintainer": "Evensong maintainers",
+		"priority": "optional", "license": "Apache-2.0", "maintainer": maintainer,
 	})
 	text, err := json.Marshal(description)
 	if err != nil {
@@ -131,10 +164,7 @@ func (b *build) nfpm(format string, t target, work string, description map[strin
 	if err := write(filepath.Join(work, "package.json"), text, 0o644); err != nil {
 		return err
 	}
-	dir := b.out
-	if t.arch != "amd64" {
-		dir = filepath.Join(dir, t.arch)
-	}
+	dir := b.packageDir(t)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -144,6 +174,15 @@ func (b *build) nfpm(format string, t target, work string, description map[strin
 		return fmt.Errorf("nfpm: %w: %s", err, text)
 	}
 	return nil
+}
+
+// packageDir is the directory for the packages of t. Packages for amd64 stand beside the archives, the others in a
+// directory of their own: there "apt install ./evensong_*.deb" finds one file.
+func (b *build) packageDir(t target) string {
+	if t.arch == "amd64" {
+		return b.out
+	}
+	return filepath.Join(b.out, t.arch)
 }
 
 // completionDirs are the directories where shells look, by format and shell.
