@@ -246,3 +246,15 @@ func TestLockClose(t *testing.T) {
 		}
 	})
 }
+
+// After a suspension, only the wall clock shows that the lease is over.
+func TestTermAfterSuspension(t *testing.T) {
+	term := newTerm(t.Context(), time.Now().Add(time.Hour))
+	if term.Err() != nil {
+		t.Fatal(term.Err())
+	}
+	term.wall.Add(-int64(2 * time.Hour))
+	if term.Err() == nil || context.Cause(term) != ErrLost {
+		t.Errorf("the context goes on: %v", context.Cause(term))
+	}
+}

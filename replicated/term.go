@@ -11,21 +11,27 @@ import (
 // A term is the context of a function that holds a lock, leads or has a share. It ends at a certain time, unless it is
 // extended before. Each call of Done and Err reads the clock. So a program that was paused learns of the end from
 // its first check of the context, even if no timer has run yet.
+//
+// The monotonic clock stops while a machine is suspended. So the term also ends when the wall clock passes its time.
 type term struct {
 	context.Context
 	cancel context.CancelCauseFunc
 	until  atomic.Pointer[time.Time]
-	over   atomic.Bool // it has ended by itself, also if the caller's context had ended before
+	wall   atomic.Int64 // until by the wall clock, in nanoseconds
+	over   atomic.Bool  // it has ended by itself, also if the caller's context had ended before
 }
 
 func newTerm(ctx context.Context, until time.Time) *term {
 	t := &term{}
 	t.Context, t.cancel = context.WithCancelCause(ctx)
-	t.until.Store(&until)
+	t.extend(until)
 	return t
 }
 
-func (t *term) extend(until time.Time) { t.until.Store(&until) }
+func (t *term) extend(until time.Time) {
+	t.until.Store(&until)
+	t.wall.Store(until.UnixNano())
+}
 
 // end ends the term forever.
 func (t *term) end() {
@@ -35,7 +41,8 @@ func (t *term) end() {
 
 // holds reports whether the term continues.
 func (t *term) holds() bool {
-	if !t.over.Load() && !time.Now().Before(*t.until.Load()) {
+	now := time.Now()
+	if !t.over.Load() && (!now.Before(*t.until.Load()) || now.UnixNano() >= t.wall.Load()) {
 		t.end()
 	}
 	return !t.over.Load()

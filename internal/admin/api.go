@@ -133,6 +133,8 @@ type DataState struct {
 	Voters []DataVoter `json:"voters"`
 	// Choices are the copies of the connected daemons, while too few voters have the data. An operator can choose one.
 	Choices []DataCopy `json:"choices,omitempty"`
+	// Unready says why /readyz?data=true fails. Empty: the copy of this daemon is complete, or this is the first start.
+	Unready string `json:"unready,omitempty"`
 	// Disk says why this daemon cannot write the data. Empty: it can.
 	Disk string `json:"disk,omitempty"`
 
@@ -201,6 +203,10 @@ type DataCopy struct {
 	Newest  bool      `json:"newest"`         // no connected daemon has a newer copy
 	// Health is "doubtful" if the log has lost its end, and "damaged" after other damage. Empty: it is sound.
 	Health string `json:"health,omitempty"`
+	// Empty says that no user has changed the data.
+	Empty bool `json:"empty,omitempty"`
+	// Unrelated says that another copy has begun separately. Neither has the updates of the other.
+	Unrelated bool `json:"unrelated,omitempty"`
 }
 
 // VoterChange adds or removes a voter. Exactly one field is set.

@@ -26,6 +26,7 @@
 //	GET  /v1/paths              measure the paths to others           Paths
 //	GET  /metrics               Prometheus
 //	GET  /livez, /readyz        200 or 503 and a line of text; they need no token
+//	GET  /readyz?data=true      the same; 503 also until this daemon has a complete copy of the replicated data
 //	GET  /debug/pprof/          profiles of the Go runtime
 //
 // Requests marked (D) need DangerousMonitor = true in the daemon's file, and those marked (T) need it over TCP.

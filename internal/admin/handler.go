@@ -261,12 +261,20 @@ func (s *Server) addHealth(mux *http.ServeMux) {
 		}
 		return ""
 	}))
-	mux.HandleFunc("/readyz", s.health(func(st Status) string {
-		if st.Ready {
-			return ""
+	ready := s.health(func(st Status) string { return st.NotReady })
+	complete := s.health(func(st Status) string { return cmp.Or(st.NotReady, st.Data.Unready) })
+	mux.HandleFunc("/readyz", func(w http.ResponseWriter, r *http.Request) {
+		text := r.URL.Query().Get("data")
+		data, err := strconv.ParseBool(text)
+		switch {
+		case err != nil && r.URL.Query().Has("data"): // a probe with a typo must not pass
+			reply(w, nil, Invalid("use true or false", "data=%.20q is invalid", text))
+		case data:
+			complete(w, r)
+		default:
+			ready(w, r)
 		}
-		return st.NotReady
-	}))
+	})
 }
 
 // addProfiles adds the paths of Go's profiler.

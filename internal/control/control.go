@@ -48,6 +48,7 @@ type state struct {
 func (c *Control) read(ctx context.Context) (st state, err error) {
 	err = c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
 		st = state{m.Status(now), now, *c.host.Config(), []admin.Session{}, c.host.DataState(m)}
+		st.data.Unready = m.DataUnready(now)
 		for _, s := range m.SlowSessions(slowShown) {
 			st.slow = append(st.slow, sessionOf(m, &s, now))
 		}

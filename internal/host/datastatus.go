@@ -36,7 +36,7 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	}
 	if undecided, _ := r.Undecided(); undecided {
 		for _, c := range r.Copies() {
-			copied := admin.DataCopy{Name: c.Name, Updates: c.Updates, Newest: c.Newest}
+			copied := admin.DataCopy{Name: c.Name, Updates: c.Updates, Newest: c.Newest, Empty: c.Blank, Unrelated: c.Unrelated}
 			if c.Health != replica.Sound {
 				copied.Health = c.Health.String()
 			}

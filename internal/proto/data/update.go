@@ -238,6 +238,12 @@ func (u *update) parseOperation(r *field.Reader, long bool) error {
 	return nil
 }
 
+// IsUpkeep reports whether an update concerns only clients, sessions or daemons, and is no operation of a user.
+func IsUpkeep(update []byte) bool {
+	u, err := parse(update)
+	return err == nil && u.space == nil && u.verb != verbInvalid
+}
+
 // isKey reports whether a map can have a key. Programs in every language can name it, and JSON can.
 func isKey(b []byte) bool { return len(b) > 0 && len(b) <= MaxKey && utf8.Valid(b) }
 

@@ -30,6 +30,7 @@ func (m *Machine) handleReplica(now time.Duration, msg *order.Message) bool {
 	if m.replica.HandleMessage(now, m.conf.Members[msg.Sender].Name, msg.Payload, &m.rfx) != nil {
 		m.stats.GroupDrops++
 	}
+	m.data.seen = m.data.seen || m.replica.SeesData()
 	m.data.changed = true
 	return true
 }

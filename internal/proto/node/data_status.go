@@ -4,6 +4,7 @@ package node
 
 import (
 	"strings"
+	"time"
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
@@ -39,7 +40,15 @@ func (m *Machine) dataStatus() serve.Status {
 	absent := m.replica.Absent()
 	undecided, lost := m.replica.Undecided()
 	distrust := m.distrustText()
+	lone := m.replica.Lone()
 	switch {
+	case len(lone) == 1:
+		return serve.Status{Text: lone[0] + " has data from the time when it ran alone. To carry it into this cluster, " +
+			"start all daemons, then run: evensong data recover --from " + lone[0] + " --yes"}
+	case len(lone) > 1:
+		return serve.Status{Text: strings.Join(lone, ", ") + " have unrelated data from the time when each ran alone. " +
+			"Choose the data to continue with, for example: evensong data recover --from " + lone[0] +
+			". The others keep theirs in their state directories, and you can import it"}
 	case undecided && distrust != "":
 		return serve.Status{Text: distrust}
 	case len(absent) > 0:
@@ -52,6 +61,27 @@ func (m *Machine) dataStatus() serve.Status {
 		return serve.Status{Text: "the daemons have different lists of voters; start all with the same configuration file, or the same --data-voters"}
 	}
 	return serve.Status{Text: serve.Synchronizing}
+}
+
+// searchTime is how long an empty daemon looks for data at other daemons before its start counts as the first one.
+const searchTime = 5 * time.Second
+
+// DataUnready says why an operator must not stop the next daemon yet; empty: the copy of this daemon is complete, or
+// the cluster starts for the first time. Daemons that start one after the other would otherwise wait forever.
+func (m *Machine) DataUnready(now time.Duration) string {
+	s := m.dataStatus()
+	waiting, _ := m.replica.Undecided()
+	switch {
+	case s.Commits && m.replica.Complete():
+		return ""
+	case s.Commits:
+		return "this daemon is still storing its copy of the data"
+	case !waiting || m.data.seen || m.data.fault != serve.NoFault || len(m.cfg.DataVoters) == 0:
+		return s.Text
+	case now-m.data.searching < searchTime:
+		return "this daemon has no data, and is searching for daemons that have it"
+	}
+	return ""
 }
 
 // blockedText names the voters that cannot write to disk.

@@ -300,7 +300,7 @@ func New(cfg Config, rnd *rand.Rand, now time.Duration) (*Machine, error) {
 	m.dataName = frame.PrivateName(evs.DataUser, cfg.Me.Name)
 	m.replica = replica.New(replica.Config{Me: cfg.Me.Name, Daemons: len(cfg.Listed), ID: cfg.DataID, Voters: cfg.DataVoters, Durable: cfg.DataDurable, Now: now}, cfg.DataMemory)
 	m.cfg.DataMemory = nil // the replica frees it with the next snapshot
-	m.data.changed, m.data.started = true, cfg.Started
+	m.data.changed, m.data.started, m.data.searching = true, cfg.Started, now
 	m.maybeStartWithoutData()
 	m.groups.Open(evs.AdminSession, evs.AdminUser, false)
 	m.arena = session.NewArena(&m.pool)

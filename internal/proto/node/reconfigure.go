@@ -23,6 +23,7 @@ import (
 //   - MaxSessions, InputBytes, and the rules for slow clients: SlowPolicy, SessionStall, SessionWait, QueueMemory,
 //     InputMemory, UnfinishedMemory
 //   - DataLimit, which goes into the log if it has changed
+//   - DataVoters, for data that has not begun, or has begun with one voter
 //   - Session: the access rules for all clients; authentication methods for clients that have not authenticated yet;
 //     the rest of it, and MessageBytes, SessionBytes, SessionHardBytes and SessionQueue, for new clients
 //
@@ -36,7 +37,10 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	was := &m.cfg
 	next.Me, next.Cluster, next.LeaveTime, next.Trace = was.Me, was.Cluster, was.LeaveTime, was.Trace
 	next.Stable, next.StoredRingSeq = was.Stable, was.StoredRingSeq
-	next.DataID, next.DataVoters, next.DataDurable, next.DataMemory = was.DataID, was.DataVoters, was.DataDurable, was.DataMemory
+	next.DataID, next.DataDurable, next.DataMemory = was.DataID, was.DataDurable, was.DataMemory
+	if len(next.DataVoters) == 0 {
+		next.DataVoters = was.DataVoters
+	}
 	next.Ring.PacketBytes = was.Ring.PacketBytes
 	next = next.WithDefaults()
 	next.Session.Buffers = &m.pool
@@ -51,6 +55,8 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	m.order.Reconfigure(now, next.Ring, next.Membership, &m.ofx)
 	blocked := m.blocking()
 	m.cfg = next
+	m.replica.SetVoters(next.DataVoters, &m.rfx)
+	m.sendReplica()
 	m.data.changed = true
 	m.setSessions(new(next.Session))
 	m.pressureChanged(now, blocked)

@@ -54,6 +54,9 @@ type dataSide struct {
 	gone     bool         // and the replica, too: see giveUp
 	full     bool         // see openBytes
 
+	searching time.Duration // when the daemon began to look for other daemons
+	seen      bool          // a daemon with data was connected: see DataUnready
+
 	lease    time.Duration // length of the lease that the timers need, as handed over last
 	deadline time.Duration // for serve.InputTime; zero: none
 	asked    bool          // for a snapshot in place of old entries

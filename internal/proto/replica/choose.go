@@ -23,7 +23,8 @@ func (e *extent) compare(f *extent) int {
 // Newer data without its voters does not block older data, unless an operator has chosen it.
 func (m *Machine) decide(fx *Effects) bool {
 	for _, logs := range slices.Backward(m.families()) {
-		if best := choose(logs); best != nil {
+		best := choose(logs)
+		if best != nil && !m.isContested(best) {
 			m.join(best, logs, fx)
 			return true
 		}

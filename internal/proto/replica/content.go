@@ -83,17 +83,30 @@ func (c *content) compact(s *Snapshot) {
 // firstUpdate follows the first entry of data that replicas with FeatureDataChecks begin.
 var firstUpdate = data.AppendRules([]byte{byte(kindUpdate)}, 2)
 
-// isBlank reports whether the replicas themselves have made all entries. Such data can begin again without a loss.
+// isBlank reports whether the data can begin again without a loss: the replicas themselves have made all entries, or
+// the data of a lone voter is unused.
 func (c *content) isBlank() bool {
+	if len(c.lists) == 1 && c.lists[0].isFirstAlone() {
+		return c.isUnused()
+	}
+	return c.hasOnly(func(e []byte) bool { return bytes.Equal(e, firstUpdate) })
+}
+
+// isUnused reports whether no user has changed the data or its voters. Programs may have registered.
+func (c *content) isUnused() bool {
+	return c.hasOnly(func(e []byte) bool { return kind(e[0]) == kindUpdate && data.IsUpkeep(e[1:]) })
+}
+
+// hasOnly reports whether each entry begins the data, begins a primary, or is harmless. A snapshot may have any entry.
+func (c *content) hasOnly(harmless func(entry []byte) bool) bool {
 	if c.log.length <= 1 {
 		return true
 	}
 	if c.snapshot != nil {
 		return false
 	}
-	for p := uint64(1); p < c.log.length; p++ {
-		e := c.log.at(p)
-		if kind(e[0]) != kindPrimary && !bytes.Equal(e, firstUpdate) {
+	for e := range c.log.from(1) {
+		if kind(e[0]) != kindPrimary && !harmless(e) {
 			return false
 		}
 	}

@@ -98,15 +98,19 @@ type Copy struct {
 	Updates uint64 // length of its log
 	Newest  bool   // no other copy is newer
 	Health  Health
+
+	Blank     bool // no user has changed the data
+	Unrelated bool // another copy has begun separately, so neither has the updates of the other
 }
 
 // compareCopies orders copies by how many updates they are likely to have. A damaged log can lack any entry, whatever
 // primary it names. So it beats another log only if it is also longer.
 func (e *extent) compareCopies(f *extent) int {
-	if e.family() != f.family() {
-		return cmp.Compare(e.family(), f.family())
-	}
 	switch {
+	case e.blank != f.blank:
+		return cmp.Compare(flag(f.blank), flag(e.blank))
+	case e.family() != f.family():
+		return cmp.Compare(e.family(), f.family())
 	case e.health == Damaged && f.health == Damaged:
 		return cmp.Compare(e.length, f.length)
 	case e.health == Damaged && e.length <= f.length:
@@ -115,6 +119,11 @@ func (e *extent) compareCopies(f *extent) int {
 		return 1
 	}
 	return e.compare(f)
+}
+
+// isUnrelated reports whether both logs have updates of users, and are not known to have a common beginning.
+func (e *extent) isUnrelated(o stateOf) bool {
+	return o.votes && !e.blank && !o.blank && e.family() != o.family() && e.shared(&o.extent) == 0
 }
 
 // Copies lists the copies that the members of the present configuration had when it began, by name.
@@ -132,6 +141,7 @@ func (m *Machine) Copies() []Copy {
 		c := Copy{Name: s.name, Health: s.health}
 		if s.votes {
 			c.Data, c.Updates, c.Newest = s.data, s.length, s.compareCopies(&best.extent) == 0
+			c.Blank, c.Unrelated = s.blank, slices.ContainsFunc(m.states, s.isUnrelated)
 		}
 		out = append(out, c)
 	}

@@ -17,6 +17,7 @@
 //	health.go   disks that have lost data  snapshot.go what takes the place of old entries
 //	recover.go  what an operator does when a majority of the voters is lost
 //	notice.go   losses that an operator must acknowledge
+//	lone.go     data that a daemon has begun alone
 //	content.go  a log with its snapshot    size.go     the bytes that a log takes
 //	find.go     reads of the newest state
 //	lease.go    reads of the newest state without a message between daemons
@@ -96,6 +97,9 @@ func New(cfg Config, memory *Memory) *Machine {
 		m.leases[unknown] = cfg.Now + waitTime
 		m.votes, m.data, m.last, m.committed = memory.Data != 0, memory.Data, memory.Last, memory.Committed
 		m.health, m.content = memory.Health, memory.clone()
+	}
+	if m.isOutgrown() {
+		m.votes, m.data, m.last, m.committed, m.content = false, 0, evs.RingID{}, 0, content{}
 	}
 	return m
 }

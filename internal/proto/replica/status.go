@@ -79,5 +79,18 @@ func (m *Machine) Needed() bool {
 	return slices.ContainsFunc(l.Voters, copies) && !l.majority(func(v Voter) bool { return v.Name != m.cfg.Me && m.holds(v) })
 }
 
+// Complete reports whether updates commit, and this replica has stored the whole log. A voter must also have its seat.
+// Then the data survives the loss of another voter, if a majority remains.
+func (m *Machine) Complete() bool {
+	me := m.voter(m.cfg.Me)
+	unseated := func(v Voter) bool { return v.Name == me.Name && !v.names(me) }
+	return m.state == StateStarted && m.holds(me) && m.Agreed() && !slices.ContainsFunc(m.voters().Voters, unseated)
+}
+
+// SeesData reports whether a member of the present configuration has data, or has lost it to damage.
+func (m *Machine) SeesData() bool {
+	return m.votes || slices.ContainsFunc(m.states, func(s stateOf) bool { return s.votes || !s.blank })
+}
+
 // Agreed reports whether the present list of voters is committed.
 func (m *Machine) Agreed() bool { return m.voters().Since <= m.committed }

@@ -97,6 +97,8 @@ func (m *Machine) AddVoter(name string, fx *Effects) error {
 	now := m.voters()
 	i, found := slices.BinarySearchFunc(now.Voters, Voter{Name: name}, compareVoters)
 	switch {
+	case found && m.wasOffered(name): // a script that grows a cluster adds these voters itself
+		return nil
 	case found:
 		return ErrVotes
 	case !slices.ContainsFunc(m.states, func(s stateOf) bool { return s.name == name }):
@@ -142,6 +144,7 @@ func (m *Machine) claim(fx *Effects) {
 	if m.state != StateStarted {
 		return
 	}
+	m.maybeOfferSeats(fx)
 	now, me := m.voters(), m.voter(m.cfg.Me)
 	i, found := slices.BinarySearchFunc(now.Voters, me, compareVoters)
 	if !found || now.Voters[i].names(me) || !m.holds(me) || m.claimed == now.Since {

@@ -198,7 +198,11 @@ func (w *world) perform(d int, fx *Effects) {
 	}
 	w.judgeHealth(d, fx)
 	if dm.data != m.data {
-		w.begin(m.data)
+		voters := len(w.voters)
+		if len(m.lists) > 0 && m.lists[0].isFirstAlone() { // it has begun with the file from before a reload
+			voters = 1
+		}
+		w.begin(m.data, voters)
 		w.logf("daemon %s has data %d, last %v, len %d, lists %v", w.names[d], m.data, m.last, m.log.length, m.lists)
 		dm.data, dm.judged, dm.names = m.data, 0, append(dm.names, m.data)
 	}
@@ -222,7 +226,7 @@ func (w *world) perform(d int, fx *Effects) {
 
 // begin judges the beginning of data: it must not take the place of updates that a majority of the first voters
 // still has.
-func (w *world) begin(next uint64) {
+func (w *world) begin(next uint64, voters int) {
 	if w.committed[next] != nil || w.inherit(next) {
 		return
 	}
@@ -232,12 +236,12 @@ func (w *world) begin(next uint64) {
 		}
 		have := 0
 		// The voters of the file cannot know of a later list if they have lost their memory.
-		for _, d := range w.daemons[:len(w.voters)] {
+		for _, d := range w.daemons[:voters] {
 			if e := d.replica.extent(); e.votes && e.data == old {
 				have++
 			}
 		}
-		if 2*have > len(w.voters) {
+		if 2*have > voters {
 			w.fail("LOST: data %d takes the place of data %d, which a majority of the voters has", next, old)
 		}
 	}
@@ -622,14 +626,16 @@ func (w *world) hurry(d int) {
 }
 
 // run plays one schedule. Each draws its own taste for every action, so that some are wild and some nearly calm.
-func run(seed uint64, verbose bool) (w *world) {
-	w = newWorld(seed, verbose)
+func run(seed uint64, verbose bool) *world { return newWorld(seed, verbose).play(actions) }
+
+// play plays a random schedule of these actions, and of further ones that the seed chooses.
+func (w *world) play(actions []action) (played *world) {
+	played = w
 	defer func() {
 		if p := recover(); p != nil {
 			w.fail("INVARIANT: %v", p)
 		}
 	}()
-	actions := actions
 	if w.named {
 		actions = append([]action{{6, (*world).turns}}, actions...)
 	}
@@ -769,6 +775,9 @@ func (w *world) heal() {
 		return
 	}
 	w.late, w.slow = 0, 0
+	for d := range w.daemons {
+		w.reload(d)
+	}
 	c := w.regroup(set)
 	var best extent
 	here, voting, sound := map[Voter]bool{}, map[Voter]bool{}, map[Voter]bool{}

@@ -69,7 +69,12 @@ func writeCopies(w io.Writer, d *admin.DataState) error {
 	fmt.Fprintln(tw, "DAEMON\tUPDATES\tDATA BEGAN\tCOPY")
 	for _, c := range d.Choices {
 		age, health := "older", ""
-		if c.Newest {
+		switch {
+		case c.Empty:
+			age = "empty"
+		case c.Unrelated:
+			age = "unrelated"
+		case c.Newest:
 			age = "newest"
 		}
 		if c.Health != "" {
@@ -96,6 +101,17 @@ func missingVoters(d *admin.DataState) string {
 	return strings.Join(names, ", ")
 }
 
+// othersWithData names the daemons with updates of other data than the chosen one.
+func othersWithData(d *admin.DataState, chosen *admin.DataCopy) string {
+	var names []string
+	for _, c := range d.Choices {
+		if !c.Empty && !c.Began.IsZero() && (chosen.Empty || !c.Began.Equal(chosen.Began)) {
+			names = append(names, c.Name)
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
 // losses describes the losses in a sentence.
 func losses(d *admin.DataState, r *admin.Recovery) (string, error) {
 	if r.Empty {
@@ -109,6 +125,10 @@ func losses(d *admin.DataState, r *admin.Recovery) (string, error) {
 		return "", fmt.Errorf("%s is not connected", r.From)
 	case d.Choices[i].Began.IsZero():
 		return "", fmt.Errorf("%s has no copy of the data", r.From)
+	case (d.Choices[i].Empty || d.Choices[i].Unrelated) && othersWithData(d, &d.Choices[i]) != "":
+		return fmt.Sprintf("all data of %s would leave the cluster: the copy of %s has none of it.\n"+
+			"To see its entries, or to save them for an import, run on that host: "+
+			"evensong data export --all --dir STATE-DIRECTORY", othersWithData(d, &d.Choices[i]), r.From), nil
 	case d.Choices[i].Health == "damaged":
 		return fmt.Sprintf("the copy of %s is damaged: all updates after the damage would be lost.", r.From), nil
 	case d.Choices[i].Newest && slices.ContainsFunc(d.Choices, func(c admin.DataCopy) bool { return c.Health != "" }):

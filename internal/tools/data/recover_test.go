@@ -32,6 +32,15 @@ func TestLosses(t *testing.T) {
 			t.Errorf("%+v: %q, want %q", x.r, text, x.want)
 		}
 	}
+	lone := &admin.DataState{Choices: []admin.DataCopy{
+		{Name: "a", Began: began, Unrelated: true}, {Name: "b", Began: began.Add(time.Hour), Unrelated: true, Newest: true},
+		{Name: "c", Began: began.Add(2 * time.Hour), Empty: true},
+	}}
+	for from, want := range map[string]string{"a": "all data of b ", "b": "all data of a ", "c": "all data of a, b "} {
+		if text, _ := losses(lone, &admin.Recovery{From: from}); !strings.HasPrefix(text, want) {
+			t.Errorf("from %s: %q, want %q", from, text, want)
+		}
+	}
 	var b strings.Builder
 	if err := writeCopies(&b, d); err != nil || !strings.Contains(b.String(), "c       5        2026-12-23 20:00:00  older\n") {
 		t.Errorf("%v\n%s", err, &b)

@@ -1,0 +1,198 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"slices"
+	"testing"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
+	"evensong/internal/testseed"
+)
+
+// alone returns a daemon that has run alone under a name. A program has only looked at its data, unless used is set.
+func (r *ringOf) alone(name string, id uint64, used bool) *Machine {
+	m := New(Config{Me: name, ID: id, Voters: []string{name}}, nil)
+	r.form(m)
+	for _, u := range [][]byte{data.AppendLimit(nil, 1<<20), data.AppendEnter(nil, 7), data.AppendKeep(nil, 1, 2)} {
+		r.order(m, &Effects{Sends: []Send{{evs.Safe, AppendUpdate(nil, u)}}})
+	}
+	if used {
+		r.update(m)
+	}
+	return m
+}
+
+// joined returns the daemon after a restart with another name and other configured voters.
+func joined(m *Machine, name string, voters ...string) *Machine {
+	mem, _, _ := m.Memory()
+	return New(Config{Me: name, ID: m.cfg.ID, Voters: voters}, mem)
+}
+
+func (r *ringOf) allVote(used bool) {
+	r.t.Helper()
+	want := []VoterState{{"a", true, ""}, {"b", true, ""}, {"c", true, ""}}
+	for _, m := range r.all {
+		if !m.Complete() || !slices.Equal(m.VoterStates(), want) || m.isBlank() && used {
+			r.t.Errorf("LIVE: %s is %v, blank: %t, with the voters %v", m.cfg.Me, m.State(), m.isBlank(), m.VoterStates())
+		}
+	}
+}
+
+func replaces(m *Machine) bool {
+	change, _ := m.Since(Mark{})
+	return change.Replaces
+}
+
+// Three daemons have run alone, under the package's name or their own. Users have changed the data of some.
+func TestLoneDaemonsJoin(t *testing.T) {
+	for _, final := range []bool{false, true} {
+		for used := range 8 {
+			r := &ringOf{t: t, checks: true}
+			var all []*Machine
+			var users []string
+			for i, name := range []string{"a", "b", "c"} {
+				first := "localhost"
+				if final {
+					first = name
+				}
+				if used&(1<<i) != 0 {
+					users = append(users, name)
+				}
+				all = append(all, joined(r.alone(first, uint64(i+1), used&(1<<i) != 0), name, "a", "b", "c"))
+			}
+			for i, m := range all { // each is alone for a moment after its restart
+				r.form(m)
+				if m.State() == StateStarted && used&(1<<i) == 0 {
+					t.Errorf("MIX: %s takes updates alone, although its data binds nothing", m.cfg.Me)
+				}
+			}
+			r.form(all...)
+			if len(users) > 1 || len(users) == 1 && !final {
+				if lone := all[2].Lone(); !slices.Equal(lone, users) {
+					t.Fatalf("LOST: final %t: the daemons name %v for a choice, want %v", final, lone, users)
+				}
+				var fx Effects
+				if err := all[2].Recover(users[0], 1e6, &fx); err != nil {
+					t.Fatal(err)
+				}
+				r.order(all[2], &fx)
+			}
+			r.allVote(used != 0)
+			for _, m := range all {
+				if want := slices.Index(users, m.cfg.Me) > 0; replaces(m) != want {
+					t.Errorf("final %t, users %v: %s reports a loss: %t", final, users, m.cfg.Me, !want)
+				}
+			}
+		}
+	}
+}
+
+// A reload joins daemons without a restart. The lone voter offers seats only when all daemons have the data.
+func TestLoneDaemonsReload(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a, b, c := r.alone("a", 1, true), r.alone("b", 2, false), r.alone("c", 3, false)
+	for _, m := range []*Machine{a, b, c} {
+		m.SetVoters([]string{"c", "a", "b"}, &Effects{})
+	}
+	r.form(a, b)
+	if a.State() != StateStarted || len(a.VoterStates()) != 1 {
+		t.Errorf("without c, a is %v with the voters %v", a.State(), a.VoterStates())
+	}
+	r.form(a, b, c)
+	r.allVote(true)
+	if err := c.AddVoter("b", &Effects{}); err != nil {
+		t.Errorf("a script that adds b fails: %v", err)
+	}
+
+	// An operator's choice of one voter stays.
+	for _, name := range []string{"b", "c"} {
+		var fx Effects
+		if err := a.RemoveVoter(name, &fx); err != nil {
+			t.Fatal(err)
+		}
+		r.order(a, &fx)
+	}
+	r.form(a, b, c)
+	if len(a.VoterStates()) != 1 {
+		t.Errorf("the voters are %v", a.VoterStates())
+	}
+}
+
+// A new host has run alone, and joins a cluster whose data is older.
+func TestLoneDaemonMeetsCluster(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	r.update(a)
+	name := a.Data()
+	d := joined(r.alone("d", 4, true), "d", "a", "b", "c", "d")
+	r.form(c, d)
+	if c.State() != StateWaiting || c.Lone() != nil || !c.Copies()[0].Unrelated {
+		t.Errorf("LOST: beside d, c is %v, with the choice %v among %+v", c.State(), c.Lone(), c.Copies())
+	}
+	r.form(a, b, c, d)
+	if d.Data() != name || !replaces(d) || replaces(a) {
+		t.Errorf("LOST: d has the data %d, and the cluster had %d", d.Data(), name)
+	}
+}
+
+// A blank log still says which absent voters may have updates.
+func TestBlankLogOfOtherVoters(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	r.form(a, b)
+	r.update(a)
+	c = joined(c, "c", "c")
+	r.form(c)
+	if c.State() != StateWaiting {
+		t.Errorf("LOST: c is %v without a and b", c.State())
+	}
+}
+
+// An empty copy is never the newest beside one with updates.
+func TestCopiesOfLoneDaemons(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a := joined(r.alone("localhost", 1, true), "a", "a", "b", "c")
+	b := joined(r.alone("localhost", 2, false), "b")
+	r.form(a, b)
+	if c := a.Copies(); !c[0].Newest || c[0].Unrelated || c[1].Newest || !c[1].Blank {
+		t.Errorf("the copies are %+v", c)
+	}
+}
+
+// reload gives a daemon the present file.
+func (w *world) reload(d int) {
+	var fx Effects
+	w.daemons[d].replica.SetVoters(w.voters, &fx)
+	w.propose(d, &fx)
+}
+
+// In these random schedules the data begins with one voter, and the daemons reload a file with three, one by one.
+func TestModelGrows(t *testing.T) {
+	grown := 0
+	play := func(seed uint64, verbose bool) *world {
+		w := newWorldWith(seed, verbose, func(w *world) { w.voters, w.few = w.names[:1], true })
+		reload := func(w *world, d int) {
+			w.voters = w.names[:3]
+			w.reload(d)
+			if w.daemons[d].replica.wasOffered("b") {
+				grown++
+			}
+		}
+		return w.play(append([]action{{20, reload}}, actions...))
+	}
+	for seed := range testseed.Of(t, 300, 5000) {
+		if w := play(seed, false); w.bad != "" {
+			for _, l := range play(seed, true).trace {
+				t.Log(l)
+			}
+			t.Fatalf("seed %d: %s", seed, w.bad)
+		}
+	}
+	if testseed.Several() && grown == 0 {
+		t.Error("no lone voter has offered seats")
+	}
+}
