@@ -68,6 +68,7 @@ func (f *adminFlags) ready(cmd *cobra.Command) (context.Context, error) {
 	if f.output != "" && f.output != "table" && f.output != "json" {
 		return nil, failure{fmt.Errorf("-o %q: use table or json", f.output), exitUsage}
 	}
+	f.reach.LongNames = f.output != "json"
 	ctx := cmd.Context()
 	if ctx == nil {
 		ctx = context.Background()

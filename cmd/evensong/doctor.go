@@ -19,9 +19,10 @@ func newDoctorCommand() *cobra.Command {
 	var path, name string
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "Test the network between the daemons",
+		Short: "Test the network between the daemons, and their data",
 		Long: `Test the network between the daemons. Each daemon sends a few small datagrams to each other one. The table shows delay,
 loss, and the longest IP packet that arrives. Below it, the command says what is wrong and how to repair it.
+If there are voters, it also judges the replicated data.
 
 It takes two seconds, or up to six if pings are lost. Run it on the host of a daemon that is cut off, too.
 
@@ -29,8 +30,8 @@ With -c, the command tests from this host before its daemon starts, with the dae
 
 ` + reachHelp + `
 
-Exit status: 0 all daemons reach each other, 1 some do not, or no daemon answers, 2 wrong usage, 3 the configuration cannot be
-used, 5 refused by a daemon.`,
+Exit status: 0 all daemons reach each other, 1 some do not, no daemon answers, or the replicated data waits, is damaged or has lost
+updates, 2 wrong usage, 3 the configuration cannot be used, 5 refused by a daemon.`,
 		Example:           "  evensong doctor\n  evensong doctor -c /etc/spread.conf",
 		Args:              arguments(0, 0),
 		ValidArgsFunction: cobra.NoFileCompletions,

@@ -15,6 +15,7 @@ func newMembersCommand() *cobra.Command {
 		Use:   "members",
 		Short: "List the connected daemons, and the missing ones",
 		Long: `List the connected daemons in ring order, and the daemons of the file that are missing.
+Without a file, a voter of the replicated data is missing if it is not connected.
 
 "evensong groups NAME" lists the members of a group.
 

@@ -99,7 +99,7 @@ type Status struct {
 	// all offer. If one is not used, an upgrade is not complete.
 	Features []Feature `json:"features"`
 	Members  []Member  `json:"members"`
-	Missing  []Member  `json:"missing"` // in the file, but not a member
+	Missing  []Member  `json:"missing"` // in the file or, without a file, a voter, but not a member
 	Others   []Member  `json:"others"`  // neither in the file nor a member; usually kept out
 	Changes  []Change  `json:"changes"` // the last membership changes, newest first
 	// LastEvent is the ID of the newest event in the daemon's history. Zero: none.
@@ -241,12 +241,14 @@ func OlderMembers(features []Feature) []string {
 
 // Member describes a daemon.
 type Member struct {
-	Name    string `json:"name"`
-	ID      string `json:"id"`
-	Me      bool   `json:"me,omitempty"`
-	Leader  bool   `json:"leader,omitempty"`
-	Address string `json:"address,omitempty"` // for datagrams, if known
-	Segment int    `json:"segment,omitempty"` // number of its segment in the file, from 1; 0 if unknown
+	Name string `json:"name"`
+	// LongName is the name that an operator gave the daemon, if Name is its short form.
+	LongName string `json:"long_name,omitempty"`
+	ID       string `json:"id"`
+	Me       bool   `json:"me,omitempty"`
+	Leader   bool   `json:"leader,omitempty"`
+	Address  string `json:"address,omitempty"` // for datagrams, if known
+	Segment  int    `json:"segment,omitempty"` // number of its segment in the file, from 1; 0 if unknown
 	// Foreign is true for this daemon if its machine does not have Address.
 	Foreign bool `json:"foreign_address,omitempty"`
 	// Differs lists differences between its file and the file of this daemon. KeptOut is true if no other daemon's file
@@ -264,7 +266,7 @@ type Members struct {
 	// PrimaryReason explains Primary.
 	PrimaryReason string   `json:"primary_reason,omitempty"`
 	Members       []Member `json:"members"`
-	Missing       []Member `json:"missing"` // in the file, but not a member
+	Missing       []Member `json:"missing"` // as in Status
 	Others        []Member `json:"others"`  // neither in the file nor a member
 }
 

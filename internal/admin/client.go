@@ -33,18 +33,22 @@ type Client struct {
 	token string
 	on    string // path of another daemon: see On
 	http  *http.Client
+
+	longNames bool
 }
 
-// DialOptions are the client's options for daemons on TCP.
+// DialOptions are the options of a client.
 type DialOptions struct {
 	Token string      // shown to daemons on TCP only
 	TLS   *tls.Config // nil: plain
+	// LongNames asks for the long names of daemons in place of their short forms.
+	LongNames bool
 }
 
 // NewClient returns a client of the daemon at address: the path of a Unix socket (with a slash, or after "unix:"), or
 // HOST:PORT. It connects at the first call.
 func NewClient(address string, o DialOptions) *Client {
-	c := &Client{at: address, base: "http://evensong", http: &http.Client{}}
+	c := &Client{at: address, base: "http://evensong", http: &http.Client{}, longNames: o.LongNames}
 	t := &http.Transport{MaxIdleConns: 1, IdleConnTimeout: 10 * time.Second, DisableCompression: true, TLSClientConfig: o.TLS}
 	path, isUnix := strings.CutPrefix(address, "unix:")
 	switch {
@@ -136,9 +140,7 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 	if err != nil {
 		return fmt.Errorf("admin address %q: %w", c.at, err)
 	}
-	if c.token != "" {
-		r.Header.Set("Authorization", "Bearer "+c.token)
-	}
+	c.addHeaders(r)
 	a, err := c.http.Do(r)
 	if err != nil {
 		return &UnreachableError{c.at, err}

@@ -30,7 +30,7 @@ const (
 type Others interface {
 	// Name is the name of this daemon.
 	Name() string
-	// Names lists all daemons: those in the file, in its order, then others that are connected.
+	// Names lists all daemons: those in the file, in its order, then others that are connected, then missing voters.
 	Names(ctx context.Context) ([]string, error)
 	// Ask sends a request to another daemon, and returns its answer. An *Error says why the daemon cannot be reached.
 	Ask(ctx context.Context, name string, request []byte) ([]byte, error)
@@ -98,7 +98,7 @@ func (s *Server) handleOthers(mux *http.ServeMux) {
 		path, err := innerPath(r, 4)
 		var a *result
 		if err == nil {
-			a, err = s.ask(mux, r, p, r.PathValue("name"), path, r.Body)
+			a, err = s.ask(mux, r, p, s.cfg.Names.Short(r.PathValue("name")), path, r.Body)
 		}
 		if err != nil {
 			reply(w, nil, err)

@@ -240,9 +240,7 @@ func (c *Client) Follow(ctx context.Context, all bool, position string, limit in
 	if position != "" {
 		r.Header.Set("Last-Event-ID", position)
 	}
-	if c.token != "" {
-		r.Header.Set("Authorization", "Bearer "+c.token)
-	}
+	c.addHeaders(r)
 	silent := time.AfterFunc(2*streamPause, func() { cancel(errSilent) })
 	defer silent.Stop()
 	a, err := c.http.Do(r)

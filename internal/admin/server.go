@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"evensong/internal/events"
+	"evensong/internal/longname"
 	"evensong/internal/ping"
 )
 
@@ -66,14 +67,15 @@ type Daemon interface {
 
 // Config configures a server.
 type Config struct {
-	Tokens    *Tokens      // for clients over TCP; nil: none may connect
-	TLS       *tls.Config  // for TCP; nil: plain
-	Dangerous bool         // the dangerous commands are permitted
-	Others    Others       // nil: there are no other daemons
-	Sealed    bool         // messages between daemons are authenticated
-	Hosts     []string     // names of this host, for browsers
-	Logger    *slog.Logger // gets the audit; nil means none
-	Events    *events.Log  // the daemon's history, which gets the commands; nil means none
+	Tokens    *Tokens         // for clients over TCP; nil: none may connect
+	TLS       *tls.Config     // for TCP; nil: plain
+	Dangerous bool            // the dangerous commands are permitted
+	Others    Others          // nil: there are no other daemons
+	Sealed    bool            // messages between daemons are authenticated
+	Hosts     []string        // names of this host, for browsers
+	Logger    *slog.Logger    // gets the audit; nil means none
+	Events    *events.Log     // the daemon's history, which gets the commands; nil means none
+	Names     *longname.Table // long names of daemons; nil means none
 	// Measure measures the paths to the other daemons. Nil: this daemon cannot.
 	Measure func(ctx context.Context) ([]ping.Path, error)
 }
@@ -106,7 +108,7 @@ func NewServer(cfg Config, d Daemon) *Server {
 	s.dangerous.Store(cfg.Dangerous)
 	s.registry = newRegistry(d)
 	s.http = &http.Server{
-		Handler:           s.handler(),
+		Handler:           s.withLongNames(s.handler()),
 		ReadHeaderTimeout: headerTime,
 		ReadTimeout:       requestTime,
 		WriteTimeout:      answerTime,

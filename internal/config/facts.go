@@ -52,7 +52,7 @@ func FactsOf(c *Config, tokenTimeout time.Duration) Facts {
 			f.names[fact.Name] = d.Name
 		}
 		switch {
-		case c.ByName(i), c.sought && !d.Addr.Addr().IsValid():
+		case c.ByName(i), c.sought && (d.Host != "" || !d.Addr.Addr().IsValid()): // its address can change
 		case d.Addr.Addr().IsValid():
 			fact.Addr = max(1, hash32(d.Addr.String())&0xffffff)
 		case d.Host != "":

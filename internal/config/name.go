@@ -14,8 +14,8 @@ const (
 	// MaxNameLength is the longest daemon name in bytes: private group names of clients of the Spread protocol
 	// (#user#daemon) must fit into their 32 bytes.
 	MaxNameLength = 19
-	// maxLongName is the longest text from which a daemon name is derived: a host name with its domain.
-	maxLongName = 253
+	// MaxLongName is the longest text from which a daemon name is derived: a host name with its domain.
+	MaxLongName = 253
 )
 
 // ShortName is the name of the daemon that its operator calls name. A name of at most MaxNameLength bytes is used as it
@@ -47,8 +47,8 @@ func checkDaemonName(s string) error {
 	if s == "" {
 		return errors.New("the daemon name is empty")
 	}
-	if len(s) > maxLongName {
-		return fmt.Errorf("the daemon name is too long (%d > %d bytes)", len(s), maxLongName)
+	if len(s) > MaxLongName {
+		return fmt.Errorf("the daemon name is too long (%d > %d bytes)", len(s), MaxLongName)
 	}
 	for _, c := range s {
 		if c < '$' || c > '~' {
@@ -91,4 +91,20 @@ func (c *Config) nameProblems() Problems {
 	}
 	p.Text = fmt.Sprintf("daemon names have at most %d characters, so longer names are shortened: %s", MaxNameLength, strings.Join(said, ", "))
 	return Problems{p}
+}
+
+// LongNames returns the long names in the configuration, by their short forms.
+func (c *Config) LongNames() map[string]string {
+	names := map[string]string{}
+	for _, d := range c.Daemons {
+		if d.LongName != "" {
+			names[d.Name] = d.LongName
+		}
+	}
+	for _, long := range c.Data.Voters {
+		if short := ShortName(long); short != long {
+			names[short] = long
+		}
+	}
+	return names
 }

@@ -208,7 +208,7 @@ func TestResolvePeers(t *testing.T) {
 	}
 	facts := FactsOf(&c, 0)
 	for i, f := range facts.Daemons {
-		if c.ByName(i) == (f.Addr != 0) {
+		if f.Addr != 0 { // all have host names, this daemon too
 			t.Errorf("daemon %s: facts with address %d", c.label(i), f.Addr)
 		}
 	}

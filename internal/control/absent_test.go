@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/config"
+	"evensong/internal/host"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
@@ -43,7 +44,7 @@ func TestAbsent(t *testing.T) {
 	st := node.Status{Me: a, Conf: &evs.Configuration{Members: []evs.ProcID{a, b}},
 		Peers: []membership.Peer{{Name: "b", Facts: theirs}, {Name: "d", KeptOut: true, Facts: theirs}}}
 	var out admin.Status
-	c.configuration(&st, differences, &out)
+	c.configuration(&state{Status: st, cfg: host.Config{Differences: differences}}, &out)
 	names := func(ms []admin.Member) (list []string) {
 		for _, m := range ms {
 			list = append(list, m.Name)

@@ -20,11 +20,12 @@ import (
 
 // Daemons pass the requests of their operators to each other in messages on the ring: docs/wire/admin.md.
 //
-//	+0 1: request, 2: answer · number 8
-//	   the request or the answer, as in HTTP/1.1
+//	+0 1: request, 2: answer, 3: name · number 8
+//	   the request or the answer, as in HTTP/1.1, or the long name of the sender
 const (
 	callRequest = 1
 	callAnswer  = 2
+	callName    = 3
 	callHeader  = 9
 
 	// maxAnswering bounds the requests of other daemons that are answered at once. Further ones get no answer.
@@ -64,7 +65,7 @@ func (o others) Names(ctx context.Context) ([]string, error) {
 			names = append(names, d.Name)
 		}
 	}
-	for _, d := range m.Members {
+	for _, d := range slices.Concat(m.Members, m.Missing) {
 		if !slices.Contains(names, d.Name) {
 			names = append(names, d.Name)
 		}
@@ -128,6 +129,8 @@ func (c *Control) handleMessage(m node.AdminMessage) {
 	}
 	number, body := binary.LittleEndian.Uint64(m.Body[1:]), m.Body[callHeader:]
 	switch m.Body[0] {
+	case callName:
+		c.handleName(m.From, string(body))
 	case callAnswer:
 		if w, ok := c.calls.waiting[number]; ok && w.to == m.From {
 			w.answer <- body
@@ -176,13 +179,12 @@ func (o others) lost(ctx context.Context, p evs.ProcID) error {
 
 // gone returns the reason why a daemon is not connected; nil if it is.
 func (o others) gone(ctx context.Context, name string) error {
-	var st node.Status
-	var now time.Duration
-	if err := o.host.Read(ctx, func(m *node.Machine, at time.Duration) { st, now = m.Status(at), at }); err != nil {
+	st, err := o.read(ctx)
+	if err != nil {
 		return err
 	}
 	is := func(p evs.ProcID) bool { return p.Name == name }
-	listed := slices.ContainsFunc(o.cfg.Load().Daemons, func(d admin.Member) bool { return d.Name == name })
+	listed := slices.ContainsFunc(o.expected(&st), func(d admin.Member) bool { return d.Name == name })
 	heard := slices.ContainsFunc(st.Peers, func(p membership.Peer) bool { return p.Name == name })
 	e := &admin.Error{Code: admin.CodeUnavailable, Text: fmt.Sprintf("daemon %s is not connected", name), Next: "start it, or check the network to its host"}
 	switch {
@@ -198,7 +200,7 @@ func (o others) gone(ctx context.Context, name string) error {
 	for _, change := range slices.Backward(st.Changes) {
 		for _, cause := range change.Causes {
 			if slices.ContainsFunc(change.Gone, is) && slices.ContainsFunc(cause.Daemons, is) {
-				e.Text += fmt.Sprintf(": %s, %v ago", cause.Reason, admin.Duration(now-change.At))
+				e.Text += fmt.Sprintf(": %s, %v ago", cause.Reason, admin.Duration(st.now-change.At))
 				return e
 			}
 		}

@@ -19,6 +19,7 @@ import (
 	"evensong/internal/admin"
 	"evensong/internal/config"
 	"evensong/internal/host"
+	"evensong/internal/ping"
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/groups"
@@ -42,12 +43,14 @@ type state struct {
 	cfg  host.Config
 	slow []admin.Session
 	data admin.DataState
+	// targets are the other daemons with their present addresses.
+	targets []ping.Target
 }
 
 // read asks the loop.
 func (c *Control) read(ctx context.Context) (st state, err error) {
 	err = c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
-		st = state{m.Status(now), now, *c.host.Config(), []admin.Session{}, c.host.DataState(m)}
+		st = state{m.Status(now), now, *c.host.Config(), []admin.Session{}, c.host.DataState(m), c.host.Targets()}
 		st.data.Unready = m.DataUnready(now)
 		for _, s := range m.SlowSessions(slowShown) {
 			st.slow = append(st.slow, sessionOf(m, &s, now))
@@ -74,7 +77,7 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 	if a.Level != nil {
 		out.LogLevel = levelName(a.Level.Level())
 	}
-	c.configuration(&st.Status, st.cfg.Differences, &out)
+	c.configuration(&st, &out)
 	for _, ch := range slices.Backward(st.Changes) {
 		k := admin.Change{
 			Age: admin.Duration(st.now - ch.At), Ring: ch.Ring.String(), Members: host.Names(ch.Members), Joined: host.Names(ch.Joined), Gone: host.Names(ch.Gone),
@@ -161,11 +164,11 @@ func clientsOf(st *state, x *host.Stats) admin.Clients {
 }
 
 // configuration fills in the members, and the daemons that are missing.
-func (c *Control) configuration(st *node.Status, differences func([]byte, []string) []string, out *admin.Status) {
+func (c *Control) configuration(st *state, out *admin.Status) {
 	out.Members, out.Missing, out.Others = []admin.Member{}, []admin.Member{}, []admin.Member{}
-	out.Features = featuresOf(st)
-	out.Primary, out.PrimaryReason = st.Primary.String(), primaryReason(st)
-	defer c.absent(st, differences, out)
+	out.Features = featuresOf(&st.Status)
+	out.Primary, out.PrimaryReason = st.Primary.String(), primaryReason(&st.Status)
+	defer c.absent(st, out)
 	if st.Conf == nil {
 		return
 	}
@@ -176,10 +179,15 @@ func (c *Control) configuration(st *node.Status, differences func([]byte, []stri
 	}
 	segments := map[int]bool{}
 	for _, p := range st.Conf.Members {
-		m := c.member(p.Name)
+		m := c.member(st, p.Name)
 		m.ID, m.Me, m.Leader = p.String(), p == st.Me, p == st.Conf.Representative()
 		if m.Me {
 			m.Admin, m.Foreign = append(c.Addrs(), "")[0], c.cfg.Load().Foreign
+			if m.Address == "" && len(st.targets) > 0 {
+				if a := c.host.AddrToward(st.targets[0].Addr); a.IsValid() {
+					m.Address = a.String()
+				}
+			}
 		}
 		if m.Segment == 0 {
 			out.Segments++ // of a daemon that no configuration lists
@@ -211,21 +219,21 @@ func featuresOf(st *node.Status) []admin.Feature {
 }
 
 // absent adds the daemons that are not in the membership, and says how the settings of each daemon differ.
-func (c *Control) absent(st *node.Status, differences func([]byte, []string) []string, out *admin.Status) {
+func (c *Control) absent(st *state, out *admin.Status) {
 	here := func(name string) bool {
 		return slices.ContainsFunc(out.Members, func(m admin.Member) bool { return m.Name == name })
 	}
-	listed := c.cfg.Load().Daemons
+	listed := c.expected(st)
 	for _, d := range listed {
 		if d.Name != "" && !here(d.Name) {
-			out.Missing = append(out.Missing, d)
+			out.Missing = append(out.Missing, c.member(st, d.Name))
 		}
 	}
 	var known []string
 	for _, p := range st.Peers {
 		known = append(known, p.Name)
 		if !here(p.Name) && !slices.ContainsFunc(listed, func(d admin.Member) bool { return d.Name == p.Name }) {
-			out.Others = append(out.Others, admin.Member{Name: p.Name})
+			out.Others = append(out.Others, c.member(st, p.Name))
 		}
 	}
 	for _, p := range st.Peers {
@@ -235,8 +243,8 @@ func (c *Control) absent(st *node.Status, differences func([]byte, []string) []s
 					continue
 				}
 				list[i].KeptOut = p.KeptOut
-				if p.Facts != nil && differences != nil {
-					list[i].Differs = differences(p.Facts, known)
+				if p.Facts != nil && st.cfg.Differences != nil {
+					list[i].Differs = st.cfg.Differences(p.Facts, known)
 				}
 			}
 		}
@@ -257,13 +265,31 @@ func primaryReason(st *node.Status) string {
 	return b.Reason()
 }
 
-// member is a daemon's entry in the configuration.
-func (c *Control) member(name string) admin.Member {
-	list := c.cfg.Load().Daemons
-	if i := slices.IndexFunc(list, func(m admin.Member) bool { return m.Name == name }); i >= 0 {
-		return list[i]
+// expected returns the daemons that belong to the cluster: those of the configuration and, without a file, the voters.
+func (c *Control) expected(st *state) []admin.Member {
+	a := c.cfg.Load()
+	list := slices.Clone(a.Daemons)
+	for _, v := range st.data.Voters {
+		if a.NoFile && !slices.ContainsFunc(list, func(m admin.Member) bool { return m.Name == v.Name }) {
+			list = append(list, admin.Member{Name: v.Name})
+		}
 	}
-	return admin.Member{Name: name}
+	return list
+}
+
+// member is a daemon's entry in the configuration, with its present address and its long name.
+func (c *Control) member(st *state, name string) admin.Member {
+	a, m := c.cfg.Load(), admin.Member{Name: name}
+	if i := slices.IndexFunc(a.Daemons, func(m admin.Member) bool { return m.Name == name }); i >= 0 {
+		m = a.Daemons[i]
+	}
+	if i := slices.IndexFunc(st.targets, func(t ping.Target) bool { return t.Name == name }); i >= 0 {
+		m.Address = st.targets[i].Addr.String()
+	}
+	if long := a.Names.In(name); long != name {
+		m.LongName = long
+	}
+	return m
 }
 
 // process returns the state of the process.
@@ -354,7 +380,7 @@ func (c *Control) Members(ctx context.Context) (admin.Members, error) {
 		return admin.Members{}, err
 	}
 	var s admin.Status
-	c.configuration(&st.Status, st.cfg.Differences, &s)
+	c.configuration(&st, &s)
 	return admin.Members{Ring: s.Ring, Leader: s.Leader, Primary: s.Primary, PrimaryReason: s.PrimaryReason, Members: s.Members, Missing: s.Missing, Others: s.Others}, nil
 }
 
@@ -455,11 +481,14 @@ func (c *Control) CloseSession(ctx context.Context, id uint64) error {
 
 // Partition implements admin.Daemon.
 func (c *Control) Partition(ctx context.Context, p admin.Partition) error {
-	number := c.partitions.Add(1)
+	number, components := c.partitions.Add(1), map[string]int{}
+	for name, component := range p.Components {
+		components[config.ShortName(name)] = component
+	}
 	begin := func(ctx context.Context) error {
 		return c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
 			if c.partitions.Load() == number {
-				m.Partition(now, now+time.Duration(p.Lease), p.Components, fx)
+				m.Partition(now, now+time.Duration(p.Lease), components, fx)
 			}
 		})
 	}

@@ -17,6 +17,7 @@ import (
 	"evensong/internal/admin"
 	"evensong/internal/config"
 	"evensong/internal/host"
+	"evensong/internal/longname"
 )
 
 // Config has the addresses for operators of a daemon, and their permissions. With the zero value, they reach it only
@@ -39,6 +40,10 @@ type Config struct {
 	// Daemons are the daemons of the configuration. Foreign: this machine does not have the daemon's address.
 	Daemons []admin.Member
 	Foreign bool
+	// NoFile means that no file lists the daemons. The voters then say which daemons are missing.
+	NoFile bool
+	// Names are the long names of daemons. Nil: there are none.
+	Names *longname.Table
 	// Level is the level of the log. Nil: operators cannot change it.
 	Level *slog.LevelVar
 	// LogLost returns the number of lines that could not be written to the log. Nil: not known.
@@ -99,6 +104,7 @@ type Control struct {
 
 	asks       asks
 	calls      calls
+	changed    chan struct{} // has a value after a membership change
 	drain      drain
 	partitions atomic.Uint64 // commands about partitions: a new one cancels one that is delayed
 }
@@ -109,9 +115,10 @@ func New(cfg *Config, h *host.Config) (*Control, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	c := &Control{drain: drain{over: make(chan struct{}), told: make(chan struct{})}}
+	c := &Control{changed: make(chan struct{}, 1), drain: drain{over: make(chan struct{}), told: make(chan struct{})}}
 	c.cfg.Store(cfg)
-	h.Replies, h.Messages, h.Background = c.asks.answer, c.handleMessage, append(h.Background, c.run)
+	h.Replies, h.Messages, h.Changed = c.asks.answer, c.handleMessage, c.handleChange
+	h.Background = append(h.Background, c.run, c.introduce)
 	return c, nil
 }
 
@@ -121,7 +128,7 @@ func (c *Control) Open(h *host.Host) (err error) {
 	a, cfg := c.cfg.Load(), h.Config()
 	sc := admin.Config{
 		Dangerous: a.Dangerous, Logger: cfg.Logger, Events: h.History(), Others: others{c}, Sealed: cfg.Keys != nil, Hosts: a.hosts(cfg.Name),
-		Measure: h.MeasurePaths,
+		Measure: h.MeasurePaths, Names: a.Names,
 	}
 	if a.TokenFile != "" {
 		if sc.Tokens, err = admin.ReadTokens(a.TokenFile); err != nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/config"
 	"evensong/internal/host"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/node"
@@ -30,11 +31,15 @@ func (c *Control) ChangeVoters(ctx context.Context, v admin.VoterChange) (admin.
 	if v.Add == "" {
 		name, change, done = v.Remove, (*node.Machine).RemoveVoter, v.Remove+" is no longer a voter"
 	}
+	short := config.ShortName(name)
 	over, err := c.agree(ctx, name, func(m *node.Machine, now time.Duration, fx *host.Effects) error {
-		return change(m, now, name, fx)
+		if len(m.Replica().VoterStates()) == 0 {
+			return errors.New(m.DataStatus().Text) // it names the setting for the first voters
+		}
+		return change(m, now, short, fx)
 	}, func(m *node.Machine) bool {
 		r := m.Replica()
-		votes := slices.ContainsFunc(r.VoterStates(), func(s replica.VoterState) bool { return s.Name == name })
+		votes := slices.ContainsFunc(r.VoterStates(), func(s replica.VoterState) bool { return s.Name == short })
 		return votes == (v.Add != "") && r.Agreed()
 	})
 	if err == nil && !over {
@@ -46,7 +51,7 @@ func (c *Control) ChangeVoters(ctx context.Context, v admin.VoterChange) (admin.
 // RecoverData implements admin.Daemon.
 func (c *Control) RecoverData(ctx context.Context, r admin.Recovery) (admin.Done, error) {
 	over, err := c.agree(ctx, r.From, func(m *node.Machine, now time.Duration, fx *host.Effects) error {
-		return m.RecoverData(now, r.From, fx)
+		return m.RecoverData(now, config.ShortName(r.From), fx)
 	}, func(m *node.Machine) bool { return m.Replica().State() == replica.StateStarted })
 	done := "recovered: the daemons accept updates again, and the data is empty"
 	if r.From != "" {

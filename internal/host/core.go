@@ -160,7 +160,10 @@ func (c *core) performOne() {
 		c.cfg.Trace(fx.Trace)
 	}
 	if len(fx.Notes) > 0 {
-		c.history.changes(c.m)
+		before := c.history.recorded
+		if c.history.changes(c.m); c.history.recorded != before && c.cfg.Changed != nil {
+			c.cfg.Changed()
+		}
 	}
 	for i := range fx.Notes {
 		n := &fx.Notes[i]

@@ -168,7 +168,7 @@ type Config struct {
 	// value. Zero leaves GOMAXPROCS unchanged, which is right for a process with only a daemon.
 	MaxProcs int
 
-	// Daemons are the other daemons of the configuration with known addresses, for measurements.
+	// Daemons are the other daemons whose addresses are in the configuration. See Targets.
 	Daemons []ping.Target
 
 	// Logger gets the machine's notes and the host's. Nil means none.
@@ -185,6 +185,8 @@ type Config struct {
 	// loop calls them. Nil: there are none.
 	Replies  func(*serve.Reply)
 	Messages func(node.AdminMessage)
+	// Changed, if not nil, is called by the loop after each membership change.
+	Changed func()
 	// Trace, if not nil, is called by the loop with the machine's trace. It must not keep the trace.
 	Trace func([]evs.Trace)
 

@@ -5,6 +5,7 @@ package host
 import (
 	"cmp"
 	"context"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -25,15 +26,20 @@ const (
 	maxPings = 5000
 	// heardTime is how long before a measurement a datagram still counts. All daemons measure at the same time.
 	heardTime = time.Second
+	// knownTime is how long the list of targets serves for requests. So their number does not decide its cost.
+	knownTime = 10 * time.Millisecond
 )
 
 // pings are the measurements of paths between daemons: docs/wire/ping.md.
 type pings struct {
 	// These belong to the loop's goroutine.
-	run    *ping.Run // nil: none is under way
-	heard  map[netip.AddrPort]time.Duration
-	second time.Duration // when answered began to count
-	count  int           // requests in this second
+	run     *ping.Run // nil: none is under way
+	heard   map[netip.AddrPort]time.Duration
+	second  time.Duration // when answered began to count
+	count   int           // requests in this second
+	found   []ping.Target // see SetFound
+	known   []ping.Target // the targets at knownAt
+	knownAt time.Duration
 
 	// These belong to the goroutine that measures.
 	one  sync.Mutex
@@ -41,7 +47,7 @@ type pings struct {
 	at   time.Time // when last was complete
 }
 
-// handlePing handles an answer, or answers a daemon of the file.
+// handlePing handles an answer, or answers a known daemon.
 func (c *core) handlePing(from netip.AddrPort, b []byte) {
 	p, now := &c.pings, time.Since(c.start)
 	if p.run != nil && p.run.Take(now, time.Now(), b) {
@@ -54,7 +60,10 @@ func (c *core) handlePing(from netip.AddrPort, b []byte) {
 		return
 	}
 	from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
-	targets := c.cfg.Daemons
+	if p.known == nil || now-p.knownAt >= knownTime {
+		p.known, p.knownAt = c.targets(), now
+	}
+	targets := p.known
 	if !slices.ContainsFunc(targets, func(t ping.Target) bool { return t.Addr.Addr() == from.Addr() }) {
 		return
 	}
@@ -66,13 +75,16 @@ func (c *core) handlePing(from netip.AddrPort, b []byte) {
 		if p.heard == nil {
 			p.heard = map[netip.AddrPort]time.Duration{}
 		}
+		if len(p.heard) > packet.MaxProcs { // daemons have moved
+			maps.DeleteFunc(p.heard, func(_ netip.AddrPort, at time.Duration) bool { return now-at > time.Minute })
+		}
 		p.heard[from] = now
 	}
 	c.send([]packet.Send{{To: []netip.AddrPort{from}, Bytes: answer, Whole: len(answer) > ping.MinSize, Single: true}})
 }
 
-// MeasurePaths measures the paths to the other daemons of the configuration. One measurement runs at a time, and its
-// result answers all requests that come meanwhile.
+// MeasurePaths measures the paths to the other daemons. One measurement runs at a time, and its result
+// answers all requests that come meanwhile.
 func (h *Host) MeasurePaths(ctx context.Context) ([]ping.Path, error) {
 	k, asked := h.core, time.Now()
 	p := &k.pings
@@ -89,7 +101,7 @@ func (h *Host) MeasurePaths(ctx context.Context) ([]ping.Path, error) {
 	}
 	_, portable := k.shell.(*portableLoop)
 	var targets []ping.Target
-	if err := h.Do(ctx, func(time.Duration) { targets = k.cfg.Daemons }); err != nil {
+	if err := h.Do(ctx, func(time.Duration) { targets = k.targets() }); err != nil {
 		return nil, err
 	}
 	run := ping.NewRun(k.cfg.Cluster, rand.Uint64(), overhead, !portable, targets)

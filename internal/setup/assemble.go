@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
 	"os"
@@ -66,6 +67,8 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 		start:  new(*c),
 		parts:  p,
 	}
+	h.Admin.Names = log.Handler().(namingHandler).long
+	addLongNames(h.Admin.Names, c)
 	h.Transport = transportConfig(c, self, log, bind, also)
 	h.Listen, h.Unix, h.UnixMode, h.UnixGroup = listen, c.Local.UnixSockets, c.Local.UnixMode, c.Local.UnixGroup
 	h.StateDir, h.DataOnDisk, h.NoReuse = c.Local.StateDir, c.DataOnDisk(), c.Local.SocketPortReuse == config.Off
@@ -157,7 +160,7 @@ func (p *parts) hostConfig(c *config.Config, self int) host.Config {
 		MaxSessions: host.SessionLimit(c.Sessions.Limit, p.certificate != nil), TokenTimeout: p.node.Ring.TokenTimeout, Differences: p.differences,
 	}
 	for i, d := range c.Daemons {
-		if i != self && d.Addr.Addr().IsValid() && !neverMeet(c, self, i) {
+		if i != self && d.Host == "" && d.Addr.Addr().IsValid() && !neverMeet(c, self, i) {
 			h.Daemons = append(h.Daemons, ping.Target{Name: d.Name, Addr: d.Addr})
 		}
 	}
@@ -207,7 +210,7 @@ func announced(listen []netip.AddrPort, self netip.Addr) (list []string) {
 func controlConfig(c *config.Config, self int) control.Config {
 	a := control.Config{
 		Listen: c.Admin.Listen, TokenFile: c.Admin.TokenFile, CertFile: c.Admin.CertFile, KeyFile: c.Admin.KeyFile,
-		Dangerous: c.DangerousMonitor,
+		Dangerous: c.DangerousMonitor, NoFile: !c.Ranked,
 	}
 	if c.Admin.Socket != config.NoSocket {
 		a.Socket = c.Admin.Socket
@@ -294,6 +297,10 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 		QueueMemory:      int(c.Sessions.TotalBytes),
 		MessageBytes:     int(c.Sessions.MessageBytes),
 		Program:          "evensong " + host.Version(),
+	}
+	long := c.LongNames()
+	for _, short := range slices.Sorted(maps.Keys(long)) {
+		n.LongNames = append(n.LongNames, short, long[short])
 	}
 	budget(host.FindMemory(), c, &n)
 	for i, p := range c.Daemons {

@@ -14,13 +14,14 @@ import (
 
 	"evensong/internal/config"
 	"evensong/internal/host"
+	"evensong/internal/ping"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/packet"
 )
 
 const (
 	// The daemon looks up the names of its peers again after findFirst, then after twice the time, and so on up to
-	// findAlone. While another daemon is in the configuration, it does so every findTogether.
+	// findAlone. While it has company and lacks no voter, it does so every findTogether.
 	findFirst    = time.Second
 	findAlone    = 10 * time.Second
 	findTogether = time.Minute
@@ -40,6 +41,8 @@ type PeerName struct {
 	Addrs  []netip.Addr
 	// IPVersion, 4 or 6, is the only kind of address that the name stands for. Zero: both.
 	IPVersion int
+	// Daemon is the name of the daemon at this host. Empty: unknown.
+	Daemon string
 }
 
 // Peers are the other daemons, by address and by name. While the daemon runs, a goroutine looks up the names, one after
@@ -58,11 +61,12 @@ func peersOf(c *config.Config, self int) (p Peers) {
 		switch {
 		case i == self, neverMeet(c, self, i):
 		case c.ByName(i):
-			p.Names = append(p.Names, PeerName{Host: d.Host, Port: d.Addr.Port(), Sought: true, Addrs: d.Addrs})
+			p.Names = append(p.Names, PeerName{Host: d.Host, Port: d.Addr.Port(), Sought: true, Addrs: d.Addrs, Daemon: d.Name})
+		case d.Host != "":
+			p.Names = append(p.Names, PeerName{Host: d.Host, Port: d.Addr.Port(), Sought: true, Daemon: d.Name,
+				Addrs: config.Usable([]netip.Addr{d.Addr.Addr()}), IPVersion: c.IPVersion})
 		case d.Addr.Addr().IsValid():
 			p.Fixed = append(p.Fixed, d.Addr)
-		case d.Host != "":
-			p.Names = append(p.Names, PeerName{Host: d.Host, Port: d.Addr.Port(), Sought: true, IPVersion: c.IPVersion})
 		}
 	}
 	return p
@@ -83,6 +87,7 @@ func apart(a, b netip.Addr) bool {
 
 // peerName is a name with its known addresses.
 type peerName struct {
+	daemon string // empty: unknown
 	host   string
 	port   uint16
 	kind   string           // of addresses, for the resolver: ip, ip4, ip6
@@ -130,12 +135,12 @@ func (f *finder) take(p *Peers) {
 	}
 	here, _ := f.here() // without them, the machine recognizes its own datagrams
 	for _, n := range p.Names {
-		if i := slices.IndexFunc(old, func(o *peerName) bool { return o.host == n.Host && o.port == n.Port }); i >= 0 {
+		if i := slices.IndexFunc(old, func(o *peerName) bool { return o.host == n.Host && o.port == n.Port && o.daemon == n.Daemon }); i >= 0 {
 			f.names = append(f.names, old[i])
 			continue
 		}
 		f.names = append(f.names, &peerName{
-			host: n.Host, port: n.Port, kind: [...]string{0: "ip", 4: "ip4", 6: "ip6"}[n.IPVersion], found: peersAt(n.Addrs, n.Port, f.bind, here), sought: n.Sought,
+			daemon: n.Daemon, host: n.Host, port: n.Port, kind: [...]string{0: "ip", 4: "ip4", 6: "ip6"}[n.IPVersion], found: peersAt(n.Addrs, n.Port, f.bind, here), sought: n.Sought,
 			warned: n.Sought && len(n.Addrs) == 0, warnAt: time.Now().Add(findWarn),
 		})
 	}
@@ -185,6 +190,16 @@ func (f *finder) peers() []netip.AddrPort {
 	return out[:min(len(out), packet.MaxProcs)]
 }
 
+// targets returns the addresses of all names, with the names of their daemons.
+func (f *finder) targets() (out []ping.Target) {
+	for _, n := range f.names {
+		for _, a := range n.found {
+			out = append(out, ping.Target{Name: n.daemon, Addr: a})
+		}
+	}
+	return out[:min(len(out), packet.MaxProcs)]
+}
+
 // find looks up all names. If the resolver does not find one, it keeps its addresses: its daemons may still run.
 func (f *finder) find(ctx context.Context, now time.Time) {
 	here, _ := f.here()
@@ -214,9 +229,9 @@ func (f *finder) find(ctx context.Context, now time.Time) {
 	}
 }
 
-// run looks up names until ctx ends. set passes the known addresses to the loop, and reports whether the daemon is
-// alone.
-func (f *finder) run(ctx context.Context, set func(context.Context, []netip.AddrPort) (alone bool, err error)) {
+// run looks up names until ctx ends. set passes the known addresses to the loop, and reports whether the daemon
+// searches for others.
+func (f *finder) run(ctx context.Context, set func(context.Context, []netip.AddrPort) (searching bool, err error)) {
 	wait, last := findFirst, time.Now()
 	if slices.ContainsFunc(f.names, func(n *peerName) bool { return !n.sought }) {
 		wait = 0
@@ -231,13 +246,13 @@ func (f *finder) run(ctx context.Context, set func(context.Context, []netip.Addr
 			return
 		case p := <-f.next:
 			f.take(p)
-			wait = 0
+			wait, last = 0, time.Time{} // the configuration may have newer addresses
 			continue
 		case <-due:
 		}
-		alone, err := set(ctx, f.peers()) // a reload may have changed them
+		searching, err := set(ctx, f.peers()) // a reload may have changed them
 		missing := slices.ContainsFunc(f.names, func(n *peerName) bool { return len(n.found) == 0 })
-		if err == nil && (alone || missing || time.Since(last) >= findTogether) {
+		if err == nil && (searching || missing || time.Since(last) >= findTogether) {
 			f.find(ctx, time.Now())
 			last = time.Now()
 			_, err = set(ctx, f.peers())
@@ -248,21 +263,24 @@ func (f *finder) run(ctx context.Context, set func(context.Context, []netip.Addr
 		if err != nil {
 			return
 		}
-		if wait = min(max(2*wait, findFirst), findAlone); !alone {
+		if wait = min(max(2*wait, findFirst), findAlone); !searching {
 			wait = findAlone // to notice when the others have gone
 		}
 	}
 }
 
-// setPeers gives the machine the addresses of other daemons, and reports whether the daemon is alone.
-func (d *Daemon) setPeers(ctx context.Context, peers []netip.AddrPort) (alone bool, err error) {
+// setPeers gives the machine the addresses of other daemons, and reports whether the daemon searches for others. The
+// finder's goroutine calls it.
+func (d *Daemon) setPeers(ctx context.Context, peers []netip.AddrPort) (searching bool, err error) {
 	var refused error
+	found := d.finder.targets()
 	err = d.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
 		_, refused = m.SetPeers(now, peers, fx)
-		alone = m.Configuration() == nil || len(m.Configuration().Members) < 2
+		d.SetFound(found)
+		searching = host.Searching(m)
 	})
 	if refused != nil {
 		d.Config().Logger.Error("peers: cannot use the new addresses of other daemons", "reason", refused.Error())
 	}
-	return alone, err
+	return searching, err
 }

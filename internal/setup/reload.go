@@ -254,6 +254,7 @@ func (d *Daemon) apply(ctx context.Context, n *next) error {
 	}
 	d.now, d.parts = n.config, n.parts
 	d.finder.replace(new(peersOf(n.config, n.self)))
+	addLongNames(d.cfg.Admin.Names, n.config)
 	d.control.Update(new(controlConfig(n.config, n.self)))
 	if level := d.cfg.Admin.Level; level != nil && slices.ContainsFunc(n.changes, func(c config.Change) bool { return c.Key == "EventPriority" }) {
 		level.Set(n.config.Log.Level())

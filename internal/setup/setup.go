@@ -80,6 +80,7 @@ func (d *Daemon) open(h *host.Host) error {
 	}
 	if len(cfg.Peers.Names) > 0 || cfg.Reread != nil {
 		d.finder = newFinder(&cfg.Peers, append([]netip.AddrPort{h.Addr()}, cfg.Transport.Also...), h.Config().Logger)
+		h.SetFound(d.finder.targets()) // the loop does not run yet
 	}
 	if err := d.control.Open(h); err != nil || cfg.Bound == nil {
 		return err

@@ -48,6 +48,7 @@ var policy = []struct{ name, dir, may string }{
 	{"errno", "internal/errno", ""},
 	{"secret", "internal/secret", ""},
 	{"version", "internal/version", ""},
+	{"longname", "internal/longname", ""},
 	{"page", "internal/page", ""},
 	{"datalog", "internal/datalog", "replica"},
 	{"check", "internal/check", "evs"},
@@ -55,7 +56,7 @@ var policy = []struct{ name, dir, may string }{
 	{"simpage", "internal/simpage", ""}, // it has the simulator as a file, and imports none of it
 	{"events", "internal/events", "membership"},
 	{"ping", "internal/ping", "packet"},
-	{"admin", "internal/admin", "errno evs events web ping simpage secret"},
+	{"admin", "internal/admin", "errno evs events web ping simpage secret longname"},
 	{"descrypt", "internal/descrypt", ""},
 	{"seal", "internal/seal", ""},
 	{"config", "internal/config", "node descrypt seal secret"},

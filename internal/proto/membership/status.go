@@ -2,7 +2,11 @@
 
 package membership
 
-import "evensong/internal/proto/evs"
+import (
+	"net/netip"
+
+	"evensong/internal/proto/evs"
+)
 
 func (m *Machine) State() State { return m.state }
 
@@ -29,4 +33,12 @@ func (m *Machine) Name(inc evs.Incarnation) (string, bool) {
 		return r.id.Name, true
 	}
 	return "", false
+}
+
+// AddrOf returns the address of another daemon. It is invalid if no packet has come from there.
+func (m *Machine) AddrOf(p evs.ProcID) netip.AddrPort {
+	if r := m.byInc[p.Inc]; r != nil && p != m.cfg.Me && r.addrDirect {
+		return r.addr
+	}
+	return netip.AddrPort{}
 }

@@ -74,6 +74,8 @@ type Config struct {
 	Listeners    []string // where clients can connect, for clients of other daemons; see SetListeners
 	Trace        bool     // write Effects.Trace
 	Started      uint64   // wall clock when the machine's time was zero, in microseconds
+	// LongNames are pairs of a daemon's short name and its long name. Texts for clients have the long one.
+	LongNames []string
 
 	// Replicated data (data.go).
 	DataID      uint64          // see replica.Config

@@ -4,6 +4,7 @@ package node
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	"evensong/internal/proto/access"
@@ -231,6 +232,8 @@ func (m *Machine) handStatus() {
 	s, ring, daemons := m.dataStatus(), evs.RingID{}, 0
 	if s.Commits {
 		ring, daemons = m.conf.ID.New, len(m.conf.Members)
+	} else if m.cfg.LongNames != nil {
+		s.Text = strings.NewReplacer(m.cfg.LongNames...).Replace(s.Text)
 	}
 	began := m.replica.Data()
 	if resets := m.replica.Resets(); resets != d.resets {

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"net/netip"
 	"slices"
 	"time"
 
@@ -82,6 +83,9 @@ func (m *Machine) Status(now time.Duration) Status {
 
 // Peers are the other daemons that have spoken lately.
 func (m *Machine) Peers(now time.Duration) []membership.Peer { return m.order.Membership().Peers(now) }
+
+// AddrOf returns the address of another daemon. It is invalid if it is unknown.
+func (m *Machine) AddrOf(p evs.ProcID) netip.AddrPort { return m.order.Membership().AddrOf(p) }
 
 // remember notes why a configuration was installed.
 func (m *Machine) remember(now time.Duration, before, conf *evs.Configuration) {

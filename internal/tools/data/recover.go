@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/config"
 	"evensong/internal/tools/monitor"
 	"evensong/internal/tools/user"
 )
@@ -117,7 +118,7 @@ func losses(d *admin.DataState, r *admin.Recovery) (string, error) {
 	if r.Empty {
 		return "all data of these daemons would be lost.", nil
 	}
-	i := slices.IndexFunc(d.Choices, func(c admin.DataCopy) bool { return c.Name == r.From })
+	i := slices.IndexFunc(d.Choices, func(c admin.DataCopy) bool { return config.ShortName(c.Name) == config.ShortName(r.From) })
 	switch {
 	case r.From == "":
 		return "", fail(user.ExitUsage, "choose a copy with --from DAEMON, or use --empty to start without data")

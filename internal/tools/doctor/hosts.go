@@ -22,6 +22,8 @@ type Finding struct {
 	Daemon string `json:"daemon"` // several with commas, or "all"
 	Text   string `json:"text"`
 	Next   string `json:"next"`
+	// Failure is true if the replicated data takes no updates, cannot be written, is damaged, or has lost updates.
+	Failure bool `json:"failure,omitempty"`
 }
 
 // JudgeHosts compares the daemons' reports: addresses, files, receive buffers, certificates, versions.
@@ -33,8 +35,8 @@ func JudgeHosts(daemons []Daemon, now time.Time) (out []Finding) {
 		if s == nil {
 			continue
 		}
-		find := func(next, format string, args ...any) {
-			f := Finding{d.Name, fmt.Sprintf(format, args...), next}
+		add := func(f Finding) {
+			f.Daemon = d.Name
 			i := slices.IndexFunc(out, func(o Finding) bool { return o.Text == f.Text && o.Next == f.Next })
 			if i < 0 {
 				out = append(out, f)
@@ -42,6 +44,7 @@ func JudgeHosts(daemons []Daemon, now time.Time) (out []Finding) {
 				out[i].Daemon += ", " + d.Name
 			}
 		}
+		find := func(next, format string, args ...any) { add(Finding{Text: fmt.Sprintf(format, args...), Next: next}) }
 		for _, m := range slices.Concat(s.Members, s.Missing) {
 			if m.Foreign {
 				find("correct the address in the file", "the host does not have the address %s", m.Address)
@@ -55,7 +58,9 @@ func JudgeHosts(daemons []Daemon, now time.Time) (out []Finding) {
 				"the file does not list daemon %s, which wants to join", m.Name)
 		}
 		judgeBuffer(&s.Host, find)
-		judgeData(&s.Data, find)
+		for _, f := range judgeData(s) {
+			add(f)
+		}
 		if t := s.TLS; t != nil && !t.Expires.IsZero() && t.Expires.Sub(now) < certificateTime {
 			find("replace the certificate, and run: evensong monitor reload",
 				"the certificate %q ends on %s", t.Certificate, t.Expires.Format(time.DateOnly))
@@ -67,28 +72,38 @@ func JudgeHosts(daemons []Daemon, now time.Time) (out []Finding) {
 	out = append(out, judgeFiles(daemons)...)
 	if differ {
 		text := "the daemons run different versions: " + strings.Join(versions, ", ")
-		out = append(out, Finding{"all", text, "upgrade one daemon after the other: evensong help upgrade"})
+		out = append(out, Finding{Daemon: "all", Text: text, Next: "upgrade one daemon after the other: evensong help upgrade"})
 	}
 	return out
 }
 
 // judgeData reports replicated data that waits, is full, damaged or lost.
-func judgeData(d *admin.DataState, find func(next, format string, args ...any)) {
+func judgeData(s *admin.Status) (out []Finding) {
+	d := &s.Data
+	find := func(failure bool, text, next string) {
+		out = append(out, Finding{Text: text, Next: next, Failure: failure})
+	}
 	if !d.Commits && len(d.Voters) > 0 {
-		find(d.Reason, "updates of replicated data are waiting")
+		// During an upgrade from a release without replicated data, no program can depend on the data yet.
+		used := d.Rules > 0 || slices.ContainsFunc(s.Features, func(f admin.Feature) bool { return f.Name == "data" && f.Used })
+		find(used, "updates of replicated data are waiting", d.Reason)
 	}
 	if d.IsFull() {
-		find("delete entries, or raise DataLimit", "the replicated data is nearly full")
+		find(false, "the replicated data is nearly full", "delete entries, or raise DataLimit")
 	}
 	for _, n := range d.Notices {
-		find(admin.NoticeAdvice(n.Path), "updates may be lost: %s; kept in %s", n.Text, n.Path)
+		find(true, fmt.Sprintf("updates may be lost: %s; kept in %s", n.Text, n.Path), admin.NoticeAdvice(n.Path))
+	}
+	if d.Disk != "" {
+		find(true, d.Disk, "free some space, or repair the disk")
 	}
 	if d.Damage != "" {
-		find("check the disk. The daemon copies the data when a majority of sound voters is connected", "%s", d.Damage)
+		find(true, d.Damage, "check the disk. The daemon copies the data when a majority of sound voters is connected")
 	} else if d.Repairs > 0 {
-		find("check the disk; the log names the files. You can remove data.damaged-* from the state directory",
-			"since its start, the daemon has replaced damaged files of replicated data")
+		find(false, "since its start, the daemon has replaced damaged files of replicated data",
+			"check the disk; the log names the files. You can remove data.damaged-* from the state directory")
 	}
+	return out
 }
 
 // judgeFiles finds the files that differ from the others. If two daemons see a difference, the one that differs from
@@ -120,7 +135,7 @@ func judgeFiles(daemons []Daemon) (out []Finding) {
 		}
 		slices.Sort(others)
 		text := fmt.Sprintf("its file differs from that of %s: %s", strings.Join(others, ", "), pairs[pair{odd, others[0]}])
-		out = append(out, Finding{odd, text, copyFile})
+		out = append(out, Finding{Daemon: odd, Text: text, Next: copyFile})
 		maps.DeleteFunc(pairs, func(p pair, _ string) bool { return p.seen == odd || p.by == odd })
 	}
 	return out

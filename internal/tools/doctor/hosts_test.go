@@ -61,3 +61,34 @@ func TestJudgeHosts(t *testing.T) {
 		t.Errorf("what two daemons say: %+v", got)
 	}
 }
+
+// The doctor fails if the replicated data waits, is damaged or has lost updates.
+func TestJudgeData(t *testing.T) {
+	for _, c := range []struct {
+		says   string
+		fails  bool
+		change func(*admin.Status)
+	}{
+		{"", false, func(*admin.Status) {}},
+		{"", false, func(s *admin.Status) { s.Data = admin.DataState{Reason: "no voters"} }},
+		{"start b", true, func(s *admin.Status) { s.Data.Commits, s.Data.Reason = false, "start b" }},
+		{"upgrade b", false, func(s *admin.Status) {
+			s.Features[0].Used, s.Data.Rules, s.Data.Commits, s.Data.Reason = false, 0, false, "upgrade b"
+		}},
+		{"bad record", true, func(s *admin.Status) { s.Data.Damage = "bad record" }},
+		{"no space", true, func(s *admin.Status) { s.Data.Disk = "no space" }},
+		{"updates may be lost", true, func(s *admin.Status) { s.Data.Notices = []admin.DataNotice{{}} }},
+		{"nearly full", false, func(s *admin.Status) { s.Data.Bytes = 99 }},
+		{"replaced damaged files", false, func(s *admin.Status) { s.Data.Repairs = 1 }},
+	} {
+		s := &admin.Status{Features: []admin.Feature{{Name: "data", Used: true}},
+			Data: admin.DataState{Commits: true, Rules: 2, Limit: 100, Voters: []admin.DataVoter{{Name: "a"}}}}
+		c.change(s)
+		var out strings.Builder
+		err := Write(&out, []Daemon{{Name: "a", status: s}}, false)
+		silent := !strings.Contains(out.String(), "\na: ")
+		if (err != nil) != c.fails || !strings.Contains(out.String(), c.says) || silent != (c.says == "") {
+			t.Errorf("want %q, failure %v; got %v and\n%s", c.says, c.fails, err, &out)
+		}
+	}
+}

@@ -23,10 +23,14 @@ import (
 // maxShown is the number of lines from which the table omits those without a finding.
 const maxShown = 20
 
-// errFailure ends the command with status 1, after the table with the reasons.
-var errFailure = errors.New("some daemons cannot reach each other")
+// These errors end the command with status 1, after the table with the reasons.
+var (
+	errFailure = errors.New("some daemons cannot reach each other")
+	errData    = errors.New("the replicated data needs repair")
+)
 
-// Running makes all daemons measure, through a running one. If the membership changes meanwhile, they measure again.
+// Running makes all daemons measure, through a running one. If the membership changes meanwhile, or updates are
+// waiting, they measure again.
 func Running(ctx context.Context, r monitor.Reach) ([]Daemon, error) {
 	t, err := r.One(ctx, true)
 	if err != nil {
@@ -35,7 +39,10 @@ func Running(ctx context.Context, r monitor.Reach) ([]Daemon, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*(r.Timeout+ping.FaultTime))
 	defer cancel()
 	out, err := running(ctx, t.Client)
-	if err == nil && slices.ContainsFunc(out, func(d Daemon) bool { return d.Error != "" && d.status != nil }) {
+	if err == nil && slices.ContainsFunc(out, func(d Daemon) bool {
+		s := d.status
+		return s != nil && (d.Error != "" || !s.Data.Commits && len(s.Data.Voters) > 0 && len(s.Missing) == 0)
+	}) {
 		return running(ctx, t.Client)
 	}
 	return out, err
@@ -104,6 +111,9 @@ type Report struct {
 func Write(w io.Writer, daemons []Daemon, asJSON bool) error {
 	r := Report{daemons, append([]Line{}, Judge(daemons)...), append([]Finding{}, JudgeHosts(daemons, time.Now())...)}
 	var err error
+	if slices.ContainsFunc(r.Hosts, func(f Finding) bool { return f.Failure }) {
+		err = errData
+	}
 	for _, l := range r.Paths {
 		if l.Verdict == Failure {
 			err = errFailure

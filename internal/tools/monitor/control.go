@@ -177,6 +177,7 @@ func Partition(ctx context.Context, r Reach, o Output, components map[string]int
 	if err != nil {
 		return err
 	}
+	components = r.asShown(ctx, ts[0], components)
 	p := admin.Partition{Components: components, Lease: admin.Duration(lease)}
 	cut := func(c context.Context, d *admin.Client) (string, error) {
 		done, err := d.Partition(c, p)
@@ -280,6 +281,19 @@ func (r *Reach) isHealed(ctx context.Context, ts []Target) bool {
 		}
 	}
 	return answers > 0
+}
+
+// asShown returns the components by the names that a daemon shows, which can be long or short.
+func (r *Reach) asShown(ctx context.Context, t Target, components map[string]int) map[string]int {
+	ctx, cancel := r.limit(ctx)
+	defer cancel()
+	s, _ := t.Client.Status(ctx) // without an answer, the names stay
+	out := map[string]int{}
+	for name, component := range components {
+		shown, _ := shownName(&s, name)
+		out[shown] = component
+	}
+	return out
 }
 
 // isBeyond reports whether a partition separates a target from the daemon that forwards requests to it.

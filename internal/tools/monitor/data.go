@@ -10,10 +10,10 @@ import (
 	"evensong/internal/admin"
 )
 
-// dataText describes the state of the replicated data; empty if the daemon keeps none.
+// dataText describes the state of the replicated data. Without voters, it says how to set them.
 func dataText(d *admin.DataState) string {
 	if len(d.Voters) == 0 {
-		return ""
+		return d.Reason
 	}
 	text := "accepts updates, and stores them in memory"
 	switch {

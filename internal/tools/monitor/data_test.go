@@ -14,7 +14,7 @@ func TestDataText(t *testing.T) {
 		data admin.DataState
 		want string
 	}{
-		{admin.DataState{Reason: "no voters"}, ""},
+		{admin.DataState{Reason: "no voters"}, "no voters"},
 		{admin.DataState{Commits: true, Durability: "disk", Voters: voters}, "accepts updates, and stores them on disk; complete at a b; not complete at c"},
 		{admin.DataState{Commits: true, Durability: "memory", Voters: voters[:2]}, "accepts updates, and stores them in memory; complete at a b"},
 		{admin.DataState{Reason: "start b", Durability: "disk", Voters: voters[2:], Disk: "no space"}, "updates are waiting: start b; not complete at c; no space"},

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"evensong/internal/admin"
+	"evensong/internal/config"
 	"evensong/internal/tools/amount"
 )
 
@@ -124,7 +125,7 @@ func (r *Reach) addSockets(ctx context.Context, t Target, m admin.Members) {
 		for i := range list {
 			x := &list[i]
 			for _, s := range sockets {
-				if x.Admin != "" || s.Name != x.Name {
+				if x.Admin != "" || s.Name != config.ShortName(x.Name) {
 					continue
 				}
 				if x.ID == "" && cluster == "" { // missing: only the cluster of its daemon can be compared
@@ -134,7 +135,7 @@ func (r *Reach) addSockets(ctx context.Context, t Target, m admin.Members) {
 					}
 					cluster = asked.Cluster
 				}
-				c := admin.NewClient(s.Path, admin.DialOptions{})
+				c := admin.NewClient(s.Path, admin.DialOptions{LongNames: r.LongNames})
 				is, err := c.Status(ctx)
 				c.Close()
 				if err == nil && is.Name == x.Name && (is.ID == x.ID || x.ID == "" && is.Cluster == cluster && strings.HasSuffix(x.Address, fmt.Sprintf(":%d", s.Port))) {

@@ -60,6 +60,8 @@ type Reach struct {
 	// All adds all daemons of the cluster within reach: by their sockets on this machine, through the selected daemon,
 	// or by the admin addresses that it knows.
 	All bool
+	// LongNames shows daemons by their long names in place of the short forms.
+	LongNames bool
 	// missing also adds the daemons that cannot be reached. Their errors say why.
 	missing bool
 	// Timeout is how long one request may take. Zero means five seconds.
@@ -83,8 +85,9 @@ func (r *Reach) limit(ctx context.Context) (context.Context, context.CancelFunc)
 	return context.WithTimeout(ctx, r.timeout())
 }
 
-// options returns the options of clients for daemons on TCP.
+// options returns the options of clients.
 func (r *Reach) options() (o admin.DialOptions, err error) {
+	o.LongNames = r.LongNames
 	if r.TokenFile != "" {
 		if o.Token, err = admin.FirstToken(r.TokenFile); err != nil {
 			return o, fmt.Errorf("token file: %w", err)
@@ -136,7 +139,7 @@ func (r *Reach) Targets(ctx context.Context) ([]Target, error) {
 				for _, s := range sockets {
 					local = append(local, Target{Name: s.Name, At: s.Path, Client: admin.NewClient(s.Path, o)})
 				}
-				if same = r.member(ctx, config.ShortName(a), local); len(same) > 1 {
+				if same = r.member(ctx, a, local); len(same) > 1 {
 					return nil, usage("daemons of %d clusters on this machine know a daemon %q; choose one on its own host", len(same), a)
 				}
 			}
@@ -288,7 +291,7 @@ func (r *Reach) widen(ctx context.Context, ts []Target, o admin.DialOptions) []T
 			}
 			at := x.Admin
 			for _, socket := range sockets {
-				if socket.Name == x.Name && strings.HasSuffix(x.Address, fmt.Sprintf(":%d", socket.Port)) {
+				if socket.Name == config.ShortName(x.Name) && strings.HasSuffix(x.Address, fmt.Sprintf(":%d", socket.Port)) {
 					at = socket.Path
 				}
 			}
@@ -332,12 +335,22 @@ func (r *Reach) member(ctx context.Context, name string, sockets []Target) (foun
 		c, cancel := r.limit(ctx)
 		s, err := t.Client.Status(c)
 		cancel()
-		if err == nil && !clusters[s.Cluster] && slices.ContainsFunc(slices.Concat(s.Members, s.Missing), func(m admin.Member) bool { return m.Name == name }) {
+		if shown, known := shownName(&s, name); err == nil && !clusters[s.Cluster] && known {
 			clusters[s.Cluster] = true
-			found = append(found, through(t, name))
+			found = append(found, through(t, shown))
 		}
 	}
 	return found
+}
+
+// shownName returns the name that a status has for a daemon, which the user has named in its long or its short form.
+func shownName(s *admin.Status, name string) (shown string, known bool) {
+	for _, m := range slices.Concat(s.Members, s.Missing) {
+		if config.ShortName(m.Name) == config.ShortName(name) {
+			return m.Name, true
+		}
+	}
+	return name, false
 }
 
 // One returns the daemon for a request. It fails if there are several, unless they are of one cluster and the command
