@@ -137,6 +137,8 @@ type DataState struct {
 	Unready string `json:"unready,omitempty"`
 	// Disk says why this daemon cannot write the data. Empty: it can.
 	Disk string `json:"disk,omitempty"`
+	// DiskFull says that the disk of this daemon lacks room for a snapshot, or for the last write.
+	DiskFull bool `json:"disk_full,omitempty"`
 
 	// Damage says what is wrong with the files of this daemon. Empty: nothing, or the daemon has a whole copy again.
 	Damage string `json:"damage,omitempty"`
@@ -159,6 +161,18 @@ type DataState struct {
 	DiskBytes int64    `json:"disk_bytes"` // files of this daemon
 	Writes    uint64   `json:"writes"`     // to disk; a write can have many updates
 	WriteTime Duration `json:"write_time"` // that they took together
+
+	Locks       int `json:"locks"`        // that programs hold, in the whole cluster
+	LockWaiters int `json:"lock_waiters"` // requests that wait for one of them
+	// CommitTimes is about the updates that this daemon has submitted. Only the metrics show it.
+	CommitTimes Histogram `json:"-"`
+}
+
+// Histogram counts durations.
+type Histogram struct {
+	Count   uint64
+	Seconds float64            // sum of all durations
+	UpTo    map[float64]uint64 // by a bound in seconds: the durations that do not exceed it
 }
 
 // DataNotice reports that a daemon has given up updates that may have been acknowledged.

@@ -29,13 +29,7 @@ func one[T int | int64 | uint64 | float64](f func(s *Status) T) func(*Status, fu
 }
 
 func truth(f func(s *Status) bool) func(*Status, func(float64, string)) {
-	return func(s *Status, add func(float64, string)) {
-		if f(s) {
-			add(1, "")
-		} else {
-			add(0, "")
-		}
-	}
+	return one(func(s *Status) int { return bit(f(s)) })
 }
 
 func byReason(f func(s *Status) map[string]uint64) func(*Status, func(float64, string)) {
@@ -51,15 +45,28 @@ func byReason(f func(s *Status) map[string]uint64) func(*Status, func(float64, s
 // wrong.
 func ofData[T int | int64 | uint64 | float64](f func(d *DataState) T) func(*Status, func(float64, string)) {
 	return func(s *Status, add func(float64, string)) {
-		if len(s.Data.Voters) > 0 {
+		if s.Data.exists() {
 			add(float64(f(&s.Data)), "")
 		}
 	}
 }
 
+// exists reports whether the daemon keeps replicated data. A daemon with damaged files may not know the voters.
+func (d *DataState) exists() bool { return len(d.Voters) > 0 || d.Damage != "" || len(d.Notices) > 0 }
+
+// bit returns 1 for true, and 0 for false.
+func bit(yes bool) int {
+	if yes {
+		return 1
+	}
+	return 0
+}
+
 const (
 	counter = prometheus.CounterValue
 	gauge   = prometheus.GaugeValue
+	// histogram is the kind of the commit times. Its metric has no function for values.
+	histogram = prometheus.UntypedValue
 )
 
 // metrics are all families about Evensong. The table of docs/metrics.md is generated from them: see TestMetricsPage.
@@ -71,6 +78,13 @@ var metrics = []metric{
 	{"evensong_partitioned", "1 during an operator's partition.", gauge, "", truth(func(s *Status) bool { return s.Partition != nil })},
 
 	{"evensong_configuration_members", "Daemons in the membership.", gauge, "", one(func(s *Status) int { return s.Daemons })},
+	{"evensong_configuration_expected_members", "Daemons in the membership, and missing daemons.", gauge, "",
+		one(func(s *Status) int { return len(s.Members) + len(s.Missing) })},
+	{"evensong_daemon_missing", "1 for each missing daemon.", gauge, "peer", func(s *Status, add func(float64, string)) {
+		for _, m := range s.Missing {
+			add(1, m.Name)
+		}
+	}},
 	{"evensong_configuration_segments", "Segments with members.", gauge, "", one(func(s *Status) int { return s.Segments })},
 	{"evensong_primary", "1 while the membership is primary.", gauge, "", truth(func(s *Status) bool { return s.Primary == "yes" })},
 	{"evensong_configuration_older_members", "Members whose release lacks a protocol feature that other members have.", gauge, "", one(func(s *Status) int { return len(OlderMembers(s.Features)) })},
@@ -162,19 +176,33 @@ var metrics = []metric{
 		return s.Slow.Sessions[0].QueuedBytes
 	})},
 
-	{"evensong_data_commits", "1 while updates of replicated data take effect.", gauge, "", ofData(func(d *DataState) int {
-		if d.Commits {
-			return 1
+	{"evensong_data_commits", "1 while updates of replicated data take effect.", gauge, "", ofData(func(d *DataState) int { return bit(d.Commits) })},
+	{"evensong_data_voters", "Voters.", gauge, "", ofData(func(d *DataState) int { return len(d.Voters) })},
+	{"evensong_data_voters_complete", "Voters that have all updates.", gauge, "", ofData((*DataState).CompleteVoters)},
+	{"evensong_data_voter_incomplete", "1 for each other voter.", gauge, "peer", func(s *Status, add func(float64, string)) {
+		for _, v := range s.Data.Voters {
+			if !v.Complete {
+				add(1, v.Name)
+			}
 		}
-		return 0
-	})},
+	}},
 	{"evensong_data_notices", "Losses of updates at this daemon that no operator has acknowledged.", gauge, "",
 		ofData(func(d *DataState) int { return len(d.Notices) })},
 	{"evensong_data_damaged", "1 while the files of replicated data are damaged.", gauge, "",
 		ofData(func(d *DataState) int { return min(len(d.Damage), 1) })},
+	{"evensong_data_disk_full", "1 while the disk lacks room for the data.", gauge, "",
+		ofData(func(d *DataState) int { return bit(d.DiskFull) })},
+	{"evensong_data_disk_failing", "1 while writes to the disk fail.", gauge, "",
+		ofData(func(d *DataState) int { return bit(d.Disk != "") })},
 	{"evensong_data_repairs_total", "Replacements of damaged files by a whole copy.", counter, "",
 		ofData(func(d *DataState) uint64 { return d.Repairs })},
 	{"evensong_data_updates_total", "Updates of replicated data that have taken effect.", counter, "", ofData(func(d *DataState) uint64 { return d.Updates })},
+	{"evensong_data_commit_seconds", "Histogram of the time from submitting an update at this daemon to its commit.",
+		histogram, "", nil},
+	{"evensong_data_locks_held", "Locks that programs hold, in the whole cluster.", gauge, "",
+		ofData(func(d *DataState) int { return d.Locks })},
+	{"evensong_data_lock_waiters", "Requests that wait for these locks.", gauge, "",
+		ofData(func(d *DataState) int { return d.LockWaiters })},
 	{"evensong_data_bytes", "Size of the replicated data.", gauge, "", ofData(func(d *DataState) int { return d.Bytes })},
 	{"evensong_data_bytes_max", "Limit of that size, in the whole cluster.", gauge, "", ofData(func(d *DataState) int { return d.Limit })},
 	{"evensong_data_copies", "Copies of maps and counters at clients.", gauge, "", ofData(func(d *DataState) int { return d.Copies })},
@@ -214,6 +242,12 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	for i := range metrics {
 		m, d := &metrics[i], c.descs[i]
+		if m.kind == histogram {
+			if h := &st.Data.CommitTimes; st.Data.exists() {
+				ch <- prometheus.MustNewConstHistogram(d, h.Count, h.Seconds, h.UpTo)
+			}
+			continue
+		}
 		m.values(&st, func(v float64, label string) {
 			if m.label == "" {
 				ch <- prometheus.MustNewConstMetric(d, m.kind, v)

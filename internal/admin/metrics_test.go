@@ -68,6 +68,26 @@ func TestMetrics(t *testing.T) {
 	if text := scrape(t, f); !strings.Contains(text, "\nevensong_data_commits 1\n") || !strings.Contains(text, "\nevensong_data_updates_total 7\n") {
 		t.Errorf("the metrics of replicated data are not in\n%s", text)
 	}
+	f.status.Members, f.status.Missing = []Member{{Name: "a"}}, []Member{{Name: "b"}}
+	f.status.Data = DataState{
+		Voters: []DataVoter{{Name: "a", Complete: true}, {Name: "b"}}, DiskFull: true, Locks: 4, LockWaiters: 6,
+		CommitTimes: Histogram{Count: 3, Seconds: 2.5, UpTo: map[float64]uint64{0.001: 2}},
+	}
+	text = scrape(t, f)
+	for _, want := range []string{
+		"configuration_expected_members 2", `daemon_missing{peer="b"} 1`, "data_voters 2", "data_voters_complete 1",
+		`data_voter_incomplete{peer="b"} 1`, "data_disk_full 1", "data_disk_failing 0", "data_locks_held 4",
+		"data_lock_waiters 6", `data_commit_seconds_bucket{le="0.001"} 2`, `data_commit_seconds_bucket{le="+Inf"} 3`,
+		"data_commit_seconds_sum 2.5",
+	} {
+		if !strings.Contains(text, "\nevensong_"+want+"\n") {
+			t.Errorf("no line evensong_%s in\n%s", want, text)
+		}
+	}
+	f.status.Data = DataState{Damage: "bad sum"}
+	if !strings.Contains(scrape(t, f), "\nevensong_data_damaged 1\n") {
+		t.Error("a damaged daemon that knows no voters does not report the damage")
+	}
 	f.err = context.DeadlineExceeded
 	w := httptest.NewRecorder()
 	NewServer(Config{}, f).handler().ServeHTTP(w, fromSocket(httptest.NewRequest("GET", "/metrics", nil)))

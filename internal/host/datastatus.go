@@ -19,6 +19,7 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	out := admin.DataState{Commits: s.Commits, Reason: s.Text, Durability: "memory", Updates: r.Committed(), Voters: []admin.DataVoter{}}
 	u := m.DataUsage()
 	out.Bytes, out.Limit, out.Copies, out.LogBytes = u.Bytes, u.Limit, u.Copies, r.Bytes()
+	out.Locks, out.LockWaiters, out.CommitTimes = u.Locks.Held, u.Locks.Waiters, histogramOf(m.CommitTimes())
 	out.Writes, out.WriteTime = h.stats.DataWrites.Load(), admin.Duration(h.stats.DataWriteTime.Load())
 	if s.Disk || !s.Commits && h.core.cfg.DataOnDisk {
 		out.Durability = "disk"
@@ -49,7 +50,20 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	if err := h.stats.DataError.Load(); err != nil {
 		out.Disk = *err
 	}
+	if d := h.core.disk; d != nil {
+		out.DiskFull = d.room.short || d.room.stuck
+	}
 	return out
+}
+
+func histogramOf(t node.CommitTimes) admin.Histogram {
+	h := admin.Histogram{Seconds: t.Seconds, UpTo: map[float64]uint64{}}
+	for i, n := range t.Buckets {
+		if h.Count += n; i < len(node.CommitBounds) {
+			h.UpTo[node.CommitBounds[i].Seconds()] = h.Count
+		}
+	}
+	return h
 }
 
 // DataFiles returns the size of the replicated data in a state directory.

@@ -74,7 +74,7 @@ func (s *State) create(space, name []byte, kind Kind) (*object, Outcome) {
 		}
 		s.add(sp)
 	}
-	o := &object{name: string(name), kind: kind}
+	o := newObject(string(name), kind)
 	if kind == Counter {
 		o.name = ""
 	}
@@ -105,6 +105,7 @@ func (o *object) takes(kind Kind) Outcome {
 // tidy deletes an object without content, and a space without objects. So unused names take no room, and the next
 // operation can choose another kind.
 func (s *State) tidy(o *object) {
+	s.countLock(o)
 	sp := o.space
 	if !o.isEmpty() || sp.objects[o.name] != o {
 		return
@@ -170,6 +171,7 @@ func (s *State) delete(o *object, key []byte, p place, old *entry) {
 func (s *State) freeze(o *object, reason any) {
 	o.frozen = fmt.Sprintf("update %d: %v", s.at, reason)
 	o.entries.repair()
+	s.countLock(o)
 	s.untieAll(o)
 }
 

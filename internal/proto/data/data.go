@@ -15,6 +15,7 @@
 //	rules.go     versions of the rules       sum.go                    finds replicas that differ
 //	versions.go  versions follow the clock   room.go, invariants.go    the reserve of full data; checks for tests
 //	limit.go     the limit of all data       refusal.go, describe.go   full disks; updates for operators
+//	locks.go     counts locks for metrics
 package data
 
 import (
@@ -124,7 +125,8 @@ type State struct {
 	names  keys[*space]
 	homes  map[uint64]*home
 	kept   uint64 // see Kept
-	lease  Lease  // zero: the shortest one
+	locks  Locks
+	lease  Lease // zero: the shortest one
 
 	ceiling int // of bytes, without the reserve: see room.go
 

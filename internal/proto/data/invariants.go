@@ -16,7 +16,7 @@ func (s *State) CheckInvariants() error {
 	if s.later || len(s.undo) > 0 {
 		err = errors.New("a transaction has not ended")
 	}
-	for _, check := range []func() error{s.checkSpaces, s.checkTable, s.checkHomes} {
+	for _, check := range []func() error{s.checkSpaces, s.checkTable, s.checkHomes, s.checkLocks} {
 		if err == nil {
 			err = check()
 		}
@@ -49,6 +49,22 @@ func (s *State) checkSpaces() error {
 	}
 	if ties != 0 {
 		return fmt.Errorf("%d ties of clients have no entry", -ties)
+	}
+	return nil
+}
+
+// checkLocks checks the counts of the locks.
+func (s *State) checkLocks() error {
+	var locks Locks
+	for sp := range s.names.from("") {
+		for o := range sp.names.from("") {
+			if o.isLock {
+				locks.add(o.entries.count, 1)
+			}
+		}
+	}
+	if locks != s.locks {
+		return fmt.Errorf("the locks are %+v, but the state counts %+v", locks, s.locks)
 	}
 	return nil
 }

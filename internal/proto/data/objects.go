@@ -34,6 +34,8 @@ type object struct {
 	space   *space
 	name    string
 	kind    Kind
+	isLock  bool
+	counted int32  // entries of a lock, as State.locks has them
 	frozen  string // why it takes no more operations
 	entries entries
 }

@@ -95,7 +95,7 @@ func (s *State) hasSessions() bool {
 
 // object reads an object into a space.
 func (r *joined) object(s *State, sp *space) bool {
-	o := &object{name: r.string(), kind: Kind(r.byte())}
+	o := newObject(r.string(), Kind(r.byte()))
 	if o.kind < Counter || o.kind > Log || (o.kind == Counter) != (o.name == "") || sp.objects[o.name] != nil {
 		return false
 	}
@@ -121,6 +121,7 @@ func (r *joined) object(s *State, sp *space) bool {
 			c.ties = append(c.ties, tied{o, string(e.key)}) // in their order, as the snapshot has them
 		}
 	}
+	s.countLock(o)
 	return true
 }
 

@@ -21,7 +21,7 @@ const (
 )
 
 // rosterPrefixes begin the names of the maps of locks, elections and splits.
-var rosterPrefixes = [][]byte{[]byte("lock:"), []byte("lead:"), []byte("split:")}
+var rosterPrefixes = [][]byte{[]byte(lockPrefix), []byte("lead:"), []byte("split:")}
 
 // moveCeiling sets the size above which the reserve begins. That is the limit, unless an operator has lowered the limit
 // below the size of the data. Then the ceiling follows the data down to the limit.

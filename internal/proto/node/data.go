@@ -27,10 +27,14 @@ func (m *Machine) handleReplica(now time.Duration, msg *order.Message) bool {
 		m.replica.HandleHole()
 	}
 	m.noteOffer(msg.Payload)
-	if m.replica.HandleMessage(now, m.conf.Members[msg.Sender].Name, msg.Payload, &m.rfx) != nil {
+	from, length := m.conf.Members[msg.Sender].Name, m.replica.Len()
+	if m.replica.HandleMessage(now, from, msg.Payload, &m.rfx) != nil {
 		m.stats.GroupDrops++
 	}
 	m.data.seen = m.data.seen || m.replica.SeesData()
+	if m.replica.Len() > length && from == m.cfg.Me.Name {
+		m.data.timer.order(m.replica.Len())
+	}
 	m.data.changed = true
 	return true
 }
@@ -42,6 +46,7 @@ func (m *Machine) configureReplica(now time.Duration, conf *evs.Configuration) {
 		m.replica.HandleSignal(&m.rfx)
 		return
 	}
+	m.data.timer.abandon()
 	if !conf.Features.Has(evs.FeatureData) {
 		m.keepNothing()
 		return

@@ -65,6 +65,7 @@ type dataSide struct {
 	memory   memoryState
 	shrink   shrinking
 	progress serve.Progress
+	timer    commitTimer
 }
 
 // handOver queues what concerns a session.
@@ -157,7 +158,7 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 		c.client = u.Client
 		m.handOver(c, serve.Input{Kind: serve.InputClient, Number: u.Client})
 	}
-	m.submitUpdate(c.id, update)
+	m.submitUpdate(now, c.id, update)
 }
 
 // mayUse judges a request about a space by the access rules, and refuses it if they do not permit it.
@@ -169,7 +170,7 @@ func (m *Machine) mayUse(now time.Duration, c *conn, at access.Point, space []by
 	return ok
 }
 
-func (m *Machine) submitUpdate(lane uint64, update []byte) {
+func (m *Machine) submitUpdate(now time.Duration, lane uint64, update []byte) {
 	if m.replica.State() != replica.StateStarted || m.data.full || m.data.fault != serve.NoFault {
 		return
 	}
@@ -182,6 +183,7 @@ func (m *Machine) submitUpdate(lane uint64, update []byte) {
 	}
 	p, buf := m.order.Begin(lane, evs.Safe)
 	m.order.End(p, replica.AppendUpdate(buf, update))
+	m.data.timer.submit(now)
 	m.wake = true
 }
 
@@ -333,7 +335,7 @@ func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effec
 		m.data.asked = false
 	}
 	for _, u := range out.Updates {
-		m.submitUpdate(replicaLane, u)
+		m.submitUpdate(now, replicaLane, u)
 	}
 	fx.Suspects = append(fx.Suspects, out.Suspects...)
 	for _, id := range out.Finds {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/data"
 )
 
 // InputKind is the kind of an Input.
@@ -156,6 +157,7 @@ func (f Fault) String() string {
 type Usage struct {
 	Bytes, Limit int // as the data count them
 	Copies       int // at clients
+	Locks        data.Locks
 }
 
 // Snapshot is a state as bytes, in pieces.

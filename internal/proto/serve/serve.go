@@ -162,7 +162,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	fx.Progress = m.progress()
 	fx.Usage = Usage{Copies: m.copies}
 	if m.state != nil {
-		fx.Usage.Bytes, fx.Usage.Limit = m.state.Bytes(), m.state.Limit()
+		fx.Usage.Bytes, fx.Usage.Limit, fx.Usage.Locks = m.state.Bytes(), m.state.Limit(), m.state.Locks()
 		if !m.state.Known() {
 			fx.Fault = FaultRules
 		}

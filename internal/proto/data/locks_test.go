@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import "testing"
+
+// The counts follow each way in which an entry of a lock begins and ends, and a snapshot restores them.
+func TestLocks(t *testing.T) {
+	s := New(1000)
+	a, b, c := enter(s, 1), enter(s, 2), enter(s, 3)
+	for i, step := range []struct {
+		do   func()
+		want Locks
+	}{
+		{func() { a.transact(nil, tie("lead:x", "a"), tie("locks", "a")) }, Locks{}},
+		{func() { a.transact(nil, tie("lock:x", "a"), tie("lock:y", "a")) }, Locks{2, 0}},
+		{func() { b.transact(nil, tie("lock:x", "b")) }, Locks{2, 1}},
+		{func() { c.transact(nil, tie("lock:x", "c"), tie("lock:z", "c"), tie("lock:z", "c")) }, Locks{2, 1}}, // it fails
+		{func() { c.transact(nil, tie("lock:x", "c")) }, Locks{2, 2}},
+		{func() { c.Space = "other"; c.transact(nil, tie("lock:x", "c")) }, Locks{3, 2}},
+		{func() { s.Apply(b.next("lock:x").AppendDelete(nil, "b")) }, Locks{3, 1}},
+		{func() { s.Apply(AppendLeave(nil, a.Client)) }, Locks{2, 0}},
+		{func() { s.Apply(AppendBegin(nil, 2000)) }, Locks{}},
+	} {
+		step.do()
+		restored, err := Restore(s.Snapshot())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if s.Locks() != step.want || restored.Locks() != step.want {
+			t.Errorf("step %d: %+v, restored %+v, want %+v", i, s.Locks(), restored.Locks(), step.want)
+		}
+		if err := s.CheckInvariants(); err != nil {
+			t.Error(err)
+		}
+	}
+}
