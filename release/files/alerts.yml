@@ -1,0 +1,178 @@
+# SPDX-License-Identifier: Apache-2.0
+#
+# Prometheus alert rules for Evensong. Name this file in rule_files, and scrape every daemon.
+#
+# Each rule judges one daemon by its own metrics, so several clusters can share a Prometheus. The waiting times
+# outlast the restart of a daemon. A cluster without voters has no metrics about data, and raises no alerts about it.
+groups:
+  - name: evensong-daemons
+    rules:
+      - alert: EvensongDown
+        expr: up == 0 and (up{job=~".*evensong.*"} or last_over_time(evensong_ready[1d]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Prometheus cannot scrape {{ $labels.instance }}. Start the daemon, or check the network and the token.
+
+      - alert: EvensongNotReady
+        expr: evensong_ready == 0 unless evensong_draining == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} serves no clients. Run "evensong status" there for the reason.
+
+      - alert: EvensongDaemonMissing
+        expr: evensong_daemon_missing
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} is not connected to daemon {{ $labels.peer }}. Start that daemon, or test the
+            network with "evensong doctor".
+
+      # A rolling restart makes two changes for each daemon.
+      - alert: EvensongMembershipUnstable
+        expr: increase(evensong_configuration_changes_total[15m]) > 4 * evensong_configuration_expected_members
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The membership of {{ $labels.instance }} keeps changing. Run "evensong explain" there for the cause.
+
+      - alert: EvensongStalls
+        expr: increase(evensong_stalls_total[15m]) > 3
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} lacks processor time. Give it more, or raise TokenTimeout.
+
+      - alert: EvensongPacketLoss
+        expr: >-
+          sum without (to) (rate(evensong_packets_retransmitted_total[5m]))
+            > 1 + 0.01 * rate(evensong_packets_sent_total[5m])
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} retransmits over 1 % of its packets. Test the network with "evensong doctor".
+
+      - alert: EvensongReceiveBufferFull
+        expr: rate(evensong_datagram_receive_drops_total[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} keeps losing datagrams. Set net.core.rmem_max to 4194304, and restart the daemon.
+
+      - alert: EvensongWrongKey
+        expr: >-
+          sum without (reason) (rate(evensong_packets_ignored_total{reason=~"sealed|unsealed|key|forged"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} receives datagrams with a wrong cluster key. Find the sender in its log, and give
+            all daemons the same key.
+
+      - alert: EvensongSlowClient
+        expr: evensong_sessions_slow > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A client of {{ $labels.instance }} does not read. Run "evensong status" there for its name, and restart it.
+
+      - alert: EvensongCertificateExpires
+        expr: evensong_tls_certificate_expiry_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The TLS certificate of {{ $labels.instance }} has less than 14 days left. Renew it, and run
+            "evensong monitor reload".
+
+  - name: evensong-data
+    rules:
+      - alert: EvensongUpdatesWait
+        expr: evensong_data_commits == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            No update commits at {{ $labels.instance }}, usually because the majority of the voters is lost. Run
+            "evensong status" there: it says which daemons to start.
+
+      # A missing daemon has its own alert.
+      - alert: EvensongVoterIncomplete
+        expr: >-
+          (evensong_data_voter_incomplete unless evensong_daemon_missing)
+            and ignoring (peer) evensong_data_commits == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} cannot count on voter {{ $labels.peer }}, which lacks updates. Run
+            "evensong status" on that voter, and stop no other voter meanwhile.
+
+      - alert: EvensongUpdatesLost
+        expr: evensong_data_notices > 0
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} has given up updates that may have been acknowledged. Run "evensong status" there,
+            save what you need, and run "evensong data acknowledge".
+
+      - alert: EvensongDataDamaged
+        expr: evensong_data_damaged == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The data files of {{ $labels.instance }} are damaged. Keep them. Check the disk, and run "evensong status"
+            there for the next step.
+
+      # A repair at the start comes before the first scrape, so it need not be an increase.
+      - alert: EvensongDataRepaired
+        expr: >-
+          increase(evensong_data_repairs_total[1d]) > 0
+            or (evensong_data_repairs_total > 0 and evensong_uptime_seconds < 86400)
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} has repaired damaged files. Check its disk.
+
+      - alert: EvensongDiskFull
+        expr: evensong_data_disk_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The disk of {{ $labels.instance }} lacks room for the data. Free space on it, or delete entries.
+
+      - alert: EvensongDiskFails
+        expr: evensong_data_disk_failing == 1 unless evensong_data_disk_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} cannot write its data. Run "evensong status" there for the error, and repair the
+            disk or its permissions.
+
+      - alert: EvensongDataNearlyFull
+        expr: evensong_data_bytes > 0.9 * evensong_data_bytes_max
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The data at {{ $labels.instance }} uses over 90 % of its limit. Delete entries, or raise DataLimit.
+
+      - alert: EvensongCommitsSlow
+        expr: histogram_quantile(0.9, rate(evensong_data_commit_seconds_bucket[5m])) > 0.5
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A tenth of the updates at {{ $labels.instance }} takes over 0.5 s. Check the disks of the voters, and test
+            the network with "evensong doctor".
