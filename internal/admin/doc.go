@@ -26,8 +26,11 @@
 //	GET  /v1/paths              measure the paths to others           Paths
 //	GET  /metrics               Prometheus
 //	GET  /livez, /readyz        200 or 503 and a line of text; they need no token
-//	GET  /readyz?data=true      the same; 503 also until this daemon has a complete copy of the replicated data
+//	GET  /readyz?data=true      the same; 503 also until this daemon has a complete copy of the replicated data.
+//	                            With &first=false, also if the daemon seems to start a new cluster
 //	GET  /debug/pprof/          profiles of the Go runtime
+//
+// With the header "Evensong-Names: long", answers about daemons have their long names in place of the short forms.
 //
 // Requests marked (D) need DangerousMonitor = true in the daemon's file, and those marked (T) need it over TCP.
 // Otherwise the answer has status 403. The log has a line for each command, with the user who gave it and the result.

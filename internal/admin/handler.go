@@ -261,20 +261,31 @@ func (s *Server) addHealth(mux *http.ServeMux) {
 		}
 		return ""
 	}))
-	ready := s.health(func(st Status) string { return st.NotReady })
-	complete := s.health(func(st Status) string { return cmp.Or(st.NotReady, st.Data.Unready) })
-	mux.HandleFunc("/readyz", func(w http.ResponseWriter, r *http.Request) {
-		text := r.URL.Query().Get("data")
-		data, err := strconv.ParseBool(text)
-		switch {
-		case err != nil && r.URL.Query().Has("data"): // a probe with a typo must not pass
-			reply(w, nil, Invalid("use true or false", "data=%.20q is invalid", text))
-		case data:
-			complete(w, r)
-		default:
-			ready(w, r)
+	mux.HandleFunc("/readyz", s.serveReady)
+}
+
+// serveReady answers /readyz. With data=true, the daemon also needs a complete copy of the data, or must seem to start
+// a new cluster. first=false removes that exception: a daemon that finds no peer may only have outdated addresses.
+func (s *Server) serveReady(w http.ResponseWriter, r *http.Request) {
+	query, asked := r.URL.Query(), map[string]bool{"data": false, "first": true}
+	for name := range asked {
+		value, err := strconv.ParseBool(query.Get(name))
+		if err == nil {
+			asked[name] = value
+		} else if query.Has(name) { // a probe with a typo must not pass
+			reply(w, nil, Invalid("use true or false", "%s=%.20q is invalid", name, query.Get(name)))
+			return
 		}
-	})
+	}
+	s.health(func(st Status) string {
+		switch {
+		case !asked["data"]:
+			return st.NotReady
+		case !asked["first"] && !st.Data.Commits:
+			return cmp.Or(st.NotReady, st.Data.Reason)
+		}
+		return cmp.Or(st.NotReady, st.Data.Unready)
+	})(w, r)
 }
 
 // addProfiles adds the paths of Go's profiler.

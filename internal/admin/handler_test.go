@@ -282,6 +282,16 @@ func TestHealth(t *testing.T) {
 	check("/readyz", "503 agreeing on a membership: gather")
 	f.status = Status{Ready: true}
 	check("/readyz", "200 ok")
+	f.status.Data = DataState{Reason: "start b"} // it seems to be the first start
+	check("/readyz?data=true", "200 ok")
+	check("/readyz?data=true&first=false", "503 start b")
+	if got := get("/readyz?data=true&first=no"); !strings.HasPrefix(got, "400 ") {
+		t.Errorf("a probe with a typo: %s", got)
+	}
+	f.status.Data = DataState{Commits: true, Unready: "still storing"}
+	check("/readyz?data=true&first=false", "503 still storing")
+	f.status.Data.Unready = ""
+	check("/readyz?data=true&first=false", "200 ok")
 	f.status = Status{NotReady: "the disk is full", Host: HostState{Storage: "the disk is full"}}
 	check("/livez", "200 ok") // that may pass in a moment
 	f.status.Host.Unserved = true
