@@ -1,0 +1,47 @@
+# SPDX-License-Identifier: Apache-2.0
+#
+# Three daemons on one host. Programs in this network connect to evensong:4803. See docs/containers.md.
+name: evensong
+
+x-daemon: &daemon
+  image: evensong:local
+  pull_policy: never
+  restart: unless-stopped
+  environment:
+    EVENSONG_PEER: evensong
+    EVENSONG_DATA_VOTERS: a,b,c
+    EVENSONG_CLUSTER_KEY_FILE: /run/secrets/cluster.key
+  networks:
+    default:
+      aliases: [evensong] # one name for all daemons
+  secrets: [cluster.key]
+  read_only: true
+  tmpfs: ["/run/evensong:uid=4803,gid=4803", "/tmp:mode=1777"]
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  healthcheck:
+    test: [CMD, evensong, status]
+    interval: 10s
+
+services:
+  a:
+    <<: *daemon
+    hostname: a
+    volumes: ["state-a:/var/lib/evensong"]
+  b:
+    <<: *daemon
+    hostname: b
+    volumes: ["state-b:/var/lib/evensong"]
+  c:
+    <<: *daemon
+    hostname: c
+    volumes: ["state-c:/var/lib/evensong"]
+
+volumes:
+  state-a:
+  state-b:
+  state-c:
+
+secrets:
+  cluster.key:
+    file: cluster.key # Compose keeps the owner and the mode of this file

@@ -1,0 +1,10 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package test tests the files in deploy. It is a module of its own, so that Evensong does not depend on Kubernetes.
+//
+// The tests read the files with the types of Kubernetes and with the loader of Compose. With root, iproute2 and a
+// release, they also run the containers. They need no engine, because they play its part in namespaces of their own:
+//
+//	go run ./release -only linux/amd64
+//	EVENSONG_DIST=$PWD/dist go test -C deploy/test -v
+package test

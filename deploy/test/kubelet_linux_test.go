@@ -1,0 +1,226 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	apps "k8s.io/api/apps/v1"
+	core "k8s.io/api/core/v1"
+)
+
+const domain = "shop.svc.cluster.local"
+
+// cluster plays the parts of Kubernetes that the manifest relies on.
+type cluster struct {
+	manifest
+	t      *testing.T
+	image  *image
+	net    *network
+	claims map[string]string // directories by the name of the claim
+	stale  bool              // the name server keeps its answer, as a cache does
+
+	mu    sync.Mutex // guards pods and ready against the Service for clients
+	pods  []*container
+	ready map[*container]bool
+}
+
+// newCluster reads the manifest with pairs of old and new text, and fills in the Secret. It starts no pod.
+func newCluster(t *testing.T, edits ...string) *cluster {
+	im := build(t)
+	m, err := parseManifest(strings.NewReplacer(edits...).Replace(manifestText(t)))
+	check(t, err)
+	m.secret.StringData["cluster.key"], m.secret.StringData["tokens"] = newKey(t, im), strings.Repeat("5a", 32)
+	return &cluster{manifest: m, t: t, image: im, claims: map[string]string{}, ready: map[*container]bool{},
+		pods: make([]*container, *m.set.Spec.Replicas),
+		net:  newNetwork(t, "search "+domain+" svc.cluster.local cluster.local\noptions ndots:5\n")}
+}
+
+func newKey(t *testing.T, im *image) string {
+	key, err := exec.Command(im.root+im.entrypoint[0], "config", "key", "-").Output()
+	check(t, err)
+	return strings.TrimSpace(string(key))
+}
+
+// startAll starts the pods as the policy of the StatefulSet says, and waits until they are ready.
+func (k *cluster) startAll() {
+	k.t.Helper()
+	for i := range k.pods {
+		if k.start(i); k.set.Spec.PodManagementPolicy != apps.ParallelPodManagement {
+			k.await(i)
+		}
+	}
+	for i := range k.pods {
+		k.await(i)
+	}
+}
+
+// start starts a pod at a new address. The daemon runs before the name server knows that address.
+func (k *cluster) start(i int) {
+	k.t.Helper()
+	c, rights := k.container(), k.set.Spec.Template.Spec.SecurityContext
+	s := spec{Root: k.image.root, Hostname: k.podName(i), ReadOnly: *c.SecurityContext.ReadOnlyRootFilesystem,
+		UID: int(*rights.RunAsUser), GID: int(*rights.RunAsGroup), Env: slices.Clone(k.image.env),
+		Args: slices.Concat(k.image.entrypoint, k.image.cmd)}
+	if s.UID != k.image.uid || c.Command != nil || c.Args != nil {
+		k.t.Fatal("the manifest replaces the user or the command of the image")
+	}
+	group := 0
+	if rights.FSGroup != nil {
+		group = int(*rights.FSGroup)
+		s.Groups = []int{group}
+	}
+	for _, e := range c.Env {
+		s.Env = append(s.Env, e.Name+"="+e.Value)
+	}
+	for _, m := range c.VolumeMounts {
+		s.Mounts = append(s.Mounts, mount{k.volume(m.Name, s.Hostname, group), m.MountPath, m.ReadOnly})
+	}
+	k.setPod(i, k.net.run(s), false)
+}
+
+// volume returns the directory of a volume. It belongs to root, and to the group of fsGroup.
+func (k *cluster) volume(name, pod string, group int) string {
+	for _, v := range k.set.Spec.Template.Spec.Volumes {
+		switch {
+		case v.Name == name && v.Secret != nil:
+			return k.secretVolume(fs.FileMode(*v.Secret.DefaultMode)|0o440, group) // fsGroup adds the right to read
+		case v.Name == name && v.EmptyDir != nil:
+			return directory(k.t, 0, group, 0o777|fs.ModeSetgid)
+		}
+	}
+	claim := name + "-" + pod
+	if k.claims[claim] == "" {
+		k.claims[claim] = directory(k.t, 0, group, 0o775|fs.ModeSetgid)
+		check(k.t, os.Mkdir(k.claims[claim]+"/lost+found", 0o700))
+	}
+	return k.claims[claim]
+}
+
+// secretVolume writes the Secret as the kubelet does: each key is a link into a directory behind another link.
+func (k *cluster) secretVolume(mode fs.FileMode, group int) string {
+	dir := directory(k.t, 0, group, 0o777|fs.ModeSetgid|fs.ModeSticky)
+	check(k.t, errors.Join(os.Mkdir(dir+"/..1", 0o755), os.Symlink("..1", dir+"/..data")))
+	for key, value := range k.secret.StringData {
+		file := dir + "/..1/" + key
+		check(k.t, errors.Join(os.WriteFile(file, []byte(value), mode), os.Chown(file, 0, group), os.Chmod(file, mode),
+			os.Symlink("..data/"+key, dir+"/"+key)))
+	}
+	return dir
+}
+
+// stop deletes a pod, and keeps its claims.
+func (k *cluster) stop(i int, signal syscall.Signal) {
+	k.t.Helper()
+	pod := k.pods[i]
+	k.setPod(i, nil, false)
+	pod.stop(signal)
+}
+
+// wipe deletes the claims of a pod.
+func (k *cluster) wipe(i int) {
+	for _, v := range k.set.Spec.VolumeClaimTemplates {
+		claim := v.Name + "-" + k.podName(i)
+		check(k.t, os.RemoveAll(k.claims[claim]))
+		delete(k.claims, claim)
+	}
+}
+
+// setPod changes a pod, and the addresses of the headless Service.
+func (k *cluster) setPod(i int, pod *container, ready bool) {
+	k.mu.Lock()
+	k.pods[i], k.ready[pod] = pod, ready
+	k.mu.Unlock()
+	k.publish()
+}
+
+func (k *cluster) publish() {
+	if !k.stale {
+		k.net.publish(k.peers.Name+"."+domain, k.endpoints(k.peers))
+	}
+}
+
+// endpoints returns the addresses of a Service.
+func (k *cluster) endpoints(s *core.Service) (addrs []string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, pod := range k.pods {
+		if pod != nil && (k.ready[pod] || s.Spec.PublishNotReadyAddresses) {
+			addrs = append(addrs, pod.addr)
+		}
+	}
+	return addrs
+}
+
+// probe sends the request of a probe to a pod.
+func (k *cluster) probe(i int, p *core.Probe) error {
+	client := http.Client{Timeout: time.Duration(p.TimeoutSeconds) * time.Second,
+		Transport: &http.Transport{DisableKeepAlives: true}}
+	url := fmt.Sprintf("http://%s:%d%s", k.pods[i].addr, k.port(p.HTTPGet.Port).ContainerPort, p.HTTPGet.Path)
+	answer, err := client.Get(url)
+	if err != nil {
+		return err
+	}
+	defer answer.Body.Close()
+	if text, _ := io.ReadAll(answer.Body); answer.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s: %s", k.podName(i), url, text)
+	}
+	return nil
+}
+
+// await returns as soon as the probes allow. It asks far more often than the kubelet.
+func (k *cluster) await(i int) {
+	k.t.Helper()
+	c := k.container()
+	for _, p := range []*core.Probe{c.StartupProbe, c.LivenessProbe, c.ReadinessProbe} {
+		until(k.t, func() error { return k.probe(i, p) })
+	}
+	k.setPod(i, k.pods[i], true)
+}
+
+// service opens the Service for clients, and returns its address. It passes each connection to a ready pod.
+func (k *cluster) service() string {
+	l, err := net.Listen("tcp", k.net.gateway+":0")
+	check(k.t, err)
+	k.t.Cleanup(func() { l.Close() })
+	port := k.port(k.clients.Spec.Ports[0].TargetPort).ContainerPort
+	forward := func(client net.Conn, n int) {
+		defer client.Close()
+		addrs := k.endpoints(k.clients)
+		if len(addrs) == 0 {
+			return
+		}
+		pod, err := net.DialTimeout("tcp", fmt.Sprint(addrs[n%len(addrs)], ":", port), time.Second)
+		if err != nil {
+			return
+		}
+		go func() {
+			_, _ = io.Copy(pod, client) // an error ends the connection
+			pod.Close()
+		}()
+		_, _ = io.Copy(client, pod)
+	}
+	go func() {
+		for n := 0; ; n++ {
+			client, err := l.Accept()
+			if err != nil {
+				return
+			}
+			go forward(client, n)
+		}
+	}()
+	return l.Addr().String()
+}
