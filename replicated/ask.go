@@ -20,10 +20,7 @@ import (
 // A question is an entry of the log, tied to the program that asks. So each copy comes to it in the same state. The
 // answers are entries of another object, and tied to the programs that answer. Their keys have the question's name and
 // the rank.
-const (
-	questionKey   = "!ask/" // and a random name
-	answersSuffix = ":answers"
-)
+const questionKey = "!ask/" // and a random name
 
 // question is the value of the entry.
 type question struct {
@@ -142,7 +139,7 @@ func (f *machineCopy) answer(key string, at uint64, q *question, missed bool) {
 	name := strings.TrimPrefix(key, questionKey)
 	f.spawn(func() {
 		open := []data.Check{{Kind: data.Log, Object: f.name, Key: key, Version: at}}
-		w := data.Write{Do: data.WriteTie, Kind: data.Log, Object: f.name + answersSuffix, Key: answerKey(name, rank), Value: value}
+		w := data.Write{Do: data.WriteTie, Kind: data.Log, Object: f.name + data.AnswersSuffix, Key: answerKey(name, rank), Value: value}
 		f.space.transact(f.space.ctx, open, []data.Write{w}) // without a majority, the question ends too
 	})
 }
@@ -152,7 +149,7 @@ func answerKey(name string, rank int) string { return fmt.Sprintf("%s/%06d", nam
 // ask asks all programs, until all that were asked have answered. It returns the answers in the order of the ranks.
 func (f *machineCopy) ask(ctx context.Context, q []byte) ([][]byte, error) {
 	a := &answers{got: map[string][]byte{}, news: make(chan struct{}, 1)}
-	o := &object{contents: a, kind: data.Log, name: f.name + answersSuffix}
+	o := &object{contents: a, kind: data.Log, name: f.name + data.AnswersSuffix}
 	defer f.space.drop(o)
 	if err := f.space.open(ctx, o); err != nil {
 		return nil, err
@@ -230,7 +227,7 @@ func (f *machineCopy) collect(ctx context.Context, a *answers, name string, prog
 // forget removes a question and its answers, and those to questions whose program has gone.
 func (f *machineCopy) forget(a *answers, name string) {
 	trim := func(n string) data.Write {
-		return data.Write{Do: data.WriteTrim, Kind: data.Log, Object: f.name + answersSuffix, Key: n + "/", End: n + "0"}
+		return data.Write{Do: data.WriteTrim, Kind: data.Log, Object: f.name + data.AnswersSuffix, Key: n + "/", End: n + "0"}
 	}
 	w := []data.Write{f.entry(data.WriteDelete, questionKey+name, nil), trim(name)}
 	names := a.names()

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"evensong/internal/proto/data"
 )
 
 // Programs answer for their shares. A question survives the end of one of them.
@@ -47,7 +49,7 @@ func TestAsk(t *testing.T) {
 		synctest.Wait()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if n := c.daemons[0].state.Len("test", "notes"+answersSuffix); n != 0 {
+		if n := c.daemons[0].state.Len("test", "notes"+data.AnswersSuffix); n != 0 {
 			t.Errorf("%d answers stay", n)
 		}
 	})
@@ -170,11 +172,11 @@ func TestAskMissed(t *testing.T) {
 		{true, 51, false, false},
 	} {
 		if step.copies {
-			snapshot := []logEntry{{at: 50, key: baseKey, value: []byte(`{"Position":50}`)}}
+			snapshot := []logEntry{{at: 50, key: data.BaseKey, value: []byte(`{"Position":50}`)}}
 			if fx := apply(logEntry{start: true, first: snapshot}); fx.fetch != (step.at == 20) {
 				t.Errorf("at %d, the copy fetches the snapshot: %t", step.at, fx.fetch)
 			} else if fx.fetch {
-				if err := r.restore(&snapshotInfo{Position: 50}, strings.NewReader(`{"Lines":[]}`)); err != nil {
+				if err := r.restore(&data.SnapshotInfo{Position: 50}, strings.NewReader(`{"Lines":[]}`)); err != nil {
 					t.Fatal(err)
 				}
 			}

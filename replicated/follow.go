@@ -175,13 +175,13 @@ func (f *machineCopy) enter(ctx context.Context) error {
 		return err
 	}
 	same := f.same()
-	w := []data.Write{f.entry(data.WriteTie, copyKey+f.replay.self, m)}
+	w := []data.Write{f.entry(data.WriteTie, data.CopyKey+f.replay.self, m)}
 	if same[0].Version == 0 { // this program is the first one
 		first, err := f.first()
 		if err != nil {
 			return err
 		}
-		w = append(append(w, f.entry(data.WritePut, bornKey, nil)), first...)
+		w = append(append(w, f.entry(data.WritePut, data.BornKey, nil)), first...)
 	}
 	_, err = f.space.transact(ctx, same, w)
 	return err
@@ -191,7 +191,7 @@ func (f *machineCopy) enter(ctx context.Context) error {
 func (f *machineCopy) same() []data.Check {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return []data.Check{{Kind: data.Log, Object: f.name, Key: bornKey, Version: f.replay.born}}
+	return []data.Check{{Kind: data.Log, Object: f.name, Key: data.BornKey, Version: f.replay.born}}
 }
 
 // leave stops a copy that does not continue. The other programs need not wait for its answers. If it differs from them,
@@ -199,7 +199,7 @@ func (f *machineCopy) same() []data.Check {
 func (f *machineCopy) leave(why error) {
 	f.fail(why)
 	var same []data.Check
-	w := []data.Write{f.entry(data.WriteDelete, copyKey+f.replay.self, nil)}
+	w := []data.Write{f.entry(data.WriteDelete, data.CopyKey+f.replay.self, nil)}
 	if errors.Is(why, errDiffers) {
 		same, w = f.same(), append(w, f.want()) // in one transaction, so that the next snapshot comes later
 	}
@@ -208,7 +208,7 @@ func (f *machineCopy) leave(why error) {
 
 // want asks the other programs for a snapshot.
 func (f *machineCopy) want() data.Write {
-	return f.entry(data.WritePut, wantedKey, []byte(f.replay.self))
+	return f.entry(data.WritePut, data.WantedKey, []byte(f.replay.self))
 }
 
 // envelope encodes an operation, or without one only the sum of the results.
@@ -216,8 +216,8 @@ func (f *machineCopy) envelope(number uint64, operation []byte) []byte {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	r := f.replay
-	e := envelope{time: time.Now().UnixNano(), version: r.proposal(), results: r.results(), number: number, sender: []byte(r.self), operation: operation}
-	return e.append(make([]byte, 0, 64+len(operation)))
+	e := data.Envelope{Time: time.Now().UnixNano(), Version: r.proposal(), Results: r.results(), Number: number, Sender: []byte(r.self), Operation: operation}
+	return e.Append(make([]byte, 0, 64+len(operation)))
 }
 
 // append appends an operation to the log.

@@ -108,7 +108,7 @@ func openMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, nam
 	if err := checkName(name); err != nil {
 		return nil, err
 	}
-	if most := data.MaxName - len(snapshotSuffix); len(name) > most {
+	if most := data.MaxName - len(data.SnapshotSuffix); len(name) > most {
 		return nil, fmt.Errorf("the name has %d bytes; use at most %d", len(name), most)
 	}
 	rules, err := newRules(s.codec, fresh)
@@ -143,11 +143,7 @@ func openMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, nam
 func (s *Space) DeleteMachine(ctx context.Context, name string) error {
 	err := checkName(name)
 	if err == nil {
-		writes := []data.Write{{Do: data.WriteDelete, Kind: data.Log, Object: name, Key: bornKey}}
-		for _, suffix := range []string{"", snapshotSuffix, answersSuffix} {
-			writes = append(writes, data.Write{Do: data.WriteTrim, Kind: data.Log, Object: name + suffix, End: "~"}) // after all keys
-		}
-		_, err = s.transact(ctx, nil, writes)
+		_, err = s.transact(ctx, nil, data.DeleteMachine(name))
 	}
 	if err != nil {
 		return fmt.Errorf("delete state machine %q: %w", name, err)

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/testseed"
 )
 
@@ -125,8 +126,8 @@ func testMachineFaults(t *testing.T, seed uint64) (snapshots int) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, head := c.daemons[0].state.Value("test", "order"+snapshotSuffix, headKey)
-	if _, born := c.daemons[0].state.Value("test", "order", bornKey); head > born {
+	_, head := c.daemons[0].state.Value("test", "order"+data.SnapshotSuffix, data.HeadKey)
+	if _, born := c.daemons[0].state.Value("test", "order", data.BornKey); head > born {
 		return 1
 	}
 	return 0

@@ -142,7 +142,7 @@ func TestMachineSnapshot(t *testing.T) {
 		}
 		synctest.Wait()
 		c.mu.Lock()
-		size, pieces := c.daemons[0].state.Len("test", "notes"), c.daemons[0].state.Len("test", "notes"+snapshotSuffix)
+		size, pieces := c.daemons[0].state.Len("test", "notes"), c.daemons[0].state.Len("test", "notes"+data.SnapshotSuffix)
 		c.mu.Unlock()
 		if size > 130 || pieces < 5 {
 			t.Errorf("%d entries in the log, %d in the snapshot", size, pieces)
@@ -174,14 +174,14 @@ func TestMachineDeadWriter(t *testing.T) {
 			return state.Len("test", object)
 		}
 		done := 0
-		for first := length("notes" + snapshotSuffix); length("notes"+snapshotSuffix) == first; done++ {
+		for first := length("notes" + data.SnapshotSuffix); length("notes"+data.SnapshotSuffix) == first; done++ {
 			if _, err := a.Do(t.Context(), long); err != nil {
 				t.Fatal(err)
 			}
 		}
 		c.mu.Lock()
-		_, head := state.Value("test", "notes"+snapshotSuffix, headKey)
-		_, born := state.Value("test", "notes", bornKey)
+		_, head := state.Value("test", "notes"+data.SnapshotSuffix, data.HeadKey)
+		_, born := state.Value("test", "notes", data.BornKey)
 		c.drop = 1 // the program says no goodbye
 		c.mu.Unlock()
 		dies.Close()
@@ -650,14 +650,14 @@ func TestMachineTypes(t *testing.T) {
 
 // Malformed operations are errors, not panics.
 func FuzzEnvelope(f *testing.F) {
-	e := envelope{time: 5, version: 2, results: results{1, 2, 3, 4}, number: 9, sender: []byte("me"), operation: []byte("{}")}
-	f.Add(e.append(nil))
+	e := data.Envelope{Time: 5, Version: 2, Results: data.Results{Since: 1, Seen: 2, Sum: 3, Shape: 4}, Number: 9, Sender: []byte("me"), Operation: []byte("{}")}
+	f.Add(e.Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		e, err := parseEnvelope(b)
+		e, err := data.ParseEnvelope(b)
 		if err != nil {
 			return
 		}
-		if again, err := parseEnvelope(e.append(nil)); err != nil || fmt.Sprint(again) != fmt.Sprint(e) {
+		if again, err := data.ParseEnvelope(e.Append(nil)); err != nil || fmt.Sprint(again) != fmt.Sprint(e) {
 			t.Errorf("%v, %v, want %v", again, err, e)
 		}
 	})

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"evensong/internal/proto/data"
 )
 
 // A queue has the entries that the copy has not applied.
@@ -62,7 +64,7 @@ func (q *queue) show() {
 		for _, e := range q.kept {
 			switch {
 			case e.deleted:
-			case e.key == baseKey || e.key == bornKey || strings.HasPrefix(e.key, copyKey):
+			case e.key == data.BaseKey || e.key == data.BornKey || strings.HasPrefix(e.key, data.CopyKey):
 				start.first = append(start.first, e)
 			default:
 				q.fresh = append(q.fresh, e)

@@ -11,16 +11,8 @@ import (
 	"math/rand/v2"
 	"sort"
 	"strings"
-)
 
-// The log of a state machine has its operations, and entries that the copies keep for themselves. An operation has the
-// key that the daemons give it: its position in 16 hexadecimal digits. The other keys sort before all operations.
-const (
-	baseKey   = "!base"   // describes the newest snapshot. All operations up to its position are gone
-	bornKey   = "!born"   // its position identifies the state machine: after DeleteMachine, the next one has another
-	writerKey = "!writer" // tied: this program writes a snapshot of the position of this entry
-	wantedKey = "!wanted" // a copy that has stopped needs a newer snapshot to begin again
-	copyKey   = "!copy/"  // and the name of a program; tied: the program has a copy
+	"evensong/internal/proto/data"
 )
 
 const (
@@ -56,7 +48,7 @@ type replay struct {
 	supported int    // version of its rules
 	shape     uint32 // of its types
 
-	born    uint64 // position of the entry under bornKey; zero: not known
+	born    uint64 // position of the entry under data.BornKey; zero: not known
 	at      uint64 // all entries up to this position have been applied
 	fresh   bool   // and those at this position were new
 	skipped uint64 // instead of the entries after this position,
@@ -75,7 +67,7 @@ type replay struct {
 	wanted    bool            // a copy that has stopped needs a newer snapshot
 	writer    string          // program that writes a snapshot
 	written   uint64          // position of that
-	base      snapshotInfo
+	base      data.SnapshotInfo
 	bytes     int    // of the operations behind base
 	claimed   int    // of them up to the position of the snapshot that writer writes
 	retry     int    // bytes at which this program tries to become the writer
@@ -110,17 +102,6 @@ func (s *sum) String() string {
 	return fmt.Sprintf("%d (%s)", s.at, text)
 }
 
-// snapshotInfo describes a snapshot, and how the replay continues after it.
-type snapshotInfo struct {
-	Position uint64
-	Version  int    // of the rules in force
-	Shape    uint32 // of the writer's types
-	Bytes    int
-	Pieces   int
-	Hash     string // SHA-256
-	Writer   string
-}
-
 func newReplay(r rules, self string, supported int, shape uint32) *replay {
 	p := &replay{rules: r, self: self, supported: supported, shape: shape, recent: []sum{{}}}
 	p.moment.Rand = rand.New(&p.random)
@@ -132,7 +113,7 @@ func newReplay(r rules, self string, supported int, shape uint32) *replay {
 func (r *replay) clear() {
 	r.born, r.fresh, r.wanted = 0, false, false
 	r.members, r.questions, r.writer, r.hash = map[string]int{}, map[string]bool{}, "", ""
-	r.base, r.bytes, r.claimed, r.retry = snapshotInfo{}, 0, 0, minLog
+	r.base, r.bytes, r.claimed, r.retry = data.SnapshotInfo{}, 0, 0, minLog
 }
 
 // effects are the tasks of the program after an entry.
@@ -189,7 +170,7 @@ func (r *replay) keep(e *logEntry, fx *effects) error {
 	if e.deleted {
 		return r.drop(e.key)
 	}
-	name, isCopy := strings.CutPrefix(e.key, copyKey)
+	name, isCopy := strings.CutPrefix(e.key, data.CopyKey)
 	asked, isQuestion := strings.CutPrefix(e.key, questionKey)
 	switch {
 	case isQuestion:
@@ -204,18 +185,20 @@ func (r *replay) keep(e *logEntry, fx *effects) error {
 			return err
 		}
 		r.members[name] = m.Version
-	case e.key == writerKey:
+	case e.key == data.WriterKey:
 		r.writer, r.hash, r.written, r.claimed = string(e.value), "", e.at, r.bytes
 		fx.write = r.fresh && r.writer == r.self
 		fx.hash = r.fresh && !fx.write && r.base.Bytes <= maxCompared
-	case e.key == wantedKey:
+	case e.key == data.WantedKey:
 		r.wanted = true
 		_, joined := r.members[r.self]
 		fx.claim = r.fresh && r.writer == "" && joined
-	case e.key == bornKey:
+	case e.key == data.BornKey:
 		r.born = e.at
-	case e.key == baseKey:
-		var base snapshotInfo
+	case e.key == data.BaseKey && string(e.value) == data.Importing:
+		return errImporting
+	case e.key == data.BaseKey:
+		var base data.SnapshotInfo
 		if err := json.Unmarshal(e.value, &base); err != nil {
 			return err
 		}
@@ -230,15 +213,15 @@ func (r *replay) keep(e *logEntry, fx *effects) error {
 // drop handles the deletion of an entry that is no operation.
 func (r *replay) drop(key string) error {
 	switch key {
-	case bornKey:
+	case data.BornKey:
 		return errDeleted
-	case writerKey:
+	case data.WriterKey:
 		r.writer, r.hash = "", ""
-	case wantedKey:
+	case data.WantedKey:
 		r.wanted = false
 	default:
 		delete(r.questions, strings.TrimPrefix(key, questionKey))
-		delete(r.members, strings.TrimPrefix(key, copyKey))
+		delete(r.members, strings.TrimPrefix(key, data.CopyKey))
 	}
 	return nil
 }
@@ -248,26 +231,26 @@ type program struct{ Version int }
 
 // operate applies an operation.
 func (r *replay) operate(e *logEntry, fx *effects) error {
-	o, err := parseEnvelope(e.value)
+	o, err := data.ParseEnvelope(e.value)
 	if err != nil {
 		return fmt.Errorf("operation at position %d: %w", e.at, err)
 	}
-	if err := r.compare(&o.results); err != nil || o.number == 0 {
+	if err := r.compare(&o.Results); err != nil || o.Number == 0 {
 		return err
 	}
-	if o.version > r.version {
-		if err := r.knows(o.version); err != nil {
+	if o.Version > r.version {
+		if err := r.knows(o.Version); err != nil {
 			return err
 		}
-		r.version = o.version
+		r.version = o.Version
 	}
-	o.moment(&r.moment, &r.random)
+	r.moment.set(&o, &r.random)
 	r.moment.Version = r.version
-	res, err := r.rules.apply(r.moment, o.operation)
+	res, err := r.rules.apply(r.moment, o.Operation)
 	if err == nil {
 		r.sum += crc32.Update(uint32(e.at), sumTable, res.encoded)
 	}
-	done := newSum(e.at, r.sum, o.operation)
+	done := newSum(e.at, r.sum, o.Operation)
 	if err != nil {
 		return fmt.Errorf("operation %v: %w", &done, err)
 	}
@@ -275,8 +258,8 @@ func (r *replay) operate(e *logEntry, fx *effects) error {
 		r.recent = r.recent[maxRecent/2:]
 	}
 	r.recent = append(r.recent, done)
-	if string(o.sender) == r.self {
-		fx.number, fx.result = o.number, res
+	if string(o.Sender) == r.self {
+		fx.number, fx.result = o.Number, res
 	}
 	return nil
 }
@@ -285,30 +268,30 @@ var sumTable = crc32.MakeTable(crc32.Castagnoli)
 
 // results are those after agreed. If recent does not reach back so far, they are those that it has: otherwise no copy
 // could compare them, and the copies would never agree again.
-func (r *replay) results() results {
-	return results{max(r.agreed, r.recent[0].at), r.at, r.sum - r.recent[0].sum, r.shape}
+func (r *replay) results() data.Results {
+	return data.Results{Since: max(r.agreed, r.recent[0].at), Seen: r.at, Sum: r.sum - r.recent[0].sum, Shape: r.shape}
 }
 
 // compare compares the results of another copy. Before this program is a member, it replays operations alone: then a
 // difference is no reason to stop, because the other program may be long gone.
-func (r *replay) compare(theirs *results) error {
+func (r *replay) compare(theirs *data.Results) error {
 	// The last operation up to a position; -1: it is before recent.
 	find := func(at uint64) int {
 		return sort.Search(len(r.recent), func(i int) bool { return r.recent[i].at > at }) - 1
 	}
-	from, to := find(theirs.since), find(theirs.seen)
-	if from < 0 || to < from || theirs.shape != r.shape {
+	from, to := find(theirs.Since), find(theirs.Seen)
+	if from < 0 || to < from || theirs.Shape != r.shape {
 		return nil
 	}
 	ours, first := r.recent[to], r.recent[min(from+1, to)]
 	_, joined := r.members[r.self]
-	if joined && ours.sum-r.recent[from].sum != theirs.sum {
+	if joined && ours.sum-r.recent[from].sum != theirs.Sum {
 		if n := to - from; n > 1 {
 			return fmt.Errorf("operation %v or one of the next %d had another result in another program; %w", &first, n-1, errDiffers)
 		}
 		return fmt.Errorf("operation %v had another result in another program; %w", &first, errDiffers)
 	}
-	r.recent, r.agreed = r.recent[to:], theirs.seen
+	r.recent, r.agreed = r.recent[to:], theirs.Seen
 	return nil
 }
 
@@ -318,6 +301,9 @@ var errDiffers = errors.New("let Apply depend on nothing but the state, the oper
 // errDeleted means that another program has called DeleteMachine.
 var errDeleted = errors.New("the state machine was deleted; open it again to begin with a fresh state")
 
+// errImporting means that "evensong data import" has written only a part of the state machine.
+var errImporting = errors.New("an import of the state machine is under way; try again later, or repeat the import")
+
 // compareState keeps the hash of the present state until the writer's snapshot is there.
 func (r *replay) compareState() {
 	if s := newSnapshot(false); r.save(s) == nil { // the writer finds out why it fails
@@ -326,12 +312,12 @@ func (r *replay) compareState() {
 }
 
 // info describes a snapshot of the present state.
-func (r *replay) info() snapshotInfo {
-	return snapshotInfo{Position: r.at, Version: r.version, Shape: r.shape, Writer: r.self}
+func (r *replay) info() data.SnapshotInfo {
+	return data.SnapshotInfo{Position: r.at, Version: r.version, Shape: r.shape, Writer: r.self}
 }
 
 // restore continues with a snapshot that is newer than the copy.
-func (r *replay) restore(i *snapshotInfo, state io.Reader) error {
+func (r *replay) restore(i *data.SnapshotInfo, state io.Reader) error {
 	if err := r.knows(i.Version); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/testseed"
 )
 
@@ -36,7 +37,7 @@ type model struct {
 	at      uint64
 	entries map[string]logEntry
 	copies  []*modelCopy
-	all     []envelope // every operation ever
+	all     []data.Envelope // every operation ever
 	named   int
 	stored  *snapshot // the newest valid one
 }
@@ -60,7 +61,7 @@ func (m *model) update(writes ...logEntry) {
 		e := &writes[i]
 		e.at = m.at
 		if e.key == "" {
-			m.entries[positionKey(m.at)] = *e
+			m.entries[data.PositionKey(m.at)] = *e
 		} else if e.deleted {
 			delete(m.entries, e.key)
 		} else {
@@ -103,7 +104,7 @@ func (m *model) join() *modelCopy {
 	m.copies = append(m.copies, c)
 	m.open(c)
 	c.advance()
-	m.update(logEntry{key: copyKey + c.replay.self, value: fmt.Appendf(nil, `{"Version":%d}`, c.replay.supported)})
+	m.update(logEntry{key: data.CopyKey + c.replay.self, value: fmt.Appendf(nil, `{"Version":%d}`, c.replay.supported)})
 	return c
 }
 
@@ -113,7 +114,7 @@ func (c *modelCopy) deliver(n int, shows bool) {
 		for _, e := range c.arrives[0] {
 			key := e.key
 			if key == "" {
-				key = positionKey(e.at)
+				key = data.PositionKey(e.at)
 			}
 			c.set([]byte(key), e.value, e.at, e.deleted)
 		}
@@ -126,13 +127,13 @@ func (c *modelCopy) deliver(n int, shows bool) {
 
 // append sends an operation of a copy, or for -1 only the sum of its results.
 func (m *model) append(c *modelCopy, n int) {
-	e := envelope{time: int64(m.r.Uint64()), version: c.replay.proposal(), results: c.replay.results(), sender: []byte(c.replay.self)}
+	e := data.Envelope{Time: int64(m.r.Uint64()), Version: c.replay.proposal(), Results: c.replay.results(), Sender: []byte(c.replay.self)}
 	if n >= 0 {
 		c.sent++
-		e.number, e.operation = c.sent, fmt.Append(nil, n)
+		e.Number, e.Operation = c.sent, fmt.Append(nil, n)
 		m.all = append(m.all, e)
 	}
-	m.update(logEntry{value: e.append(nil)})
+	m.update(logEntry{value: e.Append(nil)})
 }
 
 // advance applies what has arrived.
@@ -173,12 +174,12 @@ func (c *modelCopy) advance() {
 // quit ends a program, and with it its tied entries.
 func (c *modelCopy) quit(wanted bool) {
 	c.copies = slices.DeleteFunc(c.copies, func(other *modelCopy) bool { return other == c })
-	ends := []logEntry{{key: copyKey + c.replay.self, deleted: true}}
-	if string(c.entries[writerKey].value) == c.replay.self {
-		ends = append(ends, logEntry{key: writerKey, deleted: true})
+	ends := []logEntry{{key: data.CopyKey + c.replay.self, deleted: true}}
+	if string(c.entries[data.WriterKey].value) == c.replay.self {
+		ends = append(ends, logEntry{key: data.WriterKey, deleted: true})
 	}
 	if wanted {
-		ends = append(ends, logEntry{key: wantedKey, value: []byte("x")})
+		ends = append(ends, logEntry{key: data.WantedKey, value: []byte("x")})
 	}
 	c.update(ends...)
 }
@@ -186,7 +187,7 @@ func (c *modelCopy) quit(wanted bool) {
 // store makes the snapshot of a writer valid, if it still is the writer, and the copies agree.
 func (c *modelCopy) store() {
 	s := c.write
-	if c.entries[writerKey].at != s.info.Position {
+	if c.entries[data.WriterKey].at != s.info.Position {
 		c.write = nil
 		return
 	}
@@ -199,7 +200,7 @@ func (c *modelCopy) store() {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	writes := []logEntry{{key: baseKey, value: info}, {key: writerKey, deleted: true}, {key: wantedKey, deleted: true}}
+	writes := []logEntry{{key: data.BaseKey, value: info}, {key: data.WriterKey, deleted: true}, {key: data.WantedKey, deleted: true}}
 	for k, e := range c.entries {
 		if k[0] != '!' && e.at <= s.info.Position {
 			writes = append(writes, logEntry{key: k, deleted: true})
@@ -229,8 +230,8 @@ func (m *model) step() {
 	case n < 90:
 		m.open(c) // after a lost connection
 	case n < 94:
-		if m.entries[writerKey].value == nil {
-			m.update(logEntry{key: writerKey, value: []byte(c.replay.self)})
+		if m.entries[data.WriterKey].value == nil {
+			m.update(logEntry{key: data.WriterKey, value: []byte(c.replay.self)})
 		}
 	default:
 		if c.write != nil {
@@ -269,11 +270,11 @@ func TestReplay(t *testing.T) {
 		var random rand.PCG
 		at.Rand = rand.New(&random)
 		for _, e := range m.all {
-			e.moment(&at, &random)
-			at.Version = max(at.Version, e.version)
+			at.set(&e, &random)
+			at.Version = max(at.Version, e.Version)
 			var n int
-			fmt.Sscan(string(e.operation), &n)
-			results[fmt.Sprint(at.Sender, "/", e.number)] = plain.Apply(at, n)
+			fmt.Sscan(string(e.Operation), &n)
+			results[fmt.Sprint(at.Sender, "/", e.Number)] = plain.Apply(at, n)
 		}
 		if m.stored != nil {
 			snapshots++
@@ -364,11 +365,11 @@ func TestForeignEntries(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := newReplay(rules, "me", 0, 1)
-	if err := r.restore(&snapshotInfo{Position: 50}, strings.NewReader(`{"Lines":[]}`)); err != nil {
+	if err := r.restore(&data.SnapshotInfo{Position: 50}, strings.NewReader(`{"Lines":[]}`)); err != nil {
 		t.Fatal(err)
 	}
-	backwards := envelope{results: results{since: 60, seen: 10, shape: 1}}
-	if _, err := r.apply(&logEntry{at: 61, value: backwards.append(nil)}); err != nil {
+	backwards := data.Envelope{Results: data.Results{Since: 60, Seen: 10, Shape: 1}}
+	if _, err := r.apply(&logEntry{at: 61, value: backwards.Append(nil)}); err != nil {
 		t.Error(err)
 	}
 	if _, err := r.apply(&logEntry{at: 62, value: []byte("\x00short")}); err == nil || !strings.Contains(err.Error(), "position 62") {
@@ -385,19 +386,19 @@ func TestManyUnderWay(t *testing.T) {
 	}
 	r := newReplay(rules, "me", 0, 1)
 	at := uint64(0)
-	apply := func(e envelope) {
+	apply := func(e data.Envelope) {
 		t.Helper()
 		at++
-		if _, err := r.apply(&logEntry{at: at, value: e.append(nil)}); err != nil {
+		if _, err := r.apply(&logEntry{at: at, value: e.Append(nil)}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	early := envelope{number: 1, operation: []byte("1"), results: r.results()}
+	early := data.Envelope{Number: 1, Operation: []byte("1"), Results: r.results()}
 	for range maxRecent + 10 {
 		apply(early)
 	}
 	last := at
-	apply(envelope{results: r.results()})
+	apply(data.Envelope{Results: r.results()})
 	if r.agreed < last {
 		t.Errorf("the copies agree on %d of %d operations", r.agreed, last)
 	}

@@ -112,6 +112,6 @@ func (f *machineCopy) fits(s *snapshot) error {
 func (f *machineCopy) dropPieces(end uint64) data.Write {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	from := positionKey(f.replay.base.Position + 1)
-	return data.Write{Do: data.WriteTrim, Kind: data.Log, Object: f.name + snapshotSuffix, Key: from, End: positionKey(end)}
+	from := data.PositionKey(f.replay.base.Position + 1)
+	return data.Write{Do: data.WriteTrim, Kind: data.Log, Object: f.name + data.SnapshotSuffix, Key: from, End: data.PositionKey(end)}
 }

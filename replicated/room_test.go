@@ -93,7 +93,7 @@ func TestLargeMachine(t *testing.T) {
 // The log leaves room for the next snapshot, and a snapshot begins before the log has used that room.
 func TestLogRoom(t *testing.T) {
 	for _, state := range []int{0, 10, 65, 96, 110, 124} {
-		r := replay{base: snapshotInfo{Bytes: state << 20}, retry: minLog}
+		r := replay{base: data.SnapshotInfo{Bytes: state << 20}, retry: minLog}
 		r.bytes = r.logRoom()
 		if !r.needsSnapshot() || r.bytes > maxLog || 2*r.base.Bytes+r.bytes > data.SpaceBytes {
 			t.Errorf("FULL: a state of %d MiB has room for %d bytes; snapshot: %t", state, r.bytes, r.needsSnapshot())

@@ -12,24 +12,16 @@ import (
 	"hash"
 	"io"
 	"sync"
+
+	"evensong/internal/proto/data"
 )
 
-// The newest snapshot of a state machine is an object of its own, so that only programs that begin a copy receive it.
-// Its pieces have the position of the snapshot and their number as key. One transaction makes a snapshot valid, and
-// removes the previous one and the operations that it includes.
-const (
-	snapshotSuffix = ":snapshot"
-	headKey        = "head" // sorts after the pieces. The log has the same value under baseKey
-	pieceBytes     = 256 << 10
-)
-
-func positionKey(at uint64) string { return fmt.Sprintf("%016x", at) }
-
-func pieceKey(at uint64, i int) string { return fmt.Sprintf("%016x/%06x", at, i) }
+// pieceBytes is the size of the pieces in which a space stores a snapshot.
+const pieceBytes = 256 << 10
 
 // A snapshot is written by a state machine.
 type snapshot struct {
-	info   snapshotInfo
+	info   data.SnapshotInfo
 	keep   bool
 	pieces [][]byte
 	hash   hash.Hash
@@ -112,17 +104,17 @@ func (p *pieces) stop(error) {}
 
 var errDamaged = errors.New("the snapshot is damaged")
 
-func (p *pieces) whole() (*snapshotInfo, io.Reader, error) {
+func (p *pieces) whole() (*data.SnapshotInfo, io.Reader, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	i := &snapshotInfo{}
-	if err := json.Unmarshal(p.shown[headKey].value, i); err != nil {
+	i := &data.SnapshotInfo{}
+	if err := json.Unmarshal(p.shown[data.HeadKey].value, i); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", errDamaged, err)
 	}
 	s := newSnapshot(false)
 	var parts []io.Reader
 	for n := range i.Pieces {
-		b := p.shown[pieceKey(i.Position, n)].value
+		b := p.shown[data.PieceKey(i.Position, n)].value
 		s.Write(b)
 		parts = append(parts, bytes.NewReader(b))
 	}

@@ -15,7 +15,7 @@ import (
 
 // claim tries to become the program that writes the next snapshot.
 func (f *machineCopy) claim() {
-	_, err := f.space.transact(f.space.ctx, f.writes(0), []data.Write{f.entry(data.WriteTie, writerKey, []byte(f.replay.self))})
+	_, err := f.space.transact(f.space.ctx, f.writes(0), []data.Write{f.entry(data.WriteTie, data.WriterKey, []byte(f.replay.self))})
 	if errors.Is(err, errConflict) {
 		f.reach(f.space.ctx) // operations that wait must see the other writer
 	}
@@ -45,7 +45,7 @@ func (f *machineCopy) settled(err error) {
 		f.mu.RUnlock()
 		if mine {
 			// Operations wait for a writer, so it must not stay.
-			f.space.insist(f.writes(at), []data.Write{f.entry(data.WriteDelete, writerKey, nil), f.dropPieces(at + 1)})
+			f.space.insist(f.writes(at), []data.Write{f.entry(data.WriteDelete, data.WriterKey, nil), f.dropPieces(at + 1)})
 		}
 	}
 	f.storing.Store(false)
@@ -54,7 +54,7 @@ func (f *machineCopy) settled(err error) {
 
 // writes is the condition that this program writes the snapshot of a position; 0: that no program writes one.
 func (f *machineCopy) writes(at uint64) []data.Check {
-	return append(f.same(), data.Check{Kind: data.Log, Object: f.name, Key: writerKey, Version: at})
+	return append(f.same(), data.Check{Kind: data.Log, Object: f.name, Key: data.WriterKey, Version: at})
 }
 
 // maxAgree is how often a program reports its results for a snapshot. Once is usually enough.
@@ -102,25 +102,25 @@ func (f *machineCopy) store(s *snapshot) error {
 	if err != nil {
 		return err
 	}
-	old := data.Write{Do: data.WriteTrim, Kind: data.Log, Object: f.name + snapshotSuffix, End: positionKey(p)}
-	trim := f.entry(data.WriteTrim, positionKey(0), nil)
-	trim.End = positionKey(p + 1)
-	_, err = f.space.transact(ctx, mine, append(valid, old, f.entry(data.WriteDelete, writerKey, nil), f.entry(data.WriteDelete, wantedKey, nil), trim))
+	old := data.Write{Do: data.WriteTrim, Kind: data.Log, Object: f.name + data.SnapshotSuffix, End: data.PositionKey(p)}
+	trim := f.entry(data.WriteTrim, data.PositionKey(0), nil)
+	trim.End = data.PositionKey(p + 1)
+	_, err = f.space.transact(ctx, mine, append(valid, old, f.entry(data.WriteDelete, data.WriterKey, nil), f.entry(data.WriteDelete, data.WantedKey, nil), trim))
 	return err
 }
 
 // pieces returns the writes of a snapshot's contents, and valid those that make it valid.
 func (f *machineCopy) pieces(s *snapshot) (w []data.Write) {
 	for i, piece := range s.pieces {
-		w = append(w, data.Write{Do: data.WritePut, Kind: data.Log, Object: f.name + snapshotSuffix, Key: pieceKey(s.info.Position, i), Value: piece})
+		w = append(w, data.Write{Do: data.WritePut, Kind: data.Log, Object: f.name + data.SnapshotSuffix, Key: data.PieceKey(s.info.Position, i), Value: piece})
 	}
 	return w
 }
 
 func (f *machineCopy) valid(s *snapshot) ([]data.Write, error) {
 	info, err := json.Marshal(&s.info)
-	head := data.Write{Do: data.WritePut, Kind: data.Log, Object: f.name + snapshotSuffix, Key: headKey, Value: info}
-	return []data.Write{head, f.entry(data.WritePut, baseKey, info)}, err
+	head := data.Write{Do: data.WritePut, Kind: data.Log, Object: f.name + data.SnapshotSuffix, Key: data.HeadKey, Value: info}
+	return []data.Write{head, f.entry(data.WritePut, data.BaseKey, info)}, err
 }
 
 // maxFirst is the size of a first snapshot that fits into one transaction with its description.
@@ -139,15 +139,15 @@ func (f *machineCopy) first() ([]data.Write, error) {
 	if s.info.Bytes > maxFirst {
 		return []data.Write{f.want()}, nil
 	}
-	s.info.Position = 1 // operations have higher ones
+	s.info.Position = data.FirstPosition
 	valid, err := f.valid(s)
 	return append(f.pieces(s), valid...), err
 }
 
 // fetch reads the newest snapshot.
-func (f *machineCopy) fetch(ctx context.Context) (*snapshotInfo, io.Reader, error) {
+func (f *machineCopy) fetch(ctx context.Context) (*data.SnapshotInfo, io.Reader, error) {
 	p := &pieces{}
-	o := &object{contents: p, kind: data.Log, name: f.name + snapshotSuffix}
+	o := &object{contents: p, kind: data.Log, name: f.name + data.SnapshotSuffix}
 	defer f.space.drop(o)
 	if err := f.space.open(ctx, o); err != nil {
 		return nil, nil, err

@@ -23,8 +23,8 @@ func newDataCommand() *cobra.Command {
 		Use:   "data",
 		Short: "Back up, restore and recover replicated data",
 		Long:  `Back up and restore replicated data while the cluster runs, and recover it when a majority of the voters is lost. To read and change single entries, use "evensong kv".`,
-		Example: `  evensong data export -f main.backup
-  evensong data import main.backup`,
+		Example: `  evensong data export --all -f all.backup
+  evensong data import all.backup`,
 		Args: knownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -61,12 +61,12 @@ func dataSource(cmd *cobra.Command) (open func(ctx context.Context, stale bool) 
 
 func dataExport() *cobra.Command {
 	var space, file string
-	var stale bool
+	var stale, all bool
 	cmd := &cobra.Command{
 		Use:   "export",
-		Short: "Write all entries of a space to a file",
-		Long: `Write all entries of a space to a file, or to the standard output. Programs can read and change the data meanwhile: the
-file has all entries as they were at one moment.
+		Short: "Write a space, or all replicated data, to a file",
+		Long: `Write the maps and counters of a space to a file, or to the standard output. With --all, write all spaces with their state
+machines. Programs can read and change the data meanwhile: the file has each space as it was at one moment.
 
 The file is text with one JSON object in each line, so you can compare two exports. You need the right to read the space.
 
@@ -74,17 +74,21 @@ The file is text with one JSON object in each line, so you can compare two expor
 Use it when the cluster has lost data that the directory still has.
 
 ` + kvHelp,
-		Example: `  evensong data export -f main.backup
+		Example: `  evensong data export --all -f all.backup
   evensong data export --space billing | gzip >billing.gz
   evensong data export --dir /var/lib/evensong -f rescued.backup`,
 		Args: arguments(0, 0),
 	}
 	cmd.Flags().StringVar(&space, "space", requests.DefaultSpace, "`NAME` of the space")
+	cmd.Flags().BoolVar(&all, "all", false, "export all spaces, with their state machines")
 	cmd.Flags().StringVarP(&file, "file", "f", "-", "`FILE` to write; an existing one is replaced when the export is complete")
 	cmd.Flags().BoolVar(&stale, "stale", false, "export the data of this daemon even without a majority, or from a damaged directory; it can be out of date")
 	_ = cmd.RegisterFlagCompletionFunc("space", cobra.NoFileCompletions)
 	open := dataSource(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if all && cmd.Flags().Changed("space") {
+			return usage(errors.New("use either --all or --space"))
+		}
 		ctx, stop := interruptible(cmd)
 		defer stop()
 		s, err := open(ctx, stale)
@@ -92,17 +96,27 @@ Use it when the cluster has lost data that the directory still has.
 			return err
 		}
 		defer s.Close()
-		if file == "-" {
-			_, err := data.Export(ctx, s, space, stale, cmd.OutOrStdout())
+		var x data.Exported
+		what := fmt.Sprintf("the space %q", space)
+		export := func(w io.Writer) (err error) {
+			if all {
+				x, err = data.ExportAll(ctx, s, stale, w)
+				what = data.Count(x.Spaces, "space")
+			} else {
+				x, err = data.Export(ctx, s, space, stale, w)
+			}
 			return err
 		}
-		var x data.Exported
-		err = data.WriteFile(file, func(w io.Writer) (err error) {
-			x, err = data.Export(ctx, s, space, stale, w)
-			return err
-		})
-		if err == nil {
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "exported %s of the space %q to %s\n", data.Entries(x.Entries), space, file)
+		if file == "-" {
+			err = export(cmd.OutOrStdout())
+		} else {
+			err = data.WriteFile(file, export)
+		}
+		if err == nil && file != "-" {
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "exported %s of %s to %s\n", x.Contents(), what, file)
+		}
+		if err == nil && x.Omitted != "" {
+			cmd.PrintErrf("this export leaves out %s; to save everything, use --all\n", x.Omitted)
 		}
 		return err
 	}
@@ -150,13 +164,13 @@ The command reads the whole file first. If the file is damaged, or if an entry h
 changes nothing. If it is interrupted, repeat it: it goes on where it stopped. You need the rights to read and to change the space.
 
 ` + kvHelp,
-		Example: `  evensong data import main.backup
+		Example: `  evensong data import all.backup
   evensong data import --replace main.backup      # back to the old values
   evensong data import --space copy main.backup   # into another space`,
 		Args: arguments(0, 1),
 	}
-	cmd.Flags().StringVar(&o.Space, "space", "", "`NAME` of the space (default: the exported space)")
-	cmd.Flags().BoolVar(&o.Replace, "replace", false, "replace entries that have a different value")
+	cmd.Flags().StringVar(&o.Space, "space", "", "`NAME` of the space to restore into; for a file of all spaces, the only one to restore")
+	cmd.Flags().BoolVar(&o.Replace, "replace", false, "replace entries and state machines that differ")
 	cmd.Flags().BoolVar(&o.Edited, "edited", false, "accept a file that you have edited: ignore its checksum")
 	_ = cmd.RegisterFlagCompletionFunc("space", cobra.NoFileCompletions)
 	open := dataSession(cmd)

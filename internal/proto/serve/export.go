@@ -4,14 +4,16 @@ package serve
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
 	"evensong/internal/proto/data"
 )
 
-// An export has all entries of a space at one position of the order, except for state machines and entries that end
-// with a session. The program asks for one page after the other, and updates continue meanwhile.
+// An export has all entries of a space at one position of the order, except for entries that end with a session. It
+// has state machines on request.
+// The program asks for one page after the other, and updates continue meanwhile.
 
 const (
 	// maxExports is how many programs can export at a time: each keeps entries in memory that updates have replaced.
@@ -37,6 +39,9 @@ type export struct {
 	page   int // the next one
 	until  time.Duration
 	end    time.Duration
+
+	machines bool // it has the entries of state machines
+	omitted  int  // state machines that it has left out
 }
 
 // export answers a request for a page.
@@ -53,15 +58,18 @@ func (g *Gateway) export(now time.Duration, r *request) Answer {
 			return Answer{Outcome: Busy, Text: fmt.Sprintf("%d other exports are under way at this daemon; try again later, or at another daemon", maxExports)}
 		}
 		i = len(g.exports)
-		g.exports = append(g.exports, &export{from: r.from, space: r.Space, view: g.state.View(r.Space), page: 1, end: now + exportMost})
+		g.exports = append(g.exports, &export{
+			from: r.from, space: r.Space, view: g.state.View(r.Space), page: 1, end: now + exportMost, machines: r.Machines,
+		})
 	}
 	if i < 0 || g.exports[i].space != r.Space || g.exports[i].page != max(r.Page, 1) {
 		return Answer{Outcome: NotFound, Text: fmt.Sprintf("unknown or expired page; request the pages in order, each within %v and all within %v, and start again with page 1", exportTime, exportMost)}
 	}
 	e := g.exports[i]
-	a := Answer{ID: r.ID, Outcome: Done, Version: e.view.At(), More: true}
+	a := Answer{ID: r.ID, Outcome: Done, Version: e.view.At(), More: true, Omitted: math.MaxInt32}
 	most := r.most - len(encode(&a)) - 1
 	a.Lines = e.read(min(most, pageBytes))
+	a.Omitted = e.omitted
 	if len(a.Lines) > most {
 		a = Answer{Outcome: TooLarge, Text: fmt.Sprintf("an entry has %d bytes, more than this answer can carry; use the Evensong protocol", len(a.Lines))}
 		e.done = true
@@ -83,8 +91,11 @@ func (e *export) read(most int) (lines []byte) {
 			e.object, e.key = object, ""
 		}
 		kind := e.view.Kind(e.space, object)
-		if kind == data.Log {
-			return true // its keys are positions in this order of updates, and mean nothing in another
+		if kind == data.Log && !e.machines {
+			if _, born := e.view.Value(e.space, object, data.BornKey); born != 0 {
+				e.omitted++
+			}
+			return true
 		}
 		e.view.ScanLasting(e.space, object, e.key, func(key, value []byte, _ uint64) bool {
 			n := len(lines)

@@ -20,6 +20,7 @@ import (
 //	{"map":"pages","key":"index","text":"<html>\n</html>\n"}   other text
 //	{"map":"files","key":"logo","bytes":"iVBORw0KGgo="}        everything else
 //	{"counter":"visits","value":17}
+//	{"machine":"jobs","key":"!born","text":""}                 in its stored form: see data.Envelope
 
 // Line is an exported entry of a map, or a counter.
 type Line struct {
@@ -27,11 +28,13 @@ type Line struct {
 	Value    []byte // as it is stored
 	Counter  string // in place of Map, Key and Value
 	Count    int64
+	Machine  bool // Map is an object of a state machine
 }
 
 // lineJSON is a Line as JSON.
 type lineJSON struct {
 	Map     string          `json:"map,omitempty"`
+	Machine string          `json:"machine,omitempty"`
 	Key     string          `json:"key,omitempty"`
 	Counter string          `json:"counter,omitempty"`
 	Value   json.RawMessage `json:"value,omitempty"`
@@ -46,7 +49,11 @@ func appendLine(b []byte, kind data.Kind, object, key string, value []byte) []by
 		b = strconv.AppendInt(append(b, `,"value":`...), int64(binary.BigEndian.Uint64(value)), 10)
 		return append(b, "}\n"...)
 	}
-	b = appendString(append(b, `{"map":`...), object)
+	head := `{"map":`
+	if kind == data.Log {
+		head = `{"machine":`
+	}
+	b = appendString(append(b, head...), object)
 	b = appendString(append(b, `,"key":`...), key)
 	if isLine(value) {
 		b = append(append(b, `,"value":`...), value...)
@@ -93,7 +100,11 @@ func ParseLine(b []byte) (l Line, err error) {
 	if len(bytes.TrimSpace(b[d.InputOffset():])) > 0 {
 		return l, errors.New("the line has text after the entry")
 	}
-	l = Line{Map: j.Map, Key: j.Key, Counter: j.Counter}
+	if j.Map != "" && j.Machine != "" {
+		return l, errors.New(`an entry has either a "map" or a "machine"`)
+	}
+	j.Map += j.Machine
+	l = Line{Map: j.Map, Key: j.Key, Counter: j.Counter, Machine: j.Machine != ""}
 	if len(j.Map) > data.MaxName || len(j.Counter) > data.MaxName {
 		return l, fmt.Errorf("the name has %d bytes; at most %d are allowed", max(len(j.Map), len(j.Counter)), data.MaxName)
 	}

@@ -83,6 +83,8 @@ type Request struct {
 	Limit int         `json:"limit,omitempty"` // list, spaces: entries
 	Page  int         `json:"page,omitempty"`  // export: zero and 1 begin it
 	Stale bool        `json:"stale,omitempty"` // get, list and export: answer from this daemon's data, however old
+	// Machines adds the stored entries of state machines to an export.
+	Machines bool `json:"machines,omitempty"`
 
 	delta int64 // of add
 }
@@ -99,6 +101,8 @@ type Answer struct {
 	Entries []Entry         `json:"entries,omitzero"` // of a list, in the order of their keys
 	More    bool            `json:"more,omitempty"`   // the list continues after its last key
 	Status  *Status         `json:"status,omitempty"`
+	Hidden  bool            `json:"hidden,omitempty"`  // the list of spaces lacks some that the sender may not read
+	Omitted int             `json:"omitted,omitempty"` // state machines that an export has left out so far
 	// Lines are the entries of an export, which has its position as Version. They follow the JSON and a newline.
 	Lines []byte `json:"-"`
 }
@@ -207,6 +211,8 @@ func (r *Request) check() error {
 		return fmt.Errorf(`%s takes no "version"`, r.Do)
 	case r.Page != 0 && r.Do != DoExport:
 		return fmt.Errorf(`%s takes no "page"`, r.Do)
+	case r.Machines && r.Do != DoExport:
+		return fmt.Errorf(`%s takes no "machines"`, r.Do)
 	case (r.If != nil || r.Then != nil) && r.Do != DoTransact:
 		return fmt.Errorf(`%s takes no "if" and no "then"; they are for transact`, r.Do)
 	}

@@ -17,6 +17,7 @@ type Condition struct {
 	Counter string  `json:"counter,omitempty"` // instead of Map and Key
 	Key     string  `json:"key,omitempty"`
 	Version *uint64 `json:"version,omitempty"` // zero: it does not exist
+	Machine bool    `json:"machine,omitempty"` // Map is an object of a state machine
 }
 
 // Step is one change of a transaction. Its fields mean the same as those of a request.
@@ -27,6 +28,9 @@ type Step struct {
 	Key     string          `json:"key,omitempty"`
 	Value   json.RawMessage `json:"value,omitempty"`
 	Bytes   []byte          `json:"bytes,omitzero"`
+	// Machine says that Map is an object of a state machine. Imports write its stored form. Without a Key, put appends
+	// an operation, and delete deletes the state machine.
+	Machine bool `json:"machine,omitempty"`
 }
 
 // ParseTransaction reads a transaction for a space. The error is for its sender.
@@ -88,7 +92,12 @@ func (r *Request) checkTransaction() error {
 // request is the step as a request of its own.
 func (s *Step) request() (Request, error) {
 	r := Request{Do: s.Do, Map: s.Map, Counter: s.Counter, Key: s.Key, Value: s.Value, Bytes: s.Bytes}
+	if s.Machine {
+		r.Key = cmp.Or(s.Key, data.PositionKey(0)) // stands for the key that the daemons choose
+	}
 	switch {
+	case s.Machine && s.Map == "":
+		return r, errors.New(`"machine" needs the name of a state machine in "map"`)
 	case s.Do != DoPut && s.Do != DoDelete && s.Do != DoAdd:
 		return r, fmt.Errorf(`"do" cannot be %.30q; use put, delete or add`, s.Do)
 	case s.Do == DoDelete && s.Counter != "":
@@ -101,31 +110,43 @@ func (s *Step) request() (Request, error) {
 
 // appendTransaction appends the request as the operation o.
 func (r *Request) appendTransaction(b []byte, o *data.Operation) []byte {
-	checks, writes := make([]data.Check, len(r.If)), make([]data.Write, len(r.Then))
+	checks, writes := make([]data.Check, len(r.If)), make([]data.Write, 0, len(r.Then))
 	for i := range r.If {
 		c := &r.If[i]
-		checks[i] = data.Check{Kind: kindOf(c.Counter), Object: c.Map + c.Counter, Key: c.Key, Version: *c.Version}
+		checks[i] = data.Check{Kind: kindOf(c.Counter, c.Machine), Object: c.Map + c.Counter, Key: c.Key, Version: *c.Version}
 	}
 	for i := range r.Then {
-		q, _ := r.Then[i].request()
-		w := data.Write{Do: data.WritePut, Kind: kindOf(q.Counter), Object: q.object(), Key: q.Key}
-		switch q.Do {
-		case DoPut:
-			w.Value = q.stored()
-		case DoAdd:
-			w.Do, w.Delta = data.WriteAdd, q.delta
-		case DoDelete:
-			w.Do = data.WriteDelete
-		}
-		writes[i] = w
+		writes = r.Then[i].appendWrites(writes)
 	}
 	return o.AppendTransact(b, checks, writes)
 }
 
+func (s *Step) appendWrites(writes []data.Write) []data.Write {
+	q, _ := s.request()
+	w := data.Write{Do: data.WritePut, Kind: kindOf(s.Counter, s.Machine), Object: q.object(), Key: s.Key}
+	whole := s.Machine && s.Key == ""
+	switch {
+	case s.Do == DoAdd:
+		w.Do, w.Delta = data.WriteAdd, q.delta
+	case s.Do == DoDelete && whole:
+		return append(writes, data.DeleteMachine(s.Map)...)
+	case s.Do == DoDelete:
+		w.Do = data.WriteDelete
+	case whole:
+		w.Do, w.Value = data.WriteAppend, q.stored()
+	default:
+		w.Value = q.stored()
+	}
+	return append(writes, w)
+}
+
 // kindOf returns the kind of an object. The name of the counter is empty for a map.
-func kindOf(counter string) data.Kind {
-	if counter != "" {
+func kindOf(counter string, machine bool) data.Kind {
+	switch {
+	case counter != "":
 		return data.Counter
+	case machine:
+		return data.Log
 	}
 	return data.Map
 }
@@ -144,16 +165,18 @@ func (r *Request) transactionOutcome(s *data.State, a data.Answer) Answer {
 		return Answer{Outcome: Conflict, Text: "a key has changed; read the keys again"}
 	case data.WrongKind:
 		for i := range r.If {
-			if q := (&Request{Space: r.Space, Map: r.If[i].Map, Counter: r.If[i].Counter}); q.isWrongKind(s) {
+			q := &Request{Space: r.Space, Map: r.If[i].Map, Counter: r.If[i].Counter}
+			if !r.If[i].Machine && q.isWrongKind(s) {
 				return q.wrongKind(s)
 			}
 		}
 		for i := range r.Then {
-			if q := (&Request{Space: r.Space, Map: r.Then[i].Map, Counter: r.Then[i].Counter}); q.isWrongKind(s) {
+			q := &Request{Space: r.Space, Map: r.Then[i].Map, Counter: r.Then[i].Counter}
+			if !r.Then[i].Machine && q.isWrongKind(s) {
 				return q.wrongKind(s)
 			}
 		}
-		return Answer{Outcome: WrongKind, Text: "a map or a counter of the transaction is of another kind"}
+		return Answer{Outcome: WrongKind, Text: "an object of the transaction is of another kind"}
 	default: // frozen; the value names the object
 		return Answer{Outcome: Frozen, Text: fmt.Sprintf("an object accepts no more operations, because an operation failed on all daemons: %s", a.Value)}
 	}
@@ -161,5 +184,6 @@ func (r *Request) transactionOutcome(s *data.State, a data.Answer) Answer {
 
 // isWrongKind reports whether the object exists, and is of another kind than the request says.
 func (r *Request) isWrongKind(s *data.State) bool {
-	return cmp.Or(s.Kind(r.Space, r.object()), kindOf(r.Counter)) != kindOf(r.Counter)
+	kind := kindOf(r.Counter, false)
+	return cmp.Or(s.Kind(r.Space, r.object()), kind) != kind
 }

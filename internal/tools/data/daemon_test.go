@@ -197,8 +197,8 @@ func TestWhileWritten(t *testing.T) {
 			t.Fatal(err)
 		}
 		count := func(name string) int64 {
-			if i, ok := b.index[entry{object: name}]; ok {
-				return b.lines[i].Count
+			if i, ok := b.spaces[0].index[entry{object: name}]; ok {
+				return b.spaces[0].lines[i].Count
 			}
 			return 0
 		}

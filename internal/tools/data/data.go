@@ -5,7 +5,7 @@
 //	export.go  writes a backup                  file.go       reads one, and knows its form
 //	import.go  restores it                      directory.go  reads the data of a stopped daemon
 //	voters.go  shows and changes the voters     recover.go    goes on without a majority of them
-//	dropped.go lists dropped updates
+//	dropped.go lists dropped updates            machine.go    restores state machines
 package data
 
 import (
@@ -32,19 +32,36 @@ func Entries(n int) string {
 	return fmt.Sprintf("%d entries", n)
 }
 
-// Spaces lists the spaces that have data, as a table or in JSON.
-func Spaces(ctx context.Context, s Session, asJSON bool, w io.Writer) error {
-	all := []serve.Entry{}
+// Count returns a number of things as text.
+func Count(n int, thing string) string {
+	if n == 1 {
+		return "1 " + thing
+	}
+	return fmt.Sprintf("%d %ss", n, thing)
+}
+
+// listSpaces returns the spaces that have data. hidden says that there are others, which the session may not read.
+func listSpaces(ctx context.Context, s Session) (all []serve.Entry, hidden bool, err error) {
+	all = []serve.Entry{}
 	r := serve.Request{Do: serve.DoSpaces, Limit: serve.MaxPage}
 	for more := true; more; {
 		a, err := s.Ask(ctx, r)
 		if err != nil {
-			return err
+			return nil, false, err
 		}
-		all = append(all, a.Entries...)
+		all, hidden = append(all, a.Entries...), hidden || a.Hidden
 		if more = a.More && len(a.Entries) > 0; more {
 			r.After = all[len(all)-1].Space
 		}
+	}
+	return all, hidden, nil
+}
+
+// Spaces lists the spaces that have data, as a table or in JSON.
+func Spaces(ctx context.Context, s Session, asJSON bool, w io.Writer) error {
+	all, _, err := listSpaces(ctx, s)
+	if err != nil {
+		return err
 	}
 	if asJSON {
 		return json.NewEncoder(w).Encode(all)

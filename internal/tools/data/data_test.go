@@ -260,7 +260,7 @@ func TestBadFiles(t *testing.T) {
 		{"", false, "the file is empty"},
 		{"hello\n", false, "the file is not from"},
 		{"\x1f\x8b\x08", false, "the file is not from"},
-		{strings.Replace(good, "data 1", "data 2", 1), false, `its format is "evensong data 2"`},
+		{strings.Replace(good, "data 1", "data 3", 1), false, `its format is "evensong data 3"`},
 		{head, false, "the file is truncated: the last line is missing"},
 		{good[:len(good)/2], false, "the file is truncated: line"},
 		{good[:len(good)-20], false, "the file is truncated: the last line is not complete"},
@@ -324,17 +324,26 @@ func FuzzRead(f *testing.F) {
 {"entries":2,"sha256":""}
 `), true)
 	f.Add([]byte(`{"format":"evensong data 1","space":"main"}`), false)
+	f.Add([]byte(`{"format":"evensong data 2"}
+{"space":"main","position":812}
+{"machine":"jobs","key":"!base","value":{"Position":1,"Pieces":1}}
+{"machine":"jobs","key":"!born","text":""}
+{"machine":"jobs","key":"0000000000000009","bytes":"AAA="}
+{"machine":"jobs:snapshot","key":"0000000000000001/000000","value":{}}
+`), true)
 	f.Fuzz(func(t *testing.T, file []byte, edited bool) {
 		b, err := read(bytes.NewReader(file), edited)
 		if err != nil {
 			return
 		}
-		if len(b.index) != len(b.lines) {
-			t.Errorf("%d entries in the index, want %d", len(b.index), len(b.lines))
-		}
-		for i := range b.lines {
-			if l := &b.lines[i]; b.index[entryOf(l)] != i || l.Counter == "" && (l.Map == "" || l.Key == "" || l.Value == nil) {
-				t.Errorf("entry %d: %+v", i, l)
+		for _, s := range b.spaces {
+			if len(s.index) != len(s.lines) {
+				t.Errorf("%d entries in the index, want %d", len(s.index), len(s.lines))
+			}
+			for i := range s.lines {
+				if l := &s.lines[i]; s.index[entryOf(l)] != i || l.Counter == "" && (l.Map == "" || l.Key == "" || l.Value == nil) {
+					t.Errorf("entry %d: %+v", i, l)
+				}
 			}
 		}
 	})

@@ -10,12 +10,17 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"hash"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
+	"evensong/internal/plain"
+	store "evensong/internal/proto/data"
 	"evensong/internal/proto/serve"
 	"evensong/internal/tools/kv"
 	"evensong/internal/tools/user"
@@ -29,44 +34,173 @@ type Session interface {
 
 // Exported describes a finished export.
 type Exported struct {
-	Entries  int
-	Position uint64 // of the order
+	Entries  int // of maps, and counters
+	Spaces   int
+	Machines int    // in the file
+	Omitted  string // names the data that the file lacks; empty: there is none
 }
 
-// Export writes all entries of a space, as they were at one position of the order. If there are none, it fails. A stale
-// export uses the daemon's own copy, however old it is.
-func Export(ctx context.Context, s Session, space string, stale bool, w io.Writer) (x Exported, err error) {
+// exporter writes a backup.
+type exporter struct {
+	Exported
+	s     Session
+	out   io.Writer // the file and sum
+	sum   hash.Hash
+	lines int // with entries, also those of state machines
+}
+
+func newExporter(s Session, w io.Writer) *exporter {
 	sum := sha256.New()
-	out := io.MultiWriter(w, sum)
-	outcome, err := pages(ctx, s, space, stale, func(a *serve.Answer, first bool) error {
-		if first && len(a.Lines) == 0 {
-			return fail(user.ExitFailure, "the space %q has no data; \"evensong data spaces\" lists those that have", space)
+	return &exporter{s: s, out: io.MultiWriter(w, sum), sum: sum}
+}
+
+// Export writes the maps and counters of a space, as they were at one position of the order. If there are none, it
+// fails. A stale export uses the daemon's own copy, however old it is.
+func Export(ctx context.Context, s Session, space string, stale bool, w io.Writer) (Exported, error) {
+	x := newExporter(s, w)
+	machines, err := x.space(ctx, serve.Request{Space: space, Stale: stale}, func(position uint64) error {
+		return writeJSON(x.out, &header{Format: formatOne, Space: space, Position: position, Time: now()})
+	})
+	switch {
+	case err != nil:
+		return x.Exported, err
+	case x.Spaces == 0 && machines > 0:
+		return x.Exported, fail(user.ExitFailure, "the space %q has only state machines; to export them, use --all", space)
+	case x.Spaces == 0:
+		return x.Exported, fail(user.ExitFailure, "the space %q has no data; \"evensong data spaces\" lists those that have", space)
+	}
+	x.Omitted = omitted(ctx, s, space, machines)
+	return x.Exported, x.finish()
+}
+
+// omitted names the data that an export of one space lacks.
+func omitted(ctx context.Context, s Session, space string, machines int) string {
+	var parts, others []string
+	if machines > 0 {
+		parts = append(parts, Count(machines, "state machine"))
+	}
+	all, hidden, err := listSpaces(ctx, s)
+	for _, e := range all {
+		if e.Space != space {
+			others = append(others, plain.Name(e.Space))
 		}
-		if first {
-			x.Position = a.Version
-			if err := writeJSON(out, &header{Format: formatName, Space: space, Position: a.Version, Time: time.Now().UTC().Truncate(time.Second)}); err != nil {
-				return err
+	}
+	switch {
+	case len(others) > 0:
+		parts = append(parts, fmt.Sprintf("%s (%s)", Count(len(others), "other space"), list(others, len(others))))
+	case hidden || err != nil:
+		parts = append(parts, "other spaces")
+	}
+	return strings.Join(parts, " and ")
+}
+
+// ExportAll writes all spaces with their state machines, each as it was at one position. If there are none, it fails.
+func ExportAll(ctx context.Context, s Session, stale bool, w io.Writer) (Exported, error) {
+	x, done := newExporter(s, w), map[string]bool{}
+	// The list comes from the daemon's own copy. That is up to date after an export, so a second list has all spaces.
+	for range 2 {
+		all, hidden, err := listSpaces(ctx, s)
+		if err != nil {
+			return x.Exported, err
+		}
+		if hidden {
+			return x.Exported, fail(user.ExitRefused, "the access rules do not permit this client to read all spaces; "+
+				"add the rule \"allow read space=*\" for it, or export single spaces with --space")
+		}
+		for _, e := range all {
+			if done[e.Space] {
+				continue
+			}
+			done[e.Space] = true
+			r := serve.Request{Space: e.Space, Stale: stale, Machines: true}
+			_, err := x.space(ctx, r, func(position uint64) error { return x.section(e.Space, position) })
+			if err != nil {
+				return x.Exported, err
 			}
 		}
-		x.Entries += bytes.Count(a.Lines, []byte("\n"))
-		_, err := out.Write(a.Lines)
+	}
+	if x.Spaces == 0 {
+		return x.Exported, fail(user.ExitFailure, "no space has data, so there is nothing to export")
+	}
+	return x.Exported, x.finish()
+}
+
+// section begins a space in a backup of all spaces.
+func (x *exporter) section(space string, position uint64) error {
+	if x.Spaces == 0 {
+		err := writeJSON(x.out, &headerAll{formatAll, now()})
+		if err != nil {
+			return err
+		}
+	}
+	return writeJSON(x.out, &section{space, position})
+}
+
+// space writes the entries of a space, and calls begin before the first one. It returns how many state machines the
+// daemon has left out.
+func (x *exporter) space(ctx context.Context, r serve.Request, begin func(position uint64) error) (omitted int, err error) {
+	began := false
+	outcome, err := pages(ctx, x.s, r, func(a *serve.Answer) error {
+		omitted = a.Omitted
+		if !began && len(a.Lines) > 0 {
+			err := begin(a.Version)
+			if err != nil {
+				return err
+			}
+			began = true
+			x.Spaces++
+		}
+		x.count(a.Lines)
+		_, err := x.out.Write(a.Lines)
 		return err
 	})
 	switch {
 	case outcome == serve.NoMajority:
-		return x, fail(user.ExitRefused, "%w\nto export the data that this daemon has, add --stale", err)
-	case err != nil:
-		return x, err
+		err = fail(user.ExitRefused, "%w\nto export the data that this daemon has, add --stale", err)
+	case outcome == serve.Invalid && r.Machines:
+		err = fail(user.ExitFailure, "%w\nupgrade the daemon, or read its state directory with --dir", errOlder)
 	}
-	return x, writeJSON(w, &end{Entries: x.Entries, Sum: hex.EncodeToString(sum.Sum(nil))})
+	return omitted, err
 }
 
-// pages calls page for each page of an export. outcome is the outcome of the last request.
-func pages(ctx context.Context, s Session, space string, stale bool, page func(a *serve.Answer, first bool) error) (outcome string, err error) {
-	for r := (serve.Request{Do: serve.DoExport, Space: space, Stale: stale, Page: 1}); ; r.Page++ {
+// errOlder is about a daemon that refuses requests about state machines.
+var errOlder = errors.New("this daemon runs an older release, which has no backups of state machines")
+
+// count counts the entries and state machines of a page.
+func (x *exporter) count(lines []byte) {
+	for line := range bytes.Lines(lines) {
+		x.lines++
+		switch {
+		case !bytes.HasPrefix(line, []byte(`{"machine":`)):
+			x.Entries++
+		case bytes.Contains(line[:min(len(line), 2*store.MaxName+32)], []byte(`","key":"`+store.BornKey+`"`)):
+			x.Machines++
+		}
+	}
+}
+
+func (x *exporter) finish() error {
+	return writeJSON(x.out, &end{Entries: x.lines, Sum: hex.EncodeToString(x.sum.Sum(nil))})
+}
+
+// Contents names the entries and state machines of the export.
+func (x *Exported) Contents() string { return contents(x.Entries, x.Machines) }
+
+func contents(entries, machines int) string {
+	if machines == 0 {
+		return Entries(entries)
+	}
+	return Entries(entries) + " and " + Count(machines, "state machine")
+}
+
+func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
+
+// pages calls page for each page of the export that r asks for. outcome is the outcome of the last request.
+func pages(ctx context.Context, s Session, r serve.Request, page func(*serve.Answer) error) (outcome string, err error) {
+	for r.Do, r.Page = serve.DoExport, 1; ; r.Page++ {
 		a, err := s.Ask(ctx, r)
 		if err == nil {
-			err = page(&a, r.Page == 1)
+			err = page(&a)
 		}
 		if err != nil || !a.More {
 			return a.Outcome, err

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -27,7 +28,7 @@ type Target interface {
 // ImportOptions are the options of an import.
 type ImportOptions struct {
 	File    string // its name, for messages
-	Space   string // empty: the space of the file
+	Space   string // to restore into; of a file with all spaces, the only one to restore. Empty: as in the file
 	Replace bool   // entries that have another value
 	Edited  bool   // the file was edited, so its checksum does not count
 }
@@ -35,10 +36,9 @@ type ImportOptions struct {
 // shownEntries is the most entries that a message names.
 const shownEntries = 5
 
-// restore is an import under way.
+// restore is the import of one space.
 type restore struct {
-	*backup
-	o        ImportOptions
+	*space
 	present  []state        // of the lines
 	count    []int64        // of counters that are present
 	versions map[int]uint64 // of counters to write, by line
@@ -47,6 +47,8 @@ type restore struct {
 	written  int
 	replaced int
 	late     []string // entries that another program has changed meanwhile
+
+	found map[string]*machine // state machines of the space that the file has, too
 }
 
 // state compares an entry of the space with the entry of the file.
@@ -58,61 +60,122 @@ const (
 	different
 )
 
-// Import restores a backup by ordinary updates. It reads the whole file first, and compares it with the space. So it
+// Import restores a backup by ordinary updates. It reads the whole file first, and compares it with the spaces. So it
 // can be repeated: present entries stay unchanged.
 func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io.Writer) error {
 	b, err := read(in, o.Edited)
+	if err == nil {
+		err = b.choose(o.Space)
+	}
 	if err != nil {
 		return fail(user.ExitFailure, "cannot import %s, so nothing was changed: %w", o.File, err)
 	}
-	if o.Space == "" {
-		o.Space = b.Space
+	var all []*restore
+	for _, s := range b.spaces {
+		n := len(s.lines)
+		r := &restore{space: s, present: make([]state, n), count: make([]int64, n), versions: map[int]uint64{}}
+		err := r.compare(ctx, t)
+		if err == nil && !o.Replace {
+			err = r.conflicts()
+		}
+		if err != nil {
+			return err
+		}
+		all = append(all, r)
 	}
-	r := &restore{backup: b, o: o, present: make([]state, len(b.lines)), count: make([]int64, len(b.lines)), versions: map[int]uint64{}}
-	if err := r.compare(ctx, t); err != nil {
-		return err
+	var incomplete []error
+	for _, r := range all {
+		machines, err := r.writeMachines(ctx, t)
+		if err == nil {
+			err = r.write(ctx, t)
+		}
+		if err != nil {
+			return r.interrupted(err)
+		}
+		if _, err := fmt.Fprintln(out, r.summary(machines)); err != nil {
+			return err
+		}
+		incomplete = append(incomplete, r.incomplete())
 	}
-	if len(r.differ) > 0 && !o.Replace {
-		return fail(user.ExitRefused, "nothing was changed: %s of the space %q would get another value: %s\nto replace them, add --replace", Entries(len(r.differ)), o.Space, r.names())
+	if err := errors.Join(incomplete...); err != nil {
+		return fail(user.ExitFailure, "%w", err)
 	}
-	if err := r.write(ctx, t); err != nil {
-		return r.interrupted(err)
+	return nil
+}
+
+// choose applies ImportOptions.Space.
+func (b *backup) choose(name string) error {
+	switch {
+	case name == "":
+	case b.Format == formatOne:
+		b.spaces[0].name = name
+	case !b.named[name]:
+		return fmt.Errorf("it has no space %q; with a file of all spaces, --space chooses one of them", name)
+	default:
+		b.spaces = slices.DeleteFunc(b.spaces, func(s *space) bool { return s.name != name })
 	}
-	text := fmt.Sprintf("imported %s into the space %q", Entries(r.written), o.Space)
+	return nil
+}
+
+// conflicts returns an error if the import would replace an entry or a state machine.
+func (r *restore) conflicts() error {
+	if len(r.differ) > 0 {
+		return fail(user.ExitRefused, "nothing was changed: %s of the space %q would get another value: %s\nto replace them, add --replace", Entries(len(r.differ)), r.name, r.names())
+	}
+	for _, m := range r.machines {
+		old := r.found[m.name]
+		if old != nil && !old.partial && !m.partial && !old.equal(m) {
+			return fail(user.ExitRefused, "nothing was changed: the state machine %q of the space %q has another state\n"+
+				"to replace it, stop its programs and add --replace", m.name, r.name)
+		}
+	}
+	return nil
+}
+
+// summary says what the import has written.
+func (r *restore) summary(machines int) string {
+	text := fmt.Sprintf("imported %s into the space %q", contents(r.written, machines), r.name)
 	if r.replaced > 0 {
 		text += fmt.Sprintf("; %d of them had another value", r.replaced)
 	}
 	if r.same > 0 {
 		text += fmt.Sprintf("; %s did not differ", Entries(r.same))
 	}
-	if _, err := fmt.Fprintln(out, text); err != nil {
-		return err
-	}
+	return text
+}
+
+// incomplete returns an error if the space differs from the backup after the import.
+func (r *restore) incomplete() error {
+	var errs []error
 	if len(r.late) > 0 {
-		return fail(user.ExitFailure, "other programs have changed %s meanwhile: %s\nto compare them with the backup, repeat the command; --replace sets them to its values", Entries(len(r.late)), list(r.late, len(r.late)))
+		errs = append(errs, fmt.Errorf("other programs have changed %s meanwhile: %s\nto compare them with the backup, repeat the command; --replace sets them to its values", Entries(len(r.late)), list(r.late, len(r.late))))
 	}
-	return nil
+	for _, m := range r.machines {
+		if m.partial {
+			errs = append(errs, fmt.Errorf("the file lacks the state machine %q of the space %q, because an import was "+
+				"writing it during the export; import the file of that import", m.name, r.name))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // compare finds the entries of the file that are in the space.
 func (r *restore) compare(ctx context.Context, t Target) error {
-	kinds := map[string]bool{} // of the objects in the file: whether it is a counter
-	for i := range r.lines {
-		kinds[r.lines[i].Map+r.lines[i].Counter] = r.lines[i].Counter != ""
-	}
-	_, err := pages(ctx, t, r.o.Space, false, func(a *serve.Answer, _ bool) error {
+	stored := storedMachines{}
+	q := serve.Request{Space: r.name, Machines: len(r.machines) > 0}
+	outcome, err := pages(ctx, t, q, func(a *serve.Answer) error {
 		for line := range bytes.Lines(a.Lines) {
 			l, err := serve.ParseLine(line)
 			if err != nil {
 				return fail(user.ExitFailure, "the daemon's answer is invalid: %w", err)
 			}
 			object := l.Map + l.Counter
-			if counter, ok := kinds[object]; ok && counter != (l.Counter != "") {
-				is, was := "map", "counter"
-				if l.Counter != "" {
-					is, was = was, is
-				}
-				return fail(user.ExitRefused, "nothing was changed: %q is a %s in the space %q, and a %s in the file", object, is, r.o.Space, was)
+			kind := r.kinds[object]
+			if kind != "" && kind != kindOf(&l) {
+				return fail(user.ExitRefused, "nothing was changed: %q is a %s in the space %q, and a %s in the file", object, kindOf(&l), r.name, kind)
+			}
+			if l.Machine && kind != "" {
+				stored.add(&l)
 			}
 			i, ok := r.index[entryOf(&l)]
 			if !ok {
@@ -129,6 +192,13 @@ func (r *restore) compare(ctx context.Context, t Target) error {
 		}
 		return nil
 	})
+	if outcome == serve.Invalid && q.Machines {
+		return fail(user.ExitFailure, "nothing was changed: %w; upgrade it", errOlder)
+	}
+	r.found = map[string]*machine{}
+	for _, m := range stored.assemble() {
+		r.found[m.name] = m
+	}
 	return err
 }
 
@@ -177,7 +247,7 @@ func (r *restore) write(ctx context.Context, t Target) error {
 func (r *restore) counters() iter.Seq[serve.Request] {
 	return func(yield func(serve.Request) bool) {
 		for i := range r.lines {
-			if l := &r.lines[i]; l.Counter != "" && r.present[i] != same && !yield(serve.Request{Do: serve.DoGet, Space: r.o.Space, Counter: l.Counter}) {
+			if l := &r.lines[i]; l.Counter != "" && r.present[i] != same && !yield(serve.Request{Do: serve.DoGet, Space: r.name, Counter: l.Counter}) {
 				return
 			}
 		}
@@ -209,10 +279,10 @@ func (r *restore) requests() iter.Seq[serve.Request] {
 			if r.present[i] == same || l.Counter != "" && !unchanged {
 				continue
 			}
-			q := serve.Request{Do: serve.DoPut, Space: r.o.Space, Map: l.Map, Key: l.Key, Bytes: l.Value}
+			q := serve.Request{Do: serve.DoPut, Space: r.name, Map: l.Map, Key: l.Key, Bytes: l.Value}
 			if l.Counter != "" {
 				q = serve.Request{
-					Do: serve.DoTransact, Space: r.o.Space, If: []serve.Condition{{Counter: l.Counter, Version: &version}},
+					Do: serve.DoTransact, Space: r.name, If: []serve.Condition{{Counter: l.Counter, Version: &version}},
 					Then: []serve.Step{{Do: serve.DoAdd, Counter: l.Counter, Value: strconv.AppendInt(nil, l.Count-r.count[i], 10)}},
 				}
 			} else if r.present[i] == absent {
