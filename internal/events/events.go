@@ -21,6 +21,8 @@ const (
 	Stall      Kind = "stall"       // the process got no processor time for Seconds
 	PacketSize Kind = "packet-size" // long packets do not reach Daemons, or reach them again
 	Network    Kind = "network"     // the operating system refuses or loses datagrams, or has stopped doing so
+	Damage     Kind = "damage"      // files of the replicated data are damaged. Reason. Over: they are repaired
+	Loss       Kind = "loss"        // acknowledged updates may be lost. Reason. Each start repeats an open loss
 	Client     Kind = "client"      // a client reads too slowly, or the daemon closed its session. Client, Reason
 	Group      Kind = "group"       // the view of Group changed. Size, Client, Reason
 	Operator   Kind = "operator"    // Command, By, Result. Over: a partition has expired

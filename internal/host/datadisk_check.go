@@ -79,6 +79,7 @@ func (d *dataDisk) countRepair() bool {
 		return false
 	}
 	d.core.stats.DataRepairs.Add(1)
+	d.core.history.repair(wholeLine)
 	return true
 }
 
@@ -123,6 +124,7 @@ func (d *dataDisk) isDamaged(err error) bool {
 		return false
 	}
 	if d.damage.Swap(new(err.Error())) == nil {
+		d.core.history.damage(err.Error())
 		d.core.cfg.Logger.Error("the replicated data on disk is damaged. The daemon writes it again from memory; check the disk",
 			slog.String("path", filepath.Join(d.state, dataDir)), slog.String("reason", err.Error()))
 	}

@@ -140,6 +140,7 @@ func (d *dataDisk) keepLosses(w *dataWrite) error {
 	path, fresh, err := d.core.store.copies.keep(kind, time.Now())
 	if fresh {
 		d.say(slog.LevelWarn, noticeLine, kind.notice(path).attrs()...)
+		d.core.history.loss(kind.notice(path))
 		d.core.mail.post(d.tellNotices)
 	}
 	return err

@@ -25,7 +25,7 @@ const (
 	crowdPause = 100 * time.Millisecond
 )
 
-// history records the loop's events. It belongs to the loop's goroutine.
+// history records the loop's events. It belongs to the loop's goroutine, but all may call damage, repair and loss.
 type history struct {
 	log   *events.Log
 	clock func() time.Time // nil: time.Now
@@ -269,6 +269,22 @@ func viewText(e *events.Event) string {
 // stall records that the process did not run.
 func (h *history) stall(d time.Duration) {
 	h.add(&events.Event{Kind: events.Stall, Seconds: d.Round(time.Millisecond).Seconds(), Text: "the daemon got no processor time for " + admin.Duration(d).String()})
+}
+
+// damage records that the files of the replicated data are damaged.
+func (h *history) damage(why string) {
+	h.add(&events.Event{Kind: events.Damage, Reason: why, Text: "the replicated data on disk is damaged: " + why})
+}
+
+// repair records that damaged files are repaired.
+func (h *history) repair(text string) {
+	h.add(&events.Event{Kind: events.Damage, Over: true, Text: text})
+}
+
+// loss records a notice that no operator has acknowledged.
+func (h *history) loss(n DataNotice) {
+	h.add(&events.Event{Kind: events.Loss, Reason: n.Text,
+		Text: "acknowledged updates may be lost: " + n.Text + "; kept in " + n.Path})
 }
 
 // trouble records that datagrams are lost, or that this has ended.

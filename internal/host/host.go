@@ -431,6 +431,12 @@ func (h *Host) run(l loop) {
 	}
 	go c.notes.run()
 	c.history.begin()
+	if why := h.DataDamage(); why != "" {
+		c.history.damage(why)
+	}
+	for _, n := range h.DataNotices() {
+		c.history.loss(n)
+	}
 	go c.history.log.Run()
 	if c.store != nil {
 		c.store.stored = func(id uint64, err error) {
