@@ -81,7 +81,11 @@ func (l *leaf) start(i int) int {
 }
 
 func (l *leaf) key(i int) []byte {
-	n, b := number(l.buf[l.start(i):])
+	b := l.buf[l.start(i):]
+	if n := int(b[0]); n < 0x80 { // each step of a search comes here, and the compiler does not inline number
+		return b[1 : 1+n]
+	}
+	n, b := number(b)
 	return b[:n]
 }
 
