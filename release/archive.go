@@ -24,7 +24,8 @@ type entry struct {
 	link  string // its target, if it is a symbolic link
 }
 
-// extras are the files beside the program: completions, man pages, changes and the licence.
+// extras are the files beside the program: completions, man pages, changes, the licence, and files for Prometheus,
+// Grafana and containers.
 func (b *build) extras(native, dir string) (extras []entry, err error) {
 	for shell, name := range map[string]string{"bash": "evensong", "zsh": "_evensong", "fish": "evensong.fish"} {
 		text, err := output("", native, "completion", shell)
@@ -48,12 +49,22 @@ func (b *build) extras(native, dir string) (extras []entry, err error) {
 		name, _ := filepath.Rel(dir, page)
 		extras = append(extras, entry{name: filepath.ToSlash(name), data: text, mode: 0o644})
 	}
-	for _, name := range []string{"CHANGELOG.md", "LICENSE"} {
+	for _, name := range []string{"CHANGELOG.md", "LICENSE", "release/files/alerts.yml", "release/files/dashboard.json"} {
 		text, err := os.ReadFile(filepath.Join(b.source, name))
 		if err != nil {
 			return nil, err
 		}
-		extras = append(extras, entry{name: name, data: text, mode: 0o644})
+		extras = append(extras, entry{name: path.Base(name), data: text, mode: 0o644})
+	}
+	deploy, err := files(filepath.Join(b.source, "deploy"))
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range deploy {
+		if !strings.HasPrefix(e.name, "test/") && !strings.HasPrefix(e.name, ".") {
+			e.name = "deploy/" + e.name
+			extras = append(extras, e)
+		}
 	}
 	slices.SortFunc(extras, func(a, b entry) int { return strings.Compare(a.name, b.name) })
 	return extras, nil
