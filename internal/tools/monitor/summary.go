@@ -91,6 +91,9 @@ func shortDataText(d *admin.DataState) string {
 // writeTroubles prints the troubles of a daemon's clients, network and process.
 func writeTroubles(row rowFunc, r *Report) {
 	s := r.Status
+	if s.Data.DiskFull { // the line about the data names only the disks of voters
+		row("disk", "no room for the data; free space on it, or delete entries")
+	}
 	writeOperations(row, s)
 	slow := s.Slow
 	slow.Sessions = slices.DeleteFunc(slices.Clone(slow.Sessions), func(x admin.Session) bool { return !x.Slow })
