@@ -29,11 +29,19 @@ const (
 	exitRefused = 5
 )
 
-func main() { os.Exit(run(os.Args, os.Stdin, os.Stdout, os.Stderr)) }
+func main() {
+	if code, ok := runService(os.Args); ok {
+		os.Exit(code)
+	}
+	os.Exit(run(os.Args, os.Stdin, os.Stdout, os.Stderr))
+}
+
+// programName returns the name under which the program was called.
+func programName(args []string) string { return strings.TrimSuffix(filepath.Base(args[0]), ".exe") }
 
 // run is the whole program.
 func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	switch strings.TrimSuffix(filepath.Base(args[0]), ".exe") {
+	switch programName(args) {
 	case "spread":
 		return runSpread(args[1:], stderr)
 	case "flush_user":
@@ -135,8 +143,11 @@ type failure struct {
 func (f failure) ExitCode() int { return f.code }
 func (f failure) Unwrap() error { return f.error }
 
-// interrupts delivers SIGINT and SIGTERM; the caller stops it.
+// interrupts delivers SIGINT and SIGTERM, or the stop of a Windows service; the caller stops it.
 func interrupts() (<-chan os.Signal, func()) {
+	if service != nil { // a shutdown also reaches it as SIGTERM, which would count as a second signal
+		return service.stop, func() {}
+	}
 	ch := make(chan os.Signal, 2)
 	signal.Notify(ch, terminationSignals...)
 	return ch, func() { signal.Stop(ch) }

@@ -200,6 +200,7 @@ func serve(ctx context.Context, c config.Config, reread func() (config.Config, e
 		running = true // from here on the host logs the reason for its end
 		events.Starting(false)
 		watch.started(h)
+		service.started(c.Local.StateDir, log)
 		go func() {
 			for {
 				select {
@@ -306,7 +307,7 @@ func reopen(events *eventlog.Log, log *slog.Logger) {
 		log.Error("cannot reopen the log file; still logging to the old one", "reason", err.Error())
 		return
 	}
-	log.Info("log file reopened", "reason", "SIGHUP")
+	log.Info("log file reopened", "reason", reloadRequest)
 }
 
 // giveUpRights prepares a daemon that root has started to run as DaemonUser after it has bound its sockets. It gives

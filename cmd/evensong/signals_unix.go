@@ -14,6 +14,9 @@ import (
 
 var terminationSignals = []os.Signal{syscall.SIGINT, syscall.SIGTERM}
 
+// reloadRequest names the cause of a reload in the log.
+const reloadRequest = "SIGHUP"
+
 // surviveClosedPipes ignores the signals that would end the program when it writes to a closed pipe, or reads from the
 // terminal in the background. The call returns an error instead.
 func surviveClosedPipes() { signal.Ignore(syscall.SIGPIPE, syscall.SIGTTIN) }

@@ -2,12 +2,24 @@
 
 package main
 
-import "os"
+import (
+	"os"
+	"syscall"
+)
 
-var terminationSignals = []os.Signal{os.Interrupt}
+// terminationSignals has SIGTERM, which stands for a closed console, a logoff and a shutdown.
+var terminationSignals = []os.Signal{os.Interrupt, syscall.SIGTERM}
 
-// hangups returns a channel without signals: Windows has none.
-func hangups() (<-chan os.Signal, func()) { return nil, func() {} }
+// reloadRequest names the cause of a reload in the log.
+const reloadRequest = "paramchange"
+
+// hangups returns the requests of the service manager to reload. A process in a console gets none.
+func hangups() (<-chan os.Signal, func()) {
+	if service == nil {
+		return nil, func() {}
+	}
+	return service.reload, func() {}
+}
 
 // surviveClosedPipes does nothing: there is no such signal.
 func surviveClosedPipes() {}

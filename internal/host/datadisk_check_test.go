@@ -92,6 +92,7 @@ func removed([]byte) []byte     { return nil }
 
 func (k *keeper) logged(want string, n int) {
 	k.t.Helper()
+	want = strings.ReplaceAll(want, `\`, `\\`) // the log quotes the paths of Windows
 	testwait.Until(k.t, func() bool { return strings.Count(k.log.String(), want) == n }, n, " times ", want, "\n", &k.log)
 }
 
