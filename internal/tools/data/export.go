@@ -17,8 +17,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
+	"evensong/internal/datalog"
+	"evensong/internal/errno"
 	"evensong/internal/plain"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/serve"
@@ -247,12 +250,25 @@ func WriteFile(path string, write func(io.Writer) error) error {
 		err = e
 	}
 	if regular && err == nil {
-		err = os.Rename(f.Name(), path)
+		err = publish(f.Name(), path)
 	}
 	if regular && err != nil {
 		os.Remove(f.Name())
 	}
 	return err
+}
+
+// publish renames a file within its directory, and writes the name to disk. Not each directory can be synced, so only
+// the error of a failing disk counts there.
+func publish(from, to string) error {
+	dir := datalog.Folder(filepath.Dir(to))
+	if err := dir.Rename(filepath.Base(from), filepath.Base(to)); err != nil {
+		return err
+	}
+	if err := dir.Sync(); errno.Is(err, syscall.EIO) {
+		return err
+	}
+	return nil
 }
 
 var _ Session = (*kv.Session)(nil)
