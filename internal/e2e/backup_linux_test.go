@@ -60,6 +60,8 @@ func TestBackupOfEverything(t *testing.T) {
 	o := newOperator(t, 3, released(t, testrelease.WithData))
 	first, file := o.daemons[0], o.daemons[0].path(".backup")
 	o.until(first, "", "kv put notes/old hello")
+	o.openThreeKinds(first, "main").Close()
+	o.until(first, "leaves out 1 state machine (rounds)", "data export")
 	o.until(first, "older release", "data export --all")
 	for _, d := range o.daemons {
 		o.stop(d)

@@ -75,6 +75,9 @@ func TestLoneDaemonsJoin(t *testing.T) {
 				d.writeFile(o.daemons...)
 				d.signal(syscall.SIGHUP)
 				d.start()
+				if c.as != "" && c.users > 0 && d == first { // the others may have the data of a cluster
+					o.until(d, "Start d2, d3, which may have data", "status")
+				}
 			}
 			if c.command {
 				o.until(last, "d1 d2 d3", "status")

@@ -42,13 +42,8 @@ func (m *Machine) dataStatus() serve.Status {
 	distrust := m.distrustText()
 	lone := m.replica.Lone()
 	switch {
-	case len(lone) == 1:
-		return serve.Status{Text: lone[0] + " has data from the time when it ran alone. To carry it into this cluster, " +
-			"start all daemons, then run: evensong data recover --from " + lone[0] + " --yes"}
-	case len(lone) > 1:
-		return serve.Status{Text: strings.Join(lone, ", ") + " have unrelated data from the time when each ran alone. " +
-			"Choose the data to continue with, for example: evensong data recover --from " + lone[0] +
-			". The others keep theirs in their state directories, and you can import it"}
+	case len(lone) > 0:
+		return serve.Status{Text: loneText(lone, m.replica.Unconnected())}
 	case undecided && distrust != "":
 		return serve.Status{Text: distrust}
 	case len(absent) > 0:
@@ -61,6 +56,23 @@ func (m *Machine) dataStatus() serve.Status {
 		return serve.Status{Text: "the daemons have different lists of voters; start all with the same configuration file, or the same --data-voters"}
 	}
 	return serve.Status{Text: serve.Synchronizing}
+}
+
+// loneText says how to continue with the data that daemons have begun alone. It names a choice only when all voters are
+// connected: that choice would replace the data of an absent one.
+func loneText(lone, absent []string) string {
+	names := strings.Join(lone, ", ")
+	switch {
+	case len(absent) > 0:
+		return "the data of " + names + " has begun with other voters. Start " + strings.Join(absent, ", ") +
+			", which may have data, too. To go on without them: evensong data recover"
+	case len(lone) == 1:
+		return names + " has data from the time when it ran alone. To carry it into this cluster, run: " +
+			"evensong data recover --from " + names + " --yes"
+	}
+	return names + " have unrelated data, each with a single voter. The cluster can continue with one of them; the " +
+		"others keep theirs for an import. To see what each choice gives up: evensong data recover --from " +
+		strings.Join(lone, ", or --from ")
 }
 
 // searchTime is how long an empty daemon looks for data at other daemons before its start counts as the first one.

@@ -64,15 +64,15 @@ func (m *Machine) wasOffered(name string) bool {
 	return len(m.lists) > 1 && m.lists[0].isFirstAlone() && slices.Contains(m.lists[1].Voters, Voter{name, vacant})
 }
 
-// isContested reports whether the log of a lone voter would replace updates that have never been this voter's. An
+// isContested reports whether the log of a lone voter would replace updates of data with other voters. An
 // operator's choice is never contested. Replicas of older releases lack this rule, and all members must choose alike.
 func (m *Machine) isContested(e *extent) bool {
 	if !m.checks || len(e.list.Voters) != 1 || recovered(e.family()) {
 		return false
 	}
-	lone := func(v Voter) bool { return v.Name == e.list.Voters[0].Name }
 	return slices.ContainsFunc(m.states, func(s stateOf) bool {
-		return s.votes && !s.blank && s.family() != e.family() && !slices.ContainsFunc(s.list.Voters, lone)
+		sameVoter := len(s.list.Voters) == 1 && s.list.Voters[0].Name == e.list.Voters[0].Name
+		return s.votes && !s.blank && s.family() != e.family() && !sameVoter
 	})
 }
 
@@ -96,4 +96,9 @@ func (m *Machine) Lone() (names []string) {
 	}
 	slices.Sort(names)
 	return names
+}
+
+// Unconnected returns the configured voters that are not in the present configuration.
+func (m *Machine) Unconnected() []string {
+	return slices.DeleteFunc(slices.Clone(m.cfg.Voters), func(name string) bool { return slices.Contains(m.members, name) })
 }

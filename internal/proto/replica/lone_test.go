@@ -138,6 +138,24 @@ func TestLoneDaemonMeetsCluster(t *testing.T) {
 	}
 }
 
+// The new host of a voter has run alone under the voter's name.
+func TestLoneDaemonReplacesVoter(t *testing.T) {
+	for _, used := range []bool{false, true} {
+		r := &ringOf{t: t, checks: true}
+		a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+		r.form(a, b, c)
+		r.update(a)
+		name := a.Data()
+		c = r.alone("c", 4, used)
+		c.SetVoters(a.cfg.Voters, &Effects{})
+		r.form(a, b, c)
+		r.allVote(true)
+		if c.Data() != name || replaces(a) || replaces(c) != used {
+			t.Errorf("LOST: used %t: c has the data %d, and the cluster had %d", used, c.Data(), name)
+		}
+	}
+}
+
 // A blank log still says which absent voters may have updates.
 func TestBlankLogOfOtherVoters(t *testing.T) {
 	r := &ringOf{t: t, checks: true}

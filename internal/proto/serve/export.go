@@ -4,7 +4,6 @@ package serve
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -41,7 +40,6 @@ type export struct {
 	end    time.Duration
 
 	machines bool // it has the entries of state machines
-	omitted  int  // state machines that it has left out
 }
 
 // export answers a request for a page.
@@ -66,10 +64,9 @@ func (g *Gateway) export(now time.Duration, r *request) Answer {
 		return Answer{Outcome: NotFound, Text: fmt.Sprintf("unknown or expired page; request the pages in order, each within %v and all within %v, and start again with page 1", exportTime, exportMost)}
 	}
 	e := g.exports[i]
-	a := Answer{ID: r.ID, Outcome: Done, Version: e.view.At(), More: true, Omitted: math.MaxInt32}
+	a := Answer{ID: r.ID, Outcome: Done, Version: e.view.At(), More: true}
 	most := r.most - len(encode(&a)) - 1
 	a.Lines = e.read(min(most, pageBytes))
-	a.Omitted = e.omitted
 	if len(a.Lines) > most {
 		a = Answer{Outcome: TooLarge, Text: fmt.Sprintf("an entry has %d bytes, more than this answer can carry; use the Evensong protocol", len(a.Lines))}
 		e.done = true
@@ -92,9 +89,6 @@ func (e *export) read(most int) (lines []byte) {
 		}
 		kind := e.view.Kind(e.space, object)
 		if kind == data.Log && !e.machines {
-			if _, born := e.view.Value(e.space, object, data.BornKey); born != 0 {
-				e.omitted++
-			}
 			return true
 		}
 		e.view.ScanLasting(e.space, object, e.key, func(key, value []byte, _ uint64) bool {

@@ -101,8 +101,7 @@ type Answer struct {
 	Entries []Entry         `json:"entries,omitzero"` // of a list, in the order of their keys
 	More    bool            `json:"more,omitempty"`   // the list continues after its last key
 	Status  *Status         `json:"status,omitempty"`
-	Hidden  bool            `json:"hidden,omitempty"`  // the list of spaces lacks some that the sender may not read
-	Omitted int             `json:"omitted,omitempty"` // state machines that an export has left out so far
+	Hidden  bool            `json:"hidden,omitempty"` // the list of spaces lacks some that the sender may not read
 	// Lines are the entries of an export, which has its position as Version. They follow the JSON and a newline.
 	Lines []byte `json:"-"`
 }

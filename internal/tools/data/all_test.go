@@ -181,7 +181,7 @@ func TestMachineImport(t *testing.T) {
 	}
 	must(s.Ask(t.Context(), serve.Request{Do: serve.DoAdd, Counter: "n"}))(t)
 	must(s.Ask(t.Context(), serve.Request{Do: serve.DoAdd, Space: "billing", Counter: "n"}))(t)
-	if x := must(Export(t.Context(), s, "main", false, io.Discard))(t); x.Omitted != "1 state machine and 1 other space (billing)" {
+	if x := must(Export(t.Context(), s, "main", false, io.Discard))(t); x.Omitted != "1 state machine (tally) and 1 other space (billing)" {
 		t.Errorf("a plain export leaves out %q", x.Omitted)
 	}
 	file, want := exportAll(t, s), readTally(t, o)
@@ -200,7 +200,7 @@ func TestMachineImport(t *testing.T) {
 	if _, err = openTally(t, openSpace(t, d, "main")); err == nil || !strings.Contains(err.Error(), "import") {
 		t.Errorf("during the import: %v", err)
 	}
-	if _, err = restore(s, exportAll(t, s), ImportOptions{}); err == nil || !strings.Contains(err.Error(), "lacks the state machine") {
+	if _, err = ExportAll(t.Context(), s, false, io.Discard); err == nil || !strings.Contains(err.Error(), "not finished") {
 		t.Errorf("a backup from the time of the import: %v", err)
 	}
 	must(restore(s, file, ImportOptions{}))(t)

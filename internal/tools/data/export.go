@@ -61,13 +61,17 @@ func newExporter(s Session, w io.Writer) *exporter {
 // fails. A stale export uses the daemon's own copy, however old it is.
 func Export(ctx context.Context, s Session, space string, stale bool, w io.Writer) (Exported, error) {
 	x := newExporter(s, w)
-	machines, err := x.space(ctx, serve.Request{Space: space, Stale: stale}, func(position uint64) error {
+	err := x.space(ctx, serve.Request{Space: space, Stale: stale}, func(position uint64) error {
 		return writeJSON(x.out, &header{Format: formatOne, Space: space, Position: position, Time: now()})
 	})
+	if err != nil {
+		return x.Exported, err
+	}
+	machines, err := listMachines(ctx, s, space)
 	switch {
 	case err != nil:
 		return x.Exported, err
-	case x.Spaces == 0 && machines > 0:
+	case x.Spaces == 0 && len(machines) > 0:
 		return x.Exported, fail(user.ExitFailure, "the space %q has only state machines; to export them, use --all", space)
 	case x.Spaces == 0:
 		return x.Exported, fail(user.ExitFailure, "the space %q has no data; \"evensong data spaces\" lists those that have", space)
@@ -76,11 +80,28 @@ func Export(ctx context.Context, s Session, space string, stale bool, w io.Write
 	return x.Exported, x.finish()
 }
 
+// listMachines returns the names of the state machines in a space, as users see them.
+func listMachines(ctx context.Context, s Session, space string) (names []string, err error) {
+	r := serve.Request{Do: serve.DoList, Space: space, Limit: serve.MaxPage, Stale: true}
+	for {
+		a, err := s.Ask(ctx, r)
+		for _, e := range a.Entries {
+			r.After = e.Map + e.Counter
+			if e.Machine && !strings.HasSuffix(e.Map, store.SnapshotSuffix) && !strings.HasSuffix(e.Map, store.AnswersSuffix) {
+				names = append(names, plain.Name(e.Map))
+			}
+		}
+		if err != nil || !a.More || len(a.Entries) == 0 {
+			return names, err
+		}
+	}
+}
+
 // omitted names the data that an export of one space lacks.
-func omitted(ctx context.Context, s Session, space string, machines int) string {
+func omitted(ctx context.Context, s Session, space string, machines []string) string {
 	var parts, others []string
-	if machines > 0 {
-		parts = append(parts, Count(machines, "state machine"))
+	if len(machines) > 0 {
+		parts = append(parts, fmt.Sprintf("%s (%s)", Count(len(machines), "state machine"), list(machines, len(machines))))
 	}
 	all, hidden, err := listSpaces(ctx, s)
 	for _, e := range all {
@@ -116,7 +137,7 @@ func ExportAll(ctx context.Context, s Session, stale bool, w io.Writer) (Exporte
 			}
 			done[e.Space] = true
 			r := serve.Request{Space: e.Space, Stale: stale, Machines: true}
-			_, err := x.space(ctx, r, func(position uint64) error { return x.section(e.Space, position) })
+			err := x.space(ctx, r, func(position uint64) error { return x.section(e.Space, position) })
 			if err != nil {
 				return x.Exported, err
 			}
@@ -139,12 +160,10 @@ func (x *exporter) section(space string, position uint64) error {
 	return writeJSON(x.out, &section{space, position})
 }
 
-// space writes the entries of a space, and calls begin before the first one. It returns how many state machines the
-// daemon has left out.
-func (x *exporter) space(ctx context.Context, r serve.Request, begin func(position uint64) error) (omitted int, err error) {
+// space writes the entries of a space, and calls begin before the first one.
+func (x *exporter) space(ctx context.Context, r serve.Request, begin func(position uint64) error) error {
 	began := false
 	outcome, err := pages(ctx, x.s, r, func(a *serve.Answer) error {
-		omitted = a.Omitted
 		if !began && len(a.Lines) > 0 {
 			err := begin(a.Version)
 			if err != nil {
@@ -153,8 +172,10 @@ func (x *exporter) space(ctx context.Context, r serve.Request, begin func(positi
 			began = true
 			x.Spaces++
 		}
-		x.count(a.Lines)
-		_, err := x.out.Write(a.Lines)
+		err := x.count(r.Space, a.Lines)
+		if err == nil {
+			_, err = x.out.Write(a.Lines)
+		}
 		return err
 	})
 	switch {
@@ -163,23 +184,35 @@ func (x *exporter) space(ctx context.Context, r serve.Request, begin func(positi
 	case outcome == serve.Invalid && r.Machines:
 		err = fail(user.ExitFailure, "%w\nupgrade the daemon, or read its state directory with --dir", errOlder)
 	}
-	return omitted, err
+	return err
 }
 
 // errOlder is about a daemon that refuses requests about state machines.
 var errOlder = errors.New("this daemon runs an older release, which has no backups of state machines")
 
-// count counts the entries and state machines of a page.
-func (x *exporter) count(lines []byte) {
+// count counts the entries and state machines of a page. It refuses a state machine that is not whole.
+func (x *exporter) count(space string, lines []byte) error {
 	for line := range bytes.Lines(lines) {
 		x.lines++
-		switch {
-		case !bytes.HasPrefix(line, []byte(`{"machine":`)):
+		if !bytes.HasPrefix(line, []byte(`{"machine":`)) {
 			x.Entries++
-		case bytes.Contains(line[:min(len(line), 2*store.MaxName+32)], []byte(`","key":"`+store.BornKey+`"`)):
+			continue
+		}
+		if !bytes.Contains(line, []byte(`"key":"!`)) { // an operation, or a piece of a snapshot
+			continue
+		}
+		l, err := serve.ParseLine(line)
+		switch {
+		case err != nil:
+			return fail(user.ExitFailure, "the daemon's answer is invalid: %w", err)
+		case l.Key == store.BornKey:
 			x.Machines++
+		case l.Key == store.BaseKey && string(l.Value) == store.Importing:
+			return fail(user.ExitFailure, "an import has not finished the state machine %q of the space %q; "+
+				"wait for that import, or repeat it", l.Map, space)
 		}
 	}
+	return nil
 }
 
 func (x *exporter) finish() error {

@@ -124,7 +124,7 @@ func (r *restore) conflicts() error {
 	}
 	for _, m := range r.machines {
 		old := r.found[m.name]
-		if old != nil && !old.partial && !m.partial && !old.equal(m) {
+		if old != nil && !errors.Is(old.damage, errPartial) && !old.equal(m) {
 			return fail(user.ExitRefused, "nothing was changed: the state machine %q of the space %q has another state\n"+
 				"to replace it, stop its programs and add --replace", m.name, r.name)
 		}
@@ -146,17 +146,10 @@ func (r *restore) summary(machines int) string {
 
 // incomplete returns an error if the space differs from the backup after the import.
 func (r *restore) incomplete() error {
-	var errs []error
-	if len(r.late) > 0 {
-		errs = append(errs, fmt.Errorf("other programs have changed %s meanwhile: %s\nto compare them with the backup, repeat the command; --replace sets them to its values", Entries(len(r.late)), list(r.late, len(r.late))))
+	if len(r.late) == 0 {
+		return nil
 	}
-	for _, m := range r.machines {
-		if m.partial {
-			errs = append(errs, fmt.Errorf("the file lacks the state machine %q of the space %q, because an import was "+
-				"writing it during the export; import the file of that import", m.name, r.name))
-		}
-	}
-	return errors.Join(errs...)
+	return fmt.Errorf("other programs have changed %s meanwhile: %s\nto compare them with the backup, repeat the command; --replace sets them to its values", Entries(len(r.late)), list(r.late, len(r.late)))
 }
 
 // compare finds the entries of the file that are in the space.

@@ -38,10 +38,10 @@ type machine struct {
 	base       []byte // describes the snapshot; nil: no program has written one yet
 	pieces     [][]byte
 	operations [][]byte
-
-	partial bool  // an import has not finished it
-	damage  error // its entries make no state machine
+	damage     error // its entries make no state machine
 }
+
+var errPartial = errors.New("an import has not finished it")
 
 // assemble returns the state machines, by name.
 func (s storedMachines) assemble() (all []*machine) {
@@ -50,8 +50,8 @@ func (s storedMachines) assemble() (all []*machine) {
 		if log[store.BornKey] == nil {
 			continue // it has the pieces of a snapshot
 		}
-		m := &machine{name: name, partial: string(log[store.BaseKey]) == store.Importing}
-		if !m.partial {
+		m := &machine{name: name, damage: errPartial}
+		if string(log[store.BaseKey]) != store.Importing {
 			m.damage = errors.Join(m.readSnapshot(log[store.BaseKey], s[name+store.SnapshotSuffix]), m.readOperations(log))
 		}
 		all = append(all, m)
@@ -106,7 +106,7 @@ func (m *machine) equal(o *machine) bool {
 func (r *restore) writeMachines(ctx context.Context, t Target) (written int, err error) {
 	for _, m := range r.machines {
 		old := r.found[m.name]
-		if m.partial || old != nil && !old.partial && old.equal(m) {
+		if old != nil && old.equal(m) {
 			continue
 		}
 		err := m.write(ctx, t, r.name, old != nil)
