@@ -157,6 +157,12 @@ func TestCommandsInPod(t *testing.T) {
 	pod.shows("evensong doctor", 1, last)
 	pod.shows("evensong data voters remove "+last, 0)
 	pod.shows("evensong status --all", 0)
+	k.start(3)
+	k.await(3)
+	pod.shows("evensong status --all", 0, last+" ready")
+	if out, code := pod.exec("evensong drain --admin " + last); code != 0 || !strings.Contains(out, "drained and stopped") {
+		t.Errorf("drain of a daemon that no file lists: status %d\n%s", code, out)
+	}
 
 	k.stop(2, syscall.SIGKILL)
 	k.stop(1, syscall.SIGKILL)

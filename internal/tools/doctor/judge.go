@@ -271,6 +271,9 @@ func judgeSilence(from *Daemon, p *ping.Path, other *Daemon, runs string) Line {
 	case p.Older && slices.Contains(from.Connected, p.To):
 		out.text, out.next = "{at} runs an older release, which does not answer tests", "upgrade {at}: evensong help upgrade"
 		return l.find(Unknown, out)
+	case back == nil && from.isOlderMember(p.To):
+		out.text, out.next = "{at} runs an older release, which answers only tests from addresses in its file", "upgrade {at}: evensong help upgrade"
+		return l.find(Unknown, out)
 	case back == nil && other != nil && other.Paths != nil:
 		out.text, out.next = "the file of {at} does not list {of}", copyFile
 	case p.Fault == transport.FaultUnreachable:
@@ -330,6 +333,11 @@ func judgeKeys(c cause, ignored string) cause {
 	c.text = "{of} has a cluster key, but {at} has none"
 	c.next = "copy the key file to the host of {at}, set ClusterKeyFile there, and restart the daemon"
 	return c
+}
+
+// isOlderMember reports whether a connected daemon runs an older release.
+func (d *Daemon) isOlderMember(name string) bool {
+	return d.status != nil && slices.Contains(admin.OlderMembers(d.status.Features), name)
 }
 
 // differences describes how the file of another daemon differs. Empty: it does not, or that is unknown.

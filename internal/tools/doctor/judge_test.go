@@ -103,3 +103,12 @@ func TestJudge(t *testing.T) {
 		t.Errorf("both directions from the results of one daemon: %+v", one)
 	}
 }
+
+// Release 0.1.0 answers no pings behind a host name. That is no fault of the network.
+func TestOlderMemberWithoutFile(t *testing.T) {
+	status := &admin.Status{Features: []admin.Feature{{Name: "data-checks", Lacking: []string{"d2"}}}}
+	l := Judge([]Daemon{{Name: "d1", status: status, Paths: []ping.Path{path("d2", silent(nil))}}, {Name: "d2", Paths: []ping.Path{}}})[0]
+	if l.Verdict != Unknown || !strings.Contains(l.Next, "upgrade d2") {
+		t.Errorf("%+v", l)
+	}
+}

@@ -563,7 +563,8 @@ func Drain(ctx context.Context, r Reach, o Output, d DrainOptions, w io.Writer) 
 			x.Text = text
 			return o.outcomes(w, []Outcome{x})
 		}
-		if e, ok := errors.AsType[*admin.Error](err); ok && e.Code == admin.CodeUnavailable {
+		// Without a file, the other daemons forget a daemon that has left.
+		if e, ok := errors.AsType[*admin.Error](err); ok && (e.Code == admin.CodeUnavailable || e.Code == admin.CodeNotFound) {
 			if t.left(ctx, r) {
 				x.Text = text
 				return o.outcomes(w, []Outcome{x})
