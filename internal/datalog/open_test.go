@@ -4,8 +4,12 @@ package datalog
 
 import (
 	"io"
+	"os"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // interrupted is a file that calls a function before each read.
@@ -50,5 +54,37 @@ func TestChangeDuringCheck(t *testing.T) {
 				t.Errorf("%s while %s is open: a file stays open", what, held)
 			}
 		}
+	}
+}
+
+// TestChecksBesideWrites: two checks read real files while the log replaces them. No write fails, and old files go.
+func TestChecksBesideWrites(t *testing.T) {
+	dir, s := Folder(t.TempDir()), &state{data: 5}
+	l, _ := reopen(t, dir)
+	defer l.Close()
+	var done atomic.Bool
+	var checks sync.WaitGroup
+	defer checks.Wait()
+	defer done.Store(true)
+	for range 2 {
+		checks.Go(func() {
+			for ; !done.Load(); time.Sleep(time.Millisecond) {
+				err := l.Check(func(name string) (io.ReadCloser, error) {
+					f, err := os.Open(dir.path(name))
+					return interrupted{f, func() { time.Sleep(5 * time.Millisecond) }}, err
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	for i := range 20 {
+		s.grow(t, l)
+		s.grow(t, l)
+		must(t, l.Write(s.whole(i+1)))
+	}
+	if left, err := dir.Names(); len(left) != 4 { // bounds, segment, snapshot and lineage
+		t.Errorf("the directory has %v, %v", left, err)
 	}
 }

@@ -275,11 +275,12 @@ func TestThreeAnswers(t *testing.T) {
 				return mem != nil && mem.Health == replica.Sound && replica.New(replica.Config{}, mem).Snapshot() != nil
 			}, "a snapshot")
 			k.host.Close()
-			files := k.files(pattern)
-			path := files[len(files)-1]
-			k.edit(pattern, change)
-			if answer == "cannot read" {
-				os.Mkdir(path, 0o700) // even root cannot read it as a file
+			var path string
+			for _, path = range k.files(pattern) { // all, because the log may not need the last snapshot
+				k.edit(strings.TrimPrefix(path, k.dir), change)
+				if answer == "cannot read" {
+					os.Mkdir(path, 0o700) // even root cannot read it as a file
+				}
 			}
 			before, _ := os.ReadFile(path)
 			err := k.start("disk")

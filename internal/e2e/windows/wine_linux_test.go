@@ -12,18 +12,16 @@ import (
 	"testing"
 )
 
-// suites are the tests that run under Wine, by package.
+// suites are the tests that run under Wine, by package. Some others need Unix sockets, or remove open files.
 var suites = []struct{ dir, run string }{
 	{"internal/errno", "."},
 	{"internal/datalog", "Damage$|Repeated|Snapshot|Rename|Check"},
 	{"internal/events", "."},
-	{"internal/host", "Data$|DataInMemory|Disk|Tail|Repair|RingFile|Answers|Parents|LongLog|RoomDuring"},
+	{"internal/host", "^Test(KeepData|DamagedData|UnconfirmedTail|RepairOfLostDirectory|RingAndIDRepaired|ThreeAnswers|" +
+		"SmallDisk|DiskFilledByOthers|FullDisk|LongLog|DataInMemory|WrongData|RoomDuringSnapshot|RingFile|ParentsSynced)"},
 	{"cmd/evensong", "TestService"},
 	{"internal/e2e/windows", "."},
 }
-
-// impossible is a test that removes a file which the daemon has open.
-const impossible = "TestRepairFromMemory"
 
 func TestWine(t *testing.T) {
 	if os.Getenv("EVENSONG_WINE") == "" {
@@ -40,7 +38,7 @@ func TestWine(t *testing.T) {
 	for _, s := range suites {
 		t.Run(s.dir, func(t *testing.T) {
 			out := must(t, "go", "test", "-exec=wine", "-vet=off", "-v", "-count=1", "-timeout=6m",
-				"-run", s.run, "-skip", impossible, "evensong/"+s.dir)
+				"-run", s.run, "evensong/"+s.dir)
 			results := regexp.MustCompile(`(?m)^--- .*`).FindAllString(out, -1)
 			if !strings.Contains(out, "--- PASS") || strings.Contains(out, "--- SKIP") {
 				t.Error("tests have not run")
