@@ -50,7 +50,7 @@ func TestStatusOnTerminal(t *testing.T) {
 	}()
 	for _, args := range [][]string{{"status", "--admin", "a"}, {"status", "--all"}} {
 		text := ""
-		for !strings.Contains(text, "complete at a b c") {
+		for !strings.Contains(text, "; complete at a b c") {
 			if ctx.Err() != nil {
 				t.Fatalf("%v: the data is not complete:\n%s", args, text)
 			}

@@ -170,7 +170,7 @@ func TestSealedCluster(t *testing.T) {
 	}
 	write(secretB + "\n")
 	if runtime.GOOS != "windows" {
-		os.Chmod(keys, 0o640)
+		os.Chmod(keys, 0o644) // 0640 is safe if root owns the file
 		if _, err := ds[0].host.Reload(t.Context()); !errors.Is(err, setup.ErrReload) || !strings.Contains(err.Error(), "other users can read") {
 			t.Errorf("a file that others can read: %v", err)
 		}
