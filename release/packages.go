@@ -68,7 +68,8 @@ func (b *build) packageOf(format string, t target, program string, extras []entr
 	ours := func(name string) string { return filepath.Join(b.source, "release", "files", name) }
 	contents := []content{
 		{program, "/usr/bin/evensong", "", fileInfo{0o755, b.time}},
-		{ours("evensong.conf"), configurations[format].path, configurations[format].kind, fileInfo{0o644, b.time}},
+		// After any change of this file, dpkg stops the upgrade of each cluster with a question.
+		{ours("evensong.conf"), "/etc/evensong/evensong.conf", "config|noreplace", fileInfo{0o644, b.time}},
 		{ours("evensong.service"), "/usr/lib/systemd/system/evensong.service", "", fileInfo{0o644, b.time}},
 		// A low number, so that other files win.
 		{ours("sysctl.conf"), "/usr/lib/sysctl.d/10-evensong.conf", "", fileInfo{0o644, b.time}},
@@ -118,13 +119,6 @@ func (b *build) packageOf(format string, t target, program string, extras []entr
 		"scripts":  map[string]string{"postinstall": postinst, "preremove": ours("prerm." + format), "postremove": ours("postrm." + format)},
 		"rpm":      map[string]string{"buildhost": "localhost", "summary": "Ordered group communication for programs on several machines"},
 	})
-}
-
-// configurations says where a package has the configuration file. The deb's postinst copies it to /etc once. If dpkg
-// managed that file, each change of its comments would stop an upgrade with a question.
-var configurations = map[string]struct{ path, kind string }{
-	"deb": {"/usr/share/evensong/evensong.conf", ""},
-	"rpm": {"/etc/evensong/evensong.conf", "config|noreplace"},
 }
 
 // papers are the files that describe a package.
