@@ -68,7 +68,8 @@ func (f *adminFlags) ready(cmd *cobra.Command) (context.Context, error) {
 	if f.output != "" && f.output != "table" && f.output != "json" {
 		return nil, failure{fmt.Errorf("-o %q: use table or json", f.output), exitUsage}
 	}
-	f.reach.LongNames = f.output != "json"
+	format, _ := cmd.Flags().GetString("output") // some commands have this flag outside f, or not at all
+	f.reach.LongNames = format != "json" && isTerminal(cmd.OutOrStdout())
 	ctx := cmd.Context()
 	if ctx == nil {
 		ctx = context.Background()

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/config"
 	"evensong/internal/host"
 	"evensong/internal/testport"
 )
@@ -73,5 +74,43 @@ func TestStatusOnTerminal(t *testing.T) {
 		if !strings.Contains(text, "(1 OP)") || !strings.Contains(text, "my aru") {
 			t.Errorf("%s: fields are missing in\n%s", how, text)
 		}
+	}
+}
+
+// TestLongNamesOnTerminal: only tables on a terminal have long names. Scripts get the short names, as in 0.1.0.
+func TestLongNamesOnTerminal(t *testing.T) {
+	const long = "production-evensong-0"
+	short := config.ShortName(long)
+	dir, err := os.MkdirTemp("", "evensong") // the paths of t.TempDir are too long for sockets
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	t.Setenv(envRuntimeDir, dir)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	addr := "127.0.0.1:" + strconv.Itoa(testport.Reserve(t))
+	serve := exec.CommandContext(ctx, "evensong", "serve", "--name", long, "--bind", addr, "--listen", addr,
+		"--unix-socket", "none")
+	if err := serve.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		cancel()
+		_ = serve.Wait() // it was killed
+	}()
+	for !strings.Contains(onTerminal(t, "members"), long) {
+		if ctx.Err() != nil {
+			t.Fatalf("no long name in\n%s", onTerminal(t, "members"))
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+	for _, args := range [][]string{{"members"}, {"status"}, {"status", "--admin", long}, {"events"}} {
+		_, out, _ := evensong(args...)
+		if !strings.Contains(out, short) || strings.Contains(out, long) {
+			t.Errorf("%v in a pipe: want only the short name in\n%s", args, out)
+		}
+	}
+	if out := onTerminal(t, "members", "-o", "json"); !strings.Contains(out, `"name": "`+short) {
+		t.Errorf("want the short name in\n%s", out)
 	}
 }

@@ -193,6 +193,8 @@ type container struct {
 	log   string
 	cmd   *exec.Cmd
 	ended chan struct{}
+
+	terminal bool // commands write to a terminal, as with "kubectl exec -t"
 }
 
 // run starts a container at a new address. Its process has the ID 1.
@@ -260,7 +262,11 @@ func (c *container) exec(line string) (string, int) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
 	cmd := c.command(ctx, strings.Fields(line))
-	out, err := cmd.CombinedOutput()
+	run := (*exec.Cmd).CombinedOutput
+	if c.terminal {
+		run = onTerminal
+	}
+	out, err := run(cmd)
 	if cmd.ProcessState == nil {
 		c.t.Fatal(err)
 	}

@@ -134,7 +134,7 @@ func TestAllPodsAtOnce(t *testing.T) {
 	}
 }
 
-// An operator uses "kubectl exec" in a StatefulSet with a long name and a fourth pod, which is no voter.
+// An operator uses "kubectl exec -t" in a StatefulSet with a long name and a fourth pod, which is no voter.
 func TestCommandsInPod(t *testing.T) {
 	t.Parallel()
 	const name = "production-evensong"
@@ -142,7 +142,9 @@ func TestCommandsInPod(t *testing.T) {
 		"evensong-0,evensong-1,evensong-2", fmt.Sprintf("%s-0,%[1]s-1,%[1]s-2", name))
 	k.startAll()
 	pod, last := k.pods[0], name+"-3"
-	pod.shows("evensong status", 0, "daemon "+name+"-0,", last+" ready", "accepts updates", "!~", "!differ")
+	pod.shows("evensong members", 0, "produc~zdbcfr~ong-0 1 ", "!"+name) // a pipe gets the short names
+	pod.terminal = true
+	pod.shows("evensong status -v", 0, "daemon "+name+"-0,", last+" ready", "accepts updates", "!~", "!differ")
 	pod.shows("evensong status --admin "+last, 0, "daemon "+last+",")
 	pod.shows("evensong members", 0, name+"-0 1 "+pod.addr+":4803", last+" - "+k.pods[3].addr+":4803")
 	pod.shows("evensong members -o json", 0, `"name": "produc~zdbcfr~ong-0", "long_name": "`+name+`-0"`)

@@ -351,6 +351,14 @@ func (h *handler) Handle(ctx context.Context, r slog.Record) error {
 	return inner.Handle(ctx, r)
 }
 
+// IsText reports whether the log has text at present, and not JSON. Package setup asks for that.
+func (h *handler) IsText() bool {
+	h.log.mu.Lock()
+	defer h.log.mu.Unlock()
+	_, ok := h.log.inner.(*slog.TextHandler)
+	return ok
+}
+
 // WithAttrs implements slog.Handler.
 func (h *handler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return h.with(func(inner slog.Handler) slog.Handler { return inner.WithAttrs(attrs) })

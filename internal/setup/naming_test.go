@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"evensong/internal/config"
+	"evensong/internal/eventlog"
 )
 
 // TestLinesNameTheDaemon: several daemons in one process share a log, and each line names its daemon.
@@ -49,6 +50,33 @@ func TestNamed(t *testing.T) {
 	for line := range strings.Lines(out.String()) {
 		if strings.Count(line, `"proc":"alpha"`) != 1 {
 			t.Errorf("%s", line)
+		}
+	}
+}
+
+// A text log has long names. In JSON, the released keys keep the short names, and further keys have the long ones.
+func TestLongNamesInLog(t *testing.T) {
+	const long = "till.shop.example.com"
+	short := config.ShortName(long)
+	for text, want := range map[bool][]string{
+		true: {` members="[a LONG]" state=ready proc=LONG `},
+		false: {`"members":["a","SHORT"],"members_long":["a","LONG"],"state":"ready",`,
+			`"proc":"SHORT","proc_long":"LONG"`},
+	} {
+		var out bytes.Buffer
+		events, err := eventlog.Open(config.Log{TimeStamp: text}, "host", &out)
+		if err != nil {
+			t.Fatal(err)
+		}
+		log := Named(events.Logger(), short)
+		log.Handler().(namingHandler).long.Add(short, long)
+		log.Error("membership changed", "members", []string{"a", short}, "state", "ready")
+		events.Close()
+		for _, part := range want {
+			part = strings.NewReplacer("SHORT", short, "LONG", long).Replace(part)
+			if !strings.Contains(out.String(), part) {
+				t.Errorf("want %s in %s", part, &out)
+			}
 		}
 	}
 }
