@@ -24,7 +24,7 @@ type entry struct {
 	link  string // its target, if it is a symbolic link
 }
 
-// extras are the files beside the program: completions, man pages, changes, the licence, and files for Prometheus,
+// extras are the files beside the program: completions, man pages, changes, the license, and files for Prometheus,
 // Grafana and containers.
 func (b *build) extras(native, dir string) (extras []entry, err error) {
 	for shell, name := range map[string]string{"bash": "evensong", "zsh": "_evensong", "fish": "evensong.fish"} {

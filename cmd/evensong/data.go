@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	requests "evensong/internal/proto/serve" // main has a function serve
+	"evensong/internal/tools/amount"
 	"evensong/internal/tools/data"
 	"evensong/internal/tools/kv"
 	"evensong/internal/tools/user"
@@ -101,7 +102,7 @@ Use it when the cluster has lost data that the directory still has.
 		export := func(w io.Writer) (err error) {
 			if all {
 				x, err = data.ExportAll(ctx, s, stale, w)
-				what = data.Count(x.Spaces, "space")
+				what = amount.Of(x.Spaces, "space")
 			} else {
 				x, err = data.Export(ctx, s, space, stale, w)
 			}

@@ -67,7 +67,8 @@ func (m *manager) watch(h watched, every time.Duration) {
 			m.log.Error("the daemon is stuck or getting no processor time; the service manager will restart it", "moving", moving, "steps", steps)
 			continue
 		}
-		if stalled++; data.well(h.DataProgress()) {
+		stalled++
+		if data.well(h.DataProgress()) {
 			stalled = 0
 		}
 		if stalled >= dataChecks {

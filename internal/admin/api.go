@@ -162,7 +162,7 @@ type DataState struct {
 	Writes    uint64   `json:"writes"`     // to disk; a write can have many updates
 	WriteTime Duration `json:"write_time"` // that they took together
 
-	Locks       int `json:"locks"`        // that programs hold, in the whole cluster
+	Locks       int `json:"locks"`        // locks that programs hold, in the whole cluster
 	LockWaiters int `json:"lock_waiters"` // requests that wait for one of them
 	// CommitTimes is about the updates that this daemon has submitted. Only the metrics show it.
 	CommitTimes Histogram `json:"-"`
@@ -592,7 +592,7 @@ func (d *DrainEnd) Text() string {
 type Reloaded struct {
 	Changed []string `json:"changed"` // in sentences; empty if nothing changed
 	Ignored []string `json:"ignored"` // settings that need a restart
-	// Earlier are those of Ignored that the previous reload has reported, too.
+	// Earlier are the settings in Ignored that the previous reload has reported, too.
 	Earlier []string `json:"earlier,omitempty"`
 }
 

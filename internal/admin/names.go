@@ -17,14 +17,14 @@ const (
 	namesLong   = "long"
 )
 
-// ofUsers matches the paths whose answers have names and data of users, or no JSON. These answers stay as they are.
-var ofUsers = regexp.MustCompile(`^/v1/(all/|daemons/[^/]+/)?(kv|groups|sessions|metrics)\b`)
+// userPaths matches the paths whose answers have names and data of users, or no JSON. These answers stay as they are.
+var userPaths = regexp.MustCompile(`^/v1/(all/|daemons/[^/]+/)?(kv|groups|sessions|metrics)\b`)
 
 // withLongNames lets h answer with long names if the client asks for them.
 func (s *Server) withLongNames(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := r.URL.Path
-		if r.Header.Get(headerNames) == namesLong && strings.HasPrefix(path, "/v1/") && !ofUsers.MatchString(path) {
+		if r.Header.Get(headerNames) == namesLong && strings.HasPrefix(path, "/v1/") && !userPaths.MatchString(path) {
 			w = longNamesWriter{w, s.cfg.Names}
 		}
 		h.ServeHTTP(w, r)

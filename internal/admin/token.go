@@ -149,9 +149,11 @@ func FirstToken(path string) (string, error) {
 		return "", err
 	}
 	for i, line := range strings.Split(string(text), "\n") {
-		if _, token, _, err := fieldsOf(line); err != nil {
+		_, token, _, err := fieldsOf(line)
+		if err != nil {
 			return "", fmt.Errorf("%s:%d: %w", path, i+1, err)
-		} else if token != "" {
+		}
+		if token != "" {
 			return token, nil
 		}
 	}

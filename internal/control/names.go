@@ -28,17 +28,22 @@ func (c *Control) introduce(ctx context.Context) {
 	if long == me {
 		return
 	}
-	var told []evs.ProcID
+	var told []evs.ProcID // members that have the name
 	tell := func(m *node.Machine, now time.Duration, fx *host.Effects) {
 		conf := m.Configuration()
 		if conf == nil {
 			return
 		}
-		members := slices.Clone(conf.Members)
-		told = slices.DeleteFunc(members, func(p evs.ProcID) bool {
-			return p.Name == me ||
-				!slices.Contains(told, p) && m.SendAdmin(now, p.Name, appendCall(callName, 0, []byte(long)), fx) != node.AdminReached
-		})
+		told = slices.DeleteFunc(told, func(p evs.ProcID) bool { return !slices.Contains(conf.Members, p) })
+		for _, p := range conf.Members {
+			if p.Name == me || slices.Contains(told, p) {
+				continue
+			}
+			reach := m.SendAdmin(now, p.Name, appendCall(callName, 0, []byte(long)), fx)
+			if reach == node.AdminReached {
+				told = append(told, p)
+			}
+		}
 	}
 	for {
 		select {
@@ -50,7 +55,7 @@ func (c *Control) introduce(ctx context.Context) {
 	}
 }
 
-// handleName takes the long name of another daemon. The short name has its hash, so no daemon can claim another one.
+// handleName takes the long name of another daemon. It drops a text that does not shorten to the sender's name.
 func (c *Control) handleName(from, long string) {
 	if names := c.cfg.Load().Names; names != nil && len(long) <= config.MaxLongName && config.ShortName(long) == from {
 		names.Add(from, long)

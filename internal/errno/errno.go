@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package errno recognizes errors of the system by their POSIX names. On Windows, errors.Is cannot: syscall.ENOSPC and
-// its like are invented numbers there, which no system call returns.
+// Package errno recognizes errors of the system by their POSIX names. On Windows, errors.Is cannot: constants such as
+// syscall.ENOSPC are invented numbers there, which no system call returns.
 package errno
 
 import (

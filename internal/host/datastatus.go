@@ -59,7 +59,8 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 func histogramOf(t node.CommitTimes) admin.Histogram {
 	h := admin.Histogram{Seconds: t.Seconds, UpTo: map[float64]uint64{}}
 	for i, n := range t.Buckets {
-		if h.Count += n; i < len(node.CommitBounds) {
+		h.Count += n
+		if i < len(node.CommitBounds) {
 			h.UpTo[node.CommitBounds[i].Seconds()] = h.Count
 		}
 	}

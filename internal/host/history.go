@@ -25,7 +25,8 @@ const (
 	crowdPause = 100 * time.Millisecond
 )
 
-// history records the loop's events. It belongs to the loop's goroutine, but all may call damage, repair and loss.
+// history records the loop's events. It belongs to the loop's goroutine. Any goroutine may call damage, repair and
+// loss.
 type history struct {
 	log   *events.Log
 	clock func() time.Time // nil: time.Now

@@ -26,7 +26,7 @@ const (
 	maxPings = 5000
 	// heardTime is how long before a measurement a datagram still counts. All daemons measure at the same time.
 	heardTime = time.Second
-	// knownTime is how long the list of targets serves for requests. So their number does not decide its cost.
+	// knownTime is how long the loop caches the list of targets, so that each ping need not rebuild it.
 	knownTime = 10 * time.Millisecond
 )
 

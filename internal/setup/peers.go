@@ -21,7 +21,7 @@ import (
 
 const (
 	// The daemon looks up the names of its peers again after findFirst, then after twice the time, and so on up to
-	// findAlone. While it has company and lacks no voter, it does so every findTogether.
+	// findAlone. While other daemons and all voters are connected, it does so every findTogether.
 	findFirst    = time.Second
 	findAlone    = 10 * time.Second
 	findTogether = time.Minute
@@ -263,7 +263,8 @@ func (f *finder) run(ctx context.Context, set func(context.Context, []netip.Addr
 		if err != nil {
 			return
 		}
-		if wait = min(max(2*wait, findFirst), findAlone); !searching {
+		wait = min(max(2*wait, findFirst), findAlone)
+		if !searching {
 			wait = findAlone // to notice when the others have gone
 		}
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package version knows the version of this build. Commands, status, log and metrics all ask here.
+// Package version knows the version of this build. Commands, status, log and metrics all use it.
 package version
 
 import (

@@ -32,14 +32,6 @@ func Entries(n int) string {
 	return fmt.Sprintf("%d entries", n)
 }
 
-// Count returns a number of things as text.
-func Count(n int, thing string) string {
-	if n == 1 {
-		return "1 " + thing
-	}
-	return fmt.Sprintf("%d %ss", n, thing)
-}
-
 // listSpaces returns the spaces that have data. hidden says that there are others, which the session may not read.
 func listSpaces(ctx context.Context, s Session) (all []serve.Entry, hidden bool, err error) {
 	all = []serve.Entry{}

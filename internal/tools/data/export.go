@@ -25,6 +25,7 @@ import (
 	"evensong/internal/plain"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/serve"
+	"evensong/internal/tools/amount"
 	"evensong/internal/tools/kv"
 	"evensong/internal/tools/user"
 )
@@ -101,7 +102,7 @@ func listMachines(ctx context.Context, s Session, space string) (names []string,
 func omitted(ctx context.Context, s Session, space string, machines []string) string {
 	var parts, others []string
 	if len(machines) > 0 {
-		parts = append(parts, fmt.Sprintf("%s (%s)", Count(len(machines), "state machine"), list(machines, len(machines))))
+		parts = append(parts, fmt.Sprintf("%s (%s)", amount.Of(len(machines), "state machine"), list(machines, len(machines))))
 	}
 	all, hidden, err := listSpaces(ctx, s)
 	for _, e := range all {
@@ -111,7 +112,7 @@ func omitted(ctx context.Context, s Session, space string, machines []string) st
 	}
 	switch {
 	case len(others) > 0:
-		parts = append(parts, fmt.Sprintf("%s (%s)", Count(len(others), "other space"), list(others, len(others))))
+		parts = append(parts, fmt.Sprintf("%s (%s)", amount.Of(len(others), "other space"), list(others, len(others))))
 	case hidden || err != nil:
 		parts = append(parts, "other spaces")
 	}
@@ -226,7 +227,7 @@ func contents(entries, machines int) string {
 	if machines == 0 {
 		return Entries(entries)
 	}
-	return Entries(entries) + " and " + Count(machines, "state machine")
+	return Entries(entries) + " and " + amount.Of(machines, "state machine")
 }
 
 func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
