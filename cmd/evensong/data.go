@@ -172,10 +172,14 @@ changes nothing. If it is interrupted, repeat it: it goes on where it stopped. Y
 	}
 	cmd.Flags().StringVar(&o.Space, "space", "", "`NAME` of the space to restore into; for a file of all spaces, the only one to restore")
 	cmd.Flags().BoolVar(&o.Replace, "replace", false, "replace entries and state machines that differ")
+	cmd.Flags().BoolVar(&o.Keep, "keep", false, "keep entries and state machines that differ, and import the others")
 	cmd.Flags().BoolVar(&o.Edited, "edited", false, "accept a file that you have edited: ignore its checksum")
 	_ = cmd.RegisterFlagCompletionFunc("space", cobra.NoFileCompletions)
 	open := dataSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if o.Keep && o.Replace {
+			return usage(errors.New("use either --keep or --replace"))
+		}
 		in := cmd.InOrStdin()
 		o.File = "the input"
 		if len(args) > 0 && args[0] != "-" {

@@ -368,7 +368,7 @@ func (s *Server) authenticate(p *peer, r *http.Request) *Error {
 	if !ok {
 		return &Error{Code: CodeAuth, Text: "the admin API over TCP needs a token", Next: "set --admin-token-file to a file with a token of this daemon"}
 	}
-	if p.token, p.rights = s.cfg.Tokens.holder(strings.TrimSpace(text)); p.token == "" {
+	if p.token, p.rights = s.tokens.Load().holder(strings.TrimSpace(text)); p.token == "" {
 		return &Error{Code: CodeAuth, Text: "the daemon does not know this token", Next: "use a token from the daemon's token file"}
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -86,6 +87,7 @@ type Server struct {
 	daemon    Daemon
 	log       *slog.Logger
 	dangerous atomic.Bool
+	tokens    atomic.Pointer[Tokens]
 	registry  *prometheus.Registry
 	http      *http.Server
 	local     *limiter // connections at the Unix socket, counted separately from TCP
@@ -106,6 +108,7 @@ func NewServer(cfg Config, d Daemon) *Server {
 		s.log = slog.New(slog.DiscardHandler)
 	}
 	s.dangerous.Store(cfg.Dangerous)
+	s.tokens.Store(cfg.Tokens)
 	s.registry = newRegistry(d)
 	s.http = &http.Server{
 		Handler:           s.withLongNames(s.handler()),
@@ -120,6 +123,9 @@ func NewServer(cfg Config, d Daemon) *Server {
 	}
 	return s
 }
+
+// SetTokens replaces the tokens for later requests, and reports whether they differ.
+func (s *Server) SetTokens(t *Tokens) (changed bool) { return !reflect.DeepEqual(s.tokens.Swap(t), t) }
 
 // SetDangerous permits or forbids the dangerous commands from then on, for example after a reload.
 func (s *Server) SetDangerous(on bool) { s.dangerous.Store(on) }

@@ -161,6 +161,12 @@ func (c *Control) Open(h *host.Host) (err error) {
 	return nil
 }
 
+// ReloadTokens reads a token file, and reports whether its tokens are new. After an error, the old tokens stay.
+func (c *Control) ReloadTokens(path string) (changed bool, err error) {
+	tokens, err := admin.ReadTokens(path)
+	return err == nil && c.server.SetTokens(tokens), err
+}
+
 // openSocket makes the Unix socket.
 func (c *Control) openSocket(a *Config) error {
 	l, err := listenUnix(a.Socket)

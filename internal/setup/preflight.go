@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"evensong/internal/admin"
 	"evensong/internal/config"
 	"evensong/internal/host"
 )
@@ -45,6 +46,12 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 			if err := host.Bindable(path); err != nil {
 				add(config.Warning, "the daemon runs without this socket; choose another path with --unix-socket, or none", "Unix socket for clients: %v", err)
 			}
+		}
+	}
+	if c.Admin.TokenFile != "" {
+		_, err := admin.ReadTokens(c.Admin.TokenFile)
+		if err != nil {
+			add(config.Warning, "the daemon does not start with this file", "AdminTokenFile: %v", err)
 		}
 	}
 	if c.Local.User == "" {

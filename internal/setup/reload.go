@@ -52,6 +52,7 @@ func (d *Daemon) Reload(ctx context.Context) (ReloadReport, error) {
 		}
 		return r, err
 	}
+	d.reloadTokens(&r)
 	for _, s := range r.Changed {
 		log.Info("configuration: setting applied", "reason", s)
 	}
@@ -69,6 +70,22 @@ func (d *Daemon) Reload(ctx context.Context) (ReloadReport, error) {
 	}
 	log.Info("configuration reloaded", "changed", len(r.Changed), "restart", len(r.Restart))
 	return r, nil
+}
+
+// reloadTokens reads the token file again. An error refuses no reload: a daemon that root has started may have lost the
+// right to read the file.
+func (d *Daemon) reloadTokens(r *ReloadReport) {
+	path := d.cfg.Admin.TokenFile
+	if path == "" {
+		return
+	}
+	changed, err := d.control.ReloadTokens(path)
+	if err != nil {
+		r.Restart = append(r.Restart, fmt.Sprintf("the old tokens stay in force: %v", err))
+	}
+	if changed {
+		r.Changed = append(r.Changed, "tokens: "+path+" has changed")
+	}
 }
 
 // reloadByOperator is Reload for the admin API.

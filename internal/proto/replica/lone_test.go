@@ -73,6 +73,9 @@ func TestLoneDaemonsJoin(t *testing.T) {
 				if lone := all[2].Lone(); !slices.Equal(lone, users) {
 					t.Fatalf("LOST: final %t: the daemons name %v for a choice, want %v", final, lone, users)
 				}
+				if shown := all[0].VoterStates(); len(shown) != 3 {
+					t.Errorf("operators see the voters %v", shown)
+				}
 				var fx Effects
 				if err := all[2].Recover(users[0], 1e6, &fx); err != nil {
 					t.Fatal(err)

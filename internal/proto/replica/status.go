@@ -11,10 +11,14 @@ type VoterState struct {
 	Disk     string // "is full", "fails" or "is slow"; empty: the disk works
 }
 
-// VoterStates lists the voters by name. Before the data begins, they are the configured ones.
+// VoterStates lists the voters by name. Before the data begins, they are the configured ones. So they are while
+// the data of lone daemons waits for a choice.
 func (m *Machine) VoterStates() []VoterState {
 	var out []VoterState
 	l := m.voters()
+	if len(m.Lone()) > 0 {
+		l = m.configured()
+	}
 	for _, v := range l.Voters {
 		complete := !m.isEnded() && m.holds(v) && (v.names(m.voter(v.Name)) || l.count() == 1)
 		out = append(out, VoterState{v.Name, complete, troubleTexts[m.troubleOf(v.Name)]})

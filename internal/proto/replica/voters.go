@@ -48,13 +48,17 @@ func (l List) count() (n int) {
 // voters returns the list in force; before the data begins, the configured one.
 func (m *Machine) voters() List {
 	if len(m.lists) == 0 {
-		var l List
-		for _, name := range m.cfg.Voters {
-			l.Voters = append(l.Voters, Voter{Name: name})
-		}
-		return l
+		return m.configured()
 	}
 	return m.lists[len(m.lists)-1]
+}
+
+// configured returns Config.Voters as a list.
+func (m *Machine) configured() (l List) {
+	for _, name := range m.cfg.Voters {
+		l.Voters = append(l.Voters, Voter{Name: name})
+	}
+	return l
 }
 
 // majorityHolds is the position up to which a majority of the voters has the log.

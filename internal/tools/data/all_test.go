@@ -214,6 +214,14 @@ func TestMachineImport(t *testing.T) {
 	if _, err = restore(s, file, ImportOptions{}); status(err) != user.ExitRefused || readTally(t, o).Pad != "later" {
 		t.Errorf("an import over another state: %v", err)
 	}
+	must(s.Ask(t.Context(), serve.Request{Do: serve.DoAdd, Counter: "n"}))(t)
+	must(s.Ask(t.Context(), serve.Request{Do: serve.DoDelete, Space: "billing", Counter: "n"}))(t)
+	said := must(restore(s, file, ImportOptions{Keep: true}))(t)
+	n := must(s.Ask(t.Context(), serve.Request{Do: serve.DoGet, Counter: "n"}))(t)
+	if !strings.Contains(said, "kept 2 with another value: n, tally") || !strings.Contains(said, `1 entry into the space "billing"`) ||
+		string(n.Value) != "2" || readTally(t, o).Pad != "later" {
+		t.Errorf("with --keep, the counter is %s, and the import says:\n%s", n.Value, said)
+	}
 	must(restore(s, file, ImportOptions{Replace: true}))(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -228,6 +228,9 @@ func readLine(r *bufio.Reader, b []byte) ([]byte, error) {
 
 // begin reads the first line.
 func (b *backup) begin(line []byte) error {
+	if bytes.HasPrefix(line, []byte("\x1f\x8b")) {
+		return errors.New(`the file is not from "evensong data export", but from gzip; pipe it through gunzip`)
+	}
 	if err := json.Unmarshal(line, &b.header); err != nil || !strings.HasPrefix(b.Format, formatKind) {
 		return errors.New(`the file is not from "evensong data export"`)
 	}

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 
+	"evensong/internal/plain"
 	"evensong/internal/proto/serve"
 	"evensong/internal/tools/kv"
 	"evensong/internal/tools/user"
@@ -30,6 +31,7 @@ type ImportOptions struct {
 	File    string // its name, for messages
 	Space   string // to restore into; of a file with all spaces, the only one to restore. Empty: as in the file
 	Replace bool   // entries that have another value
+	Keep    bool   // these entries as they are
 	Edited  bool   // the file was edited, so its checksum does not count
 }
 
@@ -47,6 +49,7 @@ type restore struct {
 	written  int
 	replaced int
 	late     []string // entries that another program has changed meanwhile
+	kept     []string // entries and state machines that differ, and stay
 
 	found map[string]*machine // state machines of the space that the file has, too
 }
@@ -75,7 +78,11 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 		n := len(s.lines)
 		r := &restore{space: s, present: make([]state, n), count: make([]int64, n), versions: map[int]uint64{}}
 		err := r.compare(ctx, t)
-		if err == nil && !o.Replace {
+		switch {
+		case err != nil || o.Replace:
+		case o.Keep:
+			r.keep()
+		default:
 			err = r.conflicts()
 		}
 		if err != nil {
@@ -120,16 +127,35 @@ func (b *backup) choose(name string) error {
 // conflicts returns an error if the import would replace an entry or a state machine.
 func (r *restore) conflicts() error {
 	if len(r.differ) > 0 {
-		return fail(user.ExitRefused, "nothing was changed: %s of the space %q would get another value: %s\nto replace them, add --replace", Entries(len(r.differ)), r.name, r.names())
+		return fail(user.ExitRefused, "nothing was changed: %s of the space %q would get another value: %s\nto replace them, add --replace\nto keep them and import the others, add --keep", Entries(len(r.differ)), r.name, r.names())
 	}
 	for _, m := range r.machines {
-		old := r.found[m.name]
-		if old != nil && !errors.Is(old.damage, errPartial) && !old.equal(m) {
+		if r.replaces(m) {
 			return fail(user.ExitRefused, "nothing was changed: the state machine %q of the space %q has another state\n"+
-				"to replace it, stop its programs and add --replace", m.name, r.name)
+				"to replace it, stop its programs and add --replace; to keep it, add --keep", m.name, r.name)
 		}
 	}
 	return nil
+}
+
+// replaces reports whether the import of a state machine would replace a whole one with another state.
+func (r *restore) replaces(m *machine) bool {
+	old := r.found[m.name]
+	return old != nil && !errors.Is(old.damage, errPartial) && !old.equal(m)
+}
+
+// keep leaves out the entries and state machines that differ.
+func (r *restore) keep() {
+	for _, i := range r.differ {
+		r.present[i] = same
+		r.kept = append(r.kept, name(&r.lines[i]))
+	}
+	r.machines = slices.DeleteFunc(r.machines, func(m *machine) bool {
+		if r.replaces(m) {
+			r.kept = append(r.kept, plain.Name(m.name))
+		}
+		return r.replaces(m)
+	})
 }
 
 // summary says what the import has written.
@@ -140,6 +166,9 @@ func (r *restore) summary(machines int) string {
 	}
 	if r.same > 0 {
 		text += fmt.Sprintf("; %s did not differ", Entries(r.same))
+	}
+	if len(r.kept) > 0 {
+		text += fmt.Sprintf("; kept %d with another value: %s", len(r.kept), list(r.kept, len(r.kept)))
 	}
 	return text
 }
