@@ -64,7 +64,7 @@ func newConn(nc net.Conn, o options, privateGroup string, v Version, rest []byte
 	c.in.Init(o.receiveQueue, received, nil)
 	c.out.init(o.sendBuffer, directWriter(nc))
 	if native != nil && o.data != nil {
-		c.data = o.data(dataSession{c})
+		c.data = o.data(dataConn{c})
 	}
 	go c.readLoop(rest)
 	go c.writeLoop()

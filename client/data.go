@@ -10,21 +10,21 @@ import (
 )
 
 func init() {
-	datalink.Option = func(start func(datalink.Session) datalink.Handler) any {
+	datalink.Option = func(start func(datalink.Conn) datalink.Handler) any {
 		return Option(func(o *options) { o.data = start })
 	}
 }
 
-// dataSession is a session as package replicated uses it.
-type dataSession struct{ c *Conn }
+// dataConn is a connection as package replicated uses it.
+type dataConn struct{ c *Conn }
 
-// Push implements [datalink.Session].
-func (s dataSession) Push(encode func(buf []byte, stream func() uint16) []byte) {
+// Push implements [datalink.Conn].
+func (s dataConn) Push(encode func(buf []byte, stream func() uint16) []byte) {
 	s.c.out.push(func(buf []byte) []byte { return encode(buf, s.c.native.nextStream) })
 }
 
-// TakeFile implements [datalink.Session].
-func (s dataSession) TakeFile(take func(file int)) bool {
+// TakeFile implements [datalink.Conn].
+func (s dataConn) TakeFile(take func(file int)) bool {
 	if _, local := s.c.nc.(*net.UnixConn); !local || !takesFiles {
 		return false
 	}
@@ -32,11 +32,11 @@ func (s dataSession) TakeFile(take func(file int)) bool {
 	return true
 }
 
-// Heard implements [datalink.Session].
-func (s dataSession) Heard() bool { return s.c.heard.Swap(false) }
+// Heard implements [datalink.Conn].
+func (s dataConn) Heard() bool { return s.c.heard.Swap(false) }
 
-// Break implements [datalink.Session].
-func (s dataSession) Break() { s.c.nc.Close() }
+// Break implements [datalink.Conn].
+func (s dataConn) Break() { s.c.nc.Close() }
 
 // dataFrame passes a frame to package replicated.
 func (c *Conn) dataFrame(t frame.NativeType, body []byte) frame.NativeFault {

@@ -51,7 +51,7 @@ type options struct {
 	primary        bool
 	secure         bool // through TLS
 	tls            *tls.Config
-	data           func(datalink.Session) datalink.Handler // of package replicated; nil: the session does not use it
+	data           func(datalink.Conn) datalink.Handler // of package replicated; nil: the session does not use it
 }
 
 // Option configures [Dial] and [Roam].

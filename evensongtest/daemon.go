@@ -58,8 +58,8 @@ type daemon struct {
 
 	// The disk.
 	ringSeq uint64
-	memory  *replica.Memory // nil: no data yet
-	mark    replica.Mark    // of memory, in the terms of this process
+	memory  *replica.DurableState // nil: no data yet
+	mark    replica.Mark          // of memory, in the terms of this process
 	writing bool
 }
 
@@ -77,7 +77,7 @@ func (d *daemon) start() {
 		Me: d.me, Cluster: "test", Accelerated: true, Program: "evensongtest", Listeners: []string{d.name + ":" + portText},
 		Membership: membership.Config{Features: evs.AllFeatures, Placed: true}, Stable: true, StoredRingSeq: d.ringSeq,
 		Started: uint64(c.begin.Add(d.born).UnixMicro()),
-		DataID:  uint64(d.i + 1), DataDurable: true, DataMemory: d.memory,
+		DataID:  uint64(d.i + 1), DataDurable: true, DataDurableState: d.memory,
 	}
 	for _, o := range c.daemons {
 		cfg.Peers, cfg.Listed = append(cfg.Peers, virtual.Address(o.i)), append(cfg.Listed, o.name)
@@ -261,12 +261,12 @@ func (d *daemon) save() {
 	d.writing = true
 	d.after(d.faults.writeTime(), func() {
 		if d.faults.fullDisk { // the disk stays full, so the daemon does not retry
-			d.node.HandleDataTrouble(d.clock(), replica.DiskFull, &d.fx)
+			d.node.HandleDiskError(d.clock(), replica.DiskFull, &d.fx)
 			d.perform()
 			return
 		}
 		if d.memory == nil {
-			d.memory = &replica.Memory{}
+			d.memory = &replica.DurableState{}
 		}
 		if err := d.memory.Apply(change); err != nil {
 			panic("evensongtest: " + err.Error())

@@ -17,9 +17,9 @@ import (
 	"evensong/internal/proto/data"
 )
 
-// A question is an entry of the log, tied to the program that asks. So each copy comes to it in the same state. The
-// answers are entries of another object, and tied to the programs that answer. Their keys have the question's name and
-// the rank.
+// A question is an ephemeral entry of the log, from the program that asks. So each copy comes to it in the same state.
+// The answers are ephemeral entries of another object, from the programs that answer. Their keys have the question's
+// name and the rank.
 const questionKey = "!ask/" // and a random name
 
 // question is the value of the entry.
@@ -139,7 +139,7 @@ func (f *machineCopy) answer(key string, at uint64, q *question, missed bool) {
 	name := strings.TrimPrefix(key, questionKey)
 	f.spawn(func() {
 		open := []data.Check{{Kind: data.Log, Object: f.name, Key: key, Version: at}}
-		w := data.Write{Do: data.WriteTie, Kind: data.Log, Object: f.name + data.AnswersSuffix, Key: answerKey(name, rank), Value: value}
+		w := data.Write{Do: data.WriteEphemeral, Kind: data.Log, Object: f.name + data.AnswersSuffix, Key: answerKey(name, rank), Value: value}
 		f.space.transact(f.space.ctx, open, []data.Write{w}) // without a majority, the question ends too
 	})
 }
@@ -166,7 +166,7 @@ func (f *machineCopy) ask(ctx context.Context, q []byte) ([][]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if _, err := f.space.transact(ctx, nil, []data.Write{f.entry(data.WriteTie, questionKey+name, value)}); err != nil {
+		if _, err := f.space.transact(ctx, nil, []data.Write{f.entry(data.WriteEphemeral, questionKey+name, value)}); err != nil {
 			if errors.Is(err, ErrUnknown) { // the question may be there
 				f.spawn(func() { f.forget(a, name) })
 			}

@@ -32,7 +32,7 @@ type operation struct {
 	version uint64       // swap: that the key must have
 	checks  []data.Check // transact
 	writes  []data.Write
-	returns bool // tied entries return after a gap between sessions
+	returns bool // ephemeral entries return after a gap between sessions
 	inner   bool // part of another call, which errors name
 
 	number uint64 // zero: not sent

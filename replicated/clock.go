@@ -108,7 +108,7 @@ func (s *Space) advanceCalls() bool {
 	for _, o := range s.objects {
 		busy = s.advanceObject(o) || busy
 	}
-	return s.advanceKeep() || busy
+	return s.advanceKeepalive() || busy
 }
 
 // late reports whether a call has waited for too long. Answers to other calls show that the daemons work.
@@ -152,10 +152,10 @@ func (s *Space) tooLate(ctx context.Context) error {
 
 // checkDaemon finds out whether the daemon is silent or has no majority, and then searches for a better one.
 func (s *Space) checkDaemon() {
-	if s.session == nil {
+	if s.conn == nil {
 		return
 	}
-	if s.session.Heard() {
+	if s.conn.Heard() {
 		s.silent = 0
 	}
 	s.silent++
@@ -170,7 +170,7 @@ func (s *Space) checkDaemon() {
 	case s.silent >= silentTicks:
 		s.status = Status{Advice: "the daemon does not answer"}
 		s.silent, s.left = 0, true
-		s.session.Break()
+		s.conn.Break()
 	case s.isDeaf() || s.isStalled() || s.idle >= moveTicks:
 		s.seekBetter()
 	default:
@@ -193,7 +193,7 @@ func (s *Space) isDeaf() bool {
 func (s *Space) isStalled() bool {
 	waits := func(c *call) bool { return s.tick-max(c.since, s.progress) >= stallTicks }
 	return len(s.sent) > 0 && waits(&s.sent[0].call) || len(s.waiting) > 0 && waits(&s.waiting[0].call) ||
-		len(s.reading) > 0 && waits(s.reading[0]) || s.isKeepLate()
+		len(s.reading) > 0 && waits(s.reading[0]) || s.isKeepaliveLate()
 }
 
 // probe repeats requests that get no answer for some time.
@@ -206,7 +206,7 @@ func (s *Space) probe() {
 	case len(s.sent) > 0 && s.tick-s.sent[0].since >= probeTicks:
 		s.send(s.sent[0])
 	case s.client == 0 && s.id != 0:
-		s.sendEnter()
+		s.sendRegister()
 	}
 	if len(s.reading) > 0 {
 		s.sendRead()

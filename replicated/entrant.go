@@ -13,12 +13,12 @@ import (
 	"evensong/internal/proto/data"
 )
 
-// An entrant is a call of [Space.Lock], [Space.Lead] or [Space.Split] that takes part: it has an entry in the roster,
-// which is tied to the program's session.
+// An entrant is a call of [Space.Lock], [Space.Lead] or [Space.Split] that takes part: it has an ephemeral entry in the
+// roster.
 type entrant struct {
 	*roster
 	key    string
-	client uint64 // registration whose session the entry is tied to
+	client uint64 // registration with whose session the entry ends
 	stop   func() // the session is kept until then
 }
 
@@ -45,7 +45,7 @@ func (s *Space) tryJoin(ctx context.Context, name string, value []byte) (*entran
 	m := &entrant{roster: r, key: rand.Text(), stop: s.keepSession()}
 	for m.client == 0 {
 		before, _, _ := s.sessionHolds()
-		w := m.tie(value)
+		w := m.put(value)
 		if before == 0 { // register first
 			w = m.remove()
 		}
@@ -61,8 +61,8 @@ func (s *Space) tryJoin(ctx context.Context, name string, value []byte) (*entran
 	return m, nil
 }
 
-func (m *entrant) tie(value []byte) []data.Write {
-	return []data.Write{{Do: data.WriteTie, Kind: data.Map, Object: m.object.name, Key: m.key, Value: value}}
+func (m *entrant) put(value []byte) []data.Write {
+	return []data.Write{{Do: data.WriteEphemeral, Kind: data.Map, Object: m.object.name, Key: m.key, Value: value}}
 }
 
 func (m *entrant) remove() []data.Write {
@@ -141,7 +141,7 @@ func (s *standing) wait(ctx context.Context, limit time.Time) {
 // run calls f while the entry stays and valid returns true. The context of f ends before another program can learn
 // otherwise. over reports whether it has ended so.
 func (m *entrant) run(ctx context.Context, s standing, valid func(*standing) bool, f func(context.Context) error) (over bool, err error) {
-	t := newTerm(ctx, s.until)
+	t := newTenure(ctx, s.until)
 	returned, stop := context.WithCancel(context.Background())
 	var work sync.WaitGroup
 	work.Go(func() {

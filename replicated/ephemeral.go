@@ -18,17 +18,17 @@ import (
 // once, use [Space.Transact].
 func (m *Map[V]) PutEphemeral(ctx context.Context, key string, value V) error {
 	op := m.put(put, key, value)
-	op.tie(op.value)
+	op.makeEphemeral(op.value)
 	return m.space.do(ctx, op)
 }
 
 // PutEphemeral is like Put, but the entry is deleted when this program ends. See [Map.PutEphemeral].
-func (t TxMap[V]) PutEphemeral(key string, value V) { t.put(data.WriteTie, key, value) }
+func (t TxMap[V]) PutEphemeral(key string, value V) { t.put(data.WriteEphemeral, key, value) }
 
-// tie makes an operation put an entry that ends with the program's session.
-func (op *operation) tie(value []byte) {
+// makeEphemeral makes an operation put an entry that ends with the program's session.
+func (op *operation) makeEphemeral(value []byte) {
 	op.verb, op.value, op.returns = transact, nil, true
-	op.writes = []data.Write{{Do: data.WriteTie, Kind: data.Map, Object: op.name, Key: op.key, Value: value}}
+	op.writes = []data.Write{{Do: data.WriteEphemeral, Kind: data.Map, Object: op.name, Key: op.key, Value: value}}
 }
 
 // ephemeral is an entry that ends with the program's session.
@@ -38,28 +38,28 @@ type ephemeral struct {
 	lost    bool // it ended with an earlier session, and returns
 }
 
-// noteTies notes which entries are ephemeral after an operation of this program. The caller holds the lock.
-func (s *Space) noteTies(op *operation) {
+// noteEphemerals notes which entries are ephemeral after an operation of this program. The caller holds the lock.
+func (s *Space) noteEphemerals(op *operation) {
 	if op.verb != transact {
-		delete(s.ties, place{op.name, op.key})
+		delete(s.ephemerals, place{op.name, op.key})
 	}
 	for _, w := range op.writes {
 		p := place{w.Object, w.Key}
-		if !op.returns || w.Do != data.WriteTie {
-			delete(s.ties, p)
+		if !op.returns || w.Do != data.WriteEphemeral {
+			delete(s.ephemerals, p)
 			continue
 		}
-		if s.ties[p] = (ephemeral{value: w.Value, version: op.answer.version}); len(s.ties) == 1 {
-			s.sendKeep()
+		if s.ephemerals[p] = (ephemeral{value: w.Value, version: op.answer.version}); len(s.ephemerals) == 1 {
+			s.sendKeepalive()
 			s.wake()
 		}
 	}
 }
 
-// checkTies compares the ephemeral entries with the copies. After a gap between two sessions it puts those again that
-// have ended. Otherwise, what is missing was deleted. The caller holds the lock.
-func (s *Space) checkTies(gap bool) {
-	if len(s.ties) == 0 {
+// checkEphemerals compares the ephemeral entries with the copies. After a gap between two sessions it puts those again
+// that have ended. Otherwise, what is missing was deleted. The caller holds the lock.
+func (s *Space) checkEphemerals(gap bool) {
+	if len(s.ephemerals) == 0 {
 		return
 	}
 	copies := map[string]joint{}
@@ -71,7 +71,7 @@ func (s *Space) checkTies(gap bool) {
 	s.view.RLock()
 	defer s.view.RUnlock()
 	var writing map[place]bool
-	for p, e := range s.ties {
+	for p, e := range s.ephemerals {
 		c := copies[p.object]
 		if c == nil {
 			continue
@@ -86,12 +86,12 @@ func (s *Space) checkTies(gap bool) {
 		switch {
 		case writing[p]:
 		case version != 0 || !gap && !e.lost:
-			delete(s.ties, p)
+			delete(s.ephemerals, p)
 		default:
 			e.lost = true
-			s.ties[p] = e
+			s.ephemerals[p] = e
 			op := &operation{name: p.object, key: p.key, checks: []data.Check{{Kind: data.Map, Object: p.object, Key: p.key}}}
-			op.tie(e.value)
+			op.makeEphemeral(e.value)
 			op.since = s.tick
 			s.submit(op)
 		}

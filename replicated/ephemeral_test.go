@@ -78,7 +78,7 @@ func TestEphemeral(t *testing.T) {
 func TestEphemeralFull(t *testing.T) {
 	s, ctx := newCluster(t, 1).open(), t.Context()
 	m := openInts(t, s, "m")
-	for i := range data.MaxTies / data.MaxWrites {
+	for i := range data.MaxEphemerals / data.MaxWrites {
 		err := s.Transact(ctx, func(tx *Tx) error {
 			for k := range data.MaxWrites {
 				m.In(tx).PutEphemeral(fmt.Sprint(i, "-", k), k)
@@ -150,9 +150,9 @@ func TestEphemeralLateAnswer(t *testing.T) {
 		c.mu.Unlock()
 		synctest.Wait()
 		s.mu.Lock()
-		s.keep.request++
-		s.keep.asked, s.keep.until = time.Now().Add(-2*time.Second), time.Now().Add(-time.Second)
-		request := s.keep.request
+		s.keepalive.request++
+		s.keepalive.asked, s.keepalive.until = time.Now().Add(-2*time.Second), time.Now().Add(-time.Second)
+		request := s.keepalive.request
 		s.mu.Unlock()
 		s.handleKept(frame.NativeKeptInfo{Request: request, Time: 2500})
 		if v, err := m.Get(ctx, "a"); v != 1 || err != nil {
@@ -202,7 +202,7 @@ func TestSessionHolds(t *testing.T) {
 		stop()
 		time.Sleep(5 * time.Second)
 		s.mu.Lock()
-		if s.keep.users != 0 || s.ticking {
+		if s.keepalive.users != 0 || s.ticking {
 			t.Error("the program goes on to ask")
 		}
 		s.mu.Unlock()

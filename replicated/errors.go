@@ -49,9 +49,9 @@ func (e fullError) Error() string { return string(e) }
 // eitherLimit is the text for a daemon of an older release, which does not name the limit.
 const eitherLimit = "the space is full, or all spaces together have reached DataLimit"
 
-// errTies names the limits of ephemeral entries.
-var errTies = fullError(fmt.Sprintf("too many ephemeral entries; a program can have %d, and %d programs can have some",
-	data.MaxTies, data.MaxHolders))
+// errEphemerals names the limits of ephemeral entries.
+var errEphemerals = fullError(fmt.Sprintf("too many ephemeral entries; a program can have %d, and %d programs can have some",
+	data.MaxEphemerals, data.MaxHolders))
 
 // errReplaced is the reason if the data began anew.
 var errReplaced = fmt.Errorf("%w: the daemons have replaced the data; open the object again", ErrStopped)
@@ -66,8 +66,8 @@ func failure(outcome data.Outcome, text []byte) error {
 		return nil
 	case data.Full:
 		return fullError(cmp.Or(string(text), eitherLimit))
-	case data.TooManyTies:
-		return errTies
+	case data.TooManyEphemerals:
+		return errEphemerals
 	case data.Frozen:
 		return fmt.Errorf("a fault in the daemons has frozen the object (%s); use another name", text)
 	case data.WrongKind:

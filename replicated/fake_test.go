@@ -32,7 +32,7 @@ type cluster struct {
 	t testing.TB
 
 	mu      sync.Mutex
-	began   uint64
+	epoch   uint64
 	commits bool
 	advice  string
 	log     [][]byte
@@ -77,7 +77,7 @@ type fakeCopy struct {
 const began = 1_000_000
 
 func newCluster(t testing.TB, daemons int) *cluster {
-	c := &cluster{t: t, began: began, commits: true, keeps: map[uint64]int{}}
+	c := &cluster{t: t, epoch: began, commits: true, keeps: map[uint64]int{}}
 	for i := range daemons {
 		c.daemons = append(c.daemons, &fakeDaemon{c: c, name: string(rune('a' + i))})
 		c.daemons[i].reset()
@@ -86,7 +86,7 @@ func newCluster(t testing.TB, daemons int) *cluster {
 }
 
 func (d *fakeDaemon) reset() {
-	d.state = data.New(d.c.began)
+	d.state = data.New(d.c.epoch)
 	d.sessions = map[*fakeSession]bool{}
 	d.last = map[uint64]*fakeSession{}
 	d.marks = map[uint64]func(uint64){}
@@ -240,7 +240,7 @@ func (c *cluster) wait() {
 
 // tell sends the state of the data.
 func (s *fakeSession) tell() {
-	i := frame.NativeDataInfo{Data: s.d.c.began, Sentence: s.d.c.advice}
+	i := frame.NativeDataInfo{Epoch: s.d.c.epoch, Sentence: s.d.c.advice}
 	if s.d.c.commits && !s.d.alone {
 		i.Flags |= frame.NativeDataCommits
 	}
@@ -321,7 +321,7 @@ func (s *fakeSession) keep(request uint32, client uint64) {
 	if home, _, _, _ := d.state.Session(client); home != d.home {
 		d.c.commit(data.AppendAttach(nil, client, d.home))
 	}
-	d.c.commit(data.AppendKeep(nil, d.home, 0))
+	d.c.commit(data.AppendKeepalive(nil, d.home, 0))
 	d.c.keeps[client]++
 	kept := d.c.keeps[client]
 	d.mark(func(at uint64) {
@@ -402,7 +402,7 @@ func (s *fakeSession) sendChanges(changes []data.Change) {
 func (d *fakeDaemon) answerOpens() {
 	for s := range d.sessions {
 		for _, o := range s.opens {
-			if o.following || o.Data == d.c.began && o.Position > d.state.At() {
+			if o.following || o.Epoch == d.c.epoch && o.Position > d.state.At() {
 				continue
 			}
 			if k := d.state.Kind(string(o.Space), string(o.Object)); k != 0 && k != data.Kind(o.Kind) {
@@ -422,7 +422,7 @@ func (s *fakeSession) part(o *fakeCopy, flags frame.NativeCopyFlags) {
 	if len(o.rest) <= 1 {
 		flags |= frame.NativeCopyLast
 	}
-	p := frame.NativeCopyPart{Copy: o.Copy, Flags: flags, Kind: o.Kind, Data: s.d.c.began, Position: s.d.state.At()}
+	p := frame.NativeCopyPart{Copy: o.Copy, Flags: flags, Kind: o.Kind, Epoch: s.d.c.epoch, Position: s.d.state.At()}
 	if len(o.rest) > 0 {
 		p.Entries, o.rest = o.rest[0], o.rest[1:]
 	}

@@ -35,10 +35,10 @@ type machineCopy struct {
 
 	moved atomic.Pointer[chan struct{}] // closed when the copy has applied entries; nil: no caller waits
 
-	storing  atomic.Bool // this program claims or writes a snapshot
-	entering atomic.Bool // this program ties its entry to the session
-	entered  bool        // once. Only run uses it
-	trouble  atomic.Pointer[failedSnapshot]
+	storing       atomic.Bool // this program claims or writes a snapshot
+	announcing    atomic.Bool // this program writes its ephemeral entry
+	announced     bool        // once. Only run uses it
+	snapshotError atomic.Pointer[failedSnapshot]
 }
 
 // show implements contents.
@@ -86,11 +86,11 @@ func (f *machineCopy) run() {
 		f.mu.RLock()
 		_, here := f.replay.members[f.replay.self]
 		f.mu.RUnlock()
-		if f.entered = f.entered || here; f.entered && !here && f.entering.CompareAndSwap(false, true) {
+		if f.announced = f.announced || here; f.announced && !here && f.announcing.CompareAndSwap(false, true) {
 			f.spawn(func() { // the session was lost for some time
-				defer f.entering.Store(false)
+				defer f.announcing.Store(false)
 				for f.why() == nil {
-					if err := f.enter(f.space.ctx); !errors.Is(err, ErrNoMajority) && !errors.Is(err, ErrUnknown) {
+					if err := f.announce(f.space.ctx); !errors.Is(err, ErrNoMajority) && !errors.Is(err, ErrUnknown) {
 						return
 					}
 				}
@@ -168,14 +168,14 @@ func (f *machineCopy) entry(do data.WriteVerb, key string, value []byte) data.Wr
 	return data.Write{Do: do, Kind: data.Log, Object: f.name, Key: key, Value: value}
 }
 
-// enter tells the other programs that this one has a copy.
-func (f *machineCopy) enter(ctx context.Context) error {
+// announce tells the other programs that this one has a copy.
+func (f *machineCopy) announce(ctx context.Context) error {
 	m, err := json.Marshal(program{f.replay.supported})
 	if err != nil {
 		return err
 	}
 	same := f.same()
-	w := []data.Write{f.entry(data.WriteTie, data.CopyKey+f.replay.self, m)}
+	w := []data.Write{f.entry(data.WriteEphemeral, data.CopyKey+f.replay.self, m)}
 	if same[0].Version == 0 { // this program is the first one
 		first, err := f.first()
 		if err != nil {

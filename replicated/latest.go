@@ -63,12 +63,12 @@ var started = time.Now()
 func clock() time.Duration { return time.Since(started) }
 
 // takePage asks the daemon of a session for its page. The caller holds the lock.
-func (s *Space) takePage(session datalink.Session) {
-	s.wantsPage = s.leased && session.TakeFile(func(file int) {
+func (s *Space) takePage(conn datalink.Conn) {
+	s.wantsPage = s.leased && conn.TakeFile(func(file int) {
 		p, err := page.Open(file)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.session != session {
+		if s.conn != conn {
 			return
 		}
 		if s.wantsPage = false; err == nil {
@@ -98,9 +98,9 @@ func (s *Space) noteShown() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n.data.Load() != s.began {
+	if n.data.Load() != s.epoch {
 		n.shown.Store(0) // before a reader can compare it with a position in the other data
-		n.data.Store(s.began)
+		n.data.Store(s.epoch)
 	}
 	n.shown.Store(s.position)
 }
@@ -116,7 +116,7 @@ func (s *Space) isLatest(o *object) bool {
 		return false
 	}
 	v, ok := n.page.Read()
-	if !ok || n.data.Load() != v.Data || n.shown.Load() < v.Position || o != nil && !o.follows.Load() {
+	if !ok || n.data.Load() != v.Epoch || n.shown.Load() < v.Position || o != nil && !o.follows.Load() {
 		return false
 	}
 	g := n.glance.Load()

@@ -134,9 +134,9 @@ func TestLeadNewData(t *testing.T) {
 		}()
 		<-started
 		c.change(func() {
-			c.began += 5_000_000
+			c.epoch += 5_000_000
 			c.log = nil
-			c.daemons[0].state, c.daemons[0].last = data.New(c.began), map[uint64]*fakeSession{}
+			c.daemons[0].state, c.daemons[0].last = data.New(c.epoch), map[uint64]*fakeSession{}
 			for s := range c.daemons[0].sessions {
 				clear(s.opens)
 			}

@@ -13,9 +13,9 @@ import (
 
 // link is the part of a space that talks to the daemon. The mutex of the space guards it.
 type link struct {
-	session datalink.Session // nil: none now
-	usable  bool             // the daemon has the data of our copies
-	commits bool             // and updates commit
+	conn    datalink.Conn // nil: none now
+	usable  bool          // the daemon has the data of our copies
+	commits bool          // and updates commit
 	status  Status
 	silent  int // ticks without a frame
 
@@ -26,7 +26,7 @@ type link struct {
 	movedAt   int                // tick at which the space has last left a silent daemon
 	slowLink  bool               // it has left two without an answer in between
 
-	began    uint64 // start of the data; zero: not known yet
+	epoch    uint64 // identifies the data; zero: not known yet
 	position uint64 // of the last update that the copies include
 
 	// The registration as a client. Operations have numbers in it.
@@ -49,8 +49,8 @@ type link struct {
 	wantsPage bool                   // see takePage
 	nearby    atomic.Pointer[nearby] // nil: reads ask the daemon
 
-	keep keeping
-	ties map[place]ephemeral
+	keepalive  keepalive
+	ephemerals map[place]ephemeral
 
 	objects  map[uint32]*object
 	changed  []*object // by the update that arrives; for the goroutine that reads from the daemon
@@ -69,19 +69,19 @@ type link struct {
 
 // handler receives the frames of one session.
 type handler struct {
-	s       *Space
-	session datalink.Session
+	s    *Space
+	conn datalink.Conn
 }
 
 // start begins a session.
 func (s *Space) start(c *candidate) *handler {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.session, s.usable, s.commits, s.silent, s.idle = c.session, false, false, 0, 0
+	s.conn, s.usable, s.commits, s.silent, s.idle = c.dataConn, false, false, 0, 0
 	s.daemon, s.route.here = c.daemon(), c.address
 	s.route.learn(c.conn.Peers())
-	s.takePage(c.session)
-	return &handler{s, c.session}
+	s.takePage(c.dataConn)
+	return &handler{s, c.dataConn}
 }
 
 // End implements [datalink.Handler].
@@ -89,14 +89,14 @@ func (h *handler) End() {
 	s := h.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.session != h.session {
+	if s.conn != h.conn {
 		return
 	}
 	s.forgetChanges()
 	s.forgetAddresses()
 	s.stopSeeking()
-	s.keep.asked = time.Time{}
-	s.session, s.usable, s.commits = nil, false, false
+	s.keepalive.asked = time.Time{}
+	s.conn, s.usable, s.commits = nil, false, false
 	s.nearby.Store(nil)
 	if !s.left {
 		s.status = Status{Advice: "the program has no connection to a daemon"}
@@ -156,8 +156,8 @@ func (h *handler) Frame(t frame.NativeType, body []byte) (fault frame.NativeFaul
 
 // push sends frames. The caller holds the lock.
 func (s *Space) push(encode func(buf []byte, stream func() uint16) []byte) {
-	if s.session != nil {
-		s.session.Push(encode)
+	if s.conn != nil {
+		s.conn.Push(encode)
 	}
 }
 
@@ -171,13 +171,13 @@ func (s *Space) handleData(d *frame.NativeDataInfo) {
 		Majority: d.Flags&frame.NativeDataCommits != 0, Flushed: d.Flags&frame.NativeDataOnDisk != 0, Advice: d.Sentence,
 	}
 	// A daemon with earlier data has not learned of ours yet, unless a majority continues with them.
-	if d.Data > s.began || d.Data != 0 && d.Data != s.began && s.status.Majority {
-		if s.began != 0 {
+	if d.Epoch > s.epoch || d.Epoch != 0 && d.Epoch != s.epoch && s.status.Majority {
+		if s.epoch != 0 {
 			s.stopAll()
 		}
-		s.began, s.usable = d.Data, false
+		s.epoch, s.usable = d.Epoch, false
 	}
-	usable := d.Data != 0 && d.Data == s.began
+	usable := d.Epoch != 0 && d.Epoch == s.epoch
 	commits := usable && s.status.Majority
 	if !usable && s.status.Advice == "" {
 		s.status.Advice = "the daemon does not have the data yet"
@@ -206,9 +206,9 @@ func (s *Space) sendAll() {
 		s.send(op)
 	}
 	if s.client == 0 && s.id != 0 {
-		s.sendEnter()
+		s.sendRegister()
 	}
 	s.sendRead()
 	s.pump()
-	s.sendKeep()
+	s.sendKeepalive()
 }

@@ -90,7 +90,7 @@ func TestLockLost(t *testing.T) {
 		s, other := c.openAt("a"), c.openAt("b")
 		c.change(func() { c.daemons[1].down = true }) // s cannot go there
 		var lost, taken time.Time
-		var paused *term
+		var paused *tenure
 		started := make(chan bool)
 		result := make(chan error)
 		go func() {
@@ -101,7 +101,7 @@ func TestLockLost(t *testing.T) {
 					t.Error("lost without a reason")
 				}
 				// A paused program changes nothing in its memory.
-				paused = newTerm(context.Background(), *ctx.(*term).until.Load())
+				paused = newTenure(context.Background(), *ctx.(*tenure).until.Load())
 				c.isolate(0, true)
 				<-ctx.Done()
 				lost = time.Now()
@@ -249,7 +249,7 @@ func TestLockClose(t *testing.T) {
 
 // After a suspension, only the wall clock shows that the lease is over.
 func TestTermAfterSuspension(t *testing.T) {
-	term := newTerm(t.Context(), time.Now().Add(time.Hour))
+	term := newTenure(t.Context(), time.Now().Add(time.Hour))
 	if term.Err() != nil {
 		t.Fatal(term.Err())
 	}

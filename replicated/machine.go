@@ -174,18 +174,18 @@ func (f *machineCopy) open(ctx context.Context) error {
 		return err
 	}
 	f.mu.RLock()
-	_, entered := f.replay.members[f.replay.self]
+	_, announced := f.replay.members[f.replay.self]
 	f.mu.RUnlock()
-	if entered {
+	if announced {
 		return nil
 	}
 	if err := f.await(ctx); err != nil {
 		return err
 	}
-	err := f.enter(ctx)
+	err := f.announce(ctx)
 	for errors.Is(err, errConflict) { // another program has opened it first, or has deleted it
 		if err = f.reach(ctx); err == nil {
-			err = f.enter(ctx)
+			err = f.announce(ctx)
 		}
 	}
 	if errors.Is(err, client.ErrAuth) { // a program without the right to change the space can read

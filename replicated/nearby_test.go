@@ -19,13 +19,13 @@ func TestIsLatest(t *testing.T) {
 		old  bool // the copy does not follow
 		want bool
 	}{
-		{"as new", time.Minute, page.Values{Data: data, Position: position}, false, true},
-		{"newer", time.Minute, page.Values{Data: data, Position: position - 1}, false, true},
-		{"older", time.Minute, page.Values{Data: data, Position: position + 1}, false, false},
-		{"an update is under way", time.Minute, page.Values{Data: data, Position: 1<<64 - 1}, false, false},
-		{"other data", time.Minute, page.Values{Data: data + 1, Position: 1}, false, false},
-		{"not whole", time.Minute, page.Values{Data: data, Position: position}, true, false},
-		{"the lease has ended, and the daemon is paused", -time.Nanosecond, page.Values{Data: data, Position: position}, false, false},
+		{"as new", time.Minute, page.Values{Epoch: data, Position: position}, false, true},
+		{"newer", time.Minute, page.Values{Epoch: data, Position: position - 1}, false, true},
+		{"older", time.Minute, page.Values{Epoch: data, Position: position + 1}, false, false},
+		{"an update is under way", time.Minute, page.Values{Epoch: data, Position: 1<<64 - 1}, false, false},
+		{"other data", time.Minute, page.Values{Epoch: data + 1, Position: 1}, false, false},
+		{"not whole", time.Minute, page.Values{Epoch: data, Position: position}, true, false},
+		{"the lease has ended, and the daemon is paused", -time.Nanosecond, page.Values{Epoch: data, Position: position}, false, false},
 		{"no lease", -clock() - ahead, page.Values{}, false, false},
 	} {
 		w := page.NewWriter(make([]byte, page.Size))
@@ -38,7 +38,7 @@ func TestIsLatest(t *testing.T) {
 		s, o := &Space{}, &object{}
 		s.nearby.Store(n)
 		o.follows.Store(true)
-		w.Show(page.Values{Until: clock() + ahead + time.Minute, Data: data, Position: position})
+		w.Show(page.Values{Until: clock() + ahead + time.Minute, Epoch: data, Position: position})
 		if s.isLatest(o) {
 			t.Errorf("%s: the program does not know the daemon's clock", c.name)
 		}

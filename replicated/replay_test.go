@@ -171,7 +171,7 @@ func (c *modelCopy) advance() {
 	}
 }
 
-// quit ends a program, and with it its tied entries.
+// quit ends a program, and with it its ephemeral entries.
 func (c *modelCopy) quit(wanted bool) {
 	c.copies = slices.DeleteFunc(c.copies, func(other *modelCopy) bool { return other == c })
 	ends := []logEntry{{key: data.CopyKey + c.replay.self, deleted: true}}

@@ -129,8 +129,8 @@ func (c *candidate) lists(daemon string) bool {
 }
 
 func (c *candidate) daemon() string {
-	session, _ := c.conn.Session()
-	return session.Daemon
+	conn, _ := c.conn.Session()
+	return conn.Daemon
 }
 
 // moveTo gives up the session for that of a search, unless the daemon has recovered meanwhile.
@@ -142,7 +142,7 @@ func (s *Space) moveTo(search context.Context, c *candidate) bool {
 	}
 	s.stopSeeking()
 	if s.commits && c.lists(s.daemon) {
-		if s.session.Heard() {
+		if s.conn.Heard() {
 			s.silent = 0
 			return false
 		}
@@ -150,6 +150,6 @@ func (s *Space) moveTo(search context.Context, c *candidate) bool {
 		s.movedAt = s.tick
 	}
 	s.spare, s.left = c, true
-	s.session.Break()
+	s.conn.Break()
 	return true
 }

@@ -54,7 +54,7 @@ func (f *machineCopy) awaitRoom(ctx context.Context) error {
 	if !crowded {
 		return nil
 	}
-	last := f.trouble.Load()
+	last := f.snapshotError.Load()
 	paused := last != nil && time.Since(last.at) < snapshotPause
 	if full && !writing && !paused && f.storing.CompareAndSwap(false, true) {
 		f.spawn(f.claim) // without operations, nothing else begins a snapshot
@@ -68,7 +68,7 @@ func (f *machineCopy) awaitRoom(ctx context.Context) error {
 		return nil
 	}
 	err = fullError(fmt.Sprintf("the log has %d MiB of operations, because no program could write a snapshot", maxLog>>20))
-	last = f.trouble.Load()
+	last = f.snapshotError.Load()
 	if last != nil {
 		return fmt.Errorf("%w: %w", err, last.err)
 	}

@@ -57,7 +57,7 @@ func (r *roster) look() (entries map[string]ticket, changed <-chan struct{}, err
 func (r *roster) token(t ticket) (Token, error) {
 	r.space.mu.Lock()
 	defer r.space.mu.Unlock()
-	return newToken(r.space.began, t.version), r.object.err
+	return newToken(r.space.epoch, t.version), r.object.err
 }
 
 // tell wakes all callers that wait for a change. The caller holds the lock.

@@ -48,10 +48,10 @@ type candidate struct {
 	told    chan bool // whether the daemon has a majority
 	handler atomic.Pointer[handler]
 
-	mu      sync.Mutex // guards what follows, and the adoption
-	session datalink.Session
-	report  []byte // the last DATA
-	ended   bool
+	mu       sync.Mutex // guards what follows, and the adoption
+	dataConn datalink.Conn
+	report   []byte // the last DATA
+	ended    bool
 }
 
 // Frame implements [datalink.Handler].
@@ -110,8 +110,8 @@ func (s *Space) adopt(c *candidate) {
 // dial opens a session that suits a plan.
 func (s *Space) dial(ctx context.Context, address string, p plan) (*candidate, error) {
 	c := &candidate{address: address, told: make(chan bool, 1)}
-	start := datalink.Option(func(session datalink.Session) datalink.Handler {
-		c.session = session
+	start := datalink.Option(func(dataConn datalink.Conn) datalink.Handler {
+		c.dataConn = dataConn
 		return c
 	})
 	var err error

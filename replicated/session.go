@@ -9,14 +9,14 @@ import (
 	"evensong/internal/proto/frame"
 )
 
-// The daemons keep the session of a program for a lease after its last KEEP, also if its connection is lost. Entries
-// that are tied to the session end with it.
+// The daemons keep the session of a program for a lease after its last KEEP, also if its connection is lost. Ephemeral
+// entries end with the session.
 
-// keepTicks is the time between two KEEPs. Of the shortest lease, over 2 s are always left for a failure.
-const keepTicks = 2
+// keepaliveTicks is the time between two KEEPs. Of the shortest lease, over 2 s are always left for a failure.
+const keepaliveTicks = 2
 
-// keeping is the state of a space's session. The lock of the space guards it.
-type keeping struct {
+// keepalive is the state of a space's session. The lock of the space guards it.
+type keepalive struct {
 	users   int           // parts of the program that need the session
 	request uint32        // number of the last KEEP
 	asked   time.Time     // when the last KEEP was sent; zero: it is answered
@@ -30,31 +30,31 @@ type keeping struct {
 func (s *Space) keepSession() (stop func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.keep.users++; s.keep.users == 1 {
-		s.sendKeep()
+	if s.keepalive.users++; s.keepalive.users == 1 {
+		s.sendKeepalive()
 		s.wake()
 	}
 	return sync.OnceFunc(func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.keep.users--
+		s.keepalive.users--
 	})
 }
 
-// sessionHolds returns the registration that tied entries belong to, and until when they hold at least. A zero time
-// means that they may have ended. The channel closes when one of the two changes.
+// sessionHolds returns the registration that ephemeral entries belong to, and until when they hold at least. A zero
+// time means that they may have ended. The channel closes when one of the two changes.
 func (s *Space) sessionHolds() (client uint64, until time.Time, changed <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.keep.changed == nil {
-		s.keep.changed = make(chan struct{})
+	if s.keepalive.changed == nil {
+		s.keepalive.changed = make(chan struct{})
 	}
-	return s.client, s.keep.until, s.keep.changed
+	return s.client, s.keepalive.until, s.keepalive.changed
 }
 
-// sendKeep sends a KEEP, or repeats it. The answer says how long the session holds. The caller holds the lock.
-func (s *Space) sendKeep() {
-	k := &s.keep
+// sendKeepalive sends a KEEP, or repeats it. The answer says how long the session holds. The caller holds the lock.
+func (s *Space) sendKeepalive() {
+	k := &s.keepalive
 	if !s.needsSession() || !s.commits {
 		return
 	}
@@ -73,7 +73,7 @@ func (s *Space) sendKeep() {
 func (s *Space) handleKept(r frame.NativeKeptInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	k := &s.keep
+	k := &s.keepalive
 	if r.Request != k.request || k.asked.IsZero() {
 		return
 	}
@@ -83,15 +83,15 @@ func (s *Space) handleKept(r frame.NativeKeptInfo) {
 		s.registerAgain()
 		return
 	}
-	// If the answer has come too late, tied entries may have ended. Old copies still have them.
+	// If the answer has come too late, ephemeral entries may have ended. Old copies still have them.
 	gap := !time.Now().Before(k.until)
 	if gap && s.isBehind() {
-		k.tick = s.tick - keepTicks // ask again soon
+		k.tick = s.tick - keepaliveTicks // ask again soon
 		return
 	}
-	s.checkTies(gap)
-	if time.Since(asked) >= keepTicks*tickTime { // much of this lease has passed
-		k.tick = s.tick - keepTicks
+	s.checkEphemerals(gap)
+	if time.Since(asked) >= keepaliveTicks*tickTime { // much of this lease has passed
+		k.tick = s.tick - keepaliveTicks
 	}
 	k.lease = time.Duration(r.Time) * time.Millisecond
 	if until := asked.Add(k.lease); until.After(k.until) {
@@ -110,36 +110,36 @@ func (s *Space) isBehind() bool {
 	return false
 }
 
-// endSession notes that the registration has ended, and tied entries with it. The caller holds the lock.
+// endSession notes that the registration has ended, and ephemeral entries with it. The caller holds the lock.
 func (s *Space) endSession() {
-	s.keep.asked, s.keep.until = time.Time{}, time.Time{}
+	s.keepalive.asked, s.keepalive.until = time.Time{}, time.Time{}
 	s.tellSession()
 }
 
 func (s *Space) tellSession() {
-	if s.keep.changed != nil {
-		close(s.keep.changed)
-		s.keep.changed = nil
+	if s.keepalive.changed != nil {
+		close(s.keepalive.changed)
+		s.keepalive.changed = nil
 	}
 }
 
-// advanceKeep sends a KEEP when it is time. It reports whether the program needs the session. The caller holds the
+// advanceKeepalive sends a KEEP when it is time. It reports whether the program needs the session. The caller holds the
 // lock.
-func (s *Space) advanceKeep() bool {
+func (s *Space) advanceKeepalive() bool {
 	if !s.needsSession() {
 		return false
 	}
-	if s.tick-s.keep.tick >= keepTicks {
-		s.sendKeep()
+	if s.tick-s.keepalive.tick >= keepaliveTicks {
+		s.sendKeepalive()
 	}
 	return true
 }
 
-// isKeepLate reports whether a KEEP has waited for a quarter of the lease. With slow timers, shorter pauses are usual.
-// The caller holds the lock.
-func (s *Space) isKeepLate() bool {
-	k := &s.keep
+// isKeepaliveLate reports whether a KEEP has waited for a quarter of the lease. With slow timers, shorter pauses are
+// usual. The caller holds the lock.
+func (s *Space) isKeepaliveLate() bool {
+	k := &s.keepalive
 	return s.needsSession() && !k.asked.IsZero() && time.Since(k.asked) >= max(k.lease/4, stallTicks*tickTime)
 }
 
-func (s *Space) needsSession() bool { return s.keep.users > 0 || len(s.ties) > 0 }
+func (s *Space) needsSession() bool { return s.keepalive.users > 0 || len(s.ephemerals) > 0 }

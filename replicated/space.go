@@ -78,7 +78,7 @@ func Open(ctx context.Context, address, space string, opts ...Option) (*Space, e
 	s.tick = 1
 	s.holders.name = o.name
 	s.objects = map[uint32]*object{}
-	s.ties = map[place]ephemeral{}
+	s.ephemerals = map[place]ephemeral{}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.dialOptions, s.route.given = o.client, addrs
 	c, err := s.connect(ctx)
@@ -87,7 +87,7 @@ func Open(ctx context.Context, address, space string, opts ...Option) (*Space, e
 	}
 	s.adopt(c)
 	s.work.Go(func() { s.roam(c) })
-	if err := s.found(ctx); err != nil {
+	if err := s.waitReady(ctx); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("%s: %w", op, err)
 	}
@@ -102,8 +102,8 @@ func explain(err error) error {
 	return err
 }
 
-// found waits until the daemon has the data.
-func (s *Space) found(ctx context.Context) error {
+// waitReady waits until the daemon has the data.
+func (s *Space) waitReady(ctx context.Context) error {
 	s.mu.Lock()
 	if s.usable {
 		s.mu.Unlock()

@@ -435,8 +435,8 @@ func testOtherData(t *testing.T, next uint64) {
 		t.Fatal(err)
 	}
 	c.change(func() {
-		c.began, c.log = next, nil
-		c.daemons[0].state = data.New(c.began)
+		c.epoch, c.log = next, nil
+		c.daemons[0].state = data.New(c.epoch)
 	})
 	for w, err := range m.Watch(ctx) {
 		if err != nil {

@@ -71,7 +71,7 @@ func (m *entrant) work(ctx context.Context, f func(context.Context, Share) error
 		switch {
 		case s.own.value != membership:
 			check := []data.Check{{Kind: data.Map, Object: m.object.name, Key: m.key, Version: s.own.version}}
-			_, err := m.space.transact(ctx, check, m.tie([]byte(membership)))
+			_, err := m.space.transact(ctx, check, m.put([]byte(membership)))
 			if err != nil && !errors.Is(err, errConflict) {
 				return false, err
 			}

@@ -15,7 +15,7 @@ import (
 
 // claim tries to become the program that writes the next snapshot.
 func (f *machineCopy) claim() {
-	_, err := f.space.transact(f.space.ctx, f.writes(0), []data.Write{f.entry(data.WriteTie, data.WriterKey, []byte(f.replay.self))})
+	_, err := f.space.transact(f.space.ctx, f.writes(0), []data.Write{f.entry(data.WriteEphemeral, data.WriterKey, []byte(f.replay.self))})
 	if errors.Is(err, errConflict) {
 		f.reach(f.space.ctx) // operations that wait must see the other writer
 	}
@@ -37,9 +37,9 @@ func (f *machineCopy) isWriter() bool {
 
 // settled ends an attempt to write a snapshot.
 func (f *machineCopy) settled(err error) {
-	f.trouble.Store(nil)
+	f.snapshotError.Store(nil)
 	if err != nil && !errors.Is(err, errConflict) {
-		f.trouble.Store(&failedSnapshot{err, time.Now()})
+		f.snapshotError.Store(&failedSnapshot{err, time.Now()})
 		f.mu.RLock()
 		mine, at := f.replay.writer == f.replay.self, f.replay.written
 		f.mu.RUnlock()
@@ -170,7 +170,7 @@ func (f *machineCopy) catchUp() error {
 		if f.why() != nil {
 			return f.why()
 		}
-		if !f.entered {
+		if !f.announced {
 			return err
 		}
 		if !errors.Is(err, ErrNoMajority) {

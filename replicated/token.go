@@ -14,6 +14,6 @@ package replicated
 // highest token. The example shows it.
 type Token int64
 
-// newToken is the token of an entry: its position in data that began at a time in microseconds. New data begins later
+// newToken is the token of an entry: its position plus the epoch, a time in microseconds. New data begins later
 // by more than one microsecond for each update of the old data, so tokens grow.
-func newToken(began, version uint64) Token { return Token(began + version) }
+func newToken(epoch, version uint64) Token { return Token(epoch + version) }

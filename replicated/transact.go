@@ -102,13 +102,13 @@ func (s *Space) Transact(ctx context.Context, f func(tx *Tx) error) error {
 // Tx is a transaction under way. Pass it to [Map.In] and [Counter.In]. Only the function that [Space.Transact] calls
 // can use it, in its own goroutine.
 type Tx struct {
-	space   *Space
-	reads   map[place]read
-	since   int    // tick from which on it waits
-	shows   uint64 // of the view, when the reads were valid
-	writes  []data.Write
-	written map[place]int // index in writes; nil: there are few
-	ties    bool          // some writes are ephemeral
+	space         *Space
+	reads         map[place]read
+	since         int    // tick from which on it waits
+	shows         uint64 // of the view, when the reads were valid
+	writes        []data.Write
+	written       map[place]int // index in writes; nil: there are few
+	hasEphemerals bool          // some writes are ephemeral
 
 	committed chan struct{} // closed by release
 	stale     bool          // the reads are not of one moment: f has to run again
@@ -182,7 +182,7 @@ func (tx *Tx) find(object, key string) *data.Write {
 // write adds a write, or replaces the earlier write of the same entry.
 func (tx *Tx) write(w data.Write) {
 	tx.use()
-	tx.ties = tx.ties || w.Do == data.WriteTie
+	tx.hasEphemerals = tx.hasEphemerals || w.Do == data.WriteEphemeral
 	if old := tx.find(w.Object, w.Key); old != nil {
 		w.Delta += old.Delta
 		*old = w
@@ -264,7 +264,7 @@ func (tx *Tx) commit(ctx context.Context) error {
 		}
 		defer tx.release()
 	}
-	_, err := s.try(ctx, &operation{call: call{since: tx.since}, verb: transact, checks: checks, writes: tx.writes, returns: tx.ties})
+	_, err := s.try(ctx, &operation{call: call{since: tx.since}, verb: transact, checks: checks, writes: tx.writes, returns: tx.hasEphemerals})
 	return err
 }
 

@@ -57,13 +57,13 @@ func (s *Space) pump() {
 func (s *Space) register() {
 	if s.id == 0 {
 		s.id = rand.Uint64() | 1
-		s.sendEnter()
+		s.sendRegister()
 	}
 }
 
-func (s *Space) sendEnter() {
+func (s *Space) sendRegister() {
 	s.push(func(b []byte, _ func() uint16) []byte {
-		return frame.AppendNativeUpdate(b, 0, data.AppendEnter(nil, s.id))
+		return frame.AppendNativeUpdate(b, 0, data.AppendRegister(nil, s.id))
 	})
 }
 
@@ -85,7 +85,7 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 			s.client, s.last, s.confirmed, s.progress = a.Client, 0, 0, s.tick
 			s.tellSession()
 			s.pump()
-			s.sendKeep()
+			s.sendKeepalive()
 		}
 		return
 	}
@@ -116,8 +116,8 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 		s.sent = s.sent[1:]
 		s.confirmed++
 	}
-	if op.answer.outcome == data.Done && (len(s.ties) > 0 || op.returns) {
-		s.noteTies(op)
+	if op.answer.outcome == data.Done && (len(s.ephemerals) > 0 || op.returns) {
+		s.noteEphemerals(op)
 	}
 	if op.answer.outcome == data.Conflict {
 		op.reads = true // the caller tries again, with the value that hindered it
@@ -149,7 +149,7 @@ func (s *Space) registerAgain() {
 	s.client, s.id, s.last, s.confirmed = 0, 0, 0, 0
 	s.endSession()
 	s.pump()
-	s.sendKeep()
+	s.sendKeepalive()
 }
 
 // handleReject ends a call that the daemon refuses, for example because of its access rules.

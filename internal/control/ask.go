@@ -33,7 +33,7 @@ func (a *asks) add(answer chan<- []byte) uint64 {
 }
 
 // answer ends a request. The channel has room for the answer, also if the request was canceled.
-func (a *asks) answer(r *serve.Reply) {
+func (a *asks) answer(r *serve.JSONReply) {
 	a.waiting[r.To] <- r.Body
 	delete(a.waiting, r.To)
 }
@@ -52,7 +52,7 @@ func (c *Control) Data(ctx context.Context, d admin.DataRequest) (admin.DataAnsw
 	}
 	answer := make(chan []byte, 1)
 	err := c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
-		m.HandleAsk(now, &serve.Ask{From: c.asks.add(answer), Body: r.Encode(), Most: largestAnswer}, fx)
+		m.HandleJSONRequest(now, &serve.JSONRequest{From: c.asks.add(answer), Body: r.Encode(), Most: largestAnswer}, fx)
 	})
 	if err != nil {
 		return admin.DataAnswer{}, err

@@ -6,8 +6,8 @@ package datalink
 
 import "evensong/internal/proto/frame"
 
-// Session is a session in the Evensong protocol, as package client offers it.
-type Session interface {
+// Conn is a connection in the Evensong protocol, as package client offers it.
+type Conn interface {
 	// Push appends frames to the send buffer. It never blocks, and the buffer has no limit for it: the caller bounds
 	// its frames. stream returns the number of the next body that is sent in pieces. After the end of the session Push
 	// does nothing.
@@ -33,4 +33,4 @@ type Handler interface {
 
 // Option returns a client.Option. Each session with it requests the capability for replicated data, and calls start
 // before its first frame. Package client sets this variable.
-var Option func(start func(Session) Handler) any
+var Option func(start func(Conn) Handler) any

@@ -19,7 +19,7 @@ func BenchmarkWrite(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer l.Close()
-			s := &state{data: 1}
+			s := &state{epoch: 1}
 			for range c.n {
 				s.log = append(s.log, "\x00"+strings.Repeat("x", 100))
 			}

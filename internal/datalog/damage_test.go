@@ -30,7 +30,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func reopen(t testing.TB, d Dir) (*Log, *replica.Memory) {
+func reopen(t testing.TB, d Dir) (*Log, *replica.DurableState) {
 	t.Helper()
 	l, mem, err := Open(d, 7)
 	must(t, err)
@@ -47,15 +47,15 @@ func (s *state) grow(t testing.TB, l *Log) {
 
 // history returns a disk with a snapshot and several segments, after an orderly stop or a kill.
 func history(t testing.TB, stop bool) (*disk, *state) {
-	d, s := newDisk(nil), &state{data: 5}
+	d, s := newDisk(nil), &state{epoch: 5}
 	l, _ := reopen(t, d)
 	l.limit = 250
 	for i := range 12 {
 		if i == 6 {
 			snapshot := s.snapshot(historyBase)
 			snapshot.Lineage = someLineage
-			must(t, l.Snapshot(s.data, snapshot))
-			l.Compact(s.data, historyBase)
+			must(t, l.Snapshot(s.epoch, snapshot))
+			l.Compact(s.epoch, historyBase)
 		}
 		s.grow(t, l)
 	}
@@ -176,7 +176,7 @@ func TestRepair(t *testing.T) {
 // repairs writes a whole memory with so many steps, and reports whether they were enough.
 func repairs(t *testing.T, d *disk, old *state, base, steps int) bool {
 	t.Helper()
-	s := &state{data: old.data, committed: old.committed, log: append(slices.Clone(old.log), "\x00more")}
+	s := &state{epoch: old.epoch, committed: old.committed, log: append(slices.Clone(old.log), "\x00more")}
 	l, _ := reopen(t, d)
 	d.left = steps
 	err := l.Write(s.whole(base))
@@ -212,7 +212,7 @@ func TestRepairOfOlderFiles(t *testing.T) {
 func TestRepairWhileRunning(t *testing.T) {
 	good, s := history(t, true)
 	for _, name := range good.sorted() {
-		d, s := good.clone(nil), &state{data: s.data, log: slices.Clone(s.log)}
+		d, s := good.clone(nil), &state{epoch: s.epoch, log: slices.Clone(s.log)}
 		l, _ := reopen(t, d)
 		s.grow(t, l)
 		d.put(name, []byte("something else"))
@@ -227,15 +227,15 @@ func TestRepairWhileRunning(t *testing.T) {
 
 // TestPrefix: without its snapshot, a log still has the entries that its segments have from the beginning.
 func TestPrefix(t *testing.T) {
-	d, s := newDisk(nil), &state{data: 5}
+	d, s := newDisk(nil), &state{epoch: 5}
 	l, _ := reopen(t, d)
 	for range 4 {
 		s.grow(t, l)
 	}
-	must(t, l.Snapshot(s.data, s.snapshot(2)))
-	l.Compact(s.data, 2)
+	must(t, l.Snapshot(s.epoch, s.snapshot(2)))
+	l.Compact(s.epoch, 2)
 	s.grow(t, l)
-	d.put(place{s.data, 2}.name(), nil)
+	d.put(place{s.epoch, 2}.name(), nil)
 	if _, mem := reopen(t, d); mem.Health != replica.Damaged || !stateOf(mem).equal(s) {
 		t.Errorf("got %v, want %v", stateOf(mem), s)
 	}
@@ -298,7 +298,7 @@ func TestLineage(t *testing.T) {
 	if got := lineage(); !reflect.DeepEqual(got, someLineage) || reflect.DeepEqual(got, replica.Lineage{}) {
 		t.Errorf("got %v, want %v", got, someLineage)
 	}
-	name, orphan := place{s.data, historyBase}.lineageName(), place{s.data, 1}.lineageName()
+	name, orphan := place{s.epoch, historyBase}.lineageName(), place{s.epoch, 1}.lineageName()
 	d.put(orphan, d.now[name].now)
 	d.put(name, seal(lineageLine, someLineage.Append(binary.BigEndian.AppendUint32(nil, 1))))
 	if got := lineage(); !reflect.DeepEqual(got, replica.Lineage{}) {
@@ -330,7 +330,7 @@ func TestDiscard(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for steps := range 40 {
 		for range 20 {
-			d, s := good.clone(r), &state{data: old.data, log: slices.Clone(old.log)}
+			d, s := good.clone(r), &state{epoch: old.epoch, log: slices.Clone(old.log)}
 			l, _ := reopen(t, d)
 			s.grow(t, l)
 			d.left = steps

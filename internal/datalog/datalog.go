@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package datalog keeps the memory of a replica on disk, so that a daemon can vote after a loss of power.
+// Package datalog keeps the durable state of a replica on disk, so that a daemon can vote after a loss of power.
 //
 // The directory holds segments. A segment is a header and records, and its name is the number of its first record:
 // log-0000000000000001. Records are numbered from 1 on. Each record is one replica.Change, written with one sync.
@@ -29,14 +29,14 @@
 // # Damage
 //
 // The reader drops the tail: the bytes after the last good record. A damaged last record looks like a torn one, so the
-// memory is Doubtful then. It is Damaged if a record, segment or snapshot that it needs is bad or missing. The reader
-// changes none of these files, so each start finds the same. A whole change replaces them all, in a segment with a
-// higher number.
+// durable state is Doubtful then. It is Damaged if a record, segment or snapshot that it needs is bad or missing. The
+// reader changes none of these files, so each start finds the same. A whole change replaces them all, in a segment with
+// a higher number.
 //
 // # Other files
 //
 //	snapshot-DATA-POSITION  replaces the entries before the position (snapshot.go)
-//	lineage-DATA-POSITION   which primaries wrote those entries. Without this file, that is unknown (lineage.go)
+//	lineage-DATA-POSITION   which terms wrote those entries. Without this file, that is unknown (lineage.go)
 //	bounds                  a record that the log must reach, so that a lost end is noticed (bounds.go)
 //	dropped                 updates and tails that have left the log (dropped.go)
 //
@@ -78,8 +78,8 @@ func sum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
 // head is the beginning of a record, without its checksum.
 type head struct {
 	marker, number  uint64
-	data            uint64
-	last            evs.RingID
+	epoch           uint64
+	lastTerm        evs.RingID
 	committed, base uint64
 	from, length    uint64
 	sum             uint32
@@ -87,7 +87,7 @@ type head struct {
 
 func (h *head) append(b []byte) []byte {
 	start := len(b)
-	for _, v := range [...]uint64{h.marker, h.number, h.data, h.last.Seq, uint64(h.last.Rep), h.committed, h.base, h.from, h.length} {
+	for _, v := range [...]uint64{h.marker, h.number, h.epoch, h.lastTerm.Seq, uint64(h.lastTerm.Rep), h.committed, h.base, h.from, h.length} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
 	b = binary.BigEndian.AppendUint32(b, h.sum)
@@ -117,8 +117,8 @@ type Log struct {
 	start    place   // where the log begins; at is zero without a snapshot
 	old      []place // other snapshots
 
-	damage error    // why the memory was Damaged; nil after the first write
-	tail   *Dropped // why the memory was Doubtful; nil after the first write
+	damage error    // why the durable state was Damaged; nil after the first write
+	tail   *Dropped // why the durable state was Doubtful; nil after the first write
 	last   bounds   // the last record that this process has written; zero: none
 
 	limit  uint64        // length from which on another segment begins
@@ -130,8 +130,8 @@ type Log struct {
 	written     inventory
 }
 
-// Damage returns why Open has found the memory Damaged or Doubtful. It is nil if the memory was Sound, and after a
-// successful Write. The reason of a Damaged memory is an ErrDamaged.
+// Damage returns why Open has found the durable state Damaged or Doubtful. It is nil if it was Sound,
+// and after a successful Write. The reason of a Damaged durable state is an ErrDamaged.
 func (l *Log) Damage() error {
 	if l.damage == nil && l.tail != nil {
 		return fmt.Errorf("%s ends with an incomplete record", l.segments[len(l.segments)-1].name())
@@ -165,7 +165,7 @@ func (l *Log) write(c *replica.Change) error {
 	if err != nil {
 		return err
 	}
-	h := head{number: l.next, data: c.Data, last: c.Last, committed: c.Committed, base: l.start.at, from: c.From}
+	h := head{number: l.next, epoch: c.Epoch, lastTerm: c.LastTerm, committed: c.Committed, base: l.start.at, from: c.From}
 	for e := range c.Entries {
 		h.sum = crc32.Update(crc32.Update(h.sum, castagnoli, l.lengthOf(e)), castagnoli, e)
 		h.length += 4 + uint64(len(e))
@@ -185,7 +185,7 @@ func (l *Log) write(c *replica.Change) error {
 	l.doubt, l.damage, l.tail = nil, nil, nil
 	l.written.grow(l.file.size, l.file.sum)
 	l.clean()
-	if c.Data == 0 {
+	if c.Epoch == 0 {
 		l.Close() // a torn record behind this one would look like lost data
 	}
 	return nil
@@ -199,14 +199,14 @@ func (l *Log) supersedes(h *head) bool {
 
 // prepareStart writes the snapshot of a change, and sets the start of the log for its record.
 func (l *Log) prepareStart(c *replica.Change) error {
-	start := place{c.Data, 0}
+	start := place{c.Epoch, 0}
 	if c.Snapshot != nil {
 		var err error
 		if len(l.segments) == 0 && l.damage == nil {
 			err = l.writeBounds(bounds{}) // or a crash would leave a snapshot that seems to have lost its log
 		}
 		if err == nil {
-			err = l.Snapshot(c.Data, c.Snapshot)
+			err = l.Snapshot(c.Epoch, c.Snapshot)
 		}
 		if err != nil {
 			return err
@@ -215,7 +215,7 @@ func (l *Log) prepareStart(c *replica.Change) error {
 	}
 	if c.Whole {
 		l.old, l.start = append(l.old, l.start), start
-	} else if start.at > 0 || start.data != l.start.data {
+	} else if start.at > 0 || start.epoch != l.start.epoch {
 		l.beginWith(start)
 	}
 	return nil
@@ -223,8 +223,8 @@ func (l *Log) prepareStart(c *replica.Change) error {
 
 // Compact makes the log begin with a snapshot, from the next record on. Then it can remove the entries before it. If
 // the replica has taken other data since the call of Snapshot, it removes the snapshot instead.
-func (l *Log) Compact(data, at uint64) {
-	if p := (place{data, at}); data == l.start.data {
+func (l *Log) Compact(epoch, at uint64) {
+	if p := (place{epoch, at}); epoch == l.start.epoch {
 		l.beginWith(p)
 	} else {
 		l.old = append(l.old, p)
@@ -233,17 +233,17 @@ func (l *Log) Compact(data, at uint64) {
 
 // beginWith changes the start of the log, unless the log begins later in the same data.
 func (l *Log) beginWith(p place) {
-	if p.data != l.start.data || p.at > l.start.at {
+	if p.epoch != l.start.epoch || p.at > l.start.at {
 		p, l.start = l.start, p
 	}
 	l.old = append(l.old, p)
 }
 
-// Clear removes the memory from the disk, and returns when it is removed finally.
+// Clear removes the durable state from the disk, and returns when it is removed finally.
 func (l *Log) Clear() error { return l.Write(Nothing()) }
 
 // Discard removes the log and its snapshots, to get room for a change that is Whole. Until that is written, Open finds
-// the memory Damaged. No call of Snapshot may run beside it.
+// the durable state Damaged. No call of Snapshot may run beside it.
 func (l *Log) Discard() error {
 	l.Close()
 	l.damage, l.last, l.doubt = fmt.Errorf("%w: the disk was full", ErrDamaged), bounds{}, nil
@@ -259,7 +259,7 @@ func (l *Log) Discard() error {
 	return nil
 }
 
-// Nothing returns the change after which the disk has no memory.
+// Nothing returns the change after which the disk has no durable state.
 func Nothing() *replica.Change {
 	return &replica.Change{Whole: true, Entries: func(func([]byte) bool) {}}
 }

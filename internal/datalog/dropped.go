@@ -26,7 +26,7 @@ const (
 
 // Dropped is an update that has left the log, or a tail.
 type Dropped struct {
-	Data     uint64 // name of the data
+	Epoch    uint64
 	Position uint64 // in its log. That of a tail is zero if the head of its record is damaged
 	Tail     bool   // Bytes are the remains of a record, not an update
 	Bytes    []byte
@@ -34,9 +34,9 @@ type Dropped struct {
 
 // tailOf returns the item for the bytes after the last good record.
 func tailOf(rest []byte, last *record) *Dropped {
-	d := &Dropped{Data: last.data, Tail: true, Bytes: bytes.Clone(rest[:min(len(rest), droppedBytes-itemExtra)])}
+	d := &Dropped{Epoch: last.epoch, Tail: true, Bytes: bytes.Clone(rest[:min(len(rest), droppedBytes-itemExtra)])}
 	if h, ok := parseHead(rest, last.marker); ok {
-		d.Data, d.Position = h.data, h.from
+		d.Epoch, d.Position = h.epoch, h.from
 	}
 	return d
 }
@@ -44,9 +44,9 @@ func tailOf(rest []byte, last *record) *Dropped {
 // Updates returns the update, or those that can be read in a tail. No checksum confirms these.
 func (d Dropped) Updates() (list []replica.Dropped) {
 	if !d.Tail {
-		return []replica.Dropped{{Data: d.Data, Position: d.Position, Update: d.Bytes}}
+		return []replica.Dropped{{Epoch: d.Epoch, Position: d.Position, Update: d.Bytes}}
 	}
-	r := record{head{data: d.Data, from: d.Position}, d.Bytes[min(len(d.Bytes), headBytes):]}
+	r := record{head{epoch: d.Epoch, from: d.Position}, d.Bytes[min(len(d.Bytes), headBytes):]}
 	return r.updates()
 }
 
@@ -58,7 +58,7 @@ func (r *record) updates() (list []replica.Dropped) {
 			break // the disk has not written this part
 		}
 		if e[0] == 0 { // the kind of an entry with an update
-			list = append(list, replica.Dropped{Data: r.data, Position: position, Update: e[1:]})
+			list = append(list, replica.Dropped{Epoch: r.epoch, Position: position, Update: e[1:]})
 		}
 		position++
 	}
@@ -70,7 +70,7 @@ func (d Dropped) encode() []byte {
 	if d.Tail {
 		b[len(itemMark)] = 1
 	}
-	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, d.Data), d.Position)
+	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, d.Epoch), d.Position)
 	b = append(binary.BigEndian.AppendUint32(b, uint32(len(d.Bytes))), d.Bytes...)
 	return binary.BigEndian.AppendUint32(b, sum(b))
 }
@@ -78,7 +78,7 @@ func (d Dropped) encode() []byte {
 func decodeItem(b []byte) Dropped {
 	fields := b[len(itemMark):]
 	return Dropped{
-		Tail: fields[0] == 1, Data: binary.BigEndian.Uint64(fields[1:]), Position: binary.BigEndian.Uint64(fields[9:]),
+		Tail: fields[0] == 1, Epoch: binary.BigEndian.Uint64(fields[1:]), Position: binary.BigEndian.Uint64(fields[9:]),
 		Bytes: b[itemHead : len(b)-4],
 	}
 }
@@ -117,7 +117,7 @@ func (l *Log) keepDropped(updates []replica.Dropped) error {
 		add(*l.tail)
 	}
 	for _, u := range updates {
-		add(Dropped{Data: u.Data, Position: u.Position, Bytes: u.Update})
+		add(Dropped{Epoch: u.Epoch, Position: u.Position, Bytes: u.Update})
 	}
 	file, err := readFile(l.dir, droppedFile)
 	if err != nil {
@@ -131,7 +131,7 @@ func (l *Log) keepDropped(updates []replica.Dropped) error {
 		room -= len(old[first])
 	}
 	err = l.replace(droppedFile, slices.Concat(old[first:], fresh)...)
-	l.written.remove(droppedFile) // the memory cannot repair it
+	l.written.remove(droppedFile) // the durable state cannot repair it
 	return err
 }
 
@@ -153,7 +153,7 @@ func ReadDropped(dir Dir) (list []Dropped, err error) {
 	}
 	for _, r := range l.stranded {
 		for _, u := range r.updates() {
-			list = append(list, Dropped{Data: u.Data, Position: u.Position, Bytes: u.Update})
+			list = append(list, Dropped{Epoch: u.Epoch, Position: u.Position, Bytes: u.Update})
 		}
 	}
 	if l.tail != nil && !bytes.Contains(file, l.tail.encode()) {

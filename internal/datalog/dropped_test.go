@@ -18,7 +18,7 @@ func droppedUpdates(t *testing.T, d Dir) (updates []string) {
 	must(t, err)
 	for _, item := range list {
 		for _, u := range item.Updates() {
-			updates = append(updates, fmt.Sprintf("%d/%d %s", u.Data, u.Position, u.Update))
+			updates = append(updates, fmt.Sprintf("%d/%d %s", u.Epoch, u.Position, u.Update))
 		}
 	}
 	return updates
@@ -34,7 +34,7 @@ func TestDropped(t *testing.T) {
 	b[len(b)-1] = 'X'
 	s.log, s.committed = append(s.log[:10], "\x00another"), 10
 	c := s.since(10)
-	c.Dropped = []replica.Dropped{{Data: 5, Position: 10, Update: []byte("entry 10")}}
+	c.Dropped = []replica.Dropped{{Epoch: 5, Position: 10, Update: []byte("entry 10")}}
 	want := []string{"5/11 entry 1X", "5/10 entry 10"}
 
 	r := rand.New(rand.NewPCG(1, 2))
@@ -72,7 +72,7 @@ func TestDroppedIsBounded(t *testing.T) {
 	}
 	for p := range uint64(5) {
 		c := s.since(len(s.log))
-		c.Dropped = []replica.Dropped{{Data: 5, Position: p, Update: make([]byte, droppedBytes/4)}}
+		c.Dropped = []replica.Dropped{{Epoch: 5, Position: p, Update: make([]byte, droppedBytes/4)}}
 		must(t, l.Write(c))
 	}
 	if got := positions(nil); !slices.Equal(got, []uint64{2, 3, 4}) {

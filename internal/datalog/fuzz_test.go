@@ -37,7 +37,7 @@ func FuzzOpen(f *testing.F) {
 		}
 		s := stateOf(mem)
 		from := len(s.log)
-		s.data, s.log = max(s.data, 1), append(s.log, "\x00one more")
+		s.epoch, s.log = max(s.epoch, 1), append(s.log, "\x00one more")
 		c := s.since(from)
 		if healthOf(mem) == replica.Damaged {
 			c = s.whole(0)
@@ -57,10 +57,10 @@ func FuzzOpen(f *testing.F) {
 // FuzzOtherFiles reads the files beside the log, with correct checksums too. None of them changes the memory.
 func FuzzOtherFiles(f *testing.F) {
 	d, s := history(f, true)
-	lineage := place{s.data, historyBase}.lineageName()
+	lineage := place{s.epoch, historyBase}.lineageName()
 	f.Add(d.now[boundsFile].now[len(boundsLine):][:32])
 	f.Add(d.now[lineage].now[len(lineageLine):])
-	f.Add(Dropped{Data: 1, Position: 2, Tail: true, Bytes: make([]byte, 100)}.encode())
+	f.Add(Dropped{Epoch: 1, Position: 2, Tail: true, Bytes: make([]byte, 100)}.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, files := range [][2][]byte{{b, b}, {seal(boundsLine, b), seal(lineageLine, b)}} {
 			d := d.clone(nil)

@@ -16,7 +16,7 @@ import (
 //	"evensong lineage 1\n" · checksum of the snapshot 4 · lineage · checksum 4
 const lineageLine = "evensong lineage 1\n"
 
-func (p place) lineageName() string { return fmt.Sprintf("lineage-%016x-%016x", p.data, p.at) }
+func (p place) lineageName() string { return fmt.Sprintf("lineage-%016x-%016x", p.epoch, p.at) }
 
 func (l *Log) writeLineage(p place, snapshot uint32, lineage replica.Lineage) error {
 	return l.replace(p.lineageName(), seal(lineageLine, lineage.Append(binary.BigEndian.AppendUint32(nil, snapshot))))

@@ -59,7 +59,7 @@ func TestChangeDuringCheck(t *testing.T) {
 
 // TestChecksBesideWrites: two checks read real files while the log replaces them. No write fails, and old files go.
 func TestChecksBesideWrites(t *testing.T) {
-	dir, s := Folder(t.TempDir()), &state{data: 5}
+	dir, s := Folder(t.TempDir()), &state{epoch: 5}
 	l, _ := reopen(t, dir)
 	defer l.Close()
 	var done atomic.Bool

@@ -23,22 +23,22 @@ func TestMutants(t *testing.T) { testmutant.Run(t, "TestModel") }
 
 // state is a memory as the test sees it. The zero state belongs to an empty disk.
 type state struct {
-	data, committed uint64
-	last            evs.RingID
-	log             []string
+	epoch, committed uint64
+	last             evs.RingID
+	log              []string
 }
 
 func (s *state) String() string {
-	return fmt.Sprintf("data %d, last %v, committed %d, log %q", s.data, s.last, s.committed, s.log)
+	return fmt.Sprintf("data %d, last %v, committed %d, log %q", s.epoch, s.last, s.committed, s.log)
 }
 
 func (s *state) equal(t *state) bool {
-	return s.data == t.data && s.committed == t.committed && s.last == t.last && slices.Equal(s.log, t.log)
+	return s.epoch == t.epoch && s.committed == t.committed && s.last == t.last && slices.Equal(s.log, t.log)
 }
 
 // since is the change from the log of an earlier state, of which the entries before from still stand.
 func (s *state) since(from int) *replica.Change {
-	return &replica.Change{Data: s.data, Last: s.last, Committed: s.committed, From: uint64(from), Entries: func(yield func([]byte) bool) {
+	return &replica.Change{Epoch: s.epoch, LastTerm: s.last, Committed: s.committed, From: uint64(from), Entries: func(yield func([]byte) bool) {
 		for _, e := range s.log[from:] {
 			if !yield([]byte(e)) {
 				return
@@ -67,20 +67,20 @@ func (s *state) whole(at int) *replica.Change {
 	return c
 }
 
-func healthOf(mem *replica.Memory) replica.Health {
+func healthOf(mem *replica.DurableState) replica.Health {
 	if mem == nil {
 		return replica.Sound
 	}
 	return mem.Health
 }
 
-func stateOf(mem *replica.Memory) *state {
+func stateOf(mem *replica.DurableState) *state {
 	s := new(state)
-	if mem != nil && mem.Data != 0 {
+	if mem != nil && mem.Epoch != 0 {
 		sound := *mem
 		sound.Health = replica.Sound
 		c, _ := replica.New(replica.Config{}, &sound).Since(replica.Mark{})
-		s.data, s.last, s.committed = c.Data, c.Last, c.Committed
+		s.epoch, s.last, s.committed = c.Epoch, c.LastTerm, c.Committed
 		if c.Snapshot != nil {
 			for e := range (&record{entries: c.Snapshot.State[0]}).change(0).Entries {
 				s.log = append(s.log, string(e))
@@ -104,7 +104,7 @@ type writer struct {
 	now     state
 	same    int // entries from here on differ from those on disk
 	updates uint32
-	began   uint64 // name of the newest data
+	epoch   uint64 // name of the newest data
 }
 
 // update makes the changes of a replica between two writes.
@@ -112,9 +112,9 @@ func (w *writer) update() {
 	s := &w.now
 	s.log = slices.Clip(s.log)
 	switch k := w.r.IntN(40); {
-	case k == 0 || s.data == 0 || len(s.log) > 60: // new data begin
-		w.began++
-		*s = state{data: w.began}
+	case k == 0 || s.epoch == 0 || len(s.log) > 60: // new data begin
+		w.epoch++
+		*s = state{epoch: w.epoch}
 		w.same = 0
 	case k == 1: // a daemon without a disk gets its memory from here
 		*s = state{}
@@ -149,8 +149,8 @@ func (w *writer) change(l *Log) *replica.Change {
 	switch k := w.r.IntN(10); {
 	case at == 0 || k > 1:
 	case k == 0 && at <= w.same:
-		if l.Snapshot(s.data, s.snapshot(at)) == nil {
-			l.Compact(s.data, uint64(at))
+		if l.Snapshot(s.epoch, s.snapshot(at)) == nil {
+			l.Compact(s.epoch, uint64(at))
 		}
 	default:
 		c := s.since(max(w.same, at))

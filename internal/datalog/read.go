@@ -17,7 +17,7 @@ import (
 	"evensong/internal/proto/replica"
 )
 
-// ErrDamaged marks the reason of a Damaged memory.
+// ErrDamaged marks the reason of a Damaged durable state.
 var ErrDamaged = errors.New("replicated data on disk is damaged")
 
 // ErrNewer is the error of Open for files of a later release.
@@ -29,11 +29,11 @@ type record struct {
 	entries []byte
 }
 
-// Open reads the memory on disk, nil if there is none, and returns the Log that continues it. daemon is the ID of the
-// daemon, which it keeps in its state directory. Damage is no error: the memory has its Health, and Log.Damage has the
-// reason. A Damaged memory has the part before the damage, which may be nothing. Errors are for files that cannot be
-// read, or are newer.
-func Open(dir Dir, daemon uint64) (*Log, *replica.Memory, error) {
+// Open reads the durable state on disk, nil if there is none, and returns the Log that continues it. daemon is the ID
+// of the daemon, which it keeps in its state directory. Damage is no error: the durable state has its Health, and
+// Log.Damage has the reason. A Damaged durable state has the part before the damage, which may be nothing. Errors are
+// for files that cannot be read, or are newer.
+func Open(dir Dir, daemon uint64) (*Log, *replica.DurableState, error) {
 	r := reading{Log: &Log{dir: dir, id: daemon, next: 1, limit: segmentBytes, buf: bufio.NewWriterSize(nil, bufferBytes)}}
 	files, err := list(dir)
 	if err != nil {
@@ -56,14 +56,14 @@ func Open(dir Dir, daemon uint64) (*Log, *replica.Memory, error) {
 	r.old = slices.Concat(files.snapshots, files.lineages)
 	r.damage = cmp.Or(r.badSnapshot, r.lost, r.lostEnd(noted, files))
 	if r.damage == nil && len(r.rest) > 0 && !r.stoppedAtEnd(noted) {
-		r.tail, r.mem.Health = tailOf(r.rest, r.doubt), replica.Doubtful
-		if r.mem.Data == 0 {
+		r.tail, r.durable.Health = tailOf(r.rest, r.doubt), replica.Doubtful
+		if r.durable.Epoch == 0 {
 			r.damage = fmt.Errorf("%w: %w", ErrDamaged, r.Damage())
 		}
 	}
 	if r.damage != nil {
 		r.giveUp(noted)
-		return r.Log, &r.mem, nil
+		return r.Log, &r.durable, nil
 	}
 	if r.doubt != nil {
 		r.doubt.entries = bytes.Clone(r.doubt.entries) // so that the segment's memory can be freed
@@ -71,10 +71,10 @@ func Open(dir Dir, daemon uint64) (*Log, *replica.Memory, error) {
 			r.restoreBounds()
 		}
 	}
-	if r.mem.Data == 0 {
+	if r.durable.Epoch == 0 {
 		return r.Log, nil, nil
 	}
-	return r.Log, &r.mem, nil
+	return r.Log, &r.durable, nil
 }
 
 // listing has the files of a directory, by kind.
@@ -95,9 +95,9 @@ func list(dir Dir) (files listing, err error) {
 		var p place
 		if n, _ := fmt.Sscanf(name, "log-%x", &s.first); n == 1 && s.name() == name {
 			files.segments = append(files.segments, s)
-		} else if n, _ := fmt.Sscanf(name, "snapshot-%x-%x", &p.data, &p.at); n == 2 && p.name() == name {
+		} else if n, _ := fmt.Sscanf(name, "snapshot-%x-%x", &p.epoch, &p.at); n == 2 && p.name() == name {
 			files.snapshots = append(files.snapshots, p)
-		} else if n, _ := fmt.Sscanf(name, "lineage-%x-%x", &p.data, &p.at); n == 2 && p.lineageName() == name {
+		} else if n, _ := fmt.Sscanf(name, "lineage-%x-%x", &p.epoch, &p.at); n == 2 && p.lineageName() == name {
 			files.lineages = append(files.lineages, p)
 		} else if strings.HasSuffix(name, unfinished) {
 			files.unfinished = append(files.unfinished, name)
@@ -111,9 +111,9 @@ func list(dir Dir) (files listing, err error) {
 // reading is the state of Open.
 type reading struct {
 	*Log
-	mem         replica.Memory
+	durable     replica.DurableState
 	lost        error  // records are missing, and no later one begins at the start
-	badSnapshot error  // then the memory has the entries from position 0 on, if the segments still have them
+	badSnapshot error  // then the durable state has the entries from position 0 on, if the segments still have them
 	rest        []byte // of the segment that was read last, after its last good record
 }
 
@@ -138,11 +138,11 @@ func (r *reading) begin() error {
 		}
 	}
 	last := r.doubt
-	r.mem, r.lost, r.doubt, r.stranded = replica.Memory{}, nil, nil, nil
+	r.durable, r.lost, r.doubt, r.stranded = replica.DurableState{}, nil, nil, nil
 	if last == nil {
 		return nil // the second pass finds the reason
 	}
-	r.start = place{last.data, last.base}
+	r.start = place{last.epoch, last.base}
 	if last.base == 0 {
 		return nil
 	}
@@ -154,9 +154,9 @@ func (r *reading) begin() error {
 	if err != nil {
 		return err
 	}
-	c := (&record{head: head{data: last.data, last: last.last}}).change(last.base)
+	c := (&record{head: head{epoch: last.epoch, lastTerm: last.lastTerm}}).change(last.base)
 	c.Snapshot = s
-	return r.mem.Apply(c)
+	return r.durable.Apply(c)
 }
 
 // giveUp makes the log forget its files, except for their names. The next record has a higher number than all in them.
@@ -167,7 +167,7 @@ func (r *reading) giveUp(noted *bounds) {
 	if noted != nil {
 		r.next = max(r.next, noted.record+1)
 	}
-	r.mem.Health, r.doubt, r.start = replica.Damaged, nil, place{}
+	r.durable.Health, r.doubt, r.start = replica.Damaged, nil, place{}
 	r.written.clear()
 }
 
@@ -218,7 +218,7 @@ func (r *reading) segment(i int) error {
 			at, r.next = at+skip, number
 			continue
 		}
-		if rec.data == r.start.data {
+		if rec.epoch == r.start.epoch {
 			if rec.from <= r.start.at {
 				r.lost = nil
 			}
@@ -246,12 +246,12 @@ func (r *reading) noteStranded(rec *record) {
 	}
 }
 
-// apply adds a record to the memory, and reports whether the memory has the entries before it.
+// apply adds a record to the durable state, and reports whether that has the entries before it.
 func (r *reading) apply(rec *record) bool {
-	if r.badSnapshot != nil && rec.last != r.mem.Last && rec.from > r.mem.Committed {
+	if r.badSnapshot != nil && rec.lastTerm != r.durable.LastTerm && rec.from > r.durable.Committed {
 		return false // the record continues the snapshot of another daemon, not the entries here
 	}
-	return r.mem.Apply(rec.change(r.start.at)) == nil
+	return r.durable.Apply(rec.change(r.start.at)) == nil
 }
 
 // errHeader is the error of a damaged header.
@@ -299,7 +299,7 @@ func parse(b []byte, marker uint64) *record {
 // change returns the change of a record, for a log that begins at a position. It ends before an entry with an
 // impossible length.
 func (r *record) change(start uint64) *replica.Change {
-	return &replica.Change{Data: r.data, Last: r.last, Committed: max(r.committed, start), From: max(r.from, start), Entries: func(yield func([]byte) bool) {
+	return &replica.Change{Epoch: r.epoch, LastTerm: r.lastTerm, Committed: max(r.committed, start), From: max(r.from, start), Entries: func(yield func([]byte) bool) {
 		p := r.from
 		for b := r.entries; len(b) >= 4; p++ {
 			n := binary.BigEndian.Uint32(b)

@@ -22,7 +22,7 @@ func written(t testing.TB) (Folder, *state) {
 	}
 	defer l.Close()
 	l.limit = 250
-	s := &state{data: 5}
+	s := &state{epoch: 5}
 	for i := range 11 {
 		s.log = append(s.log, fmt.Sprintf("\x00entry %d", i))
 		s.committed = uint64(i)
@@ -104,7 +104,7 @@ func TestRepeated(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &state{data: 5, committed: 2, log: []string{"a", "b", "c"}}
+	s := &state{epoch: 5, committed: 2, log: []string{"a", "b", "c"}}
 	for range 2 {
 		if err := l.Write(s.since(0)); err != nil {
 			t.Fatal(err)
@@ -127,10 +127,10 @@ func TestSnapshot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := l.Snapshot(s.data, s.snapshot(9)); err != nil {
+	if err := l.Snapshot(s.epoch, s.snapshot(9)); err != nil {
 		t.Fatal(err)
 	}
-	l.Compact(s.data, 9)
+	l.Compact(s.epoch, 9)
 	if err := l.Write(s.since(11)); err != nil {
 		t.Fatal(err)
 	}
@@ -164,16 +164,16 @@ func TestLateSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	if err := l.Snapshot(old.data, old.snapshot(9)); err != nil {
+	if err := l.Snapshot(old.epoch, old.snapshot(9)); err != nil {
 		t.Fatal(err)
 	}
-	s := &state{data: 6, committed: 5, log: old.log[:6]}
+	s := &state{epoch: 6, committed: 5, log: old.log[:6]}
 	c := s.since(4)
 	c.Snapshot = s.snapshot(4)
 	if err := l.Write(c); err != nil {
 		t.Fatal(err)
 	}
-	l.Compact(old.data, 9)
+	l.Compact(old.epoch, 9)
 	s.log = old.log[:7]
 	if err := l.Write(s.since(6)); err != nil {
 		t.Fatal(err)
@@ -206,7 +206,7 @@ func TestSnapshotOnFullDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := l.Snapshot(s.data, s.snapshot(9)); !errors.Is(err, errFull) {
+	if err := l.Snapshot(s.epoch, s.snapshot(9)); !errors.Is(err, errFull) {
 		t.Fatal(err)
 	}
 	if got := names(t, dir); !slices.Equal(got, before) {

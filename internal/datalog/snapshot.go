@@ -17,10 +17,10 @@ const (
 	snapshotHead = len(snapshotLine) + 44
 )
 
-// place is the position of a snapshot in the data with this name.
-type place struct{ data, at uint64 }
+// place is the position of a snapshot in an epoch.
+type place struct{ epoch, at uint64 }
 
-func (p place) name() string { return fmt.Sprintf("snapshot-%016x-%016x", p.data, p.at) }
+func (p place) name() string { return fmt.Sprintf("snapshot-%016x-%016x", p.epoch, p.at) }
 
 // A snapshot replaces the entries before a position. Its file is complete when it has its final name.
 //
@@ -30,11 +30,11 @@ func (p place) name() string { return fmt.Sprintf("snapshot-%016x-%016x", p.data
 
 // Snapshot writes a snapshot, and returns when it is on disk. It may run beside all other methods. The log uses it from
 // the call of Compact on.
-func (l *Log) Snapshot(data uint64, s *replica.Snapshot) error {
-	p := place{data, s.At}
+func (l *Log) Snapshot(epoch uint64, s *replica.Snapshot) error {
+	p := place{epoch, s.At}
 	list := s.List.Append(nil)
 	b := binary.BigEndian.AppendUint64([]byte(snapshotLine), l.id)
-	for _, v := range [...]uint64{data, s.At, uint64(len(list)), uint64(s.Length)} {
+	for _, v := range [...]uint64{epoch, s.At, uint64(len(list)), uint64(s.Length)} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
 	check := uint32(0)

@@ -9,9 +9,9 @@ import (
 	"evensong/internal/proto/replica"
 )
 
-// Read reads the memory that a daemon has left in a directory, and changes nothing there. It is nil if there is none.
-// With ErrDamaged, it has the updates before the damage.
-func Read(dir Dir) (*replica.Memory, error) {
+// Read reads the durable state that a daemon has left in a directory, and changes nothing there. It is nil if there is
+// none. With ErrDamaged, it has the updates before the damage.
+func Read(dir Dir) (*replica.DurableState, error) {
 	l, mem, err := inspect(dir)
 	if err != nil {
 		return nil, err
@@ -20,7 +20,7 @@ func Read(dir Dir) (*replica.Memory, error) {
 }
 
 // inspect opens the log of any daemon, and changes nothing.
-func inspect(dir Dir) (*Log, *replica.Memory, error) {
+func inspect(dir Dir) (*Log, *replica.DurableState, error) {
 	id, err := Owner(dir)
 	if err != nil {
 		return nil, nil, err

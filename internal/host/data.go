@@ -100,7 +100,7 @@ func isShort(list []serve.Input) bool {
 				bytes += len(e)
 			}
 			entries += len(in.Entries)
-		case serve.InputClient, serve.InputEnter, serve.InputRead, serve.InputKeep:
+		case serve.InputClient, serve.InputRegister, serve.InputRead, serve.InputKeepalive:
 			entries++
 		default:
 			return false

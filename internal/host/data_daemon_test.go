@@ -86,7 +86,7 @@ func (d *dataClient) enter(id uint64) *data.Operation {
 			break
 		}
 	}
-	d.send(frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, id)))
+	d.send(frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, id)))
 	a, _ := frame.ParseNativeAnswer(d.next(frame.NativeAnswer))
 	return &data.Operation{Client: a.Client, Space: "main"}
 }

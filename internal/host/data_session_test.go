@@ -36,7 +36,7 @@ func pair(t *testing.T) (sockets []string) {
 func (d *dataClient) tie(o *data.Operation, key string) (until time.Time) {
 	d.t.Helper()
 	o.Number++
-	d.send(frame.AppendNativeUpdate(nil, 1, o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteTie, Kind: data.Map, Object: "m", Key: key}})))
+	d.send(frame.AppendNativeUpdate(nil, 1, o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteEphemeral, Kind: data.Map, Object: "m", Key: key}})))
 	if a, _ := frame.ParseNativeAnswer(d.next(frame.NativeAnswer)); data.Outcome(a.Outcome) != data.Done {
 		d.t.Fatalf("tie %s: %v", key, data.Outcome(a.Outcome))
 	}

@@ -18,7 +18,7 @@ import (
 	"evensong/internal/proto/replica"
 )
 
-// dataDir of the state directory has the replica's memory.
+// dataDir of the state directory has the replica's durable state.
 const dataDir = "data"
 
 const (
@@ -30,9 +30,10 @@ const (
 	lastWrite = 30 * time.Second
 )
 
-// dataDisk keeps the memory of the replica on disk. If updates wait for the disk, a goroutine writes continuously: each
-// change has the updates that came during the previous write. Otherwise it writes the whole memory after an orderly
-// stop, and the next start removes it. After a later crash, that memory would be too old to vote with.
+// dataDisk keeps the durable state of the replica on disk. If updates wait for the disk, a goroutine writes
+// continuously: each change has the updates that came during the previous write. Otherwise it writes the whole durable
+// state after an orderly stop, and the next start removes it. After a later crash, that state would be too old
+// to vote with.
 //
 //	datadisk_write.go  the goroutine that writes    datadisk_check.go  damage and its repair
 //	datadisk_room.go   what a full disk changes     datadisk_space.go  the free space and its reserve
@@ -43,8 +44,8 @@ type dataDisk struct {
 	id      uint64
 	newID   bool // the file with the ID was damaged or missing
 	durable bool
-	state   string          // directory
-	memory  *replica.Memory // at the start
+	state   string                // directory
+	stored  *replica.DurableState // at the start
 	damage  atomic.Pointer[string]
 	writer
 
@@ -55,9 +56,9 @@ type dataDisk struct {
 	turn    uint64       // counts these changes
 	wrote   bool         // one has succeeded, and has removed the snapshots that an earlier process left
 	rewrite bool         // the files do not count: the next change replaces them
-	unsound bool         // the files still have a memory that was not Sound at the start
+	unsound bool         // the files still have a durable state that was not Sound at the start
 	cleared bool         // the disk has dropped data that differed from the cluster's
-	unsaved dataStart    // a snapshot of the memory that is not on disk
+	unsaved dataStart    // a snapshot of the durable state that is not on disk
 	saving  bool         // a snapshot is being written
 	saved   dataStart    // a written snapshot that the log does not begin with yet
 	room    dataRoom
@@ -69,7 +70,7 @@ type dataDisk struct {
 }
 
 // dataStart is the position of a snapshot; zero: none.
-type dataStart struct{ data, at uint64 }
+type dataStart struct{ epoch, at uint64 }
 
 // openDataDisk reads the content of the state directory.
 func openDataDisk(dir string, durable bool, folder func(path string) datalog.Dir) (*dataDisk, error) {
@@ -83,11 +84,11 @@ func openDataDisk(dir string, durable bool, folder func(path string) datalog.Dir
 	if d.id, d.newID, err = readID(dir, files); err != nil {
 		return nil, fmt.Errorf("state directory: %w", withAdvice(err))
 	}
-	if d.log, d.memory, err = datalog.Open(files, d.id); err != nil {
+	if d.log, d.stored, err = datalog.Open(files, d.id); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, withAdvice(err))
 	}
 	d.space = newSpace(dir, files, d.log)
-	d.rewrite = !durable && d.memory != nil
+	d.rewrite = !durable && d.stored != nil
 	return d, nil
 }
 
@@ -102,8 +103,8 @@ func makeDataDir(state string) error {
 	return err
 }
 
-// forget removes the memory of an orderly stop. It is the last step of a start: if the start fails, the next one needs
-// the data. A memory that is not Sound stays until the replica has adopted a log.
+// forget removes the durable state of an orderly stop. It is the last step of a start: if the start fails, the next one
+// needs the data. A durable state that is not Sound stays until the replica has adopted a log.
 func (d *dataDisk) forget() error {
 	if !d.rewrite || d.durable || d.log.Damage() != nil {
 		return nil
@@ -115,13 +116,13 @@ func (d *dataDisk) forget() error {
 	return nil
 }
 
-// attach connects the machine that was built with d.memory.
+// attach connects the machine that was built with d.stored.
 func (d *dataDisk) attach(c *core, m *node.Machine) {
 	d.core, d.m = c, m
 	if d.durable {
 		d.mark = m.Replica().Stored()
 	}
-	d.memory = nil
+	d.stored = nil
 	d.noteDamage()
 }
 
@@ -174,7 +175,7 @@ func (d *dataDisk) next() (w dataWrite) {
 	}
 	// A snapshot of entries that the disk has is written beside the log, because updates need not wait for it.
 	if c := w.change; c != nil && c.Snapshot != nil && !c.Whole && w.mark.Version == d.mark.Version && c.Snapshot.At <= d.mark.Length {
-		d.unsaved, c.Snapshot = dataStart{c.Data, c.Snapshot.At}, nil
+		d.unsaved, c.Snapshot = dataStart{c.Epoch, c.Snapshot.At}, nil
 		d.noteSnapshot()
 	}
 	return w
@@ -201,18 +202,18 @@ func (d *dataDisk) shortens(next *replica.Change) bool {
 		return false
 	}
 	r := d.m.Replica()
-	return r.Health() == replica.Sound && r.Data() == d.saved.data && r.Snapshot() != nil && r.Snapshot().At == d.saved.at
+	return r.Health() == replica.Sound && r.Epoch() == d.saved.epoch && r.Snapshot() != nil && r.Snapshot().At == d.saved.at
 }
 
 // written takes the result of a write.
 func (d *dataDisk) written(w *dataWrite, err error) {
 	if err != nil {
 		d.room.stuck = isFull(err)
-		d.tell(troubleOf(err))
+		d.tell(diskErrorOf(err))
 		time.AfterFunc(writeAgain, func() { d.inLoop(func() { d.busy = false }) })
 		return
 	}
-	d.busy, d.mark, d.cleared = false, w.mark, d.m.DataDiffers() && w.change.Data == 0
+	d.busy, d.mark, d.cleared = false, w.mark, d.m.DataDiffers() && w.change.Epoch == 0
 	d.unsound, d.wrote, d.room.stuck = false, true, false
 	if w.change.Whole {
 		d.rewrite = false
@@ -226,9 +227,9 @@ func (d *dataDisk) written(w *dataWrite, err error) {
 }
 
 // tell informs the other daemons why this one does not write, if updates wait for that.
-func (d *dataDisk) tell(t replica.Trouble) {
+func (d *dataDisk) tell(t replica.DiskError) {
 	if d.durable {
-		d.m.HandleDataTrouble(d.core.now, t, &d.core.fx)
+		d.m.HandleDiskError(d.core.now, t, &d.core.fx)
 	}
 }
 
@@ -251,7 +252,7 @@ func (d *dataDisk) maybeSave() {
 		return
 	}
 	start, s := d.unsaved, d.m.Replica().Snapshot()
-	if s == nil || s.At != start.at || d.m.Replica().Data() != start.data { // the next change has a later one
+	if s == nil || s.At != start.at || d.m.Replica().Epoch() != start.epoch { // the next change has a later one
 		d.unsaved = dataStart{}
 		return
 	}
@@ -260,7 +261,7 @@ func (d *dataDisk) maybeSave() {
 	}
 	d.unsaved, d.saving = dataStart{}, true
 	d.side.Go(func() {
-		err := d.log.Snapshot(start.data, s)
+		err := d.log.Snapshot(start.epoch, s)
 		d.inLoop(func() {
 			d.saving = false
 			if err != nil {

@@ -237,8 +237,8 @@ func TestRingAndIDRepaired(t *testing.T) {
 		k.confirmed()
 		after, _ := datalog.Read(datalog.Folder(filepath.Join(k.dir, dataDir)))
 		now, _, _ := storedID(k.dir)
-		if now != id || after.Data != before.Data || after.Last.Seq <= before.Last.Seq || k.host.Stats().DataRepairs.Load() != 1 {
-			t.Fatalf("%s: ID %x, then %x; ring %v, then %v\n%s", c.name, id, now, before.Last, after.Last, &k.log)
+		if now != id || after.Epoch != before.Epoch || after.LastTerm.Seq <= before.LastTerm.Seq || k.host.Stats().DataRepairs.Load() != 1 {
+			t.Fatalf("%s: ID %x, then %x; ring %v, then %v\n%s", c.name, id, now, before.LastTerm, after.LastTerm, &k.log)
 		}
 	}
 }

@@ -84,9 +84,9 @@ func (d *dataDisk) askSnapshot() {
 	d.inLoop(func() { d.m.ShortenData(d.core.now, &d.core.fx) })
 }
 
-// mayDiscard reports whether a daemon with a full disk may remove its files to get room for the whole memory. That is
-// its only way back if the other voters have gone on. They have all that the files have. If the daemon crashes in
-// between, it starts as damaged.
+// mayDiscard reports whether a daemon with a full disk may remove its files to get room for the whole durable state.
+// That is its only way back if the other voters have gone on. They have all that the files have. If the daemon crashes
+// in between, it starts as damaged.
 func (d *dataDisk) mayDiscard() bool {
 	r := d.m.Replica()
 	if !d.room.stuck || r.State() != replica.StateStarted || !r.OnDisk() || r.Committed() <= d.mark.Length {

@@ -329,7 +329,7 @@ func TestWrongData(t *testing.T) {
 	if s.Commits || !strings.Contains(s.Reason, "restart this daemon") || !strings.Contains(k.log.String(), s.Reason) {
 		t.Errorf("%+v", s)
 	}
-	if m, err := datalog.Read(datalog.Folder(filepath.Join(k.dir, dataDir))); m != nil && m.Data != 0 || err != nil {
+	if m, err := datalog.Read(datalog.Folder(filepath.Join(k.dir, dataDir))); m != nil && m.Epoch != 0 || err != nil {
 		t.Errorf("the disk has %+v, %v", m, err)
 	}
 }

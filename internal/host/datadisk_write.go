@@ -19,14 +19,14 @@ type dataWrite struct {
 	discards bool      // see mayDiscard
 
 	stops bool            // the daemon stops in order. change can be nil
-	whole *replica.Change // then takes the place of change if the files are damaged; nil: there is no memory
+	whole *replica.Change // then takes the place of change if the files are damaged; nil: there is no durable state
 }
 
 // writer is the state of the goroutine that writes.
 type writer struct {
 	space   *space
 	aside   bool   // the files are damaged, and there is no copy of them yet
-	version uint64 // of the memory on disk
+	version uint64 // of the durable state on disk
 	failing bool   // the last write has failed
 }
 
@@ -41,7 +41,7 @@ func (d *dataDisk) run() {
 	watchers.Go(d.watchRoom)
 	for w := range d.work {
 		if w.start.at > 0 {
-			d.log.Compact(w.start.data, w.start.at)
+			d.log.Compact(w.start.epoch, w.start.at)
 		}
 		if w.stops {
 			d.stop(&w)
@@ -152,8 +152,8 @@ func (d *dataDisk) tellNotices() {
 	d.core.perform()
 }
 
-// troubleOf returns what the other daemons learn of an error.
-func troubleOf(err error) replica.Trouble {
+// diskErrorOf returns what the other daemons learn of an error.
+func diskErrorOf(err error) replica.DiskError {
 	if isFull(err) {
 		return replica.DiskFull
 	}

@@ -41,8 +41,8 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 			if c.Health != replica.Sound {
 				copied.Health = c.Health.String()
 			}
-			if c.Data != 0 {
-				copied.Began = time.UnixMicro(int64(c.Data)).UTC()
+			if c.Epoch != 0 {
+				copied.Began = time.UnixMicro(int64(c.Epoch)).UTC()
 			}
 			out.Choices = append(out.Choices, copied)
 		}

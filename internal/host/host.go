@@ -183,7 +183,7 @@ type Config struct {
 	Background []func(context.Context)
 	// Replies gets answers to Ask inputs of the machine, and Messages the messages of other daemons for operators. The
 	// loop calls them. Nil: there are none.
-	Replies  func(*serve.Reply)
+	Replies  func(*serve.JSONReply)
 	Messages func(node.AdminMessage)
 	// Changed, if not nil, is called by the loop after each membership change.
 	Changed func()
@@ -237,16 +237,16 @@ type Boot struct {
 	// Segments says that the system sends runs of datagrams as one (transport.PathSegment). A route may refuse them
 	// later.
 	Segments bool
-	// DataID and DataMemory are the replica's part of the state directory; zero and nil without one.
-	DataID     uint64
-	DataMemory *replica.Memory
+	// DataID and DataDurableState are the replica's part of the state directory; zero and nil without one.
+	DataID           uint64
+	DataDurableState *replica.DurableState
 	// DataNeeds is the memory for data that the host has not loaded; zero: it has loaded them.
 	DataNeeds int64
 }
 
 // Configure completes the configuration of a daemon's machine.
 func (b *Boot) Configure(n *node.Config) {
-	n.Stable, n.StoredRingSeq, n.DataID, n.DataMemory = b.Stable, b.RingSeq, b.DataID, b.DataMemory
+	n.Stable, n.StoredRingSeq, n.DataID, n.DataDurableState = b.Stable, b.RingSeq, b.DataID, b.DataDurableState
 	n.DataNeeds = b.DataNeeds
 }
 
@@ -396,7 +396,7 @@ func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
 		boot.RingSeq, boot.DataNeeds = c.store.last, c.needs
 	}
 	if c.disk != nil {
-		boot.DataID, boot.DataMemory = c.disk.id, c.disk.memory
+		boot.DataID, boot.DataDurableState = c.disk.id, c.disk.stored
 	}
 	if c.m, err = build(boot); err != nil {
 		return err

@@ -50,11 +50,11 @@ func (c *core) openData() (err error) {
 	if err != nil {
 		return err
 	}
-	if c.disk.memory == nil || node.CanLoad(memory, c.disk.memory.Size()) {
+	if c.disk.stored == nil || node.CanLoad(memory, c.disk.stored.Size()) {
 		c.disk.log.FitMemory(memory)
 		return nil
 	}
 	c.disk.log.Close()
-	c.disk, c.needs = nil, node.MemoryFor(c.disk.memory.Size())
+	c.disk, c.needs = nil, node.MemoryFor(c.disk.stored.Size())
 	return nil
 }

@@ -42,7 +42,7 @@ func TestSharedPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := page.Values{Until: 1, Data: 2, Position: 3}
+	want := page.Values{Until: 1, Epoch: 2, Position: 3}
 	p.Show(want)
 	p.close()
 	if got, ok := r.Read(); got != want || !ok {
@@ -79,7 +79,7 @@ func TestPageBeforeSends(t *testing.T) {
 	w := page.NewWriter(make([]byte, page.Size))
 	out := &sender{p: w}
 	c := &core{shell: out, stats: &Stats{}, page: w}
-	c.fx.Page = replica.Page{Until: 1, Data: 2, Position: replica.NoPosition}
+	c.fx.Page = replica.Page{Until: 1, Epoch: 2, Position: replica.NoPosition}
 	c.fx.Sends = []packet.Send{{Bytes: make([]byte, 100)}}
 	c.performOne()
 	if out.shown != page.Values(c.fx.Page) {

@@ -239,8 +239,8 @@ func (c *core) repairState() {
 		c.cfg.Logger.LogAttrs(context.Background(), slog.LevelWarn, noticeLine, n.attrs()...)
 	}
 	least := uint64(0)
-	if c.disk != nil && c.disk.memory != nil && membership.CheckStoredRing(c.disk.memory.Last.Seq) == nil {
-		least = c.disk.memory.Last.Seq
+	if c.disk != nil && c.disk.stored != nil && membership.CheckStoredRing(c.disk.stored.LastTerm.Seq) == nil {
+		least = c.disk.stored.LastTerm.Seq
 	}
 	if s.bad || s.last < least {
 		s.last = max(s.last, least)

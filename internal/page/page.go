@@ -26,14 +26,14 @@ type words struct {
 	format   atomic.Uint64
 	turn     atomic.Uint64
 	until    atomic.Int64
-	data     atomic.Uint64
+	epoch    atomic.Uint64
 	position atomic.Uint64
 }
 
 // Values are the contents of a page at one moment.
 type Values struct {
 	Until    time.Duration // end of the daemon's lease, on the daemon's clock; zero: there is no lease
-	Data     uint64        // start of the data, which identifies it
+	Epoch    uint64        // start of the data, which identifies it
 	Position uint64        // a copy with all updates before this position has every update that any program has seen
 }
 
@@ -61,7 +61,7 @@ func (w *Writer) Show(v Values) {
 	turn := w.words.turn.Load()
 	w.words.turn.Store(turn + 1)
 	w.words.until.Store(int64(v.Until))
-	w.words.data.Store(v.Data)
+	w.words.epoch.Store(v.Epoch)
 	w.words.position.Store(v.Position)
 	w.words.turn.Store(turn + 2)
 }
@@ -78,7 +78,7 @@ type Reader struct{ words *words }
 // Read returns the values. ok is false while the daemon changes them.
 func (r *Reader) Read() (v Values, ok bool) {
 	turn := r.words.turn.Load()
-	v = Values{time.Duration(r.words.until.Load()), r.words.data.Load(), r.words.position.Load()}
+	v = Values{time.Duration(r.words.until.Load()), r.words.epoch.Load(), r.words.position.Load()}
 	ok = turn%2 == 0 && turn == r.words.turn.Load()
 	runtime.KeepAlive(r) // its cleanup unmaps the memory
 	return v, ok

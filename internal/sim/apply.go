@@ -68,7 +68,7 @@ func (h *host) apply(n int) (done []serve.Input, out *serve.Effects) {
 	n = min(n, len(a.queue))
 	done, a.queue, out = a.queue[:n:n], a.queue[n:], new(serve.Effects)
 	a.HandleInputs(h.clock(), done, out)
-	a.began = out.Progress.Began
+	a.began = out.Progress.Epoch
 	if err := a.CheckInvariants(); err != nil && !h.w.unchecked {
 		h.w.fail("INVARIANT", "%v: serve: %v", h.me, err)
 	}

@@ -40,12 +40,12 @@ func (b *bank) ask(q *serve.Request, then func(*serve.Answer)) {
 	}
 	b.last++
 	b.open[node.Outside+b.last] = then
-	n.HandleAsk(h.clock(), &serve.Ask{From: node.Outside + b.last, Body: q.Encode(), Most: 1 << 20}, &h.fx)
+	n.HandleJSONRequest(h.clock(), &serve.JSONRequest{From: node.Outside + b.last, Body: q.Encode(), Most: 1 << 20}, &h.fx)
 	h.perform()
 }
 
 // reply takes an answer. The program continues a little later.
-func (b *bank) reply(r *serve.Reply) {
+func (b *bank) reply(r *serve.JSONReply) {
 	then := b.open[r.To]
 	delete(b.open, r.To)
 	a, err := serve.ParseAnswer(r.Body)

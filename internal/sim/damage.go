@@ -176,5 +176,5 @@ func stored(files folder) reading {
 	if mem == nil {
 		return reading{}
 	}
-	return reading{mem.Health, fmt.Sprint(mem.Data, mem.Last, replica.New(replica.Config{}, mem).Len())}
+	return reading{mem.Health, fmt.Sprint(mem.Epoch, mem.LastTerm, replica.New(replica.Config{}, mem).Len())}
 }

@@ -70,12 +70,12 @@ func (d *damage) put(h *host) {
 	n := len(d.puts)
 	d.puts = append(d.puts, put{at: h, floor: d.token})
 	r := serve.Request{Do: serve.DoPut, Space: ledgerSpace, Map: ledgerMap, Key: keyOf(n), Value: []byte("1")}
-	h.node.(keeper).HandleAsk(h.clock(), &serve.Ask{From: node.Outside + uint64(n), Body: r.Encode(), Most: 1000}, &h.fx)
+	h.node.(keeper).HandleJSONRequest(h.clock(), &serve.JSONRequest{From: node.Outside + uint64(n), Body: r.Encode(), Most: 1000}, &h.fx)
 	h.perform()
 }
 
 // replied takes the answer to a put. DATA-7: its token is higher than those of all puts that had ended before it began.
-func (d *damage) replied(r *serve.Reply) {
+func (d *damage) replied(r *serve.JSONReply) {
 	a, err := serve.ParseAnswer(r.Body)
 	if err != nil || a.Outcome != serve.Done {
 		return
@@ -106,7 +106,7 @@ func (f *follower) frame(t frame.NativeType, body []byte) (fault frame.NativeFau
 	case frame.NativeCopy:
 		var part frame.NativeCopyPart
 		part, fault = frame.ParseNativeCopy(body)
-		if part.Data != f.began || f.conn == nil {
+		if part.Epoch != f.began || f.conn == nil {
 			break
 		}
 		for e := range part.Entries.All() {
@@ -128,17 +128,17 @@ func (f *follower) frame(t frame.NativeType, body []byte) (fault frame.NativeFau
 }
 
 func (f *follower) status(i *frame.NativeDataInfo) {
-	if i.Data > f.began || i.Data != 0 && i.Data != f.began && i.Flags&frame.NativeDataCommits != 0 {
-		f.began, f.position, f.conn = i.Data, 0, nil
+	if i.Epoch > f.began || i.Epoch != 0 && i.Epoch != f.began && i.Flags&frame.NativeDataCommits != 0 {
+		f.began, f.position, f.conn = i.Epoch, 0, nil
 		clear(f.keys)
 	}
 	switch {
-	case i.Data == 0 || i.Data != f.began:
+	case i.Epoch == 0 || i.Epoch != f.began:
 		f.conn = nil
 	case f.conn != f.c.conn:
 		f.conn = f.c.conn
 		f.c.push(frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{
-			Copy: 1, Kind: uint8(data.Map), Data: f.began, Position: f.position, Space: []byte(ledgerSpace), Object: []byte(ledgerMap),
+			Copy: 1, Kind: uint8(data.Map), Epoch: f.began, Position: f.position, Space: []byte(ledgerSpace), Object: []byte(ledgerMap),
 		}))
 	}
 }

@@ -16,9 +16,9 @@ import (
 type keeper interface {
 	Update(now time.Duration, update []byte, fx *node.Effects)
 	HandleServed(now time.Duration, done []serve.Input, out *serve.Effects, fx *node.Effects)
-	HandleAsk(now time.Duration, a *serve.Ask, fx *node.Effects)
+	HandleJSONRequest(now time.Duration, a *serve.JSONRequest, fx *node.Effects)
 	HandleDataWritten(now time.Duration, mark replica.Mark, fx *node.Effects)
-	HandleDataTrouble(now time.Duration, t replica.Trouble, fx *node.Effects)
+	HandleDiskError(now time.Duration, t replica.DiskError, fx *node.Effects)
 	RecoverData(now time.Duration, from string, fx *node.Effects) error
 	DataStatus() serve.Status
 	Replica() *replica.Machine
@@ -33,7 +33,7 @@ type shown struct {
 
 // read returns the content of the page. ok is false if programs may not rely on it.
 func (s *shown) read() (data, position uint64, ok bool) {
-	return s.Data, s.Position, s.h.since(s.born) < s.Until && s.Position != replica.NoPosition
+	return s.Epoch, s.Position, s.h.since(s.born) < s.Until && s.Position != replica.NoPosition
 }
 
 // keep lets the daemons keep data in half of all schedules, and submits updates during the faults. It submits none in

@@ -38,8 +38,8 @@ func (h *host) openData(cfg *node.Config) {
 	}
 	d.files = d.files.clone() // the end of a process closes its files
 	var err error
-	d.log, cfg.DataMemory, err = datalog.Open(d.files, cfg.DataID)
-	if err == nil && !d.durable && cfg.DataMemory != nil {
+	d.log, cfg.DataDurableState, err = datalog.Open(d.files, cfg.DataID)
+	if err == nil && !d.durable && cfg.DataDurableState != nil {
 		err = d.log.Clear()
 	}
 	if err != nil {
@@ -64,7 +64,7 @@ func (h *host) writeData() {
 	finish = func() {
 		if h.diskFails {
 			h.soon(h.w.ring.TokenTimeout, finish)
-			k.HandleDataTrouble(h.clock(), replica.DiskFails, &h.fx)
+			k.HandleDiskError(h.clock(), replica.DiskFails, &h.fx)
 		} else {
 			d.write(change)
 			d.writing, d.mark = nil, mark

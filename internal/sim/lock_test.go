@@ -135,15 +135,15 @@ func (p *locker) frame(t frame.NativeType, body []byte) {
 	switch t {
 	case frame.NativeData:
 		d, _ := frame.ParseNativeData(body)
-		if d.Data != 0 && d.Data != p.began {
-			*p = locker{o: p.o, c: p.c, conn: p.conn, name: p.name, rate: p.rate, began: d.Data}
+		if d.Epoch != 0 && d.Epoch != p.began {
+			*p = locker{o: p.o, c: p.c, conn: p.conn, name: p.name, rate: p.rate, began: d.Epoch}
 		}
-		if p.commits = d.Data != 0 && d.Flags&frame.NativeDataCommits != 0; !p.commits {
+		if p.commits = d.Epoch != 0 && d.Flags&frame.NativeDataCommits != 0; !p.commits {
 			return
 		}
 		if p.copy == nil {
 			p.copy = map[string]uint64{}
-			p.c.push(frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 1, Kind: uint8(data.Map), Data: p.began, Position: p.position, Space: []byte("main"), Object: []byte("lock")}))
+			p.c.push(frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 1, Kind: uint8(data.Map), Epoch: p.began, Position: p.position, Space: []byte("main"), Object: []byte("lock")}))
 		}
 		p.send()
 		p.keep()
@@ -198,7 +198,7 @@ func (p *locker) send() {
 	case p.id == 0:
 		p.register()
 	case p.client == 0:
-		p.c.push(frame.AppendNativeUpdate(nil, 0, data.AppendEnter(nil, p.id)))
+		p.c.push(frame.AppendNativeUpdate(nil, 0, data.AppendRegister(nil, p.id)))
 	case p.open != nil:
 		p.c.push(frame.AppendNativeUpdate(nil, 0, o.AppendTransact(nil, nil, p.open)))
 	}
@@ -212,7 +212,7 @@ func (p *locker) answer(a *frame.NativeAnswerInfo) {
 	case data.Outcome(a.Outcome) == data.Gone:
 		p.register()
 	default:
-		if p.open[0].Do == data.WriteTie {
+		if p.open[0].Do == data.WriteEphemeral {
 			p.mine = a.Version
 		}
 		p.open = nil
@@ -239,7 +239,7 @@ func (p *locker) act() {
 	if !p.commits || p.client == 0 || p.open != nil {
 		return
 	}
-	w := data.Write{Do: data.WriteTie, Kind: data.Map, Object: "lock", Key: p.name}
+	w := data.Write{Do: data.WriteEphemeral, Kind: data.Map, Object: "lock", Key: p.name}
 	if p.mine != 0 {
 		if !p.holds() || p.o.r.IntN(10) == 0 {
 			return

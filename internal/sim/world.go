@@ -35,7 +35,7 @@ type World struct {
 	voters    []string                                  // names of the daemons that keep the data
 	dataLog   int                                       // bytes of updates that they keep
 	changes   uint64                                    // updates so far
-	replied   func(*serve.Reply)                        // takes answers to requests of HandleAsk
+	replied   func(*serve.JSONReply)                    // takes answers to requests of HandleJSONRequest
 	letter    func(h *host, m *node.AdminMessage)       // takes messages between admin planes
 	committed func(m *replica.Machine, position uint64) // takes entries that a daemon has committed; may be nil
 	noted     func(h *host)                             // sees the notes of an input; may be nil

@@ -6,7 +6,7 @@ import "evensong/internal/proto/data"
 
 // Log is the replica of a daemon.
 type Log interface {
-	Data() uint64
+	Epoch() uint64
 	Update(position uint64) []byte
 }
 
@@ -31,7 +31,7 @@ func (l *log) send(client uint64, c *call) {
 // Commit takes an entry that a daemon has committed. The test calls it for all entries of all daemons, when they
 // commit.
 func (l *log) Commit(r Log, position uint64) {
-	began := r.Data()
+	began := r.Epoch()
 	s := l.states[began]
 	if s == nil {
 		if l.states == nil {
@@ -52,7 +52,7 @@ func (l *log) Commit(r Log, position uint64) {
 		return
 	}
 	a := s.Apply(update)
-	c := l.sent[operation{s.Began(), a.Client, a.Number}]
+	c := l.sent[operation{s.Epoch(), a.Client, a.Number}]
 	if c != nil && c.place == 0 && (a.Answer.Outcome == data.Done || a.Answer.Outcome == data.Conflict) {
 		l.places++
 		c.place = l.places

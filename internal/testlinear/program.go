@@ -184,12 +184,12 @@ func (p *Program) Frame(t frame.NativeType, body []byte) (err error) {
 
 // status learns how the data of the daemon are.
 func (p *Program) status(d *frame.NativeDataInfo) {
-	if d.Data > p.data { // open calls are unknown for ever
-		p.data, p.position, p.shown, p.usable = d.Data, 0, 0, false
+	if d.Epoch > p.data { // open calls are unknown for ever
+		p.data, p.position, p.shown, p.usable = d.Epoch, 0, 0, false
 		p.id, p.client, p.sent, p.waiting, p.ready = 0, 0, nil, nil, nil
 		clear(p.reads)
 	}
-	usable := d.Data != 0 && d.Data == p.data
+	usable := d.Epoch != 0 && d.Epoch == p.data
 	if usable && !p.usable {
 		for i, name := range objects {
 			id := uint32(i + 1)
@@ -198,7 +198,7 @@ func (p *Program) status(d *frame.NativeDataInfo) {
 			}
 			p.copies[id] = copied{since: p.position}
 			p.Out = frame.AppendNativeOpen(p.Out, &frame.NativeOpenInfo{
-				Copy: id, Kind: uint8(id), Data: p.data, Position: p.position, Space: []byte("linear"), Object: []byte(name),
+				Copy: id, Kind: uint8(id), Epoch: p.data, Position: p.position, Space: []byte("linear"), Object: []byte(name),
 			})
 		}
 	}
@@ -225,7 +225,7 @@ func (p *Program) sendAll() {
 	p.pump()
 }
 
-func (p *Program) enter() { p.Out = frame.AppendNativeUpdate(p.Out, 0, data.AppendEnter(nil, p.id)) }
+func (p *Program) enter() { p.Out = frame.AppendNativeUpdate(p.Out, 0, data.AppendRegister(nil, p.id)) }
 
 // pump sends updates that wait.
 func (p *Program) pump() {
@@ -343,7 +343,7 @@ func (p *Program) registerAgain() {
 // copy takes a part of a copy.
 func (p *Program) copy(part *frame.NativeCopyPart) error {
 	c := &p.copies[part.Copy]
-	if part.Data != p.data {
+	if part.Epoch != p.data {
 		return nil // DATA says so next
 	}
 	if part.Position < c.since {

@@ -49,8 +49,8 @@ func BenchmarkTransact(b *testing.B) {
 	}
 }
 
-// BenchmarkTies ends the 100,000 tied entries of 10,000 clients at once.
-func BenchmarkTies(b *testing.B) {
+// BenchmarkEphemerals ends the 100,000 ephemeral entries of 10,000 clients at once.
+func BenchmarkEphemerals(b *testing.B) {
 	for b.Loop() {
 		b.StopTimer()
 		s := New(1000)
@@ -59,7 +59,7 @@ func BenchmarkTies(b *testing.B) {
 			s.Apply(AppendAttach(nil, c.Client, 7))
 			writes := make([]Write, 10)
 			for i := range writes {
-				writes[i] = tie("m", fmt.Sprint(i, "-", id))
+				writes[i] = putEphemeral("m", fmt.Sprint(i, "-", id))
 			}
 			c.transact(nil, writes...)
 		}

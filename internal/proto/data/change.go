@@ -143,12 +143,12 @@ func (s *State) put(o *object, p place, old, e *entry) bool {
 		return false
 	}
 	if old.client != 0 {
-		s.untie(o, old)
+		s.untrackEphemeral(o, old)
 	}
 	s.entry = appendEntry(s.entry[:0], e)
 	o.entries.put(p, s.entry, s.snapshots)
 	if e.client != 0 {
-		s.tie(o, e)
+		s.trackEphemeral(o, e)
 	}
 	s.changed(o, e.key, e.value)
 	return true
@@ -161,7 +161,7 @@ func (s *State) delete(o *object, key []byte, p place, old *entry) {
 	}
 	s.grow(o.space, -old.size())
 	if old.client != 0 {
-		s.untie(o, old)
+		s.untrackEphemeral(o, old)
 	}
 	o.entries.remove(p, s.snapshots)
 	s.changed(o, key, nil)
@@ -172,7 +172,7 @@ func (s *State) freeze(o *object, reason any) {
 	o.frozen = fmt.Sprintf("update %d: %v", s.at, reason)
 	o.entries.repair()
 	s.countLock(o)
-	s.untieAll(o)
+	s.untrackEphemerals(o)
 }
 
 // frozen returns the reason why an object is frozen; nil: it is not.

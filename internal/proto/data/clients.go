@@ -6,16 +6,16 @@ import "encoding/binary"
 
 // client is a row of the table.
 type client struct {
-	row     uint64 // registration
-	id      uint64 // that the client chose, to find its registration
-	last    uint64 // number of its last operation
-	first   uint64 // number of the operation of answers[0]
-	answers []answer
+	registration uint64 // registration
+	id           uint64 // that the client chose, to find its registration
+	last         uint64 // number of its last operation
+	first        uint64 // number of the operation of answers[0]
+	answers      []answer
 
-	home  uint64 // where its session is; zero: nowhere
-	since uint64 // position at which it was attached there
-	ties  []tied // in their order
-	holds bool   // it is in table.holders
+	owner      uint64      // where its session is; zero: nowhere
+	since      uint64      // position at which it was attached there
+	ephemerals []ephemeral // in their order
+	holds      bool        // it is in table.holders
 
 	older, newer *client // by last operation
 }
@@ -54,31 +54,31 @@ type table struct {
 	answers int // of all clients
 
 	// The neighbors of a ring are the clients with the oldest and the newest last operation. holders has the clients
-	// with tied entries, and ring the others.
+	// with ephemeral entries, and ring the others.
 	ring, holders client
 	held          int // clients in holders
 }
 
 func newTable() table { return table{rows: map[uint64]*client{}, ids: map[uint64]*client{}} }
 
-// enter adds a row. A client that repeats its registration gets the one that it has. at differs for each update, also
-// of data that began at another time.
-func (t *table) enter(id, at uint64) *client {
+// register adds a row. A client that repeats its registration gets the one that it has. at differs for each update,
+// also of data that began at another time.
+func (t *table) register(id, at uint64) *client {
 	c := t.ids[id]
 	if c == nil {
-		row := registration(id, at)
+		row := registrationOf(id, at)
 		for row == 0 || t.rows[row] != nil {
 			row++
 		}
-		c = &client{row: row, id: id, first: 1}
+		c = &client{registration: row, id: id, first: 1}
 		t.insert(c, false)
 	}
 	return c
 }
 
-// registration is the number of a client in its operations. Only the client knows its random id, so no other client can
-// guess the number, and send operations in its place. This is the last step of SplitMix64.
-func registration(id, at uint64) uint64 {
+// registrationOf is the number of a client in its operations. Only the client knows its random id, so no other client
+// can guess the number, and send operations in its place. This is the last step of SplitMix64.
+func registrationOf(id, at uint64) uint64 {
 	z := id + at*0x9e3779b97f4a7c15
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
 	z = (z ^ z>>27) * 0x94d049bb133111eb
@@ -87,7 +87,7 @@ func registration(id, at uint64) uint64 {
 
 // insert adds a row with the newest last operation.
 func (t *table) insert(c *client, holds bool) {
-	t.rows[c.row], t.ids[c.id] = c, c
+	t.rows[c.registration], t.ids[c.id] = c, c
 	t.answers += len(c.answers)
 	t.link(c, holds)
 }
@@ -120,14 +120,15 @@ func (ring *client) all() (all []*client) {
 	return all
 }
 
-// touch makes a client the newest one of its ring. It moves it to the other ring if its ties have begun or ended.
+// touch makes a client the newest one of its ring. It moves it to the other ring if it has got its first ephemeral
+// entry, or lost its last.
 func (t *table) touch(c *client) {
 	t.unlink(c)
-	t.link(c, len(c.ties) > 0)
+	t.link(c, len(c.ephemerals) > 0)
 }
 
 // surplus returns the client to drop while the table is too large; nil: it is not. It never returns c. Clients with
-// tied entries come last, because daemons may have promised them more time.
+// ephemeral entries come last, because daemons may have promised them more time.
 func (t *table) surplus(c *client) *client {
 	if len(t.rows) <= MaxClients && t.answers <= MaxAnswers {
 		return nil
@@ -143,7 +144,7 @@ func (t *table) surplus(c *client) *client {
 func (t *table) remove(c *client) {
 	t.unlink(c)
 	t.answers -= len(c.answers)
-	delete(t.rows, c.row)
+	delete(t.rows, c.registration)
 	delete(t.ids, c.id)
 }
 

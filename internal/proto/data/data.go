@@ -68,8 +68,9 @@ const (
 	Gone
 	// Early: an earlier operation of the client is missing. The client sends all open ones again, in order.
 	Early
-	// TooManyTies: the client has MaxTies tied entries, or MaxHolders clients have some. The operation changed nothing.
-	TooManyTies
+	// TooManyEphemerals: the client has MaxEphemerals ephemeral entries, or MaxHolders clients have some. The operation
+	// changed nothing.
+	TooManyEphemerals
 )
 
 var outcomes = [...]string{"", "done", "conflict", "full", "wrong kind", "frozen", "canceled", "invalid", "gone", "early", "too many ephemeral entries"}
@@ -95,8 +96,8 @@ type Applied struct {
 	Number  uint64   // of its operation; zero: the update is about a registration or a session
 	Answer  Answer   // to a registration: the version is the id that the client chose
 	Changes []Change // in their order, all with the position of the update. Valid until the next update
-	Clock   uint64   // of a home that was kept
-	Home    uint64   // that has a session now, was kept, or is lost
+	Clock   uint64   // of a keepalive
+	Owner   uint64   // the owner that has got a session, has sent a keepalive, or is lost
 	Report  Report   // of a daemon
 	Lost    bool     // the client has the answer to an operation that the daemons have lost
 }
@@ -113,20 +114,20 @@ type Change struct {
 
 // State is the state at one position. Methods must not be called concurrently.
 type State struct {
-	began  uint64 // when the data began, in microseconds
-	rules  uint64 // see Rules
-	at     uint64 // position after the last update
-	bytes  int    // of all spaces
-	limit  int    // of bytes
-	room   int    // limit of bytes of a space
-	sum    uint64 // see Sum
-	table  table
-	spaces map[string]*space
-	names  keys[*space]
-	homes  map[uint64]*home
-	kept   uint64 // see Kept
-	locks  Locks
-	lease  Lease // zero: the shortest one
+	epoch         uint64 // when the data began, in microseconds
+	rules         uint64 // see Rules
+	at            uint64 // position after the last update
+	bytes         int    // of all spaces
+	limit         int    // of bytes
+	room          int    // limit of bytes of a space
+	sum           uint64 // see Sum
+	table         table
+	spaces        map[string]*space
+	names         keys[*space]
+	owners        map[uint64]*owner
+	lastKeepalive uint64 // see Kept
+	locks         Locks
+	lease         Lease // zero: the shortest one
 
 	ceiling int // of bytes, without the reserve: see room.go
 
@@ -144,14 +145,14 @@ type State struct {
 	snapshots uint64 // number of snapshots taken: see leaf
 }
 
-// New is the state before the first update. began is when the data began, in microseconds. Registrations depend on it,
+// New is the state before the first update. epoch is when the data began, in microseconds. Registrations depend on it,
 // so a number from earlier data names no client of these.
-func New(began uint64) *State {
-	return &State{began: began, rules: 1, limit: DefaultBytes, room: SpaceBytes, table: newTable(), spaces: map[string]*space{}, homes: map[uint64]*home{}}
+func New(epoch uint64) *State {
+	return &State{epoch: epoch, rules: 1, limit: DefaultBytes, room: SpaceBytes, table: newTable(), spaces: map[string]*space{}, owners: map[uint64]*owner{}}
 }
 
-// Began returns the identity of the data for programs: a time in microseconds.
-func (s *State) Began() uint64 { return s.began }
+// Epoch returns the epoch for programs. It can differ from the epoch of the log: see versions.go.
+func (s *State) Epoch() uint64 { return s.epoch }
 
 // At is the position after the last update applied, as programs count it: the version of that update.
 func (s *State) At() uint64 { return s.at }
@@ -202,25 +203,25 @@ func (s *State) Apply(update []byte) Applied {
 
 func (s *State) apply(u *update) Applied {
 	switch u.verb {
-	case verbEnter:
-		c := s.table.enter(u.id, s.began+s.at)
+	case verbRegister:
+		c := s.table.register(u.id, s.epoch+s.at)
 		s.touch(c)
-		return Applied{Client: c.row, Answer: Answer{Outcome: Done, Version: u.id}}
+		return Applied{Client: c.registration, Answer: Answer{Outcome: Done, Version: u.id}}
 	case verbLeave:
 		s.remove(s.table.rows[u.client])
 		return Applied{Client: u.client}
 	case verbAttach:
 		s.attach(u.client, u.id)
-		return Applied{Client: u.client, Home: u.id}
-	case verbKeep:
-		s.keep(u.id)
-		return Applied{Home: u.id, Clock: u.version}
+		return Applied{Client: u.client, Owner: u.id}
+	case verbKeepalive:
+		s.keepalive(u.id)
+		return Applied{Owner: u.id, Clock: u.version}
 	case verbPart:
 		s.part(u.client, u.version)
 		return Applied{Client: u.client}
 	case verbLost:
 		s.lost(u.id, u.version)
-		return Applied{Home: u.id}
+		return Applied{Owner: u.id}
 	case verbRules:
 		s.rules = max(s.rules, u.id)
 		return Applied{}
@@ -291,10 +292,10 @@ func (s *State) operate(u *update) Applied {
 	return a
 }
 
-// Find returns the registration with the id that a client chose; zero: there is none.
-func (s *State) Find(id uint64) (registration uint64) {
+// Registration returns the registration with the id that a client chose; zero: there is none.
+func (s *State) Registration(id uint64) (registration uint64) {
 	if c := s.table.ids[id]; c != nil {
-		return c.row
+		return c.registration
 	}
 	return 0
 }

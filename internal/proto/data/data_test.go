@@ -19,7 +19,7 @@ type session struct {
 }
 
 func enter(s *State, id uint64) *session {
-	row := s.Apply(AppendEnter(nil, id)).Client
+	row := s.Apply(AppendRegister(nil, id)).Client
 	return &session{s, Operation{Client: row, Space: "main", Object: "m"}}
 }
 
@@ -205,13 +205,13 @@ func random(s *State, r *rand.Rand, n int) {
 	for range n {
 		row, number, steps := uint64(0), uint64(1), r.IntN(10)
 		for c := s.table.ring.newer; c != nil && c != &s.table.ring && steps >= 0; c, steps = c.newer, steps-1 {
-			row, number = c.row, c.last+1
+			row, number = c.registration, c.last+1
 		}
 		o := Operation{row, number, number / 2, []string{"a", "b"}[r.IntN(2)], fmt.Sprint(r.IntN(3))}
 		key, value := fmt.Sprint(r.IntN(5)), make([]byte, r.IntN(30))
 		switch r.IntN(8) {
 		case 0:
-			s.Apply(AppendEnter(nil, r.Uint64()))
+			s.Apply(AppendRegister(nil, r.Uint64()))
 		case 1:
 			s.Apply(o.AppendAdd(nil, r.Int64()))
 		case 2:
@@ -257,11 +257,11 @@ func FuzzUpdate(f *testing.F) {
 	all.Object = ""
 	checks := []Check{{Map, "m", "k", 2}, {Counter, "n", "", 0}, {Log, "l", "k", 0}}
 	writes := []Write{
-		put("m", "l", "v"), {Do: WriteDelete, Kind: Map, Object: "m", Key: "k"}, tie("m", "t"), {Do: WriteAdd, Kind: Counter, Object: "n", Delta: -1},
+		put("m", "l", "v"), {Do: WriteDelete, Kind: Map, Object: "m", Key: "k"}, putEphemeral("m", "t"), {Do: WriteAdd, Kind: Counter, Object: "n", Delta: -1},
 		{Do: WriteAppend, Kind: Log, Object: "l", Value: []byte("v")}, {Do: WriteTrim, Kind: Log, Object: "l", Key: "a", End: "b"},
 	}
 	for _, b := range [][]byte{
-		AppendEnter(nil, 1), AppendLeave(nil, 1), o.AppendAdd(nil, 1), o.AppendPut(nil, "k", nil), o.AppendDelete(nil, "k"),
+		AppendRegister(nil, 1), AppendLeave(nil, 1), o.AppendAdd(nil, 1), o.AppendPut(nil, "k", nil), o.AppendDelete(nil, "k"),
 		o.AppendSwap(nil, "k", 1, nil), o.AppendRemove(nil, "k", 1), o.AppendCancel(nil), o.AppendDrop(nil),
 		all.AppendTransact(nil, checks, writes), all.AppendTransact(nil, nil, writes[:1]), all.AppendTransact(nil, checks[:1], writes[4:]),
 		AppendAttach(nil, 1, 2), AppendPart(nil, 1, 0), AppendLost(nil, 2, 9),
@@ -271,7 +271,7 @@ func FuzzUpdate(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s := New(1000)
 		c, other := enter(s, 1), enter(s, 2)
-		other.transact(nil, put("m", "k", "v"), tie("m", "t"), Write{Do: WriteAppend, Kind: Log, Object: "l"}, Write{Do: WriteTie, Kind: Log, Object: "l", Key: "a"})
+		other.transact(nil, put("m", "k", "v"), putEphemeral("m", "t"), Write{Do: WriteAppend, Kind: Log, Object: "l"}, Write{Do: WriteEphemeral, Kind: Log, Object: "l", Key: "a"})
 		if len(b) > 8 {
 			b = append(binary.BigEndian.AppendUint64(b[:1:1], c.Client), b[9:]...) // of a client that there is
 		}
@@ -319,7 +319,7 @@ func TestTable(t *testing.T) {
 		t.Errorf("registrations %d and %d with one id, %d with another", alive.Client, again.Client, old.Client)
 	}
 	for id := range uint64(MaxClients - 1) {
-		s.Apply(AppendEnter(nil, 3+id))
+		s.Apply(AppendRegister(nil, 3+id))
 		s.Apply(alive.next("n").AppendAdd(nil, 1))
 		alive.Confirmed = alive.Number
 	}

@@ -18,10 +18,11 @@ const leafBytes = 8 << 10
 type entry struct {
 	key, value []byte
 	version    uint64 // position of the update that wrote it; zero: there is no such key
-	client     uint64 // whose session it ends with; zero: it is not tied
+	client     uint64 // whose session it ends with; zero: it is not ephemeral
 }
 
-// size returns the bytes that an entry counts against the limits. A tie needs as much memory as the entry.
+// size returns the bytes that an entry counts against the limits. An ephemeral entry counts twice, because its client
+// lists it.
 func (e *entry) size() int {
 	n := entryCost + len(e.key) + len(e.value)
 	if e.client != 0 {
@@ -63,7 +64,7 @@ type entries struct {
 
 // leaf has consecutive entries. One larger than leafBytes has a single entry.
 //
-//	entry   length of the key · key · 2 * version, and 1 if it is tied · client 8 if it is tied ·
+//	entry   length of the key · key · 2 * version, and 1 if it is ephemeral · client 8 if it is ephemeral ·
 //	        length of the value · value
 //
 // The other numbers are uvarint.

@@ -119,7 +119,7 @@ func TestMemory(t *testing.T) {
 			if i%1000 == 0 {
 				*c = *enter(c.s, uint64(i+2))
 			}
-			return c.next("").AppendTransact(nil, nil, []Write{tie("m", fmt.Sprint(order[i]))})
+			return c.next("").AppendTransact(nil, nil, []Write{putEphemeral("m", fmt.Sprint(order[i]))})
 		}},
 		{"spaces", func(c *session, i int) []byte {
 			c.Space = fmt.Sprint(i)

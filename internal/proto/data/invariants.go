@@ -16,7 +16,7 @@ func (s *State) CheckInvariants() error {
 	if s.later || len(s.undo) > 0 {
 		err = errors.New("a transaction has not ended")
 	}
-	for _, check := range []func() error{s.checkSpaces, s.checkTable, s.checkHomes, s.checkLocks} {
+	for _, check := range []func() error{s.checkSpaces, s.checkTable, s.checkOwners, s.checkLocks} {
 		if err == nil {
 			err = check()
 		}
@@ -27,28 +27,28 @@ func (s *State) CheckInvariants() error {
 	return nil
 }
 
-// checkSpaces checks that the sizes add up, and that clients have as many ties as there are tied entries.
+// checkSpaces checks that the sizes add up, and that clients list as many entries as are ephemeral.
 func (s *State) checkSpaces() error {
 	err := checkNames(&s.names, s.spaces)
 	if err != nil {
 		return fmt.Errorf("spaces: %w", err)
 	}
-	size, ties := 0, 0
+	size, ephemerals := 0, 0
 	for sp := range s.names.from("") {
 		n, err := s.checkSpace(sp)
 		if err != nil {
 			return fmt.Errorf("space %q: %w", sp.name, err)
 		}
-		size, ties = size+sp.bytes, ties+n
+		size, ephemerals = size+sp.bytes, ephemerals+n
 	}
 	if size != s.bytes {
 		return fmt.Errorf("the spaces have %d bytes, but the state counts %d", size, s.bytes)
 	}
 	for _, c := range s.table.rows {
-		ties -= len(c.ties)
+		ephemerals -= len(c.ephemerals)
 	}
-	if ties != 0 {
-		return fmt.Errorf("%d ties of clients have no entry", -ties)
+	if ephemerals != 0 {
+		return fmt.Errorf("clients list %d ephemeral entries that do not exist", -ephemerals)
 	}
 	return nil
 }
@@ -86,8 +86,8 @@ func checkNames[V comparable](list *keys[V], byName map[string]V) error {
 	return nil
 }
 
-// checkSpace returns the number of tied entries of a sound space.
-func (s *State) checkSpace(sp *space) (ties int, err error) {
+// checkSpace returns the number of ephemeral entries of a sound space.
+func (s *State) checkSpace(sp *space) (ephemerals int, err error) {
 	err = checkNames(&sp.names, sp.objects)
 	if err != nil {
 		return 0, err
@@ -101,11 +101,11 @@ func (s *State) checkSpace(sp *space) (ties int, err error) {
 		if o.space != sp || o.isEmpty() || (o.kind == Counter) != (o.name == "") {
 			return 0, fmt.Errorf("the %v %q is empty, or misplaced", o.kind, o.name)
 		}
-		n, tied, err := s.checkEntries(o)
+		n, tracked, err := s.checkEntries(o)
 		if err != nil {
 			return 0, fmt.Errorf("%v %q: %w", o.kind, o.name, err)
 		}
-		size, ties = size+o.cost()+n, ties+tied
+		size, ephemerals = size+o.cost()+n, ephemerals+tracked
 	}
 	switch {
 	case len(sp.objects) == 0:
@@ -113,11 +113,11 @@ func (s *State) checkSpace(sp *space) (ties int, err error) {
 	case size != sp.bytes && !frozen:
 		return 0, fmt.Errorf("it has %d bytes, but counts %d", size, sp.bytes)
 	}
-	return ties, nil
+	return ephemerals, nil
 }
 
-// checkEntries returns the size of the entries of a sound object, and how many are tied.
-func (s *State) checkEntries(o *object) (size, ties int, err error) {
+// checkEntries returns the size of the entries of a sound object, and how many are ephemeral.
+func (s *State) checkEntries(o *object) (size, ephemerals int, err error) {
 	var last []byte
 	count := 0
 	for k, l := range o.entries.leaves {
@@ -132,10 +132,10 @@ func (s *State) checkEntries(o *object) (size, ties int, err error) {
 			case e.version == 0 || e.version > s.at:
 				return 0, 0, fmt.Errorf("the key %q has version %d", e.key, e.version)
 			case e.client == 0:
-			case !s.table.rows[e.client].hasTie(tied{o, string(e.key)}):
-				return 0, 0, fmt.Errorf("the client of the tied key %q lacks the tie", e.key)
+			case !s.table.rows[e.client].hasEphemeral(ephemeral{o, string(e.key)}):
+				return 0, 0, fmt.Errorf("the client of the ephemeral key %q does not list it", e.key)
 			default:
-				ties++
+				ephemerals++
 			}
 			last, size, count = e.key, size+e.size(), count+1
 		}
@@ -143,15 +143,15 @@ func (s *State) checkEntries(o *object) (size, ties int, err error) {
 	if count != o.entries.count {
 		return 0, 0, fmt.Errorf("it has %d entries, but counts %d", count, o.entries.count)
 	}
-	return size, ties, nil
+	return size, ephemerals, nil
 }
 
-// hasTie reports whether a client exists and has a tie.
-func (c *client) hasTie(t tied) bool {
+// hasEphemeral reports whether a client exists and lists an ephemeral entry.
+func (c *client) hasEphemeral(t ephemeral) bool {
 	if c == nil {
 		return false
 	}
-	_, found := slices.BinarySearchFunc(c.ties, t, tied.compare)
+	_, found := slices.BinarySearchFunc(c.ephemerals, t, ephemeral.compare)
 	return found
 }
 
@@ -162,12 +162,12 @@ func (s *State) checkTable() error {
 	all, answers := slices.Concat(holders, t.ring.all()), 0
 	for i, c := range all {
 		switch holds := i < len(holders); {
-		case t.rows[c.row] != c || t.ids[c.id] != c:
-			return fmt.Errorf("client %x is in a ring, but not in the table", c.row)
-		case c.holds != holds || (len(c.ties) > 0) != holds || c.newer.older != c:
-			return fmt.Errorf("client %x with %d ties is in the wrong ring, or badly linked", c.row, len(c.ties))
+		case t.rows[c.registration] != c || t.ids[c.id] != c:
+			return fmt.Errorf("client %x is in a ring, but not in the table", c.registration)
+		case c.holds != holds || (len(c.ephemerals) > 0) != holds || c.newer.older != c:
+			return fmt.Errorf("client %x with %d ephemeral entries is in the wrong ring, or badly linked", c.registration, len(c.ephemerals))
 		case c.first == 0 || c.last+1-c.first != uint64(len(c.answers)):
-			return fmt.Errorf("client %x has %d answers for operations %d to %d", c.row, len(c.answers), c.first, c.last)
+			return fmt.Errorf("client %x has %d answers for operations %d to %d", c.registration, len(c.answers), c.first, c.last)
 		}
 		answers += len(c.answers)
 	}
@@ -178,24 +178,24 @@ func (s *State) checkTable() error {
 	return nil
 }
 
-// checkHomes checks that each session has a home, and each home counts its sessions.
-func (s *State) checkHomes() error {
+// checkOwners checks that each session has an owner, and each owner counts its sessions.
+func (s *State) checkOwners() error {
 	clients := map[uint64]int{}
 	for _, c := range slices.Concat(s.table.holders.all(), s.table.ring.all()) {
-		switch h := s.homes[c.home]; {
-		case c.home == 0 && len(c.ties) == 0:
+		switch h := s.owners[c.owner]; {
+		case c.owner == 0 && len(c.ephemerals) == 0:
 		case h == nil:
-			return fmt.Errorf("the session of client %x has no home", c.row)
-		case c.since > h.kept || h.kept > s.at:
-			return fmt.Errorf("client %x was attached at %d, and its home was kept at %d", c.row, c.since, h.kept)
+			return fmt.Errorf("the session of client %x has no owner", c.registration)
+		case c.since > h.aliveAt || h.aliveAt > s.at:
+			return fmt.Errorf("client %x was attached at %d, and its owner was alive at %d", c.registration, c.since, h.aliveAt)
 		default:
-			clients[c.home]++
+			clients[c.owner]++
 		}
 	}
 	var err error
-	s.Homes(func(id, _ uint64) bool {
-		if clients[id] == 0 || clients[id] != s.homes[id].clients {
-			err = fmt.Errorf("home %x has %d clients, but counts %d", id, clients[id], s.homes[id].clients)
+	s.Owners(func(id, _ uint64) bool {
+		if clients[id] == 0 || clients[id] != s.owners[id].clients {
+			err = fmt.Errorf("owner %x has %d clients, but counts %d", id, clients[id], s.owners[id].clients)
 		}
 		return err == nil
 	})

@@ -28,22 +28,22 @@ func TestCheckInvariants(t *testing.T) {
 		{func() { m.entries.leaves[0].ends[0]++ }, "is damaged"},
 		{func() { m.entries.leaves[0].key(0)[0] = 'z' }, "follows"},
 		{func() { s.at = 1 }, "has version"},
-		{func() { holder.ties = holder.ties[:1] }, "lacks the tie"},
-		{func() { holder.ties = append(holder.ties, tied{m, "z"}) }, "have no entry"},
+		{func() { holder.ephemerals = holder.ephemerals[:1] }, "does not list it"},
+		{func() { holder.ephemerals = append(holder.ephemerals, ephemeral{m, "z"}) }, "entries that do not exist"},
 		{func() { delete(s.table.ids, holder.id) }, "not in the table"},
 		{func() { s.table.unlink(holder); s.table.link(holder, false) }, "wrong ring"},
 		{func() { holder.last++ }, "answers for operations"},
 		{func() { s.table.answers++ }, "but the table counts"},
 		{func() { s.table.held++ }, "but the table counts"},
-		{func() { s.detach(holder) }, "has no home"},
+		{func() { s.detach(holder) }, "has no owner"},
 		{func() { holder.since = s.at + 1 }, "was attached"},
-		{func() { s.homes[holder.home].clients++ }, "clients, but counts"},
-		{func() { s.homes[7] = &home{} }, "has 0 clients"},
+		{func() { s.owners[holder.owner].clients++ }, "clients, but counts"},
+		{func() { s.owners[7] = &owner{} }, "has 0 clients"},
 	} {
 		s = New(1000)
 		c := enter(s, 1)
 		enter(s, 2)
-		c.transact(nil, put("m", "a", "1"), tie("m", "b"), tie("m", "c"), Write{Do: WriteAdd, Kind: Counter, Object: "n"})
+		c.transact(nil, put("m", "a", "1"), putEphemeral("m", "b"), putEphemeral("m", "c"), Write{Do: WriteAdd, Kind: Counter, Object: "n"})
 		sp, holder = s.spaces["main"], s.table.rows[c.Client]
 		m = sp.objects["m"]
 		err := s.CheckInvariants()

@@ -12,12 +12,14 @@ func TestLocks(t *testing.T) {
 		do   func()
 		want Locks
 	}{
-		{func() { a.transact(nil, tie("lead:x", "a"), tie("locks", "a")) }, Locks{}},
-		{func() { a.transact(nil, tie("lock:x", "a"), tie("lock:y", "a")) }, Locks{2, 0}},
-		{func() { b.transact(nil, tie("lock:x", "b")) }, Locks{2, 1}},
-		{func() { c.transact(nil, tie("lock:x", "c"), tie("lock:z", "c"), tie("lock:z", "c")) }, Locks{2, 1}}, // it fails
-		{func() { c.transact(nil, tie("lock:x", "c")) }, Locks{2, 2}},
-		{func() { c.Space = "other"; c.transact(nil, tie("lock:x", "c")) }, Locks{3, 2}},
+		{func() { a.transact(nil, putEphemeral("lead:x", "a"), putEphemeral("locks", "a")) }, Locks{}},
+		{func() { a.transact(nil, putEphemeral("lock:x", "a"), putEphemeral("lock:y", "a")) }, Locks{2, 0}},
+		{func() { b.transact(nil, putEphemeral("lock:x", "b")) }, Locks{2, 1}},
+		{func() {
+			c.transact(nil, putEphemeral("lock:x", "c"), putEphemeral("lock:z", "c"), putEphemeral("lock:z", "c"))
+		}, Locks{2, 1}}, // it fails
+		{func() { c.transact(nil, putEphemeral("lock:x", "c")) }, Locks{2, 2}},
+		{func() { c.Space = "other"; c.transact(nil, putEphemeral("lock:x", "c")) }, Locks{3, 2}},
 		{func() { s.Apply(b.next("lock:x").AppendDelete(nil, "b")) }, Locks{3, 1}},
 		{func() { s.Apply(AppendLeave(nil, a.Client)) }, Locks{2, 0}},
 		{func() { s.Apply(AppendBegin(nil, 2000)) }, Locks{}},

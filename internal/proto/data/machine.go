@@ -17,9 +17,9 @@ import (
 const (
 	BaseKey   = "!base"   // describes the newest snapshot. All operations up to its position are gone
 	BornKey   = "!born"   // its position identifies the state machine: after DeleteMachine, the next one has another
-	WriterKey = "!writer" // tied: this program writes a snapshot of the position of this entry
+	WriterKey = "!writer" // ephemeral: this program writes a snapshot of the position of this entry
 	WantedKey = "!wanted" // a copy that has stopped needs a newer snapshot to begin again
-	CopyKey   = "!copy/"  // and the name of a program; tied: the program has a copy
+	CopyKey   = "!copy/"  // and the name of a program; ephemeral: the program has a copy
 )
 
 // Importing is the value of BaseKey until an import has written the whole state machine. No program can open it
@@ -34,7 +34,7 @@ const (
 	HeadKey        = "head" // sorts after the pieces. The log has the same value under BaseKey
 )
 
-// AnswersSuffix ends the name of the object with the programs' answers to questions. Its entries are tied.
+// AnswersSuffix ends the name of the object with the programs' answers to questions. Its entries are ephemeral.
 const AnswersSuffix = ":answers"
 
 // FirstPosition is the position of a snapshot from before all operations of the log.

@@ -21,7 +21,7 @@ type model struct {
 	room    int
 	spaces  map[string]modelSpace
 	clients map[uint64]*modelClient
-	kept    map[uint64]uint64 // by home
+	kept    map[uint64]uint64 // by owner
 }
 
 type modelSpace map[string]*modelObject
@@ -38,7 +38,7 @@ type modelEntry struct {
 	version, client uint64
 }
 
-type modelClient struct{ home, since uint64 }
+type modelClient struct{ owner, since uint64 }
 
 func (sp modelSpace) clone() modelSpace {
 	c := modelSpace{}
@@ -118,7 +118,7 @@ func (m *model) transact(client uint64, name string, checks []Check, writes []Wr
 			delete(o.entries, w.Key)
 		case WriteTrim:
 			maps.DeleteFunc(o.entries, func(key string, _ modelEntry) bool { return w.Key <= key && key < w.End })
-		case WriteTie:
+		case WriteEphemeral:
 			o.entries[w.Key] = modelEntry{string(w.Value), m.at, client}
 		default:
 			o.entries[w.Key] = modelEntry{string(w.Value), m.at, 0}
@@ -127,12 +127,12 @@ func (m *model) transact(client uint64, name string, checks []Check, writes []Wr
 	if n := sp.size(name); n > m.room && n > m.spaces[name].size(name) {
 		return Full
 	}
-	tied := m.ties(client) > 0
+	anyEphemeral := m.ephemerals(client) > 0
 	m.spaces[name] = sp
 	m.tidy()
-	if c := m.clients[client]; !tied && m.ties(client) > 0 {
-		c.home, c.since = cmp.Or(c.home, client), m.at
-		m.kept[c.home] = m.at
+	if c := m.clients[client]; !anyEphemeral && m.ephemerals(client) > 0 {
+		c.owner, c.since = cmp.Or(c.owner, client), m.at
+		m.kept[c.owner] = m.at
 	}
 	return Done
 }
@@ -144,23 +144,23 @@ func (m *model) endSession(client uint64) {
 		}
 	}
 	c := m.clients[client]
-	home := c.home
-	c.home, c.since = 0, 0
-	m.forget(home)
+	owner := c.owner
+	c.owner, c.since = 0, 0
+	m.forget(owner)
 	m.tidy()
 }
 
-// forget forgets a home without clients.
-func (m *model) forget(home uint64) {
+// forget forgets an owner without clients.
+func (m *model) forget(owner uint64) {
 	for _, c := range m.clients {
-		if c.home == home {
+		if c.owner == owner {
 			return
 		}
 	}
-	delete(m.kept, home)
+	delete(m.kept, owner)
 }
 
-func (m *model) ties(client uint64) (n int) {
+func (m *model) ephemerals(client uint64) (n int) {
 	for _, sp := range m.spaces {
 		for _, o := range sp {
 			for _, e := range o.entries {
@@ -191,10 +191,10 @@ func (m *model) String() string {
 	}
 	for _, row := range slices.Sorted(maps.Keys(m.clients)) {
 		c := m.clients[row]
-		fmt.Fprintf(&b, "%x at %d since %d, %d ties\n", row, c.home, c.since, m.ties(row))
+		fmt.Fprintf(&b, "%x at %d since %d, %d ties\n", row, c.owner, c.since, m.ephemerals(row))
 	}
-	for _, home := range slices.Sorted(maps.Keys(m.kept)) {
-		fmt.Fprintf(&b, "home %d kept %d\n", home, m.kept[home])
+	for _, owner := range slices.Sorted(maps.Keys(m.kept)) {
+		fmt.Fprintf(&b, "home %d kept %d\n", owner, m.kept[owner])
 	}
 	return b.String()
 }
@@ -222,11 +222,11 @@ func show(s *State) string {
 		return true
 	})
 	for _, row := range slices.Sorted(maps.Keys(s.table.rows)) {
-		home, since, ties, _ := s.Session(row)
-		fmt.Fprintf(&b, "%x at %d since %d, %d ties\n", row, home, since, ties)
+		owner, since, ephemerals, _ := s.Session(row)
+		fmt.Fprintf(&b, "%x at %d since %d, %d ties\n", row, owner, since, ephemerals)
 	}
-	s.Homes(func(home, kept uint64) bool {
-		fmt.Fprintf(&b, "home %d kept %d\n", home, kept)
+	s.Owners(func(owner, aliveAt uint64) bool {
+		fmt.Fprintf(&b, "home %d kept %d\n", owner, aliveAt)
 		return true
 	})
 	return b.String()
@@ -338,9 +338,9 @@ func (w *modelTest) step() error {
 	r, m := w.r, w.m
 	m.at++
 	clients := slices.Sorted(maps.Keys(m.clients))
-	home := 1 + r.Uint64N(3)
+	owner := 1 + r.Uint64N(3)
 	if len(clients) == 0 || r.IntN(50) == 0 {
-		a := w.s.Apply(AppendEnter(nil, r.Uint64()))
+		a := w.s.Apply(AppendRegister(nil, r.Uint64()))
 		m.clients[a.Client] = &modelClient{}
 		return w.c.apply(a.Changes, m.at)
 	}
@@ -353,14 +353,14 @@ func (w *modelTest) step() error {
 		m.endSession(row)
 		delete(m.clients, row)
 	case 1, 2:
-		a = w.s.Apply(AppendAttach(nil, row, home))
-		old := c.home
-		c.home, c.since, m.kept[home] = home, m.at, m.at
+		a = w.s.Apply(AppendAttach(nil, row, owner))
+		old := c.owner
+		c.owner, c.since, m.kept[owner] = owner, m.at, m.at
 		m.forget(old)
 	case 3:
-		a = w.s.Apply(AppendKeep(nil, home, 5))
-		if m.kept[home] != 0 {
-			m.kept[home] = m.at
+		a = w.s.Apply(AppendKeepalive(nil, owner, 5))
+		if m.kept[owner] != 0 {
+			m.kept[owner] = m.at
 		}
 	case 4:
 		since := c.since + r.Uint64N(2)
@@ -369,11 +369,11 @@ func (w *modelTest) step() error {
 			m.endSession(row)
 		}
 	case 5:
-		kept := m.kept[home] + r.Uint64N(3) - 1
-		a = w.s.Apply(AppendLost(nil, home, kept))
-		if m.kept[home] != 0 && m.kept[home] <= kept {
+		aliveAt := m.kept[owner] + r.Uint64N(3) - 1
+		a = w.s.Apply(AppendLost(nil, owner, aliveAt))
+		if m.kept[owner] != 0 && m.kept[owner] <= aliveAt {
 			for id, c := range m.clients {
-				if c.home == home {
+				if c.owner == owner {
 					m.endSession(id)
 				}
 			}

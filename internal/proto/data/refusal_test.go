@@ -18,10 +18,10 @@ func TestWithoutRoom(t *testing.T) {
 		refused bool
 	}{
 		{o.AppendPut(nil, "k", nil), true}, {o.AppendSwap(nil, "k", 0, nil), true}, {o.AppendAdd(nil, 1), true},
-		{transact(remove, put), true}, {transact(Write{Do: WriteTie, Kind: Map, Object: "m", Key: "k"}), true},
+		{transact(remove, put), true}, {transact(Write{Do: WriteEphemeral, Kind: Map, Object: "m", Key: "k"}), true},
 		{o.AppendDelete(nil, "k"), false}, {o.AppendRemove(nil, "k", 1), false}, {o.AppendDrop(nil), false},
-		{o.AppendCancel(nil), false}, {AppendEnter(nil, 1), false}, {AppendKeep(nil, 1, 1), false}, {transact(remove), false},
-		{transact(Write{Do: WriteTie, Kind: Map, Object: "lock:job", Key: "k"}), false},
+		{o.AppendCancel(nil), false}, {AppendRegister(nil, 1), false}, {AppendKeepalive(nil, 1, 1), false}, {transact(remove), false},
+		{transact(Write{Do: WriteEphemeral, Kind: Map, Object: "lock:job", Key: "k"}), false},
 	} {
 		if refused := !bytes.Equal(WithoutRoom(c.update), c.update); refused != c.refused {
 			t.Errorf("update %d: refused: %v", i, refused)
@@ -36,7 +36,7 @@ func TestRefusal(t *testing.T) {
 		s, plain := New(1), New(1)
 		both := func(update []byte) Applied { plain.Apply(update); return s.Apply(update) }
 		both(AppendRules(nil, rules+1))
-		o := Operation{Client: both(AppendEnter(nil, 5)).Client, Number: 1, Space: "s", Object: "m"}
+		o := Operation{Client: both(AppendRegister(nil, 5)).Client, Number: 1, Space: "s", Object: "m"}
 		done := o.AppendPut(nil, "k", nil)
 		both(done)
 		if a := both(WithoutRoom(done)).Answer; a.Outcome != Done {

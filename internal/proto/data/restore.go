@@ -33,7 +33,7 @@ func Restore(pieces [][]byte) (*State, error) {
 	}
 	s.unsummed = cursor{r.string(), r.string(), r.string()}
 	for range r.count() {
-		s.homes[r.uvarint()] = &home{kept: r.uvarint()}
+		s.owners[r.uvarint()] = &owner{aliveAt: r.uvarint()}
 	}
 	if !r.clients(s, true) || !r.clients(s, false) {
 		return nil, ErrSnapshot
@@ -58,19 +58,19 @@ func Restore(pieces [][]byte) (*State, error) {
 	return s, nil
 }
 
-// clients reads rows of the table. holds says whether they have tied entries.
+// clients reads rows of the table. holds says whether they have ephemeral entries.
 func (r *joined) clients(s *State, holds bool) bool {
 	for range r.count() {
-		c := &client{row: r.uvarint(), id: r.uvarint(), last: r.uvarint(), first: r.uvarint(), home: r.uvarint(), since: r.uvarint()}
+		c := &client{registration: r.uvarint(), id: r.uvarint(), last: r.uvarint(), first: r.uvarint(), owner: r.uvarint(), since: r.uvarint()}
 		for range r.count() {
 			c.answers = append(c.answers, answer{outcome: Outcome(r.byte()), counter: r.byte() == 1, version: r.uvarint(), count: r.uvarint()})
 		}
-		if s.table.rows[c.row] != nil || s.table.ids[c.id] != nil || c.first == 0 || c.last-c.first+1 != uint64(len(c.answers)) {
+		if s.table.rows[c.registration] != nil || s.table.ids[c.id] != nil || c.first == 0 || c.last-c.first+1 != uint64(len(c.answers)) {
 			return false
 		}
-		if h := s.homes[c.home]; h != nil {
+		if h := s.owners[c.owner]; h != nil {
 			h.clients++
-		} else if c.home != 0 {
+		} else if c.owner != 0 {
 			return false
 		}
 		s.table.insert(c, holds)
@@ -78,15 +78,15 @@ func (r *joined) clients(s *State, holds bool) bool {
 	return true
 }
 
-// hasSessions reports whether each home has clients, and each client tied entries that should.
+// hasSessions reports whether each owner has clients, and each holder has ephemeral entries.
 func (s *State) hasSessions() bool {
-	for _, h := range s.homes {
+	for _, h := range s.owners {
 		if h.clients == 0 {
 			return false
 		}
 	}
 	for _, c := range s.table.rows {
-		if c.holds != (len(c.ties) > 0) {
+		if c.holds != (len(c.ephemerals) > 0) {
 			return false
 		}
 	}
@@ -118,7 +118,7 @@ func (r *joined) object(s *State, sp *space) bool {
 			if c == nil || !c.holds {
 				return false
 			}
-			c.ties = append(c.ties, tied{o, string(e.key)}) // in their order, as the snapshot has them
+			c.ephemerals = append(c.ephemerals, ephemeral{o, string(e.key)}) // in their order, as the snapshot has them
 		}
 	}
 	s.countLock(o)

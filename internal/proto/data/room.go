@@ -58,10 +58,10 @@ func (u *update) coordinates() bool {
 	return true
 }
 
-// coordinates reports whether a write ties an entry of a roster, or one that the copies of a state machine keep for
-// themselves.
+// coordinates reports whether a write puts an ephemeral entry into a roster, or one that the copies of a state machine
+// keep for themselves.
 func (w *write) coordinates() bool {
-	if w.do != WriteTie || len(w.key)+len(w.value) > reserveEntry {
+	if w.do != WriteEphemeral || len(w.key)+len(w.value) > reserveEntry {
 		return false
 	}
 	if w.kind == Log {

@@ -29,7 +29,7 @@ func filled(rules uint64, limit, room int) (*State, *session) {
 func lockAll(c *session) (n int, why string) {
 	for ; ; n++ {
 		c.Confirmed = c.Number
-		w := tie(fmt.Sprint("lock:", c.Number), "key")
+		w := putEphemeral(fmt.Sprint("lock:", c.Number), "key")
 		w.Value = make([]byte, 100)
 		a := c.transact(nil, w).Answer
 		if a.Outcome != Done {
@@ -40,22 +40,22 @@ func lockAll(c *session) (n int, why string) {
 
 // Only small entries by which programs coordinate get the reserve, at either limit, and only with rules 2.
 func TestReserve(t *testing.T) {
-	large := tie("lock:l", "large")
+	large := putEphemeral("lock:l", "large")
 	large.Value = make([]byte, reserveEntry)
 	for _, x := range []struct {
 		name   string
 		want   Outcome
 		writes []Write
 	}{
-		{"lock", Done, []Write{tie("lock:l", "k")}},
-		{"election", Done, []Write{tie("lead:l", "k")}},
-		{"split", Done, []Write{tie("split:l", "k"), {Do: WriteDelete, Kind: Map, Object: "split:l", Key: "old"}}},
-		{"copy of a state machine", Done, []Write{{Do: WriteTie, Kind: Log, Object: "sum", Key: "!copy/p"}}},
-		{"answer of a state machine", Full, []Write{{Do: WriteTie, Kind: Log, Object: "sum:answers", Key: "q/1"}}},
-		{"ephemeral entry", Full, []Write{tie("servers", "k")}},
+		{"lock", Done, []Write{putEphemeral("lock:l", "k")}},
+		{"election", Done, []Write{putEphemeral("lead:l", "k")}},
+		{"split", Done, []Write{putEphemeral("split:l", "k"), {Do: WriteDelete, Kind: Map, Object: "split:l", Key: "old"}}},
+		{"copy of a state machine", Done, []Write{{Do: WriteEphemeral, Kind: Log, Object: "sum", Key: "!copy/p"}}},
+		{"answer of a state machine", Full, []Write{{Do: WriteEphemeral, Kind: Log, Object: "sum:answers", Key: "q/1"}}},
+		{"ephemeral entry", Full, []Write{putEphemeral("servers", "k")}},
 		{"lasting entry in a lock", Full, []Write{put("lock:l", "k", "")}},
 		{"large entry in a lock", Full, []Write{large}},
-		{"data beside a lock", Full, []Write{tie("lock:l", "k"), put("m", "k", "")}},
+		{"data beside a lock", Full, []Write{putEphemeral("lock:l", "k"), put("m", "k", "")}},
 	} {
 		for _, limits := range [][2]int{{1 << 20, SpaceBytes}, {DefaultBytes, 1 << 20}} {
 			for rules, want := range map[uint64]Outcome{1: Full, 2: x.want} {

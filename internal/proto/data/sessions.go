@@ -10,87 +10,88 @@ import (
 	"strings"
 )
 
-// A client can tie entries to its session: they end with it. The daemons watch the sessions, and end them with an
+// The ephemeral entries of a client end with its session. The daemons watch the sessions, and end them with an
 // update. The update has the position up to which its daemon knew the session. It does nothing if the session was
-// attached or kept after that.
+// attached after that, or its owner has sent a keepalive.
 
-// Limits of tied entries.
+// Limits of ephemeral entries.
 const (
-	MaxTies    = 10000 // of a client
-	MaxHolders = 90000 // clients with tied entries. The table always has others to drop
+	MaxEphemerals = 10000 // of a client
+	MaxHolders    = 90000 // clients with ephemeral entries. The table always has others to drop
 )
 
-// home is one run of one daemon. The state knows those where clients have sessions.
-type home struct {
-	kept    uint64 // position at which it was alive
+// owner is one run of one daemon. The state knows those where clients have sessions.
+type owner struct {
+	aliveAt uint64 // position at which it was alive
 	clients int
 }
 
-// tied is an entry that ends with the session of a client.
-type tied struct {
+// ephemeral is an entry that ends with the session of a client.
+type ephemeral struct {
 	object *object
 	key    string
 }
 
-func (a tied) compare(b tied) int {
+func (a ephemeral) compare(b ephemeral) int {
 	if a.object == b.object {
 		return strings.Compare(a.key, b.key)
 	}
 	return cmp.Or(strings.Compare(a.object.space.name, b.object.space.name), strings.Compare(a.object.name, b.object.name))
 }
 
-// Homes calls yield for the homes where clients have sessions, in their order, until it returns false. kept is the
-// position at which a home was alive.
-func (s *State) Homes(yield func(home, kept uint64) bool) {
-	for _, id := range slices.Sorted(maps.Keys(s.homes)) {
-		if !yield(id, s.homes[id].kept) {
+// Owners calls yield for the owners where clients have sessions, in their order, until it returns false. aliveAt is the
+// position at which an owner was alive.
+func (s *State) Owners(yield func(owner, aliveAt uint64) bool) {
+	for _, id := range slices.Sorted(maps.Keys(s.owners)) {
+		if !yield(id, s.owners[id].aliveAt) {
 			return
 		}
 	}
 }
 
-// Kept returns a number that changes whenever a home begins or proves to be alive. It is no part of a snapshot.
-func (s *State) Kept() uint64 { return s.kept }
+// LastKeepalive returns a number that changes whenever an owner begins or proves to be alive. It is no part of a
+// snapshot.
+func (s *State) LastKeepalive() uint64 { return s.lastKeepalive }
 
-// Session returns the home of a client's session, the position of the attach, and the number of tied entries. home is
-// zero if the client is not attached. ok is false if its registration has ended.
-func (s *State) Session(client uint64) (home, since uint64, ties int, ok bool) {
+// Session returns the owner of a client's session, the position of the attach, and the number of ephemeral entries.
+// owner is zero if the client is not attached. ok is false if its registration has ended.
+func (s *State) Session(client uint64) (owner, since uint64, ephemerals int, ok bool) {
 	if c := s.table.rows[client]; c != nil {
-		return c.home, c.since, len(c.ties), true
+		return c.owner, c.since, len(c.ephemerals), true
 	}
 	return 0, 0, 0, false
 }
 
-// attach moves the session of a client to a home. It also proves that the home is alive.
+// attach moves the session of a client to an owner. It also proves that the owner is alive.
 func (s *State) attach(client, id uint64) {
 	c := s.table.rows[client]
 	if c == nil || id == 0 {
 		return
 	}
 	s.detach(c)
-	h := s.homes[id]
+	h := s.owners[id]
 	if h == nil {
-		h = &home{}
-		s.homes[id] = h
+		h = &owner{}
+		s.owners[id] = h
 	}
-	h.kept, s.kept = s.at, s.at
+	h.aliveAt, s.lastKeepalive = s.at, s.at
 	h.clients++
-	c.home, c.since = id, s.at
+	c.owner, c.since = id, s.at
 }
 
-// detach removes a client from the home of its session.
+// detach removes a client from the owner of its session.
 func (s *State) detach(c *client) {
-	if h := s.homes[c.home]; h != nil {
+	if h := s.owners[c.owner]; h != nil {
 		if h.clients--; h.clients == 0 {
-			delete(s.homes, c.home)
+			delete(s.owners, c.owner)
 		}
 	}
-	c.home, c.since = 0, 0
+	c.owner, c.since = 0, 0
 }
 
-func (s *State) keep(id uint64) {
-	if h := s.homes[id]; h != nil {
-		h.kept, s.kept = s.at, s.at
+func (s *State) keepalive(id uint64) {
+	if h := s.owners[id]; h != nil {
+		h.aliveAt, s.lastKeepalive = s.at, s.at
 	}
 }
 
@@ -100,9 +101,9 @@ func (s *State) part(client, since uint64) {
 	}
 }
 
-func (s *State) lost(id, kept uint64) {
-	if h := s.homes[id]; h != nil && h.kept <= kept {
-		s.endSessions(func(c *client) bool { return c.home == id })
+func (s *State) lost(id, aliveAt uint64) {
+	if h := s.owners[id]; h != nil && h.aliveAt <= aliveAt {
+		s.endSessions(func(c *client) bool { return c.owner == id })
 	}
 }
 
@@ -124,39 +125,39 @@ func (s *State) touch(c *client) {
 
 func (s *State) endSession(c *client) {
 	s.detach(c)
-	s.endTies(s.release(c))
+	s.deleteEphemerals(s.release(c))
 }
 
 // endSessions ends the sessions of many clients. Their entries end in one order, the same in all daemons.
 func (s *State) endSessions(of func(*client) bool) {
-	var ties []tied
+	var ephemerals []ephemeral
 	for _, c := range slices.Concat(s.table.holders.all(), s.table.ring.all()) {
 		if of(c) {
 			s.detach(c)
-			ties = append(ties, s.release(c)...)
+			ephemerals = append(ephemerals, s.release(c)...)
 		}
 	}
-	slices.SortFunc(ties, tied.compare)
-	s.endTies(ties)
+	slices.SortFunc(ephemerals, ephemeral.compare)
+	s.deleteEphemerals(ephemerals)
 }
 
-// release removes the ties of a client, and returns them.
-func (s *State) release(c *client) []tied {
-	ties := c.ties
-	if c.ties = nil; len(ties) > 0 {
+// release empties the list of a client's ephemeral entries, and returns it.
+func (s *State) release(c *client) []ephemeral {
+	ephemerals := c.ephemerals
+	if c.ephemerals = nil; len(ephemerals) > 0 {
 		s.table.touch(c)
 	}
-	return ties
+	return ephemerals
 }
 
-// endTies deletes entries whose ties were released.
-func (s *State) endTies(ties []tied) {
-	for _, t := range ties {
-		s.endTie(t)
+// deleteEphemerals deletes the entries that release has returned.
+func (s *State) deleteEphemerals(ephemerals []ephemeral) {
+	for _, t := range ephemerals {
+		s.deleteEphemeral(t)
 	}
 }
 
-func (s *State) endTie(t tied) {
+func (s *State) deleteEphemeral(t ephemeral) {
 	o := t.object
 	if o.frozen != "" {
 		return
@@ -174,43 +175,43 @@ func (s *State) endTie(t tied) {
 	s.mix(uint64(crc32.ChecksumIEEE(key)))
 }
 
-// tie adds an entry to the ties of its client.
-func (s *State) tie(o *object, e *entry) {
+// trackEphemeral adds an entry to the list of its client.
+func (s *State) trackEphemeral(o *object, e *entry) {
 	c := s.table.rows[e.client]
 	if c == nil || o.frozen != "" {
 		return
 	}
-	t := tied{o, string(e.key)}
-	if i, found := slices.BinarySearchFunc(c.ties, t, tied.compare); !found {
-		c.ties = slices.Insert(c.ties, i, t)
+	t := ephemeral{o, string(e.key)}
+	if i, found := slices.BinarySearchFunc(c.ephemerals, t, ephemeral.compare); !found {
+		c.ephemerals = slices.Insert(c.ephemerals, i, t)
 	}
 	if !c.holds {
 		s.table.touch(c)
 	}
 }
 
-// untie removes an entry from the ties of its client. When a session ends, its client has no ties already.
-func (s *State) untie(o *object, e *entry) {
+// untrackEphemeral removes an entry from the list of its client. When a session ends, that list is already empty.
+func (s *State) untrackEphemeral(o *object, e *entry) {
 	c := s.table.rows[e.client]
-	if c == nil || len(c.ties) == 0 {
+	if c == nil || len(c.ephemerals) == 0 {
 		return
 	}
-	i, found := slices.BinarySearchFunc(c.ties, tied{o, string(e.key)}, tied.compare)
+	i, found := slices.BinarySearchFunc(c.ephemerals, ephemeral{o, string(e.key)}, ephemeral.compare)
 	if !found {
 		return
 	}
-	if c.ties = slices.Delete(c.ties, i, i+1); len(c.ties) == 0 {
-		c.ties = nil
+	if c.ephemerals = slices.Delete(c.ephemerals, i, i+1); len(c.ephemerals) == 0 {
+		c.ephemerals = nil
 		s.table.touch(c)
-	} else if len(c.ties) < cap(c.ties)/4 {
-		c.ties = slices.Clone(c.ties)
+	} else if len(c.ephemerals) < cap(c.ephemerals)/4 {
+		c.ephemerals = slices.Clone(c.ephemerals)
 	}
 }
 
-// untieAll unties the entries of an object without reading them.
-func (s *State) untieAll(o *object) {
+// untrackEphemerals removes the entries of an object from these lists without reading them.
+func (s *State) untrackEphemerals(o *object) {
 	for _, c := range s.table.holders.all() {
-		if c.ties = slices.DeleteFunc(c.ties, func(t tied) bool { return t.object == o }); len(c.ties) == 0 {
+		if c.ephemerals = slices.DeleteFunc(c.ephemerals, func(t ephemeral) bool { return t.object == o }); len(c.ephemerals) == 0 {
 			s.table.touch(c)
 		}
 	}

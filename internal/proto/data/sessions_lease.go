@@ -19,7 +19,7 @@ const (
 
 // Lease is the lease of all sessions.
 type Lease struct {
-	Length  time.Duration // that a keep at this position gives
+	Length  time.Duration // that a keepalive at this position gives
 	Longest time.Duration // that a program may still count on; at least Length
 	Since   uint64        // position of the last change of Length
 }

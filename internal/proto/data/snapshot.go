@@ -11,7 +11,7 @@ func (s *State) Snapshot() [][]byte {
 	s.snapshots++
 	var w writer
 	w.uint64(s.rules)
-	w.uint64(s.began)
+	w.uint64(s.epoch)
 	w.uint64(s.at)
 	w.uint64(s.sum)
 	w.uint64(uint64(s.limit))
@@ -23,10 +23,10 @@ func (s *State) Snapshot() [][]byte {
 	w.string(s.unsummed.space)
 	w.string(s.unsummed.object)
 	w.string(s.unsummed.key)
-	w.uint64(uint64(len(s.homes)))
-	s.Homes(func(id, kept uint64) bool {
+	w.uint64(uint64(len(s.owners)))
+	s.Owners(func(id, aliveAt uint64) bool {
 		w.uint64(id)
-		w.uint64(kept)
+		w.uint64(aliveAt)
 		return true
 	})
 	w.uint64(uint64(s.table.held))
@@ -49,11 +49,11 @@ func (s *State) Snapshot() [][]byte {
 // clients writes the clients of a ring, the oldest first.
 func (w *writer) clients(ring *client) {
 	for _, c := range ring.all() {
-		w.uint64(c.row)
+		w.uint64(c.registration)
 		w.uint64(c.id)
 		w.uint64(c.last)
 		w.uint64(c.first)
-		w.uint64(c.home)
+		w.uint64(c.owner)
 		w.uint64(c.since)
 		w.uint64(uint64(len(c.answers)))
 		for _, a := range c.answers {

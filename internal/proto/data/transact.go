@@ -23,7 +23,7 @@ type undo struct {
 // the object that it comes from.
 func (s *State) transact(u *update, c *client) (a Answer) {
 	var o *object // that a step works on
-	before, tied := s.bytes, len(c.ties) > 0
+	before, anyEphemeral := s.bytes, len(c.ephemerals) > 0
 	s.later = true
 	defer func() {
 		if p := recover(); p != nil {
@@ -54,8 +54,8 @@ func (s *State) transact(u *update, c *client) (a Answer) {
 		return Answer{Outcome: Invalid}
 	case s.bytes > before && !s.admits(u, sp):
 		return Answer{Outcome: Full}
-	case !tied && len(c.ties) > 0:
-		s.attach(c.row, cmp.Or(c.home, c.row)) // an update that is about to end the session does not know these ties
+	case !anyEphemeral && len(c.ephemerals) > 0:
+		s.attach(c.registration, cmp.Or(c.owner, c.registration)) // an update that is about to end the session does not know these ephemeral entries
 	}
 	return Answer{Outcome: Done, Version: s.at}
 }
@@ -125,8 +125,8 @@ func (s *State) write(o *object, w *write, c *client) Outcome {
 		return Done
 	case WriteAppend:
 		e.key = fmt.Appendf(nil, "%016x", s.at)
-	case WriteTie:
-		e.client = c.row
+	case WriteEphemeral:
+		e.client = c.registration
 	case WritePut, WriteDelete, WriteAdd:
 	}
 	p := o.entries.find(e.key)
@@ -137,8 +137,8 @@ func (s *State) write(o *object, w *write, c *client) Outcome {
 	switch {
 	case old.version == s.at:
 		return Invalid // a second write of the key would give clients two values of one version
-	case w.do == WriteTie && old.client != c.row && (len(c.ties) >= MaxTies || !c.holds && s.table.held >= MaxHolders):
-		return TooManyTies
+	case w.do == WriteEphemeral && old.client != c.registration && (len(c.ephemerals) >= MaxEphemerals || !c.holds && s.table.held >= MaxHolders):
+		return TooManyEphemerals
 	}
 	s.remember(o, e.key, p)
 	if w.do == WriteDelete {
@@ -158,7 +158,7 @@ func (s *State) remember(o *object, key []byte, p place) {
 	s.undo = append(s.undo, u)
 }
 
-// trim removes the keys of a log from one up to another. Copies get the range, and each tied key.
+// trim removes the keys of a log from one up to another. Copies get the range, and each ephemeral key.
 func (s *State) trim(o *object, from, end []byte) {
 	size := 0
 	var keys [][]byte

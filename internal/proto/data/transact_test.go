@@ -17,7 +17,9 @@ func put(object, key, value string) Write {
 	return Write{Do: WritePut, Kind: Map, Object: object, Key: key, Value: []byte(value)}
 }
 
-func tie(object, key string) Write { return Write{Do: WriteTie, Kind: Map, Object: object, Key: key} }
+func putEphemeral(object, key string) Write {
+	return Write{Do: WriteEphemeral, Kind: Map, Object: object, Key: key}
+}
 
 // A transfer between two accounts happens as a whole, and only if no other client has changed them.
 func TestTransact(t *testing.T) {
@@ -79,9 +81,9 @@ func TestTransactFrozen(t *testing.T) {
 		c, other := enter(s, 1), enter(s, 2)
 		log := Write{Do: WriteAppend, Kind: Log, Object: "log", Value: make([]byte, 3000)}
 		for range 5 {
-			other.transact(nil, put("m", "a", "1"), tie("m", "b"), put("bad", "k", ""), log, Write{Do: WriteTie, Kind: Log, Object: "log", Key: "b"})
+			other.transact(nil, put("m", "a", "1"), putEphemeral("m", "b"), put("bad", "k", ""), log, Write{Do: WriteEphemeral, Kind: Log, Object: "log", Key: "b"})
 		}
-		other.transact(nil, tie("bad", "tied"))
+		other.transact(nil, putEphemeral("bad", "tied"))
 		s.Snapshot()
 		before := show(s)
 		s.spaces["main"].objects["bad"].entries.leaves[0] = nil // the next access panics
@@ -107,8 +109,8 @@ func TestTransactFrozen(t *testing.T) {
 		if got, want := kept(show(s)), kept(before); got != want {
 			t.Errorf("\n%s\nwant\n%s", got, want)
 		}
-		if _, _, ties, _ := s.Session(other.Client); ties != 2 {
-			t.Errorf("the other client has %d ties, want 2", ties)
+		if _, _, ephemerals, _ := s.Session(other.Client); ephemerals != 2 {
+			t.Errorf("the other client has %d ties, want 2", ephemerals)
 		}
 		if again := s.Apply(c.AppendTransact(nil, nil, writes)); again.Answer.Outcome != Frozen || string(again.Answer.Value) != string(a.Answer.Value) {
 			t.Errorf("the answer to the repeated transaction: %v %s", again.Answer.Outcome, again.Answer.Value)

@@ -12,14 +12,14 @@ import (
 
 // An update is a verb and its arguments. Integers are big-endian.
 //
-//	enter   verb 1 · id 8
+//	register   verb 1 · id 8
 //	leave   verb 1 · client 8
 //	limit   verb 1 · bytes 8        limit of all spaces together
-//	begin   verb 1 · id 8           the data has this name from here on, and no client is registered
-//	attach  verb 1 · client 8 · home 8      the session of the client is at this home: see sessions.go
-//	keep    verb 1 · home 8 · clock 8       the home is alive
+//	begin   verb 1 · id 8           the data has this epoch from here on, and no client is registered
+//	attach  verb 1 · client 8 · owner 8     the session of the client is at this owner: see sessions.go
+//	keepalive  verb 1 · owner 8 · clock 8   the owner is alive
 //	part    verb 1 · client 8 · since 8     the session has ended, unless the client was attached again
-//	lost    verb 1 · home 8 · kept 8        all sessions of the home have ended, unless it was kept again
+//	lost    verb 1 · owner 8 · position 8   all sessions of the owner have ended, unless it was alive later
 //	rules   verb 1 · version 8              the updates that follow can need this version: see rules.go
 //	sum     verb 1 · daemon 8 · position 8 · sum 8      the state of the daemon had this sum: see sum.go
 //	raise   verb 1 · clock 8                versions catch up with the clock: see versions.go
@@ -40,7 +40,7 @@ import (
 type verb uint8
 
 const (
-	verbEnter verb = iota + 1
+	verbRegister verb = iota + 1
 	verbLeave
 	verbCancel
 	_ // no verb
@@ -54,7 +54,7 @@ const (
 	verbDrop
 	verbTransact
 	verbAttach
-	verbKeep
+	verbKeepalive
 	verbPart
 	verbLost
 	verbRules
@@ -79,14 +79,14 @@ func (v verb) deletes() bool { return v == verbDelete || v == verbRemove || v ==
 
 type update struct {
 	verb          verb
-	id            uint64 // the only number of a verb; attach, keep, lost: home; sum: daemon
+	id            uint64 // the only number of a verb; attach, keepalive, lost: owner; sum: daemon
 	client        uint64
 	number        uint64 // sum: the sum
 	confirmed     uint64 // the client has the answers up to this number
 	space, object []byte
 	delta         int64
 	key           []byte
-	version       uint64 // part: since; lost: kept; keep: clock; sum: position
+	version       uint64 // part: since; lost: aliveAt; keepalive: clock; sum: position
 	value         []byte // transact: all arguments
 	refusal       bool   // see refusal.go
 }
@@ -97,8 +97,8 @@ type Operation struct {
 	Space, Object             string
 }
 
-// AppendEnter registers a client, which finds its registration by id.
-func AppendEnter(b []byte, id uint64) []byte { return appendNumbers(b, verbEnter, id) }
+// AppendRegister registers a client, which finds its registration by id.
+func AppendRegister(b []byte, id uint64) []byte { return appendNumbers(b, verbRegister, id) }
 
 // AppendLeave ends a registration.
 func AppendLeave(b []byte, client uint64) []byte { return appendNumbers(b, verbLeave, client) }
@@ -106,18 +106,19 @@ func AppendLeave(b []byte, client uint64) []byte { return appendNumbers(b, verbL
 // AppendLimit sets the limit of all data.
 func AppendLimit(b []byte, bytes uint64) []byte { return appendNumbers(b, verbLimit, bytes) }
 
-// AppendBegin gives the data a name: when it began, in microseconds. Daemons make this update of the log's own entries.
-func AppendBegin(b []byte, began uint64) []byte { return appendNumbers(b, verbBegin, began) }
+// AppendBegin gives the data an epoch: when it began, in microseconds. Daemons make this update of the log's own
+// entries.
+func AppendBegin(b []byte, epoch uint64) []byte { return appendNumbers(b, verbBegin, epoch) }
 
-// AppendAttach says that the session of a client is at a home from now on. A home is one run of a daemon: a random
+// AppendAttach says that the session of a client is at an owner from now on. An owner is one run of a daemon: a random
 // number.
-func AppendAttach(b []byte, client, home uint64) []byte {
-	return appendNumbers(b, verbAttach, client, home)
+func AppendAttach(b []byte, client, owner uint64) []byte {
+	return appendNumbers(b, verbAttach, client, owner)
 }
 
-// AppendKeep says that a home is alive, and with it the sessions there. clock is for the home alone.
-func AppendKeep(b []byte, home, clock uint64) []byte {
-	return appendNumbers(b, verbKeep, home, clock)
+// AppendKeepalive says that an owner is alive, and with it the sessions there. clock is for the owner alone.
+func AppendKeepalive(b []byte, owner, clock uint64) []byte {
+	return appendNumbers(b, verbKeepalive, owner, clock)
 }
 
 // AppendPart ends the session of a client, unless the client was attached again after since.
@@ -125,8 +126,10 @@ func AppendPart(b []byte, client, since uint64) []byte {
 	return appendNumbers(b, verbPart, client, since)
 }
 
-// AppendLost ends all sessions of a home, unless it was kept after kept.
-func AppendLost(b []byte, home, kept uint64) []byte { return appendNumbers(b, verbLost, home, kept) }
+// AppendLost ends all sessions of an owner, unless it was alive after that position.
+func AppendLost(b []byte, owner, aliveAt uint64) []byte {
+	return appendNumbers(b, verbLost, owner, aliveAt)
+}
 
 func appendNumbers(b []byte, v verb, numbers ...uint64) []byte {
 	b = append(b, byte(v))
@@ -183,7 +186,7 @@ func appendKey(b []byte, key string) []byte {
 func parse(b []byte) (u update, err error) {
 	r := field.Reader{Rest: b}
 	switch u.verb = verb(r.Byte()); u.verb {
-	case verbEnter, verbLimit, verbBegin, verbRules, verbRaise, verbLease, verbSettle:
+	case verbRegister, verbLimit, verbBegin, verbRules, verbRaise, verbLease, verbSettle:
 		u.id = r.Uint64()
 	case verbLeave:
 		u.client = r.Uint64()
@@ -191,7 +194,7 @@ func parse(b []byte) (u update, err error) {
 		u.id, u.version, u.number = r.Uint64(), r.Uint64(), r.Uint64()
 	case verbAttach:
 		u.client, u.id = r.Uint64(), r.Uint64()
-	case verbKeep, verbLost:
+	case verbKeepalive, verbLost:
 		u.id, u.version = r.Uint64(), r.Uint64()
 	case verbPart:
 		u.client, u.version = r.Uint64(), r.Uint64()
@@ -272,7 +275,7 @@ const MaxUpdate = MaxValue + 2*MaxKey + 3*MaxName + 64
 func Inspect(b []byte) (i Info, err error) {
 	r := field.Reader{Rest: b}
 	switch v := verb(r.Byte()); v {
-	case verbEnter:
+	case verbRegister:
 		i.Number = r.Uint64()
 		return i, end(&r)
 	case verbLeave:

@@ -4,12 +4,12 @@ package data
 
 import "slices"
 
-// A fencing token is the sum of Began and a version. It must not fall, even if the daemons have lost updates, or have
-// worked with other data in between. So with rules 2, each primary raises the versions until this sum reaches its
-// clock. A primary makes less than one update in a microsecond, so no earlier token is above that clock. This assumes
-// that the clocks of the daemons differ by less than the time between the two primaries.
+// A fencing token is the sum of the epoch and a version. It must not fall, even if the daemons have lost updates, or
+// have worked with other data in between. So with rules 2, each term raises the versions until this sum reaches its
+// clock. A term makes less than one update in a microsecond, so no earlier token is above that clock. This assumes
+// that the clocks of the daemons differ by less than the time between the two terms.
 //
-// The versions that a primary skips belong to no update. A program that has seen one has seen a lost update.
+// The versions that a term skips belong to no update. A program that has seen one has seen a lost update.
 
 // maxGaps is how many ranges of skipped versions the state remembers.
 const maxGaps = 128
@@ -24,34 +24,34 @@ func AppendRaise(b []byte, clock uint64) []byte { return appendNumbers(b, verbRa
 // Index is the number of entries of the log that the state has applied. At is greater by the skipped versions.
 func (s *State) Index() uint64 { return s.at - s.skipped }
 
-// Skipped reports whether a recent primary has skipped a version.
+// Skipped reports whether a recent term has skipped a version.
 func (s *State) Skipped(version uint64) bool {
 	return slices.ContainsFunc(s.gaps, func(g gap) bool { return g.from <= version && version < g.to })
 }
 
 func (s *State) raise(clock uint64) {
-	if s.rules < 2 || clock <= s.began+s.at {
+	if s.rules < 2 || clock <= s.epoch+s.at {
 		return
 	}
 	if len(s.gaps) == maxGaps {
 		s.gaps = slices.Delete(s.gaps, 0, 1)
 	}
-	g := gap{s.at, clock - s.began}
+	g := gap{s.at, clock - s.epoch}
 	s.gaps = append(s.gaps, g)
 	s.skipped += g.to - g.from
 	s.at = g.to
 }
 
-// begin gives the data another identity, so that programs open their copies again. name is a clock.
+// begin gives the data another epoch, so that programs open their copies again. The argument is a clock.
 func (s *State) begin(name uint64) {
 	s.endSessions(func(*client) bool { return true }) // programs may have seen updates of these clients that are not here
 	s.table = newTable()
 	if s.rules < 2 {
-		s.began = name
+		s.epoch = name
 		return
 	}
-	// The versions go on. With name as the identity, tokens would be ahead of the clock by the age of the data.
-	s.began = max(name, s.began+s.at+1) - s.at
+	// The versions go on. With the argument as the epoch, tokens would be ahead of the clock by the age of the data.
+	s.epoch = max(name, s.epoch+s.at+1) - s.at
 	s.gaps = nil
 }
 

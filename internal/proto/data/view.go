@@ -6,7 +6,7 @@ package data
 // they change. So a view of much data takes little time and memory.
 func (s *State) View(name string) *State {
 	s.snapshots++
-	v := New(s.began)
+	v := New(s.epoch)
 	v.at = s.at
 	from := s.spaces[name]
 	if from == nil {

@@ -11,7 +11,7 @@ import (
 // dump is all that a state shows of a space.
 func dump(s *State, space string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d %d", s.Began(), s.At())
+	fmt.Fprintf(&b, "%d %d", s.Epoch(), s.At())
 	s.Objects(space, "", func(name string) bool {
 		fmt.Fprintf(&b, "\n%s: %v, %d", name, s.Kind(space, name), s.Len(space, name))
 		s.Scan(space, name, "", func(key, value []byte, version uint64) bool {
@@ -26,7 +26,7 @@ func dump(s *State, space string) string {
 // TestView: a view shows one space as it was, in spite of later updates.
 func TestView(t *testing.T) {
 	s := New(7)
-	id := s.Apply(AppendEnter(nil, 1)).Client
+	id := s.Apply(AppendRegister(nil, 1)).Client
 	number := uint64(0)
 	operation := func(space, object string) *Operation {
 		number++

@@ -13,7 +13,7 @@ import (
 //	transact   checks 2 · for each: kind 1 · object · version 8 · key: length 2, bytes
 //	           writes 2 · for each: do 1 · kind 1 · object · key: length 2, bytes · arguments
 //
-//	put, tie, append   value: length 4, bytes
+//	put, put ephemeral, append   value: length 4, bytes
 //	trim               end: length 2, bytes
 //	add                delta 8
 
@@ -39,8 +39,9 @@ const (
 	WritePut WriteVerb = iota + 1
 	// WriteDelete removes a key of a map or a log.
 	WriteDelete
-	// WriteTie sets a key, which ends with the session of the client. Another write of the key unties it.
-	WriteTie
+	// WriteEphemeral sets a key, which ends with the session of the client. Another write of the key makes it an
+	// ordinary one.
+	WriteEphemeral
 	// WriteAdd adds Delta to a counter.
 	WriteAdd
 	// WriteAppend adds a value to a log, under the position of the update as 16 hexadecimal digits.
@@ -73,7 +74,7 @@ func (o *Operation) AppendTransact(b []byte, checks []Check, writes []Write) []b
 		w := &writes[i]
 		b = appendKey(field.AppendName(append(b, byte(w.Do), byte(w.Kind)), w.Object), w.Key)
 		switch w.Do {
-		case WritePut, WriteTie, WriteAppend:
+		case WritePut, WriteEphemeral, WriteAppend:
 			b = append(binary.BigEndian.AppendUint32(b, uint32(len(w.Value))), w.Value...)
 		case WriteTrim:
 			b = appendKey(b, w.End)
@@ -118,7 +119,7 @@ type write struct {
 func readWrite(r *field.Reader) write {
 	w := write{do: WriteVerb(r.Byte()), kind: Kind(r.Byte()), object: r.Name(), key: r.Take(int(r.Uint16()))}
 	switch w.do {
-	case WritePut, WriteTie, WriteAppend:
+	case WritePut, WriteEphemeral, WriteAppend:
 		w.value = r.Take(int(r.Uint32()))
 	case WriteTrim:
 		w.end = r.Take(int(r.Uint16()))
@@ -134,7 +135,7 @@ func (w *write) isValid() bool {
 		return false
 	}
 	switch w.do {
-	case WritePut, WriteTie, WriteDelete:
+	case WritePut, WriteEphemeral, WriteDelete:
 		return (w.kind == Map || w.kind == Log) && isKey(w.key)
 	case WriteAdd:
 		return w.kind == Counter && len(w.key) == 0

@@ -82,7 +82,7 @@ func ParseNativeNumber(body []byte) (n uint32, fault NativeFault) {
 type NativeOpenInfo struct {
 	Copy          uint32 // the client's number for the copy, in all frames about it
 	Kind          uint8  // a data.Kind
-	Data          uint64 // start of the data in the client's old copy; zero without an old copy
+	Epoch         uint64 // start of the data in the client's old copy; zero without an old copy
 	Position      uint64 // of the old copy; the new one is at least as new
 	Space, Object []byte
 }
@@ -91,7 +91,7 @@ type NativeOpenInfo struct {
 func AppendNativeOpen(dst []byte, o *NativeOpenInfo) []byte {
 	at, le := len(dst), binary.LittleEndian
 	dst = append(le.AppendUint32(beginNative(dst, NativeOpen), o.Copy), o.Kind, 0, 0, 0)
-	dst = le.AppendUint64(le.AppendUint64(dst, o.Data), o.Position)
+	dst = le.AppendUint64(le.AppendUint64(dst, o.Epoch), o.Position)
 	return endNative(appendText(appendText(dst, o.Space), o.Object), at, 0)
 }
 
@@ -100,7 +100,7 @@ func ParseNativeOpen(body []byte) (o NativeOpenInfo, fault NativeFault) {
 	r := reader{b: body}
 	o.Copy, o.Kind = r.u32(), r.u8()
 	r.zero(3)
-	o.Data, o.Position = r.u64(), r.u64()
+	o.Epoch, o.Position = r.u64(), r.u64()
 	o.Space, o.Object = r.name(), r.name()
 	return o, r.end()
 }
@@ -119,7 +119,7 @@ const (
 //	flags 1 · zero 3 · data 8 · sentence, to the end
 type NativeDataInfo struct {
 	Flags    NativeDataFlags
-	Data     uint64 // start of the data, in microseconds; zero: there are none
+	Epoch    uint64 // start of the data, in microseconds; zero: there are none
 	Sentence string // why updates wait, and what to do
 }
 
@@ -127,7 +127,7 @@ type NativeDataInfo struct {
 func AppendNativeData(dst []byte, d *NativeDataInfo) []byte {
 	at := len(dst)
 	dst = append(beginNative(dst, NativeData), byte(d.Flags), 0, 0, 0)
-	dst = binary.LittleEndian.AppendUint64(dst, d.Data)
+	dst = binary.LittleEndian.AppendUint64(dst, d.Epoch)
 	return endNative(append(dst, cutText(d.Sentence)...), at, 0)
 }
 
@@ -136,7 +136,7 @@ func ParseNativeData(body []byte) (d NativeDataInfo, fault NativeFault) {
 	r := reader{b: body}
 	d.Flags = NativeDataFlags(r.u8()) & (NativeDataCommits | NativeDataOnDisk)
 	r.zero(3)
-	d.Data = r.u64()
+	d.Epoch = r.u64()
 	sentence := r.rest()
 	if !utf8.Valid(sentence) {
 		r.bad(NativeFaultText)
@@ -220,7 +220,7 @@ type NativeCopyPart struct {
 	Copy     uint32
 	Flags    NativeCopyFlags
 	Kind     uint8  // a data.Kind
-	Data     uint64 // start of the data
+	Epoch    uint64 // start of the data
 	Position uint64 // of the state that the entries belong to
 	Entries  NativeEntries
 }
@@ -229,7 +229,7 @@ type NativeCopyPart struct {
 func AppendNativeCopy(dst []byte, stream uint16, c *NativeCopyPart) []byte {
 	at, le := len(dst), binary.LittleEndian
 	dst = append(le.AppendUint32(beginNative(dst, NativeCopy), c.Copy), byte(c.Flags), c.Kind, 0, 0)
-	dst = le.AppendUint64(le.AppendUint64(dst, c.Data), c.Position)
+	dst = le.AppendUint64(le.AppendUint64(dst, c.Epoch), c.Position)
 	return endNative(append(dst, c.Entries...), at, stream)
 }
 
@@ -241,7 +241,7 @@ func ParseNativeCopy(body []byte) (c NativeCopyPart, fault NativeFault) {
 	if c.Flags&^(NativeCopyFirst|NativeCopyLast) != 0 {
 		r.bad(NativeFaultFlags)
 	}
-	c.Data, c.Position = r.u64(), r.u64()
+	c.Epoch, c.Position = r.u64(), r.u64()
 	start := r.b
 	for len(r.b) > 0 && r.fault == NativeFine {
 		r.entry()

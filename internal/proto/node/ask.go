@@ -15,10 +15,10 @@ import (
 // Programs without a copy of the replicated data send their requests as messages to a private name of the daemon, which
 // answers them. No other daemon sees the request or the answer.
 
-// isAsk reports whether a message is a request for replicated data. Its only destination is then the name for requests,
-// of this daemon or by mistake of another one. A session of an older daemon can have such a name, so the name counts
-// only if the configuration has no such daemon. This runs for every message.
-func (m *Machine) isAsk(op *session.Op) (is, here bool) {
+// isJSONRequest reports whether a message is a request for replicated data. Its only destination is then the name for
+// requests, of this daemon or by mistake of another one. A session of an older daemon can have such a name, so the name
+// counts only if the configuration has no such daemon. This runs for every message.
+func (m *Machine) isJSONRequest(op *session.Op) (is, here bool) {
 	var to []byte
 	switch {
 	case op.Groups.Len() == 1:
@@ -33,9 +33,9 @@ func (m *Machine) isAsk(op *session.Op) (is, here bool) {
 	return here || strings.HasPrefix(string(to), "#"+evs.DataUser+"#") && m.conf != nil && m.conf.Features.Has(evs.FeatureData), here
 }
 
-// ask hands a request over to package serve. Until it is answered, it counts as input that waits.
-func (m *Machine) ask(now time.Duration, c *conn, op *session.Op, here bool, fx *Effects) {
-	a := &serve.Ask{From: c.id, Body: append([]byte(nil), op.Data...), Judge: c.session.Rights(), Most: frame.SafeBody - frame.NameSize}
+// handJSONRequest hands a request over to package serve. Until it is answered, it counts as input that waits.
+func (m *Machine) handJSONRequest(now time.Duration, c *conn, op *session.Op, here bool, fx *Effects) {
+	a := &serve.JSONRequest{From: c.id, Body: append([]byte(nil), op.Data...), Judge: c.session.Rights(), Most: frame.SafeBody - frame.NameSize}
 	if c.session.Native() {
 		a.Most = c.session.Info().MessageLimit
 	}
@@ -47,24 +47,24 @@ func (m *Machine) ask(now time.Duration, c *conn, op *session.Op, here bool, fx 
 	case m.data.fault != serve.NoFault:
 		m.reply(now, new(serve.Refuse(a, serve.Failed, m.faultText())), fx)
 	default:
-		m.handOver(c, serve.Input{Kind: serve.InputAsk, Ask: a})
+		m.handOver(c, serve.Input{Kind: serve.InputJSONRequest, JSON: a})
 	}
 	if op.Request != 0 { // the client wants to know when its daemon has the message
 		m.tell(now, c, m.arena.End(frame.AppendNativeReceipt(m.arena.Begin(frame.NativeReceiptSize), op.Request)), fx)
 	}
 }
 
-// Outside is the lowest number of requests that come by HandleAsk. Sessions have smaller ones.
+// Outside is the lowest number of requests that come by HandleJSONRequest. Sessions have smaller ones.
 const Outside = 1 << 63
 
-// HandleAsk takes a request that did not come from a session. Its From is Outside or higher. The answer will be in
-// Effects.Replies.
-func (m *Machine) HandleAsk(now time.Duration, a *serve.Ask, fx *Effects) {
+// HandleJSONRequest takes a request that did not come from a session. Its From is Outside or higher. The answer will be
+// in Effects.Replies.
+func (m *Machine) HandleJSONRequest(now time.Duration, a *serve.JSONRequest, fx *Effects) {
 	m.begin()
 	if m.data.fault != serve.NoFault {
 		m.reply(now, new(serve.Refuse(a, serve.Failed, m.faultText())), fx)
 	} else {
-		m.data.queue = append(m.data.queue, serve.Input{Kind: serve.InputAsk, Ask: a})
+		m.data.queue = append(m.data.queue, serve.Input{Kind: serve.InputJSONRequest, JSON: a})
 		m.data.changed = true
 	}
 	m.finish(now, fx)
@@ -80,7 +80,7 @@ func (m *Machine) advanceData(now time.Duration) {
 }
 
 // reply passes an answer on.
-func (m *Machine) reply(now time.Duration, r *serve.Reply, fx *Effects) {
+func (m *Machine) reply(now time.Duration, r *serve.JSONReply, fx *Effects) {
 	if r.To >= Outside {
 		fx.Replies = append(fx.Replies, *r)
 		return

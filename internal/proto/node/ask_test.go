@@ -56,7 +56,7 @@ func TestAsks(t *testing.T) {
 	}
 	// A request that came by another way.
 	n := c.nodes[2]
-	n.m.HandleAsk(c.Now, &serve.Ask{From: Outside + 5, Body: []byte(`{"do":"get","map":"m","key":"k","stale":true}`), Most: 1000}, &n.fx)
+	n.m.HandleJSONRequest(c.Now, &serve.JSONRequest{From: Outside + 5, Body: []byte(`{"do":"get","map":"m","key":"k","stale":true}`), Most: 1000}, &n.fx)
 	n.handed, n.fx.Data = n.fx.Data, nil
 	n.apply()
 	if r := n.fx.Replies; len(r) != 1 || r[0].To != Outside+5 || string(r[0].Body) != `{"outcome":"done","version":5,"value":7}` {
@@ -102,13 +102,13 @@ func TestAsksUnderRules(t *testing.T) {
 func TestNoRights(t *testing.T) {
 	c := dataCluster(t, "a")
 	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	c.dataEvents(x)
 	client := c.registration(77)
 	c.setAccess(0, &access.Rules{List: []access.Rule{{Points: access.PointsOf(access.Join), Group: []access.Pattern{"secret"}}}}, session.Null())
 	o := data.Operation{Client: client, Number: 1, Space: "main", Object: "m"}
-	for _, u := range [][]byte{data.AppendEnter(nil, 78), data.AppendLeave(nil, client), o.AppendCancel(nil)} {
+	for _, u := range [][]byte{data.AppendRegister(nil, 78), data.AppendLeave(nil, client), o.AppendCancel(nil)} {
 		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, u))
 	}
 	c.send(x.testConn, frame.AppendNativeRead(nil, 9))
@@ -219,7 +219,7 @@ func TestDataUnderRules(t *testing.T) {
 	c := dataCluster(t, "a")
 	x := c.dialData(0, "x")
 	c.setAccess(0, &access.Rules{List: []access.Rule{{Allow: true, Points: access.SpacePoints, Space: []access.Pattern{"main"}}}}, session.Null())
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	o := data.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", []byte("v"))))

@@ -185,8 +185,8 @@ func BenchmarkUpdate(b *testing.B) {
 				s.input(s.ids[i], frame.AppendNativeChoice(hello.Append(nil), frame.AuthNull))
 				s.input(s.ids[i], frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 1, Kind: uint8(data.Map), Space: []byte("s"), Object: []byte("m")}))
 			}
-			s.input(s.ids[0], frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, 7)))
-			o := data.Operation{Client: s.serve.State().Find(7), Space: "s", Object: "m"}
+			s.input(s.ids[0], frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 7)))
+			o := data.Operation{Client: s.serve.State().Registration(7), Space: "s", Object: "m"}
 			value := make([]byte, 100)
 			keys := make([]string, 100)
 			for i := range keys {

@@ -243,8 +243,8 @@ func (m *Machine) perform(now time.Duration, c *conn, fx *Effects) {
 			m.order.End(p, groups.AppendLeaveRequest(buf, change(c, op)))
 			m.wake = true
 		case session.OpMulticast:
-			if is, here := m.isAsk(op); is {
-				m.ask(now, c, op, here, fx)
+			if is, here := m.isJSONRequest(op); is {
+				m.handJSONRequest(now, c, op, here, fx)
 			} else if m.maySendShort(now, c, op, fx) {
 				m.multicast(c, op)
 			}
@@ -345,7 +345,7 @@ func (m *Machine) close(now time.Duration, c *conn, why session.Reason, fx *Effe
 			m.natives--
 		}
 		if c.data {
-			m.handOver(c, serve.Input{Kind: serve.InputGone})
+			m.handOver(c, serve.Input{Kind: serve.InputConnClosed})
 		}
 	} else {
 		m.greets--

@@ -38,7 +38,7 @@ func TestCommitTimes(t *testing.T) {
 	x, id := c.dialData(0, "x"), uint64(0)
 	update := func() {
 		id++
-		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, id)))
+		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, id)))
 	}
 	for round := range 2 {
 		for range 5 {

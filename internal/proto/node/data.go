@@ -83,24 +83,24 @@ func (m *Machine) advanceReplica(now time.Duration) {
 func (m *Machine) traceCommits(fx *Effects) {
 	if resets := m.replica.Resets(); resets != m.tracedResets { // the replica continues from an empty state
 		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceState, Proc: m.cfg.Me})
-		m.tracedResets, m.tracedData, m.traced, m.tracedState = resets, 0, 0, 0
+		m.tracedResets, m.tracedEpoch, m.traced, m.tracedState = resets, 0, 0, 0
 	}
-	if m.tracedData != m.replica.Data() {
-		m.tracedData, m.traced, m.tracedState = m.replica.Data(), 0, 0
+	if m.tracedEpoch != m.replica.Epoch() {
+		m.tracedEpoch, m.traced, m.tracedState = m.replica.Epoch(), 0, 0
 	}
 	if s := m.replica.Snapshot(); s != nil && (s.At != m.tracedState || s.At > m.traced) {
 		h := fnv.New64a()
 		for _, b := range s.State {
 			h.Write(b)
 		}
-		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceState, Proc: m.cfg.Me, Seq: m.tracedData, Number: s.At, Digest: h.Sum64(), Length: s.Length})
+		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceState, Proc: m.cfg.Me, Seq: m.tracedEpoch, Number: s.At, Digest: h.Sum64(), Length: s.Length})
 		m.tracedState, m.traced = s.At, max(m.traced, s.At)
 	}
 	for ; m.traced < m.replica.Committed(); m.traced++ {
 		e, _ := m.replica.Entry(m.traced)
 		h := fnv.New64a()
 		h.Write(e)
-		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceCommit, Proc: m.cfg.Me, Seq: m.tracedData, Number: m.traced, Digest: h.Sum64(), Length: len(e)})
+		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceCommit, Proc: m.cfg.Me, Seq: m.tracedEpoch, Number: m.traced, Digest: h.Sum64(), Length: len(e)})
 	}
 }
 

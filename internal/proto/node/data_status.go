@@ -34,7 +34,7 @@ func (m *Machine) dataStatus() serve.Status {
 		return serve.Status{Text: serve.Synchronizing}
 	case replica.StateIdle, replica.StateComparing, replica.StateWaiting, replica.StateDraining:
 	}
-	if len(m.cfg.DataVoters) == 0 && m.replica.Data() == 0 {
+	if len(m.cfg.DataVoters) == 0 && m.replica.Epoch() == 0 {
 		return serve.Status{Text: "this daemon has no list of voters, so it keeps no data; start all daemons with the same configuration file, or with --data-voters"}
 	}
 	absent := m.replica.Absent()

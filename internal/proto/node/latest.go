@@ -15,7 +15,7 @@ func (m *Machine) readLatest(now time.Duration, c *conn, request uint32, flags f
 	if flags&frame.NativeReadPage != 0 {
 		fx.Pages = append(fx.Pages, c.id)
 	}
-	if m.data.fault != serve.NoFault || !m.replica.Read(now, replica.Read{Session: c.id, Request: request}, uint64(m.order.Received()), &m.rfx) {
+	if m.data.fault != serve.NoFault || !m.replica.Read(now, replica.Read{Conn: c.id, Request: request}, uint64(m.order.Received()), &m.rfx) {
 		return false
 	}
 	m.charge(c)
@@ -33,8 +33,8 @@ func (m *Machine) page(now time.Duration) replica.Page {
 	}
 	// Programs count positions as the state does, and that may lag.
 	state := &m.data.progress
-	p.Data = state.Began
-	if m.data.statuses > 0 || state.Index < m.replica.Opened() {
+	p.Epoch = state.Epoch
+	if m.data.statuses > 0 || state.Index < m.replica.TermStart() {
 		p.Position = replica.NoPosition
 	} else if p.Position != replica.NoPosition {
 		p.Position += state.Skipped
@@ -55,13 +55,13 @@ func (m *Machine) answerReads(now time.Duration, fx *Effects) {
 		switch {
 		case m.data.fault != serve.NoFault:
 		case r.Position != 0 && m.isServed(r.Position):
-			m.discharge(r.Session)
-			if c := m.conns[r.Session]; c != nil && !c.closing {
+			m.discharge(r.Conn)
+			if c := m.conns[r.Conn]; c != nil && !c.closing {
 				ready := frame.NativeReadyInfo{Request: r.Request, Position: r.Position + m.data.progress.Skipped, Clock: uint64(now)}
 				m.push(now, c, m.arena.End(frame.AppendNativeReady(m.arena.Begin(readyBytes), ready)), fx)
 			}
 		default:
-			in := serve.Input{Kind: serve.InputRead, Session: r.Session, Number: uint64(r.Request), Position: r.Position}
+			in := serve.Input{Kind: serve.InputRead, Conn: r.Conn, Number: uint64(r.Request), Position: r.Position}
 			m.data.queue = append(m.data.queue, in)
 			m.data.changed = true
 		}
@@ -70,13 +70,13 @@ func (m *Machine) answerReads(now time.Duration, fx *Effects) {
 	m.endSlow(now, fx)
 }
 
-// found gives package serve the entries that its reads must include.
-func (m *Machine) found() {
-	for _, f := range m.rfx.Found {
-		m.data.queue = append(m.data.queue, serve.Input{Kind: serve.InputFound, Number: f.ID, Position: f.Position})
+// handReadIndexes gives package serve the entries that its reads must include.
+func (m *Machine) handReadIndexes() {
+	for _, f := range m.rfx.ReadIndexes {
+		m.data.queue = append(m.data.queue, serve.Input{Kind: serve.InputReadIndex, Number: f.ID, Position: f.Position})
 		m.data.changed = true
 	}
-	m.rfx.Found = m.rfx.Found[:0]
+	m.rfx.ReadIndexes = m.rfx.ReadIndexes[:0]
 }
 
 // readyBytes is the size of a READY frame.
@@ -85,5 +85,5 @@ const readyBytes = frame.NativeHeaderSize + 24
 // isServed reports whether clients have been sent all changes before a position.
 func (m *Machine) isServed(position uint64) bool {
 	d := &m.data
-	return d.handed == 0 && len(d.queue) == 0 && d.began == m.replica.Data() && d.next >= max(position, m.replica.Opened())
+	return d.handed == 0 && len(d.queue) == 0 && d.epoch == m.replica.Epoch() && d.next >= max(position, m.replica.TermStart())
 }

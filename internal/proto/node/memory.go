@@ -43,7 +43,7 @@ type memoryState struct {
 	reform  bool  // the other replicas count on this one until the configuration ends
 
 	// The default limit that was handed over last, and what it depends on.
-	handed *serve.Memory
+	handed *serve.DefaultLimit
 	bytes  int64
 	since  uint64
 }
@@ -134,11 +134,11 @@ func (m *Machine) maybeStartWithoutData() {
 
 // remains returns the memory of a replica that has dropped its data. The data may still be on disk, so new data must
 // not begin.
-func (m *Machine) remains() *replica.Memory {
+func (m *Machine) remains() *replica.DurableState {
 	if m.data.fault != serve.FaultMemory {
 		return nil
 	}
-	return &replica.Memory{Health: replica.Damaged}
+	return &replica.DurableState{Health: replica.Damaged}
 }
 
 // faultText says why the daemon continues without its data, and what to do.
@@ -153,9 +153,9 @@ func (m *Machine) faultText() string {
 
 // defaultLimit returns the default limit of this daemon; nil: it has none. changed says that the last call has returned
 // another one. newRing says that the configuration has changed since then.
-func (m *Machine) defaultLimit(newRing bool) (_ *serve.Memory, changed bool) {
+func (m *Machine) defaultLimit(newRing bool) (_ *serve.DefaultLimit, changed bool) {
 	s := &m.data.memory
-	if m.cfg.Memory == 0 || m.replica.Data() == 0 {
+	if m.cfg.Memory == 0 || m.replica.Epoch() == 0 {
 		return nil, false
 	}
 	list := m.replica.VoterList()
@@ -165,7 +165,7 @@ func (m *Machine) defaultLimit(newRing bool) (_ *serve.Memory, changed bool) {
 	s.handed, s.bytes, s.since = nil, m.cfg.Memory, list.Since
 	if m.isVoter() {
 		share := int(min(m.cfg.Memory/DataFactor, data.DefaultBytes))
-		s.handed = &serve.Memory{Limit: data.Default(data.MarkOf(m.cfg.Me.Name), share), All: len(m.replica.Absent()) == 0}
+		s.handed = &serve.DefaultLimit{Limit: data.Default(data.MarkOf(m.cfg.Me.Name), share), All: len(m.replica.Absent()) == 0}
 		for _, v := range list.Voters {
 			s.handed.Voters = append(s.handed.Voters, data.MarkOf(v.Name))
 		}

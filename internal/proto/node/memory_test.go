@@ -52,7 +52,7 @@ func (c *cluster) update(b []byte) {
 
 // writer returns a function that gives the keys from one number up to another values of 256 KiB, or deletes them.
 func (c *cluster) writer() func(from, end int, put bool) {
-	c.update(data.AppendEnter(nil, 77))
+	c.update(data.AppendRegister(nil, 77))
 	o := data.Operation{Client: c.registration(77), Space: "main", Object: "m"}
 	return func(from, end int, put bool) {
 		for key := from; key < end; key++ {
@@ -221,9 +221,9 @@ func TestShrink(t *testing.T) {
 func TestFirstLogIsFreed(t *testing.T) {
 	c := memoryCluster(t, 1, 0)
 	c.writer()(0, 1, true)
-	memory, _, _ := c.nodes[0].m.replica.Memory()
+	memory, _, _ := c.nodes[0].m.replica.DurableState()
 	first := weak.Make(memory)
-	c.restartWith(0, func(cfg *Config) { cfg.DataMemory, memory = memory, nil })
+	c.restartWith(0, func(cfg *Config) { cfg.DataDurableState, memory = memory, nil })
 	runtime.GC()
 	if bytes := c.nodes[0].m.DataUsage().Bytes; bytes == 0 || first.Value() != nil {
 		t.Errorf("the data has %d bytes; the first log is in memory: %t", bytes, first.Value() != nil)

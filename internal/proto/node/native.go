@@ -52,7 +52,7 @@ func (m *Machine) welcome(now time.Duration, c *conn, info *session.Info, fx *Ef
 	m.say(now, c, b, fx)
 	if slices.Contains(info.Capabilities, frame.NativeCapData) {
 		c.data = true
-		m.handOver(c, serve.Input{Kind: serve.InputSession})
+		m.handOver(c, serve.Input{Kind: serve.InputConnOpened})
 		if m.data.fault != serve.NoFault {
 			m.sendFailed(now, c, fx)
 		}

@@ -78,14 +78,14 @@ type Config struct {
 	LongNames []string
 
 	// Replicated data (data.go).
-	DataID      uint64          // see replica.Config
-	DataVoters  []string        // daemons that vote when the data begins
-	DataDurable bool            // see replica.Config
-	DataLimit   uint64          // bytes of all data, for the log; zero: no setting
-	DataMemory  *replica.Memory // the replica's state when the daemon stopped
-	DataLog     int             // bytes of entries that the log keeps at least; zero: a useful value
-	DataNeeds   int64           // memory for the data on disk, which the owner has not loaded; zero: it has loaded them
-	Memory      int64           // bytes that the daemon may use (memory.go); zero: unknown
+	DataID           uint64                // see replica.Config
+	DataVoters       []string              // daemons that vote when the data begins
+	DataDurable      bool                  // see replica.Config
+	DataLimit        uint64                // bytes of all data, for the log; zero: no setting
+	DataDurableState *replica.DurableState // the replica's state when the daemon stopped
+	DataLog          int                   // bytes of entries that the log keeps at least; zero: a useful value
+	DataNeeds        int64                 // memory for the data on disk, which the owner has not loaded; zero: it has loaded them
+	Memory           int64                 // bytes that the daemon may use (memory.go); zero: unknown
 
 	// Clients that read more slowly than they are sent to: see pressure.go for what happens at each bound.
 	SlowPolicy       session.Policy // while a session is over its budget
@@ -153,8 +153,8 @@ type Effects struct {
 	Stores  []order.Store
 	Trace   []evs.Trace
 	Notes   []evs.Note
-	Data    []serve.Input // for package serve, in order; HandleServed answers
-	Replies []serve.Reply // to requests of HandleAsk
+	Data    []serve.Input     // for package serve, in order; HandleServed answers
+	Replies []serve.JSONReply // to requests of HandleJSONRequest
 	Admin   []AdminMessage
 	Stopped bool // the leave is complete
 
@@ -242,7 +242,7 @@ type Machine struct {
 	data dataSide
 
 	// With Config.Trace: entries before traced of tracedData are written down, and the state at tracedState.
-	traced, tracedData, tracedState, tracedResets uint64
+	traced, tracedEpoch, tracedState, tracedResets uint64
 
 	ofx   order.Effects
 	gfx   groups.Effects
@@ -300,8 +300,8 @@ func New(cfg Config, rnd *rand.Rand, now time.Duration) (*Machine, error) {
 	m.sessions = new(m.cfg.Session)
 	m.announced = cutListeners(cfg.Listeners)
 	m.dataName = frame.PrivateName(evs.DataUser, cfg.Me.Name)
-	m.replica = replica.New(replica.Config{Me: cfg.Me.Name, Daemons: len(cfg.Listed), ID: cfg.DataID, Voters: cfg.DataVoters, Durable: cfg.DataDurable, Now: now}, cfg.DataMemory)
-	m.cfg.DataMemory = nil // the replica frees it with the next snapshot
+	m.replica = replica.New(replica.Config{Me: cfg.Me.Name, Daemons: len(cfg.Listed), ID: cfg.DataID, Voters: cfg.DataVoters, Durable: cfg.DataDurable, Now: now}, cfg.DataDurableState)
+	m.cfg.DataDurableState = nil // the replica frees it with the next snapshot
 	m.data.changed, m.data.started, m.data.searching = true, cfg.Started, now
 	m.maybeStartWithoutData()
 	m.groups.Open(evs.AdminSession, evs.AdminUser, false)
@@ -477,7 +477,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 		}
 	}
 	m.answerReads(now, fx)
-	m.found()
+	m.handReadIndexes()
 	m.noteDiverged(fx)
 	m.sendReplica()
 	g := &m.gfx

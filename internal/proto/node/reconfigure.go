@@ -37,7 +37,7 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	was := &m.cfg
 	next.Me, next.Cluster, next.LeaveTime, next.Trace = was.Me, was.Cluster, was.LeaveTime, was.Trace
 	next.Stable, next.StoredRingSeq = was.Stable, was.StoredRingSeq
-	next.DataID, next.DataDurable, next.DataMemory = was.DataID, was.DataDurable, was.DataMemory
+	next.DataID, next.DataDurable, next.DataDurableState = was.DataID, was.DataDurable, was.DataDurableState
 	if len(next.DataVoters) == 0 {
 		next.DataVoters = was.DataVoters
 	}

@@ -28,7 +28,7 @@ func withOlder(t *testing.T, older string, names ...string) *cluster {
 func TestAnswersAfterReset(t *testing.T) {
 	c := withOlder(t, "d", "a", "b", "c", "d")
 	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	o := data.Operation{Client: c.registration(77), Space: "main", Object: "m"}
 	put := func() []string {
@@ -54,10 +54,10 @@ func TestAnswersAfterReset(t *testing.T) {
 // Package serve lags, and offers the snapshot of a log that the replica has replaced.
 func TestSnapshotBeforeReset(t *testing.T) {
 	c := withOlder(t, "c", "a", "b", "c")
-	c.send(c.dialData(0, "x").testConn, frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, 77)))
+	c.send(c.dialData(0, "x").testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	cfg := c.nodes[2].m.cfg
-	cfg.DataMemory, _, _ = c.nodes[2].m.replica.Memory()
+	cfg.DataDurableState, _, _ = c.nodes[2].m.replica.DurableState()
 	c.Hosts[2] = nil
 	c.Pass(2 * time.Second)
 	cfg.Me.Inc, cfg.DataLog, cfg.Membership.Features = 2000, 0, evs.AllFeatures
@@ -91,7 +91,7 @@ func TestVersionsFollowTheClock(t *testing.T) {
 	}
 	c.side[2] = 1
 	c.Pass(2 * time.Second)
-	if s := c.nodes[0].serve.State(); s.Began()+s.At() < started {
-		t.Errorf("the token is %d", s.Began()+s.At())
+	if s := c.nodes[0].serve.State(); s.Epoch()+s.At() < started {
+		t.Errorf("the token is %d", s.Epoch()+s.At())
 	}
 }

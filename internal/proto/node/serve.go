@@ -40,7 +40,7 @@ type dataSide struct {
 	queue   []serve.Input
 
 	status   serve.Status // handed over last,
-	began    uint64       // with these data,
+	epoch    uint64       // with these data,
 	ring     evs.RingID   // in this configuration
 	limit    uint64       // Config.DataLimit, handed over last
 	resets   uint64       // how often the replica had replaced its whole log at the last status
@@ -73,7 +73,7 @@ func (m *Machine) handOver(c *conn, in serve.Input) {
 	if m.data.fault != serve.NoFault {
 		return
 	}
-	in.Session = c.id
+	in.Conn = c.id
 	m.charge(c)
 	m.data.queue = append(m.data.queue, in)
 	m.data.changed = true
@@ -112,7 +112,7 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 			m.mayUse(now, c, access.Change, nil, frame.NativeKeep, op.Request, fx)
 			return
 		}
-		in.Kind = serve.InputKeep
+		in.Kind = serve.InputKeepalive
 		_, in.Client, _ = frame.ParseNativeKeep(op.Data)
 	case frame.NativeMore:
 		in.Kind = serve.InputMore
@@ -124,7 +124,7 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 			return
 		}
 		in.Kind = serve.InputOpen
-		in.Open = &serve.Open{Copy: o.Copy, Kind: o.Kind, Data: o.Data, Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
+		in.Open = &serve.Open{Copy: o.Copy, Kind: o.Kind, Epoch: o.Epoch, Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
 	default:
 		panic("node: no frame about data: " + op.Frame.String())
 	}
@@ -153,7 +153,7 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 	}
 	switch {
 	case u.Client == 0:
-		m.handOver(c, serve.Input{Kind: serve.InputEnter, Number: u.Number})
+		m.handOver(c, serve.Input{Kind: serve.InputRegister, Number: u.Number})
 	case u.Client != c.client:
 		c.client = u.Client
 		m.handOver(c, serve.Input{Kind: serve.InputClient, Number: u.Client})
@@ -237,16 +237,16 @@ func (m *Machine) handStatus() {
 	} else if m.cfg.LongNames != nil {
 		s.Text = strings.NewReplacer(m.cfg.LongNames...).Replace(s.Text)
 	}
-	began := m.replica.Data()
+	epoch := m.replica.Epoch()
 	if resets := m.replica.Resets(); resets != d.resets {
 		d.resets, d.void = resets, d.handed+len(d.queue)
-		if began != 0 && began == d.began { // the state may come from other entries
-			d.began = 0
+		if epoch != 0 && epoch == d.epoch { // the state may come from other entries
+			d.epoch = 0
 			d.statuses++
 			d.queue = append(d.queue, serve.Input{Kind: serve.InputStatus, Status: serve.Status{Text: serve.Synchronizing}})
 		}
 	}
-	if began != d.began {
+	if epoch != d.epoch {
 		d.next = 0
 		for _, c := range m.conns {
 			c.client = 0 // package serve forgets which sessions get the answers
@@ -257,18 +257,18 @@ func (m *Machine) handStatus() {
 		state, d.next = old.State, old.At
 	}
 	limit := m.cfg.DataLimit
-	memory, resized := m.defaultLimit(ring != d.ring || began != d.began)
+	memory, resized := m.defaultLimit(ring != d.ring || epoch != d.epoch)
 	lease := serve.LeaseFor(m.order.Membership().Pause())
 	sameSettings := limit == d.limit && !resized && lease == d.lease
-	if d.reported && s == d.status && ring == d.ring && began == d.began && sameSettings && state == nil {
+	if d.reported && s == d.status && ring == d.ring && epoch == d.epoch && sameSettings && state == nil {
 		return
 	}
-	d.reported, d.status, d.ring, d.began, d.limit = true, s, ring, began, limit
+	d.reported, d.status, d.ring, d.epoch, d.limit = true, s, ring, epoch, limit
 	d.lease = lease
 	d.statuses++
 	d.queue = append(d.queue, serve.Input{
-		Kind: serve.InputStatus, Status: s, Data: began, Snapshot: state, Number: m.replica.Committed(),
-		Position: m.replica.Named(), Limit: limit, Memory: memory, Daemons: daemons, Lease: lease,
+		Kind: serve.InputStatus, Status: s, Epoch: epoch, Snapshot: state, Number: m.replica.Committed(),
+		Position: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
 	})
 }
 
@@ -318,8 +318,8 @@ func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effec
 		if in.Kind == serve.InputStatus {
 			m.data.statuses--
 		}
-		if in.Session != 0 {
-			m.discharge(in.Session)
+		if in.Conn != 0 {
+			m.discharge(in.Conn)
 		}
 	}
 	m.data.handed -= len(done)
@@ -330,7 +330,7 @@ func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effec
 	m.data.void = max(m.data.void-len(done), 0)
 	if s := out.Snapshot; s != nil {
 		if !void && (!m.cfg.Trace || m.isTraced(s.At, fx)) { // else again soon: the trace needs the entries
-			m.replica.Compact(s.Data, s.At, s.State)
+			m.replica.Compact(s.Epoch, s.At, s.State)
 		}
 		m.data.asked = false
 	}
@@ -338,8 +338,8 @@ func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effec
 		m.submitUpdate(now, replicaLane, u)
 	}
 	fx.Suspects = append(fx.Suspects, out.Suspects...)
-	for _, id := range out.Finds {
-		m.replica.Find(id, &m.rfx)
+	for _, id := range out.ReadIndexes {
+		m.replica.ReadIndex(id, &m.rfx)
 	}
 	m.sendReplica()
 	m.data.deadline, m.data.usage, m.data.progress = out.Deadline, out.Usage, out.Progress
@@ -351,7 +351,7 @@ func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effec
 		f := &out.Frames[i]
 		var e session.Extent
 		encoded := false
-		for _, id := range f.Sessions {
+		for _, id := range f.Conns {
 			c := m.conns[id]
 			if c == nil || c.closing {
 				continue

@@ -30,19 +30,19 @@ func (c *cluster) dialData(node int, user string) *nativeConn {
 }
 
 // registration returns the registration of the client with an id.
-func (c *cluster) registration(id uint64) uint64 { return c.nodes[0].serve.State().Find(id) }
+func (c *cluster) registration(id uint64) uint64 { return c.nodes[0].serve.State().Registration(id) }
 
 // dataEvents are the frames about data that came, in words, without the random registrations.
 func (c *cluster) dataEvents(k *nativeConn) (list []string) {
 	c.t.Helper()
-	began := c.nodes[k.node].m.replica.Data()
+	epoch := c.nodes[k.node].m.replica.Epoch()
 	for _, b := range c.bodies(k) {
 		text, fault := b.t.String(), frame.NativeFine
 		switch b.t {
 		case frame.NativeData:
 			var d frame.NativeDataInfo
 			d, fault = frame.ParseNativeData(b.b)
-			text = fmt.Sprintf("data %d %t %s", d.Flags, d.Data == began, d.Sentence)
+			text = fmt.Sprintf("data %d %t %s", d.Flags, d.Epoch == epoch, d.Sentence)
 		case frame.NativeAnswer:
 			var a frame.NativeAnswerInfo
 			a, fault = frame.ParseNativeAnswer(b.b)
@@ -95,7 +95,7 @@ func TestDataOfClients(t *testing.T) {
 	x, y := c.dialData(0, "x"), c.dialData(2, "y")
 	open := frame.NativeOpenInfo{Copy: 4, Kind: uint8(data.Map), Space: []byte("main"), Object: []byte("m")}
 	c.send(y.testConn, frame.AppendNativeOpen(nil, &open))
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	c.wantData(x, "answer 0 at 4: done 77 ")
 	c.wantData(y, "copy 4 flags 3 at 3:")
@@ -124,7 +124,7 @@ func TestDataWaits(t *testing.T) {
 	x := c.dialData(0, "x")
 	c.side[0] = 1
 	c.Pass(5 * time.Second)
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
 	c.Pass(time.Second)
 	c.side[0] = 0
 	c.Pass(5 * time.Second)
@@ -139,7 +139,7 @@ func TestDataLost(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	c := dataCluster(t, names...)
 	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	restart := func(nodes ...int) {
 		for _, i := range nodes {
@@ -186,7 +186,7 @@ func TestDataRights(t *testing.T) {
 		{Allow: true, Points: access.PointsOf(access.Change), Space: []access.Pattern{"mine"}},
 	}}, session.Null())
 	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	c.dataEvents(x)
 	o := data.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
@@ -215,7 +215,7 @@ func TestDataOnFullDisks(t *testing.T) {
 	}
 	write()
 	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	write()
 	c.dataEvents(x)
@@ -249,7 +249,7 @@ func TestDataLimit(t *testing.T) {
 }
 
 // All daemons know which disks cannot write. Updates wait only if most voters have this problem.
-func TestDiskTrouble(t *testing.T) {
+func TestDiskError(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	c := newTunedCluster(t, func(cfg *Config) {
 		cfg.DataVoters, cfg.Membership.Features, cfg.DataDurable = names, evs.AllFeatures, true
@@ -261,8 +261,8 @@ func TestDiskTrouble(t *testing.T) {
 		c.after(i)
 		c.Pass(50 * time.Millisecond)
 	}
-	trouble := func(i int, what replica.Trouble) {
-		c.nodes[i].m.HandleDataTrouble(c.Now, what, &c.nodes[i].fx)
+	trouble := func(i int, what replica.DiskError) {
+		c.nodes[i].m.HandleDiskError(c.Now, what, &c.nodes[i].fx)
 		c.after(i)
 		c.Pass(50 * time.Millisecond)
 	}
@@ -358,7 +358,7 @@ func TestWrongData(t *testing.T) {
 		b.m.Update(c.Now, u, &b.fx)
 		c.after(1)
 	}
-	update(data.AppendEnter(nil, 77))
+	update(data.AppendRegister(nil, 77))
 	c.Pass(50 * time.Millisecond)
 	o := data.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
 	update(o.AppendPut(nil, "k", []byte("value")))
@@ -390,12 +390,12 @@ func TestForeignOperations(t *testing.T) {
 	}
 	c.setAccess(0, &access.Rules{List: []access.Rule{rule("x", "main"), rule("y", "other")}}, session.Null())
 	x, y := c.dialData(0, "x"), c.dialData(0, "y")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	c.dataEvents(x)
 	o := data.Operation{Number: 1, Space: "other", Object: "m"}
 	for i := range uint64(10) { // y knows when the data began, and can count positions
-		o.Client = c.nodes[0].m.replica.Data() + i
+		o.Client = c.nodes[0].m.replica.Epoch() + i
 		c.send(y.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", nil)))
 	}
 	c.Pass(50 * time.Millisecond)
@@ -415,7 +415,7 @@ func TestDataFail(t *testing.T) {
 	c.nodes[0].m.HandleDataFailed(c.Now, &c.nodes[0].fx)
 	c.after(0)
 	z := c.dialData(0, "z")
-	c.send(z.testConn, append(frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, 77)), frame.AppendNativeRead(nil, 1)...))
+	c.send(z.testConn, append(frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)), frame.AppendNativeRead(nil, 1)...))
 	c.send(y, frame.AppendJoin(nil, "#y#a", "g"))
 	c.Pass(50 * time.Millisecond)
 	if got := c.dataEvents(x); len(got) != 1 || !strings.HasPrefix(got[0], "data 0 false an internal error has stopped the replicated data") {
@@ -444,11 +444,11 @@ func TestDataLags(t *testing.T) {
 	}
 	x, y := c.dialData(0, "x"), c.connect(0, "y", true)
 	work()
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendEnter(nil, 77)))
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	work()
 	c.dataEvents(x)
-	o := data.Operation{Client: n.serve.State().Find(77), Space: "main", Object: "m"}
+	o := data.Operation{Client: n.serve.State().Registration(77), Space: "main", Object: "m"}
 	for range 40 {
 		o.Number++
 		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", make([]byte, 100_000))))

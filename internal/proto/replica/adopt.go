@@ -14,7 +14,7 @@ const copyBytes = 128 << 10
 
 // transfer has the parts of the best log that a replica has received.
 type transfer struct {
-	began      bool      // the replica has asked for entries
+	requested  bool      // the replica has asked for entries
 	anew       bool      // the replica keeps nothing of its own log
 	parts      *Snapshot // received parts of the snapshot that the log begins with
 	copiedFrom *Snapshot // the complete snapshot
@@ -25,7 +25,7 @@ type transfer struct {
 // counts until the whole new one has arrived.
 func (m *Machine) adopt(fx *Effects) {
 	has := m.hasBest()
-	if !has && (!m.began || m.copied.length < m.best.length) {
+	if !has && (!m.requested || m.copied.length < m.best.length) {
 		m.want(fx)
 		return
 	}
@@ -35,7 +35,7 @@ func (m *Machine) adopt(fx *Effects) {
 	case m.best.length == 0:
 		sure = m.clear()
 	case has:
-		if m.name != m.data { // an operator gives up the updates after the best log
+		if m.nextEpoch != m.epoch { // an operator gives up the updates after the best log
 			m.committed = min(m.committed, m.best.length)
 			sure = m.committed
 		}
@@ -53,7 +53,7 @@ func (m *Machine) adopt(fx *Effects) {
 		m.append(e)
 	}
 	s := m.snapshot
-	if s != nil && s.Lineage.family != 0 && m.name != m.data {
+	if s != nil && s.Lineage.family != 0 && m.nextEpoch != m.epoch {
 		// The snapshot may be all that a damaged disk leaves. So it must name the new family.
 		lineage := s.Lineage
 		lineage.family = m.family
@@ -62,7 +62,7 @@ func (m *Machine) adopt(fx *Effects) {
 	m.version++
 	m.noteLosses(own, &old, sure)
 	m.transfer, m.waiting = transfer{}, log{}
-	m.votes, m.health, m.data, m.last = true, Sound, m.name, m.ring
+	m.votes, m.health, m.epoch, m.lastTerm = true, Sound, m.nextEpoch, m.ring
 	m.transition(StateHolding)
 	if !m.cfg.Durable {
 		m.hold(inMemory, fx)
@@ -75,7 +75,7 @@ func (m *Machine) adopt(fx *Effects) {
 func (m *Machine) own() *extent {
 	e := m.extent()
 	e.lineage = e.lineage.before(e.length)
-	e.lineage.family = e.data
+	e.lineage.family = e.epoch
 	s := m.stateOf(m.cfg.Me)
 	if s != nil {
 		e.lineage.family = s.family()
@@ -89,7 +89,7 @@ func (m *Machine) hasBest() bool {
 	if m.best.length == 0 {
 		return true
 	}
-	return m.last == m.best.last && m.log.length >= m.best.length && m.base() <= m.best.length &&
+	return m.lastTerm == m.best.lastTerm && m.log.length >= m.best.length && m.base() <= m.best.length &&
 		(m.health != Damaged || m.donor == m.cfg.Me)
 }
 
@@ -127,9 +127,9 @@ func (m *Machine) replace(p uint64, next log) {
 // keeps returns how much of its log this replica can keep. ok is false if the best log may have another beginning.
 func (m *Machine) keeps() (length uint64, ok bool) {
 	switch own := m.extent(); {
-	case m.data != m.name || m.health == Damaged || m.committed > m.best.length:
+	case m.epoch != m.nextEpoch || m.health == Damaged || m.committed > m.best.length:
 		return 0, false
-	case m.last == m.best.last:
+	case m.lastTerm == m.best.lastTerm:
 		return m.log.length, true
 	case m.checks && own.shared(&m.best) < m.committed: // the logs cannot be compared
 		return 0, false
@@ -139,9 +139,9 @@ func (m *Machine) keeps() (length uint64, ok bool) {
 
 // want asks another replica for entries.
 func (m *Machine) want(fx *Effects) {
-	if !m.began {
+	if !m.requested {
 		from, ok := m.keeps()
-		m.began, m.anew, m.copied = true, !ok, newLog(from)
+		m.requested, m.anew, m.copied = true, !ok, newLog(from)
 	}
 	donor := m.donor
 	if donor == "" {
@@ -164,7 +164,7 @@ func (m *Machine) want(fx *Effects) {
 
 // give sends entries of the best log to a replica that lacks them.
 func (m *Machine) give(to string, p *message, fx *Effects) {
-	if p.to != m.cfg.Me || !m.isPrimary() || p.from > m.best.length {
+	if p.to != m.cfg.Me || !m.isInTerm() || p.from > m.best.length {
 		return
 	}
 	if p.from < m.base() {

@@ -11,12 +11,12 @@ import (
 //
 // Without a damaged disk, the greatest log has all committed entries. A disk that has lost entries unnoticed can let a
 // majority go on without them. Then two logs conflict. The replicas continue the log that a majority of the voters
-// agrees with, and rename the data, so that programs open their copies again. The old and the new name are one family:
-// a voter counts for both, because a configuration can end when only some replicas have the new name.
+// agrees with, and begin a new epoch, so that programs open their copies again. Both epochs are one family: a
+// voter counts for both, because a configuration can end when only some replicas have the new epoch.
 
-// compare orders extents of one family. The newest primary decides, then the length.
+// compare orders extents of one family. The newest term decides, then the length.
 func (e *extent) compare(f *extent) int {
-	return cmp.Or(e.last.Compare(f.last), cmp.Compare(e.length, f.length))
+	return cmp.Or(e.lastTerm.Compare(f.lastTerm), cmp.Compare(e.length, f.length))
 }
 
 // decide chooses the newest data for which a majority of its voters is connected, and reports whether there is any.
@@ -38,16 +38,16 @@ func (m *Machine) decide(fx *Effects) bool {
 // families groups the states that have a log, from the oldest family to the newest. In each, the greatest log is first.
 func (m *Machine) families() (families [][]*stateOf) {
 	var logs []*stateOf
-	oldest := map[uint64]uint64{} // the family of each name; a replica without its lineage knows only the name
+	oldest := map[uint64]uint64{} // the family of each epoch; a replica without its lineage knows only the epoch
 	for i := range m.states {
 		s := &m.states[i]
 		if s.votes {
 			logs = append(logs, s)
-			oldest[s.data] = min(cmp.Or(oldest[s.data], s.family()), s.family())
+			oldest[s.epoch] = min(cmp.Or(oldest[s.epoch], s.family()), s.family())
 		}
 	}
 	for _, s := range logs {
-		s.lineage.family = oldest[s.data]
+		s.lineage.family = oldest[s.epoch]
 	}
 	slices.SortStableFunc(logs, func(a, b *stateOf) int {
 		return cmp.Or(cmp.Compare(a.family(), b.family()), b.compare(&a.extent), cmp.Compare(a.lineage.from, b.lineage.from))
@@ -62,7 +62,7 @@ func (m *Machine) families() (families [][]*stateOf) {
 }
 
 // choose returns the greatest log of a family that has a quorum; nil: there is none. It skips a log only if that log
-// lacks committed entries. A damaged log can lack any entry, whatever primary it names.
+// lacks committed entries. A damaged log can lack any entry, whatever term it names.
 func choose(logs []*stateOf) *extent {
 	for _, s := range logs {
 		if s.health == Damaged {
@@ -96,29 +96,30 @@ func (e *extent) hasQuorum(logs []*stateOf) bool {
 	})
 }
 
-// join continues the best log of a family, with another name if programs may have seen other entries.
+// join continues the best log of a family, in a new epoch if programs may have seen other entries.
 func (m *Machine) join(best *extent, logs []*stateOf, fx *Effects) {
-	rename, name := false, m.clock(best.list)
+	newEpoch, epoch := false, m.clock(best.list)
 	for _, s := range logs {
 		conflicts := s.conflicts(best)
 		if conflicts {
 			fx.Diverged = append(fx.Diverged, s.name)
 		}
-		// A newer name is from a renaming that no majority has stored.
-		rename = rename || s.data > best.data || s.data == best.data && conflicts
-		name = max(name, s.data+s.length+1)
+		// A newer epoch is one that no majority has stored.
+		newEpoch = newEpoch || s.epoch > best.epoch || s.epoch == best.epoch && conflicts
+		epoch = max(epoch, s.epoch+s.length+1)
 	}
-	if !rename {
-		m.open(*best, best.data, best.family())
+	if !newEpoch {
+		m.open(*best, best.epoch, best.family())
 		return
 	}
-	name = founded(name) | best.data&1 // replicas of older releases read the last bit: see recovered
-	m.open(*best, name, best.family(), appendBegin(nil, name, best.list))
+	epoch = bootstrapEpoch(epoch) | best.epoch&1 // replicas of older releases read the last bit: see recovered
+	m.open(*best, epoch, best.family(), appendBegin(nil, epoch, best.list))
 }
 
-// found begins the data if all voters are connected, they agree on the list, and no daemon has an update. Some daemons
-// may have the first entries already, from a configuration that ended at once. It reports whether the data begins.
-func (m *Machine) found() bool {
+// bootstrap begins the data if all voters are connected, they agree on the list, and no daemon has an update. Some
+// daemons may have the first entries already, from a configuration that ended at once. It reports whether the data
+// begins.
+func (m *Machine) bootstrap() bool {
 	if m.Few() {
 		return false
 	}
@@ -143,37 +144,37 @@ func (m *Machine) found() bool {
 	if len(list) == 0 {
 		return false
 	}
-	name := uint64(0)
+	epoch := uint64(0)
 	for i := range m.states {
 		s := &m.states[i]
-		name = max(name, s.data+1)
+		epoch = max(epoch, s.epoch+1)
 		// Another daemon may read this configuration late, when the voters have begun the data in the next one. Its
 		// clock would make this beginning the newer one.
 		if slices.Contains(list, Voter{s.name, s.id}) {
-			name = max(name, s.clock)
+			epoch = max(epoch, s.clock)
 		}
 	}
-	m.begin(extent{}, founded(name), List{Voters: list})
+	m.begin(extent{}, bootstrapEpoch(epoch), List{Voters: list})
 	return true
 }
 
 // begin begins a new family with the log of from, which may be empty.
-func (m *Machine) begin(from extent, name uint64, list List) {
-	first := [][]byte{appendBegin(nil, name, list)}
+func (m *Machine) begin(from extent, epoch uint64, list List) {
+	first := [][]byte{appendBegin(nil, epoch, list)}
 	if m.checks && from.length == 0 {
 		first = append(first, firstUpdate)
 	}
 	from.list = list
-	m.open(from, name, name, first...)
+	m.open(from, epoch, epoch, first...)
 }
 
-// open makes the choice of a log final. The primary continues it with the first entries, the one that names the
-// primary, and the updates of this configuration.
-func (m *Machine) open(best extent, name, family uint64, first ...[]byte) {
+// open makes the choice of a log final. The term continues it with the first entries, the one that names the
+// term, and the updates of this configuration.
+func (m *Machine) open(best extent, epoch, family uint64, first ...[]byte) {
 	m.transition(StateCopying)
-	m.best, m.name, m.family = best, name, family
+	m.best, m.nextEpoch, m.family = best, epoch, family
 	if m.checks {
-		first = append(first, appendPrimary(nil, m.clock(best.list), family, m.ring))
+		first = append(first, appendTerm(nil, m.clock(best.list), family, m.ring))
 	}
 	var next log
 	for _, e := range first {

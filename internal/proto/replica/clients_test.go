@@ -13,7 +13,7 @@ import (
 type client struct {
 	at        int    // daemon; -1: no session
 	seen      uint64 // position of the newest state that it has read,
-	data      uint64 // of these data
+	epoch     uint64 // of these data
 	id        uint64 // that it registers with; a new one when the registration is gone
 	row       uint64 // its registration; zero: none known
 	next      uint64 // number of the next operation
@@ -32,11 +32,11 @@ type judge struct {
 	told    map[op]data.Outcome
 }
 
-func (w *world) judgeOf(began uint64) *judge {
-	j := w.judges[began]
+func (w *world) judgeOf(epoch uint64) *judge {
+	j := w.judges[epoch]
 	if j == nil {
 		j = &judge{effects: map[op]uint64{}, invoked: map[op]int{}, told: map[op]data.Outcome{}}
-		w.judges[began] = j
+		w.judges[epoch] = j
 	}
 	return j
 }
@@ -45,8 +45,8 @@ func (w *world) judgeOf(began uint64) *judge {
 func (w *world) apply(d int) {
 	dm := &w.daemons[d]
 	m := dm.replica
-	if dm.state == nil || dm.stateOf != m.data || dm.resets != m.Resets() {
-		dm.state, dm.stateOf, dm.resets = data.New(m.data), m.data, m.Resets()
+	if dm.state == nil || dm.stateOf != m.epoch || dm.resets != m.Resets() {
+		dm.state, dm.stateOf, dm.resets = data.New(m.epoch), m.epoch, m.Resets()
 	}
 	if at := m.base(); dm.state.Index() < at {
 		s, err := data.Restore(m.Snapshot().State)
@@ -56,14 +56,14 @@ func (w *world) apply(d int) {
 		}
 		dm.state = s
 	}
-	j := w.judgeOf(m.data)
+	j := w.judgeOf(m.epoch)
 	for s := dm.state; s.Index() < m.Committed(); {
 		p := s.Index()
 		u := m.Update(p)
 		if u == nil {
 			s.Skip()
 		} else if a := s.Apply(u); p == uint64(len(j.sums)) && len(a.Changes) > 0 {
-			o := op{w.ids[row{m.data, a.Client}], a.Number}
+			o := op{w.ids[row{m.epoch, a.Client}], a.Number}
 			if j.effects[o] != 0 {
 				w.fail("ONCE: operation %v takes effect at %d and %d", o, j.effects[o], p)
 			}
@@ -75,7 +75,7 @@ func (w *world) apply(d int) {
 			}
 			j.effects[o] = p
 		} else if u[0] == 1 { // a registration
-			w.ids[row{m.data, a.Client}] = binary.BigEndian.Uint64(u[1:])
+			w.ids[row{m.epoch, a.Client}] = binary.BigEndian.Uint64(u[1:])
 		}
 		w.judgeToken(m.log.at(p), s)
 		if p == uint64(len(j.sums)) {
@@ -86,14 +86,14 @@ func (w *world) apply(d int) {
 	}
 }
 
-type row struct{ data, client uint64 }
+type row struct{ epoch, client uint64 }
 
 // submit sends the next operation.
 func (w *world) submit(c *client) {
 	if c.at < 0 || c.row == 0 {
 		return
 	}
-	w.judgeOf(c.data).invoked[op{c.id, c.next}] = len(w.judgeOf(c.data).sums)
+	w.judgeOf(c.epoch).invoked[op{c.id, c.next}] = len(w.judgeOf(c.epoch).sums)
 	c.next++
 	w.operation(c, c.next-1, false)
 }
@@ -117,7 +117,7 @@ func (w *world) repeat(c *client) {
 		return
 	}
 	if c.row == 0 {
-		w.send(c.at, data.AppendEnter(nil, c.id))
+		w.send(c.at, data.AppendRegister(nil, c.id))
 		return
 	}
 	for n := c.first; n < c.next; n++ {
@@ -132,16 +132,16 @@ func (w *world) follow(c *client) {
 	}
 	dm := &w.daemons[c.at]
 	s := dm.state
-	if dm.stateOf < c.data || dm.stateOf == c.data && s.Index() < c.seen {
+	if dm.stateOf < c.epoch || dm.stateOf == c.epoch && s.Index() < c.seen {
 		return
 	}
-	if c.data != dm.stateOf { // the data began anew: open operations are unknown forever
+	if c.epoch != dm.stateOf { // the data began anew: open operations are unknown forever
 		w.rename(c)
-		c.data = dm.stateOf
+		c.epoch = dm.stateOf
 	}
 	c.seen = s.Index()
 	if c.row == 0 {
-		c.row = s.Find(c.id)
+		c.row = s.Registration(c.id)
 		return
 	}
 	last, ok := s.Client(c.row, c.id)
@@ -149,7 +149,7 @@ func (w *world) follow(c *client) {
 		w.rename(c)
 		return
 	}
-	j := w.judgeOf(c.data)
+	j := w.judgeOf(c.epoch)
 	for ; c.first <= last; c.first++ {
 		o := op{c.id, c.first}
 		outcome := s.Answer(c.row, c.first).Outcome

@@ -11,11 +11,11 @@ import (
 
 // content is a log with its snapshot, and the facts that follow from their entries.
 type content struct {
-	log      log
-	snapshot *Snapshot // nil: the log begins at zero
-	lists    []List    // of voters, by position; the last one counts
-	lineage  Lineage
-	named    uint64 // see Machine.Named
+	log        log
+	snapshot   *Snapshot // nil: the log begins at zero
+	lists      []List    // of voters, by position; the last one counts
+	lineage    Lineage
+	epochStart uint64 // see Machine.Named
 }
 
 // contentOf returns a log without entries that continues a snapshot.
@@ -29,7 +29,7 @@ func contentOf(s *Snapshot) content {
 
 // clone returns an independent copy.
 func (c *content) clone() content {
-	return content{c.log.clone(), c.snapshot, slices.Clone(c.lists), c.lineage.before(c.log.length), c.named}
+	return content{c.log.clone(), c.snapshot, slices.Clone(c.lists), c.lineage.before(c.log.length), c.epochStart}
 }
 
 // base is the position of the first entry of the log.
@@ -51,13 +51,13 @@ func (c *content) append(entry []byte) {
 
 // enlist puts a list of voters in force if it replaces the present list. entry is the last entry of the log.
 func (c *content) enlist(entry []byte) {
-	l, name, ok := parseList(entry)
-	if !ok || name == 0 && len(c.lists) > 0 && l.Since != c.lists[len(c.lists)-1].Since {
+	l, epoch, ok := parseList(entry)
+	if !ok || epoch == 0 && len(c.lists) > 0 && l.Since != c.lists[len(c.lists)-1].Since {
 		return
 	}
 	c.lists = append(c.lists, List{c.log.length, l.Voters})
-	if name != 0 && c.log.length > 1 {
-		c.named = c.log.length
+	if epoch != 0 && c.log.length > 1 {
+		c.epochStart = c.log.length
 	}
 }
 
@@ -70,7 +70,7 @@ func (c *content) cut(p uint64) {
 	for len(c.lists) > 0 && c.lists[len(c.lists)-1].Since > p {
 		c.lists = c.lists[:len(c.lists)-1]
 	}
-	c.lineage, c.named = c.lineage.before(p), min(c.named, p)
+	c.lineage, c.epochStart = c.lineage.before(p), min(c.epochStart, p)
 }
 
 // compact installs a snapshot, and drops the entries that it replaces. The log must have these entries.
@@ -97,7 +97,7 @@ func (c *content) isUnused() bool {
 	return c.hasOnly(func(e []byte) bool { return kind(e[0]) == kindUpdate && data.IsUpkeep(e[1:]) })
 }
 
-// hasOnly reports whether each entry begins the data, begins a primary, or is harmless. A snapshot may have any entry.
+// hasOnly reports whether each entry begins the data, begins a term, or is harmless. A snapshot may have any entry.
 func (c *content) hasOnly(harmless func(entry []byte) bool) bool {
 	if c.log.length <= 1 {
 		return true
@@ -106,7 +106,7 @@ func (c *content) hasOnly(harmless func(entry []byte) bool) bool {
 		return false
 	}
 	for e := range c.log.from(1) {
-		if kind(e[0]) != kindPrimary && !harmless(e) {
+		if kind(e[0]) != kindTerm && !harmless(e) {
 			return false
 		}
 	}

@@ -14,7 +14,7 @@ import (
 //
 //	EMPTY   no data begins by itself beside a damaged daemon
 //	ALARM   no daemon reports a mismatch, and none keeps a copy of data that goes on
-//	FENCE   with rules 2, the tokens of a primary exceed all that were given before its configuration
+//	FENCE   with rules 2, the tokens of a term exceed all that were given before its configuration
 
 // disks is the state of the adversary that damages disks.
 type disks struct {
@@ -31,8 +31,8 @@ type disks struct {
 }
 
 type backup struct {
-	memory *Memory
-	number uint64
+	durable *DurableState
+	number  uint64
 }
 
 func newDisks(r *rand.Rand) disks {
@@ -43,8 +43,8 @@ func newDisks(r *rand.Rand) disks {
 	return k
 }
 
-func (mem *Memory) copyWith(h Health) *Memory {
-	return &Memory{mem.Data, mem.Last, mem.Committed, h, mem.clone()}
+func (durable *DurableState) copyWith(h Health) *DurableState {
+	return &DurableState{durable.Epoch, durable.LastTerm, durable.Committed, h, durable.clone()}
 }
 
 func (w *world) diskOf(d int) uint64 { return w.daemons[d].id<<8 | uint64(d) }
@@ -68,7 +68,7 @@ func (w *world) earlier(d int) (b backup, ok bool) {
 // isSound reports whether all disks are sound, also those of daemons that are off.
 func (w *world) isSound() bool {
 	for d := range w.daemons {
-		for _, disk := range []*Memory{w.daemons[d].disk, w.others[d].disk} {
+		for _, disk := range []*DurableState{w.daemons[d].disk, w.others[d].disk} {
 			if disk != nil && disk.Health != Sound {
 				return false
 			}
@@ -88,19 +88,19 @@ func (w *world) damage(d int) {
 		dm.disk.Health = max(dm.disk.Health, Doubtful)
 	case 1: // the ring number is lost
 		if dm.disk.Health == Sound && !w.named {
-			dm.number = dm.disk.Last.Seq
+			dm.number = dm.disk.LastTerm.Seq
 		}
 	case 2:
-		dm.disk = &Memory{Health: Damaged}
-	case 3: // only the snapshot is left, with the name of the last primary
+		dm.disk = &DurableState{Health: Damaged}
+	case 3: // only the snapshot is left, with the name of the last term
 		dm.disk.cut(dm.disk.base())
 		dm.disk.Committed, dm.disk.Health = dm.disk.base(), Damaged
 		if dm.disk.log.length == 0 {
-			dm.disk = &Memory{Health: Damaged}
+			dm.disk = &DurableState{Health: Damaged}
 		}
 	default:
 		if b, ok := w.earlier(d); ok {
-			dm.disk = b.memory.copyWith(Damaged)
+			dm.disk = b.durable.copyWith(Damaged)
 		}
 	}
 	w.logf("the disk of %s is %v", w.names[d], dm.disk.Health)
@@ -116,8 +116,8 @@ func (w *world) loseTail(d int) {
 	if w.few || w.older != 0 || w.recoveries > 0 || !w.isSound() {
 		return
 	}
-	if b, ok := w.earlier(d); ok && b.memory.Data == w.daemons[d].disk.Data {
-		w.daemons[d].disk = b.memory.copyWith(Doubtful)
+	if b, ok := w.earlier(d); ok && b.durable.Epoch == w.daemons[d].disk.Epoch {
+		w.daemons[d].disk = b.durable.copyWith(Doubtful)
 		w.logf("the log of %s loses its end", w.names[d])
 		w.again(d, w.crash)
 	}
@@ -128,7 +128,7 @@ func (w *world) withoutVolume(d int) {
 	if slices.Contains(w.durable, false) {
 		return
 	}
-	volumes := make([]*Memory, len(w.daemons))
+	volumes := make([]*DurableState, len(w.daemons))
 	for range 2 {
 		for i := range w.daemons {
 			w.daemons[i].disk, volumes[i] = volumes[i], w.daemons[i].disk
@@ -175,7 +175,7 @@ func (w *world) judgeHealth(d int, fx *Effects) {
 	if m.health == Damaged && !m.isEnded() {
 		w.damaged[m.ring] = true
 	}
-	if m.isDecided() && w.damaged[m.ring] && m.best.length == 0 && !recovered(m.name) {
+	if m.isDecided() && w.damaged[m.ring] && m.best.length == 0 && !recovered(m.nextEpoch) {
 		w.fail("EMPTY: data begins in %v, beside a damaged daemon", m.ring)
 	}
 	w.few = w.few || len(m.lists) > 0 && m.voters().count() < 3
@@ -197,15 +197,15 @@ func (w *world) judgeChange(d int, c *Change) {
 		w.judgeTrace(d, c)
 		return
 	}
-	if c.Replaces && c.Data == dm.disk.Data && !slices.ContainsFunc(dm.names, func(n uint64) bool { return n != c.Data }) {
+	if c.Replaces && c.Epoch == dm.disk.Epoch && !slices.ContainsFunc(dm.names, func(n uint64) bool { return n != c.Epoch }) {
 		w.fail("ALARM: daemon %s keeps a copy of data that goes on", w.names[d])
 	}
 }
 
 // judgeToken judges the state after an entry.
 func (w *world) judgeToken(entry []byte, s *data.State) {
-	token := s.Began() + s.At()
-	if kind(entry[0]) == kindPrimary && s.Rules() >= 2 {
+	token := s.Epoch() + s.At()
+	if kind(entry[0]) == kindTerm && s.Rules() >= 2 {
 		r := newReader(entry[17:])
 		ring := r.ring()
 		if token <= w.floors[ring] {

@@ -16,7 +16,7 @@ import (
 // A disk goes back to an earlier content, and its daemon cannot notice that. A majority may then go on without
 // committed updates. Here the state of a daemon is the list of the entries that it has applied. The judge demands that
 //
-//	MET       all daemons of a primary apply the same entries, from the first one on
+//	MET       all daemons of a term apply the same entries, from the first one on
 //	RENAMED   a daemon that gives up committed entries gets another name for the data
 //	REPORTED  and tells its owner to keep the old data
 //	TRACE     each update that leaves a disk is in the new log, or among the dropped ones
@@ -60,14 +60,14 @@ func (w *world) judgeForks(d int) {
 		dm.owes = dm.owes || slices.ContainsFunc(dm.applied, func(e string) bool {
 			return kind(e[0]) == kindUpdate && e != string(firstUpdate)
 		})
-		if m.data == dm.name {
-			w.fail("RENAMED: daemon %s gives up committed entries of data %d, which keeps its name", w.names[d], m.data)
+		if m.epoch == dm.name {
+			w.fail("RENAMED: daemon %s gives up committed entries of data %d, which keeps its name", w.names[d], m.epoch)
 		}
 	}
-	if m.data != dm.name || m.Resets() != dm.resets {
+	if m.epoch != dm.name || m.Resets() != dm.resets {
 		dm.applied = nil
 	}
-	dm.name, dm.resets, dm.version = m.data, m.Resets(), m.version
+	dm.name, dm.resets, dm.version = m.epoch, m.Resets(), m.version
 	if uint64(len(dm.applied)) < m.base() {
 		dm.applied = f.entries(&m.content, m.base())
 	}
@@ -136,7 +136,7 @@ func (w *world) restore(d int) {
 		return
 	}
 	dm := &w.daemons[d]
-	dm.disk = b.memory.copyWith(Sound)
+	dm.disk = b.durable.copyWith(Sound)
 	if w.r.IntN(2) == 0 {
 		dm.number = b.number
 	}

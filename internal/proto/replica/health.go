@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// Health says how far a replica can trust the memory that its owner has read from the disk. The replica is Sound again
-// when it has adopted a log.
+// Health says how far a replica can trust the durable state that its owner has read from the disk. The replica is Sound
+// again when it has adopted a log.
 type Health uint8
 
 const (
@@ -17,7 +17,7 @@ const (
 	// Doubtful: the log ends with an incomplete record. A loss of power leaves one, but so does a disk that has lost
 	// acknowledged updates.
 	Doubtful
-	// Damaged: the disk has lost data. The memory has the part that could be read, which may be nothing.
+	// Damaged: the disk has lost data. The durable state has the part that could be read, which may be nothing.
 	Damaged
 )
 
@@ -75,7 +75,7 @@ func (m *Machine) noteLosses(own *extent, old *log, sure uint64) {
 		if kept || kind(e[0]) != kindUpdate {
 			continue
 		}
-		m.dropped, m.dropping = append(m.dropped, Dropped{own.data, p, e[1:]}), m.version
+		m.dropped, m.dropping = append(m.dropped, Dropped{own.epoch, p, e[1:]}), m.version
 		if p >= m.base() && p < own.committed && !own.blank { // the lineages could not show this conflict
 			m.replaced = m.version
 		}
@@ -96,12 +96,12 @@ func (m *Machine) loses(own *extent) bool {
 	switch {
 	case own.health == Damaged && recovered(m.family) && own.family() != m.family:
 		// The disk had more than the replica could read. That counts if the operator's choice came after the damage.
-		return own.votes || m.name == m.family && m.name != m.best.data
+		return own.votes || m.nextEpoch == m.family && m.nextEpoch != m.best.epoch
 	case own.length <= 1 || own.blank:
 		return false
 	case own.family() == m.family:
 		return own.conflicts(&m.best)
-	case own.data == m.best.data && own.length <= m.best.length:
+	case own.epoch == m.best.epoch && own.length <= m.best.length:
 		return own.conflicts(&m.best)
 	}
 	return own.shared(&m.best) < own.length

@@ -11,9 +11,9 @@ import (
 
 // restarted returns a replica that starts with the memory of another one.
 func restarted(m *Machine, h Health) *Machine {
-	mem, _, _ := m.Memory()
-	mem.Health = h
-	return New(m.cfg, mem)
+	durable, _, _ := m.DurableState()
+	durable.Health = h
+	return New(m.cfg, durable)
 }
 
 // A doubtful voter counts only when all voters are there.
@@ -62,7 +62,7 @@ func TestRecoverDamaged(t *testing.T) {
 	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 	r.form(a, b, c)
 	r.update(a)
-	a, b, c = restarted(a, Damaged), New(b.cfg, &Memory{Health: Damaged}), replicaOf("c", 3)
+	a, b, c = restarted(a, Damaged), New(b.cfg, &DurableState{Health: Damaged}), replicaOf("c", 3)
 	r.form(a, b, c)
 	if copies := c.Copies(); c.State() != StateWaiting || !copies[0].Newest || copies[1].Health != Damaged {
 		t.Fatalf("c is %v, with the copies %+v", c.State(), copies)
@@ -109,7 +109,7 @@ func TestNotices(t *testing.T) {
 // FuzzMessage: no message makes the parser panic, and a lineage that is accepted can be written again.
 func FuzzMessage(f *testing.F) {
 	e := &extent{votes: true, lineage: Lineage{7, 2, []origin{{2, 9}, {40, 8}}}, list: List{1, []Voter{{"a", 1}}}}
-	f.Add(appendCheckedState(nil, e.last, e))
+	f.Add(appendCheckedState(nil, e.lastTerm, e))
 	f.Add(e.lineage.Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_, _ = parse(b)
@@ -122,7 +122,7 @@ func FuzzMessage(f *testing.F) {
 	})
 }
 
-func compact(m *Machine) { m.Compact(m.data, m.Committed(), [][]byte{{1}}) }
+func compact(m *Machine) { m.Compact(m.epoch, m.Committed(), [][]byte{{1}}) }
 
 // adoption restarts a replica with a disk, and returns its first change in a configuration with others.
 func (r *ringOf) adoption(m *Machine, others ...*Machine) *Change {
@@ -195,12 +195,12 @@ func TestDamageAfterRecovery(t *testing.T) {
 	compact(x)
 	r.form(a, x)
 	r.recover(a)
-	chosen := a.Data()
-	x = New(x.cfg, &Memory{x.data, x.last, x.base(), Damaged, contentOf(x.snapshot)})
+	chosen := a.Epoch()
+	x = New(x.cfg, &DurableState{x.epoch, x.lastTerm, x.base(), Damaged, contentOf(x.snapshot)})
 	r.form(a, x)
 	r.form(b, c)
 	r.form(a, b, c, x)
-	if a.Data() != chosen || b.Data() != chosen {
-		t.Errorf("the data is %d and %d, and the operator has chosen %d", a.Data(), b.Data(), chosen)
+	if a.Epoch() != chosen || b.Epoch() != chosen {
+		t.Errorf("the data is %d and %d, and the operator has chosen %d", a.Epoch(), b.Epoch(), chosen)
 	}
 }

@@ -65,8 +65,8 @@ func TestLateFounder(t *testing.T) {
 	deliver("b", &joins, "a", "b")
 	deliver("a", &again, "a", "b")
 	for name, m := range all {
-		if m.State() != StateStarted || m.Data() != 20 || m.Committed() != 2 {
-			t.Errorf("%s is %v, with %d entries of data %d committed; want both entries of data 20", name, m.State(), m.Committed(), m.Data())
+		if m.State() != StateStarted || m.Epoch() != 20 || m.Committed() != 2 {
+			t.Errorf("%s is %v, with %d entries of data %d committed; want both entries of data 20", name, m.State(), m.Committed(), m.Epoch())
 		}
 	}
 }

@@ -18,7 +18,7 @@ type timing struct {
 	asked    []asked
 	answered int
 	ended    func(d int, r Read) // gets the reads of sessions
-	found    func(d int, f Found)
+	found    func(d int, f ReadIndexResult)
 	reader   func(d int) // reads instead of the model
 	pages    []*shown
 	seen     int // pages that were judged while they held
@@ -32,7 +32,7 @@ type shown struct {
 
 // asked is a latest read.
 type asked struct {
-	data  uint64
+	epoch uint64
 	least int // entries that any program may have seen when it began
 }
 
@@ -89,8 +89,8 @@ func (w *world) latest(d int) {
 		return
 	}
 	w.judgePages()
-	data := dm.replica.data
-	w.asked = append(w.asked, asked{data, len(w.committed[data])})
+	epoch := dm.replica.epoch
+	w.asked = append(w.asked, asked{epoch, len(w.committed[epoch])})
 	w.read(d, Read{Request: uint32(len(w.asked) - 1)})
 }
 
@@ -109,7 +109,7 @@ func (w *world) show(d int) {
 
 // holds reports whether programs may rely on a page.
 func (w *world) holds(p *shown) bool {
-	return w.clock(p.d) < p.Until && p.Data != 0 && p.Position != NoPosition
+	return w.clock(p.d) < p.Until && p.Epoch != 0 && p.Position != NoPosition
 }
 
 // judgePages demands that all pages that hold have everything that any program may have seen.
@@ -119,7 +119,7 @@ func (w *world) judgePages() {
 			continue
 		}
 		w.seen++
-		if least := len(w.committed[p.Data]); p.Position < uint64(least) {
+		if least := len(w.committed[p.Epoch]); p.Position < uint64(least) {
 			w.fail("PAGE: that of daemon %s has position %d, but a program has seen %d entries before", w.names[p.d], p.Position, least)
 		}
 	}
@@ -141,7 +141,7 @@ func (w *world) read(d int, r Read) bool {
 // find lets the owner of a replica ask which entries a read must see.
 func (w *world) find(d int, id uint64) {
 	var fx Effects
-	w.daemons[d].replica.Find(id, &fx)
+	w.daemons[d].replica.ReadIndex(id, &fx)
 	for _, s := range fx.Sends {
 		w.daemons[d].out = append(w.daemons[d].out, &sent{d, s.Service == evs.Safe, s.Payload})
 	}
@@ -149,7 +149,7 @@ func (w *world) find(d int, id uint64) {
 
 func (w *world) judgeReads(d int, reads []Read) {
 	for _, r := range reads {
-		if r.Session != 0 {
+		if r.Conn != 0 {
 			w.ended(d, r)
 			continue
 		}
@@ -157,7 +157,7 @@ func (w *world) judgeReads(d int, reads []Read) {
 			continue
 		}
 		w.answered++
-		if a := w.asked[r.Request]; a.data == w.daemons[d].replica.data && r.Position < uint64(a.least) {
+		if a := w.asked[r.Request]; a.epoch == w.daemons[d].replica.epoch && r.Position < uint64(a.least) {
 			w.fail("LATEST: daemon %s reads up to %d, but a program has seen %d entries before", w.names[d], r.Position, a.least)
 		}
 	}

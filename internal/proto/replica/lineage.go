@@ -11,28 +11,28 @@ import (
 	"evensong/internal/proto/field"
 )
 
-// Each primary begins with an entry that names its ring, and no two rings have one name. A primary gives all its
+// Each term begins with an entry that names its ring, and no two rings have one name. A term gives all its
 // replicas the same log. So two logs that have the same such entry are equal up to it, and on to the next one in either
 // log. Replicas therefore compare logs by the positions and hashes of these entries. That costs updates nothing, and
 // still works when snapshots have replaced the entries.
 //
-// Primaries with a daemon of an older release write no such entry, and its snapshots have no Lineage. Replicas may then
+// Terms with a daemon of an older release write no such entry, and its snapshots have no Lineage. Replicas may then
 // be unable to compare two logs. That is no conflict.
 
-// maxOrigins is how many primaries a Lineage remembers.
+// maxOrigins is how many terms a Lineage remembers.
 const maxOrigins = 128
 
-// Lineage says which primaries have written a log. The zero Lineage is unknown.
+// Lineage says which terms have written a log. The zero Lineage is unknown.
 type Lineage struct {
-	family  uint64   // first name of the data; the replicas rename it after a conflict
-	from    uint64   // origins has all primaries that began at this position or later
+	family  uint64   // first epoch of the data; the replicas begin another one after a conflict
+	from    uint64   // origins has all terms that began at this position or later
 	origins []origin // by position
 }
 
-// origin is the beginning of a primary in a log. An entry that renames the data is one, too: older releases write it.
+// origin is the beginning of a term in a log. An entry that begins a new epoch is one, too: older releases write it.
 type origin struct {
 	position uint64
-	hash     uint32 // of the primary's first entry
+	hash     uint32 // of the term's first entry
 }
 
 // note takes the entry at a position, which is the last one of the log.
@@ -43,8 +43,8 @@ func (l *Lineage) note(position uint64, entry []byte) {
 		if position == 0 {
 			return
 		}
-	case kindPrimary:
-		_, l.family = parsePrimary(entry)
+	case kindTerm:
+		_, l.family = parseTerm(entry)
 	default:
 		return
 	}
@@ -63,7 +63,7 @@ func (l Lineage) before(position uint64) Lineage {
 	return Lineage{l.family, min(l.from, position), slices.Clone(l.origins[:k])}
 }
 
-// end is the position after the first entry of the last primary; zero: the lineage has none.
+// end is the position after the first entry of the last term; zero: the lineage has none.
 func (l *Lineage) end() uint64 {
 	if len(l.origins) == 0 {
 		return 0
@@ -73,7 +73,7 @@ func (l *Lineage) end() uint64 {
 
 // shared returns the position up to which two logs are known to be equal.
 func (e *extent) shared(f *extent) uint64 {
-	end := func(x *extent, i int) uint64 { // the position after the entries of primary i
+	end := func(x *extent, i int) uint64 { // the position after the entries of term i
 		if i+1 < len(x.lineage.origins) {
 			return x.lineage.origins[i+1].position
 		}
@@ -106,7 +106,7 @@ func (l *Lineage) check(log *log) error {
 	for _, o := range l.origins {
 		if o.position < next || o.position >= log.length ||
 			o.position >= log.base && o.hash != crc32.ChecksumIEEE(log.at(o.position)) {
-			return fmt.Errorf("the lineage has a primary at position %d, which the log lacks", o.position)
+			return fmt.Errorf("the lineage has a term at position %d, which the log lacks", o.position)
 		}
 		next = o.position + 1
 	}

@@ -28,13 +28,13 @@ type station struct {
 	told    bool
 	commits bool
 	ring    evs.RingID
-	began   uint64
+	epoch   uint64
 	next    uint64
 	page    *shown
 	resets  uint64
 	state   serve.Progress
 
-	data, noted uint64 // the history has the entries of data up to this position
+	notedEpoch, noted uint64 // the history has the entries of data up to this position
 }
 
 // user is a program and its session.
@@ -63,12 +63,12 @@ func newLinear(seed uint64, verbose bool) *linear {
 		l.users = append(l.users, &user{Program: testlinear.NewProgram(&l.history, l.r, i)})
 		u := l.users[i]
 		if u.Latest = l.w.leased; u.Latest {
-			u.Page = func() (data, position uint64, ok bool) {
+			u.Page = func() (epoch, position uint64, ok bool) {
 				if u.at == nil || !l.w.holds(u.at.page) {
 					return 0, 0, false
 				}
 				s := u.at
-				return s.state.Began, s.page.Position + s.state.Skipped, s.began == s.page.Data && s.state.Index >= s.replica.Opened()
+				return s.state.Epoch, s.page.Position + s.state.Skipped, s.epoch == s.page.Epoch && s.state.Index >= s.replica.TermStart()
 			}
 		}
 	}
@@ -96,8 +96,8 @@ func (l *linear) station(d int) *station {
 		s = &station{replica: m, serve: serve.New(l.ids << 32), page: l.w.daemons[d].page}
 		l.stations[d] = s
 	}
-	if m.Data() != s.data {
-		s.data, s.noted = m.Data(), 0
+	if m.Epoch() != s.notedEpoch {
+		s.notedEpoch, s.noted = m.Epoch(), 0
 	}
 	for ; s.noted < m.Committed(); s.noted++ {
 		l.history.Commit(m, s.noted)
@@ -114,19 +114,19 @@ func (l *linear) serve(d int) *station {
 		ring = m.ring
 	}
 	if m.Resets() != s.resets {
-		s.resets, s.began = m.Resets(), 0
+		s.resets, s.epoch = m.Resets(), 0
 		l.hand(d, serve.Input{Kind: serve.InputStatus})
 	}
-	if m.Data() != s.began {
+	if m.Epoch() != s.epoch {
 		s.next = 0
 	}
 	var state [][]byte
 	if old := m.Snapshot(); old != nil && s.next < old.At {
 		state, s.next = old.State, old.At
 	}
-	if !s.told || commits != s.commits || ring != s.ring || m.Data() != s.began || state != nil {
-		s.told, s.commits, s.ring, s.began = true, commits, ring, m.Data()
-		l.hand(d, serve.Input{Kind: serve.InputStatus, Status: serve.Status{Commits: commits}, Data: s.began, Snapshot: state, Position: m.Named()})
+	if !s.told || commits != s.commits || ring != s.ring || m.Epoch() != s.epoch || state != nil {
+		s.told, s.commits, s.ring, s.epoch = true, commits, ring, m.Epoch()
+		l.hand(d, serve.Input{Kind: serve.InputStatus, Status: serve.Status{Commits: commits}, Epoch: s.epoch, Snapshot: state, Position: m.EpochStart()})
 	}
 	var entries [][]byte
 	for ; s.next < m.Committed(); s.next++ {
@@ -150,11 +150,11 @@ func (l *linear) hand(d int, in serve.Input) {
 	for _, u := range fx.Updates {
 		l.submit(d, u)
 	}
-	for _, id := range fx.Finds {
+	for _, id := range fx.ReadIndexes {
 		l.w.find(d, id)
 	}
 	for _, f := range fx.Frames {
-		for _, id := range f.Sessions {
+		for _, id := range f.Conns {
 			for _, u := range l.users {
 				if u.id == id {
 					u.inbox = append(u.inbox, f.Bytes...)
@@ -188,14 +188,14 @@ func (l *linear) handRead(d int, r Read) {
 		l.latest++
 	}
 	if s := l.stations[d]; s != nil && s.replica == l.w.daemons[d].replica {
-		l.hand(d, serve.Input{Kind: serve.InputRead, Session: r.Session, Number: uint64(r.Request), Position: r.Position})
+		l.hand(d, serve.Input{Kind: serve.InputRead, Conn: r.Conn, Number: uint64(r.Request), Position: r.Position})
 	}
 }
 
 // found gives the daemon the entries that its reads must see.
-func (l *linear) found(d int, f Found) {
+func (l *linear) found(d int, f ReadIndexResult) {
 	if s := l.stations[d]; s != nil && s.replica == l.w.daemons[d].replica {
-		l.hand(d, serve.Input{Kind: serve.InputFound, Number: f.ID, Position: f.Position})
+		l.hand(d, serve.Input{Kind: serve.InputReadIndex, Number: f.ID, Position: f.Position})
 	}
 }
 
@@ -212,14 +212,14 @@ func (l *linear) step(u *user, d int) {
 		l.ids++
 		u.d, u.at, u.id, u.inbox = d, l.serve(d), l.ids, nil
 		u.Connect()
-		l.hand(d, serve.Input{Kind: serve.InputSession, Session: u.id})
+		l.hand(d, serve.Input{Kind: serve.InputConnOpened, Conn: u.id})
 	case u.at.replica != l.w.daemons[u.d].replica: // the daemon has crashed; the last bytes may still come
 		if l.r.IntN(2) == 0 {
 			l.receive(u, l.r.IntN(len(u.inbox)+1))
 		}
 		l.lose(u)
 	case l.r.IntN(30) == 0:
-		l.hand(u.d, serve.Input{Kind: serve.InputGone, Session: u.id})
+		l.hand(u.d, serve.Input{Kind: serve.InputConnClosed, Conn: u.id})
 		l.lose(u)
 	case l.r.IntN(2) == 0:
 		l.receive(u, len(u.inbox))
@@ -251,7 +251,7 @@ func (l *linear) frames(u *user) {
 		h, _ := frame.ParseNativeHeader(out)
 		body := out[frame.NativeHeaderSize:][:h.Length]
 		out = out[frame.NativeHeaderSize+h.Length:]
-		in := serve.Input{Session: u.id}
+		in := serve.Input{Conn: u.id}
 		switch h.Type {
 		case frame.NativeUpdate:
 			i, err := data.Inspect(body)
@@ -261,7 +261,7 @@ func (l *linear) frames(u *user) {
 			}
 			in.Kind, in.Number = serve.InputClient, i.Client
 			if i.Client == 0 {
-				in.Kind, in.Number = serve.InputEnter, i.Number
+				in.Kind, in.Number = serve.InputRegister, i.Number
 			}
 			l.hand(u.d, in)
 			l.submit(u.d, body)
@@ -269,10 +269,10 @@ func (l *linear) frames(u *user) {
 		case frame.NativeOpen:
 			o, _ := frame.ParseNativeOpen(body)
 			in.Kind = serve.InputOpen
-			in.Open = &serve.Open{Copy: o.Copy, Kind: o.Kind, Data: o.Data, Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
+			in.Open = &serve.Open{Copy: o.Copy, Kind: o.Kind, Epoch: o.Epoch, Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
 		case frame.NativeRead:
 			request, flags, _ := frame.ParseNativeRead(body)
-			if flags&frame.NativeReadLatest != 0 && l.w.read(u.d, Read{Session: u.id, Request: request}) {
+			if flags&frame.NativeReadLatest != 0 && l.w.read(u.d, Read{Conn: u.id, Request: request}) {
 				continue
 			}
 			in.Kind, in.Number = serve.InputRead, uint64(request)

@@ -15,7 +15,7 @@ import (
 func (r *ringOf) alone(name string, id uint64, used bool) *Machine {
 	m := New(Config{Me: name, ID: id, Voters: []string{name}}, nil)
 	r.form(m)
-	for _, u := range [][]byte{data.AppendLimit(nil, 1<<20), data.AppendEnter(nil, 7), data.AppendKeep(nil, 1, 2)} {
+	for _, u := range [][]byte{data.AppendLimit(nil, 1<<20), data.AppendRegister(nil, 7), data.AppendKeepalive(nil, 1, 2)} {
 		r.order(m, &Effects{Sends: []Send{{evs.Safe, AppendUpdate(nil, u)}}})
 	}
 	if used {
@@ -26,8 +26,8 @@ func (r *ringOf) alone(name string, id uint64, used bool) *Machine {
 
 // joined returns the daemon after a restart with another name and other configured voters.
 func joined(m *Machine, name string, voters ...string) *Machine {
-	mem, _, _ := m.Memory()
-	return New(Config{Me: name, ID: m.cfg.ID, Voters: voters}, mem)
+	durable, _, _ := m.DurableState()
+	return New(Config{Me: name, ID: m.cfg.ID, Voters: voters}, durable)
 }
 
 func (r *ringOf) allVote(used bool) {
@@ -129,15 +129,15 @@ func TestLoneDaemonMeetsCluster(t *testing.T) {
 	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 	r.form(a, b, c)
 	r.update(a)
-	name := a.Data()
+	name := a.Epoch()
 	d := joined(r.alone("d", 4, true), "d", "a", "b", "c", "d")
 	r.form(c, d)
 	if c.State() != StateWaiting || c.Lone() != nil || !c.Copies()[0].Unrelated {
 		t.Errorf("LOST: beside d, c is %v, with the choice %v among %+v", c.State(), c.Lone(), c.Copies())
 	}
 	r.form(a, b, c, d)
-	if d.Data() != name || !replaces(d) || replaces(a) {
-		t.Errorf("LOST: d has the data %d, and the cluster had %d", d.Data(), name)
+	if d.Epoch() != name || !replaces(d) || replaces(a) {
+		t.Errorf("LOST: d has the data %d, and the cluster had %d", d.Epoch(), name)
 	}
 }
 
@@ -148,13 +148,13 @@ func TestLoneDaemonReplacesVoter(t *testing.T) {
 		a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
 		r.form(a, b, c)
 		r.update(a)
-		name := a.Data()
+		name := a.Epoch()
 		c = r.alone("c", 4, used)
 		c.SetVoters(a.cfg.Voters, &Effects{})
 		r.form(a, b, c)
 		r.allVote(true)
-		if c.Data() != name || replaces(a) || replaces(c) != used {
-			t.Errorf("LOST: used %t: c has the data %d, and the cluster had %d", used, c.Data(), name)
+		if c.Epoch() != name || replaces(a) || replaces(c) != used {
+			t.Errorf("LOST: used %t: c has the data %d, and the cluster had %d", used, c.Epoch(), name)
 		}
 	}
 }

@@ -22,39 +22,39 @@ const Op = 65
 //	+0 65 · +1 kind
 //	update  bytes
 //	list    since 8 · voters · ring
-//	recover ring · data 8 · from · list                  new data begins: with the log of a replica, or empty
-//	state   ring · id 8 · daemons 8 · flags 1 (1: votes) · clock 8 · data 8 · last ring · length 8 · wait 4 ·
+//	recover ring · epoch 8 · from · list                 new data begins: with the log of a replica, or empty
+//	state   ring · id 8 · daemons 8 · flags 1 (1: votes) · clock 8 · epoch 8 · last ring · length 8 · wait 4 ·
 //	        since 8 · voters
 //	checked state      as state, then health 1 · blank 1 · committed 8 · Lineage      with FeatureDataChecks
-//	hold    ring · trouble 1 · through 8      with a Trouble, it says only that the sender cannot write to disk
+//	hold    ring · disk error 1 · through 8   with a DiskError, it says only that the sender cannot write to disk
 //	want    ring · from 8 · donor · snapshot 8 · offset 8      at which position, and how much of it is here
 //	snap    ring · at 8 · to · length 8 · offset 8 · list · bytes
 //	copy    ring · from 8 · to · per entry: length 4, kind 1, bytes
 //	tick    ring · clock 8                    asks for a lease
-//	find    ring · id 8                       asks which entries a read must see
+//	read index      ring · id 8               asks which entries a read must see
 //	notice  ring · open 1
 //	voters  count 1 · per voter: id 8 · name           names, donor, to, from of recover: length 1, bytes
 //
 // An entry of the log is the kind and what follows it, without the ring: of updates the bytes, of lists since and
 // voters. A list that does not count is an entry without these. Two kinds of entries are no messages:
 //
-//	begin   data 8 · since 8 · voters                    the data has this name and these voters from here on
-//	primary clock 8 · family 8 · ring                    a primary with FeatureDataChecks begins: see lineage.go
+//	begin   epoch 8 · since 8 · voters                   the data has this epoch and these voters from here on
+//	term    clock 8 · family 8 · ring                    a term with FeatureDataChecks begins: see lineage.go
 type kind uint8
 
 const (
 	kindUpdate       kind = iota // an entry for the log, delivered Safe
 	kindList                     // another list of voters, also an entry
 	kindState                    // the extent of the sender's log when a configuration begins
-	kindHold                     // the sender holds the whole log of this primary, up to a position
+	kindHold                     // the sender holds the whole log of this term, up to a position
 	kindWant                     // the sender lacks entries that the donor has
 	kindCopy                     // these entries
 	kindSnapshot                 // a part of the snapshot, for entries that the donor has dropped
 	kindRecover                  // an operator lets new data begin, because a majority of the voters is lost
-	kindBegin                    // an entry only: the data begins, or continues with another name
+	kindBegin                    // an entry only: the data begins, or continues in a new epoch
 	kindTick                     // the sender wants to read without messages: see lease.go
-	kindFind                     // the sender wants to know which entries a read must see: see find.go
-	kindPrimary                  // an entry only: the first one of a primary
+	kindReadIndex                // the sender wants to know which entries a read must see: see readindex.go
+	kindTerm                     // an entry only: the first one of a term
 	kindCheckedState             // a state with the facts for comparing logs
 	kindNotice                   // the sender has given up updates, or an operator has acknowledged that: see notice.go
 	kinds
@@ -62,33 +62,33 @@ const (
 
 // message is a parsed payload. Slices refer to it.
 type message struct {
-	kind    kind
-	ring    evs.RingID
-	entry   []byte        // update, list
-	extent                // state
-	trouble Trouble       // hold
-	through uint64        // hold
-	at      time.Duration // tick: when it was sent, on the clock of its sender
-	open    bool          // notice
-	find    uint64        // find: its id
-	from    uint64        // want, copy, snapshot: its position
-	to      string        // want: the donor; copy, snapshot: the receiver; recover: the daemon with the log to continue
-	entries []byte        // copy, snapshot: its bytes
+	kind      kind
+	ring      evs.RingID
+	entry     []byte        // update, list
+	extent                  // state
+	diskError DiskError     // hold
+	through   uint64        // hold
+	at        time.Duration // tick: when it was sent, on the clock of its sender
+	open      bool          // notice
+	readID    uint64        // read index: its id
+	from      uint64        // want, copy, snapshot: its position
+	to        string        // want: the donor; copy, snapshot: the receiver; recover: the daemon with the log to continue
+	entries   []byte        // copy, snapshot: its bytes
 
 	snapshot, offset uint64 // want; offset: snapshot, too
 }
 
 // extent describes the log of a replica.
 type extent struct {
-	id      uint64 // of the sender, and
-	daemons uint64 // number of daemons that it knows: see Config
-	votes   bool
-	clock   uint64        // wall clock of the sender, in microseconds
-	data    uint64        // when the data began; zero: there is none
-	last    evs.RingID    // the newest primary whose order it holds
-	length  uint64        // of its log
-	wait    time.Duration // for so long, a daemon that is absent may have a lease; microseconds in the message
-	list    List          // the newest list of voters in it
+	id       uint64 // of the sender, and
+	daemons  uint64 // number of daemons that it knows: see Config
+	votes    bool
+	clock    uint64        // wall clock of the sender, in microseconds
+	epoch    uint64        // zero: there is no data
+	lastTerm evs.RingID    // the newest term whose order it holds
+	length   uint64        // of its log
+	wait     time.Duration // for so long, a daemon that is absent may have a lease; microseconds in the message
+	list     List          // the newest list of voters in it
 
 	// Only a checked state has these fields. In other states, the lineage is unknown, and the length decides blank.
 	health    Health
@@ -97,8 +97,8 @@ type extent struct {
 	lineage   Lineage
 }
 
-// family is the name that the data had before the replicas renamed it after a conflict.
-func (e *extent) family() uint64 { return cmp.Or(e.lineage.family, e.data) }
+// family is the first epoch of the data. The replicas begin another epoch after a conflict.
+func (e *extent) family() uint64 { return cmp.Or(e.lineage.family, e.epoch) }
 
 // unchecked returns e for replicas that know no damaged disks. They must not count a damaged replica, and must not let
 // new data begin beside it. So it poses as a replica without a vote that has updates.
@@ -130,7 +130,7 @@ func (v Voter) is(o Voter) bool {
 }
 
 // names reports whether the list identifies this very daemon. If the list has only the name, an earlier daemon of this
-// name could come back and vote with an old memory.
+// name could come back and vote with an old durable state.
 func (v Voter) names(o Voter) bool { return v.is(o) && (v.ID == o.ID || o.ID == 0) }
 
 func compareVoters(a, b Voter) int { return cmp.Compare(a.Name, b.Name) }
@@ -161,8 +161,8 @@ func appendState(b []byte, k kind, ring evs.RingID, e *extent) []byte {
 	b = binary.BigEndian.AppendUint64(appendHead(b, k, ring), e.id)
 	b = binary.BigEndian.AppendUint64(b, e.daemons)
 	b = binary.BigEndian.AppendUint64(append(b, flag(e.votes)), e.clock)
-	b = binary.BigEndian.AppendUint64(b, e.data)
-	b = binary.BigEndian.AppendUint64(appendRing(b, e.last), e.length)
+	b = binary.BigEndian.AppendUint64(b, e.epoch)
+	b = binary.BigEndian.AppendUint64(appendRing(b, e.lastTerm), e.length)
 	b = binary.BigEndian.AppendUint32(b, uint32((e.wait+time.Microsecond-1)/time.Microsecond))
 	return e.list.Append(b)
 }
@@ -179,7 +179,7 @@ func flag(set bool) byte {
 	return 0
 }
 
-func appendHold(b []byte, ring evs.RingID, t Trouble, through uint64) []byte {
+func appendHold(b []byte, ring evs.RingID, t DiskError, through uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(appendHead(b, kindHold, ring), byte(t)), through)
 }
 
@@ -187,23 +187,23 @@ func appendTick(ring evs.RingID, at time.Duration) []byte {
 	return binary.BigEndian.AppendUint64(appendHead(nil, kindTick, ring), uint64(at))
 }
 
-func appendRecover(b []byte, ring evs.RingID, data uint64, from string, l List) []byte {
-	b = binary.BigEndian.AppendUint64(appendHead(b, kindRecover, ring), data)
+func appendRecover(b []byte, ring evs.RingID, epoch uint64, from string, l List) []byte {
+	b = binary.BigEndian.AppendUint64(appendHead(b, kindRecover, ring), epoch)
 	return l.Append(field.AppendName(b, from))
 }
 
 // appendBegin appends the entry with which data begins.
-func appendBegin(b []byte, data uint64, l List) []byte {
-	return l.Append(binary.BigEndian.AppendUint64(append(b, byte(kindBegin)), data))
+func appendBegin(b []byte, epoch uint64, l List) []byte {
+	return l.Append(binary.BigEndian.AppendUint64(append(b, byte(kindBegin)), epoch))
 }
 
-// appendPrimary appends the entry with which a primary begins.
-func appendPrimary(b []byte, clock, family uint64, ring evs.RingID) []byte {
-	b = binary.BigEndian.AppendUint64(append(b, byte(kindPrimary)), clock)
+// appendTerm appends the entry with which a term begins.
+func appendTerm(b []byte, clock, family uint64, ring evs.RingID) []byte {
+	b = binary.BigEndian.AppendUint64(append(b, byte(kindTerm)), clock)
 	return appendRing(binary.BigEndian.AppendUint64(b, family), ring)
 }
 
-func parsePrimary(entry []byte) (clock, family uint64) {
+func parseTerm(entry []byte) (clock, family uint64) {
 	r := newReader(entry[1:])
 	return r.Uint64(), r.Uint64()
 }
@@ -214,7 +214,7 @@ func appendTransfer(b []byte, k kind, ring evs.RingID, from uint64, to string) [
 
 // parse reads the payload of an ordered message.
 func parse(b []byte) (m message, err error) {
-	if len(b) < 2 || b[0] != Op || kind(b[1]) == kindBegin || kind(b[1]) == kindPrimary || kind(b[1]) >= kinds {
+	if len(b) < 2 || b[0] != Op || kind(b[1]) == kindBegin || kind(b[1]) == kindTerm || kind(b[1]) >= kinds {
 		return m, errShort
 	}
 	m.kind = kind(b[1])
@@ -233,7 +233,7 @@ func parse(b []byte) (m message, err error) {
 	switch m.kind {
 	case kindState, kindCheckedState:
 		m.id, m.daemons, m.votes = r.Uint64(), r.Uint64(), r.Byte() == 1
-		m.clock, m.data, m.last, m.length = r.Uint64(), r.Uint64(), r.ring(), r.Uint64()
+		m.clock, m.epoch, m.lastTerm, m.length = r.Uint64(), r.Uint64(), r.ring(), r.Uint64()
 		m.wait = min(time.Duration(r.Uint32())*time.Microsecond, waitTime)
 		m.list, m.blank, m.lineage.from = r.list(), m.length <= 1, m.length
 		if m.kind == kindCheckedState {
@@ -244,10 +244,10 @@ func parse(b []byte) (m message, err error) {
 		m.at = time.Duration(r.Uint64())
 	case kindNotice:
 		m.open = r.Byte() == 1
-	case kindFind:
-		m.find = r.Uint64()
+	case kindReadIndex:
+		m.readID = r.Uint64()
 	case kindHold:
-		m.trouble, m.through = min(Trouble(r.Byte()), troubles-1), r.Uint64()
+		m.diskError, m.through = min(DiskError(r.Byte()), diskErrors-1), r.Uint64()
 	case kindWant:
 		m.from, m.to, m.snapshot, m.offset = r.Uint64(), r.name(), r.Uint64(), r.Uint64()
 	case kindSnapshot:
@@ -258,8 +258,8 @@ func parse(b []byte) (m message, err error) {
 		m.from, m.to = r.Uint64(), r.name()
 		m.entries, r.Rest = r.Rest, nil
 	case kindRecover:
-		m.data, m.to, m.list = r.Uint64(), r.name(), r.list()
-	case kindUpdate, kindList, kindBegin, kindPrimary, kinds:
+		m.epoch, m.to, m.list = r.Uint64(), r.name(), r.list()
+	case kindUpdate, kindList, kindBegin, kindTerm, kinds:
 	}
 	if !r.Done() {
 		return m, errShort
@@ -268,16 +268,16 @@ func parse(b []byte) (m message, err error) {
 }
 
 // parseList reads an entry that may have a list of voters. data is zero unless data begins with it.
-func parseList(entry []byte) (l List, data uint64, ok bool) {
+func parseList(entry []byte) (l List, epoch uint64, ok bool) {
 	r := newReader(entry[1:])
 	switch k := kind(entry[0]); {
 	case k == kindBegin:
-		data = r.Uint64()
+		epoch = r.Uint64()
 	case k != kindList || len(r.Rest) == 0:
 		return l, 0, false
 	}
 	l = r.list()
-	return l, data, r.Done()
+	return l, epoch, r.Done()
 }
 
 // reader has the fields that only replicas know.

@@ -26,7 +26,7 @@ type operator struct {
 
 // copyOf is the data of a daemon.
 type copyOf struct {
-	data  uint64
+	epoch uint64
 	order [][]byte
 }
 
@@ -40,14 +40,14 @@ func (w *world) knows(d int, ring evs.RingID) {
 		return // there is no operator
 	}
 	m := w.daemons[d].replica
-	if _, ok := w.chosen[m.data]; ok {
-		w.known[ring] = max(w.known[ring], m.data)
+	if _, ok := w.chosen[m.epoch]; ok {
+		w.known[ring] = max(w.known[ring], m.epoch)
 	}
 	if w.copies[ring] == nil {
 		w.copies[ring] = make([]*copyOf, len(w.daemons))
 	}
 	if m.votes {
-		c := &copyOf{m.data, slices.Clone(w.committed[m.data][:m.base()])}
+		c := &copyOf{m.epoch, slices.Clone(w.committed[m.epoch][:m.base()])}
 		for p := m.base(); p < m.Len(); p++ {
 			c.order = append(c.order, m.log.at(p))
 		}
@@ -60,11 +60,11 @@ func (w *world) judgeRing(m *Machine) {
 	if m.State() != StateStarted {
 		return
 	}
-	if was := w.commits[m.ring]; was != 0 && was != m.data {
-		w.fail("MIX: configuration %v commits updates of data %d and %d", m.ring, was, m.data)
+	if was := w.commits[m.ring]; was != 0 && was != m.epoch {
+		w.fail("MIX: configuration %v commits updates of data %d and %d", m.ring, was, m.epoch)
 	}
-	if w.commits[m.ring] = m.data; w.known[m.ring] > m.data {
-		w.fail("REVIVED: data %d goes on in configuration %v, where a daemon has data %d", m.data, m.ring, w.known[m.ring])
+	if w.commits[m.ring] = m.epoch; w.known[m.ring] > m.epoch {
+		w.fail("REVIVED: data %d goes on in configuration %v, where a daemon has data %d", m.epoch, m.ring, w.known[m.ring])
 	}
 }
 
@@ -81,8 +81,8 @@ func (w *world) inherit(next uint64) bool {
 		return true
 	}
 	w.committed[next] = slices.Clip(from.order)
-	old, j, same := w.judgeOf(from.data), w.judgeOf(next), 0
-	for order := w.committed[from.data]; same < min(len(old.sums), len(from.order)) && string(order[same]) == string(from.order[same]); {
+	old, j, same := w.judgeOf(from.epoch), w.judgeOf(next), 0
+	for order := w.committed[from.epoch]; same < min(len(old.sums), len(from.order)) && string(order[same]) == string(from.order[same]); {
 		same++
 	}
 	j.sums = slices.Clone(old.sums[:same])
@@ -92,7 +92,7 @@ func (w *world) inherit(next uint64) bool {
 		}
 	}
 	for r, id := range maps.Clone(w.ids) {
-		if r.data == from.data {
+		if r.epoch == from.epoch {
 			w.ids[row{next, r.client}] = id
 		}
 	}

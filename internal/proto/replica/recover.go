@@ -10,18 +10,18 @@ import (
 	"evensong/internal/proto/evs"
 )
 
-// When a majority of the voters has lost its memory, or is gone forever, no replica can know which updates were
+// When a majority of the voters has lost its durable state, or is gone forever, no replica can know which updates were
 // committed. An operator then chooses a replica. New data begins with its log, and with the configured voters that are
 // connected. The absent ones get vacant seats.
 //
 // Absent daemons may come back with the old data, even with a majority of its voters. Their data must not win. So the
-// name of the new data says that an operator has chosen it, and replicas then ignore all older data.
+// epoch of the new data says that an operator has chosen it, and replicas then ignore all older data.
 
-// recovered reports whether an operator has let the data of this name take the place of all older data.
-func recovered(data uint64) bool { return data&1 == 1 }
+// recovered reports whether an operator has let the data of this epoch take the place of all older data.
+func recovered(epoch uint64) bool { return epoch&1 == 1 }
 
-// founded is the least name from n on for data that begins by itself.
-func founded(n uint64) uint64 { return n + n&1 }
+// bootstrapEpoch is the least epoch from n on for data that begins by itself.
+func bootstrapEpoch(n uint64) uint64 { return n + n&1 }
 
 // Errors of Recover.
 var (
@@ -44,10 +44,10 @@ func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 	case from != "" && m.stateOf(from) == nil:
 		return ErrNoCopy
 	}
-	name, here := clock, false
+	epoch, here := clock, false
 	for i := range m.states {
 		s := &m.states[i]
-		name = max(name, s.data+s.length+1) // the numbers of clients come from the name and a position
+		epoch = max(epoch, s.epoch+s.length+1) // the numbers of clients come from the epoch and a position
 	}
 	var list List
 	for _, voter := range m.cfg.Voters {
@@ -60,7 +60,7 @@ func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 	if !here {
 		return ErrNoSeat
 	}
-	fx.send(evs.Safe, appendRecover(nil, m.ring, name|1, from, list))
+	fx.send(evs.Safe, appendRecover(nil, m.ring, epoch|1, from, list))
 	return nil
 }
 
@@ -87,14 +87,14 @@ func (m *Machine) takeRecover(p *message, fx *Effects) {
 		from = s.extent
 	}
 	m.donor = p.to
-	m.begin(from, p.data, p.list)
+	m.begin(from, p.epoch, p.list)
 	m.adopt(fx)
 }
 
 // Copy describes a daemon's copy of the data.
 type Copy struct {
 	Name    string
-	Data    uint64 // when the data began, in microseconds; zero: the daemon has none
+	Epoch   uint64 // when the data began, in microseconds; zero: the daemon has none
 	Updates uint64 // length of its log
 	Newest  bool   // no other copy is newer
 	Health  Health
@@ -104,7 +104,7 @@ type Copy struct {
 }
 
 // compareCopies orders copies by how many updates they are likely to have. A damaged log can lack any entry, whatever
-// primary it names. So it beats another log only if it is also longer.
+// term it names. So it beats another log only if it is also longer.
 func (e *extent) compareCopies(f *extent) int {
 	switch {
 	case e.blank != f.blank:
@@ -140,7 +140,7 @@ func (m *Machine) Copies() []Copy {
 		s := &m.states[i]
 		c := Copy{Name: s.name, Health: s.health}
 		if s.votes {
-			c.Data, c.Updates, c.Newest = s.data, s.length, s.compareCopies(&best.extent) == 0
+			c.Epoch, c.Updates, c.Newest = s.epoch, s.length, s.compareCopies(&best.extent) == 0
 			c.Blank, c.Unrelated = s.blank, slices.ContainsFunc(m.states, s.isUnrelated)
 		}
 		out = append(out, c)

@@ -112,8 +112,8 @@ func TestRecover(t *testing.T) {
 	started(t, 3, c, d) // with the entry that begins the data
 	r.update(c)
 	begins := func(p, name uint64) bool { return bytes.Equal(c.Update(p), data.AppendBegin(nil, name)) }
-	if c.Data() != 5001 || !begins(2, 5001) || !begins(0, 1000) || string(c.Update(1)) != "x" {
-		t.Errorf("the data is %d", c.Data())
+	if c.Epoch() != 5001 || !begins(2, 5001) || !begins(0, 1000) || string(c.Update(1)) != "x" {
+		t.Errorf("the data is %d", c.Epoch())
 	}
 
 	r.form(a, b) // they do not know of that, and continue
@@ -127,8 +127,8 @@ func TestRecover(t *testing.T) {
 	r.form(a, b, c, d)
 	r.update(a)
 	for _, m := range r.all {
-		if m.Data() != 5001 {
-			t.Errorf("%s has data %d", m.cfg.Me, m.Data())
+		if m.Epoch() != 5001 {
+			t.Errorf("%s has data %d", m.cfg.Me, m.Epoch())
 		}
 	}
 	for _, m := range r.all { // a and b had updates that the others do not have
@@ -174,7 +174,7 @@ func TestFirstStateDirectory(t *testing.T) {
 	a, b, c := replicaOf("a", 0), replicaOf("b", 0), replicaOf("c", 0)
 	r.form(a, b, c)
 	r.update(a)
-	old, _, _ := a.Memory()
+	old, _, _ := a.DurableState()
 	for i := range r.all {
 		all := slices.Clone(r.all)
 		all[i] = replicaOf(all[i].cfg.Me, uint64(i+1))
@@ -262,10 +262,10 @@ func TestOlderCopy(t *testing.T) {
 	a, b, c, d := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3), replicaOf("d", 4)
 	r.form(a, b, c, d)
 	r.update(a)
-	disk, _, _ := c.Memory()
+	disk, _, _ := c.DurableState()
 	r.update(a)
 	r.update(a)
-	d.Compact(d.Data(), 4, [][]byte{[]byte("state")})
+	d.Compact(d.Epoch(), 4, [][]byte{[]byte("state")})
 
 	c = New(c.cfg, disk)
 	r.form(d, c, replicaOf("e", 5))

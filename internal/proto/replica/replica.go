@@ -9,18 +9,21 @@
 // An update is opaque here. The owner applies committed entries elsewhere: identical replicas would all fail on the
 // same bad update.
 //
-//	state.go    states and invariants      primary.go  how a configuration starts as a primary
+// Two words recur. An epoch identifies a data set: it is the time when the data began, in microseconds. A term is a
+// configuration in which the replicas have adopted a log. As in Raft, logs compare by their last term, then by length.
+//
+//	state.go    states and invariants      term.go     how a configuration becomes a term
 //	log.go      entries by position        choose.go   which log it continues
 //	message.go  what replicas tell others  adopt.go    how a replica gets that log
-//	written.go  the memory on disk         lineage.go  how replicas compare logs
-//	trouble.go  disks that cannot write    voters.go   which daemons count
+//	written.go  the durable state on disk  lineage.go  how replicas compare logs
+//	notice.go   losses to acknowledge      voters.go   which daemons count
 //	health.go   disks that have lost data  snapshot.go what takes the place of old entries
 //	recover.go  what an operator does when a majority of the voters is lost
-//	notice.go   losses that an operator must acknowledge
 //	lone.go     data that a daemon has begun alone
 //	content.go  a log with its snapshot    size.go     the bytes that a log takes
-//	find.go     reads of the newest state
 //	lease.go    reads of the newest state without a message between daemons
+//	readindex.go  reads of the newest state through the order
+//	diskerror.go  disks that cannot write
 package replica
 
 import (
@@ -37,7 +40,7 @@ type Config struct {
 	ID      uint64   // identifies the daemon, also after a restart; zero: only its name does
 	Voters  []string // list for the first start of the data; at most MaxVoters
 	Daemons int      // in the cluster; zero: unknown. The data begins only when more than half of them are connected
-	Durable bool     // the owner writes the memory to disk, and reports that with HandleWritten
+	Durable bool     // the owner writes the durable state to disk, and reports that with HandleWritten
 
 	Now time.Duration // when New is called, on the clock of all inputs
 }
@@ -49,11 +52,11 @@ type Machine struct {
 
 	state State
 
-	// Memory. It lasts from one configuration to the next; see Memory.
-	votes  bool       // the replica has a log
-	health Health     // health of the memory that was read from disk; Sound after adopting a log
-	data   uint64     // when the data began, in microseconds; it names them
-	last   evs.RingID // the newest primary whose updates the log has
+	// These fields last from one configuration to the next; see DurableState.
+	votes    bool       // the replica has a log
+	health   Health     // health of the durable state that was read from disk; Sound after adopting a log
+	epoch    uint64     // identifies the data
+	lastTerm evs.RingID // the newest term whose updates the log has
 	content
 
 	attempt // state of the present configuration
@@ -63,7 +66,7 @@ type Machine struct {
 	version   uint64        // counts replacements of the log
 	committed uint64        // entries before this position are committed
 	now       time.Duration // of the last input that has a time
-	trouble   Trouble       // with the disk here
+	diskError DiskError     // of the disk of this daemon
 	short     bool          // the disk is short of room
 	notice    bool          // the owner has a notice that no operator has acknowledged
 }
@@ -76,9 +79,9 @@ type Send struct {
 
 // Inputs fill Effects. The caller empties it and uses it again.
 type Effects struct {
-	Sends []Send
-	Reads []Read // see Machine.Read
-	Found []Found
+	Sends       []Send
+	Reads       []Read // see Machine.Read
+	ReadIndexes []ReadIndexResult
 
 	// Diverged names daemons that have committed updates which the chosen log lacks. They replace their data.
 	Diverged []string
@@ -88,38 +91,38 @@ func (fx *Effects) send(s evs.Service, payload []byte) {
 	fx.Sends = append(fx.Sends, Send{s, payload})
 }
 
-// New returns a replica. memory is nil at the first start and after a crash that has lost it.
-func New(cfg Config, memory *Memory) *Machine {
+// New returns a replica. durable is nil at the first start and after a crash that has lost it.
+func New(cfg Config, durable *DurableState) *Machine {
 	m := &Machine{cfg: cfg}
 	m.cfg.Voters = slices.Compact(slices.Sorted(slices.Values(cfg.Voters)))
 	m.leases = leases{}
-	if memory != nil {
+	if durable != nil {
 		m.leases[unknown] = cfg.Now + waitTime
-		m.votes, m.data, m.last, m.committed = memory.Data != 0, memory.Data, memory.Last, memory.Committed
-		m.health, m.content = memory.Health, memory.clone()
+		m.votes, m.epoch, m.lastTerm, m.committed = durable.Epoch != 0, durable.Epoch, durable.LastTerm, durable.Committed
+		m.health, m.content = durable.Health, durable.clone()
 	}
 	if m.isOutgrown() {
-		m.votes, m.data, m.last, m.committed, m.content = false, 0, evs.RingID{}, 0, content{}
+		m.votes, m.epoch, m.lastTerm, m.committed, m.content = false, 0, evs.RingID{}, 0, content{}
 	}
 	return m
 }
 
-// Memory is the state that a replica needs to vote again after a restart.
-type Memory struct {
-	Data      uint64     // when the data began, in microseconds; it names them
-	Last      evs.RingID // newest primary whose order the log has
+// DurableState is the state that a replica needs to vote again after a restart.
+type DurableState struct {
+	Epoch     uint64     // identifies the data
+	LastTerm  evs.RingID // newest term whose order the log has
 	Committed uint64     // entries before this position are committed
 	Health    Health     // the owner sets it after it has read the disk
 	content
 }
 
-// Memory returns the present memory, or nil if the replica has none. The owner of a durable replica writes it, and then
-// calls HandleWritten with the same version and length.
-func (m *Machine) Memory() (mem *Memory, version, length uint64) {
+// DurableState returns the state to write, or nil if the replica has no log. The owner of a durable replica writes it,
+// and then calls HandleWritten with the same version and length.
+func (m *Machine) DurableState() (durable *DurableState, version, length uint64) {
 	if !m.votes {
 		return nil, m.version, m.log.length
 	}
-	return &Memory{m.data, m.last, m.committed, m.health, m.clone()}, m.version, m.log.length
+	return &DurableState{m.epoch, m.lastTerm, m.committed, m.health, m.clone()}, m.version, m.log.length
 }
 
 // AppendUpdate appends the payload of a message that carries an update. It must be sent as a Safe message.
@@ -144,7 +147,7 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 	} else {
 		fx.send(evs.Agreed, appendState(nil, kindState, m.ring, e.unchecked()))
 	}
-	m.tellTrouble(fx)
+	m.tellDiskError(fx)
 	if m.short {
 		m.tellRoom(fx)
 	}
@@ -156,7 +159,7 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 // HandleSignal ends the configuration: other daemons may lack what follows.
 func (m *Machine) HandleSignal(fx *Effects) {
 	m.endReads(fx)
-	if m.isPrimary() || m.state == StateDraining {
+	if m.isInTerm() || m.state == StateDraining {
 		m.transition(StateDraining)
 	} else {
 		m.transition(StateIdle)
@@ -194,7 +197,7 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 	case kindRecover:
 		m.takeRecover(&p, fx)
 	case kindHold:
-		m.takeHold(from, p.trouble, p.through)
+		m.takeHold(from, p.diskError, p.through)
 	case kindWant:
 		m.give(from, &p, fx)
 	case kindCopy:
@@ -203,9 +206,9 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 		m.takeSnapshot(&p, fx)
 	case kindNotice:
 		m.takeNotice(from, p.open)
-	case kindFind:
-		m.takeFind(from, p.find, fx)
-	case kindUpdate, kindList, kindBegin, kindPrimary, kindTick, kinds:
+	case kindReadIndex:
+		m.takeReadIndex(from, p.readID, fx)
+	case kindUpdate, kindList, kindBegin, kindTerm, kindTick, kinds:
 	}
 	m.claim(fx)
 	return nil
@@ -248,17 +251,17 @@ func (m *Machine) take(p *message) {
 	}
 }
 
-// HandleWritten reports that the owner has written the memory of this version to disk, with all entries before a
+// HandleWritten reports that the owner has written the durable state of this version to disk, with all entries before a
 // position.
 func (m *Machine) HandleWritten(version, length uint64, fx *Effects) {
-	m.trouble = NoTrouble
+	m.diskError = NoDiskError
 	m.losses.forget(version)
-	if version == m.version && m.isPrimary() {
+	if version == m.version && m.isInTerm() {
 		m.hold(length, fx)
 	}
 }
 
-// commit commits updates. An update commits when it is delivered before the signal in a started primary, because every
+// commit commits updates. An update commits when it is delivered before the signal in a started term, because every
 // member has received it then. In the majority that holds it, each replica with a disk must have written it.
 func (m *Machine) commit() {
 	if m.state != StateStarted {
@@ -267,19 +270,19 @@ func (m *Machine) commit() {
 	m.committed = max(m.committed, min(m.log.length, m.covered))
 }
 
-// Data returns the time when the data began, in microseconds; zero if this replica knows of no committed entry.
-func (m *Machine) Data() uint64 {
+// Epoch returns the epoch of the data; zero if this replica knows of no committed entry.
+func (m *Machine) Epoch() uint64 {
 	if m.committed == 0 {
 		return 0
 	}
-	return m.data
+	return m.epoch
 }
 
-// Named is the position after the entry that has renamed the data; zero: the log has none.
-func (m *Machine) Named() uint64 { return m.named }
+// EpochStart is the position after the entry that has changed the epoch; zero: the log has none.
+func (m *Machine) EpochStart() uint64 { return m.epochStart }
 
-// Opened is the position after the last entry that may change the identity of the data, or skip versions.
-func (m *Machine) Opened() uint64 { return m.lineage.end() }
+// TermStart is the position after the last entry that may change the epoch for programs, or skip versions.
+func (m *Machine) TermStart() uint64 { return m.lineage.end() }
 
 // Committed is the position after the last committed entry.
 func (m *Machine) Committed() uint64 { return m.committed }
@@ -301,10 +304,10 @@ func (m *Machine) Update(p uint64) []byte {
 	case kindUpdate:
 		return e[1:]
 	case kindBegin:
-		_, name, _ := parseList(e)
-		return data.AppendBegin(nil, name)
-	case kindPrimary:
-		clock, _ := parsePrimary(e)
+		_, epoch, _ := parseList(e)
+		return data.AppendBegin(nil, epoch)
+	case kindTerm:
+		clock, _ := parseTerm(e)
 		return data.AppendRaise(nil, clock)
 	default:
 		return nil

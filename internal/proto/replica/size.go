@@ -11,7 +11,7 @@ type Size struct{ Snapshot, Entries int }
 func (m *Machine) Size() Size { return sizeOf(m.snapshot, &m.log) }
 
 // Size returns the size of the stored log.
-func (mem *Memory) Size() Size { return sizeOf(mem.snapshot, &mem.log) }
+func (durable *DurableState) Size() Size { return sizeOf(durable.snapshot, &durable.log) }
 
 func sizeOf(s *Snapshot, l *log) Size {
 	if s == nil {

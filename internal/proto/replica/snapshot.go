@@ -66,8 +66,8 @@ func (m *Machine) Uncommitted() (bytes int) {
 // Compact replaces the entries before a position by a snapshot. They must be committed. data identifies the data of the
 // snapshot: new data may have begun meanwhile. At the position of the present snapshot, state has the same bytes, and
 // shares memory with the owner.
-func (m *Machine) Compact(data, at uint64, state [][]byte) {
-	if data != m.data || at < m.base() || at == 0 {
+func (m *Machine) Compact(epoch, at uint64, state [][]byte) {
+	if epoch != m.epoch || at < m.base() || at == 0 {
 		return
 	}
 	if at == m.base() {

@@ -32,7 +32,7 @@ const (
 	StateHolding
 	// StateStarted: updates commit.
 	StateStarted
-	// StateDraining: the signal has ended the primary. The log still takes its updates, because other replicas may have
+	// StateDraining: the signal has ended the term. The log still takes its updates, because other replicas may have
 	// committed them. A missing message ends this state.
 	StateDraining
 )
@@ -67,24 +67,24 @@ func (m *Machine) State() State { return m.state }
 // isEnded reports whether the replica is between two configurations.
 func (m *Machine) isEnded() bool { return m.state == StateIdle || m.state == StateDraining }
 
-// isPrimary reports whether the replica has adopted the log of a configuration that goes on.
-func (m *Machine) isPrimary() bool { return m.state == StateHolding || m.state == StateStarted }
+// isInTerm reports whether the replica has adopted the log of a configuration that goes on.
+func (m *Machine) isInTerm() bool { return m.state == StateHolding || m.state == StateStarted }
 
 // isDecided reports whether the members of a configuration that goes on have chosen a log.
-func (m *Machine) isDecided() bool { return m.state == StateCopying || m.isPrimary() }
+func (m *Machine) isDecided() bool { return m.state == StateCopying || m.isInTerm() }
 
 // CheckInvariants checks the conditions that must hold between inputs.
 func (m *Machine) CheckInvariants() error {
-	adopted := m.isPrimary() || m.state == StateDraining
+	adopted := m.isInTerm() || m.state == StateDraining
 	switch {
 	case m.log.base != m.base() || m.committed < m.base() || m.committed > m.log.length:
 		return fmt.Errorf("the log has the entries from %d to %d, with a snapshot at %d and %d committed",
 			m.log.base, m.log.length, m.base(), m.committed)
 	case m.log.length > 0 && (!m.votes || len(m.lists) == 0):
 		return fmt.Errorf("a log of %d entries lacks its name or its voters", m.log.length)
-	case m.voters().Since > m.log.length || m.named > m.log.length:
+	case m.voters().Since > m.log.length || m.epochStart > m.log.length:
 		return fmt.Errorf("the voters or the name come from an entry after the log's end at %d", m.log.length)
-	case adopted && (m.last != m.ring || m.health != Sound || m.waiting.length > 0):
+	case adopted && (m.lastTerm != m.ring || m.health != Sound || m.waiting.length > 0):
 		return fmt.Errorf("the replica is %v in %v, but has not adopted its log", m.state, m.ring)
 	case m.state == StateStarted && !m.voters().majority(m.holds):
 		return fmt.Errorf("updates commit in %v, where no majority holds the log", m.ring)

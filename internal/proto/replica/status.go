@@ -21,7 +21,7 @@ func (m *Machine) VoterStates() []VoterState {
 	}
 	for _, v := range l.Voters {
 		complete := !m.isEnded() && m.holds(v) && (v.names(m.voter(v.Name)) || l.count() == 1)
-		out = append(out, VoterState{v.Name, complete, troubleTexts[m.troubleOf(v.Name)]})
+		out = append(out, VoterState{v.Name, complete, diskErrorTexts[m.diskErrorOf(v.Name)]})
 	}
 	return out
 }
@@ -37,8 +37,8 @@ func (m *Machine) Absent() (names []string) {
 }
 
 // Undecided reports that the members of the present configuration cannot choose a log, though all have sent their
-// state. lost says that some of them have updates, but too few of their voters: others have lost their memory. Else the
-// members have different lists of voters.
+// state. lost says that some of them have updates, but too few of their voters: others have lost their durable state.
+// Else the members have different lists of voters.
 func (m *Machine) Undecided() (undecided, lost bool) {
 	undecided = m.state == StateWaiting
 	return undecided, undecided && slices.ContainsFunc(m.states, func(s stateOf) bool { return !s.blank })

@@ -51,10 +51,10 @@ type daemon struct {
 	queue   []event // handed over, not yet read
 	out     []*sent // not ordered yet; a later configuration may order them
 	replica *Machine
-	disk    *Memory
+	disk    *DurableState
 	written Mark   // what disk has
 	judged  uint64 // committed positions that the judge has seen,
-	data    uint64 // of these data
+	epoch   uint64 // of these data
 	state   *data.State
 	stateOf uint64   // the data of state
 	reading *conf    // of the event that the replica has read last,
@@ -155,7 +155,7 @@ func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
 	return w
 }
 
-func (w *world) boot(d int, m *Memory) {
+func (w *world) boot(d int, m *DurableState) {
 	w.daemons[d].replica = New(Config{Me: w.names[d], ID: w.daemons[d].id, Voters: w.voters, Daemons: w.listed, Durable: w.durable[d], Now: w.clock(d)}, m)
 	w.daemons[d].judged, w.daemons[d].page = 0, w.newPage(d)
 	w.daemons[d].written = w.daemons[d].replica.Stored()
@@ -185,7 +185,7 @@ func (w *world) perform(d int, fx *Effects) {
 		w.originate(d)
 	}
 	w.judgeReads(d, fx.Reads)
-	for _, f := range fx.Found {
+	for _, f := range fx.ReadIndexes {
 		w.found(d, f)
 	}
 	m := dm.replica
@@ -197,20 +197,20 @@ func (w *world) perform(d int, fx *Effects) {
 		return
 	}
 	w.judgeHealth(d, fx)
-	if dm.data != m.data {
+	if dm.epoch != m.epoch {
 		voters := len(w.voters)
 		if len(m.lists) > 0 && m.lists[0].isFirstAlone() { // it has begun with the file from before a reload
 			voters = 1
 		}
-		w.begin(m.data, voters)
-		w.logf("daemon %s has data %d, last %v, len %d, lists %v", w.names[d], m.data, m.last, m.log.length, m.lists)
-		dm.data, dm.judged, dm.names = m.data, 0, append(dm.names, m.data)
+		w.begin(m.epoch, voters)
+		w.logf("daemon %s has data %d, last %v, len %d, lists %v", w.names[d], m.epoch, m.lastTerm, m.log.length, m.lists)
+		dm.epoch, dm.judged, dm.names = m.epoch, 0, append(dm.names, m.epoch)
 	}
 	for dm.judged = max(dm.judged, m.base()); dm.judged < m.Committed(); dm.judged++ {
-		e, order := m.log.at(dm.judged), w.committed[m.data]
+		e, order := m.log.at(dm.judged), w.committed[m.epoch]
 		if dm.judged == uint64(len(order)) {
 			order = append(order, e)
-			w.committed[m.data] = order
+			w.committed[m.epoch] = order
 		}
 		if dm.judged > uint64(len(order)) || string(order[dm.judged]) != string(e) {
 			w.fail("ORDER: daemon %s commits %x at %d, where something else is committed", w.names[d], e, dm.judged)
@@ -237,7 +237,7 @@ func (w *world) begin(next uint64, voters int) {
 		have := 0
 		// The voters of the file cannot know of a later list if they have lost their memory.
 		for _, d := range w.daemons[:voters] {
-			if e := d.replica.extent(); e.votes && e.data == old {
+			if e := d.replica.extent(); e.votes && e.epoch == old {
 				have++
 			}
 		}
@@ -401,7 +401,7 @@ func (w *world) save(d int) {
 		return
 	}
 	if dm.disk == nil {
-		dm.disk = new(Memory)
+		dm.disk = new(DurableState)
 	}
 	w.judgeChange(d, change)
 	if err := dm.disk.Apply(change); err != nil {
@@ -410,7 +410,7 @@ func (w *world) save(d int) {
 	}
 	dm.written = mark
 	w.backUp(d)
-	if mem, _, _ := dm.replica.Memory(); !dm.disk.follows(mem) {
+	if durable, _, _ := dm.replica.DurableState(); !dm.disk.follows(durable) {
 		w.fail("DISK: daemon %s has written something else than its memory", w.names[d])
 	}
 	if w.durable[d] {
@@ -422,19 +422,19 @@ func (w *world) save(d int) {
 
 // follows reports whether mem, which is on disk, has the same contents as o. Its snapshot may replace entries that o
 // has.
-func (mem *Memory) follows(o *Memory) bool {
-	if mem.Data != o.Data || mem.Last != o.Last || mem.Committed != o.Committed || mem.log.length != o.log.length || mem.log.base < o.log.base {
+func (durable *DurableState) follows(o *DurableState) bool {
+	if durable.Epoch != o.Epoch || durable.LastTerm != o.LastTerm || durable.Committed != o.Committed || durable.log.length != o.log.length || durable.log.base < o.log.base {
 		return false
 	}
 	at := uint64(0)
-	if mem.snapshot != nil {
-		at = mem.snapshot.At
+	if durable.snapshot != nil {
+		at = durable.snapshot.At
 	}
-	if at != mem.log.base || at == o.log.base && at > 0 && !bytes.Equal(slices.Concat(mem.snapshot.State...), slices.Concat(o.snapshot.State...)) {
+	if at != durable.log.base || at == o.log.base && at > 0 && !bytes.Equal(slices.Concat(durable.snapshot.State...), slices.Concat(o.snapshot.State...)) {
 		return false
 	}
 	for p := at; p < o.log.length; p++ {
-		if !bytes.Equal(mem.log.at(p), o.log.at(p)) {
+		if !bytes.Equal(durable.log.at(p), o.log.at(p)) {
 			return false
 		}
 	}
@@ -444,7 +444,7 @@ func (mem *Memory) follows(o *Memory) bool {
 		}
 		return lists
 	}
-	return slices.EqualFunc(later(mem.lists), later(o.lists), func(a, b List) bool { return a.Since == b.Since && slices.Equal(a.Voters, b.Voters) })
+	return slices.EqualFunc(later(durable.lists), later(o.lists), func(a, b List) bool { return a.Since == b.Since && slices.Equal(a.Voters, b.Voters) })
 }
 
 // crash ends daemon d, which starts again at once, alone, with what its disk has.
@@ -485,7 +485,7 @@ func (w *world) stop(d int) {
 // An other is the memory of a second daemon with the same name.
 type other struct {
 	id, number uint64
-	disk       *Memory
+	disk       *DurableState
 }
 
 // swap stops a daemon in order, and starts the other one of its name.
@@ -575,7 +575,7 @@ var daemonActions = []action{
 	}},
 	{3, func(w *world, d int) { w.save(d) }},
 	{3, func(w *world, d int) {
-		if dm := &w.daemons[d]; dm.state != nil && dm.stateOf == dm.replica.data && dm.resets == dm.replica.Resets() {
+		if dm := &w.daemons[d]; dm.state != nil && dm.stateOf == dm.replica.epoch && dm.resets == dm.replica.Resets() {
 			dm.replica.Compact(dm.stateOf, dm.state.Index(), dm.state.Snapshot())
 		}
 	}},
@@ -792,18 +792,18 @@ func (w *world) heal() {
 		e := m.extent()
 		here[Voter{Name: w.names[d]}], updates = true, updates || !e.blank || !m.checks && e.length > 1
 		doubts = doubts || e.health == Doubtful && m.checks
-		if recovered(e.data) {
-			chosen = max(chosen, e.data)
+		if recovered(e.epoch) {
+			chosen = max(chosen, e.epoch)
 		}
 		if e.votes && e.health != Damaged {
-			if !best.votes || cmp.Or(cmp.Compare(e.data, best.data), e.compare(&best)) > 0 {
-				if e.data != best.data {
+			if !best.votes || cmp.Or(cmp.Compare(e.epoch, best.epoch), e.compare(&best)) > 0 {
+				if e.epoch != best.epoch {
 					clear(voting)
 					clear(sound)
 				}
 				best = *e
 			}
-			if e.data == best.data {
+			if e.epoch == best.epoch {
 				voting[Voter{w.names[d], e.id}] = true
 				if e.health == Sound {
 					sound[Voter{w.names[d], e.id}] = true
@@ -821,7 +821,7 @@ func (w *world) heal() {
 		}
 		return n
 	}
-	if chosen > best.data {
+	if chosen > best.epoch {
 		return // only a damaged daemon has the data that an operator has chosen
 	}
 	if doubts && count(best.list.Voters, voting) < best.list.count() {
@@ -852,7 +852,7 @@ func (w *world) heal() {
 			done = done && (set&(1<<d) == 0 || m.State() == StateStarted && m.Committed() == m.Len())
 		}
 		if done {
-			order := w.committed[w.daemons[d].data]
+			order := w.committed[w.daemons[d].epoch]
 			if !slices.ContainsFunc(order, func(e []byte) bool {
 				return e[0] == byte(kindUpdate) && bytes.Equal(e[1:], data.AppendLeave(nil, newest))
 			}) {

@@ -11,65 +11,66 @@ import (
 	"evensong/internal/proto/evs"
 )
 
-// The owner of a durable replica writes its memory in steps. Since returns the new part, and HandleWritten takes the
-// mark of the part that is on disk. After a restart, Apply restores the memory from these steps.
+// The owner of a durable replica writes its state in steps. Since returns the new part, and HandleWritten takes
+// the mark of the part that is on disk. After a restart, Apply restores the durable state from these steps.
 
-// Mark identifies a moment of the memory of one Machine. The zero Mark stands for an empty disk.
+// Mark identifies a moment of the durable state of one Machine. The zero Mark stands for an empty disk.
 type Mark struct {
-	Version, Length uint64 // for HandleWritten
-	data, committed uint64
-	snapshot        uint64 // position of the log's first entry
+	Version, Length  uint64 // for HandleWritten
+	epoch, committed uint64
+	snapshot         uint64 // position of the log's first entry
 }
 
-// Change is the difference between one memory and a later one.
+// Change is the difference between one durable state and a later one.
 type Change struct {
-	Data      uint64           // as in Memory,
-	Last      evs.RingID       // as in Memory,
-	Committed uint64           // as in Memory
+	Epoch     uint64           // as in DurableState
+	LastTerm  evs.RingID       // as in DurableState
+	Committed uint64           // as in DurableState
 	Snapshot  *Snapshot        // takes the place of the entries before it; nil: as before
 	From      uint64           // the log keeps the entries before this position,
 	Entries   iter.Seq[[]byte] // and continues with these, which have at least one byte each
 	Replaces  bool             // other data replaces updates. The owner must keep the old log, perhaps their only copy
 
-	// Whole: the change has the whole memory, and nothing on the disk counts after it. Data can be the same as before,
-	// with an earlier snapshot or none.
+	// Whole: the change has the whole durable state, and nothing on the disk counts after it. Epoch can be the same as
+	// before, with an earlier snapshot or none.
 	Whole bool
 	// Dropped has the updates that leave the log, and may be in no other log. The owner must keep them.
 	Dropped []Dropped
-	// Unconfirmed: the memory was Doubtful, and there is no other voter that could have the lost updates.
+	// Unconfirmed: the durable state was Doubtful, and there is no other voter that could have the lost updates.
 	Unconfirmed bool
 }
 
 // Dropped is an update that has left the log.
 type Dropped struct {
-	Data, Position uint64
-	Update         []byte // in the encoding of package data
+	Epoch, Position uint64
+	Update          []byte // in the encoding of package data
 }
 
-// Stored returns the mark of the memory that New was given. The owner calls it before the first input. If that memory
-// is Damaged, the mark stands for an empty disk.
+// Stored returns the mark of the durable state that New was given. The owner calls it before the first input. If that
+// durable state is Damaged, the mark stands for an empty disk.
 func (m *Machine) Stored() Mark {
 	if !m.votes || m.health == Damaged {
 		return Mark{}
 	}
-	return Mark{m.version, m.log.length, m.data, m.committed, m.base()}
+	return Mark{m.version, m.log.length, m.epoch, m.committed, m.base()}
 }
 
-// Since returns the change of the memory since a mark, and the mark of the present moment. The change is nil if nothing
-// needs to be written. A memory that is not Sound has no change, so the disk keeps the evidence for the next start.
-// Another goroutine may read the entries while the replica continues.
+// Since returns the change of the durable state since a mark, and the mark of the present moment. The change is nil if
+// nothing needs to be written. A durable state that is not Sound has no change, so the disk keeps the evidence for the
+// next start. Another goroutine may read the entries while the replica continues.
 func (m *Machine) Since(mark Mark) (*Change, Mark) {
 	if !m.votes || m.health != Sound {
 		return nil, mark
 	}
-	now := Mark{m.version, m.log.length, m.data, m.committed, m.base()}
-	whole := m.data != mark.data || m.cleared > mark.Version
+	now := Mark{m.version, m.log.length, m.epoch, m.committed, m.base()}
+	whole := m.epoch != mark.epoch || m.cleared > mark.Version
 	from := mark.Length
 	var snapshot *Snapshot
 	if whole || m.base() > mark.snapshot {
 		snapshot = m.snapshot
 	} else {
-		// With the log of another daemon, the memory can begin earlier than the disk. The disk keeps its snapshot.
+		// With the log of another daemon, the durable state can begin earlier than the disk. The disk keeps its
+		// snapshot.
 		now.snapshot = mark.snapshot
 	}
 	switch {
@@ -82,7 +83,7 @@ func (m *Machine) Since(mark Mark) (*Change, Mark) {
 	}
 	from = max(from, m.base())
 	c := &Change{
-		Data: m.data, Last: m.last, Committed: m.committed, Snapshot: snapshot, From: from, Entries: m.log.from(from),
+		Epoch: m.epoch, LastTerm: m.lastTerm, Committed: m.committed, Snapshot: snapshot, From: from, Entries: m.log.from(from),
 		Replaces: m.replaced > max(mark.Version, m.written), Whole: whole, Unconfirmed: m.unconfirmed > max(mark.Version, m.written),
 	}
 	if m.dropping > mark.Version {
@@ -115,39 +116,39 @@ func (l *log) from(p uint64) iter.Seq[[]byte] {
 // ErrChange is the error of Apply.
 var ErrChange = errors.New("replica: the change does not follow the stored data")
 
-// Apply applies a change to mem. The zero Memory is the one before the first change. After an error, mem must not be
-// used.
-func (mem *Memory) Apply(c *Change) error {
-	if c.Data != mem.Data || c.Whole {
-		mem.content = content{}
+// Apply applies a change to the durable state. The zero DurableState is the one before the first change. After an
+// error, the state must not be used.
+func (durable *DurableState) Apply(c *Change) error {
+	if c.Epoch != durable.Epoch || c.Whole {
+		durable.content = content{}
 	}
 	switch s := c.Snapshot; {
 	case s == nil:
-	case s.At < mem.log.base:
+	case s.At < durable.log.base:
 		return ErrChange
-	case s.At >= min(mem.log.length, c.From):
-		mem.content = contentOf(s) // the change has all entries after it
+	case s.At >= min(durable.log.length, c.From):
+		durable.content = contentOf(s) // the change has all entries after it
 	default:
-		mem.compact(s)
+		durable.compact(s)
 	}
-	if c.From > mem.log.length || c.From < mem.log.base {
+	if c.From > durable.log.length || c.From < durable.log.base {
 		return ErrChange
 	}
-	mem.cut(c.From)
+	durable.cut(c.From)
 	for e := range c.Entries {
 		if len(e) == 0 {
 			return ErrChange
 		}
-		mem.append(e)
+		durable.append(e)
 	}
-	mem.Data, mem.Last, mem.Committed, mem.Health = c.Data, c.Last, c.Committed, Sound
+	durable.Epoch, durable.LastTerm, durable.Committed, durable.Health = c.Epoch, c.LastTerm, c.Committed, Sound
 	return nil
 }
 
-// Replay returns the state after all entries of a memory, committed or not.
-func Replay(mem *Memory) (state *data.State, err error) {
-	m := New(Config{}, mem)
-	state = data.New(m.data)
+// Replay returns the state after all entries of a durable state, committed or not.
+func Replay(durable *DurableState) (state *data.State, err error) {
+	m := New(Config{}, durable)
+	state = data.New(m.epoch)
 	if m.snapshot != nil {
 		if state, err = data.Restore(m.snapshot.State); err != nil {
 			return nil, err

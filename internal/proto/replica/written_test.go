@@ -9,7 +9,7 @@ import "testing"
 func TestOlderSnapshot(t *testing.T) {
 	voters := List{1, []Voter{{"a", 1}}}
 	log := func(version, base, length uint64) *Machine {
-		m := &Machine{votes: true, version: version, data: 1, committed: 6, content: content{log: newLog(base), lists: []List{voters}}}
+		m := &Machine{votes: true, version: version, epoch: 1, committed: 6, content: content{log: newLog(base), lists: []List{voters}}}
 		if base > 0 {
 			m.snapshot = newSnapshot(base, voters, Lineage{}, [][]byte{{byte(base)}})
 		}
@@ -19,7 +19,7 @@ func TestOlderSnapshot(t *testing.T) {
 		return m
 	}
 	for _, begin := range []uint64{0, 4} {
-		var disk Memory
+		var disk DurableState
 		change, mark := log(1, 6, 9).Since(Mark{})
 		if err := disk.Apply(change); err != nil {
 			t.Fatal(err)
@@ -31,8 +31,8 @@ func TestOlderSnapshot(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if memory, _, _ := other.Memory(); !disk.follows(memory) {
-				t.Errorf("the log begins at %d: the disk has %+v, the memory %+v", begin, disk, memory)
+			if durable, _, _ := other.DurableState(); !disk.follows(durable) {
+				t.Errorf("the log begins at %d: the disk has %+v, the memory %+v", begin, disk, durable)
 			}
 			other.append([]byte{byte(kindUpdate), 99})
 		}

@@ -12,11 +12,11 @@ import (
 func BenchmarkChange(b *testing.B) {
 	const together = 32
 	m, fx := New(1), &Effects{}
-	m.HandleInput(&Input{Kind: InputStatus, Status: Status{Commits: true}, Data: 1 << 20}, fx)
-	m.HandleInput(&Input{Kind: InputSession, Session: 1}, fx)
-	m.HandleInput(&Input{Kind: InputOpen, Session: 1, Open: &Open{Copy: 1, Kind: uint8(data.Map), Space: "s", Object: "m"}}, fx)
-	m.HandleInput(&Input{Kind: InputEntries, Entries: [][]byte{data.AppendEnter(nil, 7)}}, fx)
-	client, number, value := m.state.Find(7), uint64(0), make([]byte, 100)
+	m.HandleInput(&Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1 << 20}, fx)
+	m.HandleInput(&Input{Kind: InputConnOpened, Conn: 1}, fx)
+	m.HandleInput(&Input{Kind: InputOpen, Conn: 1, Open: &Open{Copy: 1, Kind: uint8(data.Map), Space: "s", Object: "m"}}, fx)
+	m.HandleInput(&Input{Kind: InputEntries, Entries: [][]byte{data.AppendRegister(nil, 7)}}, fx)
+	client, number, value := m.state.Registration(7), uint64(0), make([]byte, 100)
 	for b.Loop() {
 		in := Input{Kind: InputEntries}
 		for range together {

@@ -9,12 +9,12 @@ import (
 	"evensong/internal/proto/frame"
 )
 
-// target is a CHANGE of one copy number, for all sessions that use this number.
+// target is a CHANGE of one copy number, for all connections that use this number.
 type target struct {
-	change   int // in the list of the update
-	copy     uint32
-	sessions *sessionSet
-	last     []uint64 // sessions that get no further change of this update
+	change int // in the list of the update
+	copy   uint32
+	conns  *connSet
+	last   []uint64 // connections that get no further change of this update
 }
 
 // sendChanges sends the changes of an update to all clients with copies. A client shows them together, so the last
@@ -30,23 +30,23 @@ func (m *Machine) sendChanges(list []data.Change, fx *Effects) {
 			m.lastObject, m.lastWatch = o, w
 		}
 		if w != nil && w.kind != c.Kind { // clients opened it as another kind, before it existed
-			for _, a := range slices.Clone(w.sessions) {
+			for _, a := range slices.Clone(w.conns) {
 				for _, id := range slices.Clone(a.ids) {
-					m.endWrong(m.sessions[id], o, c.Kind)
+					m.endWrong(m.conns[id], o, c.Kind)
 				}
 			}
 			continue
 		}
 		if w != nil {
-			for k, a := range w.sessions {
-				targets = append(targets, target{change: i, copy: w.ids[k], sessions: a})
+			for k, a := range w.conns {
+				targets = append(targets, target{change: i, copy: w.ids[k], conns: a})
 			}
 		}
 	}
 	m.markLast(targets)
 	for i := range targets {
 		t := &targets[i]
-		all := t.sessions.list()
+		all := t.conns.list()
 		if len(t.last) < len(all) {
 			rest := all
 			if len(t.last) > 0 {
@@ -63,18 +63,18 @@ func (m *Machine) sendChanges(list []data.Change, fx *Effects) {
 	m.targets = targets[:0]
 }
 
-// markLast fills target.last. Usually all changes are for the same sessions, and only the last target has some.
+// markLast fills target.last. Usually all changes are for the same connections, and only the last target has some.
 func (m *Machine) markLast(targets []target) {
 	var seen map[uint64]bool
 	m.updates++
 	for i := len(targets) - 1; i >= 0; i-- {
 		t := &targets[i]
-		if t.sessions.update == m.updates {
+		if t.conns.update == m.updates {
 			continue // a later target is for them, too
 		}
-		t.sessions.update = m.updates
+		t.conns.update = m.updates
 		if i == len(targets)-1 {
-			t.last = t.sessions.list()
+			t.last = t.conns.list()
 			continue
 		}
 		if seen == nil {
@@ -83,14 +83,14 @@ func (m *Machine) markLast(targets []target) {
 				seen[id] = true
 			}
 		}
-		for _, id := range t.sessions.ids {
+		for _, id := range t.conns.ids {
 			if !seen[id] {
 				seen[id] = true
 				t.last = append(t.last, id)
 			}
 		}
-		if len(t.last) == len(t.sessions.ids) {
-			t.last = t.sessions.list()
+		if len(t.last) == len(t.conns.ids) {
+			t.last = t.conns.list()
 		}
 	}
 }
@@ -106,8 +106,8 @@ type joint struct {
 }
 
 // change appends a change to the last CHANGE frame, or begins another one.
-func (fx *Effects) change(sessions []uint64, c *data.Change, id uint32, more bool) {
-	if len(sessions) == 0 {
+func (fx *Effects) change(conns []uint64, c *data.Change, id uint32, more bool) {
+	if len(conns) == 0 {
 		return
 	}
 	i := frame.NativeChanged{Deleted: c.Value == nil, Position: c.Version, Key: c.Key, Value: c.Value}
@@ -115,12 +115,12 @@ func (fx *Effects) change(sessions []uint64, c *data.Change, id uint32, more boo
 		i.Value = c.End
 	}
 	j := &fx.joint
-	if f := fx.last(sessions, i.Size()); f != nil && j.frame == len(fx.Frames) && j.to == len(f.Bytes) && j.copy == id && j.to-j.from+i.Size() <= jointBytes {
+	if f := fx.last(conns, i.Size()); f != nil && j.frame == len(fx.Frames) && j.to == len(f.Bytes) && j.copy == id && j.to-j.from+i.Size() <= jointBytes {
 		f.Bytes = frame.JoinNativeChange(f.Bytes, j.from, more, &i)
 		j.to = len(f.Bytes)
 		return
 	}
-	fx.build(sessions, frame.NativeChangeSize(&i), func(b []byte) []byte {
+	fx.build(conns, frame.NativeChangeSize(&i), func(b []byte) []byte {
 		j.from = len(b)
 		b = frame.AppendNativeChange(b, stream, id, more, &i)
 		j.to = len(b)

@@ -23,7 +23,7 @@ type site struct {
 	r       *rand.Rand
 	m       *Machine
 	state   *data.State // nil: none yet
-	began   uint64
+	epoch   uint64
 	clients map[uint64]*program
 	next    uint64   // number of the next session
 	late    [][]byte // committed, and not handed over
@@ -71,10 +71,10 @@ type replicaOf struct {
 func (w *site) input(in Input) {
 	w.m.HandleInput(&in, &w.fx)
 	for _, f := range w.fx.Frames {
-		if !slices.IsSorted(f.Sessions) || len(f.Sessions) == 0 {
-			w.t.Fatalf("a frame for the sessions %v", f.Sessions)
+		if !slices.IsSorted(f.Conns) || len(f.Conns) == 0 {
+			w.t.Fatalf("a frame for the sessions %v", f.Conns)
 		}
-		for _, id := range f.Sessions {
+		for _, id := range f.Conns {
 			if p := w.clients[id]; p != nil {
 				p.take(bytes.Clone(f.Bytes)) // the buffer is used again
 			}
@@ -85,7 +85,7 @@ func (w *site) input(in Input) {
 			w.late = append(w.late, u)
 		}
 	}
-	w.finds = append(w.finds, w.fx.Finds...)
+	w.finds = append(w.finds, w.fx.ReadIndexes...)
 	w.due = w.fx.Deadline != 0 && w.fx.Deadline <= in.Now+1
 	w.fx.Reset()
 	w.compare()
@@ -114,7 +114,7 @@ func (p *program) frame(typ frame.NativeType, body []byte) {
 	switch typ {
 	case frame.NativeData:
 		old := p.told
-		if p.told, _ = frame.ParseNativeData(body); p.told.Data != old.Data {
+		if p.told, _ = frame.ParseNativeData(body); p.told.Epoch != old.Epoch {
 			p.copies, p.sure, p.row, p.open = map[uint32]*replicaOf{}, 0, 0, nil
 		}
 	case frame.NativeAnswer:
@@ -142,7 +142,7 @@ func (p *program) frame(typ frame.NativeType, body []byte) {
 	case frame.NativeCopy:
 		part, fault := frame.ParseNativeCopy(body)
 		c := p.copies[part.Copy]
-		if c == nil || fault != frame.NativeFine || part.Data != p.told.Data || part.Position < c.since || part.Kind != uint8(c.kind) {
+		if c == nil || fault != frame.NativeFine || part.Epoch != p.told.Epoch || part.Position < c.since || part.Kind != uint8(c.kind) {
 			t.Fatalf("part %+v of the copy %+v, %v", part, c, fault)
 		}
 		if part.Flags&frame.NativeCopyFirst != 0 {
@@ -193,8 +193,8 @@ func (p *program) frame(typ frame.NativeType, body []byte) {
 // compare demands that whole copies are equal to the state of the machine, and that no copy waits without a reason.
 func (w *site) compare() {
 	open := 0
-	for _, s := range w.m.sessions {
-		open += len(s.copies)
+	for _, conn := range w.m.conns {
+		open += len(conn.copies)
 	}
 	if w.m.copies != open {
 		w.t.Fatalf("%d copies are open, %d are counted", open, w.m.copies)
@@ -205,7 +205,7 @@ func (w *site) compare() {
 			w.t.Fatalf("client %d waits for more changes at %d", p.id, p.more)
 		}
 		for id, c := range p.copies {
-			if !c.begun && s != nil && s.At() >= c.since && p.told.Data == s.Began() {
+			if !c.begun && s != nil && s.At() >= c.since && p.told.Epoch == s.Epoch() {
 				w.t.Fatalf("copy %d does not begin", id)
 			}
 			if !c.whole {
@@ -249,7 +249,7 @@ func (w *site) commit(n int) {
 	for len(w.finds) > 0 && w.state != nil {
 		id := w.finds[0]
 		w.finds = w.finds[1:]
-		w.input(Input{Kind: InputFound, Number: id, Position: w.m.State().At() + uint64(len(w.late))})
+		w.input(Input{Kind: InputReadIndex, Number: id, Position: w.m.State().At() + uint64(len(w.late))})
 	}
 	n = min(n, len(w.late))
 	if n == 0 || w.state == nil {
@@ -261,7 +261,7 @@ func (w *site) commit(n int) {
 
 func (w *site) status(commits bool) {
 	w.finds = nil // lost with the last configuration
-	w.input(Input{Kind: InputStatus, Status: Status{Commits: commits}, Data: w.began})
+	w.input(Input{Kind: InputStatus, Status: Status{Commits: commits}, Epoch: w.epoch})
 	if commits {
 		for _, id := range slices.Sorted(maps.Keys(w.clients)) {
 			w.clients[id].resend()
@@ -271,8 +271,8 @@ func (w *site) status(commits bool) {
 
 // begin lets the data begin anew.
 func (w *site) begin() {
-	w.began += 1 << 20
-	w.state, w.late = data.New(w.began), nil
+	w.epoch += 1 << 20
+	w.state, w.late = data.New(w.epoch), nil
 	for _, p := range w.clients {
 		for n := range p.reads {
 			p.reads[n] = 0 // asked for the old data, and served all the same
@@ -285,8 +285,8 @@ func (w *site) begin() {
 // resend sends everything without an answer.
 func (p *program) resend() {
 	if p.row == 0 {
-		p.w.input(Input{Kind: InputEnter, Session: p.id, Number: p.id})
-		p.w.late = append(p.w.late, data.AppendEnter(nil, p.id))
+		p.w.input(Input{Kind: InputRegister, Conn: p.id, Number: p.id})
+		p.w.late = append(p.w.late, data.AppendRegister(nil, p.id))
 	}
 	for _, o := range p.open {
 		p.w.late = append(p.w.late, o.update)
@@ -303,14 +303,14 @@ func (w *site) step() {
 		w.next++
 		p = &program{w: w, id: w.next, copies: map[uint32]*replicaOf{}, reads: map[uint32]uint64{}, asm: frame.NativeAssembly{Limit: 1 << 24}}
 		w.clients[p.id] = p
-		w.input(Input{Kind: InputSession, Session: p.id})
+		w.input(Input{Kind: InputConnOpened, Conn: p.id})
 	case 1:
 		if p != nil && w.r.IntN(3) == 0 {
 			delete(w.clients, p.id)
-			w.input(Input{Kind: InputGone, Session: p.id})
+			w.input(Input{Kind: InputConnClosed, Conn: p.id})
 		}
 	case 2, 3:
-		if p == nil || w.began == 0 {
+		if p == nil || w.epoch == 0 {
 			return
 		}
 		p.number++
@@ -323,20 +323,20 @@ func (w *site) step() {
 			c.since = w.m.State().At() + uint64(w.r.IntN(5))
 		}
 		p.copies[p.number] = c
-		w.input(Input{Kind: InputOpen, Session: p.id, Open: &Open{Copy: p.number, Kind: uint8(kind), Data: w.began, Position: c.since, Space: c.object.space, Object: c.object.name}})
+		w.input(Input{Kind: InputOpen, Conn: p.id, Open: &Open{Copy: p.number, Kind: uint8(kind), Epoch: w.epoch, Position: c.since, Space: c.object.space, Object: c.object.name}})
 	case 4:
 		if p != nil {
 			for _, id := range slices.Sorted(maps.Keys(p.copies)) {
 				delete(p.copies, id)
-				w.input(Input{Kind: InputDrop, Session: p.id, Number: uint64(id)})
+				w.input(Input{Kind: InputDrop, Conn: p.id, Number: uint64(id)})
 				break
 			}
 		}
 	case 5, 6:
-		if p != nil && w.began != 0 {
+		if p != nil && w.epoch != 0 {
 			p.number++
 			p.reads[p.number] = w.m.State().At() + uint64(len(w.late))
-			w.input(Input{Kind: InputRead, Session: p.id, Number: uint64(p.number)})
+			w.input(Input{Kind: InputRead, Conn: p.id, Number: uint64(p.number)})
 		}
 	case 7, 8, 9, 10:
 		if p != nil {
@@ -360,7 +360,7 @@ func (w *site) step() {
 				s.Apply(e)
 			}
 			w.late = nil
-			w.input(Input{Kind: InputStatus, Data: w.began, Snapshot: s.Snapshot()})
+			w.input(Input{Kind: InputStatus, Epoch: w.epoch, Snapshot: s.Snapshot()})
 			w.status(true)
 		}
 	case 15, 16, 17:
@@ -369,7 +369,7 @@ func (w *site) step() {
 		if p == nil || p.row == 0 {
 			return
 		}
-		w.input(Input{Kind: InputClient, Session: p.id, Number: p.row})
+		w.input(Input{Kind: InputClient, Conn: p.id, Number: p.row})
 		for range 1 + w.r.IntN(5) {
 			p.last++
 			o := data.Operation{Client: p.row, Number: p.last, Confirmed: 0, Space: "main", Object: w.object().name}
@@ -401,7 +401,7 @@ func (p *program) askMore() (some bool) {
 		if c := p.copies[id]; c != nil && c.more > 0 && !c.whole {
 			c.more--
 			some = true
-			p.w.input(Input{Kind: InputMore, Session: p.id, Number: uint64(id)})
+			p.w.input(Input{Kind: InputMore, Conn: p.id, Number: uint64(id)})
 		}
 	}
 	return some
@@ -458,7 +458,7 @@ func FuzzClients(f *testing.F) {
 // entries follow bit by bit.
 func TestManyCopiesAgain(t *testing.T) {
 	s := data.New(1000)
-	id := s.Apply(data.AppendEnter(nil, 1)).Client
+	id := s.Apply(data.AppendRegister(nil, 1)).Client
 	for i := range uint64(60) {
 		o := data.Operation{Client: id, Number: i + 1, Confirmed: i, Space: "main", Object: "m"}
 		s.Apply(o.AppendPut(nil, string(rune('a'+i)), make([]byte, 1000)))
@@ -476,13 +476,13 @@ func TestManyCopiesAgain(t *testing.T) {
 		return frames, bytes
 	}
 	status := func() Input {
-		return Input{Kind: InputStatus, Status: Status{Commits: true}, Data: 1000, Snapshot: s.Snapshot()}
+		return Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000, Snapshot: s.Snapshot()}
 	}
 	input(status())
 	const clients = 500
 	for i := range uint64(clients) {
-		input(Input{Kind: InputSession, Session: i + 1})
-		input(Input{Kind: InputOpen, Session: i + 1, Open: &Open{Copy: 1, Kind: uint8(data.Map), Space: "main", Object: "m"}})
+		input(Input{Kind: InputConnOpened, Conn: i + 1})
+		input(Input{Kind: InputOpen, Conn: i + 1, Open: &Open{Copy: 1, Kind: uint8(data.Map), Space: "main", Object: "m"}})
 	}
 	s.Skip()
 	frames, bytes := input(status())

@@ -19,8 +19,8 @@ type comparing struct {
 	daemons int        // in the configuration
 	sums    []compared // the last ones here, the oldest first
 	differs bool       // this daemon is wrong
-	doubts  bool       // half of the daemons report another sum; Effects.Doubt tells the owner
-	told    bool       // the owner knows it in this configuration
+	doubts  bool       // half of the daemons report another sum; Effects.Doubt tells the node
+	told    bool       // the node knows it in this configuration
 }
 
 // compared is the sum of this daemon at a position, with the reports that differ.

@@ -63,13 +63,13 @@ func (w *panel) input(d *juror, in Input) {
 func (w *panel) start(d *juror) {
 	w.next++
 	d.m, d.at, d.wrong, d.out = New(w.next<<32), d.kept, d.spoilt, false
-	w.input(d, Input{Kind: InputStatus, Data: panelData, Snapshot: d.disk})
+	w.input(d, Input{Kind: InputStatus, Epoch: panelData, Snapshot: d.disk})
 }
 
 // configure begins another configuration with all daemons.
 func (w *panel) configure() {
 	for _, d := range w.daemons {
-		w.input(d, Input{Kind: InputStatus, Data: panelData, Status: Status{Commits: true}, Number: uint64(len(w.log)), Daemons: len(w.daemons)})
+		w.input(d, Input{Kind: InputStatus, Epoch: panelData, Status: Status{Commits: true}, Number: uint64(len(w.log)), Daemons: len(w.daemons)})
 	}
 }
 
@@ -89,7 +89,7 @@ func (w *panel) spoil(d *juror) {
 	}
 	w.spoilt++
 	b[i], d.wrong = w.spoilt, d.at
-	w.input(d, Input{Kind: InputStatus, Data: panelData, Snapshot: [][]byte{b}})
+	w.input(d, Input{Kind: InputStatus, Epoch: panelData, Snapshot: [][]byte{b}})
 	w.configure()
 }
 
@@ -143,9 +143,9 @@ func compareDaemons(t *testing.T, seed uint64) (found int) {
 		w.most = 2
 	}
 	s := data.New(panelData)
-	row := s.Apply(data.AppendEnter(nil, 1)).Client
+	row := s.Apply(data.AppendRegister(nil, 1)).Client
 	o := data.Operation{Client: row, Number: 1, Space: "main", Object: "m"}
-	w.log = [][]byte{data.AppendEnter(nil, 1), o.AppendPut(nil, "k", []byte("a good value"))}
+	w.log = [][]byte{data.AppendRegister(nil, 1), o.AppendPut(nil, "k", []byte("a good value"))}
 	for range 2 + seed%2 {
 		w.daemons = append(w.daemons, &juror{})
 	}

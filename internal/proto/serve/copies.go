@@ -31,46 +31,46 @@ type object struct{ space, name string }
 // watch is an object with copies at clients. Each client chooses the number of its copy, and frames contain this
 // number. So one frame serves all clients with the same number.
 type watch struct {
-	kind     data.Kind
-	ids      []uint32      // sorted
-	sessions []*sessionSet // whose copy has the number in ids
+	kind  data.Kind
+	ids   []uint32   // sorted
+	conns []*connSet // whose copy has the number in ids
 }
 
 // copying is a copy at a client.
 type copying struct {
-	session *session
-	id      uint32
-	object  object
-	kind    data.Kind
-	data    uint64 // start of the newest data that the client has seen,
-	at      uint64 // and position in them; it gets nothing older
-	late    bool   // in Machine.late
-	next    string // key from which the next part begins
-	whole   bool
-	credit  int // parts that the client can take
+	conn   *connection
+	id     uint32
+	object object
+	kind   data.Kind
+	epoch  uint64 // start of the newest data that the client has seen,
+	at     uint64 // and position in them; it gets nothing older
+	late   bool   // in Machine.late
+	next   string // key from which the next part begins
+	whole  bool
+	credit int // parts that the client can take
 
 	scheduled bool // in Machine.scheduled
 }
 
 // open begins a copy.
-func (m *Machine) open(s *session, in *Input, fx *Effects) {
+func (m *Machine) open(conn *connection, in *Input, fx *Effects) {
 	o := in.Open
-	if old := s.copies[o.Copy]; old != nil {
+	if old := conn.copies[o.Copy]; old != nil {
 		m.drop(old)
 	}
 	switch {
-	case len(s.copies) == MaxCopies:
-		m.reject(s, frame.ErrRejectQuota, frame.NativeOpen, o.Copy, fmt.Sprintf("a session can open at most %d objects; close one, or use another session", MaxCopies))
+	case len(conn.copies) == MaxCopies:
+		m.reject(conn, frame.ErrRejectQuota, frame.NativeOpen, o.Copy, fmt.Sprintf("a session can open at most %d objects; close one, or use another session", MaxCopies))
 		return
 	case m.copies >= allCopies:
-		m.reject(s, frame.ErrRejectQuota, frame.NativeOpen, o.Copy, fmt.Sprintf("the clients of this daemon have opened %d objects, which is its limit; use another daemon", allCopies))
+		m.reject(conn, frame.ErrRejectQuota, frame.NativeOpen, o.Copy, fmt.Sprintf("the clients of this daemon have opened %d objects, which is its limit; use another daemon", allCopies))
 		return
 	case o.Kind == 0 || o.Kind > uint8(data.Log):
-		m.reject(s, frame.ErrIllegalParam, frame.NativeOpen, o.Copy, fmt.Sprintf("this daemon does not support objects of kind %d; upgrade it", o.Kind))
+		m.reject(conn, frame.ErrIllegalParam, frame.NativeOpen, o.Copy, fmt.Sprintf("this daemon does not support objects of kind %d; upgrade it", o.Kind))
 		return
 	}
-	c := &copying{session: s, id: o.Copy, object: object{o.Space, o.Object}, kind: data.Kind(o.Kind), data: o.Data, at: o.Position}
-	s.copies[c.id] = c
+	c := &copying{conn: conn, id: o.Copy, object: object{o.Space, o.Object}, kind: data.Kind(o.Kind), epoch: o.Epoch, at: o.Position}
+	conn.copies[c.id] = c
 	m.copies++
 	if m.older(c) {
 		c.late = true
@@ -82,7 +82,7 @@ func (m *Machine) open(s *session, in *Input, fx *Effects) {
 
 // older reports whether the client of a copy has seen newer data than these.
 func (m *Machine) older(c *copying) bool {
-	return m.state == nil || m.state.Began() < c.data || m.state.Began() == c.data && m.state.At() < c.at
+	return m.state == nil || m.state.Epoch() < c.epoch || m.state.Epoch() == c.epoch && m.state.At() < c.at
 }
 
 // openLate begins the copies for which the state has become new enough.
@@ -106,9 +106,9 @@ func (m *Machine) openLate(fx *Effects) {
 // begin sends the first part of a copy, and its changes from now on. Where many copies begin in one step, this part has
 // no entries.
 func (m *Machine) begin(c *copying, entries bool, fx *Effects) {
-	if c.data == m.state.Began() && m.state.Skipped(c.at) {
-		if c.at > c.session.startedOver { // else another one of its copies has shown this loss
-			m.startOver(c.session, fx)
+	if c.epoch == m.state.Epoch() && m.state.Skipped(c.at) {
+		if c.at > c.conn.startedOver { // else another one of its copies has shown this loss
+			m.startOver(c.conn, fx)
 		}
 		m.drop(c)
 		return
@@ -129,24 +129,24 @@ func (m *Machine) begin(c *copying, entries bool, fx *Effects) {
 	}
 	i, found := slices.BinarySearch(w.ids, c.id)
 	if !found {
-		w.ids, w.sessions = slices.Insert(w.ids, i, c.id), slices.Insert(w.sessions, i, &sessionSet{})
+		w.ids, w.conns = slices.Insert(w.ids, i, c.id), slices.Insert(w.conns, i, &connSet{})
 	}
-	w.sessions[i].add(c.session.id[0])
+	w.conns[i].add(c.conn.id[0])
 	c.next, c.whole, c.credit = "", false, partsAhead
 	m.sendPart(c, frame.NativeCopyFirst, entries, fx)
 }
 
 func (m *Machine) wrongKind(c *copying, is data.Kind) {
-	m.reject(c.session, frame.ErrIllegalParam, frame.NativeOpen, c.id, fmt.Sprintf("%q in the space %q is a %v", c.object.name, c.object.space, is))
+	m.reject(c.conn, frame.ErrIllegalParam, frame.NativeOpen, c.id, fmt.Sprintf("%q in the space %q is a %v", c.object.name, c.object.space, is))
 	m.drop(c)
 }
 
-// judge ends the copies that the new rights of a session do not permit.
-func (m *Machine) judge(s *session, j *access.Judge) {
-	for _, id := range slices.Sorted(maps.Keys(s.copies)) {
-		c := s.copies[id]
+// judge ends the copies that the new rights of a connection do not permit.
+func (m *Machine) judge(conn *connection, j *access.Judge) {
+	for _, id := range slices.Sorted(maps.Keys(conn.copies)) {
+		c := conn.copies[id]
 		if ok, _ := j.May(access.Read, []byte(c.object.space)); !ok {
-			m.reject(s, frame.ErrRejectAuth, frame.NativeOpen, id, fmt.Sprintf("the access rules no longer permit reading the space %q", c.object.space))
+			m.reject(conn, frame.ErrRejectAuth, frame.NativeOpen, id, fmt.Sprintf("the access rules no longer permit reading the space %q", c.object.space))
 			m.drop(c)
 		}
 	}
@@ -187,7 +187,7 @@ func (m *Machine) unschedule(c *copying) {
 
 // sendPart sends the next part, with or without entries, and schedules the one after it.
 func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool, fx *Effects) {
-	p := frame.NativeCopyPart{Copy: c.id, Flags: flags, Kind: uint8(c.kind), Data: m.state.Began(), Position: m.state.At(), Entries: m.part[:0]}
+	p := frame.NativeCopyPart{Copy: c.id, Flags: flags, Kind: uint8(c.kind), Epoch: m.state.Epoch(), Position: m.state.At(), Entries: m.part[:0]}
 	c.whole = entries
 	m.state.Scan(c.object.space, c.object.name, c.next, func(key, value []byte, version uint64) bool {
 		if !entries {
@@ -203,7 +203,7 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 	if c.whole {
 		p.Flags |= frame.NativeCopyLast
 	}
-	fx.frame(c.session.id, frame.AppendNativeCopy(fx.buffer(frame.NativeSize(copyHead+len(p.Entries))), stream, &p))
+	fx.frame(c.conn.id, frame.AppendNativeCopy(fx.buffer(frame.NativeSize(copyHead+len(p.Entries))), stream, &p))
 	if m.part = p.Entries; cap(m.part) > 4*partBytes {
 		m.part = nil
 	}
@@ -214,10 +214,10 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 // copyHead is the size of a COPY before its entries.
 const copyHead = 24
 
-// endWrong ends a session's copies of an object that is of another kind.
-func (m *Machine) endWrong(s *session, o object, is data.Kind) {
-	for _, id := range slices.Sorted(maps.Keys(s.copies)) {
-		if c := s.copies[id]; c.object == o {
+// endWrong ends a connection's copies of an object that is of another kind.
+func (m *Machine) endWrong(conn *connection, o object, is data.Kind) {
+	for _, id := range slices.Sorted(maps.Keys(conn.copies)) {
+		if c := conn.copies[id]; c.object == o {
 			m.wrongKind(c, is)
 		}
 	}
@@ -225,7 +225,7 @@ func (m *Machine) endWrong(s *session, o object, is data.Kind) {
 
 // drop ends a copy.
 func (m *Machine) drop(c *copying) {
-	delete(c.session.copies, c.id)
+	delete(c.conn.copies, c.id)
 	m.copies--
 	if c.late {
 		m.late = slices.DeleteFunc(m.late, func(x *copying) bool { return x == c })
@@ -240,19 +240,19 @@ func (m *Machine) drop(c *copying) {
 	if !found {
 		return
 	}
-	if w.sessions[i].remove(c.session.id[0]); len(w.sessions[i].ids) > 0 {
+	if w.conns[i].remove(c.conn.id[0]); len(w.conns[i].ids) > 0 {
 		return
 	}
-	w.ids, w.sessions = slices.Delete(w.ids, i, i+1), slices.Delete(w.sessions, i, i+1)
+	w.ids, w.conns = slices.Delete(w.ids, i, i+1), slices.Delete(w.conns, i, i+1)
 	if len(w.ids) == 0 {
 		delete(m.watches, c.object)
 		m.lastObject = object{}
 	}
 }
 
-// dropAll ends the copies of a session.
-func (m *Machine) dropAll(s *session) {
-	for _, c := range s.copies {
+// dropAll ends the copies of a connection.
+func (m *Machine) dropAll(conn *connection) {
+	for _, c := range conn.copies {
 		m.drop(c)
 	}
 }
@@ -260,11 +260,11 @@ func (m *Machine) dropAll(s *session) {
 // copyAgain begins all copies again, because the changes up to the new state are not known.
 func (m *Machine) copyAgain(fx *Effects) {
 	for _, id := range m.all.ids {
-		s := m.sessions[id]
-		for _, n := range slices.Sorted(maps.Keys(s.copies)) {
-			if c := s.copies[n]; !c.late {
+		conn := m.conns[id]
+		for _, n := range slices.Sorted(maps.Keys(conn.copies)) {
+			if c := conn.copies[n]; !c.late {
 				m.drop(c)
-				s.copies[n] = c
+				conn.copies[n] = c
 				m.copies++
 				m.begin(c, false, fx)
 			}

@@ -19,7 +19,7 @@ import (
 func (w *world) page(t *testing.T, from uint64, space string, page, most int) Answer {
 	t.Helper()
 	w.fx.Replies = nil
-	w.g.HandleAsk(w.now, &Ask{From: from, Body: fmt.Appendf(nil, `{"do":"export","space":%q,"page":%d}`, space, page), Most: most}, &w.fx)
+	w.g.HandleJSONRequest(w.now, &JSONRequest{From: from, Body: fmt.Appendf(nil, `{"do":"export","space":%q,"page":%d}`, space, page), Most: most}, &w.fx)
 	w.run()
 	if len(w.fx.Replies) != 1 {
 		t.Fatalf("%d answers", len(w.fx.Replies))

@@ -21,26 +21,26 @@ const (
 	resendTime  = time.Second
 	resendBytes = 1 << 20
 	maxResends  = 6
-	// maxAsked and maxAskedBytes limit the waiting requests. The answer to further ones is Busy. maxAsked also limits
+	// maxPending and maxAskedBytes limit the waiting requests. The answer to further ones is Busy. maxAsked also limits
 	// the changes without an outcome, including those whose senders have the answer that it is unknown.
-	maxAsked      = 5000
-	maxAskedBytes = 64 << 20
-	// readBytes bounds the answers that share a question and come at once. Advance sends the others.
+	maxPending      = 5000
+	maxPendingBytes = 64 << 20
+	// readBytes bounds the answers that share a read index and come at once. Advance sends the others.
 	readBytes = 1 << 20
 )
 
 const noData = "this daemon has no data"
 
-// Ask is a request in JSON, with the rights of its sender.
-type Ask struct {
+// JSONRequest is a request in JSON, with the rights of its sender.
+type JSONRequest struct {
 	From  uint64        // comes back with the answer
 	Body  []byte        // not kept
 	Judge *access.Judge // rights of the sender; nil permits everything
 	Most  int           // bytes of the answer
 }
 
-// Reply is the answer to an Ask, in JSON.
-type Reply struct {
+// JSONReply is the answer to a JSONRequest, in JSON.
+type JSONReply struct {
 	To   uint64
 	Body []byte
 	Size int // bytes of the request
@@ -49,32 +49,32 @@ type Reply struct {
 // A Gateway makes the daemon itself a client of the data. It carries out the requests of programs that have no copy and
 // do not number their operations.
 //
-// Its owner reports each update as soon as the state has applied it. So the gateway finds the outcome of each operation
-// in the state. Methods must not be called concurrently. now never goes back.
+// Its caller reports each update as soon as the state has applied it. So the gateway finds the outcome of each
+// operation in the state. Methods must not be called concurrently. now never goes back.
 type Gateway struct {
-	seed          uint64
-	name, renames uint64 // the name of the data, and how often it has changed
-	id            uint64 // by which the state finds the registration; see HandleState
-	state         *data.State
-	status        Status
+	seed                uint64
+	epoch, epochChanges uint64 // the epoch of the data, and how often it has changed
+	id                  uint64 // by which the state finds the registration; see HandleState
+	state               *data.State
+	status              Status
 
-	client    uint64 // registration; zero: none
-	entering  bool   // an update that registers is under way
-	number    uint64 // of the last operation
-	question  uint64 // id of the one under way: which entries must reads see? Zero: none
-	questions uint64 // sent so far
-	position  uint64 // answer to the last one
+	client      uint64 // registration; zero: none
+	registering bool   // an update that registers is under way
+	number      uint64 // of the last operation
+	readID      uint64 // of the read index request under way; zero: none
+	readIDs     uint64 // counts these requests
+	position    uint64 // answer to the last one
 
 	// Requests wait in one of these, the oldest first. Those in open have the numbers up to number.
 	waiting []request // changes that were not sent, until updates commit and there is a registration
 	open    []request // changes that were sent
-	reads   []request // until a question is sent
+	reads   []request // until a read index is requested
 	reading []request // until it is answered, the state has that position, and there was room for the answers
 
-	exports      []*export
-	asked, bytes int           // requests that wait
-	moved        time.Duration // when updates were last sent, or applied
-	resends      int           // since one was applied, because of the time
+	exports        []*export
+	pending, bytes int           // requests that wait
+	moved          time.Duration // when updates were last sent, or applied
+	resends        int           // since one was applied, because of the time
 }
 
 // request is a request that waits.
@@ -90,8 +90,8 @@ type request struct {
 // NewGateway returns a gateway. No other client of the cluster may ever have a seed near its own.
 func NewGateway(seed uint64) *Gateway { return &Gateway{seed: seed, id: seed} }
 
-// HandleAsk takes a request.
-func (g *Gateway) HandleAsk(now time.Duration, a *Ask, fx *Effects) {
+// HandleJSONRequest takes a request.
+func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effects) {
 	r := request{from: a.From, most: a.Most, size: len(a.Body), until: now + patience}
 	var err error
 	if r.Request, err = ParseRequest(a.Body); err != nil {
@@ -120,11 +120,11 @@ func (g *Gateway) HandleAsk(now time.Duration, a *Ask, fx *Effects) {
 	case r.Stale && !r.Changes():
 		reply(fx, &r, Answer{Outcome: NoMajority, Text: cmp.Or(g.status.Text, noData)})
 		return
-	case g.asked == maxAsked || g.bytes+r.size > maxAskedBytes || r.Changes() && len(g.open)+len(g.waiting) >= maxAsked:
+	case g.pending == maxPending || g.bytes+r.size > maxPendingBytes || r.Changes() && len(g.open)+len(g.waiting) >= maxPending:
 		reply(fx, &r, Answer{Outcome: Busy, Text: "too many requests wait at this daemon, so it did nothing; try again later, or at another daemon"})
 		return
 	}
-	g.asked++
+	g.pending++
 	g.bytes += r.size
 	if r.Changes() {
 		g.waiting = append(g.waiting, r)
@@ -135,9 +135,9 @@ func (g *Gateway) HandleAsk(now time.Duration, a *Ask, fx *Effects) {
 }
 
 // Refuse returns the answer to a request that no gateway receives.
-func Refuse(a *Ask, outcome, text string) Reply {
+func Refuse(a *JSONRequest, outcome, text string) JSONReply {
 	r, _ := ParseRequest(a.Body)
-	return Reply{To: a.From, Size: len(a.Body), Body: encode(&Answer{ID: r.ID, Outcome: outcome, Text: text})}
+	return JSONReply{To: a.From, Size: len(a.Body), Body: encode(&Answer{ID: r.ID, Outcome: outcome, Text: text})}
 }
 
 // refusal returns the reason why the sender has no right to this; empty: it has the right.
@@ -155,10 +155,10 @@ func (r *Request) refusal(j *access.Judge) string {
 	return fmt.Sprintf("no access rule permits this client to %v the space %q; an operator can add the rule: allow %[1]v space=%[3]s", at, r.Space, r.Space)
 }
 
-// HandleStatus sets whether updates commit. The owner calls it for each configuration, because updates under way may be
-// lost with the last one.
+// HandleStatus sets whether updates commit. The machine calls it for each configuration, because updates under way may
+// be lost with the last one.
 func (g *Gateway) HandleStatus(now time.Duration, s Status, fx *Effects) {
-	g.askAgain()
+	g.resetReadIndex()
 	if g.status = s; s.Commits {
 		g.resends = 0
 		g.resend(now, len(g.open), fx)
@@ -167,17 +167,17 @@ func (g *Gateway) HandleStatus(now time.Duration, s Status, fx *Effects) {
 }
 
 // HandleState gives the gateway another state: new data has begun, or this daemon has copied the data. It is nil if
-// there is no data. Data with another name may begin with the log of the present data, and apply it again. The gateway
+// there is no data. Data of another epoch may begin with the log of the present data, and apply it again. The gateway
 // has another id there. Otherwise it would take its old operations for those that wait.
-func (g *Gateway) HandleState(now time.Duration, name uint64, s *data.State, fx *Effects) {
-	if name != g.name {
-		g.name, g.renames = name, g.renames+1
+func (g *Gateway) HandleState(now time.Duration, epoch uint64, s *data.State, fx *Effects) {
+	if epoch != g.epoch {
+		g.epoch, g.epochChanges = epoch, g.epochChanges+1
 	}
-	g.id = g.seed + name + g.renames<<48 // a name can come again
+	g.id = g.seed + epoch + g.epochChanges<<48 // an epoch can come again
 	if g.state = s; s != nil {
 		g.settle(now, false, fx)
 	}
-	g.askAgain()
+	g.resetReadIndex()
 	g.proceed(now, fx)
 }
 
@@ -192,10 +192,10 @@ func (g *Gateway) HandleApplied(now time.Duration, a *data.Applied, fx *Effects)
 	}
 }
 
-// HandleFound takes the answer to a question of Effects.Finds.
-func (g *Gateway) HandleFound(now time.Duration, question, position uint64, fx *Effects) {
-	if question == g.question {
-		g.question, g.position, g.moved, g.resends = 0, position, now, 0
+// HandleReadIndex takes the answer to one of Effects.ReadIndexes.
+func (g *Gateway) HandleReadIndex(now time.Duration, readID, position uint64, fx *Effects) {
+	if readID == g.readID {
+		g.readID, g.position, g.moved, g.resends = 0, position, now, 0
 		g.HandleEntries(now, fx)
 	}
 }
@@ -215,13 +215,13 @@ func (g *Gateway) HandleEntries(now time.Duration, fx *Effects) {
 
 // canRead reports whether the state answers the oldest reads.
 func (g *Gateway) canRead() bool {
-	return len(g.reading) > 0 && g.question == 0 && g.state != nil && g.position <= g.state.Index()
+	return len(g.reading) > 0 && g.readID == 0 && g.state != nil && g.position <= g.state.Index()
 }
 
-// askAgain forgets the position for reads. Entries before it may be lost with the last configuration, or belong to
-// other data.
-func (g *Gateway) askAgain() {
-	if g.question == 0 {
+// resetReadIndex forgets the position for reads. Entries before it may be lost with the last configuration, or belong
+// to other data.
+func (g *Gateway) resetReadIndex() {
+	if g.readID == 0 {
 		g.reads, g.reading = append(g.reading, g.reads...), nil
 	}
 }
@@ -238,11 +238,11 @@ func (g *Gateway) read(now time.Duration, r *request) Answer {
 // seen all updates that the state has.
 func (g *Gateway) settle(now time.Duration, seen bool, fx *Effects) {
 	if g.client == 0 {
-		if g.client = g.state.Find(g.id); g.client == 0 {
+		if g.client = g.state.Registration(g.id); g.client == 0 {
 			return
 		}
 		g.number, _ = g.state.Client(g.client, g.id)
-		g.entering, g.moved, g.resends = false, now, 0
+		g.registering, g.moved, g.resends = false, now, 0
 	}
 	last, ok := g.state.Client(g.client, g.id)
 	if !ok {
@@ -282,15 +282,15 @@ func (g *Gateway) proceed(now time.Duration, fx *Effects) {
 	if !g.status.Commits || g.state == nil {
 		return
 	}
-	if len(g.reads) > 0 && g.question == 0 && len(g.reading) == 0 {
-		g.questions++
-		g.question = g.id + g.questions
+	if len(g.reads) > 0 && g.readID == 0 && len(g.reading) == 0 {
+		g.readIDs++
+		g.readID = g.id + g.readIDs
 		g.reading, g.reads = g.reads, nil
-		g.ask(now, fx)
+		g.requestReadIndex(now, fx)
 	}
-	if len(g.waiting) > 0 && g.client == 0 && !g.entering {
-		g.entering = true
-		g.send(now, data.AppendEnter(nil, g.id), fx)
+	if len(g.waiting) > 0 && g.client == 0 && !g.registering {
+		g.registering = true
+		g.send(now, data.AppendRegister(nil, g.id), fx)
 	}
 	if g.client == 0 {
 		return
@@ -304,8 +304,8 @@ func (g *Gateway) proceed(now time.Duration, fx *Effects) {
 	g.waiting = nil
 }
 
-func (g *Gateway) ask(now time.Duration, fx *Effects) {
-	fx.Finds = append(fx.Finds, g.question)
+func (g *Gateway) requestReadIndex(now time.Duration, fx *Effects) {
+	fx.ReadIndexes = append(fx.ReadIndexes, g.readID)
 	g.moved = now
 }
 
@@ -327,19 +327,19 @@ func (g *Gateway) update(i int) []byte {
 
 // resend repeats at most n operations that have no answer.
 func (g *Gateway) resend(now time.Duration, n int, fx *Effects) {
-	if g.question != 0 {
-		g.ask(now, fx)
+	if g.readID != 0 {
+		g.requestReadIndex(now, fx)
 	}
-	if g.entering {
-		g.send(now, data.AppendEnter(nil, g.id), fx)
+	if g.registering {
+		g.send(now, data.AppendRegister(nil, g.id), fx)
 	}
 	for i := range n {
 		g.send(now, g.update(i), fx)
 	}
 }
 
-// underWay reports whether updates or a question were sent, and have no answer.
-func (g *Gateway) underWay() bool { return g.question != 0 || g.entering || len(g.open) > 0 }
+// underWay reports whether updates or a read index request were sent, and have no answer.
+func (g *Gateway) underWay() bool { return g.readID != 0 || g.registering || len(g.open) > 0 }
 
 // Deadline is when Advance must be called next; zero: never.
 func (g *Gateway) Deadline() (at time.Duration) {
@@ -409,7 +409,7 @@ func (g *Gateway) finish(r *request, a Answer, fx *Effects) {
 	if r.over {
 		return
 	}
-	g.asked--
+	g.pending--
 	g.bytes -= r.size
 	reply(fx, r, a)
 }
@@ -417,5 +417,5 @@ func (g *Gateway) finish(r *request, a Answer, fx *Effects) {
 // reply answers a request.
 func reply(fx *Effects, r *request, a Answer) {
 	a.ID = r.ID
-	fx.Replies = append(fx.Replies, Reply{r.from, a.encode(r.most), r.size})
+	fx.Replies = append(fx.Replies, JSONReply{r.from, a.encode(r.most), r.size})
 }

@@ -37,12 +37,12 @@ func newWorld(id uint64) *world {
 
 // run applies the updates that are under way, answers questions, and does the same with those that follow from them.
 func (w *world) run() {
-	for len(w.fx.Updates)+len(w.fx.Finds) > 0 {
-		finds := w.fx.Finds
-		w.fx.Finds = nil
+	for len(w.fx.Updates)+len(w.fx.ReadIndexes) > 0 {
+		finds := w.fx.ReadIndexes
+		w.fx.ReadIndexes = nil
 		for _, id := range finds {
 			if !w.lose() {
-				w.g.HandleFound(w.now, id, w.s.At(), &w.fx)
+				w.g.HandleReadIndex(w.now, id, w.s.At(), &w.fx)
 			}
 		}
 		if len(w.fx.Updates) == 0 {
@@ -77,7 +77,7 @@ func (w *world) pass(d time.Duration) {
 // ask returns the answer to a request that nothing disturbs.
 func (w *world) ask(request string, j *access.Judge, most int) string {
 	w.fx.Replies = nil
-	w.g.HandleAsk(w.now, &Ask{From: 7, Body: []byte(request), Judge: j, Most: most}, &w.fx)
+	w.g.HandleJSONRequest(w.now, &JSONRequest{From: 7, Body: []byte(request), Judge: j, Most: most}, &w.fx)
 	w.run()
 	if len(w.fx.Replies) != 1 || w.fx.Replies[0].To != 7 {
 		return fmt.Sprintf("%d answers", len(w.fx.Replies))
@@ -106,7 +106,7 @@ func TestNoMajority(t *testing.T) {
 	w := newWorld(1)
 	w.g.HandleStatus(w.now, Status{Text: "1 of 3 voters is connected"}, &w.fx)
 	for i, r := range []string{`{"do":"add","counter":"c"}`, `{"do":"get","counter":"c"}`, `{"do":"get","counter":"c","stale":true}`} {
-		w.g.HandleAsk(w.now, &Ask{From: uint64(i), Body: []byte(r), Most: 1 << 20}, &w.fx)
+		w.g.HandleJSONRequest(w.now, &JSONRequest{From: uint64(i), Body: []byte(r), Most: 1 << 20}, &w.fx)
 	}
 	w.pass(patience - 1)
 	if w.answers(t); len(w.got) != 1 || w.got[2].Outcome != NotFound {
@@ -122,7 +122,7 @@ func TestNoMajority(t *testing.T) {
 	if w.g.Deadline() != 0 {
 		t.Error("the gateway waits for something")
 	}
-	w.g.HandleAsk(w.now, &Ask{From: 3, Body: []byte(`{"do":"add","counter":"c"}`), Most: 1 << 20}, &w.fx)
+	w.g.HandleJSONRequest(w.now, &JSONRequest{From: 3, Body: []byte(`{"do":"add","counter":"c"}`), Most: 1 << 20}, &w.fx)
 	w.pass(patience / 2)
 	w.g.HandleStatus(w.now, Status{Commits: true}, &w.fx)
 	w.run()
@@ -144,15 +144,15 @@ func TestNoData(t *testing.T) {
 func TestBusy(t *testing.T) {
 	w := newWorld(1)
 	w.g.HandleStatus(w.now, Status{}, &w.fx)
-	for i := range maxAsked + 1 {
-		w.g.HandleAsk(w.now, &Ask{From: uint64(i), Body: []byte(`{"do":"add","counter":"c"}`), Most: 1 << 20}, &w.fx)
+	for i := range maxPending + 1 {
+		w.g.HandleJSONRequest(w.now, &JSONRequest{From: uint64(i), Body: []byte(`{"do":"add","counter":"c"}`), Most: 1 << 20}, &w.fx)
 	}
-	if w.answers(t); len(w.got) != 1 || w.got[maxAsked].Outcome != Busy {
-		t.Errorf("%d answers, the last one is %v", len(w.got), w.got[maxAsked])
+	if w.answers(t); len(w.got) != 1 || w.got[maxPending].Outcome != Busy {
+		t.Errorf("%d answers, the last one is %v", len(w.got), w.got[maxPending])
 	}
 	w.pass(patience)
-	if w.answers(t); len(w.got) != maxAsked+1 || w.g.asked != 0 || w.g.bytes != 0 {
-		t.Errorf("%d answers; %d requests and %d bytes wait", len(w.got), w.g.asked, w.g.bytes)
+	if w.answers(t); len(w.got) != maxPending+1 || w.g.pending != 0 || w.g.bytes != 0 {
+		t.Errorf("%d answers; %d requests and %d bytes wait", len(w.got), w.g.pending, w.g.bytes)
 	}
 }
 
@@ -200,7 +200,7 @@ func TestOutcomes(t *testing.T) {
 			default:
 				// Each operation has a key of its own, which shows its effect. Counters show operations that count
 				// twice.
-				w.g.HandleAsk(w.now, &Ask{From: asked, Body: fmt.Appendf(nil, `{"do":"add","counter":"c%d"}`, asked), Most: 1 << 20}, &w.fx)
+				w.g.HandleJSONRequest(w.now, &JSONRequest{From: asked, Body: fmt.Appendf(nil, `{"do":"add","counter":"c%d"}`, asked), Most: 1 << 20}, &w.fx)
 				asked++
 			}
 			if w.answers(t); w.now < 0 {
@@ -212,7 +212,7 @@ func TestOutcomes(t *testing.T) {
 		w.run()
 		w.pass(2 * patience)
 		w.answers(t)
-		if len(w.got) != int(asked) || w.g.underWay() || w.g.asked != 0 {
+		if len(w.got) != int(asked) || w.g.underWay() || w.g.pending != 0 {
 			t.Fatalf("seed %d: %d of %d answers; something is under way: %v", seed, len(w.got), asked, w.g.underWay())
 		}
 		for i := range asked {
@@ -238,29 +238,29 @@ func TestOutcomes(t *testing.T) {
 func TestReadsAreNew(t *testing.T) {
 	w := newWorld(1)
 	for i := range uint64(10) {
-		w.g.HandleAsk(w.now, &Ask{From: i, Body: []byte(`{"do":"get","counter":"c"}`), Most: 1 << 20}, &w.fx)
+		w.g.HandleJSONRequest(w.now, &JSONRequest{From: i, Body: []byte(`{"do":"get","counter":"c"}`), Most: 1 << 20}, &w.fx)
 	}
-	if len(w.fx.Finds) != 1 || len(w.fx.Updates) != 0 {
-		t.Fatalf("%d questions and %d updates for the first reads, want 1 and 0", len(w.fx.Finds), len(w.fx.Updates))
+	if len(w.fx.ReadIndexes) != 1 || len(w.fx.Updates) != 0 {
+		t.Fatalf("%d questions and %d updates for the first reads, want 1 and 0", len(w.fx.ReadIndexes), len(w.fx.Updates))
 	}
 	// Another client's change is done after the answer to that question, and before the next read.
-	question, position := w.fx.Finds[0], w.s.At()
-	w.fx.Finds = nil
-	w.s.Apply(data.AppendEnter(nil, 99))
-	o := data.Operation{Client: w.s.Find(99), Number: 1, Space: "main", Object: "c"}
+	readID, position := w.fx.ReadIndexes[0], w.s.At()
+	w.fx.ReadIndexes = nil
+	w.s.Apply(data.AppendRegister(nil, 99))
+	o := data.Operation{Client: w.s.Registration(99), Number: 1, Space: "main", Object: "c"}
 	w.s.Apply(o.AppendAdd(nil, 5))
-	w.g.HandleAsk(w.now, &Ask{From: 10, Body: []byte(`{"do":"get","counter":"c"}`), Most: 1 << 20}, &w.fx)
-	w.g.HandleFound(w.now, question, position, &w.fx)
-	if w.answers(t); len(w.got) != 1 || len(w.fx.Finds) != 1 {
-		t.Fatalf("%d answers, %d questions", len(w.got), len(w.fx.Finds))
+	w.g.HandleJSONRequest(w.now, &JSONRequest{From: 10, Body: []byte(`{"do":"get","counter":"c"}`), Most: 1 << 20}, &w.fx)
+	w.g.HandleReadIndex(w.now, readID, position, &w.fx)
+	if w.answers(t); len(w.got) != 1 || len(w.fx.ReadIndexes) != 1 {
+		t.Fatalf("%d answers, %d questions", len(w.got), len(w.fx.ReadIndexes))
 	}
 	// The state here is after the position.
-	question, position = w.fx.Finds[0], w.s.At()+1
-	w.fx.Finds = nil
-	if w.g.HandleFound(w.now, question, position, &w.fx); len(w.fx.Replies) > 0 {
+	readID, position = w.fx.ReadIndexes[0], w.s.At()+1
+	w.fx.ReadIndexes = nil
+	if w.g.HandleReadIndex(w.now, readID, position, &w.fx); len(w.fx.Replies) > 0 {
 		t.Fatal("a read did not wait for the updates before it")
 	}
-	w.s.Apply(data.AppendEnter(nil, 98))
+	w.s.Apply(data.AppendRegister(nil, 98))
 	w.g.HandleEntries(w.now, &w.fx)
 	w.run()
 	if w.answers(t); len(w.got) != 11 || string(w.got[10].Value) != "5" {
@@ -278,7 +278,7 @@ func TestStalledCommits(t *testing.T) {
 	asked := uint64(100)
 	for range 10 {
 		for range 1000 {
-			w.g.HandleAsk(w.now, &Ask{From: asked, Body: []byte(`{"do":"put","map":"m","key":"k","value":"long"}`), Most: 1 << 20}, &w.fx)
+			w.g.HandleJSONRequest(w.now, &JSONRequest{From: asked, Body: []byte(`{"do":"put","map":"m","key":"k","value":"long"}`), Most: 1 << 20}, &w.fx)
 			asked++
 		}
 		w.run()
@@ -289,7 +289,7 @@ func TestStalledCommits(t *testing.T) {
 	for _, r := range w.g.open {
 		kept += len(r.Value)
 	}
-	if len(w.g.open) > maxAsked || kept > 0 || w.got[100].Outcome != Unknown || w.got[asked-1].Outcome != Busy {
+	if len(w.g.open) > maxPending || kept > 0 || w.got[100].Outcome != Unknown || w.got[asked-1].Outcome != Busy {
 		t.Errorf("%d requests are open, with %d bytes; the last answer is %+v", len(w.g.open), kept, w.got[asked-1])
 	}
 	sent = 0
@@ -311,7 +311,7 @@ func TestLargeReads(t *testing.T) {
 	w.ask(`{"do":"put","map":"m","key":"k","value":"`+strings.Repeat("x", data.MaxValue/2)+`"}`, nil, 1<<20)
 	w.fx.Replies = nil
 	for i := range uint64(reads) {
-		w.g.HandleAsk(w.now, &Ask{From: i, Body: []byte(`{"do":"get","map":"m","key":"k"}`), Most: 1 << 20}, &w.fx)
+		w.g.HandleJSONRequest(w.now, &JSONRequest{From: i, Body: []byte(`{"do":"get","map":"m","key":"k"}`), Most: 1 << 20}, &w.fx)
 	}
 	for n := 0; n < reads; n = len(w.got) {
 		w.run()
@@ -324,7 +324,7 @@ func TestLargeReads(t *testing.T) {
 		}
 		w.g.Advance(w.now, &w.fx)
 	}
-	if w.got[reads-1].Outcome != Done || w.g.asked != 0 {
-		t.Errorf("%v; %d requests wait", w.got[reads-1].Outcome, w.g.asked)
+	if w.got[reads-1].Outcome != Done || w.g.pending != 0 {
+		t.Errorf("%v; %d requests wait", w.got[reads-1].Outcome, w.g.pending)
 	}
 }

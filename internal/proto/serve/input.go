@@ -18,30 +18,31 @@ const (
 	// InputEntries: the next committed entries of the log. Entries.
 	InputEntries InputKind = iota + 1
 	// InputStatus: the data is other data, or updates have begun or ceased to commit. Each new configuration repeats
-	// it. Status, Data, Limit, Daemons, Number: how many entries are committed, Position: after the entry that has
-	// renamed the data, and Snapshot if the entries that follow continue one.
+	// it. Status, Epoch, Limit, Daemons, Number: how many entries are committed, Position: after the entry that has
+	// changed the epoch, and Snapshot if the entries that follow continue one.
 	InputStatus
-	// InputSession and InputGone: a session with the capability has begun or ended. Session.
-	InputSession
-	InputGone
-	// InputClient and InputEnter: the session sends updates of a registration, or registers with an id. Session,
+	// InputConnOpened and InputConnClosed: a connection with the capability has begun or ended. Conn.
+	InputConnOpened
+	InputConnClosed
+	// InputClient and InputRegister: the connection sends updates of a registration, or registers with an id. Conn,
 	// Number.
 	InputClient
-	InputEnter
-	// InputRead, InputMore, InputDrop: frames of the session. Session, Number, and for a latest read Position.
+	InputRegister
+	// InputRead, InputMore, InputDrop: frames of the connection. Conn, Number, and for a latest read Position.
 	InputRead
 	InputMore
 	InputDrop
-	// InputKeep: a KEEP of the session. Session, Number, Client.
-	InputKeep
-	// InputOpen: an OPEN of the session. Session, Open.
+	// InputKeepalive: a KEEP of the connection. Conn, Number, Client.
+	InputKeepalive
+	// InputOpen: an OPEN of the connection. Conn, Open.
 	InputOpen
-	// InputRights: the rights of the session have changed. Session, Judge.
+	// InputRights: the rights of the connection have changed. Conn, Judge.
 	InputRights
-	// InputAsk: a request in JSON. Ask.
-	InputAsk
-	// InputFound: the answer to one of Effects.Finds. Number is its id. A read must see all entries before Position.
-	InputFound
+	// InputJSONRequest: a request in JSON. JSON.
+	InputJSONRequest
+	// InputReadIndex: the answer to one of Effects.ReadIndexes. Number is its id. A read must see all entries before
+	// Position.
+	InputReadIndex
 	// InputTime: the time of Effects.Deadline has come.
 	InputTime
 	// InputSnapshot: the log is long; give a Snapshot in place of its entries.
@@ -50,31 +51,31 @@ const (
 
 // Input is an input of the node. Inputs are in order.
 type Input struct {
-	Kind     InputKind
-	Now      time.Duration // never goes back
-	Session  uint64
-	Number   uint64
-	Client   uint64   // a registration
-	Position uint64   // how new the state must be, at least; zero: ask the other daemons
-	Entries  [][]byte // stay as they are; nil: an entry that is no update
-	Open     *Open
-	Status   Status
-	Data     uint64   // when the data began, in microseconds; zero: there is none
-	Snapshot [][]byte // a state in pieces
-	Limit    uint64   // see limiting
-	Memory   *Memory  // likewise
-	Daemons  int      // in the configuration
-	Ask      *Ask
-	Judge    *access.Judge // nothing else uses it
-	Lease    time.Duration // that the timers of the ring need: see LeaseFor
+	Kind         InputKind
+	Now          time.Duration // never goes back
+	Conn         uint64
+	Number       uint64
+	Client       uint64   // a registration
+	Position     uint64   // how new the state must be, at least; zero: ask the other daemons
+	Entries      [][]byte // stay as they are; nil: an entry that is no update
+	Open         *Open
+	Status       Status
+	Epoch        uint64        // zero: there is no data
+	Snapshot     [][]byte      // a state in pieces
+	Limit        uint64        // see limiting
+	DefaultLimit *DefaultLimit // likewise
+	Daemons      int           // in the configuration
+	JSON         *JSONRequest
+	Judge        *access.Judge // nothing else uses it
+	Lease        time.Duration // that the timers of the ring need: see LeaseFor
 }
 
 // Open asks for a copy of an object.
 type Open struct {
-	Copy           uint32
-	Kind           uint8 // a data.Kind
-	Data, Position uint64
-	Space, Object  string
+	Copy            uint32
+	Kind            uint8 // a data.Kind
+	Epoch, Position uint64
+	Space, Object   string
 }
 
 // Status says whether updates take effect at this daemon.
@@ -86,17 +87,17 @@ type Status struct {
 
 // Inputs fill Effects, and the caller empties it. The caller may also pass it on to another goroutine.
 type Effects struct {
-	Frames  []Frame
-	Updates [][]byte // for the order
-	Finds   []uint64 // ids of questions about the entries that a read must see. InputFound or a new status answers each
-	Replies []Reply  // to requests in JSON
-	// Suspects are sessions whose clients have let their leases run out. End those whose hosts do not answer.
+	Frames      []Frame
+	Updates     [][]byte    // for the order
+	ReadIndexes []uint64    // ids of read index requests. InputReadIndex or a new status answers each
+	Replies     []JSONReply // to requests in JSON
+	// Suspects are connections whose clients have let their leases run out. End those whose hosts do not answer.
 	Suspects []uint64
 	// Deadline is when InputTime must come; zero: never. It replaces all earlier ones.
 	Deadline time.Duration
 	Usage    Usage    // after the last input
 	Progress Progress // likewise
-	// Snapshot is the state of the data that began at Data, at position At. It answers InputSnapshot. After an input
+	// Snapshot is the state of the data of an epoch, at position At. It answers InputSnapshot. After an input
 	// with a Snapshot it is the same state, in memory that this package needs anyway.
 	Snapshot *Snapshot
 	// Fault says why the machine has stopped. Ignore all other effects then.
@@ -162,50 +163,50 @@ type Usage struct {
 
 // Snapshot is a state as bytes, in pieces.
 type Snapshot struct {
-	Data, At uint64
-	State    [][]byte
+	Epoch, At uint64
+	State     [][]byte
 }
 
-// Frame has one or more whole frames for some sessions. Neither slice changes later.
+// Frame has one or more whole frames for some connections. Neither slice changes later.
 type Frame struct {
-	Sessions []uint64 // sorted
-	Bytes    []byte   // valid until Effects.Reset; at most joinBytes, except for a single frame or body
+	Conns []uint64 // sorted
+	Bytes []byte   // valid until Effects.Reset; at most joinBytes, except for a single frame or body
 }
 
 const (
-	// joinBytes bounds a buffer with several frames for the same sessions.
+	// joinBytes bounds a buffer with several frames for the same connections.
 	joinBytes = 64 << 10
 	// spareBytes of buffers are kept for the next frames.
 	spareBytes = 256 << 10
 )
 
-// stream is the number of all bodies in pieces. One is enough, because a session gets one body after the other.
+// stream is the number of all bodies in pieces. One is enough, because a connection gets one body after the other.
 const stream = 1
 
-func (fx *Effects) frame(sessions []uint64, b []byte) {
-	if len(sessions) == 0 {
+func (fx *Effects) frame(conns []uint64, b []byte) {
+	if len(conns) == 0 {
 		return
 	}
-	if f := fx.last(sessions, len(b)); f != nil {
+	if f := fx.last(conns, len(b)); f != nil {
 		f.Bytes = append(f.Bytes, b...)
 		return
 	}
-	fx.Frames = append(fx.Frames, Frame{sessions, b})
+	fx.Frames = append(fx.Frames, Frame{conns, b})
 }
 
-// last returns the last frame if it is for the same sessions and has room for n more bytes; else nil.
-func (fx *Effects) last(sessions []uint64, n int) *Frame {
+// last returns the last frame if it is for the same connections and has room for n more bytes; else nil.
+func (fx *Effects) last(conns []uint64, n int) *Frame {
 	if len(fx.Frames) == 0 {
 		return nil
 	}
 	f := &fx.Frames[len(fx.Frames)-1]
-	if &f.Sessions[0] != &sessions[0] || len(f.Sessions) != len(sessions) || len(f.Bytes)+n > joinBytes {
+	if &f.Conns[0] != &conns[0] || len(f.Conns) != len(conns) || len(f.Bytes)+n > joinBytes {
 		return nil
 	}
 	return f
 }
 
-// small is the size of the buffer for a first small frame. Others for the same sessions usually follow.
+// small is the size of the buffer for a first small frame. Others for the same connections usually follow.
 const small = 1 << 10
 
 // buffer returns an empty buffer for at least n bytes.
@@ -219,45 +220,45 @@ func (fx *Effects) buffer(n int) []byte {
 }
 
 // build is like frame. encode appends the frame, which has at most n bytes.
-func (fx *Effects) build(sessions []uint64, n int, encode func([]byte) []byte) {
-	if len(sessions) == 0 {
+func (fx *Effects) build(conns []uint64, n int, encode func([]byte) []byte) {
+	if len(conns) == 0 {
 		return
 	}
-	f := fx.last(sessions, n)
+	f := fx.last(conns, n)
 	if f == nil {
-		fx.Frames = append(fx.Frames, Frame{sessions, fx.buffer(n)})
+		fx.Frames = append(fx.Frames, Frame{conns, fx.buffer(n)})
 		f = &fx.Frames[len(fx.Frames)-1]
 	}
 	f.Bytes = encode(f.Bytes)
 }
 
-// sessionSet is a sorted set of sessions. Slices that list has returned do not change.
-type sessionSet struct {
+// connSet is a sorted set of connections. Slices that list has returned do not change.
+type connSet struct {
 	ids    []uint64
 	shared bool
-	update uint64 // value of Machine.updates at the last change for these sessions
+	update uint64 // value of Machine.updates at the last change for these connections
 }
 
-func (a *sessionSet) list() []uint64 {
+func (a *connSet) list() []uint64 {
 	a.shared = true
 	return a.ids
 }
 
 // unshare copies the IDs before a change, if list has returned them.
-func (a *sessionSet) unshare() {
+func (a *connSet) unshare() {
 	if a.shared {
 		a.ids, a.shared = slices.Clone(a.ids), false
 	}
 }
 
-func (a *sessionSet) add(id uint64) {
+func (a *connSet) add(id uint64) {
 	if i, found := slices.BinarySearch(a.ids, id); !found {
 		a.unshare()
 		a.ids = slices.Insert(a.ids, i, id)
 	}
 }
 
-func (a *sessionSet) remove(id uint64) {
+func (a *connSet) remove(id uint64) {
 	if i, found := slices.BinarySearch(a.ids, id); found {
 		a.unshare()
 		a.ids = slices.Delete(a.ids, i, i+1)

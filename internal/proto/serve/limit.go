@@ -8,8 +8,8 @@ import (
 	"evensong/internal/proto/data"
 )
 
-// Memory describes the default limit of a voter.
-type Memory struct {
+// DefaultLimit describes the default limit of a voter.
+type DefaultLimit struct {
 	Limit  data.Limit  // that fits its memory
 	Voters []data.Mark // all voters
 	All    bool        // they are connected
@@ -25,8 +25,8 @@ type Memory struct {
 // its own default when it has more memory, and the default of a daemon that has left the voters. Smaller voters then
 // lower that again. A daemon sends nothing unless the limit changes: only a log without updates can begin anew.
 type limiting struct {
-	setting int    // zero: there is none
-	memory  Memory // zero: this daemon is no voter, or does not know its memory
+	setting  int          // zero: there is none
+	defaults DefaultLimit // zero: this daemon is no voter, or does not know its memory
 
 	open     bool       // the setting or the memory is not compared with the log yet
 	accepted data.Limit // needs no proposal
@@ -36,15 +36,15 @@ type limiting struct {
 
 // set takes the setting and the memory of an InputStatus.
 func (l *limiting) set(in *Input, fresh bool) {
-	var memory Memory
-	if in.Memory != nil && in.Limit == 0 {
-		memory = *in.Memory
+	var defaults DefaultLimit
+	if in.DefaultLimit != nil && in.Limit == 0 {
+		defaults = *in.DefaultLimit
 	}
 	setting := int(in.Limit)
-	if fresh || setting != l.setting || memory.Limit != l.memory.Limit || !slices.Equal(memory.Voters, l.memory.Voters) {
+	if fresh || setting != l.setting || defaults.Limit != l.defaults.Limit || !slices.Equal(defaults.Voters, l.defaults.Voters) {
 		l.open = true
 	}
-	l.setting, l.memory, l.behind, l.proposed = setting, memory, in.Number, data.Limit{}
+	l.setting, l.defaults, l.behind, l.proposed = setting, defaults, in.Number, data.Limit{}
 }
 
 // propose sends another limit if this daemon needs one.
@@ -59,7 +59,7 @@ func (l *limiting) propose(m *Machine, fx *Effects) {
 	switch next := l.wanted(now, m.state.Bytes()); {
 	case next == now:
 		l.open, l.accepted = false, now
-	case next.Voter != 0 && next.Bytes > now.Bytes && !l.memory.All: // an absent voter may have less memory
+	case next.Voter != 0 && next.Bytes > now.Bytes && !l.defaults.All: // an absent voter may have less memory
 	default:
 		l.proposed = next
 		fx.Updates = append(fx.Updates, next.Append(nil))
@@ -68,7 +68,7 @@ func (l *limiting) propose(m *Machine, fx *Effects) {
 
 // wanted returns the limit that this daemon wants for data of a size.
 func (l *limiting) wanted(now data.Limit, bytes int) data.Limit {
-	own, isDefault := l.memory.Limit, now.Voter != 0
+	own, isDefault := l.defaults.Limit, now.Voter != 0
 	switch {
 	case l.setting != 0 && (l.open || isDefault):
 		return data.Setting(l.setting)
@@ -82,7 +82,7 @@ func (l *limiting) wanted(now data.Limit, bytes int) data.Limit {
 			return own
 		}
 	case own.Bytes > now.Bytes:
-		if l.open && isDefault && (now.Voter == own.Voter || !slices.Contains(l.memory.Voters, now.Voter)) {
+		if l.open && isDefault && (now.Voter == own.Voter || !slices.Contains(l.defaults.Voters, now.Voter)) {
 			return own
 		}
 	}

@@ -23,8 +23,8 @@ func TestLimit(t *testing.T) {
 			log = append(log, uint64(s.Limit()))
 		}
 	}
-	status := func(began, committed, limit uint64, commits bool) Input {
-		return Input{Kind: InputStatus, Data: began, Number: committed, Limit: limit, Status: Status{Commits: commits}}
+	status := func(epoch, committed, limit uint64, commits bool) Input {
+		return Input{Kind: InputStatus, Epoch: epoch, Number: committed, Limit: limit, Status: Status{Commits: commits}}
 	}
 	entry := func(limit uint64) Input {
 		return Input{Kind: InputEntries, Entries: [][]byte{data.AppendLimit(nil, limit)}}

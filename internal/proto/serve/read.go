@@ -8,9 +8,9 @@ import (
 	"evensong/internal/proto/frame"
 )
 
-// read is a request for the newest state, from a session with copies.
+// read is a request for the newest state, from a connection with copies.
 type read struct {
-	session *session
+	conn    *connection
 	request uint32
 }
 
@@ -20,53 +20,53 @@ type readAt struct {
 	position uint64
 }
 
-// ask asks which entries the reads that wait must see, unless such a question is under way.
-func (m *Machine) ask(fx *Effects) {
-	if len(m.reads) == 0 || m.question != 0 {
+// requestReadIndex asks which entries the reads that wait must see, unless such a request is under way.
+func (m *Machine) requestReadIndex(fx *Effects) {
+	if len(m.reads) == 0 || m.readID != 0 {
 		return
 	}
-	m.questions++
-	m.question = m.questions
-	m.asked, m.reads = m.reads, nil
-	fx.Finds = append(fx.Finds, m.question)
+	m.lastReadID++
+	m.readID = m.lastReadID
+	m.indexing, m.reads = m.reads, nil
+	fx.ReadIndexes = append(fx.ReadIndexes, m.readID)
 }
 
-// askAgain begins a new configuration. A question may be lost with the last one. Updates before the positions that were
-// found may never commit, so their reads need others.
-func (m *Machine) askAgain(fx *Effects) {
-	for _, r := range m.found {
+// resetReadIndex begins a new configuration. A request may be lost with the last one. Updates before a read index
+// may never commit, so their reads need others.
+func (m *Machine) resetReadIndex(fx *Effects) {
+	for _, r := range m.indexed {
 		m.reads = append(m.reads, r.read)
 	}
-	m.found = nil
-	if m.status.Commits && m.question != 0 {
-		fx.Finds = append(fx.Finds, m.question)
+	m.indexed = nil
+	if m.status.Commits && m.readID != 0 {
+		fx.ReadIndexes = append(fx.ReadIndexes, m.readID)
 	}
-	m.ask(fx)
+	m.requestReadIndex(fx)
 }
 
-// takeFound takes the answer to a question.
-func (m *Machine) takeFound(in *Input, fx *Effects) {
-	if in.Number != m.question {
-		m.gateway.HandleFound(in.Now, in.Number, in.Position, fx)
+// takeReadIndex takes a read index.
+func (m *Machine) takeReadIndex(in *Input, fx *Effects) {
+	if in.Number != m.readID {
+		m.gateway.HandleReadIndex(in.Now, in.Number, in.Position, fx)
 		return
 	}
-	for _, r := range m.asked {
-		m.found = append(m.found, readAt{r, in.Position})
+	for _, r := range m.indexing {
+		m.indexed = append(m.indexed, readAt{r, in.Position})
 	}
-	m.question, m.asked = 0, nil
-	m.answerFound()
-	m.ask(fx)
+	m.readID, m.indexing = 0, nil
+	m.answerIndexed()
+	m.requestReadIndex(fx)
 }
 
-// answerFound answers the reads whose positions the state has reached.
-func (m *Machine) answerFound() {
+// answerIndexed answers the reads whose positions the state has reached.
+func (m *Machine) answerIndexed() {
 	n := 0
-	for ; n < len(m.found) && m.state != nil && m.found[n].position <= m.state.Index(); n++ {
-		r := m.found[n]
-		r.session.reads--
-		m.enqueue(r.session, func(b []byte) []byte {
+	for ; n < len(m.indexed) && m.state != nil && m.indexed[n].position <= m.state.Index(); n++ {
+		r := m.indexed[n]
+		r.conn.reads--
+		m.enqueue(r.conn, func(b []byte) []byte {
 			return frame.AppendNativeReady(b, frame.NativeReadyInfo{Request: r.request, Position: m.state.At()})
 		})
 	}
-	m.found = slices.Delete(m.found, 0, n)
+	m.indexed = slices.Delete(m.indexed, 0, n)
 }

@@ -51,8 +51,8 @@ func TestRequests(t *testing.T) {
 // TestStateMachine: a state machine is not taken for a map or a missing key.
 func TestStateMachine(t *testing.T) {
 	w := newWorld(1)
-	w.s.Apply(data.AppendEnter(nil, 99))
-	o := data.Operation{Client: w.s.Find(99), Number: 1, Space: "main"}
+	w.s.Apply(data.AppendRegister(nil, 99))
+	o := data.Operation{Client: w.s.Registration(99), Number: 1, Space: "main"}
 	w.s.Apply(o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteAppend, Kind: data.Log, Object: "bank", Value: []byte("x")}}))
 	for _, c := range []struct{ request, want string }{
 		{`{"do":"list"}`, `{"outcome":"done","entries":[{"map":"bank","size":1,"machine":true}]}`},

@@ -11,8 +11,8 @@
 //	input.go    inputs and effects            limit.go     the limit of all data
 //	gateway.go  requests in JSON, with request.go, answer.go and transact.go
 //	compare.go  finds out whether this daemon has wrong data
-//	status.go   whether updates commit, and the identity of the data
-//	sessions_homes.go, sessions_length.go  lost daemons, and the length of leases
+//	status.go   whether updates commit, and the epoch
+//	sessions_owners.go, sessions_length.go  lost daemons, and the length of leases
 //	invariants.go  what holds between inputs
 package serve
 
@@ -25,37 +25,37 @@ import (
 	"evensong/internal/proto/frame"
 )
 
-// Limits of a session.
+// Limits of a connection.
 const (
 	MaxReads   = 1000   // reads that wait
 	MaxCopies  = 10000  // copies at a time
-	allCopies  = 500000 // copies of all sessions
+	allCopies  = 500000 // copies of all connections
 	maxRoutes  = 1000   // registrations that get answers here; a further one takes the place of the oldest
 	maxBuffers = 16     // of answers, that are kept
 )
 
 // Machine has the state of the data at one daemon. Methods must not be called concurrently.
 type Machine struct {
-	state     *data.State // nil: there is no data yet
-	data      uint64      // its name among the replicas
-	identity  uint64      // that clients were told last
-	named     uint64      // the state has its identity at this position; zero: it has
-	reported  Status      // by the node
-	status    Status      // in force
-	gateway   *Gateway
-	announced frame.NativeDataInfo // the last DATA to all sessions
-	sessions  map[uint64]*session
-	all       sessionSet
-	pending   []*session // with frames in out
-	buffers   [][]byte   // for out
+	state       *data.State // nil: there is no data yet
+	epoch       uint64      // of the log
+	clientEpoch uint64      // the epoch that clients were told last
+	epochStart  uint64      // position from which the state has the epoch for clients; zero: it has it already
+	reported    Status      // by the node
+	status      Status      // in force
+	gateway     *Gateway
+	announced   frame.NativeDataInfo // the last DATA to all connections
+	conns       map[uint64]*connection
+	all         connSet
+	pending     []*connection // with frames in out
+	buffers     [][]byte      // for out
 
-	// Sessions that get the answers, by registration, and by the id of a registration under way.
-	clients, enters map[uint64]*session
+	// Connections that get the answers, by registration, and by the id of a registration under way.
+	clients, registering map[uint64]*connection
 
-	// One question serves all reads that wait when it is sent. Later reads wait for the next question.
-	question, questions uint64   // id of the one under way, or zero; the last id
-	reads, asked        []read   // before and after their question is sent
-	found               []readAt // the state must reach their positions
+	// One read index serves all reads that wait when it is requested. Later reads wait for the next one.
+	readID, lastReadID uint64   // id of the request under way, or zero; the last id
+	reads, indexing    []read   // before and after their read index is requested
+	indexed            []readAt // the state must reach their positions
 
 	watches    map[object]*watch
 	lastObject object   // that an update has changed
@@ -72,25 +72,26 @@ type Machine struct {
 	compare comparing
 }
 
-type session struct {
-	id      []uint64 // one number, in the form that Frame wants
-	gone    bool
-	out     []byte // answers, which follow the changes that come with them
-	reads   int
-	clients []uint64 // registrations whose answers it gets
-	enters  []uint64
-	copies  map[uint32]*copying
-	keeps   int      // KEEPs that wait
-	kept    []uint64 // clients of its KEEPs
+// connection is one connection of a client. The session of the client can outlast it: see sessions.go.
+type connection struct {
+	id          []uint64 // one number, in the form that Frame wants
+	gone        bool
+	out         []byte // answers, which follow the changes that come with them
+	reads       int
+	clients     []uint64 // registrations whose answers it gets
+	registering []uint64
+	copies      map[uint32]*copying
+	keepalives  int      // KEEPs that wait
+	leased      []uint64 // clients of its KEEPs
 
 	startedOver uint64 // position at which the client was told to begin again; zero: never
 	startsOver  bool   // it is told so at the end of this input
 }
 
-// New returns a machine without data. Its questions and registrations get numbers from id on. Other daemons must have
-// other numbers.
+// New returns a machine without data. Its read index requests and registrations get numbers from id on. Other daemons
+// must have other numbers.
 func New(id uint64) *Machine {
-	return &Machine{gateway: NewGateway(id + 1<<31), questions: id, sessions: map[uint64]*session{}, clients: map[uint64]*session{}, enters: map[uint64]*session{}, watches: map[object]*watch{}, leases: newLeases(id + 1), compare: comparing{daemon: id}}
+	return &Machine{gateway: NewGateway(id + 1<<31), lastReadID: id, conns: map[uint64]*connection{}, clients: map[uint64]*connection{}, registering: map[uint64]*connection{}, watches: map[object]*watch{}, leases: newLeases(id + 1), compare: comparing{daemon: id}}
 }
 
 // State returns the state of the data; nil if there is none.
@@ -112,10 +113,10 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 			m.apply(in.Now, e, fx)
 			m.compare.look(m, fx)
 		}
-		if m.named != 0 && m.isNamed() {
+		if m.epochStart != 0 && m.hasEpoch() {
 			m.announce(in.Now, fx)
 		}
-		m.answerFound()
+		m.answerIndexed()
 		m.gateway.HandleEntries(in.Now, fx)
 		if m.leases.news {
 			m.answerAll(in.Now, fx)
@@ -125,20 +126,20 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		m.limit.propose(m, fx)
 	case InputStatus:
 		m.setStatus(in, fx)
-	case InputSession:
-		s := &session{id: []uint64{in.Session}, copies: map[uint32]*copying{}}
-		m.sessions[in.Session] = s
-		m.all.add(in.Session)
-		s.out = frame.AppendNativeData(s.out, &m.announced)
-		m.pending = append(m.pending, s)
-	case InputGone, InputClient, InputEnter, InputRead, InputOpen, InputMore, InputDrop, InputKeep, InputRights:
-		if s := m.sessions[in.Session]; s != nil {
-			m.request(s, in, fx)
+	case InputConnOpened:
+		conn := &connection{id: []uint64{in.Conn}, copies: map[uint32]*copying{}}
+		m.conns[in.Conn] = conn
+		m.all.add(in.Conn)
+		conn.out = frame.AppendNativeData(conn.out, &m.announced)
+		m.pending = append(m.pending, conn)
+	case InputConnClosed, InputClient, InputRegister, InputRead, InputOpen, InputMore, InputDrop, InputKeepalive, InputRights:
+		if conn := m.conns[in.Conn]; conn != nil {
+			m.request(conn, in, fx)
 		}
-	case InputAsk:
-		m.gateway.HandleAsk(in.Now, in.Ask, fx)
-	case InputFound:
-		m.takeFound(in, fx)
+	case InputJSONRequest:
+		m.gateway.HandleJSONRequest(in.Now, in.JSON, fx)
+	case InputReadIndex:
+		m.takeReadIndex(in, fx)
 	case InputTime:
 		m.gateway.Advance(in.Now, fx)
 		m.advanceLeases(in.Now, fx)
@@ -146,7 +147,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	case InputSnapshot:
 		fx.Snapshot = &Snapshot{}
 		if m.state != nil {
-			fx.Snapshot = &Snapshot{m.data, m.state.Index(), m.state.Snapshot()}
+			fx.Snapshot = &Snapshot{m.epoch, m.state.Index(), m.state.Snapshot()}
 		}
 	default:
 		panic("serve: impossible input")
@@ -174,82 +175,83 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	}
 }
 
-// request takes a request of a session.
-func (m *Machine) request(s *session, in *Input, fx *Effects) {
+// request takes a request of a connection.
+func (m *Machine) request(conn *connection, in *Input, fx *Effects) {
 	switch in.Kind {
-	case InputGone:
-		m.end(s)
+	case InputConnClosed:
+		m.end(conn)
 	case InputClient:
-		s.clients = route(m.clients, s, s.clients, in.Number)
-	case InputEnter:
-		s.enters = route(m.enters, s, s.enters, in.Number)
+		conn.clients = route(m.clients, conn, conn.clients, in.Number)
+	case InputRegister:
+		conn.registering = route(m.registering, conn, conn.registering, in.Number)
 	case InputRead:
-		if s.reads == MaxReads {
-			m.reject(s, frame.ErrRejectQuota, frame.NativeRead, uint32(in.Number), "too many reads of this session are waiting; wait for answers before you send more")
+		if conn.reads == MaxReads {
+			m.reject(conn, frame.ErrRejectQuota, frame.NativeRead, uint32(in.Number), "too many reads of this session are waiting; wait for answers before you send more")
 			return
 		}
-		s.reads++
-		if r := (read{s, uint32(in.Number)}); in.Position != 0 {
-			m.found = append(m.found, readAt{r, in.Position})
-			m.answerFound()
+		conn.reads++
+		if r := (read{conn, uint32(in.Number)}); in.Position != 0 {
+			m.indexed = append(m.indexed, readAt{r, in.Position})
+			m.answerIndexed()
 		} else {
 			if len(m.reads) == cap(m.reads) { // before it grows
-				m.reads = slices.DeleteFunc(m.reads, func(r read) bool { return r.session.gone })
+				m.reads = slices.DeleteFunc(m.reads, func(r read) bool { return r.conn.gone })
 			}
 			m.reads = append(m.reads, r)
-			m.ask(fx)
+			m.requestReadIndex(fx)
 		}
 	case InputOpen:
-		m.open(s, in, fx)
+		m.open(conn, in, fx)
 	case InputMore:
-		if c := s.copies[uint32(in.Number)]; c != nil {
+		if c := conn.copies[uint32(in.Number)]; c != nil {
 			m.more(c)
 		}
 	case InputDrop:
-		if c := s.copies[uint32(in.Number)]; c != nil {
+		if c := conn.copies[uint32(in.Number)]; c != nil {
 			m.drop(c)
 		}
-	case InputKeep:
-		m.keep(s, in, fx)
+	case InputKeepalive:
+		m.takeKeepalive(conn, in, fx)
 	case InputRights:
-		m.judge(s, in.Judge)
+		m.judge(conn, in.Judge)
 	default:
 	}
 }
 
-// route sends the answers to a client, or to a registration, to a session. list has all keys that lead to this session.
-func route(routes map[uint64]*session, s *session, list []uint64, key uint64) []uint64 {
-	if routes[key] == s {
+// route sends the answers to a client, or to a registration, to a connection. list has all keys that lead to this
+// connection.
+func route(routes map[uint64]*connection, conn *connection, list []uint64, key uint64) []uint64 {
+	if routes[key] == conn {
 		return list
 	}
 	if len(list) == maxRoutes {
-		if routes[list[0]] == s {
+		if routes[list[0]] == conn {
 			delete(routes, list[0])
 		}
 		list = append(list[:0], list[1:]...)
 	}
-	routes[key] = s
+	routes[key] = conn
 	return append(list, key)
 }
 
-// end forgets a session.
-func (m *Machine) end(s *session) {
-	s.gone, s.out = true, nil
-	delete(m.sessions, s.id[0])
-	m.all.remove(s.id[0])
-	for _, c := range s.clients {
-		if m.clients[c] == s {
+// end forgets a connection.
+func (m *Machine) end(conn *connection) {
+	conn.gone, conn.out = true, nil
+	delete(m.conns, conn.id[0])
+	m.all.remove(conn.id[0])
+	for _, c := range conn.clients {
+		if m.clients[c] == conn {
 			delete(m.clients, c)
 		}
 	}
-	for _, id := range s.enters {
-		if m.enters[id] == s {
-			delete(m.enters, id)
+	for _, id := range conn.registering {
+		if m.registering[id] == conn {
+			delete(m.registering, id)
 		}
 	}
-	m.dropAll(s)
-	for _, client := range s.kept {
-		m.releaseLease(s, client)
+	m.dropAll(conn)
+	for _, client := range conn.leased {
+		m.releaseLease(conn, client)
 	}
 }
 
@@ -264,26 +266,26 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	m.compare.take(a.Report)
 	m.gateway.HandleApplied(now, &a, fx)
 	m.sendChanges(a.Changes, fx)
-	if s := m.clients[a.Client]; a.Lost && s != nil && s.startedOver == 0 {
-		m.startOver(s, fx)
+	if conn := m.clients[a.Client]; a.Lost && conn != nil && conn.startedOver == 0 {
+		m.startOver(conn, fx)
 	}
-	if a.Home == m.leases.home {
+	if a.Owner == m.leases.owner {
 		m.applied(now, &a)
 	}
 	switch {
 	case a.Number != 0 && a.Answer.Outcome != 0: // zero: confirmed already
 		m.answer(m.clients[a.Client], &a)
 	case a.Answer.Outcome != 0:
-		m.answer(m.enters[a.Answer.Version], &a)
-		delete(m.enters, a.Answer.Version)
+		m.answer(m.registering[a.Answer.Version], &a)
+		delete(m.registering, a.Answer.Version)
 	}
 }
 
-func (m *Machine) answer(s *session, a *data.Applied) {
-	if s == nil {
+func (m *Machine) answer(conn *connection, a *data.Applied) {
+	if conn == nil {
 		return // its client is at another daemon
 	}
-	m.enqueue(s, func(b []byte) []byte {
+	m.enqueue(conn, func(b []byte) []byte {
 		return frame.AppendNativeAnswer(b, stream, &frame.NativeAnswerInfo{
 			Client: a.Client, Number: a.Number, Position: m.state.At(), Version: a.Answer.Version, Outcome: uint8(a.Answer.Outcome), Value: a.Answer.Value,
 		})
@@ -292,8 +294,8 @@ func (m *Machine) answer(s *session, a *data.Applied) {
 
 // setState continues with other data, or with a later state of the same data.
 func (m *Machine) setState(in *Input, fx *Effects) {
-	same := m.state != nil && m.data == in.Data
-	m.state, m.data = nil, in.Data
+	same := m.state != nil && m.epoch == in.Epoch
+	m.state, m.epoch = nil, in.Epoch
 	m.leases.otherState()
 	switch {
 	case in.Snapshot != nil:
@@ -303,17 +305,17 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 		}
 		m.state = s
 		if again := s.Snapshot(); isSame(again, in.Snapshot) {
-			fx.Snapshot = &Snapshot{in.Data, s.Index(), again}
+			fx.Snapshot = &Snapshot{in.Epoch, s.Index(), again}
 		}
-	case in.Data != 0:
-		m.state = data.New(in.Data)
+	case in.Epoch != 0:
+		m.state = data.New(in.Epoch)
 	}
 	if same {
 		m.copyAgain(fx)
 		return
 	}
 	for _, id := range m.all.ids { // their clients open copies of the new data
-		m.dropAll(m.sessions[id])
+		m.dropAll(m.conns[id])
 	}
 	clear(m.clients)
 }
@@ -339,38 +341,38 @@ func isSame(a, b [][]byte) bool {
 	}
 }
 
-// enqueue appends a frame for one session, which goes out at the end of the input.
-func (m *Machine) enqueue(s *session, add func([]byte) []byte) {
-	if s.gone {
+// enqueue appends a frame for one connection, which goes out at the end of the input.
+func (m *Machine) enqueue(conn *connection, add func([]byte) []byte) {
+	if conn.gone {
 		return
 	}
-	if len(s.out) == 0 {
-		m.pending = append(m.pending, s)
+	if len(conn.out) == 0 {
+		m.pending = append(m.pending, conn)
 		if k := len(m.buffers); k > 0 {
-			s.out, m.buffers = m.buffers[k-1], m.buffers[:k-1]
+			conn.out, m.buffers = m.buffers[k-1], m.buffers[:k-1]
 		}
 	}
-	s.out = add(s.out)
+	conn.out = add(conn.out)
 }
 
-func (m *Machine) reject(s *session, code frame.Code, t frame.NativeType, request uint32, why string) {
-	m.enqueue(s, func(b []byte) []byte {
+func (m *Machine) reject(conn *connection, code frame.Code, t frame.NativeType, request uint32, why string) {
+	m.enqueue(conn, func(b []byte) []byte {
 		return frame.AppendNativeReject(b, &frame.NativeRejectInfo{Request: request, Code: code, Type: t, Sentence: why})
 	})
 }
 
 // flush appends the answers to the frames. They come after the changes.
 func (m *Machine) flush(fx *Effects) {
-	for _, s := range m.pending {
-		if s.startsOver && !s.gone {
-			s.out, s.startsOver = m.appendStartOver(s.out), false
+	for _, conn := range m.pending {
+		if conn.startsOver && !conn.gone {
+			conn.out, conn.startsOver = m.appendStartOver(conn.out), false
 		}
-		if len(s.out) > 0 {
-			fx.build(s.id, len(s.out), func(b []byte) []byte { return append(b, s.out...) })
-			if cap(s.out) <= joinBytes && len(m.buffers) < maxBuffers {
-				m.buffers = append(m.buffers, s.out[:0])
+		if len(conn.out) > 0 {
+			fx.build(conn.id, len(conn.out), func(b []byte) []byte { return append(b, conn.out...) })
+			if cap(conn.out) <= joinBytes && len(m.buffers) < maxBuffers {
+				m.buffers = append(m.buffers, conn.out[:0])
 			}
-			s.out = nil
+			conn.out = nil
 		}
 	}
 	clear(m.pending)

@@ -13,25 +13,26 @@ import (
 	"evensong/internal/proto/frame"
 )
 
-// An entry of a map can be tied to the session of a client, and ends with it. Such a session is longer than a
+// An ephemeral entry ends with the session of its client. A session outlasts a
 // connection: the client can continue it at another daemon.
 //
-// The state has a home for each session. A home is one run of one daemon. It renews the leases of its sessions with an
-// update, keep. A client asks for its lease with KEEP. Two updates end sessions, and both wait until leases have ended:
+// The state has an owner for each session. An owner is one run of one daemon. It renews the leases of its sessions with
+// an update, keepalive. A client asks for its lease with KEEP. Two updates end sessions, and both wait until leases
+// have ended:
 //
-//	part   ends one session. Its home proposes it.
-//	lost   ends all sessions of a home that sends no keep. The other daemons propose it.
+//	part   ends one session. Its owner proposes it.
+//	lost   ends all sessions of an owner that sends no keepalive. The other daemons propose it.
 //
-// Both name a position. They do not end a session that was attached after it, or a home that was kept after it. So
+// Both name a position. They do not end a session that was attached after it, or an owner that was alive after it. So
 // they can be late, and come twice.
 //
 // Only the rates of clocks matter. They may differ by 10 %.
 
 const (
-	// SessionTime is the shortest lease. A lease begins when the daemon sends a keep, and counts once that is applied.
-	// sessions_length.go sets its length.
+	// SessionTime is the shortest lease. A lease begins when the daemon sends a keepalive, and counts once that is
+	// applied. sessions_length.go sets its length.
 	SessionTime = data.MinLease
-	// renewals is how many keeps a home sends during a lease, at least.
+	// renewals is how many keepalives an owner sends during a lease, at least.
 	renewals = 3
 	// freshParts divides a lease. The answer to a KEEP lacks at most one such part, so that the rest outlasts a pause.
 	freshParts = 12
@@ -43,8 +44,8 @@ const (
 	pingStep = 100 * time.Millisecond
 	// retryTime is the time after which a daemon repeats an update that has had no effect.
 	retryTime = time.Second
-	// MaxKeeps is how many KEEPs of a connection can wait for an answer.
-	MaxKeeps = 100
+	// MaxKeepalives is how many KEEPs of a connection can wait for an answer.
+	MaxKeepalives = 100
 )
 
 // later is d by the slowest clock.
@@ -63,48 +64,48 @@ const longAgo = time.Duration(math.MinInt64 / 2)
 
 // leases has the sessions of a daemon's clients, beside the state.
 type leases struct {
-	home    uint64        // this daemon
-	began   time.Duration // when it sent its newest keep that is applied
-	length  time.Duration // of the lease that this keep gives
-	sent    time.Duration // when it sent the last keep
+	owner   uint64        // this daemon
+	began   time.Duration // when it sent its newest keepalive that is applied
+	length  time.Duration // of the lease that this keepalive gives
+	sent    time.Duration // when it sent the last keepalive
 	next    time.Duration // when to send the next one
-	quiet   time.Duration // a keep from before gives no lease: see Machine.outlastLeases
+	quiet   time.Duration // a keepalive from before gives no lease: see Machine.outlastLeases
 	lengths lengths
 
 	paused   bool          // updates do not commit,
 	pausedAt time.Duration // since then
 	grace    time.Duration // no session ends before: clients come back after a time without updates
 
-	clients   map[uint64]*lease // at least those with this home
-	connected int               // those with a session
+	clients   map[uint64]*lease // at least those with this owner
+	connected int               // those with a connection
 	checks    checks            // one or more for each client
-	asking    []*lease          // those with asks
-	news      bool              // an attach or keep of this home was applied
+	waiting   []*lease          // those with keepalives
+	news      bool              // an attach or keepalive of this owner was applied
 
-	homes  map[uint64]seen // other homes, at the last look
-	kept   uint64          // State.Kept at that time
-	looked time.Duration
-	lookAt time.Duration // time of the next look; zero: none
+	owners        map[uint64]seen // other owners, at the last look
+	lastKeepalive uint64          // State.LastKeepalive at that time
+	looked        time.Duration
+	lookAt        time.Duration // time of the next look; zero: none
 }
 
 // lease is the lease of one client.
 type lease struct {
-	client    uint64
-	session   *session      // that sent the last KEEP; nil: it has ended
-	heard     time.Duration // when the last KEEP came
-	pinged    bool          // after that KEEP
-	until     time.Duration // latest end of the lease that the client knows
-	parted    uint64        // position of the attachment that a part may end at any moment; zero: none
-	attaching bool          // an attach is under way
-	check     time.Duration // when to look whether the session has ended; earlier checks do not count
-	overdue   bool          // the last check has found the session over
-	asking    bool          // in leases.asking
-	asks      []ask
+	client     uint64
+	conn       *connection   // that sent the last KEEP; nil: it has ended
+	heard      time.Duration // when the last KEEP came
+	pinged     bool          // after that KEEP
+	until      time.Duration // latest end of the lease that the client knows
+	parted     uint64        // position of the attachment that a part may end at any moment; zero: none
+	attaching  bool          // an attach is under way
+	check      time.Duration // when to look whether the session has ended; earlier checks do not count
+	overdue    bool          // the last check has found the session over
+	waiting    bool          // in leases.waiting
+	keepalives []keepalive
 }
 
-// ask is a KEEP without an answer.
-type ask struct {
-	session *session
+// keepalive is a KEEP without an answer.
+type keepalive struct {
+	conn    *connection
 	request uint32
 	at      time.Duration
 }
@@ -133,8 +134,8 @@ func (c *checks) Pop() any {
 	return x
 }
 
-func newLeases(home uint64) leases {
-	return leases{home: home, began: longAgo, sent: longAgo, paused: true, pausedAt: longAgo, clients: map[uint64]*lease{}}
+func newLeases(owner uint64) leases {
+	return leases{owner: owner, began: longAgo, sent: longAgo, paused: true, pausedAt: longAgo, clients: map[uint64]*lease{}}
 }
 
 // lease returns the lease of a client. If there is none, it makes one, and checks it at a time.
@@ -153,15 +154,15 @@ func (l *leases) check(at time.Duration, c *lease) {
 	heap.Push(&l.checks, check{at, c.client})
 }
 
-// connect notes the session that asks for the lease of a client; nil: none does.
-func (l *leases) connect(c *lease, s *session) {
-	if c.session != nil {
+// connect notes the connection that asks for the lease of a client; nil: none does.
+func (l *leases) connect(c *lease, conn *connection) {
+	if c.conn != nil {
 		l.connected--
 	}
-	if s != nil {
+	if conn != nil {
 		l.connected++
 	}
-	c.session = s
+	c.conn = conn
 }
 
 func (l *leases) forget(c *lease) {
@@ -169,55 +170,55 @@ func (l *leases) forget(c *lease) {
 	delete(l.clients, c.client)
 }
 
-// keep takes a KEEP.
-func (m *Machine) keep(s *session, in *Input, fx *Effects) {
+// takeKeepalive takes a KEEP.
+func (m *Machine) takeKeepalive(conn *connection, in *Input, fx *Effects) {
 	l := &m.leases
-	if s.keeps == MaxKeeps {
-		m.reject(s, frame.ErrRejectQuota, frame.NativeKeep, uint32(in.Number), "too many KEEP requests of this session are waiting; wait for answers before you send more")
+	if conn.keepalives == MaxKeepalives {
+		m.reject(conn, frame.ErrRejectQuota, frame.NativeKeep, uint32(in.Number), "too many KEEP requests of this session are waiting; wait for answers before you send more")
 		return
 	}
 	c := l.lease(in.Client, pingAt(in.Now))
 	if c.check > pingAt(in.Now) {
 		l.check(pingAt(in.Now), c)
 	}
-	if c.session != s {
-		l.connect(c, s)
-		if !slices.Contains(s.kept, c.client) {
-			if len(s.kept) == maxRoutes {
-				m.releaseLease(s, s.kept[0])
-				s.kept = append(s.kept[:0], s.kept[1:]...)
+	if c.conn != conn {
+		l.connect(c, conn)
+		if !slices.Contains(conn.leased, c.client) {
+			if len(conn.leased) == maxRoutes {
+				m.releaseLease(conn, conn.leased[0])
+				conn.leased = append(conn.leased[:0], conn.leased[1:]...)
 			}
-			s.kept = append(s.kept, c.client)
+			conn.leased = append(conn.leased, c.client)
 		}
 	}
-	s.keeps++
-	c.heard, c.pinged, c.asks = in.Now, false, append(c.asks, ask{s, uint32(in.Number), in.Now})
+	conn.keepalives++
+	c.heard, c.pinged, c.keepalives = in.Now, false, append(c.keepalives, keepalive{conn, uint32(in.Number), in.Now})
 	if !l.isFresh(l.sent, in.Now) {
 		l.next = in.Now
 	}
 	m.renew(in.Now, fx)
-	if m.answerKeeps(in.Now, c, fx); len(c.asks) > 0 && !c.asking {
-		c.asking = true
-		l.asking = append(l.asking, c)
+	if m.answerKeepalives(in.Now, c, fx); len(c.keepalives) > 0 && !c.waiting {
+		c.waiting = true
+		l.waiting = append(l.waiting, c)
 	}
 }
 
 // pingAt returns when to ping a client that sends no further KEEP.
 func pingAt(heard time.Duration) time.Duration { return (heard + pingTime).Truncate(pingStep) }
 
-// isFresh reports whether a keep is new enough for the answer to a KEEP.
+// isFresh reports whether a keepalive is new enough for the answer to a KEEP.
 func (l *leases) isFresh(sent, asked time.Duration) bool { return asked-sent <= l.length/freshParts }
 
-// renew sends a keep if it is time. A home without connected clients sends none, so that the other daemons can end its
-// sessions in time if it fails.
+// renew sends a keepalive if it is time. An owner without connected clients sends none, so that the other daemons can
+// end its sessions in time if it fails.
 func (m *Machine) renew(now time.Duration, fx *Effects) {
 	l := &m.leases
 	if l.connected == 0 || now < l.next || !m.status.Commits {
 		return
 	}
-	m.proposeLength(now, fx) // first, so that it counts for this keep
+	m.proposeLength(now, fx) // first, so that it counts for this keepalive
 	l.sent, l.next = now, now+m.lease().Length/renewals
-	fx.Updates = append(fx.Updates, data.AppendKeep(nil, l.home, uint64(now)))
+	fx.Updates = append(fx.Updates, data.AppendKeepalive(nil, l.owner, uint64(now)))
 }
 
 // lease returns the lease of all sessions.
@@ -228,42 +229,42 @@ func (m *Machine) lease() data.Lease {
 	return m.state.Lease()
 }
 
-// answerKeeps answers the KEEPs of a client, as far as its lease permits.
-func (m *Machine) answerKeeps(now time.Duration, c *lease, fx *Effects) {
+// answerKeepalives answers the KEEPs of a client, as far as its lease permits.
+func (m *Machine) answerKeepalives(now time.Duration, c *lease, fx *Effects) {
 	l := &m.leases
-	if m.state == nil || len(c.asks) == 0 {
+	if m.state == nil || len(c.keepalives) == 0 {
 		return
 	}
-	if home, since, _, _ := m.state.Session(c.client); home != l.home || since == c.parted {
+	if owner, since, _, _ := m.state.Session(c.client); owner != l.owner || since == c.parted {
 		if !c.attaching && m.status.Commits {
 			c.attaching = true
-			fx.Updates = append(fx.Updates, data.AppendAttach(nil, c.client, l.home))
+			fx.Updates = append(fx.Updates, data.AppendAttach(nil, c.client, l.owner))
 		}
 		return
 	}
 	if l.quiet != 0 && l.began < l.quiet {
 		return
 	}
-	for len(c.asks) > 0 && l.isFresh(l.began, c.asks[0].at) && now < l.began+l.length {
+	for len(c.keepalives) > 0 && l.isFresh(l.began, c.keepalives[0].at) && now < l.began+l.length {
 		// The client counts from the time when it sent the KEEP, which was before the KEEP arrived.
-		asked := c.asks[0].at
+		asked := c.keepalives[0].at
 		left := l.length - max(asked-l.began, 0)
 		c.until = max(c.until, asked+later(left))
-		m.answerKeep(c, left)
+		m.answerKeepalive(c, left)
 	}
 }
 
-// answerKeep answers the first KEEP of a client.
-func (m *Machine) answerKeep(c *lease, left time.Duration) {
-	a := c.asks[0]
-	c.asks = c.asks[1:]
-	a.session.keeps--
-	m.enqueue(a.session, func(b []byte) []byte {
+// answerKeepalive answers the first KEEP of a client.
+func (m *Machine) answerKeepalive(c *lease, left time.Duration) {
+	a := c.keepalives[0]
+	c.keepalives = c.keepalives[1:]
+	a.conn.keepalives--
+	m.enqueue(a.conn, func(b []byte) []byte {
 		return frame.AppendNativeKept(b, frame.NativeKeptInfo{Request: a.request, Time: uint32(left / time.Millisecond), Position: m.state.At()})
 	})
 }
 
-// applied handles an attach or a keep of this home that was applied.
+// applied handles an attach or a keepalive of this owner that was applied.
 func (m *Machine) applied(now time.Duration, a *data.Applied) {
 	l := &m.leases
 	l.news = true
@@ -279,8 +280,8 @@ func (m *Machine) applied(now time.Duration, a *data.Applied) {
 	c := l.lease(a.Client, until)
 	c.attaching, c.until = false, max(c.until, until)
 	if _, _, _, ok := m.state.Session(a.Client); !ok {
-		for len(c.asks) > 0 {
-			m.answerKeep(c, 0) // the registration has ended
+		for len(c.keepalives) > 0 {
+			m.answerKeepalive(c, 0) // the registration has ended
 		}
 		l.forget(c)
 	}
@@ -290,12 +291,12 @@ func (m *Machine) applied(now time.Duration, a *data.Applied) {
 func (m *Machine) answerAll(now time.Duration, fx *Effects) {
 	l := &m.leases
 	l.news = false
-	for _, c := range l.asking {
-		m.answerKeeps(now, c, fx)
+	for _, c := range l.waiting {
+		m.answerKeepalives(now, c, fx)
 	}
-	l.asking = slices.DeleteFunc(l.asking, func(c *lease) bool {
-		c.asking = len(c.asks) > 0
-		return !c.asking
+	l.waiting = slices.DeleteFunc(l.waiting, func(c *lease) bool {
+		c.waiting = len(c.keepalives) > 0
+		return !c.waiting
 	})
 }
 
@@ -320,8 +321,8 @@ func (m *Machine) setLeaseStatus(now time.Duration, fx *Effects) {
 			l.check(now, c)
 		}
 	}
-	for home, h := range l.homes {
-		l.homes[home] = seen{kept: h.kept, at: h.at}
+	for owner, h := range l.owners {
+		l.owners[owner] = seen{aliveAt: h.aliveAt, at: h.at}
 	}
 	m.renew(now, fx)
 	m.answerAll(now, fx)
@@ -336,12 +337,12 @@ func graceAfter(pause, lease time.Duration) time.Duration {
 	return pause / 5
 }
 
-// otherState continues with another state. That may have unknown sessions with this home, so the home gets another
+// otherState continues with another state. That may have unknown sessions with this owner, so the owner gets another
 // number. Clients attach with their next KEEP.
 func (l *leases) otherState() {
-	l.home++
+	l.owner++
 	l.began, l.sent = longAgo, longAgo
-	l.homes, l.lookAt, l.lengths.seen = nil, 0, data.Lease{}
+	l.owners, l.lookAt, l.lengths.seen = nil, 0, data.Lease{}
 }
 
 // advanceLeases renews and ends the leases whose time has come.
@@ -361,7 +362,7 @@ func (m *Machine) advanceLeases(now time.Duration, fx *Effects) {
 func (m *Machine) checkSession(now time.Duration, c *lease, fx *Effects) {
 	l := &m.leases
 	c.overdue = false
-	if c.session != nil && now < c.heard+idleTime {
+	if c.conn != nil && now < c.heard+idleTime {
 		l.check(min(m.probe(now, c, fx), c.heard+idleTime), c)
 		return
 	}
@@ -370,9 +371,9 @@ func (m *Machine) checkSession(now time.Duration, c *lease, fx *Effects) {
 		return
 	}
 	c.overdue = true
-	if len(c.asks) == 0 && m.state != nil {
-		home, since, _, _ := m.state.Session(c.client)
-		if home != l.home {
+	if len(c.keepalives) == 0 && m.state != nil {
+		owner, since, _, _ := m.state.Session(c.client)
+		if owner != l.owner {
 			l.forget(c)
 			return
 		}
@@ -391,23 +392,23 @@ func (m *Machine) probe(now time.Duration, c *lease, fx *Effects) time.Duration 
 		return at
 	}
 	if c.pinged && now >= c.until {
-		fx.Suspects = append(fx.Suspects, c.session.id[0])
+		fx.Suspects = append(fx.Suspects, c.conn.id[0])
 	}
 	c.pinged = true
-	m.enqueue(c.session, func(b []byte) []byte { return frame.AppendNativePing(b, [8]byte{}) })
+	m.enqueue(c.conn, func(b []byte) []byte { return frame.AppendNativePing(b, [8]byte{}) })
 	return max(c.until, now+retryTime)
 }
 
-// releaseLease notes that a session no longer asks for the lease of a client.
-func (m *Machine) releaseLease(s *session, client uint64) {
+// releaseLease notes that a connection no longer asks for the lease of a client.
+func (m *Machine) releaseLease(conn *connection, client uint64) {
 	c := m.leases.clients[client]
 	if c == nil {
 		return
 	}
-	asks := len(c.asks)
-	c.asks = slices.DeleteFunc(c.asks, func(a ask) bool { return a.session == s })
-	s.keeps -= asks - len(c.asks)
-	if c.session == s {
+	keepalives := len(c.keepalives)
+	c.keepalives = slices.DeleteFunc(c.keepalives, func(a keepalive) bool { return a.conn == conn })
+	conn.keepalives -= keepalives - len(c.keepalives)
+	if c.conn == conn {
 		m.leases.connect(c, nil)
 		m.leases.check(c.until, c)
 	}
@@ -436,8 +437,8 @@ func (l *leases) checkInvariants() error {
 			checked[k.client] = true
 		}
 	}
-	for _, c := range l.asking {
-		if !c.asking || listed[c] {
+	for _, c := range l.waiting {
+		if !c.waiting || listed[c] {
 			return fmt.Errorf("serve: client %d is listed as asking by mistake, or twice", c.client)
 		}
 		listed[c] = true
@@ -446,20 +447,20 @@ func (l *leases) checkInvariants() error {
 		switch {
 		case c.client != client || !checked[client]:
 			return fmt.Errorf("serve: no check would end the lease of client %d", client)
-		case c.asking != listed[c] || len(c.asks) > 0 && !c.asking:
-			return fmt.Errorf("serve: no keep would answer the %d KEEPs of client %d", len(c.asks), client)
-		case c.session != nil && (c.session.gone || !slices.Contains(c.session.kept, client)):
+		case c.waiting != listed[c] || len(c.keepalives) > 0 && !c.waiting:
+			return fmt.Errorf("serve: no keep would answer the %d KEEPs of client %d", len(c.keepalives), client)
+		case c.conn != nil && (c.conn.gone || !slices.Contains(c.conn.leased, client)):
 			return fmt.Errorf("serve: the end of its connection would not release the lease of client %d", client)
-		case c.session != nil:
+		case c.conn != nil:
 			connected++
 		}
 	}
-	_, own := l.homes[l.home]
+	_, own := l.owners[l.owner]
 	switch {
 	case connected != l.connected:
 		return fmt.Errorf("serve: %d clients with leases are connected, but the count is %d", connected, l.connected)
 	case own:
-		return fmt.Errorf("serve: the daemon waits for the loss of its own home %d", l.home)
+		return fmt.Errorf("serve: the daemon waits for the loss of itself as owner %d", l.owner)
 	case l.began > l.sent:
 		return fmt.Errorf("serve: the lease began at %v, after the last keep at %v", l.began, l.sent)
 	}

@@ -44,7 +44,7 @@ func (m *Machine) proposeLength(now time.Duration, fx *Effects) {
 	if lease != l.seen {
 		l.seen, l.seenAt, l.retry = lease, now, 0
 	}
-	inUse := len(m.leases.clients) > 0 || len(m.leases.homes) > 0
+	inUse := len(m.leases.clients) > 0 || len(m.leases.owners) > 0
 	change := inUse && (l.wanted > lease.Length || l.wanted < lease.Length && l.mayLower)
 	switch {
 	case change:

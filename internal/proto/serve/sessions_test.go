@@ -25,14 +25,14 @@ type cluster struct {
 	now      time.Duration
 	state    *data.State // after all updates
 	log      [][]byte
-	began    uint64
+	epoch    uint64
 	ids      uint64
 	daemons  []*fakeDaemon
 	programs []*fakeClient
 	sent     []sentUpdate // not in the log yet
 	late     []func()     // for the end of the step
 	updates  int          // of daemons, in the log
-	ended    int          // sessions with ties that an update has ended
+	ended    int          // sessions with ephemeral entries that an update has ended
 	moved    int          // sessions that continued at another daemon
 	calm     bool         // updates are fast
 	lossless bool         // no configuration ends
@@ -95,7 +95,7 @@ type fakeClient struct {
 }
 
 func newCluster(t *testing.T, seed uint64, daemons, programs int, margin time.Duration) *cluster {
-	w := &cluster{t: t, margin: margin, r: rand.New(rand.NewPCG(seed, 0x5e55)), state: data.New(1000), began: 1000}
+	w := &cluster{t: t, margin: margin, r: rand.New(rand.NewPCG(seed, 0x5e55)), state: data.New(1000), epoch: 1000}
 	for i := range daemons {
 		w.daemons = append(w.daemons, &fakeDaemon{i: i})
 		w.start(w.daemons[i])
@@ -103,7 +103,7 @@ func newCluster(t *testing.T, seed uint64, daemons, programs int, margin time.Du
 	for range programs {
 		w.ids++
 		p := &fakeClient{id: w.ids, clock: w.clock()}
-		p.client = w.commit(data.AppendEnter(nil, p.id)).Client
+		p.client = w.commit(data.AppendRegister(nil, p.id)).Client
 		w.programs = append(w.programs, p)
 	}
 	return w
@@ -118,7 +118,7 @@ func (w *cluster) start(d *fakeDaemon) {
 
 // status reports to a daemon whether it has a majority.
 func (w *cluster) status(d *fakeDaemon) {
-	in := Input{Kind: InputStatus, Status: Status{Commits: !d.cut}, Data: w.began, Lease: d.lease}
+	in := Input{Kind: InputStatus, Status: Status{Commits: !d.cut}, Epoch: w.epoch, Lease: d.lease}
 	if !d.cut && w.r.IntN(2) == 0 {
 		in.Snapshot = w.state.Snapshot()
 		d.applied = len(w.log)
@@ -144,7 +144,7 @@ func (w *cluster) commit(update []byte) data.Applied {
 	return a
 }
 
-// input gives a daemon an input, or keeps it until the end of a pause.
+// input gives a daemon an input, or keepalives it until the end of a pause.
 func (w *cluster) input(d *fakeDaemon, in Input) {
 	if d.m == nil {
 		return
@@ -173,7 +173,7 @@ func (w *cluster) input(d *fakeDaemon, in Input) {
 		}
 	}
 	for _, f := range d.fx.Frames {
-		for _, id := range f.Sessions {
+		for _, id := range f.Conns {
 			for _, p := range w.programs {
 				if p.session == id && p.at == d {
 					p.take(w, f.Bytes)
@@ -218,21 +218,21 @@ func (w *cluster) connect(p *fakeClient, d *fakeDaemon) {
 	w.disconnect(p)
 	w.ids++
 	p.at, p.session, p.asked, p.next = d, w.ids, map[uint32]time.Duration{}, 0
-	w.input(d, Input{Kind: InputSession, Session: p.session})
+	w.input(d, Input{Kind: InputConnOpened, Conn: p.session})
 }
 
 func (w *cluster) disconnect(p *fakeClient) {
 	if p.at != nil {
-		w.input(p.at, Input{Kind: InputGone, Session: p.session})
+		w.input(p.at, Input{Kind: InputConnClosed, Conn: p.session})
 		p.at = nil
 	}
 }
 
-// tie ties an entry, and puts it directly into the log.
+// tie makes an ephemeral entry, and puts it directly into the log.
 func (w *cluster) tie(p *fakeClient) {
 	p.number++
 	o := data.Operation{Client: p.client, Number: p.number, Confirmed: p.number - 1, Space: "main"}
-	w.commit(o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteTie, Kind: data.Map, Object: "locks", Key: fmt.Sprint(p.id), Value: []byte("x")}}))
+	w.commit(o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteEphemeral, Kind: data.Map, Object: "locks", Key: fmt.Sprint(p.id), Value: []byte("x")}}))
 }
 
 // step lets a little time pass.
@@ -274,7 +274,7 @@ func (w *cluster) step() {
 			p.next = now + time.Second
 			p.request++
 			p.asked[p.request] = now
-			w.input(p.at, Input{Kind: InputKeep, Session: p.session, Number: uint64(p.request), Client: p.client})
+			w.input(p.at, Input{Kind: InputKeepalive, Conn: p.session, Number: uint64(p.request), Client: p.client})
 		}
 	}
 }
@@ -446,8 +446,8 @@ func (w *cluster) heal(seed uint64) {
 	if w.run(time.Minute); w.updates != before {
 		w.t.Errorf("seed %d: LIVE: daemons sent %d updates for no session", seed, w.updates-before)
 	}
-	for home := range w.state.Homes {
-		w.t.Errorf("seed %d: LIVE: the home %d is still there", seed, home)
+	for owner := range w.state.Owners {
+		w.t.Errorf("seed %d: LIVE: the home %d is still there", seed, owner)
 	}
 	if w.broken != "" {
 		w.t.Errorf("seed %d: SESSION: %s", seed, w.broken)
@@ -489,8 +489,8 @@ type oneDaemon struct {
 
 func newDaemon(t *testing.T) *oneDaemon {
 	w := &oneDaemon{t: t, m: New(1 << 32)}
-	w.input(time.Second, Input{Kind: InputStatus, Status: Status{Commits: true}, Data: 1000})
-	w.input(time.Second, Input{Kind: InputSession, Session: 1})
+	w.input(time.Second, Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000})
+	w.input(time.Second, Input{Kind: InputConnOpened, Conn: 1})
 	w.got = nil
 	return w
 }
@@ -529,14 +529,14 @@ func (w *oneDaemon) input(now time.Duration, in Input) {
 
 func (w *oneDaemon) keep(now time.Duration, request, client uint64) string {
 	w.got = nil
-	w.input(now, Input{Kind: InputKeep, Session: 1, Number: request, Client: client})
+	w.input(now, Input{Kind: InputKeepalive, Conn: 1, Number: request, Client: client})
 	return fmt.Sprint(w.got)
 }
 
 func TestKeep(t *testing.T) {
 	w := newDaemon(t)
-	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendEnter(nil, 7)}})
-	client := w.m.State().Find(7)
+	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRegister(nil, 7)}})
+	client := w.m.State().Registration(7)
 	if got := w.keep(time.Second, 1, client); got != "[kept 1 3000]" || len(w.sent) != 2 {
 		t.Errorf("the first KEEP sends %d updates and gets %s", len(w.sent), got)
 	}
@@ -552,8 +552,8 @@ func TestKeep(t *testing.T) {
 	if got := w.keep(5*time.Second, 4, 12345); got != "[kept 4 0]" {
 		t.Errorf("without a registration: %s", got)
 	}
-	w.input(5*time.Second, Input{Kind: InputStatus, Data: 1000})
-	for i := range uint64(MaxKeeps) {
+	w.input(5*time.Second, Input{Kind: InputStatus, Epoch: 1000})
+	for i := range uint64(MaxKeepalives) {
 		if got := w.keep(9*time.Second, 10+i, client); got != "[]" {
 			t.Fatalf("without a majority: %s", got)
 		}
@@ -562,7 +562,7 @@ func TestKeep(t *testing.T) {
 		t.Errorf("too many: %s", got)
 	}
 	w.got = nil
-	if w.input(10*time.Second, Input{Kind: InputStatus, Status: Status{Commits: true}, Data: 1000}); len(w.got) != MaxKeeps || w.got[0] != "kept 10 3000" {
+	if w.input(10*time.Second, Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000}); len(w.got) != MaxKeepalives || w.got[0] != "kept 10 3000" {
 		t.Errorf("with a majority again: %v", w.got)
 	}
 }
@@ -573,43 +573,43 @@ func TestManySessions(t *testing.T) {
 	const programs = 10000
 	var entries [][]byte
 	for i := range uint64(programs) {
-		entries = append(entries, data.AppendEnter(nil, 10+i))
+		entries = append(entries, data.AppendRegister(nil, 10+i))
 	}
 	w.input(time.Second, Input{Kind: InputEntries, Entries: entries})
 	for i := range uint64(programs) {
-		w.input(time.Second, Input{Kind: InputSession, Session: 10 + i})
-		w.input(time.Second, Input{Kind: InputKeep, Session: 10 + i, Number: i, Client: w.m.State().Find(10 + i)})
+		w.input(time.Second, Input{Kind: InputConnOpened, Conn: 10 + i})
+		w.input(time.Second, Input{Kind: InputKeepalive, Conn: 10 + i, Number: i, Client: w.m.State().Registration(10 + i)})
 	}
 	reports := int(w.m.State().At() / data.SumEvery)
 	if len(w.got) != programs || len(w.sent) != programs+1+reports {
 		t.Errorf("%d answers, %d updates", len(w.got), len(w.sent))
 	}
 	for i := range uint64(programs) {
-		w.input(2*time.Second, Input{Kind: InputGone, Session: 10 + i})
+		w.input(2*time.Second, Input{Kind: InputConnClosed, Conn: 10 + i})
 	}
 	w.sent = nil
 	if w.input(2*time.Second+later(SessionTime), Input{Kind: InputTime}); len(w.sent) < programs {
 		t.Errorf("%d sessions have ended, want %d", len(w.sent), programs)
 	}
-	for home := range w.m.State().Homes {
-		t.Errorf("home %d is left", home)
+	for owner := range w.m.State().Owners {
+		t.Errorf("home %d is left", owner)
 	}
 }
 
 // A client comes from another daemon, which has promised a lease, and goes again before it gets an answer.
 func TestOtherPromise(t *testing.T) {
 	w := newDaemon(t)
-	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendEnter(nil, 7)}})
-	client := w.m.State().Find(7)
+	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRegister(nil, 7)}})
+	client := w.m.State().Registration(7)
 	o := data.Operation{Client: client, Number: 1, Space: "main"}
-	tie := o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteTie, Kind: data.Map, Object: "m", Key: "k"}})
+	tie := o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteEphemeral, Kind: data.Map, Object: "m", Key: "k"}})
 	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendAttach(nil, client, 99), tie}})
 	const came = time.Minute
-	w.m.HandleInput(&Input{Kind: InputKeep, Now: came, Session: 1, Client: client}, &w.fx)
-	attach := w.fx.Updates[slices.IndexFunc(w.fx.Updates, func(u []byte) bool { return bytes.Equal(u, data.AppendAttach(nil, client, w.m.leases.home)) })]
+	w.m.HandleInput(&Input{Kind: InputKeepalive, Now: came, Conn: 1, Client: client}, &w.fx)
+	attach := w.fx.Updates[slices.IndexFunc(w.fx.Updates, func(u []byte) bool { return bytes.Equal(u, data.AppendAttach(nil, client, w.m.leases.owner)) })]
 	w.fx.Reset() // the rest is lost
 	w.input(came, Input{Kind: InputEntries, Entries: [][]byte{attach}})
-	w.input(came, Input{Kind: InputGone, Session: 1})
+	w.input(came, Input{Kind: InputConnClosed, Conn: 1})
 	w.input(came+later(SessionTime)-1, Input{Kind: InputTime})
 	if _, _, ties, _ := w.m.State().Session(client); ties != 1 {
 		t.Error("at once: SESSION: the session has ended, but the other daemon may have promised a lease")
@@ -631,8 +631,8 @@ func TestUnknownSessions(t *testing.T) {
 	if n := len(w.sent); n > 2*maxRoutes+1 {
 		t.Errorf("%d updates", n)
 	}
-	if l := &w.m.leases; len(l.clients) > 0 || len(w.m.sessions[1].kept) > maxRoutes {
-		t.Errorf("%d leases, %d for the connection", len(l.clients), len(w.m.sessions[1].kept))
+	if l := &w.m.leases; len(l.clients) > 0 || len(w.m.conns[1].leased) > maxRoutes {
+		t.Errorf("%d leases, %d for the connection", len(l.clients), len(w.m.conns[1].leased))
 	}
 	w.input(time.Second+idleTime, Input{Kind: InputTime})
 	if n := len(w.m.leases.checks); n > 0 {
@@ -643,15 +643,15 @@ func TestUnknownSessions(t *testing.T) {
 // A client goes while its session is being attached, and the update that does this is lost. The client comes back.
 func TestLostAttach(t *testing.T) {
 	w := newDaemon(t)
-	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendEnter(nil, 7), data.AppendEnter(nil, 8)}})
-	client, other := w.m.State().Find(7), w.m.State().Find(8)
-	w.m.HandleInput(&Input{Kind: InputKeep, Now: time.Second, Session: 1, Client: client}, &w.fx)
+	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRegister(nil, 7), data.AppendRegister(nil, 8)}})
+	client, other := w.m.State().Registration(7), w.m.State().Registration(8)
+	w.m.HandleInput(&Input{Kind: InputKeepalive, Now: time.Second, Conn: 1, Client: client}, &w.fx)
 	w.fx.Reset()
-	w.input(time.Second, Input{Kind: InputGone, Session: 1})
-	w.input(time.Second, Input{Kind: InputSession, Session: 2})
-	w.input(time.Second, Input{Kind: InputKeep, Session: 2, Client: other})
-	w.input(time.Second, Input{Kind: InputStatus, Status: Status{Commits: true}, Data: 1000})
-	w.input(time.Second, Input{Kind: InputSession, Session: 1})
+	w.input(time.Second, Input{Kind: InputConnClosed, Conn: 1})
+	w.input(time.Second, Input{Kind: InputConnOpened, Conn: 2})
+	w.input(time.Second, Input{Kind: InputKeepalive, Conn: 2, Client: other})
+	w.input(time.Second, Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000})
+	w.input(time.Second, Input{Kind: InputConnOpened, Conn: 1})
 	if got := w.keep(time.Second, 1, client); got != "[kept 1 3000]" {
 		t.Errorf("KEEP gets %s", got)
 	}
@@ -660,25 +660,25 @@ func TestLostAttach(t *testing.T) {
 // A client that connects again and again leaves nothing behind, with and without a majority.
 func TestConnectAgain(t *testing.T) {
 	w := newDaemon(t)
-	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendEnter(nil, 7)}})
-	client := w.m.State().Find(7)
+	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRegister(nil, 7)}})
+	client := w.m.State().Registration(7)
 	for i := range uint64(100) {
-		w.input(time.Second, Input{Kind: InputSession, Session: 10 + i})
-		w.input(time.Second, Input{Kind: InputKeep, Session: 10 + i, Client: client})
-		w.input(time.Second, Input{Kind: InputGone, Session: 10 + i})
+		w.input(time.Second, Input{Kind: InputConnOpened, Conn: 10 + i})
+		w.input(time.Second, Input{Kind: InputKeepalive, Conn: 10 + i, Client: client})
+		w.input(time.Second, Input{Kind: InputConnClosed, Conn: 10 + i})
 	}
 	w.input(time.Second+idleTime, Input{Kind: InputTime})
 	if n := len(w.m.leases.checks); n > 2 {
 		t.Errorf("%d checks for one client", n)
 	}
-	w.input(time.Minute, Input{Kind: InputStatus, Data: 1000})
+	w.input(time.Minute, Input{Kind: InputStatus, Epoch: 1000})
 	for i := range uint64(100) {
-		w.input(time.Minute, Input{Kind: InputSession, Session: 200 + i})
-		w.input(time.Minute, Input{Kind: InputRead, Session: 200 + i, Number: 1})
-		w.input(time.Minute, Input{Kind: InputRead, Session: 200 + i, Number: 2})
-		w.input(time.Minute, Input{Kind: InputGone, Session: 200 + i})
+		w.input(time.Minute, Input{Kind: InputConnOpened, Conn: 200 + i})
+		w.input(time.Minute, Input{Kind: InputRead, Conn: 200 + i, Number: 1})
+		w.input(time.Minute, Input{Kind: InputRead, Conn: 200 + i, Number: 2})
+		w.input(time.Minute, Input{Kind: InputConnClosed, Conn: 200 + i})
 	}
-	if n := len(w.m.reads) + len(w.m.asked) + len(w.m.found); n > 10 {
+	if n := len(w.m.reads) + len(w.m.indexing) + len(w.m.indexed); n > 10 {
 		t.Errorf("%d reads of sessions that have ended", n)
 	}
 }

@@ -11,12 +11,12 @@ import (
 	"evensong/internal/proto/data"
 )
 
-// holder registers a client that has a tied entry.
+// holder registers a client that has an ephemeral entry.
 func (w *oneDaemon) holder(now time.Duration, id uint64) (client uint64) {
-	w.input(now, Input{Kind: InputEntries, Entries: [][]byte{data.AppendEnter(nil, id)}})
-	client = w.m.State().Find(id)
+	w.input(now, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRegister(nil, id)}})
+	client = w.m.State().Registration(id)
 	o := data.Operation{Client: client, Number: 1, Space: "main"}
-	tie := o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteTie, Kind: data.Map, Object: "m", Key: fmt.Sprint(id)}})
+	tie := o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteEphemeral, Kind: data.Map, Object: "m", Key: fmt.Sprint(id)}})
 	w.input(now, Input{Kind: InputEntries, Entries: [][]byte{tie}})
 	return client
 }
@@ -26,20 +26,20 @@ func (w *oneDaemon) holds(client uint64) bool {
 	return ties > 0
 }
 
-// A ring that changes again and again does not keep the sessions of a dead client and of a dead home.
+// A ring that changes again and again does not keep the sessions of a dead client and of a dead owner.
 func TestShortPauses(t *testing.T) {
 	const began = time.Minute
 	w := newDaemon(t)
 	here, there := w.holder(began, 7), w.holder(began, 8)
 	w.keep(began, 1, here)
 	w.input(began, Input{Kind: InputEntries, Entries: [][]byte{data.AppendAttach(nil, there, 99)}})
-	w.input(began, Input{Kind: InputGone, Session: 1})
+	w.input(began, Input{Kind: InputConnClosed, Conn: 1})
 	for now := began; now <= began+3500*time.Millisecond; now += 50 * time.Millisecond {
 		switch (now - began) % time.Second {
 		case 250 * time.Millisecond:
-			w.input(now, Input{Kind: InputStatus, Data: 1000})
+			w.input(now, Input{Kind: InputStatus, Epoch: 1000})
 		case 400 * time.Millisecond:
-			w.input(now, Input{Kind: InputStatus, Status: Status{Commits: true}, Data: 1000})
+			w.input(now, Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000})
 		}
 		w.input(now, Input{Kind: InputTime})
 	}
@@ -53,9 +53,9 @@ func TestLongPause(t *testing.T) {
 	w := newDaemon(t)
 	client := w.holder(time.Second, 7)
 	w.keep(time.Second, 1, client)
-	w.input(time.Second, Input{Kind: InputStatus, Data: 1000})
-	w.input(time.Second, Input{Kind: InputGone, Session: 1})
-	w.input(time.Minute, Input{Kind: InputStatus, Status: Status{Commits: true}, Data: 1000})
+	w.input(time.Second, Input{Kind: InputStatus, Epoch: 1000})
+	w.input(time.Second, Input{Kind: InputConnClosed, Conn: 1})
+	w.input(time.Minute, Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000})
 	for _, after := range []time.Duration{0, SessionTime, later(SessionTime)} {
 		w.input(time.Minute+after, Input{Kind: InputTime})
 		if w.holds(client) != (after <= SessionTime) {
@@ -92,7 +92,7 @@ func TestLateKeep(t *testing.T) {
 	w := newDaemon(t)
 	client := w.holder(time.Second, 7)
 	w.keep(time.Second, 1, client)
-	w.m.HandleInput(&Input{Kind: InputKeep, Now: 2 * time.Second, Session: 1, Number: 2, Client: client}, &w.fx)
+	w.m.HandleInput(&Input{Kind: InputKeepalive, Now: 2 * time.Second, Conn: 1, Number: 2, Client: client}, &w.fx)
 	updates := slices.Clone(w.fx.Updates)
 	w.fx.Reset()
 	w.got = nil
@@ -107,7 +107,7 @@ func TestLeaseFollowsTimers(t *testing.T) {
 	for rules, want := range map[uint64]string{1: "[kept 1 3000]", 2: "[kept 1 27000]"} {
 		w := newDaemon(t)
 		w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRules(nil, rules)}})
-		w.input(time.Second, Input{Kind: InputStatus, Status: Status{Commits: true}, Data: 1000, Lease: LeaseFor(9 * time.Second)})
+		w.input(time.Second, Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000, Lease: LeaseFor(9 * time.Second)})
 		if len(w.sent) > 0 {
 			t.Errorf("rules %d: %d updates without a session", rules, len(w.sent))
 		}

@@ -13,19 +13,19 @@ import (
 
 // A client that has seen a lost update begins again, and ends with the right identity and status.
 func TestStartOver(t *testing.T) {
-	entries := [][]byte{data.AppendBegin(nil, 1000), data.AppendRules(nil, 2), data.AppendEnter(nil, 7), data.AppendRaise(nil, 5000)}
+	entries := [][]byte{data.AppendBegin(nil, 1000), data.AppendRules(nil, 2), data.AppendRegister(nil, 7), data.AppendRaise(nil, 5000)}
 	later := data.New(1000)
 	for _, e := range entries {
 		later.Apply(e)
 	}
-	commits := Input{Kind: InputStatus, Data: 1000, Status: Status{Commits: true}}
+	commits := Input{Kind: InputStatus, Epoch: 1000, Status: Status{Commits: true}}
 	copied := commits
 	copied.Snapshot = later.Snapshot()
 	open := func(position uint64) Input {
-		return Input{Kind: InputOpen, Session: 1, Open: &Open{Copy: 1, Kind: uint8(data.Map), Data: 1000, Position: position, Space: "s", Object: "m"}}
+		return Input{Kind: InputOpen, Conn: 1, Open: &Open{Copy: 1, Kind: uint8(data.Map), Epoch: 1000, Position: position, Space: "s", Object: "m"}}
 	}
 	all := Input{Kind: InputEntries, Entries: entries}
-	o := data.Operation{Client: later.Find(7), Number: 2, Confirmed: 1, Space: "s", Object: "n"}
+	o := data.Operation{Client: later.Registration(7), Number: 2, Confirmed: 1, Space: "s", Object: "n"}
 	for name, x := range map[string]struct {
 		inputs []Input
 		lost   bool
@@ -34,13 +34,13 @@ func TestStartOver(t *testing.T) {
 		"version after the gap":  {[]Input{commits, all, open(4000)}, false},
 		"skipped version":        {[]Input{commits, all, open(4)}, true},
 		"second copy":            {[]Input{commits, all, open(4), open(5)}, false},
-		"daemon copies the data": {[]Input{{Kind: InputStatus, Data: 1000}, open(7), copied}, true},
-		"lost operation": {[]Input{commits, all, {Kind: InputClient, Session: 1, Number: o.Client},
+		"daemon copies the data": {[]Input{{Kind: InputStatus, Epoch: 1000}, open(7), copied}, true},
+		"lost operation": {[]Input{commits, all, {Kind: InputClient, Conn: 1, Number: o.Client},
 			{Kind: InputEntries, Entries: [][]byte{o.AppendAdd(nil, 1)}}}, true},
 	} {
 		m := New(1 << 32)
 		var fx Effects
-		for _, in := range append([]Input{{Kind: InputSession, Session: 1}}, x.inputs...) {
+		for _, in := range append([]Input{{Kind: InputConnOpened, Conn: 1}}, x.inputs...) {
 			fx.Reset()
 			m.HandleInput(&in, &fx)
 		}
@@ -48,8 +48,8 @@ func TestStartOver(t *testing.T) {
 		for _, f := range fx.Frames {
 			got = append(got, f.Bytes...)
 		}
-		want := frame.AppendNativeData(nil, &frame.NativeDataInfo{Data: 1001, Flags: frame.NativeDataCommits})
-		want = frame.AppendNativeData(want, &frame.NativeDataInfo{Data: 1000, Flags: frame.NativeDataCommits})
+		want := frame.AppendNativeData(nil, &frame.NativeDataInfo{Epoch: 1001, Flags: frame.NativeDataCommits})
+		want = frame.AppendNativeData(want, &frame.NativeDataInfo{Epoch: 1000, Flags: frame.NativeDataCommits})
 		if fx.Lost != x.lost || bytes.HasSuffix(got, want) != x.lost {
 			t.Errorf("%s: lost is %t, and the frames are %q", name, fx.Lost, got)
 		}
@@ -75,13 +75,13 @@ func TestLeaseAfterRenaming(t *testing.T) {
 		}
 	}
 	first := data.AppendBegin(nil, 1000)
-	do(Input{Kind: InputStatus, Data: 1000, Status: Status{Commits: true}})
+	do(Input{Kind: InputStatus, Epoch: 1000, Status: Status{Commits: true}})
 	do(Input{Kind: InputEntries, Entries: [][]byte{first}})
-	do(Input{Kind: InputStatus, Data: 9000, Status: Status{Commits: true}, Position: 2})
-	do(Input{Kind: InputEntries, Entries: [][]byte{first, data.AppendBegin(nil, 9000), data.AppendEnter(nil, 7)}})
+	do(Input{Kind: InputStatus, Epoch: 9000, Status: Status{Commits: true}, Position: 2})
+	do(Input{Kind: InputEntries, Entries: [][]byte{first, data.AppendBegin(nil, 9000), data.AppendRegister(nil, 7)}})
 	renamed := now
-	do(Input{Kind: InputSession, Session: 1})
-	do(Input{Kind: InputKeep, Session: 1, Number: 1, Client: m.State().Find(7)})
+	do(Input{Kind: InputConnOpened, Conn: 1})
+	do(Input{Kind: InputKeepalive, Conn: 1, Number: 1, Client: m.State().Registration(7)})
 	for ; kept == 0 && now < time.Minute; now += 10 * time.Millisecond {
 		do(Input{Kind: InputTime})
 	}

@@ -138,7 +138,7 @@ func TestMissingSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := datalog.Nothing()
-	c.Data, c.Committed, c.From, c.Snapshot = 1, 5, 5, &replica.Snapshot{At: 5}
+	c.Epoch, c.Committed, c.From, c.Snapshot = 1, 5, 5, &replica.Snapshot{At: 5}
 	if err := log.Write(c); err != nil {
 		t.Fatal(err)
 	}

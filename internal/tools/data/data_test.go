@@ -39,11 +39,11 @@ func newCluster(t *testing.T) *cluster {
 }
 
 func (c *cluster) ask(r serve.Request) serve.Answer {
-	c.g.HandleAsk(time.Second, &serve.Ask{Body: r.Encode(), Most: 2 << 20}, &c.fx)
-	for len(c.fx.Updates)+len(c.fx.Finds) > 0 {
-		if finds := c.fx.Finds; len(finds) > 0 {
-			c.fx.Finds = nil
-			c.g.HandleFound(time.Second, finds[0], c.s.At(), &c.fx)
+	c.g.HandleJSONRequest(time.Second, &serve.JSONRequest{Body: r.Encode(), Most: 2 << 20}, &c.fx)
+	for len(c.fx.Updates)+len(c.fx.ReadIndexes) > 0 {
+		if finds := c.fx.ReadIndexes; len(finds) > 0 {
+			c.fx.ReadIndexes = nil
+			c.g.HandleReadIndex(time.Second, finds[0], c.s.At(), &c.fx)
 			continue
 		}
 		a := c.s.Apply(c.fx.Updates[0])

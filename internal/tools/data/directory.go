@@ -30,9 +30,9 @@ func OpenDirectory(path string, stale bool) (*Directory, error) {
 	switch {
 	case errors.Is(err, os.ErrNotExist) && !errors.Is(err, datalog.ErrDamaged):
 		return nil, fail(user.ExitFailure, "there is no directory %s", path)
-	case errors.Is(err, datalog.ErrDamaged) && memory != nil && memory.Data != 0 && !stale:
+	case errors.Is(err, datalog.ErrDamaged) && memory != nil && memory.Epoch != 0 && !stale:
 		return nil, fail(user.ExitFailure, "%s: %w\nto export the older data before the damage, add --stale", files, err)
-	case err != nil && (memory == nil || memory.Data == 0):
+	case err != nil && (memory == nil || memory.Epoch == 0):
 		return nil, fail(user.ExitFailure, "%s: %w", files, err)
 	case memory == nil:
 		return nil, fail(user.ExitFailure, "%s has no replicated data", path)
@@ -63,7 +63,7 @@ func dataFiles(path string) string {
 func (d *Directory) Ask(_ context.Context, r serve.Request) (a serve.Answer, err error) {
 	var fx serve.Effects
 	r.Stale = true // there is no other daemon to ask
-	d.gateway.HandleAsk(0, &serve.Ask{Body: r.Encode(), Most: maxLine}, &fx)
+	d.gateway.HandleJSONRequest(0, &serve.JSONRequest{Body: r.Encode(), Most: maxLine}, &fx)
 	if a, err = serve.ParseAnswer(fx.Replies[0].Body); err == nil {
 		err = kv.Outcome(&a)
 	}

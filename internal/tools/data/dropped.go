@@ -39,7 +39,7 @@ type droppedChange struct {
 const opTail = "tail"
 
 var operations = map[store.WriteVerb]string{
-	store.WritePut: "put", store.WriteDelete: "delete", store.WriteTie: "put-ephemeral", store.WriteAdd: "add",
+	store.WritePut: "put", store.WriteDelete: "delete", store.WriteEphemeral: "put-ephemeral", store.WriteAdd: "add",
 	store.WriteAppend: "append", store.WriteTrim: "trim",
 }
 
@@ -70,7 +70,7 @@ func Dropped(path string, asJSON bool, w io.Writer) error {
 }
 
 func changesOf(item datalog.Dropped) (list []droppedChange) {
-	began := time.UnixMicro(int64(item.Data)).UTC()
+	began := time.UnixMicro(int64(item.Epoch)).UTC()
 	if item.Tail {
 		list = append(list, droppedChange{Began: began, Position: item.Position, Operation: opTail, Bytes: item.Bytes, Incomplete: true})
 	}

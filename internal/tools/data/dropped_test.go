@@ -23,16 +23,16 @@ func TestDropped(t *testing.T) {
 	}
 	o, all := store.Operation{Client: 1, Number: 1, Space: "main", Object: "m"}, store.Operation{Client: 1, Number: 1, Space: "s"}
 	c := datalog.Nothing()
-	c.Data = 1_000_000
+	c.Epoch = 1_000_000
 	for i, update := range [][]byte{
-		o.AppendPut(nil, "a", []byte(`{"n":1}`)), store.AppendKeep(nil, 1, 1), o.AppendSwap(nil, "b", 3, []byte("paid")), o.AppendAdd(nil, -2),
+		o.AppendPut(nil, "a", []byte(`{"n":1}`)), store.AppendKeepalive(nil, 1, 1), o.AppendSwap(nil, "b", 3, []byte("paid")), o.AppendAdd(nil, -2),
 		all.AppendTransact(nil, nil, []store.Write{
 			{Do: store.WriteDelete, Kind: store.Map, Object: "m", Key: "c"}, {Do: store.WritePut, Kind: store.Map, Object: "n", Key: "d", Value: []byte{255}},
 		}),
 	} {
-		c.Dropped = append(c.Dropped, replica.Dropped{Data: c.Data, Position: uint64(10 + i), Update: update})
+		c.Dropped = append(c.Dropped, replica.Dropped{Epoch: c.Epoch, Position: uint64(10 + i), Update: update})
 	}
-	last := &replica.Change{Data: c.Data, Entries: slices.Values([][]byte{o.AppendPut([]byte{0}, "e", []byte("1")), []byte("\x00torn")})}
+	last := &replica.Change{Epoch: c.Epoch, Entries: slices.Values([][]byte{o.AppendPut([]byte{0}, "e", []byte("1")), []byte("\x00torn")})}
 	for _, c := range []*replica.Change{c, last} {
 		if err := log.Write(c); err != nil {
 			t.Fatal(err)

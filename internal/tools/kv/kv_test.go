@@ -43,11 +43,11 @@ func (f *fake) Multicast(_ context.Context, _ client.Service, _ int16, body []by
 	if len(groups) != 1 || groups[0] != "#!data#d" {
 		f.t.Errorf("a request to %v", groups)
 	}
-	f.g.HandleAsk(time.Second, &serve.Ask{Body: body, Most: f.most}, &f.fx)
-	for len(f.fx.Updates)+len(f.fx.Finds) > 0 {
-		if finds := f.fx.Finds; len(finds) > 0 {
-			f.fx.Finds = nil
-			f.g.HandleFound(time.Second, finds[0], f.s.At(), &f.fx)
+	f.g.HandleJSONRequest(time.Second, &serve.JSONRequest{Body: body, Most: f.most}, &f.fx)
+	for len(f.fx.Updates)+len(f.fx.ReadIndexes) > 0 {
+		if finds := f.fx.ReadIndexes; len(finds) > 0 {
+			f.fx.ReadIndexes = nil
+			f.g.HandleReadIndex(time.Second, finds[0], f.s.At(), &f.fx)
 			continue
 		}
 		a := f.s.Apply(f.fx.Updates[0])
@@ -128,8 +128,8 @@ func TestCommands(t *testing.T) {
 	if err := s.Do(t.Context(), put("names/long", strings.Repeat("x", 150)), Output{}); err != nil {
 		t.Fatal(err)
 	}
-	f.s.Apply(data.AppendEnter(nil, 99))
-	o := data.Operation{Client: f.s.Find(99), Number: 1, Space: "main"}
+	f.s.Apply(data.AppendRegister(nil, 99))
+	o := data.Operation{Client: f.s.Registration(99), Number: 1, Space: "main"}
 	f.s.Apply(o.AppendTransact(nil, nil, []data.Write{
 		{Do: data.WriteAppend, Kind: data.Log, Object: "bank"}, {Do: data.WriteAppend, Kind: data.Log, Object: "bank:snapshot"},
 	}))

@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// A term is the context of a function that holds a lock, leads or has a share. It ends at a certain time, unless it is
-// extended before. Each call of Done and Err reads the clock. So a program that was paused learns of the end from
+// A tenure is the context of a function that holds a lock, leads or has a share. It ends at a certain time, unless it
+// is extended before. Each call of Done and Err reads the clock. So a program that was paused learns of the end from
 // its first check of the context, even if no timer has run yet.
 //
-// The monotonic clock stops while a machine is suspended. So the term also ends when the wall clock passes its time.
-type term struct {
+// The monotonic clock stops while a machine is suspended. So the tenure also ends when the wall clock passes its time.
+type tenure struct {
 	context.Context
 	cancel context.CancelCauseFunc
 	until  atomic.Pointer[time.Time]
@@ -21,26 +21,26 @@ type term struct {
 	over   atomic.Bool  // it has ended by itself, also if the caller's context had ended before
 }
 
-func newTerm(ctx context.Context, until time.Time) *term {
-	t := &term{}
+func newTenure(ctx context.Context, until time.Time) *tenure {
+	t := &tenure{}
 	t.Context, t.cancel = context.WithCancelCause(ctx)
 	t.extend(until)
 	return t
 }
 
-func (t *term) extend(until time.Time) {
+func (t *tenure) extend(until time.Time) {
 	t.until.Store(&until)
 	t.wall.Store(until.UnixNano())
 }
 
-// end ends the term forever.
-func (t *term) end() {
+// end ends the tenure forever.
+func (t *tenure) end() {
 	t.over.Store(true)
 	t.cancel(ErrLost)
 }
 
-// holds reports whether the term continues.
-func (t *term) holds() bool {
+// holds reports whether the tenure continues.
+func (t *tenure) holds() bool {
 	now := time.Now()
 	if !t.over.Load() && (!now.Before(*t.until.Load()) || now.UnixNano() >= t.wall.Load()) {
 		t.end()
@@ -49,13 +49,13 @@ func (t *term) holds() bool {
 }
 
 // Done implements [context.Context].
-func (t *term) Done() <-chan struct{} {
+func (t *tenure) Done() <-chan struct{} {
 	t.holds()
 	return t.Context.Done()
 }
 
 // Err implements [context.Context].
-func (t *term) Err() error {
+func (t *tenure) Err() error {
 	t.holds()
 	return t.Context.Err()
 }

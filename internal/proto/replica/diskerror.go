@@ -11,12 +11,12 @@ import (
 // A voter that cannot write updates to disk tells the others. So each daemon can tell operators and clients why updates
 // wait, and which disk is the cause.
 
-// Trouble is a fault of a voter's disk.
-type Trouble uint8
+// DiskError is a fault of a voter's disk.
+type DiskError uint8
 
 const (
-	// NoTrouble: the voter writes, or has no disk.
-	NoTrouble Trouble = iota
+	// NoDiskError: the voter writes, or has no disk.
+	NoDiskError DiskError = iota
 	// DiskFull: there is no space.
 	DiskFull
 	// DiskFails: writes fail for another reason.
@@ -26,28 +26,29 @@ const (
 	// diskShort: the voter writes, but has little space left. It is independent of the others, and has a message of its
 	// own: through is 1 when it begins, and 0 when it ends.
 	diskShort
-	troubles
+	diskErrors
 )
 
-var troubleTexts = [troubles]string{"", "is full", "fails", "is slow", "is full"}
+var diskErrorTexts = [diskErrors]string{"", "is full", "fails", "is slow", "is full"}
 
-// troubled is a daemon with its trouble.
-type troubled struct {
-	name    string
-	trouble Trouble
+// failingDisk is a daemon with its disk error.
+type failingDisk struct {
+	name      string
+	diskError DiskError
 }
 
-// HandleTrouble reports that the owner cannot write the memory to disk. The next HandleWritten ends the trouble.
-func (m *Machine) HandleTrouble(t Trouble, fx *Effects) {
-	if t != m.trouble {
-		m.trouble = t
-		m.tellTrouble(fx)
+// HandleDiskError reports that the owner cannot write the durable state to disk. The next HandleWritten clears the
+// error.
+func (m *Machine) HandleDiskError(t DiskError, fx *Effects) {
+	if t != m.diskError {
+		m.diskError = t
+		m.tellDiskError(fx)
 	}
 }
 
-func (m *Machine) tellTrouble(fx *Effects) {
-	if m.trouble != NoTrouble && !m.isEnded() {
-		fx.send(evs.Agreed, appendHold(nil, m.ring, m.trouble, 0))
+func (m *Machine) tellDiskError(fx *Effects) {
+	if m.diskError != NoDiskError && !m.isEnded() {
+		fx.send(evs.Agreed, appendHold(nil, m.ring, m.diskError, 0))
 	}
 }
 
@@ -84,26 +85,26 @@ func (m *Machine) LacksRoom() bool {
 	})
 }
 
-// troubleOf is the trouble of a daemon in the present configuration.
-func (m *Machine) troubleOf(name string) Trouble {
-	for _, x := range m.troubled {
+// diskErrorOf is the disk error of a daemon in the present configuration.
+func (m *Machine) diskErrorOf(name string) DiskError {
+	for _, x := range m.failingDisks {
 		if x.name == name {
-			return x.trouble
+			return x.diskError
 		}
 	}
 	if slices.Contains(m.shorts, name) {
 		return diskShort
 	}
-	return NoTrouble
+	return NoDiskError
 }
 
 // Blocked reports whether updates wait for disks that do not write: without their voters, there is no majority. Slow
 // disks do not count: clients send all open updates again after each interruption.
 func (m *Machine) Blocked() bool {
-	return len(m.troubled) > 0 && !m.voters().majority(m.canWrite)
+	return len(m.failingDisks) > 0 && !m.voters().majority(m.canWrite)
 }
 
 func (m *Machine) canWrite(v Voter) bool {
-	t := m.troubleOf(v.Name)
+	t := m.diskErrorOf(v.Name)
 	return slices.Contains(m.members, v.Name) && t != DiskFull && t != DiskFails
 }

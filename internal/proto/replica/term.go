@@ -9,9 +9,9 @@ import (
 	"evensong/internal/proto/evs"
 )
 
-// A configuration becomes a primary in three steps. Each replica sends its state. When all have done so, and a majority
+// A configuration becomes a term in three steps. Each replica sends its state. When all have done so, and a majority
 // of the voters in the best log is among them, the choice of this log is final. Each replica adopts this log and says
-// that it holds it. When a majority of the voters holds it, the primary starts.
+// that it holds it. When a majority of the voters holds it, the term starts.
 //
 // This is safe because no replica returns to an older configuration: an update commits only when every replica of its
 // configuration has it, and each later majority includes one of these.
@@ -23,22 +23,22 @@ type attempt struct {
 	members []string // their names
 	checks  bool     // all members offer FeatureDataChecks
 
-	states  []stateOf // by arrival
-	best    extent    // the log to continue
-	name    uint64    // name of the data in this primary; differs from best.data if the data begins or is renamed
-	family  uint64    // family of that name
-	donor   string    // daemon with that log, by an operator's choice; empty: all daemons whose states have it
-	waiting log       // entries of this configuration, to append to that log
+	states    []stateOf // by arrival
+	best      extent    // the log to continue
+	nextEpoch uint64    // epoch of this term; differs from best.epoch if a new epoch begins
+	family    uint64    // family of that epoch
+	donor     string    // daemon with that log, by an operator's choice; empty: all daemons whose states have it
+	waiting   log       // entries of this configuration, to append to that log
 	transfer
 
-	holders  []holder
-	troubled []troubled
-	shorts   []string      // daemons that are short of room
-	noticed  []string      // daemons with a notice that no operator has acknowledged
-	covered  uint64        // position up to which a majority of the voters has the log
-	claimed  uint64        // the list of voters in which this daemon has asked for its seat; see claim
-	quiet    time.Duration // no update commits before: an absent daemon may have a lease
-	lease                  // of this daemon
+	holders      []holder
+	failingDisks []failingDisk
+	shorts       []string      // daemons that are short of room
+	noticed      []string      // daemons with a notice that no operator has acknowledged
+	covered      uint64        // position up to which a majority of the voters has the log
+	claimed      uint64        // the list of voters in which this daemon has asked for its seat; see claim
+	quiet        time.Duration // no update commits before: an absent daemon may have a lease
+	lease                      // of this daemon
 }
 
 type stateOf struct {
@@ -72,7 +72,7 @@ func (m *Machine) holds(v Voter) bool {
 // extent describes the log of this replica.
 func (m *Machine) extent() *extent {
 	return &extent{
-		id: m.cfg.ID, daemons: uint64(m.cfg.Daemons), votes: m.votes, data: m.data, last: m.last, length: m.log.length,
+		id: m.cfg.ID, daemons: uint64(m.cfg.Daemons), votes: m.votes, epoch: m.epoch, lastTerm: m.lastTerm, length: m.log.length,
 		list: m.voters(), health: m.health, blank: m.health == Sound && m.isBlank(), committed: m.committed, lineage: m.lineage,
 	}
 }
@@ -86,7 +86,7 @@ func (m *Machine) takeState(from string, e *extent, fx *Effects) {
 	if len(m.states) < len(m.members) {
 		return // the last one may know that an operator has given up the data of all others
 	}
-	if m.decide(fx) || m.found() {
+	if m.decide(fx) || m.bootstrap() {
 		m.adopt(fx)
 	} else {
 		m.transition(StateWaiting)
@@ -95,17 +95,17 @@ func (m *Machine) takeState(from string, e *extent, fx *Effects) {
 
 // hold tells the others that this replica has the log up to a position.
 func (m *Machine) hold(through uint64, fx *Effects) {
-	fx.send(evs.Agreed, appendHold(nil, m.ring, NoTrouble, through))
+	fx.send(evs.Agreed, appendHold(nil, m.ring, NoDiskError, through))
 }
 
-func (m *Machine) takeHold(from string, t Trouble, through uint64) {
+func (m *Machine) takeHold(from string, t DiskError, through uint64) {
 	if t == diskShort {
 		m.takeRoom(from, through != 0)
 		return
 	}
-	m.troubled = slices.DeleteFunc(m.troubled, func(x troubled) bool { return x.name == from })
-	if t != NoTrouble {
-		m.troubled = append(m.troubled, troubled{from, t})
+	m.failingDisks = slices.DeleteFunc(m.failingDisks, func(x failingDisk) bool { return x.name == from })
+	if t != NoDiskError {
+		m.failingDisks = append(m.failingDisks, failingDisk{from, t})
 		return
 	}
 	v := m.voter(from)
@@ -121,7 +121,7 @@ func (m *Machine) takeHold(from string, t Trouble, through uint64) {
 
 // start lets updates commit once a majority of the voters holds the log, and no absent daemon has a lease.
 func (m *Machine) start() {
-	if !m.isPrimary() {
+	if !m.isInTerm() {
 		return
 	}
 	if m.voters().majority(m.holds) && m.now >= m.quiet {
