@@ -9,11 +9,8 @@ import (
 	"evensong/internal/proto/frame"
 )
 
-func init() {
-	datalink.Option = func(start func(datalink.Conn) datalink.Handler) any {
-		return Option(func(o *options) { o.data = start })
-	}
-}
+// UseData implements [datalink.Options].
+func (o *options) UseData(start func(datalink.Conn) datalink.Handler) { o.data = start }
 
 // dataConn is a connection as package replicated uses it.
 type dataConn struct{ c *Conn }

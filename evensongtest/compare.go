@@ -8,7 +8,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"evensong/internal/datalink"
+	"evensong/internal/statecodec"
 	"evensong/replicated"
 )
 
@@ -77,7 +77,7 @@ func because(err error, cause string) error {
 // run makes one experiment after the other. Each has one more reason for copies to differ. So the first failure shows
 // the cause.
 func (c *comparison) run() (err error) {
-	if c.begin, err = datalink.TakeSnapshot(c.fresh()); err != nil {
+	if c.begin, err = statecodec.TakeSnapshot(c.fresh()); err != nil {
 		return err
 	}
 	time.Sleep(shift)
@@ -90,7 +90,7 @@ func (c *comparison) run() (err error) {
 	if err != nil {
 		return err
 	}
-	if c.end, err = datalink.TakeSnapshot(first.machine); err != nil {
+	if c.end, err = statecodec.TakeSnapshot(first.machine); err != nil {
 		return err
 	}
 	copies := c.copies(c.end)
@@ -119,7 +119,7 @@ func (c *comparison) run() (err error) {
 	if err := c.together(); err != nil {
 		return because(err, sharedMemory)
 	}
-	return datalink.CheckMachine(c.fresh)
+	return statecodec.CheckMachine(statecodec.JSON{}, c.fresh)
 }
 
 const sharedMemory = "Copies share memory. Look for variables outside of the state."
@@ -131,7 +131,7 @@ func (c *comparison) copies(snapshot []byte) int {
 
 // compare compares the snapshot of a state machine with an earlier one.
 func (c *comparison) compare(what string, want []byte, machine any) error {
-	b, err := datalink.TakeSnapshot(machine)
+	b, err := statecodec.TakeSnapshot(machine)
 	if err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func (x *instance) save() error {
 	if !x.pauses() {
 		return nil
 	}
-	_, err := datalink.TakeSnapshot(x.machine)
+	_, err := statecodec.TakeSnapshot(x.machine)
 	return err
 }
 
@@ -253,11 +253,11 @@ func (x *instance) restore() error {
 	if !x.pauses() {
 		return nil
 	}
-	b, err := datalink.TakeSnapshot(x.machine)
+	b, err := statecodec.TakeSnapshot(x.machine)
 	if err != nil {
 		return err
 	}
-	if x.machine, err = datalink.RestoreSnapshot(x.fresh(), b); err != nil {
+	if x.machine, err = statecodec.RestoreSnapshot(x.fresh(), b); err != nil {
 		return fmt.Errorf("restore a snapshot: %w", err)
 	}
 	return x.compare(fmt.Sprintf("the state differs from its snapshot after %d operations", x.done), b, x.machine)

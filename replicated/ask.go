@@ -15,6 +15,7 @@ import (
 	"sync"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/statecodec"
 )
 
 // A question is an ephemeral entry of the log, from the program that asks. So each copy comes to it in the same state.
@@ -102,7 +103,7 @@ func (s Share) Range(n int) (from, to int) { return n * s.Rank / s.Count, n * (s
 func (p *machineRules[M, Op, R]) answer(share Share, question []byte) (b []byte, err error) {
 	defer func() {
 		if v := recover(); v != nil {
-			err = panicked(v)
+			err = statecodec.Panicked(v)
 		}
 	}()
 	f := reflect.ValueOf(p.machine).MethodByName("Answer")

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/statecodec"
 )
 
 // Programs answer for their shares. A question survives the end of one of them.
@@ -145,7 +146,7 @@ func TestAnswersTrimmed(t *testing.T) {
 // A copy that has restored a later snapshot says that it cannot answer. Questions after the snapshot reach it as
 // usual.
 func TestAskMissed(t *testing.T) {
-	rules, err := newRules(jsonCodec{}, newDiary)
+	rules, err := newRules(statecodec.JSON{}, newDiary)
 	if err != nil {
 		t.Fatal(err)
 	}

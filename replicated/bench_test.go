@@ -5,6 +5,8 @@ package replicated
 import (
 	"sync"
 	"testing"
+
+	"evensong/internal/statecodec"
 )
 
 // BenchmarkPeek reads a map while another program updates it. BenchmarkRWMutex does the same with a Go map.
@@ -25,7 +27,7 @@ func BenchmarkPeek(b *testing.B) {
 // newObject returns a map without a daemon, its view, and a value for it.
 func newObject() (o []*object, v *view, value []byte) {
 	v = &view{}
-	return []*object{{contents: newTable[limit](jsonCodec{}, v)}}, v, []byte(`{"PerSecond":100}`)
+	return []*object{{contents: newTable[limit](statecodec.JSON{}, v)}}, v, []byte(`{"PerSecond":100}`)
 }
 
 // Peek allocates nothing if values have no pointers. An update of a key allocates its entry and value.

@@ -18,6 +18,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/data"
+	"evensong/internal/statecodec"
 )
 
 // notes is a state machine that collects texts, unless they ask for trouble.
@@ -634,18 +635,18 @@ func TestMachineTypes(t *testing.T) {
 		}
 	}
 	rules := func(_ any, err error) error { return err }
-	check(rules(newRules(jsonCodec{}, func() *hidden1 { return &hidden1{total: 1} })), "field hidden1.total would get lost")
-	check(rules(newRules(jsonCodec{}, func() *holdsAny { return &holdsAny{} })), "holdsAny.Any is an interface")
-	check(rules(newRules(jsonCodec{}, func() *skipped { return &skipped{} })), "skipped.Cache would get lost")
-	check(rules(newRules(jsonCodec{}, func() *omitted { return &omitted{} })), "remove omitempty")
-	check(rules(newRules(jsonCodec{}, func() *half { return &half{} })), "write both")
-	check(rules(newRules(jsonCodec{}, newStock(false, false))), "empty the maps of the state first")
-	check(rules(newRules(jsonCodec{}, newStock(false, true))), "")
-	check(rules(newRules(jsonCodec{}, func() *tree { return &tree{Left: &tree{}} })), "")
-	check(rules(newRules(jsonCodec{}, func() *returns[error] { return &returns[error]{} })), "error is an interface")
-	check(rules(newRules(jsonCodec{}, func() *returns[secret] { return &returns[secret]{} })), "secret.amount")
-	check(rules(newRules(jsonCodec{}, func() *returns[chan int] { return &returns[chan int]{} })), "cannot be encoded")
-	check(rules(newRules(jsonCodec{}, func() *returns[*tree] { return &returns[*tree]{} })), "")
+	check(rules(newRules(statecodec.JSON{}, func() *hidden1 { return &hidden1{total: 1} })), "field hidden1.total would get lost")
+	check(rules(newRules(statecodec.JSON{}, func() *holdsAny { return &holdsAny{} })), "holdsAny.Any is an interface")
+	check(rules(newRules(statecodec.JSON{}, func() *skipped { return &skipped{} })), "skipped.Cache would get lost")
+	check(rules(newRules(statecodec.JSON{}, func() *omitted { return &omitted{} })), "remove omitempty")
+	check(rules(newRules(statecodec.JSON{}, func() *half { return &half{} })), "write both")
+	check(rules(newRules(statecodec.JSON{}, newStock(false, false))), "empty the maps of the state first")
+	check(rules(newRules(statecodec.JSON{}, newStock(false, true))), "")
+	check(rules(newRules(statecodec.JSON{}, func() *tree { return &tree{Left: &tree{}} })), "")
+	check(rules(newRules(statecodec.JSON{}, func() *returns[error] { return &returns[error]{} })), "error is an interface")
+	check(rules(newRules(statecodec.JSON{}, func() *returns[secret] { return &returns[secret]{} })), "secret.amount")
+	check(rules(newRules(statecodec.JSON{}, func() *returns[chan int] { return &returns[chan int]{} })), "cannot be encoded")
+	check(rules(newRules(statecodec.JSON{}, func() *returns[*tree] { return &returns[*tree]{} })), "")
 }
 
 // Malformed operations are errors, not panics.

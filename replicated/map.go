@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/statecodec"
 )
 
 // Map is a map from strings to values that all programs of a space share. The program has a copy of it, which the
@@ -47,7 +48,7 @@ func (m *Map[V]) base() *object { return m.object }
 func OpenMap[V any](ctx context.Context, s *Space, name string) (*Map[V], error) {
 	err := checkName(name)
 	if err == nil {
-		err = checkEntries(s.codec, reflect.TypeFor[V]())
+		err = statecodec.CheckEntries(s.codec, reflect.TypeFor[V]())
 	}
 	if err == nil {
 		m := s.openMap(mapKey{name, reflect.TypeFor[V]()}, func() openMap {

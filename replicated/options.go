@@ -3,14 +3,13 @@
 package replicated
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"os"
 	"strings"
 	"time"
 
 	"evensong/client"
+	"evensong/internal/statecodec"
 )
 
 // Option configures [Open].
@@ -54,7 +53,7 @@ const (
 )
 
 func newOptions(opts []Option) options {
-	o := options{codec: jsonCodec{}, client: []client.Option{
+	o := options{codec: statecodec.JSON{}, client: []client.Option{
 		client.WithMembership(false), client.WithConnectTimeout(connectTimeout), client.WithReadBuffer(readBuffer),
 	}}
 	for _, opt := range opts {
@@ -65,16 +64,4 @@ func newOptions(opts []Option) options {
 		o.name = strings.TrimSpace(fmt.Sprintf("%s process %d", host, os.Getpid()))
 	}
 	return o
-}
-
-type jsonCodec struct{}
-
-func (jsonCodec) Marshal(v any) ([]byte, error)      { return json.Marshal(v) }
-func (jsonCodec) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
-
-// unmarshalStrict refuses fields that the type does not have.
-func (jsonCodec) unmarshalStrict(data []byte, v any) error {
-	d := json.NewDecoder(bytes.NewReader(data))
-	d.DisallowUnknownFields()
-	return d.Decode(v)
 }

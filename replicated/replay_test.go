@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/statecodec"
 	"evensong/internal/testseed"
 )
 
@@ -94,7 +95,7 @@ func (m *model) open(c *modelCopy) {
 }
 
 func (m *model) join() *modelCopy {
-	rules, err := newRules(jsonCodec{}, newDiary)
+	rules, err := newRules(statecodec.JSON{}, newDiary)
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -360,7 +361,7 @@ func TestForeignEntries(t *testing.T) {
 	if q.show(); len(q.waiting) > 0 {
 		t.Errorf("%d entries wait", len(q.waiting))
 	}
-	rules, err := newRules(jsonCodec{}, newDiary)
+	rules, err := newRules(statecodec.JSON{}, newDiary)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -380,7 +381,7 @@ func TestForeignEntries(t *testing.T) {
 // Programs can have more operations under way than a copy keeps results. After them, the copies agree again. No
 // snapshot becomes valid without that.
 func TestManyUnderWay(t *testing.T) {
-	rules, err := newRules(jsonCodec{}, newDiary)
+	rules, err := newRules(statecodec.JSON{}, newDiary)
 	if err != nil {
 		t.Fatal(err)
 	}

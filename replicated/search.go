@@ -110,12 +110,12 @@ func (s *Space) adopt(c *candidate) {
 // dial opens a session that suits a plan.
 func (s *Space) dial(ctx context.Context, address string, p plan) (*candidate, error) {
 	c := &candidate{address: address, told: make(chan bool, 1)}
-	start := datalink.Option(func(dataConn datalink.Conn) datalink.Handler {
+	start := datalink.Option[client.Option](func(dataConn datalink.Conn) datalink.Handler {
 		c.dataConn = dataConn
 		return c
 	})
 	var err error
-	c.conn, err = client.Dial(ctx, address, append(slices.Clip(s.dialOptions), start.(client.Option))...)
+	c.conn, err = client.Dial(ctx, address, append(slices.Clip(s.dialOptions), start)...)
 	if err != nil {
 		return nil, err
 	}

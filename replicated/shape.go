@@ -7,6 +7,8 @@ import (
 	"hash/crc32"
 	"reflect"
 	"strings"
+
+	"evensong/internal/statecodec"
 )
 
 // shapeOf is a number for the form in which types are encoded. Programs with a new field or another version have
@@ -22,7 +24,7 @@ func shapeOf(version int, types ...reflect.Type) uint32 {
 
 func describe(b *strings.Builder, t reflect.Type, seen map[reflect.Type]bool) {
 	fmt.Fprint(b, " ", t.Kind())
-	if seen[t] || converts(t) {
+	if seen[t] || statecodec.Converts(t) {
 		return
 	}
 	seen[t] = true

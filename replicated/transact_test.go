@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/statecodec"
 )
 
 func openInts(t testing.TB, s *Space, name string) *Map[int] {
@@ -344,7 +345,7 @@ func TestTransactInParallel(t *testing.T) {
 // Readers without locks see all changes of an update, or none, also over several maps. And none that comes before it.
 func TestTogether(t *testing.T) {
 	v := &view{}
-	a, b := newTable[int](jsonCodec{}, v), newTable[int](jsonCodec{}, v)
+	a, b := newTable[int](statecodec.JSON{}, v), newTable[int](statecodec.JSON{}, v)
 	objects := []*object{{contents: a}, {contents: b}}
 	update := func(n int) {
 		value := fmt.Append(nil, n)

@@ -31,6 +31,13 @@ type Handler interface {
 	End()
 }
 
-// Option returns a client.Option. Each session with it requests the capability for replicated data, and calls start
-// before its first frame. Package client sets this variable.
-var Option func(start func(Conn) Handler) any
+// Options are the options of package client. That package does not export their type.
+type Options interface {
+	// UseData makes each connection request the capability for replicated data, and call start before its first frame.
+	UseData(start func(Conn) Handler)
+}
+
+// Option returns an option that calls UseData. O is client.Option, which this package cannot import.
+func Option[O ~func(P), P Options](start func(Conn) Handler) O {
+	return func(o P) { o.UseData(start) }
+}

@@ -73,7 +73,8 @@ var policy = []struct{ name, dir, may string }{
 	{"inbox", "internal/inbox", ""},
 	{"client", "client", "frame datalink inbox errno"},
 	{"vsync", "vsync", "client flush"},
-	{"replicated", "replicated", "vsync data page"},
+	{"statecodec", "internal/statecodec", ""},
+	{"replicated", "replicated", "vsync data page statecodec"},
 	{"evensongtest", "evensongtest", "sim replicated"},
 
 	{"docs", "docs", ""}, // the manual's pages, for the program

@@ -1,82 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package replicated
+package statecodec
 
 import (
-	"bytes"
 	"encoding"
 	"encoding/json"
 	"fmt"
 	"io"
-	"path/filepath"
 	"reflect"
-	"runtime"
 	"strings"
-
-	"evensong/internal/datalink"
 )
-
-func init() {
-	datalink.CheckMachine = func(fresh func() any) error { return checkMachine(jsonCodec{}, fresh) }
-	datalink.TakeSnapshot = func(machine any) ([]byte, error) {
-		if apply := reflect.ValueOf(machine).MethodByName("Apply"); apply.IsValid() && apply.Type().NumIn() == 2 && apply.Type().NumOut() == 1 {
-			if err := checkValues(jsonCodec{}, apply.Type().In(1), apply.Type().Out(0)); err != nil {
-				return nil, err
-			}
-		}
-		if err := checkState(jsonCodec{}, machine); err != nil {
-			return nil, err
-		}
-		var b bytes.Buffer
-		err := saveMachine(jsonCodec{}, machine, &b)
-		return b.Bytes(), err
-	}
-	datalink.RestoreSnapshot = func(fresh any, snapshot []byte) (any, error) {
-		return loadMachine(jsonCodec{}, fresh, bytes.NewReader(snapshot))
-	}
-}
-
-// snapshotter is a machine that writes its own snapshots.
-type snapshotter interface {
-	Snapshot(io.Writer) error
-	Restore(io.Reader) error
-}
-
-func saveMachine(codec Codec, machine any, w io.Writer) (err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = panicked(v)
-		}
-	}()
-	if s, ok := machine.(snapshotter); ok {
-		return s.Snapshot(w)
-	}
-	b, err := codec.Marshal(machine)
-	if err != nil {
-		return err
-	}
-	_, err = w.Write(b)
-	return err
-}
-
-// loadMachine returns the machine of a snapshot.
-func loadMachine(codec Codec, fresh any, r io.Reader) (machine any, err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = panicked(v)
-		}
-	}()
-	if s, ok := fresh.(snapshotter); ok {
-		return fresh, s.Restore(r)
-	}
-	b, err := io.ReadAll(r)
-	if err != nil {
-		return nil, err
-	}
-	empty := reflect.New(reflect.TypeOf(fresh)) // a decoder would keep what fresh has in its maps
-	err = codec.Unmarshal(b, empty.Interface())
-	return empty.Elem().Interface(), err
-}
 
 // checkState refuses a machine whose state would not survive a snapshot.
 func checkState(codec Codec, machine any) error {
@@ -86,7 +19,7 @@ func checkState(codec Codec, machine any) error {
 	case interface{ Snapshot(io.Writer) error }, interface{ Restore(io.Reader) error }:
 		return fmt.Errorf("%T has one of the methods Snapshot(io.Writer) error and Restore(io.Reader) error; write both", machine)
 	}
-	if _, ok := codec.(jsonCodec); !ok { // another codec has other rules
+	if _, ok := codec.(JSON); !ok { // another codec has other rules
 		return nil
 	}
 	if err := checkFields(reflect.TypeOf(machine), false, nil, map[reflect.Type]bool{}); err != nil {
@@ -95,9 +28,9 @@ func checkState(codec Codec, machine any) error {
 	return nil
 }
 
-// checkValues refuses types of operations and results that would lose something on their way.
-func checkValues(codec Codec, types ...reflect.Type) error {
-	if _, ok := codec.(jsonCodec); !ok { // another codec has other rules
+// CheckValues refuses types of operations and results that would lose something on their way.
+func CheckValues(codec Codec, types ...reflect.Type) error {
+	if _, ok := codec.(JSON); !ok { // another codec has other rules
 		return nil
 	}
 	for _, t := range types {
@@ -111,7 +44,7 @@ func checkValues(codec Codec, types ...reflect.Type) error {
 // checkFields finds a part of a type that JSON would lose. Values of type any change when they are decoded: a number
 // becomes a float64. Operations and results can have them, because every copy gets the decoded value.
 func checkFields(t reflect.Type, values bool, path []string, seen map[reflect.Type]bool) error {
-	if seen[t] || converts(t) {
+	if seen[t] || Converts(t) {
 		return nil
 	}
 	seen[t] = true
@@ -159,10 +92,10 @@ func checkFields(t reflect.Type, values bool, path []string, seen map[reflect.Ty
 	return nil
 }
 
-// checkEntries refuses a type for the entries of a map if JSON would store none of its fields. Other types can have
+// CheckEntries refuses a type for the entries of a map if JSON would store none of its fields. Other types can have
 // fields that are not stored.
-func checkEntries(codec Codec, t reflect.Type) error {
-	if _, ok := codec.(jsonCodec); !ok { // another codec has other rules
+func CheckEntries(codec Codec, t reflect.Type) error {
+	if _, ok := codec.(JSON); !ok { // another codec has other rules
 		return nil
 	}
 	addressable := false // then JSON also calls the methods of a pointer
@@ -218,23 +151,11 @@ func encodes(t reflect.Type) bool {
 	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
 }
 
-// converts reports whether a type has its own conversion to JSON and back.
-func converts(t reflect.Type) bool {
+// Converts reports whether a type has its own conversion to JSON and back.
+func Converts(t reflect.Type) bool {
 	if t.Kind() != reflect.Pointer {
 		t = reflect.PointerTo(t)
 	}
 	return t.Implements(reflect.TypeFor[json.Marshaler]()) && t.Implements(reflect.TypeFor[json.Unmarshaler]()) ||
 		t.Implements(reflect.TypeFor[encoding.TextMarshaler]()) && t.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
-}
-
-// panicked describes a panic. A deferred function calls it.
-func panicked(v any) error {
-	pcs := make([]uintptr, 32)
-	frames := runtime.CallersFrames(pcs[:runtime.Callers(3, pcs)])
-	for {
-		f, more := frames.Next()
-		if !strings.HasPrefix(f.Function, "runtime.") || !more {
-			return fmt.Errorf("panic at %s:%d: %v", filepath.Base(f.File), f.Line, v)
-		}
-	}
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package replicated
+package statecodec
 
 import (
 	"fmt"
@@ -11,8 +11,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"evensong/internal/datalink"
 )
 
 type plainState struct{ Words map[string]int }
@@ -41,11 +39,6 @@ type nested map[string]nested
 
 // TestLostEntries: a map refuses a type that would store nothing, and no other type.
 func TestLostEntries(t *testing.T) {
-	s := newCluster(t, 1).open()
-	_, count := OpenMap[lostCount](t.Context(), s, "m")
-	if got := fmt.Sprint(count); got != `open map "m": the field lostCount.n would get lost, because its name begins with a small letter` {
-		t.Error(got)
-	}
 	for _, r := range []struct {
 		value any
 		want  string // empty: it is fine
@@ -66,39 +59,39 @@ func TestLostEntries(t *testing.T) {
 		{nested{}, ""},
 		{0, ""},
 	} {
-		err := checkEntries(jsonCodec{}, reflect.TypeOf(r.value))
+		err := CheckEntries(JSON{}, reflect.TypeOf(r.value))
 		if (err == nil) != (r.want == "") || err != nil && !strings.Contains(err.Error(), r.want) {
 			t.Errorf("%T: %v, want %q", r.value, err, r.want)
 		}
 	}
-	if err := checkEntries(nil, reflect.TypeFor[lostCount]()); err != nil {
+	if err := CheckEntries(nil, reflect.TypeFor[lostCount]()); err != nil {
 		t.Error(err) // another codec has other rules
 	}
 }
 
 // Package evensongtest takes and restores snapshots as programs do.
 func TestSnapshotsForTests(t *testing.T) {
-	b, err := datalink.TakeSnapshot(&plainState{Words: map[string]int{"b": 2, "a": 1}})
+	b, err := TakeSnapshot(&plainState{Words: map[string]int{"b": 2, "a": 1}})
 	if string(b) != `{"Words":{"a":1,"b":2}}` || err != nil {
 		t.Error(string(b), err)
 	}
 	// What a new machine has does not mix with the snapshot.
-	m, err := datalink.RestoreSnapshot(&plainState{Words: map[string]int{"c": 3}}, b)
+	m, err := RestoreSnapshot(&plainState{Words: map[string]int{"c": 3}}, b)
 	if fmt.Sprint(m) != "&{map[a:1 b:2]}" || err != nil {
 		t.Error(m, err)
 	}
-	if b, err = datalink.TakeSnapshot(&ownState{7}); string(b) != "7" || err != nil {
+	if b, err = TakeSnapshot(&ownState{7}); string(b) != "7" || err != nil {
 		t.Error(string(b), err)
 	}
-	if m, err = datalink.RestoreSnapshot(&ownState{}, b); fmt.Sprint(m) != "&{7}" || err != nil {
+	if m, err = RestoreSnapshot(&ownState{}, b); fmt.Sprint(m) != "&{7}" || err != nil {
 		t.Error(m, err)
 	}
 	for want, machine := range map[string]any{
 		"hiddenState.total would get lost": &hiddenState{total: 1},
 		"amount would get lost":            &hiddenOperation{},
-		"state_test.go":                    &brokenState{},
+		"statecodec_test.go":               &brokenState{},
 	} {
-		if _, err := datalink.TakeSnapshot(machine); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := TakeSnapshot(machine); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}

@@ -1,0 +1,21 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"fmt"
+	"testing"
+)
+
+type lostCount struct{ n int }
+
+var _ = lostCount{}.n // only reflection reads the field
+
+// A map refuses a type that would store nothing. Package statecodec tests which types these are.
+func TestLostEntries(t *testing.T) {
+	s := newCluster(t, 1).open()
+	_, count := OpenMap[lostCount](t.Context(), s, "m")
+	if got := fmt.Sprint(count); got != `open map "m": the field lostCount.n would get lost, because its name begins with a small letter` {
+		t.Error(got)
+	}
+}
