@@ -54,7 +54,7 @@ type core struct {
 	store *store
 	disk  *dataDisk    // nil: no state directory, or its data are too large
 	needs int64        // memory for these data
-	data  *dataSide    // nil: the machine has no replicated data
+	data  *applier     // nil: the machine has no replicated data
 	page  *page.Writer // nil: no program reads it
 	mail  *mailbox
 	quit  <-chan struct{}

@@ -38,6 +38,7 @@ const (
 //	datadisk_write.go  the goroutine that writes    datadisk_check.go  damage and its repair
 //	datadisk_room.go   what a full disk changes     datadisk_space.go  the free space and its reserve
 //	datacopy.go        copies of old data, and their notices
+//	dataload.go        files that are too large to load
 type dataDisk struct {
 	core    *core
 	log     *datalog.Log

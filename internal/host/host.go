@@ -402,7 +402,7 @@ func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
 		return err
 	}
 	if m, ok := c.m.(dataMachine); ok {
-		c.data = newDataSide(c, m)
+		c.data = newApplier(c, m)
 	}
 	if m, ok := c.m.(*node.Machine); ok && c.disk != nil {
 		c.disk.attach(c, m)

@@ -3,168 +3,79 @@
 package node
 
 import (
-	"errors"
-	"hash/fnv"
-	"slices"
 	"time"
 
 	"evensong/internal/proto/evs"
-	"evensong/internal/proto/order"
-	"evensong/internal/proto/replica"
 	"evensong/internal/proto/serve"
 )
 
-// The replica of a daemon reads all messages that the order delivers. Its own messages are ordered like those of
-// clients; their first byte identifies them. While a daemon without replicated data, of an older release, is in the
-// ring, the replicas wait.
+// The node connects clients, the order, the replica and package serve. One Put of a program takes this way:
+//
+//  1. replicated.Space.send writes an UPDATE frame to the program's connection.
+//  2. update checks the client's rights, and submits the update to the order as a Safe message.
+//  3. handleReplica runs at every daemon when the order delivers it. The replica appends it to its log.
+//  4. host.dataDisk writes the log to disk, and calls HandleDataWritten. The replica tells the other daemons.
+//     The update commits when a majority of the voters has written it.
+//  5. handEntries puts the committed update into Effects.Data.
+//  6. host.applier gives it to package serve, which applies it to the data.State, and encodes CHANGE and ANSWER.
+//  7. HandleServed queues these frames for the clients.
+//  8. replicated.Space.handleAnswer lets the Put return.
+//
+// The simulator and evensongtest take the place of package host in steps 4 and 6.
+//
+//	data_requests.go  frames of clients (step 2)        data_reads.go     read indexes and latest reads
+//	data_replica.go   the replica (step 3)              data_json.go      requests in JSON
+//	data_disk.go      reports of the disk (step 4)      data_snapshot.go  when a snapshot replaces the log
+//	data_apply.go     package serve (steps 5 and 7)     data_memory.go    data that is too large for the daemon
+//	data_status.go    whether updates commit            data_fault.go     a daemon whose data has failed
+//	data_operator.go  commands of operators             data_committimes.go  the time from step 2 to the commit
 
-// handleReplica takes a message between replicas. It is false for payloads that are something else.
-func (m *Machine) handleReplica(now time.Duration, msg *order.Message) bool {
-	if len(msg.Payload) == 0 || msg.Payload[0] != replica.Op {
-		return false
-	}
-	if msg.BehindHole {
-		m.replica.HandleHole()
-	}
-	m.noteOffer(msg.Payload)
-	from, length := m.conf.Members[msg.Sender].Name, m.replica.Len()
-	if m.replica.HandleMessage(now, from, msg.Payload, &m.rfx) != nil {
-		m.stats.GroupDrops++
-	}
-	m.data.seen = m.data.seen || m.replica.SeesData()
-	if m.replica.Len() > length && from == m.cfg.Me.Name {
-		m.data.timer.order(m.replica.Len())
-	}
-	m.data.changed = true
-	return true
+const (
+	aheadBytes = 1 << 20  // of entries that are handed over and not applied
+	handBytes  = 64 << 10 // of entries in one input: answers come after its last entry
+	entryCost  = 64       // what an entry counts beside its bytes
+	askCost    = 1 << 10  // cost of a request, in bytes of input
+	logBytes   = 16 << 20 // of entries in the log, before a snapshot takes their place
+	failedLogs = 4        // times logBytes, after which a daemon gives up data that have failed
+	openBytes  = 64 << 20 // of entries that wait for full or slow disks; then updates wait until half of that is left
+)
+
+// dataFeed tracks the inputs that the node hands over to package serve, and the results that come back.
+type dataFeed struct {
+	changed bool          // there may be inputs to hand over
+	queue   []serve.Input // inputs for the next Effects.Data
+
+	// The last InputStatus had these values.
+	reported bool // false before the first one
+	status   serve.Status
+	epoch    uint64
+	ring     evs.RingID
+	limit    uint64        // Config.DataLimit
+	lease    time.Duration // length of the lease that the timers need
+	resets   uint64        // how often the replica had replaced its whole log
+
+	// Package serve lags behind by these amounts.
+	next     uint64 // position of the next entry to hand over
+	ahead    int    // bytes of entries that are not applied; see aheadBytes
+	handed   int    // inputs that are not handled
+	statuses int    // status inputs among them
+	void     int    // inputs among them from before the replica replaced its log
+	asked    bool   // an InputSnapshot has no answer yet
+
+	// Package serve has reported these values last.
+	deadline time.Duration // for serve.InputTime; zero: none
+	usage    serve.Usage
+	progress serve.Progress
+
+	fault serve.Fault // why package serve has stopped
+	gone  bool        // the replica has dropped its log after that fault: see giveUp
+	full  bool        // too many entries wait for disks: see openBytes
+
+	started   uint64        // see Config.Started
+	searching time.Duration // when the daemon began to look for other daemons
+	seen      bool          // a daemon with data was connected: see DataUnready
+
+	memory memoryState
+	shrink shrinking
+	timer  commitTimer
 }
-
-// configureReplica gives the replica a new configuration.
-func (m *Machine) configureReplica(now time.Duration, conf *evs.Configuration) {
-	m.data.changed = true
-	if conf.ID.Kind == evs.Transitional {
-		m.replica.HandleSignal(&m.rfx)
-		return
-	}
-	m.data.timer.abandon()
-	if !conf.Features.Has(evs.FeatureData) {
-		m.keepNothing()
-		return
-	}
-	m.replica.HandleConfiguration(now, conf, m.wallClock(now), &m.rfx)
-	if m.data.gone { // the others wait for its state, which says that it has no data
-		m.keepNothing()
-	}
-}
-
-// SetStarted corrects Config.Started, because the wall clock may have been set. Fencing tokens depend on it.
-func (m *Machine) SetStarted(started uint64) { m.data.started = started }
-
-// wallClock returns the wall clock in microseconds.
-func (m *Machine) wallClock(now time.Duration) uint64 {
-	return m.data.started + uint64(now/time.Microsecond)
-}
-
-// keepNothing makes the replica ignore the messages of a configuration: they belong to no log.
-func (m *Machine) keepNothing() {
-	m.replica.HandleSignal(&m.rfx)
-	m.replica.HandleHole()
-}
-
-// advanceReplica lets updates commit when no other daemon can have a lease.
-func (m *Machine) advanceReplica(now time.Duration) {
-	if d := m.replica.Deadline(); d != 0 && now >= d {
-		m.replica.Advance(now, &m.rfx)
-		m.data.changed = true
-	}
-}
-
-// traceCommits traces the entries that the replica has committed.
-func (m *Machine) traceCommits(fx *Effects) {
-	if resets := m.replica.Resets(); resets != m.tracedResets { // the replica continues from an empty state
-		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceState, Proc: m.cfg.Me})
-		m.tracedResets, m.tracedEpoch, m.traced, m.tracedState = resets, 0, 0, 0
-	}
-	if m.tracedEpoch != m.replica.Epoch() {
-		m.tracedEpoch, m.traced, m.tracedState = m.replica.Epoch(), 0, 0
-	}
-	if s := m.replica.Snapshot(); s != nil && (s.At != m.tracedState || s.At > m.traced) {
-		h := fnv.New64a()
-		for _, b := range s.State {
-			h.Write(b)
-		}
-		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceState, Proc: m.cfg.Me, Seq: m.tracedEpoch, Number: s.At, Digest: h.Sum64(), Length: s.Length})
-		m.tracedState, m.traced = s.At, max(m.traced, s.At)
-	}
-	for ; m.traced < m.replica.Committed(); m.traced++ {
-		e, _ := m.replica.Entry(m.traced)
-		h := fnv.New64a()
-		h.Write(e)
-		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceCommit, Proc: m.cfg.Me, Seq: m.tracedEpoch, Number: m.traced, Digest: h.Sum64(), Length: len(e)})
-	}
-}
-
-// isTraced reports whether the owner has the trace of all entries before a position. The owner may read the entries
-// when it reads the trace.
-func (m *Machine) isTraced(position uint64, fx *Effects) bool {
-	return position <= m.traced && !slices.ContainsFunc(fx.Trace, func(t evs.Trace) bool {
-		return t.Kind == evs.TraceCommit && t.Number < position
-	})
-}
-
-// sendReplica submits the messages of the replica.
-func (m *Machine) sendReplica() {
-	for _, s := range m.rfx.Sends {
-		lane := uint64(order.ControlLane)
-		if s.Service == evs.Safe {
-			lane = replicaLane // an entry: it goes again if the configuration ends before it is ordered
-		}
-		p, buf := m.order.Begin(lane, s.Service)
-		m.order.End(p, append(buf, s.Payload...))
-		m.wake = true
-	}
-	clear(m.rfx.Sends)
-	m.rfx.Sends = m.rfx.Sends[:0]
-}
-
-// replicaLane is the lane of entries that the daemon itself proposes. Sessions have smaller numbers.
-const replicaLane = 1<<64 - 1
-
-// Update submits an update of the replicated data.
-func (m *Machine) Update(now time.Duration, update []byte, fx *Effects) {
-	m.begin()
-	p, buf := m.order.Begin(replicaLane, evs.Safe)
-	m.order.End(p, replica.AppendUpdate(buf, update))
-	m.wake = true
-	m.finish(now, fx)
-}
-
-// AddVoter and RemoveVoter propose another list of voters for the replicated data.
-func (m *Machine) AddVoter(now time.Duration, name string, fx *Effects) error {
-	return m.operate(now, func() error { return m.replica.AddVoter(name, &m.rfx) }, fx)
-}
-
-func (m *Machine) RemoveVoter(now time.Duration, name string, fx *Effects) error {
-	return m.operate(now, func() error { return m.replica.RemoveVoter(name, &m.rfx) }, fx)
-}
-
-// RecoverData lets new data begin with the copy of a daemon, or without updates if from is empty.
-func (m *Machine) RecoverData(now time.Duration, from string, fx *Effects) error {
-	return m.operate(now, func() error {
-		return m.replica.Recover(from, m.wallClock(now), &m.rfx)
-	}, fx)
-}
-
-func (m *Machine) operate(now time.Duration, do func() error, fx *Effects) error {
-	if m.data.fault == serve.FaultMemory {
-		return errors.New(m.faultText())
-	}
-	m.begin()
-	err := do()
-	m.sendReplica()
-	m.finish(now, fx)
-	return err
-}
-
-// Replica is the replica of this daemon.
-func (m *Machine) Replica() *replica.Machine { return m.replica }

@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/serve"
 )
 
 // HandleDataNotice reports whether the daemon has given up updates, and no operator has acknowledged that.
@@ -25,7 +26,7 @@ func (m *Machine) DataRules() uint64 { return m.data.progress.Rules }
 // UpgradeData proposes that the data follows the newest rules. Daemons of older releases cannot apply it afterwards.
 // So all voters must be connected, and all members must know these rules.
 func (m *Machine) UpgradeData(now time.Duration, fx *Effects) error {
-	if s := m.dataStatus(); !s.Commits {
+	if s := m.DataStatus(); !s.Commits {
 		return errors.New("updates are waiting: " + s.Text)
 	}
 	if !m.conf.Features.Has(evs.FeatureDataChecks) {
@@ -38,4 +39,31 @@ func (m *Machine) UpgradeData(now time.Duration, fx *Effects) error {
 		m.Update(now, data.AppendRules(nil, data.Rules), fx)
 	}
 	return nil
+}
+
+// AddVoter and RemoveVoter propose another list of voters for the replicated data.
+func (m *Machine) AddVoter(now time.Duration, name string, fx *Effects) error {
+	return m.operate(now, func() error { return m.replica.AddVoter(name, &m.rfx) }, fx)
+}
+
+func (m *Machine) RemoveVoter(now time.Duration, name string, fx *Effects) error {
+	return m.operate(now, func() error { return m.replica.RemoveVoter(name, &m.rfx) }, fx)
+}
+
+// RecoverData lets new data begin with the copy of a daemon, or without updates if from is empty.
+func (m *Machine) RecoverData(now time.Duration, from string, fx *Effects) error {
+	return m.operate(now, func() error {
+		return m.replica.Recover(from, m.wallClock(now), &m.rfx)
+	}, fx)
+}
+
+func (m *Machine) operate(now time.Duration, do func() error, fx *Effects) error {
+	if m.data.fault == serve.FaultMemory {
+		return errors.New(m.faultText())
+	}
+	m.begin()
+	err := do()
+	m.sendReplica()
+	m.finish(now, fx)
+	return err
 }

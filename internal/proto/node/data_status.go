@@ -3,7 +3,7 @@
 package node
 
 import (
-	"strings"
+	"cmp"
 	"time"
 
 	"evensong/internal/proto/evs"
@@ -11,8 +11,11 @@ import (
 	"evensong/internal/proto/serve"
 )
 
-// dataStatus says whether updates commit, and if not, why and what to do.
-func (m *Machine) dataStatus() serve.Status {
+// DataUsage returns the durable state and disk use of the replicated data.
+func (m *Machine) DataUsage() serve.Usage { return m.data.usage }
+
+// DataStatus says whether updates commit, and if not, why and what to do.
+func (m *Machine) DataStatus() serve.Status {
 	switch {
 	case m.data.fault != serve.NoFault:
 		return serve.Status{Text: m.faultText()}
@@ -22,7 +25,7 @@ func (m *Machine) dataStatus() serve.Status {
 		return serve.Status{Text: "a connected daemon runs an older release without replicated data; upgrade or stop it to resume updates"}
 	}
 	if m.replica.Blocked() {
-		return serve.Status{Text: m.blockedText()}
+		return serve.Status{Text: m.replica.WhyBlocked()}
 	}
 	switch m.replica.State() {
 	case replica.StateStarted:
@@ -37,42 +40,7 @@ func (m *Machine) dataStatus() serve.Status {
 	if len(m.cfg.DataVoters) == 0 && m.replica.Epoch() == 0 {
 		return serve.Status{Text: "this daemon has no list of voters, so it keeps no data; start all daemons with the same configuration file, or with --data-voters"}
 	}
-	absent := m.replica.Absent()
-	undecided, lost := m.replica.Undecided()
-	distrust := m.distrustText()
-	lone := m.replica.Lone()
-	switch {
-	case len(lone) > 0:
-		return serve.Status{Text: loneText(lone, m.replica.Unconnected())}
-	case undecided && distrust != "":
-		return serve.Status{Text: distrust}
-	case len(absent) > 0:
-		return serve.Status{Text: "too few of the voters that have the data are connected; start " + strings.Join(absent, ", ") + ", or repair the network; if their data is permanently lost, choose a copy: evensong data recover"}
-	case lost:
-		return serve.Status{Text: dataLost}
-	case undecided && m.replica.Few():
-		return serve.Status{Text: "the cluster has not created its data yet, because most daemons in the file are not connected and may have older data; start them, or start without data: evensong data recover --empty"}
-	case undecided:
-		return serve.Status{Text: "the daemons have different lists of voters; start all with the same configuration file, or the same --data-voters"}
-	}
-	return serve.Status{Text: serve.Synchronizing}
-}
-
-// loneText says how to continue with the data that daemons have begun alone. It names a choice only when all voters are
-// connected: that choice would replace the data of an absent one.
-func loneText(lone, absent []string) string {
-	names := strings.Join(lone, ", ")
-	switch {
-	case len(absent) > 0:
-		return "the data of " + names + " has begun with other voters. Start " + strings.Join(absent, ", ") +
-			", which may have data, too. To go on without them: evensong data recover"
-	case len(lone) == 1:
-		return names + " has data from the time when it ran alone. To carry it into this cluster, run: " +
-			"evensong data recover --from " + names + " --yes"
-	}
-	return names + " have unrelated data, each with a single voter. The cluster can continue with one of them; the " +
-		"others keep theirs for an import. To see what each choice gives up: evensong data recover --from " +
-		strings.Join(lone, ", or --from ")
+	return serve.Status{Text: cmp.Or(m.replica.WhyWaiting(), serve.Synchronizing)}
 }
 
 // searchTime is how long an empty daemon looks for data at other daemons before its start counts as the first one.
@@ -81,7 +49,7 @@ const searchTime = 5 * time.Second
 // DataUnready says why an operator must not stop the next daemon yet; empty: the copy of this daemon is complete, or
 // the cluster starts for the first time. Daemons that start one after the other would otherwise wait forever.
 func (m *Machine) DataUnready(now time.Duration) string {
-	s := m.dataStatus()
+	s := m.DataStatus()
 	waiting, _ := m.replica.Undecided()
 	switch {
 	case s.Commits && m.replica.Complete():
@@ -95,43 +63,6 @@ func (m *Machine) DataUnready(now time.Duration) string {
 	}
 	return ""
 }
-
-// blockedText names the voters that cannot write to disk.
-func (m *Machine) blockedText() string {
-	var list []string
-	for _, v := range m.replica.VoterStates() {
-		if v.Disk != "" {
-			list = append(list, "the disk of "+v.Name+" "+v.Disk)
-		}
-	}
-	return "too few voters can write updates: " + strings.Join(list, ", ") + "; free some space there, or repair the disk"
-}
-
-// distrustText names the voters that do not count because of their disks or logs, and says what to do. It is empty if
-// there are none.
-func (m *Machine) distrustText() string {
-	var causes []string
-	if names := m.replica.Unsound(replica.Damaged); len(names) > 0 {
-		causes = append(causes, "the data on the disk of "+strings.Join(names, ", ")+" is damaged, or needs more memory")
-	}
-	if names := m.replica.Unsound(replica.Doubtful); len(names) > 0 {
-		causes = append(causes, "the log of "+strings.Join(names, ", ")+" has lost its end, as after a loss of power")
-	}
-	if m.replica.Conflicting() {
-		causes = append(causes, "the daemons have different updates, as after a restored disk")
-	}
-	if len(causes) == 0 {
-		return ""
-	}
-	text := strings.Join(causes, ", and ") + "; "
-	if absent := m.replica.Absent(); len(absent) > 0 {
-		names := strings.Join(absent, ", ")
-		return text + "start " + names + ", which may have more updates. To go on without " + names + ": evensong data recover"
-	}
-	return text + "too few voters have a whole copy. Choose the copy to continue with: evensong data recover"
-}
-
-const dataLost = "most voters have lost the data. Choose the copy to continue with: evensong data recover"
 
 // noteDiverged logs the daemons whose logs conflict with the chosen one.
 func (m *Machine) noteDiverged(fx *Effects) {

@@ -12,10 +12,7 @@
 //
 //	clients.go      sessions: requests down, deliveries up    native.go, access.go, pressure.go: their special cases
 //	daemons.go      listeners of other daemons, in ordered messages of the node
-//	data.go         the replica, and clients of the replicated data
-//	data_status.go  why updates wait                          data_operator.go: commands for the data
-//	room.go         updates while the disks are full
-//	memory.go       the data and the memory of the daemon     shorten.go: when a snapshot replaces the log
+//	data.go         the way of an update, and a guide to the files data_*.go
 //	admin.go        messages between the admin planes of daemons
 //	reconfigure.go  a new configuration file at run time      status.go, status_sessions.go: status for operators
 //
@@ -85,7 +82,7 @@ type Config struct {
 	DataDurableState *replica.DurableState // the replica's state when the daemon stopped
 	DataLog          int                   // bytes of entries that the log keeps at least; zero: a useful value
 	DataNeeds        int64                 // memory for the data on disk, which the owner has not loaded; zero: it has loaded them
-	Memory           int64                 // bytes that the daemon may use (memory.go); zero: unknown
+	Memory           int64                 // bytes that the daemon may use (data_memory.go); zero: unknown
 
 	// Clients that read more slowly than they are sent to: see pressure.go for what happens at each bound.
 	SlowPolicy       session.Policy // while a session is over its budget
@@ -239,9 +236,9 @@ type Machine struct {
 	replica *replica.Machine
 	rfx     replica.Effects
 
-	data dataSide
+	data dataFeed
 
-	// With Config.Trace: entries before traced of tracedData are written down, and the state at tracedState.
+	// With Config.Trace: entries before traced of tracedEpoch are written down, and the state at tracedState.
 	traced, tracedEpoch, tracedState, tracedResets uint64
 
 	ofx   order.Effects
@@ -508,7 +505,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 	if m.data.changed {
 		m.data.timer.commit(now, m.replica.Committed(), m.replica.Len())
 		m.checkMemory(now, fx)
-		m.serve(fx)
+		m.feedData(fx)
 	}
 
 	fx.Sends = append(fx.Sends, o.Sends...)

@@ -24,6 +24,7 @@
 //	lease.go    reads of the newest state without a message between daemons
 //	readindex.go  reads of the newest state through the order
 //	diskerror.go  disks that cannot write
+//	status.go, advice.go  facts for operators; why updates wait, and what to do
 package replica
 
 import (

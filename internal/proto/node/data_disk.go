@@ -9,12 +9,6 @@ import (
 	"evensong/internal/proto/serve"
 )
 
-// DataStatus says whether updates of the replicated data commit, and if not, why and what to do.
-func (m *Machine) DataStatus() serve.Status { return m.dataStatus() }
-
-// DataUsage returns the durable state and disk use of the replicated data.
-func (m *Machine) DataUsage() serve.Usage { return m.data.usage }
-
 // DataDiffers reports whether the data of this daemon have turned out to be wrong. The replica has forgotten them, and
 // the disk must do so, too.
 func (m *Machine) DataDiffers() bool { return m.data.fault == serve.FaultDiffers }
@@ -32,5 +26,23 @@ func (m *Machine) HandleDataWritten(now time.Duration, mark replica.Mark, fx *Ef
 	m.begin()
 	m.replica.HandleWritten(mark.Version, mark.Length, &m.rfx)
 	m.sendReplica()
+	m.finish(now, fx)
+}
+
+// HandleDataRoom reports whether the disk is short of room for further data.
+func (m *Machine) HandleDataRoom(now time.Duration, short bool, fx *Effects) {
+	m.begin()
+	m.replica.HandleRoom(short, &m.rfx)
+	m.sendReplica()
+	m.finish(now, fx)
+}
+
+// ShortenData lets a snapshot take the place of the log soon, because the disk needs the space.
+func (m *Machine) ShortenData(now time.Duration, fx *Effects) {
+	m.begin()
+	if !m.data.asked && m.data.fault == serve.NoFault {
+		m.askSnapshot()
+		m.data.changed = true
+	}
 	m.finish(now, fx)
 }

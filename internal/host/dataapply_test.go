@@ -11,7 +11,7 @@ import (
 
 // TestDataProgress: a blocked goroutine is busy. One that is idle, or that a panic has ended, is not.
 func TestDataProgress(t *testing.T) {
-	d := newDataSide(&core{mail: &mailbox{wake: func() {}}}, nil)
+	d := newApplier(&core{mail: &mailbox{wake: func() {}}}, nil)
 	for range servedAhead {
 		d.ahead <- struct{}{}
 	}

@@ -28,12 +28,12 @@ const (
 	servedAhead = 4
 )
 
-// dataSide applies committed updates and serves their clients in a separate goroutine. In the event loop, many updates
+// applier applies committed updates and serves their clients in a separate goroutine. In the event loop, many updates
 // or the copy of a large map would delay the token. The machine bounds the inputs that wait for the goroutine.
 //
 // A few updates cost less than two switches between the loop and the goroutine. So the loop applies these itself while
-// the goroutine is idle.
-type dataSide struct {
+// the goroutine is idle. internal/proto/node/data.go describes the whole way of an update.
+type applier struct {
 	core   *core
 	m      dataMachine         // belongs to the loop
 	inLoop []serve.Input       // the loop applies these
@@ -54,14 +54,14 @@ type dataSide struct {
 	done   chan struct{}
 }
 
-func newDataSide(c *core, m dataMachine) *dataSide {
-	d := &dataSide{core: c, m: m, serve: serve.New(rand.Uint64()), ahead: make(chan struct{}, servedAhead), spare: make(chan *serve.Effects, servedAhead), done: make(chan struct{})}
+func newApplier(c *core, m dataMachine) *applier {
+	d := &applier{core: c, m: m, serve: serve.New(rand.Uint64()), ahead: make(chan struct{}, servedAhead), spare: make(chan *serve.Effects, servedAhead), done: make(chan struct{})}
 	d.filled.L = &d.mu
 	return d
 }
 
 // readClock tells the machine the wall clock once a second. It may have been set, or the host may have slept.
-func (d *dataSide) readClock() {
+func (d *applier) readClock() {
 	if d.core.now-d.clockAt < time.Second {
 		return
 	}
@@ -71,7 +71,7 @@ func (d *dataSide) readClock() {
 }
 
 // put takes inputs from the machine. It does not wait.
-func (d *dataSide) put(in []serve.Input) {
+func (d *applier) put(in []serve.Input) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.inLoop = append(d.inLoop, in...)
@@ -111,7 +111,7 @@ func isShort(list []serve.Input) bool {
 
 // serveInLoop handles the inputs that put has left for the loop, and reports whether there were any. The caller
 // performs the effects.
-func (d *dataSide) serveInLoop() bool {
+func (d *applier) serveInLoop() bool {
 	if len(d.inLoop) == 0 {
 		return false
 	}
@@ -126,7 +126,7 @@ func (d *dataSide) serveInLoop() bool {
 }
 
 // effects returns empty effects, with reused buffers if possible.
-func (d *dataSide) effects() *serve.Effects {
+func (d *applier) effects() *serve.Effects {
 	select {
 	case out := <-d.spare:
 		return out
@@ -136,7 +136,7 @@ func (d *dataSide) effects() *serve.Effects {
 }
 
 // served gives the machine the effects of a list of inputs.
-func (d *dataSide) served(done []serve.Input, out *serve.Effects) {
+func (d *applier) served(done []serve.Input, out *serve.Effects) {
 	d.m.HandleServed(d.core.now, done, out, &d.core.fx)
 	d.memory.follow(d.core, out)
 	out.Reset()
@@ -147,7 +147,7 @@ func (d *dataSide) served(done []serve.Input, out *serve.Effects) {
 }
 
 // apply handles a list in the loop. failure is the text of a panic.
-func (d *dataSide) apply(list []serve.Input) (out *serve.Effects, failure string) {
+func (d *applier) apply(list []serve.Input) (out *serve.Effects, failure string) {
 	defer func() { failure = failed(recover()) }()
 	d.stamp(list)
 	out = d.effects()
@@ -159,7 +159,7 @@ func (d *dataSide) apply(list []serve.Input) (out *serve.Effects, failure string
 
 // stamp reads the clock. The loop's time can be older than its last received datagram, if the process was paused in
 // between. Then leases would be too long.
-func (d *dataSide) stamp(list []serve.Input) {
+func (d *applier) stamp(list []serve.Input) {
 	now := time.Since(d.core.start)
 	for i := range list {
 		list[i].Now = now
@@ -175,13 +175,13 @@ func failed(v any) string {
 }
 
 // fail makes the daemon continue without the data, because other daemons would fail in the same way.
-func (d *dataSide) fail(text string) {
+func (d *applier) fail(text string) {
 	d.core.note(slog.LevelError, "an internal error has stopped the replicated data on this daemon; restart the daemon, and report the error as a bug", slog.String("reason", text))
 	d.m.HandleDataFailed(d.core.now, &d.core.fx)
 }
 
 // run handles the queue until close.
-func (d *dataSide) run() {
+func (d *applier) run() {
 	defer close(d.done)
 	defer func() {
 		if text := failed(recover()); text != "" {
@@ -216,7 +216,7 @@ func (d *dataSide) run() {
 }
 
 // progress returns a number that rises while the goroutine is busy. After a panic it is not busy: see fail.
-func (d *dataSide) progress() (steps uint64, busy bool) {
+func (d *applier) progress() (steps uint64, busy bool) {
 	select {
 	case <-d.done:
 		return d.steps.Load(), false
@@ -228,7 +228,7 @@ func (d *dataSide) progress() (steps uint64, busy bool) {
 }
 
 // take waits for the queue; nil: it is closed.
-func (d *dataSide) take() []serve.Input {
+func (d *applier) take() []serve.Input {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.busy = false
@@ -245,7 +245,7 @@ func (d *dataSide) take() []serve.Input {
 }
 
 // give passes a batch to the loop. False: the loop has ended.
-func (d *dataSide) give(done []serve.Input, out *serve.Effects) bool {
+func (d *applier) give(done []serve.Input, out *serve.Effects) bool {
 	select {
 	case d.ahead <- struct{}{}:
 	case <-d.core.over:
@@ -259,7 +259,7 @@ func (d *dataSide) give(done []serve.Input, out *serve.Effects) bool {
 }
 
 // close ends run.
-func (d *dataSide) close() {
+func (d *applier) close() {
 	d.mu.Lock()
 	d.closed = true
 	d.filled.Signal()

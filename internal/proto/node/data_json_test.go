@@ -136,9 +136,9 @@ func TestRightsEnd(t *testing.T) {
 // TestReloadKeepsData: how a daemon keeps data does not change while it runs.
 func TestReloadKeepsData(t *testing.T) {
 	c := dataCluster(t, "a")
-	was := c.nodes[0].m.dataStatus()
+	was := c.nodes[0].m.DataStatus()
 	c.reconfigure(0, func(next *Config) { next.DataDurable, next.DataVoters, next.DataID = !next.DataDurable, nil, 7 })
-	if got := c.nodes[0].m.dataStatus(); got != was || !got.Commits || len(c.nodes[0].m.cfg.DataVoters) != 1 {
+	if got := c.nodes[0].m.DataStatus(); got != was || !got.Commits || len(c.nodes[0].m.cfg.DataVoters) != 1 {
 		t.Errorf("status %+v, was %+v", got, was)
 	}
 }

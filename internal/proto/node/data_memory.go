@@ -68,7 +68,7 @@ func (m *Machine) checkMemory(now time.Duration, fx *Effects) {
 		m.stopData(now, serve.FaultMemory, fx)
 		m.dropReplica()
 		m.data.usage, s.reform = serve.Usage{}, true
-		fx.Data = append(fx.Data, serve.Input{Kind: serve.InputStatus, Status: m.dataStatus()}) // it frees the state
+		fx.Data = append(fx.Data, serve.Input{Kind: serve.InputStatus, Status: m.DataStatus()}) // it frees the state
 	}
 	s.told = true
 	fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: m.faultText()})

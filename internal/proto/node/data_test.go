@@ -155,12 +155,12 @@ func TestDataLost(t *testing.T) {
 	}
 	restart(1, 2)
 	for i, n := range c.nodes {
-		if s := n.m.dataStatus(); s.Text != dataLost {
+		if s := n.m.DataStatus(); s.Text != "most voters have lost the data. Choose the copy to continue with: evensong data recover" {
 			t.Errorf("daemon %s: %+v", names[i], s)
 		}
 	}
 	restart(0, 1, 2)
-	if s := c.nodes[0].m.dataStatus(); !s.Commits {
+	if s := c.nodes[0].m.DataStatus(); !s.Commits {
 		t.Errorf("after the restart: %+v", s)
 	}
 }
@@ -171,7 +171,7 @@ func TestDataVotersDiffer(t *testing.T) {
 		cfg.DataVoters, cfg.Membership.Features = []string{"a", "b"}[:1+cfg.Me.Rank], evs.AllFeatures
 	}, "a", "b")
 	for i, n := range c.nodes {
-		if s := n.m.dataStatus(); !strings.Contains(s.Text, "different lists of voters") {
+		if s := n.m.DataStatus(); !strings.Contains(s.Text, "different lists of voters") {
 			t.Errorf("daemon %d: %+v", i, s)
 		}
 	}

@@ -1,0 +1,176 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"strings"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/serve"
+	"evensong/internal/proto/session"
+)
+
+// Package serve may be slow. Committed entries then wait in the log, where they are anyway: at most aheadBytes are
+// handed over. Requests count as input of their sessions until they are handled, so a session that asks too much is
+// not read. Neither the token nor other messages wait.
+
+// feedData puts the next inputs of package serve into Effects.Data.
+func (m *Machine) feedData(fx *Effects) {
+	d := &m.data
+	if d.fault != serve.NoFault {
+		m.giveUp(fx)
+		return
+	}
+	d.changed = false
+	m.handStatus()
+	m.handEntries()
+	m.shorten()
+	d.handed += len(d.queue)
+	fx.Data = append(fx.Data, d.queue...)
+	d.queue = nil
+}
+
+// handStatus hands over whether updates commit, if that has changed, or could have changed in between.
+func (m *Machine) handStatus() {
+	d := &m.data
+	if d.full && m.replica.Uncommitted() < openBytes/2 {
+		d.full = false
+	}
+	s, ring, daemons := m.DataStatus(), evs.RingID{}, 0
+	if s.Commits {
+		ring, daemons = m.conf.ID.New, len(m.conf.Members)
+	} else if m.cfg.LongNames != nil {
+		s.Text = strings.NewReplacer(m.cfg.LongNames...).Replace(s.Text)
+	}
+	epoch := m.replica.Epoch()
+	if resets := m.replica.Resets(); resets != d.resets {
+		d.resets, d.void = resets, d.handed+len(d.queue)
+		if epoch != 0 && epoch == d.epoch { // the state may come from other entries
+			d.epoch = 0
+			d.statuses++
+			d.queue = append(d.queue, serve.Input{Kind: serve.InputStatus, Status: serve.Status{Text: serve.Synchronizing}})
+		}
+	}
+	if epoch != d.epoch {
+		d.next = 0
+		for _, c := range m.conns {
+			c.client = 0 // package serve forgets which sessions get the answers
+		}
+	}
+	var state [][]byte
+	if old := m.replica.Snapshot(); old != nil && d.next < old.At { // from another replica, or from disk
+		state, d.next = old.State, old.At
+	}
+	limit := m.cfg.DataLimit
+	memory, resized := m.defaultLimit(ring != d.ring || epoch != d.epoch)
+	lease := serve.LeaseFor(m.order.Membership().Pause())
+	sameSettings := limit == d.limit && !resized && lease == d.lease
+	if d.reported && s == d.status && ring == d.ring && epoch == d.epoch && sameSettings && state == nil {
+		return
+	}
+	d.reported, d.status, d.ring, d.epoch, d.limit = true, s, ring, epoch, limit
+	d.lease = lease
+	d.statuses++
+	d.queue = append(d.queue, serve.Input{
+		Kind: serve.InputStatus, Status: s, Epoch: epoch, Snapshot: state, Number: m.replica.Committed(),
+		Position: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
+	})
+}
+
+// handEntries hands over committed entries, as many as may wait.
+func (m *Machine) handEntries() {
+	d := &m.data
+	for d.next < m.replica.Committed() && d.ahead < aheadBytes {
+		entries := make([][]byte, 0, min(m.replica.Committed()-d.next, handBytes/entryCost/2))
+		bytes := 0
+		for ; d.next < m.replica.Committed() && bytes < handBytes; d.next++ {
+			e := m.replica.Update(d.next)
+			entries = append(entries, e)
+			bytes += len(e) + entryCost
+		}
+		d.ahead += bytes
+		d.queue = append(d.queue, serve.Input{Kind: serve.InputEntries, Entries: entries})
+	}
+}
+
+// HandleServed handles the effects of package serve. done are the inputs that it has handled.
+func (m *Machine) HandleServed(now time.Duration, done []serve.Input, out *serve.Effects, fx *Effects) {
+	m.begin()
+	m.served(now, done, out, fx)
+	m.finish(now, fx)
+}
+
+func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effects, fx *Effects) {
+	if m.data.fault != serve.NoFault {
+		return
+	}
+	if f := out.Fault; f != serve.NoFault {
+		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: f.String()})
+		m.stopData(now, f, fx)
+		return
+	}
+	if out.Doubt {
+		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "the replicated data of half of the daemons differs from that of this one; find out which is right, as \"evensong help keep-data\" says"})
+	}
+	if out.Lost {
+		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "a program has seen an update that the daemons have lost, because a disk was damaged or restored. The program opens its copies again. Check the disks, and look for the update with \"evensong data dropped\""})
+	}
+	for i := range done {
+		in := &done[i]
+		for _, e := range in.Entries {
+			m.data.ahead -= len(e) + entryCost
+		}
+		if in.Kind == serve.InputStatus {
+			m.data.statuses--
+		}
+		if in.Conn != 0 {
+			m.discharge(in.Conn)
+		}
+	}
+	m.data.handed -= len(done)
+	if m.data.next < m.replica.Committed() {
+		m.data.changed = true
+	}
+	void := m.data.void > 0 // a snapshot may be of a log that the replica has replaced
+	m.data.void = max(m.data.void-len(done), 0)
+	if s := out.Snapshot; s != nil {
+		if !void && (!m.cfg.Trace || m.isTraced(s.At, fx)) { // else again soon: the trace needs the entries
+			m.replica.Compact(s.Epoch, s.At, s.State)
+		}
+		m.data.asked = false
+	}
+	for _, u := range out.Updates {
+		m.submitUpdate(now, replicaLane, u)
+	}
+	fx.Suspects = append(fx.Suspects, out.Suspects...)
+	for _, id := range out.ReadIndexes {
+		m.replica.ReadIndex(id, &m.rfx)
+	}
+	m.sendReplica()
+	m.data.deadline, m.data.usage, m.data.progress = out.Deadline, out.Usage, out.Progress
+	m.noteSize(now, done)
+	for i := range out.Replies {
+		m.reply(now, &out.Replies[i], fx)
+	}
+	for i := range out.Frames {
+		f := &out.Frames[i]
+		var e session.Extent
+		encoded := false
+		for _, id := range f.Conns {
+			c := m.conns[id]
+			if c == nil || c.closing {
+				continue
+			}
+			if !encoded {
+				encoded = true
+				m.stats.Encoded++
+				e = m.arena.End(append(m.arena.Begin(len(f.Bytes)), f.Bytes...))
+			}
+			if m.push(now, c, e, fx) {
+				m.stats.Deliveries++
+			}
+		}
+		m.endSlow(now, fx)
+	}
+}

@@ -1,0 +1,141 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"hash/fnv"
+	"slices"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/order"
+	"evensong/internal/proto/replica"
+)
+
+// The replica of a daemon reads all messages that the order delivers. Its own messages are ordered like those of
+// clients; their first byte identifies them. While a daemon without replicated data, of an older release, is in the
+// ring, the replicas wait.
+
+// handleReplica takes a message between replicas. It is false for payloads that are something else.
+func (m *Machine) handleReplica(now time.Duration, msg *order.Message) bool {
+	if len(msg.Payload) == 0 || msg.Payload[0] != replica.Op {
+		return false
+	}
+	if msg.BehindHole {
+		m.replica.HandleHole()
+	}
+	m.noteOffer(msg.Payload)
+	from, length := m.conf.Members[msg.Sender].Name, m.replica.Len()
+	if m.replica.HandleMessage(now, from, msg.Payload, &m.rfx) != nil {
+		m.stats.GroupDrops++
+	}
+	m.data.seen = m.data.seen || m.replica.SeesData()
+	if m.replica.Len() > length && from == m.cfg.Me.Name {
+		m.data.timer.order(m.replica.Len())
+	}
+	m.data.changed = true
+	return true
+}
+
+// configureReplica gives the replica a new configuration.
+func (m *Machine) configureReplica(now time.Duration, conf *evs.Configuration) {
+	m.data.changed = true
+	if conf.ID.Kind == evs.Transitional {
+		m.replica.HandleSignal(&m.rfx)
+		return
+	}
+	m.data.timer.abandon()
+	if !conf.Features.Has(evs.FeatureData) {
+		m.keepNothing()
+		return
+	}
+	m.replica.HandleConfiguration(now, conf, m.wallClock(now), &m.rfx)
+	if m.data.gone { // the others wait for its state, which says that it has no data
+		m.keepNothing()
+	}
+}
+
+// SetStarted corrects Config.Started, because the wall clock may have been set. Fencing tokens depend on it.
+func (m *Machine) SetStarted(started uint64) { m.data.started = started }
+
+// wallClock returns the wall clock in microseconds.
+func (m *Machine) wallClock(now time.Duration) uint64 {
+	return m.data.started + uint64(now/time.Microsecond)
+}
+
+// keepNothing makes the replica ignore the messages of a configuration: they belong to no log.
+func (m *Machine) keepNothing() {
+	m.replica.HandleSignal(&m.rfx)
+	m.replica.HandleHole()
+}
+
+// advanceReplica lets updates commit when no other daemon can have a lease.
+func (m *Machine) advanceReplica(now time.Duration) {
+	if d := m.replica.Deadline(); d != 0 && now >= d {
+		m.replica.Advance(now, &m.rfx)
+		m.data.changed = true
+	}
+}
+
+// traceCommits traces the entries that the replica has committed.
+func (m *Machine) traceCommits(fx *Effects) {
+	if resets := m.replica.Resets(); resets != m.tracedResets { // the replica continues from an empty state
+		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceState, Proc: m.cfg.Me})
+		m.tracedResets, m.tracedEpoch, m.traced, m.tracedState = resets, 0, 0, 0
+	}
+	if m.tracedEpoch != m.replica.Epoch() {
+		m.tracedEpoch, m.traced, m.tracedState = m.replica.Epoch(), 0, 0
+	}
+	if s := m.replica.Snapshot(); s != nil && (s.At != m.tracedState || s.At > m.traced) {
+		h := fnv.New64a()
+		for _, b := range s.State {
+			h.Write(b)
+		}
+		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceState, Proc: m.cfg.Me, Seq: m.tracedEpoch, Number: s.At, Digest: h.Sum64(), Length: s.Length})
+		m.tracedState, m.traced = s.At, max(m.traced, s.At)
+	}
+	for ; m.traced < m.replica.Committed(); m.traced++ {
+		e, _ := m.replica.Entry(m.traced)
+		h := fnv.New64a()
+		h.Write(e)
+		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceCommit, Proc: m.cfg.Me, Seq: m.tracedEpoch, Number: m.traced, Digest: h.Sum64(), Length: len(e)})
+	}
+}
+
+// isTraced reports whether the owner has the trace of all entries before a position. The owner may read the entries
+// when it reads the trace.
+func (m *Machine) isTraced(position uint64, fx *Effects) bool {
+	return position <= m.traced && !slices.ContainsFunc(fx.Trace, func(t evs.Trace) bool {
+		return t.Kind == evs.TraceCommit && t.Number < position
+	})
+}
+
+// sendReplica submits the messages of the replica.
+func (m *Machine) sendReplica() {
+	for _, s := range m.rfx.Sends {
+		lane := uint64(order.ControlLane)
+		if s.Service == evs.Safe {
+			lane = replicaLane // an entry: it goes again if the configuration ends before it is ordered
+		}
+		p, buf := m.order.Begin(lane, s.Service)
+		m.order.End(p, append(buf, s.Payload...))
+		m.wake = true
+	}
+	clear(m.rfx.Sends)
+	m.rfx.Sends = m.rfx.Sends[:0]
+}
+
+// replicaLane is the lane of entries that the daemon itself proposes. Sessions have smaller numbers.
+const replicaLane = 1<<64 - 1
+
+// Update submits an update of the replicated data.
+func (m *Machine) Update(now time.Duration, update []byte, fx *Effects) {
+	m.begin()
+	p, buf := m.order.Begin(replicaLane, evs.Safe)
+	m.order.End(p, replica.AppendUpdate(buf, update))
+	m.wake = true
+	m.finish(now, fx)
+}
+
+// Replica is the replica of this daemon.
+func (m *Machine) Replica() *replica.Machine { return m.replica }

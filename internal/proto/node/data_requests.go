@@ -1,0 +1,136 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"time"
+
+	"evensong/internal/proto/access"
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/frame"
+	"evensong/internal/proto/replica"
+	"evensong/internal/proto/serve"
+	"evensong/internal/proto/session"
+)
+
+// An update goes from its connection straight into the order. All other frames are inputs of package serve.
+
+// handOver queues what concerns a session.
+func (m *Machine) handOver(c *conn, in serve.Input) {
+	if m.data.fault != serve.NoFault {
+		return
+	}
+	in.Conn = c.id
+	m.charge(c)
+	m.data.queue = append(m.data.queue, in)
+	m.data.changed = true
+}
+
+func (m *Machine) charge(c *conn) {
+	c.asked += askCost
+	m.asked += askCost
+}
+
+func (m *Machine) discharge(session uint64) {
+	m.asked -= askCost
+	if c := m.conns[session]; c != nil {
+		c.asked -= askCost
+	}
+}
+
+// dataRequest handles a frame about replicated data.
+func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Effects) {
+	in := serve.Input{Number: uint64(op.Request)}
+	switch op.Frame {
+	case frame.NativeUpdate:
+		m.update(now, c, op.Data, fx)
+		return
+	case frame.NativeRead:
+		if !c.session.MaySome(access.Read) {
+			m.mayUse(now, c, access.Read, nil, frame.NativeRead, op.Request, fx)
+			return
+		}
+		if _, flags, _ := frame.ParseNativeRead(op.Data); flags&frame.NativeReadLatest != 0 && m.readLatest(now, c, op.Request, flags, fx) {
+			return
+		}
+		in.Kind = serve.InputRead
+	case frame.NativeKeep: // it can make the log longer
+		if !c.session.MaySome(access.Change) {
+			m.mayUse(now, c, access.Change, nil, frame.NativeKeep, op.Request, fx)
+			return
+		}
+		in.Kind = serve.InputKeepalive
+		_, in.Client, _ = frame.ParseNativeKeep(op.Data)
+	case frame.NativeMore:
+		in.Kind = serve.InputMore
+	case frame.NativeDrop:
+		in.Kind = serve.InputDrop
+	case frame.NativeOpen:
+		o, _ := frame.ParseNativeOpen(op.Data)
+		if !m.mayUse(now, c, access.Read, o.Space, op.Frame, o.Copy, fx) {
+			return
+		}
+		in.Kind = serve.InputOpen
+		in.Open = &serve.Open{Copy: o.Copy, Kind: o.Kind, Epoch: o.Epoch, Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
+	default:
+		panic("node: no frame about data: " + op.Frame.String())
+	}
+	m.handOver(c, in)
+}
+
+// update submits an update of a client, in the lane of its session. While updates do not commit it is dropped: the
+// client sends its open operations again when DATA says that they do.
+func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects) {
+	u, err := data.Inspect(update)
+	if err != nil {
+		c.session.Close(now, session.ReasonMalformed, &m.sfx)
+		return
+	}
+	if !c.session.MaySome(access.Change) {
+		// Updates without a space are in the log, too: a client that may change nothing must not make it longer.
+		request := uint32(u.Number)
+		if u.Client == 0 {
+			request = 0
+		}
+		m.mayUse(now, c, access.Change, nil, frame.NativeUpdate, request, fx)
+		return
+	}
+	if u.Space != nil && !m.mayUse(now, c, access.Change, u.Space, frame.NativeUpdate, uint32(u.Number), fx) {
+		return
+	}
+	switch {
+	case u.Client == 0:
+		m.handOver(c, serve.Input{Kind: serve.InputRegister, Number: u.Number})
+	case u.Client != c.client:
+		c.client = u.Client
+		m.handOver(c, serve.Input{Kind: serve.InputClient, Number: u.Client})
+	}
+	m.submitUpdate(now, c.id, update)
+}
+
+// mayUse judges a request about a space by the access rules, and refuses it if they do not permit it.
+func (m *Machine) mayUse(now time.Duration, c *conn, at access.Point, space []byte, t frame.NativeType, request uint32, fx *Effects) bool {
+	ok, by := c.session.May(at, space)
+	if !ok {
+		m.refuse(now, c, &session.Op{At: at, Rule: by, Group: space, Frame: t, Request: request}, fx)
+	}
+	return ok
+}
+
+func (m *Machine) submitUpdate(now time.Duration, lane uint64, update []byte) {
+	if m.replica.State() != replica.StateStarted || m.data.full || m.data.fault != serve.NoFault {
+		return
+	}
+	if m.replica.Uncommitted() >= openBytes {
+		m.data.full, m.data.changed = true, true
+		return
+	}
+	if m.replica.LacksRoom() {
+		update = data.WithoutRoom(update)
+	}
+	p, buf := m.order.Begin(lane, evs.Safe)
+	m.order.End(p, replica.AppendUpdate(buf, update))
+	m.data.timer.submit(now)
+	m.wake = true
+}

@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import "strings"
+
+// WhyWaiting tells operators why the replicas have chosen no log, and what to do. It is empty if they only need time.
+func (m *Machine) WhyWaiting() string {
+	absent := m.Absent()
+	undecided, lost := m.Undecided()
+	distrust := m.distrustText()
+	lone := m.Lone()
+	switch {
+	case len(lone) > 0:
+		return loneText(lone, m.Unconnected())
+	case undecided && distrust != "":
+		return distrust
+	case len(absent) > 0:
+		return "too few of the voters that have the data are connected; start " + strings.Join(absent, ", ") + ", or repair the network; if their data is permanently lost, choose a copy: evensong data recover"
+	case lost:
+		return "most voters have lost the data. Choose the copy to continue with: evensong data recover"
+	case undecided && m.Few():
+		return "the cluster has not created its data yet, because most daemons in the file are not connected and may have older data; start them, or start without data: evensong data recover --empty"
+	case undecided:
+		return "the daemons have different lists of voters; start all with the same configuration file, or the same --data-voters"
+	}
+	return ""
+}
+
+// loneText says how to continue with the data that daemons have begun alone. It names a choice only when all voters are
+// connected: that choice would replace the data of an absent one.
+func loneText(lone, absent []string) string {
+	names := strings.Join(lone, ", ")
+	switch {
+	case len(absent) > 0:
+		return "the data of " + names + " has begun with other voters. Start " + strings.Join(absent, ", ") +
+			", which may have data, too. To go on without them: evensong data recover"
+	case len(lone) == 1:
+		return names + " has data from the time when it ran alone. To carry it into this cluster, run: " +
+			"evensong data recover --from " + names + " --yes"
+	}
+	return names + " have unrelated data, each with a single voter. The cluster can continue with one of them; the " +
+		"others keep theirs for an import. To see what each choice gives up: evensong data recover --from " +
+		strings.Join(lone, ", or --from ")
+}
+
+// WhyBlocked names the voters that cannot write to disk.
+func (m *Machine) WhyBlocked() string {
+	var list []string
+	for _, v := range m.VoterStates() {
+		if v.Disk != "" {
+			list = append(list, "the disk of "+v.Name+" "+v.Disk)
+		}
+	}
+	return "too few voters can write updates: " + strings.Join(list, ", ") + "; free some space there, or repair the disk"
+}
+
+// distrustText names the voters that do not count because of their disks or logs, and says what to do. It is empty if
+// there are none.
+func (m *Machine) distrustText() string {
+	var causes []string
+	if names := m.Unsound(Damaged); len(names) > 0 {
+		causes = append(causes, "the data on the disk of "+strings.Join(names, ", ")+" is damaged, or needs more memory")
+	}
+	if names := m.Unsound(Doubtful); len(names) > 0 {
+		causes = append(causes, "the log of "+strings.Join(names, ", ")+" has lost its end, as after a loss of power")
+	}
+	if m.Conflicting() {
+		causes = append(causes, "the daemons have different updates, as after a restored disk")
+	}
+	if len(causes) == 0 {
+		return ""
+	}
+	text := strings.Join(causes, ", and ") + "; "
+	if absent := m.Absent(); len(absent) > 0 {
+		names := strings.Join(absent, ", ")
+		return text + "start " + names + ", which may have more updates. To go on without " + names + ": evensong data recover"
+	}
+	return text + "too few voters have a whole copy. Choose the copy to continue with: evensong data recover"
+}
