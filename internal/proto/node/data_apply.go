@@ -73,8 +73,8 @@ func (m *Machine) handStatus() {
 	d.lease = lease
 	d.statuses++
 	d.queue = append(d.queue, serve.Input{
-		Kind: serve.InputStatus, Status: s, Epoch: epoch, Snapshot: state, Number: m.replica.Committed(),
-		Position: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
+		Kind: serve.InputStatus, Status: s, Epoch: epoch, Snapshot: state, Committed: m.replica.Committed(),
+		EpochStart: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
 	})
 }
 

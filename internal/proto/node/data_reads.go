@@ -61,7 +61,7 @@ func (m *Machine) answerReads(now time.Duration, fx *Effects) {
 				m.push(now, c, m.arena.End(frame.AppendNativeReady(m.arena.Begin(readyBytes), ready)), fx)
 			}
 		default:
-			in := serve.Input{Kind: serve.InputRead, Conn: r.Conn, Number: uint64(r.Request), Position: r.Position}
+			in := serve.Input{Kind: serve.InputRead, Conn: r.Conn, Request: r.Request, Position: r.Position}
 			m.data.queue = append(m.data.queue, in)
 			m.data.changed = true
 		}
@@ -73,7 +73,7 @@ func (m *Machine) answerReads(now time.Duration, fx *Effects) {
 // handReadIndexes gives package serve the entries that its reads must include.
 func (m *Machine) handReadIndexes() {
 	for _, f := range m.rfx.ReadIndexes {
-		m.data.queue = append(m.data.queue, serve.Input{Kind: serve.InputReadIndex, Number: f.ID, Position: f.Position})
+		m.data.queue = append(m.data.queue, serve.Input{Kind: serve.InputReadIndex, ReadID: f.ID, Position: f.Position})
 		m.data.changed = true
 	}
 	m.rfx.ReadIndexes = m.rfx.ReadIndexes[:0]

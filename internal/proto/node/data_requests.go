@@ -41,7 +41,7 @@ func (m *Machine) discharge(session uint64) {
 
 // dataRequest handles a frame about replicated data.
 func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Effects) {
-	in := serve.Input{Number: uint64(op.Request)}
+	var in serve.Input
 	switch op.Frame {
 	case frame.NativeUpdate:
 		m.update(now, c, op.Data, fx)
@@ -54,18 +54,18 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 		if _, flags, _ := frame.ParseNativeRead(op.Data); flags&frame.NativeReadLatest != 0 && m.readLatest(now, c, op.Request, flags, fx) {
 			return
 		}
-		in.Kind = serve.InputRead
+		in.Kind, in.Request = serve.InputRead, op.Request
 	case frame.NativeKeep: // it can make the log longer
 		if !c.session.MaySome(access.Change) {
 			m.mayUse(now, c, access.Change, nil, frame.NativeKeep, op.Request, fx)
 			return
 		}
-		in.Kind = serve.InputKeepalive
+		in.Kind, in.Request = serve.InputKeepalive, op.Request
 		_, in.Client, _ = frame.ParseNativeKeep(op.Data)
 	case frame.NativeMore:
-		in.Kind = serve.InputMore
+		in.Kind, in.Copy = serve.InputMore, op.Request
 	case frame.NativeDrop:
-		in.Kind = serve.InputDrop
+		in.Kind, in.Copy = serve.InputDrop, op.Request
 	case frame.NativeOpen:
 		o, _ := frame.ParseNativeOpen(op.Data)
 		if !m.mayUse(now, c, access.Read, o.Space, op.Frame, o.Copy, fx) {
@@ -101,10 +101,10 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 	}
 	switch {
 	case u.Client == 0:
-		m.handOver(c, serve.Input{Kind: serve.InputRegister, Number: u.Number})
+		m.handOver(c, serve.Input{Kind: serve.InputRegister, ClientID: u.Number})
 	case u.Client != c.client:
 		c.client = u.Client
-		m.handOver(c, serve.Input{Kind: serve.InputClient, Number: u.Client})
+		m.handOver(c, serve.Input{Kind: serve.InputClient, Client: u.Client})
 	}
 	m.submitUpdate(now, c.id, update)
 }

@@ -126,7 +126,7 @@ func (l *linear) serve(d int) *station {
 	}
 	if !s.told || commits != s.commits || ring != s.ring || m.Epoch() != s.epoch || state != nil {
 		s.told, s.commits, s.ring, s.epoch = true, commits, ring, m.Epoch()
-		l.hand(d, serve.Input{Kind: serve.InputStatus, Status: serve.Status{Commits: commits}, Epoch: s.epoch, Snapshot: state, Position: m.EpochStart()})
+		l.hand(d, serve.Input{Kind: serve.InputStatus, Status: serve.Status{Commits: commits}, Epoch: s.epoch, Snapshot: state, EpochStart: m.EpochStart()})
 	}
 	var entries [][]byte
 	for ; s.next < m.Committed(); s.next++ {
@@ -188,14 +188,14 @@ func (l *linear) handRead(d int, r Read) {
 		l.latest++
 	}
 	if s := l.stations[d]; s != nil && s.replica == l.w.daemons[d].replica {
-		l.hand(d, serve.Input{Kind: serve.InputRead, Conn: r.Conn, Number: uint64(r.Request), Position: r.Position})
+		l.hand(d, serve.Input{Kind: serve.InputRead, Conn: r.Conn, Request: r.Request, Position: r.Position})
 	}
 }
 
 // found gives the daemon the entries that its reads must see.
 func (l *linear) found(d int, f ReadIndexResult) {
 	if s := l.stations[d]; s != nil && s.replica == l.w.daemons[d].replica {
-		l.hand(d, serve.Input{Kind: serve.InputReadIndex, Number: f.ID, Position: f.Position})
+		l.hand(d, serve.Input{Kind: serve.InputReadIndex, ReadID: f.ID, Position: f.Position})
 	}
 }
 
@@ -259,9 +259,9 @@ func (l *linear) frames(u *user) {
 				l.w.fail("PROTOCOL: %v", err)
 				return
 			}
-			in.Kind, in.Number = serve.InputClient, i.Client
+			in.Kind, in.Client = serve.InputClient, i.Client
 			if i.Client == 0 {
-				in.Kind, in.Number = serve.InputRegister, i.Number
+				in.Kind, in.ClientID = serve.InputRegister, i.Number
 			}
 			l.hand(u.d, in)
 			l.submit(u.d, body)
@@ -275,11 +275,11 @@ func (l *linear) frames(u *user) {
 			if flags&frame.NativeReadLatest != 0 && l.w.read(u.d, Read{Conn: u.id, Request: request}) {
 				continue
 			}
-			in.Kind, in.Number = serve.InputRead, uint64(request)
+			in.Kind, in.Request = serve.InputRead, request
 		case frame.NativeMore:
 			in.Kind = serve.InputMore
 			n, _ := frame.ParseNativeNumber(body)
-			in.Number = uint64(n)
+			in.Copy = n
 		default:
 			panic("a program sends " + h.Type.String())
 		}

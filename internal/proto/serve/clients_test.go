@@ -249,7 +249,7 @@ func (w *site) commit(n int) {
 	for len(w.finds) > 0 && w.state != nil {
 		id := w.finds[0]
 		w.finds = w.finds[1:]
-		w.input(Input{Kind: InputReadIndex, Number: id, Position: w.m.State().At() + uint64(len(w.late))})
+		w.input(Input{Kind: InputReadIndex, ReadID: id, Position: w.m.State().At() + uint64(len(w.late))})
 	}
 	n = min(n, len(w.late))
 	if n == 0 || w.state == nil {
@@ -285,7 +285,7 @@ func (w *site) begin() {
 // resend sends everything without an answer.
 func (p *program) resend() {
 	if p.row == 0 {
-		p.w.input(Input{Kind: InputRegister, Conn: p.id, Number: p.id})
+		p.w.input(Input{Kind: InputRegister, Conn: p.id, ClientID: p.id})
 		p.w.late = append(p.w.late, data.AppendRegister(nil, p.id))
 	}
 	for _, o := range p.open {
@@ -328,7 +328,7 @@ func (w *site) step() {
 		if p != nil {
 			for _, id := range slices.Sorted(maps.Keys(p.copies)) {
 				delete(p.copies, id)
-				w.input(Input{Kind: InputDrop, Conn: p.id, Number: uint64(id)})
+				w.input(Input{Kind: InputDrop, Conn: p.id, Copy: id})
 				break
 			}
 		}
@@ -336,7 +336,7 @@ func (w *site) step() {
 		if p != nil && w.epoch != 0 {
 			p.number++
 			p.reads[p.number] = w.m.State().At() + uint64(len(w.late))
-			w.input(Input{Kind: InputRead, Conn: p.id, Number: uint64(p.number)})
+			w.input(Input{Kind: InputRead, Conn: p.id, Request: p.number})
 		}
 	case 7, 8, 9, 10:
 		if p != nil {
@@ -369,7 +369,7 @@ func (w *site) step() {
 		if p == nil || p.row == 0 {
 			return
 		}
-		w.input(Input{Kind: InputClient, Conn: p.id, Number: p.row})
+		w.input(Input{Kind: InputClient, Conn: p.id, Client: p.row})
 		for range 1 + w.r.IntN(5) {
 			p.last++
 			o := data.Operation{Client: p.row, Number: p.last, Confirmed: 0, Space: "main", Object: w.object().name}
@@ -401,7 +401,7 @@ func (p *program) askMore() (some bool) {
 		if c := p.copies[id]; c != nil && c.more > 0 && !c.whole {
 			c.more--
 			some = true
-			p.w.input(Input{Kind: InputMore, Conn: p.id, Number: uint64(id)})
+			p.w.input(Input{Kind: InputMore, Conn: p.id, Copy: id})
 		}
 	}
 	return some

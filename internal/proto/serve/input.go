@@ -18,21 +18,21 @@ const (
 	// InputEntries: the next committed entries of the log. Entries.
 	InputEntries InputKind = iota + 1
 	// InputStatus: the data is other data, or updates have begun or ceased to commit. Each new configuration repeats
-	// it. Status, Epoch, Limit, Daemons, Number: how many entries are committed, Position: after the entry that has
-	// changed the epoch, and Snapshot if the entries that follow continue one.
+	// it.
 	InputStatus
 	// InputConnOpened and InputConnClosed: a connection with the capability has begun or ended. Conn.
 	InputConnOpened
 	InputConnClosed
-	// InputClient and InputRegister: the connection sends updates of a registration, or registers with an id. Conn,
-	// Number.
+	// InputClient: the connection sends updates of a registration. Conn, Client.
 	InputClient
+	// InputRegister: the connection asks for a registration. Conn, ClientID.
 	InputRegister
-	// InputRead, InputMore, InputDrop: frames of the connection. Conn, Number, and for a latest read Position.
+	// InputRead: a READ of the connection. Conn, Request, and for a latest read Position.
 	InputRead
+	// InputMore and InputDrop: a MORE or a DROP of the connection. Conn, Copy.
 	InputMore
 	InputDrop
-	// InputKeepalive: a KEEP of the connection. Conn, Number, Client.
+	// InputKeepalive: a KEEP of the connection. Conn, Request, Client.
 	InputKeepalive
 	// InputOpen: an OPEN of the connection. Conn, Open.
 	InputOpen
@@ -40,8 +40,7 @@ const (
 	InputRights
 	// InputJSONRequest: a request in JSON. JSON.
 	InputJSONRequest
-	// InputReadIndex: the answer to one of Effects.ReadIndexes. Number is its id. A read must see all entries before
-	// Position.
+	// InputReadIndex: the answer to one of Effects.ReadIndexes. ReadID, Position.
 	InputReadIndex
 	// InputTime: the time of Effects.Deadline has come.
 	InputTime
@@ -51,23 +50,32 @@ const (
 
 // Input is an input of the node. Inputs are in order.
 type Input struct {
-	Kind         InputKind
-	Now          time.Duration // never goes back
-	Conn         uint64
-	Number       uint64
-	Client       uint64   // a registration
-	Position     uint64   // how new the state must be, at least; zero: ask the other daemons
-	Entries      [][]byte // stay as they are; nil: an entry that is no update
-	Open         *Open
+	Kind InputKind
+	Now  time.Duration // never goes back
+
+	Entries [][]byte // stay as they are; nil: an entry that is no update
+
+	Conn     uint64
+	Request  uint32 // number that the client gave its frame
+	Copy     uint32 // number that the client gave its copy
+	Client   uint64 // a registration
+	ClientID uint64 // random id by which a client finds its new registration
+	ReadID   uint64 // one of Effects.ReadIndexes
+	Position uint64 // a read must see all entries before it; zero: request a read index
+	Open     *Open
+	JSON     *JSONRequest
+	Judge    *access.Judge // only this package may use it
+
+	// The remaining fields belong to InputStatus.
 	Status       Status
 	Epoch        uint64        // zero: there is no data
-	Snapshot     [][]byte      // a state in pieces
-	Limit        uint64        // see limiting
-	DefaultLimit *DefaultLimit // likewise
-	Daemons      int           // in the configuration
-	JSON         *JSONRequest
-	Judge        *access.Judge // nothing else uses it
-	Lease        time.Duration // that the timers of the ring need: see LeaseFor
+	EpochStart   uint64        // position after the entry that has changed the epoch; zero: the log has none
+	Committed    uint64        // position after the last committed entry
+	Snapshot     [][]byte      // in pieces: the state that the next entries continue; nil: the present one
+	Limit        uint64        // the operator's setting: see limiting
+	DefaultLimit *DefaultLimit // counts without a setting
+	Daemons      int           // members of the configuration
+	Lease        time.Duration // length that the timers of the ring need: see LeaseFor
 }
 
 // Open asks for a copy of an object.

@@ -44,7 +44,7 @@ func (l *limiting) set(in *Input, fresh bool) {
 	if fresh || setting != l.setting || defaults.Limit != l.defaults.Limit || !slices.Equal(defaults.Voters, l.defaults.Voters) {
 		l.open = true
 	}
-	l.setting, l.defaults, l.behind, l.proposed = setting, defaults, in.Number, data.Limit{}
+	l.setting, l.defaults, l.behind, l.proposed = setting, defaults, in.Committed, data.Limit{}
 }
 
 // propose sends another limit if this daemon needs one.

@@ -24,7 +24,7 @@ func TestLimit(t *testing.T) {
 		}
 	}
 	status := func(epoch, committed, limit uint64, commits bool) Input {
-		return Input{Kind: InputStatus, Epoch: epoch, Number: committed, Limit: limit, Status: Status{Commits: commits}}
+		return Input{Kind: InputStatus, Epoch: epoch, Committed: committed, Limit: limit, Status: Status{Commits: commits}}
 	}
 	entry := func(limit uint64) Input {
 		return Input{Kind: InputEntries, Entries: [][]byte{data.AppendLimit(nil, limit)}}

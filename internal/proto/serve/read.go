@@ -46,8 +46,8 @@ func (m *Machine) resetReadIndex(fx *Effects) {
 
 // takeReadIndex takes a read index.
 func (m *Machine) takeReadIndex(in *Input, fx *Effects) {
-	if in.Number != m.readID {
-		m.gateway.HandleReadIndex(in.Now, in.Number, in.Position, fx)
+	if in.ReadID != m.readID {
+		m.gateway.HandleReadIndex(in.Now, in.ReadID, in.Position, fx)
 		return
 	}
 	for _, r := range m.indexing {

@@ -181,16 +181,16 @@ func (m *Machine) request(conn *connection, in *Input, fx *Effects) {
 	case InputConnClosed:
 		m.end(conn)
 	case InputClient:
-		conn.clients = route(m.clients, conn, conn.clients, in.Number)
+		conn.clients = route(m.clients, conn, conn.clients, in.Client)
 	case InputRegister:
-		conn.registering = route(m.registering, conn, conn.registering, in.Number)
+		conn.registering = route(m.registering, conn, conn.registering, in.ClientID)
 	case InputRead:
 		if conn.reads == MaxReads {
-			m.reject(conn, frame.ErrRejectQuota, frame.NativeRead, uint32(in.Number), "too many reads of this session are waiting; wait for answers before you send more")
+			m.reject(conn, frame.ErrRejectQuota, frame.NativeRead, in.Request, "too many reads of this session are waiting; wait for answers before you send more")
 			return
 		}
 		conn.reads++
-		if r := (read{conn, uint32(in.Number)}); in.Position != 0 {
+		if r := (read{conn, in.Request}); in.Position != 0 {
 			m.indexed = append(m.indexed, readAt{r, in.Position})
 			m.answerIndexed()
 		} else {
@@ -203,11 +203,11 @@ func (m *Machine) request(conn *connection, in *Input, fx *Effects) {
 	case InputOpen:
 		m.open(conn, in, fx)
 	case InputMore:
-		if c := conn.copies[uint32(in.Number)]; c != nil {
+		if c := conn.copies[in.Copy]; c != nil {
 			m.more(c)
 		}
 	case InputDrop:
-		if c := conn.copies[uint32(in.Number)]; c != nil {
+		if c := conn.copies[in.Copy]; c != nil {
 			m.drop(c)
 		}
 	case InputKeepalive:

@@ -174,7 +174,7 @@ func (l *leases) forget(c *lease) {
 func (m *Machine) takeKeepalive(conn *connection, in *Input, fx *Effects) {
 	l := &m.leases
 	if conn.keepalives == MaxKeepalives {
-		m.reject(conn, frame.ErrRejectQuota, frame.NativeKeep, uint32(in.Number), "too many KEEP requests of this session are waiting; wait for answers before you send more")
+		m.reject(conn, frame.ErrRejectQuota, frame.NativeKeep, in.Request, "too many KEEP requests of this session are waiting; wait for answers before you send more")
 		return
 	}
 	c := l.lease(in.Client, pingAt(in.Now))
@@ -192,7 +192,7 @@ func (m *Machine) takeKeepalive(conn *connection, in *Input, fx *Effects) {
 		}
 	}
 	conn.keepalives++
-	c.heard, c.pinged, c.keepalives = in.Now, false, append(c.keepalives, keepalive{conn, uint32(in.Number), in.Now})
+	c.heard, c.pinged, c.keepalives = in.Now, false, append(c.keepalives, keepalive{conn, in.Request, in.Now})
 	if !l.isFresh(l.sent, in.Now) {
 		l.next = in.Now
 	}

@@ -274,7 +274,7 @@ func (w *cluster) step() {
 			p.next = now + time.Second
 			p.request++
 			p.asked[p.request] = now
-			w.input(p.at, Input{Kind: InputKeepalive, Conn: p.session, Number: uint64(p.request), Client: p.client})
+			w.input(p.at, Input{Kind: InputKeepalive, Conn: p.session, Request: p.request, Client: p.client})
 		}
 	}
 }
@@ -529,7 +529,7 @@ func (w *oneDaemon) input(now time.Duration, in Input) {
 
 func (w *oneDaemon) keep(now time.Duration, request, client uint64) string {
 	w.got = nil
-	w.input(now, Input{Kind: InputKeepalive, Conn: 1, Number: request, Client: client})
+	w.input(now, Input{Kind: InputKeepalive, Conn: 1, Request: uint32(request), Client: client})
 	return fmt.Sprint(w.got)
 }
 
@@ -578,7 +578,7 @@ func TestManySessions(t *testing.T) {
 	w.input(time.Second, Input{Kind: InputEntries, Entries: entries})
 	for i := range uint64(programs) {
 		w.input(time.Second, Input{Kind: InputConnOpened, Conn: 10 + i})
-		w.input(time.Second, Input{Kind: InputKeepalive, Conn: 10 + i, Number: i, Client: w.m.State().Registration(10 + i)})
+		w.input(time.Second, Input{Kind: InputKeepalive, Conn: 10 + i, Request: uint32(i), Client: w.m.State().Registration(10 + i)})
 	}
 	reports := int(w.m.State().At() / data.SumEvery)
 	if len(w.got) != programs || len(w.sent) != programs+1+reports {
@@ -674,8 +674,8 @@ func TestConnectAgain(t *testing.T) {
 	w.input(time.Minute, Input{Kind: InputStatus, Epoch: 1000})
 	for i := range uint64(100) {
 		w.input(time.Minute, Input{Kind: InputConnOpened, Conn: 200 + i})
-		w.input(time.Minute, Input{Kind: InputRead, Conn: 200 + i, Number: 1})
-		w.input(time.Minute, Input{Kind: InputRead, Conn: 200 + i, Number: 2})
+		w.input(time.Minute, Input{Kind: InputRead, Conn: 200 + i, Request: 1})
+		w.input(time.Minute, Input{Kind: InputRead, Conn: 200 + i, Request: 2})
 		w.input(time.Minute, Input{Kind: InputConnClosed, Conn: 200 + i})
 	}
 	if n := len(w.m.reads) + len(w.m.indexing) + len(w.m.indexed); n > 10 {

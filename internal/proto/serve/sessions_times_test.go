@@ -92,7 +92,7 @@ func TestLateKeep(t *testing.T) {
 	w := newDaemon(t)
 	client := w.holder(time.Second, 7)
 	w.keep(time.Second, 1, client)
-	w.m.HandleInput(&Input{Kind: InputKeepalive, Now: 2 * time.Second, Conn: 1, Number: 2, Client: client}, &w.fx)
+	w.m.HandleInput(&Input{Kind: InputKeepalive, Now: 2 * time.Second, Conn: 1, Request: 2, Client: client}, &w.fx)
 	updates := slices.Clone(w.fx.Updates)
 	w.fx.Reset()
 	w.got = nil

@@ -32,7 +32,7 @@ func (m *Machine) progress() Progress {
 
 // setStatus takes another status, and with it perhaps other data.
 func (m *Machine) setStatus(in *Input, fx *Effects) {
-	m.reported, m.epochStart = in.Status, in.Position
+	m.reported, m.epochStart = in.Status, in.EpochStart
 	m.limit.set(in, in.Epoch != m.epoch)
 	m.leases.lengths.set(in.Lease)
 	m.compare.begin(in.Daemons)

@@ -35,7 +35,7 @@ func TestStartOver(t *testing.T) {
 		"skipped version":        {[]Input{commits, all, open(4)}, true},
 		"second copy":            {[]Input{commits, all, open(4), open(5)}, false},
 		"daemon copies the data": {[]Input{{Kind: InputStatus, Epoch: 1000}, open(7), copied}, true},
-		"lost operation": {[]Input{commits, all, {Kind: InputClient, Conn: 1, Number: o.Client},
+		"lost operation": {[]Input{commits, all, {Kind: InputClient, Conn: 1, Client: o.Client},
 			{Kind: InputEntries, Entries: [][]byte{o.AppendAdd(nil, 1)}}}, true},
 	} {
 		m := New(1 << 32)
@@ -77,11 +77,11 @@ func TestLeaseAfterRenaming(t *testing.T) {
 	first := data.AppendBegin(nil, 1000)
 	do(Input{Kind: InputStatus, Epoch: 1000, Status: Status{Commits: true}})
 	do(Input{Kind: InputEntries, Entries: [][]byte{first}})
-	do(Input{Kind: InputStatus, Epoch: 9000, Status: Status{Commits: true}, Position: 2})
+	do(Input{Kind: InputStatus, Epoch: 9000, Status: Status{Commits: true}, EpochStart: 2})
 	do(Input{Kind: InputEntries, Entries: [][]byte{first, data.AppendBegin(nil, 9000), data.AppendRegister(nil, 7)}})
 	renamed := now
 	do(Input{Kind: InputConnOpened, Conn: 1})
-	do(Input{Kind: InputKeepalive, Conn: 1, Number: 1, Client: m.State().Registration(7)})
+	do(Input{Kind: InputKeepalive, Conn: 1, Request: 1, Client: m.State().Registration(7)})
 	for ; kept == 0 && now < time.Minute; now += 10 * time.Millisecond {
 		do(Input{Kind: InputTime})
 	}
