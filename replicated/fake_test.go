@@ -32,7 +32,7 @@ type cluster struct {
 	t testing.TB
 
 	mu      sync.Mutex
-	epoch   uint64
+	epoch   data.Epoch
 	commits bool
 	advice  string
 	log     [][]byte
@@ -240,7 +240,7 @@ func (c *cluster) wait() {
 
 // tell sends the state of the data.
 func (s *fakeSession) tell() {
-	i := frame.NativeDataInfo{Epoch: s.d.c.epoch, Sentence: s.d.c.advice}
+	i := frame.NativeDataInfo{Epoch: uint64(s.d.c.epoch), Sentence: s.d.c.advice}
 	if s.d.c.commits && !s.d.alone {
 		i.Flags |= frame.NativeDataCommits
 	}
@@ -402,7 +402,7 @@ func (s *fakeSession) sendChanges(changes []data.Change) {
 func (d *fakeDaemon) answerOpens() {
 	for s := range d.sessions {
 		for _, o := range s.opens {
-			if o.following || o.Epoch == d.c.epoch && o.Position > d.state.At() {
+			if o.following || o.Epoch == uint64(d.c.epoch) && o.Position > d.state.At() {
 				continue
 			}
 			if k := d.state.Kind(string(o.Space), string(o.Object)); k != 0 && k != data.Kind(o.Kind) {
@@ -422,7 +422,7 @@ func (s *fakeSession) part(o *fakeCopy, flags frame.NativeCopyFlags) {
 	if len(o.rest) <= 1 {
 		flags |= frame.NativeCopyLast
 	}
-	p := frame.NativeCopyPart{Copy: o.Copy, Flags: flags, Kind: o.Kind, Epoch: s.d.c.epoch, Position: s.d.state.At()}
+	p := frame.NativeCopyPart{Copy: o.Copy, Flags: flags, Kind: o.Kind, Epoch: uint64(s.d.c.epoch), Position: s.d.state.At()}
 	if len(o.rest) > 0 {
 		p.Entries, o.rest = o.rest[0], o.rest[1:]
 	}

@@ -31,7 +31,7 @@ func WithLatest() Option { return func(o *options) { o.leased = true } }
 type nearby struct {
 	page    *page.Reader
 	ahead   atomic.Int64  // upper bound for the daemon's clock minus the program's clock
-	data    atomic.Uint64 // start of the data that the copies belong to
+	epoch   atomic.Uint64 // start of the data that the copies belong to
 	shown   atomic.Uint64 // the copies that follow show all updates before this position
 	renewed atomic.Int64  // end of the last lease that the program has asked to renew
 	counts  atomic.Bool   // page.CountsTicks
@@ -98,9 +98,9 @@ func (s *Space) noteShown() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n.data.Load() != s.epoch {
+	if n.epoch.Load() != uint64(s.epoch) {
 		n.shown.Store(0) // before a reader can compare it with a position in the other data
-		n.data.Store(s.epoch)
+		n.epoch.Store(uint64(s.epoch))
 	}
 	n.shown.Store(s.position)
 }
@@ -116,7 +116,7 @@ func (s *Space) isLatest(o *object) bool {
 		return false
 	}
 	v, ok := n.page.Read()
-	if !ok || n.data.Load() != v.Epoch || n.shown.Load() < v.Position || o != nil && !o.follows.Load() {
+	if !ok || n.epoch.Load() != v.Epoch || n.shown.Load() < v.Position || o != nil && !o.follows.Load() {
 		return false
 	}
 	g := n.glance.Load()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/datalink"
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 )
 
@@ -26,8 +27,8 @@ type link struct {
 	movedAt   int                // tick at which the space has last left a silent daemon
 	slowLink  bool               // it has left two without an answer in between
 
-	epoch    uint64 // identifies the data; zero: not known yet
-	position uint64 // of the last update that the copies include
+	epoch    data.Epoch // identifies the data; zero: not known yet
+	position uint64     // of the last update that the copies include
 
 	// The registration as a client. Operations have numbers in it.
 	client    uint64 // zero: none
@@ -170,14 +171,15 @@ func (s *Space) handleData(d *frame.NativeDataInfo) {
 	s.status = Status{
 		Majority: d.Flags&frame.NativeDataCommits != 0, Flushed: d.Flags&frame.NativeDataOnDisk != 0, Advice: d.Sentence,
 	}
+	epoch := data.Epoch(d.Epoch)
 	// A daemon with earlier data has not learned of ours yet, unless a majority continues with them.
-	if d.Epoch > s.epoch || d.Epoch != 0 && d.Epoch != s.epoch && s.status.Majority {
+	if epoch > s.epoch || epoch != 0 && epoch != s.epoch && s.status.Majority {
 		if s.epoch != 0 {
 			s.stopAll()
 		}
-		s.epoch, s.usable = d.Epoch, false
+		s.epoch, s.usable = epoch, false
 	}
-	usable := d.Epoch != 0 && d.Epoch == s.epoch
+	usable := epoch != 0 && epoch == s.epoch
 	commits := usable && s.status.Majority
 	if !usable && s.status.Advice == "" {
 		s.status.Advice = "the daemon does not have the data yet"

@@ -32,7 +32,7 @@ func TestIsLatest(t *testing.T) {
 		n := &nearby{page: w.Reader()}
 		n.glance.Store(&glance{until: -1})
 		n.counts.Store(page.CountsTicks())
-		n.data.Store(data)
+		n.epoch.Store(data)
 		n.shown.Store(position)
 		n.ahead.Store(unknownClock)
 		s, o := &Space{}, &object{}

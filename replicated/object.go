@@ -91,7 +91,7 @@ func (s *Space) open(ctx context.Context, o *object) error {
 // sendOpen asks for a copy that is at least as new as the old one. The caller holds the lock.
 func (s *Space) sendOpen(o *object) {
 	o.enter(asked)
-	i := frame.NativeOpenInfo{Copy: o.id, Kind: uint8(o.kind), Epoch: s.epoch, Position: s.position, Space: []byte(s.name), Object: []byte(o.name)}
+	i := frame.NativeOpenInfo{Copy: o.id, Kind: uint8(o.kind), Epoch: uint64(s.epoch), Position: s.position, Space: []byte(s.name), Object: []byte(o.name)}
 	s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeOpen(b, &i) })
 }
 

@@ -435,7 +435,7 @@ func testOtherData(t *testing.T, next uint64) {
 		t.Fatal(err)
 	}
 	c.change(func() {
-		c.epoch, c.log = next, nil
+		c.epoch, c.log = data.Epoch(next), nil
 		c.daemons[0].state = data.New(c.epoch)
 	})
 	for w, err := range m.Watch(ctx) {

@@ -57,6 +57,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
 )
@@ -78,7 +79,7 @@ func sum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
 // head is the beginning of a record, without its checksum.
 type head struct {
 	marker, number  uint64
-	epoch           uint64
+	epoch           data.Epoch
 	lastTerm        evs.RingID
 	committed, base uint64
 	from, length    uint64
@@ -87,7 +88,7 @@ type head struct {
 
 func (h *head) append(b []byte) []byte {
 	start := len(b)
-	for _, v := range [...]uint64{h.marker, h.number, h.epoch, h.lastTerm.Seq, uint64(h.lastTerm.Rep), h.committed, h.base, h.from, h.length} {
+	for _, v := range [...]uint64{h.marker, h.number, uint64(h.epoch), h.lastTerm.Seq, uint64(h.lastTerm.Rep), h.committed, h.base, h.from, h.length} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
 	b = binary.BigEndian.AppendUint32(b, h.sum)
@@ -223,7 +224,7 @@ func (l *Log) prepareStart(c *replica.Change) error {
 
 // Compact makes the log begin with a snapshot, from the next record on. Then it can remove the entries before it. If
 // the replica has taken other data since the call of Snapshot, it removes the snapshot instead.
-func (l *Log) Compact(epoch, at uint64) {
+func (l *Log) Compact(epoch data.Epoch, at uint64) {
 	if p := (place{epoch, at}); epoch == l.start.epoch {
 		l.beginWith(p)
 	} else {

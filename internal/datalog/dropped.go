@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
 )
 
@@ -26,7 +27,7 @@ const (
 
 // Dropped is an update that has left the log, or a tail.
 type Dropped struct {
-	Epoch    uint64
+	Epoch    data.Epoch
 	Position uint64 // in its log. That of a tail is zero if the head of its record is damaged
 	Tail     bool   // Bytes are the remains of a record, not an update
 	Bytes    []byte
@@ -70,7 +71,7 @@ func (d Dropped) encode() []byte {
 	if d.Tail {
 		b[len(itemMark)] = 1
 	}
-	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, d.Epoch), d.Position)
+	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(d.Epoch)), d.Position)
 	b = append(binary.BigEndian.AppendUint32(b, uint32(len(d.Bytes))), d.Bytes...)
 	return binary.BigEndian.AppendUint32(b, sum(b))
 }
@@ -78,7 +79,7 @@ func (d Dropped) encode() []byte {
 func decodeItem(b []byte) Dropped {
 	fields := b[len(itemMark):]
 	return Dropped{
-		Tail: fields[0] == 1, Epoch: binary.BigEndian.Uint64(fields[1:]), Position: binary.BigEndian.Uint64(fields[9:]),
+		Tail: fields[0] == 1, Epoch: data.Epoch(binary.BigEndian.Uint64(fields[1:])), Position: binary.BigEndian.Uint64(fields[9:]),
 		Bytes: b[itemHead : len(b)-4],
 	}
 }

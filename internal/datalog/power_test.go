@@ -11,6 +11,7 @@ import (
 	"slices"
 	"testing"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
 	"evensong/internal/testmutant"
@@ -23,9 +24,10 @@ func TestMutants(t *testing.T) { testmutant.Run(t, "TestModel") }
 
 // state is a memory as the test sees it. The zero state belongs to an empty disk.
 type state struct {
-	epoch, committed uint64
-	last             evs.RingID
-	log              []string
+	epoch     data.Epoch
+	committed uint64
+	last      evs.RingID
+	log       []string
 }
 
 func (s *state) String() string {
@@ -104,7 +106,7 @@ type writer struct {
 	now     state
 	same    int // entries from here on differ from those on disk
 	updates uint32
-	epoch   uint64 // name of the newest data
+	epoch   data.Epoch // name of the newest data
 }
 
 // update makes the changes of a replica between two writes.

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
 )
@@ -280,7 +281,7 @@ func parseHead(b []byte, marker uint64) (h head, ok bool) {
 	for i := range v {
 		v[i] = binary.BigEndian.Uint64(b[8*i:])
 	}
-	return head{v[0], v[1], v[2], evs.RingID{Seq: v[3], Rep: evs.Incarnation(v[4])}, v[5], v[6], v[7], v[8], binary.BigEndian.Uint32(b[headBytes-8:])}, true
+	return head{v[0], v[1], data.Epoch(v[2]), evs.RingID{Seq: v[3], Rep: evs.Incarnation(v[4])}, v[5], v[6], v[7], v[8], binary.BigEndian.Uint32(b[headBytes-8:])}, true
 }
 
 // parse reads the record at the beginning of b; nil: it is damaged, or not complete.

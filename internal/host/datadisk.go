@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/internal/datalog"
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 )
@@ -71,7 +72,10 @@ type dataDisk struct {
 }
 
 // dataStart is the position of a snapshot; zero: none.
-type dataStart struct{ epoch, at uint64 }
+type dataStart struct {
+	epoch data.Epoch
+	at    uint64
+}
 
 // openDataDisk reads the content of the state directory.
 func openDataDisk(dir string, durable bool, folder func(path string) datalog.Dir) (*dataDisk, error) {

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/serve"
 )
 
@@ -19,8 +20,8 @@ const lagged = "long waits for the applying"
 type applier struct {
 	*serve.Machine
 	queue []serve.Input
-	began uint64 // identity of the data after the last input
-	busy  bool   // the goroutine has taken inputs, or is about to
+	epoch data.Epoch // of the state after the last input
+	busy  bool       // the goroutine has taken inputs, or is about to
 }
 
 // lag draws a delay of the goroutine.
@@ -68,7 +69,7 @@ func (h *host) apply(n int) (done []serve.Input, out *serve.Effects) {
 	n = min(n, len(a.queue))
 	done, a.queue, out = a.queue[:n:n], a.queue[n:], new(serve.Effects)
 	a.HandleInputs(h.clock(), done, out)
-	a.began = out.Progress.Epoch
+	a.epoch = out.Progress.Epoch
 	if err := a.CheckInvariants(); err != nil && !h.w.unchecked {
 		h.w.fail("INVARIANT", "%v: serve: %v", h.me, err)
 	}

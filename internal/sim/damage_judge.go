@@ -81,7 +81,7 @@ func (d *damage) replied(r *serve.JSONReply) {
 		return
 	}
 	p := &d.puts[r.To-node.Outside]
-	token := p.at.applier.began + a.Version
+	token := p.at.applier.epoch.Plus(a.Version)
 	if token <= p.floor {
 		d.w.complain("DATA-7", "a put at %s has the token %d, after %d", p.at.name, token, p.floor)
 	}

@@ -55,7 +55,7 @@ var verbs = [...]string{"add", "read counter", "put", "remove", "put if", "remov
 // it.
 type call struct {
 	program int
-	data    uint64 // start of the data that it belongs to
+	epoch   data.Epoch // start of the data that it belongs to
 	verb    verb
 	key     string
 	value   string // to write; each is written once, so it names a version
@@ -88,7 +88,7 @@ func (c *call) String() string {
 		end = fmt.Sprint(c.end)
 	}
 	return fmt.Sprintf("%4d-%-4s place %-3d data %d program %d: %s key=%q value=%q delta=%#x old=%q all=%q -> %v %q %#x",
-		c.begin, end, c.place, c.data, c.program, verbs[c.verb], c.key, c.value, c.delta, c.old, c.all, c.outcome, c.got, c.sum)
+		c.begin, end, c.place, c.epoch, c.program, verbs[c.verb], c.key, c.value, c.delta, c.old, c.all, c.outcome, c.got, c.sum)
 }
 
 func (h *History) tick() int64 {
@@ -124,7 +124,7 @@ func (h *History) Ended() (n int) {
 // began anew are another history. The error has the calls that have no such order.
 func (h *History) Check() error {
 	type part struct {
-		data uint64
+		data data.Epoch
 		key  string
 	}
 	parts := map[part][]*call{}
@@ -136,7 +136,7 @@ func (h *History) Check() error {
 		if c.outcome == data.Canceled || c.outcome == 0 && c.place == 0 {
 			continue // without any effect
 		}
-		p := part{c.data, c.key}
+		p := part{c.epoch, c.key}
 		if h.together {
 			p.key = "*"
 		}

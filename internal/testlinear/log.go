@@ -6,39 +6,42 @@ import "evensong/internal/proto/data"
 
 // Log is the replica of a daemon.
 type Log interface {
-	Epoch() uint64
+	Epoch() data.Epoch
 	Update(position uint64) []byte
 }
 
 // log finds the places of calls.
 type log struct {
-	states map[uint64]*data.State // by the start of the data
+	states map[data.Epoch]*data.State
 	sent   map[operation]*call
 	places int
 }
 
 // operation names an operation in the log.
-type operation struct{ data, client, number uint64 }
+type operation struct {
+	epoch          data.Epoch
+	client, number uint64
+}
 
 // send notes under which name a call is sent.
 func (l *log) send(client uint64, c *call) {
 	if l.sent == nil {
 		l.sent = map[operation]*call{}
 	}
-	l.sent[operation{c.data, client, c.number}] = c
+	l.sent[operation{c.epoch, client, c.number}] = c
 }
 
 // Commit takes an entry that a daemon has committed. The test calls it for all entries of all daemons, when they
 // commit.
 func (l *log) Commit(r Log, position uint64) {
-	began := r.Epoch()
-	s := l.states[began]
+	epoch := r.Epoch()
+	s := l.states[epoch]
 	if s == nil {
 		if l.states == nil {
-			l.states = map[uint64]*data.State{}
+			l.states = map[data.Epoch]*data.State{}
 		}
-		s = data.New(began)
-		l.states[began] = s
+		s = data.New(epoch)
+		l.states[epoch] = s
 	}
 	switch {
 	case position < s.Index():

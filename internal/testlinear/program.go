@@ -456,15 +456,15 @@ func (p *Program) Read() {
 		return
 	}
 	if p.h.together {
-		p.ask(p.h.begin(&call{program: p.me, data: p.data, verb: readAll}))
+		p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.data), verb: readAll}))
 		return
 	}
 	if p.h.machine {
-		p.ask(p.h.begin(&call{program: p.me, data: p.data, verb: readMachine, key: machineKey}))
+		p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.data), verb: readMachine, key: machineKey}))
 	}
-	p.ask(p.h.begin(&call{program: p.me, data: p.data, verb: readCounter}))
+	p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.data), verb: readCounter}))
 	for _, key := range keys {
-		p.ask(p.h.begin(&call{program: p.me, data: p.data, verb: readKey, key: key}))
+		p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.data), verb: readKey, key: key}))
 	}
 }
 
@@ -473,7 +473,7 @@ func (p *Program) ReadOne() {
 	if p.data == 0 || len(p.reads)+len(p.ready) >= maxReads {
 		return
 	}
-	c := &call{program: p.me, data: p.data, verb: readCounter}
+	c := &call{program: p.me, epoch: data.Epoch(p.data), verb: readCounter}
 	if p.h.together {
 		c.verb = readAll
 	} else if p.h.machine && p.r.IntN(2) == 0 {
@@ -517,7 +517,7 @@ func (p *Program) Act() {
 // transact begins a transaction.
 func (p *Program) transact() {
 	n := p.h.name()
-	c := &call{program: p.me, data: p.data, verb: transact, value: strconv.FormatUint(n, 10)}
+	c := &call{program: p.me, epoch: data.Epoch(p.data), verb: transact, value: strconv.FormatUint(n, 10)}
 	if n < maxAdds {
 		c.delta = 1 << n
 	}
@@ -542,7 +542,7 @@ func (p *Program) update() {
 		p.operate()
 		return
 	}
-	c := &call{program: p.me, data: p.data, verb: [...]verb{add, add, put, put, remove, putIf, putIf, removeIf}[p.r.IntN(8)]}
+	c := &call{program: p.me, epoch: data.Epoch(p.data), verb: [...]verb{add, add, put, put, remove, putIf, putIf, removeIf}[p.r.IntN(8)]}
 	n := p.h.name()
 	if c.verb == add {
 		if n >= maxAdds {

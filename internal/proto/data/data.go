@@ -112,9 +112,16 @@ type Change struct {
 	Version       uint64 // position of the update
 }
 
+// Epoch identifies a data set. It is the time when the data began, in microseconds; zero: there is no data. Positions
+// and registrations of one epoch mean nothing in another.
+type Epoch uint64
+
+// Plus returns the sum of the epoch and a position. For the version of an entry, that is its fencing token.
+func (e Epoch) Plus(position uint64) uint64 { return uint64(e) + position }
+
 // State is the state at one position. Methods must not be called concurrently.
 type State struct {
-	epoch         uint64 // when the data began, in microseconds
+	epoch         Epoch
 	rules         uint64 // see Rules
 	at            uint64 // position after the last update
 	bytes         int    // of all spaces
@@ -147,12 +154,12 @@ type State struct {
 
 // New is the state before the first update. epoch is when the data began, in microseconds. Registrations depend on it,
 // so a number from earlier data names no client of these.
-func New(epoch uint64) *State {
+func New(epoch Epoch) *State {
 	return &State{epoch: epoch, rules: 1, limit: DefaultBytes, room: SpaceBytes, table: newTable(), spaces: map[string]*space{}, owners: map[uint64]*owner{}}
 }
 
 // Epoch returns the epoch for programs. It can differ from the epoch of the log: see versions.go.
-func (s *State) Epoch() uint64 { return s.epoch }
+func (s *State) Epoch() Epoch { return s.epoch }
 
 // At is the position after the last update applied, as programs count it: the version of that update.
 func (s *State) At() uint64 { return s.at }
@@ -204,7 +211,7 @@ func (s *State) Apply(update []byte) Applied {
 func (s *State) apply(u *update) Applied {
 	switch u.verb {
 	case verbRegister:
-		c := s.table.register(u.id, s.epoch+s.at)
+		c := s.table.register(u.id, s.epoch.Plus(s.at))
 		s.touch(c)
 		return Applied{Client: c.registration, Answer: Answer{Outcome: Done, Version: u.id}}
 	case verbLeave:

@@ -18,7 +18,7 @@ func Restore(pieces [][]byte) (*State, error) {
 		r.left += len(p)
 	}
 	rules := r.uvarint()
-	s := New(r.uvarint())
+	s := New(Epoch(r.uvarint()))
 	switch s.rules = rules; {
 	case rules == 0:
 		return nil, ErrSnapshot

@@ -11,7 +11,7 @@ func (s *State) Snapshot() [][]byte {
 	s.snapshots++
 	var w writer
 	w.uint64(s.rules)
-	w.uint64(s.epoch)
+	w.uint64(uint64(s.epoch))
 	w.uint64(s.at)
 	w.uint64(s.sum)
 	w.uint64(uint64(s.limit))

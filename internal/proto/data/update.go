@@ -108,7 +108,7 @@ func AppendLimit(b []byte, bytes uint64) []byte { return appendNumbers(b, verbLi
 
 // AppendBegin gives the data an epoch: when it began, in microseconds. Daemons make this update of the log's own
 // entries.
-func AppendBegin(b []byte, epoch uint64) []byte { return appendNumbers(b, verbBegin, epoch) }
+func AppendBegin(b []byte, epoch Epoch) []byte { return appendNumbers(b, verbBegin, uint64(epoch)) }
 
 // AppendAttach says that the session of a client is at an owner from now on. An owner is one run of a daemon: a random
 // number.

@@ -30,28 +30,28 @@ func (s *State) Skipped(version uint64) bool {
 }
 
 func (s *State) raise(clock uint64) {
-	if s.rules < 2 || clock <= s.epoch+s.at {
+	if s.rules < 2 || clock <= s.epoch.Plus(s.at) {
 		return
 	}
 	if len(s.gaps) == maxGaps {
 		s.gaps = slices.Delete(s.gaps, 0, 1)
 	}
-	g := gap{s.at, clock - s.epoch}
+	g := gap{s.at, clock - uint64(s.epoch)}
 	s.gaps = append(s.gaps, g)
 	s.skipped += g.to - g.from
 	s.at = g.to
 }
 
-// begin gives the data another epoch, so that programs open their copies again. The argument is a clock.
-func (s *State) begin(name uint64) {
+// begin gives the data another epoch, so that programs open their copies again.
+func (s *State) begin(clock uint64) {
 	s.endSessions(func(*client) bool { return true }) // programs may have seen updates of these clients that are not here
 	s.table = newTable()
 	if s.rules < 2 {
-		s.epoch = name
+		s.epoch = Epoch(clock)
 		return
 	}
-	// The versions go on. With the argument as the epoch, tokens would be ahead of the clock by the age of the data.
-	s.epoch = max(name, s.epoch+s.at+1) - s.at
+	// The versions go on. With the clock as the epoch, tokens would be ahead of the clock by the age of the data.
+	s.epoch = Epoch(max(clock, s.epoch.Plus(s.at)+1) - s.at)
 	s.gaps = nil
 }
 

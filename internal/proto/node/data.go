@@ -5,6 +5,7 @@ package node
 import (
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/serve"
 )
@@ -48,7 +49,7 @@ type dataFeed struct {
 	// The last InputStatus had these values.
 	reported bool // false before the first one
 	status   serve.Status
-	epoch    uint64
+	epoch    data.Epoch
 	ring     evs.RingID
 	limit    uint64        // Config.DataLimit
 	lease    time.Duration // length of the lease that the timers need

@@ -33,7 +33,7 @@ func (m *Machine) page(now time.Duration) replica.Page {
 	}
 	// Programs count positions as the state does, and that may lag.
 	state := &m.data.progress
-	p.Epoch = state.Epoch
+	p.Epoch = uint64(state.Epoch)
 	if m.data.statuses > 0 || state.Index < m.replica.TermStart() {
 		p.Position = replica.NoPosition
 	} else if p.Position != replica.NoPosition {

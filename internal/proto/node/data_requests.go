@@ -72,7 +72,7 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 			return
 		}
 		in.Kind = serve.InputOpen
-		in.Open = &serve.Open{Copy: o.Copy, Kind: o.Kind, Epoch: o.Epoch, Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
+		in.Open = &serve.Open{Copy: o.Copy, Kind: o.Kind, Epoch: data.Epoch(o.Epoch), Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
 	default:
 		panic("node: no frame about data: " + op.Frame.String())
 	}

@@ -42,7 +42,7 @@ func (c *cluster) dataEvents(k *nativeConn) (list []string) {
 		case frame.NativeData:
 			var d frame.NativeDataInfo
 			d, fault = frame.ParseNativeData(b.b)
-			text = fmt.Sprintf("data %d %t %s", d.Flags, d.Epoch == epoch, d.Sentence)
+			text = fmt.Sprintf("data %d %t %s", d.Flags, d.Epoch == uint64(epoch), d.Sentence)
 		case frame.NativeAnswer:
 			var a frame.NativeAnswerInfo
 			a, fault = frame.ParseNativeAnswer(b.b)
@@ -395,7 +395,7 @@ func TestForeignOperations(t *testing.T) {
 	c.dataEvents(x)
 	o := data.Operation{Number: 1, Space: "other", Object: "m"}
 	for i := range uint64(10) { // y knows when the data began, and can count positions
-		o.Client = c.nodes[0].m.replica.Epoch() + i
+		o.Client = uint64(c.nodes[0].m.replica.Epoch()) + i
 		c.send(y.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", nil)))
 	}
 	c.Pass(50 * time.Millisecond)

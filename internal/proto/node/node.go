@@ -31,6 +31,7 @@ import (
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/buf"
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/groups"
@@ -239,7 +240,9 @@ type Machine struct {
 	data dataFeed
 
 	// With Config.Trace: entries before traced of tracedEpoch are written down, and the state at tracedState.
-	traced, tracedEpoch, tracedState, tracedResets uint64
+	traced                    uint64
+	tracedEpoch               data.Epoch
+	tracedState, tracedResets uint64
 
 	ofx   order.Effects
 	gfx   groups.Effects

@@ -91,7 +91,7 @@ func TestVersionsFollowTheClock(t *testing.T) {
 	}
 	c.side[2] = 1
 	c.Pass(2 * time.Second)
-	if s := c.nodes[0].serve.State(); s.Epoch()+s.At() < started {
-		t.Errorf("the token is %d", s.Epoch()+s.At())
+	if s := c.nodes[0].serve.State(); s.Epoch().Plus(s.At()) < started {
+		t.Errorf("the token is %d", s.Epoch().Plus(s.At()))
 	}
 }

@@ -5,6 +5,8 @@ package replica
 import (
 	"cmp"
 	"slices"
+
+	"evensong/internal/proto/data"
 )
 
 // All replicas of a configuration have the same states, and choose the same log from them.
@@ -38,7 +40,7 @@ func (m *Machine) decide(fx *Effects) bool {
 // families groups the states that have a log, from the oldest family to the newest. In each, the greatest log is first.
 func (m *Machine) families() (families [][]*stateOf) {
 	var logs []*stateOf
-	oldest := map[uint64]uint64{} // the family of each epoch; a replica without its lineage knows only the epoch
+	oldest := map[data.Epoch]data.Epoch{} // the family of each epoch; a replica without its lineage knows only the epoch
 	for i := range m.states {
 		s := &m.states[i]
 		if s.votes {
@@ -98,7 +100,7 @@ func (e *extent) hasQuorum(logs []*stateOf) bool {
 
 // join continues the best log of a family, in a new epoch if programs may have seen other entries.
 func (m *Machine) join(best *extent, logs []*stateOf, fx *Effects) {
-	newEpoch, epoch := false, m.clock(best.list)
+	newEpoch, epoch := false, data.Epoch(m.clock(best.list))
 	for _, s := range logs {
 		conflicts := s.conflicts(best)
 		if conflicts {
@@ -106,7 +108,7 @@ func (m *Machine) join(best *extent, logs []*stateOf, fx *Effects) {
 		}
 		// A newer epoch is one that no majority has stored.
 		newEpoch = newEpoch || s.epoch > best.epoch || s.epoch == best.epoch && conflicts
-		epoch = max(epoch, s.epoch+s.length+1)
+		epoch = max(epoch, s.epochAfter())
 	}
 	if !newEpoch {
 		m.open(*best, best.epoch, best.family())
@@ -144,14 +146,14 @@ func (m *Machine) bootstrap() bool {
 	if len(list) == 0 {
 		return false
 	}
-	epoch := uint64(0)
+	epoch := data.Epoch(0)
 	for i := range m.states {
 		s := &m.states[i]
 		epoch = max(epoch, s.epoch+1)
 		// Another daemon may read this configuration late, when the voters have begun the data in the next one. Its
 		// clock would make this beginning the newer one.
 		if slices.Contains(list, Voter{s.name, s.id}) {
-			epoch = max(epoch, s.clock)
+			epoch = max(epoch, data.Epoch(s.clock))
 		}
 	}
 	m.begin(extent{}, bootstrapEpoch(epoch), List{Voters: list})
@@ -159,7 +161,7 @@ func (m *Machine) bootstrap() bool {
 }
 
 // begin begins a new family with the log of from, which may be empty.
-func (m *Machine) begin(from extent, epoch uint64, list List) {
+func (m *Machine) begin(from extent, epoch data.Epoch, list List) {
 	first := [][]byte{appendBegin(nil, epoch, list)}
 	if m.checks && from.length == 0 {
 		first = append(first, firstUpdate)
@@ -170,7 +172,7 @@ func (m *Machine) begin(from extent, epoch uint64, list List) {
 
 // open makes the choice of a log final. The term continues it with the first entries, the one that names the
 // term, and the updates of this configuration.
-func (m *Machine) open(best extent, epoch, family uint64, first ...[]byte) {
+func (m *Machine) open(best extent, epoch, family data.Epoch, first ...[]byte) {
 	m.transition(StateCopying)
 	m.best, m.nextEpoch, m.family = best, epoch, family
 	if m.checks {

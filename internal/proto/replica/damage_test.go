@@ -197,14 +197,14 @@ func (w *world) judgeChange(d int, c *Change) {
 		w.judgeTrace(d, c)
 		return
 	}
-	if c.Replaces && c.Epoch == dm.disk.Epoch && !slices.ContainsFunc(dm.names, func(n uint64) bool { return n != c.Epoch }) {
+	if c.Replaces && c.Epoch == dm.disk.Epoch && !slices.ContainsFunc(dm.names, func(n data.Epoch) bool { return n != c.Epoch }) {
 		w.fail("ALARM: daemon %s keeps a copy of data that goes on", w.names[d])
 	}
 }
 
 // judgeToken judges the state after an entry.
 func (w *world) judgeToken(entry []byte, s *data.State) {
-	token := s.Epoch() + s.At()
+	token := s.Epoch().Plus(s.At())
 	if kind(entry[0]) == kindTerm && s.Rules() >= 2 {
 		r := newReader(entry[17:])
 		ring := r.ring()

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/testseed"
 )
@@ -33,7 +34,7 @@ type forks struct {
 // past is what a daemon has applied.
 type past struct {
 	applied []string
-	name    uint64
+	name    data.Epoch
 	version uint64
 	owes    bool // its next change must keep the old data
 }

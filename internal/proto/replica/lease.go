@@ -90,7 +90,7 @@ func (m *Machine) endReads(fx *Effects) {
 // Page tells programs on this host whether their own copies are new enough for a latest read.
 type Page struct {
 	Until    time.Duration // end of the lease, on the clock of this daemon; zero: there is no lease
-	Epoch    uint64        // start of the data
+	Epoch    uint64        // a data.Epoch, as the page has it
 	Position uint64        // the copy must have all updates before this position
 }
 
@@ -107,7 +107,7 @@ func (m *Machine) Page(now time.Duration, received, delivered uint64) Page {
 	if m.state != StateStarted || now >= m.until {
 		return Page{}
 	}
-	p := Page{Until: m.until, Epoch: m.Epoch(), Position: m.log.length}
+	p := Page{Until: m.until, Epoch: uint64(m.Epoch()), Position: m.log.length}
 	if delivered < received {
 		p.Position = NoPosition
 	}

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 )
 
@@ -32,7 +33,7 @@ type shown struct {
 
 // asked is a latest read.
 type asked struct {
-	epoch uint64
+	epoch data.Epoch
 	least int // entries that any program may have seen when it began
 }
 
@@ -119,7 +120,7 @@ func (w *world) judgePages() {
 			continue
 		}
 		w.seen++
-		if least := len(w.committed[p.Epoch]); p.Position < uint64(least) {
+		if least := len(w.committed[data.Epoch(p.Epoch)]); p.Position < uint64(least) {
 			w.fail("PAGE: that of daemon %s has position %d, but a program has seen %d entries before", w.names[p.d], p.Position, least)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/field"
 )
 
@@ -24,9 +25,9 @@ const maxOrigins = 128
 
 // Lineage says which terms have written a log. The zero Lineage is unknown.
 type Lineage struct {
-	family  uint64   // first epoch of the data; the replicas begin another one after a conflict
-	from    uint64   // origins has all terms that began at this position or later
-	origins []origin // by position
+	family  data.Epoch // first epoch of the data; the replicas begin another one after a conflict
+	from    uint64     // origins has all terms that began at this position or later
+	origins []origin   // by position
 }
 
 // origin is the beginning of a term in a log. An entry that begins a new epoch is one, too: older releases write it.
@@ -117,7 +118,7 @@ func (l *Lineage) check(log *log) error {
 //
 //	family 8 · from · count · per origin: distance from the previous position, hash 4
 func (l Lineage) Append(b []byte) []byte {
-	b = binary.BigEndian.AppendUint64(b, l.family)
+	b = binary.BigEndian.AppendUint64(b, uint64(l.family))
 	b = binary.AppendUvarint(binary.AppendUvarint(b, l.from), uint64(len(l.origins)))
 	previous := l.from
 	for _, o := range l.origins {
@@ -135,7 +136,7 @@ func ParseLineage(b []byte) (l Lineage, ok bool) {
 }
 
 func readLineage(r *field.Reader) Lineage {
-	l := Lineage{family: r.Uint64(), from: r.Uvarint()}
+	l := Lineage{family: data.Epoch(r.Uint64()), from: r.Uvarint()}
 	n := r.Uvarint()
 	if n > maxOrigins {
 		r.Short = true

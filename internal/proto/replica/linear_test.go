@@ -28,13 +28,14 @@ type station struct {
 	told    bool
 	commits bool
 	ring    evs.RingID
-	epoch   uint64
+	epoch   data.Epoch
 	next    uint64
 	page    *shown
 	resets  uint64
 	state   serve.Progress
 
-	notedEpoch, noted uint64 // the history has the entries of data up to this position
+	notedEpoch data.Epoch
+	noted      uint64 // the history has the entries of data up to this position
 }
 
 // user is a program and its session.
@@ -68,7 +69,7 @@ func newLinear(seed uint64, verbose bool) *linear {
 					return 0, 0, false
 				}
 				s := u.at
-				return s.state.Epoch, s.page.Position + s.state.Skipped, s.epoch == s.page.Epoch && s.state.Index >= s.replica.TermStart()
+				return uint64(s.state.Epoch), s.page.Position + s.state.Skipped, uint64(s.epoch) == s.page.Epoch && s.state.Index >= s.replica.TermStart()
 			}
 		}
 	}
@@ -269,7 +270,7 @@ func (l *linear) frames(u *user) {
 		case frame.NativeOpen:
 			o, _ := frame.ParseNativeOpen(body)
 			in.Kind = serve.InputOpen
-			in.Open = &serve.Open{Copy: o.Copy, Kind: o.Kind, Epoch: o.Epoch, Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
+			in.Open = &serve.Open{Copy: o.Copy, Kind: o.Kind, Epoch: data.Epoch(o.Epoch), Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
 		case frame.NativeRead:
 			request, flags, _ := frame.ParseNativeRead(body)
 			if flags&frame.NativeReadLatest != 0 && l.w.read(u.d, Read{Conn: u.id, Request: request}) {

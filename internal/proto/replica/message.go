@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/field"
 )
@@ -84,7 +85,7 @@ type extent struct {
 	daemons  uint64 // number of daemons that it knows: see Config
 	votes    bool
 	clock    uint64        // wall clock of the sender, in microseconds
-	epoch    uint64        // zero: there is no data
+	epoch    data.Epoch    // zero: there is no data
 	lastTerm evs.RingID    // the newest term whose order it holds
 	length   uint64        // of its log
 	wait     time.Duration // for so long, a daemon that is absent may have a lease; microseconds in the message
@@ -98,7 +99,10 @@ type extent struct {
 }
 
 // family is the first epoch of the data. The replicas begin another epoch after a conflict.
-func (e *extent) family() uint64 { return cmp.Or(e.lineage.family, e.epoch) }
+func (e *extent) family() data.Epoch { return cmp.Or(e.lineage.family, e.epoch) }
+
+// epochAfter is the least epoch that may follow this log. Registrations and tokens come from the epoch plus a position.
+func (e *extent) epochAfter() data.Epoch { return data.Epoch(e.epoch.Plus(e.length) + 1) }
 
 // unchecked returns e for replicas that know no damaged disks. They must not count a damaged replica, and must not let
 // new data begin beside it. So it poses as a replica without a vote that has updates.
@@ -161,7 +165,7 @@ func appendState(b []byte, k kind, ring evs.RingID, e *extent) []byte {
 	b = binary.BigEndian.AppendUint64(appendHead(b, k, ring), e.id)
 	b = binary.BigEndian.AppendUint64(b, e.daemons)
 	b = binary.BigEndian.AppendUint64(append(b, flag(e.votes)), e.clock)
-	b = binary.BigEndian.AppendUint64(b, e.epoch)
+	b = binary.BigEndian.AppendUint64(b, uint64(e.epoch))
 	b = binary.BigEndian.AppendUint64(appendRing(b, e.lastTerm), e.length)
 	b = binary.BigEndian.AppendUint32(b, uint32((e.wait+time.Microsecond-1)/time.Microsecond))
 	return e.list.Append(b)
@@ -187,25 +191,25 @@ func appendTick(ring evs.RingID, at time.Duration) []byte {
 	return binary.BigEndian.AppendUint64(appendHead(nil, kindTick, ring), uint64(at))
 }
 
-func appendRecover(b []byte, ring evs.RingID, epoch uint64, from string, l List) []byte {
-	b = binary.BigEndian.AppendUint64(appendHead(b, kindRecover, ring), epoch)
+func appendRecover(b []byte, ring evs.RingID, epoch data.Epoch, from string, l List) []byte {
+	b = binary.BigEndian.AppendUint64(appendHead(b, kindRecover, ring), uint64(epoch))
 	return l.Append(field.AppendName(b, from))
 }
 
 // appendBegin appends the entry with which data begins.
-func appendBegin(b []byte, epoch uint64, l List) []byte {
-	return l.Append(binary.BigEndian.AppendUint64(append(b, byte(kindBegin)), epoch))
+func appendBegin(b []byte, epoch data.Epoch, l List) []byte {
+	return l.Append(binary.BigEndian.AppendUint64(append(b, byte(kindBegin)), uint64(epoch)))
 }
 
 // appendTerm appends the entry with which a term begins.
-func appendTerm(b []byte, clock, family uint64, ring evs.RingID) []byte {
+func appendTerm(b []byte, clock uint64, family data.Epoch, ring evs.RingID) []byte {
 	b = binary.BigEndian.AppendUint64(append(b, byte(kindTerm)), clock)
-	return appendRing(binary.BigEndian.AppendUint64(b, family), ring)
+	return appendRing(binary.BigEndian.AppendUint64(b, uint64(family)), ring)
 }
 
-func parseTerm(entry []byte) (clock, family uint64) {
+func parseTerm(entry []byte) (clock uint64, family data.Epoch) {
 	r := newReader(entry[1:])
-	return r.Uint64(), r.Uint64()
+	return r.Uint64(), data.Epoch(r.Uint64())
 }
 
 func appendTransfer(b []byte, k kind, ring evs.RingID, from uint64, to string) []byte {
@@ -233,7 +237,7 @@ func parse(b []byte) (m message, err error) {
 	switch m.kind {
 	case kindState, kindCheckedState:
 		m.id, m.daemons, m.votes = r.Uint64(), r.Uint64(), r.Byte() == 1
-		m.clock, m.epoch, m.lastTerm, m.length = r.Uint64(), r.Uint64(), r.ring(), r.Uint64()
+		m.clock, m.epoch, m.lastTerm, m.length = r.Uint64(), data.Epoch(r.Uint64()), r.ring(), r.Uint64()
 		m.wait = min(time.Duration(r.Uint32())*time.Microsecond, waitTime)
 		m.list, m.blank, m.lineage.from = r.list(), m.length <= 1, m.length
 		if m.kind == kindCheckedState {
@@ -258,7 +262,7 @@ func parse(b []byte) (m message, err error) {
 		m.from, m.to = r.Uint64(), r.name()
 		m.entries, r.Rest = r.Rest, nil
 	case kindRecover:
-		m.epoch, m.to, m.list = r.Uint64(), r.name(), r.list()
+		m.epoch, m.to, m.list = data.Epoch(r.Uint64()), r.name(), r.list()
 	case kindUpdate, kindList, kindBegin, kindTerm, kinds:
 	}
 	if !r.Done() {
@@ -268,11 +272,11 @@ func parse(b []byte) (m message, err error) {
 }
 
 // parseList reads an entry that may have a list of voters. data is zero unless data begins with it.
-func parseList(entry []byte) (l List, epoch uint64, ok bool) {
+func parseList(entry []byte) (l List, epoch data.Epoch, ok bool) {
 	r := newReader(entry[1:])
 	switch k := kind(entry[0]); {
 	case k == kindBegin:
-		epoch = r.Uint64()
+		epoch = data.Epoch(r.Uint64())
 	case k != kindList || len(r.Rest) == 0:
 		return l, 0, false
 	}

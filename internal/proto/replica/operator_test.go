@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 )
 
@@ -18,20 +19,20 @@ import (
 
 type operator struct {
 	recoveries int
-	chosen     map[uint64]*copyOf       // by the name of the data that begins with it; nil: empty
-	copies     map[evs.RingID][]*copyOf // what each daemon had when it read a configuration
-	known      map[evs.RingID]uint64    // the newest data of an operator's choice among these
-	commits    map[evs.RingID]uint64    // the data whose updates a configuration commits
+	chosen     map[data.Epoch]*copyOf    // by the epoch that begins with it; nil: empty
+	copies     map[evs.RingID][]*copyOf  // what each daemon had when it read a configuration
+	known      map[evs.RingID]data.Epoch // the newest data of an operator's choice among these
+	commits    map[evs.RingID]data.Epoch // the data whose updates a configuration commits
 }
 
 // copyOf is the data of a daemon.
 type copyOf struct {
-	epoch uint64
+	epoch data.Epoch
 	order [][]byte
 }
 
 func newOperator() operator {
-	return operator{0, map[uint64]*copyOf{}, map[evs.RingID][]*copyOf{}, map[evs.RingID]uint64{}, map[evs.RingID]uint64{}}
+	return operator{0, map[data.Epoch]*copyOf{}, map[evs.RingID][]*copyOf{}, map[evs.RingID]data.Epoch{}, map[evs.RingID]data.Epoch{}}
 }
 
 // knows stores the data of a daemon at the moment when it reads a configuration.
@@ -70,7 +71,7 @@ func (w *world) judgeRing(m *Machine) {
 
 // inherit starts the data that an operator has chosen. The updates in the copy of the chosen daemon count as committed.
 // It is false for data that begins by itself.
-func (w *world) inherit(next uint64) bool {
+func (w *world) inherit(next data.Epoch) bool {
 	from, ok := w.chosen[next]
 	if !ok {
 		return false
@@ -119,9 +120,9 @@ func (w *world) recover(d int) {
 	if m.Recover(name, w.confs<<16, &fx) != nil {
 		return
 	}
-	w.chosen[w.confs<<16|1] = nil
+	w.chosen[data.Epoch(w.confs<<16|1)] = nil
 	if name != "" {
-		w.chosen[w.confs<<16|1] = w.copies[m.ring][from]
+		w.chosen[data.Epoch(w.confs<<16|1)] = w.copies[m.ring][from]
 	}
 	w.logf("an operator lets data %d begin with the log of %q, at daemon %s", w.confs<<16|1, name, w.names[d])
 	w.propose(d, &fx)

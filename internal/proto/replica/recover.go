@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 )
 
@@ -18,10 +19,10 @@ import (
 // epoch of the new data says that an operator has chosen it, and replicas then ignore all older data.
 
 // recovered reports whether an operator has let the data of this epoch take the place of all older data.
-func recovered(epoch uint64) bool { return epoch&1 == 1 }
+func recovered(epoch data.Epoch) bool { return epoch&1 == 1 }
 
 // bootstrapEpoch is the least epoch from n on for data that begins by itself.
-func bootstrapEpoch(n uint64) uint64 { return n + n&1 }
+func bootstrapEpoch(n data.Epoch) data.Epoch { return n + n&1 }
 
 // Errors of Recover.
 var (
@@ -44,10 +45,10 @@ func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 	case from != "" && m.stateOf(from) == nil:
 		return ErrNoCopy
 	}
-	epoch, here := clock, false
+	epoch, here := data.Epoch(clock), false
 	for i := range m.states {
 		s := &m.states[i]
-		epoch = max(epoch, s.epoch+s.length+1) // the numbers of clients come from the epoch and a position
+		epoch = max(epoch, s.epochAfter())
 	}
 	var list List
 	for _, voter := range m.cfg.Voters {
@@ -94,9 +95,9 @@ func (m *Machine) takeRecover(p *message, fx *Effects) {
 // Copy describes a daemon's copy of the data.
 type Copy struct {
 	Name    string
-	Epoch   uint64 // when the data began, in microseconds; zero: the daemon has none
-	Updates uint64 // length of its log
-	Newest  bool   // no other copy is newer
+	Epoch   data.Epoch // when the data began, in microseconds; zero: the daemon has none
+	Updates uint64     // length of its log
+	Newest  bool       // no other copy is newer
 	Health  Health
 
 	Blank     bool // no user has changed the data

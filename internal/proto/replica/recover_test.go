@@ -111,7 +111,7 @@ func TestRecover(t *testing.T) {
 	r.order(d, &fx)
 	started(t, 3, c, d) // with the entry that begins the data
 	r.update(c)
-	begins := func(p, name uint64) bool { return bytes.Equal(c.Update(p), data.AppendBegin(nil, name)) }
+	begins := func(p uint64, name data.Epoch) bool { return bytes.Equal(c.Update(p), data.AppendBegin(nil, name)) }
 	if c.Epoch() != 5001 || !begins(2, 5001) || !begins(0, 1000) || string(c.Update(1)) != "x" {
 		t.Errorf("the data is %d", c.Epoch())
 	}

@@ -56,7 +56,7 @@ type Machine struct {
 	// These fields last from one configuration to the next; see DurableState.
 	votes    bool       // the replica has a log
 	health   Health     // health of the durable state that was read from disk; Sound after adopting a log
-	epoch    uint64     // identifies the data
+	epoch    data.Epoch // identifies the data
 	lastTerm evs.RingID // the newest term whose updates the log has
 	content
 
@@ -110,7 +110,7 @@ func New(cfg Config, durable *DurableState) *Machine {
 
 // DurableState is the state that a replica needs to vote again after a restart.
 type DurableState struct {
-	Epoch     uint64     // identifies the data
+	Epoch     data.Epoch // identifies the data
 	LastTerm  evs.RingID // newest term whose order the log has
 	Committed uint64     // entries before this position are committed
 	Health    Health     // the owner sets it after it has read the disk
@@ -272,7 +272,7 @@ func (m *Machine) commit() {
 }
 
 // Epoch returns the epoch of the data; zero if this replica knows of no committed entry.
-func (m *Machine) Epoch() uint64 {
+func (m *Machine) Epoch() data.Epoch {
 	if m.committed == 0 {
 		return 0
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 )
 
@@ -66,7 +67,7 @@ func (m *Machine) Uncommitted() (bytes int) {
 // Compact replaces the entries before a position by a snapshot. They must be committed. data identifies the data of the
 // snapshot: new data may have begun meanwhile. At the position of the present snapshot, state has the same bytes, and
 // shares memory with the owner.
-func (m *Machine) Compact(epoch, at uint64, state [][]byte) {
+func (m *Machine) Compact(epoch data.Epoch, at uint64, state [][]byte) {
 	if epoch != m.epoch || at < m.base() || at == 0 {
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 )
 
@@ -23,12 +24,12 @@ type attempt struct {
 	members []string // their names
 	checks  bool     // all members offer FeatureDataChecks
 
-	states    []stateOf // by arrival
-	best      extent    // the log to continue
-	nextEpoch uint64    // epoch of this term; differs from best.epoch if a new epoch begins
-	family    uint64    // family of that epoch
-	donor     string    // daemon with that log, by an operator's choice; empty: all daemons whose states have it
-	waiting   log       // entries of this configuration, to append to that log
+	states    []stateOf  // by arrival
+	best      extent     // the log to continue
+	nextEpoch data.Epoch // epoch of this term; differs from best.epoch if a new epoch begins
+	family    data.Epoch // family of that epoch
+	donor     string     // daemon with that log, by an operator's choice; empty: all daemons whose states have it
+	waiting   log        // entries of this configuration, to append to that log
 	transfer
 
 	holders      []holder

@@ -52,17 +52,17 @@ type daemon struct {
 	out     []*sent // not ordered yet; a later configuration may order them
 	replica *Machine
 	disk    *DurableState
-	written Mark   // what disk has
-	judged  uint64 // committed positions that the judge has seen,
-	epoch   uint64 // of these data
+	written Mark       // what disk has
+	judged  uint64     // committed positions that the judge has seen,
+	epoch   data.Epoch // of these data
 	state   *data.State
-	stateOf uint64   // the data of state
-	reading *conf    // of the event that the replica has read last,
-	read    int      // and how many of its messages
-	page    *shown   // to programs on its host
-	resets  uint64   // of the replica, when state began
-	names   []uint64 // of all data that the replica has had
-	past             // see forks_test.go
+	stateOf data.Epoch   // the data of state
+	reading *conf        // of the event that the replica has read last,
+	read    int          // and how many of its messages
+	page    *shown       // to programs on its host
+	resets  uint64       // of the replica, when state began
+	names   []data.Epoch // of all data that the replica has had
+	past                 // see forks_test.go
 }
 
 type world struct {
@@ -76,16 +76,16 @@ type world struct {
 	durable   []bool
 	confs     uint64
 	updates   uint64
-	late      uint8               // replicas that read no events at present
-	slow      uint8               // replicas whose disks hang at present
-	committed map[uint64][][]byte // by the name of the data, which begins anew when all voters have lost their memory
+	late      uint8                   // replicas that read no events at present
+	slow      uint8                   // replicas whose disks hang at present
+	committed map[data.Epoch][][]byte // by the epoch, which begins anew when all voters have lost their memory
 	bad       string
 	trace     []string
 	verbose   bool
 	healed    bool
 	changes   int
 	clients   []*client
-	judges    map[uint64]*judge
+	judges    map[data.Epoch]*judge
 	operator
 	timing
 	disks
@@ -111,7 +111,7 @@ func newWorld(seed uint64, verbose bool) *world { return newWorldWith(seed, verb
 
 // newWorldWith lets tune change the world before its daemons start.
 func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
-	w := &world{r: rand.New(rand.NewPCG(seed, 7)), verbose: verbose, committed: map[uint64][][]byte{}, judges: map[uint64]*judge{}, ids: map[row]uint64{}, operator: newOperator()}
+	w := &world{r: rand.New(rand.NewPCG(seed, 7)), verbose: verbose, committed: map[data.Epoch][][]byte{}, judges: map[data.Epoch]*judge{}, ids: map[row]uint64{}, operator: newOperator()}
 	voters := 3 + w.r.IntN(4)%3
 	w.daemons = make([]daemon, voters+w.r.IntN(maxDaemons+1-voters))
 	w.timing = newTiming(w.r, len(w.daemons))
@@ -226,7 +226,7 @@ func (w *world) perform(d int, fx *Effects) {
 
 // begin judges the beginning of data: it must not take the place of updates that a majority of the first voters
 // still has.
-func (w *world) begin(next uint64, voters int) {
+func (w *world) begin(next data.Epoch, voters int) {
 	if w.committed[next] != nil || w.inherit(next) {
 		return
 	}
@@ -781,7 +781,7 @@ func (w *world) heal() {
 	c := w.regroup(set)
 	var best extent
 	here, voting, sound := map[Voter]bool{}, map[Voter]bool{}, map[Voter]bool{}
-	updates, doubts, chosen := false, false, uint64(0)
+	updates, doubts, chosen := false, false, data.Epoch(0)
 	for d := range w.daemons {
 		if set&(1<<d) == 0 {
 			continue

@@ -16,14 +16,15 @@ import (
 
 // Mark identifies a moment of the durable state of one Machine. The zero Mark stands for an empty disk.
 type Mark struct {
-	Version, Length  uint64 // for HandleWritten
-	epoch, committed uint64
-	snapshot         uint64 // position of the log's first entry
+	Version, Length uint64 // for HandleWritten
+	epoch           data.Epoch
+	committed       uint64
+	snapshot        uint64 // position of the log's first entry
 }
 
 // Change is the difference between one durable state and a later one.
 type Change struct {
-	Epoch     uint64           // as in DurableState
+	Epoch     data.Epoch       // as in DurableState
 	LastTerm  evs.RingID       // as in DurableState
 	Committed uint64           // as in DurableState
 	Snapshot  *Snapshot        // takes the place of the entries before it; nil: as before
@@ -42,8 +43,9 @@ type Change struct {
 
 // Dropped is an update that has left the log.
 type Dropped struct {
-	Epoch, Position uint64
-	Update          []byte // in the encoding of package data
+	Epoch    data.Epoch
+	Position uint64
+	Update   []byte // in the encoding of package data
 }
 
 // Stored returns the mark of the durable state that New was given. The owner calls it before the first input. If that

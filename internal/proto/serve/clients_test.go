@@ -23,7 +23,7 @@ type site struct {
 	r       *rand.Rand
 	m       *Machine
 	state   *data.State // nil: none yet
-	epoch   uint64
+	epoch   data.Epoch
 	clients map[uint64]*program
 	next    uint64   // number of the next session
 	late    [][]byte // committed, and not handed over
@@ -205,7 +205,7 @@ func (w *site) compare() {
 			w.t.Fatalf("client %d waits for more changes at %d", p.id, p.more)
 		}
 		for id, c := range p.copies {
-			if !c.begun && s != nil && s.At() >= c.since && p.told.Epoch == s.Epoch() {
+			if !c.begun && s != nil && s.At() >= c.since && p.told.Epoch == uint64(s.Epoch()) {
 				w.t.Fatalf("copy %d does not begin", id)
 			}
 			if !c.whole {

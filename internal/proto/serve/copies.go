@@ -42,10 +42,10 @@ type copying struct {
 	id     uint32
 	object object
 	kind   data.Kind
-	epoch  uint64 // start of the newest data that the client has seen,
-	at     uint64 // and position in them; it gets nothing older
-	late   bool   // in Machine.late
-	next   string // key from which the next part begins
+	epoch  data.Epoch // start of the newest data that the client has seen,
+	at     uint64     // and position in them; it gets nothing older
+	late   bool       // in Machine.late
+	next   string     // key from which the next part begins
 	whole  bool
 	credit int // parts that the client can take
 
@@ -187,7 +187,7 @@ func (m *Machine) unschedule(c *copying) {
 
 // sendPart sends the next part, with or without entries, and schedules the one after it.
 func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool, fx *Effects) {
-	p := frame.NativeCopyPart{Copy: c.id, Flags: flags, Kind: uint8(c.kind), Epoch: m.state.Epoch(), Position: m.state.At(), Entries: m.part[:0]}
+	p := frame.NativeCopyPart{Copy: c.id, Flags: flags, Kind: uint8(c.kind), Epoch: uint64(m.state.Epoch()), Position: m.state.At(), Entries: m.part[:0]}
 	c.whole = entries
 	m.state.Scan(c.object.space, c.object.name, c.next, func(key, value []byte, version uint64) bool {
 		if !entries {

@@ -52,11 +52,12 @@ type JSONReply struct {
 // Its caller reports each update as soon as the state has applied it. So the gateway finds the outcome of each
 // operation in the state. Methods must not be called concurrently. now never goes back.
 type Gateway struct {
-	seed                uint64
-	epoch, epochChanges uint64 // the epoch of the data, and how often it has changed
-	id                  uint64 // by which the state finds the registration; see HandleState
-	state               *data.State
-	status              Status
+	seed         uint64
+	epoch        data.Epoch
+	epochChanges uint64 // the epoch of the data, and how often it has changed
+	id           uint64 // by which the state finds the registration; see HandleState
+	state        *data.State
+	status       Status
 
 	client      uint64 // registration; zero: none
 	registering bool   // an update that registers is under way
@@ -169,11 +170,11 @@ func (g *Gateway) HandleStatus(now time.Duration, s Status, fx *Effects) {
 // HandleState gives the gateway another state: new data has begun, or this daemon has copied the data. It is nil if
 // there is no data. Data of another epoch may begin with the log of the present data, and apply it again. The gateway
 // has another id there. Otherwise it would take its old operations for those that wait.
-func (g *Gateway) HandleState(now time.Duration, epoch uint64, s *data.State, fx *Effects) {
+func (g *Gateway) HandleState(now time.Duration, epoch data.Epoch, s *data.State, fx *Effects) {
 	if epoch != g.epoch {
 		g.epoch, g.epochChanges = epoch, g.epochChanges+1
 	}
-	g.id = g.seed + epoch + g.epochChanges<<48 // an epoch can come again
+	g.id = g.seed + uint64(epoch) + g.epochChanges<<48 // an epoch can come again
 	if g.state = s; s != nil {
 		g.settle(now, false, fx)
 	}

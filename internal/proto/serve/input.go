@@ -68,7 +68,7 @@ type Input struct {
 
 	// The remaining fields belong to InputStatus.
 	Status       Status
-	Epoch        uint64        // zero: there is no data
+	Epoch        data.Epoch    // zero: there is no data
 	EpochStart   uint64        // position after the entry that has changed the epoch; zero: the log has none
 	Committed    uint64        // position after the last committed entry
 	Snapshot     [][]byte      // in pieces: the state that the next entries continue; nil: the present one
@@ -80,10 +80,11 @@ type Input struct {
 
 // Open asks for a copy of an object.
 type Open struct {
-	Copy            uint32
-	Kind            uint8 // a data.Kind
-	Epoch, Position uint64
-	Space, Object   string
+	Copy          uint32
+	Kind          uint8 // a data.Kind
+	Epoch         data.Epoch
+	Position      uint64
+	Space, Object string
 }
 
 // Status says whether updates take effect at this daemon.
@@ -171,8 +172,9 @@ type Usage struct {
 
 // Snapshot is a state as bytes, in pieces.
 type Snapshot struct {
-	Epoch, At uint64
-	State     [][]byte
+	Epoch data.Epoch
+	At    uint64
+	State [][]byte
 }
 
 // Frame has one or more whole frames for some connections. Neither slice changes later.

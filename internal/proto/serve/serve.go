@@ -37,8 +37,8 @@ const (
 // Machine has the state of the data at one daemon. Methods must not be called concurrently.
 type Machine struct {
 	state       *data.State // nil: there is no data yet
-	epoch       uint64      // of the log
-	clientEpoch uint64      // the epoch that clients were told last
+	epoch       data.Epoch  // of the log
+	clientEpoch data.Epoch  // the epoch that clients were told last
 	epochStart  uint64      // position from which the state has the epoch for clients; zero: it has it already
 	reported    Status      // by the node
 	status      Status      // in force

@@ -25,7 +25,7 @@ type cluster struct {
 	now      time.Duration
 	state    *data.State // after all updates
 	log      [][]byte
-	epoch    uint64
+	epoch    data.Epoch
 	ids      uint64
 	daemons  []*fakeDaemon
 	programs []*fakeClient

@@ -5,6 +5,7 @@ package serve
 import (
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 )
 
@@ -16,10 +17,10 @@ const Synchronizing = "the daemons are synchronizing the data; updates resume wh
 
 // Progress says how far the state is. The node needs it to give programs positions without a request to this package.
 type Progress struct {
-	Index   uint64 // entries of the log that are applied
-	Epoch   uint64 // as programs know it
-	Skipped uint64 // a position for programs is greater by this than the one in the log
-	Rules   uint64 // see data.Rules; zero: there is no data
+	Index   uint64     // entries of the log that are applied
+	Epoch   data.Epoch // as programs know it
+	Skipped uint64     // a position for programs is greater by this than the one in the log
+	Rules   uint64     // see data.Rules; zero: there is no data
 }
 
 func (m *Machine) progress() Progress {
@@ -49,7 +50,7 @@ func (m *Machine) hasEpoch() bool { return m.state == nil || m.state.Index() >= 
 // announce puts the status of the node in force, and tells the clients.
 func (m *Machine) announce(now time.Duration, fx *Effects) {
 	m.status = m.reported
-	info := frame.NativeDataInfo{Epoch: m.progress().Epoch}
+	info := frame.NativeDataInfo{Epoch: uint64(m.progress().Epoch)}
 	if m.hasEpoch() {
 		m.epochStart = 0
 	} else {
@@ -58,7 +59,7 @@ func (m *Machine) announce(now time.Duration, fx *Effects) {
 			m.status = Status{Text: Synchronizing}
 		}
 	}
-	m.outlastLeases(now, info.Epoch)
+	m.outlastLeases(now, data.Epoch(info.Epoch))
 	m.gateway.HandleStatus(now, m.status, fx)
 	m.setLeaseStatus(now, fx)
 	m.watch(now, fx)
@@ -79,7 +80,7 @@ func (m *Machine) announce(now time.Duration, fx *Effects) {
 
 // outlastLeases gives no lease for some time after the epoch has changed. That ends all sessions at once, and a
 // program that is cut off still counts on its own.
-func (m *Machine) outlastLeases(now time.Duration, clientEpoch uint64) {
+func (m *Machine) outlastLeases(now time.Duration, clientEpoch data.Epoch) {
 	if clientEpoch == 0 {
 		return
 	}
