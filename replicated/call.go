@@ -72,7 +72,7 @@ func (op *operation) size() int {
 }
 
 // encode appends the update.
-func (op *operation) encode(b []byte, client, confirmed uint64, space string) []byte {
+func (op *operation) encode(b []byte, client data.Registration, confirmed uint64, space string) []byte {
 	o := data.Operation{Client: client, Number: op.number, Confirmed: confirmed, Space: space, Object: op.name}
 	if op.gaveUp {
 		return o.AppendCancel(b)

@@ -18,8 +18,8 @@ import (
 type entrant struct {
 	*roster
 	key    string
-	client uint64 // registration with whose session the entry ends
-	stop   func() // the session is kept until then
+	client data.Registration // registration with whose session the entry ends
+	stop   func()            // the session is kept until then
 }
 
 // join adds an entry to a roster. It waits while there is no majority.
@@ -113,7 +113,7 @@ type standing struct {
 // standing checks the session first: when that begins again after a gap, the copy already shows which entries have
 // ended.
 func (m *entrant) standing() (s standing) {
-	var client uint64
+	var client data.Registration
 	var err error
 	client, s.until, s.kept = m.space.sessionHolds()
 	s.entries, s.changed, err = m.look()

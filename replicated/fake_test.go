@@ -37,11 +37,11 @@ type cluster struct {
 	advice  string
 	log     [][]byte
 	daemons []*fakeDaemon
-	drop    int            // so many updates get lost
-	forbid  bool           // the access rules permit no update
-	refused int            // updates that they have refused
-	delay   time.Duration  // longest, of a frame to a daemon and from it
-	keeps   map[uint64]int // by client: how often its session was kept
+	drop    int                       // so many updates get lost
+	forbid  bool                      // the access rules permit no update
+	refused int                       // updates that they have refused
+	delay   time.Duration             // longest, of a frame to a daemon and from it
+	keeps   map[data.Registration]int // by client: how often its session was kept
 }
 
 type fakeDaemon struct {
@@ -54,8 +54,8 @@ type fakeDaemon struct {
 	lag      int  // updates that it applies later
 	state    *data.State
 	sessions map[*fakeSession]bool
-	last     map[uint64]*fakeSession // by client: the session that sent last
-	marks    map[uint64]func(at uint64)
+	last     map[data.Registration]*fakeSession // by client: the session that sent last
+	marks    map[data.Registration]func(at uint64)
 	home     uint64 // of its sessions
 }
 
@@ -77,7 +77,7 @@ type fakeCopy struct {
 const began = 1_000_000
 
 func newCluster(t testing.TB, daemons int) *cluster {
-	c := &cluster{t: t, epoch: began, commits: true, keeps: map[uint64]int{}}
+	c := &cluster{t: t, epoch: began, commits: true, keeps: map[data.Registration]int{}}
 	for i := range daemons {
 		c.daemons = append(c.daemons, &fakeDaemon{c: c, name: string(rune('a' + i))})
 		c.daemons[i].reset()
@@ -88,8 +88,8 @@ func newCluster(t testing.TB, daemons int) *cluster {
 func (d *fakeDaemon) reset() {
 	d.state = data.New(d.c.epoch)
 	d.sessions = map[*fakeSession]bool{}
-	d.last = map[uint64]*fakeSession{}
-	d.marks = map[uint64]func(uint64){}
+	d.last = map[data.Registration]*fakeSession{}
+	d.marks = map[data.Registration]func(uint64){}
 	d.home = rand.Uint64() | 1
 }
 
@@ -282,7 +282,7 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 		}
 	case frame.NativeKeep:
 		if n, client, _ := frame.ParseNativeKeep(body); d.c.commits {
-			s.keep(n, client)
+			s.keep(n, data.Registration(client))
 		}
 	case frame.NativeOpen:
 		o, _ := frame.ParseNativeOpen(body)
@@ -308,15 +308,15 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 // mark calls f when the daemon has applied all updates until now.
 func (d *fakeDaemon) mark(f func(at uint64)) {
 	id := rand.Uint64()
-	d.marks[id] = f
-	d.c.commit(data.AppendLeave(nil, id))
+	d.marks[data.Registration(id)] = f
+	d.c.commit(data.AppendLeave(nil, data.Registration(id)))
 }
 
 // sessionTime is how long a session holds.
 const sessionTime = 3 * time.Second
 
 // keep keeps the session of a client, and ends it some time after the last promise.
-func (s *fakeSession) keep(request uint32, client uint64) {
+func (s *fakeSession) keep(request uint32, client data.Registration) {
 	d := s.d
 	if home, _, _, _ := d.state.Session(client); home != d.home {
 		d.c.commit(data.AppendAttach(nil, client, d.home))
@@ -341,7 +341,7 @@ func (s *fakeSession) keep(request uint32, client uint64) {
 }
 
 // clientOf reads the client of an operation; for a registration, the id. See package data for the layout.
-func clientOf(update []byte) (uint64, bool) {
+func clientOf(update []byte) (data.Registration, bool) {
 	if len(update) < 9 {
 		return 0, false
 	}
@@ -349,7 +349,7 @@ func clientOf(update []byte) (uint64, bool) {
 	for _, b := range update[1:9] {
 		n = n<<8 | uint64(b)
 	}
-	return n, true
+	return data.Registration(n), true
 }
 
 // commit appends an update, and lets the daemons apply what their lag allows.
@@ -369,10 +369,10 @@ func (d *fakeDaemon) apply(to int) {
 		}
 		who := a.Client
 		if a.Number == 0 {
-			who = a.Answer.Version
+			who = data.Registration(a.Answer.Version)
 		}
 		if s := d.last[who]; s != nil && d.sessions[s] && a.Answer.Outcome != 0 {
-			s.send(frame.AppendNativeAnswer(nil, 1, &frame.NativeAnswerInfo{Client: a.Client, Number: a.Number, Position: at, Version: a.Answer.Version, Outcome: uint8(a.Answer.Outcome), Value: a.Answer.Value}))
+			s.send(frame.AppendNativeAnswer(nil, 1, &frame.NativeAnswerInfo{Client: uint64(a.Client), Number: a.Number, Position: at, Version: a.Answer.Version, Outcome: uint8(a.Answer.Outcome), Value: a.Answer.Value}))
 		}
 		if f := d.marks[a.Client]; f != nil {
 			f(at)

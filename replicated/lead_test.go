@@ -136,7 +136,7 @@ func TestLeadNewData(t *testing.T) {
 		c.change(func() {
 			c.epoch += 5_000_000
 			c.log = nil
-			c.daemons[0].state, c.daemons[0].last = data.New(c.epoch), map[uint64]*fakeSession{}
+			c.daemons[0].state, c.daemons[0].last = data.New(c.epoch), map[data.Registration]*fakeSession{}
 			for s := range c.daemons[0].sessions {
 				clear(s.opens)
 			}

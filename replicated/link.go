@@ -31,10 +31,10 @@ type link struct {
 	position uint64     // of the last update that the copies include
 
 	// The registration as a client. Operations have numbers in it.
-	client    uint64 // zero: none
-	id        uint64 // that finds it
-	last      uint64 // number given last
-	confirmed uint64 // all answers up to this number are here
+	client    data.Registration // zero: none
+	id        uint64            // that finds it
+	last      uint64            // number given last
+	confirmed uint64            // all answers up to this number are here
 
 	sent    []*operation // number confirmed+1 and on
 	waiting []*operation // not sent

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 )
 
@@ -43,7 +44,7 @@ func (s *Space) keepSession() (stop func()) {
 
 // sessionHolds returns the registration that ephemeral entries belong to, and until when they hold at least. A zero
 // time means that they may have ended. The channel closes when one of the two changes.
-func (s *Space) sessionHolds() (client uint64, until time.Time, changed <-chan struct{}) {
+func (s *Space) sessionHolds() (client data.Registration, until time.Time, changed <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.keepalive.changed == nil {
@@ -67,7 +68,7 @@ func (s *Space) sendKeepalive() {
 		k.request++
 		k.asked = time.Now()
 	}
-	s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeKeep(b, k.request, s.client) })
+	s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeKeep(b, k.request, uint64(s.client)) })
 }
 
 func (s *Space) handleKept(r frame.NativeKeptInfo) {

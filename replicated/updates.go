@@ -82,14 +82,14 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 	s.position = max(s.position, a.Position)
 	if a.Number == 0 {
 		if s.client == 0 && a.Version == s.id && s.id != 0 {
-			s.client, s.last, s.confirmed, s.progress = a.Client, 0, 0, s.tick
+			s.client, s.last, s.confirmed, s.progress = data.Registration(a.Client), 0, 0, s.tick
 			s.tellSession()
 			s.pump()
 			s.sendKeepalive()
 		}
 		return
 	}
-	if a.Client != s.client || a.Number <= s.confirmed || a.Number > s.last {
+	if data.Registration(a.Client) != s.client || a.Number <= s.confirmed || a.Number > s.last {
 		return
 	}
 	op := s.sent[a.Number-s.confirmed-1]

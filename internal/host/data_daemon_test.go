@@ -88,7 +88,7 @@ func (d *dataClient) enter(id uint64) *data.Operation {
 	}
 	d.send(frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, id)))
 	a, _ := frame.ParseNativeAnswer(d.next(frame.NativeAnswer))
-	return &data.Operation{Client: a.Client, Space: "main"}
+	return &data.Operation{Client: data.Registration(a.Client), Space: "main"}
 }
 
 // A counter and a map at a real daemon, whose goroutine for data serves them.

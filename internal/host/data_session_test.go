@@ -44,10 +44,10 @@ func (d *dataClient) tie(o *data.Operation, key string) (until time.Time) {
 }
 
 // keep sends KEEP, and returns until when the session holds.
-func (d *dataClient) keep(client uint64) time.Time {
+func (d *dataClient) keep(client data.Registration) time.Time {
 	d.t.Helper()
 	sent := time.Now()
-	d.send(frame.AppendNativeKeep(nil, 5, client))
+	d.send(frame.AppendNativeKeep(nil, 5, uint64(client)))
 	k, fault := frame.ParseNativeKept(d.next(frame.NativeKept))
 	if fault != frame.NativeFine || k.Request != 5 || k.Time == 0 {
 		d.t.Fatalf("KEPT %+v, %v", k, fault)

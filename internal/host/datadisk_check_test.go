@@ -48,7 +48,7 @@ func filled(t *testing.T, durability string, pause time.Duration) (k *keeper, co
 func (k *keeper) confirmed() (committed uint64) {
 	k.t.Helper()
 	k.n++
-	return k.commit(data.AppendLeave(nil, k.n))
+	return k.commit(data.AppendLeave(nil, data.Registration(k.n)))
 }
 
 func (k *keeper) commit(update []byte) (committed uint64) {

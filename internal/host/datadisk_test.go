@@ -164,7 +164,7 @@ func (k *keeper) await(what string, wanted func(s *admin.DataState) bool) (s adm
 
 func (k *keeper) update() {
 	k.n++
-	k.submit(data.AppendLeave(nil, k.n))
+	k.submit(data.AppendLeave(nil, data.Registration(k.n)))
 }
 
 func (k *keeper) submit(update []byte) {

@@ -59,7 +59,7 @@ func (h *host) update() {
 	h.deliver()
 	if k, ok := h.node.(keeper); ok && !h.paused {
 		h.w.changes++
-		k.Update(h.clock(), data.AppendLeave(nil, h.w.changes), &h.fx)
+		k.Update(h.clock(), data.AppendLeave(nil, data.Registration(h.w.changes)), &h.fx)
 		h.perform()
 	}
 }

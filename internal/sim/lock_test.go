@@ -193,7 +193,7 @@ func (p *locker) register() {
 
 // send sends a request without an answer.
 func (p *locker) send() {
-	switch o := (&data.Operation{Client: p.client, Number: p.last, Confirmed: p.last - 1, Space: "main"}); {
+	switch o := (&data.Operation{Client: data.Registration(p.client), Number: p.last, Confirmed: p.last - 1, Space: "main"}); {
 	case !p.commits:
 	case p.id == 0:
 		p.register()

@@ -19,12 +19,13 @@ type log struct {
 
 // operation names an operation in the log.
 type operation struct {
-	epoch          data.Epoch
-	client, number uint64
+	epoch  data.Epoch
+	client data.Registration
+	number uint64
 }
 
 // send notes under which name a call is sent.
-func (l *log) send(client uint64, c *call) {
+func (l *log) send(client data.Registration, c *call) {
 	if l.sent == nil {
 		l.sent = map[operation]*call{}
 	}

@@ -59,7 +59,8 @@ type Program struct {
 	position        uint64 // and newest position in them
 	shown           uint64 // up to which the copies that are whole have all updates
 
-	id, client      uint64 // registration
+	id              uint64
+	client          data.Registration // registration
 	last, confirmed uint64
 	sent            []*call // number confirmed+1 and on
 	waiting         []*call
@@ -287,12 +288,12 @@ func (p *Program) send(c *call) {
 func (p *Program) answer(a *frame.NativeAnswerInfo) error {
 	if a.Number == 0 {
 		if p.client == 0 && p.id != 0 && a.Version == p.id {
-			p.client, p.last, p.confirmed = a.Client, 0, 0
+			p.client, p.last, p.confirmed = data.Registration(a.Client), 0, 0
 			p.pump()
 		}
 		return nil
 	}
-	if a.Client != p.client || a.Number <= p.confirmed || a.Number > p.last {
+	if data.Registration(a.Client) != p.client || a.Number <= p.confirmed || a.Number > p.last {
 		return nil
 	}
 	c, outcome := p.sent[a.Number-p.confirmed-1], data.Outcome(a.Outcome)

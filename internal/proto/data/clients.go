@@ -4,9 +4,12 @@ package data
 
 import "encoding/binary"
 
+// Registration names a client in its operations, from its update "register" on; zero: none.
+type Registration uint64
+
 // client is a row of the table.
 type client struct {
-	registration uint64 // registration
+	registration Registration
 	id           uint64 // that the client chose, to find its registration
 	last         uint64 // number of its last operation
 	first        uint64 // number of the operation of answers[0]
@@ -49,7 +52,7 @@ func (c *client) answer(number uint64) Answer {
 
 // table has the clients. Its bounds depend on nothing but the updates, so all daemons drop the same rows.
 type table struct {
-	rows    map[uint64]*client
+	rows    map[Registration]*client
 	ids     map[uint64]*client
 	answers int // of all clients
 
@@ -59,7 +62,7 @@ type table struct {
 	held          int // clients in holders
 }
 
-func newTable() table { return table{rows: map[uint64]*client{}, ids: map[uint64]*client{}} }
+func newTable() table { return table{rows: map[Registration]*client{}, ids: map[uint64]*client{}} }
 
 // register adds a row. A client that repeats its registration gets the one that it has. at differs for each update,
 // also of data that began at another time.
@@ -78,11 +81,11 @@ func (t *table) register(id, at uint64) *client {
 
 // registrationOf is the number of a client in its operations. Only the client knows its random id, so no other client
 // can guess the number, and send operations in its place. This is the last step of SplitMix64.
-func registrationOf(id, at uint64) uint64 {
+func registrationOf(id, at uint64) Registration {
 	z := id + at*0x9e3779b97f4a7c15
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
 	z = (z ^ z>>27) * 0x94d049bb133111eb
-	return z ^ z>>31
+	return Registration(z ^ z>>31)
 }
 
 // insert adds a row with the newest last operation.

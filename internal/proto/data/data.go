@@ -92,14 +92,14 @@ type Answer struct {
 
 // Applied describes the effects of one update.
 type Applied struct {
-	Client  uint64   // registration of the client; zero: none
-	Number  uint64   // of its operation; zero: the update is about a registration or a session
-	Answer  Answer   // to a registration: the version is the id that the client chose
-	Changes []Change // in their order, all with the position of the update. Valid until the next update
-	Clock   uint64   // of a keepalive
-	Owner   uint64   // the owner that has got a session, has sent a keepalive, or is lost
-	Report  Report   // of a daemon
-	Lost    bool     // the client has the answer to an operation that the daemons have lost
+	Client  Registration // registration of the client; zero: none
+	Number  uint64       // of its operation; zero: the update is about a registration or a session
+	Answer  Answer       // to a registration: the version is the id that the client chose
+	Changes []Change     // in their order, all with the position of the update. Valid until the next update
+	Clock   uint64       // of a keepalive
+	Owner   uint64       // the owner that has got a session, has sent a keepalive, or is lost
+	Report  Report       // of a daemon
+	Lost    bool         // the client has the answer to an operation that the daemons have lost
 }
 
 // Change is a new value of an object, or of one key of a map or a log.
@@ -300,7 +300,7 @@ func (s *State) operate(u *update) Applied {
 }
 
 // Registration returns the registration with the id that a client chose; zero: there is none.
-func (s *State) Registration(id uint64) (registration uint64) {
+func (s *State) Registration(id uint64) (registration Registration) {
 	if c := s.table.ids[id]; c != nil {
 		return c.registration
 	}
@@ -308,7 +308,7 @@ func (s *State) Registration(id uint64) (registration uint64) {
 }
 
 // Client returns the last operation of a client; ok is false if its registration has ended.
-func (s *State) Client(registration, id uint64) (last uint64, ok bool) {
+func (s *State) Client(registration Registration, id uint64) (last uint64, ok bool) {
 	c := s.table.rows[registration]
 	if c == nil || c.id != id {
 		return 0, false
@@ -317,7 +317,7 @@ func (s *State) Client(registration, id uint64) (last uint64, ok bool) {
 }
 
 // Answer returns the answer to an operation that has ended and is not confirmed.
-func (s *State) Answer(registration, number uint64) Answer {
+func (s *State) Answer(registration Registration, number uint64) Answer {
 	if c := s.table.rows[registration]; c != nil {
 		return c.answer(number)
 	}

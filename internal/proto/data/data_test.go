@@ -203,7 +203,7 @@ func TestLimit(t *testing.T) {
 // random applies n random updates.
 func random(s *State, r *rand.Rand, n int) {
 	for range n {
-		row, number, steps := uint64(0), uint64(1), r.IntN(10)
+		row, number, steps := Registration(0), uint64(1), r.IntN(10)
 		for c := s.table.ring.newer; c != nil && c != &s.table.ring && steps >= 0; c, steps = c.newer, steps-1 {
 			row, number = c.registration, c.last+1
 		}
@@ -273,7 +273,7 @@ func FuzzUpdate(f *testing.F) {
 		c, other := enter(s, 1), enter(s, 2)
 		other.transact(nil, put("m", "k", "v"), putEphemeral("m", "t"), Write{Do: WriteAppend, Kind: Log, Object: "l"}, Write{Do: WriteEphemeral, Kind: Log, Object: "l", Key: "a"})
 		if len(b) > 8 {
-			b = append(binary.BigEndian.AppendUint64(b[:1:1], c.Client), b[9:]...) // of a client that there is
+			b = append(binary.BigEndian.AppendUint64(b[:1:1], uint64(c.Client)), b[9:]...) // of a client that there is
 		}
 		before := show(s)
 		_, err := Inspect(b)

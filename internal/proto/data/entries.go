@@ -17,8 +17,8 @@ const leafBytes = 8 << 10
 // entry is a key with its value.
 type entry struct {
 	key, value []byte
-	version    uint64 // position of the update that wrote it; zero: there is no such key
-	client     uint64 // whose session it ends with; zero: it is not ephemeral
+	version    uint64       // position of the update that wrote it; zero: there is no such key
+	client     Registration // whose session it ends with; zero: it is not ephemeral
 }
 
 // size returns the bytes that an entry counts against the limits. An ephemeral entry counts twice, because its client
@@ -36,7 +36,7 @@ func appendEntry(b []byte, e *entry) []byte {
 	if e.client == 0 {
 		b = binary.AppendUvarint(b, e.version<<1)
 	} else {
-		b = binary.BigEndian.AppendUint64(binary.AppendUvarint(b, e.version<<1|1), e.client)
+		b = binary.BigEndian.AppendUint64(binary.AppendUvarint(b, e.version<<1|1), uint64(e.client))
 	}
 	return append(binary.AppendUvarint(b, uint64(len(e.value))), e.value...)
 }
@@ -45,7 +45,7 @@ func readEntry(r *field.Reader) (e entry) {
 	e.key = r.Take(int(min(r.Uvarint(), leafMost)))
 	v := r.Uvarint()
 	if e.version = v >> 1; v&1 != 0 {
-		e.client = r.Uint64()
+		e.client = Registration(r.Uint64())
 	}
 	e.value = r.Take(int(min(r.Uvarint(), leafMost)))
 	return e
@@ -96,7 +96,7 @@ func (l *leaf) entry(i int) (e entry) {
 	e.key, b = b[:n:n], b[n:]
 	v, b := number(b)
 	if e.version = v >> 1; v&1 != 0 {
-		e.client, b = binary.BigEndian.Uint64(b), b[8:]
+		e.client, b = Registration(binary.BigEndian.Uint64(b)), b[8:]
 	}
 	n, b = number(b)
 	e.value = b[:n:n]

@@ -20,7 +20,7 @@ type model struct {
 	at      uint64
 	room    int
 	spaces  map[string]modelSpace
-	clients map[uint64]*modelClient
+	clients map[Registration]*modelClient
 	kept    map[uint64]uint64 // by owner
 }
 
@@ -34,8 +34,9 @@ type modelObject struct {
 }
 
 type modelEntry struct {
-	value           string
-	version, client uint64
+	value   string
+	version uint64
+	client  Registration
 }
 
 type modelClient struct{ owner, since uint64 }
@@ -79,7 +80,7 @@ func (m *model) tidy() {
 	}
 }
 
-func (m *model) transact(client uint64, name string, checks []Check, writes []Write) Outcome {
+func (m *model) transact(client Registration, name string, checks []Check, writes []Write) Outcome {
 	sp := m.spaces[name].clone()
 	for _, c := range checks {
 		o := sp[c.Object]
@@ -131,13 +132,13 @@ func (m *model) transact(client uint64, name string, checks []Check, writes []Wr
 	m.spaces[name] = sp
 	m.tidy()
 	if c := m.clients[client]; !anyEphemeral && m.ephemerals(client) > 0 {
-		c.owner, c.since = cmp.Or(c.owner, client), m.at
+		c.owner, c.since = cmp.Or(c.owner, uint64(client)), m.at
 		m.kept[c.owner] = m.at
 	}
 	return Done
 }
 
-func (m *model) endSession(client uint64) {
+func (m *model) endSession(client Registration) {
 	for _, sp := range m.spaces {
 		for _, o := range sp {
 			maps.DeleteFunc(o.entries, func(_ string, e modelEntry) bool { return e.client == client })
@@ -160,7 +161,7 @@ func (m *model) forget(owner uint64) {
 	delete(m.kept, owner)
 }
 
-func (m *model) ephemerals(client uint64) (n int) {
+func (m *model) ephemerals(client Registration) (n int) {
 	for _, sp := range m.spaces {
 		for _, o := range sp {
 			for _, e := range o.entries {
@@ -284,7 +285,7 @@ type modelTest struct {
 	s       *State
 	m       *model
 	c       copies
-	numbers map[uint64]uint64
+	numbers map[Registration]uint64
 	ended   map[Outcome]int
 }
 
@@ -433,8 +434,8 @@ func TestModel(t *testing.T) {
 	for seed := range testseed.Of(t, 5, 20) {
 		runs++
 		w := &modelTest{
-			r: rand.New(rand.NewPCG(seed, 1)), s: New(1000), c: copies{}, numbers: map[uint64]uint64{}, ended: ended,
-			m: &model{room: 2000 + int(seed%3)*1500, spaces: map[string]modelSpace{}, clients: map[uint64]*modelClient{}, kept: map[uint64]uint64{}},
+			r: rand.New(rand.NewPCG(seed, 1)), s: New(1000), c: copies{}, numbers: map[Registration]uint64{}, ended: ended,
+			m: &model{room: 2000 + int(seed%3)*1500, spaces: map[string]modelSpace{}, clients: map[Registration]*modelClient{}, kept: map[uint64]uint64{}},
 		}
 		w.s.room = w.m.room
 		for step := range 600 {

@@ -21,7 +21,7 @@ func WithoutRoom(update []byte) []byte {
 	case err != nil:
 		return update
 	case u.verb == verbAdd, u.verb == verbPut, u.verb == verbSwap, u.verb == verbTransact && !u.coordinates():
-		b := appendNumbers(nil, verbCancel, u.client, u.number, u.confirmed)
+		b := appendNumbers(nil, verbCancel, uint64(u.client), u.number, u.confirmed)
 		return field.AppendName(field.AppendName(b, string(u.space)), refusalObject)
 	}
 	return update

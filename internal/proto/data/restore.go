@@ -61,7 +61,7 @@ func Restore(pieces [][]byte) (*State, error) {
 // clients reads rows of the table. holds says whether they have ephemeral entries.
 func (r *joined) clients(s *State, holds bool) bool {
 	for range r.count() {
-		c := &client{registration: r.uvarint(), id: r.uvarint(), last: r.uvarint(), first: r.uvarint(), owner: r.uvarint(), since: r.uvarint()}
+		c := &client{registration: Registration(r.uvarint()), id: r.uvarint(), last: r.uvarint(), first: r.uvarint(), owner: r.uvarint(), since: r.uvarint()}
 		for range r.count() {
 			c.answers = append(c.answers, answer{outcome: Outcome(r.byte()), counter: r.byte() == 1, version: r.uvarint(), count: r.uvarint()})
 		}
@@ -106,7 +106,7 @@ func (r *joined) object(s *State, sp *space) bool {
 		e := entry{key: r.take(r.count())}
 		v := r.uvarint()
 		if e.version = v >> 1; v&1 != 0 {
-			e.client = r.uint64()
+			e.client = Registration(r.uint64())
 		}
 		e.value = r.take(r.count())
 		encoded = appendEntry(encoded[:0], &e)

@@ -55,7 +55,7 @@ func (s *State) LastKeepalive() uint64 { return s.lastKeepalive }
 
 // Session returns the owner of a client's session, the position of the attach, and the number of ephemeral entries.
 // owner is zero if the client is not attached. ok is false if its registration has ended.
-func (s *State) Session(client uint64) (owner, since uint64, ephemerals int, ok bool) {
+func (s *State) Session(client Registration) (owner, since uint64, ephemerals int, ok bool) {
 	if c := s.table.rows[client]; c != nil {
 		return c.owner, c.since, len(c.ephemerals), true
 	}
@@ -63,7 +63,7 @@ func (s *State) Session(client uint64) (owner, since uint64, ephemerals int, ok 
 }
 
 // attach moves the session of a client to an owner. It also proves that the owner is alive.
-func (s *State) attach(client, id uint64) {
+func (s *State) attach(client Registration, id uint64) {
 	c := s.table.rows[client]
 	if c == nil || id == 0 {
 		return
@@ -95,7 +95,7 @@ func (s *State) keepalive(id uint64) {
 	}
 }
 
-func (s *State) part(client, since uint64) {
+func (s *State) part(client Registration, since uint64) {
 	if c := s.table.rows[client]; c != nil && c.since == since {
 		s.endSession(c)
 	}

@@ -89,10 +89,10 @@ func TestFirstEphemeral(t *testing.T) {
 	s := New(1000)
 	c := enter(s, 1)
 	c.transact(nil, putEphemeral("m", "k"))
-	if owner, since, _, _ := s.Session(c.Client); owner != c.Client || since != s.At() {
+	if owner, since, _, _ := s.Session(c.Client); owner != uint64(c.Client) || since != s.At() {
 		t.Errorf("without a daemon the home is %d since %d", owner, since)
 	}
-	s.Apply(AppendLost(nil, c.Client, s.At()))
+	s.Apply(AppendLost(nil, uint64(c.Client), s.At()))
 	if _, _, ephemerals, ok := s.Session(c.Client); ephemerals != 0 || !ok {
 		t.Errorf("%d ties are left, registered: %t", ephemerals, ok)
 	}

@@ -49,7 +49,7 @@ func (s *State) Snapshot() [][]byte {
 // clients writes the clients of a ring, the oldest first.
 func (w *writer) clients(ring *client) {
 	for _, c := range ring.all() {
-		w.uint64(c.registration)
+		w.uint64(uint64(c.registration))
 		w.uint64(c.id)
 		w.uint64(c.last)
 		w.uint64(c.first)

@@ -55,7 +55,8 @@ func (s *State) transact(u *update, c *client) (a Answer) {
 	case s.bytes > before && !s.admits(u, sp):
 		return Answer{Outcome: Full}
 	case !anyEphemeral && len(c.ephemerals) > 0:
-		s.attach(c.registration, cmp.Or(c.owner, c.registration)) // an update that is about to end the session does not know these ephemeral entries
+		// An update that is about to end the session does not know these ephemeral entries.
+		s.attach(c.registration, cmp.Or(c.owner, uint64(c.registration)))
 	}
 	return Answer{Outcome: Done, Version: s.at}
 }

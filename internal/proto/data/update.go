@@ -80,7 +80,7 @@ func (v verb) deletes() bool { return v == verbDelete || v == verbRemove || v ==
 type update struct {
 	verb          verb
 	id            uint64 // the only number of a verb; attach, keepalive, lost: owner; sum: daemon
-	client        uint64
+	client        Registration
 	number        uint64 // sum: the sum
 	confirmed     uint64 // the client has the answers up to this number
 	space, object []byte
@@ -93,15 +93,18 @@ type update struct {
 
 // Operation has the client of an operation, its number, and the object.
 type Operation struct {
-	Client, Number, Confirmed uint64
-	Space, Object             string
+	Client            Registration
+	Number, Confirmed uint64
+	Space, Object     string
 }
 
 // AppendRegister registers a client, which finds its registration by id.
 func AppendRegister(b []byte, id uint64) []byte { return appendNumbers(b, verbRegister, id) }
 
 // AppendLeave ends a registration.
-func AppendLeave(b []byte, client uint64) []byte { return appendNumbers(b, verbLeave, client) }
+func AppendLeave(b []byte, client Registration) []byte {
+	return appendNumbers(b, verbLeave, uint64(client))
+}
 
 // AppendLimit sets the limit of all data.
 func AppendLimit(b []byte, bytes uint64) []byte { return appendNumbers(b, verbLimit, bytes) }
@@ -112,8 +115,8 @@ func AppendBegin(b []byte, epoch Epoch) []byte { return appendNumbers(b, verbBeg
 
 // AppendAttach says that the session of a client is at an owner from now on. An owner is one run of a daemon: a random
 // number.
-func AppendAttach(b []byte, client, owner uint64) []byte {
-	return appendNumbers(b, verbAttach, client, owner)
+func AppendAttach(b []byte, client Registration, owner uint64) []byte {
+	return appendNumbers(b, verbAttach, uint64(client), owner)
 }
 
 // AppendKeepalive says that an owner is alive, and with it the sessions there. clock is for the owner alone.
@@ -122,8 +125,8 @@ func AppendKeepalive(b []byte, owner, clock uint64) []byte {
 }
 
 // AppendPart ends the session of a client, unless the client was attached again after since.
-func AppendPart(b []byte, client, since uint64) []byte {
-	return appendNumbers(b, verbPart, client, since)
+func AppendPart(b []byte, client Registration, since uint64) []byte {
+	return appendNumbers(b, verbPart, uint64(client), since)
 }
 
 // AppendLost ends all sessions of an owner, unless it was alive after that position.
@@ -140,7 +143,7 @@ func appendNumbers(b []byte, v verb, numbers ...uint64) []byte {
 }
 
 func (o *Operation) append(b []byte, v verb) []byte {
-	b = appendNumbers(b, v, o.Client, o.Number, o.Confirmed)
+	b = appendNumbers(b, v, uint64(o.Client), o.Number, o.Confirmed)
 	for _, s := range []string{o.Space, o.Object} {
 		b = append(append(b, byte(len(s))), s...)
 	}
@@ -189,15 +192,15 @@ func parse(b []byte) (u update, err error) {
 	case verbRegister, verbLimit, verbBegin, verbRules, verbRaise, verbLease, verbSettle:
 		u.id = r.Uint64()
 	case verbLeave:
-		u.client = r.Uint64()
+		u.client = Registration(r.Uint64())
 	case verbSum:
 		u.id, u.version, u.number = r.Uint64(), r.Uint64(), r.Uint64()
 	case verbAttach:
-		u.client, u.id = r.Uint64(), r.Uint64()
+		u.client, u.id = Registration(r.Uint64()), r.Uint64()
 	case verbKeepalive, verbLost:
 		u.id, u.version = r.Uint64(), r.Uint64()
 	case verbPart:
-		u.client, u.version = r.Uint64(), r.Uint64()
+		u.client, u.version = Registration(r.Uint64()), r.Uint64()
 	case verbCancel, verbAdd, verbDrop, verbPut, verbDelete, verbSwap, verbRemove, verbTransact:
 		return u, u.parseOperation(&r, len(b) > MaxUpdate)
 	default:
@@ -209,7 +212,7 @@ func parse(b []byte) (u update, err error) {
 // parseOperation reads an operation after its verb. One with malformed arguments takes its number, and is answered.
 func (u *update) parseOperation(r *field.Reader, long bool) error {
 	if head := r.Take(24); head != nil {
-		u.client, u.number, u.confirmed = binary.BigEndian.Uint64(head), binary.BigEndian.Uint64(head[8:]), binary.BigEndian.Uint64(head[16:])
+		u.client, u.number, u.confirmed = Registration(binary.BigEndian.Uint64(head)), binary.BigEndian.Uint64(head[8:]), binary.BigEndian.Uint64(head[16:])
 	}
 	if u.space, u.object = r.Name(), r.Name(); u.verb == verbSwap || u.verb == verbRemove {
 		u.version = r.Uint64()
@@ -263,9 +266,9 @@ func isName(b []byte) bool {
 
 // Info describes a client's update for the daemon that sends it on.
 type Info struct {
-	Client uint64 // registration; zero: this asks for one
-	Number uint64 // of the operation, or the id of a registration; zero: the end of one
-	Space  []byte // that the operation may change
+	Client Registration // registration; zero: this asks for one
+	Number uint64       // of the operation, or the id of a registration; zero: the end of one
+	Space  []byte       // that the operation may change
 }
 
 // MaxUpdate bounds an update, in bytes. It has room for a transaction that checks and sets a key of the largest size.
@@ -279,10 +282,10 @@ func Inspect(b []byte) (i Info, err error) {
 		i.Number = r.Uint64()
 		return i, end(&r)
 	case verbLeave:
-		i.Client = r.Uint64()
+		i.Client = Registration(r.Uint64())
 		return i, end(&r)
 	case verbCancel, verbAdd, verbDrop, verbPut, verbDelete, verbSwap, verbRemove, verbTransact:
-		i.Client, i.Number, _ = r.Uint64(), r.Uint64(), r.Uint64()
+		i.Client, i.Number, _ = Registration(r.Uint64()), r.Uint64(), r.Uint64()
 		if v != verbCancel {
 			i.Space = r.Name()
 		}

@@ -61,7 +61,8 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 			return
 		}
 		in.Kind, in.Request = serve.InputKeepalive, op.Request
-		_, in.Client, _ = frame.ParseNativeKeep(op.Data)
+		_, client, _ := frame.ParseNativeKeep(op.Data)
+		in.Client = data.Registration(client)
 	case frame.NativeMore:
 		in.Kind, in.Copy = serve.InputMore, op.Request
 	case frame.NativeDrop:

@@ -30,7 +30,9 @@ func (c *cluster) dialData(node int, user string) *nativeConn {
 }
 
 // registration returns the registration of the client with an id.
-func (c *cluster) registration(id uint64) uint64 { return c.nodes[0].serve.State().Registration(id) }
+func (c *cluster) registration(id uint64) data.Registration {
+	return c.nodes[0].serve.State().Registration(id)
+}
 
 // dataEvents are the frames about data that came, in words, without the random registrations.
 func (c *cluster) dataEvents(k *nativeConn) (list []string) {
@@ -395,7 +397,7 @@ func TestForeignOperations(t *testing.T) {
 	c.dataEvents(x)
 	o := data.Operation{Number: 1, Space: "other", Object: "m"}
 	for i := range uint64(10) { // y knows when the data began, and can count positions
-		o.Client = uint64(c.nodes[0].m.replica.Epoch()) + i
+		o.Client = data.Registration(c.nodes[0].m.replica.Epoch().Plus(i))
 		c.send(y.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", nil)))
 	}
 	c.Pass(50 * time.Millisecond)

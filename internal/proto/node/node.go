@@ -266,10 +266,10 @@ type conn struct {
 	open    bool   // established
 	listed  bool   // in Effects.Outputs already
 	stalled bool
-	data    bool   // it has the capability
-	client  uint64 // registration of its last update
-	closing bool   // the machine has closed it; the last bytes are being written
-	over    bool   // over its budget, and not caught up since
+	data    bool              // it has the capability
+	client  data.Registration // registration of its last update
+	closing bool              // the machine has closed it; the last bytes are being written
+	over    bool              // over its budget, and not caught up since
 	timer   time.Duration
 
 	asked      int            // its part of Machine.asked

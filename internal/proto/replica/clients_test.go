@@ -11,13 +11,13 @@ import (
 // A client has a session at a daemon. It submits operations, repeats them at will, and learns from the state of the
 // daemon how they ended. Each adds one to a counter.
 type client struct {
-	at        int        // daemon; -1: no session
-	seen      uint64     // position of the newest state that it has read,
-	epoch     data.Epoch // of these data
-	id        uint64     // that it registers with; a new one when the registration is gone
-	row       uint64     // its registration; zero: none known
-	next      uint64     // number of the next operation
-	first     uint64     // oldest one without an outcome
+	at        int               // daemon; -1: no session
+	seen      uint64            // position of the newest state that it has read,
+	epoch     data.Epoch        // of these data
+	id        uint64            // that it registers with; a new one when the registration is gone
+	row       data.Registration // its registration; zero: none known
+	next      uint64            // number of the next operation
+	first     uint64            // oldest one without an outcome
 	confirmed uint64
 }
 
@@ -88,7 +88,7 @@ func (w *world) apply(d int) {
 
 type row struct {
 	epoch  data.Epoch
-	client uint64
+	client data.Registration
 }
 
 // submit sends the next operation.

@@ -390,7 +390,7 @@ func (w *world) step(d int) bool {
 // update lets a client of daemon d send an update.
 func (w *world) update(d int) {
 	w.updates++
-	w.send(d, data.AppendLeave(nil, w.updates))
+	w.send(d, data.AppendLeave(nil, data.Registration(w.updates)))
 }
 
 // save writes the memory of a replica to its disk.
@@ -854,7 +854,7 @@ func (w *world) heal() {
 		if done {
 			order := w.committed[w.daemons[d].epoch]
 			if !slices.ContainsFunc(order, func(e []byte) bool {
-				return e[0] == byte(kindUpdate) && bytes.Equal(e[1:], data.AppendLeave(nil, newest))
+				return e[0] == byte(kindUpdate) && bytes.Equal(e[1:], data.AppendLeave(nil, data.Registration(newest)))
 			}) {
 				w.fail("LIVE: update %d is lost", newest)
 			}

@@ -46,7 +46,7 @@ type program struct {
 	copies map[uint32]*replicaOf
 	number uint32
 	reads  map[uint32]uint64 // position of the state when the client asked
-	row    uint64
+	row    data.Registration
 	last   uint64 // number of the last operation
 	open   []open // operations without an answer
 	sure   uint64 // position up to which all changes must have come
@@ -123,9 +123,9 @@ func (p *program) frame(typ frame.NativeType, body []byte) {
 		p.w.answers++
 		switch {
 		case a.Number == 0 && p.row == 0:
-			p.row, p.last = a.Client, 0
+			p.row, p.last = data.Registration(a.Client), 0
 		case a.Number == 0:
-		case a.Client != p.row:
+		case a.Client != uint64(p.row):
 			t.Fatalf("answer to client %d, want %d", a.Client, p.row)
 		default:
 			p.open = slices.DeleteFunc(p.open, func(o open) bool { return o.number == a.Number })

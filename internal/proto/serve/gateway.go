@@ -59,12 +59,12 @@ type Gateway struct {
 	state        *data.State
 	status       Status
 
-	client      uint64 // registration; zero: none
-	registering bool   // an update that registers is under way
-	number      uint64 // of the last operation
-	readID      uint64 // of the read index request under way; zero: none
-	readIDs     uint64 // counts these requests
-	position    uint64 // answer to the last one
+	client      data.Registration // registration; zero: none
+	registering bool              // an update that registers is under way
+	number      uint64            // of the last operation
+	readID      uint64            // of the read index request under way; zero: none
+	readIDs     uint64            // counts these requests
+	position    uint64            // answer to the last one
 
 	// Requests wait in one of these, the oldest first. Those in open have the numbers up to number.
 	waiting []request // changes that were not sent, until updates commit and there is a registration

@@ -58,7 +58,7 @@ type Input struct {
 	Conn     uint64
 	Request  uint32 // number that the client gave its frame
 	Copy     uint32 // number that the client gave its copy
-	Client   uint64 // a registration
+	Client   data.Registration
 	ClientID uint64 // random id by which a client finds its new registration
 	ReadID   uint64 // one of Effects.ReadIndexes
 	Position uint64 // a read must see all entries before it; zero: request a read index

@@ -50,7 +50,8 @@ type Machine struct {
 	buffers     [][]byte      // for out
 
 	// Connections that get the answers, by registration, and by the id of a registration under way.
-	clients, registering map[uint64]*connection
+	clients     map[data.Registration]*connection
+	registering map[uint64]*connection
 
 	// One read index serves all reads that wait when it is requested. Later reads wait for the next one.
 	readID, lastReadID uint64   // id of the request under way, or zero; the last id
@@ -78,11 +79,11 @@ type connection struct {
 	gone        bool
 	out         []byte // answers, which follow the changes that come with them
 	reads       int
-	clients     []uint64 // registrations whose answers it gets
+	clients     []data.Registration // registrations whose answers it gets
 	registering []uint64
 	copies      map[uint32]*copying
-	keepalives  int      // KEEPs that wait
-	leased      []uint64 // clients of its KEEPs
+	keepalives  int                 // KEEPs that wait
+	leased      []data.Registration // clients of its KEEPs
 
 	startedOver uint64 // position at which the client was told to begin again; zero: never
 	startsOver  bool   // it is told so at the end of this input
@@ -91,7 +92,7 @@ type connection struct {
 // New returns a machine without data. Its read index requests and registrations get numbers from id on. Other daemons
 // must have other numbers.
 func New(id uint64) *Machine {
-	return &Machine{gateway: NewGateway(id + 1<<31), lastReadID: id, conns: map[uint64]*connection{}, clients: map[uint64]*connection{}, registering: map[uint64]*connection{}, watches: map[object]*watch{}, leases: newLeases(id + 1), compare: comparing{daemon: id}}
+	return &Machine{gateway: NewGateway(id + 1<<31), lastReadID: id, conns: map[uint64]*connection{}, clients: map[data.Registration]*connection{}, registering: map[uint64]*connection{}, watches: map[object]*watch{}, leases: newLeases(id + 1), compare: comparing{daemon: id}}
 }
 
 // State returns the state of the data; nil if there is none.
@@ -220,7 +221,7 @@ func (m *Machine) request(conn *connection, in *Input, fx *Effects) {
 
 // route sends the answers to a client, or to a registration, to a connection. list has all keys that lead to this
 // connection.
-func route(routes map[uint64]*connection, conn *connection, list []uint64, key uint64) []uint64 {
+func route[K comparable](routes map[K]*connection, conn *connection, list []K, key K) []K {
 	if routes[key] == conn {
 		return list
 	}
@@ -287,7 +288,7 @@ func (m *Machine) answer(conn *connection, a *data.Applied) {
 	}
 	m.enqueue(conn, func(b []byte) []byte {
 		return frame.AppendNativeAnswer(b, stream, &frame.NativeAnswerInfo{
-			Client: a.Client, Number: a.Number, Position: m.state.At(), Version: a.Answer.Version, Outcome: uint8(a.Answer.Outcome), Value: a.Answer.Value,
+			Client: uint64(a.Client), Number: a.Number, Position: m.state.At(), Version: a.Answer.Version, Outcome: uint8(a.Answer.Outcome), Value: a.Answer.Value,
 		})
 	})
 }

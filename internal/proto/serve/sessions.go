@@ -76,11 +76,11 @@ type leases struct {
 	pausedAt time.Duration // since then
 	grace    time.Duration // no session ends before: clients come back after a time without updates
 
-	clients   map[uint64]*lease // at least those with this owner
-	connected int               // those with a connection
-	checks    checks            // one or more for each client
-	waiting   []*lease          // those with keepalives
-	news      bool              // an attach or keepalive of this owner was applied
+	clients   map[data.Registration]*lease // at least those with this owner
+	connected int                          // those with a connection
+	checks    checks                       // one or more for each client
+	waiting   []*lease                     // those with keepalives
+	news      bool                         // an attach or keepalive of this owner was applied
 
 	owners        map[uint64]seen // other owners, at the last look
 	lastKeepalive uint64          // State.LastKeepalive at that time
@@ -90,7 +90,7 @@ type leases struct {
 
 // lease is the lease of one client.
 type lease struct {
-	client     uint64
+	client     data.Registration
 	conn       *connection   // that sent the last KEEP; nil: it has ended
 	heard      time.Duration // when the last KEEP came
 	pinged     bool          // after that KEEP
@@ -113,7 +113,7 @@ type keepalive struct {
 // check says when to look whether a session has ended.
 type check struct {
 	at     time.Duration
-	client uint64
+	client data.Registration
 }
 
 // checks is a heap: the first one is the soonest.
@@ -135,11 +135,11 @@ func (c *checks) Pop() any {
 }
 
 func newLeases(owner uint64) leases {
-	return leases{owner: owner, began: longAgo, sent: longAgo, paused: true, pausedAt: longAgo, clients: map[uint64]*lease{}}
+	return leases{owner: owner, began: longAgo, sent: longAgo, paused: true, pausedAt: longAgo, clients: map[data.Registration]*lease{}}
 }
 
 // lease returns the lease of a client. If there is none, it makes one, and checks it at a time.
-func (l *leases) lease(client uint64, at time.Duration) *lease {
+func (l *leases) lease(client data.Registration, at time.Duration) *lease {
 	c := l.clients[client]
 	if c == nil {
 		c = &lease{client: client}
@@ -400,7 +400,7 @@ func (m *Machine) probe(now time.Duration, c *lease, fx *Effects) time.Duration 
 }
 
 // releaseLease notes that a connection no longer asks for the lease of a client.
-func (m *Machine) releaseLease(conn *connection, client uint64) {
+func (m *Machine) releaseLease(conn *connection, client data.Registration) {
 	c := m.leases.clients[client]
 	if c == nil {
 		return
@@ -428,7 +428,7 @@ func (l *leases) deadline(commits bool) time.Duration {
 
 // checkInvariants returns an error if the leases contradict each other.
 func (l *leases) checkInvariants() error {
-	checked, listed, connected := map[uint64]bool{}, map[*lease]bool{}, 0
+	checked, listed, connected := map[data.Registration]bool{}, map[*lease]bool{}, 0
 	for i, k := range l.checks {
 		if i > 0 && l.checks.Less(i, (i-1)/2) {
 			return fmt.Errorf("serve: check %d of the leases is before its parent in the heap", i)

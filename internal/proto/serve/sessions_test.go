@@ -81,17 +81,18 @@ type sentUpdate struct {
 
 // fakeClient is a program that keeps its session.
 type fakeClient struct {
-	client, id uint64
-	number     uint64
-	clock      clock
-	at         *fakeDaemon // nil: it has no connection
-	session    uint64
-	until      time.Duration // by its clock: it counts on its session
-	next       time.Duration // of KEEP, by its clock
-	asked      map[uint32]time.Duration
-	request    uint32
-	dead       bool
-	ties       int
+	client  data.Registration
+	id      uint64
+	number  uint64
+	clock   clock
+	at      *fakeDaemon // nil: it has no connection
+	session uint64
+	until   time.Duration // by its clock: it counts on its session
+	next    time.Duration // of KEEP, by its clock
+	asked   map[uint32]time.Duration
+	request uint32
+	dead    bool
+	ties    int
 }
 
 func newCluster(t *testing.T, seed uint64, daemons, programs int, margin time.Duration) *cluster {
@@ -527,7 +528,7 @@ func (w *oneDaemon) input(now time.Duration, in Input) {
 	}
 }
 
-func (w *oneDaemon) keep(now time.Duration, request, client uint64) string {
+func (w *oneDaemon) keep(now time.Duration, request uint64, client data.Registration) string {
 	w.got = nil
 	w.input(now, Input{Kind: InputKeepalive, Conn: 1, Request: uint32(request), Client: client})
 	return fmt.Sprint(w.got)
@@ -624,7 +625,7 @@ func TestOtherPromise(t *testing.T) {
 func TestUnknownSessions(t *testing.T) {
 	w := newDaemon(t)
 	for i := range uint64(2 * maxRoutes) {
-		if got, want := w.keep(time.Second, i, 1000+i), fmt.Sprintf("[kept %d 0]", i); got != want {
+		if got, want := w.keep(time.Second, i, data.Registration(1000+i)), fmt.Sprintf("[kept %d 0]", i); got != want {
 			t.Fatalf("%s, want %s", got, want)
 		}
 	}

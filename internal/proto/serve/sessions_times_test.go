@@ -12,7 +12,7 @@ import (
 )
 
 // holder registers a client that has an ephemeral entry.
-func (w *oneDaemon) holder(now time.Duration, id uint64) (client uint64) {
+func (w *oneDaemon) holder(now time.Duration, id uint64) (client data.Registration) {
 	w.input(now, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRegister(nil, id)}})
 	client = w.m.State().Registration(id)
 	o := data.Operation{Client: client, Number: 1, Space: "main"}
@@ -21,7 +21,7 @@ func (w *oneDaemon) holder(now time.Duration, id uint64) (client uint64) {
 	return client
 }
 
-func (w *oneDaemon) holds(client uint64) bool {
+func (w *oneDaemon) holds(client data.Registration) bool {
 	_, _, ties, _ := w.m.State().Session(client)
 	return ties > 0
 }
