@@ -125,7 +125,7 @@ func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effec
 			m.data.statuses--
 		}
 		if in.Conn != 0 {
-			m.discharge(in.Conn)
+			m.discharge(uint64(in.Conn))
 		}
 	}
 	m.data.handed -= len(done)
@@ -143,7 +143,9 @@ func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effec
 	for _, u := range out.Updates {
 		m.submitUpdate(now, replicaLane, u)
 	}
-	fx.Suspects = append(fx.Suspects, out.Suspects...)
+	for _, id := range out.Suspects {
+		fx.Suspects = append(fx.Suspects, uint64(id))
+	}
 	for _, id := range out.ReadIndexes {
 		m.replica.ReadIndex(id, &m.rfx)
 	}
@@ -158,7 +160,7 @@ func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effec
 		var e session.Extent
 		encoded := false
 		for _, id := range f.Conns {
-			c := m.conns[id]
+			c := m.conns[uint64(id)]
 			if c == nil || c.closing {
 				continue
 			}

@@ -61,7 +61,7 @@ func (m *Machine) answerReads(now time.Duration, fx *Effects) {
 				m.push(now, c, m.arena.End(frame.AppendNativeReady(m.arena.Begin(readyBytes), ready)), fx)
 			}
 		default:
-			in := serve.Input{Kind: serve.InputRead, Conn: r.Conn, Request: r.Request, Position: r.Position}
+			in := serve.Input{Kind: serve.InputRead, Conn: serve.ConnID(r.Conn), Request: r.Request, Position: r.Position}
 			m.data.queue = append(m.data.queue, in)
 			m.data.changed = true
 		}

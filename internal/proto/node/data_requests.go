@@ -21,7 +21,7 @@ func (m *Machine) handOver(c *conn, in serve.Input) {
 	if m.data.fault != serve.NoFault {
 		return
 	}
-	in.Conn = c.id
+	in.Conn = serve.ConnID(c.id)
 	m.charge(c)
 	m.data.queue = append(m.data.queue, in)
 	m.data.changed = true
@@ -32,9 +32,9 @@ func (m *Machine) charge(c *conn) {
 	m.asked += askCost
 }
 
-func (m *Machine) discharge(session uint64) {
+func (m *Machine) discharge(id uint64) {
 	m.asked -= askCost
-	if c := m.conns[session]; c != nil {
+	if c := m.conns[id]; c != nil {
 		c.asked -= askCost
 	}
 }

@@ -157,7 +157,7 @@ func (l *linear) hand(d int, in serve.Input) {
 	for _, f := range fx.Frames {
 		for _, id := range f.Conns {
 			for _, u := range l.users {
-				if u.id == id {
+				if u.id == uint64(id) {
 					u.inbox = append(u.inbox, f.Bytes...)
 				}
 			}
@@ -189,7 +189,7 @@ func (l *linear) handRead(d int, r Read) {
 		l.latest++
 	}
 	if s := l.stations[d]; s != nil && s.replica == l.w.daemons[d].replica {
-		l.hand(d, serve.Input{Kind: serve.InputRead, Conn: r.Conn, Request: r.Request, Position: r.Position})
+		l.hand(d, serve.Input{Kind: serve.InputRead, Conn: serve.ConnID(r.Conn), Request: r.Request, Position: r.Position})
 	}
 }
 
@@ -213,14 +213,14 @@ func (l *linear) step(u *user, d int) {
 		l.ids++
 		u.d, u.at, u.id, u.inbox = d, l.serve(d), l.ids, nil
 		u.Connect()
-		l.hand(d, serve.Input{Kind: serve.InputConnOpened, Conn: u.id})
+		l.hand(d, serve.Input{Kind: serve.InputConnOpened, Conn: serve.ConnID(u.id)})
 	case u.at.replica != l.w.daemons[u.d].replica: // the daemon has crashed; the last bytes may still come
 		if l.r.IntN(2) == 0 {
 			l.receive(u, l.r.IntN(len(u.inbox)+1))
 		}
 		l.lose(u)
 	case l.r.IntN(30) == 0:
-		l.hand(u.d, serve.Input{Kind: serve.InputConnClosed, Conn: u.id})
+		l.hand(u.d, serve.Input{Kind: serve.InputConnClosed, Conn: serve.ConnID(u.id)})
 		l.lose(u)
 	case l.r.IntN(2) == 0:
 		l.receive(u, len(u.inbox))
@@ -252,7 +252,7 @@ func (l *linear) frames(u *user) {
 		h, _ := frame.ParseNativeHeader(out)
 		body := out[frame.NativeHeaderSize:][:h.Length]
 		out = out[frame.NativeHeaderSize+h.Length:]
-		in := serve.Input{Conn: u.id}
+		in := serve.Input{Conn: serve.ConnID(u.id)}
 		switch h.Type {
 		case frame.NativeUpdate:
 			i, err := data.Inspect(body)

@@ -14,7 +14,7 @@ type target struct {
 	change int // in the list of the update
 	copy   uint32
 	conns  *connSet
-	last   []uint64 // connections that get no further change of this update
+	last   []ConnID // connections that get no further change of this update
 }
 
 // sendChanges sends the changes of an update to all clients with copies. A client shows them together, so the last
@@ -50,7 +50,7 @@ func (m *Machine) sendChanges(list []data.Change, fx *Effects) {
 		if len(t.last) < len(all) {
 			rest := all
 			if len(t.last) > 0 {
-				rest = slices.DeleteFunc(slices.Clone(all), func(id uint64) bool {
+				rest = slices.DeleteFunc(slices.Clone(all), func(id ConnID) bool {
 					_, last := slices.BinarySearch(t.last, id)
 					return last
 				})
@@ -65,7 +65,7 @@ func (m *Machine) sendChanges(list []data.Change, fx *Effects) {
 
 // markLast fills target.last. Usually all changes are for the same connections, and only the last target has some.
 func (m *Machine) markLast(targets []target) {
-	var seen map[uint64]bool
+	var seen map[ConnID]bool
 	m.updates++
 	for i := len(targets) - 1; i >= 0; i-- {
 		t := &targets[i]
@@ -78,7 +78,7 @@ func (m *Machine) markLast(targets []target) {
 			continue
 		}
 		if seen == nil {
-			seen = map[uint64]bool{}
+			seen = map[ConnID]bool{}
 			for _, id := range targets[len(targets)-1].last {
 				seen[id] = true
 			}
@@ -106,7 +106,7 @@ type joint struct {
 }
 
 // change appends a change to the last CHANGE frame, or begins another one.
-func (fx *Effects) change(conns []uint64, c *data.Change, id uint32, more bool) {
+func (fx *Effects) change(conns []ConnID, c *data.Change, id uint32, more bool) {
 	if len(conns) == 0 {
 		return
 	}

@@ -75,7 +75,7 @@ func (w *site) input(in Input) {
 			w.t.Fatalf("a frame for the sessions %v", f.Conns)
 		}
 		for _, id := range f.Conns {
-			if p := w.clients[id]; p != nil {
+			if p := w.clients[uint64(id)]; p != nil {
 				p.take(bytes.Clone(f.Bytes)) // the buffer is used again
 			}
 		}
@@ -285,7 +285,7 @@ func (w *site) begin() {
 // resend sends everything without an answer.
 func (p *program) resend() {
 	if p.row == 0 {
-		p.w.input(Input{Kind: InputRegister, Conn: p.id, ClientID: p.id})
+		p.w.input(Input{Kind: InputRegister, Conn: ConnID(p.id), ClientID: p.id})
 		p.w.late = append(p.w.late, data.AppendRegister(nil, p.id))
 	}
 	for _, o := range p.open {
@@ -303,11 +303,11 @@ func (w *site) step() {
 		w.next++
 		p = &program{w: w, id: w.next, copies: map[uint32]*replicaOf{}, reads: map[uint32]uint64{}, asm: frame.NativeAssembly{Limit: 1 << 24}}
 		w.clients[p.id] = p
-		w.input(Input{Kind: InputConnOpened, Conn: p.id})
+		w.input(Input{Kind: InputConnOpened, Conn: ConnID(p.id)})
 	case 1:
 		if p != nil && w.r.IntN(3) == 0 {
 			delete(w.clients, p.id)
-			w.input(Input{Kind: InputConnClosed, Conn: p.id})
+			w.input(Input{Kind: InputConnClosed, Conn: ConnID(p.id)})
 		}
 	case 2, 3:
 		if p == nil || w.epoch == 0 {
@@ -323,12 +323,12 @@ func (w *site) step() {
 			c.since = w.m.State().At() + uint64(w.r.IntN(5))
 		}
 		p.copies[p.number] = c
-		w.input(Input{Kind: InputOpen, Conn: p.id, Open: &Open{Copy: p.number, Kind: uint8(kind), Epoch: w.epoch, Position: c.since, Space: c.object.space, Object: c.object.name}})
+		w.input(Input{Kind: InputOpen, Conn: ConnID(p.id), Open: &Open{Copy: p.number, Kind: uint8(kind), Epoch: w.epoch, Position: c.since, Space: c.object.space, Object: c.object.name}})
 	case 4:
 		if p != nil {
 			for _, id := range slices.Sorted(maps.Keys(p.copies)) {
 				delete(p.copies, id)
-				w.input(Input{Kind: InputDrop, Conn: p.id, Copy: id})
+				w.input(Input{Kind: InputDrop, Conn: ConnID(p.id), Copy: id})
 				break
 			}
 		}
@@ -336,7 +336,7 @@ func (w *site) step() {
 		if p != nil && w.epoch != 0 {
 			p.number++
 			p.reads[p.number] = w.m.State().At() + uint64(len(w.late))
-			w.input(Input{Kind: InputRead, Conn: p.id, Request: p.number})
+			w.input(Input{Kind: InputRead, Conn: ConnID(p.id), Request: p.number})
 		}
 	case 7, 8, 9, 10:
 		if p != nil {
@@ -369,7 +369,7 @@ func (w *site) step() {
 		if p == nil || p.row == 0 {
 			return
 		}
-		w.input(Input{Kind: InputClient, Conn: p.id, Client: p.row})
+		w.input(Input{Kind: InputClient, Conn: ConnID(p.id), Client: p.row})
 		for range 1 + w.r.IntN(5) {
 			p.last++
 			o := data.Operation{Client: p.row, Number: p.last, Confirmed: 0, Space: "main", Object: w.object().name}
@@ -401,7 +401,7 @@ func (p *program) askMore() (some bool) {
 		if c := p.copies[id]; c != nil && c.more > 0 && !c.whole {
 			c.more--
 			some = true
-			p.w.input(Input{Kind: InputMore, Conn: p.id, Copy: id})
+			p.w.input(Input{Kind: InputMore, Conn: ConnID(p.id), Copy: id})
 		}
 	}
 	return some
@@ -481,8 +481,8 @@ func TestManyCopiesAgain(t *testing.T) {
 	input(status())
 	const clients = 500
 	for i := range uint64(clients) {
-		input(Input{Kind: InputConnOpened, Conn: i + 1})
-		input(Input{Kind: InputOpen, Conn: i + 1, Open: &Open{Copy: 1, Kind: uint8(data.Map), Space: "main", Object: "m"}})
+		input(Input{Kind: InputConnOpened, Conn: ConnID(i + 1)})
+		input(Input{Kind: InputOpen, Conn: ConnID(i + 1), Open: &Open{Copy: 1, Kind: uint8(data.Map), Space: "main", Object: "m"}})
 	}
 	s.Skip()
 	frames, bytes := input(status())

@@ -48,6 +48,9 @@ const (
 	InputSnapshot
 )
 
+// ConnID identifies a connection of a client to this daemon; zero: none.
+type ConnID uint64
+
 // Input is an input of the node. Inputs are in order.
 type Input struct {
 	Kind InputKind
@@ -55,7 +58,7 @@ type Input struct {
 
 	Entries [][]byte // stay as they are; nil: an entry that is no update
 
-	Conn     uint64
+	Conn     ConnID
 	Request  uint32 // number that the client gave its frame
 	Copy     uint32 // number that the client gave its copy
 	Client   data.Registration
@@ -101,7 +104,7 @@ type Effects struct {
 	ReadIndexes []uint64    // ids of read index requests. InputReadIndex or a new status answers each
 	Replies     []JSONReply // to requests in JSON
 	// Suspects are connections whose clients have let their leases run out. End those whose hosts do not answer.
-	Suspects []uint64
+	Suspects []ConnID
 	// Deadline is when InputTime must come; zero: never. It replaces all earlier ones.
 	Deadline time.Duration
 	Usage    Usage    // after the last input
@@ -179,7 +182,7 @@ type Snapshot struct {
 
 // Frame has one or more whole frames for some connections. Neither slice changes later.
 type Frame struct {
-	Conns []uint64 // sorted
+	Conns []ConnID // sorted
 	Bytes []byte   // valid until Effects.Reset; at most joinBytes, except for a single frame or body
 }
 
@@ -193,7 +196,7 @@ const (
 // stream is the number of all bodies in pieces. One is enough, because a connection gets one body after the other.
 const stream = 1
 
-func (fx *Effects) frame(conns []uint64, b []byte) {
+func (fx *Effects) frame(conns []ConnID, b []byte) {
 	if len(conns) == 0 {
 		return
 	}
@@ -205,7 +208,7 @@ func (fx *Effects) frame(conns []uint64, b []byte) {
 }
 
 // last returns the last frame if it is for the same connections and has room for n more bytes; else nil.
-func (fx *Effects) last(conns []uint64, n int) *Frame {
+func (fx *Effects) last(conns []ConnID, n int) *Frame {
 	if len(fx.Frames) == 0 {
 		return nil
 	}
@@ -230,7 +233,7 @@ func (fx *Effects) buffer(n int) []byte {
 }
 
 // build is like frame. encode appends the frame, which has at most n bytes.
-func (fx *Effects) build(conns []uint64, n int, encode func([]byte) []byte) {
+func (fx *Effects) build(conns []ConnID, n int, encode func([]byte) []byte) {
 	if len(conns) == 0 {
 		return
 	}
@@ -244,12 +247,12 @@ func (fx *Effects) build(conns []uint64, n int, encode func([]byte) []byte) {
 
 // connSet is a sorted set of connections. Slices that list has returned do not change.
 type connSet struct {
-	ids    []uint64
+	ids    []ConnID
 	shared bool
 	update uint64 // value of Machine.updates at the last change for these connections
 }
 
-func (a *connSet) list() []uint64 {
+func (a *connSet) list() []ConnID {
 	a.shared = true
 	return a.ids
 }
@@ -261,14 +264,14 @@ func (a *connSet) unshare() {
 	}
 }
 
-func (a *connSet) add(id uint64) {
+func (a *connSet) add(id ConnID) {
 	if i, found := slices.BinarySearch(a.ids, id); !found {
 		a.unshare()
 		a.ids = slices.Insert(a.ids, i, id)
 	}
 }
 
-func (a *connSet) remove(id uint64) {
+func (a *connSet) remove(id ConnID) {
 	if i, found := slices.BinarySearch(a.ids, id); found {
 		a.unshare()
 		a.ids = slices.Delete(a.ids, i, i+1)

@@ -44,7 +44,7 @@ type Machine struct {
 	status      Status      // in force
 	gateway     *Gateway
 	announced   frame.NativeDataInfo // the last DATA to all connections
-	conns       map[uint64]*connection
+	conns       map[ConnID]*connection
 	all         connSet
 	pending     []*connection // with frames in out
 	buffers     [][]byte      // for out
@@ -75,7 +75,7 @@ type Machine struct {
 
 // connection is one connection of a client. The session of the client can outlast it: see sessions.go.
 type connection struct {
-	id          []uint64 // one number, in the form that Frame wants
+	id          []ConnID // one number, in the form that Frame wants
 	gone        bool
 	out         []byte // answers, which follow the changes that come with them
 	reads       int
@@ -92,7 +92,7 @@ type connection struct {
 // New returns a machine without data. Its read index requests and registrations get numbers from id on. Other daemons
 // must have other numbers.
 func New(id uint64) *Machine {
-	return &Machine{gateway: NewGateway(id + 1<<31), lastReadID: id, conns: map[uint64]*connection{}, clients: map[data.Registration]*connection{}, registering: map[uint64]*connection{}, watches: map[object]*watch{}, leases: newLeases(id + 1), compare: comparing{daemon: id}}
+	return &Machine{gateway: NewGateway(id + 1<<31), lastReadID: id, conns: map[ConnID]*connection{}, clients: map[data.Registration]*connection{}, registering: map[uint64]*connection{}, watches: map[object]*watch{}, leases: newLeases(id + 1), compare: comparing{daemon: id}}
 }
 
 // State returns the state of the data; nil if there is none.
@@ -128,7 +128,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	case InputStatus:
 		m.setStatus(in, fx)
 	case InputConnOpened:
-		conn := &connection{id: []uint64{in.Conn}, copies: map[uint32]*copying{}}
+		conn := &connection{id: []ConnID{in.Conn}, copies: map[uint32]*copying{}}
 		m.conns[in.Conn] = conn
 		m.all.add(in.Conn)
 		conn.out = frame.AppendNativeData(conn.out, &m.announced)

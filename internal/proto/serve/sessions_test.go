@@ -86,7 +86,7 @@ type fakeClient struct {
 	number  uint64
 	clock   clock
 	at      *fakeDaemon // nil: it has no connection
-	session uint64
+	session ConnID
 	until   time.Duration // by its clock: it counts on its session
 	next    time.Duration // of KEEP, by its clock
 	asked   map[uint32]time.Duration
@@ -218,7 +218,7 @@ func (p *fakeClient) take(w *cluster, b []byte) {
 func (w *cluster) connect(p *fakeClient, d *fakeDaemon) {
 	w.disconnect(p)
 	w.ids++
-	p.at, p.session, p.asked, p.next = d, w.ids, map[uint32]time.Duration{}, 0
+	p.at, p.session, p.asked, p.next = d, ConnID(w.ids), map[uint32]time.Duration{}, 0
 	w.input(d, Input{Kind: InputConnOpened, Conn: p.session})
 }
 
@@ -578,15 +578,15 @@ func TestManySessions(t *testing.T) {
 	}
 	w.input(time.Second, Input{Kind: InputEntries, Entries: entries})
 	for i := range uint64(programs) {
-		w.input(time.Second, Input{Kind: InputConnOpened, Conn: 10 + i})
-		w.input(time.Second, Input{Kind: InputKeepalive, Conn: 10 + i, Request: uint32(i), Client: w.m.State().Registration(10 + i)})
+		w.input(time.Second, Input{Kind: InputConnOpened, Conn: ConnID(10 + i)})
+		w.input(time.Second, Input{Kind: InputKeepalive, Conn: ConnID(10 + i), Request: uint32(i), Client: w.m.State().Registration(10 + i)})
 	}
 	reports := int(w.m.State().At() / data.SumEvery)
 	if len(w.got) != programs || len(w.sent) != programs+1+reports {
 		t.Errorf("%d answers, %d updates", len(w.got), len(w.sent))
 	}
 	for i := range uint64(programs) {
-		w.input(2*time.Second, Input{Kind: InputConnClosed, Conn: 10 + i})
+		w.input(2*time.Second, Input{Kind: InputConnClosed, Conn: ConnID(10 + i)})
 	}
 	w.sent = nil
 	if w.input(2*time.Second+later(SessionTime), Input{Kind: InputTime}); len(w.sent) < programs {
@@ -664,9 +664,9 @@ func TestConnectAgain(t *testing.T) {
 	w.input(time.Second, Input{Kind: InputEntries, Entries: [][]byte{data.AppendRegister(nil, 7)}})
 	client := w.m.State().Registration(7)
 	for i := range uint64(100) {
-		w.input(time.Second, Input{Kind: InputConnOpened, Conn: 10 + i})
-		w.input(time.Second, Input{Kind: InputKeepalive, Conn: 10 + i, Client: client})
-		w.input(time.Second, Input{Kind: InputConnClosed, Conn: 10 + i})
+		w.input(time.Second, Input{Kind: InputConnOpened, Conn: ConnID(10 + i)})
+		w.input(time.Second, Input{Kind: InputKeepalive, Conn: ConnID(10 + i), Client: client})
+		w.input(time.Second, Input{Kind: InputConnClosed, Conn: ConnID(10 + i)})
 	}
 	w.input(time.Second+idleTime, Input{Kind: InputTime})
 	if n := len(w.m.leases.checks); n > 2 {
@@ -674,10 +674,10 @@ func TestConnectAgain(t *testing.T) {
 	}
 	w.input(time.Minute, Input{Kind: InputStatus, Epoch: 1000})
 	for i := range uint64(100) {
-		w.input(time.Minute, Input{Kind: InputConnOpened, Conn: 200 + i})
-		w.input(time.Minute, Input{Kind: InputRead, Conn: 200 + i, Request: 1})
-		w.input(time.Minute, Input{Kind: InputRead, Conn: 200 + i, Request: 2})
-		w.input(time.Minute, Input{Kind: InputConnClosed, Conn: 200 + i})
+		w.input(time.Minute, Input{Kind: InputConnOpened, Conn: ConnID(200 + i)})
+		w.input(time.Minute, Input{Kind: InputRead, Conn: ConnID(200 + i), Request: 1})
+		w.input(time.Minute, Input{Kind: InputRead, Conn: ConnID(200 + i), Request: 2})
+		w.input(time.Minute, Input{Kind: InputConnClosed, Conn: ConnID(200 + i)})
 	}
 	if n := len(w.m.reads) + len(w.m.indexing) + len(w.m.indexed); n > 10 {
 		t.Errorf("%d reads of sessions that have ended", n)
