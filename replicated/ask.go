@@ -126,7 +126,8 @@ func (f *machineCopy) answer(key string, at uint64, q *question, missed bool) {
 	r := reply{Missed: missed}
 	if !missed {
 		b, err := f.replay.answer(Share{Rank: rank, Count: len(q.Programs)}, q.Question)
-		if r.Answer = b; err != nil {
+		r.Answer = b
+		if err != nil {
 			r.Error = err.Error()
 		}
 	}

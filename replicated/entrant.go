@@ -146,7 +146,8 @@ func (m *entrant) run(ctx context.Context, s standing, valid func(*standing) boo
 	var work sync.WaitGroup
 	work.Go(func() {
 		for t.holds() && returned.Err() == nil {
-			if s = m.standing(); s.ended || !valid(&s) {
+			s = m.standing()
+			if s.ended || !valid(&s) {
 				t.end()
 				return
 			}
@@ -197,7 +198,8 @@ func (s *Space) hold(ctx context.Context) (_ context.Context, end func(), err er
 func (s *Space) endHolders() {
 	s.mu.Lock()
 	h := &s.holders
-	if h.ended = true; h.end != nil {
+	h.ended = true
+	if h.end != nil {
 		h.end()
 	}
 	s.mu.Unlock()

@@ -49,7 +49,8 @@ func (s *Space) noteEphemerals(op *operation) {
 			delete(s.ephemerals, p)
 			continue
 		}
-		if s.ephemerals[p] = (ephemeral{value: w.Value, version: op.answer.version}); len(s.ephemerals) == 1 {
+		s.ephemerals[p] = (ephemeral{value: w.Value, version: op.answer.version})
+		if len(s.ephemerals) == 1 {
 			s.sendKeepalive()
 			s.wake()
 		}

@@ -86,7 +86,8 @@ func (f *machineCopy) run() {
 		f.mu.RLock()
 		_, here := f.replay.members[f.replay.self]
 		f.mu.RUnlock()
-		if f.announced = f.announced || here; f.announced && !here && f.announcing.CompareAndSwap(false, true) {
+		f.announced = f.announced || here
+		if f.announced && !here && f.announcing.CompareAndSwap(false, true) {
 			f.spawn(func() { // the session was lost for some time
 				defer f.announcing.Store(false)
 				for f.why() == nil {

@@ -66,7 +66,8 @@ func (x *index[V]) remove(s *slot[V]) {
 	table := &x.tables[maphash.String(seed, s.key)%indexTables]
 	c := table.Load()
 	s.dead = true
-	if c.dead++; c.dead > len(c.slots)/2 {
+	c.dead++
+	if c.dead > len(c.slots)/2 {
 		table.Store(c.copy())
 	}
 }

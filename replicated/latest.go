@@ -71,7 +71,8 @@ func (s *Space) takePage(conn datalink.Conn) {
 		if s.conn != conn {
 			return
 		}
-		if s.wantsPage = false; err == nil {
+		s.wantsPage = false
+		if err == nil {
 			n := &nearby{page: p}
 			n.ahead.Store(unknownClock)
 			n.glance.Store(&glance{until: -1})

@@ -14,37 +14,37 @@ import (
 
 // link is the part of a space that talks to the daemon. The mutex of the space guards it.
 type link struct {
-	conn    datalink.Conn // nil: none now
-	usable  bool          // the daemon has the data of our copies
-	commits bool          // and updates commit
+	conn    datalink.Conn // nil while the space has no connection
+	usable  bool          // the daemon has the epoch of our copies
+	commits bool          // the daemon is usable, and updates commit there
 	status  Status
-	silent  int // ticks without a frame
+	silent  int // ticks since the last frame
 
-	daemon    string // name of the present one
+	daemon    string // name of the present daemon
 	route     route
 	endSearch context.CancelFunc // ends the search for a better daemon; nil: there is none
-	spare     *candidate         // the session that follows this one
+	spare     *candidate         // the connection that will replace this one
 	movedAt   int                // tick at which the space has last left a silent daemon
-	slowLink  bool               // it has left two without an answer in between
+	slowLink  bool               // the space has left two silent daemons without an answer in between
 
-	epoch    data.Epoch // identifies the data; zero: not known yet
+	epoch    data.Epoch // of the data that the copies show; zero: not known yet
 	position uint64     // of the last update that the copies include
 
 	// The registration as a client. Operations have numbers in it.
-	client    data.Registration // zero: none
-	id        uint64            // that finds it
-	last      uint64            // number given last
-	confirmed uint64            // all answers up to this number are here
+	client    data.Registration // zero: the space is not registered
+	id        uint64            // random id by which the space recognizes its new registration
+	last      uint64            // number of the newest operation
+	confirmed uint64            // the space has all answers up to this number
 
-	sent    []*operation // number confirmed+1 and on
-	waiting []*operation // not sent
-	bytes   int          // of both
-	scratch []byte
+	sent    []*operation // operations from number confirmed+1 on
+	waiting []*operation // operations that are not sent yet
+	bytes   int          // size of the operations in sent and waiting
+	scratch []byte       // buffer for encoding an operation
 
-	reading []*call // wait for the answer to a READ
-	toRead  []*call // wait for the next one
-	request uint32  // of the last one
-	opening []*call // wait for the data
+	reading []*call // calls that wait for the answer to the last READ
+	toRead  []*call // calls that wait for the next READ
+	request uint32  // number of the last READ
+	opening []*call // calls of Open that wait until the daemon is usable
 
 	askedAt   time.Duration          // when the last READ was sent first
 	wantsPage bool                   // see takePage
@@ -54,27 +54,27 @@ type link struct {
 	ephemerals map[place]ephemeral
 
 	objects  map[uint32]*object
-	changed  []*object // by the update that arrives; for the goroutine that reads from the daemon
-	changes  int       // of this update
-	lastMap  uint32    // number of a copy. Programs that open the same maps get the same frames
+	changed  []*object // objects that the arriving update changes; only the reading goroutine uses it
+	changes  int       // number of changes in the arriving update
+	lastMap  uint32    // copy number of the newest map. Programs that open the same maps get the same frames
 	lastGet  uint32    // number of the copy for the last read of a counter
 	tick     int
 	ticking  bool
 	timer    *time.Timer
-	progress int // tick of the last answer
-	resent   int // tick at which all operations were retransmitted
-	again    bool
+	progress int  // tick of the last answer
+	resent   int  // tick at which all operations were retransmitted
+	again    bool // an operation was lost in the tick resent; the next tick retransmits
 	idle     int  // ticks in which the daemon had no majority
 	left     bool // the space has left a daemon, and has no report of another one: the status says why
 }
 
-// handler receives the frames of one session.
+// handler receives the frames of one connection.
 type handler struct {
 	s    *Space
 	conn datalink.Conn
 }
 
-// start begins a session.
+// start begins to use a connection.
 func (s *Space) start(c *candidate) *handler {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -136,7 +136,8 @@ func (h *handler) Frame(t frame.NativeType, body []byte) (fault frame.NativeFaul
 	case frame.NativeChange:
 		var c frame.NativeChangeInfo
 		if c, fault = frame.ParseNativeChange(body); fault == frame.NativeFine {
-			if s.handleChange(&c); !c.More {
+			s.handleChange(&c)
+			if !c.More {
 				s.noteShown()
 			}
 		}

@@ -175,7 +175,8 @@ func (r *replay) keep(e *logEntry, fx *effects) error {
 	switch {
 	case isQuestion:
 		r.questions[asked] = true
-		if fx.missed = e.at > r.skipped && e.at <= r.resumed; r.fresh || fx.missed {
+		fx.missed = e.at > r.skipped && e.at <= r.resumed
+		if r.fresh || fx.missed {
 			fx.ask = new(question)
 			return json.Unmarshal(e.value, fx.ask)
 		}

@@ -31,7 +31,8 @@ type keepalive struct {
 func (s *Space) keepSession() (stop func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.keepalive.users++; s.keepalive.users == 1 {
+	s.keepalive.users++
+	if s.keepalive.users == 1 {
 		s.sendKeepalive()
 		s.wake()
 	}

@@ -68,7 +68,8 @@ func Open(ctx context.Context, address, space string, opts ...Option) (*Space, e
 	}
 	var addrs []string
 	for a := range strings.SplitSeq(address, ",") {
-		if a = strings.TrimSpace(a); !strings.Contains(a, "://") {
+		a = strings.TrimSpace(a)
+		if !strings.Contains(a, "://") {
 			a = "evensong://" + a
 		}
 		addrs = append(addrs, a)

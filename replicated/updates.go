@@ -101,7 +101,8 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 		return
 	case outcome == data.Early:
 		// An earlier operation was lost. One answer for each of its successors says so.
-		if s.again = s.resent == s.tick; !s.again {
+		s.again = s.resent == s.tick
+		if !s.again {
 			s.sendAll()
 		}
 		return

@@ -41,7 +41,8 @@ func (w *watcher[V]) add(c change[V]) {
 	if w.err != nil {
 		return
 	}
-	if w.bytes += len(c.key) + len(c.entry.encoded) + changeCost; w.bytes > maxBehind {
+	w.bytes += len(c.key) + len(c.entry.encoded) + changeCost
+	if w.bytes > maxBehind {
 		w.queue = nil
 		w.end(ErrSlow)
 		return

@@ -78,7 +78,8 @@ func (d *applier) put(in []serve.Input) {
 	if !d.busy && len(d.queue) == 0 && len(d.ahead) == 0 && isShort(d.inLoop) {
 		return
 	}
-	if d.queue = append(d.queue, d.inLoop...); len(d.queue) == len(d.inLoop) {
+	d.queue = append(d.queue, d.inLoop...)
+	if len(d.queue) == len(d.inLoop) {
 		d.filled.Signal()
 	}
 	d.inLoop = nil

@@ -97,7 +97,8 @@ func (t *table) insert(c *client, holds bool) {
 
 func (t *table) link(c *client, holds bool) {
 	ring := &t.ring
-	if c.holds = holds; holds {
+	c.holds = holds
+	if holds {
 		ring = &t.holders
 		t.held++
 	}
@@ -156,7 +157,8 @@ func (t *table) confirm(c *client, through uint64) {
 	if n := min(through, c.last); n >= c.first {
 		k := n - c.first + 1
 		t.answers -= int(k)
-		if c.answers, c.first = c.answers[k:], n+1; len(c.answers) == 0 {
+		c.answers, c.first = c.answers[k:], n+1
+		if len(c.answers) == 0 {
 			c.answers = nil
 		}
 	}
@@ -166,7 +168,8 @@ func (t *table) confirm(c *client, through uint64) {
 func (t *table) add(c *client, a Answer) {
 	c.last++
 	k := answer{outcome: a.Outcome, version: a.Version}
-	if k.counter = a.Outcome == Done && len(a.Value) == 8; k.counter {
+	k.counter = a.Outcome == Done && len(a.Value) == 8
+	if k.counter {
 		k.count = binary.BigEndian.Uint64(a.Value)
 	}
 	c.answers = append(c.answers, k)

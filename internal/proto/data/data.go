@@ -273,7 +273,8 @@ func (s *State) operate(u *update) Applied {
 		a.Answer.Outcome = Early
 		return a
 	case u.number <= c.last:
-		if a.Answer = c.answer(u.number); a.Answer.Outcome == Frozen {
+		a.Answer = c.answer(u.number)
+		if a.Answer.Outcome == Frozen {
 			a.Answer.Value = s.frozen(u)
 		}
 		return a

@@ -44,7 +44,8 @@ func appendEntry(b []byte, e *entry) []byte {
 func readEntry(r *field.Reader) (e entry) {
 	e.key = r.Take(int(min(r.Uvarint(), leafMost)))
 	v := r.Uvarint()
-	if e.version = v >> 1; v&1 != 0 {
+	e.version = v >> 1
+	if v&1 != 0 {
 		e.client = Registration(r.Uint64())
 	}
 	e.value = r.Take(int(min(r.Uvarint(), leafMost)))
@@ -95,7 +96,8 @@ func (l *leaf) entry(i int) (e entry) {
 	n, b := number(b)
 	e.key, b = b[:n:n], b[n:]
 	v, b := number(b)
-	if e.version = v >> 1; v&1 != 0 {
+	e.version = v >> 1
+	if v&1 != 0 {
 		e.client, b = Registration(binary.BigEndian.Uint64(b)), b[8:]
 	}
 	n, b = number(b)

@@ -55,7 +55,8 @@ func (k *keys[V]) insert(key string, value V) {
 // remove takes out a key that is there.
 func (k *keys[V]) remove(key string) {
 	b, i := k.find(key)
-	if k.blocks[b] = slices.Delete(k.blocks[b], i, i+1); len(k.blocks[b]) == 0 {
+	k.blocks[b] = slices.Delete(k.blocks[b], i, i+1)
+	if len(k.blocks[b]) == 0 {
 		k.blocks = slices.Delete(k.blocks, b, b+1)
 	}
 }

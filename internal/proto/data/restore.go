@@ -105,12 +105,14 @@ func (r *joined) object(s *State, sp *space) bool {
 	for n := range int(r.count()) {
 		e := entry{key: r.take(r.count())}
 		v := r.uvarint()
-		if e.version = v >> 1; v&1 != 0 {
+		e.version = v >> 1
+		if v&1 != 0 {
 			e.client = Registration(r.uint64())
 		}
 		e.value = r.take(r.count())
 		encoded = appendEntry(encoded[:0], &e)
-		if o.entries.put(o.entries.find(e.key), encoded, 0); o.kind == Counter && len(e.value) != 8 || o.entries.count != n+1 {
+		o.entries.put(o.entries.find(e.key), encoded, 0)
+		if o.kind == Counter && len(e.value) != 8 || o.entries.count != n+1 {
 			return false
 		}
 		if e.client != 0 && o.frozen == "" {
@@ -135,7 +137,8 @@ type joined struct {
 
 // take returns the next n bytes. They are valid as long as the pieces.
 func (r *joined) take(n uint64) []byte {
-	if r.short = r.short || n > uint64(r.left); r.short {
+	r.short = r.short || n > uint64(r.left)
+	if r.short {
 		return nil
 	}
 	r.left -= int(n)
@@ -150,7 +153,8 @@ func (r *joined) take(n uint64) []byte {
 		case out == nil:
 			out = make([]byte, 0, n)
 		}
-		if out = append(out, part...); len(out) == int(n) {
+		out = append(out, part...)
+		if len(out) == int(n) {
 			return out
 		}
 		r.b, r.next = r.next[0], r.next[1:]
@@ -182,10 +186,12 @@ func (r *joined) uvarint() uint64 {
 	var b []byte // it is in two pieces, or malformed
 	for {
 		c := r.take(1)
-		if r.short = r.short || len(b) == binary.MaxVarintLen64; r.short {
+		r.short = r.short || len(b) == binary.MaxVarintLen64
+		if r.short {
 			return 0
 		}
-		if b = append(b, c[0]); c[0] < 0x80 {
+		b = append(b, c[0])
+		if c[0] < 0x80 {
 			n, k := binary.Uvarint(b)
 			r.short = k <= 0
 			return n
@@ -196,7 +202,8 @@ func (r *joined) uvarint() uint64 {
 // count reads the number of elements that follow. Each has at least one byte.
 func (r *joined) count() uint64 {
 	n := r.uvarint()
-	if r.short = r.short || n > uint64(r.left); r.short {
+	r.short = r.short || n > uint64(r.left)
+	if r.short {
 		return 0
 	}
 	return n

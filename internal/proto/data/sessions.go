@@ -82,7 +82,8 @@ func (s *State) attach(client Registration, id uint64) {
 // detach removes a client from the owner of its session.
 func (s *State) detach(c *client) {
 	if h := s.owners[c.owner]; h != nil {
-		if h.clients--; h.clients == 0 {
+		h.clients--
+		if h.clients == 0 {
 			delete(s.owners, c.owner)
 		}
 	}
@@ -144,7 +145,8 @@ func (s *State) endSessions(of func(*client) bool) {
 // release empties the list of a client's ephemeral entries, and returns it.
 func (s *State) release(c *client) []ephemeral {
 	ephemerals := c.ephemerals
-	if c.ephemerals = nil; len(ephemerals) > 0 {
+	c.ephemerals = nil
+	if len(ephemerals) > 0 {
 		s.table.touch(c)
 	}
 	return ephemerals
@@ -200,7 +202,8 @@ func (s *State) untrackEphemeral(o *object, e *entry) {
 	if !found {
 		return
 	}
-	if c.ephemerals = slices.Delete(c.ephemerals, i, i+1); len(c.ephemerals) == 0 {
+	c.ephemerals = slices.Delete(c.ephemerals, i, i+1)
+	if len(c.ephemerals) == 0 {
 		c.ephemerals = nil
 		s.table.touch(c)
 	} else if len(c.ephemerals) < cap(c.ephemerals)/4 {
@@ -211,7 +214,8 @@ func (s *State) untrackEphemeral(o *object, e *entry) {
 // untrackEphemerals removes the entries of an object from these lists without reading them.
 func (s *State) untrackEphemerals(o *object) {
 	for _, c := range s.table.holders.all() {
-		if c.ephemerals = slices.DeleteFunc(c.ephemerals, func(t ephemeral) bool { return t.object == o }); len(c.ephemerals) == 0 {
+		c.ephemerals = slices.DeleteFunc(c.ephemerals, func(t ephemeral) bool { return t.object == o })
+		if len(c.ephemerals) == 0 {
 			s.table.touch(c)
 		}
 	}

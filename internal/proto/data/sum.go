@@ -70,12 +70,14 @@ func (s *State) sumEntries() {
 				s.unsummed = cursor{sp.name, o.name, ""}
 				return
 			}
-			if left -= sumObject; o.frozen != "" {
+			left -= sumObject
+			if o.frozen != "" {
 				continue // the update that froze it may have left different entries at each daemon
 			}
 			sum, n, next := o.entries.sum([]byte(from.key), max(left, 1))
 			s.mix(uint64(o.kind), uint64(sum))
-			if left -= n; next != nil {
+			left -= n
+			if next != nil {
 				s.unsummed = cursor{sp.name, o.name, string(next)}
 				return
 			}

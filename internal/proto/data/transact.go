@@ -43,7 +43,8 @@ func (s *State) transact(u *update, c *client) (a Answer) {
 		s.later = false
 	}()
 	r := field.Reader{Rest: u.value}
-	if a = s.check(u, &r, &o); a.Outcome == Done {
+	a = s.check(u, &r, &o)
+	if a.Outcome == Done {
 		a = s.writeAll(u, &r, &o, c)
 	}
 	sp := s.spaces[string(u.space)]
@@ -73,7 +74,8 @@ func (s *State) check(u *update, r *field.Reader, o **object) Answer {
 			return Answer{Outcome: Invalid}
 		}
 		var out Outcome
-		if *o, out = s.find(u.space, k.object, k.kind); out != Done {
+		*o, out = s.find(u.space, k.object, k.kind)
+		if out != Done {
 			return Answer{Outcome: out, Value: s.frozenOf(u)}
 		}
 		version := uint64(0)
@@ -100,7 +102,8 @@ func (s *State) writeAll(u *update, r *field.Reader, o **object, c *client) Answ
 		}
 		out := Done
 		if *o == nil || !(*o).is(w.kind, w.object) { // most writes are in the same map as the one before
-			if *o, out = s.find(u.space, w.object, w.kind); *o == nil {
+			*o, out = s.find(u.space, w.object, w.kind)
+			if *o == nil {
 				if w.do == WriteDelete || w.do == WriteTrim {
 					continue
 				}
@@ -167,7 +170,8 @@ func (s *State) trim(o *object, from, end []byte) {
 		if bytes.Compare(e.key, end) >= 0 {
 			return false
 		}
-		if size += e.size(); e.client != 0 {
+		size += e.size()
+		if e.client != 0 {
 			keys = append(keys, bytes.Clone(e.key))
 			size -= e.size()
 		}
@@ -227,7 +231,8 @@ func (s *State) tidyAll() {
 	}
 	clear(s.undo)
 	s.undo = s.undo[:0]
-	if s.memory = s.memory[:0]; cap(s.memory) > 64<<10 {
+	s.memory = s.memory[:0]
+	if cap(s.memory) > 64<<10 {
 		s.memory = nil
 	}
 }

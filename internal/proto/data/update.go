@@ -214,7 +214,8 @@ func (u *update) parseOperation(r *field.Reader, long bool) error {
 	if head := r.Take(24); head != nil {
 		u.client, u.number, u.confirmed = Registration(binary.BigEndian.Uint64(head)), binary.BigEndian.Uint64(head[8:]), binary.BigEndian.Uint64(head[16:])
 	}
-	if u.space, u.object = r.Name(), r.Name(); u.verb == verbSwap || u.verb == verbRemove {
+	u.space, u.object = r.Name(), r.Name()
+	if u.verb == verbSwap || u.verb == verbRemove {
 		u.version = r.Uint64()
 	}
 	u.refusal = u.verb == verbCancel && string(u.object) == refusalObject
@@ -228,7 +229,8 @@ func (u *update) parseOperation(r *field.Reader, long bool) error {
 	case verbDelete, verbRemove:
 		hasKey, u.key = true, r.Take(int(r.Uint16()))
 	case verbTransact:
-		if u.value = r.Take(len(r.Rest)); long || len(u.object) > 0 || !isName(u.space) {
+		u.value = r.Take(len(r.Rest))
+		if long || len(u.object) > 0 || !isName(u.space) {
 			u.verb = verbInvalid
 		}
 		u.object = nil

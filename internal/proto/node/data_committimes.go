@@ -62,7 +62,8 @@ func (t *commitTimer) order(length uint64) {
 		return
 	}
 	b := t.batch(t.logged)
-	if b.ordered++; b.ordered == b.updates {
+	b.ordered++
+	if b.ordered == b.updates {
 		b.position = length
 		t.logged++
 	}

@@ -90,7 +90,8 @@ func (m *Machine) reply(now time.Duration, r *serve.JSONReply, fx *Effects) {
 	if c == nil {
 		return
 	}
-	if c.asked -= r.Size; c.closing {
+	c.asked -= r.Size
+	if c.closing {
 		return
 	}
 	to := [][]byte{[]byte(c.session.Info().Private)}

@@ -81,13 +81,13 @@ type message struct {
 
 // extent describes the log of a replica.
 type extent struct {
-	id       uint64 // of the sender, and
+	id       uint64 // the sender's Config.ID
 	daemons  uint64 // number of daemons that it knows: see Config
 	votes    bool
 	clock    uint64        // wall clock of the sender, in microseconds
 	epoch    data.Epoch    // zero: there is no data
 	lastTerm evs.RingID    // the newest term whose order it holds
-	length   uint64        // of its log
+	length   uint64        // length of the sender's log
 	wait     time.Duration // for so long, a daemon that is absent may have a lease; microseconds in the message
 	list     List          // the newest list of voters in it
 

@@ -39,7 +39,8 @@ func (s *Snapshot) append(b []byte, offset, n int) []byte {
 			k := min(n, len(p)-offset)
 			b, n = append(b, p[offset:offset+k]...), n-k
 		}
-		if offset = max(offset-len(p), 0); n == 0 {
+		offset = max(offset-len(p), 0)
+		if n == 0 {
 			break
 		}
 	}

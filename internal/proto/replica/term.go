@@ -21,10 +21,10 @@ import (
 type attempt struct {
 	ring    evs.RingID
 	procs   []evs.ProcID
-	members []string // their names
+	members []string // names of procs
 	checks  bool     // all members offer FeatureDataChecks
 
-	states    []stateOf  // by arrival
+	states    []stateOf  // of the members, in the order of arrival
 	best      extent     // the log to continue
 	nextEpoch data.Epoch // epoch of this term; differs from best.epoch if a new epoch begins
 	family    data.Epoch // family of that epoch

@@ -120,7 +120,8 @@ func (l *list) add(e Entry) bool {
 		e.Size, e.Value, e.Bytes = len(e.Value)+len(e.Bytes), nil, nil // it would fit into no answer
 		n = len(encode(&e)) + 1
 	}
-	if l.room -= n; l.room < 0 {
+	l.room -= n
+	if l.room < 0 {
 		l.More = true
 		return false
 	}

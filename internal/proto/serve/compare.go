@@ -15,9 +15,9 @@ import (
 // Only positions of the present configuration count. Otherwise, a restarted daemon that applies old updates would have
 // two votes.
 type comparing struct {
-	daemon  uint64     // this one, in its reports
-	daemons int        // in the configuration
-	sums    []compared // the last ones here, the oldest first
+	daemon  uint64     // identifies this daemon in its reports
+	daemons int        // members of the configuration
+	sums    []compared // the last sums of this daemon, the oldest first
 	differs bool       // this daemon is wrong
 	doubts  bool       // half of the daemons report another sum; Effects.Doubt tells the node
 	told    bool       // the node knows it in this configuration

@@ -42,8 +42,8 @@ type copying struct {
 	id     uint32
 	object object
 	kind   data.Kind
-	epoch  data.Epoch // start of the newest data that the client has seen,
-	at     uint64     // and position in them; it gets nothing older
+	epoch  data.Epoch // the newest epoch that the client has seen
+	at     uint64     // its newest position in that epoch; it gets nothing older
 	late   bool       // in Machine.late
 	next   string     // key from which the next part begins
 	whole  bool
@@ -204,7 +204,8 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 		p.Flags |= frame.NativeCopyLast
 	}
 	fx.frame(c.conn.id, frame.AppendNativeCopy(fx.buffer(frame.NativeSize(copyHead+len(p.Entries))), stream, &p))
-	if m.part = p.Entries; cap(m.part) > 4*partBytes {
+	m.part = p.Entries
+	if cap(m.part) > 4*partBytes {
 		m.part = nil
 	}
 	c.credit--
@@ -240,7 +241,8 @@ func (m *Machine) drop(c *copying) {
 	if !found {
 		return
 	}
-	if w.conns[i].remove(c.conn.id[0]); len(w.conns[i].ids) > 0 {
+	w.conns[i].remove(c.conn.id[0])
+	if len(w.conns[i].ids) > 0 {
 		return
 	}
 	w.ids, w.conns = slices.Delete(w.ids, i, i+1), slices.Delete(w.conns, i, i+1)

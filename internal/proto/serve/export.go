@@ -72,7 +72,8 @@ func (g *Gateway) export(now time.Duration, r *request) Answer {
 		e.done = true
 	}
 	g.exports = slices.Delete(g.exports, i, i+1)
-	if a.More = !e.done; a.More {
+	a.More = !e.done
+	if a.More {
 		e.page++
 		e.until = min(now+exportTime, e.end)
 		g.exports = append(g.exports, e) // the one that waits longest is the first
@@ -93,7 +94,8 @@ func (e *export) read(most int) (lines []byte) {
 		}
 		e.view.ScanLasting(e.space, object, e.key, func(key, value []byte, _ uint64) bool {
 			n := len(lines)
-			if lines = appendLine(lines, kind, object, string(key), value); n > 0 && len(lines) > most {
+			lines = appendLine(lines, kind, object, string(key), value)
+			if n > 0 && len(lines) > most {
 				lines, e.key, e.done = lines[:n], string(key), false
 			}
 			return e.done

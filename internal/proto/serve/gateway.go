@@ -160,7 +160,8 @@ func (r *Request) refusal(j *access.Judge) string {
 // be lost with the last one.
 func (g *Gateway) HandleStatus(now time.Duration, s Status, fx *Effects) {
 	g.resetReadIndex()
-	if g.status = s; s.Commits {
+	g.status = s
+	if s.Commits {
 		g.resends = 0
 		g.resend(now, len(g.open), fx)
 	}
@@ -175,7 +176,8 @@ func (g *Gateway) HandleState(now time.Duration, epoch data.Epoch, s *data.State
 		g.epoch, g.epochChanges = epoch, g.epochChanges+1
 	}
 	g.id = g.seed + uint64(epoch) + g.epochChanges<<48 // an epoch can come again
-	if g.state = s; s != nil {
+	g.state = s
+	if s != nil {
 		g.settle(now, false, fx)
 	}
 	g.resetReadIndex()
@@ -239,7 +241,8 @@ func (g *Gateway) read(now time.Duration, r *request) Answer {
 // seen all updates that the state has.
 func (g *Gateway) settle(now time.Duration, seen bool, fx *Effects) {
 	if g.client == 0 {
-		if g.client = g.state.Registration(g.id); g.client == 0 {
+		g.client = g.state.Registration(g.id)
+		if g.client == 0 {
 			return
 		}
 		g.number, _ = g.state.Client(g.client, g.id)

@@ -40,14 +40,14 @@ type Machine struct {
 	epoch       data.Epoch  // of the log
 	clientEpoch data.Epoch  // the epoch that clients were told last
 	epochStart  uint64      // position from which the state has the epoch for clients; zero: it has it already
-	reported    Status      // by the node
-	status      Status      // in force
+	reported    Status      // the status that the node has reported
+	status      Status      // the status in force; it can differ until the state has its epoch
 	gateway     *Gateway
 	announced   frame.NativeDataInfo // the last DATA to all connections
 	conns       map[ConnID]*connection
 	all         connSet
-	pending     []*connection // with frames in out
-	buffers     [][]byte      // for out
+	pending     []*connection // connections with frames in their field out
+	buffers     [][]byte      // spare buffers for that field
 
 	// Connections that get the answers, by registration, and by the id of a registration under way.
 	clients     map[data.Registration]*connection
@@ -55,17 +55,17 @@ type Machine struct {
 
 	// One read index serves all reads that wait when it is requested. Later reads wait for the next one.
 	readID, lastReadID uint64   // id of the request under way, or zero; the last id
-	reads, indexing    []read   // before and after their read index is requested
-	indexed            []readAt // the state must reach their positions
+	reads, indexing    []read   // reads before and after their read index is requested
+	indexed            []readAt // reads that wait until the state reaches their read index
 
 	watches    map[object]*watch
-	lastObject object   // that an update has changed
-	lastWatch  *watch   // its element of watches
-	targets    []target // memory for those of an update
-	updates    uint64   // that have sent changes
+	lastObject object   // the object that the last update has changed
+	lastWatch  *watch   // the watch of lastObject
+	targets    []target // reused memory for the targets of an update
+	updates    uint64   // counts the updates that have sent changes
 	copies     int
-	late       []*copying          // their clients have seen newer data than these
-	scheduled  []*copying          // their clients can take a part; the first one is next
+	late       []*copying          // copies whose clients have seen a newer state than this one
+	scheduled  []*copying          // copies whose clients can take a part; the first one is next
 	part       frame.NativeEntries // memory for the entries of a part
 
 	limit   limiting

@@ -64,7 +64,7 @@ const longAgo = time.Duration(math.MinInt64 / 2)
 
 // leases has the sessions of a daemon's clients, beside the state.
 type leases struct {
-	owner   uint64        // this daemon
+	owner   uint64        // the number of this run of the daemon
 	began   time.Duration // when it sent its newest keepalive that is applied
 	length  time.Duration // of the lease that this keepalive gives
 	sent    time.Duration // when it sent the last keepalive
@@ -72,14 +72,14 @@ type leases struct {
 	quiet   time.Duration // a keepalive from before gives no lease: see Machine.outlastLeases
 	lengths lengths
 
-	paused   bool          // updates do not commit,
-	pausedAt time.Duration // since then
+	paused   bool          // updates do not commit
+	pausedAt time.Duration // when that pause began
 	grace    time.Duration // no session ends before: clients come back after a time without updates
 
-	clients   map[data.Registration]*lease // at least those with this owner
-	connected int                          // those with a connection
+	clients   map[data.Registration]*lease // includes all clients whose sessions this daemon owns
+	connected int                          // counts the leases with a connection
 	checks    checks                       // one or more for each client
-	waiting   []*lease                     // those with keepalives
+	waiting   []*lease                     // leases with unanswered KEEPs
 	news      bool                         // an attach or keepalive of this owner was applied
 
 	owners        map[uint64]seen // other owners, at the last look
@@ -93,7 +93,7 @@ type lease struct {
 	client     data.Registration
 	conn       *connection   // that sent the last KEEP; nil: it has ended
 	heard      time.Duration // when the last KEEP came
-	pinged     bool          // after that KEEP
+	pinged     bool          // the daemon has sent a ping after that KEEP
 	until      time.Duration // latest end of the lease that the client knows
 	parted     uint64        // position of the attachment that a part may end at any moment; zero: none
 	attaching  bool          // an attach is under way
@@ -197,7 +197,8 @@ func (m *Machine) takeKeepalive(conn *connection, in *Input, fx *Effects) {
 		l.next = in.Now
 	}
 	m.renew(in.Now, fx)
-	if m.answerKeepalives(in.Now, c, fx); len(c.keepalives) > 0 && !c.waiting {
+	m.answerKeepalives(in.Now, c, fx)
+	if len(c.keepalives) > 0 && !c.waiting {
 		c.waiting = true
 		l.waiting = append(l.waiting, c)
 	}
