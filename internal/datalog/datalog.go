@@ -81,14 +81,15 @@ type head struct {
 	marker, number  uint64
 	epoch           data.Epoch
 	lastTerm        evs.RingID
-	committed, base uint64
-	from, length    uint64
+	committed, base data.Position
+	from            data.Position
+	length          uint64 // of the entries, in bytes
 	sum             uint32
 }
 
 func (h *head) append(b []byte) []byte {
 	start := len(b)
-	for _, v := range [...]uint64{h.marker, h.number, uint64(h.epoch), h.lastTerm.Seq, uint64(h.lastTerm.Rep), h.committed, h.base, h.from, h.length} {
+	for _, v := range [...]uint64{h.marker, h.number, uint64(h.epoch), h.lastTerm.Seq, uint64(h.lastTerm.Rep), uint64(h.committed), uint64(h.base), uint64(h.from), h.length} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
 	b = binary.BigEndian.AppendUint32(b, h.sum)
@@ -97,8 +98,8 @@ func (h *head) append(b []byte) []byte {
 
 // segment is a file of the log.
 type segment struct {
-	first  uint64 // number of its first record
-	from   uint64 // least position that a record in it continues from
+	first  uint64        // number of its first record
+	from   data.Position // least position that a record in it continues from
 	marker uint64
 }
 
@@ -224,7 +225,7 @@ func (l *Log) prepareStart(c *replica.Change) error {
 
 // Compact makes the log begin with a snapshot, from the next record on. Then it can remove the entries before it. If
 // the replica has taken other data since the call of Snapshot, it removes the snapshot instead.
-func (l *Log) Compact(epoch data.Epoch, at uint64) {
+func (l *Log) Compact(epoch data.Epoch, at data.Position) {
 	if p := (place{epoch, at}); epoch == l.start.epoch {
 		l.beginWith(p)
 	} else {

@@ -28,8 +28,8 @@ const (
 // Dropped is an update that has left the log, or a tail.
 type Dropped struct {
 	Epoch    data.Epoch
-	Position uint64 // in its log. That of a tail is zero if the head of its record is damaged
-	Tail     bool   // Bytes are the remains of a record, not an update
+	Position data.Position // in its log. That of a tail is zero if the head of its record is damaged
+	Tail     bool          // Bytes are the remains of a record, not an update
 	Bytes    []byte
 }
 
@@ -71,7 +71,7 @@ func (d Dropped) encode() []byte {
 	if d.Tail {
 		b[len(itemMark)] = 1
 	}
-	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(d.Epoch)), d.Position)
+	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(d.Epoch)), uint64(d.Position))
 	b = append(binary.BigEndian.AppendUint32(b, uint32(len(d.Bytes))), d.Bytes...)
 	return binary.BigEndian.AppendUint32(b, sum(b))
 }
@@ -79,7 +79,7 @@ func (d Dropped) encode() []byte {
 func decodeItem(b []byte) Dropped {
 	fields := b[len(itemMark):]
 	return Dropped{
-		Tail: fields[0] == 1, Epoch: data.Epoch(binary.BigEndian.Uint64(fields[1:])), Position: binary.BigEndian.Uint64(fields[9:]),
+		Tail: fields[0] == 1, Epoch: data.Epoch(binary.BigEndian.Uint64(fields[1:])), Position: data.Position(binary.BigEndian.Uint64(fields[9:])),
 		Bytes: b[itemHead : len(b)-4],
 	}
 }

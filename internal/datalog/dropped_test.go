@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
 )
 
@@ -66,13 +67,13 @@ func TestDroppedIsBounded(t *testing.T) {
 			t.Fatalf("got %v and %d bytes", err, len(d.now[droppedFile].now))
 		}
 		for _, item := range items {
-			list = append(list, item.Position)
+			list = append(list, uint64(item.Position))
 		}
 		return list
 	}
 	for p := range uint64(5) {
 		c := s.since(len(s.log))
-		c.Dropped = []replica.Dropped{{Epoch: 5, Position: p, Update: make([]byte, droppedBytes/4)}}
+		c.Dropped = []replica.Dropped{{Epoch: 5, Position: data.Position(p), Update: make([]byte, droppedBytes/4)}}
 		must(t, l.Write(c))
 	}
 	if got := positions(nil); !slices.Equal(got, []uint64{2, 3, 4}) {

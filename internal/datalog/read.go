@@ -281,7 +281,7 @@ func parseHead(b []byte, marker uint64) (h head, ok bool) {
 	for i := range v {
 		v[i] = binary.BigEndian.Uint64(b[8*i:])
 	}
-	return head{v[0], v[1], data.Epoch(v[2]), evs.RingID{Seq: v[3], Rep: evs.Incarnation(v[4])}, v[5], v[6], v[7], v[8], binary.BigEndian.Uint32(b[headBytes-8:])}, true
+	return head{v[0], v[1], data.Epoch(v[2]), evs.RingID{Seq: v[3], Rep: evs.Incarnation(v[4])}, data.Position(v[5]), data.Position(v[6]), data.Position(v[7]), v[8], binary.BigEndian.Uint32(b[headBytes-8:])}, true
 }
 
 // parse reads the record at the beginning of b; nil: it is damaged, or not complete.
@@ -299,7 +299,7 @@ func parse(b []byte, marker uint64) *record {
 
 // change returns the change of a record, for a log that begins at a position. It ends before an entry with an
 // impossible length.
-func (r *record) change(start uint64) *replica.Change {
+func (r *record) change(start data.Position) *replica.Change {
 	return &replica.Change{Epoch: r.epoch, LastTerm: r.lastTerm, Committed: max(r.committed, start), From: max(r.from, start), Entries: func(yield func([]byte) bool) {
 		p := r.from
 		for b := r.entries; len(b) >= 4; p++ {

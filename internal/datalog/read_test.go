@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
 )
 
@@ -25,7 +26,7 @@ func written(t testing.TB) (Folder, *state) {
 	s := &state{epoch: 5}
 	for i := range 11 {
 		s.log = append(s.log, fmt.Sprintf("\x00entry %d", i))
-		s.committed = uint64(i)
+		s.committed = data.Position(i)
 		if err := l.Write(s.since(i)); err != nil {
 			t.Fatal(err)
 		}

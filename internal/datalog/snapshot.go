@@ -21,7 +21,7 @@ const (
 // place is the position of a snapshot in an epoch.
 type place struct {
 	epoch data.Epoch
-	at    uint64
+	at    data.Position
 }
 
 func (p place) name() string { return fmt.Sprintf("snapshot-%016x-%016x", p.epoch, p.at) }
@@ -38,7 +38,7 @@ func (l *Log) Snapshot(epoch data.Epoch, s *replica.Snapshot) error {
 	p := place{epoch, s.At}
 	list := s.List.Append(nil)
 	b := binary.BigEndian.AppendUint64([]byte(snapshotLine), l.id)
-	for _, v := range [...]uint64{uint64(epoch), s.At, uint64(len(list)), uint64(s.Length)} {
+	for _, v := range [...]uint64{uint64(epoch), uint64(s.At), uint64(len(list)), uint64(s.Length)} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
 	check := uint32(0)
@@ -95,7 +95,7 @@ func (l *Log) parseSnapshot(b []byte, p place) (s *replica.Snapshot, check uint3
 	state := b[end+4:]
 	check = sumAs(snapshotLine, b[:end])
 	list, ok := replica.ParseList(b[snapshotHead:end])
-	if !ok || check != binary.BigEndian.Uint32(b[end:]) || v[0] != l.id || (place{data.Epoch(v[1]), v[2]}) != p ||
+	if !ok || check != binary.BigEndian.Uint32(b[end:]) || v[0] != l.id || (place{data.Epoch(v[1]), data.Position(v[2])}) != p ||
 		v[4] != uint64(len(state)) || sum(state) != binary.BigEndian.Uint32(b[snapshotHead-4:]) {
 		return nil, 0, false
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
 )
 
@@ -21,7 +22,7 @@ func TestUpdatesAfterDamage(t *testing.T) {
 	}
 	for i, update := range []string{"first", "second", "third", "fourth"} {
 		entries := slices.Values([][]byte{[]byte("\x00" + update)})
-		if err := l.Write(&replica.Change{Epoch: 2, From: uint64(i), Entries: entries}); err != nil {
+		if err := l.Write(&replica.Change{Epoch: 2, From: data.Position(i), Entries: entries}); err != nil {
 			t.Fatal(err)
 		}
 	}

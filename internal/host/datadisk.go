@@ -74,7 +74,7 @@ type dataDisk struct {
 // dataStart is the position of a snapshot; zero: none.
 type dataStart struct {
 	epoch data.Epoch
-	at    uint64
+	at    data.Position
 }
 
 // openDataDisk reads the content of the state directory.

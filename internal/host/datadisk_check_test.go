@@ -35,7 +35,7 @@ func (k *keeper) crash() {
 }
 
 // filled returns a running daemon with three records of updates in its log.
-func filled(t *testing.T, durability string, pause time.Duration) (k *keeper, committed uint64) {
+func filled(t *testing.T, durability string, pause time.Duration) (k *keeper, committed data.Position) {
 	k = &keeper{t: t, dir: t.TempDir(), pause: pause}
 	k.run(durability)
 	for range 3 {
@@ -45,20 +45,20 @@ func filled(t *testing.T, durability string, pause time.Duration) (k *keeper, co
 }
 
 // confirmed makes an update, and returns the position after it when it has committed.
-func (k *keeper) confirmed() (committed uint64) {
+func (k *keeper) confirmed() (committed data.Position) {
 	k.t.Helper()
 	k.n++
 	return k.commit(data.AppendLeave(nil, data.Registration(k.n)))
 }
 
-func (k *keeper) commit(update []byte) (committed uint64) {
+func (k *keeper) commit(update []byte) (committed data.Position) {
 	k.t.Helper()
 	k.await("updates", func(s *admin.DataState) bool { return s.Commits })
-	var before uint64
+	var before data.Position
 	do(k.t, k.host, func() { before = k.node.Replica().Len() })
 	k.submit(update)
 	testwait.Until(k.t, func() bool {
-		var length uint64
+		var length data.Position
 		do(k.t, k.host, func() { committed, length = k.node.Replica().Committed(), k.node.Replica().Len() })
 		return committed > before && committed == length
 	}, "a commit\n", &k.log)
@@ -97,7 +97,7 @@ func (k *keeper) logged(want string, n int) {
 }
 
 // stored returns the length of the log on disk, which must be Sound.
-func (k *keeper) stored() uint64 {
+func (k *keeper) stored() data.Position {
 	k.t.Helper()
 	mem, err := datalog.Read(datalog.Folder(filepath.Join(k.dir, dataDir)))
 	if err != nil || mem != nil && mem.Health != replica.Sound {

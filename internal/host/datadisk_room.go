@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
 )
 
@@ -72,7 +73,7 @@ func (d *dataDisk) setShort(short bool, free, needed int64) {
 
 // askSnapshot lets the replica replace its entries, unless the last snapshot is still on its way to the disk.
 func (d *dataDisk) askSnapshot() {
-	r, base := d.m.Replica(), uint64(0)
+	r, base := d.m.Replica(), data.Position(0)
 	if s := r.Snapshot(); s != nil {
 		base = s.At
 	}

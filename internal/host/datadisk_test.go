@@ -124,14 +124,14 @@ func (k *keeper) start(durability string) error {
 }
 
 // counted returns how many of the first entries of a log begin the data, or come from keeper.update.
-func counted(r *replica.Machine, entries uint64) uint64 {
+func counted(r *replica.Machine, entries data.Position) uint64 {
 	n, leave := min(entries, 1), data.AppendLeave(nil, 0)
 	for p := range entries {
 		if u := r.Update(p); len(u) == len(leave) && u[0] == leave[0] {
 			n++
 		}
 	}
-	return n
+	return uint64(n)
 }
 
 // commits waits until n counted entries are committed, and fails if there are more.
@@ -208,7 +208,7 @@ func TestFullDisk(t *testing.T) {
 			t.Errorf("the log does not say %q:\n%s", want, k.log.String())
 		}
 	}
-	if n := k.stored(); n <= before {
+	if n := k.stored(); n <= data.Position(before) {
 		t.Errorf("%d entries are on disk, want more than %d", n, before)
 	}
 }
@@ -247,7 +247,7 @@ func TestLongLog(t *testing.T) {
 	if err := k.start("disk"); err != nil {
 		t.Fatal(err)
 	}
-	var n uint64
+	var n data.Position
 	update := func(b []byte) { n = k.commit(b) }
 	log := func(pattern string) []string {
 		files, _ := filepath.Glob(filepath.Join(k.dir, dataDir, pattern))

@@ -16,7 +16,7 @@ import (
 // DataState returns the state of the replicated data of m. It must be called in the loop.
 func (h *Host) DataState(m *node.Machine) admin.DataState {
 	s, r := m.DataStatus(), m.Replica()
-	out := admin.DataState{Commits: s.Commits, Reason: s.Text, Durability: "memory", Updates: r.Committed(), Voters: []admin.DataVoter{}}
+	out := admin.DataState{Commits: s.Commits, Reason: s.Text, Durability: "memory", Updates: uint64(r.Committed()), Voters: []admin.DataVoter{}}
 	u := m.DataUsage()
 	out.Bytes, out.Limit, out.Copies, out.LogBytes = u.Bytes, u.Limit, u.Copies, r.Bytes()
 	out.Locks, out.LockWaiters, out.CommitTimes = u.Locks.Held, u.Locks.Waiters, histogramOf(m.CommitTimes())

@@ -69,7 +69,7 @@ const updated = "updates after all faults"
 
 // kept requires that a settled cluster keeps its data, if a daemon has them, and that all daemons get them.
 func (w *World) kept() {
-	least := uint64(1)
+	least := data.Position(1)
 	started := func() (some, all bool) {
 		all = true
 		for _, h := range w.hosts {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
 	"evensong/internal/testlinear"
@@ -89,7 +90,7 @@ func runLinear(seed uint64) (ended, paged int, bad string) {
 		h.rate = r.Int64N(101)
 	}
 	var h testlinear.History
-	w.committed = func(m *replica.Machine, position uint64) { h.Commit(m, position) }
+	w.committed = func(m *replica.Machine, position uint64) { h.Commit(m, data.Position(position)) }
 	var users []*reader
 	for i := range 3 {
 		u := &reader{Program: testlinear.NewProgram(&h, r, i), c: w.addClient("linear"+strconv.Itoa(i), r.IntN(len(w.hosts)))}

@@ -7,7 +7,7 @@ import "evensong/internal/proto/data"
 // Log is the replica of a daemon.
 type Log interface {
 	Epoch() data.Epoch
-	Update(position uint64) []byte
+	Update(position data.Position) []byte
 }
 
 // log finds the places of calls.
@@ -34,7 +34,7 @@ func (l *log) send(client data.Registration, c *call) {
 
 // Commit takes an entry that a daemon has committed. The test calls it for all entries of all daemons, when they
 // commit.
-func (l *log) Commit(r Log, position uint64) {
+func (l *log) Commit(r Log, position data.Position) {
 	epoch := r.Epoch()
 	s := l.states[epoch]
 	if s == nil {

@@ -119,6 +119,10 @@ type Epoch uint64
 // Plus returns the sum of the epoch and a position. For the version of an entry, that is its fencing token.
 func (e Epoch) Plus(position uint64) uint64 { return uint64(e) + position }
 
+// Position is a place in the log: the number of entries before it. Programs see versions instead, which are plain
+// numbers, and can be greater: see versions.go.
+type Position uint64
+
 // State is the state at one position. Methods must not be called concurrently.
 type State struct {
 	epoch         Epoch
@@ -233,7 +237,7 @@ func (s *State) apply(u *update) Applied {
 		s.rules = max(s.rules, u.id)
 		return Applied{}
 	case verbSum:
-		return Applied{Report: Report{Daemon: u.id, At: u.version, Sum: u.number}}
+		return Applied{Report: Report{Daemon: u.id, At: Position(u.version), Sum: u.number}}
 	case verbLimit:
 		s.limit = int(min(u.id, math.MaxInt))
 		return Applied{}

@@ -23,10 +23,16 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Report is the sum of a daemon at a position.
-type Report struct{ Daemon, At, Sum uint64 }
+type Report struct {
+	Daemon uint64
+	At     Position
+	Sum    uint64
+}
 
 // AppendReport appends an update that reports a sum to the other daemons.
-func AppendReport(b []byte, r Report) []byte { return appendNumbers(b, verbSum, r.Daemon, r.At, r.Sum) }
+func AppendReport(b []byte, r Report) []byte {
+	return appendNumbers(b, verbSum, r.Daemon, uint64(r.At), r.Sum)
+}
 
 // Sum is a digest of all answers, and of some entries.
 func (s *State) Sum() uint64 { return s.sum }

@@ -22,7 +22,7 @@ type gap struct{ from, to uint64 }
 func AppendRaise(b []byte, clock uint64) []byte { return appendNumbers(b, verbRaise, clock) }
 
 // Index is the number of entries of the log that the state has applied. At is greater by the skipped versions.
-func (s *State) Index() uint64 { return s.at - s.skipped }
+func (s *State) Index() Position { return Position(s.at - s.skipped) }
 
 // Skipped reports whether a recent term has skipped a version.
 func (s *State) Skipped(version uint64) bool {

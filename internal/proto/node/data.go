@@ -56,12 +56,12 @@ type dataFeed struct {
 	resets   uint64        // how often the replica had replaced its whole log
 
 	// Package serve lags behind by these amounts.
-	next     uint64 // position of the next entry to hand over
-	ahead    int    // bytes of entries that are not applied; see aheadBytes
-	handed   int    // inputs that are not handled
-	statuses int    // status inputs among them
-	void     int    // inputs among them from before the replica replaced its log
-	asked    bool   // an InputSnapshot has no answer yet
+	next     data.Position // position of the next entry to hand over
+	ahead    int           // bytes of entries that are not applied; see aheadBytes
+	handed   int           // inputs that are not handled
+	statuses int           // status inputs among them
+	void     int           // inputs among them from before the replica replaced its log
+	asked    bool          // an InputSnapshot has no answer yet
 
 	// Package serve has reported these values last.
 	deadline time.Duration // for serve.InputTime; zero: none

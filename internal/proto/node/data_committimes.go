@@ -2,7 +2,11 @@
 
 package node
 
-import "time"
+import (
+	"time"
+
+	"evensong/internal/proto/data"
+)
 
 // CommitBounds are the upper bounds of the buckets of CommitTimes.
 var CommitBounds = [...]time.Duration{
@@ -39,7 +43,7 @@ type commitTimer struct {
 type timedBatch struct {
 	at               time.Duration // of the submission
 	updates, ordered uint32
-	position         uint64 // in the log, after its last update
+	position         data.Position // in the log, after its last update
 }
 
 func (t *commitTimer) batch(i uint) *timedBatch { return &t.batches[i%timedBatches] }
@@ -57,7 +61,7 @@ func (t *commitTimer) submit(now time.Duration) {
 }
 
 // order notes that an update of this daemon was delivered. length is that of the log afterwards.
-func (t *commitTimer) order(length uint64) {
+func (t *commitTimer) order(length data.Position) {
 	if t.logged == t.end {
 		return
 	}
@@ -70,7 +74,7 @@ func (t *commitTimer) order(length uint64) {
 }
 
 // commit counts the batches that are committed. It drops batches that the log has lost.
-func (t *commitTimer) commit(now time.Duration, committed, length uint64) {
+func (t *commitTimer) commit(now time.Duration, committed, length data.Position) {
 	for ; t.first != t.logged; t.first++ {
 		switch b := t.batch(t.first); {
 		case b.position <= committed:

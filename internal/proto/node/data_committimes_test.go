@@ -76,7 +76,7 @@ func TestCommitTimerBounds(t *testing.T) {
 	const n = 3 * timedBatches
 	for i := range uint64(n) {
 		timer.submit(time.Duration(i))
-		timer.order(i + 1)
+		timer.order(data.Position(i + 1))
 	}
 	timer.commit(time.Second, n, n)
 	timer.submit(time.Second)

@@ -45,7 +45,7 @@ type memoryState struct {
 	// The default limit that was handed over last, and what it depends on.
 	handed *serve.DefaultLimit
 	bytes  int64
-	since  uint64
+	since  data.Position
 }
 
 // noteOffer notes the length of a snapshot from a message between replicas.

@@ -5,6 +5,7 @@ package node
 import (
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/serve"
@@ -57,7 +58,7 @@ func (m *Machine) answerReads(now time.Duration, fx *Effects) {
 		case r.Position != 0 && m.isServed(r.Position):
 			m.discharge(r.Conn)
 			if c := m.conns[r.Conn]; c != nil && !c.closing {
-				ready := frame.NativeReadyInfo{Request: r.Request, Position: r.Position + m.data.progress.Skipped, Clock: uint64(now)}
+				ready := frame.NativeReadyInfo{Request: r.Request, Position: uint64(r.Position) + m.data.progress.Skipped, Clock: uint64(now)}
 				m.push(now, c, m.arena.End(frame.AppendNativeReady(m.arena.Begin(readyBytes), ready)), fx)
 			}
 		default:
@@ -83,7 +84,7 @@ func (m *Machine) handReadIndexes() {
 const readyBytes = frame.NativeHeaderSize + 24
 
 // isServed reports whether clients have been sent all changes before a position.
-func (m *Machine) isServed(position uint64) bool {
+func (m *Machine) isServed(position data.Position) bool {
 	d := &m.data
 	return d.handed == 0 && len(d.queue) == 0 && d.epoch == m.replica.Epoch() && d.next >= max(position, m.replica.TermStart())
 }

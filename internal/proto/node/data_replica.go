@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/replica"
@@ -91,22 +92,22 @@ func (m *Machine) traceCommits(fx *Effects) {
 		for _, b := range s.State {
 			h.Write(b)
 		}
-		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceState, Proc: m.cfg.Me, Seq: uint64(m.tracedEpoch), Number: s.At, Digest: h.Sum64(), Length: s.Length})
+		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceState, Proc: m.cfg.Me, Seq: uint64(m.tracedEpoch), Number: uint64(s.At), Digest: h.Sum64(), Length: s.Length})
 		m.tracedState, m.traced = s.At, max(m.traced, s.At)
 	}
 	for ; m.traced < m.replica.Committed(); m.traced++ {
 		e, _ := m.replica.Entry(m.traced)
 		h := fnv.New64a()
 		h.Write(e)
-		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceCommit, Proc: m.cfg.Me, Seq: uint64(m.tracedEpoch), Number: m.traced, Digest: h.Sum64(), Length: len(e)})
+		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceCommit, Proc: m.cfg.Me, Seq: uint64(m.tracedEpoch), Number: uint64(m.traced), Digest: h.Sum64(), Length: len(e)})
 	}
 }
 
 // isTraced reports whether the owner has the trace of all entries before a position. The owner may read the entries
 // when it reads the trace.
-func (m *Machine) isTraced(position uint64, fx *Effects) bool {
+func (m *Machine) isTraced(position data.Position, fx *Effects) bool {
 	return position <= m.traced && !slices.ContainsFunc(fx.Trace, func(t evs.Trace) bool {
-		return t.Kind == evs.TraceCommit && t.Number < position
+		return t.Kind == evs.TraceCommit && data.Position(t.Number) < position
 	})
 }
 

@@ -240,9 +240,10 @@ type Machine struct {
 	data dataFeed
 
 	// With Config.Trace: entries before traced of tracedEpoch are written down, and the state at tracedState.
-	traced                    uint64
-	tracedEpoch               data.Epoch
-	tracedState, tracedResets uint64
+	traced       data.Position
+	tracedEpoch  data.Epoch
+	tracedState  data.Position
+	tracedResets uint64
 
 	ofx   order.Effects
 	gfx   groups.Effects

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 )
 
@@ -94,7 +95,7 @@ func (m *Machine) hasBest() bool {
 }
 
 // clear forgets the log. It returns the position of its first entry.
-func (m *Machine) clear() (base uint64) {
+func (m *Machine) clear() (base data.Position) {
 	base = m.base()
 	m.committed, m.content, m.cleared = 0, content{}, m.version+1
 	return base
@@ -114,7 +115,7 @@ func (m *Machine) install(s *Snapshot) {
 }
 
 // replace keeps the log up to position p, and continues it with next.
-func (m *Machine) replace(p uint64, next log) {
+func (m *Machine) replace(p data.Position, next log) {
 	if p < m.committed || next.length < m.committed {
 		panic("replica: a committed entry would be lost")
 	}
@@ -125,7 +126,7 @@ func (m *Machine) replace(p uint64, next log) {
 }
 
 // keeps returns how much of its log this replica can keep. ok is false if the best log may have another beginning.
-func (m *Machine) keeps() (length uint64, ok bool) {
+func (m *Machine) keeps() (length data.Position, ok bool) {
 	switch own := m.extent(); {
 	case m.epoch != m.nextEpoch || m.health == Damaged || m.committed > m.best.length:
 		return 0, false
@@ -155,11 +156,11 @@ func (m *Machine) want(fx *Effects) {
 		donor = donors[slices.Index(m.members, m.cfg.Me)%len(donors)]
 	}
 	b := appendTransfer(nil, kindWant, m.ring, m.copied.length, donor)
-	at, offset := uint64(0), 0
+	at, offset := data.Position(0), 0
 	if m.parts != nil {
 		at, offset = m.parts.At, m.parts.Length
 	}
-	fx.send(evs.Agreed, binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, at), uint64(offset)))
+	fx.send(evs.Agreed, binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(at)), uint64(offset)))
 }
 
 // give sends entries of the best log to a replica that lacks them.

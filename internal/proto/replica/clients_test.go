@@ -12,7 +12,7 @@ import (
 // daemon how they ended. Each adds one to a counter.
 type client struct {
 	at        int               // daemon; -1: no session
-	seen      uint64            // position of the newest state that it has read,
+	seen      data.Position     // position of the newest state that it has read,
 	epoch     data.Epoch        // of these data
 	id        uint64            // that it registers with; a new one when the registration is gone
 	row       data.Registration // its registration; zero: none known
@@ -27,7 +27,7 @@ type op struct{ id, number uint64 }
 // judge knows which operations took effect, and the answers of clients.
 type judge struct {
 	sums    []uint64 // of the states after each position
-	effects map[op]uint64
+	effects map[op]data.Position
 	invoked map[op]int // positions that were shown when it was submitted
 	told    map[op]data.Outcome
 }
@@ -35,7 +35,7 @@ type judge struct {
 func (w *world) judgeOf(epoch data.Epoch) *judge {
 	j := w.judges[epoch]
 	if j == nil {
-		j = &judge{effects: map[op]uint64{}, invoked: map[op]int{}, told: map[op]data.Outcome{}}
+		j = &judge{effects: map[op]data.Position{}, invoked: map[op]int{}, told: map[op]data.Outcome{}}
 		w.judges[epoch] = j
 	}
 	return j
@@ -62,7 +62,7 @@ func (w *world) apply(d int) {
 		u := m.Update(p)
 		if u == nil {
 			s.Skip()
-		} else if a := s.Apply(u); p == uint64(len(j.sums)) && len(a.Changes) > 0 {
+		} else if a := s.Apply(u); p == data.Position(len(j.sums)) && len(a.Changes) > 0 {
 			o := op{w.ids[row{m.epoch, a.Client}], a.Number}
 			if j.effects[o] != 0 {
 				w.fail("ONCE: operation %v takes effect at %d and %d", o, j.effects[o], p)
@@ -78,7 +78,7 @@ func (w *world) apply(d int) {
 			w.ids[row{m.epoch, a.Client}] = binary.BigEndian.Uint64(u[1:])
 		}
 		w.judgeToken(m.log.at(p), s)
-		if p == uint64(len(j.sums)) {
+		if p == data.Position(len(j.sums)) {
 			j.sums = append(j.sums, s.Sum())
 		} else if j.sums[p] != s.Sum() {
 			w.fail("STATE: daemon %s has another state than others after position %d", w.names[d], p)

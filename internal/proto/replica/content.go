@@ -15,7 +15,7 @@ type content struct {
 	snapshot   *Snapshot // nil: the log begins at zero
 	lists      []List    // of voters, by position; the last one counts
 	lineage    Lineage
-	epochStart uint64 // see Machine.Named
+	epochStart data.Position // see Machine.EpochStart
 }
 
 // contentOf returns a log without entries that continues a snapshot.
@@ -33,7 +33,7 @@ func (c *content) clone() content {
 }
 
 // base is the position of the first entry of the log.
-func (c *content) base() uint64 {
+func (c *content) base() data.Position {
 	if c.snapshot == nil {
 		return 0
 	}
@@ -62,7 +62,7 @@ func (c *content) enlist(entry []byte) {
 }
 
 // cut removes the entries from position p on.
-func (c *content) cut(p uint64) {
+func (c *content) cut(p data.Position) {
 	if p == c.log.length {
 		return
 	}

@@ -5,6 +5,7 @@ package replica
 import (
 	"slices"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 )
 
@@ -61,7 +62,7 @@ func (m *Machine) HandleRoom(short bool, fx *Effects) {
 }
 
 func (m *Machine) tellRoom(fx *Effects) {
-	through := uint64(0)
+	through := data.Position(0)
 	if m.short {
 		through = 1
 	}

@@ -5,6 +5,8 @@ package replica
 import (
 	"bytes"
 	"slices"
+
+	"evensong/internal/proto/data"
 )
 
 // Health says how far a replica can trust the durable state that its owner has read from the disk. The replica is Sound
@@ -53,7 +55,7 @@ func (l *losses) forget(version uint64) {
 func (m *Machine) Resets() uint64 { return m.cleared }
 
 // noteLosses compares the adopted log with the old one, which own describes. Both have the entries before sure.
-func (m *Machine) noteLosses(own *extent, old *log, sure uint64) {
+func (m *Machine) noteLosses(own *extent, old *log, sure data.Position) {
 	if m.loses(own) {
 		m.replaced = m.version
 	}

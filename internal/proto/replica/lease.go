@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 )
 
@@ -44,7 +45,7 @@ type read struct {
 type Read struct {
 	Conn     uint64
 	Request  uint32
-	Position uint64 // the copy must have all updates before it. Zero: the configuration ended; read through the order
+	Position data.Position // the copy must have all updates before it. Zero: the configuration ended; read through the order
 }
 
 // Read begins a latest read. It returns false if this daemon has no lease; then the owner must read through the order.
@@ -107,7 +108,7 @@ func (m *Machine) Page(now time.Duration, received, delivered uint64) Page {
 	if m.state != StateStarted || now >= m.until {
 		return Page{}
 	}
-	p := Page{Until: m.until, Epoch: uint64(m.Epoch()), Position: m.log.length}
+	p := Page{Until: m.until, Epoch: uint64(m.Epoch()), Position: uint64(m.log.length)}
 	if delivered < received {
 		p.Position = NoPosition
 	}

@@ -158,7 +158,7 @@ func (w *world) judgeReads(d int, reads []Read) {
 			continue
 		}
 		w.answered++
-		if a := w.asked[r.Request]; a.epoch == w.daemons[d].replica.epoch && r.Position < uint64(a.least) {
+		if a := w.asked[r.Request]; a.epoch == w.daemons[d].replica.epoch && r.Position < data.Position(a.least) {
 			w.fail("LATEST: daemon %s reads up to %d, but a program has seen %d entries before", w.names[d], r.Position, a.least)
 		}
 	}

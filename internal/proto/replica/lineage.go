@@ -25,19 +25,19 @@ const maxOrigins = 128
 
 // Lineage says which terms have written a log. The zero Lineage is unknown.
 type Lineage struct {
-	family  data.Epoch // first epoch of the data; the replicas begin another one after a conflict
-	from    uint64     // origins has all terms that began at this position or later
-	origins []origin   // by position
+	family  data.Epoch    // first epoch of the data; the replicas begin another one after a conflict
+	from    data.Position // origins has all terms that began at this position or later
+	origins []origin      // by position
 }
 
 // origin is the beginning of a term in a log. An entry that begins a new epoch is one, too: older releases write it.
 type origin struct {
-	position uint64
+	position data.Position
 	hash     uint32 // of the term's first entry
 }
 
 // note takes the entry at a position, which is the last one of the log.
-func (l *Lineage) note(position uint64, entry []byte) {
+func (l *Lineage) note(position data.Position, entry []byte) {
 	switch kind(entry[0]) {
 	case kindBegin:
 		_, l.family, _ = parseList(entry)
@@ -56,7 +56,7 @@ func (l *Lineage) note(position uint64, entry []byte) {
 }
 
 // before returns the lineage of the entries before a position, in memory of its own.
-func (l Lineage) before(position uint64) Lineage {
+func (l Lineage) before(position data.Position) Lineage {
 	k := len(l.origins)
 	for k > 0 && l.origins[k-1].position >= position {
 		k--
@@ -65,7 +65,7 @@ func (l Lineage) before(position uint64) Lineage {
 }
 
 // end is the position after the first entry of the last term; zero: the lineage has none.
-func (l *Lineage) end() uint64 {
+func (l *Lineage) end() data.Position {
 	if len(l.origins) == 0 {
 		return 0
 	}
@@ -73,8 +73,8 @@ func (l *Lineage) end() uint64 {
 }
 
 // shared returns the position up to which two logs are known to be equal.
-func (e *extent) shared(f *extent) uint64 {
-	end := func(x *extent, i int) uint64 { // the position after the entries of term i
+func (e *extent) shared(f *extent) data.Position {
+	end := func(x *extent, i int) data.Position { // the position after the entries of term i
 		if i+1 < len(x.lineage.origins) {
 			return x.lineage.origins[i+1].position
 		}
@@ -119,10 +119,10 @@ func (l *Lineage) check(log *log) error {
 //	family 8 · from · count · per origin: distance from the previous position, hash 4
 func (l Lineage) Append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(l.family))
-	b = binary.AppendUvarint(binary.AppendUvarint(b, l.from), uint64(len(l.origins)))
+	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(l.from)), uint64(len(l.origins)))
 	previous := l.from
 	for _, o := range l.origins {
-		b = binary.BigEndian.AppendUint32(binary.AppendUvarint(b, o.position-previous), o.hash)
+		b = binary.BigEndian.AppendUint32(binary.AppendUvarint(b, uint64(o.position-previous)), o.hash)
 		previous = o.position
 	}
 	return b
@@ -136,7 +136,7 @@ func ParseLineage(b []byte) (l Lineage, ok bool) {
 }
 
 func readLineage(r *field.Reader) Lineage {
-	l := Lineage{family: data.Epoch(r.Uint64()), from: r.Uvarint()}
+	l := Lineage{family: data.Epoch(r.Uint64()), from: data.Position(r.Uvarint())}
 	n := r.Uvarint()
 	if n > maxOrigins {
 		r.Short = true
@@ -144,7 +144,7 @@ func readLineage(r *field.Reader) Lineage {
 	}
 	position := l.from
 	for range n {
-		position += r.Uvarint()
+		position += data.Position(r.Uvarint())
 		l.origins = append(l.origins, origin{position, r.Uint32()})
 	}
 	return l

@@ -29,13 +29,13 @@ type station struct {
 	commits bool
 	ring    evs.RingID
 	epoch   data.Epoch
-	next    uint64
+	next    data.Position
 	page    *shown
 	resets  uint64
 	state   serve.Progress
 
 	notedEpoch data.Epoch
-	noted      uint64 // the history has the entries of data up to this position
+	noted      data.Position // the history has the entries of data up to this position
 }
 
 // user is a program and its session.

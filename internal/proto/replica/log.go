@@ -2,7 +2,11 @@
 
 package replica
 
-import "slices"
+import (
+	"slices"
+
+	"evensong/internal/proto/data"
+)
 
 // Blocks grow with the log up to blockBytes. A larger entry gets a block of its own.
 const (
@@ -12,21 +16,21 @@ const (
 
 // block holds consecutive entries in one buffer: a log of millions of entries costs the collector a few pointers.
 type block struct {
-	first uint64   // position of its first entry
-	ends  []uint32 // where each entry ends in buf
+	first data.Position // position of its first entry
+	ends  []uint32      // where each entry ends in buf
 	buf   []byte
 }
 
 // log is a sequence of entries. Positions begin at 0, and count since the beginning of the data.
 type log struct {
-	base   uint64 // position of the first entry that is here
-	length uint64 // position after the last one
-	bytes  int    // of all entries
+	base   data.Position // position of the first entry that is here
+	length data.Position // position after the last one
+	bytes  int           // of all entries
 	blocks []block
 }
 
 // newLog is an empty log that continues at a position.
-func newLog(base uint64) log { return log{base: base, length: base} }
+func newLog(base data.Position) log { return log{base: base, length: base} }
 
 // append copies an entry to the end.
 func (l *log) append(entry []byte) {
@@ -43,14 +47,14 @@ func (l *log) append(entry []byte) {
 }
 
 // at is the entry at position p, which must be here. It must not be changed, and stays valid when the log continues.
-func (l *log) at(p uint64) []byte {
+func (l *log) at(p data.Position) []byte {
 	if p < l.base || p >= l.length {
 		panic("replica: no such position in the log")
 	}
 	i := len(l.blocks) - 1 // most readers are at the end
 	if p < l.blocks[i].first {
-		i, _ = slices.BinarySearchFunc(l.blocks, p, func(b block, p uint64) int {
-			if b.first+uint64(len(b.ends)) <= p {
+		i, _ = slices.BinarySearchFunc(l.blocks, p, func(b block, p data.Position) int {
+			if b.first+data.Position(len(b.ends)) <= p {
 				return -1
 			}
 			return 1
@@ -66,7 +70,7 @@ func (l *log) at(p uint64) []byte {
 }
 
 // cut removes the entries from position p on.
-func (l *log) cut(p uint64) {
+func (l *log) cut(p data.Position) {
 	if p < l.base {
 		panic("replica: the log does not reach back so far")
 	}
@@ -78,7 +82,7 @@ func (l *log) cut(p uint64) {
 			end = b.ends[keep-1]
 		}
 		l.bytes -= len(b.buf) - int(end)
-		l.length = b.first + uint64(keep)
+		l.length = b.first + data.Position(keep)
 		if keep == 0 {
 			l.blocks = l.blocks[:len(l.blocks)-1]
 			continue
@@ -89,9 +93,9 @@ func (l *log) cut(p uint64) {
 }
 
 // drop forgets the entries before position p.
-func (l *log) drop(p uint64) {
+func (l *log) drop(p data.Position) {
 	k := 0
-	for k < len(l.blocks) && l.blocks[k].first+uint64(len(l.blocks[k].ends)) <= p {
+	for k < len(l.blocks) && l.blocks[k].first+data.Position(len(l.blocks[k].ends)) <= p {
 		l.bytes -= len(l.blocks[k].buf)
 		k++
 	}

@@ -68,15 +68,17 @@ type message struct {
 	entry     []byte        // update, list
 	extent                  // state
 	diskError DiskError     // hold
-	through   uint64        // hold
+	through   data.Position // hold
 	at        time.Duration // tick: when it was sent, on the clock of its sender
 	open      bool          // notice
 	readID    uint64        // read index: its id
-	from      uint64        // want, copy, snapshot: its position
+	from      data.Position // want, copy, snapshot: its position
 	to        string        // want: the donor; copy, snapshot: the receiver; recover: the daemon with the log to continue
 	entries   []byte        // copy, snapshot: its bytes
 
-	snapshot, offset uint64 // want; offset: snapshot, too
+	snapshot data.Position // want: position of the snapshot that the sender has in part
+	offset   uint64        // want, snapshot: bytes of the snapshot before this part
+	size     uint64        // snapshot: bytes of the whole snapshot
 }
 
 // extent describes the log of a replica.
@@ -87,14 +89,14 @@ type extent struct {
 	clock    uint64        // wall clock of the sender, in microseconds
 	epoch    data.Epoch    // zero: there is no data
 	lastTerm evs.RingID    // the newest term whose order it holds
-	length   uint64        // length of the sender's log
+	length   data.Position // length of the sender's log
 	wait     time.Duration // for so long, a daemon that is absent may have a lease; microseconds in the message
 	list     List          // the newest list of voters in it
 
 	// Only a checked state has these fields. In other states, the lineage is unknown, and the length decides blank.
 	health    Health
 	blank     bool // see content.isBlank
-	committed uint64
+	committed data.Position
 	lineage   Lineage
 }
 
@@ -102,7 +104,7 @@ type extent struct {
 func (e *extent) family() data.Epoch { return cmp.Or(e.lineage.family, e.epoch) }
 
 // epochAfter is the least epoch that may follow this log. Registrations and tokens come from the epoch plus a position.
-func (e *extent) epochAfter() data.Epoch { return data.Epoch(e.epoch.Plus(e.length) + 1) }
+func (e *extent) epochAfter() data.Epoch { return data.Epoch(e.epoch.Plus(uint64(e.length)) + 1) }
 
 // unchecked returns e for replicas that know no damaged disks. They must not count a damaged replica, and must not let
 // new data begin beside it. So it poses as a replica without a vote that has updates.
@@ -115,8 +117,8 @@ func (e *extent) unchecked() *extent {
 
 // List is a list of voters.
 type List struct {
-	Since  uint64  // it counts after this position; in an entry: the position of the list that it replaces
-	Voters []Voter // sorted by name
+	Since  data.Position // it counts after this position; in an entry: the position of the list that it replaces
+	Voters []Voter       // sorted by name
 }
 
 // Voter is a daemon that votes. A later daemon with the same name does not count as this voter.
@@ -153,7 +155,7 @@ func appendRing(b []byte, r evs.RingID) []byte {
 
 // Append appends the list as replicas send it, and as files have it.
 func (l List) Append(b []byte) []byte {
-	b = binary.BigEndian.AppendUint64(b, l.Since)
+	b = binary.BigEndian.AppendUint64(b, uint64(l.Since))
 	b = append(b, byte(len(l.Voters)))
 	for _, v := range l.Voters {
 		b = field.AppendName(binary.BigEndian.AppendUint64(b, v.ID), v.Name)
@@ -166,14 +168,14 @@ func appendState(b []byte, k kind, ring evs.RingID, e *extent) []byte {
 	b = binary.BigEndian.AppendUint64(b, e.daemons)
 	b = binary.BigEndian.AppendUint64(append(b, flag(e.votes)), e.clock)
 	b = binary.BigEndian.AppendUint64(b, uint64(e.epoch))
-	b = binary.BigEndian.AppendUint64(appendRing(b, e.lastTerm), e.length)
+	b = binary.BigEndian.AppendUint64(appendRing(b, e.lastTerm), uint64(e.length))
 	b = binary.BigEndian.AppendUint32(b, uint32((e.wait+time.Microsecond-1)/time.Microsecond))
 	return e.list.Append(b)
 }
 
 func appendCheckedState(b []byte, ring evs.RingID, e *extent) []byte {
 	b = append(appendState(b, kindCheckedState, ring, e), byte(e.health), flag(e.blank))
-	return e.lineage.Append(binary.BigEndian.AppendUint64(b, e.committed))
+	return e.lineage.Append(binary.BigEndian.AppendUint64(b, uint64(e.committed)))
 }
 
 func flag(set bool) byte {
@@ -183,8 +185,8 @@ func flag(set bool) byte {
 	return 0
 }
 
-func appendHold(b []byte, ring evs.RingID, t DiskError, through uint64) []byte {
-	return binary.BigEndian.AppendUint64(append(appendHead(b, kindHold, ring), byte(t)), through)
+func appendHold(b []byte, ring evs.RingID, t DiskError, through data.Position) []byte {
+	return binary.BigEndian.AppendUint64(append(appendHead(b, kindHold, ring), byte(t)), uint64(through))
 }
 
 func appendTick(ring evs.RingID, at time.Duration) []byte {
@@ -212,8 +214,8 @@ func parseTerm(entry []byte) (clock uint64, family data.Epoch) {
 	return r.Uint64(), data.Epoch(r.Uint64())
 }
 
-func appendTransfer(b []byte, k kind, ring evs.RingID, from uint64, to string) []byte {
-	return field.AppendName(binary.BigEndian.AppendUint64(appendHead(b, k, ring), from), to)
+func appendTransfer(b []byte, k kind, ring evs.RingID, from data.Position, to string) []byte {
+	return field.AppendName(binary.BigEndian.AppendUint64(appendHead(b, k, ring), uint64(from)), to)
 }
 
 // parse reads the payload of an ordered message.
@@ -237,11 +239,11 @@ func parse(b []byte) (m message, err error) {
 	switch m.kind {
 	case kindState, kindCheckedState:
 		m.id, m.daemons, m.votes = r.Uint64(), r.Uint64(), r.Byte() == 1
-		m.clock, m.epoch, m.lastTerm, m.length = r.Uint64(), data.Epoch(r.Uint64()), r.ring(), r.Uint64()
+		m.clock, m.epoch, m.lastTerm, m.length = r.Uint64(), data.Epoch(r.Uint64()), r.ring(), data.Position(r.Uint64())
 		m.wait = min(time.Duration(r.Uint32())*time.Microsecond, waitTime)
 		m.list, m.blank, m.lineage.from = r.list(), m.length <= 1, m.length
 		if m.kind == kindCheckedState {
-			m.health, m.blank, m.committed = min(Health(r.Byte()), Damaged), r.Byte() == 1, r.Uint64()
+			m.health, m.blank, m.committed = min(Health(r.Byte()), Damaged), r.Byte() == 1, data.Position(r.Uint64())
 			m.lineage = readLineage(&r.Reader)
 		}
 	case kindTick:
@@ -251,15 +253,15 @@ func parse(b []byte) (m message, err error) {
 	case kindReadIndex:
 		m.readID = r.Uint64()
 	case kindHold:
-		m.diskError, m.through = min(DiskError(r.Byte()), diskErrors-1), r.Uint64()
+		m.diskError, m.through = min(DiskError(r.Byte()), diskErrors-1), data.Position(r.Uint64())
 	case kindWant:
-		m.from, m.to, m.snapshot, m.offset = r.Uint64(), r.name(), r.Uint64(), r.Uint64()
+		m.from, m.to, m.snapshot, m.offset = data.Position(r.Uint64()), r.name(), data.Position(r.Uint64()), r.Uint64()
 	case kindSnapshot:
-		m.from, m.to, m.length, m.offset = r.Uint64(), r.name(), r.Uint64(), r.Uint64()
+		m.from, m.to, m.size, m.offset = data.Position(r.Uint64()), r.name(), r.Uint64(), r.Uint64()
 		m.list = r.list()
 		m.entries, r.Rest = r.Rest, nil
 	case kindCopy:
-		m.from, m.to = r.Uint64(), r.name()
+		m.from, m.to = data.Position(r.Uint64()), r.name()
 		m.entries, r.Rest = r.Rest, nil
 	case kindRecover:
 		m.epoch, m.to, m.list = data.Epoch(r.Uint64()), r.name(), r.list()
@@ -296,7 +298,7 @@ func (r *reader) ring() evs.RingID {
 func (r *reader) name() string { return string(r.Name()) }
 
 func (r *reader) list() List {
-	l := List{Since: r.Uint64()}
+	l := List{Since: data.Position(r.Uint64())}
 	n := int(r.Byte())
 	if n > MaxVoters {
 		r.Short = true

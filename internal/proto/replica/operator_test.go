@@ -88,7 +88,7 @@ func (w *world) inherit(next data.Epoch) bool {
 	}
 	j.sums = slices.Clone(old.sums[:same])
 	for o, p := range old.effects {
-		if p < uint64(same) {
+		if p < data.Position(same) {
 			j.effects[o] = p
 		}
 	}

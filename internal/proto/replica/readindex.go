@@ -5,13 +5,14 @@ package replica
 import (
 	"encoding/binary"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 )
 
 // ReadIndexResult says which entries a read must see.
 type ReadIndexResult struct {
-	ID       uint64 // of the call of ReadIndex
-	Position uint64 // the read must see all entries before it
+	ID       uint64        // of the call of ReadIndex
+	Position data.Position // the read must see all entries before it
 }
 
 // ReadIndex asks which entries a read must see that has begun before this call. Effects.ReadIndexes has the answer

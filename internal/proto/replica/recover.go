@@ -141,7 +141,7 @@ func (m *Machine) Copies() []Copy {
 		s := &m.states[i]
 		c := Copy{Name: s.name, Health: s.health}
 		if s.votes {
-			c.Epoch, c.Updates, c.Newest = s.epoch, s.length, s.compareCopies(&best.extent) == 0
+			c.Epoch, c.Updates, c.Newest = s.epoch, uint64(s.length), s.compareCopies(&best.extent) == 0
 			c.Blank, c.Unrelated = s.blank, slices.ContainsFunc(m.states, s.isUnrelated)
 		}
 		out = append(out, c)

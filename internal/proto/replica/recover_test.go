@@ -71,7 +71,7 @@ func replicaOf(name string, id uint64) *Machine {
 func started(t *testing.T, want uint64, all ...*Machine) {
 	t.Helper()
 	for _, m := range all {
-		if m.State() != StateStarted || m.Committed() != want {
+		if m.State() != StateStarted || m.Committed() != data.Position(want) {
 			t.Errorf("%s is %v with %d entries committed, want %d", m.cfg.Me, m.State(), m.Committed(), want)
 		}
 	}
@@ -111,7 +111,9 @@ func TestRecover(t *testing.T) {
 	r.order(d, &fx)
 	started(t, 3, c, d) // with the entry that begins the data
 	r.update(c)
-	begins := func(p uint64, name data.Epoch) bool { return bytes.Equal(c.Update(p), data.AppendBegin(nil, name)) }
+	begins := func(p data.Position, name data.Epoch) bool {
+		return bytes.Equal(c.Update(p), data.AppendBegin(nil, name))
+	}
 	if c.Epoch() != 5001 || !begins(2, 5001) || !begins(0, 1000) || string(c.Update(1)) != "x" {
 		t.Errorf("the data is %d", c.Epoch())
 	}

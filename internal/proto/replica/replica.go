@@ -65,7 +65,7 @@ type Machine struct {
 	losses  // lost updates that the disk must record
 
 	version   uint64        // counts replacements of the log
-	committed uint64        // entries before this position are committed
+	committed data.Position // entries before this position are committed
 	now       time.Duration // of the last input that has a time
 	diskError DiskError     // of the disk of this daemon
 	short     bool          // the disk is short of room
@@ -110,16 +110,16 @@ func New(cfg Config, durable *DurableState) *Machine {
 
 // DurableState is the state that a replica needs to vote again after a restart.
 type DurableState struct {
-	Epoch     data.Epoch // identifies the data
-	LastTerm  evs.RingID // newest term whose order the log has
-	Committed uint64     // entries before this position are committed
-	Health    Health     // the owner sets it after it has read the disk
+	Epoch     data.Epoch    // identifies the data
+	LastTerm  evs.RingID    // newest term whose order the log has
+	Committed data.Position // entries before this position are committed
+	Health    Health        // the owner sets it after it has read the disk
 	content
 }
 
 // DurableState returns the state to write, or nil if the replica has no log. The owner of a durable replica writes it,
 // and then calls HandleWritten with the same version and length.
-func (m *Machine) DurableState() (durable *DurableState, version, length uint64) {
+func (m *Machine) DurableState() (durable *DurableState, version uint64, length data.Position) {
 	if !m.votes {
 		return nil, m.version, m.log.length
 	}
@@ -254,7 +254,7 @@ func (m *Machine) take(p *message) {
 
 // HandleWritten reports that the owner has written the durable state of this version to disk, with all entries before a
 // position.
-func (m *Machine) HandleWritten(version, length uint64, fx *Effects) {
+func (m *Machine) HandleWritten(version uint64, length data.Position, fx *Effects) {
 	m.diskError = NoDiskError
 	m.losses.forget(version)
 	if version == m.version && m.isInTerm() {
@@ -280,27 +280,27 @@ func (m *Machine) Epoch() data.Epoch {
 }
 
 // EpochStart is the position after the entry that has changed the epoch; zero: the log has none.
-func (m *Machine) EpochStart() uint64 { return m.epochStart }
+func (m *Machine) EpochStart() data.Position { return m.epochStart }
 
 // TermStart is the position after the last entry that may change the epoch for programs, or skip versions.
-func (m *Machine) TermStart() uint64 { return m.lineage.end() }
+func (m *Machine) TermStart() data.Position { return m.lineage.end() }
 
 // Committed is the position after the last committed entry.
-func (m *Machine) Committed() uint64 { return m.committed }
+func (m *Machine) Committed() data.Position { return m.committed }
 
 // Len is the position after the last entry.
-func (m *Machine) Len() uint64 { return m.log.length }
+func (m *Machine) Len() data.Position { return m.log.length }
 
 // Entry is the update at a position. ok is false if the entry there is something else. The bytes stay valid, and must
 // not be changed.
-func (m *Machine) Entry(p uint64) (update []byte, ok bool) {
+func (m *Machine) Entry(p data.Position) (update []byte, ok bool) {
 	e := m.log.at(p)
 	return e[1:], kind(e[0]) == kindUpdate
 }
 
 // Update returns the update that package data applies for the entry at a position; nil: there is none. The bytes stay
 // valid, and must not be changed.
-func (m *Machine) Update(p uint64) []byte {
+func (m *Machine) Update(p data.Position) []byte {
 	switch e := m.log.at(p); kind(e[0]) {
 	case kindUpdate:
 		return e[1:]

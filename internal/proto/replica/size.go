@@ -29,7 +29,7 @@ func (m *Machine) Offered(b []byte) int {
 	if err != nil || p.to != m.cfg.Me || p.ring != m.ring {
 		return 0
 	}
-	return int(min(p.length, math.MaxInt/8))
+	return int(min(p.size, math.MaxInt/8))
 }
 
 // Copied returns the size of the entries that wait for the end of a copy.

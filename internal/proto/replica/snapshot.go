@@ -16,15 +16,15 @@ import (
 
 // Snapshot takes the place of the entries before a position.
 type Snapshot struct {
-	At     uint64   // the position
-	List   List     // the voters there
-	State  [][]byte // opaque, in pieces; they never change
-	Length int      // of State
+	At     data.Position // the position
+	List   List          // the voters there
+	State  [][]byte      // opaque, in pieces; they never change
+	Length int           // of State
 
 	Lineage Lineage // of the entries that the snapshot replaces
 }
 
-func newSnapshot(at uint64, l List, lineage Lineage, state [][]byte) *Snapshot {
+func newSnapshot(at data.Position, l List, lineage Lineage, state [][]byte) *Snapshot {
 	s := &Snapshot{At: at, List: l, Lineage: lineage, State: state}
 	for _, b := range state {
 		s.Length += len(b)
@@ -57,7 +57,7 @@ func (m *Machine) Bytes() int { return m.log.bytes }
 func (m *Machine) Uncommitted() (bytes int) {
 	for i := len(m.log.blocks) - 1; i >= 0; i-- {
 		b := &m.log.blocks[i]
-		if b.first+uint64(len(b.ends)) <= m.committed {
+		if b.first+data.Position(len(b.ends)) <= m.committed {
 			break
 		}
 		bytes += len(b.buf)
@@ -68,7 +68,7 @@ func (m *Machine) Uncommitted() (bytes int) {
 // Compact replaces the entries before a position by a snapshot. They must be committed. data identifies the data of the
 // snapshot: new data may have begun meanwhile. At the position of the present snapshot, state has the same bytes, and
 // shares memory with the owner.
-func (m *Machine) Compact(epoch data.Epoch, at uint64, state [][]byte) {
+func (m *Machine) Compact(epoch data.Epoch, at data.Position, state [][]byte) {
 	if epoch != m.epoch || at < m.base() || at == 0 {
 		return
 	}
@@ -114,7 +114,7 @@ func (m *Machine) takeSnapshot(p *message, fx *Effects) {
 	}
 	c.State = append(c.State, slices.Clone(p.entries))
 	c.Length += len(p.entries)
-	if uint64(c.Length) == p.length {
+	if uint64(c.Length) == p.size {
 		m.copied, m.copiedFrom, m.parts = newLog(c.At), c, nil
 	}
 	m.adopt(fx)

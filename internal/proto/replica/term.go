@@ -36,8 +36,8 @@ type attempt struct {
 	failingDisks []failingDisk
 	shorts       []string      // daemons that are short of room
 	noticed      []string      // daemons with a notice that no operator has acknowledged
-	covered      uint64        // position up to which a majority of the voters has the log
-	claimed      uint64        // the list of voters in which this daemon has asked for its seat; see claim
+	covered      data.Position // position up to which a majority of the voters has the log
+	claimed      data.Position // the list of voters in which this daemon has asked for its seat; see claim
 	quiet        time.Duration // no update commits before: an absent daemon may have a lease
 	lease                      // of this daemon
 }
@@ -49,7 +49,7 @@ type stateOf struct {
 
 type holder struct {
 	Voter
-	through uint64 // it has the log up to this position, or inMemory
+	through data.Position // it has the log up to this position, or inMemory
 }
 
 // inMemory is the position that a replica without a disk reports: it has each entry from its delivery on, and votes
@@ -95,11 +95,11 @@ func (m *Machine) takeState(from string, e *extent, fx *Effects) {
 }
 
 // hold tells the others that this replica has the log up to a position.
-func (m *Machine) hold(through uint64, fx *Effects) {
+func (m *Machine) hold(through data.Position, fx *Effects) {
 	fx.send(evs.Agreed, appendHold(nil, m.ring, NoDiskError, through))
 }
 
-func (m *Machine) takeHold(from string, t DiskError, through uint64) {
+func (m *Machine) takeHold(from string, t DiskError, through data.Position) {
 	if t == diskShort {
 		m.takeRoom(from, through != 0)
 		return

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 )
 
@@ -62,8 +63,8 @@ func (m *Machine) configured() (l List) {
 }
 
 // majorityHolds is the position up to which a majority of the voters has the log.
-func (m *Machine) majorityHolds() uint64 {
-	var through []uint64
+func (m *Machine) majorityHolds() data.Position {
+	var through []data.Position
 	list := m.voters()
 	for i := range m.holders {
 		if slices.ContainsFunc(list.Voters, m.holders[i].is) {

@@ -52,9 +52,9 @@ type daemon struct {
 	out     []*sent // not ordered yet; a later configuration may order them
 	replica *Machine
 	disk    *DurableState
-	written Mark       // what disk has
-	judged  uint64     // committed positions that the judge has seen,
-	epoch   data.Epoch // of these data
+	written Mark          // what disk has
+	judged  data.Position // committed positions that the judge has seen,
+	epoch   data.Epoch    // of these data
 	state   *data.State
 	stateOf data.Epoch   // the data of state
 	reading *conf        // of the event that the replica has read last,
@@ -208,11 +208,11 @@ func (w *world) perform(d int, fx *Effects) {
 	}
 	for dm.judged = max(dm.judged, m.base()); dm.judged < m.Committed(); dm.judged++ {
 		e, order := m.log.at(dm.judged), w.committed[m.epoch]
-		if dm.judged == uint64(len(order)) {
+		if dm.judged == data.Position(len(order)) {
 			order = append(order, e)
 			w.committed[m.epoch] = order
 		}
-		if dm.judged > uint64(len(order)) || string(order[dm.judged]) != string(e) {
+		if dm.judged > data.Position(len(order)) || string(order[dm.judged]) != string(e) {
 			w.fail("ORDER: daemon %s commits %x at %d, where something else is committed", w.names[d], e, dm.judged)
 			return
 		}
@@ -426,20 +426,20 @@ func (durable *DurableState) follows(o *DurableState) bool {
 	if durable.Epoch != o.Epoch || durable.LastTerm != o.LastTerm || durable.Committed != o.Committed || durable.log.length != o.log.length || durable.log.base < o.log.base {
 		return false
 	}
-	at := uint64(0)
+	at := data.Position(0)
 	if durable.snapshot != nil {
 		at = durable.snapshot.At
 	}
-	if at != durable.log.base || at == o.log.base && at > 0 && !bytes.Equal(slices.Concat(durable.snapshot.State...), slices.Concat(o.snapshot.State...)) {
+	if data.Position(at) != durable.log.base || data.Position(at) == o.log.base && at > 0 && !bytes.Equal(slices.Concat(durable.snapshot.State...), slices.Concat(o.snapshot.State...)) {
 		return false
 	}
-	for p := at; p < o.log.length; p++ {
+	for p := at; data.Position(p) < o.log.length; p++ {
 		if !bytes.Equal(durable.log.at(p), o.log.at(p)) {
 			return false
 		}
 	}
 	later := func(lists []List) []List { // and the one before them, which still counts
-		for len(lists) > 1 && lists[1].Since <= at {
+		for len(lists) > 1 && lists[1].Since <= data.Position(at) {
 			lists = lists[1:]
 		}
 		return lists

@@ -16,19 +16,20 @@ import (
 
 // Mark identifies a moment of the durable state of one Machine. The zero Mark stands for an empty disk.
 type Mark struct {
-	Version, Length uint64 // for HandleWritten
-	epoch           data.Epoch
-	committed       uint64
-	snapshot        uint64 // position of the log's first entry
+	Version   uint64
+	Length    data.Position // for HandleWritten
+	epoch     data.Epoch
+	committed data.Position
+	snapshot  data.Position // position of the log's first entry
 }
 
 // Change is the difference between one durable state and a later one.
 type Change struct {
 	Epoch     data.Epoch       // as in DurableState
 	LastTerm  evs.RingID       // as in DurableState
-	Committed uint64           // as in DurableState
+	Committed data.Position    // as in DurableState
 	Snapshot  *Snapshot        // takes the place of the entries before it; nil: as before
-	From      uint64           // the log keeps the entries before this position,
+	From      data.Position    // the log keeps the entries before this position,
 	Entries   iter.Seq[[]byte] // and continues with these, which have at least one byte each
 	Replaces  bool             // other data replaces updates. The owner must keep the old log, perhaps their only copy
 
@@ -44,7 +45,7 @@ type Change struct {
 // Dropped is an update that has left the log.
 type Dropped struct {
 	Epoch    data.Epoch
-	Position uint64
+	Position data.Position
 	Update   []byte // in the encoding of package data
 }
 
@@ -95,9 +96,9 @@ func (m *Machine) Since(mark Mark) (*Change, Mark) {
 }
 
 // from yields the entries from position p on. Another goroutine may read them, because the log never changes an entry.
-func (l *log) from(p uint64) iter.Seq[[]byte] {
+func (l *log) from(p data.Position) iter.Seq[[]byte] {
 	i := len(l.blocks)
-	for i > 0 && l.blocks[i-1].first+uint64(len(l.blocks[i-1].ends)) > p {
+	for i > 0 && l.blocks[i-1].first+data.Position(len(l.blocks[i-1].ends)) > p {
 		i--
 	}
 	part := log{base: l.base, length: l.length, blocks: slices.Clone(l.blocks[i:])}
@@ -106,7 +107,7 @@ func (l *log) from(p uint64) iter.Seq[[]byte] {
 			b := &part.blocks[i]
 			start := uint32(0)
 			for k, end := range b.ends {
-				if b.first+uint64(k) >= p && !yield(b.buf[start:end:end]) {
+				if b.first+data.Position(k) >= p && !yield(b.buf[start:end:end]) {
 					return
 				}
 				start = end

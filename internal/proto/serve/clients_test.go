@@ -249,7 +249,7 @@ func (w *site) commit(n int) {
 	for len(w.finds) > 0 && w.state != nil {
 		id := w.finds[0]
 		w.finds = w.finds[1:]
-		w.input(Input{Kind: InputReadIndex, ReadID: id, Position: w.m.State().At() + uint64(len(w.late))})
+		w.input(Input{Kind: InputReadIndex, ReadID: id, Position: w.m.State().Index() + data.Position(len(w.late))})
 	}
 	n = min(n, len(w.late))
 	if n == 0 || w.state == nil {

@@ -25,8 +25,9 @@ type comparing struct {
 
 // compared is the sum of this daemon at a position, with the reports that differ.
 type compared struct {
-	at, sum uint64
-	others  []data.Report
+	at     data.Position
+	sum    uint64
+	others []data.Report
 }
 
 // maxCompared is how many sums a daemon keeps: the reports of slow daemons come late.

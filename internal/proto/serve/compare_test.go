@@ -69,7 +69,7 @@ func (w *panel) start(d *juror) {
 // configure begins another configuration with all daemons.
 func (w *panel) configure() {
 	for _, d := range w.daemons {
-		w.input(d, Input{Kind: InputStatus, Epoch: panelData, Status: Status{Commits: true}, Committed: uint64(len(w.log)), Daemons: len(w.daemons)})
+		w.input(d, Input{Kind: InputStatus, Epoch: panelData, Status: Status{Commits: true}, Committed: data.Position(len(w.log)), Daemons: len(w.daemons)})
 	}
 }
 

@@ -64,7 +64,7 @@ type Gateway struct {
 	number      uint64            // of the last operation
 	readID      uint64            // of the read index request under way; zero: none
 	readIDs     uint64            // counts these requests
-	position    uint64            // answer to the last one
+	position    data.Position     // answer to the last one
 
 	// Requests wait in one of these, the oldest first. Those in open have the numbers up to number.
 	waiting []request // changes that were not sent, until updates commit and there is a registration
@@ -196,7 +196,7 @@ func (g *Gateway) HandleApplied(now time.Duration, a *data.Applied, fx *Effects)
 }
 
 // HandleReadIndex takes the answer to one of Effects.ReadIndexes.
-func (g *Gateway) HandleReadIndex(now time.Duration, readID, position uint64, fx *Effects) {
+func (g *Gateway) HandleReadIndex(now time.Duration, readID uint64, position data.Position, fx *Effects) {
 	if readID == g.readID {
 		g.readID, g.position, g.moved, g.resends = 0, position, now, 0
 		g.HandleEntries(now, fx)

@@ -42,7 +42,7 @@ func (w *world) run() {
 		w.fx.ReadIndexes = nil
 		for _, id := range finds {
 			if !w.lose() {
-				w.g.HandleReadIndex(w.now, id, w.s.At(), &w.fx)
+				w.g.HandleReadIndex(w.now, id, w.s.Index(), &w.fx)
 			}
 		}
 		if len(w.fx.Updates) == 0 {
@@ -250,14 +250,14 @@ func TestReadsAreNew(t *testing.T) {
 	o := data.Operation{Client: w.s.Registration(99), Number: 1, Space: "main", Object: "c"}
 	w.s.Apply(o.AppendAdd(nil, 5))
 	w.g.HandleJSONRequest(w.now, &JSONRequest{From: 10, Body: []byte(`{"do":"get","counter":"c"}`), Most: 1 << 20}, &w.fx)
-	w.g.HandleReadIndex(w.now, readID, position, &w.fx)
+	w.g.HandleReadIndex(w.now, readID, data.Position(position), &w.fx)
 	if w.answers(t); len(w.got) != 1 || len(w.fx.ReadIndexes) != 1 {
 		t.Fatalf("%d answers, %d questions", len(w.got), len(w.fx.ReadIndexes))
 	}
 	// The state here is after the position.
 	readID, position = w.fx.ReadIndexes[0], w.s.At()+1
 	w.fx.ReadIndexes = nil
-	if w.g.HandleReadIndex(w.now, readID, position, &w.fx); len(w.fx.Replies) > 0 {
+	if w.g.HandleReadIndex(w.now, readID, data.Position(position), &w.fx); len(w.fx.Replies) > 0 {
 		t.Fatal("a read did not wait for the updates before it")
 	}
 	w.s.Apply(data.AppendRegister(nil, 98))

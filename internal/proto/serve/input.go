@@ -62,9 +62,9 @@ type Input struct {
 	Request  uint32 // number that the client gave its frame
 	Copy     uint32 // number that the client gave its copy
 	Client   data.Registration
-	ClientID uint64 // random id by which a client finds its new registration
-	ReadID   uint64 // one of Effects.ReadIndexes
-	Position uint64 // a read must see all entries before it; zero: request a read index
+	ClientID uint64        // random id by which a client finds its new registration
+	ReadID   uint64        // one of Effects.ReadIndexes
+	Position data.Position // a read must see all entries before it; zero: request a read index
 	Open     *Open
 	JSON     *JSONRequest
 	Judge    *access.Judge // only this package may use it
@@ -72,8 +72,8 @@ type Input struct {
 	// The remaining fields belong to InputStatus.
 	Status       Status
 	Epoch        data.Epoch    // zero: there is no data
-	EpochStart   uint64        // position after the entry that has changed the epoch; zero: the log has none
-	Committed    uint64        // position after the last committed entry
+	EpochStart   data.Position // position after the entry that has changed the epoch; zero: the log has none
+	Committed    data.Position // position after the last committed entry
 	Snapshot     [][]byte      // in pieces: the state that the next entries continue; nil: the present one
 	Limit        uint64        // the operator's setting: see limiting
 	DefaultLimit *DefaultLimit // counts without a setting
@@ -86,7 +86,7 @@ type Open struct {
 	Copy          uint32
 	Kind          uint8 // a data.Kind
 	Epoch         data.Epoch
-	Position      uint64
+	Position      uint64 // as programs count it
 	Space, Object string
 }
 
@@ -176,7 +176,7 @@ type Usage struct {
 // Snapshot is a state as bytes, in pieces.
 type Snapshot struct {
 	Epoch data.Epoch
-	At    uint64
+	At    data.Position
 	State [][]byte
 }
 

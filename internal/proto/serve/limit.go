@@ -28,10 +28,10 @@ type limiting struct {
 	setting  int          // zero: there is none
 	defaults DefaultLimit // zero: this daemon is no voter, or does not know its memory
 
-	open     bool       // the setting or the memory is not compared with the log yet
-	accepted data.Limit // needs no proposal
-	behind   uint64     // position that the state must reach before its limit counts
-	proposed data.Limit // since the last status, and not applied; an older proposal may be lost
+	open     bool          // the setting or the memory is not compared with the log yet
+	accepted data.Limit    // needs no proposal
+	behind   data.Position // position that the state must reach before its limit counts
+	proposed data.Limit    // since the last status, and not applied; an older proposal may be lost
 }
 
 // set takes the setting and the memory of an InputStatus.

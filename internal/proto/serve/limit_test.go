@@ -23,7 +23,7 @@ func TestLimit(t *testing.T) {
 			log = append(log, uint64(s.Limit()))
 		}
 	}
-	status := func(epoch data.Epoch, committed, limit uint64, commits bool) Input {
+	status := func(epoch data.Epoch, committed data.Position, limit uint64, commits bool) Input {
 		return Input{Kind: InputStatus, Epoch: epoch, Committed: committed, Limit: limit, Status: Status{Commits: commits}}
 	}
 	entry := func(limit uint64) Input {

@@ -5,6 +5,7 @@ package serve
 import (
 	"slices"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 )
 
@@ -17,7 +18,7 @@ type read struct {
 // readAt is a read that must see all entries before a position.
 type readAt struct {
 	read
-	position uint64
+	position data.Position
 }
 
 // requestReadIndex asks which entries the reads that wait must see, unless such a request is under way.

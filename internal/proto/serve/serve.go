@@ -36,12 +36,12 @@ const (
 
 // Machine has the state of the data at one daemon. Methods must not be called concurrently.
 type Machine struct {
-	state       *data.State // nil: there is no data yet
-	epoch       data.Epoch  // of the log
-	clientEpoch data.Epoch  // the epoch that clients were told last
-	epochStart  uint64      // position from which the state has the epoch for clients; zero: it has it already
-	reported    Status      // the status that the node has reported
-	status      Status      // the status in force; it can differ until the state has its epoch
+	state       *data.State   // nil: there is no data yet
+	epoch       data.Epoch    // of the log
+	clientEpoch data.Epoch    // the epoch that clients were told last
+	epochStart  data.Position // position from which the state has the epoch for clients; zero: it has it already
+	reported    Status        // the status that the node has reported
+	status      Status        // the status in force; it can differ until the state has its epoch
 	gateway     *Gateway
 	announced   frame.NativeDataInfo // the last DATA to all connections
 	conns       map[ConnID]*connection

@@ -17,10 +17,10 @@ const Synchronizing = "the daemons are synchronizing the data; updates resume wh
 
 // Progress says how far the state is. The node needs it to give programs positions without a request to this package.
 type Progress struct {
-	Index   uint64     // entries of the log that are applied
-	Epoch   data.Epoch // as programs know it
-	Skipped uint64     // a position for programs is greater by this than the one in the log
-	Rules   uint64     // see data.Rules; zero: there is no data
+	Index   data.Position // entries of the log that are applied
+	Epoch   data.Epoch    // as programs know it
+	Skipped uint64        // a position for programs is greater by this than the one in the log
+	Rules   uint64        // see data.Rules; zero: there is no data
 }
 
 func (m *Machine) progress() Progress {
@@ -28,7 +28,7 @@ func (m *Machine) progress() Progress {
 	if s == nil {
 		return Progress{}
 	}
-	return Progress{s.Index(), s.Epoch(), s.At() - s.Index(), s.Rules()}
+	return Progress{s.Index(), s.Epoch(), s.At() - uint64(s.Index()), s.Rules()}
 }
 
 // setStatus takes another status, and with it perhaps other data.

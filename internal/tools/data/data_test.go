@@ -43,7 +43,7 @@ func (c *cluster) ask(r serve.Request) serve.Answer {
 	for len(c.fx.Updates)+len(c.fx.ReadIndexes) > 0 {
 		if finds := c.fx.ReadIndexes; len(finds) > 0 {
 			c.fx.ReadIndexes = nil
-			c.g.HandleReadIndex(time.Second, finds[0], c.s.At(), &c.fx)
+			c.g.HandleReadIndex(time.Second, finds[0], c.s.Index(), &c.fx)
 			continue
 		}
 		a := c.s.Apply(c.fx.Updates[0])

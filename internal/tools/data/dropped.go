@@ -72,12 +72,12 @@ func Dropped(path string, asJSON bool, w io.Writer) error {
 func changesOf(item datalog.Dropped) (list []droppedChange) {
 	began := time.UnixMicro(int64(item.Epoch)).UTC()
 	if item.Tail {
-		list = append(list, droppedChange{Began: began, Position: item.Position, Operation: opTail, Bytes: item.Bytes, Incomplete: true})
+		list = append(list, droppedChange{Began: began, Position: uint64(item.Position), Operation: opTail, Bytes: item.Bytes, Incomplete: true})
 	}
 	for _, u := range item.Updates() {
 		for _, i := range store.Describe(u.Update) {
 			c := droppedChange{
-				Began: began, Position: u.Position, Operation: operations[i.Do], Space: i.Space, Object: i.Object, Key: i.Key,
+				Began: began, Position: uint64(u.Position), Operation: operations[i.Do], Space: i.Space, Object: i.Object, Key: i.Key,
 				End: i.End, Conditional: i.Conditional, Incomplete: item.Tail,
 			}
 			c.setValue(&i)

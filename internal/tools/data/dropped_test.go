@@ -30,7 +30,7 @@ func TestDropped(t *testing.T) {
 			{Do: store.WriteDelete, Kind: store.Map, Object: "m", Key: "c"}, {Do: store.WritePut, Kind: store.Map, Object: "n", Key: "d", Value: []byte{255}},
 		}),
 	} {
-		c.Dropped = append(c.Dropped, replica.Dropped{Epoch: c.Epoch, Position: uint64(10 + i), Update: update})
+		c.Dropped = append(c.Dropped, replica.Dropped{Epoch: c.Epoch, Position: store.Position(10 + i), Update: update})
 	}
 	last := &replica.Change{Epoch: c.Epoch, Entries: slices.Values([][]byte{o.AppendPut([]byte{0}, "e", []byte("1")), []byte("\x00torn")})}
 	for _, c := range []*replica.Change{c, last} {

@@ -47,7 +47,7 @@ func (f *fake) Multicast(_ context.Context, _ client.Service, _ int16, body []by
 	for len(f.fx.Updates)+len(f.fx.ReadIndexes) > 0 {
 		if finds := f.fx.ReadIndexes; len(finds) > 0 {
 			f.fx.ReadIndexes = nil
-			f.g.HandleReadIndex(time.Second, finds[0], f.s.At(), &f.fx)
+			f.g.HandleReadIndex(time.Second, finds[0], f.s.Index(), &f.fx)
 			continue
 		}
 		a := f.s.Apply(f.fx.Updates[0])
