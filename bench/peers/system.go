@@ -361,14 +361,14 @@ func (b *bench) startRaw(ctx context.Context, c *cluster, s system, n int) error
 //go:embed c/*.c c/*.h
 var sources embed.FS
 
-// compileClient makes a member that is a client in C, with our library or with the baseline of bench/c.
+// compileClient makes a member that is a client in C, with our library or with c/baseline.c.
 func (b *bench) compileClient(ctx context.Context, library string) (string, error) {
 	top, err := run.Source(ctx)
 	if err != nil {
 		return "", err
 	}
 	in := filepath.Join(top, "clients", "c")
-	file := filepath.Join(top, "bench", "c", "client", "baseline.c")
+	file := filepath.Join(b.Dir, "baseline.c") // compile writes it
 	if library == "c" {
 		if err := run.Command(ctx, in, "make", "static"); err != nil {
 			return "", err

@@ -121,11 +121,6 @@ int SP_multicast(mailbox m, service type, const char *group, int16 kind, int len
 	return submit(m, (uint32_t)type, group, kind, length, data);
 }
 
-int SP_disconnect(mailbox m) {
-	submit(m, KILL, names[m], 0, 0, NULL);
-	return close(m);
-}
-
 int SP_poll(mailbox m) {
 	int bytes = 0;
 	return ioctl(m, FIONREAD, &bytes) < 0 ? ILLEGAL_SESSION : bytes;
