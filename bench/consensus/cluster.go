@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -46,83 +45,76 @@ func (m member) signal(s syscall.Signal) {
 
 // cluster is a system with its members.
 type cluster struct {
+	*run.Cluster
 	system  string
-	dirs    []string // removed at the end
+	state   string // directory with the data of Raft or etcd
 	members []member
 	first   int // the leader; without leaders, any member
 }
 
 // startCluster starts the members and waits for a leader. After an error the cluster must still be stopped.
-func (b *bench) startCluster(ctx context.Context, system string, s setting, w *network) (*cluster, error) {
+func (b *bench) startCluster(ctx context.Context, system string, s setting, w *network) (c *cluster, err error) {
 	b.clusters++
-	c := &cluster{system: system}
-	program, err := b.Binary(ctx)
-	if err != nil {
+	c = &cluster{system: system}
+	if c.Cluster, err = b.NewCluster(); err != nil {
 		return c, err
 	}
-	logs, err := os.MkdirTemp(b.Dir, "")
-	c.dirs = append(c.dirs, logs)
-	if err != nil {
-		return c, err
+	defer func() { err = c.explain(err) }()
+	parent, durability := "/dev/shm", "memory"
+	if s.Disk {
+		parent, durability = b.Dir, "disk"
 	}
-	state := logs
-	if !s.Disk {
-		state, err = os.MkdirTemp("/dev/shm", "evsc")
-		c.dirs = append(c.dirs, state)
-		if err != nil {
-			return c, err
-		}
+	if c.state, err = os.MkdirTemp(parent, "evsc"); err != nil {
+		return c, err
 	}
 	var peers, clients []string // addresses
 	for i := range s.Members {
 		peers = append(peers, fmt.Sprintf("%s:%d", w.host(i), 7000+2*b.clusters))
 		clients = append(clients, fmt.Sprintf("%s:%d", w.host(i), 7001+2*b.clusters))
 	}
+	if system == evensongName {
+		place := func(d *run.Daemon) { d.TCP, d.Args = peers[d.Index], w.in(d.Index, d.Args...) }
+		if err := c.StartVoters(ctx, s.Members, durability, place); err != nil {
+			return c, err
+		}
+	}
 	for i := range s.Members {
-		dir := filepath.Join(state, strconv.Itoa(i))
+		dir := filepath.Join(c.state, strconv.Itoa(i))
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			return c, err
 		}
-		address := clients[i]
-		var server []string
+		address, m := clients[i], member{nil}
 		switch system {
 		case evensongName:
-			address = "unix:" + filepath.Join(dir, "s")
-			server = evensongServer(program, dir, i, peers, clients, s.Disk)
+			address, m = "unix:"+c.Daemons[i].Unix, append(m, c.Daemons[i].Child)
 		case etcdName:
-			server = etcdServer(dir, i, peers, clients)
+			server, err := c.StartProgram("etcd", w.in(i, etcdServer(dir, i, peers, clients)...)...)
+			if err != nil {
+				return c, err
+			}
+			m = append(m, server)
 		case raftName:
 			address = strings.Join(peers, ",")
 			if !s.Disk {
 				dir = ""
 			}
 		}
-		var m member
-		for k, line := range [][]string{{run.Self(), "program", system, strconv.Itoa(i), address, dir}, server} {
-			if line == nil {
-				continue
-			}
-			line = w.in(i, line...)
-			name := fmt.Sprintf("%s-%d-%d", filepath.Base(system), i, k)
-			p, err := b.Start(logs, name, nil, line...)
-			if err != nil {
-				return c, err
-			}
-			m = append(m, p)
-			c.members = append(c.members[:i], m)
+		if m[0], err = c.StartProgram("program", w.in(i, run.Self(), "program", system, strconv.Itoa(i), address, dir)...); err != nil {
+			return c, err
 		}
+		c.members = append(c.members, m)
 	}
 	for _, m := range c.members {
 		if _, err := m.program().Ask(ctx, ""); err != nil {
-			return c, c.explain(err)
+			return c, err
 		}
 	}
-	return c, c.explain(c.findLeader(ctx))
+	return c, c.findLeader(ctx)
 }
 
 // findLeader waits until a member leads.
 func (c *cluster) findLeader(ctx context.Context) error {
-	for begin := time.Now(); time.Since(begin) < 30*time.Second; {
+	for begin := time.Now(); time.Since(begin) < startTime; {
 		for i, m := range c.members {
 			answer, err := m.program().Ask(ctx, "leads")
 			if err != nil {
@@ -137,38 +129,22 @@ func (c *cluster) findLeader(ctx context.Context) error {
 			return err
 		}
 	}
-	return errors.New("no leader after 30 s")
+	return fmt.Errorf("no leader after %v", startTime)
 }
 
-// used is the processor time of all members since their start.
-func (c *cluster) used() (sum time.Duration) {
-	for _, m := range c.members {
-		sum += run.CPU(m)
-	}
-	return sum
-}
-
-// stop kills all processes. The data is not needed afterwards.
+// stop ends all processes and removes their data.
 func (c *cluster) stop() {
-	var wg sync.WaitGroup
 	for _, m := range c.members {
-		for _, p := range m {
-			wg.Go(p.Kill)
-		}
+		m.signal(syscall.SIGKILL) // an orderly stop would wait for members that have ended
 	}
-	wg.Wait()
-	for _, dir := range c.dirs {
-		_ = os.RemoveAll(dir)
-	}
+	c.Stop()
+	_ = os.RemoveAll(c.state)
 }
 
-// explain adds the last line of each log to an error.
+// explain adds the system and the last line of each log to an error.
 func (c *cluster) explain(err error) error {
 	if err == nil {
 		return nil
 	}
-	for _, m := range c.members {
-		err = run.Explain(err, m)
-	}
-	return fmt.Errorf("%s: %w", c.system, err)
+	return fmt.Errorf("%s: %w", c.system, c.Explain(err))
 }

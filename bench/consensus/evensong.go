@@ -4,31 +4,10 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"path/filepath"
 
 	"evensong/bench/run"
 	"evensong/replicated"
 )
-
-// evensongServer is the command line of the daemon of member me.
-func evensongServer(program, dir string, me int, peers, clients []string, disk bool) []string {
-	durability := "memory"
-	if disk {
-		durability = "disk"
-	}
-	line := []string{program, "serve", "--name", fmt.Sprintf("d%d", me), "--cluster", "consensus-" + peers[0],
-		"--bind", peers[me], "--listen", clients[me], "--unix-socket", filepath.Join(dir, "s"),
-		"--admin-socket", filepath.Join(dir, "admin"), "--state-dir", dir, "--data-durability", durability,
-		"--log-level", "warn"}
-	for i, p := range peers {
-		line = append(line, "--data-voters", fmt.Sprintf("d%d", i))
-		if i != me {
-			line = append(line, "--peer", fmt.Sprintf("d%d=%s", i, p))
-		}
-	}
-	return line
-}
 
 // song is a program with a copy of a map.
 type song struct {
@@ -40,35 +19,18 @@ type song struct {
 func openEvensong(ctx context.Context, address string) (store, error) {
 	var s song
 	var err error
-	for range 100 { // the daemon is starting
-		if s.space, err = replicated.Open(ctx, address, "", replicated.WithCodec(plain{})); err == nil {
-			break
-		}
-		if err := run.Pause(ctx, startTime/100); err != nil {
-			return nil, err
-		}
-	}
-	if err != nil {
+	if s.space, err = replicated.Open(ctx, address, "", replicated.WithCodec(run.Raw{})); err != nil {
 		return nil, err
 	}
 	if s.values, err = replicated.OpenMap[string](ctx, s.space, "values"); err != nil {
 		return nil, err
 	}
-	leased, err := replicated.Open(ctx, address, "", replicated.WithCodec(plain{}), replicated.WithLatest())
+	leased, err := replicated.Open(ctx, address, "", replicated.WithCodec(run.Raw{}), replicated.WithLatest())
 	if err != nil {
 		return nil, err
 	}
 	s.leased, err = replicated.OpenMap[string](ctx, leased, "leased")
 	return &s, err
-}
-
-// plain stores text as it is, so that values have the same size in all systems.
-type plain struct{}
-
-func (plain) Marshal(v any) ([]byte, error) { return []byte(v.(string)), nil }
-func (plain) Unmarshal(data []byte, v any) error {
-	*v.(*string) = string(data)
-	return nil
 }
 
 func (s *song) put(ctx context.Context, keys []string, value string) error {

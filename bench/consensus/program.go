@@ -3,7 +3,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"evensong/bench/run"
 )
 
 // store is a program's way to the data of a system. All methods may be called concurrently.
@@ -49,13 +50,7 @@ type program struct {
 	keys  []string
 }
 
-func newProgram(s store, me int) *program {
-	p := &program{store: s}
-	for i := range keysEach {
-		p.keys = append(p.keys, fmt.Sprintf("%d-%02d", me, i))
-	}
-	return p
-}
+func newProgram(s store, me int) *program { return &program{s, run.Keys(me, keysEach)} }
 
 var value = strings.Repeat("v", valueBytes)
 
@@ -76,16 +71,8 @@ func runProgram(ctx context.Context, args []string, in io.Reader, out io.Writer)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintln(out, "ready")
 	p := newProgram(s, me)
-	for lines := bufio.NewScanner(in); lines.Scan(); {
-		answer, err := p.command(ctx, strings.Fields(lines.Text()))
-		if err != nil {
-			return err
-		}
-		fmt.Fprintln(out, answer)
-	}
-	return nil
+	return run.Answer(in, out, func(words []string) (string, error) { return p.command(ctx, words) })
 }
 
 func (p *program) command(ctx context.Context, words []string) (string, error) {

@@ -53,14 +53,14 @@ func (b *bench) rates(ctx context.Context, s setting) error {
 				if l.command == "lease" && c.system != evensongName {
 					continue
 				}
-				before := c.used()
+				before := c.CPU()
 				rate, err := b.rate(ctx, c, l)
 				if err != nil {
 					return fmt.Errorf("%s: %w", l.what, c.explain(err))
 				}
 				b.r.add(perSecond, l.what, s, c.system, rate/1000)
 				if l.command == "put" && l.callers > 1 {
-					each := (c.used() - before).Seconds() / (rate * (warm + b.o.load).Seconds())
+					each := (c.CPU() - before).Seconds() / (rate * (warm + b.o.load).Seconds())
 					b.r.add(processor, l.what, s, c.system, each*1e6)
 				}
 			}

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"os/exec"
 	"runtime"
 	"strconv"
-	"strings"
 	"time"
 
 	"evensong/bench/run"
@@ -19,26 +17,20 @@ import (
 )
 
 // ask compares a search by two programs with one by a single program. Both have the same state.
-func (b *bench) ask(ctx context.Context) (err error) {
-	c, err := b.startCluster(ctx, 2, nil)
-	if err != nil {
-		return err
-	}
-	defer c.stop()
-	defer func() { err = c.explain(err) }()
+func (b *bench) ask(ctx context.Context, c *cluster) error {
 	if _, err := c.startPrograms(ctx, "searcher"); err != nil {
 		return err
 	}
 	// Each program gets a core of its own, as on hosts of their own. The kernel starts both on one core at times, where
 	// the daemons that woke them were, and takes up to 40 ms to part them.
-	for i, p := range c.programs {
+	for i, p := range c.Programs {
 		pin := exec.CommandContext(ctx, "taskset", "-a", "-c", "-p", strconv.Itoa(i%runtime.NumCPU()), strconv.Itoa(p.PID()))
 		if out, err := pin.CombinedOutput(); err != nil {
 			return fmt.Errorf("ask: give each program a core: %w: %s", err, out)
 		}
 	}
 	b.Say("ask: making %s texts", run.Number(float64(b.o.texts)))
-	for i, programs := range [][]*run.Child{c.programs[:1], c.programs} {
+	for i, programs := range [][]*run.Child{c.Programs[:1], c.Programs} {
 		for _, p := range programs { // the first one makes the texts
 			if _, err := p.Ask(ctx, fmt.Sprintf("open %d %d", i, b.o.texts)); err != nil {
 				return err
@@ -49,7 +41,7 @@ func (b *bench) ask(ctx context.Context) (err error) {
 	for round := range b.o.pairs {
 		b.Say("ask: round %d of %d", round+1, b.o.pairs)
 		for i := range took {
-			answer, err := c.programs[0].Ask(ctx, fmt.Sprintf("ask %d %d", i, round))
+			answer, err := c.Programs[0].Ask(ctx, fmt.Sprintf("ask %d %d", i, round))
 			if err != nil {
 				return err
 			}
@@ -104,37 +96,30 @@ func runSearcher(ctx context.Context, args []string, in io.Reader, out io.Writer
 	}
 	defer s.Close()
 	machines := map[string]*replicated.Object[*texts, int, int]{}
-	fmt.Fprintln(out, "ready")
-	for lines := bufio.NewScanner(in); lines.Scan(); {
-		words := strings.Fields(lines.Text())
+	return run.Answer(in, out, func(words []string) (string, error) {
 		if len(words) != 3 {
-			return fmt.Errorf("unknown command %q", words)
+			return "", fmt.Errorf("unknown command %q", words)
 		}
-		name, n := words[1], 0
-		if n, err = strconv.Atoi(words[2]); err != nil {
-			return err
+		name := words[1]
+		n, err := strconv.Atoi(words[2])
+		if err != nil {
+			return "", err
 		}
-		if words[0] == "open" {
-			m, err := replicated.OpenMachine(ctx, s, "texts"+name, func() *texts { return &texts{} })
-			if err != nil {
-				return err
-			}
-			machines[name] = m
-			have := 0
-			m.Peek(func(t *texts) { have = len(t.All) })
-			if have == 0 {
-				if _, err := m.Do(ctx, n); err != nil {
-					return err
-				}
-			}
-			fmt.Fprintln(out, "open")
-			continue
+		if words[0] == "ask" {
+			start := time.Now()
+			_, err := replicated.Ask(ctx, machines[name], string(rune('a'+n%26))+"ev")
+			return fmt.Sprint(float64(time.Since(start)) / 1e6), err
 		}
-		start := time.Now()
-		if _, err := replicated.Ask(ctx, machines[name], string(rune('a'+n%26))+"ev"); err != nil {
-			return err
+		m, err := replicated.OpenMachine(ctx, s, "texts"+name, func() *texts { return &texts{} })
+		if err != nil {
+			return "", err
 		}
-		fmt.Fprintln(out, float64(time.Since(start))/1e6)
-	}
-	return nil
+		machines[name] = m
+		have := 0
+		m.Peek(func(t *texts) { have = len(t.All) })
+		if have == 0 {
+			_, err = m.Do(ctx, n)
+		}
+		return "open", err
+	})
 }

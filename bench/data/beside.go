@@ -24,7 +24,7 @@ func (b *bench) beside(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		defer c.stop()
+		defer c.Stop()
 		if _, err = c.startPrograms(ctx, "member"); err == nil {
 			_, err = c.startPrograms(ctx, "program")
 		}
@@ -33,7 +33,7 @@ func (b *bench) beside(ctx context.Context) error {
 			_, err = b.open(ctx, c, b.o.mib)
 		}
 		if err != nil {
-			return c.explain(err)
+			return c.Explain(err)
 		}
 		rings[kind] = c
 	}
@@ -45,7 +45,7 @@ func (b *bench) beside(ctx context.Context) error {
 		before := c.collections()
 		middle, tail, err := c.paced(ctx)
 		if err != nil {
-			return c.explain(err)
+			return c.Explain(err)
 		}
 		p50[kind], p99[kind] = append(p50[kind], middle), append(p99[kind], tail)
 		if kind == 1 {
@@ -64,8 +64,8 @@ func (b *bench) beside(ctx context.Context) error {
 // paced has members send messages and programs update a small map, both by schedule. It returns the means of the
 // members' latencies, in microseconds.
 func (c *cluster) paced(ctx context.Context) (p50, p99 float64, err error) {
-	n := len(c.daemons)
-	members, programs := c.programs[:n], c.programs[n:]
+	n := len(c.Daemons)
+	members, programs := c.Programs[:n], c.Programs[n:]
 	each := max(c.o.rate/n, 1)
 	if _, err := run.Ask(ctx, programs, fmt.Sprintf("pace %d %d", c.o.bytes, each)); err != nil {
 		return 0, 0, err
@@ -85,7 +85,7 @@ func (c *cluster) paced(ctx context.Context) (p50, p99 float64, err error) {
 // collections is the number of garbage collections of all daemons.
 func (c *cluster) collections() int {
 	n := 0
-	for _, d := range c.daemons {
+	for _, d := range c.Daemons {
 		log, _ := os.ReadFile(d.Log)
 		n += bytes.Count(log, []byte("\ngc "))
 	}

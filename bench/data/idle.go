@@ -28,8 +28,8 @@ func (b *bench) idle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer c.stop()
-	rings := [2][]*run.Daemon{before, c.daemons}
+	defer c.Stop()
+	rings := [2][]*run.Daemon{before, c.Daemons}
 	var rates [2][]float64
 	for round, kind := range run.Turns(b.o.pairs, 2) {
 		b.Say("idle: round %d of %d, %s", round+1, b.o.pairs, [...]string{"earlier commit", "with replicated data"}[kind])

@@ -15,13 +15,7 @@ import (
 )
 
 // join lets a program open a large map while others update a small one by schedule.
-func (b *bench) join(ctx context.Context) (err error) {
-	c, err := b.startCluster(ctx, b.o.daemons[0], nil)
-	if err != nil {
-		return err
-	}
-	defer c.stop()
-	defer func() { err = c.explain(err) }()
+func (b *bench) join(ctx context.Context, c *cluster) error {
 	if _, err := c.startPrograms(ctx, "program"); err != nil {
 		return err
 	}
@@ -29,11 +23,11 @@ func (b *bench) join(ctx context.Context) (err error) {
 	if _, err := b.open(ctx, c, b.o.mib); err != nil {
 		return err
 	}
-	before, err := c.daemons[0].Admin.Status(ctx)
+	before, err := c.Daemons[0].Admin.Status(ctx)
 	if err != nil {
 		return err
 	}
-	if _, err := run.Ask(ctx, c.programs, fmt.Sprintf("pace %d %d", b.o.bytes, max(b.o.rate/len(c.programs), 1))); err != nil {
+	if _, err := run.Ask(ctx, c.Programs, fmt.Sprintf("pace %d %d", b.o.bytes, max(b.o.rate/len(c.Programs), 1))); err != nil {
 		return err
 	}
 	var tails [2][]float64
@@ -44,7 +38,7 @@ func (b *bench) join(ctx context.Context) (err error) {
 		if err := run.Pause(ctx, warm); err != nil {
 			return err
 		}
-		if _, err := run.Ask(ctx, c.programs, "mark"); err != nil {
+		if _, err := run.Ask(ctx, c.Programs, "mark"); err != nil {
 			return err
 		}
 		if kind == 0 {
@@ -66,7 +60,7 @@ func (b *bench) join(ctx context.Context) (err error) {
 		}
 		tails[kind] = append(tails[kind], sum.P99/1e3)
 	}
-	after, err := c.daemons[0].Admin.Status(ctx)
+	after, err := c.Daemons[0].Admin.Status(ctx)
 	if err != nil {
 		return err
 	}
@@ -81,7 +75,7 @@ func (b *bench) join(ctx context.Context) (err error) {
 // open has a process of low priority open the large map, and first fill it with fill MiB. It returns the time until the
 // process has its copy.
 func (b *bench) open(ctx context.Context, c *cluster, fill int) (time.Duration, error) {
-	args := []string{run.Self(), "joiner", "unix:" + c.daemons[0].Unix, strconv.Itoa(fill)}
+	args := []string{run.Self(), "joiner", "unix:" + c.Daemons[0].Unix, strconv.Itoa(fill)}
 	if nice, err := exec.LookPath("nice"); err == nil && fill == 0 {
 		args = append([]string{nice, "-n", "19"}, args...)
 	}
@@ -110,7 +104,7 @@ func runJoiner(ctx context.Context, args []string, _ io.Reader, out io.Writer) e
 		return err
 	}
 	start := time.Now()
-	s, err := replicated.Open(ctx, args[0], space, replicated.WithCodec(plain{}))
+	s, err := replicated.Open(ctx, args[0], space, replicated.WithCodec(run.Raw{}))
 	if err != nil {
 		return err
 	}

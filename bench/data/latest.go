@@ -16,14 +16,8 @@ import (
 
 // latest compares reads of the newest value with a round trip to the program's daemon, which is a query of groups. Each
 // kind has one call at a time. Over TCP, programs must ask the daemon.
-func (b *bench) latest(ctx context.Context) (err error) {
-	c, err := b.startCluster(ctx, b.o.daemons[0], nil)
-	if err != nil {
-		return err
-	}
-	defer c.stop()
-	defer func() { err = c.explain(err) }()
-	conn, err := client.Dial(ctx, "evensong://"+c.daemons[0].TCP, client.WithMembership(false))
+func (b *bench) latest(ctx context.Context, c *cluster) error {
+	conn, err := client.Dial(ctx, "evensong://"+c.Daemons[0].TCP, client.WithMembership(false))
 	if err != nil {
 		return err
 	}
@@ -37,7 +31,7 @@ func (b *bench) latest(ctx context.Context) (err error) {
 		{name: "... read of a map entry without it"},
 	}
 	for i, opts := range [][]replicated.Option{{replicated.WithLatest()}, nil} {
-		m, end, err := openTexts(ctx, c.daemons[0].TCP, opts...)
+		m, end, err := openTexts(ctx, c.Daemons[0].TCP, opts...)
 		if err != nil {
 			return err
 		}
@@ -60,12 +54,12 @@ func (b *bench) latest(ctx context.Context) (err error) {
 // nearby compares reads of a program that shares memory with its daemon with reads of a Go map. Meanwhile a program at
 // another daemon makes 1,000 updates per second. The Go map gets the same updates.
 func (b *bench) nearby(ctx context.Context, c *cluster) error {
-	m, end, err := openTexts(ctx, "unix:"+c.daemons[0].Unix, replicated.WithLatest())
+	m, end, err := openTexts(ctx, "unix:"+c.Daemons[0].Unix, replicated.WithLatest())
 	if err != nil {
 		return err
 	}
 	defer end()
-	writer, end, err := openTexts(ctx, "unix:"+c.daemons[len(c.daemons)-1].Unix)
+	writer, end, err := openTexts(ctx, "unix:"+c.Daemons[len(c.Daemons)-1].Unix)
 	if err != nil {
 		return err
 	}
@@ -165,7 +159,7 @@ func median(length time.Duration, atOnce int, call func() error) (float64, error
 
 // openTexts opens a map of texts, and puts the first one.
 func openTexts(ctx context.Context, address string, opts ...replicated.Option) (m *replicated.Map[string], end func(), err error) {
-	s, err := replicated.Open(ctx, address, space, append(opts, replicated.WithCodec(words{}))...)
+	s, err := replicated.Open(ctx, address, space, append(opts, replicated.WithCodec(run.Raw{}))...)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -176,13 +170,4 @@ func openTexts(ctx context.Context, address string, opts ...replicated.Option) (
 		s.Close()
 	}
 	return m, func() { s.Close() }, err
-}
-
-// words stores strings as they are.
-type words struct{}
-
-func (words) Marshal(v any) ([]byte, error) { return []byte(v.(string)), nil }
-func (words) Unmarshal(data []byte, v any) error {
-	*v.(*string) = string(data)
-	return nil
 }

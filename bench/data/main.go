@@ -108,9 +108,10 @@ type bench struct {
 
 func (o *options) Measure(ctx context.Context, rb *run.Bench) (run.Result, error) {
 	b := &bench{rb, o, run.Figures{Origin: rb.Origin}}
+	n := o.daemons[0]
 	parts := map[string]func(context.Context) error{
-		"updates": b.updates, "rolling": b.rolling, "kills": b.kills, "join": b.join, "beside": b.beside, "sessions": b.sessions,
-		"ask": b.ask, "latest": b.latest, "idle": b.idle,
+		"updates": b.updates, "rolling": b.on(n, b.rolling), "kills": b.on(n, b.kills), "join": b.on(n, b.join), "beside": b.beside,
+		"sessions": b.on(n, b.sessions), "ask": b.on(2, b.ask), "latest": b.on(n, b.latest), "idle": b.idle,
 	}
 	for _, name := range o.parts {
 		if err := parts[name](ctx); err != nil {

@@ -3,14 +3,12 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -67,36 +65,19 @@ type program struct {
 	report  report
 }
 
-// plain stores bytes unchanged, so that values have the right size.
-type plain struct{}
-
-func (plain) Marshal(v any) ([]byte, error) { return v.([]byte), nil }
-func (plain) Unmarshal(data []byte, v any) error {
-	*v.(*[]byte) = append([]byte(nil), data...)
-	return nil
-}
-
 func runProgram(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
 	me, err := strconv.Atoi(args[1])
 	if err != nil {
 		return err
 	}
 	p := &program{me: me, latency: latency.New()}
-	if p.space, err = replicated.Open(ctx, args[0], space, replicated.WithCodec(plain{})); err != nil {
+	if p.space, err = replicated.Open(ctx, args[0], space, replicated.WithCodec(run.Raw{})); err != nil {
 		return err
 	}
 	if p.values, err = replicated.OpenMap[[]byte](ctx, p.space, "small"); err != nil {
 		return err
 	}
-	fmt.Fprintln(out, "ready")
-	for lines := bufio.NewScanner(in); lines.Scan(); {
-		answer, err := p.command(ctx, strings.Fields(lines.Text()))
-		if err != nil {
-			return err
-		}
-		fmt.Fprintln(out, answer)
-	}
-	return nil
+	return run.Answer(in, out, func(words []string) (string, error) { return p.command(ctx, words) })
 }
 
 func (p *program) command(ctx context.Context, words []string) (string, error) {
@@ -193,17 +174,8 @@ func (p *program) stopped() bool {
 	}
 }
 
-// keys returns the keys of this program.
-func (p *program) keys() []string {
-	keys := make([]string, entries)
-	for i := range keys {
-		keys[i] = fmt.Sprintf("%d-%d", p.me, i)
-	}
-	return keys
-}
-
 func (p *program) flood(ctx context.Context, value []byte) {
-	for keys := p.keys(); !p.stopped(); {
+	for keys := run.Keys(p.me, entries); !p.stopped(); {
 		for _, k := range keys {
 			if err := p.values.PutAsync(ctx, k, value); err != nil {
 				p.ended(0, err)
@@ -215,7 +187,7 @@ func (p *program) flood(ctx context.Context, value []byte) {
 }
 
 func (p *program) one(ctx context.Context, value []byte) {
-	for keys := p.keys(); !p.stopped(); {
+	for keys := run.Keys(p.me, entries); !p.stopped(); {
 		for _, k := range keys {
 			start := time.Now()
 			err := p.values.Put(ctx, k, value)
@@ -225,7 +197,7 @@ func (p *program) one(ctx context.Context, value []byte) {
 }
 
 func (p *program) pace(ctx context.Context, value []byte, interval time.Duration) {
-	keys, i := p.keys(), 0
+	keys, i := run.Keys(p.me, entries), 0
 	_ = run.Schedule(p.stop, time.Now(), interval, func(due time.Time) error { // the callback never fails
 		key := keys[i%entries]
 		i++

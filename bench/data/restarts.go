@@ -10,36 +10,26 @@ import (
 	"evensong/bench/run"
 )
 
-// startCounting starts a cluster whose programs add to counters while daemons end.
-func (b *bench) startCounting(ctx context.Context) (*cluster, error) {
-	c, err := b.startCluster(ctx, b.o.daemons[0], nil)
-	if err != nil {
-		return nil, err
+// startCounting starts programs that add to counters while daemons end.
+func (c *cluster) startCounting(ctx context.Context) error {
+	programs, err := c.startPrograms(ctx, "program")
+	if err == nil {
+		_, err = run.Ask(ctx, programs, "count 4")
 	}
-	if _, err = c.startPrograms(ctx, "program"); err == nil {
-		_, err = run.Ask(ctx, c.programs, "count 4")
-	}
-	if err != nil {
-		defer c.stop()
-		return nil, c.explain(err)
-	}
-	return c, nil
+	return err
 }
 
 // rolling restarts all daemons in order, one after the other.
-func (b *bench) rolling(ctx context.Context) (err error) {
-	c, err := b.startCounting(ctx)
-	if err != nil {
+func (b *bench) rolling(ctx context.Context, c *cluster) error {
+	if err := c.startCounting(ctx); err != nil {
 		return err
 	}
-	defer c.stop()
-	defer func() { err = c.explain(err) }()
 	var done, longest, p99, failed []float64
 	for round := range b.o.rolls {
-		if _, err := run.Ask(ctx, c.programs, "mark"); err != nil {
+		if _, err := run.Ask(ctx, c.Programs, "mark"); err != nil {
 			return err
 		}
-		for _, d := range c.daemons {
+		for _, d := range c.Daemons {
 			b.Say("rolling: round %d of %d, %s restarts", round+1, b.o.rolls, d.Name)
 			d.Stop()
 			if err := c.restart(ctx, d); err != nil {
@@ -47,7 +37,7 @@ func (b *bench) rolling(ctx context.Context) (err error) {
 			}
 		}
 		if round == b.o.rolls-1 { // updates in flight count when they end
-			if _, err := run.Ask(ctx, c.programs, "stop"); err != nil {
+			if _, err := run.Ask(ctx, c.Programs, "stop"); err != nil {
 				return err
 			}
 		}
@@ -67,16 +57,13 @@ func (b *bench) rolling(ctx context.Context) (err error) {
 }
 
 // kills kills one daemon after the other. Before the next one, it waits until all voters are complete.
-func (b *bench) kills(ctx context.Context) (err error) {
-	c, err := b.startCounting(ctx)
-	if err != nil {
+func (b *bench) kills(ctx context.Context, c *cluster) error {
+	if err := c.startCounting(ctx); err != nil {
 		return err
 	}
-	defer c.stop()
-	defer func() { err = c.explain(err) }()
 	var again []float64
 	for i := range b.o.kills {
-		d := c.daemons[i%len(c.daemons)]
+		d := c.Daemons[i%len(c.Daemons)]
 		b.Say("kills: %d of %d, %s", i+1, b.o.kills, d.Name)
 		start := time.Now()
 		d.Kill()
@@ -85,7 +72,7 @@ func (b *bench) kills(ctx context.Context) (err error) {
 		}
 		again = append(again, time.Since(start).Seconds())
 	}
-	if _, err := run.Ask(ctx, c.programs, "stop"); err != nil {
+	if _, err := run.Ask(ctx, c.Programs, "stop"); err != nil {
 		return err
 	}
 	sum, err := c.counted(ctx)
@@ -106,12 +93,12 @@ func (c *cluster) restart(ctx context.Context, d *run.Daemon) error {
 	if err := d.Start(); err != nil {
 		return err
 	}
-	return c.awaitComplete(ctx)
+	return c.AwaitComplete(ctx)
 }
 
 // counted adds up the reports of all programs. Of times it has the longest. It prints problems, and continues.
 func (c *cluster) counted(ctx context.Context) (sum report, err error) {
-	all, err := run.Reports[report](ctx, c.programs, "report")
+	all, err := run.Reports[report](ctx, c.Programs, "report")
 	for _, r := range all {
 		sum.Done, sum.Unknown, sum.Failed, sum.Lost = sum.Done+r.Done, sum.Unknown+r.Unknown, sum.Failed+r.Failed, sum.Lost+r.Lost
 		sum.P50, sum.P99, sum.Longest = max(sum.P50, r.P50), max(sum.P99, r.P99), max(sum.Longest, r.Longest)

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -26,15 +25,9 @@ const (
 )
 
 // sessions has many sessions with one daemon, each with a copy of a small map.
-func (b *bench) sessions(ctx context.Context) (err error) {
-	c, err := b.startCluster(ctx, b.o.daemons[0], nil)
-	if err != nil {
-		return err
-	}
-	defer c.stop()
-	defer func() { err = c.explain(err) }()
-	address := "unix:" + c.daemons[0].Unix
-	s, err := replicated.Open(ctx, address, space, replicated.WithCodec(plain{}))
+func (b *bench) sessions(ctx context.Context, c *cluster) error {
+	address := "unix:" + c.Daemons[0].Unix
+	s, err := replicated.Open(ctx, address, space, replicated.WithCodec(run.Raw{}))
 	if err != nil {
 		return err
 	}
@@ -51,28 +44,28 @@ func (b *bench) sessions(ctx context.Context) (err error) {
 	if err := run.Pause(ctx, settleTime); err != nil {
 		return err
 	}
-	before, _ := c.daemons[0].Memory()
+	before, _ := c.Daemons[0].Memory()
 	b.Say("sessions: opening %d", b.o.sessions)
 	n := b.o.sessions / holders
-	for i := range holders {
-		if err := c.start(fmt.Sprint("holder", i), "holder", address, strconv.Itoa(n)); err != nil {
+	for range holders {
+		if _, err := c.StartProgram("holder", run.Self(), "holder", address, strconv.Itoa(n)); err != nil {
 			return err
 		}
 	}
-	if _, err := run.Ask(ctx, c.programs, ""); err != nil {
+	if _, err := run.Ask(ctx, c.Programs, ""); err != nil {
 		return err
 	}
 	if err := run.Pause(ctx, settleTime); err != nil {
 		return err
 	}
-	after, _ := c.daemons[0].Memory()
+	after, _ := c.Daemons[0].Memory()
 	var last []float64
 	for range 3 * b.o.pairs {
 		value := binary.LittleEndian.AppendUint64(nil, uint64(time.Now().UnixNano()))
 		if err := m.Put(ctx, probe, value); err != nil {
 			return err
 		}
-		times, err := run.Reports[float64](ctx, c.programs, "seen") // microseconds
+		times, err := run.Reports[float64](ctx, c.Programs, "seen") // microseconds
 		if err != nil {
 			return err
 		}
@@ -100,7 +93,7 @@ func runHolder(ctx context.Context, args []string, in io.Reader, out io.Writer) 
 		copies.Add(1)
 		room <- struct{}{}
 		go func() {
-			s, err := replicated.Open(ctx, args[0], space, replicated.WithCodec(plain{}))
+			s, err := replicated.Open(ctx, args[0], space, replicated.WithCodec(run.Raw{}))
 			var m *replicated.Map[[]byte]
 			if err == nil {
 				m, err = replicated.OpenMap[[]byte](ctx, s, "few")
@@ -128,16 +121,14 @@ func runHolder(ctx context.Context, args []string, in io.Reader, out io.Writer) 
 		return err
 	default:
 	}
-	fmt.Fprintln(out, "ready")
-	for lines := bufio.NewScanner(in); lines.Scan(); {
+	return run.Answer(in, out, func([]string) (string, error) {
 		select {
 		case last := <-seen.all:
-			fmt.Fprintln(out, last.Microseconds())
+			return fmt.Sprint(last.Microseconds()), nil
 		case err := <-failed:
-			return err
+			return "", err
 		}
-	}
-	return nil
+	})
 }
 
 // arrivals measures how long an update takes to reach all sessions of a process.

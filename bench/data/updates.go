@@ -22,20 +22,15 @@ const (
 // updates compares updates with Safe messages. The same daemons carry both in turn.
 func (b *bench) updates(ctx context.Context) error {
 	for _, n := range b.o.daemons {
-		if err := b.updatesOf(ctx, n); err != nil {
+		if err := b.on(n, b.updatesOf)(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (b *bench) updatesOf(ctx context.Context, n int) (err error) {
-	c, err := b.startCluster(ctx, n, nil)
-	if err != nil {
-		return err
-	}
-	defer c.stop()
-	defer func() { err = c.explain(err) }()
+func (b *bench) updatesOf(ctx context.Context, c *cluster) error {
+	n := len(c.Daemons)
 	members, err := c.startPrograms(ctx, "member")
 	if err != nil {
 		return err
@@ -116,11 +111,11 @@ func measure[T any](ctx context.Context, c *cluster, programs []*run.Child, comm
 	if _, err := run.Ask(ctx, programs, "mark"); err != nil {
 		return nil, 0, err
 	}
-	before := run.CPU(c.programs) + run.CPU(c.daemons)
+	before := c.CPU()
 	if err := run.Pause(ctx, length); err != nil {
 		return nil, 0, err
 	}
-	used := run.CPU(c.programs) + run.CPU(c.daemons) - before
+	used := c.CPU() - before
 	reports, err := run.Reports[T](ctx, programs, "report")
 	if err == nil {
 		_, err = run.Ask(ctx, programs, "stop")

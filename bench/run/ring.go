@@ -20,11 +20,12 @@ import (
 // readyTime bounds the wait for a state of a daemon.
 const readyTime = 3 * time.Minute
 
-// Daemon is a process of "evensong serve" on loopback. It keeps its addresses when it starts again.
+// Daemon is a process of "evensong serve". It keeps its addresses when it starts again.
 type Daemon struct {
 	*Child
 	Name      string
-	TCP, Unix string // where clients connect
+	Index     int    // in its ring
+	TCP, Unix string // where clients connect; other daemons send to the address TCP, too
 	Args, Env []string
 	Admin     *admin.Client
 
@@ -33,8 +34,8 @@ type Daemon struct {
 	starts int
 }
 
-// Ring starts n daemons, named d1, d2 and so on, and waits until they are connected. edit may change the command of
-// each, unless it is nil.
+// Ring starts n daemons on loopback, named d1, d2 and so on, and waits until they are connected. edit, unless it is
+// nil, may change the command and the address TCP of each.
 func (b *Bench) Ring(ctx context.Context, n int, edit func(d *Daemon)) (ring []*Daemon, err error) {
 	program, err := b.Binary(ctx)
 	if err != nil {
@@ -49,6 +50,17 @@ func (b *Bench) Ring(ctx context.Context, n int, edit func(d *Daemon)) (ring []*
 	if err != nil {
 		return nil, err
 	}
+	for i := range n {
+		d := &Daemon{Name: fmt.Sprint("d", i+1), Index: i, TCP: fmt.Sprint("127.0.0.1:", ports[i]), bench: b, dir: dir}
+		d.Unix = filepath.Join(dir, d.Name)
+		d.Admin = admin.NewClient("unix:"+d.Unix+".admin", admin.DialOptions{})
+		d.Args = []string{program, "serve", "--name", d.Name, "--cluster", fmt.Sprintf("bench-%d-%d", os.Getpid(), b.rings),
+			"--unix-socket", d.Unix, "--admin-socket", d.Unix + ".admin", "--state-dir", d.Unix + ".state", "--log-level", "warn"}
+		if edit != nil {
+			edit(d)
+		}
+		ring = append(ring, d)
+	}
 	defer func() {
 		if err != nil {
 			err = Explain(err, ring)
@@ -56,22 +68,13 @@ func (b *Bench) Ring(ctx context.Context, n int, edit func(d *Daemon)) (ring []*
 			ring = nil
 		}
 	}()
-	for i := range n {
-		d := &Daemon{Name: fmt.Sprint("d", i+1), TCP: fmt.Sprint("127.0.0.1:", ports[i]), bench: b, dir: dir}
-		d.Unix = filepath.Join(dir, d.Name)
-		d.Admin = admin.NewClient("unix:"+d.Unix+".admin", admin.DialOptions{})
-		d.Args = []string{program, "serve", "--name", d.Name, "--cluster", fmt.Sprintf("bench-%d-%d", os.Getpid(), b.rings),
-			"--bind", d.TCP, "--listen", d.TCP, "--unix-socket", d.Unix, "--admin-socket", d.Unix + ".admin",
-			"--state-dir", d.Unix + ".state", "--log-level", "warn"}
-		for k, port := range ports {
-			if k != i {
-				d.Args = append(d.Args, "--peer", fmt.Sprintf("d%d=127.0.0.1:%d", k+1, port))
+	for _, d := range ring {
+		d.Args = append(d.Args, "--bind", d.TCP, "--listen", d.TCP)
+		for _, peer := range ring {
+			if peer != d {
+				d.Args = append(d.Args, "--peer", peer.Name+"="+peer.TCP)
 			}
 		}
-		if edit != nil {
-			edit(d)
-		}
-		ring = append(ring, d)
 		if err := d.Start(); err != nil {
 			return ring, err
 		}

@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package run
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"evensong/internal/admin"
+)
+
+// Cluster has the processes of one measurement of replicated data.
+type Cluster struct {
+	Daemons  []*Daemon
+	Programs []*Child // all other processes
+
+	bench *Bench
+	dir   string // has the logs of the programs
+}
+
+// NewCluster returns a cluster without processes.
+func (b *Bench) NewCluster() (*Cluster, error) {
+	dir, err := os.MkdirTemp(b.Dir, "")
+	return &Cluster{bench: b, dir: dir}, err
+}
+
+// StartVoters starts n daemons that all vote, and waits until updates take effect. edit is that of [Bench.Ring].
+func (c *Cluster) StartVoters(ctx context.Context, n int, durability string, edit func(d *Daemon)) (err error) {
+	c.Daemons, err = c.bench.Ring(ctx, n, func(d *Daemon) {
+		d.Args = append(d.Args, "--data-durability", durability)
+		for i := range n {
+			d.Args = append(d.Args, "--data-voters", fmt.Sprint("d", i+1))
+		}
+		if edit != nil {
+			edit(d)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return c.AwaitComplete(ctx)
+}
+
+// AwaitComplete waits until all daemons say that updates take effect, and that all voters have all updates.
+func (c *Cluster) AwaitComplete(ctx context.Context) error {
+	return Await(ctx, c.Daemons, func(s *admin.Status) string {
+		if !s.Data.Commits {
+			return "updates wait: " + s.Data.Reason
+		}
+		complete := 0
+		for _, v := range s.Data.Voters {
+			if v.Complete {
+				complete++
+			}
+		}
+		if complete != len(c.Daemons) {
+			return fmt.Sprintf("%d of %d voters are complete", complete, len(c.Daemons))
+		}
+		return ""
+	})
+}
+
+// StartProgram runs a command until the cluster stops.
+func (c *Cluster) StartProgram(name string, args ...string) (*Child, error) {
+	p, err := c.bench.Start(c.dir, fmt.Sprintf("%s-%d", name, len(c.Programs)), nil, args...)
+	if err == nil {
+		c.Programs = append(c.Programs, p)
+	}
+	return p, err
+}
+
+// CPU is the processor time of all processes since their start.
+func (c *Cluster) CPU() time.Duration { return CPU(c.Programs) + CPU(c.Daemons) }
+
+// Explain adds the last line of each log to an error.
+func (c *Cluster) Explain(err error) error { return Explain(Explain(err, c.Programs), c.Daemons) }
+
+// Stop ends the programs, then the daemons, and removes their data.
+func (c *Cluster) Stop() {
+	Stop(c.Programs)
+	Stop(c.Daemons)
+	for _, d := range c.Daemons {
+		_ = os.RemoveAll(d.dir) // Main tries again
+	}
+}
+
+// Answer is the life of a program. It prints "ready", then answers each command with a line, until its input ends.
+func Answer(in io.Reader, out io.Writer, command func(words []string) (string, error)) error {
+	fmt.Fprintln(out, "ready")
+	for lines := bufio.NewScanner(in); lines.Scan(); {
+		answer, err := command(strings.Fields(lines.Text()))
+		if err != nil {
+			return err
+		}
+		fmt.Fprintln(out, answer)
+	}
+	return nil
+}
+
+// Keys returns the n keys that program me puts.
+func Keys(me, n int) []string {
+	keys := make([]string, n)
+	for i := range keys {
+		keys[i] = fmt.Sprintf("%d-%02d", me, i)
+	}
+	return keys
+}
+
+// Raw is a codec that stores strings and bytes unchanged, so that values have the same size in all systems.
+type Raw struct{}
+
+// Marshal takes a string or bytes.
+func (Raw) Marshal(v any) ([]byte, error) {
+	if s, ok := v.(string); ok {
+		return []byte(s), nil
+	}
+	return v.([]byte), nil
+}
+
+// Unmarshal takes a pointer to a string or to bytes.
+func (Raw) Unmarshal(data []byte, v any) error {
+	if s, ok := v.(*string); ok {
+		*s = string(data)
+	} else {
+		*v.(*[]byte) = slices.Clone(data)
+	}
+	return nil
+}
