@@ -11,6 +11,7 @@ import (
 
 	"evensong/bench/run"
 	"evensong/client"
+	"evensong/internal/tools/load"
 	"evensong/replicated"
 )
 
@@ -83,7 +84,7 @@ func (b *bench) nearby(ctx context.Context, c *cluster) error {
 	var failed error
 	count, start := 0, time.Now()
 	updates.Go(func() {
-		failed = run.Schedule(stop.Done(), start, time.Millisecond, func(time.Time) error {
+		failed = load.Schedule(load.Until(stop.Done()), start, 1000, func(time.Time) error {
 			count++
 			return update(ctx)
 		})

@@ -15,6 +15,7 @@ import (
 
 	"evensong/bench/run"
 	"evensong/internal/tools/latency"
+	"evensong/internal/tools/load"
 	"evensong/replicated"
 )
 
@@ -99,7 +100,7 @@ func (p *program) command(ctx context.Context, words []string) (string, error) {
 	case "one":
 		begin(func() { p.one(ctx, make([]byte, n[0])) })
 	case "pace":
-		begin(func() { p.pace(ctx, make([]byte, n[0]), time.Second/time.Duration(n[1])) })
+		begin(func() { p.pace(ctx, make([]byte, n[0]), float64(n[1])) })
 	case "count":
 		begin(func() {
 			for i := range n[0] {
@@ -196,9 +197,9 @@ func (p *program) one(ctx context.Context, value []byte) {
 	}
 }
 
-func (p *program) pace(ctx context.Context, value []byte, interval time.Duration) {
+func (p *program) pace(ctx context.Context, value []byte, perSecond float64) {
 	keys, i := run.Keys(p.me, entries), 0
-	_ = run.Schedule(p.stop, time.Now(), interval, func(due time.Time) error { // the callback never fails
+	_ = load.Schedule(load.Until(p.stop), time.Now(), perSecond, func(due time.Time) error { // the callback never fails
 		key := keys[i%entries]
 		i++
 		p.work.Go(func() {

@@ -13,6 +13,7 @@ import (
 	"evensong/bench/run"
 	"evensong/client"
 	"evensong/internal/admin"
+	"evensong/internal/tools/load"
 )
 
 const mib = 1 << 20
@@ -245,7 +246,7 @@ func startTraffic(ctx context.Context, from, to *run.Daemon) (*traffic, error) {
 	}
 	t := &traffic{last: time.Now()}
 	go func() {
-		t.fail(ctx, run.Schedule(ctx.Done(), time.Now(), time.Millisecond, func(time.Time) error {
+		t.fail(ctx, load.Schedule(load.Until(ctx.Done()), time.Now(), 1000, func(time.Time) error {
 			return sender.Multicast(ctx, client.Agreed, 0, make([]byte, 100), "traffic")
 		}))
 	}()

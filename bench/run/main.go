@@ -24,7 +24,6 @@ import (
 	"golang.org/x/term"
 
 	"evensong/internal/tools/bench"
-	"evensong/internal/tools/latency"
 )
 
 // A Program measures something. Main calls the methods in this order.
@@ -266,24 +265,5 @@ func Pause(ctx context.Context, d time.Duration) error {
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	}
-}
-
-// Schedule calls send for each interval until stop is closed. A late call does not delay the times of later ones.
-func Schedule(stop <-chan struct{}, due time.Time, interval time.Duration, send func(due time.Time) error) error {
-	for {
-		select {
-		case <-stop:
-			return nil
-		default:
-		}
-		if left := time.Until(due); left > 0 {
-			latency.Nap(min(left, 10*time.Millisecond)) // then look at stop again
-			continue
-		}
-		if err := send(due); err != nil {
-			return err
-		}
-		due = due.Add(interval)
 	}
 }

@@ -4,13 +4,11 @@ package run
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"io"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 )
 
 // program has one flag of each kind of list.
@@ -62,30 +60,5 @@ func TestTurns(t *testing.T) {
 	}
 	if want := []int{0, 1, 11, 10, 20}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
-	}
-}
-
-// TestSchedule sends late messages at once, and counts them from the time when they were due.
-func TestSchedule(t *testing.T) {
-	const interval = time.Millisecond
-	first := time.Now().Add(-10 * interval)
-	var dues []time.Time
-	end := errors.New("end")
-	err := Schedule(nil, first, interval, func(due time.Time) error {
-		if time.Now().Before(due) {
-			t.Errorf("called at %v, before it was due at %v", time.Now(), due)
-		}
-		if dues = append(dues, due); len(dues) == 15 {
-			return end
-		}
-		return nil
-	})
-	if err != end || !dues[14].Equal(first.Add(14*interval)) {
-		t.Errorf("%v, last due at %v, first %v", err, dues[len(dues)-1], first)
-	}
-	stop := make(chan struct{})
-	close(stop)
-	if err := Schedule(stop, first, interval, nil); err != nil {
-		t.Error(err)
 	}
 }

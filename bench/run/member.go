@@ -18,16 +18,15 @@ import (
 
 	"evensong/client"
 	"evensong/internal/tools/latency"
+	"evensong/internal/tools/load"
 )
 
 const (
 	// MaxMembers limits the members that a message can describe.
 	MaxMembers = 8
-	// MinPayload is the size of a message's header, in little endian:
-	//
-	//	+0  sender 8   +8  number 8   +16 time when it was sent or due 8, in nanoseconds of the sender's clock
-	//	+24 for each member, the number of its last message that the sender has received, 8 each
-	MinPayload = 24 + 8*MaxMembers
+	// MinPayload is the size of a message's beginning. After a [load.Header], each member has 8 bytes in little endian:
+	// the number of its last message that the sender has received.
+	MinPayload = load.HeaderBytes + 8*MaxMembers
 	// exitChanged is the exit status of a member for ErrChanged.
 	exitChanged = 3
 	// silence is the time without a message after which a member gives up.
@@ -54,7 +53,8 @@ type Report struct {
 	P50, P99 float64 // microseconds until own messages were back, from the time when each was sent or due
 }
 
-// member sends and receives. Its loop owns all fields except asked, commands, sent and those of the pacer.
+// member sends by window and receives in one loop, as the members in C do, so that systems are compared fairly.
+// The loop owns all fields except asked, commands, sent and those of the pacer.
 type member struct {
 	link  Link
 	me, n int
@@ -235,7 +235,7 @@ func (m *member) send(ctx context.Context) error {
 		}
 		m.told = m.got
 		for i := range m.n {
-			binary.LittleEndian.PutUint64(m.data[24+8*i:], m.got[i])
+			binary.LittleEndian.PutUint64(m.data[load.HeaderBytes+8*i:], m.got[i])
 		}
 		if err := m.multicast(ctx, m.service, m.data, time.Since(m.start)); err != nil {
 			return err
@@ -256,10 +256,7 @@ func (m *member) isAwaited() bool {
 
 // multicast sends one message, whose latency counts from when.
 func (m *member) multicast(ctx context.Context, service string, data []byte, when time.Duration) error {
-	le := binary.LittleEndian
-	le.PutUint64(data, uint64(m.me))
-	le.PutUint64(data[8:], m.sent.Add(1))
-	le.PutUint64(data[16:], uint64(when))
+	load.Header{Sender: uint32(m.me), Number: m.sent.Add(1), When: when}.Put(data)
 	return m.link.Send(ctx, service, data)
 }
 
@@ -270,21 +267,21 @@ func (m *member) slowest() uint64 {
 }
 
 func (m *member) receive(data []byte) error {
-	le := binary.LittleEndian
 	if len(data) < MinPayload {
 		return fmt.Errorf("received a message of %d bytes from another program", len(data))
 	}
-	from, number := le.Uint64(data), le.Uint64(data[8:])
+	h := load.ReadHeader(data)
+	from, number := uint64(h.Sender), h.Number
 	if from >= uint64(m.n) || number != m.got[from]+1 {
 		return fmt.Errorf("received message %d of member %d, want %d", number, from, m.got[min(from, MaxMembers-1)]+1)
 	}
 	m.got[from] = number
 	m.received++
 	if int(from) == m.me {
-		m.latency.Record(time.Since(m.start) - time.Duration(le.Uint64(data[16:])))
+		m.latency.Record(time.Since(m.start) - h.When)
 		return nil
 	}
-	m.acked[from] = max(m.acked[from], le.Uint64(data[24+8*m.me:]))
+	m.acked[from] = max(m.acked[from], binary.LittleEndian.Uint64(data[load.HeaderBytes+8*m.me:]))
 	return nil
 }
 
@@ -297,11 +294,10 @@ type pacer struct {
 func (m *member) pace(ctx context.Context, service string, bytes int, rate float64) {
 	p := &pacer{stop: make(chan struct{}), ended: make(chan error, 1)}
 	m.pacing = p
-	interval := time.Duration(float64(time.Second) / rate)
 	data := make([]byte, bytes)
-	first := time.Now().Add(interval * time.Duration(m.me+1) / time.Duration(m.n)) // members take turns
+	first := time.Now().Add(load.Offset(float64(m.me+1), rate*float64(m.n))) // members take turns
 	go func() {
-		p.ended <- Schedule(p.stop, first, interval, func(due time.Time) error {
+		p.ended <- load.Schedule(load.Until(p.stop), first, rate, func(due time.Time) error {
 			return m.multicast(ctx, service, data, due.Sub(m.start))
 		})
 	}()
@@ -333,8 +329,11 @@ var EvensongMember = Role{3, func(ctx context.Context, args []string, in io.Read
 	if err := conn.Join(ctx, group); err != nil {
 		return err
 	}
-	if err := awaitAll(ctx, conn, args[2]); err != nil {
-		return err
+	members, _ := strconv.Atoi(args[2]) // the measuring program wrote the number
+	wait, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	if err := (load.Session{Conn: conn}).AwaitMembers(wait, 1, members); err != nil {
+		return fmt.Errorf("wait for the view with all %s members: %w", args[2], err)
 	}
 	return Member(ctx, &evensongLink{conn: conn}, args[1:], in, out)
 }}
@@ -347,21 +346,6 @@ func dial(ctx context.Context, address, name string) (*client.Conn, error) {
 			return conn, err
 		}
 		time.Sleep(50 * time.Millisecond)
-	}
-}
-
-// awaitAll waits for the view with all members.
-func awaitAll(ctx context.Context, conn *client.Conn, members string) error {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	for {
-		ev, err := conn.Next(ctx)
-		if err != nil {
-			return fmt.Errorf("wait for the view with all %s members: %w", members, err)
-		}
-		if v, ok := ev.(*client.View); ok && strconv.Itoa(len(v.Members)) == members {
-			return nil
-		}
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"evensong/bench/run"
 	"evensong/internal/proto/frame"
 	"evensong/internal/tools/latency"
+	"evensong/internal/tools/load"
 )
 
 // ills are kinds of bad behavior. Each lasts until stop is closed.
@@ -233,7 +234,7 @@ func (r *paced) send(ctx context.Context, c *client, perSecond int, length time.
 	stop, ended := make(chan struct{}), make(chan error, 1)
 	data := make([]byte, 200)
 	go func() {
-		ended <- run.Schedule(stop, time.Now(), time.Second/time.Duration(perSecond), func(time.Time) error {
+		ended <- load.Schedule(load.Until(stop), time.Now(), float64(perSecond), func(time.Time) error {
 			binary.LittleEndian.PutUint64(data, uint64(time.Since(r.begun)))
 			return c.write(multicast(c, "good", data))
 		})

@@ -17,6 +17,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -27,6 +28,7 @@ import (
 	"evensong/client"
 	"evensong/internal/host"
 	"evensong/internal/tools/amount"
+	"evensong/internal/tools/load"
 	"evensong/internal/tools/monitor"
 	"evensong/internal/tools/user"
 )
@@ -43,7 +45,7 @@ const (
 
 // Limits of Config.
 const (
-	MinBytes    = headerBytes
+	MinBytes    = load.HeaderBytes
 	MaxBytes    = 16 << 20
 	MaxSessions = 200
 	MaxGroups   = 1000
@@ -217,19 +219,22 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	for i := range c.Groups {
 		b.groups = append(b.groups, fmt.Sprintf("%s-%d", prefix, i+1))
 	}
-	if err := b.open(ctx); err != nil {
-		b.close()
+	sessions, err := b.dial(ctx, c.Senders+c.Receivers)
+	if err != nil {
 		return nil, err
 	}
-	defer b.close()
+	defer load.Close(sessions)
+	if err := b.join(ctx); err != nil {
+		return nil, err
+	}
 	if !c.NoDaemons {
 		b.findDaemons(ctx)
 	}
 	var wg sync.WaitGroup
 	for _, s := range b.sessions {
 		wg.Go(func() {
-			if err := s.receive(ctx); err != nil {
-				cancel(user.Explain(err, s.options))
+			if err := s.receive(ctx); ctx.Err() == nil {
+				cancel(user.Explain(err, s.Options))
 			}
 		})
 	}
@@ -317,49 +322,35 @@ func (b *bench) stopped() bool {
 // now returns the time for messages.
 func (b *bench) now() time.Duration { return time.Since(b.start) }
 
-// open connects all sessions, and waits until each sees all others in every group.
-func (b *bench) open(ctx context.Context) error {
-	for i := range b.Senders + b.Receivers {
-		s, err := b.dial(ctx, i)
-		if err != nil {
-			return err
-		}
-		b.sessions = append(b.sessions, s)
+// dial opens n sessions, which the caller must close.
+func (b *bench) dial(ctx context.Context, n int) ([]load.Session, error) {
+	sessions, err := load.Dial(ctx, b.Session, b.Servers, n)
+	for i, s := range sessions {
+		b.sessions = append(b.sessions, &session{bench: b, Session: s, index: i, starts: make(chan *phase, 1)})
 	}
+	return sessions, err
+}
+
+// join waits until each session sees all others in every group.
+func (b *bench) join(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, b.Patience, fmt.Errorf("not all %d sessions were in the groups after %v; check that the daemons are connected", len(b.sessions), b.Patience))
 	defer cancel()
 	for _, s := range b.sessions {
 		for _, g := range b.groups {
-			if err := s.conn.Join(ctx, g); err != nil {
-				return user.Explain(err, s.options)
+			if err := s.Conn.Join(ctx, g); err != nil {
+				return user.Explain(err, s.Options)
 			}
 		}
 	}
 	for _, s := range b.sessions {
-		if err := s.awaitAll(ctx); err != nil {
+		if err := s.AwaitMembers(ctx, len(b.groups), len(b.sessions)); err != nil {
 			if cause := context.Cause(ctx); cause != nil {
 				return cause
 			}
-			return user.Explain(err, s.options)
+			return user.Explain(err, s.Options)
 		}
 	}
 	return nil
-}
-
-func (b *bench) dial(ctx context.Context, i int) (*session, error) {
-	conn, o, err := user.DialOne(ctx, b.Session, b.Servers, i, client.WithPooledMessages())
-	if err != nil {
-		return nil, err
-	}
-	return &session{bench: b, index: i, conn: conn, options: o, step: make(chan struct{}, 1), starts: make(chan *phase, 1)}, nil
-}
-
-func (b *bench) close() {
-	var wg sync.WaitGroup
-	for _, s := range b.sessions {
-		wg.Go(func() { s.conn.Close() })
-	}
-	wg.Wait()
 }
 
 // measure runs one load until all receivers have its last message.
@@ -375,7 +366,7 @@ func (b *bench) measure(ctx context.Context, cancel context.CancelCauseFunc, p *
 	for _, s := range b.sessions[:b.Senders] {
 		wg.Go(func() {
 			if err := s.send(ctx, p); err != nil {
-				cancel(user.Explain(err, s.options))
+				cancel(user.Explain(err, s.Options))
 			}
 		})
 	}
@@ -383,9 +374,10 @@ func (b *bench) measure(ctx context.Context, cancel context.CancelCauseFunc, p *
 	var before, after usage
 	<-p.begun // a sender closes it in any case
 	watch := &watcher{b: b, p: p, cancel: cancel}
-	if err := watch.warm(ctx); err != nil {
+	if err := watch.wait(ctx, p.measured, b.Stop, forever); err != nil {
 		return nil, err
 	}
+	p.measureFrom(b.now())               // takes effect only if Stop came first
 	from := time.Duration(p.from.Load()) // may be in the future, with a schedule
 	if err := watch.until(ctx, from); err != nil {
 		return nil, err
@@ -396,7 +388,7 @@ func (b *bench) measure(ctx context.Context, cancel context.CancelCauseFunc, p *
 	}
 	after = b.usage(ctx, p)
 	for _, s := range b.sessions {
-		if err := watch.done(ctx, p.measures[s.index].done); err != nil {
+		if err := watch.wait(ctx, p.measures[s.index].done, nil, forever); err != nil {
 			return nil, err
 		}
 	}
@@ -418,71 +410,37 @@ type watcher struct {
 	last         uint64
 }
 
-// tick is the interval of the watcher.
-const tick = 100 * time.Millisecond
+const (
+	tick    = 100 * time.Millisecond // interval of the watcher
+	forever = time.Duration(math.MaxInt64)
+)
 
-// warm waits until the start of the measurement is known, or Config.Stop is closed.
-func (w *watcher) warm(ctx context.Context) error {
-	timer := time.NewTicker(tick)
-	defer timer.Stop()
-	for {
+// wait watches the load until done or stop is closed, or until the time t.
+func (w *watcher) wait(ctx context.Context, done, stop <-chan struct{}, t time.Duration) error {
+	for left := t - w.b.now(); left > 0; left = t - w.b.now() {
 		select {
-		case <-w.p.measured:
+		case <-done:
 			return nil
-		case <-w.b.Stop:
-			w.p.measureFrom(w.b.now())
+		case <-stop:
 			return nil
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-timer.C:
+		case <-time.After(min(left, tick)):
 			if err := w.look(); err != nil {
 				return err
 			}
 		}
 	}
+	return nil
 }
 
-// until waits for a time, or until Config.Stop is closed.
+// until waits for a time. If Config.Stop is closed before, the measurement ends.
 func (w *watcher) until(ctx context.Context, t time.Duration) error {
-	for {
-		left := t - w.b.now()
-		if left <= 0 {
-			return nil
-		}
-		timer := time.NewTimer(min(left, tick))
-		select {
-		case <-w.b.Stop:
-			timer.Stop()
-			w.p.to.Store(min(w.p.to.Load(), max(int64(w.b.now()), w.p.from.Load())))
-			return nil
-		case <-ctx.Done():
-			timer.Stop()
-			return context.Cause(ctx)
-		case <-timer.C:
-			if err := w.look(); err != nil {
-				return err
-			}
-		}
+	err := w.wait(ctx, nil, w.b.Stop, t)
+	if w.b.stopped() {
+		w.p.to.Store(min(w.p.to.Load(), max(int64(w.b.now()), w.p.from.Load())))
 	}
-}
-
-// done waits for a receiver.
-func (w *watcher) done(ctx context.Context, ch <-chan struct{}) error {
-	for {
-		timer := time.NewTimer(tick)
-		select {
-		case <-ch:
-			timer.Stop()
-			return nil
-		case <-ctx.Done():
-			timer.Stop()
-			return context.Cause(ctx)
-		case <-timer.C:
-			if err := w.look(); err != nil {
-				return err
-			}
-		}
-	}
+	return err
 }
 
 func (w *watcher) look() error {

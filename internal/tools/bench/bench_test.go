@@ -25,6 +25,7 @@ import (
 	"evensong/client"
 	"evensong/daemon"
 	"evensong/internal/tools/latency"
+	"evensong/internal/tools/load"
 	"evensong/internal/tools/monitor"
 	"evensong/internal/tools/user"
 )
@@ -356,17 +357,14 @@ func TestRecordUnsent(t *testing.T) {
 func TestJudge(t *testing.T) {
 	b := &bench{Config: Config{Session: user.Options{Address: serve(t)}}, start: time.Now(), groups: []string{"g"}}
 	b.fill()
-	for i := range 2 {
-		s, err := b.dial(limited(t), i)
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.sessions = append(b.sessions, s)
+	sessions, err := b.dial(limited(t), 2)
+	if err != nil {
+		t.Fatal(err)
 	}
 	b.Senders = 2
-	t.Cleanup(b.close)
+	defer load.Close(sessions)
 	message := func(kind int16, sender uint32, number uint64) *client.Message {
-		data := make([]byte, headerBytes)
+		data := make([]byte, load.HeaderBytes)
 		binary.LittleEndian.PutUint32(data, sender)
 		binary.LittleEndian.PutUint32(data[4:], 1)
 		binary.LittleEndian.PutUint64(data[8:], number)

@@ -33,7 +33,7 @@ func (b *bench) findDaemons(ctx context.Context) {
 	}
 	ours := map[string]bool{}
 	for _, s := range b.sessions {
-		private := s.conn.PrivateGroup()
+		private := s.Conn.PrivateGroup()
 		ours[private[strings.LastIndexByte(private, '#')+1:]] = true
 	}
 	reach := b.Reach
@@ -82,7 +82,7 @@ func (b *bench) findDaemons(ctx context.Context) {
 func (b *bench) serves(ctx context.Context, c *admin.Client, daemon string) bool {
 	ours := map[string]bool{}
 	for _, s := range b.sessions {
-		ours[s.conn.PrivateGroup()] = true
+		ours[s.Conn.PrivateGroup()] = true
 	}
 	for after := uint64(0); ; {
 		page, err := c.Sessions(ctx, after, admin.MaxPage)

@@ -4,7 +4,6 @@ package bench
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -17,13 +16,8 @@ import (
 
 	"evensong/client"
 	"evensong/internal/tools/latency"
-	"evensong/internal/tools/user"
+	"evensong/internal/tools/load"
 )
-
-// A message begins with a header, in little endian:
-//
-//	+0  sender 4   +4  phase 4   +8  number 8, from 1   +16 time when it was sent or due 8, in ns since the start
-const headerBytes = 24
 
 const (
 	typeData int16 = iota
@@ -52,7 +46,7 @@ type phase struct {
 
 // sender has the counters of a sender.
 type sender struct {
-	wake   atomic.Uint64 // a receiver with this number of messages wakes the sender; zero: no receiver does
+	window *load.Window
 	sent   uint64
 	unsent uint64        // messages that were due but not sent
 	first  time.Duration // time when the first of them was due
@@ -78,6 +72,9 @@ func newPhase(b *bench, number int, service client.Service, bytes int, perSecond
 		begun: make(chan struct{}), measured: make(chan struct{}), senders: make([]sender, b.Senders)}
 	p.from.Store(math.MaxInt64)
 	p.to.Store(math.MaxInt64)
+	for i := range p.senders {
+		p.senders[i].window = load.NewWindow(b.Window, b.Window/4) // waking up for each message would cost more than the message
+	}
 	for range b.sessions {
 		p.measures = append(p.measures, &measure{got: make([]atomic.Uint64, b.Senders), seen: make([]uint64, b.Senders), open: b.Senders,
 			done: make(chan struct{}), times: latency.New(), series: newSeries()})
@@ -134,37 +131,15 @@ func (p *phase) slowest(sender int) uint64 {
 // session is one connection. It has a goroutine that receives, and during a phase perhaps one that sends.
 type session struct {
 	*bench
-	index   int
-	conn    *client.Conn
-	options user.Options
-	step    chan struct{} // wakes the sender
-	starts  chan *phase   // the next phase, before its first message
-}
-
-// awaitAll waits until all groups have all sessions.
-func (s *session) awaitAll(ctx context.Context) error {
-	left := len(s.groups)
-	for left > 0 {
-		ev, err := s.conn.Next(ctx)
-		if err != nil {
-			return err
-		}
-		switch ev := ev.(type) {
-		case *client.View:
-			if len(ev.Members) == len(s.sessions) {
-				left--
-			}
-		case *client.Rejected:
-			return user.RefusedRequest(ev)
-		}
-	}
-	return nil
+	load.Session
+	index  int
+	starts chan *phase // the next phase, before its first message
 }
 
 // send sends all messages of this session in a phase.
 func (s *session) send(ctx context.Context, p *phase) error {
 	data := make([]byte, p.bytes)
-	copy(data[headerBytes:], "evensong bench")
+	copy(data[load.HeaderBytes:], "evensong bench")
 	me := &p.senders[s.index]
 	p.beginNow()
 	var err error
@@ -176,16 +151,12 @@ func (s *session) send(ctx context.Context, p *phase) error {
 	if err != nil || ctx.Err() != nil {
 		return err // the receiver reports the end of ctx
 	}
-	return s.multicast(ctx, p, client.Agreed, typeEnd, data[:headerBytes], me.sent, 0)
+	return s.multicast(ctx, p, client.Agreed, typeEnd, data[:load.HeaderBytes], me.sent, 0)
 }
 
 func (s *session) multicast(ctx context.Context, p *phase, service client.Service, t int16, data []byte, number uint64, when time.Duration) error {
-	le := binary.LittleEndian
-	le.PutUint32(data, uint32(s.index))
-	le.PutUint32(data[4:], p.number)
-	le.PutUint64(data[8:], number)
-	le.PutUint64(data[16:], uint64(when))
-	err := s.conn.Multicast(ctx, service, t, data, s.groups[number%uint64(len(s.groups))])
+	load.Header{Sender: uint32(s.index), Phase: p.number, Number: number, When: when}.Put(data)
+	err := s.Conn.Multicast(ctx, service, t, data, s.groups[number%uint64(len(s.groups))])
 	if err != nil && ctx.Err() != nil {
 		return nil
 	}
@@ -194,112 +165,69 @@ func (s *session) multicast(ctx context.Context, p *phase, service client.Servic
 
 // sendByWindow keeps a window of messages ahead of the slowest receiver.
 func (s *session) sendByWindow(ctx context.Context, p *phase, me *sender, data []byte) error {
-	window := uint64(s.Window)
-	for {
-		for me.sent-p.slowest(s.index) >= window {
-			// Waking up for each message would cost more than the message.
-			me.wake.Store(me.sent - window + max(window/4, 1))
-			if me.sent-p.slowest(s.index) < window {
-				break // meanwhile
-			}
-			select {
-			case <-s.step:
-			case <-ctx.Done():
-				return nil
-			}
-		}
-		me.wake.Store(0)
+	return me.window.Send(ctx, func() uint64 { return p.slowest(s.index) }, func(n uint64) error {
 		now := s.now()
 		if now >= p.warm {
 			p.measureFrom(now)
 		}
 		if int64(now) >= p.to.Load() {
-			return nil
+			return load.ErrDone
 		}
-		me.sent++
-		if err := s.multicast(ctx, p, p.service, typeData, data, me.sent, now); err != nil {
-			return err
-		}
-	}
+		me.sent = n
+		return s.multicast(ctx, p, p.service, typeData, data, n, now)
+	})
 }
 
 // sendBySchedule sends each message when it is due, without waiting for receivers. Latencies of late messages count
 // from the time when they were due. After twice the time of the measurement, it gives up and counts the remaining
 // messages.
 func (s *session) sendBySchedule(ctx context.Context, p *phase, me *sender, data []byte) error {
-	interval := float64(time.Second) * float64(len(p.senders)) / p.perSecond
+	each := p.perSecond / float64(len(p.senders))
 	p.measureFrom(p.warm) // late messages count, too
-	from := p.warm
 	// The senders take turns. The first one has a message due at the start of the measurement, so that a short one has
 	// a message, too.
-	offset := interval * float64(s.index) / float64(len(p.senders))
-	for k := -math.Floor(float64(s.Warm) / interval); ; k++ {
-		due := from + time.Duration(interval*k+offset)
-		for left := due - s.now(); left > 0 && ctx.Err() == nil; left = due - s.now() {
-			if int64(s.now()) >= p.to.Load() {
-				return nil
-			}
-			latency.Nap(min(left, 10*time.Millisecond)) // then check the end again
-		}
-		to := time.Duration(p.to.Load())
-		if due >= to || ctx.Err() != nil {
-			return nil
-		}
-		if s.now() > to+(to-from) {
-			me.unsent, me.first = uint64(max(math.Ceil(float64(to-due)/interval-1e-6), 1)), due
-			return nil
+	first := p.warm + load.Offset(float64(s.index), p.perSecond) - load.Offset(math.Floor(s.Warm.Seconds()*each), each)
+	ended := func(due time.Time) bool { return int64(due.Sub(s.start)) >= p.to.Load() || ctx.Err() != nil }
+	return load.Schedule(ended, s.start.Add(first), each, func(at time.Time) error {
+		due, to := at.Sub(s.start), time.Duration(p.to.Load())
+		if s.now() > to+(to-p.warm) {
+			me.unsent, me.first = uint64(max(math.Ceil((to-due).Seconds()*each-1e-6), 1)), due
+			return load.ErrDone
 		}
 		me.sent++
-		if err := s.multicast(ctx, p, p.service, typeData, data, me.sent, due); err != nil {
-			return err
-		}
-	}
+		return s.multicast(ctx, p, p.service, typeData, data, me.sent, due)
+	})
 }
 
-// receive receives until ctx ends.
+// receive receives until an error, or until ctx ends.
 func (s *session) receive(ctx context.Context) error {
 	var p *phase
-	for {
-		ev, err := s.conn.Next(ctx)
-		if err != nil {
-			if ctx.Err() != nil {
-				return nil
-			}
-			return err
+	return s.Receive(ctx, func(ev *client.Message) error {
+		if len(ev.Data) < load.HeaderBytes || ev.Type != typeData && ev.Type != typeEnd {
+			return fmt.Errorf("%s sent a message that does not belong to this benchmark", ev.Sender)
 		}
-		switch ev := ev.(type) {
-		case *client.Message:
-			if len(ev.Data) < headerBytes || ev.Type != typeData && ev.Type != typeEnd {
-				return fmt.Errorf("%s sent a message that does not belong to this benchmark", ev.Sender)
+		if number := load.ReadHeader(ev.Data).Phase; p == nil || number != p.number {
+			select {
+			case p = <-s.starts:
+			default:
 			}
-			if number := binary.LittleEndian.Uint32(ev.Data[4:]); p == nil || number != p.number {
-				select {
-				case p = <-s.starts:
-				default:
-				}
-				if p == nil || number != p.number {
-					return errors.New("a message from an earlier measurement arrived late")
-				}
+			if p == nil || number != p.number {
+				return errors.New("a message from an earlier measurement arrived late")
 			}
-			if err := s.note(p, ev); err != nil {
-				return err
-			}
-			ev.Release()
-		case *client.View:
-			if len(ev.Members) != len(s.sessions) {
-				return fmt.Errorf("the group changed during the measurement: %d of %d members remain on %s", len(ev.Members), len(s.sessions), s.conn.PrivateGroup())
-			}
-		case *client.Rejected:
-			return user.RefusedRequest(ev)
-		case *client.Transition, *client.SelfLeave:
 		}
-	}
+		return s.note(p, ev)
+	}, func(v *client.View) error {
+		if len(v.Members) != len(s.sessions) {
+			return fmt.Errorf("the group changed during the measurement: %d of %d members remain on %s", len(v.Members), len(s.sessions), s.Conn.PrivateGroup())
+		}
+		return nil
+	})
 }
 
 // note counts a message.
 func (s *session) note(p *phase, ev *client.Message) error {
-	le := binary.LittleEndian
-	from, number, when := int(le.Uint32(ev.Data)), le.Uint64(ev.Data[8:]), time.Duration(le.Uint64(ev.Data[16:]))
+	h := load.ReadHeader(ev.Data)
+	from, number, when := int(h.Sender), h.Number, h.When
 	m := p.measures[s.index]
 	if from >= len(m.seen) {
 		return fmt.Errorf("%s sent a message that does not belong to this benchmark", ev.Sender)
@@ -307,7 +235,7 @@ func (s *session) note(p *phase, ev *client.Message) error {
 	if ev.Type == typeEnd {
 		if got := m.got[from].Load(); got != number {
 			if lossless(p.service) {
-				return fmt.Errorf("%s received %d messages from %s, which sent %d", s.conn.PrivateGroup(), got, ev.Sender, number)
+				return fmt.Errorf("%s received %d messages from %s, which sent %d", s.Conn.PrivateGroup(), got, ev.Sender, number)
 			}
 			m.lost += number - min(got, number)
 		}
@@ -317,7 +245,7 @@ func (s *session) note(p *phase, ev *client.Message) error {
 		return nil
 	}
 	if number != m.seen[from]+1 && lossless(p.service) {
-		return fmt.Errorf("%s received message %d from %s after message %d", s.conn.PrivateGroup(), number, ev.Sender, m.seen[from])
+		return fmt.Errorf("%s received message %d from %s after message %d", s.Conn.PrivateGroup(), number, ev.Sender, m.seen[from])
 	}
 	m.seen[from] = number
 	m.order = (m.order ^ (uint64(from)<<48 + number)) * 0x9e3779b97f4a7c15
@@ -330,13 +258,7 @@ func (s *session) note(p *phase, ev *client.Message) error {
 		m.received++
 		m.series.add(now-first, now-when)
 	}
-	got := m.got[from].Add(1)
-	if wake := p.senders[from].wake.Load(); wake > 0 && got >= wake {
-		select {
-		case s.sessions[from].step <- struct{}{}:
-		default:
-		}
-	}
+	p.senders[from].window.Arrived(m.got[from].Add(1))
 	return nil
 }
 
@@ -357,7 +279,7 @@ func (p *phase) result(before, after usage) (*Load, error) {
 	var merged series
 	for i, m := range p.measures {
 		if totallyOrdered(p.service) && m.order != p.measures[0].order {
-			return nil, fmt.Errorf("%s and %s received the messages in different orders", b.sessions[0].conn.PrivateGroup(), b.sessions[i].conn.PrivateGroup())
+			return nil, fmt.Errorf("%s and %s received the messages in different orders", b.sessions[0].Conn.PrivateGroup(), b.sessions[i].Conn.PrivateGroup())
 		}
 		all.Add(m.times)
 		rate := 0.0

@@ -18,6 +18,7 @@ import (
 	"evensong/client"
 	"evensong/internal/proto/frame"
 	"evensong/internal/tools/amount"
+	"evensong/internal/tools/load"
 	"evensong/internal/tools/user"
 )
 
@@ -151,19 +152,18 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	copy(f.data, "evensong flood")
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	for i := range c.Sessions {
-		s, err := f.dial(ctx, i)
-		if err != nil {
-			f.close()
-			return nil, err
-		}
-		f.sessions = append(f.sessions, s)
+	sessions, err := load.Dial(ctx, c.Session, c.Servers, c.Sessions)
+	if err != nil {
+		return nil, err
 	}
-	defer f.close()
+	defer load.Close(sessions)
+	for _, s := range sessions {
+		f.sessions = append(f.sessions, newSession(f, s))
+	}
 	if c.Started != nil {
 		var names []string
 		for _, s := range f.sessions {
-			names = append(names, s.conn.PrivateGroup())
+			names = append(names, s.Conn.PrivateGroup())
 		}
 		c.Started(names)
 	}
@@ -172,9 +172,9 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 		wg.Go(func() {
 			if err := s.run(ctx); err != nil {
 				if len(c.Servers) > 1 {
-					err = fmt.Errorf("the session at %s: %w", s.options.Address, err)
+					err = fmt.Errorf("the session at %s: %w", s.Options.Address, err)
 				}
-				cancel(user.Explain(err, s.options))
+				cancel(user.Explain(err, s.Options))
 			}
 		})
 	}
@@ -198,22 +198,6 @@ type flood struct {
 	// sent and received count messages of all sessions. due counts the sessions that expect a message.
 	sent, received atomic.Int64
 	due            atomic.Int32
-}
-
-func (f *flood) dial(ctx context.Context, i int) (*session, error) {
-	conn, o, err := user.DialOne(ctx, f.Session, f.Servers, i, client.WithPooledMessages())
-	if err != nil {
-		return nil, err
-	}
-	return newSession(f, conn, o), nil
-}
-
-func (f *flood) close() {
-	var wg sync.WaitGroup
-	for _, s := range f.sessions {
-		wg.Go(func() { s.conn.Close() })
-	}
-	wg.Wait()
 }
 
 // watch reports progress, and ends the flood if no message arrives in time.

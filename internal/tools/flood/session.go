@@ -3,6 +3,7 @@
 package flood
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,7 @@ import (
 	"evensong/client"
 	"evensong/internal/tools/amount"
 	"evensong/internal/tools/latency"
-	"evensong/internal/tools/user"
+	"evensong/internal/tools/load"
 )
 
 // Types of a flood's messages.
@@ -28,8 +29,7 @@ const (
 // session is one connection of a flood: a goroutine that sends and one that receives.
 type session struct {
 	*flood
-	conn    *client.Conn
-	options user.Options
+	load.Session
 
 	// pending has the send times of this session's messages in flight, oldest first. Its capacity is the window, so a
 	// full window blocks the sender.
@@ -40,10 +40,10 @@ type session struct {
 	sending, receiving span
 
 	// start is closed when the group is complete. slowest is the number of messages that arrived from the slowest
-	// member. step wakes the sender when slowest changes.
+	// member.
 	start   chan struct{}
 	slowest atomic.Int64
-	step    chan struct{}
+	window  *load.Window
 
 	// The messages of each member, by its index in the first complete view. They belong to the receiver.
 	members []string
@@ -55,9 +55,9 @@ type session struct {
 	heard   int // messages of all members
 }
 
-func newSession(f *flood, conn *client.Conn, o user.Options) *session {
-	return &session{flood: f, conn: conn, options: o, pending: make(chan time.Time, f.Window), times: latency.New(),
-		start: make(chan struct{}), step: make(chan struct{}, 1)}
+func newSession(f *flood, s load.Session) *session {
+	return &session{flood: f, Session: s, pending: make(chan time.Time, f.Window), times: latency.New(),
+		start: make(chan struct{}), window: load.NewWindow(f.Window, 1)}
 }
 
 // run executes one session's part of the flood.
@@ -65,7 +65,7 @@ func (s *session) run(ctx context.Context) error {
 	if s.Direction == SendOnly {
 		return s.sendOnly(ctx)
 	}
-	if err := s.conn.Join(ctx, s.Group); err != nil {
+	if err := s.Conn.Join(ctx, s.Group); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -76,15 +76,11 @@ func (s *session) run(ctx context.Context) error {
 			cancel(err)
 		}
 	})
-	err := s.receive(ctx)
-	if err != nil {
+	if err := s.receive(ctx); err != nil {
 		cancel(err)
 	}
 	wg.Wait()
-	if cause := context.Cause(ctx); cause != nil {
-		return cause
-	}
-	return err
+	return context.Cause(ctx)
 }
 
 // send sends all messages, and waits whenever a window is full. The type of the last message informs the members that
@@ -101,33 +97,33 @@ func (s *session) send(ctx context.Context) error {
 		if s.Members == 0 {
 			return nil
 		}
-		return s.conn.Multicast(ctx, s.Service, typeListener, nil, s.Group)
+		return s.Conn.Multicast(ctx, s.Service, typeListener, nil, s.Group)
 	}
 	s.due.Add(1)
-	for n := 1; n <= s.Messages; n++ {
-		for s.Members > 0 && int64(n)-s.slowest.Load() > int64(s.Window) {
-			select {
-			case <-s.step:
-			case <-ctx.Done():
-				return nil
-			}
-		}
+	if s.Members == 0 {
+		s.slowest.Store(int64(s.Messages)) // the session waits only for its own messages
+	}
+	return s.window.Send(ctx, func() uint64 { return uint64(s.slowest.Load()) }, func(n uint64) error {
 		select {
 		case s.pending <- time.Now():
 		case <-ctx.Done():
-			return nil
+			return load.ErrDone
 		}
-		t := typeData
-		if n == s.Messages {
-			t = typeLast
+		if int(n) < s.Messages {
+			return s.multicast(ctx, int(n), typeData)
 		}
-		if err := s.conn.Multicast(ctx, s.Service, t, s.data, s.Group); err != nil {
-			return err
-		}
-		s.sent.Add(1)
-		if s.Step != nil && n%1000 == 0 {
-			s.Step(n)
-		}
+		return cmp.Or(s.multicast(ctx, int(n), typeLast), load.ErrDone)
+	})
+}
+
+// multicast sends and counts message number n.
+func (s *session) multicast(ctx context.Context, n int, t int16) error {
+	if err := s.Conn.Multicast(ctx, s.Service, t, s.data, s.Group); err != nil {
+		return err
+	}
+	s.sent.Add(1)
+	if s.Step != nil && n%1000 == 0 {
+		s.Step(n)
 	}
 	return nil
 }
@@ -138,65 +134,37 @@ func (s *session) sendOnly(ctx context.Context) error {
 	defer s.due.Add(-1)
 	s.sending.add(time.Now())
 	for n := 1; n <= s.Messages; n++ {
-		if err := s.conn.Multicast(ctx, s.Service, typeData, s.data, s.Group); err != nil {
+		if err := s.multicast(ctx, n, typeData); err != nil {
 			return err
 		}
-		s.sent.Add(1)
-		if s.Step != nil && n%1000 == 0 {
-			s.Step(n)
-		}
 	}
-	if err := s.conn.Multicast(ctx, client.Agreed, typeEnd, nil, s.conn.PrivateGroup()); err != nil {
+	if err := s.Conn.Multicast(ctx, client.Agreed, typeEnd, nil, s.Conn.PrivateGroup()); err != nil {
 		return err
 	}
-	for {
-		ev, err := s.conn.Next(ctx)
-		if err != nil {
-			return err
+	return s.Receive(ctx, func(m *client.Message) error {
+		if m.Sender != s.Conn.PrivateGroup() || m.Type != typeEnd {
+			return nil
 		}
-		switch ev := ev.(type) {
-		case *client.Message:
-			if ev.Sender == s.conn.PrivateGroup() && ev.Type == typeEnd {
-				s.sending.add(time.Now())
-				return nil
-			}
-		case *client.Rejected:
-			return user.RefusedRequest(ev)
-		}
-	}
+		s.sending.add(time.Now())
+		return load.ErrDone
+	}, nil)
 }
 
 // receive receives all messages that this session expects.
 func (s *session) receive(ctx context.Context) error {
-	for !s.finished() {
-		ev, err := s.conn.Next(ctx)
-		if err != nil {
-			if cause := context.Cause(ctx); cause != nil {
-				return cause
-			}
+	err := s.Receive(ctx, func(m *client.Message) error {
+		if m.GroupName() != s.Group {
+			return nil
+		}
+		if err := s.note(m); err != nil || !s.finished() {
 			return err
 		}
-		switch ev := ev.(type) {
-		case *client.Message:
-			if ev.GroupName() == s.Group {
-				if err := s.note(ev); err != nil {
-					return err
-				}
-			}
-			ev.Release()
-		case *client.View:
-			if err := s.view(ev); err != nil {
-				return err
-			}
-		case *client.Rejected:
-			return user.RefusedRequest(ev)
-		case *client.Transition, *client.SelfLeave:
-		}
-	}
-	if s.Direction == Both {
+		return load.ErrDone
+	}, s.view)
+	if err == nil && s.Direction == Both {
 		s.due.Add(-1)
 	}
-	return nil
+	return err
 }
 
 // finished reports whether all expected messages have arrived.
@@ -259,7 +227,7 @@ func (s *session) note(m *client.Message) error {
 		return nil
 	}
 	now := time.Now()
-	if m.Sender == s.conn.PrivateGroup() {
+	if m.Sender == s.Conn.PrivateGroup() {
 		if s.Direction != Both {
 			return errors.New("received a message from a session that only receives")
 		}
@@ -309,10 +277,6 @@ func (s *session) advance() {
 	if low < 0 {
 		low = int64(s.Messages) // all members have ended
 	}
-	if s.slowest.Swap(low) != low {
-		select {
-		case s.step <- struct{}{}:
-		default:
-		}
-	}
+	s.slowest.Store(low)
+	s.window.Arrived(uint64(low))
 }
