@@ -40,13 +40,20 @@ func Handler() http.Handler { return handler(released) }
 
 func handler(files fs.ReadFileFS) http.Handler {
 	page, err := files.ReadFile(releasedFile)
+	if err == nil {
+		return Page(page)
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		header(w)
+		w.WriteHeader(http.StatusNotFound)
+		_, _ = io.WriteString(w, note("This program has no simulator", "Programs of a release have it. From a checkout, run <code>go run ./cmd/evensong dev</code>."))
+	})
+}
+
+// Page serves a result of Build.
+func Page(page []byte) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		header(w)
-		if err != nil {
-			w.WriteHeader(http.StatusNotFound)
-			_, _ = io.WriteString(w, note("This program has no simulator", "Programs of a release have it. From a checkout, run <code>go run ./cmd/evensong dev</code>."))
-			return
-		}
 		serve(w, r, page)
 	})
 }

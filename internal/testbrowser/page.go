@@ -4,22 +4,35 @@ package testbrowser
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"net/url"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/chromedp/cdproto/accessibility"
+	"github.com/chromedp/cdproto/cdp"
+	"github.com/chromedp/cdproto/dom"
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/log"
+	"github.com/chromedp/cdproto/network"
+	"github.com/chromedp/cdproto/runtime"
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 )
 
 // Page is a page in a window of its own. Its methods end the test if the browser refuses.
 type Page struct {
-	b       *Browser
-	t       testing.TB
-	session string
-	errors  []string // guarded by b.mu
-	hosts   []string // guarded by b.mu
+	t   testing.TB
+	ctx context.Context
+
+	mu            sync.Mutex
+	errors, hosts []string
 }
 
 // View is how a reader sees a page. The zero value is a light screen of 1280 to 800 pixels.
@@ -32,79 +45,72 @@ type View struct {
 // Control is an element that accepts the keyboard, as a screen reader describes it.
 type Control struct{ Role, Name string }
 
-func (p *Page) call(method string, params map[string]any, result any) {
+// do runs an action, and returns its result.
+func do[T any](p *Page, action chromedp.Action[T]) T {
 	p.t.Helper()
-	if params == nil {
-		params = map[string]any{}
-	}
-	if err := p.b.call(p.session, method, params, result); err != nil {
+	ctx, cancel := context.WithTimeout(p.ctx, callTime)
+	defer cancel()
+	result, err := chromedp.Run(ctx, action)
+	if err != nil {
 		p.t.Fatal(err)
 	}
+	return result
+}
+
+// call runs a command for which chromedp has no action.
+func call[P, R any](p *Page, command cdp.Command[P, R], params P) R {
+	p.t.Helper()
+	return do(p, func(ctx context.Context, t *chromedp.Target) (R, error) { return cdp.Call(ctx, t, command, params) })
 }
 
 // note records the hosts that the page requests, and the errors of its code and its security policy. Failed requests
 // are not errors, because tests end their servers.
-func (p *Page) note(m *message) {
-	var e struct {
-		ExceptionDetails struct {
-			Text      string
-			Exception struct{ Description string }
+func (p *Page) note(event any) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	address := ""
+	switch e := event.(type) {
+	case *network.EventRequestWillBeSent:
+		address = e.Request.URL
+	case *network.EventWebSocketCreated:
+		address = e.URL
+	case *runtime.EventExceptionThrown:
+		p.errors = append(p.errors, (&chromedp.ExceptionError{ExceptionDetails: e.ExceptionDetails}).Error())
+	case *log.EventEntryAdded:
+		if e.Entry.Level == "error" && e.Entry.Source != "network" {
+			p.errors = append(p.errors, e.Entry.Text+" "+e.Entry.URL)
 		}
-		Entry   struct{ Source, Level, Text, URL string }
-		Request struct{ URL string }
-		URL     string
 	}
-	if json.Unmarshal(m.Params, &e) != nil {
-		return
-	}
-	switch {
-	case m.Method == "Network.requestWillBeSent", m.Method == "Network.webSocketCreated":
-		u, err := url.Parse(cmp.Or(e.Request.URL, e.URL))
-		if err == nil && u.Host != "" && !slices.Contains(p.hosts, u.Host) {
-			p.hosts = append(p.hosts, u.Host)
-		}
-	case m.Method == "Runtime.exceptionThrown":
-		p.errors = append(p.errors, e.ExceptionDetails.Text+" "+e.ExceptionDetails.Exception.Description)
-	case m.Method == "Log.entryAdded" && e.Entry.Level == "error" && e.Entry.Source != "network":
-		p.errors = append(p.errors, e.Entry.Text+" "+e.Entry.URL)
+	if u, err := url.Parse(address); err == nil && u.Host != "" && !slices.Contains(p.hosts, u.Host) {
+		p.hosts = append(p.hosts, u.Host)
 	}
 }
 
 // Errors are the errors of the page's code and of its security policy.
 func (p *Page) Errors() []string {
-	p.b.mu.Lock()
-	defer p.b.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	return slices.Clone(p.errors)
 }
 
 // Hosts are the hosts that the page wanted anything from, also if its security policy forbids them. Each has its port.
 func (p *Page) Hosts() []string {
-	p.b.mu.Lock()
-	defer p.b.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	return slices.Sorted(slices.Values(p.hosts))
 }
 
 // Go opens another address in the window, and waits until it is loaded.
 func (p *Page) Go(url string) {
 	p.t.Helper()
-	var answer struct{ ErrorText string }
-	p.call("Page.navigate", map[string]any{"url": url}, &answer)
-	if answer.ErrorText != "" {
-		p.t.Fatalf("open %s: %s", url, answer.ErrorText)
-	}
-	p.Wait("document.readyState === 'complete'")
+	do(p, chromedp.Navigate(url))
 }
 
 // Show changes how the reader sees the page.
 func (p *Page) Show(v View) {
 	p.t.Helper()
-	if v.Width == 0 {
-		v.Width = 1280
-	}
-	if v.Height == 0 {
-		v.Height = 800
-	}
-	p.call("Emulation.setDeviceMetricsOverride", map[string]any{"width": v.Width, "height": v.Height, "deviceScaleFactor": 1, "mobile": v.Width < 600}, nil)
+	width, height := int64(cmp.Or(v.Width, 1280)), int64(cmp.Or(v.Height, 800))
+	call(p, emulation.SetDeviceMetricsOverride, emulation.SetDeviceMetricsOverrideParams{Width: width, Height: height, DeviceScaleFactor: 1, Mobile: width < 600})
 	scheme, motion := "light", "no-preference"
 	if v.Dark {
 		scheme = "dark"
@@ -112,29 +118,19 @@ func (p *Page) Show(v View) {
 	if v.Still {
 		motion = "reduce"
 	}
-	p.call("Emulation.setEmulatedMedia", map[string]any{"features": []map[string]string{
-		{"name": "prefers-color-scheme", "value": scheme}, {"name": "prefers-reduced-motion", "value": motion},
-	}}, nil)
+	call(p, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{
+		{Name: "prefers-color-scheme", Value: scheme}, {Name: "prefers-reduced-motion", Value: motion},
+	}})
 }
 
 // Eval runs an expression, waits if it is a promise, and reads its value into result unless that is nil.
 func (p *Page) Eval(expression string, result any) {
 	p.t.Helper()
-	var answer struct {
-		Result           struct{ Value json.RawMessage }
-		ExceptionDetails *struct {
-			Text      string
-			Exception struct{ Description string }
-		}
-	}
-	p.call("Runtime.evaluate", map[string]any{"expression": expression, "returnByValue": true, "awaitPromise": true}, &answer)
-	if e := answer.ExceptionDetails; e != nil {
-		p.t.Fatalf("%s: %s %s", expression, e.Text, e.Exception.Description)
-	}
+	value := do(p, chromedp.Evaluate[[]byte](expression, chromedp.EvalAwaitPromise))
 	if result == nil {
 		return
 	}
-	if err := json.Unmarshal(answer.Result.Value, result); err != nil {
+	if err := json.Unmarshal(value, result); err != nil {
 		p.t.Fatalf("%s: %v", expression, err)
 	}
 }
@@ -164,62 +160,44 @@ func (p *Page) Wait(expression string) {
 func (p *Page) See(texts ...string) {
 	p.t.Helper()
 	for _, text := range texts {
-		p.Wait("document.body.innerText.includes(" + quote(text) + ")")
+		p.Wait("document.body.innerText.includes(" + strconv.QuoteToASCII(text) + ")")
 	}
 }
 
 // Controls are the elements that take the keyboard.
 func (p *Page) Controls() (list []Control) {
 	p.t.Helper()
-	var tree struct {
-		Nodes []struct {
-			Ignored    bool
-			Role, Name struct{ Value string }
-			Properties []struct {
-				Name  string
-				Value struct{ Value any }
-			}
-		}
-	}
-	p.call("Accessibility.getFullAXTree", nil, &tree)
-	for _, n := range tree.Nodes {
+	for _, n := range call(p, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{}).Nodes {
 		for _, x := range n.Properties {
-			if x.Name == "focusable" && x.Value.Value == true && !n.Ignored && n.Role.Value != "RootWebArea" {
-				list = append(list, Control{n.Role.Value, strings.TrimSpace(n.Name.Value)})
+			if x.Name == "focusable" && string(x.Value.Value) == "true" && !n.Ignored && text(n.Role) != "RootWebArea" {
+				list = append(list, Control{text(n.Role), text(n.Name)})
 			}
 		}
 	}
 	return list
 }
 
+// text returns a role or a name. It is empty if the element has none.
+func text(v *accessibility.Value) (s string) {
+	if v != nil {
+		_ = json.Unmarshal(v.Value, &s)
+	}
+	return strings.TrimSpace(s)
+}
+
 // Click clicks at the element that a screen reader calls name.
 func (p *Page) Click(name string) {
 	p.t.Helper()
-	var document struct{ Result struct{ ObjectID string } }
-	p.call("Runtime.evaluate", map[string]any{"expression": "document"}, &document)
-	var found struct {
-		Nodes []struct {
-			Ignored          bool
-			BackendDOMNodeID int
-		}
-	}
-	p.call("Accessibility.queryAXTree", map[string]any{"objectId": document.Result.ObjectID, "accessibleName": name}, &found)
-	for _, n := range found.Nodes {
+	document := do(p, chromedp.Evaluate[*runtime.RemoteObject]("document"))
+	for _, n := range call(p, accessibility.QueryAXTree, accessibility.QueryAXTreeParams{ObjectID: document.ObjectID, AccessibleName: name}).Nodes {
 		if n.Ignored {
 			continue
 		}
-		node := map[string]any{"backendNodeId": n.BackendDOMNodeID}
-		var box struct{ Quads [][]float64 }
-		p.call("DOM.scrollIntoViewIfNeeded", node, nil)
-		p.call("DOM.getContentQuads", node, &box)
-		if len(box.Quads) == 0 {
-			continue
+		call(p, dom.ScrollIntoViewIfNeeded, dom.ScrollIntoViewIfNeededParams{BackendNodeID: n.BackendDOMNodeID})
+		if q := call(p, dom.GetContentQuads, dom.GetContentQuadsParams{BackendNodeID: n.BackendDOMNodeID}).Quads; len(q) > 0 {
+			do(p, chromedp.MouseClickXY((q[0][0]+q[0][4])/2, (q[0][1]+q[0][5])/2))
+			return
 		}
-		q := box.Quads[0]
-		for _, kind := range []string{"mousePressed", "mouseReleased"} {
-			p.call("Input.dispatchMouseEvent", map[string]any{"type": kind, "x": (q[0] + q[4]) / 2, "y": (q[1] + q[5]) / 2, "button": "left", "clickCount": 1}, nil)
-		}
-		return
 	}
 	p.t.Fatalf("there is no %q to click at. The page has:\n%s", name, p.Text())
 }
@@ -227,41 +205,23 @@ func (p *Page) Click(name string) {
 // Press presses a key: Tab, Enter or Space.
 func (p *Page) Press(key string) {
 	p.t.Helper()
-	k := map[string]any{"type": "keyDown", "key": key, "code": key}
-	switch key {
-	case "Tab":
-		k["windowsVirtualKeyCode"] = 9
-	case "Enter":
-		k["windowsVirtualKeyCode"], k["text"] = 13, "\r"
-	case "Space":
-		k["windowsVirtualKeyCode"], k["key"], k["text"] = 32, " ", " "
-	default:
+	keys, ok := map[string]string{"Tab": kb.Tab, "Enter": kb.Enter, "Space": " "}[key]
+	if !ok {
 		p.t.Fatalf("unknown key %q", key)
 	}
-	p.call("Input.dispatchKeyEvent", k, nil)
-	k["type"] = "keyUp"
-	delete(k, "text")
-	p.call("Input.dispatchKeyEvent", k, nil)
+	p.Type(keys)
 }
 
 // Type types a text into the element that has the keyboard.
 func (p *Page) Type(text string) {
 	p.t.Helper()
-	p.call("Input.insertText", map[string]any{"text": text}, nil)
+	do(p, chromedp.KeyEvent(text))
 }
 
 // Picture writes the whole page to a PNG file.
 func (p *Page) Picture(file string) {
 	p.t.Helper()
-	var m struct {
-		CSSContentSize struct{ Width, Height float64 }
-	}
-	p.call("Page.getLayoutMetrics", nil, &m)
-	var picture struct{ Data []byte }
-	p.call("Page.captureScreenshot", map[string]any{"captureBeyondViewport": true, "clip": map[string]any{
-		"x": 0, "y": 0, "width": m.CSSContentSize.Width, "height": m.CSSContentSize.Height, "scale": 1,
-	}}, &picture)
-	if err := os.WriteFile(file, picture.Data, 0o600); err != nil {
+	if err := os.WriteFile(file, do(p, chromedp.FullScreenshot(100)), 0o600); err != nil {
 		p.t.Fatal(err)
 	}
 }

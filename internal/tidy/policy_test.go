@@ -86,7 +86,6 @@ var policy = []struct{ name, dir, may string }{
 	// Not part of the program: this package, end-to-end tests, and small programs like those of users.
 	{"tidy", "internal/tidy", ""},
 	{"testcert", "internal/testcert", ""},               // certificates for tests
-	{"testbrowser", "internal/testbrowser", ""},         // Chromium for tests of pages
 	{"testwait", "internal/testwait", ""},               // waits for conditions in tests
 	{"testport", "internal/testport", ""},               // reserves ports for tests
 	{"testseed", "internal/testseed", ""},               // chooses the seeds of random tests

@@ -18,19 +18,14 @@ import (
 	"go.uber.org/goleak"
 
 	"evensong/client"
-	"evensong/internal/testbrowser"
 	"evensong/internal/testport"
 )
 
 // TestMain lets several demos run at a time, because they mostly wait. Nothing keeps running after the last one.
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "4") // "go test -parallel" takes precedence
-	goleak.VerifyTestMain(program{m})
+	goleak.VerifyTestMain(m)
 }
-
-type program struct{ tests *testing.M }
-
-func (p program) Run() int { return testbrowser.Main(p.tests) }
 
 // output collects the output of dev and reports the port of its first daemon when it is known.
 type output struct {
@@ -370,20 +365,6 @@ func TestPage(t *testing.T) {
 			t.Errorf("after %q: no %s in %.200s", row.step, row.want, text)
 		}
 	}
-	s.end()
-}
-
-// TestPageInBrowser: the printed address opens the page without a question for the token, also after the death of the
-// daemon that answered before.
-func TestPageInBrowser(t *testing.T) {
-	b := testbrowser.Start(t)
-	s := open3(t, time.Hour)
-	at := s.see(0, `Next: kill c\n`)
-	address := regexp.MustCompile(`http://\S+`).FindString(s.heard.String())
-	b.Open(address).See("demo")
-	s.say("kill a")
-	s.see(at, `Next: start a\n`)
-	b.Open(address).See("demo")
 	s.end()
 }
 

@@ -2,7 +2,7 @@
 
 //go:build unix
 
-package web_test
+package webtest
 
 import (
 	"fmt"
@@ -43,7 +43,7 @@ func newCluster(t *testing.T, names ...string) *cluster {
 	}
 	c := &cluster{t: t, dir: dir, program: filepath.Join(dir, "evensong"), token: "secret-of-a-test", daemons: map[string]*daemon{}}
 	t.Cleanup(c.end)
-	build := exec.Command("go", "build", "-o", c.program, "evensong/cmd/evensong")
+	build := exec.Command("go", "build", "-C", "../../..", "-o", c.program, "./cmd/evensong") // in its own module
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

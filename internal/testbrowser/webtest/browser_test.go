@@ -2,7 +2,7 @@
 
 //go:build unix
 
-package web_test
+package webtest
 
 import (
 	"bufio"
@@ -136,7 +136,8 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// TestDev: the page of "evensong dev" continues with another daemon when its own one dies, and shows each step.
+// TestDev: the page of "evensong dev" continues with another daemon when its own one dies, and shows each step. The
+// printed address opens the page without a question for the token, also after that death.
 func TestDev(t *testing.T) {
 	t.Parallel()
 	b := testbrowser.Start(t)
@@ -168,7 +169,7 @@ func TestDev(t *testing.T) {
 	}()
 	p := b.Open(address)
 	p.Show(testbrowser.View{Still: true}) // drawing takes time from the daemons
-	p.See("All 3 daemons are connected.", "As daemon a sees it")
+	p.See("All 3 daemons are connected.", "As daemon a sees it", "demo")
 	for _, s := range []struct{ step, sees string }{
 		{"kill a", "2 of 3 daemons connected. Missing: a."},
 		{"start a", "All 3 daemons are connected."},
@@ -177,6 +178,9 @@ func TestDev(t *testing.T) {
 	} {
 		fmt.Fprintln(in, s.step)
 		p.See(s.sees)
+		if s.step == "kill a" {
+			b.Open(address).See("demo")
+		}
 	}
 	if errs := p.Errors(); len(errs) > 0 {
 		t.Errorf("errors of the page: %q", errs)

@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package simpage
+package simtest
 
 import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"evensong/internal/sim"
+	"evensong/internal/simpage"
 	"evensong/internal/testbrowser"
 )
 
@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 func visit(t *testing.T) (p *testbrowser.Page, address string) {
 	t.Helper()
 	b := testbrowser.Start(t)
-	page, err := Build(t.Context(), ".", t.TempDir())
+	page, err := simpage.Build(t.Context(), "../../simpage", t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,10 +38,7 @@ func visit(t *testing.T) (p *testbrowser.Page, address string) {
 	if len(page) > 5_000_000 {
 		t.Error("the page is larger than 5 MB")
 	}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		header(w)
-		serve(w, r, page)
-	}))
+	server := httptest.NewServer(simpage.Page(page))
 	t.Cleanup(server.Close)
 	p = b.Open(server.URL)
 	t.Cleanup(func() {
@@ -162,7 +159,7 @@ func TestPictures(t *testing.T) {
 			t.Errorf("%s: %d bytes: %.200s", name, len(svg), svg)
 		}
 		if *update {
-			if err := os.WriteFile(filepath.Join("..", "..", "docs", "pictures", name+".svg"), []byte(svg+"\n"), 0o644); err != nil {
+			if err := os.WriteFile(filepath.Join("..", "..", "..", "docs", "pictures", name+".svg"), []byte(svg+"\n"), 0o644); err != nil {
 				t.Fatal(err)
 			}
 		}
