@@ -24,7 +24,7 @@ type entry struct {
 	link  string // its target, if it is a symbolic link
 }
 
-// extras are the files beside the program: completions, man pages, changes, the license, and files for Prometheus,
+// extras are the files beside the program: completions, man pages, changes, the licenses, and files for Prometheus,
 // Grafana and containers.
 func (b *build) extras(native, dir string) (extras []entry, err error) {
 	for shell, name := range map[string]string{"bash": "evensong", "zsh": "_evensong", "fish": "evensong.fish"} {
@@ -56,6 +56,15 @@ func (b *build) extras(native, dir string) (extras []entry, err error) {
 		}
 		extras = append(extras, entry{name: path.Base(name), data: text, mode: 0o644})
 	}
+	packages, err := linked(b.source)
+	if err != nil {
+		return nil, err
+	}
+	text, err := licenses(packages)
+	if err != nil {
+		return nil, err
+	}
+	extras = append(extras, entry{name: thirdParty, data: text, mode: 0o644})
 	deploy, err := files(filepath.Join(b.source, "deploy"))
 	if err != nil {
 		return nil, err

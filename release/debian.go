@@ -20,6 +20,8 @@ const maintainer = "Evensong maintainers <evensong@example.org>"
 
 const copyright = `Format: https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/
 Upstream-Name: Evensong
+Comment: The program evensong contains other software. Its licenses are in
+ /usr/share/doc/evensong/` + thirdParty + `.
 
 Files: *
 Copyright: The Evensong authors

@@ -7,12 +7,13 @@
 //
 // The files are in dist afterwards. They depend only on the commit, the version of Go and the C compiler: neither the
 // time nor the directory changes a byte. The version comes from the commit's tag, such as v0.1.0, unless -version names
-// another.
+// another. With -module HOST/PATH, it only makes a tagged copy of the source, which go get can fetch under that path.
 package main
 
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"context"
 	"debug/elf"
 	"errors"
@@ -37,8 +38,18 @@ func main() {
 	dir := flag.String("o", "", "write to `DIR`, in place of an earlier release (default: dist in the repository)")
 	only := flag.String("only", "", "build for these `SYSTEMS` only, such as linux/amd64,darwin/arm64")
 	version := flag.String("version", "", "call the release `VERSION`, such as 0.1.0 (default: by the commit's tag)")
+	module := flag.String("module", "", "build nothing, but make a git repository of the source as the module `HOST/PATH`")
 	flag.Parse()
-	if err := release(*dir, *only, *version); err != nil {
+	var err error
+	switch {
+	case *module == "":
+		err = release(*dir, *only, *version)
+	case *only != "":
+		err = errors.New("-module builds no program: leave out -only")
+	default:
+		err = moduleCopy(*dir, *module, *version)
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "release:", err)
 		os.Exit(1)
 	}
@@ -68,6 +79,12 @@ func (t target) program() string {
 	return "evensong"
 }
 
+// environment is the environment of the go command for t. Settings of this machine must not change a release.
+func (t target) environment() []string {
+	return append(os.Environ(), "CGO_ENABLED=0", "GOOS="+t.system, "GOARCH="+t.arch,
+		"GOFLAGS=", "GOEXPERIMENT=", "GOAMD64=v1", "GOWORK=off")
+}
+
 // A build is one run of this program.
 type build struct {
 	commit  string
@@ -75,47 +92,52 @@ type build struct {
 	version string    // without v, as packages want it: 0.1.0, or 0.1.0+5.g1234567 for the fifth commit after that tag
 	source  string    // directory with the files of the commit
 	out     string    // temporary directory for the files of the release
+	dist    string    // directory that gets them at the end
 	page    []byte    // the simulator
 }
 
-func release(out, only, version string) error {
+// prepare writes the source of the commit, with its version, to the directory work.
+func prepare(work, dist, version string) (*build, error) {
 	if version != "" && !plainVersion.MatchString(version) {
-		return fmt.Errorf("version %q: write it like 0.1.0 or 0.1.0-rc1", version)
+		return nil, fmt.Errorf("version %q: write it like 0.1.0 or 0.1.0-rc1", version)
 	}
+	root, err := output("", "git", "rev-parse", "--show-toplevel")
+	if err != nil {
+		return nil, err
+	}
+	b := &build{source: filepath.Join(work, "source"), out: filepath.Join(work, "out")}
+	b.dist = cmp.Or(dist, filepath.Join(root, "dist"))
+	if err := b.read(root); err != nil {
+		return nil, err
+	}
+	if err := export(root, b.commit, b.source); err != nil {
+		return nil, err
+	}
+	if version == "" {
+		return b, nil
+	}
+	b.version = versionOf(version, b.commit, b.time)
+	text := "v" + version + " " + b.commit + "\n" // as git archive writes it for a tag
+	return b, write(filepath.Join(b.source, "internal", "version", "version.txt"), []byte(text), 0o644)
+}
+
+func release(out, only, version string) error {
 	for name := range strings.SplitSeq(only, ",") {
 		if only != "" && !slices.ContainsFunc(targets, func(t target) bool { return t.String() == name }) {
 			return fmt.Errorf("unknown system %q: choose from %v", name, targets)
 		}
-	}
-	root, err := output("", "git", "rev-parse", "--show-toplevel")
-	if err != nil {
-		return err
-	}
-	if out == "" {
-		out = filepath.Join(root, "dist")
-	}
-	if _, err := earlier(out); err != nil { // before minutes of work
-		return err
-	}
-	var b build
-	if err := b.read(root); err != nil {
-		return err
 	}
 	work, err := os.MkdirTemp("", "evensong-release-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(work)
-	b.source, b.out = filepath.Join(work, "source"), filepath.Join(work, "out")
-	if err := export(root, b.commit, b.source); err != nil {
+	b, err := prepare(work, out, version)
+	if err != nil {
 		return err
 	}
-	if version != "" {
-		b.version = versionOf(version, b.commit, b.time)
-		text := "v" + version + " " + b.commit + "\n" // as git archive writes it for a tag
-		if err := write(filepath.Join(b.source, "internal", "version", "version.txt"), []byte(text), 0o644); err != nil {
-			return err
-		}
+	if _, err := earlier(b.dist); err != nil { // before minutes of work
+		return err
 	}
 	fmt.Printf("evensong %s, commit %s, %s\n", b.version, b.commit[:12], runtime.Version())
 
@@ -152,7 +174,7 @@ func release(out, only, version string) error {
 			}
 		}
 	}
-	return publish(b.out, out)
+	return publish(b.out, b.dist)
 }
 
 // simulator builds the simulator's page, which each program then contains.
@@ -241,7 +263,7 @@ func (b *build) compile(t target, program string) error {
 	fmt.Println("building for", t)
 	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", program, "./cmd/evensong")
 	cmd.Dir, cmd.Stdout, cmd.Stderr = b.source, os.Stdout, os.Stderr
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+t.system, "GOARCH="+t.arch, "GOFLAGS=", "GOEXPERIMENT=", "GOAMD64=v1", "GOWORK=off")
+	cmd.Env = t.environment()
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("build for %s: %w", t, err)
 	}

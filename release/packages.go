@@ -30,19 +30,26 @@ func (b *build) packages(t target, program string, extras []entry) error {
 			return fmt.Errorf("%s for %s: %w", format, t, err)
 		}
 	}
-	return b.image("evensong-"+b.version+"-rootfs-"+t.arch+".tar.gz", data)
+	return b.image("evensong-"+b.version+"-rootfs-"+t.arch+".tar.gz", data, extras)
 }
 
-// image writes a root file system with only the daemon, its user and its directories.
-func (b *build) image(name string, program []byte) error {
-	return b.pack(name, []entry{
+// image writes a root file system with only the daemon, its user, its directories and its licenses.
+func (b *build) image(name string, program []byte, extras []entry) error {
+	list := []entry{
 		{name: "etc/group", data: fmt.Appendf(nil, "root:x:0:\nevensong:x:%d:\n", imageUser), mode: 0o644},
 		{name: "etc/passwd", data: fmt.Appendf(nil, "root:x:0:0:root:/:/\nevensong:x:%[1]d:%[1]d:Evensong:/var/lib/evensong:/\n", imageUser), mode: 0o644},
 		{name: "run/evensong/", mode: 0o755, owner: imageUser},
 		{name: "tmp/", mode: fs.ModeSticky | 0o777},
 		{name: "usr/bin/evensong", data: program, mode: 0o755},
 		{name: "var/lib/evensong/", mode: 0o755, owner: imageUser},
-	})
+	}
+	for _, e := range extras {
+		if e.name == "LICENSE" || e.name == thirdParty {
+			e.name = "usr/share/doc/evensong/" + e.name
+			list = append(list, e)
+		}
+	}
+	return b.pack(name, list)
 }
 
 // A content is a file of a package, as nfpm wants it described.
@@ -82,6 +89,8 @@ func (b *build) packageOf(format string, t target, program string, extras []entr
 		case "LICENSE":
 			list = append(list, b.papers(format, "evensong", e.data)...)
 			continue
+		case thirdParty:
+			e.name = "usr/share/doc/evensong/" + e.name
 		case "man":
 			e.name, e.data = "usr/share/"+e.name+".gz", compressed(e.data)
 		case "completions":

@@ -57,7 +57,7 @@ __all__ = [
     "LOCAL_BIG", "DEFAULT_PORT", "MAX_BODY", "__version__",
 ]
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"
 
 DEFAULT_PORT = 4803
 

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// What Joins carry about a daemon's configuration has the form of the release 2c9308f: others cannot be compared.
+// What Joins carry about a daemon's configuration has the form of the release 0.0.1: others cannot be compared.
 func TestReleasedFacts(t *testing.T) {
 	const sent = "01" + "06" + "000000fa" + "04" + "73686f70" + "02" + "01020304050607" + "08090a0b000000"
 	f := Facts{Cluster: "shop", Accelerated: true, Majority: true, TokenTimeout: 250 * time.Millisecond,
@@ -24,7 +24,7 @@ func TestReleasedFacts(t *testing.T) {
 	}
 }
 
-// A file that "evensong config key" of the release 2c9308f has written is the same key.
+// A file that "evensong config key" of the release 0.0.1 has written is the same key.
 func TestReleasedKeyFile(t *testing.T) {
 	keys, problems := parseKeys("key", []byte("b97a1c5ed4c97977b9a790aeb300ba29c6132dec6ccddbcd80d019dbbc4c471c\n"))
 	if got, want := fmt.Sprint(keys), "encrypts with 7e4568da"; got != want || problems.Errors() > 0 {

@@ -4,7 +4,7 @@ package host
 
 import "testing"
 
-// A daemon continues with the ring number that release 2c9308f has stored. After a downgrade, that release continues
+// A daemon continues with the ring number that release 0.0.1 has stored. After a downgrade, that release continues
 // with ours.
 func TestReleasedRingFile(t *testing.T) {
 	const stored = "evensong ring 1 123456 crc32c 2a371e58\n"

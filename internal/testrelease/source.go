@@ -17,8 +17,8 @@ import (
 
 // The releases. Their daemons, and those of this source, form one ring.
 const (
-	First    = "2c9308f97e7f8d5d6be0ca74b9efecc53ca1ae55"
-	WithData = "9a6e7e613e1d4c12364d403c8b3824ee431a025c" // the first one with replicated data
+	First    = "2c9308f97e7f8d5d6be0ca74b9efecc53ca1ae55" // 0.0.1
+	WithData = "9a6e7e613e1d4c12364d403c8b3824ee431a025c" // 0.1.0, the first one with replicated data
 )
 
 // Source writes a release's files into dir, or only those below the given paths. It takes them from the history of

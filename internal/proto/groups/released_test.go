@@ -13,7 +13,7 @@ import (
 	"evensong/internal/proto/evs"
 )
 
-// Ordered messages of the release 2c9308f keep their meaning, and the same meaning has the same bytes. A daemon of that
+// Ordered messages of the release 0.0.1 keep their meaning, and the same meaning has the same bytes. A daemon of that
 // release drops a message in another form: its table then differs, and after another form of state it waits forever.
 func TestReleased(t *testing.T) {
 	text, err := os.ReadFile("testdata/2c9308f.txt")

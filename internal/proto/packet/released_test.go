@@ -50,7 +50,7 @@ func releasedPackets(t testing.TB) map[string][]byte {
 	return packets
 }
 
-// Packets of release 2c9308f keep their meaning and their bytes, so that daemons of both releases can form one ring.
+// Packets of release 0.0.1 keep their meaning and their bytes, so that daemons of both releases can form one ring.
 func TestReleased(t *testing.T) {
 	a := evs.ProcID{Rank: 0, Name: "a", Inc: 0x42642b7adeb86312}
 	b := evs.ProcID{Rank: 1, Name: "b", Inc: 0xb58675a20f6d053b}

@@ -1,0 +1,142 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build unix
+
+package main
+
+import (
+	"bufio"
+	"context"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/daemon"
+)
+
+// script runs shell commands in dir, and returns their output.
+func script(t *testing.T, dir, commands string, args ...string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "sh", append([]string{"-ec", commands, "sh"}, args...)...)
+	cmd.Dir, cmd.WaitDelay = dir, time.Second
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", commands, err, out)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// commitAll makes dir a repository with the files of source, committed or not. The user's settings of git do not apply.
+func commitAll(t *testing.T, dir, source string) {
+	t.Helper()
+	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
+	t.Setenv("GIT_CONFIG_SYSTEM", os.DevNull)
+	script(t, source, `git init -q "$1"; git --git-dir="$1/.git" --work-tree=. add -A; cd "$1"
+		git -c user.name=test -c user.email=test@example.org commit -qm source; git reset -q --hard`, dir)
+}
+
+// TestFetch: a module outside the checkout gets Evensong by the commands of the manual, in both ways, and runs the
+// counter. The forge is a directory, and the proxy for other modules is the module cache.
+func TestFetch(t *testing.T) {
+	const host, version = "forge.test/team", "0.2.0"
+	page, err := os.ReadFile("../docs/client-go.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(page), "## Depend on Evensong")
+	section, _, _ = strings.Cut(section, "\n## ")
+	section = regexp.MustCompile(`@v0\.[1-9]\d*\.\d+`).ReplaceAllString(section, "@v"+version)
+	ways := regexp.MustCompile(`(?m)(^    .*\n)+`).FindAllString(strings.NewReplacer(
+		"HOST/PATH", host+"/copy.git", "HOST/evensong.git", host+"/evensong.git").Replace(section), -1)
+	if len(ways) != 2 {
+		t.Fatalf("client-go.md shows %d ways to depend on Evensong, want 2", len(ways))
+	}
+	cache := script(t, "..", `go mod download >/dev/null 2>&1; go env GOMODCACHE`)
+	forge, dist, bin := t.TempDir(), t.TempDir(), t.TempDir()
+	source := filepath.Join(forge, "evensong")
+	commitAll(t, source, "..")
+	t.Chdir(source)
+	script(t, source, `git tag v`+version)
+	if err := moduleCopy(dist, host+"/copy.git", ""); err != nil {
+		t.Fatal(err)
+	}
+	script(t, forge, `git init -q --bare copy; git -C "$1"/*.git push -q "$PWD/copy" v`+version, dist)
+	for name, value := range map[string]string{
+		"GIT_CONFIG_COUNT": "1", "GIT_CONFIG_KEY_0": "url.file://" + forge + ".insteadOf", "GIT_CONFIG_VALUE_0": "https://" + host,
+		"GIT_ALLOW_PROTOCOL": "https:file", // the go command must not try ssh
+		"GOPROXY":            "file://" + cache + "/cache/download", "GONOPROXY": host, "GOSUMDB": "off", "GOMODCACHE": t.TempDir(),
+		"GOFLAGS": "-modcacherw -trimpath", "GOWORK": "off", "GOBIN": bin, "CGO_ENABLED": "0",
+	} {
+		t.Setenv(name, value)
+	}
+	for i, module := range []string{ownModule, host + "/copy.git"} {
+		dir := t.TempDir()
+		script(t, dir, `go mod init app; sed "s#\"evensong/#\"$2/#" "$1/examples/counter/main.go" >main.go
+			`+ways[i]+`go build -o counter .`, source, module)
+		count(t, filepath.Join(dir, "counter"))
+	}
+	script(t, bin, `go install "$1/examples/counter@latest"`, host+"/copy.git")
+	count(t, filepath.Join(bin, "counter"))
+	if os.Getenv("EVENSONG_FETCH") != "all" { // compiling the daemon again takes a minute, so only plan it
+		script(t, bin, `go install -n "$1/cmd/evensong@latest"`, host+"/copy.git")
+	} else if got := script(t, bin, `go install "$1/cmd/evensong@latest"; ./evensong version`, host+"/copy.git"); !strings.Contains(got, "evensong v"+version) {
+		t.Errorf("the installed program says %q, want version %s", got, version)
+	}
+}
+
+// count requires that the counter counts a line at a new daemon.
+func count(t *testing.T, counter string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	loopback := netip.MustParseAddrPort("127.0.0.1:0")
+	d, err := daemon.Start(ctx, daemon.Config{Name: "a", Bind: loopback, Listen: []netip.AddrPort{loopback}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	cmd := exec.CommandContext(ctx, counter, d.ListenAddrs()[0].String(), "ann")
+	cmd.Stdin, cmd.Stderr = strings.NewReader("a line\n"), t.Output()
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { cancel(); _ = cmd.Wait() }()
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		if lines.Text() == "total: 1" {
+			return
+		}
+	}
+	t.Errorf("%s did not count the line", counter)
+}
+
+func TestModuleCopyMistakes(t *testing.T) {
+	source := filepath.Join(t.TempDir(), "source")
+	commitAll(t, source, fill(t, t.TempDir(), folder{"go.mod": "module evensong\n"}))
+	t.Chdir(source)
+	for _, c := range []struct{ module, version, want string }{
+		{"evensong", "0.2.0", "write it like example.org"},
+		{"https://example.org/a", "0.2.0", "without https://"},
+		{"example.org/a/", "0.2.0", "write it like example.org"},
+		{"example.org/a", "", "such as -version"},
+		{"example.org/a", "2.0.0", "below 2.0.0"},
+		{"example.org/a", "0.02.0", "no version for a module"},
+		{"example.org/a", "0.2", "write it like 0.1.0"},
+		{"example.org/a", "0.2.0-rc1", ""},
+		{"example.org/b", "0.2.0-rc1", "evensong-v0.2.0-rc1.git exists"},
+	} {
+		if err := moduleCopy("", c.module, c.version); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("-module %q -version %q: %v, want %q", c.module, c.version, err, c.want)
+		}
+	}
+}
