@@ -149,7 +149,7 @@ func mayAsk(path string) error {
 	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/v1/"), "/")
 	switch {
 	case path != "/metrics" && !strings.HasPrefix(path, "/v1/"), first == "daemons", first == "all":
-		return Invalid("see the list of paths: evensong help operate", "other daemons do not answer %.100q", path)
+		return Invalid("see the list of paths: evensong help http-api", "other daemons do not answer %.100q", path)
 	case first == "kv":
 		return Invalid("use /v1/kv/... on this daemon", "replicated data are the same on all daemons")
 	}

@@ -41,7 +41,7 @@ func (s *Server) handler() http.Handler {
 	s.addHealth(mux)
 	s.addProfiles(mux)
 	mux.HandleFunc("/", s.admit(func(w http.ResponseWriter, r *http.Request, _ *peer) {
-		reply(w, nil, &Error{Code: CodeNotFound, Text: fmt.Sprintf("unknown path %.200q", r.URL.Path), Next: "list the paths with: evensong help operate"})
+		reply(w, nil, &Error{Code: CodeNotFound, Text: fmt.Sprintf("unknown path %.200q", r.URL.Path), Next: "list the paths with: evensong help http-api"})
 	}))
 	return mux
 }
@@ -530,7 +530,7 @@ func decode(r *http.Request, v any) error {
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return &Error{Code: CodeTooLarge, Text: fmt.Sprintf("the request is larger than %d bytes", large.Limit)}
 	}
-	return Invalid("list the fields with: evensong help operate", "the request body is invalid: %v", err)
+	return Invalid("list the fields with: evensong help http-api", "the request body is invalid: %v", err)
 }
 
 // reply writes the answer, or the error.
