@@ -63,53 +63,33 @@ func checkComments(t *tree) []problem {
 	return out
 }
 
-// pageWords is the most words that a page should have, including those about replicated data. A page that is not listed
-// has the limit of its folder.
-var pageWords = map[string]int{
-	"README.md": 600, "CHANGELOG.md": 350, "ARCHITECTURE.md": 750, "CONTRIBUTING.md": 700, "tools/README.md": 70, "clients/python/README.md": 800,
-	"docs/tutorial.md": 800, "docs/concepts.md": 1000, "docs/guarantees.md": 1000, "docs/client-go.md": 900, "docs/commands.md": 1250,
-	"docs/install.md": 550, "docs/configuration.md": 2500, "docs/security.md": 1700, "docs/operate.md": 1300, "docs/change-a-cluster.md": 600,
-	"docs/upgrade.md": 300, "docs/troubleshooting.md": 1300, "docs/metrics.md": 1200, "docs/limits.md": 1200, "docs/performance.md": 900,
-	"docs/coming-from-spread.md": 1200, "docs/compatibility.md": 1300,
-	"docs/protocol/rules.md": 3600, "docs/protocol/ring.md": 1150, "docs/protocol/membership.md": 970, "docs/protocol/recovery.md": 650,
-	"docs/protocol/groups.md": 550, "docs/protocol/session.md": 450, "docs/protocol/flush.md": 600, "docs/protocol/deviations.md": 700,
-	"docs/wire/client-protocol.md": 4000, "docs/wire/evensong-protocol.md": 2900,
-}
-
-// dataPages are about replicated data alone. Each has the limit of any other page, and does not count among all words.
-var dataPages = map[string]bool{
-	"docs/replicated.md": true, "docs/state-machines.md": true, "docs/keep-data.md": true, "docs/data-requests.md": true,
-	"docs/protocol/data.md": true, "docs/data-performance.md": true,
-}
-
+// The limits of the manual, in words as wc -w counts them in a UTF-8 locale. A short manual gets read, and stays true.
 const (
-	decisionWords = 150
-	otherWords    = 1500
-	allWords      = 40000
+	readmeWords = 600
+	pageWords   = 2500  // each of docs/*.md
+	manualWords = 31000 // their sum
 )
 
 // longPages lists the pages with too many words, and the sum if it is too high.
 func longPages(t *tree) []problem {
 	var out []problem
+	limit := func(name string, n, most int) {
+		if n > most {
+			out = append(out, problem{name, 0, fmt.Sprintf("%d words, want at most %d: cut duplicates and stale text", n, most)})
+		}
+	}
 	sum := 0
 	for _, f := range t.markdown() {
-		n, most := len(bytes.Fields(f.data)), otherWords
-		if path.Dir(f.path) == decisionsDir {
-			most = decisionWords
-		}
-		if m := pageWords[f.path]; m > 0 {
-			most = m
-		}
-		if !dataPages[f.path] {
+		n := len(bytes.Fields(f.data))
+		switch {
+		case f.path == "README.md":
+			limit(f.path, n, readmeWords)
+		case path.Dir(f.path) == "docs":
+			limit(f.path, n, pageWords)
 			sum += n
 		}
-		if n > most {
-			out = append(out, problem{f.path, 0, fmt.Sprintf("%d words, should have at most %d", n, most)})
-		}
 	}
-	if sum > allWords {
-		out = append(out, problem{".", 0, fmt.Sprintf("all pages have %d words, should have at most %d", sum, allWords)})
-	}
+	limit("docs/*.md", sum, manualWords)
 	return out
 }
 
@@ -149,13 +129,7 @@ func checkPackageTable(t *tree) []problem {
 func TestColumns(t *testing.T)      { report(t, checkColumns(repository(t))) }
 func TestComments(t *testing.T)     { report(t, checkComments(repository(t))) }
 func TestPackageTable(t *testing.T) { report(t, checkPackageTable(repository(t))) }
-
-// TestPageLength only warns: a growing page needs a review, not a failed test.
-func TestPageLength(t *testing.T) {
-	for _, p := range longPages(repository(t)) {
-		t.Log(p)
-	}
-}
+func TestPageLength(t *testing.T)   { report(t, longPages(repository(t))) }
 
 func TestTextChecksObject(t *testing.T) {
 	long := strings.Repeat("word ", 25)
@@ -176,11 +150,19 @@ func TestTextChecksObject(t *testing.T) {
 		{"text", made("a.go", "package a\n\nvar x = `\n// "+long+"\n`\n"), nil},
 		{"output", made("a.go", "package a\n\nfunc f() {\n\t// Output:\n\t// "+long+"\n}\n"), nil},
 	})
+	words := func(n int) string { return strings.Repeat("|\t×\n", n/2) + strings.Repeat("word ", n%2) }
+	manual := func(last int) *tree { // twelve full pages, and one more
+		files := []string{"README.md", words(600), "docs/wire/a.md", words(2501), "docs/last.md", words(last)}
+		for i := range 12 {
+			files = append(files, fmt.Sprintf("docs/%d.md", i), words(2500))
+		}
+		return made(files...)
+	}
 	object(t, longPages, []row{
-		{"fine", made("README.md", long, "docs/decisions/0001-a.md", long), nil},
-		{"decision", made("docs/decisions/0001-a.md", strings.Repeat(long, 7)), []string{"175 words, should have at most 150"}},
-		{"listed", made("tools/README.md", strings.Repeat(long, 3)), []string{"75 words, should have at most 70"}},
-		{"all", made("docs/wire/client-protocol.md", strings.Repeat(long, 1601)), []string{"40025 words, should have at most 4000", "all pages"}},
+		{"at each limit", manual(1000), nil},
+		{"sum", manual(1001), []string{"31001 words, want at most 31000"}},
+		{"readme", made("README.md", words(601)), []string{"601 words, want at most 600"}},
+		{"page", made("docs/a.md", words(2501)), []string{"2501 words, want at most 2500"}},
 	})
 	object(t, checkPackageTable, []row{
 		{"fine", made("ARCHITECTURE.md", "| `a`, `b` | x |\n", "a/c/a.go", "package c\n", "b/b.go", "package b\n"), nil},
