@@ -8,31 +8,30 @@ import (
 	"time"
 )
 
-// margin is the time before the deadline of the tests, to report missing events.
-const margin = 5 * time.Second
+const (
+	// patience bounds a wait. A busy machine needs seconds, and a condition that never holds must not use up the time
+	// of the package's other tests.
+	patience = time.Minute
+	// longestPause is the longest time between two checks.
+	longestPause = 50 * time.Millisecond
+)
 
-// Until returns once ok returns true. If that does not happen before the deadline of the tests, it fails t and prints
-// missing. Functions in missing return text.
+// Until returns once ok returns true. If that does not happen within a minute, it fails t and prints missing. Functions
+// in missing return text.
 func Until(t testing.TB, ok func() bool, missing ...any) {
 	t.Helper()
-	var late <-chan time.Time
-	if d, has := t.(interface{ Deadline() (time.Time, bool) }); has {
-		if end, limited := d.Deadline(); limited {
-			late = time.After(time.Until(end) - margin)
-		}
-	}
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
+	begin := time.Now()
 	for !ok() {
-		select {
-		case <-tick.C:
-		case <-late:
-			for i, m := range missing {
-				if text, is := m.(func() string); is {
-					missing[i] = text()
-				}
-			}
-			t.Fatal(append([]any{"never: "}, missing...)...)
+		waited := time.Since(begin)
+		if waited < patience {
+			time.Sleep(min(time.Millisecond+waited/10, longestPause))
+			continue
 		}
+		for i, m := range missing {
+			if text, is := m.(func() string); is {
+				missing[i] = text()
+			}
+		}
+		t.Fatal(append([]any{"not within a minute: "}, missing...)...)
 	}
 }

@@ -65,6 +65,7 @@ func newCluster(t *testing.T) *cluster {
 	for try := 0; ; try++ {
 		c.conf = config.Config{Cluster: dir, Ranked: true, DangerousMonitor: true}
 		c.conf.Local.UnixSockets, c.conf.Local.Listen = []string{}, []string{"127.0.0.1:0"}
+		c.conf.Timers.TokenTimeout = 3 * time.Second // a token that a busy machine loses would be the last change
 		for i, name := range []string{"a", "b", "c"} {
 			free, err := net.ListenPacket("udp4", "127.0.0.1:0")
 			if err != nil {
