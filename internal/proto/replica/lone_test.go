@@ -191,6 +191,19 @@ func (w *world) reload(d int) {
 	w.propose(d, &fx)
 }
 
+// isContested reports whether a lone voter has begun the newest data of some daemons, and one of them has updates from
+// older data with several voters.
+func (w *world) isContested(set uint8, newest *extent) bool {
+	for d := range w.daemons {
+		e := w.daemons[d].replica.extent()
+		older := set&(1<<d) != 0 && e.votes && !e.blank && e.epoch < newest.epoch && len(e.list.Voters) > 1
+		if older && newest.list.isFirstAlone() && !recovered(newest.epoch) {
+			return true
+		}
+	}
+	return false
+}
+
 // In these random schedules the data begins with one voter, and the daemons reload a file with three, one by one.
 func TestModelGrows(t *testing.T) {
 	grown := 0

@@ -827,6 +827,9 @@ func (w *world) heal() {
 	if doubts && count(best.list.Voters, voting) < best.list.count() {
 		voting = sound
 	}
+	if w.isContested(set, &best) {
+		return // only an operator may give up one of the two
+	}
 	var first, last []Voter
 	for _, name := range w.voters {
 		first = append(first, Voter{Name: name})
