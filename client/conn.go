@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"evensong/internal/datalink"
-	"evensong/internal/inbox"
 	"evensong/internal/proto/frame"
+	"evensong/internal/shared/datalink"
+	"evensong/internal/shared/inbox"
 )
 
 // Version is the protocol version that a daemon announces.

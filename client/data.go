@@ -5,8 +5,8 @@ package client
 import (
 	"net"
 
-	"evensong/internal/datalink"
 	"evensong/internal/proto/frame"
+	"evensong/internal/shared/datalink"
 )
 
 // UseData implements [datalink.Options].

@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"time"
 
-	"evensong/internal/errno"
 	"evensong/internal/proto/frame"
+	"evensong/internal/shared/errno"
 )
 
 // Dial opens a session with a daemon. The address has one of these forms:

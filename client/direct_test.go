@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/testwait"
+	"evensong/internal/testing/testwait"
 )
 
 // After a pause, the sender writes a frame itself, as far as the socket accepts it. The writer writes the rest and the

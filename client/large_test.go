@@ -19,8 +19,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/inbox"
 	"evensong/internal/proto/frame"
+	"evensong/internal/shared/inbox"
 )
 
 // testReader returns the reader of a session without a connection and without a goroutine.

@@ -15,7 +15,7 @@ import (
 
 	"evensong/client"
 	"evensong/daemon"
-	"evensong/internal/testport"
+	"evensong/internal/testing/testport"
 )
 
 // cluster starts n daemons that form one ring. It returns them with their addresses for clients.

@@ -9,7 +9,7 @@ import (
 	"net"
 	"time"
 
-	"evensong/internal/datalink"
+	"evensong/internal/shared/datalink"
 )
 
 // Sizes and times of a session, with the reason for each default.

@@ -10,8 +10,8 @@ import (
 	"runtime"
 	"time"
 
-	"evensong/internal/inbox"
 	"evensong/internal/proto/frame"
+	"evensong/internal/shared/inbox"
 )
 
 // lastWordsTimeout is how long the reader continues after a write has failed. The daemon may have sent its reason

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"evensong/internal/inbox"
 	"evensong/internal/proto/frame"
+	"evensong/internal/shared/inbox"
 )
 
 // Join asks the daemon to add this session to a group. It returns when the request is in the send buffer. The join

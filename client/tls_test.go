@@ -15,7 +15,7 @@ import (
 
 	"evensong/client"
 	"evensong/daemon"
-	"evensong/internal/testcert"
+	"evensong/internal/testing/testcert"
 )
 
 // TestTLS: a session over TLS works like any other, in both client protocols.

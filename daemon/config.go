@@ -12,9 +12,9 @@ import (
 	"slices"
 	"strings"
 
-	"evensong/internal/config"
-	"evensong/internal/host"
-	"evensong/internal/setup"
+	"evensong/internal/server/config"
+	"evensong/internal/server/host"
+	"evensong/internal/server/setup"
 )
 
 // assemble builds the host's configuration and the machine of the daemon that cfg describes.

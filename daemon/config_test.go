@@ -17,12 +17,12 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/spf13/pflag"
 
-	"evensong/internal/config"
-	"evensong/internal/host"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/ring"
 	"evensong/internal/proto/session"
-	"evensong/internal/setup"
+	"evensong/internal/server/config"
+	"evensong/internal/server/host"
+	"evensong/internal/server/setup"
 )
 
 // nodeOptions compare node configurations. Rules know their place in a file. No method means the method NULL, which is

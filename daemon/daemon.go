@@ -35,9 +35,9 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/config"
-	"evensong/internal/host"
-	"evensong/internal/setup"
+	"evensong/internal/server/config"
+	"evensong/internal/server/host"
+	"evensong/internal/server/setup"
 )
 
 // Errors of [Start]. Test for them with errors.Is.

@@ -19,8 +19,8 @@ import (
 	"go.uber.org/goleak"
 
 	"evensong/client"
-	"evensong/internal/testport"
-	"evensong/internal/testwait"
+	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testwait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -9,8 +9,8 @@ import (
 	"os"
 	"reflect"
 
-	"evensong/internal/config"
-	"evensong/internal/setup"
+	"evensong/internal/server/config"
+	"evensong/internal/server/setup"
 )
 
 // file is a configuration file that Load has read.

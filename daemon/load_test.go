@@ -14,9 +14,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/pflag"
 
-	"evensong/internal/config"
-	"evensong/internal/host"
-	"evensong/internal/setup"
+	"evensong/internal/server/config"
+	"evensong/internal/server/host"
+	"evensong/internal/server/setup"
 )
 
 // write makes a configuration file.

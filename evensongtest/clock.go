@@ -7,7 +7,7 @@ import (
 	"runtime"
 	"time"
 
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // maxTime bounds the virtual time of a test. The daemons always have a next token to send, so testing/synctest does not

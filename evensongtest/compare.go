@@ -8,7 +8,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"evensong/internal/statecodec"
+	"evensong/internal/shared/statecodec"
 	"evensong/replicated"
 )
 

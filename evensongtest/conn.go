@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"time"
 
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 const (

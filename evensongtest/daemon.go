@@ -9,13 +9,13 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/replica"
-	"evensong/internal/proto/serve"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 const (
@@ -51,10 +51,10 @@ type daemon struct {
 	conns   map[uint64]*conn
 	outputs []uint64 // connections with bytes to write
 	fx      node.Effects
-	serve   *serve.Machine
-	handed  []serve.Input // inputs that serve has not handled yet
-	status  string        // of the replicated data
-	told    string        // the last status that the history has
+	serve   *dataserver.Machine
+	handed  []dataserver.Input // inputs that serve has not handled yet
+	status  string             // of the replicated data
+	told    string             // the last status that the history has
 
 	// The disk.
 	ringSeq uint64
@@ -89,7 +89,7 @@ func (d *daemon) start() {
 		panic("evensongtest: " + err.Error())
 	}
 	d.node, d.mark = n, n.Replica().Stored()
-	d.serve, d.handed = serve.New(c.rnd.Uint64()), nil
+	d.serve, d.handed = dataserver.New(c.rnd.Uint64()), nil
 	d.fx.Reset()
 	n.Start(d.clock(), &d.fx)
 	d.perform()
@@ -243,7 +243,7 @@ func (d *daemon) perform() {
 func (d *daemon) apply() {
 	done := d.handed
 	d.handed = nil
-	var out serve.Effects
+	var out dataserver.Effects
 	d.serve.HandleInputs(d.clock(), done, &out)
 	d.node.HandleServed(d.clock(), done, &out, &d.fx)
 	d.perform()

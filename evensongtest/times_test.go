@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 	"evensong/replicated"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/testrelease"
+	"evensong/internal/testing/testrelease"
 )
 
 // firewall admits only what install.md tells an operator to open between daemons.

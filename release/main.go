@@ -31,7 +31,7 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/simpage"
+	"evensong/internal/admin/simui"
 )
 
 func main() {
@@ -118,7 +118,7 @@ func prepare(work, dist, version string) (*build, error) {
 	}
 	b.version = versionOf(version, b.commit, b.time)
 	text := "v" + version + " " + b.commit + "\n" // as git archive writes it for a tag
-	return b, write(filepath.Join(b.source, "internal", "version", "version.txt"), []byte(text), 0o644)
+	return b, write(filepath.Join(b.source, "internal", "shared", "version", "version.txt"), []byte(text), 0o644)
 }
 
 func release(out, only, version string) error {
@@ -180,10 +180,10 @@ func release(out, only, version string) error {
 // simulator builds the simulator's page, which each program then contains.
 func (b *build) simulator(work string) (err error) {
 	fmt.Println("building the simulator")
-	if b.page, err = simpage.Build(context.Background(), filepath.Join(b.source, "internal", "simpage"), work); err != nil {
+	if b.page, err = simui.Build(context.Background(), filepath.Join(b.source, "internal", "admin", "simui"), work); err != nil {
 		return fmt.Errorf("simulator: %w", err)
 	}
-	return write(filepath.Join(b.source, filepath.FromSlash(simpage.Released)), b.page, 0o644)
+	return write(filepath.Join(b.source, filepath.FromSlash(simui.Released)), b.page, 0o644)
 }
 
 // read finds out what git knows of the commit.
@@ -225,7 +225,7 @@ func versionOf(described, commit string, at time.Time) string {
 	return strings.ReplaceAll(version, "-", "~") // packagers sort 0.1.0~rc1 below 0.1.0
 }
 
-// export writes the files of a commit to a directory. git archive fills in internal/version/version.txt.
+// export writes the files of a commit to a directory. git archive fills in internal/shared/version/version.txt.
 func export(root, commit, dir string) error {
 	cmd := exec.Command("git", "archive", "--format=tar", commit)
 	cmd.Dir, cmd.Stderr = root, os.Stderr

@@ -15,7 +15,7 @@ import (
 	"sync"
 
 	"evensong/internal/proto/data"
-	"evensong/internal/statecodec"
+	"evensong/internal/shared/statecodec"
 )
 
 // A question is an ephemeral entry of the log, from the program that asks. So each copy comes to it in the same state.

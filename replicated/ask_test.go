@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
-	"evensong/internal/statecodec"
+	"evensong/internal/shared/statecodec"
 )
 
 // Programs answer for their shares. A question survives the end of one of them.

@@ -14,8 +14,8 @@ import (
 
 	"evensong/client"
 	"evensong/evensongtest"
-	"evensong/internal/testseed"
-	"evensong/internal/testwait"
+	"evensong/internal/testing/testseed"
+	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
 

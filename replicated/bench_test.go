@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"evensong/internal/statecodec"
+	"evensong/internal/shared/statecodec"
 )
 
 // BenchmarkPeek reads a map while another program updates it. BenchmarkRWMutex does the same with a Go map.

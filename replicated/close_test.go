@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // A program can close its space at any moment. Then all of its calls end soon, also if the daemons have failed.

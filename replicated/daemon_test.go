@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"evensong/daemon"
-	"evensong/internal/testwait"
+	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // A row is the data that a lock guards. It refuses writes with lower tokens than its own.

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"evensong/internal/datalink"
-	"evensong/internal/page"
+	"evensong/internal/shared/datalink"
+	"evensong/internal/shared/shm"
 )
 
 // WithLatest needs clocks that never stop, and whose rates differ by at most 10 % between the daemons' hosts. With this
@@ -29,7 +29,7 @@ func WithLatest() Option { return func(o *options) { o.leased = true } }
 // nearby has the shared page of a daemon on the program's host, and what the program needs to use it. With both, the
 // program decides by itself whether its copies are new enough. Each session has its own.
 type nearby struct {
-	page    *page.Reader
+	page    *shm.Reader
 	ahead   atomic.Int64  // upper bound for the daemon's clock minus the program's clock
 	epoch   atomic.Uint64 // start of the data that the copies belong to
 	shown   atomic.Uint64 // the copies that follow show all updates before this position
@@ -65,7 +65,7 @@ func clock() time.Duration { return time.Since(started) }
 // takePage asks the daemon of a session for its page. The caller holds the lock.
 func (s *Space) takePage(conn datalink.Conn) {
 	s.wantsPage = s.leased && conn.TakeFile(func(file int) {
-		p, err := page.Open(file)
+		p, err := shm.Open(file)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.conn != conn {
@@ -76,7 +76,7 @@ func (s *Space) takePage(conn datalink.Conn) {
 			n := &nearby{page: p}
 			n.ahead.Store(unknownClock)
 			n.glance.Store(&glance{until: -1})
-			n.counts.Store(page.CountsTicks())
+			n.counts.Store(shm.CountsTicks())
 			s.nearby.Store(n)
 		}
 	})
@@ -121,13 +121,13 @@ func (s *Space) isLatest(o *object) bool {
 		return false
 	}
 	g := n.glance.Load()
-	return g.until == v.Until && page.Ticks()-g.ticks < lookTicks || s.holds(n, v.Until)
+	return g.until == v.Until && shm.Ticks()-g.ticks < lookTicks || s.holds(n, v.Until)
 }
 
 // holds reads the clock, and reports whether the lease with this end still holds. Shortly before the end, it renews the
 // lease.
 func (s *Space) holds(n *nearby, until time.Duration) bool {
-	ticks := page.Ticks()
+	ticks := shm.Ticks()
 	left := until - clock() - time.Duration(n.ahead.Load())
 	if left <= 0 {
 		return false
@@ -136,7 +136,7 @@ func (s *Space) holds(n *nearby, until time.Duration) bool {
 		n.glance.Store(&glance{until, ticks})
 	}
 	if end := int64(until); left < renewBefore && n.renewed.Load() != end && n.renewed.Swap(end) != end {
-		n.counts.Store(page.CountsTicks()) // the system may have chosen another clock
+		n.counts.Store(shm.CountsTicks()) // the system may have chosen another clock
 		s.renewLease()
 	}
 	return true

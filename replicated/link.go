@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"evensong/internal/datalink"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/shared/datalink"
 )
 
 // link is the part of a space that talks to the daemon. The mutex of the space guards it.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // order keeps the names of the operations.

@@ -18,7 +18,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/data"
-	"evensong/internal/statecodec"
+	"evensong/internal/shared/statecodec"
 )
 
 // notes is a state machine that collects texts, unless they ask for trouble.

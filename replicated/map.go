@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"evensong/internal/proto/data"
-	"evensong/internal/statecodec"
+	"evensong/internal/shared/statecodec"
 )
 
 // Map is a map from strings to values that all programs of a space share. The program has a copy of it, which the

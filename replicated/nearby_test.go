@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/page"
+	"evensong/internal/shared/shm"
 )
 
 // A program asks its daemon in each case in which the page does not show that its copy is new enough.
@@ -15,30 +15,30 @@ func TestIsLatest(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		left time.Duration // of the lease
-		page page.Values
+		page shm.Values
 		old  bool // the copy does not follow
 		want bool
 	}{
-		{"as new", time.Minute, page.Values{Epoch: data, Position: position}, false, true},
-		{"newer", time.Minute, page.Values{Epoch: data, Position: position - 1}, false, true},
-		{"older", time.Minute, page.Values{Epoch: data, Position: position + 1}, false, false},
-		{"an update is under way", time.Minute, page.Values{Epoch: data, Position: 1<<64 - 1}, false, false},
-		{"other data", time.Minute, page.Values{Epoch: data + 1, Position: 1}, false, false},
-		{"not whole", time.Minute, page.Values{Epoch: data, Position: position}, true, false},
-		{"the lease has ended, and the daemon is paused", -time.Nanosecond, page.Values{Epoch: data, Position: position}, false, false},
-		{"no lease", -clock() - ahead, page.Values{}, false, false},
+		{"as new", time.Minute, shm.Values{Epoch: data, Position: position}, false, true},
+		{"newer", time.Minute, shm.Values{Epoch: data, Position: position - 1}, false, true},
+		{"older", time.Minute, shm.Values{Epoch: data, Position: position + 1}, false, false},
+		{"an update is under way", time.Minute, shm.Values{Epoch: data, Position: 1<<64 - 1}, false, false},
+		{"other data", time.Minute, shm.Values{Epoch: data + 1, Position: 1}, false, false},
+		{"not whole", time.Minute, shm.Values{Epoch: data, Position: position}, true, false},
+		{"the lease has ended, and the daemon is paused", -time.Nanosecond, shm.Values{Epoch: data, Position: position}, false, false},
+		{"no lease", -clock() - ahead, shm.Values{}, false, false},
 	} {
-		w := page.NewWriter(make([]byte, page.Size))
+		w := shm.NewWriter(make([]byte, shm.Size))
 		n := &nearby{page: w.Reader()}
 		n.glance.Store(&glance{until: -1})
-		n.counts.Store(page.CountsTicks())
+		n.counts.Store(shm.CountsTicks())
 		n.epoch.Store(data)
 		n.shown.Store(position)
 		n.ahead.Store(unknownClock)
 		s, o := &Space{}, &object{}
 		s.nearby.Store(n)
 		o.follows.Store(true)
-		w.Show(page.Values{Until: clock() + ahead + time.Minute, Epoch: data, Position: position})
+		w.Show(shm.Values{Until: clock() + ahead + time.Minute, Epoch: data, Position: position})
 		if s.isLatest(o) {
 			t.Errorf("%s: the program does not know the daemon's clock", c.name)
 		}

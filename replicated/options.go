@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/statecodec"
+	"evensong/internal/shared/statecodec"
 )
 
 // Option configures [Open].

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"evensong/evensongtest"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 	"evensong/replicated"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // Several programs update the same objects, while sessions end, daemons lag, drop updates and repeat old ones. Each

@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"evensong/internal/proto/data"
-	"evensong/internal/statecodec"
-	"evensong/internal/testseed"
+	"evensong/internal/shared/statecodec"
+	"evensong/internal/testing/testseed"
 )
 
 // diary is a state machine that depends on all that a Moment has.

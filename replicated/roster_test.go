@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // An entryLog has all changes of one object in their order, and its state. Rosters follow it at their own pace.

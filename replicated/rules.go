@@ -7,7 +7,7 @@ import (
 	"io"
 	"reflect"
 
-	"evensong/internal/statecodec"
+	"evensong/internal/shared/statecodec"
 )
 
 // rules is a state machine without its types, as a replay needs it. A panic in the user's code becomes an error.

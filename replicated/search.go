@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/datalink"
 	"evensong/internal/proto/frame"
+	"evensong/internal/shared/datalink"
 )
 
 // A search dials the daemons one shortly after the other, and takes the first that answers. So daemons that are silent

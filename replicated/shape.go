@@ -8,7 +8,7 @@ import (
 	"reflect"
 	"strings"
 
-	"evensong/internal/statecodec"
+	"evensong/internal/shared/statecodec"
 )
 
 // shapeOf is a number for the form in which types are encoded. Programs with a new field or another version have

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
-	"evensong/internal/statecodec"
+	"evensong/internal/shared/statecodec"
 )
 
 func openInts(t testing.TB, s *Space, name string) *Map[int] {

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // A loop receives the present entries, each change, and the differences of a later copy.

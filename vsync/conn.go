@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/inbox"
 	"evensong/internal/proto/flush"
+	"evensong/internal/shared/inbox"
 )
 
 // session is the part of *client.Conn that this package needs.

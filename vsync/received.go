@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"evensong/client"
-	"evensong/internal/inbox"
+	"evensong/internal/shared/inbox"
 )
 
 // eventBytes is the size of an event in the receive queue, in addition to its data.

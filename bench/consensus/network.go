@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"evensong/internal/tools/latency"
+	"evensong/internal/cli/latency"
 )
 
 // network is a namespace for each member, with links that carry each frame after a delay. The frames pass through this

@@ -11,7 +11,7 @@ import (
 
 	"evensong/bench/run"
 	"evensong/client"
-	"evensong/internal/tools/load"
+	"evensong/internal/cli/load"
 	"evensong/replicated"
 )
 

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"evensong/bench/run"
-	"evensong/internal/tools/latency"
-	"evensong/internal/tools/load"
+	"evensong/internal/cli/latency"
+	"evensong/internal/cli/load"
 	"evensong/replicated"
 )
 

@@ -13,7 +13,7 @@ import (
 	"evensong/bench/run"
 	"evensong/client"
 	"evensong/internal/admin"
-	"evensong/internal/tools/load"
+	"evensong/internal/cli/load"
 )
 
 const mib = 1 << 20

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"evensong/bench/run"
-	engine "evensong/internal/tools/bench"
+	engine "evensong/internal/cli/bench"
 )
 
 // bench is one run of this program.

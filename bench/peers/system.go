@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"evensong/bench/run"
-	engine "evensong/internal/tools/bench"
+	engine "evensong/internal/cli/bench"
 )
 
 // system is one side of a comparison. In a flag, it is a name and options, joined by "+".

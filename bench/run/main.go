@@ -23,7 +23,7 @@ import (
 
 	"golang.org/x/term"
 
-	"evensong/internal/tools/bench"
+	"evensong/internal/cli/bench"
 )
 
 // A Program measures something. Main calls the methods in this order.

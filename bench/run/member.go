@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/tools/latency"
-	"evensong/internal/tools/load"
+	"evensong/internal/cli/latency"
+	"evensong/internal/cli/load"
 )
 
 const (

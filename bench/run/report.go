@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/tools/bench"
-	"evensong/internal/tools/timing"
+	"evensong/internal/cli/bench"
+	"evensong/internal/cli/timing"
 )
 
 // Origin says where figures come from. A result embeds it as its first field.

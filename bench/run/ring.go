@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
-	"evensong/internal/tools/bench"
+	"evensong/internal/cli/bench"
 )
 
 // readyTime bounds the wait for a state of a daemon.

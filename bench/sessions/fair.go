@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"evensong/bench/run"
+	"evensong/internal/cli/latency"
+	"evensong/internal/cli/load"
 	"evensong/internal/proto/frame"
-	"evensong/internal/tools/latency"
-	"evensong/internal/tools/load"
 )
 
 // ills are kinds of bad behavior. Each lasts until stop is closed.

@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/internal/check"
 	"evensong/internal/proto/evs"
+	"evensong/internal/sim/check"
 	"evensong/vsync"
 )
 

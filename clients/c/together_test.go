@@ -8,14 +8,14 @@ import (
 	"path/filepath"
 	"testing"
 
-	"evensong/clients/together"
+	"evensong/internal/testing/interop"
 )
 
 // TestTogether has C and Go members in the same groups.
 func TestTogether(t *testing.T) {
 	dir := build(t)
 	member := compile(t, dir, []string{"test/member.c"}, filepath.Join(dir, "build", "libevensong.a"))
-	together.Run(t, all, func(args ...string) *exec.Cmd {
+	interop.Run(t, all, func(args ...string) *exec.Cmd {
 		host, port, err := net.SplitHostPort(args[0])
 		if err != nil {
 			t.Fatal(err)

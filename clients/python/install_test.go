@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/clients/together"
+	"evensong/internal/testing/interop"
 )
 
 // command runs a program and returns its output. It must succeed.
@@ -78,7 +78,7 @@ func TestInstall(t *testing.T) {
 	if err := os.WriteFile(alone, example, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	_, addrs := together.Cluster(t, 1)
+	_, addrs := interop.Cluster(t, 1)
 	cmd := exec.CommandContext(t.Context(), inside, alone, addrs[0])
 	cmd.Stdin = strings.NewReader("good evening\n")
 	if out, err := cmd.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("good evening")) {

@@ -17,9 +17,9 @@ import (
 	"testing"
 
 	"evensong/client"
-	"evensong/clients/together"
 	"evensong/daemon"
-	"evensong/internal/testcert"
+	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testcert"
 )
 
 // all runs everything, also with a single daemon. Without it, "go test" is quick.
@@ -91,7 +91,7 @@ func TestUnits(t *testing.T) {
 	// The programs mostly wait, so all run at once. With t.Parallel, only as many would run as there are processors.
 	var started []func()
 	for _, daemons := range sizes {
-		_, addrs := together.Cluster(t, daemons)
+		_, addrs := interop.Cluster(t, daemons)
 		for _, file := range files {
 			module := strings.TrimSuffix(file, ".py")
 			cmd := python(t, "-W", "error", "-m", "unittest", "-v", module)
@@ -121,12 +121,12 @@ func TestUnits(t *testing.T) {
 // TestTogether has Python and Go members in one group.
 func TestTogether(t *testing.T) {
 	interpreter(t) // it may skip this test, but not from inside a subtest
-	together.Run(t, all, func(args ...string) *exec.Cmd { return python(t, append([]string{"member.py"}, args...)...) })
+	interop.Run(t, all, func(args ...string) *exec.Cmd { return python(t, append([]string{"member.py"}, args...)...) })
 }
 
 // TestSimple runs the simplest program.
 func TestSimple(t *testing.T) {
-	_, addrs := together.Cluster(t, 1)
+	_, addrs := interop.Cluster(t, 1)
 	cmd := python(t, "../../examples/simple/simple.py", addrs[0])
 	cmd.Stdin = strings.NewReader("good evening\n")
 	out, err := cmd.CombinedOutput()
@@ -141,7 +141,7 @@ func TestSimple(t *testing.T) {
 
 // TestSimpleMistakes: common mistakes give one line with advice, without a traceback.
 func TestSimpleMistakes(t *testing.T) {
-	_, addrs := together.Cluster(t, 1)
+	_, addrs := interop.Cluster(t, 1)
 	taken, err := client.Dial(t.Context(), addrs[0], client.WithName("taken"))
 	if err != nil {
 		t.Fatal(err)

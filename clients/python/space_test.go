@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/clients/together"
+	"evensong/internal/testing/interop"
 	"evensong/replicated"
 )
 
@@ -31,7 +31,7 @@ with evensong.Space(sys.argv[1], "together") as space:
 
 // TestLockTogether: Go and Python programs share locks, and values.
 func TestLockTogether(t *testing.T) {
-	_, addrs := together.Cluster(t, 1)
+	_, addrs := interop.Cluster(t, 1)
 	s, err := replicated.Open(t.Context(), addrs[0], "together")
 	if err != nil {
 		t.Fatal(err)

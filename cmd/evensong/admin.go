@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/internal/admin"
-	"evensong/internal/tools/monitor"
+	"evensong/internal/cli/monitor"
 )
 
 // adminCommands are the commands that use the admin API of daemons.

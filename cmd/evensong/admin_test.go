@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/tools/monitor"
+	"evensong/internal/cli/monitor"
 )
 
 // evensong runs the program with arguments and returns its exit status and output.

@@ -21,11 +21,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/client"
-	"evensong/internal/tools/bench"
-	"evensong/internal/tools/link"
-	"evensong/internal/tools/monitor"
-	"evensong/internal/tools/timing"
-	"evensong/internal/tools/user"
+	"evensong/internal/cli/bench"
+	"evensong/internal/cli/monitor"
+	"evensong/internal/cli/timing"
+	"evensong/internal/cli/udptest"
+	"evensong/internal/cli/user"
 )
 
 // benchRun holds the flags of "evensong bench".
@@ -406,7 +406,7 @@ The receiver shows whether packets reach an address at all, also a multicast add
 }
 
 func newLinkSendCommand() *cobra.Command {
-	s := link.Sending{}
+	s := udptest.Sending{}
 	var to, from, output string
 	var port int
 	cmd := &cobra.Command{
@@ -419,11 +419,11 @@ func newLinkSendCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVarP(&to, "to", "a", "127.0.0.1", "`ADDRESS` to send to; may be a multicast group")
 	f.StringVar(&from, "from", "", "local `ADDRESS` to send from; selects the interface for multicast")
-	f.IntVarP(&port, "port", "p", link.DefaultPort, "`PORT` to send to")
-	f.IntVarP(&s.Burst, "burst", "b", link.DefaultBurst, "send `N` packets in each burst")
-	f.DurationVarP(&s.Interval, "interval", "t", link.DefaultInterval, "pause for this `DURATION` between bursts")
-	f.IntVarP(&s.Count, "count", "n", link.DefaultCount, "send `N` packets")
-	f.IntVar(&s.Bytes, "size", link.DefaultBytes, "packet size in `BYTES`, "+strconv.Itoa(link.MinBytes)+" to "+strconv.Itoa(link.MaxBytes))
+	f.IntVarP(&port, "port", "p", udptest.DefaultPort, "`PORT` to send to")
+	f.IntVarP(&s.Burst, "burst", "b", udptest.DefaultBurst, "send `N` packets in each burst")
+	f.DurationVarP(&s.Interval, "interval", "t", udptest.DefaultInterval, "pause for this `DURATION` between bursts")
+	f.IntVarP(&s.Count, "count", "n", udptest.DefaultCount, "send `N` packets")
+	f.IntVar(&s.Bytes, "size", udptest.DefaultBytes, "packet size in `BYTES`, "+strconv.Itoa(udptest.MinBytes)+" to "+strconv.Itoa(udptest.MaxBytes))
 	f.StringVarP(&output, "output", "o", "table", "output `FORMAT`: table or json")
 	zeroIsFine(cmd, "interval")
 	useCustomBounds(cmd, "port", "size", "count")
@@ -471,7 +471,7 @@ func newLinkSendCommand() *cobra.Command {
 }
 
 func newLinkRecvCommand() *cobra.Command {
-	var r link.Receiving
+	var r udptest.Receiving
 	var at, output string
 	var port int
 	var display bool
@@ -492,7 +492,7 @@ Exit status: 0 all packets arrived, 1 packets lost or damaged, or none arrived, 
 	f := cmd.Flags()
 	f.StringVarP(&at, "address", "a", "", "local `ADDRESS` for receiving, or a multicast group to join (default: all IPv4 addresses)")
 	f.StringVarP(&r.Interface, "interface", "i", "", "`NAME` or address of the interface for a multicast group")
-	f.IntVarP(&port, "port", "p", link.DefaultPort, "UDP `PORT`; 0 means any free port")
+	f.IntVarP(&port, "port", "p", udptest.DefaultPort, "UDP `PORT`; 0 means any free port")
 	f.BoolVarP(&display, "display", "d", false, "print each packet")
 	f.DurationVar(&r.Idle, "idle", 3*time.Second, "stop after this `DURATION` without a packet")
 	f.DurationVar(&timeout, "timeout", 0, "stop after this `DURATION` (default: no limit)")
@@ -525,7 +525,7 @@ Exit status: 0 all packets arrived, 1 packets lost or damaged, or none arrived, 
 }
 
 // runLinkRecv receives until the sender has finished.
-func runLinkRecv(cmd *cobra.Command, r *link.Receiving, timeout time.Duration, display bool, output string) error {
+func runLinkRecv(cmd *cobra.Command, r *udptest.Receiving, timeout time.Duration, display bool, output string) error {
 	ctx, stop := interruptible(cmd)
 	defer stop()
 	if timeout > 0 {
@@ -542,7 +542,7 @@ func runLinkRecv(cmd *cobra.Command, r *link.Receiving, timeout time.Duration, d
 			fmt.Fprintf(out, "%d of %d, %d bytes from %v\n", n, total, bytes, from)
 		}
 	} else {
-		r.Progress = func(r *link.Received) { say("received %d of %d, missed %d", r.Received, r.Total, r.Missed) }
+		r.Progress = func(r *udptest.Received) { say("received %d of %d, missed %d", r.Received, r.Total, r.Missed) }
 	}
 	res, err := r.Run(ctx)
 	clearLine()

@@ -15,8 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"evensong/internal/config"
-	"evensong/internal/setup"
+	"evensong/internal/server/config"
+	"evensong/internal/server/setup"
 )
 
 // configFailure ends a config command that has already printed the errors. A main function that knows ExitCode exits

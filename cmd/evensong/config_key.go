@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"evensong/internal/config"
-	"evensong/internal/seal"
+	"evensong/internal/server/config"
+	"evensong/internal/server/seal"
 )
 
 // newConfigKeyCommand makes keys of clusters, and lists the keys in a file.

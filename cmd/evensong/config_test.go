@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/config"
+	"evensong/internal/server/config"
 )
 
 // TestConfigCommand runs the commands like a user and checks their output and exit status.

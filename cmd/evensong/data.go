@@ -11,11 +11,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	requests "evensong/internal/proto/serve" // main has a function serve
-	"evensong/internal/tools/amount"
-	"evensong/internal/tools/data"
-	"evensong/internal/tools/kv"
-	"evensong/internal/tools/user"
+	"evensong/internal/cli/amount"
+	"evensong/internal/cli/data"
+	"evensong/internal/cli/kv"
+	"evensong/internal/cli/user"
+	"evensong/internal/proto/dataserver"
 )
 
 // newDataCommand is "evensong data": commands of operators for all replicated data.
@@ -80,7 +80,7 @@ Use it when the cluster has lost data that the directory still has.
   evensong data export --dir /var/lib/evensong -f rescued.backup`,
 		Args: arguments(0, 0),
 	}
-	cmd.Flags().StringVar(&space, "space", requests.DefaultSpace, "`NAME` of the space")
+	cmd.Flags().StringVar(&space, "space", dataserver.DefaultSpace, "`NAME` of the space")
 	cmd.Flags().BoolVar(&all, "all", false, "export all spaces, with their state machines")
 	cmd.Flags().StringVarP(&file, "file", "f", "-", "`FILE` to write; an existing one is replaced when the export is complete")
 	cmd.Flags().BoolVar(&stale, "stale", false, "export the data of this daemon even without a majority, or from a damaged directory; it can be out of date")

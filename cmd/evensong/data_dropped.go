@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"evensong/internal/tools/data"
+	"evensong/internal/cli/data"
 )
 
 func dataDropped() *cobra.Command {

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/internal/admin"
-	"evensong/internal/tools/data"
+	"evensong/internal/cli/data"
 )
 
 // dataRecover is "evensong data recover".

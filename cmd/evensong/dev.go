@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"evensong/internal/host"
-	"evensong/internal/tools/dev"
+	"evensong/internal/cli/dev"
+	"evensong/internal/server/host"
 )
 
 // pauseVariable sets the time between two lines of the demo's conversation. Only tests need it, so it is not a flag.

@@ -29,9 +29,9 @@ import (
 
 	"evensong/daemon"
 	"evensong/docs"
-	"evensong/internal/testcert"
-	"evensong/internal/testport"
-	"evensong/internal/tidy/docscript"
+	"evensong/internal/testing/repolint/docscript"
+	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testport"
 )
 
 // TestDocuments runs the marked commands of all documents (package docscript). Each document has its own daemon "d",

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"evensong/internal/config"
-	"evensong/internal/tools/doctor"
+	"evensong/internal/cli/doctor"
+	"evensong/internal/server/config"
 )
 
 // newDoctorCommand is "evensong doctor".

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/internal/admin"
-	"evensong/internal/tools/monitor"
+	"evensong/internal/cli/monitor"
 )
 
 // newDrainCommand is "evensong drain".

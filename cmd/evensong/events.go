@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/internal/admin"
-	"evensong/internal/tools/explain"
+	"evensong/internal/cli/explain"
 )
 
 // newEventsCommand is "evensong events".

@@ -17,9 +17,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/client"
-	"evensong/internal/tools/bench"
-	"evensong/internal/tools/flood"
-	"evensong/internal/tools/user"
+	"evensong/internal/cli/bench"
+	"evensong/internal/cli/flood"
+	"evensong/internal/cli/user"
 )
 
 // floodRun holds the flags of "evensong flood".

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/internal/admin"
-	"evensong/internal/tools/monitor"
-	"evensong/internal/tools/user"
+	"evensong/internal/cli/monitor"
+	"evensong/internal/cli/user"
 )
 
 // newGroupsCommand is "evensong groups".

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"evensong/internal/config"
-	"evensong/internal/tools/manual"
+	"evensong/internal/cli/manual"
+	"evensong/internal/server/config"
 )
 
 // newHelpCommand is "evensong help".

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"evensong/internal/config"
-	"evensong/internal/tools/manual"
+	"evensong/internal/cli/manual"
+	"evensong/internal/server/config"
 )
 
 // TestHelpTopics: each page of the manual is listed, completed and shown.

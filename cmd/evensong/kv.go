@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	requests "evensong/internal/proto/serve" // main has a function serve
-	"evensong/internal/tools/kv"
-	"evensong/internal/tools/user"
+	"evensong/internal/cli/kv"
+	"evensong/internal/cli/user"
+	"evensong/internal/proto/dataserver"
 )
 
 // kvHelp is the common paragraph in the help of these commands.
@@ -68,7 +68,7 @@ func kvCommand(use, short, more, example string, args cobra.PositionalArgs, run 
 		Use: use, Short: short, Long: short + ".\n\n" + more + "\n\n" + kvHelp, Example: example, Args: args,
 		ValidArgsFunction: f.complete,
 	}
-	cmd.Flags().StringVar(&f.space, "space", requests.DefaultSpace, "`NAME` of the space")
+	cmd.Flags().StringVar(&f.space, "space", dataserver.DefaultSpace, "`NAME` of the space")
 	cmd.Flags().StringVarP(&f.output, "output", "o", "table", "output `FORMAT`: table or json")
 	bindOutputCompletion(cmd)
 	_ = cmd.RegisterFlagCompletionFunc("space", cobra.NoFileCompletions)
@@ -130,7 +130,7 @@ the value as it is stored, with its version.`,
 		"  evensong kv get limits/eu\n  evensong kv get -o json limits/eu | jq .value\n  evensong kv get visits", arguments(1, 1),
 		func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) error {
 			r := kv.Name(f.space, args[0])
-			r.Do, r.Stale = requests.DoGet, stale
+			r.Do, r.Stale = dataserver.DoGet, stale
 			return s.Do(ctx, r, f.out(cmd))
 		})
 	cmd.Flags().BoolVar(&stale, "stale", false, "print this daemon's copy even without a majority; the value can be out of date")
@@ -163,8 +163,8 @@ its input.`,
 				}
 			}
 			r := kv.Name(f.space, args[0])
-			r.Do, r.Version = requests.DoPut, version()
-			r.Value, r.Bytes = requests.ParseValue(value)
+			r.Do, r.Version = dataserver.DoPut, version()
+			r.Value, r.Bytes = dataserver.ParseValue(value)
 			if err := s.Do(ctx, r, f.out(cmd)); err != nil {
 				return err
 			}
@@ -189,7 +189,7 @@ next one that opens it begins anew.`,
 				return s.DeleteMachine(ctx, f.space, args[0])
 			}
 			r := kv.Name(f.space, args[0])
-			r.Do, r.Version = requests.DoDelete, version()
+			r.Do, r.Version = dataserver.DoDelete, version()
 			return s.Do(ctx, r, f.out(cmd))
 		})
 	version = bindVersion(cmd)
@@ -207,9 +207,9 @@ func kvAdd() *cobra.Command {
 			return arguments(1, 2)(cmd, args)
 		},
 		func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) error {
-			r := requests.Request{Do: requests.DoAdd, Space: f.space, Counter: args[0]}
+			r := dataserver.Request{Do: dataserver.DoAdd, Space: f.space, Counter: args[0]}
 			if len(args) > 1 {
-				if r.Value, _ = requests.ParseValue([]byte(args[1])); r.Value == nil {
+				if r.Value, _ = dataserver.ParseValue([]byte(args[1])); r.Value == nil {
 					return usage(fmt.Errorf("%q is not a whole number", args[1]))
 				}
 			}
@@ -274,7 +274,7 @@ goes on at another one.`,
 		"  evensong kv watch limits\n  evensong kv watch limits/eu\n  evensong kv watch -o json limits | jq .value", arguments(1, 1),
 		func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) error {
 			m, key, _ := strings.Cut(args[0], "/")
-			a, err := s.Ask(ctx, requests.Request{Do: requests.DoList, Space: f.space, Map: m, Limit: 1, Stale: true})
+			a, err := s.Ask(ctx, dataserver.Request{Do: dataserver.DoList, Space: f.space, Map: m, Limit: 1, Stale: true})
 			if err == nil && len(a.Entries) == 0 { // the name may be mistyped
 				fmt.Fprintf(cmd.ErrOrStderr(), "the map %q has no keys yet; waiting for changes\n", m)
 			}

@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	requests "evensong/internal/proto/serve" // main has a function serve
-	"evensong/internal/tools/kv"
-	"evensong/internal/tools/lock"
-	"evensong/internal/tools/user"
+	"evensong/internal/cli/kv"
+	"evensong/internal/cli/lock"
+	"evensong/internal/cli/user"
+	"evensong/internal/proto/dataserver"
 )
 
 // lockHelp is the common paragraph in the help of both commands.
@@ -65,7 +65,7 @@ func jobCommand(elect bool, use, short, long, status, example string) *cobra.Com
 		},
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.Flags().StringVar(&j.Space, "space", requests.DefaultSpace, "`NAME` of the space with the lock")
+	cmd.Flags().StringVar(&j.Space, "space", dataserver.DefaultSpace, "`NAME` of the space with the lock")
 	cmd.Flags().DurationVar(&j.Wait, "wait", 0, "give up if the command has not started after this `DURATION` (default: no limit)")
 	_ = cmd.RegisterFlagCompletionFunc("space", cobra.NoFileCompletions)
 	_ = cmd.RegisterFlagCompletionFunc("wait", cobra.NoFileCompletions)

@@ -17,7 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"evensong/internal/plain"
+	"evensong/internal/shared/termsafe"
 )
 
 // Exit codes, the same for all commands.
@@ -70,7 +70,7 @@ func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 		return 0
 	}
 	if text := err.Error(); text != "" {
-		lastWords(stderr, "evensong: "+plain.Escape(text)+"\n")
+		lastWords(stderr, "evensong: "+termsafe.Escape(text)+"\n")
 	}
 	if code, ok := errors.AsType[interface {
 		error
@@ -89,7 +89,7 @@ func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 // output of these commands has no codes of its own. Other commands escape each foreign text.
 func showPlain(cmd *cobra.Command) {
 	if cmd.Flags().Lookup("admin") != nil {
-		cmd.SetOut(plain.Writer(cmd.OutOrStdout()))
+		cmd.SetOut(termsafe.Writer(cmd.OutOrStdout()))
 	}
 }
 

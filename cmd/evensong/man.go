@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"evensong/internal/config"
-	"evensong/internal/tools/manual"
+	"evensong/internal/cli/manual"
+	"evensong/internal/server/config"
 )
 
 // newManCommand is "evensong man", for authors of packages.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/config"
+	"evensong/internal/server/config"
 )
 
 // TestManPages: each command has a page, the file has one, and each page uses only intended requests.

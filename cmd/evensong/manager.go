@@ -10,7 +10,7 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
-	"evensong/internal/setup"
+	"evensong/internal/server/setup"
 )
 
 // dataChecks is how many checks one step of the replicated data may last: a minute with the unit of the packages. The

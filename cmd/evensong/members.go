@@ -5,7 +5,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"evensong/internal/tools/monitor"
+	"evensong/internal/cli/monitor"
 )
 
 // newMembersCommand is "evensong members".

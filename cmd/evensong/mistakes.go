@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"evensong/internal/config"
+	"evensong/internal/server/config"
 )
 
 // These functions explain typing mistakes: the mistake, its place, and the correct text. The errors of cobra and pflag

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"evensong/internal/cli/bench"
 	"evensong/internal/sim"
-	"evensong/internal/tools/bench"
 )
 
 // TestMistyped: the errors about mistyped commands, flags and values. None needs a daemon.

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/internal/admin"
-	"evensong/internal/tools/monitor"
+	"evensong/internal/cli/monitor"
 )
 
 // newMonitorCommand is "evensong monitor": the operator's console, as subcommands for scripts and as a menu for users.

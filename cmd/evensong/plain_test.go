@@ -21,7 +21,7 @@ import (
 	"evensong/client"
 	"evensong/daemon"
 	"evensong/internal/admin"
-	"evensong/internal/events"
+	"evensong/internal/admin/history"
 )
 
 // What names and messages can have to harm a terminal or a page: marks for the direction of text, HTML, terminal codes.
@@ -150,12 +150,12 @@ func TestTextsOfDaemonsStayText(t *testing.T) {
 	defer os.RemoveAll(dir)
 	sessions, groups := hostileAnswer[admin.SessionPage](), hostileAnswer[admin.GroupPage]()
 	sessions.Next, groups.Next = 0, ""
-	history := hostileAnswer[events.Page]()
-	history.Events[0].Kind = events.Membership
+	events := hostileAnswer[history.Page]()
+	events.Events[0].Kind = history.Membership
 	answers := map[string]any{
 		"/v1/status": hostileAnswer[admin.Status](), "/v1/members": hostileAnswer[admin.Members](),
 		"/v1/groups": groups, "/v1/groups/g": hostileAnswer[admin.Group](), "/v1/sessions": sessions,
-		"/v1/events": history, "/v1/set": hostileAnswer[admin.Settings](),
+		"/v1/events": events, "/v1/set": hostileAnswer[admin.Settings](),
 		"/v1/reload": hostileAnswer[admin.Reloaded](),
 	}
 	socket := filepath.Join(dir, "a-4803.admin")

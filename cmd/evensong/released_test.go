@@ -11,13 +11,21 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/testrelease"
+	"evensong/internal/testing/testrelease"
 )
 
 // releasedSurfaces has, for each release, the file with what surface lists for its source.
 var releasedSurfaces = map[string]string{
 	testrelease.First: "testdata/2c9308f.txt", testrelease.WithData: "testdata/9a6e7e61.txt",
 }
+
+// moved gives the names of today to the packages that the lists of the releases name.
+var moved = strings.NewReplacer(
+	"json internal/config.", "json internal/server/config.", "json internal/events.", "json internal/admin/history.",
+	"json internal/ping.", "json internal/admin/ping.", "json internal/proto/serve.", "json internal/proto/dataserver.",
+	"json internal/tools/link.", "json internal/cli/udptest.", "json internal/tools/", "json internal/cli/",
+	" events.", " history.", "]events.", "]history.", "*events.", "*history.", "*link.", "*udptest.",
+)
 
 var record = flag.Bool("record", false, "list the surface of the release anew, from its source")
 
@@ -40,7 +48,8 @@ func checkReleasedSurface(t *testing.T, commit, releasedSurface string, today []
 	if err != nil {
 		t.Fatal(err)
 	}
-	released := strings.Split(strings.TrimSpace(string(b)), "\n")
+	released := strings.Split(strings.TrimSpace(moved.Replace(string(b))), "\n")
+	slices.Sort(released)
 	for _, line := range released {
 		if _, found := slices.BinarySearch(today, line); !found {
 			t.Errorf("removed or changed: %s", line)
@@ -53,18 +62,14 @@ func checkReleasedSurface(t *testing.T, commit, releasedSurface string, today []
 	}
 }
 
-// recordReleasedSurface compiles surface_test.go with the source of the release.
+// recordReleasedSurface compiles the surface_test.go of the newest release with the source of a release. That file
+// knows the folders of both.
 func recordReleasedSurface(t *testing.T, commit, releasedSurface string) {
 	dir := t.TempDir()
 	if err := testrelease.Source(commit, dir); err != nil {
 		t.Fatal(err)
 	}
-	const lister = "surface_test.go"
-	b, err := os.ReadFile(lister)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(dir, "cmd/evensong", lister), b, 0o644); err != nil {
+	if err := testrelease.Source(testrelease.WithData, dir, "cmd/evensong/surface_test.go"); err != nil {
 		t.Fatal(err)
 	}
 	file, err := filepath.Abs(releasedSurface)

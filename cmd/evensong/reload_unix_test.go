@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"evensong/internal/testwait"
+	"evensong/internal/testing/testwait"
 )
 
 // safeBuffer is a bytes.Buffer for two goroutines.

@@ -18,12 +18,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/internal/admin"
-	"evensong/internal/config"
-	"evensong/internal/errno"
-	"evensong/internal/eventlog"
-	"evensong/internal/host"
-	"evensong/internal/setup"
-	"evensong/internal/tools/bench"
+	"evensong/internal/cli/bench"
+	"evensong/internal/server/config"
+	"evensong/internal/server/host"
+	"evensong/internal/server/logging"
+	"evensong/internal/server/setup"
+	"evensong/internal/shared/errno"
 )
 
 // newServeCommand is "evensong serve": one daemon, in the foreground.
@@ -149,7 +149,7 @@ func exitCode(err error) int {
 // serve runs the daemon of a configuration until a signal. reread reads that configuration again.
 func serve(ctx context.Context, c config.Config, reread func() (config.Config, error), stderr io.Writer) (err error) {
 	hostName, _ := os.Hostname() // without one, %h is empty
-	events, noFile := eventlog.Open(c.Log, hostName, stderr)
+	events, noFile := logging.Open(c.Log, hostName, stderr)
 	defer func() { _ = events.Close() }() // if its file cannot be opened, it writes to standard error
 	events.Starting(true)
 	log := events.Logger()
@@ -302,7 +302,7 @@ func lossOf(text string, log *slog.Logger) (float64, error) {
 }
 
 // reopen opens the log again, after a program has moved it and sent SIGHUP.
-func reopen(events *eventlog.Log, log *slog.Logger) {
+func reopen(events *logging.Log, log *slog.Logger) {
 	if err := events.Reopen(); err != nil {
 		log.Error("cannot reopen the log file; still logging to the old one", "reason", err.Error())
 		return
@@ -312,7 +312,7 @@ func reopen(events *eventlog.Log, log *slog.Logger) {
 
 // giveUpRights prepares a daemon that root has started to run as DaemonUser after it has bound its sockets. It gives
 // this user the files that the daemon continues to need. Nil if there is nothing to give up.
-func giveUpRights(c *config.Config, h *setup.Config, events *eventlog.Log, log *slog.Logger) (func(sockets []string) error, error) {
+func giveUpRights(c *config.Config, h *setup.Config, events *logging.Log, log *slog.Logger) (func(sockets []string) error, error) {
 	switch {
 	case os.Geteuid() != 0 && c.Local.User != "":
 		log.Info("the daemon keeps running as the same user", "reason", "only a daemon started by root can switch to DaemonUser")

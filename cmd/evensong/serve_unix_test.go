@@ -19,9 +19,9 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/host"
-	"evensong/internal/testport"
-	"evensong/internal/testwait"
+	"evensong/internal/server/host"
+	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testwait"
 )
 
 // serveInside runs "evensong serve" in this process, on loopback, until cancel is called.

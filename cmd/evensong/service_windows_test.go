@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/windows/svc"
 
-	"evensong/internal/config"
-	"evensong/internal/eventlog"
+	"evensong/internal/server/config"
+	"evensong/internal/server/logging"
 )
 
 // TestServiceShutdown: a slow start and a slow stop report progress. Of the two notices of a shutdown, the daemon gets
@@ -74,7 +74,7 @@ func (e eventTypes) Error(uint32, string) error   { e <- "error"; return nil }
 func TestServiceEvents(t *testing.T) {
 	for _, cfg := range []config.Log{{}, {TimeStamp: true}} {
 		types := make(eventTypes, 4)
-		l, _ := eventlog.Open(cfg, "", eventWriter{types})
+		l, _ := logging.Open(cfg, "", eventWriter{types})
 		l.Logger().Info("ready", "reason", "] level=ERROR")
 		l.Logger().Warn("ready")
 		l.Logger().Error("ready", "level", "INFO")

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/term"
 
 	"evensong/client"
-	"evensong/internal/plain"
-	"evensong/internal/tools/user"
+	"evensong/internal/cli/user"
+	"evensong/internal/shared/termsafe"
 )
 
 // Environment variables of the commands that open a session; a flag wins over them.
@@ -185,7 +185,7 @@ func bindService(cmd *cobra.Command, initial string) (parse func() (client.Servi
 
 // failed prints why a program under one of Spread's names has failed, and returns its exit status.
 func failed(program string, err error, stderr io.Writer) int {
-	text := strings.ReplaceAll(plain.Escape(err.Error()), "\n", "\n"+program+": ")
+	text := strings.ReplaceAll(termsafe.Escape(err.Error()), "\n", "\n"+program+": ")
 	fmt.Fprintf(stderr, "%s: %s\n", program, text)
 	if exit, ok := errors.AsType[*user.ExitError](err); ok {
 		return exit.Code

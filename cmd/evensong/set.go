@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/internal/admin"
-	"evensong/internal/tools/monitor"
+	"evensong/internal/cli/monitor"
 )
 
 // settings are the names of the settings in "evensong set".

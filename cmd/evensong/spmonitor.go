@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"evensong/internal/admin"
-	"evensong/internal/config"
-	"evensong/internal/plain"
-	"evensong/internal/tools/monitor"
+	"evensong/internal/cli/monitor"
+	"evensong/internal/server/config"
+	"evensong/internal/shared/termsafe"
 )
 
 // spmonitorUsage is the help of the program under the name spmonitor.
@@ -46,7 +46,7 @@ func runSpmonitor(args []string, stdin io.Reader, stdout, stderr io.Writer) int 
 			r.Dir = socketDir(&c)
 		}
 	}
-	if err := runMenu(context.Background(), r, o, stdin, plain.Writer(stdout)); err != nil {
+	if err := runMenu(context.Background(), r, o, stdin, termsafe.Writer(stdout)); err != nil {
 		fmt.Fprintf(stderr, "spmonitor: %v\n", err)
 		return exitCode(err)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"evensong/internal/tools/monitor"
+	"evensong/internal/cli/monitor"
 )
 
 // newStatusCommand is "evensong status".

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/config"
-	"evensong/internal/host"
-	"evensong/internal/testport"
+	"evensong/internal/server/config"
+	"evensong/internal/server/host"
+	"evensong/internal/testing/testport"
 )
 
 // onTerminal runs the program with a terminal of 80 columns, and returns its output.

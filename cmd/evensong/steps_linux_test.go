@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"evensong/internal/testport"
+	"evensong/internal/testing/testport"
 )
 
 // openTerminal is a new terminal, from the side of its user and from the side of a program.

@@ -141,12 +141,12 @@ func signature(s *types.Signature, short types.Qualifier) string {
 
 // Tables of the source that no exported function shows.
 var surfaceTables = []struct{ file, rx, kind string }{
-	{"internal/config/directives.go", `(?m)^\t\w+Keyword += "(\w+)"`, "directive"},
-	{"internal/config/rules.go", `(?m)^\t\w+Keyword += "(\w+)"`, "directive"},
+	{"internal/server/config/directives.go", `(?m)^\t\w+Keyword += "(\w+)"`, "directive"},
+	{"internal/server/config/rules.go", `(?m)^\t\w+Keyword += "(\w+)"`, "directive"},
 	{"internal/admin/metrics.go", `(?m)^\t\{"(evensong_\w+)", ".*?", (\w+), "(\w*)"`, "metric"},
 	{"internal/admin/handler.go", `"(/(?:v1|debug)/[^"]*|/metrics|/livez|/readyz)"`, "route"},
 	{"internal/admin/api.go", `(?m)^\tCode\w+ += "([\w-]+)"`, "error code"},
-	{"internal/eventlog/types.go", `(?m)^\t\w+ += "([A-Z_]+)"`, "log event"},
+	{"internal/server/logging/types.go", `(?m)^\t\w+ += "([A-Z_]+)"`, "log event"},
 	{"cmd/evensong/main.go", `(?m)^\t(exit\w+) += (\d+)`, "exit status"},
 }
 
@@ -160,7 +160,7 @@ var directiveForms = map[string]string{
 
 // listDirectives lists the directives of the table of settings.
 func listDirectives(t *testing.T, root string, add func(string, ...any)) {
-	b, err := os.ReadFile(filepath.Join(root, "internal/config/settings.go"))
+	b, err := os.ReadFile(filepath.Join(root, "internal/server/config/settings.go"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,7 +203,7 @@ func listSource(t *testing.T, root string, add func(string, ...any)) {
 				return err
 			}
 			rel, _ := filepath.Rel(root, filepath.Dir(path))
-			if strings.HasPrefix(filepath.ToSlash(rel), "internal/test") { // only tests use these packages
+			if strings.HasPrefix(filepath.ToSlash(rel), "internal/testing/") { // only tests use these packages
 				return nil
 			}
 			ast.Inspect(f, func(n ast.Node) bool {

@@ -15,7 +15,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/admin"
-	"evensong/internal/tools/user"
+	"evensong/internal/cli/user"
 )
 
 // newPubCommand is "evensong pub".

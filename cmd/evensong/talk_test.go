@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/tools/user"
+	"evensong/internal/cli/user"
 )
 
 // TestGroupNames sends requests to two daemons, one of which does not answer.

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"evensong/daemon"
-	"evensong/internal/testcert"
+	"evensong/internal/testing/testcert"
 )
 
 // TestTLSFlags: commands with a session use TLS if the address or a flag requests it. Mistakes end with advice and the

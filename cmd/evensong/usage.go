@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"evensong/internal/tools/manual"
+	"evensong/internal/cli/manual"
 )
 
 // This file writes the help of commands. Templates of cobra cannot wrap lines or group flags.

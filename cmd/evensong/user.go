@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/client"
-	"evensong/internal/tools/user"
+	"evensong/internal/cli/user"
 )
 
 // newUserCommand is "evensong user".

@@ -19,9 +19,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"evensong/client"
+	"evensong/internal/cli/bench"
+	"evensong/internal/cli/user"
 	"evensong/internal/proto/frame"
-	"evensong/internal/tools/bench"
-	"evensong/internal/tools/user"
 )
 
 func TestParseSpuser(t *testing.T) {

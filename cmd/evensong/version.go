@@ -11,7 +11,7 @@ import (
 
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/packet"
-	"evensong/internal/version"
+	"evensong/internal/shared/version"
 )
 
 // versionInfo is the output of "evensong version".

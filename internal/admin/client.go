@@ -20,7 +20,7 @@ import (
 	"syscall"
 	"time"
 
-	"evensong/internal/errno"
+	"evensong/internal/shared/errno"
 )
 
 // maxAnswerBytes bounds the length of an answer that a client reads.

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"evensong/internal/events"
+	"evensong/internal/admin/history"
 )
 
 // serveEvents answers with a page of the daemon's history, or with a stream of events.
@@ -34,14 +34,14 @@ func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request, _ *peer) {
 	reply(w, page, nil)
 }
 
-func eventQuery(r *http.Request) (q events.Query, err error) {
+func eventQuery(r *http.Request) (q history.Query, err error) {
 	if q.Limit, err = pageLimit(r); err != nil {
 		return q, err
 	}
 	v := r.URL.Query()
 	q.Group = v.Get("group")
-	switch q.About = events.About(v.Get("about")); q.About {
-	case "", events.AboutDaemons, events.AboutClients:
+	switch q.About = history.About(v.Get("about")); q.About {
+	case "", history.AboutDaemons, history.AboutClients:
 	default:
 		return q, Invalid("use daemons or clients", "about=%.20q is not a kind of events", q.About)
 	}
@@ -61,7 +61,7 @@ func eventQuery(r *http.Request) (q events.Query, err error) {
 
 // record adds a command to the daemon's history.
 func (s *Server) record(c *command, err error) {
-	e := &events.Event{Kind: events.Operator, Command: cut(strings.TrimSpace(c.name + " " + c.what)), By: c.peer.String(), Result: "done"}
+	e := &history.Event{Kind: history.Operator, Command: cut(strings.TrimSpace(c.name + " " + c.what)), By: c.peer.String(), Result: "done"}
 	e.Text = "an operator ran: " + e.Command
 	if err != nil {
 		e.Result, e.Reason = "failed", cut(err.Error())
@@ -77,7 +77,7 @@ func (s *Server) record(c *command, err error) {
 }
 
 // Events is a page of the daemon's history.
-func (c *Client) Events(ctx context.Context, q events.Query) (p events.Page, err error) {
+func (c *Client) Events(ctx context.Context, q history.Query) (p history.Page, err error) {
 	v := url.Values{"limit": {strconv.Itoa(q.Limit)}}
 	if q.After != nil {
 		v.Set("after", strconv.FormatUint(*q.After, 10))

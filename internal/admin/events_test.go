@@ -10,13 +10,13 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/events"
+	"evensong/internal/admin/history"
 )
 
 // Operators read the history in pages, or follow it. Their commands are part of it.
 func TestEvents(t *testing.T) {
 	r := newRig(t, false, false)
-	l := events.Open("a", "", slog.New(slog.DiscardHandler))
+	l := history.Open("a", "", slog.New(slog.DiscardHandler))
 	r.server.cfg.Events = l
 	go l.Run()
 	t.Cleanup(l.Close)
@@ -52,18 +52,18 @@ func TestEvents(t *testing.T) {
 	}
 	next(`"command":"set log level debug"`)
 	next(`"result":"refused"`)
-	l.Add(&events.Event{Kind: events.Group, Group: "chat", Text: "later"})
+	l.Add(&history.Event{Kind: history.Group, Group: "chat", Text: "later"})
 	next(`"text":"later"`)
 
-	all, err := c.Events(t.Context(), events.Query{After: new(uint64(0)), Limit: 10})
+	all, err := c.Events(t.Context(), history.Query{After: new(uint64(0)), Limit: 10})
 	if err != nil || len(all.Events) != 3 || all.Daemon != "a" || all.Events[2].ID != all.Next {
 		t.Errorf("%+v, %v", all, err)
 	}
-	chat, err := c.Events(t.Context(), events.Query{Limit: 10, Group: "chat"})
+	chat, err := c.Events(t.Context(), history.Query{Limit: 10, Group: "chat"})
 	if err != nil || len(chat.Events) != 1 || chat.Events[0].Text != "later" {
 		t.Errorf("%+v, %v", chat, err)
 	}
-	l.Add(&events.Event{Kind: events.Stop, Text: "the end"})
+	l.Add(&history.Event{Kind: history.Stop, Text: "the end"})
 	l.Close()
 	next("the end")
 	for lines.Scan() {

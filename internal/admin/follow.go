@@ -18,7 +18,7 @@ import (
 	"sync"
 	"time"
 
-	"evensong/internal/events"
+	"evensong/internal/admin/history"
 )
 
 const (
@@ -88,7 +88,7 @@ func (s *eventStream) send() bool {
 
 // streamEvents sends the page that q selects, and then each later event, until the client disconnects or the daemon
 // stops.
-func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request, q events.Query) {
+func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request, q history.Query) {
 	out := newEventStream(w)
 	pause := time.NewTicker(streamPause)
 	defer pause.Stop()
@@ -166,7 +166,7 @@ func (s *Server) streamAllEvents(here http.Handler, w http.ResponseWriter, r *ht
 			more = more || page.More
 			positions.Set(name, strconv.FormatUint(page.Next, 10))
 			for _, e := range page.Events {
-				id, _ := events.IDOf(e)
+				id, _ := history.IDOf(e)
 				list = append(list, event{page.Daemon, id, e})
 			}
 		}
@@ -198,8 +198,8 @@ func (s *Server) streamAllEvents(here http.Handler, w http.ResponseWriter, r *ht
 }
 
 // askEvents gets the events of daemons after the given positions. The page of a daemon without an answer is nil.
-func (s *Server) askEvents(here http.Handler, r *http.Request, p *peer, names []string, positions, query url.Values) []*events.Raw {
-	pages := make([]*events.Raw, len(names))
+func (s *Server) askEvents(here http.Handler, r *http.Request, p *peer, names []string, positions, query url.Values) []*history.Raw {
+	pages := make([]*history.Raw, len(names))
 	var all sync.WaitGroup
 	for i, name := range names {
 		q := maps.Clone(query)
@@ -207,7 +207,7 @@ func (s *Server) askEvents(here http.Handler, r *http.Request, p *peer, names []
 			q.Set("after", at)
 		}
 		all.Go(func() {
-			var page events.Raw
+			var page history.Raw
 			a, err := s.ask(here, r, p, name, "/v1/events?"+q.Encode(), nil)
 			if err == nil && a.status == http.StatusOK && json.Unmarshal(a.body.Bytes(), &page) == nil {
 				pages[i] = &page
@@ -221,7 +221,7 @@ func (s *Server) askEvents(here http.Handler, r *http.Request, p *peer, names []
 // Follow streams events of the daemon, or of all daemons. It begins after position, or with the newest events if
 // position is empty, and continues with each later event. It calls f with each portion and the position after it. It
 // returns the reason for the end of the stream.
-func (c *Client) Follow(ctx context.Context, all bool, position string, limit int, group string, f func(list []events.Record, position string) error) error {
+func (c *Client) Follow(ctx context.Context, all bool, position string, limit int, group string, f func(list []history.Record, position string) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	path := "/v1/events?"
@@ -258,7 +258,7 @@ func (c *Client) Follow(ctx context.Context, all bool, position string, limit in
 	if !strings.HasPrefix(a.Header.Get("Content-Type"), "text/event-stream") {
 		return fmt.Errorf("the daemon at %s cannot stream events; upgrade it", c.at)
 	}
-	var list []events.Record
+	var list []history.Record
 	lines := bufio.NewScanner(a.Body)
 	lines.Buffer(nil, maxAnswerBytes)
 	for next := ""; lines.Scan(); {
@@ -267,7 +267,7 @@ func (c *Client) Follow(ctx context.Context, all bool, position string, limit in
 		case key == "id":
 			next = value
 		case key == "data":
-			var e events.Record
+			var e history.Record
 			if err := json.Unmarshal([]byte(value), &e); err != nil {
 				return fmt.Errorf("invalid event from %s: %w", c.at, err)
 			}

@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"strings"
 
-	"evensong/internal/longname"
+	"evensong/internal/admin/longname"
 )
 
 // A client that shows an answer to a person sends "Evensong-Names: long". The answer then has the long names of daemons

@@ -8,7 +8,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"evensong/internal/longname"
+	"evensong/internal/admin/longname"
 )
 
 // Only a client that asks gets long names, and never in the names and data of users.

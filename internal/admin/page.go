@@ -12,14 +12,14 @@ import (
 	"slices"
 	"strings"
 
-	"evensong/internal/simpage"
-	"evensong/internal/web"
+	"evensong/internal/admin/simui"
+	"evensong/internal/admin/web"
 )
 
 // handlePage adds the pages for browsers. They need no token, because they contain no data of this cluster.
 func (s *Server) handlePage(mux *http.ServeMux) {
 	pages := web.Handlers()
-	pages["/simulator"] = simpage.Handler().ServeHTTP
+	pages["/simulator"] = simui.Handler().ServeHTTP
 	for pattern, serve := range pages {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			if !methodIs(w, r, http.MethodGet) {

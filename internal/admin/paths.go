@@ -5,7 +5,7 @@ package admin
 import (
 	"context"
 
-	"evensong/internal/ping"
+	"evensong/internal/admin/ping"
 )
 
 // Paths are the paths from one daemon to all others.

@@ -16,9 +16,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"evensong/internal/events"
-	"evensong/internal/longname"
-	"evensong/internal/ping"
+	"evensong/internal/admin/history"
+	"evensong/internal/admin/longname"
+	"evensong/internal/admin/ping"
 )
 
 // The bounds of a server. Beyond them it closes connections or answers with an error; no request waits for long.
@@ -75,7 +75,7 @@ type Config struct {
 	Sealed    bool            // messages between daemons are authenticated
 	Hosts     []string        // names of this host, for browsers
 	Logger    *slog.Logger    // gets the audit; nil means none
-	Events    *events.Log     // the daemon's history, which gets the commands; nil means none
+	Events    *history.Log    // the daemon's history, which gets the commands; nil means none
 	Names     *longname.Table // long names of daemons; nil means none
 	// Measure measures the paths to the other daemons. Nil: this daemon cannot.
 	Measure func(ctx context.Context) ([]ping.Path, error)

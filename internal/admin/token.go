@@ -14,7 +14,7 @@ import (
 	"slices"
 	"strings"
 
-	"evensong/internal/secret"
+	"evensong/internal/shared/secret"
 )
 
 // Bounds of a token file.

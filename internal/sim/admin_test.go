@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // TestAdminMessages sends messages between the admin planes of daemons of several releases, with faults.

@@ -7,19 +7,19 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/serve"
+	"evensong/internal/proto/dataserver"
 )
 
 // A real daemon applies updates in a goroutine that lags behind its log, or in its loop if there is little to do. The
 // seed chooses which of them applies, how long the inputs wait, and how long the effects wait for the loop.
 
-// lagged counts inputs of package serve that have waited for so long that the ring may have changed.
+// lagged counts inputs of package dataserver that have waited for so long that the ring may have changed.
 const lagged = "long waits for the applying"
 
-// applier runs package serve for one life of a daemon.
+// applier runs package dataserver for one life of a daemon.
 type applier struct {
-	*serve.Machine
-	queue []serve.Input
+	*dataserver.Machine
+	queue []dataserver.Input
 	epoch data.Epoch // of the state after the last input
 	busy  bool       // the goroutine has taken inputs, or is about to
 }
@@ -37,10 +37,10 @@ func (w *World) lag() time.Duration {
 	return time.Duration(w.lags.Int64N(int64(most)))
 }
 
-func newApplier(r *rand.Rand) applier { return applier{Machine: serve.New(r.Uint64())} }
+func newApplier(r *rand.Rand) applier { return applier{Machine: dataserver.New(r.Uint64())} }
 
-// applyInLoop begins to handle the waiting inputs of package serve. It reports whether the loop has done that itself.
-// The caller then performs the effects.
+// applyInLoop begins to handle the waiting inputs of package dataserver. It reports whether the loop has done that
+// itself. The caller then performs the effects.
 func (h *host) applyInLoop() bool {
 	a := &h.applier
 	if a.busy || len(a.queue) == 0 {
@@ -63,11 +63,11 @@ func (h *host) applyInLoop() bool {
 	return false
 }
 
-// apply lets package serve handle up to n inputs.
-func (h *host) apply(n int) (done []serve.Input, out *serve.Effects) {
+// apply lets package dataserver handle up to n inputs.
+func (h *host) apply(n int) (done []dataserver.Input, out *dataserver.Effects) {
 	a := &h.applier
 	n = min(n, len(a.queue))
-	done, a.queue, out = a.queue[:n:n], a.queue[n:], new(serve.Effects)
+	done, a.queue, out = a.queue[:n:n], a.queue[n:], new(dataserver.Effects)
 	a.HandleInputs(h.clock(), done, out)
 	a.epoch = out.Progress.Epoch
 	if err := a.CheckInvariants(); err != nil && !h.w.unchecked {

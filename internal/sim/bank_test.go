@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/node"
-	"evensong/internal/proto/serve"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 const (
@@ -26,12 +26,12 @@ type bank struct {
 	w    *World
 	r    *rand.Rand
 	last uint64
-	open map[uint64]func(*serve.Answer)
+	open map[uint64]func(*dataserver.Answer)
 	done int // transfers
 }
 
 // ask sends a request to any daemon.
-func (b *bank) ask(q *serve.Request, then func(*serve.Answer)) {
+func (b *bank) ask(q *dataserver.Request, then func(*dataserver.Answer)) {
 	h := b.w.hosts[b.r.IntN(len(b.w.hosts))]
 	h.deliver()
 	n, ok := h.node.(present)
@@ -40,16 +40,16 @@ func (b *bank) ask(q *serve.Request, then func(*serve.Answer)) {
 	}
 	b.last++
 	b.open[node.Outside+b.last] = then
-	n.HandleJSONRequest(h.clock(), &serve.JSONRequest{From: node.Outside + b.last, Body: q.Encode(), Most: 1 << 20}, &h.fx)
+	n.HandleJSONRequest(h.clock(), &dataserver.JSONRequest{From: node.Outside + b.last, Body: q.Encode(), Most: 1 << 20}, &h.fx)
 	h.perform()
 }
 
 // reply takes an answer. The program continues a little later.
-func (b *bank) reply(r *serve.JSONReply) {
+func (b *bank) reply(r *dataserver.JSONReply) {
 	then := b.open[r.To]
 	delete(b.open, r.To)
-	a, err := serve.ParseAnswer(r.Body)
-	if err != nil || then == nil || a.Outcome == serve.Invalid {
+	a, err := dataserver.ParseAnswer(r.Body)
+	if err != nil || then == nil || a.Outcome == dataserver.Invalid {
 		b.w.fail("BANK", "answer %s, %v", r.Body, err)
 		return
 	}
@@ -57,9 +57,9 @@ func (b *bank) reply(r *serve.JSONReply) {
 }
 
 // list reads the accounts, and checks their sum.
-func (b *bank) list(stale bool, then func([]serve.Entry)) {
-	b.ask(&serve.Request{Do: serve.DoList, Map: "accounts", Stale: stale}, func(a *serve.Answer) {
-		if a.Outcome != serve.Done {
+func (b *bank) list(stale bool, then func([]dataserver.Entry)) {
+	b.ask(&dataserver.Request{Do: dataserver.DoList, Map: "accounts", Stale: stale}, func(a *dataserver.Answer) {
+		if a.Outcome != dataserver.Done {
 			return
 		}
 		sum := 0
@@ -73,7 +73,7 @@ func (b *bank) list(stale bool, then func([]serve.Entry)) {
 	})
 }
 
-func balance(e *serve.Entry) (n int) {
+func balance(e *dataserver.Entry) (n int) {
 	if err := json.Unmarshal(e.Value, &n); err != nil {
 		panic(err)
 	}
@@ -82,11 +82,11 @@ func balance(e *serve.Entry) (n int) {
 
 // move moves money from one account to another one. It opens all accounts if there are none.
 func (b *bank) move() {
-	b.list(b.r.IntN(3) == 0, func(list []serve.Entry) {
-		q := serve.Request{Do: serve.DoTransact}
+	b.list(b.r.IntN(3) == 0, func(list []dataserver.Entry) {
+		q := dataserver.Request{Do: dataserver.DoTransact}
 		set := func(key string, version uint64, n int) {
-			q.If = append(q.If, serve.Condition{Map: "accounts", Key: key, Version: &version})
-			q.Then = append(q.Then, serve.Step{Do: serve.DoPut, Map: "accounts", Key: key, Value: fmt.Append(nil, n)})
+			q.If = append(q.If, dataserver.Condition{Map: "accounts", Key: key, Version: &version})
+			q.Then = append(q.Then, dataserver.Step{Do: dataserver.DoPut, Map: "accounts", Key: key, Value: fmt.Append(nil, n)})
 		}
 		if len(list) == 0 {
 			for i := range accounts {
@@ -98,11 +98,11 @@ func (b *bank) move() {
 			set(from.Key, from.Version, balance(&from)-n)
 			set(to.Key, to.Version, balance(&to)+n)
 		}
-		b.ask(&q, func(a *serve.Answer) {
+		b.ask(&q, func(a *dataserver.Answer) {
 			switch a.Outcome {
-			case serve.Done:
+			case dataserver.Done:
 				b.done++
-			case serve.Conflict:
+			case dataserver.Conflict:
 				b.move()
 			}
 		})
@@ -113,7 +113,7 @@ func (b *bank) move() {
 func runBank(seed uint64) (done int, bad string) {
 	r := rand.New(rand.NewPCG(seed, 0xba2c))
 	w, end := newDataWorld(seed, r, 0)
-	b := &bank{w: w, r: r, open: map[uint64]func(*serve.Answer){}}
+	b := &bank{w: w, r: r, open: map[uint64]func(*dataserver.Answer){}}
 	w.replied = b.reply
 	for range 300 {
 		w.at(time.Duration(r.Int64N(int64(end))), b.move)
@@ -121,7 +121,7 @@ func runBank(seed uint64) (done int, bad string) {
 	w.endFaults(end)
 	read := 0
 	for range 10 { // all faults are over
-		w.after(0, func() { b.list(false, func([]serve.Entry) { read++ }) })
+		w.after(0, func() { b.list(false, func([]dataserver.Entry) { read++ }) })
 	}
 	w.runUntil(w.now + 4*w.ring.TokenTimeout)
 	if w.failure != nil {

@@ -13,7 +13,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"evensong/internal/check"
+	"evensong/internal/sim/check"
 )
 
 // Batch selects runs: schedules of a profile, with seeds Seed, Seed+1 and so on.

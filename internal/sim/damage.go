@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/datalog"
 	"evensong/internal/proto/replica"
+	"evensong/internal/server/wal"
 )
 
 // One disk at a time is damaged while its daemon is down. Often another daemon was away before, and the damaged one
@@ -168,8 +168,8 @@ type reading struct {
 }
 
 func stored(files folder) reading {
-	id, _ := datalog.Owner(files) // a folder has no errors
-	_, mem, err := datalog.Open(files.clone(), id)
+	id, _ := wal.Owner(files) // a folder has no errors
+	_, mem, err := wal.Open(files.clone(), id)
 	if err != nil {
 		panic("sim: " + err.Error())
 	}

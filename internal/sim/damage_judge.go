@@ -10,12 +10,12 @@ import (
 	"strconv"
 	"time"
 
-	"evensong/internal/datalog"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
-	"evensong/internal/proto/serve"
+	"evensong/internal/server/wal"
 )
 
 // Each put of a schedule with damage writes a key of its own. So the keys of a state show which updates it has.
@@ -69,15 +69,15 @@ func (d *damage) put(h *host) {
 	}
 	n := len(d.puts)
 	d.puts = append(d.puts, put{at: h, floor: d.token})
-	r := serve.Request{Do: serve.DoPut, Space: ledgerSpace, Map: ledgerMap, Key: keyOf(n), Value: []byte("1")}
-	h.node.(keeper).HandleJSONRequest(h.clock(), &serve.JSONRequest{From: node.Outside + uint64(n), Body: r.Encode(), Most: 1000}, &h.fx)
+	r := dataserver.Request{Do: dataserver.DoPut, Space: ledgerSpace, Map: ledgerMap, Key: keyOf(n), Value: []byte("1")}
+	h.node.(keeper).HandleJSONRequest(h.clock(), &dataserver.JSONRequest{From: node.Outside + uint64(n), Body: r.Encode(), Most: 1000}, &h.fx)
 	h.perform()
 }
 
 // replied takes the answer to a put. DATA-7: its token is higher than those of all puts that had ended before it began.
-func (d *damage) replied(r *serve.JSONReply) {
-	a, err := serve.ParseAnswer(r.Body)
-	if err != nil || a.Outcome != serve.Done {
+func (d *damage) replied(r *dataserver.JSONReply) {
+	a, err := dataserver.ParseAnswer(r.Body)
+	if err != nil || a.Outcome != dataserver.Done {
 		return
 	}
 	p := &d.puts[r.To-node.Outside]
@@ -224,7 +224,7 @@ func keysOf(s *data.State) map[string]uint64 {
 // hasKept reports whether a copy of replaced data has a key.
 func (d *dataDisk) hasKept(key string) bool {
 	return slices.ContainsFunc(d.copies, func(files folder) bool {
-		mem, err := datalog.Read(files)
+		mem, err := wal.Read(files)
 		if err != nil || mem == nil {
 			return false
 		}
@@ -235,7 +235,7 @@ func (d *dataDisk) hasKept(key string) bool {
 
 // hasDropped reports whether a dropped update has a key.
 func (d *dataDisk) hasDropped(key string) bool {
-	list, _ := datalog.ReadDropped(d.files) // with damage, the list has the intact items
+	list, _ := wal.ReadDropped(d.files) // with damage, the list has the intact items
 	for _, item := range list {
 		if slices.ContainsFunc(item.Updates(), func(u replica.Dropped) bool { return bytes.Contains(u.Update, []byte(key)) }) {
 			return true

@@ -6,21 +6,21 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
-	"evensong/internal/proto/serve"
 )
 
 // keeper is a daemon that keeps replicated data. The released daemons do not.
 type keeper interface {
 	Update(now time.Duration, update []byte, fx *node.Effects)
-	HandleServed(now time.Duration, done []serve.Input, out *serve.Effects, fx *node.Effects)
-	HandleJSONRequest(now time.Duration, a *serve.JSONRequest, fx *node.Effects)
+	HandleServed(now time.Duration, done []dataserver.Input, out *dataserver.Effects, fx *node.Effects)
+	HandleJSONRequest(now time.Duration, a *dataserver.JSONRequest, fx *node.Effects)
 	HandleDataWritten(now time.Duration, mark replica.Mark, fx *node.Effects)
 	HandleDiskError(now time.Duration, t replica.DiskError, fx *node.Effects)
 	RecoverData(now time.Duration, from string, fx *node.Effects) error
-	DataStatus() serve.Status
+	DataStatus() dataserver.Status
 	Replica() *replica.Machine
 }
 

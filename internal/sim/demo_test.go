@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // watcher collects the scenes of a demo, as the page does.

@@ -5,15 +5,15 @@ package sim
 import (
 	"time"
 
-	"evensong/internal/datalog"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
+	"evensong/internal/server/wal"
 )
 
 // tornWrites counts crashes that left a part of a record.
 const tornWrites = "torn writes"
 
-// dataDisk has the replicated data of a host, in the files of package datalog. It survives crashes.
+// dataDisk has the replicated data of a host, in the files of package wal. It survives crashes.
 type dataDisk struct {
 	durable bool     // updates wait for the disk. Otherwise only an orderly stop writes them
 	files   folder   // nil: the host has never had data
@@ -23,7 +23,7 @@ type dataDisk struct {
 	restored bool // the ring number has gone back with the files
 
 	// These fields belong to the running daemon.
-	log     *datalog.Log // nil: it keeps no data on disk
+	log     *wal.Log // nil: it keeps no data on disk
 	mark    replica.Mark
 	writing *replica.Change
 	wrote   bool
@@ -38,7 +38,7 @@ func (h *host) openData(cfg *node.Config) {
 	}
 	d.files = d.files.clone() // the end of a process closes its files
 	var err error
-	d.log, cfg.DataDurableState, err = datalog.Open(d.files, cfg.DataID)
+	d.log, cfg.DataDurableState, err = wal.Open(d.files, cfg.DataID)
 	if err == nil && !d.durable && cfg.DataDurableState != nil {
 		err = d.log.Clear()
 	}

@@ -15,7 +15,7 @@
 //	room.go     datagrams in shared buffers, which get garbage after their release
 //	client.go   a client: handshake, requests, what it received; native.go one that speaks the Evensong protocol
 //	profile.go  schedules from seeds; fault.go performs their faults
-//	disk.go     replicated data in the files of package datalog; folder.go holds these files in memory
+//	disk.go     replicated data in the files of package wal; folder.go holds these files in memory
 //	apply.go    the goroutine that applies updates, and its lag
 //	damage.go   disks that lose replicated data; damage_judge.go the rules about them
 //	strangers.go daemons and datagrams that do not belong to the cluster, and the rules about them

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/check"
 	"evensong/internal/proto/evs"
+	"evensong/internal/sim/check"
 )
 
 // beside runs two well-behaved clients. A third one at the same daemon calls ill every millisecond.

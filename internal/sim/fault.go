@@ -9,7 +9,7 @@ import (
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/path"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // faultKind is a kind of fault. Reports count by it.

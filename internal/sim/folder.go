@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"evensong/internal/datalog"
+	"evensong/internal/server/wal"
 )
 
-// folder is a directory in memory. It implements datalog.Dir. Like Windows, it cannot rename, replace or remove an open
+// folder is a directory in memory. It implements wal.Dir. Like Windows, it cannot rename, replace or remove an open
 // file.
 type folder map[string]*content
 
@@ -43,12 +43,12 @@ func (f folder) Read(name string) ([]byte, error) {
 	return slices.Clone(f[name].bytes), nil
 }
 
-func (f folder) Create(name string) (datalog.File, error) {
+func (f folder) Create(name string) (wal.File, error) {
 	f[name] = new(content)
 	return f.Append(name)
 }
 
-func (f folder) Append(name string) (datalog.File, error) {
+func (f folder) Append(name string) (wal.File, error) {
 	f[name].open = true
 	return f[name], nil
 }

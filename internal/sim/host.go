@@ -18,7 +18,7 @@ import (
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/ring"
 	"evensong/internal/proto/session"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // Cluster is the name of every simulated cluster.

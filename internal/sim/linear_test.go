@@ -13,8 +13,8 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
-	"evensong/internal/testlinear"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testlinear"
+	"evensong/internal/testing/testseed"
 )
 
 // linearProfiles are the profiles with the most faults that concern data.

@@ -14,7 +14,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // office is programs that share one lock. Each ties an entry of a map to its session. The lowest version holds the

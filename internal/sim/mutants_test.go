@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"testing"
 
-	"evensong/internal/testmutant"
+	"evensong/internal/testing/testmutant"
 )
 
 // The mutants of this package are errors in any layer. Each needs a script that fails with it, or these words:

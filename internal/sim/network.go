@@ -11,7 +11,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/packet"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // Quality describes a link while it is up. Loss to Straggle are probabilities per datagram; a straggler arrives up to

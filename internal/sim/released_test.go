@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/testrelease"
+	"evensong/internal/testing/testrelease"
 )
 
 // releasedDriver runs schedules of a profile and prints those that fail.

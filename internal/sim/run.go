@@ -9,12 +9,12 @@ import (
 	"fmt"
 	"io"
 
-	"evensong/internal/check"
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/session"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/check"
+	"evensong/internal/sim/virtual"
 )
 
 // Result is the result of one run.

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/check"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/packet"
+	"evensong/internal/sim/check"
 )
 
 // script is a schedule written by hand. One command per line; # begins a comment.

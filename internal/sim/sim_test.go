@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // failed reports a failed run with the line that repeats it, and keeps its history.

@@ -10,7 +10,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // Strangers are daemons and datagrams that do not belong to the cluster: a second daemon with a name, a daemon whose

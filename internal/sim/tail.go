@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/check"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/path"
+	"evensong/internal/sim/check"
 )
 
 // Bounds of liveness in units of the token timeout. protocol/rules.md, 7, gives B for an undisturbed cluster. Here,

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // TestWideIsSteady: with the timers of a wide-area network, a ring forms over long and slightly lossy links, and does

@@ -8,14 +8,14 @@ import (
 	"runtime/debug"
 	"time"
 
-	"evensong/internal/check"
 	"evensong/internal/proto/buf"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/ring"
-	"evensong/internal/proto/serve"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/check"
+	"evensong/internal/sim/virtual"
 )
 
 // World is a cluster in virtual time. It is not safe for concurrent use. Each kind of event has its own random numbers,
@@ -35,7 +35,7 @@ type World struct {
 	voters    []string                                  // names of the daemons that keep the data
 	dataLog   int                                       // bytes of updates that they keep
 	changes   uint64                                    // updates so far
-	replied   func(*serve.JSONReply)                    // takes answers to requests of HandleJSONRequest
+	replied   func(*dataserver.JSONReply)               // takes answers to requests of HandleJSONRequest
 	letter    func(h *host, m *node.AdminMessage)       // takes messages between admin planes
 	committed func(m *replica.Machine, position uint64) // takes entries that a daemon has committed; may be nil
 	noted     func(h *host)                             // sees the notes of an input; may be nil

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // A member for tests that judge histories: it does random things in groups, and prints its requests and messages.
-// The package clients/together describes its arguments and its lines.
+// The package internal/testing/interop describes its arguments and its lines.
 #include <pthread.h>
 #include <stdbool.h>
 #include <stdio.h>

@@ -2,7 +2,7 @@
 
 package data
 
-import "evensong/internal/proto/field"
+import "evensong/internal/proto/binfmt"
 
 // Intent is one change that an update asks for.
 type Intent struct {
@@ -33,7 +33,7 @@ func Describe(update []byte) (list []Intent) {
 }
 
 func (u *update) describeWrites() (list []Intent) {
-	r := field.Reader{Rest: u.value}
+	r := binfmt.Reader{Rest: u.value}
 	checks := r.Uint16()
 	for range checks {
 		readCheck(&r)

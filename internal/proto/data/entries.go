@@ -8,7 +8,7 @@ import (
 	"math"
 	"slices"
 
-	"evensong/internal/proto/field"
+	"evensong/internal/proto/binfmt"
 )
 
 // leafBytes is the usual size of a leaf. A change moves half of it, and copies it if a snapshot has it.
@@ -41,7 +41,7 @@ func appendEntry(b []byte, e *entry) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(e.value))), e.value...)
 }
 
-func readEntry(r *field.Reader) (e entry) {
+func readEntry(r *binfmt.Reader) (e entry) {
 	e.key = r.Take(int(min(r.Uvarint(), leafMost)))
 	v := r.Uvarint()
 	e.version = v >> 1
@@ -327,7 +327,7 @@ func (e *entries) join(snapshots uint64, parts ...[]byte) *leaf {
 	l := &leaf{snapshots: snapshots}
 	at := 0
 	for _, p := range parts {
-		for r := (field.Reader{Rest: p}); len(r.Rest) > 0; {
+		for r := (binfmt.Reader{Rest: p}); len(r.Rest) > 0; {
 			readEntry(&r)
 			l.ends = append(l.ends, uint32(at+len(p)-len(r.Rest)))
 		}
@@ -363,7 +363,7 @@ func (e *entries) repair() {
 }
 
 func (l *leaf) isSound() bool {
-	r := field.Reader{Rest: l.buf}
+	r := binfmt.Reader{Rest: l.buf}
 	for _, end := range l.ends {
 		readEntry(&r)
 		if r.Short || len(l.buf)-len(r.Rest) != int(end) {

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"testing"
 
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // The entries of a map against a Go map. Snapshots never change.

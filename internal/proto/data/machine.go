@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 
-	"evensong/internal/proto/field"
+	"evensong/internal/proto/binfmt"
 )
 
 // This is the stored form of programs' state machines. Package replicated writes it, and backups carry it.
@@ -106,7 +106,7 @@ func (e *Envelope) Append(b []byte) []byte {
 
 // ParseEnvelope reads an operation. The result refers to b.
 func ParseEnvelope(b []byte) (e Envelope, err error) {
-	r := field.Reader{Rest: b}
+	r := binfmt.Reader{Rest: b}
 	if r.Byte() != 0 {
 		return e, errors.New("a later release of package replicated has written it; update this program")
 	}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // model is the state in the plainest form. A transaction works on a clone of its space.

@@ -5,7 +5,7 @@ package data
 import (
 	"testing"
 
-	"evensong/internal/testmutant"
+	"evensong/internal/testing/testmutant"
 )
 
 func TestMutantsMatch(t *testing.T) { testmutant.Match(t) }

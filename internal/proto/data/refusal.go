@@ -2,7 +2,7 @@
 
 package data
 
-import "evensong/internal/proto/field"
+import "evensong/internal/proto/binfmt"
 
 // While the disks of the voters are nearly full, a daemon sends a refusal in place of each operation that needs room.
 // The refusal takes the number of the operation, so that this one cannot take effect later. It is a cancel with an
@@ -22,7 +22,7 @@ func WithoutRoom(update []byte) []byte {
 		return update
 	case u.verb == verbAdd, u.verb == verbPut, u.verb == verbSwap, u.verb == verbTransact && !u.coordinates():
 		b := appendNumbers(nil, verbCancel, uint64(u.client), u.number, u.confirmed)
-		return field.AppendName(field.AppendName(b, string(u.space)), refusalObject)
+		return binfmt.AppendName(binfmt.AppendName(b, string(u.space)), refusalObject)
 	}
 	return update
 }

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"evensong/internal/proto/field"
+	"evensong/internal/proto/binfmt"
 )
 
 // Full data must not stop the programs that could make room. So with rules 2, the entries by which programs coordinate
@@ -45,7 +45,7 @@ func (u *update) coordinates() bool {
 	if u.verb != verbTransact {
 		return false
 	}
-	r := field.Reader{Rest: u.value}
+	r := binfmt.Reader{Rest: u.value}
 	for range r.Uint16() {
 		readCheck(&r)
 	}

@@ -7,7 +7,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"evensong/internal/proto/field"
+	"evensong/internal/proto/binfmt"
 )
 
 // undo has the data that a write of a transaction has replaced: an entry, or a whole object.
@@ -42,7 +42,7 @@ func (s *State) transact(u *update, c *client) (a Answer) {
 		s.tidyAll()
 		s.later = false
 	}()
-	r := field.Reader{Rest: u.value}
+	r := binfmt.Reader{Rest: u.value}
 	a = s.check(u, &r, &o)
 	if a.Outcome == Done {
 		a = s.writeAll(u, &r, &o, c)
@@ -63,7 +63,7 @@ func (s *State) transact(u *update, c *client) (a Answer) {
 }
 
 // check reports whether all checks of a transaction hold. o is the present object.
-func (s *State) check(u *update, r *field.Reader, o **object) Answer {
+func (s *State) check(u *update, r *binfmt.Reader, o **object) Answer {
 	checks := r.Uint16()
 	if checks > MaxChecks {
 		return Answer{Outcome: Invalid}
@@ -90,7 +90,7 @@ func (s *State) check(u *update, r *field.Reader, o **object) Answer {
 }
 
 // writeAll makes all writes of a transaction. o is the object that it works on.
-func (s *State) writeAll(u *update, r *field.Reader, o **object, c *client) Answer {
+func (s *State) writeAll(u *update, r *binfmt.Reader, o **object, c *client) Answer {
 	writes := r.Uint16()
 	if writes > MaxWrites {
 		return Answer{Outcome: Invalid}
@@ -220,7 +220,7 @@ func (s *State) revert(u *undo) {
 		s.delete(o, u.key, p, &now)
 		return
 	}
-	old := readEntry(&field.Reader{Rest: u.entry})
+	old := readEntry(&binfmt.Reader{Rest: u.entry})
 	s.put(o, p, &now, &old)
 }
 
@@ -239,7 +239,7 @@ func (s *State) tidyAll() {
 
 // frozenOf names the first object of a transaction that is frozen, and says why; nil: there is none.
 func (s *State) frozenOf(u *update) []byte {
-	r := field.Reader{Rest: u.value}
+	r := binfmt.Reader{Rest: u.value}
 	of := func(name []byte, kind Kind) []byte {
 		if o, _ := s.find(u.space, name, kind); o != nil && o.frozen != "" {
 			return fmt.Appendf(nil, "%q: %s", name, o.frozen)

@@ -7,7 +7,7 @@ import (
 	"encoding/binary"
 	"unicode/utf8"
 
-	"evensong/internal/proto/field"
+	"evensong/internal/proto/binfmt"
 )
 
 // An update is a verb and its arguments. Integers are big-endian.
@@ -187,7 +187,7 @@ func appendKey(b []byte, key string) []byte {
 }
 
 func parse(b []byte) (u update, err error) {
-	r := field.Reader{Rest: b}
+	r := binfmt.Reader{Rest: b}
 	switch u.verb = verb(r.Byte()); u.verb {
 	case verbRegister, verbLimit, verbBegin, verbRules, verbRaise, verbLease, verbSettle:
 		u.id = r.Uint64()
@@ -210,7 +210,7 @@ func parse(b []byte) (u update, err error) {
 }
 
 // parseOperation reads an operation after its verb. One with malformed arguments takes its number, and is answered.
-func (u *update) parseOperation(r *field.Reader, long bool) error {
+func (u *update) parseOperation(r *binfmt.Reader, long bool) error {
 	if head := r.Take(24); head != nil {
 		u.client, u.number, u.confirmed = Registration(binary.BigEndian.Uint64(head)), binary.BigEndian.Uint64(head[8:]), binary.BigEndian.Uint64(head[16:])
 	}
@@ -278,7 +278,7 @@ const MaxUpdate = MaxValue + 2*MaxKey + 3*MaxName + 64
 
 // Inspect reads the beginning of a client's update. An error means that no daemon would answer it.
 func Inspect(b []byte) (i Info, err error) {
-	r := field.Reader{Rest: b}
+	r := binfmt.Reader{Rest: b}
 	switch v := verb(r.Byte()); v {
 	case verbRegister:
 		i.Number = r.Uint64()
@@ -301,7 +301,7 @@ func Inspect(b []byte) (i Info, err error) {
 }
 
 // end returns an error unless r has read the whole update.
-func end(r *field.Reader) error {
+func end(r *binfmt.Reader) error {
 	if !r.Done() {
 		return errMalformed
 	}

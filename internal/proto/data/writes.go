@@ -5,7 +5,7 @@ package data
 import (
 	"encoding/binary"
 
-	"evensong/internal/proto/field"
+	"evensong/internal/proto/binfmt"
 )
 
 // A transaction has conditions and writes. It takes effect as a whole, or not at all.
@@ -66,13 +66,13 @@ func (o *Operation) AppendTransact(b []byte, checks []Check, writes []Write) []b
 	b = binary.BigEndian.AppendUint16(o.append(b, verbTransact), uint16(len(checks)))
 	for i := range checks {
 		c := &checks[i]
-		b = binary.BigEndian.AppendUint64(field.AppendName(append(b, byte(c.Kind)), c.Object), c.Version)
+		b = binary.BigEndian.AppendUint64(binfmt.AppendName(append(b, byte(c.Kind)), c.Object), c.Version)
 		b = appendKey(b, c.Key)
 	}
 	b = binary.BigEndian.AppendUint16(b, uint16(len(writes)))
 	for i := range writes {
 		w := &writes[i]
-		b = appendKey(field.AppendName(append(b, byte(w.Do), byte(w.Kind)), w.Object), w.Key)
+		b = appendKey(binfmt.AppendName(append(b, byte(w.Do), byte(w.Kind)), w.Object), w.Key)
 		switch w.Do {
 		case WritePut, WriteEphemeral, WriteAppend:
 			b = append(binary.BigEndian.AppendUint32(b, uint32(len(w.Value))), w.Value...)
@@ -93,7 +93,7 @@ type check struct {
 	version     uint64
 }
 
-func readCheck(r *field.Reader) check {
+func readCheck(r *binfmt.Reader) check {
 	return check{kind: Kind(r.Byte()), object: r.Name(), version: r.Uint64(), key: r.Take(int(r.Uint16()))}
 }
 
@@ -116,7 +116,7 @@ type write struct {
 	delta            int64
 }
 
-func readWrite(r *field.Reader) write {
+func readWrite(r *binfmt.Reader) write {
 	w := write{do: WriteVerb(r.Byte()), kind: Kind(r.Byte()), object: r.Name(), key: r.Take(int(r.Uint16()))}
 	switch w.do {
 	case WritePut, WriteEphemeral, WriteAppend:

@@ -101,8 +101,8 @@ type TraceViewInfo struct {
 }
 
 // Trace is one record of a history: an event at one process, in its own order. Kind decides which fields are set.
-// Checkers (internal/check) verify lists of records; the simulator, real daemons and test clients write them. Proc is
-// the daemon, or for session-level records the daemon that serves the session.
+// Checkers (internal/sim/check) verify lists of records; the simulator, real daemons and test clients write them. Proc
+// is the daemon, or for session-level records the daemon that serves the session.
 type Trace struct {
 	Kind        TraceKind
 	Proc        ProcID

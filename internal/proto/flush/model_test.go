@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/check"
 	"evensong/internal/proto/evs"
-	"evensong/internal/testseed"
+	"evensong/internal/sim/check"
+	"evensong/internal/testing/testseed"
 )
 
 // TestModel runs machines over a simulated order with joins, leaves, disconnects, partitions, merges, members that do

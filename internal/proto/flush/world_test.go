@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/check"
 	"evensong/internal/proto/evs"
+	"evensong/internal/sim/check"
 )
 
 // world has daemons, reduced to their guarantees, and sessions with a machine and a user each. Daemons of one component

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/evs"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 var worldNames = []string{"d0", "d1", "d2", "d3", "d4"}

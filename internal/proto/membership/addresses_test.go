@@ -12,8 +12,8 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
-	"evensong/internal/testseed"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
+	"evensong/internal/testing/testseed"
 )
 
 // seeded returns a cluster whose daemons know only the address of daemon 0.

@@ -14,7 +14,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // cluster runs machines in virtual time over an unreliable network. A stub replaces package order. It passes a token

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // A daemon that loses half of its packets leaves the others in peace, whichever way it loses them. It returns when its

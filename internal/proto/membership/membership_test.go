@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 func TestColdStart(t *testing.T) {

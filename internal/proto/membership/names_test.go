@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // twins returns a cluster with daemons 0 to 3 together, and a daemon 4 with the name of daemon 1. Placed daemons have

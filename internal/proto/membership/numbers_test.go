@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // allOffer makes the daemons of a cluster offer all features, except those in old, which offer none.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // A daemon that is awake probes and counts the live daemons early if both are due soon. It then continues at the usual

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // Joins, probes and Commit tokens of many daemons are longer than a path may carry. They arrive all the same, and the

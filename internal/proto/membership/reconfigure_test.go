@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
-	"evensong/internal/testseed"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
+	"evensong/internal/testing/testseed"
 )
 
 // P-31, H9: a daemon accepts a new configuration in every state, also during a membership change. This causes no

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/testseed"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
+	"evensong/internal/testing/testseed"
 )
 
 // TestProcessEnds: the others form a ring as soon as a host refuses their packets. Without messages, probes find that

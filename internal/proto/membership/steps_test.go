@@ -12,7 +12,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // duet has one machine, "m", and a peer that the test plays. The peer's rank decides which one is the representative.

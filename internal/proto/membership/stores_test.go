@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // A disk that cannot be written to does not matter as long as numbers are stored ahead.

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
-	"evensong/internal/proto/serve"
 	"evensong/internal/proto/session"
 )
 
@@ -55,7 +55,7 @@ func (m *Machine) setSessions(next *session.Config) {
 	slices.Sort(copies)
 	for _, id := range copies {
 		c := m.conns[id]
-		m.handOver(c, serve.Input{Kind: serve.InputRights, Judge: c.session.Rights()})
+		m.handOver(c, dataserver.Input{Kind: dataserver.InputRights, Judge: c.session.Rights()})
 	}
 }
 

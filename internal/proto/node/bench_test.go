@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
-	"evensong/internal/proto/serve"
 )
 
 // payloads are those by which group communication systems are compared.
@@ -24,8 +24,8 @@ type solo struct {
 	t     testing.TB
 	m     *Machine
 	fx    Effects
-	serve *serve.Machine
-	out   serve.Effects
+	serve *dataserver.Machine
+	out   dataserver.Effects
 	now   time.Duration
 	ids   []uint64
 	vec   [][]byte
@@ -43,7 +43,7 @@ func startSolo(t testing.TB) *solo {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &solo{t: t, m: m, serve: serve.New(1 << 32)}
+	s := &solo{t: t, m: m, serve: dataserver.New(1 << 32)}
 	m.Start(0, &s.fx)
 	s.settle()
 	return s

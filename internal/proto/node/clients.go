@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/groups"
-	"evensong/internal/proto/serve"
 	"evensong/internal/proto/session"
 )
 
@@ -345,7 +345,7 @@ func (m *Machine) close(now time.Duration, c *conn, why session.Reason, fx *Effe
 			m.natives--
 		}
 		if c.data {
-			m.handOver(c, serve.Input{Kind: serve.InputConnClosed})
+			m.handOver(c, dataserver.Input{Kind: dataserver.InputConnClosed})
 		}
 	} else {
 		m.greets--

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"evensong/internal/proto/buf"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/order"
-	"evensong/internal/proto/serve"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // cluster has a few nodes on a perfect network in virtual time, to test nodes themselves. The simulator tests them with
@@ -48,8 +48,8 @@ type testNode struct {
 	fx     Effects
 	conns  map[uint64]*testConn
 	hung   []order.Store
-	serve  *serve.Machine
-	handed []serve.Input
+	serve  *dataserver.Machine
+	handed []dataserver.Input
 	next   []func() // inputs that follow from effects
 }
 
@@ -97,7 +97,7 @@ func newTunedCluster(t *testing.T, tune func(*Config), names ...string) *cluster
 
 // boot starts node i.
 func (c *cluster) boot(i int, m *Machine) {
-	n := &testNode{c: c, i: i, m: m, serve: serve.New(uint64(m.cfg.Me.Inc) << 32), conns: map[uint64]*testConn{}}
+	n := &testNode{c: c, i: i, m: m, serve: dataserver.New(uint64(m.cfg.Me.Inc) << 32), conns: map[uint64]*testConn{}}
 	c.nodes[i], c.Hosts[i] = n, n
 	m.Start(c.Now, &n.fx)
 	c.after(i)
@@ -118,12 +118,12 @@ func (n *testNode) Receive(from int, b []byte) {
 	n.c.after(n.i)
 }
 
-// apply lets package serve handle its inputs.
+// apply lets package dataserver handle its inputs.
 func (n *testNode) apply() {
 	done := n.handed
 	n.handed = nil
 	if len(done) > 0 {
-		var out serve.Effects
+		var out dataserver.Effects
 		n.serve.HandleInputs(n.c.Now, done, &out)
 		n.m.HandleServed(n.c.Now, done, &out, &n.fx)
 	}

@@ -6,19 +6,19 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
-	"evensong/internal/proto/serve"
 	"evensong/internal/proto/session"
 )
 
-// Package serve may be slow. Committed entries then wait in the log, where they are anyway: at most aheadBytes are
+// Package dataserver may be slow. Committed entries then wait in the log, where they are anyway: at most aheadBytes are
 // handed over. Requests count as input of their sessions until they are handled, so a session that asks too much is
 // not read. Neither the token nor other messages wait.
 
-// feedData puts the next inputs of package serve into Effects.Data.
+// feedData puts the next inputs of package dataserver into Effects.Data.
 func (m *Machine) feedData(fx *Effects) {
 	d := &m.data
-	if d.fault != serve.NoFault {
+	if d.fault != dataserver.NoFault {
 		m.giveUp(fx)
 		return
 	}
@@ -49,13 +49,13 @@ func (m *Machine) handStatus() {
 		if epoch != 0 && epoch == d.epoch { // the state may come from other entries
 			d.epoch = 0
 			d.statuses++
-			d.queue = append(d.queue, serve.Input{Kind: serve.InputStatus, Status: serve.Status{Text: serve.Synchronizing}})
+			d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputStatus, Status: dataserver.Status{Text: dataserver.Synchronizing}})
 		}
 	}
 	if epoch != d.epoch {
 		d.next = 0
 		for _, c := range m.conns {
-			c.client = 0 // package serve forgets which sessions get the answers
+			c.client = 0 // package dataserver forgets which sessions get the answers
 		}
 	}
 	var state [][]byte
@@ -64,7 +64,7 @@ func (m *Machine) handStatus() {
 	}
 	limit := m.cfg.DataLimit
 	memory, resized := m.defaultLimit(ring != d.ring || epoch != d.epoch)
-	lease := serve.LeaseFor(m.order.Membership().Pause())
+	lease := dataserver.LeaseFor(m.order.Membership().Pause())
 	sameSettings := limit == d.limit && !resized && lease == d.lease
 	if d.reported && s == d.status && ring == d.ring && epoch == d.epoch && sameSettings && state == nil {
 		return
@@ -72,8 +72,8 @@ func (m *Machine) handStatus() {
 	d.reported, d.status, d.ring, d.epoch, d.limit = true, s, ring, epoch, limit
 	d.lease = lease
 	d.statuses++
-	d.queue = append(d.queue, serve.Input{
-		Kind: serve.InputStatus, Status: s, Epoch: epoch, Snapshot: state, Committed: m.replica.Committed(),
+	d.queue = append(d.queue, dataserver.Input{
+		Kind: dataserver.InputStatus, Status: s, Epoch: epoch, Snapshot: state, Committed: m.replica.Committed(),
 		EpochStart: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
 	})
 }
@@ -90,22 +90,22 @@ func (m *Machine) handEntries() {
 			bytes += len(e) + entryCost
 		}
 		d.ahead += bytes
-		d.queue = append(d.queue, serve.Input{Kind: serve.InputEntries, Entries: entries})
+		d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputEntries, Entries: entries})
 	}
 }
 
-// HandleServed handles the effects of package serve. done are the inputs that it has handled.
-func (m *Machine) HandleServed(now time.Duration, done []serve.Input, out *serve.Effects, fx *Effects) {
+// HandleServed handles the effects of package dataserver. done are the inputs that it has handled.
+func (m *Machine) HandleServed(now time.Duration, done []dataserver.Input, out *dataserver.Effects, fx *Effects) {
 	m.begin()
 	m.served(now, done, out, fx)
 	m.finish(now, fx)
 }
 
-func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effects, fx *Effects) {
-	if m.data.fault != serve.NoFault {
+func (m *Machine) served(now time.Duration, done []dataserver.Input, out *dataserver.Effects, fx *Effects) {
+	if m.data.fault != dataserver.NoFault {
 		return
 	}
-	if f := out.Fault; f != serve.NoFault {
+	if f := out.Fault; f != dataserver.NoFault {
 		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: f.String()})
 		m.stopData(now, f, fx)
 		return
@@ -121,7 +121,7 @@ func (m *Machine) served(now time.Duration, done []serve.Input, out *serve.Effec
 		for _, e := range in.Entries {
 			m.data.ahead -= len(e) + entryCost
 		}
-		if in.Kind == serve.InputStatus {
+		if in.Kind == dataserver.InputStatus {
 			m.data.statuses--
 		}
 		if in.Conn != 0 {

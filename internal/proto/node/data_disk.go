@@ -5,13 +5,13 @@ package node
 import (
 	"time"
 
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/replica"
-	"evensong/internal/proto/serve"
 )
 
 // DataDiffers reports whether the data of this daemon have turned out to be wrong. The replica has forgotten them, and
 // the disk must do so, too.
-func (m *Machine) DataDiffers() bool { return m.data.fault == serve.FaultDiffers }
+func (m *Machine) DataDiffers() bool { return m.data.fault == dataserver.FaultDiffers }
 
 // HandleDiskError handles an error in writing the replica's durable state to disk.
 func (m *Machine) HandleDiskError(now time.Duration, t replica.DiskError, fx *Effects) {
@@ -40,7 +40,7 @@ func (m *Machine) HandleDataRoom(now time.Duration, short bool, fx *Effects) {
 // ShortenData lets a snapshot take the place of the log soon, because the disk needs the space.
 func (m *Machine) ShortenData(now time.Duration, fx *Effects) {
 	m.begin()
-	if !m.data.asked && m.data.fault == serve.NoFault {
+	if !m.data.asked && m.data.fault == dataserver.NoFault {
 		m.askSnapshot()
 		m.data.changed = true
 	}

@@ -6,23 +6,23 @@ import (
 	"cmp"
 	"time"
 
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
-	"evensong/internal/proto/serve"
 )
 
-// HandleDataFailed handles a failure of package serve, which will answer no more. Its clients learn it.
+// HandleDataFailed handles a failure of package dataserver, which will answer no more. Its clients learn it.
 func (m *Machine) HandleDataFailed(now time.Duration, fx *Effects) {
 	m.begin()
-	m.stopData(now, serve.FaultInternal, fx)
+	m.stopData(now, dataserver.FaultInternal, fx)
 	m.finish(now, fx)
 }
 
 // stopData lets the daemon continue without its data, and gives clients the reason.
-func (m *Machine) stopData(now time.Duration, why serve.Fault, fx *Effects) {
+func (m *Machine) stopData(now time.Duration, why dataserver.Fault, fx *Effects) {
 	m.data.fault, m.data.deadline, m.data.queue = why, 0, nil
-	if why == serve.FaultDiffers { // no other replica must copy them
+	if why == dataserver.FaultDiffers { // no other replica must copy them
 		m.dropReplica()
 	}
 	m.asked = 0
@@ -43,7 +43,7 @@ func (m *Machine) sendFailed(now time.Duration, c *conn, fx *Effects) {
 	m.push(now, c, m.arena.End(frame.AppendNativeData(m.arena.Begin(frame.NativeSize(12+len(i.Sentence))), &i)), fx)
 }
 
-// giveUp drops the data of a daemon whose package serve has failed, once the log is long, because no snapshot will
+// giveUp drops the data of a daemon whose package dataserver has failed, once the log is long, because no snapshot will
 // replace old entries. To the other daemons this is a crash of the replica. Until then an orderly stop keeps the data,
 // in case all daemons have failed in the same way.
 func (m *Machine) giveUp(fx *Effects) {

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
-	"evensong/internal/proto/serve"
 	"evensong/internal/proto/session"
 )
 
@@ -33,9 +33,9 @@ func (m *Machine) isJSONRequest(op *session.Op) (is, here bool) {
 	return here || strings.HasPrefix(string(to), "#"+evs.DataUser+"#") && m.conf != nil && m.conf.Features.Has(evs.FeatureData), here
 }
 
-// handJSONRequest hands a request over to package serve. Until it is answered, it counts as input that waits.
+// handJSONRequest hands a request over to package dataserver. Until it is answered, it counts as input that waits.
 func (m *Machine) handJSONRequest(now time.Duration, c *conn, op *session.Op, here bool, fx *Effects) {
-	a := &serve.JSONRequest{From: c.id, Body: append([]byte(nil), op.Data...), Judge: c.session.Rights(), Most: frame.SafeBody - frame.NameSize}
+	a := &dataserver.JSONRequest{From: c.id, Body: append([]byte(nil), op.Data...), Judge: c.session.Rights(), Most: frame.SafeBody - frame.NameSize}
 	if c.session.Native() {
 		a.Most = c.session.Info().MessageLimit
 	}
@@ -43,11 +43,11 @@ func (m *Machine) handJSONRequest(now time.Duration, c *conn, op *session.Op, he
 	m.asked += len(a.Body)
 	switch {
 	case !here:
-		m.reply(now, new(serve.Refuse(a, serve.Invalid, "send this request to the daemon to which the client is connected: "+m.dataName)), fx)
-	case m.data.fault != serve.NoFault:
-		m.reply(now, new(serve.Refuse(a, serve.Failed, m.faultText())), fx)
+		m.reply(now, new(dataserver.Refuse(a, dataserver.Invalid, "send this request to the daemon to which the client is connected: "+m.dataName)), fx)
+	case m.data.fault != dataserver.NoFault:
+		m.reply(now, new(dataserver.Refuse(a, dataserver.Failed, m.faultText())), fx)
 	default:
-		m.handOver(c, serve.Input{Kind: serve.InputJSONRequest, JSON: a})
+		m.handOver(c, dataserver.Input{Kind: dataserver.InputJSONRequest, JSON: a})
 	}
 	if op.Request != 0 { // the client wants to know when its daemon has the message
 		m.tell(now, c, m.arena.End(frame.AppendNativeReceipt(m.arena.Begin(frame.NativeReceiptSize), op.Request)), fx)
@@ -59,28 +59,28 @@ const Outside = 1 << 63
 
 // HandleJSONRequest takes a request that did not come from a session. Its From is Outside or higher. The answer will be
 // in Effects.Replies.
-func (m *Machine) HandleJSONRequest(now time.Duration, a *serve.JSONRequest, fx *Effects) {
+func (m *Machine) HandleJSONRequest(now time.Duration, a *dataserver.JSONRequest, fx *Effects) {
 	m.begin()
-	if m.data.fault != serve.NoFault {
-		m.reply(now, new(serve.Refuse(a, serve.Failed, m.faultText())), fx)
+	if m.data.fault != dataserver.NoFault {
+		m.reply(now, new(dataserver.Refuse(a, dataserver.Failed, m.faultText())), fx)
 	} else {
-		m.data.queue = append(m.data.queue, serve.Input{Kind: serve.InputJSONRequest, JSON: a})
+		m.data.queue = append(m.data.queue, dataserver.Input{Kind: dataserver.InputJSONRequest, JSON: a})
 		m.data.changed = true
 	}
 	m.finish(now, fx)
 }
 
-// advanceData gives package serve the time when it is due.
+// advanceData gives package dataserver the time when it is due.
 func (m *Machine) advanceData(now time.Duration) {
 	if d := &m.data; d.deadline != 0 && now >= d.deadline {
 		d.deadline = 0
-		d.queue = append(d.queue, serve.Input{Kind: serve.InputTime})
+		d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputTime})
 		d.changed = true
 	}
 }
 
 // reply passes an answer on.
-func (m *Machine) reply(now time.Duration, r *serve.JSONReply, fx *Effects) {
+func (m *Machine) reply(now time.Duration, r *dataserver.JSONReply, fx *Effects) {
 	if r.To >= Outside {
 		fx.Replies = append(fx.Replies, *r)
 		return

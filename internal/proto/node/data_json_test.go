@@ -14,11 +14,11 @@ import (
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
-	"evensong/internal/proto/serve"
 	"evensong/internal/proto/session"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // askPlain sends a request from a client of the Spread protocol.
@@ -56,7 +56,7 @@ func TestAsks(t *testing.T) {
 	}
 	// A request that came by another way.
 	n := c.nodes[2]
-	n.m.HandleJSONRequest(c.Now, &serve.JSONRequest{From: Outside + 5, Body: []byte(`{"do":"get","map":"m","key":"k","stale":true}`), Most: 1000}, &n.fx)
+	n.m.HandleJSONRequest(c.Now, &dataserver.JSONRequest{From: Outside + 5, Body: []byte(`{"do":"get","map":"m","key":"k","stale":true}`), Most: 1000}, &n.fx)
 	n.handed, n.fx.Data = n.fx.Data, nil
 	n.apply()
 	if r := n.fx.Replies; len(r) != 1 || r[0].To != Outside+5 || string(r[0].Body) != `{"outcome":"done","version":5,"value":7}` {
@@ -254,7 +254,7 @@ func TestAsksUnderFaults(t *testing.T) {
 		collect := func() {
 			for i, k := range clients {
 				for _, text := range c.answers(k, "#!data"+me(i)[3:]) {
-					var a serve.Answer
+					var a dataserver.Answer
 					if err := json.Unmarshal([]byte(text), &a); err != nil || outcomes[a.ID] != "" {
 						t.Fatalf("seed %d: answer %s, %v", seed, text, err)
 					}
@@ -289,12 +289,12 @@ func TestAsksUnderFaults(t *testing.T) {
 			}
 			outcome := outcomes[fmt.Sprint(i)]
 			seen[outcome]++
-			if outcome == "" || outcome == serve.Done && n != 1 || outcome == serve.NoMajority && n != 0 || n > 1 {
+			if outcome == "" || outcome == dataserver.Done && n != 1 || outcome == dataserver.NoMajority && n != 0 || n > 1 {
 				t.Fatalf("seed %d: request %d counts %d times, and its sender heard %q", seed, i, n, outcome)
 			}
 		}
 	}
-	if testseed.Several() && (seen[serve.Done] == 0 || seen[serve.NoMajority] == 0 || seen[serve.Unknown] == 0) {
+	if testseed.Several() && (seen[dataserver.Done] == 0 || seen[dataserver.NoMajority] == 0 || seen[dataserver.Unknown] == 0) {
 		t.Errorf("outcomes %v", seen)
 	}
 	t.Log(seen)

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/replica"
-	"evensong/internal/proto/serve"
 )
 
 // The replicated data must fit into the memory of the daemon, or the system would kill the daemon, and end its groups.
@@ -43,7 +43,7 @@ type memoryState struct {
 	reform  bool  // the other replicas count on this one until the configuration ends
 
 	// The default limit that was handed over last, and what it depends on.
-	handed *serve.DefaultLimit
+	handed *dataserver.DefaultLimit
 	bytes  int64
 	since  data.Position
 }
@@ -58,17 +58,17 @@ func (m *Machine) noteOffer(payload []byte) {
 // checkMemory gives up data that do not fit.
 func (m *Machine) checkMemory(now time.Duration, fx *Effects) {
 	s := &m.data.memory
-	if m.data.fault == serve.NoFault {
+	if m.data.fault == dataserver.NoFault {
 		s.needs = m.lacksMemory()
 	}
 	if s.needs == 0 || s.told {
 		return
 	}
-	if m.data.fault == serve.NoFault {
-		m.stopData(now, serve.FaultMemory, fx)
+	if m.data.fault == dataserver.NoFault {
+		m.stopData(now, dataserver.FaultMemory, fx)
 		m.dropReplica()
-		m.data.usage, s.reform = serve.Usage{}, true
-		fx.Data = append(fx.Data, serve.Input{Kind: serve.InputStatus, Status: m.DataStatus()}) // it frees the state
+		m.data.usage, s.reform = dataserver.Usage{}, true
+		fx.Data = append(fx.Data, dataserver.Input{Kind: dataserver.InputStatus, Status: m.DataStatus()}) // it frees the state
 	}
 	s.told = true
 	fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: m.faultText()})
@@ -127,7 +127,7 @@ func (m *Machine) isVoter() bool {
 // maybeStartWithoutData drops the replica if the owner has not loaded the data.
 func (m *Machine) maybeStartWithoutData() {
 	if m.cfg.DataNeeds != 0 {
-		m.data.memory.needs, m.data.fault = m.cfg.DataNeeds, serve.FaultMemory
+		m.data.memory.needs, m.data.fault = m.cfg.DataNeeds, dataserver.FaultMemory
 		m.dropReplica()
 	}
 }
@@ -135,7 +135,7 @@ func (m *Machine) maybeStartWithoutData() {
 // remains returns the memory of a replica that has dropped its data. The data may still be on disk, so new data must
 // not begin.
 func (m *Machine) remains() *replica.DurableState {
-	if m.data.fault != serve.FaultMemory {
+	if m.data.fault != dataserver.FaultMemory {
 		return nil
 	}
 	return &replica.DurableState{Health: replica.Damaged}
@@ -143,7 +143,7 @@ func (m *Machine) remains() *replica.DurableState {
 
 // faultText says why the daemon continues without its data, and what to do.
 func (m *Machine) faultText() string {
-	if m.data.fault != serve.FaultMemory {
+	if m.data.fault != dataserver.FaultMemory {
 		return m.data.fault.String()
 	}
 	return fmt.Sprintf("the replicated data needs %d MiB of memory, and this daemon has %d MiB. "+
@@ -153,7 +153,7 @@ func (m *Machine) faultText() string {
 
 // defaultLimit returns the default limit of this daemon; nil: it has none. changed says that the last call has returned
 // another one. newRing says that the configuration has changed since then.
-func (m *Machine) defaultLimit(newRing bool) (_ *serve.DefaultLimit, changed bool) {
+func (m *Machine) defaultLimit(newRing bool) (_ *dataserver.DefaultLimit, changed bool) {
 	s := &m.data.memory
 	if m.cfg.Memory == 0 || m.replica.Epoch() == 0 {
 		return nil, false
@@ -165,7 +165,7 @@ func (m *Machine) defaultLimit(newRing bool) (_ *serve.DefaultLimit, changed boo
 	s.handed, s.bytes, s.since = nil, m.cfg.Memory, list.Since
 	if m.isVoter() {
 		share := int(min(m.cfg.Memory/DataFactor, data.DefaultBytes))
-		s.handed = &serve.DefaultLimit{Limit: data.Default(data.MarkOf(m.cfg.Me.Name), share), All: len(m.replica.Absent()) == 0}
+		s.handed = &dataserver.DefaultLimit{Limit: data.Default(data.MarkOf(m.cfg.Me.Name), share), All: len(m.replica.Absent()) == 0}
 		for _, v := range list.Voters {
 			s.handed.Voters = append(s.handed.Voters, data.MarkOf(v.Name))
 		}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
-	"evensong/internal/proto/serve"
 )
 
 // HandleDataNotice reports whether the daemon has given up updates, and no operator has acknowledged that.
@@ -58,7 +58,7 @@ func (m *Machine) RecoverData(now time.Duration, from string, fx *Effects) error
 }
 
 func (m *Machine) operate(now time.Duration, do func() error, fx *Effects) error {
-	if m.data.fault == serve.FaultMemory {
+	if m.data.fault == dataserver.FaultMemory {
 		return errors.New(m.faultText())
 	}
 	m.begin()

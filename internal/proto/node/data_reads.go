@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
-	"evensong/internal/proto/serve"
 )
 
 // readLatest begins a latest read. It returns false if the read must go through the order.
@@ -16,7 +16,7 @@ func (m *Machine) readLatest(now time.Duration, c *conn, request uint32, flags f
 	if flags&frame.NativeReadPage != 0 {
 		fx.Pages = append(fx.Pages, c.id)
 	}
-	if m.data.fault != serve.NoFault || !m.replica.Read(now, replica.Read{Conn: c.id, Request: request}, uint64(m.order.Received()), &m.rfx) {
+	if m.data.fault != dataserver.NoFault || !m.replica.Read(now, replica.Read{Conn: c.id, Request: request}, uint64(m.order.Received()), &m.rfx) {
 		return false
 	}
 	m.charge(c)
@@ -25,7 +25,7 @@ func (m *Machine) readLatest(now time.Duration, c *conn, request uint32, flags f
 
 // page returns what programs on this host may know: see replica.Page.
 func (m *Machine) page(now time.Duration) replica.Page {
-	if m.data.fault != serve.NoFault {
+	if m.data.fault != dataserver.NoFault {
 		return replica.Page{}
 	}
 	p := m.replica.Page(now, uint64(m.order.Received()), uint64(m.order.Delivered()))
@@ -43,8 +43,8 @@ func (m *Machine) page(now time.Duration) replica.Page {
 	return p
 }
 
-// answerReads answers the latest reads for which the replica has all messages. If clients lack changes, package serve
-// sends these before the answer.
+// answerReads answers the latest reads for which the replica has all messages. If clients lack changes, package
+// dataserver sends these before the answer.
 func (m *Machine) answerReads(now time.Duration, fx *Effects) {
 	if m.replica.Reading() {
 		m.replica.HandleDelivered(uint64(m.order.Delivered()), &m.rfx)
@@ -54,7 +54,7 @@ func (m *Machine) answerReads(now time.Duration, fx *Effects) {
 	}
 	for _, r := range m.rfx.Reads {
 		switch {
-		case m.data.fault != serve.NoFault:
+		case m.data.fault != dataserver.NoFault:
 		case r.Position != 0 && m.isServed(r.Position):
 			m.discharge(r.Conn)
 			if c := m.conns[r.Conn]; c != nil && !c.closing {
@@ -62,7 +62,7 @@ func (m *Machine) answerReads(now time.Duration, fx *Effects) {
 				m.push(now, c, m.arena.End(frame.AppendNativeReady(m.arena.Begin(readyBytes), ready)), fx)
 			}
 		default:
-			in := serve.Input{Kind: serve.InputRead, Conn: serve.ConnID(r.Conn), Request: r.Request, Position: r.Position}
+			in := dataserver.Input{Kind: dataserver.InputRead, Conn: dataserver.ConnID(r.Conn), Request: r.Request, Position: r.Position}
 			m.data.queue = append(m.data.queue, in)
 			m.data.changed = true
 		}
@@ -71,10 +71,10 @@ func (m *Machine) answerReads(now time.Duration, fx *Effects) {
 	m.endSlow(now, fx)
 }
 
-// handReadIndexes gives package serve the entries that its reads must include.
+// handReadIndexes gives package dataserver the entries that its reads must include.
 func (m *Machine) handReadIndexes() {
 	for _, f := range m.rfx.ReadIndexes {
-		m.data.queue = append(m.data.queue, serve.Input{Kind: serve.InputReadIndex, ReadID: f.ID, Position: f.Position})
+		m.data.queue = append(m.data.queue, dataserver.Input{Kind: dataserver.InputReadIndex, ReadID: f.ID, Position: f.Position})
 		m.data.changed = true
 	}
 	m.rfx.ReadIndexes = m.rfx.ReadIndexes[:0]

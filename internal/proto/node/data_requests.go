@@ -7,21 +7,21 @@ import (
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
-	"evensong/internal/proto/serve"
 	"evensong/internal/proto/session"
 )
 
-// An update goes from its connection straight into the order. All other frames are inputs of package serve.
+// An update goes from its connection straight into the order. All other frames are inputs of package dataserver.
 
 // handOver queues what concerns a session.
-func (m *Machine) handOver(c *conn, in serve.Input) {
-	if m.data.fault != serve.NoFault {
+func (m *Machine) handOver(c *conn, in dataserver.Input) {
+	if m.data.fault != dataserver.NoFault {
 		return
 	}
-	in.Conn = serve.ConnID(c.id)
+	in.Conn = dataserver.ConnID(c.id)
 	m.charge(c)
 	m.data.queue = append(m.data.queue, in)
 	m.data.changed = true
@@ -41,7 +41,7 @@ func (m *Machine) discharge(id uint64) {
 
 // dataRequest handles a frame about replicated data.
 func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Effects) {
-	var in serve.Input
+	var in dataserver.Input
 	switch op.Frame {
 	case frame.NativeUpdate:
 		m.update(now, c, op.Data, fx)
@@ -54,26 +54,26 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 		if _, flags, _ := frame.ParseNativeRead(op.Data); flags&frame.NativeReadLatest != 0 && m.readLatest(now, c, op.Request, flags, fx) {
 			return
 		}
-		in.Kind, in.Request = serve.InputRead, op.Request
+		in.Kind, in.Request = dataserver.InputRead, op.Request
 	case frame.NativeKeep: // it can make the log longer
 		if !c.session.MaySome(access.Change) {
 			m.mayUse(now, c, access.Change, nil, frame.NativeKeep, op.Request, fx)
 			return
 		}
-		in.Kind, in.Request = serve.InputKeepalive, op.Request
+		in.Kind, in.Request = dataserver.InputKeepalive, op.Request
 		_, client, _ := frame.ParseNativeKeep(op.Data)
 		in.Client = data.Registration(client)
 	case frame.NativeMore:
-		in.Kind, in.Copy = serve.InputMore, op.Request
+		in.Kind, in.Copy = dataserver.InputMore, op.Request
 	case frame.NativeDrop:
-		in.Kind, in.Copy = serve.InputDrop, op.Request
+		in.Kind, in.Copy = dataserver.InputDrop, op.Request
 	case frame.NativeOpen:
 		o, _ := frame.ParseNativeOpen(op.Data)
 		if !m.mayUse(now, c, access.Read, o.Space, op.Frame, o.Copy, fx) {
 			return
 		}
-		in.Kind = serve.InputOpen
-		in.Open = &serve.Open{Copy: o.Copy, Kind: o.Kind, Epoch: data.Epoch(o.Epoch), Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
+		in.Kind = dataserver.InputOpen
+		in.Open = &dataserver.Open{Copy: o.Copy, Kind: o.Kind, Epoch: data.Epoch(o.Epoch), Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
 	default:
 		panic("node: no frame about data: " + op.Frame.String())
 	}
@@ -102,10 +102,10 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 	}
 	switch {
 	case u.Client == 0:
-		m.handOver(c, serve.Input{Kind: serve.InputRegister, ClientID: u.Number})
+		m.handOver(c, dataserver.Input{Kind: dataserver.InputRegister, ClientID: u.Number})
 	case u.Client != c.client:
 		c.client = u.Client
-		m.handOver(c, serve.Input{Kind: serve.InputClient, Client: u.Client})
+		m.handOver(c, dataserver.Input{Kind: dataserver.InputClient, Client: u.Client})
 	}
 	m.submitUpdate(now, c.id, update)
 }
@@ -120,7 +120,7 @@ func (m *Machine) mayUse(now time.Duration, c *conn, at access.Point, space []by
 }
 
 func (m *Machine) submitUpdate(now time.Duration, lane uint64, update []byte) {
-	if m.replica.State() != replica.StateStarted || m.data.full || m.data.fault != serve.NoFault {
+	if m.replica.State() != replica.StateStarted || m.data.full || m.data.fault != dataserver.NoFault {
 		return
 	}
 	if m.replica.Uncommitted() >= openBytes {

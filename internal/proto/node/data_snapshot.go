@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"time"
 
-	"evensong/internal/proto/serve"
+	"evensong/internal/proto/dataserver"
 )
 
 // A snapshot takes the place of the log when the log has grown, and when the data has shrunk. Until then, deleted
@@ -37,11 +37,11 @@ func (m *Machine) shorten() {
 func (m *Machine) askSnapshot() {
 	d := &m.data
 	d.asked, d.shrink = true, shrinking{peak: d.usage.Bytes}
-	d.queue = append(d.queue, serve.Input{Kind: serve.InputSnapshot})
+	d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputSnapshot})
 }
 
 // noteSize plans a snapshot if the data has lost a quarter of its size. done are the inputs that have led to this size.
-func (m *Machine) noteSize(now time.Duration, done []serve.Input) {
+func (m *Machine) noteSize(now time.Duration, done []dataserver.Input) {
 	s, bytes := &m.data.shrink, m.data.usage.Bytes
 	for i := range done {
 		restored := 0
@@ -63,7 +63,7 @@ func (m *Machine) noteSize(now time.Duration, done []serve.Input) {
 func (m *Machine) advanceShrinking(now time.Duration) {
 	switch d := &m.data; {
 	case d.shrink.due == 0 || now < d.shrink.due:
-	case d.fault != serve.NoFault:
+	case d.fault != dataserver.NoFault:
 		d.shrink.due = 0
 	case d.asked:
 		d.shrink.due = now + shrinkTime

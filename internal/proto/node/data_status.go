@@ -6,41 +6,41 @@ import (
 	"cmp"
 	"time"
 
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
-	"evensong/internal/proto/serve"
 )
 
 // DataUsage returns the durable state and disk use of the replicated data.
-func (m *Machine) DataUsage() serve.Usage { return m.data.usage }
+func (m *Machine) DataUsage() dataserver.Usage { return m.data.usage }
 
 // DataStatus says whether updates commit, and if not, why and what to do.
-func (m *Machine) DataStatus() serve.Status {
+func (m *Machine) DataStatus() dataserver.Status {
 	switch {
-	case m.data.fault != serve.NoFault:
-		return serve.Status{Text: m.faultText()}
+	case m.data.fault != dataserver.NoFault:
+		return dataserver.Status{Text: m.faultText()}
 	case m.conf == nil:
-		return serve.Status{Text: "this daemon has just started, and is searching for the other daemons"}
+		return dataserver.Status{Text: "this daemon has just started, and is searching for the other daemons"}
 	case !m.conf.Features.Has(evs.FeatureData):
-		return serve.Status{Text: "a connected daemon runs an older release without replicated data; upgrade or stop it to resume updates"}
+		return dataserver.Status{Text: "a connected daemon runs an older release without replicated data; upgrade or stop it to resume updates"}
 	}
 	if m.replica.Blocked() {
-		return serve.Status{Text: m.replica.WhyBlocked()}
+		return dataserver.Status{Text: m.replica.WhyBlocked()}
 	}
 	switch m.replica.State() {
 	case replica.StateStarted:
 		if m.data.full {
-			return serve.Status{Text: "most voters cannot write updates to disk, or are slow; free space on their disks"}
+			return dataserver.Status{Text: "most voters cannot write updates to disk, or are slow; free space on their disks"}
 		}
-		return serve.Status{Commits: true, Disk: m.replica.OnDisk()}
+		return dataserver.Status{Commits: true, Disk: m.replica.OnDisk()}
 	case replica.StateCopying, replica.StateHolding:
-		return serve.Status{Text: serve.Synchronizing}
+		return dataserver.Status{Text: dataserver.Synchronizing}
 	case replica.StateIdle, replica.StateComparing, replica.StateWaiting, replica.StateDraining:
 	}
 	if len(m.cfg.DataVoters) == 0 && m.replica.Epoch() == 0 {
-		return serve.Status{Text: "this daemon has no list of voters, so it keeps no data; start all daemons with the same configuration file, or with --data-voters"}
+		return dataserver.Status{Text: "this daemon has no list of voters, so it keeps no data; start all daemons with the same configuration file, or with --data-voters"}
 	}
-	return serve.Status{Text: cmp.Or(m.replica.WhyWaiting(), serve.Synchronizing)}
+	return dataserver.Status{Text: cmp.Or(m.replica.WhyWaiting(), dataserver.Synchronizing)}
 }
 
 // searchTime is how long an empty daemon looks for data at other daemons before its start counts as the first one.
@@ -56,7 +56,7 @@ func (m *Machine) DataUnready(now time.Duration) string {
 		return ""
 	case s.Commits:
 		return "this daemon is still storing its copy of the data"
-	case !waiting || m.data.seen || m.data.fault != serve.NoFault || len(m.cfg.DataVoters) == 0:
+	case !waiting || m.data.seen || m.data.fault != dataserver.NoFault || len(m.cfg.DataVoters) == 0:
 		return s.Text
 	case now-m.data.searching < searchTime:
 		return "this daemon has no data, and is searching for daemons that have it"

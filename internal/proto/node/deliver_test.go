@@ -10,7 +10,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/packet"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // The token leaves before the deliveries that it makes possible. An input that does not wait for Deliver is a bug of

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/groups"
-	"evensong/internal/proto/serve"
 	"evensong/internal/proto/session"
 )
 
@@ -52,8 +52,8 @@ func (m *Machine) welcome(now time.Duration, c *conn, info *session.Info, fx *Ef
 	m.say(now, c, b, fx)
 	if slices.Contains(info.Capabilities, frame.NativeCapData) {
 		c.data = true
-		m.handOver(c, serve.Input{Kind: serve.InputConnOpened})
-		if m.data.fault != serve.NoFault {
+		m.handOver(c, dataserver.Input{Kind: dataserver.InputConnOpened})
+		if m.data.fault != dataserver.NoFault {
 			m.sendFailed(now, c, fx)
 		}
 	}

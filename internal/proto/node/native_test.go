@@ -14,7 +14,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/session"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // nativeConn is a client of the Evensong protocol.

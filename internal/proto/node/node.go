@@ -32,6 +32,7 @@ import (
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/groups"
@@ -40,7 +41,6 @@ import (
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/ring"
-	"evensong/internal/proto/serve"
 	"evensong/internal/proto/session"
 )
 
@@ -151,8 +151,8 @@ type Effects struct {
 	Stores  []order.Store
 	Trace   []evs.Trace
 	Notes   []evs.Note
-	Data    []serve.Input     // for package serve, in order; HandleServed answers
-	Replies []serve.JSONReply // to requests of HandleJSONRequest
+	Data    []dataserver.Input     // for package dataserver, in order; HandleServed answers
+	Replies []dataserver.JSONReply // to requests of HandleJSONRequest
 	Admin   []AdminMessage
 	Stopped bool // the leave is complete
 

@@ -12,7 +12,7 @@ import (
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/session"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // TestStorageFails: a daemon whose disk accepts no ring number can join no configuration. After a few seconds it closes

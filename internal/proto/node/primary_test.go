@@ -12,7 +12,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/membership"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // dialPrimary opens a session with messages about primary configurations, and returns the first one.

@@ -16,7 +16,7 @@ import (
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/ring"
 	"evensong/internal/proto/session"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // reconfigure changes node i as a daemon that has read its file again would.

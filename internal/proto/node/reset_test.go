@@ -51,7 +51,7 @@ func TestAnswersAfterReset(t *testing.T) {
 	}
 }
 
-// Package serve lags, and offers the snapshot of a log that the replica has replaced.
+// Package dataserver lags, and offers the snapshot of a log that the replica has replaced.
 func TestSnapshotBeforeReset(t *testing.T) {
 	c := withOlder(t, "c", "a", "b", "c")
 	c.send(c.dialData(0, "x").testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))

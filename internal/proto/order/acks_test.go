@@ -9,7 +9,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/ring"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // Only acknowledgments of this ring count, from members with the right identity.

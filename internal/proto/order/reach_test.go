@@ -10,7 +10,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/path"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // A daemon answers probes of a group address only from members of this ring with the right identity.

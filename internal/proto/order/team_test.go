@@ -17,7 +17,7 @@ import (
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/ring"
 	"evensong/internal/proto/seq"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // team is a few machines on a network without faults.

@@ -19,8 +19,8 @@
 // The flags are features (evs.Features). A Join or probe has the features that the sender offers. A Commit token has
 // those that all members offer that it has passed in its first rotation. Other packets have zero.
 //
-// If daemons have a key, the shell seals whole packets, with their headers (internal/seal, decision 0010). This package
-// does not notice. It refuses other key epochs, which are reserved for a sealed body after this header.
+// If daemons have a key, the shell seals whole packets, with their headers (internal/server/seal, decision 0010). This
+// package does not notice. It refuses other key epochs, which are reserved for a sealed body after this header.
 //
 // Parsing checks every length before use, and allocates nothing on failure. Parsed packets borrow their slices from the
 // datagram.

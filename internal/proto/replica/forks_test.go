@@ -11,7 +11,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // A disk goes back to an earlier content, and its daemon cannot notice that. A majority may then go on without

@@ -8,8 +8,8 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"evensong/internal/proto/binfmt"
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/field"
 )
 
 // Each term begins with an entry that names its ring, and no two rings have one name. A term gives all its
@@ -130,12 +130,12 @@ func (l Lineage) Append(b []byte) []byte {
 
 // ParseLineage reads what Append has written.
 func ParseLineage(b []byte) (l Lineage, ok bool) {
-	r := field.Reader{Rest: b}
+	r := binfmt.Reader{Rest: b}
 	l = readLineage(&r)
 	return l, r.Done()
 }
 
-func readLineage(r *field.Reader) Lineage {
+func readLineage(r *binfmt.Reader) Lineage {
 	l := Lineage{family: data.Epoch(r.Uint64()), from: data.Position(r.Uvarint())}
 	n := r.Uvarint()
 	if n > maxOrigins {

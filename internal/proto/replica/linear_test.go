@@ -10,11 +10,11 @@ import (
 	"testing"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
-	"evensong/internal/proto/serve"
-	"evensong/internal/testlinear"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testlinear"
+	"evensong/internal/testing/testseed"
 )
 
 // Programs read and write the data of the abstract ring's daemons, over the machine that serves real clients. Each
@@ -23,7 +23,7 @@ import (
 // station has the layers above a daemon's replica. It connects them as package node does.
 type station struct {
 	replica *Machine
-	serve   *serve.Machine
+	serve   *dataserver.Machine
 	busy    bool // committed updates wait
 	told    bool
 	commits bool
@@ -32,7 +32,7 @@ type station struct {
 	next    data.Position
 	page    *shown
 	resets  uint64
-	state   serve.Progress
+	state   dataserver.Progress
 
 	notedEpoch data.Epoch
 	noted      data.Position // the history has the entries of data up to this position
@@ -94,7 +94,7 @@ func (l *linear) station(d int) *station {
 	m, s := l.w.daemons[d].replica, l.stations[d]
 	if s == nil || s.replica != m { // it has started
 		l.ids++
-		s = &station{replica: m, serve: serve.New(l.ids << 32), page: l.w.daemons[d].page}
+		s = &station{replica: m, serve: dataserver.New(l.ids << 32), page: l.w.daemons[d].page}
 		l.stations[d] = s
 	}
 	if m.Epoch() != s.notedEpoch {
@@ -116,7 +116,7 @@ func (l *linear) serve(d int) *station {
 	}
 	if m.Resets() != s.resets {
 		s.resets, s.epoch = m.Resets(), 0
-		l.hand(d, serve.Input{Kind: serve.InputStatus})
+		l.hand(d, dataserver.Input{Kind: dataserver.InputStatus})
 	}
 	if m.Epoch() != s.epoch {
 		s.next = 0
@@ -127,21 +127,21 @@ func (l *linear) serve(d int) *station {
 	}
 	if !s.told || commits != s.commits || ring != s.ring || m.Epoch() != s.epoch || state != nil {
 		s.told, s.commits, s.ring, s.epoch = true, commits, ring, m.Epoch()
-		l.hand(d, serve.Input{Kind: serve.InputStatus, Status: serve.Status{Commits: commits}, Epoch: s.epoch, Snapshot: state, EpochStart: m.EpochStart()})
+		l.hand(d, dataserver.Input{Kind: dataserver.InputStatus, Status: dataserver.Status{Commits: commits}, Epoch: s.epoch, Snapshot: state, EpochStart: m.EpochStart()})
 	}
 	var entries [][]byte
 	for ; s.next < m.Committed(); s.next++ {
 		entries = append(entries, m.Update(s.next))
 	}
 	if entries != nil {
-		l.hand(d, serve.Input{Kind: serve.InputEntries, Entries: entries})
+		l.hand(d, dataserver.Input{Kind: dataserver.InputEntries, Entries: entries})
 	}
 	return s
 }
 
 // hand gives an input to what serves the clients of a daemon, and does what that wants.
-func (l *linear) hand(d int, in serve.Input) {
-	var fx serve.Effects
+func (l *linear) hand(d int, in dataserver.Input) {
+	var fx dataserver.Effects
 	s := l.stations[d]
 	s.serve.HandleInput(&in, &fx)
 	s.state = fx.Progress
@@ -189,14 +189,14 @@ func (l *linear) handRead(d int, r Read) {
 		l.latest++
 	}
 	if s := l.stations[d]; s != nil && s.replica == l.w.daemons[d].replica {
-		l.hand(d, serve.Input{Kind: serve.InputRead, Conn: serve.ConnID(r.Conn), Request: r.Request, Position: r.Position})
+		l.hand(d, dataserver.Input{Kind: dataserver.InputRead, Conn: dataserver.ConnID(r.Conn), Request: r.Request, Position: r.Position})
 	}
 }
 
 // found gives the daemon the entries that its reads must see.
 func (l *linear) found(d int, f ReadIndexResult) {
 	if s := l.stations[d]; s != nil && s.replica == l.w.daemons[d].replica {
-		l.hand(d, serve.Input{Kind: serve.InputReadIndex, ReadID: f.ID, Position: f.Position})
+		l.hand(d, dataserver.Input{Kind: dataserver.InputReadIndex, ReadID: f.ID, Position: f.Position})
 	}
 }
 
@@ -213,14 +213,14 @@ func (l *linear) step(u *user, d int) {
 		l.ids++
 		u.d, u.at, u.id, u.inbox = d, l.serve(d), l.ids, nil
 		u.Connect()
-		l.hand(d, serve.Input{Kind: serve.InputConnOpened, Conn: serve.ConnID(u.id)})
+		l.hand(d, dataserver.Input{Kind: dataserver.InputConnOpened, Conn: dataserver.ConnID(u.id)})
 	case u.at.replica != l.w.daemons[u.d].replica: // the daemon has crashed; the last bytes may still come
 		if l.r.IntN(2) == 0 {
 			l.receive(u, l.r.IntN(len(u.inbox)+1))
 		}
 		l.lose(u)
 	case l.r.IntN(30) == 0:
-		l.hand(u.d, serve.Input{Kind: serve.InputConnClosed, Conn: serve.ConnID(u.id)})
+		l.hand(u.d, dataserver.Input{Kind: dataserver.InputConnClosed, Conn: dataserver.ConnID(u.id)})
 		l.lose(u)
 	case l.r.IntN(2) == 0:
 		l.receive(u, len(u.inbox))
@@ -252,7 +252,7 @@ func (l *linear) frames(u *user) {
 		h, _ := frame.ParseNativeHeader(out)
 		body := out[frame.NativeHeaderSize:][:h.Length]
 		out = out[frame.NativeHeaderSize+h.Length:]
-		in := serve.Input{Conn: serve.ConnID(u.id)}
+		in := dataserver.Input{Conn: dataserver.ConnID(u.id)}
 		switch h.Type {
 		case frame.NativeUpdate:
 			i, err := data.Inspect(body)
@@ -260,25 +260,25 @@ func (l *linear) frames(u *user) {
 				l.w.fail("PROTOCOL: %v", err)
 				return
 			}
-			in.Kind, in.Client = serve.InputClient, i.Client
+			in.Kind, in.Client = dataserver.InputClient, i.Client
 			if i.Client == 0 {
-				in.Kind, in.ClientID = serve.InputRegister, i.Number
+				in.Kind, in.ClientID = dataserver.InputRegister, i.Number
 			}
 			l.hand(u.d, in)
 			l.submit(u.d, body)
 			continue
 		case frame.NativeOpen:
 			o, _ := frame.ParseNativeOpen(body)
-			in.Kind = serve.InputOpen
-			in.Open = &serve.Open{Copy: o.Copy, Kind: o.Kind, Epoch: data.Epoch(o.Epoch), Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
+			in.Kind = dataserver.InputOpen
+			in.Open = &dataserver.Open{Copy: o.Copy, Kind: o.Kind, Epoch: data.Epoch(o.Epoch), Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
 		case frame.NativeRead:
 			request, flags, _ := frame.ParseNativeRead(body)
 			if flags&frame.NativeReadLatest != 0 && l.w.read(u.d, Read{Conn: u.id, Request: request}) {
 				continue
 			}
-			in.Kind, in.Request = serve.InputRead, request
+			in.Kind, in.Request = dataserver.InputRead, request
 		case frame.NativeMore:
-			in.Kind = serve.InputMore
+			in.Kind = dataserver.InputMore
 			n, _ := frame.ParseNativeNumber(body)
 			in.Copy = n
 		default:

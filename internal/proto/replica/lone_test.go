@@ -8,7 +8,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // alone returns a daemon that has run alone under a name. A program has only looked at its data, unless used is set.

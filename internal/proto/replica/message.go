@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/binfmt"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
-	"evensong/internal/proto/field"
 )
 
 // Op is the first byte of the payload of ordered messages between replicas. Other layers have other first bytes.
@@ -158,7 +158,7 @@ func (l List) Append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(l.Since))
 	b = append(b, byte(len(l.Voters)))
 	for _, v := range l.Voters {
-		b = field.AppendName(binary.BigEndian.AppendUint64(b, v.ID), v.Name)
+		b = binfmt.AppendName(binary.BigEndian.AppendUint64(b, v.ID), v.Name)
 	}
 	return b
 }
@@ -195,7 +195,7 @@ func appendTick(ring evs.RingID, at time.Duration) []byte {
 
 func appendRecover(b []byte, ring evs.RingID, epoch data.Epoch, from string, l List) []byte {
 	b = binary.BigEndian.AppendUint64(appendHead(b, kindRecover, ring), uint64(epoch))
-	return l.Append(field.AppendName(b, from))
+	return l.Append(binfmt.AppendName(b, from))
 }
 
 // appendBegin appends the entry with which data begins.
@@ -215,7 +215,7 @@ func parseTerm(entry []byte) (clock uint64, family data.Epoch) {
 }
 
 func appendTransfer(b []byte, k kind, ring evs.RingID, from data.Position, to string) []byte {
-	return field.AppendName(binary.BigEndian.AppendUint64(appendHead(b, k, ring), uint64(from)), to)
+	return binfmt.AppendName(binary.BigEndian.AppendUint64(appendHead(b, k, ring), uint64(from)), to)
 }
 
 // parse reads the payload of an ordered message.
@@ -287,9 +287,9 @@ func parseList(entry []byte) (l List, epoch data.Epoch, ok bool) {
 }
 
 // reader has the fields that only replicas know.
-type reader struct{ field.Reader }
+type reader struct{ binfmt.Reader }
 
-func newReader(b []byte) reader { return reader{field.Reader{Rest: b}} }
+func newReader(b []byte) reader { return reader{binfmt.Reader{Rest: b}} }
 
 func (r *reader) ring() evs.RingID {
 	return evs.RingID{Seq: r.Uint64(), Rep: evs.Incarnation(r.Uint64())}

@@ -13,7 +13,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // The daemons of this model order messages in configurations, and partition, merge and crash at any moment. They

@@ -8,7 +8,7 @@ import (
 
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/seq"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // acked returns how many acknowledgments all members have sent.

@@ -12,7 +12,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/path"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // everybody returns a group address of some members.

@@ -14,8 +14,8 @@ import (
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/path"
 	"evensong/internal/proto/seq"
-	"evensong/internal/testseed"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
+	"evensong/internal/testing/testseed"
 )
 
 // script is a Source whose packets have one piece each: the number of the member and a counter.

@@ -9,7 +9,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
-	"evensong/internal/virtual"
+	"evensong/internal/sim/virtual"
 )
 
 // The wait for a sign follows the measured trips, and doubles after each retransmission. It is the longest one if a

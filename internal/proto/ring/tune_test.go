@@ -10,7 +10,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/seq"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // tuned returns a net of n members with small windows, which may grow to four times their size. A rotation takes some

@@ -17,7 +17,7 @@ import (
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 const unlimited = math.MaxInt

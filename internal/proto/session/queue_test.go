@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/buf"
-	"evensong/internal/testseed"
+	"evensong/internal/testing/testseed"
 )
 
 // push encodes n bytes and queues them in all queues.

@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import "strings"
+
+// advice is what an operator can do about a cause; empty if nothing is wrong.
+func (j *inquiry) advice(f *Finding) string {
+	const network = "test the network: evensong doctor"
+	where := strings.Join(f.Daemons, " and ")
+	switch f.Kind {
+	case CauseProcess:
+		return "free processor time on the machine of " + where + ", or raise TokenTimeout on all daemons"
+	case CauseToken, CauseLink:
+		return network
+	case CausePacketSize:
+		return "correct the MTU of the path; to find it: evensong doctor"
+	case CauseSlowClient:
+		return "have the program receive in a thread of its own, and do the work elsewhere"
+	case CauseCrash:
+		return "read the end of its log: journalctl -u evensong"
+	case CauseUnknown:
+		for _, peer := range f.Daemons {
+			if j.of[peer] == nil {
+				return "start " + peer + " or repair its network, and ask again: its own events often decide"
+			}
+		}
+		return network
+	}
+	return ""
+}

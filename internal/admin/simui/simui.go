@@ -1,0 +1,144 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package simui is a page on which visitors watch a simulated cluster in their browser. It is one file that needs
+// nothing else: neither a server nor a network. The simulator in it is package sim, compiled to WebAssembly.
+//
+// Releases contain the page. A program from a checkout builds it with the installed Go, see Builder.
+package simui
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"embed"
+	"fmt"
+	"html"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// released is where package release writes the compressed page before it compiles the program. Otherwise the directory
+// has only a note.
+//
+//go:embed released
+var released embed.FS
+
+// Released is the name of that file, from the root of the repository.
+const Released = "internal/admin/simui/" + releasedFile
+
+const releasedFile = "released/page.html.gz"
+
+// Handler serves the page. Without a page, it says how to get one.
+func Handler() http.Handler { return handler(released) }
+
+func handler(files fs.ReadFileFS) http.Handler {
+	page, err := files.ReadFile(releasedFile)
+	if err == nil {
+		return Page(page)
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		header(w)
+		w.WriteHeader(http.StatusNotFound)
+		_, _ = io.WriteString(w, note("This program has no simulator", "Programs of a release have it. From a checkout, run <code>go run ./cmd/evensong dev</code>."))
+	})
+}
+
+// Page serves a result of Build.
+func Page(page []byte) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		header(w)
+		serve(w, r, page)
+	})
+}
+
+// Builder is like Handler. If the program has no page, the first visit builds it from the source of this program, which
+// takes up to a minute. The next programs find the simulator in the user's cache.
+func Builder() http.Handler {
+	if _, err := released.ReadFile(releasedFile); err == nil {
+		return Handler()
+	}
+	return &builder{build: func(ctx context.Context) ([]byte, error) {
+		cache, err := os.UserCacheDir()
+		if err != nil {
+			return nil, err
+		}
+		work := filepath.Join(cache, "evensong")
+		if err := os.MkdirAll(work, 0o755); err != nil {
+			return nil, err
+		}
+		return Build(ctx, source(), work)
+	}}
+}
+
+// builder serves the result of build at the first visit. If the visitor leaves, the build ends.
+type builder struct {
+	build func(ctx context.Context) ([]byte, error)
+	turn  sync.Mutex // held during a build
+	page  atomic.Pointer[[]byte]
+}
+
+func (b *builder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	header(w)
+	if page := b.page.Load(); page != nil {
+		serve(w, r, *page)
+		return
+	}
+	// The browser shows the first part while it waits for the rest.
+	_, _ = io.WriteString(w, note("Building the simulator", "This takes up to a minute, once."))
+	control := http.NewResponseController(w)
+	_ = control.SetWriteDeadline(time.Time{}) // the server may have one for quick answers
+	_ = control.Flush()
+	b.turn.Lock()
+	defer b.turn.Unlock()
+	if b.page.Load() == nil {
+		page, err := b.build(r.Context())
+		if err != nil {
+			_, _ = fmt.Fprintf(w, "<pre>%s</pre>", html.EscapeString(err.Error()))
+			return
+		}
+		b.page.Store(&page)
+	}
+	_, _ = io.WriteString(w, `<meta http-equiv="refresh" content="0">`)
+}
+
+// header forbids other sites to show the page. The page itself contains the rules about loading, so that they also
+// apply to a file.
+func header(w http.ResponseWriter) {
+	h := w.Header()
+	h.Set("Content-Type", "text/html; charset=utf-8")
+	h.Set("Content-Security-Policy", "frame-ancestors 'none'")
+	h.Set("Cross-Origin-Opener-Policy", "same-origin")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	h.Set("Referrer-Policy", "no-referrer")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("X-Frame-Options", "DENY")
+	h.Set("Cache-Control", "no-cache") // another program has another page
+}
+
+// serve sends a compressed page.
+func serve(w http.ResponseWriter, r *http.Request, page []byte) {
+	w.Header().Set("Vary", "Accept-Encoding")
+	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+		w.Header().Set("Content-Encoding", "gzip")
+		_, _ = w.Write(page)
+		return
+	}
+	z, err := gzip.NewReader(bytes.NewReader(page))
+	if err != nil {
+		panic("simui: " + err.Error()) // Build has compressed it
+	}
+	_, _ = io.Copy(w, z)
+}
+
+// note returns a page with a few words. The text is HTML.
+func note(title, text string) string {
+	return `<!DOCTYPE html><html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">` +
+		`<meta name="color-scheme" content="light dark"><title>` + title + `</title><h1>` + title + `</h1><p>` + text + `</p>`
+}

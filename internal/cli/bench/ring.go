@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bench
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/server/config"
+	"evensong/internal/server/setup"
+)
+
+// MaxRing limits the daemons of a temporary ring.
+const MaxRing = 16
+
+// Ring is a temporary ring of daemons on loopback. Each has a process of its own, so that its CPU time is known. A
+// daemon ends when its input does, so no daemon outlives this process.
+type Ring struct {
+	// Servers are the addresses for clients, Admin the admin sockets.
+	Servers, Admin []string
+
+	dir      string
+	children []*child
+}
+
+type child struct {
+	cmd *exec.Cmd
+	in  io.Closer
+}
+
+// place is a daemon's configuration in a temporary ring.
+type place struct {
+	Dir   string   `json:"dir"`
+	Ports []uint16 `json:"ports"` // for datagrams, of all daemons
+	Index int      `json:"index"`
+	// Profile is the folder for a CPU profile. Empty means none.
+	Profile string `json:"profile,omitempty"`
+}
+
+func (p place) name() string { return fmt.Sprintf("d%d", p.Index+1) }
+
+func (p place) socket() string { return filepath.Join(p.Dir, p.name()) }
+
+// profile is the file for the CPU profile.
+func (p place) profile() string {
+	if p.Profile == "" {
+		return ""
+	}
+	return filepath.Join(p.Profile, p.name()+".pprof")
+}
+
+// ringTime limits the start of a temporary ring.
+const ringTime = 30 * time.Second
+
+// StartRing starts n daemons, and waits until they are connected. Each runs a command that calls Daemon. The daemons
+// write CPU profiles to the folder profile, unless it is empty.
+func StartRing(ctx context.Context, n int, profile string, command func() *exec.Cmd) (*Ring, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, ringTime, fmt.Errorf("the %d temporary daemons did not connect to each other within %v", n, ringTime))
+	defer cancel()
+	for try := 0; ; try++ {
+		r, err := startRing(ctx, n, profile, command)
+		if err == nil {
+			return r, nil
+		}
+		if ctx.Err() != nil {
+			return nil, context.Cause(ctx)
+		}
+		if try == 4 || !errors.Is(err, errEnded) { // another program may have taken a free port
+			return nil, err
+		}
+	}
+}
+
+var errEnded = errors.New("a temporary daemon has stopped")
+
+func startRing(ctx context.Context, n int, profile string, command func() *exec.Cmd) (*Ring, error) {
+	dir, err := os.MkdirTemp("", "evsb") // the paths of sockets are short
+	if err != nil {
+		return nil, err
+	}
+	r := &Ring{dir: dir}
+	p := place{Dir: dir, Profile: profile}
+	if p.Ports, err = FreePorts(n); err != nil {
+		r.Close()
+		return nil, err
+	}
+	for p.Index = range n {
+		if err := r.start(ctx, p, command()); err != nil {
+			r.Close()
+			return nil, err
+		}
+		r.Servers = append(r.Servers, "unix:"+p.socket())
+		r.Admin = append(r.Admin, p.socket()+".admin")
+	}
+	if err := r.await(ctx, n); err != nil {
+		r.Close()
+		return nil, err
+	}
+	return r, nil
+}
+
+// FreePorts returns ports of loopback that no program uses, neither for UDP nor for TCP.
+func FreePorts(n int) (ports []uint16, err error) {
+	for len(ports) < n {
+		c, err := net.ListenPacket("udp4", "127.0.0.1:0")
+		if err != nil {
+			return nil, err
+		}
+		defer c.Close() // at the end, so that all ports differ
+		port := c.LocalAddr().(*net.UDPAddr).AddrPort().Port()
+		if l, err := net.Listen("tcp4", fmt.Sprint("127.0.0.1:", port)); err == nil {
+			l.Close()
+			ports = append(ports, port)
+		}
+	}
+	return ports, nil
+}
+
+// start runs one daemon, and waits until it accepts clients.
+func (r *Ring) start(ctx context.Context, p place, cmd *exec.Cmd) error {
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		return err
+	}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	r.children = append(r.children, &child{cmd, in})
+	defer context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })() // the daemon may not answer
+	if err := json.NewEncoder(in).Encode(p); err != nil {
+		return fmt.Errorf("%w: %w", errEnded, err)
+	}
+	line, err := bufio.NewReader(out).ReadString('\n')
+	if err != nil || line != ready {
+		return fmt.Errorf("%w: %s", errEnded, line)
+	}
+	return nil
+}
+
+// await waits until all daemons are connected.
+func (r *Ring) await(ctx context.Context, n int) error {
+	for _, at := range r.Admin {
+		c := admin.NewClient(at, admin.DialOptions{})
+		defer c.Close()
+		for {
+			s, err := c.Status(ctx)
+			if err == nil && s.Ready && s.Daemons == n {
+				break
+			}
+			select {
+			case <-ctx.Done():
+				return context.Cause(ctx)
+			case <-time.After(10 * time.Millisecond):
+			}
+		}
+	}
+	return nil
+}
+
+// Close ends the daemons.
+func (r *Ring) Close() {
+	var wg sync.WaitGroup
+	for _, c := range r.children {
+		wg.Go(func() {
+			c.in.Close()
+			kill := time.AfterFunc(10*time.Second, func() { c.cmd.Process.Kill() })
+			_ = c.cmd.Wait() // the exit status does not matter
+			kill.Stop()
+		})
+	}
+	wg.Wait()
+	os.RemoveAll(r.dir)
+}
+
+// ready is the line that a daemon prints when it accepts clients.
+const ready = "ready\n"
+
+// Daemon runs one daemon of a temporary ring. It reads its place, prints ready, and ends with its input.
+func Daemon(in io.Reader, out io.Writer, log *slog.Logger) error {
+	lines := bufio.NewReader(in)
+	line, err := lines.ReadBytes('\n')
+	if err != nil {
+		return err
+	}
+	var p place
+	if err := json.Unmarshal(line, &p); err != nil {
+		return err
+	}
+	if p.Index < 0 || p.Index >= len(p.Ports) {
+		return fmt.Errorf("there is no daemon %d", p.Index)
+	}
+	c := config.Config{Cluster: filepath.Base(p.Dir), // unique and short
+		Ranked: true, Ring: config.Ring{Accelerated: true}}
+	for i, port := range p.Ports {
+		addr := netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), port)
+		c.Daemons = append(c.Daemons, config.Daemon{Name: place{Index: i}.name(), Addr: addr, Segment: i})
+		c.Segments = append(c.Segments, config.Segment{Addr: addr, Kind: config.Unicast, Daemons: []int{i}})
+	}
+	c.Local.Listen, c.Local.UnixSockets = []string{"127.0.0.1:0"}, []string{p.socket()}
+	stop, err := Profile(p.profile())
+	if err != nil {
+		return err
+	}
+	hc, build, err := setup.Assemble(&c, p.Index, log)
+	if err != nil {
+		return err
+	}
+	hc.Admin.Socket = p.socket() + ".admin"
+	h, err := setup.Start(hc, build)
+	if err != nil {
+		return err
+	}
+	if _, err := io.WriteString(out, ready); err == nil {
+		_, _ = io.Copy(io.Discard, lines)
+	}
+	return errors.Join(h.Close(), stop())
+}

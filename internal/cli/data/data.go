@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package data is the logic of "evensong data": backups of replicated data, and the voters that keep it.
+//
+//	export.go  writes a backup                  file.go       reads one, and knows its form
+//	import.go  restores it                      directory.go  reads the data of a stopped daemon
+//	voters.go  shows and changes the voters     recover.go    goes on without a majority of them
+//	dropped.go lists dropped updates            machine.go    restores state machines
+package data
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"text/tabwriter"
+
+	"evensong/internal/cli/user"
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/shared/termsafe"
+)
+
+func fail(code int, format string, a ...any) error {
+	return &user.ExitError{Code: code, Err: fmt.Errorf(format, a...)}
+}
+
+// Entries returns a number of entries as text.
+func Entries(n int) string {
+	if n == 1 {
+		return "1 entry"
+	}
+	return fmt.Sprintf("%d entries", n)
+}
+
+// listSpaces returns the spaces that have data. hidden says that there are others, which the session may not read.
+func listSpaces(ctx context.Context, s Session) (all []dataserver.Entry, hidden bool, err error) {
+	all = []dataserver.Entry{}
+	r := dataserver.Request{Do: dataserver.DoSpaces, Limit: dataserver.MaxPage}
+	for more := true; more; {
+		a, err := s.Ask(ctx, r)
+		if err != nil {
+			return nil, false, err
+		}
+		all, hidden = append(all, a.Entries...), hidden || a.Hidden
+		if more = a.More && len(a.Entries) > 0; more {
+			r.After = all[len(all)-1].Space
+		}
+	}
+	return all, hidden, nil
+}
+
+// Spaces lists the spaces that have data, as a table or in JSON.
+func Spaces(ctx context.Context, s Session, asJSON bool, w io.Writer) error {
+	all, _, err := listSpaces(ctx, s)
+	if err != nil {
+		return err
+	}
+	if asJSON {
+		return json.NewEncoder(w).Encode(all)
+	}
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(tw, "SPACE\tBYTES")
+	for _, e := range all {
+		fmt.Fprintf(tw, "%s\t%d\n", termsafe.Name(e.Space), e.Size)
+	}
+	return tw.Flush()
+}
+
+// name is an entry as users see it.
+func name(l *dataserver.Line) string {
+	if l.Counter != "" {
+		return termsafe.Name(l.Counter)
+	}
+	return termsafe.Name(l.Map + "/" + l.Key)
+}

@@ -1,0 +1,149 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"text/tabwriter"
+	"time"
+	"unicode/utf8"
+
+	"evensong/internal/cli/user"
+	store "evensong/internal/proto/data"
+	"evensong/internal/server/wal"
+	"evensong/internal/shared/termsafe"
+)
+
+// droppedChange is one change of a dropped update. A value has the same three forms as in an export.
+type droppedChange struct {
+	Began       time.Time       `json:"began"` // when the data began
+	Position    uint64          `json:"position"`
+	Operation   string          `json:"operation"`
+	Space       string          `json:"space,omitempty"`
+	Object      string          `json:"object,omitempty"`
+	Key         string          `json:"key,omitempty"`
+	End         string          `json:"end,omitempty"`
+	Value       json.RawMessage `json:"value,omitempty"`
+	Text        *string         `json:"text,omitempty"`
+	Bytes       []byte          `json:"bytes,omitzero"`
+	Conditional bool            `json:"conditional,omitempty"`
+	Incomplete  bool            `json:"incomplete,omitempty"` // the change is from a record without a valid checksum
+}
+
+// opTail is the operation of the bytes of an incomplete record.
+const opTail = "tail"
+
+var operations = map[store.WriteVerb]string{
+	store.WritePut: "put", store.WriteDelete: "delete", store.WriteEphemeral: "put-ephemeral", store.WriteAdd: "add",
+	store.WriteAppend: "append", store.WriteTrim: "trim",
+}
+
+// Dropped lists the updates that a daemon has dropped from its log, as a table or in JSON. If the list itself is
+// damaged, the error follows its intact part. path is as for OpenDirectory.
+func Dropped(path string, asJSON bool, w io.Writer) error {
+	items, err := wal.ReadDropped(wal.Folder(dataFiles(path)))
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		return fail(user.ExitFailure, "there is no directory %s", path)
+	case err != nil && !errors.Is(err, wal.ErrDamaged):
+		return fail(user.ExitFailure, "%s: %w", path, err)
+	}
+	if owner, _ := wal.Owner(wal.Folder(dataFiles(path))); owner == 0 && len(items) == 0 && err == nil {
+		return fail(user.ExitFailure, "%s has no replicated data", path)
+	}
+	changes := []droppedChange{}
+	for _, item := range items {
+		changes = append(changes, changesOf(item)...)
+	}
+	if err != nil {
+		err = fail(user.ExitFailure, "%s: %w", path, err)
+	}
+	if asJSON {
+		return errors.Join(err, json.NewEncoder(w).Encode(changes))
+	}
+	return errors.Join(err, droppedTable(changes, w))
+}
+
+func changesOf(item wal.Dropped) (list []droppedChange) {
+	began := time.UnixMicro(int64(item.Epoch)).UTC()
+	if item.Tail {
+		list = append(list, droppedChange{Began: began, Position: uint64(item.Position), Operation: opTail, Bytes: item.Bytes, Incomplete: true})
+	}
+	for _, u := range item.Updates() {
+		for _, i := range store.Describe(u.Update) {
+			c := droppedChange{
+				Began: began, Position: uint64(u.Position), Operation: operations[i.Do], Space: i.Space, Object: i.Object, Key: i.Key,
+				End: i.End, Conditional: i.Conditional, Incomplete: item.Tail,
+			}
+			c.setValue(&i)
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+func (c *droppedChange) setValue(i *store.Intent) {
+	compact, err := json.Marshal(json.RawMessage(i.Value))
+	switch {
+	case i.Do == store.WriteAdd:
+		c.Value = strconv.AppendInt(nil, i.Delta, 10)
+	case i.Do == store.WriteDelete || i.Do == store.WriteTrim:
+	case !utf8.Valid(i.Value):
+		c.Bytes = i.Value
+	case err == nil && string(compact) == string(i.Value): // the encoder keeps its bytes
+		c.Value = i.Value
+	default:
+		c.Text = new(string(i.Value))
+	}
+}
+
+// shownBytes bounds a value in the table.
+const shownBytes = 200
+
+// cell returns the value for the table.
+func (c *droppedChange) cell() string {
+	text := string(c.Value)
+	if c.Text != nil {
+		text = *c.Text
+	}
+	if c.Bytes != nil || len(text) > shownBytes {
+		return fmt.Sprintf("(%d bytes; see -o json)", len(c.Bytes)+len(text))
+	}
+	if c.Value != nil {
+		return termsafe.Escape(text)
+	}
+	return optional(text)
+}
+
+func optional(name string) string {
+	if name == "" {
+		return "-"
+	}
+	return termsafe.Name(name)
+}
+
+func droppedTable(changes []droppedChange, w io.Writer) error {
+	if len(changes) == 0 {
+		_, err := fmt.Fprintln(w, "this directory lists no dropped updates of programs. For a copy of old data, also try the state directory")
+		return err
+	}
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(tw, "POSITION\tOPERATION\tSPACE\tOBJECT\tKEY\tVALUE")
+	for i := range changes {
+		c := &changes[i]
+		operation := c.Operation
+		if c.Conditional {
+			operation += " (conditional)"
+		}
+		if c.Incomplete && c.Operation != opTail {
+			operation += " (in the tail)"
+		}
+		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%s\t%s\n", c.Position, operation, optional(c.Space), optional(c.Object), optional(c.Key), c.cell())
+	}
+	return tw.Flush()
+}

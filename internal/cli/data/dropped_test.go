@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"evensong/internal/cli/user"
+	store "evensong/internal/proto/data"
+	"evensong/internal/proto/replica"
+	"evensong/internal/server/wal"
+)
+
+func TestDropped(t *testing.T) {
+	dir := t.TempDir()
+	log, _, err := wal.Open(wal.Folder(dir), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	o, all := store.Operation{Client: 1, Number: 1, Space: "main", Object: "m"}, store.Operation{Client: 1, Number: 1, Space: "s"}
+	c := wal.Nothing()
+	c.Epoch = 1_000_000
+	for i, update := range [][]byte{
+		o.AppendPut(nil, "a", []byte(`{"n":1}`)), store.AppendKeepalive(nil, 1, 1), o.AppendSwap(nil, "b", 3, []byte("paid")), o.AppendAdd(nil, -2),
+		all.AppendTransact(nil, nil, []store.Write{
+			{Do: store.WriteDelete, Kind: store.Map, Object: "m", Key: "c"}, {Do: store.WritePut, Kind: store.Map, Object: "n", Key: "d", Value: []byte{255}},
+		}),
+	} {
+		c.Dropped = append(c.Dropped, replica.Dropped{Epoch: c.Epoch, Position: store.Position(10 + i), Update: update})
+	}
+	last := &replica.Change{Epoch: c.Epoch, Entries: slices.Values([][]byte{o.AppendPut([]byte{0}, "e", []byte("1")), []byte("\x00torn")})}
+	for _, c := range []*replica.Change{c, last} {
+		if err := log.Write(c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	log.Close()
+	shorten := func(name string) {
+		b, _ := os.ReadFile(filepath.Join(dir, name))
+		if err := os.WriteFile(filepath.Join(dir, name), b[:len(b)-1], 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	shorten("log-0000000000000001")
+
+	var out strings.Builder
+	want := `POSITION  OPERATION          SPACE  OBJECT  KEY  VALUE
+10        put                main   m       a    {"n":1}
+12        put (conditional)  main   m       b    paid
+13        add                main   m       -    -2
+14        delete             s      m       c    -
+14        put                s      n       d    (1 bytes; see -o json)
+0         tail               -      -       -    (129 bytes; see -o json)
+0         put (in the tail)  main   m       e    1
+`
+	if err := Dropped(dir, false, &out); err != nil || out.String() != want {
+		t.Errorf("got %v\n%swant\n%s", err, &out, want)
+	}
+	out.Reset()
+	shorten("dropped")
+	err = Dropped(dir, true, &out)
+	want = `{"began":"1970-01-01T00:00:01Z","position":12,"operation":"put","space":"main","object":"m","key":"b","text":"paid","conditional":true}`
+	if status(err) != user.ExitFailure || !strings.Contains(out.String(), want) {
+		t.Errorf("a damaged list: %v\n%s", err, &out)
+	}
+	if err := Dropped(filepath.Join(dir, "typo"), false, &out); err == nil || !strings.Contains(err.Error(), "there is no directory") {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,308 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"evensong/internal/cli/amount"
+	"evensong/internal/cli/kv"
+	"evensong/internal/cli/user"
+	store "evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/server/wal"
+	"evensong/internal/shared/errno"
+	"evensong/internal/shared/termsafe"
+)
+
+// Session is a session with a daemon, or a Directory.
+type Session interface {
+	Ask(ctx context.Context, r dataserver.Request) (dataserver.Answer, error)
+	Close() error
+}
+
+// Exported describes a finished export.
+type Exported struct {
+	Entries  int // of maps, and counters
+	Spaces   int
+	Machines int    // in the file
+	Omitted  string // names the data that the file lacks; empty: there is none
+}
+
+// exporter writes a backup.
+type exporter struct {
+	Exported
+	s     Session
+	out   io.Writer // the file and sum
+	sum   hash.Hash
+	lines int // with entries, also those of state machines
+}
+
+func newExporter(s Session, w io.Writer) *exporter {
+	sum := sha256.New()
+	return &exporter{s: s, out: io.MultiWriter(w, sum), sum: sum}
+}
+
+// Export writes the maps and counters of a space, as they were at one position of the order. If there are none, it
+// fails. A stale export uses the daemon's own copy, however old it is.
+func Export(ctx context.Context, s Session, space string, stale bool, w io.Writer) (Exported, error) {
+	x := newExporter(s, w)
+	err := x.space(ctx, dataserver.Request{Space: space, Stale: stale}, func(position uint64) error {
+		return writeJSON(x.out, &header{Format: formatOne, Space: space, Position: position, Time: now()})
+	})
+	if err != nil {
+		return x.Exported, err
+	}
+	machines, err := listMachines(ctx, s, space)
+	switch {
+	case err != nil:
+		return x.Exported, err
+	case x.Spaces == 0 && len(machines) > 0:
+		return x.Exported, fail(user.ExitFailure, "the space %q has only state machines; to export them, use --all", space)
+	case x.Spaces == 0:
+		return x.Exported, fail(user.ExitFailure, "the space %q has no data; \"evensong data spaces\" lists those that have", space)
+	}
+	x.Omitted = omitted(ctx, s, space, machines)
+	return x.Exported, x.finish()
+}
+
+// listMachines returns the names of the state machines in a space, as users see them.
+func listMachines(ctx context.Context, s Session, space string) (names []string, err error) {
+	r := dataserver.Request{Do: dataserver.DoList, Space: space, Limit: dataserver.MaxPage, Stale: true}
+	for {
+		a, err := s.Ask(ctx, r)
+		for _, e := range a.Entries {
+			r.After = e.Map + e.Counter
+			if e.Machine && !strings.HasSuffix(e.Map, store.SnapshotSuffix) && !strings.HasSuffix(e.Map, store.AnswersSuffix) {
+				names = append(names, termsafe.Name(e.Map))
+			}
+		}
+		if err != nil || !a.More || len(a.Entries) == 0 {
+			return names, err
+		}
+	}
+}
+
+// omitted names the data that an export of one space lacks.
+func omitted(ctx context.Context, s Session, space string, machines []string) string {
+	var parts, others []string
+	if len(machines) > 0 {
+		parts = append(parts, fmt.Sprintf("%s (%s)", amount.Of(len(machines), "state machine"), list(machines, len(machines))))
+	}
+	all, hidden, err := listSpaces(ctx, s)
+	for _, e := range all {
+		if e.Space != space {
+			others = append(others, termsafe.Name(e.Space))
+		}
+	}
+	switch {
+	case len(others) > 0:
+		parts = append(parts, fmt.Sprintf("%s (%s)", amount.Of(len(others), "other space"), list(others, len(others))))
+	case hidden || err != nil:
+		parts = append(parts, "other spaces")
+	}
+	return strings.Join(parts, " and ")
+}
+
+// ExportAll writes all spaces with their state machines, each as it was at one position. If there are none, it fails.
+func ExportAll(ctx context.Context, s Session, stale bool, w io.Writer) (Exported, error) {
+	x, done := newExporter(s, w), map[string]bool{}
+	// The list comes from the daemon's own copy. That is up to date after an export, so a second list has all spaces.
+	for range 2 {
+		all, hidden, err := listSpaces(ctx, s)
+		if err != nil {
+			return x.Exported, err
+		}
+		if hidden {
+			return x.Exported, fail(user.ExitRefused, "the access rules do not permit this client to read all spaces; "+
+				"add the rule \"allow read space=*\" for it, or export single spaces with --space")
+		}
+		for _, e := range all {
+			if done[e.Space] {
+				continue
+			}
+			done[e.Space] = true
+			r := dataserver.Request{Space: e.Space, Stale: stale, Machines: true}
+			err := x.space(ctx, r, func(position uint64) error { return x.section(e.Space, position) })
+			if err != nil {
+				return x.Exported, err
+			}
+		}
+	}
+	if x.Spaces == 0 {
+		return x.Exported, fail(user.ExitFailure, "no space has data, so there is nothing to export")
+	}
+	return x.Exported, x.finish()
+}
+
+// section begins a space in a backup of all spaces.
+func (x *exporter) section(space string, position uint64) error {
+	if x.Spaces == 0 {
+		err := writeJSON(x.out, &headerAll{formatAll, now()})
+		if err != nil {
+			return err
+		}
+	}
+	return writeJSON(x.out, &section{space, position})
+}
+
+// space writes the entries of a space, and calls begin before the first one.
+func (x *exporter) space(ctx context.Context, r dataserver.Request, begin func(position uint64) error) error {
+	began := false
+	outcome, err := pages(ctx, x.s, r, func(a *dataserver.Answer) error {
+		if !began && len(a.Lines) > 0 {
+			err := begin(a.Version)
+			if err != nil {
+				return err
+			}
+			began = true
+			x.Spaces++
+		}
+		err := x.count(r.Space, a.Lines)
+		if err == nil {
+			_, err = x.out.Write(a.Lines)
+		}
+		return err
+	})
+	switch {
+	case outcome == dataserver.NoMajority:
+		err = fail(user.ExitRefused, "%w\nto export the data that this daemon has, add --stale", err)
+	case outcome == dataserver.Invalid && r.Machines:
+		err = fail(user.ExitFailure, "%w\nupgrade the daemon, or read its state directory with --dir", errOlder)
+	}
+	return err
+}
+
+// errOlder is about a daemon that refuses requests about state machines.
+var errOlder = errors.New("this daemon runs an older release, which has no backups of state machines")
+
+// count counts the entries and state machines of a page. It refuses a state machine that is not whole.
+func (x *exporter) count(space string, lines []byte) error {
+	for line := range bytes.Lines(lines) {
+		x.lines++
+		if !bytes.HasPrefix(line, []byte(`{"machine":`)) {
+			x.Entries++
+			continue
+		}
+		if !bytes.Contains(line, []byte(`"key":"!`)) { // an operation, or a piece of a snapshot
+			continue
+		}
+		l, err := dataserver.ParseLine(line)
+		switch {
+		case err != nil:
+			return fail(user.ExitFailure, "the daemon's answer is invalid: %w", err)
+		case l.Key == store.BornKey:
+			x.Machines++
+		case l.Key == store.BaseKey && string(l.Value) == store.Importing:
+			return fail(user.ExitFailure, "an import has not finished the state machine %q of the space %q; "+
+				"wait for that import, or repeat it", l.Map, space)
+		}
+	}
+	return nil
+}
+
+func (x *exporter) finish() error {
+	return writeJSON(x.out, &end{Entries: x.lines, Sum: hex.EncodeToString(x.sum.Sum(nil))})
+}
+
+// Contents names the entries and state machines of the export.
+func (x *Exported) Contents() string { return contents(x.Entries, x.Machines) }
+
+func contents(entries, machines int) string {
+	if machines == 0 {
+		return Entries(entries)
+	}
+	return Entries(entries) + " and " + amount.Of(machines, "state machine")
+}
+
+func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
+
+// pages calls page for each page of the export that r asks for. outcome is the outcome of the last request.
+func pages(ctx context.Context, s Session, r dataserver.Request, page func(*dataserver.Answer) error) (outcome string, err error) {
+	for r.Do, r.Page = dataserver.DoExport, 1; ; r.Page++ {
+		a, err := s.Ask(ctx, r)
+		if err == nil {
+			err = page(&a)
+		}
+		if err != nil || !a.More {
+			return a.Outcome, err
+		}
+	}
+}
+
+func writeJSON(w io.Writer, v any) error {
+	e := json.NewEncoder(w)
+	e.SetEscapeHTML(false)
+	return e.Encode(v)
+}
+
+// WriteFile writes a file with the content from write. An existing file stays unchanged until the new content is
+// complete and on disk. Only its owner can read the file, because values may be secrets.
+func WriteFile(path string, write func(io.Writer) error) error {
+	if real, err := filepath.EvalSymlinks(path); err == nil {
+		path = real
+	}
+	var f *os.File
+	info, err := os.Stat(path)
+	switch {
+	case err == nil && !info.Mode().IsRegular(): // a pipe or a device
+		f, err = os.OpenFile(path, os.O_WRONLY, 0)
+	case err == nil || errors.Is(err, fs.ErrNotExist):
+		f, err = os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+	}
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		return &fs.PathError{Op: "write", Path: path, Err: e.Err} // the user does not know the other file
+	}
+	if err != nil {
+		return err
+	}
+	regular := f.Name() != path
+	b := bufio.NewWriterSize(f, 1<<20)
+	err = write(b)
+	if err == nil {
+		err = b.Flush()
+	}
+	if err == nil && regular {
+		err = f.Sync()
+	}
+	if e := f.Close(); err == nil {
+		err = e
+	}
+	if regular && err == nil {
+		err = publish(f.Name(), path)
+	}
+	if regular && err != nil {
+		os.Remove(f.Name())
+	}
+	return err
+}
+
+// publish renames a file within its directory, and writes the name to disk. Not each directory can be synced, so only
+// the error of a failing disk counts there.
+func publish(from, to string) error {
+	dir := wal.Folder(filepath.Dir(to))
+	if err := dir.Rename(filepath.Base(from), filepath.Base(to)); err != nil {
+		return err
+	}
+	if err := dir.Sync(); errno.Is(err, syscall.EIO) {
+		return err
+	}
+	return nil
+}
+
+var _ Session = (*kv.Session)(nil)

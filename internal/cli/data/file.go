@@ -1,0 +1,257 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bufio"
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"evensong/internal/proto/dataserver"
+)
+
+// A backup is text. The first line has the format, each further one an entry (dataserver.Line), and the last one a
+// checksum of all lines above it:
+//
+//	{"format":"evensong data 1","space":"main","position":812,"time":"2026-12-23T19:40:00Z"}
+//	{"map":"limits","key":"eu","value":{"PerSecond":100}}
+//	{"entries":1,"sha256":"..."}
+//
+// Format 2 has all spaces, with their state machines. A line begins each space:
+//
+//	{"format":"evensong data 2","time":"2026-12-23T19:40:00Z"}
+//	{"space":"main","position":812}
+
+const (
+	formatKind = "evensong data "
+	formatOne  = formatKind + "1"
+	formatAll  = formatKind + "2"
+	// maxLine is enough for the largest entry in any encoding.
+	maxLine = 8 << 20
+)
+
+type header struct {
+	Format   string    `json:"format"`
+	Space    string    `json:"space"`
+	Position uint64    `json:"position"`
+	Time     time.Time `json:"time"`
+}
+
+// headerAll is the header of format 2.
+type headerAll struct {
+	Format string    `json:"format"`
+	Time   time.Time `json:"time"`
+}
+
+type section struct {
+	Space    string `json:"space"`
+	Position uint64 `json:"position"`
+}
+
+type end struct {
+	Entries int    `json:"entries"`
+	Sum     string `json:"sha256"`
+}
+
+// backup is the content of a file.
+type backup struct {
+	header
+	spaces  []*space
+	named   map[string]bool // of spaces
+	entries int             // lines with an entry
+}
+
+// space is the content of one space.
+type space struct {
+	name     string
+	lines    []dataserver.Line // of maps and counters
+	index    map[entry]int     // in lines
+	kinds    map[string]string // of its objects
+	stored   storedMachines
+	machines []*machine // made of stored, when the file has ended
+}
+
+func newSpace(name string) *space {
+	return &space{name: name, index: map[entry]int{}, kinds: map[string]string{}, stored: storedMachines{}}
+}
+
+// kindOf returns the kind of the object that has an entry.
+func kindOf(l *dataserver.Line) string {
+	switch {
+	case l.Counter != "":
+		return "counter"
+	case l.Machine:
+		return "state machine"
+	}
+	return "map"
+}
+
+// add adds an entry.
+func (s *space) add(l dataserver.Line) error {
+	object, kind := l.Map+l.Counter, kindOf(&l)
+	old := s.kinds[object]
+	_, twice := s.index[entryOf(&l)]
+	switch {
+	case twice || l.Machine && s.stored[l.Map][l.Key] != nil:
+		return fmt.Errorf("duplicate entry: %s", name(&l))
+	case old != "" && old != kind:
+		return fmt.Errorf("%q is both a %s and a %s", object, max(old, kind), min(old, kind))
+	case l.Machine:
+		s.stored.add(&l)
+	default:
+		s.index[entryOf(&l)] = len(s.lines)
+		s.lines = append(s.lines, l)
+	}
+	s.kinds[object] = kind
+	return nil
+}
+
+// entry identifies an entry of the file. A counter has an empty key.
+type entry struct{ object, key string }
+
+func entryOf(l *dataserver.Line) entry { return entry{l.Map + l.Counter, l.Key} }
+
+// read reads a whole backup, and checks it. An edited one may lack its last line, or have a wrong one.
+func read(r io.Reader, edited bool) (*backup, error) {
+	b := &backup{named: map[string]bool{}}
+	err := b.readLines(bufio.NewReaderSize(r, 64<<10), edited)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range b.spaces {
+		s.machines, s.stored = s.stored.assemble(), nil
+		for _, m := range s.machines {
+			if m.damage != nil {
+				return nil, fmt.Errorf("the state machine %q of the space %q is damaged: %w", m.name, s.name, m.damage)
+			}
+		}
+	}
+	return b, nil
+}
+
+func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
+	sum := sha256.New()
+	var line []byte
+	for n := 1; ; n++ {
+		line, err = readLine(in, line[:0])
+		switch {
+		case err == io.EOF && n == 1:
+			return errors.New("the file is empty")
+		case err == io.EOF && edited:
+			return nil
+		case err == io.EOF:
+			return errors.New("the file is truncated: the last line is missing")
+		case err != nil:
+			return fmt.Errorf("line %d: %w", n, err)
+		case n == 1:
+			err = b.begin(line)
+		case bytes.HasPrefix(line, []byte(`{"entries":`)):
+			err = b.finish(line, hex.EncodeToString(sum.Sum(nil)), edited)
+			_, more := in.ReadByte()
+			if err == nil && more != io.EOF {
+				err = fmt.Errorf("line %d: unexpected data after the last line", n+1)
+			}
+			return err
+		case len(bytes.TrimSpace(line)) > 0 || !edited:
+			err = b.add(line)
+			if err != nil && !edited && line[len(line)-1] != '\n' {
+				err = fmt.Errorf("the file is truncated: line %d is not complete", n)
+			} else if err != nil {
+				err = fmt.Errorf("line %d: %w", n, err)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		sum.Write(line)
+	}
+}
+
+// add reads a line with an entry, or one that begins a space.
+func (b *backup) add(line []byte) error {
+	if b.Format == formatAll && bytes.HasPrefix(line, []byte(`{"space":`)) {
+		return b.addSpace(line)
+	}
+	l, err := dataserver.ParseLine(line)
+	switch {
+	case err != nil:
+		return err
+	case len(b.spaces) == 0:
+		return errors.New("no line before this entry names its space")
+	case l.Machine && b.Format == formatOne:
+		return errors.New("only an export of all spaces has state machines")
+	}
+	b.entries++
+	return b.spaces[len(b.spaces)-1].add(l)
+}
+
+func (b *backup) addSpace(line []byte) error {
+	var s section
+	err := json.Unmarshal(line, &s)
+	if err == nil {
+		_, err = dataserver.ParseRequest((&dataserver.Request{Do: dataserver.DoExport, Space: s.Space}).Encode())
+	}
+	switch {
+	case err != nil:
+		return err
+	case s.Space == "":
+		return errors.New("the space has no name")
+	case b.named[s.Space]:
+		return fmt.Errorf("duplicate space %q", s.Space)
+	}
+	b.spaces, b.named[s.Space] = append(b.spaces, newSpace(s.Space)), true
+	return nil
+}
+
+// readLine appends the next line with its newline. The last line of an edited file may have none.
+func readLine(r *bufio.Reader, b []byte) ([]byte, error) {
+	for {
+		part, err := r.ReadSlice('\n')
+		b = append(b, part...)
+		switch {
+		case len(b) > maxLine:
+			return b, fmt.Errorf("the line is longer than %d bytes", maxLine)
+		case err == io.EOF && len(b) > 0:
+			return b, nil
+		case err != bufio.ErrBufferFull:
+			return b, err
+		}
+	}
+}
+
+// begin reads the first line.
+func (b *backup) begin(line []byte) error {
+	if bytes.HasPrefix(line, []byte("\x1f\x8b")) {
+		return errors.New(`the file is not from "evensong data export", but from gzip; pipe it through gunzip`)
+	}
+	if err := json.Unmarshal(line, &b.header); err != nil || !strings.HasPrefix(b.Format, formatKind) {
+		return errors.New(`the file is not from "evensong data export"`)
+	}
+	switch b.Format {
+	case formatOne:
+		b.spaces = []*space{newSpace(b.Space)}
+	case formatAll:
+	default:
+		return fmt.Errorf("its format is %q, but this release reads up to %q; use the release that wrote it, or a later one", b.Format, formatAll)
+	}
+	return nil
+}
+
+// finish checks the last line.
+func (b *backup) finish(line []byte, sum string, edited bool) error {
+	var e end
+	if err := json.Unmarshal(line, &e); err != nil {
+		return errors.New("the file is truncated: the last line is not complete")
+	}
+	if !edited && (e.Entries != b.entries || e.Sum != sum) {
+		return errors.New("the file is damaged: its checksum is wrong; if you have edited it, add --edited")
+	}
+	return nil
+}

@@ -1,0 +1,327 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+	"strconv"
+	"strings"
+
+	"evensong/internal/cli/kv"
+	"evensong/internal/cli/user"
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/shared/termsafe"
+)
+
+// A Target is a session with a daemon that accepts entries.
+type Target interface {
+	Session
+	AskAll(ctx context.Context, requests iter.Seq[dataserver.Request], done func(*dataserver.Request, *dataserver.Answer) error) error
+}
+
+// ImportOptions are the options of an import.
+type ImportOptions struct {
+	File    string // its name, for messages
+	Space   string // to restore into; of a file with all spaces, the only one to restore. Empty: as in the file
+	Replace bool   // entries that have another value
+	Keep    bool   // these entries as they are
+	Edited  bool   // the file was edited, so its checksum does not count
+}
+
+// shownEntries is the most entries that a message names.
+const shownEntries = 5
+
+// restore is the import of one space.
+type restore struct {
+	*space
+	present  []state        // of the lines
+	count    []int64        // of counters that are present
+	versions map[int]uint64 // of counters to write, by line
+	differ   []int          // lines whose entries are present with another value
+	same     int
+	written  int
+	replaced int
+	late     []string // entries that another program has changed meanwhile
+	kept     []string // entries and state machines that differ, and stay
+
+	found map[string]*machine // state machines of the space that the file has, too
+}
+
+// state compares an entry of the space with the entry of the file.
+type state uint8
+
+const (
+	absent state = iota
+	same
+	different
+)
+
+// Import restores a backup by ordinary updates. It reads the whole file first, and compares it with the spaces. So it
+// can be repeated: present entries stay unchanged.
+func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io.Writer) error {
+	b, err := read(in, o.Edited)
+	if err == nil {
+		err = b.choose(o.Space)
+	}
+	if err != nil {
+		return fail(user.ExitFailure, "cannot import %s, so nothing was changed: %w", o.File, err)
+	}
+	var all []*restore
+	for _, s := range b.spaces {
+		n := len(s.lines)
+		r := &restore{space: s, present: make([]state, n), count: make([]int64, n), versions: map[int]uint64{}}
+		err := r.compare(ctx, t)
+		switch {
+		case err != nil || o.Replace:
+		case o.Keep:
+			r.keep()
+		default:
+			err = r.conflicts()
+		}
+		if err != nil {
+			return err
+		}
+		all = append(all, r)
+	}
+	var incomplete []error
+	for _, r := range all {
+		machines, err := r.writeMachines(ctx, t)
+		if err == nil {
+			err = r.write(ctx, t)
+		}
+		if err != nil {
+			return r.interrupted(err)
+		}
+		if _, err := fmt.Fprintln(out, r.summary(machines)); err != nil {
+			return err
+		}
+		incomplete = append(incomplete, r.incomplete())
+	}
+	if err := errors.Join(incomplete...); err != nil {
+		return fail(user.ExitFailure, "%w", err)
+	}
+	return nil
+}
+
+// choose applies ImportOptions.Space.
+func (b *backup) choose(name string) error {
+	switch {
+	case name == "":
+	case b.Format == formatOne:
+		b.spaces[0].name = name
+	case !b.named[name]:
+		return fmt.Errorf("it has no space %q; with a file of all spaces, --space chooses one of them", name)
+	default:
+		b.spaces = slices.DeleteFunc(b.spaces, func(s *space) bool { return s.name != name })
+	}
+	return nil
+}
+
+// conflicts returns an error if the import would replace an entry or a state machine.
+func (r *restore) conflicts() error {
+	if len(r.differ) > 0 {
+		return fail(user.ExitRefused, "nothing was changed: %s of the space %q would get another value: %s\nto replace them, add --replace\nto keep them and import the others, add --keep", Entries(len(r.differ)), r.name, r.names())
+	}
+	for _, m := range r.machines {
+		if r.replaces(m) {
+			return fail(user.ExitRefused, "nothing was changed: the state machine %q of the space %q has another state\n"+
+				"to replace it, stop its programs and add --replace; to keep it, add --keep", m.name, r.name)
+		}
+	}
+	return nil
+}
+
+// replaces reports whether the import of a state machine would replace a whole one with another state.
+func (r *restore) replaces(m *machine) bool {
+	old := r.found[m.name]
+	return old != nil && !errors.Is(old.damage, errPartial) && !old.equal(m)
+}
+
+// keep leaves out the entries and state machines that differ.
+func (r *restore) keep() {
+	for _, i := range r.differ {
+		r.present[i] = same
+		r.kept = append(r.kept, name(&r.lines[i]))
+	}
+	r.machines = slices.DeleteFunc(r.machines, func(m *machine) bool {
+		if r.replaces(m) {
+			r.kept = append(r.kept, termsafe.Name(m.name))
+		}
+		return r.replaces(m)
+	})
+}
+
+// summary says what the import has written.
+func (r *restore) summary(machines int) string {
+	text := fmt.Sprintf("imported %s into the space %q", contents(r.written, machines), r.name)
+	if r.replaced > 0 {
+		text += fmt.Sprintf("; %d of them had another value", r.replaced)
+	}
+	if r.same > 0 {
+		text += fmt.Sprintf("; %s did not differ", Entries(r.same))
+	}
+	if len(r.kept) > 0 {
+		text += fmt.Sprintf("; kept %d with another value: %s", len(r.kept), list(r.kept, len(r.kept)))
+	}
+	return text
+}
+
+// incomplete returns an error if the space differs from the backup after the import.
+func (r *restore) incomplete() error {
+	if len(r.late) == 0 {
+		return nil
+	}
+	return fmt.Errorf("other programs have changed %s meanwhile: %s\nto compare them with the backup, repeat the command; --replace sets them to its values", Entries(len(r.late)), list(r.late, len(r.late)))
+}
+
+// compare finds the entries of the file that are in the space.
+func (r *restore) compare(ctx context.Context, t Target) error {
+	stored := storedMachines{}
+	q := dataserver.Request{Space: r.name, Machines: len(r.machines) > 0}
+	outcome, err := pages(ctx, t, q, func(a *dataserver.Answer) error {
+		for line := range bytes.Lines(a.Lines) {
+			l, err := dataserver.ParseLine(line)
+			if err != nil {
+				return fail(user.ExitFailure, "the daemon's answer is invalid: %w", err)
+			}
+			object := l.Map + l.Counter
+			kind := r.kinds[object]
+			if kind != "" && kind != kindOf(&l) {
+				return fail(user.ExitRefused, "nothing was changed: %q is a %s in the space %q, and a %s in the file", object, kindOf(&l), r.name, kind)
+			}
+			if l.Machine && kind != "" {
+				stored.add(&l)
+			}
+			i, ok := r.index[entryOf(&l)]
+			if !ok {
+				continue
+			}
+			r.count[i] = l.Count
+			if l.Count == r.lines[i].Count && bytes.Equal(l.Value, r.lines[i].Value) {
+				r.present[i] = same
+				r.same++
+				continue
+			}
+			r.present[i] = different
+			r.differ = append(r.differ, i)
+		}
+		return nil
+	})
+	if outcome == dataserver.Invalid && q.Machines {
+		return fail(user.ExitFailure, "nothing was changed: %w; upgrade it", errOlder)
+	}
+	r.found = map[string]*machine{}
+	for _, m := range stored.assemble() {
+		r.found[m.name] = m
+	}
+	return err
+}
+
+// names lists the entries that differ, for users.
+func (r *restore) names() string {
+	var names []string
+	for _, i := range r.differ[:min(len(r.differ), shownEntries)] {
+		names = append(names, name(&r.lines[i]))
+	}
+	return list(names, len(r.differ))
+}
+
+func list(names []string, all int) string {
+	text := strings.Join(names[:min(len(names), shownEntries)], ", ")
+	if all > shownEntries {
+		text += ", ..."
+	}
+	return text
+}
+
+// write writes the missing and the different entries.
+func (r *restore) write(ctx context.Context, t Target) error {
+	if err := t.AskAll(ctx, r.counters(), r.version); err != nil {
+		return err
+	}
+	return t.AskAll(ctx, r.requests(), func(q *dataserver.Request, a *dataserver.Answer) error {
+		l := dataserver.Line{Map: q.Map, Key: q.Key}
+		if q.Do == dataserver.DoTransact {
+			l.Counter = q.Then[0].Counter
+		}
+		switch i := r.index[entryOf(&l)]; {
+		case a.Outcome == dataserver.Conflict: // a counter, or a key that was absent
+			r.late = append(r.late, name(&l))
+			return nil
+		case a.Outcome != dataserver.Done:
+			return fmt.Errorf("%s: %w", name(&l), kv.Outcome(a))
+		case r.present[i] == different:
+			r.replaced++
+		}
+		r.written++
+		return nil
+	})
+}
+
+// counters gets the versions of the counters to write.
+func (r *restore) counters() iter.Seq[dataserver.Request] {
+	return func(yield func(dataserver.Request) bool) {
+		for i := range r.lines {
+			if l := &r.lines[i]; l.Counter != "" && r.present[i] != same && !yield(dataserver.Request{Do: dataserver.DoGet, Space: r.name, Counter: l.Counter}) {
+				return
+			}
+		}
+	}
+}
+
+// version stores the version of a counter, if the counter still has its former value.
+func (r *restore) version(q *dataserver.Request, a *dataserver.Answer) error {
+	l := dataserver.Line{Counter: q.Counter}
+	i := r.index[entryOf(&l)]
+	switch now := cmp.Or(string(a.Value), "0"); {
+	case a.Outcome != dataserver.Done && a.Outcome != dataserver.NotFound:
+		return fmt.Errorf("%s: %w", name(&l), kv.Outcome(a))
+	case now != strconv.FormatInt(r.count[i], 10):
+		r.late = append(r.late, name(&l))
+	default:
+		r.versions[i] = a.Version
+	}
+	return nil
+}
+
+// requests returns the updates. An entry of a map that was absent is written only if it still is. A counter gets the
+// difference to the value of the backup, unless it has changed.
+func (r *restore) requests() iter.Seq[dataserver.Request] {
+	return func(yield func(dataserver.Request) bool) {
+		for i := range r.lines {
+			l := &r.lines[i]
+			version, unchanged := r.versions[i]
+			if r.present[i] == same || l.Counter != "" && !unchanged {
+				continue
+			}
+			q := dataserver.Request{Do: dataserver.DoPut, Space: r.name, Map: l.Map, Key: l.Key, Bytes: l.Value}
+			if l.Counter != "" {
+				q = dataserver.Request{
+					Do: dataserver.DoTransact, Space: r.name, If: []dataserver.Condition{{Counter: l.Counter, Version: &version}},
+					Then: []dataserver.Step{{Do: dataserver.DoAdd, Counter: l.Counter, Value: strconv.AppendInt(nil, l.Count-r.count[i], 10)}},
+				}
+			} else if r.present[i] == absent {
+				q.Version = new(uint64)
+			}
+			if !yield(q) {
+				return
+			}
+		}
+	}
+}
+
+// interrupted describes the progress of an interrupted import.
+func (r *restore) interrupted(err error) error {
+	code := user.ExitUnknown
+	if e, ok := errors.AsType[*user.ExitError](err); ok && e.Code == user.ExitRefused {
+		code = user.ExitRefused
+	}
+	return fail(code, "%w\n%d of %s are imported, possibly more; repeat the command to continue", err, r.written+r.same, Entries(len(r.lines)))
+}

@@ -1,0 +1,141 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/cli/monitor"
+	"evensong/internal/cli/user"
+	"evensong/internal/server/config"
+)
+
+// RecoverOptions selects the beginning of the new data.
+type RecoverOptions struct {
+	admin.Recovery
+	Yes bool // the operator has seen the losses
+}
+
+// Recover lets new data begin when a majority of the voters is lost. Without Yes, it shows what that would lose.
+func Recover(ctx context.Context, r monitor.Reach, o RecoverOptions, w io.Writer) error {
+	return ask(ctx, &r, func(ctx context.Context, c *admin.Client) error {
+		if !o.Yes {
+			s, err := c.Status(ctx)
+			if err != nil {
+				return err
+			}
+			return preview(w, &s.Data, &o.Recovery)
+		}
+		done, err := c.RecoverData(ctx, o.Recovery)
+		if err == nil {
+			_, err = fmt.Fprintln(w, done.Text)
+		}
+		return err
+	})
+}
+
+// preview shows the losses of a recovery.
+func preview(w io.Writer, d *admin.DataState, r *admin.Recovery) error {
+	if d.Commits {
+		return errors.New("the daemons accept updates; there is nothing to recover")
+	}
+	if len(d.Choices) == 0 {
+		return fmt.Errorf("the daemons have not compared their data: %s", d.Reason)
+	}
+	if err := writeCopies(w, d); err != nil {
+		return err
+	}
+	lost, err := losses(d, r)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintln(w, lost)
+	if names := missingVoters(d); names != "" {
+		fmt.Fprintf(w, "First stop %s, if they still run: the updates that they take would be lost later.\n", names)
+	}
+	return fail(user.ExitUsage, "nothing is changed; to begin with this data, add --yes")
+}
+
+func writeCopies(w io.Writer, d *admin.DataState) error {
+	fmt.Fprintf(w, "updates are waiting: %s\n\n", d.Reason)
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(tw, "DAEMON\tUPDATES\tDATA BEGAN\tCOPY")
+	for _, c := range d.Choices {
+		age, health := "older", ""
+		switch {
+		case c.Empty:
+			age = "empty"
+		case c.Unrelated:
+			age = "unrelated"
+		case c.Newest:
+			age = "newest"
+		}
+		if c.Health != "" {
+			health = ", " + c.Health
+		}
+		if c.Began.IsZero() {
+			fmt.Fprintf(tw, "%s\t-\t-\tnone%s\n", c.Name, health)
+		} else {
+			fmt.Fprintf(tw, "%s\t%d\t%s\t%s%s\n", c.Name, c.Updates, c.Began.Format(time.DateTime), age, health)
+		}
+	}
+	fmt.Fprintln(tw)
+	return tw.Flush()
+}
+
+// missingVoters names the voters that are not connected.
+func missingVoters(d *admin.DataState) string {
+	var names []string
+	for _, v := range d.Voters {
+		if !slices.ContainsFunc(d.Choices, func(c admin.DataCopy) bool { return c.Name == v.Name }) {
+			names = append(names, v.Name)
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+// othersWithData names the daemons with updates of other data than the chosen one.
+func othersWithData(d *admin.DataState, chosen *admin.DataCopy) string {
+	var names []string
+	for _, c := range d.Choices {
+		if !c.Empty && !c.Began.IsZero() && (chosen.Empty || !c.Began.Equal(chosen.Began)) {
+			names = append(names, c.Name)
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+// losses describes the losses in a sentence.
+func losses(d *admin.DataState, r *admin.Recovery) (string, error) {
+	if r.Empty {
+		return "all data of these daemons would be lost.", nil
+	}
+	i := slices.IndexFunc(d.Choices, func(c admin.DataCopy) bool { return config.ShortName(c.Name) == config.ShortName(r.From) })
+	switch {
+	case r.From == "":
+		return "", fail(user.ExitUsage, "choose a copy with --from DAEMON, or use --empty to start without data")
+	case i < 0:
+		return "", fmt.Errorf("%s is not connected", r.From)
+	case d.Choices[i].Began.IsZero():
+		return "", fmt.Errorf("%s has no copy of the data", r.From)
+	case (d.Choices[i].Empty || d.Choices[i].Unrelated) && othersWithData(d, &d.Choices[i]) != "":
+		return fmt.Sprintf("all data of %s would leave the cluster: the copy of %s has none of it.\n"+
+			"To see its entries, or to save them for an import, run on that host: "+
+			"evensong data export --all --dir STATE-DIRECTORY", othersWithData(d, &d.Choices[i]), r.From), nil
+	case d.Choices[i].Health == "damaged":
+		return fmt.Sprintf("the copy of %s is damaged: all updates after the damage would be lost.", r.From), nil
+	case d.Choices[i].Newest && slices.ContainsFunc(d.Choices, func(c admin.DataCopy) bool { return c.Health != "" }):
+		return "updates that only absent daemons have, or that a disk has lost, would be lost.", nil
+	case d.Choices[i].Newest:
+		return "updates that only absent daemons have would be lost.", nil
+	}
+	return fmt.Sprintf("the copy of %s is not the newest: later updates would be lost.", r.From), nil
+}

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"text/tabwriter"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/cli/monitor"
+	"evensong/internal/cli/user"
+)
+
+// ask calls f with a daemon, which may wait a few seconds for the others. It gives a refusal its exit status.
+func ask(ctx context.Context, r *monitor.Reach, f func(context.Context, *admin.Client) error) error {
+	t, err := r.One(ctx, true)
+	if err != nil {
+		return err
+	}
+	defer t.Client.Close()
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(r.Timeout, 5*time.Second))
+	defer cancel()
+	err = f(ctx, t.Client)
+	if e, ok := errors.AsType[*admin.Error](err); ok && e.Refused() {
+		return fail(user.ExitRefused, "%w", err)
+	}
+	return err
+}
+
+// Voters lists the voters.
+func Voters(ctx context.Context, r monitor.Reach, o monitor.Output, w io.Writer) error {
+	return ask(ctx, &r, func(ctx context.Context, c *admin.Client) error {
+		s, err := c.Status(ctx)
+		if err != nil {
+			return err
+		}
+		if o.JSON {
+			e := json.NewEncoder(w)
+			e.SetIndent("", "  ")
+			return e.Encode(s.Data.Voters)
+		}
+		tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+		fmt.Fprintln(tw, "VOTER\tCOMPLETE")
+		for _, v := range s.Data.Voters {
+			complete := "no"
+			if v.Complete {
+				complete = "yes"
+			}
+			fmt.Fprintf(tw, "%s\t%s\n", v.Name, complete)
+		}
+		return tw.Flush()
+	})
+}
+
+// ChangeVoters adds or removes a voter.
+func ChangeVoters(ctx context.Context, r monitor.Reach, v admin.VoterChange, w io.Writer) error {
+	return Command(ctx, r, func(c *admin.Client, ctx context.Context) (admin.Done, error) { return c.ChangeVoters(ctx, v) }, w)
+}
+
+// Command sends a command to a daemon, and prints its answer.
+func Command(ctx context.Context, r monitor.Reach, do func(*admin.Client, context.Context) (admin.Done, error), w io.Writer) error {
+	return ask(ctx, &r, func(ctx context.Context, c *admin.Client) error {
+		done, err := do(c, ctx)
+		if err == nil {
+			_, err = fmt.Fprintln(w, done.Text)
+		}
+		return err
+	})
+}

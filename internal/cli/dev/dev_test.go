@@ -1,0 +1,381 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dev
+
+import (
+	"context"
+	"flag"
+	"io"
+	"net"
+	"net/http"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"evensong/client"
+	"evensong/internal/testing/testport"
+)
+
+// TestMain lets several demos run at a time, because they mostly wait. Nothing keeps running after the last one.
+func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "4") // "go test -parallel" takes precedence
+	goleak.VerifyTestMain(m)
+}
+
+// output collects the output of dev and reports the port of its first daemon when it is known.
+type output struct {
+	text strings.Builder
+	port chan string
+}
+
+var firstDaemon = regexp.MustCompile(`programs use +127\.0\.0\.1:(\d+)`)
+
+func (o *output) Write(b []byte) (int, error) { // the printer serializes
+	o.text.Write(b)
+	if m := firstDaemon.FindSubmatch(b); m != nil {
+		o.port <- string(m[1])
+	}
+	return len(b), nil
+}
+
+// The main purpose, as the README promises it: three daemons form a ring, the talkers' messages have one order, and a
+// program from outside joins. Nothing keeps running.
+func TestRun(t *testing.T) {
+	port := testport.Reserve(t)
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	out := &output{port: make(chan string, 1)}
+	done := make(chan error, 1)
+	go func() {
+		done <- Run(ctx, Options{RuntimeDir: t.TempDir(), Port: port, Pause: 20 * time.Millisecond}, out)
+	}()
+
+	var at string
+	select {
+	case at = <-out.port:
+	case err := <-done:
+		t.Fatalf("ended: %v\n%s", err, out.text.String())
+	case <-time.After(10 * time.Second):
+		t.Fatal("nothing was printed")
+	}
+	if at != strconv.Itoa(port) {
+		t.Errorf("the first daemon serves port %s, want the one asked for, %d", at, port)
+	}
+	dial, stop := context.WithTimeout(ctx, 10*time.Second)
+	defer stop()
+	c, err := client.Dial(dial, at+"@localhost", client.WithName("guest"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Join(dial, Group); err != nil {
+		t.Fatal(err)
+	}
+	heard := 0
+	for heard < 5 {
+		ev, err := c.Next(dial)
+		if err != nil {
+			t.Fatalf("the guest heard %d lines: %v", heard, err)
+		}
+		if _, ok := ev.(*client.Message); ok {
+			heard++
+		}
+	}
+	if err := c.Close(); err != nil {
+		t.Error(err)
+	}
+	cancel()
+	if err := <-done; err != nil {
+		t.Error(err)
+	}
+	text := out.text.String()
+	for _, want := range []string{"/#token=", "ada ben cem  new view: ", "guest@a", "ada ben cem  ada: "} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the output does not have %q:\n%s", want, text)
+		}
+	}
+	if strings.Contains(text, "DIFFERENT") {
+		t.Errorf("members differ:\n%s", text)
+	}
+}
+
+// stage runs dev with steps from a pipe, and waits for its output.
+type stage struct {
+	t     *testing.T
+	steps *io.PipeWriter
+	heard *transcript
+	done  chan error
+}
+
+// transcript wakes its reader at each line.
+type transcript struct {
+	mu   sync.Mutex
+	text strings.Builder
+	news bell
+}
+
+func (o *transcript) Write(b []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.text.Write(b)
+	o.news.ring()
+	return len(b), nil
+}
+
+func (o *transcript) String() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.text.String()
+}
+
+func open3(t *testing.T, restart time.Duration) *stage {
+	in, steps := io.Pipe()
+	s := &stage{t: t, steps: steps, heard: &transcript{}, done: make(chan error, 1)}
+	o := Options{RuntimeDir: t.TempDir(), Port: testport.Reserve(t), Pause: 20 * time.Millisecond, Restart: restart, In: in}
+	go func() { s.done <- Run(t.Context(), o, s.heard) }()
+	return s
+}
+
+// see waits until the output matches want, after the match of an earlier call.
+func (s *stage) see(from int, want string) (end int) {
+	s.t.Helper()
+	late := time.After(60 * time.Second)
+	for {
+		next := s.heard.news.next()
+		text := s.heard.String()
+		if m := regexp.MustCompile(want).FindStringIndex(text[from:]); m != nil {
+			return from + m[1]
+		}
+		select {
+		case <-next:
+		case err := <-s.done:
+			s.t.Fatalf("ended before %q: %v\n%s", want, err, text)
+		case <-late:
+			s.t.Fatalf("no %q in\n%s", want, text[from:])
+		}
+	}
+}
+
+func (s *stage) say(line string) { io.WriteString(s.steps, line+"\n") }
+
+// end stops the demo by its own step.
+func (s *stage) end() {
+	s.t.Helper()
+	s.say("quit")
+	if err := <-s.done; err != nil {
+		s.t.Error(err)
+	}
+	s.steps.Close()
+	text := s.heard.String()
+	if strings.Contains(text, "DIFFERENT") {
+		s.t.Errorf("the output is\n%s", text)
+	}
+	for line := range strings.Lines(text) {
+		if len(line) > 80 {
+			s.t.Errorf("too long for a terminal: %q", line)
+		}
+	}
+}
+
+// TestSteps: each step shows the views and the shared count of both sides, and the demo continues if its daemons fail.
+func TestSteps(t *testing.T) {
+	t.Parallel()
+	s := open3(t, time.Hour)
+	at := s.see(0, `Next: kill c\n`)
+	for _, row := range []struct {
+		step string
+		want []string // lines, with others in between
+	}{
+		{"kill a", []string{
+			`    ben cem  new view: ben@b, cem@c.*`,
+			`ada ben cem  2 of 3 daemons: a majority\..*`,
+			`             As a crashed, ada sent \d+ more messages, not shown here\.`,
+			`    ben cem  .* reached both\.`,
+			`             Its program joins again .* as a new member\.`,
+			`Next: start a`}},
+		{"kill a", []string{`daemon a does not run; start it first`}},
+		{"start a", []string{`ada ben cem  3 of 3 daemons: a majority\..*`, `Next: cut c`}},
+		{"cut c", []string{
+			`ada ben      2 of 3 daemons: a majority\. .* goes on, .*`,
+			`        cem  1 of 3 daemons: no majority\. .* waits, .*`,
+			`Next: heal`,
+			`        cem  cem: No majority here.*`}},
+		{"cut c", []string{`daemon c is cut off already`}},
+		{"cut a", []string{
+			`ada          1 of 3 daemons: no majority\. .*`,
+			`    ben      1 of 3 daemons: no majority\. .*`,
+			`        cem  1 of 3 daemons: no majority\. .*`,
+			`Next: heal`}},
+		{"heal", []string{`ada ben cem  3 of 3 daemons: .*`, `Next: pause b`}},
+		{"pause b", []string{
+			`ada     cem  2 of 3 daemons: .*`,
+			`             ben hears nothing. Its view is still: ada@a, ben@b, cem@c`,
+			`Next: start b`}},
+		{"start b", []string{`ada ben cem  3 of 3 daemons: .*`, `Next: in another terminal: .* join .* demo`}},
+		{"kill a", []string{`Next: start a`}},
+		{"start a", []string{`Next: kill a, then the others\. .*`}},
+		{"kill a", []string{`Next: kill b`}},
+		{"kill b", []string{`Next: kill c`}},
+		{"kill c", []string{`             No daemon runs\..*`, `Next: start a`}},
+		{"start a", []string{`ada ben cem  1 of 3 daemons: no majority\..*`, `Next: start b`}},
+		{"start b", []string{`ada ben cem  2 of 3 daemons: a majority\..*`, `Next: start c`}},
+		{"start c", []string{`ada ben cem  3 of 3 daemons: .*`, `Next: what you like\. quit ends the demo`}},
+		{"heal", []string{`the network has no cut; try: cut c`}},
+		{"dance", []string{`unknown step "dance".*`}},
+	} {
+		s.say(row.step)
+		at = s.see(at, `(?m)^`+strings.Join(row.want, `\n(?:.*\n)*?`)+`\n`)
+	}
+	s.end()
+}
+
+// TestGuest: the demo notices a program of the user, and suggests to kill its daemon. The program moves on, with the
+// addresses that the demo prints for it.
+func TestGuest(t *testing.T) {
+	t.Parallel()
+	s := open3(t, time.Hour)
+	at := s.see(0, `Next: kill c\n`)
+	m := regexp.MustCompile(`join -u dan -s (\S+) demo`).FindStringSubmatch(s.heard.String())
+	r, err := client.Roam(t.Context(), strings.Split(m[1], ","), client.WithName("dan"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := r.Join(t.Context(), Group); err != nil {
+		t.Fatal(err)
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for err == nil {
+			_, err = r.Next(t.Context())
+		}
+	})
+	at = s.see(at, `new view: ada@a, dan@a, ben@b, cem@c(.*\n)*?Next: kill a\. Your program moves`)
+	s.say("kill a")
+	s.see(at, `ada ben cem  new view: .*dan@[bc]`)
+	if err := r.Close(); err != nil {
+		t.Error(err)
+	}
+	wg.Wait()
+	s.end()
+}
+
+// TestAllDie: the demo waits while no daemon runs. The conversation continues with the first daemon that returns, and
+// the shared count with the second.
+func TestAllDie(t *testing.T) {
+	t.Parallel()
+	s := open3(t, time.Hour)
+	at := s.see(0, `We have said \d\d lines`)
+	for _, name := range names {
+		s.say("kill " + name)
+	}
+	at = s.see(at, `No daemon runs`)
+	s.say("start b")
+	at = s.see(at, `ada ben cem  1 of 3 daemons: no majority(.*\n)*?ada ben cem  (ada|ben|cem): No majority here`)
+	s.say("start a")
+	s.see(at, `ada ben cem  2 of 3 daemons: a majority. .* at \d\d+\.`)
+	s.end()
+}
+
+// TestCutOff: a program does not reach daemons beyond a cut either.
+func TestCutOff(t *testing.T) {
+	t.Parallel()
+	s := open3(t, time.Hour)
+	s.say("cut c")
+	at := s.see(0, `        cem  1 of 3`)
+	s.say("kill c")
+	at = s.see(at, `             cem reaches no daemon\.\n`)
+	s.say("heal")
+	s.see(at, `ada ben cem  2 of 3`)
+	s.end()
+}
+
+// TestCrash: a crashed daemon starts again at its address, and its talker returns to it.
+func TestCrash(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	out := &transcript{}
+	p := &printer{w: out, stop: cancel}
+	c, err := start(Options{RuntimeDir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.close()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	wg.Go(func() { c.keep(ctx, 2, 100*time.Millisecond, p) })
+	wg.Go(func() { converse(ctx, c, company(), 20*time.Millisecond, p) })
+	s := &stage{t: t, heard: out}
+	n := s.see(0, `new view: ada@a, ben@b, cem@c`)
+	old := c.host(2)
+	old.Stop()
+	n = s.see(n, `daemon c has stopped, and starts again in 100ms`)
+	s.see(n, `new view: ada@a, ben@b, cem@c(.*\n)*?ada ben cem  `)
+	if now := c.host(2); now == old || now.ListenAddrs()[0] != old.ListenAddrs()[0] {
+		t.Errorf("daemon c is at %v, and was at %v", now.ListenAddrs(), old.ListenAddrs())
+	}
+}
+
+// TestPage: the page has one address, and another daemon answers while the first one is down.
+func TestPage(t *testing.T) {
+	t.Parallel()
+	s := open3(t, time.Hour)
+	defer http.DefaultClient.CloseIdleConnections()
+	s.see(0, `#token=\w+\n`)
+	m := regexp.MustCompile(`(http://[\d.:]+/)#token=(\w+)`).FindStringSubmatch(s.heard.String())
+	get := func(path, token string) (int, string) {
+		t.Helper()
+		r, err := http.NewRequestWithContext(t.Context(), "GET", m[1]+path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("Authorization", "Bearer "+token)
+		a, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer a.Body.Close()
+		b, err := io.ReadAll(a.Body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return a.StatusCode, string(b)
+	}
+	if code, text := get("", ""); code != 200 || !strings.Contains(text, "page.js") {
+		t.Errorf("the page: %d, %.200s", code, text)
+	}
+	if code, _ := get("v1/status", "wrong"); code != 401 && code != 403 {
+		t.Errorf("with a wrong token: %d", code)
+	}
+	at := 0
+	for _, row := range []struct{ step, want string }{
+		{"", `"name":"a"`}, {"kill a", `"name":"b"`}, {"kill b", `"name":"c"`}, {"kill c", "nodaemonanswers"},
+	} {
+		if row.step != "" {
+			s.say(row.step)
+			at = s.see(at, "> "+row.step+"\n(.*\n)*?Next: ")
+		}
+		_, text := get("v1/status", m[2])
+		if text = strings.ReplaceAll(text, " ", ""); !strings.Contains(text, row.want) {
+			t.Errorf("after %q: no %s in %.200s", row.step, row.want, text)
+		}
+	}
+	s.end()
+}
+
+func TestPortTaken(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	err = Run(context.Background(), Options{RuntimeDir: t.TempDir(), Port: l.Addr().(*net.TCPAddr).Port}, &output{port: make(chan string, 9)})
+	if err == nil || !strings.Contains(err.Error(), "in use") {
+		t.Errorf("with the port taken: %v, want an error that says so", err)
+	}
+}

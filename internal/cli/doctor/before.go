@@ -1,0 +1,186 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/net/ipv4"
+	"golang.org/x/net/ipv6"
+
+	"evensong/internal/admin/ping"
+	"evensong/internal/proto/packet"
+	"evensong/internal/server/config"
+	"evensong/internal/server/seal"
+	"evensong/internal/server/setup"
+	"evensong/internal/server/transport"
+)
+
+// maxHeard bounds the addresses in memory, because a sender can forge any number of them.
+const maxHeard = 1024
+
+// Before measures the paths of a daemon that does not run yet: number self of a resolved configuration.
+func Before(ctx context.Context, c *config.Config, self int) ([]Daemon, error) {
+	me := c.Daemons[self]
+	cfg, _, err := setup.Assemble(c, self, nil)
+	if err != nil {
+		return nil, err
+	}
+	bind := me.Addr
+	if len(c.Local.Bind) > 0 {
+		bind = c.Local.Bind[0]
+	}
+	if !bind.IsValid() {
+		return nil, fmt.Errorf("the file has no address for daemon %s", me.Name)
+	}
+	var targets []ping.Target
+	for i, d := range c.Daemons {
+		if i != self && d.Addr.IsValid() && d.Addr != me.Addr && d.Addr.Addr().IsLoopback() == me.Addr.Addr().IsLoopback() {
+			targets = append(targets, ping.Target{Name: d.Name, Addr: d.Addr})
+		}
+	}
+	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(bind))
+	if err != nil {
+		return nil, fmt.Errorf("cannot test from the address of daemon %s: %w. If the daemon runs, omit -c", me.Name, err)
+	}
+	defer conn.Close()
+	p := prober{conn: conn, start: time.Now(), ignored: map[netip.AddrPort]string{}, heard: map[netip.AddrPort]bool{}}
+	overhead := 0
+	if cfg.Keys != nil {
+		p.box, overhead = seal.New(cfg.Keys), seal.Overhead
+	}
+	p.run = ping.NewRun(c.Cluster, rand.Uint64(), overhead, neverCut(conn), targets)
+	if g := cfg.Transport.Groups; len(g) > 0 {
+		p.run.Group(g[0].Addr, g[0].Members)
+		p.group = g[0].Addr
+		sendFrom(conn, me.Addr.Addr())
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	faults := make(chan map[string]string, 1)
+	for step := 0; step < ping.Steps; {
+		for due := ping.Due(time.Since(p.start)); step < due; step++ {
+			if step == ping.Greetings {
+				silent := p.run.Silent()
+				for i := range silent {
+					silent[i].Bytes = p.sealed(silent[i].Bytes)
+				}
+				go func() { faults <- transport.Faults(ctx, bind.Addr(), silent, ping.FaultTime) }()
+			}
+			for _, s := range p.run.Step(step, time.Since(p.start)) {
+				p.send(s)
+			}
+		}
+		if p.receive(time.Now().Add(ping.Interval)); ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+	}
+	for end := time.Now().Add(ping.Patience); !p.run.Complete() && time.Now().Before(end); {
+		p.receive(time.Now().Add(ping.Interval))
+	}
+	d := Daemon{Name: me.Name, Paths: p.run.Paths(), address: me.Addr.String()}
+	found := <-faults
+	var to []netip.AddrPort
+	for _, t := range targets {
+		to = append(to, t.Addr)
+	}
+	routes := transport.Routes(to)
+	for i := range d.Paths {
+		x := &d.Paths[i]
+		x.Device, x.MTU = routes[i].Device, routes[i].MTU
+		x.Ignored = p.ignored[targets[i].Addr]
+		x.Heard = p.heard[targets[i].Addr]
+		if x.Name == "" {
+			x.Fault = found[x.Address]
+		}
+	}
+	return []Daemon{d}, nil
+}
+
+// prober sends the pings of a run.
+type prober struct {
+	conn  *net.UDPConn
+	box   *seal.Box // nil: the cluster has no key
+	run   *ping.Run
+	start time.Time
+	group netip.AddrPort // multicast or broadcast address, if the cluster has one
+	// heard and ignored are about the source addresses of datagrams, as in ping.Path.
+	heard   map[netip.AddrPort]bool
+	ignored map[netip.AddrPort]string
+	buf     [packet.MaxDatagram]byte
+}
+
+// sendFrom makes multicast packets leave through the device of an address.
+func sendFrom(conn *net.UDPConn, a netip.Addr) {
+	list, _ := net.Interfaces()
+	for _, d := range list {
+		addrs, _ := d.Addrs()
+		if !slices.ContainsFunc(addrs, func(x net.Addr) bool { return strings.HasPrefix(x.String(), a.String()+"/") }) {
+			continue
+		}
+		if a.Is4() {
+			_ = ipv4.NewPacketConn(conn).SetMulticastInterface(&d)
+		} else {
+			_ = ipv6.NewPacketConn(conn).SetMulticastInterface(&d)
+		}
+	}
+}
+
+// sealed encrypts a datagram if the cluster has a key.
+func (p *prober) sealed(b []byte) []byte {
+	if p.box == nil {
+		return b
+	}
+	return p.box.Seal(nil, b)
+}
+
+func (p *prober) send(s packet.Send) {
+	b := p.sealed(s.Bytes)
+	if s.Ring {
+		s.To = []netip.AddrPort{p.group}
+	}
+	for _, to := range s.To {
+		_, _ = p.conn.WriteToUDPAddrPort(b, to) // a packet that the system refuses counts as lost
+	}
+}
+
+// receive reads answers until a deadline. It ignores all other datagrams that daemons send to this address.
+func (p *prober) receive(deadline time.Time) {
+	_ = p.conn.SetReadDeadline(deadline)
+	for time.Now().Before(deadline) {
+		n, from, err := p.conn.ReadFromUDPAddrPort(p.buf[:])
+		if err != nil {
+			continue // the deadline, or an earlier datagram was refused
+		}
+		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
+		b, now := p.buf[:n], time.Since(p.start)
+		v := seal.Opened
+		if p.box != nil {
+			var hello []byte
+			if b, hello, v = p.box.Open(now, from, b); hello != nil {
+				_, _ = p.conn.WriteToUDPAddrPort(hello, from)
+			}
+		} else if seal.IsSealed(b) {
+			v = seal.Sealed
+		}
+		switch v {
+		case seal.Sealed, seal.Plain, seal.OtherKey:
+			if len(p.ignored) < maxHeard {
+				p.ignored[from] = v.String()
+			}
+			continue
+		case seal.Opened, seal.Unproven, seal.Silent:
+			if len(p.heard) < maxHeard {
+				p.heard[from] = true
+			}
+		}
+		p.run.Take(now, time.Now(), b)
+	}
+}

@@ -1,0 +1,367 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package doctor tests the paths between daemons and advises how to repair them: the command doctor.
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/admin/ping"
+	"evensong/internal/server/seal"
+	"evensong/internal/server/transport"
+)
+
+// Verdicts.
+const (
+	OK      = "ok"
+	Warning = "warning" // daemons work, but slower or with misleading times
+	Failure = "failure" // daemons cannot form one membership
+	Unknown = "unknown"
+)
+
+// maxLost is the number of lost pings without a warning, also in percent. Under load, networks without a fault lose
+// some.
+const maxLost = 1
+
+// maxClock is the largest harmless difference of clocks. Beyond it, the order of events of several daemons is
+// misleading.
+const maxClock = time.Second
+
+// Daemon has the measurements of a daemon.
+type Daemon struct {
+	Name  string      `json:"name"`
+	Paths []ping.Path `json:"paths,omitempty"`
+	// Error is the reason if there are no results.
+	Error string `json:"error,omitempty"`
+	// Connected are the other members of its membership. Released daemons answer no pings, but are members.
+	Connected []string `json:"connected,omitempty"`
+
+	address string        // for datagrams; empty: unknown
+	status  *admin.Status // nil: unknown
+}
+
+// Line is the verdict on a path in one direction.
+type Line struct {
+	From    string  `json:"from"`
+	To      string  `json:"to"`
+	Delay   float64 `json:"delay_seconds"` // round trip; 0: unknown
+	Lost    int     `json:"lost"`          // of Sent pings, in either direction
+	Sent    int     `json:"sent"`
+	Bytes   int     `json:"packet_bytes"` // longest IP packet that arrived; 0: unknown
+	Verdict string  `json:"verdict"`
+	Text    string  `json:"text,omitempty"`
+	Next    string  `json:"next,omitempty"` // advice
+
+	cause cause
+}
+
+// cause is a reason why datagrams from one daemon do not arrive at another as they should. In its texts, {of} and {at}
+// are replaced by the daemons, and {from} by the address of the first one. {test} is replaced by a test of the other
+// one. With several daemons, the last two are empty.
+type cause struct {
+	of, at     string
+	from, to   string // addresses
+	text, next string
+}
+
+// render fills in the names. Several have commas.
+func (c *cause) render() (text, next string) {
+	from, test := "", ""
+	if c.from != "" {
+		from = " from " + c.from
+	}
+	if c.to != "" {
+		test = ". Test: ping -c 3 " + c.to
+	}
+	r := strings.NewReplacer("{of}", c.of, "{at}", c.at, "{from}", from, "{test}", test)
+	return r.Replace(c.text), r.Replace(c.next)
+}
+
+func (l *Line) find(verdict string, c cause) Line {
+	l.Verdict, l.cause = verdict, c
+	l.Text, l.Next = c.render()
+	return *l
+}
+
+// Judge returns a line for each measured path. A daemon that has measured nothing gets lines from the results of
+// others.
+func Judge(daemons []Daemon) (out []Line) {
+	byName := map[string]*Daemon{}
+	for i := range daemons {
+		byName[daemons[i].Name] = &daemons[i]
+	}
+	shareFaults(daemons)
+	for i := range daemons {
+		d := &daemons[i]
+		for k := range d.Paths {
+			p := &d.Paths[k]
+			other := byName[p.To]
+			if p.Name == "" {
+				out = append(out, judgeSilence(d, p, other, witness(daemons, p.To)))
+				continue
+			}
+			out = append(out, judge(d, p, pathTo(other, d.Name)))
+			if other == nil || other.Paths == nil {
+				out = append(out, judgeBack(d, p))
+			}
+		}
+	}
+	blameLoss(out)
+	return out
+}
+
+// shareFaults copies the reason for a silent address from one daemon to the others, because the operating system
+// informs only some of them in time.
+func shareFaults(daemons []Daemon) {
+	faults := map[string]string{}
+	for _, d := range daemons {
+		for _, p := range d.Paths {
+			if p.Fault == transport.FaultRefused || p.Fault == transport.FaultUnreachable {
+				faults[p.To] = p.Fault
+			}
+		}
+	}
+	for _, d := range daemons {
+		for i := range d.Paths {
+			if p := &d.Paths[i]; p.Name == "" && p.Fault == "" && !p.Heard && witness(daemons, p.To) == "" {
+				p.Fault = faults[p.To]
+			}
+		}
+	}
+}
+
+const lossText = "pings between {at} and {of} get lost"
+
+// blameLoss gives the blame for lost pings to the daemon with more lossy paths. A lost ping does not show the
+// direction.
+func blameLoss(lines []Line) {
+	count := map[string]int{}
+	for _, l := range lines {
+		if l.cause.text == lossText {
+			count[l.From]++
+			count[l.To]++
+		}
+	}
+	for i := range lines {
+		l := &lines[i]
+		if c := l.cause; c.text == lossText {
+			if n := cmp.Compare(count[c.of], count[c.at]); n > 0 || n == 0 && c.of < c.at {
+				c.of, c.at = c.at, c.of
+			}
+			l.find(l.Verdict, c)
+		}
+	}
+}
+
+// pathTo is a path that d has measured; nil if it has not.
+func pathTo(d *Daemon, to string) *ping.Path {
+	if d != nil {
+		for i := range d.Paths {
+			if d.Paths[i].To == to {
+				return &d.Paths[i]
+			}
+		}
+	}
+	return nil
+}
+
+// witness returns a daemon that has got an answer from another one, which therefore runs. Empty: there is none.
+func witness(daemons []Daemon, runs string) string {
+	for i := range daemons {
+		if p := pathTo(&daemons[i], runs); p != nil && p.Name == runs && !p.OtherCluster {
+			return daemons[i].Name
+		}
+	}
+	return ""
+}
+
+func lineOf(from *Daemon, p *ping.Path) Line {
+	return Line{From: from.Name, To: p.To, Delay: p.Delay, Lost: p.Sent - p.Answered, Sent: p.Sent, Bytes: p.Out, Verdict: OK}
+}
+
+// isLossy reports whether more pings were lost than under load.
+func isLossy(p *ping.Path) bool {
+	lost := p.Sent - p.Answered
+	return lost > maxLost && lost*100 > maxLost*p.Sent
+}
+
+// judge judges a path with answers. back is the path in the other direction; nil: unknown.
+func judge(from *Daemon, p, back *ping.Path) Line {
+	l := lineOf(from, p)
+	c := cause{of: from.Name, at: p.To}
+	switch {
+	case p.OtherCluster:
+		c.text = fmt.Sprintf("daemon %q at %s belongs to another cluster", p.Name, p.Address)
+		c.next = "give both daemons the same --cluster, or correct the address in the file"
+		return l.find(Failure, c)
+	case p.Name != p.To:
+		c.text = fmt.Sprintf("daemon %q answers at %s, the address of {at}", p.Name, p.Address)
+		c.next = "correct the address in the file, or start that daemon with --name {at}"
+		return l.find(Failure, c)
+	case isLossy(p):
+		c.text = lossText
+		c.next = "on the host of {at}, then on the others and the switches between them, look for errors and drops: ip -s link"
+		return l.find(Warning, c)
+	case p.Out > 0 && p.Out < ping.Tried(p.MTU):
+		return l.find(Warning, judgeSize(c, p, back))
+	case p.GroupSent > 0 && p.ByGroup == 0:
+		c.text = fmt.Sprintf("packets of {of} to the group address %s do not arrive at {at}. Daemons send each packet several times", p.Group)
+		c.next = fmt.Sprintf("on the host of {at}, permit it: ufw allow in proto udp to %s port %s. If it is permitted, switch off IGMP snooping "+
+			"on the switches, or use it with a querier", hostOf(p.Group), portOf(p.Group))
+		return l.find(Warning, c)
+	}
+	ahead := time.Duration(math.Abs(p.Ahead) * float64(time.Second))
+	if ahead-time.Duration(p.Delay*float64(time.Second)/2) > maxClock {
+		c.text = fmt.Sprintf("the clocks of {of} and {at} differ by %v", ahead.Round(time.Second))
+		c.next = "on both hosts, set the clock by the network: timedatectl set-ntp true"
+		return l.find(Warning, c)
+	}
+	return l
+}
+
+// judgeSize is about a path that loses packets although the sender's host considers them short enough. Either the
+// receiver's host accepts only shorter ones, or a link between them does.
+func judgeSize(c cause, p, back *ping.Path) cause {
+	c.text = fmt.Sprintf("{of} to {at}: IP packets of %d bytes arrive, but longer ones get lost, up to the MTU of %d", p.Out, p.MTU)
+	set := "ip link set dev %s mtu %d"
+	c.next = "correct the MTU of the link between them"
+	if back != nil && back.MTU > 0 && back.MTU < p.MTU {
+		c.next = fmt.Sprintf("on the host of {at}, where the MTU is %d: "+set, back.MTU, back.Device, p.MTU)
+	}
+	c.next += fmt.Sprintf(". If you cannot, or if it does not help, on the host of {of}: "+set, cmp.Or(p.Device, "DEVICE"), p.Out)
+	return c
+}
+
+// judgeBack is the opposite direction of a path, for a daemon that has measured nothing.
+func judgeBack(d *Daemon, p *ping.Path) Line {
+	l := lineOf(d, p)
+	l.From, l.To, l.Bytes = p.To, d.Name, p.Back
+	if isLossy(p) {
+		l.Verdict = Warning // the other direction has the text
+	} else if p.Back < p.Out { // answers longer than the requests were not tested
+		return l.find(Warning, judgeSize(cause{of: l.From, at: l.To}, &ping.Path{Out: p.Back, MTU: p.Out}, nil))
+	}
+	return l
+}
+
+// judgeSilence judges a path without answers. runs is a daemon that the other one has answered, or empty.
+func judgeSilence(from *Daemon, p *ping.Path, other *Daemon, runs string) Line {
+	l, back := lineOf(from, p), pathTo(other, from.Name)
+	out := cause{of: from.Name, at: p.To, from: hostOf(from.address)} // this daemon's datagrams do not arrive
+	in := cause{of: p.To, at: from.Name, from: hostOf(p.Address)}     // the other one's datagrams do not arrive
+	for _, c := range []*cause{&out, &in} {
+		c.text = "datagrams of {of} do not arrive at {at}"
+		c.next = fmt.Sprintf("on the host of {at}, permit them. With ufw: ufw allow proto udp{from} to any port %s", portOf(p.Address))
+	}
+	if other == nil || other.Paths == nil { // a measuring daemon finds a firewall on its own host
+		in.next += ". If they are permitted, run on the host of {of}: evensong doctor"
+	}
+	files := from.differences(p.To)
+	switch {
+	case p.Fault == transport.FaultForbidden:
+		out.text = "a firewall on the host of {of} stops its datagrams to {at}"
+		out.next = fmt.Sprintf("on the host of {of}, permit them. With ufw: ufw allow out proto udp to any port %s", portOf(p.Address))
+	case p.Older && slices.Contains(from.Connected, p.To):
+		out.text, out.next = "{at} runs an older release, which does not answer tests", "upgrade {at}: evensong help upgrade"
+		return l.find(Unknown, out)
+	case back == nil && from.isOlderMember(p.To):
+		out.text, out.next = "{at} runs an older release, which answers only tests from addresses in its file", "upgrade {at}: evensong help upgrade"
+		return l.find(Unknown, out)
+	case back == nil && other != nil && other.Paths != nil:
+		out.text, out.next = "the file of {at} does not list {of}", copyFile
+	case p.Fault == transport.FaultUnreachable:
+		out.from, out.to = "", hostOf(p.Address)
+		out.text, out.next = judgeFault(from, p)
+	case back != nil && back.Heard:
+		return l.find(Failure, in)
+	case back != nil:
+	case p.Ignored != "":
+		return l.find(Failure, judgeKeys(out, p.Ignored))
+	case files != "":
+		out.text, out.next = "the file of {at} differs: "+files, copyFile
+	case p.Older:
+		out.text = "{at} runs an older release, which does not answer tests. It is not connected to {of}"
+		out.next = "on the host of {at}, see why: evensong status"
+	case p.Heard:
+	case p.Fault == transport.FaultPort, runs != "":
+		return l.find(Failure, in)
+	default:
+		out.from = ""
+		out.text, out.next = judgeFault(from, p)
+	}
+	return l.find(Failure, out)
+}
+
+// copyFile repairs files that differ.
+const copyFile = "copy the right file to all hosts, and run there: evensong monitor reload"
+
+// judgeFault is about an address without answers, if no other daemon has heard its daemon either.
+func judgeFault(from *Daemon, p *ping.Path) (text, next string) {
+	switch p.Fault {
+	case transport.FaultRefused:
+		return "the host of {at} rejects UDP port " + portOf(p.Address),
+			"on the host of {at}, start the daemon: systemctl start evensong, or: evensong serve. If it runs, permit the port in the firewall"
+	case transport.FaultUnreachable:
+		return "the network has no way from {of} to {at}",
+			"start the host of {at}, repair the network between them, or correct the address in the file{test}"
+	}
+	text = "no answer from {at} to {of}. The host is off, its daemon is stopped, a firewall is closed, or the network is cut"
+	next = "on the host of {at}, run: evensong doctor"
+	if len(from.Paths) > 1 && !slices.ContainsFunc(from.Paths, func(x ping.Path) bool { return x.Name != "" || x.Heard || x.Fault != "" }) {
+		next = fmt.Sprintf("{of} hears no daemon, so begin there. On the host of {of}, permit UDP port %s. Then run on the host of {at}: evensong doctor", portOf(p.Address))
+	}
+	return text, next
+}
+
+// judgeKeys is about daemons that cannot read each other's datagrams, according to c.of.
+func judgeKeys(c cause, ignored string) cause {
+	switch ignored {
+	case seal.OtherKey.String():
+		c.text = "{of} and {at} have different cluster keys"
+		c.next = "copy the file of ClusterKeyFile from one host to the other, and run there: evensong monitor reload"
+		return c
+	case seal.Sealed.String():
+		c.of, c.at = c.at, c.of
+	}
+	c.text = "{of} has a cluster key, but {at} has none"
+	c.next = "copy the key file to the host of {at}, set ClusterKeyFile there, and restart the daemon"
+	return c
+}
+
+// isOlderMember reports whether a connected daemon runs an older release.
+func (d *Daemon) isOlderMember(name string) bool {
+	return d.status != nil && slices.Contains(admin.OlderMembers(d.status.Features), name)
+}
+
+// differences describes how the file of another daemon differs. Empty: it does not, or that is unknown.
+func (d *Daemon) differences(name string) string {
+	if d.status == nil {
+		return ""
+	}
+	for _, m := range slices.Concat(d.status.Missing, d.status.Others) {
+		if m.Name == name {
+			return differs(&m)
+		}
+	}
+	return ""
+}
+
+// hostOf is the host of an address; empty if it is unknown.
+func hostOf(address string) string {
+	if a, err := netip.ParseAddrPort(address); err == nil {
+		return a.Addr().String()
+	}
+	return ""
+}
+
+func portOf(address string) string {
+	a, _ := netip.ParseAddrPort(address)
+	return fmt.Sprint(a.Port())
+}

@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"strings"
+	"testing"
+
+	"evensong/internal/admin"
+	"evensong/internal/admin/ping"
+)
+
+// path is a path without faults, with a change.
+func path(to string, change func(p *ping.Path)) ping.Path {
+	p := ping.Path{To: to, Address: "10.0.0." + to[1:] + ":4803", Sent: 100, Answered: 100, Heard: true, Delay: 0.001, Name: to}
+	p.Out, p.Back, p.MTU, p.Device = 1500, 1500, 1500, "e0"
+	if change != nil {
+		change(&p)
+	}
+	return p
+}
+
+// silent changes a path to one without answers, and then again.
+func silent(change func(p *ping.Path)) func(*ping.Path) {
+	return func(p *ping.Path) {
+		*p = ping.Path{To: p.To, Address: p.Address, Sent: 100}
+		if change != nil {
+			change(p)
+		}
+	}
+}
+
+func TestJudge(t *testing.T) {
+	heard := silent(func(p *ping.Path) { p.Heard = true })
+	ignored := func(why string) func(*ping.Path) { return silent(func(p *ping.Path) { p.Ignored = why }) }
+	fault := func(text string) func(*ping.Path) { return silent(func(p *ping.Path) { p.Fault = text }) }
+	for _, c := range []struct {
+		name      string
+		to, back  func(*ping.Path) // path from d1 to d2, and from d2 to d1
+		alone     bool             // d2 has measured nothing
+		connected bool
+		witness   bool   // d3 has an answer of d2
+		file      string // how the file of d2 differs
+		want      string // verdict, text and next of the line from d1 to d2 contain these
+	}{
+		{name: "fine", want: "ok"},
+		{name: "old release", to: silent(func(p *ping.Path) { p.Older = true }), alone: true, connected: true, want: "unknown|d2 runs an older release|upgrade d2"},
+		{name: "old release, not connected", to: silent(func(p *ping.Path) { p.Older, p.Heard = true, true }), alone: true, want: "failure|not connected to d1|on the host of d2, see why"},
+		{name: "silence", to: silent(nil), alone: true, want: "failure|no answer from d2 to d1|on the host of d2, run: evensong doctor"},
+		{name: "stopped", to: fault("refused"), alone: true, want: "failure|rejects UDP port 4803|evensong serve"},
+		{name: "off", to: fault("unreachable"), alone: true, want: "failure|no way from d1 to d2|ping -c 3 10.0.0.2"},
+		{name: "blocked on the way out", to: fault("forbidden"), back: silent(nil), want: "failure|a firewall on the host of d1|on the host of d1|allow out proto udp to any port 4803"},
+		{name: "only this port is blocked", to: fault("port"), alone: true, want: "failure|datagrams of d2 do not arrive at d1|on the host of d1|run on the host of d2: evensong doctor"},
+		{name: "other key", to: ignored("key"), alone: true, want: "failure|different cluster keys|monitor reload"},
+		{name: "key there", to: ignored("sealed"), alone: true, want: "failure|d2 has a cluster key, but d1 has none|to the host of d1"},
+		{name: "key here", to: ignored("unsealed"), alone: true, want: "failure|d1 has a cluster key, but d2 has none|to the host of d2"},
+		{name: "other file", to: heard, alone: true, file: "only it lists d9", want: "failure|the file of d2 differs: only it lists d9|copy the right file"},
+		{name: "blocked there, as d1 knows it", to: heard, alone: true,
+			want: "failure|datagrams of d1 do not arrive at d2|on the host of d2|from 10.0.0.1 to any port 4803"},
+		{name: "blocked here, as d3 knows it", to: silent(nil), alone: true, witness: true,
+			want: "failure|datagrams of d2 do not arrive at d1|on the host of d1|from 10.0.0.2 to any port 4803"},
+		{name: "blocked there", to: heard, back: silent(nil),
+			want: "failure|datagrams of d1 do not arrive at d2|on the host of d2|from 10.0.0.1 to any port 4803"},
+		{name: "blocked here", to: silent(nil), back: heard,
+			want: "failure|datagrams of d2 do not arrive at d1|on the host of d1|from 10.0.0.2 to any port 4803"},
+		{name: "other cluster", to: func(p *ping.Path) { p.OtherCluster = true }, want: "failure|another cluster|--cluster"},
+		{name: "other daemon", to: func(p *ping.Path) { p.Name = "d3" }, want: `failure|"d3" answers|--name d2`},
+		{name: "small packets", to: func(p *ping.Path) { p.Out = 1400 }, want: "warning|1400 bytes|on the host of d1: ip link set dev e0 mtu 1400"},
+		{name: "small MTU there", to: func(p *ping.Path) { p.Out = 1400 }, back: func(p *ping.Path) { p.MTU = 1460 }, want: "warning|1400 bytes|on the host of d2, where the MTU is 1460: ip link set dev e0 mtu 1500"},
+		{name: "small MTU on both hosts", to: func(p *ping.Path) { p.Out, p.MTU = 1400, 1460 }, want: "ok"},
+		{name: "no multicast", to: func(p *ping.Path) { p.Group, p.GroupSent = "225.0.0.1:4803", 9 }, want: "warning|225.0.0.1:4803 do not arrive at d2|to 225.0.0.1 port 4803"},
+		{name: "its file lacks this daemon", to: silent(nil), back: func(p *ping.Path) { p.To = "d7" }, want: "failure|the file of d2 does not list d1|copy the right file"},
+		{name: "sizes unknown", to: func(p *ping.Path) { p.Out = 0 }, want: "ok"},
+		{name: "loss", to: func(p *ping.Path) { p.Answered = 98 }, want: "warning|pings between d1 and d2 get lost|ip -s link"},
+		{name: "one ping", to: func(p *ping.Path) { p.Answered = 99 }, want: "ok"},
+		{name: "loss, also of long packets", to: func(p *ping.Path) { p.Answered, p.Out = 80, 1400 }, want: "warning|pings between"},
+		{name: "clocks", to: func(p *ping.Path) { p.Ahead = -90 }, want: "warning|1m30s|set-ntp"},
+		{name: "slow path, clocks unknown", to: func(p *ping.Path) { p.Delay, p.Ahead = 1, 1.4 }, want: "ok"},
+	} {
+		ds := []Daemon{{Name: "d1", address: "10.0.0.1:4803", Paths: []ping.Path{path("d2", c.to)}}, {Name: "d2", Error: "missing"}}
+		if c.connected {
+			ds[0].Connected = []string{"d2"}
+		}
+		if c.file != "" {
+			ds[0].status = &admin.Status{Missing: []admin.Member{{Name: "d2", Differs: []string{c.file}}}}
+		}
+		if !c.alone {
+			ds[1] = Daemon{Name: "d2", Paths: []ping.Path{path("d1", c.back)}}
+		}
+		if c.witness {
+			ds = append(ds, Daemon{Name: "d3", Paths: []ping.Path{path("d2", nil)}})
+		}
+		l := Judge(ds)[0]
+		all := l.Verdict + "|" + l.Text + "|" + l.Next
+		for part := range strings.SplitSeq(c.want, "|") {
+			if !strings.Contains(all, part) {
+				t.Errorf("%s: no %q in %q", c.name, part, all)
+			}
+		}
+	}
+	one := Judge([]Daemon{{Name: "d1", Paths: []ping.Path{path("d2", func(p *ping.Path) { p.Back = 1280 })}}})
+	if len(one) != 2 || one[0].Verdict != OK || one[1].From != "d2" || one[1].Verdict != Warning || one[1].Bytes != 1280 {
+		t.Errorf("both directions from the results of one daemon: %+v", one)
+	}
+}
+
+// Release 0.1.0 answers no pings behind a host name. That is no fault of the network.
+func TestOlderMemberWithoutFile(t *testing.T) {
+	status := &admin.Status{Features: []admin.Feature{{Name: "data-checks", Lacking: []string{"d2"}}}}
+	l := Judge([]Daemon{{Name: "d1", status: status, Paths: []ping.Path{path("d2", silent(nil))}}, {Name: "d2", Paths: []ping.Path{}}})[0]
+	if l.Verdict != Unknown || !strings.Contains(l.Next, "upgrade d2") {
+		t.Errorf("%+v", l)
+	}
+}

@@ -1,0 +1,228 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/admin/ping"
+	"evensong/internal/cli/monitor"
+	"evensong/internal/shared/termsafe"
+)
+
+// maxShown is the number of lines from which the table omits those without a finding.
+const maxShown = 20
+
+// These errors end the command with status 1, after the table with the reasons.
+var (
+	errFailure = errors.New("some daemons cannot reach each other")
+	errData    = errors.New("the replicated data needs repair")
+)
+
+// Running makes all daemons measure, through a running one. If the membership changes meanwhile, or updates are
+// waiting, they measure again.
+func Running(ctx context.Context, r monitor.Reach) ([]Daemon, error) {
+	t, err := r.One(ctx, true)
+	if err != nil {
+		return nil, early(err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*(r.Timeout+ping.FaultTime))
+	defer cancel()
+	out, err := running(ctx, t.Client)
+	if err == nil && slices.ContainsFunc(out, func(d Daemon) bool {
+		s := d.status
+		return s != nil && (d.Error != "" || !s.Data.Commits && len(s.Data.Voters) > 0 && len(s.Missing) == 0)
+	}) {
+		return running(ctx, t.Client)
+	}
+	return out, err
+}
+
+func running(ctx context.Context, c *admin.Client) ([]Daemon, error) {
+	statuses, err := c.All(ctx, "/v1/status")
+	if err != nil {
+		return nil, early(err)
+	}
+	status := map[string]*admin.Status{}
+	for _, a := range statuses {
+		var s admin.Status
+		if a.Error == nil && json.Unmarshal(a.Answer, &s) == nil {
+			status[a.Name] = &s
+		}
+	}
+	answers, err := c.All(ctx, "/v1/paths")
+	if err != nil {
+		return nil, err
+	}
+	var out []Daemon
+	for _, a := range answers {
+		d := Daemon{Name: a.Name, status: status[a.Name]}
+		if d.status != nil {
+			for _, m := range d.status.Members {
+				if m.Me {
+					d.address = m.Address
+				} else {
+					d.Connected = append(d.Connected, m.Name)
+				}
+			}
+		}
+		var p admin.Paths
+		if a.Error != nil {
+			d.Error = a.Error.Text
+		} else if err := json.Unmarshal(a.Answer, &p); err != nil {
+			d.Error = "invalid answer: " + err.Error()
+		} else {
+			d.Paths = p.Paths
+		}
+		out = append(out, d)
+	}
+	return out, nil
+}
+
+// early adds advice to test without a daemon, unless one has answered or the user must choose one.
+func early(err error) error {
+	_, choice := errors.AsType[*monitor.ExitError](err)
+	_, answer := errors.AsType[*admin.Error](err)
+	if choice || answer {
+		return err
+	}
+	return fmt.Errorf("%w\nTo test the network before the daemon starts, run: evensong doctor -c FILE", err)
+}
+
+// Report is the result of the command.
+type Report struct {
+	Daemons []Daemon `json:"daemons"`
+	Paths   []Line   `json:"paths"`
+	// Hosts are the findings about the hosts of daemons that run.
+	Hosts []Finding `json:"hosts"`
+}
+
+// Write judges and prints. The error says that there is a failure.
+func Write(w io.Writer, daemons []Daemon, asJSON bool) error {
+	r := Report{daemons, append([]Line{}, Judge(daemons)...), append([]Finding{}, JudgeHosts(daemons, time.Now())...)}
+	var err error
+	if slices.ContainsFunc(r.Hosts, func(f Finding) bool { return f.Failure }) {
+		err = errData
+	}
+	for _, l := range r.Paths {
+		if l.Verdict == Failure {
+			err = errFailure
+		}
+	}
+	var mute []string // without measurements, and without a reason in any path
+	why := ""         // of the first one
+	for _, d := range daemons {
+		if d.Error != "" && !slices.ContainsFunc(r.Paths, func(l Line) bool { return l.To == d.Name && (l.Verdict == Failure || l.Verdict == Unknown) }) {
+			mute, why, err = append(mute, d.Name), cmp.Or(why, d.Error), errFailure
+		}
+	}
+	if asJSON {
+		e := json.NewEncoder(w)
+		e.SetIndent("", "  ")
+		return errors.Join(e.Encode(r), err)
+	}
+	w = termsafe.Writer(w)
+	if len(r.Paths) == 0 {
+		fmt.Fprintln(w, "there is no other daemon to test")
+	} else if no := writeTable(w, r.Paths); no != nil {
+		return no
+	}
+	for _, c := range causes(r.Paths) {
+		c.of, c.at = others(c.of, daemons), others(c.at, daemons)
+		text, next := c.render()
+		fmt.Fprintf(w, "\n%s\n  %s\n", text, next)
+	}
+	for _, f := range r.Hosts {
+		fmt.Fprintf(w, "\n%s: %s\n  %s\n", f.Daemon, f.Text, f.Next)
+	}
+	if mute != nil {
+		fmt.Fprintf(w, "\nno measurement by %s: %s\n  see why: evensong explain\n", strings.Join(mute, ", "), why)
+	}
+	return err
+}
+
+// writeTable prints a line for each path. If there are many, it prints those with a finding, up to a limit.
+func writeTable(w io.Writer, paths []Line) error {
+	fine, more := 0, 0
+	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(tw, "FROM\tTO\tDELAY\tLOST\tPACKET\tVERDICT")
+	for i, l := range paths {
+		if len(paths) > maxShown && l.Verdict == OK {
+			fine++
+			continue
+		}
+		if i-fine >= maxShown {
+			more++
+			continue
+		}
+		delay, size := "-", "-"
+		if l.Delay > 0 {
+			delay = fmt.Sprintf("%.2f ms", l.Delay*1000)
+		}
+		if l.Bytes > 0 {
+			size = fmt.Sprint(l.Bytes)
+		}
+		lost := fmt.Sprintf("%d/%d", l.Lost, l.Sent)
+		fmt.Fprintln(tw, strings.Join([]string{l.From, l.To, delay, lost, size, l.Verdict}, "\t"))
+	}
+	if fine == len(paths) {
+		fmt.Fprintf(w, "all %d paths are ok\n", fine)
+		return nil
+	}
+	err := tw.Flush()
+	if more > 0 {
+		fmt.Fprintf(w, "%d more paths are not ok; -o json shows all\n", more)
+	}
+	if fine > 0 {
+		fmt.Fprintf(w, "%d more paths are ok\n", fine)
+	}
+	return err
+}
+
+// causes returns the faults of paths, each once.
+func causes(paths []Line) (out []cause) {
+	for _, l := range paths {
+		if l.Text != "" && !slices.Contains(out, l.cause) {
+			out = append(out, l.cause)
+		}
+	}
+	out = merge(out, func(c *cause) *string { return &c.of }, func(c *cause) *string { return &c.at })
+	return merge(out, func(c *cause) *string { return &c.at }, func(c *cause) *string { return &c.of })
+}
+
+// others shortens a long list of all daemons except one.
+func others(names string, daemons []Daemon) string {
+	if n := strings.Count(names, ", ") + 1; n > 4 && n == len(daemons)-1 {
+		return "all others"
+	}
+	return names
+}
+
+// merge joins causes that differ only in one name. name returns that one, and same the other.
+func merge(causes []cause, name, same func(*cause) *string) (out []cause) {
+	for _, c := range causes {
+		i := slices.IndexFunc(out, func(o cause) bool { return o.text == c.text && o.next == c.next && *same(&o) == *same(&c) })
+		if i < 0 {
+			out = append(out, c)
+			continue
+		}
+		if out[i].from != c.from {
+			out[i].from = ""
+		}
+		if out[i].to != c.to {
+			out[i].to = ""
+		}
+		*name(&out[i]) += ", " + *name(&c)
+	}
+	return out
+}

@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package explain
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"evensong/internal/admin"
+	"evensong/internal/admin/history"
+	"evensong/internal/cli/monitor"
+)
+
+// Explanation has the causes of a change.
+type Explanation struct {
+	Daemon string            `json:"daemon"` // that has recorded the change
+	Change history.Event     `json:"change"`
+	Causes []history.Finding `json:"causes"`
+	Before *Explanation      `json:"before,omitempty"` // for daemons that return: why they had left
+}
+
+func newExplanation(hs []history.History, daemon string, change *history.Event) *Explanation {
+	x := &Explanation{Daemon: daemon, Change: *change, Causes: history.Causes(hs, daemon, change)}
+	if left := history.Departure(hs, daemon, change); left != nil {
+		x.Before = &Explanation{Daemon: daemon, Change: *left, Causes: history.Causes(hs, daemon, left)}
+	}
+	return x
+}
+
+// number is the short name of a membership change.
+func number(ring string) string {
+	n, _, _ := strings.Cut(ring, ".")
+	return n
+}
+
+// Explain prints the causes of a change. subject is the number of a membership change, or a group, whose last change it
+// explains. If subject is empty, it explains the last change of the membership.
+func Explain(ctx context.Context, r monitor.Reach, subject string, asJSON bool, w io.Writer) error {
+	r.All = true // evidence can be anywhere
+	hs, missing := ask(ctx, r, Choice{Limit: admin.MaxPage, about: history.AboutDaemons})
+	if hs == nil && missing != nil {
+		return missing
+	}
+	found := membershipChange(hs, subject)
+	if found == nil && subject != "" { // groups change too often to list their changes each time
+		list, _ := ask(ctx, r, Choice{Limit: 100, Group: subject})
+		if found = groupChange(list, subject); found != nil {
+			clients, _ := ask(ctx, r, Choice{Limit: admin.MaxPage, about: history.AboutClients})
+			hs = join(hs, list, clients)
+		}
+	}
+	switch {
+	case found == nil && subject == "":
+		return errors.Join(errors.New("the daemons have not recorded any change yet"), missing)
+	case found == nil:
+		return errors.Join(fmt.Errorf("there is no change %q, and no group of this name has changed lately; list the changes with: evensong events", subject), missing)
+	}
+	x := newExplanation(hs, found.Daemon, &found.Event)
+	if asJSON {
+		e := json.NewEncoder(w)
+		e.SetIndent("", "  ")
+		return errors.Join(e.Encode(x), missing)
+	}
+	return errors.Join(x.write(w), missing)
+}
+
+// membershipChange finds the last change of the membership, or the last one with a number.
+func membershipChange(hs []history.History, subject string) (found *history.Record) {
+	for _, h := range hs {
+		for _, e := range h.Events {
+			if e.Kind != history.Membership || subject != "" && subject != e.Ring && subject != number(e.Ring) {
+				continue
+			}
+			if x := (history.Record{Daemon: h.Daemon, Event: e}); found == nil || isBetter(&x, found) {
+				found = &x
+			}
+		}
+	}
+	return found
+}
+
+// isBetter reports whether x interests operators more than y. If daemons were separated, both sides use the same
+// number: the larger one counts. Daemons that stayed know more than one that returned.
+func isBetter(x, y *history.Record) bool {
+	if number(x.Ring) != number(y.Ring) {
+		return x.Time.After(y.Time)
+	}
+	changed := func(e *history.Record) int { return len(e.Joined) + len(e.Gone) }
+	return cmp.Or(cmp.Compare(len(x.Members), len(y.Members)), cmp.Compare(changed(y), changed(x))) > 0
+}
+
+// groupChange finds the last change of a group.
+func groupChange(hs []history.History, group string) (found *history.Record) {
+	for _, h := range hs {
+		for _, e := range h.Events {
+			if e.Kind == history.Group && e.Group == group && (found == nil || e.Time.After(found.Time)) {
+				found = &history.Record{Daemon: h.Daemon, Event: e}
+			}
+		}
+	}
+	return found
+}
+
+// join joins parts of the same histories.
+func join(parts ...[]history.History) (out []history.History) {
+	for _, h := range slices.Concat(parts...) {
+		i := slices.IndexFunc(out, func(x history.History) bool { return x.Daemon == h.Daemon })
+		if i < 0 {
+			i, out = len(out), append(out, history.History{Daemon: h.Daemon})
+		}
+		out[i].Events = append(out[i].Events, h.Events...)
+	}
+	for i, h := range out {
+		slices.SortFunc(h.Events, func(a, b history.Event) int { return cmp.Compare(a.ID, b.ID) })
+		out[i].Events = slices.CompactFunc(h.Events, func(a, b history.Event) bool { return a.ID == b.ID })
+	}
+	return out
+}
+
+func (x *Explanation) write(w io.Writer) error {
+	var b strings.Builder
+	print := func(format string, args ...any) { b.WriteString(line(fmt.Sprintf(format, args...)) + "\n") }
+	name := "change " + number(x.Change.Ring)
+	if x.Change.Kind == history.Group {
+		name = "group " + x.Change.Group
+	}
+	print("%s at %s: %s", name, x.Change.Time.Local().Format(timeFormat), x.Change.Text)
+	for _, c := range x.Causes {
+		sure := "probable: "
+		if c.Certain {
+			sure = "certain: "
+		} else if c.Kind == history.CauseUnknown {
+			sure = ""
+		}
+		print("%s%s", sure, c.Text)
+		for _, e := range c.Evidence {
+			print("  %s  %s  %s", e.Time.Local().Format(timeFormat), e.Daemon, e.Text)
+		}
+		if c.Advice != "" {
+			print("to do: %s", c.Advice)
+		}
+	}
+	if _, err := io.WriteString(w, b.String()); err != nil || x.Before == nil {
+		return err
+	}
+	if _, err := io.WriteString(w, "\nbefore that:\n"); err != nil {
+		return err
+	}
+	return x.Before.write(w)
+}

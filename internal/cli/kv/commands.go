@@ -1,0 +1,250 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kv
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"unicode/utf8"
+
+	"evensong/internal/cli/amount"
+	"evensong/internal/cli/user"
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/shared/termsafe"
+)
+
+// Output is the destination and format of a command's output.
+type Output struct {
+	io.Writer
+	JSON bool
+}
+
+// Name splits MAP/KEY. A name without a slash is a counter.
+func Name(space, text string) dataserver.Request {
+	r := dataserver.Request{Space: space}
+	if m, key, ok := strings.Cut(text, "/"); ok {
+		r.Map, r.Key = m, key
+	} else {
+		r.Counter = text
+	}
+	return r
+}
+
+// ReadValue reads a value from an input. The newline after a text is not part of it.
+func ReadValue(in io.Reader) ([]byte, error) {
+	text, err := io.ReadAll(io.LimitReader(in, data.MaxValue+2))
+	if err != nil {
+		return nil, err
+	}
+	if len(text) > data.MaxValue+1 {
+		return nil, fail(user.ExitUsage, fmt.Errorf("the value is larger than %d bytes", data.MaxValue))
+	}
+	if utf8.Valid(text) {
+		text = bytes.TrimSuffix(bytes.TrimSuffix(text, []byte("\n")), []byte("\r"))
+	}
+	return text, nil
+}
+
+// Warning returns a warning for the user who stores this value: it begins like JSON, but is a string. Empty: no
+// warning.
+func Warning(value []byte) string {
+	value = bytes.TrimSpace(value)
+	if len(value) == 0 || strings.IndexByte("{[\"", value[0]) < 0 || !utf8.Valid(value) {
+		return ""
+	}
+	var v any
+	err := json.Unmarshal(value, &v)
+	if err == nil {
+		return ""
+	}
+	return fmt.Sprintf("warning: the value begins like JSON, but is stored as a string: %v", err)
+}
+
+// Do sends one request and prints its result, if it has one.
+func (s *Session) Do(ctx context.Context, r dataserver.Request, o Output) error {
+	if r.Do == dataserver.DoDelete {
+		if err := deletable(r.Space, r.Map, r.Key); err != nil {
+			return err
+		}
+	}
+	a, err := s.Ask(ctx, r)
+	return o.result(&a, err)
+}
+
+// deletable refuses to delete the entry of a lock: the holder's command would continue for a moment beside that of the
+// next holder.
+func deletable(space, m, key string) error {
+	if !slices.ContainsFunc([]string{lockPrefix, leadPrefix, splitPrefix}, func(p string) bool { return strings.HasPrefix(m, p) }) {
+		return nil
+	}
+	return &user.ExitError{
+		Code: user.ExitRefused, Err: fmt.Errorf("%s/%s ends with its program; end that instead", m, key),
+		Hint: fmt.Sprintf("\"evensong kv list --space %s %s\" shows which program that is", space, m),
+	}
+}
+
+// result prints the answer to a request, and returns its error.
+func (o Output) result(a *dataserver.Answer, err error) error {
+	if o.JSON && a.Outcome != "" {
+		a.ID = ""
+		return cmp.Or(err, o.json(a))
+	}
+	if err != nil || a.Value == nil && a.Bytes == nil {
+		return err
+	}
+	if a.Value == nil {
+		_, err = o.Write(a.Bytes) // unchanged, so that a file keeps its bytes
+		return err
+	}
+	_, err = fmt.Fprintln(o, text(a.Value))
+	return err
+}
+
+func (o Output) json(v any) error {
+	e := json.NewEncoder(termsafe.Writer(o))
+	e.SetEscapeHTML(false)
+	return e.Encode(v)
+}
+
+// text returns a JSON string without its quotes, and other JSON unchanged.
+func text(value json.RawMessage) string {
+	var s string
+	if value[0] == '"' && json.Unmarshal(value, &s) == nil {
+		return s
+	}
+	return string(value)
+}
+
+// List prints the entries of a map, or without one the maps and counters of the space, and returns their number.
+func (s *Session) List(ctx context.Context, space, name string, o Output) (int, error) {
+	all := []dataserver.Entry{}
+	r := dataserver.Request{Do: dataserver.DoList, Space: space, Map: name, Limit: dataserver.MaxPage}
+	for more := true; more; {
+		a, err := s.Ask(ctx, r)
+		if err != nil {
+			return 0, err
+		}
+		all = append(all, a.Entries...)
+		if more = a.More && len(a.Entries) > 0; more {
+			last := a.Entries[len(a.Entries)-1]
+			r.After = last.Key + last.Map + last.Counter
+		}
+	}
+	if o.JSON {
+		return len(all), o.json(all)
+	}
+	var b bytes.Buffer
+	tw := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	states := standings(name, all)
+	switch {
+	case name == "":
+		fmt.Fprintln(tw, "NAME\tCONTENT")
+	case states != nil:
+		fmt.Fprintln(tw, "KEY\tVERSION\tVALUE\tSTATE")
+	default:
+		fmt.Fprintln(tw, "KEY\tVERSION\tVALUE")
+	}
+	for i := range all {
+		switch e := &all[i]; {
+		case e.Counter != "":
+			fmt.Fprintf(tw, "%s\tcounter, %s\n", termsafe.Name(e.Counter), e.Value)
+		case e.Machine && (strings.HasSuffix(e.Map, ":snapshot") || strings.HasSuffix(e.Map, ":answers")):
+			continue // the row of the state machine stands for its parts
+		case e.Machine:
+			fmt.Fprintf(tw, "%s\tstate machine\n", termsafe.Name(e.Map))
+		case e.Map != "":
+			fmt.Fprintf(tw, "%s\tmap, %s\n", termsafe.Name(e.Map), amount.Of(e.Size, "key"))
+		case states != nil:
+			fmt.Fprintf(tw, "%s\t%d\t%s\t%s\n", termsafe.Name(e.Key), e.Version, shown(e), states[i])
+		default:
+			fmt.Fprintf(tw, "%s\t%d\t%s\n", termsafe.Name(e.Key), e.Version, shown(e))
+		}
+	}
+	_ = tw.Flush() // to memory
+	_, err := o.Write(b.Bytes())
+	return len(all), err
+}
+
+// standings returns the state of each program in the map of a lock or an election, and nil for any other map. The
+// program with the oldest entry has the lock.
+func standings(name string, all []dataserver.Entry) []string {
+	has := "has the lock"
+	if strings.HasPrefix(name, leadPrefix) {
+		has = "leads"
+	} else if !strings.HasPrefix(name, lockPrefix) {
+		return nil
+	}
+	states, first := make([]string, len(all)), 0
+	for i := range all {
+		states[i] = "waits"
+		if all[i].Version < all[first].Version {
+			first = i
+		}
+	}
+	if len(all) > 0 {
+		states[first] = has
+	}
+	return states
+}
+
+// The maps of locks, elections and splits. Their entries end with the programs that made them.
+const (
+	lockPrefix  = "lock:"
+	leadPrefix  = "lead:"
+	splitPrefix = "split:"
+)
+
+// Names returns a page of names for the beginning of a text: maps and counters of a space, or the keys of the map that
+// it names.
+func Names(ctx context.Context, o user.Options, space, typed string) (names []string, err error) {
+	s, err := Open(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	defer s.Close()
+	return s.names(ctx, space, typed)
+}
+
+func (s *Session) names(ctx context.Context, space, typed string) (names []string, err error) {
+	r := dataserver.Request{Do: dataserver.DoList, Space: space, Limit: dataserver.MaxPage, Stale: true}
+	m, _, inMap := strings.Cut(typed, "/")
+	if inMap {
+		r.Map = m
+	}
+	a, err := s.Ask(ctx, r)
+	for _, e := range a.Entries {
+		switch name := e.Counter; {
+		case inMap:
+			names = append(names, m+"/"+e.Key)
+		case e.Machine: // no command reads its keys
+		case e.Map != "":
+			names = append(names, e.Map+"/")
+		default:
+			names = append(names, name)
+		}
+	}
+	return slices.DeleteFunc(names, func(n string) bool { return !strings.HasPrefix(n, typed) }), err
+}
+
+// longest is the number of characters of a value that a table shows.
+const longest = 100
+
+// shown is the value of an entry in a table.
+func shown(e *dataserver.Entry) string {
+	if e.Value == nil {
+		return fmt.Sprintf("(%s)", amount.Of(max(e.Size, len(e.Bytes)), "byte"))
+	}
+	s := termsafe.Name(text(e.Value))
+	if utf8.RuneCountInString(s) > longest {
+		s = string([]rune(s)[:longest]) + "..."
+	}
+	return s
+}

@@ -1,0 +1,140 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package kv is the logic of "evensong kv": it reads and changes replicated data by requests to a daemon.
+package kv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"evensong/client"
+	"evensong/internal/cli/user"
+	"evensong/internal/proto/dataserver"
+)
+
+// answerTime is how long the daemon may take to answer. It gives up itself after ten seconds.
+const answerTime = 15 * time.Second
+
+// Session sends requests to a daemon.
+type Session struct {
+	conn   user.Conn
+	o      user.Options
+	daemon string // private name for requests
+	asked  int
+}
+
+// Open opens a session. It always uses the Evensong protocol, because only this protocol supports all values.
+func Open(ctx context.Context, o user.Options) (*Session, error) {
+	o.Address = user.NativeAddress(o.Address)
+	conn, err := user.Dial(ctx, o, client.WithMembership(false))
+	if err != nil {
+		return nil, user.Explain(err, o)
+	}
+	return newSession(conn, o), nil
+}
+
+func newSession(conn user.Conn, o user.Options) *Session {
+	me := conn.PrivateGroup()
+	return &Session{conn: conn, o: o, daemon: "#!data" + me[strings.LastIndexByte(me, '#'):]}
+}
+
+// Close ends the session.
+func (s *Session) Close() error { return s.conn.Close() }
+
+// Ask sends a request and returns its answer. The error is an *user.ExitError. It has a text for users and the exit
+// code of the outcome, and the answer is valid unless its outcome is empty.
+func (s *Session) Ask(ctx context.Context, r dataserver.Request) (a dataserver.Answer, err error) {
+	if _, err := dataserver.ParseRequest(r.Encode()); err != nil {
+		return a, fail(user.ExitUsage, err)
+	}
+	if _, err := s.send(ctx, &r); err != nil {
+		return a, err
+	}
+	wait, cancel := context.WithTimeout(ctx, answerTime)
+	defer cancel()
+	for {
+		a, err := s.answer(wait, r.Changes())
+		if err != nil {
+			return dataserver.Answer{}, err
+		}
+		if a.ID == r.ID { // else it belongs to an abandoned request
+			return a, Outcome(&a)
+		}
+	}
+}
+
+// send gives a request its ID, and sends it. size is its length in bytes.
+func (s *Session) send(ctx context.Context, r *dataserver.Request) (size int, err error) {
+	s.asked++
+	r.ID = strconv.Itoa(s.asked)
+	body := r.Encode()
+	if err := s.conn.Multicast(ctx, client.FIFO, 0, body, s.daemon); err != nil {
+		return 0, user.Explain(err, s.o)
+	}
+	return len(body), nil
+}
+
+// answer receives the next answer. changes says that a request could change something, for the error.
+func (s *Session) answer(ctx context.Context, changes bool) (dataserver.Answer, error) {
+	for {
+		ev, err := s.conn.Next(ctx)
+		if err != nil {
+			return dataserver.Answer{}, s.unanswered(changes, err)
+		}
+		m, ok := ev.(*client.Message)
+		if !ok || m.Sender != s.daemon {
+			continue
+		}
+		a, err := dataserver.ParseAnswer(m.Data)
+		if err != nil {
+			err = fail(user.ExitFailure, fmt.Errorf("the daemon's answer is invalid: %w", err))
+		}
+		return a, err
+	}
+}
+
+// unanswered explains a missing answer, and its meaning for a request that could change data.
+func (s *Session) unanswered(changes bool, err error) error {
+	text := "the request was interrupted"
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		text = fmt.Sprintf("the daemon did not answer within %v; its release may not support replicated data", answerTime)
+	case !errors.Is(err, context.Canceled):
+		if !changes {
+			return user.Explain(err, s.o)
+		}
+		text = err.Error()
+	}
+	if !changes {
+		return fail(user.ExitFailure, errors.New(text))
+	}
+	return fail(user.ExitUnknown, fmt.Errorf("%s\nthe change may have taken effect; read the value before you try again", text))
+}
+
+func fail(code int, err error) error { return &user.ExitError{Code: code, Err: err} }
+
+// Outcome is an error with the exit code of an answer; nil: it is done.
+func Outcome(a *dataserver.Answer) error {
+	code := user.ExitRefused
+	switch a.Outcome {
+	case dataserver.Done:
+		return nil
+	case dataserver.NotFound, dataserver.TooLarge:
+		code = user.ExitFailure
+	case dataserver.Invalid:
+		code = user.ExitUsage
+	case dataserver.Unknown:
+		code = user.ExitUnknown
+	case dataserver.Conflict:
+		code = user.ExitConflict
+	}
+	text := a.Text
+	if text == "" {
+		text = "the daemon answered: " + a.Outcome
+	}
+	return fail(code, errors.New(text))
+}

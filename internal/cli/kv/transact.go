@@ -1,0 +1,199 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kv
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	"evensong/internal/cli/user"
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
+)
+
+// Transaction is a request for several changes at once. Requests have conditions about versions only. So this package
+// checks conditions about values, and the request gets the versions with these values.
+type Transaction struct {
+	dataserver.Request
+	values []expected
+}
+
+// expected is the value that the condition If[i] wants.
+type expected struct {
+	i     int
+	value json.RawMessage
+	bytes []byte
+}
+
+// ReadSteps reads the steps of a transaction from an input: one on each line. Lines that begin with # are comments. A
+// transaction in JSON is one step.
+func ReadSteps(in io.Reader) ([]string, error) {
+	text, err := io.ReadAll(io.LimitReader(in, 2*data.MaxUpdate))
+	if err != nil {
+		return nil, err
+	}
+	if isJSON(string(text)) {
+		return []string{string(text)}, nil
+	}
+	var steps []string
+	for line := range strings.Lines(string(text)) {
+		line = strings.TrimRight(line, "\r\n")
+		if start := strings.TrimSpace(line); start != "" && start[0] != '#' {
+			steps = append(steps, line)
+		}
+	}
+	return steps, nil
+}
+
+func isJSON(text string) bool { return strings.HasPrefix(strings.TrimSpace(text), "{") }
+
+// ParseTransaction reads the steps of a transaction, or a single one in JSON.
+func ParseTransaction(space string, steps []string) (*Transaction, error) {
+	t := &Transaction{Request: dataserver.Request{Do: dataserver.DoTransact, Space: space}}
+	var err error
+	if len(steps) == 1 && isJSON(steps[0]) {
+		if t.Request, err = dataserver.ParseTransaction(space, []byte(steps[0])); err != nil {
+			return nil, fail(user.ExitUsage, err)
+		}
+		return t, nil
+	}
+	for _, step := range steps {
+		if err := t.add(step); err != nil {
+			return nil, fail(user.ExitUsage, fmt.Errorf("%.100q: %w", step, err))
+		}
+	}
+	return t, nil
+}
+
+// add adds a step.
+func (t *Transaction) add(step string) error {
+	verb, rest, _ := strings.Cut(strings.TrimSpace(step), " ")
+	name, rest, more := strings.Cut(strings.TrimSpace(rest), " ")
+	n := Name("", name)
+	switch verb {
+	case "if":
+		return t.addCondition(n, rest)
+	case dataserver.DoPut, dataserver.DoDelete:
+		if n.Key == "" {
+			return fmt.Errorf("%s needs MAP/KEY, such as limits/eu", verb)
+		}
+		s := dataserver.Step{Do: verb, Map: n.Map, Key: n.Key}
+		if verb == dataserver.DoPut {
+			if !more {
+				return errors.New("put needs a value behind MAP/KEY")
+			}
+			s.Value, s.Bytes = dataserver.ParseValue([]byte(rest))
+		} else if more {
+			return errors.New("delete takes only MAP/KEY")
+		}
+		t.Then = append(t.Then, s)
+	case dataserver.DoAdd:
+		s := dataserver.Step{Do: verb, Counter: name}
+		if n.Counter == "" {
+			return errors.New("add needs a counter, which is a name without a slash")
+		}
+		if more {
+			if _, err := strconv.ParseInt(rest, 10, 64); err != nil {
+				return fmt.Errorf("%q is not a whole number", rest)
+			}
+			s.Value = json.RawMessage(rest)
+		}
+		t.Then = append(t.Then, s)
+	default:
+		return errors.New("a step begins with if, put, delete or add")
+	}
+	return nil
+}
+
+// addCondition adds a condition: "= VALUE" or "version N".
+func (t *Transaction) addCondition(n dataserver.Request, text string) error {
+	c := dataserver.Condition{Map: n.Map, Counter: n.Counter, Key: n.Key}
+	if n.Counter+n.Key == "" {
+		return errors.New("if needs MAP/KEY, such as limits/eu, or a counter")
+	}
+	switch operator, operand, ok := strings.Cut(text, " "); {
+	case operator == "=" && ok:
+		e := expected{i: len(t.If)}
+		e.value, e.bytes = dataserver.ParseValue([]byte(operand))
+		t.values = append(t.values, e)
+	case operator == "version" && ok:
+		v, err := strconv.ParseUint(operand, 10, 64)
+		if err != nil {
+			return fmt.Errorf("%q is not a version; use one that get -o json prints, or 0 if the key must not exist", operand)
+		}
+		c.Version = &v
+	default:
+		return errors.New(`write "= VALUE" or "version N" behind the name`)
+	}
+	t.If = append(t.If, c)
+	return nil
+}
+
+// Transact makes all changes of a transaction, or none.
+func (s *Session) Transact(ctx context.Context, t *Transaction, o Output) error {
+	for i := range t.Then {
+		if c := &t.Then[i]; c.Do == dataserver.DoDelete {
+			if err := deletable(t.Space, c.Map, c.Key); err != nil {
+				return err
+			}
+		}
+	}
+	var last []uint64
+	for {
+		var versions []uint64
+		for _, e := range t.values {
+			a, err := s.find(ctx, t, e)
+			if err != nil {
+				return o.result(&a, err)
+			}
+			t.If[e.i].Version = &a.Version
+			versions = append(versions, a.Version)
+		}
+		a, err := s.Ask(ctx, t.Request)
+		if a.Outcome != dataserver.Conflict || slices.Equal(versions, last) {
+			return o.result(&a, err)
+		}
+		last = versions // another program may have written the same value again
+	}
+}
+
+// find returns the entry with an expected value. The error says that it has another one.
+func (s *Session) find(ctx context.Context, t *Transaction, e expected) (dataserver.Answer, error) {
+	c := &t.If[e.i]
+	a, err := s.Ask(ctx, dataserver.Request{Do: dataserver.DoGet, Space: t.Space, Map: c.Map, Counter: c.Counter, Key: c.Key})
+	switch {
+	case a.Outcome == dataserver.NotFound:
+		a.Outcome = dataserver.Conflict
+	case err == nil && !e.equals(&a):
+		name := strings.TrimPrefix(c.Map+"/"+c.Key, "/") + c.Counter
+		is, want := dataserver.Entry{Value: a.Value, Bytes: a.Bytes}, dataserver.Entry{Value: e.value, Bytes: e.bytes}
+		a = dataserver.Answer{Outcome: dataserver.Conflict, Version: a.Version, Text: fmt.Sprintf("%s is %s, not %s", name, shown(&is), shown(&want))}
+	default:
+		return a, err
+	}
+	return a, Outcome(&a)
+}
+
+// equals compares the value of an answer. Programs can write the same JSON in different ways.
+func (e *expected) equals(a *dataserver.Answer) bool {
+	if a.Value == nil || e.value == nil {
+		return a.Value == nil && e.value == nil && bytes.Equal(a.Bytes, e.bytes)
+	}
+	return reflect.DeepEqual(decoded(a.Value), decoded(e.value))
+}
+
+// decoded returns valid JSON as a value. Numbers keep all digits.
+func decoded(value json.RawMessage) (v any) {
+	d := json.NewDecoder(bytes.NewReader(value))
+	d.UseNumber()
+	_ = d.Decode(&v)
+	return v
+}

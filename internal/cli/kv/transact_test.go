@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kv
+
+import (
+	"bytes"
+	"context"
+	"strings"
+	"testing"
+
+	"evensong/client"
+	"evensong/internal/cli/user"
+	"evensong/internal/proto/dataserver"
+)
+
+// TestTransact: the steps of a shell, in this order, at one daemon.
+func TestTransact(t *testing.T) {
+	s := newSession(newFake(t), user.Options{})
+	for _, c := range []struct {
+		steps string // one on each line
+		want  string // part of the error
+		code  int
+	}{
+		{"if jobs/7 version 0\nput jobs/7 waiting\nadd all", "", 0},
+		{"if jobs/7 = waiting\nif all = 1\n\n# a comment\nput jobs/7 {\"by\": \"B\u00fccher\"}\r\nput jobs/8  a  b\nadd all 3", "", 0},
+		{`if jobs/7 = { "by":"B\u00fccher" }` + "\nif jobs/8 =  a  b\nif all = 4\ndelete jobs/7", "", 0},
+		{"if jobs/8 = b\nadd all", "jobs/8 is  a  b, not b", user.ExitConflict},
+		{"if jobs/7 = waiting\nadd all", "jobs/7 does not exist", user.ExitConflict},
+		{"if all = 5\nadd all", "all is 4, not 5", user.ExitConflict},
+		{"if jobs/8 version 0\nadd all", "jobs/8 has version", user.ExitConflict},
+		{"if jobs/8 =  a  b\nif all version 99\nadd all", "all has version", user.ExitConflict},
+		{`{"if":[{"map":"jobs","key":"7","version":0}],` + "\n" + `"then":[{"do":"put","map":"jobs","key":"7","value":1}]}`, "", 0},
+		{`{"if":[{"map":"jobs","key":"7","version":0}]}`, "jobs/7 has version", user.ExitConflict},
+		{`{"then":[{"do":"put","map":"jobs","value":1}]}`, `put needs a "map" and a "key"`, user.ExitUsage},
+		{"add all\nadd all", "all is changed twice", user.ExitUsage},
+		{"", "transact needs", user.ExitUsage},
+		{"set jobs/7 1", `"set jobs/7 1": a step begins with if, put, delete or add`, user.ExitUsage},
+		{"put jobs 1", "put needs MAP/KEY", user.ExitUsage},
+		{"put jobs/7", "put needs a value", user.ExitUsage},
+		{"delete jobs/7 1", "delete takes only MAP/KEY", user.ExitUsage},
+		{"add jobs/7", "add needs a counter", user.ExitUsage},
+		{"add all many", `"many" is not a whole number`, user.ExitUsage},
+		{"if", "if needs MAP/KEY", user.ExitUsage},
+		{"if jobs/7 == 1", `write "= VALUE" or "version N"`, user.ExitUsage},
+		{"if jobs/7 version x", `"x" is not a version`, user.ExitUsage},
+		{"delete lock:report/1", "ends with its program", user.ExitRefused},
+	} {
+		steps, err := ReadSteps(strings.NewReader(c.steps))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var out bytes.Buffer
+		x, err := ParseTransaction("main", steps)
+		if err == nil {
+			err = s.Transact(t.Context(), x, Output{Writer: &out})
+		}
+		if code(err) != c.code || (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) || out.Len() > 0 {
+			t.Errorf("%q: %v %s; want %q and status %d", c.steps, err, &out, c.want, c.code)
+		}
+	}
+	a, err := s.Ask(t.Context(), dataserver.Request{Do: dataserver.DoGet, Counter: "all"})
+	if string(a.Value) != "4" || err != nil {
+		t.Errorf("the counter is %s, %v", a.Value, err)
+	}
+}
+
+// rival writes a value again between the reads of a transaction and its changes.
+type rival struct {
+	*fake
+	put    string // the value
+	writes int    // that are left
+}
+
+func (r *rival) Multicast(ctx context.Context, service client.Service, kind int16, body []byte, groups ...string) error {
+	if q, _ := dataserver.ParseRequest(body); q.Do == dataserver.DoTransact && r.writes > 0 {
+		r.writes--
+		for _, value := range []string{"2", r.put} {
+			w := Name("", "jobs/7")
+			w.Do, w.Value = dataserver.DoPut, []byte(value)
+			if err := r.fake.Multicast(ctx, service, kind, w.Encode(), groups...); err != nil {
+				return err
+			}
+			r.answers = nil
+		}
+	}
+	return r.fake.Multicast(ctx, service, kind, body, groups...)
+}
+
+// A condition about a value holds, however often another program writes this value.
+func TestTransactRace(t *testing.T) {
+	for put, want := range map[string]int{"1": 0, "3": user.ExitConflict} {
+		r := &rival{newFake(t), put, 3}
+		s := newSession(r, user.Options{})
+		first := Name("", "jobs/7")
+		first.Do, first.Value = dataserver.DoPut, []byte("1")
+		if _, err := s.Ask(t.Context(), first); err != nil {
+			t.Fatal(err)
+		}
+		x, err := ParseTransaction("main", []string{"if jobs/7 = 1", "put jobs/7 done"})
+		if err == nil {
+			err = s.Transact(t.Context(), x, Output{})
+		}
+		if code(err) != want {
+			t.Errorf("the other program writes %s: %v", put, err)
+		}
+	}
+}

@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kv
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"evensong/client"
+	"evensong/internal/cli/amount"
+	"evensong/internal/cli/user"
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/shared/termsafe"
+	"evensong/replicated"
+)
+
+// Watched is what "evensong kv watch" prints.
+type Watched struct {
+	Space, Map string
+	Key        string // empty: all keys
+	Count      int    // lines; zero: no limit
+	Notes      io.Writer
+}
+
+// lookTime is the time between two checks whether the daemons answer. A move to another daemon takes less.
+const lookTime = time.Second
+
+// change is a line of the output in JSON.
+type change struct {
+	dataserver.Entry
+	Deleted bool `json:"deleted,omitempty"`
+}
+
+// stored makes values come as the daemons store them.
+type stored struct{}
+
+func (stored) Marshal(any) ([]byte, error) { return nil, errors.ErrUnsupported }
+
+func (stored) Unmarshal(data []byte, v any) error {
+	*v.(*[]byte) = append([]byte{}, data...)
+	return nil
+}
+
+// Watch prints the entries of a map, and then each change until ctx ends.
+func (s *Session) Watch(ctx context.Context, w Watched, out Output) error {
+	space, err := OpenSpace(ctx, s.o, w.Space, replicated.WithCodec(stored{}))
+	if err != nil {
+		return err
+	}
+	defer space.Close()
+	m, err := replicated.OpenMap[[]byte](ctx, space, w.Map)
+	if err != nil {
+		return fail(user.ExitRefused, err)
+	}
+	telling, stop := context.WithCancel(ctx)
+	var work sync.WaitGroup
+	work.Go(func() { tellOutages(telling, space.Status, w.Notes) })
+	defer work.Wait()
+	defer stop()
+	lines := 0
+	for c, err := range m.Watch(ctx) {
+		if err != nil {
+			return fail(user.ExitFailure, err)
+		}
+		if w.Key != "" && c.Key != w.Key {
+			continue
+		}
+		if err := out.change(c.Key, c.Value, c.Deleted); err != nil {
+			return err
+		}
+		if lines++; lines == w.Count {
+			return nil
+		}
+	}
+	return nil
+}
+
+// tellOutages reports once when no daemon has the data, or there is no majority, and once when that is over.
+func tellOutages(ctx context.Context, status func() replicated.Status, notes io.Writer) {
+	looks := 0 // in a row without a majority
+	for tick := time.Tick(lookTime); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		}
+		switch s := status(); {
+		case !s.Majority:
+			if looks++; looks == 2 {
+				fmt.Fprintf(notes, "waiting for the daemons: %s\n", termsafe.Escape(s.Advice))
+			}
+		case looks >= 2:
+			fmt.Fprintln(notes, "connected to the daemons again")
+			fallthrough
+		default:
+			looks = 0
+		}
+	}
+}
+
+// OpenSpace opens a space for a command that needs more than requests. The error has an exit code.
+func OpenSpace(ctx context.Context, o user.Options, name string, more ...replicated.Option) (*replicated.Space, error) {
+	o.Address = user.NativeAddress(o.Address)
+	opts, err := o.Client()
+	if err != nil {
+		return nil, err
+	}
+	open := func(opts []client.Option) (*replicated.Space, error) {
+		return replicated.Open(ctx, o.Address, name, append(more, replicated.WithClient(opts...))...)
+	}
+	s, err := open(opts)
+	if user.OffersIP(err) {
+		s, err = open(append(opts, client.WithAuth(client.AuthIP())))
+	}
+	switch {
+	case errors.Is(err, replicated.ErrNoMajority):
+		return nil, fail(user.ExitRefused, err)
+	case err != nil:
+		return nil, user.Explain(err, o)
+	}
+	return s, nil
+}
+
+// DeleteMachine deletes a state machine.
+func (s *Session) DeleteMachine(ctx context.Context, space, name string) error {
+	sp, err := OpenSpace(ctx, s.o, space)
+	if err != nil {
+		return err
+	}
+	defer sp.Close()
+	switch err = sp.DeleteMachine(ctx, name); {
+	case err == nil:
+		return nil
+	case errors.Is(err, replicated.ErrUnknown):
+		return fail(user.ExitUnknown, err)
+	}
+	return fail(user.ExitRefused, err)
+}
+
+// change prints one change.
+func (o Output) change(key string, v []byte, deleted bool) (err error) {
+	c := change{Entry: dataserver.Entry{Key: key}, Deleted: deleted}
+	if !deleted {
+		if c.Bytes = v; utf8.Valid(v) && json.Valid(v) {
+			c.Value, c.Bytes = v, nil
+		}
+	}
+	switch {
+	case o.JSON:
+		return o.json(&c)
+	case deleted:
+		_, err = fmt.Fprintf(o, "%s deleted\n", termsafe.Name(key))
+	case c.Value == nil:
+		_, err = fmt.Fprintf(o, "%s = (%s)\n", termsafe.Name(key), amount.Of(len(v), "byte"))
+	default:
+		_, err = fmt.Fprintf(o, "%s = %s\n", termsafe.Name(key), termsafe.Name(text(c.Value)))
+	}
+	return err
+}

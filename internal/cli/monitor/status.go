@@ -1,0 +1,632 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package monitor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/admin/history"
+	"evensong/internal/cli/amount"
+	"evensong/internal/proto/path"
+	"evensong/internal/server/config"
+)
+
+// Report is the status of one daemon, or the reason for its absence.
+type Report struct {
+	Daemon string        `json:"daemon,omitempty"` // its name, if it is known
+	At     string        `json:"at,omitempty"`     // its admin address
+	Error  string        `json:"error,omitempty"`  // reason for a missing status
+	Status *admin.Status `json:"status,omitempty"`
+	Delta  *Delta        `json:"delta,omitempty"` // since the last report of the same daemon
+	// Cluster has all daemons of the cluster, if the command selected only this one.
+	Cluster []*Report `json:"cluster,omitempty"`
+
+	err  error
+	when time.Time
+}
+
+// Delta has the differences between two reports of a daemon.
+type Delta struct {
+	Seconds       float64 `json:"seconds"`
+	Messages      uint64  `json:"messages"` // delivered
+	Packets       uint64  `json:"packets"`  // delivered
+	Rounds        uint64  `json:"rounds"`
+	Sent          uint64  `json:"sent"`
+	Retransmitted uint64  `json:"retransmitted"`
+}
+
+// Watcher collects reports of daemons. It keeps the last one of each daemon to compute the difference.
+type Watcher struct {
+	reach Reach
+	last  map[string]*Report // by ID of the daemon: a restart begins anew
+}
+
+// NewWatcher returns a watcher without earlier reports.
+func NewWatcher(r Reach) *Watcher { return &Watcher{reach: r, last: map[string]*Report{}} }
+
+// Ask sends a request to all daemons at once. Reports are in the order of the targets.
+func (w *Watcher) Ask(ctx context.Context, ts []Target) []*Report {
+	out := make([]*Report, len(ts))
+	var wg sync.WaitGroup
+	for i, t := range ts {
+		wg.Go(func() {
+			c, cancel := w.reach.limit(ctx)
+			defer cancel()
+			r := &Report{Daemon: t.Name, At: t.Client.Address()}
+			s, err := t.Client.Status(c)
+			r.when = time.Now()
+			if err != nil {
+				r.err, r.Error = err, err.Error()
+			} else {
+				r.Daemon, r.Status = s.Name, &s
+			}
+			out[i] = r
+		})
+	}
+	wg.Wait()
+	w.compare(out)
+	return out
+}
+
+// compare adds to each report the differences from the previous one of the same daemon.
+func (w *Watcher) compare(rs []*Report) {
+	for _, r := range rs {
+		if r.Status == nil {
+			continue
+		}
+		if before := w.last[r.Status.ID]; before != nil {
+			r.Delta = delta(before.Status, r.Status, r.when.Sub(before.when))
+		}
+		w.last[r.Status.ID] = r
+	}
+}
+
+func delta(a, b *admin.Status, d time.Duration) *Delta {
+	return &Delta{
+		Seconds:  d.Seconds(),
+		Messages: b.Order.DeliveredMessages - a.Order.DeliveredMessages, Packets: b.Order.DeliveredPackets - a.Order.DeliveredPackets,
+		Rounds: b.Order.Rounds - a.Order.Rounds, Sent: b.Packets.Sent - a.Packets.Sent,
+		Retransmitted: b.Packets.Retransmitted - a.Packets.Retransmitted,
+	}
+}
+
+// failed returns an error if no daemon answered, or if a daemon selected by name did not.
+func failed(rs []*Report) error {
+	var errs []error
+	var silent []string
+	for _, r := range rs {
+		if r.err != nil {
+			errs, silent = append(errs, r.err), append(silent, nameOr(r.Daemon, r.At))
+		}
+	}
+	switch {
+	case len(errs) == 0:
+		return nil
+	case len(errs) == 1 && len(rs) == 1:
+		return exit(errs[0])
+	}
+	// The reports say why. A refusal decides the exit status.
+	err := fmt.Errorf("%d of %s did not answer: %s", len(errs), amount.Of(len(rs), "daemon"), strings.Join(silent, ", "))
+	if e, ok := errors.AsType[*ExitError](exit(errors.Join(errs...))); ok {
+		return &ExitError{err, e.Code}
+	}
+	return err
+}
+
+// Status prints the status of daemons: once, or repeatedly every interval until ctx ends.
+func Status(ctx context.Context, r Reach, o Output, interval time.Duration, w io.Writer) error {
+	r.missing, o.rates = r.All, interval > 0
+	watcher := NewWatcher(r)
+	if interval > 0 && o.Screen != nil && !o.JSON {
+		return o.Screen.show(ctx, interval, func() (func(int) string, error) {
+			rs, err := watcher.look(ctx)
+			return func(columns int) string {
+				o.Columns = columns
+				var b strings.Builder
+				if err := o.writeReports(&b, rs); err != nil {
+					return err.Error()
+				}
+				return b.String()
+			}, err
+		})
+	}
+	o.Screen = nil
+	for {
+		rs, err := watcher.look(ctx)
+		if err != nil {
+			return err
+		}
+		if ctx.Err() != nil && interval > 0 {
+			return nil
+		}
+		if interval <= 0 && !o.JSON && len(rs) == 1 && rs[0].err != nil {
+			return failed(rs) // the error is complete
+		}
+		if err := o.reports(w, rs, interval > 0); err != nil {
+			return err
+		}
+		if interval <= 0 {
+			return failed(rs)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(interval):
+		}
+	}
+}
+
+// look gets the reports of the daemons within reach at this time. If there is only one, it adds its cluster.
+func (w *Watcher) look(ctx context.Context) ([]*Report, error) {
+	ts, err := w.reach.Targets(ctx)
+	if err != nil {
+		return nil, err
+	}
+	rs := w.Ask(ctx, ts)
+	if w.reach.All {
+		rs = append(rs, unknown(rs)...)
+	} else if len(ts) == 1 {
+		w.beside(ctx, ts[0], rs[0])
+	}
+	return rs, nil
+}
+
+// besideTime is the timeout for daemons that the user has not named.
+const besideTime = time.Second
+
+// beside adds the other daemons' answers to the report of one. Their errors are not errors of the command.
+func (w *Watcher) beside(ctx context.Context, t Target, r *Report) {
+	if r.Status == nil || !answers(r.Status) || len(r.Status.Members)+len(r.Status.Missing) < 2 {
+		return
+	}
+	if t.via != nil {
+		t.Client = t.via
+	}
+	var others []Target
+	for _, x := range slices.Concat(r.Status.Members, r.Status.Missing) {
+		if x.Name != r.Daemon {
+			others = append(others, through(t, x.Name))
+		}
+	}
+	brief := Watcher{reach: w.reach, last: w.last}
+	brief.reach.Timeout = besideTime
+	self := *r
+	r.Cluster = append([]*Report{&self}, brief.Ask(ctx, others)...)
+	slices.SortFunc(r.Cluster, func(a, b *Report) int { return strings.Compare(a.Daemon, b.Daemon) })
+}
+
+// unknown returns reports about members without a known admin address.
+func unknown(rs []*Report) (out []*Report) {
+	seen := map[string]bool{}
+	for _, r := range rs {
+		seen[r.Daemon] = true
+	}
+	for _, r := range rs {
+		if r.Status == nil {
+			continue
+		}
+		for _, x := range r.Status.Members {
+			if seen[x.Name] {
+				continue
+			}
+			seen[x.Name] = true
+			err := fmt.Errorf("it runs an older release, which does not answer other daemons; set --admin HOST:PORT, or ask it on its host")
+			out = append(out, &Report{Daemon: x.Name, Error: err.Error(), err: err})
+		}
+	}
+	return out
+}
+
+// cutOff returns the daemons that are missing because of an operator's partition, and the other missing ones.
+func cutOff(s *admin.Status) (cut, missing []admin.Member) {
+	for _, x := range s.Missing {
+		if p := s.Partition; p != nil && p.Components[x.Name] != p.Component {
+			cut = append(cut, x)
+		} else {
+			missing = append(missing, x)
+		}
+	}
+	return cut, missing
+}
+
+func nameOr(name, at string) string {
+	if name == "" {
+		return at
+	}
+	return name
+}
+
+func rate(n uint64, seconds float64) string {
+	if seconds <= 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%.0f", float64(n)/seconds)
+}
+
+// states and groupStates have the names that Spread's monitor gives to states. The Evensong protocol has no stages in a
+// segment, so 2 SEG and 3 REPRESENTED do not occur.
+var (
+	states      = map[string]string{"operational": "1 OP", "gather": "4 GATHER", "commit": "5 FORM", "recover": "6 EVS"}
+	groupStates = map[string]string{"stable": "1 normal", "transitional": "2 transitional", "exchange": "3 gathering", "aborted": "4 gathering, new transition", "learning": "3 gathering"}
+)
+
+// familiar adds the name in Spread's monitor to a state.
+func familiar(state string, by map[string]string) string {
+	if known := by[state]; known != "" {
+		return state + " (" + known + ")"
+	}
+	return state
+}
+
+// remark returns the warnings about a daemon in one line.
+func remark(s *admin.Status, now time.Time) string { return strings.Join(warnings(s, now), "; ") }
+
+// warnings returns the troubles of a daemon, each in a few words.
+func warnings(s *admin.Status, now time.Time) (parts []string) {
+	if s.NotReady != "" {
+		parts = append(parts, s.NotReady)
+	}
+	if s.Data.Disk != "" {
+		parts = append(parts, s.Data.Disk)
+	}
+	if text := dataRemark(&s.Data); text != "" {
+		parts = append(parts, text)
+	}
+	if p := s.Partition; p != nil {
+		parts = append(parts, fmt.Sprintf("partitioned, component %d for %v", p.Component, p.Remaining))
+	}
+	if _, missing := cutOff(s); len(missing) > 0 {
+		parts = append(parts, "missing "+names(missing))
+	}
+	for _, list := range [][]admin.Member{s.Members, s.Missing, s.Others} {
+		for _, x := range list {
+			for _, note := range memberNotes(&x) {
+				parts = append(parts, x.Name+": "+note)
+			}
+		}
+	}
+	if older := admin.OlderMembers(s.Features); len(older) > 0 {
+		parts = append(parts, "older release on "+strings.Join(older, " "))
+	}
+	if g := s.GroupAddress; g != nil && len(g.Missing) > 0 && g.Reason != path.ReachAsked.String() {
+		parts = append(parts, g.Address+" does not reach "+strings.Join(g.Missing, " "))
+	}
+	if s.Slow.Daemon != "" {
+		parts = append(parts, "waiting for daemon "+s.Slow.Daemon)
+	}
+	if note := expiryNote(s.TLS, now); note != "" {
+		parts = append(parts, "TLS certificate "+note)
+	}
+	for _, x := range s.Slow.Sessions {
+		if x.Slow {
+			parts = append(parts, "slow client "+x.Name)
+			break
+		}
+	}
+	return parts
+}
+
+// primaryText says whether the configuration is primary, and why; empty without a rule.
+func primaryText(primary, reason string) string {
+	switch {
+	case primary != "yes" && primary != "no":
+		return ""
+	case reason == "":
+		return primary
+	}
+	return primary + ": " + reason
+}
+
+// tlsText describes TLS for clients, with the end of the certificate.
+func tlsText(s *admin.Status, now time.Time) string {
+	t := s.TLS
+	text := "enabled for TCP clients"
+	if t.Required {
+		text = "required for TCP clients"
+	}
+	switch t.ClientCertificates {
+	case "none":
+		text += ", without client certificates"
+	default:
+		text += ", client certificates " + t.ClientCertificates
+	}
+	text += fmt.Sprintf("; connections %d, handshakes %d, failed %d", s.Clients.TLSConnections, s.Clients.TLSHandshakes, s.Clients.TLSFailures)
+	if !t.Expires.IsZero() {
+		text += fmt.Sprintf("; certificate for %s until %s UTC", t.Certificate, t.Expires.UTC().Format("2006-01-02 15:04"))
+	}
+	if note := expiryNote(t, now); note != "" {
+		text += "; the certificate " + note
+	}
+	return text
+}
+
+// expiryNote warns of a certificate that has expired or will soon. Otherwise it is empty.
+func expiryNote(t *admin.TLSState, now time.Time) string {
+	switch {
+	case t == nil || t.Expires.IsZero() || now.Add(config.ExpirySoon).Before(t.Expires):
+		return ""
+	case now.After(t.Expires):
+		return "has expired, and clients refuse it: renew the certificate, then reload"
+	}
+	left := t.Expires.Sub(now)
+	if days := int(left.Hours() / 24); days > 0 {
+		return "expires in " + amount.Of(days, "day") + ": renew the certificate, then reload"
+	}
+	return "expires in " + admin.Duration(left).String() + ": renew the certificate, then reload"
+}
+
+// groupText says whether the daemons use the group address, and why not.
+func groupText(g *admin.GroupAddress) string {
+	if len(g.Missing) > 0 {
+		return g.Reason + " (missing " + strings.Join(g.Missing, " ") + ")"
+	}
+	return g.Reason
+}
+
+// keyColumns is the width of the names of fields, with the space around them.
+const keyColumns = 17
+
+// rowsOf returns a function that prints fields to t, in lines of at most so many columns.
+func rowsOf(t table, columns int) rowFunc {
+	return func(key, format string, a ...any) {
+		for _, line := range fold(fmt.Sprintf(format, a...), columns-keyColumns) {
+			fmt.Fprintf(t, "  %-*s\t%s\n", keyColumns-4, key, line)
+			key = ""
+		}
+	}
+}
+
+// writeStatus prints every field of a status, in lines of at most so many columns.
+func writeStatus(w io.Writer, columns int, r *Report) error {
+	t := newTable(w)
+	row := rowsOf(t, columns)
+	writeFolded(w, columns, fmt.Sprintf("daemon %s, version %s, up %v", r.Status.Name, r.Status.Version, r.Status.Uptime))
+	writeMembership(row, r.Status)
+	writeTraffic(row, r.Status)
+	writeClients(row, r.Status, r.when)
+	writeHost(row, r.Status)
+	if d := r.Delta; d != nil {
+		row("since last", "%s, %s, %s in %.2f s (%s messages/s)", amount.Of(d.Messages, "message"), amount.Of(d.Packets, "packet"), amount.Of(d.Rounds, "round"), d.Seconds, rate(d.Messages, d.Seconds))
+	}
+	return t.Flush()
+}
+
+// rowFunc prints a field. Without a key, it continues the previous field.
+type rowFunc func(key, format string, a ...any)
+
+func writeMembership(row rowFunc, s *admin.Status) {
+	if s.Ready {
+		row("state", "ready; %s, groups %s", familiar(s.State, states), familiar(s.GroupState, groupStates))
+	} else {
+		row("state", "not ready: %s; %s, groups %s", s.NotReady, familiar(s.State, states), familiar(s.GroupState, groupStates))
+	}
+	row("ring", "%s in %s, representative %s, %s ring %s", amount.Of(s.Daemons, "daemon"), amount.Of(s.Segments, "segment"), s.Leader, s.Protocol, s.Ring)
+	if text := primaryText(s.Primary, s.PrimaryReason); text != "" {
+		row("primary", "%s", text)
+	}
+	row("members", "%s", names(s.Members))
+	if text := dataText(&s.Data); text != "" {
+		row("data", "%s", text)
+	}
+	for _, r := range dataRows(&s.Data) {
+		row(r[0], "%s", r[1])
+	}
+	if used := usedFeatures(s.Features); used != "" {
+		row("features", "%s", used)
+	}
+	writeMemberTroubles(row, s)
+	for i, c := range s.Changes {
+		if i == 3 {
+			break
+		}
+		key := ""
+		if i == 0 {
+			key = "last changes"
+		}
+		row(key, "%s", changeText(&c))
+	}
+}
+
+// writeMemberTroubles prints the daemons that are missing, or need an operator for another reason.
+func writeMemberTroubles(row rowFunc, s *admin.Status) {
+	for i, line := range olderRelease(s.Features) {
+		row([]string{"older release", ""}[min(i, 1)], "%s", line)
+	}
+	cut, missing := cutOff(s)
+	if len(cut) > 0 {
+		row("partitioned", "%s, by the partition below", names(cut))
+	}
+	if len(missing) > 0 {
+		row("missing", "%s; start them, or read their logs. See: evensong help troubleshooting", names(missing))
+		if n := s.Packets.Ignored["sealed"] + s.Packets.Ignored["unsealed"] + s.Packets.Ignored["key"]; n > 0 {
+			row("", "%s ignored: only one side has a ClusterKeyFile, or the keys differ; the log names the sender", amount.Of(n, "datagram"))
+		}
+	}
+	for _, x := range s.Members {
+		if x.Foreign {
+			row("address", "%s is configured for this daemon, but is not an address of its machine; correct the file or --name. Behind NAT, set --bind", x.Address)
+		}
+	}
+	for _, x := range s.Others {
+		if x.KeptOut {
+			row("excluded", "%s: no file lists this daemon; stop it, or add it to the files and reload", x.Name)
+		}
+	}
+	for _, text := range differing(s.Members, s.Missing, s.Others) {
+		row("differs", "%s", text)
+	}
+}
+
+func writeTraffic(row rowFunc, s *admin.Status) {
+	row("token", "rotations %d, token retransmissions %d, membership changes %d", s.Order.Rounds, s.Order.TokenRepeats, s.Order.MembershipChanges)
+	row("packets", "sent %d, received %d, retransmitted %d (to one %d, segment %d, all %d)", s.Packets.Sent, s.Packets.Received,
+		s.Packets.Retransmitted, s.Packets.RetransmittedToOne, s.Packets.RetransmittedToSegment, s.Packets.RetransmittedToAll)
+	row("datagrams", "sent %d (%s), received %d (%s), send errors %d, dropped because the send buffer was full %d", s.Packets.DatagramsSent, amount.Of(s.Packets.BytesSent, "byte"),
+		s.Packets.DatagramsReceived, amount.Of(s.Packets.BytesReceived, "byte"), s.Host.SendErrors, s.Host.SendsDropped)
+	row("", "mode %s: %s to send, %d to receive; batches: %s sent, %s received, %d refused", s.Host.DatagramPath, amount.Of(s.Packets.SendCalls, "call"), s.Packets.ReceiveCalls,
+		runs(s.Packets.RunsSent, s.Packets.InRunsSent), runs(s.Packets.RunsReceived, s.Packets.InRunsReceived), s.Packets.RunsRefused)
+	if b, want := s.Host.ReceiveBuffer/2, s.Host.ReceiveWanted/2; b > 0 {
+		advice := ""
+		if b < want {
+			advice = fmt.Sprintf("; for %d KiB set net.core.rmem_max to %d", want>>10, want)
+		}
+		row("buffer", "%d KiB, %s lost because it was full%s", b>>10, amount.Of(s.Host.ReceiveDrops, "datagram"), advice)
+	}
+	if k := s.Host.ClusterKeys; len(k) > 0 {
+		row("encryption", "with the key %s%s", k[0], others(k[1:]))
+	}
+	if g := s.GroupAddress; g != nil {
+		row("group address", "%s %s; %s", g.Address, groupText(g), amount.Of(s.Packets.DatagramsToGroup, "datagram"))
+	}
+	row("ignored", "%s", counts(s.Packets.Ignored))
+	row("order", "my aru %d, aru %d, highest %d, stable %d", s.Order.MyARU, s.Order.ARU, s.Order.Highest, s.Order.Stable)
+	row("delivered", "messages %d, packets %d; recovered packets %d, withheld messages %d", s.Order.DeliveredMessages, s.Order.DeliveredPackets, s.Order.Recovered, s.Order.Withheld)
+	row("windows", "%s of all daemons in a round, %d of one daemon, %d of them after the token (%s)", amount.Of(s.Windows.Global, "packet"), s.Windows.Personal, s.Windows.Accelerated, s.Windows.Reason)
+	why := s.Windows.PacketReason
+	if len(s.Windows.PacketLimits) > 0 {
+		why += ": " + strings.Join(s.Windows.PacketLimits, " ")
+	}
+	row("packet size", "at most %s (%s)", amount.Of(s.Windows.PacketBytes, "byte"), why)
+}
+
+func writeClients(row rowFunc, s *admin.Status, now time.Time) {
+	row("clients", "sessions %d of %d, groups %d, accepted %d, refused %d, deliveries %d", s.Clients.Sessions, s.Host.MaxSessions, s.Clients.Groups,
+		s.Clients.Accepted, s.Clients.RefusedSessions, s.Clients.Deliveries)
+	if s.TLS != nil {
+		row("TLS", "%s", tlsText(s, now))
+	}
+	row("closed", "%s", counts(closedText(s.Clients.Closed)))
+	row("rules refused", "%s", counts(s.Clients.RefusedRequests))
+	blocked := ""
+	if s.Clients.Blocked {
+		blocked = "; all clients wait for a slow client"
+	}
+	row("queues", "%s for clients, slow clients %d (%s so far), %s dropped, all clients waited for slow clients for %v%s", amount.Of(s.Clients.QueuedBytes, "byte"),
+		s.Clients.SlowClients, amount.Of(s.Clients.SlowTimes, "time"), amount.Of(s.Clients.Dropped, "message"), s.Clients.BlockedTime, blocked)
+	row("calls", "%d to read from clients, %d to write to clients; event loop wake-ups %d", s.Clients.ReadCalls, s.Clients.WriteCalls, s.Host.Wakeups)
+	row("waiting", "%s of %s for the token; clients that do not read: %d", amount.Of(s.Clients.WaitingBytes, "byte"), amount.Of(s.Clients.WaitingClients, "client"), s.Clients.BlockedClients)
+	writeSlow(row, s.Slow)
+}
+
+func writeSlow(row rowFunc, slow admin.Slow) {
+	if slow.Daemon != "" {
+		row("slow", "daemon %s: the ring has waited for its acknowledgment for %s", slow.Daemon, amount.Of(slow.Rounds, "round"))
+	}
+	for _, x := range slow.Sessions {
+		row("slow", "client %s (session %d, protocol %s): %s queued, nothing read for %v", x.Name, x.ID, nameOr(protocolText(x.Dialect), "unknown"), amount.Of(x.QueuedBytes, "byte"), x.Stalled)
+	}
+}
+
+func writeHost(row rowFunc, s *admin.Status) {
+	row("host", "stalls %d (longest %v), log lines lost %d, store errors %d, process %d, CPU %v, goroutines %d, heap %d MiB", s.Host.Stalls, s.Host.LongestStall,
+		s.Host.LogLines, s.Host.StoreErrors, s.Host.PID, s.Host.CPU, s.Host.Goroutines, s.Host.HeapBytes>>20)
+	if n := s.Host.MemoryLimit; n > 0 {
+		row("memory", "at most %d MiB (%s)", n>>20, s.Host.MemoryLimitBy)
+	}
+	writeOperations(row, s)
+	row("control", "dangerous commands %s, log level %s, clients at %s, daemons at %s", permitted(s.DangerousMonitor), nameOr(s.LogLevel, "fixed"),
+		strings.Join(s.Host.Listen, " "), s.Host.Datagrams)
+}
+
+// writeOperations prints the commands of operators that are under way.
+func writeOperations(row rowFunc, s *admin.Status) {
+	if p := s.Partition; p != nil {
+		row("partition", "component %d of %s; ends in %v unless it is renewed", p.Component, componentsText(p.Components), p.Remaining)
+	}
+	if d := s.Draining; d != nil {
+		row("draining", "%s left, for %v at most", amount.Of(d.Sessions, "session"), d.Remaining)
+	}
+}
+
+// names lists daemons.
+func names(ms []admin.Member) string {
+	var out []string
+	for _, m := range ms {
+		out = append(out, m.Name)
+	}
+	return strings.Join(out, " ")
+}
+
+func permitted(yes bool) string {
+	if yes {
+		return "permitted"
+	}
+	return "refused"
+}
+
+// changeText is one configuration change in words.
+func changeText(c *admin.Change) string {
+	text := fmt.Sprintf("%v ago: ring %s of %s", c.Age, c.Ring, strings.Join(c.Members, " "))
+	if len(c.Joined) > 0 {
+		came, stayed := history.Sides(c.Members, c.Joined)
+		text += "; " + strings.Join(came, " ") + " joined " + strings.Join(stayed, " ")
+	}
+	if len(c.Gone) > 0 {
+		text += "; left: " + strings.Join(c.Gone, " ")
+	}
+	return text + "; reason: " + c.Reason
+}
+
+// others names the keys that only decrypt.
+func others(keys []string) string {
+	if len(keys) == 0 {
+		return ""
+	}
+	return "; also decrypts with " + strings.Join(keys, " and ")
+}
+
+// counts lists the counters above zero by reason.
+func counts(m map[string]uint64) string {
+	var parts []string
+	for _, k := range slices.Sorted(maps.Keys(m)) {
+		if m[k] > 0 {
+			parts = append(parts, fmt.Sprintf("%s %d", k, m[k]))
+		}
+	}
+	if len(parts) == 0 {
+		return "none"
+	}
+	return strings.Join(parts, ", ")
+}
+
+// closedText counts closed sessions by reason, in the words of users. The protocol calls the regular end of a client a
+// kill.
+func closedText(by map[string]uint64) map[string]uint64 {
+	out := maps.Clone(by)
+	if n := out["kill"]; n > 0 {
+		delete(out, "kill")
+		out["quit"] = n
+	}
+	return out
+}
+
+// componentsText formats a partition as in commands: a,b/c.
+func componentsText(all map[string]int) string {
+	by := map[int][]string{}
+	for name, c := range all {
+		by[c] = append(by[c], name)
+	}
+	var parts []string
+	for _, c := range slices.Sorted(maps.Keys(by)) {
+		slices.Sort(by[c])
+		parts = append(parts, strings.Join(by[c], ","))
+	}
+	return strings.Join(parts, "/")
+}
+
+// runs returns the number of datagram batches, and their mean length.
+func runs(n, datagrams uint64) string {
+	if n == 0 {
+		return "none"
+	}
+	return fmt.Sprintf("%d of %.1f datagrams", n, float64(datagrams)/float64(n))
+}

@@ -1,0 +1,257 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package monitor
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"evensong/internal/admin"
+	"evensong/internal/admin/history"
+	"evensong/internal/cli/amount"
+	"evensong/internal/proto/path"
+)
+
+// A person at a terminal gets at most ten lines about a healthy cluster of any size. Each trouble adds its lines.
+
+const (
+	listColumns  = 30 // a longer list of daemons becomes a number
+	voterColumns = 16 // the same for complete voters
+	overviewRows = 6  // daemons in a table, unless more have troubles
+	moreHint     = "All fields: evensong status -v"
+)
+
+// writeSummary prints the state of one daemon, its troubles, and further troubles of the other daemons.
+func writeSummary(w io.Writer, columns int, r *Report) error {
+	s, t := r.Status, newTable(w)
+	row := rowsOf(t, columns)
+	writeFolded(t, columns, fmt.Sprintf("daemon %s, version %s, up %s", s.Name, s.Version, age(s.Uptime)))
+	if s.Ready {
+		row("state", "ready")
+	} else {
+		row("state", "not ready: %s", s.NotReady)
+	}
+	row("connected", "%s", listOrCount(strings.Fields(names(s.Members)), "daemon"))
+	if s.Primary == "no" {
+		row("primary", "%s", primaryText(s.Primary, s.PrimaryReason))
+	}
+	writeMemberTroubles(row, s)
+	writeDataSummary(row, &s.Data)
+	row("clients", "%d at this daemon; %s in the cluster", s.Clients.Sessions, amount.Of(s.Clients.Groups, "group"))
+	if d := r.Delta; d != nil {
+		row("traffic", "%s messages/s", rate(d.Messages, d.Seconds))
+	}
+	writeTroubles(row, r)
+	if len(s.Changes) > 0 {
+		row("last change", "%s", lastChange(s, columns-keyColumns))
+	}
+	for _, n := range notesOfOthers(r) {
+		writeFolded(t, columns, n.names+n.text)
+	}
+	fmt.Fprintln(t, moreHint)
+	return t.Flush()
+}
+
+// writeDataSummary prints the state of the replicated data.
+func writeDataSummary(row rowFunc, d *admin.DataState) {
+	if text := shortDataText(d); text != "" {
+		row("data", "%s", text)
+	}
+	if len(d.Voters) > 0 && d.Limit > 0 {
+		row("data size", "%.1f of %.0f MiB", float64(d.Bytes)/(1<<20), float64(d.Limit)/(1<<20))
+	}
+	rows := lossRows(d)
+	switch {
+	case !d.Checks:
+		rows = append(rows, rulesRows(d)...)
+	case d.Rules == 1:
+		rows = append(rows, [2]string{"data rules", "1: for the newer rules, run evensong data upgrade"})
+	}
+	for _, r := range rows {
+		row(r[0], "%s", r[1])
+	}
+}
+
+// shortDataText is dataText. It has one line if all is well, also with many voters.
+func shortDataText(d *admin.DataState) string {
+	var voters []string
+	for _, v := range d.Voters {
+		voters = append(voters, v.Name)
+	}
+	text := strings.Replace(dataText(d), ", and stores them ", ", stored ", 1)
+	if all := strings.Join(voters, " "); len(all) > voterColumns && len(voters) > 1 && d.CompleteVoters() == len(voters) {
+		return strings.Replace(text, "complete at "+all, fmt.Sprintf("complete at all %d voters", len(voters)), 1)
+	}
+	return text
+}
+
+// writeTroubles prints the troubles of a daemon's clients, network and process.
+func writeTroubles(row rowFunc, r *Report) {
+	s := r.Status
+	if s.Data.DiskFull { // the line about the data names only the disks of voters
+		row("disk", "no room for the data; free space on it, or delete entries")
+	}
+	writeOperations(row, s)
+	slow := s.Slow
+	slow.Sessions = slices.DeleteFunc(slices.Clone(slow.Sessions), func(x admin.Session) bool { return !x.Slow })
+	writeSlow(row, slow)
+	if s.Clients.Blocked {
+		row("blocked", "all clients wait for a slow client")
+	}
+	if note := expiryNote(s.TLS, r.when); note != "" {
+		row("TLS", "the certificate %s", note)
+	}
+	if g := s.GroupAddress; g != nil && len(g.Missing) > 0 && g.Reason != path.ReachAsked.String() {
+		row("group address", "%s %s", g.Address, groupText(g))
+	}
+	if short := s.Windows.PacketLimits; len(short) > 0 {
+		row("packet size", "packets above %d bytes do not reach %s", s.Windows.PacketBytes, strings.Join(short, " "))
+	}
+	if list := mishaps(s); len(list) > 0 {
+		row("since start", "%s", strings.Join(list, "; "))
+	}
+}
+
+// mishaps returns the counters of faults that are not zero.
+func mishaps(s *admin.Status) (list []string) {
+	add := func(n uint64, noun, rest string) {
+		if n > 0 {
+			list = append(list, amount.Of(n, noun)+rest)
+		}
+	}
+	h, ignored, advice := &s.Host, s.Packets.Ignored, ""
+	if h.ReceiveBuffer < h.ReceiveWanted {
+		advice = fmt.Sprintf(" (set net.core.rmem_max to %d)", h.ReceiveWanted/2)
+	}
+	add(uint64(h.Stalls), "stall", fmt.Sprintf(" of the process (longest %v)", h.LongestStall))
+	add(h.ReceiveDrops, "datagram", " lost in a full receive buffer"+advice)
+	add(h.SendErrors+h.SendsDropped, "datagram", " not sent")
+	if n := s.Packets.Retransmitted; n > max(s.Packets.Sent/100, 100) {
+		add(n, "retransmission", fmt.Sprintf(" for %d packets", s.Packets.Sent))
+	}
+	add(ignored["sealed"]+ignored["unsealed"]+ignored["key"]+ignored["forged"], "datagram", " with a wrong cluster key")
+	add(ignored["packet"]+ignored["wrapped"]+ignored["impostor"]+ignored["format"], "foreign or corrupt datagram", "")
+	add(s.Order.Withheld, "message", " withheld")
+	add(s.Clients.RefusedSessions, "client", " refused at a limit")
+	add(s.Clients.TLSFailures, "failed TLS handshake", "")
+	add(s.Clients.SlowTimes, "slow client", "")
+	add(s.Clients.Dropped, "message", " dropped for slow clients")
+	add(h.StoreErrors, "failed write", " to the state directory")
+	add(s.Data.Repairs, "repair", " of damaged files")
+	add(h.LogLines, "log line", " lost")
+	return list
+}
+
+// notesOfOthers returns the troubles of the other daemons that the summary of this daemon does not have.
+func notesOfOthers(r *Report) (all notes) {
+	known := warnings(r.Status, r.when)
+	for _, other := range r.Cluster {
+		s := other.Status
+		if s == nil {
+			if !slices.ContainsFunc(r.Status.Missing, func(m admin.Member) bool { return m.Name == other.Daemon }) {
+				all.add(silence(other))
+			}
+			continue
+		}
+		parts := slices.DeleteFunc(warnings(s, other.when), func(w string) bool { return slices.Contains(known, w) })
+		if s.Version != r.Status.Version {
+			parts = append(parts, "version "+s.Version)
+		}
+		if len(parts) > 0 {
+			all.add(s.Name, ": "+strings.Join(parts, "; "))
+		}
+	}
+	return all
+}
+
+// lastChange describes the last membership change. While no daemon is missing, it has at most so many columns.
+func lastChange(s *admin.Status, columns int) string {
+	c := &s.Changes[0]
+	var parts []string
+	if len(c.Gone) > 0 {
+		parts = append(parts, listOrCount(c.Gone, "daemon")+" left")
+	}
+	if came, stayed := history.Sides(c.Members, c.Joined); len(came) > 0 && len(stayed) > 0 {
+		parts = append(parts, listOrCount(came, "daemon")+" joined")
+	}
+	var reasons []string
+	for _, cause := range c.Causes {
+		reasons = append(reasons, cause.Reason)
+	}
+	why := strings.Join(reasons, "; ")
+	if len(parts) > 0 {
+		why = strings.Join(parts, ", ") + " (" + why + ")"
+	}
+	text := age(c.Age) + " ago: " + why
+	if r := []rune(text); len(r) > columns && len(s.Missing) == 0 {
+		return string(r[:columns-3]) + "..."
+	}
+	return text
+}
+
+// listOrCount lists names, or counts them if the list is long.
+func listOrCount(names []string, noun string) string {
+	if list := strings.Join(names, " "); len(list) <= listColumns || len(names) == 1 {
+		return list
+	}
+	return amount.Of(len(names), noun)
+}
+
+// writeOverview prints a table of several daemons, and their versions. Each membership adds its data and last change.
+func (o Output) writeOverview(w io.Writer, rs []*Report) error {
+	shown := rs
+	if len(rs) > overviewRows && !o.rates {
+		shown = nil
+		for _, r := range rs {
+			if len(shown) < overviewRows-1 || r.Status == nil || remark(r.Status, r.when) != "" {
+				shown = append(shown, r)
+			}
+		}
+	}
+	if err := o.writeTable(w, shown); err != nil {
+		return err
+	}
+	t := newTable(w)
+	if n := len(rs) - len(shown); n > 0 {
+		fmt.Fprintf(t, "and %d more, all ready\n", n)
+	}
+	row := rowsOf(t, o.columns())
+	if text := versions(rs); text != "" {
+		row("version", "%s", text)
+	}
+	told := map[string]bool{}
+	for _, r := range rs {
+		s := r.Status
+		if s == nil || told[s.Ring] {
+			continue
+		}
+		told[s.Ring] = true
+		if s.Data.Commits { // else the notes below the table say why not
+			row("data", "%s", shortDataText(&s.Data))
+		}
+		if len(s.Changes) > 0 {
+			row("last change", "%s", lastChange(s, o.columns()-keyColumns))
+		}
+	}
+	return t.Flush()
+}
+
+// versions returns the version of the daemons. If they have several, it names the daemons of each.
+func versions(rs []*Report) string {
+	by := map[string][]string{}
+	for _, r := range rs {
+		if s := r.Status; s != nil {
+			by[s.Version] = append(by[s.Version], s.Name)
+		}
+	}
+	list := slices.Sorted(maps.Keys(by))
+	for i, v := range list {
+		if len(list) > 1 {
+			list[i] += " at " + strings.Join(by[v], " ")
+		}
+	}
+	return strings.Join(list, "; ")
+}

@@ -1,0 +1,405 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package monitor has the operator's commands status, members, groups, set, drain and monitor, and the menu of Spread's
+// monitor. They send requests to the admin plane of one daemon, which forwards them to the others.
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/server/config"
+)
+
+// Exit codes that differ from failure.
+const (
+	exitUsage   = 2
+	exitRefused = 5
+)
+
+// ExitError is an error with its exit status.
+type ExitError struct {
+	Err  error
+	Code int
+}
+
+func (e *ExitError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the error itself.
+func (e *ExitError) Unwrap() error { return e.Err }
+
+// ExitCode returns the exit status.
+func (e *ExitError) ExitCode() int { return e.Code }
+
+func usage(format string, a ...any) error {
+	return &ExitError{fmt.Errorf(format, a...), exitUsage}
+}
+
+// Reach chooses the daemons for a command. The zero value chooses those whose admin sockets are in the default
+// directory.
+type Reach struct {
+	// Admin are paths of sockets, HOST:PORT, or names of daemons whose sockets are in Dir. Empty: all sockets in Dir.
+	Admin []string
+	// Dir is the directory of the admin sockets. Empty: the default directory.
+	Dir string
+	// TokenFile has the token for daemons on TCP.
+	TokenFile string
+	// TLS encrypts requests over TCP. CAFile has the certificates to trust, instead of the system's.
+	TLS    bool
+	CAFile string
+	// All adds all daemons of the cluster within reach: by their sockets on this machine, through the selected daemon,
+	// or by the admin addresses that it knows.
+	All bool
+	// LongNames shows daemons by their long names in place of the short forms.
+	LongNames bool
+	// missing also adds the daemons that cannot be reached. Their errors say why.
+	missing bool
+	// Timeout is how long one request may take. Zero means five seconds.
+	Timeout time.Duration
+}
+
+// Target is a daemon that gets requests.
+type Target struct {
+	Name   string // of the daemon; empty: not known yet
+	At     string // path or address of its admin plane, or of the daemon that forwards requests to it
+	Client *admin.Client
+	via    *admin.Client // client of the daemon that forwards requests to it; nil: none does
+}
+
+func (r *Reach) dir() string { return cmp.Or(r.Dir, admin.Dir("")) }
+
+func (r *Reach) timeout() time.Duration { return cmp.Or(r.Timeout, 5*time.Second) }
+
+// limit returns a context for one request.
+func (r *Reach) limit(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, r.timeout())
+}
+
+// options returns the options of clients.
+func (r *Reach) options() (o admin.DialOptions, err error) {
+	o.LongNames = r.LongNames
+	if r.TokenFile != "" {
+		if o.Token, err = admin.FirstToken(r.TokenFile); err != nil {
+			return o, fmt.Errorf("token file: %w", err)
+		}
+	}
+	if r.TLS || r.CAFile != "" {
+		o.TLS = &tls.Config{MinVersion: tls.VersionTLS13}
+	}
+	if r.CAFile != "" {
+		pem, err := os.ReadFile(r.CAFile)
+		if err != nil {
+			return o, err
+		}
+		o.TLS.RootCAs = x509.NewCertPool()
+		if !o.TLS.RootCAs.AppendCertsFromPEM(pem) {
+			return o, fmt.Errorf("%s has no PEM certificate", r.CAFile)
+		}
+	}
+	return o, nil
+}
+
+// Targets returns the chosen daemons, each once. There is at least one.
+func (r *Reach) Targets(ctx context.Context) ([]Target, error) {
+	o, err := r.options()
+	if err != nil {
+		return nil, err
+	}
+	sockets := admin.Sockets(r.dir())
+	var out []Target
+	for _, a := range r.Admin {
+		switch {
+		case strings.ContainsAny(a, `/\`) || strings.HasPrefix(a, "unix:"), strings.Contains(a, ":") && !isName(sockets, a):
+			out = append(out, Target{At: a, Client: admin.NewClient(a, o)})
+		default:
+			var same []Target
+			for _, s := range sockets {
+				if s.Name == config.ShortName(a) {
+					same = append(same, Target{Name: s.Name, At: s.Path, Client: admin.NewClient(s.Path, o)})
+				}
+			}
+			// Daemons of different clusters can have the same name. A command for one must not reach another.
+			if living := alive(ctx, same); len(living) > 1 {
+				return nil, usage("several daemons on this machine are named %q; choose one by its socket: --admin %s", a, strings.Join(places(living), ", or --admin "))
+			} else if len(living) == 1 {
+				same = living
+			}
+			if len(same) == 0 { // it may be on another machine
+				var local []Target
+				for _, s := range sockets {
+					local = append(local, Target{Name: s.Name, At: s.Path, Client: admin.NewClient(s.Path, o)})
+				}
+				if same = r.member(ctx, a, local); len(same) > 1 {
+					return nil, usage("daemons of %d clusters on this machine know a daemon %q; choose one on its own host", len(same), a)
+				}
+			}
+			out = append(out, same...)
+			switch {
+			case len(sockets) == 0:
+				return nil, usage("%q is not a daemon on this machine, the path of a socket, or HOST:PORT: %w", a, admin.Missing(r.Dir))
+			case len(same) == 0:
+				return nil, usage("%q is not a daemon with an admin socket in %s (%s), the path of a socket, or HOST:PORT", a, r.dir(), found(sockets))
+			}
+		}
+	}
+	if len(r.Admin) == 0 {
+		for _, s := range sockets {
+			out = append(out, Target{Name: s.Name, At: s.Path, Client: admin.NewClient(s.Path, o)})
+		}
+		if out = alive(ctx, out); len(out) == 0 {
+			return nil, admin.Missing(r.Dir)
+		}
+	}
+	if r.All {
+		return r.widen(ctx, out, o), nil
+	}
+	return out, nil
+}
+
+// places returns the addresses of targets.
+func places(ts []Target) (list []string) {
+	for _, t := range ts {
+		list = append(list, t.At)
+	}
+	return list
+}
+
+// ofOneCluster returns the targets of a command for a whole cluster. It fails if they belong to several clusters: a
+// partition of one must not separate daemons of the same names in another.
+func (r *Reach) ofOneCluster(ctx context.Context) ([]Target, error) {
+	ts, err := r.Targets(ctx)
+	if err != nil {
+		return nil, err
+	}
+	places := map[string]string{}
+	for _, t := range ts {
+		c, cancel := r.limit(ctx)
+		s, err := t.Client.Status(c)
+		cancel()
+		if err == nil {
+			places[s.Cluster] = t.At
+		}
+	}
+	if len(places) < 2 {
+		return ts, nil
+	}
+	var list []string
+	for cluster, at := range places {
+		list = append(list, fmt.Sprintf("--admin %s for cluster %q", at, cluster))
+	}
+	slices.Sort(list)
+	return nil, usage("daemons of %d clusters run on this machine; choose one: %s", len(list), strings.Join(list, ", "))
+}
+
+func isName(sockets []admin.Socket, name string) bool {
+	return slices.ContainsFunc(sockets, func(s admin.Socket) bool { return s.Name == config.ShortName(name) })
+}
+
+func found(sockets []admin.Socket) string {
+	if len(sockets) == 0 {
+		return "it has none"
+	}
+	var names []string
+	for _, s := range sockets {
+		names = append(names, s.Name)
+	}
+	return "it has " + strings.Join(slices.Compact(names), ", ")
+}
+
+// alive drops the sockets of crashed daemons. It keeps a single target, because its error explains the failure.
+func alive(ctx context.Context, ts []Target) []Target {
+	if len(ts) < 2 {
+		return ts
+	}
+	return answering(ctx, ts)
+}
+
+// answering returns the targets with a running daemon, in their order. It tests all at once, for at most a second.
+func answering(ctx context.Context, ts []Target) []Target {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	there := make([]bool, len(ts))
+	var wg sync.WaitGroup
+	for i, t := range ts {
+		wg.Go(func() {
+			_, err := t.Client.Members(ctx)
+			u, unreachable := errors.AsType[*admin.UnreachableError](err)
+			there[i] = !unreachable || !u.Refused()
+		})
+	}
+	wg.Wait()
+	var out []Target
+	for i, t := range ts {
+		if there[i] {
+			out = append(out, t)
+		}
+	}
+	return out
+}
+
+// Choices returns the values of --admin for the running daemons with a socket in dir: names, or paths of sockets if
+// daemons have the same name.
+func Choices(ctx context.Context, dir string) []string {
+	var ts []Target
+	for _, s := range admin.Sockets(dir) {
+		ts = append(ts, Target{Name: s.Name, At: s.Path, Client: admin.NewClient(s.Path, admin.DialOptions{})})
+	}
+	ts = answering(ctx, ts)
+	named := map[string]int{}
+	for _, t := range ts {
+		named[t.Name]++
+	}
+	var out []string
+	for _, t := range ts {
+		if named[t.Name] > 1 {
+			out = append(out, t.At)
+		} else {
+			out = append(out, t.Name)
+		}
+		t.Client.Close()
+	}
+	return out
+}
+
+// widen adds the daemons that the targets can reach.
+func (r *Reach) widen(ctx context.Context, ts []Target, o admin.DialOptions) []Target {
+	have := map[string]bool{}
+	all := make([]admin.Status, len(ts))
+	for i := range ts {
+		c, cancel := r.limit(ctx)
+		s, err := ts[i].Client.Status(c)
+		cancel()
+		if err == nil {
+			all[i], ts[i].Name, have[s.Name] = s, s.Name, true
+		}
+	}
+	sockets := admin.Sockets(r.dir())
+	for i, s := range all {
+		for _, x := range slices.Concat(s.Members, s.Missing) {
+			if have[x.Name] {
+				continue
+			}
+			at := x.Admin
+			for _, socket := range sockets {
+				if socket.Name == config.ShortName(x.Name) && strings.HasSuffix(x.Address, fmt.Sprintf(":%d", socket.Port)) {
+					at = socket.Path
+				}
+			}
+			member := slices.ContainsFunc(s.Members, func(m admin.Member) bool { return m.Name == x.Name })
+			switch {
+			case !strings.ContainsAny(at, `/\`) && answers(&s) && (member && !older(&s, x.Name) || at == "" && r.missing):
+				ts = append(ts, through(ts[i], x.Name))
+			case at != "":
+				ts = append(ts, Target{Name: x.Name, At: at, Client: admin.NewClient(at, o)})
+			default:
+				continue
+			}
+			have[x.Name] = true
+		}
+	}
+	return ts
+}
+
+// through returns a daemon that gets its requests through another one.
+func through(t Target, name string) Target {
+	return Target{Name: name, At: t.At, Client: t.Client.On(name), via: t.Client}
+}
+
+// answers reports whether the daemon with a status forwards requests to others.
+func answers(s *admin.Status) bool { return !older(s, s.Name) }
+
+// older reports whether a daemon runs a release that does not answer others.
+func older(s *admin.Status, name string) bool {
+	for _, f := range s.Features {
+		if f.Name == "admin" {
+			return slices.Contains(f.Lacking, name)
+		}
+	}
+	return true
+}
+
+// member finds a daemon by its name through the daemons with sockets on this machine.
+func (r *Reach) member(ctx context.Context, name string, sockets []Target) (found []Target) {
+	clusters := map[string]bool{}
+	for _, t := range answering(ctx, sockets) {
+		c, cancel := r.limit(ctx)
+		s, err := t.Client.Status(c)
+		cancel()
+		if shown, known := shownName(&s, name); err == nil && !clusters[s.Cluster] && known {
+			clusters[s.Cluster] = true
+			found = append(found, through(t, shown))
+		}
+	}
+	return found
+}
+
+// shownName returns the name that a status has for a daemon, which the user has named in its long or its short form.
+func shownName(s *admin.Status, name string) (shown string, known bool) {
+	for _, m := range slices.Concat(s.Members, s.Missing) {
+		if config.ShortName(m.Name) == config.ShortName(name) {
+			return m.Name, true
+		}
+	}
+	return name, false
+}
+
+// One returns the daemon for a request. It fails if there are several, unless they are of one cluster and the command
+// only reads data that all of them have.
+func (r *Reach) One(ctx context.Context, reading bool) (Target, error) {
+	ts, err := r.Targets(ctx)
+	if err != nil || len(ts) == 1 {
+		if err != nil {
+			return Target{}, err
+		}
+		return ts[0], nil
+	}
+	cluster, same := "", true
+	var closed error
+	for i, t := range ts {
+		c, cancel := r.limit(ctx)
+		s, err := t.Client.Status(c)
+		cancel()
+		if err != nil {
+			if same = false; errors.Is(err, admin.ErrNotOwner) {
+				closed = err
+			}
+			continue
+		}
+		same = same && (i == 0 || s.Cluster == cluster)
+		cluster = s.Cluster
+	}
+	if reading && same {
+		return ts[0], nil
+	}
+	if closed != nil { // a choice would not help
+		return Target{}, closed
+	}
+	var list []string
+	for _, t := range ts {
+		list = append(list, cmp.Or(t.Name, "?")+" at "+t.At)
+	}
+	return Target{}, usage("several daemons run on this machine (%s); choose one with --admin NAME, or by its socket if the names are the same", strings.Join(list, ", "))
+}
+
+// exit gives an error of the admin plane its exit status.
+func exit(err error) error {
+	if e, ok := errors.AsType[*admin.Error](err); ok {
+		switch {
+		case e.Refused():
+			return &ExitError{err, exitRefused}
+		case e.Code == admin.CodeInvalid:
+			return &ExitError{err, exitUsage}
+		}
+	}
+	return err
+}

@@ -1,0 +1,209 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"unicode/utf8"
+
+	"evensong/internal/proto/access"
+	"evensong/internal/proto/data"
+)
+
+// outcome returns the answer to an operation that the data has answered.
+func (r *Request) outcome(s *data.State, a data.Answer) Answer {
+	if r.Do == DoTransact && (a.Outcome == data.Conflict || a.Outcome == data.WrongKind || a.Outcome == data.Frozen) {
+		return r.transactionOutcome(s, a)
+	}
+	switch a.Outcome {
+	case data.Done:
+		out := Answer{Outcome: Done, Version: a.Version}
+		if r.Do == DoAdd {
+			out.Value = number(a.Value)
+		}
+		return out
+	case data.Conflict:
+		return r.conflict(a.Version)
+	case data.Full:
+		return Answer{Outcome: Full, Text: cmp.Or(string(a.Value), s.WhyFull(r.Space))}
+	case data.WrongKind:
+		return r.wrongKind(s)
+	case data.Frozen:
+		return Answer{Outcome: Frozen, Text: fmt.Sprintf("%q accepts no more operations, because an operation failed on all daemons: %s", r.object(), a.Value)}
+	default:
+		return Answer{Outcome: Invalid, Text: fmt.Sprintf("the daemons refused the operation (%v)", a.Outcome)}
+	}
+}
+
+// conflict returns the answer with the present version of the key.
+func (r *Request) conflict(version uint64) Answer {
+	if version == 0 {
+		return Answer{Outcome: Conflict, Text: fmt.Sprintf("%s does not exist", r.name())}
+	}
+	return Answer{Outcome: Conflict, Version: version, Text: fmt.Sprintf("%s has version %d", r.name(), version)}
+}
+
+func (r *Request) wrongKind(s *data.State) Answer {
+	kind := s.Kind(r.Space, r.object())
+	text := fmt.Sprintf("%q is a %v", r.object(), kind)
+	switch {
+	case kind == data.Log && r.Do == DoDelete:
+		text += fmt.Sprintf("; to delete all of it: evensong kv delete --machine %s", r.object())
+	case kind == data.Log:
+		text += "; only programs that open it can read and change it"
+	}
+	return Answer{Outcome: WrongKind, Text: text}
+}
+
+// object returns the name of the map or counter.
+func (r *Request) object() string { return r.Map + r.Counter }
+
+// name returns the name of the key or counter, for people.
+func (r *Request) name() string {
+	if r.Counter != "" {
+		return r.Counter
+	}
+	return r.Map + "/" + r.Key
+}
+
+// read answers get and list from a state. most bounds the size of a list, in bytes.
+func (r *Request) read(s *data.State, most int) Answer {
+	switch kind := s.Kind(r.Space, r.object()); {
+	case r.Do == DoList && r.Map == "":
+		return r.listSpace(s, most)
+	case r.Counter != "" && kind > data.Counter, r.Map != "" && kind == data.Counter:
+		return r.wrongKind(s)
+	case r.Do == DoList:
+		return r.listMap(s, most)
+	}
+	v, version := s.Value(r.Space, r.object(), r.Key)
+	switch {
+	case version == 0 && s.Kind(r.Space, r.object()) == data.Log:
+		return r.wrongKind(s)
+	case version == 0:
+		return Answer{Outcome: NotFound, Text: r.name() + " does not exist"}
+	case r.Counter != "":
+		return Answer{Outcome: Done, Version: version, Value: number(v)}
+	}
+	out := Answer{Outcome: Done, Version: version}
+	out.Value, out.Bytes = value(v)
+	return out
+}
+
+// list is an answer with entries, of bounded size.
+type list struct {
+	Answer
+	limit int // entries
+	room  int // bytes for more entries
+}
+
+func newList(r *Request, most int) *list {
+	l := &list{Answer: Answer{ID: r.ID, Outcome: Done, Entries: []Entry{}, More: true}, limit: r.Limit}
+	l.room = most - len(encode(&l.Answer))
+	l.More = false
+	return l
+}
+
+// add adds an entry if there is room for it. Otherwise the list ends here.
+func (l *list) add(e Entry) bool {
+	if len(l.Entries) == l.limit {
+		l.More = true
+		return false
+	}
+	n := len(encode(&e)) + 1 // with its comma
+	if n > l.room && len(l.Entries) == 0 {
+		e.Size, e.Value, e.Bytes = len(e.Value)+len(e.Bytes), nil, nil // it would fit into no answer
+		n = len(encode(&e)) + 1
+	}
+	l.room -= n
+	if l.room < 0 {
+		l.More = true
+		return false
+	}
+	l.Entries = append(l.Entries, e)
+	return true
+}
+
+// listMap lists the entries of a map.
+func (r *Request) listMap(s *data.State, most int) Answer {
+	l, from := newList(r, most), ""
+	if r.After != "" {
+		from = r.After + "\x00" // the lowest key after it
+	}
+	s.Scan(r.Space, r.Map, from, func(key, v []byte, version uint64) bool {
+		raw, other := value(v)
+		return l.add(Entry{Key: string(key), Version: version, Value: raw, Bytes: other})
+	})
+	return l.Answer
+}
+
+// listSpace lists the objects of a space.
+func (r *Request) listSpace(s *data.State, most int) Answer {
+	l := newList(r, most)
+	s.Objects(r.Space, r.After, func(name string) bool {
+		if name == r.After {
+			return true
+		}
+		e := Entry{Map: name, Size: s.Len(r.Space, name), Machine: s.Kind(r.Space, name) == data.Log}
+		if s.Kind(r.Space, name) == data.Counter {
+			v, version := s.Value(r.Space, name, "")
+			e = Entry{Counter: name, Version: version, Value: number(v)}
+		}
+		return l.add(e)
+	})
+	return l.Answer
+}
+
+// listSpaces lists the spaces that the sender may read, as this daemon has them.
+func (r *Request) listSpaces(s *data.State, j *access.Judge, most int) Answer {
+	l := newList(r, most)
+	l.room -= len(`,"hidden":true`)
+	s.Spaces(r.After, func(name string) bool {
+		ok, _ := j.May(access.Read, []byte(name))
+		l.Hidden = l.Hidden || !ok
+		return !ok || name == r.After || l.add(Entry{Space: name, Size: s.Size(name)})
+	})
+	return l.Answer
+}
+
+// number returns the value of a counter in JSON.
+func number(v []byte) json.RawMessage {
+	return strconv.AppendInt(nil, int64(binary.BigEndian.Uint64(v)), 10)
+}
+
+// value returns a stored value for an answer: raw if it is JSON, else other.
+func value(v []byte) (raw json.RawMessage, other []byte) {
+	if utf8.Valid(v) && json.Valid(v) {
+		return v, nil
+	}
+	return nil, append([]byte{}, v...)
+}
+
+// encode returns the answer as JSON. If it is longer than most, it returns an answer that says so. Lists are never too
+// long.
+func (a *Answer) encode(most int) []byte {
+	b := encode(a)
+	if len(a.Lines) > 0 {
+		b = append(append(b, '\n'), a.Lines...)
+	}
+	if len(b) <= most {
+		return b
+	}
+	return encode(&Answer{ID: a.ID, Outcome: TooLarge, Version: a.Version,
+		Text: fmt.Sprintf("the value has %d bytes, more than this answer can carry; read it with a program that has a copy, or by HTTP", len(a.Value)+len(a.Bytes))})
+}
+
+func encode(v any) []byte {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false) // values come back as they were stored
+	if err := e.Encode(v); err != nil {
+		panic("serve: an answer that is no JSON: " + err.Error()) // value has checked it
+	}
+	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
+}

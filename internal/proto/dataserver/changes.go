@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"slices"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
+)
+
+// target is a CHANGE of one copy number, for all connections that use this number.
+type target struct {
+	change int // in the list of the update
+	copy   uint32
+	conns  *connSet
+	last   []ConnID // connections that get no further change of this update
+}
+
+// sendChanges sends the changes of an update to all clients with copies. A client shows them together, so the last
+// change that it gets is marked.
+func (m *Machine) sendChanges(list []data.Change, fx *Effects) {
+	targets := m.targets[:0]
+	for i := range list {
+		c := &list[i]
+		o, w := m.lastObject, m.lastWatch
+		if o.name != c.Object || o.space != c.Space { // most changes are in the same object as the one before
+			o = object{c.Space, c.Object}
+			w = m.watches[o]
+			m.lastObject, m.lastWatch = o, w
+		}
+		if w != nil && w.kind != c.Kind { // clients opened it as another kind, before it existed
+			for _, a := range slices.Clone(w.conns) {
+				for _, id := range slices.Clone(a.ids) {
+					m.endWrong(m.conns[id], o, c.Kind)
+				}
+			}
+			continue
+		}
+		if w != nil {
+			for k, a := range w.conns {
+				targets = append(targets, target{change: i, copy: w.ids[k], conns: a})
+			}
+		}
+	}
+	m.markLast(targets)
+	for i := range targets {
+		t := &targets[i]
+		all := t.conns.list()
+		if len(t.last) < len(all) {
+			rest := all
+			if len(t.last) > 0 {
+				rest = slices.DeleteFunc(slices.Clone(all), func(id ConnID) bool {
+					_, last := slices.BinarySearch(t.last, id)
+					return last
+				})
+			}
+			fx.change(rest, &list[t.change], t.copy, true)
+		}
+		fx.change(t.last, &list[t.change], t.copy, false)
+	}
+	clear(targets)
+	m.targets = targets[:0]
+}
+
+// markLast fills target.last. Usually all changes are for the same connections, and only the last target has some.
+func (m *Machine) markLast(targets []target) {
+	var seen map[ConnID]bool
+	m.updates++
+	for i := len(targets) - 1; i >= 0; i-- {
+		t := &targets[i]
+		if t.conns.update == m.updates {
+			continue // a later target is for them, too
+		}
+		t.conns.update = m.updates
+		if i == len(targets)-1 {
+			t.last = t.conns.list()
+			continue
+		}
+		if seen == nil {
+			seen = map[ConnID]bool{}
+			for _, id := range targets[len(targets)-1].last {
+				seen[id] = true
+			}
+		}
+		for _, id := range t.conns.ids {
+			if !seen[id] {
+				seen[id] = true
+				t.last = append(t.last, id)
+			}
+		}
+		if len(t.last) == len(t.conns.ids) {
+			t.last = t.conns.list()
+		}
+	}
+}
+
+// jointBytes bounds a frame with several changes, because programs read with small buffers.
+const jointBytes = 8 << 10
+
+// joint is the last CHANGE frame. Further changes of the same copy join it, also from later updates.
+type joint struct {
+	frame    int // in Effects.Frames, counted from 1
+	from, to int // in its bytes
+	copy     uint32
+}
+
+// change appends a change to the last CHANGE frame, or begins another one.
+func (fx *Effects) change(conns []ConnID, c *data.Change, id uint32, more bool) {
+	if len(conns) == 0 {
+		return
+	}
+	i := frame.NativeChanged{Deleted: c.Value == nil, Position: c.Version, Key: c.Key, Value: c.Value}
+	if c.End != nil {
+		i.Value = c.End
+	}
+	j := &fx.joint
+	if f := fx.last(conns, i.Size()); f != nil && j.frame == len(fx.Frames) && j.to == len(f.Bytes) && j.copy == id && j.to-j.from+i.Size() <= jointBytes {
+		f.Bytes = frame.JoinNativeChange(f.Bytes, j.from, more, &i)
+		j.to = len(f.Bytes)
+		return
+	}
+	fx.build(conns, frame.NativeChangeSize(&i), func(b []byte) []byte {
+		j.from = len(b)
+		b = frame.AppendNativeChange(b, stream, id, more, &i)
+		j.to = len(b)
+		return b
+	})
+	j.frame, j.copy = len(fx.Frames), id
+}

@@ -1,0 +1,276 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"evensong/internal/proto/access"
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
+)
+
+// A copy begins with its parts, and the client sets the pace. Changes continue meanwhile. Each part has the state of
+// its moment, and the client gets every change, also of entries that have not arrived. So the copy is complete with the
+// last part, and the daemon keeps only the next key.
+//
+// Updates have priority. The first part comes at once, and tells the client that its old copy is out of date. For the
+// others, the machine asks for an InputTime. It comes after the waiting updates, and the machine then sends a few
+// parts. So programs that join do not delay the others, however many join at a time.
+
+const (
+	partBytes  = 64 << 10 // of entries; a part has at least one
+	partsAhead = 4        // parts before the client must ask for more
+	partsInRow = 4        // parts between updates that wait: they take about 0.4 ms
+)
+
+type object struct{ space, name string }
+
+// watch is an object with copies at clients. Each client chooses the number of its copy, and frames contain this
+// number. So one frame serves all clients with the same number.
+type watch struct {
+	kind  data.Kind
+	ids   []uint32   // sorted
+	conns []*connSet // whose copy has the number in ids
+}
+
+// copying is a copy at a client.
+type copying struct {
+	conn   *connection
+	id     uint32
+	object object
+	kind   data.Kind
+	epoch  data.Epoch // the newest epoch that the client has seen
+	at     uint64     // its newest position in that epoch; it gets nothing older
+	late   bool       // in Machine.late
+	next   string     // key from which the next part begins
+	whole  bool
+	credit int // parts that the client can take
+
+	scheduled bool // in Machine.scheduled
+}
+
+// open begins a copy.
+func (m *Machine) open(conn *connection, in *Input, fx *Effects) {
+	o := in.Open
+	if old := conn.copies[o.Copy]; old != nil {
+		m.drop(old)
+	}
+	switch {
+	case len(conn.copies) == MaxCopies:
+		m.reject(conn, frame.ErrRejectQuota, frame.NativeOpen, o.Copy, fmt.Sprintf("a session can open at most %d objects; close one, or use another session", MaxCopies))
+		return
+	case m.copies >= allCopies:
+		m.reject(conn, frame.ErrRejectQuota, frame.NativeOpen, o.Copy, fmt.Sprintf("the clients of this daemon have opened %d objects, which is its limit; use another daemon", allCopies))
+		return
+	case o.Kind == 0 || o.Kind > uint8(data.Log):
+		m.reject(conn, frame.ErrIllegalParam, frame.NativeOpen, o.Copy, fmt.Sprintf("this daemon does not support objects of kind %d; upgrade it", o.Kind))
+		return
+	}
+	c := &copying{conn: conn, id: o.Copy, object: object{o.Space, o.Object}, kind: data.Kind(o.Kind), epoch: o.Epoch, at: o.Position}
+	conn.copies[c.id] = c
+	m.copies++
+	if m.older(c) {
+		c.late = true
+		m.late = append(m.late, c)
+		return
+	}
+	m.begin(c, true, fx)
+}
+
+// older reports whether the client of a copy has seen newer data than these.
+func (m *Machine) older(c *copying) bool {
+	return m.state == nil || m.state.Epoch() < c.epoch || m.state.Epoch() == c.epoch && m.state.At() < c.at
+}
+
+// openLate begins the copies for which the state has become new enough.
+func (m *Machine) openLate(fx *Effects) {
+	if len(m.late) == 0 {
+		return
+	}
+	kept := m.late[:0]
+	for _, c := range m.late {
+		if m.older(c) {
+			kept = append(kept, c)
+			continue
+		}
+		c.late = false
+		m.begin(c, false, fx)
+	}
+	clear(m.late[len(kept):])
+	m.late = kept
+}
+
+// begin sends the first part of a copy, and its changes from now on. Where many copies begin in one step, this part has
+// no entries.
+func (m *Machine) begin(c *copying, entries bool, fx *Effects) {
+	if c.epoch == m.state.Epoch() && m.state.Skipped(c.at) {
+		if c.at > c.conn.startedOver { // else another one of its copies has shown this loss
+			m.startOver(c.conn, fx)
+		}
+		m.drop(c)
+		return
+	}
+	if k := m.state.Kind(c.object.space, c.object.name); k != 0 && k != c.kind {
+		m.wrongKind(c, k)
+		return
+	}
+	w := m.watches[c.object]
+	if w == nil {
+		w = &watch{kind: c.kind}
+		m.watches[c.object] = w
+		m.lastObject = object{}
+	}
+	if w.kind != c.kind { // neither exists: the first update decides
+		m.wrongKind(c, w.kind)
+		return
+	}
+	i, found := slices.BinarySearch(w.ids, c.id)
+	if !found {
+		w.ids, w.conns = slices.Insert(w.ids, i, c.id), slices.Insert(w.conns, i, &connSet{})
+	}
+	w.conns[i].add(c.conn.id[0])
+	c.next, c.whole, c.credit = "", false, partsAhead
+	m.sendPart(c, frame.NativeCopyFirst, entries, fx)
+}
+
+func (m *Machine) wrongKind(c *copying, is data.Kind) {
+	m.reject(c.conn, frame.ErrIllegalParam, frame.NativeOpen, c.id, fmt.Sprintf("%q in the space %q is a %v", c.object.name, c.object.space, is))
+	m.drop(c)
+}
+
+// judge ends the copies that the new rights of a connection do not permit.
+func (m *Machine) judge(conn *connection, j *access.Judge) {
+	for _, id := range slices.Sorted(maps.Keys(conn.copies)) {
+		c := conn.copies[id]
+		if ok, _ := j.May(access.Read, []byte(c.object.space)); !ok {
+			m.reject(conn, frame.ErrRejectAuth, frame.NativeOpen, id, fmt.Sprintf("the access rules no longer permit reading the space %q", c.object.space))
+			m.drop(c)
+		}
+	}
+}
+
+// more notes that the client can take another part.
+func (m *Machine) more(c *copying) {
+	if !c.late {
+		c.credit = min(c.credit+1, partsAhead)
+		m.schedule(c)
+	}
+}
+
+// schedule gives a copy its turn if its client can take a part.
+func (m *Machine) schedule(c *copying) {
+	if !c.scheduled && !c.whole && c.credit > 0 {
+		c.scheduled = true
+		m.scheduled = append(m.scheduled, c)
+	}
+}
+
+// advanceCopies sends the next parts, of each copy in turn.
+func (m *Machine) advanceCopies(fx *Effects) {
+	for n := 0; n < partsInRow && len(m.scheduled) > 0; n++ {
+		c := m.scheduled[0]
+		m.unschedule(c)
+		m.sendPart(c, 0, true, fx)
+	}
+}
+
+func (m *Machine) unschedule(c *copying) {
+	if c.scheduled {
+		c.scheduled = false
+		i := slices.Index(m.scheduled, c)
+		m.scheduled = slices.Delete(m.scheduled, i, i+1)
+	}
+}
+
+// sendPart sends the next part, with or without entries, and schedules the one after it.
+func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool, fx *Effects) {
+	p := frame.NativeCopyPart{Copy: c.id, Flags: flags, Kind: uint8(c.kind), Epoch: uint64(m.state.Epoch()), Position: m.state.At(), Entries: m.part[:0]}
+	c.whole = entries
+	m.state.Scan(c.object.space, c.object.name, c.next, func(key, value []byte, version uint64) bool {
+		if !entries {
+			return false
+		}
+		if len(p.Entries) > 0 && len(p.Entries)+len(key)+len(value) > partBytes {
+			c.next, c.whole = string(key), false
+			return false
+		}
+		p.Entries = p.Entries.Append(version, string(key), value)
+		return true
+	})
+	if c.whole {
+		p.Flags |= frame.NativeCopyLast
+	}
+	fx.frame(c.conn.id, frame.AppendNativeCopy(fx.buffer(frame.NativeSize(copyHead+len(p.Entries))), stream, &p))
+	m.part = p.Entries
+	if cap(m.part) > 4*partBytes {
+		m.part = nil
+	}
+	c.credit--
+	m.schedule(c)
+}
+
+// copyHead is the size of a COPY before its entries.
+const copyHead = 24
+
+// endWrong ends a connection's copies of an object that is of another kind.
+func (m *Machine) endWrong(conn *connection, o object, is data.Kind) {
+	for _, id := range slices.Sorted(maps.Keys(conn.copies)) {
+		if c := conn.copies[id]; c.object == o {
+			m.wrongKind(c, is)
+		}
+	}
+}
+
+// drop ends a copy.
+func (m *Machine) drop(c *copying) {
+	delete(c.conn.copies, c.id)
+	m.copies--
+	if c.late {
+		m.late = slices.DeleteFunc(m.late, func(x *copying) bool { return x == c })
+		return
+	}
+	m.unschedule(c)
+	w := m.watches[c.object]
+	if w == nil {
+		return
+	}
+	i, found := slices.BinarySearch(w.ids, c.id)
+	if !found {
+		return
+	}
+	w.conns[i].remove(c.conn.id[0])
+	if len(w.conns[i].ids) > 0 {
+		return
+	}
+	w.ids, w.conns = slices.Delete(w.ids, i, i+1), slices.Delete(w.conns, i, i+1)
+	if len(w.ids) == 0 {
+		delete(m.watches, c.object)
+		m.lastObject = object{}
+	}
+}
+
+// dropAll ends the copies of a connection.
+func (m *Machine) dropAll(conn *connection) {
+	for _, c := range conn.copies {
+		m.drop(c)
+	}
+}
+
+// copyAgain begins all copies again, because the changes up to the new state are not known.
+func (m *Machine) copyAgain(fx *Effects) {
+	for _, id := range m.all.ids {
+		conn := m.conns[id]
+		for _, n := range slices.Sorted(maps.Keys(conn.copies)) {
+			if c := conn.copies[n]; !c.late {
+				m.drop(c)
+				conn.copies[n] = c
+				m.copies++
+				m.begin(c, false, fx)
+			}
+		}
+	}
+	m.openLate(fx)
+}

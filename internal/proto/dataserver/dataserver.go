@@ -1,0 +1,381 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package dataserver connects the replicated data with the clients of one daemon. It applies committed updates to the
+// state, in order, answers the clients that sent them, and keeps the clients' copies up to date.
+//
+// The node passes on everything in order, as Input. A daemon runs the machine in a goroutine of its own: applying an
+// update or copying a large map must not delay the token. So the machine can lag behind the log, also in the simulator.
+//
+//	serve.go    updates and answers           read.go      reads of the newest state
+//	copies.go   copies of objects             sessions.go  leases of clients, and the end of their sessions
+//	input.go    inputs and effects            limit.go     the limit of all data
+//	gateway.go  requests in JSON, with request.go, answer.go and transact.go
+//	compare.go  finds out whether this daemon has wrong data
+//	status.go   whether updates commit, and the epoch
+//	sessions_owners.go, sessions_length.go  lost daemons, and the length of leases
+//	invariants.go  what holds between inputs
+package dataserver
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
+)
+
+// Limits of a connection.
+const (
+	MaxReads   = 1000   // reads that wait
+	MaxCopies  = 10000  // copies at a time
+	allCopies  = 500000 // copies of all connections
+	maxRoutes  = 1000   // registrations that get answers here; a further one takes the place of the oldest
+	maxBuffers = 16     // of answers, that are kept
+)
+
+// Machine has the state of the data at one daemon. Methods must not be called concurrently.
+type Machine struct {
+	state       *data.State   // nil: there is no data yet
+	epoch       data.Epoch    // of the log
+	clientEpoch data.Epoch    // the epoch that clients were told last
+	epochStart  data.Position // position from which the state has the epoch for clients; zero: it has it already
+	reported    Status        // the status that the node has reported
+	status      Status        // the status in force; it can differ until the state has its epoch
+	gateway     *Gateway
+	announced   frame.NativeDataInfo // the last DATA to all connections
+	conns       map[ConnID]*connection
+	all         connSet
+	pending     []*connection // connections with frames in their field out
+	buffers     [][]byte      // spare buffers for that field
+
+	// Connections that get the answers, by registration, and by the id of a registration under way.
+	clients     map[data.Registration]*connection
+	registering map[uint64]*connection
+
+	// One read index serves all reads that wait when it is requested. Later reads wait for the next one.
+	readID, lastReadID uint64   // id of the request under way, or zero; the last id
+	reads, indexing    []read   // reads before and after their read index is requested
+	indexed            []readAt // reads that wait until the state reaches their read index
+
+	watches    map[object]*watch
+	lastObject object   // the object that the last update has changed
+	lastWatch  *watch   // the watch of lastObject
+	targets    []target // reused memory for the targets of an update
+	updates    uint64   // counts the updates that have sent changes
+	copies     int
+	late       []*copying          // copies whose clients have seen a newer state than this one
+	scheduled  []*copying          // copies whose clients can take a part; the first one is next
+	part       frame.NativeEntries // memory for the entries of a part
+
+	limit   limiting
+	leases  leases
+	compare comparing
+}
+
+// connection is one connection of a client. The session of the client can outlast it: see sessions.go.
+type connection struct {
+	id          []ConnID // one number, in the form that Frame wants
+	gone        bool
+	out         []byte // answers, which follow the changes that come with them
+	reads       int
+	clients     []data.Registration // registrations whose answers it gets
+	registering []uint64
+	copies      map[uint32]*copying
+	keepalives  int                 // KEEPs that wait
+	leased      []data.Registration // clients of its KEEPs
+
+	startedOver uint64 // position at which the client was told to begin again; zero: never
+	startsOver  bool   // it is told so at the end of this input
+}
+
+// New returns a machine without data. Its read index requests and registrations get numbers from id on. Other daemons
+// must have other numbers.
+func New(id uint64) *Machine {
+	return &Machine{gateway: NewGateway(id + 1<<31), lastReadID: id, conns: map[ConnID]*connection{}, clients: map[data.Registration]*connection{}, registering: map[uint64]*connection{}, watches: map[object]*watch{}, leases: newLeases(id + 1), compare: comparing{daemon: id}}
+}
+
+// State returns the state of the data; nil if there is none.
+func (m *Machine) State() *data.State { return m.state }
+
+// HandleInputs takes the next inputs of the node, all at one time.
+func (m *Machine) HandleInputs(now time.Duration, list []Input, fx *Effects) {
+	for i := range list {
+		list[i].Now = now
+		m.HandleInput(&list[i], fx)
+	}
+}
+
+// HandleInput takes the next input of the node.
+func (m *Machine) HandleInput(in *Input, fx *Effects) {
+	switch in.Kind {
+	case InputEntries:
+		for _, e := range in.Entries {
+			m.apply(in.Now, e, fx)
+			m.compare.look(m, fx)
+		}
+		if m.epochStart != 0 && m.hasEpoch() {
+			m.announce(in.Now, fx)
+		}
+		m.answerIndexed()
+		m.gateway.HandleEntries(in.Now, fx)
+		if m.leases.news {
+			m.answerAll(in.Now, fx)
+		}
+		m.watch(in.Now, fx)
+		m.openLate(fx)
+		m.limit.propose(m, fx)
+	case InputStatus:
+		m.setStatus(in, fx)
+	case InputConnOpened:
+		conn := &connection{id: []ConnID{in.Conn}, copies: map[uint32]*copying{}}
+		m.conns[in.Conn] = conn
+		m.all.add(in.Conn)
+		conn.out = frame.AppendNativeData(conn.out, &m.announced)
+		m.pending = append(m.pending, conn)
+	case InputConnClosed, InputClient, InputRegister, InputRead, InputOpen, InputMore, InputDrop, InputKeepalive, InputRights:
+		if conn := m.conns[in.Conn]; conn != nil {
+			m.request(conn, in, fx)
+		}
+	case InputJSONRequest:
+		m.gateway.HandleJSONRequest(in.Now, in.JSON, fx)
+	case InputReadIndex:
+		m.takeReadIndex(in, fx)
+	case InputTime:
+		m.gateway.Advance(in.Now, fx)
+		m.advanceLeases(in.Now, fx)
+		m.advanceCopies(fx)
+	case InputSnapshot:
+		fx.Snapshot = &Snapshot{}
+		if m.state != nil {
+			fx.Snapshot = &Snapshot{m.epoch, m.state.Index(), m.state.Snapshot()}
+		}
+	default:
+		panic("serve: impossible input")
+	}
+	m.flush(fx)
+	fx.Deadline = m.gateway.Deadline()
+	if at := m.leases.deadline(m.status.Commits); at != 0 && (fx.Deadline == 0 || at < fx.Deadline) {
+		fx.Deadline = at
+	}
+	if len(m.scheduled) > 0 {
+		fx.Deadline = 1 // at once
+	}
+	fx.Progress = m.progress()
+	fx.Usage = Usage{Copies: m.copies}
+	if m.state != nil {
+		fx.Usage.Bytes, fx.Usage.Limit, fx.Usage.Locks = m.state.Bytes(), m.state.Limit(), m.state.Locks()
+		if !m.state.Known() {
+			fx.Fault = FaultRules
+		}
+	}
+	if c := &m.compare; c.differs {
+		fx.Fault = FaultDiffers
+	} else if c.doubts {
+		fx.Doubt, c.doubts, c.told = true, false, true
+	}
+}
+
+// request takes a request of a connection.
+func (m *Machine) request(conn *connection, in *Input, fx *Effects) {
+	switch in.Kind {
+	case InputConnClosed:
+		m.end(conn)
+	case InputClient:
+		conn.clients = route(m.clients, conn, conn.clients, in.Client)
+	case InputRegister:
+		conn.registering = route(m.registering, conn, conn.registering, in.ClientID)
+	case InputRead:
+		if conn.reads == MaxReads {
+			m.reject(conn, frame.ErrRejectQuota, frame.NativeRead, in.Request, "too many reads of this session are waiting; wait for answers before you send more")
+			return
+		}
+		conn.reads++
+		if r := (read{conn, in.Request}); in.Position != 0 {
+			m.indexed = append(m.indexed, readAt{r, in.Position})
+			m.answerIndexed()
+		} else {
+			if len(m.reads) == cap(m.reads) { // before it grows
+				m.reads = slices.DeleteFunc(m.reads, func(r read) bool { return r.conn.gone })
+			}
+			m.reads = append(m.reads, r)
+			m.requestReadIndex(fx)
+		}
+	case InputOpen:
+		m.open(conn, in, fx)
+	case InputMore:
+		if c := conn.copies[in.Copy]; c != nil {
+			m.more(c)
+		}
+	case InputDrop:
+		if c := conn.copies[in.Copy]; c != nil {
+			m.drop(c)
+		}
+	case InputKeepalive:
+		m.takeKeepalive(conn, in, fx)
+	case InputRights:
+		m.judge(conn, in.Judge)
+	default:
+	}
+}
+
+// route sends the answers to a client, or to a registration, to a connection. list has all keys that lead to this
+// connection.
+func route[K comparable](routes map[K]*connection, conn *connection, list []K, key K) []K {
+	if routes[key] == conn {
+		return list
+	}
+	if len(list) == maxRoutes {
+		if routes[list[0]] == conn {
+			delete(routes, list[0])
+		}
+		list = append(list[:0], list[1:]...)
+	}
+	routes[key] = conn
+	return append(list, key)
+}
+
+// end forgets a connection.
+func (m *Machine) end(conn *connection) {
+	conn.gone, conn.out = true, nil
+	delete(m.conns, conn.id[0])
+	m.all.remove(conn.id[0])
+	for _, c := range conn.clients {
+		if m.clients[c] == conn {
+			delete(m.clients, c)
+		}
+	}
+	for _, id := range conn.registering {
+		if m.registering[id] == conn {
+			delete(m.registering, id)
+		}
+	}
+	m.dropAll(conn)
+	for _, client := range conn.leased {
+		m.releaseLease(conn, client)
+	}
+}
+
+// apply applies an entry of the log. A nil entry is no update.
+func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
+	if entry == nil {
+		m.state.Skip()
+		return
+	}
+	a := m.state.Apply(entry)
+	m.limit.look(m.state)
+	m.compare.take(a.Report)
+	m.gateway.HandleApplied(now, &a, fx)
+	m.sendChanges(a.Changes, fx)
+	if conn := m.clients[a.Client]; a.Lost && conn != nil && conn.startedOver == 0 {
+		m.startOver(conn, fx)
+	}
+	if a.Owner == m.leases.owner {
+		m.applied(now, &a)
+	}
+	switch {
+	case a.Number != 0 && a.Answer.Outcome != 0: // zero: confirmed already
+		m.answer(m.clients[a.Client], &a)
+	case a.Answer.Outcome != 0:
+		m.answer(m.registering[a.Answer.Version], &a)
+		delete(m.registering, a.Answer.Version)
+	}
+}
+
+func (m *Machine) answer(conn *connection, a *data.Applied) {
+	if conn == nil {
+		return // its client is at another daemon
+	}
+	m.enqueue(conn, func(b []byte) []byte {
+		return frame.AppendNativeAnswer(b, stream, &frame.NativeAnswerInfo{
+			Client: uint64(a.Client), Number: a.Number, Position: m.state.At(), Version: a.Answer.Version, Outcome: uint8(a.Answer.Outcome), Value: a.Answer.Value,
+		})
+	})
+}
+
+// setState continues with other data, or with a later state of the same data.
+func (m *Machine) setState(in *Input, fx *Effects) {
+	same := m.state != nil && m.epoch == in.Epoch
+	m.state, m.epoch = nil, in.Epoch
+	m.leases.otherState()
+	switch {
+	case in.Snapshot != nil:
+		s, err := data.Restore(in.Snapshot)
+		if err != nil {
+			panic(err) // the replica has checked the snapshots of other daemons
+		}
+		m.state = s
+		if again := s.Snapshot(); isSame(again, in.Snapshot) {
+			fx.Snapshot = &Snapshot{in.Epoch, s.Index(), again}
+		}
+	case in.Epoch != 0:
+		m.state = data.New(in.Epoch)
+	}
+	if same {
+		m.copyAgain(fx)
+		return
+	}
+	for _, id := range m.all.ids { // their clients open copies of the new data
+		m.dropAll(m.conns[id])
+	}
+	clear(m.clients)
+}
+
+// isSame reports whether two lists of pieces have the same bytes.
+func isSame(a, b [][]byte) bool {
+	var x, y []byte
+	for {
+		for len(x) == 0 && len(a) > 0 {
+			x, a = a[0], a[1:]
+		}
+		for len(y) == 0 && len(b) > 0 {
+			y, b = b[0], b[1:]
+		}
+		n := min(len(x), len(y))
+		if n == 0 {
+			return len(x) == len(y)
+		}
+		if !bytes.Equal(x[:n], y[:n]) {
+			return false
+		}
+		x, y = x[n:], y[n:]
+	}
+}
+
+// enqueue appends a frame for one connection, which goes out at the end of the input.
+func (m *Machine) enqueue(conn *connection, add func([]byte) []byte) {
+	if conn.gone {
+		return
+	}
+	if len(conn.out) == 0 {
+		m.pending = append(m.pending, conn)
+		if k := len(m.buffers); k > 0 {
+			conn.out, m.buffers = m.buffers[k-1], m.buffers[:k-1]
+		}
+	}
+	conn.out = add(conn.out)
+}
+
+func (m *Machine) reject(conn *connection, code frame.Code, t frame.NativeType, request uint32, why string) {
+	m.enqueue(conn, func(b []byte) []byte {
+		return frame.AppendNativeReject(b, &frame.NativeRejectInfo{Request: request, Code: code, Type: t, Sentence: why})
+	})
+}
+
+// flush appends the answers to the frames. They come after the changes.
+func (m *Machine) flush(fx *Effects) {
+	for _, conn := range m.pending {
+		if conn.startsOver && !conn.gone {
+			conn.out, conn.startsOver = m.appendStartOver(conn.out), false
+		}
+		if len(conn.out) > 0 {
+			fx.build(conn.id, len(conn.out), func(b []byte) []byte { return append(b, conn.out...) })
+			if cap(conn.out) <= joinBytes && len(m.buffers) < maxBuffers {
+				m.buffers = append(m.buffers, conn.out[:0])
+			}
+			conn.out = nil
+		}
+	}
+	clear(m.pending)
+	m.pending = m.pending[:0]
+}

@@ -1,0 +1,425 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"evensong/internal/proto/access"
+	"evensong/internal/proto/data"
+)
+
+const (
+	// patience is how long a request waits until updates commit, and then again until its own update has.
+	patience = 5 * time.Second
+	// resendTime without progress makes the gateway retransmit its oldest updates, resendBytes of them. Each further
+	// time doubles it, at most maxResends times: while the disks of most voters are full, repeated updates only make
+	// the log longer.
+	resendTime  = time.Second
+	resendBytes = 1 << 20
+	maxResends  = 6
+	// maxPending and maxAskedBytes limit the waiting requests. The answer to further ones is Busy. maxAsked also limits
+	// the changes without an outcome, including those whose senders have the answer that it is unknown.
+	maxPending      = 5000
+	maxPendingBytes = 64 << 20
+	// readBytes bounds the answers that share a read index and come at once. Advance sends the others.
+	readBytes = 1 << 20
+)
+
+const noData = "this daemon has no data"
+
+// JSONRequest is a request in JSON, with the rights of its sender.
+type JSONRequest struct {
+	From  uint64        // comes back with the answer
+	Body  []byte        // not kept
+	Judge *access.Judge // rights of the sender; nil permits everything
+	Most  int           // bytes of the answer
+}
+
+// JSONReply is the answer to a JSONRequest, in JSON.
+type JSONReply struct {
+	To   uint64
+	Body []byte
+	Size int // bytes of the request
+}
+
+// A Gateway makes the daemon itself a client of the data. It carries out the requests of programs that have no copy and
+// do not number their operations.
+//
+// Its caller reports each update as soon as the state has applied it. So the gateway finds the outcome of each
+// operation in the state. Methods must not be called concurrently. now never goes back.
+type Gateway struct {
+	seed         uint64
+	epoch        data.Epoch
+	epochChanges uint64 // the epoch of the data, and how often it has changed
+	id           uint64 // by which the state finds the registration; see HandleState
+	state        *data.State
+	status       Status
+
+	client      data.Registration // registration; zero: none
+	registering bool              // an update that registers is under way
+	number      uint64            // of the last operation
+	readID      uint64            // of the read index request under way; zero: none
+	readIDs     uint64            // counts these requests
+	position    data.Position     // answer to the last one
+
+	// Requests wait in one of these, the oldest first. Those in open have the numbers up to number.
+	waiting []request // changes that were not sent, until updates commit and there is a registration
+	open    []request // changes that were sent
+	reads   []request // until a read index is requested
+	reading []request // until it is answered, the state has that position, and there was room for the answers
+
+	exports        []*export
+	pending, bytes int           // requests that wait
+	moved          time.Duration // when updates were last sent, or applied
+	resends        int           // since one was applied, because of the time
+}
+
+// request is a request that waits.
+type request struct {
+	Request
+	from  uint64
+	most  int
+	size  int
+	until time.Duration
+	over  bool // its sender has heard that the outcome is unknown
+}
+
+// NewGateway returns a gateway. No other client of the cluster may ever have a seed near its own.
+func NewGateway(seed uint64) *Gateway { return &Gateway{seed: seed, id: seed} }
+
+// HandleJSONRequest takes a request.
+func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effects) {
+	r := request{from: a.From, most: a.Most, size: len(a.Body), until: now + patience}
+	var err error
+	if r.Request, err = ParseRequest(a.Body); err != nil {
+		reply(fx, &r, Answer{Outcome: Invalid, Text: err.Error()})
+		return
+	}
+	switch refusal := r.refusal(a.Judge); {
+	case r.Do == DoStatus:
+		reply(fx, &r, Answer{Outcome: Done, Status: &g.status})
+		return
+	case r.Do == DoSpaces && g.state != nil:
+		reply(fx, &r, r.listSpaces(g.state, a.Judge, r.most))
+		return
+	case r.Do == DoSpaces:
+		reply(fx, &r, Answer{Outcome: NoMajority, Text: cmp.Or(g.status.Text, noData)})
+		return
+	case refusal != "":
+		reply(fx, &r, Answer{Outcome: Refused, Text: refusal})
+		return
+	case r.Do == DoExport && r.Page > 1:
+		reply(fx, &r, g.export(now, &r))
+		return
+	case r.Stale && !r.Changes() && g.state != nil:
+		reply(fx, &r, g.read(now, &r))
+		return
+	case r.Stale && !r.Changes():
+		reply(fx, &r, Answer{Outcome: NoMajority, Text: cmp.Or(g.status.Text, noData)})
+		return
+	case g.pending == maxPending || g.bytes+r.size > maxPendingBytes || r.Changes() && len(g.open)+len(g.waiting) >= maxPending:
+		reply(fx, &r, Answer{Outcome: Busy, Text: "too many requests wait at this daemon, so it did nothing; try again later, or at another daemon"})
+		return
+	}
+	g.pending++
+	g.bytes += r.size
+	if r.Changes() {
+		g.waiting = append(g.waiting, r)
+	} else {
+		g.reads = append(g.reads, r)
+	}
+	g.proceed(now, fx)
+}
+
+// Refuse returns the answer to a request that no gateway receives.
+func Refuse(a *JSONRequest, outcome, text string) JSONReply {
+	r, _ := ParseRequest(a.Body)
+	return JSONReply{To: a.From, Size: len(a.Body), Body: encode(&Answer{ID: r.ID, Outcome: outcome, Text: text})}
+}
+
+// refusal returns the reason why the sender has no right to this; empty: it has the right.
+func (r *Request) refusal(j *access.Judge) string {
+	at := access.Read
+	if r.Changes() {
+		at = access.Change
+	}
+	switch ok, by := j.May(at, []byte(r.Space)); {
+	case ok:
+		return ""
+	case by != nil:
+		return fmt.Sprintf("an access rule does not permit this client to %v the space %q: %v", at, r.Space, by)
+	}
+	return fmt.Sprintf("no access rule permits this client to %v the space %q; an operator can add the rule: allow %[1]v space=%[3]s", at, r.Space, r.Space)
+}
+
+// HandleStatus sets whether updates commit. The machine calls it for each configuration, because updates under way may
+// be lost with the last one.
+func (g *Gateway) HandleStatus(now time.Duration, s Status, fx *Effects) {
+	g.resetReadIndex()
+	g.status = s
+	if s.Commits {
+		g.resends = 0
+		g.resend(now, len(g.open), fx)
+	}
+	g.proceed(now, fx)
+}
+
+// HandleState gives the gateway another state: new data has begun, or this daemon has copied the data. It is nil if
+// there is no data. Data of another epoch may begin with the log of the present data, and apply it again. The gateway
+// has another id there. Otherwise it would take its old operations for those that wait.
+func (g *Gateway) HandleState(now time.Duration, epoch data.Epoch, s *data.State, fx *Effects) {
+	if epoch != g.epoch {
+		g.epoch, g.epochChanges = epoch, g.epochChanges+1
+	}
+	g.id = g.seed + uint64(epoch) + g.epochChanges<<48 // an epoch can come again
+	g.state = s
+	if s != nil {
+		g.settle(now, false, fx)
+	}
+	g.resetReadIndex()
+	g.proceed(now, fx)
+}
+
+// HandleApplied handles an update that the state has just applied.
+func (g *Gateway) HandleApplied(now time.Duration, a *data.Applied, fx *Effects) {
+	if a.Client != 0 && a.Client == g.client || a.Client != 0 && a.Number == 0 && a.Answer.Version == g.id {
+		g.settle(now, true, fx)
+		if a.Answer.Outcome == data.Early && a.Number == g.number {
+			g.resend(now, len(g.open), fx) // once for all operations that came too early
+		}
+		g.proceed(now, fx)
+	}
+}
+
+// HandleReadIndex takes the answer to one of Effects.ReadIndexes.
+func (g *Gateway) HandleReadIndex(now time.Duration, readID uint64, position data.Position, fx *Effects) {
+	if readID == g.readID {
+		g.readID, g.position, g.moved, g.resends = 0, position, now, 0
+		g.HandleEntries(now, fx)
+	}
+}
+
+// HandleEntries answers reads after the state has changed, as many as may come at once.
+func (g *Gateway) HandleEntries(now time.Duration, fx *Effects) {
+	if !g.canRead() {
+		return
+	}
+	for bytes := 0; len(g.reading) > 0 && bytes < readBytes; g.reading = g.reading[1:] {
+		r := &g.reading[0]
+		g.finish(r, g.read(now, r), fx)
+		bytes += len(fx.Replies[len(fx.Replies)-1].Body)
+	}
+	g.proceed(now, fx)
+}
+
+// canRead reports whether the state answers the oldest reads.
+func (g *Gateway) canRead() bool {
+	return len(g.reading) > 0 && g.readID == 0 && g.state != nil && g.position <= g.state.Index()
+}
+
+// resetReadIndex forgets the position for reads. Entries before it may be lost with the last configuration, or belong
+// to other data.
+func (g *Gateway) resetReadIndex() {
+	if g.readID == 0 {
+		g.reads, g.reading = append(g.reading, g.reads...), nil
+	}
+}
+
+// read answers a request that changes nothing from the state.
+func (g *Gateway) read(now time.Duration, r *request) Answer {
+	if r.Do == DoExport {
+		return g.export(now, r)
+	}
+	return r.read(g.state, r.most)
+}
+
+// settle looks up the registration and the outcomes of the open operations in the state. seen says that the gateway has
+// seen all updates that the state has.
+func (g *Gateway) settle(now time.Duration, seen bool, fx *Effects) {
+	if g.client == 0 {
+		g.client = g.state.Registration(g.id)
+		if g.client == 0 {
+			return
+		}
+		g.number, _ = g.state.Client(g.client, g.id)
+		g.registering, g.moved, g.resends = false, now, 0
+	}
+	last, ok := g.state.Client(g.client, g.id)
+	if !ok {
+		g.unregistered(now, seen, fx)
+		return
+	}
+	for len(g.open) > 0 && g.oldest() <= last {
+		r := &g.open[0]
+		g.finish(r, r.outcome(g.state, g.state.Answer(g.client, g.oldest())), fx)
+		g.open, g.moved, g.resends = g.open[1:], now, 0
+	}
+}
+
+// oldest is the number of open[0].
+func (g *Gateway) oldest() uint64 { return g.number - uint64(len(g.open)) + 1 }
+
+// unregistered handles the end of the registration. The operations that were open then never take effect, so they are
+// retransmitted under another one. But if the gateway has missed updates, they may have taken effect before.
+func (g *Gateway) unregistered(now time.Duration, seen bool, fx *Effects) {
+	var again []request
+	for i := range g.open {
+		if r := &g.open[i]; seen && !r.over {
+			again = append(again, *r)
+		} else {
+			g.finish(r, Answer{Outcome: Unknown, Text: "the outcome is unknown, and the change may have taken effect; read the value before you try again"}, fx)
+		}
+	}
+	g.client, g.number, g.open = 0, 0, nil
+	g.waiting = append(again, g.waiting...)
+	for i := range g.waiting {
+		g.waiting[i].until = now + patience
+	}
+}
+
+// proceed sends what can be sent.
+func (g *Gateway) proceed(now time.Duration, fx *Effects) {
+	if !g.status.Commits || g.state == nil {
+		return
+	}
+	if len(g.reads) > 0 && g.readID == 0 && len(g.reading) == 0 {
+		g.readIDs++
+		g.readID = g.id + g.readIDs
+		g.reading, g.reads = g.reads, nil
+		g.requestReadIndex(now, fx)
+	}
+	if len(g.waiting) > 0 && g.client == 0 && !g.registering {
+		g.registering = true
+		g.send(now, data.AppendRegister(nil, g.id), fx)
+	}
+	if g.client == 0 {
+		return
+	}
+	for _, r := range g.waiting {
+		r.until = now + patience
+		g.open = append(g.open, r)
+		g.number++
+		g.send(now, g.update(len(g.open)-1), fx)
+	}
+	g.waiting = nil
+}
+
+func (g *Gateway) requestReadIndex(now time.Duration, fx *Effects) {
+	fx.ReadIndexes = append(fx.ReadIndexes, g.readID)
+	g.moved = now
+}
+
+func (g *Gateway) send(now time.Duration, update []byte, fx *Effects) {
+	fx.Updates = append(fx.Updates, update)
+	g.moved = now
+}
+
+// update encodes an open operation. If its sender has given up, it is a cancellation, so that it does not take effect
+// later.
+func (g *Gateway) update(i int) []byte {
+	r := &g.open[i]
+	o := data.Operation{Client: g.client, Number: g.oldest() + uint64(i), Confirmed: g.oldest() - 1, Space: r.Space, Object: r.object()}
+	if r.over {
+		return o.AppendCancel(nil)
+	}
+	return r.append(nil, &o)
+}
+
+// resend repeats at most n operations that have no answer.
+func (g *Gateway) resend(now time.Duration, n int, fx *Effects) {
+	if g.readID != 0 {
+		g.requestReadIndex(now, fx)
+	}
+	if g.registering {
+		g.send(now, data.AppendRegister(nil, g.id), fx)
+	}
+	for i := range n {
+		g.send(now, g.update(i), fx)
+	}
+}
+
+// underWay reports whether updates or a read index request were sent, and have no answer.
+func (g *Gateway) underWay() bool { return g.readID != 0 || g.registering || len(g.open) > 0 }
+
+// Deadline is when Advance must be called next; zero: never.
+func (g *Gateway) Deadline() (at time.Duration) {
+	sooner := func(t time.Duration) {
+		if at == 0 || t < at {
+			at = t
+		}
+	}
+	for _, list := range [][]request{g.waiting, g.reads, g.reading, g.open[g.given():]} {
+		if len(list) > 0 {
+			sooner(list[0].until)
+		}
+	}
+	if g.canRead() {
+		sooner(max(g.moved, 1)) // at once
+	}
+	for _, e := range g.exports {
+		sooner(e.until)
+	}
+	if g.status.Commits && g.underWay() {
+		sooner(g.moved + resendTime<<g.resends)
+	}
+	return at
+}
+
+// given returns the number of open operations whose senders have given up. They are the oldest.
+func (g *Gateway) given() (n int) {
+	for n < len(g.open) && g.open[n].over {
+		n++
+	}
+	return n
+}
+
+// Advance handles all timers that are due at now.
+func (g *Gateway) Advance(now time.Duration, fx *Effects) {
+	g.HandleEntries(now, fx)
+	g.exports = slices.DeleteFunc(g.exports, func(e *export) bool { return e.until <= now })
+	for _, list := range []*[]request{&g.waiting, &g.reads, &g.reading} {
+		for len(*list) > 0 && (*list)[0].until <= now {
+			text := g.status.Text
+			if g.status.Commits || text == "" {
+				text = "the daemons did not answer in time"
+			}
+			g.finish(&(*list)[0], Answer{Outcome: NoMajority, Text: "nothing was done: " + text}, fx)
+			*list = (*list)[1:]
+		}
+	}
+	for i := g.given(); i < len(g.open) && g.open[i].until <= now; i++ {
+		g.finish(&g.open[i], Answer{Outcome: Unknown, Text: fmt.Sprintf("no majority has confirmed the change within %v, and it may have taken effect; read the value before you try again", patience)}, fx)
+		g.open[i].over = true
+		// The gateway retransmits only a cancellation.
+		g.open[i].Value, g.open[i].Bytes, g.open[i].If, g.open[i].Then = nil, nil, nil, nil
+	}
+	if g.status.Commits && g.underWay() && now >= g.moved+resendTime<<g.resends {
+		g.resends = min(g.resends+1, maxResends)
+		n, bytes := 0, 0
+		for n < len(g.open) && bytes < resendBytes {
+			bytes += g.open[n].size
+			n++
+		}
+		g.resend(now, n, fx)
+	}
+}
+
+// finish answers a request that waited.
+func (g *Gateway) finish(r *request, a Answer, fx *Effects) {
+	if r.over {
+		return
+	}
+	g.pending--
+	g.bytes -= r.size
+	reply(fx, r, a)
+}
+
+// reply answers a request.
+func reply(fx *Effects, r *request, a Answer) {
+	a.ID = r.ID
+	fx.Replies = append(fx.Replies, JSONReply{r.from, a.encode(r.most), r.size})
+}

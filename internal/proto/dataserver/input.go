@@ -1,0 +1,279 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"slices"
+	"time"
+
+	"evensong/internal/proto/access"
+	"evensong/internal/proto/data"
+)
+
+// InputKind is the kind of an Input.
+type InputKind uint8
+
+// The kinds, with the fields of Input that they set.
+const (
+	// InputEntries: the next committed entries of the log. Entries.
+	InputEntries InputKind = iota + 1
+	// InputStatus: the data is other data, or updates have begun or ceased to commit. Each new configuration repeats
+	// it.
+	InputStatus
+	// InputConnOpened and InputConnClosed: a connection with the capability has begun or ended. Conn.
+	InputConnOpened
+	InputConnClosed
+	// InputClient: the connection sends updates of a registration. Conn, Client.
+	InputClient
+	// InputRegister: the connection asks for a registration. Conn, ClientID.
+	InputRegister
+	// InputRead: a READ of the connection. Conn, Request, and for a latest read Position.
+	InputRead
+	// InputMore and InputDrop: a MORE or a DROP of the connection. Conn, Copy.
+	InputMore
+	InputDrop
+	// InputKeepalive: a KEEP of the connection. Conn, Request, Client.
+	InputKeepalive
+	// InputOpen: an OPEN of the connection. Conn, Open.
+	InputOpen
+	// InputRights: the rights of the connection have changed. Conn, Judge.
+	InputRights
+	// InputJSONRequest: a request in JSON. JSON.
+	InputJSONRequest
+	// InputReadIndex: the answer to one of Effects.ReadIndexes. ReadID, Position.
+	InputReadIndex
+	// InputTime: the time of Effects.Deadline has come.
+	InputTime
+	// InputSnapshot: the log is long; give a Snapshot in place of its entries.
+	InputSnapshot
+)
+
+// ConnID identifies a connection of a client to this daemon; zero: none.
+type ConnID uint64
+
+// Input is an input of the node. Inputs are in order.
+type Input struct {
+	Kind InputKind
+	Now  time.Duration // never goes back
+
+	Entries [][]byte // stay as they are; nil: an entry that is no update
+
+	Conn     ConnID
+	Request  uint32 // number that the client gave its frame
+	Copy     uint32 // number that the client gave its copy
+	Client   data.Registration
+	ClientID uint64        // random id by which a client finds its new registration
+	ReadID   uint64        // one of Effects.ReadIndexes
+	Position data.Position // a read must see all entries before it; zero: request a read index
+	Open     *Open
+	JSON     *JSONRequest
+	Judge    *access.Judge // only this package may use it
+
+	// The remaining fields belong to InputStatus.
+	Status       Status
+	Epoch        data.Epoch    // zero: there is no data
+	EpochStart   data.Position // position after the entry that has changed the epoch; zero: the log has none
+	Committed    data.Position // position after the last committed entry
+	Snapshot     [][]byte      // in pieces: the state that the next entries continue; nil: the present one
+	Limit        uint64        // the operator's setting: see limiting
+	DefaultLimit *DefaultLimit // counts without a setting
+	Daemons      int           // members of the configuration
+	Lease        time.Duration // length that the timers of the ring need: see LeaseFor
+}
+
+// Open asks for a copy of an object.
+type Open struct {
+	Copy          uint32
+	Kind          uint8 // a data.Kind
+	Epoch         data.Epoch
+	Position      uint64 // as programs count it
+	Space, Object string
+}
+
+// Status says whether updates take effect at this daemon.
+type Status struct {
+	Commits bool   `json:"commits"`        // updates take effect
+	Disk    bool   `json:"disk"`           // a done update is on the disks of a majority
+	Text    string `json:"text,omitempty"` // why updates wait, and what to do
+}
+
+// Inputs fill Effects, and the caller empties it. The caller may also pass it on to another goroutine.
+type Effects struct {
+	Frames      []Frame
+	Updates     [][]byte    // for the order
+	ReadIndexes []uint64    // ids of read index requests. InputReadIndex or a new status answers each
+	Replies     []JSONReply // to requests in JSON
+	// Suspects are connections whose clients have let their leases run out. End those whose hosts do not answer.
+	Suspects []ConnID
+	// Deadline is when InputTime must come; zero: never. It replaces all earlier ones.
+	Deadline time.Duration
+	Usage    Usage    // after the last input
+	Progress Progress // likewise
+	// Snapshot is the state of the data of an epoch, at position At. It answers InputSnapshot. After an input
+	// with a Snapshot it is the same state, in memory that this package needs anyway.
+	Snapshot *Snapshot
+	// Fault says why the machine has stopped. Ignore all other effects then.
+	Fault Fault
+	// Doubt: half of the daemons have other data. An operator must decide which data is right.
+	Doubt bool
+	// Lost: a client has seen an update that the daemons do not have.
+	Lost bool
+
+	spare [][]byte // buffers of earlier frames
+	joint joint    // the last CHANGE
+}
+
+// Reset empties fx and keeps the buffers of its frames for those to come.
+func (fx *Effects) Reset() {
+	spare, kept := fx.spare, 0
+	for _, b := range spare {
+		kept += cap(b)
+	}
+	// The first frame is usually the largest. Its buffer is the next one to be used.
+	for i := len(fx.Frames) - 1; i >= 0; i-- {
+		if b := fx.Frames[i].Bytes; kept+cap(b) <= spareBytes {
+			kept += cap(b)
+			spare = append(spare, b[:0])
+		}
+	}
+	clear(fx.Frames)
+	*fx = Effects{Frames: fx.Frames[:0], spare: spare}
+}
+
+// Fault is why a daemon must continue without its data.
+type Fault uint8
+
+// The faults. A daemon can only have one.
+const (
+	NoFault Fault = iota
+	// FaultInternal: package dataserver has panicked.
+	FaultInternal
+	// FaultRules: the log has updates that this release does not know. The log itself is right.
+	FaultRules
+	// FaultDiffers: most other daemons have other data. No daemon must copy the data of this one.
+	FaultDiffers
+	// FaultMemory: the daemon has too little memory for the data. The node finds that out.
+	FaultMemory
+)
+
+// String describes the problem, and what an operator must do.
+func (f Fault) String() string {
+	return [...]string{"",
+		"an internal error has stopped the replicated data on this daemon. Restart the daemon, or connect to another one. The daemon's log has the reason",
+		"the replicated data needs a later release; upgrade this daemon",
+		"the replicated data of this daemon differs from that of the other daemons; restart this daemon",
+		"the replicated data needs more memory than this daemon has",
+	}[f]
+}
+
+// Usage is the memory that the data needs at a daemon.
+type Usage struct {
+	Bytes, Limit int // as the data count them
+	Copies       int // at clients
+	Locks        data.Locks
+}
+
+// Snapshot is a state as bytes, in pieces.
+type Snapshot struct {
+	Epoch data.Epoch
+	At    data.Position
+	State [][]byte
+}
+
+// Frame has one or more whole frames for some connections. Neither slice changes later.
+type Frame struct {
+	Conns []ConnID // sorted
+	Bytes []byte   // valid until Effects.Reset; at most joinBytes, except for a single frame or body
+}
+
+const (
+	// joinBytes bounds a buffer with several frames for the same connections.
+	joinBytes = 64 << 10
+	// spareBytes of buffers are kept for the next frames.
+	spareBytes = 256 << 10
+)
+
+// stream is the number of all bodies in pieces. One is enough, because a connection gets one body after the other.
+const stream = 1
+
+func (fx *Effects) frame(conns []ConnID, b []byte) {
+	if len(conns) == 0 {
+		return
+	}
+	if f := fx.last(conns, len(b)); f != nil {
+		f.Bytes = append(f.Bytes, b...)
+		return
+	}
+	fx.Frames = append(fx.Frames, Frame{conns, b})
+}
+
+// last returns the last frame if it is for the same connections and has room for n more bytes; else nil.
+func (fx *Effects) last(conns []ConnID, n int) *Frame {
+	if len(fx.Frames) == 0 {
+		return nil
+	}
+	f := &fx.Frames[len(fx.Frames)-1]
+	if &f.Conns[0] != &conns[0] || len(f.Conns) != len(conns) || len(f.Bytes)+n > joinBytes {
+		return nil
+	}
+	return f
+}
+
+// small is the size of the buffer for a first small frame. Others for the same connections usually follow.
+const small = 1 << 10
+
+// buffer returns an empty buffer for at least n bytes.
+func (fx *Effects) buffer(n int) []byte {
+	if k := len(fx.spare); k > 0 && cap(fx.spare[k-1]) >= n {
+		b := fx.spare[k-1]
+		fx.spare = fx.spare[:k-1]
+		return b
+	}
+	return make([]byte, 0, max(n, small))
+}
+
+// build is like frame. encode appends the frame, which has at most n bytes.
+func (fx *Effects) build(conns []ConnID, n int, encode func([]byte) []byte) {
+	if len(conns) == 0 {
+		return
+	}
+	f := fx.last(conns, n)
+	if f == nil {
+		fx.Frames = append(fx.Frames, Frame{conns, fx.buffer(n)})
+		f = &fx.Frames[len(fx.Frames)-1]
+	}
+	f.Bytes = encode(f.Bytes)
+}
+
+// connSet is a sorted set of connections. Slices that list has returned do not change.
+type connSet struct {
+	ids    []ConnID
+	shared bool
+	update uint64 // value of Machine.updates at the last change for these connections
+}
+
+func (a *connSet) list() []ConnID {
+	a.shared = true
+	return a.ids
+}
+
+// unshare copies the IDs before a change, if list has returned them.
+func (a *connSet) unshare() {
+	if a.shared {
+		a.ids, a.shared = slices.Clone(a.ids), false
+	}
+}
+
+func (a *connSet) add(id ConnID) {
+	if i, found := slices.BinarySearch(a.ids, id); !found {
+		a.unshare()
+		a.ids = slices.Insert(a.ids, i, id)
+	}
+}
+
+func (a *connSet) remove(id ConnID) {
+	if i, found := slices.BinarySearch(a.ids, id); found {
+		a.unshare()
+		a.ids = slices.Delete(a.ids, i, i+1)
+	}
+}

@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// CheckInvariants states what holds between inputs.
+func (m *Machine) CheckInvariants() error {
+	copies, late, scheduled := 0, 0, 0
+	for id, conn := range m.conns {
+		if _, listed := slices.BinarySearch(m.all.ids, id); !listed || conn.gone || len(conn.out) > 0 {
+			return fmt.Errorf("connection %d is not listed, has ended, or has frames that were not sent", id)
+		}
+		for _, c := range conn.copies {
+			if c.late == m.isWatched(c) {
+				return fmt.Errorf("copy %d of connection %d must either wait for the state or get changes", c.id, id)
+			}
+			copies++
+			if c.late {
+				late++
+			}
+			if c.scheduled {
+				scheduled++
+			}
+		}
+	}
+	switch {
+	case len(m.all.ids) != len(m.conns):
+		return fmt.Errorf("%d connections are listed, %d open", len(m.all.ids), len(m.conns))
+	case copies != m.copies || late != len(m.late) || scheduled != len(m.scheduled):
+		return fmt.Errorf("the connections have %d copies, %d late and %d scheduled; counted are %d, %d and %d",
+			copies, late, scheduled, m.copies, len(m.late), len(m.scheduled))
+	case len(m.indexing) > 0 && m.readID == 0:
+		return errors.New("reads wait for no read index")
+	case m.status.Commits && !m.hasEpoch():
+		return errors.New("clients may send updates before the state has its epoch")
+	case m.state == nil:
+		return m.leases.checkInvariants()
+	}
+	return errors.Join(m.leases.checkInvariants(), m.state.CheckInvariants())
+}
+
+// isWatched reports whether a copy gets the changes of its object.
+func (m *Machine) isWatched(c *copying) bool {
+	w := m.watches[c.object]
+	if w == nil {
+		return false
+	}
+	i, found := slices.BinarySearch(w.ids, c.id)
+	return found && slices.Contains(w.conns[i].ids, c.conn.id[0])
+}

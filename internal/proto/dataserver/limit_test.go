@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"fmt"
+	"testing"
+
+	"evensong/internal/proto/data"
+)
+
+// A daemon brings its setting into the log once: at its start, when it changes, and when new data begin.
+func TestLimit(t *testing.T) {
+	m := New(1)
+	var log []uint64 // limits proposed
+	input := func(in Input) {
+		t.Helper()
+		var fx Effects
+		m.HandleInput(&in, &fx)
+		for _, u := range fx.Updates {
+			s := data.New(1)
+			s.Apply(u)
+			log = append(log, uint64(s.Limit()))
+		}
+	}
+	status := func(epoch data.Epoch, committed data.Position, limit uint64, commits bool) Input {
+		return Input{Kind: InputStatus, Epoch: epoch, Committed: committed, Limit: limit, Status: Status{Commits: commits}}
+	}
+	entry := func(limit uint64) Input {
+		return Input{Kind: InputEntries, Entries: [][]byte{data.AppendLimit(nil, limit)}}
+	}
+	const other, mine, next = 3 << 20, 5 << 20, 7 << 20
+	for i, x := range []struct {
+		in   Input
+		want string
+	}{
+		{status(9, 2, mine, false), "[]"},
+		{status(9, 2, mine, true), "[]"}, // the state is behind
+		{entry(other), "[]"},
+		{entry(other), "[5242880]"},
+		{status(9, 2, mine, true), "[5242880]"}, // perhaps it is lost
+		{entry(mine), "[]"},
+		{entry(other), "[]"}, // another daemon has started later
+		{status(9, 4, mine, true), "[]"},
+		{status(9, 4, next, true), "[7340032]"},
+		{Input{Kind: InputEntries, Entries: [][]byte{data.AppendLimit(nil, next), data.AppendLimit(nil, other)}}, "[]"},
+		{status(9, 6, next, true), "[]"},
+		{status(9, 6, 0, true), "[]"},
+		{status(10, 0, 0, true), "[]"},
+		{status(11, 0, next, true), "[7340032]"},
+		{entry(next), "[]"},
+		{status(12, 0, next, true), "[7340032]"}, // new data
+	} {
+		log = nil
+		if input(x.in); fmt.Sprint(log) != x.want {
+			t.Errorf("input %d: proposed %v, want %s", i, log, x.want)
+		}
+	}
+}

@@ -1,0 +1,144 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"unicode/utf8"
+
+	"evensong/internal/proto/data"
+)
+
+// An exported entry is a line of JSON. People read and compare these lines, and each value keeps its bytes:
+//
+//	{"map":"limits","key":"eu","value":{"PerSecond":100}}      JSON on one line
+//	{"map":"pages","key":"index","text":"<html>\n</html>\n"}   other text
+//	{"map":"files","key":"logo","bytes":"iVBORw0KGgo="}        everything else
+//	{"counter":"visits","value":17}
+//	{"machine":"jobs","key":"!born","text":""}                 in its stored form: see data.Envelope
+
+// Line is an exported entry of a map, or a counter.
+type Line struct {
+	Map, Key string
+	Value    []byte // as it is stored
+	Counter  string // in place of Map, Key and Value
+	Count    int64
+	Machine  bool // Map is an object of a state machine
+}
+
+// lineJSON is a Line as JSON.
+type lineJSON struct {
+	Map     string          `json:"map,omitempty"`
+	Machine string          `json:"machine,omitempty"`
+	Key     string          `json:"key,omitempty"`
+	Counter string          `json:"counter,omitempty"`
+	Value   json.RawMessage `json:"value,omitempty"`
+	Text    *string         `json:"text,omitempty"`
+	Bytes   []byte          `json:"bytes,omitzero"`
+}
+
+// appendLine appends an entry of a view, with its newline.
+func appendLine(b []byte, kind data.Kind, object, key string, value []byte) []byte {
+	if kind == data.Counter {
+		b = appendString(append(b, `{"counter":`...), object)
+		b = strconv.AppendInt(append(b, `,"value":`...), int64(binary.BigEndian.Uint64(value)), 10)
+		return append(b, "}\n"...)
+	}
+	head := `{"map":`
+	if kind == data.Log {
+		head = `{"machine":`
+	}
+	b = appendString(append(b, head...), object)
+	b = appendString(append(b, `,"key":`...), key)
+	if isLine(value) {
+		b = append(append(b, `,"value":`...), value...)
+		return append(b, "}\n"...)
+	}
+	if utf8.Valid(value) {
+		// Control characters have six bytes each. Where these prevail, base64 is shorter, and as easy to read.
+		before := len(b)
+		b = appendString(append(b, `,"text":`...), string(value))
+		if len(b)-before < 2*len(value)+64 {
+			return append(b, "}\n"...)
+		}
+		b = b[:before]
+	}
+	return append(append(append(b, `,"bytes":`...), encode(value)...), "}\n"...) // in base64
+}
+
+// isLine reports whether a value is JSON that fits unchanged into one line.
+func isLine(v []byte) bool {
+	return len(v) > 0 && v[0] > ' ' && v[len(v)-1] > ' ' && bytes.IndexByte(v, '\n') < 0 && bytes.IndexByte(v, '\r') < 0 && utf8.Valid(v) && json.Valid(v)
+}
+
+// appendString appends a string as JSON.
+func appendString(b []byte, s string) []byte {
+	for i := range len(s) {
+		if c := s[i]; c < ' ' || c >= 0x7f || c == '"' || c == '\\' {
+			return append(b, encode(s)...)
+		}
+	}
+	return append(append(append(b, '"'), s...), '"')
+}
+
+// ParseLine reads an exported entry. The result keeps nothing of b.
+func ParseLine(b []byte) (l Line, err error) {
+	if !utf8.Valid(b) {
+		return l, errors.New("the line is not UTF-8")
+	}
+	var j lineJSON
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.DisallowUnknownFields()
+	if err := d.Decode(&j); err != nil {
+		return l, fmt.Errorf("the line is not an entry: %w", err)
+	}
+	if len(bytes.TrimSpace(b[d.InputOffset():])) > 0 {
+		return l, errors.New("the line has text after the entry")
+	}
+	if j.Map != "" && j.Machine != "" {
+		return l, errors.New(`an entry has either a "map" or a "machine"`)
+	}
+	j.Map += j.Machine
+	l = Line{Map: j.Map, Key: j.Key, Counter: j.Counter, Machine: j.Machine != ""}
+	if len(j.Map) > data.MaxName || len(j.Counter) > data.MaxName {
+		return l, fmt.Errorf("the name has %d bytes; at most %d are allowed", max(len(j.Map), len(j.Counter)), data.MaxName)
+	}
+	if j.Counter != "" {
+		if j.Map != "" || j.Key != "" || j.Text != nil || j.Bytes != nil {
+			return l, errors.New(`a counter has only a "value"`)
+		}
+		if json.Unmarshal(j.Value, &l.Count) != nil || j.Value[0] == 'n' {
+			return l, fmt.Errorf("the value of the counter %q is not a whole number of at most 64 bits", j.Counter)
+		}
+		return l, checkName(j.Counter)
+	}
+	values := 0
+	if j.Value != nil {
+		l.Value = j.Value
+		values++
+	}
+	if j.Text != nil {
+		l.Value = []byte(*j.Text)
+		values++
+	}
+	if j.Bytes != nil {
+		l.Value = j.Bytes
+		values++
+	}
+	switch {
+	case j.Map == "" || j.Key == "":
+		return l, errors.New(`an entry has a "map" and a "key", or a "counter"`)
+	case values != 1:
+		return l, errors.New(`an entry has either a "value", a "text" or "bytes"`)
+	case len(j.Key) > data.MaxKey:
+		return l, fmt.Errorf("the key has %d bytes; at most %d are allowed", len(j.Key), data.MaxKey)
+	case len(l.Value) > data.MaxValue:
+		return l, fmt.Errorf("the value has %d bytes; at most %d are allowed", len(l.Value), data.MaxValue)
+	}
+	return l, checkName(j.Map)
+}

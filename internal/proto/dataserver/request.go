@@ -1,0 +1,329 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"evensong/internal/proto/data"
+)
+
+// Programs without a copy send requests in JSON, and get answers in JSON. "evensong kv" and HTTP do the same.
+
+// Values of Request.Do.
+const (
+	DoGet    = "get"
+	DoPut    = "put"
+	DoDelete = "delete"
+	DoAdd    = "add"
+	DoList   = "list"
+	DoSpaces = "spaces"
+	DoExport = "export"
+	DoStatus = "status"
+	// DoTransact makes several changes, or none.
+	DoTransact = "transact"
+)
+
+var verbs = []string{DoGet, DoPut, DoDelete, DoAdd, DoTransact, DoList, DoSpaces, DoExport, DoStatus}
+
+// Outcomes of a request. Only Unknown means "perhaps done".
+const (
+	Done       = "done"
+	NotFound   = "not found"   // the key or counter does not exist
+	Conflict   = "conflict"    // the key has another version
+	Full       = "full"        // the space has no room
+	WrongKind  = "wrong kind"  // the object is not a map, or not a counter
+	Frozen     = "frozen"      // the object takes no more operations
+	TooLarge   = "too large"   // the value does not fit into an answer
+	Refused    = "refused"     // the access rules do not permit it
+	Busy       = "busy"        // too many requests wait at this daemon
+	Invalid    = "invalid"     // the request is wrong
+	NoMajority = "no majority" // nothing was done
+	Failed     = "failed"      // this daemon has lost its data, and did nothing
+	Unknown    = "unknown"     // perhaps done
+)
+
+// Bounds of requests.
+const (
+	// DefaultSpace is the space of a request that names none.
+	DefaultSpace = "main"
+	// MaxPage is the most entries of a list; DefaultPage applies when a request does not say.
+	MaxPage     = 1000
+	DefaultPage = 100
+	maxID       = 255 // bytes
+	// maxRequest has room for the largest key and value.
+	maxRequest = 4*data.MaxValue/3 + 8*data.MaxKey + 4096
+)
+
+// Request is a request of a program. In JSON, fields that are zero may be missing.
+type Request struct {
+	ID      string `json:"id,omitempty"` // comes back in the answer
+	Do      string `json:"do"`
+	Space   string `json:"space,omitempty"`
+	Map     string `json:"map,omitempty"`
+	Counter string `json:"counter,omitempty"` // instead of Map and Key
+	Key     string `json:"key,omitempty"`
+	// Value is the value that put stores, with unchanged bytes, or the number that add adds. If a value is not JSON,
+	// put uses Bytes.
+	Value json.RawMessage `json:"value,omitempty"`
+	Bytes []byte          `json:"bytes,omitzero"`
+	// Version makes put and delete depend on the version of the key. Zero means that the key does not exist.
+	Version *uint64 `json:"version,omitempty"`
+	// If and Then are for transact: it makes all changes of Then if all conditions of If hold.
+	If    []Condition `json:"if,omitempty"`
+	Then  []Step      `json:"then,omitempty"`
+	After string      `json:"after,omitempty"` // list, spaces: only keys or names after this one
+	Limit int         `json:"limit,omitempty"` // list, spaces: entries
+	Page  int         `json:"page,omitempty"`  // export: zero and 1 begin it
+	Stale bool        `json:"stale,omitempty"` // get, list and export: answer from this daemon's data, however old
+	// Machines adds the stored entries of state machines to an export.
+	Machines bool `json:"machines,omitempty"`
+
+	delta int64 // of add
+}
+
+// Answer is the answer to a request.
+type Answer struct {
+	ID      string `json:"id,omitempty"`
+	Outcome string `json:"outcome"`
+	Text    string `json:"text,omitempty"` // a sentence for people, unless the request is done
+	Version uint64 `json:"version,omitempty"`
+	// Value or Bytes have the value: Value if it is JSON.
+	Value   json.RawMessage `json:"value,omitempty"`
+	Bytes   []byte          `json:"bytes,omitzero"`
+	Entries []Entry         `json:"entries,omitzero"` // of a list, in the order of their keys
+	More    bool            `json:"more,omitempty"`   // the list continues after its last key
+	Status  *Status         `json:"status,omitempty"`
+	Hidden  bool            `json:"hidden,omitempty"` // the list of spaces lacks some that the sender may not read
+	// Lines are the entries of an export, which has its position as Version. They follow the JSON and a newline.
+	Lines []byte `json:"-"`
+}
+
+// ParseAnswer reads an answer.
+func ParseAnswer(b []byte) (a Answer, err error) {
+	head, lines, _ := bytes.Cut(b, []byte("\n"))
+	err = json.Unmarshal(head, &a)
+	a.Lines = lines
+	return a, err
+}
+
+// Entry is an entry of a map. In the list of a space it is an object: Map or Counter is its name. It can also be a
+// space.
+type Entry struct {
+	Space   string          `json:"space,omitempty"`
+	Key     string          `json:"key,omitempty"`
+	Map     string          `json:"map,omitempty"`
+	Counter string          `json:"counter,omitempty"`
+	Version uint64          `json:"version,omitempty"`
+	Value   json.RawMessage `json:"value,omitempty"`
+	Bytes   []byte          `json:"bytes,omitzero"`
+	// Size is the number of bytes of a value that does not fit into the answer. For a map it is the number of keys, and
+	// for a space the number of bytes that count against its limit.
+	Size int `json:"size,omitempty"`
+	// Machine says that Map is the name of a state machine, and not of a map.
+	Machine bool `json:"machine,omitempty"`
+}
+
+// Encode is the request as JSON. Its Value, if there is one, must be JSON.
+func (r *Request) Encode() []byte { return encode(r) }
+
+// ParseRequest reads a request. The error is for its sender. After an error, only the ID is valid.
+func ParseRequest(b []byte) (r Request, err error) {
+	err = r.parse(b)
+	return r, err
+}
+
+// parse reads a request. Fields that it does not have stay.
+func (r *Request) parse(b []byte) error {
+	if len(b) > maxRequest {
+		return fmt.Errorf("the request has %d bytes; at most %d are allowed", len(b), maxRequest)
+	}
+	if !utf8.Valid(b) {
+		return errors.New(`the request is not UTF-8; send a value that is not text as "bytes", in base64`)
+	}
+	if len(bytes.TrimSpace(b)) == 0 {
+		return errors.New(`the request is empty; send a JSON object such as {"do":"get","map":"limits","key":"eu"}`)
+	}
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.DisallowUnknownFields()
+	if err := d.Decode(r); err != nil {
+		return notUnderstood(err)
+	}
+	if len(bytes.TrimSpace(b[d.InputOffset():])) > 0 {
+		return errors.New("there is data after the request; send one JSON object in each message")
+	}
+	if len(r.ID) > maxID {
+		r.ID = ""
+		return fmt.Errorf("the id is longer than %d bytes", maxID)
+	}
+	if r.Space == "" {
+		r.Space = DefaultSpace
+	}
+	return r.check()
+}
+
+// notUnderstood explains a mistake in JSON.
+func notUnderstood(err error) error {
+	var kind *json.UnmarshalTypeError
+	switch text := strings.TrimPrefix(err.Error(), "json: "); {
+	case errors.As(err, &kind) && kind.Field == "":
+		return fmt.Errorf(`a request is a JSON object such as {"do":"get","map":"limits","key":"eu"}, not a JSON %s`, kind.Value)
+	case errors.As(err, &kind):
+		return fmt.Errorf("%q cannot be a JSON %s", kind.Field, kind.Value)
+	case strings.HasPrefix(text, "unknown field"):
+		return fmt.Errorf("a request has no field %s", strings.TrimPrefix(text, "unknown field "))
+	default:
+		return fmt.Errorf("the request is not JSON: %s", text)
+	}
+}
+
+// check finds missing fields, unexpected ones, and those that are too long.
+func (r *Request) check() error {
+	for _, f := range []struct {
+		name, value string
+		limit       int
+	}{{"space", r.Space, data.MaxName}, {"map", r.Map, data.MaxName}, {"counter", r.Counter, data.MaxName}, {"key", r.Key, data.MaxKey}, {"after", r.After, data.MaxKey}} {
+		if len(f.value) > f.limit {
+			return fmt.Errorf("%q has %d bytes; at most %d are allowed", f.name, len(f.value), f.limit)
+		}
+	}
+	for _, name := range []string{r.Space, r.Map, r.Counter} {
+		if err := checkName(name); err != nil {
+			return err
+		}
+	}
+	switch {
+	case r.Do == "":
+		return fmt.Errorf(`"do" is missing; use one of %s`, strings.Join(verbs, ", "))
+	case !slices.Contains(verbs, r.Do):
+		return fmt.Errorf(`"do" cannot be %.30q; use one of %s`, r.Do, strings.Join(verbs, ", "))
+	case r.Map != "" && r.Counter != "":
+		return errors.New(`"map" and "counter" cannot be combined`)
+	case r.Version != nil && r.Do != DoPut && r.Do != DoDelete:
+		return fmt.Errorf(`%s takes no "version"`, r.Do)
+	case r.Page != 0 && r.Do != DoExport:
+		return fmt.Errorf(`%s takes no "page"`, r.Do)
+	case r.Machines && r.Do != DoExport:
+		return fmt.Errorf(`%s takes no "machines"`, r.Do)
+	case (r.If != nil || r.Then != nil) && r.Do != DoTransact:
+		return fmt.Errorf(`%s takes no "if" and no "then"; they are for transact`, r.Do)
+	}
+	return r.checkVerb()
+}
+
+// checkVerb finds what this verb needs or does not take.
+func (r *Request) checkVerb() error {
+	switch r.Do {
+	case DoTransact:
+		return r.checkTransaction()
+	case DoGet, DoDelete:
+		switch {
+		case r.Counter == "":
+			return r.needsKey()
+		case r.Version != nil:
+			return errors.New(`a counter is deleted without "version"`)
+		}
+	case DoPut:
+		switch n := len(r.stored()); {
+		case r.Bytes != nil && r.Value != nil:
+			return errors.New(`"value" and "bytes" cannot be combined`)
+		case r.Bytes == nil && r.Value == nil:
+			return errors.New(`put needs a "value"`)
+		case n > data.MaxValue:
+			return fmt.Errorf("the value has %d bytes; at most %d are allowed", n, data.MaxValue)
+		}
+		return r.needsKey()
+	case DoAdd:
+		r.delta = 1
+		switch {
+		case r.Counter == "":
+			return errors.New(`add needs a "counter"`)
+		case r.Value != nil && json.Unmarshal(r.Value, &r.delta) != nil:
+			return fmt.Errorf(`the "value" of add is a whole number of at most 64 bits, not %.30s`, r.Value)
+		}
+	case DoList, DoSpaces:
+		r.Limit = cmp.Or(r.Limit, DefaultPage)
+		switch {
+		case r.Do == DoSpaces && r.Map+r.Counter != "":
+			return errors.New(`"spaces" takes neither a "map" nor a "counter"`)
+		case r.Counter != "":
+			return errors.New(`"list" does not take a "counter"; set "map" to list a map, or omit both to list the space`)
+		case r.Limit < 0 || r.Limit > MaxPage:
+			return fmt.Errorf(`"limit" is a number from 1 to %d; for more entries, repeat the request with "after"`, MaxPage)
+		}
+	case DoExport:
+		switch {
+		case r.Map+r.Counter != "":
+			return errors.New(`"export" takes only a "space", and returns all its entries`)
+		case r.Page < 0:
+			return errors.New(`"page" is a number from 1`)
+		}
+	}
+	return nil
+}
+
+// checkName checks the name of a space, map or counter.
+func checkName(name string) error {
+	if strings.ContainsFunc(name, func(c rune) bool { return c < ' ' || c >= 0x7f && c < 0xa0 || c == '/' }) {
+		return fmt.Errorf("the name %q has a control character or a slash", name)
+	}
+	return nil
+}
+
+func (r *Request) needsKey() error {
+	if r.Map == "" || r.Key == "" {
+		return fmt.Errorf(`%s needs a "map" and a "key"`, r.Do)
+	}
+	return nil
+}
+
+// Changes reports whether the request changes data, or would.
+func (r *Request) Changes() bool {
+	return r.Do == DoPut || r.Do == DoDelete || r.Do == DoAdd || r.Do == DoTransact
+}
+
+// stored returns the value as the data stores it.
+func (r *Request) stored() []byte {
+	if r.Bytes != nil {
+		return r.Bytes
+	}
+	return r.Value
+}
+
+// ParseValue returns the stored form of a value that a person has written. JSON and binary data stay as they are, and
+// other text becomes a JSON string.
+func ParseValue(text []byte) (value json.RawMessage, other []byte) {
+	switch {
+	case !utf8.Valid(text):
+		return nil, text
+	case json.Valid(text):
+		return bytes.TrimSpace(text), nil
+	}
+	return encode(string(text)), nil
+}
+
+// append appends the request as the operation o.
+func (r *Request) append(b []byte, o *data.Operation) []byte {
+	switch {
+	case r.Do == DoTransact:
+		return r.appendTransaction(b, o)
+	case r.Do == DoAdd:
+		return o.AppendAdd(b, r.delta)
+	case r.Do == DoPut && r.Version != nil:
+		return o.AppendSwap(b, r.Key, *r.Version, r.stored())
+	case r.Do == DoPut:
+		return o.AppendPut(b, r.Key, r.stored())
+	case r.Counter != "":
+		return o.AppendDrop(b)
+	case r.Version != nil:
+		return o.AppendRemove(b, r.Key, *r.Version)
+	}
+	return o.AppendDelete(b, r.Key)
+}

@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
+)
+
+// Clients know the data by the epoch that its state has (data.State.Epoch). When the replicas begin a new epoch, the
+// state begins again with old entries, and gets the new epoch from a later one. Until then clients get no data.
+
+// Synchronizing is the text of a Status while the daemon catches up.
+const Synchronizing = "the daemons are synchronizing the data; updates resume when they have finished"
+
+// Progress says how far the state is. The node needs it to give programs positions without a request to this package.
+type Progress struct {
+	Index   data.Position // entries of the log that are applied
+	Epoch   data.Epoch    // as programs know it
+	Skipped uint64        // a position for programs is greater by this than the one in the log
+	Rules   uint64        // see data.Rules; zero: there is no data
+}
+
+func (m *Machine) progress() Progress {
+	s := m.state
+	if s == nil {
+		return Progress{}
+	}
+	return Progress{s.Index(), s.Epoch(), s.At() - uint64(s.Index()), s.Rules()}
+}
+
+// setStatus takes another status, and with it perhaps other data.
+func (m *Machine) setStatus(in *Input, fx *Effects) {
+	m.reported, m.epochStart = in.Status, in.EpochStart
+	m.limit.set(in, in.Epoch != m.epoch)
+	m.leases.lengths.set(in.Lease)
+	m.compare.begin(in.Daemons)
+	if in.Snapshot != nil || in.Epoch != m.epoch {
+		m.setState(in, fx)
+		m.gateway.HandleState(in.Now, in.Epoch, m.state, fx)
+	}
+	m.announce(in.Now, fx)
+}
+
+// hasEpoch reports whether the state has the present epoch.
+func (m *Machine) hasEpoch() bool { return m.state == nil || m.state.Index() >= m.epochStart }
+
+// announce puts the status of the node in force, and tells the clients.
+func (m *Machine) announce(now time.Duration, fx *Effects) {
+	m.status = m.reported
+	info := frame.NativeDataInfo{Epoch: uint64(m.progress().Epoch)}
+	if m.hasEpoch() {
+		m.epochStart = 0
+	} else {
+		info.Epoch = 0
+		if m.status.Commits {
+			m.status = Status{Text: Synchronizing}
+		}
+	}
+	m.outlastLeases(now, data.Epoch(info.Epoch))
+	m.gateway.HandleStatus(now, m.status, fx)
+	m.setLeaseStatus(now, fx)
+	m.watch(now, fx)
+	m.resetReadIndex(fx)
+	info.Sentence = m.status.Text
+	if m.status.Commits {
+		info.Flags |= frame.NativeDataCommits
+	}
+	if m.status.Disk {
+		info.Flags |= frame.NativeDataOnDisk
+	}
+	if info != m.announced || m.status.Commits { // clients send again what may be lost
+		m.announced = info
+		fx.frame(m.all.list(), frame.AppendNativeData(nil, &info))
+	}
+	m.limit.propose(m, fx)
+}
+
+// outlastLeases gives no lease for some time after the epoch has changed. That ends all sessions at once, and a
+// program that is cut off still counts on its own.
+func (m *Machine) outlastLeases(now time.Duration, clientEpoch data.Epoch) {
+	if clientEpoch == 0 {
+		return
+	}
+	if m.clientEpoch != 0 && m.clientEpoch != clientEpoch {
+		m.leases.quiet = now + later(m.state.Lease().Longest)
+	}
+	m.clientEpoch = clientEpoch
+}
+
+// startOver makes a client open all its copies again, because it has seen an update that the daemons have lost.
+func (m *Machine) startOver(conn *connection, fx *Effects) {
+	conn.startedOver, conn.startsOver, fx.Lost = m.state.At(), true, true
+	m.pending = append(m.pending, conn)
+}
+
+// appendStartOver appends the frames for that. Clients begin again when the epoch changes. So this one
+// is told another epoch, and then the right one.
+func (m *Machine) appendStartOver(b []byte) []byte {
+	other := m.announced
+	other.Epoch++
+	return frame.AppendNativeData(frame.AppendNativeData(b, &other), &m.announced)
+}

@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
+)
+
+// A client that has seen a lost update begins again, and ends with the right identity and status.
+func TestStartOver(t *testing.T) {
+	entries := [][]byte{data.AppendBegin(nil, 1000), data.AppendRules(nil, 2), data.AppendRegister(nil, 7), data.AppendRaise(nil, 5000)}
+	later := data.New(1000)
+	for _, e := range entries {
+		later.Apply(e)
+	}
+	commits := Input{Kind: InputStatus, Epoch: 1000, Status: Status{Commits: true}}
+	copied := commits
+	copied.Snapshot = later.Snapshot()
+	open := func(position uint64) Input {
+		return Input{Kind: InputOpen, Conn: 1, Open: &Open{Copy: 1, Kind: uint8(data.Map), Epoch: 1000, Position: position, Space: "s", Object: "m"}}
+	}
+	all := Input{Kind: InputEntries, Entries: entries}
+	o := data.Operation{Client: later.Registration(7), Number: 2, Confirmed: 1, Space: "s", Object: "n"}
+	for name, x := range map[string]struct {
+		inputs []Input
+		lost   bool
+	}{
+		"version before the gap": {[]Input{commits, all, open(3)}, false},
+		"version after the gap":  {[]Input{commits, all, open(4000)}, false},
+		"skipped version":        {[]Input{commits, all, open(4)}, true},
+		"second copy":            {[]Input{commits, all, open(4), open(5)}, false},
+		"daemon copies the data": {[]Input{{Kind: InputStatus, Epoch: 1000}, open(7), copied}, true},
+		"lost operation": {[]Input{commits, all, {Kind: InputClient, Conn: 1, Client: o.Client},
+			{Kind: InputEntries, Entries: [][]byte{o.AppendAdd(nil, 1)}}}, true},
+	} {
+		m := New(1 << 32)
+		var fx Effects
+		for _, in := range append([]Input{{Kind: InputConnOpened, Conn: 1}}, x.inputs...) {
+			fx.Reset()
+			m.HandleInput(&in, &fx)
+		}
+		var got []byte
+		for _, f := range fx.Frames {
+			got = append(got, f.Bytes...)
+		}
+		want := frame.AppendNativeData(nil, &frame.NativeDataInfo{Epoch: 1001, Flags: frame.NativeDataCommits})
+		want = frame.AppendNativeData(want, &frame.NativeDataInfo{Epoch: 1000, Flags: frame.NativeDataCommits})
+		if fx.Lost != x.lost || bytes.HasSuffix(got, want) != x.lost {
+			t.Errorf("%s: lost is %t, and the frames are %q", name, fx.Lost, got)
+		}
+	}
+}
+
+// After the data is renamed, no program gets a lease while one from before can last.
+func TestLeaseAfterRenaming(t *testing.T) {
+	m := New(1 << 32)
+	now, kept := time.Second, time.Duration(0)
+	var do func(in Input)
+	do = func(in Input) {
+		var fx Effects
+		in.Now = now
+		m.HandleInput(&in, &fx)
+		for _, f := range fx.Frames {
+			if h, _ := frame.ParseNativeHeader(f.Bytes); h.Type == frame.NativeKept && kept == 0 {
+				kept = now
+			}
+		}
+		if len(fx.Updates) > 0 {
+			do(Input{Kind: InputEntries, Entries: fx.Updates})
+		}
+	}
+	first := data.AppendBegin(nil, 1000)
+	do(Input{Kind: InputStatus, Epoch: 1000, Status: Status{Commits: true}})
+	do(Input{Kind: InputEntries, Entries: [][]byte{first}})
+	do(Input{Kind: InputStatus, Epoch: 9000, Status: Status{Commits: true}, EpochStart: 2})
+	do(Input{Kind: InputEntries, Entries: [][]byte{first, data.AppendBegin(nil, 9000), data.AppendRegister(nil, 7)}})
+	renamed := now
+	do(Input{Kind: InputConnOpened, Conn: 1})
+	do(Input{Kind: InputKeepalive, Conn: 1, Request: 1, Client: m.State().Registration(7)})
+	for ; kept == 0 && now < time.Minute; now += 10 * time.Millisecond {
+		do(Input{Kind: InputTime})
+	}
+	if took := kept - renamed; took < later(SessionTime) || took > 2*SessionTime {
+		t.Errorf("the first lease comes %v after the renaming", took)
+	}
+}

@@ -1,0 +1,189 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"evensong/internal/proto/data"
+)
+
+// Condition is a version that a key or a counter must have for a transaction.
+type Condition struct {
+	Map     string  `json:"map,omitempty"`
+	Counter string  `json:"counter,omitempty"` // instead of Map and Key
+	Key     string  `json:"key,omitempty"`
+	Version *uint64 `json:"version,omitempty"` // zero: it does not exist
+	Machine bool    `json:"machine,omitempty"` // Map is an object of a state machine
+}
+
+// Step is one change of a transaction. Its fields mean the same as those of a request.
+type Step struct {
+	Do      string          `json:"do"`
+	Map     string          `json:"map,omitempty"`
+	Counter string          `json:"counter,omitempty"`
+	Key     string          `json:"key,omitempty"`
+	Value   json.RawMessage `json:"value,omitempty"`
+	Bytes   []byte          `json:"bytes,omitzero"`
+	// Machine says that Map is an object of a state machine. Imports write its stored form. Without a Key, put appends
+	// an operation, and delete deletes the state machine.
+	Machine bool `json:"machine,omitempty"`
+}
+
+// ParseTransaction reads a transaction for a space. The error is for its sender.
+func ParseTransaction(space string, b []byte) (Request, error) {
+	r := Request{Do: DoTransact, Space: space}
+	err := r.parse(b)
+	if r.Do != DoTransact || r.Space != space {
+		return r, fmt.Errorf(`omit "do" and "space" here: this is a transaction in the space %q`, space)
+	}
+	return r, err
+}
+
+// checkTransaction finds the mistakes of a transaction.
+func (r *Request) checkTransaction() error {
+	switch {
+	case r.Map+r.Counter+r.Key != "" || r.Value != nil || r.Bytes != nil:
+		return errors.New(`transact takes only "if" and "then"; write each change as an object in "then"`)
+	case len(r.Then)+len(r.If) == 0:
+		return errors.New(`transact needs "then", a list of changes such as {"do":"put","map":"limits","key":"eu","value":1}`)
+	case len(r.If) > data.MaxChecks:
+		return fmt.Errorf(`"if" has %d conditions; at most %d are allowed`, len(r.If), data.MaxChecks)
+	case len(r.Then) > data.MaxWrites:
+		return fmt.Errorf(`"then" has %d changes; at most %d are allowed`, len(r.Then), data.MaxWrites)
+	}
+	for i := range r.If {
+		c := &r.If[i]
+		err := (&Request{Do: DoGet, Map: c.Map, Counter: c.Counter, Key: c.Key}).check()
+		switch {
+		case c.Counter == "" && (c.Map == "" || c.Key == ""):
+			err = errors.New(`it needs a "map" and a "key", or a "counter"`)
+		case err != nil:
+		case c.Counter != "" && c.Key != "":
+			err = errors.New(`a counter has no "key"`)
+		case c.Version == nil:
+			err = errors.New(`it needs the "version" from an earlier answer, or 0 if the key must not exist`)
+		}
+		if err != nil {
+			return fmt.Errorf(`condition %d of "if": %w`, i+1, err)
+		}
+	}
+	written := map[[3]string]bool{}
+	for i := range r.Then {
+		q, err := r.Then[i].request()
+		if name := [3]string{q.Map, q.Counter, q.Key}; err == nil && written[name] {
+			err = fmt.Errorf("%s is changed twice; a transaction can change each key and counter once", q.name())
+		} else {
+			written[name] = true
+		}
+		if err != nil {
+			return fmt.Errorf(`change %d of "then": %w`, i+1, err)
+		}
+	}
+	if n := len(r.append(nil, &data.Operation{Space: r.Space})); n > data.MaxUpdate {
+		return fmt.Errorf("the transaction has %d bytes; at most %d are allowed", n, data.MaxUpdate)
+	}
+	return nil
+}
+
+// request is the step as a request of its own.
+func (s *Step) request() (Request, error) {
+	r := Request{Do: s.Do, Map: s.Map, Counter: s.Counter, Key: s.Key, Value: s.Value, Bytes: s.Bytes}
+	if s.Machine {
+		r.Key = cmp.Or(s.Key, data.PositionKey(0)) // stands for the key that the daemons choose
+	}
+	switch {
+	case s.Machine && s.Map == "":
+		return r, errors.New(`"machine" needs the name of a state machine in "map"`)
+	case s.Do != DoPut && s.Do != DoDelete && s.Do != DoAdd:
+		return r, fmt.Errorf(`"do" cannot be %.30q; use put, delete or add`, s.Do)
+	case s.Do == DoDelete && s.Counter != "":
+		return r, errors.New("a transaction cannot delete a counter; send a delete request for it")
+	case s.Counter != "" && s.Key != "":
+		return r, errors.New(`a counter has no "key"`)
+	}
+	return r, r.check()
+}
+
+// appendTransaction appends the request as the operation o.
+func (r *Request) appendTransaction(b []byte, o *data.Operation) []byte {
+	checks, writes := make([]data.Check, len(r.If)), make([]data.Write, 0, len(r.Then))
+	for i := range r.If {
+		c := &r.If[i]
+		checks[i] = data.Check{Kind: kindOf(c.Counter, c.Machine), Object: c.Map + c.Counter, Key: c.Key, Version: *c.Version}
+	}
+	for i := range r.Then {
+		writes = r.Then[i].appendWrites(writes)
+	}
+	return o.AppendTransact(b, checks, writes)
+}
+
+func (s *Step) appendWrites(writes []data.Write) []data.Write {
+	q, _ := s.request()
+	w := data.Write{Do: data.WritePut, Kind: kindOf(s.Counter, s.Machine), Object: q.object(), Key: s.Key}
+	whole := s.Machine && s.Key == ""
+	switch {
+	case s.Do == DoAdd:
+		w.Do, w.Delta = data.WriteAdd, q.delta
+	case s.Do == DoDelete && whole:
+		return append(writes, data.DeleteMachine(s.Map)...)
+	case s.Do == DoDelete:
+		w.Do = data.WriteDelete
+	case whole:
+		w.Do, w.Value = data.WriteAppend, q.stored()
+	default:
+		w.Value = q.stored()
+	}
+	return append(writes, w)
+}
+
+// kindOf returns the kind of an object. The name of the counter is empty for a map.
+func kindOf(counter string, machine bool) data.Kind {
+	switch {
+	case counter != "":
+		return data.Counter
+	case machine:
+		return data.Log
+	}
+	return data.Map
+}
+
+// transactionOutcome returns the answer to a transaction that changed nothing.
+func (r *Request) transactionOutcome(s *data.State, a data.Answer) Answer {
+	switch a.Outcome {
+	case data.Conflict:
+		for i := range r.If {
+			c := &r.If[i]
+			q := Request{Space: r.Space, Map: c.Map, Counter: c.Counter, Key: c.Key}
+			if _, version := s.Value(q.Space, q.object(), q.Key); version != *c.Version {
+				return q.conflict(version)
+			}
+		}
+		return Answer{Outcome: Conflict, Text: "a key has changed; read the keys again"}
+	case data.WrongKind:
+		for i := range r.If {
+			q := &Request{Space: r.Space, Map: r.If[i].Map, Counter: r.If[i].Counter}
+			if !r.If[i].Machine && q.isWrongKind(s) {
+				return q.wrongKind(s)
+			}
+		}
+		for i := range r.Then {
+			q := &Request{Space: r.Space, Map: r.Then[i].Map, Counter: r.Then[i].Counter}
+			if !r.Then[i].Machine && q.isWrongKind(s) {
+				return q.wrongKind(s)
+			}
+		}
+		return Answer{Outcome: WrongKind, Text: "an object of the transaction is of another kind"}
+	default: // frozen; the value names the object
+		return Answer{Outcome: Frozen, Text: fmt.Sprintf("an object accepts no more operations, because an operation failed on all daemons: %s", a.Value)}
+	}
+}
+
+// isWrongKind reports whether the object exists, and is of another kind than the request says.
+func (r *Request) isWrongKind(s *data.State) bool {
+	kind := kindOf(r.Counter, false)
+	return cmp.Or(s.Kind(r.Space, r.object()), kind) != kind
+}

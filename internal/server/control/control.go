@@ -1,0 +1,574 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"runtime"
+	"runtime/metrics"
+	"slices"
+	"strings"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/admin/ping"
+	"evensong/internal/proto/access"
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/groups"
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/node"
+	"evensong/internal/proto/order"
+	"evensong/internal/proto/path"
+	"evensong/internal/proto/ring"
+	"evensong/internal/server/config"
+	"evensong/internal/server/host"
+	"evensong/internal/server/transport"
+)
+
+// slowShown is the number of slow sessions in a status.
+const slowShown = 10
+
+var _ admin.Daemon = (*Control)(nil)
+
+// state is the loop's answer for a status.
+type state struct {
+	node.Status
+	now  time.Duration
+	cfg  host.Config
+	slow []admin.Session
+	data admin.DataState
+	// targets are the other daemons with their present addresses.
+	targets []ping.Target
+}
+
+// read asks the loop.
+func (c *Control) read(ctx context.Context) (st state, err error) {
+	err = c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
+		st = state{m.Status(now), now, *c.host.Config(), []admin.Session{}, c.host.DataState(m), c.host.Targets()}
+		st.data.Unready = m.DataUnready(now)
+		for _, s := range m.SlowSessions(slowShown) {
+			st.slow = append(st.slow, sessionOf(m, &s, now))
+		}
+	})
+	return st, err
+}
+
+// Status implements admin.Daemon.
+func (c *Control) Status(ctx context.Context) (admin.Status, error) {
+	st, err := c.read(ctx)
+	if err != nil {
+		return admin.Status{}, err
+	}
+	st.data.DiskBytes = host.DataFiles(st.cfg.StateDir)
+	a := c.cfg.Load()
+	out := admin.Status{
+		Name: st.Me.Name, ID: st.Me.String(), Cluster: st.cfg.Cluster, Version: host.Version(), Uptime: admin.Duration(st.now),
+		State: st.Membership.String(), GroupState: st.GroupState.String(),
+		DangerousMonitor: a.Dangerous, Draining: c.draining(), Changes: []admin.Change{},
+		Slow: admin.Slow{Sessions: st.slow}, TLS: tlsState(st.cfg.TLS, st.TLSRequired), Data: st.data,
+		Order: orderOf(&st), Packets: packetsOf(&st, c.host.Stats()), Clients: clientsOf(&st, c.host.Stats()), Host: c.process(&st.cfg),
+	}
+	if a.Level != nil {
+		out.LogLevel = levelName(a.Level.Level())
+	}
+	c.configuration(&st, &out)
+	for _, ch := range slices.Backward(st.Changes) {
+		k := admin.Change{
+			Age: admin.Duration(st.now - ch.At), Ring: ch.Ring.String(), Members: host.Names(ch.Members), Joined: host.Names(ch.Joined), Gone: host.Names(ch.Gone),
+			Reason: membership.CausesText(ch.Causes), Causes: []admin.Cause{},
+		}
+		for _, c := range ch.Causes {
+			k.Causes = append(k.Causes, admin.Cause{Reason: c.Reason.String(), Daemons: host.Names(c.Daemons)})
+		}
+		out.Changes = append(out.Changes, k)
+	}
+	if g := &st.Ring.Group; g.Reach != path.ReachNone && st.Conf != nil {
+		out.GroupAddress = &admin.GroupAddress{Address: g.Addr.String(), Used: g.Reach == path.ReachAll, Missing: g.Missing.Names(st.Conf.Members), Reason: g.Reach.String()}
+	}
+	out.Windows = admin.Windows{Global: st.Ring.Global, Personal: st.Ring.Personal, Accelerated: st.Ring.AcceleratedWindow, Reason: st.Ring.Windows.String(), PacketBytes: st.Ring.PacketBytes, PacketReason: st.Ring.Packets.String()}
+	if st.Conf != nil && st.Ring.Packets == path.PacketsShort {
+		out.Windows.PacketLimits = st.Ring.Path.Short.Names(st.Conf.Members)
+	}
+	if i := st.Ring.Lagging; st.Conf != nil && i >= 0 && i < len(st.Conf.Members) {
+		out.Slow.Daemon, out.Slow.Rounds = st.Conf.Members[i].Name, st.Ring.Rotations
+	}
+	if st.Partition != nil {
+		out.Partition = &admin.PartitionState{Component: st.Partition[st.Me.Name], Components: st.Partition, Remaining: admin.Duration(st.PartitionUntil - st.now)}
+	}
+	out.NotReady = notReady(&st.Status, out.Draining)
+	if st.Unstored {
+		out.Host.Storage, out.Host.Unserved = c.storageText(), st.Unserved
+		out.NotReady = out.Host.Storage
+	}
+	if st.Nameless {
+		out.Host.Unserved = st.Unserved
+		out.NotReady = "another daemon uses this daemon's name; stop one of the two, or give it a different name"
+	}
+	out.Ready = out.NotReady == ""
+	return out, nil
+}
+
+func orderOf(st *state) admin.Order {
+	o := &st.Stats.Order
+	return admin.Order{
+		MyARU: uint64(st.Ring.ARU), ARU: uint64(st.Ring.TokenARU), Highest: uint64(st.Ring.High), Stable: uint64(st.Ring.Stable),
+		Rounds: o.Rotations, TokenRepeats: o.TokenRepeats, MembershipChanges: o.Installs,
+		Attempts: o.Attempts, Recovered: o.Recovered, Withheld: o.Withheld,
+		DeliveredMessages: o.Delivered, DeliveredPackets: o.Packets,
+	}
+}
+
+func packetsOf(st *state, x *host.Stats) admin.Packets {
+	o, t := &st.Stats.Order, x.Transport
+	out := admin.Packets{
+		Sent: o.Sent, Received: o.Received, Retransmitted: o.Retried - o.TokenRepeats, RetransmittedToAll: o.Retried - o.TokenRepeats,
+		DatagramsSent: t.DatagramsOut.Load(), DatagramsReceived: t.DatagramsIn.Load(), BytesSent: t.BytesOut.Load(), BytesReceived: t.BytesIn.Load(),
+		SendCalls: t.SendCalls.Load(), ReceiveCalls: t.ReceiveCalls.Load(), RunsSent: t.RunsOut.Load(), InRunsSent: t.RunDatagramsOut.Load(),
+		RunsReceived: t.RunsIn.Load(), InRunsReceived: t.RunDatagramsIn.Load(), RunsRefused: t.RunsRefused.Load(),
+		DatagramsToGroup: t.GroupSends.Load(), LossInjected: t.DropsInjected.Load(),
+		Ignored: map[string]uint64{},
+	}
+	for i, n := range o.Drops {
+		if i > 0 {
+			out.Ignored[order.Drop(i).String()] = n
+		}
+	}
+	maps.Copy(out.Ignored, x.Sealing.Ignored())
+	return out
+}
+
+func clientsOf(st *state, x *host.Stats) admin.Clients {
+	p := &st.Stats.Pressure
+	out := admin.Clients{
+		Sessions: st.Stats.Sessions, Groups: st.Groups, Accepted: st.Stats.Accepted, Closed: map[string]uint64{}, RefusedRequests: map[string]uint64{}, Deliveries: st.Stats.Deliveries,
+		WaitingBytes: st.Waiting, WaitingClients: st.Stalled, BlockedClients: x.ClientsBlocked.Load(), InputStalls: st.Stats.InputStalls,
+		BytesReceived: x.ClientBytesIn.Load(), BytesSent: x.ClientBytesOut.Load(),
+		ReadCalls: x.ClientReads.Load(), WriteCalls: x.ClientWrites.Load(), RefusedSessions: x.RejectsSessions.Load() + x.RejectsFiles.Load(),
+		TLSHandshakes: x.TLSHandshakes.Load(), TLSFailures: x.TLSFailures.Load(), TLSConnections: x.TLSConnections.Load(),
+		QueuedBytes: p.Memory, SlowClients: p.Over, SlowTimes: p.Overs, Dropped: p.Dropped,
+		Blocked: p.Blocked, Blocks: p.Waits, BlockedTime: admin.Duration(p.Waited),
+	}
+	for i, n := range st.Stats.Refused {
+		out.RefusedRequests[access.Point(i).String()] = n
+	}
+	for why, n := range st.Stats.Closed {
+		out.Closed[why.String()] = n
+	}
+	return out
+}
+
+// configuration fills in the members, and the daemons that are missing.
+func (c *Control) configuration(st *state, out *admin.Status) {
+	out.Members, out.Missing, out.Others = []admin.Member{}, []admin.Member{}, []admin.Member{}
+	out.Features = featuresOf(&st.Status)
+	out.Primary, out.PrimaryReason = st.Primary.String(), primaryReason(&st.Status)
+	defer c.absent(st, out)
+	if st.Conf == nil {
+		return
+	}
+	out.Daemons, out.Leader, out.Ring = len(st.Conf.Members), st.Conf.Representative().Name, st.Conf.ID.New.String()
+	out.Protocol = "regular"
+	if st.Ring.Accelerated {
+		out.Protocol = "accelerated"
+	}
+	segments := map[int]bool{}
+	for _, p := range st.Conf.Members {
+		m := c.member(st, p.Name)
+		m.ID, m.Me, m.Leader = p.String(), p == st.Me, p == st.Conf.Representative()
+		if m.Me {
+			m.Admin, m.Foreign = append(c.Addrs(), "")[0], c.cfg.Load().Foreign
+			if m.Address == "" && len(st.targets) > 0 {
+				if a := c.host.AddrToward(st.targets[0].Addr); a.IsValid() {
+					m.Address = a.String()
+				}
+			}
+		}
+		if m.Segment == 0 {
+			out.Segments++ // of a daemon that no configuration lists
+		} else if !segments[m.Segment] {
+			segments[m.Segment] = true
+			out.Segments++
+		}
+		out.Members = append(out.Members, m)
+	}
+}
+
+// featuresOf returns the features that the configuration uses, and the members that prevent others.
+func featuresOf(st *node.Status) []admin.Feature {
+	out := []admin.Feature{}
+	var any evs.Features
+	for _, offer := range st.Offers {
+		any |= offer
+	}
+	for f := range any.Each() {
+		x := admin.Feature{Name: f.String(), Text: f.Text(), Used: st.Conf.Features.Has(f), Lacking: []string{}}
+		for i, offer := range st.Offers {
+			if !offer.Has(f) {
+				x.Lacking = append(x.Lacking, st.Conf.Members[i].Name)
+			}
+		}
+		out = append(out, x)
+	}
+	return out
+}
+
+// absent adds the daemons that are not in the membership, and says how the settings of each daemon differ.
+func (c *Control) absent(st *state, out *admin.Status) {
+	here := func(name string) bool {
+		return slices.ContainsFunc(out.Members, func(m admin.Member) bool { return m.Name == name })
+	}
+	listed := c.expected(st)
+	for _, d := range listed {
+		if d.Name != "" && !here(d.Name) {
+			out.Missing = append(out.Missing, c.member(st, d.Name))
+		}
+	}
+	var known []string
+	for _, p := range st.Peers {
+		known = append(known, p.Name)
+		if !here(p.Name) && !slices.ContainsFunc(listed, func(d admin.Member) bool { return d.Name == p.Name }) {
+			out.Others = append(out.Others, c.member(st, p.Name))
+		}
+	}
+	for _, p := range st.Peers {
+		for _, list := range [][]admin.Member{out.Members, out.Missing, out.Others} {
+			for i := range list {
+				if list[i].Name != p.Name {
+					continue
+				}
+				list[i].KeptOut = p.KeptOut
+				if p.Facts != nil && st.cfg.Differences != nil {
+					list[i].Differs = st.cfg.Differences(p.Facts, known)
+				}
+			}
+		}
+	}
+}
+
+// primaryReason says why the configuration is primary, or not; empty where no rule is configured.
+func primaryReason(st *node.Status) string {
+	b := &st.Ballot
+	switch {
+	case st.Primary == evs.PrimaryUnclaimed:
+		return ""
+	case st.Primary == evs.PrimaryYes:
+		return "the majority of the configured daemons is connected"
+	case st.Conf == nil || st.Conf.Primary != st.Primary:
+		return "the membership is changing"
+	}
+	return b.Reason()
+}
+
+// expected returns the daemons that belong to the cluster: those of the configuration and, without a file, the voters.
+func (c *Control) expected(st *state) []admin.Member {
+	a := c.cfg.Load()
+	list := slices.Clone(a.Daemons)
+	for _, v := range st.data.Voters {
+		if a.NoFile && !slices.ContainsFunc(list, func(m admin.Member) bool { return m.Name == v.Name }) {
+			list = append(list, admin.Member{Name: v.Name})
+		}
+	}
+	return list
+}
+
+// member is a daemon's entry in the configuration, with its present address and its long name.
+func (c *Control) member(st *state, name string) admin.Member {
+	a, m := c.cfg.Load(), admin.Member{Name: name}
+	if i := slices.IndexFunc(a.Daemons, func(m admin.Member) bool { return m.Name == name }); i >= 0 {
+		m = a.Daemons[i]
+	}
+	if i := slices.IndexFunc(st.targets, func(t ping.Target) bool { return t.Name == name }); i >= 0 {
+		m.Address = st.targets[i].Addr.String()
+	}
+	if long := a.Names.In(name); long != name {
+		m.LongName = long
+	}
+	return m
+}
+
+// process returns the state of the process.
+func (c *Control) process(cfg *host.Config) admin.HostState {
+	h, a := c.host, c.cfg.Load()
+	x, t := h.Stats(), h.Stats().Transport
+	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
+	metrics.Read(heap) // runtime.ReadMemStats would stop the world, and so the token
+	var lost uint64
+	if a.LogLost != nil {
+		lost = a.LogLost()
+	}
+	s := admin.HostState{
+		Stalls: x.Stalls(), LongestStall: admin.Duration(x.LongestStall()), SendErrors: t.DropsError.Load(), SendsDropped: t.DropsFull.Load(),
+		LogLines: x.NotesSuppressed.Load() + x.NotesLost.Load() + lost, StoreErrors: x.StoreErrors.Load(), MaxSessions: cfg.MaxSessions,
+		ReceiveBuffer: t.ReceiveBuffer.Load(), ReceiveWanted: 2 * transport.DefaultBufferBytes, ReceiveDrops: t.DropsReceive.Load(), SendBuffer: t.SendBuffer.Load(), Wakeups: x.Wakeups.Load(), PID: os.Getpid(), CPU: admin.Duration(host.ProcessCPU()),
+		Goroutines: runtime.NumGoroutine(), HeapBytes: heap[0].Value.Uint64(),
+		Listen: []string{}, Datagrams: h.Addr().String(), DatagramPath: t.Path().String(), AdminSockets: c.Addrs(),
+	}
+	if m := cfg.Memory; m.By != "" {
+		s.MemoryLimit, s.MemoryLimitBy = m.Bytes, m.By
+	}
+	if cfg.Keys != nil {
+		for _, id := range cfg.Keys.IDs() {
+			s.ClusterKeys = append(s.ClusterKeys, id.String())
+		}
+	}
+	for _, a := range h.ListenAddrs() {
+		s.Listen = append(s.Listen, a.String())
+	}
+	s.Listen = append(s.Listen, h.Sockets()...)
+	return s
+}
+
+// tlsState describes the TLS configuration t; nil without TLS.
+func tlsState(t *tls.Config, required bool) *admin.TLSState {
+	if t == nil {
+		return nil
+	}
+	s := &admin.TLSState{Required: required, ClientCertificates: "optional"}
+	switch t.ClientAuth {
+	case tls.NoClientCert:
+		s.ClientCertificates = "none"
+	case tls.RequireAnyClientCert, tls.RequireAndVerifyClientCert:
+		s.ClientCertificates = "required"
+	}
+	for i := range t.Certificates { // a program may give several; the first that ends is the one to renew
+		pair := &t.Certificates[i]
+		leaf := pair.Leaf
+		if leaf == nil && len(pair.Certificate) > 0 {
+			leaf, _ = x509.ParseCertificate(pair.Certificate[0])
+		}
+		if leaf != nil && (s.Expires.IsZero() || leaf.NotAfter.Before(s.Expires)) {
+			s.Certificate, s.Expires = config.CertificateNames(leaf), leaf.NotAfter.UTC()
+		}
+	}
+	return s
+}
+
+// storageText says why the state directory keeps the daemon out of every configuration.
+func (c *Control) storageText() string {
+	why := "a write to disk is taking too long"
+	if err := c.host.Stats().StoreError.Load(); err != nil {
+		why = *err
+	}
+	return fmt.Sprintf("the daemon cannot write to its state directory %s, so it has left the membership: %s", c.host.Config().StateDir, why)
+}
+
+// notReady says why the daemon cannot serve clients at the moment; empty if it can.
+func notReady(st *node.Status, drain *admin.DrainState) string {
+	switch {
+	case drain != nil:
+		return "draining: the daemon accepts no new clients"
+	case st.Membership == membership.StateLeaving || st.Membership == membership.StateLeft:
+		return "leaving"
+	case st.Membership != membership.StateOperational:
+		return "agreeing on a membership: " + st.Membership.String()
+	case st.GroupState != groups.Stable:
+		return "exchanging the state of groups: " + st.GroupState.String()
+	}
+	return ""
+}
+
+// Members implements admin.Daemon.
+func (c *Control) Members(ctx context.Context) (admin.Members, error) {
+	st, err := c.read(ctx)
+	if err != nil {
+		return admin.Members{}, err
+	}
+	var s admin.Status
+	c.configuration(&st, &s)
+	return admin.Members{Ring: s.Ring, Leader: s.Leader, Primary: s.Primary, PrimaryReason: s.PrimaryReason, Members: s.Members, Missing: s.Missing, Others: s.Others}, nil
+}
+
+// Groups implements admin.Daemon.
+func (c *Control) Groups(ctx context.Context, after string, limit int) (admin.GroupPage, error) {
+	p := admin.GroupPage{Groups: []admin.GroupSummary{}}
+	err := c.host.Read(ctx, func(m *node.Machine, _ time.Duration) {
+		g := m.Groups()
+		p.Total = g.Count()
+		for name := range g.GroupsAfter(after) {
+			if k := len(p.Groups); k == limit {
+				p.Next = p.Groups[k-1].Name
+				break
+			}
+			s := admin.GroupSummary{Name: name}
+			s.Members, s.Here = g.Size(name)
+			p.Groups = append(p.Groups, s)
+		}
+	})
+	return p, err
+}
+
+// Group implements admin.Daemon.
+func (c *Control) Group(ctx context.Context, name string) (admin.Group, error) {
+	g := admin.Group{Name: name, Names: []string{}}
+	var found bool
+	err := c.host.Read(ctx, func(m *node.Machine, _ time.Duration) {
+		t := m.Groups()
+		id, ok := t.ViewID(name)
+		if !ok {
+			return
+		}
+		found = true
+		g.View = fmt.Sprintf("%08x.%08x.%d", id[0], id[1], id[2])
+		g.Size, g.Here = t.Size(name)
+		for i, x := range t.Members(name) {
+			if i == admin.MaxGroupMembers {
+				break
+			}
+			g.Names = append(g.Names, x.Private)
+		}
+	})
+	if err == nil && !found {
+		err = &admin.Error{Code: admin.CodeNotFound, Text: fmt.Sprintf("there is no group %.64q", name), Next: "\"evensong groups\" lists all groups"}
+	}
+	return g, err
+}
+
+// sessionOf is a client as the admin plane shows it.
+func sessionOf(m *node.Machine, s *node.SessionStatus, now time.Duration) admin.Session {
+	out := admin.Session{
+		ID: s.ID, Name: s.Name, State: s.State.String(), Dialect: s.Protocol, Age: admin.Duration(now - s.Since),
+		QueuedBytes: s.QueuedBytes, Queued: s.QueuedMessages, HighBytes: s.HighBytes, Slow: s.OverSince != 0, Dropped: s.Dropped,
+		BytesWritten: s.WrittenBytes, WaitingBytes: s.InputBytes, Waits: s.InputStalled, Groups: []string{},
+	}
+	out.TLS, out.Certificate = s.TLS, s.Cert
+	if s.Peer.IsValid() {
+		out.Peer = s.Peer.String()
+	}
+	if s.StalledSince != 0 {
+		out.Stalled = admin.Duration(now - s.StalledSince)
+	}
+	var names []string
+	names, out.InGroups = m.Groups().GroupsOf(s.ID, groupsShown)
+	out.Groups = append(out.Groups, names...)
+	return out
+}
+
+// groupsShown bounds the groups that are listed for one session.
+const groupsShown = 20
+
+// Sessions implements admin.Daemon.
+func (c *Control) Sessions(ctx context.Context, after uint64, limit int) (admin.SessionPage, error) {
+	p := admin.SessionPage{Sessions: []admin.Session{}}
+	err := c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
+		p.Total = m.Stats().Sessions
+		page := m.SessionPage(after, limit+1)
+		for i := range page {
+			if i == limit {
+				p.Next = page[i-1].ID
+				break
+			}
+			p.Sessions = append(p.Sessions, sessionOf(m, &page[i], now))
+		}
+	})
+	return p, err
+}
+
+// CloseSession implements admin.Daemon.
+func (c *Control) CloseSession(ctx context.Context, id uint64) error {
+	var found bool
+	err := c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) { found = m.CloseSession(now, id, fx) })
+	if err == nil && !found {
+		err = &admin.Error{Code: admin.CodeNotFound, Text: fmt.Sprintf("there is no session %d", id), Next: "\"evensong monitor sessions\" lists all sessions"}
+	}
+	return err
+}
+
+// Partition implements admin.Daemon.
+func (c *Control) Partition(ctx context.Context, p admin.Partition) error {
+	number, components := c.partitions.Add(1), map[string]int{}
+	for name, component := range p.Components {
+		components[config.ShortName(name)] = component
+	}
+	begin := func(ctx context.Context) error {
+		return c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
+			if c.partitions.Load() == number {
+				m.Partition(now, now+time.Duration(p.Lease), components, fx)
+			}
+		})
+	}
+	if p.Delay <= 0 {
+		return begin(ctx)
+	}
+	time.AfterFunc(time.Duration(p.Delay), func() { _ = begin(context.Background()) }) // fails if the host has ended
+	return nil
+}
+
+// Heal implements admin.Daemon.
+func (c *Control) Heal(ctx context.Context) (ended bool, err error) {
+	c.partitions.Add(1)
+	err = c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
+		ended = m.Status(now).Partition != nil
+		m.Heal(now, fx)
+	})
+	if err != nil { // the loop may still set ended
+		return false, err
+	}
+	return ended, nil
+}
+
+// Set implements admin.Daemon. The log level changes only if the windows could be.
+func (c *Control) Set(ctx context.Context, s admin.Settings) (admin.Settings, error) {
+	level := c.cfg.Load().Level
+	var to slog.Level
+	if s.LogLevel != "" {
+		if level == nil {
+			return s, &admin.Error{Code: admin.CodeRefused, Text: "the log level of this daemon cannot be changed while it runs"}
+		}
+		var err error
+		if to, err = parseLevel(s.LogLevel); err != nil {
+			return s, err
+		}
+	}
+	if s.Windows() {
+		var refused error
+		err := c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
+			refused = m.SetWindows(now, window(s.Window), window(s.PersonalWindow), window(s.AcceleratedWindow))
+		})
+		switch {
+		case err != nil:
+			return s, err
+		case refused != nil:
+			return s, admin.Invalid(fmt.Sprintf("choose values with accelerated-window <= personal-window <= window <= %d", ring.MaxSpan/2), "%v", refused)
+		}
+	}
+	if s.LogLevel != "" {
+		level.Set(to)
+	}
+	st, err := c.Status(ctx)
+	w := st.Windows // in force now, though the ring uses them from its next visit of the token on
+	return admin.Settings{Window: &w.Global, PersonalWindow: &w.Personal, AcceleratedWindow: &w.Accelerated, LogLevel: st.LogLevel}, err
+}
+
+// window returns the machine's value for a window that can stay as it is. Zero and less are no windows.
+func window(n *int) int {
+	if n == nil {
+		return 0
+	}
+	return *n
+}
+
+func parseLevel(name string) (l slog.Level, err error) {
+	if !slices.Contains([]string{"debug", "info", "warn", "error"}, name) {
+		return 0, admin.Invalid("use debug, info, warn or error", "unknown log level %.20q", name)
+	}
+	return l, l.UnmarshalText([]byte(name))
+}
+
+func levelName(l slog.Level) string { return strings.ToLower(l.String()) }
+
+// Reload implements admin.Daemon.
+func (c *Control) Reload(ctx context.Context) (admin.Reloaded, error) {
+	return c.cfg.Load().Reload(ctx)
+}
+
+// Terminate implements admin.Daemon.
+func (c *Control) Terminate(context.Context) error {
+	c.host.Terminate()
+	return nil
+}

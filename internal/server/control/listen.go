@@ -1,0 +1,251 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package control lets operators watch and steer a running daemon. It implements the daemon's side of the admin API.
+package control
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+
+	"evensong/internal/admin"
+	"evensong/internal/admin/longname"
+	"evensong/internal/server/config"
+	"evensong/internal/server/host"
+)
+
+// Config has the addresses for operators of a daemon, and their permissions. With the zero value, they reach it only
+// through other daemons.
+type Config struct {
+	// Socket is the path of the Unix socket, for the daemon's own user and root. Empty: none.
+	Socket string
+	// Optional means that the daemon also starts without the socket, with a warning. Before that, it tries the path
+	// Fallback, unless that is empty.
+	Optional bool
+	Fallback string
+	// Listen are HOST:PORT pairs for TCP, which need TokenFile.
+	Listen []string
+	// TokenFile has the tokens that admit clients over TCP; see admin.ReadTokens.
+	TokenFile string
+	// CertFile and KeyFile are the certificate for TCP in PEM. Both empty: plain TCP.
+	CertFile, KeyFile string
+	// Dangerous permits the commands that disturb service.
+	Dangerous bool
+	// Daemons are the daemons of the configuration. Foreign: this machine does not have the daemon's address.
+	Daemons []admin.Member
+	Foreign bool
+	// NoFile means that no file lists the daemons. The voters then say which daemons are missing.
+	NoFile bool
+	// Names are the long names of daemons. Nil: there are none.
+	Names *longname.Table
+	// Level is the level of the log. Nil: operators cannot change it.
+	Level *slog.LevelVar
+	// LogLost returns the number of lines that could not be written to the log. Nil: not known.
+	LogLost func() uint64
+	// Reload reads the configuration again.
+	Reload func(context.Context) (admin.Reloaded, error)
+}
+
+// validate returns all errors of a, or nil.
+func (a *Config) validate() error {
+	var errs []error
+	if len(a.Listen) > 0 && a.TokenFile == "" {
+		errs = append(errs, errors.New("the admin API over TCP needs a token file; set --admin-token-file"))
+	}
+	if (a.CertFile == "") != (a.KeyFile == "") {
+		errs = append(errs, errors.New("the admin API needs a certificate and its key; set both --admin-cert and --admin-key, or neither"))
+	}
+	return errors.Join(errs...)
+}
+
+// UseDefaultSocket sets the socket at which commands look for daemon self of c, unless c has another one or none.
+func (a *Config) UseDefaultSocket(c *config.Config, self int) {
+	if c.Admin.Socket != "" {
+		return
+	}
+	path := func(dir string) string {
+		return admin.SocketPath(dir, c.Daemons[self].Name, c.Daemons[self].Addr.Port())
+	}
+	a.Socket, a.Optional = path(admin.Dir(c.Local.RuntimeDir)), true
+	if c.Local.RuntimeDir != "" {
+		a.Fallback = path(admin.Dir("")) // commands without --runtime-dir look there
+	}
+}
+
+// hosts returns the names of this host in its settings and in the file. name is the name of the daemon.
+func (a *Config) hosts(name string) []string {
+	addrs := slices.Clone(a.Listen)
+	for _, d := range a.Daemons {
+		if d.Name == name {
+			addrs = append(addrs, d.Address, d.Admin)
+		}
+	}
+	var names []string
+	for _, addr := range addrs {
+		if name, _, err := net.SplitHostPort(addr); err == nil && name != "" {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// Control answers operators of a daemon, at its own sockets and through other daemons.
+type Control struct {
+	host      *host.Host
+	cfg       atomic.Pointer[Config]
+	server    *admin.Server
+	listeners []net.Listener
+
+	asks       asks
+	calls      calls
+	changed    chan struct{} // has a value after a membership change
+	drain      drain
+	partitions atomic.Uint64 // commands about partitions: a new one cancels one that is delayed
+}
+
+// New returns the control of a daemon, and makes the configuration of its host use it. Call Open when the daemon has
+// bound its own addresses.
+func New(cfg *Config, h *host.Config) (*Control, error) {
+	if err := cfg.validate(); err != nil {
+		return nil, err
+	}
+	c := &Control{changed: make(chan struct{}, 1), drain: drain{over: make(chan struct{}), told: make(chan struct{})}}
+	c.cfg.Store(cfg)
+	h.Replies, h.Messages, h.Changed = c.asks.answer, c.handleMessage, c.handleChange
+	h.Background = append(h.Background, c.run, c.introduce)
+	return c, nil
+}
+
+// Open binds the addresses for operators. Close must follow if the daemon does not start.
+func (c *Control) Open(h *host.Host) (err error) {
+	c.host = h
+	a, cfg := c.cfg.Load(), h.Config()
+	sc := admin.Config{
+		Dangerous: a.Dangerous, Logger: cfg.Logger, Events: h.History(), Others: others{c}, Sealed: cfg.Keys != nil, Hosts: a.hosts(cfg.Name),
+		Measure: h.MeasurePaths, Names: a.Names,
+	}
+	if a.TokenFile != "" {
+		if sc.Tokens, err = admin.ReadTokens(a.TokenFile); err != nil {
+			return fmt.Errorf("%w: admin token file: %w", host.ErrConfig, err)
+		}
+	}
+	if a.CertFile != "" {
+		pair, err := tls.LoadX509KeyPair(a.CertFile, a.KeyFile)
+		if err != nil {
+			return fmt.Errorf("%w: cannot load the admin certificate %s and its key %s: %w. Both files must be PEM", host.ErrConfig, a.CertFile, a.KeyFile, err)
+		}
+		sc.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS13, NextProtos: []string{"http/1.1"}}
+	}
+	c.server = admin.NewServer(sc, c)
+	if a.Socket != "" {
+		if err := c.openSocket(a); err != nil {
+			return err
+		}
+	}
+	for _, addr := range a.Listen {
+		l, err := net.Listen("tcp", addr)
+		if err != nil {
+			return fmt.Errorf("%w: admin API: %w", host.ErrBind, err)
+		}
+		c.listeners = append(c.listeners, l)
+		if t, ok := l.Addr().(*net.TCPAddr); ok && !t.IP.IsLoopback() && sc.TLS == nil {
+			c.log().Warn("the admin API accepts connections from the network without TLS, so attackers can read the tokens; set --admin-cert and --admin-key", "address", l.Addr().String())
+		}
+	}
+	return nil
+}
+
+// ReloadTokens reads a token file, and reports whether its tokens are new. After an error, the old tokens stay.
+func (c *Control) ReloadTokens(path string) (changed bool, err error) {
+	tokens, err := admin.ReadTokens(path)
+	return err == nil && c.server.SetTokens(tokens), err
+}
+
+// openSocket makes the Unix socket.
+func (c *Control) openSocket(a *Config) error {
+	l, err := listenUnix(a.Socket)
+	if err != nil && a.Fallback != "" {
+		if other, otherErr := listenUnix(a.Fallback); otherErr == nil {
+			c.log().Warn("cannot create the admin socket in the runtime directory; using the default path", "path", a.Fallback, "reason", err.Error())
+			l, err = other, nil
+		}
+	}
+	switch {
+	case err == nil:
+		c.listeners = append(c.listeners, l)
+	case a.Optional:
+		c.log().Warn("cannot create the admin socket, so \"evensong status\" cannot reach this daemon; choose another path with --admin-socket or --runtime-dir", "reason", err.Error())
+	default:
+		return fmt.Errorf("%w: %w", host.ErrBind, err)
+	}
+	return nil
+}
+
+// listenUnix makes a socket that only the daemon's user and root can open.
+func listenUnix(path string) (net.Listener, error) {
+	const flags = "--admin-socket or --runtime-dir"
+	if err := admin.MakeDir(filepath.Dir(path)); err != nil {
+		return nil, fmt.Errorf("admin socket: %w%s", err, host.IfForbidden(err, flags))
+	}
+	l, err := host.ListenUnix(path, 0o600, "")
+	if err != nil {
+		return nil, fmt.Errorf("admin socket %s: %w%s", path, err, host.IfForbidden(err, flags))
+	}
+	return l, nil
+}
+
+// run answers operators until ctx ends.
+func (c *Control) run(ctx context.Context) {
+	for _, l := range c.listeners {
+		if err := c.server.Serve(l); err != nil {
+			c.log().Error("admin API stopped", "reason", err.Error(), "address", l.Addr().String())
+		}
+	}
+	<-ctx.Done()
+	c.Close()
+}
+
+// Close ends the answers and removes the sockets.
+func (c *Control) Close() {
+	if c.server != nil {
+		c.server.Close()
+	}
+	for _, l := range c.listeners {
+		l.Close()
+	}
+}
+
+// Update applies the settings of another configuration that can change while the daemon runs.
+func (c *Control) Update(next *Config) {
+	cfg := *c.cfg.Load()
+	cfg.Daemons, cfg.Dangerous = next.Daemons, next.Dangerous
+	c.cfg.Store(&cfg)
+	c.server.SetDangerous(cfg.Dangerous)
+}
+
+func (c *Control) log() *slog.Logger { return c.host.Config().Logger }
+
+// Sockets returns the paths of the Unix sockets for operators.
+func (c *Control) Sockets() (paths []string) {
+	for _, l := range c.listeners {
+		if l.Addr().Network() == "unix" {
+			paths = append(paths, l.Addr().String())
+		}
+	}
+	return paths
+}
+
+// Addrs returns the addresses for operators: the path of a socket, and HOST:PORT for TCP.
+func (c *Control) Addrs() []string {
+	out := []string{}
+	for _, l := range c.listeners {
+		out = append(out, l.Addr().String())
+	}
+	return out
+}

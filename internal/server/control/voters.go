@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/node"
+	"evensong/internal/proto/replica"
+	"evensong/internal/server/config"
+	"evensong/internal/server/host"
+)
+
+// An operator's request about the replicated data is a message that all daemons read. So its outcome shows in the
+// replica, not in an answer.
+const (
+	agreeTime  = 3 * time.Second // to wait for the outcome
+	agreePause = 10 * time.Millisecond
+)
+
+// ChangeVoters implements admin.Daemon.
+func (c *Control) ChangeVoters(ctx context.Context, v admin.VoterChange) (admin.Done, error) {
+	name, change, done := v.Add, (*node.Machine).AddVoter, v.Add+" is a voter"
+	if v.Add == "" {
+		name, change, done = v.Remove, (*node.Machine).RemoveVoter, v.Remove+" is no longer a voter"
+	}
+	short := config.ShortName(name)
+	over, err := c.agree(ctx, name, func(m *node.Machine, now time.Duration, fx *host.Effects) error {
+		if len(m.Replica().VoterStates()) == 0 {
+			return errors.New(m.DataStatus().Text) // it names the setting for the first voters
+		}
+		return change(m, now, short, fx)
+	}, func(m *node.Machine) bool {
+		r := m.Replica()
+		votes := slices.ContainsFunc(r.VoterStates(), func(s replica.VoterState) bool { return s.Name == short })
+		return votes == (v.Add != "") && r.Agreed()
+	})
+	if err == nil && !over {
+		err = &admin.Error{Code: admin.CodeUnavailable, Text: "the daemons have not agreed on the new voters yet", Next: "run: evensong data voters"}
+	}
+	return admin.Done{Text: done}, err
+}
+
+// RecoverData implements admin.Daemon.
+func (c *Control) RecoverData(ctx context.Context, r admin.Recovery) (admin.Done, error) {
+	over, err := c.agree(ctx, r.From, func(m *node.Machine, now time.Duration, fx *host.Effects) error {
+		return m.RecoverData(now, config.ShortName(r.From), fx)
+	}, func(m *node.Machine) bool { return m.Replica().State() == replica.StateStarted })
+	done := "recovered: the daemons accept updates again, and the data is empty"
+	if r.From != "" {
+		done = "recovered: the daemons accept updates again, with the data of " + r.From
+	}
+	if !over {
+		done = "the daemons are still copying the data; \"evensong status\" shows when they accept updates again"
+	}
+	return admin.Done{Text: done}, err
+}
+
+// UpgradeData implements admin.Daemon.
+func (c *Control) UpgradeData(ctx context.Context) (admin.Done, error) {
+	upgraded := func(m *node.Machine) bool { return m.DataRules() >= data.Rules }
+	over, err := c.agree(ctx, "", (*node.Machine).UpgradeData, upgraded)
+	if err == nil && !over {
+		err = &admin.Error{Code: admin.CodeUnavailable, Text: "the daemons have not agreed on the new rules yet",
+			Next: "run: evensong status"}
+	}
+	return admin.Done{Text: fmt.Sprintf("the data follows rules %d", data.Rules)}, err
+}
+
+// AcknowledgeData implements admin.Daemon.
+func (c *Control) AcknowledgeData(ctx context.Context) (admin.Done, error) {
+	notices, err := c.host.AcknowledgeData()
+	if err != nil {
+		return admin.Done{}, err
+	}
+	var lines, others []string
+	for _, n := range notices {
+		lines = append(lines, "acknowledged: "+n.Text+". The files stay in "+n.Path)
+	}
+	err = c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
+		m.HandleDataNotice(now, len(c.host.DataNotices()) > 0, fx)
+		others = m.Replica().Noticed()
+	})
+	switch {
+	case len(notices) > 0:
+		return admin.Done{Text: strings.Join(lines, "\n")}, nil
+	case len(others) > 0:
+		return admin.Done{}, &admin.Error{Code: admin.CodeConflict, Text: "this daemon has nothing to acknowledge",
+			Next: "run the command on the host of " + strings.Join(others, ", ")}
+	}
+	return admin.Done{Text: "there is nothing to acknowledge"}, err
+}
+
+// agree requests a change for a daemon. It waits until the change has taken effect, or for agreeTime. If the replica
+// refuses only because the daemons are agreeing on another change, agree tries again.
+func (c *Control) agree(ctx context.Context, daemon string, wish func(*node.Machine, time.Duration, *host.Effects) error,
+	done func(*node.Machine) bool) (over bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, agreeTime)
+	defer cancel()
+	made := false
+	var refused error
+	for {
+		err := c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
+			if !made {
+				refused = wish(m, now, fx)
+				made = refused == nil
+				return
+			}
+			over = done(m)
+		})
+		again := errors.Is(refused, replica.ErrChanging) || errors.Is(refused, replica.ErrComparing)
+		switch {
+		case over:
+			return true, nil
+		case refused != nil && (!again || ctx.Err() != nil):
+			return false, refusal(daemon, refused)
+		case err != nil && (!made || ctx.Err() == nil):
+			return false, err
+		}
+		select {
+		case <-ctx.Done():
+			if refused != nil {
+				return false, refusal(daemon, refused)
+			}
+			return false, nil
+		case <-time.After(agreePause):
+		}
+	}
+}
+
+// refusal returns the error for an operator when the replica refuses a request about a daemon.
+func refusal(daemon string, err error) error {
+	text := err.Error()
+	switch err {
+	case replica.ErrAway, replica.ErrNoCopy, replica.ErrVotes, replica.ErrNoVoter:
+		text = fmt.Sprintf("%s: %s", daemon, text)
+	}
+	return &admin.Error{Code: admin.CodeConflict, Text: text}
+}

@@ -1,0 +1,403 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/node"
+	"evensong/internal/proto/order"
+	"evensong/internal/proto/packet"
+	"evensong/internal/server/transport"
+	"evensong/internal/shared/shm"
+)
+
+// loop waits for events and moves bytes. All methods except wake belong to the goroutine that calls run.
+type loop interface {
+	run() error
+	// release closes everything that run or the constructor opened and waits for goroutines. It may be called again.
+	release()
+	wake() // makes run read the mailbox; any goroutine may call it
+	localAddr() netip.AddrPort
+	shell
+}
+
+// shell is the loop's interface for the core. Methods without a remark never call the machine: they queue.
+type shell interface {
+	Send([]packet.Send) // unchanged; core.send seals them first
+	markOutput(id uint64)
+	markResume(id uint64)
+	markSuspect(id uint64)  // if the system can tell whether its host answers
+	beginCloseOf(id uint64) // ends a session for the machine; may call the machine
+	closeAll()              // the same for all sessions
+	connections() int       // including closing ones
+	passPage(id uint64)     // if the system can do that
+	writeFirst()            // writes to clients that have output, if they are few; may call HandleWritten
+}
+
+// core owns the machine and has the common code of both loops. It belongs to the loop's goroutine.
+type core struct {
+	cfg   *Config
+	m     Machine
+	fx    Effects
+	shell shell
+	stats *Stats
+	notes *notes
+	store *store
+	disk  *dataDisk   // nil: no state directory, or its data are too large
+	needs int64       // memory for these data
+	data  *applier    // nil: the machine has no replicated data
+	page  *shm.Writer // nil: no program reads it
+	mail  *mailbox
+	quit  <-chan struct{}
+	over  <-chan struct{} // closed once the loop has ended
+	tls   *tlsSide
+	dog   *watchdog // set before the loop runs
+
+	start time.Time
+	now   time.Duration // of the current turn
+
+	sealing sealing
+	history recorder
+	pings   pings
+	stall   atomic.Int64 // the longest time without processor time that is not logged
+
+	closes []Close // for settle
+
+	sends       []packet.Send // no daemon waits for these, so clients get their output first
+	undelivered int           // bytes of datagrams since the last deliver
+	busy        bool          // the loop hardly sleeps
+
+	refused, noRoom, overflow trouble // with datagrams
+	runsRefused               bool    // the log has the refusal of runs of datagrams
+
+	draining bool // no new clients
+	drained  bool // the daemon leaves at the end of a drain
+	leaving  bool
+	needed   bool          // dataNeeded checks again soon,
+	lastNeed time.Duration // at the latest until then; zero: it has not waited yet
+	stopped  bool          // the machine has sent its last messages
+	leaveEnd time.Duration // limit of an orderly exit
+	farewell time.Duration // end of the time for clients to read their last bytes; zero before the machine has stopped
+}
+
+// tick reads the clock.
+func (c *core) tick() { c.now = time.Since(c.start) }
+
+// perform performs the effects of the last input, and then the deliveries.
+func (c *core) perform() {
+	c.performOne()
+	c.deliver()
+}
+
+// undeliveredMost bounds the bytes of datagrams before a call of Deliver: 32 packets of the usual length, which stay in
+// the processor's caches.
+const undeliveredMost = 48 << 10
+
+// deliver makes the machine deliver messages until none are left.
+func (c *core) deliver() {
+	c.undelivered = 0
+	for c.m.Deliver(c.now, &c.fx) || c.data != nil && c.data.serveInLoop() {
+		c.performOne()
+	}
+	if len(c.sends) > 0 {
+		c.shell.writeFirst()
+		c.sendAll()
+	}
+}
+
+// sendAll sends the postponed datagrams.
+func (c *core) sendAll() {
+	if len(c.sends) > 0 {
+		c.send(c.sends)
+		clear(c.sends)
+		c.sends = c.sends[:0]
+	}
+}
+
+// performOne performs the effects of the last input. It calls no input itself.
+func (c *core) performOne() {
+	fx := &c.fx
+	if c.page != nil { // before other daemons learn what this one has received
+		c.page.Show(shm.Values(fx.Page))
+	}
+	c.sends = append(c.sends, fx.Sends...)
+	if slices.ContainsFunc(fx.Sends, func(s packet.Send) bool { return !s.Calm }) {
+		c.sendAll()
+	}
+	for _, id := range fx.Outputs {
+		c.shell.markOutput(id)
+	}
+	for _, id := range fx.Resumes {
+		c.shell.markResume(id)
+	}
+	for _, id := range fx.Suspects {
+		c.shell.markSuspect(id)
+	}
+	for _, id := range fx.Pages {
+		c.shell.passPage(id)
+	}
+	c.closes = append(c.closes, fx.Closes...)
+	for _, s := range fx.Stores {
+		if c.store == nil {
+			// The machine knows that there is no stable storage, so this is a bug of its owner.
+			panic("a store without a state directory")
+		}
+		c.store.put(storeJob{ID: s.ID, RingSeq: s.RingSeq})
+	}
+	if len(fx.Data) > 0 {
+		c.data.put(fx.Data)
+	}
+	if len(fx.Trace) > 0 && c.cfg.Trace != nil {
+		c.cfg.Trace(fx.Trace)
+	}
+	if len(fx.Notes) > 0 {
+		before := c.history.recorded
+		if c.history.changes(c.m); c.history.recorded != before && c.cfg.Changed != nil {
+			c.cfg.Changed()
+		}
+	}
+	for i := range fx.Notes {
+		n := &fx.Notes[i]
+		if n.Topic != 0 {
+			c.history.note(c.now, n)
+		}
+		c.noteOf(n)
+	}
+	for i := range fx.Replies {
+		c.cfg.Replies(&fx.Replies[i])
+	}
+	for i := range fx.Admin {
+		if c.cfg.Messages != nil {
+			c.cfg.Messages(fx.Admin[i])
+		}
+	}
+	c.stopped = c.stopped || fx.Stopped
+	fx.Reset()
+	if c.data != nil {
+		c.data.readClock()
+	}
+	if c.disk != nil {
+		c.disk.look()
+	}
+}
+
+func (c *core) note(level slog.Level, text string, attrs ...slog.Attr) {
+	c.notes.note(c.now, level, text, attrs...)
+}
+
+// noteOf logs a note of the machine.
+func (c *core) noteOf(n *evs.Note) {
+	if n.Level == 0 {
+		panic("a note without a level: " + n.Text)
+	}
+	level := [...]slog.Level{evs.Debug: slog.LevelDebug, evs.Info: slog.LevelInfo, evs.Warn: slog.LevelWarn, evs.Error: slog.LevelError}[n.Level]
+	if !c.notes.enabled(level) {
+		return // before the attributes are built
+	}
+	attrs := make([]slog.Attr, 0, len(n.Attrs))
+	for _, a := range n.Attrs {
+		if facts, ok := a.Value.([]byte); ok && a.Key == order.FactsKey {
+			if c.cfg.Differences == nil {
+				continue
+			}
+			d := c.cfg.Differences(facts, c.known())
+			if len(d) == 0 {
+				return // another form of the same address
+			}
+			a = evs.Attr{Key: "difference", Value: strings.Join(d, "; ")}
+		}
+		attrs = append(attrs, slog.Any(a.Key, a.Value))
+	}
+	c.note(level, n.Text, attrs...)
+}
+
+// known returns the names of the other daemons within reach.
+func (c *core) known() (names []string) {
+	if m, ok := c.m.(*node.Machine); ok {
+		for _, p := range m.Peers(c.now) {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}
+
+// watchDrops logs datagrams that could not be sent. The protocol repairs the loss, but an operator may have caused it.
+func (c *core) watchDrops() {
+	t := c.stats.Transport
+	if begins := c.watch(&c.refused, t.DropsError.Load(), t.DatagramsOut.Load(), "the operating system is sending datagrams again"); begins {
+		c.trouble(false, "the operating system is refusing to send datagrams; check the network of this machine. The daemon will log when this ends", slog.Any("reason", t.LastError()))
+	}
+	if begins := c.watch(&c.noRoom, t.DropsFull.Load(), t.DatagramsOut.Load(), "the send buffer has space again"); begins {
+		c.trouble(false, "dropping datagrams, because the send buffer is full; the daemon will log when this ends")
+	}
+	if begins := c.watch(&c.overflow, t.DropsReceive.Load(), t.DatagramsIn.Load(), "the receive buffer has space again"); begins {
+		c.trouble(false, "losing datagrams, because the receive buffer is full; other daemons retransmit them. The daemon will log when this ends", slog.String("reason", bufferText(t)))
+	}
+	if !c.runsRefused && t.RunsRefused.Load() > 0 {
+		c.runsRefused = true // once, because it depends on a route and affects only the speed
+		c.note(slog.LevelInfo, "the operating system refuses segmentation offload; the daemon sends single datagrams, which takes more processor time", slog.Any("reason", t.LastRefusal()))
+	}
+}
+
+// watch reports whether a trouble begins, and logs over when it ends.
+func (c *core) watch(x *trouble, count, works uint64, over string) (begins bool) {
+	begins, ends := x.look(c.now, count, works)
+	if ends {
+		c.trouble(true, over, slog.Uint64("datagrams", x.size()), slog.Duration("for", x.span()))
+	}
+	return begins
+}
+
+// trouble logs and records that datagrams are lost, or that this has ended.
+func (c *core) trouble(over bool, text string, attrs ...slog.Attr) {
+	level := slog.LevelWarn
+	if over {
+		level = slog.LevelInfo
+	}
+	c.note(level, text, attrs...)
+	c.history.trouble(over, text, attrs...)
+}
+
+// bufferText describes the size of the receive buffer, and how to enlarge it.
+func bufferText(t *transport.Stats) string {
+	size := t.ReceiveBuffer.Load() / 2 // half is for the system's own bookkeeping
+	if size >= transport.DefaultBufferBytes {
+		return fmt.Sprintf("the buffer has its full size, %d KiB, but the daemon is getting too little processor time; use a faster or less busy machine", size>>10)
+	}
+	return fmt.Sprintf("the operating system limits the receive buffer to %d KiB: set net.core.rmem_max to %d (sysctl -w, and in /etc/sysctl.d), and restart the daemon", size>>10, transport.DefaultBufferBytes)
+}
+
+// CheckBuffer warns if the system limits the receive buffer so much that datagrams of other daemons will be lost.
+func (h *Host) CheckBuffer() {
+	t := h.stats.Transport
+	if size := t.ReceiveBuffer.Load(); !h.addr.Addr().IsLoopback() && size > 0 && size/2 < transport.DefaultBufferBytes {
+		h.core.cfg.Logger.Warn("the receive buffer is small; under load, this daemon will lose datagrams, and other daemons must retransmit them", "reason", bufferText(t))
+	}
+}
+
+// leave begins the orderly exit.
+func (c *core) leave() {
+	if c.leaving || c.dataNeeded() {
+		return
+	}
+	c.leaving = true
+	c.leaveEnd = c.now + leaveTime
+	c.m.Leave(c.now, &c.fx)
+	c.perform()
+}
+
+// begin starts the machine.
+func (c *core) begin() {
+	c.tick()
+	c.m.Start(c.now, &c.fx)
+	c.perform()
+}
+
+// isOver reports whether the loop must end, and the error that ends it. Both loops call it before they wait.
+func (c *core) isOver() (over bool, err error) {
+	if c.stopped && c.leaving && c.farewell == 0 {
+		c.farewell = c.now + farewellTime
+		c.shell.closeAll()
+	}
+	switch {
+	case !c.leaving:
+	case c.stopped && (c.now >= c.farewell || c.shell.connections() == 0):
+		return true, nil
+	case !c.stopped && c.now >= c.leaveEnd:
+		return true, ErrLeaveTimeout
+	}
+	select {
+	case <-c.quit:
+		return true, nil
+	default:
+		return false, nil
+	}
+}
+
+// beginCloses ends the sessions that the machine has closed.
+func (c *core) beginCloses() {
+	closes := c.closes
+	c.closes = nil
+	for _, cl := range closes {
+		c.shell.beginCloseOf(cl.Session)
+	}
+}
+
+// readMail runs the functions of other goroutines.
+func (c *core) readMail() {
+	for _, f := range c.mail.take() {
+		f()
+	}
+}
+
+// timers runs the machine's timers if they are due.
+func (c *core) timers() {
+	if d := c.m.Deadline(); d != 0 && d <= c.now && !c.stopped {
+		c.stats.Timers.Add(1)
+		c.m.Advance(c.now, &c.fx)
+		c.perform()
+	}
+}
+
+// forever is a time that never comes.
+const forever = time.Duration(1<<63 - 1)
+
+// next returns the time at which the loop must continue without an event; forever: never.
+func (c *core) next() time.Duration {
+	if c.farewell != 0 {
+		return c.farewell
+	}
+	d := c.m.Deadline()
+	if d == 0 {
+		d = forever
+	}
+	if c.leaving {
+		d = min(d, c.leaveEnd)
+	}
+	return d
+}
+
+// mailbox passes functions of other goroutines to the loop.
+type mailbox struct {
+	mu     sync.Mutex
+	queue  []func()
+	closed bool
+	wake   func()
+}
+
+// post queues f for the loop. False means that the loop has ended and f will not run.
+func (m *mailbox) post(f func()) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.closed {
+		return false
+	}
+	m.queue = append(m.queue, f)
+	m.wake()
+	return true
+}
+
+// take empties the mailbox.
+func (m *mailbox) take() []func() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	q := m.queue
+	m.queue = nil
+	return q
+}
+
+// close refuses further functions, and drops the queued ones.
+func (m *mailbox) close() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.closed, m.queue = true, nil
+}

@@ -1,0 +1,269 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"evensong/internal/proto/dataserver"
+)
+
+// dataMachine is a Machine with replicated data.
+type dataMachine interface {
+	HandleServed(now time.Duration, done []dataserver.Input, out *dataserver.Effects, fx *Effects)
+	HandleDataFailed(now time.Duration, fx *Effects)
+	SetStarted(started uint64)
+}
+
+const (
+	// servedBytes is the size of a batch of frames and replies for the loop, and servedAhead such batches may wait for
+	// it. The goroutine then waits, and committed updates wait in the log.
+	servedBytes = 256 << 10
+	servedAhead = 4
+)
+
+// applier applies committed updates and serves their clients in a separate goroutine. In the event loop, many updates
+// or the copy of a large map would delay the token. The machine bounds the inputs that wait for the goroutine.
+//
+// A few updates cost less than two switches between the loop and the goroutine. So the loop applies these itself while
+// the goroutine is idle. internal/proto/node/data.go describes the whole way of an update.
+type applier struct {
+	core   *core
+	m      dataMachine              // belongs to the loop
+	inLoop []dataserver.Input       // the loop applies these
+	serve  *dataserver.Machine      // belongs to the goroutine while that is busy, otherwise to the loop
+	ahead  chan struct{}            // has an entry for each batch that the loop has not taken
+	spare  chan *dataserver.Effects // for reuse
+	memory dataMemory               // belongs to the loop
+
+	clockAt time.Duration // when the loop has last read the wall clock
+
+	steps atomic.Uint64 // inputs that the goroutine has handled
+
+	mu     sync.Mutex
+	filled sync.Cond // signaled when queue becomes non-empty
+	queue  []dataserver.Input
+	busy   bool // the goroutine is at work
+	closed bool
+	done   chan struct{}
+}
+
+func newApplier(c *core, m dataMachine) *applier {
+	d := &applier{core: c, m: m, serve: dataserver.New(rand.Uint64()), ahead: make(chan struct{}, servedAhead), spare: make(chan *dataserver.Effects, servedAhead), done: make(chan struct{})}
+	d.filled.L = &d.mu
+	return d
+}
+
+// readClock tells the machine the wall clock once a second. It may have been set, or the host may have slept.
+func (d *applier) readClock() {
+	if d.core.now-d.clockAt < time.Second {
+		return
+	}
+	t := time.Now()
+	d.clockAt = d.core.now
+	d.m.SetStarted(uint64(t.UnixMicro() - t.Sub(d.core.start).Microseconds()))
+}
+
+// put takes inputs from the machine. It does not wait.
+func (d *applier) put(in []dataserver.Input) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.inLoop = append(d.inLoop, in...)
+	if !d.busy && len(d.queue) == 0 && len(d.ahead) == 0 && isShort(d.inLoop) {
+		return
+	}
+	d.queue = append(d.queue, d.inLoop...)
+	if len(d.queue) == len(d.inLoop) {
+		d.filled.Signal()
+	}
+	d.inLoop = nil
+}
+
+// Limits of the entries and bytes that the loop applies itself.
+const (
+	loopEntries = 32
+	loopBytes   = 16 << 10
+)
+
+// isShort reports whether the loop can do this itself.
+func isShort(list []dataserver.Input) bool {
+	entries, bytes := 0, 0
+	for i := range list {
+		switch in := &list[i]; in.Kind {
+		case dataserver.InputEntries:
+			for _, e := range in.Entries {
+				bytes += len(e)
+			}
+			entries += len(in.Entries)
+		case dataserver.InputClient, dataserver.InputRegister, dataserver.InputRead, dataserver.InputKeepalive:
+			entries++
+		default:
+			return false
+		}
+	}
+	return entries <= loopEntries && bytes <= loopBytes
+}
+
+// serveInLoop handles the inputs that put has left for the loop, and reports whether there were any. The caller
+// performs the effects.
+func (d *applier) serveInLoop() bool {
+	if len(d.inLoop) == 0 {
+		return false
+	}
+	done := d.inLoop
+	d.inLoop = nil
+	if out, failure := d.apply(done); failure != "" {
+		d.fail(failure)
+	} else {
+		d.served(done, out)
+	}
+	return true
+}
+
+// effects returns empty effects, with reused buffers if possible.
+func (d *applier) effects() *dataserver.Effects {
+	select {
+	case out := <-d.spare:
+		return out
+	default:
+		return &dataserver.Effects{}
+	}
+}
+
+// served gives the machine the effects of a list of inputs.
+func (d *applier) served(done []dataserver.Input, out *dataserver.Effects) {
+	d.m.HandleServed(d.core.now, done, out, &d.core.fx)
+	d.memory.follow(d.core, out)
+	out.Reset()
+	select {
+	case d.spare <- out:
+	default:
+	}
+}
+
+// apply handles a list in the loop. failure is the text of a panic.
+func (d *applier) apply(list []dataserver.Input) (out *dataserver.Effects, failure string) {
+	defer func() { failure = failed(recover()) }()
+	d.stamp(list)
+	out = d.effects()
+	for i := range list {
+		d.serve.HandleInput(&list[i], out)
+	}
+	return out, ""
+}
+
+// stamp reads the clock. The loop's time can be older than its last received datagram, if the process was paused in
+// between. Then leases would be too long.
+func (d *applier) stamp(list []dataserver.Input) {
+	now := time.Since(d.core.start)
+	for i := range list {
+		list[i].Now = now
+	}
+}
+
+// failed returns a panic as text; empty: there was none.
+func failed(v any) string {
+	if v == nil {
+		return ""
+	}
+	return fmt.Sprintf("%v\n%s", v, debug.Stack())
+}
+
+// fail makes the daemon continue without the data, because other daemons would fail in the same way.
+func (d *applier) fail(text string) {
+	d.core.note(slog.LevelError, "an internal error has stopped the replicated data on this daemon; restart the daemon, and report the error as a bug", slog.String("reason", text))
+	d.m.HandleDataFailed(d.core.now, &d.core.fx)
+}
+
+// run handles the queue until close.
+func (d *applier) run() {
+	defer close(d.done)
+	defer func() {
+		if text := failed(recover()); text != "" {
+			d.core.mail.post(func() {
+				d.fail(text)
+				d.core.perform()
+			})
+		}
+	}()
+	for queue := d.take(); queue != nil; queue = d.take() {
+		d.stamp(queue)
+		for len(queue) > 0 {
+			out, n, bytes := d.effects(), 0, 0
+			for n < len(queue) && bytes < servedBytes {
+				frames, replies := len(out.Frames), len(out.Replies)
+				d.serve.HandleInput(&queue[n], out)
+				for _, f := range out.Frames[frames:] {
+					bytes += len(f.Bytes)
+				}
+				for _, r := range out.Replies[replies:] {
+					bytes += len(r.Body)
+				}
+				n++
+				d.steps.Add(1)
+			}
+			if !d.give(queue[:n:n], out) {
+				return
+			}
+			queue = queue[n:]
+		}
+	}
+}
+
+// progress returns a number that rises while the goroutine is busy. After a panic it is not busy: see fail.
+func (d *applier) progress() (steps uint64, busy bool) {
+	select {
+	case <-d.done:
+		return d.steps.Load(), false
+	default:
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.steps.Load(), d.busy
+}
+
+// take waits for the queue; nil: it is closed.
+func (d *applier) take() []dataserver.Input {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.busy = false
+	for len(d.queue) == 0 && !d.closed {
+		d.filled.Wait()
+	}
+	if d.closed {
+		return nil
+	}
+	d.busy = true
+	queue := d.queue
+	d.queue = nil
+	return queue
+}
+
+// give passes a batch to the loop. False: the loop has ended.
+func (d *applier) give(done []dataserver.Input, out *dataserver.Effects) bool {
+	select {
+	case d.ahead <- struct{}{}:
+	case <-d.core.over:
+		return false
+	}
+	return d.core.mail.post(func() {
+		<-d.ahead
+		d.served(done, out)
+		d.core.perform()
+	})
+}
+
+// close ends run.
+func (d *applier) close() {
+	d.mu.Lock()
+	d.closed = true
+	d.filled.Signal()
+	d.mu.Unlock()
+	<-d.done
+}

@@ -1,0 +1,255 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/server/wal"
+)
+
+// Before a daemon replaces files that may have the only trace of updates, it keeps a copy of them in the state
+// directory. If acknowledged updates may be lost, the copy has a notice for the operator: the empty file noticeFile.
+
+const (
+	noticeFile = "unacknowledged"
+	noticeLine = "acknowledged updates of the replicated data may be lost. The daemon keeps a copy of its old data"
+	// copiesKept is the number of copies of each kind to keep, beside those with a notice. The oldest is removed.
+	copiesKept = 3
+	copyTime   = "20060102T150405.000Z"
+)
+
+// copyKind is a reason for a copy.
+type copyKind struct {
+	prefix string // of its name, before the time
+	text   string // of its notice; empty: it has none
+}
+
+var (
+	replacedCopy = copyKind{dataDir + ".replaced-", "the daemon has given up its data for that of the cluster, " +
+		"after a damaged or restored disk, a start without the state directories, or an operator's choice"}
+	unconfirmedCopy = copyKind{dataDir + ".unconfirmed-", "the only voter has dropped an incomplete record at the end " +
+		"of its log. After a loss of power that is harmless, but a damaged disk may have lost acknowledged updates"}
+	damagedCopy = copyKind{prefix: dataDir + ".damaged-"}
+)
+
+// DataNotice tells the operator that acknowledged updates may be lost. It lasts until AcknowledgeData.
+type DataNotice struct {
+	Time time.Time
+	Path string // of the copy of the old data
+	Text string // what has happened
+}
+
+func (k copyKind) notice(path string) DataNotice {
+	at, _ := time.Parse(copyTime, strings.TrimPrefix(filepath.Base(path), k.prefix)) // zero after a renaming
+	return DataNotice{Time: at, Path: path, Text: k.text}
+}
+
+func (n DataNotice) attrs() []slog.Attr {
+	return []slog.Attr{slog.String("path", n.Path), slog.String("reason", n.Text),
+		slog.String("next", admin.NoticeAdvice(n.Path))}
+}
+
+// DataNotices returns the open notices, the oldest first. It does not wait for the disk.
+func (h *Host) DataNotices() []DataNotice {
+	if h.core.store == nil {
+		return nil
+	}
+	return h.core.store.copies.list()
+}
+
+// AcknowledgeData ends the open notices, and returns those that it has ended. Their copies stay until later ones take
+// their place. It waits for the disk, so the loop must not call it.
+func (h *Host) AcknowledgeData() ([]DataNotice, error) {
+	if h.core.store == nil {
+		return nil, nil
+	}
+	return h.core.store.copies.acknowledge()
+}
+
+// dataCopies are the copies in a state directory.
+type dataCopies struct {
+	state   string
+	mu      sync.Mutex // held while the files change
+	notices atomic.Pointer[[]DataNotice]
+}
+
+func openCopies(state string) *dataCopies {
+	if full, err := filepath.Abs(state); err == nil {
+		state = full
+	}
+	c := &dataCopies{state: state}
+	c.readNotices()
+	return c
+}
+
+func (c *dataCopies) list() []DataNotice { return slices.Clone(*c.notices.Load()) }
+
+// paths returns the copies of a kind, the oldest first.
+func (c *dataCopies) paths(kind copyKind) (paths []string) {
+	list, _ := os.ReadDir(c.state) // sorted, and the names are dates
+	for _, e := range list {
+		if e.IsDir() && strings.HasPrefix(e.Name(), kind.prefix) {
+			paths = append(paths, filepath.Join(c.state, e.Name()))
+		}
+	}
+	return paths
+}
+
+func hasNotice(path string) bool {
+	_, err := os.Stat(filepath.Join(path, noticeFile))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+func (c *dataCopies) readNotices() {
+	var notices []DataNotice
+	for _, kind := range []copyKind{replacedCopy, unconfirmedCopy} {
+		for _, path := range c.paths(kind) {
+			if hasNotice(path) {
+				notices = append(notices, kind.notice(path))
+			}
+		}
+	}
+	slices.SortStableFunc(notices, func(a, b DataNotice) int { return a.Time.Compare(b.Time) })
+	c.notices.Store(&notices)
+}
+
+func (c *dataCopies) acknowledge() (ended []DataNotice, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	defer c.readNotices()
+	for _, n := range c.list() {
+		if err = os.Remove(filepath.Join(n.Path, noticeFile)); err == nil {
+			err = syncDir(n.Path)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the operator may have removed the copy
+			return ended, fmt.Errorf("acknowledge the notice: %w", err)
+		}
+		ended = append(ended, n)
+	}
+	return ended, nil
+}
+
+// keep copies the replicated data, and returns the path of the copy. fresh is false if there already was a copy of this
+// log, so that restarts and failed writes do not push out older copies. The log must not write to its old files
+// afterwards, because the copy shares them.
+func (c *dataCopies) keep(kind copyKind, now time.Time) (path string, fresh bool, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	defer c.readNotices()
+	from, older := filepath.Join(c.state, dataDir), c.paths(kind)
+	if i := slices.IndexFunc(older, func(path string) bool { return sameLog(from, path) }); i >= 0 {
+		return older[i], false, syncDir(c.state)
+	}
+	temporary := filepath.Join(c.state, dataDir+".copy")
+	path = filepath.Join(c.state, kind.prefix+now.UTC().Format(copyTime))
+	if err = copyFiles(from, temporary, kind.text != ""); err == nil {
+		err = wal.Folder(c.state).Rename(filepath.Base(temporary), filepath.Base(path))
+	}
+	if err == nil {
+		err = syncDir(c.state)
+	}
+	if err != nil {
+		return "", false, errors.Join(fmt.Errorf("keep a copy of the old data: %w", err), os.RemoveAll(temporary))
+	}
+	for _, old := range older[:max(len(older)+1-copiesKept, 0)] {
+		if !hasNotice(old) {
+			os.RemoveAll(old) // if it stays, it takes space, and does no other harm
+		}
+	}
+	return path, true, nil
+}
+
+// copyFiles makes a directory with the files of another one.
+func copyFiles(from, to string, notice bool) error {
+	if err := os.RemoveAll(to); err != nil { // from a failed attempt
+		return err
+	}
+	if err := os.Mkdir(to, 0o700); err != nil {
+		return err
+	}
+	files, err := os.ReadDir(from)
+	for _, f := range files {
+		if err == nil && f.Type().IsRegular() && f.Name() != noticeFile {
+			err = share(filepath.Join(from, f.Name()), filepath.Join(to, f.Name()))
+		}
+	}
+	if err == nil && notice {
+		err = os.WriteFile(filepath.Join(to, noticeFile), nil, 0o600)
+	}
+	if err != nil {
+		return err
+	}
+	return syncDir(to)
+}
+
+// share gives a file a second name. File systems without hard links get a copy.
+func share(from, to string) error {
+	if os.Link(from, to) == nil {
+		return nil
+	}
+	in, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(out, in)
+	return errors.Join(err, out.Sync(), out.Close())
+}
+
+// sameLog reports whether two directories have the same segments and bounds. Only a write that has reached the disk
+// changes those.
+func sameLog(a, b string) bool {
+	names := logFiles(a)
+	return slices.Equal(names, logFiles(b)) && !slices.ContainsFunc(names, func(name string) bool {
+		return !sameFile(filepath.Join(a, name), filepath.Join(b, name))
+	})
+}
+
+// logFiles returns the names of the segments and bounds in a directory; without any, those of the snapshots.
+func logFiles(dir string) (names []string) {
+	var snapshots []string
+	list, _ := os.ReadDir(dir)
+	for _, e := range list {
+		if name := e.Name(); name == "bounds" || strings.HasPrefix(name, "log-") {
+			names = append(names, name)
+		} else if strings.HasPrefix(name, "snapshot-") {
+			snapshots = append(snapshots, name)
+		}
+	}
+	if names == nil {
+		return snapshots
+	}
+	return names
+}
+
+func sameFile(a, b string) bool {
+	x, errX := os.Stat(a)
+	y, errY := os.Stat(b)
+	if errX != nil || errY != nil || x.Size() != y.Size() {
+		return false
+	}
+	if os.SameFile(x, y) {
+		return true
+	}
+	p, errX := os.ReadFile(a)
+	q, errY := os.ReadFile(b)
+	return errX == nil && errY == nil && bytes.Equal(p, q)
+}

@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/testing/testwait"
+)
+
+// TestSmallDisk: a log that would not fit on the disk gets snapshots in time.
+func TestSmallDisk(t *testing.T) {
+	k := &keeper{t: t, dir: t.TempDir()}
+	k.size.Store(8 << 20)
+	k.run("disk")
+	k.confirmed()
+	for i := range 20 { // the state keeps nothing of them
+		k.commit(make([]byte, 512<<10))
+		testwait.Until(t, func() bool { return DataFiles(k.dir) < 6<<20 }, fmt.Sprint("a snapshot after update ", i), "\n", &k.log)
+	}
+}
+
+// TestDiskFilledByOthers: the daemon writes from its reserve, and says that its disk is full until there is room again.
+func TestDiskFilledByOthers(t *testing.T) {
+	k := &keeper{t: t, dir: t.TempDir()}
+	k.size.Store(64 << 20)
+	k.run("disk")
+	k.confirmed()
+	testwait.Until(t, func() bool { return sizeOfFile(k.dir+"/"+reserveFile) == reserveBytes }, "the reserve")
+	k.size.Store(reserveBytes + DataFiles(k.dir))
+	k.await("a full disk", func(s *admin.DataState) bool { return s.Voters[0].Disk == "is full" })
+	k.commit(make([]byte, 100<<10))
+	k.crash()
+	k.run("disk")
+	k.confirmed()
+	k.size.Store(64 << 20)
+	k.await("room", func(s *admin.DataState) bool { return s.Voters[0].Disk == "" })
+	testwait.Until(t, func() bool { return sizeOfFile(k.dir+"/"+reserveFile) == reserveBytes }, "the reserve")
+}
+
+// TestFullDiskInMemory: updates in memory do not wait for a repair that finds no room.
+func TestFullDiskInMemory(t *testing.T) {
+	k, _ := filled(t, "memory", time.Millisecond)
+	k.host.Close()
+	k.run("memory")
+	k.full.Store(true)
+	k.edit("data/log-*", removed)
+	k.logged("cannot write replicated data", 1)
+	k.confirmed()
+	k.full.Store(false)
+	k.logged(wholeLine, 1)
+}

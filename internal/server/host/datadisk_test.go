@@ -1,0 +1,363 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/node"
+	"evensong/internal/proto/replica"
+	"evensong/internal/server/transport"
+	"evensong/internal/server/wal"
+	"evensong/internal/testing/testwait"
+)
+
+// moody is a directory of a disk that is full at times.
+type moody struct {
+	wal.Folder
+	full *atomic.Bool
+	size *atomic.Int64 // zero: unknown
+	snap *sync.Mutex   // while it is held, no snapshot can begin
+}
+
+// Space counts the files of the state directory against the size.
+func (m moody) Space() (free, size int64) {
+	state := filepath.Dir(string(m.Folder))
+	return m.size.Load() - DataFiles(state) - sizeOfFile(filepath.Join(state, reserveFile)), m.size.Load()
+}
+
+type moodyFile struct {
+	wal.File
+	full *atomic.Bool
+}
+
+func (m moody) Create(name string) (wal.File, error) {
+	if strings.HasPrefix(name, "snapshot-") {
+		m.snap.Lock()
+		defer m.snap.Unlock()
+	}
+	f, err := m.Folder.Create(name)
+	return moodyFile{f, m.full}, err
+}
+
+func (m moody) Append(name string) (wal.File, error) {
+	f, err := m.Folder.Append(name)
+	return moodyFile{f, m.full}, err
+}
+
+func (f moodyFile) Write(b []byte) (int, error) {
+	if f.full.Load() {
+		return 0, syscall.ENOSPC
+	}
+	return f.File.Write(b)
+}
+
+// keeper is a cluster with one daemon that keeps its data in a directory.
+type keeper struct {
+	t     *testing.T
+	dir   string
+	host  *Host
+	node  *node.Machine
+	full  atomic.Bool
+	size  atomic.Int64 // of the disk
+	snap  sync.Mutex
+	pause time.Duration // between checks of the files
+	fail  error         // of each start; nil: it succeeds
+	log   lockedBuffer
+	n     uint64
+}
+
+type lockedBuffer struct {
+	mu sync.Mutex
+	b  bytes.Buffer
+}
+
+func (l *lockedBuffer) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.Write(b)
+}
+
+func (l *lockedBuffer) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.String()
+}
+
+func (k *keeper) start(durability string) error {
+	cfg := Config{
+		Name: "a", Transport: transport.Config{Bind: netip.MustParseAddrPort("127.0.0.1:0")}, StateDir: k.dir, DataOnDisk: durability == "disk",
+		Logger: slog.New(slog.NewTextHandler(&k.log, nil)), folder: func(path string) wal.Dir { return moody{wal.Folder(path), &k.full, &k.size, &k.snap} },
+		checkPause: k.pause,
+	}
+	var err error
+	k.host, err = Start(cfg, func(b Boot) (Machine, error) {
+		inc, rnd, err := NewIdentity()
+		if err = cmp.Or(err, k.fail); err != nil {
+			return nil, err
+		}
+		n := node.Config{Me: evs.ProcID{Name: "a", Inc: inc}, Accelerated: true, DataVoters: []string{"a"}, DataDurable: cfg.DataOnDisk, Started: uint64(time.Now().UnixMicro())}
+		n.Membership.Features = evs.AllFeatures
+		b.Configure(&n)
+		k.node, err = node.New(n, rnd, 0)
+		return k.node, err
+	})
+	return err
+}
+
+// counted returns how many of the first entries of a log begin the data, or come from keeper.update.
+func counted(r *replica.Machine, entries data.Position) uint64 {
+	n, leave := min(entries, 1), data.AppendLeave(nil, 0)
+	for p := range entries {
+		if u := r.Update(p); len(u) == len(leave) && u[0] == leave[0] {
+			n++
+		}
+	}
+	return uint64(n)
+}
+
+// commits waits until n counted entries are committed, and fails if there are more.
+func (k *keeper) commits(n uint64) {
+	k.t.Helper()
+	var now uint64
+	testwait.Until(k.t, func() bool {
+		do(k.t, k.host, func() { now = counted(k.node.Replica(), k.node.Replica().Committed()) })
+		return now >= n
+	}, n, "committed entries\n", &k.log)
+	if now > n {
+		k.t.Errorf("%d entries are committed, want %d", now, n)
+	}
+}
+
+func (k *keeper) status() (s admin.DataState) {
+	k.t.Helper()
+	if err := k.host.Do(context.Background(), func(time.Duration) { s = k.host.DataState(k.node) }); err != nil {
+		k.t.Fatal(err)
+	}
+	return s
+}
+
+// await returns the first status that is as wanted.
+func (k *keeper) await(what string, wanted func(s *admin.DataState) bool) (s admin.DataState) {
+	k.t.Helper()
+	testwait.Until(k.t, func() bool { s = k.status(); return wanted(&s) }, what, "\n", &k.log)
+	return s
+}
+
+func (k *keeper) update() {
+	k.n++
+	k.submit(data.AppendLeave(nil, data.Registration(k.n)))
+}
+
+func (k *keeper) submit(update []byte) {
+	k.t.Helper()
+	err := k.host.Do(context.Background(), func(now time.Duration) {
+		k.node.Update(now, update, &k.host.core.fx)
+		k.host.core.perform()
+	})
+	if err != nil {
+		k.t.Fatal(err)
+	}
+}
+
+// TestFullDisk: updates wait while the disk is full, and the daemon continues. Committed updates survive a crash.
+func TestFullDisk(t *testing.T) {
+	k := &keeper{t: t, dir: t.TempDir()}
+	if err := k.start("disk"); err != nil {
+		t.Fatal(err)
+	}
+	k.confirmed()
+	if s := k.await("a limit", func(s *admin.DataState) bool { return s.Limit > 0 }); s.Writes == 0 || s.WriteTime <= 0 || s.LogBytes == 0 || s.Limit != data.DefaultBytes || DataFiles(k.dir) < 100 {
+		t.Errorf("%+v, %d bytes on disk", s, DataFiles(k.dir))
+	}
+	before := k.status().Updates
+	k.full.Store(true)
+	k.update()
+	if s := k.await("a full disk", func(s *admin.DataState) bool { return !s.Commits }); !strings.Contains(s.Reason, "the disk of a is full") || s.Durability != "disk" || s.Updates != before || len(s.Voters) != 1 || !s.Voters[0].Complete ||
+		s.Voters[0].Disk != "is full" || !strings.Contains(s.Disk, "no space") {
+		t.Errorf("status of a full disk: %+v", s)
+	}
+	k.full.Store(false)
+	updated := func(s *admin.DataState) bool { return s.Updates > before }
+	k.await("the update", updated)
+	if s := k.await("room on the disk", func(s *admin.DataState) bool { return s.Commits && s.Voters[0].Disk == "" }); s.Disk != "" {
+		t.Errorf("status when the disk has room again: %+v", s)
+	}
+	k.host.Stop()
+	<-k.host.done
+	for _, want := range []string{"cannot write replicated data to disk", "no space left on device", "the daemon can write replicated data to disk again"} {
+		if !strings.Contains(k.log.String(), want) {
+			t.Errorf("the log does not say %q:\n%s", want, k.log.String())
+		}
+	}
+	if n := k.stored(); n <= data.Position(before) {
+		t.Errorf("%d entries are on disk, want more than %d", n, before)
+	}
+}
+
+// TestLittleMemory: the log says in time that the data may become too large for the machine.
+func TestLittleMemory(t *testing.T) {
+	k := &keeper{t: t, dir: t.TempDir()}
+	if err := k.start("memory"); err != nil {
+		t.Fatal(err)
+	}
+	err := k.host.Do(context.Background(), func(time.Duration) {
+		k.host.core.cfg.Memory = Memory{400 << 20, "a test"}
+		use := func(bytes, limit int) {
+			k.host.core.data.memory.warn(k.host.core, dataserver.Usage{Bytes: bytes << 20, Limit: limit << 20})
+		}
+		use(99, 512)
+		use(101, 100) // locks in the reserve
+		if strings.Contains(k.log.String(), "more memory") {
+			t.Error("a warning of data that fit")
+		}
+		use(101, 512)
+		use(102, 512)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	k.host.Close()
+	if n := strings.Count(k.log.String(), "may need more memory than is available"); n != 1 {
+		t.Errorf("%d warnings", n)
+	}
+}
+
+// TestLongLog: a snapshot takes the place of old updates on disk, too.
+func TestLongLog(t *testing.T) {
+	k := &keeper{t: t, dir: t.TempDir()}
+	if err := k.start("disk"); err != nil {
+		t.Fatal(err)
+	}
+	var n data.Position
+	update := func(b []byte) { n = k.commit(b) }
+	log := func(pattern string) []string {
+		files, _ := filepath.Glob(filepath.Join(k.dir, dataDir, pattern))
+		return files
+	}
+	first := ""
+	for range 3 {
+		old := log("snapshot-*[0-9a-f]")
+		for range 80 { // 20 MiB, of which the state keeps nothing
+			update(make([]byte, 256<<10))
+		}
+		testwait.Until(t, func() bool { return !slices.Equal(old, log("snapshot-*[0-9a-f]")) }, "a new snapshot")
+		update([]byte{1})
+		k.host.Stop()
+		<-k.host.done
+		if k.stored() < n {
+			t.Errorf("%d of %d entries are on disk", k.stored(), n)
+		}
+		k.run("disk")
+		if first == "" {
+			first = log("log-*")[0]
+		}
+	}
+	update([]byte{1})
+	k.host.Close()
+	if _, err := os.Stat(first); err == nil || len(log("snapshot-*")) != 1 {
+		t.Errorf("old files are still there: %v", log("*"))
+	}
+}
+
+// TestDataInMemory: an orderly stop keeps the data, also if the next start fails. A crash does not bring back data from
+// an earlier stop.
+func TestDataInMemory(t *testing.T) {
+	k := &keeper{t: t, dir: t.TempDir()}
+	for _, x := range []struct {
+		want  uint64 // committed entries, with the list of voters and one more update
+		crash bool
+	}{{2, false}, {3, false}, {4, true}, {2, false}, {3, false}} {
+		k.fail = errors.New("the address is in use")
+		if err := k.start("memory"); !errors.Is(err, k.fail) {
+			t.Fatal(err)
+		}
+		k.fail = nil
+		if err := k.start("memory"); err != nil {
+			t.Fatal(err)
+		}
+		k.commits(x.want - 1)
+		k.update()
+		k.commits(x.want)
+		if x.crash {
+			k.host.Stop()
+			<-k.host.done
+		} else if err := k.host.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// TestWrongData: when the data of a daemon is found to be wrong, its disk drops the data. At the next start, the daemon
+// copies the data of the others.
+func TestWrongData(t *testing.T) {
+	k := &keeper{t: t, dir: t.TempDir()}
+	if err := k.start("disk"); err != nil {
+		t.Fatal(err)
+	}
+	k.update()
+	k.commits(2)
+	err := k.host.Do(context.Background(), func(now time.Duration) {
+		k.node.HandleServed(now, nil, &dataserver.Effects{Fault: dataserver.FaultDiffers}, &k.host.core.fx)
+		k.host.core.perform()
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := k.status()
+	if err := k.host.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if s.Commits || !strings.Contains(s.Reason, "restart this daemon") || !strings.Contains(k.log.String(), s.Reason) {
+		t.Errorf("%+v", s)
+	}
+	if m, err := wal.Read(wal.Folder(filepath.Join(k.dir, dataDir))); m != nil && m.Epoch != 0 || err != nil {
+		t.Errorf("the disk has %+v, %v", m, err)
+	}
+}
+
+// An operator frees much space while the daemon writes a snapshot. The disk is not short of room afterwards.
+func TestRoomDuringSnapshot(t *testing.T) {
+	k := &keeper{t: t, dir: t.TempDir()}
+	k.size.Store(64 << 20)
+	k.run("disk")
+	k.confirmed()
+	k.snap.Lock()
+	release := sync.OnceFunc(k.snap.Unlock)
+	defer release()
+	k.commit(make([]byte, 700<<10))
+	k.size.Store(reserveBytes + DataFiles(k.dir) + 400<<10)
+	d := k.host.core.disk
+	k.await("a full disk and a snapshot", func(s *admin.DataState) bool {
+		saving := false
+		do(t, k.host, func() { saving = d.saving })
+		return saving && s.Voters[0].Disk == "is full"
+	})
+	k.size.Store(100 << 30)
+	k.await("free space", func(*admin.DataState) bool {
+		tight := true
+		do(t, k.host, func() { tight = d.room.tight })
+		return !tight
+	})
+	release()
+	k.confirmed()
+	k.await("room", func(s *admin.DataState) bool { return s.Voters[0].Disk == "" })
+}

@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"log/slog"
+	"runtime/debug"
+	"time"
+
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/node"
+)
+
+// Garbage may take as much memory as all live data. With largeData, the collector runs when garbage takes largePercent
+// of that. The data have few pointers, so this costs little.
+const (
+	largeData    = 64 << 20
+	largePercent = 30
+)
+
+// An idle process collects no garbage for minutes. So the daemon returns memory to the system when the data has lost a
+// quarter of its size, and at least freeBytes. It repeats that after freeTime, when the disk has let go of the log.
+const (
+	freeBytes = 4 << 20
+	freeTime  = 2 * time.Second
+)
+
+// dataMemory adapts the memory of the process to the size of the replicated data.
+type dataMemory struct {
+	large  bool // see largeData
+	warned bool // that the memory may be too small
+	peak   int  // greatest size of the data since memory was returned
+}
+
+// follow takes the effects of package dataserver.
+func (m *dataMemory) follow(c *core, out *dataserver.Effects) {
+	m.warn(c, out.Usage)
+	bytes := out.Usage.Bytes
+	m.peak = max(m.peak, bytes)
+	logIsGone := out.Snapshot != nil || out.Usage.Limit == 0 // without a limit, there is no state either
+	if logIsGone && c.cfg.Alone && m.peak-bytes >= max(freeBytes, m.peak/4) {
+		m.peak = bytes
+		go debug.FreeOSMemory()
+		time.AfterFunc(freeTime, debug.FreeOSMemory)
+	}
+	large := bytes > largeData || m.large && bytes > largeData/2
+	if large == m.large || !c.cfg.ownMemory {
+		return
+	}
+	m.large = large
+	percent := 100
+	if large {
+		percent = largePercent
+	}
+	go debug.SetGCPercent(percent) // it waits for a running collection
+}
+
+// warn logs once that the data and their limit are larger than this daemon's default limit.
+func (m *dataMemory) warn(c *core, u dataserver.Usage) {
+	memory := c.cfg.Memory
+	if m.warned || memory.Bytes == 0 || int64(min(u.Bytes, u.Limit)) <= memory.Bytes/node.DataFactor {
+		return
+	}
+	m.warned = true
+	c.note(slog.LevelWarn, "the replicated data may need more memory than is available; "+
+		"delete entries, lower DataLimit, or give the daemon more memory",
+		slog.Int("bytes", u.Bytes), slog.Int("limit", u.Limit),
+		slog.Int64("memory", memory.Bytes), slog.String("reason", memory.By))
+}

@@ -1,0 +1,300 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/admin/history"
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/node"
+)
+
+// Groups and clients can change thousands of times in a second. The history accepts crowdBurst such events at once, and
+// one more in each crowdPause.
+const (
+	crowdBurst = 256
+	crowdPause = 100 * time.Millisecond
+)
+
+// recorder records the loop's events. It belongs to the loop's goroutine. Any goroutine may call damage, repair and
+// loss.
+type recorder struct {
+	log   *history.Log
+	clock func() time.Time // nil: time.Now
+
+	recorded int       // membership changes
+	ring     string    // of the last one
+	left     string    // the ring that the daemon left last
+	token    time.Time // when the daemon last had the token of that ring
+	pass     uint64    // and how often that had been passed on
+	held     bool      // and whether the daemon had held it
+
+	crowd   int // recent events of groups and clients; falls by one in each crowdPause
+	crowdAt time.Duration
+	omitted int
+}
+
+// add records an event that happens at this moment.
+func (h *recorder) add(e *history.Event) {
+	e.Time = h.now()
+	h.log.Add(e)
+}
+
+func (h *recorder) now() time.Time {
+	if h.clock != nil {
+		return h.clock()
+	}
+	return time.Now()
+}
+
+// openHistory opens the event log of a daemon.
+func openHistory(cfg *Config) *history.Log {
+	path, name := "", cfg.Name
+	if cfg.StateDir != "" {
+		path = filepath.Join(cfg.StateDir, history.FileName)
+	}
+	return history.Open(name, path, cfg.Logger)
+}
+
+// begin records that the daemon starts.
+func (h *recorder) begin() {
+	e := &history.Event{Kind: history.Start, Text: "the daemon started (" + Version() + ")", Unclean: h.log.Unclean()}
+	if e.Unclean {
+		e.Text += "; its last run ended without a shutdown"
+	}
+	h.add(e)
+}
+
+// end records why the daemon stops, and closes the log. goodbye: it has informed the other daemons. drained: it stops
+// at the end of a drain.
+func (h *recorder) end(err error, goodbye, drained bool) {
+	e := &history.Event{Kind: history.Stop, Text: "the daemon shut down", Unclean: !goodbye}
+	switch {
+	case err != nil:
+		e.Reason = err.Error()
+		e.Text = "the daemon stopped: " + e.Reason
+		if errors.Is(err, ErrTerminated) {
+			e.Command = "terminate"
+		}
+	case drained:
+		e.Text, e.Command = "the daemon shut down at the end of a drain", "drain"
+	case !goodbye:
+		e.Text = "the daemon stopped without telling the other daemons"
+	}
+	h.add(e)
+	h.log.Close()
+}
+
+// admit reports whether one more event of a group or a client may be recorded.
+func (h *recorder) admit(now time.Duration) bool {
+	n := min(h.crowd, int((now-h.crowdAt)/crowdPause))
+	if h.crowd -= n; h.crowd == 0 {
+		h.crowdAt = now
+	} else {
+		h.crowdAt += time.Duration(n) * crowdPause
+	}
+	if h.crowd >= crowdBurst {
+		h.omitted++
+		return false
+	}
+	if h.crowd++; h.omitted > 0 {
+		h.add(&history.Event{Kind: history.Omitted, Size: h.omitted, Text: fmt.Sprintf("%d changes of groups and clients were not recorded, because there were too many at a time", h.omitted)})
+		h.omitted = 0
+	}
+	return true
+}
+
+// changes records the membership changes that m has made since the last call.
+func (h *recorder) changes(m Machine) {
+	n, ok := m.(*node.Machine)
+	if !ok {
+		return
+	}
+	for _, ch := range n.ChangesAfter(h.recorded) {
+		h.recorded++
+		e := &history.Event{Kind: history.Membership, Ring: ch.Ring.String(), Members: Names(ch.Members), Joined: Names(ch.Joined), Gone: Names(ch.Gone), Reason: membership.CausesText(ch.Causes)}
+		for _, c := range ch.Causes {
+			e.Causes = append(e.Causes, history.Cause{Reason: c.Reason.String(), Daemons: Names(c.Daemons)})
+		}
+		e.Text = changeText(e)
+		if h.left == h.ring { // and not an earlier ring
+			e.Token, e.Pass, e.Held = h.token, h.pass, h.held
+		}
+		h.ring = e.Ring
+		h.add(e)
+	}
+}
+
+// changeText describes a membership change in a sentence.
+func changeText(e *history.Event) string {
+	var parts []string
+	for _, c := range e.Causes {
+		if len(c.Daemons) == 0 {
+			parts = append(parts, c.Reason)
+			continue
+		}
+		what := some(c.Daemons) + " left"
+		if !slices.Contains(e.Gone, c.Daemons[0]) {
+			what += " the ring and returned"
+			if slices.Contains(e.Joined, c.Daemons[0]) {
+				came, stayed := history.Sides(e.Members, c.Daemons)
+				what = some(came) + " joined " + some(stayed)
+			}
+		}
+		parts = append(parts, fmt.Sprintf("%s (%s)", what, c.Reason))
+	}
+	return strings.Join(parts, ", ") + "; connected: " + some(e.Members)
+}
+
+// some lists daemons, but not all of a large cluster: the event has a separate list.
+func some(names []string) string {
+	const most = 10
+	if len(names) <= most {
+		return strings.Join(names, " ")
+	}
+	return fmt.Sprintf("%s and %d others", strings.Join(names[:most-1], " "), len(names)-most+1)
+}
+
+// note records a note that belongs to the history.
+func (h *recorder) note(now time.Duration, n *evs.Note) {
+	text := func(key string) string {
+		for _, a := range n.Attrs {
+			if a.Key == key {
+				return fmt.Sprint(a.Value)
+			}
+		}
+		return ""
+	}
+	e := &history.Event{Text: n.Text}
+	switch n.Topic {
+	case evs.TopicView:
+		if !h.admit(now) {
+			return
+		}
+		e.Kind, e.Group, e.Client, e.Reason = history.Group, text("group"), text("session"), text("reason")
+		for _, a := range n.Attrs {
+			if size, ok := a.Value.(int); ok && a.Key == "members" {
+				e.Size = size
+			}
+		}
+		e.Text = viewText(e)
+	case evs.TopicSlow, evs.TopicCaughtUp, evs.TopicClosed, evs.TopicClosedSlow, evs.TopicEvicted:
+		if !h.admit(now) {
+			return
+		}
+		e.Kind, e.Client, e.Reason, e.Over = history.Client, text("session"), text("reason"), n.Topic == evs.TopicCaughtUp
+		e.Slow = n.Topic == evs.TopicClosedSlow
+		if n.Topic == evs.TopicEvicted {
+			e.By = "an operator"
+		}
+		if e.Reason != "" {
+			e.Text = "the daemon closed a client's connection: " + e.Reason
+		}
+	case evs.TopicRingEnded:
+		h.leave(n)
+		return // the next membership change includes it
+	case evs.TopicRingLeft:
+		h.leave(n)
+		e.Kind, e.Ring, e.Reason = history.RingLeft, text("ring"), text("reason")
+		peer := text("peer")
+		if i := strings.LastIndexByte(peer, '/'); i > 0 {
+			peer = peer[:i]
+		}
+		if peer != "" {
+			e.Daemons = []string{peer}
+		}
+		if e.Text = "the daemon left the ring: " + e.Reason; peer != "" && e.Reason == membership.ReasonTokenLost.String() {
+			e.Text = "the token did not come from " + peer
+		}
+	case evs.TopicShortPath, evs.TopicLongPath:
+		e.Kind, e.Daemons, e.Over = history.PacketSize, strings.Fields(text("peers")), n.Topic == evs.TopicLongPath
+	case evs.TopicExpired:
+		e.Kind, e.Over = history.Operator, true
+	default:
+		panic("a note with an unknown topic: " + n.Text)
+	}
+	h.add(e)
+}
+
+// leave records that the daemon leaves its ring.
+func (h *recorder) leave(n *evs.Note) {
+	for _, a := range n.Attrs {
+		switch v := a.Value.(type) {
+		case string:
+			if a.Key == "ring" {
+				h.left = v
+			}
+		case uint64:
+			if a.Key == "pass" {
+				h.pass = v
+			}
+		case bool:
+			if a.Key == "held" {
+				h.held = v
+			}
+		case time.Duration:
+			if a.Key == "token" {
+				h.token = h.now().Add(-v).UTC().Truncate(time.Microsecond)
+			}
+		}
+	}
+}
+
+// viewText describes a change of a group in a sentence.
+func viewText(e *history.Event) string {
+	size := fmt.Sprintf("%d members", e.Size)
+	if e.Size == 1 {
+		size = "1 member"
+	}
+	what := "daemons joined or left"
+	switch e.Reason {
+	case evs.CausedByJoin.String():
+		what = e.Client + " joined"
+	case evs.CausedByLeave.String():
+		what = e.Client + " left"
+	case evs.CausedByDisconnect.String():
+		what = e.Client + " disconnected"
+	}
+	return what + "; " + size
+}
+
+// stall records that the process did not run.
+func (h *recorder) stall(d time.Duration) {
+	h.add(&history.Event{Kind: history.Stall, Seconds: d.Round(time.Millisecond).Seconds(), Text: "the daemon got no processor time for " + admin.Duration(d).String()})
+}
+
+// damage records that the files of the replicated data are damaged.
+func (h *recorder) damage(why string) {
+	h.add(&history.Event{Kind: history.Damage, Reason: why, Text: "the replicated data on disk is damaged: " + why})
+}
+
+// repair records that damaged files are repaired.
+func (h *recorder) repair(text string) {
+	h.add(&history.Event{Kind: history.Damage, Over: true, Text: text})
+}
+
+// loss records a notice that no operator has acknowledged.
+func (h *recorder) loss(n DataNotice) {
+	h.add(&history.Event{Kind: history.Loss, Reason: n.Text,
+		Text: "acknowledged updates may be lost: " + n.Text + "; kept in " + n.Path})
+}
+
+// trouble records that datagrams are lost, or that this has ended.
+func (h *recorder) trouble(over bool, text string, attrs ...slog.Attr) {
+	e := &history.Event{Kind: history.Network, Over: over, Text: text}
+	for _, a := range attrs {
+		if a.Key == "reason" {
+			e.Reason = a.Value.String()
+		}
+	}
+	h.add(e)
+}

@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/internal/admin/history"
+	"evensong/internal/proto/evs"
+)
+
+// Groups that change thousands of times in a second cost the log little, and the log says how much it lacks.
+func TestHistoryOfCrowds(t *testing.T) {
+	h := recorder{log: history.Open("a", "", nil)}
+	n := &evs.Note{Topic: evs.TopicView, Attrs: []evs.Attr{{Key: "group", Value: "g"}, {Key: "members", Value: 1}}}
+	for i := range 10_000 {
+		h.note(time.Duration(i)*time.Microsecond, n)
+	}
+	h.note(time.Minute, n)
+	go h.log.Run()
+	h.log.Close()
+	p, _ := h.log.Page(history.Query{Limit: 1000})
+	if len(p.Events) != crowdBurst+2 || !strings.Contains(string(p.Events[crowdBurst]), fmt.Sprintf(`"size":%d`, 10_000-crowdBurst)) {
+		t.Errorf("%d events, the last but one is %s", len(p.Events), p.Events[len(p.Events)-2])
+	}
+}
+
+// Cost of a group change in the loop, with thousands in a second.
+func BenchmarkHistoryOfCrowds(b *testing.B) {
+	h := recorder{log: history.Open("a", "", nil)}
+	n := &evs.Note{Topic: evs.TopicView, Attrs: []evs.Attr{{Key: "group", Value: "g"}, {Key: "members", Value: 1}}}
+	b.ReportAllocs()
+	for b.Loop() {
+		h.note(0, n)
+	}
+}

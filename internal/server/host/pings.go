@@ -1,0 +1,236 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"evensong/internal/admin/ping"
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/node"
+	"evensong/internal/proto/packet"
+	"evensong/internal/server/seal"
+	"evensong/internal/server/transport"
+)
+
+const (
+	// maxPings bounds the answers to pings in a second. The daemon ignores further ones.
+	maxPings = 5000
+	// heardTime is how long before a measurement a datagram still counts. All daemons measure at the same time.
+	heardTime = time.Second
+	// knownTime is how long the loop caches the list of targets, so that each ping need not rebuild it.
+	knownTime = 10 * time.Millisecond
+)
+
+// pings are the measurements of paths between daemons: docs/wire/ping.md.
+type pings struct {
+	// These belong to the loop's goroutine.
+	run     *ping.Run // nil: none is under way
+	heard   map[netip.AddrPort]time.Duration
+	second  time.Duration // when answered began to count
+	count   int           // requests in this second
+	found   []ping.Target // see SetFound
+	known   []ping.Target // the targets at knownAt
+	knownAt time.Duration
+
+	// These belong to the goroutine that measures.
+	one  sync.Mutex
+	last []ping.Path
+	at   time.Time // when last was complete
+}
+
+// handlePing handles an answer, or answers a known daemon.
+func (c *core) handlePing(from netip.AddrPort, b []byte) {
+	p, now := &c.pings, time.Since(c.start)
+	if p.run != nil && p.run.Take(now, time.Now(), b) {
+		return
+	}
+	if now-p.second >= time.Second {
+		p.second, p.count = now, 0
+	}
+	if p.count++; p.count > maxPings {
+		return
+	}
+	from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
+	if p.known == nil || now-p.knownAt >= knownTime {
+		p.known, p.knownAt = c.targets(), now
+	}
+	targets := p.known
+	if !slices.ContainsFunc(targets, func(t ping.Target) bool { return t.Addr.Addr() == from.Addr() }) {
+		return
+	}
+	answer := ping.Answer(b, c.cfg.Cluster, c.cfg.Name, time.Now())
+	if answer == nil {
+		return
+	}
+	if slices.ContainsFunc(targets, func(t ping.Target) bool { return t.Addr == from }) { // this bounds the map
+		if p.heard == nil {
+			p.heard = map[netip.AddrPort]time.Duration{}
+		}
+		if len(p.heard) > packet.MaxProcs { // daemons have moved
+			maps.DeleteFunc(p.heard, func(_ netip.AddrPort, at time.Duration) bool { return now-at > time.Minute })
+		}
+		p.heard[from] = now
+	}
+	c.send([]packet.Send{{To: []netip.AddrPort{from}, Bytes: answer, Whole: len(answer) > ping.MinSize, Single: true}})
+}
+
+// MeasurePaths measures the paths to the other daemons. One measurement runs at a time, and its result
+// answers all requests that come meanwhile.
+func (h *Host) MeasurePaths(ctx context.Context) ([]ping.Path, error) {
+	k, asked := h.core, time.Now()
+	p := &k.pings
+	p.one.Lock()
+	defer p.one.Unlock()
+	if p.at.After(asked) {
+		return p.last, nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	overhead := 0
+	if k.sealing.box != nil {
+		overhead = seal.Overhead
+	}
+	_, portable := k.shell.(*portableLoop)
+	var targets []ping.Target
+	if err := h.Do(ctx, func(time.Duration) { targets = k.targets() }); err != nil {
+		return nil, err
+	}
+	run := ping.NewRun(k.cfg.Cluster, rand.Uint64(), overhead, !portable, targets)
+	if g := k.cfg.Transport.Groups; len(g) > 0 {
+		run.Group(g[0].Addr, g[0].Members)
+	}
+	defer h.mail.post(func() { p.run = nil })
+	faults, err := h.ping(ctx, run)
+	if err != nil {
+		return nil, err
+	}
+	var routes []transport.Route
+	if k.cfg.Conn == nil {
+		routes = transport.Routes(addresses(targets))
+	}
+	var out []ping.Path
+	err = h.Do(ctx, func(now time.Duration) { out = k.paths(now, asked, run, faults, routes) })
+	if err == nil {
+		p.last, p.at = out, time.Now()
+	}
+	return out, err
+}
+
+// ping sends the pings of a run, and waits for the last answers. It returns the faults of the silent addresses.
+func (h *Host) ping(ctx context.Context, run *ping.Run) (map[string]string, error) {
+	k := h.core
+	pause := time.NewTicker(ping.Interval)
+	defer pause.Stop()
+	faults := make(chan map[string]string, 1)
+	asked := false
+	begin := time.Now()
+	for step := 0; step < ping.Steps; {
+		var silent []packet.Send
+		if err := h.Do(ctx, func(time.Duration) {
+			k.pings.run = run
+			for due := ping.Due(time.Since(begin)); step < due; step++ {
+				if step == ping.Greetings {
+					silent = k.silent(run)
+				}
+				k.send(run.Step(step, time.Since(k.start)))
+			}
+		}); err != nil {
+			return nil, err
+		}
+		if step > ping.Greetings && !asked {
+			asked = true
+			go func() { faults <- transport.Faults(ctx, h.addr.Addr(), silent, ping.FaultTime) }()
+		}
+		if _, err := await(ctx, h, pause.C); err != nil {
+			return nil, err
+		}
+	}
+	found, err := await(ctx, h, faults) // with a silent daemon, this takes a while
+	for end, done := time.Now().Add(ping.Patience), false; err == nil && !done && time.Now().Before(end); {
+		if _, err = await(ctx, h, pause.C); err == nil {
+			err = h.Do(ctx, func(time.Duration) { done = run.Complete() })
+		}
+	}
+	return found, err
+}
+
+func addresses(targets []ping.Target) (out []netip.AddrPort) {
+	for _, t := range targets {
+		out = append(out, t.Addr)
+	}
+	return out
+}
+
+// silent returns encrypted datagrams for the daemons that have not answered.
+func (c *core) silent(run *ping.Run) []packet.Send {
+	if c.cfg.Conn != nil {
+		return nil // the operating system does not know this network
+	}
+	all := run.Silent()
+	if c.sealing.box != nil {
+		for i := range all {
+			all[i].Bytes = c.sealing.box.Seal(nil, all[i].Bytes)
+		}
+	}
+	return all
+}
+
+// paths returns the results of a run that began at a time, with the daemon's other knowledge about the paths.
+func (c *core) paths(now time.Duration, began time.Time, run *ping.Run, faults map[string]string, routes []transport.Route) []ping.Path {
+	out := slices.Clone(run.Paths())
+	var known []membership.Peer
+	if m, ok := c.m.(*node.Machine); ok {
+		known = m.Peers(now)
+	}
+	recent := time.Since(began) + heardTime
+	for i := range out {
+		x := &out[i]
+		if x.To == "" { // the configuration has only addresses
+			x.To = cmp.Or(x.Name, x.Address)
+		}
+		addr := netip.MustParseAddrPort(x.Address)
+		if i < len(routes) {
+			x.Device, x.MTU = routes[i].Device, routes[i].MTU
+		}
+		at, ok := c.pings.heard[addr]
+		x.Heard = ok && time.Since(c.start)-at < recent
+		if k := slices.IndexFunc(known, func(p membership.Peer) bool { return p.Name == x.To }); k >= 0 {
+			x.Heard, x.Older = x.Heard || now-known[k].SpokeAt < recent, known[k].Older
+		}
+		if x.Name == "" {
+			x.Fault = faults[x.Address]
+		}
+		refused := func(v seal.Verdict) bool {
+			at, ok := c.sealing.noted[refusedBy{addr.Addr(), v}]
+			return ok && now-at < refusedNote+recent
+		}
+		x.Heard = x.Heard || refused(seal.Silent) // it has the key, but does not hear this daemon
+		for _, v := range []seal.Verdict{seal.Sealed, seal.Plain, seal.OtherKey} {
+			if refused(v) {
+				x.Ignored = v.String()
+			}
+		}
+	}
+	return slices.DeleteFunc(out, func(x ping.Path) bool { return x.To == c.cfg.Name })
+}
+
+// await receives from a channel, unless the request or the host ends first.
+func await[T any](ctx context.Context, h *Host, from <-chan T) (t T, err error) {
+	select {
+	case t = <-from:
+	case <-ctx.Done():
+		err = ctx.Err()
+	case <-h.over:
+		err = net.ErrClosed
+	}
+	return t, err
+}

@@ -1,0 +1,287 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"evensong/internal/admin/ping"
+	"evensong/internal/proto/node"
+	"evensong/internal/proto/packet"
+	"evensong/internal/server/config"
+	"evensong/internal/server/host"
+)
+
+const (
+	// The daemon looks up the names of its peers again after findFirst, then after twice the time, and so on up to
+	// findAlone. While other daemons and all voters are connected, it does so every findTogether.
+	findFirst    = time.Second
+	findAlone    = 10 * time.Second
+	findTogether = time.Minute
+	// findTimeout limits one look-up. After that, the name keeps its addresses.
+	findTimeout = 5 * time.Second
+	// findWarn is the time between two warnings about a name that the resolver does not find.
+	findWarn = 10 * time.Minute
+)
+
+// PeerName is a host name of other daemons. It can stand for any number of them, and for others later.
+type PeerName struct {
+	Host string
+	Port uint16
+	// Sought means that the name was looked up before the start, and stood for Addrs. If that was empty, there was a
+	// warning.
+	Sought bool
+	Addrs  []netip.Addr
+	// IPVersion, 4 or 6, is the only kind of address that the name stands for. Zero: both.
+	IPVersion int
+	// Daemon is the name of the daemon at this host. Empty: unknown.
+	Daemon string
+}
+
+// Peers are the other daemons, by address and by name. While the daemon runs, a goroutine looks up the names, one after
+// the other, and passes the addresses to the loop.
+type Peers struct {
+	Fixed    []netip.AddrPort // peers with an address
+	Names    []PeerName
+	Resolver config.Resolver              // nil: the resolver of the system
+	Here     func() ([]netip.Addr, error) // the addresses of this machine; nil: asks the system
+}
+
+// peersOf returns the other daemons of a configuration, by address or by host name. A host name in a file stands for
+// one address.
+func peersOf(c *config.Config, self int) (p Peers) {
+	for i, d := range c.Daemons {
+		switch {
+		case i == self, neverMeet(c, self, i):
+		case c.ByName(i):
+			p.Names = append(p.Names, PeerName{Host: d.Host, Port: d.Addr.Port(), Sought: true, Addrs: d.Addrs, Daemon: d.Name})
+		case d.Host != "":
+			p.Names = append(p.Names, PeerName{Host: d.Host, Port: d.Addr.Port(), Sought: true, Daemon: d.Name,
+				Addrs: config.Usable([]netip.Addr{d.Addr.Addr()}), IPVersion: c.IPVersion})
+		case d.Addr.Addr().IsValid():
+			p.Fixed = append(p.Fixed, d.Addr)
+		}
+	}
+	return p
+}
+
+// neverMeet reports whether daemon i of a file can never be in one ring with self: it is another name for the address
+// of self, or a loopback address lies between them.
+func neverMeet(c *config.Config, self, i int) bool {
+	own, other := c.Daemons[self].Addr, c.Daemons[i].Addr
+	return i != self && c.Ranked && own.Addr().IsValid() && own == other || apart(own.Addr(), other.Addr())
+}
+
+// apart reports whether daemons at a and b can never reach each other, because one of the addresses is a loopback
+// address.
+func apart(a, b netip.Addr) bool {
+	return a.IsValid() && b.IsValid() && a.IsLoopback() != b.IsLoopback()
+}
+
+// peerName is a name with its known addresses.
+type peerName struct {
+	daemon string // empty: unknown
+	host   string
+	port   uint16
+	kind   string           // of addresses, for the resolver: ip, ip4, ip6
+	found  []netip.AddrPort // sorted
+	first  bool             // the last look-up has found the first addresses
+	sought bool             // it was looked up before the start
+	warned bool
+	warnAt time.Time // time of the next warning, after the first one
+}
+
+// finder looks up the names of peers.
+type finder struct {
+	fixed    []netip.AddrPort
+	names    []*peerName
+	bind     []netip.AddrPort // of this daemon, the main one first
+	resolver config.Resolver
+	here     func() ([]netip.Addr, error)
+	log      *slog.Logger
+	next     chan *Peers // peers of a new configuration, for run
+	found    func()      // run calls it after the first address of a host; may be nil
+}
+
+// newFinder returns a finder that begins with the addresses from before the start.
+func newFinder(p *Peers, bind []netip.AddrPort, log *slog.Logger) *finder {
+	f := &finder{bind: bind, resolver: p.Resolver, here: p.Here, log: log, next: make(chan *Peers, 1)}
+	if f.resolver == nil {
+		f.resolver = net.DefaultResolver
+	}
+	if f.here == nil {
+		f.here = func() ([]netip.Addr, error) {
+			h, err := config.ThisHost()
+			return h.Addrs, err
+		}
+	}
+	f.take(p)
+	return f
+}
+
+// take replaces the peers. Names that stay keep their addresses.
+func (f *finder) take(p *Peers) {
+	old := f.names
+	f.fixed, f.names = p.Fixed, nil
+	if len(p.Names) == 0 {
+		return
+	}
+	here, _ := f.here() // without them, the machine recognizes its own datagrams
+	for _, n := range p.Names {
+		if i := slices.IndexFunc(old, func(o *peerName) bool { return o.host == n.Host && o.port == n.Port && o.daemon == n.Daemon }); i >= 0 {
+			f.names = append(f.names, old[i])
+			continue
+		}
+		f.names = append(f.names, &peerName{
+			daemon: n.Daemon, host: n.Host, port: n.Port, kind: [...]string{0: "ip", 4: "ip4", 6: "ip6"}[n.IPVersion], found: peersAt(n.Addrs, n.Port, f.bind, here), sought: n.Sought,
+			warned: n.Sought && len(n.Addrs) == 0, warnAt: time.Now().Add(findWarn),
+		})
+	}
+}
+
+// replace gives run the peers of another configuration. It must not be called concurrently.
+func (f *finder) replace(p *Peers) {
+	select {
+	case <-f.next:
+	default:
+	}
+	f.next <- p
+}
+
+// peersAt returns the addresses of a name at which other daemons can be. The daemon is bound to bind, whose first
+// address is the main one. So it must be able to send to these addresses, and they are not its own. here are the
+// addresses of its machine.
+func peersAt(addrs []netip.Addr, port uint16, bind []netip.AddrPort, here []netip.Addr) (out []netip.AddrPort) {
+	main := bind[0].Addr()
+	reach := slices.DeleteFunc(config.Usable(addrs), func(a netip.Addr) bool {
+		anyKind := main.Is6() && main.IsUnspecified() // serves both
+		return !anyKind && a.Is4() != main.Is4() || main.IsLoopback() && !a.IsLoopback()
+	})
+	for _, a := range config.PreferIPv4(reach) {
+		own := slices.ContainsFunc(bind, func(b netip.AddrPort) bool {
+			mine := b.Addr() == a || b.Addr().IsUnspecified() && (a.IsLoopback() || slices.Contains(here, a.WithZone("")) || slices.Contains(here, a))
+			return mine && b.Port() == port
+		})
+		if !own {
+			out = append(out, netip.AddrPortFrom(a, port))
+		}
+	}
+	slices.SortFunc(out, netip.AddrPort.Compare)
+	return out
+}
+
+// peers returns all known addresses, at most as many as a cluster can have daemons.
+func (f *finder) peers() []netip.AddrPort {
+	out := slices.Clone(f.fixed)
+	for _, n := range f.names {
+		for _, a := range n.found {
+			if !slices.Contains(out, a) {
+				out = append(out, a)
+			}
+		}
+	}
+	return out[:min(len(out), packet.MaxProcs)]
+}
+
+// targets returns the addresses of all names, with the names of their daemons.
+func (f *finder) targets() (out []ping.Target) {
+	for _, n := range f.names {
+		for _, a := range n.found {
+			out = append(out, ping.Target{Name: n.daemon, Addr: a})
+		}
+	}
+	return out[:min(len(out), packet.MaxProcs)]
+}
+
+// find looks up all names. If the resolver does not find one, it keeps its addresses: its daemons may still run.
+func (f *finder) find(ctx context.Context, now time.Time) {
+	here, _ := f.here()
+	for _, n := range f.names {
+		n.first = false
+		within, cancel := context.WithTimeout(ctx, findTimeout)
+		addrs, err := f.resolver.LookupNetIP(within, n.kind, n.host)
+		cancel()
+		if ctx.Err() != nil {
+			return
+		}
+		if err == nil && len(config.Usable(addrs)) == 0 {
+			err = errors.New("no usable address")
+		}
+		if err != nil {
+			if !n.warned || !now.Before(n.warnAt) {
+				n.warned, n.warnAt = true, now.Add(findWarn)
+				f.log.Warn("peers: cannot resolve a host name; the daemon will try again", "peer", n.host, "reason", err.Error(), "kept", len(n.found))
+			}
+			continue
+		}
+		if found := peersAt(addrs, n.port, f.bind, here); !slices.Equal(found, n.found) {
+			n.first = len(n.found) == 0
+			n.found = found
+			f.log.Info("peers: a host name has new addresses", "peer", n.host, "address", fmt.Sprint(found))
+		}
+	}
+}
+
+// run looks up names until ctx ends. set passes the known addresses to the loop, and reports whether the daemon
+// searches for others.
+func (f *finder) run(ctx context.Context, set func(context.Context, []netip.AddrPort) (searching bool, err error)) {
+	wait, last := findFirst, time.Now()
+	if slices.ContainsFunc(f.names, func(n *peerName) bool { return !n.sought }) {
+		wait = 0
+	}
+	for {
+		var due <-chan time.Time
+		if len(f.names) > 0 {
+			due = time.After(wait)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case p := <-f.next:
+			f.take(p)
+			wait, last = 0, time.Time{} // the configuration may have newer addresses
+			continue
+		case <-due:
+		}
+		searching, err := set(ctx, f.peers()) // a reload may have changed them
+		missing := slices.ContainsFunc(f.names, func(n *peerName) bool { return len(n.found) == 0 })
+		if err == nil && (searching || missing || time.Since(last) >= findTogether) {
+			f.find(ctx, time.Now())
+			last = time.Now()
+			_, err = set(ctx, f.peers())
+			if f.found != nil && slices.ContainsFunc(f.names, func(n *peerName) bool { return n.first }) {
+				f.found()
+			}
+		}
+		if err != nil {
+			return
+		}
+		wait = min(max(2*wait, findFirst), findAlone)
+		if !searching {
+			wait = findAlone // to notice when the others have gone
+		}
+	}
+}
+
+// setPeers gives the machine the addresses of other daemons, and reports whether the daemon searches for others. The
+// finder's goroutine calls it.
+func (d *Daemon) setPeers(ctx context.Context, peers []netip.AddrPort) (searching bool, err error) {
+	var refused error
+	found := d.finder.targets()
+	err = d.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
+		_, refused = m.SetPeers(now, peers, fx)
+		d.SetFound(found)
+		searching = host.Searching(m)
+	})
+	if refused != nil {
+		d.Config().Logger.Error("peers: cannot use the new addresses of other daemons", "reason", refused.Error())
+	}
+	return searching, err
+}

@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package setup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"evensong/internal/admin"
+	"evensong/internal/server/config"
+	"evensong/internal/server/host"
+)
+
+// Preflight returns the warnings that daemon self would log at a start on this machine by this user. It adds a notice
+// if clients of other machines could connect. It changes nothing. If self is negative, this machine is none of the
+// daemons: then there is only the notice, about the first daemon.
+func Preflight(c *config.Config, self int) (out []config.Problem) {
+	add := func(s config.Severity, hint, format string, args ...any) {
+		out = append(out, config.Problem{Severity: s, Text: fmt.Sprintf(format, args...), Hint: hint})
+	}
+	d := c.Daemons[max(self, 0)]
+	listen, err := listenAddrs(c, d)
+	if err != nil {
+		add(config.Warning, "", "%v", err)
+	}
+	if open, how := reachOf(listen); open {
+		add(config.Notice, how, "programs on other machines can connect to %s of daemon %q", ports(listen), d.Name)
+	}
+	if self < 0 {
+		return out
+	}
+	here, _ := os.Hostname()
+	if path := c.Log.Path(here); path != "" && !strings.HasPrefix(path, "/dev/") { // standard output needs no rights
+		if err := writable(path); err != nil {
+			add(config.Warning, "the daemon logs to standard error instead", "EventLogFile: %v", err)
+		}
+	}
+	if c.Local.UnixSockets == nil {
+		for _, path := range unixPaths(c, clientPort(listen, d.Addr.Port())) {
+			if err := host.Bindable(path); err != nil {
+				add(config.Warning, "the daemon runs without this socket; choose another path with --unix-socket, or none", "Unix socket for clients: %v", err)
+			}
+		}
+	}
+	if c.Admin.TokenFile != "" {
+		_, err := admin.ReadTokens(c.Admin.TokenFile)
+		if err != nil {
+			add(config.Warning, "the daemon does not start with this file", "AdminTokenFile: %v", err)
+		}
+	}
+	if c.Local.User == "" {
+		return out
+	}
+	if rights, err := FindRights(c.Local.User, c.Local.Group); err != nil {
+		add(config.Warning, "a daemon that root starts with this file exits with status 3; create the user, or set DaemonUser to another one", "%v", err)
+	} else if rights.Root() {
+		add(config.Warning, "set DaemonUser to another user", "DaemonUser is %s, so a daemon that root starts keeps all rights of root", c.Local.User)
+	}
+	return out
+}
+
+// reachOf reports whether other machines can connect to one of these addresses, and says how to change that.
+func reachOf(listen []netip.AddrPort) (open bool, how string) {
+	port := clientPort(listen, config.DefaultPort)
+	if slices.ContainsFunc(listen, func(a netip.AddrPort) bool { return !a.Addr().IsLoopback() }) {
+		return true, fmt.Sprintf("to accept only clients on this machine, set --listen 127.0.0.1:%d, or interfaces in the file", port)
+	}
+	return false, fmt.Sprintf("to accept clients on other machines, set --listen :%d", port)
+}
+
+// ports names the ports of addresses.
+func ports(listen []netip.AddrPort) string {
+	var list []uint16
+	for _, a := range listen {
+		if !a.Addr().IsLoopback() && !slices.Contains(list, a.Port()) {
+			list = append(list, a.Port())
+		}
+	}
+	if len(list) == 1 {
+		return fmt.Sprintf("port %d", list[0])
+	}
+	return fmt.Sprintf("ports %d", list)
+}
+
+// writable returns the error that this user would probably get when appending to a file.
+func writable(path string) error {
+	info, err := os.Stat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return host.MayWrite(filepath.Dir(path))
+	case err != nil:
+		return err
+	case info.IsDir():
+		return fmt.Errorf("%s is a directory", path)
+	}
+	return host.MayWrite(path)
+}

@@ -1,0 +1,148 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package setup builds a daemon from its configuration, and changes the running daemon when the configuration changes.
+// "evensong serve" and embedded daemons both use it.
+package setup
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"os"
+	"slices"
+	"sync"
+
+	"evensong/internal/server/config"
+	"evensong/internal/server/control"
+	"evensong/internal/server/host"
+)
+
+// Config has all settings of a daemon. Assemble fills it in, and its caller may change the exported fields.
+type Config struct {
+	host.Config
+	Admin control.Config
+	// Peers are the other daemons, by address and by host name. Without host names there is nothing to look up.
+	Peers Peers
+
+	// Start calls Bound, if not nil, when the daemon has its sockets and files, but before it receives anything. Bound
+	// can give up rights. An error ends Start. sockets are the paths of all Unix sockets.
+	Bound func(sockets []string) error
+	// Run calls Started, if not nil, with the daemon that it has started.
+	Started func(*Daemon)
+	// Reread reads the configuration again for Reload, and resolves its names. Nil: the daemon cannot reload.
+	Reread func(context.Context) (config.Config, error)
+	// Reloadables are the parts of the program that a reload also changes.
+	Reloadables []Reloadable
+
+	start *config.Config // for Assemble; nil without it
+	parts parts
+}
+
+// Daemon is a running daemon. Its methods may be called concurrently.
+type Daemon struct {
+	*host.Host
+	cfg     Config
+	control *control.Control
+	finder  *finder // nil: there are no host names to look up
+
+	reloading sync.Mutex     // held by a reload
+	now       *config.Config // in force, except for settings that need a restart; reloading guards it and parts
+	parts     parts
+	waiting   []string // settings that the last reload has left for a restart
+}
+
+// Start binds all addresses, builds the machine and runs it. It returns once clients can connect.
+func Start(cfg Config, build func(host.Boot) (host.Machine, error)) (*Daemon, error) {
+	d := &Daemon{now: cfg.start, parts: cfg.parts}
+	cfg.Admin.Reload = d.reloadByOperator
+	var err error
+	if d.control, err = control.New(&cfg.Admin, &cfg.Config); err != nil {
+		return nil, fmt.Errorf("%w: %w", host.ErrConfig, err)
+	}
+	cfg.Open, cfg.Background = d.open, append(cfg.Background, d.find)
+	d.cfg = cfg
+	if _, err = host.Start(cfg.Config, build); err != nil {
+		d.control.Close()
+		return nil, err
+	}
+	return d, nil
+}
+
+// open opens everything that needs the sockets of host.Start.
+func (d *Daemon) open(h *host.Host) error {
+	d.Host = h
+	cfg := &d.cfg
+	if text := textOf(cfg.parts.certificate); text != "" {
+		h.Config().Logger.Info("TLS is enabled for clients", "certificate", text)
+	}
+	if len(cfg.Peers.Fixed)+len(cfg.Peers.Names) > 0 {
+		h.CheckBuffer()
+	}
+	if len(cfg.Peers.Names) > 0 || cfg.Reread != nil {
+		d.finder = newFinder(&cfg.Peers, append([]netip.AddrPort{h.Addr()}, cfg.Transport.Also...), h.Config().Logger)
+		h.SetFound(d.finder.targets()) // the loop does not run yet
+	}
+	if err := d.control.Open(h); err != nil || cfg.Bound == nil {
+		return err
+	}
+	if err := cfg.Bound(slices.Concat(h.Sockets(), d.control.Sockets())); err != nil {
+		return fmt.Errorf("%w: %w", host.ErrConfig, err)
+	}
+	return nil
+}
+
+// find looks up the host names of other daemons until ctx ends.
+func (d *Daemon) find(ctx context.Context) {
+	if d.finder == nil {
+		return
+	}
+	if d.cfg.Reread != nil && d.cfg.start != nil && d.cfg.start.Ranked {
+		d.finder.found = func() { d.readdress(ctx) }
+	}
+	d.finder.run(ctx, d.setPeers)
+}
+
+// Run starts a daemon and waits until it has ended. The daemon leaves its cluster when ctx ends, or at the first
+// signal. A second signal stops it at once. The process should do nothing else.
+func Run(ctx context.Context, cfg Config, build func(host.Boot) (host.Machine, error), signals <-chan os.Signal) error {
+	cfg.Alone = true
+	d, err := Start(cfg, build)
+	if err != nil {
+		return err
+	}
+	log, clients := d.Config().Logger, d.ListenAddrs()
+	log.Info("ready", "clients", fmt.Sprint(clients), "sockets", fmt.Sprint(d.Sockets()), "daemons", d.Addr().String())
+	if open, how := reachOf(clients); open {
+		log.Info("clients can connect from other machines", "address", fmt.Sprint(clients), "reason", how)
+	} else {
+		log.Info("clients can connect from this machine only", "address", fmt.Sprint(clients), "reason", how)
+	}
+	if cfg.Started != nil {
+		cfg.Started(d)
+	}
+	why := "the program canceled the daemon's context"
+	select {
+	case <-ctx.Done():
+	case s := <-signals:
+		why = "signal: " + s.String()
+	case <-d.Done(): // after a drain, or because of an error
+		if d.Err() == nil {
+			log.Info("stopped")
+		}
+		return d.Err()
+	}
+	log.Info("stopping", "reason", why)
+	d.Leave()
+	select {
+	case <-signals:
+		log.Info("stopping immediately", "reason", "received a second signal")
+		d.Stop()
+		<-d.Done()
+	case <-d.Done():
+	}
+	log.Info("stopped")
+	return d.Err()
+}
+
+// AdminAddrs returns the addresses for operators: the path of a socket, and HOST:PORT for TCP.
+func (d *Daemon) AdminAddrs() []string { return d.control.Addrs() }

@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package wal
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+)
+
+// Dir is a directory for a Log. Tests simulate losses of power with a directory of their own. The log never renames,
+// replaces or removes a file that it has open, because Windows refuses that.
+type Dir interface {
+	Names() ([]string, error)
+	Read(name string) ([]byte, error)
+	Create(name string) (File, error) // an empty file, which replaces one with that name
+	Append(name string) (File, error) // an existing file
+	Rename(from, to string) error     // replaces a file with that name
+	Remove(name string) error
+	Sync() error // writes the names to disk
+}
+
+// File is a file that is written from the beginning to the end.
+type File interface {
+	io.WriteCloser
+	Sync() error // writes the content to disk
+}
+
+// Folder is a directory of the system, by its path.
+type Folder string
+
+func (f Folder) path(name string) string { return filepath.Join(string(f), name) }
+
+// Names lists the files.
+func (f Folder) Names() (names []string, err error) {
+	list, err := os.ReadDir(string(f))
+	for _, e := range list {
+		names = append(names, e.Name())
+	}
+	return names, err
+}
+
+// Read reads a file.
+func (f Folder) Read(name string) ([]byte, error) { return os.ReadFile(f.path(name)) }
+
+// Create makes a file that only the daemon's user can read.
+func (f Folder) Create(name string) (File, error) {
+	return os.OpenFile(f.path(name), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+}
+
+// Append opens a file to continue it.
+func (f Folder) Append(name string) (File, error) {
+	return os.OpenFile(f.path(name), os.O_WRONLY|os.O_APPEND, 0)
+}
+
+// Rename renames a file or a directory. The new name is on disk after Sync.
+func (f Folder) Rename(from, to string) error { return rename(f.path(from), f.path(to)) }
+
+// Remove removes a file.
+func (f Folder) Remove(name string) error { return os.Remove(f.path(name)) }
+
+// Sync writes the names to disk.
+func (f Folder) Sync() error { return syncNames(string(f)) }

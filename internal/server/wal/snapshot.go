@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package wal
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/replica"
+)
+
+const (
+	snapshotLine = "evensong snap 1\n"
+	snapshotHead = len(snapshotLine) + 44
+)
+
+// place is the position of a snapshot in an epoch.
+type place struct {
+	epoch data.Epoch
+	at    data.Position
+}
+
+func (p place) name() string { return fmt.Sprintf("snapshot-%016x-%016x", p.epoch, p.at) }
+
+// A snapshot replaces the entries before a position. Its file is complete when it has its final name.
+//
+//	"evensong snap 1\n" · daemon 8 · data 8 · position 8 · length of the list 8 · length of the state 8 ·
+//	checksum of the state 4 · list · checksum of all before it 4 · state
+//	list   since 8 · count 1 · per voter: id 8, length of the name 1, name
+
+// Snapshot writes a snapshot, and returns when it is on disk. It may run beside all other methods. The log uses it from
+// the call of Compact on.
+func (l *Log) Snapshot(epoch data.Epoch, s *replica.Snapshot) error {
+	p := place{epoch, s.At}
+	list := s.List.Append(nil)
+	b := binary.BigEndian.AppendUint64([]byte(snapshotLine), l.id)
+	for _, v := range [...]uint64{uint64(epoch), uint64(s.At), uint64(len(list)), uint64(s.Length)} {
+		b = binary.BigEndian.AppendUint64(b, v)
+	}
+	check := uint32(0)
+	for _, part := range s.State {
+		check = crc32.Update(check, castagnoli, part)
+	}
+	b = binary.BigEndian.AppendUint32(b, check)
+	b = append(b, list...)
+	check = sum(b)
+	err := l.writeLineage(p, check, s.Lineage)
+	if err == nil {
+		err = l.replace(p.name(), append([][]byte{binary.BigEndian.AppendUint32(b, check)}, s.State...)...)
+	}
+	if err != nil {
+		return fmt.Errorf("write a snapshot of replicated data: %w", err)
+	}
+	return nil
+}
+
+// readSnapshot reads the snapshot at the beginning of the log.
+func (l *Log) readSnapshot(p place) (*replica.Snapshot, error) {
+	b, err := l.dir.Read(p.name())
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, fmt.Errorf("%w: %s is missing", ErrDamaged, p.name())
+	case err != nil:
+		return nil, fmt.Errorf("cannot read the replicated data: %w", err)
+	}
+	s, check, ok := l.parseSnapshot(b, p)
+	if ok && string(b[:len(snapshotLine)]) == snapshotLine {
+		l.written.add(p.name(), b)
+		s.Lineage, err = l.readLineage(p, check)
+		return s, err
+	}
+	if !ok && hasLaterVersion(b, snapshotLine) {
+		return nil, ErrNewer
+	}
+	return nil, fmt.Errorf("%w: %s is damaged", ErrDamaged, p.name())
+}
+
+// parseSnapshot reads a snapshot as if its first line were right. check is the checksum that covers all of the file.
+func (l *Log) parseSnapshot(b []byte, p place) (s *replica.Snapshot, check uint32, ok bool) {
+	if len(b) < snapshotHead+4 {
+		return nil, 0, false
+	}
+	var v [5]uint64
+	for i := range v {
+		v[i] = binary.BigEndian.Uint64(b[len(snapshotLine)+8*i:])
+	}
+	if v[3] > uint64(len(b)-snapshotHead-4) {
+		return nil, 0, false
+	}
+	end := snapshotHead + int(v[3])
+	state := b[end+4:]
+	check = sumAs(snapshotLine, b[:end])
+	list, ok := replica.ParseList(b[snapshotHead:end])
+	if !ok || check != binary.BigEndian.Uint32(b[end:]) || v[0] != l.id || (place{data.Epoch(v[1]), data.Position(v[2])}) != p ||
+		v[4] != uint64(len(state)) || sum(state) != binary.BigEndian.Uint32(b[snapshotHead-4:]) {
+		return nil, 0, false
+	}
+	return &replica.Snapshot{At: p.at, List: list, State: [][]byte{state}, Length: len(state)}, check, true
+}

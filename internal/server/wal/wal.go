@@ -1,0 +1,388 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package wal keeps the durable state of a replica on disk, so that a daemon can vote after a loss of power.
+//
+// The directory holds segments. A segment is a header and records, and its name is the number of its first record:
+// log-0000000000000001. Records are numbered from 1 on. Each record is one replica.Change, written with one sync.
+// Integers are big-endian, checksums CRC32C.
+//
+//	header   "evensong data 1\n" · daemon 8 · marker 8 · first record 8 · checksum of these 4
+//	record   marker 8 · number 8 · data 8 · last ring 16 · committed 8 · base 8 · from 8 · length of the entries 8 ·
+//	         checksum of the entries 4 · checksum of the fields before this one 4 · entries
+//	entry    length 4 · bytes
+//
+// The digit in the first line is the version of this format. The marker is a random number of the segment: no client
+// knows it, so no client can send an update that looks like a record.
+//
+// The last record says which data count, and where they begin: base is the position of a snapshot that replaces the
+// entries before it, and zero without one. Records of older data, and entries before the base, do not matter.
+//
+// # Losses of power
+//
+// The writer begins a record only when the previous one is on disk. So at most one record can be torn, at the end.
+//
+// The writer never continues after an error, and never a segment of an earlier process: the system may have lost data
+// that it could not write. It begins another segment, which repeats the last record if that one is in doubt. A segment
+// gets its name when its first records are on disk. Records with the same or a higher number in earlier segments do not
+// count then.
+//
+// # Damage
+//
+// The reader drops the tail: the bytes after the last good record. A damaged last record looks like a torn one, so the
+// durable state is Doubtful then. It is Damaged if a record, segment or snapshot that it needs is bad or missing. The
+// reader changes none of these files, so each start finds the same. A whole change replaces them all, in a segment with
+// a higher number.
+//
+// # Other files
+//
+//	snapshot-DATA-POSITION  replaces the entries before the position (snapshot.go)
+//	lineage-DATA-POSITION   which terms wrote those entries. Without this file, that is unknown (lineage.go)
+//	bounds                  a record that the log must reach, so that a lost end is noticed (bounds.go)
+//	dropped                 updates and tails that have left the log (dropped.go)
+//
+// Earlier releases ignore the last three and never update them. Their content stays true while such a release runs.
+// Names that end in ".new" belong to incomplete files.
+//
+//	wal.go      writes         read.go    reads               check.go  finds later damage
+//	file.go     whole files    stored.go  reads for tools     dir.go    the directory
+package wal
+
+import (
+	"bufio"
+	crand "crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"sync/atomic"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/replica"
+)
+
+const (
+	firstLine   = "evensong data 1\n"
+	headerBytes = len(firstLine) + 28
+	headBytes   = 80
+	// segmentBytes is the usual Log.limit.
+	segmentBytes = 64 << 20
+	// bufferBytes is the size of a write to the system.
+	bufferBytes = 256 << 10
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+func sum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
+
+// head is the beginning of a record, without its checksum.
+type head struct {
+	marker, number  uint64
+	epoch           data.Epoch
+	lastTerm        evs.RingID
+	committed, base data.Position
+	from            data.Position
+	length          uint64 // of the entries, in bytes
+	sum             uint32
+}
+
+func (h *head) append(b []byte) []byte {
+	start := len(b)
+	for _, v := range [...]uint64{h.marker, h.number, uint64(h.epoch), h.lastTerm.Seq, uint64(h.lastTerm.Rep), uint64(h.committed), uint64(h.base), uint64(h.from), h.length} {
+		b = binary.BigEndian.AppendUint64(b, v)
+	}
+	b = binary.BigEndian.AppendUint32(b, h.sum)
+	return binary.BigEndian.AppendUint32(b, sum(b[start:]))
+}
+
+// segment is a file of the log.
+type segment struct {
+	first  uint64        // number of its first record
+	from   data.Position // least position that a record in it continues from
+	marker uint64
+}
+
+func (s segment) name() string { return fmt.Sprintf("log-%016x", s.first) }
+
+// temporary is the name of a segment that is not complete.
+const temporary = "new"
+
+// Log writes. Its methods must not be called concurrently, unless they say so.
+type Log struct {
+	dir      Dir
+	stranded []*record // intact, but after damage; only for ReadDropped
+	id       uint64
+	next     uint64  // number of the next record
+	doubt    *record // the last record of an earlier process
+	segments []segment
+	start    place   // where the log begins; at is zero without a snapshot
+	old      []place // other snapshots
+
+	damage error    // why the durable state was Damaged; nil after the first write
+	tail   *Dropped // why the durable state was Doubtful; nil after the first write
+	last   bounds   // the last record that this process has written; zero: none
+
+	limit  uint64        // length from which on another segment begins
+	file   *summed       // the last segment; nil: the next record begins another one
+	buf    *bufio.Writer // after an error, all writes fail until the next segment
+	prefix [4]byte       // of an entry
+
+	temporaries atomic.Uint64 // counts the files of replace
+	written     inventory
+}
+
+// Damage returns why Open has found the durable state Damaged or Doubtful. It is nil if it was Sound,
+// and after a successful Write. The reason of a Damaged durable state is an ErrDamaged.
+func (l *Log) Damage() error {
+	if l.damage == nil && l.tail != nil {
+		return fmt.Errorf("%s ends with an incomplete record", l.segments[len(l.segments)-1].name())
+	}
+	return l.damage
+}
+
+// errPartial is the error of a change that would build on damaged files.
+var errPartial = errors.New("the files are damaged, and the change does not replace them")
+
+// Write appends a change, and returns when it is on disk. After an error, call it again with the change since the same
+// mark, which includes this one. A change that is Whole needs none of the old files. It must be the first one after
+// damage.
+func (l *Log) Write(c *replica.Change) error {
+	err := l.write(c)
+	if err != nil {
+		l.Close()
+		return fmt.Errorf("write replicated data: %w", err)
+	}
+	return nil
+}
+
+func (l *Log) write(c *replica.Change) error {
+	if l.damage != nil && !c.Whole {
+		return errPartial
+	}
+	err := l.keepDropped(c.Dropped)
+	if err == nil {
+		err = l.prepareStart(c)
+	}
+	if err != nil {
+		return err
+	}
+	h := head{number: l.next, epoch: c.Epoch, lastTerm: c.LastTerm, committed: c.Committed, base: l.start.at, from: c.From}
+	for e := range c.Entries {
+		h.sum = crc32.Update(crc32.Update(h.sum, castagnoli, l.lengthOf(e)), castagnoli, e)
+		h.length += 4 + uint64(len(e))
+	}
+	if l.file == nil || l.file.size >= l.limit || c.Whole || l.supersedes(&h) {
+		err = l.begin(&h, c)
+	} else {
+		l.put(&h, c, l.last.marker)
+		err = l.flush()
+	}
+	if err != nil {
+		return err
+	}
+	s := &l.segments[len(l.segments)-1]
+	s.from = min(s.from, h.from)
+	l.next, l.last = h.number+1, bounds{segment: s.first, record: h.number, marker: s.marker}
+	l.doubt, l.damage, l.tail = nil, nil, nil
+	l.written.grow(l.file.size, l.file.sum)
+	l.clean()
+	if c.Epoch == 0 {
+		l.Close() // a torn record behind this one would look like lost data
+	}
+	return nil
+}
+
+// supersedes reports whether a record makes the last segment useless: that has entries before the snapshot, and the
+// record has all after it.
+func (l *Log) supersedes(h *head) bool {
+	return h.from <= h.base && l.segments[len(l.segments)-1].from < h.base
+}
+
+// prepareStart writes the snapshot of a change, and sets the start of the log for its record.
+func (l *Log) prepareStart(c *replica.Change) error {
+	start := place{c.Epoch, 0}
+	if c.Snapshot != nil {
+		var err error
+		if len(l.segments) == 0 && l.damage == nil {
+			err = l.writeBounds(bounds{}) // or a crash would leave a snapshot that seems to have lost its log
+		}
+		if err == nil {
+			err = l.Snapshot(c.Epoch, c.Snapshot)
+		}
+		if err != nil {
+			return err
+		}
+		start.at = c.Snapshot.At
+	}
+	if c.Whole {
+		l.old, l.start = append(l.old, l.start), start
+	} else if start.at > 0 || start.epoch != l.start.epoch {
+		l.beginWith(start)
+	}
+	return nil
+}
+
+// Compact makes the log begin with a snapshot, from the next record on. Then it can remove the entries before it. If
+// the replica has taken other data since the call of Snapshot, it removes the snapshot instead.
+func (l *Log) Compact(epoch data.Epoch, at data.Position) {
+	if p := (place{epoch, at}); epoch == l.start.epoch {
+		l.beginWith(p)
+	} else {
+		l.old = append(l.old, p)
+	}
+}
+
+// beginWith changes the start of the log, unless the log begins later in the same data.
+func (l *Log) beginWith(p place) {
+	if p.epoch != l.start.epoch || p.at > l.start.at {
+		p, l.start = l.start, p
+	}
+	l.old = append(l.old, p)
+}
+
+// Clear removes the durable state from the disk, and returns when it is removed finally.
+func (l *Log) Clear() error { return l.Write(Nothing()) }
+
+// Discard removes the log and its snapshots, to get room for a change that is Whole. Until that is written, Open finds
+// the durable state Damaged. No call of Snapshot may run beside it.
+func (l *Log) Discard() error {
+	l.Close()
+	l.damage, l.last, l.doubt = fmt.Errorf("%w: the disk was full", ErrDamaged), bounds{}, nil
+	l.next++ // a failed write may have left a record
+	if err := l.writeBounds(bounds{segment: l.next, record: l.next}); err != nil {
+		return err
+	}
+	for _, s := range l.segments {
+		l.remove(s.name())
+	}
+	l.old, l.start, l.segments = append(l.old, l.start), place{}, nil
+	l.clean()
+	return nil
+}
+
+// Nothing returns the change after which the disk has no durable state.
+func Nothing() *replica.Change {
+	return &replica.Change{Whole: true, Entries: func(func([]byte) bool) {}}
+}
+
+// begin makes another segment, with a record.
+func (l *Log) begin(h *head, c *replica.Change) error {
+	l.Close()
+	file, err := l.dir.Create(temporary)
+	if err != nil {
+		return err
+	}
+	f := &summed{File: file}
+	l.file = f
+	l.buf.Reset(f)
+	s := segment{first: h.number, from: h.from, marker: random()}
+	again := l.doubt
+	if h.from <= h.base { // the record needs no earlier one
+		again = nil
+	}
+	if again != nil {
+		s.first, s.from = again.number, again.from
+	}
+	l.buf.Write(appendHeader(nil, l.id, s.marker, s.first))
+	if again != nil {
+		again.marker = s.marker
+		l.buf.Write(again.head.append(nil))
+		l.buf.Write(again.entries)
+	}
+	l.put(h, c, s.marker)
+	if err := l.flush(); err != nil {
+		l.Close()
+		l.dir.Remove(temporary) // a full disk needs the space
+		return err
+	}
+	l.Close() // Windows renames no open file
+	l.written.remove(s.name())
+	if err := l.dir.Rename(temporary, s.name()); err != nil {
+		return err
+	}
+	l.segments = append(slices.DeleteFunc(l.segments, func(x segment) bool { return x.first == s.first }), s)
+	if f.File, err = l.dir.Append(s.name()); err != nil {
+		return err
+	}
+	l.file = f
+	if err := l.dir.Sync(); err != nil {
+		return err
+	}
+	if err := l.writeBounds(bounds{segment: s.first, record: h.number}); err != nil {
+		return err
+	}
+	l.written.addGrowing(s.name())
+	return nil
+}
+
+// put writes a record to the buffer.
+func (l *Log) put(h *head, c *replica.Change, marker uint64) {
+	h.marker = marker
+	l.buf.Write(h.append(nil))
+	for e := range c.Entries {
+		l.buf.Write(l.lengthOf(e))
+		l.buf.Write(e)
+	}
+}
+
+func (l *Log) flush() error {
+	if err := l.buf.Flush(); err != nil {
+		return err
+	}
+	return l.file.Sync()
+}
+
+// clean removes files that the last record does not need. One that stays does no harm.
+func (l *Log) clean() {
+	for _, p := range l.old {
+		if p != l.start && p.at > 0 {
+			l.remove(p.name())
+			l.remove(p.lineageName())
+		}
+	}
+	l.old = l.old[:0]
+	for k := len(l.segments) - 1; k > 0; k-- {
+		if l.segments[k].from > l.start.at {
+			continue
+		}
+		for _, s := range l.segments[:k] {
+			l.remove(s.name())
+		}
+		l.segments = l.segments[k:]
+		return
+	}
+}
+
+func (l *Log) remove(name string) {
+	l.written.remove(name)
+	l.dir.Remove(name)
+}
+
+// Close closes the last segment. The next Write begins another one.
+func (l *Log) Close() {
+	if l.file != nil {
+		l.file.Close() // all valid records are synced
+		l.file = nil
+	}
+}
+
+func appendHeader(b []byte, id, marker, first uint64) []byte {
+	b = append(b, firstLine...)
+	for _, v := range [...]uint64{id, marker, first} {
+		b = binary.BigEndian.AppendUint64(b, v)
+	}
+	return binary.BigEndian.AppendUint32(b, sum(b))
+}
+
+// lengthOf returns the length of an entry, encoded. It is valid until the next call.
+func (l *Log) lengthOf(entry []byte) []byte {
+	binary.BigEndian.PutUint32(l.prefix[:], uint32(len(entry)))
+	return l.prefix[:]
+}
+
+func random() uint64 {
+	var b [8]byte
+	crand.Read(b[:]) // never fails
+	return binary.BigEndian.Uint64(b[:])
+}

@@ -1,0 +1,205 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"evensong/client"
+	"evensong/internal/cli/latency"
+)
+
+// delay replaces the cables by links that carry each frame after d. The test carries the frames itself, so it needs no
+// kernel with netem.
+func (n *network) delay(d time.Duration) {
+	n.t.Helper()
+	ends := make([]*os.File, n.n)
+	for i := range ends {
+		n.must("", "ip", "-n", n.ns(i), "link", "del", "e0")
+		var err error
+		if ends[i], err = openLink("/run/netns/" + n.ns(i)); err != nil {
+			n.t.Skip("NOT RUN: needs a device for frames: ", err)
+		}
+		n.t.Cleanup(func() { ends[i].Close() })
+		text := fmt.Sprintf("link set e0 address %s\naddr add %s/24 dev e0\nlink set e0 up\n", mac(i), n.addr(i))
+		for k := range n.n {
+			if k != i {
+				text += fmt.Sprintf("neigh replace %s lladdr %s dev e0 nud permanent\n", n.addr(k), mac(k))
+			}
+		}
+		n.must(text, "ip", "-n", n.ns(i), "-batch", "-")
+	}
+	type frame struct {
+		at    time.Time
+		bytes []byte
+	}
+	for _, from := range ends {
+		way := make(chan frame, 4096)
+		go func() {
+			defer close(way)
+			for {
+				b := make([]byte, 2048)
+				k, err := from.Read(b)
+				if err != nil {
+					return
+				}
+				way <- frame{time.Now().Add(d), b[:k]}
+			}
+		}()
+		go func() {
+			for f := range way {
+				latency.Nap(time.Until(f.at))
+				if to := int(f.bytes[5]) - 1; f.bytes[0] == 2 && to < len(ends) {
+					_, _ = ends[to].Write(f.bytes) // the daemon may be gone
+				}
+			}
+		}()
+	}
+}
+
+// openLink makes the device e0 in a namespace and returns its other end.
+func openLink(namespace string) (end *os.File, err error) {
+	err = inside(namespace, func() error {
+		fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
+		if err != nil {
+			return err
+		}
+		name, err := unix.NewIfreq("e0")
+		if err != nil {
+			return err
+		}
+		name.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
+		if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, name); err != nil {
+			unix.Close(fd)
+			return err
+		}
+		end = os.NewFile(uintptr(fd), "e0")
+		return nil
+	})
+	return end, err
+}
+
+// inside calls f in a network namespace. What f opens stays there.
+func inside(namespace string, f func() error) error {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	own, err := unix.Open("/proc/thread-self/ns/net", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(own)
+	ns, err := unix.Open(namespace, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(ns)
+	if err := unix.Setns(ns, unix.CLONE_NEWNET); err != nil {
+		return err
+	}
+	defer func() {
+		if err := unix.Setns(own, unix.CLONE_NEWNET); err != nil {
+			panic(err) // the thread would stay in the namespace
+		}
+	}()
+	return f()
+}
+
+// barSafe is how much longer a lone Safe message may take than an Agreed one if the round trip takes 2 ms.
+const barSafe = 3 * time.Millisecond
+
+// TestSafeOverDelay: on links with a delay, a lone Safe message takes little longer than an Agreed one, at its own
+// daemon and at the others. With more daemons than processors, their processor time counts as well, so the bar is for
+// three. The simulator's script safe-one-round-trip tests nine daemons.
+func TestSafeOverDelay(t *testing.T) {
+	cables(t)
+	daemons := []int{3}
+	if os.Getenv("EVENSONG_E2E_DELAY") == "all" {
+		daemons = []int{3, 5, 9} // for the figures
+	}
+	for _, n := range daemons {
+		t.Run(strconv.Itoa(n), func(t *testing.T) {
+			conns := makeCluster(t, n, true).far()
+			bar := barSafe
+			if n > 3 {
+				bar = 0
+			}
+			at := fmt.Sprintf("%d daemons, ", n)
+			measured(t, []string{at + "Agreed: its daemon", at + "Agreed: the last daemon", at + "Safe: its daemon", at + "Safe: the last daemon", at + "difference: its daemon", at + "difference: the last daemon"},
+				[]time.Duration{0, 0, 0, 0, bar, bar}, func(run int) []time.Duration {
+					lone(t, conns, run, client.Agreed) // the token then rests at this daemon
+					a, b := least(t, conns, run, client.Agreed)
+					x, y := least(t, conns, run, client.Safe)
+					return []time.Duration{a, b, x, y, x - a, y - b}
+				})
+		})
+	}
+}
+
+// far starts the daemons of a cluster, one way a millisecond apart, and returns a client of each.
+func (c *cluster) far() []*client.Conn {
+	c.t.Helper()
+	c.net.delay(time.Millisecond)
+	c.started()
+	conns := make([]*client.Conn, len(c.daemons))
+	for i, d := range c.daemons {
+		conn, err := client.Dial(c.t.Context(), "unix:"+d.socket(), client.WithName("far"), client.WithMembership(false))
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		c.t.Cleanup(conn.Abort)
+		if err := conn.Join(c.t.Context(), "far"); err != nil {
+			c.t.Fatal(err)
+		}
+		conns[i] = conn
+	}
+	time.Sleep(time.Second)
+	return conns
+}
+
+// least is the least of several times of lone: the others tell how busy this machine is.
+func least(t *testing.T, conns []*client.Conn, run int, service client.Service) (own, last time.Duration) {
+	own, last = time.Hour, time.Hour
+	for range 4 {
+		x, y := lone(t, conns, run, service)
+		own, last = min(own, x), min(last, y)
+	}
+	return own, last
+}
+
+// lone sends one message on an idle ring. It returns the time until the client of its own daemon has it, and until all
+// have it.
+func lone(t *testing.T, conns []*client.Conn, run int, service client.Service) (own, last time.Duration) {
+	t.Helper()
+	time.Sleep(time.Duration(100+37*run%70) * time.Millisecond)
+	from := run % len(conns)
+	took := make([]time.Duration, len(conns))
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	begin := time.Now()
+	if err := conns[from].Multicast(ctx, service, 0, []byte("x"), "far"); err != nil {
+		t.Fatal(err)
+	}
+	var receivers sync.WaitGroup
+	for i, conn := range conns {
+		receivers.Go(func() {
+			if _, err := conn.Next(ctx); err != nil {
+				t.Errorf("a message does not arrive; have the daemons lost each other? %v", err)
+			}
+			took[i] = time.Since(begin)
+		})
+	}
+	if receivers.Wait(); t.Failed() {
+		t.FailNow()
+	}
+	return took[from], slices.Max(took)
+}

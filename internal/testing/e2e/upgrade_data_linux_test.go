@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"evensong/internal/testing/testrelease"
+)
+
+// Daemons of the release and of this source take turns on the same directories, and no daemon reports damage.
+func TestDataOfRelease(t *testing.T) {
+	t.Parallel()
+	old := released(t, testrelease.WithData)
+	t.Run("one by one", func(t *testing.T) {
+		t.Parallel()
+		replaceOneByOne(t, newOperator(t, 3, old), old)
+	})
+	t.Run("all at once", func(t *testing.T) {
+		t.Parallel()
+		replaceAllAtOnce(newOperator(t, 3, old), old)
+	})
+}
+
+// wantNoDamage checks that a daemon has logged no damage, and has kept no copy of its data.
+func (o *operator) wantNoDamage(d *daemon) {
+	o.t.Helper()
+	kept := d.files("data.*")
+	if d.said("damaged") || len(kept) > 0 {
+		o.fatalf("%s has found damage, or has kept a copy: %v", d.name, kept)
+	}
+}
+
+// replaceAllAtOnce stops or kills all daemons, and starts them with the other release. Both releases write snapshots.
+func replaceAllAtOnce(o *operator, old string) {
+	for turn := range 6 {
+		for _, d := range o.daemons {
+			d.bin = []string{old, ""}[turn%2]
+		}
+		o.begin()
+		if turn == 1 || turn == 2 {
+			o.snapshots()
+		}
+		o.add(o.daemons[0], 3)
+		for i, d := range o.daemons {
+			o.wantNoDamage(d)
+			if (turn/2+i)%2 == 0 {
+				d.stop()
+			}
+			d.kill()
+		}
+	}
+}
+
+// replaceOneByOne replaces the daemons while programs of both releases work. Then an operator upgrades the data.
+func replaceOneByOne(t *testing.T, o *operator, old string) {
+	a, c := o.daemons[0], o.daemons[2]
+	value := filepath.Join(o.dir, "value")
+	if err := os.WriteFile(value, []byte(strings.Repeat("x", 900_000)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	token, visits := uint64(0), 0
+	work := func() {
+		for _, o.bin = range []string{old, setup.binary} {
+			for _, d := range o.daemons {
+				o.until(d, "", "kv add visits")
+				visits++
+			}
+			next := o.token(a)
+			if next <= token {
+				t.Errorf("the token %d follows %d", next, token)
+			}
+			token = next
+		}
+	}
+	replace := func(d *daemon, bin string) {
+		o.wantNoDamage(d)
+		o.stop(d)
+		d.bin = bin
+		d.start()
+		o.whole()
+		work()
+	}
+	for _, bin := range []string{"", old, ""} {
+		for range 20 { // so that the daemons write a snapshot
+			put := exec.CommandContext(o.ctx, "sh", "-c", `"$0" kv put -s "$1" big/k - <"$2"`, old, "unix:"+a.socket(), value)
+			if out, err := put.CombinedOutput(); err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+		}
+		replace(a, bin)
+		if bin == "" {
+			o.until(a, "the daemons do not compare their logs", "status")
+			o.until(a, "older release", "data upgrade --yes")
+		}
+		replace(o.daemons[1], bin)
+		replace(c, bin)
+	}
+	for _, d := range o.daemons {
+		out := o.until(d, "you can go back", "status")
+		if strings.Contains(out, "LOST") || strings.Contains(out, "damage") {
+			t.Errorf("%s says:\n%s", d.name, out)
+		}
+		o.wantNoDamage(d)
+	}
+
+	backup := filepath.Join(o.dir, "backup")
+	o.bin = old
+	o.until(a, "", "data export -f "+backup)
+	o.bin = setup.binary
+	o.until(a, "rules 2", "data upgrade --yes")
+	o.until(c, "you cannot go back", "status")
+	o.until(a, "", "data import --space again "+backup)
+	if got := o.until(c, "", "kv get --space again visits"); got != strconv.Itoa(visits) {
+		t.Errorf("the backup has %s visits, want %d", got, visits)
+	}
+	replace(a, "") // with raised versions
+	o.stop(c)
+	c.bin = old
+	c.start()
+	o.until(c, "needs a later release", "status")
+}

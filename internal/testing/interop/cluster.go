@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package interop
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"testing"
+	"time"
+
+	"evensong/daemon"
+)
+
+// Cluster starts n daemons that know each other and waits until they are one configuration. It returns their addresses
+// for clients.
+func Cluster(t *testing.T, n int) ([]*daemon.Daemon, []string) {
+	t.Helper()
+	var peers []netip.AddrPort
+	var held []net.PacketConn
+	for range n {
+		c, err := net.ListenPacket("udp4", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		held = append(held, c)
+		peers = append(peers, c.LocalAddr().(*net.UDPAddr).AddrPort())
+	}
+	for _, c := range held {
+		c.Close()
+	}
+	var ds []*daemon.Daemon
+	var addrs, names []string
+	for i := range n {
+		names = append(names, fmt.Sprintf("d%d", i))
+	}
+	for i := range n {
+		// A busy machine must not look like a broken ring: nothing here waits for the timeout.
+		d, err := daemon.Start(t.Context(), daemon.Config{Name: names[i], Voters: names, Cluster: t.Name(), Bind: peers[i], Peers: peers, TokenTimeout: time.Second,
+			Listen: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { d.Close() })
+		ds = append(ds, d)
+		addrs = append(addrs, d.ListenAddrs()[0].String())
+	}
+	for _, d := range ds {
+		wait(t, fmt.Sprintf("%d daemons in one configuration", n), func() bool {
+			names, err := d.Members(t.Context())
+			return err == nil && len(names) == n
+		})
+	}
+	return ds, addrs
+}
+
+func wait(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(2 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("waited in vain for ", what)
+		}
+	}
+}

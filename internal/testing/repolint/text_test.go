@@ -1,0 +1,173 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package repolint
+
+import (
+	"bytes"
+	"fmt"
+	"path"
+	"regexp"
+	"strings"
+	"testing"
+	"unicode/utf8"
+)
+
+// maxColumns is how long a line of a paragraph may be: two of them fit beside each other on a screen.
+const maxColumns = 120
+
+// linkTarget matches addresses, which may make a line longer because they cannot be broken.
+var linkTarget = regexp.MustCompile(`\]\([^)]*\)|https?://\S+`)
+
+// exampleOutput begins the comment with the output of an example.
+var exampleOutput = regexp.MustCompile(`^(Unordered o|O)utput:`)
+
+// checkColumns requires the lines of paragraphs in Markdown to have at most maxColumns. Tables, code and the addresses
+// of links do not count.
+func checkColumns(t *tree) []problem {
+	var out []problem
+	for _, f := range t.markdown() {
+		blank := true // the line before is empty, or code
+		for i, line := range parsePage(f.data).prose {
+			code := blank && strings.HasPrefix(line, "    ")
+			blank = code || strings.TrimSpace(line) == ""
+			if code || strings.HasPrefix(strings.TrimSpace(line), "|") {
+				continue
+			}
+			if n := utf8.RuneCountInString(linkTarget.ReplaceAllString(line, "")); n > maxColumns {
+				out = append(out, problem{f.path, i + 1, fmt.Sprintf("the line has %d columns, want at most %d", n, maxColumns)})
+			}
+		}
+	}
+	return out
+}
+
+// checkComments requires the comment lines of Go code to have at most maxColumns. A tab counts four. The output of an
+// example may be longer, and so may a comment after code.
+func checkComments(t *tree) []problem {
+	var out []problem
+	for _, f := range t.goFiles() {
+		lines := strings.Split(string(f.data), "\n")
+		for _, group := range f.syntax.Comments {
+			if exampleOutput.MatchString(group.Text()) {
+				continue
+			}
+			for _, c := range group.List {
+				at := t.line(c.Pos())
+				line := strings.ReplaceAll(lines[at-1], "\t", "    ")
+				if n := utf8.RuneCountInString(linkTarget.ReplaceAllString(line, "")); n > maxColumns && strings.HasPrefix(strings.TrimSpace(line), "//") {
+					out = append(out, problem{f.path, at, fmt.Sprintf("the comment has %d columns, want at most %d", n, maxColumns)})
+				}
+			}
+		}
+	}
+	return out
+}
+
+// The limits of the manual, in words as wc -w counts them in a UTF-8 locale. A short manual gets read, and stays true.
+const (
+	readmeWords = 600
+	pageWords   = 2500  // each of docs/*.md
+	manualWords = 31000 // their sum
+)
+
+// longPages lists the pages with too many words, and the sum if it is too high.
+func longPages(t *tree) []problem {
+	var out []problem
+	limit := func(name string, n, most int) {
+		if n > most {
+			out = append(out, problem{name, 0, fmt.Sprintf("%d words, want at most %d: cut duplicates and stale text", n, most)})
+		}
+	}
+	sum := 0
+	for _, f := range t.markdown() {
+		n := len(bytes.Fields(f.data))
+		switch {
+		case f.path == "README.md":
+			limit(f.path, n, readmeWords)
+		case path.Dir(f.path) == "docs":
+			limit(f.path, n, pageWords)
+			sum += n
+		}
+	}
+	limit("docs/*.md", sum, manualWords)
+	return out
+}
+
+// checkPackageTable requires each package to be in the table of ARCHITECTURE.md, and only existing packages there.
+func checkPackageTable(t *tree) []problem {
+	const doc = "ARCHITECTURE.md"
+	f := t.byPath[doc]
+	if f == nil {
+		return []problem{{doc, 0, "missing"}}
+	}
+	var out []problem
+	listed := map[string]bool{}
+	for i, line := range parsePage(f.data).prose {
+		if !strings.HasPrefix(line, "| `") {
+			continue
+		}
+		cell, _, _ := strings.Cut(line[2:], "|")
+		for _, m := range codeSpan.FindAllString(cell, -1) {
+			dir := strings.Trim(m, "`")
+			if listed[dir] = true; !t.dirs[dir] {
+				out = append(out, problem{doc, i + 1, "no such package: " + dir})
+			}
+		}
+	}
+	for _, p := range t.packages() {
+		dir := p.dir
+		for dir != "." && !listed[dir] {
+			dir = path.Dir(dir)
+		}
+		if dir == "." {
+			out = append(out, problem{doc, 0, "does not list " + p.dir})
+		}
+	}
+	return out
+}
+
+func TestColumns(t *testing.T)      { report(t, checkColumns(repository(t))) }
+func TestComments(t *testing.T)     { report(t, checkComments(repository(t))) }
+func TestPackageTable(t *testing.T) { report(t, checkPackageTable(repository(t))) }
+func TestPageLength(t *testing.T)   { report(t, longPages(repository(t))) }
+
+func TestTextChecksObject(t *testing.T) {
+	long := strings.Repeat("word ", 25)
+	object(t, checkColumns, []row{
+		{"fine", made("a.md", "# A\n\nword\n"), nil},
+		{"paragraph", made("a.md", "# A\n\n"+long+"\n"), []string{"a.md:3: the line has 125 columns"}},
+		{"item", made("a.md", "* a\n    "+long+"\n"), []string{"a.md:2"}},
+		{"table", made("a.md", "| a |\n| --- |\n| "+long+" |\n"), nil},
+		{"code", made("a.md", "x\n\n    "+long+"\n    "+long+"\n\n```\n"+long+"\n```\n"), nil},
+		{"link", made("a.md", "see [x](docs/"+strings.Repeat("x", 120)+") and https://example.com/"+strings.Repeat("x", 120)+"\n"), nil},
+		{"umlauts", made("a.md", strings.Repeat("ä", 120)+"\n"), nil},
+	})
+	object(t, checkComments, []row{
+		{"fine", made("a.go", "package a\n\n// "+long[:117]+"\n"), nil},
+		{"comment", made("a.go", "package a\n\n// "+long+"\n"), []string{"a.go:3: the comment has 128 columns"}},
+		{"indented", made("a.go", "package a\n\nfunc f() {\n\t// "+long[:117]+"\n}\n"), []string{"a.go:4: the comment has 124 columns"}},
+		{"after code", made("a.go", "package a\n\nvar x int // "+long+"\n"), nil},
+		{"text", made("a.go", "package a\n\nvar x = `\n// "+long+"\n`\n"), nil},
+		{"output", made("a.go", "package a\n\nfunc f() {\n\t// Output:\n\t// "+long+"\n}\n"), nil},
+	})
+	words := func(n int) string { return strings.Repeat("|\t×\n", n/2) + strings.Repeat("word ", n%2) }
+	manual := func(last int) *tree { // twelve full pages, and one more
+		files := []string{"README.md", words(600), "docs/wire/a.md", words(2501), "docs/last.md", words(last)}
+		for i := range 12 {
+			files = append(files, fmt.Sprintf("docs/%d.md", i), words(2500))
+		}
+		return made(files...)
+	}
+	object(t, longPages, []row{
+		{"at each limit", manual(1000), nil},
+		{"sum", manual(1001), []string{"31001 words, want at most 31000"}},
+		{"readme", made("README.md", words(601)), []string{"601 words, want at most 600"}},
+		{"page", made("docs/a.md", words(2501)), []string{"2501 words, want at most 2500"}},
+	})
+	object(t, checkPackageTable, []row{
+		{"fine", made("ARCHITECTURE.md", "| `a`, `b` | x |\n", "a/c/a.go", "package c\n", "b/b.go", "package b\n"), nil},
+		{"not listed", made("ARCHITECTURE.md", "| `a` | x |\n", "a/a.go", "package a\n", "b/b.go", "package b\n"), []string{"does not list b"}},
+		{"gone", made("ARCHITECTURE.md", "| `a` | x |\n"), []string{"ARCHITECTURE.md:1: no such package: a"}},
+		{"missing", made("a.md", ""), []string{"missing"}},
+	})
+}
