@@ -284,7 +284,7 @@ func (s *succession) took(t *testing.T, since time.Time) time.Duration {
 		return time.Since(since)
 	}
 	if lost == nil || lost.After(*began) {
-		t.Error("HOLDERS: two programs have one lock")
+		t.Error("DATA-8: two programs have one lock")
 	}
 	return began.Sub(since)
 }

@@ -101,7 +101,7 @@ func (p *teller) checkMoved(ctx context.Context, t *testing.T, tellers []*teller
 		moved, unknown = moved+p.moved.Load(), unknown+p.unknown.Load()
 	}
 	if n, err := p.space.Counter("moved").Get(ctx); n < moved || n > moved+unknown || err != nil {
-		t.Errorf("ONCE: %d transfers have happened (%v); %d have succeeded, and %d are unknown", n, err, moved, unknown)
+		t.Errorf("DATA-3: %d transfers have happened (%v); %d have succeeded, and %d are unknown", n, err, moved, unknown)
 	}
 }
 

@@ -54,7 +54,7 @@ func (x *race) hold(ctx context.Context, w *Cable, token Token) error {
 	defer w.Plug()
 	x.mu.Lock()
 	if x.current != nil && x.current.Err() == nil {
-		x.t.Errorf("HOLDERS: holder %d begins before the one before has lost the lock", x.holders+1)
+		x.t.Errorf("DATA-8: holder %d begins before the one before has lost the lock", x.holders+1)
 	}
 	x.holders++
 	x.current = ctx
@@ -72,7 +72,7 @@ func (x *race) hold(ctx context.Context, w *Cable, token Token) error {
 	before := x.row.writer
 	switch accepted := x.row.write(token, me); {
 	case accepted && me < before:
-		x.t.Errorf("STALE: holder %d has overwritten what holder %d wrote", me, before)
+		x.t.Errorf("DATA-9: holder %d has overwritten what holder %d wrote", me, before)
 	case !accepted && !late:
 		x.t.Errorf("holder %d was refused, though it has the lock", me)
 	case !accepted:

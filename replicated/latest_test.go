@@ -58,7 +58,7 @@ func testLatest(t *testing.T, daemons []*daemon.Daemon, address func(i int) stri
 			t.Fatal(err)
 		}
 		if got, err := reader.Get(ctx, "k"); got != want || err != nil {
-			t.Fatalf("LATEST: got %q, %v, want %q", got, err, want)
+			t.Fatalf("DATA-10: got %q, %v, want %q", got, err, want)
 		}
 	}
 	for range 100 {
@@ -67,7 +67,7 @@ func testLatest(t *testing.T, daemons []*daemon.Daemon, address func(i int) stri
 			t.Fatal(err)
 		}
 		if n, err := s.Counter("n").Get(ctx); n != want || err != nil {
-			t.Fatalf("LATEST: the counter is %d, %v, want %d", n, err, want)
+			t.Fatalf("DATA-10: the counter is %d, %v, want %d", n, err, want)
 		}
 	}
 	for nearby := runtime.GOOS == "linux" && strings.HasPrefix(address(1), "unix:"); nearby && !replicated.IsLatest(s, reader); {

@@ -51,7 +51,7 @@ func TestLockOrder(t *testing.T) {
 			go func() {
 				done <- s.Lock(t.Context(), "l", func(ctx context.Context, token Token) error {
 					if holders++; holders > 1 || token <= last || ctx.Err() != nil {
-						t.Errorf("HOLDERS: %d, token %d after %d, context: %v", holders, token, last, ctx.Err())
+						t.Errorf("DATA-8: %d, token %d after %d, context: %v", holders, token, last, ctx.Err())
 					}
 					last = token
 					order = append(order, i)
@@ -133,7 +133,7 @@ func TestLockLost(t *testing.T) {
 			t.Error(err)
 		}
 		if d := taken.Sub(lost); d <= 0 || d > sessionTime {
-			t.Errorf("HOLDERS: the lock was taken %v after it was lost", d)
+			t.Errorf("DATA-8: the lock was taken %v after it was lost", d)
 		}
 		c.isolate(0, false)
 		if err := s.Lock(t.Context(), "l", func(context.Context, Token) error { return nil }); err != nil {

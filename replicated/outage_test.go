@@ -65,7 +65,7 @@ func TestLocksOfDaemons(t *testing.T) {
 				return func(ctx context.Context, token replicated.Token) error {
 					mu.Lock()
 					if last := latest[what]; last.ctx != nil && last.ctx.Err() == nil || token <= last.token {
-						t.Errorf("HOLDERS: %s: token %d while or after the holder of %d", what, token, last.token)
+						t.Errorf("DATA-8: %s: token %d while or after the holder of %d", what, token, last.token)
 					}
 					latest[what] = holder{ctx, token}
 					count[what]++

@@ -318,7 +318,7 @@ func testBank(t *testing.T, seed uint64) {
 		}
 	}
 	if n, err := spaces[0].Counter("moved").Get(t.Context()); n < moved.Load() || n > moved.Load()+unknown.Load() || err != nil {
-		t.Errorf("ONCE: %d transfers have happened (%v); %d are acknowledged, %d unknown", n, err, moved.Load(), unknown.Load())
+		t.Errorf("DATA-3: %d transfers have happened (%v); %d are acknowledged, %d unknown", n, err, moved.Load(), unknown.Load())
 	}
 	for _, s := range spaces {
 		s.Close()

@@ -130,7 +130,7 @@ func TestOneHolder(t *testing.T) {
 			}
 			for _, other := range all {
 				if other.working {
-					t.Fatalf("HOLDERS: programs %d and %d hold the lock", other.name, p.name)
+					t.Fatalf("DATA-8: programs %d and %d hold the lock", other.name, p.name)
 				}
 			}
 			if token := entries[p.key].version; token <= last {

@@ -104,7 +104,7 @@ func runLinear(seed uint64) (ended, paged int, bad string) {
 		u.c.data = func(t frame.NativeType, body []byte) frame.NativeFault {
 			u.do(func() {
 				if err := u.Frame(t, body); err != nil {
-					w.fail("LINEAR", "%v", err)
+					w.fail("DATA-2", "%v", err)
 				}
 			})
 			return frame.NativeFine

@@ -65,7 +65,7 @@ func (w *world) apply(d int) {
 		} else if a := s.Apply(u); p == data.Position(len(j.sums)) && len(a.Changes) > 0 {
 			o := op{w.ids[row{m.epoch, a.Client}], a.Number}
 			if j.effects[o] != 0 {
-				w.fail("ONCE: operation %v takes effect at %d and %d", o, j.effects[o], p)
+				w.fail("DATA-3: operation %v takes effect at %d and %d", o, j.effects[o], p)
 			}
 			if j.told[o] != 0 {
 				w.fail("HONEST: operation %v takes effect after its client was told %v", o, j.told[o])

@@ -159,7 +159,7 @@ func (w *world) judgeReads(d int, reads []Read) {
 		}
 		w.answered++
 		if a := w.asked[r.Request]; a.epoch == w.daemons[d].replica.epoch && r.Position < data.Position(a.least) {
-			w.fail("LATEST: daemon %s reads up to %d, but a program has seen %d entries before", w.names[d], r.Position, a.least)
+			w.fail("DATA-10: daemon %s reads up to %d, but a program has seen %d entries before", w.names[d], r.Position, a.least)
 		}
 	}
 }

@@ -191,13 +191,14 @@ func (w *world) reload(d int) {
 	w.propose(d, &fx)
 }
 
-// isContested reports whether a lone voter has begun the newest data of some daemons, and one of them has updates from
-// older data with several voters.
+// isContested reports whether the newest data of some daemons has one voter, and one of them has updates from older
+// data with other voters.
 func (w *world) isContested(set uint8, newest *extent) bool {
 	for d := range w.daemons {
 		e := w.daemons[d].replica.extent()
-		older := set&(1<<d) != 0 && e.votes && !e.blank && e.epoch < newest.epoch && len(e.list.Voters) > 1
-		if older && newest.list.isFirstAlone() && !recovered(newest.epoch) {
+		older := set&(1<<d) != 0 && e.votes && !e.blank && e.epoch < newest.epoch
+		others := !slices.EqualFunc(e.list.Voters, newest.list.Voters, func(a, b Voter) bool { return a.Name == b.Name })
+		if older && others && len(newest.list.Voters) == 1 && !recovered(newest.epoch) {
 			return true
 		}
 	}

@@ -236,7 +236,7 @@ func checkHeadings(t *tree) []problem {
 // checkerRow is a row of the table under "Rules and tests": a package below internal, and the rules that it checks,
 // with ranges such as "VS-1 to VS-9".
 var (
-	checkerRow = regexp.MustCompile("^\\| `internal/(sim/check|sim)` \\| ([^|]+) \\|$")
+	checkerRow = regexp.MustCompile("^\\| `(internal/[a-z/]+|replicated)` \\| ([^|]+) \\|$")
 	ruleRange  = regexp.MustCompile(`^([A-Z]+)-(\d+) to ([A-Z]+)-(\d+)$`)
 	ruleName   = regexp.MustCompile(`^[A-Z]+(?:-\d+)?$`)
 	ruleOfPage = regexp.MustCompile(`(?m)^\*\*((?:EVS|GRP|VS|PC|DATA|LIVE)-\d+)\b`)
@@ -266,11 +266,7 @@ func rulesOf(cell string) (rules []string, bad string) {
 func checkCheckers(t *tree) []problem {
 	code := map[string][]byte{}
 	for _, f := range t.goFiles() {
-		for _, p := range []string{"sim/check", "sim"} {
-			if path.Dir(f.path) == "internal/"+p {
-				code[p] = append(code[p], f.data...)
-			}
-		}
+		code[path.Dir(f.path)] = append(code[path.Dir(f.path)], f.data...)
 	}
 	var out []problem
 	checked := map[string]bool{}
@@ -292,7 +288,7 @@ func checkCheckers(t *tree) []problem {
 			for _, rule := range rules {
 				checked[rule] = true
 				if code[m[1]] != nil && !regexp.MustCompile(`\b`+rule+`\b`).Match(code[m[1]]) {
-					out = append(out, problem{f.path, i + 1, fmt.Sprintf("internal/%s has no checker for %s", m[1], rule)})
+					out = append(out, problem{f.path, i + 1, fmt.Sprintf("%s has no checker for %s", m[1], rule)})
 				}
 			}
 		}

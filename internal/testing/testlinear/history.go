@@ -131,7 +131,7 @@ func (h *History) Check() error {
 	var names []part
 	for _, c := range h.calls {
 		if !c.consistent() {
-			return fmt.Errorf("LINEAR: the answer contradicts the log, where the call has place %d: %v", c.place, c)
+			return fmt.Errorf("DATA-2: the answer contradicts the log, where the call has place %d: %v", c.place, c)
 		}
 		if c.outcome == data.Canceled || c.outcome == 0 && c.place == 0 {
 			continue // without any effect
@@ -164,7 +164,7 @@ func (h *History) Check() error {
 			for _, c := range parts[p] {
 				fmt.Fprintf(&b, "\n%v", c)
 			}
-			return fmt.Errorf("LINEAR: no order explains the answers about key %q of data %d:%s", p.key, p.data, b.String())
+			return fmt.Errorf("DATA-2: no order explains the answers about key %q of data %d:%s", p.key, p.data, b.String())
 		}
 	}
 	return nil

@@ -50,7 +50,7 @@ func TestCheck(t *testing.T) {
 				h.end(&c, c.outcome)
 			}
 		}
-		if err := h.Check(); (err == nil) != x.right || err != nil && !strings.HasPrefix(err.Error(), "LINEAR: ") {
+		if err := h.Check(); (err == nil) != x.right || err != nil && !strings.HasPrefix(err.Error(), "DATA-2: ") {
 			t.Errorf("%s: %v", x.name, err)
 		}
 	}

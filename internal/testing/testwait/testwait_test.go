@@ -4,7 +4,6 @@ package testwait
 
 import (
 	"fmt"
-	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,7 +17,7 @@ type failure struct {
 
 func (f *failure) Fatal(words ...any) {
 	f.text = fmt.Sprint(words...)
-	runtime.Goexit()
+	panic(f)
 }
 
 func TestUntil(t *testing.T) {
@@ -27,11 +26,12 @@ func TestUntil(t *testing.T) {
 		Until(t, func() bool { return time.Since(begin) > 50*time.Second })
 
 		f, checks := &failure{TB: t}, 0
-		go Until(f, func() bool { checks++; return false }, "rain in ", func() string { return "the desert" })
-		time.Sleep(patience + time.Second)
-		synctest.Wait()
-		if f.text != "not within a minute: rain in the desert" || checks > 2000 {
-			t.Errorf("after %d checks: %q", checks, f.text)
-		}
+		defer func() {
+			late := time.Since(begin) > 2*patience
+			if recover() != f || late || f.text != "not within a minute: rain in the desert" || checks > 2000 {
+				t.Errorf("after %v and %d checks: %q", time.Since(begin), checks, f.text)
+			}
+		}()
+		Until(f, func() bool { checks++; return false }, "rain in ", func() string { return "the desert" })
 	})
 }
