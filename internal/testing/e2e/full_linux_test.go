@@ -49,7 +49,7 @@ func (v loneVoter) restart(env ...string) {
 func (v loneVoter) output(program string, args ...string) string {
 	cmd := exec.CommandContext(v.t.Context(), program, args...)
 	cmd.Env = append(os.Environ(), "EVENSONG_SERVER=unix:"+v.socket(),
-		"PYTHONPATH=../../clients/python", "PYTHONDONTWRITEBYTECODE=1")
+		"PYTHONPATH=../../../clients/python", "PYTHONDONTWRITEBYTECODE=1")
 	out, _ := cmd.CombinedOutput()
 	return string(out)
 }

@@ -120,7 +120,7 @@ func newStage(t *testing.T, daemons int, settings string, prepare func(*daemon))
 // run starts a program on a host, and notes each line that it prints.
 func (s stage) run(host int, args ...string) *pulse {
 	cmd := exec.Command("ip", append([]string{"netns", "exec", s.net.ns(host)}, args...)...)
-	cmd.Env = append(os.Environ(), "PYTHONPATH=../../clients/python", "PYTHONDONTWRITEBYTECODE=1")
+	cmd.Env = append(os.Environ(), "PYTHONPATH=../../../clients/python", "PYTHONDONTWRITEBYTECODE=1")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := cmd.StdoutPipe()
 	if err == nil {
