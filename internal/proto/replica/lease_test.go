@@ -4,6 +4,7 @@ package replica
 
 import (
 	"math/rand/v2"
+	"testing"
 	"time"
 
 	"evensong/internal/proto/data"
@@ -205,4 +206,29 @@ var leaseActions = []action{
 			w.latest(d)
 		}
 	}},
+}
+
+// A message arrives after the leases of a restart have run out, but before the owner's timer has fired.
+func TestMessageBeforeTimer(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	a.cfg.Now = r.now() + time.Second // the time of the next configuration
+	a = restarted(a, Sound)
+	r.form(a, b, c)
+	due := a.Deadline()
+	if a.State() != StateHolding || due == 0 {
+		t.Fatalf("a is %v until %v", a.State(), due)
+	}
+	var fx Effects
+	b.HandleNotice(true, &fx)
+	if err := a.HandleMessage(due, "b", fx.Sends[0].Payload, &Effects{}); err != nil {
+		t.Fatal(err)
+	}
+	if a.Deadline() != 0 {
+		a.Advance(due, &Effects{})
+	}
+	if a.State() != StateStarted || a.Deadline() != 0 {
+		t.Errorf("DATA-1: a is %v, with the deadline %v", a.State(), a.Deadline())
+	}
 }

@@ -225,9 +225,9 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 	}
 }
 
-// Deadline is when Advance must be called next; zero: never.
+// Deadline is when Advance must be called next; zero: never. The time may have passed, if a message has come first.
 func (m *Machine) Deadline() time.Duration {
-	if m.state != StateHolding || m.quiet <= m.now {
+	if m.state != StateHolding || m.quiet <= m.now && !m.voters().majority(m.holds) {
 		return 0
 	}
 	return m.quiet
