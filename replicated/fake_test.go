@@ -78,6 +78,8 @@ const began = 1_000_000
 
 func newCluster(t testing.TB, daemons int) *cluster {
 	c := &cluster{t: t, epoch: began, commits: true, keeps: map[data.Registration]int{}}
+	// Virtual time stops with the test, so the delayed writes of closed sessions must end before it.
+	t.Cleanup(func() { time.Sleep(100 * c.delay) })
 	for i := range daemons {
 		c.daemons = append(c.daemons, &fakeDaemon{c: c, name: string(rune('a' + i))})
 		c.daemons[i].reset()
