@@ -245,7 +245,7 @@ func (d *daemon) apply() {
 	d.handed = nil
 	var out dataserver.Effects
 	d.serve.HandleInputs(d.clock(), done, &out)
-	d.node.HandleServed(d.clock(), done, &out, &d.fx)
+	d.node.HandleDataEffects(d.clock(), done, &out, &d.fx)
 	d.perform()
 }
 

@@ -41,7 +41,7 @@ func (s *Space) admit(ctx context.Context, o *object) error {
 			return err
 		}
 		s.mu.Lock()
-		if err := s.refusal(o); err != nil {
+		if err := s.checkOpen(o); err != nil {
 			s.mu.Unlock()
 			return err
 		}
@@ -90,12 +90,12 @@ func (s *Space) endAsync(b *batch, err error) {
 	if b.open == 0 && b.done != nil {
 		close(b.done)
 	}
-	s.makeRoom()
+	s.unblockAsync()
 }
 
-// makeRoom lets further updates begin, in groups and not one by one. After Close, they end with an error. The caller
-// holds the lock.
-func (s *Space) makeRoom() {
+// unblockAsync lets further updates begin, in groups and not one by one. After Close, they end with an error. The
+// caller holds the lock.
+func (s *Space) unblockAsync() {
 	if s.room != nil && (s.closed || s.async <= maxAsync/2 && s.bytes <= maxBytes/2) {
 		close(s.room)
 		s.room = nil

@@ -10,36 +10,36 @@ import (
 
 // A call waits for the daemons. The mutex of its space guards it until done is closed.
 type call struct {
-	object  *object       // whose copy must include the result; nil: none
-	touches []string      // or the names of several
-	reads   bool          // the call is no success without that copy
-	since   int           // tick at which the call began
-	over    bool          // err is final
-	err     error         // before the call begins: why it cannot
-	done    chan struct{} // closed when the call is over; nil: no caller waits for this call alone
-	batch   *batch        // whose Flush waits for it
+	object   *object       // the object whose copy must include the result; nil: none
+	touches  []string      // names of such objects, if there are several
+	reads    bool          // the call fails if that copy does not arrive
+	since    int           // tick at which the call began
+	finished bool          // err is final
+	err      error         // before the call begins: why it cannot
+	done     chan struct{} // closed when the call has finished; nil: no caller waits for this call alone
+	batch    *batch        // the batch of an asynchronous update, which Flush waits for
 }
 
 // An operation is a call that updates an object. The daemons apply the operations of a client in the order of their
 // numbers, each one once, however often the client sends it.
 type operation struct {
 	call
-	verb    verb
-	name    string // of the object
-	key     string
-	value   []byte
-	delta   int64
-	version uint64       // swap: that the key must have
-	checks  []data.Check // transact
-	writes  []data.Write
-	returns bool // ephemeral entries return after a gap between sessions
-	inner   bool // part of another call, which errors name
+	verb      verb
+	name      string // of the object
+	key       string
+	value     []byte
+	delta     int64
+	version   uint64       // for swap: the version that the key must have
+	checks    []data.Check // for transact
+	writes    []data.Write
+	recreates bool // the space recreates its ephemeral entries after a gap between sessions
+	inner     bool // part of another call; errors name that call instead
 
-	number uint64 // zero: not sent
-	sends  int
-	gaveUp bool // the caller has gone: send a cancellation instead
-	ended  bool // the daemon has answered
-	answer answer
+	number   uint64 // zero: not sent
+	sends    int
+	canceled bool // the caller has gone: send a cancellation instead
+	answered bool // the daemon has answered
+	answer   answer
 }
 
 type verb uint8
@@ -74,7 +74,7 @@ func (op *operation) size() int {
 // encode appends the update.
 func (op *operation) encode(b []byte, client data.Registration, confirmed uint64, space string) []byte {
 	o := data.Operation{Client: client, Number: op.number, Confirmed: confirmed, Space: space, Object: op.name}
-	if op.gaveUp {
+	if op.canceled {
 		return o.AppendCancel(b)
 	}
 	switch op.verb {

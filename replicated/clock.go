@@ -15,14 +15,14 @@ import (
 // call.
 const (
 	tickTime = 250 * time.Millisecond
-	// patience is how many ticks a call waits while no call of the space gets an answer: 5 s.
-	patience = 20
+	// timeoutTicks is how many ticks a call waits while no call of the space gets an answer: 5 s.
+	timeoutTicks = 20
 	// probeTicks without an answer make the space retransmit its oldest operation.
 	probeTicks = 4
 	// pingTicks without a byte from the daemon make the space send a ping. The tick that finds a byte is the first.
 	pingTicks = 2
-	// deafTicks without a byte make the space search for a better daemon.
-	deafTicks = 4
+	// unresponsiveTicks without a byte make the space search for a better daemon.
+	unresponsiveTicks = 4
 	// silentTicks without a byte make the space give up its session, even if it has found no better daemon.
 	silentTicks = 12
 	// moveTicks without a majority make the space search for a better daemon.
@@ -36,8 +36,8 @@ const (
 	watchTime = time.Second
 )
 
-// wake makes the clock tick while calls are under way. The caller holds the lock.
-func (s *Space) wake() {
+// startTicking makes the clock tick while calls are under way. The caller holds the lock.
+func (s *Space) startTicking() {
 	if s.ticking {
 		return
 	}
@@ -75,18 +75,18 @@ func (s *Space) advance() {
 
 // advanceCalls does the work of a tick. It reports whether calls or the session need further ticks.
 func (s *Space) advanceCalls() bool {
-	if s.again && s.commits {
+	if s.resendDue && s.commits {
 		s.sendAll()
 	}
 	// Operations are in the order in which they began.
 	for _, op := range s.sent {
-		if !op.over && !s.late(&op.call) {
+		if !op.finished && !s.isTimedOut(&op.call) {
 			break
 		}
 		s.giveUp(op, s.errNoMajority())
 	}
 	n := 0
-	for n < len(s.waiting) && s.late(&s.waiting[n].call) {
+	for n < len(s.waiting) && s.isTimedOut(&s.waiting[n].call) {
 		s.bytes -= s.waiting[n].size()
 		s.finish(&s.waiting[n].call, s.waiting[n].wrap(s.errNoMajority()))
 		n++
@@ -94,16 +94,16 @@ func (s *Space) advanceCalls() bool {
 	s.waiting = slices.Delete(s.waiting, 0, n)
 	for _, calls := range []*[]*call{&s.reading, &s.toRead, &s.opening} {
 		*calls = slices.DeleteFunc(*calls, func(c *call) bool {
-			if s.late(c) {
+			if s.isTimedOut(c) {
 				s.finish(c, s.errNoMajority())
 			}
-			return c.over
+			return c.finished
 		})
 	}
 	if len(s.reading) == 0 && len(s.toRead) > 0 {
 		s.sendRead()
 	}
-	s.makeRoom()
+	s.unblockAsync()
 	busy := len(s.sent)+len(s.waiting)+len(s.reading)+len(s.opening) > 0
 	for _, o := range s.objects {
 		busy = s.advanceObject(o) || busy
@@ -111,17 +111,17 @@ func (s *Space) advanceCalls() bool {
 	return s.advanceKeepalive() || busy
 }
 
-// late reports whether a call has waited for too long. Answers to other calls show that the daemons work.
-func (s *Space) late(c *call) bool { return s.tick-max(c.since, s.progress) > patience }
+// isTimedOut reports whether a call has waited for too long. Answers to other calls show that the daemons work.
+func (s *Space) isTimedOut(c *call) bool { return s.tick-max(c.since, s.progress) > timeoutTicks }
 
-// beginsLate reports whether a call has already waited for too long when it begins. Without a majority, it has waited
-// for other calls that change the same entry. While updates take effect, it has only waited for functions of the
+// beginsTimedOut reports whether a call has already waited for too long when it begins. Without a majority, it has
+// waited for other calls that change the same entry. While updates take effect, it has only waited for functions of the
 // program.
-func (s *Space) beginsLate(c *call) bool {
+func (s *Space) beginsTimedOut(c *call) bool {
 	if c.since == 0 || s.commits {
 		c.since = s.tick
 	}
-	return s.late(c)
+	return s.isTimedOut(c)
 }
 
 // now returns the present tick.
@@ -141,9 +141,9 @@ func (s *Space) reason() string {
 
 func (s *Space) errNoMajority() error { return fmt.Errorf("%w: %s", ErrNoMajority, s.reason()) }
 
-// tooLate returns the error of a call whose context has ended. Without a majority, it has the reason. The caller holds
-// the lock.
-func (s *Space) tooLate(ctx context.Context) error {
+// contextError returns the error of a call whose context has ended. Without a majority, it has the reason. The caller
+// holds the lock.
+func (s *Space) contextError(ctx context.Context) error {
 	if s.commits || s.status.Advice == "" {
 		return ctx.Err()
 	}
@@ -163,7 +163,7 @@ func (s *Space) checkDaemon() {
 	if s.commits {
 		s.idle = 0
 	}
-	if s.silent == deafTicks {
+	if s.silent == unresponsiveTicks {
 		s.stopSeeking() // begin again, so that the other daemons get their head start
 	}
 	switch {
@@ -171,7 +171,7 @@ func (s *Space) checkDaemon() {
 		s.status = Status{Advice: "the daemon does not answer"}
 		s.silent, s.left = 0, true
 		s.conn.Break()
-	case s.isDeaf() || s.isStalled() || s.idle >= moveTicks:
+	case s.isUnresponsive() || s.isStalled() || s.idle >= moveTicks:
 		s.seekBetter()
 	default:
 		s.stopSeeking()
@@ -181,12 +181,12 @@ func (s *Space) checkDaemon() {
 	}
 }
 
-// isDeaf reports whether the daemon does not answer a ping.
-func (s *Space) isDeaf() bool {
+// isUnresponsive reports whether the daemon does not answer a ping.
+func (s *Space) isUnresponsive() bool {
 	if s.slowLink && !s.needsSession() { // the ping waits behind the updates
-		return s.silent >= deafTicks+s.bytes/slowBytes
+		return s.silent >= unresponsiveTicks+s.bytes/slowBytes
 	}
-	return s.silent >= deafTicks
+	return s.silent >= unresponsiveTicks
 }
 
 // isStalled reports whether requests get no answer. A daemon that has lost its ring may take long to find that out.

@@ -213,7 +213,7 @@ func (s *Space) why(ctx context.Context) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.tooLate(ctx)
+	return s.contextError(ctx)
 }
 
 // rosterName checks the name of a lock, an election or a split, and returns the name of its map.

@@ -27,7 +27,7 @@ func (t TxMap[V]) PutEphemeral(key string, value V) { t.put(data.WriteEphemeral,
 
 // makeEphemeral makes an operation put an entry that ends with the program's session.
 func (op *operation) makeEphemeral(value []byte) {
-	op.verb, op.value, op.returns = transact, nil, true
+	op.verb, op.value, op.recreates = transact, nil, true
 	op.writes = []data.Write{{Do: data.WriteEphemeral, Kind: data.Map, Object: op.name, Key: op.key, Value: value}}
 }
 
@@ -45,27 +45,27 @@ func (s *Space) noteEphemerals(op *operation) {
 	}
 	for _, w := range op.writes {
 		p := place{w.Object, w.Key}
-		if !op.returns || w.Do != data.WriteEphemeral {
+		if !op.recreates || w.Do != data.WriteEphemeral {
 			delete(s.ephemerals, p)
 			continue
 		}
 		s.ephemerals[p] = (ephemeral{value: w.Value, version: op.answer.version})
 		if len(s.ephemerals) == 1 {
 			s.sendKeepalive()
-			s.wake()
+			s.startTicking()
 		}
 	}
 }
 
-// checkEphemerals compares the ephemeral entries with the copies. After a gap between two sessions it puts those again
-// that have ended. Otherwise, what is missing was deleted. The caller holds the lock.
+// checkEphemerals compares the ephemeral entries with the copies. After a gap between two sessions it recreates the
+// expired ones. Without a gap, a missing entry was deleted. The caller holds the lock.
 func (s *Space) checkEphemerals(gap bool) {
 	if len(s.ephemerals) == 0 {
 		return
 	}
-	copies := map[string]joint{}
+	copies := map[string]atomicContents{}
 	for _, o := range s.objects {
-		if c, ok := o.contents.(joint); ok && o.state == following {
+		if c, ok := o.contents.(atomicContents); ok && o.state == following {
 			copies[o.name] = c
 		}
 	}

@@ -27,8 +27,8 @@ type link struct {
 	movedAt   int                // tick at which the space has last left a silent daemon
 	slowLink  bool               // the space has left two silent daemons without an answer in between
 
-	epoch    data.Epoch // of the data that the copies show; zero: not known yet
-	position uint64     // of the last update that the copies include
+	epoch    data.Epoch // epoch of the copies; zero: not known yet
+	position uint64     // position of the last update that the copies include
 
 	// The registration as a client. Operations have numbers in it.
 	client    data.Registration // zero: the space is not registered
@@ -53,19 +53,19 @@ type link struct {
 	keepalive  keepalive
 	ephemerals map[place]ephemeral
 
-	objects  map[uint32]*object
-	changed  []*object // objects that the arriving update changes; only the reading goroutine uses it
-	changes  int       // number of changes in the arriving update
-	lastMap  uint32    // copy number of the newest map. Programs that open the same maps get the same frames
-	lastGet  uint32    // number of the copy for the last read of a counter
-	tick     int
-	ticking  bool
-	timer    *time.Timer
-	progress int  // tick of the last answer
-	resent   int  // tick at which all operations were retransmitted
-	again    bool // an operation was lost in the tick resent; the next tick retransmits
-	idle     int  // ticks in which the daemon had no majority
-	left     bool // the space has left a daemon, and has no report of another one: the status says why
+	objects   map[uint32]*object
+	changed   []*object // objects that the arriving update changes; only the reading goroutine uses it
+	changes   int       // number of changes in the arriving update
+	lastMap   uint32    // copy number of the newest map. Programs that open the same maps get the same frames
+	lastGet   uint32    // number of the copy for the last read of a counter
+	tick      int
+	ticking   bool
+	timer     *time.Timer
+	progress  int  // tick of the last answer
+	resent    int  // tick at which all operations were retransmitted
+	resendDue bool // an operation was lost after this tick's retransmission; the next tick retransmits
+	idle      int  // ticks in which the daemon had no majority
+	left      bool // the space has left a daemon, and has no report of another one: the status says why
 }
 
 // handler receives the frames of one connection.
@@ -204,7 +204,7 @@ func (s *Space) handleData(d *frame.NativeDataInfo) {
 
 // sendAll sends all requests that wait for an answer, in order. The caller holds the lock.
 func (s *Space) sendAll() {
-	s.resent, s.again = s.tick, false
+	s.resent, s.resendDue = s.tick, false
 	for _, op := range s.sent {
 		s.send(op)
 	}
@@ -212,6 +212,6 @@ func (s *Space) sendAll() {
 		s.sendRegister()
 	}
 	s.sendRead()
-	s.pump()
+	s.sendWaiting()
 	s.sendKeepalive()
 }

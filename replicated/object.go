@@ -17,18 +17,18 @@ import (
 // An object is a copy that the program keeps. The mutex of its space guards it, except for contents.
 type object struct {
 	contents
-	kind     data.Kind
-	name     string
-	id       uint32 // names the copy in the session
-	state    copyState
-	follows  atomic.Bool // state is following. For reads without the lock
-	shown    bool        // the program has a copy; while it is not following, the copy is old
-	openers  int         // calls of OpenMap; if the last one fails, the object ends
-	opening  []*call     // wait for the first copy
-	settled  []*call     // have their result, and wait until the copy includes it
-	changed  bool        // in Space.changed
-	progress int         // tick of the last part
-	err      error       // why the object has ended; nil: it has not
+	kind         data.Kind
+	name         string
+	id           uint32 // names the copy in the session
+	state        copyState
+	follows      atomic.Bool // state is following. For reads without the lock
+	shown        bool        // the program has a copy; while it is not following, the copy is old
+	openers      int         // calls of OpenMap; if the last one fails, the object ends
+	opening      []*call     // calls that wait for the first copy
+	awaitingCopy []*call     // calls that have their result, and wait until the copy includes it
+	changed      bool        // in Space.changed
+	progress     int         // tick of the last part
+	err          error       // why the object has ended; nil: it has not
 }
 
 // contents are the entries of an object. The goroutine that reads from the daemon calls begin, set and show, without
@@ -63,7 +63,7 @@ func (o *object) enter(s copyState) {
 // open waits until the program has a copy.
 func (s *Space) open(ctx context.Context, o *object) error {
 	s.mu.Lock()
-	if err := s.refusal(o); err != nil || o.shown {
+	if err := s.checkOpen(o); err != nil || o.shown {
 		s.mu.Unlock()
 		return err
 	}
@@ -83,7 +83,7 @@ func (s *Space) open(ctx context.Context, o *object) error {
 			s.sendOpen(o)
 		}
 	}
-	s.wake()
+	s.startTicking()
 	s.mu.Unlock()
 	return s.wait(ctx, c, func(err error) { s.finish(c, err) })
 }
@@ -106,10 +106,10 @@ func (s *Space) stop(o *object, err error) {
 	for _, c := range o.opening {
 		s.finish(c, err)
 	}
-	for _, c := range o.settled {
+	for _, c := range o.awaitingCopy {
 		s.finish(c, c.unseen(err))
 	}
-	o.opening, o.settled = nil, nil
+	o.opening, o.awaitingCopy = nil, nil
 	delete(s.objects, o.id)
 	for k, m := range s.maps {
 		if m.base() == o {
@@ -148,7 +148,7 @@ func (s *Space) stopAll() {
 	s.client, s.id, s.last, s.confirmed = 0, 0, 0, 0
 	clear(s.ephemerals)
 	s.endSession()
-	s.makeRoom()
+	s.unblockAsync()
 }
 
 func (s *Space) handleCopy(c *frame.NativeCopyPart) {
@@ -182,13 +182,13 @@ func (s *Space) handleCopy(c *frame.NativeCopyPart) {
 	s.position = max(s.position, c.Position)
 	o.enter(following)
 	o.shown = true
-	opening, settled := o.opening, o.settled
-	o.opening, o.settled = nil, nil
+	opening, settled := o.opening, o.awaitingCopy
+	o.opening, o.awaitingCopy = nil, nil
 	for _, c := range opening {
 		s.finish(c, nil)
 	}
 	for _, c := range settled {
-		s.settle(c, nil) // a transaction may wait for another copy
+		s.finishWhenVisible(c, nil) // a transaction may wait for another copy
 	}
 }
 
@@ -233,10 +233,10 @@ func (s *Space) forgetChanges() {
 
 // finish ends a call. The caller holds the lock.
 func (s *Space) finish(c *call, err error) {
-	if c.over {
+	if c.finished {
 		return
 	}
-	c.over, c.err = true, err
+	c.finished, c.err = true, err
 	if c.batch != nil {
 		s.endAsync(c.batch, err)
 	}
@@ -245,13 +245,13 @@ func (s *Space) finish(c *call, err error) {
 	}
 }
 
-// settle ends a call with its result. If the program's copy is not whole, a successful call waits for it: the copy must
-// include the program's own updates, and what a read asked for. The caller holds the lock.
-func (s *Space) settle(c *call, err error) {
-	if err == nil && !c.over {
+// finishWhenVisible ends a call with its result. A successful call first waits for a complete copy, which must include
+// the program's own updates and the state that a read needs. The caller holds the lock.
+func (s *Space) finishWhenVisible(c *call, err error) {
+	if err == nil && !c.finished {
 		if o := s.incomplete(c); o != nil {
-			o.settled = append(o.settled, c)
-			s.wake()
+			o.awaitingCopy = append(o.awaitingCopy, c)
+			s.startTicking()
 			return
 		}
 	}
@@ -285,20 +285,20 @@ func (c *call) unseen(err error) error {
 
 // advanceObject ends calls that have waited for too long for a copy. It reports whether calls wait.
 func (s *Space) advanceObject(o *object) bool {
-	late := func(c *call) bool { return s.late(c) && s.tick-o.progress > patience }
+	late := func(c *call) bool { return s.isTimedOut(c) && s.tick-o.progress > timeoutTicks }
 	o.opening = slices.DeleteFunc(o.opening, func(c *call) bool {
 		if late(c) {
 			s.finish(c, s.errNoMajority())
 		}
-		return c.over
+		return c.finished
 	})
-	o.settled = slices.DeleteFunc(o.settled, func(c *call) bool {
+	o.awaitingCopy = slices.DeleteFunc(o.awaitingCopy, func(c *call) bool {
 		if late(c) {
 			s.finish(c, c.unseen(s.errNoMajority()))
 		}
-		return c.over
+		return c.finished
 	})
-	return len(o.opening)+len(o.settled) > 0
+	return len(o.opening)+len(o.awaitingCopy) > 0
 }
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }

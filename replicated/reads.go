@@ -20,11 +20,11 @@ func (s *Space) latest(ctx context.Context, o *object) error {
 // read waits until the copies that a call touches are as new as the call.
 func (s *Space) read(ctx context.Context, c *call) error {
 	s.mu.Lock()
-	if err := s.refusal(c.object); err != nil {
+	if err := s.checkOpen(c.object); err != nil {
 		s.mu.Unlock()
 		return err
 	}
-	if s.beginsLate(c) {
+	if s.beginsTimedOut(c) {
 		s.mu.Unlock()
 		return s.errNoMajority()
 	}
@@ -41,7 +41,7 @@ func (s *Space) startRead(c *call) {
 	if len(s.reading) == 0 {
 		s.sendRead()
 	}
-	s.wake()
+	s.startTicking()
 }
 
 // sendRead asks once for all reads that wait, or repeats the question. Reads that begin meanwhile need another one. The
@@ -76,7 +76,7 @@ func (s *Space) handleReady(r frame.NativeReadyInfo) {
 func (s *Space) endReads(err error) {
 	s.progress = s.tick
 	for _, c := range s.reading {
-		s.settle(c, err)
+		s.finishWhenVisible(c, err)
 	}
 	s.reading = nil
 	if len(s.toRead) > 0 {

@@ -120,7 +120,7 @@ func (s *Space) stopSeeking() {
 func (s *Space) isBetter(c *candidate) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.commits || s.isDeaf() || !c.lists(s.daemon)
+	return !s.commits || s.isUnresponsive() || !c.lists(s.daemon)
 }
 
 // lists reports whether a daemon is that of the candidate, or in its ring.

@@ -34,7 +34,7 @@ func (s *Space) keepSession() (stop func()) {
 	s.keepalive.users++
 	if s.keepalive.users == 1 {
 		s.sendKeepalive()
-		s.wake()
+		s.startTicking()
 	}
 	return sync.OnceFunc(func() {
 		s.mu.Lock()

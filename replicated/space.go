@@ -112,7 +112,7 @@ func (s *Space) waitReady(ctx context.Context) error {
 	}
 	c := &call{since: s.tick, done: make(chan struct{})}
 	s.opening = append(s.opening, c)
-	s.wake()
+	s.startTicking()
 	s.mu.Unlock()
 	return s.wait(ctx, c, func(err error) { s.finish(c, err) })
 }
@@ -123,16 +123,16 @@ func (s *Space) wait(ctx context.Context, c *call, giveUp func(error)) error {
 	case <-c.done:
 	case <-ctx.Done():
 		s.mu.Lock()
-		if !c.over {
-			giveUp(s.tooLate(ctx))
+		if !c.finished {
+			giveUp(s.contextError(ctx))
 		}
 		s.mu.Unlock()
 	}
 	return c.err
 }
 
-// refusal returns the reason why a call cannot begin. o may be nil. The caller holds the lock.
-func (s *Space) refusal(o *object) error {
+// checkOpen returns the reason why a call cannot begin. o may be nil. The caller holds the lock.
+func (s *Space) checkOpen(o *object) error {
 	switch {
 	case s.closed:
 		return errClosed
@@ -161,10 +161,10 @@ func (s *Space) begin(ctx context.Context, op *operation) error {
 	op.done = make(chan struct{})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.refusal(op.object); err != nil {
+	if err := s.checkOpen(op.object); err != nil {
 		return err
 	}
-	if s.beginsLate(&op.call) {
+	if s.beginsTimedOut(&op.call) {
 		return s.errNoMajority()
 	}
 	s.submit(op)
@@ -217,7 +217,7 @@ func (s *Space) Close() error {
 	for _, c := range slices.Concat(s.reading, s.toRead) {
 		s.finish(c, errClosed)
 	}
-	s.makeRoom()
+	s.unblockAsync()
 	if s.timer != nil {
 		s.timer.Stop()
 	}

@@ -153,7 +153,7 @@ func (tx *Tx) note(o *object, key string, version uint64) bool {
 // isCurrent reports whether the copies still have the versions that were read. The caller holds the space and the view.
 func (tx *Tx) isCurrent() bool {
 	for p, r := range tx.reads {
-		if r.object.state != following || r.object.contents.(joint).version(p.key) != r.version {
+		if r.object.state != following || r.object.contents.(atomicContents).version(p.key) != r.version {
 			return false
 		}
 	}
@@ -264,7 +264,7 @@ func (tx *Tx) commit(ctx context.Context) error {
 		}
 		defer tx.release()
 	}
-	_, err := s.try(ctx, &operation{call: call{since: tx.since}, verb: transact, checks: checks, writes: tx.writes, returns: tx.hasEphemerals})
+	_, err := s.try(ctx, &operation{call: call{since: tx.since}, verb: transact, checks: checks, writes: tx.writes, recreates: tx.hasEphemerals})
 	return err
 }
 
@@ -348,7 +348,7 @@ func (t TxMap[V]) get(key string) (v V, err error) {
 	}
 	s, o := t.m.space, t.m.object
 	s.mu.Lock()
-	if err := s.refusal(o); err != nil {
+	if err := s.checkOpen(o); err != nil {
 		s.mu.Unlock()
 		return v, err
 	}

@@ -400,13 +400,13 @@ func TestTogether(t *testing.T) {
 
 // probe is between the contents that show an update together.
 type probe struct {
-	joint
+	atomicContents
 	a, b *table[int]
 	seen []int
 }
 
-func (p *probe) hide(*moment) { p.peek() }
-func (p *probe) reveal()      { p.peek() }
+func (p *probe) stage(*moment) { p.peek() }
+func (p *probe) publish()      { p.peek() }
 
 func (p *probe) peek() {
 	x, _ := p.a.peek("x")

@@ -32,9 +32,9 @@ func (s *Space) send(op *operation) {
 	}
 }
 
-// pump sends operations that wait, as far as the bounds allow. The first one needs a registration. The caller holds the
-// lock.
-func (s *Space) pump() {
+// sendWaiting sends operations that wait, as far as the bounds allow. The first one needs a registration. The caller
+// holds the lock.
+func (s *Space) sendWaiting() {
 	if !s.commits || len(s.waiting) == 0 {
 		return
 	}
@@ -71,8 +71,8 @@ func (s *Space) sendRegister() {
 func (s *Space) submit(op *operation) {
 	s.waiting = append(s.waiting, op)
 	s.bytes += op.size()
-	s.pump()
-	s.wake()
+	s.sendWaiting()
+	s.startTicking()
 }
 
 // handleAnswer ends an operation.
@@ -84,7 +84,7 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 		if s.client == 0 && a.Version == s.id && s.id != 0 {
 			s.client, s.last, s.confirmed, s.progress = data.Registration(a.Client), 0, 0, s.tick
 			s.tellSession()
-			s.pump()
+			s.sendWaiting()
 			s.sendKeepalive()
 		}
 		return
@@ -94,40 +94,40 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 	}
 	op := s.sent[a.Number-s.confirmed-1]
 	switch outcome := data.Outcome(a.Outcome); {
-	case op.ended || outcome == 0: // answered before
+	case op.answered || outcome == 0: // answered before
 		return
 	case outcome == data.Gone:
 		s.registerAgain()
 		return
 	case outcome == data.Early:
 		// An earlier operation was lost. One answer for each of its successors says so.
-		s.again = s.resent == s.tick
-		if !s.again {
+		s.resendDue = s.resent == s.tick
+		if !s.resendDue {
 			s.sendAll()
 		}
 		return
 	default:
-		op.ended = true
+		op.answered = true
 		op.answer = answer{outcome, a.Version, slices.Clone(a.Value)}
 	}
 	s.progress = s.tick
-	for len(s.sent) > 0 && s.sent[0].ended {
+	for len(s.sent) > 0 && s.sent[0].answered {
 		s.bytes -= s.sent[0].size()
 		s.sent[0] = nil
 		s.sent = s.sent[1:]
 		s.confirmed++
 	}
-	if op.answer.outcome == data.Done && (len(s.ephemerals) > 0 || op.returns) {
+	if op.answer.outcome == data.Done && (len(s.ephemerals) > 0 || op.recreates) {
 		s.noteEphemerals(op)
 	}
 	if op.answer.outcome == data.Conflict {
-		op.reads = true // the caller tries again, with the value that hindered it
-		s.settle(&op.call, nil)
+		op.reads = true // the caller tries again, with the conflicting value
+		s.finishWhenVisible(&op.call, nil)
 	} else {
-		s.settle(&op.call, op.wrap(failure(op.answer.outcome, op.answer.value)))
+		s.finishWhenVisible(&op.call, op.wrap(failure(op.answer.outcome, op.answer.value)))
 	}
-	s.pump()
-	s.makeRoom()
+	s.sendWaiting()
+	s.unblockAsync()
 }
 
 // registerAgain begins with a new registration, because the daemons have dropped the old one. An operation that was
@@ -136,7 +136,7 @@ func (s *Space) registerAgain() {
 	var again []*operation
 	for _, op := range s.sent {
 		switch {
-		case op.ended || op.over:
+		case op.answered || op.finished:
 			s.bytes -= op.size()
 		case op.sends > 1:
 			s.bytes -= op.size()
@@ -149,7 +149,7 @@ func (s *Space) registerAgain() {
 	s.waiting, s.sent = append(again, s.waiting...), nil
 	s.client, s.id, s.last, s.confirmed = 0, 0, 0, 0
 	s.endSession()
-	s.pump()
+	s.sendWaiting()
 	s.sendKeepalive()
 }
 
@@ -171,18 +171,18 @@ func (s *Space) handleReject(r *frame.NativeRejectInfo) {
 			return
 		}
 		i := r.Request - uint32(s.confirmed) - 1
-		if int64(i) >= int64(len(s.sent)) || s.sent[i].ended {
+		if int64(i) >= int64(len(s.sent)) || s.sent[i].answered {
 			return
 		}
 		op := s.sent[i]
-		if op.gaveUp { // no cancellation either: probe repeats it, in case the rules change
+		if op.canceled { // the cancellation was refused too; probe repeats it, in case the rules change
 			return
 		}
 		if op.sends > 1 { // perhaps the daemons have accepted it before
 			err = fmt.Errorf("%w: %w", ErrUnknown, err)
 		}
 		s.finish(&op.call, op.wrap(err))
-		s.forget(op)
+		s.markCanceled(op)
 		s.send(op) // its successors need an operation with this number
 	case frame.NativeRead:
 		if r.Request == s.request {
@@ -199,10 +199,10 @@ func (s *Space) handleReject(r *frame.NativeRejectInfo) {
 // giveUp ends an operation whose caller has stopped waiting, for the reason why. The caller holds the lock.
 func (s *Space) giveUp(op *operation, why error) {
 	switch {
-	case op.over:
-	case op.ended && op.answer.outcome != data.Conflict:
+	case op.finished:
+	case op.answered && op.answer.outcome != data.Conflict:
 		s.finish(&op.call, op.wrap(failure(op.answer.outcome, op.answer.value)))
-	case op.ended:
+	case op.answered:
 		s.finish(&op.call, op.wrap(why))
 	case op.number == 0:
 		if i := slices.Index(s.waiting, op); i >= 0 {
@@ -211,7 +211,7 @@ func (s *Space) giveUp(op *operation, why error) {
 		}
 		s.finish(&op.call, op.wrap(why))
 	default:
-		s.forget(op)
+		s.markCanceled(op)
 		if errors.Is(why, ErrNoMajority) {
 			why = errors.New(s.reason())
 		}
@@ -219,10 +219,10 @@ func (s *Space) giveUp(op *operation, why error) {
 	}
 }
 
-// forget keeps only the number of an operation that was sent. If it is retransmitted, then as a cancellation: it must
-// not take effect much later. The caller holds the lock.
-func (s *Space) forget(op *operation) {
-	op.gaveUp = true
+// markCanceled keeps only the number of an operation that was sent. Retransmissions become cancellations, so that it
+// cannot take effect much later. The caller holds the lock.
+func (s *Space) markCanceled(op *operation) {
+	op.canceled = true
 	s.bytes -= op.size()
 	op.value, op.checks, op.writes = nil, nil, nil
 	s.bytes += op.size()

@@ -34,14 +34,14 @@ func (e *entry[V]) visible() *entry[V] {
 	return e
 }
 
-// joint contents show the changes of one update at the same moment as others.
-type joint interface {
+// atomicContents show the changes of one update at the same moment as other objects.
+type atomicContents interface {
 	contents
-	// hide stores the changes, which become visible at the moment. If there is only one, the moment is nil, and the
+	// stage stores the changes, which become visible at the moment. If there is only one, the moment is nil, and the
 	// change is visible at once.
-	hide(*moment)
-	// reveal cleans up after the moment, and tells the watchers.
-	reveal()
+	stage(*moment)
+	// publish cleans up after the moment, and tells the watchers.
+	publish()
 	// version returns the version of a key; zero: there is no such key. The caller holds the view.
 	version(key string) uint64
 }
@@ -55,27 +55,27 @@ func (v *view) show(objects []*object, n int) {
 	v.Lock()
 	v.shows++
 	for _, o := range objects {
-		if c, ok := o.contents.(joint); ok {
-			c.hide(m)
+		if c, ok := o.contents.(atomicContents); ok {
+			c.stage(m)
 		}
 	}
 	if m != nil {
 		m.passed.Store(true)
 	}
 	for _, o := range objects {
-		if c, ok := o.contents.(joint); ok {
-			c.reveal()
+		if c, ok := o.contents.(atomicContents); ok {
+			c.publish()
 		}
 	}
 	v.Unlock()
 	for _, o := range objects {
-		if _, ok := o.contents.(joint); !ok {
+		if _, ok := o.contents.(atomicContents); !ok {
 			o.contents.show()
 		}
 	}
 }
 
-func (t *table[V]) hide(m *moment) {
+func (t *table[V]) stage(m *moment) {
 	for _, c := range slices.Backward(t.changes) {
 		if m != nil {
 			old := c.slot.entry.Load()
@@ -89,7 +89,7 @@ func (t *table[V]) hide(m *moment) {
 	}
 }
 
-func (t *table[V]) reveal() {
+func (t *table[V]) publish() {
 	shown := t.shown.Load()
 	for _, c := range t.changes {
 		c.entry.until.Store(nil)

@@ -15,7 +15,7 @@ import (
 // keeper is a daemon that keeps replicated data. The released daemons do not.
 type keeper interface {
 	Update(now time.Duration, update []byte, fx *node.Effects)
-	HandleServed(now time.Duration, done []dataserver.Input, out *dataserver.Effects, fx *node.Effects)
+	HandleDataEffects(now time.Duration, done []dataserver.Input, out *dataserver.Effects, fx *node.Effects)
 	HandleJSONRequest(now time.Duration, a *dataserver.JSONRequest, fx *node.Effects)
 	HandleDataWritten(now time.Duration, mark replica.Mark, fx *node.Effects)
 	HandleDiskError(now time.Duration, t replica.DiskError, fx *node.Effects)

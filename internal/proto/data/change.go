@@ -28,7 +28,7 @@ func (s *State) change(u *update) (a Answer) {
 		}
 	}()
 	a = s.operateOn(o, u)
-	s.tidy(o)
+	s.dropIfEmpty(o)
 	return a
 }
 
@@ -61,7 +61,7 @@ func (s *State) find(space, name []byte, kind Kind) (*object, Outcome) {
 	if o == nil {
 		return nil, Done
 	}
-	return o, o.takes(kind)
+	return o, o.accepts(kind)
 }
 
 // create makes an object that find has not found.
@@ -79,7 +79,7 @@ func (s *State) create(space, name []byte, kind Kind) (*object, Outcome) {
 		o.name = ""
 	}
 	if !s.grow(sp, o.cost()) {
-		s.tidySpace(sp)
+		s.dropSpaceIfEmpty(sp)
 		return nil, Full
 	}
 	sp.add(o)
@@ -91,8 +91,8 @@ func (s *State) add(sp *space) {
 	s.names.insert(sp.name, sp)
 }
 
-// takes returns Done if an object accepts operations of a kind, else the reason.
-func (o *object) takes(kind Kind) Outcome {
+// accepts returns Done if an object accepts operations of a kind, else the reason.
+func (o *object) accepts(kind Kind) Outcome {
 	switch {
 	case o.frozen != "":
 		return Frozen
@@ -102,9 +102,9 @@ func (o *object) takes(kind Kind) Outcome {
 	return Done
 }
 
-// tidy deletes an object without content, and a space without objects. So unused names take no room, and the next
-// operation can choose another kind.
-func (s *State) tidy(o *object) {
+// dropIfEmpty deletes an object without content, and a space without objects. So unused names take no room, and the
+// next operation can choose another kind.
+func (s *State) dropIfEmpty(o *object) {
 	s.countLock(o)
 	sp := o.space
 	if !o.isEmpty() || sp.objects[o.name] != o {
@@ -113,10 +113,10 @@ func (s *State) tidy(o *object) {
 	delete(sp.objects, o.name)
 	sp.names.remove(o.name)
 	s.grow(sp, -o.cost())
-	s.tidySpace(sp)
+	s.dropSpaceIfEmpty(sp)
 }
 
-func (s *State) tidySpace(sp *space) {
+func (s *State) dropSpaceIfEmpty(sp *space) {
 	if len(sp.objects) == 0 {
 		delete(s.spaces, sp.name)
 		s.names.remove(sp.name)

@@ -131,9 +131,9 @@ func (t *table) touch(c *client) {
 	t.link(c, len(c.ephemerals) > 0)
 }
 
-// surplus returns the client to drop while the table is too large; nil: it is not. It never returns c. Clients with
+// nextToEvict returns the client to drop while the table is too large; nil: it is not. It never returns c. Clients with
 // ephemeral entries come last, because daemons may have promised them more time.
-func (t *table) surplus(c *client) *client {
+func (t *table) nextToEvict(c *client) *client {
 	if len(t.rows) <= MaxClients && t.answers <= MaxAnswers {
 		return nil
 	}

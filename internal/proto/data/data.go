@@ -128,9 +128,9 @@ type State struct {
 	epoch         Epoch
 	rules         uint64 // see Rules
 	at            uint64 // position after the last update
-	bytes         int    // of all spaces
-	limit         int    // of bytes
-	room          int    // limit of bytes of a space
+	bytes         int    // size of all spaces
+	limit         int    // limit of the size of all spaces
+	spaceLimit    int    // limit of the size of one space
 	sum           uint64 // see Sum
 	table         table
 	spaces        map[string]*space
@@ -140,18 +140,18 @@ type State struct {
 	locks         Locks
 	lease         Lease // zero: the shortest one
 
-	ceiling int // of bytes, without the reserve: see room.go
+	ceiling int // limit of the size, without the reserve: see room.go
 
 	skipped uint64 // versions that belong to no update: see versions.go
 	gaps    []gap  // the last of them
 
 	unsummed cursor // the next part of the entries for the sum
 
-	changes []Change // of the last update
-	entry   []byte   // of the last update
-	undo    []undo   // of the transaction that is applied
-	memory  []byte   // for undo
-	later   bool     // a transaction is under way: only its end must respect the limits
+	changes       []Change // changes of the last update
+	entry         []byte   // reused buffer for encoding an entry
+	undo          []undo   // undo log of the present transaction
+	memory        []byte   // buffer for the old entries in undo
+	inTransaction bool     // a transaction is under way: only its end must respect the limits
 
 	snapshots uint64 // number of snapshots taken: see leaf
 }
@@ -159,7 +159,7 @@ type State struct {
 // New is the state before the first update. epoch is when the data began, in microseconds. Registrations depend on it,
 // so a number from earlier data names no client of these.
 func New(epoch Epoch) *State {
-	return &State{epoch: epoch, rules: 1, limit: DefaultBytes, room: SpaceBytes, table: newTable(), spaces: map[string]*space{}, owners: map[uint64]*owner{}}
+	return &State{epoch: epoch, rules: 1, limit: DefaultBytes, spaceLimit: SpaceBytes, table: newTable(), spaces: map[string]*space{}, owners: map[uint64]*owner{}}
 }
 
 // Epoch returns the epoch for programs. It can differ from the epoch of the log: see versions.go.
@@ -177,7 +177,7 @@ func (s *State) Limit() int { return s.LimitInForce().Bytes }
 
 // grow adds n bytes to a space, if there is room.
 func (s *State) grow(sp *space, n int) bool {
-	if n > 0 && !s.later && (sp.bytes+n > s.room || s.bytes+n > s.limit) {
+	if n > 0 && !s.inTransaction && (sp.bytes+n > s.spaceLimit || s.bytes+n > s.limit) {
 		return false
 	}
 	sp.bytes += n
@@ -254,12 +254,12 @@ func (s *State) apply(u *update) Applied {
 		s.raise(u.id)
 		return Applied{}
 	default:
-		return s.operate(u)
+		return s.applyOperation(u)
 	}
 }
 
-// operate applies an operation if it is the next one of its client.
-func (s *State) operate(u *update) Applied {
+// applyOperation applies an operation if it is the next one of its client.
+func (s *State) applyOperation(u *update) Applied {
 	a := Applied{Client: u.client, Number: u.number}
 	c := s.table.rows[u.client]
 	if c == nil {

@@ -128,7 +128,7 @@ func TestFrozen(t *testing.T) {
 
 func TestFull(t *testing.T) {
 	s := New(1000)
-	s.room = 1 << 20
+	s.spaceLimit = 1 << 20
 	c := enter(s, 1)
 	value := make([]byte, 10000)
 	full := 0
@@ -138,7 +138,7 @@ func TestFull(t *testing.T) {
 		}
 		c.Confirmed = c.Number
 	}
-	if full == 0 || s.spaces["main"].bytes > s.room {
+	if full == 0 || s.spaces["main"].bytes > s.spaceLimit {
 		t.Errorf("%d refused, %d bytes in the space", full, s.spaces["main"].bytes)
 	}
 	if a := s.Apply(c.next("m").AppendDelete(nil, "1")); a.Answer.Outcome != Done {

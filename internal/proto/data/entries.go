@@ -180,7 +180,7 @@ func (e *entries) put(p place, entry []byte, snapshots uint64) {
 	k, i := p.k, p.i
 	if p.found {
 		if e.splice(k, i, i+1, entry, snapshots) {
-			e.settle(k, snapshots)
+			e.rebalance(k, snapshots)
 		}
 		return
 	}
@@ -199,14 +199,14 @@ func (e *entries) put(p place, entry []byte, snapshots uint64) {
 		e.leaves = append(e.leaves, &leaf{})
 	}
 	e.splice(k, i, i, entry, snapshots)
-	e.settle(k, snapshots)
+	e.rebalance(k, snapshots)
 }
 
 // remove removes the entry at a place.
 func (e *entries) remove(p place, snapshots uint64) {
 	e.count--
 	e.splice(p.k, p.i, p.i+1, nil, snapshots)
-	e.settle(p.k, snapshots)
+	e.rebalance(p.k, snapshots)
 }
 
 // cut removes the entries from a key up to another one.
@@ -218,7 +218,7 @@ func (e *entries) cut(from, end []byte, snapshots uint64) {
 	if p.k == q.k {
 		e.count -= q.i - p.i
 		e.splice(p.k, p.i, q.i, nil, snapshots)
-		e.settle(p.k, snapshots)
+		e.rebalance(p.k, snapshots)
 		return
 	}
 	first, last := e.leaves[p.k], e.leaves[q.k]
@@ -232,7 +232,7 @@ func (e *entries) cut(from, end []byte, snapshots uint64) {
 	if len(last.ends) == 0 {
 		e.leaves = slices.Delete(e.leaves, p.k+1, p.k+2)
 	}
-	e.settle(p.k, snapshots)
+	e.rebalance(p.k, snapshots)
 }
 
 // clone returns the same entries. They do not change if later changes of e have a higher number of snapshots.
@@ -292,8 +292,8 @@ func (e *entries) room(size, count int) int {
 	return size + size/4
 }
 
-// settle divides a leaf that has become too large, joins a small one to its neighbor, and removes an empty one.
-func (e *entries) settle(k int, snapshots uint64) {
+// rebalance divides a leaf that has become too large, joins a small one to its neighbor, and removes an empty one.
+func (e *entries) rebalance(k int, snapshots uint64) {
 	l := e.leaves[k]
 	if len(l.ends) == 0 {
 		e.leaves = slices.Delete(e.leaves, k, k+1)
@@ -305,8 +305,8 @@ func (e *entries) settle(k int, snapshots uint64) {
 		at := l.start(cut)
 		e.leaves = slices.Insert(e.leaves, k+1, e.join(snapshots, l.buf[at:]))
 		e.leaves[k] = e.join(snapshots, l.buf[:at])
-		e.settle(k+1, snapshots)
-		e.settle(k, snapshots)
+		e.rebalance(k+1, snapshots)
+		e.rebalance(k, snapshots)
 		return
 	}
 	for j := max(k-1, 0); j <= k && j+1 < len(e.leaves); j++ {

@@ -13,7 +13,7 @@ import (
 // for tests. Call it between updates.
 func (s *State) CheckInvariants() error {
 	var err error
-	if s.later || len(s.undo) > 0 {
+	if s.inTransaction || len(s.undo) > 0 {
 		err = errors.New("a transaction has not ended")
 	}
 	for _, check := range []func() error{s.checkSpaces, s.checkTable, s.checkOwners, s.checkLocks} {

@@ -17,7 +17,7 @@ func TestCheckInvariants(t *testing.T) {
 		damage func()
 		want   string
 	}{
-		{func() { s.later = true }, "has not ended"},
+		{func() { s.inTransaction = true }, "has not ended"},
 		{func() { s.bytes++ }, "but the state counts"},
 		{func() { sp.bytes++; s.bytes++ }, "bytes, but counts"},
 		{func() { s.names.remove("main") }, "in the sorted list"},

@@ -437,7 +437,7 @@ func TestModel(t *testing.T) {
 			r: rand.New(rand.NewPCG(seed, 1)), s: New(1000), c: copies{}, numbers: map[Registration]uint64{}, ended: ended,
 			m: &model{room: 2000 + int(seed%3)*1500, spaces: map[string]modelSpace{}, clients: map[Registration]*modelClient{}, kept: map[uint64]uint64{}},
 		}
-		w.s.room = w.m.room
+		w.s.spaceLimit = w.m.room
 		for step := range 600 {
 			err := w.step()
 			if err == nil {
@@ -457,7 +457,7 @@ func TestModel(t *testing.T) {
 			if err != nil || s.Sum() != sum || !slices.Equal(slices.Concat(s.Snapshot()...), slices.Concat(b...)) {
 				t.Fatalf("seed %d, step %d: restored: %v", seed, step, err)
 			}
-			s.room = w.m.room
+			s.spaceLimit = w.m.room
 			w.s = s
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // filled returns a state in which the space "web" has no room for another entry.
 func filled(rules uint64, limit, room int) (*State, *session) {
 	s := New(1000)
-	s.room = room
+	s.spaceLimit = room
 	s.Apply(AppendRules(nil, rules))
 	s.Apply(AppendLimit(nil, uint64(limit)))
 	c := enter(s, 1)
@@ -87,7 +87,7 @@ func TestReserveIsBounded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.room, c.s = x.room, s
+		s.spaceLimit, c.s = x.room, s
 		if more, _ := lockAll(c); more > 0 {
 			t.Errorf("RESERVE: %+v: %d more locks after a restore", x, more)
 		}

@@ -119,7 +119,7 @@ func (s *State) remove(c *client) {
 // touch notes that a client is alive, and drops others while the table is too large.
 func (s *State) touch(c *client) {
 	s.table.touch(c)
-	for o := s.table.surplus(c); o != nil; o = s.table.surplus(c) {
+	for o := s.table.nextToEvict(c); o != nil; o = s.table.nextToEvict(c) {
 		s.remove(o)
 	}
 }
@@ -173,7 +173,7 @@ func (s *State) deleteEphemeral(t ephemeral) {
 	p := o.entries.find(key)
 	old := o.entries.get(p)
 	s.delete(o, key, p, &old)
-	s.tidy(o)
+	s.dropIfEmpty(o)
 	s.mix(uint64(crc32.ChecksumIEEE(key)))
 }
 

@@ -24,7 +24,7 @@ type undo struct {
 func (s *State) transact(u *update, c *client) (a Answer) {
 	var o *object // that a step works on
 	before, anyEphemeral := s.bytes, len(c.ephemerals) > 0
-	s.later = true
+	s.inTransaction = true
 	defer func() {
 		if p := recover(); p != nil {
 			if o == nil {
@@ -37,10 +37,10 @@ func (s *State) transact(u *update, c *client) (a Answer) {
 			s.rollBack()
 		}
 		if o != nil {
-			s.tidy(o) // it may be new and empty
+			s.dropIfEmpty(o) // it may be new and empty
 		}
 		s.tidyAll()
-		s.later = false
+		s.inTransaction = false
 	}()
 	r := binfmt.Reader{Rest: u.value}
 	a = s.check(u, &r, &o)
@@ -227,7 +227,7 @@ func (s *State) revert(u *undo) {
 // tidyAll deletes the objects that a transaction has left empty, and the data for undoing its writes.
 func (s *State) tidyAll() {
 	for i := range s.undo {
-		s.tidy(s.undo[i].object)
+		s.dropIfEmpty(s.undo[i].object)
 	}
 	clear(s.undo)
 	s.undo = s.undo[:0]

@@ -61,7 +61,7 @@ func TestTransact(t *testing.T) {
 // Deleting makes room for writes of the same transaction. One that is too large leaves nothing behind.
 func TestTransactFull(t *testing.T) {
 	s := New(1000)
-	s.room = 10000
+	s.spaceLimit = 10000
 	c := enter(s, 1)
 	large := strings.Repeat("x", 8000)
 	c.transact(nil, put("m", "a", large))

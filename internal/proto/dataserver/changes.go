@@ -11,7 +11,7 @@ import (
 
 // target is a CHANGE of one copy number, for all connections that use this number.
 type target struct {
-	change int // in the list of the update
+	change int // index in the update's list of changes
 	copy   uint32
 	conns  *connSet
 	last   []ConnID // connections that get no further change of this update
@@ -95,13 +95,13 @@ func (m *Machine) markLast(targets []target) {
 	}
 }
 
-// jointBytes bounds a frame with several changes, because programs read with small buffers.
-const jointBytes = 8 << 10
+// changeFrameBytes bounds a frame with several changes, because programs read with small buffers.
+const changeFrameBytes = 8 << 10
 
-// joint is the last CHANGE frame. Further changes of the same copy join it, also from later updates.
-type joint struct {
-	frame    int // in Effects.Frames, counted from 1
-	from, to int // in its bytes
+// lastChange is the last CHANGE frame. Further changes of the same copy join it, also from later updates.
+type lastChange struct {
+	frame    int // index in Effects.Frames, counted from 1
+	from, to int // range in its bytes
 	copy     uint32
 }
 
@@ -114,8 +114,8 @@ func (fx *Effects) change(conns []ConnID, c *data.Change, id uint32, more bool) 
 	if c.End != nil {
 		i.Value = c.End
 	}
-	j := &fx.joint
-	if f := fx.last(conns, i.Size()); f != nil && j.frame == len(fx.Frames) && j.to == len(f.Bytes) && j.copy == id && j.to-j.from+i.Size() <= jointBytes {
+	j := &fx.lastChange
+	if f := fx.last(conns, i.Size()); f != nil && j.frame == len(fx.Frames) && j.to == len(f.Bytes) && j.copy == id && j.to-j.from+i.Size() <= changeFrameBytes {
 		f.Bytes = frame.JoinNativeChange(f.Bytes, j.from, more, &i)
 		j.to = len(f.Bytes)
 		return

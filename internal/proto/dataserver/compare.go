@@ -36,8 +36,8 @@ const maxCompared = 16
 // begin begins a configuration.
 func (c *comparing) begin(daemons int) { c.daemons, c.sums, c.told = daemons, nil, false }
 
-// look reports the sum of the state if it is time.
-func (c *comparing) look(m *Machine, fx *Effects) {
+// maybeSendSum reports the sum of the state if it is time.
+func (c *comparing) maybeSendSum(m *Machine, fx *Effects) {
 	at := m.state.Index()
 	if at%data.SumEvery != 0 || at <= m.limit.behind || !m.status.Commits {
 		return

@@ -6,7 +6,7 @@
 // The node passes on everything in order, as Input. A daemon runs the machine in a goroutine of its own: applying an
 // update or copying a large map must not delay the token. So the machine can lag behind the log, also in the simulator.
 //
-//	serve.go    updates and answers           read.go      reads of the newest state
+//	changes.go  CHANGE frames for copies      read.go      reads of the newest state
 //	copies.go   copies of objects             sessions.go  leases of clients, and the end of their sessions
 //	input.go    inputs and effects            limit.go     the limit of all data
 //	gateway.go  requests in JSON, with request.go, answer.go and transact.go
@@ -31,13 +31,13 @@ const (
 	MaxCopies  = 10000  // copies at a time
 	allCopies  = 500000 // copies of all connections
 	maxRoutes  = 1000   // registrations that get answers here; a further one takes the place of the oldest
-	maxBuffers = 16     // of answers, that are kept
+	maxBuffers = 16     // spare buffers for answers
 )
 
 // Machine has the state of the data at one daemon. Methods must not be called concurrently.
 type Machine struct {
 	state       *data.State   // nil: there is no data yet
-	epoch       data.Epoch    // of the log
+	epoch       data.Epoch    // epoch of the log
 	clientEpoch data.Epoch    // the epoch that clients were told last
 	epochStart  data.Position // position from which the state has the epoch for clients; zero: it has it already
 	reported    Status        // the status that the node has reported
@@ -112,7 +112,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	case InputEntries:
 		for _, e := range in.Entries {
 			m.apply(in.Now, e, fx)
-			m.compare.look(m, fx)
+			m.compare.maybeSendSum(m, fx)
 		}
 		if m.epochStart != 0 && m.hasEpoch() {
 			m.announce(in.Now, fx)
@@ -263,7 +263,7 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 		return
 	}
 	a := m.state.Apply(entry)
-	m.limit.look(m.state)
+	m.limit.observe(m.state)
 	m.compare.take(a.Report)
 	m.gateway.HandleApplied(now, &a, fx)
 	m.sendChanges(a.Changes, fx)

@@ -17,8 +17,7 @@ type InputKind uint8
 const (
 	// InputEntries: the next committed entries of the log. Entries.
 	InputEntries InputKind = iota + 1
-	// InputStatus: the data is other data, or updates have begun or ceased to commit. Each new configuration repeats
-	// it.
+	// InputStatus: the epoch has changed, or updates start or stop committing. Each new configuration repeats it.
 	InputStatus
 	// InputConnOpened and InputConnClosed: a connection with the capability has begun or ended. Conn.
 	InputConnOpened
@@ -119,8 +118,8 @@ type Effects struct {
 	// Lost: a client has seen an update that the daemons do not have.
 	Lost bool
 
-	spare [][]byte // buffers of earlier frames
-	joint joint    // the last CHANGE
+	spare      [][]byte   // buffers of earlier frames
+	lastChange lastChange // the last CHANGE
 }
 
 // Reset empties fx and keeps the buffers of its frames for those to come.

@@ -89,8 +89,8 @@ func (l *limiting) wanted(now data.Limit, bytes int) data.Limit {
 	return now
 }
 
-// look notes after each update whether it was the proposal.
-func (l *limiting) look(s *data.State) {
+// observe notes after each update whether it was the proposal.
+func (l *limiting) observe(s *data.State) {
 	if l.proposed.Bytes != 0 && s.LimitInForce() == l.proposed {
 		l.open, l.accepted, l.proposed = false, l.proposed, data.Limit{}
 	}

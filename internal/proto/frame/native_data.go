@@ -78,7 +78,7 @@ func ParseNativeNumber(body []byte) (n uint32, fault NativeFault) {
 // NativeOpenInfo requests a copy of an object, and all later changes of it. After ParseNativeOpen the names alias its
 // input.
 //
-//	copy 4 · kind 1 · zero 3 · data 8 · position 8 · space · object  (length 1, bytes each)
+//	copy 4 · kind 1 · zero 3 · epoch 8 · position 8 · space · object  (length 1, bytes each)
 type NativeOpenInfo struct {
 	Copy          uint32 // the client's number for the copy, in all frames about it
 	Kind          uint8  // a data.Kind
@@ -116,7 +116,7 @@ const (
 
 // NativeDataInfo describes the daemon's data to a client.
 //
-//	flags 1 · zero 3 · data 8 · sentence, to the end
+//	flags 1 · zero 3 · epoch 8 · sentence, to the end
 type NativeDataInfo struct {
 	Flags    NativeDataFlags
 	Epoch    uint64 // start of the data, in microseconds; zero: there are none
@@ -215,7 +215,7 @@ const (
 // NativeCopyPart is a part of a copy. Changes can arrive between two parts. So the client uses an entry only if its
 // version is higher than the version of the key in the client's copy. After ParseNativeCopy, Entries aliases its input.
 //
-//	copy 4 · flags 1 · kind 1 · zero 2 · data 8 · position 8 · entries
+//	copy 4 · flags 1 · kind 1 · zero 2 · epoch 8 · position 8 · entries
 type NativeCopyPart struct {
 	Copy     uint32
 	Flags    NativeCopyFlags
@@ -406,8 +406,8 @@ func ParseNativeChange(body []byte) (c NativeChangeInfo, fault NativeFault) {
 	return c, r.end()
 }
 
-// AppendNativeKeep writes the KEEP frame. It asks how long a client's session stays valid, and with it the entries that
-// are tied to it. KEPT with the same request answers. client is a registration.
+// AppendNativeKeep writes the KEEP frame. It asks how long a client's session stays valid, and with it the session's
+// ephemeral entries. KEPT with the same request answers. client is a registration.
 //
 //	request 4 · client 8
 func AppendNativeKeep(dst []byte, request uint32, client uint64) []byte {

@@ -55,7 +55,7 @@ func (m *Machine) setSessions(next *session.Config) {
 	slices.Sort(copies)
 	for _, id := range copies {
 		c := m.conns[id]
-		m.handOver(c, dataserver.Input{Kind: dataserver.InputRights, Judge: c.session.Rights()})
+		m.queueInput(c, dataserver.Input{Kind: dataserver.InputRights, Judge: c.session.Rights()})
 	}
 }
 

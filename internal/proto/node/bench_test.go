@@ -85,7 +85,7 @@ func (s *solo) settle() {
 		for done := s.fx.Data; len(done) > 0; done = s.fx.Data {
 			s.fx.Data = nil
 			s.serve.HandleInputs(s.now, done, &s.out)
-			s.m.HandleServed(s.now, done, &s.out, &s.fx)
+			s.m.HandleDataEffects(s.now, done, &s.out, &s.fx)
 			s.out.Reset()
 		}
 		s.dirty = append(s.dirty[:0], s.fx.Outputs...)

@@ -133,7 +133,7 @@ func (m *Machine) room(c *conn) int {
 	if m.blocking() {
 		return 0
 	}
-	return min(m.cfg.InputBytes-m.order.Queued(c.id)-c.asked, m.cfg.InputMemory-m.order.QueuedAll()-m.asked)
+	return min(m.cfg.InputBytes-m.order.Queued(c.id)-c.unhandled, m.cfg.InputMemory-m.order.QueuedAll()-m.unhandled)
 }
 
 // resume lists the connections whose input has room again. Half the budget must be free: otherwise the owner would
@@ -345,7 +345,7 @@ func (m *Machine) close(now time.Duration, c *conn, why session.Reason, fx *Effe
 			m.natives--
 		}
 		if c.data {
-			m.handOver(c, dataserver.Input{Kind: dataserver.InputConnClosed})
+			m.queueInput(c, dataserver.Input{Kind: dataserver.InputConnClosed})
 		}
 	} else {
 		m.greets--

@@ -125,7 +125,7 @@ func (n *testNode) apply() {
 	if len(done) > 0 {
 		var out dataserver.Effects
 		n.serve.HandleInputs(n.c.Now, done, &out)
-		n.m.HandleServed(n.c.Now, done, &out, &n.fx)
+		n.m.HandleDataEffects(n.c.Now, done, &out, &n.fx)
 	}
 }
 

@@ -10,17 +10,17 @@ import (
 	"evensong/internal/proto/evs"
 )
 
-// The node connects clients, the order, the replica and package dataserver. One Put of a program takes this way:
+// The node connects clients, the order, the replica and package dataserver. One Put of a program takes this path:
 //
 //  1. replicated.Space.send writes an UPDATE frame to the program's connection.
-//  2. update checks the client's rights, and submits the update to the order as a Safe message.
+//  2. update checks the access rules, and submitUpdate gives the update to the order as a Safe message.
 //  3. handleReplica runs at every daemon when the order delivers it. The replica appends it to its log.
-//  4. host.dataDisk writes the log to disk, and calls HandleDataWritten. The replica tells the other daemons.
-//     The update commits when a majority of the voters has written it.
-//  5. handEntries puts the committed update into Effects.Data.
+//  4. host.dataDisk writes the log to disk, and calls HandleDataWritten. The replica acknowledges it (sendHold).
+//     The update commits when a majority of the voters has written it. With data in memory, it commits in step 3.
+//  5. feedData puts the committed update into Effects.Data.
 //  6. host.applier gives it to package dataserver, which applies it to the data.State, and encodes CHANGE and ANSWER.
-//  7. HandleServed queues these frames for the clients.
-//  8. replicated.Space.handleAnswer lets the Put return.
+//  7. HandleDataEffects queues these frames for the clients.
+//  8. replicated.Space.handleChange updates the program's copy, and handleAnswer lets the Put return.
 //
 // The simulator and evensongtest take the place of package host in steps 4 and 6.
 //
@@ -32,13 +32,13 @@ import (
 //	data_operator.go  commands of operators             data_committimes.go  the time from step 2 to the commit
 
 const (
-	aheadBytes = 1 << 20  // of entries that are handed over and not applied
-	handBytes  = 64 << 10 // of entries in one input: answers come after its last entry
-	entryCost  = 64       // what an entry counts beside its bytes
-	askCost    = 1 << 10  // cost of a request, in bytes of input
-	logBytes   = 16 << 20 // of entries in the log, before a snapshot takes their place
-	failedLogs = 4        // times logBytes, after which a daemon gives up data that have failed
-	openBytes  = 64 << 20 // of entries that wait for full or slow disks; then updates wait until half of that is left
+	unappliedBytes   = 1 << 20  // limit of the entries that package dataserver has received and not applied
+	batchBytes       = 64 << 10 // limit of the entries in one input; answers follow its last entry
+	entryCost        = 64       // overhead of an entry, in bytes
+	requestCost      = 1 << 10  // cost of a request, in bytes of input
+	logBytes         = 16 << 20 // size of the log at which a snapshot replaces its entries
+	failedLogs       = 4        // after a fault, the daemon drops a log of this many times logBytes
+	uncommittedBytes = 64 << 20 // limit of the entries that wait for disks; updates resume at half of it
 )
 
 // dataFeed tracks the inputs that the node hands over to package dataserver, and the results that come back.
@@ -56,21 +56,21 @@ type dataFeed struct {
 	resets   uint64        // how often the replica had replaced its whole log
 
 	// Package dataserver lags behind by these amounts.
-	next     data.Position // position of the next entry to hand over
-	ahead    int           // bytes of entries that are not applied; see aheadBytes
-	handed   int           // inputs that are not handled
-	statuses int           // status inputs among them
-	void     int           // inputs among them from before the replica replaced its log
-	asked    bool          // an InputSnapshot has no answer yet
+	next            data.Position // position of the next entry to hand over
+	unapplied       int           // bytes of entries that are not applied; see unappliedBytes
+	inFlight        int           // inputs that it has not handled yet
+	statuses        int           // status inputs among them
+	stale           int           // inputs among them from before the replica replaced its log
+	snapshotPending bool          // an InputSnapshot has no answer yet
 
 	// Package dataserver has reported these values last.
-	deadline time.Duration // for dataserver.InputTime; zero: none
+	deadline time.Duration // when dataserver.InputTime is due; zero: never
 	usage    dataserver.Usage
 	progress dataserver.Progress
 
-	fault dataserver.Fault // why package dataserver has stopped
-	gone  bool             // the replica has dropped its log after that fault: see giveUp
-	full  bool             // too many entries wait for disks: see openBytes
+	fault      dataserver.Fault // why package dataserver has stopped
+	logDropped bool             // the replica has dropped its log after that fault: see maybeDropReplica
+	full       bool             // too many entries wait for disks: see uncommittedBytes
 
 	started   uint64        // see Config.Started
 	searching time.Duration // when the daemon began to look for other daemons

@@ -11,30 +11,30 @@ import (
 	"evensong/internal/proto/session"
 )
 
-// Package dataserver may be slow. Committed entries then wait in the log, where they are anyway: at most aheadBytes are
-// handed over. Requests count as input of their sessions until they are handled, so a session that asks too much is
-// not read. Neither the token nor other messages wait.
+// Package dataserver may be slow. It gets at most unappliedBytes of committed entries, and the others wait in the log.
+// Unhandled requests count as input of their session, so the daemon stops reading from a session that sends too many.
+// Neither the token nor other messages wait.
 
 // feedData puts the next inputs of package dataserver into Effects.Data.
 func (m *Machine) feedData(fx *Effects) {
 	d := &m.data
 	if d.fault != dataserver.NoFault {
-		m.giveUp(fx)
+		m.maybeDropReplica(fx)
 		return
 	}
 	d.changed = false
-	m.handStatus()
-	m.handEntries()
-	m.shorten()
-	d.handed += len(d.queue)
+	m.queueStatus()
+	m.queueEntries()
+	m.maybeSnapshot()
+	d.inFlight += len(d.queue)
 	fx.Data = append(fx.Data, d.queue...)
 	d.queue = nil
 }
 
-// handStatus hands over whether updates commit, if that has changed, or could have changed in between.
-func (m *Machine) handStatus() {
+// queueStatus queues an InputStatus if the status, the ring, the epoch, the snapshot or a setting has changed.
+func (m *Machine) queueStatus() {
 	d := &m.data
-	if d.full && m.replica.Uncommitted() < openBytes/2 {
+	if d.full && m.replica.Uncommitted() < uncommittedBytes/2 {
 		d.full = false
 	}
 	s, ring, daemons := m.DataStatus(), evs.RingID{}, 0
@@ -45,7 +45,7 @@ func (m *Machine) handStatus() {
 	}
 	epoch := m.replica.Epoch()
 	if resets := m.replica.Resets(); resets != d.resets {
-		d.resets, d.void = resets, d.handed+len(d.queue)
+		d.resets, d.stale = resets, d.inFlight+len(d.queue)
 		if epoch != 0 && epoch == d.epoch { // the state may come from other entries
 			d.epoch = 0
 			d.statuses++
@@ -78,30 +78,30 @@ func (m *Machine) handStatus() {
 	})
 }
 
-// handEntries hands over committed entries, as many as may wait.
-func (m *Machine) handEntries() {
+// queueEntries queues committed entries in batches, up to unappliedBytes.
+func (m *Machine) queueEntries() {
 	d := &m.data
-	for d.next < m.replica.Committed() && d.ahead < aheadBytes {
-		entries := make([][]byte, 0, min(m.replica.Committed()-d.next, handBytes/entryCost/2))
+	for d.next < m.replica.Committed() && d.unapplied < unappliedBytes {
+		entries := make([][]byte, 0, min(m.replica.Committed()-d.next, batchBytes/entryCost/2))
 		bytes := 0
-		for ; d.next < m.replica.Committed() && bytes < handBytes; d.next++ {
+		for ; d.next < m.replica.Committed() && bytes < batchBytes; d.next++ {
 			e := m.replica.Update(d.next)
 			entries = append(entries, e)
 			bytes += len(e) + entryCost
 		}
-		d.ahead += bytes
+		d.unapplied += bytes
 		d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputEntries, Entries: entries})
 	}
 }
 
-// HandleServed handles the effects of package dataserver. done are the inputs that it has handled.
-func (m *Machine) HandleServed(now time.Duration, done []dataserver.Input, out *dataserver.Effects, fx *Effects) {
+// HandleDataEffects handles the effects of package dataserver. done are the inputs that it has handled.
+func (m *Machine) HandleDataEffects(now time.Duration, done []dataserver.Input, out *dataserver.Effects, fx *Effects) {
 	m.begin()
-	m.served(now, done, out, fx)
+	m.handleDataEffects(now, done, out, fx)
 	m.finish(now, fx)
 }
 
-func (m *Machine) served(now time.Duration, done []dataserver.Input, out *dataserver.Effects, fx *Effects) {
+func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, out *dataserver.Effects, fx *Effects) {
 	if m.data.fault != dataserver.NoFault {
 		return
 	}
@@ -119,7 +119,7 @@ func (m *Machine) served(now time.Duration, done []dataserver.Input, out *datase
 	for i := range done {
 		in := &done[i]
 		for _, e := range in.Entries {
-			m.data.ahead -= len(e) + entryCost
+			m.data.unapplied -= len(e) + entryCost
 		}
 		if in.Kind == dataserver.InputStatus {
 			m.data.statuses--
@@ -128,17 +128,17 @@ func (m *Machine) served(now time.Duration, done []dataserver.Input, out *datase
 			m.discharge(uint64(in.Conn))
 		}
 	}
-	m.data.handed -= len(done)
+	m.data.inFlight -= len(done)
 	if m.data.next < m.replica.Committed() {
 		m.data.changed = true
 	}
-	void := m.data.void > 0 // a snapshot may be of a log that the replica has replaced
-	m.data.void = max(m.data.void-len(done), 0)
+	void := m.data.stale > 0 // a snapshot may be of a log that the replica has replaced
+	m.data.stale = max(m.data.stale-len(done), 0)
 	if s := out.Snapshot; s != nil {
-		if !void && (!m.cfg.Trace || m.isTraced(s.At, fx)) { // else again soon: the trace needs the entries
+		if !void && (!m.cfg.Trace || m.isTraced(s.At, fx)) { // else retry: the trace needs the entries
 			m.replica.Compact(s.Epoch, s.At, s.State)
 		}
-		m.data.asked = false
+		m.data.snapshotPending = false
 	}
 	for _, u := range out.Updates {
 		m.submitUpdate(now, replicaLane, u)

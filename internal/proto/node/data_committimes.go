@@ -35,13 +35,13 @@ const timedBatches = 256
 // submission. The order can let one session pass another; the two updates then exchange their starts.
 type commitTimer struct {
 	times   CommitTimes
-	batches [timedBatches]timedBatch // a ring
+	batches [timedBatches]timedBatch // a ring buffer
 	// Batches from first up to logged are in the log. Those from logged up to end are on their way there.
 	first, logged, end uint
 }
 
 type timedBatch struct {
-	at               time.Duration // of the submission
+	at               time.Duration // time of the submission
 	updates, ordered uint32
 	position         data.Position // in the log, after its last update
 }
@@ -76,7 +76,8 @@ func (t *commitTimer) order(length data.Position) {
 // commit counts the batches that are committed. It drops batches that the log has lost.
 func (t *commitTimer) commit(now time.Duration, committed, length data.Position) {
 	for ; t.first != t.logged; t.first++ {
-		switch b := t.batch(t.first); {
+		b := t.batch(t.first)
+		switch {
 		case b.position <= committed:
 			t.times.add(now-b.at, b.updates)
 		case b.position <= length:

@@ -40,7 +40,7 @@ func (m *Machine) HandleDataRoom(now time.Duration, short bool, fx *Effects) {
 // ShortenData lets a snapshot take the place of the log soon, because the disk needs the space.
 func (m *Machine) ShortenData(now time.Duration, fx *Effects) {
 	m.begin()
-	if !m.data.asked && m.data.fault == dataserver.NoFault {
+	if !m.data.snapshotPending && m.data.fault == dataserver.NoFault {
 		m.askSnapshot()
 		m.data.changed = true
 	}

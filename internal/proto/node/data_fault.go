@@ -25,9 +25,9 @@ func (m *Machine) stopData(now time.Duration, why dataserver.Fault, fx *Effects)
 	if why == dataserver.FaultDiffers { // no other replica must copy them
 		m.dropReplica()
 	}
-	m.asked = 0
+	m.unhandled = 0
 	for _, c := range m.conns {
-		c.asked = 0
+		c.unhandled = 0
 	}
 	for _, c := range m.nativeSessions() {
 		if c.data {
@@ -43,15 +43,15 @@ func (m *Machine) sendFailed(now time.Duration, c *conn, fx *Effects) {
 	m.push(now, c, m.arena.End(frame.AppendNativeData(m.arena.Begin(frame.NativeSize(12+len(i.Sentence))), &i)), fx)
 }
 
-// giveUp drops the data of a daemon whose package dataserver has failed, once the log is long, because no snapshot will
-// replace old entries. To the other daemons this is a crash of the replica. Until then an orderly stop keeps the data,
-// in case all daemons have failed in the same way.
-func (m *Machine) giveUp(fx *Effects) {
+// maybeDropReplica drops the data of a daemon whose package dataserver has failed, once the log is long, because no
+// snapshot will replace old entries. To the other daemons this is a crash of the replica. Until then an orderly stop
+// keeps the data, in case all daemons have failed in the same way.
+func (m *Machine) maybeDropReplica(fx *Effects) {
 	most := failedLogs * cmp.Or(m.cfg.DataLog, logBytes)
 	if old := m.replica.Snapshot(); old != nil {
 		most += old.Length
 	}
-	if m.data.gone || m.replica.Bytes() < most {
+	if m.data.logDropped || m.replica.Bytes() < most {
 		return
 	}
 	m.dropReplica()
@@ -60,7 +60,7 @@ func (m *Machine) giveUp(fx *Effects) {
 
 // dropReplica forgets the data and their log.
 func (m *Machine) dropReplica() {
-	m.data.gone = true
+	m.data.logDropped = true
 	m.replica = replica.New(replica.Config{Me: m.cfg.Me.Name, Voters: m.cfg.DataVoters}, m.remains())
 	m.replica.HandleHole()
 }

@@ -39,15 +39,15 @@ func (m *Machine) handJSONRequest(now time.Duration, c *conn, op *session.Op, he
 	if c.session.Native() {
 		a.Most = c.session.Info().MessageLimit
 	}
-	c.asked += len(a.Body)
-	m.asked += len(a.Body)
+	c.unhandled += len(a.Body)
+	m.unhandled += len(a.Body)
 	switch {
 	case !here:
 		m.reply(now, new(dataserver.Refuse(a, dataserver.Invalid, "send this request to the daemon to which the client is connected: "+m.dataName)), fx)
 	case m.data.fault != dataserver.NoFault:
 		m.reply(now, new(dataserver.Refuse(a, dataserver.Failed, m.faultText())), fx)
 	default:
-		m.handOver(c, dataserver.Input{Kind: dataserver.InputJSONRequest, JSON: a})
+		m.queueInput(c, dataserver.Input{Kind: dataserver.InputJSONRequest, JSON: a})
 	}
 	if op.Request != 0 { // the client wants to know when its daemon has the message
 		m.tell(now, c, m.arena.End(frame.AppendNativeReceipt(m.arena.Begin(frame.NativeReceiptSize), op.Request)), fx)
@@ -85,12 +85,12 @@ func (m *Machine) reply(now time.Duration, r *dataserver.JSONReply, fx *Effects)
 		fx.Replies = append(fx.Replies, *r)
 		return
 	}
-	m.asked -= r.Size
+	m.unhandled -= r.Size
 	c := m.conns[r.To]
 	if c == nil {
 		return
 	}
-	c.asked -= r.Size
+	c.unhandled -= r.Size
 	if c.closing {
 		return
 	}

@@ -64,8 +64,8 @@ func TestAsks(t *testing.T) {
 	}
 	c.after(2)
 	for _, n := range c.nodes {
-		if n.m.asked != 0 {
-			t.Errorf("%d bytes of requests are counted", n.m.asked)
+		if n.m.unhandled != 0 {
+			t.Errorf("%d bytes of requests are counted", n.m.unhandled)
 		}
 	}
 	// Messages that only look like requests go where messages go.
@@ -177,7 +177,7 @@ func TestAsksOfFailedData(t *testing.T) {
 	if got := c.answers(x, "#!data#a"); len(got) != 1 || !strings.HasPrefix(got[0], `{"id":"3","outcome":"failed","text":"an internal error has stopped the replicated data`) {
 		t.Errorf("%q", got)
 	}
-	if c.nodes[0].m.asked != 0 {
+	if c.nodes[0].m.unhandled != 0 {
 		t.Error("the request is still counted")
 	}
 }
@@ -192,12 +192,12 @@ func TestManyAsks(t *testing.T) {
 	for range 100 {
 		c.askPlain(x, "#x#a", request)
 	}
-	if n := c.nodes[0].m.asked; n < 256<<10 || n > 400<<10 || len(x.rest) < 50*10000 {
+	if n := c.nodes[0].m.unhandled; n < 256<<10 || n > 400<<10 || len(x.rest) < 50*10000 {
 		t.Errorf("%d bytes of requests wait, and %d were not read", n, len(x.rest))
 	}
 	c.side[0] = 0
 	c.Pass(20 * time.Second)
-	if got := c.answers(x, "#!data#a"); len(got) != 100 || len(x.rest) != 0 || c.nodes[0].m.asked != 0 {
+	if got := c.answers(x, "#!data#a"); len(got) != 100 || len(x.rest) != 0 || c.nodes[0].m.unhandled != 0 {
 		t.Errorf("%d answers, want 100", len(got))
 	}
 }

@@ -86,5 +86,5 @@ const readyBytes = frame.NativeHeaderSize + 24
 // isServed reports whether clients have been sent all changes before a position.
 func (m *Machine) isServed(position data.Position) bool {
 	d := &m.data
-	return d.handed == 0 && len(d.queue) == 0 && d.epoch == m.replica.Epoch() && d.next >= max(position, m.replica.TermStart())
+	return d.inFlight == 0 && len(d.queue) == 0 && d.epoch == m.replica.Epoch() && d.next >= max(position, m.replica.TermStart())
 }

@@ -47,12 +47,12 @@ func (m *Machine) configureReplica(now time.Duration, conf *evs.Configuration) {
 	}
 	m.data.timer.abandon()
 	if !conf.Features.Has(evs.FeatureData) {
-		m.keepNothing()
+		m.ignoreConfiguration()
 		return
 	}
 	m.replica.HandleConfiguration(now, conf, m.wallClock(now), &m.rfx)
-	if m.data.gone { // the others wait for its state, which says that it has no data
-		m.keepNothing()
+	if m.data.logDropped { // the others wait for its state, which says that it has no data
+		m.ignoreConfiguration()
 	}
 }
 
@@ -64,8 +64,8 @@ func (m *Machine) wallClock(now time.Duration) uint64 {
 	return m.data.started + uint64(now/time.Microsecond)
 }
 
-// keepNothing makes the replica ignore the messages of a configuration: they belong to no log.
-func (m *Machine) keepNothing() {
+// ignoreConfiguration makes the replica ignore the messages of a configuration: they belong to no log.
+func (m *Machine) ignoreConfiguration() {
 	m.replica.HandleSignal(&m.rfx)
 	m.replica.HandleHole()
 }
@@ -116,7 +116,7 @@ func (m *Machine) sendReplica() {
 	for _, s := range m.rfx.Sends {
 		lane := uint64(order.ControlLane)
 		if s.Service == evs.Safe {
-			lane = replicaLane // an entry: it goes again if the configuration ends before it is ordered
+			lane = replicaLane // an entry: the order resubmits it if the configuration ends first
 		}
 		p, buf := m.order.Begin(lane, s.Service)
 		m.order.End(p, append(buf, s.Payload...))

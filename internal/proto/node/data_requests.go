@@ -16,8 +16,8 @@ import (
 
 // An update goes from its connection straight into the order. All other frames are inputs of package dataserver.
 
-// handOver queues what concerns a session.
-func (m *Machine) handOver(c *conn, in dataserver.Input) {
+// queueInput queues an input of a connection for package dataserver, and charges the connection for it.
+func (m *Machine) queueInput(c *conn, in dataserver.Input) {
 	if m.data.fault != dataserver.NoFault {
 		return
 	}
@@ -28,14 +28,14 @@ func (m *Machine) handOver(c *conn, in dataserver.Input) {
 }
 
 func (m *Machine) charge(c *conn) {
-	c.asked += askCost
-	m.asked += askCost
+	c.unhandled += requestCost
+	m.unhandled += requestCost
 }
 
 func (m *Machine) discharge(id uint64) {
-	m.asked -= askCost
+	m.unhandled -= requestCost
 	if c := m.conns[id]; c != nil {
-		c.asked -= askCost
+		c.unhandled -= requestCost
 	}
 }
 
@@ -48,7 +48,7 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 		return
 	case frame.NativeRead:
 		if !c.session.MaySome(access.Read) {
-			m.mayUse(now, c, access.Read, nil, frame.NativeRead, op.Request, fx)
+			m.authorize(now, c, access.Read, nil, frame.NativeRead, op.Request, fx)
 			return
 		}
 		if _, flags, _ := frame.ParseNativeRead(op.Data); flags&frame.NativeReadLatest != 0 && m.readLatest(now, c, op.Request, flags, fx) {
@@ -57,7 +57,7 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 		in.Kind, in.Request = dataserver.InputRead, op.Request
 	case frame.NativeKeep: // it can make the log longer
 		if !c.session.MaySome(access.Change) {
-			m.mayUse(now, c, access.Change, nil, frame.NativeKeep, op.Request, fx)
+			m.authorize(now, c, access.Change, nil, frame.NativeKeep, op.Request, fx)
 			return
 		}
 		in.Kind, in.Request = dataserver.InputKeepalive, op.Request
@@ -69,7 +69,7 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 		in.Kind, in.Copy = dataserver.InputDrop, op.Request
 	case frame.NativeOpen:
 		o, _ := frame.ParseNativeOpen(op.Data)
-		if !m.mayUse(now, c, access.Read, o.Space, op.Frame, o.Copy, fx) {
+		if !m.authorize(now, c, access.Read, o.Space, op.Frame, o.Copy, fx) {
 			return
 		}
 		in.Kind = dataserver.InputOpen
@@ -77,11 +77,11 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 	default:
 		panic("node: no frame about data: " + op.Frame.String())
 	}
-	m.handOver(c, in)
+	m.queueInput(c, in)
 }
 
-// update submits an update of a client, in the lane of its session. While updates do not commit it is dropped: the
-// client sends its open operations again when DATA says that they do.
+// update submits an update of a client, in its session's send queue (lane). While updates do not commit, the node
+// drops it. The client retransmits its unanswered operations when a DATA frame says that updates commit.
 func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects) {
 	u, err := data.Inspect(update)
 	if err != nil {
@@ -94,24 +94,24 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 		if u.Client == 0 {
 			request = 0
 		}
-		m.mayUse(now, c, access.Change, nil, frame.NativeUpdate, request, fx)
+		m.authorize(now, c, access.Change, nil, frame.NativeUpdate, request, fx)
 		return
 	}
-	if u.Space != nil && !m.mayUse(now, c, access.Change, u.Space, frame.NativeUpdate, uint32(u.Number), fx) {
+	if u.Space != nil && !m.authorize(now, c, access.Change, u.Space, frame.NativeUpdate, uint32(u.Number), fx) {
 		return
 	}
 	switch {
 	case u.Client == 0:
-		m.handOver(c, dataserver.Input{Kind: dataserver.InputRegister, ClientID: u.Number})
+		m.queueInput(c, dataserver.Input{Kind: dataserver.InputRegister, ClientID: u.Number})
 	case u.Client != c.client:
 		c.client = u.Client
-		m.handOver(c, dataserver.Input{Kind: dataserver.InputClient, Client: u.Client})
+		m.queueInput(c, dataserver.Input{Kind: dataserver.InputClient, Client: u.Client})
 	}
 	m.submitUpdate(now, c.id, update)
 }
 
-// mayUse judges a request about a space by the access rules, and refuses it if they do not permit it.
-func (m *Machine) mayUse(now time.Duration, c *conn, at access.Point, space []byte, t frame.NativeType, request uint32, fx *Effects) bool {
+// authorize checks a request about a space against the access rules, and rejects it if they forbid it.
+func (m *Machine) authorize(now time.Duration, c *conn, at access.Point, space []byte, t frame.NativeType, request uint32, fx *Effects) bool {
 	ok, by := c.session.May(at, space)
 	if !ok {
 		m.refuse(now, c, &session.Op{At: at, Rule: by, Group: space, Frame: t, Request: request}, fx)
@@ -123,7 +123,7 @@ func (m *Machine) submitUpdate(now time.Duration, lane uint64, update []byte) {
 	if m.replica.State() != replica.StateStarted || m.data.full || m.data.fault != dataserver.NoFault {
 		return
 	}
-	if m.replica.Uncommitted() >= openBytes {
+	if m.replica.Uncommitted() >= uncommittedBytes {
 		m.data.full, m.data.changed = true, true
 		return
 	}

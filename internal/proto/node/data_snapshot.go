@@ -27,16 +27,16 @@ type shrinking struct {
 // DataShrunk reports whether the last snapshot has followed deletes. The disk should then drop the old log at once.
 func (m *Machine) DataShrunk() bool { return m.data.shrink.last }
 
-// shorten asks for a snapshot if the log is long.
-func (m *Machine) shorten() {
-	if !m.data.asked && m.isLogLong() {
+// maybeSnapshot asks for a snapshot if the log is long.
+func (m *Machine) maybeSnapshot() {
+	if !m.data.snapshotPending && m.isLogLong() {
 		m.askSnapshot()
 	}
 }
 
 func (m *Machine) askSnapshot() {
 	d := &m.data
-	d.asked, d.shrink = true, shrinking{peak: d.usage.Bytes}
+	d.snapshotPending, d.shrink = true, shrinking{peak: d.usage.Bytes}
 	d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputSnapshot})
 }
 
@@ -65,7 +65,7 @@ func (m *Machine) advanceShrinking(now time.Duration) {
 	case d.shrink.due == 0 || now < d.shrink.due:
 	case d.fault != dataserver.NoFault:
 		d.shrink.due = 0
-	case d.asked:
+	case d.snapshotPending:
 		d.shrink.due = now + shrinkTime
 	default:
 		m.askSnapshot()

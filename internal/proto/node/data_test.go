@@ -227,7 +227,7 @@ func TestDataOnFullDisks(t *testing.T) {
 		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", make([]byte, data.MaxValue))))
 		c.Pass(50 * time.Millisecond)
 	}
-	if got := c.dataEvents(x); len(got) != 1 || !strings.HasPrefix(got[0], "data 0 true most voters cannot write") || n.m.replica.Uncommitted() > openBytes+2*data.MaxValue {
+	if got := c.dataEvents(x); len(got) != 1 || !strings.HasPrefix(got[0], "data 0 true most voters cannot write") || n.m.replica.Uncommitted() > uncommittedBytes+2*data.MaxValue {
 		t.Errorf("%q; %d bytes are not committed", got, n.m.replica.Uncommitted())
 	}
 	write()
@@ -426,8 +426,8 @@ func TestDataFail(t *testing.T) {
 	if got := c.messages(y); len(got) != 1 {
 		t.Errorf("%d views for another client", len(got))
 	}
-	if m := c.nodes[0].m; m.asked != 0 {
-		t.Errorf("requests still count %d bytes", m.asked)
+	if m := c.nodes[0].m; m.unhandled != 0 {
+		t.Errorf("requests still count %d bytes", m.unhandled)
 	}
 }
 
@@ -462,14 +462,14 @@ func TestDataLags(t *testing.T) {
 			bytes += len(e)
 		}
 	}
-	if bytes < aheadBytes/2 || bytes > aheadBytes+200_000 || n.m.replica.Committed() < 40 {
+	if bytes < unappliedBytes/2 || bytes > unappliedBytes+200_000 || n.m.replica.Committed() < 40 {
 		t.Errorf("%d bytes are handed over, %d entries committed", bytes, n.m.replica.Committed())
 	}
 	for i := range uint32(1000) {
 		c.send(x.testConn, frame.AppendNativeRead(nil, i))
 	}
-	if len(x.rest) == 0 || n.m.asked > n.m.cfg.InputBytes+askCost {
-		t.Errorf("%d bytes of the client wait, its requests count %d", len(x.rest), n.m.asked)
+	if len(x.rest) == 0 || n.m.unhandled > n.m.cfg.InputBytes+requestCost {
+		t.Errorf("%d bytes of the client wait, its requests count %d", len(x.rest), n.m.unhandled)
 	}
 	c.send(y, frame.AppendJoin(nil, "#y#a", "g"))
 	c.Pass(50 * time.Millisecond)

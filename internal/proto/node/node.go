@@ -151,7 +151,7 @@ type Effects struct {
 	Stores  []order.Store
 	Trace   []evs.Trace
 	Notes   []evs.Note
-	Data    []dataserver.Input     // for package dataserver, in order; HandleServed answers
+	Data    []dataserver.Input     // for package dataserver, in order; HandleDataEffects answers
 	Replies []dataserver.JSONReply // to requests of HandleJSONRequest
 	Admin   []AdminMessage
 	Stopped bool // the leave is complete
@@ -254,8 +254,8 @@ type Machine struct {
 
 	refused bool // a request was given back to its sender
 
-	dataName string // where clients send requests in JSON
-	asked    int    // what requests about replicated data cost that are not handled, in bytes
+	dataName  string // where clients send requests in JSON
+	unhandled int    // cost of the requests that package dataserver has not handled yet
 }
 
 // conn is one client connection.
@@ -273,7 +273,7 @@ type conn struct {
 	over    bool              // over its budget, and not caught up since
 	timer   time.Duration
 
-	asked      int            // its part of Machine.asked
+	unhandled  int            // its part of Machine.unhandled
 	unfinished int            // its part of Machine.unfinished
 	counted    int            // unfinished when it last made progress,
 	grownAt    time.Duration  // and when that was

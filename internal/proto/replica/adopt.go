@@ -66,15 +66,15 @@ func (m *Machine) adopt(fx *Effects) {
 	m.votes, m.health, m.epoch, m.lastTerm = true, Sound, m.nextEpoch, m.ring
 	m.transition(StateHolding)
 	if !m.cfg.Durable {
-		m.hold(inMemory, fx)
+		m.sendHold(inMemory, fx)
 	}
 	m.start()
 	m.commit()
 }
 
 // own describes the log of this replica, with the family that the other replicas know.
-func (m *Machine) own() *extent {
-	e := m.extent()
+func (m *Machine) own() *logSummary {
+	e := m.logSummary()
 	e.lineage = e.lineage.before(e.length)
 	e.lineage.family = e.epoch
 	s := m.stateOf(m.cfg.Me)
@@ -127,7 +127,7 @@ func (m *Machine) replace(p data.Position, next log) {
 
 // keeps returns how much of its log this replica can keep. ok is false if the best log may have another beginning.
 func (m *Machine) keeps() (length data.Position, ok bool) {
-	switch own := m.extent(); {
+	switch own := m.logSummary(); {
 	case m.epoch != m.nextEpoch || m.health == Damaged || m.committed > m.best.length:
 		return 0, false
 	case m.lastTerm == m.best.lastTerm:

@@ -17,7 +17,7 @@ import (
 // voter counts for both, because a configuration can end when only some replicas have the new epoch.
 
 // compare orders extents of one family. The newest term decides, then the length.
-func (e *extent) compare(f *extent) int {
+func (e *logSummary) compare(f *logSummary) int {
 	return cmp.Or(e.lastTerm.Compare(f.lastTerm), cmp.Compare(e.length, f.length))
 }
 
@@ -52,7 +52,7 @@ func (m *Machine) families() (families [][]*stateOf) {
 		s.lineage.family = oldest[s.epoch]
 	}
 	slices.SortStableFunc(logs, func(a, b *stateOf) int {
-		return cmp.Or(cmp.Compare(a.family(), b.family()), b.compare(&a.extent), cmp.Compare(a.lineage.from, b.lineage.from))
+		return cmp.Or(cmp.Compare(a.family(), b.family()), b.compare(&a.logSummary), cmp.Compare(a.lineage.from, b.lineage.from))
 	})
 	for i, s := range logs {
 		if i == 0 || s.family() != logs[i-1].family() {
@@ -65,15 +65,15 @@ func (m *Machine) families() (families [][]*stateOf) {
 
 // choose returns the greatest log of a family that has a quorum; nil: there is none. It skips a log only if that log
 // lacks committed entries. A damaged log can lack any entry, whatever term it names.
-func choose(logs []*stateOf) *extent {
+func choose(logs []*stateOf) *logSummary {
 	for _, s := range logs {
 		if s.health == Damaged {
 			continue
 		}
 		if s.hasQuorum(logs) {
-			return &s.extent
+			return &s.logSummary
 		}
-		if !slices.ContainsFunc(logs, func(o *stateOf) bool { return o.conflicts(&s.extent) }) {
+		if !slices.ContainsFunc(logs, func(o *stateOf) bool { return o.conflicts(&s.logSummary) }) {
 			break
 		}
 	}
@@ -83,7 +83,7 @@ func choose(logs []*stateOf) *extent {
 // hasQuorum reports whether a majority of the voters of e is connected, with logs that do not conflict with it.
 //
 // A doubtful voter may have lost an update that only absent voters have. So it counts only if no voter is absent.
-func (e *extent) hasQuorum(logs []*stateOf) bool {
+func (e *logSummary) hasQuorum(logs []*stateOf) bool {
 	logOf := func(v Voter) *stateOf {
 		i := slices.IndexFunc(logs, func(s *stateOf) bool { return s.health != Damaged && v.is(Voter{s.name, s.id}) })
 		if i < 0 {
@@ -99,7 +99,7 @@ func (e *extent) hasQuorum(logs []*stateOf) bool {
 }
 
 // join continues the best log of a family, in a new epoch if programs may have seen other entries.
-func (m *Machine) join(best *extent, logs []*stateOf, fx *Effects) {
+func (m *Machine) join(best *logSummary, logs []*stateOf, fx *Effects) {
 	newEpoch, epoch := false, data.Epoch(m.clock(best.list))
 	for _, s := range logs {
 		conflicts := s.conflicts(best)
@@ -156,12 +156,12 @@ func (m *Machine) bootstrap() bool {
 			epoch = max(epoch, data.Epoch(s.clock))
 		}
 	}
-	m.begin(extent{}, bootstrapEpoch(epoch), List{Voters: list})
+	m.begin(logSummary{}, bootstrapEpoch(epoch), List{Voters: list})
 	return true
 }
 
 // begin begins a new family with the log of from, which may be empty.
-func (m *Machine) begin(from extent, epoch data.Epoch, list List) {
+func (m *Machine) begin(from logSummary, epoch data.Epoch, list List) {
 	first := [][]byte{appendBegin(nil, epoch, list)}
 	if m.checks && from.length == 0 {
 		first = append(first, firstUpdate)
@@ -172,7 +172,7 @@ func (m *Machine) begin(from extent, epoch data.Epoch, list List) {
 
 // open makes the choice of a log final. The term continues it with the first entries, the one that names the
 // term, and the updates of this configuration.
-func (m *Machine) open(best extent, epoch, family data.Epoch, first ...[]byte) {
+func (m *Machine) open(best logSummary, epoch, family data.Epoch, first ...[]byte) {
 	m.transition(StateCopying)
 	m.best, m.nextEpoch, m.family = best, epoch, family
 	if m.checks {

@@ -55,15 +55,15 @@ func (m *Machine) tellDiskError(fx *Effects) {
 
 // HandleRoom reports whether the owner's disk is short of room for further data.
 func (m *Machine) HandleRoom(short bool, fx *Effects) {
-	if short != m.short {
-		m.short = short
+	if short != m.lowSpace {
+		m.lowSpace = short
 		m.tellRoom(fx)
 	}
 }
 
 func (m *Machine) tellRoom(fx *Effects) {
 	through := data.Position(0)
-	if m.short {
+	if m.lowSpace {
 		through = 1
 	}
 	if m.checks && !m.isEnded() {
@@ -72,17 +72,17 @@ func (m *Machine) tellRoom(fx *Effects) {
 }
 
 func (m *Machine) takeRoom(from string, short bool) {
-	m.shorts = slices.DeleteFunc(m.shorts, func(name string) bool { return name == from })
+	m.lowSpaceDaemons = slices.DeleteFunc(m.lowSpaceDaemons, func(name string) bool { return name == from })
 	if short {
-		m.shorts = append(m.shorts, from)
+		m.lowSpaceDaemons = append(m.lowSpaceDaemons, from)
 	}
 }
 
 // LacksRoom reports whether there is no majority without voters that are short of room. The owner must then refuse
 // updates that need room, or these voters could soon not even write deletes.
 func (m *Machine) LacksRoom() bool {
-	return len(m.shorts) > 0 && !m.voters().majority(func(v Voter) bool {
-		return m.canWrite(v) && !slices.Contains(m.shorts, v.Name)
+	return len(m.lowSpaceDaemons) > 0 && !m.voters().majority(func(v Voter) bool {
+		return m.canWrite(v) && !slices.Contains(m.lowSpaceDaemons, v.Name)
 	})
 }
 
@@ -93,7 +93,7 @@ func (m *Machine) diskErrorOf(name string) DiskError {
 			return x.diskError
 		}
 	}
-	if slices.Contains(m.shorts, name) {
+	if slices.Contains(m.lowSpaceDaemons, name) {
 		return diskShort
 	}
 	return NoDiskError

@@ -160,7 +160,7 @@ func (w *world) reunite() {
 		}
 	}
 	for d, dm := range w.daemons {
-		w.logf("%s is %v with %+v", w.names[d], dm.replica.State(), *dm.replica.extent())
+		w.logf("%s is %v with %+v", w.names[d], dm.replica.State(), *dm.replica.logSummary())
 	}
 	w.fail("LIVE: all daemons are together, and updates do not commit")
 }

@@ -55,7 +55,7 @@ func (l *losses) forget(version uint64) {
 func (m *Machine) Resets() uint64 { return m.cleared }
 
 // noteLosses compares the adopted log with the old one, which own describes. Both have the entries before sure.
-func (m *Machine) noteLosses(own *extent, old *log, sure data.Position) {
+func (m *Machine) noteLosses(own *logSummary, old *log, sure data.Position) {
 	if m.loses(own) {
 		m.replaced = m.version
 	}
@@ -94,7 +94,7 @@ func (m *Machine) noteLosses(own *extent, old *log, sure data.Position) {
 
 // loses reports whether the best log may lack updates of own that have committed. Either the logs conflict, or the
 // best one is of another family: an operator has chosen it, or its voters have begun without this replica.
-func (m *Machine) loses(own *extent) bool {
+func (m *Machine) loses(own *logSummary) bool {
 	switch {
 	case own.health == Damaged && recovered(m.family) && own.family() != m.family:
 		// The disk had more than the replica could read. That counts if the operator's choice came after the damage.

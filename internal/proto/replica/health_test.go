@@ -108,7 +108,7 @@ func TestNotices(t *testing.T) {
 
 // FuzzMessage: no message makes the parser panic, and a lineage that is accepted can be written again.
 func FuzzMessage(f *testing.F) {
-	e := &extent{votes: true, lineage: Lineage{7, 2, []origin{{2, 9}, {40, 8}}}, list: List{1, []Voter{{"a", 1}}}}
+	e := &logSummary{votes: true, lineage: Lineage{7, 2, []origin{{2, 9}, {40, 8}}}, list: List{1, []Voter{{"a", 1}}}}
 	f.Add(appendCheckedState(nil, e.lastTerm, e))
 	f.Add(e.lineage.Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {

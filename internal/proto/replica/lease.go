@@ -154,7 +154,7 @@ func (l leases) rest(now time.Duration, members []evs.ProcID) (rest time.Duratio
 // next configuration, which may lack that replica.
 func (m *Machine) waitFor(rest time.Duration) {
 	if rest > 0 {
-		m.quiet = max(m.quiet, m.now+rest)
+		m.commitAfter = max(m.commitAfter, m.now+rest)
 		m.leases[unknown] = max(m.leases[unknown], m.now+rest)
 	}
 }

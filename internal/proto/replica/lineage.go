@@ -73,8 +73,8 @@ func (l *Lineage) end() data.Position {
 }
 
 // shared returns the position up to which two logs are known to be equal.
-func (e *extent) shared(f *extent) data.Position {
-	end := func(x *extent, i int) data.Position { // the position after the entries of term i
+func (e *logSummary) shared(f *logSummary) data.Position {
+	end := func(x *logSummary, i int) data.Position { // the position after the entries of term i
 		if i+1 < len(x.lineage.origins) {
 			return x.lineage.origins[i+1].position
 		}
@@ -90,7 +90,7 @@ func (e *extent) shared(f *extent) data.Position {
 }
 
 // conflicts reports whether f is known to lack a committed entry of e. Both are logs of one family.
-func (e *extent) conflicts(f *extent) bool {
+func (e *logSummary) conflicts(f *logSummary) bool {
 	shared := e.shared(f)
 	if shared > 0 {
 		return shared < e.committed

@@ -66,7 +66,7 @@ func (m *Machine) wasOffered(name string) bool {
 
 // isContested reports whether the log of a lone voter would replace updates of data with other voters. An
 // operator's choice is never contested. Replicas of older releases lack this rule, and all members must choose alike.
-func (m *Machine) isContested(e *extent) bool {
+func (m *Machine) isContested(e *logSummary) bool {
 	if !m.checks || len(e.list.Voters) != 1 || recovered(e.family()) {
 		return false
 	}

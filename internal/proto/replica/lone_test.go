@@ -193,9 +193,9 @@ func (w *world) reload(d int) {
 
 // isContested reports whether the newest data of some daemons has one voter, and one of them has updates from older
 // data with other voters.
-func (w *world) isContested(set uint8, newest *extent) bool {
+func (w *world) isContested(set uint8, newest *logSummary) bool {
 	for d := range w.daemons {
-		e := w.daemons[d].replica.extent()
+		e := w.daemons[d].replica.logSummary()
 		older := set&(1<<d) != 0 && e.votes && !e.blank && e.epoch < newest.epoch
 		others := !slices.EqualFunc(e.list.Voters, newest.list.Voters, func(a, b Voter) bool { return a.Name == b.Name })
 		if older && others && len(newest.list.Voters) == 1 && !recovered(newest.epoch) {

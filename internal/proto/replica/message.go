@@ -46,7 +46,7 @@ type kind uint8
 const (
 	kindUpdate       kind = iota // an entry for the log, delivered Safe
 	kindList                     // another list of voters, also an entry
-	kindState                    // the extent of the sender's log when a configuration begins
+	kindState                    // a summary of the sender's log when a configuration begins
 	kindHold                     // the sender holds the whole log of this term, up to a position
 	kindWant                     // the sender lacks entries that the donor has
 	kindCopy                     // these entries
@@ -63,26 +63,26 @@ const (
 
 // message is a parsed payload. Slices refer to it.
 type message struct {
-	kind      kind
-	ring      evs.RingID
-	entry     []byte        // update, list
-	extent                  // state
-	diskError DiskError     // hold
-	through   data.Position // hold
-	at        time.Duration // tick: when it was sent, on the clock of its sender
-	open      bool          // notice
-	readID    uint64        // read index: its id
-	from      data.Position // want, copy, snapshot: its position
-	to        string        // want: the donor; copy, snapshot: the receiver; recover: the daemon with the log to continue
-	entries   []byte        // copy, snapshot: its bytes
+	kind       kind
+	ring       evs.RingID
+	entry      []byte        // update, list
+	logSummary               // state
+	diskError  DiskError     // hold
+	through    data.Position // hold
+	at         time.Duration // tick: when it was sent, on the clock of its sender
+	open       bool          // notice
+	readID     uint64        // read index: its id
+	from       data.Position // want, copy, snapshot: its position
+	to         string        // want: the donor; copy, snapshot: the receiver; recover: the daemon whose log continues
+	entries    []byte        // copy, snapshot: its bytes
 
 	snapshot data.Position // want: position of the snapshot that the sender has in part
 	offset   uint64        // want, snapshot: bytes of the snapshot before this part
 	size     uint64        // snapshot: bytes of the whole snapshot
 }
 
-// extent describes the log of a replica.
-type extent struct {
+// logSummary describes the log of a replica.
+type logSummary struct {
 	id       uint64 // the sender's Config.ID
 	daemons  uint64 // number of daemons that it knows: see Config
 	votes    bool
@@ -101,18 +101,18 @@ type extent struct {
 }
 
 // family is the first epoch of the data. The replicas begin another epoch after a conflict.
-func (e *extent) family() data.Epoch { return cmp.Or(e.lineage.family, e.epoch) }
+func (e *logSummary) family() data.Epoch { return cmp.Or(e.lineage.family, e.epoch) }
 
 // epochAfter is the least epoch that may follow this log. Registrations and tokens come from the epoch plus a position.
-func (e *extent) epochAfter() data.Epoch { return data.Epoch(e.epoch.Plus(uint64(e.length)) + 1) }
+func (e *logSummary) epochAfter() data.Epoch { return data.Epoch(e.epoch.Plus(uint64(e.length)) + 1) }
 
 // unchecked returns e for replicas that know no damaged disks. They must not count a damaged replica, and must not let
 // new data begin beside it. So it poses as a replica without a vote that has updates.
-func (e *extent) unchecked() *extent {
+func (e *logSummary) unchecked() *logSummary {
 	if e.health != Damaged {
 		return e
 	}
-	return &extent{id: e.id, daemons: e.daemons, clock: e.clock, length: 2, wait: e.wait, list: e.list}
+	return &logSummary{id: e.id, daemons: e.daemons, clock: e.clock, length: 2, wait: e.wait, list: e.list}
 }
 
 // List is a list of voters.
@@ -163,7 +163,7 @@ func (l List) Append(b []byte) []byte {
 	return b
 }
 
-func appendState(b []byte, k kind, ring evs.RingID, e *extent) []byte {
+func appendState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 	b = binary.BigEndian.AppendUint64(appendHead(b, k, ring), e.id)
 	b = binary.BigEndian.AppendUint64(b, e.daemons)
 	b = binary.BigEndian.AppendUint64(append(b, flag(e.votes)), e.clock)
@@ -173,7 +173,7 @@ func appendState(b []byte, k kind, ring evs.RingID, e *extent) []byte {
 	return e.list.Append(b)
 }
 
-func appendCheckedState(b []byte, ring evs.RingID, e *extent) []byte {
+func appendCheckedState(b []byte, ring evs.RingID, e *logSummary) []byte {
 	b = append(appendState(b, kindCheckedState, ring, e), byte(e.health), flag(e.blank))
 	return e.lineage.Append(binary.BigEndian.AppendUint64(b, uint64(e.committed)))
 }

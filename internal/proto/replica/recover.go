@@ -79,13 +79,13 @@ func (m *Machine) takeRecover(p *message, fx *Effects) {
 	if m.state != StateWaiting {
 		return
 	}
-	var from extent
+	var from logSummary
 	if p.to != "" {
 		s := m.stateOf(p.to)
 		if s == nil {
 			return
 		}
-		from = s.extent
+		from = s.logSummary
 	}
 	m.donor = p.to
 	m.begin(from, p.epoch, p.list)
@@ -106,7 +106,7 @@ type Copy struct {
 
 // compareCopies orders copies by how many updates they are likely to have. A damaged log can lack any entry, whatever
 // term it names. So it beats another log only if it is also longer.
-func (e *extent) compareCopies(f *extent) int {
+func (e *logSummary) compareCopies(f *logSummary) int {
 	switch {
 	case e.blank != f.blank:
 		return cmp.Compare(flag(f.blank), flag(e.blank))
@@ -123,8 +123,8 @@ func (e *extent) compareCopies(f *extent) int {
 }
 
 // isUnrelated reports whether both logs have updates of users, and are not known to have a common beginning.
-func (e *extent) isUnrelated(o stateOf) bool {
-	return o.votes && !e.blank && !o.blank && e.family() != o.family() && e.shared(&o.extent) == 0
+func (e *logSummary) isUnrelated(o stateOf) bool {
+	return o.votes && !e.blank && !o.blank && e.family() != o.family() && e.shared(&o.logSummary) == 0
 }
 
 // Copies lists the copies that the members of the present configuration had when it began, by name.
@@ -132,7 +132,7 @@ func (m *Machine) Copies() []Copy {
 	var best *stateOf
 	for i := range m.states {
 		s := &m.states[i]
-		if s.votes && (best == nil || s.compareCopies(&best.extent) > 0) {
+		if s.votes && (best == nil || s.compareCopies(&best.logSummary) > 0) {
 			best = s
 		}
 	}
@@ -141,7 +141,7 @@ func (m *Machine) Copies() []Copy {
 		s := &m.states[i]
 		c := Copy{Name: s.name, Health: s.health}
 		if s.votes {
-			c.Epoch, c.Updates, c.Newest = s.epoch, uint64(s.length), s.compareCopies(&best.extent) == 0
+			c.Epoch, c.Updates, c.Newest = s.epoch, uint64(s.length), s.compareCopies(&best.logSummary) == 0
 			c.Blank, c.Unrelated = s.blank, slices.ContainsFunc(m.states, s.isUnrelated)
 		}
 		out = append(out, c)

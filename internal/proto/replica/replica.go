@@ -3,13 +3,13 @@
 // Package replica is the part of a daemon that keeps replicated data: a log of updates, equal at all daemons.
 //
 // The ring below gives all daemons one order, and delivers a Safe message only when every member of the configuration
-// has received it. So an update commits when it is delivered, and replicas send no acknowledgments. The package decides
-// three things: which log a new configuration continues, when updates may commit in it, and which daemons vote.
+// has received it. So in memory an update commits on delivery. Replicas with disks acknowledge each write. The package
+// decides which log a new configuration continues, when updates may commit in it, and which daemons vote.
 //
 // An update is opaque here. The owner applies committed entries elsewhere: identical replicas would all fail on the
 // same bad update.
 //
-// Two words recur. An epoch identifies a data set: it is the time when the data began, in microseconds. A term is a
+// An epoch identifies a data set: it is the time when the data began, in microseconds. A term is a
 // configuration in which the replicas have adopted a log. As in Raft, logs compare by their last term, then by length.
 //
 //	state.go    states and invariants      term.go     how a configuration becomes a term
@@ -61,15 +61,15 @@ type Machine struct {
 	content
 
 	attempt // state of the present configuration
-	leases  // of other daemons
+	leases  // read leases of other daemons
 	losses  // lost updates that the disk must record
 
 	version   uint64        // counts replacements of the log
 	committed data.Position // entries before this position are committed
-	now       time.Duration // of the last input that has a time
-	diskError DiskError     // of the disk of this daemon
-	short     bool          // the disk is short of room
-	notice    bool          // the owner has a notice that no operator has acknowledged
+	now       time.Duration // time of the last input that has one
+	diskError DiskError     // the present error of this daemon's disk
+	lowSpace  bool          // the disk is low on space
+	notice    bool          // the owner has a notice of lost data that no operator has acknowledged
 }
 
 // Send is an ordered message that the replica wants to send.
@@ -141,7 +141,7 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 	for _, p := range conf.Members {
 		m.members = append(m.members, p.Name)
 	}
-	e := m.extent()
+	e := m.logSummary()
 	e.clock, e.wait = clock, m.leases.rest(now, conf.Members)
 	if m.checks {
 		fx.send(evs.Agreed, appendCheckedState(nil, m.ring, e))
@@ -149,7 +149,7 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 		fx.send(evs.Agreed, appendState(nil, kindState, m.ring, e.unchecked()))
 	}
 	m.tellDiskError(fx)
-	if m.short {
+	if m.lowSpace {
 		m.tellRoom(fx)
 	}
 	if m.notice {
@@ -157,7 +157,7 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 	}
 }
 
-// HandleSignal ends the configuration: other daemons may lack what follows.
+// HandleSignal handles the transitional signal, which ends the configuration. Other daemons may lack later messages.
 func (m *Machine) HandleSignal(fx *Effects) {
 	m.endReads(fx)
 	if m.isInTerm() || m.state == StateDraining {
@@ -183,9 +183,9 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 		return nil
 	}
 	if p.kind == kindUpdate || p.kind == kindList {
-		m.take(&p)
+		m.takeEntry(&p)
 		if p.kind == kindList {
-			m.claim(fx)
+			m.claimSeat(fx)
 		}
 		return nil
 	}
@@ -194,7 +194,7 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 	}
 	switch p.kind {
 	case kindState, kindCheckedState:
-		m.takeState(from, &p.extent, fx)
+		m.takeState(from, &p.logSummary, fx)
 	case kindRecover:
 		m.takeRecover(&p, fx)
 	case kindHold:
@@ -211,7 +211,7 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 		m.takeReadIndex(from, p.readID, fx)
 	case kindUpdate, kindList, kindBegin, kindTerm, kindTick, kinds:
 	}
-	m.claim(fx)
+	m.claimSeat(fx)
 	return nil
 }
 
@@ -221,20 +221,20 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 	if m.state == StateHolding {
 		m.start()
 		m.commit()
-		m.claim(fx)
+		m.claimSeat(fx)
 	}
 }
 
 // Deadline is when Advance must be called next; zero: never. The time may have passed, if a message has come first.
 func (m *Machine) Deadline() time.Duration {
-	if m.state != StateHolding || m.quiet <= m.now && !m.voters().majority(m.holds) {
+	if m.state != StateHolding || m.commitAfter <= m.now && !m.voters().majority(m.holds) {
 		return 0
 	}
-	return m.quiet
+	return m.commitAfter
 }
 
-// take appends an entry. It does so after the signal, too: another replica may have committed the entry.
-func (m *Machine) take(p *message) {
+// takeEntry appends an entry. It does so after the signal, too: another replica may have committed the entry.
+func (m *Machine) takeEntry(p *message) {
 	entry := p.entry
 	if p.kind == kindList && p.ring != m.ring {
 		entry = entry[:1] // proposed in an earlier configuration, where others held the log
@@ -258,7 +258,7 @@ func (m *Machine) HandleWritten(version uint64, length data.Position, fx *Effect
 	m.diskError = NoDiskError
 	m.losses.forget(version)
 	if version == m.version && m.isInTerm() {
-		m.hold(length, fx)
+		m.sendHold(length, fx)
 	}
 }
 
@@ -268,7 +268,7 @@ func (m *Machine) commit() {
 	if m.state != StateStarted {
 		return
 	}
-	m.committed = max(m.committed, min(m.log.length, m.covered))
+	m.committed = max(m.committed, min(m.log.length, m.majorityLength))
 }
 
 // Epoch returns the epoch of the data; zero if this replica knows of no committed entry.

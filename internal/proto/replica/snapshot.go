@@ -84,7 +84,7 @@ func (m *Machine) Compact(epoch data.Epoch, at data.Position, state [][]byte) {
 		k++
 	}
 	lineage := m.lineage.before(at)
-	lineage.family = m.extent().family()
+	lineage.family = m.logSummary().family()
 	m.compact(newSnapshot(at, m.lists[k], lineage, state))
 }
 

@@ -48,7 +48,7 @@ func (m *Machine) Undecided() (undecided, lost bool) {
 func (m *Machine) Unsound(h Health) (names []string) {
 	for i := range m.states {
 		s := &m.states[i]
-		if s.health == h || h == Damaged && !s.votes && !s.blank { // see extent.unchecked
+		if s.health == h || h == Damaged && !s.votes && !s.blank { // see logSummary.unchecked
 			names = append(names, s.name)
 		}
 	}
@@ -60,7 +60,7 @@ func (m *Machine) Unsound(h Health) (names []string) {
 func (m *Machine) Conflicting() bool {
 	return slices.ContainsFunc(m.states, func(s stateOf) bool {
 		return slices.ContainsFunc(m.states, func(o stateOf) bool {
-			return s.family() == o.family() && s.conflicts(&o.extent) && o.conflicts(&s.extent)
+			return s.family() == o.family() && s.conflicts(&o.logSummary) && o.conflicts(&s.logSummary)
 		})
 	})
 }

@@ -25,26 +25,26 @@ type attempt struct {
 	checks  bool     // all members offer FeatureDataChecks
 
 	states    []stateOf  // of the members, in the order of arrival
-	best      extent     // the log to continue
+	best      logSummary // the log to continue
 	nextEpoch data.Epoch // epoch of this term; differs from best.epoch if a new epoch begins
 	family    data.Epoch // family of that epoch
 	donor     string     // daemon with that log, by an operator's choice; empty: all daemons whose states have it
 	waiting   log        // entries of this configuration, to append to that log
 	transfer
 
-	holders      []holder
-	failingDisks []failingDisk
-	shorts       []string      // daemons that are short of room
-	noticed      []string      // daemons with a notice that no operator has acknowledged
-	covered      data.Position // position up to which a majority of the voters has the log
-	claimed      data.Position // the list of voters in which this daemon has asked for its seat; see claim
-	quiet        time.Duration // no update commits before: an absent daemon may have a lease
-	lease                      // of this daemon
+	holders         []holder
+	failingDisks    []failingDisk
+	lowSpaceDaemons []string      // daemons whose disks are low on space
+	noticed         []string      // daemons with a notice that no operator has acknowledged
+	majorityLength  data.Position // position up to which a majority of the voters has the log
+	claimed         data.Position // the list of voters in which this daemon has asked for its seat; see claimSeat
+	commitAfter     time.Duration // no update commits before: an absent daemon may have a lease
+	lease                         // read lease of this daemon
 }
 
 type stateOf struct {
 	name string
-	extent
+	logSummary
 }
 
 type holder struct {
@@ -70,15 +70,15 @@ func (m *Machine) holds(v Voter) bool {
 	return slices.ContainsFunc(m.holders, func(h holder) bool { return h.is(v) })
 }
 
-// extent describes the log of this replica.
-func (m *Machine) extent() *extent {
-	return &extent{
+// logSummary describes the log of this replica.
+func (m *Machine) logSummary() *logSummary {
+	return &logSummary{
 		id: m.cfg.ID, daemons: uint64(m.cfg.Daemons), votes: m.votes, epoch: m.epoch, lastTerm: m.lastTerm, length: m.log.length,
 		list: m.voters(), health: m.health, blank: m.health == Sound && m.isBlank(), committed: m.committed, lineage: m.lineage,
 	}
 }
 
-func (m *Machine) takeState(from string, e *extent, fx *Effects) {
+func (m *Machine) takeState(from string, e *logSummary, fx *Effects) {
 	if m.state != StateComparing || slices.ContainsFunc(m.states, func(s stateOf) bool { return s.name == from }) {
 		return
 	}
@@ -94,8 +94,8 @@ func (m *Machine) takeState(from string, e *extent, fx *Effects) {
 	}
 }
 
-// hold tells the others that this replica has the log up to a position.
-func (m *Machine) hold(through data.Position, fx *Effects) {
+// sendHold acknowledges to all replicas that this one has the log up to a position.
+func (m *Machine) sendHold(through data.Position, fx *Effects) {
 	fx.send(evs.Agreed, appendHold(nil, m.ring, NoDiskError, through))
 }
 
@@ -125,10 +125,10 @@ func (m *Machine) start() {
 	if !m.isInTerm() {
 		return
 	}
-	if m.voters().majority(m.holds) && m.now >= m.quiet {
+	if m.voters().majority(m.holds) && m.now >= m.commitAfter {
 		m.transition(StateStarted)
 	} else {
 		m.transition(StateHolding)
 	}
-	m.covered = m.majorityHolds()
+	m.majorityLength = m.majorityHolds()
 }

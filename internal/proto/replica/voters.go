@@ -142,10 +142,10 @@ func (m *Machine) propose(voters []Voter, fx *Effects) error {
 	return nil
 }
 
-// claim asks for the vote of this daemon if the list names another one, or has only the name: its host was replaced, or
-// its state directory is gone or new. Once it holds the data, the old daemon leaves the list, and its seat is vacant.
-// Then this one takes the seat.
-func (m *Machine) claim(fx *Effects) {
+// claimSeat asks for the vote of this daemon if the list names another one, or has only the name: its host was
+// replaced, or its state directory is gone or new. Once it holds the data, the old daemon leaves the list, and its seat
+// is vacant. Then this one takes the seat.
+func (m *Machine) claimSeat(fx *Effects) {
 	if m.state != StateStarted {
 		return
 	}

@@ -237,7 +237,7 @@ func (w *world) begin(next data.Epoch, voters int) {
 		have := 0
 		// The voters of the file cannot know of a later list if they have lost their memory.
 		for _, d := range w.daemons[:voters] {
-			if e := d.replica.extent(); e.votes && e.epoch == old {
+			if e := d.replica.logSummary(); e.votes && e.epoch == old {
 				have++
 			}
 		}
@@ -779,7 +779,7 @@ func (w *world) heal() {
 		w.reload(d)
 	}
 	c := w.regroup(set)
-	var best extent
+	var best logSummary
 	here, voting, sound := map[Voter]bool{}, map[Voter]bool{}, map[Voter]bool{}
 	updates, doubts, chosen := false, false, data.Epoch(0)
 	for d := range w.daemons {
@@ -789,7 +789,7 @@ func (w *world) heal() {
 		for w.step(d) {
 		}
 		m := w.daemons[d].replica
-		e := m.extent()
+		e := m.logSummary()
 		here[Voter{Name: w.names[d]}], updates = true, updates || !e.blank || !m.checks && e.length > 1
 		doubts = doubts || e.health == Doubtful && m.checks
 		if recovered(e.epoch) {
@@ -866,7 +866,7 @@ func (w *world) heal() {
 		}
 	}
 	for d := range w.daemons {
-		w.logf("%s: %v, %d of %d committed, %+v", w.names[d], w.daemons[d].replica.State(), w.daemons[d].replica.Committed(), w.daemons[d].replica.Len(), w.daemons[d].replica.extent())
+		w.logf("%s: %v, %d of %d committed, %+v", w.names[d], w.daemons[d].replica.State(), w.daemons[d].replica.Committed(), w.daemons[d].replica.Len(), w.daemons[d].replica.logSummary())
 	}
 	w.fail("LIVE: all faults are over, and the replicas do not come to rest")
 }

@@ -105,7 +105,7 @@ const undeliveredMost = 48 << 10
 // deliver makes the machine deliver messages until none are left.
 func (c *core) deliver() {
 	c.undelivered = 0
-	for c.m.Deliver(c.now, &c.fx) || c.data != nil && c.data.serveInLoop() {
+	for c.m.Deliver(c.now, &c.fx) || c.data != nil && c.data.applyInLoop() {
 		c.performOne()
 	}
 	if len(c.sends) > 0 {
@@ -186,7 +186,7 @@ func (c *core) performOne() {
 		c.data.readClock()
 	}
 	if c.disk != nil {
-		c.disk.look()
+		c.disk.maybePersist()
 	}
 }
 

@@ -16,31 +16,31 @@ import (
 
 // dataMachine is a Machine with replicated data.
 type dataMachine interface {
-	HandleServed(now time.Duration, done []dataserver.Input, out *dataserver.Effects, fx *Effects)
+	HandleDataEffects(now time.Duration, done []dataserver.Input, out *dataserver.Effects, fx *Effects)
 	HandleDataFailed(now time.Duration, fx *Effects)
 	SetStarted(started uint64)
 }
 
 const (
-	// servedBytes is the size of a batch of frames and replies for the loop, and servedAhead such batches may wait for
+	// resultBytes is the size of a batch of frames and replies for the loop, and maxInFlight such batches may wait for
 	// it. The goroutine then waits, and committed updates wait in the log.
-	servedBytes = 256 << 10
-	servedAhead = 4
+	resultBytes = 256 << 10
+	maxInFlight = 4
 )
 
 // applier applies committed updates and serves their clients in a separate goroutine. In the event loop, many updates
 // or the copy of a large map would delay the token. The machine bounds the inputs that wait for the goroutine.
 //
 // A few updates cost less than two switches between the loop and the goroutine. So the loop applies these itself while
-// the goroutine is idle. internal/proto/node/data.go describes the whole way of an update.
+// the goroutine is idle. internal/proto/node/data.go describes the whole path of an update.
 type applier struct {
-	core   *core
-	m      dataMachine              // belongs to the loop
-	inLoop []dataserver.Input       // the loop applies these
-	serve  *dataserver.Machine      // belongs to the goroutine while that is busy, otherwise to the loop
-	ahead  chan struct{}            // has an entry for each batch that the loop has not taken
-	spare  chan *dataserver.Effects // for reuse
-	memory dataMemory               // belongs to the loop
+	core     *core
+	m        dataMachine              // belongs to the loop
+	inLoop   []dataserver.Input       // the loop applies these
+	server   *dataserver.Machine      // belongs to the goroutine while that is busy, otherwise to the loop
+	inFlight chan struct{}            // has an entry for each batch that the loop has not taken
+	spare    chan *dataserver.Effects // for reuse
+	memory   dataMemory               // belongs to the loop
 
 	clockAt time.Duration // when the loop has last read the wall clock
 
@@ -55,7 +55,7 @@ type applier struct {
 }
 
 func newApplier(c *core, m dataMachine) *applier {
-	d := &applier{core: c, m: m, serve: dataserver.New(rand.Uint64()), ahead: make(chan struct{}, servedAhead), spare: make(chan *dataserver.Effects, servedAhead), done: make(chan struct{})}
+	d := &applier{core: c, m: m, server: dataserver.New(rand.Uint64()), inFlight: make(chan struct{}, maxInFlight), spare: make(chan *dataserver.Effects, maxInFlight), done: make(chan struct{})}
 	d.filled.L = &d.mu
 	return d
 }
@@ -75,7 +75,7 @@ func (d *applier) put(in []dataserver.Input) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.inLoop = append(d.inLoop, in...)
-	if !d.busy && len(d.queue) == 0 && len(d.ahead) == 0 && isShort(d.inLoop) {
+	if !d.busy && len(d.queue) == 0 && len(d.inFlight) == 0 && isShort(d.inLoop) {
 		return
 	}
 	d.queue = append(d.queue, d.inLoop...)
@@ -91,7 +91,7 @@ const (
 	loopBytes   = 16 << 10
 )
 
-// isShort reports whether the loop can do this itself.
+// isShort reports whether the inputs are cheap enough for the loop to apply them itself.
 func isShort(list []dataserver.Input) bool {
 	entries, bytes := 0, 0
 	for i := range list {
@@ -110,9 +110,9 @@ func isShort(list []dataserver.Input) bool {
 	return entries <= loopEntries && bytes <= loopBytes
 }
 
-// serveInLoop handles the inputs that put has left for the loop, and reports whether there were any. The caller
+// applyInLoop handles the inputs that put has left for the loop, and reports whether there were any. The caller
 // performs the effects.
-func (d *applier) serveInLoop() bool {
+func (d *applier) applyInLoop() bool {
 	if len(d.inLoop) == 0 {
 		return false
 	}
@@ -121,7 +121,7 @@ func (d *applier) serveInLoop() bool {
 	if out, failure := d.apply(done); failure != "" {
 		d.fail(failure)
 	} else {
-		d.served(done, out)
+		d.handleEffects(done, out)
 	}
 	return true
 }
@@ -136,9 +136,9 @@ func (d *applier) effects() *dataserver.Effects {
 	}
 }
 
-// served gives the machine the effects of a list of inputs.
-func (d *applier) served(done []dataserver.Input, out *dataserver.Effects) {
-	d.m.HandleServed(d.core.now, done, out, &d.core.fx)
+// handleEffects gives the machine the effects of a list of inputs.
+func (d *applier) handleEffects(done []dataserver.Input, out *dataserver.Effects) {
+	d.m.HandleDataEffects(d.core.now, done, out, &d.core.fx)
 	d.memory.follow(d.core, out)
 	out.Reset()
 	select {
@@ -149,11 +149,11 @@ func (d *applier) served(done []dataserver.Input, out *dataserver.Effects) {
 
 // apply handles a list in the loop. failure is the text of a panic.
 func (d *applier) apply(list []dataserver.Input) (out *dataserver.Effects, failure string) {
-	defer func() { failure = failed(recover()) }()
+	defer func() { failure = panicText(recover()) }()
 	d.stamp(list)
 	out = d.effects()
 	for i := range list {
-		d.serve.HandleInput(&list[i], out)
+		d.server.HandleInput(&list[i], out)
 	}
 	return out, ""
 }
@@ -167,8 +167,8 @@ func (d *applier) stamp(list []dataserver.Input) {
 	}
 }
 
-// failed returns a panic as text; empty: there was none.
-func failed(v any) string {
+// panicText returns a panic as text; empty: there was none.
+func panicText(v any) string {
 	if v == nil {
 		return ""
 	}
@@ -185,7 +185,7 @@ func (d *applier) fail(text string) {
 func (d *applier) run() {
 	defer close(d.done)
 	defer func() {
-		if text := failed(recover()); text != "" {
+		if text := panicText(recover()); text != "" {
 			d.core.mail.post(func() {
 				d.fail(text)
 				d.core.perform()
@@ -196,9 +196,9 @@ func (d *applier) run() {
 		d.stamp(queue)
 		for len(queue) > 0 {
 			out, n, bytes := d.effects(), 0, 0
-			for n < len(queue) && bytes < servedBytes {
+			for n < len(queue) && bytes < resultBytes {
 				frames, replies := len(out.Frames), len(out.Replies)
-				d.serve.HandleInput(&queue[n], out)
+				d.server.HandleInput(&queue[n], out)
 				for _, f := range out.Frames[frames:] {
 					bytes += len(f.Bytes)
 				}
@@ -208,7 +208,7 @@ func (d *applier) run() {
 				n++
 				d.steps.Add(1)
 			}
-			if !d.give(queue[:n:n], out) {
+			if !d.postBatch(queue[:n:n], out) {
 				return
 			}
 			queue = queue[n:]
@@ -245,16 +245,16 @@ func (d *applier) take() []dataserver.Input {
 	return queue
 }
 
-// give passes a batch to the loop. False: the loop has ended.
-func (d *applier) give(done []dataserver.Input, out *dataserver.Effects) bool {
+// postBatch passes a batch to the loop. False: the loop has ended.
+func (d *applier) postBatch(done []dataserver.Input, out *dataserver.Effects) bool {
 	select {
-	case d.ahead <- struct{}{}:
+	case d.inFlight <- struct{}{}:
 	case <-d.core.over:
 		return false
 	}
 	return d.core.mail.post(func() {
-		<-d.ahead
-		d.served(done, out)
+		<-d.inFlight
+		d.handleEffects(done, out)
 		d.core.perform()
 	})
 }

@@ -12,8 +12,8 @@ import (
 // TestDataProgress: a blocked goroutine is busy. One that is idle, or that a panic has ended, is not.
 func TestDataProgress(t *testing.T) {
 	d := newApplier(&core{mail: &mailbox{wake: func() {}}}, nil)
-	for range servedAhead {
-		d.ahead <- struct{}{}
+	for range maxInFlight {
+		d.inFlight <- struct{}{}
 	}
 	go d.run()
 	defer d.close()
@@ -25,7 +25,7 @@ func TestDataProgress(t *testing.T) {
 	}
 	d.put([]dataserver.Input{{Kind: dataserver.InputSnapshot}, {Kind: dataserver.InputSnapshot}})
 	await(2, true)
-	<-d.ahead
+	<-d.inFlight
 	await(2, false)
 	d.put([]dataserver.Input{{Kind: 255}})
 	<-d.done

@@ -19,16 +19,16 @@ import (
 	"evensong/internal/server/wal"
 )
 
-// dataDir of the state directory has the replica's durable state.
+// dataDir is the folder in the state directory that has the replica's durable state.
 const dataDir = "data"
 
 const (
-	// slowWrite is the duration of a write from which the log has a warning.
+	// slowWrite is the duration above which the daemon logs a warning about a write.
 	slowWrite = time.Second
-	// writeAgain is the pause after a write that failed.
-	writeAgain = time.Second
-	// lastWrite is how long a daemon that stops waits for its last write.
-	lastWrite = 30 * time.Second
+	// writeRetryDelay is the pause after a write that failed.
+	writeRetryDelay = time.Second
+	// lastWriteTimeout is how long a daemon that stops waits for its last write.
+	lastWriteTimeout = 30 * time.Second
 )
 
 // dataDisk keeps the durable state of the replica on disk. If updates wait for the disk, a goroutine writes
@@ -47,32 +47,32 @@ type dataDisk struct {
 	newID   bool // the file with the ID was damaged or missing
 	durable bool
 	state   string                // directory
-	stored  *replica.DurableState // at the start
+	stored  *replica.DurableState // as read at the start
 	damage  atomic.Pointer[string]
 	writer
 
 	// These belong to the loop.
 	m       *node.Machine
-	mark    replica.Mark // of the content on disk
+	mark    replica.Mark // how much of the durable state is on disk
 	busy    bool         // a change is being written, or has just failed
-	turn    uint64       // counts these changes
-	wrote   bool         // one has succeeded, and has removed the snapshots that an earlier process left
-	rewrite bool         // the files do not count: the next change replaces them
+	writeID uint64       // number of the latest write
+	wrote   bool         // a write has succeeded, and has removed the snapshots of an earlier process
+	rewrite bool         // the files are invalid: the next change replaces them
 	unsound bool         // the files still have a durable state that was not Sound at the start
 	cleared bool         // the disk has dropped data that differed from the cluster's
-	unsaved dataStart    // a snapshot of the durable state that is not on disk
+	unsaved snapshotID   // a snapshot of the durable state that is not on disk
 	saving  bool         // a snapshot is being written
-	saved   dataStart    // a written snapshot that the log does not begin with yet
+	saved   snapshotID   // a written snapshot that the log does not begin with yet
 	room    dataRoom
 
-	side    sync.WaitGroup
-	work    chan dataWrite
-	closing chan struct{}
-	done    chan struct{}
+	snapshotWrites sync.WaitGroup
+	work           chan dataWrite
+	closing        chan struct{}
+	done           chan struct{}
 }
 
-// dataStart is the position of a snapshot; zero: none.
-type dataStart struct {
+// snapshotID is the position of a snapshot; zero: none.
+type snapshotID struct {
 	epoch data.Epoch
 	at    data.Position
 }
@@ -108,9 +108,9 @@ func makeDataDir(state string) error {
 	return err
 }
 
-// forget removes the durable state of an orderly stop. It is the last step of a start: if the start fails, the next one
-// needs the data. A durable state that is not Sound stays until the replica has adopted a log.
-func (d *dataDisk) forget() error {
+// removeSavedState removes the durable state of an orderly stop. It is the last step of a start: if the start fails,
+// the next one needs the data. A durable state that is not Sound stays until the replica has adopted a log.
+func (d *dataDisk) removeSavedState() error {
 	if !d.rewrite || d.durable || d.log.Damage() != nil {
 		return nil
 	}
@@ -131,8 +131,8 @@ func (d *dataDisk) attach(c *core, m *node.Machine) {
 	d.noteDamage()
 }
 
-// look writes new changes. The loop calls it after each input.
-func (d *dataDisk) look() {
+// maybePersist starts the writes that are due. The loop calls it after each input.
+func (d *dataDisk) maybePersist() {
 	if !d.durable && !d.rewrite {
 		return
 	}
@@ -151,12 +151,12 @@ func (d *dataDisk) maybeWrite() {
 		return
 	}
 	if w.change.Whole || w.change.Snapshot != nil {
-		d.unsaved = dataStart{}
+		d.unsaved = snapshotID{}
 		d.noteSnapshot()
 	}
 	d.busy = true
-	d.turn++
-	w.turn, w.start, d.saved = d.turn, d.saved, dataStart{}
+	d.writeID++
+	w.writeID, w.start, d.saved = d.writeID, d.saved, snapshotID{}
 	d.work <- w
 }
 
@@ -180,7 +180,7 @@ func (d *dataDisk) next() (w dataWrite) {
 	}
 	// A snapshot of entries that the disk has is written beside the log, because updates need not wait for it.
 	if c := w.change; c != nil && c.Snapshot != nil && !c.Whole && w.mark.Version == d.mark.Version && c.Snapshot.At <= d.mark.Length {
-		d.unsaved, c.Snapshot = dataStart{c.Epoch, c.Snapshot.At}, nil
+		d.unsaved, c.Snapshot = snapshotID{c.Epoch, c.Snapshot.At}, nil
 		d.noteSnapshot()
 	}
 	return w
@@ -214,8 +214,8 @@ func (d *dataDisk) shortens(next *replica.Change) bool {
 func (d *dataDisk) written(w *dataWrite, err error) {
 	if err != nil {
 		d.room.stuck = isFull(err)
-		d.tell(diskErrorOf(err))
-		time.AfterFunc(writeAgain, func() { d.inLoop(func() { d.busy = false }) })
+		d.reportDiskError(diskErrorOf(err))
+		time.AfterFunc(writeRetryDelay, func() { d.inLoop(func() { d.busy = false }) })
 		return
 	}
 	d.busy, d.mark, d.cleared = false, w.mark, d.m.DataDiffers() && w.change.Epoch == 0
@@ -231,8 +231,8 @@ func (d *dataDisk) written(w *dataWrite, err error) {
 	}
 }
 
-// tell informs the other daemons why this one does not write, if updates wait for that.
-func (d *dataDisk) tell(t replica.DiskError) {
+// reportDiskError informs the other daemons why this one does not write, if updates wait for that.
+func (d *dataDisk) reportDiskError(t replica.DiskError) {
 	if d.durable {
 		d.m.HandleDiskError(d.core.now, t, &d.core.fx)
 	}
@@ -246,8 +246,8 @@ func (d *dataDisk) inLoop(f func()) {
 	})
 }
 
-// say logs from another goroutine than the loop.
-func (d *dataDisk) say(level slog.Level, text string, attrs ...slog.Attr) {
+// postLog logs from a goroutine other than the loop.
+func (d *dataDisk) postLog(level slog.Level, text string, attrs ...slog.Attr) {
 	d.core.mail.post(func() { d.core.note(level, text, attrs...) })
 }
 
@@ -258,14 +258,14 @@ func (d *dataDisk) maybeSave() {
 	}
 	start, s := d.unsaved, d.m.Replica().Snapshot()
 	if s == nil || s.At != start.at || d.m.Replica().Epoch() != start.epoch { // the next change has a later one
-		d.unsaved = dataStart{}
+		d.unsaved = snapshotID{}
 		return
 	}
 	if !d.space.holds(s.Length) {
 		return
 	}
-	d.unsaved, d.saving = dataStart{}, true
-	d.side.Go(func() {
+	d.unsaved, d.saving = snapshotID{}, true
+	d.snapshotWrites.Go(func() {
 		err := d.log.Snapshot(start.epoch, s)
 		d.inLoop(func() {
 			d.saving = false
@@ -304,7 +304,7 @@ func (d *dataDisk) close(orderly bool, quit <-chan struct{}) {
 		}
 		why = *err
 	case <-quit:
-	case <-time.After(lastWrite):
+	case <-time.After(lastWriteTimeout):
 	}
 	if last.change != nil && !d.durable {
 		d.core.note(slog.LevelError, "cannot save the replicated data while stopping; at the next start, this daemon will copy the data from the other daemons", slog.String("reason", why))

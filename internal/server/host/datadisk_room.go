@@ -99,8 +99,8 @@ func (d *dataDisk) mayDiscard() bool {
 
 // discard removes the files, unless the change needs a copy of them.
 func (d *dataDisk) discard(c *replica.Change) {
-	if !c.Replaces && !c.Unconfirmed && !d.aside && d.space.use(0, d.log.Discard) == nil {
-		d.say(slog.LevelWarn, "the disk is full; the daemon has removed its old files, which the other voters have, and writes the data again")
+	if !c.Replaces && !c.Unconfirmed && !d.needsBackup && d.space.use(0, d.log.Discard) == nil {
+		d.postLog(slog.LevelWarn, "the disk is full; the daemon has removed its old files, which the other voters have, and writes the data again")
 	}
 }
 

@@ -316,7 +316,7 @@ func TestWrongData(t *testing.T) {
 	k.update()
 	k.commits(2)
 	err := k.host.Do(context.Background(), func(now time.Duration) {
-		k.node.HandleServed(now, nil, &dataserver.Effects{Fault: dataserver.FaultDiffers}, &k.host.core.fx)
+		k.node.HandleDataEffects(now, nil, &dataserver.Effects{Fault: dataserver.FaultDiffers}, &k.host.core.fx)
 		k.host.core.perform()
 	})
 	if err != nil {

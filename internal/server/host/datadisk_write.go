@@ -12,29 +12,29 @@ import (
 
 // dataWrite is a task for the goroutine that writes.
 type dataWrite struct {
-	turn     uint64
+	writeID  uint64
 	change   *replica.Change
 	mark     replica.Mark
-	start    dataStart // a written snapshot that the log can begin with
-	discards bool      // see mayDiscard
+	start    snapshotID // a written snapshot that the log can begin with
+	discards bool       // see mayDiscard
 
-	stops bool            // the daemon stops in order. change can be nil
-	whole *replica.Change // then takes the place of change if the files are damaged; nil: there is no durable state
+	stops bool            // this is the last task of an orderly stop; change can be nil
+	whole *replica.Change // replaces change at the stop if the files are damaged; nil: no durable state
 }
 
 // writer is the state of the goroutine that writes.
 type writer struct {
-	space   *space
-	aside   bool   // the files are damaged, and there is no copy of them yet
-	version uint64 // of the durable state on disk
-	failing bool   // the last write has failed
+	space       *space
+	needsBackup bool   // the files are damaged, and there is no copy of them yet
+	version     uint64 // version of the durable state on disk
+	failing     bool   // the last write has failed
 }
 
 func (d *dataDisk) run() {
 	var watchers sync.WaitGroup
 	defer close(d.done)
 	defer watchers.Wait()
-	defer d.side.Wait()
+	defer d.snapshotWrites.Wait()
 	defer d.log.Close()
 	d.core.mail.post(d.tellNotices)
 	watchers.Go(d.watchFiles)
@@ -59,7 +59,7 @@ func (d *dataDisk) stop(w *dataWrite) {
 		w.change = w.whole
 	}
 	if w.change != nil && w.change.Whole {
-		d.side.Wait()
+		d.snapshotWrites.Wait()
 	}
 	if w.change != nil && d.write(w) == nil && w.change.Whole && d.countRepair() {
 		d.core.cfg.Logger.Info(wholeLine)
@@ -73,8 +73,8 @@ func (d *dataDisk) write(w *dataWrite) error {
 	began := time.Now()
 	slow := time.AfterFunc(slowWrite, func() {
 		d.inLoop(func() {
-			if d.busy && d.turn == w.turn { // else the write has ended
-				d.tell(replica.DiskSlow)
+			if d.busy && d.writeID == w.writeID { // else the write has ended
+				d.reportDiskError(replica.DiskSlow)
 			}
 		})
 	})
@@ -82,38 +82,38 @@ func (d *dataDisk) write(w *dataWrite) error {
 	if w.discards && !d.space.holds(size) {
 		d.discard(w.change)
 	}
-	err := d.space.use(size, func() error { return d.keepAndWrite(w) })
+	err := d.space.use(size, func() error { return d.backUpAndWrite(w) })
 	slow.Stop()
 	took := time.Since(began)
 	d.core.stats.DataWrites.Add(1)
 	d.core.stats.DataWriteTime.Add(int64(took))
 	if took > slowWrite {
-		d.say(slog.LevelWarn, "writing replicated data to disk was slow and delayed updates; check the disk", slog.Duration("for", took))
+		d.postLog(slog.LevelWarn, "writing replicated data to disk was slow and delayed updates; check the disk", slog.Duration("for", took))
 	}
 	switch {
 	case err == nil && d.failing:
 		d.core.stats.DataError.Store(nil)
-		d.say(slog.LevelInfo, "the daemon can write replicated data to disk again")
+		d.postLog(slog.LevelInfo, "the daemon can write replicated data to disk again")
 	case err != nil:
 		d.core.stats.DataError.Store(new(err.Error()))
 		if !d.failing {
-			d.say(slog.LevelError, "cannot write replicated data to disk; check its free space and permissions. Updates wait while most voters have this problem", slog.String("reason", err.Error()))
+			d.postLog(slog.LevelError, "cannot write replicated data to disk; check its free space and permissions. Updates wait while most voters have this problem", slog.String("reason", err.Error()))
 		}
 	}
 	d.failing = err != nil
 	return err
 }
 
-func (d *dataDisk) keepAndWrite(w *dataWrite) error {
+func (d *dataDisk) backUpAndWrite(w *dataWrite) error {
 	var err error
 	if w.change.Whole {
 		err = makeDataDir(d.state) // the repair may be for its loss
 	}
 	if err == nil {
-		err = d.keepDamaged()
+		err = d.backUpDamaged()
 	}
 	if err == nil {
-		err = d.keepLosses(w)
+		err = d.backUpLosses(w)
 	}
 	if err == nil {
 		err = d.log.Write(w.change)
@@ -124,8 +124,8 @@ func (d *dataDisk) keepAndWrite(w *dataWrite) error {
 	return err
 }
 
-// keepLosses copies the files before a change removes updates that only this daemon may have.
-func (d *dataDisk) keepLosses(w *dataWrite) error {
+// backUpLosses copies the files before a change removes updates that only this daemon may have.
+func (d *dataDisk) backUpLosses(w *dataWrite) error {
 	kind := replacedCopy
 	switch {
 	case d.version != 0 && d.version == w.mark.Version: // the last change repeats one whose result the loop has not seen
@@ -139,7 +139,7 @@ func (d *dataDisk) keepLosses(w *dataWrite) error {
 	d.log.Close() // the next write begins another file
 	path, fresh, err := d.core.store.copies.keep(kind, time.Now())
 	if fresh {
-		d.say(slog.LevelWarn, noticeLine, kind.notice(path).attrs()...)
+		d.postLog(slog.LevelWarn, noticeLine, kind.notice(path).attrs()...)
 		d.core.history.loss(kind.notice(path))
 		d.core.mail.post(d.tellNotices)
 	}

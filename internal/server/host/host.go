@@ -350,7 +350,7 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 		undo = append(undo, h.releaseProcs)
 	}
 	if c.disk != nil {
-		if err := c.disk.forget(); err != nil {
+		if err := c.disk.removeSavedState(); err != nil {
 			return nil, err
 		}
 	}

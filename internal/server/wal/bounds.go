@@ -100,5 +100,5 @@ func (r *reading) lostEnd(noted *bounds, files listing) error {
 
 // stoppedAtEnd reports whether the writer of the last segment has stopped in order after its last good record.
 func (r *reading) stoppedAtEnd(noted *bounds) bool {
-	return noted != nil && noted.marker == r.doubt.marker && noted.record == r.doubt.number
+	return noted != nil && noted.marker == r.inherited.marker && noted.record == r.inherited.number
 }

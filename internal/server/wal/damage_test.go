@@ -236,7 +236,7 @@ func TestPrefix(t *testing.T) {
 	must(t, l.Snapshot(s.epoch, s.snapshot(2)))
 	l.Compact(s.epoch, 2)
 	s.grow(t, l)
-	d.put(place{s.epoch, 2}.name(), nil)
+	d.put(snapshotID{s.epoch, 2}.name(), nil)
 	if _, mem := reopen(t, d); mem.Health != replica.Damaged || !stateOf(mem).equal(s) {
 		t.Errorf("got %v, want %v", stateOf(mem), s)
 	}
@@ -299,7 +299,7 @@ func TestLineage(t *testing.T) {
 	if got := lineage(); !reflect.DeepEqual(got, someLineage) || reflect.DeepEqual(got, replica.Lineage{}) {
 		t.Errorf("got %v, want %v", got, someLineage)
 	}
-	name, orphan := place{s.epoch, historyBase}.lineageName(), place{s.epoch, 1}.lineageName()
+	name, orphan := snapshotID{s.epoch, historyBase}.lineageName(), snapshotID{s.epoch, 1}.lineageName()
 	d.put(orphan, d.now[name].now)
 	d.put(name, seal(lineageLine, someLineage.Append(binary.BigEndian.AppendUint32(nil, 1))))
 	if got := lineage(); !reflect.DeepEqual(got, replica.Lineage{}) {

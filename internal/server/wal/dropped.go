@@ -15,7 +15,7 @@ import (
 // The file "dropped" is the last trace of updates that have left the log. It is a sequence of items, the oldest first.
 // Each item has its own checksum, so damage costs only the items that it hits.
 //
-//	item   "drop" · 1 for a tail, else 0: 1 · data 8 · position 8 · length 4 · bytes · checksum 4
+//	item   "drop" · 1 for a tail, else 0: 1 · epoch 8 · position 8 · length 4 · bytes · checksum 4
 const (
 	droppedFile = "dropped"
 	itemMark    = "drop"
@@ -47,7 +47,7 @@ func (d Dropped) Updates() (list []replica.Dropped) {
 	if !d.Tail {
 		return []replica.Dropped{{Epoch: d.Epoch, Position: d.Position, Update: d.Bytes}}
 	}
-	r := record{head{epoch: d.Epoch, from: d.Position}, d.Bytes[min(len(d.Bytes), headBytes):]}
+	r := record{recordHeader{epoch: d.Epoch, from: d.Position}, d.Bytes[min(len(d.Bytes), recordHeaderBytes):]}
 	return r.updates()
 }
 

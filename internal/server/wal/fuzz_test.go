@@ -57,7 +57,7 @@ func FuzzOpen(f *testing.F) {
 // FuzzOtherFiles reads the files beside the log, with correct checksums too. None of them changes the memory.
 func FuzzOtherFiles(f *testing.F) {
 	d, s := history(f, true)
-	lineage := place{s.epoch, historyBase}.lineageName()
+	lineage := snapshotID{s.epoch, historyBase}.lineageName()
 	f.Add(d.now[boundsFile].now[len(boundsLine):][:32])
 	f.Add(d.now[lineage].now[len(lineageLine):])
 	f.Add(Dropped{Epoch: 1, Position: 2, Tail: true, Bytes: make([]byte, 100)}.encode())
@@ -84,15 +84,15 @@ func repair(b []byte) []byte {
 	binary.BigEndian.PutUint64(b[len(firstLine):], 7)
 	binary.BigEndian.PutUint32(b[headerBytes-4:], sum(b[:headerBytes-4]))
 	marker := b[headerBytes-20:][:8]
-	for r := b[headerBytes:]; len(r) >= headBytes; {
-		n := binary.BigEndian.Uint64(r[headBytes-16:])
-		if n > uint64(len(r)-headBytes) {
+	for r := b[headerBytes:]; len(r) >= recordHeaderBytes; {
+		n := binary.BigEndian.Uint64(r[recordHeaderBytes-16:])
+		if n > uint64(len(r)-recordHeaderBytes) {
 			break
 		}
 		copy(r, marker)
-		binary.BigEndian.PutUint32(r[headBytes-8:], sum(r[headBytes:][:n]))
-		binary.BigEndian.PutUint32(r[headBytes-4:], sum(r[:headBytes-4]))
-		r = r[headBytes+n:]
+		binary.BigEndian.PutUint32(r[recordHeaderBytes-8:], sum(r[recordHeaderBytes:][:n]))
+		binary.BigEndian.PutUint32(r[recordHeaderBytes-4:], sum(r[:recordHeaderBytes-4]))
+		r = r[recordHeaderBytes+n:]
 	}
 	return b
 }

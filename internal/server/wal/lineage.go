@@ -16,14 +16,14 @@ import (
 //	"evensong lineage 1\n" · checksum of the snapshot 4 · lineage · checksum 4
 const lineageLine = "evensong lineage 1\n"
 
-func (p place) lineageName() string { return fmt.Sprintf("lineage-%016x-%016x", p.epoch, p.at) }
+func (p snapshotID) lineageName() string { return fmt.Sprintf("lineage-%016x-%016x", p.epoch, p.at) }
 
-func (l *Log) writeLineage(p place, snapshot uint32, lineage replica.Lineage) error {
+func (l *Log) writeLineage(p snapshotID, snapshot uint32, lineage replica.Lineage) error {
 	return l.replace(p.lineageName(), seal(lineageLine, lineage.Append(binary.BigEndian.AppendUint32(nil, snapshot))))
 }
 
 // readLineage returns the lineage of a snapshot. It is zero if the file is missing, damaged, or belongs to another one.
-func (l *Log) readLineage(p place, snapshot uint32) (unknown replica.Lineage, err error) {
+func (l *Log) readLineage(p snapshotID, snapshot uint32) (unknown replica.Lineage, err error) {
 	file, err := readFile(l.dir, p.lineageName())
 	if err != nil {
 		return unknown, err

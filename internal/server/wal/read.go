@@ -26,7 +26,7 @@ var ErrNewer = errors.New("the replicated data on disk was written by a newer re
 
 // record is a record that was read.
 type record struct {
-	head
+	recordHeader
 	entries []byte
 }
 
@@ -57,7 +57,7 @@ func Open(dir Dir, daemon uint64) (*Log, *replica.DurableState, error) {
 	r.old = slices.Concat(files.snapshots, files.lineages)
 	r.damage = cmp.Or(r.badSnapshot, r.lost, r.lostEnd(noted, files))
 	if r.damage == nil && len(r.rest) > 0 && !r.stoppedAtEnd(noted) {
-		r.tail, r.durable.Health = tailOf(r.rest, r.doubt), replica.Doubtful
+		r.tail, r.durable.Health = tailOf(r.rest, r.inherited), replica.Doubtful
 		if r.durable.Epoch == 0 {
 			r.damage = fmt.Errorf("%w: %w", ErrDamaged, r.Damage())
 		}
@@ -66,8 +66,8 @@ func Open(dir Dir, daemon uint64) (*Log, *replica.DurableState, error) {
 		r.giveUp(noted)
 		return r.Log, &r.durable, nil
 	}
-	if r.doubt != nil {
-		r.doubt.entries = bytes.Clone(r.doubt.entries) // so that the segment's memory can be freed
+	if r.inherited != nil {
+		r.inherited.entries = bytes.Clone(r.inherited.entries) // so that the segment's memory can be freed
 		if noted == nil {
 			r.restoreBounds()
 		}
@@ -81,7 +81,7 @@ func Open(dir Dir, daemon uint64) (*Log, *replica.DurableState, error) {
 // listing has the files of a directory, by kind.
 type listing struct {
 	segments            []segment // sorted
-	snapshots, lineages []place
+	snapshots, lineages []snapshotID
 	unfinished          []string
 	bounds              bool
 }
@@ -93,7 +93,7 @@ func list(dir Dir) (files listing, err error) {
 	}
 	for _, name := range slices.Sorted(slices.Values(names)) {
 		var s segment
-		var p place
+		var p snapshotID
 		if n, _ := fmt.Sscanf(name, "log-%x", &s.first); n == 1 && s.name() == name {
 			files.segments = append(files.segments, s)
 		} else if n, _ := fmt.Sscanf(name, "snapshot-%x-%x", &p.epoch, &p.at); n == 2 && p.name() == name {
@@ -133,17 +133,17 @@ func (r *reading) log() error {
 
 // begin finds the last good record, and reads the snapshot that it names.
 func (r *reading) begin() error {
-	for i := len(r.segments) - 1; i >= 0 && r.doubt == nil; i-- {
+	for i := len(r.segments) - 1; i >= 0 && r.inherited == nil; i-- {
 		if err := r.segment(i); err != nil {
 			return err
 		}
 	}
-	last := r.doubt
-	r.durable, r.lost, r.doubt, r.stranded = replica.DurableState{}, nil, nil, nil
+	last := r.inherited
+	r.durable, r.lost, r.inherited, r.stranded = replica.DurableState{}, nil, nil, nil
 	if last == nil {
 		return nil // the second pass finds the reason
 	}
-	r.start = place{last.epoch, last.base}
+	r.start = snapshotID{last.epoch, last.base}
 	if last.base == 0 {
 		return nil
 	}
@@ -155,7 +155,7 @@ func (r *reading) begin() error {
 	if err != nil {
 		return err
 	}
-	c := (&record{head: head{epoch: last.epoch, lastTerm: last.lastTerm}}).change(last.base)
+	c := (&record{recordHeader: recordHeader{epoch: last.epoch, lastTerm: last.lastTerm}}).change(last.base)
 	c.Snapshot = s
 	return r.durable.Apply(c)
 }
@@ -168,7 +168,7 @@ func (r *reading) giveUp(noted *bounds) {
 	if noted != nil {
 		r.next = max(r.next, noted.record+1)
 	}
-	r.durable.Health, r.doubt, r.start = replica.Damaged, nil, place{}
+	r.durable.Health, r.inherited, r.start = replica.Damaged, nil, snapshotID{}
 	r.written.clear()
 }
 
@@ -189,7 +189,7 @@ func (r *reading) segment(i int) error {
 	if err != nil {
 		return fmt.Errorf("cannot read the replicated data: %w", err)
 	}
-	if r.doubt != nil && r.next != s.first {
+	if r.inherited != nil && r.next != s.first {
 		r.lose(s, 0, "records before this file are missing")
 	}
 	r.next, s.from, r.rest = s.first, math.MaxUint64, nil
@@ -228,8 +228,8 @@ func (r *reading) segment(i int) error {
 			}
 			r.noteStranded(rec)
 		}
-		r.doubt, s.from = rec, min(s.from, rec.from)
-		at += headBytes + len(rec.entries)
+		r.inherited, s.from = rec, min(s.from, rec.from)
+		at += recordHeaderBytes + len(rec.entries)
 		r.next++
 	}
 	r.rest = b[at:]
@@ -273,24 +273,24 @@ func parseHeader(b []byte, first uint64) (id, marker uint64, err error) {
 }
 
 // parseHead reads the head of a record, and reports whether it is undamaged.
-func parseHead(b []byte, marker uint64) (h head, ok bool) {
-	if len(b) < headBytes || binary.BigEndian.Uint64(b) != marker || binary.BigEndian.Uint32(b[headBytes-4:]) != sum(b[:headBytes-4]) {
+func parseHead(b []byte, marker uint64) (h recordHeader, ok bool) {
+	if len(b) < recordHeaderBytes || binary.BigEndian.Uint64(b) != marker || binary.BigEndian.Uint32(b[recordHeaderBytes-4:]) != sum(b[:recordHeaderBytes-4]) {
 		return h, false
 	}
 	var v [9]uint64
 	for i := range v {
 		v[i] = binary.BigEndian.Uint64(b[8*i:])
 	}
-	return head{v[0], v[1], data.Epoch(v[2]), evs.RingID{Seq: v[3], Rep: evs.Incarnation(v[4])}, data.Position(v[5]), data.Position(v[6]), data.Position(v[7]), v[8], binary.BigEndian.Uint32(b[headBytes-8:])}, true
+	return recordHeader{v[0], v[1], data.Epoch(v[2]), evs.RingID{Seq: v[3], Rep: evs.Incarnation(v[4])}, data.Position(v[5]), data.Position(v[6]), data.Position(v[7]), v[8], binary.BigEndian.Uint32(b[recordHeaderBytes-8:])}, true
 }
 
 // parse reads the record at the beginning of b; nil: it is damaged, or not complete.
 func parse(b []byte, marker uint64) *record {
 	h, ok := parseHead(b, marker)
-	if !ok || h.length > uint64(len(b)-headBytes) {
+	if !ok || h.length > uint64(len(b)-recordHeaderBytes) {
 		return nil
 	}
-	r := &record{h, b[headBytes:][:h.length]}
+	r := &record{h, b[recordHeaderBytes:][:h.length]}
 	if sum(r.entries) != h.sum {
 		return nil
 	}

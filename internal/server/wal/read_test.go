@@ -53,7 +53,7 @@ func TestDamage(t *testing.T) {
 	}{
 		{"torn end", func(t *testing.T, dir Folder) { cut(t, dir, 3, 20) }, ""},
 		{"last record", func(t *testing.T, dir Folder) { flip(t, dir, 3, -1) }, ""},
-		{"record before others", func(t *testing.T, dir Folder) { flip(t, dir, 1, headerBytes+headBytes+6) }, "log-0000000000000004, byte 44: a record is damaged"},
+		{"record before others", func(t *testing.T, dir Folder) { flip(t, dir, 1, headerBytes+recordHeaderBytes+6) }, "log-0000000000000004, byte 44: a record is damaged"},
 		{"head before others", func(t *testing.T, dir Folder) { flip(t, dir, 1, headerBytes+1) }, "log-0000000000000004, byte 44: a record is damaged"},
 		{"first record of the last file", func(t *testing.T, dir Folder) { cut(t, dir, 3, 200) }, "log-000000000000000a, byte 44: a record is damaged"},
 		{"end of a file before others", func(t *testing.T, dir Folder) { cut(t, dir, 1, 20) }, "log-0000000000000007, byte 0: records before this file are missing"},
@@ -112,7 +112,7 @@ func TestRepeated(t *testing.T) {
 		}
 	}
 	l.Close()
-	for _, at := range []int{60, 100, headerBytes + headBytes + 2} {
+	for _, at := range []int{60, 100, headerBytes + recordHeaderBytes + 2} {
 		flip(t, dir, 0, at)
 		if _, mem, err := Open(dir, 7); err != nil || !stateOf(mem).equal(s) {
 			t.Errorf("byte %d: got %v, %v; want %v", at, stateOf(mem), err, s)

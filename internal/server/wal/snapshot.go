@@ -18,24 +18,24 @@ const (
 	snapshotHead = len(snapshotLine) + 44
 )
 
-// place is the position of a snapshot in an epoch.
-type place struct {
+// snapshotID is the position of a snapshot in an epoch.
+type snapshotID struct {
 	epoch data.Epoch
 	at    data.Position
 }
 
-func (p place) name() string { return fmt.Sprintf("snapshot-%016x-%016x", p.epoch, p.at) }
+func (p snapshotID) name() string { return fmt.Sprintf("snapshot-%016x-%016x", p.epoch, p.at) }
 
 // A snapshot replaces the entries before a position. Its file is complete when it has its final name.
 //
-//	"evensong snap 1\n" · daemon 8 · data 8 · position 8 · length of the list 8 · length of the state 8 ·
+//	"evensong snap 1\n" · daemon 8 · epoch 8 · position 8 · length of the list 8 · length of the state 8 ·
 //	checksum of the state 4 · list · checksum of all before it 4 · state
 //	list   since 8 · count 1 · per voter: id 8, length of the name 1, name
 
 // Snapshot writes a snapshot, and returns when it is on disk. It may run beside all other methods. The log uses it from
 // the call of Compact on.
 func (l *Log) Snapshot(epoch data.Epoch, s *replica.Snapshot) error {
-	p := place{epoch, s.At}
+	p := snapshotID{epoch, s.At}
 	list := s.List.Append(nil)
 	b := binary.BigEndian.AppendUint64([]byte(snapshotLine), l.id)
 	for _, v := range [...]uint64{uint64(epoch), uint64(s.At), uint64(len(list)), uint64(s.Length)} {
@@ -59,7 +59,7 @@ func (l *Log) Snapshot(epoch data.Epoch, s *replica.Snapshot) error {
 }
 
 // readSnapshot reads the snapshot at the beginning of the log.
-func (l *Log) readSnapshot(p place) (*replica.Snapshot, error) {
+func (l *Log) readSnapshot(p snapshotID) (*replica.Snapshot, error) {
 	b, err := l.dir.Read(p.name())
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -80,7 +80,7 @@ func (l *Log) readSnapshot(p place) (*replica.Snapshot, error) {
 }
 
 // parseSnapshot reads a snapshot as if its first line were right. check is the checksum that covers all of the file.
-func (l *Log) parseSnapshot(b []byte, p place) (s *replica.Snapshot, check uint32, ok bool) {
+func (l *Log) parseSnapshot(b []byte, p snapshotID) (s *replica.Snapshot, check uint32, ok bool) {
 	if len(b) < snapshotHead+4 {
 		return nil, 0, false
 	}
@@ -95,7 +95,7 @@ func (l *Log) parseSnapshot(b []byte, p place) (s *replica.Snapshot, check uint3
 	state := b[end+4:]
 	check = sumAs(snapshotLine, b[:end])
 	list, ok := replica.ParseList(b[snapshotHead:end])
-	if !ok || check != binary.BigEndian.Uint32(b[end:]) || v[0] != l.id || (place{data.Epoch(v[1]), data.Position(v[2])}) != p ||
+	if !ok || check != binary.BigEndian.Uint32(b[end:]) || v[0] != l.id || (snapshotID{data.Epoch(v[1]), data.Position(v[2])}) != p ||
 		v[4] != uint64(len(state)) || sum(state) != binary.BigEndian.Uint32(b[snapshotHead-4:]) {
 		return nil, 0, false
 	}

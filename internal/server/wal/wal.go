@@ -7,15 +7,15 @@
 // Integers are big-endian, checksums CRC32C.
 //
 //	header   "evensong data 1\n" · daemon 8 · marker 8 · first record 8 · checksum of these 4
-//	record   marker 8 · number 8 · data 8 · last ring 16 · committed 8 · base 8 · from 8 · length of the entries 8 ·
+//	record   marker 8 · number 8 · epoch 8 · last term 16 · committed 8 · base 8 · from 8 · length of the entries 8 ·
 //	         checksum of the entries 4 · checksum of the fields before this one 4 · entries
 //	entry    length 4 · bytes
 //
 // The digit in the first line is the version of this format. The marker is a random number of the segment: no client
 // knows it, so no client can send an update that looks like a record.
 //
-// The last record says which data count, and where they begin: base is the position of a snapshot that replaces the
-// entries before it, and zero without one. Records of older data, and entries before the base, do not matter.
+// The last record names the epoch and the start of the log: base is the position of a snapshot that replaces the
+// entries before it, and zero without one. Records of older epochs, and entries before the base, do not matter.
 //
 // # Losses of power
 //
@@ -35,10 +35,10 @@
 //
 // # Other files
 //
-//	snapshot-DATA-POSITION  replaces the entries before the position (snapshot.go)
-//	lineage-DATA-POSITION   which terms wrote those entries. Without this file, that is unknown (lineage.go)
-//	bounds                  a record that the log must reach, so that a lost end is noticed (bounds.go)
-//	dropped                 updates and tails that have left the log (dropped.go)
+//	snapshot-EPOCH-POSITION  replaces the entries before the position (snapshot.go)
+//	lineage-EPOCH-POSITION   which terms wrote those entries. Without this file, that is unknown (lineage.go)
+//	bounds                   a record that the log must reach, so that a lost end is noticed (bounds.go)
+//	dropped                  updates and tails that have left the log (dropped.go)
 //
 // Earlier releases ignore the last three and never update them. Their content stays true while such a release runs.
 // Names that end in ".new" belong to incomplete files.
@@ -63,9 +63,9 @@ import (
 )
 
 const (
-	firstLine   = "evensong data 1\n"
-	headerBytes = len(firstLine) + 28
-	headBytes   = 80
+	firstLine         = "evensong data 1\n"
+	headerBytes       = len(firstLine) + 28
+	recordHeaderBytes = 80
 	// segmentBytes is the usual Log.limit.
 	segmentBytes = 64 << 20
 	// bufferBytes is the size of a write to the system.
@@ -76,8 +76,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func sum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
 
-// head is the beginning of a record, without its checksum.
-type head struct {
+// recordHeader is the beginning of a record, without its checksum.
+type recordHeader struct {
 	marker, number  uint64
 	epoch           data.Epoch
 	lastTerm        evs.RingID
@@ -87,7 +87,7 @@ type head struct {
 	sum             uint32
 }
 
-func (h *head) append(b []byte) []byte {
+func (h *recordHeader) append(b []byte) []byte {
 	start := len(b)
 	for _, v := range [...]uint64{h.marker, h.number, uint64(h.epoch), h.lastTerm.Seq, uint64(h.lastTerm.Rep), uint64(h.committed), uint64(h.base), uint64(h.from), h.length} {
 		b = binary.BigEndian.AppendUint64(b, v)
@@ -108,16 +108,16 @@ func (s segment) name() string { return fmt.Sprintf("log-%016x", s.first) }
 // temporary is the name of a segment that is not complete.
 const temporary = "new"
 
-// Log writes. Its methods must not be called concurrently, unless they say so.
+// Log is the write-ahead log. Its methods must not be called concurrently, unless they say so.
 type Log struct {
-	dir      Dir
-	stranded []*record // intact, but after damage; only for ReadDropped
-	id       uint64
-	next     uint64  // number of the next record
-	doubt    *record // the last record of an earlier process
-	segments []segment
-	start    place   // where the log begins; at is zero without a snapshot
-	old      []place // other snapshots
+	dir       Dir
+	stranded  []*record // intact, but after damage; only for ReadDropped
+	id        uint64
+	next      uint64  // number of the next record
+	inherited *record // the last record of an earlier process, which may not have synced it
+	segments  []segment
+	start     snapshotID   // where the log begins; at is zero without a snapshot
+	old       []snapshotID // other snapshots
 
 	damage error    // why the durable state was Damaged; nil after the first write
 	tail   *Dropped // why the durable state was Doubtful; nil after the first write
@@ -167,15 +167,15 @@ func (l *Log) write(c *replica.Change) error {
 	if err != nil {
 		return err
 	}
-	h := head{number: l.next, epoch: c.Epoch, lastTerm: c.LastTerm, committed: c.Committed, base: l.start.at, from: c.From}
+	h := recordHeader{number: l.next, epoch: c.Epoch, lastTerm: c.LastTerm, committed: c.Committed, base: l.start.at, from: c.From}
 	for e := range c.Entries {
 		h.sum = crc32.Update(crc32.Update(h.sum, castagnoli, l.lengthOf(e)), castagnoli, e)
 		h.length += 4 + uint64(len(e))
 	}
 	if l.file == nil || l.file.size >= l.limit || c.Whole || l.supersedes(&h) {
-		err = l.begin(&h, c)
+		err = l.startSegment(&h, c)
 	} else {
-		l.put(&h, c, l.last.marker)
+		l.bufferRecord(&h, c, l.last.marker)
 		err = l.flush()
 	}
 	if err != nil {
@@ -184,7 +184,7 @@ func (l *Log) write(c *replica.Change) error {
 	s := &l.segments[len(l.segments)-1]
 	s.from = min(s.from, h.from)
 	l.next, l.last = h.number+1, bounds{segment: s.first, record: h.number, marker: s.marker}
-	l.doubt, l.damage, l.tail = nil, nil, nil
+	l.inherited, l.damage, l.tail = nil, nil, nil
 	l.written.grow(l.file.size, l.file.sum)
 	l.clean()
 	if c.Epoch == 0 {
@@ -195,13 +195,13 @@ func (l *Log) write(c *replica.Change) error {
 
 // supersedes reports whether a record makes the last segment useless: that has entries before the snapshot, and the
 // record has all after it.
-func (l *Log) supersedes(h *head) bool {
+func (l *Log) supersedes(h *recordHeader) bool {
 	return h.from <= h.base && l.segments[len(l.segments)-1].from < h.base
 }
 
 // prepareStart writes the snapshot of a change, and sets the start of the log for its record.
 func (l *Log) prepareStart(c *replica.Change) error {
-	start := place{c.Epoch, 0}
+	start := snapshotID{c.Epoch, 0}
 	if c.Snapshot != nil {
 		var err error
 		if len(l.segments) == 0 && l.damage == nil {
@@ -226,7 +226,7 @@ func (l *Log) prepareStart(c *replica.Change) error {
 // Compact makes the log begin with a snapshot, from the next record on. Then it can remove the entries before it. If
 // the replica has taken other data since the call of Snapshot, it removes the snapshot instead.
 func (l *Log) Compact(epoch data.Epoch, at data.Position) {
-	if p := (place{epoch, at}); epoch == l.start.epoch {
+	if p := (snapshotID{epoch, at}); epoch == l.start.epoch {
 		l.beginWith(p)
 	} else {
 		l.old = append(l.old, p)
@@ -234,21 +234,21 @@ func (l *Log) Compact(epoch data.Epoch, at data.Position) {
 }
 
 // beginWith changes the start of the log, unless the log begins later in the same data.
-func (l *Log) beginWith(p place) {
+func (l *Log) beginWith(p snapshotID) {
 	if p.epoch != l.start.epoch || p.at > l.start.at {
 		p, l.start = l.start, p
 	}
 	l.old = append(l.old, p)
 }
 
-// Clear removes the durable state from the disk, and returns when it is removed finally.
+// Clear removes the durable state from the disk, and returns when the removal is durable.
 func (l *Log) Clear() error { return l.Write(Nothing()) }
 
 // Discard removes the log and its snapshots, to get room for a change that is Whole. Until that is written, Open finds
 // the durable state Damaged. No call of Snapshot may run beside it.
 func (l *Log) Discard() error {
 	l.Close()
-	l.damage, l.last, l.doubt = fmt.Errorf("%w: the disk was full", ErrDamaged), bounds{}, nil
+	l.damage, l.last, l.inherited = fmt.Errorf("%w: the disk was full", ErrDamaged), bounds{}, nil
 	l.next++ // a failed write may have left a record
 	if err := l.writeBounds(bounds{segment: l.next, record: l.next}); err != nil {
 		return err
@@ -256,7 +256,7 @@ func (l *Log) Discard() error {
 	for _, s := range l.segments {
 		l.remove(s.name())
 	}
-	l.old, l.start, l.segments = append(l.old, l.start), place{}, nil
+	l.old, l.start, l.segments = append(l.old, l.start), snapshotID{}, nil
 	l.clean()
 	return nil
 }
@@ -266,8 +266,8 @@ func Nothing() *replica.Change {
 	return &replica.Change{Whole: true, Entries: func(func([]byte) bool) {}}
 }
 
-// begin makes another segment, with a record.
-func (l *Log) begin(h *head, c *replica.Change) error {
+// startSegment creates a segment, and writes a record to it.
+func (l *Log) startSegment(h *recordHeader, c *replica.Change) error {
 	l.Close()
 	file, err := l.dir.Create(temporary)
 	if err != nil {
@@ -277,7 +277,7 @@ func (l *Log) begin(h *head, c *replica.Change) error {
 	l.file = f
 	l.buf.Reset(f)
 	s := segment{first: h.number, from: h.from, marker: random()}
-	again := l.doubt
+	again := l.inherited
 	if h.from <= h.base { // the record needs no earlier one
 		again = nil
 	}
@@ -287,10 +287,10 @@ func (l *Log) begin(h *head, c *replica.Change) error {
 	l.buf.Write(appendHeader(nil, l.id, s.marker, s.first))
 	if again != nil {
 		again.marker = s.marker
-		l.buf.Write(again.head.append(nil))
+		l.buf.Write(again.recordHeader.append(nil))
 		l.buf.Write(again.entries)
 	}
-	l.put(h, c, s.marker)
+	l.bufferRecord(h, c, s.marker)
 	if err := l.flush(); err != nil {
 		l.Close()
 		l.dir.Remove(temporary) // a full disk needs the space
@@ -316,8 +316,8 @@ func (l *Log) begin(h *head, c *replica.Change) error {
 	return nil
 }
 
-// put writes a record to the buffer.
-func (l *Log) put(h *head, c *replica.Change, marker uint64) {
+// bufferRecord writes a record to the buffer.
+func (l *Log) bufferRecord(h *recordHeader, c *replica.Change, marker uint64) {
 	h.marker = marker
 	l.buf.Write(h.append(nil))
 	for e := range c.Entries {
