@@ -4,6 +4,7 @@
 package testwait
 
 import (
+	"context"
 	"testing"
 	"time"
 )
@@ -15,6 +16,17 @@ const (
 	// longestPause is the longest time between two checks.
 	longestPause = 50 * time.Millisecond
 )
+
+// TokenTimeout is for daemons on real sockets whose ring must hold. Daemons separate if they do not hear each other for
+// two fifths of the token timeout, and a busy machine must not look like a broken network.
+const TokenTimeout = 3 * time.Second
+
+// Context returns a context for one step of a test. It ends after a minute, or with the test.
+func Context(t testing.TB) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	t.Cleanup(cancel)
+	return ctx
+}
 
 // Until returns once ok returns true. If that does not happen within a minute, it fails t and prints missing. Functions
 // in missing return text.
