@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 }
 
 // visit opens the page in a browser.
-func visit(t *testing.T) (p *testbrowser.Page, address string) {
+func visit(t testing.TB) (p *testbrowser.Page, address string) {
 	t.Helper()
 	b := testbrowser.Start(t)
 	page, err := simui.Build(t.Context(), "../../../admin/simui", t.TempDir())
@@ -54,6 +54,15 @@ func picture(p *testbrowser.Page, name string) {
 	if dir := os.Getenv("EVENSONG_PICTURES"); dir != "" {
 		p.Picture(filepath.Join(dir, name+".png"))
 	}
+}
+
+// TestPlay: the page draws its first picture, and keeps drawing without an error while all programs talk.
+func TestPlay(t *testing.T) {
+	p, _ := visit(t)
+	p.Wait(`performance.getEntriesByName("picture").length > 0`)
+	p.Click("Let all talk")
+	p.Eval(`window.drawn = 0; (function count() { drawn++; requestAnimationFrame(count); })()`, nil)
+	p.Wait(`drawn >= 90`)
 }
 
 // TestPage: a visitor cuts the network, crashes a daemon, steps back, and shares a moment.
