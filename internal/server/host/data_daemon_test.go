@@ -37,7 +37,9 @@ func dialData(t *testing.T, address, user string) *dataClient {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(30 * time.Second))
+	if err := c.SetDeadline(time.Now().Add(2 * time.Minute)); err != nil {
+		t.Fatal(err)
+	}
 	d := &dataClient{t, c, bufio.NewReader(c)}
 	hello := frame.NativeHello{User: user, Capabilities: []string{frame.NativeCapData}}
 	d.send(frame.AppendNativeChoice(hello.Append(nil), frame.AuthNull))

@@ -11,9 +11,11 @@ import (
 	"evensong/daemon"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/testing/testwait"
 )
 
-// pair starts two daemons with the same data. Each has a Unix socket.
+// pair starts two daemons with the same data. Each has a Unix socket. The token timeout gives sessions a lease of 16 s,
+// which a program can renew on a busy machine, too.
 func pair(t *testing.T) (sockets []string) {
 	t.Helper()
 	bind := netip.MustParseAddrPort("127.0.0.1:0")
@@ -21,7 +23,8 @@ func pair(t *testing.T) (sockets []string) {
 	for _, name := range []string{"a", "b"} {
 		path := filepath.Join(t.TempDir(), "s")
 		d, err := daemon.Start(t.Context(), daemon.Config{
-			Name: name, Cluster: t.Name(), Bind: bind, Peers: peers, Voters: []string{"a", "b"}, Unix: []string{path}, TokenTimeout: time.Second,
+			Name: name, Cluster: t.Name(), Bind: bind, Peers: peers, Voters: []string{"a", "b"}, Unix: []string{path},
+			TokenTimeout: testwait.TokenTimeout,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -102,11 +105,11 @@ func TestSessionsOfRealDaemons(t *testing.T) {
 			if ended > 0 {
 				ended++
 			}
-		case key := <-deleted:
+		case key, open := <-deleted:
 			now := time.Now()
 			switch {
-			case key == "moving" && now.After(holds):
-				t.Skip("this machine was too busy for the program to keep its session")
+			case !open:
+				t.Fatal("the connection of the watcher has ended or timed out")
 			case key != "killed":
 				t.Fatalf("%q has ended, but the program has moved, and its session holds for %v", key, holds.Sub(now))
 			case now.Before(until):

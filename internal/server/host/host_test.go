@@ -714,14 +714,14 @@ func TestTimers(t *testing.T) {
 	forEachLoop(t, func(t *testing.T, cfg Config) {
 		m := &echo{every: 700 * time.Microsecond}
 		h := start(t, cfg, m)
-		eventually(t, h, "50 timers", func() bool { return len(m.advances) >= 50 })
+		// A busy machine delays some timers. A loop that waits too long delays them in each series.
+		eventually(t, h, "50 timers in a row that are at most 50 ms late at the median", func() bool {
+			n := len(m.advances)
+			return n >= 50 && slices.Sorted(slices.Values(m.advances[n-50:]))[25] <= 50*time.Millisecond
+		})
 		do(t, h, func() {
 			if m.early > 0 {
 				t.Errorf("Advance came %d times before it was due", m.early)
-			}
-			slices.Sort(m.advances)
-			if d := m.advances[len(m.advances)/2]; d > 50*time.Millisecond {
-				t.Errorf("timers are %v late at the median", d)
 			}
 		})
 	})

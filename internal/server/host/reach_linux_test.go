@@ -32,6 +32,7 @@ func TestGroupAddress(t *testing.T) {
 		t.Run(r.addr, func(t *testing.T) {
 			t.Parallel()
 			text := fmt.Sprintf("Spread_Segment %s:%d { a 127.0.0.1  b 127.0.0.2  c 127.0.0.3 }\n", r.addr, testport.Addr(t).Port())
+			text += steady
 			var daemons []*filed
 			var conns []*client.Conn
 			for _, name := range []string{"a", "b", "c"} {

@@ -17,6 +17,7 @@ import (
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testwait"
 )
 
 // lent is a machine that counts datagrams with a room.
@@ -76,7 +77,7 @@ func TestRooms(t *testing.T) {
 			for _, c := range cs {
 				next := make([]int, len(cs))
 				for next[0]+next[1] < 2*each {
-					e, err := c.Next(t.Context())
+					e, err := c.Next(testwait.Context(t))
 					if err != nil {
 						t.Fatal(err)
 					}

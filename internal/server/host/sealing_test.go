@@ -69,7 +69,7 @@ func exchange(t *testing.T, cs []*client.Conn, round string) {
 	for k, c := range cs {
 		var got []string
 		for len(got) < each*len(cs) {
-			ev, err := c.Next(t.Context())
+			ev, err := c.Next(testwait.Context(t))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -129,7 +129,7 @@ func TestSealedCluster(t *testing.T) {
 	}
 	for _, c := range cs {
 		for {
-			ev, err := c.Next(t.Context())
+			ev, err := c.Next(testwait.Context(t))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -201,6 +201,9 @@ func TestSealedCluster(t *testing.T) {
 	exchange(t, cs, "at last")
 }
 
+// steady has timers for a ring that holds on a busy machine, and often looks for missing daemons.
+const steady = "TokenTimeout = 3000\nLookupTimeout = 80\n"
+
 // Daemons with different keys, or of which only one has a key, are never one ring, and each says why and what to do.
 func TestKeysThatDiffer(t *testing.T) {
 	for _, x := range []struct{ name, a, b, saysA, saysB string }{
@@ -209,7 +212,7 @@ func TestKeysThatDiffer(t *testing.T) {
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			addrA, addrB := testport.Addr(t), testport.Addr(t)
-			text := segment("a", addrA) + segment("b", addrB) + "TokenTimeout = 50\n"
+			text := segment("a", addrA) + segment("b", addrB) + steady
 			a, b := startFiled(t, "a", text+x.a), startFiled(t, "b", text+x.b)
 			said := func(f *filed, what, peer string) bool {
 				return slices.ContainsFunc(strings.Split(f.log.String(), "\n"), func(line string) bool {
@@ -250,7 +253,7 @@ func TestOutsider(t *testing.T) {
 	here := outside.LocalAddr().(*net.UDPAddr).AddrPort()
 	addrA, addrB := testport.Addr(t), testport.Addr(t)
 	// The third daemon of the file is where the outsider listens.
-	text := segment("alpha-bravo", addrA) + segment("b", addrB) + segment("c", here) + "TokenTimeout = 100\n" + keyLine(t, secretA)
+	text := segment("alpha-bravo", addrA) + segment("b", addrB) + segment("c", here) + steady + keyLine(t, secretA)
 	a := startFiled(t, "alpha-bravo", text)
 	a.until("alpha-bravo")
 	buf := make([]byte, 1<<16)

@@ -27,6 +27,7 @@ func TestLargerPackets(t *testing.T) {
 		t.Run(r.path, func(t *testing.T) {
 			t.Parallel()
 			text := fmt.Sprintf("Spread_Segment unicast:%d { a 127.0.0.1  b 127.0.0.2  c 127.0.0.3 }\nDatagramPath = %s\n", testport.Addr(t).Port(), r.path)
+			text += steady
 			var daemons []*filed
 			for _, name := range []string{"a", "b", "c"} {
 				daemons = append(daemons, startFiled(t, name, text))

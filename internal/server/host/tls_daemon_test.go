@@ -100,7 +100,7 @@ func TestTLSOfARealDaemon(t *testing.T) {
 				if err := c.Join(t.Context(), "vault"); err != nil {
 					t.Fatal(err)
 				}
-				ev, err := c.Next(t.Context())
+				ev, err := c.Next(testwait.Context(t))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -152,6 +152,7 @@ func TestTLSHandshakeHasADeadline(t *testing.T) {
 	eachLoop(t, func(t *testing.T, loop host.LoopKind) {
 		t.Parallel()
 		s := serveTLS(t, loop, fmt.Sprintf("TLSCertificate = %q\nTLSKey = %q\n", cert, key))
+		began := time.Now() // before the daemon starts its timers, so that a slow test cannot make them look short
 		// It is silent after its handshake.
 		idle := tls.Client(dialTCP(t, s.tcp), &tls.Config{RootCAs: ca.Pool, ServerName: "localhost"})
 		if err := idle.Handshake(); err != nil {
@@ -159,9 +160,10 @@ func TestTLSHandshakeHasADeadline(t *testing.T) {
 		}
 		nc := dialTCP(t, s.tcp)
 		nc.Write([]byte{0x16, 3, 1})
-		began := time.Now()
 		for _, c := range []net.Conn{nc, idle} {
-			c.SetReadDeadline(time.Now().Add(15 * time.Second))
+			if err := c.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+				t.Fatal(err)
+			}
 			if _, err := io.Copy(io.Discard, c); err != nil {
 				t.Error(err)
 			}
@@ -317,7 +319,7 @@ func TestReloadOfTLS(t *testing.T) {
 	if err := stays.Join(t.Context(), "g"); err != nil {
 		t.Fatal(err)
 	}
-	if ev, err := stays.Next(t.Context()); err != nil {
+	if ev, err := stays.Next(testwait.Context(t)); err != nil {
 		t.Errorf("the session from before the reloads: %v, %v", ev, err)
 	}
 }

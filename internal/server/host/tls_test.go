@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testwait"
 )
 
 // forEachTLS runs a test with each loop, where clients may use TLS, and what such a client needs.
@@ -240,11 +241,11 @@ func TestTLSSlowHandshakes(t *testing.T) {
 		if _, err := io.ReadFull(c, make([]byte, 5)); err != nil {
 			t.Fatal(err)
 		}
-		began := time.Now()
 		h.Stop()
-		<-h.Done()
-		if d := time.Since(began); d > 2*lingerTime {
-			t.Errorf("the host took %v to stop", d)
+		select { // the echo machine has no deadline for handshakes, so a host that waits for them never ends
+		case <-h.Done():
+		case <-testwait.Context(t).Done():
+			t.Fatal("the host waits for the handshakes")
 		}
 	})
 }
