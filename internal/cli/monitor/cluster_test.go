@@ -249,15 +249,10 @@ func TestThreeHosts(t *testing.T) {
 func TestKeep(t *testing.T) {
 	t.Parallel()
 	k := startKeeping(t)
-	for begin, last := time.Now(), time.Now(); time.Since(begin) < 2*keepLease; time.Sleep(10 * time.Millisecond) {
-		got, since := k.ring.views(), time.Since(last)
-		if last = time.Now(); got == "[a b][a b][c]" {
-			continue
+	for begin := time.Now(); time.Since(begin) < 2*keepLease; time.Sleep(10 * time.Millisecond) {
+		if got := k.ring.views(); got != "[a b][a b][c]" {
+			t.Fatalf("while the partition is kept: %s", got)
 		}
-		if since > keepLease/3 {
-			t.Skip("NOT RUN: this process was not scheduled for ", since)
-		}
-		t.Fatalf("while the partition is kept: %s", got)
 	}
 	k.stop()
 	if err := <-k.done; err != nil {
@@ -281,8 +276,9 @@ func TestKeepEndedByAnother(t *testing.T) {
 	}
 }
 
-// keepLease is how long a partition lasts after its command is gone.
-const keepLease = 1500 * time.Millisecond
+// keepLease is how long a partition lasts after its command is gone. The command renews it after a third of that
+// time, so a busy machine can delay a renewal by 6 s.
+const keepLease = 9 * time.Second
 
 // keeping is a command that keeps c apart from the other daemons.
 type keeping struct {

@@ -109,6 +109,7 @@ func (r *ring) ready() bool {
 
 func (r *ring) start(dangerous bool) error {
 	c := config.Config{Cluster: "monitor " + r.dir, Ranked: true, Ring: config.Ring{Accelerated: true}, DangerousMonitor: dangerous}
+	c.Timers.TokenTimeout, c.Timers.Lookup = testwait.TokenTimeout, 200*time.Millisecond
 	for i, name := range r.names {
 		u, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 		if err != nil {
