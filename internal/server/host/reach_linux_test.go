@@ -20,6 +20,7 @@ import (
 // of the loopback network and reaches all. 127.0.0.255 looks like one and reaches no daemon, so tokens arrive, but
 // packets to that address do not. Clients exchange messages in both cases, and the daemons stay together.
 func TestGroupAddress(t *testing.T) {
+	t.Parallel()
 	for _, r := range []struct {
 		addr   string
 		reach  path.Reach
@@ -27,18 +28,18 @@ func TestGroupAddress(t *testing.T) {
 		line   string
 	}{
 		{"127.255.255.255", path.ReachAll, 0, "the multicast or broadcast address reaches all daemons"},
-		{"127.0.0.255", path.ReachLacks, 5 * time.Second, "the multicast or broadcast address does not reach all daemons"},
+		{"127.0.0.255", path.ReachLacks, 20 * time.Second, "the multicast or broadcast address does not reach all daemons"},
 	} {
 		t.Run(r.addr, func(t *testing.T) {
 			t.Parallel()
 			text := fmt.Sprintf("Spread_Segment %s:%d { a 127.0.0.1  b 127.0.0.2  c 127.0.0.3 }\n", r.addr, testport.Addr(t).Port())
-			text += steady
+			text += "TokenTimeout = 1000\nLookupTimeout = 80\n" // the log waits for 20 token timeouts
 			var daemons []*filed
 			var conns []*client.Conn
 			for _, name := range []string{"a", "b", "c"} {
 				daemons = append(daemons, startFiled(t, name, text))
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
 			for _, d := range daemons {
 				d.until("a b c")
@@ -65,6 +66,9 @@ func TestGroupAddress(t *testing.T) {
 			}
 			// Rounds of messages of some packets, until the log must be complete.
 			for end, n := time.Now().Add(r.silent), 0; n < 20 || time.Now().Before(end); n++ {
+				if n >= 20 {
+					time.Sleep(10 * time.Millisecond) // leaves the processors to other tests
+				}
 				want := map[string]bool{}
 				for i, c := range conns {
 					body := fmt.Sprintf("%d of %d ", n, i) + strings.Repeat("x", 5000)
@@ -88,7 +92,7 @@ func TestGroupAddress(t *testing.T) {
 			}
 			for i, d := range daemons {
 				testwait.Until(t, func() bool { return reach(d).Reach == r.reach }, r.reach, d.log)
-				// A ring that data cannot turn on ends four times a second. A busy machine may lose one.
+				// A ring that data cannot turn on ends with each token timeout. A busy machine may lose one.
 				if n := installs(d) - before[i]; n > 2 {
 					t.Errorf("%d more configurations\n%s", n, d.log)
 				}
