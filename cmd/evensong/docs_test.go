@@ -32,6 +32,7 @@ import (
 	"evensong/internal/testing/repolint/docscript"
 	"evensong/internal/testing/testcert"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testwait"
 )
 
 // TestDocuments runs the marked commands of all documents (package docscript). Each document has its own daemon "d",
@@ -89,6 +90,9 @@ func takesLong(b docscript.Block) bool {
 // errDone says that a command in the background has ended with status 0.
 var errDone = errors.New("status 0")
 
+// documentTime bounds the commands of one document. They may compile examples on a busy machine.
+const documentTime = 4 * time.Minute
+
 func runDocument(t *testing.T, blocks []docscript.Block) {
 	dir := t.TempDir()
 	env := append(os.Environ(), "NO_COLOR=1")
@@ -104,17 +108,14 @@ func runDocument(t *testing.T, blocks []docscript.Block) {
 	if checkout {
 		linkSource(t, dir)
 		// A busy machine must not look like a crashed daemon.
-		env = append(env, trimmed, "EVENSONG_TOKEN_TIMEOUT=1s", pauseVariable+"=100ms", envRuntimeDir+"="+filepath.Join(dir, "run"))
+		env = append(env, trimmed, "EVENSONG_TOKEN_TIMEOUT="+testwait.TokenTimeout.String(), pauseVariable+"=100ms",
+			envRuntimeDir+"="+filepath.Join(dir, "run"))
 		copyProgram(t, dir)
 	} else {
 		env = append(env, envServer+"="+documentDaemon(t, dir), "EVENSONG_ADMIN=./admin")
 	}
-	ctx := t.Context()
-	if end, limited := t.Deadline(); limited { // a slow machine may take long
-		var cancel func()
-		ctx, cancel = context.WithDeadline(ctx, end.Add(-5*time.Second))
-		defer cancel()
-	}
+	ctx, cancel := context.WithTimeout(t.Context(), documentTime)
+	defer cancel()
 	type background struct {
 		docscript.Block
 		cmd   *exec.Cmd

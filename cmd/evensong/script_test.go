@@ -50,8 +50,10 @@ func (m alone) Run() int {
 // TestScripts runs testdata/script: commands as a user would type them, against a daemon of the script's own that
 // EVENSONG_SERVER names. Its name is "d". Datagrams to the port SINK of 127.0.0.1 have no effect.
 func TestScripts(t *testing.T) {
+	t.Parallel() // the scripts start after the serial tests, and so must their time
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
+		Deadline:            time.Now().Add(5 * time.Minute), // the default is the deadline of the package
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Cmds:                commands,

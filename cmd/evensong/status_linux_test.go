@@ -15,13 +15,14 @@ import (
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testwait"
 )
 
 // onTerminal runs the program with a terminal of 80 columns, and returns its output.
 func onTerminal(t *testing.T, args ...string) string {
 	t.Helper()
 	person, program := openTerminal(t, 80)
-	cmd := exec.CommandContext(t.Context(), "evensong", args...)
+	cmd := exec.CommandContext(testwait.Context(t), "evensong", args...)
 	cmd.Stdout, cmd.Stderr = program, program
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

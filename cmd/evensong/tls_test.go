@@ -13,6 +13,7 @@ import (
 
 	"evensong/daemon"
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testwait"
 )
 
 // TestTLSFlags: commands with a session use TLS if the address or a flag requests it. Mistakes end with advice and the
@@ -91,7 +92,7 @@ func TestTLSFlags(t *testing.T) {
 		if slices.Contains(clientNames, args[0]) {
 			program, args = args[0], args[1:]
 		}
-		cmd := exec.CommandContext(t.Context(), program, args...)
+		cmd := exec.CommandContext(testwait.Context(t), program, args...)
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), row.env...)
 		out, err := cmd.CombinedOutput()
 		status := 0
