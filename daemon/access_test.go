@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"evensong/client"
+	"evensong/internal/testing/testwait"
 )
 
 // TestAccessRules: an embedded daemon judges its clients by rules, and refuses to start with wrong ones.
@@ -36,11 +37,11 @@ func TestAccessRules(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ev, err := alice.Next(t.Context())
+	ev, err := alice.Next(testwait.Context(t))
 	if r, ok := ev.(*client.Rejected); err != nil || !ok || r.Request != client.RequestJoin || r.GroupName() != "secret" {
 		t.Errorf("got %v, %v", ev, err)
 	}
-	ev, err = alice.Next(t.Context())
+	ev, err = alice.Next(testwait.Context(t))
 	if v, ok := ev.(*client.View); err != nil || !ok || v.Group != "chat" {
 		t.Errorf("got %v, %v", ev, err)
 	}

@@ -42,7 +42,7 @@ func keyed(t *testing.T, n int, file string) []*Daemon {
 	for i, p := range peers {
 		// A busy machine must not look like a broken ring: nothing here waits for the timeout.
 		d, err := Start(t.Context(), Config{
-			TokenTimeout: time.Second,
+			TokenTimeout: testwait.TokenTimeout,
 			Name:         fmt.Sprintf("d%d", i), Cluster: t.Name(), Bind: p, Peers: peers,
 			Listen:   []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")},
 			StateDir: filepath.Join(t.TempDir(), "state"), ClusterKeyFile: file,

@@ -37,7 +37,7 @@ func startDaemonsIn(t testing.TB, dir string) []*daemon.Daemon {
 		}
 		d, err := daemon.Start(t.Context(), daemon.Config{
 			Unix: sockets, Name: name, Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback}, Peers: peers,
-			Voters: []string{"a", "b", "c"}, TokenTimeout: 500 * time.Millisecond,
+			Voters: []string{"a", "b", "c"}, TokenTimeout: testwait.TokenTimeout,
 		})
 		if err != nil {
 			t.Fatal(err)

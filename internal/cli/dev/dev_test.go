@@ -60,13 +60,13 @@ func TestRun(t *testing.T) {
 	case at = <-out.port:
 	case err := <-done:
 		t.Fatalf("ended: %v\n%s", err, out.text.String())
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("nothing was printed")
 	}
 	if at != strconv.Itoa(port) {
 		t.Errorf("the first daemon serves port %s, want the one asked for, %d", at, port)
 	}
-	dial, stop := context.WithTimeout(ctx, 10*time.Second)
+	dial, stop := context.WithTimeout(ctx, time.Minute)
 	defer stop()
 	c, err := client.Dial(dial, at+"@localhost", client.WithName("guest"))
 	if err != nil {

@@ -249,7 +249,8 @@ func TestStuck(t *testing.T) {
 	}
 	defer c.Close()
 	c.Join(t.Context(), DefaultGroup)
-	_, err = Run(limited(t), Config{Session: user.Options{Address: addr}, Messages: 10, Members: 2, Patience: time.Millisecond})
+	const patience = 3 * time.Second // the flood must not time out while its own messages are under way
+	_, err = Run(limited(t), Config{Session: user.Options{Address: addr}, Messages: 10, Members: 2, Patience: patience})
 	if err == nil || !strings.Contains(err.Error(), "timed out with 10 messages sent and 10 received") {
 		t.Errorf("%v", err)
 	}

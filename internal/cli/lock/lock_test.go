@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"evensong/internal/cli/user"
@@ -247,6 +248,10 @@ func TestKilled(t *testing.T) {
 
 // A job that waits without a majority prints the reason once.
 func TestNoMajority(t *testing.T) {
+	synctest.Test(t, testNoMajority) // the report must come before the end of the wait
+}
+
+func testNoMajority(t *testing.T) {
 	var said bytes.Buffer
 	s := &space{wait: true, status: replicated.Status{Advice: "start b"}}
 	j := Job{Wait: 100 * time.Millisecond, Stderr: &said, tellTime: time.Millisecond}

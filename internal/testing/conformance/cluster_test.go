@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
@@ -17,9 +16,8 @@ import (
 	"evensong/internal/testing/testwait"
 )
 
-// clusterTimeout is the token timeout. It is long, because a busy machine must not look like a broken network: two
-// daemons separate if they do not hear each other for two fifths of it. It is short, because the tests wait for it.
-const clusterTimeout = time.Second
+// clusterTimeout is the token timeout. Tests of partitions and crashes wait for it.
+const clusterTimeout = testwait.TokenTimeout
 
 // A cluster is daemons in this process, on a network that can be cut. Their names are not in the order of their ranks,
 // which are their places in a configuration file.

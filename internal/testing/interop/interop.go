@@ -5,6 +5,7 @@
 package interop
 
 import (
+	"context"
 	"fmt"
 	"os/exec"
 	"testing"
@@ -110,8 +111,10 @@ func leave(t *testing.T, h *history, d *daemon.Daemon, addr string, proc evs.Pro
 	if err := conn.Join(t.Context(), "room"); err != nil {
 		t.Fatal(err)
 	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
 	for {
-		ev, err := conn.Next(t.Context())
+		ev, err := conn.Next(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
