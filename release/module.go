@@ -75,9 +75,15 @@ func (b *build) moduleCommit(module, tag string) ([]byte, error) {
 	message := fmt.Sprintf("Evensong %s as the module %s\n\nGenerated from commit %s.\n", tag, module, b.commit)
 	out := fmt.Appendf(nil, "commit refs/heads/main\ncommitter %s %d +0000\ndata %d\n%s\n",
 		maintainer, b.time.Unix(), len(message), message)
+	omitted := []string{"."} // a forge must not run the workflows on the copy
 	for _, e := range list {
-		if strings.HasPrefix(e.name, ".") {
-			continue // a forge must not run the workflows on the copy
+		if strings.HasSuffix(e.name, "/go.mod") { // a nested module requires the module by its own path
+			omitted = append(omitted, strings.TrimSuffix(e.name, "go.mod"))
+		}
+	}
+	for _, e := range list {
+		if slices.ContainsFunc(omitted, func(prefix string) bool { return strings.HasPrefix(e.name, prefix) }) {
+			continue
 		}
 		if strings.HasSuffix(e.name, ".go") && !strings.Contains("/"+e.name, "/testdata/") {
 			if e.data, err = renameImports(e, module); err != nil {
