@@ -40,26 +40,26 @@ type daemon struct {
 	faults faults
 
 	// The process.
-	node    *node.Machine // nil: there is none
-	me      evs.ProcID
-	life    int // counts starts
-	born    time.Duration
-	timerAt time.Duration // of the scheduled call of Advance; zero: none
-	paused  bool
-	waiting []func() // events during a pause of the process
-	socket  int      // bytes of datagrams that wait for it
-	conns   map[uint64]*conn
-	outputs []uint64 // connections with bytes to write
-	fx      node.Effects
-	serve   *dataserver.Machine
-	handed  []dataserver.Input // inputs that serve has not handled yet
-	status  string             // of the replicated data
-	told    string             // the last status that the history has
+	node     *node.Machine // nil: there is none
+	me       evs.ProcID
+	life     int // counts starts
+	born     time.Duration
+	timerAt  time.Duration // of the scheduled call of Advance; zero: none
+	paused   bool
+	waiting  []func() // events during a pause of the process
+	socket   int      // bytes of datagrams that wait for it
+	conns    map[uint64]*conn
+	outputs  []uint64 // connections with bytes to write
+	fx       node.Effects
+	server   *dataserver.Machine
+	inputs   []dataserver.Input // inputs that the server has not handled yet
+	status   string             // of the replicated data
+	recorded string             // the last status that the history has
 
 	// The disk.
 	ringSeq uint64
-	memory  *replica.DurableState // nil: no data yet
-	mark    replica.Mark          // of memory, in the terms of this process
+	durable *replica.DurableState // nil: no data yet
+	mark    replica.Mark          // of the durable state, in the terms of this process
 	writing bool
 }
 
@@ -70,14 +70,14 @@ func (d *daemon) clock() time.Duration { return d.c.now() - d.born + 1 }
 func (d *daemon) start() {
 	c := d.c
 	d.life++
-	d.born, d.timerAt, d.writing, d.status, d.told = c.now(), 0, false, "", ""
+	d.born, d.timerAt, d.writing, d.status, d.recorded = c.now(), 0, false, "", ""
 	d.me = evs.ProcID{Rank: uint16(d.i), Name: d.name, Inc: evs.Incarnation(c.rnd.Uint64() | 1)}
 	d.conns = map[uint64]*conn{}
 	cfg := node.Config{
 		Me: d.me, Cluster: "test", Accelerated: true, Program: "evensongtest", Listeners: []string{d.name + ":" + portText},
 		Membership: membership.Config{Features: evs.AllFeatures, Placed: true}, Stable: true, StoredRingSeq: d.ringSeq,
 		Started: uint64(c.begin.Add(d.born).UnixMicro()),
-		DataID:  uint64(d.i + 1), DataDurable: true, DataDurableState: d.memory,
+		DataID:  uint64(d.i + 1), DataDurable: true, DataDurableState: d.durable,
 	}
 	for _, o := range c.daemons {
 		cfg.Peers, cfg.Listed = append(cfg.Peers, virtual.Address(o.i)), append(cfg.Listed, o.name)
@@ -89,7 +89,7 @@ func (d *daemon) start() {
 		panic("evensongtest: " + err.Error())
 	}
 	d.node, d.mark = n, n.Replica().Stored()
-	d.serve, d.handed = dataserver.New(c.rnd.Uint64()), nil
+	d.server, d.inputs = dataserver.New(c.rnd.Uint64()), nil
 	d.fx.Reset()
 	n.Start(d.clock(), &d.fx)
 	d.perform()
@@ -196,10 +196,10 @@ func (d *daemon) perform() {
 				d.perform()
 			})
 		}
-		if len(d.handed) == 0 && len(fx.Data) > 0 {
+		if len(d.inputs) == 0 && len(fx.Data) > 0 {
 			d.after(time.Duration(d.c.rnd.Int64N(int64(applyTime))), d.apply)
 		}
-		d.handed = append(d.handed, fx.Data...)
+		d.inputs = append(d.inputs, fx.Data...)
 		for i := range fx.Notes {
 			d.c.history.note(d, &fx.Notes[i])
 		}
@@ -241,10 +241,10 @@ func (d *daemon) perform() {
 
 // apply applies the committed updates and serves their clients. A real daemon does that in another goroutine.
 func (d *daemon) apply() {
-	done := d.handed
-	d.handed = nil
+	done := d.inputs
+	d.inputs = nil
 	var out dataserver.Effects
-	d.serve.HandleInputs(d.clock(), done, &out)
+	d.server.HandleInputs(d.clock(), done, &out)
 	d.node.HandleDataEffects(d.clock(), done, &out, &d.fx)
 	d.perform()
 }
@@ -265,10 +265,10 @@ func (d *daemon) save() {
 			d.perform()
 			return
 		}
-		if d.memory == nil {
-			d.memory = &replica.DurableState{}
+		if d.durable == nil {
+			d.durable = &replica.DurableState{}
 		}
-		if err := d.memory.Apply(change); err != nil {
+		if err := d.durable.Apply(change); err != nil {
 			panic("evensongtest: " + err.Error())
 		}
 		d.writing, d.mark = false, mark
@@ -295,7 +295,7 @@ func (d *daemon) settled() bool {
 		}
 	}
 	undecided, _ := m.Replica().Undecided()
-	return n == len(conf.Members) && len(d.handed) == 0 && (m.DataStatus().Commits || undecided)
+	return n == len(conf.Members) && len(d.inputs) == 0 && (m.DataStatus().Commits || undecided)
 }
 
 // send transmits a datagram.

@@ -88,8 +88,8 @@ func (h *history) data(d *daemon) {
 	}
 	d.status = text
 	d.after(lasting, func() {
-		if text == d.status && text != d.told {
-			d.told = text
+		if text == d.status && text != d.recorded {
+			d.recorded = text
 			h.add(d.name, text)
 		}
 	})

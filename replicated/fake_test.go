@@ -56,7 +56,7 @@ type fakeDaemon struct {
 	sessions map[*fakeSession]bool
 	last     map[data.Registration]*fakeSession // by client: the session that sent last
 	marks    map[data.Registration]func(at uint64)
-	home     uint64 // of its sessions
+	owner    data.Owner // of its sessions
 }
 
 type fakeSession struct {
@@ -92,7 +92,7 @@ func (d *fakeDaemon) reset() {
 	d.sessions = map[*fakeSession]bool{}
 	d.last = map[data.Registration]*fakeSession{}
 	d.marks = map[data.Registration]func(uint64){}
-	d.home = rand.Uint64() | 1
+	d.owner = data.Owner(rand.Uint64() | 1)
 }
 
 // open opens a space at the first daemon.
@@ -320,10 +320,10 @@ const sessionTime = 3 * time.Second
 // keep keeps the session of a client, and ends it some time after the last promise.
 func (s *fakeSession) keep(request uint32, client data.Registration) {
 	d := s.d
-	if home, _, _, _ := d.state.Session(client); home != d.home {
-		d.c.commit(data.AppendAttach(nil, client, d.home))
+	if owner, _, _, _ := d.state.Session(client); owner != d.owner {
+		d.c.commit(data.AppendAttach(nil, client, d.owner))
 	}
-	d.c.commit(data.AppendKeepalive(nil, d.home, 0))
+	d.c.commit(data.AppendKeepalive(nil, d.owner, 0))
 	d.c.keeps[client]++
 	kept := d.c.keeps[client]
 	d.mark(func(at uint64) {

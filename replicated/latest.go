@@ -31,10 +31,10 @@ func WithLatest() Option { return func(o *options) { o.leased = true } }
 type nearby struct {
 	page    *shm.Reader
 	ahead   atomic.Int64  // upper bound for the daemon's clock minus the program's clock
-	epoch   atomic.Uint64 // start of the data that the copies belong to
+	epoch   atomic.Uint64 // identity of the data that the copies belong to
 	shown   atomic.Uint64 // the copies that follow show all updates before this position
 	renewed atomic.Int64  // end of the last lease that the program has asked to renew
-	counts  atomic.Bool   // page.CountsTicks
+	counts  atomic.Bool   // shm.CountsTicks
 	glance  atomic.Pointer[glance]
 }
 

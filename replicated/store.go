@@ -105,7 +105,8 @@ func (f *machineCopy) store(s *snapshot) error {
 	old := data.Write{Do: data.WriteTrim, Kind: data.Log, Object: f.name + data.SnapshotSuffix, End: data.PositionKey(p)}
 	trim := f.entry(data.WriteTrim, data.PositionKey(0), nil)
 	trim.End = data.PositionKey(p + 1)
-	_, err = f.space.transact(ctx, mine, append(valid, old, f.entry(data.WriteDelete, data.WriterKey, nil), f.entry(data.WriteDelete, data.WantedKey, nil), trim))
+	_, err = f.space.transact(ctx, mine, append(valid, old, f.entry(data.WriteDelete, data.WriterKey, nil),
+		f.entry(data.WriteDelete, data.WantedKey, nil), trim))
 	return err
 }
 

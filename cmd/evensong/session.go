@@ -152,7 +152,7 @@ func unlessStopped(ctx context.Context, err error) error {
 	return err
 }
 
-// fileOf returns the file that w writes to, also through plain.Writer.
+// fileOf returns the file that w writes to, also through termsafe.Writer.
 func fileOf(w any) (f *os.File, ok bool) {
 	if p, wraps := w.(interface{ Unwrap() io.Writer }); wraps {
 		w = p.Unwrap()

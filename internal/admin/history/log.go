@@ -104,7 +104,7 @@ func (l *Log) store(e *Event) {
 		e.Time = e.Time.UTC().Truncate(time.Microsecond)
 		b, err := json.Marshal(e)
 		if err != nil {
-			panic("events: an event that is no JSON: " + err.Error()) // our types only
+			panic("history: an event that is no JSON: " + err.Error()) // our types only
 		}
 		if l.keepLocked(e.ID, b); l.disk != nil {
 			lines = appendLine(lines, b)

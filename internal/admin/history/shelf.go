@@ -76,7 +76,7 @@ func kindOf(b []byte) []byte {
 func field(name, text string) []byte {
 	b, err := json.Marshal(text)
 	if err != nil {
-		panic("events: a text that is no JSON: " + err.Error())
+		panic("history: a text that is no JSON: " + err.Error())
 	}
 	return append([]byte(`"`+name+`":`), b...)
 }

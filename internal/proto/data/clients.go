@@ -7,6 +7,9 @@ import "encoding/binary"
 // Registration names a client in its operations, from its update "register" on; zero: none.
 type Registration uint64
 
+// Owner names the run of a daemon that keeps a client's session alive; zero: none.
+type Owner uint64
+
 // client is a row of the table.
 type client struct {
 	registration Registration
@@ -15,7 +18,7 @@ type client struct {
 	first        uint64 // number of the operation of answers[0]
 	answers      []answer
 
-	owner      uint64      // where its session is; zero: nowhere
+	owner      Owner       // where its session is; zero: nowhere
 	since      uint64      // position at which it was attached there
 	ephemerals []ephemeral // in their order
 	holds      bool        // it is in table.holders

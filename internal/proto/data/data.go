@@ -97,7 +97,7 @@ type Applied struct {
 	Answer  Answer       // to a registration: the version is the id that the client chose
 	Changes []Change     // in their order, all with the position of the update. Valid until the next update
 	Clock   uint64       // of a keepalive
-	Owner   uint64       // the owner that has got a session, has sent a keepalive, or is lost
+	Owner   Owner        // the owner that has got a session, has sent a keepalive, or is lost
 	Report  Report       // of a daemon
 	Lost    bool         // the client has the answer to an operation that the daemons have lost
 }
@@ -135,8 +135,8 @@ type State struct {
 	table         table
 	spaces        map[string]*space
 	names         keys[*space]
-	owners        map[uint64]*owner
-	lastKeepalive uint64 // see Kept
+	owners        map[Owner]*owner
+	lastKeepalive uint64 // see LastKeepalive
 	locks         Locks
 	lease         Lease // zero: the shortest one
 
@@ -159,7 +159,8 @@ type State struct {
 // New is the state before the first update. epoch is when the data began, in microseconds. Registrations depend on it,
 // so a number from earlier data names no client of these.
 func New(epoch Epoch) *State {
-	return &State{epoch: epoch, rules: 1, limit: DefaultBytes, spaceLimit: SpaceBytes, table: newTable(), spaces: map[string]*space{}, owners: map[uint64]*owner{}}
+	return &State{epoch: epoch, rules: 1, limit: DefaultBytes, spaceLimit: SpaceBytes, table: newTable(),
+		spaces: map[string]*space{}, owners: map[Owner]*owner{}}
 }
 
 // Epoch returns the epoch for programs. It can differ from the epoch of the log: see versions.go.
@@ -222,17 +223,17 @@ func (s *State) apply(u *update) Applied {
 		s.remove(s.table.rows[u.client])
 		return Applied{Client: u.client}
 	case verbAttach:
-		s.attach(u.client, u.id)
-		return Applied{Client: u.client, Owner: u.id}
+		s.attach(u.client, Owner(u.id))
+		return Applied{Client: u.client, Owner: Owner(u.id)}
 	case verbKeepalive:
-		s.keepalive(u.id)
-		return Applied{Owner: u.id, Clock: u.version}
+		s.keepalive(Owner(u.id))
+		return Applied{Owner: Owner(u.id), Clock: u.version}
 	case verbPart:
 		s.part(u.client, u.version)
 		return Applied{Client: u.client}
 	case verbLost:
-		s.lost(u.id, u.version)
-		return Applied{Owner: u.id}
+		s.lost(Owner(u.id), u.version)
+		return Applied{Owner: Owner(u.id)}
 	case verbRules:
 		s.rules = max(s.rules, u.id)
 		return Applied{}

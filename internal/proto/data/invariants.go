@@ -180,7 +180,7 @@ func (s *State) checkTable() error {
 
 // checkOwners checks that each session has an owner, and each owner counts its sessions.
 func (s *State) checkOwners() error {
-	clients := map[uint64]int{}
+	clients := map[Owner]int{}
 	for _, c := range slices.Concat(s.table.holders.all(), s.table.ring.all()) {
 		switch h := s.owners[c.owner]; {
 		case c.owner == 0 && len(c.ephemerals) == 0:
@@ -193,7 +193,7 @@ func (s *State) checkOwners() error {
 		}
 	}
 	var err error
-	s.Owners(func(id, _ uint64) bool {
+	s.Owners(func(id Owner, _ uint64) bool {
 		if clients[id] == 0 || clients[id] != s.owners[id].clients {
 			err = fmt.Errorf("owner %x has %d clients, but counts %d", id, clients[id], s.owners[id].clients)
 		}

@@ -192,10 +192,10 @@ func (m *model) String() string {
 	}
 	for _, row := range slices.Sorted(maps.Keys(m.clients)) {
 		c := m.clients[row]
-		fmt.Fprintf(&b, "%x at %d since %d, %d ties\n", row, c.owner, c.since, m.ephemerals(row))
+		fmt.Fprintf(&b, "%x at %d since %d, %d ephemerals\n", row, c.owner, c.since, m.ephemerals(row))
 	}
 	for _, owner := range slices.Sorted(maps.Keys(m.kept)) {
-		fmt.Fprintf(&b, "home %d kept %d\n", owner, m.kept[owner])
+		fmt.Fprintf(&b, "owner %d kept %d\n", owner, m.kept[owner])
 	}
 	return b.String()
 }
@@ -224,10 +224,10 @@ func show(s *State) string {
 	})
 	for _, row := range slices.Sorted(maps.Keys(s.table.rows)) {
 		owner, since, ephemerals, _ := s.Session(row)
-		fmt.Fprintf(&b, "%x at %d since %d, %d ties\n", row, owner, since, ephemerals)
+		fmt.Fprintf(&b, "%x at %d since %d, %d ephemerals\n", row, owner, since, ephemerals)
 	}
-	s.Owners(func(owner, aliveAt uint64) bool {
-		fmt.Fprintf(&b, "home %d kept %d\n", owner, aliveAt)
+	s.Owners(func(owner Owner, aliveAt uint64) bool {
+		fmt.Fprintf(&b, "owner %d kept %d\n", owner, aliveAt)
 		return true
 	})
 	return b.String()
@@ -354,12 +354,12 @@ func (w *modelTest) step() error {
 		m.endSession(row)
 		delete(m.clients, row)
 	case 1, 2:
-		a = w.s.Apply(AppendAttach(nil, row, owner))
+		a = w.s.Apply(AppendAttach(nil, row, Owner(owner)))
 		old := c.owner
 		c.owner, c.since, m.kept[owner] = owner, m.at, m.at
 		m.forget(old)
 	case 3:
-		a = w.s.Apply(AppendKeepalive(nil, owner, 5))
+		a = w.s.Apply(AppendKeepalive(nil, Owner(owner), 5))
 		if m.kept[owner] != 0 {
 			m.kept[owner] = m.at
 		}
@@ -371,7 +371,7 @@ func (w *modelTest) step() error {
 		}
 	case 5:
 		aliveAt := m.kept[owner] + r.Uint64N(3) - 1
-		a = w.s.Apply(AppendLost(nil, owner, aliveAt))
+		a = w.s.Apply(AppendLost(nil, Owner(owner), aliveAt))
 		if m.kept[owner] != 0 && m.kept[owner] <= aliveAt {
 			for id, c := range m.clients {
 				if c.owner == owner {

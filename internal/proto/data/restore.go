@@ -33,7 +33,7 @@ func Restore(pieces [][]byte) (*State, error) {
 	}
 	s.unsummed = cursor{r.string(), r.string(), r.string()}
 	for range r.count() {
-		s.owners[r.uvarint()] = &owner{aliveAt: r.uvarint()}
+		s.owners[Owner(r.uvarint())] = &owner{aliveAt: r.uvarint()}
 	}
 	if !r.clients(s, true) || !r.clients(s, false) {
 		return nil, ErrSnapshot
@@ -61,7 +61,8 @@ func Restore(pieces [][]byte) (*State, error) {
 // clients reads rows of the table. holds says whether they have ephemeral entries.
 func (r *joined) clients(s *State, holds bool) bool {
 	for range r.count() {
-		c := &client{registration: Registration(r.uvarint()), id: r.uvarint(), last: r.uvarint(), first: r.uvarint(), owner: r.uvarint(), since: r.uvarint()}
+		c := &client{registration: Registration(r.uvarint()), id: r.uvarint(), last: r.uvarint(),
+			first: r.uvarint(), owner: Owner(r.uvarint()), since: r.uvarint()}
 		for range r.count() {
 			c.answers = append(c.answers, answer{outcome: Outcome(r.byte()), counter: r.byte() == 1, version: r.uvarint(), count: r.uvarint()})
 		}

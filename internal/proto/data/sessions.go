@@ -20,7 +20,7 @@ const (
 	MaxHolders    = 90000 // clients with ephemeral entries. The table always has others to drop
 )
 
-// owner is one run of one daemon. The state knows those where clients have sessions.
+// owner is the record of an Owner at which clients have sessions.
 type owner struct {
 	aliveAt uint64 // position at which it was alive
 	clients int
@@ -41,7 +41,7 @@ func (a ephemeral) compare(b ephemeral) int {
 
 // Owners calls yield for the owners where clients have sessions, in their order, until it returns false. aliveAt is the
 // position at which an owner was alive.
-func (s *State) Owners(yield func(owner, aliveAt uint64) bool) {
+func (s *State) Owners(yield func(owner Owner, aliveAt uint64) bool) {
 	for _, id := range slices.Sorted(maps.Keys(s.owners)) {
 		if !yield(id, s.owners[id].aliveAt) {
 			return
@@ -55,7 +55,7 @@ func (s *State) LastKeepalive() uint64 { return s.lastKeepalive }
 
 // Session returns the owner of a client's session, the position of the attach, and the number of ephemeral entries.
 // owner is zero if the client is not attached. ok is false if its registration has ended.
-func (s *State) Session(client Registration) (owner, since uint64, ephemerals int, ok bool) {
+func (s *State) Session(client Registration) (owner Owner, since uint64, ephemerals int, ok bool) {
 	if c := s.table.rows[client]; c != nil {
 		return c.owner, c.since, len(c.ephemerals), true
 	}
@@ -63,7 +63,7 @@ func (s *State) Session(client Registration) (owner, since uint64, ephemerals in
 }
 
 // attach moves the session of a client to an owner. It also proves that the owner is alive.
-func (s *State) attach(client Registration, id uint64) {
+func (s *State) attach(client Registration, id Owner) {
 	c := s.table.rows[client]
 	if c == nil || id == 0 {
 		return
@@ -90,7 +90,7 @@ func (s *State) detach(c *client) {
 	c.owner, c.since = 0, 0
 }
 
-func (s *State) keepalive(id uint64) {
+func (s *State) keepalive(id Owner) {
 	if h := s.owners[id]; h != nil {
 		h.aliveAt, s.lastKeepalive = s.at, s.at
 	}
@@ -102,7 +102,7 @@ func (s *State) part(client Registration, since uint64) {
 	}
 }
 
-func (s *State) lost(id, aliveAt uint64) {
+func (s *State) lost(id Owner, aliveAt uint64) {
 	if h := s.owners[id]; h != nil && h.aliveAt <= aliveAt {
 		s.endSessions(func(c *client) bool { return c.owner == id })
 	}

@@ -37,7 +37,7 @@ func TestEphemerals(t *testing.T) {
 	if s.Sum() == sum {
 		t.Error("the sum does not tell that entries have ended")
 	}
-	if got := show(s); !strings.Contains(got, " m: map 0@0 c=") || !strings.Contains(got, "home 8") || strings.Contains(got, "home 7") {
+	if got := show(s); !strings.Contains(got, " m: map 0@0 c=") || !strings.Contains(got, "owner 8") || strings.Contains(got, "owner 7") {
 		t.Errorf("\n%s", got)
 	}
 	if got := keysOf(s.Apply(AppendLeave(nil, c.Client)).Changes); got != "main/m/c " {
@@ -64,22 +64,22 @@ func TestSessions(t *testing.T) {
 		ephemerals int
 	}{
 		{"part of the old session", AppendPart(nil, c.Client, since), 1},
-		{"unknown home", AppendLost(nil, 8, 1000), 1},
+		{"unknown owner", AppendLost(nil, 8, 1000), 1},
 		{"attach without registration", AppendAttach(nil, 77, 7), 1},
 		{"keep", AppendKeepalive(nil, 7, 5), 1},
-		{"home that was kept", AppendLost(nil, 7, aliveAt), 1},
+		{"owner that was kept", AppendLost(nil, 7, aliveAt), 1},
 		{"part", AppendPart(nil, c.Client, aliveAt), 0},
 	} {
 		s.Apply(x.update)
 		if _, _, ephemerals, _ := s.Session(c.Client); ephemerals != x.ephemerals {
-			t.Errorf("%s: %d ties, want %d", x.name, ephemerals, x.ephemerals)
+			t.Errorf("%s: %d ephemerals, want %d", x.name, ephemerals, x.ephemerals)
 		}
 		if _, err := Inspect(x.update); err == nil {
 			t.Errorf("%s: a client can send it", x.name)
 		}
 	}
-	s.Owners(func(owner, _ uint64) bool {
-		t.Errorf("home %d is left", owner)
+	s.Owners(func(owner Owner, _ uint64) bool {
+		t.Errorf("owner %d is left", owner)
 		return true
 	})
 }
@@ -89,12 +89,12 @@ func TestFirstEphemeral(t *testing.T) {
 	s := New(1000)
 	c := enter(s, 1)
 	c.transact(nil, putEphemeral("m", "k"))
-	if owner, since, _, _ := s.Session(c.Client); owner != uint64(c.Client) || since != s.At() {
-		t.Errorf("without a daemon the home is %d since %d", owner, since)
+	if owner, since, _, _ := s.Session(c.Client); owner != Owner(c.Client) || since != s.At() {
+		t.Errorf("without a daemon the owner is %d since %d", owner, since)
 	}
-	s.Apply(AppendLost(nil, uint64(c.Client), s.At()))
+	s.Apply(AppendLost(nil, Owner(c.Client), s.At()))
 	if _, _, ephemerals, ok := s.Session(c.Client); ephemerals != 0 || !ok {
-		t.Errorf("%d ties are left, registered: %t", ephemerals, ok)
+		t.Errorf("%d ephemerals are left, registered: %t", ephemerals, ok)
 	}
 	s.Apply(AppendAttach(nil, c.Client, 7))
 	since := s.At()
@@ -103,7 +103,7 @@ func TestFirstEphemeral(t *testing.T) {
 	s.Apply(AppendPart(nil, c.Client, since))
 	s.Apply(AppendLost(nil, 7, since))
 	if owner, now, ephemerals, _ := s.Session(c.Client); owner != 7 || now != since+1 || ephemerals != 2 {
-		t.Errorf("home %d since %d with %d ties", owner, now, ephemerals)
+		t.Errorf("owner %d since %d with %d ephemerals", owner, now, ephemerals)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestManyEphemerals(t *testing.T) {
 		c.transact(nil, putEphemeral("m", fmt.Sprint(i)))
 	}
 	if a := c.transact(nil, putEphemeral("m", "more")); a.Answer.Outcome != TooManyEphemerals {
-		t.Errorf("%d ties, and then %v", MaxEphemerals, a.Answer.Outcome)
+		t.Errorf("%d ephemerals, and then %v", MaxEphemerals, a.Answer.Outcome)
 	}
 	if a := c.transact(nil, putEphemeral("m", "17")); a.Answer.Outcome != Done {
 		t.Errorf("the same tie again: %v", a.Answer.Outcome)
@@ -124,7 +124,7 @@ func TestManyEphemerals(t *testing.T) {
 		s.Apply(AppendRegister(nil, 3+id))
 	}
 	if _, _, ephemerals, _ := s.Session(c.Client); ephemerals != MaxEphemerals {
-		t.Errorf("%d ties are left", ephemerals)
+		t.Errorf("%d ephemerals are left", ephemerals)
 	}
 	if a := s.Apply(AppendLeave(nil, c.Client)); len(a.Changes) != MaxEphemerals || s.Bytes() != 0 {
 		t.Errorf("%d entries ended, %d bytes are left", len(a.Changes), s.Bytes())

@@ -24,8 +24,8 @@ func (s *State) Snapshot() [][]byte {
 	w.string(s.unsummed.object)
 	w.string(s.unsummed.key)
 	w.uint64(uint64(len(s.owners)))
-	s.Owners(func(id, aliveAt uint64) bool {
-		w.uint64(id)
+	s.Owners(func(id Owner, aliveAt uint64) bool {
+		w.uint64(uint64(id))
 		w.uint64(aliveAt)
 		return true
 	})
@@ -53,7 +53,7 @@ func (w *writer) clients(ring *client) {
 		w.uint64(c.id)
 		w.uint64(c.last)
 		w.uint64(c.first)
-		w.uint64(c.owner)
+		w.uint64(uint64(c.owner))
 		w.uint64(c.since)
 		w.uint64(uint64(len(c.answers)))
 		for _, a := range c.answers {

@@ -57,7 +57,7 @@ func (s *State) transact(u *update, c *client) (a Answer) {
 		return Answer{Outcome: Full}
 	case !anyEphemeral && len(c.ephemerals) > 0:
 		// An update that is about to end the session does not know these ephemeral entries.
-		s.attach(c.registration, cmp.Or(c.owner, uint64(c.registration)))
+		s.attach(c.registration, cmp.Or(c.owner, Owner(c.registration)))
 	}
 	return Answer{Outcome: Done, Version: s.at}
 }

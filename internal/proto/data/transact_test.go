@@ -100,7 +100,7 @@ func TestTransactFrozen(t *testing.T) {
 		kept := func(text string) string { // without the frozen object, and what counts it
 			var lines []string
 			for line := range strings.Lines(text) {
-				if !strings.HasPrefix(line, " bad") && !strings.Contains(line, "ties") && !strings.Contains(line, "bytes") {
+				if !strings.HasPrefix(line, " bad") && !strings.Contains(line, "ephemerals") && !strings.Contains(line, "bytes") {
 					lines = append(lines, line)
 				}
 			}
@@ -110,7 +110,7 @@ func TestTransactFrozen(t *testing.T) {
 			t.Errorf("\n%s\nwant\n%s", got, want)
 		}
 		if _, _, ephemerals, _ := s.Session(other.Client); ephemerals != 2 {
-			t.Errorf("the other client has %d ties, want 2", ephemerals)
+			t.Errorf("the other client has %d ephemerals, want 2", ephemerals)
 		}
 		if again := s.Apply(c.AppendTransact(nil, nil, writes)); again.Answer.Outcome != Frozen || string(again.Answer.Value) != string(a.Answer.Value) {
 			t.Errorf("the answer to the repeated transaction: %v %s", again.Answer.Outcome, again.Answer.Value)

@@ -115,13 +115,13 @@ func AppendBegin(b []byte, epoch Epoch) []byte { return appendNumbers(b, verbBeg
 
 // AppendAttach says that the session of a client is at an owner from now on. An owner is one run of a daemon: a random
 // number.
-func AppendAttach(b []byte, client Registration, owner uint64) []byte {
-	return appendNumbers(b, verbAttach, uint64(client), owner)
+func AppendAttach(b []byte, client Registration, owner Owner) []byte {
+	return appendNumbers(b, verbAttach, uint64(client), uint64(owner))
 }
 
 // AppendKeepalive says that an owner is alive, and with it the sessions there. clock is for the owner alone.
-func AppendKeepalive(b []byte, owner, clock uint64) []byte {
-	return appendNumbers(b, verbKeepalive, owner, clock)
+func AppendKeepalive(b []byte, owner Owner, clock uint64) []byte {
+	return appendNumbers(b, verbKeepalive, uint64(owner), clock)
 }
 
 // AppendPart ends the session of a client, unless the client was attached again after since.
@@ -130,8 +130,8 @@ func AppendPart(b []byte, client Registration, since uint64) []byte {
 }
 
 // AppendLost ends all sessions of an owner, unless it was alive after that position.
-func AppendLost(b []byte, owner, aliveAt uint64) []byte {
-	return appendNumbers(b, verbLost, owner, aliveAt)
+func AppendLost(b []byte, owner Owner, aliveAt uint64) []byte {
+	return appendNumbers(b, verbLost, uint64(owner), aliveAt)
 }
 
 func appendNumbers(b []byte, v verb, numbers ...uint64) []byte {

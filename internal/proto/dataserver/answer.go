@@ -195,7 +195,8 @@ func (a *Answer) encode(most int) []byte {
 		return b
 	}
 	return encode(&Answer{ID: a.ID, Outcome: TooLarge, Version: a.Version,
-		Text: fmt.Sprintf("the value has %d bytes, more than this answer can carry; read it with a program that has a copy, or by HTTP", len(a.Value)+len(a.Bytes))})
+		Text: fmt.Sprintf("the value has %d bytes, more than this answer can carry; read it with a program that has "+
+			"a copy, or by HTTP", len(a.Value)+len(a.Bytes))})
 }
 
 func encode(v any) []byte {
@@ -203,7 +204,7 @@ func encode(v any) []byte {
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false) // values come back as they were stored
 	if err := e.Encode(v); err != nil {
-		panic("serve: an answer that is no JSON: " + err.Error()) // value has checked it
+		panic("dataserver: an answer that is no JSON: " + err.Error()) // value has checked it
 	}
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 }

@@ -60,10 +60,12 @@ func (m *Machine) open(conn *connection, in *Input, fx *Effects) {
 	}
 	switch {
 	case len(conn.copies) == MaxCopies:
-		m.reject(conn, frame.ErrRejectQuota, frame.NativeOpen, o.Copy, fmt.Sprintf("a session can open at most %d objects; close one, or use another session", MaxCopies))
+		m.reject(conn, frame.ErrRejectQuota, frame.NativeOpen, o.Copy,
+			fmt.Sprintf("a session can open at most %d objects; close one, or use another session", MaxCopies))
 		return
 	case m.copies >= allCopies:
-		m.reject(conn, frame.ErrRejectQuota, frame.NativeOpen, o.Copy, fmt.Sprintf("the clients of this daemon have opened %d objects, which is its limit; use another daemon", allCopies))
+		m.reject(conn, frame.ErrRejectQuota, frame.NativeOpen, o.Copy, fmt.Sprintf("the clients of this daemon have "+
+			"opened %d objects, which is its limit; use another daemon", allCopies))
 		return
 	case o.Kind == 0 || o.Kind > uint8(data.Log):
 		m.reject(conn, frame.ErrIllegalParam, frame.NativeOpen, o.Copy, fmt.Sprintf("this daemon does not support objects of kind %d; upgrade it", o.Kind))

@@ -92,7 +92,9 @@ type connection struct {
 // New returns a machine without data. Its read index requests and registrations get numbers from id on. Other daemons
 // must have other numbers.
 func New(id uint64) *Machine {
-	return &Machine{gateway: NewGateway(id + 1<<31), lastReadID: id, conns: map[ConnID]*connection{}, clients: map[data.Registration]*connection{}, registering: map[uint64]*connection{}, watches: map[object]*watch{}, leases: newLeases(id + 1), compare: comparing{daemon: id}}
+	return &Machine{gateway: NewGateway(id + 1<<31), lastReadID: id, conns: map[ConnID]*connection{},
+		clients: map[data.Registration]*connection{}, registering: map[uint64]*connection{},
+		watches: map[object]*watch{}, leases: newLeases(data.Owner(id + 1)), compare: comparing{daemon: id}}
 }
 
 // State returns the state of the data; nil if there is none.
@@ -151,7 +153,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 			fx.Snapshot = &Snapshot{m.epoch, m.state.Index(), m.state.Snapshot()}
 		}
 	default:
-		panic("serve: impossible input")
+		panic("dataserver: impossible input")
 	}
 	m.flush(fx)
 	fx.Deadline = m.gateway.Deadline()
@@ -187,7 +189,8 @@ func (m *Machine) request(conn *connection, in *Input, fx *Effects) {
 		conn.registering = route(m.registering, conn, conn.registering, in.ClientID)
 	case InputRead:
 		if conn.reads == MaxReads {
-			m.reject(conn, frame.ErrRejectQuota, frame.NativeRead, in.Request, "too many reads of this session are waiting; wait for answers before you send more")
+			m.reject(conn, frame.ErrRejectQuota, frame.NativeRead, in.Request,
+				"too many reads of this session are waiting; wait for answers before you send more")
 			return
 		}
 		conn.reads++
@@ -288,7 +291,8 @@ func (m *Machine) answer(conn *connection, a *data.Applied) {
 	}
 	m.enqueue(conn, func(b []byte) []byte {
 		return frame.AppendNativeAnswer(b, stream, &frame.NativeAnswerInfo{
-			Client: uint64(a.Client), Number: a.Number, Position: m.state.At(), Version: a.Answer.Version, Outcome: uint8(a.Answer.Outcome), Value: a.Answer.Value,
+			Client: uint64(a.Client), Number: a.Number, Position: m.state.At(), Version: a.Answer.Version,
+			Outcome: uint8(a.Answer.Outcome), Value: a.Answer.Value,
 		})
 	})
 }

@@ -61,7 +61,8 @@ func (g *Gateway) export(now time.Duration, r *request) Answer {
 		})
 	}
 	if i < 0 || g.exports[i].space != r.Space || g.exports[i].page != max(r.Page, 1) {
-		return Answer{Outcome: NotFound, Text: fmt.Sprintf("unknown or expired page; request the pages in order, each within %v and all within %v, and start again with page 1", exportTime, exportMost)}
+		return Answer{Outcome: NotFound, Text: fmt.Sprintf("unknown or expired page; request the pages in order, "+
+			"each within %v and all within %v, and start again with page 1", exportTime, exportMost)}
 	}
 	e := g.exports[i]
 	a := Answer{ID: r.ID, Outcome: Done, Version: e.view.At(), More: true}

@@ -392,7 +392,8 @@ func (g *Gateway) Advance(now time.Duration, fx *Effects) {
 		}
 	}
 	for i := g.given(); i < len(g.open) && g.open[i].until <= now; i++ {
-		g.finish(&g.open[i], Answer{Outcome: Unknown, Text: fmt.Sprintf("no majority has confirmed the change within %v, and it may have taken effect; read the value before you try again", patience)}, fx)
+		g.finish(&g.open[i], Answer{Outcome: Unknown, Text: fmt.Sprintf("no majority has confirmed the change within "+
+			"%v, and it may have taken effect; read the value before you try again", patience)}, fx)
 		g.open[i].over = true
 		// The gateway retransmits only a cancellation.
 		g.open[i].Value, g.open[i].Bytes, g.open[i].If, g.open[i].Then = nil, nil, nil, nil

@@ -64,7 +64,7 @@ const longAgo = time.Duration(math.MinInt64 / 2)
 
 // leases has the sessions of a daemon's clients, beside the state.
 type leases struct {
-	owner   uint64        // the number of this run of the daemon
+	owner   data.Owner    // the number of this run of the daemon
 	began   time.Duration // when it sent its newest keepalive that is applied
 	length  time.Duration // of the lease that this keepalive gives
 	sent    time.Duration // when it sent the last keepalive
@@ -82,8 +82,8 @@ type leases struct {
 	waiting   []*lease                     // leases with unanswered KEEPs
 	news      bool                         // an attach or keepalive of this owner was applied
 
-	owners        map[uint64]seen // other owners, at the last look
-	lastKeepalive uint64          // State.LastKeepalive at that time
+	owners        map[data.Owner]seen // other owners, at the last look
+	lastKeepalive uint64              // State.LastKeepalive at that time
 	looked        time.Duration
 	lookAt        time.Duration // time of the next look; zero: none
 }
@@ -134,7 +134,7 @@ func (c *checks) Pop() any {
 	return x
 }
 
-func newLeases(owner uint64) leases {
+func newLeases(owner data.Owner) leases {
 	return leases{owner: owner, began: longAgo, sent: longAgo, paused: true, pausedAt: longAgo, clients: map[data.Registration]*lease{}}
 }
 
@@ -174,7 +174,8 @@ func (l *leases) forget(c *lease) {
 func (m *Machine) takeKeepalive(conn *connection, in *Input, fx *Effects) {
 	l := &m.leases
 	if conn.keepalives == MaxKeepalives {
-		m.reject(conn, frame.ErrRejectQuota, frame.NativeKeep, in.Request, "too many KEEP requests of this session are waiting; wait for answers before you send more")
+		m.reject(conn, frame.ErrRejectQuota, frame.NativeKeep, in.Request,
+			"too many KEEP requests of this session are waiting; wait for answers before you send more")
 		return
 	}
 	c := l.lease(in.Client, pingAt(in.Now))
@@ -432,7 +433,7 @@ func (l *leases) checkInvariants() error {
 	checked, listed, connected := map[data.Registration]bool{}, map[*lease]bool{}, 0
 	for i, k := range l.checks {
 		if i > 0 && l.checks.Less(i, (i-1)/2) {
-			return fmt.Errorf("serve: check %d of the leases is before its parent in the heap", i)
+			return fmt.Errorf("dataserver: check %d of the leases is before its parent in the heap", i)
 		}
 		if c := l.clients[k.client]; c != nil && c.check == k.at {
 			checked[k.client] = true
@@ -440,18 +441,18 @@ func (l *leases) checkInvariants() error {
 	}
 	for _, c := range l.waiting {
 		if !c.waiting || listed[c] {
-			return fmt.Errorf("serve: client %d is listed as asking by mistake, or twice", c.client)
+			return fmt.Errorf("dataserver: client %d is listed as waiting by mistake, or twice", c.client)
 		}
 		listed[c] = true
 	}
 	for client, c := range l.clients {
 		switch {
 		case c.client != client || !checked[client]:
-			return fmt.Errorf("serve: no check would end the lease of client %d", client)
+			return fmt.Errorf("dataserver: no check would end the lease of client %d", client)
 		case c.waiting != listed[c] || len(c.keepalives) > 0 && !c.waiting:
-			return fmt.Errorf("serve: no keep would answer the %d KEEPs of client %d", len(c.keepalives), client)
+			return fmt.Errorf("dataserver: no keepalive would answer the %d KEEPs of client %d", len(c.keepalives), client)
 		case c.conn != nil && (c.conn.gone || !slices.Contains(c.conn.leased, client)):
-			return fmt.Errorf("serve: the end of its connection would not release the lease of client %d", client)
+			return fmt.Errorf("dataserver: the end of its connection would not release the lease of client %d", client)
 		case c.conn != nil:
 			connected++
 		}
@@ -459,11 +460,11 @@ func (l *leases) checkInvariants() error {
 	_, own := l.owners[l.owner]
 	switch {
 	case connected != l.connected:
-		return fmt.Errorf("serve: %d clients with leases are connected, but the count is %d", connected, l.connected)
+		return fmt.Errorf("dataserver: %d clients with leases are connected, but the count is %d", connected, l.connected)
 	case own:
-		return fmt.Errorf("serve: the daemon waits for the loss of itself as owner %d", l.owner)
+		return fmt.Errorf("dataserver: the daemon waits for the loss of itself as owner %d", l.owner)
 	case l.began > l.sent:
-		return fmt.Errorf("serve: the lease began at %v, after the last keep at %v", l.began, l.sent)
+		return fmt.Errorf("dataserver: the lease began at %v, after the last keepalive at %v", l.began, l.sent)
 	}
 	return nil
 }

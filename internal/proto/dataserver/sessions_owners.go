@@ -35,7 +35,7 @@ func (m *Machine) watch(now time.Duration, fx *Effects) {
 // look looks for owners that are lost.
 func (m *Machine) look(now time.Duration, fx *Effects) {
 	l := &m.leases
-	owners := map[uint64]seen{}
+	owners := map[data.Owner]seen{}
 	l.lastKeepalive, l.looked, l.lookAt = m.state.LastKeepalive(), now, 0
 	for owner, aliveAt := range m.state.Owners {
 		if owner == l.owner {

@@ -81,18 +81,18 @@ type sentUpdate struct {
 
 // fakeClient is a program that keeps its session.
 type fakeClient struct {
-	client  data.Registration
-	id      uint64
-	number  uint64
-	clock   clock
-	at      *fakeDaemon // nil: it has no connection
-	session ConnID
-	until   time.Duration // by its clock: it counts on its session
-	next    time.Duration // of KEEP, by its clock
-	asked   map[uint32]time.Duration
-	request uint32
-	dead    bool
-	ties    int
+	client     data.Registration
+	id         uint64
+	number     uint64
+	clock      clock
+	at         *fakeDaemon // nil: it has no connection
+	session    ConnID
+	until      time.Duration // by its clock: it counts on its session
+	next       time.Duration // of KEEP, by its clock
+	asked      map[uint32]time.Duration
+	request    uint32
+	dead       bool
+	ephemerals int
 }
 
 func newCluster(t *testing.T, seed uint64, daemons, programs int, margin time.Duration) *cluster {
@@ -133,14 +133,14 @@ func (w *cluster) commit(update []byte) data.Applied {
 	w.log = append(w.log, update)
 	a := w.state.Apply(update)
 	for _, p := range w.programs {
-		_, _, ties, _ := w.state.Session(p.client)
-		if ties == 0 && p.ties > 0 {
+		_, _, ephemerals, _ := w.state.Session(p.client)
+		if ephemerals == 0 && p.ephemerals > 0 {
 			w.ended++
 			if p.clock.at(w.now) < p.until+w.margin && w.broken == "" {
 				w.broken = fmt.Sprintf("update %d, at %v, ends the session of client %d, which counts on it for %v", len(w.log), w.now, p.id, p.until-p.clock.at(w.now))
 			}
 		}
-		p.ties = ties
+		p.ephemerals = ephemerals
 	}
 	return a
 }
@@ -340,7 +340,7 @@ func (w *cluster) trouble() {
 			p.dead = true
 		}
 	default:
-		if _, _, ties, _ := w.state.Session(p.client); ties == 0 && !p.dead {
+		if _, _, ephemerals, _ := w.state.Session(p.client); ephemerals == 0 && !p.dead {
 			w.tie(p)
 		}
 	}
@@ -426,7 +426,7 @@ func (w *cluster) heal(seed uint64) {
 	w.run(idleTime + 2*later(w.state.Lease().Longest))
 	w.checkLength(seed)
 	for _, p := range w.programs {
-		if _, _, ties, _ := w.state.Session(p.client); ties == 0 {
+		if _, _, ephemerals, _ := w.state.Session(p.client); ephemerals == 0 {
 			w.tie(p)
 		} else if p.dead {
 			w.t.Errorf("seed %d: LIVE: the entry of client %d, which is gone, is still there", seed, p.id)
@@ -434,8 +434,8 @@ func (w *cluster) heal(seed uint64) {
 	}
 	w.run(later(w.state.Lease().Longest) + 3*time.Second)
 	for _, p := range w.programs {
-		if _, _, ties, _ := w.state.Session(p.client); ties > 0 == p.dead || !p.dead && p.until < p.clock.at(w.now) {
-			w.t.Errorf("seed %d: LIVE: client %d, connected %t, has %d entries and counts on its session until %v; now %v", seed, p.id, !p.dead, ties, p.until, p.clock.at(w.now))
+		if _, _, ephemerals, _ := w.state.Session(p.client); ephemerals > 0 == p.dead || !p.dead && p.until < p.clock.at(w.now) {
+			w.t.Errorf("seed %d: LIVE: client %d, connected %t, has %d entries and counts on its session until %v; now %v", seed, p.id, !p.dead, ephemerals, p.until, p.clock.at(w.now))
 		}
 	}
 	for _, p := range w.programs {
@@ -612,11 +612,11 @@ func TestOtherPromise(t *testing.T) {
 	w.input(came, Input{Kind: InputEntries, Entries: [][]byte{attach}})
 	w.input(came, Input{Kind: InputConnClosed, Conn: 1})
 	w.input(came+later(SessionTime)-1, Input{Kind: InputTime})
-	if _, _, ties, _ := w.m.State().Session(client); ties != 1 {
+	if _, _, ephemerals, _ := w.m.State().Session(client); ephemerals != 1 {
 		t.Error("at once: SESSION: the session has ended, but the other daemon may have promised a lease")
 	}
 	w.input(came+later(SessionTime), Input{Kind: InputTime})
-	if _, _, ties, _ := w.m.State().Session(client); ties != 0 {
+	if _, _, ephemerals, _ := w.m.State().Session(client); ephemerals != 0 {
 		t.Error("later: LIVE: the session has not ended")
 	}
 }

@@ -22,8 +22,8 @@ func (w *oneDaemon) holder(now time.Duration, id uint64) (client data.Registrati
 }
 
 func (w *oneDaemon) holds(client data.Registration) bool {
-	_, _, ties, _ := w.m.State().Session(client)
-	return ties > 0
+	_, _, ephemerals, _ := w.m.State().Session(client)
+	return ephemerals > 0
 }
 
 // A ring that changes again and again does not keep the sessions of a dead client and of a dead owner.

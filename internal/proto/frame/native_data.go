@@ -28,7 +28,7 @@ type NativeReadFlags uint8
 // The flags.
 const (
 	NativeReadLatest NativeReadFlags = 1 // without a message to other daemons, if the daemon has a lease
-	NativeReadPage   NativeReadFlags = 2 // also with the file of package page, over a Unix socket
+	NativeReadPage   NativeReadFlags = 2 // also with the file of package shm, over a Unix socket
 )
 
 // AppendNativeLatest writes a READ frame that needs no message between daemons if the daemon has a lease. It can also
@@ -82,7 +82,7 @@ func ParseNativeNumber(body []byte) (n uint32, fault NativeFault) {
 type NativeOpenInfo struct {
 	Copy          uint32 // the client's number for the copy, in all frames about it
 	Kind          uint8  // a data.Kind
-	Epoch         uint64 // start of the data in the client's old copy; zero without an old copy
+	Epoch         uint64 // identity of the data in the client's old copy; zero without an old copy
 	Position      uint64 // of the old copy; the new one is at least as new
 	Space, Object []byte
 }
@@ -119,7 +119,7 @@ const (
 //	flags 1 · zero 3 · epoch 8 · sentence, to the end
 type NativeDataInfo struct {
 	Flags    NativeDataFlags
-	Epoch    uint64 // start of the data, in microseconds; zero: there are none
+	Epoch    uint64 // identity of the data: its start in microseconds; zero: no data
 	Sentence string // why updates wait, and what to do
 }
 
@@ -220,7 +220,7 @@ type NativeCopyPart struct {
 	Copy     uint32
 	Flags    NativeCopyFlags
 	Kind     uint8  // a data.Kind
-	Epoch    uint64 // start of the data
+	Epoch    uint64 // identity of the data
 	Position uint64 // of the state that the entries belong to
 	Entries  NativeEntries
 }

@@ -22,7 +22,8 @@ import (
 //  7. HandleDataEffects queues these frames for the clients.
 //  8. replicated.Space.handleChange updates the program's copy, and handleAnswer lets the Put return.
 //
-// The simulator and evensongtest take the place of package host in steps 4 and 6.
+// Steps 4 and 6 wait or call the system, so they are in internal/server/host/data*.go. The simulator and evensongtest
+// take the place of package host.
 //
 //	data_requests.go  frames of clients (step 2)        data_reads.go     read indexes and latest reads
 //	data_replica.go   the replica (step 3)              data_json.go      requests in JSON

@@ -111,10 +111,13 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 		return
 	}
 	if out.Doubt {
-		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "the replicated data of half of the daemons differs from that of this one; find out which is right, as \"evensong help keep-data\" says"})
+		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "the replicated data of half of the daemons " +
+			"differs from that of this one; find out which is right, as \"evensong help keep-data\" says"})
 	}
 	if out.Lost {
-		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "a program has seen an update that the daemons have lost, because a disk was damaged or restored. The program opens its copies again. Check the disks, and look for the update with \"evensong data dropped\""})
+		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "a program has seen an update that the daemons " +
+			"have lost, because a disk was damaged or restored. The program opens its copies again. Check the disks, " +
+			"and look for the update with \"evensong data dropped\""})
 	}
 	for i := range done {
 		in := &done[i]

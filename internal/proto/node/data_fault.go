@@ -55,7 +55,9 @@ func (m *Machine) maybeDropReplica(fx *Effects) {
 		return
 	}
 	m.dropReplica()
-	fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "the replicated data on this daemon has stopped, and the daemon has discarded its log of updates, which became too long", Attrs: []evs.Attr{{Key: "reason", Value: m.data.fault.String()}}})
+	fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "the replicated data on this daemon has stopped, " +
+		"and the daemon has discarded its log of updates, which became too long",
+		Attrs: []evs.Attr{{Key: "reason", Value: m.data.fault.String()}}})
 }
 
 // dropReplica forgets the data and their log.

@@ -98,7 +98,8 @@ func (m *Machine) reply(now time.Duration, r *dataserver.JSONReply, fx *Effects)
 	t, hint := frame.TypeOf(evs.FIFO), frame.NewHint(0, frame.LittleEndian)
 	var b []byte
 	if c.session.Native() {
-		b = frame.AppendNativeMessage(m.arena.Begin(frame.NativeSize(frame.NativeMessageBody(m.dataName, to, len(r.Body)))), nativeStream, t, hint, m.dataName, to, r.Body)
+		size := frame.NativeSize(frame.NativeMessageBody(m.dataName, to, len(r.Body)))
+		b = frame.AppendNativeMessage(m.arena.Begin(size), nativeStream, t, hint, m.dataName, to, r.Body)
 	} else {
 		b = frame.AppendRegular(m.arena.Begin(frame.MulticastSize(1, len(r.Body))), t, m.dataName, hint, to, r.Body)
 	}

@@ -92,14 +92,16 @@ func (m *Machine) traceCommits(fx *Effects) {
 		for _, b := range s.State {
 			h.Write(b)
 		}
-		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceState, Proc: m.cfg.Me, Seq: uint64(m.tracedEpoch), Number: uint64(s.At), Digest: h.Sum64(), Length: s.Length})
+		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceState, Proc: m.cfg.Me, Seq: uint64(m.tracedEpoch),
+			Number: uint64(s.At), Digest: h.Sum64(), Length: s.Length})
 		m.tracedState, m.traced = s.At, max(m.traced, s.At)
 	}
 	for ; m.traced < m.replica.Committed(); m.traced++ {
 		e, _ := m.replica.Entry(m.traced)
 		h := fnv.New64a()
 		h.Write(e)
-		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceCommit, Proc: m.cfg.Me, Seq: uint64(m.tracedEpoch), Number: uint64(m.traced), Digest: h.Sum64(), Length: len(e)})
+		fx.Trace = append(fx.Trace, evs.Trace{Kind: evs.TraceCommit, Proc: m.cfg.Me, Seq: uint64(m.tracedEpoch),
+			Number: uint64(m.traced), Digest: h.Sum64(), Length: len(e)})
 	}
 }
 

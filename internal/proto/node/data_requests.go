@@ -73,7 +73,8 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 			return
 		}
 		in.Kind = dataserver.InputOpen
-		in.Open = &dataserver.Open{Copy: o.Copy, Kind: o.Kind, Epoch: data.Epoch(o.Epoch), Position: o.Position, Space: string(o.Space), Object: string(o.Object)}
+		in.Open = &dataserver.Open{Copy: o.Copy, Kind: o.Kind, Epoch: data.Epoch(o.Epoch), Position: o.Position,
+			Space: string(o.Space), Object: string(o.Object)}
 	default:
 		panic("node: no frame about data: " + op.Frame.String())
 	}

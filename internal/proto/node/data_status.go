@@ -38,7 +38,8 @@ func (m *Machine) DataStatus() dataserver.Status {
 	case replica.StateIdle, replica.StateComparing, replica.StateWaiting, replica.StateDraining:
 	}
 	if len(m.cfg.DataVoters) == 0 && m.replica.Epoch() == 0 {
-		return dataserver.Status{Text: "this daemon has no list of voters, so it keeps no data; start all daemons with the same configuration file, or with --data-voters"}
+		return dataserver.Status{Text: "this daemon has no list of voters, so it keeps no data; start all daemons " +
+			"with the same configuration file, or with --data-voters"}
 	}
 	return dataserver.Status{Text: cmp.Or(m.replica.WhyWaiting(), dataserver.Synchronizing)}
 }
@@ -68,7 +69,9 @@ func (m *Machine) DataUnready(now time.Duration) string {
 func (m *Machine) noteDiverged(fx *Effects) {
 	for _, name := range m.rfx.Diverged {
 		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Attrs: []evs.Attr{{Key: "peer", Value: name}},
-			Text: "a daemon has acknowledged updates that the majority lacks, because a disk was damaged or restored. The data of the majority goes on, and programs open their copies again. That daemon keeps its old data in its state directory"})
+			Text: "a daemon has acknowledged updates that the majority lacks, because a disk was damaged or " +
+				"restored. The data of the majority goes on, and programs open their copies again. That daemon keeps " +
+				"its old data in its state directory"})
 	}
 	m.rfx.Diverged = nil
 }

@@ -16,11 +16,13 @@ func (m *Machine) WhyWaiting() string {
 	case undecided && distrust != "":
 		return distrust
 	case len(absent) > 0:
-		return "too few of the voters that have the data are connected; start " + strings.Join(absent, ", ") + ", or repair the network; if their data is permanently lost, choose a copy: evensong data recover"
+		return "too few of the voters that have the data are connected; start " + strings.Join(absent,
+			", ") + ", or repair the network; if their data is permanently lost, choose a copy: evensong data recover"
 	case lost:
 		return "most voters have lost the data. Choose the copy to continue with: evensong data recover"
 	case undecided && m.Few():
-		return "the cluster has not created its data yet, because most daemons in the file are not connected and may have older data; start them, or start without data: evensong data recover --empty"
+		return "the cluster has not created its data yet, because most daemons in the file are not connected and may " +
+			"have older data; start them, or start without data: evensong data recover --empty"
 	case undecided:
 		return "the daemons have different lists of voters; start all with the same configuration file, or the same --data-voters"
 	}

@@ -4,12 +4,13 @@ package replica
 
 import "slices"
 
-// A package starts its daemon alone, so that daemon begins data with one voter. When an operator joins such daemons to
-// a cluster, three rules apply:
+// A deb or rpm starts its daemon alone, so that daemon begins data with one voter. When an operator joins such daemons
+// to a cluster, three rules apply:
 //
 //   - A daemon forgets unused data at its start, and the cluster begins with the configured voters.
 //   - The lone voter of a user's data gives seats to the other configured voters.
-//   - Its data never replaces unrelated data of users. The daemons wait for an operator's choice.
+//   - Its data never replaces unrelated data of users. The daemons wait for an operator's choice. Data that an
+//     operator has recovered is such a choice: it replaces all older data.
 
 // isOutgrown reports whether the replica can forget its log in favor of the configured voters. The log must be unused.
 // Each other voter of the log must be a configured one, because it may have updates: new data begins only with it.

@@ -141,6 +141,26 @@ func TestLoneDaemonMeetsCluster(t *testing.T) {
 	}
 }
 
+// An operator has recovered the data of a lone daemon. That choice also replaces the older data of a cluster.
+func TestRecoveredDaemonMeetsCluster(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	r.update(a)
+	d := joined(r.alone("localhost", 4, true), "d", "d")
+	r.form(d)
+	var fx Effects
+	if err := d.Recover("d", 1e6, &fx); err != nil {
+		t.Fatal(err)
+	}
+	r.order(d, &fx)
+	chosen := d.Epoch()
+	r.form(a, b, c, d)
+	if a.Epoch() != chosen || !replaces(a) {
+		t.Errorf("a has the epoch %d, want %d; it reports its loss: %t", a.Epoch(), chosen, replaces(a))
+	}
+}
+
 // The new host of a voter has run alone under the voter's name.
 func TestLoneDaemonReplacesVoter(t *testing.T) {
 	for _, used := range []bool{false, true} {
@@ -192,17 +212,28 @@ func (w *world) reload(d int) {
 }
 
 // isContested reports whether the newest data of some daemons has one voter, and one of them has updates from older
-// data with other voters.
-func (w *world) isContested(set uint8, newest *logSummary) bool {
+// data with other voters. Older data of several voters that are all present is no contest: it must go on.
+func (w *world) isContested(set uint8, newest *logSummary) (contested bool) {
+	sound := map[data.Epoch][]Voter{}
+	var older []*logSummary
 	for d := range w.daemons {
-		e := w.daemons[d].replica.logSummary()
-		older := set&(1<<d) != 0 && e.votes && !e.blank && e.epoch < newest.epoch
-		others := !slices.EqualFunc(e.list.Voters, newest.list.Voters, func(a, b Voter) bool { return a.Name == b.Name })
-		if older && others && len(newest.list.Voters) == 1 && !recovered(newest.epoch) {
-			return true
+		m := w.daemons[d].replica
+		if e := m.logSummary(); set&(1<<d) != 0 && m.checks && e.votes && !e.blank && e.epoch < newest.epoch {
+			older = append(older, e)
+			if e.health == Sound {
+				sound[e.epoch] = append(sound[e.epoch], Voter{w.names[d], e.id})
+			}
 		}
 	}
-	return false
+	for _, e := range older {
+		absent := func(v Voter) bool { return !slices.Contains(sound[e.epoch], v) }
+		if len(e.list.Voters) > 1 && !slices.ContainsFunc(e.list.Voters, absent) {
+			return false
+		}
+		others := !slices.EqualFunc(e.list.Voters, newest.list.Voters, func(a, b Voter) bool { return a.Name == b.Name })
+		contested = contested || others && len(newest.list.Voters) == 1 && !recovered(newest.epoch)
+	}
+	return contested
 }
 
 // In these random schedules the data begins with one voter, and the daemons reload a file with three, one by one.

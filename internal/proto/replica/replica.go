@@ -225,7 +225,8 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 	}
 }
 
-// Deadline is when Advance must be called next; zero: never. The time may have passed, if a message has come first.
+// Deadline is when Advance must be called next; zero: never. It can be in the past: a message may advance m.now beyond
+// commitAfter before the timer fires. Then takeHold starts the term if a majority is still missing.
 func (m *Machine) Deadline() time.Duration {
 	if m.state != StateHolding || m.commitAfter <= m.now && !m.voters().majority(m.holds) {
 		return 0

@@ -17,6 +17,8 @@ import (
 //	Holding    Comparing      Draining  append   ignore              ignore   Started
 //	Started    Comparing      Draining  commit   ignore              ignore   commit
 //	Draining   Comparing      ignore    append   ignore              ignore   ignore
+//
+// If the leases of an earlier term delay the start, the timer leads from Holding to Started.
 type State uint8
 
 const (
@@ -81,9 +83,9 @@ func (m *Machine) CheckInvariants() error {
 		return fmt.Errorf("the log has the entries from %d to %d, with a snapshot at %d and %d committed",
 			m.log.base, m.log.length, m.base(), m.committed)
 	case m.log.length > 0 && (!m.votes || len(m.lists) == 0):
-		return fmt.Errorf("a log of %d entries lacks its name or its voters", m.log.length)
+		return fmt.Errorf("a log of %d entries lacks its epoch or its voters", m.log.length)
 	case m.voters().Since > m.log.length || m.epochStart > m.log.length:
-		return fmt.Errorf("the voters or the name come from an entry after the log's end at %d", m.log.length)
+		return fmt.Errorf("the voters or the epoch come from an entry after the log's end at %d", m.log.length)
 	case adopted && (m.lastTerm != m.ring || m.health != Sound || m.waiting.length > 0):
 		return fmt.Errorf("the replica is %v in %v, but has not adopted its log", m.state, m.ring)
 	case m.state == StateStarted && !m.voters().majority(m.holds):

@@ -55,7 +55,8 @@ type applier struct {
 }
 
 func newApplier(c *core, m dataMachine) *applier {
-	d := &applier{core: c, m: m, server: dataserver.New(rand.Uint64()), inFlight: make(chan struct{}, maxInFlight), spare: make(chan *dataserver.Effects, maxInFlight), done: make(chan struct{})}
+	d := &applier{core: c, m: m, server: dataserver.New(rand.Uint64()), inFlight: make(chan struct{}, maxInFlight),
+		spare: make(chan *dataserver.Effects, maxInFlight), done: make(chan struct{})}
 	d.filled.L = &d.mu
 	return d
 }
@@ -177,7 +178,8 @@ func panicText(v any) string {
 
 // fail makes the daemon continue without the data, because other daemons would fail in the same way.
 func (d *applier) fail(text string) {
-	d.core.note(slog.LevelError, "an internal error has stopped the replicated data on this daemon; restart the daemon, and report the error as a bug", slog.String("reason", text))
+	d.core.note(slog.LevelError, "an internal error has stopped the replicated data on this daemon; restart the "+
+		"daemon, and report the error as a bug", slog.String("reason", text))
 	d.m.HandleDataFailed(d.core.now, &d.core.fx)
 }
 

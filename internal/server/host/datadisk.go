@@ -270,7 +270,8 @@ func (d *dataDisk) maybeSave() {
 		d.inLoop(func() {
 			d.saving = false
 			if err != nil {
-				d.core.note(slog.LevelWarn, "cannot write a snapshot of the replicated data; old updates stay on disk until the next snapshot", slog.String("reason", err.Error()))
+				d.core.note(slog.LevelWarn, "cannot write a snapshot of the replicated data; old updates stay on "+
+					"disk until the next snapshot", slog.String("reason", err.Error()))
 				return
 			}
 			d.saved = start
@@ -307,6 +308,7 @@ func (d *dataDisk) close(orderly bool, quit <-chan struct{}) {
 	case <-time.After(lastWriteTimeout):
 	}
 	if last.change != nil && !d.durable {
-		d.core.note(slog.LevelError, "cannot save the replicated data while stopping; at the next start, this daemon will copy the data from the other daemons", slog.String("reason", why))
+		d.core.note(slog.LevelError, "cannot save the replicated data while stopping; at the next start, this daemon "+
+			"will copy the data from the other daemons", slog.String("reason", why))
 	}
 }

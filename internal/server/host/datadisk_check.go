@@ -52,7 +52,8 @@ func (d *dataDisk) noteDamage() {
 		return
 	}
 	d.damage.Store(new(why.Error()))
-	log.Error("the replicated data on disk is damaged. The daemon serves groups, and votes again when it has a whole copy; check the disk, and see \"evensong status\"",
+	log.Error("the replicated data on disk is damaged. The daemon serves groups, and votes again when it has a whole "+
+		"copy; check the disk, and see \"evensong status\"",
 		slog.String("path", path), slog.String("reason", why.Error()))
 	d.needsBackup = true
 	d.backUpDamaged() // after an error, the first write tries again
@@ -65,7 +66,8 @@ func (d *dataDisk) backUpDamaged() error {
 	}
 	path, fresh, err := d.core.store.copies.keep(damagedCopy, time.Now())
 	if fresh {
-		d.core.cfg.Logger.Info("the daemon keeps a copy of the damaged files; you can remove it when the daemon has copied the data from other daemons", slog.String("path", path))
+		d.core.cfg.Logger.Info("the daemon keeps a copy of the damaged files; you can remove it when the daemon has "+
+			"copied the data from other daemons", slog.String("path", path))
 	}
 	d.needsBackup = err != nil
 	return err
@@ -103,7 +105,8 @@ func (d *dataDisk) watchFiles() {
 		if d.isDamaged(err) {
 			d.inLoop(func() { d.rewrite = true })
 		} else if err != nil && !errors.Is(err, os.ErrClosed) {
-			d.postLog(slog.LevelWarn, "cannot read the replicated data on disk, so the next start would fail; check the permissions", slog.String("reason", err.Error()))
+			d.postLog(slog.LevelWarn, "cannot read the replicated data on disk, so the next start would fail; check "+
+				"the permissions", slog.String("reason", err.Error()))
 		}
 	}
 }

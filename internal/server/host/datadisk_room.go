@@ -62,7 +62,8 @@ func (d *dataDisk) lookAtRoom() {
 func (d *dataDisk) setShort(short bool, free, needed int64) {
 	d.room.short = short
 	if short {
-		d.core.note(slog.LevelError, "the disk of the state directory is nearly full. While most voters have this problem, updates that need room are refused; delete entries, or free space on the disk",
+		d.core.note(slog.LevelError, "the disk of the state directory is nearly full. While most voters have this "+
+			"problem, updates that need room are refused; delete entries, or free space on the disk",
 			slog.String("path", d.state), slog.Int64("free", max(free, 0)), slog.Int64("needed", needed))
 	} else {
 		d.core.note(slog.LevelInfo, "the disk of the state directory has room again")

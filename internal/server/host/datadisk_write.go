@@ -97,7 +97,8 @@ func (d *dataDisk) write(w *dataWrite) error {
 	case err != nil:
 		d.core.stats.DataError.Store(new(err.Error()))
 		if !d.failing {
-			d.postLog(slog.LevelError, "cannot write replicated data to disk; check its free space and permissions. Updates wait while most voters have this problem", slog.String("reason", err.Error()))
+			d.postLog(slog.LevelError, "cannot write replicated data to disk; check its free space and permissions. "+
+				"Updates wait while most voters have this problem", slog.String("reason", err.Error()))
 		}
 	}
 	d.failing = err != nil

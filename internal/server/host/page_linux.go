@@ -15,7 +15,7 @@ import (
 // the first one.
 const mostPages = 8
 
-// A sharedPage is the daemon's side of a page (package page).
+// A sharedPage is the daemon's side of a page (package shm).
 type sharedPage struct {
 	*shm.Writer
 	memory []byte

@@ -281,7 +281,9 @@ func parseHead(b []byte, marker uint64) (h recordHeader, ok bool) {
 	for i := range v {
 		v[i] = binary.BigEndian.Uint64(b[8*i:])
 	}
-	return recordHeader{v[0], v[1], data.Epoch(v[2]), evs.RingID{Seq: v[3], Rep: evs.Incarnation(v[4])}, data.Position(v[5]), data.Position(v[6]), data.Position(v[7]), v[8], binary.BigEndian.Uint32(b[recordHeaderBytes-8:])}, true
+	return recordHeader{v[0], v[1], data.Epoch(v[2]), evs.RingID{Seq: v[3], Rep: evs.Incarnation(v[4])},
+		data.Position(v[5]), data.Position(v[6]), data.Position(v[7]), v[8],
+		binary.BigEndian.Uint32(b[recordHeaderBytes-8:])}, true
 }
 
 // parse reads the record at the beginning of b; nil: it is damaged, or not complete.

@@ -33,7 +33,7 @@ type words struct {
 // Values are the contents of a page at one moment.
 type Values struct {
 	Until    time.Duration // end of the daemon's lease, on the daemon's clock; zero: there is no lease
-	Epoch    uint64        // start of the data, which identifies it
+	Epoch    uint64        // identity of the data
 	Position uint64        // a copy with all updates before this position has every update that any program has seen
 }
 

@@ -13,7 +13,7 @@ import (
 	"evensong/client"
 )
 
-// Survivors distinguish a killed daemon from one that left in order, in their logs and to their clients.
+// Survivors distinguish a killed daemon from one that exited cleanly, in their logs and to their clients.
 func TestCausesTold(t *testing.T) {
 	c := newCluster(t, 3)
 	c.started()

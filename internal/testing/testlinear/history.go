@@ -55,7 +55,7 @@ var verbs = [...]string{"add", "read counter", "put", "remove", "put if", "remov
 // it.
 type call struct {
 	program int
-	epoch   data.Epoch // start of the data that it belongs to
+	epoch   data.Epoch // identity of the data that it belongs to
 	verb    verb
 	key     string
 	value   string // to write; each is written once, so it names a version
@@ -124,8 +124,8 @@ func (h *History) Ended() (n int) {
 // began anew are another history. The error has the calls that have no such order.
 func (h *History) Check() error {
 	type part struct {
-		data data.Epoch
-		key  string
+		epoch data.Epoch
+		key   string
 	}
 	parts := map[part][]*call{}
 	var names []part
@@ -164,7 +164,7 @@ func (h *History) Check() error {
 			for _, c := range parts[p] {
 				fmt.Fprintf(&b, "\n%v", c)
 			}
-			return fmt.Errorf("DATA-2: no order explains the answers about key %q of data %d:%s", p.key, p.data, b.String())
+			return fmt.Errorf("DATA-2: no order explains the answers about key %q of data %d:%s", p.key, p.epoch, b.String())
 		}
 	}
 	return nil

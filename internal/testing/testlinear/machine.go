@@ -59,7 +59,7 @@ func (p *Program) state(c *call) (state int64) {
 
 // operate begins an operation on the state machine, or replaces some of the old ones by a snapshot.
 func (p *Program) operate() {
-	c := &call{program: p.me, epoch: data.Epoch(p.data), verb: operate, key: machineKey}
+	c := &call{program: p.me, epoch: data.Epoch(p.epoch), verb: operate, key: machineKey}
 	entries := p.copies[machineCopy].entries
 	if len(entries) < 4 || p.r.IntN(4) > 0 {
 		name := binary.BigEndian.AppendUint64(nil, p.h.name())

@@ -55,12 +55,12 @@ type Program struct {
 	asm             frame.NativeAssembly
 	connected       bool
 	usable, commits bool   // see DATA
-	data            uint64 // newest data seen,
-	position        uint64 // and newest position in them
+	epoch           uint64 // the newest epoch seen
+	position        uint64 // the newest position seen in that epoch
 	shown           uint64 // up to which the copies that are whole have all updates
 
 	id              uint64
-	client          data.Registration // registration
+	client          data.Registration
 	last, confirmed uint64
 	sent            []*call // number confirmed+1 and on
 	waiting         []*call
@@ -185,12 +185,12 @@ func (p *Program) Frame(t frame.NativeType, body []byte) (err error) {
 
 // status learns how the data of the daemon are.
 func (p *Program) status(d *frame.NativeDataInfo) {
-	if d.Epoch > p.data { // open calls are unknown for ever
-		p.data, p.position, p.shown, p.usable = d.Epoch, 0, 0, false
+	if d.Epoch > p.epoch { // open calls are unknown for ever
+		p.epoch, p.position, p.shown, p.usable = d.Epoch, 0, 0, false
 		p.id, p.client, p.sent, p.waiting, p.ready = 0, 0, nil, nil, nil
 		clear(p.reads)
 	}
-	usable := d.Epoch != 0 && d.Epoch == p.data
+	usable := d.Epoch != 0 && d.Epoch == p.epoch
 	if usable && !p.usable {
 		for i, name := range objects {
 			id := uint32(i + 1)
@@ -199,7 +199,7 @@ func (p *Program) status(d *frame.NativeDataInfo) {
 			}
 			p.copies[id] = copied{since: p.position}
 			p.Out = frame.AppendNativeOpen(p.Out, &frame.NativeOpenInfo{
-				Copy: id, Kind: uint8(id), Epoch: p.data, Position: p.position, Space: []byte("linear"), Object: []byte(name),
+				Copy: id, Kind: uint8(id), Epoch: p.epoch, Position: p.position, Space: []byte("linear"), Object: []byte(name),
 			})
 		}
 	}
@@ -344,7 +344,7 @@ func (p *Program) registerAgain() {
 // copy takes a part of a copy.
 func (p *Program) copy(part *frame.NativeCopyPart) error {
 	c := &p.copies[part.Copy]
-	if part.Epoch != p.data {
+	if part.Epoch != p.epoch {
 		return nil // DATA says so next
 	}
 	if part.Position < c.since {
@@ -431,7 +431,7 @@ func (p *Program) isLatest() bool {
 		return false
 	}
 	data, position, ok := p.Page()
-	return ok && data == p.data && position <= p.shown && p.whole()
+	return ok && data == p.epoch && position <= p.shown && p.whole()
 }
 
 // ask sends a request for a read.
@@ -453,28 +453,28 @@ func (p *Program) sendRead(id uint32) {
 
 // Read begins reads of everything.
 func (p *Program) Read() {
-	if p.data == 0 {
+	if p.epoch == 0 {
 		return
 	}
 	if p.h.together {
-		p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.data), verb: readAll}))
+		p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.epoch), verb: readAll}))
 		return
 	}
 	if p.h.machine {
-		p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.data), verb: readMachine, key: machineKey}))
+		p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.epoch), verb: readMachine, key: machineKey}))
 	}
-	p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.data), verb: readCounter}))
+	p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.epoch), verb: readCounter}))
 	for _, key := range keys {
-		p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.data), verb: readKey, key: key}))
+		p.ask(p.h.begin(&call{program: p.me, epoch: data.Epoch(p.epoch), verb: readKey, key: key}))
 	}
 }
 
 // ReadOne begins a read, unless the program has enough of them.
 func (p *Program) ReadOne() {
-	if p.data == 0 || len(p.reads)+len(p.ready) >= maxReads {
+	if p.epoch == 0 || len(p.reads)+len(p.ready) >= maxReads {
 		return
 	}
-	c := &call{program: p.me, epoch: data.Epoch(p.data), verb: readCounter}
+	c := &call{program: p.me, epoch: data.Epoch(p.epoch), verb: readCounter}
 	if p.h.together {
 		c.verb = readAll
 	} else if p.h.machine && p.r.IntN(2) == 0 {
@@ -492,7 +492,7 @@ func (p *Program) ReadOne() {
 
 // Act does something that a program may do.
 func (p *Program) Act() {
-	if p.data == 0 {
+	if p.epoch == 0 {
 		return
 	}
 	switch x := p.r.IntN(40); {
@@ -518,7 +518,7 @@ func (p *Program) Act() {
 // transact begins a transaction.
 func (p *Program) transact() {
 	n := p.h.name()
-	c := &call{program: p.me, epoch: data.Epoch(p.data), verb: transact, value: strconv.FormatUint(n, 10)}
+	c := &call{program: p.me, epoch: data.Epoch(p.epoch), verb: transact, value: strconv.FormatUint(n, 10)}
 	if n < maxAdds {
 		c.delta = 1 << n
 	}
@@ -543,7 +543,7 @@ func (p *Program) update() {
 		p.operate()
 		return
 	}
-	c := &call{program: p.me, epoch: data.Epoch(p.data), verb: [...]verb{add, add, put, put, remove, putIf, putIf, removeIf}[p.r.IntN(8)]}
+	c := &call{program: p.me, epoch: data.Epoch(p.epoch), verb: [...]verb{add, add, put, put, remove, putIf, putIf, removeIf}[p.r.IntN(8)]}
 	n := p.h.name()
 	if c.verb == add {
 		if n >= maxAdds {
