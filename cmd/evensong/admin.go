@@ -66,7 +66,7 @@ func (f *adminFlags) bindAll(cmd *cobra.Command, what string) {
 func (f *adminFlags) ready(cmd *cobra.Command) (context.Context, error) {
 	adminFromEnv(&f.reach, cmd.Flags().Changed("admin"), cmd.Flags().Changed("admin-token-file"))
 	if f.output != "" && f.output != "table" && f.output != "json" {
-		return nil, failure{fmt.Errorf("-o %q: use table or json", f.output), exitUsage}
+		return nil, usage(fmt.Errorf("-o %q: use table or json", f.output))
 	}
 	format, _ := cmd.Flags().GetString("output") // some commands have this flag outside f, or not at all
 	f.reach.LongNames = format != "json" && isTerminal(cmd.OutOrStdout())

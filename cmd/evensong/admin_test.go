@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
 )
 
@@ -31,22 +32,22 @@ func TestAdminUsage(t *testing.T) {
 		code int
 		want string
 	}{
-		{"status", exitFailure, "no admin socket in " + dir},
-		{"status -o yaml", exitUsage, `-o "yaml": use table or json`},
-		{"status extra", exitUsage, `takes no arguments, but got "extra"`},
-		{"status --timeout 0s", exitUsage, "--timeout 0s"},
-		{"members --admin x", exitUsage, `"x" is not a daemon`},
-		{"groups a b", exitUsage, `at most 1 argument, but got 2; remove "b"; usage: evensong groups [NAME]`},
-		{"set window", exitUsage, `"window" is not NAME=VALUE`},
-		{"set window=0", exitUsage, "use a positive number"},
-		{"set windw=5", exitUsage, "use window, personal-window"},
-		{"drain", exitFailure, "no admin socket"},
-		{"monitor partition a,,b", exitUsage, "as in a,b/c"},
-		{"monitor partition", exitUsage, "needs 1 argument, but got 0; usage: evensong monitor partition COMPONENTS"},
-		{"monitor flow --window -1", exitUsage, "use a positive number"},
-		{"monitor close x", exitUsage, "is not a session ID"},
-		{"monitor partitoin a", exitUsage, "did you mean partition?"},
-		{"completion tcsh", exitUsage, "use bash, zsh, fish or powershell"},
+		{"status", cli.ExitFailure, "no admin socket in " + dir},
+		{"status -o yaml", cli.ExitUsage, `-o "yaml": use table or json`},
+		{"status extra", cli.ExitUsage, `takes no arguments, but got "extra"`},
+		{"status --timeout 0s", cli.ExitUsage, "--timeout 0s"},
+		{"members --admin x", cli.ExitUsage, `"x" is not a daemon`},
+		{"groups a b", cli.ExitUsage, `at most 1 argument, but got 2; remove "b"; usage: evensong groups [NAME]`},
+		{"set window", cli.ExitUsage, `"window" is not NAME=VALUE`},
+		{"set window=0", cli.ExitUsage, "use a positive number"},
+		{"set windw=5", cli.ExitUsage, "use window, personal-window"},
+		{"drain", cli.ExitFailure, "no admin socket"},
+		{"monitor partition a,,b", cli.ExitUsage, "as in a,b/c"},
+		{"monitor partition", cli.ExitUsage, "needs 1 argument, but got 0; usage: evensong monitor partition COMPONENTS"},
+		{"monitor flow --window -1", cli.ExitUsage, "use a positive number"},
+		{"monitor close x", cli.ExitUsage, "is not a session ID"},
+		{"monitor partitoin a", cli.ExitUsage, "did you mean partition?"},
+		{"completion tcsh", cli.ExitUsage, "use bash, zsh, fish or powershell"},
 	} {
 		args := strings.Fields(row.args)
 		if args[0] != "completion" {
@@ -136,7 +137,7 @@ func TestParseSpmonitor(t *testing.T) {
 		}
 	}
 	var out, errs bytes.Buffer
-	if code := run([]string{"/usr/bin/spmonitor", "-z"}, strings.NewReader(""), &out, &errs); code != exitUsage || !strings.Contains(errs.String(), "usage: spmonitor") {
+	if code := run([]string{"/usr/bin/spmonitor", "-z"}, strings.NewReader(""), &out, &errs); code != cli.ExitUsage || !strings.Contains(errs.String(), "usage: spmonitor") {
 		t.Errorf("spmonitor -z: %d %s", code, errs.String())
 	}
 	t.Setenv(envAdmin, "from-env")

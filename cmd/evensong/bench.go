@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/bench"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/cli/timing"
@@ -547,7 +548,7 @@ func runLinkRecv(cmd *cobra.Command, r *udptest.Receiving, timeout time.Duration
 	res, err := r.Run(ctx)
 	clearLine()
 	if err != nil {
-		return failure{err, exitBind}
+		return cli.Exit(cli.ExitBind, err)
 	}
 	if err := writeReport(cmd, res, output); err != nil {
 		return err

@@ -41,7 +41,7 @@ To use it:
 			case "powershell":
 				return root.GenPowerShellCompletionWithDesc(out)
 			}
-			return failure{fmt.Errorf("unknown shell %q; use bash, zsh, fish or powershell", args[0]), exitUsage}
+			return usage(fmt.Errorf("unknown shell %q; use bash, zsh, fish or powershell", args[0]))
 		},
 	}
 }

@@ -15,19 +15,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"evensong/internal/cli"
 	"evensong/internal/server/config"
 	"evensong/internal/server/setup"
 )
-
-// configFailure ends a config command that has already printed the errors. A main function that knows ExitCode exits
-// with it.
-type configFailure struct {
-	text   string
-	status int
-}
-
-func (e configFailure) Error() string { return e.text }
-func (e configFailure) ExitCode() int { return e.status }
 
 // configFlags are the common flags of all config commands and serve.
 type configFlags struct {
@@ -69,7 +60,7 @@ func (f *configFlags) bindOutput(cmd *cobra.Command) {
 
 func (f *configFlags) checkOutput() error {
 	if f.output != "table" && f.output != "json" {
-		return configFailure{fmt.Sprintf("-o %q: use table or json", f.output), 2}
+		return usage(fmt.Errorf("-o %q: use table or json", f.output))
 	}
 	return nil
 }
@@ -131,7 +122,7 @@ func (f *configFlags) take(args []string) error {
 		return nil
 	}
 	if f.path != "" && f.path != args[0] {
-		return configFailure{"set the file only once: as an argument or with -c", 2}
+		return usage(errors.New("set the file only once: as an argument or with -c"))
 	}
 	f.path = args[0]
 	return nil
@@ -172,14 +163,14 @@ func (f *configFlags) report(cmd *cobra.Command, opts config.TextOptions, check 
 	report := config.NewReport(&c, err)
 	if opts.All && err == nil {
 		if err := fillDefaults(report, &c); err != nil {
-			return configFailure{err.Error(), config.ExitStatus}
+			return cli.Exit(cli.ExitConfig, err)
 		}
 	}
 	if werr := f.write(cmd.OutOrStdout(), report, opts); werr != nil {
 		return werr
 	}
 	if !report.Valid {
-		return configFailure{"the configuration has errors", config.ExitStatus}
+		return cli.Exit(cli.ExitConfig, errors.New("the configuration has errors"))
 	}
 	return nil
 }
@@ -242,10 +233,10 @@ Exit status: 0 equal, 1 different, 3 one of the files is not usable.`,
 					c, err = resolveConfig(cmd.Context(), c)
 				}
 				if problems, ok := errors.AsType[config.Problems](err); ok {
-					return configFailure{problems.Error(), config.ExitStatus}
+					return cli.Exit(cli.ExitConfig, problems)
 				}
 				if err != nil {
-					return configFailure{err.Error(), config.ExitStatus}
+					return cli.Exit(cli.ExitConfig, err)
 				}
 				read[i] = c
 			}
@@ -255,9 +246,9 @@ Exit status: 0 equal, 1 different, 3 one of the files is not usable.`,
 			}
 			switch {
 			case len(d.Differences) > 0:
-				return configFailure{"the files differ", 1}
+				return cli.Exit(cli.ExitFailure, errors.New("the files differ"))
 			case len(d.AtOnce)+len(d.AtRestart) > 0:
-				return configFailure{"the files differ, but only in settings that can differ between daemons", 1}
+				return cli.Exit(cli.ExitFailure, errors.New("the files differ, but only in settings that can differ between daemons"))
 			}
 			return nil
 		},

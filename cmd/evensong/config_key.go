@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"evensong/internal/cli"
 	"evensong/internal/server/config"
 	"evensong/internal/server/seal"
 )
@@ -40,7 +41,7 @@ Exit status: 0 success, 2 wrong usage, 3 FILE already exists, or cannot be writt
 			if show {
 				keys, err := config.ReadKeys(args[0])
 				if err != nil {
-					return configFailure{err.Error(), config.ExitStatus}
+					return cli.Exit(cli.ExitConfig, err)
 				}
 				for i, id := range keys.IDs() {
 					what := "decrypts"
@@ -57,7 +58,7 @@ Exit status: 0 success, 2 wrong usage, 3 FILE already exists, or cannot be writt
 				return err
 			}
 			if err := writeNew(args[0], line); err != nil {
-				return configFailure{unwritten(args[0], err), config.ExitStatus}
+				return cli.Exit(cli.ExitConfig, errors.New(unwritten(args[0], err)))
 			}
 			return nil
 		},

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/cli"
 	"evensong/internal/server/config"
 )
 
@@ -61,7 +62,7 @@ func TestConfigCommand(t *testing.T) {
 			cmd.SetArgs(strings.Fields(row.args))
 			err := cmd.Execute()
 			status := 0
-			if failure, ok := errors.AsType[configFailure](err); ok {
+			if failure, ok := errors.AsType[*cli.ExitError](err); ok {
 				status = failure.ExitCode()
 			} else if err != nil {
 				t.Errorf("error without a status: %v", err)
@@ -102,7 +103,7 @@ func TestNoFile(t *testing.T) {
 		if strings.Contains(args, "wrong") {
 			want = "wrong.conf"
 		}
-		if status != exitConfig || !strings.Contains(stderr.String(), want) {
+		if status != cli.ExitConfig || !strings.Contains(stderr.String(), want) {
 			t.Errorf("spread %s: status %d, %s", args, status, stderr.String())
 		}
 	}

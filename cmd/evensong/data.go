@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 	"evensong/internal/cli/data"
 	"evensong/internal/cli/kv"
-	"evensong/internal/cli/user"
 	"evensong/internal/proto/dataserver"
 )
 
@@ -35,7 +35,7 @@ func newDataCommand() *cobra.Command {
 
 // dataSession adds the flags of a session to a command, and returns the function that opens it.
 func dataSession(cmd *cobra.Command) (open func(ctx context.Context) (*kv.Session, error)) {
-	o := &user.Options{}
+	o := &cli.Options{}
 	f := bindSession(cmd, o, "")
 	return func(ctx context.Context) (*kv.Session, error) {
 		f.read(cmd)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/dev"
 	"evensong/internal/server/host"
 )
@@ -78,9 +79,9 @@ the daemon takes a free one, and prints it. The data is in a temporary directory
 			err := dev.Run(ctx, o, s.out)
 			switch {
 			case errors.Is(err, host.ErrBind) && o.Port != 0:
-				return failure{fmt.Errorf("%w\nchoose another port with --port; without --port, the daemon takes a free one", err), exitBind}
+				return cli.Exit(cli.ExitBind, fmt.Errorf("%w\nchoose another port with --port; without --port, the daemon takes a free one", err))
 			case errors.Is(err, host.ErrBind):
-				return failure{err, exitBind}
+				return cli.Exit(cli.ExitBind, err)
 			}
 			return err
 		},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/doctor"
 	"evensong/internal/server/config"
 )
@@ -66,11 +67,11 @@ func beforeStart(ctx context.Context, path, name string) ([]doctor.Daemon, error
 		c, err = resolveConfig(ctx, c)
 	}
 	if err != nil {
-		return nil, failure{err, exitConfig}
+		return nil, cli.Exit(cli.ExitConfig, err)
 	}
 	self, err := config.Identify(&c, cmp.Or(name, c.Local.Name), config.ThisHost)
 	if err != nil {
-		return nil, failure{err, exitConfig}
+		return nil, cli.Exit(cli.ExitConfig, err)
 	}
 	return doctor.Before(ctx, &c, self.Index)
 }

@@ -17,9 +17,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/bench"
 	"evensong/internal/cli/flood"
-	"evensong/internal/cli/user"
 )
 
 // floodRun holds the flags of "evensong flood".
@@ -292,10 +292,10 @@ const spflooderUsage = `usage: spflooder [-u name] [-s address] [-m messages] [-
 // runSpflooder runs the program under the name spflooder, with the flags and lines of Spread's program. It adds a line
 // with the rate. args does not contain the program's name. It returns the exit status.
 func runSpflooder(args []string, stdout, stderr io.Writer) int {
-	c := flood.Config{Session: user.Options{Address: client.DefaultAddress, Name: "flooder", Timeout: user.DefaultTimeout, TLS: tlsFromEnv()}}
+	c := flood.Config{Session: cli.Options{Address: client.DefaultAddress, Name: "flooder", Timeout: cli.DefaultTimeout, TLS: tlsFromEnv()}}
 	if help, err := parseSpflooder(args, &c); err != nil {
 		fmt.Fprintf(stderr, "spflooder: %v\n%s", err, spflooderUsage)
-		return exitUsage
+		return cli.ExitUsage
 	} else if help {
 		io.WriteString(stdout, spflooderUsage)
 		return 0
@@ -330,7 +330,7 @@ func runSpflooder(args []string, stdout, stderr io.Writer) int {
 	say("flooder: completed, %d messages of %d bytes %s\n", total, c.Bytes, verb)
 	if err := r.Write(stdout); err != nil {
 		fmt.Fprintf(stderr, "spflooder: %v\n", err)
-		return exitFailure
+		return cli.ExitFailure
 	}
 	return 0
 }

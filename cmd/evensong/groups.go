@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/internal/admin"
+	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/cli/user"
 )
@@ -18,7 +19,7 @@ import (
 // newGroupsCommand is "evensong groups".
 func newGroupsCommand() *cobra.Command {
 	f := &adminFlags{}
-	var o user.Options
+	var o cli.Options
 	var session *sessionFlags
 	cmd := &cobra.Command{
 		Use:   "groups [NAME]",

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
-	"evensong/internal/cli/user"
 	"evensong/internal/proto/dataserver"
 )
 
@@ -55,7 +55,7 @@ MAP/KEY is a key of a map. A name without a slash is a counter. --space selects 
 
 // kvFlags are the common flags of the subcommands.
 type kvFlags struct {
-	o       user.Options
+	o       cli.Options
 	session *sessionFlags
 	space   string
 	output  string

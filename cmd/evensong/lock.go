@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
 	"evensong/internal/cli/lock"
-	"evensong/internal/cli/user"
 	"evensong/internal/proto/dataserver"
 )
 
@@ -54,7 +54,7 @@ not reached, 2 wrong usage, 5 refused, 7 not elected within --wait, 126 or 127 t
 
 func jobCommand(elect bool, use, short, long, status, example string) *cobra.Command {
 	j := lock.Job{Elect: elect}
-	var o user.Options
+	var o cli.Options
 	cmd := &cobra.Command{
 		Use: use, Short: short, Long: short + ".\n\n" + long + "\n\n" + status, Example: example,
 		Args: func(cmd *cobra.Command, args []string) error {

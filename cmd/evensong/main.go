@@ -17,16 +17,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"evensong/internal/cli"
 	"evensong/internal/shared/termsafe"
-)
-
-// Exit codes, the same for all commands.
-const (
-	exitFailure = 1
-	exitUsage   = 2
-	exitConfig  = 3
-	exitBind    = 4
-	exitRefused = 5
 )
 
 func main() {
@@ -80,9 +72,9 @@ func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	}
 	if !started {
 		fmt.Fprintf(stderr, "Try \"%s --help\".\n", cmd.CommandPath())
-		return exitUsage
+		return cli.ExitUsage
 	}
-	return exitFailure
+	return cli.ExitFailure
 }
 
 // showPlain makes a command for operators print names and texts of other programs without their terminal codes. The
@@ -133,15 +125,6 @@ func lastWords(stderr io.Writer, text string) {
 	case <-time.After(time.Second):
 	}
 }
-
-// failure is an error with an exit code of its own.
-type failure struct {
-	error
-	code int
-}
-
-func (f failure) ExitCode() int { return f.code }
-func (f failure) Unwrap() error { return f.error }
 
 // interrupts delivers SIGINT and SIGTERM, or the stop of a Windows service; the caller stops it.
 func interrupts() (<-chan os.Signal, func()) {

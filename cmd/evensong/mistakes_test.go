@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/bench"
 	"evensong/internal/sim"
 )
@@ -69,7 +70,7 @@ func TestMistyped(t *testing.T) {
 	} {
 		code, stdout, stderr := evensong(strings.Fields(row.args)...)
 		first, next, _ := strings.Cut(stderr, "\n")
-		if code != exitUsage || stdout != "" || first != "evensong: "+row.want || !strings.HasPrefix(next, "Try \"evensong ") {
+		if code != cli.ExitUsage || stdout != "" || first != "evensong: "+row.want || !strings.HasPrefix(next, "Try \"evensong ") {
 			t.Errorf("evensong %s: %d\n%swant %s", row.args, code, stderr, row.want)
 		}
 	}
@@ -107,7 +108,7 @@ func TestBadValues(t *testing.T) {
 		"flood --for 0":                    "--for 0s: use a positive duration, such as 8h",
 	} {
 		code, stdout, stderr := evensong(strings.Fields(args)...)
-		if first, _, _ := strings.Cut(stderr, "\n"); code != exitUsage || stdout != "" || first != "evensong: "+want {
+		if first, _, _ := strings.Cut(stderr, "\n"); code != cli.ExitUsage || stdout != "" || first != "evensong: "+want {
 			t.Errorf("evensong %s: %d\n%swant %s", args, code, stderr, want)
 		}
 	}
@@ -183,7 +184,7 @@ func TestDevPortTaken(t *testing.T) {
 	t.Setenv(envRuntimeDir, t.TempDir())
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	code, _, stderr := evensong("dev", "--port", port, "--for", "1s")
-	if code != exitBind || !strings.Contains(stderr, "in use\nchoose another port with --port; without --port") {
+	if code != cli.ExitBind || !strings.Contains(stderr, "in use\nchoose another port with --port; without --port") {
 		t.Errorf("%d %s", code, stderr)
 	}
 }
@@ -266,7 +267,7 @@ func TestSpreadMistyped(t *testing.T) {
 	} {
 		var errs bytes.Buffer
 		code := run(append([]string{"spread"}, strings.Fields(args)...), strings.NewReader(""), io.Discard, &errs)
-		if first, rest, _ := strings.Cut(errs.String(), "\n"); code != exitUsage || first != want || rest != spreadUsage {
+		if first, rest, _ := strings.Cut(errs.String(), "\n"); code != cli.ExitUsage || first != want || rest != spreadUsage {
 			t.Errorf("spread %s: %d\n%s", args, code, errs.String())
 		}
 	}

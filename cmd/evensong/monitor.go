@@ -176,7 +176,7 @@ func monitorClose() *cobra.Command {
 		"  evensong monitor close 17 --admin a", arguments(1, 1), func(ctx context.Context, cmd *cobra.Command, args []string) error {
 			id, err := strconv.ParseUint(args[0], 10, 64)
 			if err != nil {
-				return failure{fmt.Errorf("%q is not a session ID; \"evensong monitor sessions\" lists the IDs", args[0]), exitUsage}
+				return usage(fmt.Errorf("%q is not a session ID; \"evensong monitor sessions\" lists the IDs", args[0]))
 			}
 			return monitor.CloseSession(ctx, f.reach, f.out(), id, cmd.OutOrStdout())
 		})

@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/internal/admin"
+	"evensong/internal/cli"
 	"evensong/internal/cli/bench"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
@@ -58,12 +59,12 @@ Exit status: 0 graceful stop, 1 failure, 2 wrong usage, 3 wrong configuration, 4
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := config.Read(path, values, os.LookupEnv, os.Hostname)
 		if problems, ok := errors.AsType[config.Problems](err); ok && problems.OnlyFlags() {
-			return failure{err, exitUsage}
+			return usage(err)
 		} else if err != nil {
-			return failure{err, exitConfig}
+			return cli.Exit(cli.ExitConfig, err)
 		}
 		if _, ok := c.WithoutFile(); ok && needsFile && !c.HasPeers() {
-			return failure{errors.New("no configuration file found; choose a file with -c, or create one of " + strings.Join(config.SearchPath, ", ")), exitConfig}
+			return cli.Exit(cli.ExitConfig, errors.New("no configuration file found; choose a file with -c, or create one of "+strings.Join(config.SearchPath, ", ")))
 		}
 		return serve(cmd.Context(), c, c.Rereader(values, os.LookupEnv, os.Hostname), cmd.ErrOrStderr())
 	}
@@ -82,7 +83,7 @@ func runSpread(args []string, stderr io.Writer) int {
 	name, path, record := "", "", "n"
 	if help, err := parseSpread(args, &name, &path, &record); err != nil {
 		fmt.Fprintf(stderr, "spread: %v\n%s", err, spreadUsage)
-		return exitUsage
+		return cli.ExitUsage
 	} else if help {
 		io.WriteString(stderr, spreadUsage)
 		return 0
@@ -143,7 +144,7 @@ func exitCode(err error) int {
 	}](err); ok {
 		return code.ExitCode()
 	}
-	return exitFailure
+	return cli.ExitFailure
 }
 
 // serve runs the daemon of a configuration until a signal. reread reads that configuration again.
@@ -169,22 +170,22 @@ func serve(ctx context.Context, c config.Config, reread func() (config.Config, e
 		log.Warn("cannot open the log file; logging to standard error", "reason", noFile.Error())
 	}
 	if err != nil {
-		return failure{err, exitConfig}
+		return cli.Exit(cli.ExitConfig, err)
 	}
 	c = located
 	setup.LogWarnings(log, &c, config.MisspeltVariables(os.Environ())...)
 	defer startProfile(os.Getenv(profileVariable), log)()
 	h, build, err := setup.Assemble(&c, self.Index, log)
 	if err != nil {
-		return failure{err, exitConfig}
+		return cli.Exit(cli.ExitConfig, err)
 	}
 	if h.Transport.Loss, err = lossOf(os.Getenv(lossVariable), log); err != nil {
-		return failure{err, exitConfig}
+		return cli.Exit(cli.ExitConfig, err)
 	}
 	h.FollowFile(&c, self.Index, reread)
 	h.Admin.Level, h.Admin.LogLost = events.Level(), events.Lost
 	if h.Bound, err = giveUpRights(&c, &h, events, log); err != nil {
-		return failure{err, exitConfig}
+		return cli.Exit(cli.ExitConfig, err)
 	}
 	watch := &manager{log: log}
 	defer watch.stopping()
@@ -227,15 +228,15 @@ func serve(ctx context.Context, c config.Config, reread func() (config.Config, e
 func withStatus(err error) error {
 	switch {
 	case errno.Is(err, syscall.EADDRINUSE):
-		return failure{fmt.Errorf("%w; another program is using this address. Stop that program, or choose a different address with --listen (for clients) or --bind (for daemons)", err), exitBind}
+		return cli.Exit(cli.ExitBind, fmt.Errorf("%w; another program is using this address. Stop that program, or choose a different address with --listen (for clients) or --bind (for daemons)", err))
 	case errno.Is(err, syscall.EADDRNOTAVAIL):
-		return failure{fmt.Errorf("%w; the address does not belong to this machine. Correct the file, --listen or --bind", err), exitBind}
+		return cli.Exit(cli.ExitBind, fmt.Errorf("%w; the address does not belong to this machine. Correct the file, --listen or --bind", err))
 	case isPortForbidden(err):
-		return failure{fmt.Errorf("%w; ports below 1024 need root or CAP_NET_BIND_SERVICE. Choose a higher port with --listen (for clients) or --bind (for daemons), or start the daemon as root with --user", err), exitBind}
+		return cli.Exit(cli.ExitBind, fmt.Errorf("%w; ports below 1024 need root or CAP_NET_BIND_SERVICE. Choose a higher port with --listen (for clients) or --bind (for daemons), or start the daemon as root with --user", err))
 	case errors.Is(err, host.ErrBind):
-		return failure{err, exitBind}
+		return cli.Exit(cli.ExitBind, err)
 	case errors.Is(err, host.ErrConfig):
-		return failure{err, exitConfig}
+		return cli.Exit(cli.ExitConfig, err)
 	}
 	return err
 }

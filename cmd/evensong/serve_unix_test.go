@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/cli"
 	"evensong/internal/server/host"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
@@ -154,7 +155,7 @@ func TestServeRefused(t *testing.T) {
 			t.Errorf("no %q in the log:\n%s", want, said)
 		}
 	}
-	if code != exitBind || !strings.Contains(stderr, "choose a different address with --listen") {
+	if code != cli.ExitBind || !strings.Contains(stderr, "choose a different address with --listen") {
 		t.Errorf("exit status %d: %s", code, stderr)
 	}
 

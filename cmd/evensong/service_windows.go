@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/sys/windows/svc"
 	"golang.org/x/sys/windows/svc/eventlog"
+
+	"evensong/internal/cli"
 )
 
 const (
@@ -40,7 +42,7 @@ func runService(args []string) (code int, ok bool) {
 	h := &serviceHandler{link: service, run: func() int { return run(args, strings.NewReader(""), log, log) }}
 	if err := svc.Run(eventSource, h); err != nil {
 		fmt.Fprintf(log, "evensong: cannot connect to the service manager: %v\n", err)
-		return exitFailure, true
+		return cli.ExitFailure, true
 	}
 	return h.code, true
 }

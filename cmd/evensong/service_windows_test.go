@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/windows/svc"
 
+	"evensong/internal/cli"
 	"evensong/internal/server/config"
 	"evensong/internal/server/logging"
 )
@@ -50,12 +51,12 @@ func TestServiceShutdown(t *testing.T) {
 		case <-report:
 		}
 	}
-	exit <- exitFailure
+	exit <- cli.ExitFailure
 	for {
 		select {
 		case <-report:
 		case c := <-code:
-			if c != exitFailure || len(h.link.stop) != 0 {
+			if c != cli.ExitFailure || len(h.link.stop) != 0 {
 				t.Errorf("exit code %d, and %d more signals", c, len(h.link.stop))
 			}
 			return

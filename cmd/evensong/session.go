@@ -17,6 +17,7 @@ import (
 	"golang.org/x/term"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/user"
 	"evensong/internal/shared/termsafe"
 )
@@ -45,11 +46,11 @@ const (
 
 // sessionFlags are the flags of commands that open a session with a daemon.
 type sessionFlags struct {
-	o *user.Options
+	o *cli.Options
 }
 
 // bindSession adds the flags to a command. name is the private name if none is given; empty lets the daemon invent one.
-func bindSession(cmd *cobra.Command, o *user.Options, name string) *sessionFlags {
+func bindSession(cmd *cobra.Command, o *cli.Options, name string) *sessionFlags {
 	f := cmd.Flags()
 	if f.Lookup("server") == nil { // a command may take several
 		f.StringSliceP("server", "s", []string{client.DefaultAddress}, "`ADDRESS` of the daemon, repeatable: the client uses the first daemon that accepts the session. Write "+addressHelp)
@@ -74,7 +75,7 @@ func bindSession(cmd *cobra.Command, o *user.Options, name string) *sessionFlags
 		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
 	}
 	if f.Lookup("timeout") == nil { // a command may need the word for more than connecting
-		f.DurationVar(&o.Timeout, "timeout", user.DefaultTimeout, "time out a connection after this `DURATION`")
+		f.DurationVar(&o.Timeout, "timeout", cli.DefaultTimeout, "time out a connection after this `DURATION`")
 		_ = cmd.RegisterFlagCompletionFunc("timeout", cobra.NoFileCompletions)
 	}
 	return &sessionFlags{o}
@@ -111,13 +112,13 @@ func (s *sessionFlags) fit(groups ...string) {
 		return long(group, client.MaxGroupName)
 	})
 	if s.o.Long {
-		s.o.Address = user.NativeAddress(s.o.Address)
+		s.o.Address = cli.NativeAddress(s.o.Address)
 	}
 }
 
 // tlsFromEnv returns the settings for TLS of the programs under Spread's names, which have no flags for it.
-func tlsFromEnv() user.TLS {
-	return user.TLS{CA: os.Getenv(envCA), Cert: os.Getenv(envCert), Key: os.Getenv(envKey), Implied: true}
+func tlsFromEnv() cli.TLS {
+	return cli.TLS{CA: os.Getenv(envCA), Cert: os.Getenv(envCert), Key: os.Getenv(envKey), Implied: true}
 }
 
 // tlsEnvUsage is the paragraph about TLS in the help of these programs.
@@ -187,14 +188,11 @@ func bindService(cmd *cobra.Command, initial string) (parse func() (client.Servi
 func failed(program string, err error, stderr io.Writer) int {
 	text := strings.ReplaceAll(termsafe.Escape(err.Error()), "\n", "\n"+program+": ")
 	fmt.Fprintf(stderr, "%s: %s\n", program, text)
-	if exit, ok := errors.AsType[*user.ExitError](err); ok {
-		return exit.Code
-	}
-	return exitFailure
+	return exitCode(err)
 }
 
 // usage gives err the exit status for wrong usage.
-func usage(err error) error { return failure{err, exitUsage} }
+func usage(err error) error { return cli.Exit(cli.ExitUsage, err) }
 
 // groupArgs checks that a command has at least n arguments, the first of which are groups.
 func groupArgs(n int) cobra.PositionalArgs {

@@ -59,7 +59,7 @@ Exit status: 0 success, 1 a daemon failed or did not answer, 2 wrong usage, 5 re
 			}
 			s, err := parseSettings(args)
 			if err != nil {
-				return failure{err, exitUsage}
+				return usage(err)
 			}
 			return monitor.Set(ctx, f.reach, f.out(), s, cmd.OutOrStdout())
 		},

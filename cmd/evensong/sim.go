@@ -49,13 +49,13 @@ Profiles:
 		SilenceErrors: false,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output != "table" && output != "json" {
-				return failure{fmt.Errorf("-o %q: use table or json", output), exitUsage}
+				return usage(fmt.Errorf("-o %q: use table or json", output))
 			}
 			if !slices.Contains(names, b.Profile) {
 				return usage(fmt.Errorf("--profile %s: use %s", b.Profile, strings.Join(names, ", ")))
 			}
 			if history != "" && b.Schedules != 1 {
-				return failure{fmt.Errorf("--history needs --schedules 1"), exitUsage}
+				return usage(fmt.Errorf("--history needs --schedules 1"))
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), terminationSignals...)
 			defer stop()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/server/config"
 	"evensong/internal/shared/termsafe"
@@ -35,7 +36,7 @@ func runSpmonitor(args []string, stdin io.Reader, stdout, stderr io.Writer) int 
 	o := monitor.MenuOptions{}
 	if help, err := parseSpmonitor(args, &r, &o); err != nil {
 		fmt.Fprintf(stderr, "spmonitor: %v\n%s", err, spmonitorUsage)
-		return exitUsage
+		return cli.ExitUsage
 	} else if help {
 		io.WriteString(stdout, spmonitorUsage)
 		return 0

@@ -15,6 +15,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/admin"
+	"evensong/internal/cli"
 	"evensong/internal/cli/user"
 )
 
@@ -50,7 +51,7 @@ The command ends when the daemons have ordered the last message.
 	f.BoolVar(&discard, "self-discard", false, "do not deliver the message to this session")
 	f.IntVar(&p.Repeat, "repeat", 1, "send each message `N` times")
 	f.Float64Var(&p.Rate, "rate", 0, "send at most `N` messages per second (default: no limit)")
-	f.DurationVar(&p.Timeout, "timeout", user.DefaultTimeout, "time out the connection, or the wait for the last message, after this `DURATION`")
+	f.DurationVar(&p.Timeout, "timeout", cli.DefaultTimeout, "time out the connection, or the wait for the last message, after this `DURATION`")
 	for _, name := range []string{"type", "repeat", "rate", "timeout"} {
 		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
 	}

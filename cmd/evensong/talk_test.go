@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/cli/user"
+	"evensong/internal/cli"
 )
 
 // TestGroupNames sends requests to two daemons, one of which does not answer.
@@ -66,9 +66,9 @@ func TestNamesSelectProtocol(t *testing.T) {
 		{"alice-in-wonderland", "chat", true},
 		{"a#b", "chat", false},
 	} {
-		o := user.Options{Address: "db1:4803", Name: row.user}
+		o := cli.Options{Address: "db1:4803", Name: row.user}
 		(&sessionFlags{&o}).fit(row.group)
-		if user.IsNative(o.Address) != row.native {
+		if cli.IsNative(o.Address) != row.native {
 			t.Errorf("user %q, group %q: %s", row.user, row.group, o.Address)
 		}
 	}

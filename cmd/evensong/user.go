@@ -12,12 +12,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/user"
 )
 
 // newUserCommand is "evensong user".
 func newUserCommand() *cobra.Command {
-	var o user.Options
+	var o cli.Options
 	var session *sessionFlags
 	var flush bool
 	cmd := &cobra.Command{
@@ -54,7 +55,7 @@ wrong commands and 5 for refused requests.`,
 		},
 	}
 	cmd.Flags().BoolVar(&flush, "flush", false, "use view synchrony: all members must agree (flush) before each new view")
-	session = bindSession(cmd, &o, user.DefaultName)
+	session = bindSession(cmd, &o, cli.DefaultName)
 	return cmd
 }
 
@@ -72,7 +73,7 @@ const spuserUsage = `usage: spuser [-u name] [-s address] [-r] [-n login -p pass
 // runSpuser runs the program under the names spuser and sptuser, with the flags of Spread's program: a dash, a letter,
 // and the value in the next argument. args does not contain the program's name. It returns the exit status.
 func runSpuser(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	o := user.Options{Address: client.DefaultAddress, Name: user.DefaultName, Timeout: user.DefaultTimeout, Named: true, TLS: tlsFromEnv()}
+	o := cli.Options{Address: client.DefaultAddress, Name: cli.DefaultName, Timeout: cli.DefaultTimeout, Named: true, TLS: tlsFromEnv()}
 	if help, err := parseSpuser(args, &o); err != nil {
 		fmt.Fprintf(stderr, "spuser: %v\n%s", err, spuserUsage)
 		return 2
@@ -97,10 +98,10 @@ const flushUserUsage = `usage: flush_user [-u name] [-s address]
 
 // runFlushUser runs the program under the name flush_user. It returns the exit status.
 func runFlushUser(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	o := user.Options{Address: client.DefaultAddress, Name: user.DefaultName, Timeout: user.DefaultTimeout, Named: true, TLS: tlsFromEnv()}
+	o := cli.Options{Address: client.DefaultAddress, Name: cli.DefaultName, Timeout: cli.DefaultTimeout, Named: true, TLS: tlsFromEnv()}
 	if help, err := parseSpuser(args, &o); err != nil {
 		fmt.Fprintf(stderr, "flush_user: %v\n%s", err, flushUserUsage)
-		return exitUsage
+		return cli.ExitUsage
 	} else if help {
 		io.WriteString(stdout, flushUserUsage+"commands:\n"+user.FlushHelp()+"\n")
 		return 0
@@ -114,7 +115,7 @@ func runFlushUser(args []string, stdin io.Reader, stdout, stderr io.Writer) int 
 }
 
 // parseSpuser reads Spread's flags into o.
-func parseSpuser(args []string, o *user.Options) (help bool, err error) {
+func parseSpuser(args []string, o *cli.Options) (help bool, err error) {
 	values := map[string]*string{"-u": &o.Name, "-s": &o.Address, "-n": &o.Login, "-p": &o.Password}
 	for i := 0; i < len(args); i++ {
 		arg := args[i]

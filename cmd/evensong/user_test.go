@@ -19,22 +19,22 @@ import (
 	"github.com/spf13/pflag"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/bench"
-	"evensong/internal/cli/user"
 	"evensong/internal/proto/frame"
 )
 
 func TestParseSpuser(t *testing.T) {
-	start := user.Options{Address: "4803", Name: "user"}
+	start := cli.Options{Address: "4803", Name: "user"}
 	tests := []struct {
 		args string
-		want user.Options
+		want cli.Options
 		err  string
 	}{
 		{"", start, ""},
-		{"-u bob -s 4804@db1", user.Options{Address: "4804@db1", Name: "bob"}, ""},
-		{"-r", user.Options{Address: "4803", Name: "user", Random: true}, ""},
-		{"-n me -p secret", user.Options{Address: "4803", Name: "user", Login: "me", Password: "secret"}, ""},
+		{"-u bob -s 4804@db1", cli.Options{Address: "4804@db1", Name: "bob"}, ""},
+		{"-r", cli.Options{Address: "4803", Name: "user", Random: true}, ""},
+		{"-n me -p secret", cli.Options{Address: "4803", Name: "user", Login: "me", Password: "secret"}, ""},
 		{"-u", start, "-u needs a value"},
 		{"-x", start, `unknown argument "-x"`},
 		{"chat", start, `unknown argument "chat"`},
@@ -234,7 +234,7 @@ func TestFloodAsksDaemons(t *testing.T) {
 	if code != 0 || strings.Contains(out, "no figures of the daemons") || strings.Contains(out, "+ ? µs") || !strings.Contains(out, "daemons d1,") {
 		t.Errorf("%d, %s%s", code, out, errs)
 	}
-	if code, _, errs := evensong("flood", "--admin", ring.Admin[0]); code != exitUsage || !strings.Contains(errs, "--admin needs --for DURATION") {
+	if code, _, errs := evensong("flood", "--admin", ring.Admin[0]); code != cli.ExitUsage || !strings.Contains(errs, "--admin needs --for DURATION") {
 		t.Errorf("without --for: %d, %s", code, errs)
 	}
 }

@@ -57,7 +57,7 @@ func newVersionCommand() *cobra.Command {
 				fmt.Fprintf(cmd.OutOrStdout(), "\n%s, %s; client protocol %s, daemon protocol %d\n", v.Go, v.System, v.ClientProtocol, v.DaemonProtocol)
 				return nil
 			}
-			return failure{fmt.Errorf("-o %q: use table or json", output), exitUsage}
+			return usage(fmt.Errorf("-o %q: use table or json", output))
 		},
 	}
 	cmd.Flags().StringVarP(&output, "output", "o", "table", "output `FORMAT`: table or json")

@@ -26,10 +26,10 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 	"evensong/internal/cli/load"
 	"evensong/internal/cli/monitor"
-	"evensong/internal/cli/user"
 	"evensong/internal/server/host"
 )
 
@@ -91,7 +91,7 @@ func (r Rate) max() bool { return r == Rate{} }
 // highest rate and at half of it.
 type Config struct {
 	// Session has the options of all sessions. With several sessions, a number is added to its Name.
-	Session user.Options
+	Session cli.Options
 	// Servers are the addresses of the daemons, which get equal shares of the sessions. Empty means Session.Address.
 	Servers []string
 
@@ -234,7 +234,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	for _, s := range b.sessions {
 		wg.Go(func() {
 			if err := s.receive(ctx); ctx.Err() == nil {
-				cancel(user.Explain(err, s.Options))
+				cancel(cli.Explain(err, s.Options))
 			}
 		})
 	}
@@ -338,7 +338,7 @@ func (b *bench) join(ctx context.Context) error {
 	for _, s := range b.sessions {
 		for _, g := range b.groups {
 			if err := s.Conn.Join(ctx, g); err != nil {
-				return user.Explain(err, s.Options)
+				return cli.Explain(err, s.Options)
 			}
 		}
 	}
@@ -347,7 +347,7 @@ func (b *bench) join(ctx context.Context) error {
 			if cause := context.Cause(ctx); cause != nil {
 				return cause
 			}
-			return user.Explain(err, s.Options)
+			return cli.Explain(err, s.Options)
 		}
 	}
 	return nil
@@ -366,7 +366,7 @@ func (b *bench) measure(ctx context.Context, cancel context.CancelCauseFunc, p *
 	for _, s := range b.sessions[:b.Senders] {
 		wg.Go(func() {
 			if err := s.send(ctx, p); err != nil {
-				cancel(user.Explain(err, s.Options))
+				cancel(cli.Explain(err, s.Options))
 			}
 		})
 	}

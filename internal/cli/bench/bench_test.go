@@ -24,10 +24,10 @@ import (
 
 	"evensong/client"
 	"evensong/daemon"
+	"evensong/internal/cli"
 	"evensong/internal/cli/latency"
 	"evensong/internal/cli/load"
 	"evensong/internal/cli/monitor"
-	"evensong/internal/cli/user"
 )
 
 // ringDaemon in the environment has this program be a daemon of a temporary ring.
@@ -68,7 +68,7 @@ func limited(t *testing.T) context.Context {
 // TestLoads: every service with every size at every rate, several senders, receivers and groups.
 func TestLoads(t *testing.T) {
 	c := Config{
-		Session: user.Options{Address: serve(t), Name: "b"}, Services: []client.Service{client.Unreliable, client.FIFO, client.Agreed, client.Safe},
+		Session: cli.Options{Address: serve(t), Name: "b"}, Services: []client.Service{client.Unreliable, client.FIFO, client.Agreed, client.Safe},
 		Bytes: []int{MinBytes, 3000}, Rates: []Rate{{PerSecond: 2000}, {Percent: 50}, {}}, Senders: 2, Receivers: 1, Groups: 3, Window: 20,
 		Warm: -1, Time: 20 * time.Millisecond, NoDaemons: true,
 	}
@@ -228,7 +228,7 @@ func TestRing(t *testing.T) {
 
 // TestNoAdmin: if no daemon answers, there is a warning, and the other figures.
 func TestNoAdmin(t *testing.T) {
-	r, err := Run(limited(t), Config{Session: user.Options{Address: serve(t)}, Rates: []Rate{{}}, Warm: -1, Time: 10 * time.Millisecond, Reach: monitor.Reach{Dir: t.TempDir()}})
+	r, err := Run(limited(t), Config{Session: cli.Options{Address: serve(t)}, Rates: []Rate{{}}, Warm: -1, Time: 10 * time.Millisecond, Reach: monitor.Reach{Dir: t.TempDir()}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -241,7 +241,7 @@ func TestNoAdmin(t *testing.T) {
 func TestStop(t *testing.T) {
 	for _, rate := range []Rate{{}, {PerSecond: 1000}} {
 		stop := make(chan struct{})
-		c := Config{Session: user.Options{Address: serve(t)}, Rates: []Rate{rate}, Warm: -1, Time: time.Hour, NoDaemons: true, Stop: stop}
+		c := Config{Session: cli.Options{Address: serve(t)}, Rates: []Rate{rate}, Warm: -1, Time: time.Hour, NoDaemons: true, Stop: stop}
 		c.Progress = func(p Progress) {
 			if stop != nil && p.Received > 0 {
 				close(stop)
@@ -263,7 +263,7 @@ func TestMeasuredBefore(t *testing.T) {
 	t.Parallel() // it waits
 	for _, first := range []bool{true, false} {
 		ctx, cancel := context.WithCancel(limited(t))
-		c := Config{Session: user.Options{Address: serve(t)}, Bytes: []int{100, 200}, Rates: []Rate{{PerSecond: 100}}, Warm: -1, Time: 1500 * time.Millisecond, NoDaemons: true}
+		c := Config{Session: cli.Options{Address: serve(t)}, Bytes: []int{100, 200}, Rates: []Rate{{PerSecond: 100}}, Warm: -1, Time: 1500 * time.Millisecond, NoDaemons: true}
 		c.Progress = func(p Progress) {
 			if first || strings.Contains(p.Load, "200") {
 				cancel()
@@ -284,7 +284,7 @@ func TestMeasuredBefore(t *testing.T) {
 
 // TestBehind: the report says that a schedule was impossible, and unsent messages count as waiting.
 func TestBehind(t *testing.T) {
-	r, err := Run(limited(t), Config{Session: user.Options{Address: serve(t)}, Rates: []Rate{{PerSecond: 1e8}}, Warm: -1, Time: 10 * time.Millisecond, NoDaemons: true})
+	r, err := Run(limited(t), Config{Session: cli.Options{Address: serve(t)}, Rates: []Rate{{PerSecond: 1e8}}, Warm: -1, Time: 10 * time.Millisecond, NoDaemons: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -298,7 +298,7 @@ func TestBehind(t *testing.T) {
 // rate keeps, the report says so.
 func TestFindRate(t *testing.T) {
 	t.Parallel() // it waits
-	c := Config{Session: user.Options{Address: serve(t)}, Rates: []Rate{{PerSecond: 1000}}, Warm: -1, NoDaemons: true}
+	c := Config{Session: cli.Options{Address: serve(t)}, Rates: []Rate{{PerSecond: 1000}}, Warm: -1, NoDaemons: true}
 	for _, x := range []struct {
 		p99   time.Duration
 		found bool
@@ -355,7 +355,7 @@ func TestRecordUnsent(t *testing.T) {
 
 // TestJudge: lost, doubled and reordered messages are errors.
 func TestJudge(t *testing.T) {
-	b := &bench{Config: Config{Session: user.Options{Address: serve(t)}}, start: time.Now(), groups: []string{"g"}}
+	b := &bench{Config: Config{Session: cli.Options{Address: serve(t)}}, start: time.Now(), groups: []string{"g"}}
 	b.fill()
 	sessions, err := b.dial(limited(t), 2)
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"evensong/daemon"
+	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
-	"evensong/internal/cli/user"
 	"evensong/internal/proto/dataserver"
 	"evensong/replicated"
 )
@@ -194,7 +194,7 @@ func TestMachineImport(t *testing.T) {
 
 	// No program opens half of a state machine, and no backup passes it off as a whole one.
 	_, err := restore(&failing{s, 4}, file, ImportOptions{Space: "main"})
-	if status(err) != user.ExitUnknown {
+	if status(err) != cli.ExitUnknown {
 		t.Fatalf("an interrupted import: %v", err)
 	}
 	if _, err = openTally(t, openSpace(t, d, "main")); err == nil || !strings.Contains(err.Error(), "import") {
@@ -211,7 +211,7 @@ func TestMachineImport(t *testing.T) {
 
 	// Only --replace takes back an operation, and the copies then stop.
 	must(o.Do(t.Context(), "later"))(t)
-	if _, err = restore(s, file, ImportOptions{}); status(err) != user.ExitRefused || readTally(t, o).Pad != "later" {
+	if _, err = restore(s, file, ImportOptions{}); status(err) != cli.ExitRefused || readTally(t, o).Pad != "later" {
 		t.Errorf("an import over another state: %v", err)
 	}
 	must(s.Ask(t.Context(), dataserver.Request{Do: dataserver.DoAdd, Counter: "n"}))(t)

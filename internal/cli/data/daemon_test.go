@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"evensong/daemon"
+	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
-	"evensong/internal/cli/user"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/wal"
@@ -33,7 +33,7 @@ func startDaemon(t *testing.T, dir string) *daemon.Daemon {
 }
 
 func open(t *testing.T, d *daemon.Daemon) *kv.Session {
-	s, err := kv.Open(t.Context(), user.Options{Address: d.ListenAddrs()[0].String(), Timeout: user.DefaultTimeout})
+	s, err := kv.Open(t.Context(), cli.Options{Address: d.ListenAddrs()[0].String(), Timeout: cli.DefaultTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func open(t *testing.T, d *daemon.Daemon) *kv.Session {
 // nothing there.
 func TestDirectory(t *testing.T) {
 	dir := t.TempDir()
-	if _, err := OpenDirectory(dir, false); status(err) != user.ExitFailure || !strings.Contains(err.Error(), "has no replicated data") {
+	if _, err := OpenDirectory(dir, false); status(err) != cli.ExitFailure || !strings.Contains(err.Error(), "has no replicated data") {
 		t.Errorf("an empty directory: %v", err)
 	}
 	value := []byte(`"` + strings.Repeat("x", 1e6) + `"`)
@@ -117,7 +117,7 @@ func TestDamagedDirectory(t *testing.T) {
 	if err := os.WriteFile(files[0], content, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := OpenDirectory(dir, false); status(err) != user.ExitFailure || !strings.Contains(err.Error(), "add --stale") {
+	if _, err := OpenDirectory(dir, false); status(err) != cli.ExitFailure || !strings.Contains(err.Error(), "add --stale") {
 		t.Errorf("%v", err)
 	}
 	stored, err := OpenDirectory(dir, true)
@@ -147,7 +147,7 @@ func TestMissingSnapshot(t *testing.T) {
 	if len(files) != 1 || os.Remove(files[0]) != nil {
 		t.Fatal(files)
 	}
-	if _, err := OpenDirectory(dir, false); status(err) != user.ExitFailure || !strings.Contains(err.Error(), "damaged") {
+	if _, err := OpenDirectory(dir, false); status(err) != cli.ExitFailure || !strings.Contains(err.Error(), "damaged") {
 		t.Error(err)
 	}
 }

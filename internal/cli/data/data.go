@@ -15,13 +15,13 @@ import (
 	"io"
 	"text/tabwriter"
 
-	"evensong/internal/cli/user"
+	"evensong/internal/cli"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/shared/termsafe"
 )
 
 func fail(code int, format string, a ...any) error {
-	return &user.ExitError{Code: code, Err: fmt.Errorf(format, a...)}
+	return cli.Exit(code, fmt.Errorf(format, a...))
 }
 
 // Entries returns a number of entries as text.

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
-	"evensong/internal/cli/user"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 )
@@ -132,7 +132,7 @@ func filled(t *testing.T) *cluster {
 }
 
 func status(err error) int {
-	if e, ok := errors.AsType[*user.ExitError](err); ok {
+	if e, ok := errors.AsType[*cli.ExitError](err); ok {
 		return e.ExitCode()
 	}
 	return 0
@@ -160,7 +160,7 @@ func TestRoundTrip(t *testing.T) {
 		}
 	}
 	var out bytes.Buffer
-	if _, err := Export(t.Context(), to, "none", false, &out); status(err) != user.ExitFailure || !strings.Contains(err.Error(), `the space "none" has no data`) || out.Len() > 0 {
+	if _, err := Export(t.Context(), to, "none", false, &out); status(err) != cli.ExitFailure || !strings.Contains(err.Error(), `the space "none" has no data`) || out.Len() > 0 {
 		t.Errorf("an empty space: %v\n%s", err, &out)
 	}
 }
@@ -174,7 +174,7 @@ func TestOverwrite(t *testing.T) {
 	c.put("limits/more", "1")
 	changed := c.export("main")
 	err := Import(t.Context(), c, strings.NewReader(file), ImportOptions{}, io.Discard)
-	if status(err) != user.ExitRefused || !strings.Contains(err.Error(), `nothing was changed: 2 entries of the space "main" would get another value: limits/eu, visits`) || c.export("main") != changed {
+	if status(err) != cli.ExitRefused || !strings.Contains(err.Error(), `nothing was changed: 2 entries of the space "main" would get another value: limits/eu, visits`) || c.export("main") != changed {
 		t.Errorf("%v", err)
 	}
 	var out bytes.Buffer
@@ -187,7 +187,7 @@ func TestOverwrite(t *testing.T) {
 	}
 	other := newCluster(t)
 	other.put("limits", "1")
-	if err := Import(t.Context(), other, strings.NewReader(file), ImportOptions{Replace: true}, io.Discard); status(err) != user.ExitRefused || other.changes > 0 || !strings.Contains(err.Error(), `"limits" is a counter in the space "main", and a map in the file`) {
+	if err := Import(t.Context(), other, strings.NewReader(file), ImportOptions{Replace: true}, io.Discard); status(err) != cli.ExitRefused || other.changes > 0 || !strings.Contains(err.Error(), `"limits" is a counter in the space "main", and a map in the file`) {
 		t.Errorf("%v", err)
 	}
 }
@@ -203,7 +203,7 @@ func TestInterrupted(t *testing.T) {
 		return nil
 	}
 	err := Import(t.Context(), to, strings.NewReader(file), ImportOptions{}, io.Discard)
-	if status(err) != user.ExitUnknown || !strings.Contains(err.Error(), "the session is lost\n49 of 107 entries are imported") {
+	if status(err) != cli.ExitUnknown || !strings.Contains(err.Error(), "the session is lost\n49 of 107 entries are imported") {
 		t.Errorf("%v", err)
 	}
 	to.before = func(n int) error {
@@ -213,7 +213,7 @@ func TestInterrupted(t *testing.T) {
 		return nil
 	}
 	err = Import(t.Context(), to, strings.NewReader(file), ImportOptions{}, io.Discard)
-	if status(err) != user.ExitFailure || !strings.Contains(err.Error(), "other programs have changed 1 entry meanwhile: limits/eu") {
+	if status(err) != cli.ExitFailure || !strings.Contains(err.Error(), "other programs have changed 1 entry meanwhile: limits/eu") {
 		t.Errorf("%v", err)
 	}
 	if err := Import(t.Context(), to, strings.NewReader(file), ImportOptions{Replace: true}, io.Discard); err != nil || to.export("main") != want {
@@ -238,7 +238,7 @@ func TestTwoImports(t *testing.T) {
 			return Import(t.Context(), to, strings.NewReader(file), ImportOptions{Replace: true}, io.Discard)
 		}
 		err := Import(t.Context(), to, strings.NewReader(file), ImportOptions{Replace: true}, io.Discard)
-		if status(err) != user.ExitFailure || !strings.Contains(err.Error(), "other programs have changed 1 entry meanwhile: visits") {
+		if status(err) != cli.ExitFailure || !strings.Contains(err.Error(), "other programs have changed 1 entry meanwhile: visits") {
 			t.Errorf("%v", err)
 		}
 		if to.export("main") != from.export("main") {
@@ -279,7 +279,7 @@ func TestBadFiles(t *testing.T) {
 	} {
 		to := newCluster(t)
 		err := Import(t.Context(), to, strings.NewReader(c.file), ImportOptions{File: "FILE", Edited: c.edited}, io.Discard)
-		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want) || status(err) != user.ExitFailure || to.changes > 0) {
+		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want) || status(err) != cli.ExitFailure || to.changes > 0) {
 			t.Errorf("%.100q: %v, %d changes; want %s", c.file, err, to.changes, c.want)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
-	"evensong/internal/cli/user"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/wal"
@@ -29,21 +29,21 @@ func OpenDirectory(path string, stale bool) (*Directory, error) {
 	memory, err := wal.Read(wal.Folder(files))
 	switch {
 	case errors.Is(err, os.ErrNotExist) && !errors.Is(err, wal.ErrDamaged):
-		return nil, fail(user.ExitFailure, "there is no directory %s", path)
+		return nil, fail(cli.ExitFailure, "there is no directory %s", path)
 	case errors.Is(err, wal.ErrDamaged) && memory != nil && memory.Epoch != 0 && !stale:
-		return nil, fail(user.ExitFailure, "%s: %w\nto export the older data before the damage, add --stale", files, err)
+		return nil, fail(cli.ExitFailure, "%s: %w\nto export the older data before the damage, add --stale", files, err)
 	case err != nil && (memory == nil || memory.Epoch == 0):
-		return nil, fail(user.ExitFailure, "%s: %w", files, err)
+		return nil, fail(cli.ExitFailure, "%s: %w", files, err)
 	case memory == nil:
-		return nil, fail(user.ExitFailure, "%s has no replicated data", path)
+		return nil, fail(cli.ExitFailure, "%s has no replicated data", path)
 	}
 	damage := err
 	state, err := replica.Replay(memory)
 	if err != nil {
-		return nil, fail(user.ExitFailure, "%s: %w", files, err)
+		return nil, fail(cli.ExitFailure, "%s: %w", files, err)
 	}
 	if !state.Known() {
-		return nil, fail(user.ExitFailure, "%s: the data needs a later release of this program", files)
+		return nil, fail(cli.ExitFailure, "%s: the data needs a later release of this program", files)
 	}
 	d := &Directory{damage, dataserver.NewGateway(1)}
 	d.gateway.HandleState(0, 0, state, &dataserver.Effects{})

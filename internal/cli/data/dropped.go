@@ -13,7 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"evensong/internal/cli/user"
+	"evensong/internal/cli"
 	store "evensong/internal/proto/data"
 	"evensong/internal/server/wal"
 	"evensong/internal/shared/termsafe"
@@ -49,19 +49,19 @@ func Dropped(path string, asJSON bool, w io.Writer) error {
 	items, err := wal.ReadDropped(wal.Folder(dataFiles(path)))
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return fail(user.ExitFailure, "there is no directory %s", path)
+		return fail(cli.ExitFailure, "there is no directory %s", path)
 	case err != nil && !errors.Is(err, wal.ErrDamaged):
-		return fail(user.ExitFailure, "%s: %w", path, err)
+		return fail(cli.ExitFailure, "%s: %w", path, err)
 	}
 	if owner, _ := wal.Owner(wal.Folder(dataFiles(path))); owner == 0 && len(items) == 0 && err == nil {
-		return fail(user.ExitFailure, "%s has no replicated data", path)
+		return fail(cli.ExitFailure, "%s has no replicated data", path)
 	}
 	changes := []droppedChange{}
 	for _, item := range items {
 		changes = append(changes, changesOf(item)...)
 	}
 	if err != nil {
-		err = fail(user.ExitFailure, "%s: %w", path, err)
+		err = fail(cli.ExitFailure, "%s: %w", path, err)
 	}
 	if asJSON {
 		return errors.Join(err, json.NewEncoder(w).Encode(changes))

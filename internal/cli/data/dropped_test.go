@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/cli/user"
+	"evensong/internal/cli"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/wal"
@@ -64,7 +64,7 @@ func TestDropped(t *testing.T) {
 	shorten("dropped")
 	err = Dropped(dir, true, &out)
 	want = `{"began":"1970-01-01T00:00:01Z","position":12,"operation":"put","space":"main","object":"m","key":"b","text":"paid","conditional":true}`
-	if status(err) != user.ExitFailure || !strings.Contains(out.String(), want) {
+	if status(err) != cli.ExitFailure || !strings.Contains(out.String(), want) {
 		t.Errorf("a damaged list: %v\n%s", err, &out)
 	}
 	if err := Dropped(filepath.Join(dir, "typo"), false, &out); err == nil || !strings.Contains(err.Error(), "there is no directory") {

@@ -20,9 +20,9 @@ import (
 	"syscall"
 	"time"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 	"evensong/internal/cli/kv"
-	"evensong/internal/cli/user"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/server/wal"
@@ -73,9 +73,9 @@ func Export(ctx context.Context, s Session, space string, stale bool, w io.Write
 	case err != nil:
 		return x.Exported, err
 	case x.Spaces == 0 && len(machines) > 0:
-		return x.Exported, fail(user.ExitFailure, "the space %q has only state machines; to export them, use --all", space)
+		return x.Exported, fail(cli.ExitFailure, "the space %q has only state machines; to export them, use --all", space)
 	case x.Spaces == 0:
-		return x.Exported, fail(user.ExitFailure, "the space %q has no data; \"evensong data spaces\" lists those that have", space)
+		return x.Exported, fail(cli.ExitFailure, "the space %q has no data; \"evensong data spaces\" lists those that have", space)
 	}
 	x.Omitted = omitted(ctx, s, space, machines)
 	return x.Exported, x.finish()
@@ -129,7 +129,7 @@ func ExportAll(ctx context.Context, s Session, stale bool, w io.Writer) (Exporte
 			return x.Exported, err
 		}
 		if hidden {
-			return x.Exported, fail(user.ExitRefused, "the access rules do not permit this client to read all spaces; "+
+			return x.Exported, fail(cli.ExitRefused, "the access rules do not permit this client to read all spaces; "+
 				"add the rule \"allow read space=*\" for it, or export single spaces with --space")
 		}
 		for _, e := range all {
@@ -145,7 +145,7 @@ func ExportAll(ctx context.Context, s Session, stale bool, w io.Writer) (Exporte
 		}
 	}
 	if x.Spaces == 0 {
-		return x.Exported, fail(user.ExitFailure, "no space has data, so there is nothing to export")
+		return x.Exported, fail(cli.ExitFailure, "no space has data, so there is nothing to export")
 	}
 	return x.Exported, x.finish()
 }
@@ -181,9 +181,9 @@ func (x *exporter) space(ctx context.Context, r dataserver.Request, begin func(p
 	})
 	switch {
 	case outcome == dataserver.NoMajority:
-		err = fail(user.ExitRefused, "%w\nto export the data that this daemon has, add --stale", err)
+		err = fail(cli.ExitRefused, "%w\nto export the data that this daemon has, add --stale", err)
 	case outcome == dataserver.Invalid && r.Machines:
-		err = fail(user.ExitFailure, "%w\nupgrade the daemon, or read its state directory with --dir", errOlder)
+		err = fail(cli.ExitFailure, "%w\nupgrade the daemon, or read its state directory with --dir", errOlder)
 	}
 	return err
 }
@@ -205,11 +205,11 @@ func (x *exporter) count(space string, lines []byte) error {
 		l, err := dataserver.ParseLine(line)
 		switch {
 		case err != nil:
-			return fail(user.ExitFailure, "the daemon's answer is invalid: %w", err)
+			return fail(cli.ExitFailure, "the daemon's answer is invalid: %w", err)
 		case l.Key == store.BornKey:
 			x.Machines++
 		case l.Key == store.BaseKey && string(l.Value) == store.Importing:
-			return fail(user.ExitFailure, "an import has not finished the state machine %q of the space %q; "+
+			return fail(cli.ExitFailure, "an import has not finished the state machine %q of the space %q; "+
 				"wait for that import, or repeat it", l.Map, space)
 		}
 	}

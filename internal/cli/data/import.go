@@ -14,8 +14,8 @@ import (
 	"strconv"
 	"strings"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
-	"evensong/internal/cli/user"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/shared/termsafe"
 )
@@ -71,7 +71,7 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 		err = b.choose(o.Space)
 	}
 	if err != nil {
-		return fail(user.ExitFailure, "cannot import %s, so nothing was changed: %w", o.File, err)
+		return fail(cli.ExitFailure, "cannot import %s, so nothing was changed: %w", o.File, err)
 	}
 	var all []*restore
 	for _, s := range b.spaces {
@@ -105,7 +105,7 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 		incomplete = append(incomplete, r.incomplete())
 	}
 	if err := errors.Join(incomplete...); err != nil {
-		return fail(user.ExitFailure, "%w", err)
+		return fail(cli.ExitFailure, "%w", err)
 	}
 	return nil
 }
@@ -127,11 +127,11 @@ func (b *backup) choose(name string) error {
 // conflicts returns an error if the import would replace an entry or a state machine.
 func (r *restore) conflicts() error {
 	if len(r.differ) > 0 {
-		return fail(user.ExitRefused, "nothing was changed: %s of the space %q would get another value: %s\nto replace them, add --replace\nto keep them and import the others, add --keep", Entries(len(r.differ)), r.name, r.names())
+		return fail(cli.ExitRefused, "nothing was changed: %s of the space %q would get another value: %s\nto replace them, add --replace\nto keep them and import the others, add --keep", Entries(len(r.differ)), r.name, r.names())
 	}
 	for _, m := range r.machines {
 		if r.replaces(m) {
-			return fail(user.ExitRefused, "nothing was changed: the state machine %q of the space %q has another state\n"+
+			return fail(cli.ExitRefused, "nothing was changed: the state machine %q of the space %q has another state\n"+
 				"to replace it, stop its programs and add --replace; to keep it, add --keep", m.name, r.name)
 		}
 	}
@@ -189,12 +189,12 @@ func (r *restore) compare(ctx context.Context, t Target) error {
 		for line := range bytes.Lines(a.Lines) {
 			l, err := dataserver.ParseLine(line)
 			if err != nil {
-				return fail(user.ExitFailure, "the daemon's answer is invalid: %w", err)
+				return fail(cli.ExitFailure, "the daemon's answer is invalid: %w", err)
 			}
 			object := l.Map + l.Counter
 			kind := r.kinds[object]
 			if kind != "" && kind != kindOf(&l) {
-				return fail(user.ExitRefused, "nothing was changed: %q is a %s in the space %q, and a %s in the file", object, kindOf(&l), r.name, kind)
+				return fail(cli.ExitRefused, "nothing was changed: %q is a %s in the space %q, and a %s in the file", object, kindOf(&l), r.name, kind)
 			}
 			if l.Machine && kind != "" {
 				stored.add(&l)
@@ -215,7 +215,7 @@ func (r *restore) compare(ctx context.Context, t Target) error {
 		return nil
 	})
 	if outcome == dataserver.Invalid && q.Machines {
-		return fail(user.ExitFailure, "nothing was changed: %w; upgrade it", errOlder)
+		return fail(cli.ExitFailure, "nothing was changed: %w; upgrade it", errOlder)
 	}
 	r.found = map[string]*machine{}
 	for _, m := range stored.assemble() {
@@ -319,9 +319,9 @@ func (r *restore) requests() iter.Seq[dataserver.Request] {
 
 // interrupted describes the progress of an interrupted import.
 func (r *restore) interrupted(err error) error {
-	code := user.ExitUnknown
-	if e, ok := errors.AsType[*user.ExitError](err); ok && e.Code == user.ExitRefused {
-		code = user.ExitRefused
+	code := cli.ExitUnknown
+	if e, ok := errors.AsType[*cli.ExitError](err); ok && e.Code == cli.ExitRefused {
+		code = cli.ExitRefused
 	}
 	return fail(code, "%w\n%d of %s are imported, possibly more; repeat the command to continue", err, r.written+r.same, Entries(len(r.lines)))
 }

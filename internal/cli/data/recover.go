@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
-	"evensong/internal/cli/user"
 	"evensong/internal/server/config"
 )
 
@@ -61,7 +61,7 @@ func preview(w io.Writer, d *admin.DataState, r *admin.Recovery) error {
 	if names := missingVoters(d); names != "" {
 		fmt.Fprintf(w, "First stop %s, if they still run: the updates that they take would be lost later.\n", names)
 	}
-	return fail(user.ExitUsage, "nothing is changed; to begin with this data, add --yes")
+	return fail(cli.ExitUsage, "nothing is changed; to begin with this data, add --yes")
 }
 
 func writeCopies(w io.Writer, d *admin.DataState) error {
@@ -121,7 +121,7 @@ func losses(d *admin.DataState, r *admin.Recovery) (string, error) {
 	i := slices.IndexFunc(d.Choices, func(c admin.DataCopy) bool { return config.ShortName(c.Name) == config.ShortName(r.From) })
 	switch {
 	case r.From == "":
-		return "", fail(user.ExitUsage, "choose a copy with --from DAEMON, or use --empty to start without data")
+		return "", fail(cli.ExitUsage, "choose a copy with --from DAEMON, or use --empty to start without data")
 	case i < 0:
 		return "", fmt.Errorf("%s is not connected", r.From)
 	case d.Choices[i].Began.IsZero():

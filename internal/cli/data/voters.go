@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"text/tabwriter"
@@ -14,7 +13,6 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/cli/monitor"
-	"evensong/internal/cli/user"
 )
 
 // ask calls f with a daemon, which may wait a few seconds for the others. It gives a refusal its exit status.
@@ -26,11 +24,7 @@ func ask(ctx context.Context, r *monitor.Reach, f func(context.Context, *admin.C
 	defer t.Client.Close()
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(r.Timeout, 5*time.Second))
 	defer cancel()
-	err = f(ctx, t.Client)
-	if e, ok := errors.AsType[*admin.Error](err); ok && e.Refused() {
-		return fail(user.ExitRefused, "%w", err)
-	}
-	return err
+	return monitor.Refusal(f(ctx, t.Client))
 }
 
 // Voters lists the voters.

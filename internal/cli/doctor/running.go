@@ -16,6 +16,7 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/admin/ping"
+	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/shared/termsafe"
 )
@@ -91,7 +92,7 @@ func running(ctx context.Context, c *admin.Client) ([]Daemon, error) {
 
 // early adds advice to test without a daemon, unless one has answered or the user must choose one.
 func early(err error) error {
-	_, choice := errors.AsType[*monitor.ExitError](err)
+	_, choice := errors.AsType[*cli.ExitError](err)
 	_, answer := errors.AsType[*admin.Error](err)
 	if choice || answer {
 		return err

@@ -16,14 +16,10 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"evensong/internal/admin"
 	"evensong/internal/admin/history"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/shared/termsafe"
 )
-
-// exitRefused is the exit status if a daemon does not permit a request.
-const exitRefused = 5
 
 // timeFormat shows the order of events.
 const timeFormat = "2006-01-02 15:04:05.000"
@@ -143,15 +139,7 @@ func ask(ctx context.Context, r monitor.Reach, c Choice) (hs []history.History, 
 			errs[i] = nil // several daemons refuse for one reason
 		}
 	}
-	return hs, exit(errors.Join(errs...))
-}
-
-// exit gives a refusal its exit status.
-func exit(err error) error {
-	if e, ok := errors.AsType[*admin.Error](err); ok && e.Refused() {
-		return &monitor.ExitError{Err: err, Code: exitRefused}
-	}
-	return err
+	return hs, monitor.Refusal(errors.Join(errs...))
 }
 
 // line removes control codes from texts of users, which could otherwise steer the terminal, or look like further lines

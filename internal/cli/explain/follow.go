@@ -55,7 +55,7 @@ func Follow(ctx context.Context, r monitor.Reach, c Choice, asJSON bool, w, note
 				return w.error
 			}
 			if e, ok := errors.AsType[*admin.Error](err); ok && e.Refused() {
-				return exit(err)
+				return monitor.Refusal(err)
 			}
 		}
 		if position == "" {

@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 	"evensong/internal/cli/load"
-	"evensong/internal/cli/user"
 	"evensong/internal/proto/frame"
 )
 
@@ -49,7 +49,7 @@ const (
 // Config holds the settings of a flood. The zero value has the defaults of Spread, except for the client's name.
 type Config struct {
 	// Session has the options of all sessions. With several sessions, a number is added to its Name.
-	Session user.Options
+	Session cli.Options
 	// Servers are the addresses of the daemons, which get equal shares of the sessions. Empty means Session.Address.
 	Servers []string
 	Group   string
@@ -127,7 +127,7 @@ func (c Config) Validate() error {
 	check(c.Messages > 0, "--messages %d: use at least 1", c.Messages)
 	limit := frame.MaxNativeMessage
 	for _, address := range c.Servers {
-		if !user.IsNative(address) {
+		if !cli.IsNative(address) {
 			limit = MaxBytes
 		}
 	}
@@ -174,7 +174,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 				if len(c.Servers) > 1 {
 					err = fmt.Errorf("the session at %s: %w", s.Options.Address, err)
 				}
-				cancel(user.Explain(err, s.Options))
+				cancel(cli.Explain(err, s.Options))
 			}
 		})
 	}

@@ -17,7 +17,7 @@ import (
 
 	"evensong/client"
 	"evensong/daemon"
-	"evensong/internal/cli/user"
+	"evensong/internal/cli"
 	"evensong/internal/proto/frame"
 )
 
@@ -44,7 +44,7 @@ func limited(t *testing.T) context.Context {
 func TestAlone(t *testing.T) {
 	addr := serve(t)
 	steps, names := 0, ""
-	r, err := Run(limited(t), Config{Session: user.Options{Address: addr, Name: "flooder"}, Messages: 2500, Bytes: 100,
+	r, err := Run(limited(t), Config{Session: cli.Options{Address: addr, Name: "flooder"}, Messages: 2500, Bytes: 100,
 		Started: func(n []string) { names = fmt.Sprint(n) }, Step: func(n int) { steps += n }})
 	if err != nil {
 		t.Fatal(err)
@@ -85,7 +85,7 @@ func TestMembers(t *testing.T) {
 		})
 	}
 	const all = 3*300 + 100
-	flood(Config{Session: user.Options{Name: "long-name"}, Sessions: 3, Messages: 300}, 900, 3*all)
+	flood(Config{Session: cli.Options{Name: "long-name"}, Sessions: 3, Messages: 300}, 900, 3*all)
 	flood(Config{Messages: 100}, 100, all)
 	flood(Config{Direction: ReceiveOnly}, 0, all)
 	wg.Wait()
@@ -97,14 +97,14 @@ func TestOneDirection(t *testing.T) {
 	var wg sync.WaitGroup
 	joined := make(chan struct{})
 	wg.Go(func() {
-		r, err := Run(ctx, Config{Session: user.Options{Address: addr}, Direction: ReceiveOnly, Messages: 150, Started: func([]string) { close(joined) }})
+		r, err := Run(ctx, Config{Session: cli.Options{Address: addr}, Direction: ReceiveOnly, Messages: 150, Started: func([]string) { close(joined) }})
 		if err != nil || r.Received.Messages != 150 || r.Sent.Messages != 0 || r.Latency != nil {
 			t.Errorf("%+v, %v", r, err)
 		}
 	})
 	<-joined
 	awaitMember(t, addr)
-	r, err := Run(ctx, Config{Session: user.Options{Address: addr}, Direction: SendOnly, Messages: 150, Bytes: -1, Service: client.Safe})
+	r, err := Run(ctx, Config{Session: cli.Options{Address: addr}, Direction: SendOnly, Messages: 150, Bytes: -1, Service: client.Safe})
 	if err != nil || r.Sent.Messages != 150 || r.Received.Messages != 0 || r.Size != 0 {
 		t.Errorf("%+v, %v", r, err)
 	}
@@ -135,7 +135,7 @@ func TestMemberGone(t *testing.T) {
 	ctx, cancel := context.WithCancel(limited(t))
 	done := make(chan error, 1)
 	go func() {
-		_, err := Run(limited(t), Config{Session: user.Options{Address: addr}, Messages: 10, Members: 2})
+		_, err := Run(limited(t), Config{Session: cli.Options{Address: addr}, Messages: 10, Members: 2})
 		done <- err
 	}()
 	c, err := client.Dial(ctx, addr, client.WithName("deserter"))
@@ -171,7 +171,7 @@ func TestTooManyMembers(t *testing.T) {
 		cs = append(cs, c)
 	}
 	awaitMember(t, addr)
-	_, err := Run(limited(t), Config{Session: user.Options{Address: addr}, Members: 2})
+	_, err := Run(limited(t), Config{Session: cli.Options{Address: addr}, Members: 2})
 	if err == nil || !strings.Contains(err.Error(), "more than the expected 2") {
 		t.Errorf("%v", err)
 	}
@@ -188,7 +188,7 @@ func TestWaiting(t *testing.T) {
 	alone := make(chan struct{})
 	done := make(chan error, 1)
 	go func() {
-		_, err := Run(ctx, Config{Session: user.Options{Address: addr}, Messages: 10, Sessions: 2, Members: 3, Waiting: func(there, wanted int) {
+		_, err := Run(ctx, Config{Session: cli.Options{Address: addr}, Messages: 10, Sessions: 2, Members: 3, Waiting: func(there, wanted int) {
 			if told = append(told, fmt.Sprintf("%d of %d", there, wanted)); there == 2 {
 				close(alone)
 			}
@@ -196,7 +196,7 @@ func TestWaiting(t *testing.T) {
 		done <- err
 	}()
 	<-alone
-	if _, err := Run(ctx, Config{Session: user.Options{Address: addr}, Messages: 10, Members: 3}); err != nil {
+	if _, err := Run(ctx, Config{Session: cli.Options{Address: addr}, Messages: 10, Members: 3}); err != nil {
 		t.Error(err)
 	}
 	if err := <-done; err != nil {
@@ -205,7 +205,7 @@ func TestWaiting(t *testing.T) {
 	if n := len(told); n < 2 || told[n-2] != "2 of 3" || told[n-1] != "3 of 3" {
 		t.Errorf("%q", told)
 	}
-	_, err := Run(ctx, Config{Session: user.Options{Address: addr}, Messages: 10, Sessions: 2, Waiting: func(there, wanted int) { t.Errorf("waits for itself, %d of %d", there, wanted) }})
+	_, err := Run(ctx, Config{Session: cli.Options{Address: addr}, Messages: 10, Sessions: 2, Waiting: func(there, wanted int) { t.Errorf("waits for itself, %d of %d", there, wanted) }})
 	if err != nil {
 		t.Error(err)
 	}
@@ -235,7 +235,7 @@ func TestServers(t *testing.T) {
 		d.Close()
 	}()
 	_, err = Run(limited(t), Config{Servers: []string{addr, second}, Members: 3, Waiting: func(int, int) { once.Do(func() { close(joined) }) }})
-	if exit, ok := errors.AsType[*user.ExitError](err); !ok || exit.Code != 1 || !strings.Contains(err.Error(), "the session at "+second) {
+	if exit, ok := errors.AsType[*cli.ExitError](err); !ok || exit.Code != 1 || !strings.Contains(err.Error(), "the session at "+second) {
 		t.Errorf("one that went: %v", err)
 	}
 }
@@ -250,7 +250,7 @@ func TestStuck(t *testing.T) {
 	defer c.Close()
 	c.Join(t.Context(), DefaultGroup)
 	const patience = 3 * time.Second // the flood must not time out while its own messages are under way
-	_, err = Run(limited(t), Config{Session: user.Options{Address: addr}, Messages: 10, Members: 2, Patience: patience})
+	_, err = Run(limited(t), Config{Session: cli.Options{Address: addr}, Messages: 10, Members: 2, Patience: patience})
 	if err == nil || !strings.Contains(err.Error(), "timed out with 10 messages sent and 10 received") {
 		t.Errorf("%v", err)
 	}
@@ -276,8 +276,8 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("%+v: %v, want %q", tt.c, err, tt.want)
 		}
 	}
-	_, err := Run(t.Context(), Config{Session: user.Options{Address: "unix:/nowhere/here"}})
-	if exit, ok := errors.AsType[*user.ExitError](err); !ok || exit.Code != 1 || !errors.Is(err, client.ErrCouldNotConnect) {
+	_, err := Run(t.Context(), Config{Session: cli.Options{Address: "unix:/nowhere/here"}})
+	if exit, ok := errors.AsType[*cli.ExitError](err); !ok || exit.Code != 1 || !errors.Is(err, client.ErrCouldNotConnect) {
 		t.Errorf("%v", err)
 	}
 }

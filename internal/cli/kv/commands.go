@@ -14,8 +14,8 @@ import (
 	"text/tabwriter"
 	"unicode/utf8"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
-	"evensong/internal/cli/user"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/shared/termsafe"
@@ -45,7 +45,7 @@ func ReadValue(in io.Reader) ([]byte, error) {
 		return nil, err
 	}
 	if len(text) > data.MaxValue+1 {
-		return nil, fail(user.ExitUsage, fmt.Errorf("the value is larger than %d bytes", data.MaxValue))
+		return nil, cli.Exit(cli.ExitUsage, fmt.Errorf("the value is larger than %d bytes", data.MaxValue))
 	}
 	if utf8.Valid(text) {
 		text = bytes.TrimSuffix(bytes.TrimSuffix(text, []byte("\n")), []byte("\r"))
@@ -85,8 +85,8 @@ func deletable(space, m, key string) error {
 	if !slices.ContainsFunc([]string{lockPrefix, leadPrefix, splitPrefix}, func(p string) bool { return strings.HasPrefix(m, p) }) {
 		return nil
 	}
-	return &user.ExitError{
-		Code: user.ExitRefused, Err: fmt.Errorf("%s/%s ends with its program; end that instead", m, key),
+	return &cli.ExitError{
+		Code: cli.ExitRefused, Err: fmt.Errorf("%s/%s ends with its program; end that instead", m, key),
 		Hint: fmt.Sprintf("\"evensong kv list --space %s %s\" shows which program that is", space, m),
 	}
 }
@@ -204,7 +204,7 @@ const (
 
 // Names returns a page of names for the beginning of a text: maps and counters of a space, or the keys of the map that
 // it names.
-func Names(ctx context.Context, o user.Options, space, typed string) (names []string, err error) {
+func Names(ctx context.Context, o cli.Options, space, typed string) (names []string, err error) {
 	s, err := Open(ctx, o)
 	if err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/user"
 	"evensong/internal/proto/dataserver"
 )
@@ -22,22 +23,22 @@ const answerTime = 15 * time.Second
 // Session sends requests to a daemon.
 type Session struct {
 	conn   user.Conn
-	o      user.Options
+	o      cli.Options
 	daemon string // private name for requests
 	asked  int
 }
 
 // Open opens a session. It always uses the Evensong protocol, because only this protocol supports all values.
-func Open(ctx context.Context, o user.Options) (*Session, error) {
-	o.Address = user.NativeAddress(o.Address)
-	conn, err := user.Dial(ctx, o, client.WithMembership(false))
+func Open(ctx context.Context, o cli.Options) (*Session, error) {
+	o.Address = cli.NativeAddress(o.Address)
+	conn, err := cli.Dial(ctx, o, client.WithMembership(false))
 	if err != nil {
-		return nil, user.Explain(err, o)
+		return nil, cli.Explain(err, o)
 	}
 	return newSession(conn, o), nil
 }
 
-func newSession(conn user.Conn, o user.Options) *Session {
+func newSession(conn user.Conn, o cli.Options) *Session {
 	me := conn.PrivateGroup()
 	return &Session{conn: conn, o: o, daemon: "#!data" + me[strings.LastIndexByte(me, '#'):]}
 }
@@ -45,11 +46,11 @@ func newSession(conn user.Conn, o user.Options) *Session {
 // Close ends the session.
 func (s *Session) Close() error { return s.conn.Close() }
 
-// Ask sends a request and returns its answer. The error is an *user.ExitError. It has a text for users and the exit
+// Ask sends a request and returns its answer. The error is an *cli.ExitError. It has a text for users and the exit
 // code of the outcome, and the answer is valid unless its outcome is empty.
 func (s *Session) Ask(ctx context.Context, r dataserver.Request) (a dataserver.Answer, err error) {
 	if _, err := dataserver.ParseRequest(r.Encode()); err != nil {
-		return a, fail(user.ExitUsage, err)
+		return a, cli.Exit(cli.ExitUsage, err)
 	}
 	if _, err := s.send(ctx, &r); err != nil {
 		return a, err
@@ -73,7 +74,7 @@ func (s *Session) send(ctx context.Context, r *dataserver.Request) (size int, er
 	r.ID = strconv.Itoa(s.asked)
 	body := r.Encode()
 	if err := s.conn.Multicast(ctx, client.FIFO, 0, body, s.daemon); err != nil {
-		return 0, user.Explain(err, s.o)
+		return 0, cli.Explain(err, s.o)
 	}
 	return len(body), nil
 }
@@ -91,7 +92,7 @@ func (s *Session) answer(ctx context.Context, changes bool) (dataserver.Answer, 
 		}
 		a, err := dataserver.ParseAnswer(m.Data)
 		if err != nil {
-			err = fail(user.ExitFailure, fmt.Errorf("the daemon's answer is invalid: %w", err))
+			err = cli.Exit(cli.ExitFailure, fmt.Errorf("the daemon's answer is invalid: %w", err))
 		}
 		return a, err
 	}
@@ -105,36 +106,34 @@ func (s *Session) unanswered(changes bool, err error) error {
 		text = fmt.Sprintf("the daemon did not answer within %v; its release may not support replicated data", answerTime)
 	case !errors.Is(err, context.Canceled):
 		if !changes {
-			return user.Explain(err, s.o)
+			return cli.Explain(err, s.o)
 		}
 		text = err.Error()
 	}
 	if !changes {
-		return fail(user.ExitFailure, errors.New(text))
+		return cli.Exit(cli.ExitFailure, errors.New(text))
 	}
-	return fail(user.ExitUnknown, fmt.Errorf("%s\nthe change may have taken effect; read the value before you try again", text))
+	return cli.Exit(cli.ExitUnknown, fmt.Errorf("%s\nthe change may have taken effect; read the value before you try again", text))
 }
-
-func fail(code int, err error) error { return &user.ExitError{Code: code, Err: err} }
 
 // Outcome is an error with the exit code of an answer; nil: it is done.
 func Outcome(a *dataserver.Answer) error {
-	code := user.ExitRefused
+	code := cli.ExitRefused
 	switch a.Outcome {
 	case dataserver.Done:
 		return nil
 	case dataserver.NotFound, dataserver.TooLarge:
-		code = user.ExitFailure
+		code = cli.ExitFailure
 	case dataserver.Invalid:
-		code = user.ExitUsage
+		code = cli.ExitUsage
 	case dataserver.Unknown:
-		code = user.ExitUnknown
+		code = cli.ExitUnknown
 	case dataserver.Conflict:
-		code = user.ExitConflict
+		code = cli.ExitConflict
 	}
 	text := a.Text
 	if text == "" {
 		text = "the daemon answered: " + a.Outcome
 	}
-	return fail(code, errors.New(text))
+	return cli.Exit(code, errors.New(text))
 }

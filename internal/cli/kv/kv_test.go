@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/user"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
@@ -74,7 +75,7 @@ func (f *fake) Next(ctx context.Context) (client.Event, error) {
 }
 
 func code(err error) int {
-	if e, ok := errors.AsType[*user.ExitError](err); ok {
+	if e, ok := errors.AsType[*cli.ExitError](err); ok {
 		return e.ExitCode()
 	}
 	return 0
@@ -83,7 +84,7 @@ func code(err error) int {
 // TestCommands: what users see.
 func TestCommands(t *testing.T) {
 	f := newFake(t)
-	s := newSession(f, user.Options{})
+	s := newSession(f, cli.Options{})
 	put := func(name, text string) dataserver.Request {
 		r := Name("", name)
 		r.Do = dataserver.DoPut
@@ -107,17 +108,17 @@ func TestCommands(t *testing.T) {
 		{put("limits/eu", `{"PerSecond": 100}`), false, "", 0},
 		{do(dataserver.DoGet, "limits/eu"), false, "{\"PerSecond\":100}\n", 0},
 		{do(dataserver.DoGet, "limits/eu"), true, `{"outcome":"done","version":2,"value":{"PerSecond":100}}` + "\n", 0},
-		{conditional, false, "", user.ExitConflict},
-		{conditional, true, `{"outcome":"conflict","text":"limits/eu has version 2","version":2}` + "\n", user.ExitConflict},
+		{conditional, false, "", cli.ExitConflict},
+		{conditional, true, `{"outcome":"conflict","text":"limits/eu has version 2","version":2}` + "\n", cli.ExitConflict},
 		{put("names/a/b", "<Ada> & \"Ben\"\n"), true, `{"outcome":"done","version":5}` + "\n", 0},
 		{do(dataserver.DoGet, "names/a/b"), false, "<Ada> & \"Ben\"\n", 0},
 		{put("names/raw", "\xff\n"), false, "", 0},
 		{do(dataserver.DoGet, "names/raw"), false, "\xff\n", 0},
-		{do(dataserver.DoGet, "limits/us"), false, "", user.ExitFailure},
+		{do(dataserver.DoGet, "limits/us"), false, "", cli.ExitFailure},
 		{do(dataserver.DoDelete, "limits/us"), false, "", 0},
 		{do(dataserver.DoAdd, "visits"), false, "1\n", 0},
 		{do(dataserver.DoGet, "visits"), false, "1\n", 0},
-		{do(dataserver.DoGet, "limits/"), false, "", user.ExitUsage},
+		{do(dataserver.DoGet, "limits/"), false, "", cli.ExitUsage},
 	} {
 		var out bytes.Buffer
 		err := s.Do(t.Context(), c.r, Output{&out, c.json})
@@ -152,7 +153,7 @@ func TestCommands(t *testing.T) {
 
 // A list shows which program has a lock. The command refuses to delete the entry of that program.
 func TestHolder(t *testing.T) {
-	s := newSession(newFake(t), user.Options{})
+	s := newSession(newFake(t), cli.Options{})
 	for _, key := range []string{"lock:l/b", "lock:l/a", "lead:l/c"} {
 		r := Name("demo", key)
 		r.Do, r.Value = dataserver.DoPut, []byte(`"ada"`)
@@ -160,7 +161,7 @@ func TestHolder(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.Do, r.Value = dataserver.DoDelete, nil
-		if err := s.Do(t.Context(), r, Output{}); code(err) != user.ExitRefused || !strings.Contains(err.Error(), "list --space demo "+r.Map) {
+		if err := s.Do(t.Context(), r, Output{}); code(err) != cli.ExitRefused || !strings.Contains(err.Error(), "list --space demo "+r.Map) {
 			t.Error(err)
 		}
 	}
@@ -189,7 +190,7 @@ func TestWarning(t *testing.T) {
 
 // TestNames: the completions of a shell.
 func TestNames(t *testing.T) {
-	s := newSession(newFake(t), user.Options{})
+	s := newSession(newFake(t), cli.Options{})
 	for _, name := range []string{"limits/eu", "limits/us", "names/a"} {
 		r := Name("", name)
 		r.Do, r.Value = dataserver.DoPut, []byte("1")
@@ -210,7 +211,7 @@ func TestNames(t *testing.T) {
 // TestListPages: a long list is complete.
 func TestListPages(t *testing.T) {
 	f := newFake(t)
-	s := newSession(f, user.Options{})
+	s := newSession(f, cli.Options{})
 	for i := range 50 {
 		r := Name("", "m/"+strings.Repeat("k", i+1))
 		r.Do, r.Value = dataserver.DoPut, []byte("1")
@@ -229,8 +230,8 @@ func TestListPages(t *testing.T) {
 func TestUnanswered(t *testing.T) {
 	f := newFake(t)
 	f.lose = true
-	s := newSession(f, user.Options{})
-	for verb, want := range map[string]int{dataserver.DoGet: user.ExitFailure, dataserver.DoStatus: user.ExitFailure, dataserver.DoAdd: user.ExitUnknown} {
+	s := newSession(f, cli.Options{})
+	for verb, want := range map[string]int{dataserver.DoGet: cli.ExitFailure, dataserver.DoStatus: cli.ExitFailure, dataserver.DoAdd: cli.ExitUnknown} {
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(10*time.Millisecond, cancel)
 		r := dataserver.Request{Do: verb, Counter: "c"}
@@ -238,7 +239,7 @@ func TestUnanswered(t *testing.T) {
 			r.Counter = ""
 		}
 		_, err := s.Ask(ctx, r)
-		if code(err) != want || strings.Contains(err.Error(), "may have taken effect") != (want == user.ExitUnknown) {
+		if code(err) != want || strings.Contains(err.Error(), "may have taken effect") != (want == cli.ExitUnknown) {
 			t.Errorf("%s: status %d, %v", verb, code(err), err)
 		}
 	}

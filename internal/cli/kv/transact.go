@@ -14,7 +14,7 @@ import (
 	"strconv"
 	"strings"
 
-	"evensong/internal/cli/user"
+	"evensong/internal/cli"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 )
@@ -61,13 +61,13 @@ func ParseTransaction(space string, steps []string) (*Transaction, error) {
 	var err error
 	if len(steps) == 1 && isJSON(steps[0]) {
 		if t.Request, err = dataserver.ParseTransaction(space, []byte(steps[0])); err != nil {
-			return nil, fail(user.ExitUsage, err)
+			return nil, cli.Exit(cli.ExitUsage, err)
 		}
 		return t, nil
 	}
 	for _, step := range steps {
 		if err := t.add(step); err != nil {
-			return nil, fail(user.ExitUsage, fmt.Errorf("%.100q: %w", step, err))
+			return nil, cli.Exit(cli.ExitUsage, fmt.Errorf("%.100q: %w", step, err))
 		}
 	}
 	return t, nil

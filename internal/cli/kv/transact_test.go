@@ -9,13 +9,13 @@ import (
 	"testing"
 
 	"evensong/client"
-	"evensong/internal/cli/user"
+	"evensong/internal/cli"
 	"evensong/internal/proto/dataserver"
 )
 
 // TestTransact: the steps of a shell, in this order, at one daemon.
 func TestTransact(t *testing.T) {
-	s := newSession(newFake(t), user.Options{})
+	s := newSession(newFake(t), cli.Options{})
 	for _, c := range []struct {
 		steps string // one on each line
 		want  string // part of the error
@@ -24,26 +24,26 @@ func TestTransact(t *testing.T) {
 		{"if jobs/7 version 0\nput jobs/7 waiting\nadd all", "", 0},
 		{"if jobs/7 = waiting\nif all = 1\n\n# a comment\nput jobs/7 {\"by\": \"B\u00fccher\"}\r\nput jobs/8  a  b\nadd all 3", "", 0},
 		{`if jobs/7 = { "by":"B\u00fccher" }` + "\nif jobs/8 =  a  b\nif all = 4\ndelete jobs/7", "", 0},
-		{"if jobs/8 = b\nadd all", "jobs/8 is  a  b, not b", user.ExitConflict},
-		{"if jobs/7 = waiting\nadd all", "jobs/7 does not exist", user.ExitConflict},
-		{"if all = 5\nadd all", "all is 4, not 5", user.ExitConflict},
-		{"if jobs/8 version 0\nadd all", "jobs/8 has version", user.ExitConflict},
-		{"if jobs/8 =  a  b\nif all version 99\nadd all", "all has version", user.ExitConflict},
+		{"if jobs/8 = b\nadd all", "jobs/8 is  a  b, not b", cli.ExitConflict},
+		{"if jobs/7 = waiting\nadd all", "jobs/7 does not exist", cli.ExitConflict},
+		{"if all = 5\nadd all", "all is 4, not 5", cli.ExitConflict},
+		{"if jobs/8 version 0\nadd all", "jobs/8 has version", cli.ExitConflict},
+		{"if jobs/8 =  a  b\nif all version 99\nadd all", "all has version", cli.ExitConflict},
 		{`{"if":[{"map":"jobs","key":"7","version":0}],` + "\n" + `"then":[{"do":"put","map":"jobs","key":"7","value":1}]}`, "", 0},
-		{`{"if":[{"map":"jobs","key":"7","version":0}]}`, "jobs/7 has version", user.ExitConflict},
-		{`{"then":[{"do":"put","map":"jobs","value":1}]}`, `put needs a "map" and a "key"`, user.ExitUsage},
-		{"add all\nadd all", "all is changed twice", user.ExitUsage},
-		{"", "transact needs", user.ExitUsage},
-		{"set jobs/7 1", `"set jobs/7 1": a step begins with if, put, delete or add`, user.ExitUsage},
-		{"put jobs 1", "put needs MAP/KEY", user.ExitUsage},
-		{"put jobs/7", "put needs a value", user.ExitUsage},
-		{"delete jobs/7 1", "delete takes only MAP/KEY", user.ExitUsage},
-		{"add jobs/7", "add needs a counter", user.ExitUsage},
-		{"add all many", `"many" is not a whole number`, user.ExitUsage},
-		{"if", "if needs MAP/KEY", user.ExitUsage},
-		{"if jobs/7 == 1", `write "= VALUE" or "version N"`, user.ExitUsage},
-		{"if jobs/7 version x", `"x" is not a version`, user.ExitUsage},
-		{"delete lock:report/1", "ends with its program", user.ExitRefused},
+		{`{"if":[{"map":"jobs","key":"7","version":0}]}`, "jobs/7 has version", cli.ExitConflict},
+		{`{"then":[{"do":"put","map":"jobs","value":1}]}`, `put needs a "map" and a "key"`, cli.ExitUsage},
+		{"add all\nadd all", "all is changed twice", cli.ExitUsage},
+		{"", "transact needs", cli.ExitUsage},
+		{"set jobs/7 1", `"set jobs/7 1": a step begins with if, put, delete or add`, cli.ExitUsage},
+		{"put jobs 1", "put needs MAP/KEY", cli.ExitUsage},
+		{"put jobs/7", "put needs a value", cli.ExitUsage},
+		{"delete jobs/7 1", "delete takes only MAP/KEY", cli.ExitUsage},
+		{"add jobs/7", "add needs a counter", cli.ExitUsage},
+		{"add all many", `"many" is not a whole number`, cli.ExitUsage},
+		{"if", "if needs MAP/KEY", cli.ExitUsage},
+		{"if jobs/7 == 1", `write "= VALUE" or "version N"`, cli.ExitUsage},
+		{"if jobs/7 version x", `"x" is not a version`, cli.ExitUsage},
+		{"delete lock:report/1", "ends with its program", cli.ExitRefused},
 	} {
 		steps, err := ReadSteps(strings.NewReader(c.steps))
 		if err != nil {
@@ -88,9 +88,9 @@ func (r *rival) Multicast(ctx context.Context, service client.Service, kind int1
 
 // A condition about a value holds, however often another program writes this value.
 func TestTransactRace(t *testing.T) {
-	for put, want := range map[string]int{"1": 0, "3": user.ExitConflict} {
+	for put, want := range map[string]int{"1": 0, "3": cli.ExitConflict} {
 		r := &rival{newFake(t), put, 3}
-		s := newSession(r, user.Options{})
+		s := newSession(r, cli.Options{})
 		first := Name("", "jobs/7")
 		first.Do, first.Value = dataserver.DoPut, []byte("1")
 		if _, err := s.Ask(t.Context(), first); err != nil {

@@ -13,8 +13,8 @@ import (
 	"unicode/utf8"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
-	"evensong/internal/cli/user"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/shared/termsafe"
 	"evensong/replicated"
@@ -56,7 +56,7 @@ func (s *Session) Watch(ctx context.Context, w Watched, out Output) error {
 	defer space.Close()
 	m, err := replicated.OpenMap[[]byte](ctx, space, w.Map)
 	if err != nil {
-		return fail(user.ExitRefused, err)
+		return cli.Exit(cli.ExitRefused, err)
 	}
 	telling, stop := context.WithCancel(ctx)
 	var work sync.WaitGroup
@@ -66,7 +66,7 @@ func (s *Session) Watch(ctx context.Context, w Watched, out Output) error {
 	lines := 0
 	for c, err := range m.Watch(ctx) {
 		if err != nil {
-			return fail(user.ExitFailure, err)
+			return cli.Exit(cli.ExitFailure, err)
 		}
 		if w.Key != "" && c.Key != w.Key {
 			continue
@@ -105,8 +105,8 @@ func tellOutages(ctx context.Context, status func() replicated.Status, notes io.
 }
 
 // OpenSpace opens a space for a command that needs more than requests. The error has an exit code.
-func OpenSpace(ctx context.Context, o user.Options, name string, more ...replicated.Option) (*replicated.Space, error) {
-	o.Address = user.NativeAddress(o.Address)
+func OpenSpace(ctx context.Context, o cli.Options, name string, more ...replicated.Option) (*replicated.Space, error) {
+	o.Address = cli.NativeAddress(o.Address)
 	opts, err := o.Client()
 	if err != nil {
 		return nil, err
@@ -115,14 +115,14 @@ func OpenSpace(ctx context.Context, o user.Options, name string, more ...replica
 		return replicated.Open(ctx, o.Address, name, append(more, replicated.WithClient(opts...))...)
 	}
 	s, err := open(opts)
-	if user.OffersIP(err) {
+	if cli.OffersIP(err) {
 		s, err = open(append(opts, client.WithAuth(client.AuthIP())))
 	}
 	switch {
 	case errors.Is(err, replicated.ErrNoMajority):
-		return nil, fail(user.ExitRefused, err)
+		return nil, cli.Exit(cli.ExitRefused, err)
 	case err != nil:
-		return nil, user.Explain(err, o)
+		return nil, cli.Explain(err, o)
 	}
 	return s, nil
 }
@@ -138,9 +138,9 @@ func (s *Session) DeleteMachine(ctx context.Context, space, name string) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, replicated.ErrUnknown):
-		return fail(user.ExitUnknown, err)
+		return cli.Exit(cli.ExitUnknown, err)
 	}
-	return fail(user.ExitRefused, err)
+	return cli.Exit(cli.ExitRefused, err)
 }
 
 // change prints one change.

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"evensong/client"
-	"evensong/internal/cli/user"
+	"evensong/internal/cli"
 )
 
 // ErrDone ends a loop of this package without an error. Callbacks return it.
@@ -27,13 +27,13 @@ func outcome(err error) error {
 // Session is one connection of a load.
 type Session struct {
 	Conn    *client.Conn
-	Options user.Options // explain its errors
+	Options cli.Options // explain its errors
 }
 
 // Dial opens n sessions. The servers take turns, and names get a number.
-func Dial(ctx context.Context, o user.Options, servers []string, n int) (sessions []Session, err error) {
+func Dial(ctx context.Context, o cli.Options, servers []string, n int) (sessions []Session, err error) {
 	for i := range n {
-		conn, options, err := user.DialOne(ctx, o, servers, i, client.WithPooledMessages())
+		conn, options, err := cli.DialOne(ctx, o, servers, i, client.WithPooledMessages())
 		if err != nil {
 			Close(sessions)
 			return nil, err
@@ -68,7 +68,7 @@ func (s Session) Receive(ctx context.Context, message func(*client.Message) erro
 				err = view(ev)
 			}
 		case *client.Rejected:
-			err = user.RefusedRequest(ev)
+			err = cli.RefusedRequest(ev)
 		}
 		if err != nil {
 			return outcome(err)

@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"time"
 
-	"evensong/internal/cli/user"
+	"evensong/internal/cli"
 	"evensong/internal/proto/dataserver"
 	"evensong/replicated"
 )
@@ -78,7 +78,7 @@ func (j *Job) Find() error {
 	if errors.Is(err, os.ErrPermission) {
 		code = exitNotExecutable
 	}
-	return &user.ExitError{Code: code, Err: err}
+	return cli.Exit(code, err)
 }
 
 // runner is a job under way.
@@ -112,19 +112,19 @@ func (j Job) Run(ctx context.Context, s Space) error {
 		call = s.Lead
 	}
 	err := call(ctx, j.Name, r.start)
-	_, ended := errors.AsType[*user.ExitError](err)
+	_, ended := errors.AsType[*cli.ExitError](err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
 	case errors.Is(err, replicated.ErrLost):
-		return &user.ExitError{
-			Code: user.ExitUnknown, Err: fmt.Errorf("the lock %q was lost while the command ran; another program may have had it meanwhile", j.Name),
+		return &cli.ExitError{
+			Code: cli.ExitUnknown, Err: fmt.Errorf("the lock %q was lost while the command ran; another program may have had it meanwhile", j.Name),
 		}
 	case err == nil, ended:
 		return err
 	case r.late && !r.status.Majority:
-		return &user.ExitError{
-			Code: user.ExitRefused, Err: fmt.Errorf("%q did not start within %v: %w: %s", j.Command[0], j.Wait, replicated.ErrNoMajority, r.status.Advice),
+		return &cli.ExitError{
+			Code: cli.ExitRefused, Err: fmt.Errorf("%q did not start within %v: %w: %s", j.Command[0], j.Wait, replicated.ErrNoMajority, r.status.Advice),
 		}
 	case r.late:
 		what, list := "the lock %q was not free within %v", "lock:"
@@ -134,14 +134,14 @@ func (j Job) Run(ctx context.Context, s Space) error {
 		if j.Space != dataserver.DefaultSpace {
 			list = "--space " + j.Space + " " + list
 		}
-		return &user.ExitError{
-			Code: user.ExitConflict, Err: fmt.Errorf(what, j.Name, j.Wait),
+		return &cli.ExitError{
+			Code: cli.ExitConflict, Err: fmt.Errorf(what, j.Name, j.Wait),
 			Hint: fmt.Sprintf("\"evensong kv list %s\" shows the programs that have it or wait for it", list+j.Name),
 		}
 	case r.ending:
-		return &user.ExitError{Code: user.ExitFailure, Err: errors.New("interrupted before the command started")}
+		return cli.Exit(cli.ExitFailure, errors.New("interrupted before the command started"))
 	}
-	return &user.ExitError{Code: user.ExitRefused, Err: err}
+	return cli.Exit(cli.ExitRefused, err)
 }
 
 // timeOut gives up unless the command has started.
@@ -220,9 +220,9 @@ func (r *runner) start(ctx context.Context, token replicated.Token) error {
 	}
 	switch status := c.ProcessState; {
 	case status == nil:
-		return &user.ExitError{Code: user.ExitFailure, Err: err}
+		return cli.Exit(cli.ExitFailure, err)
 	case !status.Success():
-		return &user.ExitError{Code: exitStatus(status), Err: errors.New("")}
+		return cli.Exit(exitStatus(status), errors.New(""))
 	}
 	return nil
 }
@@ -276,7 +276,7 @@ func (r *runner) begin(ctx context.Context, c *exec.Cmd) error {
 		return ctx.Err()
 	}
 	if err := c.Start(); err != nil {
-		return &user.ExitError{Code: exitNotExecutable, Err: err}
+		return cli.Exit(exitNotExecutable, err)
 	}
 	r.command, r.started = c.Process, true
 	return nil

@@ -17,7 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/cli/user"
+	"evensong/internal/cli"
 	"evensong/replicated"
 )
 
@@ -119,7 +119,7 @@ func (o *output) run(t *testing.T, s *space, j Job, what string) (status int, er
 		j.Stderr = os.Stderr
 	}
 	err = j.Run(t.Context(), s)
-	if e, ok := errors.AsType[*user.ExitError](err); ok {
+	if e, ok := errors.AsType[*cli.ExitError](err); ok {
 		status = e.Code
 	}
 	return status, err
@@ -137,7 +137,7 @@ func TestStatus(t *testing.T) {
 		"kv list --space s lock:l\" shows":         {Majority: true},
 		"no majority of the daemons: b is missing": {Advice: "b is missing"},
 	} {
-		if status, err := o.run(t, &space{wait: true, status: s}, Job{Wait: time.Millisecond}, "print"); (status == user.ExitConflict) != s.Majority || !strings.Contains(err.Error(), want) {
+		if status, err := o.run(t, &space{wait: true, status: s}, Job{Wait: time.Millisecond}, "print"); (status == cli.ExitConflict) != s.Majority || !strings.Contains(err.Error(), want) {
 			t.Error(status, err)
 		}
 	}
@@ -150,7 +150,7 @@ func TestStatus(t *testing.T) {
 		t.Error(status, err)
 	}
 	j := Job{Command: []string{"no-such-program"}}
-	if e, _ := errors.AsType[*user.ExitError](j.Find()); e == nil || e.Code != 127 {
+	if e, _ := errors.AsType[*cli.ExitError](j.Find()); e == nil || e.Code != 127 {
 		t.Error(e)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 )
 
@@ -102,7 +103,7 @@ func (o Output) outcomes(w io.Writer, all []Outcome) error {
 	case err == nil:
 		return nil
 	case refused:
-		return &ExitError{err, exitRefused}
+		return cli.Exit(cli.ExitRefused, err)
 	default:
 		return exit(err)
 	}
@@ -114,7 +115,7 @@ func (o Output) outcomes(w io.Writer, all []Outcome) error {
 func (r *Reach) several(ctx context.Context) (_ []Target, missing []Outcome, err error) {
 	if len(r.Admin) == 0 && !r.All {
 		t, err := r.One(ctx, false)
-		if e, ok := errors.AsType[*ExitError](err); ok && e.Code == exitUsage {
+		if e, ok := errors.AsType[*cli.ExitError](err); ok && e.Code == cli.ExitUsage {
 			return nil, nil, usage("%w, or all of them with --all", e.Err)
 		}
 		if err != nil {

@@ -24,6 +24,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/admin"
+	"evensong/internal/cli"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
@@ -211,7 +212,7 @@ func run(t *testing.T, f func(w io.Writer) error) string {
 }
 
 func code(err error) int {
-	if e, ok := errors.AsType[*ExitError](err); ok {
+	if e, ok := errors.AsType[*cli.ExitError](err); ok {
 		return e.Code
 	}
 	if err != nil {
@@ -330,7 +331,7 @@ func (r *ring) testPartition(carol *client.Conn) {
 	}
 	run(t, func(w io.Writer) error { return Heal(ctx, r.reach("a"), Output{}, w) })
 	r.wait("healed", func() bool { return r.views() == "[a b c][a b c][a b c]" && r.isComplete() })
-	if err := Partition(ctx, r.reach(), Output{}, map[string]int{"x": 1}, 0, false, io.Discard); code(err) != exitUsage || !strings.Contains(err.Error(), "use a, b, c") {
+	if err := Partition(ctx, r.reach(), Output{}, map[string]int{"x": 1}, 0, false, io.Discard); code(err) != cli.ExitUsage || !strings.Contains(err.Error(), "use a, b, c") {
 		t.Errorf("partition of a daemon that is not there: %v", err)
 	}
 }
@@ -347,10 +348,10 @@ func (r *ring) testSettings() {
 	if strings.Count(text, "window 100, personal window 30, accelerated window 20, log level debug") != 3 {
 		t.Errorf("set:\n%s", text)
 	}
-	if err := Set(ctx, r.reach("a"), Output{}, admin.Settings{PersonalWindow: &[]int{500}[0]}, io.Discard); code(err) != exitUsage {
+	if err := Set(ctx, r.reach("a"), Output{}, admin.Settings{PersonalWindow: &[]int{500}[0]}, io.Discard); code(err) != cli.ExitUsage {
 		t.Errorf("windows that do not fit: %v", err)
 	}
-	if err := Set(ctx, r.reach(), Output{}, admin.Settings{LogLevel: "info"}, io.Discard); code(err) != exitUsage || !strings.Contains(err.Error(), "--all") {
+	if err := Set(ctx, r.reach(), Output{}, admin.Settings{LogLevel: "info"}, io.Discard); code(err) != cli.ExitUsage || !strings.Contains(err.Error(), "--all") {
 		t.Errorf("set without saying where: %v", err)
 	}
 }
@@ -452,7 +453,7 @@ func TestRefused(t *testing.T) {
 	} {
 		r.log.reset()
 		err := f(io.Discard)
-		if code(err) != exitRefused || !strings.Contains(err.Error(), "DangerousMonitor = true") {
+		if code(err) != cli.ExitRefused || !strings.Contains(err.Error(), "DangerousMonitor = true") {
 			t.Errorf("%s: %v, want exit status 5 and what to do", name, err)
 		}
 		if !strings.Contains(r.log.String(), "result=refused") {
@@ -473,7 +474,7 @@ func TestOutcomes(t *testing.T) {
 	ctx, all, n := t.Context(), r.reach(), 100
 	all.All = true
 	err := Set(ctx, all, Output{}, admin.Settings{Window: &n}, io.Discard)
-	if code(err) != exitRefused || !strings.HasPrefix(err.Error(), "daemons a, b: this daemon does not permit") || strings.Contains(err.Error(), "\n") {
+	if code(err) != cli.ExitRefused || !strings.HasPrefix(err.Error(), "daemons a, b: this daemon does not permit") || strings.Contains(err.Error(), "\n") {
 		t.Errorf("refused twice: %v", err)
 	}
 	var outcomes []Outcome
@@ -497,7 +498,7 @@ func TestReach(t *testing.T) {
 		code  int
 	}{
 		{Reach{Dir: dir}, "Start a daemon as this user", 1},
-		{Reach{Dir: dir, Admin: []string{"x"}}, `"x" is not a daemon on this machine`, exitUsage},
+		{Reach{Dir: dir, Admin: []string{"x"}}, `"x" is not a daemon on this machine`, cli.ExitUsage},
 		{Reach{Dir: dir, Admin: []string{dir + "/x.admin"}}, "no daemon answers at", 1},
 		{Reach{Dir: dir, Admin: []string{"127.0.0.1:1"}, TokenFile: dir + "/none"}, "token file", 1},
 		{Reach{Dir: dir, Admin: []string{"127.0.0.1:1"}, CAFile: dir + "/none"}, "none", 1},
@@ -590,12 +591,12 @@ func TestTwoClustersOfOneName(t *testing.T) {
 		Terminate(t.Context(), named, Output{}, io.Discard),
 		Set(t.Context(), named, Output{}, admin.Settings{}, io.Discard),
 	} {
-		if code(err) != exitUsage || !strings.Contains(err.Error(), "several daemons") || !strings.Contains(err.Error(), "or --admin "+dir) {
+		if code(err) != cli.ExitUsage || !strings.Contains(err.Error(), "several daemons") || !strings.Contains(err.Error(), "or --admin "+dir) {
 			t.Errorf("by name: %v", err)
 		}
 	}
 	err := Partition(t.Context(), Reach{Dir: dir}, Output{}, map[string]int{"x": 1}, time.Minute, false, io.Discard)
-	if code(err) != exitUsage || !strings.Contains(err.Error(), "2 clusters") {
+	if code(err) != cli.ExitUsage || !strings.Contains(err.Error(), "2 clusters") {
 		t.Errorf("partition of everything: %v", err)
 	}
 	window := 70
@@ -604,7 +605,7 @@ func TestTwoClustersOfOneName(t *testing.T) {
 		"reload":    Reload(t.Context(), Reach{Dir: dir, All: true}, Output{}, io.Discard),
 		"terminate": Terminate(t.Context(), Reach{Dir: dir, All: true}, Output{}, io.Discard),
 	} {
-		if code(err) != exitUsage || !strings.Contains(err.Error(), "2 clusters") || !strings.Contains(err.Error(), a.conf.Cluster) || !strings.Contains(err.Error(), b.conf.Cluster) {
+		if code(err) != cli.ExitUsage || !strings.Contains(err.Error(), "2 clusters") || !strings.Contains(err.Error(), a.conf.Cluster) || !strings.Contains(err.Error(), b.conf.Cluster) {
 			t.Errorf("%s --all: %v", what, err)
 		}
 	}
@@ -664,3 +665,5 @@ func TestClosedText(t *testing.T) {
 		t.Error("the API's names changed")
 	}
 }
+
+const exitUsage = cli.ExitUsage

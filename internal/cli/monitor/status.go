@@ -15,6 +15,7 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/admin/history"
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 	"evensong/internal/proto/path"
 	"evensong/internal/server/config"
@@ -116,8 +117,8 @@ func failed(rs []*Report) error {
 	}
 	// The reports say why. A refusal decides the exit status.
 	err := fmt.Errorf("%d of %s did not answer: %s", len(errs), amount.Of(len(rs), "daemon"), strings.Join(silent, ", "))
-	if e, ok := errors.AsType[*ExitError](exit(errors.Join(errs...))); ok {
-		return &ExitError{err, e.Code}
+	if e, ok := errors.AsType[*cli.ExitError](exit(errors.Join(errs...))); ok {
+		return cli.Exit(e.Code, err)
 	}
 	return err
 }

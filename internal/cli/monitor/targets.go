@@ -18,31 +18,12 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/cli"
 	"evensong/internal/server/config"
 )
 
-// Exit codes that differ from failure.
-const (
-	exitUsage   = 2
-	exitRefused = 5
-)
-
-// ExitError is an error with its exit status.
-type ExitError struct {
-	Err  error
-	Code int
-}
-
-func (e *ExitError) Error() string { return e.Err.Error() }
-
-// Unwrap returns the error itself.
-func (e *ExitError) Unwrap() error { return e.Err }
-
-// ExitCode returns the exit status.
-func (e *ExitError) ExitCode() int { return e.Code }
-
 func usage(format string, a ...any) error {
-	return &ExitError{fmt.Errorf(format, a...), exitUsage}
+	return cli.Exit(cli.ExitUsage, fmt.Errorf(format, a...))
 }
 
 // Reach chooses the daemons for a command. The zero value chooses those whose admin sockets are in the default
@@ -391,15 +372,18 @@ func (r *Reach) One(ctx context.Context, reading bool) (Target, error) {
 	return Target{}, usage("several daemons run on this machine (%s); choose one with --admin NAME, or by its socket if the names are the same", strings.Join(list, ", "))
 }
 
-// exit gives an error of the admin plane its exit status.
+// exit is like Refusal, and also treats an invalid request as wrong usage.
 func exit(err error) error {
-	if e, ok := errors.AsType[*admin.Error](err); ok {
-		switch {
-		case e.Refused():
-			return &ExitError{err, exitRefused}
-		case e.Code == admin.CodeInvalid:
-			return &ExitError{err, exitUsage}
-		}
+	if e, ok := errors.AsType[*admin.Error](err); ok && e.Code == admin.CodeInvalid {
+		return cli.Exit(cli.ExitUsage, err)
+	}
+	return Refusal(err)
+}
+
+// Refusal gives the refusal of a daemon its exit status. It returns other errors unchanged.
+func Refusal(err error) error {
+	if e, ok := errors.AsType[*admin.Error](err); ok && e.Refused() {
+		return cli.Exit(cli.ExitRefused, err)
 	}
 	return err
 }

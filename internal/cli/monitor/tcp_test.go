@@ -21,6 +21,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/cli"
 	"evensong/internal/server/config"
 	"evensong/internal/server/setup"
 )
@@ -65,13 +66,13 @@ func TestTCP(t *testing.T) {
 			t.Errorf("TLS %v: %v\n%s", secure, err, b.String())
 		}
 		// Over TCP reload and drain are dangerous, too; and all that is refused has its line.
-		if err := Drain(t.Context(), reach, Output{}, DrainOptions{}, io.Discard); code(err) != exitRefused || !strings.Contains(err.Error(), "over TCP") {
+		if err := Drain(t.Context(), reach, Output{}, DrainOptions{}, io.Discard); code(err) != cli.ExitRefused || !strings.Contains(err.Error(), "over TCP") {
 			t.Errorf("TLS %v: drain without permission: %v", secure, err)
 		}
 		for _, file := range []string{other, ""} {
 			wrong := reach
 			wrong.TokenFile = file
-			if err := Terminate(t.Context(), wrong, Output{}, io.Discard); code(err) != exitRefused {
+			if err := Terminate(t.Context(), wrong, Output{}, io.Discard); code(err) != cli.ExitRefused {
 				t.Errorf("TLS %v: terminate with token file %q: %v", secure, file, err)
 			}
 		}

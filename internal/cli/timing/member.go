@@ -6,7 +6,7 @@ import (
 	"context"
 
 	"evensong/client"
-	"evensong/internal/cli/user"
+	"evensong/internal/cli"
 	"evensong/vsync"
 )
 
@@ -18,7 +18,7 @@ type member struct {
 
 // dial opens session number i. With view synchrony it answers flush requests automatically, like the members of Spread.
 func (c *Config) dial(ctx context.Context, i int) (member, error) {
-	conn, _, err := user.DialOne(ctx, c.Session, c.Servers, i)
+	conn, _, err := cli.DialOne(ctx, c.Session, c.Servers, i)
 	if err != nil {
 		return member{}, err
 	}
@@ -87,7 +87,7 @@ func (m member) next(ctx context.Context) (happened, error) {
 		case *vsync.Message:
 			return message(ev.Group, ev.Sender, ev.Service, ev.Type), nil
 		case *vsync.Rejected:
-			return happened{}, user.RefusedRequest(&ev.Rejected)
+			return happened{}, cli.RefusedRequest(&ev.Rejected)
 		}
 		return happened{}, nil
 	}
@@ -103,7 +103,7 @@ func (m member) next(ctx context.Context) (happened, error) {
 	case *client.Message:
 		return message(ev.GroupName(), ev.Sender, ev.Service, ev.Type), nil
 	case *client.Rejected:
-		return happened{}, user.RefusedRequest(ev)
+		return happened{}, cli.RefusedRequest(ev)
 	}
 	return happened{}, nil
 }

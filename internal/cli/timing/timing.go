@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"evensong/internal/cli/user"
+	"evensong/internal/cli"
 )
 
 // Defaults: the values of Spread.
@@ -46,7 +46,7 @@ const (
 
 // Config holds the settings. The zero value measures 100 joins and leaves of the tenth member.
 type Config struct {
-	Session user.Options
+	Session cli.Options
 	// Servers are the addresses of the daemons, which get equal shares of the sessions. Empty means Session.Address.
 	Servers []string
 	Group   string
@@ -160,7 +160,7 @@ func Run(ctx context.Context, c Config) ([]Sample, error) {
 			}
 			load.Go(func() {
 				if err := c.stay(ctx, m); err != nil {
-					cancel(user.Explain(err, c.Session))
+					cancel(cli.Explain(err, c.Session))
 				}
 			})
 		}
@@ -173,7 +173,7 @@ func Run(ctx context.Context, c Config) ([]Sample, error) {
 		m := &meter{Config: c, member: measuring}
 		var err error
 		if samples, err = m.run(ctx); err != nil {
-			err = user.Explain(err, c.Session)
+			err = cli.Explain(err, c.Session)
 			if cause := context.Cause(ctx); cause != nil {
 				err = cause
 			}
@@ -195,7 +195,7 @@ func (c *Config) enter(ctx context.Context, m member) error {
 		err = m.await(ctx, c.Group, isView)
 	}
 	if err != nil {
-		return user.Explain(fmt.Errorf("join a load member: %w", err), c.Session)
+		return cli.Explain(fmt.Errorf("join a load member: %w", err), c.Session)
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"evensong/daemon"
-	"evensong/internal/cli/user"
+	"evensong/internal/cli"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -38,7 +38,7 @@ func limited(t *testing.T) context.Context {
 
 func TestAllInOne(t *testing.T) {
 	steps := 0
-	c := Config{Session: user.Options{Address: serve(t), Name: "member"}, Size: 5, Count: 20, Pause: -1, Progress: func(int, int) { steps++ }}
+	c := Config{Session: cli.Options{Address: serve(t), Name: "member"}, Size: 5, Count: 20, Pause: -1, Progress: func(int, int) { steps++ }}
 	samples, err := Run(limited(t), c)
 	if err != nil {
 		t.Fatal(err)
@@ -71,12 +71,12 @@ func TestApart(t *testing.T) {
 	ready := make(chan struct{})
 	load := make(chan error, 1)
 	go func() {
-		_, err := Run(limited(t), Config{Session: user.Options{Address: addr}, Role: Load, Group: "g", Size: 3, Measuring: 2, Ready: func() { close(ready) }})
+		_, err := Run(limited(t), Config{Session: cli.Options{Address: addr}, Role: Load, Group: "g", Size: 3, Measuring: 2, Ready: func() { close(ready) }})
 		load <- err
 	}()
 	<-ready
 	for range 2 {
-		if samples, err := Run(limited(t), Config{Session: user.Options{Address: addr}, Role: Measure, Group: "g", Size: 3, Count: 3, Pause: time.Microsecond}); err != nil || len(samples) != 3 {
+		if samples, err := Run(limited(t), Config{Session: cli.Options{Address: addr}, Role: Measure, Group: "g", Size: 3, Count: 3, Pause: time.Microsecond}); err != nil || len(samples) != 3 {
 			t.Errorf("%v, %v", samples, err)
 		}
 	}
@@ -87,7 +87,7 @@ func TestApart(t *testing.T) {
 
 // TestFlush has members with view synchrony, which flush by themselves.
 func TestFlush(t *testing.T) {
-	samples, err := Run(limited(t), Config{Session: user.Options{Address: serve(t), Name: "member"}, Size: 3, Count: 5, Pause: -1, Flush: true})
+	samples, err := Run(limited(t), Config{Session: cli.Options{Address: serve(t), Name: "member"}, Size: 3, Count: 5, Pause: -1, Flush: true})
 	if err != nil || len(samples) != 5 {
 		t.Errorf("%v, %v", samples, err)
 	}
@@ -123,7 +123,7 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("%+v: no error", c)
 		}
 	}
-	if _, err := Run(t.Context(), Config{Session: user.Options{Address: "unix:/nowhere/here"}}); err == nil {
+	if _, err := Run(t.Context(), Config{Session: cli.Options{Address: "unix:/nowhere/here"}}); err == nil {
 		t.Error("no daemon: no error")
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/shared/termsafe"
 	"evensong/vsync"
 )
@@ -17,15 +18,15 @@ import (
 // FlushMain is like Main, with view synchrony: the program flush_user of the Spread toolkit. A view changes only after
 // its members have flushed, with the command f. The command g sends to some members. If receive is set, the program
 // prints events as they arrive.
-func FlushMain(ctx context.Context, o Options, receive bool, in io.Reader, out, errOut io.Writer) error {
+func FlushMain(ctx context.Context, o cli.Options, receive bool, in io.Reader, out, errOut io.Writer) error {
 	conn, err := dialWatching(ctx, &o)
 	if err != nil {
-		return Explain(err, o)
+		return cli.Explain(err, o)
 	}
 	vs, err := vsync.Wrap(conn)
 	if err != nil {
 		conn.Close()
-		return Explain(err, o)
+		return cli.Explain(err, o)
 	}
 	fmt.Fprintf(out, "connected to %s as %s, with view synchrony\n", o.Address, vs.PrivateGroup())
 	scr, restore, err := newScreen(in, out, errOut)
@@ -35,7 +36,7 @@ func FlushMain(ctx context.Context, o Options, receive bool, in io.Reader, out, 
 	}
 	defer restore()
 	if err := newFlushSession(vs, scr).run(ctx, receive); err != nil {
-		return Explain(err, o)
+		return cli.Explain(err, o)
 	}
 	return nil
 }

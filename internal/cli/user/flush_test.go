@@ -13,6 +13,7 @@ import (
 
 	"evensong/client"
 	"evensong/daemon"
+	"evensong/internal/cli"
 	"evensong/vsync"
 )
 
@@ -31,7 +32,7 @@ func TestFlush(t *testing.T) {
 	in, write := io.Pipe()
 	out := newWatchedBuffer()
 	done := make(chan error, 1)
-	go func() { done <- FlushMain(ctx, Options{Address: addr, Name: "alice"}, true, in, out, io.Discard) }()
+	go func() { done <- FlushMain(ctx, cli.Options{Address: addr, Name: "alice"}, true, in, out, io.Discard) }()
 	io.WriteString(write, "j chat\n")
 	out.waitFor(t, "of chat: you joined; 1 member")
 
@@ -60,7 +61,7 @@ func TestFlush(t *testing.T) {
 	out.waitFor(t, "to a part of chat: #bob#d to #alice#d (agreed, type 0, 4 bytes): yes?")
 	io.WriteString(write, "d\np\ns chat other\nq\n")
 	out.waitFor(t, "0 messages are buffered\nusage: s GROUP - send one line")
-	if exit, ok := errors.AsType[*ExitError](<-done); !ok || exit.Code != ExitUsage { // of the command with two groups
+	if exit, ok := errors.AsType[*cli.ExitError](<-done); !ok || exit.Code != cli.ExitUsage { // of the command with two groups
 		t.Error(exit)
 	}
 	write.Close()

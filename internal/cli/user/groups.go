@@ -11,6 +11,7 @@ import (
 	"text/tabwriter"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 	"evensong/internal/shared/termsafe"
 )
@@ -25,18 +26,18 @@ type groupRecord struct {
 
 // Groups prints the groups that this client may see, or the members of one. It always uses the Evensong protocol,
 // because the Spread protocol has no such request.
-func Groups(ctx context.Context, o Options, group string, asJSON bool, w io.Writer) error {
-	o.Address = NativeAddress(o.Address)
-	conn, err := dial(ctx, &o)
+func Groups(ctx context.Context, o cli.Options, group string, asJSON bool, w io.Writer) error {
+	o.Address = cli.NativeAddress(o.Address)
+	conn, err := o.Connect(ctx)
 	if err != nil {
-		return Explain(err, o)
+		return cli.Explain(err, o)
 	}
 	defer conn.Close()
 	all := []groupRecord{}
 	if group == "" {
 		infos, err := conn.Groups(ctx)
 		if err != nil {
-			return Explain(err, o)
+			return cli.Explain(err, o)
 		}
 		for _, g := range infos {
 			all = append(all, groupRecord{Name: g.Name, View: g.View.String(), Members: g.Members})
@@ -47,7 +48,7 @@ func Groups(ctx context.Context, o Options, group string, asJSON bool, w io.Writ
 			return fmt.Errorf("there is no group %q", group)
 		}
 		if err != nil {
-			return Explain(err, o)
+			return cli.Explain(err, o)
 		}
 		all = append(all, groupRecord{group, v.View.String(), len(v.Members), v.Members})
 	}

@@ -13,13 +13,14 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 	"evensong/internal/shared/termsafe"
 )
 
 // Conversation holds the settings of "evensong join".
 type Conversation struct {
-	Options
+	cli.Options
 	Group   string
 	Service client.Service // of the user's messages
 	Color   bool
@@ -31,7 +32,7 @@ type Conversation struct {
 func Converse(ctx context.Context, c Conversation, in io.Reader, out, errOut io.Writer) error {
 	conn, err := watch(ctx, &c.Options)
 	if err != nil {
-		return Explain(err, c.Options)
+		return cli.Explain(err, c.Options)
 	}
 	scr, restore, err := newScreen(in, out, errOut)
 	if err != nil {
@@ -40,7 +41,7 @@ func Converse(ctx context.Context, c Conversation, in io.Reader, out, errOut io.
 	defer restore()
 	notify(conn, scr.print)
 	if err := converse(ctx, conn, c, scr); err != nil {
-		return Explain(err, c.Options)
+		return cli.Explain(err, c.Options)
 	}
 	return nil
 }
@@ -178,7 +179,7 @@ func (t *talk) tell(ev client.Event) string {
 		// after a refused join or leave, no further event ends the conversation
 		if ev.Request != client.RequestMulticast {
 			select {
-			case t.lost <- &ExitError{ExitRefused, "", errors.New(describe(ev, t.me, nil))}:
+			case t.lost <- cli.Exit(cli.ExitRefused, errors.New(describe(ev, t.me, nil))):
 			default:
 			}
 			return "" // the caller prints the error
@@ -217,7 +218,7 @@ func (t *talk) members() string {
 // unconfirmed is an error if messages were lost with a session, or may have been. The receiver must have ended.
 func (t *talk) unconfirmed() error {
 	if n := t.sent - int(t.back.Load()); t.moved && n > 0 {
-		return &ExitError{ExitFailure, "", fmt.Errorf("a session was lost, and %s may not have been delivered", amount.Of(n, "message"))}
+		return cli.Exit(cli.ExitFailure, fmt.Errorf("a session was lost, and %s may not have been delivered", amount.Of(n, "message")))
 	}
 	return nil
 }
@@ -233,7 +234,7 @@ func (t *talk) leave(ctx context.Context, s *session, c Conversation) error {
 	}
 	timeout := c.Timeout
 	if timeout <= 0 {
-		timeout = DefaultTimeout
+		timeout = cli.DefaultTimeout
 	}
 	late := time.NewTimer(timeout)
 	defer late.Stop()

@@ -7,13 +7,13 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"reflect"
 	"strings"
 	"syscall"
 	"testing"
 
 	"evensong/client"
 	"evensong/daemon"
+	"evensong/internal/cli"
 )
 
 // TestPlainErrors: a command reports an error once, with advice. Codes and causes need -v.
@@ -30,46 +30,12 @@ func TestPlainErrors(t *testing.T) {
 		{&client.Error{Op: "dial 4803", Code: client.ErrIllegalName, Detail: `"much too long" has 13 bytes, 10 are possible`}, `dial 4803: the name "much too long" has 13 bytes, 10 are possible`},
 		{errors.New("something else"), "something else"},
 	} {
-		got, _, _ := strings.Cut(Explain(row.err, Options{}).Error(), "\n")
+		got, _, _ := strings.Cut(cli.Explain(row.err, cli.Options{}).Error(), "\n")
 		if got != row.want {
 			t.Errorf("got  %s\nwant %s", got, row.want)
 		}
-		if loud := Explain(row.err, Options{Verbose: true}).Error(); !strings.HasPrefix(loud, row.err.Error()) {
+		if loud := cli.Explain(row.err, cli.Options{Verbose: true}).Error(); !strings.HasPrefix(loud, row.err.Error()) {
 			t.Errorf("with -v: %s", loud)
-		}
-	}
-}
-
-// TestAddresses: a host needs no port, and a port no host. Commas separate several addresses. Here, only port 4803 has
-// a Unix socket.
-func TestAddresses(t *testing.T) {
-	for text, want := range map[string][]string{
-		"":                            {"4803"},
-		"4804":                        {"localhost:4804"},
-		"04804, 04803":                {"localhost:4804", "04803"},
-		"evensong://4804":             {"evensong://localhost:4804"},
-		"evensongs://4804":            {"evensongs://4804"},
-		"0":                           {"0"},
-		"db1":                         {"db1:4803"},
-		"localhost":                   {"localhost:4803"},
-		"10.0.0.1":                    {"10.0.0.1:4803"},
-		"::1":                         {"[::1]:4803"},
-		"[::1]":                       {"[::1]:4803"},
-		"[::1]:5":                     {"[::1]:5"},
-		"db1:5":                       {"db1:5"},
-		"5@db1":                       {"5@db1"},
-		"unix:/tmp/4803":              {"unix:/tmp/4803"},
-		"/tmp/4803":                   {"/tmp/4803"},
-		"evensong://db1":              {"evensong://db1:4803"},
-		"evensong://db1/":             {"evensong://db1:4803"},
-		"evensongs://db1":             {"evensongs://db1:4803"},
-		"evensong://4803":             {"evensong://4803"},
-		"evensong://unix:/tmp/4803":   {"evensong://unix:/tmp/4803"},
-		"a, b:5,evensong://[fd00::1]": {"a:4803", "b:5", "evensong://[fd00::1]:4803"},
-		"ftp://x":                     {"ftp://x"},
-	} {
-		if got := addresses(text, func(port string) bool { return port == "4803" }); !reflect.DeepEqual(got, want) {
-			t.Errorf("%q: %q, want %q", text, got, want)
 		}
 	}
 }
@@ -84,19 +50,19 @@ func TestSeveralAddresses(t *testing.T) {
 	}
 	defer d.Close()
 	there, none := d.ListenAddrs()[0].String(), "unix:"+t.TempDir()+"/none"
-	o := Options{Address: none + "," + there}
-	conn, err := dial(t.Context(), &o)
+	o := cli.Options{Address: none + "," + there}
+	conn, err := o.Connect(t.Context())
 	if err != nil || o.Address != there {
 		t.Fatalf("%v, at %s", err, o.Address)
 	}
 	conn.Close()
-	o = Options{Address: none + "," + none + "2"}
-	if _, err := Dial(t.Context(), o); err == nil || strings.Count(Explain(err, o).Error(), "no daemon answers at this address") != 2 {
+	o = cli.Options{Address: none + "," + none + "2"}
+	if _, err := cli.Dial(t.Context(), o); err == nil || strings.Count(cli.Explain(err, o).Error(), "no daemon answers at this address") != 2 {
 		t.Errorf("%v", err)
 	}
 	for _, scheme := range []string{"", "evensong://"} {
-		o = Options{Address: scheme + there, Login: "me", Password: "pw"}
-		if _, err := Dial(t.Context(), o); err == nil || !strings.HasSuffix(Explain(err, o).Error(), "this daemon accepts clients without a password: omit -n and -p") {
+		o = cli.Options{Address: scheme + there, Login: "me", Password: "pw"}
+		if _, err := cli.Dial(t.Context(), o); err == nil || !strings.HasSuffix(cli.Explain(err, o).Error(), "this daemon accepts clients without a password: omit -n and -p") {
 			t.Errorf("%v", err)
 		}
 	}
@@ -110,8 +76,8 @@ func TestGroupsAsClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer d.Close()
-	o := Options{Address: d.ListenAddrs()[0].String(), Name: "x"}
-	conn, err := Dial(t.Context(), o)
+	o := cli.Options{Address: d.ListenAddrs()[0].String(), Name: "x"}
+	conn, err := cli.Dial(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +101,7 @@ func TestGroupsAsClient(t *testing.T) {
 		{"", true, `"name": "tea"`, 0},
 		{"tea", false, "  #x#d\n", 0},
 		{"none", false, `there is no group "none"`, 1},
-		{"secret", false, "the access rules do not permit this", ExitRefused},
+		{"secret", false, "the access rules do not permit this", cli.ExitRefused},
 	} {
 		var b strings.Builder
 		err := Groups(t.Context(), o, row.group, row.json, &b)
@@ -144,30 +110,11 @@ func TestGroupsAsClient(t *testing.T) {
 			code = 1
 			b.WriteString(err.Error())
 		}
-		if e, ok := errors.AsType[*ExitError](err); ok {
+		if e, ok := errors.AsType[*cli.ExitError](err); ok {
 			code = e.Code
 		}
 		if code != row.code || !strings.Contains(b.String(), row.want) || strings.Contains(b.String(), "secret ") {
 			t.Errorf("group %q: %d %s", row.group, code, b.String())
 		}
 	}
-}
-
-// FuzzAddresses: there is always an address, and none that was complete is changed.
-func FuzzAddresses(f *testing.F) {
-	for _, text := range []string{"", "a,b:1", "[::1]", "evensong://", "evensong://[", ",,", "::1%eth0", "4803@x"} {
-		f.Add(text)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		hasSocket := func(port string) bool { return port == "4803" }
-		list := addresses(text, hasSocket)
-		if len(list) == 0 {
-			t.Fatalf("no address in %q", text)
-		}
-		for _, a := range list {
-			if again := complete(a, hasSocket); again != a {
-				t.Errorf("%q: %q becomes %q", text, a, again)
-			}
-		}
-	})
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"evensong/internal/cli"
 )
 
 // TestDialWatchingEarlierDaemon: if a daemon does not know the capability, the client tries again without it.
@@ -41,7 +43,7 @@ func TestDialWatchingEarlierDaemon(t *testing.T) {
 			c.Close()
 		}
 	}()
-	_, err = dialWatching(t.Context(), &Options{Address: "evensong://" + ln.Addr().String()})
+	_, err = dialWatching(t.Context(), &cli.Options{Address: "evensong://" + ln.Addr().String()})
 	if err == nil || !strings.Contains(err.Error(), "no") {
 		t.Errorf("error %v", err)
 	}

@@ -14,13 +14,14 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 	"evensong/internal/proto/frame"
 )
 
 // Publication holds the settings of "evensong pub". It sends one message, or a message for each line of an input.
 type Publication struct {
-	Options
+	cli.Options
 	Groups  []string
 	Message []byte
 	// Lines, if not nil, replaces Message: each line is a message, without its line end.
@@ -60,18 +61,18 @@ func isFarewell(ev client.Event, me string) bool {
 // With several addresses, it continues at another daemon when the session is lost. Messages that were sent shortly
 // before may be missing, so Publish then returns an error at the end.
 func Publish(ctx context.Context, p Publication) (sent int, err error) {
-	if len(Addresses(p.Address)) > 1 {
+	if len(cli.Addresses(p.Address)) > 1 {
 		conn, err := watch(ctx, &p.Options)
 		if err != nil {
-			return 0, Explain(err, p.Options)
+			return 0, cli.Explain(err, p.Options)
 		}
 		patience(conn, true)
 		notify(conn, noticesTo(p.Notices))
 		return publish(ctx, conn, p)
 	}
-	conn, err := Dial(ctx, p.Options)
+	conn, err := cli.Dial(ctx, p.Options)
 	if err != nil {
-		return 0, Explain(err, p.Options)
+		return 0, cli.Explain(err, p.Options)
 	}
 	return publish(ctx, conn, p)
 }
@@ -79,7 +80,7 @@ func Publish(ctx context.Context, p Publication) (sent int, err error) {
 func publish(ctx context.Context, conn Conn, p Publication) (sent int, err error) {
 	defer func() {
 		if closeErr := conn.Close(); err == nil && closeErr != nil {
-			err = Explain(closeErr, p.Options)
+			err = cli.Explain(closeErr, p.Options)
 		}
 	}()
 	receive, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
@@ -110,7 +111,7 @@ func publish(ctx context.Context, conn Conn, p Publication) (sent int, err error
 		if err == nil {
 			timeout := p.Timeout
 			if timeout <= 0 {
-				timeout = DefaultTimeout
+				timeout = cli.DefaultTimeout
 			}
 			late := time.AfterFunc(timeout, func() {
 				cancel(unconfirmed{"the daemon did not confirm the last message", timeout})
@@ -123,13 +124,13 @@ func publish(ctx context.Context, conn Conn, p Publication) (sent int, err error
 		}
 	}
 	if err != nil {
-		return sent, Explain(err, p.Options)
+		return sent, cli.Explain(err, p.Options)
 	}
 	if refused > 0 {
-		return sent - refused, &ExitError{ExitRefused, "", fmt.Errorf("the daemon's access rules refused %d of %s", refused, amount.Of(sent, "message"))}
+		return sent - refused, cli.Exit(cli.ExitRefused, fmt.Errorf("the daemon's access rules refused %d of %s", refused, amount.Of(sent, "message")))
 	}
 	if moves > 0 {
-		return sent, &ExitError{ExitFailure, "", errors.New("a session was lost while sending; the last messages before the loss may not have been delivered")}
+		return sent, cli.Exit(cli.ExitFailure, errors.New("a session was lost while sending; the last messages before the loss may not have been delivered"))
 	}
 	return sent, nil
 }
@@ -233,7 +234,8 @@ func readMessages(ctx context.Context, in io.Reader, limit int) func(yield func(
 				if limit < client.MaxMessage {
 					hint = "for longer messages, use the Evensong protocol: write evensong:// before the address of -s"
 				}
-				l.err = &ExitError{ExitFailure, hint, fmt.Errorf("line %d is longer than %d bytes; only the lines before it were sent", n, limit)}
+				l.err = &cli.ExitError{Code: cli.ExitFailure, Hint: hint,
+					Err: fmt.Errorf("line %d is longer than %d bytes; only the lines before it were sent", n, limit)}
 			case errors.Is(err, io.EOF) && len(text) == 0:
 				return
 			case err != nil && !errors.Is(err, io.EOF):

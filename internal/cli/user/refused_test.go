@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"evensong/daemon"
+	"evensong/internal/cli"
 )
 
 // TestRefusedByADaemon: in a pipe refusals are errors in both client protocols and with view synchrony, also if the
@@ -31,25 +32,25 @@ func TestRefusedByADaemon(t *testing.T) {
 	defer cancel()
 	for _, prefix := range []string{"", "evensong://"} {
 		for _, name := range []string{"alice", "mute"} {
-			for what, run := range map[string]func(o Options, in string, out, errOut *bytes.Buffer) error{
-				"plain": func(o Options, in string, out, errOut *bytes.Buffer) error {
+			for what, run := range map[string]func(o cli.Options, in string, out, errOut *bytes.Buffer) error{
+				"plain": func(o cli.Options, in string, out, errOut *bytes.Buffer) error {
 					return Main(ctx, o, strings.NewReader(in), out, errOut)
 				},
-				"flush": func(o Options, in string, out, errOut *bytes.Buffer) error {
+				"flush": func(o cli.Options, in string, out, errOut *bytes.Buffer) error {
 					return FlushMain(ctx, o, true, strings.NewReader(in), out, errOut)
 				},
 			} {
 				var out, errOut bytes.Buffer
-				o := Options{Address: prefix + d.ListenAddrs()[0].String(), Name: name}
+				o := cli.Options{Address: prefix + d.ListenAddrs()[0].String(), Name: name}
 				err := run(o, "j secrets\nq\n", &out, &errOut)
-				if exit, ok := errors.AsType[*ExitError](err); !ok || exit.Code != ExitRefused {
+				if exit, ok := errors.AsType[*cli.ExitError](err); !ok || exit.Code != cli.ExitRefused {
 					t.Errorf("%q, %s, %s: %v", prefix, name, what, err)
 				}
 				if errOut.String() != "refused by the daemon's access rules: join to secrets\n" || !strings.HasSuffix(out.String(), "\nbye\n") {
 					t.Errorf("%q, %s, %s: printed %q and %q", prefix, name, what, out.String(), errOut.String())
 				}
 				// With view synchrony the view comes later than the order of the join.
-				if err := run(Options{Address: o.Address}, "j open\nq\n", &out, &errOut); err != nil || what == "plain" && !strings.Contains(out.String(), "view of open: you joined") {
+				if err := run(cli.Options{Address: o.Address}, "j open\nq\n", &out, &errOut); err != nil || what == "plain" && !strings.Contains(out.String(), "view of open: you joined") {
 					t.Errorf("%q, %s: %v, printed %q", prefix, what, err, out.String())
 				}
 			}
@@ -81,7 +82,7 @@ func TestAnotherDaemon(t *testing.T) {
 	shown, out := io.Pipe()
 	done := make(chan error, 1)
 	go func() {
-		s := Subscription{Options: Options{Address: "evensong://" + d.ListenAddrs()[0].String(), Name: "me"}, Groups: []string{"g"}, Format: Text, Views: true}
+		s := Subscription{Options: cli.Options{Address: "evensong://" + d.ListenAddrs()[0].String(), Name: "me"}, Groups: []string{"g"}, Format: Text, Views: true}
 		done <- Subscribe(ctx, s, out)
 		out.Close()
 	}()

@@ -5,11 +5,11 @@ package user
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"evensong/client"
+	"evensong/internal/cli"
 )
 
 // roaming is a session that moves to another daemon when its daemon is lost. Next then returns *client.Lost and
@@ -30,8 +30,8 @@ type roaming struct {
 var silence = 3 * time.Second
 
 // watch opens the session of a command that prints events. With several addresses, the session moves between them.
-func watch(ctx context.Context, o *Options) (Conn, error) {
-	addresses := Addresses(o.Address)
+func watch(ctx context.Context, o *cli.Options) (Conn, error) {
+	addresses := cli.Addresses(o.Address)
 	if len(addresses) == 1 {
 		conn, err := dialWatching(ctx, o)
 		if err != nil {
@@ -39,11 +39,10 @@ func watch(ctx context.Context, o *Options) (Conn, error) {
 		}
 		return conn, nil
 	}
-	secure := func(address string) bool { return o.Use || strings.HasPrefix(address, secureScheme) }
 	for _, a := range addresses[1:] {
-		if secure(a) != secure(addresses[0]) {
-			return nil, &ExitError{ExitUsage, "write evensongs:// before all addresses, or before none",
-				errors.New("only some of the addresses use TLS")}
+		if o.Secure(a) != o.Secure(addresses[0]) {
+			return nil, &cli.ExitError{Code: cli.ExitUsage, Hint: "write evensongs:// before all addresses, or before none",
+				Err: errors.New("only some of the addresses use TLS")}
 		}
 	}
 	one := *o
@@ -54,7 +53,7 @@ func watch(ctx context.Context, o *Options) (Conn, error) {
 	}
 	opts = append(opts, client.WithPrimary())
 	r, err := client.Roam(ctx, addresses, opts...)
-	if OffersIP(err) {
+	if cli.OffersIP(err) {
 		r, err = client.Roam(ctx, addresses, append(opts, client.WithAuth(client.AuthIP()))...)
 	}
 	if err != nil {
@@ -156,4 +155,14 @@ func patience(conn Conn, on bool) {
 	if r, ok := conn.(*roaming); ok {
 		r.patient.Store(on)
 	}
+}
+
+// dialWatching is like Options.Connect, for commands that print all events. In the Evensong protocol, the daemon also reports
+// whether it is in a primary configuration.
+func dialWatching(ctx context.Context, o *cli.Options) (*client.Conn, error) {
+	conn, err := o.Connect(ctx, client.WithPrimary())
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == "capability" {
+		return o.Connect(ctx) // a daemon of an earlier version
+	}
+	return conn, err
 }

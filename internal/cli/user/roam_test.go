@@ -14,6 +14,7 @@ import (
 
 	"evensong/client"
 	"evensong/daemon"
+	"evensong/internal/cli"
 )
 
 // alone starts a daemon in a cluster of its own.
@@ -61,7 +62,7 @@ func TestSubscriptionMoves(t *testing.T) {
 	var out, notices strings.Builder
 	done := make(chan error, 1)
 	go func() {
-		s := Subscription{Options: Options{Address: first + "," + second},
+		s := Subscription{Options: cli.Options{Address: first + "," + second},
 			Groups: []string{"chat"}, Format: Raw, Count: 1, Notices: &notices}
 		done <- Subscribe(ctx, s, &out)
 	}()
@@ -117,7 +118,7 @@ func TestPublicationMoves(t *testing.T) {
 	lines, input := io.Pipe()
 	told, done := make(notices, 10), make(chan error, 1)
 	go func() {
-		_, err := Publish(ctx, Publication{Options: Options{Address: first + "," + second, Timeout: 20 * time.Second},
+		_, err := Publish(ctx, Publication{Options: cli.Options{Address: first + "," + second, Timeout: 20 * time.Second},
 			Groups: []string{"chat"}, Lines: lines, Service: client.Agreed, Notices: told})
 		done <- err
 	}()
@@ -159,7 +160,7 @@ func TestPublicationInterrupted(t *testing.T) {
 	defer input.Close()
 	told, done := make(notices, 10), make(chan error, 1)
 	go func() {
-		_, err := Publish(ctx, Publication{Options: Options{Address: first + ",unix:" + t.TempDir() + "/none"},
+		_, err := Publish(ctx, Publication{Options: cli.Options{Address: first + ",unix:" + t.TempDir() + "/none"},
 			Groups: []string{"chat"}, Lines: lines, Service: client.Agreed, Notices: told})
 		done <- err
 	}()
@@ -185,7 +186,7 @@ func TestConversationMoves(t *testing.T) {
 	var out, errOut strings.Builder
 	done := make(chan error, 1)
 	go func() {
-		done <- Converse(ctx, Conversation{Options: Options{Address: first + "," + second, Timeout: 20 * time.Second},
+		done <- Converse(ctx, Conversation{Options: cli.Options{Address: first + "," + second, Timeout: 20 * time.Second},
 			Group: "chat", Service: client.Agreed}, lines, &out, &errOut)
 	}()
 	meet(ctx, t, first, "chat")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 )
 
@@ -32,7 +33,7 @@ var Formats = []Format{Text, JSON, Raw}
 
 // Subscription holds the settings of "evensong sub".
 type Subscription struct {
-	Options
+	cli.Options
 	Groups []string
 	Format Format
 	Views  bool // print views, transitional signals and self-leaves too
@@ -60,10 +61,10 @@ func Subscribe(ctx context.Context, s Subscription, out io.Writer) error {
 		if s.Count > 0 {
 			err = fmt.Errorf("0 messages arrived within %v, expected %d; the command could not connect to a daemon", s.For, s.Count)
 		}
-		return &ExitError{ExitFailure, "", err}
+		return cli.Exit(cli.ExitFailure, err)
 	}
 	if err != nil {
-		return Explain(err, s.Options)
+		return cli.Explain(err, s.Options)
 	}
 	notify(conn, noticesTo(s.Notices))
 	return subscribe(ctx, conn, s, out)
@@ -75,17 +76,17 @@ func subscribe(ctx context.Context, conn Conn, s Subscription, out io.Writer) er
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		err = nil
 		if s.Count > 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			err = &ExitError{ExitFailure, "", fmt.Errorf("%s arrived within %v, expected %d", amount.Of(got, "message"), s.For, s.Count)}
+			err = cli.Exit(cli.ExitFailure, fmt.Errorf("%s arrived within %v, expected %d", amount.Of(got, "message"), s.For, s.Count))
 		}
 	}
 	closeErr := conn.Close()
 	if err == nil {
 		err = closeErr
 	}
-	if _, ok := errors.AsType[*ExitError](err); ok || err == nil {
+	if _, ok := errors.AsType[*cli.ExitError](err); ok || err == nil {
 		return err
 	}
-	return Explain(err, s.Options)
+	return cli.Explain(err, s.Options)
 }
 
 func (s *Subscription) run(ctx context.Context, conn Conn, out io.Writer) (got int, err error) {
@@ -116,7 +117,7 @@ func (s *Subscription) run(ctx context.Context, conn Conn, out io.Writer) (got i
 		}
 		m, isMessage := ev.(*client.Message)
 		if r, ok := ev.(*client.Rejected); ok && r.Request == client.RequestJoin {
-			return got, &ExitError{ExitRefused, "", errors.New(describe(r, told.me, nil))}
+			return got, cli.Exit(cli.ExitRefused, errors.New(describe(r, told.me, nil)))
 		}
 		if isMessage {
 			got++

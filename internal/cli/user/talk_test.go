@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/cli"
 )
 
 func TestWhy(t *testing.T) {
@@ -108,7 +109,7 @@ func TestSubscribeLate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	s := Subscription{Options: Options{Address: ln.Addr().String()}, Groups: []string{"g"}, Count: 2, For: time.Millisecond}
+	s := Subscription{Options: cli.Options{Address: ln.Addr().String()}, Groups: []string{"g"}, Count: 2, For: time.Millisecond}
 	if err := Subscribe(t.Context(), s, io.Discard); err == nil || err.Error() != "0 messages arrived within 1ms, expected 2; the command could not connect to a daemon" {
 		t.Errorf("with a count: %v", err)
 	}
@@ -347,7 +348,7 @@ func TestConverseRefused(t *testing.T) {
 	defer write.Close()
 	f := newFakeConn(&client.Rejected{Request: client.RequestJoin, Groups: []string{"chat"}})
 	err := converse(context.Background(), leaver{f}, Conversation{Group: "chat", Service: client.Agreed}, newPlainScreen(in, io.Discard, io.Discard))
-	if exit, ok := errors.AsType[*ExitError](err); !ok || exit.Code != ExitRefused {
+	if exit, ok := errors.AsType[*cli.ExitError](err); !ok || exit.Code != cli.ExitRefused {
 		t.Errorf("%v", err)
 	}
 }
@@ -357,7 +358,7 @@ func TestConverseRefusedMessage(t *testing.T) {
 	f := newFakeConn(&client.Rejected{Request: client.RequestMulticast, Groups: []string{"chat"}, Service: client.Agreed, Data: []byte("hi")})
 	var out, errOut bytes.Buffer
 	err := converse(t.Context(), leaver{f}, Conversation{Group: "chat", Service: client.Agreed}, newPlainScreen(strings.NewReader("hi\n"), &out, &errOut))
-	if exit, ok := errors.AsType[*ExitError](err); !ok || exit.Code != ExitRefused {
+	if exit, ok := errors.AsType[*cli.ExitError](err); !ok || exit.Code != cli.ExitRefused {
 		t.Errorf("%v", err)
 	}
 	if out.String() != "you left chat\n" || errOut.String() != "refused by the daemon's access rules: agreed message of type 0, 2 bytes, to chat\n" {

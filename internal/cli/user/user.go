@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 	"evensong/vsync"
 )
@@ -46,6 +47,24 @@ const (
 )
 
 const prompt = "> "
+
+// Main connects and runs the program. Refused requests are printed to errOut, as Run does. The returned error is a
+// *ExitError, which the caller prints.
+func Main(ctx context.Context, o cli.Options, in io.Reader, out, errOut io.Writer) error {
+	conn, err := watch(ctx, &o)
+	if err != nil {
+		return cli.Explain(err, o)
+	}
+	if r, ok := conn.(*roaming); ok {
+		o.Address = r.address
+	}
+	notify(conn, noticesTo(errOut))
+	fmt.Fprintf(out, "connected to %s as %s\n", o.Address, conn.PrivateGroup())
+	if err := Run(ctx, conn, in, out, errOut); err != nil {
+		return cli.Explain(err, o)
+	}
+	return nil
+}
 
 // Run reads and executes commands until q, or until in, ctx or the session ends. It then closes conn. Only the end of
 // the session is an error.
@@ -109,7 +128,7 @@ func (s *session) run(ctx context.Context, receive bool) error {
 }
 
 // settleTimeout bounds the wait for the end of all requests.
-const settleTimeout = DefaultTimeout
+const settleTimeout = cli.DefaultTimeout
 
 // settle waits until the daemon has executed or refused all requests. If automatic receive is on, it also prints the
 // events that arrive meanwhile.
@@ -132,7 +151,7 @@ func (s *session) settle(ctx context.Context) error {
 		}
 	}
 	if errors.Is(err, errNoSession) {
-		return &ExitError{ExitFailure, "", errors.New("the session was lost before the daemon confirmed the last request")}
+		return cli.Exit(cli.ExitFailure, errors.New("the session was lost before the daemon confirmed the last request"))
 	}
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
 		return unconfirmed{"the daemon did not confirm the last request", settleTimeout}
@@ -159,9 +178,9 @@ func (s *session) refusals() error {
 	case s.refused == 0 && (s.mistakes == 0 || s.scr.interactive()):
 		return nil
 	case s.refused == 0:
-		return &ExitError{Code: ExitUsage, Err: fmt.Errorf("%s failed, as printed above", amount.Of(s.mistakes, "command"))}
+		return &cli.ExitError{Code: cli.ExitUsage, Err: fmt.Errorf("%s failed, as printed above", amount.Of(s.mistakes, "command"))}
 	}
-	return Refused(fmt.Errorf("the daemon refused %s", amount.Of(s.refused, "request")))
+	return cli.Exit(cli.ExitRefused, fmt.Errorf("the daemon refused %s", amount.Of(s.refused, "request")))
 }
 
 func newSession(conn Conn, scr screen) *session {

@@ -22,6 +22,7 @@ import (
 	"go.uber.org/goleak"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 )
 
@@ -151,8 +152,8 @@ func TestCommands(t *testing.T) {
 			if tt.name == "help" {
 				mistakes = 0
 			}
-			exit, _ := errors.AsType[*ExitError](err)
-			if (err != nil) != (mistakes > 0) || err != nil && (exit == nil || exit.Code != ExitUsage || err.Error() != amount.Of(mistakes, "command")+" failed, as printed above") {
+			exit, _ := errors.AsType[*cli.ExitError](err)
+			if (err != nil) != (mistakes > 0) || err != nil && (exit == nil || exit.Code != cli.ExitUsage || err.Error() != amount.Of(mistakes, "command")+" failed, as printed above") {
 				t.Errorf("%v, want status 2 for %d mistakes", err, mistakes)
 			}
 			if out != tt.out {
@@ -188,8 +189,8 @@ func TestRefusedInAPipe(t *testing.T) {
 			f := &echo{fakeConn: newFakeConn(tt.events...), rejectAll: tt.rejectAll}
 			var out, errOut bytes.Buffer
 			err := Run(t.Context(), f, strings.NewReader(tt.script), &out, &errOut)
-			exit, _ := errors.AsType[*ExitError](err)
-			if (err != nil) != (tt.is != "") || err != nil && (exit == nil || exit.Code != ExitRefused || err.Error() != tt.is) {
+			exit, _ := errors.AsType[*cli.ExitError](err)
+			if (err != nil) != (tt.is != "") || err != nil && (exit == nil || exit.Code != cli.ExitRefused || err.Error() != tt.is) {
 				t.Errorf("%v, want status 5 and %q", err, tt.is)
 			}
 			if out.String() != tt.out || errOut.String() != tt.errOut {
@@ -221,7 +222,7 @@ func (l losing) Multicast(_ context.Context, _ client.Service, messType int16, _
 // TestMovedInTheEnd: the next session cannot confirm the requests of a lost one.
 func TestMovedInTheEnd(t *testing.T) {
 	err := Run(t.Context(), losing{newFakeConn()}, strings.NewReader("d\ns chat\nhello\n"), io.Discard, io.Discard)
-	if exit, ok := errors.AsType[*ExitError](err); !ok || exit.Code != ExitFailure || !strings.Contains(err.Error(), "lost before") {
+	if exit, ok := errors.AsType[*cli.ExitError](err); !ok || exit.Code != cli.ExitFailure || !strings.Contains(err.Error(), "lost before") {
 		t.Errorf("%v", err)
 	}
 }
@@ -308,7 +309,7 @@ func TestMistakesDoNotEndTheProgram(t *testing.T) {
 	f := newFakeConn()
 	f.refuse = &client.Error{Op: `join "a b"`, Code: client.ErrIllegalGroup}
 	out, err := play(t, f, "j a\nl a\nq\n")
-	if exit, _ := errors.AsType[*ExitError](err); exit == nil || exit.Code != ExitUsage || !strings.Contains(out, "ILLEGAL_GROUP") || !strings.Contains(out, "you are not a member of a\nbye") || len(f.calls) != 1 {
+	if exit, _ := errors.AsType[*cli.ExitError](err); exit == nil || exit.Code != cli.ExitUsage || !strings.Contains(out, "ILLEGAL_GROUP") || !strings.Contains(out, "you are not a member of a\nbye") || len(f.calls) != 1 {
 		t.Errorf("%q, %v, calls %v", out, err, f.calls)
 	}
 	f = newFakeConn()
@@ -432,7 +433,7 @@ func TestAdvice(t *testing.T) {
 					t.Fatal(err)
 				}
 				cause := &client.Error{Op: "dial", Code: client.ErrAuth, Detail: text}
-				if got := Explain(cause, Options{}); option.MatchString(got.Error()) || !errors.Is(got, cause) {
+				if got := cli.Explain(cause, cli.Options{}); option.MatchString(got.Error()) || !errors.Is(got, cause) {
 					t.Errorf("%s: a command says %q", name, got)
 				}
 				return true
@@ -448,10 +449,10 @@ func TestAdvice(t *testing.T) {
 func TestExplainLongNames(t *testing.T) {
 	err := &client.Error{Op: "dial evensong://db1:4803", Code: client.ErrIllegalMessage,
 		Detail: "the server does not speak the Evensong protocol; for a Spread daemon, dial without evensong://"}
-	if got := Explain(err, Options{Long: true}).Error(); strings.Contains(got, "evensong://") || !strings.Contains(got, "at most 31 characters") {
+	if got := cli.Explain(err, cli.Options{Long: true}).Error(); strings.Contains(got, "evensong://") || !strings.Contains(got, "at most 31 characters") {
 		t.Error(got)
 	}
-	if got := Explain(err, Options{}).Error(); !strings.Contains(got, "dial without evensong://") {
+	if got := cli.Explain(err, cli.Options{}).Error(); !strings.Contains(got, "dial without evensong://") {
 		t.Error(got)
 	}
 }
@@ -467,7 +468,7 @@ func TestExplainLost(t *testing.T) {
 		{&client.Error{Code: client.ErrConnectionClosed, Reason: "shutdown"}, "\nthe daemon closed the session"},
 		{&client.Error{Code: client.ErrConnectionClosed, Err: context.DeadlineExceeded}, "check that the address is the client address of a daemon"},
 	} {
-		if got := Explain(r.err, Options{}).Error(); !strings.Contains(got, r.want) {
+		if got := cli.Explain(r.err, cli.Options{}).Error(); !strings.Contains(got, r.want) {
 			t.Errorf("%v: %q, want %q", r.err, got, r.want)
 		}
 	}
@@ -479,15 +480,15 @@ func TestExplainPassword(t *testing.T) {
 	offered := &client.Error{Op: "dial 4803", Code: client.ErrAuth, Detail: "the daemon offers PWORD, not NULL"}
 	for _, r := range []struct {
 		err  error
-		o    Options
+		o    cli.Options
 		want string
 	}{
-		{offered, Options{}, "\nset the login with -n, and the password with -p or in EVENSONG_PASSWORD"},
-		{refused, Options{Login: "alice"}, "\nset the password with -p, or in EVENSONG_PASSWORD"},
-		{refused, Options{Login: "alice", Password: "x"}, "\ncheck the login (-n) and the password (-p)"},
-		{&client.Error{Op: "dial 4803", Code: client.ErrAuth}, Options{}, "\nread the reason in the daemon's log. The daemon may need a login and a password (-n, -p), or its spread.access_ip may not list this address"},
+		{offered, cli.Options{}, "\nset the login with -n, and the password with -p or in EVENSONG_PASSWORD"},
+		{refused, cli.Options{Login: "alice"}, "\nset the password with -p, or in EVENSONG_PASSWORD"},
+		{refused, cli.Options{Login: "alice", Password: "x"}, "\ncheck the login (-n) and the password (-p)"},
+		{&client.Error{Op: "dial 4803", Code: client.ErrAuth}, cli.Options{}, "\nread the reason in the daemon's log. The daemon may need a login and a password (-n, -p), or its spread.access_ip may not list this address"},
 	} {
-		if got := Explain(r.err, r.o).Error(); !strings.Contains(got, r.want) {
+		if got := cli.Explain(r.err, r.o).Error(); !strings.Contains(got, r.want) {
 			t.Errorf("%+v: %q, want %q", r.o, got, r.want)
 		}
 	}
@@ -497,7 +498,7 @@ func TestExplainPassword(t *testing.T) {
 func TestExplainNativeProtocol(t *testing.T) {
 	for _, code := range []client.Code{client.ErrIllegalName, client.ErrIllegalGroup} {
 		err := &client.Error{Code: code}
-		original, native := Explain(err, Options{Address: "4803"}).Error(), Explain(err, Options{Address: "evensong://localhost:4803"}).Error()
+		original, native := cli.Explain(err, cli.Options{Address: "4803"}).Error(), cli.Explain(err, cli.Options{Address: "evensong://localhost:4803"}).Error()
 		if !strings.Contains(original, "from '$' to '~'") || !strings.Contains(native, "bytes of UTF-8") {
 			t.Errorf("%v: %s; in the Evensong protocol: %s", code, original, native)
 		}

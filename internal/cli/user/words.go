@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 	"evensong/internal/shared/termsafe"
 )
@@ -118,7 +119,7 @@ func whyLost(err error) string {
 	if reason.Detail != "" && errors.Is(e.Err, io.EOF) {
 		reason.Err = nil
 	}
-	return sentenceOf(&reason)
+	return cli.Sentence(&reason)
 }
 
 func describePrimary(p client.Primary) string {

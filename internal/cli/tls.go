@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package user
+package cli
 
 import (
 	"crypto/tls"
@@ -38,12 +38,15 @@ type TLS struct {
 	Implied bool
 }
 
+// Secure reports whether a session with this address uses TLS.
+func (t *TLS) Secure(address string) bool { return t.Use || strings.HasPrefix(address, secureScheme) }
+
 // options returns the options of client.Dial for an address. Its errors are mistakes of the user.
 func (t *TLS) options(address string) ([]client.Option, error) {
 	wrong := func(hint, format string, args ...any) ([]client.Option, error) {
 		return nil, &ExitError{Code: ExitUsage, Err: fmt.Errorf(format, args...), Hint: hint}
 	}
-	if !t.Use && !strings.HasPrefix(address, secureScheme) {
+	if !t.Secure(address) {
 		if !t.Implied && t.CA+t.Cert+t.Key != "" {
 			return wrong("use an evensongs:// address, or add --tls", "--ca, --cert and --key need TLS, but %s does not use TLS", address)
 		}

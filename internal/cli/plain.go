@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package user
+package cli
 
 import (
 	"errors"
@@ -23,7 +23,7 @@ func (e forCommands) Unwrap() error { return e.error }
 // plainly returns the text of an error, and shortens the library's errors in it.
 func plainly(err error) string {
 	if e, ok := err.(*client.Error); ok {
-		return sentenceOf(e)
+		return Sentence(e)
 	}
 	text := err.Error()
 	switch e := err.(type) {
@@ -39,8 +39,8 @@ func plainly(err error) string {
 	return text
 }
 
-// sentenceOf returns the operation and the reason. It omits codes that say less than the detail.
-func sentenceOf(e *client.Error) string {
+// Sentence returns the operation and the reason. It omits codes that say less than the detail.
+func Sentence(e *client.Error) string {
 	code, _, _ := strings.Cut(e.Code.Error(), " (")
 	detail, cause := e.Detail, causeOf(e)
 	if detail == code {

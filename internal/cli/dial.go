@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package user
+// Package cli has what the commands share: options of a session, dialing, and errors with exit codes. The packages
+// below it have the logic of the commands.
+package cli
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -45,11 +46,11 @@ const (
 
 // Dial opens a session with these options. The caller can add further ones with more.
 func Dial(ctx context.Context, o Options, more ...client.Option) (*client.Conn, error) {
-	return dial(ctx, &o, more...)
+	return o.Connect(ctx, more...)
 }
 
-// dial is like Dial, and stores the address of the connected daemon in o.
-func dial(ctx context.Context, o *Options, more ...client.Option) (*client.Conn, error) {
+// Connect is like Dial, and stores the address of the connected daemon in o.
+func (o *Options) Connect(ctx context.Context, more ...client.Option) (*client.Conn, error) {
 	var errs []error
 	for _, address := range Addresses(o.Address) {
 		one := *o
@@ -112,38 +113,12 @@ func OffersIP(err error) bool {
 	return ok && e.Code == client.ErrAuth && strings.HasSuffix(e.Detail, ", not NULL") && strings.Contains(e.Detail, "IP") && !strings.Contains(e.Detail, "PWORD")
 }
 
-// dialWatching is like Dial, for commands that print all events. In the Evensong protocol, the daemon also reports
-// whether it is in a primary configuration.
-func dialWatching(ctx context.Context, o *Options) (*client.Conn, error) {
-	conn, err := dial(ctx, o, client.WithPrimary())
-	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == "capability" {
-		return dial(ctx, o) // a daemon of an earlier version
-	}
-	return conn, err
-}
-
-// Main connects and runs the program. Refused requests are printed to errOut, as Run does. The returned error is an
-// *ExitError, which the caller prints.
-func Main(ctx context.Context, o Options, in io.Reader, out, errOut io.Writer) error {
-	conn, err := watch(ctx, &o)
-	if err != nil {
-		return Explain(err, o)
-	}
-	if r, ok := conn.(*roaming); ok {
-		o.Address = r.address
-	}
-	notify(conn, noticesTo(errOut))
-	fmt.Fprintf(out, "connected to %s as %s\n", o.Address, conn.PrivateGroup())
-	if err := Run(ctx, conn, in, out, errOut); err != nil {
-		return Explain(err, o)
-	}
-	return nil
-}
-
-// Exit codes of the commands that connect to a daemon.
+// Exit codes, the same for all commands.
 const (
 	ExitFailure  = 1
 	ExitUsage    = 2
+	ExitConfig   = 3
+	ExitBind     = 4
 	ExitRefused  = 5
 	ExitUnknown  = 6 // perhaps done
 	ExitConflict = 7 // a condition does not hold, or another program has the lock
@@ -169,6 +144,9 @@ func (e *ExitError) Unwrap() error { return e.Err }
 
 // ExitCode returns one of the exit codes above.
 func (e *ExitError) ExitCode() int { return e.Code }
+
+// Exit gives err an exit code.
+func Exit(code int, err error) error { return &ExitError{Code: code, Err: err} }
 
 // advice removes the library's advice for Go programs from errors. Users of commands get a hint instead.
 var advice = strings.NewReplacer(
@@ -295,12 +273,9 @@ func closedHint(err error, said *client.Error) string {
 	}
 }
 
-// Refused gives err the exit code for requests that a daemon refused.
-func Refused(err error) error { return &ExitError{Code: ExitRefused, Err: err} }
-
 // RefusedRequest returns the error for a request that the access rules refused.
 func RefusedRequest(r *client.Rejected) error {
-	return Refused(fmt.Errorf("the daemon's access rules refused the %v to %s", r.Request, r.GroupName()))
+	return Exit(ExitRefused, fmt.Errorf("the daemon's access rules refused the %v to %s", r.Request, r.GroupName()))
 }
 
 // DialOne opens session number i of several, counted from 0. The servers take turns, and names get a number. It returns
