@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"evensong/bench/run"
-	engine "evensong/internal/cli/bench"
+	"evensong/internal/server/setup"
 )
 
 // system is one side of a comparison. In a flag, it is a name and options, joined by "+".
@@ -219,7 +219,7 @@ func (b *bench) startEvensong(ctx context.Context, c *cluster, s system, n int) 
 		if inC, err = b.compileClient(ctx, s.client); err != nil {
 			return err
 		}
-		if ports, err = engine.FreePorts(n); err != nil {
+		if ports, err = setup.FreePorts(n); err != nil {
 			return err
 		}
 	}

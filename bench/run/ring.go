@@ -15,6 +15,7 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/cli/bench"
+	"evensong/internal/server/setup"
 )
 
 // readyTime bounds the wait for a state of a daemon.
@@ -46,7 +47,7 @@ func (b *Bench) Ring(ctx context.Context, n int, edit func(d *Daemon)) (ring []*
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return nil, err
 	}
-	ports, err := bench.FreePorts(n)
+	ports, err := setup.FreePorts(n)
 	if err != nil {
 		return nil, err
 	}

@@ -5,7 +5,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"os"
 	"strings"
 	"time"
@@ -49,32 +48,38 @@ func (f *adminFlags) bind(cmd *cobra.Command) {
 	fs.StringVar(&f.reach.CAFile, "admin-ca", "", "`FILE` (PEM) with the certificate authorities to trust")
 	fs.DurationVar(&f.reach.Timeout, "timeout", 5*time.Second, "time out a request to a daemon after this `DURATION`")
 	_ = cmd.RegisterFlagCompletionFunc("admin", completeDaemons)
-	_ = cmd.RegisterFlagCompletionFunc("timeout", cobra.NoFileCompletions)
+	completeNoFiles(cmd, "timeout")
 	_ = cmd.MarkFlagDirname("runtime-dir")
 }
 
-func (f *adminFlags) bindOutput(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&f.output, "output", "o", "table", "output `FORMAT`: table or json")
-	bindOutputCompletion(cmd)
-}
+func (f *adminFlags) bindOutput(cmd *cobra.Command) { bindOutput(cmd, &f.output) }
 
 func (f *adminFlags) bindAll(cmd *cobra.Command, what string) {
 	cmd.Flags().BoolVar(&f.reach.All, "all", false, what)
 }
 
 // ready adds the environment to the flags and checks them.
-func (f *adminFlags) ready(cmd *cobra.Command) (context.Context, error) {
+func (f *adminFlags) ready(cmd *cobra.Command) error {
 	adminFromEnv(&f.reach, cmd.Flags().Changed("admin"), cmd.Flags().Changed("admin-token-file"))
-	if f.output != "" && f.output != "table" && f.output != "json" {
-		return nil, usage(fmt.Errorf("-o %q: use table or json", f.output))
+	if err := checkOutput(cmp.Or(f.output, "table")); err != nil {
+		return err
 	}
 	format, _ := cmd.Flags().GetString("output") // some commands have this flag outside f, or not at all
 	f.reach.LongNames = format != "json" && isTerminal(cmd.OutOrStdout())
-	ctx := cmd.Context()
-	if ctx == nil {
-		ctx = context.Background()
+	return nil
+}
+
+// adminRun is the logic of a command that uses the admin API.
+type adminRun func(ctx context.Context, cmd *cobra.Command, args []string) error
+
+// run returns the RunE of a command, which calls do when the flags are ready.
+func (f *adminFlags) run(do adminRun) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		if err := f.ready(cmd); err != nil {
+			return err
+		}
+		return do(cmd.Context(), cmd, args)
 	}
-	return ctx, nil
 }
 
 // adminFromEnv uses the environment for missing flags.
@@ -102,11 +107,21 @@ func completeDaemons(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.
 // completion does not help.
 func (f *adminFlags) live(cmd *cobra.Command, groups bool) []string {
 	f.output = ""
-	if _, err := f.ready(cmd); err != nil {
+	if err := f.ready(cmd); err != nil {
 		return nil
 	}
 	f.reach.Timeout = time.Second
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	return harmless(monitor.Names(ctx, f.reach, groups))
+}
+
+// complete completes a first argument with the names of groups, or of daemons.
+func (f *adminFlags) complete(groups bool) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		return f.live(cmd, groups), cobra.ShellCompDirectiveNoFileComp
+	}
 }

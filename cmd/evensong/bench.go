@@ -95,9 +95,7 @@ func (b *benchRun) bind(cmd *cobra.Command) {
 	f.IntVar(&b.ring, "ring", 0, "start `N` temporary daemons on this machine, and measure them")
 	f.StringVar(&b.html, "html", "", "write plots to this HTML `FILE`")
 	f.StringVar(&b.profile, "profile", "", "write CPU profiles of the sessions, and of the daemons of --ring, to the directory `DIR`")
-	for _, name := range []string{"bytes", "senders", "receivers", "groups", "window", "time", "warm", "ring", "p99"} {
-		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
-	}
+	completeNoFiles(cmd, "bytes", "senders", "receivers", "groups", "window", "time", "warm", "ring", "p99")
 	_ = cmd.RegisterFlagCompletionFunc("service", cobra.FixedCompletions(user.ServiceNames, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("rate", cobra.FixedCompletions([]string{"max", "50%"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.MarkFlagFilename("html", "html")
@@ -114,7 +112,7 @@ func (b *benchRun) bind(cmd *cobra.Command) {
 // check completes the configuration from the flags.
 func (b *benchRun) check(cmd *cobra.Command) error {
 	c := &b.config
-	if _, err := b.reach.ready(cmd); err != nil {
+	if err := b.reach.ready(cmd); err != nil {
 		return err
 	}
 	c.Session.Timeout, c.Reach = b.reach.reach.Timeout, b.reach.reach
@@ -203,7 +201,7 @@ func (b *benchRun) measure(ctx context.Context, stderr io.Writer, say func(strin
 // bindServers adds --server for commands that spread their sessions over several daemons.
 func bindServers(cmd *cobra.Command, servers *[]string) {
 	cmd.Flags().StringSliceVarP(servers, "server", "s", nil, "`ADDRESS` of a daemon: "+addressHelp+"; repeatable (default: "+client.DefaultAddress+")")
-	_ = cmd.RegisterFlagCompletionFunc("server", cobra.NoFileCompletions)
+	completeNoFiles(cmd, "server")
 }
 
 // partSuffix ends the name of an incomplete page, so that the page of an earlier run stays until the new one is
@@ -249,7 +247,7 @@ func writeBench(cmd *cobra.Command, r *bench.Report, page *os.File, output strin
 // writeReport prints a report as JSON or as text.
 func writeReport(cmd *cobra.Command, r interface{ Write(io.Writer) error }, output string) error {
 	if output == "json" {
-		return writeJSON(cmd.OutOrStdout(), r)
+		return cli.WriteJSON(cmd.OutOrStdout(), r)
 	}
 	return r.Write(cmd.OutOrStdout())
 }
@@ -336,12 +334,9 @@ members have finished.
 	f.BoolVar(&c.Flush, "flush", false, "use view synchrony: all members must agree (flush) before each new view")
 	f.BoolVar(&noPause, "no-pause", false, "do not pause between changes (default pause: "+timing.DefaultPause.String()+")")
 	f.BoolVar(&raw, "raw", false, "print the time of each join and leave in ms, without statistics")
-	f.StringVarP(&output, "output", "o", "table", "output `FORMAT`: table or json")
-	for _, name := range []string{"server", "group", "size", "count", "measuring"} {
-		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
-	}
+	bindOutput(cmd, &output)
+	completeNoFiles(cmd, "server", "group", "size", "count", "measuring")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"all", "load", "measure"}, cobra.ShellCompDirectiveNoFileComp))
-	bindOutputCompletion(cmd)
 	session = bindSession(cmd, &c.Session, "")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := checkOutput(output); err != nil {
@@ -425,13 +420,10 @@ func newLinkSendCommand() *cobra.Command {
 	f.DurationVarP(&s.Interval, "interval", "t", udptest.DefaultInterval, "pause for this `DURATION` between bursts")
 	f.IntVarP(&s.Count, "count", "n", udptest.DefaultCount, "send `N` packets")
 	f.IntVar(&s.Bytes, "size", udptest.DefaultBytes, "packet size in `BYTES`, "+strconv.Itoa(udptest.MinBytes)+" to "+strconv.Itoa(udptest.MaxBytes))
-	f.StringVarP(&output, "output", "o", "table", "output `FORMAT`: table or json")
+	bindOutput(cmd, &output)
 	zeroIsFine(cmd, "interval")
 	useCustomBounds(cmd, "port", "size", "count")
-	for _, name := range []string{"to", "from", "port", "burst", "interval", "count", "size"} {
-		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
-	}
-	bindOutputCompletion(cmd)
+	completeNoFiles(cmd, "to", "from", "port", "burst", "interval", "count", "size")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := checkOutput(output); err != nil {
 			return err
@@ -497,12 +489,9 @@ Exit status: 0 all packets arrived, 1 packets lost or damaged, or none arrived, 
 	f.BoolVarP(&display, "display", "d", false, "print each packet")
 	f.DurationVar(&r.Idle, "idle", 3*time.Second, "stop after this `DURATION` without a packet")
 	f.DurationVar(&timeout, "timeout", 0, "stop after this `DURATION` (default: no limit)")
-	f.StringVarP(&output, "output", "o", "table", "output `FORMAT`: table or json")
+	bindOutput(cmd, &output)
 	useCustomBounds(cmd, "port")
-	for _, name := range []string{"address", "interface", "port", "idle", "timeout"} {
-		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
-	}
-	bindOutputCompletion(cmd)
+	completeNoFiles(cmd, "address", "interface", "port", "idle", "timeout")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := checkOutput(output); err != nil {
 			return err

@@ -55,3 +55,10 @@ func harmless(names []string) []string {
 		})
 	})
 }
+
+// completeNoFiles keeps shells from offering file names as the values of flags.
+func completeNoFiles(cmd *cobra.Command, flags ...string) {
+	for _, name := range flags {
+		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions) // fails only for a flag that does not exist
+	}
+}

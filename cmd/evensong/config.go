@@ -54,15 +54,11 @@ func (f *configFlags) bind(cmd *cobra.Command) {
 }
 
 func (f *configFlags) bindOutput(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&f.output, "output", "o", "table", "output `FORMAT`: table or json")
-	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
+	bindOutput(cmd, &f.output)
 }
 
 func (f *configFlags) checkOutput() error {
-	if f.output != "table" && f.output != "json" {
-		return usage(fmt.Errorf("-o %q: use table or json", f.output))
-	}
-	return nil
+	return checkOutput(f.output)
 }
 
 func newConfigCheckCommand() *cobra.Command {
@@ -294,7 +290,7 @@ func differencesOf(files []string, here, there *config.Config) differences {
 
 func (d *differences) write(w io.Writer, output string) error {
 	if output == "json" {
-		return writeJSON(w, d)
+		return cli.WriteJSON(w, d)
 	}
 	if len(d.Differences)+len(d.AtOnce)+len(d.AtRestart) == 0 {
 		_, err := fmt.Fprintf(w, "%s and %s are equivalent\n", d.Here, d.There)

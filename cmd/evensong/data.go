@@ -84,7 +84,7 @@ Use it when the cluster has lost data that the directory still has.
 	cmd.Flags().BoolVar(&all, "all", false, "export all spaces, with their state machines")
 	cmd.Flags().StringVarP(&file, "file", "f", "-", "`FILE` to write; an existing one is replaced when the export is complete")
 	cmd.Flags().BoolVar(&stale, "stale", false, "export the data of this daemon even without a majority, or from a damaged directory; it can be out of date")
-	_ = cmd.RegisterFlagCompletionFunc("space", cobra.NoFileCompletions)
+	completeNoFiles(cmd, "space")
 	open := dataSource(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if all && cmd.Flags().Changed("space") {
@@ -134,8 +134,7 @@ func dataSpaces() *cobra.Command {
   evensong data spaces -o json | jq -r '.[].space'`,
 		Args: arguments(0, 0),
 	}
-	cmd.Flags().StringVarP(&output, "output", "o", "table", "output `FORMAT`: table or json")
-	bindOutputCompletion(cmd)
+	bindOutput(cmd, &output)
 	open := dataSource(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := checkOutput(output); err != nil {
@@ -174,7 +173,7 @@ changes nothing. If it is interrupted, repeat it: it goes on where it stopped. Y
 	cmd.Flags().BoolVar(&o.Replace, "replace", false, "replace entries and state machines that differ")
 	cmd.Flags().BoolVar(&o.Keep, "keep", false, "keep entries and state machines that differ, and import the others")
 	cmd.Flags().BoolVar(&o.Edited, "edited", false, "accept a file that you have edited: ignore its checksum")
-	_ = cmd.RegisterFlagCompletionFunc("space", cobra.NoFileCompletions)
+	completeNoFiles(cmd, "space")
 	open := dataSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if o.Keep && o.Replace {

@@ -27,8 +27,7 @@ A "tail" is an incomplete record at the end of the log. The updates that can be 
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "the state `DIRECTORY` of the daemon, or a copy of its data in there")
 	_ = cmd.MarkFlagDirname("dir")
-	cmd.Flags().StringVarP(&output, "output", "o", "table", "output `FORMAT`: table or json")
-	bindOutputCompletion(cmd)
+	bindOutput(cmd, &output)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := checkOutput(output); err != nil {
 			return err

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 
 	"github.com/spf13/cobra"
@@ -30,11 +31,7 @@ First try to start the missing daemons: then nothing is lost.
 Exit status: 0 success, 1 failure, or nothing to recover, 2 nothing changed without --yes, or wrong usage, 5 refused by the daemon.`,
 		Example: "  evensong data recover\n  evensong data recover --from a --yes\n  evensong data recover --empty --yes",
 		Args:    arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, err := f.ready(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
 			if o.Empty && o.From != "" {
 				return usage(errors.New("use either --from or --empty"))
 			}
@@ -42,13 +39,13 @@ Exit status: 0 success, 1 failure, or nothing to recover, 2 nothing changed with
 				return usage(errors.New("choose a copy with --from DAEMON, or use --empty to start without data"))
 			}
 			return data.Recover(ctx, f.reach, o, cmd.OutOrStdout())
-		},
+		}),
 	}
 	f.bind(cmd)
 	cmd.Flags().StringVar(&o.From, "from", "", "continue with the data of this `DAEMON`")
 	cmd.Flags().BoolVar(&o.Empty, "empty", false, "start with new, empty data")
 	cmd.Flags().BoolVar(&o.Yes, "yes", false, "recover the data; without this flag, the command only shows what would be lost")
-	_ = cmd.RegisterFlagCompletionFunc("from", f.completeMembers)
+	_ = cmd.RegisterFlagCompletionFunc("from", f.complete(false))
 	return cmd
 }
 
@@ -68,13 +65,9 @@ The command deletes nothing, but the daemon keeps only the last three acknowledg
 Exit status: 0 success, 1 failure, 2 wrong usage, 5 refused by the daemon.`,
 		Example: "  evensong data acknowledge\n  evensong data acknowledge --admin c",
 		Args:    arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, err := f.ready(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
 			return data.Command(ctx, f.reach, (*admin.Client).AcknowledgeData, cmd.OutOrStdout())
-		},
+		}),
 	}
 	f.bind(cmd)
 	return cmd
@@ -97,16 +90,12 @@ Programs need no change.
 Exit status: 0 success, 1 failure, 2 nothing changed without --yes, or wrong usage, 5 refused by the daemon.`,
 		Example: "  evensong data upgrade --yes",
 		Args:    arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, err := f.ready(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
 			if !yes {
 				return usage(errors.New("older releases cannot use upgraded data; to upgrade it all the same, add --yes"))
 			}
 			return data.Command(ctx, f.reach, (*admin.Client).UpgradeData, cmd.OutOrStdout())
-		},
+		}),
 	}
 	f.bind(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "upgrade the data, although older releases cannot use it afterwards")
@@ -127,13 +116,9 @@ the data.
 ` + reachHelp,
 		Example: "  evensong data voters\n  evensong data voters add d\n  evensong data voters remove a",
 		Args:    knownCommand,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, err := f.ready(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
 			return data.Voters(ctx, f.reach, f.out(), cmd.OutOrStdout())
-		},
+		}),
 	}
 	f.bind(cmd)
 	f.bindOutput(cmd)
@@ -155,23 +140,11 @@ func changeVoters(verb, short string, change func(name string) admin.VoterChange
 Exit status: 0 success, 1 failure, 2 wrong usage, 5 refused by the daemon.`,
 		Example:           "  evensong data voters " + verb + " d",
 		Args:              arguments(1, 1),
-		ValidArgsFunction: f.completeMembers,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, err := f.ready(cmd)
-			if err != nil {
-				return err
-			}
+		ValidArgsFunction: f.complete(false),
+		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, args []string) error {
 			return data.ChangeVoters(ctx, f.reach, change(args[0]), cmd.OutOrStdout())
-		},
+		}),
 	}
 	f.bind(cmd)
 	return cmd
-}
-
-// completeMembers completes the name of a daemon.
-func (f *adminFlags) completeMembers(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
-		return nil, cobra.ShellCompDirectiveNoFileComp
-	}
-	return f.live(cmd, false), cobra.ShellCompDirectiveNoFileComp
 }

@@ -36,12 +36,9 @@ updates, 2 wrong usage, 3 the configuration cannot be used, 5 refused by a daemo
 		Example:           "  evensong doctor\n  evensong doctor -c /etc/spread.conf",
 		Args:              arguments(0, 0),
 		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, err := f.ready(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
 			var found []doctor.Daemon
+			var err error
 			if path == "" {
 				found, err = doctor.Running(ctx, f.reach)
 			} else {
@@ -51,7 +48,7 @@ updates, 2 wrong usage, 3 the configuration cannot be used, 5 refused by a daemo
 				return err
 			}
 			return doctor.Write(cmd.OutOrStdout(), found, f.output == "json")
-		},
+		}),
 	}
 	f.bind(cmd)
 	f.bindOutput(cmd)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -28,15 +29,12 @@ DangerousMonitor.
 Exit status: 0 daemon stopped, 1 failure, 2 wrong usage, 5 refused by the daemon.`,
 		Example: "  evensong drain --admin a\n  evensong drain --admin a --deadline 5m\n  evensong drain --admin a --deadline 0s    # at once, but gracefully",
 		Args:    arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if _, err := f.ready(cmd); err != nil {
-				return err
-			}
+		RunE: f.run(func(_ context.Context, cmd *cobra.Command, _ []string) error {
 			ctx, stop := interruptible(cmd)
 			defer stop()
 			o.Progress = isTerminal(cmd.OutOrStdout())
 			return monitor.Drain(ctx, f.reach, f.out(), o, cmd.OutOrStdout())
-		},
+		}),
 	}
 	f.bind(cmd)
 	f.bindOutput(cmd)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -31,19 +32,10 @@ another one.
 ` + reachHelp + `
 
 Exit status: 0 success, 1 a daemon did not answer, 2 wrong usage, 5 refused by a daemon.`,
-		Example: "  evensong events\n  evensong events chat\n  evensong events --follow\n  evensong events --since 24h --limit 1000 -o json",
-		Args:    arguments(0, 1),
-		ValidArgsFunction: func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-			if len(args) > 0 {
-				return nil, cobra.ShellCompDirectiveNoFileComp
-			}
-			return f.live(cmd, true), cobra.ShellCompDirectiveNoFileComp
-		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, err := f.ready(cmd)
-			if err != nil {
-				return err
-			}
+		Example:           "  evensong events\n  evensong events chat\n  evensong events --follow\n  evensong events --since 24h --limit 1000 -o json",
+		Args:              arguments(0, 1),
+		ValidArgsFunction: f.complete(true),
+		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, args []string) error {
 			if c.Limit < 1 || c.Limit > admin.MaxPage {
 				return usage(fmt.Errorf("--limit %d: use a number from 1 to %d", c.Limit, admin.MaxPage))
 			}
@@ -57,7 +49,7 @@ Exit status: 0 success, 1 a daemon did not answer, 2 wrong usage, 5 refused by a
 				return explain.Follow(ctx, f.reach, c, f.output == "json", cmd.OutOrStdout(), cmd.ErrOrStderr())
 			}
 			return explain.Events(ctx, f.reach, c, f.output == "json", cmd.OutOrStdout())
-		},
+		}),
 	}
 	f.bind(cmd)
 	f.bindOutput(cmd)
@@ -84,13 +76,9 @@ Exit status: 0 success, 1 no such change, or a daemon did not answer, 2 wrong us
 		Example:           "  evensong explain\n  evensong explain 6\n  evensong explain chat",
 		Args:              arguments(0, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, err := f.ready(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, args []string) error {
 			return explain.Explain(ctx, f.reach, strings.Join(args, ""), f.output == "json", cmd.OutOrStdout())
-		},
+		}),
 	}
 	f.bind(cmd)
 	f.bindOutput(cmd)

@@ -5,7 +5,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -75,12 +74,9 @@ func (r *floodRun) bind(cmd *cobra.Command) {
 	f.IntVar(&c.Members, "members", 0, "start when the group has `N` members, including those of other programs")
 	f.BoolVar(&r.receiveOnly, "receive-only", false, "only receive. Stop after --messages messages; with --members, stop when all senders have finished")
 	f.BoolVar(&r.sendOnly, "send-only", false, "only send; do not join the group")
-	f.StringVarP(&r.output, "output", "o", "table", "output `FORMAT`: table or json")
+	bindOutput(cmd, &r.output)
 	cmd.MarkFlagsMutuallyExclusive("receive-only", "send-only")
-	for _, name := range []string{"group", "messages", "bytes", "window", "senders", "members"} {
-		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
-	}
-	bindOutputCompletion(cmd)
+	completeNoFiles(cmd, "group", "messages", "bytes", "window", "senders", "members")
 	zeroIsFine(cmd, "bytes")
 	r.long.bind(cmd)
 	f.Lookup("timeout").Usage = "time out a connection, or a request to a daemon, after this `DURATION`"
@@ -108,7 +104,7 @@ func (r *floodRun) run(cmd *cobra.Command) (err error) {
 	if err := c.Validate(); err != nil {
 		return usage(err)
 	}
-	if _, err := r.long.reach.ready(cmd); err != nil {
+	if err := r.long.reach.ready(cmd); err != nil {
 		return err
 	}
 	c.Session.Timeout = r.long.reach.reach.Timeout
@@ -147,9 +143,7 @@ func (l *longFlood) bind(cmd *cobra.Command) {
 	for _, other := range []string{"messages", "members", "group", "receive-only", "send-only"} {
 		cmd.MarkFlagsMutuallyExclusive("for", other)
 	}
-	for _, name := range []string{"for", "rate", "groups", "every"} {
-		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
-	}
+	completeNoFiles(cmd, "for", "rate", "groups", "every")
 	_ = cmd.MarkFlagFilename("html", "html")
 }
 
@@ -263,14 +257,10 @@ func checkOutput(output string) error {
 	return nil
 }
 
-func bindOutputCompletion(cmd *cobra.Command) {
+// bindOutput adds --output to a command. Call checkOutput when the command runs.
+func bindOutput(cmd *cobra.Command, output *string) {
+	cmd.Flags().StringVarP(output, "output", "o", "table", "output `FORMAT`: table or json")
 	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
-}
-
-func writeJSON(w io.Writer, v any) error {
-	e := json.NewEncoder(w)
-	e.SetIndent("", "  ")
-	return e.Encode(v)
 }
 
 // spflooderBytes is the maximum message size of Spread's program.
@@ -343,37 +333,27 @@ func parseSpflooder(args []string, c *flood.Config) (help bool, err error) {
 		value    *int
 		from, to int
 	}{"-m": {&c.Messages, 1, 1 << 30}, "-b": {&c.Bytes, 1, spflooderBytes}, "-n": {&c.Members, 1, flood.MaxMembers}}
-	for i := 0; i < len(args); i++ {
-		arg := args[i]
-		text, number := texts[arg], numbers[arg]
-		switch {
-		case arg == "-ro" && c.Direction == flood.Both, arg == "-ro" && c.Direction == flood.ReceiveOnly:
-			c.Direction = flood.ReceiveOnly
-		case arg == "-wo" && c.Direction == flood.Both, arg == "-wo" && c.Direction == flood.SendOnly:
-			c.Direction = flood.SendOnly
-		case arg == "-ro", arg == "-wo":
-			return false, errors.New("-ro and -wo cannot be combined")
-		case arg == "-h", arg == "-help", arg == "--help":
-			return true, nil
-		case text == nil && number.value == nil:
-			return false, fmt.Errorf("unknown argument %q", arg)
-		case i+1 == len(args):
-			return false, fmt.Errorf("%s needs a value", arg)
-		default:
-			i++
-			if text != nil {
-				*text = args[i]
-				break
-			}
-			n, err := strconv.Atoi(args[i])
+	directions := map[string]flood.Direction{"-ro": flood.ReceiveOnly, "-wo": flood.SendOnly}
+	others := []string{"-u", "-s", "-m", "-b", "-n"}
+	help, err = scanFlags(args, []string{"-ro", "-wo"}, others, func(flag, value string) error {
+		switch number := numbers[flag]; {
+		case texts[flag] != nil:
+			*texts[flag] = value
+		case number.value != nil:
+			n, err := strconv.Atoi(value)
 			if err != nil || n < number.from || n > number.to {
-				return false, fmt.Errorf("%s %s: use a number from %d to %d", arg, args[i], number.from, number.to)
+				return fmt.Errorf("%s %s: use a number from %d to %d", flag, value, number.from, number.to)
 			}
 			*number.value = n
+		case c.Direction != flood.Both && c.Direction != directions[flag]:
+			return errors.New("-ro and -wo cannot be combined")
+		default:
+			c.Direction = directions[flag]
 		}
-	}
-	if c.Direction == flood.SendOnly && c.Members > 0 {
+		return nil
+	})
+	if err == nil && !help && c.Direction == flood.SendOnly && c.Members > 0 {
 		return false, errors.New("-n and -wo cannot be combined: with -wo the program does not join the group")
 	}
-	return false, nil
+	return help, err
 }

@@ -33,19 +33,10 @@ func newGroupsCommand() *cobra.Command {
 With -s, the command asks as a client. Every user can do this, but sees only the groups that the access rules permit.
 
 Exit status: 0 success, 1 no such group, or no daemon answered, 2 wrong usage, 5 refused by the daemon.`,
-		Example: "  evensong groups\n  evensong groups chat\n  evensong groups -o json | jq '.[].name'\n  evensong groups -s db1    # as a client",
-		Args:    arguments(0, 1),
-		ValidArgsFunction: func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-			if len(args) > 0 {
-				return nil, cobra.ShellCompDirectiveNoFileComp
-			}
-			return f.live(cmd, true), cobra.ShellCompDirectiveNoFileComp
-		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, err := f.ready(cmd)
-			if err != nil {
-				return err
-			}
+		Example:           "  evensong groups\n  evensong groups chat\n  evensong groups -o json | jq '.[].name'\n  evensong groups -s db1    # as a client",
+		Args:              arguments(0, 1),
+		ValidArgsFunction: f.complete(true),
+		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, args []string) error {
 			name := ""
 			if len(args) == 1 {
 				name = args[0]
@@ -57,12 +48,12 @@ Exit status: 0 success, 1 no such group, or no daemon answered, 2 wrong usage, 5
 				defer cancel()
 				return user.Groups(ctx, o, name, f.output == "json", cmd.OutOrStdout())
 			}
-			err = monitor.Groups(ctx, f.reach, f.out(), name, cmd.OutOrStdout())
+			err := monitor.Groups(ctx, f.reach, f.out(), name, cmd.OutOrStdout())
 			if errors.Is(err, admin.ErrNotOwner) {
 				return fmt.Errorf("%w\nany user can ask as a client: evensong groups -s ADDRESS", err)
 			}
 			return err
-		},
+		}),
 	}
 	f.bind(cmd)
 	f.bindOutput(cmd)

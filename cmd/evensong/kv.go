@@ -69,9 +69,8 @@ func kvCommand(use, short, more, example string, args cobra.PositionalArgs, run 
 		ValidArgsFunction: f.complete,
 	}
 	cmd.Flags().StringVar(&f.space, "space", dataserver.DefaultSpace, "`NAME` of the space")
-	cmd.Flags().StringVarP(&f.output, "output", "o", "table", "output `FORMAT`: table or json")
-	bindOutputCompletion(cmd)
-	_ = cmd.RegisterFlagCompletionFunc("space", cobra.NoFileCompletions)
+	bindOutput(cmd, &f.output)
+	completeNoFiles(cmd, "space")
 	f.session = bindSession(cmd, &f.o, "")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkOutput(f.output); err != nil {
@@ -140,7 +139,7 @@ the value as it is stored, with its version.`,
 // bindVersion adds --if-version to a command. version is nil if the flag was not given.
 func bindVersion(cmd *cobra.Command) (version func() *uint64) {
 	n := cmd.Flags().Uint64("if-version", 0, "change the key only if its version is `N`; 0 means that the key must not exist")
-	_ = cmd.RegisterFlagCompletionFunc("if-version", cobra.NoFileCompletions)
+	completeNoFiles(cmd, "if-version")
 	return func() *uint64 {
 		if !cmd.Flags().Changed("if-version") {
 			return nil
@@ -281,6 +280,6 @@ goes on at another one.`,
 			return s.Watch(ctx, kv.Watched{Space: f.space, Map: m, Key: key, Count: count, Notes: cmd.ErrOrStderr()}, f.out(cmd))
 		})
 	cmd.Flags().IntVar(&count, "count", 0, "stop after `N` lines (default: no limit)")
-	_ = cmd.RegisterFlagCompletionFunc("count", cobra.NoFileCompletions)
+	completeNoFiles(cmd, "count")
 	return cmd
 }

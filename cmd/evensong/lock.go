@@ -67,8 +67,7 @@ func jobCommand(elect bool, use, short, long, status, example string) *cobra.Com
 	}
 	cmd.Flags().StringVar(&j.Space, "space", dataserver.DefaultSpace, "`NAME` of the space with the lock")
 	cmd.Flags().DurationVar(&j.Wait, "wait", 0, "give up if the command has not started after this `DURATION` (default: no limit)")
-	_ = cmd.RegisterFlagCompletionFunc("space", cobra.NoFileCompletions)
-	_ = cmd.RegisterFlagCompletionFunc("wait", cobra.NoFileCompletions)
+	completeNoFiles(cmd, "space", "wait")
 	session := bindSession(cmd, &o, "")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		session.read(cmd)

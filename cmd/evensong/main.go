@@ -64,15 +64,24 @@ func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	if text := err.Error(); text != "" {
 		lastWords(stderr, "evensong: "+termsafe.Escape(text)+"\n")
 	}
-	if code, ok := errors.AsType[interface {
-		error
-		ExitCode() int
-	}](err); ok {
-		return code.ExitCode()
-	}
-	if !started {
+	_, hasCode := errors.AsType[exitCoder](err)
+	if !started && !hasCode {
 		fmt.Fprintf(stderr, "Try \"%s --help\".\n", cmd.CommandPath())
 		return cli.ExitUsage
+	}
+	return exitCode(err)
+}
+
+// exitCoder is an error with an exit code of its own.
+type exitCoder interface {
+	error
+	ExitCode() int
+}
+
+// exitCode returns the exit status for an error.
+func exitCode(err error) int {
+	if e, ok := errors.AsType[exitCoder](err); ok {
+		return e.ExitCode()
 	}
 	return cli.ExitFailure
 }

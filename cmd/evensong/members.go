@@ -3,6 +3,8 @@
 package main
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
 
 	"evensong/internal/cli/monitor"
@@ -24,13 +26,9 @@ Without a file, a voter of the replicated data is missing if it is not connected
 Exit status: 0 success, 1 no daemon answered, 2 wrong usage, 5 refused by the daemon.`,
 		Example: "  evensong members\n  evensong members --admin a -o json",
 		Args:    arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, err := f.ready(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
 			return monitor.Members(ctx, f.reach, f.out(), cmd.OutOrStdout())
-		},
+		}),
 	}
 	f.bind(cmd)
 	f.bindOutput(cmd)

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"evensong/internal/cli/amount"
 	"evensong/internal/server/config"
 )
 
@@ -69,7 +70,7 @@ func arguments(low, high int) cobra.PositionalArgs {
 		name := strconv.Quote(cmd.CommandPath())
 		switch {
 		case n < low:
-			return fmt.Errorf("%s needs %s, but got %d; %s", name, count(low, "argument"), n, hint)
+			return fmt.Errorf("%s needs %s, but got %d; %s", name, amount.Of(low, "argument"), n, hint)
 		case n <= high:
 			return nil
 		case high == 0:
@@ -81,20 +82,12 @@ func arguments(low, high int) cobra.PositionalArgs {
 			}
 			return fmt.Errorf("%s takes no arguments, but got %q; %s", name, args[0], hint)
 		}
-		most := count(high, "argument")
+		most := amount.Of(high, "argument")
 		if low < high {
 			most = "at most " + most
 		}
 		return fmt.Errorf("%s takes %s, but got %d; remove %q; %s", name, most, n, args[high], hint)
 	}
-}
-
-// count returns a text such as "1 argument" or "2 arguments".
-func count(n int, thing string) string {
-	if n != 1 {
-		thing += "s"
-	}
-	return fmt.Sprintf("%d %s", n, thing)
 }
 
 // flagMistake explains an error in a flag.

@@ -35,13 +35,9 @@ daemon.`,
   evensong monitor flow --window 200 --personal-window 50
   evensong monitor terminate --admin c`,
 		Args: knownCommand,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, err := f.ready(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
 			return runMenu(ctx, f.reach, o, cmd.InOrStdin(), cmd.OutOrStdout())
-		},
+		}),
 	}
 	f.bind(cmd)
 	cmd.Flags().DurationVar(&o.Interval, "interval", monitor.DefaultInterval, "in the menu, refresh the status every `DURATION`")
@@ -58,17 +54,11 @@ func runMenu(ctx context.Context, r monitor.Reach, o monitor.MenuOptions, in io.
 }
 
 // action creates a subcommand with the common flags.
-func action(f *adminFlags, use, short, more, example string, args cobra.PositionalArgs, run func(ctx context.Context, cmd *cobra.Command, args []string) error) *cobra.Command {
+func action(f *adminFlags, use, short, more, example string, args cobra.PositionalArgs, run adminRun) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use, Short: short, Args: args, Example: example,
 		Long: short + ".\n\n" + more + "\n\n" + reachHelp + "\n\nExit status: 0 success, 1 a daemon failed or did not answer, 2 wrong usage, 5 refused by a daemon.",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, err := f.ready(cmd)
-			if err != nil {
-				return err
-			}
-			return run(ctx, cmd, args)
-		},
+		RunE: f.run(run),
 	}
 	f.bind(cmd)
 	f.bindOutput(cmd)
@@ -217,13 +207,9 @@ func monitorMetrics() *cobra.Command {
 Exit status: 0 all daemons answered, 1 a daemon did not answer, 2 wrong usage, 5 refused by the daemon.`,
 		Example: "  evensong monitor metrics\n  evensong monitor metrics | grep evensong_ready",
 		Args:    arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, err := f.ready(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
 			return monitor.Metrics(ctx, f.reach, cmd.OutOrStdout())
-		},
+		}),
 	}
 	f.bind(cmd)
 	return cmd

@@ -137,16 +137,6 @@ func parseSpread(args []string, name, path, record *string) (help bool, err erro
 	return false, nil
 }
 
-func exitCode(err error) int {
-	if code, ok := errors.AsType[interface {
-		error
-		ExitCode() int
-	}](err); ok {
-		return code.ExitCode()
-	}
-	return cli.ExitFailure
-}
-
 // serve runs the daemon of a configuration until a signal. reread reads that configuration again.
 func serve(ctx context.Context, c config.Config, reread func() (config.Config, error), stderr io.Writer) (err error) {
 	hostName, _ := os.Hostname() // without one, %h is empty

@@ -54,7 +54,7 @@ func bindSession(cmd *cobra.Command, o *cli.Options, name string) *sessionFlags 
 	f := cmd.Flags()
 	if f.Lookup("server") == nil { // a command may take several
 		f.StringSliceP("server", "s", []string{client.DefaultAddress}, "`ADDRESS` of the daemon, repeatable: the client uses the first daemon that accepts the session. Write "+addressHelp)
-		_ = cmd.RegisterFlagCompletionFunc("server", cobra.NoFileCompletions)
+		completeNoFiles(cmd, "server")
 	}
 	text := "private `NAME` of this client, unique at the daemon: " + nameHelp
 	if name == "" {
@@ -71,12 +71,10 @@ func bindSession(cmd *cobra.Command, o *cli.Options, name string) *sessionFlags 
 	f.StringVar(&o.CA, "ca", "", "`FILE` (PEM) with the certificate authorities to trust (default: the system's authorities)")
 	f.StringVar(&o.Cert, "cert", "", "`FILE` (PEM) with the client certificate, for daemons that require one")
 	f.StringVar(&o.Key, "key", "", "`FILE` (PEM) with the key of that certificate")
-	for _, name := range []string{"user", "login", "password"} {
-		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
-	}
+	completeNoFiles(cmd, "user", "login", "password")
 	if f.Lookup("timeout") == nil { // a command may need the word for more than connecting
 		f.DurationVar(&o.Timeout, "timeout", cli.DefaultTimeout, "time out a connection after this `DURATION`")
-		_ = cmd.RegisterFlagCompletionFunc("timeout", cobra.NoFileCompletions)
+		completeNoFiles(cmd, "timeout")
 	}
 	return &sessionFlags{o}
 }

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 	"strings"
@@ -52,17 +53,13 @@ Exit status: 0 success, 1 a daemon failed or did not answer, 2 wrong usage, 5 re
 			}
 			return out, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, err := f.ready(cmd)
-			if err != nil {
-				return err
-			}
+		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, args []string) error {
 			s, err := parseSettings(args)
 			if err != nil {
 				return usage(err)
 			}
 			return monitor.Set(ctx, f.reach, f.out(), s, cmd.OutOrStdout())
-		},
+		}),
 	}
 	f.bind(cmd)
 	f.bindOutput(cmd)

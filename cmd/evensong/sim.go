@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"evensong/internal/cli"
 	"evensong/internal/sim"
 )
 
@@ -48,8 +48,8 @@ Profiles:
 		SilenceUsage:  true,
 		SilenceErrors: false,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if output != "table" && output != "json" {
-				return usage(fmt.Errorf("-o %q: use table or json", output))
+			if err := checkOutput(output); err != nil {
+				return err
 			}
 			if !slices.Contains(names, b.Profile) {
 				return usage(fmt.Errorf("--profile %s: use %s", b.Profile, strings.Join(names, ", ")))
@@ -101,9 +101,7 @@ func runSim(ctx context.Context, cmd *cobra.Command, b sim.Batch, output, histor
 		return err
 	}
 	if output == "json" {
-		enc := json.NewEncoder(cmd.OutOrStdout())
-		enc.SetIndent("", "  ")
-		err = errors.Join(err, enc.Encode(struct {
+		err = errors.Join(err, cli.WriteJSON(cmd.OutOrStdout(), struct {
 			*sim.Summary
 			ElapsedSeconds float64  `json:"elapsed_seconds"`
 			VirtualSeconds float64  `json:"virtual_seconds"`

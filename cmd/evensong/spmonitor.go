@@ -57,42 +57,29 @@ func runSpmonitor(args []string, stdin io.Reader, stdout, stderr io.Writer) int 
 // parseSpmonitor reads Spread's flags, which are single letters after one dash, each with its value in the next
 // argument.
 func parseSpmonitor(args []string, r *monitor.Reach, o *monitor.MenuOptions) (help bool, err error) {
-	for i := 0; i < len(args); i++ {
-		arg := args[i]
-		switch arg {
-		case "-h", "-help", "--help":
-			return true, nil
-		case "-p", "-n", "-t", "-c":
-		default:
-			return false, fmt.Errorf("unknown argument %q", arg)
-		}
-		if i+1 == len(args) {
-			return false, fmt.Errorf("%s needs a value", arg)
-		}
-		i++
-		value := args[i]
-		switch arg {
+	return scanFlags(args, nil, []string{"-p", "-n", "-t", "-c"}, func(flag, value string) error {
+		switch flag {
 		case "-p":
 			if n, err := strconv.Atoi(value); err != nil || n < 0 || n > 65535 {
-				return false, fmt.Errorf("-p %q: use a port from 0 to 65535", value)
+				return fmt.Errorf("-p %q: use a port from 0 to 65535", value)
 			}
 		case "-n":
 			r.Admin = []string{value}
 		case "-t":
 			n, err := strconv.Atoi(value)
 			if err != nil || n < 1 || n > 86400 {
-				return false, fmt.Errorf("-t %q: use a number of seconds from 1 to 86400", value)
+				return fmt.Errorf("-t %q: use a number of seconds from 1 to 86400", value)
 			}
 			o.Interval = time.Duration(n) * time.Second
 		case "-c":
 			c, err := config.Load(value)
 			if err != nil {
-				return false, errors.Join(fmt.Errorf("-c %s", value), err)
+				return errors.Join(fmt.Errorf("-c %s", value), err)
 			}
 			r.Dir = socketDir(&c)
 		}
-	}
-	return false, nil
+		return nil
+	})
 }
 
 // socketDir is the RuntimeDir of a file; empty for the default one if only that has sockets, because daemons that

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,10 +32,7 @@ Exit status: 0 all daemons answered, 1 a daemon did not answer, 2 wrong usage, 5
   evensong status --all --watch --interval 2s
   evensong status --admin 10.0.0.1:4899 --admin-token-file ~/.evensong-token`,
 		Args: arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if _, err := f.ready(cmd); err != nil {
-				return err
-			}
+		RunE: f.run(func(_ context.Context, cmd *cobra.Command, _ []string) error {
 			ctx, stop := interruptible(cmd)
 			defer stop()
 			o := f.out()
@@ -49,7 +47,7 @@ Exit status: 0 all daemons answered, 1 a daemon did not answer, 2 wrong usage, 5
 				every = max(interval, 100*time.Millisecond)
 			}
 			return monitor.Status(ctx, f.reach, o, every, cmd.OutOrStdout())
-		},
+		}),
 	}
 	f.bind(cmd)
 	f.bindOutput(cmd)

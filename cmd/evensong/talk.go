@@ -52,9 +52,7 @@ The command ends when the daemons have ordered the last message.
 	f.IntVar(&p.Repeat, "repeat", 1, "send each message `N` times")
 	f.Float64Var(&p.Rate, "rate", 0, "send at most `N` messages per second (default: no limit)")
 	f.DurationVar(&p.Timeout, "timeout", cli.DefaultTimeout, "time out the connection, or the wait for the last message, after this `DURATION`")
-	for _, name := range []string{"type", "repeat", "rate", "timeout"} {
-		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
-	}
+	completeNoFiles(cmd, "type", "repeat", "rate", "timeout")
 	useCustomBounds(cmd, "type")
 	session = bindSession(cmd, &p.Options, "")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -123,9 +121,7 @@ if too few messages came in time.`,
 	f.BoolVar(&s.Views, "views", false, "also print views and other events")
 	f.IntVar(&s.Count, "count", 0, "stop after `N` messages (default: no limit)")
 	f.DurationVar(&s.For, "timeout", 0, "stop after this `DURATION`, including connecting (default: no limit)")
-	for _, name := range []string{"count", "timeout"} {
-		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions)
-	}
+	completeNoFiles(cmd, "count", "timeout")
 	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"text", "json", "raw"}, cobra.ShellCompDirectiveNoFileComp))
 	session = bindSession(cmd, &s.Options, "")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

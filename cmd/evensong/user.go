@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os/signal"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -73,20 +75,8 @@ const spuserUsage = `usage: spuser [-u name] [-s address] [-r] [-n login -p pass
 // runSpuser runs the program under the names spuser and sptuser, with the flags of Spread's program: a dash, a letter,
 // and the value in the next argument. args does not contain the program's name. It returns the exit status.
 func runSpuser(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	o := cli.Options{Address: client.DefaultAddress, Name: cli.DefaultName, Timeout: cli.DefaultTimeout, Named: true, TLS: tlsFromEnv()}
-	if help, err := parseSpuser(args, &o); err != nil {
-		fmt.Fprintf(stderr, "spuser: %v\n%s", err, spuserUsage)
-		return 2
-	} else if help {
-		io.WriteString(stdout, spuserUsage+"commands:\n"+user.Help()+"\n")
-		return 0
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), terminationSignals...)
-	defer stop()
-	if err := unlessStopped(ctx, user.Main(ctx, o, stdin, stdout, stderr)); err != nil {
-		return failed("spuser", err, stderr)
-	}
-	return 0
+	run := func(ctx context.Context, o cli.Options) error { return user.Main(ctx, o, stdin, stdout, stderr) }
+	return runUser("spuser", spuserUsage, user.Help(), args, stdout, stderr, run)
 }
 
 const flushUserUsage = `usage: flush_user [-u name] [-s address]
@@ -98,18 +88,27 @@ const flushUserUsage = `usage: flush_user [-u name] [-s address]
 
 // runFlushUser runs the program under the name flush_user. It returns the exit status.
 func runFlushUser(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	run := func(ctx context.Context, o cli.Options) error {
+		return user.FlushMain(ctx, o, false, stdin, stdout, stderr)
+	}
+	return runUser("flush_user", flushUserUsage, user.FlushHelp(), args, stdout, stderr, run)
+}
+
+// runUser reads Spread's flags, and calls run with them. It returns the exit status.
+func runUser(name, usage, commands string, args []string, stdout, stderr io.Writer,
+	run func(context.Context, cli.Options) error) int {
 	o := cli.Options{Address: client.DefaultAddress, Name: cli.DefaultName, Timeout: cli.DefaultTimeout, Named: true, TLS: tlsFromEnv()}
 	if help, err := parseSpuser(args, &o); err != nil {
-		fmt.Fprintf(stderr, "flush_user: %v\n%s", err, flushUserUsage)
+		fmt.Fprintf(stderr, "%s: %v\n%s", name, err, usage)
 		return cli.ExitUsage
 	} else if help {
-		io.WriteString(stdout, flushUserUsage+"commands:\n"+user.FlushHelp()+"\n")
+		fmt.Fprintf(stdout, "%scommands:\n%s\n", usage, commands)
 		return 0
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), terminationSignals...)
 	defer stop()
-	if err := unlessStopped(ctx, user.FlushMain(ctx, o, false, stdin, stdout, stderr)); err != nil {
-		return failed("flush_user", err, stderr)
+	if err := unlessStopped(ctx, run(ctx, o)); err != nil {
+		return failed(name, err, stderr)
 	}
 	return 0
 }
@@ -117,24 +116,37 @@ func runFlushUser(args []string, stdin io.Reader, stdout, stderr io.Writer) int 
 // parseSpuser reads Spread's flags into o.
 func parseSpuser(args []string, o *cli.Options) (help bool, err error) {
 	values := map[string]*string{"-u": &o.Name, "-s": &o.Address, "-n": &o.Login, "-p": &o.Password}
-	for i := 0; i < len(args); i++ {
-		arg := args[i]
-		switch value := values[arg]; {
-		case arg == "-r":
+	help, err = scanFlags(args, []string{"-r"}, slices.Collect(maps.Keys(values)), func(flag, value string) error {
+		if flag == "-r" {
 			o.Random = true
-		case arg == "-h", arg == "-help", arg == "--help":
-			return true, nil
-		case value == nil:
-			return false, fmt.Errorf("unknown argument %q", arg)
-		case i+1 == len(args):
-			return false, fmt.Errorf("%s needs a value", arg)
-		default:
-			i++
-			*value = args[i]
+		} else {
+			*values[flag] = value
 		}
-	}
-	if o.Password != "" && o.Login == "" {
+		return nil
+	})
+	if err == nil && !help && o.Password != "" && o.Login == "" {
 		return false, errors.New("-p needs a login name: add -n NAME")
 	}
-	return false, nil
+	return help, err
+}
+
+// scanFlags calls set for each flag of one of Spread's tools. Switches have no value. The other flags have theirs in
+// the next argument. The scan ends at a flag that asks for help.
+func scanFlags(args, switches, others []string, set func(flag, value string) error) (help bool, err error) {
+	for i := 0; i < len(args) && err == nil; i++ {
+		switch flag := args[i]; {
+		case flag == "-h", flag == "-help", flag == "--help":
+			return true, nil
+		case slices.Contains(switches, flag):
+			err = set(flag, "")
+		case !slices.Contains(others, flag):
+			err = fmt.Errorf("unknown argument %q", flag)
+		case i+1 == len(args):
+			err = fmt.Errorf("%s needs a value", flag)
+		default:
+			i++
+			err = set(flag, args[i])
+		}
+	}
+	return false, err
 }

@@ -3,12 +3,12 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"runtime"
 
 	"github.com/spf13/cobra"
 
+	"evensong/internal/cli"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/packet"
 	"evensong/internal/shared/version"
@@ -46,9 +46,7 @@ func newVersionCommand() *cobra.Command {
 			v := thisVersion()
 			switch output {
 			case "json":
-				e := json.NewEncoder(cmd.OutOrStdout())
-				e.SetIndent("", "  ")
-				return e.Encode(v)
+				return cli.WriteJSON(cmd.OutOrStdout(), v)
 			case "table":
 				fmt.Fprintf(cmd.OutOrStdout(), "evensong %s", v.Version)
 				if v.Revision != "" {

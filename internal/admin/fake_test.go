@@ -53,7 +53,7 @@ func (f *fake) Set(_ context.Context, s Settings) (Settings, error) {
 	return s, f.note("set %s", describe(&s))
 }
 func (f *fake) Partition(_ context.Context, p Partition) error {
-	return f.note("partition %s for %v", components(p.Components), p.Lease)
+	return f.note("partition %s for %v", ComponentsText(p.Components), p.Lease)
 }
 func (f *fake) Heal(context.Context) (bool, error)       { return true, f.note("heal") }
 func (f *fake) Reload(context.Context) (Reloaded, error) { return Reloaded{}, f.note("reload") }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/pprof"
@@ -184,7 +185,7 @@ func (s *Server) postPartition(ctx context.Context, r *http.Request, c *command)
 	case p.Delay < 0 || time.Duration(p.Delay) > MaxDelay:
 		return nil, Invalid("use a shorter delay", "the delay cannot be %v; the limit is %v", p.Delay, MaxDelay)
 	}
-	c.what = fmt.Sprintf("%s for %v", components(p.Components), p.Lease)
+	c.what = fmt.Sprintf("%s for %v", ComponentsText(p.Components), p.Lease)
 	return Done{"partitioned: " + c.what}, s.daemon.Partition(ctx, p)
 }
 
@@ -579,19 +580,14 @@ func describe(s *Settings) string {
 	return strings.Join(parts, ", ")
 }
 
-// components formats a partition as in commands: a,b/c.
-func components(all map[string]int) string {
+// ComponentsText writes the components of a partition as operators do: a,b/c.
+func ComponentsText(all map[string]int) string {
 	by := map[int][]string{}
 	for name, c := range all {
 		by[c] = append(by[c], name)
 	}
-	var numbers []int
-	for c := range by {
-		numbers = append(numbers, c)
-	}
-	slices.Sort(numbers)
 	var parts []string
-	for _, c := range numbers {
+	for _, c := range slices.Sorted(maps.Keys(by)) {
 		slices.Sort(by[c])
 		parts = append(parts, strings.Join(by[c], ","))
 	}

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cli has what the commands share: options of a session, dialing, and errors with exit codes. The packages
-// below it have the logic of the commands.
+// Package cli has what the commands share: options of a session, dialing, errors with exit codes, pauses and JSON
+// output. The packages below it have the logic of the commands.
 package cli
 
 import (
@@ -291,4 +291,14 @@ func DialOne(ctx context.Context, o Options, servers []string, i int, more ...cl
 		return nil, o, Explain(err, o)
 	}
 	return conn, o, nil
+}
+
+// Pause waits, or fails when ctx ends.
+func Pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }

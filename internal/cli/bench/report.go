@@ -12,6 +12,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"evensong/internal/cli/amount"
 	"evensong/internal/cli/latency"
 )
 
@@ -235,7 +236,7 @@ func (r *Report) asked() bool {
 
 // crowd describes the sessions.
 func (r *Report) crowd() string {
-	return fmt.Sprintf("%s, %s, %s", count(r.Senders, "sender"), count(r.Receivers, "receiver"), count(r.Groups, "group"))
+	return fmt.Sprintf("%s, %s, %s", amount.Of(r.Senders, "sender"), amount.Of(r.Receivers, "receiver"), amount.Of(r.Groups, "group"))
 }
 
 func (l *Load) cpu() string {
@@ -266,7 +267,7 @@ func (l *Load) remarks() (list []string) {
 		list = append(list, fmt.Sprintf("could not sustain %.0f messages/s, which adds to the latencies; %d messages were not sent", l.Scheduled, l.Unsent))
 	}
 	if l.Scheduled > 0 && l.cores > 0 && l.Busy >= busyShare*float64(l.cores) {
-		list = append(list, fmt.Sprintf("%.1f of %s were busy, which adds to the latencies; choose a lower rate, or run the daemons on other machines", l.Busy, count(l.cores, "processor")))
+		list = append(list, fmt.Sprintf("%.1f of %s were busy, which adds to the latencies; choose a lower rate, or run the daemons on other machines", l.Busy, amount.Of(l.cores, "processor")))
 	}
 	if l.missed() {
 		list = append(list, fmt.Sprintf("found no rate whose p99 stays within %s ms; this is the lowest rate that was tried", ms(l.P99Limit)))
@@ -293,7 +294,7 @@ func (r *Report) Line() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "bench: %s", r.crowd())
 	if n := len(r.Daemons); n > 0 {
-		fmt.Fprintf(&b, ", %s", count(n, "daemon"))
+		fmt.Fprintf(&b, ", %s", amount.Of(n, "daemon"))
 	}
 	last := ""
 	for _, l := range r.Runs {
@@ -316,13 +317,6 @@ func (r *Report) Line() string {
 		}
 	}
 	return b.String()
-}
-
-func count(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }
 
 func ms(seconds float64) string { return fmt.Sprintf("%.3f", 1e3*seconds) }

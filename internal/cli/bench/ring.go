@@ -10,8 +10,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,7 +17,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
-	"evensong/internal/server/config"
+	"evensong/internal/cli"
 	"evensong/internal/server/setup"
 )
 
@@ -93,7 +91,7 @@ func startRing(ctx context.Context, n int, profile string, command func() *exec.
 	}
 	r := &Ring{dir: dir}
 	p := place{Dir: dir, Profile: profile}
-	if p.Ports, err = FreePorts(n); err != nil {
+	if p.Ports, err = setup.FreePorts(n); err != nil {
 		r.Close()
 		return nil, err
 	}
@@ -110,23 +108,6 @@ func startRing(ctx context.Context, n int, profile string, command func() *exec.
 		return nil, err
 	}
 	return r, nil
-}
-
-// FreePorts returns ports of loopback that no program uses, neither for UDP nor for TCP.
-func FreePorts(n int) (ports []uint16, err error) {
-	for len(ports) < n {
-		c, err := net.ListenPacket("udp4", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer c.Close() // at the end, so that all ports differ
-		port := c.LocalAddr().(*net.UDPAddr).AddrPort().Port()
-		if l, err := net.Listen("tcp4", fmt.Sprint("127.0.0.1:", port)); err == nil {
-			l.Close()
-			ports = append(ports, port)
-		}
-	}
-	return ports, nil
 }
 
 // start runs one daemon, and waits until it accepts clients.
@@ -164,10 +145,8 @@ func (r *Ring) await(ctx context.Context, n int) error {
 			if err == nil && s.Ready && s.Daemons == n {
 				break
 			}
-			select {
-			case <-ctx.Done():
+			if cli.Pause(ctx, 10*time.Millisecond) != nil {
 				return context.Cause(ctx)
-			case <-time.After(10 * time.Millisecond):
 			}
 		}
 	}
@@ -206,13 +185,8 @@ func Daemon(in io.Reader, out io.Writer, log *slog.Logger) error {
 	if p.Index < 0 || p.Index >= len(p.Ports) {
 		return fmt.Errorf("there is no daemon %d", p.Index)
 	}
-	c := config.Config{Cluster: filepath.Base(p.Dir), // unique and short
-		Ranked: true, Ring: config.Ring{Accelerated: true}}
-	for i, port := range p.Ports {
-		addr := netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), port)
-		c.Daemons = append(c.Daemons, config.Daemon{Name: place{Index: i}.name(), Addr: addr, Segment: i})
-		c.Segments = append(c.Segments, config.Segment{Addr: addr, Kind: config.Unicast, Daemons: []int{i}})
-	}
+	cluster := filepath.Base(p.Dir) // unique and short
+	c := setup.Loopback(cluster, p.Ports, func(i int) string { return place{Index: i}.name() })
 	c.Local.Listen, c.Local.UnixSockets = []string{"127.0.0.1:0"}, []string{p.socket()}
 	stop, err := Profile(p.profile())
 	if err != nil {

@@ -5,13 +5,13 @@ package data
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"text/tabwriter"
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
 )
 
@@ -35,9 +35,7 @@ func Voters(ctx context.Context, r monitor.Reach, o monitor.Output, w io.Writer)
 			return err
 		}
 		if o.JSON {
-			e := json.NewEncoder(w)
-			e.SetIndent("", "  ")
-			return e.Encode(s.Data.Voters)
+			return cli.WriteJSON(w, s.Data.Voters)
 		}
 		tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(tw, "VOTER\tCOMPLETE")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/replicated"
 )
 
@@ -74,10 +75,7 @@ func (t *tally) keep(ctx context.Context, c *cluster, i int) {
 			t.put(ctx, talkers[i])
 			t.close()
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
+		_ = cli.Pause(ctx, time.Second) // the end of ctx only shortens the pause
 	}
 }
 

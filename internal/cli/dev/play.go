@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/cli"
 )
 
 // settleTime is how long a step waits for its views. Then it shows the present ones.
@@ -62,10 +63,7 @@ func (g *playground) play(ctx context.Context, lines <-chan string) {
 // rest adds some lines of conversation before a step from a pipe, because its user cannot wait.
 func (g *playground) rest(ctx context.Context) {
 	if g.p.screen == nil {
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Duration(len(talkers)) * g.pause):
-		}
+		_ = cli.Pause(ctx, time.Duration(len(talkers))*g.pause) // the end of ctx only shortens the pause
 	}
 }
 

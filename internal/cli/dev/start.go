@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -37,18 +36,11 @@ func start(o Options) (*cluster, error) {
 }
 
 func tryStart(o Options) (*cluster, error) {
-	ports, err := freePorts(len(names))
+	ports, err := setup.FreePorts(len(names))
 	if err != nil {
 		return nil, err
 	}
-	base := config.Config{
-		Cluster: fmt.Sprintf("dev-%d-%d", os.Getpid(), ports[0]), Ranked: true, Ring: config.Ring{Accelerated: true},
-	}
-	for i, name := range names {
-		addr := netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), ports[i])
-		base.Daemons = append(base.Daemons, config.Daemon{Name: name, Addr: addr, Segment: i})
-		base.Segments = append(base.Segments, config.Segment{Addr: addr, Kind: config.Unicast, Daemons: []int{i}})
-	}
+	base := setup.Loopback(fmt.Sprintf("dev-%d-%d", os.Getpid(), ports[0]), ports, func(i int) string { return names[i] })
 	c := &cluster{wires: map[*wire]bool{}}
 	if c.dir, err = os.MkdirTemp("", "evensong-dev-"); err != nil {
 		return nil, fmt.Errorf("directory for the daemons: %w", err)
@@ -130,17 +122,4 @@ func listeners(port, i int) (listen, unix []string, err error) {
 		}
 	}
 	return listen, unix, nil
-}
-
-func freePorts(n int) ([]uint16, error) {
-	var ports []uint16
-	for range n {
-		c, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-		if err != nil {
-			return nil, fmt.Errorf("find a free port: %w", err)
-		}
-		defer c.Close()
-		ports = append(ports, uint16(c.LocalAddr().(*net.UDPAddr).Port))
-	}
-	return ports, nil
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/cli"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -277,10 +278,7 @@ func waitForRing(ctx context.Context, c *cluster) {
 		if together {
 			return
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(10 * time.Millisecond):
-		}
+		_ = cli.Pause(ctx, 10*time.Millisecond) // the end of ctx only shortens the pause
 	}
 }
 

@@ -128,9 +128,7 @@ func Write(w io.Writer, daemons []Daemon, asJSON bool) error {
 		}
 	}
 	if asJSON {
-		e := json.NewEncoder(w)
-		e.SetIndent("", "  ")
-		return errors.Join(e.Encode(r), err)
+		return errors.Join(cli.WriteJSON(w, r), err)
 	}
 	w = termsafe.Writer(w)
 	if len(r.Paths) == 0 {

@@ -6,7 +6,6 @@ package explain
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"evensong/internal/admin/history"
+	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/shared/termsafe"
 )
@@ -52,9 +52,7 @@ func Events(ctx context.Context, r monitor.Reach, c Choice, asJSON bool, w io.Wr
 	}
 	slices.SortStableFunc(list, func(a, b history.Record) int { return a.Time.Compare(b.Time) })
 	if asJSON {
-		e := json.NewEncoder(w)
-		e.SetIndent("", "  ")
-		return errors.Join(e.Encode(list), err)
+		return errors.Join(cli.WriteJSON(w, list), err)
 	}
 	if len(list) == 0 {
 		_, no := fmt.Fprintln(w, "no events")

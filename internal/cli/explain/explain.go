@@ -5,7 +5,6 @@ package explain
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +13,7 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/admin/history"
+	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
 )
 
@@ -63,9 +63,7 @@ func Explain(ctx context.Context, r monitor.Reach, subject string, asJSON bool, 
 	}
 	x := newExplanation(hs, found.Daemon, &found.Event)
 	if asJSON {
-		e := json.NewEncoder(w)
-		e.SetIndent("", "  ")
-		return errors.Join(e.Encode(x), missing)
+		return errors.Join(cli.WriteJSON(w, x), missing)
 	}
 	return errors.Join(x.write(w), missing)
 }

@@ -13,6 +13,7 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/admin/history"
+	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
 )
 
@@ -65,9 +66,7 @@ func Follow(ctx context.Context, r monitor.Reach, c Choice, asJSON bool, w, note
 			told = true
 			fmt.Fprintf(notes, "%v; trying again until a daemon answers\n", err)
 		}
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
+		if cli.Pause(ctx, retryPause) != nil {
 			return nil
 		}
 	}

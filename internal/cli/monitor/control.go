@@ -209,10 +209,7 @@ func Partition(ctx context.Context, r Reach, o Output, components map[string]int
 	}
 	failed := func() bool { return slices.ContainsFunc(done, func(x Outcome) bool { return x.err != nil }) }
 	if tell(true); slices.ContainsFunc(ts, func(t Target) bool { return t.via != nil }) && !failed() {
-		select {
-		case <-time.After(time.Until(begin)):
-		case <-ctx.Done():
-		}
+		_ = cli.Pause(ctx, time.Until(begin)) // the end of ctx only shortens the pause
 	}
 	if !failed() {
 		tell(false)
@@ -271,9 +268,7 @@ func (r *Reach) keep(ctx context.Context, o Output, ts []Target, lease time.Dura
 func (r *Reach) isHealed(ctx context.Context, ts []Target) bool {
 	answers := 0
 	for _, t := range ts {
-		c, cancel := r.limit(ctx)
-		s, err := t.Client.Status(c)
-		cancel()
+		s, err := request(ctx, r.timeout(), t.Client.Status)
 		if err == nil && s.Partition != nil {
 			return false
 		}
@@ -313,9 +308,7 @@ func (r *Reach) canCut(ctx context.Context, ts []Target, components map[string]i
 	here, known, told := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	beyond := map[string]bool{} // a present partition separates them. True: this one
 	for i := range ts {
-		c, cancel := r.limit(ctx)
-		s, err := ts[i].Client.Status(c)
-		cancel()
+		s, err := request(ctx, r.timeout(), ts[i].Client.Status)
 		if err != nil {
 			continue
 		}
@@ -383,9 +376,7 @@ func heal(ctx context.Context, r Reach, o Output, ts []Target, w io.Writer) erro
 	told := map[string]bool{}
 	far := map[string]admin.Duration{}
 	for i := range ts {
-		c, cancel := r.limit(ctx)
-		s, err := ts[i].Client.Status(c)
-		cancel()
+		s, err := request(ctx, r.timeout(), ts[i].Client.Status)
 		if err != nil {
 			continue
 		}
@@ -423,9 +414,7 @@ func (r *Reach) wait(ctx context.Context, ts []Target, far map[string]admin.Dura
 	back := map[string]bool{}
 	for end := time.Now().Add(healTime); len(back) < len(far) && time.Now().Before(end) && ctx.Err() == nil; {
 		for _, t := range ts {
-			c, cancel := r.limit(ctx)
-			m, err := t.Client.Members(c)
-			cancel()
+			m, err := request(ctx, r.timeout(), t.Client.Members)
 			if err != nil {
 				continue
 			}
@@ -435,10 +424,7 @@ func (r *Reach) wait(ctx context.Context, ts []Target, far map[string]admin.Dura
 				}
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(drainLook):
-		}
+		_ = cli.Pause(ctx, drainLook) // the end of ctx only shortens the pause
 	}
 	return back
 }
@@ -554,9 +540,7 @@ func Drain(ctx context.Context, r Reach, o Output, d DrainOptions, w io.Writer) 
 	last, text := -1, "drained and stopped"
 	over := false
 	for {
-		c, cancel := r.limit(ctx)
-		s, err := t.Client.Status(c)
-		cancel()
+		s, err := request(ctx, r.timeout(), t.Client.Status)
 		if ctx.Err() != nil {
 			return fmt.Errorf("stopped waiting; the drain continues: %w", ctx.Err())
 		}
@@ -580,9 +564,7 @@ func Drain(ctx context.Context, r Reach, o Output, d DrainOptions, w io.Writer) 
 			fmt.Fprintf(w, "%s  %s left, for %v at most\n", nameOr(s.Name, x.Daemon), amount.Of(g.Sessions, "session"), g.Remaining)
 		}
 		if !over && err == nil { // the answer comes when the drain is over, and before the daemon has gone
-			c, cancel := r.limit(ctx)
-			end, err := t.Client.Drained(c)
-			cancel()
+			end, err := request(ctx, r.timeout(), t.Client.Drained)
 			if over = err == nil && end.Over; over {
 				text = "drained and stopped: " + end.Text()
 			}
@@ -590,10 +572,7 @@ func Drain(ctx context.Context, r Reach, o Output, d DrainOptions, w io.Writer) 
 				continue
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(drainLook):
-		}
+		_ = cli.Pause(ctx, drainLook) // the end of ctx only shortens the pause
 	}
 }
 

@@ -179,11 +179,9 @@ func (m *menu) targets() []Target {
 		if ts[i].Name != "" {
 			continue
 		}
-		c, cancel := m.reach.limit(m.ctx)
-		if s, err := ts[i].Client.Status(c); err == nil {
+		if s, err := request(m.ctx, m.reach.timeout(), ts[i].Client.Status); err == nil {
 			ts[i].Name = s.Name
 		}
-		cancel()
 	}
 	return ts
 }
@@ -192,9 +190,7 @@ func (m *menu) targets() []Target {
 func (m *menu) names() []string {
 	var out []string
 	for _, t := range m.targets() {
-		c, cancel := m.reach.limit(m.ctx)
-		x, err := t.Client.Members(c)
-		cancel()
+		x, err := request(m.ctx, m.reach.timeout(), t.Client.Members)
 		if err != nil {
 			continue
 		}
@@ -349,9 +345,7 @@ func (m *menu) defineFlow() {
 		m.window = n
 	}
 	for _, t := range m.targets() {
-		c, cancel := m.reach.limit(m.ctx)
-		s, err := t.Client.Status(c)
-		cancel()
+		s, err := request(m.ctx, m.reach.timeout(), t.Client.Status)
 		if err != nil {
 			m.say("%s: %v", nameOr(t.Name, t.Client.Address()), err)
 			continue

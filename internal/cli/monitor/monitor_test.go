@@ -620,7 +620,7 @@ func TestParseComponents(t *testing.T) {
 		"": "", "a,/b": "", "a//b": "", "a,a": "", "a/b,a": "",
 	} {
 		c, err := ParseComponents(text)
-		if (err != nil) != (want == "") || err == nil && componentsText(c) != want {
+		if (err != nil) != (want == "") || err == nil && admin.ComponentsText(c) != want {
 			t.Errorf("%q: %v, %v; want %q", text, c, err, want)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/cli"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -67,10 +68,8 @@ func (s *Screen) show(ctx context.Context, interval time.Duration, next func() (
 					return err
 				}
 			}
-			select {
-			case <-ctx.Done():
+			if cli.Pause(ctx, min(resizeLook, time.Until(end))) != nil {
 				return nil
-			case <-time.After(min(resizeLook, time.Until(end))):
 			}
 		}
 	}

@@ -3,6 +3,7 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,7 +52,7 @@ func members(ctx context.Context, r Reach, o Output, w io.Writer) error {
 		if x.Segment > 0 {
 			segment = fmt.Sprint(x.Segment)
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\n", x.Name, segment, orDash(x.Address), orDash(x.Admin), note)
+		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\n", x.Name, segment, cmp.Or(x.Address, "-"), cmp.Or(x.Admin, "-"), note)
 	}
 	for _, x := range m.Members {
 		var notes []string
@@ -144,13 +145,6 @@ func (r *Reach) addSockets(ctx context.Context, t Target, m admin.Members) {
 			}
 		}
 	}
-}
-
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
 }
 
 // Groups prints all groups with their sizes, or the members of one.
@@ -247,7 +241,7 @@ func sessions(ctx context.Context, r Reach, o Output, w io.Writer) error {
 		if s.Waits {
 			note = strings.TrimPrefix(note+", waits for the token", ", ")
 		}
-		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%s\t%v\t%d\t%d\t%s\t%d\t%d\t%d\t%s\n", s.ID, orDash(s.Name), s.State, orDash(protocolText(s.Dialect)), nameOr(s.Peer, "socket"), s.Age,
+		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%s\t%v\t%d\t%d\t%s\t%d\t%d\t%d\t%s\n", s.ID, cmp.Or(s.Name, "-"), s.State, cmp.Or(protocolText(s.Dialect), "-"), nameOr(s.Peer, "socket"), s.Age,
 			s.QueuedBytes, s.HighBytes, stalled, s.Dropped, s.WaitingBytes, s.InGroups, note)
 	}
 	return tw.Flush()

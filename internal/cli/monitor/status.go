@@ -158,10 +158,8 @@ func Status(ctx context.Context, r Reach, o Output, interval time.Duration, w io
 		if interval <= 0 {
 			return failed(rs)
 		}
-		select {
-		case <-ctx.Done():
+		if cli.Pause(ctx, interval) != nil {
 			return nil
-		case <-time.After(interval):
 		}
 	}
 }
@@ -541,7 +539,7 @@ func writeHost(row rowFunc, s *admin.Status) {
 // writeOperations prints the commands of operators that are under way.
 func writeOperations(row rowFunc, s *admin.Status) {
 	if p := s.Partition; p != nil {
-		row("partition", "component %d of %s; ends in %v unless it is renewed", p.Component, componentsText(p.Components), p.Remaining)
+		row("partition", "component %d of %s; ends in %v unless it is renewed", p.Component, admin.ComponentsText(p.Components), p.Remaining)
 	}
 	if d := s.Draining; d != nil {
 		row("draining", "%s left, for %v at most", amount.Of(d.Sessions, "session"), d.Remaining)
@@ -608,20 +606,6 @@ func closedText(by map[string]uint64) map[string]uint64 {
 		out["quit"] = n
 	}
 	return out
-}
-
-// componentsText formats a partition as in commands: a,b/c.
-func componentsText(all map[string]int) string {
-	by := map[int][]string{}
-	for name, c := range all {
-		by[c] = append(by[c], name)
-	}
-	var parts []string
-	for _, c := range slices.Sorted(maps.Keys(by)) {
-		slices.Sort(by[c])
-		parts = append(parts, strings.Join(by[c], ","))
-	}
-	return strings.Join(parts, "/")
 }
 
 // runs returns the number of datagram batches, and their mean length.

@@ -66,6 +66,21 @@ func (r *Reach) limit(ctx context.Context) (context.Context, context.CancelFunc)
 	return context.WithTimeout(ctx, r.timeout())
 }
 
+// request calls a method of a daemon's client with a timeout.
+func request[T any](ctx context.Context, timeout time.Duration, call func(context.Context) (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return call(ctx)
+}
+
+// local returns the daemons with these sockets.
+func local(sockets []admin.Socket, o admin.DialOptions) (ts []Target) {
+	for _, s := range sockets {
+		ts = append(ts, Target{Name: s.Name, At: s.Path, Client: admin.NewClient(s.Path, o)})
+	}
+	return ts
+}
+
 // options returns the options of clients.
 func (r *Reach) options() (o admin.DialOptions, err error) {
 	o.LongNames = r.LongNames
@@ -103,12 +118,7 @@ func (r *Reach) Targets(ctx context.Context) ([]Target, error) {
 		case strings.ContainsAny(a, `/\`) || strings.HasPrefix(a, "unix:"), strings.Contains(a, ":") && !isName(sockets, a):
 			out = append(out, Target{At: a, Client: admin.NewClient(a, o)})
 		default:
-			var same []Target
-			for _, s := range sockets {
-				if s.Name == config.ShortName(a) {
-					same = append(same, Target{Name: s.Name, At: s.Path, Client: admin.NewClient(s.Path, o)})
-				}
-			}
+			same := slices.DeleteFunc(local(sockets, o), func(t Target) bool { return t.Name != config.ShortName(a) })
 			// Daemons of different clusters can have the same name. A command for one must not reach another.
 			if living := alive(ctx, same); len(living) > 1 {
 				return nil, usage("several daemons on this machine are named %q; choose one by its socket: --admin %s", a, strings.Join(places(living), ", or --admin "))
@@ -116,11 +126,7 @@ func (r *Reach) Targets(ctx context.Context) ([]Target, error) {
 				same = living
 			}
 			if len(same) == 0 { // it may be on another machine
-				var local []Target
-				for _, s := range sockets {
-					local = append(local, Target{Name: s.Name, At: s.Path, Client: admin.NewClient(s.Path, o)})
-				}
-				if same = r.member(ctx, a, local); len(same) > 1 {
+				if same = r.member(ctx, a, local(sockets, o)); len(same) > 1 {
 					return nil, usage("daemons of %d clusters on this machine know a daemon %q; choose one on its own host", len(same), a)
 				}
 			}
@@ -134,10 +140,8 @@ func (r *Reach) Targets(ctx context.Context) ([]Target, error) {
 		}
 	}
 	if len(r.Admin) == 0 {
-		for _, s := range sockets {
-			out = append(out, Target{Name: s.Name, At: s.Path, Client: admin.NewClient(s.Path, o)})
-		}
-		if out = alive(ctx, out); len(out) == 0 {
+		out = alive(ctx, local(sockets, o))
+		if len(out) == 0 {
 			return nil, admin.Missing(r.Dir)
 		}
 	}
@@ -164,9 +168,7 @@ func (r *Reach) ofOneCluster(ctx context.Context) ([]Target, error) {
 	}
 	places := map[string]string{}
 	for _, t := range ts {
-		c, cancel := r.limit(ctx)
-		s, err := t.Client.Status(c)
-		cancel()
+		s, err := request(ctx, r.timeout(), t.Client.Status)
 		if err == nil {
 			places[s.Cluster] = t.At
 		}
@@ -231,11 +233,7 @@ func answering(ctx context.Context, ts []Target) []Target {
 // Choices returns the values of --admin for the running daemons with a socket in dir: names, or paths of sockets if
 // daemons have the same name.
 func Choices(ctx context.Context, dir string) []string {
-	var ts []Target
-	for _, s := range admin.Sockets(dir) {
-		ts = append(ts, Target{Name: s.Name, At: s.Path, Client: admin.NewClient(s.Path, admin.DialOptions{})})
-	}
-	ts = answering(ctx, ts)
+	ts := answering(ctx, local(admin.Sockets(dir), admin.DialOptions{}))
 	named := map[string]int{}
 	for _, t := range ts {
 		named[t.Name]++
@@ -257,9 +255,7 @@ func (r *Reach) widen(ctx context.Context, ts []Target, o admin.DialOptions) []T
 	have := map[string]bool{}
 	all := make([]admin.Status, len(ts))
 	for i := range ts {
-		c, cancel := r.limit(ctx)
-		s, err := ts[i].Client.Status(c)
-		cancel()
+		s, err := request(ctx, r.timeout(), ts[i].Client.Status)
 		if err == nil {
 			all[i], ts[i].Name, have[s.Name] = s, s.Name, true
 		}
@@ -313,9 +309,7 @@ func older(s *admin.Status, name string) bool {
 func (r *Reach) member(ctx context.Context, name string, sockets []Target) (found []Target) {
 	clusters := map[string]bool{}
 	for _, t := range answering(ctx, sockets) {
-		c, cancel := r.limit(ctx)
-		s, err := t.Client.Status(c)
-		cancel()
+		s, err := request(ctx, r.timeout(), t.Client.Status)
 		if shown, known := shownName(&s, name); err == nil && !clusters[s.Cluster] && known {
 			clusters[s.Cluster] = true
 			found = append(found, through(t, shown))
@@ -347,9 +341,7 @@ func (r *Reach) One(ctx context.Context, reading bool) (Target, error) {
 	cluster, same := "", true
 	var closed error
 	for i, t := range ts {
-		c, cancel := r.limit(ctx)
-		s, err := t.Client.Status(c)
-		cancel()
+		s, err := request(ctx, r.timeout(), t.Client.Status)
 		if err != nil {
 			if same = false; errors.Is(err, admin.ErrNotOwner) {
 				closed = err

@@ -284,12 +284,5 @@ func (m *meter) pause(ctx context.Context) error {
 	if m.Pause < 0 {
 		return nil
 	}
-	t := time.NewTimer(m.Pause)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return cli.Pause(ctx, m.Pause)
 }

@@ -4,7 +4,6 @@ package user
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -53,12 +52,10 @@ func Groups(ctx context.Context, o cli.Options, group string, asJSON bool, w io.
 		all = append(all, groupRecord{group, v.View.String(), len(v.Members), v.Members})
 	}
 	if asJSON {
-		e := json.NewEncoder(w)
-		e.SetIndent("", "  ")
 		if group != "" {
-			return e.Encode(all[0])
+			return cli.WriteJSON(w, all[0])
 		}
-		return e.Encode(all)
+		return cli.WriteJSON(w, all)
 	}
 	if group != "" {
 		g := all[0]

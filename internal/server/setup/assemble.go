@@ -565,3 +565,32 @@ func sharesHost(c *config.Config, self int) bool {
 		return k != self && c.Daemons[k].Addr.Addr().IsLoopback()
 	})
 }
+
+// FreePorts returns ports of loopback that no program uses, neither for UDP nor for TCP.
+func FreePorts(n int) (ports []uint16, err error) {
+	for len(ports) < n {
+		c, err := net.ListenPacket("udp4", "127.0.0.1:0")
+		if err != nil {
+			return nil, fmt.Errorf("find a free port: %w", err)
+		}
+		defer c.Close() // at the end, so that all ports differ
+		port := c.LocalAddr().(*net.UDPAddr).AddrPort().Port()
+		if l, err := net.Listen("tcp4", fmt.Sprint("127.0.0.1:", port)); err == nil {
+			l.Close()
+			ports = append(ports, port)
+		}
+	}
+	return ports, nil
+}
+
+// Loopback returns the configuration of a cluster on this machine. Daemon i has the name name(i), and port i for
+// datagrams.
+func Loopback(cluster string, ports []uint16, name func(i int) string) config.Config {
+	c := config.Config{Cluster: cluster, Ranked: true, Ring: config.Ring{Accelerated: true}}
+	for i, port := range ports {
+		addr := netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), port)
+		c.Daemons = append(c.Daemons, config.Daemon{Name: name(i), Addr: addr, Segment: i})
+		c.Segments = append(c.Segments, config.Segment{Addr: addr, Kind: config.Unicast, Daemons: []int{i}})
+	}
+	return c
+}
