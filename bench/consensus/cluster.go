@@ -32,6 +32,14 @@ type member []*run.Child
 
 func (m member) program() *run.Child { return m[0] }
 
+// programs returns the program of each member.
+func programs(members []member) (list []*run.Child) {
+	for _, m := range members {
+		list = append(list, m.program())
+	}
+	return list
+}
+
 // signal reaches all processes of the member that have not ended.
 func (m member) signal(s syscall.Signal) {
 	for _, p := range m {
@@ -104,10 +112,8 @@ func (b *bench) startCluster(ctx context.Context, system string, s setting, w *n
 		}
 		c.members = append(c.members, m)
 	}
-	for _, m := range c.members {
-		if _, err := m.program().Ask(ctx, ""); err != nil {
-			return c, err
-		}
+	if _, err := run.Ask(ctx, programs(c.members), ""); err != nil {
+		return c, err
 	}
 	return c, c.findLeader(ctx)
 }

@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"syscall"
@@ -95,19 +94,8 @@ func (c *cluster) fault(ctx context.Context, f fault) (time.Duration, error) {
 			return 0, err
 		}
 	}
-	var acked []int64
-	for _, m := range callers {
-		answer, err := m.program().Ask(ctx, "")
-		if err != nil {
-			return 0, err
-		}
-		var ms []int64
-		if err := json.Unmarshal([]byte(answer), &ms); err != nil {
-			return 0, err
-		}
-		acked = append(acked, ms...)
-	}
-	return longestWait(acked, begin), nil
+	acked, err := run.Reports[[]int64](ctx, programs(callers), "")
+	return longestWait(slices.Concat(acked...), begin), err
 }
 
 // longestWait is the longest time without an update that took effect, from begin until the end of faultTime. acked has

@@ -4,15 +4,15 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"runtime"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"evensong/bench/run"
 	"evensong/internal/cli/latency"
 )
 
@@ -29,7 +29,7 @@ func newNetwork(n int, delay time.Duration) (*network, error) {
 	w := &network{delay: delay}
 	for i := range n {
 		name := fmt.Sprintf("evsc%d-%d", os.Getpid(), i)
-		if err := ip("", "netns", "add", name); err != nil {
+		if err := run.IP(context.Background(), "", "netns", "add", name); err != nil {
 			return w, fmt.Errorf("%w; links with a delay need root and iproute2", err)
 		}
 		w.names = append(w.names, name)
@@ -45,7 +45,7 @@ func newNetwork(n int, delay time.Duration) (*network, error) {
 				text += fmt.Sprintf("neigh replace %s lladdr %s dev e0 nud permanent\n", w.host(k), mac(k))
 			}
 		}
-		if err := ip(text, "-n", name, "-batch", "-"); err != nil {
+		if err := run.IP(context.Background(), text, "-n", name, "-batch", "-"); err != nil {
 			return w, err
 		}
 	}
@@ -65,16 +65,6 @@ func (w *network) host(member int) string {
 
 // mac ends with the number of the member, by which carry knows it.
 func mac(member int) string { return fmt.Sprintf("02:00:00:00:00:%02x", member) }
-
-// ip runs the program ip.
-func ip(stdin string, args ...string) error {
-	cmd := exec.Command("ip", args...)
-	cmd.Stdin = strings.NewReader(stdin)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("ip %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(out))
-	}
-	return nil
-}
 
 // openLink makes the network device e0 in a namespace and returns its other end.
 func openLink(namespace string) (link *os.File, err error) {
@@ -154,6 +144,6 @@ func (w *network) remove() {
 		l.Close()
 	}
 	for _, name := range w.names {
-		_ = ip("", "netns", "del", name)
+		_ = run.IP(context.Background(), "", "netns", "del", name)
 	}
 }

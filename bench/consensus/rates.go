@@ -5,7 +5,8 @@ package main
 import (
 	"context"
 	"fmt"
-	"strconv"
+
+	"evensong/bench/run"
 )
 
 // load is what programs do in one measurement.
@@ -85,16 +86,9 @@ func (b *bench) rate(ctx context.Context, c *cluster, l load) (sum float64, err 
 			return 0, err
 		}
 	}
-	for _, m := range members {
-		answer, err := m.program().Ask(ctx, "")
-		if err != nil {
-			return 0, err
-		}
-		rate, err := strconv.ParseFloat(answer, 64)
-		if err != nil {
-			return 0, err
-		}
+	rates, err := run.Reports[float64](ctx, programs(members), "")
+	for _, rate := range rates {
 		sum += rate
 	}
-	return sum, nil
+	return sum, err
 }

@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os/exec"
 	"runtime"
 	"strconv"
 	"time"
@@ -24,9 +23,9 @@ func (b *bench) ask(ctx context.Context, c *cluster) error {
 	// Each program gets a core of its own, as on hosts of their own. The kernel starts both on one core at times, where
 	// the daemons that woke them were, and takes up to 40 ms to part them.
 	for i, p := range c.Programs {
-		pin := exec.CommandContext(ctx, "taskset", "-a", "-c", "-p", strconv.Itoa(i%runtime.NumCPU()), strconv.Itoa(p.PID()))
-		if out, err := pin.CombinedOutput(); err != nil {
-			return fmt.Errorf("ask: give each program a core: %w: %s", err, out)
+		core := strconv.Itoa(i % runtime.NumCPU())
+		if err := run.Command(ctx, "", "taskset", "-a", "-c", "-p", core, strconv.Itoa(p.PID())); err != nil {
+			return fmt.Errorf("ask: give each program a core: %w", err)
 		}
 	}
 	b.Say("ask: making %s texts", run.Number(float64(b.o.texts)))
@@ -41,15 +40,11 @@ func (b *bench) ask(ctx context.Context, c *cluster) error {
 	for round := range b.o.pairs {
 		b.Say("ask: round %d of %d", round+1, b.o.pairs)
 		for i := range took {
-			answer, err := c.Programs[0].Ask(ctx, fmt.Sprintf("ask %d %d", i, round))
+			ms, err := run.Reports[float64](ctx, c.Programs[:1], fmt.Sprintf("ask %d %d", i, round))
 			if err != nil {
 				return err
 			}
-			ms, err := strconv.ParseFloat(answer, 64)
-			if err != nil {
-				return fmt.Errorf("searcher: %s", answer)
-			}
-			took[i] = append(took[i], ms)
+			took[i] = append(took[i], ms...)
 		}
 	}
 	b.r.Add(fmt.Sprintf("search %s texts: one program", run.Number(float64(b.o.texts))), "ms", "", took[0]...)

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -11,7 +12,6 @@ import (
 
 	"evensong/bench/run"
 	"evensong/client"
-	"evensong/internal/cli/load"
 	"evensong/replicated"
 )
 
@@ -77,17 +77,10 @@ func (b *bench) nearby(ctx context.Context, c *cluster) error {
 	if err := update(ctx); err != nil {
 		return err
 	}
-	stop, done := context.WithCancel(ctx)
-	var updates sync.WaitGroup
-	defer updates.Wait()
-	defer done()
-	var failed error
 	count, start := 0, time.Now()
-	updates.Go(func() {
-		failed = load.Schedule(load.Until(stop.Done()), start, 1000, func(time.Time) error {
-			count++
-			return update(ctx)
-		})
+	stop := run.Pace(ctx, start, 1000, func(time.Time) error {
+		count++
+		return update(ctx)
 	})
 	kinds := []kind{
 		{name: "read of a Go map under an RWMutex, p50", call: func() error {
@@ -101,13 +94,8 @@ func (b *bench) nearby(ctx context.Context, c *cluster) error {
 			return err
 		}},
 	}
-	if err := b.compare(kinds, 100); err != nil {
+	if err := errors.Join(b.compare(kinds, 100), stop()); err != nil {
 		return err
-	}
-	done()
-	updates.Wait()
-	if failed != nil {
-		return failed
 	}
 	for _, k := range kinds {
 		for i := range k.p50 {

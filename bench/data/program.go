@@ -53,8 +53,9 @@ type program struct {
 	space  *replicated.Space
 	values *replicated.Map[[]byte]
 
-	stop chan struct{}
-	work sync.WaitGroup
+	running context.Context // of the present load
+	stop    context.CancelFunc
+	work    sync.WaitGroup
 
 	began atomic.Uint64 // of flood
 
@@ -90,7 +91,7 @@ func (p *program) command(ctx context.Context, words []string) (string, error) {
 		}
 	}
 	begin := func(work func()) {
-		p.stop = make(chan struct{})
+		p.running, p.stop = context.WithCancel(ctx)
 		p.mark()
 		p.work.Go(work)
 	}
@@ -113,7 +114,7 @@ func (p *program) command(ctx context.Context, words []string) (string, error) {
 		b, err := json.Marshal(p.measured())
 		return string(b), err
 	case "stop":
-		close(p.stop)
+		p.stop()
 		p.work.Wait()
 		if err := p.space.Flush(ctx); err != nil {
 			return "", err
@@ -166,14 +167,7 @@ func (p *program) problem(what string) {
 	}
 }
 
-func (p *program) stopped() bool {
-	select {
-	case <-p.stop:
-		return true
-	default:
-		return false
-	}
-}
+func (p *program) stopped() bool { return p.running.Err() != nil }
 
 func (p *program) flood(ctx context.Context, value []byte) {
 	for keys := run.Keys(p.me, entries); !p.stopped(); {
@@ -199,7 +193,8 @@ func (p *program) one(ctx context.Context, value []byte) {
 
 func (p *program) pace(ctx context.Context, value []byte, perSecond float64) {
 	keys, i := run.Keys(p.me, entries), 0
-	_ = load.Schedule(load.Until(p.stop), time.Now(), perSecond, func(due time.Time) error { // the callback never fails
+	ended := load.Until(p.running.Done())
+	_ = load.Schedule(ended, time.Now(), perSecond, func(due time.Time) error { // the callback never fails
 		key := keys[i%entries]
 		i++
 		p.work.Go(func() {

@@ -29,18 +29,22 @@ func (l *natsLink) Send(_ context.Context, _ string, payload []byte) error {
 	return l.conn.Publish(natsData, payload)
 }
 
-func (l *natsLink) Receive(ctx context.Context) ([]byte, error) {
-	select {
-	case m := <-l.in:
-		return m.Data, nil
-	default:
+func (l *natsLink) Receive(ctx context.Context, f func([]byte) error) (err error) {
+	for err == nil {
+		select {
+		case m := <-l.in:
+			err = f(m.Data)
+			continue
+		default:
+		}
+		select {
+		case m := <-l.in:
+			err = f(m.Data)
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
 	}
-	select {
-	case m := <-l.in:
-		return m.Data, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
+	return err
 }
 
 // natsMember is the role of a member that is a client of a NATS server. It has the arguments of run.EvensongMember.

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"evensong/bench/run"
 )
 
 // prefix begins the names of our namespaces. The process number follows, so that a later run finds abandoned ones.
@@ -43,19 +44,19 @@ func (w *network) in(i int, args ...string) []string {
 func newNetwork(ctx context.Context, name string, n int) (*network, error) {
 	w := &network{name: prefix + strconv.Itoa(os.Getpid()) + "-" + name, n: n}
 	sw := w.name + "-sw"
-	if err := command(ctx, "", "ip", "netns", "add", sw); err != nil {
+	if err := run.IP(ctx, "", "netns", "add", sw); err != nil {
 		return w, err
 	}
 	var b strings.Builder
 	// Without snooping, the bridge sends multicast to all ports at once.
 	b.WriteString("link add br0 type bridge stp_state 0 forward_delay 0 mcast_snooping 0\nlink set br0 up\n")
 	for i := range n {
-		if err := command(ctx, "", "ip", "netns", "add", w.ns(i)); err != nil {
+		if err := run.IP(ctx, "", "netns", "add", w.ns(i)); err != nil {
 			return w, err
 		}
 		fmt.Fprintf(&b, "link add p%d type veth peer name e0 netns %s\nlink set p%[1]d master br0\nlink set p%[1]d up\n", i+1, w.ns(i))
 	}
-	if err := command(ctx, b.String(), "ip", "-n", sw, "-batch", "-"); err != nil {
+	if err := run.IP(ctx, b.String(), "-n", sw, "-batch", "-"); err != nil {
 		return w, err
 	}
 	for i := range n {
@@ -66,7 +67,7 @@ func newNetwork(ctx context.Context, name string, n int) (*network, error) {
 				fmt.Fprintf(&b, "neigh replace %s lladdr %s dev e0 nud permanent\n", address(k), mac(k))
 			}
 		}
-		if err := command(ctx, b.String(), "ip", "-n", w.ns(i), "-batch", "-"); err != nil {
+		if err := run.IP(ctx, b.String(), "-n", w.ns(i), "-batch", "-"); err != nil {
 			return w, err
 		}
 	}
@@ -78,16 +79,6 @@ func (w *network) remove() {
 		removeNamespace(w.ns(i))
 	}
 	removeNamespace(w.name + "-sw")
-}
-
-// command runs a program to its end.
-func command(ctx context.Context, stdin string, args ...string) error {
-	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Stdin = strings.NewReader(stdin)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(out))
-	}
-	return nil
 }
 
 // removeNamespace kills the processes in a namespace, and removes it. It also works after an interrupt.
@@ -103,7 +94,7 @@ func removeNamespace(name string) {
 			}
 		}
 	}
-	_ = command(ctx, "", "ip", "netns", "del", name)
+	_ = run.IP(ctx, "", "netns", "del", name)
 }
 
 // sweepUp removes the namespaces of killed runs, with the processes in them.

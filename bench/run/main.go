@@ -18,12 +18,15 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
 	"golang.org/x/term"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/bench"
+	"evensong/internal/cli/load"
 )
 
 // A Program measures something. Main calls the methods in this order.
@@ -178,8 +181,20 @@ func Source(ctx context.Context) (string, error) {
 func Command(ctx context.Context, dir string, args ...string) error {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = dir
+	return finish(cmd)
+}
+
+// IP runs the program ip with an input.
+func IP(ctx context.Context, input string, args ...string) error {
+	cmd := exec.CommandContext(ctx, "ip", args...)
+	cmd.Stdin = strings.NewReader(input)
+	return finish(cmd)
+}
+
+// finish runs a command until it ends. An error has its output.
+func finish(cmd *exec.Cmd) error {
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w\n%s", strings.Join(args, " "), err, strings.TrimSpace(string(out)))
+		return fmt.Errorf("%s: %w\n%s", strings.Join(cmd.Args, " "), err, strings.TrimSpace(string(out)))
 	}
 	return nil
 }
@@ -259,11 +274,22 @@ func Turns(rounds, sides int) iter.Seq2[int, int] {
 }
 
 // Pause waits, or fails when ctx ends.
-func Pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+func Pause(ctx context.Context, d time.Duration) error { return cli.Pause(ctx, d) }
+
+// Background calls work in a goroutine. stop ends the context of work, and returns its result.
+func Background(ctx context.Context, work func(context.Context) error) (stop func() error) {
+	ctx, cancel := context.WithCancel(ctx)
+	ended := make(chan error, 1)
+	go func() { ended <- work(ctx) }()
+	return sync.OnceValue(func() error {
+		cancel()
+		return <-ended
+	})
+}
+
+// Pace calls send in the background, as [load.Schedule] does.
+func Pace(ctx context.Context, first time.Time, perSecond float64, send func(due time.Time) error) (stop func() error) {
+	return Background(ctx, func(ctx context.Context) error {
+		return load.Schedule(load.Until(ctx.Done()), first, perSecond, send)
+	})
 }

@@ -3,7 +3,6 @@
 package run
 
 import (
-	"bufio"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -12,8 +11,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
-	"strings"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"evensong/client"
@@ -40,8 +38,8 @@ var ErrChanged = errors.New("the membership changed during the measurement, beca
 type Link interface {
 	// Send sends a message, also while Receive waits. It does not keep the data.
 	Send(ctx context.Context, service string, data []byte) error
-	// Receive returns the next message, which is valid until the next call.
-	Receive(ctx context.Context) ([]byte, error)
+	// Receive passes each message to f, until ctx ends or f returns an error. A message is valid only during its call.
+	Receive(ctx context.Context, f func(data []byte) error) error
 }
 
 // Report is what a member measured since the last mark.
@@ -53,22 +51,22 @@ type Report struct {
 	P50, P99 float64 // microseconds until own messages were back, from the time when each was sent or due
 }
 
-// member sends by window and receives in one loop, as the members in C do, so that systems are compared fairly.
-// The loop owns all fields except asked, commands, sent and those of the pacer.
+// member sends by window in the goroutine that receives, as the members in C do, so that systems are compared fairly.
+// A [load.Window] needs a goroutine of its own, which sends in bursts and so changes the figures.
 type member struct {
 	link  Link
 	me, n int
 	start time.Time
+	stop  func() error // ends the sending by schedule; belongs to the goroutine that answers commands
 
+	mu      sync.Mutex
 	service string
-	sending bool // by window
-	alone   bool // other members do not send, so they do not acknowledge either
-	window  uint64
+	alone   bool   // other members do not send, so they do not acknowledge either
+	window  uint64 // zero unless the member sends by window
 	lead    uint64 // messages
 	data    []byte
-	pacing  *pacer
 
-	sent  atomic.Uint64
+	sent  uint64
 	got   [MaxMembers]uint64 // number of the last message from each member
 	acked [MaxMembers]uint64 // number of the last own message that each member has acknowledged
 	told  [MaxMembers]uint64 // what this member has acknowledged
@@ -76,10 +74,6 @@ type member struct {
 	since    time.Time
 	received uint64
 	latency  *latency.Histogram
-
-	asked    atomic.Bool // there may be a command
-	commands chan []string
-	out      io.Writer
 }
 
 // Member is the life of a member. The arguments are its number and the number of members. It prints "ready", then
@@ -98,93 +92,45 @@ func Member(ctx context.Context, link Link, args []string, in io.Reader, out io.
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
-	m := &member{link: link, me: me, n: n, start: time.Now(), latency: latency.New(), commands: make(chan []string, 1), out: out}
-	defer m.endPace()
-	fmt.Fprintln(out, "ready")
-	return m.loop(ctx, in)
+	m := &member{link: link, me: me, n: n, start: time.Now(), latency: latency.New(), stop: func() error { return nil }}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	ended := make(chan error, 3)
+	go func() { ended <- link.Receive(ctx, func(data []byte) error { return m.receive(ctx, data) }) }()
+	go func() { ended <- Answer(in, out, func(c []string) (string, error) { return m.command(ctx, c) }) }()
+	go func() { ended <- m.watch(ctx) }()
+	return <-ended
 }
 
-// loop receives messages, and sends what the window permits.
-func (m *member) loop(ctx context.Context, in io.Reader) error {
-	var interrupt atomic.Pointer[context.CancelFunc]
-	var wait context.Context
-	waitFor := func(d time.Duration) {
-		var cancel context.CancelFunc
-		wait, cancel = context.WithTimeout(ctx, d)
-		if old := interrupt.Swap(&cancel); old != nil {
-			(*old)()
+// watch fails if the member waits for messages, and none arrives for the time silence.
+func (m *member) watch(ctx context.Context) (err error) {
+	var got [MaxMembers]uint64
+	for waited := false; err == nil; {
+		err = Pause(ctx, silence)
+		m.mu.Lock()
+		if waited && got == m.got {
+			err = fmt.Errorf("nothing arrives: %d messages sent, %d of them received, %v acknowledged",
+				m.sent, m.got[m.me], m.acked[:m.n])
 		}
+		waited, got = m.window > 0 || m.sent > m.got[m.me], m.got
+		m.mu.Unlock()
 	}
-	waitFor(time.Hour)
-	defer func() { (*interrupt.Load())() }()
-	go func() {
-		lines := bufio.NewScanner(in)
-		for lines.Scan() {
-			m.commands <- strings.Fields(lines.Text())
-			m.asked.Store(true)
-			(*interrupt.Load())()
-		}
-		close(m.commands)
-		m.asked.Store(true)
-		(*interrupt.Load())()
-	}()
-	stopping := false
-	for {
-		if m.asked.Load() {
-			// Clear the flag first. A command that arrives in between sets it again.
-			m.asked.Store(false)
-			waitFor(silence)
-			select {
-			case c, ok := <-m.commands:
-				if !ok {
-					return nil
-				}
-				stop, err := m.command(ctx, c)
-				if err != nil {
-					return err
-				}
-				stopping = stopping || stop
-			default:
-			}
-		}
-		if stopping && m.got[m.me] == m.sent.Load() {
-			stopping = false
-			fmt.Fprintln(m.out, "stopped")
-		}
-		data, err := m.link.Receive(wait)
-		switch {
-		case errors.Is(err, context.Canceled):
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			// The loop may have executed the command already, because it saw the flag before the interrupt.
-			waitFor(silence)
-			continue
-		case errors.Is(err, context.DeadlineExceeded) && !m.sending && !stopping:
-			waitFor(silence)
-			continue
-		case errors.Is(err, context.DeadlineExceeded):
-			return fmt.Errorf("nothing arrives: %d messages sent, %d of them received, %v acknowledged", m.sent.Load(), m.got[m.me], m.acked[:m.n])
-		case err != nil:
-			return err
-		}
-		if err := m.receive(data); err != nil {
-			return err
-		}
-		if err := m.send(ctx); err != nil {
-			return err
-		}
-	}
+	return err
 }
 
-// command executes a command, and reports whether it was "stop".
-func (m *member) command(ctx context.Context, c []string) (stop bool, err error) {
+// command executes a command, and returns its answer.
+func (m *member) command(ctx context.Context, c []string) (answer string, err error) {
+	if len(c) == 1 && c[0] == "stop" {
+		return "stopped", m.finish(ctx)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	switch {
 	case len(c) == 6 && c[0] == "send":
 		var v [3]int
 		for i := range v {
 			if v[i], err = strconv.Atoi(c[2+i]); err != nil {
-				return false, err
+				return "", err
 			}
 		}
 		m.service, m.data, m.alone = c[1], make([]byte, v[0]), c[5] == "alone"
@@ -194,50 +140,57 @@ func (m *member) command(ctx context.Context, c []string) (stop bool, err error)
 		for i := range m.acked {
 			m.acked[i] = max(m.acked[i], m.got[m.me]) // all members have the earlier messages
 		}
-		m.sending = true
-		fmt.Fprintln(m.out, "sending")
-		return false, m.send(ctx)
+		return "sending", m.send(ctx)
 	case len(c) == 4 && c[0] == "pace":
 		bytes, err1 := strconv.Atoi(c[2])
 		rate, err2 := strconv.ParseFloat(c[3], 64)
 		if err := errors.Join(err1, err2); err != nil {
-			return false, err
+			return "", err
 		}
-		m.pace(ctx, c[1], bytes, rate)
-		fmt.Fprintln(m.out, "sending")
-		return false, nil
+		data := make([]byte, bytes)
+		first := time.Now().Add(load.Offset(float64(m.me+1), rate*float64(m.n))) // members take turns
+		m.stop = Pace(ctx, first, rate, func(due time.Time) error {
+			m.mu.Lock()
+			m.stamp(data, due.Sub(m.start))
+			m.mu.Unlock()
+			return m.link.Send(ctx, c[1], data)
+		})
+		return "sending", nil
 	case len(c) == 1 && c[0] == "mark":
 		m.since, m.received = time.Now(), 0
 		m.latency.Reset()
-		fmt.Fprintln(m.out, "marked")
-		return false, nil
+		return "marked", nil
 	case len(c) == 1 && c[0] == "report":
 		us := func(q float64) float64 { return float64(m.latency.Quantile(q)) / 1e3 }
-		return false, json.NewEncoder(m.out).Encode(Report{
+		b, err := json.Marshal(Report{
 			Seconds: time.Since(m.since).Seconds(), Received: m.received, Own: m.latency.Count(), P50: us(0.5), P99: us(0.99),
 		})
-	case len(c) == 1 && c[0] == "stop":
-		m.sending = false
-		return true, m.endPace()
+		return string(b), err
 	}
-	return false, fmt.Errorf("unknown command %q", c)
+	return "", fmt.Errorf("unknown command %q", c)
 }
 
-// send sends as many messages as the window permits.
-func (m *member) send(ctx context.Context) error {
-	if !m.sending {
-		return nil
+// finish ends the sender, and waits until all own messages are back.
+func (m *member) finish(ctx context.Context) error {
+	err := m.stop()
+	for back := false; err == nil && !back; {
+		err = Pause(ctx, time.Millisecond)
+		m.mu.Lock()
+		m.window, back = 0, m.got[m.me] == m.sent
+		m.mu.Unlock()
 	}
+	return err
+}
+
+// send sends as many messages as the window permits. The caller holds the lock.
+func (m *member) send(ctx context.Context) error {
 	for {
-		flying := m.sent.Load() - m.got[m.me]
-		if flying >= m.window || !m.alone && m.sent.Load()-m.slowest() >= m.lead && (flying > 0 || !m.isAwaited()) {
+		flying := m.sent - m.got[m.me]
+		if flying >= m.window || !m.alone && m.sent-m.slowest() >= m.lead && (flying > 0 || !m.isAwaited()) {
 			return nil
 		}
-		m.told = m.got
-		for i := range m.n {
-			binary.LittleEndian.PutUint64(m.data[load.HeaderBytes+8*i:], m.got[i])
-		}
-		if err := m.multicast(ctx, m.service, m.data, time.Since(m.start)); err != nil {
+		m.stamp(m.data, time.Since(m.start))
+		if err := m.link.Send(ctx, m.service, m.data); err != nil {
 			return err
 		}
 	}
@@ -254,22 +207,29 @@ func (m *member) isAwaited() bool {
 	return false
 }
 
-// multicast sends one message, whose latency counts from when.
-func (m *member) multicast(ctx context.Context, service string, data []byte, when time.Duration) error {
-	load.Header{Sender: uint32(m.me), Number: m.sent.Add(1), When: when}.Put(data)
-	return m.link.Send(ctx, service, data)
+// stamp makes data the next message, whose latency counts from when. The caller holds the lock.
+func (m *member) stamp(data []byte, when time.Duration) {
+	m.sent++
+	load.Header{Sender: uint32(m.me), Number: m.sent, When: when}.Put(data)
+	m.told = m.got
+	for i := range m.n {
+		binary.LittleEndian.PutUint64(data[load.HeaderBytes+8*i:], m.got[i])
+	}
 }
 
 // slowest is the number of the last own message that all members have.
 func (m *member) slowest() uint64 {
-	m.acked[m.me] = m.sent.Load()
+	m.acked[m.me] = m.sent
 	return slices.Min(m.acked[:m.n])
 }
 
-func (m *member) receive(data []byte) error {
+// receive counts a message, and sends what the window then permits.
+func (m *member) receive(ctx context.Context, data []byte) error {
 	if len(data) < MinPayload {
 		return fmt.Errorf("received a message of %d bytes from another program", len(data))
 	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	h := load.ReadHeader(data)
 	from, number := uint64(h.Sender), h.Number
 	if from >= uint64(m.n) || number != m.got[from]+1 {
@@ -279,38 +239,10 @@ func (m *member) receive(data []byte) error {
 	m.received++
 	if int(from) == m.me {
 		m.latency.Record(time.Since(m.start) - h.When)
-		return nil
+	} else {
+		m.acked[from] = max(m.acked[from], binary.LittleEndian.Uint64(data[load.HeaderBytes+8*m.me:]))
 	}
-	m.acked[from] = max(m.acked[from], binary.LittleEndian.Uint64(data[load.HeaderBytes+8*m.me:]))
-	return nil
-}
-
-// pacer sends by schedule, in a goroutine of its own.
-type pacer struct {
-	stop  chan struct{}
-	ended chan error
-}
-
-func (m *member) pace(ctx context.Context, service string, bytes int, rate float64) {
-	p := &pacer{stop: make(chan struct{}), ended: make(chan error, 1)}
-	m.pacing = p
-	data := make([]byte, bytes)
-	first := time.Now().Add(load.Offset(float64(m.me+1), rate*float64(m.n))) // members take turns
-	go func() {
-		p.ended <- load.Schedule(load.Until(p.stop), first, rate, func(due time.Time) error {
-			return m.multicast(ctx, service, data, due.Sub(m.start))
-		})
-	}()
-}
-
-func (m *member) endPace() error {
-	if m.pacing == nil {
-		return nil
-	}
-	close(m.pacing.stop)
-	err := <-m.pacing.ended
-	m.pacing = nil
-	return err
+	return m.send(ctx)
 }
 
 const group = "bench"
@@ -332,10 +264,11 @@ var EvensongMember = Role{3, func(ctx context.Context, args []string, in io.Read
 	members, _ := strconv.Atoi(args[2]) // the measuring program wrote the number
 	wait, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	if err := (load.Session{Conn: conn}).AwaitMembers(wait, 1, members); err != nil {
+	link := evensongLink{load.Session{Conn: conn}}
+	if err := link.AwaitMembers(wait, 1, members); err != nil {
 		return fmt.Errorf("wait for the view with all %s members: %w", args[2], err)
 	}
-	return Member(ctx, &evensongLink{conn: conn}, args[1:], in, out)
+	return Member(ctx, link, args[1:], in, out)
 }}
 
 // dial waits until the daemon accepts clients.
@@ -349,28 +282,13 @@ func dial(ctx context.Context, address, name string) (*client.Conn, error) {
 	}
 }
 
-type evensongLink struct {
-	conn *client.Conn
-	last *client.Message
+type evensongLink struct{ load.Session }
+
+func (l evensongLink) Send(ctx context.Context, service string, data []byte) error {
+	return l.Conn.Multicast(ctx, Services[service], 0, data, group)
 }
 
-func (l *evensongLink) Send(ctx context.Context, service string, data []byte) error {
-	return l.conn.Multicast(ctx, Services[service], 0, data, group)
-}
-
-func (l *evensongLink) Receive(ctx context.Context) ([]byte, error) {
-	if l.last != nil {
-		l.last.Release()
-		l.last = nil
-	}
-	ev, err := l.conn.Next(ctx)
-	if err != nil {
-		return nil, err
-	}
-	m, ok := ev.(*client.Message)
-	if !ok {
-		return nil, fmt.Errorf("%w: %v", ErrChanged, ev)
-	}
-	l.last = m
-	return m.Data, nil
+func (l evensongLink) Receive(ctx context.Context, f func([]byte) error) error {
+	return l.Session.Receive(ctx, func(m *client.Message) error { return f(m.Data) },
+		func(v *client.View) error { return fmt.Errorf("%w: %v", ErrChanged, v) })
 }

@@ -56,17 +56,20 @@ func (l *queueLink) Send(_ context.Context, _ string, data []byte) error {
 }
 
 // Receive is as strict as a link may be: a wait that was canceled gives nothing, though there may be something.
-func (l *queueLink) Receive(ctx context.Context) ([]byte, error) {
+func (l *queueLink) Receive(ctx context.Context, f func([]byte) error) error {
 	for ctx.Err() == nil {
 		if data := l.in.take(); data != nil {
-			return data, nil
+			if err := f(data); err != nil {
+				return err
+			}
+			continue
 		}
 		select {
 		case <-l.in.more:
 		case <-ctx.Done():
 		}
 	}
-	return nil, ctx.Err()
+	return ctx.Err()
 }
 
 func TestMember(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"evensong/bench/run"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 )
@@ -198,10 +199,8 @@ func hangUp(all []*client) {
 // await waits until count is at least want.
 func await(ctx context.Context, what string, count *atomic.Int64, want int64) error {
 	for deadline := time.Now().Add(patience); count.Load() < want; {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(time.Millisecond):
+		if err := run.Pause(ctx, time.Millisecond); err != nil {
+			return err
 		}
 		if time.Now().After(deadline) {
 			return fmt.Errorf("%s: %d of %d within %v", what, count.Load(), want, patience)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -15,25 +16,24 @@ import (
 
 	"evensong/bench/run"
 	"evensong/internal/cli/latency"
-	"evensong/internal/cli/load"
 	"evensong/internal/proto/frame"
 )
 
-// ills are kinds of bad behavior. Each lasts until stop is closed.
+// ills are kinds of bad behavior. Each lasts until ctx ends.
 var ills = []struct {
 	name string
-	run  func(d *daemon, stop <-chan struct{}) error
+	run  func(ctx context.Context, d *daemon) error
 }{
-	{"floods", func(d *daemon, stop <-chan struct{}) error {
+	{"floods", func(ctx context.Context, d *daemon) error {
 		c, err := dial(d, "flood", false)
 		if err != nil {
 			return err
 		}
 		c.start(512)
-		return floodUntil(c, stop)
+		return floodUntil(ctx, c)
 	}},
-	{"floods its own group and does not read", func(d *daemon, stop <-chan struct{}) error {
-		for {
+	{"floods its own group and does not read", func(ctx context.Context, d *daemon) error {
+		for ctx.Err() == nil {
 			c, err := dial(d, "", true)
 			if err != nil {
 				return err
@@ -41,21 +41,12 @@ var ills = []struct {
 			if err := c.join("bad"); err != nil {
 				return err
 			}
-			_ = floodUntil(c, stop) // the daemon closes the session, and the client returns
-			select {
-			case <-stop:
-				return nil
-			default:
-			}
+			_ = floodUntil(ctx, c) // the daemon closes the session, and the client returns
 		}
+		return nil
 	}},
-	{"opens and closes", func(d *daemon, stop <-chan struct{}) error {
-		for {
-			select {
-			case <-stop:
-				return nil
-			default:
-			}
+	{"opens and closes", func(ctx context.Context, d *daemon) error {
+		for ctx.Err() == nil {
 			c, err := dial(d, "", true)
 			if err != nil {
 				return err
@@ -66,22 +57,15 @@ var ills = []struct {
 				return err
 			}
 		}
+		return nil
 	}},
 }
 
 // floodUntil sends as fast as the daemon accepts it. An error means that the daemon closed the connection.
-func floodUntil(c *client, stop <-chan struct{}) error {
-	ended := make(chan struct{})
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer close(ended)
-	wg.Go(func() {
-		select {
-		case <-stop:
-		case <-ended:
-		}
-		c.conn.Close() // a write that blocks ends with it
-	})
+func floodUntil(ctx context.Context, c *client) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	context.AfterFunc(ctx, func() { _ = c.conn.Close() }) // a write that blocks ends with it
 	b := multicast(c, "bad", make([]byte, 8000))
 	for {
 		if err := c.write(b); err != nil {
@@ -92,31 +76,22 @@ func floodUntil(c *client, stop <-chan struct{}) error {
 
 // misbehave is the role "ill": the number of an ill, and the daemon's network and address. It prints "begun", and goes
 // on until its input ends. It has a process of its own, so that its goroutines take no time from those that measure.
-func misbehave(_ context.Context, args []string, in io.Reader, out io.Writer) error {
+func misbehave(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
 	k, err := strconv.Atoi(args[0])
 	if err != nil || k < 0 || k >= len(ills) {
 		return fmt.Errorf("no ill %q", args[0])
 	}
-	stop := make(chan struct{})
-	failed := make(chan error, 1)
-	go func() { failed <- ills[k].run(&daemon{network: args[1], address: args[2]}, stop) }()
-	ended := make(chan struct{})
+	ctx, stop := context.WithCancel(ctx)
 	go func() {
-		_, _ = io.Copy(io.Discard, in)
-		close(ended)
+		_, _ = io.Copy(io.Discard, in) // an error also ends the input
+		stop()
 	}()
 	fmt.Fprintln(out, "begun")
-	select {
-	case err := <-failed:
-		if err == nil {
-			err = errors.New("it ended too early")
-		}
-		return err
-	case <-ended:
-		close(stop)
-		<-failed // an error, because floodUntil closes its connection
-		return nil
+	err = ills[k].run(ctx, &daemon{network: args[1], address: args[2]})
+	if ctx.Err() != nil {
+		return nil // floodUntil fails, because it closes its connection
 	}
+	return cmp.Or(err, errors.New("it ended too early"))
 }
 
 // The places of an ill. On a machine with few cores, any load elsewhere also slows this daemon.
@@ -231,14 +206,11 @@ func (r *paced) receive(h *frame.Header, body []byte) {
 
 // send sends messages for a time, after warming up.
 func (r *paced) send(ctx context.Context, c *client, perSecond int, length time.Duration) (rate, p99 float64, err error) {
-	stop, ended := make(chan struct{}), make(chan error, 1)
 	data := make([]byte, 200)
-	go func() {
-		ended <- load.Schedule(load.Until(stop), time.Now(), float64(perSecond), func(time.Time) error {
-			binary.LittleEndian.PutUint64(data, uint64(time.Since(r.begun)))
-			return c.write(multicast(c, "good", data))
-		})
-	}()
+	stop := run.Pace(ctx, time.Now(), float64(perSecond), func(time.Time) error {
+		binary.LittleEndian.PutUint64(data, uint64(time.Since(r.begun)))
+		return c.write(multicast(c, "good", data))
+	})
 	err = run.Pause(ctx, warmTime)
 	r.mu.Lock()
 	r.since = time.Now()
@@ -249,8 +221,8 @@ func (r *paced) send(ctx context.Context, c *client, perSecond int, length time.
 	r.mu.Lock()
 	rate, p99 = float64(r.got)/time.Since(r.since).Seconds(), ms(r.times.Quantile(0.99))
 	r.mu.Unlock()
-	close(stop)
-	if err = errors.Join(err, <-ended); err == nil && rate == 0 {
+	err = errors.Join(err, stop())
+	if err == nil && rate == 0 {
 		err = fmt.Errorf("no message arrived in %v", length)
 	}
 	return rate, p99, err

@@ -5,12 +5,14 @@ package main
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 	"sync/atomic"
 	"time"
 
 	"evensong/bench/run"
+	"evensong/internal/cli/load"
 	"evensong/internal/proto/frame"
 )
 
@@ -56,8 +58,7 @@ type crowd struct {
 	readers []reader
 	joined  atomic.Int64 // members of the group, once all have joined
 	cut     chan struct{}
-	wake    chan struct{} // for the sender, if it waits
-	waiting atomic.Bool
+	window  *load.Window
 }
 
 // reader counts the messages that a client has received.
@@ -95,14 +96,8 @@ func (w *crowd) prepare(i int, c *client) {
 		}
 	}
 	c.batch = func() {
-		r.got.Add(batch)
+		w.window.Arrived(uint64(r.got.Add(batch)))
 		batch = 0
-		if w.waiting.Load() {
-			select {
-			case w.wake <- struct{}{}:
-			default:
-			}
-		}
 	}
 }
 
@@ -141,7 +136,7 @@ func (b *bench) slowRun(ctx context.Context, disturb bool, length time.Duration)
 	}
 	defer d.Stop()
 	const group = "readers"
-	w := &crowd{readers: make([]reader, b.readers), cut: make(chan struct{}, 1), wake: make(chan struct{}, 1)}
+	w := &crowd{readers: make([]reader, b.readers), cut: make(chan struct{}, 1), window: load.NewWindow(b.window, 1)}
 	all, err := dialAll(ctx, d, b.readers, true, 256<<10, w.prepare)
 	if err != nil {
 		return f, err
@@ -161,10 +156,8 @@ func (b *bench) slowRun(ctx context.Context, disturb bool, length time.Duration)
 	}
 	defer sender.conn.Close()
 	sender.start(512)
-	stop, ended := make(chan struct{}), make(chan error, 1)
-	go func() { ended <- w.send(sender, group, b.bytes, int64(b.window), stop) }()
-	defer func() { <-ended }()
-	defer close(stop)
+	stop := run.Background(ctx, func(ctx context.Context) error { return w.send(ctx, sender, group, b.bytes, b.window) })
+	defer func() { err = errors.Join(err, stop()) }()
 	if err := run.Pause(ctx, warmTime); err != nil {
 		return f, err
 	}
@@ -172,6 +165,7 @@ func (b *bench) slowRun(ctx context.Context, disturb bool, length time.Duration)
 	if disturb {
 		length = b.load
 		w.readers[b.readers-1].deaf.Store(true)
+		w.window.Arrived(math.MaxUint64) // the sender may wait for this reader
 	}
 	select {
 	case <-w.cut:
@@ -192,39 +186,27 @@ func (b *bench) slowRun(ctx context.Context, disturb bool, length time.Duration)
 }
 
 // send sends numbered messages, as fast as the readers and the daemon accept them.
-func (w *crowd) send(c *client, group string, bytes int, window int64, stop chan struct{}) error {
+func (w *crowd) send(ctx context.Context, c *client, group string, bytes, window int) error {
 	const together = 32 << 10 // bytes per write
-	sent := int64(0)
-	data := make([]byte, bytes)
+	var sent, least uint64
 	var buf []byte
-	for {
-		select {
-		case <-stop:
-			return nil
-		default:
+	data := make([]byte, bytes)
+	isFull := func() bool { return sent >= least+uint64(window) }
+	slowest := func() uint64 {
+		if isFull() { // asking all readers for each message would slow the sender
+			least = uint64(w.slowest())
 		}
-		room := window - (sent - w.slowest())
-		if room <= 0 {
-			w.waiting.Store(true)
-			if window-(sent-w.slowest()) <= 0 {
-				select {
-				case <-w.wake:
-				case <-stop:
-					return nil
-				}
-			}
-			w.waiting.Store(false)
-			continue
-		}
-		buf = buf[:0]
-		for room > 0 && len(buf) < together {
-			binary.LittleEndian.PutUint64(data, uint64(sent))
-			buf = append(buf, multicast(c, group, data)...)
-			sent++
-			room--
-		}
-		if err := c.write(buf); err != nil {
-			return err
-		}
+		return least
 	}
+	return w.window.Send(ctx, slowest, func(n uint64) (err error) {
+		if ctx.Err() != nil {
+			return load.ErrDone
+		}
+		binary.LittleEndian.PutUint64(data, sent)
+		sent, buf = n, append(buf, multicast(c, group, data)...)
+		if isFull() || len(buf) >= together {
+			buf, err = buf[:0], c.write(buf)
+		}
+		return err
+	})
 }
