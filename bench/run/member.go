@@ -52,7 +52,7 @@ type Report struct {
 }
 
 // member sends by window in the goroutine that receives, as the members in C do, so that systems are compared fairly.
-// A [load.Window] needs a goroutine of its own, which sends in bursts and so changes the figures.
+// A [load.Window] needs a goroutine of its own, which the members in C do not have.
 type member struct {
 	link  Link
 	me, n int

@@ -3072,6 +3072,17 @@ def _value(raw: bytes) -> Any:
 # AsyncSession
 
 
+async def _async_events(source: Union[AsyncSession, AsyncRoamer]) -> AsyncIterator[Any]:
+    while True:
+        try:
+            event = await source.receive()
+        except Error:
+            if source._closed:
+                return
+            raise
+        yield event
+
+
 class AsyncSession(_Frames):
     """A connection to a daemon for asyncio. connect_async opens it. Use it only in the event loop that opened it.
 
@@ -3136,17 +3147,7 @@ class AsyncSession(_Frames):
             turn.set()
 
     def __aiter__(self) -> AsyncIterator[Event]:
-        return self._events()
-
-    async def _events(self) -> AsyncIterator[Event]:
-        while True:
-            try:
-                event = await self.receive()
-            except Error:
-                if self._closed:
-                    return
-                raise
-            yield event
+        return _async_events(self)
 
     async def disconnect(self) -> None:
         """Ends the session. The end of an async with block calls it. It may be called more than once."""
@@ -3296,17 +3297,7 @@ class AsyncRoamer:
             return Lost(session._address, e)
 
     def __aiter__(self) -> AsyncIterator[RoamerEvent]:
-        return self._events()
-
-    async def _events(self) -> AsyncIterator[RoamerEvent]:
-        while True:
-            try:
-                event = await self.receive()
-            except Error:
-                if self._closed:
-                    return
-                raise
-            yield event
+        return _async_events(self)
 
     async def disconnect(self) -> None:
         """Ends the session and the Roamer. It may be called more than once."""

@@ -134,11 +134,7 @@ func fromEnv(cmd *cobra.Command, flag, variable string, value *string) {
 // interruptible returns the command's context, which also ends at SIGINT or SIGTERM. A second signal ends the program
 // at once. The caller must call stop.
 func interruptible(cmd *cobra.Command) (ctx context.Context, stop func()) {
-	ctx = cmd.Context()
-	if ctx == nil {
-		ctx = context.Background()
-	}
-	ctx, stop = signal.NotifyContext(ctx, terminationSignals...)
+	ctx, stop = signal.NotifyContext(cmd.Context(), terminationSignals...)
 	context.AfterFunc(ctx, stop)
 	return ctx, stop
 }

@@ -147,7 +147,7 @@ var surfaceTables = []struct{ file, rx, kind string }{
 	{"internal/admin/handler.go", `"(/(?:v1|debug)/[^"]*|/metrics|/livez|/readyz)"`, "route"},
 	{"internal/admin/api.go", `(?m)^\tCode\w+ += "([\w-]+)"`, "error code"},
 	{"internal/server/logging/types.go", `(?m)^\t\w+ += "([A-Z_]+)"`, "log event"},
-	{"cmd/evensong/main.go", `(?m)^\t(exit\w+) += (\d+)`, "exit status"},
+	{"internal/cli/cli.go", `(?m)^\t(Exit\w+) += (\d+)`, "exit status"},
 }
 
 // directiveForms has the release's descriptions of values, by the function that reads them.
@@ -189,6 +189,9 @@ func listSource(t *testing.T, root string, add func(string, ...any)) {
 			t.Errorf("%s: nothing fits %s", table.file, table.rx)
 		}
 		for _, row := range rows {
+			if table.kind == "exit status" {
+				row[1] = bytes.Replace(row[1], []byte("Exit"), []byte("exit"), 1) // the name in the releases
+			}
 			add("%s %s", table.kind, bytes.TrimSpace(bytes.Join(row[1:], []byte(" "))))
 		}
 	}

@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cli has what the commands share: options of a session, dialing, errors with exit codes, pauses and JSON
-// output. The packages below it have the logic of the commands.
 package cli
 
 import (
@@ -84,15 +82,15 @@ func dialOne(ctx context.Context, o Options, more ...client.Option) (*client.Con
 	return conn, err
 }
 
+// Patience is Timeout, or its default.
+func (o Options) Patience() time.Duration { return cmp.Or(max(o.Timeout, 0), DefaultTimeout) }
+
 // Client converts the options to those of the client library. The address must not be a list.
 func (o Options) Client() ([]client.Option, error) {
 	if o.Random {
 		o.Name = ""
 	}
-	if o.Timeout <= 0 {
-		o.Timeout = DefaultTimeout
-	}
-	opts := []client.Option{client.WithName(o.Name), client.WithConnectTimeout(o.Timeout)}
+	opts := []client.Option{client.WithName(o.Name), client.WithConnectTimeout(o.Patience())}
 	if o.Login != "" {
 		opts = append(opts, client.WithAuth(client.AuthPassword(o.Login, o.Password)))
 	}
@@ -112,41 +110,6 @@ func OffersIP(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
 	return ok && e.Code == client.ErrAuth && strings.HasSuffix(e.Detail, ", not NULL") && strings.Contains(e.Detail, "IP") && !strings.Contains(e.Detail, "PWORD")
 }
-
-// Exit codes, the same for all commands.
-const (
-	ExitFailure  = 1
-	ExitUsage    = 2
-	ExitConfig   = 3
-	ExitBind     = 4
-	ExitRefused  = 5
-	ExitUnknown  = 6 // perhaps done
-	ExitConflict = 7 // a condition does not hold, or another program has the lock
-)
-
-// ExitError is an error with the program's exit code, and perhaps the user's next step.
-type ExitError struct {
-	Code int
-	Hint string // a sentence without a full stop; may be empty
-	Err  error
-}
-
-// Error returns the cause, with the hint on a separate line.
-func (e *ExitError) Error() string {
-	if e.Hint == "" {
-		return e.Err.Error()
-	}
-	return e.Err.Error() + "\n" + e.Hint
-}
-
-// Unwrap returns the cause.
-func (e *ExitError) Unwrap() error { return e.Err }
-
-// ExitCode returns one of the exit codes above.
-func (e *ExitError) ExitCode() int { return e.Code }
-
-// Exit gives err an exit code.
-func Exit(code int, err error) error { return &ExitError{Code: code, Err: err} }
 
 // advice removes the library's advice for Go programs from errors. Users of commands get a hint instead.
 var advice = strings.NewReplacer(
@@ -291,14 +254,4 @@ func DialOne(ctx context.Context, o Options, servers []string, i int, more ...cl
 		return nil, o, Explain(err, o)
 	}
 	return conn, o, nil
-}
-
-// Pause waits, or fails when ctx ends.
-func Pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

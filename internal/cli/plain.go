@@ -3,9 +3,7 @@
 package cli
 
 import (
-	"encoding/json"
 	"errors"
-	"io"
 	"net"
 	"os"
 	"strings"
@@ -83,11 +81,4 @@ func causeOf(e *client.Error) string {
 		return call.Err.Error()
 	}
 	return strings.TrimSuffix(plainly(e.Err), ": "+e.Code.Error())
-}
-
-// WriteJSON prints the output of a command as indented JSON.
-func WriteJSON(w io.Writer, v any) error {
-	e := json.NewEncoder(w)
-	e.SetIndent("", "  ")
-	return e.Encode(v)
 }

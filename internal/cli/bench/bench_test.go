@@ -216,7 +216,7 @@ func TestRing(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	d := r.Runs[0].Daemons
-	if d == nil || d.Count != 2 || d.CPU <= 0 || d.Wakeups <= 0 || d.Calls() <= 0 || d.DatagramsOut <= 0 || d.Rotations <= 0 || d.Packets == 0 || d.ConfigurationChanges != 0 {
+	if d == nil || d.Count != 2 || d.CPU <= 0 || d.Wakeups <= 0 || d.Reads+d.Writes <= 0 || d.DatagramsOut <= 0 || d.Rotations <= 0 || d.Packets == 0 || d.ConfigurationChanges != 0 {
 		t.Errorf("%+v", d)
 	}
 	dir := ring.dir

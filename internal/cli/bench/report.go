@@ -149,11 +149,6 @@ type Daemons struct {
 	SlowTimes            uint64  `json:"slow_times"`   // a client exceeded its budget
 }
 
-// Calls is the number of system calls per delivery, without waiting.
-func (d *Daemons) Calls() float64 {
-	return d.Reads + d.Writes + d.DatagramReceives + d.DatagramSends
-}
-
 // RetransmittedShare is the share of retransmissions.
 func (d *Daemons) RetransmittedShare() float64 {
 	return float64(d.Retransmitted) / max(float64(d.Packets), 1)

@@ -10,7 +10,8 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"unicode/utf8"
+
+	"evensong/internal/cli/manual"
 )
 
 // Screen is a terminal that passes on single keys.
@@ -102,21 +103,10 @@ func (p *printer) all(list []remark) {
 // wrap wraps text between words, so that lines have at most width characters if possible. It does not wrap for very
 // small widths.
 func wrap(text string, width int) (lines []string) {
-	if width < 20 {
+	if width < 20 || strings.TrimSpace(text) == "" {
 		return []string{text}
 	}
-	line := ""
-	for _, word := range strings.Fields(text) {
-		switch {
-		case line == "":
-			line = word
-		case utf8.RuneCountInString(line)+1+utf8.RuneCountInString(word) > width:
-			lines, line = append(lines, line), word
-		default:
-			line += " " + word
-		}
-	}
-	return append(lines, line)
+	return manual.Wrap(text, width)
 }
 
 func (p *printer) write(text string) {

@@ -54,7 +54,7 @@ type Outcome struct {
 func at(ctx context.Context, r Reach, t Target, f func(context.Context, *admin.Client) (string, error)) Outcome {
 	c, cancel := r.limit(ctx)
 	defer cancel()
-	out := Outcome{Daemon: nameOr(t.Name, t.Client.Address()), Result: "done"}
+	out := Outcome{Daemon: cmp.Or(t.Name, t.Client.Address()), Result: "done"}
 	var err error
 	out.Text, err = f(c, t.Client)
 	if err != nil {
@@ -140,7 +140,7 @@ func (r *Reach) complete(ctx context.Context, ts []Target) (missing []Outcome, e
 	told, silent, gone := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	for _, x := range NewWatcher(*r).Ask(ctx, ts) {
 		if x.Status == nil {
-			silent[nameOr(x.Daemon, x.At)] = true
+			silent[cmp.Or(x.Daemon, x.At)] = true
 			continue
 		}
 		told[x.Daemon] = true
@@ -561,7 +561,7 @@ func Drain(ctx context.Context, r Reach, o Output, d DrainOptions, w io.Writer) 
 		}
 		if g := s.Draining; g != nil && d.Progress && !o.JSON && g.Sessions != last {
 			last = g.Sessions
-			fmt.Fprintf(w, "%s  %s left, for %v at most\n", nameOr(s.Name, x.Daemon), amount.Of(g.Sessions, "session"), g.Remaining)
+			fmt.Fprintf(w, "%s  %s left, for %v at most\n", cmp.Or(s.Name, x.Daemon), amount.Of(g.Sessions, "session"), g.Remaining)
 		}
 		if !over && err == nil { // the answer comes when the drain is over, and before the daemon has gone
 			end, err := request(ctx, r.timeout(), t.Client.Drained)

@@ -4,6 +4,7 @@ package monitor
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -347,7 +348,7 @@ func (m *menu) defineFlow() {
 	for _, t := range m.targets() {
 		s, err := request(m.ctx, m.reach.timeout(), t.Client.Status)
 		if err != nil {
-			m.say("%s: %v", nameOr(t.Name, t.Client.Address()), err)
+			m.say("%s: %v", cmp.Or(t.Name, t.Client.Address()), err)
 			continue
 		}
 		f := m.flow[s.Name]

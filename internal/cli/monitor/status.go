@@ -3,6 +3,7 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -106,7 +107,7 @@ func failed(rs []*Report) error {
 	var silent []string
 	for _, r := range rs {
 		if r.err != nil {
-			errs, silent = append(errs, r.err), append(silent, nameOr(r.Daemon, r.At))
+			errs, silent = append(errs, r.err), append(silent, cmp.Or(r.Daemon, r.At))
 		}
 	}
 	switch {
@@ -235,13 +236,6 @@ func cutOff(s *admin.Status) (cut, missing []admin.Member) {
 		}
 	}
 	return cut, missing
-}
-
-func nameOr(name, at string) string {
-	if name == "" {
-		return at
-	}
-	return name
 }
 
 func rate(n uint64, seconds float64) string {
@@ -521,7 +515,7 @@ func writeSlow(row rowFunc, slow admin.Slow) {
 		row("slow", "daemon %s: the ring has waited for its acknowledgment for %s", slow.Daemon, amount.Of(slow.Rounds, "round"))
 	}
 	for _, x := range slow.Sessions {
-		row("slow", "client %s (session %d, protocol %s): %s queued, nothing read for %v", x.Name, x.ID, nameOr(protocolText(x.Dialect), "unknown"), amount.Of(x.QueuedBytes, "byte"), x.Stalled)
+		row("slow", "client %s (session %d, protocol %s): %s queued, nothing read for %v", x.Name, x.ID, cmp.Or(protocolText(x.Dialect), "unknown"), amount.Of(x.QueuedBytes, "byte"), x.Stalled)
 	}
 }
 
@@ -532,7 +526,7 @@ func writeHost(row rowFunc, s *admin.Status) {
 		row("memory", "at most %d MiB (%s)", n>>20, s.Host.MemoryLimitBy)
 	}
 	writeOperations(row, s)
-	row("control", "dangerous commands %s, log level %s, clients at %s, daemons at %s", permitted(s.DangerousMonitor), nameOr(s.LogLevel, "fixed"),
+	row("control", "dangerous commands %s, log level %s, clients at %s, daemons at %s", permitted(s.DangerousMonitor), cmp.Or(s.LogLevel, "fixed"),
 		strings.Join(s.Host.Listen, " "), s.Host.Datagrams)
 }
 

@@ -3,6 +3,7 @@
 package monitor
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -36,7 +37,7 @@ func (o Output) writeTable(w io.Writer, rs []*Report) error {
 	row("DAEMON", "STATE", "UP", "CLIENTS", "MESSAGES", "PER SEC", "RETRANSMITS")
 	var all notes
 	for _, r := range rs {
-		s, name := r.Status, nameOr(r.Daemon, r.At)
+		s, name := r.Status, cmp.Or(r.Daemon, r.At)
 		if s == nil {
 			row(name, "no answer", "-", "-", "-", "-", "-")
 			all.add(silence(r))
@@ -81,7 +82,7 @@ func (n *notes) add(name, text string) {
 
 // silence returns the name of a daemon and, as the rest of a sentence, the reason for its silence.
 func silence(r *Report) (name, text string) {
-	name, text = nameOr(r.Daemon, r.At), r.Error
+	name, text = cmp.Or(r.Daemon, r.At), r.Error
 	if rest, ok := strings.CutPrefix(text, "daemon "+name+" "); ok {
 		return name, " " + rest
 	}

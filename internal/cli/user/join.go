@@ -232,10 +232,7 @@ func (t *talk) leave(ctx context.Context, s *session, c Conversation) error {
 	if err := s.conn.Leave(ctx, c.Group); err != nil {
 		return err
 	}
-	timeout := c.Timeout
-	if timeout <= 0 {
-		timeout = cli.DefaultTimeout
-	}
+	timeout := c.Patience()
 	late := time.NewTimer(timeout)
 	defer late.Stop()
 	select {

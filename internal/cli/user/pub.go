@@ -109,10 +109,7 @@ func publish(ctx context.Context, conn Conn, p Publication) (sent int, err error
 			err = context.Canceled
 		}
 		if err == nil {
-			timeout := p.Timeout
-			if timeout <= 0 {
-				timeout = cli.DefaultTimeout
-			}
+			timeout := p.Patience()
 			late := time.AfterFunc(timeout, func() {
 				cancel(unconfirmed{"the daemon did not confirm the last message", timeout})
 			})
@@ -165,7 +162,6 @@ func (p *Publication) awaitFarewell(ctx context.Context, conn Conn, finished *at
 // sendAll sends the message or all lines.
 func (p *Publication) sendAll(ctx context.Context, conn Conn) (sent int, err error) {
 	pace := newPace(p.Rate)
-	defer pace.stop()
 	send := func(data []byte) error {
 		for range max(p.Repeat, 1) {
 			if err := pace.wait(ctx); err != nil {
@@ -269,7 +265,6 @@ func readMessages(ctx context.Context, in io.Reader, limit int) func(yield func(
 type pace struct {
 	every time.Duration // zero: no limit
 	next  time.Time
-	timer *time.Timer
 }
 
 func newPace(perSecond float64) *pace {
@@ -277,8 +272,6 @@ func newPace(perSecond float64) *pace {
 	if perSecond > 0 {
 		p.every = time.Duration(float64(time.Second) / perSecond)
 		p.next = time.Now()
-		p.timer = time.NewTimer(0)
-		<-p.timer.C
 	}
 	return p
 }
@@ -293,19 +286,10 @@ func (p *pace) wait(ctx context.Context) error {
 		p.next = behind
 	}
 	if early := p.next.Sub(now); early > 0 {
-		p.timer.Reset(early)
-		select {
-		case <-p.timer.C:
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := cli.Pause(ctx, early); err != nil {
+			return err
 		}
 	}
 	p.next = p.next.Add(p.every)
 	return nil
-}
-
-func (p *pace) stop() {
-	if p.timer != nil {
-		p.timer.Stop()
-	}
 }

@@ -157,8 +157,8 @@ func patience(conn Conn, on bool) {
 	}
 }
 
-// dialWatching is like Options.Connect, for commands that print all events. In the Evensong protocol, the daemon also reports
-// whether it is in a primary configuration.
+// dialWatching is like Options.Connect, for commands that print all events. In the Evensong protocol, the daemon
+// also reports whether it is in a primary configuration.
 func dialWatching(ctx context.Context, o *cli.Options) (*client.Conn, error) {
 	conn, err := o.Connect(ctx, client.WithPrimary())
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == "capability" {

@@ -4,6 +4,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"os"
@@ -97,7 +98,7 @@ func TestWithoutFile(t *testing.T) {
 			}
 			var got []string
 			for _, d := range NewReport(&c, nil).Daemons {
-				got = append(got, d.Name+"="+orDash(d.Address))
+				got = append(got, d.Name+"="+cmp.Or(d.Address, "-"))
 			}
 			if s := strings.Join(got, " "); s != row.daemons {
 				t.Errorf("got  %s\nwant %s", s, row.daemons)

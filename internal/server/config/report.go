@@ -194,12 +194,12 @@ func (r Report) WriteText(w io.Writer, opts TextOptions) error {
 		if d.Rank > 0 {
 			rank = fmt.Sprint(d.Rank)
 		}
-		rows = append(rows, []string{rank, orDash(d.Name), orDash(d.Address), fmt.Sprint(d.Segment), d.interfaces()})
+		rows = append(rows, []string{rank, cmp.Or(d.Name, "-"), cmp.Or(d.Address, "-"), fmt.Sprint(d.Segment), d.interfaces()})
 	}
 	table("RANK\tDAEMON\tADDRESS\tSEGMENT\tINTERFACES", rows)
 	rows = nil
 	for _, s := range r.Segments {
-		rows = append(rows, []string{fmt.Sprint(s.Number), s.Kind.String(), orDash(s.Address), fmt.Sprint(s.Port), strings.Join(s.Daemons, " ")})
+		rows = append(rows, []string{fmt.Sprint(s.Number), s.Kind.String(), cmp.Or(s.Address, "-"), fmt.Sprint(s.Port), strings.Join(s.Daemons, " ")})
 	}
 	table("SEGMENT\tKIND\tADDRESS\tPORT\tDAEMONS", rows)
 	rows = nil
@@ -211,7 +211,7 @@ func (r Report) WriteText(w io.Writer, opts TextOptions) error {
 		if opts.Origin {
 			row = append(row, v.Origin.String())
 		}
-		rows = append(rows, append(row, orDash(v.Value)))
+		rows = append(rows, append(row, cmp.Or(v.Value, "-")))
 	}
 	title := "SETTING\tVALUE"
 	if opts.Origin {
@@ -291,13 +291,6 @@ func (d ReportDaemon) interfaces() string {
 		out = append(out, letters+" "+in.Address)
 	}
 	return strings.Join(out, ", ")
-}
-
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
 }
 
 // trimLines removes the spaces that the last column of a table leaves at the ends of lines.

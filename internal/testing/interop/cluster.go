@@ -4,35 +4,28 @@ package interop
 
 import (
 	"fmt"
-	"net"
 	"net/netip"
 	"testing"
 	"time"
 
 	"evensong/daemon"
+	"evensong/internal/server/setup"
 )
 
 // Cluster starts n daemons that know each other and waits until they are one configuration. It returns their addresses
 // for clients.
 func Cluster(t *testing.T, n int) ([]*daemon.Daemon, []string) {
 	t.Helper()
+	ports, err := setup.FreePorts(n)
+	if err != nil {
+		t.Fatal(err)
+	}
 	var peers []netip.AddrPort
-	var held []net.PacketConn
-	for range n {
-		c, err := net.ListenPacket("udp4", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		held = append(held, c)
-		peers = append(peers, c.LocalAddr().(*net.UDPAddr).AddrPort())
-	}
-	for _, c := range held {
-		c.Close()
-	}
 	var ds []*daemon.Daemon
 	var addrs, names []string
 	for i := range n {
 		names = append(names, fmt.Sprintf("d%d", i))
+		peers = append(peers, netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), ports[i]))
 	}
 	for i := range n {
 		// A busy machine must not look like a broken ring. The lease of sessions grows with the timeout: it is
