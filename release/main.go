@@ -11,7 +11,6 @@
 package main
 
 import (
-	"archive/tar"
 	"bytes"
 	"cmp"
 	"context"
@@ -19,7 +18,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -32,6 +30,7 @@ import (
 	"time"
 
 	"evensong/internal/admin/simui"
+	"evensong/release/source"
 )
 
 func main() {
@@ -110,7 +109,7 @@ func prepare(work, dist, version string) (*build, error) {
 	if err := b.read(root); err != nil {
 		return nil, err
 	}
-	if err := export(root, b.commit, b.source); err != nil {
+	if err := source.Export(root, b.commit, b.source); err != nil {
 		return nil, err
 	}
 	if version == "" {
@@ -223,39 +222,6 @@ func versionOf(described, commit string, at time.Time) string {
 	}
 	version := afterTag.ReplaceAllString(strings.TrimPrefix(described, "v"), "+$1.$2")
 	return strings.ReplaceAll(version, "-", "~") // packagers sort 0.1.0~rc1 below 0.1.0
-}
-
-// export writes the files of a commit to a directory. git archive fills in internal/shared/version/version.txt.
-func export(root, commit, dir string) error {
-	cmd := exec.Command("git", "archive", "--format=tar", commit)
-	cmd.Dir, cmd.Stderr = root, os.Stderr
-	data, err := cmd.Output()
-	if err != nil {
-		return fmt.Errorf("git archive: %w", err)
-	}
-	r := tar.NewReader(bytes.NewReader(data))
-	for {
-		h, err := r.Next()
-		if err == io.EOF {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		name := filepath.Join(dir, filepath.FromSlash(h.Name))
-		switch h.Typeflag {
-		case tar.TypeDir:
-			err = os.MkdirAll(name, 0o755)
-		case tar.TypeReg:
-			var text []byte
-			if text, err = io.ReadAll(r); err == nil {
-				err = write(name, text, fs.FileMode(h.Mode).Perm())
-			}
-		}
-		if err != nil {
-			return err
-		}
-	}
 }
 
 // compile builds the program for t. It is static, and the same in each directory.

@@ -4,11 +4,11 @@ package main
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"strconv"
 
 	"evensong/bench/run"
+	"evensong/release/source"
 )
 
 // idle compares ordinary messages of daemons with replicated data, which no program uses, with those of an earlier
@@ -47,20 +47,13 @@ func (b *bench) idle(ctx context.Context) error {
 
 // buildCommit builds the program of an earlier commit from a copy of its files.
 func (b *bench) buildCommit(ctx context.Context, commit string) (string, error) {
-	source, archive := filepath.Join(b.Dir, "before"), filepath.Join(b.Dir, "before.tar")
-	program := filepath.Join(b.Dir, "evensong-before")
+	dir, program := filepath.Join(b.Dir, "before"), filepath.Join(b.Dir, "evensong-before")
 	top, err := run.Source(ctx)
-	if err == nil {
-		err = os.Mkdir(source, 0o755)
+	if err != nil {
+		return "", err
 	}
-	for _, args := range [][]string{
-		{"git", "archive", "-o", archive, commit}, // of the whole repository, from its top
-		{"tar", "-xf", archive, "-C", source},
-		{"go", "build", "-C", source, "-o", program, "./cmd/evensong"},
-	} {
-		if err == nil {
-			err = run.Command(ctx, top, args...)
-		}
+	if err := source.Export(top, commit, dir); err != nil {
+		return "", err
 	}
-	return program, err
+	return program, run.Command(ctx, dir, "go", "build", "-o", program, "./cmd/evensong")
 }

@@ -84,18 +84,19 @@ var policy = []struct{ name, dir, may string }{
 	{"cmd", "cmd", everything},
 
 	// Not part of the program: this package, end-to-end tests, and small programs like those of users.
+	{"source", "release/source", ""}, // files of a commit
 	{"repolint", "internal/testing/repolint", ""},
 	{"testcert", "internal/testing/testcert", ""},               // certificates for tests
 	{"testwait", "internal/testing/testwait", ""},               // waits for conditions in tests
 	{"testport", "internal/testing/testport", ""},               // reserves ports for tests
 	{"testseed", "internal/testing/testseed", ""},               // chooses the seeds of random tests
 	{"testmutant", "internal/testing/testmutant", ""},           // plants errors in the source of a package under test
-	{"testrelease", "internal/testing/testrelease", ""},         // source of the release for tests
+	{"testrelease", "internal/testing/testrelease", "source"},   // source of the release for tests
 	{"testlinear", "internal/testing/testlinear", "frame data"}, // programs whose calls must be linearizable
 	{"conformance", "internal/testing/conformance", ""},         // its tests start daemons, and speak to them without our codec
 	{"e2e", "internal/testing/e2e", everything},
 	{"examples", "examples", "client vsync replicated daemon evensongtest"},
-	{"release", "release", "simui"}, // builds archives and packages
+	{"release", "release", "simui source"}, // builds archives and packages
 }
 
 // forbidden pairs stay forbidden through any number of steps, independent of the table above.

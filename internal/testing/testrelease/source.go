@@ -4,15 +4,11 @@
 package testrelease
 
 import (
-	"archive/tar"
-	"bytes"
-	"errors"
 	"fmt"
-	"io"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
+
+	"evensong/release/source"
 )
 
 // The releases. Their daemons, and those of this source, form one ring.
@@ -28,39 +24,5 @@ func Source(commit, dir string, paths ...string) error {
 	if err != nil {
 		return fmt.Errorf("there is no repository here: %w", err)
 	}
-	archive := exec.Command("git", append([]string{"archive", "--format=tar", commit}, paths...)...)
-	archive.Dir = strings.TrimSpace(string(root))
-	files, err := archive.Output()
-	if e := (*exec.ExitError)(nil); errors.As(err, &e) {
-		return fmt.Errorf("the history lacks commit %.7s; in a shallow clone, git fetch --unshallow brings it: %s",
-			commit, bytes.TrimSpace(e.Stderr))
-	}
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	for r := tar.NewReader(bytes.NewReader(files)); ; {
-		h, err := r.Next()
-		if err == io.EOF {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		path := filepath.Join(dir, filepath.FromSlash(h.Name))
-		switch h.Typeflag {
-		case tar.TypeDir:
-			err = os.MkdirAll(path, 0o755)
-		case tar.TypeReg:
-			var b []byte
-			if b, err = io.ReadAll(r); err == nil {
-				err = os.WriteFile(path, b, 0o644)
-			}
-		}
-		if err != nil {
-			return err
-		}
-	}
+	return source.Export(strings.TrimSpace(string(root)), commit, dir, paths...)
 }
