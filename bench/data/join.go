@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"evensong/bench/run"
-	"evensong/replicated"
 )
 
 // join lets a program open a large map while others update a small one by schedule.
@@ -104,11 +103,7 @@ func runJoiner(ctx context.Context, args []string, _ io.Reader, out io.Writer) e
 		return err
 	}
 	start := time.Now()
-	s, err := replicated.Open(ctx, args[0], space, replicated.WithCodec(run.Raw{}))
-	if err != nil {
-		return err
-	}
-	m, err := replicated.OpenMap[[]byte](ctx, s, "large")
+	s, m, err := openMap[[]byte](ctx, args[0], "large")
 	if err != nil {
 		return err
 	}

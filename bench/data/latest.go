@@ -148,15 +148,12 @@ func median(length time.Duration, atOnce int, call func() error) (float64, error
 
 // openTexts opens a map of texts, and puts the first one.
 func openTexts(ctx context.Context, address string, opts ...replicated.Option) (m *replicated.Map[string], end func(), err error) {
-	s, err := replicated.Open(ctx, address, space, append(opts, replicated.WithCodec(run.Raw{}))...)
+	s, m, err := openMap[string](ctx, address, "texts", opts...)
 	if err != nil {
 		return nil, nil, err
 	}
-	if m, err = replicated.OpenMap[string](ctx, s, "texts"); err == nil {
-		err = m.Put(ctx, probe, "x")
+	if err := m.Put(ctx, probe, "x"); err != nil {
+		return nil, nil, errors.Join(err, s.Close())
 	}
-	if err != nil {
-		s.Close()
-	}
-	return m, func() { s.Close() }, err
+	return m, func() { s.Close() }, nil
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"evensong/bench/run"
-	"evensong/replicated"
 )
 
 const (
@@ -27,15 +26,11 @@ const (
 // sessions has many sessions with one daemon, each with a copy of a small map.
 func (b *bench) sessions(ctx context.Context, c *cluster) error {
 	address := "unix:" + c.Daemons[0].Unix
-	s, err := replicated.Open(ctx, address, space, replicated.WithCodec(run.Raw{}))
+	s, m, err := openMap[[]byte](ctx, address, "few")
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	m, err := replicated.OpenMap[[]byte](ctx, s, "few")
-	if err != nil {
-		return err
-	}
 	for i := range 10 {
 		if err := m.Put(ctx, strconv.Itoa(i), make([]byte, b.o.bytes)); err != nil {
 			return err
@@ -93,11 +88,7 @@ func runHolder(ctx context.Context, args []string, in io.Reader, out io.Writer) 
 		copies.Add(1)
 		room <- struct{}{}
 		go func() {
-			s, err := replicated.Open(ctx, args[0], space, replicated.WithCodec(run.Raw{}))
-			var m *replicated.Map[[]byte]
-			if err == nil {
-				m, err = replicated.OpenMap[[]byte](ctx, s, "few")
-			}
+			_, m, err := openMap[[]byte](ctx, args[0], "few")
 			<-room
 			copies.Done()
 			if err != nil {

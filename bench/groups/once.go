@@ -162,13 +162,7 @@ func (t *table) heal(ctx context.Context) error {
 		}
 	}
 	for i, d := range t.ring {
-		want := []int{2, 2, 1}[i]
-		if _, err := d.Await(ctx, func(s *admin.Status) string {
-			if !s.Ready || len(s.Members) != want {
-				return fmt.Sprintf("connected to %d daemons, want %d", len(s.Members), want)
-			}
-			return ""
-		}); err != nil {
+		if _, err := d.Await(ctx, run.Connected([]int{2, 2, 1}[i])); err != nil {
 			return err
 		}
 	}

@@ -80,12 +80,17 @@ func (b *Bench) Ring(ctx context.Context, n int, edit func(d *Daemon)) (ring []*
 			return ring, err
 		}
 	}
-	return ring, Await(ctx, ring, func(s *admin.Status) string {
+	return ring, Await(ctx, ring, Connected(n))
+}
+
+// Connected is a condition for Await: the daemon is ready, in a membership of n daemons.
+func Connected(n int) func(*admin.Status) string {
+	return func(s *admin.Status) string {
 		if !s.Ready || len(s.Members) != n {
 			return fmt.Sprintf("connected to %d of %d daemons", len(s.Members), n)
 		}
 		return ""
-	})
+	}
 }
 
 // Start starts a daemon that has ended.

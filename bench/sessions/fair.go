@@ -115,10 +115,7 @@ func (b *bench) fair(ctx context.Context) error {
 			}
 			rates[place], tails[place] = append(rates[place], 100*rate), append(tails[place], tail)
 		}
-		share := run.Ratios(rates[here], rates[nowhere])
-		for i := range share {
-			share[i] *= 100
-		}
+		share := percent(rates[here], rates[nowhere])
 		b.r.Add("a client "+ills[k].name+": the other's rate, of the undisturbed", "%", ">90", share...)
 		b.r.Add("... its p99 undisturbed", "ms", "", tails[nowhere]...)
 		b.r.Add("... its p99 while that client does so at another daemon", "ms", "", tails[elsewhere]...)

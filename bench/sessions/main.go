@@ -115,3 +115,12 @@ func (b *bench) startDaemon(ctx context.Context) (*daemon, error) {
 	}
 	return &daemon{ring[0], "unix", ring[0].Unix}, nil
 }
+
+// percent is [run.Ratios] in percent.
+func percent(of, to []float64) []float64 {
+	list := run.Ratios(of, to)
+	for i := range list {
+		list[i] *= 100
+	}
+	return list
+}
