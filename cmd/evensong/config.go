@@ -48,17 +48,9 @@ func newConfigCommand() *cobra.Command {
 func (f *configFlags) bind(cmd *cobra.Command) {
 	cmd.Flags().StringVarP(&f.path, "config", "c", "", "configuration `FILE` in the format of spread.conf, or - for standard input (default: the first of "+strings.Join(config.SearchPath, ", ")+")")
 	cmd.Flags().BoolVar(&f.resolve, "resolve", false, "look up host names")
-	f.bindOutput(cmd)
+	bindOutput(cmd, &f.output)
 	f.values = config.BindFlags(cmd.Flags())
 	_ = cmd.MarkFlagFilename("config", "conf")
-}
-
-func (f *configFlags) bindOutput(cmd *cobra.Command) {
-	bindOutput(cmd, &f.output)
-}
-
-func (f *configFlags) checkOutput() error {
-	return checkOutput(f.output)
 }
 
 func newConfigCheckCommand() *cobra.Command {
@@ -140,7 +132,7 @@ func preflight(c *config.Config) {
 // report reads the configuration, prints its errors and warnings, and fails with status 3 if the configuration is
 // invalid. check adds the tests for a start.
 func (f *configFlags) report(cmd *cobra.Command, opts config.TextOptions, check bool) error {
-	if err := f.checkOutput(); err != nil {
+	if err := checkOutput(f.output); err != nil {
 		return err
 	}
 	c, err := config.Read(f.path, f.values, os.LookupEnv, os.Hostname)
@@ -219,7 +211,7 @@ Exit status: 0 equal, 1 different, 3 one of the files is not usable.`,
 		Args:         arguments(2, 2),
 		SilenceUsage: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := f.checkOutput(); err != nil {
+			if err := checkOutput(f.output); err != nil {
 				return err
 			}
 			var read [2]config.Config
@@ -249,7 +241,7 @@ Exit status: 0 equal, 1 different, 3 one of the files is not usable.`,
 			return nil
 		},
 	}
-	f.bindOutput(cmd)
+	bindOutput(cmd, &f.output)
 	cmd.Flags().BoolVar(&f.resolve, "resolve", false, "look up host names")
 	return cmd
 }

@@ -3,12 +3,10 @@
 package data
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"text/tabwriter"
-	"time"
 
 	"evensong/internal/admin"
 	"evensong/internal/cli"
@@ -22,7 +20,7 @@ func ask(ctx context.Context, r *monitor.Reach, f func(context.Context, *admin.C
 		return err
 	}
 	defer t.Client.Close()
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(r.Timeout, 5*time.Second))
+	ctx, cancel := r.Limit(ctx)
 	defer cancel()
 	return monitor.Refusal(f(ctx, t.Client))
 }

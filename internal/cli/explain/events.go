@@ -4,7 +4,6 @@
 package explain
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -124,7 +123,7 @@ func ask(ctx context.Context, r monitor.Reach, c Choice) (hs []history.History, 
 	var all sync.WaitGroup
 	for i, t := range targets {
 		all.Go(func() {
-			limited, cancel := context.WithTimeout(ctx, cmp.Or(r.Timeout, 5*time.Second))
+			limited, cancel := r.Limit(ctx)
 			defer cancel()
 			pages[i], errs[i] = t.Client.Events(limited, history.Query{Limit: c.Limit, Group: c.Group, About: c.about})
 		})

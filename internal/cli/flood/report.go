@@ -5,6 +5,7 @@ package flood
 import (
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"evensong/internal/cli/amount"
@@ -62,36 +63,25 @@ func (f *flood) report() *Report {
 
 // Write prints the report as text.
 func (r *Report) Write(w io.Writer) error {
-	p := &printer{w: w}
-	p.line("%s, %s, group %s, %s", amount.Of(r.Size, "byte"), r.Service, r.Group, amount.Of(r.Sessions, "session"))
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s, %s, group %s, %s", amount.Of(r.Size, "byte"), r.Service, r.Group, amount.Of(r.Sessions, "session"))
 	if r.Members > 0 {
-		p.line(" of %s", amount.Of(r.Members, "member"))
+		fmt.Fprintf(&b, " of %s", amount.Of(r.Members, "member"))
 	}
-	p.line("\n")
+	b.WriteString("\n")
 	for _, f := range []struct {
 		name string
 		flow Flow
 	}{{"sent", r.Sent}, {"received", r.Received}} {
 		if f.flow.Messages > 0 {
-			p.line("%-9s %8d messages in %8.3f s  %10.0f messages/s  %9.2f MB/s\n", f.name, f.flow.Messages, f.flow.Seconds, f.flow.MessagesPerSecond, f.flow.BytesPerSecond/1e6)
+			fmt.Fprintf(&b, "%-9s %8d messages in %8.3f s  %10.0f messages/s  %9.2f MB/s\n", f.name, f.flow.Messages, f.flow.Seconds, f.flow.MessagesPerSecond, f.flow.BytesPerSecond/1e6)
 		}
 	}
 	if l := r.Latency; l != nil {
-		p.line("latency   p50 %s  p90 %s  p99 %s  p99.9 %s  max %s\n", ms(l.P50), ms(l.P90), ms(l.P99), ms(l.P999), ms(l.Max))
+		fmt.Fprintf(&b, "latency   p50 %s  p90 %s  p99 %s  p99.9 %s  max %s\n", ms(l.P50), ms(l.P90), ms(l.P99), ms(l.P999), ms(l.Max))
 	}
-	return p.err
-}
-
-// printer keeps the first error.
-type printer struct {
-	w   io.Writer
-	err error
-}
-
-func (p *printer) line(format string, a ...any) {
-	if p.err == nil {
-		_, p.err = fmt.Fprintf(p.w, format, a...)
-	}
+	_, err := io.WriteString(w, b.String())
+	return err
 }
 
 func ms(seconds float64) string {

@@ -52,7 +52,7 @@ type Outcome struct {
 
 // at calls f for one daemon.
 func at(ctx context.Context, r Reach, t Target, f func(context.Context, *admin.Client) (string, error)) Outcome {
-	c, cancel := r.limit(ctx)
+	c, cancel := r.Limit(ctx)
 	defer cancel()
 	out := Outcome{Daemon: cmp.Or(t.Name, t.Client.Address()), Result: "done"}
 	var err error
@@ -85,7 +85,7 @@ func (o Output) outcomes(w io.Writer, all []Outcome) error {
 		refused = refused || x.Result == "refused"
 	}
 	if o.JSON {
-		if err := o.json(w, all, false); err != nil {
+		if err := cli.WriteJSON(w, all); err != nil {
 			return err
 		}
 	} else {
@@ -281,7 +281,7 @@ func (r *Reach) isHealed(ctx context.Context, ts []Target) bool {
 
 // asShown returns the components by the names that a daemon shows, which can be long or short.
 func (r *Reach) asShown(ctx context.Context, t Target, components map[string]int) map[string]int {
-	ctx, cancel := r.limit(ctx)
+	ctx, cancel := r.Limit(ctx)
 	defer cancel()
 	s, _ := t.Client.Status(ctx) // without an answer, the names stay
 	out := map[string]int{}
@@ -581,7 +581,7 @@ func (t *Target) left(ctx context.Context, r Reach) bool {
 	if t.via == nil {
 		return false
 	}
-	c, cancel := r.limit(ctx)
+	c, cancel := r.Limit(ctx)
 	defer cancel()
 	m, err := t.via.Members(c)
 	return err == nil && !slices.ContainsFunc(m.Members, func(x admin.Member) bool { return x.Name == t.Name })

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"evensong/internal/cli"
 )
 
 // Output is the format of a command's output.
@@ -36,15 +38,6 @@ func (o Output) columns() int {
 	return max(leastColumns, min(o.Columns, usualColumns))
 }
 
-// json writes v, one line per value when streaming.
-func (o Output) json(w io.Writer, v any, stream bool) error {
-	e := json.NewEncoder(w)
-	if !stream {
-		e.SetIndent("", "  ")
-	}
-	return e.Encode(v)
-}
-
 // atOnce makes f write to memory, and passes the result to w in one call. So "evensong status | head" does not fail
 // with a closed pipe.
 func atOnce(w io.Writer, f func(io.Writer) error) error {
@@ -59,8 +52,11 @@ func atOnce(w io.Writer, f func(io.Writer) error) error {
 
 func (o Output) reports(w io.Writer, rs []*Report, stream bool) error {
 	return atOnce(w, func(w io.Writer) error {
-		if o.JSON {
-			return o.json(w, rs, stream)
+		switch {
+		case o.JSON && stream: // one line for each value
+			return json.NewEncoder(w).Encode(rs)
+		case o.JSON:
+			return cli.WriteJSON(w, rs)
 		}
 		err := o.writeReports(w, rs)
 		if stream {

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"evensong/internal/admin"
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 	"evensong/internal/server/config"
 )
@@ -26,7 +27,7 @@ func members(ctx context.Context, r Reach, o Output, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := r.limit(ctx)
+	ctx, cancel := r.Limit(ctx)
 	defer cancel()
 	m, err := t.Client.Members(ctx)
 	if err != nil {
@@ -40,10 +41,10 @@ func members(ctx context.Context, r Reach, o Output, w io.Writer) error {
 				asked = x.Name
 			}
 		}
-		return o.json(w, struct {
+		return cli.WriteJSON(w, struct {
 			Daemon string `json:"daemon"` // that has answered
 			admin.Members
-		}{asked, m}, false)
+		}{asked, m})
 	}
 	tw := newTable(w)
 	fmt.Fprintln(tw, "DAEMON\tSEGMENT\tADDRESS\tADMIN\tNOTE")
@@ -158,14 +159,14 @@ func groups(ctx context.Context, r Reach, o Output, name string, w io.Writer) er
 		return err
 	}
 	if name != "" {
-		c, cancel := r.limit(ctx)
+		c, cancel := r.Limit(ctx)
 		defer cancel()
 		g, err := t.Client.Group(c, name)
 		if err != nil {
 			return exit(err)
 		}
 		if o.JSON {
-			return o.json(w, g, false)
+			return cli.WriteJSON(w, g)
 		}
 		fmt.Fprintf(w, "group %s: %s, %d of them at this daemon, view %s\n", g.Name, amount.Of(g.Size, "member"), g.Here, g.View)
 		for _, m := range g.Names {
@@ -179,7 +180,7 @@ func groups(ctx context.Context, r Reach, o Output, name string, w io.Writer) er
 	all := []admin.GroupSummary{}
 	after := ""
 	for {
-		c, cancel := r.limit(ctx)
+		c, cancel := r.Limit(ctx)
 		p, err := t.Client.Groups(c, after, admin.MaxPage)
 		cancel()
 		if err != nil {
@@ -191,7 +192,7 @@ func groups(ctx context.Context, r Reach, o Output, name string, w io.Writer) er
 		}
 	}
 	if o.JSON {
-		return o.json(w, all, false)
+		return cli.WriteJSON(w, all)
 	}
 	tw := newTable(w)
 	fmt.Fprintln(tw, "GROUP\tMEMBERS\tHERE")
@@ -214,7 +215,7 @@ func sessions(ctx context.Context, r Reach, o Output, w io.Writer) error {
 	all := []admin.Session{}
 	var after uint64
 	for {
-		c, cancel := r.limit(ctx)
+		c, cancel := r.Limit(ctx)
 		p, err := t.Client.Sessions(c, after, admin.MaxPage)
 		cancel()
 		if err != nil {
@@ -226,7 +227,7 @@ func sessions(ctx context.Context, r Reach, o Output, w io.Writer) error {
 		}
 	}
 	if o.JSON {
-		return o.json(w, all, false)
+		return cli.WriteJSON(w, all)
 	}
 	tw := newTable(w)
 	fmt.Fprintln(tw, "ID\tNAME\tSTATE\tPROTOCOL\tFROM\tUP\tQUEUED\tMOST\tSTALLED\tDROPPED\tFOR TOKEN\tGROUPS\tNOTE")
@@ -258,7 +259,7 @@ func Names(ctx context.Context, r Reach, groups bool) []string {
 	if err != nil {
 		return nil
 	}
-	ctx, cancel := r.limit(ctx)
+	ctx, cancel := r.Limit(ctx)
 	defer cancel()
 	var names []string
 	if groups {

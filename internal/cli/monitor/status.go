@@ -61,7 +61,7 @@ func (w *Watcher) Ask(ctx context.Context, ts []Target) []*Report {
 	var wg sync.WaitGroup
 	for i, t := range ts {
 		wg.Go(func() {
-			c, cancel := w.reach.limit(ctx)
+			c, cancel := w.reach.Limit(ctx)
 			defer cancel()
 			r := &Report{Daemon: t.Name, At: t.Client.Address()}
 			s, err := t.Client.Status(c)

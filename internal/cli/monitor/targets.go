@@ -61,8 +61,8 @@ func (r *Reach) dir() string { return cmp.Or(r.Dir, admin.Dir("")) }
 
 func (r *Reach) timeout() time.Duration { return cmp.Or(r.Timeout, 5*time.Second) }
 
-// limit returns a context for one request.
-func (r *Reach) limit(ctx context.Context) (context.Context, context.CancelFunc) {
+// Limit returns a context for one request.
+func (r *Reach) Limit(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, r.timeout())
 }
 
