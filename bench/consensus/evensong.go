@@ -19,17 +19,10 @@ type song struct {
 func openEvensong(ctx context.Context, address string) (store, error) {
 	var s song
 	var err error
-	if s.space, err = replicated.Open(ctx, address, "", replicated.WithCodec(run.Raw{})); err != nil {
+	if s.space, s.values, err = run.OpenMap[string](ctx, address, "", "values"); err != nil {
 		return nil, err
 	}
-	if s.values, err = replicated.OpenMap[string](ctx, s.space, "values"); err != nil {
-		return nil, err
-	}
-	leased, err := replicated.Open(ctx, address, "", replicated.WithCodec(run.Raw{}), replicated.WithLatest())
-	if err != nil {
-		return nil, err
-	}
-	s.leased, err = replicated.OpenMap[string](ctx, leased, "leased")
+	_, s.leased, err = run.OpenMap[string](ctx, address, "", "leased", replicated.WithLatest())
 	return &s, err
 }
 

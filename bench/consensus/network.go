@@ -38,14 +38,7 @@ func newNetwork(n int, delay time.Duration) (*network, error) {
 			return w, fmt.Errorf("make a network device: %w", err)
 		}
 		w.links = append(w.links, link)
-		text := "link set lo up\n"
-		text += fmt.Sprintf("link set e0 address %s\naddr add %s/24 dev e0\nlink set e0 up\n", mac(i), w.host(i))
-		for k := range n {
-			if k != i {
-				text += fmt.Sprintf("neigh replace %s lladdr %s dev e0 nud permanent\n", w.host(k), mac(k))
-			}
-		}
-		if err := run.IP(context.Background(), text, "-n", name, "-batch", "-"); err != nil {
+		if err := run.Address(context.Background(), name, i, n, w.host, mac); err != nil {
 			return w, err
 		}
 	}

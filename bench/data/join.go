@@ -103,7 +103,7 @@ func runJoiner(ctx context.Context, args []string, _ io.Reader, out io.Writer) e
 		return err
 	}
 	start := time.Now()
-	s, m, err := openMap[[]byte](ctx, args[0], "large")
+	s, m, err := run.OpenMap[[]byte](ctx, args[0], space, "large")
 	if err != nil {
 		return err
 	}

@@ -148,7 +148,7 @@ func median(length time.Duration, atOnce int, call func() error) (float64, error
 
 // openTexts opens a map of texts, and puts the first one.
 func openTexts(ctx context.Context, address string, opts ...replicated.Option) (m *replicated.Map[string], end func(), err error) {
-	s, m, err := openMap[string](ctx, address, "texts", opts...)
+	s, m, err := run.OpenMap[string](ctx, address, space, "texts", opts...)
 	if err != nil {
 		return nil, nil, err
 	}

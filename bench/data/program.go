@@ -67,27 +67,13 @@ type program struct {
 	report  report
 }
 
-// openMap opens a space with the codec [run.Raw], and a map in it.
-func openMap[V any](ctx context.Context, address, name string, opts ...replicated.Option) (
-	*replicated.Space, *replicated.Map[V], error) {
-	s, err := replicated.Open(ctx, address, space, append(opts, replicated.WithCodec(run.Raw{}))...)
-	if err != nil {
-		return nil, nil, err
-	}
-	m, err := replicated.OpenMap[V](ctx, s, name)
-	if err != nil {
-		return nil, nil, errors.Join(err, s.Close())
-	}
-	return s, m, nil
-}
-
 func runProgram(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
 	me, err := strconv.Atoi(args[1])
 	if err != nil {
 		return err
 	}
 	p := &program{me: me, latency: latency.New()}
-	if p.space, p.values, err = openMap[[]byte](ctx, args[0], "small"); err != nil {
+	if p.space, p.values, err = run.OpenMap[[]byte](ctx, args[0], space, "small"); err != nil {
 		return err
 	}
 	return run.Answer(in, out, func(words []string) (string, error) { return p.command(ctx, words) })

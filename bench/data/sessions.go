@@ -26,7 +26,7 @@ const (
 // sessions has many sessions with one daemon, each with a copy of a small map.
 func (b *bench) sessions(ctx context.Context, c *cluster) error {
 	address := "unix:" + c.Daemons[0].Unix
-	s, m, err := openMap[[]byte](ctx, address, "few")
+	s, m, err := run.OpenMap[[]byte](ctx, address, space, "few")
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func runHolder(ctx context.Context, args []string, in io.Reader, out io.Writer) 
 		copies.Add(1)
 		room <- struct{}{}
 		go func() {
-			_, m, err := openMap[[]byte](ctx, args[0], "few")
+			_, m, err := run.OpenMap[[]byte](ctx, args[0], space, "few")
 			<-room
 			copies.Done()
 			if err != nil {

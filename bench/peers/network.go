@@ -60,14 +60,7 @@ func newNetwork(ctx context.Context, name string, n int) (*network, error) {
 		return w, err
 	}
 	for i := range n {
-		b.Reset()
-		fmt.Fprintf(&b, "link set lo up\nlink set e0 address %s\naddr add %s/24 dev e0\nlink set e0 up\n", mac(i), address(i))
-		for k := range n {
-			if k != i {
-				fmt.Fprintf(&b, "neigh replace %s lladdr %s dev e0 nud permanent\n", address(k), mac(k))
-			}
-		}
-		if err := run.IP(ctx, b.String(), "-n", w.ns(i), "-batch", "-"); err != nil {
+		if err := run.Address(ctx, w.ns(i), i, n, address, mac); err != nil {
 			return w, err
 		}
 	}

@@ -5,6 +5,7 @@ package run
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/replicated"
 )
 
 // Cluster has the processes of one measurement of replicated data.
@@ -131,4 +133,18 @@ func (Raw) Unmarshal(data []byte, v any) error {
 		*v.(*[]byte) = slices.Clone(data)
 	}
 	return nil
+}
+
+// OpenMap opens a space with the codec [Raw], and a map in it.
+func OpenMap[V any](ctx context.Context, address, space, name string, opts ...replicated.Option) (
+	*replicated.Space, *replicated.Map[V], error) {
+	s, err := replicated.Open(ctx, address, space, append(opts, replicated.WithCodec(Raw{}))...)
+	if err != nil {
+		return nil, nil, err
+	}
+	m, err := replicated.OpenMap[V](ctx, s, name)
+	if err != nil {
+		return nil, nil, errors.Join(err, s.Close())
+	}
+	return s, m, nil
 }

@@ -191,6 +191,17 @@ func IP(ctx context.Context, input string, args ...string) error {
 	return finish(cmd)
 }
 
+// Address starts the network devices in the namespace of node i of n. The node needs no ARP to find the others.
+func Address(ctx context.Context, namespace string, i, n int, ip, mac func(node int) string) error {
+	text := fmt.Sprintf("link set lo up\nlink set e0 address %s\naddr add %s/24 dev e0\nlink set e0 up\n", mac(i), ip(i))
+	for k := range n {
+		if k != i {
+			text += fmt.Sprintf("neigh replace %s lladdr %s dev e0 nud permanent\n", ip(k), mac(k))
+		}
+	}
+	return IP(ctx, text, "-n", namespace, "-batch", "-")
+}
+
 // finish runs a command until it ends. An error has its output.
 func finish(cmd *exec.Cmd) error {
 	if out, err := cmd.CombinedOutput(); err != nil {
