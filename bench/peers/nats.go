@@ -53,15 +53,9 @@ func natsMember(ctx context.Context, args []string, in io.Reader, out io.Writer)
 	if err != nil {
 		return err
 	}
-	var conn *client.Conn
-	for try := 0; ; try++ {
-		if conn, err = client.Connect(args[0], client.NoReconnect()); err == nil {
-			break
-		}
-		if try == 100 {
-			return err
-		}
-		time.Sleep(50 * time.Millisecond) // the server is starting
+	conn, err := run.Dial(func() (*client.Conn, error) { return client.Connect(args[0], client.NoReconnect()) })
+	if err != nil {
+		return err
 	}
 	defer conn.Close()
 	l := &natsLink{conn, make(chan *client.Msg, 1<<20)}

@@ -253,7 +253,9 @@ var Services = map[string]client.Service{"fifo": client.FIFO, "causal": client.C
 // EvensongMember is the role of a member that is a client of a daemon. The arguments are the daemon's address, and
 // those of Member.
 var EvensongMember = Role{3, func(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
-	conn, err := dial(ctx, args[0], "c"+args[1])
+	conn, err := Dial(func() (*client.Conn, error) {
+		return client.Dial(ctx, args[0], client.WithName("c"+args[1]), client.WithPooledMessages())
+	})
 	if err != nil {
 		return err
 	}
@@ -271,10 +273,10 @@ var EvensongMember = Role{3, func(ctx context.Context, args []string, in io.Read
 	return Member(ctx, link, args[1:], in, out)
 }}
 
-// dial waits until the daemon accepts clients.
-func dial(ctx context.Context, address, name string) (*client.Conn, error) {
+// Dial calls dial until a server that is starting accepts clients.
+func Dial[C any](dial func() (C, error)) (C, error) {
 	for try := 0; ; try++ {
-		conn, err := client.Dial(ctx, address, client.WithName(name), client.WithPooledMessages())
+		conn, err := dial()
 		if err == nil || try == 100 {
 			return conn, err
 		}

@@ -40,8 +40,10 @@ func (b *bench) slow(ctx context.Context) error {
 		}
 	}
 	b.r.Add(fmt.Sprintf("messages to each of %d readers, undisturbed", b.readers), "per second", "", rates[0]...)
-	b.r.Add("the others' rate beside a reader that stops, of the undisturbed", "%", ">95", percent(rates[1], rates[0])...)
-	b.r.Add("... the daemon's CPU time for each message to one of them, of the undisturbed", "%", "", percent(cpu[1], cpu[0])...)
+	b.r.Add("the others' rate beside a reader that stops, of the undisturbed", "%", ">95",
+		percent(rates[1], rates[0])...)
+	b.r.Add("... the daemon's CPU time for each message to one of them, of the undisturbed", "%", "",
+		percent(cpu[1], cpu[0])...)
 	b.r.Add("until the daemon closed the slow session, or the run ended", "s", "", cuts...)
 	return nil
 }

@@ -236,7 +236,8 @@ Exit status: 0 equal, 1 different, 3 one of the files is not usable.`,
 			case len(d.Differences) > 0:
 				return cli.Exit(cli.ExitFailure, errors.New("the files differ"))
 			case len(d.AtOnce)+len(d.AtRestart) > 0:
-				return cli.Exit(cli.ExitFailure, errors.New("the files differ, but only in settings that can differ between daemons"))
+				return cli.Exit(cli.ExitFailure,
+					errors.New("the files differ, but only in settings that can differ between daemons"))
 			}
 			return nil
 		},

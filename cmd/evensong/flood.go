@@ -319,8 +319,7 @@ func runSpflooder(args []string, stdout, stderr io.Writer) int {
 	}
 	say("flooder: completed, %d messages of %d bytes %s\n", total, c.Bytes, verb)
 	if err := r.Write(stdout); err != nil {
-		fmt.Fprintf(stderr, "spflooder: %v\n", err)
-		return cli.ExitFailure
+		return failed("spflooder", err, stderr)
 	}
 	return 0
 }

@@ -97,7 +97,7 @@ func runFlushUser(args []string, stdin io.Reader, stdout, stderr io.Writer) int 
 // runUser reads Spread's flags, and calls run with them. It returns the exit status.
 func runUser(name, usage, commands string, args []string, stdout, stderr io.Writer,
 	run func(context.Context, cli.Options) error) int {
-	o := cli.Options{Address: client.DefaultAddress, Name: cli.DefaultName, Timeout: cli.DefaultTimeout, Named: true, TLS: tlsFromEnv()}
+	o := cli.Options{Address: client.DefaultAddress, Name: cli.DefaultName, Named: true, TLS: tlsFromEnv()}
 	if help, err := parseSpuser(args, &o); err != nil {
 		fmt.Fprintf(stderr, "%s: %v\n%s", name, err, usage)
 		return cli.ExitUsage

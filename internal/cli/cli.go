@@ -7,6 +7,7 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"time"
 )
@@ -61,4 +62,14 @@ func WriteJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
 	return e.Encode(v)
+}
+
+// Mistakes collects the errors in the settings of a command.
+type Mistakes []error
+
+// Check adds an error unless ok is true.
+func (m *Mistakes) Check(ok bool, format string, a ...any) {
+	if !ok {
+		*m = append(*m, fmt.Errorf(format, a...))
+	}
 }

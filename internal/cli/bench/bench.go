@@ -170,12 +170,8 @@ func (c *Config) fill() {
 // Validate checks the settings. Its errors name the flags of the command.
 func (c Config) Validate() error {
 	c.fill()
-	var errs []error
-	check := func(ok bool, format string, a ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf(format, a...))
-		}
-	}
+	var errs cli.Mistakes
+	check := errs.Check
 	for _, n := range c.Bytes {
 		check(n >= MinBytes && n <= MaxBytes, "--bytes %d: use %d to %d", n, MinBytes, MaxBytes)
 	}

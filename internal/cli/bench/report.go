@@ -231,7 +231,8 @@ func (r *Report) asked() bool {
 
 // crowd describes the sessions.
 func (r *Report) crowd() string {
-	return fmt.Sprintf("%s, %s, %s", amount.Of(r.Senders, "sender"), amount.Of(r.Receivers, "receiver"), amount.Of(r.Groups, "group"))
+	return fmt.Sprintf("%s, %s, %s",
+		amount.Of(r.Senders, "sender"), amount.Of(r.Receivers, "receiver"), amount.Of(r.Groups, "group"))
 }
 
 func (l *Load) cpu() string {

@@ -40,7 +40,8 @@ func tryStart(o Options) (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	base := setup.Loopback(fmt.Sprintf("dev-%d-%d", os.Getpid(), ports[0]), ports, func(i int) string { return names[i] })
+	id := fmt.Sprintf("dev-%d-%d", os.Getpid(), ports[0])
+	base := setup.Loopback(id, ports, func(i int) string { return names[i] })
 	c := &cluster{wires: map[*wire]bool{}}
 	if c.dir, err = os.MkdirTemp("", "evensong-dev-"); err != nil {
 		return nil, fmt.Errorf("directory for the daemons: %w", err)

@@ -118,12 +118,8 @@ func (c *Config) fill() {
 // Validate checks the settings. Its errors name the flags of the command.
 func (c Config) Validate() error {
 	c.fill()
-	var errs []error
-	check := func(ok bool, format string, a ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf(format, a...))
-		}
-	}
+	var errs cli.Mistakes
+	check := errs.Check
 	check(c.Messages > 0, "--messages %d: use at least 1", c.Messages)
 	limit := frame.MaxNativeMessage
 	for _, address := range c.Servers {

@@ -64,7 +64,8 @@ func (f *flood) report() *Report {
 // Write prints the report as text.
 func (r *Report) Write(w io.Writer) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, %s, group %s, %s", amount.Of(r.Size, "byte"), r.Service, r.Group, amount.Of(r.Sessions, "session"))
+	fmt.Fprintf(&b, "%s, %s, group %s, %s",
+		amount.Of(r.Size, "byte"), r.Service, r.Group, amount.Of(r.Sessions, "session"))
 	if r.Members > 0 {
 		fmt.Fprintf(&b, " of %s", amount.Of(r.Members, "member"))
 	}

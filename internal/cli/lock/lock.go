@@ -117,15 +117,13 @@ func (j Job) Run(ctx context.Context, s Space) error {
 	defer r.mu.Unlock()
 	switch {
 	case errors.Is(err, replicated.ErrLost):
-		return &cli.ExitError{
-			Code: cli.ExitUnknown, Err: fmt.Errorf("the lock %q was lost while the command ran; another program may have had it meanwhile", j.Name),
-		}
+		return cli.Exit(cli.ExitUnknown,
+			fmt.Errorf("the lock %q was lost while the command ran; another program may have had it meanwhile", j.Name))
 	case err == nil, ended:
 		return err
 	case r.late && !r.status.Majority:
-		return &cli.ExitError{
-			Code: cli.ExitRefused, Err: fmt.Errorf("%q did not start within %v: %w: %s", j.Command[0], j.Wait, replicated.ErrNoMajority, r.status.Advice),
-		}
+		return cli.Exit(cli.ExitRefused,
+			fmt.Errorf("%q did not start within %v: %w: %s", j.Command[0], j.Wait, replicated.ErrNoMajority, r.status.Advice))
 	case r.late:
 		what, list := "the lock %q was not free within %v", "lock:"
 		if j.Elect {

@@ -97,19 +97,11 @@ func (c *Config) fill() {
 // Validate checks the settings. Its errors name the flags of the command.
 func (c Config) Validate() error {
 	c.fill()
-	var errs []error
-	if c.Size < 1 || c.Size > MaxSize {
-		errs = append(errs, fmt.Errorf("--size %d: use 1 to %d", c.Size, MaxSize))
-	}
-	if c.Role == Load && c.Size == 1 {
-		errs = append(errs, errors.New("--role load needs --size 2 or more"))
-	}
-	if c.Count < 1 {
-		errs = append(errs, fmt.Errorf("--count %d: use at least 1", c.Count))
-	}
-	if c.Measuring < 1 {
-		errs = append(errs, fmt.Errorf("--measuring %d: use at least 1", c.Measuring))
-	}
+	var errs cli.Mistakes
+	errs.Check(c.Size >= 1 && c.Size <= MaxSize, "--size %d: use 1 to %d", c.Size, MaxSize)
+	errs.Check(c.Role != Load || c.Size != 1, "--role load needs --size 2 or more")
+	errs.Check(c.Count >= 1, "--count %d: use at least 1", c.Count)
+	errs.Check(c.Measuring >= 1, "--measuring %d: use at least 1", c.Measuring)
 	return errors.Join(errs...)
 }
 

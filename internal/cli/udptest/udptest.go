@@ -13,6 +13,7 @@ import (
 	"os"
 	"time"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 )
 
@@ -42,12 +43,8 @@ type Sending struct {
 
 // Validate checks the settings. Its errors name the flags of the command.
 func (s *Sending) Validate() error {
-	var errs []error
-	check := func(ok bool, format string, a ...any) {
-		if !ok {
-			errs = append(errs, fmt.Errorf(format, a...))
-		}
-	}
+	var errs cli.Mistakes
+	check := errs.Check
 	check(s.To.IsValid() && s.To.Port() != 0, "--to needs an address, and --port a port")
 	check(s.Count >= 1 && s.Count <= MaxCount, "--count %d: use 1 to %d", s.Count, MaxCount)
 	check(s.Bytes >= MinBytes && s.Bytes <= MaxBytes, "--size %d: use %d to %d", s.Bytes, MinBytes, MaxBytes)

@@ -41,8 +41,8 @@ func watch(ctx context.Context, o *cli.Options) (Conn, error) {
 	}
 	for _, a := range addresses[1:] {
 		if o.Secure(a) != o.Secure(addresses[0]) {
-			return nil, &cli.ExitError{Code: cli.ExitUsage, Hint: "write evensongs:// before all addresses, or before none",
-				Err: errors.New("only some of the addresses use TLS")}
+			return nil, &cli.ExitError{Code: cli.ExitUsage, Err: errors.New("only some of the addresses use TLS"),
+				Hint: "write evensongs:// before all addresses, or before none"}
 		}
 	}
 	one := *o

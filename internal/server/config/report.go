@@ -194,7 +194,8 @@ func (r Report) WriteText(w io.Writer, opts TextOptions) error {
 		if d.Rank > 0 {
 			rank = fmt.Sprint(d.Rank)
 		}
-		rows = append(rows, []string{rank, cmp.Or(d.Name, "-"), cmp.Or(d.Address, "-"), fmt.Sprint(d.Segment), d.interfaces()})
+		rows = append(rows, []string{rank, cmp.Or(d.Name, "-"), cmp.Or(d.Address, "-"),
+			fmt.Sprint(d.Segment), d.interfaces()})
 	}
 	table("RANK\tDAEMON\tADDRESS\tSEGMENT\tINTERFACES", rows)
 	rows = nil
