@@ -206,7 +206,7 @@ func TestReload(t *testing.T) {
 func TestReloadAddsAndRemoves(t *testing.T) {
 	t.Parallel()
 	a, b, c := testport.Addr(t), testport.Addr(t), testport.Addr(t)
-	timers := steady // a ring that is lost because the machine is busy would be a configuration more
+	timers := "TokenTimeout = 3000\n" // a ring that is lost because the machine is busy would be a configuration more
 	two := segment("a", a) + segment("b", b) + timers
 	three := segment("a", a) + segment("c", c) + segment("b", b) + timers
 	da, db := startFiled(t, "a", two), startFiled(t, "b", two)
@@ -239,7 +239,7 @@ func TestReloadAddsAndRemoves(t *testing.T) {
 	da.until("a b")
 	dc.until("c")
 	if n := installs(db) - before; n != 2 {
-		t.Errorf("removing a daemon took %d configurations", n-1)
+		t.Errorf("removing a daemon took %d configurations\n%s", n-1, db.log)
 	}
 	if s := da.log.String(); !strings.Contains(s, "excluding a daemon that no file lists") {
 		t.Errorf("nothing is said about the daemon that is excluded\n%s", s)

@@ -202,6 +202,7 @@ func TestSealedCluster(t *testing.T) {
 }
 
 // steady has timers for a ring that holds on a busy machine, and often looks for missing daemons.
+// It does not suit tests that count configurations during a change: a pause of a few probes can add one.
 const steady = "TokenTimeout = 3000\nLookupTimeout = 80\n"
 
 // Daemons with different keys, or of which only one has a key, are never one ring, and each says why and what to do.
