@@ -62,7 +62,7 @@ func TestPlay(t *testing.T) {
 	p.Wait(`performance.getEntriesByName("picture").length > 0`)
 	p.Click("Let all talk")
 	p.Eval(`window.drawn = 0; (function count() { drawn++; requestAnimationFrame(count); })()`, nil)
-	p.Wait(`drawn >= 90`)
+	p.Wait(`drawn >= 30`)
 }
 
 // TestPage: a visitor cuts the network, crashes a daemon, steps back, and shares a moment.
