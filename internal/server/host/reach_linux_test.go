@@ -28,7 +28,8 @@ func TestGroupAddress(t *testing.T) {
 		line   string
 	}{
 		{"127.255.255.255", path.ReachAll, 0, "the multicast or broadcast address reaches all daemons"},
-		{"127.0.0.255", path.ReachLacks, 20 * time.Second, "the multicast or broadcast address does not reach all daemons"},
+		{"127.0.0.255", path.ReachLacks, 20 * time.Second,
+			"the multicast or broadcast address does not reach all daemons"},
 	} {
 		t.Run(r.addr, func(t *testing.T) {
 			t.Parallel()
