@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package testseed chooses the seeds of random tests. go test tries a few, and CI many. EVENSONG_SEEDS changes that:
+// Package testseed chooses the seeds of random tests. go test tries a few. EVENSONG_SEEDS changes that:
 //
-//	all       as many as CI
+//	all       as many as the nightly lane of CI
 //	100000    the seeds from 1 to 100,000
 //	17-17     only seed 17
 //
@@ -83,7 +83,7 @@ func again(t testing.TB, seed uint64) string {
 	return fmt.Sprintf("to repeat: %s=%d-%d go test -run '^%s$' %s", variable, seed, seed, name, path)
 }
 
-// Of returns the seeds from 1 to few, in CI to all. It ends with the first seed that fails, and says how to repeat it.
+// Of returns the seeds from 1 to few, or to all. It ends with the first seed that fails, and says how to repeat it.
 func Of(t testing.TB, few, all uint64) iter.Seq[uint64] {
 	t.Helper()
 	from, to := chosen(t, few, all)
