@@ -14,6 +14,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -147,24 +148,16 @@ func (c *Config) fill() {
 	if c.Senders == 0 {
 		c.Senders = len(c.Servers)
 	}
-	if c.Groups == 0 {
-		c.Groups = 1
-	}
-	if c.Window == 0 {
-		c.Window = DefaultWindow
-	}
+	c.Groups = cmp.Or(c.Groups, 1)
+	c.Window = cmp.Or(c.Window, DefaultWindow)
 	switch {
 	case c.Warm == 0:
 		c.Warm = DefaultWarm
 	case c.Warm < 0:
 		c.Warm = 0
 	}
-	if c.Time == 0 {
-		c.Time = DefaultTime
-	}
-	if c.Patience == 0 {
-		c.Patience = DefaultPatience
-	}
+	c.Time = cmp.Or(c.Time, DefaultTime)
+	c.Patience = cmp.Or(c.Patience, DefaultPatience)
 }
 
 // Validate checks the settings. Its errors name the flags of the command.

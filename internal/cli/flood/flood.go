@@ -8,6 +8,7 @@
 package flood
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,19 +83,11 @@ type Config struct {
 }
 
 func (c *Config) fill() {
-	if c.Group == "" {
-		c.Group = DefaultGroup
-	}
-	if c.Messages == 0 {
-		c.Messages = DefaultMessages
-	}
-	if c.Bytes == 0 {
-		c.Bytes = DefaultBytes
-	}
+	c.Group = cmp.Or(c.Group, DefaultGroup)
+	c.Messages = cmp.Or(c.Messages, DefaultMessages)
+	c.Bytes = cmp.Or(c.Bytes, DefaultBytes)
 	c.Bytes = max(c.Bytes, 0)
-	if c.Window == 0 {
-		c.Window = DefaultWindow
-	}
+	c.Window = cmp.Or(c.Window, DefaultWindow)
 	if len(c.Servers) == 0 {
 		c.Servers = []string{c.Session.Address}
 	}
@@ -110,9 +103,7 @@ func (c *Config) fill() {
 			c.Service = client.FIFO
 		}
 	}
-	if c.Patience == 0 {
-		c.Patience = DefaultPatience
-	}
+	c.Patience = cmp.Or(c.Patience, DefaultPatience)
 }
 
 // Validate checks the settings. Its errors name the flags of the command.

@@ -8,6 +8,7 @@
 package timing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,24 +72,12 @@ type Config struct {
 }
 
 func (c *Config) fill() {
-	if c.Group == "" {
-		c.Group = DefaultGroup
-	}
-	if c.Size == 0 {
-		c.Size = DefaultSize
-	}
-	if c.Count == 0 {
-		c.Count = DefaultCount
-	}
-	if c.Pause == 0 {
-		c.Pause = DefaultPause
-	}
-	if c.Measuring == 0 {
-		c.Measuring = 1
-	}
-	if c.Patience == 0 {
-		c.Patience = DefaultPatience
-	}
+	c.Group = cmp.Or(c.Group, DefaultGroup)
+	c.Size = cmp.Or(c.Size, DefaultSize)
+	c.Count = cmp.Or(c.Count, DefaultCount)
+	c.Pause = cmp.Or(c.Pause, DefaultPause)
+	c.Measuring = cmp.Or(c.Measuring, 1)
+	c.Patience = cmp.Or(c.Patience, DefaultPatience)
 	if len(c.Servers) == 0 {
 		c.Servers = []string{c.Session.Address}
 	}
