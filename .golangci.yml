@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 #
-# .ci/run applies these linters to the lines that are younger than this file, in tests too.
+# .ci/run applies these linters to the lines that have changed since the commit that added this file, in tests too.
 version: "2"
 linters:
   enable: [copyloopvar, errorlint, nolintlint, unconvert]

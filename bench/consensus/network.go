@@ -38,7 +38,7 @@ func newNetwork(n int, delay time.Duration) (*network, error) {
 			return w, fmt.Errorf("make a network device: %w", err)
 		}
 		w.links = append(w.links, link)
-		if err := run.Address(context.Background(), name, i, n, w.host, mac); err != nil {
+		if err := run.ConfigureNamespace(context.Background(), name, i, n, w.host, mac); err != nil {
 			return w, err
 		}
 	}

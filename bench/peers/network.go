@@ -60,7 +60,7 @@ func newNetwork(ctx context.Context, name string, n int) (*network, error) {
 		return w, err
 	}
 	for i := range n {
-		if err := run.Address(ctx, w.ns(i), i, n, address, mac); err != nil {
+		if err := run.ConfigureNamespace(ctx, w.ns(i), i, n, address, mac); err != nil {
 			return w, err
 		}
 	}

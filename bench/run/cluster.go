@@ -32,7 +32,7 @@ func (b *Bench) NewCluster() (*Cluster, error) {
 	return &Cluster{bench: b, dir: dir}, err
 }
 
-// StartVoters starts n daemons that all vote, and waits until updates take effect. edit is that of [Bench.Ring].
+// StartVoters starts n daemons that all vote, and waits until updates take effect. [Bench.Ring] explains edit.
 func (c *Cluster) StartVoters(ctx context.Context, n int, durability string, edit func(d *Daemon)) (err error) {
 	c.Daemons, err = c.bench.Ring(ctx, n, func(d *Daemon) {
 		d.Args = append(d.Args, "--data-durability", durability)

@@ -191,8 +191,8 @@ func IP(ctx context.Context, input string, args ...string) error {
 	return finish(cmd)
 }
 
-// Address starts the network devices in the namespace of node i of n. The node needs no ARP to find the others.
-func Address(ctx context.Context, namespace string, i, n int, ip, mac func(node int) string) error {
+// ConfigureNamespace starts the network devices of node i of n. The node needs no ARP to find the others.
+func ConfigureNamespace(ctx context.Context, namespace string, i, n int, ip, mac func(node int) string) error {
 	text := fmt.Sprintf("link set lo up\nlink set e0 address %s\naddr add %s/24 dev e0\nlink set e0 up\n", mac(i), ip(i))
 	for k := range n {
 		if k != i {

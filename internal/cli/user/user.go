@@ -49,7 +49,7 @@ const (
 const prompt = "> "
 
 // Main connects and runs the program. Refused requests are printed to errOut, as Run does. The returned error is a
-// *ExitError, which the caller prints.
+// *cli.ExitError, which the caller prints.
 func Main(ctx context.Context, o cli.Options, in io.Reader, out, errOut io.Writer) error {
 	conn, err := watch(ctx, &o)
 	if err != nil {

@@ -56,13 +56,14 @@ func picture(p *testbrowser.Page, name string) {
 	}
 }
 
-// TestPlay: the page draws its first picture, and keeps drawing without an error while all programs talk.
+// TestPlay: the page draws its first picture, and keeps playing without an error while all programs talk.
 func TestPlay(t *testing.T) {
 	p, _ := visit(t)
 	p.Wait(`performance.getEntriesByName("picture").length > 0`)
 	p.Click("Let all talk")
-	p.Eval(`window.drawn = 0; (function count() { drawn++; requestAnimationFrame(count); })()`, nil)
-	p.Wait(`drawn >= 30`)
+	p.Eval(`window.moments = new Set(); (function note() {
+		moments.add(document.getElementById("time").value); requestAnimationFrame(note); })()`, nil)
+	p.Wait(`moments.size >= 10`)
 }
 
 // TestPage: a visitor cuts the network, crashes a daemon, steps back, and shares a moment.
