@@ -4,6 +4,7 @@ package host_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -57,6 +58,7 @@ func TestGroupAddress(t *testing.T) {
 				d.look(func(m *node.Machine) { n = m.Stats().Order.Installs })
 				return n
 			}
+			allInstalls := func() uint64 { return installs(daemons[0]) + installs(daemons[1]) + installs(daemons[2]) }
 			reach := func(d *filed) (g path.GroupStatus) {
 				d.look(func(m *node.Machine) { g = m.Status(0).Ring.Group })
 				return g
@@ -70,7 +72,8 @@ func TestGroupAddress(t *testing.T) {
 				if n >= 20 {
 					time.Sleep(10 * time.Millisecond) // leaves the processors to other tests
 				}
-				want := map[string]bool{}
+				// A membership change may drop messages, so it ends the round. The number of changes is bounded below.
+				want, changes := map[string]bool{}, allInstalls()
 				for i, c := range conns {
 					body := fmt.Sprintf("%d of %d ", n, i) + strings.Repeat("x", 5000)
 					want[body] = true
@@ -81,8 +84,14 @@ func TestGroupAddress(t *testing.T) {
 				for i, c := range conns {
 					got := map[string]bool{}
 					for len(got) < len(want) {
-						e, err := c.Next(ctx)
-						if err != nil {
+						wait, cancel := context.WithTimeout(ctx, time.Second)
+						e, err := c.Next(wait)
+						cancel()
+						if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+							if allInstalls() != changes {
+								break
+							}
+						} else if err != nil {
 							t.Fatalf("round %d: client %d has %d of %d messages: %v\n%s", n, i, len(got), len(want), err, daemons[i].log)
 						}
 						if m, ok := e.(*client.Message); ok && want[string(m.Data)] {
