@@ -141,6 +141,13 @@ func (s *Space) reason() string {
 
 func (s *Space) errNoMajority() error { return fmt.Errorf("%w: %s", ErrNoMajority, s.reason()) }
 
+// noMajority is errNoMajority for a caller that does not hold the lock.
+func (s *Space) noMajority() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.errNoMajority()
+}
+
 // contextError returns the error of a call whose context has ended. Without a majority, it has the reason. The caller
 // holds the lock.
 func (s *Space) contextError(ctx context.Context) error {

@@ -32,6 +32,9 @@ var (
 	// ErrLost means that the program lost a lock before the function of [Space.Lock] returned. It had no connection to
 	// a majority of the daemons for a lease (3 s with default timers), or was paused for so long.
 	ErrLost = errors.New("lost; another program may have taken over")
+	// ErrHeld means that [Space.TryLock] or [Space.TryLead] has not called its function, because another call, of any
+	// program, holds the lock or leads.
+	ErrHeld = errors.New("another caller holds it")
 	// ErrStopped means that the program's copy receives no more updates. Peek still reads the old copy. The rest
 	// of the error has the reason, and what to do. Either the daemons have replaced the data, for example after most of
 	// them had lost it: open the object again. Or the copy of a state machine cannot follow the others: Apply has

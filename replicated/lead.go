@@ -21,10 +21,18 @@ import (
 // term is a fencing token: see [Token]. In all else Lead is like [Space.Lock].
 func (s *Space) Lead(ctx context.Context, name string, f func(ctx context.Context, term Token) error) error {
 	for {
-		if lost, err := s.lead(ctx, "lead", name, f); !lost {
+		lost, err := s.lead(ctx, claim{kind: "lead", name: name}, f)
+		if !lost {
 			return err
 		}
 	}
+}
+
+// TryLead is like [Space.Lead], but does not wait for a leader. If another call leads or is next in line, the error
+// matches [ErrHeld]. It calls f at most once: if the program loses the lead, the error matches [ErrLost]. In all else
+// TryLead is like [Space.TryLock].
+func (s *Space) TryLead(ctx context.Context, name string, f func(ctx context.Context, term Token) error) error {
+	return s.lock(ctx, claim{kind: "lead", name: name, try: true}, f)
 }
 
 // Leader is a program that leads.

@@ -22,12 +22,31 @@ import (
 // Lock waits for as long as necessary, also without a majority of the daemons. Use a context with a timeout to limit
 // that: the timeout also ends the context of f. A lock that ctx already has is an error.
 func (s *Space) Lock(ctx context.Context, name string, f func(ctx context.Context, token Token) error) error {
-	lost, err := s.lead(ctx, "lock", name, f)
+	return s.lock(ctx, claim{kind: "lock", name: name}, f)
+}
+
+// TryLock is like [Space.Lock], but does not wait for a holder. If another call holds the lock or is next in line, the
+// error matches [ErrHeld]. Without a majority of the daemons, it matches [ErrNoMajority] after 5 s.
+func (s *Space) TryLock(ctx context.Context, name string, f func(ctx context.Context, token Token) error) error {
+	return s.lock(ctx, claim{kind: "lock", name: name, try: true}, f)
+}
+
+// A claim says which lock or election a call wants.
+type claim struct {
+	kind, name string
+	try        bool // the call waits neither for a holder nor for a majority
+}
+
+func (c claim) wrap(err error) error { return fmt.Errorf("%s %q: %w", c.kind, c.name, err) }
+
+// lock calls f at most once, and reports a lost lock as an error.
+func (s *Space) lock(ctx context.Context, c claim, f func(context.Context, Token) error) error {
+	lost, err := s.lead(ctx, c, f)
 	switch {
 	case lost && err != nil:
-		return fmt.Errorf("lock %q: %w: %w", name, ErrLost, err)
+		return c.wrap(fmt.Errorf("%w: %w", ErrLost, err))
 	case lost:
-		return fmt.Errorf("lock %q: %w", name, ErrLost)
+		return c.wrap(ErrLost)
 	}
 	return err
 }
@@ -38,59 +57,97 @@ type heldLock struct {
 	name string
 }
 
-// lead waits until the program has the first entry of a roster, and calls f. lost reports whether it had the first
-// entry until f returned.
-func (s *Space) lead(ctx context.Context, kind, name string, f func(context.Context, Token) error) (lost bool, err error) {
-	object, err := rosterName(kind, name)
+// lead waits until the program has the first entry of a roster, and calls f. lost reports whether the entry has ended
+// before f returned.
+func (s *Space) lead(ctx context.Context, c claim, f func(context.Context, Token) error) (lost bool, err error) {
+	object, err := rosterName(c.kind, c.name)
 	if err != nil {
 		return false, err
 	}
-	wrap := func(err error) error { return fmt.Errorf("%s %q: %w", kind, name, err) }
-	if ctx.Value(heldLock{s, object}) != nil {
-		return false, wrap(errors.New("this call is inside a function that has it; it would wait for itself"))
+	if ctx.Value(heldLock{s, object}) != nil && !c.try {
+		return false, c.wrap(errors.New("this call is inside a function that has it; it would wait for itself"))
 	}
 	ctx, end, err := s.hold(context.WithValue(ctx, heldLock{s, object}, true))
 	if err != nil {
-		return false, wrap(err)
+		return false, c.wrap(err)
 	}
 	defer end()
 	value, err := json.Marshal(s.holders.name)
 	if err != nil {
-		return false, wrap(err)
+		return false, c.wrap(err)
+	}
+	join := s.join
+	if c.try {
+		join = s.joinEmpty
 	}
 	for {
-		m, err := s.join(ctx, object, value)
+		m, err := join(ctx, object, value)
 		if err != nil {
 			if ctx.Err() != nil {
 				err = s.why(ctx) // f has not run, so nothing is unknown
 			}
-			return false, wrap(err)
+			return false, c.wrap(err)
 		}
-		at, token, err := m.waitFirst(ctx)
-		switch {
-		case err == nil:
+		at, token, err := m.waitFirst(ctx, c.try)
+		if err == nil {
 			defer m.leave(ctx)
-			return m.run(ctx, at, func(*standing) bool { return true }, func(ctx context.Context) error { return f(ctx, token) })
-		case ctx.Err() != nil:
-			m.leave(ctx)
-			return false, wrap(s.why(ctx))
+			always := func(*standing) bool { return true }
+			return m.run(ctx, at, always, func(ctx context.Context) error { return f(ctx, token) })
 		}
-		m.leave(ctx) // the entry has ended with the session
+		m.leave(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return false, c.wrap(s.why(ctx))
+		case errors.Is(err, ErrHeld) || errors.Is(err, ErrNoMajority):
+			return false, c.wrap(err)
+		}
+		// The entry has ended with the session.
 	}
 }
 
-// waitFirst waits until the entry is the first one. If the entry ends before, the error is ErrLost.
-func (m *entrant) waitFirst(ctx context.Context) (s standing, token Token, err error) {
+// joinEmpty adds an entry to a roster that has none. It reads first, so that calls which find the lock held write
+// nothing: their entries would make a free lock look held to each other.
+func (s *Space) joinEmpty(ctx context.Context, name string, value []byte) (*entrant, error) {
+	r, err := s.openRoster(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	defer r.close()
+	if err := s.latest(ctx, r.object); err != nil {
+		return nil, err
+	}
+	entries, _, _ := r.look()
+	if len(entries) > 0 {
+		return nil, ErrHeld
+	}
+	m, err := s.tryJoin(ctx, name, value)
+	if errors.Is(err, ErrUnknown) { // the entry is being removed, so nothing is unknown
+		err = s.noMajority()
+	}
+	return m, err
+}
+
+// waitFirst waits until the entry is the first one. If the entry ends before, the error is ErrLost. With try, it waits
+// only for the lease of the session, and as long as other calls wait for a majority.
+func (m *entrant) waitFirst(ctx context.Context, try bool) (s standing, token Token, err error) {
+	var limit time.Time
+	if try {
+		limit = time.Now().Add(timeoutTicks * tickTime)
+	}
 	for ctx.Err() == nil {
 		s = m.standing()
-		if s.ended {
+		switch isFirst := first(s.entries) == m.key; {
+		case s.ended:
 			return s, 0, ErrLost
-		}
-		if first(s.entries) == m.key && time.Now().Before(s.until) {
+		case isFirst && time.Now().Before(s.until):
 			token, err = m.token(s.own)
 			return s, token, err
+		case try && !isFirst:
+			return s, 0, ErrHeld
+		case try && !time.Now().Before(limit):
+			return s, 0, m.space.noMajority()
 		}
-		s.wait(ctx, time.Time{})
+		s.wait(ctx, limit)
 	}
 	return s, 0, ctx.Err()
 }

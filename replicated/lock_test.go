@@ -216,6 +216,63 @@ func TestLockGiveUp(t *testing.T) {
 	})
 }
 
+// TryLock and TryLead take what is free, and wait neither for a holder nor long for a majority.
+func TestTryLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		s, other, ctx := c.openAt("a"), c.openAt("b"), t.Context()
+		defer s.Close()
+		defer other.Close()
+		never := func(context.Context, Token) error { return errors.New("the function was called") }
+		type call = func(*Space, context.Context, string, func(context.Context, Token) error) error
+		for object, try := range map[string]call{"lock:l": (*Space).TryLock, "lead:l": (*Space).TryLead} {
+			mine := errors.New("mine")
+			err := try(s, ctx, "l", func(inner context.Context, _ Token) error {
+				begin := time.Now()
+				for _, err := range []error{try(other, ctx, "l", never), try(s, ctx, "l", never), try(s, inner, "l", never)} {
+					if !errors.Is(err, ErrHeld) || time.Since(begin) > time.Second || c.entries(object) != 1 {
+						t.Error(object, err, time.Since(begin), c.entries(object))
+					}
+				}
+				return mine
+			})
+			if !errors.Is(err, mine) || c.entries(object) != 0 {
+				t.Error(object, err)
+			}
+
+			// Of calls at the same moment, exactly one wins.
+			results := make(chan error)
+			for i := range 10 {
+				go func() {
+					results <- try([]*Space{s, other}[i%2], ctx, "l", func(context.Context, Token) error {
+						time.Sleep(time.Minute)
+						return nil
+					})
+				}()
+			}
+			for i := range 10 {
+				if err := <-results; i < 9 && !errors.Is(err, ErrHeld) || i == 9 && err != nil {
+					t.Error(object, i, err)
+				}
+			}
+
+			err = try(s, ctx, "l", func(ctx context.Context, _ Token) error {
+				c.change(func() { c.commits = false })
+				<-ctx.Done()
+				return nil
+			})
+			if !errors.Is(err, ErrLost) {
+				t.Error(object, err)
+			}
+			if err := try(other, ctx, "l", never); !errors.Is(err, ErrNoMajority) {
+				t.Error(object, err)
+			}
+			c.change(func() { c.commits = true })
+			time.Sleep(time.Minute)
+		}
+	})
+}
+
 // Close ends the functions first, and waits for them. They can still use the space.
 func TestLockClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
