@@ -83,6 +83,8 @@ func TestLinks(t *testing.T) {
 	link := func(args ...string) string {
 		return compile(t, dir, nil, append(objects(t, dir, "test/checks*.c"), args...)...)
 	}
+	// Makefiles for the toolkit may name its second archive, too.
+	link(filepath.Join(links, "lib", "libspread-core.a"), filepath.Join(links, "lib", "libspread-util.a"))
 	// A program that is linked through the links starts with them.
 	program := link("-L"+filepath.Join(links, "lib"), "-lspread")
 	command(t, dir, []string{"SPREAD=" + tcp, "LD_LIBRARY_PATH=" + filepath.Join(links, "lib")}, program, "version")

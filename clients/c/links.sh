@@ -31,7 +31,7 @@ for file in "$lib/libevensong.so.1" "$lib/libevensong.a" "$include/sp.h"; do
 	[ -f "$file" ] || { echo "evensong-links: $file is missing: install the library again" >&2; exit 1; }
 done
 mkdir -p "$1/lib" "$1/include"
-for name in libspread libspread-core libtspread-core; do
+for name in libspread libspread-core libtspread-core libspread-util; do
 	link "$lib/libevensong.so" "$1/lib/$name.so.3"
 	link "$lib/libevensong.so" "$1/lib/$name.so"
 	link "$lib/libevensong.a" "$1/lib/$name.a"
