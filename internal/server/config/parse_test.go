@@ -187,6 +187,7 @@ func TestSegmentKinds(t *testing.T) {
 func TestOneMistake(t *testing.T) {
 	const seg = "Spread_Segment 10.0.0.255 { a 10.0.0.1\n b 10.0.0.2 }\n" // lines 1 and 2
 	for _, row := range []struct{ file, place, text string }{
+		{seg + "Window = 5 // it's {more}", "3:12", "comments begin with #"},
 		{seg + "window = 5", "3:1", "did you mean Window?"},
 		{seg + "Widnow = 5", "3:1", "did you mean Window?"},
 		{seg + "  EventLogfile = /x", "3:3", "did you mean EventLogFile?"},

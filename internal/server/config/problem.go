@@ -150,7 +150,7 @@ const minBeginning = 4
 // Suggest is the candidate that a writer of word most probably meant, or "". A different case alone always counts, and
 // so does the beginning of a single candidate. A word of which nothing would be left is not like another.
 func Suggest(word string, candidates []string) string {
-	best, bestCost := "", len(word)/3+1
+	best, bestCost := "", min(len(word)/3+1, len(word)/2) // at least half of the word must be right
 	lower := strings.ToLower(word)
 	if len(lower) > 64 {
 		return "" // longer than any keyword; the table below would only cost time

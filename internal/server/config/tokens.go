@@ -56,7 +56,7 @@ func scan(s, separators string) (tokenKind, int) {
 	case strings.ContainsRune("{}=!"+separators, first):
 		return tokenMark, size
 	case first == '#':
-		return tokenEnd, len(s) - len(strings.TrimLeftFunc(s, func(c rune) bool { return c != '\n' }))
+		return tokenEnd, lineLength(s)
 	case first == '"' || first == '\'':
 		n := strings.IndexAny(s[1:], s[:1]+"\n")
 		switch {
@@ -78,6 +78,12 @@ func scan(s, separators string) (tokenKind, int) {
 	return tokenWord, n
 }
 
+// lineLength returns the number of bytes before the first newline.
+func lineLength(s string) int {
+	line, _, _ := strings.Cut(s, "\n")
+	return len(line)
+}
+
 // virtualKeyword follows a daemon in files for version 5 of Spread.
 const virtualKeyword = "VirtualID"
 
@@ -89,13 +95,17 @@ func (r *reader) lex(data []byte) []token {
 	r.end = place{1, 1}
 	for s := string(data); s != ""; {
 		kind, n := scan(s, separators)
+		afterEqual := len(out) > 0 && out[len(out)-1].value == "="
+		if strings.HasPrefix(s, "//") && !afterEqual { // a value may be the path of a network share
+			r.errorf(r.end, "write # in place of //", "comments begin with #")
+			kind, n = tokenEnd, lineLength(s)
+		}
 		t := token{r.end, kind, s[:n]}
 		s = s[n:]
 		if r.end.col += utf8.RuneCountInString(t.value); t.value == "\n" {
 			r.end = place{r.end.line + 1, 1}
 		}
 		last := len(out) - 1
-		afterEqual := last >= 0 && out[last].value == "="
 		switch {
 		case kind == tokenEnd:
 			continue
