@@ -105,7 +105,7 @@ func (f *kvFlags) complete(cmd *cobra.Command, args []string, typed string) ([]s
 }
 
 func (f *kvFlags) out(cmd *cobra.Command) kv.Output {
-	return kv.Output{Writer: cmd.OutOrStdout(), JSON: f.output == "json"}
+	return kv.Output{Writer: cmd.OutOrStdout(), JSON: f.output == "json", Terminal: isTerminal(cmd.OutOrStdout())}
 }
 
 // keyArg requires MAP/KEY as the first argument, and at most so many arguments.
@@ -114,7 +114,10 @@ func keyArg(low, high int) cobra.PositionalArgs {
 		if err := arguments(low, high)(cmd, args); err != nil {
 			return err
 		}
-		if m, key, _ := strings.Cut(args[0], "/"); m == "" || key == "" {
+		switch m, key, _ := strings.Cut(args[0], "/"); {
+		case m == "" && key != "":
+			return fmt.Errorf("%q has no map; write MAP/KEY without a slash in front, such as limits/eu", args[0])
+		case key == "":
 			return fmt.Errorf("%q has no key; write MAP/KEY, such as limits/eu", args[0])
 		}
 		return nil
@@ -122,16 +125,19 @@ func keyArg(low, high int) cobra.PositionalArgs {
 }
 
 func kvGet() *cobra.Command {
-	var stale bool
+	var stale, raw bool
 	cmd := kvCommand("get MAP/KEY", "Print the value of a key, or of a counter",
 		`The value includes all changes that were done before the command began. A string is printed without quotes, and -o json prints
-the value as it is stored, with its version.`,
+the value as it is stored, with its version. On a terminal, a value with control characters is quoted.`,
 		"  evensong kv get limits/eu\n  evensong kv get -o json limits/eu | jq .value\n  evensong kv get visits", arguments(1, 1),
 		func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) error {
 			r := kv.Name(f.space, args[0])
-			r.Do, r.Stale = dataserver.DoGet, stale
-			return s.Do(ctx, r, f.out(cmd))
+			r.Do, r.Stale, r.Raw = dataserver.DoGet, stale, raw
+			out := f.out(cmd)
+			out.Terminal = out.Terminal && !raw
+			return s.Do(ctx, r, out)
 		})
+	cmd.Flags().BoolVar(&raw, "raw", false, "print the stored bytes, and nothing else")
 	cmd.Flags().BoolVar(&stale, "stale", false, "print this daemon's copy even without a majority; the value can be out of date")
 	return cmd
 }
@@ -150,19 +156,25 @@ func bindVersion(cmd *cobra.Command) (version func() *uint64) {
 
 func kvPut() *cobra.Command {
 	var version func() *uint64
+	raw := false
 	cmd := kvCommand("put MAP/KEY VALUE|-", "Set a key",
 		`A value that is not JSON is stored as a string, with a warning if it begins like JSON. With "-", the command reads the value from
-its input.`,
+its input. Text loses its last newline, and binary input keeps all bytes. To keep every byte of any file, use --raw here and
+with get.`,
 		"  evensong kv put limits/eu '{\"PerSecond\":100}'\n  evensong kv put names/boss Ada\n  evensong kv put files/logo - <logo.png\n  evensong kv put --if-version 0 owners/report alice",
 		keyArg(2, 2), func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) (err error) {
-			value := []byte(args[1])
+			value, exact := []byte(args[1]), raw
 			if args[1] == "-" {
-				if value, err = kv.ReadValue(cmd.InOrStdin()); err != nil {
+				if value, exact, err = kv.ReadValue(cmd.InOrStdin(), raw); err != nil {
 					return err
 				}
 			}
 			r := kv.Name(f.space, args[0])
 			r.Do, r.Version = dataserver.DoPut, version()
+			if exact {
+				r.Bytes = value
+				return s.Do(ctx, r, f.out(cmd))
+			}
 			r.Value, r.Bytes = dataserver.ParseValue(value)
 			if err := s.Do(ctx, r, f.out(cmd)); err != nil {
 				return err
@@ -173,6 +185,7 @@ its input.`,
 			return nil
 		})
 	version = bindVersion(cmd)
+	cmd.Flags().BoolVar(&raw, "raw", false, "store the bytes as they are, and not as JSON")
 	return cmd
 }
 
@@ -205,11 +218,11 @@ func kvAdd() *cobra.Command {
 			}
 			return arguments(1, 2)(cmd, args)
 		},
-		func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) error {
+		func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) (err error) {
 			r := dataserver.Request{Do: dataserver.DoAdd, Space: f.space, Counter: args[0]}
 			if len(args) > 1 {
-				if r.Value, _ = dataserver.ParseValue([]byte(args[1])); r.Value == nil {
-					return usage(fmt.Errorf("%q is not a whole number", args[1]))
+				if r.Value, err = kv.ParseDelta(args[1]); err != nil {
+					return usage(err)
 				}
 			}
 			return s.Do(ctx, r, f.out(cmd))
@@ -227,8 +240,8 @@ argument is a step. With "-", the command reads the steps from its input, one on
   delete MAP/KEY          remove the key
   add COUNTER [N]         add to the counter; without N, add 1
 
-In conditions, COUNTER can stand for MAP/KEY. A step can also be the whole transaction in JSON, as "evensong help data-requests"
-describes it.`,
+In conditions, COUNTER can stand for MAP/KEY. Put quotes around a name with spaces. A step can also be the whole transaction in
+JSON, as "evensong help data-requests" describes it.`,
 		`  evensong kv transact 'if jobs/7 = waiting' 'put jobs/7 running' 'add started'
   evensong kv transact 'if owners/report version 0' 'put owners/report alice'
   evensong kv transact - <steps`, arguments(1, math.MaxInt),

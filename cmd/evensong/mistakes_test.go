@@ -59,6 +59,8 @@ func TestMistyped(t *testing.T) {
 		{"sim --seed -1", `--seed "-1": use a whole number that is not negative`},
 		{"pub --rate x g", `--rate "x": use a number`},
 		{"kv set accounts/ann 5", `there is no command "evensong kv set"; did you mean put?`},
+		{"kv put /k/a 1", `"/k/a" has no map; write MAP/KEY without a slash in front, such as limits/eu`},
+		{"kv get --all m/k", `"evensong kv get" has no flag --all`},
 		{"kv ls", `there is no command "evensong kv ls"; did you mean list?`},
 		{"kv add accounts/ann 5", `"accounts/ann" is the key of a map, and add changes a counter; use get, and then put --if-version`},
 		{"status a", `"evensong status" takes no arguments, but got "a"; usage: evensong status [flags]; use --admin to choose a daemon`},

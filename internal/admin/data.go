@@ -11,7 +11,9 @@ import (
 	"io"
 	"mime"
 	"net/http"
+	"net/url"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -19,6 +21,7 @@ import (
 // daemon does not give access to the data of programs.
 
 const (
+	dataPath      = "/v1/kv/"
 	maxValueBytes = 1 << 20          // body of a PUT or POST
 	dataTime      = 12 * time.Second // for an answer: a daemon abandons a request after ten seconds
 )
@@ -42,6 +45,7 @@ type DataRequest struct {
 	After           string  // list: only keys after this one
 	Limit           int     // list: entries
 	Stale           bool    // get and list: the daemon's own copy, however old it is
+	Raw             bool    // get, list and put: values keep all their bytes
 }
 
 // DataAnswer is the answer.
@@ -80,6 +84,29 @@ func (s *Server) handleData(mux *http.ServeMux) {
 	}
 }
 
+// keepKeys hides the slashes and dots of a key from the mux, which would redirect a//b and a/../b to other keys.
+func keepKeys(mux http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		rest, isData := strings.CutPrefix("/"+strings.TrimLeft(r.URL.EscapedPath(), "/"), dataPath)
+		if !isData {
+			mux.ServeHTTP(w, r)
+			return
+		}
+		parts := strings.SplitN(rest, "/", 3) // space, map, key
+		for i, part := range parts {
+			if part == "" && i < len(parts)-1 {
+				reply(w, nil, Invalid("write /v1/kv/SPACE/MAP/KEY", "the name of the space or of the map is empty"))
+				return
+			}
+			parts[i] = strings.NewReplacer("/", "%2F", ".", "%2E").Replace(part)
+		}
+		r = r.Clone(r.Context())
+		r.URL.RawPath = dataPath + strings.Join(parts, "/")
+		r.URL.Path, _ = url.PathUnescape(r.URL.RawPath) // EscapedPath has returned valid escapes
+		mux.ServeHTTP(w, r)
+	})
+}
+
 // rawJSON is an answer that is JSON already.
 type rawJSON []byte
 
@@ -102,7 +129,6 @@ var errAnswered = errors.New("answered")
 // dataRequest reads a request.
 func dataRequest(w http.ResponseWriter, r *http.Request) (d DataRequest, err error) {
 	d = DataRequest{Do: DataList, Space: r.PathValue("space"), Map: r.PathValue("map"), Key: r.PathValue("key")}
-	q := r.URL.Query()
 	switch {
 	case d.Map == "" && r.Method == http.MethodPost:
 		d.Do = DataTransact
@@ -110,7 +136,7 @@ func dataRequest(w http.ResponseWriter, r *http.Request) (d DataRequest, err err
 		if !methodIs(w, r, http.MethodGet) {
 			return d, errAnswered
 		}
-		d.After = q.Get("after")
+		d.After = r.URL.Query().Get("after")
 		if d.Limit, err = pageLimit(r); err != nil {
 			return d, err
 		}
@@ -127,17 +153,8 @@ func dataRequest(w http.ResponseWriter, r *http.Request) (d DataRequest, err err
 			return d, &Error{Code: CodeMethod, Text: fmt.Sprintf("this path does not support %.20s", r.Method), Next: "use GET, PUT or DELETE"}
 		}
 	}
-	if text := q.Get("stale"); text != "" {
-		if d.Stale, err = strconv.ParseBool(text); err != nil {
-			return d, Invalid("use true or false", "stale=%.20q is invalid", text)
-		}
-	}
-	if text := q.Get("version"); text != "" {
-		n, err := strconv.ParseUint(text, 10, 64)
-		if err != nil || d.Do != DataPut && d.Do != DataDelete {
-			return d, Invalid("set version only for PUT and DELETE, to the version from a previous answer", "version=%.20q is invalid", text)
-		}
-		d.Version = &n
+	if err := d.readOptions(r); err != nil {
+		return d, err
 	}
 	if d.Do == DataPut || d.Do == DataTransact {
 		d.Value, err = io.ReadAll(r.Body)
@@ -151,4 +168,38 @@ func dataRequest(w http.ResponseWriter, r *http.Request) (d DataRequest, err err
 		}
 	}
 	return d, err
+}
+
+// readOptions reads the options and the condition of a request.
+func (d *DataRequest) readOptions(r *http.Request) (err error) {
+	q := r.URL.Query()
+	for _, flag := range []struct {
+		name  string
+		given bool
+		value *bool
+	}{{"stale", q.Get("stale") != "", &d.Stale}, {"raw", q.Has("raw"), &d.Raw}} {
+		if !flag.given {
+			continue
+		}
+		if *flag.value, err = strconv.ParseBool(q.Get(flag.name)); err != nil {
+			return Invalid("use true or false", "%s=%.20q is invalid", flag.name, q.Get(flag.name))
+		}
+	}
+	if d.Raw && (d.Do == DataDelete || d.Do == DataTransact) {
+		return Invalid("set raw only for GET and PUT", "%s takes no parameter raw", r.Method)
+	}
+	if q.Has("version") {
+		n, err := strconv.ParseUint(q.Get("version"), 10, 64)
+		if err != nil || d.Do != DataPut && d.Do != DataDelete {
+			return Invalid("set version only for PUT and DELETE, to the version from a previous answer",
+				"version=%.20q is invalid", q.Get("version"))
+		}
+		d.Version = &n
+	}
+	for _, name := range []string{"If-Match", "If-None-Match", "If-Unmodified-Since"} {
+		if r.Header[name] != nil && d.Do != DataGet && d.Do != DataList {
+			return Invalid("use ?version=N, with 0 if the key must not exist", "the header %s is not supported", name)
+		}
+	}
+	return nil
 }

@@ -94,7 +94,7 @@ func TestRightsOfTokens(t *testing.T) {
 			{"read shop-a", "GET", "/v1/kv/shop-a"}, {"change shop-a", "DELETE", "/v1/kv/shop-a/m/k"}, {"transact in shop-a", "POST", "/v1/kv/shop-a"},
 		} {
 			r := httptest.NewRequest(x.method, "http://evensong"+x.path, nil)
-			r.Header.Set("Authorization", "Bearer "+token(row.name))
+			r.Header.Set("Authorization", "bearer "+token(row.name)) // the scheme has no case
 			w := httptest.NewRecorder()
 			switch h.ServeHTTP(w, r); w.Code {
 			case http.StatusOK:

@@ -44,7 +44,7 @@ func (s *Server) handler() http.Handler {
 	mux.HandleFunc("/", s.admit(func(w http.ResponseWriter, r *http.Request, _ *peer) {
 		reply(w, nil, &Error{Code: CodeNotFound, Text: fmt.Sprintf("unknown path %.200q", r.URL.Path), Next: "list the paths with: evensong help http-api"})
 	}))
-	return mux
+	return keepKeys(mux)
 }
 
 // addQueries adds the paths that read the state of the daemon.
@@ -348,6 +348,10 @@ func (s *Server) known(most int64, right func(*peer, *http.Request) *Error, h fu
 			reply(w, nil, err)
 			return
 		}
+		if err := checkQuery(r); err != nil {
+			reply(w, nil, err)
+			return
+		}
 		defer p.conn.serve()()
 		h(w, r, p)
 	}
@@ -365,8 +369,8 @@ func (s *Server) authenticate(p *peer, r *http.Request) *Error {
 		p.rights = everything
 		return nil
 	}
-	text, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-	if !ok {
+	scheme, text, ok := strings.Cut(r.Header.Get("Authorization"), " ")
+	if !ok || !strings.EqualFold(scheme, "Bearer") {
 		return &Error{Code: CodeAuth, Text: "the admin API over TCP needs a token", Next: "set --admin-token-file to a file with a token of this daemon"}
 	}
 	if p.token, p.rights = s.tokens.Load().holder(strings.TrimSpace(text)); p.token == "" {
@@ -471,7 +475,7 @@ func (s *Server) health(why func(Status) string) http.HandlerFunc {
 			return
 		}
 		defer peerOf(r).conn.serve()()
-		if err := s.checkSite(r); err != nil {
+		if err := cmp.Or(s.checkSite(r), checkQuery(r)); err != nil {
 			reply(w, nil, err)
 			return
 		}

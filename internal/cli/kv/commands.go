@@ -10,13 +10,13 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"text/tabwriter"
 	"unicode/utf8"
 
 	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/shared/termsafe"
 )
@@ -25,6 +25,8 @@ import (
 type Output struct {
 	io.Writer
 	JSON bool
+	// Terminal says that a person reads the output. Then values with control characters are quoted.
+	Terminal bool
 }
 
 // Name splits MAP/KEY. A name without a slash is a counter.
@@ -36,36 +38,6 @@ func Name(space, text string) dataserver.Request {
 		r.Counter = text
 	}
 	return r
-}
-
-// ReadValue reads a value from an input. The newline after a text is not part of it.
-func ReadValue(in io.Reader) ([]byte, error) {
-	text, err := io.ReadAll(io.LimitReader(in, data.MaxValue+2))
-	if err != nil {
-		return nil, err
-	}
-	if len(text) > data.MaxValue+1 {
-		return nil, cli.Exit(cli.ExitUsage, fmt.Errorf("the value is larger than %d bytes", data.MaxValue))
-	}
-	if utf8.Valid(text) {
-		text = bytes.TrimSuffix(bytes.TrimSuffix(text, []byte("\n")), []byte("\r"))
-	}
-	return text, nil
-}
-
-// Warning returns a warning for the user who stores this value: it begins like JSON, but is a string. Empty: no
-// warning.
-func Warning(value []byte) string {
-	value = bytes.TrimSpace(value)
-	if len(value) == 0 || strings.IndexByte("{[\"", value[0]) < 0 || !utf8.Valid(value) {
-		return ""
-	}
-	var v any
-	err := json.Unmarshal(value, &v)
-	if err == nil {
-		return ""
-	}
-	return fmt.Sprintf("warning: the value begins like JSON, but is stored as a string: %v", err)
 }
 
 // Do sends one request and prints its result, if it has one.
@@ -100,11 +72,14 @@ func (o Output) result(a *dataserver.Answer, err error) error {
 	if err != nil || a.Value == nil && a.Bytes == nil {
 		return err
 	}
-	if a.Value == nil {
-		_, err = o.Write(a.Bytes) // unchanged, so that a file keeps its bytes
-		return err
+	value, end := string(a.Bytes), "" // unchanged, so that a file keeps its bytes
+	if a.Value != nil {
+		value, end = text(a.Value), "\n"
 	}
-	_, err = fmt.Fprintln(o, text(a.Value))
+	if o.Terminal && !termsafe.IsText(strings.ReplaceAll(value, "\r\n", "\n")) {
+		value, end = strconv.Quote(value), "\n"
+	}
+	_, err = io.WriteString(o, value+end)
 	return err
 }
 

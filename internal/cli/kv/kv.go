@@ -70,6 +70,9 @@ func (s *Session) Ask(ctx context.Context, r dataserver.Request) (a dataserver.A
 
 // send gives a request its ID, and sends it. size is its length in bytes.
 func (s *Session) send(ctx context.Context, r *dataserver.Request) (size int, err error) {
+	if err := r.CheckText(); err != nil {
+		return 0, cli.Exit(cli.ExitUsage, err)
+	}
 	s.asked++
 	r.ID = strconv.Itoa(s.asked)
 	body := r.Encode()

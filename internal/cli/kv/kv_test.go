@@ -88,7 +88,7 @@ func TestCommands(t *testing.T) {
 	put := func(name, text string) dataserver.Request {
 		r := Name("", name)
 		r.Do = dataserver.DoPut
-		value, _ := ReadValue(strings.NewReader(text))
+		value, _, _ := ReadValue(strings.NewReader(text), false)
 		r.Value, r.Bytes = dataserver.ParseValue(value)
 		return r
 	}
@@ -121,7 +121,7 @@ func TestCommands(t *testing.T) {
 		{do(dataserver.DoGet, "limits/"), false, "", cli.ExitUsage},
 	} {
 		var out bytes.Buffer
-		err := s.Do(t.Context(), c.r, Output{&out, c.json})
+		err := s.Do(t.Context(), c.r, Output{Writer: &out, JSON: c.json})
 		if out.String() != c.want || code(err) != c.code {
 			t.Errorf("%s %s%s%s: %q, %v; want %q and status %d", c.r.Do, c.r.Map, c.r.Key, c.r.Counter, &out, err, c.want, c.code)
 		}
@@ -145,7 +145,7 @@ func TestCommands(t *testing.T) {
 		{"", false, "NAME    CONTENT\nbank    state machine\nlimits  map, 1 key\nnames   map, 3 keys\nvisits  counter, 1\n"},
 	} {
 		var out bytes.Buffer
-		if _, err := s.List(t.Context(), "", c.name, Output{&out, c.json}); err != nil || out.String() != c.want {
+		if _, err := s.List(t.Context(), "", c.name, Output{Writer: &out, JSON: c.json}); err != nil || out.String() != c.want {
 			t.Errorf("list %q: %v\n%swant\n%s", c.name, err, &out, c.want)
 		}
 	}

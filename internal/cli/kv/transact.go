@@ -40,6 +40,7 @@ func ReadSteps(in io.Reader) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	text = bytes.TrimPrefix(text, []byte(dataserver.ByteOrderMark))
 	if isJSON(string(text)) {
 		return []string{string(text)}, nil
 	}
@@ -76,7 +77,10 @@ func ParseTransaction(space string, steps []string) (*Transaction, error) {
 // add adds a step.
 func (t *Transaction) add(step string) error {
 	verb, rest, _ := strings.Cut(strings.TrimSpace(step), " ")
-	name, rest, more := strings.Cut(strings.TrimSpace(rest), " ")
+	name, rest, more, err := cutName(strings.TrimSpace(rest))
+	if err != nil {
+		return err
+	}
 	n := Name("", name)
 	switch verb {
 	case "if":
@@ -88,7 +92,7 @@ func (t *Transaction) add(step string) error {
 		s := dataserver.Step{Do: verb, Map: n.Map, Key: n.Key}
 		if verb == dataserver.DoPut {
 			if !more {
-				return errors.New("put needs a value behind MAP/KEY")
+				return errors.New("put needs a value after MAP/KEY")
 			}
 			s.Value, s.Bytes = dataserver.ParseValue([]byte(rest))
 		} else if more {
@@ -101,16 +105,44 @@ func (t *Transaction) add(step string) error {
 			return errors.New("add needs a counter, which is a name without a slash")
 		}
 		if more {
-			if _, err := strconv.ParseInt(rest, 10, 64); err != nil {
-				return fmt.Errorf("%q is not a whole number", rest)
+			if s.Value, err = ParseDelta(rest); err != nil {
+				return err
 			}
-			s.Value = json.RawMessage(rest)
 		}
 		t.Then = append(t.Then, s)
 	default:
 		return errors.New("a step begins with if, put, delete or add")
 	}
 	return nil
+}
+
+// cutName cuts MAP/KEY or a counter from the beginning of a text. A name with spaces has quotes around it. more says
+// that a space follows the name.
+func cutName(text string) (name, rest string, more bool, err error) {
+	const advice = `put quotes around a whole name with spaces, as in: put "names/Ann Lee" 5`
+	if quote := firstQuote(text); quote != "" {
+		name, rest, closed := strings.Cut(text[1:], quote)
+		rest, more = strings.CutPrefix(rest, " ")
+		if !closed || rest != "" && !more {
+			return "", "", false, errors.New(advice)
+		}
+		return name, rest, more, nil
+	}
+	name, rest, more = strings.Cut(text, " ")
+	_, key, _ := strings.Cut(name, "/")
+	quote := firstQuote(key)
+	if quote != "" && strings.Count(key, quote) == 1 || strings.Contains(name, "\t") {
+		return "", "", false, errors.New("separate the parts of a step by spaces, and " + advice)
+	}
+	return name, rest, more, nil
+}
+
+// firstQuote returns the quote that begins a text, if there is one.
+func firstQuote(text string) string {
+	if text != "" && (text[0] == '"' || text[0] == '\'') {
+		return text[:1]
+	}
+	return ""
 }
 
 // addCondition adds a condition: "= VALUE" or "version N".
@@ -131,7 +163,7 @@ func (t *Transaction) addCondition(n dataserver.Request, text string) error {
 		}
 		c.Version = &v
 	default:
-		return errors.New(`write "= VALUE" or "version N" behind the name`)
+		return errors.New(`write "= VALUE" or "version N" after the name`)
 	}
 	t.If = append(t.If, c)
 	return nil

@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
-	"unicode/utf8"
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
@@ -91,7 +90,7 @@ func (r *Request) read(s *data.State, most int) Answer {
 		return Answer{Outcome: Done, Version: version, Value: number(v)}
 	}
 	out := Answer{Outcome: Done, Version: version}
-	out.Value, out.Bytes = value(v)
+	out.Value, out.Bytes = r.value(v)
 	return out
 }
 
@@ -136,7 +135,7 @@ func (r *Request) listMap(s *data.State, most int) Answer {
 		from = r.After + "\x00" // the lowest key after it
 	}
 	s.Scan(r.Space, r.Map, from, func(key, v []byte, version uint64) bool {
-		raw, other := value(v)
+		raw, other := r.value(v)
 		return l.add(Entry{Key: string(key), Version: version, Value: raw, Bytes: other})
 	})
 	return l.Answer
@@ -177,8 +176,8 @@ func number(v []byte) json.RawMessage {
 }
 
 // value returns a stored value for an answer: raw if it is JSON, else other.
-func value(v []byte) (raw json.RawMessage, other []byte) {
-	if utf8.Valid(v) && json.Valid(v) {
+func (r *Request) value(v []byte) (raw json.RawMessage, other []byte) {
+	if !r.Raw && isJSON(v) {
 		return v, nil
 	}
 	return nil, append([]byte{}, v...)

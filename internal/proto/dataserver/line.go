@@ -4,6 +4,7 @@ package dataserver
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -73,7 +74,7 @@ func appendLine(b []byte, kind data.Kind, object, key string, value []byte) []by
 
 // isLine reports whether a value is JSON that fits unchanged into one line.
 func isLine(v []byte) bool {
-	return len(v) > 0 && v[0] > ' ' && v[len(v)-1] > ' ' && bytes.IndexByte(v, '\n') < 0 && bytes.IndexByte(v, '\r') < 0 && utf8.Valid(v) && json.Valid(v)
+	return len(v) > 0 && v[0] > ' ' && v[len(v)-1] > ' ' && !bytes.ContainsAny(v, "\r\n") && isJSON(v)
 }
 
 // appendString appends a string as JSON.
@@ -104,6 +105,9 @@ func ParseLine(b []byte) (l Line, err error) {
 		return l, errors.New(`an entry has either a "map" or a "machine"`)
 	}
 	j.Map += j.Machine
+	if err := checkDecoded(b, j.Map, j.Key, j.Counter, *cmp.Or(j.Text, new(""))); err != nil {
+		return l, err
+	}
 	l = Line{Map: j.Map, Key: j.Key, Counter: j.Counter, Machine: j.Machine != ""}
 	if len(j.Map) > data.MaxName || len(j.Counter) > data.MaxName {
 		return l, fmt.Errorf("the name has %d bytes; at most %d are allowed", max(len(j.Map), len(j.Counter)), data.MaxName)

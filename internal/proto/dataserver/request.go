@@ -83,6 +83,8 @@ type Request struct {
 	Limit int         `json:"limit,omitempty"` // list, spaces: entries
 	Page  int         `json:"page,omitempty"`  // export: zero and 1 begin it
 	Stale bool        `json:"stale,omitempty"` // get, list and export: answer from this daemon's data, however old
+	// Raw makes get and list return each value as Bytes, also JSON. Value would lose its spaces.
+	Raw bool `json:"raw,omitempty"`
 	// Machines adds the stored entries of state machines to an export.
 	Machines bool `json:"machines,omitempty"`
 
@@ -163,6 +165,9 @@ func (r *Request) parse(b []byte) error {
 		r.ID = ""
 		return fmt.Errorf("the id is longer than %d bytes", maxID)
 	}
+	if err := checkDecoded(b, r.names()...); err != nil {
+		return err
+	}
 	if r.Space == "" {
 		r.Space = DefaultSpace
 	}
@@ -210,6 +215,8 @@ func (r *Request) check() error {
 		return fmt.Errorf(`%s takes no "version"`, r.Do)
 	case r.Page != 0 && r.Do != DoExport:
 		return fmt.Errorf(`%s takes no "page"`, r.Do)
+	case r.Raw && r.Do != DoGet && r.Do != DoList:
+		return fmt.Errorf(`%s takes no "raw"`, r.Do)
 	case r.Machines && r.Do != DoExport:
 		return fmt.Errorf(`%s takes no "machines"`, r.Do)
 	case (r.If != nil || r.Then != nil) && r.Do != DoTransact:
@@ -295,18 +302,6 @@ func (r *Request) stored() []byte {
 		return r.Bytes
 	}
 	return r.Value
-}
-
-// ParseValue returns the stored form of a value that a person has written. JSON and binary data stay as they are, and
-// other text becomes a JSON string.
-func ParseValue(text []byte) (value json.RawMessage, other []byte) {
-	switch {
-	case !utf8.Valid(text):
-		return nil, text
-	case json.Valid(text):
-		return bytes.TrimSpace(text), nil
-	}
-	return encode(string(text)), nil
 }
 
 // append appends the request as the operation o.

@@ -3,6 +3,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"time"
@@ -41,17 +42,22 @@ func (a *asks) answer(r *dataserver.JSONReply) {
 // Data implements admin.Daemon.
 func (c *Control) Data(ctx context.Context, d admin.DataRequest) (admin.DataAnswer, error) {
 	r := dataserver.Request{Do: d.Do, Space: d.Space, Map: d.Map, Key: d.Key, Version: d.Version, After: d.After, Limit: d.Limit, Stale: d.Stale}
-	switch d.Do {
-	case admin.DataPut:
+	var err error
+	switch {
+	case d.Do == admin.DataPut && d.Raw:
+		r.Bytes = d.Value
+	case d.Do == admin.DataPut:
 		r.Value, r.Bytes = dataserver.ParseValue(d.Value)
-	case admin.DataTransact:
-		var err error
-		if r, err = dataserver.ParseTransaction(d.Space, d.Value); err != nil {
-			return admin.DataAnswer{Outcome: dataserver.Invalid, Text: err.Error()}, nil
-		}
+	case d.Do == admin.DataTransact:
+		r, err = dataserver.ParseTransaction(d.Space, d.Value)
+	default:
+		r.Raw = d.Raw
+	}
+	if err = cmp.Or(err, r.CheckText()); err != nil {
+		return admin.DataAnswer{Outcome: dataserver.Invalid, Text: err.Error()}, nil
 	}
 	answer := make(chan []byte, 1)
-	err := c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
+	err = c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
 		m.HandleJSONRequest(now, &dataserver.JSONRequest{From: c.asks.add(answer), Body: r.Encode(), Most: largestAnswer}, fx)
 	})
 	if err != nil {

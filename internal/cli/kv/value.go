@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kv
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"evensong/internal/cli"
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
+)
+
+// ReadValue reads a value from an input. A raw value keeps all its bytes, and so does a binary one: exact is true then.
+// The newline after a text is not part of it.
+func ReadValue(in io.Reader, raw bool) (value []byte, exact bool, err error) {
+	value, err = io.ReadAll(io.LimitReader(in, data.MaxValue+2))
+	switch {
+	case err != nil:
+		return nil, false, err
+	case len(value) > data.MaxValue+1:
+		return nil, false, cli.Exit(cli.ExitUsage, fmt.Errorf("the value is larger than %d bytes", data.MaxValue))
+	case raw || isBinary(value):
+		return value, true, nil
+	}
+	return bytes.TrimSuffix(bytes.TrimSuffix(value, []byte("\n")), []byte("\r")), false, nil
+}
+
+// isBinary reports whether a value is not UTF-8, or has control characters other than tab, CR and LF.
+func isBinary(value []byte) bool {
+	control := func(c rune) bool { return c < ' ' && !strings.ContainsRune("\t\r\n", c) || c == 0x7f }
+	return !utf8.Valid(value) || bytes.ContainsFunc(value, control) && !json.Valid(value)
+}
+
+// Warning returns a warning for the user who stores this value: it begins like JSON, but is a string. Empty: no
+// warning.
+func Warning(value []byte) string {
+	value = bytes.TrimSpace(bytes.TrimPrefix(value, []byte(dataserver.ByteOrderMark)))
+	if len(value) == 0 || strings.IndexByte("{[\"", value[0]) < 0 || !utf8.Valid(value) {
+		return ""
+	}
+	var v any
+	err := json.Unmarshal(value, &v)
+	if err == nil {
+		return ""
+	}
+	return fmt.Sprintf("warning: the value begins like JSON, but is stored as a string: %v", err)
+}
+
+// ParseDelta returns the number that add adds, in JSON.
+func ParseDelta(text string) (json.RawMessage, error) {
+	n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
+	if err != nil {
+		return nil, fmt.Errorf("%q is not a whole number of at most 64 bits", text)
+	}
+	return strconv.AppendInt(nil, n, 10), nil
+}
