@@ -141,8 +141,11 @@ func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
 	var line []byte
 	for n := 1; ; n++ {
 		line, err = readLine(in, line[:0])
+		if n == 1 && edited {
+			line = bytes.TrimPrefix(line, []byte(dataserver.ByteOrderMark))
+		}
 		switch {
-		case err == io.EOF && n == 1:
+		case err == io.EOF && b.Format == "":
 			return errors.New("the file is empty")
 		case err == io.EOF && edited:
 			return nil
@@ -150,16 +153,19 @@ func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
 			return errors.New("the file is truncated: the last line is missing")
 		case err != nil:
 			return fmt.Errorf("line %d: %w", n, err)
-		case n == 1:
+		case edited && len(bytes.TrimSpace(line)) == 0:
+		case b.Format == "":
 			err = b.begin(line)
+		case edited && bytes.HasPrefix(line, []byte(`{"entries":`)): // appended entries may follow
+			_, err = parseEnd(line)
 		case bytes.HasPrefix(line, []byte(`{"entries":`)):
-			err = b.finish(line, hex.EncodeToString(sum.Sum(nil)), edited)
+			err = b.finish(line, hex.EncodeToString(sum.Sum(nil)))
 			_, more := in.ReadByte()
 			if err == nil && more != io.EOF {
-				err = fmt.Errorf("line %d: unexpected data after the last line", n+1)
+				err = fmt.Errorf("line %d: unexpected data after the last line; if you have added it, add --edited", n+1)
 			}
 			return err
-		case len(bytes.TrimSpace(line)) > 0 || !edited:
+		default:
 			err = b.add(line)
 			if err != nil && !edited && line[len(line)-1] != '\n' {
 				err = fmt.Errorf("the file is truncated: line %d is not complete", n)
@@ -228,8 +234,13 @@ func readLine(r *bufio.Reader, b []byte) ([]byte, error) {
 
 // begin reads the first line.
 func (b *backup) begin(line []byte) error {
-	if bytes.HasPrefix(line, []byte("\x1f\x8b")) {
+	switch {
+	case bytes.HasPrefix(line, []byte("\x1f\x8b")):
 		return errors.New(`the file is not from "evensong data export", but from gzip; pipe it through gunzip`)
+	case bytes.HasPrefix(line, []byte("\xff\xfe")), bytes.HasPrefix(line, []byte("\xfe\xff")):
+		return errors.New("the file is in UTF-16; save it as UTF-8, and add --edited")
+	case bytes.HasPrefix(line, []byte(dataserver.ByteOrderMark)):
+		return errors.New("an editor has added a byte order mark to the file; add --edited")
 	}
 	if err := json.Unmarshal(line, &b.header); err != nil || !strings.HasPrefix(b.Format, formatKind) {
 		return errors.New(`the file is not from "evensong data export"`)
@@ -244,13 +255,21 @@ func (b *backup) begin(line []byte) error {
 	return nil
 }
 
-// finish checks the last line.
-func (b *backup) finish(line []byte, sum string, edited bool) error {
-	var e end
-	if err := json.Unmarshal(line, &e); err != nil {
-		return errors.New("the file is truncated: the last line is not complete")
+// parseEnd reads the last line.
+func parseEnd(line []byte) (e end, err error) {
+	if json.Unmarshal(line, &e) != nil {
+		return e, errors.New("the file is truncated: the last line is not complete")
 	}
-	if !edited && (e.Entries != b.entries || e.Sum != sum) {
+	return e, nil
+}
+
+// finish checks the last line.
+func (b *backup) finish(line []byte, sum string) error {
+	e, err := parseEnd(line)
+	if err != nil {
+		return err
+	}
+	if e.Entries != b.entries || e.Sum != sum {
 		return errors.New("the file is damaged: its checksum is wrong; if you have edited it, add --edited")
 	}
 	return nil
