@@ -3,7 +3,7 @@
 slows all of them alike.
 
     git show 2c9308f:clients/python/evensong.py >/tmp/released.py
-    python3 bench.py /tmp/released.py evensong.py
+    python3 bench.py /tmp/released.py evensong/__init__.py
 
 The messages come from a made-up daemon over a Unix socket, as fast as the program takes them. Each figure is the median of the
 runs: messages a second, and microseconds of processor time for a message."""
@@ -81,6 +81,8 @@ def measure(path: str, program: Callable[[Any, str], None], size: int) -> Tuple[
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(address)
         listener.listen()
+        for name in [name for name in sys.modules if name.startswith("evensong.")]:
+            del sys.modules[name]  # modules of the previous version
         spec = importlib.util.spec_from_file_location("evensong", path)
         assert spec is not None and spec.loader is not None
         e = sys.modules["evensong"] = importlib.util.module_from_spec(spec)

@@ -26,9 +26,10 @@ NAME = "evensong"
 
 
 def _version() -> str:
-    found = re.search(r'^__version__ = "(.+)"$', (HERE / "evensong.py").read_text(encoding="utf-8"), re.MULTILINE)
+    source = (HERE / NAME / "_version.py").read_text(encoding="utf-8")
+    found = re.search(r'^__version__ = "(.+)"$', source, re.MULTILINE)
     if found is None:
-        raise ValueError("evensong.py has no __version__")
+        raise ValueError("_version.py has no __version__")
     return found.group(1)
 
 
@@ -51,13 +52,30 @@ def _license() -> bytes:
     return (path if path.exists() else HERE.parent.parent / "LICENSE").read_bytes()
 
 
-def build_wheel(wheel_directory: str, config_settings: Optional[Dict[str, Any]] = None, metadata_directory: Optional[str] = None) -> str:
-    """Writes the wheel and returns its name. The module becomes a package there, because only packages can be typed
-    (PEP 561)."""
+def _package() -> Dict[str, bytes]:
+    """Returns the files of the package, by their paths."""
+    paths = sorted(path.name for path in (HERE / NAME).glob("*.py"))
+    return {f"{NAME}/{name}": (HERE / NAME / name).read_bytes() for name in (*paths, "py.typed")}
+
+
+def build_wheel(
+    wheel_directory: str, config_settings: Optional[Dict[str, Any]] = None, metadata_directory: Optional[str] = None
+) -> str:
+    """Writes the wheel and returns its name."""
+    return _wheel(wheel_directory, _package())
+
+
+def build_editable(
+    wheel_directory: str, config_settings: Optional[Dict[str, Any]] = None, metadata_directory: Optional[str] = None
+) -> str:
+    """Writes the wheel for "pip install -e" (PEP 660). It adds this directory to the search path."""
+    return _wheel(wheel_directory, {f"{NAME}.pth": bytes(HERE) + b"\n"})
+
+
+def _wheel(wheel_directory: str, contents: Dict[str, bytes]) -> str:
     info = f"{NAME}-{_version()}.dist-info"
     files = {
-        f"{NAME}/__init__.py": (HERE / "evensong.py").read_bytes(),
-        f"{NAME}/py.typed": b"",
+        **contents,
         f"{info}/LICENSE": _license(),
         f"{info}/METADATA": _metadata(),
         f"{info}/WHEEL": b"Wheel-Version: 1.0\nGenerator: evensong\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
@@ -81,8 +99,8 @@ def build_wheel(wheel_directory: str, config_settings: Optional[Dict[str, Any]] 
 def build_sdist(sdist_directory: str, config_settings: Optional[Dict[str, Any]] = None) -> str:
     """Writes the source archive and returns its name."""
     top = f"{NAME}-{_version()}"
-    files = {name: (HERE / name).read_bytes() for name in ("README.md", "build_backend.py", "evensong.py", "pyproject.toml")}
-    files.update({"LICENSE": _license(), "PKG-INFO": _metadata()})
+    files = {name: (HERE / name).read_bytes() for name in ("README.md", "build_backend.py", "pyproject.toml")}
+    files.update({**_package(), "LICENSE": _license(), "PKG-INFO": _metadata()})
     tar = io.BytesIO()
     with tarfile.open(fileobj=tar, mode="w", format=tarfile.PAX_FORMAT) as out:
         for name, data in sorted(files.items()):

@@ -28,7 +28,12 @@ func command(t *testing.T, name string, args ...string) string {
 func checkout(t *testing.T) string {
 	t.Helper()
 	top := t.TempDir()
-	for _, file := range []string{"LICENSE", "clients/python/README.md", "clients/python/build_backend.py", "clients/python/evensong.py", "clients/python/pyproject.toml"} {
+	if err := os.CopyFS(filepath.Join(top, "clients/python/evensong"), os.DirFS("evensong")); err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range []string{
+		"LICENSE", "clients/python/README.md", "clients/python/build_backend.py", "clients/python/pyproject.toml",
+	} {
 		data, err := os.ReadFile(filepath.Join("../..", file))
 		if err != nil {
 			t.Fatal(err)
@@ -83,6 +88,35 @@ func TestInstall(t *testing.T) {
 	cmd.Stdin = strings.NewReader("good evening\n")
 	if out, err := cmd.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("good evening")) {
 		t.Errorf("%v\n%s", err, out)
+	}
+
+	// An editable install follows the checkout.
+	command(t, py, "-m", "pip", "--isolated", "--python", inside, "install", "--no-index", "--no-cache-dir",
+		"--disable-pip-version-check", "-e", filepath.Join(top, "clients/python"))
+	edited := filepath.Join(top, "clients/python/evensong/_version.py")
+	if err := os.WriteFile(edited, []byte("__version__ = 'edited'\n"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if got := command(t, inside, "-I", "-c", "import evensong; print(evensong.__version__)"); got != "edited\n" {
+		t.Errorf("the editable install has the version %q", got)
+	}
+}
+
+// TestWholePackage: a copy of the folder beside a program, the wheel and the source archive each have the whole package.
+func TestWholePackage(t *testing.T) {
+	py, beside, dist := interpreter(t), t.TempDir(), t.TempDir()
+	if err := os.CopyFS(filepath.Join(beside, "evensong"), os.DirFS("evensong")); err != nil {
+		t.Fatal(err)
+	}
+	built := strings.Fields(command(t, py, "-B", "-S", "build_backend.py", dist))
+	wheel, archive := filepath.Join(dist, built[0]), filepath.Join(dist, built[1])
+	command(t, py, "-S", "-m", "tarfile", "-e", archive, dist)
+	const program = "import sys; sys.path.insert(0, sys.argv[1]); import evensong; print(evensong.Space, evensong.__file__)"
+	for _, path := range []string{beside, wheel, strings.TrimSuffix(archive, ".tar.gz")} {
+		got := command(t, py, "-I", "-S", "-B", "-c", program, path)
+		if !strings.HasPrefix(got, "<class 'evensong.Space'> "+path) {
+			t.Errorf("%s: %s", path, got)
+		}
 	}
 }
 

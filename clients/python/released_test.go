@@ -3,35 +3,59 @@
 package python_test
 
 import (
+	"bytes"
 	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// TestReleasedSurface: what programs can use of the release's module is still there. To list it anew:
+// TestReleasedSurface: what programs can use of the releases is still there. To list it anew:
 //
 //	git show 2c9308f:clients/python/evensong.py | python3 testdata/surface.py | sort >testdata/2c9308f.txt
+//
+// The list of 9a6e7e61 omits two lines that only the package itself can use: the constructor of Lock, whose parameters
+// have private types, and the bases of Transaction.
 func TestReleasedSurface(t *testing.T) {
-	source, err := os.Open("evensong.py")
+	files, err := filepath.Glob("evensong/*.py")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer source.Close()
+	var source []byte
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		source = append(source, text...)
+	}
 	cmd := python(t, "testdata/surface.py")
-	cmd.Stdin, cmd.Stderr = source, os.Stderr
+	cmd.Stdin, cmd.Stderr = bytes.NewReader(source), os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	today := strings.Split(string(out), "\n")
-	released, err := os.ReadFile("testdata/2c9308f.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(released)) {
-		if line = strings.TrimSuffix(line, "\n"); !slices.Contains(today, line) {
-			t.Errorf("removed or changed: %s", line)
+	exported := strings.Fields(command(t, interpreter(t), "-B", "-S", "-c", "import evensong; print(*dir(evensong))"))
+	for _, release := range []string{"2c9308f", "9a6e7e61"} {
+		released, err := os.ReadFile("testdata/" + release + ".txt")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for line := range strings.Lines(string(released)) {
+			line = strings.TrimSuffix(line, "\n")
+			if !slices.Contains(today, line) {
+				t.Errorf("removed or changed since %s: %s", release, line)
+			}
+			name := topName.FindStringSubmatch(line)[1]
+			if !slices.Contains(exported, name) {
+				t.Errorf("the package does not export %s", name)
+			}
 		}
 	}
 }
+
+// topName finds the class, function or constant that a line of the list belongs to.
+var topName = regexp.MustCompile(`^(?:async )?(?:def |class )?(\w+)`)

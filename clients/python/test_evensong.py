@@ -272,7 +272,7 @@ class TestCodec(unittest.TestCase):
             "evensongs://db1:5000": ("", "db1", 5000), "evensongs://4900@db1": ("", "db1", 4900), "evensong://4900@db1": ("", "db1", 4900), "evensong://[::1]:4803": ("", "::1", 4803),
             "evensong://db1": ("", "db1", 4803), "evensongs://db1/": ("", "db1", 4803), "evensong://[::1]": ("", "::1", 4803),
         }.items():
-            at = evensong._parse_address(text)
+            at = evensong._address._parse_address(text)
             self.assertEqual((at.path, at.host, at.port), want, text)
             self.assertEqual(at.secure, text.startswith("evensongs://"), text)
         for text, hint in {
@@ -282,7 +282,7 @@ class TestCodec(unittest.TestCase):
             ":5000": "no host before the colon; for this machine, use 5000", "evensongs://:": "use evensongs://localhost:4803", "evensong://evensong://h:1": "unknown scheme",
         }.items():
             with self.assertRaises(Error) as e:
-                evensong._parse_address(text)
+                evensong._address._parse_address(text)
             self.assertEqual(e.exception.code, Code.ILLEGAL_SPREAD, text)
             self.assertIn(hint, str(e.exception))
 
@@ -1028,8 +1028,8 @@ class TestRequests(Sessions):
 
     def test_data_unknown(self) -> None:
         """Without an answer, a change is perhaps done, and a read has failed."""
-        old, evensong._ANSWER = evensong._ANSWER, 0.2
-        self.addCleanup(setattr, evensong, "_ANSWER", old)
+        old, evensong._data._ANSWER = evensong._data._ANSWER, 0.2
+        self.addCleanup(setattr, evensong._data, "_ANSWER", old)
         s = self.open()
         data = evensong.Data(s)
         s._inbox.data = "#nobody#" + s._inbox.data.split("#")[2]

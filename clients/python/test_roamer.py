@@ -170,7 +170,7 @@ class Proxy(Server):
 class TestRoute(unittest.TestCase):
     def test_rounds(self) -> None:
         """A lost daemon is tried last, and each round begins after a longer pause."""
-        route = evensong._Route(["1", "2", "3"])
+        route = evensong._roamer._Route(["1", "2", "3"])
         self.assertEqual(route.next(), ("1", 0.0))
         route.arrive()
         tried = []
@@ -184,18 +184,18 @@ class TestRoute(unittest.TestCase):
 
     def test_learned(self) -> None:
         """Learned addresses keep their order, so that a program that moves often reaches all daemons."""
-        route = evensong._Route(["1"])
+        route = evensong._roamer._Route(["1"])
         for here, others, want in (("1", "23", "123"), ("2", "13", "123"), ("3", "21", "123"), ("3", "41", "134"), ("1", "", "1")):
             route.learn(here, tuple(others))
             self.assertEqual("".join(route.addresses), want)
             self.assertEqual(route.addresses[route._at], here)
-        route = evensong._Route(["evensongs://h:1"])
+        route = evensong._roamer._Route(["evensongs://h:1"])
         route.learn("evensongs://h:1", ["h:1", "i:1"])
         self.assertEqual(route.addresses, ("evensongs://h:1", "evensongs://i:1"))
 
     def test_lasting(self) -> None:
         """A wrong password ends the search once all daemons have refused, and a missing host does not."""
-        route = evensong._Route(["1", "2"])
+        route = evensong._roamer._Route(["1", "2"])
         for code in (Code.ILLEGAL_SPREAD, Code.REJECT_QUOTA, Code.REJECT_AUTH, Code.REJECT_NOT_UNIQUE):
             route.refuse(Error(code))
         route.refuse(Error(Code.COULD_NOT_CONNECT))

@@ -17,6 +17,9 @@ from typing import Any, Callable, Dict, List
 import evensong
 import test_evensong
 from evensong import Code, DataError, Entry, Error
+from evensong._copies import _Copy
+from evensong._link import _Link
+from evensong._native import _FRAME, _PIECES, _native_frame, _NativeDecoder
 from test_evensong import DAEMONS, WAIT
 from test_roamer import Proxy
 
@@ -36,11 +39,11 @@ class TestFrames(unittest.TestCase):
         self.assertGreater(len(want), 30)
         for size in (0, 131072, 131073, 300000):
             want.append((25, bytes(range(256)) * (size // 256) + bytes(size % 256)))
-        stream = b"".join(evensong._native_frame(*w) for w in want)
+        stream = b"".join(_native_frame(*w) for w in want)
         self.assertTrue(stream.startswith(b"".join(self.frames().values())))
         rnd = random.Random(1)
         for most in (7, 1000, 1 << 20):
-            decoder, got, at = evensong._NativeDecoder(), [], 0
+            decoder, got, at = _NativeDecoder(), [], 0
             while at < len(stream):
                 size = rnd.randint(1, most)
                 got += decoder.feed(stream[at:at + size])
@@ -54,13 +57,13 @@ class TestFrames(unittest.TestCase):
             def serve() -> None:
                 conn = listener.accept()[0]
                 with conn:
-                    conn.sendall(evensong._FRAME.pack(0, evensong._PIECES, 0, 7))  # a piece of no frame
+                    conn.sendall(_FRAME.pack(0, _PIECES, 0, 7))  # a piece of no frame
                     conn.recv(1 << 16)
 
             thread = threading.Thread(target=serve)
             thread.start()
             with self.assertRaises(Error) as caught:
-                evensong._Link("127.0.0.1:%d" % listener.getsockname()[1], (evensong.NULL,), WAIT, None)
+                _Link("127.0.0.1:%d" % listener.getsockname()[1], (evensong.NULL,), WAIT, None)
             thread.join()
         self.assertEqual(caught.exception.code, Code.ILLEGAL_MESSAGE)
 
@@ -68,7 +71,7 @@ class TestFrames(unittest.TestCase):
 class TestCopies(unittest.TestCase):
     def test_changes_between_parts(self) -> None:
         """What changes while a copy arrives is newer than its later parts, deleted keys included."""
-        copy = evensong._Copy(1, "m", follow=True)
+        copy = _Copy(1, "m", follow=True)
         copy.part(1, 10, [("a", 1, b"old"), ("b", 2, b"old")])
         copy.change("c", 11, b"new")
         copy.change("d", 12, None)
@@ -88,7 +91,7 @@ class Spaces(test_evensong.Sessions):
     def setUp(self) -> None:
         super().setUp()
         # Programs learn the addresses of daemons, and would go around the proxies.
-        learn = unittest.mock.patch.object(evensong._Route, "learn")
+        learn = unittest.mock.patch.object(evensong._roamer._Route, "learn")
         learn.start()
         self.addCleanup(learn.stop)
 

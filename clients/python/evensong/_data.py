@@ -1,0 +1,245 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The calls of replicated data, as JSON requests over a session."""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import time
+from collections.abc import Iterator
+from typing import Any, Callable, Optional, TypeVar, Union
+
+from ._arguments import _number, _text, _wrong
+from ._errors import Code, DataError, Error, UnknownOutcome
+from ._roamer import Roamer
+from ._session import Session, _Unanswered
+
+# How long a daemon may take to answer, in seconds. It gives up itself after ten.
+_ANSWER = 15.0
+
+
+@dataclasses.dataclass(frozen=True)
+class Entry:
+    """A key of a map with its value."""
+
+    key: str
+    value: Any
+    version: int
+    """Changes with each put. Pass it to put or delete to change the key only if no other program has."""
+    deleted: bool = False
+    """The key is gone. Only Space.watch returns such entries."""
+
+
+_Result = TypeVar("_Result")
+
+
+class Transaction:
+    """Reads and changes of Data.transact. Changes become visible at its end, for all programs at once."""
+
+    def __init__(self, data: Data) -> None:
+        self._data = data
+        self._read: dict[tuple[str, str], Optional[Entry]] = {}
+        self._counts: dict[str, tuple[int, int]] = {}  # with their versions
+        self._changes: dict[tuple[str, str], dict[str, Any]] = {}
+        self._sums: dict[str, int] = {}
+
+    def get(self, map: str, key: str, default: Any = None) -> Any:
+        """Returns the value of a key, or default if there is none. It includes the changes of this transaction."""
+        change = self._changes.get((map, key))
+        if change is not None:
+            return self._data._entry(key, {**change, "version": 0}).value if change["do"] == "put" else default
+        if (map, key) not in self._read:
+            self._read[map, key] = self._data.entry(map, key)
+        entry = self._read[map, key]
+        return default if entry is None else entry.value
+
+    def put(self, map: str, key: str, value: Any) -> None:
+        """Sets a key."""
+        self._changes[map, key] = {"do": "put", "map": map, "key": key, **_stored(value)}
+
+    def delete(self, map: str, key: str) -> None:
+        """Removes a key. It may be missing."""
+        self._changes[map, key] = {"do": "delete", "map": map, "key": key}
+
+    def add(self, counter: str, delta: int = 1) -> None:
+        """Adds to a counter. A new counter begins at 0."""
+        self._sums[counter] = self._sums.get(counter, 0) + _number("delta", delta)
+
+    def count(self, counter: str) -> int:
+        """Returns the value of a counter. It includes the changes of this transaction."""
+        if counter not in self._counts:
+            self._counts[counter] = self._data._count(counter)
+        return self._counts[counter][0] + self._sums.get(counter, 0)
+
+    def _request(self) -> dict[str, Any]:
+        return {
+            "if": [
+                *({"map": m, "key": k, "version": 0 if e is None else e.version} for (m, k), e in self._read.items()),
+                *({"counter": c, "version": version} for c, (_, version) in self._counts.items()),
+            ],
+            "then": [
+                *self._changes.values(),
+                *({"do": "add", "counter": c, "value": n} for c, n in self._sums.items()),
+            ],
+        }
+
+
+class Data:
+    """Replicated data: maps and counters that the daemons keep.
+
+        with evensong.connect("4803@localhost") as session:
+            data = evensong.Data(session)
+            data.put("limits", "eu", {"PerSecond": 100})
+            print(data.get("limits", "eu"))
+
+    Each call waits for its answer, up to 15 seconds. Several threads may call the same Data, also while others receive
+    from the session. With asyncio use asyncio.to_thread.
+
+    With a Roamer, calls go on at the next daemon after one is lost. A change that the lost daemon has not answered
+    raises UnknownOutcome. It is never sent twice.
+
+    A value is anything that json.dumps accepts, or bytes. Bytes that are valid JSON are read back as what they say."""
+
+    def __init__(self, session: Union[Session, Roamer], space: str = "main") -> None:
+        if not isinstance(session, (Session, Roamer)):
+            raise _wrong("session", session, "a session of connect or roam")
+        self._session = session
+        self._space = _text("space", space) or "main"
+
+    def get(self, map: str, key: str, default: Any = None) -> Any:
+        """Returns the value of a key, or default if there is none. It includes all changes that were done before."""
+        entry = self.entry(map, key)
+        return default if entry is None else entry.value
+
+    def entry(self, map: str, key: str) -> Optional[Entry]:
+        """Returns the value of a key with its version, or None if there is none."""
+        try:
+            return self._entry(key, self._ask(do="get", map=map, key=key))
+        except DataError as e:
+            if e.outcome == "not found":
+                return None
+            raise
+
+    def put(self, map: str, key: str, value: Any, version: Optional[int] = None) -> int:
+        """Sets a key, and returns its new version. With version, it does so only if the key has this version. Zero
+        means that the key does not exist. Otherwise the outcome of the DataError is "conflict"."""
+        return int(self._ask(do="put", map=map, key=key, version=version, **_stored(value))["version"])
+
+    def delete(self, map: str, key: str, version: Optional[int] = None) -> None:
+        """Removes a key. Version has the same meaning as in put. Without it, a key may be missing."""
+        self._ask(do="delete", map=map, key=key, version=version)
+
+    def update(self, map: str, key: str, change: Callable[[Any], Any]) -> Any:
+        """Replaces the value of a key with the result of change, and returns it. change gets the present value, or
+        None. It runs again if another program changes the key at the same time, so it must have no other effect."""
+        while True:
+            entry = self.entry(map, key)
+            value = change(None if entry is None else entry.value)
+            try:
+                self.put(map, key, value, 0 if entry is None else entry.version)
+                return value
+            except DataError as e:
+                if e.outcome != "conflict":
+                    raise
+
+    def transact(self, change: Callable[[Transaction], _Result]) -> _Result:
+        """Makes all changes of the function change, or none, and returns its result. It runs again if another program
+        changes a key that it has read, so it must have no other effect.
+
+            def pay(tx: evensong.Transaction) -> int:
+                rest = tx.get("accounts", "ann", 0) - 10
+                tx.put("accounts", "ann", rest)
+                tx.put("accounts", "bob", tx.get("accounts", "bob", 0) + 10)
+                return rest
+
+            print(data.transact(pay))"""
+        while True:
+            tx = Transaction(self)
+            result = change(tx)
+            request = tx._request()
+            if not request["then"] and len(request["if"]) < 2:
+                return result
+            try:
+                self._ask(do="transact", **request)
+                return result
+            except DataError as e:
+                if e.outcome != "conflict":
+                    raise
+
+    def entries(self, map: str) -> Iterator[Entry]:
+        """Returns the entries of a map, sorted by key. They come in several parts, so they need not be of one
+        moment."""
+        after, more = "", True
+        while more:
+            answer = self._ask(do="list", map=map, after=after)
+            more = answer.get("more", False)
+            for e in answer["entries"]:
+                after = e["key"]
+                if "size" in e:  # a value too large for the list
+                    found = self.entry(map, after)
+                    if found is not None:
+                        yield found
+                else:
+                    yield self._entry(after, e)
+
+    def add(self, counter: str, delta: int = 1) -> int:
+        """Adds to a counter, and returns its new value. A new counter begins at 0."""
+        return int(self._ask(do="add", counter=counter, value=_number("delta", delta))["value"])
+
+    def count(self, counter: str) -> int:
+        """Returns the value of a counter: 0 if no program has added to it."""
+        return self._count(counter)[0]
+
+    def _count(self, counter: str) -> tuple[int, int]:
+        """Returns the value of a counter with its version."""
+        try:
+            answer = self._ask(do="get", counter=counter)
+            return answer["value"], answer["version"]
+        except DataError as e:
+            if e.outcome == "not found":
+                return 0, 0
+            raise
+
+    @staticmethod
+    def _entry(key: str, answer: dict[str, Any]) -> Entry:
+        value = base64.b64decode(answer["bytes"]) if "bytes" in answer else answer["value"]
+        return Entry(key, value, answer["version"])
+
+    def _ask(self, **request: Any) -> dict[str, Any]:
+        """Sends a request and returns its answer."""
+        request["space"] = self._space
+        if request.get("version", 0) is None:
+            del request["version"]
+        answer = self._answer(request, time.monotonic() + _ANSWER)
+        outcome = answer.get("outcome", "")
+        if outcome == "done":
+            return answer
+        raise (UnknownOutcome if outcome == "unknown" else DataError)(outcome, answer.get("text", ""))
+
+    def _answer(self, request: dict[str, Any], until: float) -> dict[str, Any]:
+        """Asks one daemon after the other, unless the one that was lost has perhaps made the change."""
+        while True:
+            try:
+                session = self._session._present(until)
+            except TimeoutError as e:
+                raise DataError("unanswered", "nothing was changed: %s" % e) from e
+            try:
+                return session._request(request, until)
+            except _Unanswered as e:
+                goes_on = self._session._give_up(session, e.why or Error(Code.CONNECTION_CLOSED, str(e)))
+                if request["do"] in ("put", "delete", "add", "transact"):
+                    raise UnknownOutcome("unknown", "%s; the change may have taken effect" % e) from e
+                if e.why is None:
+                    raise DataError("unanswered", str(e)) from e
+                if not goes_on:
+                    raise e.why from e
+            except Error as e:  # it was sent only in part, which a daemon ignores
+                if e.code != Code.CONNECTION_CLOSED or not self._session._give_up(session, e):
+                    raise
+
+
+def _stored(value: Any) -> dict[str, Any]:
+    """Returns the fields of a request that have a value."""
+    if isinstance(value, (bytes, bytearray, memoryview)):
+        return {"bytes": base64.b64encode(value).decode()}
+    return {"value": value}

@@ -1,0 +1,263 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Connects to daemons in the Evensong protocol.
+
+Numbers in comments are sections of docs/wire/evensong-protocol.md."""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import ssl
+import struct
+import threading
+import time
+from collections.abc import Sequence
+from typing import Callable, Optional, Union
+
+from ._address import _parse_address
+from ._arguments import _until
+from ._errors import _LOST, Code, Error
+from ._handshake import Auth, _refusal
+from ._native import (
+    _CHOICE,
+    _CLOSE,
+    _CREDENTIALS,
+    _DATA,
+    _WELCOME,
+    _closed,
+    _Fields,
+    _native_frame,
+    _native_name,
+    _NativeDecoder,
+)
+from ._roamer import _PAUSE
+from ._sockets import _context, _dial, _readable, _Secure, _tls_error, _watch
+from ._version import __version__
+
+# Seconds:
+_TICK = 0.25  # between checks of the time
+_SEARCH_TICK = 0.02  # the same while the program searches for a better daemon
+_QUIET, _QUIET_WATCH = 0.2, 1.5  # of silence until a ping; the second while the program only watches
+_DEAF = 0.45  # without an answer to it, until the program searches for a better daemon
+_MUTE = 3.0  # the same, until it gives up the connection in any case
+_ALONE = 0.2  # without a majority, until it searches
+_STALLED = 0.7  # without an answer to a request, until it searches
+_STUCK = 2.0  # the same, until it sends its changes again
+_FORGET = 10.0  # for which a majority works without a daemon, until the program forgets its addresses
+_UNSENT = 5.0  # until a call fails if no daemon accepts its change
+_ASK = 0.45  # between requests about the session
+# The most bytes that may wait for a loop over watch.
+_BEHIND = 8 << 20
+# The most addresses of daemons that have left.
+_MOST_FORMER = 256
+# Operations without an answer. The daemons keep 10,000 answers for a program.
+_MOST_SENT = 4096
+
+
+class _Link:
+    """A connection in the Evensong protocol. One thread reads. Another one writes, so that push never waits."""
+
+    def __init__(
+        self, address: str, auth: Sequence[Auth], timeout: Optional[float], ssl_context: Optional[ssl.SSLContext]
+    ) -> None:
+        self.address = address
+        self.decoder = _NativeDecoder()
+        at = _parse_address(address)
+        context = _context(at, ssl_context)
+        until = _until(timeout)
+        sock = _dial(at, timeout)
+        self._sock: Union[socket.socket, _Secure] = sock
+        self._out: list[bytes] = []
+        self._more = threading.Condition()
+        self._open = True
+        self.heard = time.monotonic()  # when the last byte came
+        try:
+            _watch(sock)
+            if context is not None:
+                self._sock = _Secure(sock, context, at.host)
+                self._sock.handshake(lambda: None if until is None else max(until - time.monotonic(), 0.001))
+                sock.settimeout(timeout)
+            self._sock.sendall(self._hello(auth))
+            self.frames: list[tuple[int, bytes]] = []
+            self._welcome(until)
+            sock.settimeout(None)
+        except socket.timeout as e:
+            sock.close()
+            raise Error(Code.CONNECTION_CLOSED, "the daemon did not answer in time") from e
+        except OSError as e:
+            sock.close()
+            raise _tls_error(e) from e
+        except (struct.error, ValueError, KeyError) as e:
+            sock.close()
+            raise Error(Code.ILLEGAL_MESSAGE, "%s does not speak the Evensong protocol: %s" % (address, e)) from e
+        except BaseException:
+            sock.close()
+            raise
+        threading.Thread(target=self._write, name="evensong.Space writes", daemon=True).start()
+
+    @staticmethod
+    def _hello(auth: Sequence[Auth]) -> bytes:
+        rest = (
+            struct.pack("<BBHI", 0, 1, 0, 5000)
+            + b"\0"
+            + _native_name("evensong.py " + __version__)
+            + _native_name("data")
+        )
+        out = b"EVS\1" + struct.pack("<I", len(rest)) + rest
+        out += _native_frame(_CHOICE, bytes((len(auth),)) + b"".join(_native_name(a.name) for a in auth))
+        return out + b"".join(
+            _native_frame(_CREDENTIALS, _native_name(a.name) + a.credentials) for a in auth if a.credentials
+        )
+
+    def _welcome(self, until: Optional[float]) -> None:
+        """Reads up to WELCOME (2.4). Frames behind it stay in frames."""
+        first = True
+        while True:
+            if until is not None and not _readable(self._sock, until - time.monotonic()):
+                raise Error(Code.CONNECTION_CLOSED, "the daemon did not answer in time")
+            data = self._sock.recv(1 << 16)
+            if not data:
+                raise Error(Code.CONNECTION_CLOSED, "the daemon closed the connection during the handshake")
+            if first and data[0] >= 0x80:
+                raise _refusal(data[0])
+            first = False
+            self.frames += self.decoder.feed(data)
+            while self.frames:
+                kind, body = self.frames.pop(0)
+                f = _Fields(body)
+                if kind == _CLOSE:
+                    raise _closed(f)
+                if kind == _WELCOME:
+                    _, count, _, interval = f.numbers("BBHI")
+                    f.take(16)
+                    self.interval = interval / 1000 or 1e9
+                    f.name()
+                    f.name()
+                    self.daemon = f.name()
+                    self.data = "#!data#" + self.daemon
+                    for _ in range(2 + count):
+                        f.name()
+                    self.peers = f.daemons()
+                    return
+
+    def push(self, kind: int, body: bytes = b"") -> None:
+        """Sends a frame soon."""
+        with self._more:
+            self._out.append(_native_frame(kind, body))
+            self._more.notify()
+
+    def read(self, timeout: float) -> list[tuple[int, bytes]]:
+        """Returns the frames that arrive, or none after a timeout."""
+        frames, self.frames = self.frames, []
+        if frames:
+            return frames
+        try:
+            if not _readable(self._sock, timeout):
+                return []
+            data = self._sock.recv(1 << 18)
+        except (OSError, ValueError) as e:
+            raise Error(Code.CONNECTION_CLOSED, "%s: %s" % (e, _LOST)) from e
+        if not data:
+            raise Error(Code.CONNECTION_CLOSED, _LOST)
+        self.heard = time.monotonic()
+        return self.decoder.feed(data)
+
+    def has_majority(self, timeout: float) -> bool:
+        """Waits for the first DATA (7.1), and reports whether changes take effect. The frames stay for read."""
+        until = time.monotonic() + timeout
+        frames: list[tuple[int, bytes]] = []
+        while time.monotonic() < until:
+            frames += self.read(_TICK)
+            reports = [body for kind, body in frames if kind == _DATA and body]
+            if reports:
+                self.frames = frames
+                return bool(reports[-1][0] & 1)
+        return False
+
+    def lists(self, daemon: str) -> bool:
+        """Reports whether a daemon was this one, or in its ring, when the connection began."""
+        return daemon == self.daemon or daemon in self.peers
+
+    def _write(self) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                with self._more:
+                    self._more.wait_for(lambda: self._out or not self._open)
+                    if not self._open:
+                        return
+                    out, self._out = self._out, []
+                self._sock.sendall(b"".join(out))
+
+    def close(self) -> None:
+        with contextlib.suppress(OSError):
+            self._sock.shutdown(socket.SHUT_RDWR)
+        with self._more:
+            self._open = False
+            self._more.notify()
+        self._sock.close()
+
+
+class _Search:
+    """Connects to daemons one shortly after the other, and takes the first that answers. So daemons that are silent
+    cost little time. connect may raise Error. Without a longest pause, each address gets one attempt."""
+
+    def __init__(
+        self,
+        addresses: Sequence[str],
+        connect: Callable[[str], _Link],
+        head_start: float,
+        longest_pause: Optional[float],
+    ) -> None:
+        self._connect, self._longest_pause = connect, longest_pause
+        self._news = threading.Condition()  # guards what follows
+        self._errors: list[Optional[Error]] = [None] * len(addresses)
+        self._link: Optional[_Link] = None
+        self._over = False
+        for i, address in enumerate(addresses):
+            threading.Thread(
+                target=self._try, args=(i, address, i * head_start), name="evensong.Space connects", daemon=True
+            ).start()
+
+    def _try(self, i: int, address: str, delay: float) -> None:
+        with self._news:
+            self._news.wait_for(lambda: self._over or all(self._errors[:i]), delay)
+        pause = 2 * _PAUSE
+        while not self._over:
+            try:
+                link = self._connect(address)
+            except Error as e:
+                with self._news:
+                    self._errors[i] = e
+                    self._news.notify_all()
+                    if self._longest_pause is None:
+                        return
+                    self._news.wait_for(lambda: self._over, pause)
+                pause = min(1.25 * pause, self._longest_pause)
+                continue
+            with self._news:
+                if self._over:
+                    link.close()
+                else:
+                    self._link, self._over = link, True
+                self._news.notify_all()
+
+    def take(self, timeout: float) -> Optional[_Link]:
+        """Returns the connection, or None after a timeout. It returns early if no attempt is left."""
+        with self._news:
+            self._news.wait_for(lambda: self._over or self._longest_pause is None and all(self._errors), timeout)
+            link, self._link = self._link, None
+            return link
+
+    def refusal(self) -> Optional[Error]:
+        """Returns the error of the last address, once all have one."""
+        with self._news:
+            return self._errors[-1] if all(self._errors) and not self._over else None
+
+    def end(self) -> None:
+        """Ends the attempts, and closes a connection that was not taken."""
+        with self._news:
+            self._over = True
+            self._news.notify_all()
+        link = self.take(0)
+        if link is not None:
+            link.close()

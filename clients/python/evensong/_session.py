@@ -1,0 +1,364 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A session with one daemon, for threads."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import json
+import socket
+import ssl
+import threading
+import time
+from collections import deque
+from collections.abc import Iterator, Sequence
+from typing import Any, Callable, Optional, Union
+
+from ._address import _parse_address
+from ._arguments import _patience, _until
+from ._codec import Decoder, _Frames
+from ._errors import _LOST, Code, Error
+from ._events import Event, Message, Service
+from ._handshake import NULL, Auth, Handshake
+from ._sockets import _CLOSE_TIMEOUT, _context, _dial, _readable, _Secure, _tls_error
+
+
+class _Call:
+    """A request for replicated data that waits for its answer."""
+
+    def __init__(self, number: str) -> None:
+        self.number = number
+        self.answer: dict[str, Any] = {}
+
+    def encode(self, request: dict[str, Any]) -> bytes:
+        return json.dumps({"id": self.number, **request}, ensure_ascii=False, allow_nan=False).encode()
+
+
+class _Unanswered(Exception):
+    """A request for replicated data was sent, and no answer came. why is the loss of the session, if that is the
+    reason."""
+
+    def __init__(self, e: Exception) -> None:
+        self.why = e if isinstance(e, Error) else None
+        late = "the daemon did not answer in time; it may run a release without replicated data"
+        super().__init__(str(e) if self.why else late)
+
+
+# The IDs of these requests begin with this prefix. Programs may send requests of their own, and receive their answers
+# as messages.
+_CALL = "Data "
+
+
+class _Inbox:
+    """What a session has received: events for the program, and answers to requests for replicated data."""
+
+    def __init__(self, handshake: Handshake) -> None:
+        self.events: deque[Event] = deque()
+        self.fault: Optional[Error] = None  # the reason for the end of events
+        self.data = "#!data#" + handshake.private.rpartition("#")[2]  # the daemon's address for requests
+        self._decoder = Decoder(handshake.private)
+        self._numbers = itertools.count(1)
+        self._calls: dict[str, _Call] = {}
+        self.take(handshake.rest)
+
+    def take(self, data: bytes) -> None:
+        """Decodes received bytes."""
+        if not data:
+            return
+        self._decoder.feed(data)
+        try:
+            event = self._decoder.next()
+            while event is not None:
+                if not isinstance(event, Message) or event.sender != self.data or not self._is_answer(event.data):
+                    self.events.append(event)
+                event = self._decoder.next()
+        except Error as e:
+            self.fault = e
+
+    def event(self) -> Optional[Event]:
+        """Takes the next event. Several threads may call it."""
+        try:
+            return self.events.popleft()
+        except IndexError:
+            return None
+
+    def begin(self) -> _Call:
+        call = _Call(_CALL + str(next(self._numbers)))
+        self._calls[call.number] = call
+        return call
+
+    def end(self, call: _Call) -> None:
+        del self._calls[call.number]
+
+    def _is_answer(self, data: bytes) -> bool:
+        answer = json.loads(data.partition(b"\n")[0])
+        number = answer.get("id", "")
+        call = self._calls.get(number)
+        if call is not None:
+            call.answer = answer
+        return bool(number.startswith(_CALL))  # the others were abandoned
+
+
+class Session(_Frames):
+    """A connection to a daemon. connect opens it.
+
+    Several threads may send and receive at the same time. Each event goes to one of them. Iterating over a session
+    returns its events. The loop ends after disconnect, and raises Error if the session is lost. A lost session is not
+    opened again: see Roamer."""
+
+    def __init__(self, sock: Union[socket.socket, _Secure], handshake: Handshake) -> None:
+        self._sock = sock
+        self.private_group = handshake.private
+        """The name of this session, "#name#daemon". A message to it reaches only this session."""
+        self.daemon_version = handshake.daemon_version
+        self._inbox = _Inbox(handshake)
+        self._send_lock = threading.Lock()
+        self._turn = threading.Condition()
+        self._reading = False  # a thread reads, for all waiting ones
+        self._address = ""
+        self._closed = False
+
+    def __enter__(self) -> Session:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.disconnect()
+
+    def __repr__(self) -> str:
+        return "<evensong.Session %s%s>" % (self.private_group, ", closed" if self._closed else "")
+
+    def fileno(self) -> int:
+        """Returns the socket's file descriptor, for select. One read takes many events from the socket, so select does
+        not know of those in memory: receive while poll returns True, and only then select."""
+        return self._sock.fileno()
+
+    def join(self, group: str) -> None:
+        """Asks the daemon to add this session to a group. The next View of the group confirms it. Joining twice has
+        no effect."""
+        self._send(self._join(group))
+
+    def leave(self, group: str) -> None:
+        """Asks the daemon to remove this session from a group. A SelfLeave confirms it. Without membership nothing
+        happens."""
+        self._send(self._leave(group))
+
+    def multicast(self, data: bytes, *groups: str, service: int = Service.AGREED, type: int = 0) -> None:
+        """Sends a message to all members of the groups. A group can also be the private group of a session.
+
+        It returns when the message is on its way, and blocks while the daemon accepts no more data. A member must
+        also receive, in another thread if necessary: the daemon closes sessions that do not read."""
+        self._send(self._multicast(data, groups, service, type))
+
+    def receive(self, timeout: Optional[float] = None) -> Event:
+        """Returns the next event. Raises TimeoutError after timeout seconds. None waits without a limit."""
+        until = _until(timeout)
+        while True:
+            event = self._inbox.event()
+            if event is not None:
+                return event
+            self._wait(lambda: len(self._inbox.events) > 0, until)
+
+    def poll(self) -> bool:
+        """Reports whether receive would return at once."""
+        if self._inbox.events:
+            return True
+        try:
+            self._wait(lambda: len(self._inbox.events) > 0, time.monotonic())
+        except TimeoutError:
+            return False
+        return True
+
+    def __iter__(self) -> Iterator[Event]:
+        while True:
+            try:
+                yield self.receive()
+            except Error:
+                if self._closed:
+                    return
+                raise
+
+    def disconnect(self) -> None:
+        """Ends the session. Messages sent before are still delivered. The end of a with block calls disconnect. It
+        may be called more than once."""
+        with self._send_lock:
+            if self._closed:
+                return
+            self._closed = True  # first, so that a receiver knows which side has closed
+            with contextlib.suppress(OSError, ValueError):
+                self._sock.sendall(self._kill())
+                # A close with unread bytes would be a reset, which can destroy bytes that the daemon has not read.
+                self._sock.shutdown(socket.SHUT_WR)
+                until = time.monotonic() + _CLOSE_TIMEOUT
+                while _readable(self._sock, until - time.monotonic()) and self._sock.recv(1 << 16):
+                    pass
+        self.kill()
+
+    def close(self) -> None:
+        """Does the same as disconnect."""
+        self.disconnect()
+
+    def kill(self) -> None:
+        """Closes the connection at once. Messages may be lost. Any thread may call it, more than once."""
+        self._closed = True
+        with contextlib.suppress(OSError):
+            self._sock.shutdown(socket.SHUT_RDWR)  # wakes a thread that is receiving
+        self._sock.close()
+
+    def _send(self, frame: bytes) -> None:
+        if self._closed:
+            raise Error(Code.ILLEGAL_SESSION)
+        with self._send_lock:
+            try:
+                self._sock.sendall(frame)
+            except OSError as e:
+                if self._closed:  # by another thread, meanwhile
+                    raise Error(Code.ILLEGAL_SESSION) from e
+                raise Error(Code.CONNECTION_CLOSED, "%s: %s" % (e, _LOST)) from e
+
+    def _wait(self, ready: Callable[[], bool], until: Optional[float]) -> None:
+        """Reads until ready returns True. One of the threads that wait reads for all."""
+        while True:
+            with self._turn:
+                if ready():
+                    return
+                fault = self._inbox.fault
+                if fault is not None and not self._closed:
+                    raise Error(fault.code, fault.detail)
+                left = None if until is None else until - time.monotonic()
+                if self._reading:
+                    if left is not None and left <= 0:
+                        raise TimeoutError("no event in time")
+                    self._turn.wait(left)
+                    continue
+                self._reading = True
+            data, lost = b"", None
+            try:
+                data = self._read(left)
+            except Error as e:
+                lost = e
+                raise
+            finally:
+                with self._turn:
+                    self._reading = False
+                    self._inbox.take(data)
+                    self._inbox.fault = lost or self._inbox.fault
+                    self._turn.notify_all()
+
+    def _request(self, request: dict[str, Any], until: float) -> dict[str, Any]:
+        """Sends a request for replicated data, and returns the answer."""
+        call = self._inbox.begin()
+        try:
+            self.multicast(call.encode(request), self._inbox.data, service=Service.FIFO)
+            try:
+                self._wait(lambda: bool(call.answer), until)
+            except (Error, TimeoutError) as e:
+                raise _Unanswered(e) from e
+            return call.answer
+        finally:
+            self._inbox.end(call)
+
+    def _present(self, until: Optional[float]) -> Session:
+        return self
+
+    def _give_up(self, session: Session, why: Error) -> bool:
+        """Reports whether another session follows. A Roamer has others."""
+        return False
+
+    def _abandon(self, why: Error) -> None:
+        """Ends a session whose daemon is lost. receive still returns what has arrived, and then raises the reason."""
+        with contextlib.suppress(OSError):
+            self._sock.shutdown(socket.SHUT_RDWR)
+        with contextlib.suppress(Error, TimeoutError):
+            self._wait(lambda: False, time.monotonic() + _CLOSE_TIMEOUT)
+        self._inbox.fault = why
+        self._sock.close()
+
+    def _read(self, timeout: Optional[float]) -> bytes:
+        """Waits for bytes. It does not use the socket's timeout, because senders share it."""
+        if self._closed:
+            raise Error(Code.ILLEGAL_SESSION)
+        try:
+            ready = timeout is None or _readable(self._sock, timeout)
+            data = self._sock.recv(1 << 16) if ready else b""
+        except (OSError, ValueError) as e:  # a TimeoutError here is that of the connection
+            if self._closed:
+                raise Error(Code.ILLEGAL_SESSION) from e
+            raise Error(Code.CONNECTION_CLOSED, "%s: %s" % (e, _LOST)) from e
+        if not ready:
+            raise TimeoutError("no event in time")
+        if not data:
+            raise Error(Code.ILLEGAL_SESSION) if self._closed else Error(Code.CONNECTION_CLOSED, _LOST)
+        return data
+
+
+def connect(
+    address: str = "",
+    name: str = "",
+    *,
+    membership: bool = True,
+    priority: int = 0,
+    auth: Sequence[Auth] = (NULL,),
+    timeout: Optional[float] = 5.0,
+    ssl_context: Optional[ssl.SSLContext] = None,
+) -> Session:
+    """Opens a session with a daemon.
+
+    address has one of these forms:
+
+        4803                   this machine, over the Unix socket /tmp/4803; the default
+        4803@host              TCP
+        host:4803              the same
+        unix:/path             a Unix socket
+        evensongs://host:4803  TCP with TLS
+
+    name is 1 to 10 characters long and unique at the daemon. If it is empty, the daemon chooses one. Without membership
+    the session receives no views, transitions and self-leaves. timeout limits the time for opening the session, in
+    seconds. None means no limit.
+
+    ssl_context enables TLS and sets the trusted authorities and the client certificate. By default evensongs:// trusts
+    the authorities of the system.
+
+    If the daemon refuses the session, the code of the Error tells why. evensong:// before an address has no effect:
+    this module always uses the Spread protocol."""
+    at = _parse_address(address)
+    handshake = Handshake(name, membership, priority, auth)
+    timeout = _patience(timeout)
+    until = None if timeout is None else time.monotonic() + timeout
+    context = _context(at, ssl_context)
+
+    def rest() -> Optional[float]:
+        left = None if until is None else until - time.monotonic()
+        if left is not None and left <= 0:
+            raise Error(Code.CONNECTION_CLOSED, "the daemon did not answer in time")
+        return left
+
+    sock: Union[socket.socket, _Secure] = _dial(at, timeout)
+    try:
+        if context is not None and isinstance(sock, socket.socket):
+            secure = _Secure(sock, context, at.host)
+            secure.handshake(rest)
+            sock = secure
+        block = handshake.start()
+        while True:
+            if block:
+                sock.sendall(block)
+            if handshake.done:
+                break
+            sock.settimeout(rest())
+            data = sock.recv(1 << 12)
+            if not data:
+                raise Error(Code.CONNECTION_CLOSED, "the daemon closed the connection during the handshake")
+            block = handshake.feed(data)
+        sock.settimeout(None)
+        session = Session(sock, handshake)
+        session._address = address
+        return session
+    except socket.timeout as e:
+        sock.close()
+        raise Error(Code.CONNECTION_CLOSED, "the daemon did not answer in time") from e
+    except OSError as e:
+        sock.close()
+        raise _tls_error(e) from e
+    except BaseException:
+        sock.close()
+        raise

@@ -1,0 +1,248 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Opens sockets to daemons, with or without TLS."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import select
+import socket
+import ssl
+import threading
+import time
+from typing import Callable, Optional, Union
+
+from ._address import _Address
+from ._arguments import _wrong
+from ._errors import Code, Error
+from ._handshake import _refusal
+
+# How long disconnect waits for the daemon to close the connection, in seconds.
+_CLOSE_TIMEOUT = 2.0
+
+# For a Roamer, a daemon is lost if its machine acknowledges nothing for so many seconds.
+_SILENCE = 30
+
+
+def _context(at: _Address, given: Optional[ssl.SSLContext]) -> Optional[ssl.SSLContext]:
+    """Returns the TLS settings, or None for a connection without TLS."""
+    if given is not None and not isinstance(given, ssl.SSLContext):
+        raise _wrong("ssl_context", given, "ssl.SSLContext", 'ssl.create_default_context(cafile="ca.crt"), for example')
+    if not at.secure and given is None:
+        return None
+    if at.path:
+        raise Error(
+            Code.ILLEGAL_SPREAD, "TLS does not work over the Unix socket %s; use host:port, or do not use TLS" % at.path
+        )
+    return given or ssl.create_default_context()
+
+
+def _tls_error(e: OSError) -> Error:
+    """Explains why TLS failed. The daemon rejects a client certificate only after the handshake (TLS 1.3)."""
+    if isinstance(e, ssl.SSLCertVerificationError):
+        hint = (
+            "pass the authority that signed it: ssl_context=ssl.create_default_context(cafile=...); "
+            "the certificate must name the host of the address"
+        )
+        return Error(Code.REJECT_AUTH, "the daemon's certificate is not valid: %s; %s" % (e.verify_message, hint))
+    reason = str(getattr(e, "reason", "") or "")
+    for part, code, text in (
+        (
+            "ALERT_HANDSHAKE_FAILURE",
+            Code.CONNECTION_CLOSED,
+            "the daemon does not offer TLS; connect without TLS, or set TLSCertificate and TLSKey at the daemon",
+        ),
+        (
+            "WRONG_VERSION_NUMBER",
+            Code.CONNECTION_CLOSED,
+            "the server does not speak TLS; connect without TLS, or set TLSCertificate and TLSKey at the daemon",
+        ),
+        (
+            "CERTIFICATE_REQUIRED",
+            Code.REJECT_AUTH,
+            "the daemon requires a client certificate; load it with ssl_context.load_cert_chain(certfile, keyfile)",
+        ),
+        (
+            "CERTIFICATE",
+            Code.REJECT_AUTH,
+            "the daemon rejected this certificate; an authority in its TLSClientCA must have signed it",
+        ),
+        (
+            "UNKNOWN_CA",
+            Code.REJECT_AUTH,
+            "the daemon rejected this certificate; an authority in its TLSClientCA must have signed it",
+        ),
+    ):
+        if part in reason:
+            return Error(code, "%s (%s)" % (text, e))
+    return Error(Code.CONNECTION_CLOSED, str(e))
+
+
+class _Secure:
+    """TLS on a socket, with the methods of a socket that a session uses.
+
+    ssl.SSLSocket does not support one thread that receives while another one sends. So TLS works in memory here, under
+    a lock that no thread holds while it waits for the network."""
+
+    def __init__(self, sock: socket.socket, context: ssl.SSLContext, host: str) -> None:
+        self._sock = sock
+        self._in, self._out = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._in, self._out, server_hostname=host)
+        self._lock = threading.Lock()  # of the three above
+        self._write_lock = threading.Lock()  # locked before the other one: keeps the order of TLS records
+        self._plain = b""  # decrypted, not received; only for the receiving thread
+        self._ended = False
+
+    def handshake(self, left: Callable[[], Optional[float]]) -> None:
+        """Runs the handshake. left returns the remaining seconds."""
+        first = True
+        while True:
+            try:
+                self._tls.do_handshake()
+            except ssl.SSLWantReadError:
+                pass
+            else:
+                self._flush()
+                return
+            finally:
+                with contextlib.suppress(OSError):
+                    self._flush()  # an alert, too
+            self._sock.settimeout(left())
+            data = self._sock.recv(1 << 16)
+            if first and data and data[0] >= 0x80:
+                raise _refusal(data[0])  # before it reads our data, or without support for TLS
+            first = False
+            if not data:
+                raise Error(Code.CONNECTION_CLOSED, "the daemon closed the connection during the TLS handshake")
+            self._in.write(data)
+
+    def _flush(self) -> None:
+        with self._write_lock:
+            with self._lock:
+                data = self._out.read()
+            if data:
+                self._sock.sendall(data)
+
+    def wait(self, timeout: Optional[float]) -> bool:
+        """Reports whether data or the end of the stream arrives within timeout seconds."""
+        until = None if timeout is None else time.monotonic() + max(timeout, 0)
+        while not self._plain and not self._ended:
+            with self._lock:
+                try:
+                    self._plain = self._tls.read(1 << 16)
+                    self._ended = not self._plain
+                except ssl.SSLWantReadError:
+                    pass
+                except ssl.SSLZeroReturnError:
+                    self._ended = True
+                answer = self._out.pending > 0
+            if answer:
+                self._flush()
+            if self._plain or self._ended:
+                break
+            if until is not None and not _readable(self._sock, until - time.monotonic()):
+                return False
+            data = self._sock.recv(1 << 16)
+            with self._lock:
+                if data:
+                    self._in.write(data)
+                else:
+                    self._ended = True  # without a close message of TLS, as from a killed daemon
+        return True
+
+    def recv(self, size: int) -> bytes:
+        self.wait(self._sock.gettimeout())
+        data, self._plain = self._plain[:size], self._plain[size:]
+        if not data and not self._ended:
+            raise socket.timeout("timed out")
+        return data
+
+    def sendall(self, data: bytes) -> None:
+        with self._write_lock:
+            with self._lock:
+                view = memoryview(data)
+                while view:
+                    view = view[self._tls.write(view) :]
+                out = self._out.read()
+            self._sock.sendall(out)
+
+    def shutdown(self, how: int) -> None:
+        if how == socket.SHUT_WR:
+            with self._lock:
+                with contextlib.suppress(ssl.SSLWantReadError):
+                    self._tls.unwrap()  # sends the close message; recv reads the answer
+            self._flush()
+        self._sock.shutdown(how)
+
+    def settimeout(self, seconds: Optional[float]) -> None:
+        self._sock.settimeout(seconds)
+
+    def fileno(self) -> int:
+        return self._sock.fileno()
+
+    def close(self) -> None:
+        self._sock.close()
+
+
+def _readable(sock: Union[socket.socket, _Secure], timeout: float) -> bool:
+    if isinstance(sock, _Secure):
+        return sock.wait(timeout)
+    if not hasattr(select, "poll"):  # Windows
+        return bool(select.select([sock], [], [], max(timeout, 0))[0])
+    p = select.poll()
+    p.register(sock, select.POLLIN)
+    return bool(p.poll(max(math.ceil(timeout * 1000), 0)))
+
+
+def _no_daemon(at: _Address, e: Exception) -> Error:
+    """Explains why there is no connection."""
+    where = "socket " + at.path if at.path else "%s port %d" % (at.host, at.port)
+    if isinstance(e, socket.gaierror):
+        return Error(Code.ILLEGAL_SPREAD, "the host %r has no address: %s" % (at.host, e.strerror))
+    if not isinstance(e, OSError):
+        return Error(Code.ILLEGAL_SPREAD, "%s: %s" % (where, e))  # an invalid host name, a path with zero bytes
+    if isinstance(e, FileNotFoundError):
+        why = "there is no " + where
+    elif isinstance(e, ConnectionRefusedError):
+        why = "no daemon listens at " + where
+    elif isinstance(e, socket.timeout):
+        why = "no answer from %s in time" % where
+    else:
+        why = "%s: %s" % (where, e.strerror or e)
+    return Error(
+        Code.COULD_NOT_CONNECT,
+        why + '; start a daemon, for example with "evensong dev", or connect to another host: "4803@host"',
+    )
+
+
+def _dial(at: _Address, timeout: Optional[float]) -> socket.socket:
+    try:
+        if at.path:
+            sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+            try:
+                sock.settimeout(timeout)
+                sock.connect(at.path)
+            except BaseException:
+                sock.close()
+                raise
+            return sock
+        sock = socket.create_connection((at.host, at.port), timeout)
+    except (OSError, ValueError) as e:
+        raise _no_daemon(at, e) from e
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    return sock
+
+
+def _watch(sock: socket.socket) -> None:
+    """Lets the system close the connection if the daemon's machine is silent."""
+    if sock.family == getattr(socket, "AF_UNIX", None):
+        return
+    for option, value in (
+        ("TCP_KEEPIDLE", _SILENCE // 2),
+        ("TCP_KEEPINTVL", _SILENCE // 6),
+        ("TCP_KEEPCNT", 3),
+        ("TCP_USER_TIMEOUT", 1000 * _SILENCE),
+    ):
+        if hasattr(socket, option):  # not every system has all
+            sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
