@@ -102,7 +102,7 @@ func TestInstall(t *testing.T) {
 	}
 }
 
-// TestWholePackage: a copy of the folder beside a program, the wheel and the source archive each have the whole package.
+// TestWholePackage: a copy of the folder, the wheel and the source archive each have the whole package.
 func TestWholePackage(t *testing.T) {
 	py, beside, dist := interpreter(t), t.TempDir(), t.TempDir()
 	if err := os.CopyFS(filepath.Join(beside, "evensong"), os.DirFS("evensong")); err != nil {
@@ -111,7 +111,8 @@ func TestWholePackage(t *testing.T) {
 	built := strings.Fields(command(t, py, "-B", "-S", "build_backend.py", dist))
 	wheel, archive := filepath.Join(dist, built[0]), filepath.Join(dist, built[1])
 	command(t, py, "-S", "-m", "tarfile", "-e", archive, dist)
-	const program = "import sys; sys.path.insert(0, sys.argv[1]); import evensong; print(evensong.Space, evensong.__file__)"
+	const program = "import sys; sys.path.insert(0, sys.argv[1]); import evensong; " +
+		"print(evensong.Space, evensong.__file__)"
 	for _, path := range []string{beside, wheel, strings.TrimSuffix(archive, ".tar.gz")} {
 		got := command(t, py, "-I", "-S", "-B", "-c", program, path)
 		if !strings.HasPrefix(got, "<class 'evensong.Space'> "+path) {

@@ -32,7 +32,7 @@ var executable = sync.OnceValues(func() (string, error) {
 })
 
 // interpreter returns the path of Python. It skips the test on machines without one. A run of everything fails there.
-func interpreter(t *testing.T) string {
+func interpreter(t testing.TB) string {
 	t.Helper()
 	path, err := executable()
 	if errors.Is(err, exec.ErrNotFound) && !all {
@@ -46,7 +46,7 @@ func interpreter(t *testing.T) string {
 
 // python returns a command that runs Python. It writes nothing beside the source (-B), and it has no packages of the
 // machine (-S), because the client needs only the standard library.
-func python(t *testing.T, args ...string) *exec.Cmd {
+func python(t testing.TB, args ...string) *exec.Cmd {
 	t.Helper()
 	return exec.CommandContext(t.Context(), interpreter(t), append([]string{"-B", "-S"}, args...)...)
 }

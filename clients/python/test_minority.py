@@ -33,7 +33,7 @@ class TestMinority(unittest.TestCase):
             for t in threads:
                 t.join(WAIT)
             self.assertEqual(outcomes, ["no majority"] * 3)
-            self.assertEqual(len(s._waiting), 0)
+            self.assertEqual(len(s._engine.updates.waiting), 0)
 
 
 if __name__ == "__main__":

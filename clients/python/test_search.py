@@ -20,12 +20,12 @@ class TestSearch(unittest.TestCase):
 
     def test_former_addresses(self) -> None:
         """Addresses that a daemon no longer lists stay, until a majority has worked without them for some time."""
-        with evensong.Space(DAEMONS[0]) as s, s._news:
-            here = DAEMONS[0]
+        with evensong.Space(DAEMONS[0]) as space, space._engine.mutex:
+            s, here = space._engine, DAEMONS[0]
             s._learn(here, {"b": ["b:1"], "c": ["c:1"]})
             s._former = []
             for commits, age, listed, want in ((True, 60, "c", "cb"), (False, 60, "", "cb"), (True, 1, "d", "dcb"), (True, 60, "d", "d")):
-                s._commits, s._listed = commits, time.monotonic() - age
+                s.updates.commits, s._listed = commits, time.monotonic() - age
                 s._learn(here, {name: [name + ":1"] for name in listed})
                 self.assertEqual(s._others(here), [name + ":1" for name in want] + [here])
 

@@ -17,7 +17,8 @@ from typing import Any, Callable, Dict, List
 import evensong
 import test_evensong
 from evensong import Code, DataError, Entry, Error
-from evensong._copies import _Copy
+from evensong._bells import _Bell
+from evensong._copies import _Feed
 from evensong._link import _Link
 from evensong._native import _FRAME, _PIECES, _native_frame, _NativeDecoder
 from test_evensong import DAEMONS, WAIT
@@ -71,7 +72,7 @@ class TestFrames(unittest.TestCase):
 class TestCopies(unittest.TestCase):
     def test_changes_between_parts(self) -> None:
         """What changes while a copy arrives is newer than its later parts, deleted keys included."""
-        copy = _Copy(1, "m", follow=True)
+        copy = _Feed("m", _Bell())
         copy.part(1, 10, [("a", 1, b"old"), ("b", 2, b"old")])
         copy.change("c", 11, b"new")
         copy.change("d", 12, None)

@@ -14,7 +14,8 @@ SelfLeave and Rejected. All members of a group receive them in the same order. A
 
 A member must receive, even if it only sends. Otherwise the daemon closes the session.
 
-Data reads and changes replicated data, which the daemons keep.
+Space reads and changes replicated data, which the daemons keep. It also has locks and elections. AsyncSpace is the same
+for asyncio, and Data makes the basic calls over a session.
 
 Errors of the daemon and of the network raise Error. Its code is the protocol's number. A wrong argument raises
 TypeError or ValueError before anything is sent.
@@ -28,6 +29,7 @@ from typing import Any
 
 from ._address import DEFAULT_PORT
 from ._async_session import AsyncRoamer, AsyncSession, connect_async, roam_async
+from ._async_space import AsyncSpace, AsyncTransaction
 from ._codec import LOCAL_BIG, MAX_BODY, Decoder
 from ._codec import encode_choice as encode_choice
 from ._codec import encode_connect as encode_connect
@@ -36,9 +38,10 @@ from ._data import Data, Entry, Transaction
 from ._errors import Code, DataError, Error, UnknownOutcome
 from ._events import Cause, Event, Message, Rejected, Request, SelfLeave, Service, Transition, View
 from ._handshake import IP, NULL, Auth, Handshake, password
+from ._locks import Leader, Lock
 from ._roamer import Lost, Moved, Roamer, RoamerEvent, roam
 from ._session import Session, connect
-from ._space import Lock, Space
+from ._space import Space
 from ._version import __version__
 
 __all__ = [
@@ -72,7 +75,10 @@ __all__ = [
     "RoamerEvent",
     "Data",
     "Space",
+    "AsyncSpace",
+    "AsyncTransaction",
     "Lock",
+    "Leader",
     "Entry",
     "Transaction",
     "DataError",

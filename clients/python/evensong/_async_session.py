@@ -15,6 +15,7 @@ from ._arguments import _patience
 from ._codec import _Frames, _group
 from ._errors import _LOST, Code, Error
 from ._events import Event, Service
+from ._fork import _Owner
 from ._handshake import NULL, Auth, Handshake
 from ._roamer import Lost, Moved, RoamerEvent, _no_session, _Route
 from ._session import _Inbox
@@ -38,6 +39,7 @@ class AsyncSession(_Frames):
     Several tasks may send and receive at the same time. Each event goes to one of them."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, handshake: Handshake) -> None:
+        self._owner = _Owner()
         self._reader = reader
         self._writer = writer
         self.private_group = handshake.private
@@ -76,6 +78,7 @@ class AsyncSession(_Frames):
 
     async def _wait(self) -> None:
         """Waits until there is something new."""
+        self._owner.check()
         if self._closed:
             raise Error(Code.ILLEGAL_SESSION)
         if self._inbox.fault is not None:
@@ -100,7 +103,7 @@ class AsyncSession(_Frames):
 
     async def disconnect(self) -> None:
         """Ends the session. The end of an async with block calls it. It may be called more than once."""
-        if self._closed:
+        if self._closed or self._owner.forked():
             return
         self._closed = True
         with contextlib.suppress(OSError, RuntimeError, asyncio.TimeoutError):
@@ -125,6 +128,7 @@ class AsyncSession(_Frames):
             pass
 
     async def _send(self, frame: bytes) -> None:
+        self._owner.check()
         if self._closed:
             raise Error(Code.ILLEGAL_SESSION)
         try:
@@ -191,6 +195,7 @@ class AsyncRoamer:
     that opened it. One task may receive."""
 
     def __init__(self, route: _Route, connect: Callable[[str], Awaitable[AsyncSession]], first: AsyncSession) -> None:
+        self._owner = _Owner()
         self._route = route
         self._connect = connect
         self._session: Optional[AsyncSession] = first
@@ -232,6 +237,7 @@ class AsyncRoamer:
 
     async def receive(self) -> RoamerEvent:
         """Returns the next event, as Roamer.receive does. To limit the wait use asyncio.wait_for. No event is lost."""
+        self._owner.check()
         if self._closed:
             raise Error(Code.ILLEGAL_SESSION)
         if self._session is None and self._moving is None:
@@ -254,6 +260,8 @@ class AsyncRoamer:
 
     async def disconnect(self) -> None:
         """Ends the session and the Roamer. It may be called more than once."""
+        if self._owner.forked():
+            return
         self._closed = True
         session, self._session = self._session, None
         if self._moving is not None:

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import dataclasses
 import time
 from collections.abc import Iterator
@@ -13,6 +14,7 @@ from ._arguments import _number, _text, _wrong
 from ._errors import Code, DataError, Error, UnknownOutcome
 from ._roamer import Roamer
 from ._session import Session, _Unanswered
+from ._values import _stored
 
 # How long a daemon may take to answer, in seconds. It gives up itself after ten.
 _ANSWER = 15.0
@@ -33,55 +35,105 @@ class Entry:
 _Result = TypeVar("_Result")
 
 
-class Transaction:
-    """Reads and changes of Data.transact. Changes become visible at its end, for all programs at once."""
+def _decode_entry(key: str, answer: dict[str, Any]) -> Entry:
+    value = base64.b64decode(answer["bytes"]) if "bytes" in answer else answer["value"]
+    return Entry(key, value, answer["version"])
 
-    def __init__(self, data: Data) -> None:
-        self._data = data
+
+def _checked(space: str, request: dict[str, Any]) -> dict[str, Any]:
+    """Checks the types in a request, and completes it."""
+    for field in ("map", "key", "counter"):
+        _text(field, request.get(field, ""))
+    if request.get("version", 0) is None:
+        del request["version"]
+    _number("version", request.get("version", 0))
+    return {**request, "space": space}
+
+
+def _done(answer: dict[str, Any]) -> dict[str, Any]:
+    """Returns an answer, or raises its refusal."""
+    outcome = answer.get("outcome", "")
+    if outcome == "done":
+        return answer
+    raise (UnknownOutcome if outcome == "unknown" else DataError)(outcome, answer.get("text", ""))
+
+
+@contextlib.contextmanager
+def _tolerate(outcome: str) -> Iterator[None]:
+    """Ends a with block quietly at a DataError with this outcome."""
+    try:
+        yield
+    except DataError as e:
+        if e.outcome != outcome:
+            raise
+
+
+class _Draft:
+    """The reads and changes of a transaction. Its subclasses ask the daemons."""
+
+    def __init__(self) -> None:
         self._read: dict[tuple[str, str], Optional[Entry]] = {}
         self._counts: dict[str, tuple[int, int]] = {}  # with their versions
         self._changes: dict[tuple[str, str], dict[str, Any]] = {}
         self._sums: dict[str, int] = {}
 
-    def get(self, map: str, key: str, default: Any = None) -> Any:
-        """Returns the value of a key, or default if there is none. It includes the changes of this transaction."""
+    def _put(self, map: str, key: str, value: Any) -> None:
+        self._changes[_text("map", map), _text("key", key)] = {"do": "put", "map": map, "key": key, **_stored(value)}
+
+    def _delete(self, map: str, key: str) -> None:
+        self._changes[_text("map", map), _text("key", key)] = {"do": "delete", "map": map, "key": key}
+
+    def _add(self, counter: str, delta: int) -> None:
+        self._sums[counter] = self._sums.get(_text("counter", counter), 0) + _number("delta", delta)
+
+    def _knows(self, map: str, key: str) -> bool:
+        return (map, key) in self._changes or (map, key) in self._read
+
+    def _get(self, map: str, key: str, default: Any) -> Any:
         change = self._changes.get((map, key))
         if change is not None:
-            return self._data._entry(key, {**change, "version": 0}).value if change["do"] == "put" else default
-        if (map, key) not in self._read:
-            self._read[map, key] = self._data.entry(map, key)
+            return _decode_entry(key, {**change, "version": 0}).value if change["do"] == "put" else default
         entry = self._read[map, key]
         return default if entry is None else entry.value
 
+    def _request(self) -> Optional[dict[str, Any]]:
+        """Returns the request that commits the transaction, or None if a single read needs none."""
+        checks = [{"map": m, "key": k, "version": 0 if e is None else e.version} for (m, k), e in self._read.items()]
+        checks += [{"counter": c, "version": version} for c, (_, version) in self._counts.items()]
+        steps = [*self._changes.values(), *({"do": "add", "counter": c, "value": n} for c, n in self._sums.items())]
+        return {"do": "transact", "if": checks, "then": steps} if steps or len(checks) > 1 else None
+
+
+class Transaction(_Draft):
+    """Reads and changes of Data.transact. Changes become visible at its end, for all programs at once."""
+
+    def __init__(self, data: Data) -> None:
+        super().__init__()
+        self._data = data
+
+    def get(self, map: str, key: str, default: Any = None) -> Any:
+        """Returns the value of a key, or default if there is none. It includes the changes of this transaction."""
+        if not self._knows(map, key):
+            self._read[map, key] = self._data.entry(map, key)
+        return self._get(map, key, default)
+
     def put(self, map: str, key: str, value: Any) -> None:
         """Sets a key."""
-        self._changes[map, key] = {"do": "put", "map": map, "key": key, **_stored(value)}
+        self._put(map, key, value)
 
     def delete(self, map: str, key: str) -> None:
         """Removes a key. It may be missing."""
-        self._changes[map, key] = {"do": "delete", "map": map, "key": key}
+        self._delete(map, key)
 
     def add(self, counter: str, delta: int = 1) -> None:
         """Adds to a counter. A new counter begins at 0."""
-        self._sums[counter] = self._sums.get(counter, 0) + _number("delta", delta)
+        self._add(counter, delta)
 
     def count(self, counter: str) -> int:
         """Returns the value of a counter. It includes the changes of this transaction."""
         if counter not in self._counts:
             self._counts[counter] = self._data._count(counter)
         return self._counts[counter][0] + self._sums.get(counter, 0)
-
-    def _request(self) -> dict[str, Any]:
-        return {
-            "if": [
-                *({"map": m, "key": k, "version": 0 if e is None else e.version} for (m, k), e in self._read.items()),
-                *({"counter": c, "version": version} for c, (_, version) in self._counts.items()),
-            ],
-            "then": [
-                *self._changes.values(),
-                *({"do": "add", "counter": c, "value": n} for c, n in self._sums.items()),
-            ],
-        }
 
 
 class Data:
@@ -93,12 +145,13 @@ class Data:
             print(data.get("limits", "eu"))
 
     Each call waits for its answer, up to 15 seconds. Several threads may call the same Data, also while others receive
-    from the session. With asyncio use asyncio.to_thread.
+    from the session. With asyncio use AsyncSpace.
 
     With a Roamer, calls go on at the next daemon after one is lost. A change that the lost daemon has not answered
     raises UnknownOutcome. It is never sent twice.
 
-    A value is anything that json.dumps accepts, or bytes. Bytes that are valid JSON are read back as what they say."""
+    A value is anything that json.dumps accepts, or bytes. Bytes that are valid JSON are read back as what they say.
+    JSON that Python cannot decode, such as a list nested thousands deep, is read as bytes."""
 
     def __init__(self, session: Union[Session, Roamer], space: str = "main") -> None:
         if not isinstance(session, (Session, Roamer)):
@@ -113,12 +166,9 @@ class Data:
 
     def entry(self, map: str, key: str) -> Optional[Entry]:
         """Returns the value of a key with its version, or None if there is none."""
-        try:
-            return self._entry(key, self._ask(do="get", map=map, key=key))
-        except DataError as e:
-            if e.outcome == "not found":
-                return None
-            raise
+        with _tolerate("not found"):
+            return _decode_entry(key, self._ask(do="get", map=map, key=key))
+        return None
 
     def put(self, map: str, key: str, value: Any, version: Optional[int] = None) -> int:
         """Sets a key, and returns its new version. With version, it does so only if the key has this version. Zero
@@ -135,12 +185,9 @@ class Data:
         while True:
             entry = self.entry(map, key)
             value = change(None if entry is None else entry.value)
-            try:
+            with _tolerate("conflict"):
                 self.put(map, key, value, 0 if entry is None else entry.version)
                 return value
-            except DataError as e:
-                if e.outcome != "conflict":
-                    raise
 
     def transact(self, change: Callable[[Transaction], _Result]) -> _Result:
         """Makes all changes of the function change, or none, and returns its result. It runs again if another program
@@ -157,14 +204,10 @@ class Data:
             tx = Transaction(self)
             result = change(tx)
             request = tx._request()
-            if not request["then"] and len(request["if"]) < 2:
+            with _tolerate("conflict"):
+                if request is not None:
+                    self._ask(**request)
                 return result
-            try:
-                self._ask(do="transact", **request)
-                return result
-            except DataError as e:
-                if e.outcome != "conflict":
-                    raise
 
     def entries(self, map: str) -> Iterator[Entry]:
         """Returns the entries of a map, sorted by key. They come in several parts, so they need not be of one
@@ -180,7 +223,7 @@ class Data:
                     if found is not None:
                         yield found
                 else:
-                    yield self._entry(after, e)
+                    yield _decode_entry(after, e)
 
     def add(self, counter: str, delta: int = 1) -> int:
         """Adds to a counter, and returns its new value. A new counter begins at 0."""
@@ -192,29 +235,14 @@ class Data:
 
     def _count(self, counter: str) -> tuple[int, int]:
         """Returns the value of a counter with its version."""
-        try:
+        with _tolerate("not found"):
             answer = self._ask(do="get", counter=counter)
             return answer["value"], answer["version"]
-        except DataError as e:
-            if e.outcome == "not found":
-                return 0, 0
-            raise
-
-    @staticmethod
-    def _entry(key: str, answer: dict[str, Any]) -> Entry:
-        value = base64.b64decode(answer["bytes"]) if "bytes" in answer else answer["value"]
-        return Entry(key, value, answer["version"])
+        return 0, 0
 
     def _ask(self, **request: Any) -> dict[str, Any]:
         """Sends a request and returns its answer."""
-        request["space"] = self._space
-        if request.get("version", 0) is None:
-            del request["version"]
-        answer = self._answer(request, time.monotonic() + _ANSWER)
-        outcome = answer.get("outcome", "")
-        if outcome == "done":
-            return answer
-        raise (UnknownOutcome if outcome == "unknown" else DataError)(outcome, answer.get("text", ""))
+        return _done(self._answer(_checked(self._space, request), time.monotonic() + _ANSWER))
 
     def _answer(self, request: dict[str, Any], until: float) -> dict[str, Any]:
         """Asks one daemon after the other, unless the one that was lost has perhaps made the change."""
@@ -236,10 +264,3 @@ class Data:
             except Error as e:  # it was sent only in part, which a daemon ignores
                 if e.code != Code.CONNECTION_CLOSED or not self._session._give_up(session, e):
                     raise
-
-
-def _stored(value: Any) -> dict[str, Any]:
-    """Returns the fields of a request that have a value."""
-    if isinstance(value, (bytes, bytearray, memoryview)):
-        return {"bytes": base64.b64encode(value).decode()}
-    return {"value": value}

@@ -6,6 +6,7 @@ Numbers in comments are sections of docs/wire/client-protocol.md."""
 from __future__ import annotations
 
 import enum
+from typing import Any
 
 
 class Code(enum.IntEnum):
@@ -70,6 +71,9 @@ class Error(Exception):
         self.detail = detail
         super().__init__(text + (": " + detail if detail else ""))
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.code, self.detail), self.__dict__
+
 
 class DataError(Exception):
     """A request for replicated data was refused, and changed nothing. outcome is the reason as a fixed word, such as
@@ -78,6 +82,9 @@ class DataError(Exception):
     def __init__(self, outcome: str, text: str) -> None:
         self.outcome = outcome
         super().__init__(text or outcome)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.outcome, str(self)), self.__dict__
 
 
 class UnknownOutcome(DataError):

@@ -6,6 +6,7 @@ Numbers in comments are sections of docs/wire/evensong-protocol.md."""
 from __future__ import annotations
 
 import contextlib
+import queue
 import socket
 import ssl
 import struct
@@ -46,12 +47,8 @@ _STUCK = 2.0  # the same, until it sends its changes again
 _FORGET = 10.0  # for which a majority works without a daemon, until the program forgets its addresses
 _UNSENT = 5.0  # until a call fails if no daemon accepts its change
 _ASK = 0.45  # between requests about the session
-# The most bytes that may wait for a loop over watch.
-_BEHIND = 8 << 20
 # The most addresses of daemons that have left.
 _MOST_FORMER = 256
-# Operations without an answer. The daemons keep 10,000 answers for a program.
-_MOST_SENT = 4096
 
 
 class _Link:
@@ -67,9 +64,7 @@ class _Link:
         until = _until(timeout)
         sock = _dial(at, timeout)
         self._sock: Union[socket.socket, _Secure] = sock
-        self._out: list[bytes] = []
-        self._more = threading.Condition()
-        self._open = True
+        self._out: queue.SimpleQueue[bytes] = queue.SimpleQueue()  # frames; an empty one ends the writer
         self.heard = time.monotonic()  # when the last byte came
         try:
             _watch(sock)
@@ -142,9 +137,7 @@ class _Link:
 
     def push(self, kind: int, body: bytes = b"") -> None:
         """Sends a frame soon."""
-        with self._more:
-            self._out.append(_native_frame(kind, body))
-            self._more.notify()
+        self._out.put(_native_frame(kind, body))
 
     def read(self, timeout: float) -> list[tuple[int, bytes]]:
         """Returns the frames that arrive, or none after a timeout."""
@@ -181,19 +174,16 @@ class _Link:
     def _write(self) -> None:
         with contextlib.suppress(OSError):
             while True:
-                with self._more:
-                    self._more.wait_for(lambda: self._out or not self._open)
-                    if not self._open:
-                        return
-                    out, self._out = self._out, []
+                out = [self._out.get()]
+                out += [self._out.get() for _ in range(self._out.qsize())]
+                if not all(out):
+                    return
                 self._sock.sendall(b"".join(out))
 
     def close(self) -> None:
         with contextlib.suppress(OSError):
             self._sock.shutdown(socket.SHUT_RDWR)
-        with self._more:
-            self._open = False
-            self._more.notify()
+        self._out.put(b"")
         self._sock.close()
 
 

@@ -5,10 +5,7 @@ Numbers in comments are sections of docs/wire/evensong-protocol.md."""
 
 from __future__ import annotations
 
-import base64
-import json
 import struct
-from typing import Any
 
 from ._errors import Code, DataError, Error
 
@@ -23,7 +20,8 @@ _DATA, _ANSWERED, _COPY, _CHANGED, _KEPT = 78, 79, 81, 82, 83
 _ENTER, _LEAVE, _CANCEL, _ADD, _PUT, _DELETE, _SWAP, _REMOVE, _TRANSACT = 1, 2, 3, 5, 6, 7, 8, 9, 13
 _COUNTER, _MAP = 1, 2
 _OUTCOMES = {1: "done", 2: "conflict", 3: "full", 4: "wrong kind", 5: "frozen", 6: "unknown", 7: "invalid"}
-_GONE, _EARLY = 8, 9
+_GONE, _EARLY, _CROWDED = 8, 9, 10
+_CROWDED_TEXT = "a program can have 10,000 ephemeral entries and calls of lock, and 90,000 programs can have some"
 _REASONS = {
     "conflict": "another program has changed a key",
     "full": "the space is full, or all spaces together have reached DataLimit; delete keys that are not needed",
@@ -122,40 +120,3 @@ def _closed(f: _Fields) -> Error:
     code, _ = f.numbers("bB")
     reason = f.name()
     return Error(code, f.rest().decode(errors="replace") or reason)
-
-
-def _write(do: int, map: str, key: str, arguments: bytes = b"") -> bytes:
-    """Returns a write of a transaction: 1 put, 2 delete, 3 tie."""
-    return bytes((do, _MAP)) + _native_name(map) + _native_key(key) + arguments
-
-
-def _check(c: dict[str, Any]) -> bytes:
-    if "counter" in c:
-        return bytes((_COUNTER,)) + _native_name(c["counter"]) + struct.pack(">QH", c["version"], 0)
-    return bytes((_MAP,)) + _native_name(c["map"]) + struct.pack(">Q", c["version"]) + _native_key(c["key"])
-
-
-def _step(s: dict[str, Any]) -> bytes:
-    if s["do"] == "add":
-        return bytes((4, _COUNTER)) + _native_name(s["counter"]) + struct.pack(">Hq", 0, s["value"])
-    if s["do"] == "delete":
-        return _write(2, s["map"], s["key"])
-    raw = _raw(s)
-    return _write(1, s["map"], s["key"], struct.pack(">I", len(raw)) + raw)
-
-
-def _raw(stored: dict[str, Any]) -> bytes:
-    """Returns a value as the daemons store it: JSON, or the bytes themselves."""
-    if "bytes" in stored:
-        return base64.b64decode(stored["bytes"])
-    return json.dumps(stored["value"], ensure_ascii=False, allow_nan=False).encode()
-
-
-def _value(raw: bytes) -> Any:
-    def wrong(word: str) -> Any:
-        raise ValueError(word)
-
-    try:
-        return json.loads(raw.decode(), parse_constant=wrong)
-    except ValueError:
-        return raw

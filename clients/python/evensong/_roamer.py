@@ -17,6 +17,7 @@ from ._arguments import _until, _wrong
 from ._codec import _group
 from ._errors import Code, Error
 from ._events import Event, Service
+from ._fork import _Owner
 from ._handshake import NULL, Auth
 from ._session import Session, connect
 from ._sockets import _watch
@@ -116,10 +117,12 @@ class Roamer:
     The new session is another member: it has another private group, and misses what happened in between. A message that
     was sent shortly before the loss may or may not have been delivered. A Roamer never sends it again.
 
-    One thread may receive. Any thread may call the other methods, and those of Data."""
+    One thread may receive. Any thread may call the other methods, and those of Data. A forked child cannot
+    use the Roamer of its parent."""
 
     def __init__(self, route: _Route, connect: Callable[[str], Session], first: Session) -> None:
         self._route = route
+        self._owner = _Owner()
         self._connect = connect
         self._changed = threading.Condition()  # guards what follows
         self._session: Optional[Session] = None  # the present one
@@ -154,12 +157,14 @@ class Roamer:
 
     def join(self, group: str) -> None:
         """Joins a group, and joins it again after each move. While there is no session, the next one joins it."""
+        self._owner.check()
         with self._joining:
             self._groups[_group(group)] = None
             self._try(Session.join, group)
 
     def leave(self, group: str) -> None:
         """Leaves a group. The Roamer does not join it again after a move."""
+        self._owner.check()
         with self._joining:
             self._groups.pop(_group(group), None)
             self._try(Session.leave, group)
@@ -178,6 +183,7 @@ class Roamer:
         connects to the next daemon and returns Moved. It tries all addresses, with growing pauses of up to 2 s.
 
         If all daemons refuse the session for a reason that lasts, such as a wrong password, it raises that Error."""
+        self._owner.check()
         until = _until(timeout)
         while True:
             first = self._first()
@@ -198,6 +204,7 @@ class Roamer:
 
     def poll(self) -> bool:
         """Reports whether to call receive: an event is there, or receive has to connect to the next daemon."""
+        self._owner.check()
         with self._changed:
             first = self._line[0] if self._line else None
         try:
@@ -208,6 +215,7 @@ class Roamer:
     def fileno(self) -> int:
         """Returns the socket's file descriptor, for select. It changes when the Roamer moves. Call poll before each
         select, and receive while poll returns True."""
+        self._owner.check()
         with self._changed:
             for first in self._line:
                 if isinstance(first, Session):
@@ -236,6 +244,8 @@ class Roamer:
         self._close(Session.kill)
 
     def _close(self, end: Callable[[Session], None]) -> None:
+        if self._owner.forked():
+            return
         with self._changed:
             self._closed = True
             session, self._session = self._session, None
@@ -265,6 +275,7 @@ class Roamer:
     def _present(self, until: Optional[float]) -> Session:
         """Returns the present session, or waits for the next one. A thread of its own connects, as that can take longer
         than the caller waits."""
+        self._owner.check()
         with self._changed:
             while self._session is None:
                 if self._closed:

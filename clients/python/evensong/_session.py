@@ -19,8 +19,10 @@ from ._arguments import _patience, _until
 from ._codec import Decoder, _Frames
 from ._errors import _LOST, Code, Error
 from ._events import Event, Message, Service
+from ._fork import _Owner
 from ._handshake import NULL, Auth, Handshake
-from ._sockets import _CLOSE_TIMEOUT, _context, _dial, _readable, _Secure, _tls_error
+from ._sockets import _CLOSE_TIMEOUT, _context, _dial, _readable, _Secure, _send_frame, _tls_error
+from ._values import _decode_answer
 
 
 class _Call:
@@ -91,7 +93,7 @@ class _Inbox:
         del self._calls[call.number]
 
     def _is_answer(self, data: bytes) -> bool:
-        answer = json.loads(data.partition(b"\n")[0])
+        answer = _decode_answer(data)
         number = answer.get("id", "")
         call = self._calls.get(number)
         if call is not None:
@@ -104,10 +106,13 @@ class Session(_Frames):
 
     Several threads may send and receive at the same time. Each event goes to one of them. Iterating over a session
     returns its events. The loop ends after disconnect, and raises Error if the session is lost. A lost session is not
-    opened again: see Roamer."""
+    opened again: see Roamer.
+
+    A session belongs to its process. In a forked child, calls raise Error, and disconnect does nothing."""
 
     def __init__(self, sock: Union[socket.socket, _Secure], handshake: Handshake) -> None:
         self._sock = sock
+        self._owner = _Owner()
         self.private_group = handshake.private
         """The name of this session, "#name#daemon". A message to it reaches only this session."""
         self.daemon_version = handshake.daemon_version
@@ -180,6 +185,8 @@ class Session(_Frames):
     def disconnect(self) -> None:
         """Ends the session. Messages sent before are still delivered. The end of a with block calls disconnect. It
         may be called more than once."""
+        if self._owner.forked():
+            return
         with self._send_lock:
             if self._closed:
                 return
@@ -199,17 +206,20 @@ class Session(_Frames):
 
     def kill(self) -> None:
         """Closes the connection at once. Messages may be lost. Any thread may call it, more than once."""
+        if self._owner.forked():
+            return
         self._closed = True
         with contextlib.suppress(OSError):
             self._sock.shutdown(socket.SHUT_RDWR)  # wakes a thread that is receiving
         self._sock.close()
 
     def _send(self, frame: bytes) -> None:
+        self._owner.check()
         if self._closed:
             raise Error(Code.ILLEGAL_SESSION)
         with self._send_lock:
             try:
-                self._sock.sendall(frame)
+                _send_frame(self._sock, frame)
             except OSError as e:
                 if self._closed:  # by another thread, meanwhile
                     raise Error(Code.ILLEGAL_SESSION) from e
@@ -217,6 +227,7 @@ class Session(_Frames):
 
     def _wait(self, ready: Callable[[], bool], until: Optional[float]) -> None:
         """Reads until ready returns True. One of the threads that wait reads for all."""
+        self._owner.check()
         while True:
             with self._turn:
                 if ready():

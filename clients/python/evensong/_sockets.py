@@ -15,6 +15,7 @@ from typing import Callable, Optional, Union
 from ._address import _Address
 from ._arguments import _wrong
 from ._errors import Code, Error
+from ._fork import _close_in_child
 from ._handshake import _refusal
 
 # How long disconnect waits for the daemon to close the connection, in seconds.
@@ -194,6 +195,25 @@ def _readable(sock: Union[socket.socket, _Secure], timeout: float) -> bool:
     return bool(p.poll(max(math.ceil(timeout * 1000), 0)))
 
 
+def _send_frame(sock: Union[socket.socket, _Secure], frame: bytes) -> None:
+    """Sends a frame. If an interrupt cuts it short, the connection ends: the daemon would take the next frame for the
+    rest of this one."""
+    if isinstance(sock, _Secure):
+        sock.sendall(frame)  # TLS detects a cut record by itself
+        return
+    counts: list[int] = []
+    try:
+        rest = memoryview(frame)
+        while rest:
+            counts.extend(map(sock.send, (rest,)))  # one step, so that no interrupt can lose the count
+            rest = rest[counts[-1] :]
+    except BaseException:
+        if 0 < sum(counts) < len(frame):
+            with contextlib.suppress(OSError):
+                sock.shutdown(socket.SHUT_WR)
+        raise
+
+
 def _no_daemon(at: _Address, e: Exception) -> Error:
     """Explains why there is no connection."""
     where = "socket " + at.path if at.path else "%s port %d" % (at.host, at.port)
@@ -219,6 +239,7 @@ def _dial(at: _Address, timeout: Optional[float]) -> socket.socket:
     try:
         if at.path:
             sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+            _close_in_child(sock)
             try:
                 sock.settimeout(timeout)
                 sock.connect(at.path)
@@ -229,6 +250,7 @@ def _dial(at: _Address, timeout: Optional[float]) -> socket.socket:
         sock = socket.create_connection((at.host, at.port), timeout)
     except (OSError, ValueError) as e:
         raise _no_daemon(at, e) from e
+    _close_in_child(sock)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     return sock

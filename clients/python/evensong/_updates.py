@@ -1,15 +1,43 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Changes that are under way.
+"""Encodes changes, and sends them so that each counts once.
 
 Numbers in comments are sections of docs/wire/evensong-protocol.md."""
 
 from __future__ import annotations
 
+import secrets
 import struct
-from typing import Optional
+import time
+from collections import OrderedDict, deque
+from typing import Any, Callable, Optional
 
-from ._errors import DataError
-from ._native import _CANCEL, _native_name
+from ._bells import _Bell
+from ._errors import DataError, UnknownOutcome
+from ._link import _STUCK
+from ._native import (
+    _ADD,
+    _CANCEL,
+    _COUNTER,
+    _DELETE,
+    _ENTER,
+    _LEAVE,
+    _MAP,
+    _PUT,
+    _REASONS,
+    _REMOVE,
+    _SWAP,
+    _TRANSACT,
+    _UPDATE,
+    _native_key,
+    _native_name,
+)
+from ._values import _raw
+
+# Operations without an answer. The daemons keep 10,000 answers for a program.
+_MOST_SENT = 4096
+
+# The writes of a transaction (7.2).
+_WRITE_PUT, _WRITE_DELETE, _WRITE_EPHEMERAL, _WRITE_ADD = 1, 2, 3, 4
 
 
 class _Operation:
@@ -19,11 +47,10 @@ class _Operation:
         self.verb, self.name, self.arguments = verb, _native_name(name), arguments
         if len(arguments) > (1 << 20) + 3000:
             raise DataError("too large", "the change has %d bytes; a value may have 1 MiB" % len(arguments))
-        self.ties: dict[tuple[str, str], bytes] = {}  # entries that it puts, and that end with the program
-        self.writes: list[tuple[str, str]] = []  # other entries that it puts or deletes
-        self.returns: Optional[tuple[tuple[str, str], int]] = (
-            None  # it puts this entry again if the key has the version
-        )
+        self.writes: list[tuple[str, str]] = []  # the entries that it puts or deletes
+        self.ephemeral: Optional[bytes] = None  # the value, if it puts an entry that the program has to keep
+        self.restores: Optional[int] = None  # it puts that entry again, if the key has this version
+        self.bell = _Bell()  # of the caller that waits for the outcome
         self.number = self.sends = 0
         self.over = False  # the caller has stopped waiting, so it must not take effect later
         self.answered = False
@@ -34,3 +61,204 @@ class _Operation:
     def encode(self, space: bytes, client: int, confirmed: int) -> bytes:
         verb, arguments = (_CANCEL, b"") if self.over else (self.verb, self.arguments)
         return struct.pack(">BQQQ", verb, client, self.number, confirmed) + space + self.name + arguments
+
+    def end(self, outcome: str, text: str = "") -> None:
+        self.outcome, self.text = outcome, text
+        self.bell.ring()
+
+    def failure(self) -> DataError:
+        text = self.text or _REASONS.get(self.outcome, "")
+        if self.outcome == "full" and self.value:  # an older daemon does not name the limit
+            text = self.value.decode(errors="replace")
+        if self.outcome == "conflict" and self.verb in (_SWAP, _REMOVE):
+            text = "/".join(self.writes[0]) + (" has version %d" % self.version if self.version else " does not exist")
+        return (UnknownOutcome if self.outcome == "unknown" else DataError)(self.outcome, text)
+
+
+def _change(request: dict[str, Any]) -> Optional[_Operation]:
+    """Returns the operation for a request of Data, or None if the request only reads."""
+    do, name, key, version = request["do"], request.get("map", ""), request.get("key", ""), request.get("version")
+    if do in ("put", "delete"):
+        verbs = (_PUT, _SWAP) if do == "put" else (_DELETE, _REMOVE)
+        condition = b"" if version is None else _integer("version", ">Q", version)
+        value = _raw(request) if do == "put" else b""
+        op = _Operation(verbs[version is not None], name, condition + _native_key(key) + value)
+        op.writes = [(name, key)]
+        return op
+    if do == "add":
+        return _Operation(_ADD, request["counter"], _integer("delta", ">q", request["value"]))
+    if do == "transact":
+        op = _transaction([_check(c) for c in request["if"]], [_step(s) for s in request["then"]])
+        op.writes = [(s["map"], s["key"]) for s in request["then"] if "key" in s]
+        return op
+    return None
+
+
+def _ephemeral_change(map: str, key: str, raw: Optional[bytes], version: Optional[int] = None) -> _Operation:
+    """Returns an operation that puts an ephemeral entry, or deletes it if raw is None. version is its condition."""
+    checks = [] if version is None else [_check({"map": map, "key": key, "version": version})]
+    return _transaction(checks, [_write(_WRITE_DELETE if raw is None else _WRITE_EPHEMERAL, map, key, raw)])
+
+
+def _transaction(checks: list[bytes], writes: list[bytes]) -> _Operation:
+    parts = (
+        _integer("number of reads", ">H", len(checks)),
+        *checks,
+        _integer("number of changes", ">H", len(writes)),
+        *writes,
+    )
+    return _Operation(_TRANSACT, "", b"".join(parts))
+
+
+def _integer(what: str, form: str, value: int) -> bytes:
+    try:
+        return struct.pack(form, value)
+    except struct.error:
+        raise DataError("invalid", "the %s, %d, is out of range" % (what, value)) from None
+
+
+def _write(do: int, map: str, key: str, raw: Optional[bytes]) -> bytes:
+    value = b"" if raw is None else struct.pack(">I", len(raw)) + raw
+    return bytes((do, _MAP)) + _native_name(map) + _native_key(key) + value
+
+
+def _check(c: dict[str, Any]) -> bytes:
+    if "counter" in c:
+        return bytes((_COUNTER,)) + _native_name(c["counter"]) + struct.pack(">QH", c["version"], 0)
+    return bytes((_MAP,)) + _native_name(c["map"]) + struct.pack(">Q", c["version"]) + _native_key(c["key"])
+
+
+def _step(s: dict[str, Any]) -> bytes:
+    if s["do"] == "add":
+        return (
+            bytes((_WRITE_ADD, _COUNTER)) + _native_name(s["counter"]) + bytes(2) + _integer("delta", ">q", s["value"])
+        )
+    if s["do"] == "delete":
+        return _write(_WRITE_DELETE, s["map"], s["key"], None)
+    return _write(_WRITE_PUT, s["map"], s["key"], _raw(s))
+
+
+class _Updates:
+    """The registration of a program, and its operations without an answer (7.2). The mutex of the engine guards it."""
+
+    def __init__(self, space: bytes, push: Callable[[int, bytes], None]) -> None:
+        self._space, self._push = space, push
+        self.commits = False  # the daemon has the program's data, and takes changes
+        self.client = 0  # the registration; zero: there is none
+        self._id = 0  # with which the program registers
+        self._confirmed = 0  # all operations up to this number have their answers
+        self.sent: deque[_Operation] = deque()  # they have the following numbers
+        self.waiting: OrderedDict[_Operation, None] = OrderedDict()
+        self.moved = 0.0  # when the daemon last answered a change, or got all of them again
+
+    def submit(self, op: _Operation) -> None:
+        self.waiting[op] = None
+        self._pump()
+
+    def withdraw(self, op: _Operation) -> None:
+        """Gives up an operation. Only a copy that is already on its way can still take effect."""
+        self.waiting.pop(op, None)
+        op.over = True
+
+    def under_way(self) -> set[tuple[str, str]]:
+        """Returns the entries that operations without an outcome write."""
+        return {place for op in (*self.sent, *self.waiting) if not op.outcome for place in op.writes}
+
+    def register(self) -> None:
+        if self._id == 0:
+            self._id = secrets.randbits(64) | 1
+            self._enter()
+
+    def _enter(self) -> None:
+        self._push(_UPDATE, struct.pack(">BQ", _ENTER, self._id))
+
+    def leave(self) -> None:
+        if self.client:
+            self._push(_UPDATE, struct.pack(">BQ", _LEAVE, self.client))
+
+    def _pump(self) -> None:
+        """Sends operations that wait, as far as possible. The first one needs a registration."""
+        if not self.commits:
+            return
+        if self.client == 0:
+            self.register()
+            return
+        while self.waiting and len(self.sent) < _MOST_SENT:
+            # An interrupt can end this loop at any step. No number may then be missing or double.
+            op = next(iter(self.waiting))
+            if not self.sent or self.sent[-1] is not op:
+                op.number = self._confirmed + len(self.sent) + 1
+                self.sent.append(op)
+            del self.waiting[op]
+            self._send(op)
+
+    def _send(self, op: _Operation) -> None:
+        op.sends += 1
+        self._push(_UPDATE, op.encode(self._space, self.client, self._confirmed))
+
+    def is_stuck(self, now: float) -> bool:
+        """Reports whether the daemon has answered neither the operations nor the registration for some time."""
+        registers = self.client == 0 and self._id != 0
+        return (bool(self.sent) or registers) and now - self.moved > _STUCK
+
+    def send_all(self) -> None:
+        """Sends all operations without an answer again, in order."""
+        self.moved = time.monotonic()
+        for op in list(self.sent):
+            self._send(op)
+        if self.client == 0 and self._id != 0:
+            self._enter()
+        self._pump()
+
+    def forget_registration(self) -> None:
+        """Notes that the daemons have dropped the registration. An operation that was sent once has not taken effect.
+        Another one may have."""
+        for op in reversed(list(self.sent)):
+            if op.outcome or op.over:
+                continue
+            if op.sends > 1:
+                op.end("unknown", "the daemons have forgotten this program, and the change may have taken effect")
+            else:
+                op.number = op.sends = 0
+                self.waiting[op] = None
+                self.waiting.move_to_end(op, last=False)
+        self.sent.clear()
+        self._id = self.client = self._confirmed = 0
+        self._pump()
+
+    def registered(self, id: int, client: int) -> bool:
+        """Takes the answer to a registration, and reports whether it is news."""
+        if self.client != 0 or id != self._id:
+            return False
+        self.client, self.moved = client, time.monotonic()
+        self._pump()
+        return True
+
+    def unanswered(self, client: int, number: int) -> Optional[_Operation]:
+        """Returns the operation that an answer is for, unless it has one."""
+        i = number - self._confirmed - 1
+        if client != self.client or not 0 <= i < len(self.sent) or self.sent[i].answered:
+            return None
+        return self.sent[i]
+
+    def confirm(self, op: _Operation) -> None:
+        """Notes that an operation has its answer."""
+        op.answered, op.client, self.moved = True, self.client, time.monotonic()
+        while self.sent and self.sent[0].answered:
+            self.sent.popleft()
+            self._confirmed += 1
+        self._pump()
+
+    def reject(self, request: int, text: str) -> None:
+        """Takes a refusal by the access rules."""
+        if self.client == 0:
+            self._id = 0  # the program may not even register
+            while self.waiting:
+                self.waiting.popitem()[0].end("refused", text)
+            return
+        i = (request - self._confirmed - 1) & 0xFFFFFFFF
+        if i < len(self.sent) and not self.sent[i].over:
+            op = self.sent[i]
+            op.over = True
+            op.end("refused" if op.sends == 1 else "unknown", text)
+            self._send(op)  # the operations behind it need one with this number

@@ -14,7 +14,7 @@ import (
 
 // Cluster starts n daemons that know each other and waits until they are one configuration. It returns their addresses
 // for clients.
-func Cluster(t *testing.T, n int) ([]*daemon.Daemon, []string) {
+func Cluster(t testing.TB, n int) ([]*daemon.Daemon, []string) {
 	t.Helper()
 	ports, err := setup.FreePorts(n)
 	if err != nil {
@@ -50,7 +50,7 @@ func Cluster(t *testing.T, n int) ([]*daemon.Daemon, []string) {
 	return ds, addrs
 }
 
-func wait(t *testing.T, what string, ok func() bool) {
+func wait(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(30 * time.Second); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {

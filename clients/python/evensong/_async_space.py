@@ -1,0 +1,245 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Replicated data for asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+import time
+import weakref
+from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
+from typing import Any, Callable, Optional, Union
+
+from ._arguments import _number, _text
+from ._bells import _TaskBell
+from ._data import _ANSWER, Entry, _checked, _decode_entry, _done, _Draft, _Result, _tolerate
+from ._engine import _Engine
+from ._handshake import NULL, Auth
+from ._locks import Leader, Lock, _Claim, _leader
+from ._values import _stored
+
+
+class AsyncTransaction(_Draft):
+    """Reads and changes of AsyncSpace.transact, as those of Transaction. Await the reads."""
+
+    def __init__(self, space: AsyncSpace) -> None:
+        super().__init__()
+        self._data = space
+
+    async def get(self, map: str, key: str, default: Any = None) -> Any:
+        """Returns the value of a key, or default if there is none. It includes the changes of this transaction."""
+        if not self._knows(map, key):
+            # Of two tasks that read the key at once, the first one sets the version for both.
+            self._read.setdefault((map, key), await self._data.entry(map, key))
+        return self._get(map, key, default)
+
+    def put(self, map: str, key: str, value: Any) -> None:
+        """Sets a key."""
+        self._put(map, key, value)
+
+    def delete(self, map: str, key: str) -> None:
+        """Removes a key. It may be missing."""
+        self._delete(map, key)
+
+    def add(self, counter: str, delta: int = 1) -> None:
+        """Adds to a counter. A new counter begins at 0."""
+        self._add(counter, delta)
+
+    async def count(self, counter: str) -> int:
+        """Returns the value of a counter. It includes the changes of this transaction."""
+        if counter not in self._counts:
+            self._counts.setdefault(counter, await self._data._count(counter))
+        return self._counts[counter][0] + self._sums.get(counter, 0)
+
+
+class AsyncSpace:
+    """Replicated data for asyncio, with the arguments and the calls of Space.
+
+        async with evensong.AsyncSpace(["4803@db1", "4803@db2"], "shop") as space:
+            await space.put("limits", "eu", 100)
+            async with space.lock("report") as lock:
+                await write_report(lock.token)
+            async for entry in space.watch("limits"):
+                print(entry.key, entry.value)
+
+    async with connects, and raises Error if no daemon accepts. Without it, the first call connects. So a module can
+    create the space before it has an event loop, and before a fork.
+
+    A canceled call ends at once. A task that waits for a lock leaves the queue. A change is not sent afterwards, but
+    if it was on its way, it may take effect."""
+
+    def __init__(
+        self,
+        addresses: Union[str, Sequence[str]] = "",
+        space: str = "main",
+        *,
+        auth: Sequence[Auth] = (NULL,),
+        timeout: Optional[float] = 5.0,
+        ssl_context: Optional[ssl.SSLContext] = None,
+    ) -> None:
+        self._latest = _Engine(addresses, space, auth, timeout, ssl_context)
+        self._turns: weakref.WeakValueDictionary[tuple[object, str, str], asyncio.Lock] = weakref.WeakValueDictionary()
+
+    @property
+    def _engine(self) -> _Engine:
+        self._latest = self._latest.here()
+        return self._latest
+
+    async def __aenter__(self) -> AsyncSpace:
+        await self._engine.connect(_TaskBell())
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Ends the connection. Ephemeral entries and locks of the program end, too. It may be called more than once."""
+        await self._engine.close(_TaskBell())
+
+    async def get(self, map: str, key: str, default: Any = None) -> Any:
+        """Returns the value of a key, or default if there is none."""
+        entry = await self.entry(map, key)
+        return default if entry is None else entry.value
+
+    async def entry(self, map: str, key: str) -> Optional[Entry]:
+        """Returns the value of a key with its version, or None if there is none."""
+        with _tolerate("not found"):
+            return _decode_entry(key, await self._ask(do="get", map=map, key=key))
+        return None
+
+    async def put(self, map: str, key: str, value: Any, version: Optional[int] = None) -> int:
+        """Sets a key, as Data.put does, and returns its new version."""
+        return int((await self._ask(do="put", map=map, key=key, version=version, **_stored(value)))["version"])
+
+    async def delete(self, map: str, key: str, version: Optional[int] = None) -> None:
+        """Removes a key, as Data.delete does."""
+        await self._ask(do="delete", map=map, key=key, version=version)
+
+    async def update(self, map: str, key: str, change: Callable[[Any], Any]) -> Any:
+        """Replaces the value of a key, as Data.update does. change is a plain function. Tasks on one key take turns."""
+        place = asyncio.get_running_loop(), _text("map", map), _text("key", key)
+        async with self._turns.setdefault(place, asyncio.Lock()):
+            while True:
+                entry = await self.entry(map, key)
+                value = change(None if entry is None else entry.value)
+                with _tolerate("conflict"):
+                    await self.put(map, key, value, 0 if entry is None else entry.version)
+                    return value
+
+    async def transact(self, change: Callable[[AsyncTransaction], Awaitable[_Result]]) -> _Result:
+        """Makes all changes of the async function change, or none, as Data.transact does."""
+        while True:
+            tx = AsyncTransaction(self)
+            result = await change(tx)
+            request = tx._request()
+            with _tolerate("conflict"):
+                if request is not None:
+                    await self._ask(**request)
+                return result
+
+    async def entries(self, map: str) -> AsyncIterator[Entry]:
+        """Returns the entries of a map for async for, as Data.entries does."""
+        after, more = "", True
+        while more:
+            answer = await self._ask(do="list", map=map, after=after)
+            more = answer.get("more", False)
+            for e in answer["entries"]:
+                after = e["key"]
+                # A value that is too large for the list has only its size there.
+                found = await self.entry(map, after) if "size" in e else _decode_entry(after, e)
+                if found is not None:
+                    yield found
+
+    async def add(self, counter: str, delta: int = 1) -> int:
+        """Adds to a counter, and returns its new value. A new counter begins at 0."""
+        return int((await self._ask(do="add", counter=counter, value=_number("delta", delta)))["value"])
+
+    async def count(self, counter: str) -> int:
+        """Returns the value of a counter: 0 if no program has added to it."""
+        return (await self._count(counter))[0]
+
+    async def watch(self, map: str) -> AsyncIterator[Entry]:
+        """Returns the entries of a map and then each change for async for, as Space.watch does. Like every async
+        generator, it ends when a task is canceled while it waits for the next entry."""
+        engine = self._engine
+        with engine.feed(_TaskBell(), map) as feed:
+            while True:
+                entry = await engine.next_entry(feed)
+                if entry is None:
+                    return
+                yield entry
+
+    async def put_ephemeral(self, map: str, key: str, value: Any) -> int:
+        """Sets a key for as long as this program runs, as Space.put_ephemeral does."""
+        return await self._engine.put_ephemeral(_TaskBell(), map, key, value)
+
+    def lock(self, name: str, timeout: Optional[float] = None) -> contextlib.AbstractAsyncContextManager[Lock]:
+        """Holds a lock for an async with block, as Space.lock does. If the lock is lost, the block is canceled at its
+        present await, and its end raises DataError."""
+        return self._hold("lock", name, timeout, "")
+
+    def lead(
+        self, name: str, timeout: Optional[float] = None, *, holder: str = ""
+    ) -> contextlib.AbstractAsyncContextManager[Lock]:
+        """Leads an election for an async with block, as Space.lead does. A loss cancels the block, as in lock."""
+        return self._hold("lead", name, timeout, holder)
+
+    async def leader(self, name: str) -> Optional[Leader]:
+        """Returns the program that leads an election, or None. The leader can change at any moment."""
+        return _leader([entry async for entry in self.entries("lead:" + _text("name", name))], self._engine)
+
+    @contextlib.asynccontextmanager
+    async def _hold(self, kind: str, name: str, timeout: Optional[float], holder: str) -> AsyncIterator[Lock]:
+        claim = _Claim(self._engine, _TaskBell(), kind, name, holder)
+        try:
+            lock = await claim.take(timeout)
+            with _cancel_at_loss(claim):
+                yield lock
+            await claim.finish()
+        except Exception:
+            claim.leave()
+            await claim.left()
+            raise
+        finally:
+            claim.leave()  # a canceled task does not wait for the removal
+        await claim.left()
+
+    async def _count(self, counter: str) -> tuple[int, int]:
+        with _tolerate("not found"):
+            answer = await self._ask(do="get", counter=counter)
+            return answer["value"], answer["version"]
+        return 0, 0
+
+    async def _ask(self, **request: Any) -> dict[str, Any]:
+        engine = self._engine
+        return _done(await engine.answer(_TaskBell(), _checked(engine.space, request), time.monotonic() + _ANSWER))
+
+
+@contextlib.contextmanager
+def _cancel_at_loss(claim: _Claim) -> Iterator[None]:
+    """Cancels the calling task if it loses the lock in the with block, and turns that cancellation into DataError."""
+    task = asyncio.current_task()
+    assert task is not None
+    # From Python 3.11 on, a task counts its cancellations. So the cancellation by another task is not swallowed.
+    before, uncancel = getattr(task, "cancelling", int)(), getattr(task, "uncancel", int)
+    canceled = False
+
+    async def guard(task: asyncio.Task[Any]) -> None:
+        nonlocal canceled
+        await claim.await_loss(_TaskBell())
+        canceled = task.cancel()
+
+    guarding = asyncio.ensure_future(guard(task))
+    try:
+        yield
+    except asyncio.CancelledError:
+        if canceled:
+            canceled = False
+            if uncancel() <= before:
+                raise claim.loss() from None
+        raise
+    finally:
+        guarding.cancel()
+        if canceled:  # the block has caught the cancellation
+            uncancel()

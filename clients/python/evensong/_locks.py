@@ -1,0 +1,206 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Locks and elections, in the form that Go programs and the commands use.
+
+Each caller puts an ephemeral entry with a random key into the map lock:NAME or lead:NAME. The oldest entry wins."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+import os
+import secrets
+import socket
+import time
+from collections.abc import Iterable
+from typing import Optional
+
+from ._arguments import _text, _until
+from ._bells import _Bell
+from ._copies import _Roster
+from ._data import Entry
+from ._engine import _Engine
+from ._errors import DataError, Error
+from ._link import _UNSENT
+from ._native import _CANCEL
+from ._updates import _ephemeral_change, _Operation
+
+# The longest wait for the removal of an entry, in seconds: of a holder, and of a caller that has given up.
+_RELEASE, _RETREAT = 3.0, 1.0
+
+
+class Lock:
+    """A lock that the program holds, or an election that it has won. Space.lock and Space.lead return it."""
+
+    def __init__(self, claim: _Claim, token: int) -> None:
+        self._claim = claim
+        self.token = token
+        """A number that is higher for each later holder. Store it with the data that the lock protects, and refuse
+        writes with a lower one: a program that was paused can write once more before it calls held."""
+
+    def held(self) -> bool:
+        """Reports whether the program still holds the lock. It loses the lock after a lease without a majority of the
+        daemons: about 3 s, or longer with slow timers. A forked child does not hold the locks of its parent."""
+        return self._claim.held()
+
+
+@dataclasses.dataclass(frozen=True)
+class Leader:
+    """The program that leads an election."""
+
+    name: str
+    """The name that it gave, or its host and process ID."""
+    term: int
+    """Its fencing token."""
+
+
+def _leader(entries: Iterable[Entry], engine: _Engine) -> Optional[Leader]:
+    """Returns the leader among the entries of an election."""
+    first = min(entries, key=lambda e: (e.version, e.key), default=None)
+    if first is None:
+        return None
+    return Leader(first.value if isinstance(first.value, str) else "", engine.epoch + first.version)
+
+
+class _Claim:
+    """One call of lock or lead. The caller of a private method holds the mutex of the engine."""
+
+    def __init__(self, engine: _Engine, bell: _Bell, kind: str, name: str, holder: str) -> None:
+        self._engine, self._bell, self._kind, self._name = engine, bell, kind, _text("name", name)
+        self._value = json.dumps(_text("holder", holder) or "%s %d" % (socket.gethostname(), os.getpid())).encode()
+        self._roster = _Roster(kind + ":" + name)  # until the call finds one to share
+        self._key = ""
+        self._put = _Operation(_CANCEL, "", b"")  # of the entry; this one is never sent
+        self._removal: Optional[_Operation] = None
+        self._taken = False
+        self.lost = False  # the program has learned of the loss, so the lock never comes back
+
+    async def take(self, timeout: Optional[float]) -> Lock:
+        """Waits until the entry is the first one. The timeout does not end the first attempt at a free lock."""
+        engine, until = self._engine, _until(timeout)
+        grace = None if until is None else max(until, time.monotonic() + _UNSENT)
+        with engine.mutex:
+            self._join()
+        while True:
+            await engine.wait(self._bell, self._is_settled, until)
+            await engine.wait(self._bell, lambda: self._is_settled() or self._is_blocked(), grace)
+            with engine.mutex:
+                if engine.closed:
+                    raise engine.over()
+                if self._put.outcome not in ("", "done", "unknown"):
+                    raise self._put.failure()
+                if self._put.outcome and self._roster.fault is not None:
+                    raise self._roster.fault
+                if self._holds():
+                    self._taken = True
+                    return Lock(self, engine.epoch + self._roster.versions[self._key])
+                now = time.monotonic()
+                if until is not None and grace is not None and now >= (until if self._is_blocked() else grace):
+                    who = "holds the lock" if self._kind == "lock" else "leads"
+                    raise TimeoutError("another program %s, or no majority of the daemons is connected" % who)
+                if self._is_gone():
+                    self._leave()
+                    self._join()
+
+    def held(self) -> bool:
+        if self._engine.owner.forked():
+            return False
+        with self._engine.mutex:
+            self.lost = self.lost or not self._holds()
+            return not self.lost
+
+    async def await_loss(self, bell: _Bell) -> None:
+        """Returns when the lock is lost. Another task calls it, with a bell of its own."""
+        with self._engine.mutex:
+            self._roster.bells[self._key] = bell
+        while self.held():
+            await self._engine.wait(bell, lambda: not self._holds(), self._engine.until)
+
+    async def finish(self) -> None:
+        """Releases the lock after its block. It raises DataError unless the program has held it all the time."""
+        engine = self._engine
+        if engine.owner.forked():
+            return
+        with engine.mutex:
+            kept = not self.lost and self._holds()
+            doubtful = not kept and not self.lost and not self._is_gone()
+        if doubtful:
+            # Only the lease is over, perhaps because the interpreter was busy. If the daemons still have the entry,
+            # no other program has had the lock.
+            proof = _ephemeral_change(self._roster.name, self._key, None, self._put.version)
+            with contextlib.suppress(DataError, Error):
+                await engine.do(self._bell, proof, time.monotonic() + _RELEASE)
+                kept = True
+        self.leave()
+        if not kept:
+            raise self.loss()
+
+    def loss(self) -> DataError:
+        return DataError("lost", "the %s %r was lost; another program may have taken over" % (self._kind, self._name))
+
+    def leave(self) -> None:
+        """Removes the entry, without waiting. A second call completes one that an interrupt has ended."""
+        if not self._engine.owner.forked():
+            with self._engine.mutex:
+                self._leave()
+
+    async def left(self) -> None:
+        """Waits a short time for the removal. The engine repeats it until it is done."""
+        removal, now = self._removal, time.monotonic()
+        if removal is not None and not self._engine.owner.forked():
+            until = min(self._engine.until, now + _RELEASE) if self._taken else now + _RETREAT
+            await self._engine.wait(self._bell, lambda: removal and removal.outcome, until)
+
+    def _join(self) -> None:
+        """Puts a new entry at the end of the roster."""
+        engine, name = self._engine, self._roster.name
+        engine.start()
+        self._key = secrets.token_hex(16)
+        self._put, self._removal = _ephemeral_change(name, self._key, self._value), None
+        self._put.bell = self._bell
+        shared = engine.rosters.get(name)
+        if shared is None or shared.fault is not None:
+            self._roster = _Roster(name)
+            engine.open(self._roster)
+            engine.rosters[name] = self._roster
+        else:
+            self._roster = shared
+        self._roster.bells[self._key] = self._bell
+        engine.updates.submit(self._put)
+
+    def _leave(self) -> None:
+        engine, roster = self._engine, self._roster
+        self.lost = self._taken
+        engine.updates.withdraw(self._put)
+        if self._put.number and self._removal is None and not engine.closed:
+            removal = _ephemeral_change(roster.name, self._key, None)
+            removal.bell = self._bell
+            engine.updates.submit(removal)
+            self._removal = removal
+        roster.bells.pop(self._key, None)
+        if not roster.bells:
+            if engine.rosters.get(roster.name) is roster:
+                del engine.rosters[roster.name]
+            engine.drop(roster)
+
+    def _holds(self) -> bool:
+        """Reports whether the entry is the oldest one, and certainly still there."""
+        first = self._put.outcome == "done" and self._roster.first() == self._key
+        return first and not self._is_gone() and time.monotonic() < self._engine.until
+
+    def _is_gone(self) -> bool:
+        """Reports whether the entry has ended. It belongs to the registration that has put it."""
+        put, roster = self._put, self._roster
+        if put.outcome != "done":
+            return bool(put.outcome)
+        if self._engine.closed or roster.fault is not None:
+            return True
+        deleted = roster.whole and roster.position >= put.version and self._key not in roster.versions
+        return deleted or put.client != self._engine.updates.client
+
+    def _is_settled(self) -> bool:
+        return self._holds() or self._is_gone()
+
+    def _is_blocked(self) -> bool:
+        """Reports whether the lock is known not to be available."""
+        return self._engine.stalls() or self._key in self._roster.versions and self._roster.first() != self._key

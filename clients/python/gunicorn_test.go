@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package python_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"evensong/internal/testing/interop"
+	"evensong/replicated"
+)
+
+// TestGunicorn: a server connects, and then forks workers again and again. Each request gets its own value, the lock
+// excludes the other workers, and a worker that ends takes nothing from the master.
+func TestGunicorn(t *testing.T) {
+	if !all {
+		t.Skip("set EVENSONG_PYTHON=all")
+	}
+	const users, visits = 8, 30
+	_, addrs := interop.Cluster(t, 1)
+	url, stop := gunicorn(t, addrs[0])
+	var workers sync.Map
+	var clients sync.WaitGroup
+	for user := range users {
+		clients.Go(func() {
+			for range visits {
+				page, err := fetch(fmt.Sprintf("%s/%d", url, user))
+				pid, name, _ := strings.Cut(page, " ")
+				if err != nil || name != fmt.Sprint("user", user) {
+					t.Errorf("user %d: %q, %v", user, page, err)
+					return
+				}
+				workers.Store(pid, true)
+			}
+		})
+	}
+	clients.Wait()
+	forked := 0
+	for range workers.Range {
+		forked++
+	}
+	if forked <= 4 {
+		t.Errorf("%d workers have answered; want more than the first four", forked)
+	}
+
+	s, err := replicated.Open(t.Context(), addrs[0], "web")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	state, err := replicated.OpenMap[int](t.Context(), s, "state")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for key, want := range map[string]int{"visits": users * visits, "running": 1} {
+		got, err := state.Get(t.Context(), key)
+		if err != nil || got != want {
+			t.Errorf("%s is %d, %v; want %d", key, got, err, want)
+		}
+	}
+	if err := s.TryLock(t.Context(), "visits", nothing); err != nil {
+		t.Errorf("a lock is left behind: %v", err)
+	}
+	if err := stop(); err != nil {
+		t.Error(err)
+	}
+}
+
+// gunicorn serves testdata/webapp.py. stop ends it, and reports an exit that is not clean.
+func gunicorn(t *testing.T, daemon string) (url string, stop func() error) {
+	t.Helper()
+	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	socket, err := listener.File()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
+	cmd := exec.Command("gunicorn", "--preload", "--workers", "4", "--max-requests", "25", "--bind", "fd://3",
+		"--pythonpath", "testdata", "webapp:app")
+	cmd.Env = append(os.Environ(), "EVENSONG_SERVER="+daemon, "PYTHONDONTWRITEBYTECODE=1")
+	cmd.ExtraFiles = []*os.File{socket}
+	var log bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &log, &log
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	stop = sync.OnceValue(func() error {
+		err := errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait())
+		if err != nil || strings.Contains(log.String(), "Traceback") {
+			return errors.Join(err, fmt.Errorf("gunicorn wrote:\n%s", &log))
+		}
+		return nil
+	})
+	t.Cleanup(func() { _ = stop() }) // for a test that has already failed
+	return "http://" + listener.Addr().String(), stop
+}
+
+func fetch(url string) (string, error) {
+	client := http.Client{Timeout: time.Minute}
+	answer, err := client.Get(url)
+	if err != nil {
+		return "", err
+	}
+	defer answer.Body.Close()
+	page, err := io.ReadAll(answer.Body)
+	return string(page), err
+}

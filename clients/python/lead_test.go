@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package python_test
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+
+	"evensong/internal/testing/interop"
+	"evensong/replicated"
+)
+
+// leadScript finds another leader, and waits for its turn. It leads until its standard input ends.
+const leadScript = `
+import evensong, sys
+with evensong.Space(sys.argv[1], "together") as space:
+    try:
+        with space.lead("mailer", timeout=0):
+            print("two programs lead", flush=True)
+    except TimeoutError:
+        leader = space.leader("mailer")
+        print(leader.name, leader.term, flush=True)
+    with space.lead("mailer", holder="python") as lead:
+        print(lead.token, flush=True)
+        sys.stdin.read()
+`
+
+func nothing(context.Context, replicated.Token) error { return nil }
+
+// TestLeadTogether: Go and Python programs exclude each other in an election, and name the same leader and term.
+func TestLeadTogether(t *testing.T) {
+	_, addrs := interop.Cluster(t, 1)
+	s, err := replicated.Open(t.Context(), addrs[0], "together", replicated.WithName("go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	cmd := python(t, "-c", leadScript, addrs[0])
+	cmd.Stderr = os.Stderr
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines := bufio.NewScanner(out)
+	line := func() string {
+		lines.Scan()
+		return lines.Text()
+	}
+
+	var first replicated.Token
+	if err := s.Lead(t.Context(), "mailer", func(_ context.Context, term replicated.Token) error {
+		first = term
+		if err := cmd.Start(); err != nil {
+			return err
+		}
+		got := line()
+		if got != fmt.Sprint("go ", term) {
+			t.Errorf("while Go leads in term %d, Python says %q", term, got)
+		}
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+
+	second := line()
+	leader, err := s.Leader(t.Context(), "mailer")
+	if err != nil || leader.Name != "python" || fmt.Sprint(leader.Term) != second || leader.Term <= first {
+		t.Errorf("Python leads in term %s after term %d, and Go finds %v, %v", second, first, leader, err)
+	}
+	if err := s.TryLead(t.Context(), "mailer", nothing); !errors.Is(err, replicated.ErrHeld) {
+		t.Errorf("while Python leads, Go gets %v", err)
+	}
+	if err := errors.Join(in.Close(), cmd.Wait(), s.Lead(t.Context(), "mailer", nothing)); err != nil {
+		t.Error(err)
+	}
+}
+
+// waitersScript lets some tasks take one lock in turn, and prints the processor time in nanoseconds for each turn.
+const waitersScript = `
+import asyncio, evensong, sys, time
+address, tasks, turns = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
+async def work(space):
+    for _ in range(turns // tasks):
+        async with space.lock("l"):
+            pass
+async def main():
+    async with evensong.AsyncSpace(address) as space:
+        began = time.process_time_ns()
+        await asyncio.gather(*(work(space) for _ in range(tasks)))
+        print((time.process_time_ns() - began) // turns)
+asyncio.run(main())
+`
+
+// BenchmarkWaiters measures the processor time that a Python program needs for a lock, among few and many waiters.
+func BenchmarkWaiters(b *testing.B) {
+	_, addrs := interop.Cluster(b, 1)
+	for _, tasks := range []string{"10", "1000"} {
+		b.Run(tasks, func(b *testing.B) {
+			sum := 0.0
+			for b.Loop() {
+				out, err := python(b, "-c", waitersScript, addrs[0], tasks, "3000").CombinedOutput()
+				cost, wrong := strconv.ParseFloat(strings.TrimSpace(string(out)), 64)
+				if err := errors.Join(err, wrong); err != nil {
+					b.Fatalf("%v\n%s", err, out)
+				}
+				sum += cost
+			}
+			b.ReportMetric(sum/float64(b.N), "cpu-ns/lock")
+		})
+	}
+}

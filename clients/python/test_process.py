@@ -1,0 +1,244 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What happens to a process: fork, pickling, interrupts."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import copy
+import os
+import pickle
+import random
+import signal
+import socket
+import sys
+import threading
+import time
+import traceback
+import typing
+import unittest
+import unittest.mock
+import warnings
+from typing import Any, Callable, Iterator
+
+import evensong
+import test_space
+from evensong import Code, DataError, Error
+from evensong._sockets import _send_frame
+from test_evensong import DAEMONS, WAIT
+from test_roamer import STEP, Proxy
+
+
+class TestPickle(unittest.TestCase):
+    def test_errors(self) -> None:
+        errors = [
+            Error(Code.REJECT_AUTH, "why"),
+            Error(-99),
+            DataError("conflict", "m/k has version 7"),
+            evensong.UnknownOutcome("unknown", ""),
+        ]
+        for error in errors:
+            for twin in (pickle.loads(pickle.dumps(error)), copy.deepcopy(error)):
+                self.assertEqual((type(twin), str(twin), vars(twin)), (type(error), str(error), vars(error)))
+        lost = evensong.Lost("4803", Error(Code.CONNECTION_CLOSED))
+        self.assertEqual(str(pickle.loads(pickle.dumps(lost))), str(lost))
+
+    def test_paths(self) -> None:
+        """Pickles name no private module, so that all releases read them."""
+        for name in evensong.__all__:
+            value = getattr(evensong, name)
+            if isinstance(value, type):
+                self.assertIn(b"cevensong\n%s\n" % name.encode(), pickle.dumps(value, 0))
+                typing.get_type_hints(value)  # they are looked up in that module, too
+
+
+def fork(child: Callable[[], object]) -> int:
+    """Runs a function in a child, and returns its process ID."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", DeprecationWarning)  # of a fork beside threads
+        pid = os.fork()
+    if pid:
+        return pid
+    try:
+        signal.alarm(int(2 * WAIT))
+        child()
+        os._exit(0)
+    except BaseException:
+        traceback.print_exc()
+    os._exit(1)
+
+
+@unittest.skipUnless(DAEMONS, "EVENSONG_DAEMONS names no daemon")
+@unittest.skipUnless(hasattr(os, "fork"), "this system cannot fork")
+class TestFork(test_space.Spaces):
+    def join(self, *children: int) -> None:
+        self.assertEqual([os.waitpid(pid, 0)[1] for pid in children], [0] * len(children))
+
+    def test_spaces_connect_anew(self) -> None:
+        """Children and grandchildren get their own values, also if another thread had the mutex at the fork."""
+        s, twin = self.space(), evensong.AsyncSpace(DAEMONS[0], self.group)
+        self.addCleanup(lambda: asyncio.run(twin.close()))
+        for key in "abc":
+            asyncio.run(twin.put("m", key, key))
+
+        def work(key: str) -> None:
+            for _ in range(10):
+                self.assertEqual(s.get("m", key), key)
+                s.add("c")
+            self.assertEqual(asyncio.run(twin.get("m", key)), key)
+            if key == "a":
+                self.join(fork(lambda: work("c")))
+            s.close()
+
+        locked, forked = threading.Event(), threading.Event()
+
+        def hold() -> None:
+            with s._engine.mutex:
+                locked.set()
+                forked.wait()
+
+        holder = threading.Thread(target=hold)
+        holder.start()
+        locked.wait()
+        children = fork(lambda: work("a")), fork(lambda: work("b"))
+        forked.set()
+        holder.join()
+        self.join(*children)
+        self.assertEqual(s.count("c"), 30)
+
+    def test_parent_keeps_its_things(self) -> None:
+        """A child that leaves all with blocks ends nothing of its parent."""
+        with contextlib.ExitStack() as blocks:
+            s = blocks.enter_context(self.space())
+            lock = blocks.enter_context(s.lock("l"))
+            s.put_ephemeral("m", "parent", 1)
+            entries = s.watch("m")
+            next(entries)
+
+            def child() -> None:
+                self.assertFalse(lock.held())
+                self.assertRaisesRegex(Error, "fork", next, entries)
+                with self.assertRaises(TimeoutError), s.lock("l", timeout=0):
+                    self.fail("two processes have the lock")
+                blocks.close()
+
+            self.join(fork(child))
+            s.put("m", "later", 1)
+            self.assertEqual((lock.held(), s.get("m", "parent"), next(entries).key), (True, 1, "later"))
+
+    def test_sessions_refuse(self) -> None:
+        self.refuse(self.open())
+        with evensong.roam(DAEMONS) as roamer:
+            self.refuse(roamer)
+
+    def refuse(self, session: Any) -> None:
+        data = evensong.Data(session, self.group)
+
+        def child() -> None:
+            self.assertRaisesRegex(Error, "fork", data.add, "c")
+            self.assertRaisesRegex(Error, "fork", session.multicast, b"", self.group)
+            self.assertRaisesRegex(Error, "fork", session.join, self.group)
+            self.assertRaisesRegex(Error, "fork", session.receive)
+            session.disconnect()
+            session.kill()
+
+        before = data.count("c")
+        self.join(fork(child))
+        self.assertEqual(data.add("c"), before + 1)
+
+    def test_child_keeps_no_connection_open(self) -> None:
+        """The session of a parent that dies ends, although its child goes on."""
+        observer = self.open()
+        observer.join(self.group)
+        self.view(observer, 1)
+        r, w = os.pipe()
+
+        def parent() -> None:
+            os.close(w)
+            session = self.open()
+            session.join(self.group)
+            self.view(session, 2)
+            fork(lambda: os.read(r, 1))
+
+        try:
+            self.join(fork(parent))
+            self.assertEqual(self.view(observer, 1).cause, evensong.Cause.DISCONNECT)
+        finally:
+            os.close(r)
+            os.close(w)
+
+
+@contextlib.contextmanager
+def interrupt_after(seconds: float) -> Iterator[None]:
+    old = signal.signal(signal.SIGALRM, signal.default_int_handler)
+    try:
+        signal.setitimer(signal.ITIMER_REAL, seconds)
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        signal.signal(signal.SIGALRM, old)
+
+
+@unittest.skipUnless(DAEMONS, "EVENSONG_DAEMONS names no daemon")
+@unittest.skipUnless(hasattr(signal, "setitimer"), "this system has no timers with signals")
+class TestInterrupts(test_space.Spaces):
+    def test_unsent_change(self) -> None:
+        proxy = Proxy(self, DAEMONS[0], random.Random(), 0)
+        s = self.space(proxy.address)
+        s.put("m", "k", "old")
+        proxy.pause()
+        end = time.monotonic() + WAIT
+        while not s._engine.stalls():
+            self.assertLess(time.monotonic(), end)
+            time.sleep(0.002)
+        with self.assertRaises(KeyboardInterrupt), interrupt_after(0.05):
+            s.put("m", "k", "new")
+        proxy.paused = False
+        s.add("c")
+        self.assertEqual(s.get("m", "k"), "old")
+
+    @unittest.mock.patch("evensong._updates._STUCK", 0.1)
+    def test_at_each_call(self) -> None:
+        """Wherever an interrupt hits a lock, no entry stays behind, and each later change counts once."""
+        s, left, rounds = self.space(), 0, 0
+
+        def hit(frame: Any, event: str, _: object) -> None:
+            """Python handles a signal when a function begins, and after a function in C."""
+            nonlocal left
+            if event in ("call", "c_return") and os.path.dirname(evensong.__file__) in frame.f_code.co_filename:
+                left -= 1
+                if left == 0:
+                    raise KeyboardInterrupt
+
+        while left <= 0:
+            left, rounds = rounds * STEP + 1, rounds + 1
+            with warnings.catch_warnings(), contextlib.suppress(KeyboardInterrupt):
+                warnings.simplefilter("ignore", RuntimeWarning)  # of a coroutine that has not begun
+                sys.setprofile(hit)
+                with s.lock("l", timeout=0):
+                    pass
+            sys.setprofile(None)
+            self.assertEqual(s.add("c"), rounds)
+            self.assertEqual(list(s.entries("lock:l")), [], rounds)
+        self.assertGreater(rounds * STEP, 50)
+
+    def test_half_a_frame(self) -> None:
+        """After half a frame the connection ends, so that no other bytes complete it."""
+        near, far = socket.socketpair()
+
+        def interrupt() -> None:
+            far.recv(1)
+            signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGALRM)
+
+        with near, far:
+            send = threading.Thread(target=interrupt)
+            with self.assertRaises(KeyboardInterrupt), interrupt_after(WAIT):
+                send.start()
+                _send_frame(near, bytes(1 << 24))
+            send.join()
+            near.settimeout(0)
+            self.assertRaises(BrokenPipeError, _send_frame, near, b"next")
+
+
+if __name__ == "__main__":
+    unittest.main()
