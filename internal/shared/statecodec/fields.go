@@ -3,6 +3,7 @@
 package statecodec
 
 import (
+	"cmp"
 	"encoding"
 	"encoding/json"
 	"fmt"
@@ -44,10 +45,16 @@ func CheckValues(codec Codec, types ...reflect.Type) error {
 // checkFields finds a part of a type that JSON would lose. Values of type any change when they are decoded: a number
 // becomes a float64. Operations and results can have them, because every copy gets the decoded value.
 func checkFields(t reflect.Type, values bool, path []string, seen map[reflect.Type]bool) error {
-	if seen[t] || Converts(t) {
+	if seen[t] {
 		return nil
 	}
 	seen[t] = true
+	if err := checkLost(t, path); err != nil && !values { // Encode checks each operation
+		return err
+	}
+	if Converts(t) {
+		return nil
+	}
 	wrong := func(why string) error {
 		name := t.String()
 		if len(path) > 0 {
@@ -90,6 +97,19 @@ func checkFields(t reflect.Type, values bool, path []string, seen map[reflect.Ty
 	default:
 	}
 	return nil
+}
+
+// checkLost refuses a struct, or a pointer to one, in which a field hides another one from JSON.
+func checkLost(t reflect.Type, path []string) error {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	lost := layoutOf(t).lost
+	if len(lost) == 0 {
+		return nil
+	}
+	name := cmp.Or(strings.Join(path, "."), t.Name())
+	return fmt.Errorf("the field %s.%s would get lost in snapshots, because %s", name, lost[0].path, lost[0].why)
 }
 
 // CheckEntries refuses a type for the entries of a map if JSON would store none of its fields. Other types can have

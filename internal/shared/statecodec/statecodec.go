@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package statecodec takes and restores snapshots of programs' state machines, and refuses types that would lose data
-// on the way. Packages replicated and evensongtest share it, so a user's test treats a machine as a program does.
+// Package statecodec takes and restores snapshots of programs' state machines, and refuses types and values that would
+// lose data on the way. Packages replicated and evensongtest share it, so a user's test treats a machine as a program
+// does.
 package statecodec
 
 import (

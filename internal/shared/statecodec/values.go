@@ -1,0 +1,195 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package statecodec
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"unicode/utf8"
+)
+
+// Encode encodes a value. With the default codec, it refuses a value that would not come back as it is. Unexported
+// fields, fields with the tag json:"-", and the results of a type's own conversion count as intended.
+func Encode[V any](codec Codec, value V) ([]byte, error) {
+	b, err := codec.Marshal(value)
+	_, isJSON := codec.(JSON)
+	if err != nil || !isJSON { // another codec has other rules
+		return b, err
+	}
+	var c *change
+	t, v := reflect.TypeFor[V](), reflect.ValueOf(value)
+	if t.Kind() == reflect.Interface {
+		c = inInterface(t, v, typed)
+	} else {
+		c = inValue(v, typed)
+	}
+	if c != nil {
+		return nil, fmt.Errorf("the value%s %s", c.path, c.why)
+	}
+	return b, nil
+}
+
+// A change is a part of a value that JSON would change.
+type change struct{ path, why string }
+
+// A target is what decodes a part of a value.
+type target uint8
+
+const (
+	typed   target = iota // a variable of the same type
+	untyped               // a variable of type any, in which numbers become float64
+	custom                // a method UnmarshalJSON of an enclosing type
+)
+
+// inValue finds a change in a value that JSON has encoded, so it has no cycle; nil: there is none.
+func inValue(v reflect.Value, to target) *change {
+	switch v.Kind() {
+	case reflect.Invalid:
+		return nil
+	case reflect.Pointer:
+		return inValue(v.Elem(), to)
+	case reflect.Interface:
+		return inInterface(v.Type(), v.Elem(), to)
+	default:
+	}
+	l := layoutOf(v.Type())
+	if l.decodes && to == typed {
+		to = custom
+	}
+	if l.encodes || l.pointerEncodes && v.CanAddr() {
+		return inEncoder(v, l, to)
+	}
+	switch v.Kind() {
+	case reflect.Struct:
+		return inStruct(v, l, to)
+	case reflect.Map:
+		return inMap(v, to)
+	case reflect.Slice, reflect.Array:
+		return inList(v, to)
+	case reflect.String:
+		if !utf8.ValidString(v.String()) {
+			return &change{why: "is not valid UTF-8, and JSON would change it; use []byte"}
+		}
+		if v.Type() == reflect.TypeFor[json.Number]() {
+			return inNumbers(v, to)
+		}
+	case reflect.Int, reflect.Int64, reflect.Uint, reflect.Uint64, reflect.Uintptr:
+		return inNumbers(v, to)
+	default:
+	}
+	return nil
+}
+
+// inInterface finds a change in the contents of an interface of type t.
+func inInterface(t reflect.Type, v reflect.Value, to target) *change {
+	switch {
+	case !v.IsValid() || to == custom:
+		return inValue(v, to)
+	case to == typed && t.NumMethod() > 0:
+		return &change{why: fmt.Sprintf("cannot be read again, because %s is an interface; use a string or a struct", t)}
+	case v.Type().Implements(reflect.TypeFor[error]()) && isOpaque(reflect.Indirect(v)):
+		return &change{why: "is an error, whose text JSON does not store; use a string"}
+	}
+	return inValue(v, untyped)
+}
+
+// isOpaque reports whether JSON stores nothing of a value.
+func isOpaque(v reflect.Value) bool {
+	if v.Kind() != reflect.Struct || v.IsZero() {
+		return false
+	}
+	l := layoutOf(v.Type())
+	return len(l.stored) == 0 && !l.encodes && (!l.pointerEncodes || !v.CanAddr())
+}
+
+// inEncoder finds a change in a value with its own conversion.
+func inEncoder(v reflect.Value, l *layout, to target) *change {
+	c := inLost(v, l)
+	if c != nil {
+		return c
+	}
+	return inNumbers(v, to)
+}
+
+// inLost finds an exported field that has a value and is not stored.
+func inLost(v reflect.Value, l *layout) *change {
+	for _, f := range l.lost {
+		part, err := v.FieldByIndexErr(f.index)
+		if err == nil && !part.IsZero() && part.CanInterface() {
+			return &change{"." + f.path, "would get lost, because " + f.why}
+		}
+	}
+	return nil
+}
+
+func inStruct(v reflect.Value, l *layout, to target) *change {
+	if l.pointerEncodes && isOpaque(v) {
+		return &change{why: fmt.Sprintf("would get lost, because the conversion of %s needs a pointer; use one", v.Type())}
+	}
+	for _, f := range l.stored {
+		part, err := v.FieldByIndexErr(f.index)
+		if err != nil { // an embedded pointer is nil
+			continue
+		}
+		c := inValue(part, to)
+		if c != nil {
+			c.path = "." + f.path + c.path
+			return c
+		}
+	}
+	if l.pointerEncodes { // l.lost is about the method, which JSON has not called
+		return nil
+	}
+	return inLost(v, l)
+}
+
+func inMap(v reflect.Value, to target) *change {
+	for key, value := range v.Seq2() {
+		c := inValue(value, to)
+		if key.Kind() == reflect.String && !utf8.ValidString(key.String()) {
+			c = &change{why: "has a key that is not valid UTF-8, and JSON would change it; encode it, for example in hex"}
+		}
+		if c != nil {
+			c.path = fmt.Sprintf("[%#v]%s", key, c.path)
+			return c
+		}
+	}
+	return nil
+}
+
+func inList(v reflect.Value, to target) *change {
+	kind := v.Type().Elem().Kind()
+	if kind == reflect.Uint8 || to != untyped && kind <= reflect.Float64 { // these numbers come back
+		return nil
+	}
+	for i := range v.Len() {
+		c := inValue(v.Index(i), to)
+		if c != nil {
+			c.path = fmt.Sprintf("[%d]%s", i, c.path)
+			return c
+		}
+	}
+	return nil
+}
+
+// inNumbers finds a number in the JSON of a value that its target would round.
+func inNumbers(v reflect.Value, to target) *change {
+	if to != untyped || !v.CanInterface() {
+		return nil
+	}
+	if v.CanAddr() {
+		v = v.Addr()
+	}
+	b, err := json.Marshal(v.Interface())
+	if err != nil {
+		return nil
+	}
+	for n := range numbers(b) {
+		r := rounded(n)
+		if r != "" {
+			return &change{why: fmt.Sprintf("would come back as %s instead of %s; %s", r, n, exactAdvice)}
+		}
+	}
+	return nil
+}
