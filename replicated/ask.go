@@ -4,6 +4,7 @@ package replicated
 
 import (
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -34,7 +35,12 @@ type reply struct {
 	Answer []byte
 	Error  string
 	Missed bool // the program has not had the state. The question must be asked again
+	// Large means that Answer would not fit as base64. Its bytes are the value of a second entry, whose key ends with
+	// largeSuffix. Error is set too, for programs of 0.1.0, which do not know that entry.
+	Large bool `json:",omitempty"`
 }
+
+const largeSuffix = "/large"
 
 // Ask asks all programs that have a copy of a state machine. Each one computes its share of the answer, so a search of
 // two programs takes half the time. All copies are in the same state then.
@@ -52,8 +58,8 @@ type reply struct {
 //		return found
 //	}
 //
-// Ask returns the answers in the order of the ranks. An answer has up to 1 MiB. Operations wait in all programs until
-// their Answer has returned.
+// Ask returns the answers in the order of the ranks. An encoded answer has up to 1 MiB, and a question 750 KiB.
+// Operations wait in all programs until their Answer has returned.
 //
 // If a program fails meanwhile, Ask asks the others again. If ctx ends first, Ask returns the answers that it has, and
 // an [IncompleteError] with the names of the other programs.
@@ -61,7 +67,7 @@ func Ask[M interface {
 	Machine[Op, R]
 	Answer(Share, Q) A
 }, Op, R, Q, A any](ctx context.Context, o *Object[M, Op, R], question Q) ([]A, error) {
-	b, err := o.rules.codec.Marshal(question)
+	b, err := statecodec.Encode(o.rules.codec, question)
 	if err != nil {
 		return nil, fmt.Errorf("ask state machine %q: %w", o.name, err)
 	}
@@ -131,19 +137,37 @@ func (f *machineCopy) answer(key string, at uint64, q *question, missed bool) {
 			r.Error = err.Error()
 		}
 	}
-	value, err := json.Marshal(&r)
-	if most := data.MaxValue; err == nil && len(value) > most {
-		value, err = json.Marshal(&reply{Error: fmt.Sprintf("the encoded answer has %d bytes; return less than %d", len(value), most)})
-	}
+	writes, err := f.replyWrites(answerKey(strings.TrimPrefix(key, questionKey), rank), r)
 	if err != nil {
 		return
 	}
-	name := strings.TrimPrefix(key, questionKey)
 	f.spawn(func() {
 		open := []data.Check{{Kind: data.Log, Object: f.name, Key: key, Version: at}}
-		w := data.Write{Do: data.WriteEphemeral, Kind: data.Log, Object: f.name + data.AnswersSuffix, Key: answerKey(name, rank), Value: value}
-		f.space.transact(f.space.ctx, open, []data.Write{w}) // without a majority, the question ends too
+		_, _ = f.space.transact(f.space.ctx, open, writes) // without a majority, the question ends too
 	})
+}
+
+// replyWrites returns the writes that store a reply.
+func (f *machineCopy) replyWrites(key string, r reply) (writes []data.Write, err error) {
+	write := func(key string, value []byte) data.Write {
+		object := f.name + data.AnswersSuffix
+		return data.Write{Do: data.WriteEphemeral, Kind: data.Log, Object: object, Key: key, Value: value}
+	}
+	value, err := json.Marshal(&r)
+	if err == nil && len(value) > data.MaxValue {
+		n := len(r.Answer)
+		short := reply{Error: fmt.Sprintf("the encoded answer has %d bytes; return at most %d", n, data.MaxValue)}
+		switch {
+		case r.Error != "":
+			short.Error = fmt.Sprintf("%.1000s", r.Error)
+		case n <= data.MaxValue:
+			short.Large = true
+			short.Error = fmt.Sprintf("the encoded answer has %d bytes; update the program that asks", n)
+			writes = append(writes, write(key+largeSuffix, r.Answer))
+		}
+		value, err = json.Marshal(&short)
+	}
+	return append(writes, write(key, value)), err
 }
 
 func answerKey(name string, rank int) string { return fmt.Sprintf("%s/%06d", name, rank) }
@@ -157,7 +181,9 @@ func (f *machineCopy) ask(ctx context.Context, q []byte) ([][]byte, error) {
 		return nil, err
 	}
 	for {
-		f.mu.RLock()
+		if err := f.rlock(ctx); err != nil {
+			return nil, err
+		}
 		programs := slices.Sorted(maps.Keys(f.replay.members))
 		f.mu.RUnlock()
 		if len(programs) == 0 {
@@ -167,6 +193,10 @@ func (f *machineCopy) ask(ctx context.Context, q []byte) ([][]byte, error) {
 		value, err := json.Marshal(&question{programs, q})
 		if err != nil {
 			return nil, err
+		}
+		if len(value) > data.MaxValue { // it travels as base64, beside the names of the programs
+			rest := len(value) - base64.StdEncoding.EncodedLen(len(q))
+			return nil, fmt.Errorf("the encoded question has %d bytes; use at most %d", len(q), (data.MaxValue-rest)/4*3)
 		}
 		if _, err := f.space.transact(ctx, nil, []data.Write{f.entry(data.WriteEphemeral, questionKey+name, value)}); err != nil {
 			if errors.Is(err, ErrUnknown) { // the question may be there
@@ -189,16 +219,13 @@ func (f *machineCopy) collect(ctx context.Context, a *answers, name string, prog
 		var missing []string
 		out, missing = nil, nil
 		for rank, p := range programs {
-			b := a.find(answerKey(name, rank))
-			if b == nil {
+			r, err := a.reply(answerKey(name, rank))
+			switch {
+			case err != nil:
+				return nil, false, err
+			case r == nil:
 				missing = append(missing, p)
 				continue
-			}
-			var r reply
-			if err := json.Unmarshal(b, &r); err != nil {
-				return nil, false, err
-			}
-			switch {
 			case r.Missed:
 				return nil, true, nil
 			case r.Error != "":
@@ -209,11 +236,12 @@ func (f *machineCopy) collect(ctx context.Context, a *answers, name string, prog
 		if len(missing) == 0 {
 			return out, false, nil
 		}
-		f.mu.RLock()
-		gone := slices.ContainsFunc(missing, func(p string) bool { _, ok := f.replay.members[p]; return !ok })
-		f.mu.RUnlock()
-		if gone {
-			return nil, true, nil
+		if f.rlock(ctx) == nil { // otherwise the select returns the reason
+			gone := slices.ContainsFunc(missing, func(p string) bool { _, ok := f.replay.members[p]; return !ok })
+			f.mu.RUnlock()
+			if gone {
+				return nil, true, nil
+			}
 		}
 		select {
 		case <-a.news:
@@ -280,6 +308,23 @@ func (a *answers) find(key string) []byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.got[key]
+}
+
+// reply returns the reply with a key; nil: it has not arrived.
+func (a *answers) reply(key string) (*reply, error) {
+	b := a.find(key)
+	if b == nil {
+		return nil, nil
+	}
+	r := new(reply)
+	if err := json.Unmarshal(b, r); err != nil || !r.Large {
+		return r, err
+	}
+	b = a.find(key + largeSuffix)
+	if b == nil {
+		return nil, nil
+	}
+	return &reply{Answer: b}, nil
 }
 
 // names returns the names of the questions with answers.

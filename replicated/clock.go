@@ -5,6 +5,7 @@ package replicated
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -105,10 +106,8 @@ func (s *Space) advanceCalls() bool {
 	}
 	s.unblockAsync()
 	busy := len(s.sent)+len(s.waiting)+len(s.reading)+len(s.opening) > 0
-	for _, o := range s.objects {
-		busy = s.advanceObject(o) || busy
-	}
-	return s.advanceKeepalive() || busy
+	maps.DeleteFunc(s.awaited, func(o *object, _ bool) bool { return !s.advanceObject(o) })
+	return s.advanceKeepalive() || busy || len(s.awaited) > 0
 }
 
 // isTimedOut reports whether a call has waited for too long. Answers to other calls show that the daemons work.

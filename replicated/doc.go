@@ -31,9 +31,10 @@
 //	}
 //	for c, err := range limits.Watch(ctx) { // the entries, then each change
 //		if err != nil {
-//			log.Fatal(err)
+//			log.Print(err) // a value of another type, or the end
+//			continue
 //		}
-//		fmt.Println(c.Key, c.Value.PerSecond, c.Deleted)
+//		fmt.Println(c.Key, c.Value.PerSecond, c.Deleted, c.Version)
 //	}
 //
 // # Read
@@ -79,5 +80,6 @@
 // # Limits
 //
 // A key has at most 1 KiB, a value 1 MiB, and a space 256 MiB. Values are stored as JSON, unless [WithCodec] says
-// otherwise.
+// otherwise. A value that JSON would change is refused: see [OpenMap]. A program that uses ever new maps must close the
+// old ones: see [Map.Close].
 package replicated

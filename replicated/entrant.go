@@ -20,6 +20,7 @@ type entrant struct {
 	key    string
 	client data.Registration // registration with whose session the entry ends
 	stop   func()            // the session is kept until then
+	splits bool              // its standing has all entries, and changes with each of them
 }
 
 // join adds an entry to a roster. It waits while there is no majority.
@@ -73,6 +74,7 @@ func (m *entrant) remove() []data.Write {
 // background.
 func (m *entrant) leave(ctx context.Context) {
 	s := m.space
+	m.forget(m.key)
 	m.close()
 	m.stop()
 	done := make(chan struct{})
@@ -102,8 +104,9 @@ func (s *Space) insist(checks []data.Check, writes []data.Write) {
 
 // standing is the state of an entrant.
 type standing struct {
-	entries map[string]ticket
+	entries map[string]ticket // only in a split
 	own     ticket
+	first   bool      // the entry holds the lock; not in a split
 	until   time.Time // the entry stays at least so long
 	ended   bool      // the entry is gone
 	kept    <-chan struct{}
@@ -116,8 +119,12 @@ func (m *entrant) standing() (s standing) {
 	var client data.Registration
 	var err error
 	client, s.until, s.kept = m.space.sessionHolds()
-	s.entries, s.changed, err = m.look()
-	s.own = s.entries[m.key]
+	if m.splits {
+		s.entries, s.changed, err = m.look()
+		s.own = s.entries[m.key]
+	} else {
+		s.own, s.first, s.changed, err = m.find(m.key)
+	}
 	s.ended = client != m.client || err != nil || s.own.version == 0
 	return s
 }

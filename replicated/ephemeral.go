@@ -4,8 +4,10 @@ package replicated
 
 import (
 	"context"
+	"slices"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
 )
 
 // PutEphemeral sets the value of a key for as long as this program runs. The entry is deleted when the program closes
@@ -13,9 +15,12 @@ import (
 // which ones run. The program renews its entries by itself.
 //
 // The entry survives the failure of a daemon, because the program connects to another one. A program that was cut off
-// for longer puts its entries again when it is back, unless another program has set the key. Any later Put or Update of
-// the key makes the entry an ordinary one. A program can have 10,000 ephemeral entries. To put many at
-// once, use [Space.Transact].
+// for longer puts its entries again when it is back. If another program has set the key, this one waits until the key
+// is free, and then puts its entry again. So the entry outlasts a second instance of a service that starts and ends.
+// If the entry itself is deleted, it does not return.
+//
+// Any later Put or Update of the key makes the entry an ordinary one. A program can have 10,000 ephemeral entries. To
+// put many at once, use [Space.Transact].
 func (m *Map[V]) PutEphemeral(ctx context.Context, key string, value V) error {
 	op := m.put(put, key, value)
 	op.makeEphemeral(op.value)
@@ -35,7 +40,7 @@ func (op *operation) makeEphemeral(value []byte) {
 type ephemeral struct {
 	value   []byte
 	version uint64
-	lost    bool // it ended with an earlier session, and returns
+	lost    bool // it has ended with a session, or another program has replaced it; it returns when the key is free
 }
 
 // noteEphemerals notes which entries are ephemeral after an operation of this program. The caller holds the lock.
@@ -57,28 +62,40 @@ func (s *Space) noteEphemerals(op *operation) {
 	}
 }
 
-// checkEphemerals compares the ephemeral entries with the copies. After a gap between two sessions it recreates the
-// expired ones. Without a gap, a missing entry was deleted. The caller holds the lock.
-func (s *Space) checkEphemerals(gap bool) {
-	if len(s.ephemerals) == 0 {
-		return
-	}
-	copies := map[string]atomicContents{}
-	for _, o := range s.objects {
-		if c, ok := o.contents.(atomicContents); ok && o.state == following {
-			copies[o.name] = c
+// noteReplaced marks the ephemeral entries that changes of a map replace. The other entry may be gone again before
+// checkEphemerals looks at the copy. The caller holds the lock.
+func (s *Space) noteReplaced(object string, c *frame.NativeChangeInfo) {
+	for x := range c.Changes.All() {
+		e, ok := s.ephemerals[place{object, string(x.Key)}]
+		if ok && !x.Deleted && x.Position > e.version {
+			e.lost = true
+			s.ephemerals[place{object, string(x.Key)}] = e
 		}
 	}
-	s.view.RLock()
-	defer s.view.RUnlock()
+}
+
+// checkEphemerals compares the ephemeral entries with the copies, and recreates the lost ones whose keys are free.
+// After a gap between two sessions, a missing entry has expired. Without a gap, it was deleted. The caller holds the
+// lock.
+func (s *Space) checkEphemerals(gap bool) {
 	var writing map[place]bool
+	needed := map[*object]bool{}
 	for p, e := range s.ephemerals {
-		c := copies[p.object]
-		if c == nil {
+		o := s.copyOf(p.object)
+		needed[o] = true
+		if o.state != following {
+			e.lost = e.lost || gap
+			s.ephemerals[p] = e
 			continue
 		}
-		version := c.version(p.key)
-		if version == e.version {
+		s.view.RLock()
+		version := o.contents.(atomicContents).version(p.key)
+		s.view.RUnlock()
+		if version != 0 {
+			if e.lost != (version != e.version) {
+				e.lost = !e.lost
+				s.ephemerals[p] = e
+			}
 			continue
 		}
 		if writing == nil {
@@ -86,7 +103,7 @@ func (s *Space) checkEphemerals(gap bool) {
 		}
 		switch {
 		case writing[p]:
-		case version != 0 || !gap && !e.lost:
+		case !gap && !e.lost:
 			delete(s.ephemerals, p)
 		default:
 			e.lost = true
@@ -97,6 +114,32 @@ func (s *Space) checkEphemerals(gap bool) {
 			s.submit(op)
 		}
 	}
+	s.dropOwnCopies(needed)
+}
+
+// copyOf returns a copy of a map with ephemeral entries. If the program has closed the map, the space opens a copy of
+// its own. The caller holds the lock.
+func (s *Space) copyOf(name string) *object {
+	for _, o := range s.named[name] {
+		_, isMap := o.contents.(atomicContents)
+		if isMap {
+			return o
+		}
+	}
+	o := &object{contents: newTable[struct{}](s.codec, &s.view), kind: data.Map, name: name}
+	s.attach(o)
+	s.ownCopies = append(s.ownCopies, o)
+	return o
+}
+
+// dropOwnCopies ends the copies that copyOf has opened, except the needed ones. The caller holds the lock.
+func (s *Space) dropOwnCopies(needed map[*object]bool) {
+	s.ownCopies = slices.DeleteFunc(s.ownCopies, func(o *object) bool {
+		if !needed[o] {
+			s.stop(o, errClosed)
+		}
+		return !needed[o]
+	})
 }
 
 // underWay returns the entries that operations of this program write. The caller holds the lock.

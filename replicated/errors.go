@@ -62,6 +62,9 @@ var errReplaced = fmt.Errorf("%w: the daemons have replaced the data; open the o
 // errClosed is the error of all calls after Close.
 var errClosed = fmt.Errorf("the program has closed the space: %w", client.ErrClosed)
 
+// errMapClosed is the error of the calls of a map after its last Close.
+var errMapClosed = fmt.Errorf("the program has closed the map: %w", client.ErrClosed)
+
 // failure returns the error for an outcome; nil if the operation took effect.
 func failure(outcome data.Outcome, text []byte) error {
 	switch outcome {

@@ -28,6 +28,7 @@ type machineCopy struct {
 
 	mu     sync.RWMutex // readers of the state machine hold it; run alone changes the state
 	replay *replay
+	born   atomic.Uint64 // of replay, for callers that must not wait for Apply
 
 	last    atomic.Uint64 // number of the last operation of this program
 	callsMu sync.Mutex
@@ -100,6 +101,32 @@ func (f *machineCopy) run() {
 	}
 }
 
+// rlock locks the state for reading, unless ctx or the copy ends first. Apply can take long, and can be the caller.
+func (f *machineCopy) rlock(ctx context.Context) (err error) {
+	if f.mu.TryRLock() {
+		return nil
+	}
+	locked, gone := make(chan struct{}), make(chan struct{})
+	go func() {
+		f.mu.RLock()
+		select {
+		case locked <- struct{}{}:
+		case <-gone:
+			f.mu.RUnlock()
+		}
+	}()
+	select {
+	case <-locked:
+		return nil
+	case <-f.ended:
+		err = f.why()
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	close(gone)
+	return err
+}
+
 // move wakes the callers of moves.
 func (f *machineCopy) move() {
 	if c := f.moved.Swap(nil); c != nil {
@@ -131,6 +158,7 @@ func (f *machineCopy) spawn(work func()) {
 func (f *machineCopy) advance(e *logEntry) error {
 	f.mu.Lock()
 	fx, err := f.replay.apply(e)
+	f.born.Store(f.replay.born)
 	f.mu.Unlock()
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrStopped, err)
@@ -190,9 +218,7 @@ func (f *machineCopy) announce(ctx context.Context) error {
 
 // same is the condition that the state machine was not deleted.
 func (f *machineCopy) same() []data.Check {
-	f.mu.RLock()
-	defer f.mu.RUnlock()
-	return []data.Check{{Kind: data.Log, Object: f.name, Key: data.BornKey, Version: f.replay.born}}
+	return []data.Check{{Kind: data.Log, Object: f.name, Key: data.BornKey, Version: f.born.Load()}}
 }
 
 // leave stops a copy that does not continue. The other programs need not wait for its answers. If it differs from them,
@@ -213,21 +239,28 @@ func (f *machineCopy) want() data.Write {
 }
 
 // envelope encodes an operation, or without one only the sum of the results.
-func (f *machineCopy) envelope(number uint64, operation []byte) []byte {
-	f.mu.RLock()
+func (f *machineCopy) envelope(ctx context.Context, number uint64, operation []byte) ([]byte, error) {
+	if err := f.rlock(ctx); err != nil {
+		return nil, err
+	}
 	defer f.mu.RUnlock()
 	r := f.replay
 	e := data.Envelope{Time: time.Now().UnixNano(), Version: r.proposal(), Results: r.results(), Number: number, Sender: []byte(r.self), Operation: operation}
-	return e.Append(make([]byte, 0, 64+len(operation)))
+	return e.Append(make([]byte, 0, 64+len(operation))), nil
 }
 
 // append appends an operation to the log.
-func (f *machineCopy) append(ctx context.Context, value []byte) (uint64, error) {
-	at, err := f.space.transact(ctx, f.same(), []data.Write{{Do: data.WriteAppend, Kind: data.Log, Object: f.name, Value: value}})
+func (f *machineCopy) append(ctx context.Context, number uint64, operation []byte) error {
+	value, err := f.envelope(ctx, number, operation)
+	if err != nil {
+		return err
+	}
+	w := data.Write{Do: data.WriteAppend, Kind: data.Log, Object: f.name, Value: value}
+	_, err = f.space.transact(ctx, f.same(), []data.Write{w})
 	if errors.Is(err, errConflict) {
 		err = fmt.Errorf("%w: %w", ErrStopped, errDeleted)
 	}
-	return at, err
+	return err
 }
 
 // do appends an operation, and waits for its result in this copy.
@@ -248,7 +281,7 @@ func (f *machineCopy) do(ctx context.Context, operation []byte) (result, error) 
 		defer f.callsMu.Unlock()
 		delete(f.calls, number)
 	}()
-	if _, err := f.append(ctx, f.envelope(number, operation)); err != nil {
+	if err := f.append(ctx, number, operation); err != nil {
 		return result{}, err
 	}
 	select {

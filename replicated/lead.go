@@ -3,11 +3,11 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"iter"
-	"time"
 )
 
 // Lead takes part in an election, and calls f when the program leads. Only one program at a time leads under a name.
@@ -57,8 +57,8 @@ func (s *Space) Leader(ctx context.Context, name string) (Leader, error) {
 	if err := s.latest(ctx, r.object); err != nil {
 		return Leader{}, wrap(err)
 	}
-	entries, _, _ := r.look()
-	l, err := r.leader(entries)
+	holder, _, _ := r.first()
+	l, err := r.leader(holder)
 	switch {
 	case err != nil:
 		return l, wrap(err)
@@ -68,9 +68,9 @@ func (s *Space) Leader(ctx context.Context, name string) (Leader, error) {
 	return l, nil
 }
 
-// leader returns the leader in the entries of an election; the zero value: there is none.
-func (r *roster) leader(entries map[string]ticket) (l Leader, err error) {
-	if t, ok := entries[first(entries)]; ok {
+// leader returns the leader that has the first entry of an election; the zero value: there is none.
+func (r *roster) leader(t ticket) (l Leader, err error) {
+	if t.version != 0 {
 		_ = json.Unmarshal([]byte(t.value), &l.Name) // an operator may have changed it
 		l.Term, err = r.token(t)
 	}
@@ -90,26 +90,13 @@ func (s *Space) WatchLeader(ctx context.Context, name string) iter.Seq2[Leader, 
 		}
 		last := Leader{Term: -1}
 		for {
-			r, err := s.openRoster(ctx, object)
-			for err == nil {
-				entries, changed, ended := r.look()
-				l, replaced := r.leader(entries)
-				if err = ended; err == nil {
-					err = replaced
-				}
-				if err != nil {
-					break
-				}
-				if l != last && !yield(l, nil) {
-					r.close()
-					return
-				}
+			err := s.followLeader(ctx, object, func(l Leader) bool {
+				same := l == last
 				last = l
-				(&standing{changed: changed}).wait(ctx, time.Time{})
-				err = ctx.Err()
-			}
-			if r != nil {
-				r.close()
+				return same || yield(l, nil)
+			})
+			if err == nil {
+				return
 			}
 			if ctx.Err() != nil || !passes(err) {
 				yield(Leader{}, wrap(err))
@@ -117,4 +104,28 @@ func (s *Space) WatchLeader(ctx context.Context, name string) iter.Seq2[Leader, 
 			}
 		}
 	}
+}
+
+// followLeader calls see with the leader after each change of an election. It returns nil when see returns false.
+func (s *Space) followLeader(ctx context.Context, object string, see func(Leader) bool) error {
+	r, err := s.openRoster(ctx, object)
+	if err != nil {
+		return err
+	}
+	defer r.close()
+	for ctx.Err() == nil {
+		holder, changed, ended := r.first()
+		l, replaced := r.leader(holder)
+		if err := cmp.Or(ended, replaced); err != nil {
+			return err
+		}
+		if !see(l) {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
 }

@@ -52,8 +52,12 @@ type link struct {
 
 	keepalive  keepalive
 	ephemerals map[place]ephemeral
+	ownCopies  []*object // of closed maps with ephemeral entries
 
-	objects   map[uint32]*object
+	objects map[uint32]*object
+	named   map[string][]*object // the same objects by name, without counters
+	awaited map[*object]bool     // objects for which calls may wait
+
 	changed   []*object // objects that the arriving update changes; only the reading goroutine uses it
 	changes   int       // number of changes in the arriving update
 	lastMap   uint32    // copy number of the newest map. Programs that open the same maps get the same frames

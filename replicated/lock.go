@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 )
 
@@ -51,7 +52,8 @@ func (s *Space) lock(ctx context.Context, c claim, f func(context.Context, Token
 	return err
 }
 
-// heldLock is the key of a context value: the program holds the lock there.
+// heldLock is the key of a context value, an *atomic.Bool. That is true while the function runs that has got the
+// context with the lock. A context can outlive its function.
 type heldLock struct {
 	s    *Space
 	name string
@@ -64,10 +66,12 @@ func (s *Space) lead(ctx context.Context, c claim, f func(context.Context, Token
 	if err != nil {
 		return false, err
 	}
-	if ctx.Value(heldLock{s, object}) != nil && !c.try {
+	outer, _ := ctx.Value(heldLock{s, object}).(*atomic.Bool)
+	if outer != nil && outer.Load() && !c.try {
 		return false, c.wrap(errors.New("this call is inside a function that has it; it would wait for itself"))
 	}
-	ctx, end, err := s.hold(context.WithValue(ctx, heldLock{s, object}, true))
+	running := new(atomic.Bool)
+	ctx, end, err := s.hold(context.WithValue(ctx, heldLock{s, object}, running))
 	if err != nil {
 		return false, c.wrap(err)
 	}
@@ -92,7 +96,11 @@ func (s *Space) lead(ctx context.Context, c claim, f func(context.Context, Token
 		if err == nil {
 			defer m.leave(ctx)
 			always := func(*standing) bool { return true }
-			return m.run(ctx, at, always, func(ctx context.Context) error { return f(ctx, token) })
+			return m.run(ctx, at, always, func(ctx context.Context) error {
+				running.Store(true)
+				defer running.Store(false)
+				return f(ctx, token)
+			})
 		}
 		m.leave(ctx)
 		switch {
@@ -116,8 +124,8 @@ func (s *Space) joinEmpty(ctx context.Context, name string, value []byte) (*entr
 	if err := s.latest(ctx, r.object); err != nil {
 		return nil, err
 	}
-	entries, _, _ := r.look()
-	if len(entries) > 0 {
+	holder, _, _ := r.first()
+	if holder.version != 0 {
 		return nil, ErrHeld
 	}
 	m, err := s.tryJoin(ctx, name, value)
@@ -136,16 +144,18 @@ func (m *entrant) waitFirst(ctx context.Context, try bool) (s standing, token To
 	}
 	for ctx.Err() == nil {
 		s = m.standing()
-		switch isFirst := first(s.entries) == m.key; {
+		switch {
 		case s.ended:
 			return s, 0, ErrLost
-		case isFirst && time.Now().Before(s.until):
+		case s.first && time.Now().Before(s.until):
 			token, err = m.token(s.own)
 			return s, token, err
-		case try && !isFirst:
+		case try && !s.first:
 			return s, 0, ErrHeld
 		case try && !time.Now().Before(limit):
 			return s, 0, m.space.noMajority()
+		case !s.first:
+			s.kept = nil // only the first entry needs the lease, and the roster shows when an entry ends
 		}
 		s.wait(ctx, limit)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/data"
+	"evensong/internal/shared/statecodec"
 )
 
 // Machine is a state machine: a type of yours whose state changes only in Apply. [OpenMachine] replicates it.
@@ -72,7 +73,6 @@ type Machine[Op, R any] interface {
 type Object[M Machine[Op, R], Op, R any] struct {
 	*machineCopy
 	rules *machineRules[M, Op, R]
-	ready bool // the lock of the space guards it
 }
 
 func (o *Object[M, Op, R]) base() *object { return o.object }
@@ -130,10 +130,8 @@ func openMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, nam
 	err = o.open(ctx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	o.object.openers--
-	o.ready = o.ready || err == nil
-	if !o.ready && o.object.openers == 0 {
-		s.stop(o.object, err)
+	if err != nil {
+		s.release(o.object, err)
 	}
 	return o, err
 }
@@ -173,7 +171,9 @@ func (f *machineCopy) open(ctx context.Context) error {
 	if err := f.reach(ctx); err != nil {
 		return err
 	}
-	f.mu.RLock()
+	if err := f.rlock(ctx); err != nil {
+		return err
+	}
 	_, announced := f.replay.members[f.replay.self]
 	f.mu.RUnlock()
 	if announced {
@@ -203,13 +203,9 @@ var errOutdated = errors.New("a newer snapshot has replaced the copy")
 // await waits for a new snapshot if a copy has stopped because it differed. Applying the same operations once more
 // could lead to the same difference. Without other programs there is no state to agree with.
 func (f *machineCopy) await(ctx context.Context) error {
-	wanted := func() bool {
-		f.mu.RLock()
-		defer f.mu.RUnlock()
-		return f.replay.wanted && len(f.replay.members) > 0
-	}
-	if !wanted() {
-		return nil
+	wanted, err := f.isWanted(ctx)
+	if err != nil || !wanted {
+		return err
 	}
 	if _, err := f.space.transact(ctx, f.same(), []data.Write{f.want()}); err != nil {
 		return nil // this program may only read
@@ -217,7 +213,11 @@ func (f *machineCopy) await(ctx context.Context) error {
 	late := time.After(awaitTime)
 	for {
 		moved := f.moves()
-		if !wanted() {
+		wanted, err := f.isWanted(ctx)
+		if err != nil {
+			return err
+		}
+		if !wanted {
 			f.fail(errOutdated)
 			return errOutdated
 		}
@@ -231,6 +231,15 @@ func (f *machineCopy) await(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+}
+
+// isWanted reports whether a stopped copy has asked other programs for a snapshot.
+func (f *machineCopy) isWanted(ctx context.Context) (bool, error) {
+	if err := f.rlock(ctx); err != nil {
+		return false, err
+	}
+	defer f.mu.RUnlock()
+	return f.replay.wanted && len(f.replay.members) > 0, nil
 }
 
 // awaitTime is how long a new copy waits for a snapshot. If none comes, the copy may stop later.
@@ -251,7 +260,7 @@ func (f *machineCopy) reach(ctx context.Context) error {
 // Do performs an operation, and returns its result. A nil error means that the operation took effect, in all programs
 // at the same place of the order. A business "no", such as a lack of money, is a result.
 //
-// The result belongs to the caller.
+// The result belongs to the caller. Apply must not call Do, which would wait until ctx ends or the space closes.
 func (o *Object[M, Op, R]) Do(ctx context.Context, operation Op) (R, error) {
 	r, err := o.perform(ctx, operation)
 	if err != nil {
@@ -261,7 +270,7 @@ func (o *Object[M, Op, R]) Do(ctx context.Context, operation Op) (R, error) {
 }
 
 func (o *Object[M, Op, R]) perform(ctx context.Context, operation Op) (r R, err error) {
-	b, err := o.rules.codec.Marshal(operation)
+	b, err := statecodec.Encode(o.rules.codec, operation)
 	if err != nil {
 		return r, err
 	}
@@ -291,10 +300,14 @@ func (o *Object[M, Op, R]) Read(ctx context.Context, f func(M)) error {
 	if err == nil {
 		err = o.reach(ctx)
 	}
+	if err == nil {
+		err = o.rlock(ctx)
+	}
 	if err != nil {
 		return fmt.Errorf("read state machine %q: %w", o.name, err)
 	}
-	o.Peek(f)
+	defer o.mu.RUnlock()
+	f(o.rules.machine)
 	return nil
 }
 

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"sync"
+	"sync/atomic"
 	"unicode/utf8"
 
 	"evensong/internal/proto/data"
@@ -23,9 +23,10 @@ type Map[V any] struct {
 	name   string
 	object *object
 	table  *table[V]
+	closed atomic.Bool // Close has ended the copy
+	opens  int         // calls of OpenMap without their Close. The lock of the space guards it
 
-	mu      sync.Mutex
-	changes map[string]chan struct{} // keys that an Update of this program works on
+	updates turns // without a limit, so that the functions of two Updates of a key never run at once
 }
 
 // mapKey finds an open map.
@@ -40,11 +41,18 @@ func (m *Map[V]) base() *object { return m.object }
 
 // OpenMap opens a map, and returns when the program has a copy of all its entries. A map exists as soon as a program
 // writes into it. A name has 1 to 255 bytes of UTF-8, without '/' and control characters. Opening a map twice costs
-// nothing.
+// nothing. A space can have 10,000 copies at once, so close the maps that the program is done with: see [Map.Close].
 //
 // With the default codec, V can be any type that encoding/json supports. Only exported fields are stored, and OpenMap
 // refuses a struct that has no such field. You can add fields to V later. Do not rename a field: stored values keep the
 // old name.
+//
+// A put or an update returns an error if JSON would change its value, for example:
+//
+//   - a string that is not UTF-8: use []byte
+//   - a field of type error, or of another interface with methods
+//   - a field beside an embedded time.Time, whose method MarshalJSON stores only the time
+//   - an integer in any that a float64 would round, also a stored one that the update does not touch
 func OpenMap[V any](ctx context.Context, s *Space, name string) (*Map[V], error) {
 	err := checkName(name)
 	if err == nil {
@@ -53,33 +61,54 @@ func OpenMap[V any](ctx context.Context, s *Space, name string) (*Map[V], error)
 	if err == nil {
 		m := s.openMap(mapKey{name, reflect.TypeFor[V]()}, func() openMap {
 			t := newTable[V](s.codec, &s.view)
-			return &Map[V]{space: s, name: name, table: t, object: &object{contents: t, kind: data.Map, name: name}, changes: map[string]chan struct{}{}}
+			return &Map[V]{space: s, name: name, table: t, object: &object{contents: t, kind: data.Map, name: name}}
 		}).(*Map[V])
 		err = s.open(ctx, m.object)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		m.object.openers--
 		if err == nil {
+			m.opens++
 			return m, nil
 		}
-		if !m.object.shown && m.object.openers == 0 {
-			s.stop(m.object, err)
-		}
+		s.release(m.object, err)
 	}
 	return nil, fmt.Errorf("open map %q: %w", name, err)
 }
 
-// openMap finds or makes a map. The caller opens its object, and then takes itself off the openers.
+// openMap finds or makes a map. The caller is a user of its object: it opens the object, and later releases it.
 func (s *Space) openMap(k mapKey, fresh func() openMap) openMap {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.maps[k]
 	if m == nil {
 		m = fresh()
-		s.maps[k] = m
+		s.maps[k], m.base().key = m, k
 	}
-	m.base().openers++
+	m.base().users++
 	return m
+}
+
+// Close frees the program's copy of the map. The entries stay in the space, ephemeral ones too, and asynchronous
+// updates under way continue. [Space.Close] closes all maps, so a program with few maps needs no other Close.
+//
+// All calls of [OpenMap] with the same name and type share a copy, which ends when each of them has had its Close. So
+// call Close once for each OpenMap. When the copy has ended, loops over Watch end, and calls return client.ErrClosed.
+// Peek still reads the old copy. The error of Close is always nil.
+func (m *Map[V]) Close() error {
+	s := m.space
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if m.opens > 0 {
+		m.opens--
+		m.release()
+	}
+	return nil
+}
+
+// release takes one user off the copy. The caller holds the lock of the space.
+func (m *Map[V]) release() {
+	m.space.release(m.object, errMapClosed)
+	m.closed.Store(m.object.users == 0)
 }
 
 func (m *Map[V]) fail(verb, key string, err error) error {
@@ -140,7 +169,7 @@ func (m *Map[V]) put(v verb, key string, value V) *operation {
 
 // encode returns the value for an operation that sets a key.
 func (m *Map[V]) encode(v verb, key string, value V) ([]byte, error) {
-	b, err := m.space.codec.Marshal(value)
+	b, err := statecodec.Encode(m.space.codec, value)
 	if err == nil {
 		err = checkSize(key, b)
 	}
@@ -196,6 +225,8 @@ func (m *Map[V]) DeleteAsync(ctx context.Context, key string) error {
 // If another program changes the key at the same moment, change runs again with the new value. So change must have no
 // effect except its result. If change returns an error, Update returns it, and the key stays as it is. To change
 // several keys together, use [Space.Transact].
+//
+// Calls of Update and Transact in one program take turns on a key, in the order in which they asked.
 func (m *Map[V]) Update(ctx context.Context, key string, change func(V) (V, error)) (V, error) {
 	return m.update(ctx, key, change, m.space.now())
 }
@@ -203,31 +234,40 @@ func (m *Map[V]) Update(ctx context.Context, key string, change func(V) (V, erro
 // update is Update for a caller that has waited since a tick.
 func (m *Map[V]) update(ctx context.Context, key string, change func(V) (V, error), since int) (V, error) {
 	var zero V
-	// Updates of one program would only fail each other's condition.
-	if err := m.take(ctx, key); err != nil {
+	shared, own, err := m.takeTurn(ctx, key)
+	if err != nil {
 		return zero, m.fail("update", key, err)
 	}
-	defer m.release(key)
+	defer shared.end()
+	defer own.end()
 	for {
-		old, version, err := m.table.current(key)
+		old, e, err := m.table.current(key)
 		var value V
 		if err == nil {
 			begin := m.space.now()
 			value, err = change(old)
 			since += m.space.now() - begin // change may take long
 		}
+		var op *operation
+		if err == nil {
+			op = m.put(swap, key, value)
+			if op.err != nil {
+				return zero, op.err
+			}
+			err = m.table.checkUpdate(e, op.value)
+		}
 		if err != nil {
 			// change has decided from the program's own copy. That counts only if the copy is up to date.
 			if late := m.space.read(ctx, &call{object: m.object, since: since}); late != nil {
 				return zero, m.fail("update", key, late)
 			}
-			if _, now, _ := m.table.current(key); now != version {
+			_, now, _ := m.table.current(key)
+			if now.version != e.version {
 				continue
 			}
 			return zero, m.fail("update", key, err)
 		}
-		op := m.put(swap, key, value)
-		op.version, op.since = version, since
+		op.version, op.since = e.version, since
 		if err := m.space.do(ctx, op); err != nil {
 			return zero, err
 		}
@@ -238,30 +278,19 @@ func (m *Map[V]) update(ctx context.Context, key string, change func(V) (V, erro
 	}
 }
 
-// take waits until no other Update of this program works on a key.
-func (m *Map[V]) take(ctx context.Context, key string) error {
-	for {
-		m.mu.Lock()
-		other := m.changes[key]
-		if other == nil {
-			m.changes[key] = make(chan struct{})
-			m.mu.Unlock()
-			return nil
-		}
-		m.mu.Unlock()
-		select {
-		case <-other:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+// takeTurn waits for the turn of an Update: first among all calls of the space, then among the Updates of the map.
+func (m *Map[V]) takeTurn(ctx context.Context, key string) (shared, own *turn, err error) {
+	w := want{place{m.name, key}, true}
+	shared, err = m.space.turns.take(ctx, w)
+	if err != nil {
+		return nil, nil, err
 	}
-}
-
-func (m *Map[V]) release(key string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	close(m.changes[key])
-	delete(m.changes, key)
+	own = m.updates.try(w)
+	if own == nil { // an earlier Update has outlasted its turn; transactions need not wait for it
+		shared.end()
+		own, err = m.updates.take(ctx, w)
+	}
+	return shared, own, err
 }
 
 // UpdateAsync is like Update, but returns before change has run. change runs in another goroutine. [Space.Flush] waits
@@ -276,10 +305,12 @@ func (m *Map[V]) UpdateAsync(ctx context.Context, key string, change func(V) (V,
 	}
 	defer s.mu.Unlock()
 	b, since := s.batch, s.tick
+	m.object.users++ // the update needs the copy, also after Close
 	go func() {
 		_, err := m.update(context.Background(), key, change, since)
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		m.release()
 		s.endAsync(b, err)
 	}()
 	return nil

@@ -23,7 +23,8 @@ type object struct {
 	state        copyState
 	follows      atomic.Bool // state is following. For reads without the lock
 	shown        bool        // the program has a copy; while it is not following, the copy is old
-	openers      int         // calls of OpenMap; if the last one fails, the object ends
+	key          mapKey      // in Space.maps; zero: the program does not share the object
+	users        int         // of a shared object; it ends with the last one
 	opening      []*call     // calls that wait for the first copy
 	awaitingCopy []*call     // calls that have their result, and wait until the copy includes it
 	changed      bool        // in Space.changed
@@ -70,22 +71,33 @@ func (s *Space) open(ctx context.Context, o *object) error {
 	c := &call{object: o, since: s.tick, done: make(chan struct{})}
 	o.opening = append(o.opening, c)
 	if o.id == 0 {
-		// Frames about a copy can arrive after its end, so its number is not used again.
+		s.attach(o)
+	}
+	s.awaited[o] = true
+	s.startTicking()
+	s.mu.Unlock()
+	return s.wait(ctx, c, func(err error) { s.finish(c, err) })
+}
+
+// attach gives an object its number, and asks for its copy. The caller holds the lock.
+func (s *Space) attach(o *object) {
+	// Frames about a copy can arrive after its end, so its number is used again only after 2^31 others.
+	for o.id == 0 || s.objects[o.id] != nil {
 		if o.kind == data.Counter {
 			s.lastGet++
 			o.id = 1<<31 | s.lastGet
 		} else {
 			s.lastMap++
-			o.id = s.lastMap
-		}
-		s.objects[o.id] = o
-		if s.usable {
-			s.sendOpen(o)
+			o.id = s.lastMap &^ (1 << 31)
 		}
 	}
-	s.startTicking()
-	s.mu.Unlock()
-	return s.wait(ctx, c, func(err error) { s.finish(c, err) })
+	s.objects[o.id] = o
+	if o.kind != data.Counter {
+		s.named[o.name] = append(s.named[o.name], o)
+	}
+	if s.usable {
+		s.sendOpen(o)
+	}
 }
 
 // sendOpen asks for a copy that is at least as new as the old one. The caller holds the lock.
@@ -111,13 +123,22 @@ func (s *Space) stop(o *object, err error) {
 	}
 	o.opening, o.awaitingCopy = nil, nil
 	delete(s.objects, o.id)
-	for k, m := range s.maps {
-		if m.base() == o {
-			delete(s.maps, k)
-		}
+	delete(s.maps, o.key)
+	delete(s.awaited, o)
+	s.named[o.name] = slices.DeleteFunc(s.named[o.name], func(other *object) bool { return other == o })
+	if len(s.named[o.name]) == 0 {
+		delete(s.named, o.name)
 	}
 	if o.state != idle {
 		s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeDrop(b, o.id) })
+	}
+}
+
+// release takes one user off a shared object. The last one ends it with an error. The caller holds the lock.
+func (s *Space) release(o *object, err error) {
+	o.users--
+	if o.users == 0 {
+		s.stop(o, err)
 	}
 }
 
@@ -170,6 +191,10 @@ func (s *Space) handleCopy(c *frame.NativeCopyPart) {
 	}
 	last := c.Flags&frame.NativeCopyLast != 0
 	if last {
+		t, isMap := o.contents.(atomicContents)
+		if isMap {
+			t.complete(c.Position)
+		}
 		o.show()
 	}
 
@@ -200,6 +225,9 @@ func (s *Space) handleChange(c *frame.NativeChangeInfo) {
 	var state copyState
 	if o != nil {
 		state = o.state
+		if len(s.ephemerals) > 0 {
+			s.noteReplaced(o.name, c)
+		}
 	}
 	s.mu.Unlock()
 	if state >= building {
@@ -251,6 +279,7 @@ func (s *Space) finishWhenVisible(c *call, err error) {
 	if err == nil && !c.finished {
 		if o := s.incomplete(c); o != nil {
 			o.awaitingCopy = append(o.awaitingCopy, c)
+			s.awaited[o] = true
 			s.startTicking()
 			return
 		}
@@ -264,9 +293,9 @@ func (s *Space) incomplete(c *call) *object {
 	if o := c.object; o != nil && o.id != 0 && o.err == nil && o.state != following {
 		return o
 	}
-	if len(c.touches) > 0 {
-		for _, o := range s.objects {
-			if o.state != following && o.kind != data.Counter && slices.Contains(c.touches, o.name) {
+	for _, name := range c.touches {
+		for _, o := range s.named[name] {
+			if o.state != following {
 				return o
 			}
 		}

@@ -40,32 +40,34 @@ func (r *replay) needsSnapshot() bool {
 
 // logState reports whether the log has outgrown its room, whether it takes no more operations, and whether a program
 // writes a snapshot.
-func (f *machineCopy) logState() (crowded, full, writing bool) {
+func (f *machineCopy) logState(ctx context.Context) (crowded, full, writing bool, err error) {
 	storing := f.storing.Load()
-	f.mu.RLock()
+	if err := f.rlock(ctx); err != nil {
+		return false, false, false, err
+	}
 	defer f.mu.RUnlock()
 	r := f.replay
-	return r.bytes > r.logRoom(), r.bytes > maxLog, storing || r.writer != ""
+	return r.bytes > r.logRoom(), r.bytes > maxLog, storing || r.writer != "", nil
 }
 
 // awaitRoom returns nil when the log takes another operation.
 func (f *machineCopy) awaitRoom(ctx context.Context) error {
-	crowded, full, writing := f.logState()
-	if !crowded {
-		return nil
+	crowded, full, writing, err := f.logState(ctx)
+	if err != nil || !crowded {
+		return err
 	}
 	last := f.snapshotError.Load()
 	paused := last != nil && time.Since(last.at) < snapshotPause
 	if full && !writing && !paused && f.storing.CompareAndSwap(false, true) {
 		f.spawn(f.claim) // without operations, nothing else begins a snapshot
 	}
-	err := f.awaitSnapshot(ctx)
+	err = f.awaitSnapshot(ctx)
 	if err != nil {
 		return err
 	}
-	_, full, _ = f.logState()
-	if !full {
-		return nil
+	_, full, _, err = f.logState(ctx)
+	if err != nil || !full {
+		return err
 	}
 	err = fullError(fmt.Sprintf("the log has %d MiB of operations, because no program could write a snapshot", maxLog>>20))
 	last = f.snapshotError.Load()
@@ -80,8 +82,9 @@ func (f *machineCopy) awaitSnapshot(ctx context.Context) error {
 	late := time.After(snapshotWait)
 	for {
 		moved := f.moves()
-		if crowded, _, writing := f.logState(); !crowded || !writing {
-			return nil
+		crowded, _, writing, err := f.logState(ctx)
+		if err != nil || !crowded || !writing {
+			return err
 		}
 		select {
 		case <-moved:

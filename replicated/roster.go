@@ -3,8 +3,12 @@
 package replicated
 
 import (
+	"cmp"
+	"container/list"
 	"context"
 	"maps"
+	"reflect"
+	"slices"
 	"sync"
 
 	"evensong/internal/proto/data"
@@ -13,30 +17,61 @@ import (
 // A roster is the program's copy of the entries of a lock, an election or a split. Each call of [Space.Lock],
 // [Space.Lead] or [Space.Split], in any program, has an entry there while it takes part. The entry ends with the call,
 // or with the session of its program.
+//
+// All calls of a program share one roster for each name. It changes in place, and a change wakes only the calls that it
+// concerns. So a waiter costs the same however many wait.
 type roster struct {
 	space  *Space
 	object *object
-	next   map[string]ticket // becomes shown; nil: no change. For the goroutine that reads from the daemon
+
+	// For the goroutine that reads from the daemon.
+	next    map[string]ticket // a new copy, by key; nil: the roster follows the changes
+	changes []ticket          // not shown yet, in their order
 
 	mu      sync.Mutex
-	shown   map[string]ticket // by key
-	changed chan struct{}     // closed at the next change
-	err     error             // why the copy has ended; nil: it has not
+	line    list.List                // of tickets, the oldest one first
+	shown   map[string]*list.Element // of line, by key
+	signals map[string]chan struct{} // by key: closed when that entry changes, or becomes the first one
+	err     error                    // why the copy has ended; nil: it has not
 }
+
+// anyEntry is the key of the signal for all changes. No entry has this key.
+const anyEntry = ""
 
 // A ticket is the entry of a call. Its key is random, and is never used again.
 type ticket struct {
-	version uint64 // position of its last change
+	key     string
+	version uint64 // position of its last change; zero: there is no such entry
 	value   string
-	deleted bool // only in next, against older parts of a copy
+	deleted bool // only in next and changes
 }
 
-func newRoster() *roster { return &roster{shown: map[string]ticket{}, changed: make(chan struct{})} }
+// compare orders tickets by age. Later entries have higher versions, so a holder stays first until its entry ends.
+func (t ticket) compare(u ticket) int {
+	return cmp.Or(cmp.Compare(t.version, u.version), cmp.Compare(t.key, u.key))
+}
 
-// openRoster returns when the program has a copy of a roster. The caller closes it.
+// ticketOf returns the ticket in an element of a line, which may be nil.
+func ticketOf(e *list.Element) ticket {
+	if e == nil {
+		return ticket{}
+	}
+	return e.Value.(ticket)
+}
+
+func newRoster() *roster {
+	return &roster{shown: map[string]*list.Element{}, signals: map[string]chan struct{}{}}
+}
+
+func (r *roster) base() *object { return r.object }
+
+// openRoster returns when the program has a copy of a roster, which may be old. The caller closes it.
 func (s *Space) openRoster(ctx context.Context, name string) (*roster, error) {
-	r := newRoster()
-	r.space, r.object = s, &object{contents: r, kind: data.Map, name: name}
+	r := s.openMap(mapKey{name, reflect.TypeFor[roster]()}, func() openMap {
+		r := newRoster()
+		r.space, r.object = s, &object{contents: r, kind: data.Map, name: name}
+		return r
+	}).(*roster)
 	if err := s.open(ctx, r.object); err != nil {
 		r.close()
 		return nil, err
@@ -44,13 +79,44 @@ func (s *Space) openRoster(ctx context.Context, name string) (*roster, error) {
 	return r, nil
 }
 
-func (r *roster) close() { r.space.drop(r.object) }
+func (r *roster) close() {
+	r.space.mu.Lock()
+	defer r.space.mu.Unlock()
+	r.space.release(r.object, errClosed)
+}
 
-// look returns the entries, and a channel that is closed when they change. The caller must not change the map.
+// look returns all entries, and a channel that is closed when they change.
 func (r *roster) look() (entries map[string]ticket, changed <-chan struct{}, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.shown, r.changed, r.err
+	entries = make(map[string]ticket, len(r.shown))
+	for key, e := range r.shown {
+		entries[key] = ticketOf(e)
+	}
+	return entries, r.signal(anyEntry), r.err
+}
+
+// first returns the entry that holds a lock, and a channel that is closed when any entry changes.
+func (r *roster) first() (holder ticket, changed <-chan struct{}, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return ticketOf(r.line.Front()), r.signal(anyEntry), r.err
+}
+
+// find returns the entry of a key, and whether it holds the lock. The channel is closed when the entry changes, or
+// becomes the first one. The caller calls forget when it is done with the key.
+func (r *roster) find(key string) (own ticket, first bool, changed <-chan struct{}, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e := r.shown[key]
+	return ticketOf(e), e != nil && e == r.line.Front(), r.signal(key), r.err
+}
+
+// forget frees the signal of a key.
+func (r *roster) forget(key string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.tell(key)
 }
 
 // token is the fencing token of an entry.
@@ -60,48 +126,91 @@ func (r *roster) token(t ticket) (Token, error) {
 	return newToken(r.space.epoch, t.version), r.object.err
 }
 
-// tell wakes all callers that wait for a change. The caller holds the lock.
-func (r *roster) tell() {
-	close(r.changed)
-	r.changed = make(chan struct{})
+// signal returns the channel that tell closes for a key. The caller holds the lock.
+func (r *roster) signal(key string) <-chan struct{} {
+	if r.signals[key] == nil {
+		r.signals[key] = make(chan struct{})
+	}
+	return r.signals[key]
 }
 
-func (r *roster) begin() { r.next = map[string]ticket{} }
+// tell wakes the callers that wait for a key. The caller holds the lock.
+func (r *roster) tell(key string) {
+	c := r.signals[key]
+	if c != nil {
+		close(c)
+		delete(r.signals, key)
+	}
+}
+
+// tellAll wakes all callers. The caller holds the lock.
+func (r *roster) tellAll() {
+	for key := range r.signals {
+		r.tell(key)
+	}
+}
+
+func (r *roster) begin() { r.next, r.changes = map[string]ticket{}, nil }
 
 func (r *roster) set(key, value []byte, version uint64, deleted bool) {
-	if r.next == nil {
-		r.next = maps.Clone(r.shown) // callers of look have the old one
-	}
-	if r.next[string(key)].version < version {
-		r.next[string(key)] = ticket{version, string(value), deleted}
+	t := ticket{string(key), version, string(value), deleted}
+	switch {
+	case r.next == nil:
+		r.changes = append(r.changes, t)
+	case r.next[t.key].version < version: // a part can be older than a change that came before it
+		r.next[t.key] = t
 	}
 }
 
 func (r *roster) show() {
-	if r.next == nil {
-		return
-	}
-	maps.DeleteFunc(r.next, func(_ string, t ticket) bool { return t.deleted })
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.shown, r.next = r.next, nil
-	r.tell()
+	if r.next != nil {
+		r.line.Init()
+		clear(r.shown)
+		r.changes, r.next = slices.SortedFunc(maps.Values(r.next), ticket.compare), nil
+		r.tellAll()
+	}
+	before := r.line.Front()
+	for _, t := range r.changes {
+		r.apply(t)
+	}
+	r.changes = nil
+	if r.line.Front() != before {
+		r.tell(ticketOf(r.line.Front()).key)
+	}
+	r.tell(anyEntry)
+}
+
+// apply applies a change. Changes come in the order of their versions, so the place of a ticket is at the end of the
+// line, or among the tickets of the same update. The caller holds the lock.
+func (r *roster) apply(t ticket) {
+	old := r.shown[t.key]
+	if ticketOf(old).version >= t.version {
+		return
+	}
+	r.tell(t.key)
+	if old != nil {
+		r.line.Remove(old)
+		delete(r.shown, t.key)
+	}
+	if t.deleted {
+		return
+	}
+	after := r.line.Back()
+	for after != nil && ticketOf(after).compare(t) > 0 {
+		after = after.Prev()
+	}
+	if after == nil {
+		r.shown[t.key] = r.line.PushFront(t)
+	} else {
+		r.shown[t.key] = r.line.InsertAfter(t, after)
+	}
 }
 
 func (r *roster) stop(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.err = err
-	r.tell()
-}
-
-// first returns the key that holds a lock: the oldest entry. Later entries have higher versions, so a holder stays
-// first until its entry ends.
-func first(entries map[string]ticket) (holder string) {
-	for key, t := range entries {
-		if old, ok := entries[holder]; !ok || t.version < old.version || t.version == old.version && key < holder {
-			holder = key
-		}
-	}
-	return holder
+	r.tellAll()
 }

@@ -124,8 +124,8 @@ func TestOneHolder(t *testing.T) {
 		last := uint64(0)
 		holders := 0
 		look := func(p *participant) {
-			entries, _, _ := p.look()
-			if p.key == "" || p.working || first(entries) != p.key {
+			own, first, _, _ := p.find(p.key)
+			if p.key == "" || p.working || !first {
 				return
 			}
 			for _, other := range all {
@@ -133,7 +133,7 @@ func TestOneHolder(t *testing.T) {
 					t.Fatalf("DATA-8: programs %d and %d hold the lock", other.name, p.name)
 				}
 			}
-			if token := entries[p.key].version; token <= last {
+			if token := own.version; token <= last {
 				t.Fatalf("token %d after %d", token, last)
 			} else {
 				last = token

@@ -76,7 +76,7 @@ func (s *Space) handleKept(r frame.NativeKeptInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k := &s.keepalive
-	if r.Request != k.request || k.asked.IsZero() {
+	if r.Request != k.request || k.asked.IsZero() || s.closed {
 		return
 	}
 	asked := k.asked
@@ -129,6 +129,7 @@ func (s *Space) tellSession() {
 // lock.
 func (s *Space) advanceKeepalive() bool {
 	if !s.needsSession() {
+		s.dropOwnCopies(nil)
 		return false
 	}
 	if s.tick-s.keepalive.tick >= keepaliveTicks {

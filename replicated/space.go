@@ -35,13 +35,13 @@ type Space struct {
 
 	dialOptions []client.Option
 
-	view view
+	view  view
+	turns turns // of Update and Transact
 
 	mu sync.Mutex
 	link
-	maps       map[mapKey]openMap      // so that opening a map again costs nothing
-	writing    map[place]chan struct{} // entries that a transaction under way writes
-	generation int                     // how often the data began anew
+	maps       map[mapKey]openMap // so that opening a map again costs nothing
+	generation int                // how often the data began anew
 	closed     bool
 	holders    holders
 
@@ -75,10 +75,11 @@ func Open(ctx context.Context, address, space string, opts ...Option) (*Space, e
 		addrs = append(addrs, a)
 	}
 	o := newOptions(opts)
-	s := &Space{name: space, codec: o.codec, leased: o.leased, batch: &batch{}, maps: map[mapKey]openMap{}, writing: map[place]chan struct{}{}}
+	s := &Space{name: space, codec: o.codec, leased: o.leased, batch: &batch{}, maps: map[mapKey]openMap{}}
+	s.turns.limit = turnTime
 	s.tick = 1
 	s.holders.name = o.name
-	s.objects = map[uint32]*object{}
+	s.objects, s.named, s.awaited = map[uint32]*object{}, map[string][]*object{}, map[*object]bool{}
 	s.ephemerals = map[place]ephemeral{}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.dialOptions, s.route.given = o.client, addrs

@@ -40,7 +40,6 @@ func (s *Space) Split(ctx context.Context, name string, f func(ctx context.Conte
 		if err == nil {
 			var done bool
 			done, err = m.work(ctx, f)
-			m.leave(ctx)
 			if done {
 				return err
 			}
@@ -60,8 +59,11 @@ func (s *Space) Split(ctx context.Context, name string, f func(ctx context.Conte
 //
 // The key of a member is never used again. So when a member has left, no membership with it returns.
 
-// work calls f with one share after the other, until the entry ends. done means that f has returned by itself.
+// work calls f with one share after the other, until the entry ends. done means that f has returned by itself. Then it
+// removes the entry, also if f panics.
 func (m *entrant) work(ctx context.Context, f func(context.Context, Share) error) (done bool, err error) {
+	defer m.leave(ctx)
+	m.splits = true
 	for ctx.Err() == nil {
 		s := m.standing()
 		if s.ended {

@@ -69,7 +69,7 @@ func (f *machineCopy) agree(ctx context.Context, at uint64) error {
 		if agreed >= at {
 			return nil
 		}
-		if _, err := f.append(ctx, f.envelope(0, nil)); err != nil {
+		if err := f.append(ctx, 0, nil); err != nil {
 			return err
 		}
 		select {

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"evensong/internal/shared/statecodec"
 )
 
 // A table is the contents of a map. Peek takes no lock. The goroutine that reads from the daemon changes it.
@@ -21,6 +23,7 @@ type table[V any] struct {
 
 	// For the goroutine that reads from the daemon.
 	next    *index[V] // becomes shown once it is whole; nil: shown follows the changes
+	nextAt  uint64    // position of next, when it is whole
 	changes []step[V] // not shown yet, in their order
 
 	// The view guards these.
@@ -141,18 +144,29 @@ func (t *table[V]) version(key string) uint64 {
 	return e.version
 }
 
-// current returns the value and version of a key for a conditional update; zero: there is none.
-func (t *table[V]) current(key string) (v V, version uint64, err error) {
+// current returns the value and the entry of a key for a conditional update. Without the key, both are zero.
+func (t *table[V]) current(key string) (v V, e *entry[V], err error) {
 	t.view.RLock()
 	s, e := t.find(key)
 	t.view.RUnlock()
 	if s != nil {
 		v, err = t.read(s, e)
 	}
-	return v, e.version, err
+	return v, e, err
+}
+
+// checkUpdate refuses a value that would replace an entry with parts that decoding has changed. Shared values have no
+// field of type any, and their entries do not keep the encoded form.
+func (t *table[V]) checkUpdate(old *entry[V], next []byte) error {
+	if t.shared {
+		return nil
+	}
+	return statecodec.CheckUpdate[V](t.codec, old.encoded, next)
 }
 
 func (t *table[V]) begin() { t.next, t.changes = new(index[V]), nil }
+
+func (t *table[V]) complete(position uint64) { t.nextAt = position }
 
 func (t *table[V]) set(key, value []byte, version uint64, deleted bool) {
 	to := t.next
@@ -192,8 +206,8 @@ func (t *table[V]) show() {
 	t.view.shows++
 }
 
-// compare tells the watchers how a new copy differs from the old one: first the deleted keys, whose versions are not
-// known, and then the others in the order of their versions.
+// compare tells the watchers how a new copy differs from the old one: first the deleted keys, and then the others in
+// the order of their versions. The version of a deletion is not known, so it gets the position of the new copy.
 func (t *table[V]) compare(old, next *index[V]) {
 	var changes []change[V]
 	for s, e := range old.all() {
@@ -210,6 +224,9 @@ func (t *table[V]) compare(old, next *index[V]) {
 		return cmp.Or(cmp.Compare(a.entry.version, b.entry.version), cmp.Compare(a.key, b.key))
 	})
 	for _, c := range changes {
+		if c.entry.deleted {
+			c.entry.version = t.nextAt
+		}
 		t.tell(c)
 	}
 }

@@ -82,10 +82,13 @@ func (c *call) touch(name string) {
 // one moment, which includes all updates that ended before the call began.
 //
 // A transaction can read 1,000 entries and write 1,000, with 1 MiB together. It waits for the daemons once, when f has
-// returned.
+// returned. Calls of one program that change the same entry take turns, in the order in which they asked.
 func (s *Space) Transact(ctx context.Context, f func(tx *Tx) error) error {
+	var tx *Tx
+	defer func() { tx.turn.end() }()
+	var held *turn
 	for since := s.now(); ; {
-		tx := &Tx{space: s}
+		tx = &Tx{space: s, turn: held}
 		begin := s.now()
 		err := f(tx)
 		since += s.now() - begin // f may take long
@@ -93,7 +96,7 @@ func (s *Space) Transact(ctx context.Context, f func(tx *Tx) error) error {
 		if err = tx.end(ctx, err); !errors.Is(err, errConflict) {
 			return err
 		}
-		if err := ctx.Err(); err != nil {
+		if held, err = tx.awaitTurn(ctx); err != nil {
 			return tx.wrap(err)
 		}
 	}
@@ -110,11 +113,11 @@ type Tx struct {
 	written       map[place]int // index in writes; nil: there are few
 	hasEphemerals bool          // some writes are ephemeral
 
-	committed chan struct{} // closed by release
-	stale     bool          // the reads are not of one moment: f has to run again
-	behind    bool          // because a copy is old
-	err       error         // why it cannot take effect
-	ended     bool
+	turn   *turn // among the calls of the program; nil: it has none
+	stale  bool  // the reads are not of one moment: f has to run again
+	behind bool  // because a copy is old
+	err    error // why it cannot take effect
+	ended  bool
 }
 
 // place identifies an entry in a space. The key of a counter is empty.
@@ -124,6 +127,7 @@ type place struct{ object, key string }
 type read struct {
 	object  *object
 	version uint64
+	entry   any // an *entry[V]
 }
 
 func (tx *Tx) wrap(err error) error { return fmt.Errorf("transaction: %w", err) }
@@ -136,17 +140,17 @@ func (tx *Tx) fail(err error) {
 }
 
 // note notes a read. It reports whether all reads are of one moment. The caller holds the space and the view.
-func (tx *Tx) note(o *object, key string, version uint64) bool {
+func (tx *Tx) note(key string, r read) bool {
 	if v := &tx.space.view; tx.shows != v.shows && !tx.stale {
 		tx.stale, tx.shows = !tx.isCurrent(), v.shows
 	}
-	if o.state != following {
+	if r.object.state != following {
 		tx.stale, tx.behind = true, true
 	}
 	if tx.reads == nil {
 		tx.reads = map[place]read{}
 	}
-	tx.reads[place{o.name, key}] = read{o, version}
+	tx.reads[place{r.object.name, key}] = r
 	return !tx.stale
 }
 
@@ -253,58 +257,48 @@ func (tx *Tx) refresh(ctx context.Context) error {
 	return nil
 }
 
-// commit sends the transaction, unless another one of this program is about to change an entry that it has read.
+// commit sends the transaction, unless other calls of this program are about to change an entry that it has read. A
+// run that has waited for its turn does not wait again, whichever entries it has read.
 func (tx *Tx) commit(ctx context.Context) error {
 	s := tx.space
-	var checks []data.Check
-	if len(tx.reads) > 0 {
-		var err error
-		if checks, err = tx.reserve(ctx); err != nil {
-			return err
+	if tx.turn != nil {
+		tx.turn.endReads() // later writers of this program come after the transaction
+	} else if len(tx.reads) > 0 {
+		tx.turn = s.turns.try(tx.wants()...)
+		if tx.turn == nil {
+			return errConflict
 		}
-		defer tx.release()
 	}
-	_, err := s.try(ctx, &operation{call: call{since: tx.since}, verb: transact, checks: checks, writes: tx.writes, recreates: tx.hasEphemerals})
+	checks := make([]data.Check, 0, len(tx.reads))
+	for p, r := range tx.reads {
+		checks = append(checks, data.Check{Kind: r.object.kind, Object: p.object, Key: p.key, Version: r.version})
+	}
+	op := &operation{call: call{since: tx.since}, verb: transact, checks: checks, writes: tx.writes}
+	op.recreates = tx.hasEphemerals
+	_, err := s.try(ctx, op)
 	return err
 }
 
-// reserve reserves the entries that the transaction writes, and returns its conditions. Until release, other
-// transactions of this program that have read these entries wait: the daemons would refuse them.
-func (tx *Tx) reserve(ctx context.Context) ([]data.Check, error) {
-	s := tx.space
-	checks := make([]data.Check, 0, len(tx.reads))
-	s.mu.Lock()
-	for p, r := range tx.reads {
-		if other := s.writing[p]; other != nil {
-			s.mu.Unlock()
-			select {
-			case <-other:
-				return nil, errConflict
-			case <-ctx.Done():
-				return nil, tx.wrap(ctx.Err())
-			}
-		}
-		checks = append(checks, data.Check{Kind: r.object.kind, Object: p.object, Key: p.key, Version: r.version})
+// wants returns the entries that the run has read.
+func (tx *Tx) wants() []want {
+	wants := make([]want, 0, len(tx.reads))
+	for p := range tx.reads {
+		wants = append(wants, want{p, tx.find(p.object, p.key) != nil})
 	}
-	tx.committed = make(chan struct{})
-	for i := range tx.writes {
-		s.writing[place{tx.writes[i].Object, tx.writes[i].Key}] = tx.committed
-	}
-	s.mu.Unlock()
-	return checks, nil
+	return wants
 }
 
-// release lets the transactions continue that wait for the reserved entries.
-func (tx *Tx) release() {
-	s := tx.space
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for i := range tx.writes {
-		if p := (place{tx.writes[i].Object, tx.writes[i].Key}); s.writing[p] == tx.committed {
-			delete(s.writing, p)
-		}
+// awaitTurn returns the turn for the next run, which will probably use the same entries as this one.
+func (tx *Tx) awaitTurn(ctx context.Context) (*turn, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
 	}
-	close(tx.committed)
+	wants := tx.wants()
+	if tx.turn.covers(wants) {
+		return tx.turn, nil
+	}
+	tx.turn.end()
+	return tx.space.turns.take(ctx, wants...)
 }
 
 // TxMap reads and writes a map in a transaction. [Map.In] returns it.
@@ -317,6 +311,8 @@ type TxMap[V any] struct {
 func (m *Map[V]) In(tx *Tx) TxMap[V] {
 	if tx.space != m.space {
 		tx.fail(tx.wrap(fmt.Errorf("map %q belongs to another space", m.name)))
+	} else if m.closed.Load() {
+		tx.fail(tx.wrap(fmt.Errorf("map %q: %w", m.name, errMapClosed)))
 	}
 	return TxMap[V]{tx, m}
 }
@@ -354,7 +350,7 @@ func (t TxMap[V]) get(key string) (v V, err error) {
 	}
 	s.view.RLock()
 	slot, e := t.m.table.find(key)
-	current := t.tx.note(o, key, e.version)
+	current := t.tx.note(key, read{o, e.version, e})
 	s.view.RUnlock()
 	s.mu.Unlock()
 	switch {
@@ -375,6 +371,13 @@ func (t TxMap[V]) put(do data.WriteVerb, key string, value V) {
 	if err != nil {
 		t.tx.fail(err)
 		return
+	}
+	old, wasRead := t.tx.reads[place{t.m.name, key}].entry.(*entry[V])
+	if wasRead {
+		if err := t.m.table.checkUpdate(old, b); err != nil {
+			t.tx.fail(t.m.fail("update", key, err))
+			return
+		}
 	}
 	t.tx.write(data.Write{Do: do, Kind: data.Map, Object: t.m.name, Key: key, Value: b})
 }

@@ -37,6 +37,8 @@ func (e *entry[V]) visible() *entry[V] {
 // atomicContents show the changes of one update at the same moment as other objects.
 type atomicContents interface {
 	contents
+	// complete takes the position of a new copy, before show.
+	complete(position uint64)
 	// stage stores the changes, which become visible at the moment. If there is only one, the moment is nil, and the
 	// change is visible at once.
 	stage(*moment)

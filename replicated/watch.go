@@ -16,6 +16,11 @@ type Entry[V any] struct {
 	Key     string
 	Value   V    // zero if the key was deleted
 	Deleted bool // the map no longer has the key
+	// Version is the position of the change among all updates. It is the same in all programs, and grows with each
+	// change of the key. If the key was deleted while the connection was lost, it is the position of the new copy.
+	Version uint64
+	// Synced marks the end of the first entries in [Map.WatchSynced]. All other fields are zero then.
+	Synced bool
 }
 
 // maxBehind is how far a watcher can be behind, in bytes.
@@ -68,7 +73,8 @@ func (w *watcher[V]) wake() {
 //
 //	for c, err := range limits.Watch(ctx) {
 //		if err != nil {
-//			return err
+//			log.Print(err) // a value of another type, or the last pair
+//			continue
 //		}
 //		fmt.Println(c.Key, c.Value, c.Deleted)
 //	}
@@ -77,9 +83,17 @@ func (w *watcher[V]) wake() {
 // can arrive as one, and deleted keys arrive first. If a value is not of type V, the pair has its key and an error, and
 // the loop can continue.
 //
-// The loop ends without an error after [Space.Close]. Otherwise the last pair holds the error: the error of ctx,
-// [ErrStopped], or [ErrSlow] if the loop was more than 8 MiB behind.
-func (m *Map[V]) Watch(ctx context.Context) iter.Seq2[Entry[V], error] {
+// The loop ends without an error after [Map.Close] or [Space.Close]. Otherwise the last pair holds the error: the error
+// of ctx, [ErrStopped], or [ErrSlow] if the loop was more than 8 MiB behind.
+func (m *Map[V]) Watch(ctx context.Context) iter.Seq2[Entry[V], error] { return m.watch(ctx, false) }
+
+// WatchSynced is like [Map.Watch], but also yields a mark between the first entries and the changes: an [Entry] with
+// Synced set. So a program knows when it has seen the whole map, also if that is empty.
+func (m *Map[V]) WatchSynced(ctx context.Context) iter.Seq2[Entry[V], error] {
+	return m.watch(ctx, true)
+}
+
+func (m *Map[V]) watch(ctx context.Context, marked bool) iter.Seq2[Entry[V], error] {
 	return func(yield func(Entry[V], error) bool) {
 		t := m.table
 		w := &watcher[V]{ready: make(chan struct{}, 1)}
@@ -90,6 +104,7 @@ func (m *Map[V]) Watch(ctx context.Context) iter.Seq2[Entry[V], error] {
 		} else {
 			first = nil
 		}
+		mark := marked && w.err == nil
 		t.view.Unlock()
 		defer func() {
 			t.view.Lock()
@@ -102,7 +117,7 @@ func (m *Map[V]) Watch(ctx context.Context) iter.Seq2[Entry[V], error] {
 				if ctx.Err() != nil {
 					break
 				}
-				e := Entry[V]{Key: c.key, Deleted: c.entry.deleted}
+				e := Entry[V]{Key: c.key, Deleted: c.entry.deleted, Version: c.entry.version}
 				var err error
 				if !e.Deleted {
 					if e.Value, err = t.get(c.entry); err != nil {
@@ -113,6 +128,10 @@ func (m *Map[V]) Watch(ctx context.Context) iter.Seq2[Entry[V], error] {
 					return
 				}
 			}
+			if mark && ctx.Err() == nil && !yield(Entry[V]{Synced: true}, nil) {
+				return
+			}
+			mark = false
 			t.view.Lock()
 			err := w.err
 			changes, w.queue, w.bytes = w.queue, nil, 0
@@ -122,7 +141,7 @@ func (m *Map[V]) Watch(ctx context.Context) iter.Seq2[Entry[V], error] {
 			}
 			switch {
 			case len(changes) > 0:
-			case errors.Is(err, errClosed):
+			case errors.Is(err, errClosed) || errors.Is(err, errMapClosed):
 				return
 			case err != nil:
 				yield(Entry[V]{}, fmt.Errorf("watch map %q: %w", m.name, err))

@@ -202,3 +202,50 @@ func TestWatchEnds(t *testing.T) {
 		t.Error("watchers are left")
 	}
 }
+
+// Entries have their versions. Only WatchSynced marks the end of the first entries, once, and also in an empty map.
+func TestWatchSynced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		s, other, ctx := c.openAt("a"), c.openAt("b"), t.Context()
+		defer other.Close()
+		defer s.Close()
+		m, theirs := openInts(t, s, "m"), openInts(t, other, "m")
+		for e := range m.WatchSynced(ctx) {
+			if e != (Entry[int]{Synced: true}) {
+				t.Error(e)
+			}
+			break
+		}
+		stored := func(key string) uint64 {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			_, version := c.daemons[0].state.Value("test", "m", key)
+			return version
+		}
+		next, stop := iter.Pull2(m.WatchSynced(ctx))
+		defer stop()
+		expect := func(err error, want Entry[int], after uint64) uint64 {
+			t.Helper()
+			e, failed, _ := next()
+			if want.Deleted && e.Version > after {
+				want.Version = e.Version
+			}
+			if err != nil || failed != nil || e != want {
+				t.Errorf("got %+v, want %+v: %v, %v", e, want, err, failed)
+			}
+			return e.Version
+		}
+		err := m.Put(ctx, "a", 1)
+		expect(err, Entry[int]{Key: "a", Value: 1, Version: stored("a")}, 0)
+		err = m.Put(ctx, "b", 2)
+		expect(err, Entry[int]{Synced: true}, 0)
+		at := expect(nil, Entry[int]{Key: "b", Value: 2, Version: stored("b")}, 0)
+		at = expect(m.Delete(ctx, "b"), Entry[int]{Key: "b", Deleted: true, Version: 1}, at)
+		c.change(func() { c.daemons[0].down, c.daemons[1].down = true, true })
+		c.cut(0)
+		err = theirs.Delete(ctx, "a")
+		c.change(func() { c.daemons[0].down = false })
+		expect(err, Entry[int]{Key: "a", Deleted: true, Version: 1}, at)
+	})
+}

@@ -125,7 +125,7 @@ func inLost(v reflect.Value, l *layout) *change {
 
 func inStruct(v reflect.Value, l *layout, to target) *change {
 	if l.pointerEncodes && isOpaque(v) {
-		return &change{why: fmt.Sprintf("would get lost, because the conversion of %s needs a pointer; use one", v.Type())}
+		return &change{why: fmt.Sprintf("would get lost, because the JSON of %s needs a pointer; use one", v.Type())}
 	}
 	for _, f := range l.stored {
 		part, err := v.FieldByIndexErr(f.index)
@@ -148,7 +148,7 @@ func inMap(v reflect.Value, to target) *change {
 	for key, value := range v.Seq2() {
 		c := inValue(value, to)
 		if key.Kind() == reflect.String && !utf8.ValidString(key.String()) {
-			c = &change{why: "has a key that is not valid UTF-8, and JSON would change it; encode it, for example in hex"}
+			c = &change{why: "has a key that is not valid UTF-8, and JSON would change it; encode it, such as in hex"}
 		}
 		if c != nil {
 			c.path = fmt.Sprintf("[%#v]%s", key, c.path)

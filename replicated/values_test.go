@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"encoding/json"
+	"errors"
+	"strings"
+	"testing"
+
+	"evensong/internal/proto/data"
+)
+
+// Each way to write refuses a value that JSON would change, and leaves the entry alone.
+func TestChangedValues(t *testing.T) {
+	type object = map[string]any
+	s, ctx := newCluster(t, 1).open(), t.Context()
+	exact, err1 := OpenMap[struct{ ID int64 }](ctx, s, "m")
+	m, err2 := OpenMap[object](ctx, s, "m")
+	machine, err3 := OpenMachine(ctx, s, "machine", func() *hooked { return &hooked{} })
+	if err := errors.Join(err1, err2, err3); err != nil {
+		t.Fatal(err)
+	}
+	const id = 1234567890123456789
+	if err := exact.Put(ctx, "k", struct{ ID int64 }{id}); err != nil {
+		t.Fatal(err)
+	}
+	set := func(name string, v any) error {
+		_, err := m.Update(ctx, "k", func(o object) (object, error) {
+			o[name] = v
+			return o, nil
+		})
+		return err
+	}
+	bad := object{"hash": "\x9f"}
+	_, do := machine.Do(ctx, "\x9f")
+	for i, err := range []error{
+		m.Put(ctx, "k", bad), m.PutAsync(ctx, "k", bad), m.PutEphemeral(ctx, "k", bad), set("ID", "\x9f"), do,
+		s.Transact(ctx, func(tx *Tx) error {
+			m.In(tx).Put("k", bad)
+			return nil
+		}),
+	} {
+		if err == nil || !strings.Contains(err.Error(), "not valid UTF-8") {
+			t.Error(i, err)
+		}
+	}
+	for i, err := range []error{set("Seen", true), s.Transact(ctx, func(tx *Tx) error {
+		o, err := m.In(tx).Get("k")
+		m.In(tx).Put("k", o)
+		return err
+	})} {
+		if err == nil || !strings.Contains(err.Error(), "1234567890123456789 would become") {
+			t.Error(i, err)
+		}
+	}
+	v, err := exact.Get(ctx, "k")
+	if v.ID != id || err != nil {
+		t.Error(v, err)
+	}
+	err = set("ID", 7)
+	o, _ := m.Peek("k")
+	if err != nil || o["ID"] != 7.0 {
+		t.Error(o, err)
+	}
+}
+
+// filler answers with a text of any length.
+type filler struct{ N int }
+
+func (*filler) Apply(Moment, int) int { return 0 }
+
+func (*filler) Answer(_ Share, question string) string { return strings.Repeat("x", 4*len(question)-2) }
+
+// The stated limits of Ask hold, also with the longest name.
+func TestAskLimits(t *testing.T) {
+	s, ctx := newCluster(t, 1).open(), t.Context()
+	name := strings.Repeat("n", data.MaxName-len(data.SnapshotSuffix))
+	o, err := OpenMachine(ctx, s, name, func() *filler { return &filler{} })
+	if err != nil {
+		t.Fatal(err)
+	}
+	answers, err := Ask(ctx, o, strings.Repeat("q", data.MaxValue/4))
+	if err != nil || len(answers) != 1 || len(answers[0]) != data.MaxValue-2 {
+		t.Error(len(answers), err)
+	}
+	for size, want := range map[int]string{
+		data.MaxValue/4 + 1: "answer has 1048580 bytes; return at most 1048576",
+		750<<10 - 2:         "answer has",
+		800_000:             "question has 800002 bytes; use at most 786",
+	} {
+		if _, err := Ask(ctx, o, strings.Repeat("q", size)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Error(size, err)
+		}
+	}
+	// A program of 0.1.0 reads only the last entry. It must not take a large answer for an empty one.
+	writes, err := o.replyWrites("key", reply{Answer: make([]byte, data.MaxValue)})
+	var old struct{ Error string }
+	if err != nil || json.Unmarshal(writes[len(writes)-1].Value, &old) != nil || old.Error == "" {
+		t.Error(old, err)
+	}
+}
