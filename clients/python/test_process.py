@@ -24,6 +24,7 @@ from typing import Any, Callable, Iterator
 import evensong
 import test_space
 from evensong import Code, DataError, Error
+from evensong._fork import _parent_sockets
 from evensong._sockets import _send_frame
 from test_evensong import DAEMONS, WAIT
 from test_roamer import STEP, Proxy
@@ -146,23 +147,59 @@ class TestFork(test_space.Spaces):
         self.join(fork(child))
         self.assertEqual(data.add("c"), before + 1)
 
-    def test_child_keeps_no_connection_open(self) -> None:
-        """The session of a parent that dies ends, although its child goes on."""
-        observer = self.open()
-        observer.join(self.group)
-        self.view(observer, 1)
+    def test_daemonizing_keeps_the_session(self) -> None:
+        """Of the two children of a parent that has exited, one inherits its session."""
+        if sys.platform != "linux":
+            self.skipTest("only Linux locks sockets")
+        self.assertEqual(self.daemonize(self.open), b"+-")
+        self.assertEqual(self.daemonize(lambda: evensong.roam(DAEMONS)), b"+-")
+
+    def daemonize(self, connect: Callable[[], Any]) -> bytes:
+        """Returns + for each child that could use the session, and - for each that was refused."""
+        (results, report), (gate, release) = os.pipe(), os.pipe()
+
+        def child(data: evensong.Data, parent: int) -> None:
+            os.close(release)
+            while os.getppid() == parent:
+                time.sleep(0.01)
+            try:
+                data.add("c")
+                os.write(report, b"+")
+            except Error:
+                os.write(report, b"-")
+            os.read(gate, 1)
+
+        def parent() -> None:
+            data, me = evensong.Data(connect(), self.group), os.getpid()
+            for _ in range(2):
+                fork(lambda: child(data, me))
+
+        try:
+            self.join(fork(parent))
+        finally:
+            os.close(report)
+        try:
+            return bytes(sorted(os.read(results, 1) + os.read(results, 1)))
+        finally:
+            for fd in (results, gate, release):
+                os.close(fd)
+
+    def test_child_keeps_no_lock(self) -> None:
+        """The connection of a parent that dies with a lock ends, although its child goes on."""
         r, w = os.pipe()
 
         def parent() -> None:
             os.close(w)
-            session = self.open()
-            session.join(self.group)
-            self.view(session, 2)
+            self.space().lock("l").__enter__()
+            sockets = list(_parent_sockets)
+            self.assertTrue(sockets)
+            self.join(fork(lambda: self.assertEqual({sock.fileno() for sock in sockets}, {-1})))
             fork(lambda: os.read(r, 1))
 
         try:
             self.join(fork(parent))
-            self.assertEqual(self.view(observer, 1).cause, evensong.Cause.DISCONNECT)
+            with self.space().lock("l", timeout=2 * WAIT):
+                pass
         finally:
             os.close(r)
             os.close(w)

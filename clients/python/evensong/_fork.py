@@ -6,7 +6,10 @@ from __future__ import annotations
 import contextlib
 import os
 import socket
+import sys
+import time
 import weakref
+from typing import Callable
 
 from ._errors import Code, Error
 
@@ -28,20 +31,47 @@ if hasattr(os, "register_at_fork"):  # Windows has no fork
     os.register_at_fork(after_in_child=_close_inherited)
 
 
+_EXIT_TIME = 0.25  # seconds that a child waits for the exit of its parent, in a program that daemonizes
+
+
+def _claim(fd: int, wait: float = _EXIT_TIME) -> bool:
+    """Takes the lock of a socket, which no child inherits, and which ends with its process. Only Linux has it."""
+    if sys.platform != "linux":
+        return False
+    import fcntl
+
+    until = time.monotonic() + wait
+    while True:
+        try:
+            fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return True
+        except (OSError, ValueError):
+            if time.monotonic() >= until:
+                return False
+            time.sleep(0.005)
+
+
 class _Owner:
-    """The process that has opened a connection. Ask it before you take a mutex: a child can inherit a locked one.
+    """The process that uses a connection. Ask it before you take a mutex: a child can inherit a locked one.
 
-    It compares process IDs, because servers that fork in C do not run the hooks of Python."""
+    It compares process IDs, because servers that fork in C do not run the hooks of Python. At its first call, another
+    process becomes the owner if inherit returns True."""
 
-    def __init__(self) -> None:
-        self._pid = os.getpid()
+    def __init__(self, inherit: Callable[[], bool] = lambda: False) -> None:
+        self._pid = self._asked = os.getpid()
+        self._inherit = inherit
 
     def forked(self) -> bool:
         """Reports whether the caller is another process."""
-        return os.getpid() != self._pid
+        pid = os.getpid()
+        if pid != self._asked:
+            if self._inherit():
+                self._pid = pid
+            self._asked = pid
+        return pid != self._pid
 
     def check(self) -> None:
         """Raises Error in another process."""
-        if os.getpid() != self._pid:
+        if self.forked():
             text = "it belongs to process %d, from which this one was forked; open another one after the fork"
             raise Error(Code.ILLEGAL_SESSION, text % self._pid)

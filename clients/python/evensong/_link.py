@@ -18,6 +18,7 @@ from typing import Callable, Optional, Union
 from ._address import _parse_address
 from ._arguments import _until
 from ._errors import _LOST, Code, Error
+from ._fork import _close_in_child
 from ._handshake import Auth, _refusal
 from ._native import (
     _CHOICE,
@@ -63,6 +64,7 @@ class _Link:
         context = _context(at, ssl_context)
         until = _until(timeout)
         sock = _dial(at, timeout)
+        _close_in_child(sock)
         self._sock: Union[socket.socket, _Secure] = sock
         self._out: queue.SimpleQueue[bytes] = queue.SimpleQueue()  # frames; an empty one ends the writer
         self.heard = time.monotonic()  # when the last byte came

@@ -117,12 +117,12 @@ class Roamer:
     The new session is another member: it has another private group, and misses what happened in between. A message that
     was sent shortly before the loss may or may not have been delivered. A Roamer never sends it again.
 
-    One thread may receive. Any thread may call the other methods, and those of Data. A forked child cannot
-    use the Roamer of its parent."""
+    One thread may receive. Any thread may call the other methods, and those of Data. After a fork, the Roamer
+    belongs to the process that has its Session."""
 
     def __init__(self, route: _Route, connect: Callable[[str], Session], first: Session) -> None:
         self._route = route
-        self._owner = _Owner()
+        self._owner = _Owner(lambda: self._session is not None and not self._session._owner.forked())
         self._connect = connect
         self._changed = threading.Condition()  # guards what follows
         self._session: Optional[Session] = None  # the present one

@@ -19,7 +19,7 @@ from ._arguments import _patience, _until
 from ._codec import Decoder, _Frames
 from ._errors import _LOST, Code, Error
 from ._events import Event, Message, Service
-from ._fork import _Owner
+from ._fork import _claim, _Owner
 from ._handshake import NULL, Auth, Handshake
 from ._sockets import _CLOSE_TIMEOUT, _context, _dial, _readable, _Secure, _send_frame, _tls_error
 from ._values import _decode_answer
@@ -108,11 +108,13 @@ class Session(_Frames):
     returns its events. The loop ends after disconnect, and raises Error if the session is lost. A lost session is not
     opened again: see Roamer.
 
-    A session belongs to its process. In a forked child, calls raise Error, and disconnect does nothing."""
+    A session belongs to its process. In a forked child, calls raise Error, and disconnect does nothing. On
+    Linux, one child inherits the session if that process has exited, as in a program that daemonizes."""
 
     def __init__(self, sock: Union[socket.socket, _Secure], handshake: Handshake) -> None:
         self._sock = sock
-        self._owner = _Owner()
+        _claim(sock.fileno(), 0)
+        self._owner = _Owner(lambda: _claim(sock.fileno()))
         self.private_group = handshake.private
         """The name of this session, "#name#daemon". A message to it reaches only this session."""
         self.daemon_version = handshake.daemon_version

@@ -15,7 +15,6 @@ from typing import Callable, Optional, Union
 from ._address import _Address
 from ._arguments import _wrong
 from ._errors import Code, Error
-from ._fork import _close_in_child
 from ._handshake import _refusal
 
 # How long disconnect waits for the daemon to close the connection, in seconds.
@@ -239,7 +238,6 @@ def _dial(at: _Address, timeout: Optional[float]) -> socket.socket:
     try:
         if at.path:
             sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-            _close_in_child(sock)
             try:
                 sock.settimeout(timeout)
                 sock.connect(at.path)
@@ -250,7 +248,6 @@ def _dial(at: _Address, timeout: Optional[float]) -> socket.socket:
         sock = socket.create_connection((at.host, at.port), timeout)
     except (OSError, ValueError) as e:
         raise _no_daemon(at, e) from e
-    _close_in_child(sock)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     return sock
