@@ -33,6 +33,10 @@ func (t *tenure) extend(until time.Time) {
 	t.wall.Store(until.UnixNano())
 }
 
+// HeldUntil returns when the tenure ends, unless it is extended. "evensong lock" passes that time to another process,
+// which ends the command if this process is stopped.
+func (t *tenure) HeldUntil() time.Time { return *t.until.Load() }
+
 // end ends the tenure forever.
 func (t *tenure) end() {
 	t.over.Store(true)

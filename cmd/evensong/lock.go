@@ -5,8 +5,9 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
-	"os/signal"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +15,7 @@ import (
 	"evensong/internal/cli/kv"
 	"evensong/internal/cli/lock"
 	"evensong/internal/proto/dataserver"
+	"evensong/replicated"
 )
 
 // lockHelp is the common paragraph in the help of both commands.
@@ -21,8 +23,19 @@ const lockHelp = `The command has a fencing token in its environment: ` + lock.T
 your data, and refuse writes with a lower token: then a machine that was paused does no harm. If your data is a file, put the token
 into its name, and read the file with the highest token.
 
-Signals to this program go to the command and the programs that it has started. Those that still run when the command ends get
-SIGTERM, and 5 s later SIGKILL. If this program gets SIGKILL, they do, too.`
+The command uses the terminal as usual. Ctrl-Z stops it, and it keeps the lock. Signals to this program go to the
+command. SIGHUP, SIGINT and SIGTERM also go to the programs that it has started in its process group. SIGHUP and SIGINT
+stay ignored if they were, as under nohup.
+
+All programs that the command has started end with it: they get SIGTERM, and 5 s later SIGKILL. If this program gets
+SIGKILL, they do, too. Only a server that has detached with setsid stays, and only if the command ends by itself.
+
+This program cannot end work behind ssh or sudo, or in a container that the command starts. Check the token there. It
+also needs its helper processes job-holder and job-keeper: do not kill or stop both, as "kill -9 $(pidof evensong)"
+does.
+
+On macOS, FreeBSD and Linux without /proc, only the command's process group ends. Ctrl-Z is ignored there, Ctrl-C does
+not end a calling script, and a command in a pipe cannot read the terminal. On Windows only the command itself ends.`
 
 // newLockCommand is "evensong lock".
 func newLockCommand() *cobra.Command {
@@ -34,7 +47,9 @@ If this machine has no connection to a majority of the daemons for about 3 s (lo
 command then gets SIGTERM, and 0.1 s later SIGKILL, before another command starts. `+lockHelp,
 		`Exit status: that of the command; 128 and more if a signal has ended it. Otherwise 1 interrupted, or daemon not reached, 2 wrong
 usage, 5 refused, 6 the lock was lost while the command ran, 7 not free within --wait, 126 or 127 the command cannot be started.`,
-		"  evensong lock report -- make report\n  evensong lock --wait 1s backup -- ./backup.sh    # for cron on several hosts\n  evensong kv list lock:report    # the programs that have or want the lock")
+		"  evensong lock report -- make report\n"+
+			"  evensong lock --wait 0 backup -- ./backup.sh    # for cron on several hosts\n"+
+			"  evensong kv list lock:report    # the programs that have or want the lock")
 }
 
 // newElectCommand is "evensong elect".
@@ -66,7 +81,9 @@ func jobCommand(elect bool, use, short, long, status, example string) *cobra.Com
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	cmd.Flags().StringVar(&j.Space, "space", dataserver.DefaultSpace, "`NAME` of the space with the lock")
-	cmd.Flags().DurationVar(&j.Wait, "wait", 0, "give up if the command has not started after this `DURATION` (default: no limit)")
+	cmd.Flags().DurationVar(&j.Wait, "wait", 0,
+		"give up if the command has not started after this `DURATION`; 0 tries once (default: no limit)")
+	zeroIsFine(cmd, "wait")
 	completeNoFiles(cmd, "space", "wait")
 	session := bindSession(cmd, &o, "")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -76,16 +93,21 @@ func jobCommand(elect bool, use, short, long, status, example string) *cobra.Com
 		if err := j.Find(); err != nil {
 			return err
 		}
-		s, err := kv.OpenSpace(context.Background(), o, j.Space)
+		if j.NeedsStandIn() {
+			return lock.StandIn()
+		}
+		j.Once = j.Wait == 0 && cmd.Flags().Changed("wait")
+		ctx, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		host, _ := os.Hostname() // the name is only for people
+		name := strings.TrimSpace(fmt.Sprintf("%s process %d", host, lock.Pid()))
+		s, err := kv.OpenSpace(context.Background(), o, j.Space, replicated.WithName(name))
 		if err != nil {
 			return err
 		}
 		defer s.Close()
-		signals := make(chan os.Signal, 2)
-		signal.Notify(signals, lock.Signals...)
-		defer signal.Stop(signals)
-		j.Signals = signals
-		return j.Run(context.Background(), s)
+		j.Signals = lock.Signals(ctx)
+		return j.Run(ctx, s)
 	}
 	return cmd
 }

@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// Signals end a job.
-var Signals = []os.Signal{os.Interrupt}
+// forwarded returns the signals that go to the command.
+func forwarded() []os.Signal { return []os.Signal{os.Interrupt} }
 
 // attributes returns none: there are no process groups.
 func attributes(io.Reader, io.Writer) (a *syscall.SysProcAttr, back func()) { return nil, func() {} }

@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package lock is the logic of "evensong lock" and "evensong elect": it runs a command while this program holds a lock,
-// or leads.
 package lock
 
 import (
@@ -12,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"runtime"
 	"sync"
 	"syscall"
@@ -50,6 +49,8 @@ const (
 type Space interface {
 	Lock(ctx context.Context, name string, f func(context.Context, replicated.Token) error) error
 	Lead(ctx context.Context, name string, f func(context.Context, replicated.Token) error) error
+	TryLock(ctx context.Context, name string, f func(context.Context, replicated.Token) error) error
+	TryLead(ctx context.Context, name string, f func(context.Context, replicated.Token) error) error
 	Status() replicated.Status
 }
 
@@ -59,11 +60,12 @@ type Job struct {
 	Space    string
 	Elect    bool          // lead instead of lock: the command starts again when this program is elected again
 	Wait     time.Duration // give up if the command has not started after this time; zero: no limit
+	Once     bool          // give up at once if another program has the lock
 	Command  []string
 	Stdin    io.Reader
 	Stdout   io.Writer
 	Stderr   io.Writer
-	Signals  <-chan os.Signal // that end the job
+	Signals  <-chan os.Signal // for the command; see [Signals]
 	killTime time.Duration    // for tests
 	tellTime time.Duration
 }
@@ -72,7 +74,7 @@ type Job struct {
 func (j *Job) Find() error {
 	_, err := exec.LookPath(j.Command[0])
 	if err == nil || errors.Is(err, exec.ErrDot) {
-		return nil // Run reports why the system does not start it
+		return nil
 	}
 	code := exitNotFound
 	if errors.Is(err, os.ErrPermission) {
@@ -88,9 +90,9 @@ type runner struct {
 	giveUp context.CancelFunc // ends the wait for the lock
 
 	mu      sync.Mutex
-	command *os.Process // nil: it does not run
+	command command // nil: it does not run
 	started bool
-	ending  bool              // a signal has come
+	ending  os.Signal         // the signal that has asked the job to end
 	late    bool              // the command did not start in time
 	status  replicated.Status // at that time
 }
@@ -102,16 +104,9 @@ func (j Job) Run(ctx context.Context, s Space) error {
 	defer cancel()
 	r := &runner{Job: &j, space: s, giveUp: cancel}
 	j.killTime, j.tellTime = cmp.Or(j.killTime, killTime), cmp.Or(j.tellTime, tellTime)
-	if j.Wait > 0 {
-		defer time.AfterFunc(j.Wait, r.timeOut).Stop()
-	}
 	go r.passSignals(ctx)
 	go r.tell(ctx)
-	call := s.Lock
-	if j.Elect {
-		call = s.Lead
-	}
-	err := call(ctx, j.Name, r.start)
+	err := r.acquire(ctx)
 	_, ended := errors.AsType[*cli.ExitError](err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -129,17 +124,71 @@ func (j Job) Run(ctx context.Context, s Space) error {
 		if j.Elect {
 			what, list = "this program was not elected as %q within %v", "lead:"
 		}
+		why := fmt.Errorf(what, j.Name, j.Wait)
+		if j.Once {
+			why = fmt.Errorf("another program has %q", j.Name)
+		}
 		if j.Space != dataserver.DefaultSpace {
 			list = "--space " + j.Space + " " + list
 		}
 		return &cli.ExitError{
-			Code: cli.ExitConflict, Err: fmt.Errorf(what, j.Name, j.Wait),
+			Code: cli.ExitConflict, Err: why,
 			Hint: fmt.Sprintf("\"evensong kv list %s\" shows the programs that have it or wait for it", list+j.Name),
 		}
-	case r.ending:
+	case r.ending == groupSignal(syscall.SIGINT): // Ctrl-C also ends the calling script
+		return cli.Exit(exitSignal+int(syscall.SIGINT), errors.New(""))
+	case r.ending != nil:
 		return cli.Exit(cli.ExitFailure, errors.New("interrupted before the command started"))
 	}
 	return cli.Exit(cli.ExitRefused, err)
+}
+
+// acquire waits for the lock or the election, and calls start.
+func (r *runner) acquire(ctx context.Context) error {
+	try, wait := r.space.TryLock, r.space.Lock
+	if r.Elect {
+		try, wait = r.space.TryLead, r.space.Lead
+	}
+	if r.Once || r.Wait > 0 {
+		// The first attempt may take longer than Wait, so that a free lock never counts as taken.
+		limit := time.Now().Add(r.Wait)
+		defer time.AfterFunc(r.Wait, r.needMajority).Stop()
+		err := try(ctx, r.Name, r.start)
+		switch {
+		case r.mayPass(err):
+			if !time.Now().Before(limit) {
+				r.timeOut()
+				return err
+			}
+		case !r.standsAgain(err):
+			return err
+		}
+		defer time.AfterFunc(time.Until(limit), r.timeOut).Stop()
+	}
+	for {
+		err := wait(ctx, r.Name, r.start)
+		if !r.standsAgain(err) {
+			return err
+		}
+	}
+}
+
+// standsAgain reports whether the job waits for the next election after this result.
+func (r *runner) standsAgain(err error) bool { return r.Elect && errors.Is(err, replicated.ErrLost) }
+
+// mayPass reports whether the first attempt has failed for a reason that can pass.
+func (r *runner) mayPass(err error) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !r.started && (errors.Is(err, replicated.ErrUnknown) || errors.Is(err, replicated.ErrStopped) ||
+		errors.Is(err, replicated.ErrHeld) || errors.Is(err, replicated.ErrNoMajority))
+}
+
+// needMajority gives up if the daemons cannot answer the first attempt.
+func (r *runner) needMajority() {
+	if !r.space.Status().Majority {
+		r.timeOut()
+	}
 }
 
 // timeOut gives up unless the command has started.
@@ -171,119 +220,73 @@ func (r *runner) tell(ctx context.Context) {
 	}
 }
 
-// passSignals ends the wait for the lock with a signal, or passes the signal on to the command.
+// passSignals passes signals on to the command. While none runs, some signals end the wait for the lock.
 func (r *runner) passSignals(ctx context.Context) {
 	for {
 		select {
 		case sig := <-r.Signals:
-			r.mu.Lock()
-			r.ending = true
-			if r.command == nil {
-				r.giveUp()
-			} else {
-				send(r.command, sig)
-			}
-			r.mu.Unlock()
+			r.pass(sig)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// start runs the command, and returns its exit status. When it returns, all processes in the command's group have ended
-// or have got SIGKILL.
+func (r *runner) pass(sig os.Signal) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	n, _ := number(sig)
+	heeded := !signal.Ignored(n)
+	switch {
+	case r.command != nil:
+		r.command.signal(sig)
+		if heeded && asksToEnd(n) {
+			r.ending = sig
+		}
+	case heeded && mayEnd(n):
+		r.ending = sig
+		r.giveUp()
+	}
+}
+
+// A lease is the context of a holder. HeldUntil returns when it ends, unless the daemons extend it before.
+type lease interface{ HeldUntil() time.Time }
+
+// start runs the command, and returns its exit status. When it returns, the command's processes have ended or have got
+// SIGKILL.
 func (r *runner) start(ctx context.Context, token replicated.Token) error {
-	// On Linux the command ends with the thread that has started it.
+	// On Linux the end of this thread is a signal to the process that it has started.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	c := exec.Command(r.Command[0], r.Command[1:]...)
-	c.Env = append(os.Environ(), fmt.Sprintf("%s=%d", TokenVariable, token))
-	c.Stdin, c.Stdout, c.Stderr = r.Stdin, r.Stdout, r.Stderr
-	c.WaitDelay = r.killTime // if another process keeps the output open
-	attr, back := attributes(r.Stdin, r.Stdout)
-	defer back()
-	c.SysProcAttr = attr
-	g := newGuard()
-	defer g.end()
-	if err := r.begin(ctx, c); err != nil {
+	c, err := r.begin(ctx, token)
+	if err != nil {
 		return err
 	}
-	g.watch(c.Process)
-	err := r.wait(ctx, c)
+	status, err := c.wait(ctx)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.command = nil
-	if r.ending {
+	if r.ending != nil {
 		defer r.giveUp() // no other election
 	}
-	switch status := c.ProcessState; {
-	case status == nil:
-		return cli.Exit(cli.ExitFailure, err)
-	case !status.Success():
-		return cli.Exit(exitStatus(status), errors.New(""))
-	}
-	return nil
-}
-
-// wait waits until the command and its process group have ended. If ctx ends before, the lock is lost, and the group
-// gets SIGTERM. So do processes that are left when the command ends. SIGKILL follows.
-func (r *runner) wait(ctx context.Context, c *exec.Cmd) (err error) {
-	ended := make(chan error, 1)
-	go func() { ended <- c.Wait() }()
-	lost := ctx.Done()
-	var kill, look <-chan time.Time
-	for running := true; running || remains(c.Process); {
-		select {
-		case err = <-ended:
-			running, look = false, time.Tick(lookTime)
-			if kill == nil {
-				r.terminate(c.Process)
-				kill = time.After(r.killTime)
-			}
-		case <-lost:
-			lost = nil
-			r.terminate(c.Process)
-			kill = time.After(lostTime)
-		case <-kill:
-			send(c.Process, syscall.SIGKILL)
-			if running {
-				err = <-ended
-			}
-			return err
-		case <-look:
-		}
+	if err == nil && status != 0 {
+		return cli.Exit(status, errors.New(""))
 	}
 	return err
 }
 
-// terminate asks the processes of a group to end, unless a signal has done that. Many programs end at once with the
-// second one.
-func (r *runner) terminate(p *os.Process) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.ending {
-		send(p, syscall.SIGTERM)
-	}
-}
-
 // begin starts the command, unless the job has ended.
-func (r *runner) begin(ctx context.Context, c *exec.Cmd) error {
+func (r *runner) begin(ctx context.Context, token replicated.Token) (command, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if ctx.Err() != nil {
-		return ctx.Err()
+		return nil, ctx.Err()
 	}
-	if err := c.Start(); err != nil {
-		return cli.Exit(exitNotExecutable, err)
+	l, _ := ctx.(lease)
+	c, err := r.launch(l, append(os.Environ(), fmt.Sprintf("%s=%d", TokenVariable, token)))
+	if err != nil {
+		return nil, cli.Exit(exitNotExecutable, err)
 	}
-	r.command, r.started = c.Process, true
-	return nil
-}
-
-// exitStatus is the exit status of a command, as in shells.
-func exitStatus(s *os.ProcessState) int {
-	if w, ok := s.Sys().(syscall.WaitStatus); ok && w.Signaled() {
-		return exitSignal + int(w.Signal())
-	}
-	return s.ExitCode()
+	r.command, r.started = c, true
+	return c, nil
 }

@@ -69,7 +69,8 @@ func TestMain(m *testing.M) {
 type space struct {
 	status replicated.Status
 	calls  int
-	wait   bool // another program has the lock
+	wait   bool          // another program has the lock
+	delay  time.Duration // of the first attempt
 	cancel context.CancelFunc
 }
 
@@ -97,6 +98,20 @@ func (s *space) Lead(ctx context.Context, name string, f func(context.Context, r
 			return err
 		}
 	}
+}
+
+func (s *space) TryLock(ctx context.Context, name string, f func(context.Context, replicated.Token) error) error {
+	if s.wait {
+		return replicated.ErrHeld
+	}
+	if err := cli.Pause(ctx, s.delay); err != nil {
+		return err
+	}
+	return s.Lock(ctx, name, f)
+}
+
+func (s *space) TryLead(ctx context.Context, name string, f func(context.Context, replicated.Token) error) error {
+	return s.TryLock(ctx, name, f)
 }
 
 // output calls ready when the command has written something.
@@ -147,6 +162,11 @@ func TestStatus(t *testing.T) {
 	signals := make(chan os.Signal, 1)
 	signals <- os.Interrupt
 	if status, err := o.run(t, &space{wait: true}, Job{Signals: signals}, "print"); status != 1 || !strings.Contains(err.Error(), "interrupted") {
+		t.Error(status, err)
+	}
+	signals = make(chan os.Signal, 1)
+	signals <- groupSignal(syscall.SIGINT) // Ctrl-C
+	if status, err := o.run(t, &space{wait: true}, Job{Signals: signals}, "print"); status != 130 {
 		t.Error(status, err)
 	}
 	j := Job{Command: []string{"no-such-program"}}
@@ -265,6 +285,29 @@ func TestElectAgain(t *testing.T) {
 	s := &space{}
 	o := output{ready: func() { s.cancel() }}
 	if status, err := o.run(t, s, Job{Elect: true}, "third"); err != nil || s.calls != 3 {
+		t.Error(status, err, s.calls)
+	}
+}
+
+// The first attempt completes, however short the wait is.
+func TestFirstAttempt(t *testing.T) {
+	majority := replicated.Status{Majority: true}
+	for _, j := range []Job{{Once: true}, {Wait: 1}, {Once: true, Elect: true}} {
+		free := &space{status: majority, delay: 20 * time.Millisecond}
+		if _, err := new(output).run(t, free, j, "print"); err != nil {
+			t.Errorf("%+v, free: %v", j, err)
+		}
+		if status, err := new(output).run(t, &space{status: majority, wait: true}, j, "print"); status != 7 {
+			t.Errorf("%+v, taken: %d, %v", j, status, err)
+		}
+	}
+}
+
+// A leader that was elected at its first attempt stands again, too.
+func TestElectAgainAfterWait(t *testing.T) {
+	s := &space{status: replicated.Status{Majority: true}}
+	o := output{ready: func() { s.cancel() }}
+	if status, err := o.run(t, s, Job{Elect: true, Once: true}, "third"); err != nil || s.calls != 3 {
 		t.Error(status, err, s.calls)
 	}
 }

@@ -121,7 +121,7 @@ func newStage(t *testing.T, daemons int, settings string, prepare func(*daemon))
 func (s stage) run(host int, args ...string) *pulse {
 	cmd := exec.Command("ip", append([]string{"netns", "exec", s.net.ns(host)}, args...)...)
 	cmd.Env = append(os.Environ(), "PYTHONPATH=../../../clients/python", "PYTHONDONTWRITEBYTECODE=1")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	out, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -319,7 +319,8 @@ func runTimes(t *testing.T, f timesFault) {
 	}
 	s.net.cable(s.far, false)
 	failed := time.Now()
-	_, _ = syscall.Kill(crashed.pid, syscall.SIGKILL), syscall.Kill(hung.pid, syscall.SIGSTOP)
+	// A helper in the process group holds the lock.
+	_, _ = syscall.Kill(crashed.pid, syscall.SIGKILL), syscall.Kill(-hung.pid, syscall.SIGSTOP)
 	for i := range 6 {
 		if f.every2s != nil {
 			f.every2s(faulty)

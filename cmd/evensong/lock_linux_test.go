@@ -1,0 +1,204 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"evensong/daemon"
+	"evensong/internal/testing/testwait"
+)
+
+// jobLibrary has the shell functions of the forms. A loop ends when the test removes its directory.
+const jobLibrary = `
+await() { until [ -e "$1" ] || [ ! -e lib ]; do sleep .02; done; }
+idle() { : >ready; await end; }
+state() { case $(cat /proc/$(cat $1)/stat 2>/dev/null) in '' | *') Z '*) echo gone ;; *) echo alive ;; esac; }
+`
+
+// A jobForm is a bash script that runs a job under the wrapper $W, and its output.
+type jobForm struct {
+	name, script, want string
+	// unlike is the reason why flock gives another result. The script must then give its result with env instead of
+	// flock, unless own is true.
+	unlike string
+	own    bool
+}
+
+const (
+	flockKeepsSignals = "flock does not forward signals: it dies, and its command works on"
+	flockEndsNothing  = "flock ends no process: it leaves the lock to those that inherit its file"
+)
+
+func jobForms() []jobForm {
+	forms := []jobForm{
+		{name: "status", script: `$W true; echo $?; $W sh -c 'exit 42'; echo $?`, want: "0\n42"},
+		{name: "arguments", script: `$W printf '<%s>' '' 'a b' -- $'\xff\n'`, want: "<><a b><--><\xff\n>"},
+		{name: "pipes", script: `echo a | $W tr a b | tr b c`, want: "c"},
+		{name: "closed pipe", script: `$W yes | head -1; echo ${PIPESTATUS[0]}`, want: "y\n141"},
+		{name: "redirections", script: `echo a >i; $W sh -c 'cat; echo b >&2' <i >o 2>e; cat e o`, want: "b\na"},
+		{name: "unread input", script: `printf 'a\nb\n' | { $W sh -c 'read x'; cat; }`, want: "b"},
+		{name: "descriptors", script: `$W sh -c 'echo a >&3; echo b >&4' 3>x 4>y; cat x y`, want: "a\nb"},
+		{name: "process substitution", script: `$W cat <(echo a)`, want: "a"},
+		{name: "environment", script: `umask 027; ulimit -Sn 99; A=b $W sh -c 'echo $A; umask; ulimit -n'`,
+			want: "b\n0027\n99"},
+		{name: "no first line", script: `echo 'echo $1' >s; chmod +x s; $W ./s a; PATH=.:$PATH $W s b`, want: "a\nb"},
+		{name: "background", script: `$W sh -c 'await end; exit 3' & echo a; : >end; wait $!; echo $?`, want: "a\n3"},
+		{name: "suicide", script: `$W sh -c 'kill -9 $$'; echo $?`, want: "137"},
+		{name: "nohup", script: `set -m; nohup $W sh -c idle & await ready; kill -HUP -$!; sleep .3; : >end
+			wait $!; echo $?`, want: "0"},
+		{name: "ignored SIGINT", script: `trap '' INT; $W sh -c 'kill -INT $$; echo a'`, want: "a"},
+		{name: "SIGSTOP", script: `$W sh -c 'idle; : >done' & await ready; kill -STOP $!; : >end; await done
+			kill -CONT $!; wait $!; echo $?`, want: "0"},
+		{name: "detached server", script: `$W sh -c 'setsid sh -c "echo \$\$ >pid; idle" & await ready'; state pid`,
+			want: "alive"},
+
+		{name: "no further descriptors", script: `[ "$($W ls /proc/self/fd)" = "$(ls /proc/self/fd)" ]; echo $?`,
+			want: "0", unlike: "the command of flock inherits the locked file"},
+		{name: "missing", script: `$W ./none; echo $?; $W ./lib; echo $?`, want: "127\n126",
+			unlike: "flock has the statuses of sysexits.h"},
+		{name: "reload under nohup", want: "a", unlike: flockKeepsSignals,
+			script: `nohup $W env --default-signal sh -c '. ./lib; trap "echo a; exit" HUP; idle' & await ready
+			until kill -HUP $! && sleep .2 && ! kill -0 $!; do :; done`},
+		{name: "ignored SIGTERM", script: `trap '' TERM; $W sh -c 'kill $$; echo a'; echo $?`, want: "143", own: true,
+			unlike: "the Go runtime forgets that a signal was ignored, except SIGHUP, SIGINT and those that stop"},
+		{name: "each signal once", want: "group\ngroup\nprocess", own: true, unlike: flockKeepsSignals,
+			script: `set -m; $W sh -c '. ./lib; trap "cat kind; : >got" USR1
+			until [ $(cut -d" " -f6 /proc/$PPID/stat) = $PPID ]; do sleep .02; done; idle' & set +m; await ready
+			send() { echo $1 >kind; kill -USR1 $2; await got; sleep .3; rm got; }
+			send group -$!; send group -$!; send process $!; : >end; wait`},
+		{name: "leftovers", want: "gone\ngone", own: true, unlike: flockEndsNothing,
+			script: `$W sh -c 'await end & echo $! >a; timeout 600 sh -c "echo \$\$ >b; idle" & await ready'
+			state a; state b`},
+		{name: "detached server and SIGTERM", want: "0\ngone", own: true, unlike: flockEndsNothing,
+			script: `$W sh -c 'trap "exit 0" TERM; setsid sh -c "echo \$\$ >pid; idle" & wait' & await ready; kill $!
+			wait $!; echo $?; state pid`},
+		{name: "keeper killed", want: "137\ngone", own: true, unlike: "flock has no keeper",
+			script: `$W sh -c 'setsid sh -c "echo \$\$ >pid; idle" & await ready; kill -9 $PPID; wait'
+			echo $?; state pid`},
+		{name: "wait 0", want: "a\nb\n7\n7\n7", own: true, unlike: "flock -n ends with status 1",
+			script: `try() { evensong $1 --wait $2 try -- "${@:3}"; }; try lock 0 echo a; try elect 1ns echo b
+			try lock 0 evensong lock --wait 0 try -- true; echo $?
+			try elect 0 evensong elect --wait 0 try -- true; echo $?
+			try lock 0 evensong lock --wait 1ns try -- true; echo $?`},
+	}
+	for _, sig := range []syscall.Signal{
+		syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGABRT, syscall.SIGUSR1, syscall.SIGUSR2,
+		syscall.SIGALRM, syscall.SIGTERM, syscall.SIGKILL, 37,
+	} {
+		const start = `ulimit -c 0; set -m; $W sh -c '%s' & set +m; await ready; kill -%d %s$!; wait $!; echo $?`
+		forms = append(forms, jobForm{
+			name: fmt.Sprint(sig, " to the group"), want: fmt.Sprint(128 + int(sig)),
+			script: fmt.Sprintf(start, ": >ready; exec sleep 60", sig, "-"),
+		})
+		if sig != syscall.SIGKILL {
+			forms = append(forms, jobForm{
+				name: fmt.Sprint(sig, " caught"), want: "9", unlike: flockKeepsSignals,
+				script: fmt.Sprintf(start, fmt.Sprintf(`. ./lib; trap "exit 9" %d; idle`, sig), sig, ""),
+			})
+		}
+	}
+	return forms
+}
+
+// together runs subtests at the same time. Parallel tests would run only one for each processor, and these mostly wait.
+func together[T any](t *testing.T, cases []T, name func(T) string, test func(*testing.T, T)) {
+	var all sync.WaitGroup
+	room := make(chan struct{}, 6)
+	for _, c := range cases {
+		all.Go(func() {
+			room <- struct{}{}
+			defer func() { <-room }()
+			t.Run(name(c), func(t *testing.T) { test(t, c) })
+		})
+	}
+	all.Wait()
+}
+
+// jobDaemon starts a daemon for jobs, and returns its address. A long token timeout makes leases outlast the stalls of
+// a busy machine. Zero is the default.
+func jobDaemon(t *testing.T, tokenTimeout time.Duration) string {
+	addr, err := startDaemonWith(t.Cleanup, daemon.Config{Voters: []string{"d"}, TokenTimeout: tokenTimeout})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return addr
+}
+
+// jobShell returns bash in a session and directory of its own, with the default action for all signals. $W is the
+// wrapper: "evensong", "flock" or "env". The file lib has jobLibrary, whose functions are also programs.
+func jobShell(t *testing.T, addr, wrapper string, args ...string) *exec.Cmd {
+	dir := t.TempDir()
+	files := map[string]os.FileMode{"lib": 0o644, "await": 0o755, "idle": 0o755, "state": 0o755}
+	syscall.ForkLock.RLock() // a process that another test starts would keep these files open, and so busy
+	for name, mode := range files {
+		text := "#!/bin/sh" + jobLibrary
+		if name != "lib" {
+			text += name + ` "$@"`
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), mode); err != nil {
+			t.Error(err)
+		}
+	}
+	syscall.ForkLock.RUnlock()
+	switch wrapper {
+	case "evensong":
+		wrapper = fmt.Sprintf("evensong lock l%d --", time.Now().UnixNano())
+	case "flock":
+		wrapper = "flock file"
+	}
+	c := exec.CommandContext(testwait.Context(t), "env", append([]string{"--default-signal", "bash"}, args...)...)
+	c.Dir, c.SysProcAttr = dir, &syscall.SysProcAttr{Setsid: true}
+	c.Env = append(os.Environ(), envServer+"="+addr, "W="+wrapper, "PATH="+dir+":"+os.Getenv("PATH"), "LC_ALL=C")
+	return c
+}
+
+// A job gives the same status and output as under flock, or its form has the reason for the difference.
+func TestLockBesideFlock(t *testing.T) {
+	t.Parallel()
+	addr := jobDaemon(t, testwait.TokenTimeout)
+	together(t, jobForms(), func(f jobForm) string { return f.name }, func(t *testing.T, f jobForm) {
+		wrappers := []string{"evensong", "flock"}
+		switch {
+		case f.own:
+			wrappers = wrappers[:1]
+		case f.unlike != "":
+			wrappers[1] = "env"
+		}
+		for _, wrapper := range wrappers {
+			f.run(t, addr, wrapper)
+		}
+	})
+}
+
+func (f jobForm) run(t *testing.T, addr, wrapper string) {
+	c := jobShell(t, addr, wrapper, "-c", "exec >out 2>errors\n"+f.script)
+	err := c.Run()
+	out, _ := os.ReadFile(filepath.Join(c.Dir, "out"))
+	if err != nil || strings.TrimSpace(string(out)) != f.want {
+		said, _ := os.ReadFile(filepath.Join(c.Dir, "errors"))
+		t.Errorf("%s: %v, output %q, want %q\n%s", wrapper, err, out, f.want, said)
+	}
+}
+
+// As process 1, this program leaves no dead process, and forwards signals. With the /proc of another namespace, it runs
+// without helpers: the parent of the command is process 1.
+func TestLockAsFirstProcess(t *testing.T) {
+	t.Parallel()
+	if err := exec.Command("unshare", "--pid", "--fork", "--mount-proc", "true").Run(); err != nil {
+		t.Skip("no right to make a process namespace: ", err)
+	}
+	addr := jobDaemon(t, testwait.TokenTimeout)
+	jobForm{want: "143\n1", script: `unshare --pid --fork --kill-child --mount-proc $W sh -c '
+		(sh -c "echo \$\$ >pid; : >ready" &); await ready; while [ -e /proc/$(cat pid) ]; do sleep .02; done
+		kill 1; await end'; echo $?
+		unshare --pid --fork --kill-child $W sh -c 'echo $PPID'`}.run(t, addr, "evensong")
+}

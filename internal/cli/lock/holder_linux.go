@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lock
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"evensong/internal/cli"
+	"evensong/replicated"
+)
+
+// kept is a command under a keeper, as the holder sees it.
+type kept struct {
+	keeper  *exec.Cmd
+	link    *link
+	lease   lease  // may be nil
+	restore func() // lets Ctrl-Z stop this process again
+}
+
+// launch starts the command.
+func (j *Job) launch(l lease, env []string) (command, error) {
+	if !canHelp() {
+		return j.startGroup(env)
+	}
+	k := &kept{keeper: helper(keeperName, syscall.SIGCONT), lease: l, restore: func() {}}
+	j.connect(k.keeper, env)
+	var err error
+	k.link, err = startHelper(k.keeper, j.Command, message{KillTime: j.killTime, Until: k.until()})
+	if err != nil {
+		return nil, err
+	}
+	if standIn != nil {
+		// A stopped job keeps its lock. A job that waits must stop, or its command would start after Ctrl-Z.
+		k.restore = ignoreStops()
+	}
+	return k, nil
+}
+
+// until returns the end of the lease, or zero if it is unknown. A pause in this function makes the result earlier.
+func (k *kept) until() time.Duration {
+	if k.lease == nil {
+		return 0
+	}
+	now := monotonic()
+	return now + time.Until(k.lease.HeldUntil())
+}
+
+// order sends a message that the keeper must act on, even if it was stopped.
+func (k *kept) order(m message) {
+	_ = k.keeper.Process.Signal(syscall.SIGCONT) // it may have ended
+	k.link.send(m)
+}
+
+func (k *kept) signal(sig os.Signal) {
+	n, toGroup := number(sig)
+	k.order(message{Signal: n, ToGroup: toGroup})
+}
+
+func (k *kept) wait(ctx context.Context) (int, error) {
+	defer k.restore()
+	defer k.link.file.Close()
+	defer context.AfterFunc(ctx, func() { k.order(message{Lost: true}) })()
+	renewing, stop := context.WithCancel(ctx)
+	defer stop()
+	go k.renew(renewing)
+
+	answer, silent := k.link.receive()
+	err := k.keeper.Wait()
+	switch {
+	case silent != nil && k.keeper.ProcessState == nil:
+		return 0, err
+	case silent != nil:
+		if standIn != nil { // the holder has adopted the processes, and has no other children
+			killDescendants(nil, func(process) bool { return false }, func(int, syscall.WaitStatus) {})
+		}
+		return exitStatus(k.keeper.ProcessState.Sys().(syscall.WaitStatus)), nil
+	case answer.Error != "":
+		return 0, cli.Exit(exitNotExecutable, errors.New(answer.Error))
+	case answer.Lost && ctx.Err() == nil:
+		return 0, replicated.ErrLost
+	}
+	return answer.Status, nil
+}
+
+// renew tells the keeper the end of the lease, more often as that comes nearer.
+func (k *kept) renew(ctx context.Context) {
+	for k.lease != nil && cli.Pause(ctx, max(time.Until(k.lease.HeldUntil())/4, lookTime)) == nil {
+		k.link.send(message{Until: k.until()})
+	}
+}
