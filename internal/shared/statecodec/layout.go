@@ -29,6 +29,7 @@ type field struct {
 	path   string // in Go
 	name   string // in JSON
 	tagged bool   // the name is from a tag
+	quoted bool   // it is a number that JSON stores as a string
 	why    string // it gets lost
 }
 
@@ -79,8 +80,9 @@ func flatten(t reflect.Type, outer field, parents []reflect.Type) (fields []fiel
 	for i := range t.NumField() {
 		f := t.Field(i)
 		tag, inner := f.Tag.Get("json"), embedded(f)
-		name, _, _ := strings.Cut(tag, ",")
+		name, options, _ := strings.Cut(tag, ",")
 		this := field{index: []int{i}, path: f.Name, name: cmp.Or(name, f.Name), tagged: name != ""}.below(outer)
+		this.quoted = isInteger(f.Type) && slices.Contains(strings.Split(options, ","), "string")
 		switch {
 		case tag == "-" || !f.IsExported() && inner == nil:
 		case inner != nil && name == "":
@@ -90,6 +92,14 @@ func flatten(t reflect.Type, outer field, parents []reflect.Type) (fields []fiel
 		}
 	}
 	return fields
+}
+
+// isInteger reports whether a type is an integer without its own conversion, or a pointer to one.
+func isInteger(t reflect.Type) bool {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t.Kind() >= reflect.Int && t.Kind() <= reflect.Uintptr && !encodes(reflect.PointerTo(t))
 }
 
 // resolveNames applies the rule of encoding/json for fields of the same name: the least nested one wins, and then the
@@ -131,14 +141,15 @@ func besideEncoder(t reflect.Type, depth int) (lost []field) {
 	return lost
 }
 
-// lostBeside fills all fields of a struct but an embedded one. If the struct still has the JSON of that field, it
-// returns the others.
+// lostBeside fills all fields of a struct but an embedded one. If the struct has the JSON of that field before and
+// after, it returns the others.
 func lostBeside(t reflect.Type, encoder, depth int) (lost []field) {
 	probe, f := reflect.New(t), t.Field(encoder)
 	part := writable(probe.Elem().Field(encoder))
 	if part.Kind() == reflect.Pointer {
 		part.Set(reflect.New(part.Type().Elem()))
 	}
+	empty, err0 := json.Marshal(probe.Interface())
 	why := fmt.Sprintf("the struct has the JSON of its embedded %s alone; give that field a name", f.Type)
 	for i := range t.NumField() {
 		g := t.Field(i)
@@ -148,7 +159,7 @@ func lostBeside(t reflect.Type, encoder, depth int) (lost []field) {
 	}
 	whole, err1 := json.Marshal(probe.Interface())
 	alone, err2 := json.Marshal(part.Addr().Interface())
-	if err1 != nil || err2 != nil || !bytes.Equal(whole, alone) {
+	if cmp.Or(err0, err1, err2) != nil || !bytes.Equal(empty, alone) || !bytes.Equal(whole, alone) {
 		return nil
 	}
 	inner := embedded(f)

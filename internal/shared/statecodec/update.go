@@ -29,9 +29,15 @@ func CheckUpdate[V any](codec Codec, old, next []byte) error {
 			continue
 		}
 		if before == nil {
-			before, after, afterDecoding = countNumbers(old), countNumbers(next), countNumbers(recode[V](old))
+			before, after = countNumbers(old), countNumbers(next)
 		}
-		if min(after[r], afterDecoding[r]) > before[r] {
+		if after[r] <= before[r] {
+			continue
+		}
+		if afterDecoding == nil {
+			afterDecoding = countNumbers(recode[V](old))
+		}
+		if afterDecoding[r] > before[r] {
 			return fmt.Errorf("the stored number %s would become %s; %s", n, r, exactAdvice)
 		}
 	}
@@ -110,6 +116,9 @@ func rounded(number []byte) string {
 		return ""
 	}
 	after, _ := json.Marshal(f) // f is finite
+	if !strings.ContainsAny(text, ".eE") && !bytes.ContainsRune(after, 'e') && string(after) != text {
+		return string(after) // an integer has one spelling
+	}
 	was, ok := new(big.Rat).SetString(text)
 	is, _ := new(big.Rat).SetString(string(after))
 	if ok && was.Cmp(is) == 0 {

@@ -116,11 +116,28 @@ func inEncoder(v reflect.Value, l *layout, to target) *change {
 func inLost(v reflect.Value, l *layout) *change {
 	for _, f := range l.lost {
 		part, err := v.FieldByIndexErr(f.index)
-		if err == nil && !part.IsZero() && part.CanInterface() {
+		if err == nil && !part.IsZero() && part.CanInterface() && !comesBack(v, f) {
 			return &change{"." + f.path, "would get lost, because " + f.why}
 		}
 	}
 	return nil
+}
+
+// comesBack reports whether decoding restores a field that is not stored, as a method UnmarshalJSON can.
+func comesBack(v reflect.Value, f field) bool {
+	defer func() { _ = recover() }() // an embedded pointer is nil, so nothing comes back
+	back := reflect.New(v.Type())
+	b, err := marshal(v)
+	return err == nil && json.Unmarshal(b, back.Interface()) == nil &&
+		reflect.DeepEqual(back.Elem().FieldByIndex(f.index).Interface(), v.FieldByIndex(f.index).Interface())
+}
+
+// marshal encodes a part of a value, with the methods that JSON calls in its place.
+func marshal(v reflect.Value) ([]byte, error) {
+	if v.CanAddr() {
+		v = v.Addr()
+	}
+	return json.Marshal(v.Interface())
 }
 
 func inStruct(v reflect.Value, l *layout, to target) *change {
@@ -129,7 +146,7 @@ func inStruct(v reflect.Value, l *layout, to target) *change {
 	}
 	for _, f := range l.stored {
 		part, err := v.FieldByIndexErr(f.index)
-		if err != nil { // an embedded pointer is nil
+		if err != nil || f.quoted { // an embedded pointer is nil, or a string keeps all digits
 			continue
 		}
 		c := inValue(part, to)
@@ -173,15 +190,18 @@ func inList(v reflect.Value, to target) *change {
 	return nil
 }
 
+// isShort reports whether a value is of type int or int64, and so small that a float64 keeps it.
+func isShort(v reflect.Value) bool {
+	plain := v.Type() == reflect.TypeFor[int]() || v.Type() == reflect.TypeFor[int64]()
+	return plain && v.Int() > -1<<53 && v.Int() < 1<<53
+}
+
 // inNumbers finds a number in the JSON of a value that its target would round.
 func inNumbers(v reflect.Value, to target) *change {
-	if to != untyped || !v.CanInterface() {
+	if to != untyped || !v.CanInterface() || isShort(v) {
 		return nil
 	}
-	if v.CanAddr() {
-		v = v.Addr()
-	}
-	b, err := json.Marshal(v.Interface())
+	b, err := marshal(v)
 	if err != nil {
 		return nil
 	}

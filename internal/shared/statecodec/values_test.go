@@ -158,3 +158,69 @@ func TestHiddenFields(t *testing.T) {
 	wantError(t, 0, CheckValues(JSON{}, reflect.TypeFor[event](), reflect.TypeFor[twoIDs]()), "")
 	wantError(t, 0, CheckEntries(JSON{}, reflect.TypeFor[event]()), "")
 }
+
+// An update of a large integer that stays as it is does not decode the old value again.
+func TestCheckUpdateDecodesSeldom(t *testing.T) {
+	stored := []byte(`{"At":1790000000123456789}`)
+	if err := CheckUpdate[undecoded](JSON{}, stored, stored); err != nil {
+		t.Error(err)
+	}
+}
+
+type undecoded struct{}
+
+func (*undecoded) UnmarshalJSON([]byte) error { panic("the old value is decoded again") }
+
+// nullTime has its own conversion, which equals that of its time while Valid is true.
+type nullTime struct {
+	time.Time
+	Valid bool
+}
+
+func (n nullTime) MarshalJSON() ([]byte, error) {
+	if !n.Valid {
+		return []byte("null"), nil
+	}
+	return n.Time.MarshalJSON()
+}
+
+func (n *nullTime) UnmarshalJSON(b []byte) error {
+	n.Valid = string(b) != "null"
+	return n.Time.UnmarshalJSON(b)
+}
+
+// dated stores only its time, and computes the year from it.
+type dated struct {
+	time.Time
+	InYear int
+}
+
+func (d *dated) UnmarshalJSON(b []byte) error {
+	err := d.Time.UnmarshalJSON(b)
+	d.InYear = d.Year()
+	return err
+}
+
+// A value that comes back is not refused, also if its type looks like one that loses data.
+func TestValuesThatComeBack(t *testing.T) {
+	type quoted struct {
+		ID   int64   `json:"id,string"`
+		Next *uint64 `json:",omitempty,string"`
+		List []int64 `json:",string"` // JSON ignores the option here
+	}
+	const id = 1234567890123456789
+	day := time.Date(2020, 2, 2, 0, 0, 0, 0, time.UTC)
+	for i, r := range []struct {
+		err  error
+		want string // empty: it is fine
+	}{
+		{try(nullTime{day, true}), ""},
+		{checkState(JSON{}, &struct{ Paid nullTime }{}), ""},
+		{try(dated{day, 2020}), ""},
+		{try([]dated{{day, 1999}}), "value[0].InYear would get lost"},
+		{try[any](quoted{ID: id, Next: new(uint64(id))}), ""},
+		{try[any](quoted{List: []int64{id}}), "value.List[0] would come back as"},
+	} {
+		wantError(t, i, r.err, r.want)
+	}
+}
