@@ -118,6 +118,8 @@ type Tx struct {
 	behind bool  // because a copy is old
 	err    error // why it cannot take effect
 	ended  bool
+
+	fromRead bool // err follows from a value that was read, so it counts only if that is up to date
 }
 
 // place identifies an entry in a space. The key of a counter is empty.
@@ -224,6 +226,8 @@ func (tx *Tx) end(ctx context.Context, err error) error {
 		return errConflict
 	case tx.stale:
 		return errConflict
+	case tx.fromRead:
+		err = tx.err
 	case tx.err != nil:
 		return tx.err
 	case err == nil && len(tx.writes) > 0:
@@ -375,6 +379,7 @@ func (t TxMap[V]) put(do data.WriteVerb, key string, value V) {
 	old, wasRead := t.tx.reads[place{t.m.name, key}].entry.(*entry[V])
 	if wasRead {
 		if err := t.m.table.checkUpdate(old, b); err != nil {
+			t.tx.fromRead = t.tx.fromRead || t.tx.err == nil
 			t.tx.fail(t.m.fail("update", key, err))
 			return
 		}

@@ -65,6 +65,27 @@ func TestChangedValues(t *testing.T) {
 	}
 }
 
+// A transaction is refused only for the newest value of an entry, and not for one that an old copy has.
+func TestRefusalFromOldValue(t *testing.T) {
+	s, ctx := newCluster(t, 1).open(), t.Context()
+	exact, err1 := OpenMap[int64](ctx, s, "m")
+	m, err2 := OpenMap[any](ctx, s, "m")
+	if err := errors.Join(err1, err2, exact.Put(ctx, "k", 1234567890123456789)); err != nil {
+		t.Fatal(err)
+	}
+	err := s.Transact(ctx, func(tx *Tx) error {
+		v, err := m.In(tx).Get("k")
+		if v != 7.0 {
+			err = errors.Join(err, exact.Put(ctx, "k", 7))
+		}
+		m.In(tx).Put("k", v)
+		return err
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
+
 // filler answers with a text of any length.
 type filler struct{ N int }
 
