@@ -102,6 +102,21 @@ class TestCalls(test_space.Spaces):
                 block(last)
             self.assertEqual(e.exception.outcome, "lost")
 
+    def test_release_is_awaited(self) -> None:
+        """The block ends after the removal, also if the reading thread sees at once that no lease is needed."""
+        s = self.space()
+        engine, drop = s._engine, s._engine.drop
+
+        def drop_and_advance(roster: _Roster) -> None:
+            drop(roster)
+            assert engine._link is not None
+            engine._advance(engine._link, time.monotonic())
+
+        for hold in (s.lock, s.lead):
+            with unittest.mock.patch.object(engine, "drop", drop_and_advance), hold("l") as lock:
+                pass
+            self.assertEqual(lock._claim._removal and lock._claim._removal.outcome, "done")
+
     def test_ephemeral_overlap(self) -> None:
         """An entry returns after that of another program, but not after a delete."""
         old, other = self.space(), self.space(i=1)

@@ -72,6 +72,7 @@ class _Claim:
         self._key = ""
         self._put = _Operation(_CANCEL, "", b"")  # of the entry; this one is never sent
         self._removal: Optional[_Operation] = None
+        self._patience = 0.0  # until when the caller waits for the removal
         self._taken = False
         self.lost = False  # the program has learned of the loss, so the lock never comes back
 
@@ -146,10 +147,9 @@ class _Claim:
 
     async def left(self) -> None:
         """Waits a short time for the removal. The engine repeats it until it is done."""
-        removal, now = self._removal, time.monotonic()
+        removal = self._removal
         if removal is not None and not self._engine.owner.forked():
-            until = min(self._engine.until, now + _RELEASE) if self._taken else now + _RETREAT
-            await self._engine.wait(self._bell, lambda: removal and removal.outcome, until)
+            await self._engine.wait(self._bell, lambda: removal and removal.outcome, self._patience)
 
     def _join(self) -> None:
         """Puts a new entry at the end of the roster."""
@@ -173,6 +173,8 @@ class _Claim:
         self.lost = self._taken
         engine.updates.withdraw(self._put)
         if self._put.number and self._removal is None and not engine.closed:
+            now = time.monotonic()  # the engine forgets its lease as soon as the last roster is gone
+            self._patience = min(engine.until, now + _RELEASE) if self._taken else now + _RETREAT
             removal = _ephemeral_change(roster.name, self._key, None)
             removal.bell = self._bell
             engine.updates.submit(removal)
