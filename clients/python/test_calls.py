@@ -72,6 +72,21 @@ class TestCalls(test_space.Spaces):
                         self.fail("two callers have the lock")
             self.assertFalse(lock.held())
 
+    def test_timeout_without_an_answer(self) -> None:
+        """A timeout holds also if the daemon does not answer the first attempt."""
+        s = self.space()
+        slow = unittest.mock.patch.multiple(evensong._locks, _UNSENT=WAIT, _RETREAT=0)
+        s.put("m", "k", 1)
+        with slow, unittest.mock.patch.dict(s._engine._handlers) as handlers:
+            del handlers[evensong._native._ANSWERED]
+            for hold in (s.lock, s.lead):
+                start = time.monotonic()
+                with self.assertRaises(TimeoutError), hold("l", 0.05):
+                    self.fail("the lock is held without an answer")
+                self.assertLess(time.monotonic() - start, WAIT)
+        with s.lock("l", WAIT):  # the entry is not left behind
+            pass
+
     def test_lead(self) -> None:
         a, b = self.space(), self.space(i=1)
         self.assertIsNone(b.leader("e"))

@@ -27,6 +27,8 @@ from ._updates import _ephemeral_change, _Operation
 
 # The longest wait for the removal of an entry, in seconds: of a holder, and of a caller that has given up.
 _RELEASE, _RETREAT = 3.0, 1.0
+# A shorter timeout leaves no time for an answer, so it asks for one attempt.
+_INSTANT = 0.01
 
 
 class Lock:
@@ -77,9 +79,9 @@ class _Claim:
         self.lost = False  # the program has learned of the loss, so the lock never comes back
 
     async def take(self, timeout: Optional[float]) -> Lock:
-        """Waits until the entry is the first one. The timeout does not end the first attempt at a free lock."""
+        """Waits until the entry is the first one. A timeout of about 0 does not end the attempt at a free lock."""
         engine, until = self._engine, _until(timeout)
-        grace = None if until is None else max(until, time.monotonic() + _UNSENT)
+        grace = time.monotonic() + _UNSENT if timeout is not None and timeout < _INSTANT else until
         with engine.mutex:
             self._join()
         while True:
