@@ -79,9 +79,9 @@ class TestCalls(test_space.Spaces):
         s.put("m", "k", 1)
         with slow, unittest.mock.patch.dict(s._engine._handlers) as handlers:
             del handlers[evensong._native._ANSWERED]
-            for hold in (s.lock, s.lead):
+            for kind in ("lock", "lead"):
                 start = time.monotonic()
-                with self.assertRaises(TimeoutError), hold("l", 0.05):
+                with self.assertRaises(TimeoutError), getattr(s, kind)("l", 0.05):
                     self.fail("the lock is held without an answer")
                 self.assertLess(time.monotonic() - start, WAIT)
         with s.lock("l", WAIT):  # the entry is not left behind
@@ -127,8 +127,8 @@ class TestCalls(test_space.Spaces):
             assert engine._link is not None
             engine._advance(engine._link, time.monotonic())
 
-        for hold in (s.lock, s.lead):
-            with unittest.mock.patch.object(engine, "drop", drop_and_advance), hold("l") as lock:
+        for kind in ("lock", "lead"):
+            with unittest.mock.patch.object(engine, "drop", drop_and_advance), getattr(s, kind)("l") as lock:
                 pass
             self.assertEqual(lock._claim._removal and lock._claim._removal.outcome, "done")
 
