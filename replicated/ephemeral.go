@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/frame"
 )
 
 // PutEphemeral sets the value of a key for as long as this program runs. The entry is deleted when the program closes
@@ -15,12 +14,9 @@ import (
 // which ones run. The program renews its entries by itself.
 //
 // The entry survives the failure of a daemon, because the program connects to another one. A program that was cut off
-// for longer puts its entries again when it is back. If another program has set the key, this one waits until the key
-// is free, and then puts its entry again. So the entry outlasts a second instance of a service that starts and ends.
-// If the entry itself is deleted, it does not return.
-//
-// Any later Put or Update of the key makes the entry an ordinary one. A program can have 10,000 ephemeral entries. To
-// put many at once, use [Space.Transact].
+// for longer puts its entries again when it is back, unless another program has set the key. Any later Put or Update of
+// the key makes the entry an ordinary one. A program can have 10,000 ephemeral entries. To put many at once, use
+// [Space.Transact].
 func (m *Map[V]) PutEphemeral(ctx context.Context, key string, value V) error {
 	op := m.put(put, key, value)
 	op.makeEphemeral(op.value)
@@ -40,7 +36,7 @@ func (op *operation) makeEphemeral(value []byte) {
 type ephemeral struct {
 	value   []byte
 	version uint64
-	lost    bool // it has ended with a session, or another program has replaced it; it returns when the key is free
+	lost    bool // it ended with an earlier session, and returns
 }
 
 // noteEphemerals notes which entries are ephemeral after an operation of this program. The caller holds the lock.
@@ -62,18 +58,6 @@ func (s *Space) noteEphemerals(op *operation) {
 	}
 }
 
-// noteReplaced marks the ephemeral entries that changes of a map replace. The other entry may be gone again before
-// checkEphemerals looks at the copy. The caller holds the lock.
-func (s *Space) noteReplaced(object string, c *frame.NativeChangeInfo) {
-	for x := range c.Changes.All() {
-		e, ok := s.ephemerals[place{object, string(x.Key)}]
-		if ok && !x.Deleted && x.Position > e.version {
-			e.lost = true
-			s.ephemerals[place{object, string(x.Key)}] = e
-		}
-	}
-}
-
 // checkEphemerals compares the ephemeral entries with the copies, and recreates the lost ones whose keys are free.
 // After a gap between two sessions, a missing entry has expired. Without a gap, it was deleted. The caller holds the
 // lock.
@@ -91,11 +75,9 @@ func (s *Space) checkEphemerals(gap bool) {
 		s.view.RLock()
 		version := o.contents.(atomicContents).version(p.key)
 		s.view.RUnlock()
-		if version != 0 {
-			if e.lost != (version != e.version) {
-				e.lost = !e.lost
-				s.ephemerals[p] = e
-			}
+		if version == e.version {
+			e.lost = false
+			s.ephemerals[p] = e
 			continue
 		}
 		if writing == nil {
@@ -103,7 +85,7 @@ func (s *Space) checkEphemerals(gap bool) {
 		}
 		switch {
 		case writing[p]:
-		case !gap && !e.lost:
+		case version != 0 || !gap && !e.lost:
 			delete(s.ephemerals, p)
 		default:
 			e.lost = true

@@ -126,44 +126,10 @@ func TestEphemeralTaken(t *testing.T) {
 			t.Error(v, err)
 		}
 		other.Close()
-		time.Sleep(time.Second)
-		v, err := m.Get(ctx, "a")
-		if v != 1 || err != nil {
-			t.Error("the first program does not take the free key:", v, err)
+		if _, err := m.Get(ctx, "a"); !errors.Is(err, ErrNotFound) {
+			t.Error("the first program has taken the key back:", err)
 		}
 		s.Close()
-	})
-}
-
-// An entry returns after another instance has replaced it and ended, however soon. A deleted one still stays away.
-func TestEphemeralOverlap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
-		s, ctx := c.open(), t.Context()
-		defer s.Close()
-		m := openInts(t, s, "m")
-		expect := func(err error, want int) {
-			t.Helper()
-			v, _ := m.Get(ctx, "a")
-			if v != want || err != nil {
-				t.Errorf("got %d, want %d: %v", v, want, err)
-			}
-		}
-		expect(m.PutEphemeral(ctx, "a", 1), 1)
-		for _, overlap := range []time.Duration{0, time.Minute} {
-			other := c.open()
-			err := openInts(t, other, "m").PutEphemeral(ctx, "a", 2)
-			time.Sleep(overlap)
-			expect(err, 2)
-			err = other.Close()
-			time.Sleep(time.Second)
-			expect(err, 1)
-		}
-		other := c.open()
-		defer other.Close()
-		err := openInts(t, other, "m").Delete(ctx, "a")
-		time.Sleep(time.Minute)
-		expect(err, 0)
 	})
 }
 

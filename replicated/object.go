@@ -225,9 +225,6 @@ func (s *Space) handleChange(c *frame.NativeChangeInfo) {
 	var state copyState
 	if o != nil {
 		state = o.state
-		if len(s.ephemerals) > 0 {
-			s.noteReplaced(o.name, c)
-		}
 	}
 	s.mu.Unlock()
 	if state >= building {

@@ -132,29 +132,6 @@ class TestCalls(test_space.Spaces):
                 pass
             self.assertEqual(lock._claim._removal and lock._claim._removal.outcome, "done")
 
-    def test_ephemeral_overlap(self) -> None:
-        """An entry returns after that of another program, but not after a delete."""
-        old, other = self.space(), self.space(i=1)
-        for key in ("brief", "long", "deleted", "given up"):
-            old.put_ephemeral("m", key, "old")
-        other.delete("m", "deleted")
-        with self.space(i=2) as second:
-            second.put_ephemeral("m", "long", "second")
-            with self.space(i=1) as third:
-                third.put_ephemeral("m", "given up", "third")
-                third.put_ephemeral("m", "brief", "third")
-                old.delete("m", "given up")
-            self.expect(other, {"brief": "old", "long": "second"})
-        self.expect(other, {"brief": "old", "long": "old"})
-        old.close()
-        self.expect(other, {})
-
-    def expect(self, s: evensong.Space, want: dict[str, str]) -> None:
-        end = time.monotonic() + WAIT
-        while (got := {e.key: e.value for e in s.entries("m")}) != want:
-            self.assertLess(time.monotonic(), end, got)
-            time.sleep(0.02)
-
     def test_odd_values(self) -> None:
         """JSON that Python cannot decode is bytes in each call, and its neighbors stay as they are."""
         s = self.space()

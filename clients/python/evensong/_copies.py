@@ -133,24 +133,3 @@ class _Roster(_Copy):
         super().show(key, version, value)
         self.ring(key)
         self.ring(self.first())
-
-
-class _Tracker(_Copy):
-    """Follows only the keys of a map that have ephemeral entries of this program."""
-
-    def __init__(self, name: str) -> None:
-        super().__init__(name)
-        self.puts: dict[str, int] = {}  # the keys, each with the version of its last put by any program
-
-    def part(self, flags: int, position: int, entries: list[tuple[str, int, bytes]]) -> None:
-        mine = [entry for entry in entries if entry[0] in self.puts]
-        for key, version, _ in mine:
-            self.puts[key] = max(self.puts[key], version)
-        super().part(flags, position, mine)
-
-    def change(self, key: str, version: int, value: Optional[bytes]) -> None:
-        if key not in self.puts:
-            return
-        if value is not None:
-            self.puts[key] = version
-        super().change(key, version, value)

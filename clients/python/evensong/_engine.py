@@ -146,7 +146,7 @@ class _Engine:
         self.updates = _Updates(self._name, self._push)
         self._copies: dict[int, _Copy] = {}
         self.rosters: dict[str, _Roster] = {}  # of the locks that callers hold or wait for, by map
-        self._ephemerals = _Ephemerals(self.updates, self.open, self.drop)
+        self._ephemerals = _Ephemerals(self.updates)
         self._question = 0
         self._asked: Optional[float] = None  # when the unanswered request was sent
         self._due = 0.0  # when to ask next
@@ -258,8 +258,6 @@ class _Engine:
         try:
             with self.mutex:
                 self.start()
-                if op.ephemeral is not None:
-                    self._ephemerals.track(*op.writes[0])
                 self.updates.submit(op)
             await self.wait(bell, lambda: op.outcome, unsent)
             await self.wait(bell, lambda: op.outcome or op.number == 0, until)

@@ -80,10 +80,8 @@ class Space(Data):
     def put_ephemeral(self, map: str, key: str, value: Any) -> int:
         """Sets a key for as long as this program runs, and returns its version. The entry is deleted when the program
         closes the space, ends, or has no connection to the daemons for a lease: 3 s with default timers. When it is
-        back after that, it sets the key again. A later put or delete of this program ends all that.
-
-        If another program sets the key, its entry stays. When that entry is gone, this program sets the key again. To
-        notice that, it follows the map as a watch does: keep ephemeral entries in small maps."""
+        back after that, it sets the key again, unless another program has set it. Any later put of the key makes the
+        entry an ordinary one."""
         return _finish(self._engine.put_ephemeral(_ThreadBell(), map, key, value))
 
     @contextlib.contextmanager
