@@ -170,6 +170,7 @@ func (k *keepers) restartAll() {
 // TestNoEmptyData damages the log of all daemons, or of the voter of two. The daemons serve groups, and begin no empty
 // data, also after another restart. EVENSONG_E2E_LOSSES is the number of rounds for each cluster.
 func TestNoEmptyData(t *testing.T) {
+	enabled(t) // the names of the subtests differ from run to run
 	t.Parallel()
 	rounds, seed := number(t, "EVENSONG_E2E_LOSSES", 1), number(t, "EVENSONG_E2E_SEED", 1+rand.IntN(1e9))
 	r := rand.New(rand.NewPCG(uint64(seed), 0))
