@@ -131,7 +131,8 @@ func cutName(text string) (name, rest string, more bool, err error) {
 	name, rest, more = strings.Cut(text, " ")
 	_, key, _ := strings.Cut(name, "/")
 	quote := firstQuote(key)
-	if quote != "" && strings.Count(key, quote) == 1 || strings.Contains(name, "\t") {
+	split := quote != "" && strings.Count(key, quote) == 1 && strings.Contains(rest, quote)
+	if split || strings.Contains(name, "\t") {
 		return "", "", false, errors.New("separate the parts of a step by spaces, and " + advice)
 	}
 	return name, rest, more, nil

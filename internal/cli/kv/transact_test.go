@@ -41,7 +41,7 @@ func TestTransact(t *testing.T) {
 		{"add jobs/7", "add needs a counter", cli.ExitUsage},
 		{"add all many", `"many" is not a whole number`, cli.ExitUsage},
 		{"\ufeffadd stock +3\nadd other 007", "", 0},
-		{"if stock = 3\nif other = 7\nput \"names/Ann Lee\" 5\nput names/O'Neil 6", "", 0},
+		{"if stock = 3\nif other = 7\nput \"names/Ann Lee\" 5\nput names/O'Neil 6\nput names/'tis 7", "", 0},
 		{"if 'names/Ann Lee' = 5\nif names/O'Neil = 6\ndelete \"names/Ann Lee\"", "", 0},
 		{`put names/"Ann Lee" 5`, "put quotes around a whole name", cli.ExitUsage},
 		{`put "names/Ann Lee 5`, "put quotes around a whole name", cli.ExitUsage},
