@@ -145,7 +145,7 @@ func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
 			line = bytes.TrimPrefix(line, []byte(dataserver.ByteOrderMark))
 		}
 		switch {
-		case err == io.EOF && b.Format == "":
+		case errors.Is(err, io.EOF) && b.Format == "":
 			return errors.New("the file is empty")
 		case err == io.EOF && edited:
 			return nil

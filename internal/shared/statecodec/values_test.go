@@ -54,6 +54,7 @@ type twoIDs struct {
 }
 
 type chain struct {
+	//lint:ignore U1000 only reflection reads the field
 	*chain
 	Text string
 }
@@ -206,6 +207,7 @@ func TestValuesThatComeBack(t *testing.T) {
 	type quoted struct {
 		ID   int64   `json:"id,string"`
 		Next *uint64 `json:",omitempty,string"`
+		//lint:ignore SA5008 the test is about this misplaced option
 		List []int64 `json:",string"` // JSON ignores the option here
 	}
 	const id = 1234567890123456789
