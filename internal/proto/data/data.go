@@ -138,7 +138,7 @@ type State struct {
 	owners        map[Owner]*owner
 	lastKeepalive uint64 // see LastKeepalive
 	locks         Locks
-	lease         Lease // zero: the shortest one
+	sessionLease  SessionLease // zero: the shortest one
 
 	ceiling int // limit of the size, without the reserve: see room.go
 
@@ -245,8 +245,8 @@ func (s *State) apply(u *update) Applied {
 	case verbBegin:
 		s.begin(u.id)
 		return Applied{}
-	case verbLease:
-		s.setLease(u.id)
+	case verbSessionLease:
+		s.setSessionLease(u.id)
 		return Applied{}
 	case verbSettle:
 		s.settle(u.id)

@@ -28,7 +28,7 @@ func Restore(pieces [][]byte) (*State, error) {
 	s.at, s.sum, s.limit = r.uvarint(), r.uvarint(), int(r.uvarint())
 	if s.rules >= 2 {
 		r.versions(s)
-		r.lease(s)
+		r.sessionLease(s)
 		s.ceiling = int(r.uvarint())
 	}
 	s.unsummed = cursor{r.string(), r.string(), r.string()}

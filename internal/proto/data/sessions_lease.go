@@ -17,40 +17,40 @@ const (
 	MaxLease = 24 * time.Hour
 )
 
-// Lease is the lease of all sessions.
-type Lease struct {
+// SessionLease is the lease of all sessions.
+type SessionLease struct {
 	Length  time.Duration // that a keepalive at this position gives
 	Longest time.Duration // that a program may still count on; at least Length
 	Since   uint64        // position of the last change of Length
 }
 
-// AppendLease sets the length of the lease, in whole milliseconds from MinLease to MaxLease. With rules 1 it changes
-// nothing.
-func AppendLease(b []byte, length time.Duration) []byte {
-	return appendNumbers(b, verbLease, uint64(length.Milliseconds()))
+// AppendSessionLease sets the length of the lease, in whole milliseconds from MinLease to MaxLease. With rules 1 it
+// changes nothing.
+func AppendSessionLease(b []byte, length time.Duration) []byte {
+	return appendNumbers(b, verbSessionLease, uint64(length.Milliseconds()))
 }
 
 // AppendSettle says that no program counts on a lease from before since, unless the length has changed again.
 func AppendSettle(b []byte, since uint64) []byte { return appendNumbers(b, verbSettle, since) }
 
-// Lease returns the lease of all sessions.
-func (s *State) Lease() Lease {
-	if s.lease == (Lease{}) {
-		return Lease{Length: MinLease, Longest: MinLease}
+// SessionLease returns the lease of all sessions.
+func (s *State) SessionLease() SessionLease {
+	if s.sessionLease == (SessionLease{}) {
+		return SessionLease{Length: MinLease, Longest: MinLease}
 	}
-	return s.lease
+	return s.sessionLease
 }
 
-func (s *State) setLease(millis uint64) {
-	length, old := leaseOf(millis), s.Lease()
+func (s *State) setSessionLease(millis uint64) {
+	length, old := leaseOf(millis), s.SessionLease()
 	if s.rules >= 2 && length != old.Length {
-		s.lease = Lease{Length: length, Longest: max(length, old.Longest), Since: s.at}
+		s.sessionLease = SessionLease{Length: length, Longest: max(length, old.Longest), Since: s.at}
 	}
 }
 
 func (s *State) settle(since uint64) {
-	if since == s.lease.Since {
-		s.lease.Longest = s.lease.Length
+	if since == s.sessionLease.Since {
+		s.sessionLease.Longest = s.sessionLease.Length
 	}
 }
 
@@ -59,14 +59,14 @@ func leaseOf(millis uint64) time.Duration {
 	return max(time.Duration(min(millis, uint64(MaxLease/time.Millisecond)))*time.Millisecond, MinLease)
 }
 
-func (w *writer) lease(s *State) {
-	l := s.Lease()
+func (w *writer) sessionLease(s *State) {
+	l := s.SessionLease()
 	w.uint64(uint64(l.Length.Milliseconds()))
 	w.uint64(uint64(l.Longest.Milliseconds()))
 	w.uint64(l.Since)
 }
 
-func (r *joined) lease(s *State) {
-	s.lease = Lease{Length: leaseOf(r.uvarint()), Longest: leaseOf(r.uvarint()), Since: r.uvarint()}
-	r.short = r.short || s.lease.Longest < s.lease.Length
+func (r *joined) sessionLease(s *State) {
+	s.sessionLease = SessionLease{Length: leaseOf(r.uvarint()), Longest: leaseOf(r.uvarint()), Since: r.uvarint()}
+	r.short = r.short || s.sessionLease.Longest < s.sessionLease.Length
 }

@@ -13,28 +13,28 @@ func TestLease(t *testing.T) {
 	s := New(1000)
 	for i, step := range []struct {
 		update []byte
-		want   Lease
+		want   SessionLease
 	}{
-		{AppendLease(nil, 9*second), Lease{3 * second, 3 * second, 0}}, // rules 1
-		{AppendSettle(nil, 0), Lease{3 * second, 3 * second, 0}},
-		{AppendRules(nil, 2), Lease{3 * second, 3 * second, 0}},
-		{AppendLease(nil, 9*second), Lease{9 * second, 9 * second, 4}},
-		{AppendLease(nil, 5*second), Lease{5 * second, 9 * second, 5}},
-		{AppendLease(nil, 5*second), Lease{5 * second, 9 * second, 5}},
-		{AppendLease(nil, second), Lease{3 * second, 9 * second, 7}},
-		{AppendSettle(nil, 5), Lease{3 * second, 9 * second, 7}}, // too late
-		{AppendSettle(nil, 7), Lease{3 * second, 3 * second, 7}},
-		{appendNumbers(nil, verbLease, math.MaxUint64), Lease{MaxLease, MaxLease, 10}},
+		{AppendSessionLease(nil, 9*second), SessionLease{3 * second, 3 * second, 0}}, // rules 1
+		{AppendSettle(nil, 0), SessionLease{3 * second, 3 * second, 0}},
+		{AppendRules(nil, 2), SessionLease{3 * second, 3 * second, 0}},
+		{AppendSessionLease(nil, 9*second), SessionLease{9 * second, 9 * second, 4}},
+		{AppendSessionLease(nil, 5*second), SessionLease{5 * second, 9 * second, 5}},
+		{AppendSessionLease(nil, 5*second), SessionLease{5 * second, 9 * second, 5}},
+		{AppendSessionLease(nil, second), SessionLease{3 * second, 9 * second, 7}},
+		{AppendSettle(nil, 5), SessionLease{3 * second, 9 * second, 7}}, // too late
+		{AppendSettle(nil, 7), SessionLease{3 * second, 3 * second, 7}},
+		{appendNumbers(nil, verbSessionLease, math.MaxUint64), SessionLease{MaxLease, MaxLease, 10}},
 	} {
 		s.Apply(step.update)
-		if got := s.Lease(); got != step.want {
+		if got := s.SessionLease(); got != step.want {
 			t.Errorf("update %d: %+v, want %+v", i+1, got, step.want)
 		}
 		again, err := Restore(s.Snapshot())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := again.Lease(); got != step.want {
+		if got := again.SessionLease(); got != step.want {
 			t.Errorf("update %d: the snapshot has %+v, want %+v", i+1, got, step.want)
 		}
 	}

@@ -17,7 +17,7 @@ func (s *State) Snapshot() [][]byte {
 	w.uint64(uint64(s.limit))
 	if s.rules >= 2 {
 		w.versions(s)
-		w.lease(s)
+		w.sessionLease(s)
 		w.uint64(uint64(s.ceiling))
 	}
 	w.string(s.unsummed.space)

@@ -60,7 +60,7 @@ const (
 	verbRules
 	verbSum
 	verbRaise
-	verbLease
+	verbSessionLease
 	verbSettle
 
 	verbInvalid verb = 255 // an operation whose arguments are malformed; never sent
@@ -189,7 +189,7 @@ func appendKey(b []byte, key string) []byte {
 func parse(b []byte) (u update, err error) {
 	r := binfmt.Reader{Rest: b}
 	switch u.verb = verb(r.Byte()); u.verb {
-	case verbRegister, verbLimit, verbBegin, verbRules, verbRaise, verbLease, verbSettle:
+	case verbRegister, verbLimit, verbBegin, verbRules, verbRaise, verbSessionLease, verbSettle:
 		u.id = r.Uint64()
 	case verbLeave:
 		u.client = Registration(r.Uint64())

@@ -224,11 +224,11 @@ func (m *Machine) renew(now time.Duration, fx *Effects) {
 }
 
 // lease returns the lease of all sessions.
-func (m *Machine) lease() data.Lease {
+func (m *Machine) lease() data.SessionLease {
 	if m.state == nil {
-		return data.Lease{Length: SessionTime, Longest: SessionTime}
+		return data.SessionLease{Length: SessionTime, Longest: SessionTime}
 	}
-	return m.state.Lease()
+	return m.state.SessionLease()
 }
 
 // answerKeepalives answers the KEEPs of a client, as far as its lease permits.
@@ -272,13 +272,13 @@ func (m *Machine) applied(now time.Duration, a *data.Applied) {
 	l.news = true
 	if a.Client == 0 {
 		if sent := time.Duration(a.Clock); sent >= l.began && sent != 0 { // zero: the update was a lost
-			l.began, l.length = sent, m.state.Lease().Length
+			l.began, l.length = sent, m.state.SessionLease().Length
 			l.next = min(l.next, l.sent+l.length/renewals)
 		}
 		return
 	}
 	// Another daemon may have promised a lease before this position.
-	until := now + later(m.state.Lease().Longest)
+	until := now + later(m.state.SessionLease().Longest)
 	c := l.lease(a.Client, until)
 	c.attaching, c.until = false, max(c.until, until)
 	if _, _, _, ok := m.state.Session(a.Client); !ok {
@@ -344,7 +344,7 @@ func graceAfter(pause, lease time.Duration) time.Duration {
 func (l *leases) otherState() {
 	l.owner++
 	l.began, l.sent = longAgo, longAgo
-	l.owners, l.lookAt, l.lengths.seen = nil, 0, data.Lease{}
+	l.owners, l.lookAt, l.lengths.seen = nil, 0, data.SessionLease{}
 }
 
 // advanceLeases renews and ends the leases whose time has come.

@@ -20,12 +20,12 @@ func LeaseFor(pause time.Duration) time.Duration {
 
 // lengths brings the length of the lease into the log.
 type lengths struct {
-	wanted   time.Duration // by the timers of this daemon
-	mayLower bool          // this daemon has proposed no length since the last status
-	seen     data.Lease    // in the state
-	seenAt   time.Duration // when this daemon has noticed it
-	retry    time.Duration // no further proposal before
-	due      time.Duration // of the next proposal; zero: none
+	wanted   time.Duration     // by the timers of this daemon
+	mayLower bool              // this daemon has proposed no length since the last status
+	seen     data.SessionLease // in the state
+	seenAt   time.Duration     // when this daemon has noticed it
+	retry    time.Duration     // no further proposal before
+	due      time.Duration     // of the next proposal; zero: none
 }
 
 // set takes the wish of an InputStatus. An earlier proposal may be lost.
@@ -40,7 +40,7 @@ func (m *Machine) proposeLength(now time.Duration, fx *Effects) {
 	if m.state == nil || m.state.Rules() < 2 || !m.status.Commits {
 		return
 	}
-	lease := m.state.Lease()
+	lease := m.state.SessionLease()
 	if lease != l.seen {
 		l.seen, l.seenAt, l.retry = lease, now, 0
 	}
@@ -59,7 +59,7 @@ func (m *Machine) proposeLength(now time.Duration, fx *Effects) {
 	}
 	if change {
 		l.mayLower = false
-		fx.Updates = append(fx.Updates, data.AppendLease(nil, l.wanted))
+		fx.Updates = append(fx.Updates, data.AppendSessionLease(nil, l.wanted))
 	} else {
 		fx.Updates = append(fx.Updates, data.AppendSettle(nil, lease.Since))
 	}

@@ -45,7 +45,7 @@ func (m *Machine) look(now time.Duration, fx *Effects) {
 		if h.aliveAt != aliveAt {
 			h = seen{aliveAt: aliveAt, at: now}
 		}
-		due := max(h.at+later(m.state.Lease().Longest), l.grace, h.retry)
+		due := max(h.at+later(m.state.SessionLease().Longest), l.grace, h.retry)
 		if m.status.Commits && now >= due {
 			due = now + retryTime
 			h.retry = due

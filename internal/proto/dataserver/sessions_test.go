@@ -423,7 +423,7 @@ func (w *cluster) heal(seed uint64) {
 			w.connect(p, w.daemons[i%len(w.daemons)])
 		}
 	}
-	w.run(idleTime + 2*later(w.state.Lease().Longest))
+	w.run(idleTime + 2*later(w.state.SessionLease().Longest))
 	w.checkLength(seed)
 	for _, p := range w.programs {
 		if _, _, ephemerals, _ := w.state.Session(p.client); ephemerals == 0 {
@@ -432,7 +432,7 @@ func (w *cluster) heal(seed uint64) {
 			w.t.Errorf("seed %d: LIVE: the entry of client %d, which is gone, is still there", seed, p.id)
 		}
 	}
-	w.run(later(w.state.Lease().Longest) + 3*time.Second)
+	w.run(later(w.state.SessionLease().Longest) + 3*time.Second)
 	for _, p := range w.programs {
 		if _, _, ephemerals, _ := w.state.Session(p.client); ephemerals > 0 == p.dead || !p.dead && p.until < p.clock.at(w.now) {
 			w.t.Errorf("seed %d: LIVE: client %d, connected %t, has %d entries and counts on its session until %v; now %v", seed, p.id, !p.dead, ephemerals, p.until, p.clock.at(w.now))
@@ -442,7 +442,7 @@ func (w *cluster) heal(seed uint64) {
 		w.disconnect(p)
 		p.dead = true
 	}
-	w.run(idleTime + 2*later(w.state.Lease().Longest))
+	w.run(idleTime + 2*later(w.state.SessionLease().Longest))
 	before := w.updates
 	if w.run(time.Minute); w.updates != before {
 		w.t.Errorf("seed %d: LIVE: daemons sent %d updates for no session", seed, w.updates-before)
@@ -472,9 +472,9 @@ func (w *cluster) checkLength(seed uint64) {
 		w.status(d)
 	}
 	w.run(3 * time.Second)
-	before := w.state.Lease()
+	before := w.state.SessionLease()
 	w.run(later(slowLease) + time.Second)
-	if got := w.state.Lease(); got != (data.Lease{Length: want, Longest: want, Since: before.Since}) {
+	if got := w.state.SessionLease(); got != (data.SessionLease{Length: want, Longest: want, Since: before.Since}) {
 		w.t.Errorf("seed %d: LIVE: the lease is %+v after %+v, want %v", seed, got, before, want)
 	}
 }

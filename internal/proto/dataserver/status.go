@@ -85,7 +85,7 @@ func (m *Machine) outlastLeases(now time.Duration, clientEpoch data.Epoch) {
 		return
 	}
 	if m.clientEpoch != 0 && m.clientEpoch != clientEpoch {
-		m.leases.quiet = now + later(m.state.Lease().Longest)
+		m.leases.quiet = now + later(m.state.SessionLease().Longest)
 	}
 	m.clientEpoch = clientEpoch
 }
