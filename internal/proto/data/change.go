@@ -2,7 +2,10 @@
 
 package data
 
-import "fmt"
+import (
+	"fmt"
+	"hash/crc32"
+)
 
 // change applies an operation to its object. A panic would happen in every daemon, at the same position. So it freezes
 // only this object.
@@ -106,6 +109,9 @@ func (o *object) accepts(kind Kind) Outcome {
 // next operation can choose another kind.
 func (s *State) dropIfEmpty(o *object) {
 	s.countLock(o)
+	if len(s.detached) > 0 {
+		s.dropUnusedLeases() // before their space can go
+	}
 	sp := o.space
 	if !o.isEmpty() || sp.objects[o.name] != o {
 		return
@@ -124,34 +130,46 @@ func (s *State) dropSpaceIfEmpty(sp *space) {
 	}
 }
 
-// changed notes the new value of a key; nil: it is gone.
-func (s *State) changed(o *object, key, value []byte) {
-	c := Change{Space: o.space.name, Object: o.name, Kind: o.kind, Key: key, Value: value, Version: s.at}
+// changed notes the new entry of a key. Without a value, the key is gone.
+func (s *State) changed(o *object, e *entry) {
+	c := Change{Space: o.space.name, Object: o.name, Kind: o.kind, Key: e.key, Value: e.value, Version: e.version,
+		Ephemeral: e.client != 0}
 	if o.kind == Counter {
-		c.Object, c.Key = string(key), nil
+		c.Object, c.Key = string(e.key), nil
 	}
 	s.changes = append(s.changes, c)
 }
 
 // put gives a key another entry, if there is room. p is its place, and old the entry that is there.
 func (s *State) put(o *object, p place, old, e *entry) bool {
-	grows := e.size()
+	grows := o.sizeOf(e)
 	if old.version != 0 {
-		grows -= old.size()
+		grows -= o.sizeOf(old)
 	}
 	if !s.grow(o.space, grows) {
 		return false
 	}
-	if old.client != 0 {
-		s.untrackEphemeral(o, old)
-	}
+	s.untrack(o, old)
 	s.entry = appendEntry(s.entry[:0], e)
 	o.entries.put(p, s.entry, s.snapshots)
 	if e.client != 0 {
 		s.trackEphemeral(o, e)
 	}
-	s.changed(o, e.key, e.value)
+	if e.lease != 0 {
+		s.attachEntry(o, e)
+	}
+	s.changed(o, e)
 	return true
+}
+
+// untrack takes an entry that is about to go from its session or its lease.
+func (s *State) untrack(o *object, old *entry) {
+	if old.client != 0 {
+		s.untrackEphemeral(o, old)
+	}
+	if old.lease != 0 {
+		s.detachEntry(o, old)
+	}
 }
 
 // delete removes a key, if it is there.
@@ -159,20 +177,42 @@ func (s *State) delete(o *object, key []byte, p place, old *entry) {
 	if old.version == 0 {
 		return
 	}
-	s.grow(o.space, -old.size())
-	if old.client != 0 {
-		s.untrackEphemeral(o, old)
-	}
+	s.grow(o.space, -o.sizeOf(old))
+	s.untrack(o, old)
 	o.entries.remove(p, s.snapshots)
-	s.changed(o, key, nil)
+	s.changed(o, &entry{key: key, version: s.at})
 }
 
-// freeze stops an object that has failed. Its entries stay even when the sessions of their clients end.
+// deleteKey is delete for a caller that has not looked the key up.
+func (s *State) deleteKey(o *object, key []byte) {
+	p := o.entries.find(key)
+	old := o.entries.get(p)
+	s.delete(o, key, p, &old)
+}
+
+// expire deletes an entry whose session or lease has ended.
+func (s *State) expire(o *object, key []byte) {
+	if o.frozen != "" {
+		return
+	}
+	defer func() {
+		if p := recover(); p != nil {
+			s.freeze(o, p)
+			s.dropUnusedLeases()
+		}
+	}()
+	s.deleteKey(o, key)
+	s.dropIfEmpty(o)
+	s.mix(uint64(crc32.ChecksumIEEE(key)))
+}
+
+// freeze stops an object that has failed. Its entries stay even when their sessions or leases end.
 func (s *State) freeze(o *object, reason any) {
 	o.frozen = fmt.Sprintf("update %d: %v", s.at, reason)
 	o.entries.repair()
 	s.countLock(o)
 	s.untrackEphemerals(o)
+	s.detachObject(o)
 }
 
 // frozen returns the reason why an object is frozen; nil: it is not.

@@ -15,7 +15,8 @@
 //	rules.go     versions of the rules       sum.go                    finds replicas that differ
 //	versions.go  versions follow the clock   room.go, invariants.go    the reserve of full data; checks for tests
 //	limit.go     the limit of all data       refusal.go, describe.go   full disks; updates for operators
-//	locks.go     counts locks for metrics
+//	locks.go     counts locks for metrics    rosters.go                the rule for the maps of locks
+//	ranges.go    deletes ranges of keys      leases.go, clock.go       entries with a time to live
 package data
 
 import (
@@ -71,9 +72,12 @@ const (
 	// TooManyEphemerals: the client has MaxEphemerals ephemeral entries, or MaxHolders clients have some. The operation
 	// changed nothing.
 	TooManyEphemerals
+	// Refused: the operation would disturb a lock or a state machine. It changed nothing.
+	Refused
 )
 
-var outcomes = [...]string{"", "done", "conflict", "full", "wrong kind", "frozen", "canceled", "invalid", "gone", "early", "too many ephemeral entries"}
+var outcomes = [...]string{"", "done", "conflict", "full", "wrong kind", "frozen", "canceled", "invalid", "gone", "early",
+	"too many ephemeral entries", "refused"}
 
 // String is the outcome as operators read it.
 func (o Outcome) String() string {
@@ -87,19 +91,21 @@ func (o Outcome) String() string {
 type Answer struct {
 	Outcome Outcome
 	Version uint64 // position of the last change of the key or counter; zero: it does not exist
-	Value   []byte // the result; with Full and Frozen, the reason
+	Value   []byte // the result; with Full, Frozen and Refused, the reason
 }
 
 // Applied describes the effects of one update.
 type Applied struct {
-	Client  Registration // registration of the client; zero: none
-	Number  uint64       // of its operation; zero: the update is about a registration or a session
-	Answer  Answer       // to a registration: the version is the id that the client chose
-	Changes []Change     // in their order, all with the position of the update. Valid until the next update
-	Clock   uint64       // of a keepalive
-	Owner   Owner        // the owner that has got a session, has sent a keepalive, or is lost
-	Report  Report       // of a daemon
-	Lost    bool         // the client has the answer to an operation that the daemons have lost
+	Client   Registration // registration of the client; zero: none
+	Number   uint64       // of its operation; zero: the update is about a registration or a session
+	Answer   Answer       // to a registration: the version is the id that the client chose
+	Changes  []Change     // in their order, all with the position of the update. Valid until the next update
+	Unlisted *Range       // the update has deleted this range, with too many keys for Changes
+	Ticker   uint64       // the daemon whose tick has moved the clock, or has ended leases
+	Clock    uint64       // of a keepalive
+	Owner    Owner        // the owner that has got a session, has sent a keepalive, or is lost
+	Report   Report       // of a daemon
+	Lost     bool         // the client has the answer to an operation that the daemons have lost
 }
 
 // Change is a new value of an object, or of one key of a map or a log.
@@ -109,7 +115,8 @@ type Change struct {
 	Key           []byte
 	End           []byte // not nil: all keys from Key up to End are gone, without End
 	Value         []byte // nil: the key is gone
-	Version       uint64 // position of the update
+	Version       uint64 // position of the update; WriteBreak keeps an older one
+	Ephemeral     bool   // the new entry ends with a session
 }
 
 // Epoch identifies a data set. It is the time when the data began, in microseconds; zero: there is no data. Positions
@@ -140,6 +147,11 @@ type State struct {
 	locks         Locks
 	sessionLease  SessionLease // zero: the shortest one
 
+	clock     uint64     // in milliseconds: see clock.go
+	lastLease leaseID    // the newest one
+	due       entries    // the leases of all spaces: see leases.go
+	detached  []leaseRef // leases that the present update may leave without entries
+
 	ceiling int // limit of the size, without the reserve: see room.go
 
 	skipped uint64 // versions that belong to no update: see versions.go
@@ -148,6 +160,7 @@ type State struct {
 	unsummed cursor // the next part of the entries for the sum
 
 	changes       []Change // changes of the last update
+	unlisted      *Range   // see Applied
 	entry         []byte   // reused buffer for encoding an entry
 	undo          []undo   // undo log of the present transaction
 	memory        []byte   // buffer for the old entries in undo
@@ -204,11 +217,15 @@ func (s *State) Apply(update []byte) Applied {
 	if cap(s.changes) > 2*MaxWrites {
 		s.changes = nil
 	}
-	s.changes = s.changes[:0]
+	s.changes, s.unlisted = s.changes[:0], nil
 	a := s.apply(&u)
-	a.Changes = s.changes
-	if a.Answer.Outcome == Full && a.Answer.Value == nil {
+	s.dropUnusedLeases()
+	a.Changes, a.Unlisted = s.changes, s.unlisted
+	switch { // these texts are no part of the state or its sum
+	case a.Answer.Outcome == Full && a.Answer.Value == nil:
 		a.Answer.Value = s.whyRefused(&u)
+	case a.Answer.Outcome == Refused:
+		a.Answer.Value = []byte(s.refusal(&u))
 	}
 	return a
 }
@@ -254,6 +271,11 @@ func (s *State) apply(u *update) Applied {
 	case verbRaise:
 		s.raise(u.id)
 		return Applied{}
+	case verbTick:
+		if !s.tick(u.version) {
+			return Applied{}
+		}
+		return Applied{Ticker: u.id}
 	default:
 		return s.applyOperation(u)
 	}
@@ -291,6 +313,8 @@ func (s *State) applyOperation(u *update) Applied {
 		a.Answer.Outcome = Canceled
 	case u.verb == verbInvalid:
 		a.Answer.Outcome = Invalid
+	case s.rules >= 2 && s.refusal(u) != "":
+		a.Answer.Outcome = Refused
 	case u.verb == verbTransact:
 		a.Answer = s.transact(u, c)
 	default:

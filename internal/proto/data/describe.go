@@ -2,7 +2,11 @@
 
 package data
 
-import "evensong/internal/proto/binfmt"
+import (
+	"time"
+
+	"evensong/internal/proto/binfmt"
+)
 
 // Intent is one change that an update asks for.
 type Intent struct {
@@ -43,7 +47,8 @@ func (u *update) describeWrites() (list []Intent) {
 		if r.Short || !w.isValid() {
 			return nil
 		}
-		write := Write{w.do, w.kind, string(w.object), string(w.key), string(w.end), w.value, w.delta}
+		write := Write{w.do, w.kind, string(w.object), string(w.key), string(w.end), w.value, w.delta,
+			time.Duration(w.ttl) * time.Millisecond}
 		list = append(list, Intent{write, string(u.space), checks > 0})
 	}
 	return list

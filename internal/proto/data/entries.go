@@ -19,12 +19,19 @@ type entry struct {
 	key, value []byte
 	version    uint64       // position of the update that wrote it; zero: there is no such key
 	client     Registration // whose session it ends with; zero: it is not ephemeral
+	lease      leaseID      // with which it ends; zero: it has no time to live
 }
 
-// size returns the bytes that an entry counts against the limits. An ephemeral entry counts twice, because its client
+// isLasting reports whether only a write can end the entry.
+func (e *entry) isLasting() bool { return e.client == 0 && e.lease == 0 }
+
+// sizeOf returns the bytes that an entry counts against the limits. An ephemeral entry counts twice, because its client
 // lists it.
-func (e *entry) size() int {
+func (o *object) sizeOf(e *entry) int {
 	n := entryCost + len(e.key) + len(e.value)
+	if e.lease != 0 {
+		n += leaseCost + len(o.space.name) + len(o.name) + len(e.key)
+	}
 	if e.client != 0 {
 		n *= 2
 	}
@@ -33,6 +40,9 @@ func (e *entry) size() int {
 
 func appendEntry(b []byte, e *entry) []byte {
 	b = append(binary.AppendUvarint(b, uint64(len(e.key))), e.key...)
+	if e.lease != 0 {
+		b = binary.AppendUvarint(append(b, 0), uint64(e.lease))
+	}
 	if e.client == 0 {
 		b = binary.AppendUvarint(b, e.version<<1)
 	} else {
@@ -44,6 +54,9 @@ func appendEntry(b []byte, e *entry) []byte {
 func readEntry(r *binfmt.Reader) (e entry) {
 	e.key = r.Take(int(min(r.Uvarint(), leafMost)))
 	v := r.Uvarint()
+	if v == 0 {
+		e.lease, v = leaseID(r.Uvarint()), r.Uvarint()
+	}
 	e.version = v >> 1
 	if v&1 != 0 {
 		e.client = Registration(r.Uint64())
@@ -65,10 +78,10 @@ type entries struct {
 
 // leaf has consecutive entries. One larger than leafBytes has a single entry.
 //
-//	entry   length of the key · key · 2 * version, and 1 if it is ephemeral · client 8 if it is ephemeral ·
-//	        length of the value · value
+//	entry   length of the key · key · 0 and the lease, if it has one · 2 * version, and 1 if it is ephemeral ·
+//	        client 8 if it is ephemeral · length of the value · value
 //
-// The other numbers are uvarint.
+// The other numbers are uvarint. No version is zero.
 type leaf struct {
 	buf       []byte
 	ends      []uint32 // where each entry ends in buf
@@ -96,6 +109,11 @@ func (l *leaf) entry(i int) (e entry) {
 	n, b := number(b)
 	e.key, b = b[:n:n], b[n:]
 	v, b := number(b)
+	if v == 0 {
+		v, b = number(b)
+		e.lease = leaseID(v)
+		v, b = number(b)
+	}
 	e.version = v >> 1
 	if v&1 != 0 {
 		e.client, b = Registration(binary.BigEndian.Uint64(b)), b[8:]
@@ -209,10 +227,35 @@ func (e *entries) remove(p place, snapshots uint64) {
 	e.rebalance(p.k, snapshots)
 }
 
-// cut removes the entries from a key up to another one.
+// end returns the place after the last entry.
+func (e *entries) end() place {
+	if len(e.leaves) == 0 {
+		return place{}
+	}
+	k := len(e.leaves) - 1
+	return place{k: k, i: len(e.leaves[k].ends)}
+}
+
+// removeIf removes the entries for which gone returns true, in one pass.
+func (e *entries) removeIf(snapshots uint64, gone func(entry) bool) {
+	var kept entries
+	for _, l := range e.leaves {
+		for i := range l.ends {
+			if !gone(l.entry(i)) {
+				kept.put(kept.end(), l.buf[l.start(i):l.ends[i]], snapshots)
+			}
+		}
+	}
+	*e = kept
+}
+
+// cut removes the entries from a key up to another one. An empty end is no end.
 func (e *entries) cut(from, end []byte, snapshots uint64) {
-	p, q := e.find(from), e.find(end)
-	if len(e.leaves) == 0 || bytes.Compare(from, end) >= 0 {
+	p, q := e.find(from), e.end()
+	if len(end) > 0 {
+		q = e.find(end)
+	}
+	if len(e.leaves) == 0 || len(end) > 0 && bytes.Compare(from, end) >= 0 {
 		return
 	}
 	if p.k == q.k {

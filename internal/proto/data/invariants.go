@@ -13,10 +13,10 @@ import (
 // for tests. Call it between updates.
 func (s *State) CheckInvariants() error {
 	var err error
-	if s.inTransaction || len(s.undo) > 0 {
+	if s.inTransaction || len(s.undo) > 0 || len(s.detached) > 0 {
 		err = errors.New("a transaction has not ended")
 	}
-	for _, check := range []func() error{s.checkSpaces, s.checkTable, s.checkOwners, s.checkLocks} {
+	for _, check := range []func() error{s.checkSpaces, s.checkTable, s.checkOwners, s.checkLocks, s.checkLeases} {
 		if err == nil {
 			err = check()
 		}
@@ -65,6 +65,40 @@ func (s *State) checkLocks() error {
 	}
 	if locks != s.locks {
 		return fmt.Errorf("the locks are %+v, but the state counts %+v", locks, s.locks)
+	}
+	return nil
+}
+
+// checkLeases checks that the tables of leases agree with each other, and with the entries.
+func (s *State) checkLeases() error {
+	leases := 0
+	for sp := range s.names.from("") {
+		leased, missing := 0, 0
+		for o := range sp.names.from("") {
+			o.entries.from(nil, func(e entry) bool {
+				if e.lease != 0 && o.frozen == "" {
+					leased++
+					if !sp.leased.find(leasedKey(o, &e)).found {
+						missing++
+					}
+				}
+				return true
+			})
+		}
+		sp.leases.from(nil, func(row entry) bool {
+			if !s.due.find(dueKey(sp, leaseIn(row.key), readLease(row.value))).found {
+				missing++
+			}
+			return true
+		})
+		if missing > 0 || leased != sp.leased.count || !sp.hasOnlyUsedLeases() {
+			return fmt.Errorf("space %q: %d entries have leases, but the tables list %d entries and %d leases, and lack %d rows",
+				sp.name, leased, sp.leased.count, sp.leases.count, missing)
+		}
+		leases += sp.leases.count
+	}
+	if leases != s.due.count {
+		return fmt.Errorf("the spaces have %d leases, but %d have a deadline", leases, s.due.count)
 	}
 	return nil
 }
@@ -137,7 +171,7 @@ func (s *State) checkEntries(o *object) (size, ephemerals int, err error) {
 			default:
 				ephemerals++
 			}
-			last, size, count = e.key, size+e.size(), count+1
+			last, size, count = e.key, size+o.sizeOf(&e), count+1
 		}
 	}
 	if count != o.entries.count {

@@ -7,8 +7,6 @@ import "strings"
 // A lock is a map with an entry for its holder, and one for each waiter. The state counts them as they change, so that
 // metrics need not read the data. The counts are no part of a snapshot.
 
-const lockPrefix = "lock:"
-
 // Locks counts the locks of all spaces.
 type Locks struct {
 	Held    int
@@ -19,7 +17,7 @@ type Locks struct {
 func (s *State) Locks() Locks { return s.locks }
 
 func newObject(name string, kind Kind) *object {
-	return &object{name: name, kind: kind, isLock: kind == Map && strings.HasPrefix(name, lockPrefix)}
+	return &object{name: name, kind: kind, isLock: kind == Map && strings.HasPrefix(name, LockPrefix)}
 }
 
 // add adds a lock with so many entries. With sign -1, it removes the lock.

@@ -2,7 +2,10 @@
 
 package data
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"fmt"
+)
 
 // Kind is the kind of an object.
 type Kind uint8
@@ -25,6 +28,8 @@ type space struct {
 	bytes   int // with the costs of the space, its objects and its entries
 	objects map[string]*object
 	names   keys[*object]
+
+	leases, leased entries // see leases.go
 }
 
 // object is a map or a log. All counters of a space are entries of one object without a name: the name of a counter is
@@ -56,6 +61,9 @@ func (o *object) is(kind Kind, name []byte) bool {
 }
 
 func (o *object) cost() int { return objectCost + len(o.name) }
+
+// whyFrozen names a frozen object, and says why it is.
+func (o *object) whyFrozen() []byte { return fmt.Appendf(nil, "%q: %s", o.name, o.frozen) }
 
 // isEmpty reports whether nothing is lost without the object.
 func (o *object) isEmpty() bool { return o.entries.count == 0 && o.frozen == "" }

@@ -26,9 +26,12 @@ func (s *State) Scan(space, object, from string, yield func(key, value []byte, v
 	s.scan(space, object, from, func(e entry) bool { return yield(e.key, e.value, e.version) })
 }
 
-// ScanLasting is Scan without the entries that end with the session of a client.
+// ScanLasting is Scan without the entries that end with the session of a client, or stand in for such an entry.
 func (s *State) ScanLasting(space, object, from string, yield func(key, value []byte, version uint64) bool) {
-	s.scan(space, object, from, func(e entry) bool { return e.client != 0 || yield(e.key, e.value, e.version) })
+	roster := IsRoster(object)
+	s.scan(space, object, from, func(e entry) bool {
+		return e.client != 0 || roster && e.lease != 0 || yield(e.key, e.value, e.version)
+	})
 }
 
 func (s *State) scan(space, object, from string, yield func(entry) bool) {

@@ -29,7 +29,7 @@ func Restore(pieces [][]byte) (*State, error) {
 	if s.rules >= 2 {
 		r.versions(s)
 		r.sessionLease(s)
-		s.ceiling = int(r.uvarint())
+		s.ceiling, s.clock, s.lastLease = int(r.uvarint()), r.uvarint(), leaseID(r.uvarint())
 	}
 	s.unsummed = cursor{r.string(), r.string(), r.string()}
 	for range r.count() {
@@ -46,10 +46,16 @@ func Restore(pieces [][]byte) (*State, error) {
 			return nil, ErrSnapshot
 		}
 		s.add(sp)
+		if s.rules >= 2 && !r.leases(s, sp) {
+			return nil, ErrSnapshot
+		}
 		for range r.count() {
 			if !r.object(s, sp) {
 				return nil, ErrSnapshot
 			}
+		}
+		if !sp.hasOnlyUsedLeases() {
+			return nil, ErrSnapshot
 		}
 	}
 	if r.short || r.left > 0 || !s.hasSessions() {
@@ -104,17 +110,17 @@ func (r *joined) object(s *State, sp *space) bool {
 	o.frozen = r.string()
 	var encoded []byte
 	for n := range int(r.count()) {
-		e := entry{key: r.take(r.count())}
-		v := r.uvarint()
-		e.version = v >> 1
-		if v&1 != 0 {
-			e.client = Registration(r.uint64())
+		e := r.entry()
+		if e.version == 0 || e.lease != 0 && (o.kind != Map || len(o.name) > MaxName) {
+			return false
 		}
-		e.value = r.take(r.count())
 		encoded = appendEntry(encoded[:0], &e)
 		o.entries.put(o.entries.find(e.key), encoded, 0)
 		if o.kind == Counter && len(e.value) != 8 || o.entries.count != n+1 {
 			return false
+		}
+		if e.lease != 0 {
+			s.attachEntry(o, &e)
 		}
 		if e.client != 0 && o.frozen == "" {
 			c := s.table.rows[e.client]
@@ -126,6 +132,21 @@ func (r *joined) object(s *State, sp *space) bool {
 	}
 	s.countLock(o)
 	return true
+}
+
+// entry reads an entry in the encoding of a leaf.
+func (r *joined) entry() entry {
+	e := entry{key: r.take(r.count())}
+	v := r.uvarint()
+	if v == 0 {
+		e.lease, v = leaseID(r.uvarint()), r.uvarint()
+	}
+	e.version = v >> 1
+	if v&1 != 0 {
+		e.client = Registration(r.uint64())
+	}
+	e.value = r.take(r.count())
+	return e
 }
 
 // joined takes values off the front of pieces, as if they were one. Once they are too short, it returns zeros.

@@ -5,7 +5,6 @@ package data
 import (
 	"bytes"
 	"fmt"
-	"slices"
 
 	"evensong/internal/proto/binfmt"
 )
@@ -19,9 +18,6 @@ const (
 	// reserveEntry bounds the key and value of an entry that may use the reserve.
 	reserveEntry = 512
 )
-
-// rosterPrefixes begin the names of the maps of locks, elections and splits.
-var rosterPrefixes = [][]byte{[]byte(lockPrefix), []byte("lead:"), []byte("split:")}
 
 // moveCeiling sets the size above which the reserve begins. That is the limit, unless an operator has lowered the limit
 // below the size of the data. Then the ceiling follows the data down to the limit.
@@ -46,12 +42,9 @@ func (u *update) coordinates() bool {
 		return false
 	}
 	r := binfmt.Reader{Rest: u.value}
-	for range r.Uint16() {
-		readCheck(&r)
-	}
-	for range r.Uint16() {
+	for range skipChecks(&r) {
 		w := readWrite(&r)
-		if w.do != WriteDelete && w.do != WriteTrim && !w.coordinates() {
+		if !w.do.deletes() && !w.coordinates() {
 			return false
 		}
 	}
@@ -67,7 +60,7 @@ func (w *write) coordinates() bool {
 	if w.kind == Log {
 		return bytes.HasPrefix(w.key, []byte("!"))
 	}
-	return slices.ContainsFunc(rosterPrefixes, func(p []byte) bool { return bytes.HasPrefix(w.object, p) })
+	return isRoster(w.object)
 }
 
 // WhyFull names the limit that leaves a space the least room, and says what to do. It explains the outcome Full.
@@ -80,7 +73,7 @@ func (s *State) WhyFull(space string) string {
 		"delete keys that are not needed, or raise DataLimit", sizeText(s.Limit()))
 }
 
-// whyRefused explains the outcome Full of an operation. The text is no part of the state or its sum.
+// whyRefused explains the outcome Full of an operation.
 func (s *State) whyRefused(u *update) []byte {
 	why := s.WhyFull(string(u.space))
 	switch {

@@ -53,7 +53,7 @@ func TestReserve(t *testing.T) {
 		{"copy of a state machine", Done, []Write{{Do: WriteEphemeral, Kind: Log, Object: "sum", Key: "!copy/p"}}},
 		{"answer of a state machine", Full, []Write{{Do: WriteEphemeral, Kind: Log, Object: "sum:answers", Key: "q/1"}}},
 		{"ephemeral entry", Full, []Write{putEphemeral("servers", "k")}},
-		{"lasting entry in a lock", Full, []Write{put("lock:l", "k", "")}},
+		{"lasting entry in a lock", Refused, []Write{put("lock:l", "k", "")}},
 		{"large entry in a lock", Full, []Write{large}},
 		{"data beside a lock", Full, []Write{putEphemeral("lock:l", "k"), put("m", "k", "")}},
 	} {

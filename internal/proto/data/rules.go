@@ -2,6 +2,8 @@
 
 package data
 
+import "evensong/internal/proto/binfmt"
+
 // Rules is the version of the rules by which this package applies updates. A snapshot has the version of its state. A
 // release that changes the meaning of an update, or adds one, has the next version. Its daemons use the new rules only
 // after an update with this version (AppendRules). They send that update only when all members offer the version as a
@@ -10,6 +12,7 @@ package data
 // Rules 2 let versions follow the clock (versions.go).
 // They give full data a reserve for locks (room.go).
 // They put the lease of sessions into the log (sessions_lease.go).
+// They guard the maps of locks (rosters.go), and add times to live (leases.go) and deletes of ranges (ranges.go).
 const Rules = 2
 
 // AppendRules appends an update. The updates after it follow the rules of this version.
@@ -17,6 +20,24 @@ func AppendRules(b []byte, version uint64) []byte { return appendNumbers(b, verb
 
 // Rules returns the version of the rules that the state follows.
 func (s *State) Rules() uint64 { return s.rules }
+
+// NeedsRules returns the lowest version of the rules that knows all writes of an update.
+func NeedsRules(update []byte) uint64 {
+	u, err := parse(update)
+	if err != nil || u.verb != verbTransact {
+		return 1
+	}
+	rules := uint64(1)
+	r := binfmt.Reader{Rest: u.value}
+	for range skipChecks(&r) {
+		w := readWrite(&r)
+		if r.Short || !w.isValid() {
+			return 1 // all rules refuse it
+		}
+		rules = max(rules, w.do.NeedsRules())
+	}
+	return rules
+}
 
 // Known reports whether this package knows the rules of the state. If not, updates change nothing, because the result
 // could differ from the state of a later release.

@@ -4,7 +4,6 @@ package data
 
 import (
 	"cmp"
-	"hash/crc32"
 	"maps"
 	"slices"
 	"strings"
@@ -155,26 +154,8 @@ func (s *State) release(c *client) []ephemeral {
 // deleteEphemerals deletes the entries that release has returned.
 func (s *State) deleteEphemerals(ephemerals []ephemeral) {
 	for _, t := range ephemerals {
-		s.deleteEphemeral(t)
+		s.expire(t.object, []byte(t.key))
 	}
-}
-
-func (s *State) deleteEphemeral(t ephemeral) {
-	o := t.object
-	if o.frozen != "" {
-		return
-	}
-	defer func() {
-		if p := recover(); p != nil {
-			s.freeze(o, p)
-		}
-	}()
-	key := []byte(t.key)
-	p := o.entries.find(key)
-	old := o.entries.get(p)
-	s.delete(o, key, p, &old)
-	s.dropIfEmpty(o)
-	s.mix(uint64(crc32.ChecksumIEEE(key)))
 }
 
 // trackEphemeral adds an entry to the list of its client.

@@ -19,6 +19,8 @@ func (s *State) Snapshot() [][]byte {
 		w.versions(s)
 		w.sessionLease(s)
 		w.uint64(uint64(s.ceiling))
+		w.uint64(s.clock)
+		w.uint64(uint64(s.lastLease))
 	}
 	w.string(s.unsummed.space)
 	w.string(s.unsummed.object)
@@ -37,6 +39,9 @@ func (s *State) Snapshot() [][]byte {
 	for sp := range s.names.from("") {
 		w.string(sp.name)
 		w.uint64(uint64(sp.bytes)) // an object that failed halfway may count more than it has
+		if s.rules >= 2 {
+			w.leases(sp)
+		}
 		w.uint64(uint64(len(sp.objects)))
 		for o := range sp.names.from("") {
 			w.object(o)
@@ -102,7 +107,11 @@ func (w *writer) object(o *object) {
 	w.b = append(w.b, byte(o.kind))
 	w.string(o.frozen)
 	w.uint64(uint64(o.entries.count))
-	for _, l := range o.entries.leaves {
+	w.entries(&o.entries)
+}
+
+func (w *writer) entries(e *entries) {
+	for _, l := range e.leaves {
 		if len(l.buf) < shareBytes {
 			w.b = append(w.b, l.buf...)
 			continue

@@ -59,7 +59,8 @@ func (s *State) transact(u *update, c *client) (a Answer) {
 		// An update that is about to end the session does not know these ephemeral entries.
 		s.attach(c.registration, cmp.Or(c.owner, Owner(c.registration)))
 	}
-	return Answer{Outcome: Done, Version: s.at}
+	a.Version = s.at
+	return a
 }
 
 // check reports whether all checks of a transaction hold. o is the present object.
@@ -97,14 +98,20 @@ func (s *State) writeAll(u *update, r *binfmt.Reader, o **object, c *client) Ans
 	}
 	for range writes {
 		w := readWrite(r)
-		if r.Short || !w.isValid() {
+		if r.Short || !w.isValid() || w.do.NeedsRules() > s.rules {
 			return Answer{Outcome: Invalid}
+		}
+		if w.do == WriteDeleteRange {
+			if writes > 1 || !r.Done() {
+				return Answer{Outcome: Invalid}
+			}
+			return s.deleteRange(rangeOf(u, &w), o)
 		}
 		out := Done
 		if *o == nil || !(*o).is(w.kind, w.object) { // most writes are in the same map as the one before
 			*o, out = s.find(u.space, w.object, w.kind)
 			if *o == nil {
-				if w.do == WriteDelete || w.do == WriteTrim {
+				if w.do.deletes() {
 					continue
 				}
 				*o, out = s.create(u.space, w.object, w.kind)
@@ -131,7 +138,12 @@ func (s *State) write(o *object, w *write, c *client) Outcome {
 		e.key = fmt.Appendf(nil, "%016x", s.at)
 	case WriteEphemeral:
 		e.client = c.registration
-	case WritePut, WriteDelete, WriteAdd:
+	case WriteExpiring:
+		e.lease = s.grant(o.space, w.ttl)
+	case WriteBreak:
+		s.breakEntry(o, w.key)
+		return Done
+	case WritePut, WriteDelete, WriteAdd, WriteRestore, WriteDeleteRange:
 	}
 	p := o.entries.find(e.key)
 	old := o.entries.get(p)
@@ -170,10 +182,10 @@ func (s *State) trim(o *object, from, end []byte) {
 		if bytes.Compare(e.key, end) >= 0 {
 			return false
 		}
-		size += e.size()
+		size += o.sizeOf(&e)
 		if e.client != 0 {
 			keys = append(keys, bytes.Clone(e.key))
-			size -= e.size()
+			size -= o.sizeOf(&e)
 		}
 		return true
 	})

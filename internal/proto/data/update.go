@@ -25,6 +25,7 @@ import (
 //	raise   verb 1 · clock 8                versions catch up with the clock: see versions.go
 //	lease   verb 1 · milliseconds 8         the length of the lease of sessions: see sessions_lease.go
 //	settle  verb 1 · since 8                longer leases from before have run out
+//	tick    verb 1 · daemon 8 · seen 8      moves the clock of leases: see clock.go
 //	others  verb 1 · client 8 · number 8 · confirmed 8 · space · object · arguments
 //	        space, object: length 1, bytes
 //
@@ -62,6 +63,7 @@ const (
 	verbRaise
 	verbSessionLease
 	verbSettle
+	verbTick
 
 	verbInvalid verb = 255 // an operation whose arguments are malformed; never sent
 )
@@ -79,14 +81,14 @@ func (v verb) deletes() bool { return v == verbDelete || v == verbRemove || v ==
 
 type update struct {
 	verb          verb
-	id            uint64 // the only number of a verb; attach, keepalive, lost: owner; sum: daemon
+	id            uint64 // the only number of a verb; attach, keepalive, lost: owner; sum, tick: daemon
 	client        Registration
 	number        uint64 // sum: the sum
 	confirmed     uint64 // the client has the answers up to this number
 	space, object []byte
 	delta         int64
 	key           []byte
-	version       uint64 // part: since; lost: aliveAt; keepalive: clock; sum: position
+	version       uint64 // part: since; lost: aliveAt; keepalive: clock; sum: position; tick: seen
 	value         []byte // transact: all arguments
 	refusal       bool   // see refusal.go
 }
@@ -197,7 +199,7 @@ func parse(b []byte) (u update, err error) {
 		u.id, u.version, u.number = r.Uint64(), r.Uint64(), r.Uint64()
 	case verbAttach:
 		u.client, u.id = Registration(r.Uint64()), r.Uint64()
-	case verbKeepalive, verbLost:
+	case verbKeepalive, verbLost, verbTick:
 		u.id, u.version = r.Uint64(), r.Uint64()
 	case verbPart:
 		u.client, u.version = Registration(r.Uint64()), r.Uint64()

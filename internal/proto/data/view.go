@@ -7,13 +7,14 @@ package data
 func (s *State) View(name string) *State {
 	s.snapshots++
 	v := New(s.epoch)
-	v.at = s.at
+	v.at, v.clock = s.at, s.clock
 	from := s.spaces[name]
 	if from == nil {
 		return v
 	}
 	sp := newSpace(name)
 	sp.bytes, v.bytes = from.bytes, from.bytes
+	sp.leases = from.leases.clone()
 	v.add(sp)
 	for o := range from.names.from("") {
 		c := *o

@@ -4,6 +4,7 @@ package data
 
 import (
 	"encoding/binary"
+	"time"
 
 	"evensong/internal/proto/binfmt"
 )
@@ -13,9 +14,10 @@ import (
 //	transact   checks 2 · for each: kind 1 · object · version 8 · key: length 2, bytes
 //	           writes 2 · for each: do 1 · kind 1 · object · key: length 2, bytes · arguments
 //
-//	put, put ephemeral, append   value: length 4, bytes
-//	trim               end: length 2, bytes
-//	add                delta 8
+//	put, put ephemeral, append, restore   value: length 4, bytes
+//	put expiring         milliseconds 8 · value: length 4, bytes
+//	trim, delete range   end: length 2, bytes
+//	add                  delta 8
 
 // Limits of a transaction.
 const (
@@ -48,7 +50,32 @@ const (
 	WriteAppend
 	// WriteTrim removes all keys of a log from Key up to End, without End.
 	WriteTrim
+
+	// The other writes need rules 2.
+
+	// WriteExpiring sets a key of a map, which ends after TTL. Another write of the key makes it an ordinary one.
+	WriteExpiring
+	// WriteDeleteRange deletes a Range, from Key up to End. It must be the only write of its transaction.
+	WriteDeleteRange
+	// WriteBreak takes an ephemeral entry of a lock or an election from its program. An entry with BrokenPrefix keeps
+	// its place and its value for the length of a session's lease.
+	WriteBreak
+	// WriteRestore is WritePut for an import. A roster takes it too, because data of rules 1 can have such entries.
+	WriteRestore
 )
+
+// deletes reports whether a write makes no object.
+func (v WriteVerb) deletes() bool {
+	return v == WriteDelete || v == WriteTrim || v == WriteDeleteRange || v == WriteBreak
+}
+
+// NeedsRules returns the lowest version of the rules that knows the write.
+func (v WriteVerb) NeedsRules() uint64 {
+	if v > WriteTrim {
+		return 2
+	}
+	return 1
+}
 
 // Write is one change of a transaction. Writes happen in their order. A transaction can write a key or a counter once.
 type Write struct {
@@ -59,6 +86,7 @@ type Write struct {
 	End    string
 	Value  []byte
 	Delta  int64
+	TTL    time.Duration // above zero, and at most MaxTTL; it is rounded up to milliseconds
 }
 
 // AppendTransact makes all writes if all checks hold, and otherwise none. The operation has no object.
@@ -74,13 +102,16 @@ func (o *Operation) AppendTransact(b []byte, checks []Check, writes []Write) []b
 		w := &writes[i]
 		b = appendKey(binfmt.AppendName(append(b, byte(w.Do), byte(w.Kind)), w.Object), w.Key)
 		switch w.Do {
-		case WritePut, WriteEphemeral, WriteAppend:
+		case WriteExpiring:
+			b = binary.BigEndian.AppendUint64(b, uint64((w.TTL + time.Millisecond - 1).Milliseconds()))
+			fallthrough
+		case WritePut, WriteEphemeral, WriteAppend, WriteRestore:
 			b = append(binary.BigEndian.AppendUint32(b, uint32(len(w.Value))), w.Value...)
-		case WriteTrim:
+		case WriteTrim, WriteDeleteRange:
 			b = appendKey(b, w.End)
 		case WriteAdd:
 			b = binary.BigEndian.AppendUint64(b, uint64(w.Delta))
-		case WriteDelete:
+		case WriteDelete, WriteBreak:
 		}
 	}
 	return b
@@ -95,6 +126,14 @@ type check struct {
 
 func readCheck(r *binfmt.Reader) check {
 	return check{kind: Kind(r.Byte()), object: r.Name(), version: r.Uint64(), key: r.Take(int(r.Uint16()))}
+}
+
+// skipChecks reads the checks of a transaction, and returns the number of its writes.
+func skipChecks(r *binfmt.Reader) uint16 {
+	for range r.Uint16() {
+		readCheck(r)
+	}
+	return r.Uint16()
 }
 
 func (c *check) isValid() bool {
@@ -114,23 +153,30 @@ type write struct {
 	object, key, end []byte
 	value            []byte
 	delta            int64
+	ttl              uint64 // milliseconds
 }
 
 func readWrite(r *binfmt.Reader) write {
 	w := write{do: WriteVerb(r.Byte()), kind: Kind(r.Byte()), object: r.Name(), key: r.Take(int(r.Uint16()))}
 	switch w.do {
-	case WritePut, WriteEphemeral, WriteAppend:
+	case WriteExpiring:
+		w.ttl = r.Uint64()
+		fallthrough
+	case WritePut, WriteEphemeral, WriteAppend, WriteRestore:
 		w.value = r.Take(int(r.Uint32()))
-	case WriteTrim:
+	case WriteTrim, WriteDeleteRange:
 		w.end = r.Take(int(r.Uint16()))
 	case WriteAdd:
 		w.delta = int64(r.Uint64())
-	case WriteDelete:
+	case WriteDelete, WriteBreak:
 	}
 	return w
 }
 
 func (w *write) isValid() bool {
+	if w.do == WriteDeleteRange && len(w.object) == 0 { // the whole space
+		return w.kind == Map && len(w.key)+len(w.end) == 0
+	}
 	if !isName(w.object) || len(w.value) > MaxValue {
 		return false
 	}
@@ -143,6 +189,14 @@ func (w *write) isValid() bool {
 		return w.kind == Log && len(w.key) == 0
 	case WriteTrim:
 		return w.kind == Log && (len(w.key) == 0 || isKey(w.key)) && isKey(w.end)
+	case WriteExpiring:
+		return w.kind == Map && isKey(w.key) && w.ttl > 0 && w.ttl <= uint64(MaxTTL.Milliseconds())
+	case WriteDeleteRange:
+		return w.kind == Map && len(w.key) <= MaxKey && len(w.end) <= MaxKey
+	case WriteBreak:
+		return w.kind == Map && isKey(w.key) && hasHolder(w.object)
+	case WriteRestore:
+		return w.kind == Map && isKey(w.key)
 	}
 	return false
 }

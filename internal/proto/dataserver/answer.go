@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
@@ -25,9 +26,17 @@ func (r *Request) outcome(s *data.State, a data.Answer) Answer {
 		if r.Do == DoAdd {
 			out.Value = number(a.Value)
 		}
+		if r.deletesRange() {
+			out.Deleted = new(int64(binary.BigEndian.Uint64(a.Value)))
+		}
 		return out
 	case data.Conflict:
+		if _, isWrite := r.write(); isWrite { // a transaction answers with its own position
+			_, a.Version = s.Value(r.Space, r.Map, r.Key)
+		}
 		return r.conflict(a.Version)
+	case data.Refused:
+		return Answer{Outcome: Refused, Text: cmp.Or(s.Refusal(r.encoded()), "the change would disturb a lock; try again")}
 	case data.Full:
 		return Answer{Outcome: Full, Text: cmp.Or(string(a.Value), s.WhyFull(r.Space))}
 	case data.WrongKind:
@@ -89,7 +98,7 @@ func (r *Request) read(s *data.State, most int) Answer {
 	case r.Counter != "":
 		return Answer{Outcome: Done, Version: version, Value: number(v)}
 	}
-	out := Answer{Outcome: Done, Version: version}
+	out := Answer{Outcome: Done, Version: version, TTL: SecondsOf(s.TTL(r.Space, r.Map, r.Key))}
 	out.Value, out.Bytes = r.value(v)
 	return out
 }
@@ -130,13 +139,19 @@ func (l *list) add(e Entry) bool {
 
 // listMap lists the entries of a map.
 func (r *Request) listMap(s *data.State, most int) Answer {
-	l, from := newList(r, most), ""
+	l, prefix := newList(r, most), r.prefix()
+	from := prefix
 	if r.After != "" {
-		from = r.After + "\x00" // the lowest key after it
+		from = max(from, r.After+"\x00") // the lowest key after it
 	}
 	s.Scan(r.Space, r.Map, from, func(key, v []byte, version uint64) bool {
-		raw, other := r.value(v)
-		return l.add(Entry{Key: string(key), Version: version, Value: raw, Bytes: other})
+		e := Entry{Key: string(key), Version: version}
+		if !strings.HasPrefix(e.Key, prefix) {
+			return false
+		}
+		e.Value, e.Bytes = r.value(v)
+		e.TTL = SecondsOf(s.TTL(r.Space, r.Map, e.Key))
+		return l.add(e)
 	})
 	return l.Answer
 }
@@ -144,7 +159,10 @@ func (r *Request) listMap(s *data.State, most int) Answer {
 // listSpace lists the objects of a space.
 func (r *Request) listSpace(s *data.State, most int) Answer {
 	l := newList(r, most)
-	s.Objects(r.Space, r.After, func(name string) bool {
+	s.Objects(r.Space, max(r.After, r.prefix()), func(name string) bool {
+		if !strings.HasPrefix(name, r.prefix()) {
+			return false
+		}
 		if name == r.After {
 			return true
 		}

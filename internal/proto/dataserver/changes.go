@@ -9,12 +9,11 @@ import (
 	"evensong/internal/proto/frame"
 )
 
-// target is a CHANGE of one copy number, for all connections that use this number.
+// target is a CHANGE for one audience.
 type target struct {
 	change int // index in the update's list of changes
-	copy   uint32
-	conns  *connSet
-	last   []ConnID // connections that get no further change of this update
+	*audience
+	last []ConnID // connections that get no further change of this update
 }
 
 // sendChanges sends the changes of an update to all clients with copies. A client shows them together, so the last
@@ -30,16 +29,17 @@ func (m *Machine) sendChanges(list []data.Change, fx *Effects) {
 			m.lastObject, m.lastWatch = o, w
 		}
 		if w != nil && w.kind != c.Kind { // clients opened it as another kind, before it existed
-			for _, a := range slices.Clone(w.conns) {
-				for _, id := range slices.Clone(a.ids) {
+			for _, a := range w.audiences.root.all(nil) {
+				for _, id := range slices.Clone(a.conns.ids) {
 					m.endWrong(m.conns[id], o, c.Kind)
 				}
 			}
 			continue
 		}
 		if w != nil {
-			for k, a := range w.conns {
-				targets = append(targets, target{change: i, copy: w.ids[k], conns: a})
+			m.audiences = w.audiences.containing(m.audiences[:0], c.Key)
+			for _, a := range m.audiences {
+				targets = append(targets, target{change: i, audience: a})
 			}
 		}
 	}
@@ -55,9 +55,9 @@ func (m *Machine) sendChanges(list []data.Change, fx *Effects) {
 					return last
 				})
 			}
-			fx.change(rest, &list[t.change], t.copy, true)
+			fx.change(rest, &list[t.change], t.audience, true)
 		}
-		fx.change(t.last, &list[t.change], t.copy, false)
+		fx.change(t.last, &list[t.change], t.audience, false)
 	}
 	clear(targets)
 	m.targets = targets[:0]
@@ -106,11 +106,13 @@ type lastChange struct {
 }
 
 // change appends a change to the last CHANGE frame, or begins another one.
-func (fx *Effects) change(conns []ConnID, c *data.Change, id uint32, more bool) {
+func (fx *Effects) change(conns []ConnID, c *data.Change, a *audience, more bool) {
 	if len(conns) == 0 {
 		return
 	}
 	i := frame.NativeChanged{Deleted: c.Value == nil, Position: c.Version, Key: c.Key, Value: c.Value}
+	i.Ephemeral = c.Ephemeral && a.marks
+	id := a.copy
 	if c.End != nil {
 		i.Value = c.End
 	}

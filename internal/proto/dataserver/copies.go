@@ -28,12 +28,17 @@ const (
 
 type object struct{ space, name string }
 
-// watch is an object with copies at clients. Each client chooses the number of its copy, and frames contain this
-// number. So one frame serves all clients with the same number.
+// watch is an object with copies at clients.
 type watch struct {
-	kind  data.Kind
-	ids   []uint32   // sorted
-	conns []*connSet // whose copy has the number in ids
+	kind      data.Kind
+	audiences rangeTree[audience]
+}
+
+// An audience is the clients that one frame serves: their copies have the same number, range and form.
+type audience struct {
+	copy  uint32
+	marks bool
+	conns connSet
 }
 
 // copying is a copy at a client.
@@ -42,6 +47,8 @@ type copying struct {
 	id     uint32
 	object object
 	kind   data.Kind
+	keys   keyRange
+	marks  bool       // see Open
 	epoch  data.Epoch // the newest epoch that the client has seen
 	at     uint64     // its newest position in that epoch; it gets nothing older
 	late   bool       // in Machine.late
@@ -50,6 +57,21 @@ type copying struct {
 	credit int // parts that the client can take
 
 	scheduled bool // in Machine.scheduled
+}
+
+// audience identifies the audience of a copy in its watch.
+func (c *copying) audience() rangeID {
+	id := rangeID{c.keys, uint64(c.id) << 1}
+	if c.marks {
+		id.number++
+	}
+	return id
+}
+
+// overlaps reports whether a copy can have keys of a range.
+func (c *copying) overlaps(r *data.Range) bool {
+	return c.object.space == r.Space && (r.Object == "" || r.Object == c.object.name) &&
+		endsAfter(c.keys.end, []byte(r.From)) && endsAfter(r.End, []byte(c.keys.from))
 }
 
 // open begins a copy.
@@ -70,8 +92,13 @@ func (m *Machine) open(conn *connection, in *Input, fx *Effects) {
 	case o.Kind == 0 || o.Kind > uint8(data.Log):
 		m.reject(conn, frame.ErrIllegalParam, frame.NativeOpen, o.Copy, fmt.Sprintf("this daemon does not support objects of kind %d; upgrade it", o.Kind))
 		return
+	case o.From+o.End != "" && o.Kind != uint8(data.Map) || max(len(o.From), len(o.End)) > data.MaxKey:
+		m.reject(conn, frame.ErrIllegalParam, frame.NativeOpen, o.Copy,
+			fmt.Sprintf("only a map has ranges, and their ends have at most %d bytes", data.MaxKey))
+		return
 	}
 	c := &copying{conn: conn, id: o.Copy, object: object{o.Space, o.Object}, kind: data.Kind(o.Kind), epoch: o.Epoch, at: o.Position}
+	c.keys, c.marks = keyRange{o.From, o.End}, o.Marks
 	conn.copies[c.id] = c
 	m.copies++
 	if m.older(c) {
@@ -129,12 +156,13 @@ func (m *Machine) begin(c *copying, entries bool, fx *Effects) {
 		m.wrongKind(c, w.kind)
 		return
 	}
-	i, found := slices.BinarySearch(w.ids, c.id)
-	if !found {
-		w.ids, w.conns = slices.Insert(w.ids, i, c.id), slices.Insert(w.conns, i, &connSet{})
+	a := w.audiences.find(c.audience())
+	if a == nil {
+		a = w.audiences.add(c.audience())
+		a.copy, a.marks = c.id, c.marks
 	}
-	w.conns[i].add(c.conn.id[0])
-	c.next, c.whole, c.credit = "", false, partsAhead
+	a.conns.add(c.conn.id[0])
+	c.next, c.whole, c.credit = c.keys.from, false, partsAhead
 	m.sendPart(c, frame.NativeCopyFirst, entries, fx)
 }
 
@@ -192,7 +220,7 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 	p := frame.NativeCopyPart{Copy: c.id, Flags: flags, Kind: uint8(c.kind), Epoch: uint64(m.state.Epoch()), Position: m.state.At(), Entries: m.part[:0]}
 	c.whole = entries
 	m.state.Scan(c.object.space, c.object.name, c.next, func(key, value []byte, version uint64) bool {
-		if !entries {
+		if !entries || !endsAfter(c.keys.end, key) {
 			return false
 		}
 		if len(p.Entries) > 0 && len(p.Entries)+len(key)+len(value) > partBytes {
@@ -239,16 +267,16 @@ func (m *Machine) drop(c *copying) {
 	if w == nil {
 		return
 	}
-	i, found := slices.BinarySearch(w.ids, c.id)
-	if !found {
+	a := w.audiences.find(c.audience())
+	if a == nil {
 		return
 	}
-	w.conns[i].remove(c.conn.id[0])
-	if len(w.conns[i].ids) > 0 {
+	a.conns.remove(c.conn.id[0])
+	if len(a.conns.ids) > 0 {
 		return
 	}
-	w.ids, w.conns = slices.Delete(w.ids, i, i+1), slices.Delete(w.conns, i, i+1)
-	if len(w.ids) == 0 {
+	w.audiences.remove(c.audience())
+	if w.audiences.root == nil {
 		delete(m.watches, c.object)
 		m.lastObject = object{}
 	}
@@ -261,12 +289,12 @@ func (m *Machine) dropAll(conn *connection) {
 	}
 }
 
-// copyAgain begins all copies again, because the changes up to the new state are not known.
-func (m *Machine) copyAgain(fx *Effects) {
+// copyAgain begins copies again, because the changes up to the present state are not known, or too many.
+func (m *Machine) copyAgain(fx *Effects, stale func(*copying) bool) {
 	for _, id := range m.all.ids {
 		conn := m.conns[id]
 		for _, n := range slices.Sorted(maps.Keys(conn.copies)) {
-			if c := conn.copies[n]; !c.late {
+			if c := conn.copies[n]; !c.late && stale(c) {
 				m.drop(c)
 				conn.copies[n] = c
 				m.copies++
@@ -274,5 +302,4 @@ func (m *Machine) copyAgain(fx *Effects) {
 			}
 		}
 	}
-	m.openLate(fx)
 }

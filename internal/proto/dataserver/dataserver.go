@@ -13,6 +13,8 @@
 //	compare.go  finds out whether this daemon has wrong data
 //	status.go   whether updates commit, and the epoch
 //	sessions_owners.go, sessions_length.go  lost daemons, and the length of leases
+//	ticks.go    moves the clock for entries with a time to live
+//	rangetree.go  finds the copies that have a key
 //	invariants.go  what holds between inputs
 package dataserver
 
@@ -59,10 +61,11 @@ type Machine struct {
 	indexed            []readAt // reads that wait until the state reaches their read index
 
 	watches    map[object]*watch
-	lastObject object   // the object that the last update has changed
-	lastWatch  *watch   // the watch of lastObject
-	targets    []target // reused memory for the targets of an update
-	updates    uint64   // counts the updates that have sent changes
+	lastObject object      // the object that the last update has changed
+	lastWatch  *watch      // the watch of lastObject
+	targets    []target    // reused memory for the targets of an update
+	audiences  []*audience // reused memory for the audiences of a change
+	updates    uint64      // counts the updates that have sent changes
 	copies     int
 	late       []*copying          // copies whose clients have seen a newer state than this one
 	scheduled  []*copying          // copies whose clients can take a part; the first one is next
@@ -70,6 +73,7 @@ type Machine struct {
 
 	limit   limiting
 	leases  leases
+	ticks   ticking
 	compare comparing
 }
 
@@ -155,11 +159,9 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	default:
 		panic("dataserver: impossible input")
 	}
+	m.proposeTick(in.Now, fx)
 	m.flush(fx)
-	fx.Deadline = m.gateway.Deadline()
-	if at := m.leases.deadline(m.status.Commits); at != 0 && (fx.Deadline == 0 || at < fx.Deadline) {
-		fx.Deadline = at
-	}
+	fx.Deadline = sooner(sooner(m.gateway.Deadline(), m.leases.deadline(m.status.Commits)), m.ticks.due)
 	if len(m.scheduled) > 0 {
 		fx.Deadline = 1 // at once
 	}
@@ -270,6 +272,15 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	m.compare.take(a.Report)
 	m.gateway.HandleApplied(now, &a, fx)
 	m.sendChanges(a.Changes, fx)
+	if a.Unlisted != nil {
+		m.copyAgain(fx, func(c *copying) bool { return c.overlaps(a.Unlisted) })
+	}
+	if a.Ticker != 0 {
+		m.observeTick(now, a.Ticker)
+	}
+	if a.Answer.Outcome == data.Invalid && data.NeedsRules(entry) > m.state.Rules() {
+		a.Answer.Value = []byte(whyNoRules(m.gateway.noUpgrade))
+	}
 	if conn := m.clients[a.Client]; a.Lost && conn != nil && conn.startedOver == 0 {
 		m.startOver(conn, fx)
 	}
@@ -302,6 +313,7 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 	same := m.state != nil && m.epoch == in.Epoch
 	m.state, m.epoch = nil, in.Epoch
 	m.leases.otherState()
+	m.ticks = ticking{}
 	switch {
 	case in.Snapshot != nil:
 		s, err := data.Restore(in.Snapshot)
@@ -316,7 +328,8 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 		m.state = data.New(in.Epoch)
 	}
 	if same {
-		m.copyAgain(fx)
+		m.copyAgain(fx, func(*copying) bool { return true })
+		m.openLate(fx)
 		return
 	}
 	for _, id := range m.all.ids { // their clients open copies of the new data

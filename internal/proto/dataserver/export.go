@@ -23,6 +23,8 @@ const (
 	exportMost = time.Hour
 	// awayTime without a request means that the program has probably ended. Then another program may take its place.
 	awayTime = 5 * time.Second
+	// ttlFormat is the format of an export with times to live. An older command would make these entries permanent.
+	ttlFormat = 2
 	// pageBytes bounds a page, because other requests wait meanwhile.
 	pageBytes = 256 << 10
 )
@@ -45,6 +47,14 @@ type export struct {
 // export answers a request for a page.
 func (g *Gateway) export(now time.Duration, r *request) Answer {
 	i := slices.IndexFunc(g.exports, func(e *export) bool { return e.from == r.from })
+	format := 0
+	if r.Page <= 1 && g.state.HasTTL(r.Space) {
+		format = ttlFormat
+	}
+	if r.Format < format {
+		return Answer{Outcome: Refused, Format: format, Text: fmt.Sprintf("the space %q has entries with a time to live; "+
+			`export it with a newer evensong command, or with "format":%d`, r.Space, format)}
+	}
 	if r.Page <= 1 {
 		if i >= 0 { // the program begins anew
 			g.exports = slices.Delete(g.exports, i, i+1)
@@ -65,7 +75,7 @@ func (g *Gateway) export(now time.Duration, r *request) Answer {
 			"each within %v and all within %v, and start again with page 1", exportTime, exportMost)}
 	}
 	e := g.exports[i]
-	a := Answer{ID: r.ID, Outcome: Done, Version: e.view.At(), More: true}
+	a := Answer{ID: r.ID, Outcome: Done, Version: e.view.At(), More: true, Format: format}
 	most := r.most - len(encode(&a)) - 1
 	a.Lines = e.read(min(most, pageBytes))
 	if len(a.Lines) > most {
@@ -95,7 +105,7 @@ func (e *export) read(most int) (lines []byte) {
 		}
 		e.view.ScanLasting(e.space, object, e.key, func(key, value []byte, _ uint64) bool {
 			n := len(lines)
-			lines = appendLine(lines, kind, object, string(key), value)
+			lines = appendLine(lines, kind, object, string(key), value, e.view.TTL(e.space, object, string(key)))
 			if n > 0 && len(lines) > most {
 				lines, e.key, e.done = lines[:n], string(key), false
 			}

@@ -193,7 +193,7 @@ func FuzzExportedValue(f *testing.F) {
 		if key == "" || !utf8.ValidString(key) || len(key) > data.MaxKey || len(value) > data.MaxValue {
 			return
 		}
-		b := appendLine(nil, data.Map, "m", key, value)
+		b := appendLine(nil, data.Map, "m", key, value, 0)
 		if bytes.IndexByte(b, '\n') != len(b)-1 {
 			t.Fatalf("not one line: %q", b)
 		}
@@ -220,9 +220,9 @@ func FuzzParseLine(f *testing.F) {
 		if err != nil {
 			return
 		}
-		line := appendLine(nil, data.Map, l.Map, l.Key, l.Value)
+		line := appendLine(nil, data.Map, l.Map, l.Key, l.Value, 0)
 		if l.Counter != "" {
-			line = appendLine(nil, data.Counter, l.Counter, "", binary.BigEndian.AppendUint64(nil, uint64(l.Count)))
+			line = appendLine(nil, data.Counter, l.Counter, "", binary.BigEndian.AppendUint64(nil, uint64(l.Count)), 0)
 		}
 		again, err := ParseLine(line)
 		if err != nil || !reflect.DeepEqual(again, l) {

@@ -58,6 +58,7 @@ type Gateway struct {
 	id           uint64 // by which the state finds the registration; see HandleState
 	state        *data.State
 	status       Status
+	noUpgrade    string // see Input
 
 	client      data.Registration // registration; zero: none
 	registering bool              // an update that registers is under way
@@ -125,6 +126,13 @@ func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effec
 		reply(fx, &r, Answer{Outcome: Busy, Text: "too many requests wait at this daemon, so it did nothing; try again later, or at another daemon"})
 		return
 	}
+	if r.Changes() && g.state != nil && g.state.Rules() < 2 {
+		why := g.guardOldData(&r)
+		if why != "" {
+			reply(fx, &r, Answer{Outcome: Refused, Text: why})
+			return
+		}
+	}
 	g.pending++
 	g.bytes += r.size
 	if r.Changes() {
@@ -133,6 +141,15 @@ func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effec
 		g.reads = append(g.reads, r)
 	}
 	g.proceed(now, fx)
+}
+
+// guardOldData protects the locks in data of rules 1, which has no rule for them. It returns why it refuses a request.
+func (g *Gateway) guardOldData(r *request) string {
+	why := g.state.Refusal(r.encoded())
+	for i := range r.Then {
+		r.Then[i].Restore = false // a put does the same, and needs no newer rules
+	}
+	return why
 }
 
 // Refuse returns the answer to a request that no gateway receives.
@@ -255,9 +272,17 @@ func (g *Gateway) settle(now time.Duration, seen bool, fx *Effects) {
 	}
 	for len(g.open) > 0 && g.oldest() <= last {
 		r := &g.open[0]
-		g.finish(r, r.outcome(g.state, g.state.Answer(g.client, g.oldest())), fx)
+		g.finish(r, g.outcome(r, g.state.Answer(g.client, g.oldest())), fx)
 		g.open, g.moved, g.resends = g.open[1:], now, 0
 	}
+}
+
+// outcome returns the answer to a request that the data has answered.
+func (g *Gateway) outcome(r *request, a data.Answer) Answer {
+	if a.Outcome == data.Invalid && data.NeedsRules(r.encoded()) > g.state.Rules() {
+		return Answer{Outcome: Refused, Text: whyNoRules(g.noUpgrade)}
+	}
+	return r.outcome(g.state, a)
 }
 
 // oldest is the number of open[0].

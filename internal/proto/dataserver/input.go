@@ -78,6 +78,7 @@ type Input struct {
 	DefaultLimit *DefaultLimit // counts without a setting
 	Daemons      int           // members of the configuration
 	Lease        time.Duration // length that the timers of the ring need: see LeaseFor
+	NoUpgrade    string        // why the data cannot get newer rules, and what to do; empty: it can
 }
 
 // Open asks for a copy of an object.
@@ -87,6 +88,8 @@ type Open struct {
 	Epoch         data.Epoch
 	Position      uint64 // as programs count it
 	Space, Object string
+	From, End     string // range of the keys of a map; an empty End is no end
+	Marks         bool   // changes say which entries are ephemeral
 }
 
 // Status says whether updates take effect at this daemon.

@@ -50,6 +50,6 @@ func (m *Machine) isWatched(c *copying) bool {
 	if w == nil {
 		return false
 	}
-	i, found := slices.BinarySearch(w.ids, c.id)
-	return found && slices.Contains(w.conns[i].ids, c.conn.id[0])
+	a := w.audiences.find(c.audience())
+	return a != nil && slices.Contains(a.conns.ids, c.conn.id[0])
 }

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"time"
 	"unicode/utf8"
 
 	"evensong/internal/proto/data"
@@ -20,6 +21,7 @@ import (
 //	{"map":"limits","key":"eu","value":{"PerSecond":100}}      JSON on one line
 //	{"map":"pages","key":"index","text":"<html>\n</html>\n"}   other text
 //	{"map":"files","key":"logo","bytes":"iVBORw0KGgo="}        everything else
+//	{"map":"logins","key":"ann","ttl":29.5,"value":true}       with the seconds that it has left
 //	{"counter":"visits","value":17}
 //	{"machine":"jobs","key":"!born","text":""}                 in its stored form: see data.Envelope
 
@@ -29,7 +31,8 @@ type Line struct {
 	Value    []byte // as it is stored
 	Counter  string // in place of Map, Key and Value
 	Count    int64
-	Machine  bool // Map is an object of a state machine
+	Machine  bool          // Map is an object of a state machine
+	TTL      time.Duration // zero: the entry is permanent
 }
 
 // lineJSON is a Line as JSON.
@@ -38,13 +41,14 @@ type lineJSON struct {
 	Machine string          `json:"machine,omitempty"`
 	Key     string          `json:"key,omitempty"`
 	Counter string          `json:"counter,omitempty"`
+	TTL     *Seconds        `json:"ttl,omitempty"`
 	Value   json.RawMessage `json:"value,omitempty"`
 	Text    *string         `json:"text,omitempty"`
 	Bytes   []byte          `json:"bytes,omitzero"`
 }
 
 // appendLine appends an entry of a view, with its newline.
-func appendLine(b []byte, kind data.Kind, object, key string, value []byte) []byte {
+func appendLine(b []byte, kind data.Kind, object, key string, value []byte, ttl time.Duration) []byte {
 	if kind == data.Counter {
 		b = appendString(append(b, `{"counter":`...), object)
 		b = strconv.AppendInt(append(b, `,"value":`...), int64(binary.BigEndian.Uint64(value)), 10)
@@ -56,6 +60,9 @@ func appendLine(b []byte, kind data.Kind, object, key string, value []byte) []by
 	}
 	b = appendString(append(b, head...), object)
 	b = appendString(append(b, `,"key":`...), key)
+	if ttl > 0 {
+		b = strconv.AppendFloat(append(b, `,"ttl":`...), ttl.Seconds(), 'f', -1, 64)
+	}
 	if isLine(value) {
 		b = append(append(b, `,"value":`...), value...)
 		return append(b, "}\n"...)
@@ -111,6 +118,16 @@ func ParseLine(b []byte) (l Line, err error) {
 	l = Line{Map: j.Map, Key: j.Key, Counter: j.Counter, Machine: j.Machine != ""}
 	if len(j.Map) > data.MaxName || len(j.Counter) > data.MaxName {
 		return l, fmt.Errorf("the name has %d bytes; at most %d are allowed", max(len(j.Map), len(j.Counter)), data.MaxName)
+	}
+	if j.TTL != nil {
+		if l.Machine || j.Counter != "" {
+			return l, errors.New(`only the entry of a map has a "ttl"`)
+		}
+		err = checkTTL(j.TTL)
+		if err != nil {
+			return l, err
+		}
+		l.TTL = j.TTL.Duration()
 	}
 	if j.Counter != "" {
 		if j.Map != "" || j.Key != "" || j.Text != nil || j.Bytes != nil {

@@ -29,9 +29,11 @@ const (
 	DoStatus = "status"
 	// DoTransact makes several changes, or none.
 	DoTransact = "transact"
+	// DoBreak takes an entry of a lock or an election from its program: see data.WriteBreak.
+	DoBreak = "break"
 )
 
-var verbs = []string{DoGet, DoPut, DoDelete, DoAdd, DoTransact, DoList, DoSpaces, DoExport, DoStatus}
+var verbs = []string{DoGet, DoPut, DoDelete, DoAdd, DoTransact, DoList, DoSpaces, DoExport, DoStatus, DoBreak}
 
 // Outcomes of a request. Only Unknown means "perhaps done".
 const (
@@ -42,7 +44,7 @@ const (
 	WrongKind  = "wrong kind"  // the object is not a map, or not a counter
 	Frozen     = "frozen"      // the object takes no more operations
 	TooLarge   = "too large"   // the value does not fit into an answer
-	Refused    = "refused"     // the access rules do not permit it
+	Refused    = "refused"     // the access rules do not permit it, or it would disturb a lock
 	Busy       = "busy"        // too many requests wait at this daemon
 	Invalid    = "invalid"     // the request is wrong
 	NoMajority = "no majority" // nothing was done
@@ -76,6 +78,12 @@ type Request struct {
 	Bytes []byte          `json:"bytes,omitzero"`
 	// Version makes put and delete depend on the version of the key. Zero means that the key does not exist.
 	Version *uint64 `json:"version,omitempty"`
+	// TTL makes put store an entry that ends after this time.
+	TTL *Seconds `json:"ttl,omitempty"`
+	// Prefix makes list and delete take the keys that begin with it. In the list of a space, it selects names.
+	Prefix *string `json:"prefix,omitempty"`
+	// All makes delete take the whole map, and without Map the whole space.
+	All bool `json:"all,omitempty"`
 	// If and Then are for transact: it makes all changes of Then if all conditions of If hold.
 	If    []Condition `json:"if,omitempty"`
 	Then  []Step      `json:"then,omitempty"`
@@ -87,6 +95,8 @@ type Request struct {
 	Raw bool `json:"raw,omitempty"`
 	// Machines adds the stored entries of state machines to an export.
 	Machines bool `json:"machines,omitempty"`
+	// Format is the newest format of an export that the sender knows; zero means 1.
+	Format int `json:"format,omitempty"`
 
 	delta int64 // of add
 }
@@ -103,7 +113,10 @@ type Answer struct {
 	Entries []Entry         `json:"entries,omitzero"` // of a list, in the order of their keys
 	More    bool            `json:"more,omitempty"`   // the list continues after its last key
 	Status  *Status         `json:"status,omitempty"`
-	Hidden  bool            `json:"hidden,omitempty"` // the list of spaces lacks some that the sender may not read
+	Hidden  bool            `json:"hidden,omitempty"`  // the list of spaces lacks some that the sender may not read
+	TTL     Seconds         `json:"ttl,omitempty"`     // that the entry has left
+	Deleted *int64          `json:"deleted,omitempty"` // counts the keys and counters that Prefix or All has deleted
+	Format  int             `json:"format,omitempty"`  // that an export needs, if that is not 1
 	// Lines are the entries of an export, which has its position as Version. They follow the JSON and a newline.
 	Lines []byte `json:"-"`
 }
@@ -126,6 +139,7 @@ type Entry struct {
 	Version uint64          `json:"version,omitempty"`
 	Value   json.RawMessage `json:"value,omitempty"`
 	Bytes   []byte          `json:"bytes,omitzero"`
+	TTL     Seconds         `json:"ttl,omitempty"` // that the entry has left
 	// Size is the number of bytes of a value that does not fit into the answer. For a map it is the number of keys, and
 	// for a space the number of bytes that count against its limit.
 	Size int `json:"size,omitempty"`
@@ -222,7 +236,7 @@ func (r *Request) check() error {
 	case (r.If != nil || r.Then != nil) && r.Do != DoTransact:
 		return fmt.Errorf(`%s takes no "if" and no "then"; they are for transact`, r.Do)
 	}
-	return r.checkVerb()
+	return cmp.Or(r.checkOptions(), r.checkVerb())
 }
 
 // checkVerb finds what this verb needs or does not take.
@@ -232,6 +246,7 @@ func (r *Request) checkVerb() error {
 		return r.checkTransaction()
 	case DoGet, DoDelete:
 		switch {
+		case r.deletesRange():
 		case r.Counter == "":
 			return r.needsKey()
 		case r.Version != nil:
@@ -245,6 +260,11 @@ func (r *Request) checkVerb() error {
 			return errors.New(`put needs a "value"`)
 		case n > data.MaxValue:
 			return fmt.Errorf("the value has %d bytes; at most %d are allowed", n, data.MaxValue)
+		}
+		return r.needsKey()
+	case DoBreak:
+		if !data.HasHolder(r.Map) {
+			return fmt.Errorf(`break needs a "map" that begins with %q or %q`, data.LockPrefix, data.LeadPrefix)
 		}
 		return r.needsKey()
 	case DoAdd:
@@ -293,7 +313,7 @@ func (r *Request) needsKey() error {
 
 // Changes reports whether the request changes data, or would.
 func (r *Request) Changes() bool {
-	return r.Do == DoPut || r.Do == DoDelete || r.Do == DoAdd || r.Do == DoTransact
+	return r.Do == DoPut || r.Do == DoDelete || r.Do == DoAdd || r.Do == DoTransact || r.Do == DoBreak
 }
 
 // stored returns the value as the data stores it.
@@ -306,7 +326,10 @@ func (r *Request) stored() []byte {
 
 // append appends the request as the operation o.
 func (r *Request) append(b []byte, o *data.Operation) []byte {
+	w, isWrite := r.write()
 	switch {
+	case isWrite:
+		return r.appendWrite(b, *o, w)
 	case r.Do == DoTransact:
 		return r.appendTransaction(b, o)
 	case r.Do == DoAdd:

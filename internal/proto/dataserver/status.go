@@ -36,6 +36,7 @@ func (m *Machine) setStatus(in *Input, fx *Effects) {
 	m.reported, m.epochStart = in.Status, in.EpochStart
 	m.limit.set(in, in.Epoch != m.epoch)
 	m.leases.lengths.set(in.Lease)
+	m.gateway.noUpgrade, m.ticks.retry = in.NoUpgrade, 0 // a tick under way may be lost
 	m.compare.begin(in.Daemons)
 	if in.Snapshot != nil || in.Epoch != m.epoch {
 		m.setState(in, fx)
@@ -50,7 +51,7 @@ func (m *Machine) hasEpoch() bool { return m.state == nil || m.state.Index() >= 
 // announce puts the status of the node in force, and tells the clients.
 func (m *Machine) announce(now time.Duration, fx *Effects) {
 	m.status = m.reported
-	info := frame.NativeDataInfo{Epoch: uint64(m.progress().Epoch)}
+	info := frame.NativeDataInfo{Flags: frame.NativeDataOpenFlags, Epoch: uint64(m.progress().Epoch)}
 	if m.hasEpoch() {
 		m.epochStart = 0
 	} else {

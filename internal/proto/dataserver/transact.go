@@ -28,6 +28,9 @@ type Step struct {
 	Key     string          `json:"key,omitempty"`
 	Value   json.RawMessage `json:"value,omitempty"`
 	Bytes   []byte          `json:"bytes,omitzero"`
+	TTL     *Seconds        `json:"ttl,omitempty"`
+	// Restore lets an import put a permanent entry into the map of a lock: see data.WriteRestore.
+	Restore bool `json:"restore,omitempty"`
 	// Machine says that Map is an object of a state machine. Imports write its stored form. Without a Key, put appends
 	// an operation, and delete deletes the state machine.
 	Machine bool `json:"machine,omitempty"`
@@ -91,13 +94,15 @@ func (r *Request) checkTransaction() error {
 
 // request is the step as a request of its own.
 func (s *Step) request() (Request, error) {
-	r := Request{Do: s.Do, Map: s.Map, Counter: s.Counter, Key: s.Key, Value: s.Value, Bytes: s.Bytes}
+	r := Request{Do: s.Do, Map: s.Map, Counter: s.Counter, Key: s.Key, Value: s.Value, Bytes: s.Bytes, TTL: s.TTL}
 	if s.Machine {
 		r.Key = cmp.Or(s.Key, data.PositionKey(0)) // stands for the key that the daemons choose
 	}
 	switch {
 	case s.Machine && s.Map == "":
 		return r, errors.New(`"machine" needs the name of a state machine in "map"`)
+	case s.Machine && s.TTL != nil, s.Restore && (s.Machine || s.TTL != nil || s.Do != DoPut):
+		return r, errors.New(`"ttl" and "restore" are for a put into a map, and cannot be combined`)
 	case s.Do != DoPut && s.Do != DoDelete && s.Do != DoAdd:
 		return r, fmt.Errorf(`"do" cannot be %.30q; use put, delete or add`, s.Do)
 	case s.Do == DoDelete && s.Counter != "":
@@ -134,6 +139,10 @@ func (s *Step) appendWrites(writes []data.Write) []data.Write {
 		w.Do = data.WriteDelete
 	case whole:
 		w.Do, w.Value = data.WriteAppend, q.stored()
+	case s.TTL != nil:
+		w, _ = q.write()
+	case s.Restore:
+		w.Do, w.Value = data.WriteRestore, q.stored()
 	default:
 		w.Value = q.stored()
 	}

@@ -78,30 +78,63 @@ func ParseNativeNumber(body []byte) (n uint32, fault NativeFault) {
 // NativeOpenInfo requests a copy of an object, and all later changes of it. After ParseNativeOpen the names alias its
 // input.
 //
-//	copy 4 · kind 1 · zero 3 · epoch 8 · position 8 · space · object  (length 1, bytes each)
+//	copy 4 · kind 1 · flags 1 · zero 2 · epoch 8 · position 8 · space · object  (length 1, bytes each)
+//	with flag 1: from · end  (length 2, bytes each)
+//
+// Only a daemon that has sent NativeDataOpenFlags takes From, End and Marks.
 type NativeOpenInfo struct {
 	Copy          uint32 // the client's number for the copy, in all frames about it
 	Kind          uint8  // a data.Kind
 	Epoch         uint64 // identity of the data in the client's old copy; zero without an old copy
 	Position      uint64 // of the old copy; the new one is at least as new
 	Space, Object []byte
+	From, End     []byte // the copy of a map has only the keys from From up to End; an empty End is no end
+	Marks         bool   // changes say which entries are ephemeral
 }
+
+// The flags of OPEN.
+const (
+	nativeOpenRange = 1
+	nativeOpenMarks = 2
+)
 
 // AppendNativeOpen writes the OPEN frame.
 func AppendNativeOpen(dst []byte, o *NativeOpenInfo) []byte {
 	at, le := len(dst), binary.LittleEndian
-	dst = append(le.AppendUint32(beginNative(dst, NativeOpen), o.Copy), o.Kind, 0, 0, 0)
+	var flags byte
+	if len(o.From)+len(o.End) > 0 {
+		flags |= nativeOpenRange
+	}
+	if o.Marks {
+		flags |= nativeOpenMarks
+	}
+	dst = append(le.AppendUint32(beginNative(dst, NativeOpen), o.Copy), o.Kind, flags, 0, 0)
 	dst = le.AppendUint64(le.AppendUint64(dst, o.Epoch), o.Position)
-	return endNative(appendText(appendText(dst, o.Space), o.Object), at, 0)
+	dst = appendText(appendText(dst, o.Space), o.Object)
+	if flags&nativeOpenRange != 0 {
+		dst = append(le.AppendUint16(dst, uint16(len(o.From))), o.From...)
+		dst = append(le.AppendUint16(dst, uint16(len(o.End))), o.End...)
+	}
+	return endNative(dst, at, 0)
 }
 
 // ParseNativeOpen reads the body of an OPEN frame.
 func ParseNativeOpen(body []byte) (o NativeOpenInfo, fault NativeFault) {
 	r := reader{b: body}
 	o.Copy, o.Kind = r.u32(), r.u8()
-	r.zero(3)
+	flags := r.u8()
+	r.zero(2)
 	o.Epoch, o.Position = r.u64(), r.u64()
 	o.Space, o.Object = r.name(), r.name()
+	o.Marks = flags&nativeOpenMarks != 0
+	ranged := flags&nativeOpenRange != 0
+	if ranged {
+		o.From = r.take(int(r.u16()))
+		o.End = r.take(int(r.u16()))
+	}
+	if flags&^(nativeOpenRange|nativeOpenMarks) != 0 || ranged && len(o.From)+len(o.End) == 0 {
+		r.bad(NativeFaultFlags)
+	}
 	return o, r.end()
 }
 
@@ -110,8 +143,9 @@ type NativeDataFlags uint8
 
 // The flags.
 const (
-	NativeDataCommits NativeDataFlags = 1 // updates commit
-	NativeDataOnDisk  NativeDataFlags = 2 // committed updates are on disk
+	NativeDataCommits   NativeDataFlags = 1 // updates commit
+	NativeDataOnDisk    NativeDataFlags = 2 // committed updates are on disk
+	NativeDataOpenFlags NativeDataFlags = 4 // the daemon knows the flags of OPEN
 )
 
 // NativeDataInfo describes the daemon's data to a client.
@@ -134,7 +168,7 @@ func AppendNativeData(dst []byte, d *NativeDataInfo) []byte {
 // ParseNativeData reads the body of a DATA frame. It ignores flags of later versions.
 func ParseNativeData(body []byte) (d NativeDataInfo, fault NativeFault) {
 	r := reader{b: body}
-	d.Flags = NativeDataFlags(r.u8()) & (NativeDataCommits | NativeDataOnDisk)
+	d.Flags = NativeDataFlags(r.u8()) & (NativeDataCommits | NativeDataOnDisk | NativeDataOpenFlags)
 	r.zero(3)
 	d.Epoch = r.u64()
 	sentence := r.rest()
@@ -304,18 +338,22 @@ const nativeChangeMore = 1
 
 // NativeChanges are changes as sent.
 //
-//	each: position 8 · flags 1 (1: deleted) · key length 2 · value length 4 · key · value
+//	each: position 8 · flags 1 (1: deleted, 2: ephemeral) · key length 2 · value length 4 · key · value
 type NativeChanges []byte
 
 // NativeChanged is the change of a key.
 type NativeChanged struct {
-	Position uint64 // of the update, and the version of the entry
-	Deleted  bool
-	Key      []byte
-	Value    []byte // if Deleted and not empty: the update deleted all keys from Key up to this one, but not this one
+	Position  uint64 // of the update, and the version of the entry
+	Deleted   bool
+	Key       []byte
+	Value     []byte // if Deleted and not empty: the update deleted all keys from Key up to this one, but not this one
+	Ephemeral bool   // the entry ends with a session; only for a copy with NativeOpenInfo.Marks
 }
 
-const nativeChangedDeleted = 1
+const (
+	nativeChangedDeleted   = 1
+	nativeChangedEphemeral = 2
+)
 
 // Size returns the size of a change on the wire.
 func (c *NativeChanged) Size() int { return 15 + len(c.Key) + len(c.Value) }
@@ -325,6 +363,9 @@ func (l NativeChanges) Append(c *NativeChanged) NativeChanges {
 	le, flags := binary.LittleEndian, byte(0)
 	if c.Deleted {
 		flags = nativeChangedDeleted
+	}
+	if c.Ephemeral {
+		flags |= nativeChangedEphemeral
 	}
 	l = le.AppendUint16(append(le.AppendUint64(l, c.Position), flags), uint16(len(c.Key)))
 	l = le.AppendUint32(l, uint32(len(c.Value)))
@@ -353,10 +394,12 @@ func (r *reader) changed() (c NativeChanged) {
 		r.bad(NativeFaultShort)
 		return c
 	}
-	if head[8]&^nativeChangedDeleted != 0 {
+	flags := head[8]
+	if flags > nativeChangedEphemeral { // a deleted key is not ephemeral
 		r.bad(NativeFaultFlags)
 	}
-	return NativeChanged{le.Uint64(head), head[8] != 0, r.take(key), r.take(int(value))}
+	return NativeChanged{le.Uint64(head), flags == nativeChangedDeleted, r.take(key), r.take(int(value)),
+		flags == nativeChangedEphemeral}
 }
 
 // nativeChangeHead is the size of a CHANGE without its changes.

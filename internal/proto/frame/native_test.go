@@ -48,12 +48,15 @@ func nativeCases() []nativeCase {
 		Group: "g", ID: nativeID, Cause: evs.CausedByNetwork, Detail: evs.DetailDaemons,
 		Members: []string{"#a#d1", "#b#d2", "#c#d3"}, SetOf: []uint32{1, 0, 1}, Sets: 2, Mine: 1,
 	}
-	open := NativeOpenInfo{4, 2, 1 << 50, 77, []byte("main"), []byte("limits")}
+	open := NativeOpenInfo{Copy: 4, Kind: 2, Epoch: 1 << 50, Position: 77, Space: []byte("main"), Object: []byte("limits")}
+	ranged := open
+	ranged.From, ranged.End, ranged.Marks = []byte("a/"), []byte("a0"), true
 	state := NativeDataInfo{NativeDataOnDisk, 1 << 50, "no majority"}
 	answer := NativeAnswerInfo{1<<50 + 7, 3, 80, 80, 1, []byte("v")}
 	part := NativeCopyPart{4, NativeCopyLast, 2, 1 << 50, 79, NativeEntries(nil).Append(12, "eu", []byte("100")).Append(13, "us", nil)}
-	changed := NativeChanged{80, false, []byte("eu"), []byte("200")}
-	deleted := NativeChanged{81, true, []byte("a"), []byte("f")}
+	changed := NativeChanged{80, false, []byte("eu"), []byte("200"), false}
+	ephemeral := NativeChanged{80, false, []byte("eu"), []byte("200"), true}
+	deleted := NativeChanged{81, true, []byte("a"), []byte("f"), false}
 	change := func(at uint64, more bool, changes ...*NativeChanged) (i NativeChangeInfo) {
 		i = NativeChangeInfo{Copy: 4, More: more, Position: at}
 		for _, c := range changes {
@@ -94,6 +97,7 @@ func nativeCases() []nativeCase {
 		{"READ latest", AppendNativeLatest(nil, 5, false), [2]any{uint32(5), NativeReadLatest}},
 		{"READ with page", AppendNativeLatest(nil, 5, true), [2]any{uint32(5), NativeReadLatest | NativeReadPage}},
 		{"OPEN", AppendNativeOpen(nil, &open), open},
+		{"OPEN with a range", AppendNativeOpen(nil, &ranged), ranged},
 		{"MORE", AppendNativeMore(nil, 4), uint32(4)},
 		{"DROP", AppendNativeDrop(nil, 4), uint32(4)},
 		{"DATA", AppendNativeData(nil, &state), state},
@@ -101,6 +105,7 @@ func nativeCases() []nativeCase {
 		{"READY", AppendNativeReady(nil, NativeReadyInfo{5, 80, 9}), NativeReadyInfo{5, 80, 9}},
 		{"COPY", AppendNativeCopy(nil, 1, &part), part},
 		{"CHANGE", AppendNativeChange(nil, 1, 4, false, &changed), change(80, false, &changed)},
+		{"CHANGE ephemeral", AppendNativeChange(nil, 1, 4, false, &ephemeral), change(80, false, &ephemeral)},
 		{"CHANGE more", AppendNativeChange(nil, 1, 4, true, &deleted), change(81, true, &deleted)},
 		{"CHANGE several", JoinNativeChange(AppendNativeChange(nil, 1, 4, false, &changed), 0, true, &deleted), change(81, true, &changed, &deleted)},
 		{"KEEP", AppendNativeKeep(nil, 6, 1<<50+7), [2]uint64{6, 1<<50 + 7}},
@@ -332,7 +337,7 @@ func TestNativeFaults(t *testing.T) {
 		{"copy cut in an entry", NativeCopy, append(make([]byte, 24), NativeEntries(nil).Append(1, "k", []byte("v"))[:15]...), NativeFaultShort},
 		{"copy flags", NativeCopy, append([]byte{0, 0, 0, 0, 4}, make([]byte, 19)...), NativeFaultFlags},
 		{"change flags", NativeChange, []byte{0, 0, 0, 0, 2, 0, 0, 0}, NativeFaultFlags},
-		{"flags of one change", NativeChange, append(make([]byte, 8+8), 2, 0, 0, 0, 0, 0, 0), NativeFaultFlags},
+		{"flags of one change", NativeChange, append(make([]byte, 8+8), 4, 0, 0, 0, 0, 0, 0), NativeFaultFlags},
 		{"change cut in a value", NativeChange, append(make([]byte, 8+8), 0, 1, 0, 1, 0, 0, 0, 'k'), NativeFaultShort},
 		{"open without a space", NativeOpen, make([]byte, 26), NativeFaultText},
 		{"data not UTF-8", NativeData, append(make([]byte, 12), 0xff), NativeFaultText},

@@ -71,6 +71,7 @@ type dataFeed struct {
 
 	fault      dataserver.Fault // why package dataserver has stopped
 	logDropped bool             // the replica has dropped its log after that fault: see maybeDropReplica
+	upgrading  bool             // this daemon has proposed newer rules for a program's update
 	full       bool             // too many entries wait for disks: see uncommittedBytes
 
 	started   uint64        // see Config.Started

@@ -71,10 +71,15 @@ func (m *Machine) queueStatus() {
 	}
 	d.reported, d.status, d.ring, d.epoch, d.limit = true, s, ring, epoch, limit
 	d.lease = lease
+	noUpgrade := ""
+	if s.Commits {
+		noUpgrade = strings.NewReplacer(m.cfg.LongNames...).Replace(m.whyNoUpgrade())
+	}
 	d.statuses++
 	d.queue = append(d.queue, dataserver.Input{
 		Kind: dataserver.InputStatus, Status: s, Epoch: epoch, Snapshot: state, Committed: m.replica.Committed(),
 		EpochStart: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
+		NoUpgrade: noUpgrade,
 	})
 }
 
@@ -153,6 +158,11 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 		m.replica.ReadIndex(id, &m.rfx)
 	}
 	m.sendReplica()
+	if m.DataRules() == 1 && out.Progress.Rules > 1 && m.data.upgrading {
+		m.data.upgrading = false
+		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Warn, Text: "a program has used a feature that needs rules 2, so " +
+			"the replicated data follows them; you cannot go back to a release that knows only rules 1"})
+	}
 	m.data.deadline, m.data.usage, m.data.progress = out.Deadline, out.Usage, out.Progress
 	m.noteSize(now, done)
 	for i := range out.Replies {

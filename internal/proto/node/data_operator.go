@@ -29,16 +29,38 @@ func (m *Machine) UpgradeData(now time.Duration, fx *Effects) error {
 	if s := m.DataStatus(); !s.Commits {
 		return errors.New("updates are waiting: " + s.Text)
 	}
-	if !m.conf.Features.Has(evs.FeatureDataChecks) {
-		return errors.New(`a connected daemon runs an older release; upgrade all daemons first. "evensong status" names them`)
-	}
-	if absent := m.replica.Absent(); len(absent) > 0 {
-		return fmt.Errorf("start %s first: an absent voter may run an older release", strings.Join(absent, ", "))
+	why := m.whyNoUpgrade()
+	if why != "" {
+		return errors.New(why)
 	}
 	if m.DataRules() < data.Rules {
 		m.Update(now, data.AppendRules(nil, data.Rules), fx)
 	}
 	return nil
+}
+
+// whyNoUpgrade says why the data cannot follow the newest rules, and what to do; empty: it can. Updates must commit.
+func (m *Machine) whyNoUpgrade() string {
+	if !m.conf.Features.Has(evs.FeatureDataChecks) {
+		var older []string
+		for _, p := range m.conf.Members {
+			if !m.order.Membership().FeaturesOf(p).Has(evs.FeatureDataChecks) {
+				older = append(older, p.Name)
+			}
+		}
+		return fmt.Sprintf("a connected daemon runs an older release; upgrade %s first", strings.Join(older, ", "))
+	}
+	absent := m.replica.Absent()
+	if len(absent) > 0 {
+		return fmt.Sprintf("start %s first: an absent voter may run an older release", strings.Join(absent, ", "))
+	}
+	return ""
+}
+
+// needsUpgrade reports whether the data should get the newest rules for an update. Without them it refuses the update.
+func (m *Machine) needsUpgrade(update []byte) bool {
+	rules := max(m.DataRules(), 1)
+	return rules < data.Rules && data.NeedsRules(update) > rules && m.whyNoUpgrade() == ""
 }
 
 // AddVoter and RemoveVoter propose another list of voters for the replicated data.

@@ -134,9 +134,7 @@ const replicaLane = 1<<64 - 1
 // Update submits an update of the replicated data.
 func (m *Machine) Update(now time.Duration, update []byte, fx *Effects) {
 	m.begin()
-	p, buf := m.order.Begin(replicaLane, evs.Safe)
-	m.order.End(p, replica.AppendUpdate(buf, update))
-	m.wake = true
+	m.orderUpdate(replicaLane, update)
 	m.finish(now, fx)
 }
 

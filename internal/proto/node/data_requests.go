@@ -74,7 +74,7 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 		}
 		in.Kind = dataserver.InputOpen
 		in.Open = &dataserver.Open{Copy: o.Copy, Kind: o.Kind, Epoch: data.Epoch(o.Epoch), Position: o.Position,
-			Space: string(o.Space), Object: string(o.Object)}
+			Space: string(o.Space), Object: string(o.Object), From: string(o.From), End: string(o.End), Marks: o.Marks}
 	default:
 		panic("node: no frame about data: " + op.Frame.String())
 	}
@@ -131,8 +131,17 @@ func (m *Machine) submitUpdate(now time.Duration, lane uint64, update []byte) {
 	if m.replica.LacksRoom() {
 		update = data.WithoutRoom(update)
 	}
+	if m.needsUpgrade(update) {
+		m.data.upgrading = m.DataRules() == 1
+		m.orderUpdate(lane, data.AppendRules(nil, data.Rules)) // in the same lane, so that it comes first
+	}
+	m.orderUpdate(lane, update)
+	m.data.timer.submit(now)
+}
+
+// orderUpdate gives an update to the order.
+func (m *Machine) orderUpdate(lane uint64, update []byte) {
 	p, buf := m.order.Begin(lane, evs.Safe)
 	m.order.End(p, replica.AppendUpdate(buf, update))
-	m.data.timer.submit(now)
 	m.wake = true
 }

@@ -1,0 +1,256 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"evensong/internal/proto/binfmt"
+)
+
+// An entry with a time to live has a lease. The lease belongs to the entry's space, and ends its entries when the
+// clock of the state reaches its deadline: see clock.go. A lease that a put has made ends with its last entry.
+//
+// Three sorted tables have the leases. Snapshots have only the first one, from which Restore makes the others.
+//
+//	space.leases   id 8                         time to live 8 · deadline 8, in milliseconds
+//	space.leased   id 8 · object, name · key
+//	State.due      deadline 8 · id 8 · space
+
+// MaxTTL is the longest time to live: 285 years.
+const MaxTTL = 9_000_000_000 * time.Second
+
+// leaseCost is the cost of a lease beside the names in its tables. Each entry with a lease counts it.
+const leaseCost = 96
+
+// leaseID identifies a lease in its space; zero: none.
+type leaseID uint64
+
+func (id leaseID) key() []byte { return binary.BigEndian.AppendUint64(nil, uint64(id)) }
+
+// leaseIn returns the id with which a key of a table begins.
+func leaseIn(key []byte) leaseID { return leaseID(binary.BigEndian.Uint64(key)) }
+
+// lease is a row of space.leases.
+type lease struct{ ttl, deadline uint64 }
+
+// leaseRef names a lease of any space.
+type leaseRef struct {
+	space *space
+	id    leaseID
+}
+
+// lease returns a lease of the space; zero: there is none.
+func (sp *space) lease(id leaseID) lease {
+	row := sp.leases.get(sp.leases.find(id.key()))
+	if row.version == 0 {
+		return lease{}
+	}
+	return readLease(row.value)
+}
+
+func readLease(b []byte) lease {
+	return lease{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}
+}
+
+func dueKey(sp *space, id leaseID, l lease) []byte {
+	key := binary.BigEndian.AppendUint64(make([]byte, 0, 16+len(sp.name)), l.deadline)
+	return append(binary.BigEndian.AppendUint64(key, uint64(id)), sp.name...)
+}
+
+func leasedKey(o *object, e *entry) []byte {
+	key := binary.BigEndian.AppendUint64(make([]byte, 0, 9+len(o.name)+len(e.key)), uint64(e.lease))
+	return append(binfmt.AppendName(key, o.name), e.key...)
+}
+
+// leasedEntry returns the names in a key of space.leased.
+func leasedEntry(row []byte) (object, key []byte) {
+	r := binfmt.Reader{Rest: row[8:]}
+	object = r.Name()
+	return object, r.Rest
+}
+
+// grant makes a lease for the entry that the caller puts next.
+func (s *State) grant(sp *space, ttl uint64) leaseID {
+	s.lastLease++
+	// The next tick can come at once, so it does not count.
+	s.addLease(sp, s.lastLease, lease{ttl: ttl, deadline: s.clock + tickMillis + ttl})
+	s.detached = append(s.detached, leaseRef{sp, s.lastLease}) // the put can fail
+	return s.lastLease
+}
+
+func (s *State) addLease(sp *space, id leaseID, l lease) {
+	var row [16]byte
+	binary.BigEndian.PutUint64(row[:], l.ttl)
+	binary.BigEndian.PutUint64(row[8:], l.deadline)
+	s.setRow(&sp.leases, id.key(), row[:])
+	s.setRow(&s.due, dueKey(sp, id, l), nil)
+}
+
+// setRow stores a row in a table.
+func (s *State) setRow(table *entries, key, value []byte) {
+	s.entry = appendEntry(s.entry[:0], &entry{key: key, value: value, version: 1})
+	table.put(table.find(key), s.entry, s.snapshots)
+}
+
+// deleteRow removes a row from a table, if it is there.
+func (s *State) deleteRow(table *entries, key []byte) {
+	p := table.find(key)
+	if p.found {
+		table.remove(p, s.snapshots)
+	}
+}
+
+// attachEntry lets an entry end with its lease. The entries of a frozen object never end.
+func (s *State) attachEntry(o *object, e *entry) {
+	if o.frozen == "" {
+		s.setRow(&o.space.leased, leasedKey(o, e), nil)
+	}
+}
+
+// detachEntry takes an entry off its lease. The lease stays until dropUnusedLeases: a transaction may put the entry
+// back.
+func (s *State) detachEntry(o *object, e *entry) {
+	s.deleteRow(&o.space.leased, leasedKey(o, e))
+	s.detached = append(s.detached, leaseRef{o.space, e.lease})
+}
+
+// detachObject takes all entries of an object off their leases without reading them.
+func (s *State) detachObject(o *object) {
+	o.space.leased.removeIf(s.snapshots, func(row entry) bool {
+		object, _ := leasedEntry(row.key)
+		if string(object) != o.name {
+			return false
+		}
+		s.detached = append(s.detached, leaseRef{o.space, leaseIn(row.key)})
+		return true
+	})
+}
+
+// dropUnusedLeases deletes the leases whose last entry the update has taken.
+func (s *State) dropUnusedLeases() {
+	for _, r := range s.detached {
+		l := r.space.lease(r.id)
+		if l != (lease{}) && r.space.firstLeased(r.id) == nil {
+			s.deleteRow(&r.space.leases, r.id.key())
+			s.deleteRow(&s.due, dueKey(r.space, r.id, l))
+		}
+	}
+	clear(s.detached)
+	s.detached = s.detached[:0]
+	if cap(s.detached) > 2*MaxWrites {
+		s.detached = nil
+	}
+}
+
+// firstLeased returns the first row of space.leased for a lease; nil: the lease has no entries.
+func (sp *space) firstLeased(id leaseID) (first []byte) {
+	sp.leased.from(id.key(), func(row entry) bool {
+		if leaseIn(row.key) == id {
+			first = row.key
+		}
+		return false
+	})
+	return first
+}
+
+// dropLeasesIn is detachEntry and dropUnusedLeases for all entries in a range. It takes one pass over each table,
+// which is ten times as fast for a large range.
+func (s *State) dropLeasesIn(sp *space, r *Range) {
+	var used []leaseID // sorted
+	sp.leased.removeIf(s.snapshots, func(row entry) bool {
+		gone := r.contains(leasedEntry(row.key))
+		if !gone {
+			used = append(used, leaseIn(row.key))
+		}
+		return gone
+	})
+	unused := func(key []byte) bool {
+		_, found := slices.BinarySearch(used, leaseIn(key))
+		return !found
+	}
+	sp.leases.removeIf(s.snapshots, func(row entry) bool { return unused(row.key) })
+	s.due.removeIf(s.snapshots, func(row entry) bool { return string(row.key[16:]) == sp.name && unused(row.key[8:]) })
+}
+
+// endLease deletes the entries of a lease, and with them the lease. It returns their number.
+func (s *State) endLease(sp *space, id leaseID) (n int) {
+	for row := sp.firstLeased(id); row != nil; row = sp.firstLeased(id) {
+		row = bytes.Clone(row)
+		s.deleteRow(&sp.leased, row) // the loop ends even if a fault has lost the entry
+		s.detached = append(s.detached, leaseRef{sp, id})
+		object, key := leasedEntry(row)
+		s.expire(sp.objects[string(object)], key)
+		n++
+	}
+	return n
+}
+
+// TTL returns how long an entry of a map lives at least, rounded up to a tick; zero: it has no time to live.
+func (s *State) TTL(space, object, key string) time.Duration {
+	o := s.named(space, object)
+	if o == nil || o.space.leases.count == 0 {
+		return 0
+	}
+	l := o.space.lease(o.entries.get(o.entries.find([]byte(key))).lease)
+	if l == (lease{}) {
+		return 0
+	}
+	left := max(l.deadline, s.clock+1) - s.clock // a due lease can wait for its turn
+	return time.Duration(min(left, l.ttl)) * time.Millisecond
+}
+
+// HasTTL reports whether an entry that ScanLasting yields has a time to live.
+func (s *State) HasTTL(space string) bool {
+	sp := s.spaces[space]
+	if sp == nil {
+		return false
+	}
+	found := false
+	sp.leased.from(nil, func(row entry) bool {
+		object, _ := leasedEntry(row.key)
+		found = !isRoster(object)
+		return !found
+	})
+	return found
+}
+
+func (w *writer) leases(sp *space) {
+	w.uint64(uint64(sp.leases.count))
+	w.entries(&sp.leases)
+}
+
+func (r *joined) leases(s *State, sp *space) bool {
+	for n := range int(r.count()) {
+		row := r.entry()
+		if len(row.key) != 8 || len(row.value) != 16 {
+			return false
+		}
+		id, l := leaseIn(row.key), readLease(row.value)
+		if id == 0 || id > s.lastLease || l.ttl == 0 {
+			return false
+		}
+		s.addLease(sp, id, l)
+		if sp.leases.count != n+1 {
+			return false
+		}
+	}
+	return true
+}
+
+// hasOnlyUsedLeases reports whether the leases of a space are exactly those of its entries.
+func (sp *space) hasOnlyUsedLeases() bool {
+	var used, all []leaseID
+	sp.leased.from(nil, func(row entry) bool {
+		used = append(used, leaseIn(row.key))
+		return true
+	})
+	sp.leases.from(nil, func(row entry) bool {
+		all = append(all, leaseIn(row.key))
+		return true
+	})
+	return slices.Equal(slices.Compact(used), all)
+}

@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"slices"
+)
+
+// A Range is the keys of a map from From up to End, without End. An empty End is no end. Without an Object, the range
+// is the whole space.
+type Range struct {
+	Space, Object string
+	From, End     string
+}
+
+// PrefixEnd returns the end of the range of all keys that begin with a prefix.
+func PrefixEnd(prefix string) string {
+	end := []byte(prefix)
+	for len(end) > 0 && end[len(end)-1] == 0xff {
+		end = end[:len(end)-1]
+	}
+	if len(end) > 0 {
+		end[len(end)-1]++
+	}
+	return string(end)
+}
+
+// DeletePrefix returns the write that deletes the keys of a map that begin with a prefix. The empty prefix deletes the
+// map.
+func DeletePrefix(name, prefix string) Write {
+	return Write{Do: WriteDeleteRange, Kind: Map, Object: name, Key: prefix, End: PrefixEnd(prefix)}
+}
+
+// DeleteSpace returns the write that deletes all maps and counters of a space.
+func DeleteSpace() Write { return Write{Do: WriteDeleteRange, Kind: Map} }
+
+func (r *Range) contains(object, key []byte) bool {
+	return r.Object == "" || r.Object == string(object) && r.From <= string(key) && r.endsAfter(key)
+}
+
+func (r *Range) endsAfter(key []byte) bool { return r.End == "" || string(key) < r.End }
+
+// scan yields the entries of an object that are in the range.
+func (r *Range) scan(o *object, yield func(entry) bool) {
+	o.entries.from([]byte(r.From), func(e entry) bool { return r.endsAfter(e.key) && yield(e) })
+}
+
+// rangeOf returns the range of a WriteDeleteRange.
+func rangeOf(u *update, w *write) *Range {
+	return &Range{Space: string(u.space), Object: string(w.object), From: string(w.key), End: string(w.end)}
+}
+
+// objectsIn returns the objects that have a part of a range, in their order.
+func (s *State) objectsIn(r *Range) []*object {
+	if r.Object != "" {
+		o := s.named(r.Space, r.Object)
+		if o == nil {
+			return nil
+		}
+		return []*object{o}
+	}
+	sp := s.spaces[r.Space]
+	if sp == nil {
+		return nil
+	}
+	return slices.Collect(sp.names.from(""))
+}
+
+const (
+	// listedBytes bounds the changes that a delete of a range lists. They must fit into the queue of each client.
+	listedBytes = 1 << 20
+	// listedCost is the cost of such a change beside its key.
+	listedCost = 32
+)
+
+// deleteRange deletes a range. It is the only write of its transaction, so nothing undoes it. The value of the answer
+// is the number of keys and counters that are gone. present is the object that it works on.
+func (s *State) deleteRange(r *Range, present **object) Answer {
+	objects := s.objectsIn(r)
+	for _, o := range objects {
+		if o.frozen != "" {
+			return Answer{Outcome: Frozen, Value: o.whyFrozen()}
+		}
+		if r.Object != "" && o.kind != Map {
+			return Answer{Outcome: WrongKind}
+		}
+	}
+	count, listed := 0, 0
+	for _, *present = range objects {
+		r.scan(*present, func(e entry) bool {
+			listed += listedCost + len(e.key)
+			return listed <= listedBytes
+		})
+	}
+	if listed > listedBytes {
+		s.unlisted = r
+		s.dropLeasesIn(s.spaces[r.Space], r)
+	}
+	for _, *present = range objects {
+		o := *present
+		count += o.entries.count
+		if s.unlisted != nil {
+			s.cutRange(o, r)
+		} else {
+			s.deleteEach(o, r)
+		}
+		count -= o.entries.count
+		s.dropIfEmpty(o)
+	}
+	*present = nil
+	return Answer{Outcome: Done, Value: encodeCount(int64(count))}
+}
+
+// deleteEach deletes the entries of an object that are in a range, with a change for each.
+func (s *State) deleteEach(o *object, r *Range) {
+	var keys [][]byte
+	r.scan(o, func(e entry) bool {
+		keys = append(keys, bytes.Clone(e.key))
+		return true
+	})
+	for _, key := range keys {
+		s.deleteKey(o, key)
+	}
+}
+
+// cutRange deletes the entries of an object that are in a range, without changes. Their leases are gone already.
+func (s *State) cutRange(o *object, r *Range) {
+	r.scan(o, func(e entry) bool {
+		s.grow(o.space, -o.sizeOf(&e))
+		if e.client != 0 {
+			s.untrackEphemeral(o, &e)
+		}
+		return true
+	})
+	o.entries.cut([]byte(r.From), []byte(r.End), s.snapshots)
+}

@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"evensong/internal/proto/data"
+)
+
+// These are the fields of a request that need rules 2 of the data: times to live, ranges, and breaking a lock.
+
+// Seconds is a time in JSON.
+type Seconds float64
+
+// SecondsOf returns a time for JSON.
+func SecondsOf(d time.Duration) Seconds { return Seconds(d.Seconds()) }
+
+// Duration returns the time, rounded to milliseconds. The shortest time to live is one of them.
+func (s Seconds) Duration() time.Duration {
+	return time.Duration(max(math.Round(float64(s)*1000), 1)) * time.Millisecond
+}
+
+// checkTTL checks a time to live; nil is none.
+func checkTTL(ttl *Seconds) error {
+	if ttl != nil && (*ttl <= 0 || *ttl > SecondsOf(data.MaxTTL)) {
+		return fmt.Errorf(`"ttl" is a number of seconds above 0 and up to %d, not %v; omit it for a permanent entry`,
+			data.MaxTTL/time.Second, *ttl)
+	}
+	return nil
+}
+
+// checkOptions finds a time to live or a range that the verb does not take.
+func (r *Request) checkOptions() error {
+	switch {
+	case r.TTL != nil && r.Do != DoPut:
+		return fmt.Errorf(`%s takes no "ttl"; give it to each put`, r.Do)
+	case r.Prefix != nil && r.Do != DoList && r.Do != DoDelete:
+		return fmt.Errorf(`%s takes no "prefix"; it is for list and delete`, r.Do)
+	case r.All && r.Do != DoDelete:
+		return fmt.Errorf(`%s takes no "all"; it is for delete`, r.Do)
+	case r.Format != 0 && r.Do != DoExport:
+		return fmt.Errorf(`%s takes no "format"`, r.Do)
+	case r.Prefix == nil && !r.All:
+		return checkTTL(r.TTL)
+	case r.Key != "" || r.Counter != "" || r.Version != nil || r.Prefix != nil && r.All:
+		return errors.New(`"prefix" and "all" cannot be combined with each other, nor with "key", "counter" or "version"`)
+	case len(r.prefix()) > data.MaxKey:
+		return fmt.Errorf(`"prefix" has %d bytes; at most %d are allowed`, len(r.prefix()), data.MaxKey)
+	case r.Do == DoDelete && !r.All && (r.Map == "" || r.prefix() == ""):
+		return errors.New(`delete needs a "map" and a "prefix" that is not empty; to delete all keys, set "all" to true`)
+	}
+	return nil
+}
+
+// prefix returns the beginning of the keys or names that the request is about.
+func (r *Request) prefix() string {
+	if r.Prefix == nil {
+		return ""
+	}
+	return *r.Prefix
+}
+
+// deletesRange reports whether the request deletes the keys with a prefix, a map or a space.
+func (r *Request) deletesRange() bool { return r.Do == DoDelete && (r.All || r.Prefix != nil) }
+
+// write returns the write of a request that needs rules 2; ok is false for all others.
+func (r *Request) write() (w data.Write, ok bool) {
+	switch {
+	case r.deletesRange():
+		return data.DeletePrefix(r.Map, r.prefix()), true // without a map, that is the space
+	case r.Do == DoBreak:
+		return data.Write{Do: data.WriteBreak, Kind: data.Map, Object: r.Map, Key: r.Key}, true
+	case r.TTL != nil:
+		return data.Write{
+			Do: data.WriteExpiring, Kind: data.Map, Object: r.Map, Key: r.Key, Value: r.stored(), TTL: r.TTL.Duration(),
+		}, true
+	}
+	return w, false
+}
+
+// appendWrite appends the request as a transaction with one write.
+func (r *Request) appendWrite(b []byte, o data.Operation, w data.Write) []byte {
+	var checks []data.Check
+	if r.Version != nil {
+		checks = []data.Check{{Kind: data.Map, Object: r.Map, Key: r.Key, Version: *r.Version}}
+	}
+	o.Object = ""
+	return o.AppendTransact(b, checks, []data.Write{w})
+}
+
+// encoded returns the request as an update of no client, to ask the state about it.
+func (r *Request) encoded() []byte {
+	return r.append(nil, &data.Operation{Number: 1, Space: r.Space, Object: r.object()})
+}
+
+// whyNoRules explains why the data refuses an update that needs rules 2.
+func whyNoRules(obstacle string) string {
+	const why = "times to live, deletes of many keys and breaking a lock need data of rules 2"
+	if obstacle == "" {
+		return why + "; try again"
+	}
+	return why + ": " + obstacle
+}
