@@ -84,6 +84,16 @@ func jobForms() []jobForm {
 		{name: "keeper killed", want: "137\ngone", own: true, unlike: "flock has no keeper",
 			script: `$W sh -c 'setsid sh -c "echo \$\$ >pid; idle" & await ready; kill -9 $PPID; wait'
 			echo $?; state pid`},
+		{name: "killed by name and executable", want: "job-keeper", own: true, unlike: flockEndsNothing,
+			// The script selects only among the ancestors of its own job. It stops them first, so that none can react.
+			script: `$W sh -c 'echo $PPID >keeper; setsid sh -c "echo \$\$ >pid; idle" & wait' & await ready
+			for ((p = $(<keeper); p != $$; p = $(cut -d" " -f4 /proc/$p/stat))); do
+				names=$(cat /proc/$p/comm; readlink /proc/$p/exe; tr -d '\0' </proc/$p/cmdline)
+				if [[ $names = *evensong* || /proc/$p/exe -ef /proc/$!/exe ]]; then found+=" $p"
+				else cat /proc/$p/comm; fi
+			done
+			kill -STOP $found; kill -9 $found; until [ $(state pid) = gone ]; do sleep .02; done`},
+		{name: "no room for a copy", script: `ulimit -f 1; $W echo a`, want: "a"},
 		{name: "wait 0", want: "a\nb\n7\n7\n7", own: true, unlike: "flock -n ends with status 1",
 			script: `try() { evensong $1 --wait $2 try -- "${@:3}"; }; try lock 0 echo a; try elect 1ns echo b
 			try lock 0 evensong lock --wait 0 try -- true; echo $?
@@ -201,4 +211,30 @@ func TestLockAsFirstProcess(t *testing.T) {
 		(sh -c "echo \$\$ >pid; : >ready" &); await ready; while [ -e /proc/$(cat pid) ]; do sleep .02; done
 		kill 1; await end'; echo $?
 		unshare --pid --fork --kill-child $W sh -c 'echo $PPID'`}.run(t, addr, "evensong")
+}
+
+// Signals and the end of the lock also reach processes that /proc hides. It hides those with an unreadable program.
+func TestLockHiddenCommand(t *testing.T) {
+	t.Parallel()
+	if err := exec.Command("unshare", "--pid", "--fork", "--mount-proc", "true").Run(); err != nil {
+		t.Skip("no right to make a process namespace: ", err)
+	}
+	addr := jobDaemon(t, testwait.TokenTimeout)
+	const start = `cp /bin/sh hidden; chmod 111 hidden; cat >script <<'END'
+		hide() { $W ./hidden -c ". ./lib; echo \$\$ >pid; $1" & await ready; cat /proc/$(<pid)/stat; }
+		gone() { while kill -0 $(<$1); do sleep .02; done; echo gone; }
+		%s` + "\nEND\n" + `exec unshare --pid --fork --kill-child --mount sh -c '
+		mount -t proc -o hidepid=%d,gid=1 proc /proc && exec setpriv --bounding-set -all --inh-caps -all bash script'`
+	forms := []jobForm{
+		{name: "SIGUSR1", script: `hide 'trap "exit 9" USR1; idle'; kill -USR1 $!; wait $!; echo $?`, want: "9"},
+		{name: "SIGTERM", script: `hide 'trap "exit 9" TERM; idle'; kill $!; wait $!; echo $?`, want: "9"},
+		{name: "SIGKILL", script: `hide 'idle & echo $! >child; wait'; await child; kill -9 $!; gone pid; gone child`,
+			want: "gone\ngone"},
+		{name: "leftover", script: `hide 'await end & echo $! >child; : >ready'; wait $!; gone child`, want: "gone"},
+	}
+	together(t, forms, func(f jobForm) string { return f.name }, func(t *testing.T, f jobForm) {
+		for hidepid := 1; hidepid <= 2 && !t.Failed(); hidepid++ {
+			jobForm{script: fmt.Sprintf(start, f.script, hidepid), want: f.want}.run(t, addr, "evensong")
+		}
+	})
 }

@@ -6,10 +6,14 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // emptyScans is how many searches in a row must find nothing to kill. One search can miss a process whose parent ends
@@ -27,6 +31,7 @@ type process struct {
 	identity
 	parent, group, session int
 	stopped, dead          bool
+	hidden                 bool   // /proc hides it, so began and ignored are unknown
 	ignored                uint64 // bit n-1 is signal n
 }
 
@@ -34,15 +39,31 @@ type process struct {
 func readProcesses(pids ...int) (list []process) {
 	for _, pid := range pids {
 		stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
-		if err != nil {
-			continue
-		}
 		p, ok := parseStat(pid, stat)
+		if err != nil {
+			p, ok = hiddenChild(pid)
+		}
 		if ok {
 			list = append(list, p)
 		}
 	}
 	return list
+}
+
+// hiddenChild describes a child of this process without /proc. With the mount option hidepid, /proc hides setuid
+// programs, among others. A child keeps its number until this process reaps it.
+func hiddenChild(pid int) (p process, ok bool) {
+	is := func(state int) bool {
+		var info unix.Siginfo
+		err := unix.Waitid(unix.P_PID, pid, &info, state|unix.WNOHANG|unix.WNOWAIT|unix.WALL, nil)
+		ok = ok || err == nil
+		return info.Signo != 0
+	}
+	p = process{identity: identity{pid: pid}, parent: os.Getpid(), hidden: true}
+	p.dead, p.stopped = is(unix.WEXITED), is(unix.WSTOPPED)
+	p.group, _ = unix.Getpgid(pid) // neither call fails for a child
+	p.session, _ = unix.Getsid(pid)
+	return p, ok
 }
 
 // parseStat reads /proc/PID/stat. The fields have the numbers of proc(5).
@@ -79,25 +100,33 @@ func (p process) signal(sig syscall.Signal) bool {
 	}
 	defer func() { _ = handle.Release() }()
 	now := readProcesses(p.pid)
-	return len(now) == 1 && now[0].identity == p.identity && handle.Signal(sig) == nil
+	return len(now) == 1 && (now[0].identity == p.identity || now[0].hidden) && handle.Signal(sig) == nil
 }
 
-// descendants returns the living descendants of this process, parents first.
-func descendants() []process {
+// descendants returns the living descendants of this process, parents first. It finds a hidden process only as a child
+// of this one. The caller names the command, or zero, because some kernels do not list children.
+func descendants(command int) []process {
 	proc, err := os.Open("/proc")
 	if err != nil {
 		return nil
 	}
 	defer proc.Close()
-	names, _ := proc.Readdirnames(0) // ReadDir also examines entries, and can fail at a process that is ending
-	var pids []int
+	// ReadDir also examines entries, and can fail at a process that is ending.
+	names, _ := proc.Readdirnames(0)
+	lists, _ := filepath.Glob("/proc/self/task/*/children")
+	for _, list := range lists {
+		children, _ := os.ReadFile(list) // the thread may have ended
+		names = append(names, strings.Fields(string(children))...)
+	}
+	pids := []int{command}
 	for _, name := range names {
 		pid, err := strconv.Atoi(name)
 		if err == nil {
 			pids = append(pids, pid)
 		}
 	}
-	return below(os.Getpid(), readProcesses(pids...))
+	slices.Sort(pids)
+	return below(os.Getpid(), readProcesses(slices.Compact(pids)...))
 }
 
 // below returns the living descendants of root among all processes.
@@ -113,7 +142,7 @@ func below(root int, all []process) (living []process) {
 	}
 	for ; len(queue) > 0; queue = queue[1:] {
 		for _, p := range children[queue[0].pid] {
-			if p.began < queue[0].began {
+			if p.began < queue[0].began && !p.hidden {
 				continue // its parent was an earlier process with that number
 			}
 			queue = append(queue, p)
@@ -142,13 +171,13 @@ func reap(ended func(pid int, w syscall.WaitStatus)) (left bool) {
 
 // killDescendants kills the descendants of this process, which must adopt orphans, and waits for their end. It begins
 // with the known ones, because a search takes time. Spared processes stay, and so do those that it may not signal.
-func killDescendants(known []process, spares func(process) bool, ended func(int, syscall.WaitStatus)) {
+func killDescendants(command int, known []process, spares func(process) bool, ended func(int, syscall.WaitStatus)) {
 	for _, p := range known {
 		p.signal(syscall.SIGKILL)
 	}
 	for empty := 0; empty < emptyScans; time.Sleep(lookTime) {
 		empty++
-		for _, p := range descendants() {
+		for _, p := range descendants(command) {
 			if !spares(p) && p.signal(syscall.SIGKILL) {
 				empty = 0
 			}

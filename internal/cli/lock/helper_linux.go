@@ -23,6 +23,9 @@ const (
 	keeperName = "job-keeper"
 )
 
+// ownProgram is the executable of this process, also after an upgrade has replaced the file.
+const ownProgram = "/proc/self/exe"
+
 // A message goes from a process to its helper, or back.
 type message struct {
 	Args     [][]byte       `json:",omitempty"` // first message: the command line, which need not be UTF-8
@@ -102,7 +105,7 @@ func canHelp() bool {
 
 // helper returns a command that runs this program as a helper. It gets sig when the calling thread ends.
 func helper(name string, sig syscall.Signal) *exec.Cmd {
-	return &exec.Cmd{Path: "/proc/self/exe", Args: []string{name}, SysProcAttr: &syscall.SysProcAttr{Pdeathsig: sig}}
+	return &exec.Cmd{Path: ownProgram, Args: []string{name}, SysProcAttr: &syscall.SysProcAttr{Pdeathsig: sig}}
 }
 
 // startHelper starts a helper, and sends it the first message with a command line.

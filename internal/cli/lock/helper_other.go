@@ -17,4 +17,6 @@ func Pid() int { return os.Getpid() }
 
 func relayedSignals() <-chan os.Signal { return nil }
 
-func (j *Job) launch(_ lease, env []string) (command, error) { return j.startGroup(env) }
+func copyProgram() *os.File { return nil }
+
+func (j *Job) launch(_ lease, _ *os.File, env []string) (command, error) { return j.startGroup(env) }

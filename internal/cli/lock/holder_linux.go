@@ -5,6 +5,7 @@ package lock
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"syscall"
@@ -22,15 +23,21 @@ type kept struct {
 	restore func() // lets Ctrl-Z stop this process again
 }
 
-// launch starts the command.
-func (j *Job) launch(l lease, env []string) (command, error) {
+// launch starts the command. The keeper runs from program, unless that is nil or the system refuses it.
+func (j *Job) launch(l lease, program *os.File, env []string) (command, error) {
 	if !canHelp() {
 		return j.startGroup(env)
 	}
 	k := &kept{keeper: helper(keeperName, syscall.SIGCONT), lease: l, restore: func() {}}
+	if program != nil {
+		k.keeper.Path = fmt.Sprint("/proc/self/fd/", program.Fd())
+	}
 	j.connect(k.keeper, env)
 	var err error
 	k.link, err = startHelper(k.keeper, j.Command, message{KillTime: j.killTime, Until: k.until()})
+	if err != nil && program != nil {
+		return j.launch(l, nil, env)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +83,7 @@ func (k *kept) wait(ctx context.Context) (int, error) {
 		return 0, err
 	case silent != nil:
 		if standIn != nil { // the holder has adopted the processes, and has no other children
-			killDescendants(nil, func(process) bool { return false }, func(int, syscall.WaitStatus) {})
+			killDescendants(0, nil, func(process) bool { return false }, func(int, syscall.WaitStatus) {})
 		}
 		return exitStatus(k.keeper.ProcessState.Sys().(syscall.WaitStatus)), nil
 	case answer.Error != "":
@@ -87,9 +94,9 @@ func (k *kept) wait(ctx context.Context) (int, error) {
 	return answer.Status, nil
 }
 
-// renew tells the keeper the end of the lease, more often as that comes nearer.
+// renew tells the keeper the end of the lease, more often as that comes nearer. It also continues a stopped keeper.
 func (k *kept) renew(ctx context.Context) {
 	for k.lease != nil && cli.Pause(ctx, max(time.Until(k.lease.HeldUntil())/4, lookTime)) == nil {
-		k.link.send(message{Until: k.until()})
+		k.order(message{Until: k.until()})
 	}
 }

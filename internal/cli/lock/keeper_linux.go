@@ -18,6 +18,8 @@ const (
 	settleTime = 100 * time.Millisecond
 	// scanTime is the time between two searches for processes that a command has left.
 	scanTime = 50 * time.Millisecond
+	// shutdownFactor times the kill time is how long a command may need to obey SIGTERM: 90 s, as under systemd.
+	shutdownFactor = 18
 )
 
 // A keeper runs a command, and ends its processes. It has no other descendants.
@@ -37,7 +39,7 @@ type keeper struct {
 	lost        bool                   // the lock is lost, or soon will be
 	abandoned   bool                   // the holder has died
 	interrupted bool                   // the command did not end by itself
-	hinted      time.Time              // when the last signal came that may end the command
+	obeysUntil  time.Time              // a command that ends before this time has probably obeyed a signal
 	asked       map[identity]time.Time // when a signal last asked a process to end
 }
 
@@ -93,7 +95,7 @@ func (k *keeper) run() {
 		known = k.terminate()
 		k.serve(limit, nil, func() bool { return k.abandoned || k.childless })
 	}
-	killDescendants(known, k.spares, k.ended)
+	killDescendants(k.command, known, k.spares, k.ended)
 	k.serve(nil, nil, func() bool { return !k.running }) // the command may belong to another user
 }
 
@@ -144,12 +146,11 @@ func (k *keeper) ended(pid int, w syscall.WaitStatus) {
 // means that the stand-in's group already has the signal.
 func (k *keeper) forward(sig syscall.Signal, toGroup bool) {
 	if mayEnd(sig) && !signal.Ignored(sig) {
-		k.hinted = time.Now()
-		k.interrupted = k.interrupted || asksToEnd(sig)
+		k.expectEnd(sig)
 	}
 	var targets []process
 	if spreads(sig) {
-		targets = descendants()
+		targets = descendants(k.command)
 	} else if k.running {
 		targets = readProcesses(k.command)
 	}
@@ -170,12 +171,22 @@ func (k *keeper) forward(sig syscall.Signal, toGroup bool) {
 	}
 }
 
+// expectEnd notes a signal that may end the command. Its effect expires, because a shell works on after Ctrl-C.
+func (k *keeper) expectEnd(sig syscall.Signal) {
+	patience := k.killTime
+	if sig == syscall.SIGTERM {
+		patience *= shutdownFactor
+	}
+	until := time.Now().Add(patience)
+	if until.After(k.obeysUntil) {
+		k.obeysUntil = until
+	}
+}
+
 // terminate asks the processes to end, and returns them. It omits those that a signal has just asked: many programs end
 // at once with the second one.
 func (k *keeper) terminate() []process {
-	if k.hinted.After(time.Now().Add(-k.killTime)) {
-		k.interrupted = true // the command has probably obeyed that signal
-	}
+	k.interrupted = k.interrupted || time.Now().Before(k.obeysUntil)
 	left := k.left()
 	for _, p := range left {
 		if time.Since(k.asked[p.identity]) > k.killTime {
@@ -191,7 +202,7 @@ func (k *keeper) terminate() []process {
 
 // left returns the processes that must end.
 func (k *keeper) left() (list []process) {
-	for _, p := range descendants() {
+	for _, p := range descendants(k.command) {
 		if !k.spares(p) {
 			list = append(list, p)
 		}

@@ -6,12 +6,14 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"syscall"
 	"testing"
 	"time"
 
+	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
 
@@ -54,7 +56,7 @@ func (l fixedLease) HeldUntil() time.Time { return time.Time(l) }
 func TestKeeperKnowsLease(t *testing.T) {
 	for _, rest := range []time.Duration{-time.Second, 200 * time.Millisecond} {
 		j := Job{Command: []string{"sleep", "60"}, killTime: time.Hour}
-		c, err := j.launch(fixedLease(time.Now().Add(rest)), nil)
+		c, err := j.launch(fixedLease(time.Now().Add(rest)), nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -64,20 +66,83 @@ func TestKeeperKnowsLease(t *testing.T) {
 	}
 }
 
-// Without a keeper, the process group of a command ends with the lock, and so does a stopped process.
-func TestProcessGroup(t *testing.T) {
-	r, w, err := os.Pipe() // open for writing as long as a process lives
+// A renewedLease always has this time left.
+type renewedLease time.Duration
+
+func (l renewedLease) HeldUntil() time.Time { return time.Now().Add(time.Duration(l)) }
+
+// The holder continues a stopped keeper, which would otherwise miss the end of the command and of the lease.
+func TestStoppedKeeper(t *testing.T) {
+	j := Job{Command: []string{"sh", "-c", "kill -STOP $PPID; exit 3"}, killTime: time.Hour}
+	c, err := j.launch(renewedLease(8*time.Second), nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer r.Close()
+	ctx := testwait.Context(t)
+	status, err := c.wait(ctx)
+	if status != 3 || err != nil || ctx.Err() != nil {
+		t.Error(status, err, ctx.Err())
+	}
+}
+
+// A command that works on after a signal ends by itself, so its detached server stays. A slow shutdown is different.
+func TestServerAfterSignal(t *testing.T) {
+	// The server answers a line of input. The command ends 2 s after the signal.
+	const script = `trap "sleep 2; exit" INT TERM; exec 3<&0
+		setsid sh -c 'echo ready; read line <&3 && echo alive' & wait`
+	for _, c := range []struct {
+		sig      syscall.Signal
+		killTime time.Duration
+		want     string
+	}{
+		{syscall.SIGINT, time.Second, "alive"},
+		{syscall.SIGTERM, 50 * time.Millisecond, "alive"},
+		{syscall.SIGTERM, time.Second, ""},
+	} {
+		stdin, in := pipe(t)
+		out, stdout := pipe(t)
+		command := []string{"env", "--default-signal", "sh", "-c", script}
+		j := Job{Command: command, Stdin: stdin, Stdout: stdout, killTime: c.killTime}
+		job, err := j.launch(nil, nil, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		stdout.Close()
+		lines := bufio.NewScanner(out)
+		lines.Scan()
+		job.signal(c.sig)
+		_, err = job.wait(testwait.Context(t))
+		fmt.Fprintln(in)
+		lines.Scan()
+		if err != nil || lines.Err() != nil || lines.Text() != c.want {
+			t.Errorf("%+v: the server says %q; %v, %v", c, lines.Text(), err, lines.Err())
+		}
+	}
+}
+
+// pipe returns a pipe that closes with the test.
+func pipe(t *testing.T) (r, w *os.File) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		r.Close()
+		w.Close()
+	})
+	_ = r.SetReadDeadline(time.Now().Add(time.Minute))
+	return r, w
+}
+
+// Without a keeper, the process group of a command ends with the lock, and so does a stopped process.
+func TestProcessGroup(t *testing.T) {
+	r, w := pipe(t) // open for writing as long as a process lives
 	j := Job{Command: []string{"sh", "-c", `trap "" TERM; sleep 60 & echo; kill -STOP $$; wait`}, Stdout: w}
 	c, err := j.startGroup(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.Close()
-	_ = r.SetReadDeadline(time.Now().Add(30 * time.Second))
 	out := bufio.NewScanner(r)
 	out.Scan()
 	lost, lose := context.WithCancel(t.Context())

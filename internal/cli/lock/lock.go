@@ -258,7 +258,10 @@ func (r *runner) start(ctx context.Context, token replicated.Token) error {
 	// On Linux the end of this thread is a signal to the process that it has started.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	c, err := r.begin(ctx, token)
+	// The copy takes time, so it comes first: begin then sees a Ctrl-C that the command would have missed.
+	program := copyProgram()
+	c, err := r.begin(ctx, token, program)
+	program.Close() // it may be nil
 	if err != nil {
 		return err
 	}
@@ -276,14 +279,14 @@ func (r *runner) start(ctx context.Context, token replicated.Token) error {
 }
 
 // begin starts the command, unless the job has ended.
-func (r *runner) begin(ctx context.Context, token replicated.Token) (command, error) {
+func (r *runner) begin(ctx context.Context, token replicated.Token, program *os.File) (command, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
 	l, _ := ctx.(lease)
-	c, err := r.launch(l, append(os.Environ(), fmt.Sprintf("%s=%d", TokenVariable, token)))
+	c, err := r.launch(l, program, append(os.Environ(), fmt.Sprintf("%s=%d", TokenVariable, token)))
 	if err != nil {
 		return nil, cli.Exit(exitNotExecutable, err)
 	}
