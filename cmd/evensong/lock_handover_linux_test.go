@@ -4,15 +4,14 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -34,7 +33,10 @@ type ending struct {
 	signal syscall.Signal // zero: none
 	group  bool           // the signal goes to the process group
 	cut    bool           // the job loses its connection to the daemons
+	split  bool           // the job's daemon loses its connection to the other daemons
 }
+
+func (e ending) byItself() bool { return e.signal == 0 && !e.cut && !e.split }
 
 var (
 	quickEndings = []ending{
@@ -52,6 +54,8 @@ var (
 		{name: "partition", cut: true},
 		{name: "partition and Ctrl-Z", signal: syscall.SIGTSTP, group: true, cut: true},
 		{name: "partition and SIGSTOP to the group", signal: syscall.SIGSTOP, group: true, cut: true},
+		{name: "partition of daemons", split: true},
+		{name: "partition of daemons and SIGSTOP to the group", signal: syscall.SIGSTOP, group: true, split: true},
 	}
 )
 
@@ -61,56 +65,99 @@ func TestLockHandOvers(t *testing.T) {
 	t.Parallel()
 	total, err := strconv.Atoi(os.Getenv("EVENSONG_HANDOVERS"))
 	if err != nil {
-		total = 15
+		total = quickHandOvers
 	}
-	addr := jobDaemon(t, 0)
-	// Each slow ending begins a chain of jobs on a lock of its own.
+	var count handOverCounts
+	// Each slow ending begins a chain of jobs, with daemons of its own.
 	together(t, slowEndings, func(e ending) string { return e.name }, func(t *testing.T, first ending) {
-		chain := slices.Index(slowEndings, first)
-		random := rand.New(rand.NewPCG(uint64(total), uint64(chain)))
-		lock, file := fmt.Sprint("chain", chain), filepath.Join(t.TempDir(), "work")
-		holder := startHandOverJob(t, addr, lock, file, first, random)
-		holder.awaitWork(t, nil)
-		for range total / len(slowEndings) {
-			end := quickEndings[random.IntN(len(quickEndings))]
-			if random.IntN(10) == 0 && total > 15 {
-				end = slowEndings[random.IntN(len(slowEndings))]
-			}
-			next := startHandOverJob(t, addr, lock, file, end, random)
-			testwait.Until(t, func() bool {
-				var out strings.Builder
-				run([]string{"evensong", "kv", "list", "-s", addr, "lock:" + lock}, nil, &out, io.Discard)
-				return next.hadTurn() || strings.Contains(out.String(), fmt.Sprintf("process %d ", next.Process.Pid))
-			}, "the next job waits")
-			holder.end()
-			next.awaitWork(t, holder)
-			holder.close()
-			holder = next
-		}
+		runChain(t, first, total, &count)
 	})
+	all, worked := count.all.Load(), count.worked.Load()
+	t.Logf("%d hand-overs, %d between working jobs; of those, %d by partitions of daemons and %d by cut connections",
+		all, worked, count.splits.Load(), count.cuts.Load())
+	if worked*3 < all*2 {
+		t.Error("too many jobs have lost the lock before their ending: two thirds of the hand-overs must count")
+	}
+}
+
+// quickHandOvers is the default size of the test. In it, only the first ending of a chain is slow.
+const quickHandOvers = 21
+
+// handOverCounts counts all hand-overs, and those from a working job to a job that began to work.
+type handOverCounts struct{ all, worked, splits, cuts atomic.Int64 }
+
+// runChain makes its share of the hand-overs. Each job waits at another daemon than its predecessor.
+func runChain(t *testing.T, first ending, total int, count *handOverCounts) {
+	c, slow := newJobCluster(t), slowEndings
+	if c.enter == nil {
+		if first.split {
+			t.Skip("no partitions between daemons")
+		}
+		slow = slices.DeleteFunc(slices.Clone(slow), func(e ending) bool { return e.split })
+	}
+	chain := slices.Index(slowEndings, first)
+	random := rand.New(rand.NewPCG(uint64(total), uint64(chain)))
+	file := filepath.Join(t.TempDir(), "work")
+	holder := startHandOverJob(c, chain%len(c.addrs), file, first, random)
+	holder.awaitWork(t, nil)
+	for i := chain; i < total; i += len(slowEndings) {
+		end := quickEndings[random.IntN(len(quickEndings))]
+		if random.IntN(4) == 0 && total > quickHandOvers {
+			end = slow[random.IntN(len(slow))]
+		}
+		next := startHandOverJob(c, (holder.daemon+1+random.IntN(2))%len(c.addrs), file, end, random)
+		testwait.Until(t, func() bool {
+			waiters := c.list(next.daemon, "lock:work")
+			return next.hadTurn() || strings.Contains(waiters, fmt.Sprintf("process %d ", next.Process.Pid))
+		}, "the next job waits", next.describe)
+		working := holder.has("ready") && !holder.lost()
+		holder.end(c)
+		next.awaitWork(t, holder)
+		count.add(holder.ending, working && next.has("ready"))
+		if holder.ending.split {
+			c.heal()
+		}
+		holder.close()
+		holder = next
+	}
+}
+
+func (c *handOverCounts) add(e ending, worked bool) {
+	c.all.Add(1)
+	if !worked {
+		return
+	}
+	c.worked.Add(1)
+	if e.split {
+		c.splits.Add(1)
+	} else if e.cut {
+		c.cuts.Add(1)
+	}
 }
 
 // A handOverJob is "evensong lock" with a script that runs until its ending.
 type handOverJob struct {
 	*exec.Cmd
 	ending ending
+	daemon int
 	script string
 	cut    func() // the connection
 }
 
-func startHandOverJob(t *testing.T, addr, lock, file string, e ending, random *rand.Rand) *handOverJob {
-	steps := jobSteps
-	if e.signal == 0 && !e.cut {
+func startHandOverJob(c *jobCluster, daemon int, file string, e ending, random *rand.Rand) *handOverJob {
+	t, steps := c.t, jobSteps
+	if e.byItself() {
 		steps = steps[:len(steps)-1]
 	}
-	j := &handOverJob{ending: e, script: "exec 9>>$1; flock -n 9 || : >overlap\n"}
-	if e.signal == syscall.SIGKILL || e.cut && random.IntN(2) == 0 {
+	j := &handOverJob{ending: e, daemon: daemon, script: "exec 9>>$1; flock -n 9 || : >overlap\n"}
+	if e.signal == syscall.SIGKILL || (e.cut || e.split) && random.IntN(2) == 0 {
 		j.script += "trap '' TERM\n"
 	}
 	j.script += steps[random.IntN(len(steps))] + "\n" + steps[1+random.IntN(len(steps)-1)] + "\nawait return"
-	addr, j.cut = cuttable(t, addr)
-	j.Cmd = jobShell(t, addr, "", "-c", `ulimit -c 0; exec evensong lock "$@" 2>errors`,
-		"-", lock, "--", "sh", "-c", j.script, "-", file)
+	addr, cut := c.cuttable(daemon)
+	j.cut = cut
+	j.Cmd = jobShell(t, addr, "", slices.Concat([]string{"-c", `ulimit -c 0; exec "$@" 2>errors`, "-"}, c.enter,
+		[]string{"evensong", "lock", "work", "--", "sh", "-c", j.script, "-", file})...)
 	j.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the system does not stop the group of a session's leader
 	if err := j.Start(); err != nil {
 		t.Fatal(err)
@@ -125,9 +172,9 @@ func (j *handOverJob) has(file string) bool {
 }
 
 // hadTurn reports whether the job has begun to work, or has lost the lock before: a busy machine can stall the daemon.
-func (j *handOverJob) hadTurn() bool {
-	return j.has("ready") || strings.Contains(j.describe(), "was lost")
-}
+func (j *handOverJob) hadTurn() bool { return j.has("ready") || j.lost() }
+
+func (j *handOverJob) lost() bool { return strings.Contains(j.describe(), "was lost") }
 
 // describe returns the job's ending, script, state and errors. j may be nil.
 func (j *handOverJob) describe() string {
@@ -151,7 +198,7 @@ func (j *handOverJob) awaitWork(t *testing.T, before *handOverJob) {
 }
 
 // end applies the ending. The process has not been waited for, so its number is still that of this job.
-func (j *handOverJob) end() {
+func (j *handOverJob) end(c *jobCluster) {
 	e, pid := j.ending, j.Process.Pid
 	if e.group {
 		pid = -pid
@@ -159,9 +206,12 @@ func (j *handOverJob) end() {
 	if e.signal != 0 {
 		_ = syscall.Kill(pid, e.signal)
 	}
-	if e.cut {
+	switch {
+	case e.cut:
 		j.cut()
-	} else if e.signal == 0 {
+	case e.split:
+		c.isolate(j.daemon)
+	case e.byItself():
 		_ = os.WriteFile(filepath.Join(j.Dir, "return"), nil, 0o644)
 	}
 }
@@ -172,33 +222,4 @@ func (j *handOverJob) close() {
 		_ = j.Wait()
 		j.cut()
 	}
-}
-
-// cuttable returns another address of a daemon, and a function that cuts all connections through it forever.
-func cuttable(t *testing.T, addr string) (string, func()) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		for {
-			near, err := l.Accept()
-			if err != nil {
-				return
-			}
-			defer near.Close()
-			far, err := net.Dial("tcp", addr)
-			if err != nil {
-				return
-			}
-			defer far.Close()
-			pass := func(to, from net.Conn) {
-				_, _ = io.Copy(to, from)
-				to.Close()
-			}
-			go pass(near, far)
-			go pass(far, near)
-		}
-	}()
-	return l.Addr().String(), func() { l.Close() }
 }
