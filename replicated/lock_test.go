@@ -216,7 +216,7 @@ func TestLockGiveUp(t *testing.T) {
 	})
 }
 
-// TryLock and TryLead take what is free, and wait neither for a holder nor long for a majority.
+// TryLock and TryLead take a free lock. They fail at once if the lock has a holder, and time out without a majority.
 func TestTryLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)

@@ -14,7 +14,7 @@ import (
 // in the order in which they asked, and one wakes at a time. Turns only save work and make it fair: the conditions at
 // the daemons keep updates atomic.
 
-// turnTime is the longest turn. A function that blocks, or a call that never succeeds, delays the next one no longer.
+// turnTime limits a turn. A call that blocks or keeps failing delays the next call by at most this time.
 const turnTime = time.Second
 
 // turns has the lines of calls that wait for entries. The zero value is ready for use.

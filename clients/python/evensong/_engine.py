@@ -507,7 +507,7 @@ class _Engine:
             self._search = None
 
     def _advance(self, link: _Link, now: float) -> None:
-        """Does what is due. An Error means that another daemon may do better."""
+        """Checks the daemon, retransmits changes, and renews the lease. It raises Error to end the connection."""
         if self.closed and now > self._end:
             raise Error(Code.ILLEGAL_SESSION)
         needs = self._needs_session()
