@@ -17,9 +17,9 @@ from ._errors import _LOST, Code, Error
 from ._events import Event, Service
 from ._fork import _Owner
 from ._handshake import NULL, Auth, Handshake
-from ._roamer import Lost, Moved, RoamerEvent, _no_session, _Route
+from ._roamer import Lost, Moved, RoamerEvent, _no_session, _Route, _tolerate_loss
 from ._session import _Inbox
-from ._sockets import _CLOSE_TIMEOUT, _context, _no_daemon, _tls_error, _watch
+from ._sockets import _CLOSE_TIMEOUT, _context, _no_daemon, _opening, _tls_error, _watch
 
 
 async def _async_events(source: Union[AsyncSession, AsyncRoamer]) -> AsyncIterator[Any]:
@@ -174,7 +174,7 @@ async def _open(at: _Address, handshake: Handshake, context: Optional[ssl.SSLCon
         raise _tls_error(e) from e
     except (OSError, ValueError) as e:
         raise _no_daemon(at, e) from e
-    try:
+    with _opening(writer.close):
         writer.write(handshake.start())
         while not handshake.done:
             data = await reader.read(1 << 12)
@@ -182,12 +182,6 @@ async def _open(at: _Address, handshake: Handshake, context: Optional[ssl.SSLCon
                 raise Error(Code.CONNECTION_CLOSED, "the daemon closed the connection during the handshake")
             writer.write(handshake.feed(data))
         return AsyncSession(reader, writer, handshake)
-    except OSError as e:
-        writer.close()
-        raise _tls_error(e) from e
-    except BaseException:
-        writer.close()
-        raise
 
 
 class AsyncRoamer:
@@ -278,12 +272,9 @@ class AsyncRoamer:
         """Joins or leaves in the present session. If that is lost, the next one joins the right groups."""
         if self._closed:
             raise Error(Code.ILLEGAL_SESSION)
-        try:
-            if self._session is not None:
+        if self._session is not None:
+            with _tolerate_loss():
                 await request(self._session, group)
-        except Error as e:
-            if e.code != Code.CONNECTION_CLOSED:
-                raise
 
     async def _moved(self, moving: asyncio.Task[Moved]) -> Moved:
         """Waits for the next session. The task goes on if the caller does not wait until its end."""

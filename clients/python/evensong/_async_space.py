@@ -34,18 +34,6 @@ class AsyncTransaction(_Draft):
             self._read.setdefault((map, key), await self._data.entry(map, key))
         return self._get(map, key, default)
 
-    def put(self, map: str, key: str, value: Any) -> None:
-        """Sets a key."""
-        self._put(map, key, value)
-
-    def delete(self, map: str, key: str) -> None:
-        """Removes a key. It may be missing."""
-        self._delete(map, key)
-
-    def add(self, counter: str, delta: int = 1) -> None:
-        """Adds to a counter. A new counter begins at 0."""
-        self._add(counter, delta)
-
     async def count(self, counter: str) -> int:
         """Returns the value of a counter. It includes the changes of this transaction."""
         if counter not in self._counts:

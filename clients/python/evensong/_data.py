@@ -69,7 +69,8 @@ def _tolerate(outcome: str) -> Iterator[None]:
 
 
 class _Draft:
-    """The reads and changes of a transaction. Its subclasses ask the daemons."""
+    """The reads and changes of a transaction. A change needs no daemon, so it serves threads and asyncio alike. The
+    subclasses add the reads."""
 
     def __init__(self) -> None:
         self._read: dict[tuple[str, str], Optional[Entry]] = {}
@@ -77,13 +78,16 @@ class _Draft:
         self._changes: dict[tuple[str, str], dict[str, Any]] = {}
         self._sums: dict[str, int] = {}
 
-    def _put(self, map: str, key: str, value: Any) -> None:
+    def put(self, map: str, key: str, value: Any) -> None:
+        """Sets a key."""
         self._changes[_text("map", map), _text("key", key)] = {"do": "put", "map": map, "key": key, **_stored(value)}
 
-    def _delete(self, map: str, key: str) -> None:
+    def delete(self, map: str, key: str) -> None:
+        """Removes a key. It may be missing."""
         self._changes[_text("map", map), _text("key", key)] = {"do": "delete", "map": map, "key": key}
 
-    def _add(self, counter: str, delta: int) -> None:
+    def add(self, counter: str, delta: int = 1) -> None:
+        """Adds to a counter. A new counter begins at 0."""
         self._sums[counter] = self._sums.get(_text("counter", counter), 0) + _number("delta", delta)
 
     def _knows(self, map: str, key: str) -> bool:
@@ -116,18 +120,6 @@ class Transaction(_Draft):
         if not self._knows(map, key):
             self._read[map, key] = self._data.entry(map, key)
         return self._get(map, key, default)
-
-    def put(self, map: str, key: str, value: Any) -> None:
-        """Sets a key."""
-        self._put(map, key, value)
-
-    def delete(self, map: str, key: str) -> None:
-        """Removes a key. It may be missing."""
-        self._delete(map, key)
-
-    def add(self, counter: str, delta: int = 1) -> None:
-        """Adds to a counter. A new counter begins at 0."""
-        self._add(counter, delta)
 
     def count(self, counter: str) -> int:
         """Returns the value of a counter. It includes the changes of this transaction."""
@@ -218,12 +210,10 @@ class Data:
             more = answer.get("more", False)
             for e in answer["entries"]:
                 after = e["key"]
-                if "size" in e:  # a value too large for the list
-                    found = self.entry(map, after)
-                    if found is not None:
-                        yield found
-                else:
-                    yield _decode_entry(after, e)
+                # A value that is too large for the list has only its size there.
+                found = self.entry(map, after) if "size" in e else _decode_entry(after, e)
+                if found is not None:
+                    yield found
 
     def add(self, counter: str, delta: int = 1) -> int:
         """Adds to a counter, and returns its new value. A new counter begins at 0."""
@@ -255,7 +245,7 @@ class Data:
                 return session._request(request, until)
             except _Unanswered as e:
                 goes_on = self._session._give_up(session, e.why or Error(Code.CONNECTION_CLOSED, str(e)))
-                if request["do"] in ("put", "delete", "add", "transact"):
+                if request["do"] not in ("get", "list"):
                     raise UnknownOutcome("unknown", "%s; the change may have taken effect" % e) from e
                 if e.why is None:
                     raise DataError("unanswered", str(e)) from e

@@ -33,7 +33,7 @@ from ._native import (
     _NativeDecoder,
 )
 from ._roamer import _PAUSE
-from ._sockets import _context, _dial, _readable, _Secure, _tls_error, _watch
+from ._sockets import _context, _dial, _opening, _readable, _Secure, _watch
 from ._version import __version__
 
 # Seconds:
@@ -69,27 +69,18 @@ class _Link:
         self._out: queue.SimpleQueue[bytes] = queue.SimpleQueue()  # frames; an empty one ends the writer
         self.heard = time.monotonic()  # when the last byte came
         try:
-            _watch(sock)
-            if context is not None:
-                self._sock = _Secure(sock, context, at.host)
-                self._sock.handshake(lambda: None if until is None else max(until - time.monotonic(), 0.001))
-                sock.settimeout(timeout)
-            self._sock.sendall(self._hello(auth))
-            self.frames: list[tuple[int, bytes]] = []
-            self._welcome(until)
-            sock.settimeout(None)
-        except socket.timeout as e:
-            sock.close()
-            raise Error(Code.CONNECTION_CLOSED, "the daemon did not answer in time") from e
-        except OSError as e:
-            sock.close()
-            raise _tls_error(e) from e
+            with _opening(sock.close):
+                _watch(sock)
+                if context is not None:
+                    self._sock = _Secure(sock, context, at.host)
+                    self._sock.handshake(lambda: None if until is None else max(until - time.monotonic(), 0.001))
+                    sock.settimeout(timeout)
+                self._sock.sendall(self._hello(auth))
+                self.frames: list[tuple[int, bytes]] = []
+                self._welcome(until)
+                sock.settimeout(None)
         except (struct.error, ValueError, KeyError) as e:
-            sock.close()
             raise Error(Code.ILLEGAL_MESSAGE, "%s does not speak the Evensong protocol: %s" % (address, e)) from e
-        except BaseException:
-            sock.close()
-            raise
         threading.Thread(target=self._write, name="evensong.Space writes", daemon=True).start()
 
     @staticmethod

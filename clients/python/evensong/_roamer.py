@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import socket
 import ssl
@@ -19,7 +20,7 @@ from ._errors import Code, Error
 from ._events import Event, Service
 from ._fork import _Owner
 from ._handshake import NULL, Auth
-from ._session import Session, connect
+from ._session import Session, _receive_all, connect
 from ._sockets import _watch
 
 # Pauses between rounds of attempts to connect, in seconds: the first, and the longest.
@@ -223,13 +224,7 @@ class Roamer:
         raise _no_session(self._closed)
 
     def __iter__(self) -> Iterator[RoamerEvent]:
-        while True:
-            try:
-                yield self.receive()
-            except Error:
-                if self._closed:
-                    return
-                raise
+        return _receive_all(self.receive, lambda: self._closed)
 
     def disconnect(self) -> None:
         """Ends the session and the Roamer. It may be called more than once."""
@@ -258,12 +253,9 @@ class Roamer:
         session = self._session
         if self._closed:
             raise Error(Code.ILLEGAL_SESSION)
-        try:
-            if session is not None:
+        if session is not None:
+            with _tolerate_loss():
                 request(session, group)
-        except Error as e:
-            if e.code != Code.CONNECTION_CLOSED:
-                raise
 
     def _first(self) -> Union[Moved, Session, None]:
         """Returns what receive has to look at next. It takes a Moved, and leaves a session."""
@@ -336,6 +328,16 @@ class Roamer:
         if mine:
             session._abandon(why)
         return not self._closed
+
+
+@contextlib.contextmanager
+def _tolerate_loss() -> Iterator[None]:
+    """Ends a with block quietly if its session is lost."""
+    try:
+        yield
+    except Error as e:
+        if e.code != Code.CONNECTION_CLOSED:
+            raise
 
 
 def _no_session(closed: bool) -> Error:

@@ -12,7 +12,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Iterator, Sequence
-from typing import Any, Callable, Optional, Union
+from typing import Any, Callable, Optional, TypeVar, Union
 
 from ._address import _parse_address
 from ._arguments import _patience, _until
@@ -21,7 +21,7 @@ from ._errors import _LOST, Code, Error
 from ._events import Event, Message, Service
 from ._fork import _claim, _Owner
 from ._handshake import NULL, Auth, Handshake
-from ._sockets import _CLOSE_TIMEOUT, _context, _dial, _readable, _Secure, _send_frame, _tls_error
+from ._sockets import _CLOSE_TIMEOUT, _context, _dial, _opening, _readable, _Secure, _send_frame
 from ._values import _decode_answer
 
 
@@ -101,6 +101,20 @@ class _Inbox:
         return bool(number.startswith(_CALL))  # the others were abandoned
 
 
+_Received = TypeVar("_Received")
+
+
+def _receive_all(receive: Callable[[], _Received], closed: Callable[[], bool]) -> Iterator[_Received]:
+    """Returns events until the program closes their source. It raises Error if the source is lost."""
+    while True:
+        try:
+            yield receive()
+        except Error:
+            if closed():
+                return
+            raise
+
+
 class Session(_Frames):
     """A connection to a daemon. connect opens it.
 
@@ -176,13 +190,7 @@ class Session(_Frames):
         return True
 
     def __iter__(self) -> Iterator[Event]:
-        while True:
-            try:
-                yield self.receive()
-            except Error:
-                if self._closed:
-                    return
-                raise
+        return _receive_all(self.receive, lambda: self._closed)
 
     def disconnect(self) -> None:
         """Ends the session. Messages sent before are still delivered. The end of a with block calls disconnect. It
@@ -346,7 +354,7 @@ def connect(
         return left
 
     sock: Union[socket.socket, _Secure] = _dial(at, timeout)
-    try:
+    with _opening(sock.close):
         if context is not None and isinstance(sock, socket.socket):
             secure = _Secure(sock, context, at.host)
             secure.handshake(rest)
@@ -366,12 +374,3 @@ def connect(
         session = Session(sock, handshake)
         session._address = address
         return session
-    except socket.timeout as e:
-        sock.close()
-        raise Error(Code.CONNECTION_CLOSED, "the daemon did not answer in time") from e
-    except OSError as e:
-        sock.close()
-        raise _tls_error(e) from e
-    except BaseException:
-        sock.close()
-        raise

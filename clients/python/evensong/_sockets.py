@@ -10,6 +10,7 @@ import socket
 import ssl
 import threading
 import time
+from collections.abc import Iterator
 from typing import Callable, Optional, Union
 
 from ._address import _Address
@@ -76,6 +77,20 @@ def _tls_error(e: OSError) -> Error:
         if part in reason:
             return Error(code, "%s (%s)" % (text, e))
     return Error(Code.CONNECTION_CLOSED, str(e))
+
+
+@contextlib.contextmanager
+def _opening(close: Callable[[], None]) -> Iterator[None]:
+    """Surrounds a handshake. If that fails, it closes the connection, and turns an error of the socket into Error."""
+    try:
+        yield
+    except BaseException as e:
+        close()
+        if isinstance(e, socket.timeout):
+            raise Error(Code.CONNECTION_CLOSED, "the daemon did not answer in time") from e
+        if isinstance(e, OSError):
+            raise _tls_error(e) from e
+        raise
 
 
 class _Secure:
