@@ -36,6 +36,7 @@ from ._link import (
     _QUIET,
     _QUIET_WATCH,
     _SEARCH_TICK,
+    _SILENT,
     _STALLED,
     _TICK,
     _UNSENT,
@@ -128,6 +129,7 @@ class _Engine:
         self._why = "the program has no connection to a daemon"  # updates wait
         self._pinged: Optional[float] = None  # when the oldest ping without an answer was sent
         self._last_ping = 0.0
+        self._silent = False  # that ping is older than _SILENT
         self._served = 0.0  # when the daemon last had a majority
         self._waited = 0.0  # since when requests wait without any answer
         self._search: Optional[_Search] = None  # for a better daemon
@@ -179,15 +181,16 @@ class _Engine:
         if self.closed:
             raise self.over()
         if self._thread is None:
-            self._thread = threading.Thread(target=self._run, args=(patient,), name="evensong.Space", daemon=True)
-            self._thread.start()
+            thread = threading.Thread(target=self._run, args=(patient,), name="evensong.Space", daemon=True)
+            thread.start()
+            self._thread = thread  # last, so that the next call tries again after a failure
 
     def over(self) -> Error:
         return self._refusal or Error(Code.ILLEGAL_SESSION)
 
     def stalls(self) -> bool:
         """Reports whether changes are known to wait."""
-        return self._reported and not self.updates.commits
+        return self._silent or self._reported and not self.updates.commits
 
     async def wait(self, bell: _Bell, ready: Callable[[], object], until: Optional[float]) -> None:
         """Waits until ready is true, the time has come, or the space is closed. ready runs under the mutex."""
@@ -352,6 +355,9 @@ class _Engine:
 
     def _run(self, patient: bool) -> None:
         """Follows one daemon after the other. The caller does not hold the mutex."""
+        with self.mutex:
+            if self._thread is not threading.current_thread():
+                return  # an interrupt has ended start, and the next call starts another thread
         try:
             # The program prefers the first address.
             self._await_link(
@@ -471,6 +477,10 @@ class _Engine:
         busy = waits or self._needs_session()
         if self._pinged is not None and now - self._pinged > (_MUTE if busy else _SILENCE):
             raise Error(Code.CONNECTION_CLOSED, "the daemon does not answer")
+        silent = self._pinged is not None and now - self._pinged >= _SILENT
+        if silent and not self._silent:
+            self._ring_all()
+        self._silent = silent
         quiet = _QUIET if busy else _QUIET_WATCH if self._copies else link.interval
         if self._pinged is None and (now - link.heard >= quiet or now - self._last_ping >= link.interval / 3):
             self._pinged = self._last_ping = now

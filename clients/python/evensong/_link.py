@@ -6,6 +6,7 @@ Numbers in comments are sections of docs/wire/evensong-protocol.md."""
 from __future__ import annotations
 
 import contextlib
+import functools
 import queue
 import socket
 import ssl
@@ -41,6 +42,7 @@ _TICK = 0.25  # between checks of the time
 _SEARCH_TICK = 0.02  # the same while the program searches for a better daemon
 _QUIET, _QUIET_WATCH = 0.2, 1.5  # of silence until a ping; the second while the program only watches
 _DEAF = 0.45  # without an answer to it, until the program searches for a better daemon
+_SILENT = 1.5  # the same, until a single attempt at a lock gives up
 _MUTE = 3.0  # the same, until it gives up the connection in any case
 _ALONE = 0.2  # without a majority, until it searches
 _STALLED = 0.7  # without an answer to a request, until it searches
@@ -50,6 +52,14 @@ _UNSENT = 5.0  # until a call fails if no daemon accepts its change
 _ASK = 0.45  # between requests about the session
 # The most addresses of daemons that have left.
 _MOST_FORMER = 256
+
+
+def _start(name: str, run: Callable[[], None]) -> None:
+    """Starts a thread of a connection. If the system refuses it, the attempt to connect fails with Error."""
+    try:
+        threading.Thread(target=run, name=name, daemon=True).start()
+    except RuntimeError as e:
+        raise Error(Code.COULD_NOT_CONNECT, str(e)) from e
 
 
 class _Link:
@@ -81,7 +91,8 @@ class _Link:
                 sock.settimeout(None)
         except (struct.error, ValueError, KeyError) as e:
             raise Error(Code.ILLEGAL_MESSAGE, "%s does not speak the Evensong protocol: %s" % (address, e)) from e
-        threading.Thread(target=self._write, name="evensong.Space writes", daemon=True).start()
+        with _opening(sock.close):
+            _start("evensong.Space writes", self._write)
 
     @staticmethod
     def _hello(auth: Sequence[Auth]) -> bytes:
@@ -196,10 +207,19 @@ class _Search:
         self._errors: list[Optional[Error]] = [None] * len(addresses)
         self._link: Optional[_Link] = None
         self._over = False
-        for i, address in enumerate(addresses):
-            threading.Thread(
-                target=self._try, args=(i, address, i * head_start), name="evensong.Space connects", daemon=True
-            ).start()
+        self._unstarted = {i: functools.partial(self._try, i, a, i * head_start) for i, a in enumerate(addresses)}
+        self._start_threads()
+
+    def _start_threads(self) -> None:
+        """Starts a thread for each address that has none yet."""
+        for i, attempts in list(self._unstarted.items()):
+            try:
+                _start("evensong.Space connects", attempts)
+                del self._unstarted[i]
+            except Error as e:
+                with self._news:
+                    self._errors[i] = e
+                    self._news.notify_all()
 
     def _try(self, i: int, address: str, delay: float) -> None:
         with self._news:
@@ -226,6 +246,8 @@ class _Search:
 
     def take(self, timeout: float) -> Optional[_Link]:
         """Returns the connection, or None after a timeout. It returns early if no attempt is left."""
+        if self._longest_pause is not None and not self._over:
+            self._start_threads()
         with self._news:
             self._news.wait_for(lambda: self._over or self._longest_pause is None and all(self._errors), timeout)
             link, self._link = self._link, None

@@ -26,7 +26,7 @@ from ._native import _CANCEL
 from ._updates import _ephemeral_change, _Operation
 
 # The longest wait for the removal of an entry, in seconds: of a holder, and of a caller that has given up.
-_RELEASE, _RETREAT = 3.0, 1.0
+_RELEASE, _RETREAT = 3.0, 0.25
 # A shorter timeout leaves no time for an answer, so it asks for one attempt.
 _INSTANT = 0.01
 
@@ -176,7 +176,8 @@ class _Claim:
         engine.updates.withdraw(self._put)
         if self._put.number and self._removal is None and not engine.closed:
             now = time.monotonic()  # the engine forgets its lease as soon as the last roster is gone
-            self._patience = min(engine.until, now + _RELEASE) if self._taken else now + _RETREAT
+            retreat = 0 if engine.stalls() else _RETREAT
+            self._patience = min(engine.until, now + _RELEASE) if self._taken else now + retreat
             removal = _ephemeral_change(roster.name, self._key, None)
             removal.bell = self._bell
             engine.updates.submit(removal)

@@ -128,7 +128,7 @@ class Roamer:
         self._changed = threading.Condition()  # guards what follows
         self._session: Optional[Session] = None  # the present one
         self._line: deque[Union[Moved, Session]] = deque()  # for receive, in this order, up to the present session
-        self._moving = False  # a thread connects
+        self._mover: Optional[threading.Thread] = None  # the thread that connects
         self._refusal: Optional[Exception] = None  # the reason for giving up
         self._closed = False
         self._joining = threading.Lock()  # of _groups; joins and leaves reach the daemon in their order
@@ -275,9 +275,10 @@ class Roamer:
                 if self._refusal is not None:
                     refusal, self._refusal = self._refusal, None
                     raise refusal
-                if not self._moving:
-                    self._moving = True
-                    threading.Thread(target=self._move, name="evensong.Roamer", daemon=True).start()
+                if self._mover is None:
+                    mover = threading.Thread(target=self._move, name="evensong.Roamer", daemon=True)
+                    mover.start()
+                    self._mover = mover  # last, so that the next call tries again after a failure
                 left = None if until is None else until - time.monotonic()
                 if left is not None and left <= 0:
                     raise TimeoutError("no daemon has accepted a session in time" + self._route.why)
@@ -286,6 +287,9 @@ class Roamer:
 
     def _move(self) -> None:
         """Connects to the next daemon."""
+        with self._changed:
+            if self._mover is not threading.current_thread():
+                return  # an interrupt has ended _present, and the next call starts another thread
         try:
             while not self._closed:
                 address, pause = self._route.next()
@@ -303,7 +307,7 @@ class Roamer:
             self._refusal = e
         finally:
             with self._changed:
-                self._moving = False
+                self._mover = None
                 self._changed.notify_all()
 
     def _arrive(self, session: Session) -> None:

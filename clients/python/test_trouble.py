@@ -1,0 +1,138 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Calls while the daemon is silent, or while the system refuses another thread."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+import socket
+import threading
+import time
+import unittest
+import unittest.mock
+from collections.abc import Iterator
+
+import evensong
+import test_space
+from test_evensong import DAEMONS, WAIT
+from test_roamer import Proxy
+
+
+class SilentProxy(Proxy):
+    """Holds all bytes back while flows is not set. Its connections stay open."""
+
+    def __init__(self, test: unittest.TestCase) -> None:
+        self.flows = threading.Event()
+        self.flows.set()
+        super().__init__(test, DAEMONS[0], random.Random(), 0)
+        test.addCleanup(self.flows.set)
+
+    def copy(self, source: socket.socket, target: socket.socket, room: int) -> None:
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 16):
+                self.flows.wait()
+                target.sendall(data)
+        for sock in (source, target):
+            with contextlib.suppress(OSError):
+                sock.shutdown(socket.SHUT_RDWR)
+
+
+@contextlib.contextmanager
+def refuse_thread(name: str) -> Iterator[None]:
+    """Lets the next start of a thread with this name fail. The with block must try to start one."""
+    start, refusals = threading.Thread.start, [RuntimeError("can't start new thread")]
+
+    def refuse(thread: threading.Thread) -> None:
+        if thread.name == name and refusals:
+            raise refusals.pop()
+        start(thread)
+
+    with unittest.mock.patch.object(threading.Thread, "start", refuse):
+        yield
+    assert not refusals, name
+
+
+@unittest.skipUnless(DAEMONS, "EVENSONG_DAEMONS names no daemon")
+class TestTrouble(test_space.Spaces):
+    def silenced(self) -> tuple[evensong.Space, SilentProxy]:
+        """Returns a space whose only daemon has just fallen silent."""
+        proxy = SilentProxy(self)
+        s = self.space(proxy.address)
+        s.put("m", "k", 1)
+        proxy.flows.clear()
+        return s, proxy
+
+    def time_out(self, s: evensong.Space, timeout: float) -> float:
+        """Returns the seconds until lock gives up."""
+        began = time.monotonic()
+        with self.assertRaises(TimeoutError), s.lock("l", timeout):
+            self.fail("the lock is held without an answer")
+        return time.monotonic() - began
+
+    def test_one_attempt_ends_at_silence(self) -> None:
+        """timeout=0 waits neither for the end of the connection nor for the removal of its entry."""
+        s, proxy = self.silenced()
+        patient = unittest.mock.patch.multiple(evensong._locks, _UNSENT=WAIT, _RETREAT=WAIT)
+        with patient, unittest.mock.patch.object(evensong._engine, "_MUTE", 2 * WAIT):
+            self.assertLess(self.time_out(s, 0), WAIT)
+        proxy.flows.set()
+        s.add("c")  # it follows the removal
+        self.assertEqual(list(s.entries("lock:l")), [])
+        with s.lock("l", 0):
+            pass
+
+    def test_timeout_is_not_prolonged(self) -> None:
+        """The silence is too short to be noticed. One prompt attempt is enough, because the machine may be busy."""
+
+        def is_prompt() -> bool:
+            s, proxy = self.silenced()
+            seconds = self.time_out(s, 0.05)
+            proxy.flows.set()
+            return seconds < 1
+
+        self.assertTrue(any(is_prompt() for _ in range(5)))
+
+    def test_no_thread_for_the_first_call(self) -> None:
+        async def test() -> None:
+            s = evensong.AsyncSpace(DAEMONS[0])
+            try:
+                with refuse_thread("evensong.Space"), self.assertRaises(RuntimeError):
+                    await s.count("none")
+                self.assertEqual(await s.count("none"), 0)
+            finally:
+                await s.close()
+
+        asyncio.run(test())
+
+    def test_no_thread_for_the_first_connection(self) -> None:
+        async def test() -> None:
+            async with evensong.AsyncSpace(DAEMONS[0]):
+                self.fail("the space has connected without its threads")
+
+        for name in ("evensong.Space connects", "evensong.Space writes"):
+            with self.subTest(name), refuse_thread(name), self.assertRaisesRegex(evensong.Error, "new thread"):
+                asyncio.run(asyncio.wait_for(test(), WAIT))
+
+    def test_no_thread_for_the_next_connection(self) -> None:
+        for name in ("evensong.Space connects", "evensong.Space writes"):
+            proxy = SilentProxy(self)
+            s = self.space(proxy.address)
+            with self.subTest(name), refuse_thread(name):
+                proxy.pause()
+                proxy.paused = False
+                self.assertEqual(s.count("none"), 0)
+
+    def test_no_thread_for_a_move(self) -> None:
+        proxy = SilentProxy(self)
+        with evensong.roam([proxy.address]) as roamer:
+            proxy.pause()
+            proxy.paused = False
+            self.assertIsInstance(roamer.receive(WAIT), evensong.Lost)
+            with refuse_thread("evensong.Roamer"), self.assertRaises(RuntimeError):
+                roamer.receive(WAIT)
+            self.assertIsInstance(roamer.receive(WAIT), evensong.Moved)
+
+
+if __name__ == "__main__":
+    unittest.main()
