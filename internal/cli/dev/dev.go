@@ -65,7 +65,7 @@ func Run(ctx context.Context, o Options, out io.Writer) error {
 		return err
 	}
 	text, join := c.introduction(o)
-	p.say("%s", text)
+	p.introduce(text, c.links())
 	var wg sync.WaitGroup
 	for i := range names {
 		wg.Go(func() { c.keep(ctx, i, o.Restart, p) })
@@ -93,6 +93,15 @@ func Run(ctx context.Context, o Options, out io.Writer) error {
 
 // usualPorts are the ports in the manual.
 const usualPorts = "4803,4804,4805"
+
+// links are the addresses that the printer keeps in sight.
+func (c *cluster) links() []link {
+	return []link{
+		{"in a browser", c.page.address()},
+		{"slow motion", c.page.simulator()},
+		{"programs use", strings.Join(c.addresses(), ",")},
+	}
+}
 
 // introduction describes the cluster and the user's possible steps. join is the command that joins the group.
 func (c *cluster) introduction(o Options) (text, join string) {

@@ -37,7 +37,7 @@ var firstDaemon = regexp.MustCompile(`programs use +127\.0\.0\.1:(\d+)`)
 
 func (o *output) Write(b []byte) (int, error) { // the printer serializes
 	o.text.Write(b)
-	if m := firstDaemon.FindSubmatch(b); m != nil {
+	if m := firstDaemon.FindSubmatch(b); m != nil && len(o.port) == 0 { // dev repeats its addresses
 		o.port <- string(m[1])
 	}
 	return len(b), nil

@@ -74,7 +74,7 @@ func (g *playground) follow(ctx context.Context, line string) {
 	case err != nil:
 		g.p.strong("%v", err)
 	case what.verb == "help":
-		g.p.say("%s", help)
+		g.p.help()
 	case what.verb == "quit":
 		g.p.stop()
 	default:

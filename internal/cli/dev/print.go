@@ -33,6 +33,9 @@ type printer struct {
 	stop   func() // called when a line cannot be written
 
 	asks, does string // for the prompt: an open question to the user, and the step under way
+
+	links []link
+	rows  int // lines that the printer has written, from the first line of the last links on
 }
 
 // colors are the colors of the talkers.
@@ -82,6 +85,7 @@ func (p *printer) all(list []remark) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	width := p.width() - margin
+	var lines []string
 	for _, r := range list {
 		front := ""
 		for t, name := range talkers {
@@ -94,9 +98,13 @@ func (p *printer) all(list []remark) {
 			front += name + " "
 		}
 		for _, line := range wrap(r.text, width) {
-			p.write(front + " " + line)
+			lines = append(lines, front+" "+line)
 			front = strings.Repeat(" ", margin-1)
 		}
+	}
+	p.keepLinks(len(lines))
+	for _, line := range lines {
+		p.write(line)
 	}
 }
 
@@ -110,6 +118,7 @@ func wrap(text string, width int) (lines []string) {
 }
 
 func (p *printer) write(text string) {
+	p.rows += 1 + strings.Count(text, "\n")
 	if _, err := io.WriteString(p.w, text+"\n"); err != nil {
 		p.stop()
 	}

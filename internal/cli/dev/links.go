@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dev
+
+import (
+	"fmt"
+	"strings"
+)
+
+// link is an address of the demo, with its purpose.
+type link struct{ label, address string }
+
+// sightRows is the most lines from the links to the end of a remark. A terminal of 24 rows then has room for the
+// prompt, a step and a suggestion. A pipe gets the same lines, because its output often ends on a terminal too.
+const sightRows = 20
+
+// introduce writes the first text, which contains the links. The printer repeats them before they scroll away.
+func (p *printer) introduce(text string, links []link) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.write(text)
+	_, rest, _ := strings.Cut(text, links[0].address)
+	p.links, p.rows = links, 1+strings.Count(rest, "\n")
+}
+
+// help writes the user's steps. They fill half a terminal, so the links follow.
+func (p *printer) help() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.write(help)
+	p.writeLinks()
+}
+
+// keepLinks repeats the links if n more lines would push them out of sight. The caller holds the lock.
+func (p *printer) keepLinks(n int) {
+	if p.rows+n > sightRows {
+		p.writeLinks()
+	}
+}
+
+// writeLinks writes a line for each link. It omits a label that does not fit the screen. The caller holds the lock.
+func (p *printer) writeLinks() {
+	p.rows = 0
+	for _, l := range p.links {
+		line := fmt.Sprintf("  %-14s %s", l.label, l.address)
+		if width := p.width(); width > 0 && len(line) > width {
+			line = "  " + l.address
+		}
+		p.write(line)
+	}
+}
