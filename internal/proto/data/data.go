@@ -138,6 +138,7 @@ type State struct {
 	bytes         int    // size of all spaces
 	limit         int    // limit of the size of all spaces
 	spaceLimit    int    // limit of the size of one space
+	listedLimit   int    // limit of the changes that the delete of a range lists
 	sum           uint64 // see Sum
 	table         table
 	spaces        map[string]*space
@@ -172,8 +173,8 @@ type State struct {
 // New is the state before the first update. epoch is when the data began, in microseconds. Registrations depend on it,
 // so a number from earlier data names no client of these.
 func New(epoch Epoch) *State {
-	return &State{epoch: epoch, rules: 1, limit: DefaultBytes, spaceLimit: SpaceBytes, table: newTable(),
-		spaces: map[string]*space{}, owners: map[Owner]*owner{}}
+	return &State{epoch: epoch, rules: 1, limit: DefaultBytes, spaceLimit: SpaceBytes, listedLimit: listedBytes,
+		table: newTable(), spaces: map[string]*space{}, owners: map[Owner]*owner{}}
 }
 
 // Epoch returns the epoch for programs. It can differ from the epoch of the log: see versions.go.

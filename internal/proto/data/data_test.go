@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 // session is a client of a test, which numbers its operations.
@@ -264,13 +265,17 @@ func FuzzUpdate(f *testing.F) {
 		AppendRegister(nil, 1), AppendLeave(nil, 1), o.AppendAdd(nil, 1), o.AppendPut(nil, "k", nil), o.AppendDelete(nil, "k"),
 		o.AppendSwap(nil, "k", 1, nil), o.AppendRemove(nil, "k", 1), o.AppendCancel(nil), o.AppendDrop(nil),
 		all.AppendTransact(nil, checks, writes), all.AppendTransact(nil, nil, writes[:1]), all.AppendTransact(nil, checks[:1], writes[4:]),
-		AppendAttach(nil, 1, 2), AppendPart(nil, 1, 0), AppendLost(nil, 2, 9),
+		all.AppendTransact(nil, nil, []Write{expiring("m", "k", time.Second), {Do: WriteBreak, Kind: Map, Object: "lock:l", Key: "k"}}),
+		all.AppendTransact(nil, nil, []Write{DeletePrefix("m", "k")}), all.AppendTransact(nil, nil, []Write{DeleteSpace()}),
+		AppendTick(nil, 1, 0), AppendAttach(nil, 1, 2), AppendPart(nil, 1, 0), AppendLost(nil, 2, 9),
 	} {
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s := New(1000)
+		s.Apply(AppendRules(nil, 1+uint64(len(b)%2)))
 		c, other := enter(s, 1), enter(s, 2)
+		other.transact(nil, expiring("m", "e", time.Second), putEphemeral("lock:l", "k"))
 		other.transact(nil, put("m", "k", "v"), putEphemeral("m", "t"), Write{Do: WriteAppend, Kind: Log, Object: "l"}, Write{Do: WriteEphemeral, Kind: Log, Object: "l", Key: "a"})
 		if len(b) > 8 {
 			b = append(binary.BigEndian.AppendUint64(b[:1:1], uint64(c.Client)), b[9:]...) // of a client that there is
@@ -302,6 +307,8 @@ func FuzzRestore(f *testing.F) {
 	random(s, rand.New(rand.NewPCG(1, 1)), 50)
 	f.Add(slices.Concat(s.Snapshot()...))
 	f.Add(slices.Concat(New(1000).Snapshot()...))
+	leased, _ := withLeases(3, time.Second)
+	f.Add(slices.Concat(leased.Snapshot()...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if s, err := Restore([][]byte{b[:len(b)/3], nil, b[len(b)/3:]}); err == nil {
 			if c, err := Restore(s.Snapshot()); err != nil || c.At() != s.At() {

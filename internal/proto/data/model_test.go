@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"evensong/internal/testing/testseed"
 )
@@ -19,6 +20,8 @@ import (
 type model struct {
 	at      uint64
 	room    int
+	rules   uint64
+	clock   uint64
 	spaces  map[string]modelSpace
 	clients map[Registration]*modelClient
 	kept    map[uint64]uint64 // by owner
@@ -37,6 +40,7 @@ type modelEntry struct {
 	value   string
 	version uint64
 	client  Registration
+	ends    uint64 // by the clock; zero: never
 }
 
 type modelClient struct{ owner, since uint64 }
@@ -63,6 +67,9 @@ func (sp modelSpace) size(name string) int {
 			if n += size; e.client != 0 {
 				n += size
 			}
+			if e.ends != 0 {
+				n += leaseCost + len(name) + len(object) + len(key)
+			}
 		}
 	}
 	if len(sp) > 0 {
@@ -82,6 +89,9 @@ func (m *model) tidy() {
 
 func (m *model) transact(client Registration, name string, checks []Check, writes []Write) Outcome {
 	sp := m.spaces[name].clone()
+	if m.rules >= 2 && slices.ContainsFunc(writes, func(w Write) bool { return sp.refuses(client, w) }) {
+		return Refused
+	}
 	for _, c := range checks {
 		o := sp[c.Object]
 		switch {
@@ -95,9 +105,15 @@ func (m *model) transact(client Registration, name string, checks []Check, write
 		}
 	}
 	for _, w := range writes {
+		if w.Do > WriteTrim && m.rules < 2 || w.Do == WriteDeleteRange && len(writes) > 1 {
+			return Invalid
+		}
+		if w.Object == "" {
+			clear(sp)
+		}
 		o := sp[w.Object]
 		if o == nil {
-			if w.Do == WriteDelete || w.Do == WriteTrim {
+			if w.Do == WriteDelete || w.Do == WriteTrim || w.Do == WriteDeleteRange || w.Do == WriteBreak {
 				continue
 			}
 			o = &modelObject{kind: w.Kind, entries: map[string]modelEntry{}}
@@ -109,7 +125,7 @@ func (m *model) transact(client Registration, name string, checks []Check, write
 		if o.kind != w.Kind {
 			return WrongKind
 		}
-		if o.version == m.at || w.Do != WriteTrim && o.entries[w.Key].version == m.at {
+		if o.version == m.at || w.Do != WriteTrim && w.Do != WriteBreak && o.entries[w.Key].version == m.at {
 			return Invalid
 		}
 		switch w.Do {
@@ -120,12 +136,25 @@ func (m *model) transact(client Registration, name string, checks []Check, write
 		case WriteTrim:
 			maps.DeleteFunc(o.entries, func(key string, _ modelEntry) bool { return w.Key <= key && key < w.End })
 		case WriteEphemeral:
-			o.entries[w.Key] = modelEntry{string(w.Value), m.at, client}
+			o.entries[w.Key] = modelEntry{string(w.Value), m.at, client, 0}
+		case WriteExpiring:
+			o.entries[w.Key] = modelEntry{string(w.Value), m.at, 0, m.clock + 500 + uint64(w.TTL.Milliseconds())}
+		case WriteDeleteRange:
+			maps.DeleteFunc(o.entries, func(key string, _ modelEntry) bool { return inRange(key, w.Key, w.End) })
+		case WriteBreak:
+			if e := o.entries[w.Key]; e.client != 0 {
+				o.entries[fmt.Sprintf("!broken/%x", e.version)] = modelEntry{e.value, e.version, 0, m.clock + 500 + 3300}
+				delete(o.entries, w.Key)
+			}
 		default:
-			o.entries[w.Key] = modelEntry{string(w.Value), m.at, 0}
+			o.entries[w.Key] = modelEntry{string(w.Value), m.at, 0, 0}
 		}
 	}
-	if n := sp.size(name); n > m.room && n > m.spaces[name].size(name) {
+	reserve := m.rules >= 2 && !slices.ContainsFunc(writes, func(w Write) bool {
+		return !slices.Contains([]WriteVerb{WriteDelete, WriteTrim, WriteBreak}, w.Do) &&
+			(w.Do != WriteEphemeral || w.Kind != Map || w.Object != modelLock)
+	})
+	if n := sp.size(name); n > m.room && n > m.spaces[name].size(name) && !reserve {
 		return Full
 	}
 	anyEphemeral := m.ephemerals(client) > 0
@@ -136,6 +165,53 @@ func (m *model) transact(client Registration, name string, checks []Check, write
 		m.kept[c.owner] = m.at
 	}
 	return Done
+}
+
+// modelLock is the only roster of the test.
+const modelLock = "lock:l"
+
+func inRange(key, from, end string) bool { return from <= key && (end == "" || key < end) }
+
+// refuses reports whether a write would disturb a lock or a state machine.
+func (sp modelSpace) refuses(client Registration, w Write) bool {
+	if w.Object == modelLock && (w.Do == WritePut || w.Do == WriteExpiring) {
+		return true
+	}
+	for name, o := range sp {
+		if w.Object == "" && o.kind == Log {
+			return true
+		}
+		if name != modelLock || w.Object != "" && w.Object != name || w.Do == WriteBreak {
+			continue
+		}
+		for key, e := range o.entries {
+			held := e.client != 0 || e.ends != 0
+			if held && (w.Do == WriteDeleteRange && inRange(key, w.Key, w.End) ||
+				w.Do != WriteDeleteRange && key == w.Key && e.client != client) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// tick moves the clock if it shows seen, and an entry has a time to live.
+func (m *model) tick(seen uint64) {
+	for _, sp := range m.spaces {
+		for _, o := range sp {
+			for _, e := range o.entries {
+				if e.ends != 0 && seen == m.clock {
+					m.clock += 500
+				}
+			}
+		}
+	}
+	for _, sp := range m.spaces {
+		for _, o := range sp {
+			maps.DeleteFunc(o.entries, func(_ string, e modelEntry) bool { return e.ends != 0 && e.ends <= m.clock })
+		}
+	}
+	m.tidy()
 }
 
 func (m *model) endSession(client Registration) {
@@ -185,7 +261,7 @@ func (m *model) String() string {
 			fmt.Fprintf(&b, " %s: %v %d@%d", object, o.kind, o.count, o.version)
 			for _, key := range slices.Sorted(maps.Keys(o.entries)) {
 				e := o.entries[key]
-				fmt.Fprintf(&b, " %s=%s@%d/%x", key, e.value, e.version, e.client)
+				fmt.Fprintf(&b, " %s=%s@%d/%x until %d", key, e.value, e.version, e.client, e.ends)
 			}
 			b.WriteByte('\n')
 		}
@@ -214,7 +290,8 @@ func show(s *State) string {
 			}
 			fmt.Fprintf(&b, " %s: %v 0@0", object, kind)
 			s.scan(name, object, "", func(e entry) bool {
-				fmt.Fprintf(&b, " %s=%s@%d/%x", e.key, e.value, e.version, e.client)
+				fmt.Fprintf(&b, " %s=%s@%d/%x until %d", e.key, e.value, e.version, e.client,
+					s.spaces[name].lease(e.lease).deadline)
 				return true
 			})
 			b.WriteByte('\n')
@@ -240,7 +317,7 @@ func (c copies) apply(changes []Change, at uint64) error {
 	for _, x := range changes {
 		k := [3]string{x.Space, x.Object, string(x.Key)}
 		switch {
-		case x.Version != at:
+		case x.Version != at && !strings.HasPrefix(k[2], BrokenPrefix):
 			return fmt.Errorf("a change of %v has version %d in update %d", k, x.Version, at)
 		case x.End != nil:
 			maps.DeleteFunc(c, func(o [3]string, _ string) bool {
@@ -253,6 +330,14 @@ func (c copies) apply(changes []Change, at uint64) error {
 		}
 	}
 	return nil
+}
+
+// copyAgain replaces the keys of a range by those of the state.
+func (c copies) copyAgain(s *State, r *Range) {
+	maps.DeleteFunc(c, func(k [3]string, _ string) bool {
+		_, version := s.Value(k[0], k[1], k[2])
+		return version == 0 && k[0] == r.Space && r.contains([]byte(k[1]), []byte(k[2]))
+	})
 }
 
 func (c copies) compare(m *model) error {
@@ -329,9 +414,35 @@ func (w *modelTest) transaction() (checks []Check, writes []Write) {
 		default:
 		}
 		x.Object = object(x.Kind)
+		if x.Kind == Map && r.IntN(20) < 1+10*int(w.m.rules-1) {
+			w.vary(&x)
+		}
 		writes = append(writes, x)
 	}
+	if r.IntN(15) == 0 {
+		x := Write{Do: WriteDeleteRange, Kind: Map, Object: object(Map), Key: key()[:r.IntN(2)], End: key()[:r.IntN(2)]}
+		x.Object = []string{x.Object, x.Object, modelLock, ""}[r.IntN(4)]
+		if x.Object == "" {
+			x = DeleteSpace()
+		}
+		writes = append(writes[:r.IntN(10)/9], x)
+	}
 	return checks, writes
+}
+
+// vary gives a write of a map a time to live, or turns it to a lock.
+func (w *modelTest) vary(x *Write) {
+	switch w.r.IntN(12) {
+	case 0:
+		x.Object, x.Do = modelLock, WriteBreak
+	case 1:
+		x.Object, x.Do = modelLock, []WriteVerb{WriteRestore, WriteExpiring, WritePut, WriteDelete}[w.r.IntN(4)]
+	case 2, 3:
+		x.Object, x.Do = modelLock, WriteEphemeral
+	default:
+		x.Do = WriteExpiring
+	}
+	x.TTL = time.Duration(1+w.r.IntN(8000)) * time.Millisecond
 }
 
 // step applies one update. It fails if the answers differ.
@@ -379,12 +490,17 @@ func (w *modelTest) step() error {
 				}
 			}
 		}
+	case 6, 7:
+		seen := m.clock - 500*r.Uint64N(2)
+		a = w.s.Apply(AppendTick(nil, owner, seen))
+		m.tick(seen)
 	default:
 		checks, writes := w.transaction()
 		w.numbers[row]++
 		o := Operation{Client: row, Number: w.numbers[row], Confirmed: w.numbers[row] - 1, Space: fmt.Sprint("s", r.IntN(2))}
 		u := o.AppendTransact(nil, checks, writes)
-		if r.IntN(4) == 0 { // the older form of the same update
+		if writes[0].Do <= WriteTrim && (writes[0].Object != modelLock || writes[0].Do != WriteEphemeral) &&
+			r.IntN(4) == 0 { // the older form of the same update
 			o.Object, checks, writes = writes[0].Object, nil, writes[:1]
 			switch x := &writes[0]; x.Do {
 			case WritePut:
@@ -399,6 +515,9 @@ func (w *modelTest) step() error {
 		a = w.s.Apply(u)
 		want := m.transact(row, o.Space, checks, writes)
 		w.ended[want]++
+		if a.Unlisted != nil {
+			w.c.copyAgain(w.s, a.Unlisted)
+		}
 		if a.Answer.Outcome != want || len(a.Changes) > 0 && want != Done {
 			return fmt.Errorf("%v with %d changes, want %v: %+v %+v", a.Answer.Outcome, len(a.Changes), want, checks, writes)
 		}
@@ -437,14 +556,16 @@ func TestModel(t *testing.T) {
 			r: rand.New(rand.NewPCG(seed, 1)), s: New(1000), c: copies{}, numbers: map[Registration]uint64{}, ended: ended,
 			m: &model{room: 2000 + int(seed%3)*1500, spaces: map[string]modelSpace{}, clients: map[Registration]*modelClient{}, kept: map[uint64]uint64{}},
 		}
-		w.s.spaceLimit = w.m.room
+		w.m.at, w.m.rules = 1, 1+min(seed%4, 1)
+		w.s.Apply(AppendRules(nil, w.m.rules))
+		w.s.spaceLimit, w.s.listedLimit = w.m.room, 2*listedCost
 		for step := range 600 {
 			err := w.step()
 			if err == nil {
 				err = cmp.Or(w.c.compare(w.m), w.list(), w.s.CheckInvariants())
 			}
 			if got, want := show(w.s), w.m.String(); err != nil || got != want {
-				t.Fatalf("seed %d, step %d: %v\n%s\nwant\n%s", seed, step, err, got, want)
+				t.Fatalf("MODEL: seed %d, step %d: %v\n%s\nwant\n%s", seed, step, err, got, want)
 			}
 			if w.r.IntN(30) > 0 {
 				continue
@@ -457,11 +578,11 @@ func TestModel(t *testing.T) {
 			if err != nil || s.Sum() != sum || !slices.Equal(slices.Concat(s.Snapshot()...), slices.Concat(b...)) {
 				t.Fatalf("seed %d, step %d: restored: %v", seed, step, err)
 			}
-			s.spaceLimit = w.m.room
+			s.spaceLimit, s.listedLimit = w.s.spaceLimit, w.s.listedLimit
 			w.s = s
 		}
 	}
-	for _, o := range []Outcome{Done, Conflict, Full, WrongKind, Invalid} {
+	for _, o := range []Outcome{Done, Conflict, Full, WrongKind, Invalid, Refused} {
 		if testseed.Several() && ended[o] < 50*runs/20 {
 			t.Errorf("%d transactions ended with %v", ended[o], o)
 		}

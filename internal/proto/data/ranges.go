@@ -90,10 +90,10 @@ func (s *State) deleteRange(r *Range, present **object) Answer {
 	for _, *present = range objects {
 		r.scan(*present, func(e entry) bool {
 			listed += listedCost + len(e.key)
-			return listed <= listedBytes
+			return listed <= s.listedLimit
 		})
 	}
-	if listed > listedBytes {
+	if listed > s.listedLimit {
 		s.unlisted = r
 		s.dropLeasesIn(s.spaces[r.Space], r)
 	}

@@ -122,19 +122,20 @@ func whyHeld(o *object) string {
 // breakEntry takes an entry of a lock or an election from its program. A program that is cut off learns that only
 // when its session's lease ends. Until then, another entry with the same version keeps the next holder waiting.
 func (s *State) breakEntry(o *object, key []byte) {
-	p := o.entries.find(key)
-	old := o.entries.get(p)
-	if old.client == 0 {
+	held := o.entries.get(o.entries.find(key))
+	if held.client == 0 {
 		return
 	}
 	longest := s.SessionLease().Longest
 	ttl := longest + longest/10 // by the slowest clock
-	e := entry{key: fmt.Appendf(nil, "%s%x", BrokenPrefix, old.version), value: bytes.Clone(old.value), version: old.version}
-	s.remember(o, key, p)
-	s.delete(o, key, p, &old)
-	e.lease = s.grant(o.space, uint64(ttl.Milliseconds()))
-	p = o.entries.find(e.key)
-	old = o.entries.get(p)
+	e := entry{
+		key: fmt.Appendf(nil, "%s%x", BrokenPrefix, held.version), value: bytes.Clone(held.value), version: held.version,
+		lease: s.grant(o.space, uint64(ttl.Milliseconds())),
+	}
+	p := o.entries.find(e.key)
+	old := o.entries.get(p)
 	s.remember(o, e.key, p)
 	s.put(o, p, &old, &e)
+	s.remember(o, key, o.entries.find(key))
+	s.deleteKey(o, key) // last, because programs take their position from the last change
 }

@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func expiring(object, key string, ttl time.Duration) Write {
+	return Write{Do: WriteExpiring, Kind: Map, Object: object, Key: key, Value: []byte("value"), TTL: ttl}
+}
+
+// withLeases returns a state whose map "m" has n entries with a time to live. Their keys do not come in order.
+func withLeases(n int, ttl time.Duration) (*State, *session) {
+	s := New(1000)
+	s.Apply(AppendRules(nil, 2))
+	c := enter(s, 1)
+	for i := 0; i < n; {
+		var writes []Write
+		for ; i < n && len(writes) < MaxWrites; i++ {
+			writes = append(writes, expiring("m", fmt.Sprintf("key%07d", i*7919%n), ttl))
+		}
+		c.Confirmed = c.Number
+		c.transact(nil, writes...)
+	}
+	return s, c
+}
+
+// advanceClock applies ticks for a time, and returns the changes of each.
+func advanceClock(s *State, d time.Duration) (changes []int) {
+	for range d / TickTime {
+		changes = append(changes, len(s.Apply(AppendTick(nil, 1, s.Clock().Now)).Changes))
+	}
+	return changes
+}
+
+// A tick ends a bounded number of entries. Ticks that do not move the clock end the others.
+func TestTickIsBounded(t *testing.T) {
+	s, _ := withLeases(2500, time.Second)
+	changes := advanceClock(s, time.Second+TickTime)
+	for s.Clock().Overdue {
+		changes = append(changes, len(s.Apply(AppendTick(nil, 1, math.MaxUint64)).Changes))
+	}
+	want := []int{0, 0, 1000, 1000, 500}
+	if !slices.Equal(changes, want) || s.Clock() != (Clock{Now: 1500}) || s.Bytes() != 0 {
+		t.Errorf("TTL: ticks ended %v entries, want %v; %+v, %d bytes are left", changes, want, s.Clock(), s.Bytes())
+	}
+}
+
+// A program renews its entry in full data, as it can overwrite a permanent one.
+func TestRenewalNeedsNoRoom(t *testing.T) {
+	s, c := withLeases(1, time.Second)
+	s.Apply(AppendLimit(nil, uint64(s.Bytes())))
+	for _, x := range []struct {
+		write Write
+		want  Outcome
+	}{
+		{expiring("m", "key0000000", time.Hour), Done},
+		{expiring("m", "other", time.Hour), Full},
+		{DeletePrefix("m", "other"), Done},
+	} {
+		got := c.transact(nil, x.write).Answer.Outcome
+		if got != x.want || s.TTL("main", "m", "key0000000") != time.Hour || s.CheckInvariants() != nil {
+			t.Errorf("%+v: %v, want %v; %v", x.write, got, x.want, s.CheckInvariants())
+		}
+	}
+}
+
+// The entries of a frozen map stay, and do not keep the clock running.
+func TestFrozenLeases(t *testing.T) {
+	s, c := withLeases(3, time.Second)
+	c.transact(nil, expiring("sound", "k", 2*time.Second))
+	s.spaces["main"].objects["m"].entries.leaves[0] = nil // the first tick that ends an entry panics
+	advanceClock(s, 3*time.Second)
+	again, err := Restore(s.Snapshot())
+	if err != nil || s.CheckInvariants() != nil || s.Clock().Leases || again.Kind("main", "sound") != 0 {
+		t.Errorf("%v, %v, %+v:\n%s", err, s.CheckInvariants(), s.Clock(), show(s))
+	}
+	a := c.transact(nil, DeleteSpace()).Answer
+	if a.Outcome != Frozen || !strings.HasPrefix(string(a.Value), `"m": update`) {
+		t.Errorf("deleting the space: %v %s", a.Outcome, a.Value)
+	}
+}
+
+func TestPrefixEnd(t *testing.T) {
+	for prefix, want := range map[string]string{"": "", "a/": "a0", "ü": "\xc3\xbd", "a\xff": "b", "\xff\xff": ""} {
+		if got := PrefixEnd(prefix); got != want {
+			t.Errorf("PrefixEnd(%q) = %q, want %q", prefix, got, want)
+		}
+	}
+}
+
+// BenchmarkMillionLeases reports the longest update while a million entries with a time to live go.
+func BenchmarkMillionLeases(b *testing.B) {
+	for name, step := range map[string]func(*session){
+		"end":    func(c *session) { c.s.Apply(AppendTick(nil, 1, c.s.Clock().Now)) },
+		"delete": func(c *session) { c.transact(nil, DeletePrefix("m", "")) },
+	} {
+		b.Run(name, func(b *testing.B) {
+			var longest time.Duration
+			for b.Loop() {
+				b.StopTimer()
+				s, c := withLeases(1_000_000, time.Second)
+				if s.Len("main", "m") != 1_000_000 {
+					b.Fatalf("%d entries fit", s.Len("main", "m"))
+				}
+				b.StartTimer()
+				for s.Bytes() > 0 {
+					began := time.Now()
+					step(c)
+					longest = max(longest, time.Since(began))
+				}
+			}
+			b.ReportMetric(longest.Seconds()*1000, "ms/longest")
+		})
+	}
+}
