@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
 	"evensong/internal/testing/testseed"
@@ -33,6 +34,8 @@ type office struct {
 	}
 	refused int // writes of earlier holders
 }
+
+const officeLock = "lock:row"
 
 // locker is a program. It implements section 7 of evensong-protocol.
 type locker struct {
@@ -143,7 +146,7 @@ func (p *locker) frame(t frame.NativeType, body []byte) {
 		}
 		if p.copy == nil {
 			p.copy = map[string]uint64{}
-			p.c.push(frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 1, Kind: uint8(data.Map), Epoch: p.began, Position: p.position, Space: []byte("main"), Object: []byte("lock")}))
+			p.c.push(frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 1, Kind: uint8(data.Map), Epoch: p.began, Position: p.position, Space: []byte("main"), Object: []byte(officeLock)}))
 		}
 		p.send()
 		p.keep()
@@ -239,7 +242,7 @@ func (p *locker) act() {
 	if !p.commits || p.client == 0 || p.open != nil {
 		return
 	}
-	w := data.Write{Do: data.WriteEphemeral, Kind: data.Map, Object: "lock", Key: p.name}
+	w := data.Write{Do: data.WriteEphemeral, Kind: data.Map, Object: officeLock, Key: p.name}
 	if p.mine != 0 {
 		if !p.holds() || p.o.r.IntN(10) == 0 {
 			return
@@ -272,6 +275,20 @@ func (o *office) trouble() {
 	default:
 		p.c.hang(true)
 		p.c.dialLater(d / time.Duration(1+r.IntN(100)))
+	}
+}
+
+// breakLock takes the lock from its holder, which is often cut off and cannot learn that.
+func (o *office) breakLock() {
+	for _, p := range o.programs {
+		if !p.holds() {
+			continue
+		}
+		if o.r.IntN(2) == 0 {
+			p.c.hang(true)
+			p.c.dialLater(5 * time.Second)
+		}
+		o.w.hosts[o.r.IntN(len(o.w.hosts))].request(&dataserver.Request{Do: dataserver.DoBreak, Map: officeLock, Key: p.name})
 	}
 }
 
@@ -315,6 +332,10 @@ func runLocks(seed uint64) (turns, refused int, bad string) {
 	}
 	for range 12 {
 		w.at(time.Duration(r.Int64N(int64(end))), o.trouble)
+	}
+	w.replied = func(*dataserver.JSONReply) {}
+	for range 2 {
+		w.at(time.Duration(r.Int64N(int64(end/2))), o.breakLock)
 	}
 	w.endFaults(end)
 	before := o.turns

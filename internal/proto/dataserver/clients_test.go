@@ -53,6 +53,9 @@ type program struct {
 	more   uint64 // position of a change that another one belongs to
 }
 
+// ephemeralValue is the value of all ephemeral entries, and of no other.
+const ephemeralValue = "ephemeral"
+
 type open struct {
 	number uint64
 	update []byte
@@ -61,11 +64,13 @@ type open struct {
 type replicaOf struct {
 	object object
 	kind   data.Kind
-	since  uint64 // it must be at least this new
-	begun  bool
-	whole  bool
-	more   int // parts to ask for
-	keys   map[string]frame.NativeEntry
+	keyRange
+	marks bool
+	since uint64 // it must be at least this new
+	begun bool
+	whole bool
+	more  int // parts to ask for
+	keys  map[string]frame.NativeEntry
 }
 
 func (w *site) input(in Input) {
@@ -165,6 +170,9 @@ func (p *program) frame(typ frame.NativeType, body []byte) {
 			if p.more = 0; c == nil {
 				continue
 			}
+			if x.Ephemeral != (c.marks && string(x.Value) == ephemeralValue) {
+				t.Fatalf("change %+v of a copy with marks %t", x, c.marks)
+			}
 			if !c.begun || x.Position <= c.keys[string(x.Key)].Version {
 				t.Fatalf("change %+v of a copy with version %d", x, c.keys[string(x.Key)].Version)
 			}
@@ -213,7 +221,10 @@ func (w *site) compare() {
 			}
 			w.whole++
 			seen := 0
-			s.Scan(c.object.space, c.object.name, "", func(key, value []byte, version uint64) bool {
+			s.Scan(c.object.space, c.object.name, c.from, func(key, value []byte, version uint64) bool {
+				if c.end != "" && string(key) >= c.end {
+					return false
+				}
 				seen++
 				if e := c.keys[string(key)]; e.Version != version || !bytes.Equal(e.Value, value) {
 					w.t.Fatalf("copy %d has %q=%.20x/%d, want %.20x/%d", id, key, e.Value, e.Version, value, version)
@@ -244,6 +255,8 @@ func (w *site) object() object {
 	return object{"main", fmt.Sprint(w.r.IntN(4))}
 }
 
+func (w *site) rangeEnd() string { return fmt.Sprint(w.r.IntN(10))[:w.r.IntN(2)] }
+
 // commit answers questions, and applies the first n entries.
 func (w *site) commit(n int) {
 	for len(w.finds) > 0 && w.state != nil {
@@ -272,7 +285,7 @@ func (w *site) status(commits bool) {
 // begin lets the data begin anew.
 func (w *site) begin() {
 	w.epoch += 1 << 20
-	w.state, w.late = data.New(w.epoch), nil
+	w.state, w.late = data.New(w.epoch), [][]byte{data.AppendRules(nil, 2)}
 	for _, p := range w.clients {
 		for n := range p.reads {
 			p.reads[n] = 0 // asked for the old data, and served all the same
@@ -322,8 +335,15 @@ func (w *site) step() {
 		if w.r.IntN(4) == 0 {
 			c.since = w.m.State().At() + uint64(w.r.IntN(5))
 		}
+		if kind == data.Map && w.r.IntN(2) == 0 {
+			c.from, c.end = w.rangeEnd(), w.rangeEnd()
+		}
+		c.marks = w.r.IntN(2) == 0
 		p.copies[p.number] = c
-		w.input(Input{Kind: InputOpen, Conn: ConnID(p.id), Open: &Open{Copy: p.number, Kind: uint8(kind), Epoch: w.epoch, Position: c.since, Space: c.object.space, Object: c.object.name}})
+		w.input(Input{Kind: InputOpen, Conn: ConnID(p.id), Open: &Open{
+			Copy: p.number, Kind: uint8(kind), Epoch: w.epoch, Position: c.since,
+			Space: c.object.space, Object: c.object.name, From: c.from, End: c.end, Marks: c.marks,
+		}})
 	case 4:
 		if p != nil {
 			for _, id := range slices.Sorted(maps.Keys(p.copies)) {
@@ -375,7 +395,14 @@ func (w *site) step() {
 			o := data.Operation{Client: p.row, Number: p.last, Confirmed: 0, Space: "main", Object: w.object().name}
 			key := fmt.Sprint(w.r.IntN(12))
 			var u []byte
-			switch w.r.IntN(8) {
+			switch w.r.IntN(9) {
+			case 8:
+				x := data.Write{Do: data.WriteEphemeral, Kind: data.Map, Object: o.Object, Key: key, Value: []byte(ephemeralValue)}
+				if w.r.IntN(3) == 0 {
+					x = data.DeletePrefix(o.Object, w.rangeEnd())
+				}
+				o.Object = ""
+				u = o.AppendTransact(nil, nil, []data.Write{x})
 			case 0:
 				u = o.AppendAdd(nil, 1)
 			case 6, 7:
@@ -452,6 +479,45 @@ func TestClients(t *testing.T) {
 func FuzzClients(f *testing.F) {
 	f.Add(uint64(1), uint16(300))
 	f.Fuzz(func(t *testing.T, seed uint64, steps uint16) { crowd(t, seed, 20+int(steps%2000)) })
+}
+
+// A delete of very many keys sends no changes. The copies that have some of these keys begin again, before the answer.
+func TestLargeDelete(t *testing.T) {
+	w := &site{t: t, m: New(1 << 32), clients: map[uint64]*program{}}
+	p := &program{w: w, id: 1, copies: map[uint32]*replicaOf{}, asm: frame.NativeAssembly{Limit: 1 << 24}}
+	w.clients[1] = p
+	w.input(Input{Kind: InputConnOpened, Conn: 1})
+	w.begin()
+	w.commit(len(w.late))
+	o := data.Operation{Client: p.row, Space: "main"}
+	transact := func(writes ...data.Write) {
+		o.Number++
+		w.late = append(w.late, o.AppendTransact(nil, nil, writes))
+		w.commit(1)
+	}
+	for i := range 1500 {
+		transact(data.Write{Do: data.WritePut, Kind: data.Map, Object: "m", Key: fmt.Sprintf("%d/%01000d", i%5/4, i)})
+	}
+	settle := func() {
+		for p.askMore() || w.due {
+			w.input(Input{Kind: InputTime})
+		}
+	}
+	for i, keys := range []keyRange{{}, {"0/", "00"}, {"1/", ""}} {
+		p.copies[uint32(i)] = &replicaOf{object: object{"main", "m"}, kind: data.Map, keyRange: keys}
+		w.input(Input{Kind: InputOpen, Conn: 1, Open: &Open{
+			Copy: uint32(i), Kind: uint8(data.Map), Space: "main", Object: "m", From: keys.from, End: keys.end,
+		}})
+	}
+	settle()
+	transact(data.DeletePrefix("m", "0/"))
+	if p.copies[0].whole || p.copies[1].whole || !p.copies[2].whole {
+		t.Error("exactly the first two copies must begin again")
+	}
+	settle()
+	if n := len(p.copies[0].keys); n != 300 || !p.copies[0].whole || !p.copies[1].whole {
+		t.Errorf("the copy has %d keys, want 300", n)
+	}
 }
 
 // A daemon takes a snapshot from another one while many clients have copies. The copies begin again at once, but the

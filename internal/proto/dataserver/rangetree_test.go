@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/testing/testseed"
+)
+
+// TestRangeTree compares the tree with a sorted list.
+func TestRangeTree(t *testing.T) {
+	for seed := range testseed.Of(t, 3, 10) {
+		r := rand.New(rand.NewPCG(seed, 1))
+		key := func() string { return fmt.Sprint(10 + r.IntN(30))[:r.IntN(3)] }
+		var tree rangeTree[rangeID]
+		var list []rangeID
+		for range 2000 {
+			id := rangeID{keyRange{key(), key()}, r.Uint64N(2)}
+			i, found := slices.BinarySearchFunc(list, id, rangeID.compare)
+			switch {
+			case found != (tree.find(id) != nil):
+				t.Fatalf("seed %d: find(%v) is wrong", seed, id)
+			case found:
+				tree.remove(id)
+				list = slices.Delete(list, i, i+1)
+			default:
+				*tree.add(id) = id
+				list = slices.Insert(list, i, id)
+			}
+			k := key()
+			want := slices.DeleteFunc(slices.Clone(list), func(x rangeID) bool { return k < x.from || x.end != "" && k >= x.end })
+			got := tree.containing(nil, []byte(k))
+			same := slices.EqualFunc(got, want, func(a *rangeID, b rangeID) bool { return *a == b })
+			if !same || len(tree.root.all(nil)) != len(list) {
+				t.Fatalf("seed %d: %d ranges contain %q, want %v", seed, len(got), k, want)
+			}
+		}
+	}
+}
+
+// BenchmarkRangeTree finds the one of many prefixes that a key has.
+func BenchmarkRangeTree(b *testing.B) {
+	for _, n := range []int{1, 1000, 100000} {
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			var tree rangeTree[int]
+			for i := range n {
+				prefix := fmt.Sprintf("%06d/", i)
+				tree.add(rangeID{keyRange: keyRange{prefix, data.PrefixEnd(prefix)}})
+			}
+			key := fmt.Appendf(nil, "%06d/key", n/2)
+			var found []*int
+			for b.Loop() {
+				found = tree.containing(found[:0], key)
+			}
+		})
+	}
+}
