@@ -330,7 +330,7 @@ func (r *reader) entry() NativeEntry {
 type NativeChangeInfo struct {
 	Copy     uint32
 	More     bool   // the next CHANGE, perhaps of another copy, belongs to the last update; apply both together
-	Position uint64 // of the last change; computed, not sent
+	Position uint64 // the highest of the changes; computed, not sent
 	Changes  NativeChanges
 }
 
@@ -443,7 +443,7 @@ func ParseNativeChange(body []byte) (c NativeChangeInfo, fault NativeFault) {
 	c.More = flags != 0
 	start := r.b
 	for len(r.b) > 0 && r.fault == NativeFine {
-		c.Position = r.changed().Position
+		c.Position = max(c.Position, r.changed().Position) // the stand-in for a broken lock has an old one
 	}
 	c.Changes = NativeChanges(start)
 	return c, r.end()
