@@ -10,14 +10,15 @@ import (
 
 // A call waits for the daemons. The mutex of its space guards it until done is closed.
 type call struct {
-	object   *object       // the object whose copy must include the result; nil: none
-	touches  []string      // names of such objects, if there are several
-	reads    bool          // the call fails if that copy does not arrive
-	since    int           // tick at which the call began
-	finished bool          // err is final
-	err      error         // before the call begins: why it cannot
-	done     chan struct{} // closed when the call has finished; nil: no caller waits for this call alone
-	batch    *batch        // the batch of an asynchronous update, which Flush waits for
+	object     *object       // the object whose copy must include the result; nil: none
+	touches    []string      // names of such objects, if there are several
+	touchesAll bool          // all copies must include the result
+	reads      bool          // the call fails if that copy does not arrive
+	since      int           // tick at which the call began
+	finished   bool          // err is final
+	err        error         // before the call begins: why it cannot
+	done       chan struct{} // closed when the call has finished; nil: no caller waits for this call alone
+	batch      *batch        // the batch of an asynchronous update, which Flush waits for
 }
 
 // An operation is a call that updates an object. The daemons apply the operations of a client in the order of their

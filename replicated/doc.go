@@ -43,6 +43,7 @@
 //   - [Map.Peek] returns the value in the program's own copy. It never waits. The copy includes the program's own
 //     updates. Updates of other programs arrive in the copy a moment after they take effect.
 //   - [Map.Watch] yields the entries, and then each change.
+//   - [OpenPrefix] copies and watches only the keys with a prefix.
 //
 // # Update
 //
@@ -53,6 +54,8 @@
 //     another program.
 //   - [Space.Transact] changes several values at once.
 //   - [Map.PutEphemeral] puts an entry that is deleted when the program ends, however it ends.
+//   - [Map.PutTTL] puts an entry that is deleted after a time to live.
+//   - [Map.DeletePrefix], [Space.DeleteMap] and [Space.DeleteAll] delete many keys in one update.
 //
 // Methods whose names end in Async do not wait, so one goroutine can have thousands of updates under way. [Space.Flush]
 // waits for them, and returns their errors.

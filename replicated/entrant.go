@@ -123,6 +123,7 @@ func (m *entrant) standing() (s standing) {
 		s.entries, s.changed, err = m.look()
 		s.own = s.entries[m.key]
 	} else {
+		s.until = m.space.leaseWith(m.object, s.until)
 		s.own, s.first, s.changed, err = m.find(m.key)
 	}
 	s.ended = client != m.client || err != nil || s.own.version == 0

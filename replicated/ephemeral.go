@@ -4,9 +4,12 @@ package replicated
 
 import (
 	"context"
+	"maps"
 	"slices"
+	"strings"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
 )
 
 // PutEphemeral sets the value of a key for as long as this program runs. The entry is deleted when the program closes
@@ -14,9 +17,14 @@ import (
 // which ones run. The program renews its entries by itself.
 //
 // The entry survives the failure of a daemon, because the program connects to another one. A program that was cut off
-// for longer puts its entries again when it is back, unless another program has set the key. Any later Put or Update of
-// the key makes the entry an ordinary one. A program can have 10,000 ephemeral entries. To put many at once, use
-// [Space.Transact].
+// for longer puts its entries again when it is back, unless another program has set the key meanwhile.
+//
+// If another program replaces the entry with an ephemeral one, this program puts its entry again when the key is free.
+// So the entry outlasts a second instance of a service that starts and ends. This program must be connected when the
+// other entry comes, to a daemon newer than release 0.1.0.
+//
+// After any other put or update of the key, or a delete of the entry, the entry does not return. A program can have
+// 10,000 ephemeral entries. To put many at once, use [Space.Transact].
 func (m *Map[V]) PutEphemeral(ctx context.Context, key string, value V) error {
 	op := m.put(put, key, value)
 	op.makeEphemeral(op.value)
@@ -24,7 +32,9 @@ func (m *Map[V]) PutEphemeral(ctx context.Context, key string, value V) error {
 }
 
 // PutEphemeral is like Put, but the entry is deleted when this program ends. See [Map.PutEphemeral].
-func (t TxMap[V]) PutEphemeral(key string, value V) { t.put(data.WriteEphemeral, key, value) }
+func (t TxMap[V]) PutEphemeral(key string, value V) {
+	t.put(data.Write{Do: data.WriteEphemeral, Key: key}, value)
+}
 
 // makeEphemeral makes an operation put an entry that ends with the program's session.
 func (op *operation) makeEphemeral(value []byte) {
@@ -36,7 +46,59 @@ func (op *operation) makeEphemeral(value []byte) {
 type ephemeral struct {
 	value   []byte
 	version uint64
-	lost    bool // it ended with an earlier session, and returns
+	lost    bool    // it ended with an earlier session, and returns
+	copy    *object // that has the key; it may have ended; nil: there was none
+}
+
+// puts are the versions of the newest puts of a key that the program has seen, by any program.
+type puts struct {
+	ephemeral uint64
+	ordinary  uint64 // a daemon of release 0.1.0 marks no put as ephemeral
+}
+
+// trackPuts follows the keys of an operation's ephemeral entries. That begins before the answer, because the change of
+// a later put can come first. The caller holds the lock.
+func (s *Space) trackPuts(op *operation) {
+	for _, w := range op.writes {
+		p := place{w.Object, w.Key}
+		_, tracked := s.puts[p]
+		if w.Do == data.WriteEphemeral && !tracked {
+			s.puts[p] = puts{}
+		}
+	}
+}
+
+// untrackPuts stops following the keys that have no ephemeral entry of this program. The caller holds the lock.
+func (s *Space) untrackPuts() {
+	if len(s.puts) == len(s.ephemerals) {
+		return
+	}
+	writing := s.underWay()
+	maps.DeleteFunc(s.puts, func(p place, _ puts) bool { return s.ephemerals[p].version == 0 && !writing[p] })
+}
+
+// notePuts notes the puts of tracked keys. Their entries may be gone again before checkEphemerals looks at the copy.
+// The caller holds the lock.
+func (s *Space) notePuts(o *object, c *frame.NativeChangeInfo) {
+	if len(s.puts) == 0 {
+		return
+	}
+	_, marked := o.contents.(atomicContents)
+	if !marked {
+		return
+	}
+	for x := range c.Changes.All() {
+		seen, tracked := s.puts[place{o.name, string(x.Key)}]
+		switch {
+		case !tracked || x.Deleted:
+			continue
+		case x.Ephemeral:
+			seen.ephemeral = max(seen.ephemeral, x.Position)
+		default:
+			seen.ordinary = max(seen.ordinary, x.Position)
+		}
+		s.puts[place{o.name, string(x.Key)}] = seen
+	}
 }
 
 // noteEphemerals notes which entries are ephemeral after an operation of this program. The caller holds the lock.
@@ -46,46 +108,54 @@ func (s *Space) noteEphemerals(op *operation) {
 	}
 	for _, w := range op.writes {
 		p := place{w.Object, w.Key}
-		if !op.recreates || w.Do != data.WriteEphemeral {
+		switch {
+		case w.Do == data.WriteDeleteRange:
+			maps.DeleteFunc(s.ephemerals, func(p place, _ ephemeral) bool { return p.deletedBy(&w) })
+		case !op.recreates || w.Do != data.WriteEphemeral:
 			delete(s.ephemerals, p)
-			continue
-		}
-		s.ephemerals[p] = (ephemeral{value: w.Value, version: op.answer.version})
-		if len(s.ephemerals) == 1 {
-			s.sendKeepalive()
-			s.startTicking()
+		default:
+			s.ephemerals[p] = ephemeral{value: w.Value, version: op.answer.version, copy: s.findCopy(p)}
+			if len(s.ephemerals) == 1 {
+				s.sendKeepalive()
+				s.startTicking()
+			}
 		}
 	}
 }
 
-// checkEphemerals compares the ephemeral entries with the copies, and recreates the lost ones whose keys are free.
-// After a gap between two sessions, a missing entry has expired. Without a gap, it was deleted. The caller holds the
-// lock.
+// checkEphemerals compares the ephemeral entries with the copies, and recreates the lost or replaced ones whose keys
+// are free. After a gap between two sessions, a missing entry has expired. Without a gap, it was deleted. The caller
+// holds the lock.
 func (s *Space) checkEphemerals(gap bool) {
 	var writing map[place]bool
 	needed := map[*object]bool{}
 	for p, e := range s.ephemerals {
-		o := s.copyOf(p.object)
-		needed[o] = true
-		if o.state != following {
+		e.copy = s.copyFor(p, e.copy)
+		needed[e.copy] = true
+		if e.copy.state != following {
 			e.lost = e.lost || gap
 			s.ephemerals[p] = e
 			continue
 		}
 		s.view.RLock()
-		version := o.contents.(atomicContents).version(p.key)
+		version := e.copy.contents.(atomicContents).version(p.key)
 		s.view.RUnlock()
+		e.lost = e.lost && version != e.version
+		s.ephemerals[p] = e
 		if version == e.version {
-			e.lost = false
-			s.ephemerals[p] = e
 			continue
 		}
 		if writing == nil {
 			writing = s.underWay()
 		}
+		seen := s.puts[p]
+		replaced := seen.ephemeral > e.version
 		switch {
 		case writing[p]:
-		case version != 0 || !gap && !e.lost:
+		case seen.ordinary > e.version || version > seen.ephemeral: // an entry of unknown kind counts as ordinary
+			delete(s.ephemerals, p)
+		case version != 0: // the ephemeral entry of another program
+		case !gap && !e.lost && !replaced:
 			delete(s.ephemerals, p)
 		default:
 			e.lost = true
@@ -97,24 +167,40 @@ func (s *Space) checkEphemerals(gap bool) {
 		}
 	}
 	s.dropOwnCopies(needed)
+	s.untrackPuts()
 }
 
-// copyOf returns a copy of a map with ephemeral entries. If the program has closed the map, the space opens a copy of
-// its own. The caller holds the lock.
-func (s *Space) copyOf(name string) *object {
-	for _, o := range s.named[name] {
+// findCopy returns a copy of a map that can have an entry; nil: there is none. The caller holds the lock.
+func (s *Space) findCopy(p place) *object {
+	for _, o := range s.named[p.object] {
 		_, isMap := o.contents.(atomicContents)
-		if isMap {
+		if isMap && strings.HasPrefix(p.key, o.prefix) {
 			return o
 		}
 	}
-	o := &object{contents: newTable[struct{}](s.codec, &s.view), kind: data.Map, name: name}
+	return nil
+}
+
+// copyFor returns the copy for an ephemeral entry. last is the one that it had, or nil. If the program has closed the
+// map, the space opens a copy of its own, with the same prefix. The caller holds the lock.
+func (s *Space) copyFor(p place, last *object) *object {
+	if last != nil && last.err == nil {
+		return last
+	}
+	o := s.findCopy(p)
+	if o != nil {
+		return o
+	}
+	o = &object{contents: newTable[struct{}](s.codec, &s.view), kind: data.Map, name: p.object}
+	if last != nil {
+		o.prefix = last.prefix
+	}
 	s.attach(o)
 	s.ownCopies = append(s.ownCopies, o)
 	return o
 }
 
-// dropOwnCopies ends the copies that copyOf has opened, except the needed ones. The caller holds the lock.
+// dropOwnCopies ends the copies that copyFor has opened, except the needed ones. The caller holds the lock.
 func (s *Space) dropOwnCopies(needed map[*object]bool) {
 	s.ownCopies = slices.DeleteFunc(s.ownCopies, func(o *object) bool {
 		if !needed[o] {
@@ -132,6 +218,11 @@ func (s *Space) underWay() map[place]bool {
 			out[place{op.name, op.key}] = true
 			for _, w := range op.writes {
 				out[place{w.Object, w.Key}] = true
+				if w.Do == data.WriteDeleteRange {
+					for p := range s.ephemerals {
+						out[p] = out[p] || p.deletedBy(&w)
+					}
+				}
 			}
 		}
 	}

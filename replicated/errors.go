@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"evensong/client"
 	"evensong/internal/proto/data"
@@ -30,7 +31,8 @@ var (
 	// machine it means that Apply was 128 MiB of operations behind. Open it again.
 	ErrSlow = errors.New("the program is too slow")
 	// ErrLost means that the program lost a lock before the function of [Space.Lock] returned. It had no connection to
-	// a majority of the daemons for a lease (3 s with default timers), or was paused for so long.
+	// a majority of the daemons for a lease (3 s with default timers), or was paused for so long. Or an operator
+	// has broken the lock.
 	ErrLost = errors.New("lost; another program may have taken over")
 	// ErrHeld means that [Space.TryLock] or [Space.TryLead] has not called its function, because another call, of any
 	// program, holds the lock or leads.
@@ -65,9 +67,10 @@ var errClosed = fmt.Errorf("the program has closed the space: %w", client.ErrClo
 // errMapClosed is the error of the calls of a map after its last Close.
 var errMapClosed = fmt.Errorf("the program has closed the map: %w", client.ErrClosed)
 
-// failure returns the error for an outcome; nil if the operation took effect.
-func failure(outcome data.Outcome, text []byte) error {
-	switch outcome {
+// failure returns the error for the answer of an operation; nil if it took effect.
+func (op *operation) failure() error {
+	text := op.answer.value
+	switch op.answer.outcome {
 	case data.Done:
 		return nil
 	case data.Full:
@@ -79,6 +82,18 @@ func failure(outcome data.Outcome, text []byte) error {
 	case data.WrongKind:
 		return errors.New("an object of another kind has this name; use another name")
 	default:
-		return fmt.Errorf("the daemon refused the update: %v", outcome)
+		return fmt.Errorf("the daemon refused the update: %s", cmp.Or(string(text), op.whyRefused()))
 	}
+}
+
+// whyRefused explains an answer that has no sentence.
+func (op *operation) whyRefused() string {
+	isNew := func(w data.Write) bool { return w.Do.NeedsRules() > 1 }
+	switch {
+	case op.answer.outcome == data.Refused:
+		return "it would disturb a lock or a state machine"
+	case op.answer.outcome == data.Invalid && slices.ContainsFunc(op.writes, isNew):
+		return "its release has no times to live and no deletes of many keys; upgrade the daemons"
+	}
+	return op.answer.outcome.String()
 }

@@ -2,5 +2,26 @@
 
 package replicated
 
+import (
+	"context"
+
+	"evensong/internal/proto/data"
+)
+
 // IsLatest reports whether the program knows without its daemon that its copy of a map is as new as this call.
 func IsLatest[V any](s *Space, m *Map[V]) bool { return s.isLatest(m.object) }
+
+// Break takes a lock or an election from its holder, as an operator does. name is that of its map.
+func Break(ctx context.Context, s *Space, name string) error {
+	r, err := s.openRoster(ctx, name)
+	if err != nil {
+		return err
+	}
+	defer r.close()
+	if err := s.latest(ctx, r.object); err != nil {
+		return err
+	}
+	holder, _, _ := r.first()
+	_, err = s.transact(ctx, nil, []data.Write{{Do: data.WriteBreak, Kind: data.Map, Object: name, Key: holder.key}})
+	return err
+}

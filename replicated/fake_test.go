@@ -51,6 +51,8 @@ type fakeDaemon struct {
 	silent   bool // accepts, and does not answer
 	alone    bool // cannot reach the others
 	old      bool // a release without replicated data
+	plain    bool // release 0.1.0: it knows no flags of OPEN, and raises no rules
+	noCopies bool // answers no OPEN
 	lag      int  // updates that it applies later
 	state    *data.State
 	sessions map[*fakeSession]bool
@@ -72,6 +74,11 @@ type fakeCopy struct {
 	frame.NativeOpenInfo
 	following bool
 	rest      []frame.NativeEntries // parts that wait for MORE
+}
+
+// has reports whether a key is in the range of the copy.
+func (o *fakeCopy) has(key []byte) bool {
+	return bytes.Compare(o.From, key) <= 0 && (len(o.End) == 0 || bytes.Compare(key, o.End) < 0)
 }
 
 const began = 1_000_000
@@ -246,6 +253,9 @@ func (s *fakeSession) tell() {
 	if s.d.c.commits && !s.d.alone {
 		i.Flags |= frame.NativeDataCommits
 	}
+	if !s.d.plain {
+		i.Flags |= frame.NativeDataOpenFlags
+	}
 	s.send(frame.AppendNativeData(nil, &i))
 }
 
@@ -275,6 +285,9 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 		if d.c.drop > 0 {
 			d.c.drop--
 		} else if d.c.commits {
+			if !d.plain && data.NeedsRules(body) > d.state.Rules() {
+				d.c.commit(data.AppendRules(nil, data.Rules))
+			}
 			d.c.commit(body)
 		}
 	case frame.NativeRead:
@@ -290,6 +303,9 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 		o, _ := frame.ParseNativeOpen(body)
 		if s.opens[o.Copy] != nil {
 			d.c.t.Errorf("copy %d is open", o.Copy)
+		}
+		if d.plain && (o.Marks || len(o.From)+len(o.End) > 0) {
+			d.c.t.Errorf("a daemon of 0.1.0 gets flags in OPEN: %+v", o)
 		}
 		s.opens[o.Copy] = &fakeCopy{NativeOpenInfo: o}
 		d.answerOpens()
@@ -389,8 +405,9 @@ func (s *fakeSession) sendChanges(changes []data.Change) {
 	for i := len(changes) - 1; i >= 0; i-- { // the last one has the flag for the end
 		ch := &changes[i]
 		for _, o := range s.opens {
-			if o.following && string(o.Space) == ch.Space && string(o.Object) == ch.Object {
+			if o.following && string(o.Space) == ch.Space && string(o.Object) == ch.Object && o.has(ch.Key) {
 				c := frame.NativeChanged{Deleted: ch.Value == nil, Position: ch.Version, Key: ch.Key, Value: ch.Value}
+				c.Ephemeral = ch.Ephemeral && o.Marks
 				out = append(out, frame.AppendNativeChange(nil, 1, o.Copy, len(out) > 0, &c))
 			}
 		}
@@ -404,7 +421,7 @@ func (s *fakeSession) sendChanges(changes []data.Change) {
 func (d *fakeDaemon) answerOpens() {
 	for s := range d.sessions {
 		for _, o := range s.opens {
-			if o.following || o.Epoch == uint64(d.c.epoch) && o.Position > d.state.At() {
+			if d.noCopies || o.following || o.Epoch == uint64(d.c.epoch) && o.Position > d.state.At() {
 				continue
 			}
 			if k := d.state.Kind(string(o.Space), string(o.Object)); k != 0 && k != data.Kind(o.Kind) {
@@ -413,7 +430,7 @@ func (d *fakeDaemon) answerOpens() {
 				continue
 			}
 			o.following = true
-			o.rest = d.parts(string(o.Space), string(o.Object))
+			o.rest = d.parts(o)
 			s.part(o, frame.NativeCopyFirst)
 		}
 	}
@@ -440,10 +457,13 @@ var keys = func() (k []string) {
 }()
 
 // parts are the entries of an object, at most ten in a part.
-func (d *fakeDaemon) parts(space, object string) (parts []frame.NativeEntries) {
+func (d *fakeDaemon) parts(o *fakeCopy) (parts []frame.NativeEntries) {
 	var part frame.NativeEntries
 	n := 0
-	d.state.Scan(space, object, "", func(key, value []byte, version uint64) bool {
+	d.state.Scan(string(o.Space), string(o.Object), string(o.From), func(key, value []byte, version uint64) bool {
+		if !o.has(key) {
+			return false
+		}
 		part = part.Append(version, string(key), value)
 		if n++; n%10 == 0 {
 			parts, part = append(parts, part), nil

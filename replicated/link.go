@@ -14,11 +14,12 @@ import (
 
 // link is the part of a space that talks to the daemon. The mutex of the space guards it.
 type link struct {
-	conn    datalink.Conn // nil while the space has no connection
-	usable  bool          // the daemon has the epoch of our copies
-	commits bool          // the daemon is usable, and updates commit there
-	status  Status
-	silent  int // ticks since the last frame
+	conn      datalink.Conn // nil while the space has no connection
+	usable    bool          // the daemon has the epoch of our copies
+	commits   bool          // the daemon is usable, and updates commit there
+	openFlags bool          // the daemon knows ranges and marks in OPEN
+	status    Status
+	silent    int // ticks since the last frame
 
 	daemon    string // name of the present daemon
 	route     route
@@ -52,7 +53,8 @@ type link struct {
 
 	keepalive  keepalive
 	ephemerals map[place]ephemeral
-	ownCopies  []*object // of closed maps with ephemeral entries
+	puts       map[place]puts // for the keys of ephemerals, and of ephemeral puts under way
+	ownCopies  []*object      // of closed maps with ephemeral entries
 
 	objects map[uint32]*object
 	named   map[string][]*object // the same objects by name, without counters
@@ -107,7 +109,7 @@ func (h *handler) End() {
 		s.status = Status{Advice: "the program has no connection to a daemon"}
 	}
 	for _, o := range s.objects {
-		o.enter(idle) // the shown copy stays
+		s.enter(o, idle) // the shown copy stays
 	}
 }
 
@@ -172,7 +174,7 @@ func (s *Space) handleData(d *frame.NativeDataInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.forgetAddresses()
-	s.left = false
+	s.left, s.openFlags = false, d.Flags&frame.NativeDataOpenFlags != 0
 	s.status = Status{
 		Majority: d.Flags&frame.NativeDataCommits != 0, Flushed: d.Flags&frame.NativeDataOnDisk != 0, Advice: d.Sentence,
 	}

@@ -120,7 +120,7 @@ func openMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, nam
 		version = v.Version()
 	}
 	shape := shapeOf(version, reflect.TypeFor[M](), reflect.TypeFor[R]())
-	o := s.openMap(mapKey{name, reflect.TypeFor[*Object[M, Op, R]]()}, func() openMap {
+	o := s.openMap(mapKey{name, "", reflect.TypeFor[*Object[M, Op, R]]()}, func() openMap {
 		o := &Object[M, Op, R]{machineCopy: newMachineCopy(s, name, rules, version, shape), rules: rules}
 		if !s.closed {
 			s.work.Go(o.run)

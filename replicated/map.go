@@ -3,6 +3,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,12 +16,13 @@ import (
 )
 
 // Map is a map from strings to values that all programs of a space share. The program has a copy of it, which the
-// daemons keep up to date. [OpenMap] opens it. All methods may be called concurrently.
+// daemons keep up to date. [OpenMap] or [OpenPrefix] opens it. All methods may be called concurrently.
 //
 // Values that a method returns belong to the caller. Arguments are copied before a method returns.
 type Map[V any] struct {
 	space  *Space
 	name   string
+	names  []string // only name. An update touches all copies of the map
 	object *object
 	table  *table[V]
 	closed atomic.Bool // Close has ended the copy
@@ -31,8 +33,8 @@ type Map[V any] struct {
 
 // mapKey finds an open map.
 type mapKey struct {
-	name  string
-	value reflect.Type
+	name, prefix string
+	value        reflect.Type
 }
 
 type openMap interface{ base() *object }
@@ -54,25 +56,34 @@ func (m *Map[V]) base() *object { return m.object }
 //   - a field beside an embedded time.Time, whose method MarshalJSON stores only the time
 //   - an integer in any that a float64 would round, also a stored one that the update does not touch
 func OpenMap[V any](ctx context.Context, s *Space, name string) (*Map[V], error) {
-	err := checkName(name)
-	if err == nil {
-		err = statecodec.CheckEntries(s.codec, reflect.TypeFor[V]())
+	m, err := openKeys[V](ctx, s, name, "")
+	if err != nil {
+		return nil, fmt.Errorf("open map %q: %w", name, err)
 	}
-	if err == nil {
-		m := s.openMap(mapKey{name, reflect.TypeFor[V]()}, func() openMap {
-			t := newTable[V](s.codec, &s.view)
-			return &Map[V]{space: s, name: name, table: t, object: &object{contents: t, kind: data.Map, name: name}}
-		}).(*Map[V])
-		err = s.open(ctx, m.object)
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if err == nil {
-			m.opens++
-			return m, nil
-		}
+	return m, nil
+}
+
+// openKeys opens a copy of the keys of a map that begin with a prefix.
+func openKeys[V any](ctx context.Context, s *Space, name, prefix string) (*Map[V], error) {
+	err := cmp.Or(checkName(name), checkPrefix(prefix), statecodec.CheckEntries(s.codec, reflect.TypeFor[V]()))
+	if err != nil {
+		return nil, err
+	}
+	m := s.openMap(mapKey{name, prefix, reflect.TypeFor[V]()}, func() openMap {
+		t := newTable[V](s.codec, &s.view)
+		t.prefix = prefix
+		o := &object{contents: t, kind: data.Map, name: name, prefix: prefix}
+		return &Map[V]{space: s, name: name, names: []string{name}, table: t, object: o}
+	}).(*Map[V])
+	err = s.open(ctx, m.object)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil {
 		s.release(m.object, err)
+		return nil, err
 	}
-	return nil, fmt.Errorf("open map %q: %w", name, err)
+	m.opens++
+	return m, nil
 }
 
 // openMap finds or makes a map. The caller is a user of its object: it opens the object, and later releases it.
@@ -124,7 +135,10 @@ func (m *Map[V]) Peek(key string) (V, error) { return m.table.peek(key) }
 // Get returns the value of a key. It includes all updates, of any program, that ended before the call began. If there
 // is no such key, the error matches [ErrNotFound].
 func (m *Map[V]) Get(ctx context.Context, key string) (V, error) {
-	err := m.space.latest(ctx, m.object)
+	err := checkInside(m.object.prefix, key)
+	if err == nil {
+		err = m.space.latest(ctx, m.object)
+	}
 	if err == nil {
 		var v V
 		if v, err = m.table.peek(key); err == nil {
@@ -164,19 +178,24 @@ func (m *Map[V]) PeekAll() (map[string]V, error) {
 // put returns the operation that sets a key. A version makes it conditional.
 func (m *Map[V]) put(v verb, key string, value V) *operation {
 	b, err := m.encode(v, key, value)
-	return &operation{call: call{object: m.object, err: err}, verb: v, name: m.name, key: key, value: b}
+	return &operation{call: call{object: m.object, touches: m.names, err: err}, verb: v, name: m.name, key: key, value: b}
 }
 
 // encode returns the value for an operation that sets a key.
 func (m *Map[V]) encode(v verb, key string, value V) ([]byte, error) {
 	b, err := statecodec.Encode(m.space.codec, value)
 	if err == nil {
-		err = checkSize(key, b)
+		err = m.check(key, b)
 	}
 	if err != nil {
 		return nil, (&operation{verb: v, name: m.name, key: key}).wrap(err)
 	}
 	return b, nil
+}
+
+// check returns the reason why the program cannot write a key.
+func (m *Map[V]) check(key string, value []byte) error {
+	return cmp.Or(checkSize(key, value), checkInside(m.object.prefix, key))
 }
 
 func checkSize(key string, value []byte) error {
@@ -192,7 +211,8 @@ func checkSize(key string, value []byte) error {
 	return nil
 }
 
-// Put sets the value of a key. To change a value that depends on the old one, use Update.
+// Put sets the value of a key. The entry is permanent, also if it had a time to live. To change a value that depends on
+// the old one, use Update.
 func (m *Map[V]) Put(ctx context.Context, key string, value V) error {
 	return m.space.do(ctx, m.put(put, key, value))
 }
@@ -204,8 +224,8 @@ func (m *Map[V]) PutAsync(ctx context.Context, key string, value V) error {
 }
 
 func (m *Map[V]) remove(key string) *operation {
-	op := &operation{call: call{object: m.object}, verb: remove, name: m.name, key: key}
-	op.err = op.wrap(checkSize(key, nil))
+	op := &operation{call: call{object: m.object, touches: m.names}, verb: remove, name: m.name, key: key}
+	op.err = op.wrap(m.check(key, nil))
 	return op
 }
 
@@ -224,10 +244,15 @@ func (m *Map[V]) DeleteAsync(ctx context.Context, key string) error {
 //
 // If another program changes the key at the same moment, change runs again with the new value. So change must have no
 // effect except its result. If change returns an error, Update returns it, and the key stays as it is. To change
-// several keys together, use [Space.Transact].
+// several keys together, use [Space.Transact]. Like Put, Update makes an entry with a time to live permanent.
 //
 // Calls of Update and Transact in one program take turns on a key, in the order in which they asked.
 func (m *Map[V]) Update(ctx context.Context, key string, change func(V) (V, error)) (V, error) {
+	err := checkInside(m.object.prefix, key)
+	if err != nil {
+		var zero V
+		return zero, m.fail("update", key, err)
+	}
 	return m.update(ctx, key, change, m.space.now())
 }
 
@@ -300,7 +325,11 @@ func (m *Map[V]) UpdateAsync(ctx context.Context, key string, change func(V) (V,
 		return m.fail("update", key, errors.New("change is nil"))
 	}
 	s := m.space
-	if err := s.admit(ctx, m.object); err != nil {
+	err := checkInside(m.object.prefix, key)
+	if err == nil {
+		err = s.admit(ctx, m.object)
+	}
+	if err != nil {
 		return m.fail("update", key, err)
 	}
 	defer s.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
@@ -19,9 +20,11 @@ type object struct {
 	contents
 	kind         data.Kind
 	name         string
+	prefix       string // of the keys in the copy of a map
 	id           uint32 // names the copy in the session
 	state        copyState
 	follows      atomic.Bool // state is following. For reads without the lock
+	leaseSeen    time.Time   // end of the session's lease when the copy has stopped following
 	shown        bool        // the program has a copy; while it is not following, the copy is old
 	key          mapKey      // in Space.maps; zero: the program does not share the object
 	users        int         // of a shared object; it ends with the last one
@@ -55,10 +58,13 @@ const (
 	following                  // the copy is whole, and changes arrive
 )
 
-// enter changes the state. The caller holds the lock of the space.
-func (o *object) enter(s copyState) {
-	o.state = s
-	o.follows.Store(s == following && o.err == nil)
+// enter changes the state of an object. The caller holds the lock.
+func (s *Space) enter(o *object, state copyState) {
+	if o.state == following {
+		o.leaseSeen = s.keepalive.until
+	}
+	o.state = state
+	o.follows.Store(state == following && o.err == nil)
 }
 
 // open waits until the program has a copy.
@@ -102,8 +108,12 @@ func (s *Space) attach(o *object) {
 
 // sendOpen asks for a copy that is at least as new as the old one. The caller holds the lock.
 func (s *Space) sendOpen(o *object) {
-	o.enter(asked)
+	s.enter(o, asked)
 	i := frame.NativeOpenInfo{Copy: o.id, Kind: uint8(o.kind), Epoch: uint64(s.epoch), Position: s.position, Space: []byte(s.name), Object: []byte(o.name)}
+	if s.openFlags { // an older daemon would close the connection; it sends all keys
+		i.From, i.End = []byte(o.prefix), []byte(data.PrefixEnd(o.prefix))
+		_, i.Marks = o.contents.(atomicContents)
+	}
 	s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeOpen(b, &i) })
 }
 
@@ -168,6 +178,7 @@ func (s *Space) stopAll() {
 	s.sent, s.waiting, s.bytes, s.position = nil, nil, 0, 0
 	s.client, s.id, s.last, s.confirmed = 0, 0, 0, 0
 	clear(s.ephemerals)
+	clear(s.puts)
 	s.endSession()
 	s.unblockAsync()
 }
@@ -179,7 +190,7 @@ func (s *Space) handleCopy(c *frame.NativeCopyPart) {
 		s.mu.Unlock()
 		return
 	}
-	o.enter(building)
+	s.enter(o, building)
 	o.progress = s.tick
 	s.mu.Unlock()
 
@@ -187,7 +198,9 @@ func (s *Space) handleCopy(c *frame.NativeCopyPart) {
 		o.begin()
 	}
 	for e := range c.Entries.All() {
-		o.set(e.Key, e.Value, e.Version, false)
+		if o.covers(e.Key) {
+			o.set(e.Key, e.Value, e.Version, false)
+		}
 	}
 	last := c.Flags&frame.NativeCopyLast != 0
 	if last {
@@ -205,7 +218,10 @@ func (s *Space) handleCopy(c *frame.NativeCopyPart) {
 		return
 	}
 	s.position = max(s.position, c.Position)
-	o.enter(following)
+	s.enter(o, following)
+	if data.HasHolder(o.name) {
+		s.tellSession() // see leaseWith
+	}
 	o.shown = true
 	opening, settled := o.opening, o.awaitingCopy
 	o.opening, o.awaitingCopy = nil, nil
@@ -225,15 +241,18 @@ func (s *Space) handleChange(c *frame.NativeChangeInfo) {
 	var state copyState
 	if o != nil {
 		state = o.state
+		s.notePuts(o, c)
 	}
 	s.mu.Unlock()
 	if state >= building {
 		n := 0
 		for x := range c.Changes.All() {
-			o.set(x.Key, x.Value, x.Position, x.Deleted)
-			n++
+			if o.covers(x.Key) {
+				o.set(x.Key, x.Value, x.Position, x.Deleted)
+				n++
+			}
 		}
-		if state == following {
+		if state == following && n > 0 {
 			s.changes += n
 			if !o.changed {
 				o.changed = true
@@ -290,9 +309,16 @@ func (s *Space) incomplete(c *call) *object {
 	if o := c.object; o != nil && o.id != 0 && o.err == nil && o.state != following {
 		return o
 	}
+	if c.touchesAll {
+		for _, o := range s.objects {
+			if o.shown && o.state != following {
+				return o
+			}
+		}
+	}
 	for _, name := range c.touches {
 		for _, o := range s.named[name] {
-			if o.state != following {
+			if o.shown && o.state != following { // a first copy will include the result
 				return o
 			}
 		}

@@ -4,6 +4,8 @@ package replicated
 
 import (
 	"errors"
+	"fmt"
+	"maps"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -330,4 +332,62 @@ func sumOf(all map[string]int) (sum int) {
 		sum += n
 	}
 	return sum
+}
+
+// Programs put keys and delete prefixes through copies with different prefixes, while the daemons have faults. One
+// daemon is of release 0.1.0. Each copy of a program shows its updates at once, and only keys with its prefix.
+func TestPrefixCopies(t *testing.T) {
+	for seed := range testseed.Of(t, 6, 60) {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 3)
+			c.delay, c.daemons[1].plain = 10*time.Millisecond, true
+			c.commit(data.AppendRules(nil, data.Rules))
+			var work, faults sync.WaitGroup
+			stop := make(chan struct{})
+			for p := range uint64(3) {
+				s, own := c.open(), fmt.Sprint(p, "/")
+				defer s.Close()
+				all := []*Map[int]{openPrefix(t, s, own), openPrefix(t, s, own+"k0"), openPrefix(t, s, "")}
+				work.Go(func() { changePrefixes(t, rand.New(rand.NewPCG(seed, p)), own, all) })
+			}
+			faults.Go(func() { c.disturb(rand.New(rand.NewPCG(seed, 100)), stop) })
+			work.Wait()
+			close(stop)
+			faults.Wait()
+			c.catchUp()
+		})
+	}
+}
+
+// changePrefixes changes the keys that begin with own through the first copy, and compares all copies with a Go map.
+func changePrefixes(t *testing.T, r *rand.Rand, own string, all []*Map[int]) {
+	want := map[string]int{}
+	for i := range 80 {
+		time.Sleep(time.Duration(r.IntN(50)) * time.Millisecond)
+		key := own + keys[r.IntN(30)]
+		var err error
+		if r.IntN(10) > 0 {
+			want[key], err = i, all[0].PutTTL(t.Context(), key, i, time.Hour)
+		} else {
+			before, n := len(want), 0
+			maps.DeleteFunc(want, func(k string, _ int) bool { return k[:4] == key[:4] })
+			n, err = all[0].DeletePrefix(t.Context(), key[:4])
+			if err == nil && n != before-len(want) {
+				t.Errorf("%d keys were deleted, want %d", n, before-len(want))
+			}
+		}
+		if errors.Is(err, ErrUnknown) || errors.Is(err, ErrNoMajority) {
+			return
+		}
+		for _, m := range all {
+			got, _ := m.PeekAll()
+			part := maps.Clone(want)
+			maps.DeleteFunc(part, func(k string, _ int) bool { return !strings.HasPrefix(k, m.object.prefix) })
+			maps.DeleteFunc(got, func(k string, _ int) bool { return m.object.prefix == "" && !strings.HasPrefix(k, own) })
+			if !maps.Equal(got, part) || err != nil {
+				t.Errorf("the copy of %q has %v, want %v (%v)", m.object.prefix, got, part, err)
+				return
+			}
+		}
+	}
 }

@@ -67,7 +67,7 @@ func (r *roster) base() *object { return r.object }
 
 // openRoster returns when the program has a copy of a roster, which may be old. The caller closes it.
 func (s *Space) openRoster(ctx context.Context, name string) (*roster, error) {
-	r := s.openMap(mapKey{name, reflect.TypeFor[roster]()}, func() openMap {
+	r := s.openMap(mapKey{name, "", reflect.TypeFor[roster]()}, func() openMap {
 		r := newRoster()
 		r.space, r.object = s, &object{contents: r, kind: data.Map, name: name}
 		return r
@@ -182,8 +182,8 @@ func (r *roster) show() {
 	r.tell(anyEntry)
 }
 
-// apply applies a change. Changes come in the order of their versions, so the place of a ticket is at the end of the
-// line, or among the tickets of the same update. The caller holds the lock.
+// apply applies a change. The place of a ticket is usually at the end of the line. The stand-in for a broken entry has
+// that entry's version, and so takes its place. The caller holds the lock.
 func (r *roster) apply(t ticket) {
 	old := r.shown[t.key]
 	if ticketOf(old).version >= t.version {

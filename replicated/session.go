@@ -54,6 +54,17 @@ func (s *Space) sessionHolds() (client data.Registration, until time.Time, chang
 	return s.client, s.keepalive.until, s.keepalive.changed
 }
 
+// leaseWith cuts the end of a lease back while the copy of a lock is old. An operator may have broken the lock, and the
+// next holder then waits only for the leases from before that.
+func (s *Space) leaseWith(o *object, until time.Time) time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if o.state != following && o.leaseSeen.Before(until) {
+		return o.leaseSeen
+	}
+	return until
+}
+
 // sendKeepalive sends a KEEP, or repeats it. The answer says how long the session holds. The caller holds the lock.
 func (s *Space) sendKeepalive() {
 	k := &s.keepalive
@@ -79,6 +90,7 @@ func (s *Space) handleKept(r frame.NativeKeptInfo) {
 	if r.Request != k.request || k.asked.IsZero() || s.closed {
 		return
 	}
+	s.position = max(s.position, r.Position) // a later copy shows a lock that was broken before this lease
 	asked := k.asked
 	k.asked = time.Time{}
 	if r.Time == 0 {
@@ -130,6 +142,7 @@ func (s *Space) tellSession() {
 func (s *Space) advanceKeepalive() bool {
 	if !s.needsSession() {
 		s.dropOwnCopies(nil)
+		s.untrackPuts()
 		return false
 	}
 	if s.tick-s.keepalive.tick >= keepaliveTicks {

@@ -80,7 +80,7 @@ func Open(ctx context.Context, address, space string, opts ...Option) (*Space, e
 	s.tick = 1
 	s.holders.name = o.name
 	s.objects, s.named, s.awaited = map[uint32]*object{}, map[string][]*object{}, map[*object]bool{}
-	s.ephemerals = map[place]ephemeral{}
+	s.ephemerals, s.puts = map[place]ephemeral{}, map[place]puts{}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.dialOptions, s.route.given = o.client, addrs
 	c, err := s.connect(ctx)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -18,6 +19,7 @@ type table[V any] struct {
 	codec  Codec
 	shared bool // callers can have the same value
 	view   *view
+	prefix string // of all keys
 
 	shown atomic.Pointer[index[V]]
 
@@ -103,6 +105,9 @@ func (t *table[V]) peek(key string) (V, error) {
 		}
 	}
 	var zero V
+	if !strings.HasPrefix(key, t.prefix) {
+		return zero, checkInside(t.prefix, key)
+	}
 	return zero, ErrNotFound
 }
 
@@ -229,6 +234,7 @@ func (t *table[V]) compare(old, next *index[V]) {
 		}
 		t.tell(c)
 	}
+	t.endUpdate()
 }
 
 func (t *table[V]) stop(err error) {
@@ -244,6 +250,13 @@ func (t *table[V]) stop(err error) {
 func (t *table[V]) tell(c change[V]) {
 	for w := range t.watchers {
 		w.add(c)
+	}
+}
+
+// endUpdate tells the watchers that they have all changes of an update, or of a new copy. The caller holds the view.
+func (t *table[V]) endUpdate() {
+	for w := range t.watchers {
+		w.endUpdate()
 	}
 }
 

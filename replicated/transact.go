@@ -340,6 +340,10 @@ func (t TxMap[V]) get(key string) (v V, err error) {
 	if t.tx.err != nil {
 		return v, t.tx.err
 	}
+	err = checkInside(t.m.object.prefix, key)
+	if err != nil {
+		return v, err
+	}
 	if w := t.tx.find(t.m.name, key); w != nil {
 		if w.Do != data.WriteDelete {
 			return t.m.table.decode(w.Value)
@@ -368,9 +372,11 @@ func (t TxMap[V]) get(key string) (v V, err error) {
 
 // Put sets the value of a key. If the value cannot be stored, the transaction has no effect, and Transact returns the
 // error.
-func (t TxMap[V]) Put(key string, value V) { t.put(data.WritePut, key, value) }
+func (t TxMap[V]) Put(key string, value V) { t.put(data.Write{Do: data.WritePut, Key: key}, value) }
 
-func (t TxMap[V]) put(do data.WriteVerb, key string, value V) {
+// put completes a write with its map and its value, and adds it.
+func (t TxMap[V]) put(w data.Write, value V) {
+	key := w.Key
 	b, err := t.m.encode(put, key, value)
 	if err != nil {
 		t.tx.fail(err)
@@ -384,7 +390,8 @@ func (t TxMap[V]) put(do data.WriteVerb, key string, value V) {
 			return
 		}
 	}
-	t.tx.write(data.Write{Do: do, Kind: data.Map, Object: t.m.name, Key: key, Value: b})
+	w.Kind, w.Object, w.Value = data.Map, t.m.name, b
+	t.tx.write(w)
 }
 
 // Delete removes a key. Deleting a missing key is not an error.

@@ -69,6 +69,9 @@ func (s *Space) sendRegister() {
 
 // submit accepts an operation. The caller holds the lock.
 func (s *Space) submit(op *operation) {
+	if op.recreates {
+		s.trackPuts(op)
+	}
 	s.waiting = append(s.waiting, op)
 	s.bytes += op.size()
 	s.sendWaiting()
@@ -124,7 +127,7 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 		op.reads = true // the caller tries again, with the conflicting value
 		s.finishWhenVisible(&op.call, nil)
 	} else {
-		s.finishWhenVisible(&op.call, op.wrap(failure(op.answer.outcome, op.answer.value)))
+		s.finishWhenVisible(&op.call, op.wrap(op.failure()))
 	}
 	s.sendWaiting()
 	s.unblockAsync()
@@ -201,7 +204,7 @@ func (s *Space) giveUp(op *operation, why error) {
 	switch {
 	case op.finished:
 	case op.answered && op.answer.outcome != data.Conflict:
-		s.finish(&op.call, op.wrap(failure(op.answer.outcome, op.answer.value)))
+		s.finish(&op.call, op.wrap(op.failure()))
 	case op.answered:
 		s.finish(&op.call, op.wrap(why))
 	case op.number == 0:

@@ -103,6 +103,9 @@ func (t *table[V]) publish() {
 			t.tell(change[V]{c.slot.key, c.entry})
 		}
 	}
+	if len(t.watchers) > 0 {
+		t.endUpdate()
+	}
 	clear(t.changes)
 	t.changes = t.changes[:0]
 }

@@ -17,13 +17,15 @@ type Entry[V any] struct {
 	Value   V    // zero if the key was deleted
 	Deleted bool // the map no longer has the key
 	// Version is the position of the change among all updates. It is the same in all programs, and grows with each
-	// change of the key. If the key was deleted while the connection was lost, it is the position of the new copy.
+	// change of the key. If the key was deleted while the connection was lost, or with many thousands of others, it is
+	// the position of the new copy.
 	Version uint64
 	// Synced marks the end of the first entries in [Map.WatchSynced]. All other fields are zero then.
 	Synced bool
 }
 
-// maxBehind is how far a watcher can be behind, in bytes.
+// maxBehind is how far a watcher can be behind, in bytes. Its largest update does not count: one delete or one new copy
+// can be larger, and no loop could keep up with that.
 const maxBehind = 8 << 20
 
 // changeCost is the cost of a change beside its key and value.
@@ -36,23 +38,28 @@ type change[V any] struct {
 
 // A watcher collects changes for one loop. The view guards it.
 type watcher[V any] struct {
-	queue []change[V]
-	bytes int
-	err   error         // after the queue
-	ready chan struct{} // wakes the loop
+	queue   []change[V]
+	bytes   int           // of the queue
+	latest  int           // bytes of the update that is being added
+	largest int           // bytes of the largest update in the queue
+	err     error         // after the queue
+	ready   chan struct{} // wakes the loop
 }
 
 func (w *watcher[V]) add(c change[V]) {
 	if w.err != nil {
 		return
 	}
-	w.bytes += len(c.key) + len(c.entry.encoded) + changeCost
-	if w.bytes > maxBehind {
-		w.queue = nil
-		w.end(ErrSlow)
-		return
-	}
+	w.latest += len(c.key) + len(c.entry.encoded) + changeCost
 	w.queue = append(w.queue, c)
+}
+
+// endUpdate wakes the loop for the changes that add has taken, or ends it if it is too far behind.
+func (w *watcher[V]) endUpdate() {
+	w.bytes, w.largest, w.latest = w.bytes+w.latest, max(w.largest, w.latest), 0
+	if w.bytes-w.largest > maxBehind {
+		w.queue, w.err = nil, ErrSlow
+	}
 	w.wake()
 }
 
@@ -80,11 +87,11 @@ func (w *watcher[V]) wake() {
 //	}
 //
 // Watch waits as long as ctx allows, also while there is no majority. After a lost connection, several changes of a key
-// can arrive as one, and deleted keys arrive first. If a value is not of type V, the pair has its key and an error, and
-// the loop can continue.
+// can arrive as one, and deleted keys arrive first. The same holds after one update has deleted many thousands of keys.
+// If a value is not of type V, the pair has its key and an error, and the loop can continue.
 //
 // The loop ends without an error after [Map.Close] or [Space.Close]. Otherwise the last pair holds the error: the error
-// of ctx, [ErrStopped], or [ErrSlow] if the loop was more than 8 MiB behind.
+// of ctx, [ErrStopped], or [ErrSlow] if the loop was more than 8 MiB behind. The largest update does not count.
 func (m *Map[V]) Watch(ctx context.Context) iter.Seq2[Entry[V], error] { return m.watch(ctx, false) }
 
 // WatchSynced is like [Map.Watch], but also yields a mark between the first entries and the changes: an [Entry] with
@@ -134,7 +141,7 @@ func (m *Map[V]) watch(ctx context.Context, marked bool) iter.Seq2[Entry[V], err
 			mark = false
 			t.view.Lock()
 			err := w.err
-			changes, w.queue, w.bytes = w.queue, nil, 0
+			changes, w.queue, w.bytes, w.largest = w.queue, nil, 0, 0
 			t.view.Unlock()
 			if ctx.Err() != nil {
 				err, changes = ctx.Err(), nil

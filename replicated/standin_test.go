@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
+)
+
+// The stand-in for a broken entry has an old version. It comes first in line, and does not hold the position back.
+func TestStandIn(t *testing.T) {
+	s := newCluster(t, 1).open()
+	r, err := s.openRoster(t.Context(), "lock:l")
+	must(t, err, s.latest(t.Context(), r.object))
+	for _, changes := range [][]frame.NativeChanged{
+		{{Position: 10, Key: []byte("holder")}, {Position: 11, Key: []byte("waiter")}},
+		{{Position: 12, Key: []byte("holder"), Deleted: true}, {Position: 10, Key: []byte(data.BrokenPrefix + "a")}},
+	} {
+		b := frame.JoinNativeChange(frame.AppendNativeChange(nil, 1, r.object.id, false, &changes[0]), 0, false, &changes[1])
+		(&handler{s: s}).Frame(frame.NativeChange, b[frame.NativeHeaderSize:])
+	}
+	holder, _, _ := r.first()
+	if holder.key != data.BrokenPrefix+"a" || s.position != 12 {
+		t.Error(holder, s.position)
+	}
+}
+
+// A holder that gets leases, but no copy of the lock, cannot see a break. It stops before the stand-in ends.
+func TestBreakUnseen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		s, operator := c.open(), c.openAt("b")
+		defer s.Close()
+		defer operator.Close()
+		err := s.Lock(t.Context(), "l", func(ctx context.Context, _ Token) error {
+			c.change(func() { c.daemons[0].noCopies, c.daemons[1].down = true, true })
+			synctest.Wait()
+			c.cut(0)
+			must(t, Break(t.Context(), operator, "lock:l"))
+			time.Sleep(sessionTime)
+			if ctx.Err() == nil {
+				t.Error("the holder outlasts the stand-in")
+			}
+			return nil
+		})
+		if !errors.Is(err, ErrLost) {
+			t.Error(err)
+		}
+	})
+}

@@ -1,0 +1,46 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"evensong/internal/proto/data"
+)
+
+// PutTTL sets the value of a key for a time to live. After that time the daemons delete the entry, whether this program
+// runs or not. ttl must be above zero.
+//
+// The entry never ends early. It ends up to about 1 s and 1 % late, and time without a majority of the daemons does not
+// count. Another PutTTL of the key begins a new time. Put and Update make the entry permanent, also in a transaction.
+// To change a value and keep it from becoming permanent, use [TxMap.PutTTL].
+//
+// Only the daemons end entries. So [Map.Peek] can show an ended entry while the program has no connection.
+func (m *Map[V]) PutTTL(ctx context.Context, key string, value V, ttl time.Duration) error {
+	op := m.put(put, key, value)
+	if op.err == nil {
+		op.err = op.wrap(checkTTL(ttl))
+	}
+	op.writes = []data.Write{{Do: data.WriteExpiring, Kind: data.Map, Object: m.name, Key: key, Value: op.value, TTL: ttl}}
+	op.verb, op.value = transact, nil
+	return m.space.do(ctx, op)
+}
+
+// PutTTL is like Put, but the daemons delete the entry after a time to live. See [Map.PutTTL].
+func (t TxMap[V]) PutTTL(key string, value V, ttl time.Duration) {
+	err := checkTTL(ttl)
+	if err != nil {
+		t.tx.fail(t.m.fail("put", key, err))
+		return
+	}
+	t.put(data.Write{Do: data.WriteExpiring, Key: key, TTL: ttl}, value)
+}
+
+func checkTTL(ttl time.Duration) error {
+	if ttl <= 0 || ttl > data.MaxTTL {
+		return fmt.Errorf("the time to live is %v; use more than zero and at most 285 years, or Put for a permanent entry", ttl)
+	}
+	return nil
+}
