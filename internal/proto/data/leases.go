@@ -157,8 +157,7 @@ func (sp *space) firstLeased(id leaseID) (first []byte) {
 	return first
 }
 
-// dropLeasesIn is detachEntry and dropUnusedLeases for all entries in a range. It takes one pass over each table,
-// which is ten times as fast for a large range.
+// dropLeasesIn is detachEntry and dropUnusedLeases for all entries in a range. It takes one pass over each table.
 func (s *State) dropLeasesIn(sp *space, r *Range) {
 	var used []leaseID // sorted
 	sp.leased.removeIf(s.snapshots, func(row entry) bool {

@@ -105,7 +105,7 @@ func (m *model) transact(client Registration, name string, checks []Check, write
 		}
 	}
 	for _, w := range writes {
-		if w.Do > WriteTrim && m.rules < 2 || w.Do == WriteDeleteRange && len(writes) > 1 {
+		if w.Do > WriteTrim && m.rules < 2 || (w.Do == WriteDeleteRange || w.Do == WriteBreak) && len(writes) > 1 {
 			return Invalid
 		}
 		if w.Object == "" {
@@ -419,6 +419,9 @@ func (w *modelTest) transaction() (checks []Check, writes []Write) {
 		}
 		writes = append(writes, x)
 	}
+	if i := slices.IndexFunc(writes, func(x Write) bool { return x.Do == WriteBreak }); i >= 0 && r.IntN(4) > 0 {
+		return checks, writes[i : i+1]
+	}
 	if r.IntN(15) == 0 {
 		x := Write{Do: WriteDeleteRange, Kind: Map, Object: object(Map), Key: key()[:r.IntN(2)], End: key()[:r.IntN(2)]}
 		x.Object = []string{x.Object, x.Object, modelLock, ""}[r.IntN(4)]
@@ -558,7 +561,7 @@ func TestModel(t *testing.T) {
 		}
 		w.m.at, w.m.rules = 1, 1+min(seed%4, 1)
 		w.s.Apply(AppendRules(nil, w.m.rules))
-		w.s.spaceLimit, w.s.listedLimit = w.m.room, 2*listedCost
+		w.s.spaceLimit, w.s.listedLimit = w.m.room, 3*listedCost
 		for step := range 600 {
 			err := w.step()
 			if err == nil {

@@ -72,6 +72,8 @@ const (
 	listedBytes = 1 << 20
 	// listedCost is the cost of such a change beside its key.
 	listedCost = 32
+	// passGain is how many leases dropLeasesIn passes in the time that it takes to drop a single one.
+	passGain = 10
 )
 
 // deleteRange deletes a range. It is the only write of its transaction, so nothing undoes it. The value of the answer
@@ -86,22 +88,28 @@ func (s *State) deleteRange(r *Range, present **object) Answer {
 			return Answer{Outcome: WrongKind}
 		}
 	}
-	count, listed := 0, 0
+	count, listed, leased := 0, 0, 0
 	for _, *present = range objects {
 		r.scan(*present, func(e entry) bool {
 			listed += listedCost + len(e.key)
-			return listed <= s.listedLimit
+			if e.lease != 0 {
+				leased++
+			}
+			return true
 		})
 	}
 	if listed > s.listedLimit {
 		s.unlisted = r
+	}
+	inOnePass := s.unlisted != nil && leased > s.due.count/passGain
+	if inOnePass {
 		s.dropLeasesIn(s.spaces[r.Space], r)
 	}
 	for _, *present = range objects {
 		o := *present
 		count += o.entries.count
 		if s.unlisted != nil {
-			s.cutRange(o, r)
+			s.cutRange(o, r, inOnePass)
 		} else {
 			s.deleteEach(o, r)
 		}
@@ -124,13 +132,15 @@ func (s *State) deleteEach(o *object, r *Range) {
 	}
 }
 
-// cutRange deletes the entries of an object that are in a range, without changes. Their leases are gone already.
-func (s *State) cutRange(o *object, r *Range) {
+// cutRange deletes the entries of an object that are in a range, without changes. detached says that their leases are
+// gone already.
+func (s *State) cutRange(o *object, r *Range, detached bool) {
 	r.scan(o, func(e entry) bool {
 		s.grow(o.space, -o.sizeOf(&e))
-		if e.client != 0 {
-			s.untrackEphemeral(o, &e)
+		if detached {
+			e.lease = 0
 		}
+		s.untrack(o, &e)
 		return true
 	})
 	o.entries.cut([]byte(r.From), []byte(r.End), s.snapshots)

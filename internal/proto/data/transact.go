@@ -101,10 +101,10 @@ func (s *State) writeAll(u *update, r *binfmt.Reader, o **object, c *client) Ans
 		if r.Short || !w.isValid() || w.do.NeedsRules() > s.rules {
 			return Answer{Outcome: Invalid}
 		}
+		if (w.do == WriteDeleteRange || w.do == WriteBreak) && (writes > 1 || !r.Done()) {
+			return Answer{Outcome: Invalid}
+		}
 		if w.do == WriteDeleteRange {
-			if writes > 1 || !r.Done() {
-				return Answer{Outcome: Invalid}
-			}
 			return s.deleteRange(rangeOf(u, &w), o)
 		}
 		out := Done
@@ -265,7 +265,10 @@ func (s *State) frozenOf(u *update) []byte {
 		}
 	}
 	for range r.Uint16() {
-		w := readWrite(&r)
+		w := readWriteHead(&r)
+		if w.do.NeedsRules() <= s.rules { // older daemons read no arguments here, and must get the same text
+			w.readArguments(&r)
+		}
 		if why := of(w.object, w.kind); why != nil {
 			return why
 		}

@@ -58,7 +58,7 @@ const (
 	// WriteDeleteRange deletes a Range, from Key up to End. It must be the only write of its transaction.
 	WriteDeleteRange
 	// WriteBreak takes an ephemeral entry of a lock or an election from its program. An entry with BrokenPrefix keeps
-	// its place and its value for the length of a session's lease.
+	// its place and its value for the length of a session's lease. It must be the only write of its transaction.
 	WriteBreak
 	// WriteRestore is WritePut for an import. A roster takes it too, because data of rules 1 can have such entries.
 	WriteRestore
@@ -157,7 +157,16 @@ type write struct {
 }
 
 func readWrite(r *binfmt.Reader) write {
-	w := write{do: WriteVerb(r.Byte()), kind: Kind(r.Byte()), object: r.Name(), key: r.Take(int(r.Uint16()))}
+	w := readWriteHead(r)
+	w.readArguments(r)
+	return w
+}
+
+func readWriteHead(r *binfmt.Reader) write {
+	return write{do: WriteVerb(r.Byte()), kind: Kind(r.Byte()), object: r.Name(), key: r.Take(int(r.Uint16()))}
+}
+
+func (w *write) readArguments(r *binfmt.Reader) {
 	switch w.do {
 	case WriteExpiring:
 		w.ttl = r.Uint64()
@@ -170,7 +179,6 @@ func readWrite(r *binfmt.Reader) write {
 		w.delta = int64(r.Uint64())
 	case WriteDelete, WriteBreak:
 	}
-	return w
 }
 
 func (w *write) isValid() bool {

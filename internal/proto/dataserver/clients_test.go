@@ -566,3 +566,43 @@ func TestManyCopiesAgain(t *testing.T) {
 		t.Errorf("%d bytes for %d copies of 60 entries", bytes, clients)
 	}
 }
+
+// A holder whose lock was broken while it was away gets no lease before its new copy shows that.
+func TestLeaseWaitsForLockCopy(t *testing.T) {
+	s := withLock(2).s
+	holder := s.Registration(99)
+	o := data.Operation{Client: holder, Number: 1, Space: "locks"}
+	for i := range 100 { // more than the first part of a copy
+		o.Number++
+		wait := data.Write{Do: data.WriteEphemeral, Kind: data.Map, Object: "lock:l", Key: fmt.Sprintf("%01000d", i)}
+		s.Apply(o.AppendTransact(nil, nil, []data.Write{wait}))
+	}
+	m := New(1 << 32)
+	var fx Effects
+	var types []frame.NativeType
+	var input func(Input)
+	input = func(in Input) {
+		in.Now = time.Second
+		m.HandleInput(&in, &fx)
+		for _, f := range fx.Frames {
+			for b := f.Bytes; len(b) > 0; {
+				h, _ := frame.ParseNativeHeader(b)
+				types, b = append(types, h.Type), b[frame.NativeHeaderSize+h.Length:]
+			}
+		}
+		updates := fx.Updates
+		fx.Reset()
+		if len(updates) > 0 {
+			input(Input{Kind: InputEntries, Entries: updates})
+		}
+	}
+	input(Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000, Snapshot: s.Snapshot()})
+	input(Input{Kind: InputConnOpened, Conn: 1})
+	input(Input{Kind: InputOpen, Conn: 1, Open: &Open{Copy: 1, Kind: uint8(data.Map), Space: "locks", Object: "lock:l"}})
+	input(Input{Kind: InputKeepalive, Conn: 1, Client: holder})
+	early := slices.Contains(types, frame.NativeKept)
+	input(Input{Kind: InputTime})
+	if early || types[len(types)-1] != frame.NativeKept {
+		t.Errorf("the frames are %v; KEPT must follow the last part of the copy", types)
+	}
+}

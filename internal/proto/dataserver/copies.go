@@ -68,6 +68,20 @@ func (c *copying) audience() rangeID {
 	return id
 }
 
+// isPartialLock reports whether this is the copy of a lock or an election, and lacks parts.
+func (c *copying) isPartialLock() bool { return !c.whole && data.HasHolder(c.object.name) }
+
+// awaitsLock reports whether a client may still look at its old copy of a lock. It gets no lease meanwhile: an operator
+// may have broken the lock, and the next holder waits only for earlier leases.
+func (conn *connection) awaitsLock() bool {
+	for _, c := range conn.copies {
+		if c.isPartialLock() {
+			return true
+		}
+	}
+	return false
+}
+
 // overlaps reports whether a copy can have keys of a range.
 func (c *copying) overlaps(r *data.Range) bool {
 	return c.object.space == r.Space && (r.Object == "" || r.Object == c.object.name) &&
@@ -232,6 +246,7 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 	})
 	if c.whole {
 		p.Flags |= frame.NativeCopyLast
+		m.leases.news = m.leases.news || c.conn.keepalives > 0 // see awaitsLock
 	}
 	fx.frame(c.conn.id, frame.AppendNativeCopy(fx.buffer(frame.NativeSize(copyHead+len(p.Entries))), stream, &p))
 	m.part = p.Entries
@@ -258,6 +273,7 @@ func (m *Machine) endWrong(conn *connection, o object, is data.Kind) {
 func (m *Machine) drop(c *copying) {
 	delete(c.conn.copies, c.id)
 	m.copies--
+	m.leases.news = m.leases.news || c.isPartialLock()
 	if c.late {
 		m.late = slices.DeleteFunc(m.late, func(x *copying) bool { return x == c })
 		return

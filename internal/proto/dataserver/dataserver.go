@@ -125,9 +125,6 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		}
 		m.answerIndexed()
 		m.gateway.HandleEntries(in.Now, fx)
-		if m.leases.news {
-			m.answerAll(in.Now, fx)
-		}
 		m.watch(in.Now, fx)
 		m.openLate(fx)
 		m.limit.propose(m, fx)
@@ -158,6 +155,9 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		}
 	default:
 		panic("dataserver: impossible input")
+	}
+	if m.leases.news {
+		m.answerAll(in.Now, fx)
 	}
 	m.proposeTick(in.Now, fx)
 	m.flush(fx)

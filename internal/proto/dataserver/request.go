@@ -182,6 +182,9 @@ func (r *Request) parse(b []byte) error {
 	if err := checkDecoded(b, r.names()...); err != nil {
 		return err
 	}
+	if r.All && hasEmptyName(b) {
+		return errors.New(`"space" or "map" is empty; name the map to delete, or omit "map" to delete the whole space`)
+	}
 	if r.Space == "" {
 		r.Space = DefaultSpace
 	}

@@ -3,9 +3,11 @@
 package dataserver
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"evensong/internal/proto/data"
@@ -54,6 +56,15 @@ func (r *Request) checkOptions() error {
 		return errors.New(`delete needs a "map" and a "prefix" that is not empty; to delete all keys, set "all" to true`)
 	}
 	return nil
+}
+
+// hasEmptyName reports whether a request has the field "space" or "map" without a name, as from an unset variable.
+func hasEmptyName(request []byte) bool {
+	var fields struct{ Space, Map json.RawMessage }
+	_ = json.Unmarshal(request, &fields) // the caller has read it
+	return slices.ContainsFunc([]json.RawMessage{fields.Space, fields.Map}, func(name json.RawMessage) bool {
+		return string(name) == `""` || string(name) == "null"
+	})
 }
 
 // prefix returns the beginning of the keys or names that the request is about.

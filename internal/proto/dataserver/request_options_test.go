@@ -68,6 +68,8 @@ func TestRangeRequests(t *testing.T) {
 		`{"do":"delete","map":"n","all":true}`, `"wrong kind"`,
 		`{"do":"delete","map":"m","prefix":"a/"}`, `"deleted":3}`,
 		`{"do":"delete","map":"other","all":true}`, `"deleted":0}`,
+		`{"do":"delete","space":"main","map":"","all":true}`, `"invalid"`,
+		`{"do":"delete","space":"","all":true}`, `"invalid"`,
 		`{"do":"delete","all":true}`, `"deleted":3}`,
 		`{"do":"spaces"}`, `"entries":[{"space":"locks"`,
 		`{"do":"list"}`, `"entries":[]`,

@@ -80,7 +80,7 @@ type leases struct {
 	connected int                          // counts the leases with a connection
 	checks    checks                       // one or more for each client
 	waiting   []*lease                     // leases with unanswered KEEPs
-	news      bool                         // an attach or keepalive of this owner was applied
+	news      bool                         // waiting KEEPs may have an answer
 
 	owners        map[data.Owner]seen // other owners, at the last look
 	lastKeepalive uint64              // State.LastKeepalive at that time
@@ -248,6 +248,9 @@ func (m *Machine) answerKeepalives(now time.Duration, c *lease, fx *Effects) {
 		return
 	}
 	for len(c.keepalives) > 0 && l.isFresh(l.began, c.keepalives[0].at) && now < l.began+l.length {
+		if c.keepalives[0].conn.awaitsLock() {
+			return
+		}
 		// The client counts from the time when it sent the KEEP, which was before the KEEP arrived.
 		asked := c.keepalives[0].at
 		left := l.length - max(asked-l.began, 0)
