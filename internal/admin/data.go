@@ -46,6 +46,10 @@ type DataRequest struct {
 	Limit           int     // list: entries
 	Stale           bool    // get and list: the daemon's own copy, however old it is
 	Raw             bool    // get, list and put: values keep all their bytes
+
+	TTL    time.Duration // put: the entry ends after this time; zero: it is permanent
+	Prefix string        // list and delete: only keys that begin with it; in the list of a space, only such names
+	All    bool          // delete: the whole map, and without Map the whole space
 }
 
 // DataAnswer is the answer.
@@ -59,6 +63,7 @@ type DataAnswer struct {
 var dataErrors = map[string]string{
 	"not found": CodeNotFound, "invalid": CodeInvalid, "too large": CodeTooLarge, "conflict": CodeConflict, "wrong kind": CodeConflict, "frozen": CodeConflict,
 	"full": CodeFull, "busy": CodeUnavailable, "no majority": CodeUnavailable, "unknown": CodeUnknown,
+	"refused": CodeRefused,
 }
 
 func (s *Server) handleData(mux *http.ServeMux) {
@@ -132,6 +137,12 @@ func dataRequest(w http.ResponseWriter, r *http.Request) (d DataRequest, err err
 	switch {
 	case d.Map == "" && r.Method == http.MethodPost:
 		d.Do = DataTransact
+	case d.Key == "" && r.Method == http.MethodDelete:
+		if !r.URL.Query().Has("prefix") && !r.URL.Query().Has("all") {
+			w.Header().Set("Allow", http.MethodGet)
+			return d, &Error{Code: CodeMethod, Text: "the path has no key", Next: manyKeysAdvice}
+		}
+		d.Do = DataDelete
 	case d.Key == "":
 		if !methodIs(w, r, http.MethodGet) {
 			return d, errAnswered
@@ -153,7 +164,7 @@ func dataRequest(w http.ResponseWriter, r *http.Request) (d DataRequest, err err
 			return d, &Error{Code: CodeMethod, Text: fmt.Sprintf("this path does not support %.20s", r.Method), Next: "use GET, PUT or DELETE"}
 		}
 	}
-	if err := d.readOptions(r); err != nil {
+	if err := cmp.Or(d.readOptions(r), d.readTTL(r.URL.Query()), d.readRange(r.URL.Query())); err != nil {
 		return d, err
 	}
 	if d.Do == DataPut || d.Do == DataTransact {
@@ -177,7 +188,7 @@ func (d *DataRequest) readOptions(r *http.Request) (err error) {
 		name  string
 		given bool
 		value *bool
-	}{{"stale", q.Get("stale") != "", &d.Stale}, {"raw", q.Has("raw"), &d.Raw}} {
+	}{{"stale", q.Get("stale") != "", &d.Stale}, {"raw", q.Has("raw"), &d.Raw}, {"all", q.Has("all"), &d.All}} {
 		if !flag.given {
 			continue
 		}
@@ -200,6 +211,47 @@ func (d *DataRequest) readOptions(r *http.Request) (err error) {
 		if r.Header[name] != nil && d.Do != DataGet && d.Do != DataList {
 			return Invalid("use ?version=N, with 0 if the key must not exist", "the header %s is not supported", name)
 		}
+	}
+	return nil
+}
+
+// readTTL reads the time to live: a duration, or a number of seconds.
+func (d *DataRequest) readTTL(q url.Values) (err error) {
+	if !q.Has("ttl") {
+		return nil
+	}
+	if d.Do != DataPut {
+		return Invalid(`set ttl only for PUT; in a transaction, give "ttl" to each put`, "this request takes no ttl")
+	}
+	text := q.Get("ttl")
+	if strings.Trim(text, "0123456789.") == "" {
+		text += "s"
+	}
+	d.TTL, err = time.ParseDuration(text)
+	if err != nil || d.TTL <= 0 {
+		return Invalid("use a time above 0, such as 30s or 30; omit ttl for a permanent entry",
+			"ttl=%.20q is invalid", q.Get("ttl"))
+	}
+	return nil
+}
+
+const manyKeysAdvice = "to delete many keys, use /v1/kv/SPACE/MAP?prefix=TEXT, or /v1/kv/SPACE[/MAP]?all=true"
+
+// readRange reads the prefix. It refuses a delete that could take more keys than its sender expects.
+func (d *DataRequest) readRange(q url.Values) error {
+	d.Prefix = q.Get("prefix")
+	many := d.Do == DataDelete && d.Key == ""
+	switch {
+	case q.Has("all") && !many:
+		return Invalid("set all only for DELETE of a map or a space", "this request takes no parameter all")
+	case q.Has("prefix") && !many && d.Do != DataList:
+		return Invalid("set prefix only for GET or DELETE, on a path without a key", "this request takes no prefix")
+	case !many:
+		return nil
+	case len(q) > 1:
+		return Invalid(manyKeysAdvice, "a DELETE of many keys takes only one parameter")
+	case !d.All && (d.Prefix == "" || d.Map == ""):
+		return Invalid(manyKeysAdvice, "a DELETE of many keys needs all=true, or a map and a prefix that is not empty")
 	}
 	return nil
 }

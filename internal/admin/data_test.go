@@ -30,6 +30,18 @@ func TestData(t *testing.T) {
 		{"POST", "/v1/kv/main", `{"then":[]}`, 200, `transact main// {"then":[]}`},
 		{"POST", "/v1/kv/main?version=1", "{}", 400, ""},
 		{"POST", "/v1/kv/main", strings.Repeat("x", maxValueBytes+1), 413, ""},
+		{"PUT", "/v1/kv/main/limits/eu?ttl=1m30s", "x", 200, "put main/limits/eu x ttl 1m30s"},
+		{"PUT", "/v1/kv/main/limits/eu?ttl=2.5&version=0", "x", 200, "put main/limits/eu x version 0 ttl 2.5s"},
+		{"GET", "/v1/kv/main/limits?prefix=e/", "", 200, "list main/limits/  prefix e/"},
+		{"GET", "/v1/kv/main?prefix=l", "", 200, "list main//  prefix l"},
+		{"GET", "/v1/kv/main/limits?prefix=", "", 200, "list main/limits/ "},
+		{"DELETE", "/v1/kv/main/limits?prefix=e", "", 200, "delete main/limits/  prefix e"},
+		{"DELETE", "/v1/kv/main/limits?all=true", "", 200, "delete main/limits/  all"},
+		{"DELETE", "/v1/kv/main?all=true", "", 200, "delete main//  all"},
+		{"DELETE", "/v1/kv/main/?all=true", "", 404, ""}, // an empty variable for the map
+		{"DELETE", "/v1/kv/main/limits", "", 405, ""},
+		{"DELETE", "/v1/kv/main/limits/", "", 405, ""},
+		{"DELETE", "/v1/kv/main", "", 405, ""},
 		{"POST", "/v1/kv/main/limits", "{}", 405, ""},
 		{"POST", "/v1/kv/main/limits/eu", "x", 405, ""},
 		{"PUT", "/v1/kv/main/limits", "x", 405, ""},
@@ -58,7 +70,7 @@ func TestData(t *testing.T) {
 		}
 	}
 	for outcome, want := range map[string]int{"not found": 404, "conflict": 409, "wrong kind": 409, "frozen": 409, "full": 507, "busy": 503, "no majority": 503, "unknown": 504,
-		"invalid": 400, "too large": 413, "something new": 500} {
+		"invalid": 400, "too large": 413, "refused": 403, "something new": 500} {
 		f.data = DataAnswer{Outcome: outcome, Text: "why"}
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, fromSocket(httptest.NewRequest("GET", "http://evensong/v1/kv/main/limits/eu", nil)))

@@ -77,6 +77,15 @@ func (f *fake) Data(_ context.Context, r DataRequest) (DataAnswer, error) {
 	if r.Version != nil {
 		what += fmt.Sprint(" version ", *r.Version)
 	}
+	if r.TTL != 0 {
+		what += fmt.Sprint(" ttl ", r.TTL)
+	}
+	if r.Prefix != "" {
+		what += " prefix " + r.Prefix
+	}
+	if r.All {
+		what += " all"
+	}
 	return f.data, f.note("%s", what)
 }
 

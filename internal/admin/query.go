@@ -17,7 +17,7 @@ var parameters = map[string][]string{
 	"/v1/events":     {"about", "after", "group", "limit"},
 	"/v1/groups":     {"after", "limit"},
 	"/v1/sessions":   {"after", "limit"},
-	dataPath:         {"after", "limit", "raw", "stale", "version"},
+	dataPath:         {"after", "all", "limit", "prefix", "raw", "stale", "ttl", "version"},
 }
 
 // checkQuery refuses a query with a part that the daemon would ignore: a mistyped condition must not pass.

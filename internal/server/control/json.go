@@ -42,6 +42,13 @@ func (a *asks) answer(r *dataserver.JSONReply) {
 // Data implements admin.Daemon.
 func (c *Control) Data(ctx context.Context, d admin.DataRequest) (admin.DataAnswer, error) {
 	r := dataserver.Request{Do: d.Do, Space: d.Space, Map: d.Map, Key: d.Key, Version: d.Version, After: d.After, Limit: d.Limit, Stale: d.Stale}
+	r.All = d.All
+	if d.Prefix != "" {
+		r.Prefix = &d.Prefix
+	}
+	if d.TTL != 0 {
+		r.TTL = new(dataserver.SecondsOf(d.TTL))
+	}
 	var err error
 	switch {
 	case d.Do == admin.DataPut && d.Raw:
