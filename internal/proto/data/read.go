@@ -34,6 +34,16 @@ func (s *State) ScanLasting(space, object, from string, yield func(key, value []
 	})
 }
 
+// IsPermanent reports whether a map has an entry that only a write can end.
+func (s *State) IsPermanent(space, object, key string) bool {
+	o := s.named(space, object)
+	if o == nil || o.kind != Map {
+		return false
+	}
+	e := o.entries.get(o.entries.find([]byte(key)))
+	return e.version != 0 && e.isLasting()
+}
+
 func (s *State) scan(space, object, from string, yield func(entry) bool) {
 	switch o := s.named(space, object); {
 	case o == nil:

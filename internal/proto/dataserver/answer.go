@@ -151,6 +151,7 @@ func (r *Request) listMap(s *data.State, most int) Answer {
 		}
 		e.Value, e.Bytes = r.value(v)
 		e.TTL = SecondsOf(s.TTL(r.Space, r.Map, e.Key))
+		e.Permanent = data.HasHolder(r.Map) && s.IsPermanent(r.Space, r.Map, e.Key)
 		return l.add(e)
 	})
 	return l.Answer

@@ -145,6 +145,8 @@ type Entry struct {
 	Size int `json:"size,omitempty"`
 	// Machine says that Map is the name of a state machine, and not of a map.
 	Machine bool `json:"machine,omitempty"`
+	// Permanent marks an entry of a lock or an election that belongs to no program. Only a delete ends it.
+	Permanent bool `json:"permanent,omitempty"`
 }
 
 // Encode is the request as JSON. Its Value, if there is one, must be JSON.
