@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -43,7 +44,7 @@ func (s *Space) tryJoin(ctx context.Context, name string, value []byte) (*entran
 	if err != nil {
 		return nil, err
 	}
-	m := &entrant{roster: r, key: rand.Text(), stop: s.keepSession()}
+	m := &entrant{roster: r, key: newKey(), stop: s.keepSession()}
 	for m.client == 0 {
 		before, _, _ := s.sessionHolds()
 		w := m.put(value)
@@ -61,6 +62,9 @@ func (s *Space) tryJoin(ctx context.Context, name string, value []byte) (*entran
 	}
 	return m, nil
 }
+
+// newKey returns a key that is never used again. It ends with the Unix time, which "evensong locks" shows as an age.
+func newKey() string { return fmt.Sprintf("%s@%d", rand.Text(), time.Now().Unix()) }
 
 func (m *entrant) put(value []byte) []data.Write {
 	return []data.Write{{Do: data.WriteEphemeral, Kind: data.Map, Object: m.object.name, Key: m.key, Value: value}}
@@ -226,6 +230,9 @@ func (s *Space) why(ctx context.Context) error {
 
 // rosterName checks the name of a lock, an election or a split, and returns the name of its map.
 func rosterName(kind, name string) (string, error) {
+	if strings.Contains(name, "/") {
+		return "", fmt.Errorf("%s %q: a name cannot contain '/'; use another separator, such as '.'", kind, name)
+	}
 	err := checkName(name)
 	if err == nil {
 		err = checkName(kind + ":" + name)
