@@ -70,6 +70,7 @@ func dataExport() *cobra.Command {
 machines. Programs can read and change the data meanwhile: the file has each space as it was at one moment.
 
 The file is text with one JSON object in each line, so you can compare two exports. You need the right to read the space.
+A key with a time to live is saved with the time that it has left. Release 0.1.0 cannot import such a file.
 
 --dir reads the state directory of a daemon that does not run, or a directory with replaced data that the log of a daemon names.
 Use it when the cluster has lost data that the directory still has.
@@ -158,7 +159,7 @@ func dataImport() *cobra.Command {
 		Use:   "import [FILE]",
 		Short: "Restore the entries of an export",
 		Long: `Restore the entries of a file that "evensong data export" has written, or of the standard input. Entries that the file does not
-have stay as they are.
+have stay as they are. A time to live begins again at the import, with the time that was left at the export.
 
 The command reads the whole file first. If the file is damaged, or if an entry has another value in the cluster, the command
 changes nothing. If it is interrupted, repeat it: it goes on where it stopped. You need the rights to read and to change the space.

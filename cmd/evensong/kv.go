@@ -4,9 +4,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -101,11 +103,37 @@ func (f *kvFlags) complete(cmd *cobra.Command, args []string, typed string) ([]s
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp // a shell cannot show the reason
 	}
+	wantsMap := cmd.Flags().Changed("map") || cmd.Name() == "list" && !cmd.Flags().Changed("prefix")
+	if wantsMap && !strings.Contains(typed, "/") {
+		for i := range names {
+			names[i] = strings.TrimSuffix(names[i], "/")
+		}
+	}
 	return harmless(names), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }
 
 func (f *kvFlags) out(cmd *cobra.Command) kv.Output {
-	return kv.Output{Writer: cmd.OutOrStdout(), JSON: f.output == "json", Terminal: isTerminal(cmd.OutOrStdout())}
+	return kv.Output{
+		Writer: cmd.OutOrStdout(), JSON: f.output == "json", Terminal: isTerminal(cmd.OutOrStdout()),
+		Notes: cmd.ErrOrStderr(),
+	}
+}
+
+// hint prints advice if the user has probably meant many keys. verb is the command to suggest.
+func (f *kvFlags) hint(ctx context.Context, s *kv.Session, cmd *cobra.Command, verb, name string) {
+	if text := s.Hint(ctx, verb, f.space, name); text != "" {
+		cmd.PrintErrln(text)
+	}
+}
+
+// prefixArg is arguments(low, 1) for commands with --prefix, which takes no value of its own.
+func prefixArg(low int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) == 2 && cmd.Flags().Changed("prefix") {
+			return errors.New("write the map and the prefix as one argument, such as: --prefix cfg/app/")
+		}
+		return arguments(low, 1)(cmd, args)
+	}
 }
 
 // keyArg requires MAP/KEY as the first argument, and at most so many arguments.
@@ -128,13 +156,15 @@ func kvGet() *cobra.Command {
 	var stale, raw bool
 	cmd := kvCommand("get MAP/KEY", "Print the value of a key, or of a counter",
 		`The value includes all changes that were done before the command began. A string is printed without quotes, and -o json prints
-the value as it is stored, with its version. On a terminal, a value with control characters is quoted.`,
+the value as it is stored, with its version. On a terminal, a value with control characters is quoted, and a note
+shows the time that the key has left.`,
 		"  evensong kv get limits/eu\n  evensong kv get -o json limits/eu | jq .value\n  evensong kv get visits", arguments(1, 1),
 		func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) error {
 			r := kv.Name(f.space, args[0])
 			r.Do, r.Stale, r.Raw = dataserver.DoGet, stale, raw
 			out := f.out(cmd)
 			out.Terminal = out.Terminal && !raw
+			f.hint(ctx, s, cmd, "list", args[0])
 			return s.Do(ctx, r, out)
 		})
 	cmd.Flags().BoolVar(&raw, "raw", false, "print the stored bytes, and nothing else")
@@ -156,12 +186,17 @@ func bindVersion(cmd *cobra.Command) (version func() *uint64) {
 
 func kvPut() *cobra.Command {
 	var version func() *uint64
+	var ttl time.Duration
 	raw := false
 	cmd := kvCommand("put MAP/KEY VALUE|-", "Set a key",
 		`A value that is not JSON is stored as a string, with a warning if it begins like JSON. With "-", the command reads the value from
 its input. Text loses its last newline, and binary input keeps all bytes. To keep every byte of any file, use --raw here and
-with get.`,
-		"  evensong kv put limits/eu '{\"PerSecond\":100}'\n  evensong kv put names/boss Ada\n  evensong kv put files/logo - <logo.png\n  evensong kv put --if-version 0 owners/report alice",
+with get.
+
+With --ttl, the daemons delete the key after that time: never earlier, and about a second later. Time without a majority
+does not count. Another put with --ttl renews the key, and any other put makes it permanent.`,
+		"  evensong kv put limits/eu '{\"PerSecond\":100}'\n  evensong kv put names/boss Ada\n  evensong kv put files/logo - <logo.png\n  evensong kv put --if-version 0 owners/report alice\n"+
+			"  evensong kv put --ttl 30s online/web1 true",
 		keyArg(2, 2), func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) (err error) {
 			value, exact := []byte(args[1]), raw
 			if args[1] == "-" {
@@ -171,6 +206,9 @@ with get.`,
 			}
 			r := kv.Name(f.space, args[0])
 			r.Do, r.Version = dataserver.DoPut, version()
+			if ttl > 0 {
+				r.TTL = new(dataserver.SecondsOf(ttl))
+			}
 			if exact {
 				r.Bytes = value
 				return s.Do(ctx, r, f.out(cmd))
@@ -186,27 +224,62 @@ with get.`,
 		})
 	version = bindVersion(cmd)
 	cmd.Flags().BoolVar(&raw, "raw", false, "store the bytes as they are, and not as JSON")
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "delete the key after this `DURATION` (default: keep it)")
+	example(cmd, "ttl", "30s")
+	completeNoFiles(cmd, "ttl")
 	return cmd
 }
 
 func kvDelete() *cobra.Command {
 	var version func() *uint64
-	machine := false
-	cmd := kvCommand("delete MAP/KEY", "Remove a key, a counter, or a state machine",
+	var machine, prefix, wholeMap, all, yes bool
+	cmd := kvCommand("delete MAP/KEY", "Remove keys, a counter, a map, a space, or a state machine",
 		`A missing key or counter is not an error, unless you set --if-version. Programs that have the state machine open get an error. The
-next one that opens it begins anew.`,
-		"  evensong kv delete limits/eu\n  evensong kv delete --if-version 17 limits/eu\n  evensong kv delete visits\n  evensong kv delete --machine bank", arguments(1, 1),
+next one that opens it begins anew.
+
+--prefix, --map and --all delete all their keys in one update, and print the number. --all needs --space and --yes. The
+daemons refuse it while the space has a state machine, or while a program has one of its locks.`,
+		`  evensong kv delete limits/eu
+  evensong kv delete --if-version 17 limits/eu
+  evensong kv delete visits
+  evensong kv delete --prefix cfg/app/
+  evensong kv delete --map cfg
+  evensong kv delete --all --space test --yes
+  evensong kv delete --machine bank`,
+		func(cmd *cobra.Command, args []string) error {
+			switch {
+			case !all && yes:
+				return errors.New("only --all takes --yes")
+			case !all:
+				return prefixArg(1)(cmd, args)
+			case len(args) > 0 || !cmd.Flags().Changed("space"):
+				return errors.New("--all deletes a whole space, so it needs --space and no argument; for a map, use --map")
+			}
+			return nil
+		},
 		func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) error {
-			if machine {
+			switch {
+			case all:
+				return s.DeleteSpace(ctx, f.space, yes, f.out(cmd))
+			case wholeMap:
+				return s.DeleteMap(ctx, f.space, args[0], f.out(cmd))
+			case prefix:
+				return s.DeletePrefix(ctx, f.space, args[0], f.out(cmd))
+			case machine:
 				return s.DeleteMachine(ctx, f.space, args[0])
 			}
+			f.hint(ctx, s, cmd, "delete", args[0])
 			r := kv.Name(f.space, args[0])
 			r.Do, r.Version = dataserver.DoDelete, version()
 			return s.Do(ctx, r, f.out(cmd))
 		})
 	version = bindVersion(cmd)
+	cmd.Flags().BoolVar(&prefix, "prefix", false, "delete all keys of the map that begin with KEY")
+	cmd.Flags().BoolVar(&wholeMap, "map", false, "delete the map of this name, with all its keys")
+	cmd.Flags().BoolVar(&all, "all", false, "delete all maps and counters of the space")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm --all; without this flag, the command only counts the keys")
 	cmd.Flags().BoolVar(&machine, "machine", false, "delete the state machine of this name, with all its data")
-	cmd.MarkFlagsMutuallyExclusive("machine", "if-version")
+	cmd.MarkFlagsMutuallyExclusive("machine", "if-version", "prefix", "map", "all")
 	return cmd
 }
 
@@ -237,6 +310,7 @@ argument is a step. With "-", the command reads the steps from its input, one on
   if MAP/KEY = VALUE      the key has this value
   if MAP/KEY version N    the key has this version; 0 means that it must not exist
   put MAP/KEY VALUE       set the key
+  put --ttl 30s ...       the same, with a time to live
   delete MAP/KEY          remove the key
   add COUNTER [N]         add to the counter; without N, add 1
 
@@ -262,37 +336,70 @@ JSON, as "evensong help data-requests" describes it.`,
 }
 
 func kvList() *cobra.Command {
-	return kvCommand("list [MAP]", "List the keys of a map, or the maps and counters of a space", "The table cuts long values, and -o json prints them whole.",
-		"  evensong kv list\n  evensong kv list limits\n  evensong kv list -o json limits | jq '.[].key'", arguments(0, 1),
+	byPrefix := false
+	cmd := kvCommand("list [MAP]", "List the keys of a map, or the maps and counters of a space",
+		`The table cuts long values, and -o json prints them whole. On a terminal and in JSON, keys with a time to live show the
+time that they have left.`,
+		`  evensong kv list
+  evensong kv list limits
+  evensong kv list --prefix cfg/app/
+  evensong kv list -o json limits | jq '.[].key'`, prefixArg(0),
 		func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) error {
-			name := strings.Join(args, "")
-			n, err := s.List(ctx, f.space, name, f.out(cmd))
-			if err == nil && n == 0 && f.output != "json" {
-				text := fmt.Sprintf("the space %q has no data", f.space)
-				if name != "" {
-					text = fmt.Sprintf("the space %q has no map %q with keys", f.space, name)
-				}
-				fmt.Fprintln(cmd.ErrOrStderr(), text)
+			arg := strings.Join(args, "")
+			name, prefix, slash := strings.Cut(arg, "/")
+			switch {
+			case slash && name == "":
+				return usage(fmt.Errorf("%q has no map; write it without a slash in front", arg))
+			case slash && !byPrefix:
+				return usage(fmt.Errorf("%q is not the name of a map; %s", arg, kv.Advice("list", f.space, arg)))
+			case !slash && byPrefix:
+				name, prefix = "", name
+			}
+			n, err := s.List(ctx, f.space, name, prefix, f.out(cmd))
+			switch {
+			case err != nil || n > 0 || f.output == "json":
+			case prefix != "":
+				cmd.PrintErrf("nothing in the space %q begins with %q\n", f.space, arg)
+			case name != "":
+				cmd.PrintErrf("the space %q has no map %q with keys\n", f.space, name)
+			default:
+				cmd.PrintErrf("the space %q has no data\n", f.space)
 			}
 			return err
 		})
+	cmd.Flags().BoolVar(&byPrefix, "prefix", false,
+		"list the keys that begin with MAP/PREFIX; without a slash, the maps and counters that begin so")
+	return cmd
 }
 
 func kvWatch() *cobra.Command {
-	count := 0
+	var w kv.Watched
 	cmd := kvCommand("watch MAP[/KEY]", "Print the entries of a map, and then each change",
 		`The entries come first, sorted by key. Then each change is a line, until you stop the command. If the daemon fails, the command
-goes on at another one.`,
-		"  evensong kv watch limits\n  evensong kv watch limits/eu\n  evensong kv watch -o json limits | jq .value", arguments(1, 1),
+goes on at another one. With -o json, each line has the version of its change.`,
+		`  evensong kv watch limits
+  evensong kv watch limits/eu
+  evensong kv watch --prefix --synced cfg/app/
+  evensong kv watch -o json limits | jq .value`, prefixArg(1),
 		func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) error {
-			m, key, _ := strings.Cut(args[0], "/")
-			a, err := s.Ask(ctx, dataserver.Request{Do: dataserver.DoList, Space: f.space, Map: m, Limit: 1, Stale: true})
-			if err == nil && len(a.Entries) == 0 { // the name may be mistyped
-				fmt.Fprintf(cmd.ErrOrStderr(), "the map %q has no keys yet; waiting for changes\n", m)
+			var slash bool
+			w.Map, w.Key, slash = strings.Cut(args[0], "/")
+			w.Space, w.Notes = f.space, cmd.ErrOrStderr()
+			if w.Prefix && !slash {
+				return usage(fmt.Errorf("%q is not MAP/PREFIX; to watch a whole map, omit --prefix", args[0]))
 			}
-			return s.Watch(ctx, kv.Watched{Space: f.space, Map: m, Key: key, Count: count, Notes: cmd.ErrOrStderr()}, f.out(cmd))
+			a, err := s.Ask(ctx, dataserver.Request{Do: dataserver.DoList, Space: f.space, Map: w.Map, Limit: 1, Stale: true})
+			if err == nil && len(a.Entries) == 0 { // the name may be mistyped
+				cmd.PrintErrf("the map %q has no keys yet; waiting for changes\n", w.Map)
+			}
+			if !w.Prefix {
+				f.hint(ctx, s, cmd, "watch", args[0])
+			}
+			return s.Watch(ctx, w, f.out(cmd))
 		})
-	cmd.Flags().IntVar(&count, "count", 0, "stop after `N` lines (default: no limit)")
+	cmd.Flags().BoolVar(&w.Prefix, "prefix", false, "watch all keys of the map that begin with KEY")
+	cmd.Flags().BoolVar(&w.Synced, "synced", false, `print the line "synced" after the first entries; in JSON, {"synced":true}`)
+	cmd.Flags().IntVar(&w.Count, "count", 0, "stop after `N` lines (default: no limit)")
 	completeNoFiles(cmd, "count")
 	return cmd
 }

@@ -14,6 +14,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
 	"evensong/internal/cli/lock"
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/replicated"
 )
@@ -36,7 +37,11 @@ holds a copy of this program in memory, and so survives "kill -9 $(pidof evenson
 if the system forbids such copies.
 
 On macOS, FreeBSD and Linux without /proc, only the command's process group ends. Ctrl-Z is ignored there, Ctrl-C does
-not end a calling script, and a command in a pipe cannot read the terminal. On Windows only the command itself ends.`
+not end a calling script, and a command in a pipe cannot read the terminal. On Windows only the command itself ends.
+
+"evensong locks" lists the holders. --break NAME takes the lock from its holder, whose command ends as after a lost
+connection. The next command starts when the holder's lease has ended, after about 4 s. If release 0.1.0 runs the
+holder and its process is stopped, nothing ends its command: kill that first. A name cannot contain "/".`
 
 // newLockCommand is "evensong lock".
 func newLockCommand() *cobra.Command {
@@ -50,7 +55,7 @@ command then gets SIGTERM, and 0.1 s later SIGKILL, before another command start
 usage, 5 refused, 6 the lock was lost while the command ran, 7 not free within --wait, 126 or 127 the command cannot be started.`,
 		"  evensong lock report -- make report\n"+
 			"  evensong lock --wait 0 backup -- ./backup.sh    # for cron on several hosts\n"+
-			"  evensong kv list lock:report    # the programs that have or want the lock")
+			"  evensong lock --break report    # take the lock from a job that hangs")
 }
 
 // newElectCommand is "evensong elect".
@@ -65,16 +70,20 @@ A leader that has no connection to a majority of the daemons for about 3 s (long
 SIGTERM, and 0.1 s later SIGKILL, before another one starts. It starts again when this machine is elected again. `+lockHelp,
 		`Exit status: that of the command, when it ends by itself; 128 and more if a signal has ended it. Otherwise 1 interrupted, or daemon
 not reached, 2 wrong usage, 5 refused, 7 not elected within --wait, 126 or 127 the command cannot be started.`,
-		"  evensong elect scheduler -- ./scheduler --port 8080\n  evensong kv list lead:scheduler    # the programs that lead or want to")
+		"  evensong elect scheduler -- ./scheduler --port 8080\n  evensong elect --break scheduler    # let the next machine lead")
 }
 
 func jobCommand(elect bool, use, short, long, status, example string) *cobra.Command {
 	j := lock.Job{Elect: elect}
 	var o cli.Options
+	breaks := false
 	cmd := &cobra.Command{
 		Use: use, Short: short, Long: short + ".\n\n" + long + "\n\n" + status, Example: example,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
+			if breaks && len(args) != 1 {
+				return errors.New("--break takes a name and no command, such as: evensong " + cmd.Name() + " --break report")
+			}
+			if !breaks && (cmd.ArgsLenAtDash() != 1 || len(args) < 2) {
 				return errors.New("write a name, two dashes and a command, such as: evensong " + cmd.Name() + " report -- make report")
 			}
 			return nil
@@ -84,11 +93,16 @@ func jobCommand(elect bool, use, short, long, status, example string) *cobra.Com
 	cmd.Flags().StringVar(&j.Space, "space", dataserver.DefaultSpace, "`NAME` of the space with the lock")
 	cmd.Flags().DurationVar(&j.Wait, "wait", 0,
 		"give up if the command has not started after this `DURATION`; 0 tries once (default: no limit)")
+	cmd.Flags().BoolVar(&breaks, "break", false, "take NAME from its holder, and run no command")
+	cmd.MarkFlagsMutuallyExclusive("break", "wait")
 	zeroIsFine(cmd, "wait")
 	completeNoFiles(cmd, "space", "wait")
 	session := bindSession(cmd, &o, "")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		session.read(cmd)
+		if breaks {
+			return breakLock(cmd, o, &j, args[0])
+		}
 		j.Name, j.Command = args[0], args[1:]
 		j.Stdin, j.Stdout, j.Stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
 		if err := j.Find(); err != nil {
@@ -111,4 +125,20 @@ func jobCommand(elect bool, use, short, long, status, example string) *cobra.Com
 		return j.Run(ctx, s)
 	}
 	return cmd
+}
+
+// breakLock is "evensong lock --break" and "evensong elect --break".
+func breakLock(cmd *cobra.Command, o cli.Options, j *lock.Job, name string) error {
+	ctx, stop := interruptible(cmd)
+	defer stop()
+	s, err := kv.Open(ctx, o)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	prefix := data.LockPrefix
+	if j.Elect {
+		prefix = data.LeadPrefix
+	}
+	return s.Break(ctx, j.Space, prefix+name, kv.Output{Writer: cmd.OutOrStdout()})
 }

@@ -200,5 +200,8 @@ func groupArgs(n int) cobra.PositionalArgs {
 
 // toolCommands returns the commands that connect to daemons as clients.
 func toolCommands() []*cobra.Command {
-	return []*cobra.Command{newPubCommand(), newSubCommand(), newJoinCommand(), newFloodCommand(), newBenchCommand(), newKVCommand(), newLockCommand(), newElectCommand(), newDataCommand()}
+	return []*cobra.Command{
+		newPubCommand(), newSubCommand(), newJoinCommand(), newFloodCommand(), newBenchCommand(), newKVCommand(),
+		newLockCommand(), newElectCommand(), newLocksCommand(), newDataCommand(),
+	}
 }

@@ -26,7 +26,7 @@ var commandGroups = []struct {
 	{"Run a daemon", []string{"dev", "serve", "config"}},
 	{"Talk in groups", []string{"join", "sub", "pub", "user"}},
 	{"Keep data", []string{"kv", "data"}},
-	{"Run one at a time", []string{"lock", "elect"}},
+	{"Run one at a time", []string{"lock", "elect", "locks"}},
 	{"Watch and operate", []string{"status", "members", "groups", "events", "explain", "set", "drain", "monitor"}},
 	{"Measure and test", []string{"bench", "flood", "sim"}},
 }

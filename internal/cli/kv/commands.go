@@ -7,16 +7,19 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
+	"time"
 	"unicode/utf8"
 
 	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/shared/termsafe"
 )
@@ -27,6 +30,14 @@ type Output struct {
 	JSON bool
 	// Terminal says that a person reads the output. Then values with control characters are quoted.
 	Terminal bool
+	// Notes takes remarks for a person, which are no part of the output. It may be nil.
+	Notes io.Writer
+}
+
+func (o Output) note(text string) {
+	if o.Notes != nil {
+		fmt.Fprintln(o.Notes, text)
+	}
 }
 
 // Name splits MAP/KEY. A name without a slash is a counter.
@@ -43,24 +54,20 @@ func Name(space, text string) dataserver.Request {
 // Do sends one request and prints its result, if it has one.
 func (s *Session) Do(ctx context.Context, r dataserver.Request, o Output) error {
 	if r.Do == dataserver.DoDelete {
-		if err := deletable(r.Space, r.Map, r.Key); err != nil {
+		if err := s.guardOlder(ctx, r.Space, r.Map, r.Key); err != nil {
 			return err
 		}
 	}
 	a, err := s.Ask(ctx, r)
+	if e, ok := errors.AsType[*cli.ExitError](err); ok && r.Do == dataserver.DoDelete && namesMap(&r, &a) {
+		e.Hint = Advice("delete", r.Space, r.Map+r.Counter)
+	}
 	return o.result(&a, err)
 }
 
-// deletable refuses to delete the entry of a lock: the holder's command would continue for a moment beside that of the
-// next holder.
-func deletable(space, m, key string) error {
-	if !slices.ContainsFunc([]string{lockPrefix, leadPrefix, splitPrefix}, func(p string) bool { return strings.HasPrefix(m, p) }) {
-		return nil
-	}
-	return &cli.ExitError{
-		Code: cli.ExitRefused, Err: fmt.Errorf("%s/%s ends with its program; end that instead", m, key),
-		Hint: fmt.Sprintf("\"evensong kv list --space %s %s\" shows which program that is", space, m),
-	}
+// namesMap reports whether a request has failed because it names a map without a key.
+func namesMap(r *dataserver.Request, a *dataserver.Answer) bool {
+	return r.Map != "" && r.Key == "" || a.Outcome == dataserver.WrongKind && strings.HasSuffix(a.Text, " is a map")
 }
 
 // result prints the answer to a request, and returns its error.
@@ -80,7 +87,15 @@ func (o Output) result(a *dataserver.Answer, err error) error {
 		value, end = strconv.Quote(value), "\n"
 	}
 	_, err = io.WriteString(o, value+end)
+	if o.Terminal && a.TTL > 0 {
+		o.note("time to live: " + timeLeft(a.TTL))
+	}
 	return err
+}
+
+// timeLeft returns a time to live for people, rounded up to seconds.
+func timeLeft(ttl dataserver.Seconds) string {
+	return (ttl.Duration() + time.Second - 1).Truncate(time.Second).String()
 }
 
 func (o Output) json(v any) error {
@@ -98,14 +113,14 @@ func text(value json.RawMessage) string {
 	return string(value)
 }
 
-// List prints the entries of a map, or without one the maps and counters of the space, and returns their number.
-func (s *Session) List(ctx context.Context, space, name string, o Output) (int, error) {
+// entries returns all pages of a list.
+func (s *Session) entries(ctx context.Context, r dataserver.Request) ([]dataserver.Entry, error) {
 	all := []dataserver.Entry{}
-	r := dataserver.Request{Do: dataserver.DoList, Space: space, Map: name, Limit: dataserver.MaxPage}
+	r.Do, r.Limit = dataserver.DoList, dataserver.MaxPage
 	for more := true; more; {
 		a, err := s.Ask(ctx, r)
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
 		all = append(all, a.Entries...)
 		if more = a.More && len(a.Entries) > 0; more {
@@ -113,17 +128,55 @@ func (s *Session) List(ctx context.Context, space, name string, o Output) (int, 
 			r.After = last.Key + last.Map + last.Counter
 		}
 	}
+	return all, nil
+}
+
+// ListSpaces returns the spaces that have data. hidden says that there are others, which the session may not read.
+func ListSpaces(ctx context.Context, s Asker) (all []dataserver.Entry, hidden bool, err error) {
+	all = []dataserver.Entry{}
+	r := dataserver.Request{Do: dataserver.DoSpaces, Limit: dataserver.MaxPage}
+	for more := true; more; {
+		a, err := s.Ask(ctx, r)
+		if err != nil {
+			return nil, false, err
+		}
+		all, hidden = append(all, a.Entries...), hidden || a.Hidden
+		if more = a.More && len(a.Entries) > 0; more {
+			r.After = all[len(all)-1].Space
+		}
+	}
+	return all, hidden, nil
+}
+
+// List prints the entries of a map, or without one the maps and counters of the space, and returns their number. It
+// takes only keys or names that begin with the prefix.
+func (s *Session) List(ctx context.Context, space, name, prefix string, o Output) (int, error) {
+	r := dataserver.Request{Space: space, Map: name}
+	if prefix != "" {
+		r.Prefix = &prefix
+	}
+	all, err := s.entries(ctx, r)
+	if err != nil {
+		return 0, err
+	}
 	if o.JSON {
 		return len(all), o.json(all)
 	}
 	var b bytes.Buffer
 	tw := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	states := standings(name, all)
+	var states []string
+	if prefix == "" { // a part of a lock's entries does not show the holder
+		states = standings(name, all)
+	}
+	// Scripts rely on the columns, so only a terminal gets another one.
+	expires := o.Terminal && slices.ContainsFunc(all, func(e dataserver.Entry) bool { return e.TTL > 0 })
 	switch {
 	case name == "":
 		fmt.Fprintln(tw, "NAME\tCONTENT")
 	case states != nil:
 		fmt.Fprintln(tw, "KEY\tVERSION\tVALUE\tSTATE")
+	case expires:
+		fmt.Fprintln(tw, "KEY\tVERSION\tTTL\tVALUE")
 	default:
 		fmt.Fprintln(tw, "KEY\tVERSION\tVALUE")
 	}
@@ -139,12 +192,18 @@ func (s *Session) List(ctx context.Context, space, name string, o Output) (int, 
 			fmt.Fprintf(tw, "%s\tmap, %s\n", termsafe.Name(e.Map), amount.Of(e.Size, "key"))
 		case states != nil:
 			fmt.Fprintf(tw, "%s\t%d\t%s\t%s\n", termsafe.Name(e.Key), e.Version, shown(e), states[i])
+		case expires:
+			left := "-"
+			if e.TTL > 0 {
+				left = timeLeft(e.TTL)
+			}
+			fmt.Fprintf(tw, "%s\t%d\t%s\t%s\n", termsafe.Name(e.Key), e.Version, left, shown(e))
 		default:
 			fmt.Fprintf(tw, "%s\t%d\t%s\n", termsafe.Name(e.Key), e.Version, shown(e))
 		}
 	}
 	_ = tw.Flush() // to memory
-	_, err := o.Write(b.Bytes())
+	_, err = o.Write(b.Bytes())
 	return len(all), err
 }
 
@@ -152,9 +211,9 @@ func (s *Session) List(ctx context.Context, space, name string, o Output) (int, 
 // program with the oldest entry has the lock.
 func standings(name string, all []dataserver.Entry) []string {
 	has := "has the lock"
-	if strings.HasPrefix(name, leadPrefix) {
+	if strings.HasPrefix(name, data.LeadPrefix) {
 		has = "leads"
-	} else if !strings.HasPrefix(name, lockPrefix) {
+	} else if !strings.HasPrefix(name, data.LockPrefix) {
 		return nil
 	}
 	states, first := make([]string, len(all)), 0
@@ -166,16 +225,12 @@ func standings(name string, all []dataserver.Entry) []string {
 	}
 	if len(all) > 0 {
 		states[first] = has
+		if isStandIn(&all[first]) {
+			states[first] = stateBroken
+		}
 	}
 	return states
 }
-
-// The maps of locks, elections and splits. Their entries end with the programs that made them.
-const (
-	lockPrefix  = "lock:"
-	leadPrefix  = "lead:"
-	splitPrefix = "split:"
-)
 
 // Names returns a page of names for the beginning of a text: maps and counters of a space, or the keys of the map that
 // it names.

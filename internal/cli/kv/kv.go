@@ -63,6 +63,9 @@ func (s *Session) Ask(ctx context.Context, r dataserver.Request) (a dataserver.A
 			return dataserver.Answer{}, err
 		}
 		if a.ID == r.ID { // else it belongs to an abandoned request
+			if isFromOlder(&a) {
+				return a, s.olderError(&a)
+			}
 			return a, Outcome(&a)
 		}
 	}

@@ -29,6 +29,7 @@ type fake struct {
 	answers []client.Event
 	lose    bool // answers
 	most    int
+	older   bool // it knows no prefix, as a daemon of 0.1.0
 }
 
 func newFake(t *testing.T) *fake {
@@ -43,6 +44,9 @@ func (f *fake) PrivateGroup() string { return "#alice#d" }
 func (f *fake) Multicast(_ context.Context, _ client.Service, _ int16, body []byte, groups ...string) error {
 	if len(groups) != 1 || groups[0] != "#!data#d" {
 		f.t.Errorf("a request to %v", groups)
+	}
+	if f.older {
+		body = bytes.Replace(body, []byte(`"prefix"`), []byte(`"unknown"`), 1)
 	}
 	f.g.HandleJSONRequest(time.Second, &dataserver.JSONRequest{Body: body, Most: f.most}, &f.fx)
 	for len(f.fx.Updates)+len(f.fx.ReadIndexes) > 0 {
@@ -145,24 +149,48 @@ func TestCommands(t *testing.T) {
 		{"", false, "NAME    CONTENT\nbank    state machine\nlimits  map, 1 key\nnames   map, 3 keys\nvisits  counter, 1\n"},
 	} {
 		var out bytes.Buffer
-		if _, err := s.List(t.Context(), "", c.name, Output{Writer: &out, JSON: c.json}); err != nil || out.String() != c.want {
+		if _, err := s.List(t.Context(), "", c.name, "", Output{Writer: &out, JSON: c.json}); err != nil || out.String() != c.want {
 			t.Errorf("list %q: %v\n%swant\n%s", c.name, err, &out, c.want)
 		}
 	}
 }
 
-// A list shows which program has a lock. The command refuses to delete the entry of that program.
+// enter writes an entry as a program does. Each entry takes one position, and the first one also the registration.
+func (f *fake) enter(do data.WriteVerb, space, name, value string) {
+	const id = 99
+	if f.s.Registration(id) == 0 {
+		f.s.Apply(data.AppendRegister(nil, id))
+	}
+	last, _ := f.s.Client(f.s.Registration(id), id)
+	o, r := data.Operation{Client: f.s.Registration(id), Number: last + 1, Space: space}, Name(space, name)
+	w := data.Write{Do: do, Kind: data.Map, Object: r.Map, Key: r.Key, Value: []byte(value)}
+	if a := f.s.Apply(o.AppendTransact(nil, nil, []data.Write{w})); a.Answer.Outcome != data.Done {
+		f.t.Fatalf("%s: %v", name, a.Answer.Outcome)
+	}
+}
+
+// A list shows which program has a lock. The daemon refuses to delete the entry of that program. At a daemon of 0.1.0,
+// the command does.
 func TestHolder(t *testing.T) {
-	s := newSession(newFake(t), cli.Options{})
-	for _, key := range []string{"lock:l/b", "lock:l/a", "lead:l/c"} {
+	f := newFake(t)
+	s := newSession(f, cli.Options{})
+	keys := []string{"lock:l/b", "lock:l/a", "lead:l/c"}
+	for _, key := range keys {
+		f.enter(data.WriteEphemeral, "demo", key, `"ada"`)
+	}
+	for _, key := range keys {
 		r := Name("demo", key)
-		r.Do, r.Value = dataserver.DoPut, []byte(`"ada"`)
-		if _, err := s.Ask(t.Context(), r); err != nil {
-			t.Fatal(err)
-		}
-		r.Do, r.Value = dataserver.DoDelete, nil
-		if err := s.Do(t.Context(), r, Output{}); code(err) != cli.ExitRefused || !strings.Contains(err.Error(), "list --space demo "+r.Map) {
-			t.Error(err)
+		r.Do = dataserver.DoDelete
+		for want, older := range map[string]bool{"evensong lock --break": false, "list --space demo " + r.Map: true} {
+			f.older = older
+			x := &Transaction{Request: dataserver.Request{
+				Do: dataserver.DoTransact, Space: "demo", Then: []dataserver.Step{{Do: r.Do, Map: r.Map, Key: r.Key}},
+			}}
+			for _, err := range []error{s.Do(t.Context(), r, Output{}), s.Transact(t.Context(), x, Output{})} {
+				if code(err) != cli.ExitRefused || !strings.Contains(err.Error(), want) {
+					t.Error(err)
+				}
+			}
 		}
 	}
 	for name, want := range map[string]string{
@@ -170,7 +198,7 @@ func TestHolder(t *testing.T) {
 		"lead:l": "KEY  VERSION  VALUE  STATE\nc    4        ada    leads\n",
 	} {
 		var out bytes.Buffer
-		if _, err := s.List(t.Context(), "demo", name, Output{Writer: &out}); err != nil || out.String() != want {
+		if _, err := s.List(t.Context(), "demo", name, "", Output{Writer: &out}); err != nil || out.String() != want {
 			t.Errorf("%s: %v\n%swant\n%s", name, err, &out, want)
 		}
 	}
@@ -221,7 +249,7 @@ func TestListPages(t *testing.T) {
 	}
 	f.most = 500
 	var out bytes.Buffer
-	if n, err := s.List(t.Context(), "", "m", Output{Writer: &out}); err != nil || n != 50 || strings.Count(out.String(), "\n") != 51 {
+	if n, err := s.List(t.Context(), "", "m", "", Output{Writer: &out}); err != nil || n != 50 || strings.Count(out.String(), "\n") != 51 {
 		t.Errorf("%v\n%s", err, &out)
 	}
 }

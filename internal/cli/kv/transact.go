@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"evensong/internal/cli"
 	"evensong/internal/proto/data"
@@ -77,7 +78,11 @@ func ParseTransaction(space string, steps []string) (*Transaction, error) {
 // add adds a step.
 func (t *Transaction) add(step string) error {
 	verb, rest, _ := strings.Cut(strings.TrimSpace(step), " ")
-	name, rest, more, err := cutName(strings.TrimSpace(rest))
+	ttl, rest, err := cutTTL(verb, strings.TrimSpace(rest))
+	if err != nil {
+		return err
+	}
+	name, rest, more, err := cutName(rest)
 	if err != nil {
 		return err
 	}
@@ -89,7 +94,7 @@ func (t *Transaction) add(step string) error {
 		if n.Key == "" {
 			return fmt.Errorf("%s needs MAP/KEY, such as limits/eu", verb)
 		}
-		s := dataserver.Step{Do: verb, Map: n.Map, Key: n.Key}
+		s := dataserver.Step{Do: verb, Map: n.Map, Key: n.Key, TTL: ttl}
 		if verb == dataserver.DoPut {
 			if !more {
 				return errors.New("put needs a value after MAP/KEY")
@@ -114,6 +119,20 @@ func (t *Transaction) add(step string) error {
 		return errors.New("a step begins with if, put, delete or add")
 	}
 	return nil
+}
+
+// cutTTL cuts "--ttl DURATION" from the beginning of a put. ttl is nil if there is none.
+func cutTTL(verb, text string) (ttl *dataserver.Seconds, rest string, err error) {
+	rest, ok := strings.CutPrefix(text, "--ttl ")
+	if !ok || verb != dataserver.DoPut {
+		return nil, text, nil
+	}
+	word, rest, _ := strings.Cut(strings.TrimSpace(rest), " ")
+	d, err := time.ParseDuration(word)
+	if err != nil || d <= 0 {
+		return nil, "", fmt.Errorf("--ttl %s: use a positive duration, such as 30s", word)
+	}
+	return new(dataserver.SecondsOf(d)), strings.TrimSpace(rest), nil
 }
 
 // cutName cuts MAP/KEY or a counter from the beginning of a text. A name with spaces has quotes around it. more says
@@ -174,7 +193,7 @@ func (t *Transaction) addCondition(n dataserver.Request, text string) error {
 func (s *Session) Transact(ctx context.Context, t *Transaction, o Output) error {
 	for i := range t.Then {
 		if c := &t.Then[i]; c.Do == dataserver.DoDelete {
-			if err := deletable(t.Space, c.Map, c.Key); err != nil {
+			if err := s.guardOlder(ctx, t.Space, c.Map, c.Key); err != nil {
 				return err
 			}
 		}

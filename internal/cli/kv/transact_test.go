@@ -50,7 +50,10 @@ func TestTransact(t *testing.T) {
 		{"if", "if needs MAP/KEY", cli.ExitUsage},
 		{"if jobs/7 == 1", `write "= VALUE" or "version N"`, cli.ExitUsage},
 		{"if jobs/7 version x", `"x" is not a version`, cli.ExitUsage},
-		{"delete lock:report/1", "ends with its program", cli.ExitRefused},
+		{"put lock:report/1 me", "takes only the entries of running programs", cli.ExitRefused},
+		{"put --ttl 0s jobs/7 1", "use a positive duration", cli.ExitUsage},
+		{"put --ttl jobs/7 1", "use a positive duration", cli.ExitUsage},
+		{"delete --ttl 1s jobs/7", "delete needs MAP/KEY", cli.ExitUsage},
 	} {
 		steps, err := ReadSteps(strings.NewReader(c.steps))
 		if err != nil {

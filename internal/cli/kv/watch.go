@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -24,6 +25,8 @@ import (
 type Watched struct {
 	Space, Map string
 	Key        string // empty: all keys
+	Prefix     bool   // Key is the beginning of the keys
+	Synced     bool   // print a mark after the first entries
 	Count      int    // lines; zero: no limit
 	Notes      io.Writer
 }
@@ -35,6 +38,7 @@ const lookTime = time.Second
 type change struct {
 	dataserver.Entry
 	Deleted bool `json:"deleted,omitempty"`
+	Synced  bool `json:"synced,omitempty"`
 }
 
 // stored makes values come as the daemons store them.
@@ -64,14 +68,14 @@ func (s *Session) Watch(ctx context.Context, w Watched, out Output) error {
 	defer work.Wait()
 	defer stop()
 	lines := 0
-	for c, err := range m.Watch(ctx) {
+	for c, err := range m.WatchSynced(ctx) {
 		if err != nil {
 			return cli.Exit(cli.ExitFailure, err)
 		}
-		if w.Key != "" && c.Key != w.Key {
+		if !w.shows(&c) {
 			continue
 		}
-		if err := out.change(c.Key, c.Value, c.Deleted); err != nil {
+		if err := out.change(&c); err != nil {
 			return err
 		}
 		if lines++; lines == w.Count {
@@ -79,6 +83,14 @@ func (s *Session) Watch(ctx context.Context, w Watched, out Output) error {
 		}
 	}
 	return nil
+}
+
+// shows reports whether the output has a change.
+func (w *Watched) shows(c *replicated.Entry[[]byte]) bool {
+	if c.Synced {
+		return w.Synced
+	}
+	return w.Key == "" || c.Key == w.Key || w.Prefix && strings.HasPrefix(c.Key, w.Key)
 }
 
 // tellOutages reports once when no daemon has the data, or there is no majority, and once when that is over.
@@ -144,9 +156,10 @@ func (s *Session) DeleteMachine(ctx context.Context, space, name string) error {
 }
 
 // change prints one change.
-func (o Output) change(key string, v []byte, deleted bool) (err error) {
-	c := change{Entry: dataserver.Entry{Key: key}, Deleted: deleted}
-	if !deleted {
+func (o Output) change(e *replicated.Entry[[]byte]) (err error) {
+	key, v := e.Key, e.Value
+	c := change{Entry: dataserver.Entry{Key: key, Version: e.Version}, Deleted: e.Deleted, Synced: e.Synced}
+	if !e.Deleted {
 		if c.Bytes = v; utf8.Valid(v) && json.Valid(v) {
 			c.Value, c.Bytes = v, nil
 		}
@@ -154,7 +167,9 @@ func (o Output) change(key string, v []byte, deleted bool) (err error) {
 	switch {
 	case o.JSON:
 		return o.json(&c)
-	case deleted:
+	case e.Synced:
+		_, err = fmt.Fprintln(o, "synced")
+	case e.Deleted:
 		_, err = fmt.Fprintf(o, "%s deleted\n", termsafe.Name(key))
 	case c.Value == nil:
 		_, err = fmt.Fprintf(o, "%s = (%s)\n", termsafe.Name(key), amount.Of(len(v), "byte"))
