@@ -236,7 +236,7 @@ func TestMachineImport(t *testing.T) {
 		{`{"N":0,`, `{"N":1,`, "another checksum"},
 		{`{"space":"main"`, `{"space":"billing"`, "duplicate space"},
 		{`{"space":"main"`, `{"space":"a/b"`, "slash"},
-		{formatAll, formatOne, "line 2"},
+		{formatTwo, formatOne, "line 2"},
 	} {
 		edited := strings.Replace(file, c.old, c.edit, 1)
 		if _, err = restore(s, edited, ImportOptions{Edited: true}); err == nil || !strings.Contains(err.Error(), c.want) {

@@ -16,6 +16,7 @@ import (
 	"text/tabwriter"
 
 	"evensong/internal/cli"
+	"evensong/internal/cli/kv"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/shared/termsafe"
 )
@@ -32,26 +33,9 @@ func Entries(n int) string {
 	return fmt.Sprintf("%d entries", n)
 }
 
-// listSpaces returns the spaces that have data. hidden says that there are others, which the session may not read.
-func listSpaces(ctx context.Context, s Session) (all []dataserver.Entry, hidden bool, err error) {
-	all = []dataserver.Entry{}
-	r := dataserver.Request{Do: dataserver.DoSpaces, Limit: dataserver.MaxPage}
-	for more := true; more; {
-		a, err := s.Ask(ctx, r)
-		if err != nil {
-			return nil, false, err
-		}
-		all, hidden = append(all, a.Entries...), hidden || a.Hidden
-		if more = a.More && len(a.Entries) > 0; more {
-			r.After = all[len(all)-1].Space
-		}
-	}
-	return all, hidden, nil
-}
-
 // Spaces lists the spaces that have data, as a table or in JSON.
 func Spaces(ctx context.Context, s Session, asJSON bool, w io.Writer) error {
-	all, _, err := listSpaces(ctx, s)
+	all, _, err := kv.ListSpaces(ctx, s)
 	if err != nil {
 		return err
 	}

@@ -28,6 +28,7 @@ type droppedChange struct {
 	Object      string          `json:"object,omitempty"`
 	Key         string          `json:"key,omitempty"`
 	End         string          `json:"end,omitempty"`
+	TTL         float64         `json:"ttl,omitempty"` // seconds
 	Value       json.RawMessage `json:"value,omitempty"`
 	Text        *string         `json:"text,omitempty"`
 	Bytes       []byte          `json:"bytes,omitzero"`
@@ -40,7 +41,8 @@ const opTail = "tail"
 
 var operations = map[store.WriteVerb]string{
 	store.WritePut: "put", store.WriteDelete: "delete", store.WriteEphemeral: "put-ephemeral", store.WriteAdd: "add",
-	store.WriteAppend: "append", store.WriteTrim: "trim",
+	store.WriteAppend: "append", store.WriteTrim: "trim", store.WriteExpiring: "put",
+	store.WriteDeleteRange: "delete-range", store.WriteBreak: "break", store.WriteRestore: "restore",
 }
 
 // Dropped lists the updates that a daemon has dropped from its log, as a table or in JSON. If the list itself is
@@ -76,15 +78,21 @@ func changesOf(item wal.Dropped) (list []droppedChange) {
 	}
 	for _, u := range item.Updates() {
 		for _, i := range store.Describe(u.Update) {
-			c := droppedChange{
-				Began: began, Position: uint64(u.Position), Operation: operations[i.Do], Space: i.Space, Object: i.Object, Key: i.Key,
-				End: i.End, Conditional: i.Conditional, Incomplete: item.Tail,
-			}
-			c.setValue(&i)
+			c := changeOf(&i)
+			c.Began, c.Position, c.Incomplete = began, uint64(u.Position), item.Tail
 			list = append(list, c)
 		}
 	}
 	return list
+}
+
+func changeOf(i *store.Intent) droppedChange {
+	c := droppedChange{
+		Operation: operations[i.Do], Space: i.Space, Object: i.Object, Key: i.Key, End: i.End, TTL: i.TTL.Seconds(),
+		Conditional: i.Conditional,
+	}
+	c.setValue(i)
+	return c
 }
 
 func (c *droppedChange) setValue(i *store.Intent) {
@@ -92,7 +100,7 @@ func (c *droppedChange) setValue(i *store.Intent) {
 	switch {
 	case i.Do == store.WriteAdd:
 		c.Value = strconv.AppendInt(nil, i.Delta, 10)
-	case i.Do == store.WriteDelete || i.Do == store.WriteTrim:
+	case i.Do == store.WriteDelete, i.Do == store.WriteTrim, i.Do == store.WriteDeleteRange, i.Do == store.WriteBreak:
 	case !utf8.Valid(i.Value):
 		c.Bytes = i.Value
 	case err == nil && string(compact) == string(i.Value): // the encoder keeps its bytes
@@ -120,6 +128,19 @@ func (c *droppedChange) cell() string {
 	return optional(text)
 }
 
+// keys returns the key or the range of keys for the table.
+func (c *droppedChange) keys() string {
+	switch {
+	case c.Operation != operations[store.WriteDeleteRange]:
+		return optional(c.Key)
+	case c.Key+c.End == "":
+		return "(all)"
+	case c.End == store.PrefixEnd(c.Key):
+		return fmt.Sprintf("(prefix %q)", c.Key)
+	}
+	return fmt.Sprintf("(from %q to %q)", c.Key, c.End)
+}
+
 func optional(name string) string {
 	if name == "" {
 		return "-"
@@ -137,13 +158,16 @@ func droppedTable(changes []droppedChange, w io.Writer) error {
 	for i := range changes {
 		c := &changes[i]
 		operation := c.Operation
+		if c.TTL > 0 {
+			operation += fmt.Sprintf(" (ttl %gs)", c.TTL)
+		}
 		if c.Conditional {
 			operation += " (conditional)"
 		}
 		if c.Incomplete && c.Operation != opTail {
 			operation += " (in the tail)"
 		}
-		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%s\t%s\n", c.Position, operation, optional(c.Space), optional(c.Object), optional(c.Key), c.cell())
+		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%s\t%s\n", c.Position, operation, optional(c.Space), optional(c.Object), c.keys(), c.cell())
 	}
 	return tw.Flush()
 }

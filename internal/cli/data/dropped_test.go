@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"evensong/internal/cli"
 	store "evensong/internal/proto/data"
@@ -69,5 +70,33 @@ func TestDropped(t *testing.T) {
 	}
 	if err := Dropped(filepath.Join(dir, "typo"), false, &out); err == nil || !strings.Contains(err.Error(), "there is no directory") {
 		t.Error(err)
+	}
+}
+
+// The writes of rules 2 have names, and a range shows its keys.
+func TestDroppedRangesAndTimes(t *testing.T) {
+	var changes []droppedChange
+	for _, w := range []store.Write{
+		{Do: store.WriteExpiring, Kind: store.Map, Object: "m", Key: "a", Value: []byte("1"), TTL: 30 * time.Second},
+		store.DeletePrefix("m", "app/"), store.DeletePrefix("m", ""), store.DeleteSpace(),
+		{Do: store.WriteBreak, Kind: store.Map, Object: "lock:l", Key: "k"},
+		{Do: store.WriteRestore, Kind: store.Map, Object: "lock:l", Key: "k", Value: []byte("2")},
+	} {
+		o := store.Operation{Client: 1, Number: 1, Space: "s"}
+		for _, i := range store.Describe(o.AppendTransact(nil, nil, []store.Write{w})) {
+			changes = append(changes, changeOf(&i))
+		}
+	}
+	const want = `POSITION  OPERATION      SPACE  OBJECT  KEY              VALUE
+0         put (ttl 30s)  s      m       a                1
+0         delete-range   s      m       (prefix "app/")  -
+0         delete-range   s      m       (all)            -
+0         delete-range   s      -       (all)            -
+0         break          s      lock:l  k                -
+0         restore        s      lock:l  k                2
+`
+	var out strings.Builder
+	if err := droppedTable(changes, &out); err != nil || out.String() != want {
+		t.Errorf("got %v\n%swant\n%s", err, &out, want)
 	}
 }

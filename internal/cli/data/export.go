@@ -62,8 +62,12 @@ func newExporter(s Session, w io.Writer) *exporter {
 // fails. A stale export uses the daemon's own copy, however old it is.
 func Export(ctx context.Context, s Session, space string, stale bool, w io.Writer) (Exported, error) {
 	x := newExporter(s, w)
-	err := x.space(ctx, dataserver.Request{Space: space, Stale: stale}, func(position uint64) error {
-		return writeJSON(x.out, &header{Format: formatOne, Space: space, Position: position, Time: now()})
+	err := x.space(ctx, dataserver.Request{Space: space, Stale: stale}, func(a *dataserver.Answer) error {
+		format := formatOne
+		if a.Format > 1 { // 0.1.0 must refuse the file
+			format = formatTwo
+		}
+		return writeJSON(x.out, &header{Format: format, Space: space, Position: a.Version, Time: now()})
 	})
 	if err != nil {
 		return x.Exported, err
@@ -104,7 +108,7 @@ func omitted(ctx context.Context, s Session, space string, machines []string) st
 	if len(machines) > 0 {
 		parts = append(parts, fmt.Sprintf("%s (%s)", amount.Of(len(machines), "state machine"), list(machines, len(machines))))
 	}
-	all, hidden, err := listSpaces(ctx, s)
+	all, hidden, err := kv.ListSpaces(ctx, s)
 	for _, e := range all {
 		if e.Space != space {
 			others = append(others, termsafe.Name(e.Space))
@@ -124,7 +128,7 @@ func ExportAll(ctx context.Context, s Session, stale bool, w io.Writer) (Exporte
 	x, done := newExporter(s, w), map[string]bool{}
 	// The list comes from the daemon's own copy. That is up to date after an export, so a second list has all spaces.
 	for range 2 {
-		all, hidden, err := listSpaces(ctx, s)
+		all, hidden, err := kv.ListSpaces(ctx, s)
 		if err != nil {
 			return x.Exported, err
 		}
@@ -138,7 +142,7 @@ func ExportAll(ctx context.Context, s Session, stale bool, w io.Writer) (Exporte
 			}
 			done[e.Space] = true
 			r := dataserver.Request{Space: e.Space, Stale: stale, Machines: true}
-			err := x.space(ctx, r, func(position uint64) error { return x.section(e.Space, position) })
+			err := x.space(ctx, r, func(a *dataserver.Answer) error { return x.section(e.Space, a.Version) })
 			if err != nil {
 				return x.Exported, err
 			}
@@ -153,7 +157,7 @@ func ExportAll(ctx context.Context, s Session, stale bool, w io.Writer) (Exporte
 // section begins a space in a backup of all spaces.
 func (x *exporter) section(space string, position uint64) error {
 	if x.Spaces == 0 {
-		err := writeJSON(x.out, &headerAll{formatAll, now()})
+		err := writeJSON(x.out, &headerAll{formatTwo, now()})
 		if err != nil {
 			return err
 		}
@@ -162,11 +166,11 @@ func (x *exporter) section(space string, position uint64) error {
 }
 
 // space writes the entries of a space, and calls begin before the first one.
-func (x *exporter) space(ctx context.Context, r dataserver.Request, begin func(position uint64) error) error {
+func (x *exporter) space(ctx context.Context, r dataserver.Request, begin func(*dataserver.Answer) error) error {
 	began := false
 	outcome, err := pages(ctx, x.s, r, func(a *dataserver.Answer) error {
 		if !began && len(a.Lines) > 0 {
-			err := begin(a.Version)
+			err := begin(a)
 			if err != nil {
 				return err
 			}
@@ -236,6 +240,10 @@ func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
 func pages(ctx context.Context, s Session, r dataserver.Request, page func(*dataserver.Answer) error) (outcome string, err error) {
 	for r.Do, r.Page = dataserver.DoExport, 1; ; r.Page++ {
 		a, err := s.Ask(ctx, r)
+		if a.Outcome == dataserver.Refused && a.Format == newestFormat { // a daemon of 0.1.0 refuses the field
+			r.Format = newestFormat
+			a, err = s.Ask(ctx, r)
+		}
 		if err == nil {
 			err = page(&a)
 		}

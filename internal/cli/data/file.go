@@ -24,7 +24,8 @@ import (
 //	{"map":"limits","key":"eu","value":{"PerSecond":100}}
 //	{"entries":1,"sha256":"..."}
 //
-// Format 2 has all spaces, with their state machines. A line begins each space:
+// A space whose entries have times to live has format 2. So has a file of all spaces, with their state machines. Its
+// first line names no space, and a line begins each space:
 //
 //	{"format":"evensong data 2","time":"2026-12-23T19:40:00Z"}
 //	{"space":"main","position":812}
@@ -32,7 +33,9 @@ import (
 const (
 	formatKind = "evensong data "
 	formatOne  = formatKind + "1"
-	formatAll  = formatKind + "2"
+	formatTwo  = formatKind + "2"
+	// newestFormat is the number of that format in requests.
+	newestFormat = 2
 	// maxLine is enough for the largest entry in any encoding.
 	maxLine = 8 << 20
 )
@@ -44,7 +47,7 @@ type header struct {
 	Time     time.Time `json:"time"`
 }
 
-// headerAll is the header of format 2.
+// headerAll is the header of a file of all spaces.
 type headerAll struct {
 	Format string    `json:"format"`
 	Time   time.Time `json:"time"`
@@ -63,6 +66,7 @@ type end struct {
 // backup is the content of a file.
 type backup struct {
 	header
+	all     bool // it is a file of all spaces
 	spaces  []*space
 	named   map[string]bool // of spaces
 	entries int             // lines with an entry
@@ -182,7 +186,7 @@ func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
 
 // add reads a line with an entry, or one that begins a space.
 func (b *backup) add(line []byte) error {
-	if b.Format == formatAll && bytes.HasPrefix(line, []byte(`{"space":`)) {
+	if b.all && bytes.HasPrefix(line, []byte(`{"space":`)) {
 		return b.addSpace(line)
 	}
 	l, err := dataserver.ParseLine(line)
@@ -191,7 +195,7 @@ func (b *backup) add(line []byte) error {
 		return err
 	case len(b.spaces) == 0:
 		return errors.New("no line before this entry names its space")
-	case l.Machine && b.Format == formatOne:
+	case l.Machine && !b.all:
 		return errors.New("only an export of all spaces has state machines")
 	}
 	b.entries++
@@ -245,12 +249,13 @@ func (b *backup) begin(line []byte) error {
 	if err := json.Unmarshal(line, &b.header); err != nil || !strings.HasPrefix(b.Format, formatKind) {
 		return errors.New(`the file is not from "evensong data export"`)
 	}
-	switch b.Format {
-	case formatOne:
+	switch {
+	case b.Format == formatTwo && b.Space == "":
+		b.all = true
+	case b.Format == formatOne, b.Format == formatTwo:
 		b.spaces = []*space{newSpace(b.Space)}
-	case formatAll:
 	default:
-		return fmt.Errorf("its format is %q, but this release reads up to %q; use the release that wrote it, or a later one", b.Format, formatAll)
+		return fmt.Errorf("its format is %q, but this release reads up to %q; use the release that wrote it, or a later one", b.Format, formatTwo)
 	}
 	return nil
 }

@@ -16,6 +16,7 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
+	store "evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/shared/termsafe"
 )
@@ -51,6 +52,7 @@ type restore struct {
 	late     []string // entries that another program has changed meanwhile
 	kept     []string // entries and state machines that differ, and stay
 
+	older bool                // the daemon is of 0.1.0
 	found map[string]*machine // state machines of the space that the file has, too
 }
 
@@ -73,10 +75,14 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 	if err != nil {
 		return fail(cli.ExitFailure, "cannot import %s, so nothing was changed: %w", o.File, err)
 	}
+	older, err := b.checkDaemon(ctx, t)
+	if err != nil {
+		return err
+	}
 	var all []*restore
 	for _, s := range b.spaces {
 		n := len(s.lines)
-		r := &restore{space: s, present: make([]state, n), count: make([]int64, n), versions: map[int]uint64{}}
+		r := &restore{space: s, present: make([]state, n), count: make([]int64, n), versions: map[int]uint64{}, older: older}
 		err := r.compare(ctx, t)
 		switch {
 		case err != nil || o.Replace:
@@ -110,11 +116,25 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 	return nil
 }
 
+// checkDaemon reports whether the daemon is of 0.1.0. That is an error if an entry has a time to live.
+func (b *backup) checkDaemon(ctx context.Context, t Target) (older bool, err error) {
+	if len(b.spaces) > 0 {
+		older, err = kv.IsOlder(ctx, t, b.spaces[0].name)
+	}
+	for _, s := range b.spaces {
+		if older && slices.ContainsFunc(s.lines, func(l dataserver.Line) bool { return l.TTL > 0 }) {
+			return true, fail(cli.ExitRefused,
+				"nothing was changed: this daemon runs an older release, which has no times to live; upgrade the daemons")
+		}
+	}
+	return older, err
+}
+
 // choose applies ImportOptions.Space.
 func (b *backup) choose(name string) error {
 	switch {
 	case name == "":
-	case b.Format == formatOne:
+	case !b.all:
 		b.spaces[0].name = name
 	case !b.named[name]:
 		return fmt.Errorf("it has no space %q; with a file of all spaces, --space chooses one of them", name)
@@ -204,7 +224,8 @@ func (r *restore) compare(ctx context.Context, t Target) error {
 				continue
 			}
 			r.count[i] = l.Count
-			if l.Count == r.lines[i].Count && bytes.Equal(l.Value, r.lines[i].Value) {
+			// The time left always differs, so only its presence counts.
+			if f := &r.lines[i]; l.Count == f.Count && bytes.Equal(l.Value, f.Value) && (l.TTL > 0) == (f.TTL > 0) {
 				r.present[i] = same
 				r.same++
 				continue
@@ -249,7 +270,7 @@ func (r *restore) write(ctx context.Context, t Target) error {
 	return t.AskAll(ctx, r.requests(), func(q *dataserver.Request, a *dataserver.Answer) error {
 		l := dataserver.Line{Map: q.Map, Key: q.Key}
 		if q.Do == dataserver.DoTransact {
-			l.Counter = q.Then[0].Counter
+			l = dataserver.Line{Map: q.Then[0].Map, Key: q.Then[0].Key, Counter: q.Then[0].Counter}
 		}
 		switch i := r.index[entryOf(&l)]; {
 		case a.Outcome == dataserver.Conflict: // a counter, or a key that was absent
@@ -301,20 +322,41 @@ func (r *restore) requests() iter.Seq[dataserver.Request] {
 			if r.present[i] == same || l.Counter != "" && !unchanged {
 				continue
 			}
-			q := dataserver.Request{Do: dataserver.DoPut, Space: r.name, Map: l.Map, Key: l.Key, Bytes: l.Value}
+			var q dataserver.Request
 			if l.Counter != "" {
 				q = dataserver.Request{
 					Do: dataserver.DoTransact, Space: r.name, If: []dataserver.Condition{{Counter: l.Counter, Version: &version}},
 					Then: []dataserver.Step{{Do: dataserver.DoAdd, Counter: l.Counter, Value: strconv.AppendInt(nil, l.Count-r.count[i], 10)}},
 				}
-			} else if r.present[i] == absent {
-				q.Version = new(uint64)
+			} else {
+				q = r.put(l, r.present[i] == absent)
 			}
 			if !yield(q) {
 				return
 			}
 		}
 	}
+}
+
+// put returns the update for the entry of a map.
+func (r *restore) put(l *dataserver.Line, ifAbsent bool) dataserver.Request {
+	q := dataserver.Request{Do: dataserver.DoPut, Space: r.name, Map: l.Map, Key: l.Key, Bytes: l.Value}
+	if ifAbsent {
+		q.Version = new(uint64)
+	}
+	if l.TTL > 0 {
+		q.TTL = new(dataserver.SecondsOf(l.TTL))
+	}
+	if l.TTL > 0 || r.older || !store.IsRoster(l.Map) {
+		return q
+	}
+	// The map of a lock refuses a put, but an export of older data can have permanent entries there.
+	step := dataserver.Step{Do: dataserver.DoPut, Map: l.Map, Key: l.Key, Bytes: l.Value, Restore: true}
+	q = dataserver.Request{Do: dataserver.DoTransact, Space: r.name, Then: []dataserver.Step{step}}
+	if ifAbsent {
+		q.If = []dataserver.Condition{{Map: l.Map, Key: l.Key, Version: new(uint64)}}
+	}
+	return q
 }
 
 // interrupted describes the progress of an interrupted import.
