@@ -39,7 +39,7 @@ func (o *operator) run(d *daemon, line string, more ...string) (string, error) {
 	args := strings.Fields(line)
 	switch {
 	case strings.Contains(line, "--dir"):
-	case args[0] == "kv" || args[0] == "lock" || strings.HasPrefix(line, "data export") || strings.HasPrefix(line, "data import"):
+	case args[0] == "kv" || strings.HasPrefix(line, "lock") || strings.HasPrefix(line, "data export") || strings.HasPrefix(line, "data import"):
 		args = append(args, "-s", "unix:"+d.socket())
 	default:
 		args = append(args, "--admin", d.path(".admin"))
