@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -58,7 +57,12 @@ func (s *Session) Watch(ctx context.Context, w Watched, out Output) error {
 		return err
 	}
 	defer space.Close()
-	m, err := replicated.OpenMap[[]byte](ctx, space, w.Map)
+	var m *replicated.Map[[]byte]
+	if w.Prefix {
+		m, err = replicated.OpenPrefix[[]byte](ctx, space, w.Map, w.Key)
+	} else {
+		m, err = replicated.OpenMap[[]byte](ctx, space, w.Map)
+	}
 	if err != nil {
 		return cli.Exit(cli.ExitRefused, err)
 	}
@@ -90,7 +94,7 @@ func (w *Watched) shows(c *replicated.Entry[[]byte]) bool {
 	if c.Synced {
 		return w.Synced
 	}
-	return w.Key == "" || c.Key == w.Key || w.Prefix && strings.HasPrefix(c.Key, w.Key)
+	return w.Prefix || w.Key == "" || c.Key == w.Key
 }
 
 // tellOutages reports once when no daemon has the data, or there is no majority, and once when that is over.

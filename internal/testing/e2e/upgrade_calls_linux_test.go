@@ -44,6 +44,7 @@ func TestNewCallsBesideRelease(t *testing.T) {
 		}
 	}
 	o.until(c, "ends with its program", "kv delete lock:report/any")
+	o.until(c, "app/name = n synced", "kv watch --prefix --synced --count 2 cfg/app/")
 	o.until(a, "blocked by a permanent entry", "locks")
 	before, after := filepath.Join(o.dir, "before"), filepath.Join(o.dir, "after")
 	o.until(c, "exported 2 entries", "data export -f "+before)
