@@ -52,6 +52,7 @@ func TestEphemeralOverlap(t *testing.T) {
 						return second(theirs.Get(ctx, "k"))
 					},
 				}
+				other.keepSession() // before its first lease, a program takes a deleted entry for an expired one
 				must(t, m.PutEphemeral(ctx, "k", 1))
 				time.Sleep(1100 * time.Millisecond)
 				for _, step := range test.steps {
