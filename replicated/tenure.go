@@ -49,7 +49,11 @@ func (t *tenure) holds() bool {
 	if !t.over.Load() && (!now.Before(*t.until.Load()) || now.UnixNano() >= t.wall.Load()) {
 		t.end()
 	}
-	return !t.over.Load()
+	over := t.over.Load()
+	if over {
+		t.cancel(ErrLost) // another goroutine may be in the middle of end
+	}
+	return !over
 }
 
 // Done implements [context.Context].
