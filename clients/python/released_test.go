@@ -38,6 +38,9 @@ func TestReleasedSurface(t *testing.T) {
 		t.Fatal(err)
 	}
 	today := strings.Split(string(out), "\n")
+	for line := range strings.SplitSeq(string(out), "\n") {
+		today = append(today, options.ReplaceAllString(line, ")"))
+	}
 	exported := strings.Fields(command(t, interpreter(t), "-B", "-S", "-c", "import evensong; print(*dir(evensong))"))
 	for _, release := range []string{"2c9308f", "9a6e7e61"} {
 		released, err := os.ReadFile("testdata/" + release + ".txt")
@@ -56,6 +59,9 @@ func TestReleasedSurface(t *testing.T) {
 		}
 	}
 }
+
+// options finds the keyword-only parameters of a function, if all have defaults. They change no existing call.
+var options = regexp.MustCompile(`, \*(, \w+=[^,]+)+\)$`)
 
 // topName finds the class, function or constant that a line of the list belongs to.
 var topName = regexp.MustCompile(`^(?:async )?(?:def |class )?(\w+)`)

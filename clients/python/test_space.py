@@ -101,6 +101,10 @@ class Spaces(test_evensong.Sessions):
         self.addCleanup(s.close)
         return s
 
+    def take_away(self, map: str, key: str) -> None:
+        """Breaks an entry of a lock or an election, as "evensong lock --break" does."""
+        evensong.Data(self.open(), self.group)._ask(do="break", map=map, key=key)
+
     def cut(self, seed: int, cuts: int) -> evensong.Space:
         """Returns a space that knows the daemons only behind proxies. Its first connections end at random."""
         rnd = random.Random(seed)
@@ -240,21 +244,20 @@ class TestSpace(test_evensong.TestData, Spaces):
         self.assertEqual(tokens, sorted(set(tokens)))
 
     def test_lock_taken_away(self) -> None:
-        """A second program waits for the lock. An operator can take it away by deleting the holder's entry."""
+        """A second program waits for the lock. An operator can take it away with break, but not with a delete."""
         a, b = self.space(), self.space(i=1)
         with self.assertRaises(DataError) as e:
             with a.lock("l") as lock:
                 with self.assertRaises(TimeoutError), b.lock("l", timeout=0.05):
                     self.fail("two programs have the lock")
                 holder, = b.entries("lock:l")
-                b.delete("lock:l", holder.key)
+                with self.assertRaisesRegex(DataError, "evensong lock --break") as refusal:
+                    b.delete("lock:l", holder.key)
+                self.assertEqual((refusal.exception.outcome, lock.held()), ("refused", True))
+                self.take_away("lock:l", holder.key)
                 with b.lock("l", timeout=WAIT) as after:
                     self.assertGreater(after.token, lock.token)
-                    until = time.monotonic() + WAIT
-                    while lock.held():
-                        self.assertLess(time.monotonic(), until)
-                        time.sleep(0.001)
-                    self.assertTrue(after.held())
+                    self.assertEqual((lock.held(), after.held()), (False, True))
         self.assertEqual(e.exception.outcome, "lost")
 
 

@@ -3,8 +3,12 @@
 
 from __future__ import annotations
 
+import datetime
 import time
-from typing import Optional
+from typing import Optional, Union
+
+_TTL = Union[float, datetime.timedelta, None]
+_LONGEST_TTL = 9_000_000_000  # seconds
 
 
 def _wrong(what: str, value: object, want: str, hint: str = "") -> TypeError:
@@ -42,6 +46,18 @@ def _seconds(value: object) -> Optional[float]:
     if not isinstance(value, (int, float)):
         raise _wrong("timeout", value, "seconds as a number, or None to wait forever")
     return float(value)
+
+
+def _ttl(value: object) -> dict[str, float]:
+    """Checks a time to live, and returns its field for a request, in seconds. None gives no field."""
+    if value is None:
+        return {}
+    seconds = value.total_seconds() if isinstance(value, datetime.timedelta) else value
+    if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):
+        raise _wrong("ttl", value, "seconds as a number, or a timedelta")
+    if not 0 < seconds <= _LONGEST_TTL:
+        raise ValueError("ttl: %r: want seconds above 0 and up to %d, or None for no end" % (value, _LONGEST_TTL))
+    return {"ttl": float(seconds)}
 
 
 def _until(timeout: object) -> Optional[float]:

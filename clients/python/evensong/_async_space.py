@@ -11,12 +11,12 @@ import weakref
 from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
 from typing import Any, Callable, Optional, Union
 
-from ._arguments import _number, _text
+from ._arguments import _TTL, _number, _text, _ttl
 from ._bells import _TaskBell
-from ._data import _ANSWER, Entry, _checked, _decode_entry, _done, _Draft, _Result, _tolerate
+from ._data import _ANSWER, Entry, _checked, _decode_entry, _done, _Draft, _Listing, _range, _Result, _tolerate
 from ._engine import _Engine
 from ._handshake import NULL, Auth
-from ._locks import Leader, Lock, _Claim, _leader
+from ._locks import Leader, Lock, _Claim, _leader, _roster_name
 from ._values import _stored
 
 
@@ -96,13 +96,26 @@ class AsyncSpace:
             return _decode_entry(key, await self._ask(do="get", map=map, key=key))
         return None
 
-    async def put(self, map: str, key: str, value: Any, version: Optional[int] = None) -> int:
+    async def put(self, map: str, key: str, value: Any, version: Optional[int] = None, *, ttl: _TTL = None) -> int:
         """Sets a key, as Data.put does, and returns its new version."""
-        return int((await self._ask(do="put", map=map, key=key, version=version, **_stored(value)))["version"])
+        answer = await self._ask(do="put", map=map, key=key, version=version, **_stored(value), **_ttl(ttl))
+        return int(answer["version"])
 
     async def delete(self, map: str, key: str, version: Optional[int] = None) -> None:
         """Removes a key, as Data.delete does."""
         await self._ask(do="delete", map=map, key=key, version=version)
+
+    async def delete_prefix(self, map: str, prefix: str) -> int:
+        """Removes all keys that begin with prefix, as Data.delete_prefix does, and returns their number."""
+        return int((await self._ask(**_range(map, _text("prefix", prefix))))["deleted"])
+
+    async def delete_map(self, map: str) -> int:
+        """Removes all keys of a map in one step, and returns their number."""
+        return int((await self._ask(**_range(map)))["deleted"])
+
+    async def delete_all(self) -> int:
+        """Removes all maps and counters of the space, as Data.delete_all does."""
+        return int((await self._ask(do="delete", all=True))["deleted"])
 
     async def update(self, map: str, key: str, change: Callable[[Any], Any]) -> Any:
         """Replaces the value of a key, as Data.update does. change is a plain function. Tasks on one key take turns."""
@@ -126,16 +139,13 @@ class AsyncSpace:
                     await self._ask(**request)
                 return result
 
-    async def entries(self, map: str) -> AsyncIterator[Entry]:
+    async def entries(self, map: str, *, prefix: str = "") -> AsyncIterator[Entry]:
         """Returns the entries of a map for async for, as Data.entries does."""
-        after, more = "", True
-        while more:
-            answer = await self._ask(do="list", map=map, after=after)
-            more = answer.get("more", False)
-            for e in answer["entries"]:
-                after = e["key"]
+        listing = _Listing(map, prefix)
+        while listing.more:
+            for e in listing.take(await self._send(listing.request)):
                 # A value that is too large for the list has only its size there.
-                found = await self.entry(map, after) if "size" in e else _decode_entry(after, e)
+                found = await self.entry(map, e["key"]) if "size" in e else _decode_entry(e["key"], e)
                 if found is not None:
                     yield found
 
@@ -147,11 +157,11 @@ class AsyncSpace:
         """Returns the value of a counter: 0 if no program has added to it."""
         return (await self._count(counter))[0]
 
-    async def watch(self, map: str) -> AsyncIterator[Entry]:
+    async def watch(self, map: str, *, prefix: str = "", synced: bool = False) -> AsyncIterator[Entry]:
         """Returns the entries of a map and then each change for async for, as Space.watch does. Like every async
         generator, it ends when a task is canceled while it waits for the next entry."""
         engine = self._engine
-        with engine.feed(_TaskBell(), map) as feed:
+        with engine.feed(_TaskBell(), map, prefix, synced) as feed:
             while True:
                 entry = await engine.next_entry(feed)
                 if entry is None:
@@ -175,7 +185,7 @@ class AsyncSpace:
 
     async def leader(self, name: str) -> Optional[Leader]:
         """Returns the program that leads an election, or None. The leader can change at any moment."""
-        return _leader([entry async for entry in self.entries("lead:" + _text("name", name))], self._engine)
+        return _leader([entry async for entry in self.entries(_roster_name("lead", name))], self._engine)
 
     @contextlib.asynccontextmanager
     async def _hold(self, kind: str, name: str, timeout: Optional[float], holder: str) -> AsyncIterator[Lock]:
@@ -200,8 +210,11 @@ class AsyncSpace:
         return 0, 0
 
     async def _ask(self, **request: Any) -> dict[str, Any]:
+        return _done(await self._send(request))
+
+    async def _send(self, request: dict[str, Any]) -> dict[str, Any]:
         engine = self._engine
-        return _done(await engine.answer(_TaskBell(), _checked(engine.space, request), time.monotonic() + _ANSWER))
+        return await engine.answer(_TaskBell(), _checked(engine.space, request), time.monotonic() + _ANSWER)
 
 
 @contextlib.contextmanager

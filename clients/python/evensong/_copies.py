@@ -5,35 +5,56 @@ Numbers in comments are sections of docs/wire/evensong-protocol.md."""
 
 from __future__ import annotations
 
+import dataclasses
+import struct
 from collections import OrderedDict, deque
 from typing import Optional
 
 from ._bells import _Bell
 from ._errors import DataError
+from ._native import _MAP, _native_name, _native_range
 
 # The most bytes that may wait for a loop over watch.
 _BEHIND = 8 << 20
 
+# The flags of OPEN (7.3).
+_RANGE, _MARKS = 1, 2
+
 
 class _Copy:
-    """What a program knows of a map: the versions of its keys. The mutex of the engine guards it."""
+    """What a program knows of a map: the versions of its keys with a prefix. The mutex of the engine guards it."""
 
-    def __init__(self, name: str) -> None:
-        self.name = name
+    def __init__(self, name: str, prefix: str = "") -> None:
+        self.name, self.prefix = name, prefix
+        self._object, self._range = _native_name(name), _native_range(prefix, "<")
         self.number = 0  # the engine gives it
-        self.request = b""  # the end of OPEN
+        self.marks = False  # it is of use only if changes mark ephemeral entries
         self.versions: dict[str, int] = {}
         self.position = 0
         self.whole = False  # it shows all changes up to the last frame
         self.next: dict[str, tuple[int, Optional[bytes]]] = {}  # from the first part to the last one
         self.fault: Optional[DataError] = None
 
+    def request(self, space: bytes, epoch: int, outdated: bool) -> bytes:
+        """Returns the body of OPEN. An outdated daemon closes the connection at a flag, so it sends all keys."""
+        flags = 0 if outdated else (_RANGE if self.prefix else 0) | (_MARKS if self.marks else 0)
+        head = struct.pack("<IBB2xQQ", self.number, _MAP, flags, epoch, self.position)
+        return head + space + self._object + (self._range if flags & _RANGE else b"")
+
+    def lose_data(self) -> None:
+        """Notes that the daemons have other data, with other versions."""
+        self.fault = DataError("failed", "the daemons have replaced the data; read it again")
+        self.position = 0
+
+    def wants(self, key: str) -> bool:
+        return key.startswith(self.prefix)
+
     def part(self, flags: int, position: int, entries: list[tuple[str, int, bytes]]) -> None:
         """Takes a COPY (7.3)."""
         if flags & 1:
             self.next, self.whole = {}, False
         for key, version, value in entries:
-            if self.next.get(key, (0, None))[0] < version:
+            if self.wants(key) and self.next.get(key, (0, None))[0] < version:
                 self.next[key] = version, value
         self.position = max(self.position, position)
         if flags & 2:
@@ -46,9 +67,11 @@ class _Copy:
                     self.show(key, *self.next[key])
             self.next = {}
 
-    def change(self, key: str, version: int, value: Optional[bytes]) -> None:
-        """Takes a change, which can come between two parts."""
+    def change(self, key: str, version: int, value: Optional[bytes], ephemeral: bool = False) -> None:
+        """Takes a change, which can come between two parts. ephemeral is known only with marks."""
         self.position = max(self.position, version)
+        if not self.wants(key):
+            return
         if self.whole:
             self.show(key, version, value)
         else:
@@ -61,12 +84,19 @@ class _Copy:
             self.versions[key] = version
 
 
+def _cost(key: str, value: Optional[bytes]) -> int:
+    """Returns the bytes that a change counts against _BEHIND. A deletion is free, because one update can delete any
+    number of keys. Each deletion follows a put, so the size of the map and _BEHIND bound them."""
+    return 0 if value is None else len(key) + len(value)
+
+
 class _Feed(_Copy):
     """The copy behind a loop over watch, with the changes that the loop has not seen."""
 
-    def __init__(self, name: str, bell: _Bell) -> None:
-        super().__init__(name)
+    def __init__(self, name: str, bell: _Bell, prefix: str = "", synced: bool = False) -> None:
+        super().__init__(name, prefix)
         self.bell = bell
+        self._owes_mark = synced  # the loop wants a mark after the first entries
         self.changes: deque[tuple[str, int, Optional[bytes]]] = deque()
         self._size = 0  # of changes
         self._allowance = 0  # the part of _size that came as a whole copy: the loop had no time to keep up with it
@@ -75,9 +105,14 @@ class _Feed(_Copy):
         before = self._size
         super().part(flags, position, entries)
         self._allowance = max(self._allowance, self._size - before)
+        if self.whole and self._owes_mark and self.fault is None:
+            self._owes_mark = False
+            self.changes.append(("", 0, b"null"))  # see Entry.synced
+            self._size += _cost("", b"null")
+            self.bell.ring()
         self._check_backlog()
 
-    def change(self, key: str, version: int, value: Optional[bytes]) -> None:
+    def change(self, key: str, version: int, value: Optional[bytes], ephemeral: bool = False) -> None:
         super().change(key, version, value)
         self._check_backlog()
 
@@ -85,13 +120,13 @@ class _Feed(_Copy):
         super().show(key, version, value)
         if self.fault is None:
             self.changes.append((key, version, value))
-            self._size += len(key) + len(value or b"")
+            self._size += _cost(key, value)
             self.bell.ring()
 
     def take(self) -> tuple[str, int, Optional[bytes]]:
         """Removes the oldest change, and returns it."""
         key, version, value = self.changes.popleft()
-        self._size -= len(key) + len(value or b"")
+        self._size -= _cost(key, value)
         self._allowance = min(self._allowance, self._size)
         return key, version, value
 
@@ -124,12 +159,58 @@ class _Roster(_Copy):
     def part(self, flags: int, position: int, entries: list[tuple[str, int, bytes]]) -> None:
         super().part(flags, position, entries)
         if self.whole:
-            self.versions = OrderedDict(sorted(self.versions.items(), key=lambda entry: (entry[1], entry[0])))
-            for key in list(self.bells):
-                self.ring(key)
+            self._sort()
+
+    def change(self, key: str, version: int, value: Optional[bytes], ephemeral: bool = False) -> None:
+        newest = next(reversed(self.versions.values()), 0)
+        super().change(key, version, value)
+        if self.whole and value is not None and version <= newest:
+            self._sort()  # the stand-in for a broken entry has that entry's version, and so its place (7.2)
+
+    def _sort(self) -> None:
+        self.versions = OrderedDict(sorted(self.versions.items(), key=lambda entry: (entry[1], entry[0])))
+        for key in list(self.bells):
+            self.ring(key)
 
     def show(self, key: str, version: int, value: Optional[bytes]) -> None:
         self.versions.pop(key, None)  # a put moves the key to the end
         super().show(key, version, value)
         self.ring(key)
         self.ring(self.first())
+
+
+@dataclasses.dataclass
+class _Puts:
+    """The versions of the last puts of a key, by any program."""
+
+    ephemeral: int = 0
+    other: int = 0  # an ordinary put, or one that the program has seen only in a COPY, which has no marks
+
+
+class _Tracker(_Copy):
+    """Follows only the keys of a map that have ephemeral entries of this program."""
+
+    def __init__(self, name: str, prefix: str) -> None:
+        super().__init__(name, prefix)
+        self.marks = True
+        self.puts: dict[str, _Puts] = {}
+
+    def lose_data(self) -> None:
+        self.puts, self.position = {key: _Puts() for key in self.puts}, 0
+
+    def wants(self, key: str) -> bool:
+        return key in self.puts
+
+    def part(self, flags: int, position: int, entries: list[tuple[str, int, bytes]]) -> None:
+        for key, version, _ in entries:
+            if key in self.puts and version > self.puts[key].ephemeral:
+                self.puts[key].other = version
+        super().part(flags, position, entries)
+
+    def change(self, key: str, version: int, value: Optional[bytes], ephemeral: bool = False) -> None:
+        if key in self.puts and value is not None:
+            if ephemeral:
+                self.puts[key].ephemeral = version
+            else:
+                self.puts[key].other = version
+        super().change(key, version, value)

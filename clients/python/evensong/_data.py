@@ -10,8 +10,8 @@ import time
 from collections.abc import Iterator
 from typing import Any, Callable, Optional, TypeVar, Union
 
-from ._arguments import _number, _text, _wrong
-from ._errors import Code, DataError, Error, UnknownOutcome
+from ._arguments import _TTL, _number, _text, _ttl, _wrong
+from ._errors import _OUTDATED, Code, DataError, Error, UnknownOutcome
 from ._roamer import Roamer
 from ._session import Session, _Unanswered
 from ._values import _stored
@@ -31,13 +31,29 @@ class Entry:
     deleted: bool = False
     """The key is gone. Only Space.watch returns such entries."""
 
+    # Programs unpack the four fields with dataclasses.astuple, so all else is a property.
+
+    @property
+    def ttl(self) -> Optional[float]:
+        """The seconds that the entry had left when entry or entries read it. None: it has no time to live, or it comes
+        from watch."""
+        return vars(self).get("_ttl")
+
+    @property
+    def synced(self) -> bool:
+        """This is no entry, but the mark with which watch(synced=True) ends the first entries. Its key is empty."""
+        return self.key == ""
+
 
 _Result = TypeVar("_Result")
 
 
 def _decode_entry(key: str, answer: dict[str, Any]) -> Entry:
     value = base64.b64decode(answer["bytes"]) if "bytes" in answer else answer["value"]
-    return Entry(key, value, answer["version"])
+    entry = Entry(key, value, answer["version"])
+    if "ttl" in answer:
+        vars(entry)["_ttl"] = float(answer["ttl"])
+    return entry
 
 
 def _checked(space: str, request: dict[str, Any]) -> dict[str, Any]:
@@ -50,11 +66,29 @@ def _checked(space: str, request: dict[str, Any]) -> dict[str, Any]:
     return {**request, "space": space}
 
 
+def _range(map: str, prefix: Optional[str] = None) -> dict[str, Any]:
+    """Returns the request that deletes the keys with a prefix, or the whole map."""
+    if not _text("map", map):
+        raise ValueError("map: the name is empty; to delete the whole space, call delete_all")
+    if prefix == "":
+        raise ValueError("prefix: it is empty; to delete all keys, call delete_map")
+    if prefix is None:
+        return {"do": "delete", "map": map, "all": True}
+    return {"do": "delete", "map": map, "prefix": prefix}
+
+
+def _is_outdated(answer: dict[str, Any]) -> bool:
+    """Reports whether the daemon does not know a field of the request."""
+    return answer.get("outcome") == "invalid" and "has no field" in answer.get("text", "")
+
+
 def _done(answer: dict[str, Any]) -> dict[str, Any]:
     """Returns an answer, or raises its refusal."""
     outcome = answer.get("outcome", "")
     if outcome == "done":
         return answer
+    if _is_outdated(answer):
+        raise DataError(outcome, _OUTDATED)
     raise (UnknownOutcome if outcome == "unknown" else DataError)(outcome, answer.get("text", ""))
 
 
@@ -68,6 +102,26 @@ def _tolerate(outcome: str) -> Iterator[None]:
             raise
 
 
+class _Listing:
+    """The pages of one call of entries. It needs no daemon, so it serves threads and asyncio alike."""
+
+    def __init__(self, map: str, prefix: str) -> None:
+        self._prefix = _text("prefix", prefix)
+        self.request = {"do": "list", "map": map, "after": "", **({"prefix": prefix} if prefix else {})}
+        self.more = True
+
+    def take(self, answer: dict[str, Any]) -> list[dict[str, Any]]:
+        """Takes the answer to request, and returns its entries."""
+        if _is_outdated(answer) and self.request.pop("prefix", ""):  # ask again from just before the prefix, and filter
+            self.request["after"] = self.request["after"] or self._prefix[:-1]
+            return []
+        entries = _done(answer)["entries"]
+        if entries:
+            self.request["after"] = entries[-1]["key"]
+        self.more = answer.get("more", False) and self.request["after"][: len(self._prefix)] <= self._prefix
+        return [e for e in entries if e["key"].startswith(self._prefix)]
+
+
 class _Draft:
     """The reads and changes of a transaction. A change needs no daemon, so it serves threads and asyncio alike. The
     subclasses add the reads."""
@@ -78,9 +132,10 @@ class _Draft:
         self._changes: dict[tuple[str, str], dict[str, Any]] = {}
         self._sums: dict[str, int] = {}
 
-    def put(self, map: str, key: str, value: Any) -> None:
-        """Sets a key."""
-        self._changes[_text("map", map), _text("key", key)] = {"do": "put", "map": map, "key": key, **_stored(value)}
+    def put(self, map: str, key: str, value: Any, *, ttl: _TTL = None) -> None:
+        """Sets a key. ttl has the same meaning as in Data.put."""
+        step: dict[str, Any] = {"do": "put", "map": map, "key": key, **_stored(value), **_ttl(ttl)}
+        self._changes[_text("map", map), _text("key", key)] = step
 
     def delete(self, map: str, key: str) -> None:
         """Removes a key. It may be missing."""
@@ -162,14 +217,31 @@ class Data:
             return _decode_entry(key, self._ask(do="get", map=map, key=key))
         return None
 
-    def put(self, map: str, key: str, value: Any, version: Optional[int] = None) -> int:
+    def put(self, map: str, key: str, value: Any, version: Optional[int] = None, *, ttl: _TTL = None) -> int:
         """Sets a key, and returns its new version. With version, it does so only if the key has this version. Zero
-        means that the key does not exist. Otherwise the outcome of the DataError is "conflict"."""
-        return int(self._ask(do="put", map=map, key=key, version=version, **_stored(value))["version"])
+        means that the key does not exist. Otherwise the outcome of the DataError is "conflict".
+
+        With ttl, in seconds or as a timedelta, the daemons delete the entry after that time: never earlier, and about
+        1 s later at most. Time without a majority does not count. Another put with ttl renews the entry. Any other put
+        or update makes it permanent."""
+        return int(self._ask(do="put", map=map, key=key, version=version, **_stored(value), **_ttl(ttl))["version"])
 
     def delete(self, map: str, key: str, version: Optional[int] = None) -> None:
         """Removes a key. Version has the same meaning as in put. Without it, a key may be missing."""
         self._ask(do="delete", map=map, key=key, version=version)
+
+    def delete_prefix(self, map: str, prefix: str) -> int:
+        """Removes all keys that begin with prefix in one step, and returns their number. prefix must not be empty."""
+        return int(self._ask(**_range(map, _text("prefix", prefix)))["deleted"])
+
+    def delete_map(self, map: str) -> int:
+        """Removes all keys of a map in one step, and returns their number."""
+        return int(self._ask(**_range(map))["deleted"])
+
+    def delete_all(self) -> int:
+        """Removes all maps and counters of the space in one step, and returns the number of keys and counters. While
+        the space has a held lock or a state machine, the outcome of the DataError is "refused"."""
+        return int(self._ask(do="delete", all=True)["deleted"])
 
     def update(self, map: str, key: str, change: Callable[[Any], Any]) -> Any:
         """Replaces the value of a key with the result of change, and returns it. change gets the present value, or
@@ -201,17 +273,14 @@ class Data:
                     self._ask(**request)
                 return result
 
-    def entries(self, map: str) -> Iterator[Entry]:
-        """Returns the entries of a map, sorted by key. They come in several parts, so they need not be of one
-        moment."""
-        after, more = "", True
-        while more:
-            answer = self._ask(do="list", map=map, after=after)
-            more = answer.get("more", False)
-            for e in answer["entries"]:
-                after = e["key"]
+    def entries(self, map: str, *, prefix: str = "") -> Iterator[Entry]:
+        """Returns the entries of a map whose keys begin with prefix, sorted by key. They come in several parts, so
+        they need not be of one moment."""
+        listing = _Listing(map, prefix)
+        while listing.more:
+            for e in listing.take(self._send(listing.request)):
                 # A value that is too large for the list has only its size there.
-                found = self.entry(map, after) if "size" in e else _decode_entry(after, e)
+                found = self.entry(map, e["key"]) if "size" in e else _decode_entry(e["key"], e)
                 if found is not None:
                     yield found
 
@@ -231,8 +300,11 @@ class Data:
         return 0, 0
 
     def _ask(self, **request: Any) -> dict[str, Any]:
-        """Sends a request and returns its answer."""
-        return _done(self._answer(_checked(self._space, request), time.monotonic() + _ANSWER))
+        """Sends a request and returns its answer, or raises its refusal."""
+        return _done(self._send(request))
+
+    def _send(self, request: dict[str, Any]) -> dict[str, Any]:
+        return self._answer(_checked(self._space, request), time.monotonic() + _ANSWER)
 
     def _answer(self, request: dict[str, Any], until: float) -> dict[str, Any]:
         """Asks one daemon after the other, unless the one that was lost has perhaps made the change."""

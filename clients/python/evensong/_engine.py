@@ -50,8 +50,6 @@ from ._native import (
     _CHANGED,
     _CLOSE,
     _COPY,
-    _CROWDED,
-    _CROWDED_TEXT,
     _DAEMONS,
     _DATA,
     _DROP,
@@ -59,12 +57,10 @@ from ._native import (
     _GONE,
     _KEEP,
     _KEPT,
-    _MAP,
     _MESSAGE,
     _MORE,
     _MULTICAST,
     _OPEN,
-    _OUTCOMES,
     _PING,
     _PONG,
     _REJECT,
@@ -142,13 +138,14 @@ class _Engine:
         self._end = 0.0  # after close
         self.epoch = 0  # the data that the program knows
         self._usable = False  # the daemon has this data
+        self._outdated = True  # the daemon does not know the flags of OPEN: it runs 0.1.0
         self._numbers = itertools.count(1)
         self._reads: dict[str, tuple[_Call, bytes, _Bell]] = {}
 
         self.updates = _Updates(self._name, self._push)
         self._copies: dict[int, _Copy] = {}
         self.rosters: dict[str, _Roster] = {}  # of the locks that callers hold or wait for, by map
-        self._ephemerals = _Ephemerals(self.updates)
+        self._ephemerals = _Ephemerals(self.updates, self.open, self.drop)
         self._question = 0
         self._asked: Optional[float] = None  # when the unanswered request was sent
         self._due = 0.0  # when to ask next
@@ -247,8 +244,8 @@ class _Engine:
         if op is None:
             return await self._read(bell, request, until)
         await self.do(bell, op, until)
-        value = struct.unpack(">q", op.value)[0] if op.verb == _ADD else None
-        return {"outcome": "done", "version": op.version, "value": value}
+        number = struct.unpack(">q", op.value)[0] if op.verb == _ADD or op.range else None
+        return {"outcome": "done", "version": op.version, "deleted" if op.range else "value": number}
 
     async def put_ephemeral(self, bell: _Bell, map: str, key: str, value: Any) -> int:
         op = _put_ephemeral(map, key, _raw(_stored(value)))
@@ -261,6 +258,8 @@ class _Engine:
         try:
             with self.mutex:
                 self.start()
+                if op.ephemeral is not None:
+                    self._ephemerals.track(*op.writes[0])
                 self.updates.submit(op)
             await self.wait(bell, lambda: op.outcome, unsent)
             await self.wait(bell, lambda: op.outcome or op.number == 0, until)
@@ -299,9 +298,9 @@ class _Engine:
         raise DataError("no majority", "no daemon could answer: " + self._why)
 
     @contextlib.contextmanager
-    def feed(self, bell: _Bell, map: str) -> Iterator[_Feed]:
+    def feed(self, bell: _Bell, map: str, prefix: str, synced: bool) -> Iterator[_Feed]:
         """Follows a map for a with block. The caller does not hold the mutex."""
-        feed = _Feed(_text("map", map), bell)
+        feed = _Feed(_text("map", map), bell, _text("prefix", prefix), synced)
         try:
             with self.mutex:
                 self.open(feed)
@@ -337,14 +336,14 @@ class _Engine:
     def open(self, copy: _Copy) -> None:
         """Begins a copy."""
         self.start()
-        copy.number, copy.request = next(self._numbers), self._name + _native_name(copy.name)
+        copy.number = next(self._numbers)
         self._copies[copy.number] = copy
         self._open_again(copy)
 
     def _open_again(self, copy: _Copy) -> None:
         copy.whole = False
-        if self._usable:
-            self._push(_OPEN, struct.pack("<IB3xQQ", copy.number, _MAP, self.epoch, copy.position) + copy.request)
+        if self._usable and not (copy.marks and self._outdated):
+            self._push(_OPEN, copy.request(self._name, self.epoch, self._outdated))
 
     def drop(self, copy: _Copy) -> None:
         """Ends a copy."""
@@ -567,6 +566,7 @@ class _Engine:
     def _on_data(self, f: _Fields) -> None:
         """Handles DATA, the state of the daemon's data (7.1)."""
         flags, began = f.numbers("B3xQ")
+        self._outdated = not flags & 4
         self._forget_addresses()
         if began and began != self.epoch and (began > self.epoch or flags & 1):
             if self.epoch:
@@ -588,8 +588,7 @@ class _Engine:
     def _lose_data(self) -> None:
         """Goes on with other data. The daemons have lost those that the program knows."""
         for copy in list(self._copies.values()):
-            copy.fault = DataError("failed", "the daemons have replaced the data; read it again")
-            copy.position = 0
+            copy.lose_data()
         self.updates.commits = False  # until DATA is handled
         self._register_again()
 
@@ -618,8 +617,7 @@ class _Engine:
             return
         self._unanswered = False
         if not op.outcome:
-            op.version, op.value = version, f.rest()
-            op.end(_OUTCOMES.get(outcome, "invalid"), _CROWDED_TEXT if outcome == _CROWDED else "")
+            op.take_answer(outcome, version, f.rest(), self._outdated)
             self._ephemerals.note(op)
             if op.ephemeral is not None:
                 self._due = 0.0
@@ -653,7 +651,7 @@ class _Engine:
             position, flags, size, length = f.numbers("QBHI")
             key, value = f.take(size).decode(), f.take(length)
             if copy is not None:
-                copy.change(key, position, None if flags & 1 else value)
+                copy.change(key, position, None if flags & 1 else value, bool(flags & 2))
 
     def _on_kept(self, f: _Fields) -> None:
         question, duration, _ = f.numbers("IIQ")

@@ -7,11 +7,16 @@ from __future__ import annotations
 
 import dataclasses
 import time
-from typing import Optional
+from typing import Callable, Optional
 
 from ._arguments import _text
+from ._copies import _Copy, _Puts, _Tracker
 from ._link import _ASK
 from ._updates import _ephemeral_change, _Operation, _Updates
+
+# The first keys have a tracker each, so that the daemon sends no others. Further keys share one for their map. Beyond
+# _MOST_TRACKERS, keys have none and do not return: watches and locks need the rest of the session's 10,000 copies.
+_KEY_TRACKERS, _MOST_TRACKERS = 100, 1000
 
 
 @dataclasses.dataclass
@@ -25,18 +30,40 @@ class _Ephemeral:
 class _Ephemerals:
     """The entries of put_ephemeral. The mutex of the engine guards them.
 
-    An entry returns after the lease has run out, unless another program has set the key."""
+    An entry returns after the lease has run out, unless another program has set the key. It also returns when the
+    ephemeral entry with which another program has replaced it is gone. An ordinary put of the key is final."""
 
-    def __init__(self, updates: _Updates) -> None:
-        self._updates = updates
+    def __init__(self, updates: _Updates, open: Callable[[_Copy], None], drop: Callable[[_Copy], None]) -> None:
+        self._updates, self._open, self._drop = updates, open, drop
         self._entries: dict[tuple[str, str], _Ephemeral] = {}
+        self._trackers: dict[tuple[str, str], _Tracker] = {}  # by map and prefix
         self._due = 0.0  # of the next review
 
     def __len__(self) -> int:
         return len(self._entries)
 
+    def track(self, map: str, key: str) -> None:
+        """Follows a key. Call it before the put, so that no later put of another program is missed."""
+        tracker = self._tracker(map, key)
+        if tracker is None:
+            if len(self._trackers) >= _MOST_TRACKERS:
+                return
+            tracker = _Tracker(map, key if len(self._trackers) < _KEY_TRACKERS else "")
+            self._trackers[map, tracker.prefix] = tracker
+            self._open(tracker)
+        tracker.puts.setdefault(key, _Puts())
+
+    def _tracker(self, map: str, key: str) -> Optional[_Tracker]:
+        return self._trackers.get((map, key)) or self._trackers.get((map, ""))
+
+    def _puts(self, map: str, key: str) -> _Puts:
+        tracker = self._tracker(map, key)
+        return _Puts() if tracker is None else tracker.puts.get(key, _Puts())
+
     def note(self, op: _Operation) -> None:
         """Takes the outcome of an operation."""
+        if op.outcome == "done" and op.range is not None:
+            self._entries = {place: e for place, e in self._entries.items() if not op.covers(*place)}
         for place in op.writes:
             if op.outcome == "done" and op.ephemeral is not None:
                 self._entries[place] = _Ephemeral(op.ephemeral, op.version, time.monotonic())
@@ -45,8 +72,8 @@ class _Ephemerals:
             elif op.outcome == "conflict" and op.restores is not None and place in self._entries:
                 if op.restores:
                     self._entries[place].retry, self._due = 0, 0.0
-                else:
-                    del self._entries[place]  # another program has set the key
+                elif self._puts(*place).ephemeral <= self._entries[place].version:
+                    del self._entries[place]  # another program has set the key, perhaps for good
 
     def doubt(self, before: float) -> None:
         """Notes that the entries put before this time may be gone."""
@@ -60,16 +87,35 @@ class _Ephemerals:
             entry.retry, self._due = 0, 0.0
 
     def review(self, now: float) -> None:
-        """Puts the entries again that may be gone."""
-        if now < self._due or not self._entries:
+        """Puts the entries again that may be gone, and stops following keys that have no entry of this program."""
+        if now < self._due or not (self._entries or self._trackers):
             return
         self._due = now + _ASK
-        busy = self._updates.under_way()  # a put after the program's own change would undo it
-        for (map, key), entry in list(self._entries.items()):
-            if entry.retry is not None and (map, key) not in busy:
-                op = _put_ephemeral(map, key, entry.raw, entry.retry)
-                entry.retry = None
-                self._updates.submit(op)
+        under_way = self._updates.under_way()  # a put after the program's own change would undo it
+        busy = {place for op in under_way for place in op.writes}
+        ranges = [op for op in under_way if op.range is not None]
+        for place, entry in list(self._entries.items()):
+            if place not in busy and not any(op.covers(*place) for op in ranges):
+                self._restore(*place, entry)
+        for (map, prefix), tracker in list(self._trackers.items()):
+            for key in [key for key in tracker.puts if (map, key) not in self._entries and (map, key) not in busy]:
+                del tracker.puts[key]
+                tracker.versions.pop(key, None)
+            if not tracker.puts:
+                self._drop(self._trackers.pop((map, prefix)))
+
+    def _restore(self, map: str, key: str, entry: _Ephemeral) -> None:
+        tracker, puts = self._tracker(map, key), self._puts(map, key)
+        if puts.other > entry.version:
+            del self._entries[map, key]
+            return
+        is_free = tracker is not None and tracker.whole and tracker.fault is None and key not in tracker.versions
+        if is_free and puts.ephemeral > entry.version:
+            entry.retry = 0
+        if entry.retry is not None:
+            op = _put_ephemeral(map, key, entry.raw, entry.retry)
+            entry.retry = None
+            self._updates.submit(op)
 
 
 def _put_ephemeral(map: str, key: str, raw: bytes, restores: Optional[int] = None) -> _Operation:

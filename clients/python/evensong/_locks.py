@@ -64,13 +64,20 @@ def _leader(entries: Iterable[Entry], engine: _Engine) -> Optional[Leader]:
     return Leader(first.value if isinstance(first.value, str) else "", engine.epoch + first.version)
 
 
+def _roster_name(kind: str, name: str) -> str:
+    """Checks the name of a lock or an election, and returns the name of its map."""
+    if "/" in _text("name", name):
+        raise DataError("invalid", "%r: a name cannot contain '/'; use another separator, such as '.'" % name)
+    return kind + ":" + name
+
+
 class _Claim:
     """One call of lock or lead. The caller of a private method holds the mutex of the engine."""
 
     def __init__(self, engine: _Engine, bell: _Bell, kind: str, name: str, holder: str) -> None:
-        self._engine, self._bell, self._kind, self._name = engine, bell, kind, _text("name", name)
+        self._engine, self._bell, self._kind, self._name = engine, bell, kind, name
         self._value = json.dumps(_text("holder", holder) or "%s %d" % (socket.gethostname(), os.getpid())).encode()
-        self._roster = _Roster(kind + ":" + name)  # until the call finds one to share
+        self._roster = _Roster(_roster_name(kind, name))  # until the call finds one to share
         self._key = ""
         self._put = _Operation(_CANCEL, "", b"")  # of the entry; this one is never sent
         self._removal: Optional[_Operation] = None
@@ -157,7 +164,7 @@ class _Claim:
         """Puts a new entry at the end of the roster."""
         engine, name = self._engine, self._roster.name
         engine.start()
-        self._key = secrets.token_hex(16)
+        self._key = "%s@%d" % (secrets.token_hex(16), time.time())  # "evensong locks" shows the time as an age
         self._put, self._removal = _ephemeral_change(name, self._key, self._value), None
         self._put.bell = self._bell
         shared = engine.rosters.get(name)

@@ -19,7 +19,16 @@ _DATA, _ANSWERED, _COPY, _CHANGED, _KEPT = 78, 79, 81, 82, 83
 # Updates (7.2).
 _ENTER, _LEAVE, _CANCEL, _ADD, _PUT, _DELETE, _SWAP, _REMOVE, _TRANSACT = 1, 2, 3, 5, 6, 7, 8, 9, 13
 _COUNTER, _MAP = 1, 2
-_OUTCOMES = {1: "done", 2: "conflict", 3: "full", 4: "wrong kind", 5: "frozen", 6: "unknown", 7: "invalid"}
+_OUTCOMES = {
+    1: "done",
+    2: "conflict",
+    3: "full",
+    4: "wrong kind",
+    5: "frozen",
+    6: "unknown",
+    7: "invalid",
+    11: "refused",
+}
 _GONE, _EARLY, _CROWDED = 8, 9, 10
 _CROWDED_TEXT = "a program can have 10,000 ephemeral entries and calls of lock, and 90,000 programs can have some"
 _REASONS = {
@@ -29,6 +38,7 @@ _REASONS = {
     "frozen": "a fault in the daemons has frozen the object; use another name",
     "unknown": "the update was given up",
     "invalid": "use names of up to 255 bytes without /, keys of 1 to 1024 bytes, and values of up to 1 MiB",
+    "refused": "the change would disturb a lock, an election or a state machine",
 }
 
 
@@ -44,6 +54,13 @@ def _native_key(key: str) -> bytes:
     if not 0 < len(raw) <= 1024:
         raise DataError("invalid", "the key %.30r has %d bytes; use 1 to 1024" % (key, len(raw)))
     return struct.pack(">H", len(raw)) + raw
+
+
+def _native_range(prefix: str, order: str) -> bytes:
+    """Returns the two ends of the keys with a prefix. order is the byte order of their lengths, as in struct."""
+    first = _native_key(prefix)[2:] if prefix else b""
+    end = first[:-1] + bytes((first[-1] + 1,)) if first else b""  # UTF-8 has no byte 255
+    return b"".join(struct.pack(order + "H", len(key)) + key for key in (first, end))
 
 
 def _native_frame(kind: int, body: bytes = b"") -> bytes:

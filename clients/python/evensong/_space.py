@@ -8,12 +8,11 @@ import ssl
 from collections.abc import Iterator, Sequence
 from typing import Any, Optional, Union
 
-from ._arguments import _text
 from ._bells import _finish, _ThreadBell
 from ._data import Data, Entry
 from ._engine import _Engine
 from ._handshake import NULL, Auth
-from ._locks import Leader, Lock, _Claim, _leader
+from ._locks import Leader, Lock, _Claim, _leader, _roster_name
 
 
 class Space(Data):
@@ -64,13 +63,16 @@ class Space(Data):
         """Ends the connection. Ephemeral entries and locks of the program end, too. It may be called more than once."""
         _finish(self._engine.close(_ThreadBell()))
 
-    def watch(self, map: str) -> Iterator[Entry]:
+    def watch(self, map: str, *, prefix: str = "", synced: bool = False) -> Iterator[Entry]:
         """Returns the entries of a map, sorted by key, and then each change, in an order that is the same for all
         programs. deleted marks a key that is gone. After a lost connection, several changes of a key can come as one.
 
+        With prefix, the loop gets only the keys that begin with it. With synced, it also gets one mark between the
+        first entries and the changes, even in an empty map: an Entry whose synced is true.
+
         The loop ends when the space is closed. It raises DataError if it is more than 8 MiB of changes behind."""
         engine = self._engine
-        with engine.feed(_ThreadBell(), map) as feed:
+        with engine.feed(_ThreadBell(), map, prefix, synced) as feed:
             while True:
                 entry = _finish(engine.next_entry(feed))
                 if entry is None:
@@ -81,7 +83,11 @@ class Space(Data):
         """Sets a key for as long as this program runs, and returns its version. The entry is deleted when the program
         closes the space, ends, or has no connection to the daemons for a lease: 3 s with default timers. When it is
         back after that, it sets the key again, unless another program has set it. Any later put of the key makes the
-        entry an ordinary one."""
+        entry an ordinary one.
+
+        If another program replaces the entry with an ephemeral one, this program sets the key again when it is free.
+        So the entry outlasts a second instance of a service that starts and ends. For that, this program must be
+        connected when its entry is replaced, to a daemon newer than 0.1.0."""
         return _finish(self._engine.put_ephemeral(_ThreadBell(), map, key, value))
 
     @contextlib.contextmanager
@@ -109,7 +115,7 @@ class Space(Data):
 
     def leader(self, name: str) -> Optional[Leader]:
         """Returns the program that leads an election, or None. The leader can change at any moment."""
-        return _leader(self.entries("lead:" + _text("name", name)), self._engine)
+        return _leader(self.entries(_roster_name("lead", name)), self._engine)
 
     @contextlib.contextmanager
     def _hold(self, kind: str, name: str, timeout: Optional[float], holder: str) -> Iterator[Lock]:

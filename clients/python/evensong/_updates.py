@@ -12,16 +12,19 @@ from collections import OrderedDict, deque
 from typing import Any, Callable, Optional
 
 from ._bells import _Bell
-from ._errors import DataError, UnknownOutcome
+from ._errors import _OUTDATED, DataError, UnknownOutcome
 from ._link import _STUCK
 from ._native import (
     _ADD,
     _CANCEL,
     _COUNTER,
+    _CROWDED,
+    _CROWDED_TEXT,
     _DELETE,
     _ENTER,
     _LEAVE,
     _MAP,
+    _OUTCOMES,
     _PUT,
     _REASONS,
     _REMOVE,
@@ -30,6 +33,7 @@ from ._native import (
     _UPDATE,
     _native_key,
     _native_name,
+    _native_range,
 )
 from ._values import _raw
 
@@ -37,7 +41,7 @@ from ._values import _raw
 _MOST_SENT = 4096
 
 # The writes of a transaction (7.2).
-_WRITE_PUT, _WRITE_DELETE, _WRITE_EPHEMERAL, _WRITE_ADD = 1, 2, 3, 4
+_WRITE_PUT, _WRITE_DELETE, _WRITE_EPHEMERAL, _WRITE_ADD, _WRITE_EXPIRING, _WRITE_RANGE = 1, 2, 3, 4, 7, 8
 
 
 class _Operation:
@@ -48,6 +52,8 @@ class _Operation:
         if len(arguments) > (1 << 20) + 3000:
             raise DataError("too large", "the change has %d bytes; a value may have 1 MiB" % len(arguments))
         self.writes: list[tuple[str, str]] = []  # the entries that it puts or deletes
+        self.range: Optional[tuple[str, str]] = None  # the map and the prefix that it deletes; no map is the space
+        self.expires = False  # it has a time to live
         self.ephemeral: Optional[bytes] = None  # the value, if it puts an entry that the program has to keep
         self.restores: Optional[int] = None  # it puts that entry again, if the key has this version
         self.bell = _Bell()  # of the caller that waits for the outcome
@@ -62,14 +68,28 @@ class _Operation:
         verb, arguments = (_CANCEL, b"") if self.over else (self.verb, self.arguments)
         return struct.pack(">BQQQ", verb, client, self.number, confirmed) + space + self.name + arguments
 
+    def covers(self, map: str, key: str) -> bool:
+        """Reports whether a key is in the range that the operation deletes."""
+        return self.range is not None and self.range[0] in ("", map) and key.startswith(self.range[1])
+
+    def take_answer(self, outcome: int, version: int, value: bytes, outdated: bool) -> None:
+        """Ends the operation with an ANSWER. outdated says that it comes from a daemon of 0.1.0."""
+        self.version, self.value = version, value
+        word, text = _OUTCOMES.get(outcome, "invalid"), ""
+        if outcome == _CROWDED:
+            text = _CROWDED_TEXT
+        elif word in ("full", "invalid", "refused") and value:
+            text = value.decode(errors="replace")
+        elif word == "invalid" and outdated and (self.expires or self.range):
+            text = _OUTDATED
+        self.end(word, text)
+
     def end(self, outcome: str, text: str = "") -> None:
         self.outcome, self.text = outcome, text
         self.bell.ring()
 
     def failure(self) -> DataError:
         text = self.text or _REASONS.get(self.outcome, "")
-        if self.outcome == "full" and self.value:  # an older daemon does not name the limit
-            text = self.value.decode(errors="replace")
         if self.outcome == "conflict" and self.verb in (_SWAP, _REMOVE):
             text = "/".join(self.writes[0]) + (" has version %d" % self.version if self.version else " does not exist")
         return (UnknownOutcome if self.outcome == "unknown" else DataError)(self.outcome, text)
@@ -78,18 +98,27 @@ class _Operation:
 def _change(request: dict[str, Any]) -> Optional[_Operation]:
     """Returns the operation for a request of Data, or None if the request only reads."""
     do, name, key, version = request["do"], request.get("map", ""), request.get("key", ""), request.get("version")
+    if do == "delete" and "key" not in request:
+        prefix = request.get("prefix", "")
+        op = _transaction([], [bytes((_WRITE_RANGE, _MAP)) + _native_name(name) + _native_range(prefix, ">")])
+        op.range = name, prefix
+        return op
     if do in ("put", "delete"):
-        verbs = (_PUT, _SWAP) if do == "put" else (_DELETE, _REMOVE)
-        condition = b"" if version is None else _integer("version", ">Q", version)
-        value = _raw(request) if do == "put" else b""
-        op = _Operation(verbs[version is not None], name, condition + _native_key(key) + value)
-        op.writes = [(name, key)]
+        if "ttl" in request:
+            op = _transaction([] if version is None else [_check(request)], [_step(request)])
+        else:
+            verbs = (_PUT, _SWAP) if do == "put" else (_DELETE, _REMOVE)
+            condition = b"" if version is None else _integer("version", ">Q", version)
+            value = _raw(request) if do == "put" else b""
+            op = _Operation(verbs[version is not None], name, condition + _native_key(key) + value)
+        op.writes, op.expires = [(name, key)], "ttl" in request
         return op
     if do == "add":
         return _Operation(_ADD, request["counter"], _integer("delta", ">q", request["value"]))
     if do == "transact":
         op = _transaction([_check(c) for c in request["if"]], [_step(s) for s in request["then"]])
         op.writes = [(s["map"], s["key"]) for s in request["then"] if "key" in s]
+        op.expires = any("ttl" in s for s in request["then"])
         return op
     return None
 
@@ -117,15 +146,15 @@ def _integer(what: str, form: str, value: int) -> bytes:
         raise DataError("invalid", "the %s, %d, is out of range" % (what, value)) from None
 
 
-def _write(do: int, map: str, key: str, raw: Optional[bytes]) -> bytes:
+def _write(do: int, map: str, key: str, raw: Optional[bytes], ttl: bytes = b"") -> bytes:
     value = b"" if raw is None else struct.pack(">I", len(raw)) + raw
-    return bytes((do, _MAP)) + _native_name(map) + _native_key(key) + value
+    return bytes((do, _MAP)) + _native_name(map) + _native_key(key) + ttl + value
 
 
 def _check(c: dict[str, Any]) -> bytes:
     if "counter" in c:
         return bytes((_COUNTER,)) + _native_name(c["counter"]) + struct.pack(">QH", c["version"], 0)
-    return bytes((_MAP,)) + _native_name(c["map"]) + struct.pack(">Q", c["version"]) + _native_key(c["key"])
+    return bytes((_MAP,)) + _native_name(c["map"]) + _integer("version", ">Q", c["version"]) + _native_key(c["key"])
 
 
 def _step(s: dict[str, Any]) -> bytes:
@@ -135,6 +164,9 @@ def _step(s: dict[str, Any]) -> bytes:
         )
     if s["do"] == "delete":
         return _write(_WRITE_DELETE, s["map"], s["key"], None)
+    if "ttl" in s:
+        milliseconds = struct.pack(">Q", max(round(s["ttl"] * 1000), 1))
+        return _write(_WRITE_EXPIRING, s["map"], s["key"], _raw(s), milliseconds)
     return _write(_WRITE_PUT, s["map"], s["key"], _raw(s))
 
 
@@ -160,9 +192,9 @@ class _Updates:
         self.waiting.pop(op, None)
         op.over = True
 
-    def under_way(self) -> set[tuple[str, str]]:
-        """Returns the entries that operations without an outcome write."""
-        return {place for op in (*self.sent, *self.waiting) if not op.outcome for place in op.writes}
+    def under_way(self) -> list[_Operation]:
+        """Returns the operations without an outcome."""
+        return [op for op in (*self.sent, *self.waiting) if not op.outcome]
 
     def register(self) -> None:
         if self._id == 0:

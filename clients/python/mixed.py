@@ -1,0 +1,43 @@
+# SPDX-License-Identifier: Apache-2.0
+"""This client beside the client and the daemon of 0.1.0. TestMixed of mixed_test.go runs these tests."""
+
+from __future__ import annotations
+
+import importlib
+
+import test_ranges
+import test_takeover
+from evensong import DataError
+from test_evensong import DAEMONS
+
+
+class TestOldClient(test_takeover.Breaks):
+    def test_break(self) -> None:
+        with importlib.import_module("released").Space(DAEMONS[0], self.group) as old:
+            self.hand_over(old, self.space())
+            self.hand_over(self.space(), old)
+
+
+class TestOldDaemon(test_ranges.TestPrefixes):
+    def test_upgrade(self) -> None:
+        for data in self.doors():
+            for call in (
+                lambda d: d.put("m", "k", 1, ttl=1),
+                lambda d: d.transact(lambda tx: tx.put("m", "k", 1, ttl=1)),
+                lambda d: d.delete_prefix("m", "k"),
+                lambda d: d.delete_map("m"),
+                lambda d: d.delete_all(),
+            ):
+                data.put("m", "k", 0)
+                self.assertRaisesRegex(DataError, "upgrade the daemons", call, data)
+                self.assertEqual(data.get("m", "k"), 0)
+
+    def test_ephemeral(self) -> None:
+        """The daemon would close the connection at a request for marks."""
+        s = self.space()
+        link = s._engine._link
+        s.put_ephemeral("m", "k", 1)
+        s.delete("m", "k")
+        test_takeover.until(lambda: not s._engine._copies)
+        s.add("c")
+        self.assertIs(s._engine._link, link)
