@@ -38,7 +38,7 @@ func (h *host) request(q *dataserver.Request) {
 	h.deliver()
 	if k, ok := h.node.(keeper); ok && !h.paused && h.w.failure == nil {
 		h.w.changes++
-		from := node.Outside + uint64(h.w.changes)
+		from := node.Outside + h.w.changes
 		k.HandleJSONRequest(h.clock(), &dataserver.JSONRequest{From: from, Body: q.Encode(), Most: 1000}, &h.fx)
 		h.perform()
 	}
