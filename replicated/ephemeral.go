@@ -47,7 +47,7 @@ type ephemeral struct {
 	value   []byte
 	version uint64
 	lost    bool    // it ended with an earlier session, and returns
-	copy    *object // that has the key; it may have ended; nil: there was none
+	copy    *object // the copy that has the key, which may have ended; nil: there was none
 }
 
 // puts are the versions of the newest puts of a key that the program has seen, by any program.

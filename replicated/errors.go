@@ -86,7 +86,7 @@ func (op *operation) failure() error {
 	}
 }
 
-// whyRefused explains an answer that has no sentence.
+// whyRefused explains a failure for which the daemon has sent no reason.
 func (op *operation) whyRefused() string {
 	isNew := func(w data.Write) bool { return w.Do.NeedsRules() > 1 }
 	switch {

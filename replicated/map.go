@@ -22,7 +22,7 @@ import (
 type Map[V any] struct {
 	space  *Space
 	name   string
-	names  []string // only name. An update touches all copies of the map
+	names  []string // holds only name, for call.touches: an update must reach all copies of the map
 	object *object
 	table  *table[V]
 	closed atomic.Bool // Close has ended the copy
@@ -55,6 +55,9 @@ func (m *Map[V]) base() *object { return m.object }
 //   - a field of type error, or of another interface with methods
 //   - a field beside an embedded time.Time, whose method MarshalJSON stores only the time
 //   - an integer in any that a float64 would round, also a stored one that the update does not touch
+//
+// Names that begin with "lock:", "lead:" or "split:" belong to locks, elections and splits. With rules 2, the daemons
+// refuse ordinary puts there.
 func OpenMap[V any](ctx context.Context, s *Space, name string) (*Map[V], error) {
 	m, err := openKeys[V](ctx, s, name, "")
 	if err != nil {

@@ -24,7 +24,7 @@ type object struct {
 	id           uint32 // names the copy in the session
 	state        copyState
 	follows      atomic.Bool // state is following. For reads without the lock
-	leaseSeen    time.Time   // end of the session's lease when the copy has stopped following
+	leaseSeen    time.Time   // end of the session's lease at the moment when the copy stopped following
 	shown        bool        // the program has a copy; while it is not following, the copy is old
 	key          mapKey      // in Space.maps; zero: the program does not share the object
 	users        int         // of a shared object; it ends with the last one

@@ -54,8 +54,8 @@ func (s *Space) sessionHolds() (client data.Registration, until time.Time, chang
 	return s.client, s.keepalive.until, s.keepalive.changed
 }
 
-// leaseWith cuts the end of a lease back while the copy of a lock is old. An operator may have broken the lock, and the
-// next holder then waits only for the leases from before that.
+// leaseWith ignores renewals of a lease while the copy of a lock is out of date. An operator may have broken the lock,
+// and the next holder waits only for leases that began before the break.
 func (s *Space) leaseWith(o *object, until time.Time) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()

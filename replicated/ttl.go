@@ -18,6 +18,9 @@ import (
 // To change a value and keep it from becoming permanent, use [TxMap.PutTTL].
 //
 // Only the daemons end entries. So [Map.Peek] can show an ended entry while the program has no connection.
+//
+// The first PutTTL raises data of rules 1 to rules 2, which daemons of release 0.1.0 cannot apply. So do
+// [Map.DeletePrefix], [Space.DeleteMap] and [Space.DeleteAll].
 func (m *Map[V]) PutTTL(ctx context.Context, key string, value V, ttl time.Duration) error {
 	op := m.put(put, key, value)
 	if op.err == nil {

@@ -193,8 +193,8 @@ func kvPut() *cobra.Command {
 its input. Text loses its last newline, and binary input keeps all bytes. To keep every byte of any file, use --raw here and
 with get.
 
-With --ttl, the daemons delete the key after that time: never earlier, and about a second later. Time without a majority
-does not count. Another put with --ttl renews the key, and any other put makes it permanent.`,
+With --ttl, the daemons delete the key after that time: never early, and up to about 1 s and 1 % late. Time without a
+majority does not count. Another put with --ttl renews the key, and any other put makes it permanent.`,
 		"  evensong kv put limits/eu '{\"PerSecond\":100}'\n  evensong kv put names/boss Ada\n  evensong kv put files/logo - <logo.png\n  evensong kv put --if-version 0 owners/report alice\n"+
 			"  evensong kv put --ttl 30s online/web1 true",
 		keyArg(2, 2), func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) (err error) {
@@ -238,7 +238,8 @@ func kvDelete() *cobra.Command {
 next one that opens it begins anew.
 
 --prefix, --map and --all delete all their keys in one update, and print the number. --all needs --space and --yes. The
-daemons refuse it while the space has a state machine, or while a program has one of its locks.`,
+daemons refuse it while the space has a state machine, or while a program takes part in a lock, an election or a
+split there.`,
 		`  evensong kv delete limits/eu
   evensong kv delete --if-version 17 limits/eu
   evensong kv delete visits
@@ -368,7 +369,7 @@ time that they have left.`,
 			return err
 		})
 	cmd.Flags().BoolVar(&byPrefix, "prefix", false,
-		"list the keys that begin with MAP/PREFIX; without a slash, the maps and counters that begin so")
+		"list only the keys that begin with MAP/PREFIX; without a slash, the maps and counters with that prefix")
 	return cmd
 }
 

@@ -33,15 +33,17 @@ SIGKILL, they do, too. Only a server that has detached with setsid stays, and on
 
 This program cannot end work behind ssh or sudo, or in a container that the command starts. Check the token there. It
 also needs its helper processes job-holder and job-keeper: do not kill or stop both. While the command runs, job-keeper
-holds a copy of this program in memory, and so survives "kill -9 $(pidof evensong)". It does not if memory is short, or
-if the system forbids such copies.
+holds a copy of this program in memory, and so survives "kill -9 $(pidof evensong)". It has no copy if memory is short,
+or if the system forbids such copies.
 
 On macOS, FreeBSD and Linux without /proc, only the command's process group ends. Ctrl-Z is ignored there, Ctrl-C does
 not end a calling script, and a command in a pipe cannot read the terminal. On Windows only the command itself ends.
 
 "evensong locks" lists the holders. --break NAME takes the lock from its holder, whose command ends as after a lost
-connection. The next command starts when the holder's lease has ended, after about 4 s. If release 0.1.0 runs the
-holder and its process is stopped, nothing ends its command: kill that first. A name cannot contain "/".`
+connection. The next command starts when the holder's lease has ended, after about 4 s. A stopped holder of release
+0.1.0 cannot end its command: kill that command first.
+
+NAME cannot contain "/".`
 
 // newLockCommand is "evensong lock".
 func newLockCommand() *cobra.Command {

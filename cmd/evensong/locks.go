@@ -17,10 +17,11 @@ func newLocksCommand() *cobra.Command {
 		Long: `List the locks and elections of all spaces that you may read. A free lock is not listed. -o json also names the waiters.
 
 HOLDER is the name that the program has chosen. HOST is known if that is the default name, "HOST process N". AGE is the
-time since the holder asked for the lock, by the clock of its host, so it includes the wait. Programs of 0.1.0 have none.
+time since the holder asked for the lock, by the clock of its host, so it includes the wait. Programs of 0.1.0 show no
+age.
 
-A lock is "broken" from "evensong lock --break" until it passes on. It is "blocked" by a permanent entry, which an older
-release has let a user put there.
+A lock is "broken" from "evensong lock --break" until it passes on. It is "blocked" if a permanent entry in its map
+holds it. Release 0.1.0 and imports can write such entries.
 
 ` + kvHelp,
 		Example: `  evensong locks

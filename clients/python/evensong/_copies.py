@@ -28,7 +28,7 @@ class _Copy:
         self.name, self.prefix = name, prefix
         self._object, self._range = _native_name(name), _native_range(prefix, "<")
         self.number = 0  # the engine gives it
-        self.marks = False  # it is of use only if changes mark ephemeral entries
+        self.marks = False  # the copy needs changes that mark ephemeral entries
         self.versions: dict[str, int] = {}
         self.position = 0
         self.whole = False  # it shows all changes up to the last frame
@@ -36,7 +36,7 @@ class _Copy:
         self.fault: Optional[DataError] = None
 
     def request(self, space: bytes, epoch: int, outdated: bool) -> bytes:
-        """Returns the body of OPEN. An outdated daemon closes the connection at a flag, so it sends all keys."""
+        """Returns the body of OPEN. A daemon of 0.1.0 closes the connection at a flag, so it gets none."""
         flags = 0 if outdated else (_RANGE if self.prefix else 0) | (_MARKS if self.marks else 0)
         head = struct.pack("<IBB2xQQ", self.number, _MAP, flags, epoch, self.position)
         return head + space + self._object + (self._range if flags & _RANGE else b"")

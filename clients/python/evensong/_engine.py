@@ -125,7 +125,7 @@ class _Engine:
         self._why = "the program has no connection to a daemon"  # updates wait
         self._pinged: Optional[float] = None  # when the oldest ping without an answer was sent
         self._last_ping = 0.0
-        self._silent = False  # that ping is older than _SILENT
+        self._silent = False  # the oldest unanswered ping is older than _SILENT
         self._served = 0.0  # when the daemon last had a majority
         self._waited = 0.0  # since when requests wait without any answer
         self._search: Optional[_Search] = None  # for a better daemon

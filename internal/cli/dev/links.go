@@ -10,7 +10,7 @@ import (
 // link is an address of the demo, with its purpose.
 type link struct{ label, address string }
 
-// sightRows is the most lines from the links to the end of a remark. A terminal of 24 rows then has room for the
+// sightRows limits the lines from the links to the end of a remark. A terminal of 24 rows then has room for the
 // prompt, a step and a suggestion. A pipe gets the same lines, because its output often ends on a terminal too.
 const sightRows = 20
 

@@ -26,7 +26,7 @@ func isFromOlder(a *dataserver.Answer) bool {
 		(strings.HasPrefix(a.Text, "a request has no field") || strings.HasPrefix(a.Text, `"do" cannot be`))
 }
 
-// olderError tells the user what to do about such an answer.
+// olderError advises an upgrade, for an answer that isFromOlder has matched.
 func (s *Session) olderError(a *dataserver.Answer) error {
 	name := s.daemon[strings.LastIndexByte(s.daemon, '#')+1:]
 	a.Text = fmt.Sprintf("the daemon %s runs an older release, which does not know this request; upgrade the daemons", name)

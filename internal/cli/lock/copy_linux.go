@@ -16,8 +16,8 @@ import (
 
 // Each running job has its own copy, so the memory for copies is bounded. Beyond a bound, keepers run without a copy.
 const (
-	copyShare = 20 // one copy takes at most this part of the memory
-	freeShare = 4  // this part of the memory stays free
+	copyShare = 20 // one copy takes at most 1/copyShare of the memory
+	freeShare = 4  // 1/freeShare of the memory stays free
 )
 
 // copyProgram returns a copy of this program in memory, or nil. Tools such as pidof and killall find a process by its

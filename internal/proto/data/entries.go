@@ -19,7 +19,7 @@ type entry struct {
 	key, value []byte
 	version    uint64       // position of the update that wrote it; zero: there is no such key
 	client     Registration // whose session it ends with; zero: it is not ephemeral
-	lease      leaseID      // with which it ends; zero: it has no time to live
+	lease      leaseID      // the lease that ends it; zero: it has no time to live
 }
 
 // isLasting reports whether only a write can end the entry.

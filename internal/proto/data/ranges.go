@@ -72,12 +72,12 @@ const (
 	listedBytes = 1 << 20
 	// listedCost is the cost of such a change beside its key.
 	listedCost = 32
-	// passGain is how many leases dropLeasesIn passes in the time that it takes to drop a single one.
+	// passGain is how many leases dropLeasesIn scans in the time that one separate drop takes.
 	passGain = 10
 )
 
 // deleteRange deletes a range. It is the only write of its transaction, so nothing undoes it. The value of the answer
-// is the number of keys and counters that are gone. present is the object that it works on.
+// is the number of keys and counters that are gone. It keeps the current object in *present, for a panic.
 func (s *State) deleteRange(r *Range, present **object) Answer {
 	objects := s.objectsIn(r)
 	for _, o := range objects {

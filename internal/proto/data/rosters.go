@@ -23,12 +23,12 @@ const (
 // BrokenPrefix begins the key of an entry that stands in for a broken one: see WriteBreak.
 const BrokenPrefix = "!broken/"
 
-// IsRoster reports whether a map is that of a lock, an election or a split.
+// IsRoster reports whether a map belongs to a lock, an election or a split.
 func IsRoster(name string) bool { return isRoster([]byte(name)) }
 
 func isRoster(name []byte) bool { return hasHolder(name) || bytes.HasPrefix(name, []byte(SplitPrefix)) }
 
-// HasHolder reports whether a map is that of a lock or an election.
+// HasHolder reports whether a map belongs to a lock or an election.
 func HasHolder(name string) bool { return hasHolder([]byte(name)) }
 
 func hasHolder(name []byte) bool {
@@ -137,5 +137,5 @@ func (s *State) breakEntry(o *object, key []byte) {
 	s.remember(o, e.key, p)
 	s.put(o, p, &old, &e)
 	s.remember(o, key, o.entries.find(key))
-	s.deleteKey(o, key) // last, because programs take their position from the last change
+	s.deleteKey(o, key) // last, because programs of 0.1.0 take their position from the last change
 }

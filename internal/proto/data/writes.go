@@ -64,7 +64,7 @@ const (
 	WriteRestore
 )
 
-// deletes reports whether a write makes no object.
+// deletes reports whether a write only removes or replaces entries, so that a missing object stays missing.
 func (v WriteVerb) deletes() bool {
 	return v == WriteDelete || v == WriteTrim || v == WriteDeleteRange || v == WriteBreak
 }

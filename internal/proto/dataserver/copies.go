@@ -68,7 +68,7 @@ func (c *copying) audience() rangeID {
 	return id
 }
 
-// isPartialLock reports whether this is the copy of a lock or an election, and lacks parts.
+// isPartialLock reports whether this is an incomplete copy of a lock or an election.
 func (c *copying) isPartialLock() bool { return !c.whole && data.HasHolder(c.object.name) }
 
 // awaitsLock reports whether a client may still look at its old copy of a lock. It gets no lease meanwhile: an operator

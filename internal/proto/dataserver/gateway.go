@@ -144,6 +144,7 @@ func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effec
 }
 
 // guardOldData protects the locks in data of rules 1, which has no rule for them. It returns why it refuses a request.
+// It also turns restores into puts, so that an import does not raise the rules.
 func (g *Gateway) guardOldData(r *request) string {
 	why := g.state.Refusal(r.encoded())
 	for i := range r.Then {

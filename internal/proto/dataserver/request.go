@@ -114,9 +114,9 @@ type Answer struct {
 	More    bool            `json:"more,omitempty"`   // the list continues after its last key
 	Status  *Status         `json:"status,omitempty"`
 	Hidden  bool            `json:"hidden,omitempty"`  // the list of spaces lacks some that the sender may not read
-	TTL     Seconds         `json:"ttl,omitempty"`     // that the entry has left
+	TTL     Seconds         `json:"ttl,omitempty"`     // the time that the entry has left
 	Deleted *int64          `json:"deleted,omitempty"` // counts the keys and counters that Prefix or All has deleted
-	Format  int             `json:"format,omitempty"`  // that an export needs, if that is not 1
+	Format  int             `json:"format,omitempty"`  // the format that an export needs; zero means 1
 	// Lines are the entries of an export, which has its position as Version. They follow the JSON and a newline.
 	Lines []byte `json:"-"`
 }
@@ -139,7 +139,7 @@ type Entry struct {
 	Version uint64          `json:"version,omitempty"`
 	Value   json.RawMessage `json:"value,omitempty"`
 	Bytes   []byte          `json:"bytes,omitzero"`
-	TTL     Seconds         `json:"ttl,omitempty"` // that the entry has left
+	TTL     Seconds         `json:"ttl,omitempty"` // the time that the entry has left
 	// Size is the number of bytes of a value that does not fit into the answer. For a map it is the number of keys, and
 	// for a space the number of bytes that count against its limit.
 	Size int `json:"size,omitempty"`

@@ -21,7 +21,7 @@ type Seconds float64
 // SecondsOf returns a time for JSON.
 func SecondsOf(d time.Duration) Seconds { return Seconds(d.Seconds()) }
 
-// Duration returns the time, rounded to milliseconds. The shortest time to live is one of them.
+// Duration returns the time, rounded to milliseconds. The result is at least 1 ms.
 func (s Seconds) Duration() time.Duration {
 	return time.Duration(max(math.Round(float64(s)*1000), 1)) * time.Millisecond
 }

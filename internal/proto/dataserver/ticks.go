@@ -9,8 +9,8 @@ import (
 	"evensong/internal/proto/data"
 )
 
-// While entries have a time to live, the daemons move the clock of the state with ticks. The daemon whose tick has
-// counted last proposes the next one. The others wait a little longer, so usually only one daemon sends ticks.
+// While entries have a time to live, the daemons move the clock of the state with ticks. The sender of the last
+// effective tick proposes the next one. The others wait a little longer, so usually only one daemon sends ticks.
 
 const (
 	// standbyTime is how much longer the other daemons wait at least. Each adds up to as much again.

@@ -343,7 +343,7 @@ type NativeChanges []byte
 
 // NativeChanged is the change of a key.
 type NativeChanged struct {
-	Position  uint64 // of the update, and the version of the entry
+	Position  uint64 // the version of the entry: the position of the update, or an older one after a break
 	Deleted   bool
 	Key       []byte
 	Value     []byte // if Deleted and not empty: the update deleted all keys from Key up to this one, but not this one
