@@ -224,7 +224,7 @@ func (s *State) Apply(update []byte) Applied {
 	a.Changes, a.Unlisted = s.changes, s.unlisted
 	switch { // these texts are no part of the state or its sum
 	case a.Answer.Outcome == Full && a.Answer.Value == nil:
-		a.Answer.Value = s.whyRefused(&u)
+		a.Answer.Value = s.whyFull(&u)
 	case a.Answer.Outcome == Refused:
 		a.Answer.Value = []byte(s.refusal(&u))
 	}

@@ -22,8 +22,8 @@ type entry struct {
 	lease      leaseID      // the lease that ends it; zero: it has no time to live
 }
 
-// isLasting reports whether only a write can end the entry.
-func (e *entry) isLasting() bool { return e.client == 0 && e.lease == 0 }
+// isPermanent reports whether only a write can end the entry.
+func (e *entry) isPermanent() bool { return e.client == 0 && e.lease == 0 }
 
 // sizeOf returns the bytes that an entry counts against the limits. An ephemeral entry counts twice, because its client
 // lists it.

@@ -41,7 +41,7 @@ func (s *State) IsPermanent(space, object, key string) bool {
 		return false
 	}
 	e := o.entries.get(o.entries.find([]byte(key)))
-	return e.version != 0 && e.isLasting()
+	return e.version != 0 && e.isPermanent()
 }
 
 func (s *State) scan(space, object, from string, yield func(entry) bool) {

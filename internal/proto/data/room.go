@@ -73,8 +73,8 @@ func (s *State) WhyFull(space string) string {
 		"delete keys that are not needed, or raise DataLimit", sizeText(s.Limit()))
 }
 
-// whyRefused explains the outcome Full of an operation.
-func (s *State) whyRefused(u *update) []byte {
+// whyFull explains the outcome Full of an operation.
+func (s *State) whyFull(u *update) []byte {
 	why := s.WhyFull(string(u.space))
 	switch {
 	case !u.coordinates():

@@ -5,6 +5,7 @@ package data
 import (
 	"bytes"
 	"fmt"
+	"strings"
 
 	"evensong/internal/proto/binfmt"
 )
@@ -83,7 +84,7 @@ func (s *State) refusalOf(u *update, w *write) string {
 		return ""
 	}
 	e := o.entries.get(o.entries.find(w.key))
-	if e.isLasting() || e.client == u.client && e.lease == 0 {
+	if e.isPermanent() || e.client == u.client && e.lease == 0 {
 		return ""
 	}
 	return whyHeld(o)
@@ -98,7 +99,7 @@ func (s *State) refusalOfRange(r *Range) (why string) {
 		}
 		if o.kind == Map && IsRoster(o.name) {
 			r.scan(o, func(e entry) bool {
-				if !e.isLasting() {
+				if !e.isPermanent() {
 					why = whyHeld(o)
 				}
 				return why == ""
@@ -113,8 +114,11 @@ func (s *State) refusalOfRange(r *Range) (why string) {
 
 func whyHeld(o *object) string {
 	why := fmt.Sprintf("%q has an entry that ends with its program; end that program", o.name)
-	if HasHolder(o.name) {
+	switch {
+	case strings.HasPrefix(o.name, LockPrefix):
 		why += `, or use "evensong lock --break". "evensong locks" names it`
+	case strings.HasPrefix(o.name, LeadPrefix):
+		why += `, or use "evensong elect --break". "evensong locks" names it`
 	}
 	return why
 }
