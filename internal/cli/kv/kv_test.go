@@ -181,7 +181,8 @@ func TestHolder(t *testing.T) {
 	for _, key := range keys {
 		r := Name("demo", key)
 		r.Do = dataserver.DoDelete
-		for want, older := range map[string]bool{"evensong lock --break": false, "list --space demo " + r.Map: true} {
+		command := map[string]string{"lock:l": "lock", "lead:l": "elect"}[r.Map]
+		for want, older := range map[string]bool{"evensong " + command + " --break": false, "list --space demo " + r.Map: true} {
 			f.older = older
 			x := &Transaction{Request: dataserver.Request{
 				Do: dataserver.DoTransact, Space: "demo", Then: []dataserver.Step{{Do: r.Do, Map: r.Map, Key: r.Key}},

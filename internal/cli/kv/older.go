@@ -39,7 +39,7 @@ func IsOlder(ctx context.Context, s Asker, space string) (bool, error) {
 	if a.Outcome == "" {
 		return false, err
 	}
-	return isFromOlder(&a), nil
+	return a.Outcome == dataserver.Invalid, nil
 }
 
 // guardOlder refuses to delete the entry of a lock at a daemon that would permit it. The holder's command would
