@@ -75,6 +75,17 @@ class TestParts(unittest.TestCase):
         self.assertEqual((dataclasses.astuple(entry), entry.ttl), (("k", 1, 2, False), 3))
         self.assertEqual(entry, Entry("k", 1, 2))
 
+    def test_entry_shows_what_is_set(self) -> None:
+        expiring = evensong._data._decode_entry("k", {"value": "v", "version": 2, "ttl": 3})
+        self.assertEqual(repr(Entry("k", "v", 2)), "Entry(key='k', value='v', version=2, deleted=False)")
+        self.assertEqual(repr(expiring), "Entry(key='k', value='v', version=2, deleted=False, ttl=3.0)")
+        self.assertEqual(repr(Entry("", None, 2)), "Entry(key='', value=None, version=2, deleted=False, synced=True)")
+
+    def test_addresses_with_commas(self) -> None:
+        for text in ("a:1,b:2", "1@a,2@b", "a,b", "evensongs://a:1,evensongs://b:2", ["a:1,b:2"]):
+            self.assertRaisesRegex(evensong.Error, "pass a list", evensong.AsyncSpace, text)
+        evensong.AsyncSpace("unix:/run/a,b")
+
     def test_deletions_are_no_backlog(self) -> None:
         """The loop has not even seen the first entries, and the keys alone have more than 8 MiB."""
         feed = _Feed("m", _Bell(), synced=True)
@@ -175,6 +186,17 @@ class TestRanges(Doors):
                         call()
                     self.assertEqual(e.exception.outcome, "refused")
             self.assertEqual([data.delete_all(), data.delete_all(), data.count("c")], [len(KEYS) + 1, 0, 0])
+
+    def test_delete_all_needs_a_name(self) -> None:
+        with evensong.Space(DAEMONS[0], "", timeout=WAIT) as space:
+            self.assertRaisesRegex(ValueError, "empty", space.delete_all)
+        self.assertRaisesRegex(ValueError, "empty", evensong.Data(self.open(), "").delete_all)
+        self.assertRaisesRegex(ValueError, "empty", asyncio.run, evensong.AsyncSpace(DAEMONS[0], "").delete_all())
+
+    def test_timeout_names_the_holder(self) -> None:
+        with self.space().lock("l"), self.assertRaisesRegex(TimeoutError, "^another program holds the lock$"):
+            with self.space().lock("l", timeout=0):
+                self.fail("two programs have the lock")
 
     def test_daemon_sends_only_the_range(self) -> None:
         s = self.space()

@@ -17,6 +17,8 @@ DEFAULT_PORT = 4803
 _SCHEME = "evensong://"
 _SECURE_SCHEME = "evensongs://"
 
+_COMMAS = 'an address has no comma; for several daemons, pass a list to Space or roam: ["4803@db1", "4803@db2"]'
+
 
 @dataclasses.dataclass(frozen=True)
 class _Address:
@@ -36,7 +38,7 @@ def _parse_address(text: str, given: str = "") -> _Address:
         return dataclasses.replace(at, secure=True)
 
     def wrong(hint: str) -> Error:
-        return Error(Code.ILLEGAL_SPREAD, "%r: %s" % (given or text, hint))
+        return Error(Code.ILLEGAL_SPREAD, "%r: %s" % (given or text, _COMMAS if "," in text else hint))
 
     def is_port(word: str) -> bool:
         return word.isascii() and word.isdigit() and 0 < int(word) < 1 << 16

@@ -13,7 +13,19 @@ from typing import Any, Callable, Optional, Union
 
 from ._arguments import _TTL, _number, _text, _ttl
 from ._bells import _TaskBell
-from ._data import _ANSWER, Entry, _checked, _decode_entry, _done, _Draft, _Listing, _range, _Result, _tolerate
+from ._data import (
+    _ANSWER,
+    Entry,
+    _checked,
+    _decode_entry,
+    _done,
+    _Draft,
+    _everything,
+    _Listing,
+    _range,
+    _Result,
+    _tolerate,
+)
 from ._engine import _Engine
 from ._handshake import NULL, Auth
 from ._locks import Leader, Lock, _Claim, _leader, _roster_name
@@ -67,6 +79,7 @@ class AsyncSpace:
         ssl_context: Optional[ssl.SSLContext] = None,
     ) -> None:
         self._latest = _Engine(addresses, space, auth, timeout, ssl_context)
+        self._named = bool(space)
         self._turns: weakref.WeakValueDictionary[tuple[object, str, str], asyncio.Lock] = weakref.WeakValueDictionary()
 
     @property
@@ -115,7 +128,7 @@ class AsyncSpace:
 
     async def delete_all(self) -> int:
         """Removes all maps and counters of the space, as Data.delete_all does."""
-        return int((await self._ask(do="delete", all=True))["deleted"])
+        return int((await self._ask(**_everything(self._named)))["deleted"])
 
     async def update(self, map: str, key: str, change: Callable[[Any], Any]) -> Any:
         """Replaces the value of a key, as Data.update does. change is a plain function. Tasks on one key take turns."""

@@ -44,6 +44,12 @@ class Entry:
         """This is no entry, but the mark with which watch(synced=True) ends the first entries. Its key is empty."""
         return self.key == ""
 
+    def __repr__(self) -> str:
+        text = "Entry(key=%r, value=%r, version=%r, deleted=%r" % (self.key, self.value, self.version, self.deleted)
+        if self.ttl is not None:
+            text += ", ttl=%r" % self.ttl
+        return text + (", synced=True)" if self.synced else ")")
+
 
 _Result = TypeVar("_Result")
 
@@ -75,6 +81,13 @@ def _range(map: str, prefix: Optional[str] = None) -> dict[str, Any]:
     if prefix is None:
         return {"do": "delete", "map": map, "all": True}
     return {"do": "delete", "map": map, "prefix": prefix}
+
+
+def _everything(named: bool) -> dict[str, Any]:
+    """Returns the request that deletes the space. An empty name means "main", but may come from an unset variable."""
+    if not named:
+        raise ValueError('space: the name is empty; to delete "main", open it by that name')
+    return {"do": "delete", "all": True}
 
 
 def _is_outdated(answer: dict[str, Any]) -> bool:
@@ -205,6 +218,7 @@ class Data:
             raise _wrong("session", session, "a session of connect or roam")
         self._session = session
         self._space = _text("space", space) or "main"
+        self._named = bool(space)
 
     def get(self, map: str, key: str, default: Any = None) -> Any:
         """Returns the value of a key, or default if there is none. It includes all changes that were done before."""
@@ -240,8 +254,9 @@ class Data:
 
     def delete_all(self) -> int:
         """Removes all maps and counters of the space in one step, and returns the number of keys and counters. While
-        the space has a held lock or a state machine, the outcome of the DataError is "refused"."""
-        return int(self._ask(do="delete", all=True)["deleted"])
+        the space has a held lock or a state machine, the outcome of the DataError is "refused". Raises ValueError if
+        the space was opened with an empty name."""
+        return int(self._ask(**_everything(self._named))["deleted"])
 
     def update(self, map: str, key: str, change: Callable[[Any], Any]) -> Any:
         """Replaces the value of a key with the result of change, and returns it. change gets the present value, or

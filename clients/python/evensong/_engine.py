@@ -15,7 +15,7 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any, Callable, Optional, Union
 
-from ._address import _SCHEME, _Address
+from ._address import _COMMAS, _SCHEME, _Address
 from ._arguments import _patience, _text
 from ._bells import _Bell
 from ._codec import _MARK
@@ -105,6 +105,8 @@ class _Engine:
         self._name = _native_name(self.space)
         Handshake(auth=auth)  # checks the methods
         _context(_Address(), ssl_context)  # checks its type
+        if isinstance(addresses, str) and "," in addresses and "unix:" not in addresses:
+            raise Error(Code.ILLEGAL_SPREAD, "%r: %s" % (addresses, _COMMAS))
         given = [addresses] if isinstance(addresses, str) else addresses
         if isinstance(given, (list, tuple)):
             given = [_SCHEME + a if _is_host(a) else a for a in given]  # the scheme makes the port optional

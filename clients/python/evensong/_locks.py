@@ -106,8 +106,7 @@ class _Claim:
                     return Lock(self, engine.epoch + self._roster.versions[self._key])
                 now = time.monotonic()
                 if until is not None and grace is not None and now >= (until if self._is_blocked() else grace):
-                    who = "holds the lock" if self._kind == "lock" else "leads"
-                    raise TimeoutError("another program %s, or no majority of the daemons is connected" % who)
+                    raise TimeoutError(self._obstacle())
                 if self._is_gone():
                     self._leave()
                     self._join()
@@ -209,6 +208,13 @@ class _Claim:
             return True
         deleted = roster.whole and roster.position >= put.version and self._key not in roster.versions
         return deleted or put.client != self._engine.updates.client
+
+    def _obstacle(self) -> str:
+        """Says why the program does not have the lock, as far as it knows."""
+        held = "another program " + ("holds the lock" if self._kind == "lock" else "leads")
+        if self._engine.stalls():
+            return "no majority of the daemons is reachable"
+        return held if self._is_blocked() else held + ", or no majority of the daemons is connected"
 
     def _is_settled(self) -> bool:
         return self._holds() or self._is_gone()

@@ -46,6 +46,7 @@ class Space(Data):
     ) -> None:
         self._latest = _Engine(addresses, space, auth, timeout, ssl_context)
         self._space = self._latest.space
+        self._named = bool(space)
         _finish(self._latest.connect(_ThreadBell()))
 
     @property
