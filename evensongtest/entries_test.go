@@ -120,3 +120,18 @@ func TestDeleteMany(t *testing.T) {
 		})
 	}
 }
+
+// An empty name means "main", but may come from an unset variable. So it does not suffice to delete the space.
+func TestDeleteAllNeedsName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := evensongtest.Start(t, "a")
+		unnamed := c.Open("a", "")
+		add(t, unnamed, 1)
+		if _, err := unnamed.DeleteAll(t.Context()); err == nil {
+			t.Error("DeleteAll accepts a space without a name")
+		}
+		if n, err := c.Open("a", "main").DeleteAll(t.Context()); n != 1 || err != nil {
+			t.Errorf("deleted %d, %v; want the counter", n, err)
+		}
+	})
+}

@@ -81,7 +81,12 @@ func (s *Space) DeleteMap(ctx context.Context, name string) (n int, err error) {
 // DeleteAll deletes all maps and counters of the space, in one update. It returns the number of keys and counters. Open
 // copies stay open, and become empty. The daemons refuse it while the space has a state machine, or while a program
 // takes part in a lock, an election or a split there.
+//
+// It fails if [Open] got an empty name, which may come from an unset variable. To delete "main", open it by that name.
 func (s *Space) DeleteAll(ctx context.Context) (n int, err error) {
+	if s.unnamed {
+		return 0, fmt.Errorf("delete space: Open got an empty name; to delete %q, open it by that name", s.name)
+	}
 	n, err = s.deleteRange(ctx, nil, data.DeleteSpace())
 	if err != nil {
 		return 0, fmt.Errorf("delete space %q: %w", s.name, err)

@@ -34,6 +34,7 @@ type Space struct {
 	work   sync.WaitGroup
 
 	dialOptions []client.Option
+	unnamed     bool // Open got an empty name
 
 	view  view
 	turns turns // of Update and Transact
@@ -59,7 +60,8 @@ type Space struct {
 // A space is a name for counters and maps that belong together. It exists as soon as a program writes into it. Programs
 // that open the same space share its data. An empty name means "main". ctx limits Open only.
 func Open(ctx context.Context, address, space string, opts ...Option) (*Space, error) {
-	if space == "" {
+	unnamed := space == ""
+	if unnamed {
 		space = mainSpace
 	}
 	op := fmt.Sprintf("open space %q", space)
@@ -76,6 +78,7 @@ func Open(ctx context.Context, address, space string, opts ...Option) (*Space, e
 	}
 	o := newOptions(opts)
 	s := &Space{name: space, codec: o.codec, leased: o.leased, batch: &batch{}, maps: map[mapKey]openMap{}}
+	s.unnamed = unnamed
 	s.turns.limit = turnTime
 	s.tick = 1
 	s.holders.name = o.name
