@@ -82,11 +82,20 @@ func (s *Server) handleData(mux *http.ServeMux) {
 			defer cancel()
 			a, err := s.daemon.Data(ctx, d)
 			if err == nil && a.Outcome != "done" {
-				err = &Error{Code: cmp.Or(dataErrors[a.Outcome], CodeFailed), Text: a.Text}
+				err = &Error{Code: cmp.Or(dataErrors[a.Outcome], CodeFailed), Text: a.Text, Next: d.advice(&a)}
 			}
 			reply(w, rawJSON(a.JSON), err)
 		}))
 	}
+}
+
+// advice returns the next step after a read of a counter, which has no path of its own. Otherwise it is empty.
+func (d *DataRequest) advice(a *DataAnswer) string {
+	if d.Do != DataList && d.Do != DataGet || !strings.HasSuffix(a.Text, " is a counter") {
+		return ""
+	}
+	return fmt.Sprintf("the list of the space has its value: GET %s%s?prefix=%s",
+		dataPath, url.PathEscape(d.Space), url.QueryEscape(d.Map))
 }
 
 // keepKeys hides the slashes and dots of a key from the mux, which would redirect a//b and a/../b to other keys.
@@ -229,7 +238,7 @@ func (d *DataRequest) readTTL(q url.Values) (err error) {
 	}
 	d.TTL, err = time.ParseDuration(text)
 	if err != nil || d.TTL <= 0 {
-		return Invalid("use a time above 0, such as 30s or 30; omit ttl for a permanent entry",
+		return Invalid("use a time above 0, such as 30s or 30, or 24h for one day; omit ttl for a permanent entry",
 			"ttl=%.20q is invalid", q.Get("ttl"))
 	}
 	return nil

@@ -132,3 +132,22 @@ func TestRightsOfTokens(t *testing.T) {
 		}
 	}
 }
+
+// The path of a counter, and a time to live in days, get advice.
+func TestDataAdvice(t *testing.T) {
+	h := NewServer(Config{}, &fake{data: DataAnswer{Outcome: "wrong kind", Text: `"a b" is a counter`}}).handler()
+	for _, row := range []struct {
+		method, path string
+		status       int
+		want         string
+	}{
+		{"GET", "/v1/kv/shop/a%20b", 409, "GET /v1/kv/shop?prefix=a+b"},
+		{"PUT", "/v1/kv/shop/m/k?ttl=1d", 400, "24h"},
+	} {
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, fromSocket(httptest.NewRequest(row.method, "http://evensong"+row.path, nil)))
+		if w.Code != row.status || !strings.Contains(w.Body.String(), row.want) {
+			t.Errorf("%s %s: %d %s", row.method, row.path, w.Code, w.Body)
+		}
+	}
+}
