@@ -91,6 +91,7 @@ Use it when the cluster has lost data that the directory still has.
 		if all && cmd.Flags().Changed("space") {
 			return usage(errors.New("use either --all or --space"))
 		}
+		space = spaceOrDefault(cmd, space)
 		ctx, stop := interruptible(cmd)
 		defer stop()
 		s, err := open(ctx, stale)
@@ -180,6 +181,7 @@ changes nothing. If it is interrupted, repeat it: it goes on where it stopped. Y
 		if o.Keep && o.Replace {
 			return usage(errors.New("use either --keep or --replace"))
 		}
+		o.EmptySpace, o.Notes = needSpace(cmd) != nil, cmd.ErrOrStderr()
 		in := cmd.InOrStdin()
 		o.File = "the input"
 		if len(args) > 0 && args[0] != "-" {

@@ -79,6 +79,7 @@ func kvCommand(use, short, more, example string, args cobra.PositionalArgs, run 
 			return err
 		}
 		f.session.read(cmd)
+		f.space = spaceOrDefault(cmd, f.space)
 		ctx, stop := interruptible(cmd)
 		defer stop()
 		s, err := kv.Open(ctx, f.o)
@@ -89,6 +90,24 @@ func kvCommand(use, short, more, example string, args cobra.PositionalArgs, run 
 		return unlessStopped(ctx, run(ctx, s, f, cmd, args))
 	}
 	return cmd
+}
+
+// spaceOrDefault returns the space that --space selects. An empty name means the default, as in 0.1.0. It gets a
+// warning, because it probably comes from an unset variable.
+func spaceOrDefault(cmd *cobra.Command, space string) string {
+	if space != "" {
+		return space
+	}
+	cmd.PrintErrf("warning: --space is empty, so the command uses the space %q\n", dataserver.DefaultSpace)
+	return dataserver.DefaultSpace
+}
+
+// needSpace refuses an empty --space.
+func needSpace(cmd *cobra.Command) error {
+	if f := cmd.Flags().Lookup("space"); f.Changed && f.Value.String() == "" {
+		return kv.ErrEmptySpace
+	}
+	return nil
 }
 
 // complete completes maps, counters, and the keys of a map.
@@ -126,11 +145,13 @@ func (f *kvFlags) hint(ctx context.Context, s *kv.Session, cmd *cobra.Command, v
 	}
 }
 
+const prefixAdvice = "write the map and the prefix as one argument, such as: --prefix cfg/app/"
+
 // prefixArg is arguments(low, 1) for commands with --prefix, which takes no value of its own.
 func prefixArg(low int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) == 2 && cmd.Flags().Changed("prefix") {
-			return errors.New("write the map and the prefix as one argument, such as: --prefix cfg/app/")
+			return errors.New(prefixAdvice)
 		}
 		return arguments(low, 1)(cmd, args)
 	}
@@ -248,7 +269,9 @@ split there.`,
   evensong kv delete --all --space test --yes
   evensong kv delete --machine bank`,
 		func(cmd *cobra.Command, args []string) error {
-			switch {
+			switch err := needSpace(cmd); {
+			case err != nil && (all || wholeMap || prefix):
+				return err
 			case !all && yes:
 				return errors.New("only --all takes --yes")
 			case !all:

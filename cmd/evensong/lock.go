@@ -43,7 +43,8 @@ not end a calling script, and a command in a pipe cannot read the terminal. On W
 connection. The next command starts when the holder's lease has ended, after about 4 s. A stopped holder of release
 0.1.0 cannot end its command: kill that command first.
 
-NAME cannot contain "/".`
+NAME cannot contain "/".
+If no program has NAME, --break ends with status 1.`
 
 // newLockCommand is "evensong lock".
 func newLockCommand() *cobra.Command {
@@ -85,7 +86,10 @@ func jobCommand(elect bool, use, short, long, status, example string) *cobra.Com
 			if breaks && len(args) != 1 {
 				return errors.New("--break takes a name and no command, such as: evensong " + cmd.Name() + " --break report")
 			}
-			if !breaks && (cmd.ArgsLenAtDash() != 1 || len(args) < 2) {
+			if breaks {
+				return needSpace(cmd)
+			}
+			if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
 				return errors.New("write a name, two dashes and a command, such as: evensong " + cmd.Name() + " report -- make report")
 			}
 			return nil
@@ -113,6 +117,7 @@ func jobCommand(elect bool, use, short, long, status, example string) *cobra.Com
 		if j.NeedsStandIn() {
 			return lock.StandIn()
 		}
+		j.Space = spaceOrDefault(cmd, j.Space)
 		j.Once = j.Wait == 0 && cmd.Flags().Changed("wait")
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()

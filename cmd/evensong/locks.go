@@ -37,6 +37,9 @@ holds it. Release 0.1.0 and imports can write such entries.
 		if err := checkOutput(output); err != nil {
 			return err
 		}
+		if err := needSpace(cmd); err != nil {
+			return usage(err)
+		}
 		ctx, stop := interruptible(cmd)
 		defer stop()
 		s, err := open(ctx)

@@ -112,6 +112,13 @@ func flagMistake(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("%s needs a value: --%s %s", flagName(f), f.Name, strings.ToUpper(what))
 	}
 	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
+		switch f := e.GetFlag(); {
+		case f.Value.Type() != "bool":
+		case f.Name == "prefix":
+			return errors.New("--prefix takes no value; " + prefixAdvice)
+		case f.Name == "map", f.Name == "machine", f.Name == "break":
+			return fmt.Errorf("--%s takes no value; write the name as an argument: --%[1]s NAME", f.Name)
+		}
 		return fmt.Errorf("%s %q: %s", flagName(e.GetFlag()), e.GetValue(), wanted(e.GetFlag().Value.Type(), e.GetValue(), e.Unwrap()))
 	}
 	if e, ok := errors.AsType[*pflag.InvalidSyntaxError](err); ok {
@@ -157,6 +164,9 @@ func wanted(kind, value string, cause error) string {
 			if _, err := time.ParseDuration(value + "s"); err == nil {
 				return fmt.Sprintf("use a duration with its unit, such as %ss or %sms", value, value)
 			}
+		}
+		if _, err := time.ParseDuration(strings.Replace(value, "d", "h", 1)); err == nil {
+			return "write days as hours, such as 24h for one day"
 		}
 		return "use a duration with its unit, such as 300ms, 5s or 1m30s"
 	case "int", "uint64":

@@ -34,6 +34,9 @@ type ImportOptions struct {
 	Replace bool   // entries that have another value
 	Keep    bool   // these entries as they are
 	Edited  bool   // the file was edited, so its checksum does not count
+
+	EmptySpace bool      // the user has given an empty --space, probably from an unset variable
+	Notes      io.Writer // takes the warning about that
 }
 
 // shownEntries is the most entries that a message names.
@@ -46,6 +49,7 @@ type restore struct {
 	count    []int64        // of counters that are present
 	versions map[int]uint64 // of counters to write, by line
 	differ   []int          // lines whose entries are present with another value
+	onlyTTL  int            // how many of these differ only in having a time to live
 	same     int
 	written  int
 	replaced int
@@ -74,6 +78,13 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 	}
 	if err != nil {
 		return fail(cli.ExitFailure, "cannot import %s, so nothing was changed: %w", o.File, err)
+	}
+	if o.EmptySpace && b.all {
+		return fail(cli.ExitUsage, "%w, or omit --space to import all spaces of the file", kv.ErrEmptySpace)
+	}
+	if o.EmptySpace { // 0.1.0 accepts this
+		fmt.Fprintf(o.Notes, "warning: --space is empty, so the command uses the space %q of the file\n",
+			cmp.Or(b.spaces[0].name, dataserver.DefaultSpace))
 	}
 	older, err := b.checkDaemon(ctx, t)
 	if err != nil {
@@ -147,7 +158,7 @@ func (b *backup) choose(name string) error {
 // conflicts returns an error if the import would replace an entry or a state machine.
 func (r *restore) conflicts() error {
 	if len(r.differ) > 0 {
-		return fail(cli.ExitRefused, "nothing was changed: %s of the space %q would get another value: %s\nto replace them, add --replace\nto keep them and import the others, add --keep", Entries(len(r.differ)), r.name, r.names())
+		return fail(cli.ExitRefused, "nothing was changed: %s of the space %q would get %s: %s\nto replace them, add --replace\nto keep them and import the others, add --keep", Entries(len(r.differ)), r.name, r.difference(), r.names())
 	}
 	for _, m := range r.machines {
 		if r.replaces(m) {
@@ -182,13 +193,13 @@ func (r *restore) keep() {
 func (r *restore) summary(machines int) string {
 	text := fmt.Sprintf("imported %s into the space %q", contents(r.written, machines), r.name)
 	if r.replaced > 0 {
-		text += fmt.Sprintf("; %d of them had another value", r.replaced)
+		text += fmt.Sprintf("; %d of them had %s", r.replaced, r.difference())
 	}
 	if r.same > 0 {
 		text += fmt.Sprintf("; %s did not differ", Entries(r.same))
 	}
 	if len(r.kept) > 0 {
-		text += fmt.Sprintf("; kept %d with another value: %s", len(r.kept), list(r.kept, len(r.kept)))
+		text += fmt.Sprintf("; kept %d with %s: %s", len(r.kept), r.difference(), list(r.kept, len(r.kept)))
 	}
 	return text
 }
@@ -225,10 +236,13 @@ func (r *restore) compare(ctx context.Context, t Target) error {
 			}
 			r.count[i] = l.Count
 			// The time left always differs, so only its presence counts.
-			if f := &r.lines[i]; l.Count == f.Count && bytes.Equal(l.Value, f.Value) && (l.TTL > 0) == (f.TTL > 0) {
-				r.present[i] = same
-				r.same++
-				continue
+			if f := &r.lines[i]; l.Count == f.Count && bytes.Equal(l.Value, f.Value) {
+				if (l.TTL > 0) == (f.TTL > 0) {
+					r.present[i] = same
+					r.same++
+					continue
+				}
+				r.onlyTTL++
 			}
 			r.present[i] = different
 			r.differ = append(r.differ, i)
@@ -243,6 +257,17 @@ func (r *restore) compare(ctx context.Context, t Target) error {
 		r.found[m.name] = m
 	}
 	return err
+}
+
+// difference says how the entries differ, for users.
+func (r *restore) difference() string {
+	switch {
+	case r.onlyTTL == 0:
+		return "another value"
+	case r.onlyTTL == len(r.differ) && len(r.kept) <= r.onlyTTL: // kept can also have state machines
+		return "another time to live"
+	}
+	return "another value or time to live"
 }
 
 // names lists the entries that differ, for users.

@@ -62,3 +62,25 @@ func TestPermanentEntryOfLock(t *testing.T) {
 		}
 	}
 }
+
+// An import says whether values or times to live differ.
+func TestWhatDiffers(t *testing.T) {
+	for _, row := range []struct{ b, want string }{{"1", "another time to live"}, {"2", "another value or time to live"}} {
+		c := newCluster(t)
+		c.s.Apply(store.AppendRules(nil, 2))
+		c.put("m/a", "1")
+		c.put("m/b", "1")
+		file := c.file("main")
+		c.ask(dataserver.Request{Do: dataserver.DoPut, Map: "m", Key: "a", Value: []byte("1"), TTL: new(dataserver.Seconds(30))})
+		c.put("m/b", row.b)
+		for _, o := range []ImportOptions{{}, {Keep: true}, {Replace: true}} {
+			var out strings.Builder
+			if err := Import(t.Context(), c, strings.NewReader(file), o, &out); err != nil {
+				out.WriteString(err.Error())
+			}
+			if !strings.Contains(out.String(), row.want) {
+				t.Errorf("%+v: %s, want %s", o, &out, row.want)
+			}
+		}
+	}
+}

@@ -149,6 +149,7 @@ func lockTable(locks []*lockInfo, now time.Time) []byte {
 	tw := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tw, "SPACE\tKIND\tNAME\tHOLDER\tHOST\tAGE\tWAITERS\tSTATE")
 	for _, l := range locks {
+		name := cmp.Or(termsafe.Name(l.Name), `""`) // Python allows an empty name
 		host, age, state := "-", "-", l.State
 		if l.Holder.Host != "" {
 			host = termsafe.Name(l.Holder.Host)
@@ -164,7 +165,7 @@ func lockTable(locks []*lockInfo, now time.Time) []byte {
 		case slices.ContainsFunc(l.Waiters, func(e entrant) bool { return e.Permanent }):
 			state += "; a permanent entry will block it"
 		}
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", termsafe.Name(l.Space), l.Kind, termsafe.Name(l.Name),
+		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", termsafe.Name(l.Space), l.Kind, name,
 			shown(&l.Holder.Entry), host, age, len(l.Waiters), state)
 	}
 	_ = tw.Flush() // to memory
@@ -178,15 +179,15 @@ func (s *Session) Break(ctx context.Context, space, object string, o Output) err
 	if strings.Contains(name, "/") {
 		return cli.Exit(cli.ExitRefused, fmt.Errorf("%s: a name cannot contain '/'; use another separator, such as '.'", what))
 	}
-	if name == "" {
-		return cli.Exit(cli.ExitUsage, fmt.Errorf("the name of the %s is empty", kind))
-	}
 	l, err := s.lock(ctx, space, object)
 	var result string
 	switch {
 	case err != nil:
 	case l == nil:
-		result = fmt.Sprintf("no program has %s in the space %q", what, space)
+		err = &cli.ExitError{
+			Code: cli.ExitFailure, Err: fmt.Errorf("no program has %s in the space %q", what, space),
+			Hint: s.elsewhere(ctx, space, object),
+		}
 	case l.State == stateBroken:
 		result = fmt.Sprintf("%s was already taken from %s; it passes on in about %s",
 			what, shown(&l.Holder.Entry), timeLeft(l.Holder.TTL))
@@ -201,6 +202,24 @@ func (s *Session) Break(ctx context.Context, space, object string, o Output) err
 		_, err = fmt.Fprintln(o, result)
 	}
 	return err
+}
+
+// elsewhere names the other spaces that have a lock or an election, one on each line. It is only a hint, so it skips
+// the spaces that it cannot read.
+func (s *Session) elsewhere(ctx context.Context, space, object string) string {
+	spaces, _, _ := ListSpaces(ctx, s)
+	var lines []string
+	for _, e := range spaces {
+		a, err := s.Ask(ctx, dataserver.Request{Do: dataserver.DoList, Space: e.Space, Map: object, Limit: 1, Stale: true})
+		if a.Outcome == "" { // the daemon does not answer
+			break
+		}
+		if err == nil && len(a.Entries) > 0 && e.Space != space {
+			const hint = "the space %q has one; to break that, use --space %s"
+			lines = append(lines, fmt.Sprintf(hint, e.Space, shellWord(e.Space)))
+		}
+	}
+	return strings.Join(lines, "\n")
 }
 
 // breakHolder breaks the entry of a running program, and describes the result. It never takes a later holder's entry.

@@ -40,7 +40,10 @@ main   lock      backup  paused         -     -      0        blocked by a perma
 main   lock      report  db1 process 7  db1   1m30s  1        held
 shop   election  cron    "\x1b[2J"      -     -      1        held; a permanent entry will block it`)
 		want(s.Break(ctx, "main", "lock:backup", o), `deleted the permanent entry note@1 (paused); the lock "backup" passes on now`)
-		want(s.Break(ctx, "main", "lock:backup", o), `no program has the lock "backup" in the space "main"`)
+		const none = `no program has the lock "backup" in the space "main"`
+		if err := s.Break(ctx, "main", "lock:backup", o); err == nil || err.Error() != none {
+			t.Error(err)
+		}
 		want(s.Locks(ctx, "main", Output{Writer: &out, JSON: true}), `[{"space":"main","kind":"lock","name":"report",`+
 			`"state":"held","holder":{"key":"Z@946684710","version":2,"value":"db1 process 7","host":"db1",`+
 			`"asked":"1999-12-31T23:58:30Z"},"waiters":[{"key":"A","version":3,"value":"db2 process 8","host":"db2"}]}]`)
@@ -50,6 +53,23 @@ shop   election  cron    "\x1b[2J"      -     -      1        held; a permanent 
 		want(s.Locks(ctx, "main", o), `SPACE  KIND  NAME    HOLDER         HOST  AGE  WAITERS  STATE
 main   lock  report  db1 process 7  db1   -    1        broken; passes on in 4s`)
 	})
+}
+
+// A Python program can have a lock with an empty name.
+func TestLockWithEmptyName(t *testing.T) {
+	f := newFake(t)
+	s := newSession(f, cli.Options{})
+	f.enter(data.WriteEphemeral, "main", "lock:/A", `"py"`)
+	f.s.Apply(data.AppendRules(nil, 2))
+	var out strings.Builder
+	err := s.Locks(t.Context(), "", Output{Writer: &out})
+	if err == nil {
+		err = s.Break(t.Context(), "main", "lock:", Output{Writer: &out})
+	}
+	got := strings.Join(strings.Fields(out.String()), " ")
+	if err != nil || !strings.Contains(got, `main lock "" py`) || !strings.Contains(got, `took the lock "" from py`) {
+		t.Errorf("%v: %s", err, got)
+	}
 }
 
 // Only a terminal shows the time that a key has left: scripts get the output that they know.

@@ -17,6 +17,9 @@ import (
 
 // This file has the commands for many keys, and the hints that lead users to them.
 
+// ErrEmptySpace refuses an empty --space, which probably comes from an unset variable.
+var ErrEmptySpace = errors.New("--space is empty; name the space")
+
 // DeletePrefix deletes the keys that begin with a prefix. text is MAP/PREFIX.
 func (s *Session) DeletePrefix(ctx context.Context, space, text string, o Output) error {
 	m, prefix, _ := strings.Cut(text, "/")
@@ -58,7 +61,7 @@ func (s *Session) DeleteSpace(ctx context.Context, space string, yes bool, o Out
 // deleteMany sends a delete of many keys, and prints their number.
 func (s *Session) deleteMany(ctx context.Context, r dataserver.Request, o Output) error {
 	if r.Space == "" { // probably an empty variable, and the daemon would take the default space
-		return cli.Exit(cli.ExitUsage, errors.New("--space is empty; name the space"))
+		return cli.Exit(cli.ExitUsage, ErrEmptySpace)
 	}
 	r.Do = dataserver.DoDelete
 	a, err := s.Ask(ctx, r)

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,13 +19,15 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/shared/termsafe"
 )
 
 // Transaction is a request for several changes at once. Requests have conditions about versions only. So this package
 // checks conditions about values, and the request gets the versions with these values.
 type Transaction struct {
 	dataserver.Request
-	values []expected
+	values   []expected
+	warnings []string // about steps that probably do not mean what they say
 }
 
 // expected is the value that the condition If[i] wants.
@@ -100,6 +103,10 @@ func (t *Transaction) add(step string) error {
 				return errors.New("put needs a value after MAP/KEY")
 			}
 			s.Value, s.Bytes = dataserver.ParseValue([]byte(rest))
+			if strayTTL.MatchString(rest) && !json.Valid([]byte(rest)) {
+				t.warnings = append(t.warnings, fmt.Sprintf("warning: --ttl is a part of the value of %s; "+
+					"for a time to live, write: put --ttl 30s MAP/KEY VALUE", termsafe.Name(name)))
+			}
 		} else if more {
 			return errors.New("delete takes only MAP/KEY")
 		}
@@ -121,6 +128,9 @@ func (t *Transaction) add(step string) error {
 	return nil
 }
 
+// strayTTL matches a value with the flag --ttl in it.
+var strayTTL = regexp.MustCompile(`(^|\s)--ttl(\s|=|$)`)
+
 // cutTTL cuts "--ttl DURATION" from the beginning of a put. ttl is nil if there is none.
 func cutTTL(verb, text string) (ttl *dataserver.Seconds, rest string, err error) {
 	rest, ok := strings.CutPrefix(text, "--ttl ")
@@ -130,7 +140,7 @@ func cutTTL(verb, text string) (ttl *dataserver.Seconds, rest string, err error)
 	word, rest, _ := strings.Cut(strings.TrimSpace(rest), " ")
 	d, err := time.ParseDuration(word)
 	if err != nil || d <= 0 {
-		return nil, "", fmt.Errorf("--ttl %s: use a positive duration, such as 30s", word)
+		return nil, "", fmt.Errorf("--ttl %s: use a positive duration, such as 30s, or 24h for one day", word)
 	}
 	return new(dataserver.SecondsOf(d)), strings.TrimSpace(rest), nil
 }
@@ -191,6 +201,9 @@ func (t *Transaction) addCondition(n dataserver.Request, text string) error {
 
 // Transact makes all changes of a transaction, or none.
 func (s *Session) Transact(ctx context.Context, t *Transaction, o Output) error {
+	for _, text := range t.warnings {
+		o.note(text)
+	}
 	for i := range t.Then {
 		if c := &t.Then[i]; c.Do == dataserver.DoDelete {
 			if err := s.guardOlder(ctx, t.Space, c.Map, c.Key); err != nil {

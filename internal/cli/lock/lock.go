@@ -120,20 +120,20 @@ func (j Job) Run(ctx context.Context, s Space) error {
 		return cli.Exit(cli.ExitRefused,
 			fmt.Errorf("%q did not start within %v: %w: %s", j.Command[0], j.Wait, replicated.ErrNoMajority, r.status.Advice))
 	case r.late:
-		what, list := "the lock %q was not free within %v", "lock:"
+		what, list := "the lock %q was not free within %v", "evensong locks"
 		if j.Elect {
-			what, list = "this program was not elected as %q within %v", "lead:"
+			what = "this program was not elected as %q within %v"
 		}
 		why := fmt.Errorf(what, j.Name, j.Wait)
 		if j.Once {
 			why = fmt.Errorf("another program has %q", j.Name)
 		}
 		if j.Space != dataserver.DefaultSpace {
-			list = "--space " + j.Space + " " + list
+			list += " --space " + j.Space
 		}
 		return &cli.ExitError{
 			Code: cli.ExitConflict, Err: why,
-			Hint: fmt.Sprintf("\"evensong kv list %s\" shows the programs that have it or wait for it", list+j.Name),
+			Hint: fmt.Sprintf("\"%s\" shows the program that has it", list),
 		}
 	case r.ending == groupSignal(syscall.SIGINT): // Ctrl-C also ends the calling script
 		return cli.Exit(exitSignal+int(syscall.SIGINT), errors.New(""))

@@ -149,7 +149,7 @@ func TestStatus(t *testing.T) {
 		t.Error(status, err)
 	}
 	for want, s := range map[string]replicated.Status{
-		"kv list --space s lock:l\" shows":         {Majority: true},
+		"evensong locks --space s\" shows":         {Majority: true},
 		"no majority of the daemons: b is missing": {Advice: "b is missing"},
 	} {
 		if status, err := o.run(t, &space{wait: true, status: s}, Job{Wait: time.Millisecond}, "print"); (status == cli.ExitConflict) != s.Majority || !strings.Contains(err.Error(), want) {
