@@ -18,8 +18,6 @@ const (
 	settleTime = 100 * time.Millisecond
 	// scanTime is the time between two searches for processes that a command has left.
 	scanTime = 50 * time.Millisecond
-	// shutdownFactor times the kill time is how long a command may need to obey SIGTERM: 90 s, as under systemd.
-	shutdownFactor = 18
 )
 
 // A keeper runs a command, and ends its processes. It has no other descendants.
@@ -39,7 +37,7 @@ type keeper struct {
 	lost        bool                   // the lock is lost, or soon will be
 	abandoned   bool                   // the holder has died
 	interrupted bool                   // the command did not end by itself
-	obeysUntil  time.Time              // a command that ends before this time has probably obeyed a signal
+	grace       grace                  // of the signals that may end the command
 	asked       map[identity]time.Time // when a signal last asked a process to end
 }
 
@@ -146,7 +144,7 @@ func (k *keeper) ended(pid int, w syscall.WaitStatus) {
 // means that the stand-in's group already has the signal.
 func (k *keeper) forward(sig syscall.Signal, toGroup bool) {
 	if mayEnd(sig) && !signal.Ignored(sig) {
-		k.expectEnd(sig)
+		k.grace.extend(sig, k.killTime)
 	}
 	var targets []process
 	if spreads(sig) {
@@ -171,22 +169,10 @@ func (k *keeper) forward(sig syscall.Signal, toGroup bool) {
 	}
 }
 
-// expectEnd notes a signal that may end the command. Its effect expires, because a shell works on after Ctrl-C.
-func (k *keeper) expectEnd(sig syscall.Signal) {
-	patience := k.killTime
-	if sig == syscall.SIGTERM {
-		patience *= shutdownFactor
-	}
-	until := time.Now().Add(patience)
-	if until.After(k.obeysUntil) {
-		k.obeysUntil = until
-	}
-}
-
 // terminate asks the processes to end, and returns them. It omits those that a signal has just asked: many programs end
 // at once with the second one.
 func (k *keeper) terminate() []process {
-	k.interrupted = k.interrupted || time.Now().Before(k.obeysUntil)
+	k.interrupted = k.interrupted || k.grace.lasts()
 	left := k.left()
 	for _, p := range left {
 		if time.Since(k.asked[p.identity]) > k.killTime {

@@ -93,6 +93,7 @@ type runner struct {
 	command command // nil: it does not run
 	started bool
 	ending  os.Signal         // the signal that has asked the job to end
+	grace   grace             // of the signals that have asked the command to end
 	late    bool              // the command did not start in time
 	status  replicated.Status // at that time
 }
@@ -242,6 +243,7 @@ func (r *runner) pass(sig os.Signal) {
 		r.command.signal(sig)
 		if heeded && asksToEnd(n) {
 			r.ending = sig
+			r.grace.extend(n, r.killTime)
 		}
 	case heeded && mayEnd(n):
 		r.ending = sig
@@ -269,8 +271,10 @@ func (r *runner) start(ctx context.Context, token replicated.Token) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.command = nil
-	if r.ending != nil {
+	if r.grace.lasts() {
 		defer r.giveUp() // no other election
+	} else {
+		r.ending = nil // the command has survived the signal
 	}
 	if err == nil && status != 0 {
 		return cli.Exit(status, errors.New(""))

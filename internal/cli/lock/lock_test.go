@@ -45,6 +45,15 @@ func TestMain(m *testing.M) {
 			fmt.Println("ready")
 			time.Sleep(time.Minute)
 		}
+	case "survive": // SIGTERM in the first term, and end on its own in the second one
+		if os.Getenv(TokenVariable) == "1" {
+			c := make(chan os.Signal, 1)
+			signal.Notify(c, syscall.SIGTERM)
+			fmt.Println("ready")
+			<-c
+			fmt.Println("survived")
+			time.Sleep(time.Minute)
+		}
 	case "ignore":
 		signal.Ignore(syscall.SIGTERM)
 		fmt.Println("ready")
@@ -286,6 +295,26 @@ func TestElectAgain(t *testing.T) {
 	o := output{ready: func() { s.cancel() }}
 	if status, err := o.run(t, s, Job{Elect: true}, "third"); err != nil || s.calls != 3 {
 		t.Error(status, err, s.calls)
+	}
+}
+
+// A leader stands again after a loss if its command has long survived a signal. After a recent signal, the job ends.
+func TestElectAgainAfterSignal(t *testing.T) {
+	if os.PathSeparator == '\\' {
+		t.Skip("Windows has no SIGTERM")
+	}
+	const short = 10 * time.Millisecond
+	for kill, terms := range map[time.Duration]int{short: 2, time.Hour: 1} {
+		s, signals := &space{}, make(chan os.Signal, 1)
+		var o output
+		o.ready = func() {
+			signals <- syscall.SIGTERM
+			o.ready = func() { time.AfterFunc(2*shutdownFactor*short, s.cancel) }
+		}
+		status, err := o.run(t, s, Job{Elect: true, Signals: signals, killTime: kill}, "survive")
+		if s.calls != terms || (err == nil) != (terms == 2) {
+			t.Errorf("kill time %v: %d terms, want %d; status %d, %v", kill, s.calls, terms, status, err)
+		}
 	}
 }
 

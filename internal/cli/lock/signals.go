@@ -18,6 +18,8 @@ const (
 	witnessTime = 100 * time.Millisecond
 	// relayTime is how long the holder's own signal waits for the relayed copy.
 	relayTime = time.Second
+	// shutdownFactor times the kill time is how long a command may need to obey SIGTERM: 90 s, as under systemd.
+	shutdownFactor = 18
 )
 
 // A groupSignal was sent to the whole process group, as by Ctrl-C. The processes in that group need no second copy.
@@ -45,6 +47,23 @@ func mayEnd(sig os.Signal) bool {
 
 // spreads reports whether a signal also goes to the processes that the command has started.
 func spreads(sig os.Signal) bool { return asksToEnd(sig) || sig == syscall.SIGHUP }
+
+// A grace is the time in which a command that ends has probably obeyed a signal. It expires, because a shell works on
+// after Ctrl-C.
+type grace struct{ until time.Time }
+
+// extend notes a signal that may end the command.
+func (g *grace) extend(sig syscall.Signal, killTime time.Duration) {
+	if sig == syscall.SIGTERM {
+		killTime *= shutdownFactor
+	}
+	until := time.Now().Add(killTime)
+	if until.After(g.until) {
+		g.until = until
+	}
+}
+
+func (g *grace) lasts() bool { return time.Now().Before(g.until) }
 
 // catch catches the signals that a job forwards. Ignored signals stay ignored, so that the command inherits that.
 func catch() chan os.Signal {
