@@ -16,9 +16,9 @@ func newLocksCommand() *cobra.Command {
 		Short: "List the locks and leaders, with their holders and waiters",
 		Long: `List the locks and elections of all spaces that you may read. A free lock is not listed. -o json also names the waiters.
 
-HOLDER is the name that the program has chosen. HOST is known if that is the default name, "HOST process N". AGE is the
-time since the holder asked for the lock, by the clock of its host, so it includes the wait. Programs of 0.1.0 show no
-age.
+HOLDER is the name that the program has chosen. HOST comes from the default name: "HOST process N", or in Python
+"HOST N". AGE is the time since the holder asked for the lock, by the clock of its host, so it includes the wait.
+Programs of 0.1.0 show no age.
 
 A lock is "broken" from "evensong lock --break" until it passes on. It is "blocked" if a permanent entry in its map
 holds it. Release 0.1.0 and imports can write such entries.

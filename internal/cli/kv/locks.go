@@ -49,6 +49,10 @@ type entrant struct {
 var (
 	// defaultName matches the name of a program that has chosen none: see replicated.WithName.
 	defaultName = regexp.MustCompile(`^(\S+) process \d+$`)
+	// pythonName matches the default name of a Python program. Only Python's keys match pythonKey, so a Go program with
+	// the name "worker 3" has no host.
+	pythonName = regexp.MustCompile(`^(\S+) \d+$`)
+	pythonKey  = regexp.MustCompile(`^[0-9a-f]{32}(@|$)`)
 	// keyTime matches the Unix time at the end of an entrant's key. Programs of 0.1.0 write none.
 	keyTime = regexp.MustCompile(`@(\d{1,10})$`)
 )
@@ -65,7 +69,11 @@ func newEntrant(e dataserver.Entry) entrant {
 	if e.Value == nil {
 		return n
 	}
-	if m := defaultName.FindStringSubmatch(text(e.Value)); m != nil {
+	name := defaultName
+	if pythonKey.MatchString(e.Key) {
+		name = pythonName
+	}
+	if m := name.FindStringSubmatch(text(e.Value)); m != nil {
 		n.Host = m[1]
 	}
 	return n

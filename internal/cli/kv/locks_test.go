@@ -72,6 +72,23 @@ func TestLockWithEmptyName(t *testing.T) {
 	}
 }
 
+// The default names of Go and Python programs have their host.
+func TestHostOfHolder(t *testing.T) {
+	const goKey, pythonKey = "QX4ZPB7HJ2M5TKWD3NRLYC6VAE", "0f3a9c417be2d8650f3a9c417be2d865"
+	for _, row := range []struct{ key, name, want string }{
+		{goKey + "@1", "db1 process 7", "db1"},
+		{goKey + "@1", "worker 3", ""},
+		{pythonKey + "@1", "db1.example.org 4711", "db1.example.org"},
+		{pythonKey, "db1 7", "db1"}, // of 0.1.0
+		{pythonKey + "@1", "nightly report 7", ""},
+	} {
+		e := dataserver.Entry{Key: row.key, Value: fmt.Appendf(nil, "%q", row.name)}
+		if got := newEntrant(e).Host; got != row.want {
+			t.Errorf("%+v: the host is %q", row, got)
+		}
+	}
+}
+
 // Only a terminal shows the time that a key has left: scripts get the output that they know.
 func TestTimeLeft(t *testing.T) {
 	f := newFake(t)
