@@ -108,8 +108,8 @@ func keepKeys(mux http.Handler) http.Handler {
 		}
 		parts := strings.SplitN(rest, "/", 3) // space, map, key
 		for i, part := range parts {
-			if part == "" && i < len(parts)-1 {
-				reply(w, nil, Invalid("write /v1/kv/SPACE/MAP/KEY", "the name of the space or of the map is empty"))
+			if i < 2 && (part == "" || strings.EqualFold(part, "%2F")) { // the mux would not know the path
+				reply(w, nil, Invalid("write /v1/kv/SPACE/MAP/KEY", "the name of the space or of the map is empty, or a slash"))
 				return
 			}
 			parts[i] = strings.NewReplacer("/", "%2F", ".", "%2E").Replace(part)

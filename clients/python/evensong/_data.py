@@ -119,6 +119,8 @@ class _Listing:
     """The pages of one call of entries. It needs no daemon, so it serves threads and asyncio alike."""
 
     def __init__(self, map: str, prefix: str) -> None:
+        if not _text("map", map):  # the daemon would list the maps of the space
+            raise DataError("invalid", "the name of the map is empty")
         self._prefix = _text("prefix", prefix)
         self.request = {"do": "list", "map": map, "after": "", **({"prefix": prefix} if prefix else {})}
         self.more = True
