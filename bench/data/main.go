@@ -9,6 +9,7 @@
 //	go run -C bench ./data -part join -mib 250      # a program opens a large map
 //	go run -C bench ./data -part beside -mib 250    # ordinary messages beside a large map
 //	go run -C bench ./data -part sessions -sessions 10000
+//	go run -C bench ./data -part expiry             # updates while a million times to live end
 //	go run -C bench ./data -part ask                # a search by two programs, compared with one
 //	go run -C bench ./data -part latest             # reads of the newest value: a round trip to the daemon, a Go map
 //	go run -C bench ./data -part idle -pairs 21     # ordinary messages, compared with an earlier commit
@@ -28,6 +29,9 @@
 // large map, the other has none. Each run takes ten times -time, so that daemons collect garbage in it.
 //
 // Part sessions: two processes hold all sessions. Each session has a copy of a small map, and waits for changes.
+//
+// Part expiry: the times of -entries small entries end together, -ttl after the first put. Meanwhile a program at
+// another daemon has one put under way at a time. For comparison, it does the same before they end.
 //
 // Part ask: the state machine has -texts texts of 16 bytes.
 //
@@ -57,6 +61,8 @@ type options struct {
 	rate       int
 	sessions   int
 	texts      int
+	entries    int
+	ttl        time.Duration
 	before     string
 	durability string
 }
@@ -69,8 +75,8 @@ func main() {
 }
 
 func (o *options) Flags(f *flag.FlagSet) {
-	run.List(f, &o.parts, "part", "updates,rolling,kills,join,beside,sessions,ask,latest,idle", "`PARTS` to measure",
-		run.OneOf("updates", "rolling", "kills", "join", "beside", "sessions", "ask", "latest", "idle"))
+	run.List(f, &o.parts, "part", "updates,rolling,kills,join,beside,sessions,ask,latest,idle,expiry", "`PARTS` to measure",
+		run.OneOf("updates", "rolling", "kills", "join", "beside", "sessions", "ask", "latest", "idle", "expiry"))
 	run.List(f, &o.daemons, "daemons", "3,4", "`NUMBERS` of daemons; parts other than updates use the first", run.Between(1, 7))
 	f.IntVar(&o.bytes, "bytes", 100, "`BYTES` of a value, and of a message")
 	f.IntVar(&o.pairs, "pairs", 9, "updates, join, beside, ask, latest, idle: `PAIRS` of runs")
@@ -81,13 +87,16 @@ func (o *options) Flags(f *flag.FlagSet) {
 	f.IntVar(&o.rate, "rate", 5000, "join, beside: `UPDATES` per second")
 	f.IntVar(&o.sessions, "sessions", 2000, "sessions: `SESSIONS` with one daemon")
 	f.IntVar(&o.texts, "texts", 10_000_000, "ask: `TEXTS` to search")
+	f.IntVar(&o.entries, "entries", 1_000_000, "expiry: `ENTRIES` with a time to live")
+	f.DurationVar(&o.ttl, "ttl", time.Minute, "expiry: `TIME` from the first put until all entries end")
 	f.StringVar(&o.before, "before", "2c9308f", "idle: `COMMIT` to compare with")
 	f.StringVar(&o.durability, "durability", "memory", "where daemons keep the data: `memory or disk`")
 }
 
 func (o *options) Check() error {
 	switch {
-	case o.pairs < 1 || o.load <= 0 || o.rolls < 1 || o.kills < 1 || o.rate < 1 || o.sessions < holders || o.texts < 1:
+	case o.pairs < 1 || o.load <= 0 || o.rolls < 1 || o.kills < 1 || o.rate < 1 || o.sessions < holders || o.texts < 1,
+		o.entries < 1 || o.ttl <= 0:
 		return errors.New("numbers and times must be positive")
 	case o.bytes < run.MinPayload || o.bytes > 100_000:
 		return fmt.Errorf("-bytes %d: want %d to 100000", o.bytes, run.MinPayload)
@@ -112,6 +121,7 @@ func (o *options) Measure(ctx context.Context, rb *run.Bench) (run.Result, error
 	parts := map[string]func(context.Context) error{
 		"updates": b.updates, "rolling": b.on(n, b.rolling), "kills": b.on(n, b.kills), "join": b.on(n, b.join), "beside": b.beside,
 		"sessions": b.on(n, b.sessions), "ask": b.on(2, b.ask), "latest": b.on(n, b.latest), "idle": b.idle,
+		"expiry": b.on(n, b.expiry),
 	}
 	for _, name := range o.parts {
 		if err := parts[name](ctx); err != nil {
