@@ -38,7 +38,7 @@ func TestData(t *testing.T) {
 		{"DELETE", "/v1/kv/main/limits?prefix=e", "", 200, "delete main/limits/  prefix e"},
 		{"DELETE", "/v1/kv/main/limits?all=true", "", 200, "delete main/limits/  all"},
 		{"DELETE", "/v1/kv/main?all=true", "", 200, "delete main//  all"},
-		{"DELETE", "/v1/kv/main/?all=true", "", 404, ""}, // an empty variable for the map
+		{"DELETE", "/v1/kv/main/?all=true", "", 400, ""}, // an empty variable for the map
 		{"DELETE", "/v1/kv/main/limits", "", 405, ""},
 		{"DELETE", "/v1/kv/main/limits/", "", 405, ""},
 		{"DELETE", "/v1/kv/main", "", 405, ""},
