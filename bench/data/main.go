@@ -75,7 +75,8 @@ func main() {
 }
 
 func (o *options) Flags(f *flag.FlagSet) {
-	run.List(f, &o.parts, "part", "updates,rolling,kills,join,beside,sessions,ask,latest,idle,expiry", "`PARTS` to measure",
+	run.List(f, &o.parts, "part", "updates,rolling,kills,join,beside,sessions,ask,latest,idle,expiry",
+		"`PARTS` to measure",
 		run.OneOf("updates", "rolling", "kills", "join", "beside", "sessions", "ask", "latest", "idle", "expiry"))
 	run.List(f, &o.daemons, "daemons", "3,4", "`NUMBERS` of daemons; parts other than updates use the first", run.Between(1, 7))
 	f.IntVar(&o.bytes, "bytes", 100, "`BYTES` of a value, and of a message")
