@@ -15,8 +15,8 @@ const (
 	// TickTime is the step of the clock.
 	TickTime   = 500 * time.Millisecond
 	tickMillis = uint64(TickTime / time.Millisecond)
-	// tickEntries bounds the entries that one tick ends, because other updates wait meanwhile. That takes about 1 ms.
-	// The entries of one lease end together.
+	// tickEntries bounds the entries that one tick ends, because other updates wait meanwhile. The entries of one
+	// lease end together.
 	tickEntries = 1000
 )
 

@@ -254,6 +254,16 @@ func IsUpkeep(update []byte) bool {
 	return err == nil && u.space == nil && u.verb != verbInvalid
 }
 
+// MayTakeLong reports whether a short update can delete many entries: it is a tick, or deletes a range.
+func MayTakeLong(update []byte) bool {
+	if len(update) == 0 || verb(update[0]) != verbTransact {
+		return len(update) > 0 && verb(update[0]) == verbTick
+	}
+	u, err := parse(update)
+	r := binfmt.Reader{Rest: u.value}
+	return err == nil && skipChecks(&r) == 1 && WriteVerb(r.Byte()) == WriteDeleteRange
+}
+
 // isKey reports whether a map can have a key. Programs in every language can name it, and JSON can.
 func isKey(b []byte) bool { return len(b) > 0 && len(b) <= MaxKey && utf8.Valid(b) }
 

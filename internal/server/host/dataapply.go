@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 )
 
@@ -99,6 +100,9 @@ func isShort(list []dataserver.Input) bool {
 		switch in := &list[i]; in.Kind {
 		case dataserver.InputEntries:
 			for _, e := range in.Entries {
+				if data.MayTakeLong(e) {
+					return false
+				}
 				bytes += len(e)
 			}
 			entries += len(in.Entries)

@@ -5,6 +5,7 @@ package host
 import (
 	"testing"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/testing/testwait"
 )
@@ -30,4 +31,23 @@ func TestDataProgress(t *testing.T) {
 	d.put([]dataserver.Input{{Kind: 255}})
 	<-d.done
 	await(2, false)
+}
+
+// The loop leaves updates that can delete many entries to the goroutine, however short they are.
+func TestLongUpdatesLeaveTheLoop(t *testing.T) {
+	o := data.Operation{Client: 1, Number: 1, Space: "s"}
+	for name, x := range map[string]struct {
+		update []byte
+		short  bool
+	}{
+		"no update": {nil, true},
+		"put":       {o.AppendTransact(nil, nil, []data.Write{{Do: data.WritePut, Kind: data.Map, Object: "m", Key: "k"}}), true},
+		"range":     {o.AppendTransact(nil, nil, []data.Write{data.DeleteSpace()}), false},
+		"tick":      {data.AppendTick(nil, 1, 0), false},
+	} {
+		got := isShort([]dataserver.Input{{Kind: dataserver.InputEntries, Entries: [][]byte{x.update}}})
+		if got != x.short {
+			t.Errorf("%s: short is %t", name, got)
+		}
+	}
 }
