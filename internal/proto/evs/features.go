@@ -36,6 +36,8 @@ const (
 	// FeatureDataChecks: replicas compare their logs before they join them, and do not count voters with a damaged
 	// disk. They know rules 2 of the replicated data.
 	FeatureDataChecks
+	// FeatureBrief: the daemon reads Joins and probes that have only the row of their sender.
+	FeatureBrief
 )
 
 // InPlace is not a feature. In a Join or probe it says that the sender is at the address that its configuration gives
@@ -50,12 +52,25 @@ const Healed Features = 1 << 14
 // the other sides then renew theirs.
 const Kept Features = 1 << 13
 
+// Slowdown is not a feature. In a Join or probe, these two bits say how often overload has doubled the sender's timers.
+const Slowdown Features = 3 << slowdownShift
+
+const slowdownShift = 11
+
+// WithSlowdown returns f with a number of doublings in the bits Slowdown.
+func (f Features) WithSlowdown(doublings uint8) Features {
+	return f | Features(doublings)<<slowdownShift
+}
+
+// Doublings returns the number in the bits Slowdown.
+func (f Features) Doublings() uint8 { return uint8(f & Slowdown >> slowdownShift) }
+
 // Said are all bits of a Join or probe that are not features.
-const Said = InPlace | Healed | Kept
+const Said = InPlace | Healed | Kept | Slowdown
 
 // AllFeatures are the features that a daemon of this version offers.
 const AllFeatures = FeatureGroupDigests | FeatureRingLimit | FeatureParts | FeatureOneName | FeatureData | FeatureAcks |
-	FeatureAdmin | FeatureDataChecks
+	FeatureAdmin | FeatureDataChecks | FeatureBrief
 
 // features are the names and texts for operators, by bit.
 var features = [...]struct{ name, text string }{
@@ -67,6 +82,7 @@ var features = [...]struct{ name, text string }{
 	{"acks", "on an idle ring, a Safe message waits for one round trip instead of the token"},
 	{"admin", "operators can ask any daemon about all daemons"},
 	{"data-checks", "the daemons compare their logs of replicated data, and do not trust a damaged disk"},
+	{"brief", "in a large cluster, daemons send each other much shorter packets about the membership"},
 }
 
 // Has reports whether all features of g are in f.

@@ -48,7 +48,7 @@ func (m *Machine) arrived(r *row, from netip.AddrPort, j *packet.Join, slots []i
 		}
 	}
 	r.credit = min(r.credit+j.Length, maxCredit)
-	share := max(j.Length-len(j.Facts), 0) / len(j.Procs)
+	share := max(j.Length-len(j.Facts), 0) / j.Count()
 	for i, s := range slots {
 		if s > 0 && news.has(s) && j.Procs[0].Heard.Has(i) && m.lists(m.rows[s].id.Name) {
 			m.rows[s].credit = min(m.rows[s].credit+share, maxCredit)
@@ -121,7 +121,9 @@ func (m *Machine) sendRows(now time.Duration, kind packet.Kind, fx *Effects) {
 	}
 	m.rows[0].version++
 	m.refreshSelf(now)
-	if to := m.targets(); len(to) > 0 {
+	if to := m.targets(); len(to) > crowdAt && m.cfg.Features.Has(evs.FeatureBrief) {
+		m.sendCrowd(now, kind, to, fx)
+	} else if len(to) > 0 {
 		b := m.encode(now, kind, m.fresh(now), m.rows[0].version, m.cfg.Facts)
 		m.sendLong(now, to, b, kind, fx)
 	}
@@ -154,35 +156,56 @@ func (m *Machine) fresh(now time.Duration) []int {
 
 // encode makes a Join or probe of the rows in slots. The first is mine, and has that version.
 func (m *Machine) encode(now time.Duration, kind packet.Kind, slots []int, version uint64, facts []byte) []byte {
-	me := m.rows[0]
-	n := len(slots)
-	size := (n + 7) / 8
+	j := m.joinOf(kind, slots, len(slots))
+	j.Procs[0].Version, j.Facts = version, facts
+	return m.seal(now, kind, j)
+}
+
+// joinOf returns a Join or probe whose bits refer to slots. It has the rows of the first ones.
+func (m *Machine) joinOf(kind packet.Kind, slots []int, rows int) *packet.Join {
+	var last set
+	var lastBits packet.Bits
 	bitsOf := func(c set) packet.Bits {
-		b := make(packet.Bits, size)
-		for i, s := range slots {
-			if c.has(s) {
-				b.Set(i)
+		if lastBits == nil || c != last { // most rows are equal
+			last, lastBits = c, packet.MakeBits(len(slots))
+			for i, s := range slots {
+				if c.has(s) {
+					lastBits.Set(i)
+				}
 			}
 		}
-		return b
+		return lastBits
 	}
-	j := packet.Join{State: me.state, Accelerated: m.cfg.Accelerated, TokenTimeout: m.timeoutMillis(), ProbeInterval: millis(m.cfg.ProbeInterval),
-		Facts: facts, Procs: make([]packet.ProcInfo, n), Listed: make(packet.Bits, size)}
-	if kind == packet.KindJoin && me.state == packet.StateGather {
-		j.Proposal = bitsOf(m.proposal)
-	} else {
-		j.Proposal = make(packet.Bits, size)
+	var proposal, listed set
+	if kind == packet.KindJoin && m.rows[0].state == packet.StateGather {
+		proposal = m.proposal
 	}
-	for i, s := range slots {
-		r := m.rows[s]
-		if r.mine {
-			j.Listed.Set(i)
+	for _, s := range slots {
+		if m.rows[s].mine {
+			listed.add(s)
 		}
-		j.Procs[i] = packet.ProcInfo{ID: r.id, State: r.state, Addr: r.addr, Version: r.version, RingSeq: r.ringSeq, Ring: r.ring, Heard: bitsOf(r.heard)}
 	}
-	j.Procs[0].Addr, j.Procs[0].Version = netip.AddrPort{}, version
-	b := packet.AppendJoin(make([]byte, packet.HeaderSize, packet.HeaderSize+16+n*(96+size)+len(facts)), &j)
-	says := m.cfg.Features
+	level := m.overload.level
+	j := &packet.Join{
+		State: m.rows[0].state, Accelerated: m.cfg.Accelerated,
+		TokenTimeout: millis(m.cfg.TokenTimeout) << level, ProbeInterval: millis(m.cfg.ProbeInterval) << level,
+		Proposal: bitsOf(proposal), Listed: bitsOf(listed), Procs: make([]packet.ProcInfo, rows),
+	}
+	for i, s := range slots[:rows] {
+		r := m.rows[s]
+		j.Procs[i] = packet.ProcInfo{
+			ID: r.id, State: r.state, Addr: r.addr, Version: r.version, RingSeq: r.ringSeq, Ring: r.ring, Heard: bitsOf(r.heard),
+		}
+	}
+	j.Procs[0].Addr = netip.AddrPort{}
+	return j
+}
+
+// seal encodes a Join or probe.
+func (m *Machine) seal(now time.Duration, kind packet.Kind, j *packet.Join) []byte {
+	size := packet.HeaderSize + 16 + (len(j.Procs)+1)*(96+len(j.Listed)) + 8*len(j.Named) + len(j.Facts)
+	b := packet.AppendJoin(make([]byte, packet.HeaderSize, size), j)
+	says := m.cfg.Features.WithSlowdown(m.overload.level)
 	if m.cfg.Placed {
 		says |= evs.InPlace
 	}

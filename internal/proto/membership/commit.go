@@ -27,7 +27,7 @@ type attempt struct {
 }
 
 func (m *Machine) commitTimeout(members int) time.Duration {
-	return m.stretchWait(m.cfg.CommitTimeout + time.Duration(members)*m.cfg.TokenTimeout/25)
+	return m.stretchWait(m.scaled(m.cfg.CommitTimeout) + time.Duration(members)*m.cfg.TokenTimeout/25)
 }
 
 // startCommit forms the ring of my proposal, as its representative (membership.md, Commit). The entries are order's to
@@ -59,9 +59,19 @@ func (m *Machine) startCommit(now time.Duration, fx *Effects) {
 }
 
 func (m *Machine) armCommit(now time.Duration) {
-	m.limitAt = now + m.commitTimeout(m.attempt.set.len())
-	m.tickAt = now + m.brisk(m.cfg.JoinInterval)
-	m.probeAt = m.tickAt // if the commit takes that long, tell the others why this daemon sends no Joins
+	m.waitFrom = now
+	m.limitAt = m.waitEnd()
+	m.armForming(now)
+}
+
+// armForming sets the timers for copies of the Commit token, and for probes. If the attempt takes long, a probe tells
+// the others why this daemon sends no Joins. In a crowd, earlier probes would only delay the attempt.
+func (m *Machine) armForming(now time.Duration) {
+	m.tickAt = now + m.repeatInterval()
+	m.probeAt = m.tickAt
+	if m.isCrowd() {
+		m.probeAt = m.sentAt + m.slowed(m.scaled(m.cfg.ConsensusTimeout))/2
+	}
 }
 
 // HandleCommit takes the Commit token, from the network or from StepCommit (from is then ignored). mine is my entry as
@@ -208,10 +218,14 @@ func (m *Machine) recover(now time.Duration, fx *Effects) {
 		a.through = true // nothing to repeat
 	}
 	a.heardOf = a.me == 0 // the next packet to reach the others is the ring's own token
+	probeAt := m.probeAt
 	m.transition(now, StateRecover, ReasonAllKnown, evs.ProcID{}, fx)
 	m.limitAt = now + m.cfg.RecoverTimeout
-	m.tickAt = now + m.brisk(m.cfg.JoinInterval)
-	m.probeAt = m.tickAt
+	if m.isCrowd() {
+		m.tickAt, m.probeAt = now+m.repeatInterval(), probeAt
+	} else {
+		m.armForming(now)
+	}
 	addrs := make([]netip.AddrPort, len(a.token.Entries))
 	for i := range addrs {
 		addrs[i] = m.addrOf(&a.token.Entries[i])
@@ -242,12 +256,12 @@ func (m *Machine) forward(fx *Effects) {
 
 // tickForming repeats the Commit token until there is a sign that it arrived, and sends probes as in Operational.
 func (m *Machine) tickForming(now time.Duration, fx *Effects) {
-	m.tickAt = now + m.brisk(m.cfg.JoinInterval)
+	m.tickAt = now + m.repeatInterval()
 	if a := m.attempt; a.token != nil && a.sent && !a.through {
 		m.forward(fx)
 	}
 	if now >= m.probeAt {
-		m.probeAt = now + m.jitter(m.scaled(m.cfg.ProbeInterval))
+		m.probeAt = now + m.probeInterval()
 		m.sendNow(now, fx)
 	}
 }

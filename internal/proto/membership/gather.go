@@ -3,6 +3,7 @@
 package membership
 
 import (
+	"net/netip"
 	"slices"
 	"time"
 
@@ -46,24 +47,49 @@ func (m *Machine) beginGather(now time.Duration, expected set, trigger *row, fx 
 		m.sendNow(now, fx)
 		return
 	}
-	m.limitAt = now + m.gatherWindow()
-	if m.hold {
-		m.limitAt = now + m.stretchWait(m.scaled(m.cfg.StartHold))
-	}
+	m.waitFrom = now
+	m.limitAt = m.waitEnd()
 	if trigger != nil {
 		m.widen(trigger)
 	}
 	m.propose(now, fx)
 }
 
+// repeatInterval is the time between two Joins, and between two copies of a Commit token.
+func (m *Machine) repeatInterval() time.Duration {
+	return m.slowed(m.brisk(m.scaled(m.cfg.JoinInterval)))
+}
+
+// changeGap is the least time between two Joins when the proposal changes. In a crowd it changes many times in a row.
+func (m *Machine) changeGap() time.Duration {
+	switch {
+	case !m.isCrowd():
+		return m.cfg.JoinInterval / 4
+	case m.hold:
+		return m.repeatInterval()
+	}
+	return m.repeatInterval() / 2
+}
+
+// extendHold lets a starting daemon wait for as long as more daemons of a large cluster appear.
+func (m *Machine) extendHold(now time.Duration) {
+	heard := m.rows[0].heard.len()
+	if m.hold && m.state == StateGather && len(m.cfg.Peers) > crowdAt && heard > m.holdPeers {
+		m.holdPeers, m.waitFrom = heard, now
+	}
+}
+
 func (m *Machine) joinInterval() time.Duration {
-	d := m.brisk(m.scaled(m.cfg.JoinInterval))
+	d := m.repeatInterval()
 	return d - d/8 + time.Duration(m.rnd.Int64N(int64(d/8)+1))
 }
 
 // countFailure counts failed attempts with one membership. progress says that the attempt reached this daemon, so the
 // link to it is not to blame (recovery.md, step 7: the next attempt must differ).
 func (m *Machine) countFailure(now time.Duration, c set, progress bool, fx *Effects) {
+	if m.isCrowd() && m.slowDown(now) {
+		return // the daemons may only need more time
+	}
 	if c != m.lastFailed {
 		m.lastFailed, m.failedTimes = c, 0
 	}
@@ -71,7 +97,7 @@ func (m *Machine) countFailure(now time.Duration, c set, progress bool, fx *Effe
 	if c.len() < 2 || m.failedTimes < vetoAfter {
 		return
 	}
-	if (progress || m.lowest(c) == 0) && m.failedTimes < changeAfter {
+	if (progress || m.lowest(c) == 0 || m.Starved(now)) && m.failedTimes < changeAfter {
 		return
 	}
 	pred := m.predecessor(c)
@@ -164,7 +190,7 @@ func (m *Machine) propose(now time.Duration, fx *Effects) {
 	if p != m.proposal {
 		m.proposal, m.agreedAt = p, never
 		m.sought = m.sought.union(p)
-		m.sendSoon(now, m.scaled(m.cfg.JoinInterval)/4, fx)
+		m.sendSoon(now, m.changeGap(), fx)
 	}
 	m.maybeCommit(now, fx)
 }
@@ -236,14 +262,13 @@ func (m *Machine) mayStartEarly(now time.Duration) bool {
 			return false
 		}
 	}
-	for _, a := range m.cfg.Peers {
-		if !slices.Contains(m.ownAddrs, a) && !slices.ContainsFunc(m.order, func(s int) bool {
-			return s != 0 && m.rows[s].addr == a && m.hears(now, m.rows[s])
-		}) {
-			return false
+	heard := make(map[netip.AddrPort]bool, len(m.order))
+	for _, s := range m.order {
+		if r := m.rows[s]; s != 0 && m.hears(now, r) {
+			heard[r.addr] = true
 		}
 	}
-	return true
+	return !slices.ContainsFunc(m.cfg.Peers, func(a netip.AddrPort) bool { return !heard[a] && !slices.Contains(m.ownAddrs, a) })
 }
 
 // tickGather repeats the Join and computes the proposal again.
@@ -258,7 +283,11 @@ func (m *Machine) tickGather(now time.Duration, fx *Effects) {
 		m.countFailure(now, m.proposal, false, fx)
 	}
 	m.propose(now, fx)
-	if m.state == StateGather && now > m.sentAt {
+	switch {
+	case m.state != StateGather:
+	case m.isCrowd():
+		m.sendSoon(now, m.changeGap()*3/4, fx)
+	case now > m.sentAt:
 		m.sendNow(now, fx)
 	}
 }

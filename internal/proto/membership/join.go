@@ -15,14 +15,39 @@ import (
 // is j.Procs[0]. The machine keeps nothing of j.
 func (m *Machine) HandleJoin(now time.Duration, from netip.AddrPort, probe bool, j *packet.Join, fx *Effects) {
 	from = unmap(from)
-	self := &j.Procs[0]
 	r := m.senderOf(now, from, j, fx)
 	if r == nil {
 		return
 	}
+	// In a crowd, most packets only repeat what their sender has said. The timers notice what time alone changes.
+	repeats := len(j.Named) > 0 && m.rows[0].heard.has(r.slot) && m.hears(now, r)
+	was := m.gistOf(now, r)
 	r.speaks()
+	if !repeats {
+		m.refreshSelf(now)
+	}
+	before, isNew := m.rows[0].heard, r.spokeAt == never
+	slots := m.takeJoin(now, r, from, probe, j, fx)
+	if repeats && !was.lossy && !was.stale && m.gistOf(now, r) == was {
+		return
+	}
+	if isNew && len(m.order) > crowdAt {
+		m.takeCensus(now) // many daemons can appear between two ticks
+	}
 	m.refreshSelf(now)
-	before := m.rows[0].heard
+	m.extendHold(now)
+	m.noteLists(r, j, slots, fx)
+	m.noteNumber(r, fx)
+	if !before.has(r.slot) {
+		m.prepareMerge(now, r, fx)
+	}
+	if !m.vetoLossy(now, r, fx) {
+		m.review(now, r, m.rows[0].heard != before, fx)
+	}
+}
+
+// takeJoin puts a Join or probe of r into the table. It returns the slots of the packet's daemons, as slotsOf does.
+func (m *Machine) takeJoin(now time.Duration, r *row, from netip.AddrPort, probe bool, j *packet.Join, fx *Effects) []int {
 	if now-r.spokeAt > m.windowOf(r) {
 		r.backoffUntil, r.vetoUntil, r.backoffStep = 0, 0, 0 // a link that was away counts as a new link
 	}
@@ -32,39 +57,29 @@ func (m *Machine) HandleJoin(now time.Duration, from netip.AddrPort, probe bool,
 	}
 	r.heardAt, r.spokeAt = now, now
 	slots := m.slotsOf(now, r, j, fx)
+	self := &j.Procs[0]
 	newest := self.Version >= r.version
-	m.take(now, r, self, slots)
+	if !m.take(now, r, self, &slots) && newest && len(j.Named) > 0 {
+		r.heard = slots.of(self.Heard) // a daemon that has passed this row on may not have known all daemons in it
+	}
 	var news set
 	for i := 1; i < len(j.Procs); i++ {
-		if s := slots[i]; s > 0 && m.take(now, m.rows[s], &j.Procs[i], slots) {
+		if s := slots.list[i]; s > 0 && m.take(now, m.rows[s], &j.Procs[i], &slots) {
 			news.add(s)
 		}
 	}
-	m.arrived(r, from, j, slots, news)
-	m.noteHearing(r, silence)
+	m.arrived(r, from, j, slots.list, news)
+	m.noteHearing(now, r, silence)
 	if newest && !probe && j.State == packet.StateGather {
-		r.proposal, r.proposed = set{}, true
-		for i, s := range slots {
-			if j.Proposal.Has(i) {
-				if s < 0 {
-					r.proposed = false // it names a daemon that cannot be in a ring with me
-					break
-				}
-				r.proposal.add(s)
-			}
+		// A proposal does not count if it names a daemon that cannot be in a ring with me.
+		r.proposal, r.proposed = slots.of(j.Proposal), true
+		for i, s := range slots.list {
+			r.proposed = r.proposed && (s >= 0 || !j.Proposal.Has(i))
 		}
 	}
 	m.compare(r, j, fx)
-	m.takeLists(r, j, slots)
-	m.refreshSelf(now)
-	m.noteLists(r, j, slots, fx)
-	m.noteNumber(r, fx)
-	if !before.has(r.slot) {
-		m.prepareMerge(now, r, fx)
-	}
-	if !m.vetoLossy(now, r, fx) {
-		m.review(now, r, m.rows[0].heard != before, fx)
-	}
+	m.takeLists(r, j, &slots)
+	return slots.list
 }
 
 // senderOf returns the row of the daemon that has sent a Join; nil: the Join is ignored.
@@ -93,7 +108,9 @@ func (m *Machine) senderOf(now time.Duration, from netip.AddrPort, j *packet.Joi
 	if r == nil {
 		return nil
 	}
-	r.noteVersion(self.Version, len(j.Procs))
+	if !m.Starved(now) { // else this daemon's own socket may have dropped the packets
+		r.noteVersion(self.Version, j.Count())
+	}
 	if self.Version <= r.directVersion {
 		m.drop(ReasonStale, self.ID, fx)
 		return nil
@@ -106,9 +123,9 @@ func (m *Machine) senderOf(now time.Duration, from netip.AddrPort, j *packet.Joi
 	return r
 }
 
-// slotsOf returns the slots of the daemons that a Join of r lists. A daemon without a slot has -1.
-func (m *Machine) slotsOf(now time.Duration, r *row, j *packet.Join, fx *Effects) []int {
-	slots := make([]int, len(j.Procs))
+// slotsOf returns the slots of the daemons that a Join of r lists. The result is valid until the next call.
+func (m *Machine) slotsOf(now time.Duration, r *row, j *packet.Join, fx *Effects) slotMap {
+	slots := slices.Grow(m.joinScratch[:0], j.Count())[:len(j.Procs)]
 	for i := range j.Procs {
 		p := &j.Procs[i]
 		slots[i] = -1
@@ -129,7 +146,14 @@ func (m *Machine) slotsOf(now time.Duration, r *row, j *packet.Join, fx *Effects
 			}
 		}
 	}
-	return slots
+	m.joinScratch = m.appendNamed(slots, j.Named)
+	sm := slotMap{list: m.joinScratch}
+	for _, s := range sm.list {
+		if s >= 0 {
+			sm.all.add(s)
+		}
+	}
+	return sm
 }
 
 // mayRevive counts the packets of an incarnation believed dead. If it continues to send while its successor is silent,
@@ -151,7 +175,8 @@ func (m *Machine) mayRevive(now time.Duration, from netip.AddrPort, r *row, j *p
 
 // compare notes the differences between a peer's parameters and mine, once until a reload changes one side.
 func (m *Machine) compare(r *row, j *packet.Join, fx *Effects) {
-	timeout, variant := j.TokenTimeout != m.timeoutMillis(), j.Accelerated != m.cfg.Accelerated
+	timeout := j.TokenTimeout>>j.Features.Doublings() != millis(m.cfg.TokenTimeout)
+	variant := j.Accelerated != m.cfg.Accelerated
 	if timeout && !r.toldTimeout {
 		fx.Notes = append(fx.Notes, Note{Kind: NoteTimeoutDiffers, Peer: r.id})
 	}
@@ -200,7 +225,7 @@ func (m *Machine) review(now time.Duration, r *row, hearing bool, fx *Effects) {
 		}
 		if hearing {
 			// The others must know which daemons I hear before they can tell that we are mutual.
-			m.sendSoon(now, m.scaled(m.cfg.ProbeInterval)/8, fx)
+			m.sendSoon(now, m.slowed(m.scaled(m.cfg.ProbeInterval))/8, fx)
 		}
 	default:
 		panic("membership: unknown state")

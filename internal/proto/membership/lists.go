@@ -30,14 +30,9 @@ func (m *Machine) lists(name string) bool {
 	return m.cfg.Listed == nil || slices.Contains(m.cfg.Listed, name)
 }
 
-// takeLists takes what j says about its sender's configuration. slots maps j's indices to slots, -1: unknown.
-func (m *Machine) takeLists(r *row, j *packet.Join, slots []int) {
-	r.listed = set{}
-	for i, s := range slots {
-		if s >= 0 && j.Listed.Has(i) {
-			r.listed.add(s)
-		}
-	}
+// takeLists takes what j says about its sender's configuration.
+func (m *Machine) takeLists(r *row, j *packet.Join, slots *slotMap) {
+	r.listed = slots.of(j.Listed)
 	r.features, r.placed = j.Features&^evs.Said, j.Features.Has(evs.InPlace)
 	timeout, probe := time.Duration(j.TokenTimeout)*time.Millisecond, time.Duration(j.ProbeInterval)*time.Millisecond
 	if timeout != r.timeout || probe != r.probe {
@@ -137,6 +132,9 @@ func (m *Machine) noteLists(r *row, j *packet.Join, slots []int, fx *Effects) {
 // daemon counts as dead because its file differs.
 type Pace struct {
 	Slowest, Quickest time.Duration
+	// Wait stretches the token timeout for the number of daemons. Repeat stretches the time between retransmissions
+	// for that, and for overload. Both are at least 1.
+	Wait, Repeat float64
 }
 
 // maxStretch bounds how much slower or quicker than its own configuration a daemon becomes for the sake of others.
@@ -149,7 +147,8 @@ func (m *Machine) Pace() Pace { return m.pace }
 // keepPace computes the pace again.
 func (m *Machine) keepPace(now time.Duration) {
 	t := m.cfg.TokenTimeout
-	m.pace = Pace{t, t}
+	sized := m.sizedTimeout()
+	m.pace = Pace{t << m.overload.level, t, float64(sized) / float64(t), float64(m.slowed(sized)) / float64(t)}
 	for _, s := range m.order {
 		if r := m.rows[s]; s != 0 && r.timeout != 0 && r.usable() && !r.kept && now-r.rowAt <= m.windowOf(r) {
 			m.pace.Slowest = max(m.pace.Slowest, min(r.timeout, maxStretch*t))

@@ -62,12 +62,12 @@ func (l *loss) note(missing int) {
 }
 
 // noteVersion measures the loss by the version of a packet that came from r itself, with so many rows. A packet with
-// two rows shows no loss. Either it is an introduction, which skips versions (addresses.go), or only two daemons are
+// one or two rows shows no loss. Either it is an introduction, which skips versions (addresses.go), or only two daemons are
 // left, and they need each other.
 func (r *row) noteVersion(version uint64, rows int) {
 	switch {
 	case r.directVersion == 0:
-	case version > r.directVersion && rows == 2:
+	case version > r.directVersion && rows <= 2:
 		r.loss.note(0)
 	case version < r.directVersion:
 		r.loss.note(-1)
@@ -79,8 +79,14 @@ func (r *row) noteVersion(version uint64, rows int) {
 // HandleStall: the ring has retransmitted its token. An additional probe lets the others measure the loss while it
 // matters. The probe waits a little, so that it does not share the fate of the token in a short burst.
 func (m *Machine) HandleStall(now time.Duration) {
+	if m.overload.level > 0 {
+		return // the token is probably only slow
+	}
 	if m.soonAt == 0 && (m.state == StateOperational || m.state == StateRecover) {
 		m.soonAt = now + m.scaled(m.cfg.JoinInterval)
+		if m.isCrowd() { // a slow token makes all members retransmit, and their probes would slow it further
+			m.soonAt = max(m.soonAt, m.sentAt+m.slowed(m.scaled(m.cfg.ProbeInterval))/2)
+		}
 	}
 }
 

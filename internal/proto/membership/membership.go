@@ -58,6 +58,8 @@ type Machine struct {
 	rivals   []rival                  // second daemons of a name
 	crowd    int                      // daemons alive at the last tick, at least crowdAt
 	pace     Pace                     // token timeouts among them
+	overload overload
+	relayAt  int // selects the next daemons that get all rows (brief.go); zero: none has yet
 
 	// Gather.
 	core       set           // the members when the gather began, and the partners of an intended merge
@@ -67,6 +69,7 @@ type Machine struct {
 	settled    bool          // the consensus timer has run out: only daemons that gather are candidates
 	courtUntil time.Duration // until then a settled proposal gives way to a configuration that could take us in
 	hold       bool          // first gather of this incarnation: wait for the configured peers
+	holdPeers  int           // the most daemons that this one has heard during that wait
 	refusing   bool          // in no ring until stable storage takes a ring number again
 	unstoredAt time.Duration // since when I am in no ring because my number is not stored; never: I am not
 	cause      Reason        // why the last configuration was left, as it seemed at first
@@ -100,14 +103,17 @@ type Machine struct {
 	helpedAt   time.Duration // until then the vetoes of lossy links were of use (loss.go)
 
 	// Timers; zero: not set.
-	limitAt time.Duration // the time limit of the state
-	tickAt  time.Duration // the next periodic packet
-	soonAt  time.Duration // a packet that is wanted at once but would follow the previous one too closely
-	probeAt time.Duration // in Commit and Recover: the next probe
-	sentAt  time.Duration // when the last Join or probe to all went out
-	byes    int           // good-byes still to send
+	limitAt   time.Duration // the time limit of the state
+	waitFrom  time.Duration // in Gather and Commit: when the wait for that limit began
+	tickAt    time.Duration // the next periodic packet
+	soonAt    time.Duration // a packet that is wanted at once but would follow the previous one too closely
+	probeAt   time.Duration // in Commit and Recover: the next probe
+	sentAt    time.Duration // when the last Join or probe to all went out
+	greetedAt time.Duration // when silent addresses last got a greeting
+	byes      int           // good-byes still to send
 
 	slotScratch   []int
+	joinScratch   []int
 	addrScratch   map[netip.AddrPort]struct{}
 	mutualScratch [maxRows]set
 }
@@ -131,7 +137,8 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 		cfg: cfg, sealer: sealer, rnd: rnd, state: StateStarting,
 		known: cfg.StoredRingSeq, stored: cfg.StoredRingSeq,
 		rows: []*row{me}, byInc: map[evs.Incarnation]*row{cfg.Me.Inc: me}, order: []int{0}, crowd: crowdAt,
-		pace:     Pace{cfg.TokenTimeout, cfg.TokenTimeout},
+		pace:     Pace{cfg.TokenTimeout, cfg.TokenTimeout, 1, 1},
+		overload: overload{lateAt: never, starvedAt: never}, greetedAt: never,
 		agreedAt: never, sentAt: never, unstoredAt: never, addrScratch: map[netip.AddrPort]struct{}{},
 	}, nil
 }
@@ -251,6 +258,10 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	m.expected, m.proposal, m.sought, m.apart = set{}, set{}, set{}, nil
 	m.transition(now, StateOperational, ReasonInstalled, evs.ProcID{}, fx)
 	m.tickAt = now + m.jitter(m.scaled(m.cfg.ProbeInterval))
+	if m.isCrowd() { // not all members at once, and not before they have exchanged their groups
+		m.tickAt = now + (m.tickAt-now)/3
+		return
+	}
 	m.sendSoon(now, 0, fx)
 }
 
@@ -287,6 +298,9 @@ func (m *Machine) tickLeaving(now time.Duration, fx *Effects) {
 
 // Advance runs every timer that is due.
 func (m *Machine) Advance(now time.Duration, fx *Effects) {
+	if m.limitAt != 0 && now >= m.limitAt {
+		m.limitAt = max(m.limitAt, m.waitEnd()) // the number of daemons or their pace may have grown
+	}
 	if m.limitAt != 0 && now >= m.limitAt {
 		m.limitAt = 0
 		switch m.state {
@@ -338,6 +352,19 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 	}
 }
 
+// waitEnd returns when this daemon stops waiting for the others in Gather or Commit; zero: it does not wait for them.
+func (m *Machine) waitEnd() time.Duration {
+	switch {
+	case m.state == StateCommit:
+		return m.waitFrom + m.commitTimeout(m.attempt.set.len())
+	case m.state != StateGather || m.outside():
+		return 0
+	case m.hold:
+		return m.waitFrom + m.stretchWait(m.scaled(m.cfg.StartHold))
+	}
+	return m.waitFrom + m.gatherWindow()
+}
+
 // Deadline is when Advance must be called next; zero if never.
 func (m *Machine) Deadline() time.Duration {
 	var d time.Duration
@@ -368,6 +395,10 @@ func (m *Machine) sendNow(now time.Duration, fx *Effects) {
 		kind = packet.KindJoin
 	}
 	m.sendRows(now, kind, fx)
+	if o := &m.overload; o.announced != o.level {
+		o.announced = o.level
+		m.keepPace(now)
+	}
 }
 
 // takeCensus counts the living daemons, to stretch intervals.
@@ -403,8 +434,6 @@ func (m *Machine) gatherWindow() time.Duration {
 func (m *Machine) jitter(d time.Duration) time.Duration {
 	return d - d/4 + time.Duration(m.rnd.Int64N(int64(d/2)+1))
 }
-
-func (m *Machine) timeoutMillis() uint32 { return millis(m.cfg.TokenTimeout) }
 
 func millis(d time.Duration) uint32 { return uint32(d / time.Millisecond) }
 

@@ -13,6 +13,7 @@ import (
 // tickOperational sends a probe to all daemons. It checks whether all members still reach each other, and whether other
 // daemons could join. It also checks whether the files still agree with the verdict on the primary configuration.
 func (m *Machine) tickOperational(now time.Duration, fx *Effects) {
+	m.maybeSpeedUp(now)
 	m.refreshSelf(now)
 	m.forgiveLoss(now)
 	if r := m.unwelcome(); r != nil {
@@ -31,16 +32,23 @@ func (m *Machine) tickOperational(now time.Duration, fx *Effects) {
 		m.enterGather(now, ReasonPrimaryRule, m.cfg.Me, set{}, nil, fx)
 		return
 	}
-	m.tickAt = now + m.jitter(m.scaled(m.cfg.ProbeInterval))
+	m.tickAt = now + m.probeInterval()
 	m.sendNow(now, fx)
 	m.noteMissing(now, fx)
 	m.maybeMerge(now, nil, fx)
+}
+
+func (m *Machine) probeInterval() time.Duration {
+	return m.jitter(m.slowed(m.scaled(m.cfg.ProbeInterval)))
 }
 
 // Awake says that the token of an idle ring has woken this daemon, and soon wakes all others. Work that is due soon is
 // done at once, to save all daemons a wake-up: half of all wake-ups of an idle ring were probes. The next probe is
 // delayed by as much as this one was early.
 func (m *Machine) Awake(now time.Duration, fx *Effects) {
+	if m.isCrowd() {
+		return // so many probes at once would hold up the token
+	}
 	if m.state != StateOperational || m.tickAt == 0 || now < m.tickAt-m.scaled(m.cfg.ProbeInterval)*2/5 {
 		return
 	}

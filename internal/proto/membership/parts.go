@@ -19,7 +19,10 @@ import (
 const partsAfter = 6
 
 // noteHearing notes whether r, which has just spoken after so long a silence, says that it hears me.
-func (m *Machine) noteHearing(r *row, silence time.Duration) {
+func (m *Machine) noteHearing(now time.Duration, r *row, silence time.Duration) {
+	if m.Starved(now) || m.isCrowd() && m.hold {
+		return // the packets may only be late
+	}
 	if r.heard.has(0) {
 		r.unheard = 0
 	} else {
@@ -45,13 +48,19 @@ func (m *Machine) sendLong(now time.Duration, to []netip.AddrPort, b []byte, kin
 	}
 }
 
-func (m *Machine) divide(now time.Duration, to []netip.AddrPort) (whole, parts []netip.AddrPort) {
-	peers := make(map[netip.AddrPort]*row, len(to))
+// byAddress returns the rows of the daemons that have sent a packet to this one.
+func (m *Machine) byAddress() map[netip.AddrPort]*row {
+	peers := make(map[netip.AddrPort]*row, len(m.order))
 	for _, s := range m.order {
 		if r := m.rows[s]; s != 0 && !r.dead && r.directVersion > 0 {
 			peers[r.addr] = r
 		}
 	}
+	return peers
+}
+
+func (m *Machine) divide(now time.Duration, to []netip.AddrPort) (whole, parts []netip.AddrPort) {
+	peers := m.byAddress()
 	for _, a := range to {
 		r := peers[a]
 		in := r == nil || r.features.Has(evs.FeatureParts) && (r.inParts || now-r.spokeAt > m.windowOf(r))

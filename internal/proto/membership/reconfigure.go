@@ -45,13 +45,16 @@ func (m *Machine) Reconfigure(now time.Duration, cfg Config, fx *Effects) {
 		}
 		r.tellFacts = r.tellFacts || !bytes.Equal(cfg.Facts, old.Facts)
 	}
+	if cfg.FixedTimeout {
+		m.overload.level = 0
+	}
 	m.keepPace(now)
 	m.refreshSelf(now)
 	switch m.state {
 	case StateGather:
-		m.tickAt = min(m.tickAt, now+m.brisk(m.scaled(cfg.JoinInterval)))
+		m.tickAt = min(m.tickAt, now+m.repeatInterval())
 	case StateCommit, StateRecover:
-		m.tickAt = min(m.tickAt, now+m.brisk(cfg.JoinInterval))
+		m.tickAt = min(m.tickAt, now+m.repeatInterval())
 		m.probeAt = min(m.probeAt, now+m.scaled(cfg.ProbeInterval))
 	case StateOperational:
 		m.tickAt = min(m.tickAt, now+m.scaled(cfg.ProbeInterval))

@@ -56,6 +56,26 @@ func (s set) and(t set) set {
 
 func (s set) subsetOf(t set) bool { return s.minus(t).empty() }
 
+// A slotMap translates the indices of a Join to slots.
+type slotMap struct {
+	list []int // by index; -1: the daemon has no slot
+	all  set
+}
+
+// of returns the slots whose bits are set. Nearly all bits are, so it looks for the others.
+func (sm *slotMap) of(b packet.Bits) set {
+	c := sm.all
+	for k, x := range b {
+		for x = ^x; x != 0; x &= x - 1 {
+			i := 8*k + bits.TrailingZeros8(x)
+			if i < len(sm.list) && sm.list[i] >= 0 {
+				c.del(sm.list[i])
+			}
+		}
+	}
+	return c
+}
+
 // row is what this daemon knows about another one. Slot 0 of the table is its own.
 type row struct {
 	id   evs.ProcID
@@ -265,9 +285,8 @@ func (m *Machine) pinned() set {
 	return p
 }
 
-// take copies p into r if it is newer than r's content, and reports whether it is. slots maps the Join's indices to
-// slots, -1: unknown.
-func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots []int) bool {
+// take copies p into r if it is newer than r's content, and reports whether it is.
+func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots *slotMap) bool {
 	if p.Version <= r.version {
 		return false
 	}
@@ -281,12 +300,7 @@ func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots []in
 		r.ringAt = now
 	}
 	r.version, r.state, r.ringSeq, r.ring, r.rowAt = p.Version, p.State, p.RingSeq, p.Ring, now
-	r.heard = set{}
-	for i, s := range slots {
-		if s >= 0 && p.Heard.Has(i) {
-			r.heard.add(s)
-		}
-	}
+	r.heard = slots.of(p.Heard)
 	return true
 }
 
@@ -295,6 +309,9 @@ func (m *Machine) hears(now time.Duration, r *row) bool {
 	if !r.usable() || r.refused || r.kept || now < r.vetoUntil || r.loss.vetoed ||
 		m.isolated || r.barred || m.awaitsStore(now, r) {
 		return false
+	}
+	if now-r.heardAt <= min(m.cfg.ConsensusTimeout, m.cfg.ProbeInterval) { // the usual case: below both windows
+		return true
 	}
 	window := m.windowOf(r)
 	// This is longer than a row counts as news among candidates. A dead daemon must cease to be a candidate before the
@@ -343,18 +360,23 @@ func (m *Machine) refreshSelf(now time.Duration) {
 func (m *Machine) mutual(cand set) *[maxRows]set {
 	mu := &m.mutualScratch
 	for _, s := range m.order {
+		if cand.has(s) {
+			mu[s] = m.rows[s].heard.and(cand)
+			mu[s].add(s)
+		}
+	}
+	for _, s := range m.order {
 		if !cand.has(s) {
 			continue
 		}
-		mine := m.rows[s].heard.and(cand)
-		mine.add(s)
-		var both set
-		for _, t := range m.order {
-			if mine.has(t) && (t == s || m.rows[t].heard.has(s)) {
-				both.add(t)
+		// Nearly all daemons hear each other, so this visits only the exceptions.
+		unheard := cand.minus(m.rows[s].heard)
+		unheard.del(s)
+		for k, w := range unheard {
+			for ; w != 0; w &= w - 1 {
+				mu[64*k+bits.TrailingZeros64(w)].del(s)
 			}
 		}
-		mu[s] = both
 	}
 	return mu
 }

@@ -140,6 +140,9 @@ func (m *Machine) Settle() { m.pool.Settle() }
 // HandleDatagram handles one packet of another daemon. b is borrowed, and writable until the call returns. If room is
 // not nil, the machine may keep b's memory by it.
 func (m *Machine) HandleDatagram(now time.Duration, from netip.AddrPort, b []byte, room *buf.Buffer, fx *Effects) {
+	if now-m.now > m.cfg.Ring.TokenRetransmit { // the packet may reset the timer that is late
+		m.checkLateness(now, fx)
+	}
 	m.now = now
 	h, body, err := packet.Open(m.clusterID, b)
 	switch {
@@ -322,6 +325,7 @@ func (m *Machine) HandleRefused(now time.Duration, at netip.AddrPort, fx *Effect
 
 // Advance handles all timers due at now.
 func (m *Machine) Advance(now time.Duration, fx *Effects) {
+	m.checkLateness(now, fx)
 	m.now = now
 	if m.partition.on && now >= m.partition.until {
 		m.expirePartition(now, fx)
@@ -350,6 +354,15 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 		m.membership.Advance(now, &m.mfx)
 	}
 	m.finish(now, fx)
+}
+
+// checkLateness tells the membership by how much the next timer is overdue. That shows overload.
+func (m *Machine) checkLateness(now time.Duration, fx *Effects) {
+	due := m.Deadline()
+	if due != 0 && now > due {
+		m.membership.HandleLate(now, now-due)
+		m.finish(now, fx) // longer timers count before the present ones run out
+	}
 }
 
 // Deadline is when Advance must be called; zero if never.

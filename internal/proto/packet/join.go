@@ -67,6 +67,9 @@ const (
 //	           · address length 1 (0, 4, 16), address, port 2 · heard ⌈n/8⌉
 //	    facts: length 2, bytes
 //
+// Flag 1 of the parameters: the ring is accelerated. Flag 2: the packet is brief (evs.FeatureBrief). Then all procs but
+// the first have only their incarnation.
+//
 // The state of Procs[0] is that of the Join. Facts describe the sender's configuration. The shell compares them with
 // its own, and reports differences by name.
 type Join struct {
@@ -77,24 +80,37 @@ type Join struct {
 	Proposal      Bits
 	Listed        Bits // daemons in the sender's configuration, as indices into Procs; all if it accepts every daemon
 	Procs         []ProcInfo
+	Named         []evs.Incarnation // of a brief packet: the daemons after Procs[0] to which the bits refer
 	Facts         []byte
 	Features      evs.Features // offered by the sender; travels in the outer header
 	Length        int          // of the packet that it came in, in bytes; not sent
 }
 
+// The flags of a Join.
+const (
+	joinAccelerated = 1
+	joinBrief       = 2
+)
+
+// Count returns the number of daemons to which the bits refer.
+func (j *Join) Count() int { return len(j.Procs) + len(j.Named) }
+
 // minProcBytes is the least length of a daemon's entry in a Join: a name of one byte, no address, one byte of heard
 // bits. It bounds the parser's allocation for a forged count.
 const minProcBytes = 2 + 1 + 8 + 8 + 8 + 16 + 2 + 1 + 1
 
-// AppendJoin appends j's body to b. Heard, Proposal and Listed must have the size of MakeBits(len(j.Procs)).
+// AppendJoin appends j's body to b. Heard, Proposal and Listed must have the size of MakeBits(j.Count()).
 func AppendJoin(b []byte, j *Join) []byte {
 	le := binary.LittleEndian
 	var flags byte
 	if j.Accelerated {
-		flags = 1
+		flags = joinAccelerated
+	}
+	if len(j.Named) > 0 {
+		flags |= joinBrief
 	}
 	b = append(b, byte(j.State), flags)
-	b = le.AppendUint16(b, uint16(len(j.Procs)))
+	b = le.AppendUint16(b, uint16(j.Count()))
 	b = le.AppendUint32(b, j.TokenTimeout)
 	b = le.AppendUint32(b, j.ProbeInterval)
 	b = append(b, j.Proposal...)
@@ -112,13 +128,16 @@ func AppendJoin(b []byte, j *Join) []byte {
 		b = appendAddr(b, p.Addr)
 		b = append(b, p.Heard...)
 	}
+	for _, inc := range j.Named {
+		b = le.AppendUint64(b, uint64(inc))
+	}
 	b = le.AppendUint16(b, uint16(len(j.Facts)))
 	return append(b, j.Facts...)
 }
 
 // ParseJoin reads the body of a Join or probe. Names are copied; Heard, Proposal, Listed and Facts alias body.
 func ParseJoin(body []byte) (*Join, error) {
-	if len(body) < 8 || len(body) < minProcBytes*int(binary.LittleEndian.Uint16(body[2:])) {
+	if len(body) < 8 || len(body) < leastJoin(body[1], int(binary.LittleEndian.Uint16(body[2:]))) {
 		return nil, ErrBody // before anything is allocated
 	}
 	j := &Join{}
@@ -128,6 +147,14 @@ func ParseJoin(body []byte) (*Join, error) {
 	return j, nil
 }
 
+// leastJoin returns the least length of the entries of n daemons.
+func leastJoin(flags byte, n int) int {
+	if flags&joinBrief != 0 {
+		return minProcBytes + 8*(n-1)
+	}
+	return minProcBytes * n
+}
+
 // ReadJoin is ParseJoin with memory that is used again. It copies only names that have changed. After an error, j can
 // only be used for another ReadJoin.
 func ReadJoin(body []byte, j *Join) error {
@@ -135,13 +162,19 @@ func ReadJoin(body []byte, j *Join) error {
 	state, flags := JoinState(r.u8()), r.u8()
 	n := int(r.u16())
 	timeout, probe := r.u32(), r.u32()
-	if r.bad || state == 0 || state >= stateEnd || flags > 1 || n == 0 || n > MaxProcs || n*minProcBytes > len(body) {
+	if r.bad || state == 0 || state >= stateEnd || flags > joinAccelerated|joinBrief || n == 0 || n > MaxProcs ||
+		leastJoin(flags, n) > len(body) || flags&joinBrief != 0 && n == 1 {
 		return ErrBody
 	}
-	if cap(j.Procs) < n {
-		j.Procs = make([]ProcInfo, n)
+	rows := n
+	if flags&joinBrief != 0 {
+		rows = 1
 	}
-	*j = Join{State: state, Accelerated: flags == 1, TokenTimeout: timeout, ProbeInterval: probe, Procs: j.Procs[:n]}
+	if cap(j.Procs) < rows {
+		j.Procs = make([]ProcInfo, rows)
+	}
+	*j = Join{State: state, Accelerated: flags&joinAccelerated != 0, TokenTimeout: timeout, ProbeInterval: probe,
+		Procs: j.Procs[:rows], Named: j.Named[:0]}
 	j.Proposal, j.Listed = r.bytes((n+7)/8), r.bytes((n+7)/8)
 	for i := range j.Procs {
 		p := &j.Procs[i]
@@ -160,6 +193,9 @@ func ReadJoin(body []byte, j *Join) error {
 		if r.bad || p.ID.Inc == 0 || p.ID.Name == "" || p.State == 0 || p.State >= stateEnd || i == 0 && p.State != state {
 			return ErrBody
 		}
+	}
+	for range n - rows {
+		j.Named = append(j.Named, evs.Incarnation(r.u64()))
 	}
 	k := int(r.u16())
 	if k > MaxFacts {

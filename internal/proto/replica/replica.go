@@ -256,9 +256,10 @@ func (m *Machine) takeEntry(p *message) {
 // HandleWritten reports that the owner has written the durable state of this version to disk, with all entries before a
 // position.
 func (m *Machine) HandleWritten(version uint64, length data.Position, fx *Effects) {
+	failed := m.diskError != NoDiskError
 	m.diskError = NoDiskError
 	m.losses.forget(version)
-	if version == m.version && m.isInTerm() {
+	if version == m.version && m.isInTerm() && (failed || m.owesHold()) {
 		m.sendHold(length, fx)
 	}
 }

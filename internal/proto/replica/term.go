@@ -94,6 +94,14 @@ func (m *Machine) takeState(from string, e *logSummary, fx *Effects) {
 	}
 }
 
+// owesHold reports whether the others need to know of a write. Only the holds of voters commit updates. Another daemon
+// only says that it has the log and a working disk, so that it can become a voter.
+func (m *Machine) owesHold() bool {
+	me := m.cfg.Me
+	return slices.ContainsFunc(m.voters().Voters, func(v Voter) bool { return v.Name == me }) || !m.holds(m.voter(me)) ||
+		slices.ContainsFunc(m.failingDisks, func(x failingDisk) bool { return x.name == me })
+}
+
 // sendHold acknowledges to all replicas that this one has the log up to a position.
 func (m *Machine) sendHold(through data.Position, fx *Effects) {
 	fx.send(evs.Agreed, appendHold(nil, m.ring, NoDiskError, through))

@@ -49,6 +49,15 @@ func (c Config) AtPace(slowest, quickest time.Duration) Config {
 	return c
 }
 
+// Stretched returns c for a ring with slow rotations. One factor is for the wait for the token, and one for the time
+// between retransmissions. The hold time stays, because members of older releases wait no longer for an idle token.
+func (c Config) Stretched(wait, repeat float64) Config {
+	c.TokenTimeout = time.Duration(float64(c.TokenTimeout) * wait)
+	c.TokenRetransmit = time.Duration(float64(c.TokenRetransmit) * repeat)
+	c.HurryInterval = time.Duration(float64(c.HurryInterval) * repeat)
+	return c
+}
+
 // Reconfigure changes windows and timers while the ring runs. cfg is valid and has its defaults filled in. Everything
 // about datagrams stays, since buffers and sockets depend on it. Members may have different windows, since each uses
 // only its own.

@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+)
+
+// If each daemon sent all rows to all others, a round would cost the third power of their number in bytes. So among
+// more than crowdAt daemons, most Joins and probes are brief: they have only the sender's row. Each daemon still gets a
+// packet from each other one, so the rules for hearing, loss and consensus stay as they are.
+//
+// Daemons need the rows of others at second hand where packets are lost or a link is cut. For that, each packet goes
+// with all rows to a few daemons in turn, and to those that lack evs.FeatureBrief.
+
+// relayTargets is how many daemons get all rows of a packet in turn.
+const relayTargets = 4
+
+// sendCrowd sends a Join or probe to more than crowdAt addresses.
+func (m *Machine) sendCrowd(now time.Duration, kind packet.Kind, to []netip.AddrPort, fx *Effects) {
+	slots, version := m.fresh(now), m.rows[0].version
+	peers := m.byAddress()
+	var whole, brief, silent []netip.AddrPort
+	if m.relayAt == 0 {
+		m.relayAt = 1 + m.rnd.IntN(len(to)) // so that daemons which start together relay to different ones
+	}
+	for i, a := range to {
+		switch r := peers[a]; {
+		case r == nil:
+			silent = append(silent, a)
+		case len(slots) <= crowdAt || !r.features.Has(evs.FeatureBrief) || (i+m.relayAt)%len(to) < relayTargets:
+			whole = append(whole, a)
+		default:
+			brief = append(brief, a)
+		}
+	}
+	m.relayAt += relayTargets
+	if len(brief) > 0 {
+		m.sendLong(now, brief, m.encodeBrief(now, kind, slots), kind, fx)
+	}
+	if len(whole) > 0 {
+		m.sendLong(now, whole, m.encode(now, kind, slots, version, m.cfg.Facts), kind, fx)
+	}
+	// An address from which nothing has come gets only a greeting, and not more often than in an idle ring. A daemon
+	// that starts there greets this one.
+	if len(silent) > 0 && now-m.greetedAt >= m.cfg.ProbeInterval/2 {
+		m.greetedAt = now
+		b := m.encode(now, packet.KindProbe, []int{0}, version-1, nil) // for the version, see introduce
+		fx.Sends = append(fx.Sends, packet.Send{To: silent, Bytes: b, Kind: packet.KindProbe})
+	}
+}
+
+// encodeBrief makes a Join or probe with my row alone. The other slots give its bits their meaning.
+func (m *Machine) encodeBrief(now time.Duration, kind packet.Kind, slots []int) []byte {
+	j := m.joinOf(kind, slots, 1)
+	j.Facts = m.cfg.Facts
+	j.Named = make([]evs.Incarnation, len(slots)-1)
+	for i, s := range slots[1:] {
+		j.Named[i] = m.rows[s].id.Inc
+	}
+	return m.seal(now, kind, j)
+}
+
+// appendNamed appends the slots of the daemons that a brief packet names; -1: unknown.
+func (m *Machine) appendNamed(slots []int, named []evs.Incarnation) []int {
+	// Senders name daemons in the order of the table, so the next row is usually the right one.
+	next := m.order
+	for _, inc := range named {
+		k := slices.IndexFunc(next[:min(2, len(next))], func(s int) bool { return m.rows[s].id.Inc == inc })
+		if k >= 0 {
+			slots, next = append(slots, next[k]), next[k+1:]
+			continue
+		}
+		r := m.byInc[inc]
+		if r == nil {
+			slots = append(slots, -1)
+			continue
+		}
+		slots, next = append(slots, r.slot), m.order[slices.Index(m.order, r.slot)+1:]
+	}
+	return slots
+}
+
+// A gist is the part of a row from which decisions follow. Most packets only repeat it.
+type gist struct {
+	state                   packet.JoinState
+	ringSeq                 uint64
+	ring                    evs.RingID
+	heard, proposal, listed set
+	proposed, refused       bool
+	lossy, stale            bool
+}
+
+func (m *Machine) gistOf(now time.Duration, r *row) gist {
+	return gist{
+		state: r.state, ringSeq: r.ringSeq, ring: r.ring, heard: r.heard, proposal: r.proposal, listed: r.listed,
+		proposed: r.proposed, refused: r.refused, lossy: r.loss.vetoed || r.loss.poor >= poorScore,
+		stale: r.rowAt < m.since || m.state == StateGather && now-r.rowAt > m.gatherWindow(),
+	}
+}

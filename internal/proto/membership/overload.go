@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import "time"
+
+// A daemon with too little processor time answers late. Its peers take that for a failure, and gather. That makes more
+// work, and the next attempt fails too. So an overloaded daemon slows down instead: it sends less often, and waits
+// longer. The timers in its Joins and probes say so, and the others wait for the slowest (Pace).
+//
+// The signs of overload are timers that run late again and again. Among more than crowdAt daemons, a failed attempt is
+// a sign too. A single late timer is none: the host was paused, and is well again.
+
+const (
+	// maxSlowdown is how often a daemon doubles its timers at most.
+	maxSlowdown = 2
+	// calmTime is how many token timeouts without a sign of overload halve the timers again.
+	calmTime = 8
+	// lateParts divides the token timeout. A timer is late after one such part.
+	lateParts = 4
+)
+
+// overload is the state of a daemon's back-off.
+type overload struct {
+	level     uint8         // the daemon's timers are doubled so often
+	announced uint8         // level in its last packet to all
+	changedAt time.Duration // when the level last rose or fell, or a sign has confirmed it
+	lateAt    time.Duration // when a timer last ran late
+	starvedAt time.Duration // when one last ran late again
+}
+
+// HandleLate reports that a timer of this daemon has run after its time, by a delay.
+func (m *Machine) HandleLate(now, delay time.Duration) {
+	o := &m.overload
+	if delay < m.sizedTimeout()/lateParts || now-delay <= o.lateAt { // one pause can make several timers late
+		return
+	}
+	again := now-delay-o.lateAt < calmTime*m.cfg.TokenTimeout
+	o.lateAt = now
+	if !again {
+		return
+	}
+	o.starvedAt = now
+	if delay >= m.sizedTimeout()<<o.level/lateParts {
+		m.slowDown(now)
+	} else if delay >= m.sizedTimeout()<<o.level/(2*lateParts) {
+		o.changedAt = now // half of these timers would be too short
+	}
+}
+
+// slowDown doubles the timers, and reports whether they could grow.
+func (m *Machine) slowDown(now time.Duration) bool {
+	o := &m.overload
+	o.changedAt = now
+	if m.cfg.FixedTimeout || o.level == maxSlowdown {
+		return false
+	}
+	if o.level == o.announced { // the others must follow each step
+		o.level++
+		m.keepPace(now)
+		m.announceSoon(now)
+	}
+	return true
+}
+
+// announceSoon sends the next packet to all early, so that the others learn the new timers.
+func (m *Machine) announceSoon(now time.Duration) {
+	if m.state == StateOperational && m.soonAt == 0 {
+		m.soonAt = max(now, m.sentAt+m.scaled(m.cfg.JoinInterval), 1)
+	}
+}
+
+// maybeSpeedUp halves the timers of a ring that has been calm.
+func (m *Machine) maybeSpeedUp(now time.Duration) {
+	o := &m.overload
+	if o.level > 0 && now-max(o.changedAt, m.since) > calmTime*m.cfg.TokenTimeout {
+		o.level, o.changedAt = o.level-1, now
+		m.keepPace(now)
+	}
+}
+
+// slowed stretches the time between two packets, as far as the others expect it.
+func (m *Machine) slowed(d time.Duration) time.Duration {
+	return d << min(m.overload.level, m.overload.announced)
+}
+
+// Starved reports whether this daemon has lately had too little processor time. Lost and late packets then say nothing
+// about the links.
+func (m *Machine) Starved(now time.Duration) bool {
+	return now-m.overload.starvedAt < calmTime*m.cfg.TokenTimeout
+}
+
+// Slowdown returns the factor by which overload has stretched the timers of this daemon.
+func (m *Machine) Slowdown() int { return 1 << m.overload.level }
+
+// isCrowd reports whether so many daemons live that the timers follow their number.
+func (m *Machine) isCrowd() bool { return m.crowd > crowdAt }
+
+// sizedTimeout is the token timeout for the number of living daemons: each adds to the time of a rotation.
+func (m *Machine) sizedTimeout() time.Duration {
+	if m.cfg.FixedTimeout {
+		return m.cfg.TokenTimeout
+	}
+	return m.cfg.TokenTimeout * time.Duration(max(m.crowd, 2*crowdAt)) / (2 * crowdAt)
+}
