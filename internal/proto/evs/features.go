@@ -52,21 +52,8 @@ const Healed Features = 1 << 14
 // the other sides then renew theirs.
 const Kept Features = 1 << 13
 
-// Slowdown is not a feature. In a Join or probe, these two bits say how often overload has doubled the sender's timers.
-const Slowdown Features = 3 << slowdownShift
-
-const slowdownShift = 11
-
-// WithSlowdown returns f with a number of doublings in the bits Slowdown.
-func (f Features) WithSlowdown(doublings uint8) Features {
-	return f | Features(doublings)<<slowdownShift
-}
-
-// Doublings returns the number in the bits Slowdown.
-func (f Features) Doublings() uint8 { return uint8(f & Slowdown >> slowdownShift) }
-
 // Said are all bits of a Join or probe that are not features.
-const Said = InPlace | Healed | Kept | Slowdown
+const Said = InPlace | Healed | Kept
 
 // AllFeatures are the features that a daemon of this version offers.
 const AllFeatures = FeatureGroupDigests | FeatureRingLimit | FeatureParts | FeatureOneName | FeatureData | FeatureAcks |

@@ -188,7 +188,7 @@ func (m *Machine) joinOf(kind packet.Kind, slots []int, rows int) *packet.Join {
 	level := m.overload.level
 	j := &packet.Join{
 		State: m.rows[0].state, Accelerated: m.cfg.Accelerated,
-		TokenTimeout: millis(m.cfg.TokenTimeout) << level, ProbeInterval: millis(m.cfg.ProbeInterval) << level,
+		TokenTimeout: m.timeoutMillis(level), ProbeInterval: millis(m.cfg.ProbeInterval) << level,
 		Proposal: bitsOf(proposal), Listed: bitsOf(listed), Procs: make([]packet.ProcInfo, rows),
 	}
 	for i, s := range slots[:rows] {
@@ -205,7 +205,7 @@ func (m *Machine) joinOf(kind packet.Kind, slots []int, rows int) *packet.Join {
 func (m *Machine) seal(now time.Duration, kind packet.Kind, j *packet.Join) []byte {
 	size := packet.HeaderSize + 16 + (len(j.Procs)+1)*(96+len(j.Listed)) + 8*len(j.Named) + len(j.Facts)
 	b := packet.AppendJoin(make([]byte, packet.HeaderSize, size), j)
-	says := m.cfg.Features.WithSlowdown(m.overload.level)
+	says := m.cfg.Features
 	if m.cfg.Placed {
 		says |= evs.InPlace
 	}

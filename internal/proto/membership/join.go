@@ -175,8 +175,7 @@ func (m *Machine) mayRevive(now time.Duration, from netip.AddrPort, r *row, j *p
 
 // compare notes the differences between a peer's parameters and mine, once until a reload changes one side.
 func (m *Machine) compare(r *row, j *packet.Join, fx *Effects) {
-	timeout := j.TokenTimeout>>j.Features.Doublings() != millis(m.cfg.TokenTimeout)
-	variant := j.Accelerated != m.cfg.Accelerated
+	timeout, variant := !m.isMyTimeout(j.TokenTimeout), j.Accelerated != m.cfg.Accelerated
 	if timeout && !r.toldTimeout {
 		fx.Notes = append(fx.Notes, Note{Kind: NoteTimeoutDiffers, Peer: r.id})
 	}

@@ -46,7 +46,7 @@ func (m *Machine) probeInterval() time.Duration {
 // done at once, to save all daemons a wake-up: half of all wake-ups of an idle ring were probes. The next probe is
 // delayed by as much as this one was early.
 func (m *Machine) Awake(now time.Duration, fx *Effects) {
-	if m.isCrowd() {
+	if m.confSet.len() > crowdAt {
 		return // so many probes at once would hold up the token
 	}
 	if m.state != StateOperational || m.tickAt == 0 || now < m.tickAt-m.scaled(m.cfg.ProbeInterval)*2/5 {

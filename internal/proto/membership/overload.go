@@ -84,6 +84,22 @@ func (m *Machine) slowed(d time.Duration) time.Duration {
 	return d << min(m.overload.level, m.overload.announced)
 }
 
+// timeoutMillis returns the token timeout in a Join of a daemon at a level of overload. The level is added, so that
+// others can tell overload from a file with twice the timeout.
+func (m *Machine) timeoutMillis(level uint8) uint32 {
+	return millis(m.cfg.TokenTimeout)<<level + uint32(level)
+}
+
+// isMyTimeout reports whether the token timeout in a Join comes from a file like mine.
+func (m *Machine) isMyTimeout(ms uint32) bool {
+	for level := range uint8(maxSlowdown + 1) {
+		if ms == m.timeoutMillis(level) {
+			return true
+		}
+	}
+	return false
+}
+
 // Starved reports whether this daemon has lately had too little processor time. Lost and late packets then say nothing
 // about the links.
 func (m *Machine) Starved(now time.Duration) bool {
