@@ -27,7 +27,7 @@ type attempt struct {
 }
 
 func (m *Machine) commitTimeout(members int) time.Duration {
-	return m.stretchWait(m.scaled(m.cfg.CommitTimeout) + time.Duration(members)*m.cfg.TokenTimeout/25)
+	return m.stretchWait(m.sizedCommit() + time.Duration(members)*m.cfg.TokenTimeout/25)
 }
 
 // startCommit forms the ring of my proposal, as its representative (membership.md, Commit). The entries are order's to
@@ -261,7 +261,7 @@ func (m *Machine) tickForming(now time.Duration, fx *Effects) {
 		m.forward(fx)
 	}
 	if now >= m.probeAt {
-		m.probeAt = now + m.probeInterval()
+		m.probeAt = now + m.jitter(m.slowed(m.scaled(m.cfg.ProbeInterval)))
 		m.sendNow(now, fx)
 	}
 }

@@ -19,7 +19,7 @@ type Config struct {
 	Peers         []netip.AddrPort // configured addresses of daemons; my own may be among them
 	Accelerated   bool             // the ring variant if I am representative
 	TokenTimeout  time.Duration    // zero means 250ms; at least 12ms. All other timers derive from it.
-	FixedTimeout  bool             // an operator has set TokenTimeout: neither size nor overload stretches it
+	FixedTimers   bool             // an operator has set timers, so the rules of overload.go do not stretch them
 	StoredRingSeq uint64           // highest ring sequence known to stable storage
 	Stable        bool             // write ring sequences to stable storage (Stores, HandleStored); else assume it
 	StoreAhead    int              // ring numbers stored ahead of need; zero means 64, negative none
@@ -34,7 +34,7 @@ type Config struct {
 	JoinInterval     time.Duration // T/12 *: between Joins while gathering, and between copies of a Commit token
 	ConsensusTimeout time.Duration // 2T/5 *: how long to wait for expected daemons; at least four Join intervals
 	StartHold        time.Duration // T *: how long a daemon that starts waits for the configured peers
-	CommitTimeout    time.Duration // 2T/5 *, plus T/25 per member: for the two rotations of a Commit token
+	CommitTimeout    time.Duration // 2T/5, plus T/25 per member: for the two rotations of a Commit token
 	RecoverTimeout   time.Duration // 40T: the longest recovery
 	ProbeInterval    time.Duration // 4T/5 *: between probes
 	ReachTimeout     time.Duration // 4T *: how long two members may be out of each other's reach; above T

@@ -296,6 +296,9 @@ const (
 	// NoteStoreFailed: a stable write failed with Err, the first failure after a success. This daemon refuses rings
 	// until a write succeeds.
 	NoteStoreFailed
+	// NoteOverloaded: this daemon has stretched its timers (overload.go). NoteOverloadEnded: they are normal again.
+	NoteOverloaded
+	NoteOverloadEnded
 )
 
 // Note reports an event and its reason to the shell. Kind decides which fields are set.

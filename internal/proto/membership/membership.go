@@ -395,10 +395,7 @@ func (m *Machine) sendNow(now time.Duration, fx *Effects) {
 		kind = packet.KindJoin
 	}
 	m.sendRows(now, kind, fx)
-	if o := &m.overload; o.announced != o.level {
-		o.announced = o.level
-		m.keepPace(now)
-	}
+	m.noteAnnounced(now, fx)
 }
 
 // takeCensus counts the living daemons, to stretch intervals.
@@ -422,7 +419,7 @@ func (m *Machine) scaled(d time.Duration) time.Duration {
 
 // windowOf is how long r, which sends probes, may be silent and still count as heard. A slower pace of r extends it.
 func (m *Machine) windowOf(r *row) time.Duration {
-	return longProbes * m.scaled(max(m.cfg.ProbeInterval, min(r.probe, maxStretch*m.cfg.ProbeInterval)))
+	return longProbes * m.scaled(max(m.sized(m.cfg.ProbeInterval), min(r.probe, maxStretch*m.cfg.ProbeInterval)))
 }
 
 // gatherWindow is the same time for daemons that send Joins.

@@ -32,14 +32,16 @@ func (m *Machine) tickOperational(now time.Duration, fx *Effects) {
 		m.enterGather(now, ReasonPrimaryRule, m.cfg.Me, set{}, nil, fx)
 		return
 	}
-	m.tickAt = now + m.probeInterval()
+	m.tickAt = now + m.jitter(m.probeInterval())
 	m.sendNow(now, fx)
 	m.noteMissing(now, fx)
 	m.maybeMerge(now, nil, fx)
 }
 
+// probeInterval is the time between the probes of a working ring. Each probe wakes all daemons, and the token already
+// shows that they live. So in a large ring, it grows with the square of their number.
 func (m *Machine) probeInterval() time.Duration {
-	return m.jitter(m.slowed(m.scaled(m.cfg.ProbeInterval)))
+	return m.slowed(m.scaled(m.sized(m.cfg.ProbeInterval)))
 }
 
 // Awake says that the token of an idle ring has woken this daemon, and soon wakes all others. Work that is due soon is
@@ -81,7 +83,7 @@ func (m *Machine) outOfReach(now time.Duration) (a, b int, found bool) {
 					break
 				}
 			}
-			if now-since > m.stretchWait(m.scaled(m.cfg.ReachTimeout)) && !found {
+			if now-since > m.stretchWait(m.scaled(m.sized(m.cfg.ReachTimeout))) && !found {
 				a, b, found = s, t, true
 			}
 			if len(next) < maxApart {

@@ -9,7 +9,8 @@ import "time"
 // longer. The timers in its Joins and probes say so, and the others wait for the slowest (Pace).
 //
 // The signs of overload are timers that run late again and again. Among more than crowdAt daemons, a failed attempt is
-// a sign too. A single late timer is none: the host was paused, and is well again.
+// a sign too, and so is a token that nearly comes too late. A single late timer is none: the host was paused, and is
+// well again.
 
 const (
 	// maxSlowdown is how often a daemon doubles its timers at most.
@@ -48,11 +49,18 @@ func (m *Machine) HandleLate(now, delay time.Duration) {
 	}
 }
 
+// HandleSlowToken reports that the token has come after more than half of the token timeout.
+func (m *Machine) HandleSlowToken(now time.Duration) {
+	if m.isCrowd() {
+		m.slowDown(now)
+	}
+}
+
 // slowDown doubles the timers, and reports whether they could grow.
 func (m *Machine) slowDown(now time.Duration) bool {
 	o := &m.overload
 	o.changedAt = now
-	if m.cfg.FixedTimeout || o.level == maxSlowdown {
+	if m.cfg.FixedTimers || o.level == maxSlowdown {
 		return false
 	}
 	if o.level == o.announced { // the others must follow each step
@@ -68,6 +76,21 @@ func (m *Machine) announceSoon(now time.Duration) {
 	if m.state == StateOperational && m.soonAt == 0 {
 		m.soonAt = max(now, m.sentAt+m.scaled(m.cfg.JoinInterval), 1)
 	}
+}
+
+// noteAnnounced follows a packet to all daemons, which has told them the timers of this one.
+func (m *Machine) noteAnnounced(now time.Duration, fx *Effects) {
+	o := &m.overload
+	if o.announced == o.level {
+		return
+	}
+	if o.announced == 0 {
+		fx.Notes = append(fx.Notes, Note{Kind: NoteOverloaded})
+	} else if o.level == 0 {
+		fx.Notes = append(fx.Notes, Note{Kind: NoteOverloadEnded})
+	}
+	o.announced = o.level
+	m.keepPace(now)
 }
 
 // maybeSpeedUp halves the timers of a ring that has been calm.
@@ -112,10 +135,22 @@ func (m *Machine) Slowdown() int { return 1 << m.overload.level }
 // isCrowd reports whether so many daemons live that the timers follow their number.
 func (m *Machine) isCrowd() bool { return m.crowd > crowdAt }
 
-// sizedTimeout is the token timeout for the number of living daemons: each adds to the time of a rotation.
-func (m *Machine) sizedTimeout() time.Duration {
-	if m.cfg.FixedTimeout {
-		return m.cfg.TokenTimeout
+// sized stretches a time in proportion to the living daemons, once there are more than twice crowdAt.
+func (m *Machine) sized(d time.Duration) time.Duration {
+	if m.cfg.FixedTimers {
+		return d
 	}
-	return m.cfg.TokenTimeout * time.Duration(max(m.crowd, 2*crowdAt)) / (2 * crowdAt)
+	return max(d, m.scaled(d)/2)
+}
+
+// sizedTimeout is the token timeout for the number of living daemons: each adds to the time of a rotation.
+func (m *Machine) sizedTimeout() time.Duration { return m.sized(m.cfg.TokenTimeout) }
+
+// sizedCommit is the part of the commit timeout that does not depend on the members. The Joins of a crowd delay the
+// Commit token.
+func (m *Machine) sizedCommit() time.Duration {
+	if m.cfg.FixedTimers {
+		return m.cfg.CommitTimeout
+	}
+	return m.scaled(m.cfg.CommitTimeout)
 }

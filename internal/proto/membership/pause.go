@@ -7,8 +7,8 @@ import "time"
 // Pause returns the longest time for which the ring is expected to stand still when a member hangs. The others miss the
 // token, wait for that member to gather, and form the next ring. It follows the timers of the slowest daemon.
 func (m *Machine) Pause() time.Duration {
-	pause := m.stretchWait(m.sizedTimeout() + m.scaled(m.cfg.ConsensusTimeout) + m.scaled(m.cfg.CommitTimeout))
-	if m.isCrowd() && !m.cfg.FixedTimeout && m.pace.Slowest == m.cfg.TokenTimeout {
+	pause := m.stretchWait(m.sizedTimeout() + m.scaled(m.cfg.ConsensusTimeout) + m.sizedCommit())
+	if m.isCrowd() && !m.cfg.FixedTimers && m.pace.Slowest == m.cfg.TokenTimeout {
 		pause *= 2 // an attempt may fail, and the daemons then slow down
 	}
 	return pause

@@ -45,7 +45,7 @@ func (m *Machine) Reconfigure(now time.Duration, cfg Config, fx *Effects) {
 		}
 		r.tellFacts = r.tellFacts || !bytes.Equal(cfg.Facts, old.Facts)
 	}
-	if cfg.FixedTimeout {
+	if cfg.FixedTimers {
 		m.overload.level = 0
 	}
 	m.keepPace(now)

@@ -41,6 +41,8 @@ type Status struct {
 	Stalled    int // clients whose input waits for the token
 	Waiting    int // bytes of clients that wait for the token
 	Peers      []membership.Peer
+	Slowdown   int            // factor by which overload has stretched this daemon's timers
+	Starved    bool           // its timers have lately run late again and again
 	Offers     []evs.Features // of the members of Conf
 	// TLSRequired: clients over TCP without TLS are refused.
 	TLSRequired bool
@@ -63,6 +65,7 @@ func (m *Machine) Status(now time.Duration) Status {
 		Stats: m.Stats(), Groups: m.groups.Count(), Stalled: len(m.stalled), Waiting: m.order.QueuedAll(),
 		Changes: slices.Clone(m.changes), Peers: m.order.Membership().Peers(now),
 	}
+	s.Slowdown, s.Starved = m.order.Membership().Slowdown(), m.order.Membership().Starved(now)
 	s.Stats.Closed = make(map[session.Reason]uint64, len(m.stats.Closed))
 	for why, n := range m.stats.Closed {
 		s.Stats.Closed[why] = n

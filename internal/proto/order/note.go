@@ -81,6 +81,11 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 	case membership.NoteTimeoutDiffers:
 		out.Text, out.Level = "a daemon uses a different token timeout; set TokenTimeout to the same value in all files", evs.Warn
 		peer()
+	case membership.NoteOverloaded:
+		out.Text = "the daemons answer late, so this one waits longer for them; if this lasts, give them more processor time"
+		out.Level = evs.Warn
+	case membership.NoteOverloadEnded:
+		out.Text = "the daemons answer in time again; the timers are back to normal"
 	case membership.NoteVariantDiffers:
 		out.Text, out.Level = "a daemon uses a different value for AcceleratedRing; set the same value in all files", evs.Warn
 		peer()

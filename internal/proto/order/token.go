@@ -27,11 +27,15 @@ func (m *Machine) handleToken(now time.Duration, body []byte, fx *Effects) {
 		m.drop(DropForeign)
 		return
 	}
+	overdue := r.Overdue(now)
 	verdict := r.Accept(now, t)
 	if verdict == ring.Dropped {
 		m.drop(DropToken)
 		m.ringEffects(now, r, fx)
 		return
+	}
+	if overdue {
+		m.membership.HandleSlowToken(now)
 	}
 	if m.cfg.Trace {
 		m.trace(fx, evs.Trace{Kind: evs.TraceToken, Conf: evs.RegularID(r.ID()), Number: t.TokenSeq})

@@ -8,12 +8,15 @@ import "strings"
 func (m *Machine) WhyWaiting() string {
 	absent := m.Absent()
 	undecided, lost := m.Undecided()
-	distrust := m.distrustText()
+	distrust := ""
+	if undecided { // it compares each log with each other one
+		distrust = m.distrustText()
+	}
 	lone := m.Lone()
 	switch {
 	case len(lone) > 0:
 		return loneText(lone, m.Unconnected())
-	case undecided && distrust != "":
+	case distrust != "":
 		return distrust
 	case len(absent) > 0:
 		return "too few of the voters that have the data are connected; start " + strings.Join(absent,

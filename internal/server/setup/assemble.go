@@ -389,7 +389,8 @@ func MembershipConfig(c *config.Config) membership.Config {
 	t := RingConfig(c).TokenTimeout
 	m := membership.Config{Features: evs.AllFeatures, TokenTimeout: t, ConsensusTimeout: c.Timers.Gather, CommitTimeout: c.Timers.Form, JoinInterval: c.Timers.Join, ProbeInterval: c.Timers.Lookup}
 	d := m.WithDefaults()
-	m.FixedTimeout = c.Timers.TokenTimeout != 0
+	set := c.Timers
+	m.FixedTimers = max(set.TokenTimeout, set.Hurry, set.Join, set.Gather, set.Form, set.Lookup) != 0
 	m.JoinInterval = min(d.JoinInterval, d.ConsensusTimeout/4, d.CommitTimeout/2)
 	m.ReachTimeout = max(d.ReachTimeout, 3*d.ProbeInterval)
 	return m
