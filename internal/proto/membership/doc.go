@@ -12,7 +12,7 @@
 // Each daemon keeps a row for every daemon it knows: its state, its ring, the highest ring sequence it knows, the
 // daemons it hears, and a version that counts the Joins and probes it has sent. Joins and probes carry all fresh rows;
 // the higher version wins. So all daemons that reach each other see nearly the same reachability matrix. Two daemons
-// are mutual if each one's row lists the other.
+// are mutual if each one's row lists the other. In a large cluster, most packets have only one row (brief.go).
 //
 // Deviation: SRP95 agrees on two sets, proc and fail, that only grow. With one-way or non-transitive reachability that
 // ends in configurations that never settle (LIVE-5). Here each daemon cuts all candidates into mutual cliques, greedily
@@ -70,7 +70,7 @@
 // All derive from the token timeout T, 250 ms unless configured: Joins every T/12, consensus after 2T/5, a probe every
 // 4T/5. With more than 16 daemons these stretch in proportion, so that the traffic of one daemon stays bounded. The
 // Commit timeout is 2T/5 and T/25 per member. Silence means deafness after six probe intervals; if the peer is known to
-// gather, after one and a half consensus timeouts.
+// gather, after one and a half consensus timeouts. overload.go stretches further timers for size, and all for overload.
 //
 // The consensus timeout is below the token timeout, against the warning of P-23. It is safe here: a Join of any member
 // makes all others gather at once, so no member notices the loss a token timeout later.

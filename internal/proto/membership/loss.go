@@ -79,7 +79,7 @@ func (r *row) noteVersion(version uint64, rows int) {
 // HandleStall: the ring has retransmitted its token. An additional probe lets the others measure the loss while it
 // matters. The probe waits a little, so that it does not share the fate of the token in a short burst.
 func (m *Machine) HandleStall(now time.Duration) {
-	if m.overload.level > 0 {
+	if m.Starved(now) {
 		return // the token is probably only slow
 	}
 	if m.soonAt == 0 && (m.state == StateOperational || m.state == StateRecover) {

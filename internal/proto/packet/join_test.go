@@ -56,6 +56,33 @@ func TestJoinRoundTrip(t *testing.T) {
 	}
 }
 
+// briefJoin names n daemons, and has the row of the first one.
+func briefJoin(rnd *rand.Rand, n int) *Join {
+	j := randomJoin(rnd, n)
+	for _, p := range j.Procs[1:] {
+		j.Named = append(j.Named, p.ID.Inc)
+	}
+	j.Procs = j.Procs[:1]
+	return j
+}
+
+func TestBriefJoin(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 1))
+	for _, n := range []int{2, 9, 128, MaxProcs} {
+		j := briefJoin(rnd, n)
+		b := AppendJoin(nil, j)
+		got, err := ParseJoin(b)
+		if err != nil || !reflect.DeepEqual(got, j) {
+			t.Fatalf("%d daemons: %v; got %+v, want %+v", n, err, got, j)
+		}
+		for cut := range len(b) {
+			if _, err := ParseJoin(b[:cut]); err == nil {
+				t.Fatalf("accepted %d of %d bytes", cut, len(b))
+			}
+		}
+	}
+}
+
 func TestJoinRefused(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(2, 1))
 	good := AppendJoin(nil, randomJoin(rnd, 3))
@@ -160,6 +187,7 @@ func FuzzJoin(f *testing.F) {
 	rnd := rand.New(rand.NewPCG(5, 1))
 	for _, n := range []int{1, 3, 20} {
 		f.Add(AppendJoin(nil, randomJoin(rnd, n)))
+		f.Add(AppendJoin(nil, briefJoin(rnd, n)))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		j, err := ParseJoin(b)

@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+)
+
+// startedCluster returns n daemons with all features in one ring.
+func startedCluster(t *testing.T, n int, tweak func(int, *Config)) *cluster {
+	c := newCluster(t, 1, n)
+	c.quiet, c.tweak = true, tweak
+	c.offers = func(int) evs.Features { return evs.AllFeatures }
+	c.startAll(100 * time.Millisecond)
+	c.within(3*time.Second, "start", func() bool { return c.together(c.all()...) })
+	c.Pass(time.Second)
+	return c
+}
+
+func (d *daemon) runLate(delay time.Duration) {
+	d.c.Pass(delay + time.Millisecond)
+	d.input(func(now time.Duration, _ *Effects) { d.m.HandleLate(now, delay) })
+}
+
+// Late timers stretch the timers of all daemons, unless it is only one. Calm brings them back.
+func TestSlowdown(t *testing.T) {
+	c := startedCluster(t, 3, nil)
+	d, peer := c.nodes[0], c.nodes[1]
+	var seen []int
+	for range 4 {
+		d.runLate(300 * time.Millisecond)
+		seen = append(seen, d.m.Slowdown())
+	}
+	if !slices.Equal(seen, []int{1, 2, 4, 4}) || peer.m.Pace().Slowest < time.Second {
+		t.Errorf("the slowdowns are %v, and a peer waits for %v", seen, peer.m.Pace().Slowest)
+	}
+	c.within(6*time.Second, "calm", func() bool { return peer.m.Pace().Slowest == defaultTokenTimeout })
+	if d.noted(NoteOverloaded) != 1 || d.noted(NoteOverloadEnded) != 1 || peer.noted(NoteTimeoutDiffers) > 0 ||
+		len(d.installs) > 2 {
+		t.Errorf("the notes are %v, and the peer's %v", d.notes, peer.notes)
+	}
+}
+
+// A file with twice the timeout is no overload.
+func TestOtherTimeoutIsNoSlowdown(t *testing.T) {
+	c := startedCluster(t, 2, func(i int, cfg *Config) { cfg.TokenTimeout = defaultTokenTimeout << i })
+	if c.nodes[0].noted(NoteTimeoutDiffers) == 0 {
+		t.Error("no note says that the timeouts differ")
+	}
+}
+
+// Size stretches the token timeout and the lease, unless the file sets timers. Neither does overload then.
+func TestFixedTimers(t *testing.T) {
+	for fixed, want := range map[bool]Pace{
+		false: {2 * defaultTokenTimeout, defaultTokenTimeout, 1.25, 2.5},
+		true:  {defaultTokenTimeout, defaultTokenTimeout, 1, 1},
+	} {
+		d := startedCluster(t, 40, func(_ int, cfg *Config) { cfg.FixedTimers = fixed }).nodes[0]
+		pause := d.m.Pause()
+		d.runLate(100 * time.Millisecond)
+		d.runLate(100 * time.Millisecond)
+		d.c.Pass(100 * time.Millisecond)
+		if got := d.m.Pace(); got != want || d.m.Pause() != pause {
+			t.Errorf("fixed %t: the pace is %+v, want %+v; the pause was %v and is %v", fixed, got, want, pause, d.m.Pause())
+		}
+	}
+}
+
+// In a crowd, most Joins and probes are brief. Daemons without the feature get whole ones.
+func TestBriefPackets(t *testing.T) {
+	const older = 7
+	c := newCluster(t, 1, 40)
+	c.quiet = true
+	c.offers = func(i int) evs.Features {
+		if i == older {
+			return evs.AllFeatures &^ evs.FeatureBrief
+		}
+		return evs.AllFeatures
+	}
+	count := map[bool]int{}
+	c.Drop = func(_, to int, s *packet.Send) bool {
+		if s.Kind != packet.KindJoin && s.Kind != packet.KindProbe {
+			return false
+		}
+		j, err := packet.ParseJoin(s.Bytes[packet.HeaderSize:])
+		brief := err == nil && len(j.Named) > 0
+		if err != nil || brief && to == older {
+			t.Fatalf("a packet for daemon %d: brief %t, %v", to, brief, err)
+		}
+		count[brief]++
+		return false
+	}
+	c.startAll(100 * time.Millisecond)
+	c.within(3*time.Second, "start", func() bool { return c.together(c.all()...) })
+	clear(count)
+	c.kill(0)
+	c.within(2*time.Second, "crash", func() bool { return c.together(c.all()...) })
+	if count[true] < 4*count[false] {
+		t.Errorf("%d packets are brief, and %d whole", count[true], count[false])
+	}
+}
+
+// A crowd first takes failures for overload. It still gives up a link that is cut, and a daemon that loses much.
+func TestBadLinksInCrowd(t *testing.T) {
+	const n, bad = 24, 23
+	for name, lost := range map[string]func(c *cluster, from, to int) bool{
+		"cut one way":     func(_ *cluster, from, to int) bool { return from == 5 && to == bad },
+		"cut in the ring": func(_ *cluster, from, to int) bool { return from == bad-1 && to == bad },
+		"lossy":           func(c *cluster, _, to int) bool { return to == bad && c.Rand.IntN(2) == 0 },
+	} {
+		c := startedCluster(t, n, nil)
+		c.Drop = func(from, to int, _ *packet.Send) bool { return lost(c, from, to) }
+		c.within(30*time.Second, name, func() bool { return c.together(c.all()[:bad]...) })
+		c.Drop = nil
+		c.within(15*time.Second, name+", healed", func() bool { return c.together(c.all()...) })
+	}
+}
