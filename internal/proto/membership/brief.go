@@ -4,7 +4,6 @@ package membership
 
 import (
 	"net/netip"
-	"slices"
 	"time"
 
 	"evensong/internal/proto/evs"
@@ -19,7 +18,7 @@ import (
 // with all rows to a few daemons in turn, and to those that lack evs.FeatureBrief.
 
 // relayTargets is how many daemons get all rows of a packet in turn.
-const relayTargets = 4
+const relayTargets = 3
 
 // sendCrowd sends a Join or probe to more than crowdAt addresses.
 func (m *Machine) sendCrowd(now time.Duration, kind packet.Kind, to []netip.AddrPort, fx *Effects) {
@@ -69,19 +68,17 @@ func (m *Machine) encodeBrief(now time.Duration, kind packet.Kind, slots []int) 
 // appendNamed appends the slots of the daemons that a brief packet names; -1: unknown.
 func (m *Machine) appendNamed(slots []int, named []evs.Incarnation) []int {
 	// Senders name daemons in the order of the table, so the next row is usually the right one.
-	next := m.order
+	next := 0
 	for _, inc := range named {
-		k := slices.IndexFunc(next[:min(2, len(next))], func(s int) bool { return m.rows[s].id.Inc == inc })
-		if k >= 0 {
-			slots, next = append(slots, next[k]), next[k+1:]
-			continue
+		slot := -1
+		for k := range m.order {
+			i := (next + k) % len(m.order)
+			if m.rows[m.order[i]].id.Inc&packet.NamedMask == inc {
+				slot, next = m.order[i], i+1
+				break
+			}
 		}
-		r := m.byInc[inc]
-		if r == nil {
-			slots = append(slots, -1)
-			continue
-		}
-		slots, next = append(slots, r.slot), m.order[slices.Index(m.order, r.slot)+1:]
+		slots = append(slots, slot)
 	}
 	return slots
 }

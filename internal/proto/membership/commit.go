@@ -64,10 +64,22 @@ func (m *Machine) armCommit(now time.Duration) {
 	m.armForming(now)
 }
 
+// copyInterval is the time between two copies of the Commit token. It grows with the crowd only if all members wait
+// longer for that: those of older releases do not, nor do those with fixed timers.
+func (m *Machine) copyInterval() time.Duration {
+	older := slices.ContainsFunc(m.order, func(s int) bool {
+		return s != 0 && m.attempt.set.has(s) && !m.rows[s].features.Has(evs.FeatureBrief)
+	})
+	if older || m.cfg.FixedTimers {
+		return m.slowed(m.brisk(m.cfg.JoinInterval))
+	}
+	return m.repeatInterval()
+}
+
 // armForming sets the timers for copies of the Commit token, and for probes. If the attempt takes long, a probe tells
 // the others why this daemon sends no Joins. In a crowd, earlier probes would only delay the attempt.
 func (m *Machine) armForming(now time.Duration) {
-	m.tickAt = now + m.repeatInterval()
+	m.tickAt = now + m.copyInterval()
 	m.probeAt = m.tickAt
 	if m.isCrowd() {
 		m.probeAt = m.sentAt + m.slowed(m.scaled(m.cfg.ConsensusTimeout))/2
@@ -222,7 +234,7 @@ func (m *Machine) recover(now time.Duration, fx *Effects) {
 	m.transition(now, StateRecover, ReasonAllKnown, evs.ProcID{}, fx)
 	m.limitAt = now + m.cfg.RecoverTimeout
 	if m.isCrowd() {
-		m.tickAt, m.probeAt = now+m.repeatInterval(), probeAt
+		m.tickAt, m.probeAt = now+m.copyInterval(), probeAt
 	} else {
 		m.armForming(now)
 	}
@@ -256,7 +268,7 @@ func (m *Machine) forward(fx *Effects) {
 
 // tickForming repeats the Commit token until there is a sign that it arrived, and sends probes as in Operational.
 func (m *Machine) tickForming(now time.Duration, fx *Effects) {
-	m.tickAt = now + m.repeatInterval()
+	m.tickAt = now + m.copyInterval()
 	if a := m.attempt; a.token != nil && a.sent && !a.through {
 		m.forward(fx)
 	}

@@ -55,7 +55,7 @@ func (m *Machine) beginGather(now time.Duration, expected set, trigger *row, fx 
 	m.propose(now, fx)
 }
 
-// repeatInterval is the time between two Joins, and between two copies of a Commit token.
+// repeatInterval is the time between two Joins.
 func (m *Machine) repeatInterval() time.Duration {
 	return m.slowed(m.brisk(m.scaled(m.cfg.JoinInterval)))
 }

@@ -108,7 +108,7 @@ func (m *Machine) senderOf(now time.Duration, from netip.AddrPort, j *packet.Joi
 	if r == nil {
 		return nil
 	}
-	if !m.Starved(now) { // else this daemon's own socket may have dropped the packets
+	if !m.Starved(now) || self.Version == r.directVersion+1 { // its own socket may drop the packets of a starved daemon
 		r.noteVersion(self.Version, j.Count())
 	}
 	if self.Version <= r.directVersion {

@@ -150,7 +150,11 @@ func (m *Machine) keepPace(now time.Duration) {
 	sized := m.sizedTimeout()
 	m.pace = Pace{t << m.overload.level, t, float64(sized) / float64(t), float64(m.slowed(sized)) / float64(t)}
 	for _, s := range m.order {
-		if r := m.rows[s]; s != 0 && r.timeout != 0 && r.usable() && !r.kept && now-r.rowAt <= m.windowOf(r) {
+		r := m.rows[s]
+		if (r.refused || r.heardAt == never) && m.isMyTimeout(millis(r.timeout)) {
+			continue // the overload of a daemon that is gone must not delay the others
+		}
+		if s != 0 && r.timeout != 0 && r.usable() && !r.kept && now-r.rowAt <= m.windowOf(r) {
 			m.pace.Slowest = max(m.pace.Slowest, min(r.timeout, maxStretch*t))
 			m.pace.Quickest = min(m.pace.Quickest, max(r.timeout, t/maxStretch))
 		}

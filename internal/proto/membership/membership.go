@@ -138,7 +138,7 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 		known: cfg.StoredRingSeq, stored: cfg.StoredRingSeq,
 		rows: []*row{me}, byInc: map[evs.Incarnation]*row{cfg.Me.Inc: me}, order: []int{0}, crowd: crowdAt,
 		pace:     Pace{cfg.TokenTimeout, cfg.TokenTimeout, 1, 1},
-		overload: overload{lateAt: never, starvedAt: never}, greetedAt: never,
+		overload: overload{lateAt: never, slowAt: never, starvedAt: never}, greetedAt: never,
 		agreedAt: never, sentAt: never, unstoredAt: never, addrScratch: map[netip.AddrPort]struct{}{},
 	}, nil
 }
@@ -256,6 +256,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	m.attempt, m.lastFailed, m.failedTimes = nil, set{}, 0
 	m.isolated, m.hold = false, false
 	m.expected, m.proposal, m.sought, m.apart = set{}, set{}, set{}, nil
+	m.keepPace(now)
 	m.transition(now, StateOperational, ReasonInstalled, evs.ProcID{}, fx)
 	m.tickAt = now + m.jitter(m.scaled(m.cfg.ProbeInterval))
 	if m.isCrowd() { // not all members at once, and not before they have exchanged their groups
@@ -330,6 +331,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 		}
 	}
 	m.advanceClaim(now, fx)
+	m.maybeSpeedUp(now)
 	if m.soonAt != 0 && now >= m.soonAt {
 		m.sendNow(now, fx)
 	}
@@ -368,7 +370,7 @@ func (m *Machine) waitEnd() time.Duration {
 // Deadline is when Advance must be called next; zero if never.
 func (m *Machine) Deadline() time.Duration {
 	var d time.Duration
-	for _, t := range [...]time.Duration{m.limitAt, m.tickAt, m.soonAt, m.name.at} {
+	for _, t := range [...]time.Duration{m.limitAt, m.tickAt, m.soonAt, m.name.at, m.calmAt()} {
 		if t != 0 && (d == 0 || t < d) {
 			d = t
 		}

@@ -13,7 +13,6 @@ import (
 // tickOperational sends a probe to all daemons. It checks whether all members still reach each other, and whether other
 // daemons could join. It also checks whether the files still agree with the verdict on the primary configuration.
 func (m *Machine) tickOperational(now time.Duration, fx *Effects) {
-	m.maybeSpeedUp(now)
 	m.refreshSelf(now)
 	m.forgiveLoss(now)
 	if r := m.unwelcome(); r != nil {

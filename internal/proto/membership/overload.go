@@ -9,8 +9,8 @@ import "time"
 // longer. The timers in its Joins and probes say so, and the others wait for the slowest (Pace).
 //
 // The signs of overload are timers that run late again and again. Among more than crowdAt daemons, a failed attempt is
-// a sign too, and so is a token that nearly comes too late. A single late timer is none: the host was paused, and is
-// well again.
+// a sign too, and so are tokens that nearly come too late. A single late timer or token is none: a host was paused, or
+// a datagram was lost.
 
 const (
 	// maxSlowdown is how often a daemon doubles its timers at most.
@@ -27,6 +27,7 @@ type overload struct {
 	announced uint8         // level in its last packet to all
 	changedAt time.Duration // when the level last rose or fell, or a sign has confirmed it
 	lateAt    time.Duration // when a timer last ran late
+	slowAt    time.Duration // when the token last came late
 	starvedAt time.Duration // when one last ran late again
 }
 
@@ -51,9 +52,10 @@ func (m *Machine) HandleLate(now, delay time.Duration) {
 
 // HandleSlowToken reports that the token has come after more than half of the token timeout.
 func (m *Machine) HandleSlowToken(now time.Duration) {
-	if m.isCrowd() {
+	if m.isCrowd() && now-m.overload.slowAt < calmTime*m.cfg.TokenTimeout {
 		m.slowDown(now)
 	}
+	m.overload.slowAt = now
 }
 
 // slowDown doubles the timers, and reports whether they could grow.
@@ -93,13 +95,25 @@ func (m *Machine) noteAnnounced(now time.Duration, fx *Effects) {
 	m.keepPace(now)
 }
 
+// calmAt returns when the ring has been calm for long enough to halve the timers; zero: they stay.
+func (m *Machine) calmAt() time.Duration {
+	if m.overload.level == 0 || m.state != StateOperational {
+		return 0
+	}
+	return max(m.overload.changedAt, m.since) + calmTime*m.cfg.TokenTimeout
+}
+
 // maybeSpeedUp halves the timers of a ring that has been calm.
 func (m *Machine) maybeSpeedUp(now time.Duration) {
-	o := &m.overload
-	if o.level > 0 && now-max(o.changedAt, m.since) > calmTime*m.cfg.TokenTimeout {
-		o.level, o.changedAt = o.level-1, now
-		m.keepPace(now)
+	at := m.calmAt()
+	if at == 0 || now < at {
+		return
 	}
+	m.overload.level--
+	m.overload.changedAt = now
+	m.keepPace(now)
+	// All members get here at about the same time, so they spread their announcements.
+	m.tickAt = min(m.tickAt, now+1+time.Duration(m.rnd.Int64N(int64(m.scaled(m.cfg.ProbeInterval)))))
 }
 
 // slowed stretches the time between two packets, as far as the others expect it.

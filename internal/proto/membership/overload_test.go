@@ -120,3 +120,52 @@ func TestBadLinksInCrowd(t *testing.T) {
 		c.within(15*time.Second, name+", healed", func() bool { return c.together(c.all()...) })
 	}
 }
+
+// Brief packets fit a path that drops fragments, so they do not show that the Commit token needs parts.
+func TestCrowdWithoutFragments(t *testing.T) {
+	c := newCluster(t, 1, 32)
+	c.quiet = true
+	c.offers = func(int) evs.Features { return evs.AllFeatures }
+	c.Carries = func(_, _ int) int { return packet.BaseDatagram }
+	c.startAll(100 * time.Millisecond)
+	c.within(3*time.Second, "start", func() bool { return c.together(c.all()...) })
+}
+
+// A starved daemon measures no loss, but it sees that a lossy link has healed.
+func TestStarvedDaemonEndsVeto(t *testing.T) {
+	c := startedCluster(t, 5, nil)
+	c.Drop = func(from, to int, _ *packet.Send) bool { return from == 4 && to == 0 && c.Rand.IntN(2) == 0 }
+	d := c.nodes[0]
+	c.within(time.Minute, "veto", func() bool { return d.m.lookup(c.nodes[4].id.Inc).loss.lasting && !c.together(c.all()...) })
+	c.Drop = nil
+	for range 20 {
+		d.runLate(70 * time.Millisecond)
+		c.Pass(300 * time.Millisecond)
+	}
+	if !c.together(c.all()...) {
+		t.Error("the healthy daemon is still out")
+	}
+}
+
+// The timers of a crowd are normal soon after the overload, also if the slow daemon has ended. One slow token is no
+// overload.
+func TestCrowdCalmsDown(t *testing.T) {
+	c := startedCluster(t, 48, nil)
+	peer := c.nodes[0]
+	calm := func() bool { return peer.m.Pace().Slowest == defaultTokenTimeout && c.together(c.all()...) }
+	for i, d := range c.nodes[1:3] {
+		var seen []int
+		for range 3 {
+			d.input(func(now time.Duration, _ *Effects) { d.m.HandleSlowToken(now) })
+			c.Pass(300 * time.Millisecond)
+			seen = append(seen, d.m.Slowdown())
+		}
+		if !slices.Equal(seen, []int{1, 2, 4}) {
+			t.Errorf("slow tokens make the slowdowns %v", seen)
+		}
+		if i == 1 {
+			c.kill(d.i)
+		}
+		c.within(5*time.Second, "calm", calm)
+	}
+}

@@ -20,7 +20,7 @@ const partsAfter = 6
 
 // noteHearing notes whether r, which has just spoken after so long a silence, says that it hears me.
 func (m *Machine) noteHearing(now time.Duration, r *row, silence time.Duration) {
-	if m.Starved(now) || m.isCrowd() && m.hold {
+	if m.Starved(now) {
 		return // the packets may only be late
 	}
 	if r.heard.has(0) {
@@ -64,6 +64,8 @@ func (m *Machine) divide(now time.Duration, to []netip.AddrPort) (whole, parts [
 	for _, a := range to {
 		r := peers[a]
 		in := r == nil || r.features.Has(evs.FeatureParts) && (r.inParts || now-r.spokeAt > m.windowOf(r))
+		// Brief packets arrive also where fragments do not, so they prove nothing about the path.
+		in = in || m.isCrowd() && r.features.Has(evs.FeatureBrief|evs.FeatureParts)
 		if in {
 			parts = append(parts, a)
 		}

@@ -54,7 +54,7 @@ func (m *Machine) Reconfigure(now time.Duration, cfg Config, fx *Effects) {
 	case StateGather:
 		m.tickAt = min(m.tickAt, now+m.repeatInterval())
 	case StateCommit, StateRecover:
-		m.tickAt = min(m.tickAt, now+m.repeatInterval())
+		m.tickAt = min(m.tickAt, now+m.copyInterval())
 		m.probeAt = min(m.probeAt, now+m.scaled(cfg.ProbeInterval))
 	case StateOperational:
 		m.tickAt = min(m.tickAt, now+m.scaled(cfg.ProbeInterval))

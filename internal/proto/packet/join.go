@@ -68,7 +68,7 @@ const (
 //	    facts: length 2, bytes
 //
 // Flag 1 of the parameters: the ring is accelerated. Flag 2: the packet is brief (evs.FeatureBrief). Then all procs but
-// the first have only their incarnation.
+// the first have only the low 6 bytes of their incarnation. So the packet of 128 daemons fits a BaseDatagram.
 //
 // The state of Procs[0] is that of the Join. Facts describe the sender's configuration. The shell compares them with
 // its own, and reports differences by name.
@@ -80,7 +80,7 @@ type Join struct {
 	Proposal      Bits
 	Listed        Bits // daemons in the sender's configuration, as indices into Procs; all if it accepts every daemon
 	Procs         []ProcInfo
-	Named         []evs.Incarnation // of a brief packet: the daemons after Procs[0] to which the bits refer
+	Named         []evs.Incarnation // of a brief packet: the daemons after Procs[0] to which the bits refer; see NamedMask
 	Facts         []byte
 	Features      evs.Features // offered by the sender; travels in the outer header
 	Length        int          // of the packet that it came in, in bytes; not sent
@@ -91,6 +91,11 @@ const (
 	joinAccelerated = 1
 	joinBrief       = 2
 )
+
+// NamedMask has the bits of an incarnation that a brief packet carries.
+const NamedMask evs.Incarnation = 1<<(8*namedBytes) - 1
+
+const namedBytes = 6
 
 // Count returns the number of daemons to which the bits refer.
 func (j *Join) Count() int { return len(j.Procs) + len(j.Named) }
@@ -129,7 +134,7 @@ func AppendJoin(b []byte, j *Join) []byte {
 		b = append(b, p.Heard...)
 	}
 	for _, inc := range j.Named {
-		b = le.AppendUint64(b, uint64(inc))
+		b = le.AppendUint16(le.AppendUint32(b, uint32(inc)), uint16(inc>>32))
 	}
 	b = le.AppendUint16(b, uint16(len(j.Facts)))
 	return append(b, j.Facts...)
@@ -150,7 +155,7 @@ func ParseJoin(body []byte) (*Join, error) {
 // leastJoin returns the least length of the entries of n daemons.
 func leastJoin(flags byte, n int) int {
 	if flags&joinBrief != 0 {
-		return minProcBytes + 8*(n-1)
+		return minProcBytes + namedBytes*(n-1)
 	}
 	return minProcBytes * n
 }
@@ -195,7 +200,7 @@ func ReadJoin(body []byte, j *Join) error {
 		}
 	}
 	for range n - rows {
-		j.Named = append(j.Named, evs.Incarnation(r.u64()))
+		j.Named = append(j.Named, evs.Incarnation(r.u32())|evs.Incarnation(r.u16())<<32)
 	}
 	k := int(r.u16())
 	if k > MaxFacts {

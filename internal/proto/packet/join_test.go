@@ -60,7 +60,7 @@ func TestJoinRoundTrip(t *testing.T) {
 func briefJoin(rnd *rand.Rand, n int) *Join {
 	j := randomJoin(rnd, n)
 	for _, p := range j.Procs[1:] {
-		j.Named = append(j.Named, p.ID.Inc)
+		j.Named = append(j.Named, p.ID.Inc&NamedMask)
 	}
 	j.Procs = j.Procs[:1]
 	return j
