@@ -79,14 +79,18 @@ func (h *host) apply(n int) (done []dataserver.Input, out *dataserver.Effects) {
 // soon calls do after a delay, if this daemon still runs. A paused daemon calls it when it continues.
 func (h *host) soon(delay time.Duration, do func()) {
 	life := h.life
-	h.w.after(delay, func() {
+	var job func()
+	job = func() {
 		h.deliver()
 		switch {
 		case h.node == nil || h.life != life:
 		case h.paused:
 			h.waitingWork = append(h.waitingWork, do)
+		case h.waits():
+			h.enqueue(job)
 		default:
 			do()
 		}
-	})
+	}
+	h.w.after(delay, job)
 }

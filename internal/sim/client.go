@@ -105,6 +105,10 @@ func (cn *conn) armInput() {
 
 // inputDue offers bytes to the node, split at random.
 func (cn *conn) inputDue() {
+	if cn.h.waits() {
+		cn.h.enqueue(cn.inputDue)
+		return
+	}
 	cn.inputArmed = false
 	cn.h.deliver()
 	if cn.closed || cn.stalled || cn.h.paused {
@@ -130,6 +134,10 @@ func (cn *conn) inputDue() {
 
 // hungUp reports to the node that the client is gone.
 func (cn *conn) hungUp() {
+	if cn.h.waits() {
+		cn.h.enqueue(cn.hungUp)
+		return
+	}
 	cn.h.deliver()
 	if cn.closed || cn.h.node == nil {
 		return
@@ -154,9 +162,18 @@ func (cn *conn) wake() {
 		return
 	}
 	cn.armInput()
-	if cn.blocked {
-		cn.h.outputs = append(cn.h.outputs, cn.id)
-		cn.h.perform()
+	cn.unblock()
+}
+
+// unblock lets the daemon write the output that did not fit.
+func (cn *conn) unblock() {
+	switch h := cn.h; {
+	case !cn.blocked || cn.closed || h.paused || h.node == nil:
+	case h.waits():
+		h.enqueue(cn.unblock)
+	default:
+		h.outputs = append(h.outputs, cn.id)
+		h.perform()
 	}
 }
 
@@ -200,10 +217,7 @@ func (cn *conn) readDue() {
 		c.lost(cn.eof)
 		return
 	}
-	if cn.blocked && !cn.closed && !cn.h.paused && cn.h.node != nil {
-		cn.h.outputs = append(cn.h.outputs, cn.id)
-		cn.h.perform()
-	}
+	cn.unblock()
 	cn.armRead()
 }
 
@@ -276,6 +290,10 @@ func (c *client) dial(try int) {
 		c.host = w.rnd.IntN(len(w.hosts))
 	}
 	h := w.hosts[c.host]
+	if h.waits() && !h.paused {
+		h.enqueue(func() { c.dial(try) })
+		return
+	}
 	h.deliver()
 	if h.node == nil || h.paused {
 		c.dialLater(w.between(30*time.Millisecond, 150*time.Millisecond))

@@ -56,6 +56,10 @@ func (w *World) keep(end time.Duration) {
 
 // update submits an update at a daemon.
 func (h *host) update() {
+	if h.waits() {
+		h.enqueue(h.update)
+		return
+	}
 	h.deliver()
 	if k, ok := h.node.(keeper); ok && !h.paused {
 		h.w.changes++
@@ -90,10 +94,10 @@ func (w *World) kept() {
 	}
 	w.stats.Steps[updated]++
 	w.hosts[0].update()
-	for limit := w.now + boundDeliver*w.ring.TokenTimeout; ; {
+	for limit := w.now + boundDeliver*w.unit(); ; {
 		w.runUntil(w.now + w.ring.TokenTimeout/5)
 		if _, all := started(); all || w.failure != nil {
-			w.runUntil(w.now + 2*w.ring.TokenTimeout) // the last replicas write, and their holds arrive
+			w.runUntil(w.now + 2*w.unit()) // the last replicas write, and their holds arrive
 			return
 		}
 		if w.now > limit {

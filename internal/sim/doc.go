@@ -12,6 +12,7 @@
 //	world.go    virtual time, the queue of events, the history
 //	network.go  links between daemons: delay, loss, cuts
 //	host.go     the work of package host for a real daemon: performs effects, owns the disk and the connections
+//	processor.go the processor time that daemons need in some profiles; overload.go its lack, and the rule about that
 //	room.go     datagrams in shared buffers, which get garbage after their release
 //	client.go   a client: handshake, requests, what it received; native.go one that speaks the Evensong protocol
 //	profile.go  schedules from seeds; fault.go performs their faults

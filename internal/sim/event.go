@@ -14,6 +14,7 @@ const (
 	evReadable                        // bytes of connection c reach its client
 	evHungUp                          // the daemon of connection c notices that its client is gone
 	evClientStep                      // client a, attempt b: connect
+	evStep                            // host a may have processor time
 	evCall                            // call
 )
 

@@ -37,12 +37,15 @@ const (
 	faultReconfigure                  // daemons read changed files, one after the other
 	faultUnheard                      // the group address stops reaching some daemon, or reaches all again
 	faultLimit                        // paths of a daemon drop long packets, or carry them again
+	faultHang                         // a daemon, often the representative, stops for longer than any timer
+	faultStarve                       // daemons get too little processor time
 	faultEnd
 )
 
 var faultNames = [faultEnd]string{
 	"partition", "cascade", "one-way cut", "non-transitive cut", "deaf daemon", "merge", "crash, quick restart", "crash, slow restart",
 	"crash of all", "orderly leave", "pause", "weather", "slow disk", "failing disk", "client gone", "slow client", "last words", "trap", "reconfigure", "group address", "long packets lost",
+	"hung daemon", "starvation",
 }
 
 // count records a fault that concerns h.
@@ -131,6 +134,10 @@ func (w *World) inject(k faultKind, on *host) {
 		}
 	case faultLimit:
 		w.limit(on.i)
+	case faultHang:
+		w.injectHang(on)
+	case faultStarve:
+		w.starve(on)
 	case faultEnd:
 	}
 }
@@ -182,11 +189,25 @@ func (w *World) injectLeave(on *host, timeout time.Duration) {
 
 // injectPause pauses a daemon for less or more than the token timeout.
 func (w *World) injectPause(on *host, timeout time.Duration) {
-	on.pause()
-	life, d := on.life, w.between(timeout/50, timeout)
+	d := w.between(timeout/50, timeout)
 	if w.chance(0.5) {
 		d = w.between(timeout, 4*timeout)
 	}
+	w.pauseFor(on, d)
+}
+
+// injectHang pauses a daemon, or the representative of its ring, until the others must have given up on it.
+func (w *World) injectHang(on *host) {
+	if len(on.conf) > 0 && w.chance(0.5) {
+		on = w.hosts[w.hostOf(on.conf[0])]
+	}
+	w.pauseFor(on, w.between(4*w.unit(), 12*w.unit()))
+}
+
+// pauseFor pauses a daemon for a time.
+func (w *World) pauseFor(on *host, d time.Duration) {
+	on.pause()
+	life := on.life
 	w.after(d, func() {
 		if on.life == life {
 			on.resume()

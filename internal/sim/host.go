@@ -32,6 +32,8 @@ var errDisk = errors.New("simulated disk failure")
 
 // host is a machine with at most one daemon on it. It does the work of package host for a real daemon.
 type host struct {
+	process
+
 	w       *World
 	i       int
 	name    string
@@ -76,10 +78,11 @@ type host struct {
 	voters       []string // of its file: see World.vote
 	guest        bool     // a stranger: see strangers.go
 	twinned      bool     // there was a second daemon of its name
+	knewBrief    bool     // one of its daemons has offered evs.FeatureBrief
 	old          bool     // from its next start on, it is of a release without features
 
 	room         *buf.Buffer // of the present run of datagrams, or nil
-	waiting      []*datagram // while paused
+	waiting      []*datagram // while paused, or without processor time
 	waitingBytes int
 	waitingDone  []uint64 // stores that ended while paused
 	waitingWork  []func() // work of other goroutines that became due while paused
@@ -156,6 +159,7 @@ func (h *host) start() {
 	h.me = evs.ProcID{Rank: uint16(rank), Name: h.name, Inc: evs.Incarnation(w.rnd.Uint64())}
 	h.byID, h.conns, h.writes, h.conf = map[uint64]*conn{}, nil, nil, nil
 	w.offers[h.me.Inc] = w.offer(h)
+	h.knewBrief = h.knewBrief || w.offers[h.me.Inc].Has(evs.FeatureBrief)
 	cfg := h.config()
 	h.openData(&cfg)
 	n, err := h.newMachine(cfg, rand.New(rand.NewPCG(w.rnd.Uint64(), w.rnd.Uint64())), h.clock())
@@ -215,6 +219,10 @@ func (h *host) vote(voters []string) {
 }
 
 func (h *host) reload() {
+	if h.waits() {
+		h.enqueue(h.reload)
+		return
+	}
 	h.deliver()
 	h.unread = h.node != nil && h.paused
 	if h.node == nil || h.paused || h.w.failure != nil {
@@ -252,6 +260,10 @@ func (h *host) end(reset bool) {
 		h.w.net.release(d)
 	}
 	h.waiting, h.waitingBytes, h.waitingDone, h.writes, h.timerAt = nil, 0, nil, nil, 0
+	for _, job := range h.jobs {
+		h.w.after(0, job)
+	}
+	h.jobs = nil
 	for _, c := range h.conns {
 		if reset && len(c.toClient) > 0 && h.w.chance(0.5) {
 			c.toClient = c.toClient[:h.w.rnd.IntN(len(c.toClient)+1)]
@@ -285,8 +297,10 @@ func (h *host) resume() {
 		return
 	}
 	h.paused = false
-	queue := h.waiting
-	h.waiting, h.waitingBytes = nil, 0
+	var queue []*datagram
+	if h.cpu == nil { // otherwise they wait for processor time
+		queue, h.waiting, h.waitingBytes = h.waiting, nil, 0
+	}
 	for i, d := range queue {
 		if h.node == nil || h.paused || h.w.failure != nil {
 			for _, rest := range queue[i:] {
@@ -325,14 +339,20 @@ func (h *host) arrive(d *datagram) {
 	case h.node == nil:
 		h.w.refuse(int(d.from), h.i)
 		h.w.net.release(d)
-	case h.paused:
-		if h.waitingBytes+len(d.buf) > socketBytes {
+	case h.paused, h.waits():
+		if h.waitingBytes+len(d.buf) > max(h.socket, socketBytes) {
+			if !h.paused {
+				h.w.stats.Steps[overflowed]++
+			}
 			h.w.net.lost++
 			h.w.net.release(d)
 			return
 		}
 		h.waiting = append(h.waiting, d)
 		h.waitingBytes += len(d.buf)
+		if !h.paused {
+			h.wake()
+		}
 	default:
 		h.datagram(d)
 	}
@@ -361,7 +381,7 @@ func (h *host) datagram(d *datagram) {
 
 // deliver has a busy daemon deliver messages. Every input but a datagram comes after that.
 func (h *host) deliver() {
-	if h.busy && !h.paused && h.node != nil {
+	if h.busy && !h.paused && h.node != nil && !h.waits() {
 		h.busy = false
 		h.perform()
 	}
@@ -375,6 +395,10 @@ func (h *host) timer(at time.Duration) {
 	}
 	h.timerAt = 0
 	if h.paused {
+		return
+	}
+	if h.waits() {
+		h.wake()
 		return
 	}
 	if d := h.node.Deadline(); d != 0 && d <= h.clock() {
@@ -410,6 +434,10 @@ func (h *host) arm() {
 
 // stored ends a store of an incarnation of the daemon.
 func (h *host) stored(life int, id uint64) {
+	if h.waits() {
+		h.enqueue(func() { h.stored(life, id) })
+		return
+	}
 	h.deliver()
 	if h.node == nil || life != h.life {
 		return
@@ -432,6 +460,10 @@ func (h *host) stored(life int, id uint64) {
 
 // leave begins an orderly leave. A paused process gets the signal when it continues.
 func (h *host) leave() {
+	if h.waits() {
+		h.soon(0, h.leave)
+		return
+	}
 	h.deliver()
 	h.leaves = h.node != nil && h.paused
 	if h.node == nil || h.paused {
@@ -529,6 +561,9 @@ func (h *host) performOne() bool {
 	}
 	stopped := fx.Stopped
 	every := h.changed() || w.stats.Inputs%32 == 0
+	if len(w.hosts) > sizedAbove { // the invariants cost the square of the size
+		every = w.stats.Inputs%128 == 0
+	}
 	fx.Reset()
 	if err := h.check(every); err != nil {
 		w.fail("INVARIANT", "%v: %v", h.me, err)

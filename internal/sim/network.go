@@ -156,6 +156,7 @@ func (w *World) send(from int, s *packet.Send) {
 		if !w.maySend(from, i, s) {
 			return
 		}
+		w.host(from).charge(len(s.Bytes))
 		if !w.loses(from, i, s) {
 			shared = w.transmit(from, i, s, shared)
 		}
@@ -174,6 +175,9 @@ func (w *World) maySend(from, i int, s *packet.Send) bool {
 		return false
 	}
 	if s.Ring && !w.sendGroup(from, i, s) {
+		return false
+	}
+	if !w.sendBrief(from, i, s) {
 		return false
 	}
 	granted := packet.BaseDatagram
@@ -275,14 +279,20 @@ func (w *World) refuse(from, at int) {
 	if _, ok := h.node.(refuser); !ok || w.refusals.IntN(4) < w.net.silent {
 		return
 	}
-	w.after(w.net.now.Delay, func() {
-		h.deliver()
-		if h.node == nil || h.life != life || h.paused {
-			return
-		}
+	w.after(w.net.now.Delay, func() { h.refused(life, at) })
+}
+
+// refused informs an incarnation of the daemon, unless it is paused.
+func (h *host) refused(life, at int) {
+	h.deliver()
+	switch {
+	case h.node == nil || h.life != life || h.paused:
+	case h.waits():
+		h.enqueue(func() { h.refused(life, at) })
+	default:
 		h.node.(refuser).HandleRefused(h.clock(), virtual.Address(at), &h.fx)
 		h.perform()
-	})
+	}
 }
 
 // ringOf returns the ring of a packet of data, or of a question about the group address.
@@ -361,7 +371,7 @@ func (w *World) arrival(from, to int) time.Duration {
 	if q.Jitter > 0 {
 		d += time.Duration(w.rnd.Uint64N(uint64(q.Jitter)))
 	}
-	at := w.now + d
+	at := w.now + w.host(from).spent + d
 	if q.Reorder > 0 && w.rnd.Float64() < q.Reorder {
 		return at + time.Duration(w.rnd.Uint64N(uint64(20*(q.Delay+q.Jitter)+1)))
 	}

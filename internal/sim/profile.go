@@ -35,6 +35,8 @@ type Profile struct {
 	pressure                         bool          // small budgets for readers, a policy for slow ones, many messages
 	table                            bool          // many groups
 	damage                           bool          // disks lose replicated data
+	cores                            int           // of the machine that all daemons share; zero: there is none
+	starved                          bool          // each daemon has a core, but may be throttled
 }
 
 var everything = [faultEnd]int{
@@ -74,6 +76,12 @@ func Profiles() []Profile {
 			weights: [faultEnd]int{faultPartition: 4, faultCascade: 2, faultHeal: 6, faultCrashQuick: 4, faultCrashSlow: 3, faultLeave: 2, faultPause: 2, faultWeather: 2, faultTrap: 2}},
 		{Name: "big", Text: "24 to 32 daemons start together", hosts: [2]int{24, 32}, clients: [2]int{24, 32}, messages: [2]int{60, 80}, faults: [2]int{2, 3},
 			length: 8 * time.Second, weights: [faultEnd]int{faultPartition: 2, faultHeal: 2, faultCrashQuick: 1, faultPause: 1, faultWeather: 1}, kinds: 1, together: true},
+		{Name: "large", Text: "64 daemons share 2 cores, and start together", hosts: [2]int{64, 64}, clients: [2]int{8, 16}, messages: [2]int{20, 40}, faults: [2]int{1, 2},
+			length: 3 * time.Second, kinds: 1, together: true, calm: true, cores: 2, asym: 0.05,
+			weights: [faultEnd]int{faultCrashQuick: 3, faultCrashSlow: 3, faultLeave: 1, faultHang: 4, faultPartition: 2, faultOneWay: 2, faultHeal: 1}},
+		{Name: "starved", Text: "some daemons or all get little processor time, for a while or for good", hosts: [2]int{3, 24}, clients: [2]int{4, 12}, messages: [2]int{60, 100}, faults: [2]int{3, 6},
+			length: 8 * time.Second, kinds: 2, calm: true, starved: true,
+			weights: [faultEnd]int{faultStarve: 12, faultCrashQuick: 2, faultCrashSlow: 2, faultLeave: 1, faultPause: 2, faultHang: 1, faultPartition: 2, faultOneWay: 1, faultHeal: 2, faultWeather: 1, faultTrap: 1, faultClientGone: 1}},
 		{Name: "group", Text: "a group address for all, which does not reach some daemons, from the start or later", hosts: [2]int{3, 7}, clients: [2]int{6, 20}, messages: [2]int{200, 300}, faults: [2]int{5, 9},
 			length: 8 * time.Second, kinds: 2, group: true,
 			weights: [faultEnd]int{faultUnheard: 12, faultPartition: 2, faultHeal: 3, faultCrashQuick: 2, faultPause: 1, faultWeather: 3, faultTrap: 2, faultClientGone: 1}},
@@ -91,6 +99,9 @@ func Profiles() []Profile {
 			length: 60 * time.Second, least: 60 * time.Second, weights: everything, kinds: 2, wide: true},
 	}
 }
+
+// charges reports whether the work of daemons takes processor time.
+func (p *Profile) charges() bool { return p.cores > 0 || p.starved }
 
 // profileByName finds a profile.
 func profileByName(name string) (Profile, error) {
@@ -123,6 +134,9 @@ func (w *World) build(p *Profile) time.Duration {
 	if !p.calm && !p.wide { // a window of one packet carries hardly anything over such distances
 		w.vary(&q)
 	}
+	if p.cores > 0 && w.chance(0.5) {
+		q.Loss = 0.01
+	}
 	strange := w.strangers.Float64() < p.strangers
 	if strange {
 		w.net = newNetwork(n+maxStrangers, q)
@@ -145,7 +159,10 @@ func (w *World) build(p *Profile) time.Duration {
 		wanted = 30
 	}
 	w.startDaemons(p, n, allStable, accelerated)
-	w.mixed = w.releases.IntN(2) == 0
+	if p.charges() {
+		w.provide(p)
+	}
+	w.mixed, w.rarelyOld = w.releases.IntN(2) == 0, p.cores > 0
 	w.net.rejects, w.net.silent = w.refusals.IntN(4) == 0, w.refusals.IntN(5)
 	if p.damage {
 		w.planDamage(time.Second + p.length)

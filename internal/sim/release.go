@@ -2,7 +2,10 @@
 
 package sim
 
-import "evensong/internal/proto/evs"
+import (
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+)
 
 // In half of the schedules some daemons are of an older release: they offer no features. Each start draws anew, as if
 // an operator upgraded or downgraded the daemon. In every configuration all members use exactly the features that all
@@ -18,12 +21,27 @@ const mixedRing = "configurations with older daemons"
 // offer returns the features that a starting daemon offers.
 func (w *World) offer(h *host) evs.Features {
 	switch {
-	case h.old, w.mixed && w.releases.IntN(4) == 0:
+	case h.old, w.mixed && w.releases.IntN(4) == 0 && (!w.rarelyOld || w.releases.IntN(8) == 0):
 		return 0
 	case w.mixed:
 		return evs.AllFeatures | evs.Features(w.releases.Uint32())&tried
 	}
 	return evs.AllFeatures
+}
+
+// isBrief reports whether a packet is a Join or probe with only the row of its sender.
+func isBrief(s *packet.Send) bool {
+	const flags, brief = packet.HeaderSize + 1, 2 // see packet.Join
+	return (s.Kind == packet.KindJoin || s.Kind == packet.KindProbe) && s.Bytes[flags]&brief != 0
+}
+
+// sendBrief checks that no brief packet goes to a host whose daemons have never offered that feature.
+func (w *World) sendBrief(from, to int, s *packet.Send) bool {
+	if h := w.host(to); isBrief(s) && !h.knewBrief {
+		w.fail("FEATURES", "%s sends a brief %v to %s, which does not offer that feature", w.host(from).name, s.Kind, h.name)
+		return false
+	}
+	return true
 }
 
 // decided checks the features of a configuration that the daemon has installed, and its knowledge of the other members'

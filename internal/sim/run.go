@@ -72,6 +72,9 @@ func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 	w.rooms.Overwrite = true
 	w.runUntil(end)
 	w.guard(w.dismiss)
+	if w.failure == nil && p.charges() {
+		w.guard(func() { w.endure(&p) })
+	}
 	if w.failure == nil && w.chance(p.asym) {
 		w.guard(w.asymmetric)
 	}
@@ -153,6 +156,7 @@ func (w *World) liveness(found []check.Violation) []check.RuleReport {
 		{Rule: "LIVE-9", Title: "no packet storm", Antecedents: 1},
 		{Rule: "LIVE-10", Title: "the group address is used where it reaches everybody", Antecedents: int64(w.net.grouped)},
 		{Rule: "LIVE-11", Title: "a path that drops long packets costs no member", Antecedents: int64(w.stats.Steps[narrowed])},
+		{Rule: "LIVE-12", Title: "recovery from overload", Antecedents: int64(w.stats.Steps[overloaded])},
 		{Rule: "DATA-1", Title: "updates go on after faults", Antecedents: int64(w.stats.Steps[updated])},
 		{Rule: "DATA-5", Title: "daemons and programs agree after they have met", Antecedents: int64(w.stats.Steps[damaged])},
 		{Rule: "DATA-6", Title: "no acknowledged update is lost in silence", Antecedents: int64(w.stats.Steps[damaged])},

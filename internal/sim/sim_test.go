@@ -57,7 +57,9 @@ func TestSchedules(t *testing.T) {
 		{"path", 2, 25, nil},
 		{"damage", 2, 60, []string{damaged, unnoticed, lostKept, lagged}},
 		{"wide", 2, 10, nil},
+		{"starved", 2, 25, []string{overloaded, slowedDown}},
 		{"big", 0, 1, nil}, // as slow as ten others
+		{"large", 0, 2, []string{overloaded}},
 	} {
 		t.Run(x.profile, func(t *testing.T) {
 			t.Parallel()
@@ -91,7 +93,7 @@ func TestRepeatable(t *testing.T) {
 	t.Parallel()
 	var used Arena
 	for seed := range testseed.Of(t, 1, 3) {
-		for _, profile := range []string{"mixed", "restart", "churn", "pressure", "group", "path"} {
+		for _, profile := range []string{"mixed", "restart", "churn", "pressure", "group", "path", "starved"} {
 			first, err := Run(seed, profile)
 			if err != nil {
 				t.Fatal(err)
@@ -163,7 +165,7 @@ func FuzzSim(f *testing.F) {
 	f.Fuzz(func(t *testing.T, seed uint64, profile uint8) {
 		all := Profiles()
 		p := all[int(profile)%len(all)]
-		if p.Name == "big" {
+		if p.Name == "big" || p.Name == "large" {
 			t.Skip("too slow for fuzzing")
 		}
 		r, err := Run(seed, p.Name)

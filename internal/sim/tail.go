@@ -17,7 +17,7 @@ import (
 	"evensong/internal/sim/check"
 )
 
-// Bounds of liveness in units of the token timeout. protocol/rules.md, 7, gives B for an undisturbed cluster. Here,
+// Bounds of liveness in units of World.unit. protocol/rules.md, 7, gives B for an undisturbed cluster. Here,
 // earlier faults may first make daemons wait for each other for up to the longest back-off, 16.
 const (
 	boundConverge = 40
@@ -30,6 +30,14 @@ const (
 	boundEcho  = 5 // a partition that is over may still have effects: the reach timeout of 4, and a probe interval
 	quiet      = 2 // time without changes at the end
 )
+
+// sizedAbove is the number of daemons above which their token timeout grows with their number.
+const sizedAbove = 32
+
+// unit is the token timeout for the size of the cluster.
+func (w *World) unit() time.Duration {
+	return w.ring.TokenTimeout * time.Duration(max(len(w.hosts), sizedAbove)) / sizedAbove
+}
 
 // lastingCut counts the cuts of the asym profile among the faults.
 const lastingCut = "lasting cut"
@@ -83,6 +91,9 @@ func (w *World) asymmetric() {
 		w.repair(h)
 	}
 	p := 0.1 + 0.4*w.rnd.Float64()
+	if n > sizedAbove {
+		p *= 20 / float64(n*n) // a few bad links, so that a large ring remains
+	}
 	both := w.chance(0.5)
 	for i := range n {
 		for j := range n {
@@ -99,8 +110,8 @@ func (w *World) asymmetric() {
 	for i, h := range w.hosts {
 		before[i] = h.count
 	}
-	limit := w.now + boundAsym*w.ring.TokenTimeout
-	w.runUntil(limit - boundAsym/3*w.ring.TokenTimeout)
+	limit := w.now + boundAsym*w.unit()
+	w.runUntil(limit - boundAsym/3*w.unit())
 	late := make([]int, n)
 	for i, h := range w.hosts {
 		late[i] = h.count
@@ -202,7 +213,7 @@ func (w *World) deafen() {
 	w.stats.Faults[dataLost]++
 	w.net.dropIf = func(_, to int, k packet.Kind, _ []byte) bool { return to == victim.i && k == packet.KindData }
 	defer func() { w.net.dropIf = nil }()
-	for limit := w.now + boundReceive*w.ring.TokenTimeout; ; {
+	for limit := w.now + boundReceive*w.unit(); ; {
 		sender.multicast([]string{sender.sess.Name}, evs.Safe, 100, false)
 		before := sender.received
 		w.runUntil(w.now + w.ring.TokenTimeout/5)
@@ -230,7 +241,11 @@ func (w *World) converge(rule string, part []int) bool {
 		w.stats.Rested++
 	}
 	var since time.Duration // converged since then; zero: not
-	for limit := from + boundConverge*w.ring.TokenTimeout; ; {
+	limit := from + boundConverge*w.unit()
+	if rule == "LIVE-12" {
+		limit = from + boundOverload*w.ring.TokenTimeout
+	}
+	for {
 		// A leave or a restart that was under way may take a daemon down once more.
 		for _, h := range w.hosts {
 			w.repair(h)
@@ -246,7 +261,7 @@ func (w *World) converge(rule string, part []int) bool {
 		case since == 0:
 			since = w.now
 		}
-		if since != 0 && (w.net.mended == 0 || w.now-w.net.mended >= boundEcho*w.ring.TokenTimeout) {
+		if since != 0 && (w.net.mended == 0 || w.now-w.net.mended >= boundEcho*w.unit()) {
 			w.stats.Converged = max(w.stats.Converged, since-from)
 			return true
 		}
@@ -280,7 +295,7 @@ func (w *World) settle() {
 			count[i]++ // LIVE-11: a ring may end once because its packets are too long for a path
 		}
 	}
-	w.runUntil(w.now + quiet*w.ring.TokenTimeout)
+	w.runUntil(w.now + quiet*w.unit())
 	if w.failure != nil {
 		return
 	}
@@ -314,7 +329,7 @@ func (w *World) settle() {
 // they do not.
 func (w *World) reached(rule string) bool {
 	sent := w.now
-	for limit := sent + boundDeliver*w.ring.TokenTimeout; w.final.open > 0; {
+	for limit := sent + boundDeliver*w.unit(); w.final.open > 0; {
 		w.runUntil(w.now + w.ring.TokenTimeout/5)
 		if w.failure != nil {
 			return false
@@ -350,7 +365,7 @@ func (w *World) narrow() {
 	if w.burst(all, 12000); !w.reached("LIVE-11") {
 		return
 	}
-	w.runUntil(w.now + quiet*w.ring.TokenTimeout) // daemons without a receiver have the messages, too
+	w.runUntil(w.now + quiet*w.unit()) // daemons without a receiver have the messages, too
 	w.stats.Steps[narrowed]++
 	for i, h := range w.hosts {
 		if h.count != count[i] {
@@ -372,7 +387,7 @@ func (w *World) finds() {
 	for i, h := range w.hosts {
 		count[i] = h.count
 	}
-	for limit := w.now + boundReach*w.ring.TokenTimeout; ; {
+	for limit := w.now + boundReach*w.unit(); ; {
 		open, why := 0, ""
 		for _, c := range w.clients {
 			if c.state == clientOpen && !matched[c.host] {

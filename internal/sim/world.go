@@ -60,6 +60,7 @@ type World struct {
 	pressure  bool // slow clients may stop reading
 	voting    bool // files have a rule for primary configurations
 	mixed     bool // some daemons are of an older release
+	rarelyOld bool // only a few of them
 	over      bool // the faults have ended
 	forgetful bool // it keeps no history, because its test checks other results
 	offers    map[evs.Incarnation]evs.Features
@@ -166,6 +167,8 @@ func (w *World) dispatch(e *event) {
 		e.conn.hungUp()
 	case evClientStep:
 		w.clients[e.a].dial(int(e.b))
+	case evStep:
+		w.host(int(e.a)).step()
 	case evCall:
 		e.call()
 	}
