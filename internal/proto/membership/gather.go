@@ -87,7 +87,8 @@ func (m *Machine) joinInterval() time.Duration {
 // countFailure counts failed attempts with one membership. progress says that the attempt reached this daemon, so the
 // link to it is not to blame (recovery.md, step 7: the next attempt must differ).
 func (m *Machine) countFailure(now time.Duration, c set, progress bool, fx *Effects) {
-	if m.isCrowd() && m.slowDown(now) {
+	strained := m.Starved(now) || !m.isCrowd() && m.hasSlowed(c)
+	if (m.isCrowd() || strained) && m.slowDown(now) {
 		return // the daemons may only need more time
 	}
 	if c != m.lastFailed {
@@ -97,7 +98,7 @@ func (m *Machine) countFailure(now time.Duration, c set, progress bool, fx *Effe
 	if c.len() < 2 || m.failedTimes < vetoAfter {
 		return
 	}
-	if (progress || m.lowest(c) == 0 || m.Starved(now)) && m.failedTimes < changeAfter {
+	if (progress || m.lowest(c) == 0 || strained) && m.failedTimes < changeAfter {
 		return
 	}
 	pred := m.predecessor(c)
@@ -152,11 +153,18 @@ func (m *Machine) candidates(now time.Duration) set {
 			continue
 		}
 		if !m.settled && m.expected.has(s) ||
-			m.settled && r.state == packet.StateGather && now-r.rowAt <= m.gatherWindow() {
+			m.settled && (r.state == packet.StateGather || m.isAhead(r)) && now-r.rowAt <= m.gatherWindow() {
 			c.add(s)
 		}
 	}
 	return c
+}
+
+// isAhead reports whether r has probably taken the Commit token for which this daemon waits. Among slow daemons, r says
+// so before the token arrives here. A proposal without r would make the representative give up, in each attempt.
+func (m *Machine) isAhead(r *row) bool {
+	return r.state == packet.StateForming && m.proposal.has(r.slot) && r.proposal == m.proposal &&
+		m.pace.Slowest > m.cfg.TokenTimeout
 }
 
 // best is the proposal that follows from the table. Until settled, newcomers are added to a clique of the previous

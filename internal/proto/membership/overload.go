@@ -137,6 +137,16 @@ func (m *Machine) isMyTimeout(ms uint32) bool {
 	return false
 }
 
+// hasSlowed reports whether another daemon of a set has announced overload.
+func (m *Machine) hasSlowed(c set) bool {
+	for _, s := range m.order {
+		if ms := millis(m.rows[s].timeout); s != 0 && c.has(s) && ms != m.timeoutMillis(0) && m.isMyTimeout(ms) {
+			return true
+		}
+	}
+	return false
+}
+
 // Starved reports whether this daemon has lately had too little processor time. Lost and late packets then say nothing
 // about the links.
 func (m *Machine) Starved(now time.Duration) bool {
