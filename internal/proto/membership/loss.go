@@ -63,8 +63,8 @@ func (l *loss) note(missing int) {
 }
 
 // noteVersion measures the loss by the version of a packet that came from r itself, with so many rows. A packet with
-// one or two rows shows no loss. Either it is an introduction, which skips versions (addresses.go), or only two daemons are
-// left, and they need each other.
+// one or two rows shows no loss. Either it is an introduction, which skips versions (addresses.go), or only two
+// daemons are left, and they need each other.
 func (r *row) noteVersion(version uint64, rows int) {
 	afterGreeting := r.loss.greeted
 	r.loss.greeted = rows == 1
