@@ -14,7 +14,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 )
 
@@ -125,6 +124,7 @@ func (s *Server) handleOthers(mux *http.ServeMux) {
 		if err == nil {
 			all.Daemons, err = s.askAll(mux, r, p, path)
 		}
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTime)) // many turns take longer
 		reply(w, all, err)
 	}))
 }
@@ -170,6 +170,7 @@ func (s *Server) ask(here http.Handler, outer *http.Request, p *peer, name, path
 	}
 	r.Header.Set(headerOperator, p.String())
 	r.Header.Set(headerLocal, strconv.FormatBool(p.unix))
+	r.Header.Set("Accept-Encoding", "gzip")
 	var b bytes.Buffer
 	if err := r.Write(&b); err != nil {
 		if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
@@ -189,12 +190,10 @@ func (s *Server) ask(here http.Handler, outer *http.Request, p *peer, name, path
 		return nil, &Error{Code: CodeFailed, Text: fmt.Sprintf("daemon %s gave an invalid answer: %v", name, err)}
 	}
 	defer h.Body.Close()
-	a := &result{status: h.StatusCode, header: h.Header}
-	_, err = a.body.ReadFrom(h.Body)
-	return a, err
+	return readResult(h)
 }
 
-// askAll sends a request to all daemons at once.
+// askAll sends a request to all daemons, AtOnce at a time.
 func (s *Server) askAll(here http.Handler, outer *http.Request, p *peer, path string) ([]Answer, error) {
 	names := []string{""}
 	if s.cfg.Others != nil {
@@ -204,14 +203,10 @@ func (s *Server) askAll(here http.Handler, outer *http.Request, p *peer, path st
 		}
 	}
 	all := make([]Answer, len(names))
-	var wg sync.WaitGroup
-	for i, name := range names {
-		wg.Go(func() {
-			a, err := s.ask(here, outer, p, name, path, nil)
-			all[i] = answerOf(name, a, err)
-		})
-	}
-	wg.Wait()
+	Each(len(names), func(i int) {
+		a, err := s.ask(here, outer, p, names[i], path, nil)
+		all[i] = answerOf(names[i], a, err)
+	})
 	return all, nil
 }
 
@@ -253,6 +248,7 @@ func (s *Server) Answer(ctx context.Context, from string, request []byte) []byte
 	} else {
 		p := &peer{daemon: from, remote: r.Header.Get(headerOperator), unix: r.Header.Get(headerLocal) == "true"}
 		a = perform(s.http.Handler, r.WithContext(context.WithValue(ctx, peerKey{}, p)))
+		a.compress(r)
 	}
 	h := http.Response{StatusCode: a.status, ProtoMajor: 1, ProtoMinor: 1, Header: a.header, Body: io.NopCloser(&a.body), ContentLength: int64(a.body.Len())}
 	var b bytes.Buffer
@@ -278,7 +274,7 @@ func (c *Client) path(path string) string {
 	return c.on + strings.TrimPrefix(path, "/v1")
 }
 
-// All sends a request to all daemons at once, for a path below /v1, such as "/v1/status", or for "/metrics". The
+// All sends a request to all daemons, for a path below /v1, such as "/v1/status", or for "/metrics". The
 // answers are in the order of the file. A daemon that cannot be reached has an error.
 func (c *Client) All(ctx context.Context, path string) ([]Answer, error) {
 	var a Answers

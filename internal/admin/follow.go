@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"evensong/internal/admin/history"
@@ -200,21 +199,17 @@ func (s *Server) streamAllEvents(here http.Handler, w http.ResponseWriter, r *ht
 // askEvents gets the events of daemons after the given positions. The page of a daemon without an answer is nil.
 func (s *Server) askEvents(here http.Handler, r *http.Request, p *peer, names []string, positions, query url.Values) []*history.Raw {
 	pages := make([]*history.Raw, len(names))
-	var all sync.WaitGroup
-	for i, name := range names {
-		q := maps.Clone(query)
+	Each(len(names), func(i int) {
+		name, q := names[i], maps.Clone(query)
 		if at := positions.Get(name); at != "" {
 			q.Set("after", at)
 		}
-		all.Go(func() {
-			var page history.Raw
-			a, err := s.ask(here, r, p, name, "/v1/events?"+q.Encode(), nil)
-			if err == nil && a.status == http.StatusOK && json.Unmarshal(a.body.Bytes(), &page) == nil {
-				pages[i] = &page
-			}
-		})
-	}
-	all.Wait()
+		var page history.Raw
+		a, err := s.ask(here, r, p, name, "/v1/events?"+q.Encode(), nil)
+		if err == nil && a.status == http.StatusOK && json.Unmarshal(a.body.Bytes(), &page) == nil {
+			pages[i] = &page
+		}
+	})
 	return pages
 }
 

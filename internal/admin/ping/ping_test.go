@@ -59,6 +59,28 @@ func TestRun(t *testing.T) {
 	}
 }
 
+// With many targets, a run sends few pings, and still measures each path.
+func TestCrowd(t *testing.T) {
+	for n, most := range map[int]int{15: 330, 63: 550, 127: 850} {
+		r, total := NewRun("c", 42, 0, true, make([]Target, n)), 0
+		for step := range Steps {
+			now := time.Duration(1+step) * Interval
+			for _, s := range r.Step(step, now) {
+				total++
+				r.Take(now, time.Time{}, Answer(s.Bytes, "c", "b", time.Time{}))
+			}
+		}
+		if total > most {
+			t.Errorf("%d targets get %d pings, want at most %d", n, total, most)
+		}
+		for _, p := range r.Paths() {
+			if p.Sent < 3 || p.Answered != p.Sent || p.Out != 9000 || p.Back != 9000 {
+				t.Fatalf("%d targets: %+v", n, p)
+			}
+		}
+	}
+}
+
 func TestForeignDatagrams(t *testing.T) {
 	r := NewRun("c", 42, 0, true, []Target{{"b", netip.MustParseAddrPort("10.0.0.2:4803")}})
 	b := r.Step(0, 1)[0].Bytes

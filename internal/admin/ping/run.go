@@ -14,7 +14,7 @@ import (
 const (
 	// Steps is the number of steps with datagrams, Interval the time between two steps, and Patience the longest time
 	// for late answers.
-	Steps    = Greetings + counted + 2*tries*len(sizes)
+	Steps    = Greetings + Counted + 2*tries*len(sizes)
 	Interval = 10 * time.Millisecond
 	Patience = 2 * time.Second
 	// FaultTime is how long the operating system may take to report a fault of a path. Linux looks for a host in the
@@ -24,11 +24,18 @@ const (
 	// Greetings are the first steps. They do not count, because the system looks up addresses and the daemons set up
 	// encryption meanwhile.
 	Greetings = 20
-	counted   = 100
-	tries     = 2 // for each size and direction
+	Counted   = 100 // pings that count, for each of few targets
+	tries     = 2   // for each size and direction
 
-	// crowd is the number of targets beyond which each gets fewer pings, so that daemons answer all of them.
-	crowd = 6
+	// sizeEvery is how many steps are between two tests of a size. An answer in that time saves the shorter tests.
+	sizeEvery = (Steps - Greetings) / (2 * tries * len(sizes))
+
+	// crowd is the number of targets from which each gets fewer pings, so that pings do not delay the token. A step
+	// then has fewer than crowdPings pings that count.
+	crowd      = 6
+	crowdPings = 3
+	// leastGreetings is the number of greetings for a silent target in a crowd.
+	leastGreetings = 4
 	// groupEvery is how many steps are between two pings to the group address.
 	groupEvery = 12
 	// groupTarget represents the group address in the number of a request.
@@ -158,23 +165,27 @@ func (r *Run) Step(step int, now time.Duration) (out []packet.Send) {
 	if step >= Greetings && step%groupEvery == 0 && r.group != nil {
 		out = append(out, r.groupStep(step))
 	}
+	every := 1
+	if n := len(r.targets); n >= crowd {
+		every += n / crowdPings
+	}
 	for i := range r.targets {
 		p, s := &r.paths[i], sent{at: now}
 		if step < Greetings {
-			if p.Name != "" {
+			if p.Name != "" || (step+i)%min(every, Greetings/leastGreetings) != 0 {
 				continue
 			}
 		} else {
 			// Each target has its own order, so that long packets do not all arrive at once.
 			k := (step - Greetings + int(r.number%uint64(Steps)) + 7*i) % (Steps - Greetings)
-			if s.counts = k < counted; s.counts {
-				if (step+i)%(1+len(r.targets)/crowd) != 0 {
+			if s.counts = k%sizeEvery != sizeEvery-1; s.counts {
+				if (k-k/sizeEvery)%every != 0 {
 					continue
 				}
 				p.Sent++
 			} else {
-				k -= counted
-				s.out, s.back = sizes[k/(2*tries)], k%2 == 1
+				k /= sizeEvery // the longest size first, and first in both directions
+				s.out, s.back = sizes[len(sizes)-1-k/(2*tries)], k%2 == 0
 				known := p.Out
 				if s.back {
 					known = p.Back

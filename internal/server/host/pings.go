@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"evensong/internal/admin"
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
@@ -24,10 +25,13 @@ import (
 const (
 	// maxPings bounds the answers to pings in a second. The daemon ignores further ones.
 	maxPings = 5000
-	// heardTime is how long before a measurement a datagram still counts. All daemons measure at the same time.
+	// heardTime is how long before a measurement a datagram still counts. Up to admin.AtOnce daemons measure at
+	// the same time. More take turns, so each daemon that sends probes counts as heard.
 	heardTime = time.Second
-	// knownTime is how long the loop caches the list of targets, so that each ping need not rebuild it.
-	knownTime = 10 * time.Millisecond
+	// knownTime is how long the loop caches the list of targets, so that each ping need not rebuild it. A ping
+	// from an unknown address rebuilds it after strangerTime.
+	knownTime    = time.Second
+	strangerTime = 10 * time.Millisecond
 )
 
 // pings are the measurements of paths between daemons: docs/wire/ping.md.
@@ -60,7 +64,9 @@ func (c *core) handlePing(from netip.AddrPort, b []byte) {
 		return
 	}
 	from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
-	if p.known == nil || now-p.knownAt >= knownTime {
+	isSender := func(t ping.Target) bool { return t.Addr == from }
+	if age := now - p.knownAt; p.known == nil || age >= knownTime ||
+		age >= strangerTime && !slices.ContainsFunc(p.known, isSender) {
 		p.known, p.knownAt = c.targets(), now
 	}
 	targets := p.known
@@ -71,7 +77,7 @@ func (c *core) handlePing(from netip.AddrPort, b []byte) {
 	if answer == nil {
 		return
 	}
-	if slices.ContainsFunc(targets, func(t ping.Target) bool { return t.Addr == from }) { // this bounds the map
+	if slices.ContainsFunc(targets, isSender) { // this bounds the map
 		if p.heard == nil {
 			p.heard = map[netip.AddrPort]time.Duration{}
 		}
@@ -204,7 +210,8 @@ func (c *core) paths(now time.Duration, began time.Time, run *ping.Run, faults m
 		at, ok := c.pings.heard[addr]
 		x.Heard = ok && time.Since(c.start)-at < recent
 		if k := slices.IndexFunc(known, func(p membership.Peer) bool { return p.Name == x.To }); k >= 0 {
-			x.Heard, x.Older = x.Heard || now-known[k].SpokeAt < recent, known[k].Older
+			x.Heard = x.Heard || now-known[k].SpokeAt < recent || len(out) >= admin.AtOnce
+			x.Older = known[k].Older
 		}
 		if x.Name == "" {
 			x.Fault = faults[x.Address]
