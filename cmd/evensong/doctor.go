@@ -25,7 +25,8 @@ func newDoctorCommand() *cobra.Command {
 loss, and the longest IP packet that arrives. Below it, the command says what is wrong and how to repair it.
 If there are voters, it also judges the replicated data.
 
-It takes two seconds, or up to six if pings are lost. Run it on the host of a daemon that is cut off, too.
+It takes two seconds, or up to six if pings are lost, for each 16 daemons.
+Run it on the host of a daemon that is cut off, too.
 
 With -c, the command tests from this host before its daemon starts, with the daemon's address and port.
 

@@ -270,6 +270,8 @@ type Member struct {
 	Differs []string `json:"differs,omitempty"`
 	KeptOut bool     `json:"kept_out,omitempty"`
 	Admin   string   `json:"admin,omitempty"` // address of its admin API, if known
+	// Overloaded is true for a missing daemon that is heard, and whose timers overload has stretched.
+	Overloaded bool `json:"overloaded,omitempty"`
 }
 
 // Members is the membership, with the missing daemons.
@@ -431,6 +433,14 @@ type HostState struct {
 	// the daemon refuses clients because of it.
 	Storage  string `json:"storage,omitempty"`
 	Unserved bool   `json:"unserved,omitempty"`
+
+	// Starved is true while the daemon gets too little processor time: its timers run late again and again.
+	Starved bool `json:"starved"`
+	// Slowdown is the factor by which the daemon stretches its timers, because it or other daemons answer late.
+	Slowdown int `json:"slowdown"`
+	// TokenTimeout is the one in force. FixedTimers is true if the file sets a timer, so that none stretches.
+	TokenTimeout Duration `json:"token_timeout_seconds"`
+	FixedTimers  bool     `json:"fixed_timers"`
 
 	MaxSessions   int      `json:"max_sessions"`   // limit
 	ReceiveBuffer int64    `json:"receive_buffer"` // bytes granted by the system, half for bookkeeping; 0 if unknown

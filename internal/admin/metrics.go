@@ -214,6 +214,8 @@ var metrics = []metric{
 	{"evensong_wakeups_total", "Wake-ups of the event loop.", counter, "", one(func(s *Status) uint64 { return s.Host.Wakeups })},
 	{"evensong_stalls_total", "Stalls of the event loop, each at least half a token timeout.", counter, "", one(func(s *Status) int64 { return s.Host.Stalls })},
 	{"evensong_longest_stall_seconds", "Longest stall of the event loop.", gauge, "", one(func(s *Status) float64 { return time.Duration(s.Host.LongestStall).Seconds() })},
+	{"evensong_starved", "1 while the daemon gets too little processor time.", gauge, "", truth(func(s *Status) bool { return s.Host.Starved })},
+	{"evensong_slowdown", "Factor by which overload stretches the timers.", gauge, "", one(func(s *Status) int { return s.Host.Slowdown })},
 	{"evensong_log_lines_lost_total", "Log lines dropped.", counter, "", one(func(s *Status) uint64 { return s.Host.LogLines })},
 	{"evensong_store_errors_total", "Failed writes to the state directory.", counter, "", one(func(s *Status) uint64 { return s.Host.StoreErrors })},
 }

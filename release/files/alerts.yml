@@ -47,7 +47,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.instance }} lacks processor time. Give it more, or raise TokenTimeout.
+            {{ $labels.instance }} lacks processor time. Give it more.
 
       - alert: EvensongPacketLoss
         expr: >-

@@ -2,15 +2,15 @@
 
 package history
 
-import "strings"
+import "evensong/internal/proto/evs"
 
 // advice is what an operator can do about a cause; empty if nothing is wrong.
 func (j *inquiry) advice(f *Finding) string {
 	const network = "test the network: evensong doctor"
-	where := strings.Join(f.Daemons, " and ")
 	switch f.Kind {
 	case CauseProcess:
-		return "free processor time on the machine of " + where + ", or raise TokenTimeout on all daemons"
+		return "free processor time on the machine of " + evs.Some(f.Daemons, ", ") +
+			". Without timers in the file, daemons wait longer for each other by themselves"
 	case CauseToken, CauseLink:
 		return network
 	case CausePacketSize:

@@ -5,9 +5,9 @@ package history
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 )
 
@@ -119,7 +119,7 @@ func (j *inquiry) gone(peer, reason string) Finding {
 	case membership.ReasonRemoved.String():
 		return Finding{Kind: CauseOperator, Daemons: []string{peer}, Certain: true, Text: "no daemon's file lists " + peer, Evidence: j.commands(j.me, "reload")}
 	}
-	for _, cause := range []func(string) *Finding{j.terminated, j.paused, j.crashed, j.pausedHere, j.refused, j.tooLong, j.stuck, j.separated} {
+	for _, cause := range []func(string) *Finding{j.terminated, j.paused, j.crashed, j.pausedHere, j.starved, j.refused, j.tooLong, j.stuck, j.separated} {
 		if f := cause(peer); f != nil {
 			return *f
 		}
@@ -148,7 +148,7 @@ func (j *inquiry) shutdown(peer string) Finding {
 
 // cutOff is the finding that an operator's partition separates daemons.
 func (j *inquiry) cutOff(others []string) Finding {
-	f := Finding{Kind: CauseOperator, Daemons: others, Text: "an operator's partition separates " + j.me + " from " + strings.Join(others, " ")}
+	f := Finding{Kind: CauseOperator, Daemons: others, Text: "an operator's partition separates " + j.me + " from " + evs.Some(others, " ")}
 	for _, x := range append([]string{j.me}, others...) {
 		if f.Evidence = j.commands(x, "partition"); len(f.Evidence) > 0 {
 			f.Certain = !slices.ContainsFunc(others, func(d string) bool { return !j.worked(d, f.Evidence[0].Time) })
@@ -188,6 +188,31 @@ func (j *inquiry) pausedHere(string) *Finding {
 		return nil
 	}
 	return stalled(e)
+}
+
+// starved finds overload of this daemon or of one that has left.
+func (j *inquiry) starved(peer string) *Finding {
+	f := j.overload()
+	if f == nil || !slices.Contains(f.Daemons, peer) && !slices.Contains(f.Daemons, j.me) {
+		return nil
+	}
+	return f
+}
+
+// overload finds all daemons that had too little processor time at the change: it is their common cause.
+func (j *inquiry) overload() *Finding {
+	f := &Finding{Kind: CauseProcess}
+	for _, h := range j.hs {
+		e := j.trouble(h.Daemon, func(e *Event) bool { return e.Kind == Overload || e.Kind == Start })
+		if e != nil && e.Kind == Overload {
+			f.Daemons, f.Evidence = append(f.Daemons, h.Daemon), append(f.Evidence, *e)
+		}
+	}
+	if f.Daemons == nil {
+		return nil
+	}
+	f.Text = evs.Some(f.Daemons, " ") + " got too little processor time"
+	return f
 }
 
 func stalled(e *Record) *Finding {
@@ -387,6 +412,11 @@ func (j *inquiry) again(c Cause) Finding {
 	}
 	if f.Kind != "" {
 		return f
+	}
+	if o := j.overload(); o != nil && slices.ContainsFunc(j.change.Members, func(x string) bool {
+		return slices.Contains(o.Daemons, x)
+	}) {
+		return *o
 	}
 	if from, to := j.gap(); from != "" {
 		f.Kind, f.Daemons = CauseToken, []string{from, to}

@@ -237,3 +237,20 @@ func TestSides(t *testing.T) {
 		}
 	}
 }
+
+// Overload is the one cause of all departures, unless it was over before.
+func TestOverloadIsTheCause(t *testing.T) {
+	list := []told{
+		{"b", 300, Event{Kind: Overload}}, {"c", 400, Event{Kind: Overload}}, lost("a", 1000, "c"),
+		without("a", 1200, "3.a", membership.ReasonVanished, "b", "c"),
+		without("b", 1300, "3.b", membership.ReasonVanished, "a"),
+		without("c", 1300, "3.b", membership.ReasonVanished, "a"),
+	}
+	if got := causesOfLast(list, nil); len(got) != 1 || got[0].Text != "b c got too little processor time" {
+		t.Errorf("%+v", got)
+	}
+	list = append(list, told{"b", 500, Event{Kind: Overload, Over: true}}, told{"c", 500, Event{Kind: Overload, Over: true}})
+	if got := causesOfLast(list, nil); got[0].Kind != CauseLink {
+		t.Errorf("after the overload: %+v", got)
+	}
+}

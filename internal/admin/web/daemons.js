@@ -2,8 +2,10 @@
 
 // The daemons: the state of each, and their common state.
 
-import { $, count, duration, empty, fill, list, make, number, rate, say } from "./dom.js";
+import { $, count, duration, empty, fill, list, make, number, rate, say, sentence } from "./dom.js";
 import * as ring from "./ring.js";
+
+const starved = "too little processor time";
 
 let before = new Map(); // counters of the last answer, by the daemon's ID
 let few = 16; // daemons to list
@@ -35,28 +37,35 @@ function describe({ name, answer, error }, own) {
   if (answer) {
     if (own.leader === name) d.text = "leads the ring";
     if (!answer.ready) Object.assign(d, { kind: "bad", mark: "…", text: answer.not_ready || "not ready" });
+    if (answer.host.starved) Object.assign(d, { kind: "bad", mark: "!", text: starved, starved: true });
     if (answer.draining) d.text = `is being drained; ${count(answer.draining.sessions, "client")} left`;
     if (own.slow.daemon === name) Object.assign(d, { kind: "bad", mark: "!", text: "delays the others" });
   } else if (own.members.some((m) => m.name === name)) {
     Object.assign(d, { kind: "bad", mark: "?", text: error.error });
   } else {
     Object.assign(d, { kind: "bad", mark: "×", text: error.error.replace(`daemon ${name} is `, ""), missing: true });
+    if (own.missing?.some((m) => m.name === name && m.overloaded)) {
+      Object.assign(d, { text: `not connected; heard lately, but probably with ${starved}`, starved: true });
+    }
     if (own.partition && (own.partition.components[name] ?? 0) !== own.partition.component) d.text = "cut off by the partition";
   }
   return d;
 }
 
-export function show(all, own) {
-  last = [all, own];
+// show shows the daemons. every is the time between two answers of the others, in seconds; zero: as often as own.
+export function show(all, own, every) {
+  last = [all, own, every];
   const daemons = all.map((d) => describe(d, own));
   const missing = daemons.filter((d) => d.missing).map((d) => d.name);
   slowest = new Map(daemons.filter((d) => d.status).map((d) => [d.name, d.status.slow.sessions]));
   document.title = (missing.length ? `${missing.length} missing: ` : "") + (own.cluster || "Evensong");
   say($("cluster"), own.cluster);
-  headline(missing.length
+  const late = daemons.filter((d) => d.starved).map((d) => d.name);
+  const connected = missing.length
     ? `${daemons.length - missing.length} of ${count(daemons.length, "daemon")} connected. Missing: ${list(missing)}.`
-    : daemons.length === 1 ? "The daemon is running." : `All ${daemons.length} daemons are connected.`, missing.length > 0);
-  say($("source"), `As daemon ${own.name} sees it`);
+    : daemons.length === 1 ? "The daemon is running." : `All ${daemons.length} daemons are connected.`;
+  headline(connected + (late.length ? ` ${sentence(starved)}: ${list(late)}.` : ""), missing.length + late.length > 0);
+  say($("source"), `As daemon ${own.name} sees it` + (every ? `. It asks the others every ${duration(every)}` : ""));
   partition(own.partition, daemons);
   facts(own);
   ring.show(daemons);
@@ -103,6 +112,7 @@ function facts(own) {
   const items = [];
   if (own.primary !== "unclaimed") items.push(["Primary component", own.primary]);
   items.push(["Replicated data", own.data.commits ? "accepts updates" : own.data.reason || "no updates"]);
+  if (own.host.slowdown > 1) items.push(["Timers", `${own.host.slowdown} times as long, because daemons answer late`]);
   if (own.data.damage) items.push(["Damaged data", own.data.damage]);
   if (own.data.unacknowledged) items.push(["Updates may be lost", `see the status of ${own.data.unacknowledged.join(", ")}`]);
   fill($("facts"), items, ([name]) => name, ([name]) => {

@@ -8,13 +8,21 @@ import * as history from "./history.js";
 import * as lists from "./lists.js";
 
 const patience = 3000; // for an answer, in milliseconds
-const othersPatience = 8000; // the daemon waits up to 5 s for others
+const atOnce = 16; // the daemon asks so many others at a time
 const key = "evensong-token";
 
 let here = ""; // the daemon that answers
 let clock = 0; // difference between its clock and the browser's
 let newest = new Map(); // ID of the last event, by daemon
 let groups = 20; // groups to list
+let size = 1; // number of daemons
+let asked = null; // the last answers of all daemons, their time, and the ring at that time
+
+const othersPatience = () => 3000 + 5000 * Math.ceil(size / atOnce); // the daemon waits up to 5 s for each turn
+
+// allEvery is the time between two requests to all daemons of a large cluster. All daemons receive each answer, so the
+// cost grows faster than their number. It is 4 s for 32 daemons, and about a minute for 128.
+const allEvery = () => (size > atOnce ? 4 * size * size : 0);
 
 // Each part of the page sends its own requests, so that a slow answer does not delay the others.
 const part = (id, every, ask) => ({ id, every, ask, at: 0, failure: null, busy: false, timer: 0 });
@@ -29,7 +37,7 @@ async function get(path) {
   const token = sessionStorage.getItem(key);
   const answer = await fetch(path, {
     headers: { Authorization: "Bearer " + token },
-    signal: AbortSignal.timeout(/^.v1.(all|daemons)/.test(path) ? othersPatience : patience),
+    signal: AbortSignal.timeout(/^.v1.(all|daemons)/.test(path) ? othersPatience() : patience),
     cache: "no-store",
   });
   const body = await answer.json();
@@ -44,13 +52,30 @@ async function get(path) {
 async function askStatus() {
   const back = !here || status.failure;
   const own = await get("/v1/status"); // "evensong dev" can let another daemon answer
-  const { daemons: all } = await get("/v1/all/status");
+  size = own.members.length + (own.missing?.length ?? 0);
+  others[1].every = Math.max(4000, allEvery());
+  const all = await askAll(own);
   here = own.name;
   newest = new Map(all.filter((d) => d.answer).map((d) => [d.name, d.answer.last_event]));
-  daemons.show(all, own);
+  daemons.show(all, own, allEvery() / 1000);
   for (const s of [own, ...all.map((d) => d.answer)]) if (s) history.changes(s.changes, Date.now() + clock);
   if (back) others.forEach(turn);
   else if (news().length) turn(others[0]);
+}
+
+// askAll returns the status of all daemons. In a large cluster, it asks them seldom, and sooner after a membership
+// change. Meanwhile, the status of this daemon says which ones are connected.
+async function askAll(own) {
+  if (!asked || Date.now() - asked.at >= allEvery() / (asked.ring === own.ring ? 1 : 4)) {
+    asked = { all: (await get("/v1/all/status")).daemons, at: Date.now(), ring: own.ring };
+    return asked.all;
+  }
+  const connected = new Set(own.members.map((m) => m.name));
+  return asked.all.map((d) => {
+    if (d.name === own.name) return { name: d.name, answer: own };
+    if (asked.ring === own.ring || connected.has(d.name) === Boolean(d.answer)) return d;
+    return { name: d.name, error: { error: d.answer ? "not connected" : "connected; its figures follow" } };
+  });
 }
 
 // askHistory requests events that the page does not have. It asks three daemons at a time, because a browser has few
@@ -69,13 +94,14 @@ async function askHistory() {
 
 async function askEvents(name) {
   const after = last.get(name);
-  const page = await get(`/v1/daemons/${encodeURIComponent(name)}/events?limit=200${after ? `&after=${after}` : ""}`);
+  const limit = size > atOnce && name !== here && !after ? 20 : 200;
+  const page = await get(`/v1/daemons/${encodeURIComponent(name)}/events?limit=${limit}${after ? `&after=${after}` : ""}`);
   last.set(name, page.next);
   history.events(name, page.events, name === here);
 }
 
 async function askClients() {
-  const { daemons: all } = await get("/v1/all/sessions?limit=100");
+  const { daemons: all } = await get(`/v1/all/sessions?limit=${size > atOnce ? 10 : 100}`);
   lists.clients(all.filter((d) => d.answer), daemons.slow());
 }
 
@@ -109,7 +135,7 @@ function age() {
   $("ask").hidden = Boolean(token);
   $("shown").hidden = $("forget").hidden = !token || !(status.at || status.failure);
   for (const p of parts) {
-    const old = p.failure || Date.now() - p.at > p.every + othersPatience;
+    const old = p.failure || Date.now() - p.at > p.every + othersPatience();
     $(p.id).hidden = !p.at;
     $(p.id).classList.toggle("old", Boolean(old));
     say($(p.id).querySelector(".age"), old && p.at ? `as of ${moment(p.at + clock)}` : "");
@@ -120,6 +146,7 @@ function age() {
 function forget(why) {
   sessionStorage.removeItem(key);
   here = "";
+  asked = null;
   newest.clear();
   last.clear();
   for (const p of parts) Object.assign(p, { at: 0, failure: null });

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
 )
 
 // certificateTime is the remaining time of a certificate below which there is a warning.
@@ -28,8 +30,7 @@ type Finding struct {
 
 // JudgeHosts compares the daemons' reports: addresses, files, receive buffers, certificates, versions.
 func JudgeHosts(daemons []Daemon, now time.Time) (out []Finding) {
-	var versions []string
-	differ := false
+	versions := map[string][]string{}
 	for _, d := range daemons {
 		s := d.status
 		if s == nil {
@@ -57,6 +58,7 @@ func JudgeHosts(daemons []Daemon, now time.Time) (out []Finding) {
 			find("add it to the file of all hosts, and run there: evensong monitor reload. If it does not belong to this cluster, stop it",
 				"the file does not list daemon %s, which wants to join", m.Name)
 		}
+		judgeTimers(s, find)
 		judgeBuffer(&s.Host, find)
 		for _, f := range judgeData(s) {
 			add(f)
@@ -66,12 +68,15 @@ func JudgeHosts(daemons []Daemon, now time.Time) (out []Finding) {
 				"the certificate %q ends on %s", t.Certificate, t.Expires.Format(time.DateOnly))
 		}
 		version := cmp.Or(s.Version, "?")
-		differ = differ || len(versions) > 0 && !strings.HasSuffix(versions[0], " "+version)
-		versions = append(versions, d.Name+" "+version)
+		versions[version] = append(versions[version], d.Name)
 	}
 	out = append(out, judgeFiles(daemons)...)
-	if differ {
-		text := "the daemons run different versions: " + strings.Join(versions, ", ")
+	if len(versions) > 1 {
+		var list []string
+		for _, v := range slices.Sorted(maps.Keys(versions)) {
+			list = append(list, evs.Some(versions[v], " ")+" "+v)
+		}
+		text := "the daemons run different versions: " + strings.Join(list, ", ")
 		out = append(out, Finding{Daemon: "all", Text: text, Next: "upgrade one daemon after the other: evensong help upgrade"})
 	}
 	return out
@@ -134,11 +139,32 @@ func judgeFiles(daemons []Daemon) (out []Finding) {
 			}
 		}
 		slices.Sort(others)
-		text := fmt.Sprintf("its file differs from that of %s: %s", strings.Join(others, ", "), pairs[pair{odd, others[0]}])
+		text := fmt.Sprintf("its file differs from that of %s: %s", evs.Some(others, ", "), pairs[pair{odd, others[0]}])
 		out = append(out, Finding{Daemon: odd, Text: text, Next: copyFile})
 		maps.DeleteFunc(pairs, func(p pair, _ string) bool { return p.seen == odd || p.by == odd })
 	}
 	return out
+}
+
+// moreProcessor is the advice about overload.
+const moreProcessor = "give the daemons more processor time: stop other work, or raise the limit of their containers"
+
+// judgeTimers reports overload, and timers of a file that are too short for it or for the number of daemons.
+func judgeTimers(s *admin.Status, find func(next, format string, args ...any)) {
+	const remove = "remove all timers from the file, so that they follow the number of daemons and their load"
+	h := &s.Host
+	switch {
+	case h.Starved && h.FixedTimers:
+		find(moreProcessor+". Also "+remove, "too little processor time")
+	case h.Starved:
+		find(moreProcessor, "too little processor time")
+	case h.Slowdown > 1:
+		find("if this lasts, "+moreProcessor, "daemons answer late, so timers are longer")
+	}
+	n := len(s.Members) + len(s.Missing)
+	if need := admin.Duration(membership.TokenTimeoutFor(n)); h.FixedTimers && h.TokenTimeout < need {
+		find(remove, "the file sets timers, and a token timeout of %v is too short: %d daemons need %v", h.TokenTimeout, n, need)
+	}
 }
 
 // judgeBuffer judges the receive buffer. Half of both numbers is for the system's own bookkeeping.

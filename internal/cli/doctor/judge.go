@@ -113,6 +113,8 @@ func Judge(daemons []Daemon) (out []Line) {
 			}
 		}
 	}
+	sumLoss(out)
+	blameOverload(out, byName)
 	blameLoss(out)
 	return out
 }
@@ -137,7 +139,56 @@ func shareFaults(daemons []Daemon) {
 	}
 }
 
-const lossText = "pings between {at} and {of} get lost"
+const (
+	lossText = "pings between {at} and {of} get lost"
+	lossNext = "on the host of {at}, then on the others and the switches between them, look for errors and drops: ip -s link"
+)
+
+// sumLoss finds loss that the few pings on one path of a large cluster cannot show. It judges the sum of all paths of a
+// daemon.
+func sumLoss(lines []Line) {
+	sums := map[string]ping.Path{}
+	for _, l := range lines {
+		if l.Sent < ping.Counted && l.Lost < l.Sent {
+			for _, name := range []string{l.From, l.To} {
+				sums[name] = ping.Path{Sent: sums[name].Sent + l.Sent, Answered: sums[name].Answered + l.Sent - l.Lost}
+			}
+		}
+	}
+	for i := range lines {
+		l := &lines[i]
+		if from, to := sums[l.From], sums[l.To]; l.Verdict == OK && l.Lost > 0 && (isLossy(&from) || isLossy(&to)) {
+			l.find(Warning, cause{of: l.From, at: l.To, text: lossText, next: lossNext})
+		}
+	}
+}
+
+// isStarved reports whether a daemon gets too little processor time.
+func (d Daemon) isStarved() bool { return d.status != nil && d.status.Host.Starved }
+
+// isOverloaded reports whether a missing daemon is heard, but has slowed down.
+func (d *Daemon) isOverloaded(name string) bool {
+	return d != nil && d.status != nil &&
+		slices.ContainsFunc(d.status.Missing, func(m admin.Member) bool { return m.Name == name && m.Overloaded })
+}
+
+// blameOverload replaces the advice about lost pings, and about silent daemons that are heard, if a daemon on the path
+// is overloaded. Late answers then say nothing about the network.
+func blameOverload(lines []Line, byName map[string]*Daemon) {
+	starved := func(name string) bool { return byName[name] != nil && byName[name].isStarved() }
+	for i := range lines {
+		l := &lines[i]
+		late := l.cause.text == lossText
+		if l.Verdict == Failure && l.Lost == l.Sent {
+			p := pathTo(byName[l.From], l.To)
+			late = p != nil && p.Name == "" && p.Heard && p.Ignored == "" && (p.Fault == "" || p.Fault == transport.FaultPort)
+		}
+		if late && (starved(l.From) || starved(l.To) || byName[l.From].isOverloaded(l.To)) {
+			l.find(l.Verdict, cause{of: l.From, at: l.To, next: moreProcessor + ". Then test again",
+				text: "{at} did not answer {of} in time, probably because of too little processor time"})
+		}
+	}
+}
 
 // blameLoss gives the blame for lost pings to the daemon with more lossy paths. A lost ping does not show the
 // direction.
@@ -207,7 +258,7 @@ func judge(from *Daemon, p, back *ping.Path) Line {
 		return l.find(Failure, c)
 	case isLossy(p):
 		c.text = lossText
-		c.next = "on the host of {at}, then on the others and the switches between them, look for errors and drops: ip -s link"
+		c.next = lossNext
 		return l.find(Warning, c)
 	case p.Out > 0 && p.Out < ping.Tried(p.MTU):
 		return l.find(Warning, judgeSize(c, p, back))

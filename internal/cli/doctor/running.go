@@ -18,6 +18,7 @@ import (
 	"evensong/internal/admin/ping"
 	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
+	"evensong/internal/proto/evs"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -31,16 +32,23 @@ var (
 )
 
 // Running makes all daemons measure, through a running one. If the membership changes meanwhile, or updates are
-// waiting, they measure again.
+// waiting, they measure again, unless they are overloaded.
 func Running(ctx context.Context, r monitor.Reach) ([]Daemon, error) {
 	t, err := r.One(ctx, true)
 	if err != nil {
 		return nil, early(err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*(r.Timeout+ping.FaultTime))
+	first, cancel := r.Limit(ctx)
+	defer cancel()
+	m, err := t.Client.Members(first)
+	if err != nil {
+		return nil, early(err)
+	}
+	turns := time.Duration(admin.Turns(len(m.Members) + len(m.Missing)))
+	ctx, cancel = context.WithTimeout(ctx, 2*turns*(r.Timeout+ping.FaultTime))
 	defer cancel()
 	out, err := running(ctx, t.Client)
-	if err == nil && slices.ContainsFunc(out, func(d Daemon) bool {
+	if err == nil && !slices.ContainsFunc(out, Daemon.isStarved) && slices.ContainsFunc(out, func(d Daemon) bool {
 		s := d.status
 		return s != nil && (d.Error != "" || !s.Data.Commits && len(s.Data.Voters) > 0 && len(s.Missing) == 0)
 	}) {
@@ -136,18 +144,29 @@ func Write(w io.Writer, daemons []Daemon, asJSON bool) error {
 	} else if no := writeTable(w, r.Paths); no != nil {
 		return no
 	}
-	for _, c := range causes(r.Paths) {
-		c.of, c.at = others(c.of, daemons), others(c.at, daemons)
+	if sent := leastSent(r.Paths); sent < ping.Counted {
+		fmt.Fprintf(w, "loss is a sample: with %d daemons, a path gets only %d pings\n", len(daemons), sent)
+	}
+	for _, c := range causes(r.Paths, len(daemons)) {
 		text, next := c.render()
 		fmt.Fprintf(w, "\n%s\n  %s\n", text, next)
 	}
 	for _, f := range r.Hosts {
-		fmt.Fprintf(w, "\n%s: %s\n  %s\n", f.Daemon, f.Text, f.Next)
+		fmt.Fprintf(w, "\n%s: %s\n  %s\n", some(f.Daemon), f.Text, f.Next)
 	}
 	if mute != nil {
-		fmt.Fprintf(w, "\nno measurement by %s: %s\n  see why: evensong explain\n", strings.Join(mute, ", "), why)
+		fmt.Fprintf(w, "\nno measurement by %s: %s\n  see why: evensong explain\n", evs.Some(mute, ", "), why)
 	}
 	return err
+}
+
+// leastSent returns the lowest number of pings on a path.
+func leastSent(paths []Line) int {
+	least := ping.Counted
+	for _, l := range paths {
+		least = min(least, l.Sent)
+	}
+	return least
 }
 
 // writeTable prints a line for each path. If there are many, it prints those with a finding, up to a limit.
@@ -186,42 +205,4 @@ func writeTable(w io.Writer, paths []Line) error {
 		fmt.Fprintf(w, "%d more paths are ok\n", fine)
 	}
 	return err
-}
-
-// causes returns the faults of paths, each once.
-func causes(paths []Line) (out []cause) {
-	for _, l := range paths {
-		if l.Text != "" && !slices.Contains(out, l.cause) {
-			out = append(out, l.cause)
-		}
-	}
-	out = merge(out, func(c *cause) *string { return &c.of }, func(c *cause) *string { return &c.at })
-	return merge(out, func(c *cause) *string { return &c.at }, func(c *cause) *string { return &c.of })
-}
-
-// others shortens a long list of all daemons except one.
-func others(names string, daemons []Daemon) string {
-	if n := strings.Count(names, ", ") + 1; n > 4 && n == len(daemons)-1 {
-		return "all others"
-	}
-	return names
-}
-
-// merge joins causes that differ only in one name. name returns that one, and same the other.
-func merge(causes []cause, name, same func(*cause) *string) (out []cause) {
-	for _, c := range causes {
-		i := slices.IndexFunc(out, func(o cause) bool { return o.text == c.text && o.next == c.next && *same(&o) == *same(&c) })
-		if i < 0 {
-			out = append(out, c)
-			continue
-		}
-		if out[i].from != c.from {
-			out[i].from = ""
-		}
-		if out[i].to != c.to {
-			out[i].to = ""
-		}
-		*name(&out[i]) += ", " + *name(&c)
-	}
-	return out
 }

@@ -10,10 +10,10 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"sync"
 	"text/tabwriter"
 	"time"
 
+	"evensong/internal/admin"
 	"evensong/internal/admin/history"
 	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
@@ -22,6 +22,9 @@ import (
 
 // timeFormat shows the order of events.
 const timeFormat = "2006-01-02 15:04:05.000"
+
+// mostErrors is the number of daemons without an answer whose errors the command prints.
+const mostErrors = 5
 
 // Choice selects events.
 type Choice struct {
@@ -120,21 +123,21 @@ func ask(ctx context.Context, r monitor.Reach, c Choice) (hs []history.History, 
 	}
 	pages := make([]history.Page, len(targets))
 	errs := make([]error, len(targets))
-	var all sync.WaitGroup
-	for i, t := range targets {
-		all.Go(func() {
-			limited, cancel := r.Limit(ctx)
-			defer cancel()
-			pages[i], errs[i] = t.Client.Events(limited, history.Query{Limit: c.Limit, Group: c.Group, About: c.about})
-		})
-	}
-	all.Wait()
+	admin.Each(len(targets), func(i int) {
+		limited, cancel := r.Limit(ctx)
+		defer cancel()
+		pages[i], errs[i] = targets[i].Client.Events(limited, history.Query{Limit: c.Limit, Group: c.Group, About: c.about})
+	})
 	for i, p := range pages {
 		if errs[i] == nil {
 			hs = append(hs, history.History{Daemon: p.Daemon, Events: p.Events})
 		} else if slices.ContainsFunc(errs[:i], func(err error) bool { return err != nil && err.Error() == errs[i].Error() }) {
 			errs[i] = nil // several daemons refuse for one reason
 		}
+	}
+	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+	if n := len(errs) - mostErrors; n > 1 {
+		errs = append(errs[:mostErrors], fmt.Errorf("%d more daemons did not answer", n))
 	}
 	return hs, monitor.Refusal(errors.Join(errs...))
 }

@@ -8,13 +8,22 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
 	"evensong/internal/admin"
 	"evensong/internal/admin/history"
 	"evensong/internal/cli"
+	"evensong/internal/cli/amount"
 	"evensong/internal/cli/monitor"
+	"evensong/internal/proto/evs"
+)
+
+// The text about a change in a large cluster has at most so many causes of one kind, and so many events for each.
+const (
+	mostCauses   = 5
+	mostEvidence = 10
 )
 
 // Explanation has the causes of a change.
@@ -129,7 +138,12 @@ func (x *Explanation) write(w io.Writer) error {
 		name = "group " + x.Change.Group
 	}
 	print("%s at %s: %s", name, x.Change.Time.Local().Format(timeFormat), x.Change.Text)
+	count, omitted := map[string]int{}, map[string][]string{} // by kind
 	for _, c := range x.Causes {
+		if count[c.Kind]++; count[c.Kind] > mostCauses {
+			omitted[c.Kind] = append(omitted[c.Kind], c.Daemons...)
+			continue
+		}
 		sure := "probable: "
 		if c.Certain {
 			sure = "certain: "
@@ -137,12 +151,18 @@ func (x *Explanation) write(w io.Writer) error {
 			sure = ""
 		}
 		print("%s%s", sure, c.Text)
-		for _, e := range c.Evidence {
+		for _, e := range c.Evidence[:min(len(c.Evidence), mostEvidence)] {
 			print("  %s  %s  %s", e.Time.Local().Format(timeFormat), e.Daemon, e.Text)
+		}
+		if n := len(c.Evidence) - mostEvidence; n > 0 {
+			print("  and %s; -o json shows all", amount.Of(n, "more event"))
 		}
 		if c.Advice != "" {
 			print("to do: %s", c.Advice)
 		}
+	}
+	for _, kind := range slices.Sorted(maps.Keys(omitted)) {
+		print("the cause %q also applies to %s; -o json shows all", kind, evs.Some(omitted[kind], " "))
 	}
 	if _, err := io.WriteString(w, b.String()); err != nil || x.Before == nil {
 		return err

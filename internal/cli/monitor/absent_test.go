@@ -36,10 +36,10 @@ func TestStatusNamesAbsentDaemons(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, b.String())
 		}
 	}
-	if got, want := remark(s, time.Time{}), "missing c d; a: its configured address is not an address of its machine; b: different configuration file; e: excluded; e: different configuration file"; got != want {
+	if got, want := remark(s, time.Time{}, listAll), "missing c d; a: its configured address is not an address of its machine; b: different configuration file; e: excluded; e: different configuration file"; got != want {
 		t.Errorf("note %q, want %q", got, want)
 	}
-	if got := remark(&admin.Status{Name: "a", Members: []admin.Member{{Name: "a"}}}, time.Time{}); got != "" {
+	if got := remark(&admin.Status{Name: "a", Members: []admin.Member{{Name: "a"}}}, time.Time{}, listAll); got != "" {
 		t.Errorf("note of a daemon that is well: %q", got)
 	}
 }
@@ -81,7 +81,7 @@ func TestStatusTellsOfTheGroupAddress(t *testing.T) {
 			"239.1.2.3:4803 does not reach all daemons; the daemon sends each packet to every daemon separately (missing b c); 12 datagrams", "239.1.2.3:4803 does not reach b c"},
 	} {
 		s := &admin.Status{Name: "a", GroupAddress: x.g, Packets: admin.Packets{DatagramsToGroup: 12}}
-		if got := remark(s, time.Time{}); got != x.remark {
+		if got := remark(s, time.Time{}, listAll); got != x.remark {
 			t.Errorf("remark %q, want %q", got, x.remark)
 		}
 		var out strings.Builder

@@ -29,7 +29,7 @@ func TestStatusFeatures(t *testing.T) {
 `; !strings.Contains(b.String(), want) {
 		t.Errorf("want\n%sin\n%s", want, b.String())
 	}
-	if got, want := remark(s, time.Time{}), "older release on b c"; got != want {
+	if got, want := remark(s, time.Time{}, listAll), "older release on b c"; got != want {
 		t.Errorf("note %q, want %q", got, want)
 	}
 	b.Reset()

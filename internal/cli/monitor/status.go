@@ -11,13 +11,13 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"evensong/internal/admin"
 	"evensong/internal/admin/history"
 	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/path"
 	"evensong/internal/server/config"
 )
@@ -55,26 +55,23 @@ type Watcher struct {
 // NewWatcher returns a watcher without earlier reports.
 func NewWatcher(r Reach) *Watcher { return &Watcher{reach: r, last: map[string]*Report{}} }
 
-// Ask sends a request to all daemons at once. Reports are in the order of the targets.
+// Ask sends a request to all daemons. Reports are in the order of the targets.
 func (w *Watcher) Ask(ctx context.Context, ts []Target) []*Report {
 	out := make([]*Report, len(ts))
-	var wg sync.WaitGroup
-	for i, t := range ts {
-		wg.Go(func() {
-			c, cancel := w.reach.Limit(ctx)
-			defer cancel()
-			r := &Report{Daemon: t.Name, At: t.Client.Address()}
-			s, err := t.Client.Status(c)
-			r.when = time.Now()
-			if err != nil {
-				r.err, r.Error = err, err.Error()
-			} else {
-				r.Daemon, r.Status = s.Name, &s
-			}
-			out[i] = r
-		})
-	}
-	wg.Wait()
+	admin.Each(len(ts), func(i int) {
+		t := ts[i]
+		c, cancel := w.reach.Limit(ctx)
+		defer cancel()
+		r := &Report{Daemon: t.Name, At: t.Client.Address()}
+		s, err := t.Client.Status(c)
+		r.when = time.Now()
+		if err != nil {
+			r.err, r.Error = err, err.Error()
+		} else {
+			r.Daemon, r.Status = s.Name, &s
+		}
+		out[i] = r
+	})
 	w.compare(out)
 	return out
 }
@@ -117,7 +114,7 @@ func failed(rs []*Report) error {
 		return exit(errs[0])
 	}
 	// The reports say why. A refusal decides the exit status.
-	err := fmt.Errorf("%d of %s did not answer: %s", len(errs), amount.Of(len(rs), "daemon"), strings.Join(silent, ", "))
+	err := fmt.Errorf("%d of %s did not answer: %s", len(errs), amount.Of(len(rs), "daemon"), evs.Some(silent, ", "))
 	if e, ok := errors.AsType[*cli.ExitError](exit(errors.Join(errs...))); ok {
 		return cli.Exit(e.Code, err)
 	}
@@ -180,7 +177,7 @@ func (w *Watcher) look(ctx context.Context) ([]*Report, error) {
 	return rs, nil
 }
 
-// besideTime is the timeout for daemons that the user has not named.
+// besideTime is the timeout for daemons that the user has not named. It grows with the time of a rotation.
 const besideTime = time.Second
 
 // beside adds the other daemons' answers to the report of one. Their errors are not errors of the command.
@@ -198,7 +195,7 @@ func (w *Watcher) beside(ctx context.Context, t Target, r *Report) {
 		}
 	}
 	brief := Watcher{reach: w.reach, last: w.last}
-	brief.reach.Timeout = besideTime
+	brief.reach.Timeout = besideTime * time.Duration(1+len(others)/(2*admin.AtOnce))
 	self := *r
 	r.Cluster = append([]*Report{&self}, brief.Ask(ctx, others)...)
 	slices.SortFunc(r.Cluster, func(a, b *Report) int { return strings.Compare(a.Daemon, b.Daemon) })
@@ -261,12 +258,34 @@ func familiar(state string, by map[string]string) string {
 }
 
 // remark returns the warnings about a daemon in one line.
-func remark(s *admin.Status, now time.Time) string { return strings.Join(warnings(s, now), "; ") }
+func remark(s *admin.Status, now time.Time, list lister) string {
+	return strings.Join(warnings(s, now, list), "; ")
+}
+
+// A lister joins the names of daemons: listAll for pipes, listSome for a summary.
+type lister func(names []string) string
+
+func listAll(names []string) string  { return strings.Join(names, " ") }
+func listSome(names []string) string { return evs.Some(names, " ") }
+
+// overloadText says that a daemon is overloaded, or waits longer for overloaded ones. Otherwise it is empty.
+func overloadText(h *admin.HostState) string {
+	switch {
+	case h.Starved:
+		return "too little processor time; give the daemon more"
+	case h.Slowdown > 1:
+		return "daemons answer late, so timers are longer; if this lasts, they have too little processor time"
+	}
+	return ""
+}
 
 // warnings returns the troubles of a daemon, each in a few words.
-func warnings(s *admin.Status, now time.Time) (parts []string) {
+func warnings(s *admin.Status, now time.Time, list lister) (parts []string) {
 	if s.NotReady != "" {
 		parts = append(parts, s.NotReady)
+	}
+	if text := overloadText(&s.Host); text != "" {
+		parts = append(parts, text)
 	}
 	if s.Data.Disk != "" {
 		parts = append(parts, s.Data.Disk)
@@ -278,20 +297,26 @@ func warnings(s *admin.Status, now time.Time) (parts []string) {
 		parts = append(parts, fmt.Sprintf("partitioned, component %d for %v", p.Component, p.Remaining))
 	}
 	if _, missing := cutOff(s); len(missing) > 0 {
-		parts = append(parts, "missing "+names(missing))
+		parts = append(parts, "missing "+list(namesOf(missing)))
 	}
-	for _, list := range [][]admin.Member{s.Members, s.Missing, s.Others} {
-		for _, x := range list {
-			for _, note := range memberNotes(&x) {
-				parts = append(parts, x.Name+": "+note)
-			}
+	var each, merged notes
+	for _, x := range slices.Concat(s.Members, s.Missing, s.Others) {
+		for _, text := range memberNotes(&x) {
+			each = append(each, note{[]string{x.Name}, ": " + text})
+			merged.add(x.Name, ": "+text)
 		}
 	}
+	if len(each) > mostNotes {
+		each = merged
+	}
+	for _, n := range each {
+		parts = append(parts, list(n.names)+n.text)
+	}
 	if older := admin.OlderMembers(s.Features); len(older) > 0 {
-		parts = append(parts, "older release on "+strings.Join(older, " "))
+		parts = append(parts, "older release on "+list(older))
 	}
 	if g := s.GroupAddress; g != nil && len(g.Missing) > 0 && g.Reason != path.ReachAsked.String() {
-		parts = append(parts, g.Address+" does not reach "+strings.Join(g.Missing, " "))
+		parts = append(parts, g.Address+" does not reach "+list(g.Missing))
 	}
 	if s.Slow.Daemon != "" {
 		parts = append(parts, "waiting for daemon "+s.Slow.Daemon)
@@ -416,7 +441,7 @@ func writeMembership(row rowFunc, s *admin.Status) {
 	if used := usedFeatures(s.Features); used != "" {
 		row("features", "%s", used)
 	}
-	writeMemberTroubles(row, s)
+	writeMemberTroubles(row, s, listAll)
 	for i, c := range s.Changes {
 		if i == 3 {
 			break
@@ -430,16 +455,19 @@ func writeMembership(row rowFunc, s *admin.Status) {
 }
 
 // writeMemberTroubles prints the daemons that are missing, or need an operator for another reason.
-func writeMemberTroubles(row rowFunc, s *admin.Status) {
+func writeMemberTroubles(row rowFunc, s *admin.Status, list lister) {
+	if text := overloadText(&s.Host); text != "" {
+		row("overload", "%s", text)
+	}
 	for i, line := range olderRelease(s.Features) {
 		row([]string{"older release", ""}[min(i, 1)], "%s", line)
 	}
 	cut, missing := cutOff(s)
 	if len(cut) > 0 {
-		row("partitioned", "%s, by the partition below", names(cut))
+		row("partitioned", "%s, by the partition below", list(namesOf(cut)))
 	}
 	if len(missing) > 0 {
-		row("missing", "%s; start them, or read their logs. See: evensong help troubleshooting", names(missing))
+		writeMissing(row, s, missing, list)
 		if n := s.Packets.Ignored["sealed"] + s.Packets.Ignored["unsealed"] + s.Packets.Ignored["key"]; n > 0 {
 			row("", "%s ignored: only one side has a ClusterKeyFile, or the keys differ; the log names the sender", amount.Of(n, "datagram"))
 		}
@@ -456,6 +484,28 @@ func writeMemberTroubles(row rowFunc, s *admin.Status) {
 	}
 	for _, text := range differing(s.Members, s.Missing, s.Others) {
 		row("differs", "%s", text)
+	}
+}
+
+// writeMissing prints the missing daemons. Under overload they probably run, so it does not advise to start them.
+func writeMissing(row rowFunc, s *admin.Status, missing []admin.Member, list lister) {
+	var heard, silent []string
+	for _, m := range missing {
+		if m.Overloaded {
+			heard = append(heard, m.Name)
+		} else {
+			silent = append(silent, m.Name)
+		}
+	}
+	if len(heard) > 0 {
+		row("missing", "%s; heard lately, but probably with too little processor time", list(heard))
+	}
+	switch {
+	case len(silent) == 0:
+	case s.Host.Starved:
+		row("missing", "%s; the overload can be the cause", list(silent))
+	default:
+		row("missing", "%s; start them, or read their logs. See: evensong help troubleshooting", list(silent))
 	}
 }
 
@@ -522,6 +572,11 @@ func writeSlow(row rowFunc, slow admin.Slow) {
 func writeHost(row rowFunc, s *admin.Status) {
 	row("host", "stalls %d (longest %v), log lines lost %d, store errors %d, process %d, CPU %v, goroutines %d, heap %d MiB", s.Host.Stalls, s.Host.LongestStall,
 		s.Host.LogLines, s.Host.StoreErrors, s.Host.PID, s.Host.CPU, s.Host.Goroutines, s.Host.HeapBytes>>20)
+	if h := &s.Host; h.FixedTimers {
+		row("timers", "token timeout %v; the file sets timers, so they do not stretch", h.TokenTimeout)
+	} else if h.TokenTimeout > 0 {
+		row("timers", "token timeout %v", h.TokenTimeout)
+	}
 	if n := s.Host.MemoryLimit; n > 0 {
 		row("memory", "at most %d MiB (%s)", n>>20, s.Host.MemoryLimitBy)
 	}
@@ -541,12 +596,13 @@ func writeOperations(row rowFunc, s *admin.Status) {
 }
 
 // names lists daemons.
-func names(ms []admin.Member) string {
-	var out []string
+func names(ms []admin.Member) string { return listAll(namesOf(ms)) }
+
+func namesOf(ms []admin.Member) (out []string) {
 	for _, m := range ms {
 		out = append(out, m.Name)
 	}
-	return strings.Join(out, " ")
+	return out
 }
 
 func permitted(yes bool) string {

@@ -3,6 +3,7 @@
 package monitor
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -21,6 +22,8 @@ const (
 	listColumns  = 30 // a longer list of daemons becomes a number
 	voterColumns = 16 // the same for complete voters
 	overviewRows = 6  // daemons in a table, unless more have troubles
+	troubleRows  = 16 // daemons in a table at most
+	mostNotes    = 8  // different notes about daemons
 	moreHint     = "All fields: evensong status -v"
 )
 
@@ -38,7 +41,7 @@ func writeSummary(w io.Writer, columns int, r *Report) error {
 	if s.Primary == "no" {
 		row("primary", "%s", primaryText(s.Primary, s.PrimaryReason))
 	}
-	writeMemberTroubles(row, s)
+	writeMemberTroubles(row, s, listSome)
 	writeDataSummary(row, &s.Data)
 	row("clients", "%d at this daemon; %s in the cluster", s.Clients.Sessions, amount.Of(s.Clients.Groups, "group"))
 	if d := r.Delta; d != nil {
@@ -48,9 +51,7 @@ func writeSummary(w io.Writer, columns int, r *Report) error {
 	if len(s.Changes) > 0 {
 		row("last change", "%s", lastChange(s, columns-keyColumns))
 	}
-	for _, n := range notesOfOthers(r) {
-		writeFolded(t, columns, n.names+n.text)
-	}
+	notesOfOthers(r).writeSome(t, columns)
 	fmt.Fprintln(t, moreHint)
 	return t.Flush()
 }
@@ -147,7 +148,7 @@ func mishaps(s *admin.Status) (list []string) {
 
 // notesOfOthers returns the troubles of the other daemons that the summary of this daemon does not have.
 func notesOfOthers(r *Report) (all notes) {
-	known := warnings(r.Status, r.when)
+	known := warnings(r.Status, r.when, listSome)
 	for _, other := range r.Cluster {
 		s := other.Status
 		if s == nil {
@@ -156,7 +157,7 @@ func notesOfOthers(r *Report) (all notes) {
 			}
 			continue
 		}
-		parts := slices.DeleteFunc(warnings(s, other.when), func(w string) bool { return slices.Contains(known, w) })
+		parts := slices.DeleteFunc(warnings(s, other.when, listSome), func(w string) bool { return slices.Contains(known, w) })
 		if s.Version != r.Status.Version {
 			parts = append(parts, "version "+s.Version)
 		}
@@ -202,22 +203,19 @@ func listOrCount(names []string, noun string) string {
 
 // writeOverview prints a table of several daemons, and their versions. Each membership adds its data and last change.
 func (o Output) writeOverview(w io.Writer, rs []*Report) error {
-	shown := rs
-	if len(rs) > overviewRows && !o.rates {
-		shown = nil
-		for _, r := range rs {
-			if len(shown) < overviewRows-1 || r.Status == nil || remark(r.Status, r.when) != "" {
-				shown = append(shown, r)
-			}
-		}
+	all := notesOf(rs, listSome)
+	shown, rest := rs, []*Report(nil)
+	if len(rs) > troubleRows || len(rs) > overviewRows && !o.rates {
+		shown, rest = exceptions(rs, all)
 	}
-	if err := o.writeTable(w, shown); err != nil {
+	if err := o.writeRows(w, shown); err != nil {
 		return err
 	}
 	t := newTable(w)
-	if n := len(rs) - len(shown); n > 0 {
-		fmt.Fprintf(t, "and %d more, all ready\n", n)
+	if len(rest) > 0 {
+		fmt.Fprintf(t, "and %d more, %s\n", len(rest), statesText(rest))
 	}
+	all.writeSome(t, o.columns())
 	row := rowsOf(t, o.columns())
 	if text := versions(rs); text != "" {
 		row("version", "%s", text)
@@ -225,7 +223,7 @@ func (o Output) writeOverview(w io.Writer, rs []*Report) error {
 	told := map[string]bool{}
 	for _, r := range rs {
 		s := r.Status
-		if s == nil || told[s.Ring] {
+		if s == nil || told[s.Ring] || len(told) == overviewRows {
 			continue
 		}
 		told[s.Ring] = true
@@ -239,6 +237,54 @@ func (o Output) writeOverview(w io.Writer, rs []*Report) error {
 	return t.Flush()
 }
 
+// exceptions returns the daemons for the table of an overview, and the others. The table has the first daemons, and
+// those with a note that most daemons do not share.
+func exceptions(rs []*Report, all notes) (shown, rest []*Report) {
+	odd := map[string]bool{}
+	for _, n := range all {
+		for _, name := range n.names {
+			odd[name] = 2*len(n.names) <= len(rs)
+		}
+	}
+	for _, r := range rs {
+		if len(shown) < overviewRows-1 || len(shown) < troubleRows && odd[cmp.Or(r.Daemon, r.At)] {
+			shown = append(shown, r)
+		} else {
+			rest = append(rest, r)
+		}
+	}
+	return shown, rest
+}
+
+// statesText counts daemons by their state.
+func statesText(rs []*Report) string {
+	by := map[string]uint64{}
+	for _, r := range rs {
+		if r.Status == nil {
+			by["no answer"]++
+		} else {
+			by[state(r.Status)]++
+		}
+	}
+	if by["ready"] == uint64(len(rs)) {
+		return "all ready"
+	}
+	return counts(by)
+}
+
+// writeSome prints the notes for a summary. Beyond mostNotes, it only names the daemons.
+func (n notes) writeSome(w io.Writer, columns int) {
+	shown := n[:min(len(n), mostNotes)]
+	shown.write(w, columns, listSome)
+	var rest []string
+	for _, x := range n[len(shown):] {
+		rest = append(rest, x.names...)
+	}
+	if len(rest) > 0 {
+		writeFolded(w, columns, listSome(rest)+": further troubles; see: evensong status --all | less")
+	}
+}
+
 // versions returns the version of the daemons. If they have several, it names the daemons of each.
 func versions(rs []*Report) string {
 	by := map[string][]string{}
@@ -250,7 +296,7 @@ func versions(rs []*Report) string {
 	list := slices.Sorted(maps.Keys(by))
 	for i, v := range list {
 		if len(list) > 1 {
-			list[i] += " at " + strings.Join(by[v], " ")
+			list[i] += " at " + listSome(by[v])
 		}
 	}
 	return strings.Join(list, "; ")

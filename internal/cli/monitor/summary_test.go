@@ -137,3 +137,40 @@ func TestSummaryShowsTroubles(t *testing.T) {
 		t.Errorf("a silent daemon is not in both\n%s%s", one, all)
 	}
 }
+
+// A trouble that 128 daemons share is one note. Exceptions have their names, and a pipe gets every daemon.
+func TestSummaryOfLargeCluster(t *testing.T) {
+	rs := healthy(128, "d%03d")
+	for i, r := range rs {
+		s := r.Status
+		s.Members, s.Missing = s.Members[:100], s.Members[100:]
+		if i >= 100 {
+			r.Status, r.Error = nil, "daemon "+r.Daemon+" is not connected"
+		}
+	}
+	rs[77].Status.Host.Starved = true
+	one, all := onTerminal(t, rs)
+	for _, text := range []string{one, all} {
+		if strings.Count(text, "\n") > 32 || !strings.Contains(text, "d077: too little processor time") || !strings.Contains(text, "d100") {
+			t.Errorf("want a short text with d077 and d100:\n%s", text)
+		}
+	}
+	for _, r := range rs[:100] {
+		r.Status.Host.Starved = true
+	}
+	one, all = onTerminal(t, rs)
+	for _, text := range []string{one, all} {
+		if strings.Count(text, "\n") > 32 || strings.Count(text, "too little") != 1 || strings.Contains(text, "start them") {
+			t.Errorf("want a short text that names the overload once:\n%s", text)
+		}
+	}
+	var piped strings.Builder
+	if err := (Output{}).writeReports(&piped, rs); err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range rs {
+		if !strings.Contains(piped.String(), "\n"+r.Daemon+"  ") {
+			t.Errorf("a pipe gets no line for %s", r.Daemon)
+		}
+	}
+}

@@ -27,6 +27,15 @@ func (t table) Write(p []byte) (int, error) { return termsafe.Writer(t.Writer).W
 // writeTable prints a line for each daemon, and remarks below the table. With names of 19 characters, the longest that
 // daemons have, the table fits usualColumns.
 func (o Output) writeTable(w io.Writer, rs []*Report) error {
+	if err := o.writeRows(w, rs); err != nil {
+		return err
+	}
+	notesOf(rs, listAll).write(w, o.columns(), listAll)
+	return nil
+}
+
+// writeRows prints a line for each daemon.
+func (o Output) writeRows(w io.Writer, rs []*Report) error {
 	t := newTable(w)
 	row := func(name, state, up, clients, messages, speed, retransmitted string) {
 		if o.rates {
@@ -35,12 +44,10 @@ func (o Output) writeTable(w io.Writer, rs []*Report) error {
 		fmt.Fprintln(t, strings.Join([]string{name, state, up, clients, messages, retransmitted}, "\t"))
 	}
 	row("DAEMON", "STATE", "UP", "CLIENTS", "MESSAGES", "PER SEC", "RETRANSMITS")
-	var all notes
 	for _, r := range rs {
 		s, name := r.Status, cmp.Or(r.Daemon, r.At)
 		if s == nil {
 			row(name, "no answer", "-", "-", "-", "-", "-")
-			all.add(silence(r))
 			continue
 		}
 		speed := "-"
@@ -49,35 +56,53 @@ func (o Output) writeTable(w io.Writer, rs []*Report) error {
 		}
 		row(s.Name, state(s), age(s.Uptime), short(uint64(s.Clients.Sessions)), short(s.Order.DeliveredMessages), speed,
 			short(s.Packets.Retransmitted))
+	}
+	return t.Flush()
+}
+
+// notesOf returns the remarks about daemons.
+func notesOf(rs []*Report, list lister) (all notes) {
+	for _, r := range rs {
+		s := r.Status
+		if s == nil {
+			all.add(silence(r))
+			continue
+		}
 		rest := *s // missing daemons have lines of their own
 		rest.Missing = slices.DeleteFunc(slices.Clone(s.Missing), func(m admin.Member) bool {
 			return slices.ContainsFunc(rs, func(r *Report) bool { return r.Daemon == m.Name && r.Status == nil })
 		})
-		if text := remark(&rest, r.when); text != "" {
-			all.add(name, ": "+text)
+		if text := remark(&rest, r.when, list); text != "" {
+			all.add(cmp.Or(r.Daemon, r.At), ": "+text)
 		}
 	}
-	if err := t.Flush(); err != nil {
-		return err
-	}
-	for _, n := range all {
-		writeFolded(w, o.columns(), n.names+n.text)
-	}
-	return nil
+	return all
 }
 
 // notes are lines below a table.
-type notes []struct{ names, text string }
+type notes []note
+
+// note is a text about daemons. It follows their names.
+type note struct {
+	names []string
+	text  string
+}
+
+func (n notes) write(w io.Writer, columns int, list lister) {
+	for _, x := range n {
+		writeFolded(w, columns, list(x.names)+x.text)
+	}
+}
 
 // add adds a note about a daemon. If another daemon has the same note, both share a line.
 func (n *notes) add(name, text string) {
 	for i := range *n {
 		if x := &(*n)[i]; x.text == text && text[0] == ':' { // and not a sentence about one daemon
-			x.names += " " + name
+			x.names = append(x.names, name)
 			return
 		}
 	}
-	*n = append(*n, struct{ names, text string }{name, text})
+	*n = append(*n, note{[]string{name}, text})
 }
 
 // silence returns the name of a daemon and, as the rest of a sentence, the reason for its silence.

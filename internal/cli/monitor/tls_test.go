@@ -50,7 +50,7 @@ func TestStatusTLS(t *testing.T) {
 		if got != x.row {
 			t.Errorf("%+v, %v left:\n got  %q\n want %q", x.tls, x.left, got, x.row)
 		}
-		if got := remark(s, now); got != x.remark {
+		if got := remark(s, now, listAll); got != x.remark {
 			t.Errorf("%+v, %v left: remark %q, want %q", x.tls, x.left, got, x.remark)
 		}
 	}

@@ -4,6 +4,7 @@ package membership
 
 import (
 	"net/netip"
+	"time"
 
 	"evensong/internal/proto/evs"
 )
@@ -41,4 +42,30 @@ func (m *Machine) AddrOf(p evs.ProcID) netip.AddrPort {
 		return r.addr
 	}
 	return netip.AddrPort{}
+}
+
+// TokenTimeout returns the token timeout in force, which follows the number of daemons and the slowest one.
+func (m *Machine) TokenTimeout() time.Duration {
+	return time.Duration(float64(m.pace.Slowest) * m.pace.Wait)
+}
+
+// Overloaded returns the names of the other daemons that are heard, and whose timers overload has stretched.
+func (m *Machine) Overloaded(now time.Duration) (names []string) {
+	for _, s := range m.order {
+		r := m.rows[s]
+		if ms := millis(r.timeout); s != 0 && ms != m.timeoutMillis(0) && m.isMyTimeout(ms) && r.usable() &&
+			now-r.spokeAt <= m.windowOf(r) {
+			names = append(names, r.id.Name)
+		}
+	}
+	return names
+}
+
+// TokenTimeoutFor returns the default token timeout of so many daemons; zero if they are too few to stretch it.
+func TokenTimeoutFor(daemons int) time.Duration {
+	m := Machine{cfg: Config{}.WithDefaults(), crowd: daemons}
+	if t := m.sizedTimeout(); t > m.cfg.TokenTimeout {
+		return t
+	}
+	return 0
 }

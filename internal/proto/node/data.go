@@ -47,6 +47,8 @@ type dataFeed struct {
 	changed bool               // there may be inputs to hand over
 	queue   []dataserver.Input // inputs for the next Effects.Data
 
+	overload overload // for the text of the status
+
 	// The last InputStatus had these values.
 	reported bool // false before the first one
 	status   dataserver.Status

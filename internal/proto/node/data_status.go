@@ -4,6 +4,8 @@ package node
 
 import (
 	"cmp"
+	"slices"
+	"strings"
 	"time"
 
 	"evensong/internal/proto/dataserver"
@@ -41,7 +43,48 @@ func (m *Machine) DataStatus() dataserver.Status {
 		return dataserver.Status{Text: "this daemon has no list of voters, so it keeps no data; start all daemons " +
 			"with the same configuration file, or with --data-voters"}
 	}
-	return dataserver.Status{Text: cmp.Or(m.replica.WhyWaiting(), dataserver.Synchronizing)}
+	return dataserver.Status{Text: cmp.Or(m.overloadText(), m.replica.WhyWaiting(), dataserver.Synchronizing)}
+}
+
+// overloadLook is the time between two looks for overload.
+const overloadLook = 100 * time.Millisecond
+
+// overload has the signs of overload at the last look.
+type overload struct {
+	at      time.Duration // of the next look
+	starved bool          // this daemon gets too little processor time
+	others  []string      // daemons that are heard, and have slowed down
+}
+
+// watchOverload looks for overload, so that programs get a new status when it begins or ends.
+func (m *Machine) watchOverload(now time.Duration) {
+	o := &m.data.overload
+	if now < o.at {
+		return
+	}
+	starved, others := m.order.Membership().Starved(now), m.order.Membership().Overloaded(now)
+	if !m.data.status.Commits && (starved != o.starved || !slices.Equal(others, o.others)) {
+		m.data.changed = true
+	}
+	*o = overload{now + overloadLook, starved, others}
+}
+
+// overloadText says that overload keeps the voters apart. They probably run, so an operator must neither start them nor
+// recover the data. It is empty without overload, or if no voter is missing.
+func (m *Machine) overloadText() string {
+	const advice = "too little processor time; give the daemons more. Updates resume when the voters are connected"
+	o, absent := &m.data.overload, m.replica.Absent()
+	if undecided, _ := m.replica.Undecided(); len(absent) == 0 && undecided && m.replica.Few() {
+		absent = m.replica.Unconnected()
+	}
+	slow := slices.DeleteFunc(slices.Clone(absent), func(name string) bool { return !slices.Contains(o.others, name) })
+	switch {
+	case len(absent) > 0 && o.starved:
+		return "too few voters are connected (missing: " + strings.Join(absent, ", ") + "), and this daemon gets " + advice
+	case len(slow) > 0:
+		return "too few voters are connected; this daemon has heard " + strings.Join(slow, ", ") + ", probably with " + advice
+	}
+	return ""
 }
 
 // searchTime is how long an empty daemon looks for data at other daemons before its start counts as the first one.

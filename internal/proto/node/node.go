@@ -506,6 +506,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 	}
 	g.Reset()
 	m.tellDaemons(now, fx)
+	m.watchOverload(now)
 	if m.data.changed {
 		m.data.timer.commit(now, m.replica.Committed(), m.replica.Len())
 		m.checkMemory(now, fx)

@@ -29,21 +29,24 @@ type Change struct {
 
 // Status is a picture of the daemon for operators. Its size does not depend on how many clients and groups there are.
 type Status struct {
-	Me         evs.ProcID
-	Membership membership.State
-	GroupState groups.State
-	Conf       *evs.Configuration // nil before the first; must not be changed
-	Primary    evs.Primary        // as sessions see it; may differ from that of Conf during a change
-	Ballot     membership.Ballot  // how the primary decision of Conf was made; must not be changed
-	Ring       ring.Status        // zero before the first configuration
-	Stats      Stats
-	Groups     int
-	Stalled    int // clients whose input waits for the token
-	Waiting    int // bytes of clients that wait for the token
-	Peers      []membership.Peer
-	Slowdown   int            // factor by which overload has stretched this daemon's timers
-	Starved    bool           // its timers have lately run late again and again
-	Offers     []evs.Features // of the members of Conf
+	Me          evs.ProcID
+	Membership  membership.State
+	GroupState  groups.State
+	Conf        *evs.Configuration // nil before the first; must not be changed
+	Primary     evs.Primary        // as sessions see it; may differ from that of Conf during a change
+	Ballot      membership.Ballot  // how the primary decision of Conf was made; must not be changed
+	Ring        ring.Status        // zero before the first configuration
+	Stats       Stats
+	Groups      int
+	Stalled     int // clients whose input waits for the token
+	Waiting     int // bytes of clients that wait for the token
+	Peers       []membership.Peer
+	Slowdown    int            // factor by which overload has stretched this daemon's timers
+	Starved     bool           // its timers have lately run late again and again
+	Overloaded  []string       // other daemons that are heard, and have stretched their timers
+	Timeout     time.Duration  // token timeout in force
+	FixedTimers bool           // the file sets timers, so they do not stretch
+	Offers      []evs.Features // of the members of Conf
 	// TLSRequired: clients over TCP without TLS are refused.
 	TLSRequired bool
 	// Unstored and Unserved are the results of Machine.Unstored.
@@ -66,6 +69,8 @@ func (m *Machine) Status(now time.Duration) Status {
 		Changes: slices.Clone(m.changes), Peers: m.order.Membership().Peers(now),
 	}
 	s.Slowdown, s.Starved = m.order.Membership().Slowdown(), m.order.Membership().Starved(now)
+	s.Overloaded, s.Timeout = m.order.Membership().Overloaded(now), m.order.Membership().TokenTimeout()
+	s.FixedTimers = m.cfg.Membership.FixedTimers
 	s.Stats.Closed = make(map[session.Reason]uint64, len(m.stats.Closed))
 	for why, n := range m.stats.Closed {
 		s.Stats.Closed[why] = n
@@ -82,6 +87,11 @@ func (m *Machine) Status(now time.Duration) Status {
 	s.Unstored, s.Unserved = m.Unstored()
 	_, s.Nameless = m.order.Membership().Nameless()
 	return s
+}
+
+// Pace returns the token timeout in force, and whether the daemon gets too little processor time.
+func (m *Machine) Pace(now time.Duration) (tokenTimeout time.Duration, starved bool) {
+	return m.order.Membership().TokenTimeout(), m.order.Membership().Starved(now)
 }
 
 // Peers are the other daemons that have spoken lately.

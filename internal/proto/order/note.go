@@ -69,7 +69,7 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		if len(n.Gone) > 0 {
 			add("gone", names(n.Gone))
 		}
-		add("reason", membership.CausesText(n.Causes))
+		add("reason", causesText(n.Causes))
 	case membership.NoteDrop:
 		out.Text, out.Level = "membership packet ignored", evs.Debug
 		add("reason", n.Reason.String())
@@ -159,4 +159,15 @@ func names(ps []evs.ProcID) string {
 		b.WriteString(p.Name)
 	}
 	return b.String()
+}
+
+// causesText is membership.CausesText with short lists. The other attributes of the line name all daemons.
+func causesText(causes []membership.Cause) string {
+	parts := make([]string, len(causes))
+	for i, c := range causes {
+		if parts[i] = c.Reason.String(); len(c.Daemons) > 0 {
+			parts[i] += " (" + evs.Some(strings.Fields(names(c.Daemons)), " ") + ")"
+		}
+	}
+	return strings.Join(parts, "; ")
 }

@@ -196,6 +196,8 @@ func (o others) gone(ctx context.Context, name string) error {
 		return e
 	case !listed && !heard:
 		return &admin.Error{Code: admin.CodeNotFound, Text: fmt.Sprintf("there is no daemon %.64q", name), Next: "\"evensong members\" lists all daemons"}
+	case st.Starved || slices.Contains(st.Overloaded, name):
+		e.Next = "the daemons get too little processor time; give them more"
 	}
 	for _, change := range slices.Backward(st.Changes) {
 		for _, cause := range change.Causes {

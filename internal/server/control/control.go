@@ -74,6 +74,8 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 		Slow: admin.Slow{Sessions: st.slow}, TLS: tlsState(st.cfg.TLS, st.TLSRequired), Data: st.data,
 		Order: orderOf(&st), Packets: packetsOf(&st, c.host.Stats()), Clients: clientsOf(&st, c.host.Stats()), Host: c.process(&st.cfg),
 	}
+	out.Host.Starved, out.Host.Slowdown = st.Starved, st.Slowdown
+	out.Host.TokenTimeout, out.Host.FixedTimers = admin.Duration(st.Timeout), st.FixedTimers
 	if a.Level != nil {
 		out.LogLevel = levelName(a.Level.Level())
 	}
@@ -226,7 +228,9 @@ func (c *Control) absent(st *state, out *admin.Status) {
 	listed := c.expected(st)
 	for _, d := range listed {
 		if d.Name != "" && !here(d.Name) {
-			out.Missing = append(out.Missing, c.member(st, d.Name))
+			m := c.member(st, d.Name)
+			m.Overloaded = slices.Contains(st.Overloaded, d.Name)
+			out.Missing = append(out.Missing, m)
 		}
 	}
 	var known []string

@@ -159,6 +159,7 @@ func (c *core) performOne() {
 	if len(fx.Trace) > 0 && c.cfg.Trace != nil {
 		c.cfg.Trace(fx.Trace)
 	}
+	c.followPace()
 	if len(fx.Notes) > 0 {
 		before := c.history.recorded
 		if c.history.changes(c.m); c.history.recorded != before && c.cfg.Changed != nil {
@@ -188,6 +189,19 @@ func (c *core) performOne() {
 	if c.disk != nil {
 		c.disk.maybePersist()
 	}
+}
+
+// followPace gives the watchdog the token timeout in force, and records overload.
+func (c *core) followPace() {
+	m, ok := c.m.(*node.Machine)
+	if !ok {
+		return
+	}
+	timeout, starved := m.Pace(c.now)
+	if limit := int64(timeout / 2); limit != c.stall.Load() {
+		c.stall.Store(limit)
+	}
+	c.history.overload(starved)
 }
 
 func (c *core) note(level slog.Level, text string, attrs ...slog.Attr) {

@@ -37,6 +37,7 @@ type recorder struct {
 	token    time.Time // when the daemon last had the token of that ring
 	pass     uint64    // and how often that had been passed on
 	held     bool      // and whether the daemon had held it
+	starved  bool      // of the last event about overload
 
 	crowd   int // recent events of groups and clients; falls by one in each crowdPause
 	crowdAt time.Duration
@@ -156,13 +157,7 @@ func changeText(e *history.Event) string {
 }
 
 // some lists daemons, but not all of a large cluster: the event has a separate list.
-func some(names []string) string {
-	const most = 10
-	if len(names) <= most {
-		return strings.Join(names, " ")
-	}
-	return fmt.Sprintf("%s and %d others", strings.Join(names[:most-1], " "), len(names)-most+1)
-}
+func some(names []string) string { return evs.Some(names, " ") }
 
 // note records a note that belongs to the history.
 func (h *recorder) note(now time.Duration, n *evs.Note) {
@@ -270,6 +265,19 @@ func viewText(e *history.Event) string {
 // stall records that the process did not run.
 func (h *recorder) stall(d time.Duration) {
 	h.add(&history.Event{Kind: history.Stall, Seconds: d.Round(time.Millisecond).Seconds(), Text: "the daemon got no processor time for " + admin.Duration(d).String()})
+}
+
+// overload records that the daemon gets too little processor time, or enough again.
+func (h *recorder) overload(starved bool) {
+	if starved == h.starved {
+		return
+	}
+	h.starved = starved
+	e := &history.Event{Kind: history.Overload, Over: !starved, Text: "the daemon gets too little processor time"}
+	if e.Over {
+		e.Text = "the daemon gets enough processor time again"
+	}
+	h.add(e)
 }
 
 // damage records that the files of the replicated data are damaged.

@@ -160,8 +160,8 @@ type Config struct {
 	// StateDir is the directory in which the ring sequence number survives a crash. Empty means none.
 	StateDir string
 
-	// TokenTimeout is the machine's. The watchdog reports stalls longer than half of it. Zero means
-	// DefaultTokenTimeout.
+	// TokenTimeout is the machine's. The watchdog reports stalls longer than half of it, or of the timeout in force if
+	// the machine stretches it. Zero means DefaultTokenTimeout.
 	TokenTimeout time.Duration
 
 	// MaxProcs is the minimum of GOMAXPROCS while the host runs, for a host beside busy goroutines; AutoProcs chooses a
@@ -422,7 +422,7 @@ func (h *Host) run(l loop) {
 	c.dog = newWatchdog(func() time.Duration { return time.Duration(c.stall.Load()) }, &h.stats, func(d time.Duration) {
 		h.mail.post(func() {
 			c.history.stall(d)
-			c.note(slog.LevelWarn, "the daemon got no processor time", slog.Duration("for", d), slog.String("reason", "the process was paused, or the machine is overloaded; if this repeats, raise TokenTimeout"))
+			c.note(slog.LevelWarn, "the daemon got no processor time", slog.Duration("for", d), slog.String("reason", stallReason))
 		})
 	})
 	side.Go(func() { c.dog.run(ctx.Done()) })

@@ -14,6 +14,10 @@ const (
 	mostNap  = time.Second
 )
 
+// stallReason explains a stall in the log.
+const stallReason = "the process was paused, or the machine is overloaded; if this repeats, give the daemon more " +
+	"processor time. Without timers in the file, daemons wait longer for each other by themselves"
+
 // watchdog notices when the process itself was stopped or starved. Then a lost token does not indicate a network fault,
 // and the log should say so. The watchdog repeatedly sleeps for the duration limit. If it sleeps longer, the process
 // did not run for the difference. So it notices each stall of twice the limit. While the loop is idle it rests, because

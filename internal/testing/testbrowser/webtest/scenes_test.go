@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -32,12 +33,14 @@ type scene struct {
 	name      string
 	daemons   int
 	missing   int // the last daemons
+	starved   int // the first daemons
 	partition bool
 	clients   int // of each daemon
 	groups    int
 	long      bool // names are as long as they can be
 	sees      []string
 	began     time.Time
+	asked     *atomic.Int32 // requests for the status of all daemons
 }
 
 var scenes = []scene{
@@ -49,6 +52,8 @@ var scenes = []scene{
 	{name: "many", daemons: 5, clients: 10_000, groups: 300, sees: []string{"The 2 slowest of 50,000 clients", "20 of 300 groups"}},
 	{name: "long", daemons: 4, missing: 1, clients: 4, groups: 9, long: true, sees: []string{"customer0#frankfurt-rack17-d0", "Missing: frankfurt-rack17-d3."}},
 	{name: "hundred", daemons: 100, missing: 2, clients: 1, groups: 1, sees: []string{"98 of 100 daemons connected. Missing: node-98, node-99."}},
+	{name: "overload", daemons: 128, missing: 1, starved: 3, clients: 1, groups: 1,
+		sees: []string{"Too little processor time: node-00, node-01, node-02.", "It asks the others every 1 min"}},
 }
 
 func (s *scene) daemon(i int) string {
@@ -103,6 +108,7 @@ func (s *scene) status(i int) admin.Status {
 	n := uint64(up.Milliseconds())
 	st.Order.DeliveredMessages, st.Packets.Sent, st.Clients.Deliveries = 12*n, 3*n, 4*n
 	st.Clients.Sessions, st.Clients.Groups = s.clients, s.groups
+	st.Host.Starved = i < s.starved
 	st.Data.Commits = s.missing*2 < s.daemons
 	if !st.Data.Commits {
 		st.Data.Reason = fmt.Sprintf("only %d of %d voters are connected, and %d are needed", s.daemons-s.missing, s.daemons, s.daemons/2+1)
@@ -185,7 +191,7 @@ func (s *scene) all(answer func(i int) any) any {
 
 // serve starts a server that answers for the cluster.
 func (s *scene) serve(t *testing.T) string {
-	s.began = time.Now()
+	s.began, s.asked = time.Now(), new(atomic.Int32)
 	mux := http.NewServeMux()
 	for pattern, file := range web.Handlers() {
 		mux.HandleFunc(pattern, file)
@@ -200,7 +206,10 @@ func (s *scene) serve(t *testing.T) string {
 		})
 	}
 	answer("/v1/status", func(*http.Request) any { return s.status(0) })
-	answer("/v1/all/status", func(*http.Request) any { return s.all(func(i int) any { return s.status(i) }) })
+	answer("/v1/all/status", func(*http.Request) any {
+		s.asked.Add(1)
+		return s.all(func(i int) any { return s.status(i) })
+	})
 	answer("/v1/all/sessions", func(*http.Request) any {
 		return s.all(func(i int) any { return admin.SessionPage{Total: s.clients, Sessions: s.sessions(i)} })
 	})
@@ -285,6 +294,9 @@ func TestScenes(t *testing.T) {
 		p.Wait(`document.querySelector("#ring .total")?.textContent > "0"`) // a rate needs two answers
 		p.Wait(`["history", "clients", "groups"].every((x) => !document.getElementById(x + "-part").hidden)`)
 		p.See(s.sees...)
+		if n := s.asked.Load(); s.daemons == 128 && n > 1+int32(time.Since(s.began)/time.Minute) {
+			t.Errorf("%s: the page has asked all daemons %d times", s.name, n)
+		}
 		for _, width := range []int{360, 768, 1280, 2560} {
 			for _, dark := range []bool{false, true} {
 				p.Show(testbrowser.View{Width: width, Height: max(640, width*9/16), Dark: dark, Still: true})

@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/admin/ping"
+)
+
+// The report about 128 daemons names a common cause once, and stays short.
+func TestCommonCause(t *testing.T) {
+	type measured struct {
+		from, to int
+		path     *ping.Path
+		status   *admin.Status // of from
+	}
+	for _, c := range []struct {
+		once, never string
+		change      func(m measured)
+	}{
+		{"a path gets only 3 pings", "warning", func(measured) {}},
+		{"packets of all daemons to the group address", "d100", func(m measured) {
+			m.path.Group, m.path.GroupSent = "225.0.0.1:4803", 9
+		}},
+		{"pings between d7 and", "processor", func(m measured) { // one lost ping on some paths of d7
+			if (m.from == 7 || m.to == 7) && (m.from+m.to)%4 == 0 {
+				m.path.Answered--
+			}
+		}},
+		{"all 16256 paths are ok", "get lost", func(m measured) {
+			if m.from == 7 && m.to == 8 {
+				m.path.Answered--
+			}
+		}},
+		{"rejects UDP port 4803", "d100", func(m measured) {
+			if m.to >= 64 {
+				silent(func(p *ping.Path) { p.Fault = "refused" })(m.path)
+			}
+		}},
+		{"others: too little processor time", "ip -s link", func(m measured) {
+			m.status.Host.Starved, m.path.Answered = true, 1
+		}},
+		{"250ms is too short: 128 daemons need 1s", "d100", func(m measured) {
+			m.status.Host.FixedTimers, m.status.Host.TokenTimeout = true, admin.Duration(250*time.Millisecond)
+		}},
+		{"d0 1, d1 d2", "d100", func(m measured) { m.status.Version = fmt.Sprint(min(m.from+1, 2)) }},
+	} {
+		daemons := make([]Daemon, 128)
+		for i := range daemons {
+			d := Daemon{Name: fmt.Sprint("d", i), status: &admin.Status{Members: make([]admin.Member, len(daemons))}}
+			for k := range daemons {
+				if k != i {
+					p := path(fmt.Sprint("d", k), func(p *ping.Path) { p.Sent, p.Answered = 3, 3 })
+					c.change(measured{i, k, &p, d.status})
+					d.Paths = append(d.Paths, p)
+				}
+			}
+			if i >= 64 && d.Paths[100].Fault != "" { // it does not run
+				d = Daemon{Name: d.Name, Error: "not connected"}
+			}
+			daemons[i] = d
+		}
+		var out strings.Builder
+		_ = Write(&out, daemons, false) // the text has the findings
+		if text := out.String(); strings.Count(text, c.once) != 1 || strings.Contains(text, c.never) || len(text) > 2500 {
+			t.Errorf("want %q once, and no %q:\n%.3000s", c.once, c.never, text)
+		}
+	}
+}
