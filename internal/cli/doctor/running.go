@@ -139,10 +139,12 @@ func Write(w io.Writer, daemons []Daemon, asJSON bool) error {
 		return errors.Join(cli.WriteJSON(w, r), err)
 	}
 	w = termsafe.Writer(w)
-	if len(r.Paths) == 0 {
+	if len(r.Paths) > 0 {
+		if no := writeTable(w, r.Paths); no != nil {
+			return no
+		}
+	} else if mute == nil {
 		fmt.Fprintln(w, "there is no other daemon to test")
-	} else if no := writeTable(w, r.Paths); no != nil {
-		return no
 	}
 	if sent := leastSent(r.Paths); sent < ping.Counted {
 		fmt.Fprintf(w, "loss is a sample: with %d daemons, a path gets only %d pings\n", len(daemons), sent)

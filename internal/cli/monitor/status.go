@@ -65,6 +65,9 @@ func (w *Watcher) Ask(ctx context.Context, ts []Target) []*Report {
 		r := &Report{Daemon: t.Name, At: t.Client.Address()}
 		s, err := t.Client.Status(c)
 		r.when = time.Now()
+		if t.via != nil && errors.Is(err, context.DeadlineExceeded) { // the daemon that forwards the request runs
+			err = fmt.Errorf("no answer through the ring within %v", w.reach.timeout())
+		}
 		if err != nil {
 			r.err, r.Error = err, err.Error()
 		} else {
