@@ -50,6 +50,8 @@ type Delta struct {
 type Watcher struct {
 	reach Reach
 	last  map[string]*Report // by ID of the daemon: a restart begins anew
+	// summary says that the output needs no line for each daemon.
+	summary bool
 }
 
 // NewWatcher returns a watcher without earlier reports.
@@ -128,6 +130,7 @@ func failed(rs []*Report) error {
 func Status(ctx context.Context, r Reach, o Output, interval time.Duration, w io.Writer) error {
 	r.missing, o.rates = r.All, interval > 0
 	watcher := NewWatcher(r)
+	watcher.summary = o.Summary && !o.Long && !o.JSON
 	if interval > 0 && o.Screen != nil && !o.JSON {
 		return o.Screen.show(ctx, interval, func() (func(int) string, error) {
 			rs, err := watcher.look(ctx)
@@ -187,6 +190,9 @@ const besideTime = time.Second
 func (w *Watcher) beside(ctx context.Context, t Target, r *Report) {
 	if r.Status == nil || !answers(r.Status) || len(r.Status.Members)+len(r.Status.Missing) < 2 {
 		return
+	}
+	if w.summary && len(r.Status.Members) > admin.AtOnce && overloadText(&r.Status.Host) != "" {
+		return // the answers of so many daemons would add to the overload
 	}
 	if t.via != nil {
 		t.Client = t.via

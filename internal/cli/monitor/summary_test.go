@@ -174,3 +174,16 @@ func TestSummaryOfLargeCluster(t *testing.T) {
 		}
 	}
 }
+
+// A summary does not ask the other daemons of a large ring that is overloaded. Output for a pipe does.
+func TestSummarySparesOverloadedRing(t *testing.T) {
+	for _, summary := range []bool{true, false} {
+		w, r := NewWatcher(Reach{}), healthy(64, "d%d")[0]
+		w.summary, r.Status.Host.Starved = summary, true
+		r.Status.Features = []admin.Feature{{Name: "admin", Used: true}}
+		w.beside(t.Context(), Target{Client: admin.NewClient(t.TempDir()+"/none", admin.DialOptions{})}, r)
+		if asked := len(r.Cluster) > 0; asked == summary {
+			t.Errorf("summary %v: the others were asked: %v", summary, asked)
+		}
+	}
+}
