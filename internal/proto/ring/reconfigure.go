@@ -17,7 +17,7 @@ func (c Config) WithWindows(global, personal, accelerated int) (Config, error) {
 	if personal > 0 {
 		c.PersonalWindow = personal
 	}
-	c.Tune, c.TuneLong, c.TuneGlobal, c.WholeVisit = 0, 0, 0, 1 // chosen windows apply exactly
+	c.Tune, c.TuneLong, c.TuneFar, c.TuneGlobal, c.WholeVisit = 0, 0, 0, 0, 1 // chosen windows apply exactly
 	c.AcceleratedWindow = min(c.AcceleratedWindow, c.PersonalWindow)
 	if accelerated > 0 {
 		c.AcceleratedWindow = accelerated

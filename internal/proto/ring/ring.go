@@ -48,6 +48,7 @@ type Config struct {
 	WholeVisit        int           // a visit of so many bytes goes before the token; default 65535: one system call
 	Tune              int           // largest tuned personal window; zero: windows stay
 	TuneLong          int           // the same while long messages wait; default Tune
+	TuneFar           int           // the same on a long path (far.go); zero: windows do not follow the path
 	TuneGlobal        int           // global window with Tune; default GlobalWindow in proportion, at least TuneLong
 	MaxGap            int           // packets from the ring's aru to the newest; default 2048, at most MaxSpan/2
 	PacketBytes       int           // largest datagram; default 1472: an Ethernet frame
@@ -110,6 +111,8 @@ func (c Config) Validate() error {
 	bad(c.Tune == 0 || c.Tune >= c.PersonalWindow, "maximum of the tuned personal window %d: must be 0 or at least the personal window %d", c.Tune, c.PersonalWindow)
 	bad(c.TuneLong >= c.Tune, "maximum of the tuned personal window for long messages %d: must be at least the one for short messages, %d", c.TuneLong, c.Tune)
 	bad(c.Tune == 0 || c.TuneGlobal >= c.TuneLong && c.TuneGlobal <= c.MaxGap, "maximum of the tuned window %d: must be %d (personal window) to %d (maximum gap)", c.TuneGlobal, c.TuneLong, c.MaxGap)
+	bad(c.TuneFar >= 0 && c.TuneFar <= c.TuneGlobal, "personal window on a long path %d: must be 0 to %d",
+		c.TuneFar, c.TuneGlobal)
 	bad(c.MaxGap >= c.GlobalWindow && c.MaxGap <= MaxSpan/2, "maximum gap %d: must be %d (the window) to %d", c.MaxGap, c.GlobalWindow, MaxSpan/2)
 	bad(c.PacketBytes >= 512 && c.PacketBytes <= packet.MaxDatagram, "packet size %d: must be 512 to %d bytes", c.PacketBytes, packet.MaxDatagram)
 	bad(c.Larger == 0 || c.Larger > c.PacketBytes && c.Larger <= packet.MaxDatagram, "large packet size %d: must be above the normal size %d, and at most %d", c.Larger, c.PacketBytes, packet.MaxDatagram)
@@ -319,6 +322,7 @@ func (m *Machine) Start(now time.Duration) {
 func (m *Machine) take(now time.Duration, tokenSeq uint64) {
 	m.accepted, m.expect = tokenSeq, tokenSeq+uint64(m.n)
 	m.away.rotation = now - m.away.since
+	m.measurePath()
 	if !m.last.quiet && m.away.since != 0 {
 		m.away.busyRotation = m.away.rotation
 	}
@@ -425,9 +429,9 @@ func (m *Machine) CheckInvariants() error {
 		return fmt.Errorf("ring %v: stable line %d above the local aru %d (P-1)", m.id, m.line.stable, m.win.ARU())
 	case m.recovery.known && m.phase == Recovering && m.line.stable > m.recovery.install:
 		return fmt.Errorf("ring %v: stable line %d passed the install point %d before installation (EVS-16)", m.id, m.line.stable, m.recovery.install)
-	case m.cfg.Tune == 0 && m.flow.personal != m.cfg.PersonalWindow, m.cfg.Tune != 0 && (m.flow.personal < m.cfg.PersonalWindow || m.flow.personal > m.cfg.TuneLong),
+	case m.cfg.Tune == 0 && m.flow.personal != m.cfg.PersonalWindow, m.cfg.Tune != 0 && (m.flow.personal < m.cfg.PersonalWindow || m.flow.personal > m.cfg.largest()),
 		m.flow.accelerated > m.flow.personal, m.flow.global < m.flow.personal:
-		return fmt.Errorf("ring %v: windows %+v of %d, tuned up to %d", m.id, m.flow, m.cfg.PersonalWindow, m.cfg.TuneLong)
+		return fmt.Errorf("ring %v: windows %+v of %d, tuned up to %d", m.id, m.flow, m.cfg.PersonalWindow, m.cfg.largest())
 	case m.rest.held && m.phase != Operational:
 		return fmt.Errorf("ring %v: the token is held while %v", m.id, m.phase)
 	}

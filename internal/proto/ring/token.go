@@ -35,6 +35,7 @@ type away struct {
 	trip         trip
 	rotation     time.Duration // duration of the last rotation
 	busyRotation time.Duration // duration of the last rotation in which no member held the token; zero: unknown
+	shortest     time.Duration // duration of the shortest full rotation; zero: unknown
 	self         bool          // in a ring of one: the token is on its way to this member
 }
 

@@ -67,6 +67,7 @@ type flow struct {
 	pause   int           // visits until windows may shrink again: packets of the larger window are under way
 	visited time.Duration // time of the last visit
 	loss    bool          // the token arrived with many requests
+	lowered bool          // loss or a slow rotation has lowered the windows of this ring
 
 	throttled bool // see Throttle
 }
@@ -101,7 +102,7 @@ func (m *Machine) startWindows() {
 // setWindows sets the personal window, and the others in proportion.
 func (m *Machine) setWindows(personal int) {
 	c, f := &m.cfg, &m.flow
-	f.personal = min(max(personal, c.PersonalWindow), c.TuneLong)
+	f.personal = min(max(personal, c.PersonalWindow), c.largest())
 	f.global = c.TuneGlobal
 	f.accelerated = c.AcceleratedWindow * f.personal / c.PersonalWindow
 }
@@ -118,6 +119,9 @@ func (m *Machine) tune(now time.Duration, full, idle bool, mean int) {
 		rotation = 0
 	}
 	f.visited = now
+	distance := m.distance()
+	rotation -= distance // smaller windows cannot shorten this part
+	top := max(m.cfg.top(mean), m.cfg.topFar(distance))
 	f.pause = max(f.pause-1, 0)
 	slow := rotation >= m.cfg.TokenTimeout/6 && !idle
 	switch {
@@ -126,18 +130,25 @@ func (m *Machine) tune(now time.Duration, full, idle bool, mean int) {
 			return
 		}
 		m.setWindows(f.personal * 3 / 4)
-		f.pause, f.reason = 3, WindowsLoss
+		f.pause, f.reason, f.lowered = 3, WindowsLoss, true
 		if !f.loss {
 			f.reason = WindowsSlow
 		}
-	case full && f.personal > m.cfg.top(mean): // the waiting messages became shorter
-		m.setWindows(m.cfg.top(mean))
+	case full && f.personal > top: // the waiting messages became shorter
+		m.setWindows(top)
 		f.reason = WindowsShorter
-	case full && f.pause == 0 && f.personal < m.cfg.top(mean) && rotation < m.cfg.TokenTimeout/12:
-		m.setWindows(min(f.personal+max(f.personal/16, 1), m.cfg.top(mean)))
+	case full && f.pause == 0 && f.personal < top && rotation < m.cfg.TokenTimeout/12:
+		step := f.personal / 16
+		if distance > 0 && !f.lowered {
+			step = f.personal / farStep
+		}
+		m.setWindows(min(f.personal+max(step, 1), top))
 		f.reason = WindowsRaised
 	}
 }
+
+// largest is the largest personal window for any messages and any path.
+func (c *Config) largest() int { return max(c.TuneLong, c.TuneFar) }
 
 // top is the largest personal window for messages of so many bytes.
 func (c *Config) top(mean int) int {
