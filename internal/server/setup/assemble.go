@@ -107,6 +107,9 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 func transportConfig(c *config.Config, self int, log *slog.Logger, bind netip.AddrPort, also []netip.AddrPort) transport.Config {
 	path, _ := transport.ParsePath(cmp.Or(c.Local.DatagramPath, transport.PathAuto.String())) // config has checked it
 	t := transport.Config{Bind: bind, Also: also, Path: path, Groups: groupsOf(c, self), Loop: sharesHost(c, self)}
+	if c.WideTimers() {
+		t.BufferBytes = wideBufferBytes
+	}
 	if len(t.Groups) == 0 {
 		return t
 	}
@@ -298,6 +301,9 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 		MessageBytes:     int(c.Sessions.MessageBytes),
 		Program:          "evensong " + host.Version(),
 	}
+	if rc.TuneFar > 0 {
+		n.InputBytes = wideInputBytes
+	}
 	long := c.LongNames()
 	for _, short := range slices.Sorted(maps.Keys(long)) {
 		n.LongNames = append(n.LongNames, short, long[short])
@@ -330,6 +336,12 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 // a second, and one lost token must not end the ring.
 const wideTokenTimeout = 2 * time.Second
 
+// Buffers for a visit of ring.DefaultTuneFar packets.
+const (
+	wideInputBytes  = 1 << 20 // one client can fill the visit
+	wideBufferBytes = 8 << 20 // a socket holds its copies for eight daemons
+)
+
 // RingConfig returns the settings of the ring, with all defaults.
 func RingConfig(c *config.Config) ring.Config {
 	r := ring.Config{TokenTimeout: c.Timers.TokenTimeout, PersonalWindow: c.Ring.Personal, GlobalWindow: c.Ring.Global, AcceleratedWindow: c.Ring.AcceleratedWindow, PacketBytes: c.Ring.PacketBytes}
@@ -348,6 +360,9 @@ func RingConfig(c *config.Config) ring.Config {
 	r.MaxGap = min(max(d.MaxGap, 4*r.GlobalWindow), ring.MaxSpan/2)
 	if c.Ring.Global == 0 && c.Ring.Personal == 0 && c.Ring.AcceleratedWindow == 0 {
 		r.Tune, r.TuneLong, r.TuneGlobal = ring.DefaultTune, ring.DefaultTuneLong, ring.DefaultTuneGlobal
+		if c.WideTimers() {
+			r.TuneFar = ring.DefaultTuneFar
+		}
 	} else {
 		r.WholeVisit = 1 // the operator's windows count at every visit
 	}

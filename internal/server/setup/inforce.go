@@ -54,9 +54,10 @@ func InForce(c *config.Config, self int) (map[string]string, error) {
 		"max-message":       fmt.Sprint(n.Session.MessageLimit),
 	}
 	if rc.Tune > 0 {
+		top := max(rc.TuneLong, rc.TuneFar)
 		out["Window"] = fmt.Sprintf("tuned, up to %d", rc.TuneGlobal)
-		out["PersonalWindow"] = fmt.Sprintf("tuned, %d to %d", rc.PersonalWindow, rc.TuneLong)
-		out["AcceleratedWindow"] = fmt.Sprintf("tuned, %d to %d", rc.AcceleratedWindow, rc.AcceleratedWindow*rc.TuneLong/rc.PersonalWindow)
+		out["PersonalWindow"] = fmt.Sprintf("tuned, %d to %d", rc.PersonalWindow, top)
+		out["AcceleratedWindow"] = fmt.Sprintf("tuned, %d to %d", rc.AcceleratedWindow, rc.AcceleratedWindow*top/rc.PersonalWindow)
 	}
 	if self < 0 {
 		return out, nil

@@ -19,7 +19,7 @@ import (
 
 // Preflight returns the warnings that daemon self would log at a start on this machine by this user. It adds a notice
 // if clients of other machines could connect. It changes nothing. If self is negative, this machine is none of the
-// daemons: then there is only the notice, about the first daemon.
+// daemons: then that notice is about the first daemon, and only the notice of siteOrder may follow.
 func Preflight(c *config.Config, self int) (out []config.Problem) {
 	add := func(s config.Severity, hint, format string, args ...any) {
 		out = append(out, config.Problem{Severity: s, Text: fmt.Sprintf(format, args...), Hint: hint})
@@ -32,6 +32,7 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 	if open, how := reachOf(listen); open {
 		add(config.Notice, how, "programs on other machines can connect to %s of daemon %q", ports(listen), d.Name)
 	}
+	out = append(out, siteOrder(c)...)
 	if self < 0 {
 		return out
 	}

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package setup
+
+import (
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"evensong/internal/proto/ring"
+	"evensong/internal/server/config"
+	"evensong/internal/server/host"
+)
+
+// sitesFile returns a configuration with one segment for each address.
+func sitesFile(t *testing.T, addrs, settings string) *config.Config {
+	t.Helper()
+	for i, a := range strings.Fields(addrs) {
+		settings += fmt.Sprintf("\nSpread_Segment unicast:4803 { d%d %s }\n", i, a)
+	}
+	c, err := config.Parse("f", []byte(settings))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &c
+}
+
+// The operator gets a notice if the ring order makes the token cross between sites too often.
+func TestSiteOrder(t *testing.T) {
+	const together, interleaved = "10.1.0.1 10.1.9.2 10.2.0.1 10.2.0.2", "10.1.0.1 10.2.0.1 10.1.9.2 10.2.0.2"
+	peers := func(addrs string, names ...string) *config.Config {
+		c := sitesFile(t, addrs, "")
+		for i := range c.Daemons {
+			c.Daemons[i].Name = names[i]
+		}
+		c.SetDaemons(c.Daemons)
+		return c
+	}
+	for _, x := range []struct {
+		name string
+		c    *config.Config
+		hint string // empty: no notice
+	}{
+		{"together", sitesFile(t, together, ""), ""},
+		{"first and last are neighbors", sitesFile(t, "10.1.0.1 10.2.0.1 10.2.0.2 10.1.0.2", ""), ""},
+		{"interleaved", sitesFile(t, interleaved, ""), "together in the file"},
+		{"IPv6", sitesFile(t, "fd00:1::1 fd00:2::1 fd00:1:0:7::1 fd00:2::2", ""), "together in the file"},
+		{"said to be near", sitesFile(t, interleaved, "TimerProfile = LAN"), ""},
+		{"peers, names by site", peers(interleaved, "a1", "b1", "a2", "b2"), ""},
+		{"peers, names interleaved", peers(together, "a", "c", "b", "d"), "begin each name with its site"},
+		{"a peer without a name", peers(together, "a", "c", "", "b"), ""},
+	} {
+		got := ""
+		for _, p := range Preflight(x.c, -1) {
+			if strings.Contains(p.Text, "4 times in each rotation, and 2 would") {
+				got = p.Hint
+			} else if strings.Contains(p.Text, "token") {
+				t.Errorf("%s: %s", x.name, p.Text)
+			}
+		}
+		if (got == "") != (x.hint == "") || !strings.Contains(got, x.hint) {
+			t.Errorf("%s: the hint is %q, want %q", x.name, got, x.hint)
+		}
+	}
+}
+
+// Only a wide area gets the windows and buffers for a long path, and the windows of a file win.
+func TestWideWindows(t *testing.T) {
+	for _, x := range []struct {
+		addrs, settings     string
+		far, input, sockets int
+	}{
+		{"10.1.0.1 10.2.0.1", "", ring.DefaultTuneFar, wideInputBytes, wideBufferBytes},
+		{"10.1.0.1 10.2.0.1", "PersonalWindow = 30", 0, 0, wideBufferBytes},
+		{"10.1.0.1 10.1.0.2", "", 0, 0, 0},
+	} {
+		c := sitesFile(t, x.addrs, x.settings)
+		n, err := NodeConfig(c, 0, host.Boot{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		sockets := transportConfig(c, 0, slog.New(slog.DiscardHandler), netip.AddrPort{}, nil).BufferBytes
+		if n.Ring.TuneFar != x.far || n.InputBytes != x.input || sockets != x.sockets {
+			t.Errorf("%+v: window %d, input %d, sockets %d", x, n.Ring.TuneFar, n.InputBytes, sockets)
+		}
+	}
+}
