@@ -27,7 +27,7 @@ func (n *network) delay(d time.Duration) {
 	for i := range ends {
 		n.must("", "ip", "-n", n.ns(i), "link", "del", "e0")
 		var err error
-		if ends[i], err = openLink("/run/netns/" + n.ns(i)); err != nil {
+		if ends[i], err = openLink("/run/netns/"+n.ns(i), unix.IFF_TAP); err != nil {
 			n.t.Skip("NOT RUN: needs a device for frames: ", err)
 		}
 		n.t.Cleanup(func() { ends[i].Close() })
@@ -68,7 +68,7 @@ func (n *network) delay(d time.Duration) {
 }
 
 // openLink makes the device e0 in a namespace and returns its other end.
-func openLink(namespace string) (end *os.File, err error) {
+func openLink(namespace string, flags uint16) (end *os.File, err error) {
 	err = inside(namespace, func() error {
 		fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 		if err != nil {
@@ -78,7 +78,7 @@ func openLink(namespace string) (end *os.File, err error) {
 		if err != nil {
 			return err
 		}
-		name.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
+		name.SetUint16(flags | unix.IFF_NO_PI)
 		if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, name); err != nil {
 			unix.Close(fd)
 			return err
@@ -150,14 +150,20 @@ func (c *cluster) far() []*client.Conn {
 	c.t.Helper()
 	c.net.delay(time.Millisecond)
 	c.started()
+	return c.listeners("far")
+}
+
+// listeners returns a new client of each daemon. All are members of a group, and receive no views.
+func (c *cluster) listeners(group string) []*client.Conn {
+	c.t.Helper()
 	conns := make([]*client.Conn, len(c.daemons))
 	for i, d := range c.daemons {
-		conn, err := client.Dial(c.t.Context(), "unix:"+d.socket(), client.WithName("far"), client.WithMembership(false))
+		conn, err := client.Dial(c.t.Context(), "unix:"+d.socket(), client.WithMembership(false))
 		if err != nil {
 			c.t.Fatal(err)
 		}
 		c.t.Cleanup(conn.Abort)
-		if err := conn.Join(c.t.Context(), "far"); err != nil {
+		if err := conn.Join(c.t.Context(), group); err != nil {
 			c.t.Fatal(err)
 		}
 		conns[i] = conn
