@@ -17,7 +17,7 @@ func TestMutants(t *testing.T) { testmutant.Run(t, "TestFar.*") }
 func farNet(t *testing.T, rotation time.Duration, tuneFar int) *net {
 	w := newNet(t, 1, 4, Config{
 		TokenTimeout: 2 * time.Second,
-		Tune: DefaultTune, TuneLong: DefaultTuneLong, TuneGlobal: DefaultTuneGlobal, TuneFar: tuneFar,
+		Tune:         DefaultTune, TuneLong: DefaultTuneLong, TuneGlobal: DefaultTuneGlobal, TuneFar: tuneFar,
 	}, false)
 	w.Delay = rotation / 4
 	w.start()
