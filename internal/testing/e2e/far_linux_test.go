@@ -4,7 +4,9 @@ package e2e
 
 import (
 	"fmt"
+	"io"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -29,7 +31,7 @@ var wideRotation = distance[0][1] + distance[1][2] + distance[2][0]
 // wideArea is a cluster of three distant sites with three daemons each.
 type wideArea struct {
 	*cluster
-	cutOff [3]atomic.Bool // by site: no packet enters or leaves it
+	orders io.WriteCloser // for the carrier
 }
 
 // newWideArea makes the sites, but starts no daemon. The daemons have a cluster key and default settings otherwise.
@@ -62,12 +64,50 @@ Spread_Segment 239.77.0.3:4803 { d7 %[7]s  d8 %[8]s  d9 %[9]s }
 	}
 	w.net.must(b.String(), "ip", "-n", w.net.sw, "-batch", "-")
 	w.net.must("for f in /proc/sys/net/ipv4/conf/*/rp_filter; do echo 0 > $f; done", "ip", "netns", "exec", w.net.sw, "sh")
-	go w.carry(link)
+	cmd := exec.Command(os.Args[0])
+	cmd.Env, cmd.ExtraFiles, cmd.Stderr = append(os.Environ(), carrier+"=1"), []*os.File{link}, os.Stderr
+	if w.orders, err = cmd.StdinPipe(); err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		w.orders.Close()
+		if err := cmd.Wait(); err != nil {
+			t.Error("the carrier: ", err)
+		}
+	})
 	return w
 }
 
-// carry returns each packet of the device to it after the distance between its sites, until the device is closed.
-func (w *wideArea) carry(link *os.File) {
+// cutOff drops all packets that enter or leave the given sites. Without sites, all packets pass.
+func (w *wideArea) cutOff(sites ...int) {
+	w.t.Helper()
+	var set byte
+	for _, site := range sites {
+		set |= 1 << site
+	}
+	if _, err := w.orders.Write([]byte{set}); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// carrier is the variable that makes a process carry packets between sites. The test process cannot do that: while its
+// history grows on a busy machine, it may pause for longer than the token timeout.
+const carrier = "EVENSONG_E2E_CARRIER"
+
+// carry returns each packet of the device to it after the distance between its sites. Each byte of standard input
+// is a set of sites to cut off. The process ends with that input.
+func carry(link *os.File) {
+	var cutOff atomic.Uint32
+	go func() {
+		for b := make([]byte, 1); ; cutOff.Store(uint32(b[0])) {
+			if _, err := os.Stdin.Read(b); err != nil {
+				os.Exit(0)
+			}
+		}
+	}()
 	type packet struct {
 		at    time.Time
 		bytes []byte
@@ -76,12 +116,16 @@ func (w *wideArea) carry(link *os.File) {
 	for from := range ways {
 		for to := range ways {
 			way := make(chan packet, 1<<16)
-			defer close(way)
 			ways[from][to] = way
 			go func() {
+				var warned time.Time
 				for p := range way {
 					latency.Nap(time.Until(p.at))
-					if !w.cutOff[from].Load() && !w.cutOff[to].Load() {
+					if late := time.Since(p.at); late > time.Second && time.Since(warned) > time.Second {
+						warned = time.Now()
+						fmt.Fprintln(os.Stderr, "the carrier got no processor time for", late)
+					}
+					if cutOff.Load()&(1<<from|1<<to) == 0 {
 						_, _ = link.Write(p.bytes) // the test may have ended
 					}
 				}

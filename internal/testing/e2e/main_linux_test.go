@@ -34,6 +34,10 @@ func TestMain(m *testing.M) {
 			spins++
 		}
 	}
+	if os.Getenv(carrier) != "" {
+		carry(os.NewFile(3, "link"))
+		return
+	}
 	os.Exit(prepare(m))
 }
 

@@ -136,10 +136,10 @@ func TestWideCutOff(t *testing.T) {
 	// The first site has the representative.
 	p := w.newProbe(w.members[3:])
 	begin := time.Now()
-	w.cutOff[0].Store(true)
+	w.cutOff(0)
 	p.wait(w.cluster, begin, widePatience)
 	w.progress(l, 3)
-	w.cutOff[0].Store(false)
+	w.cutOff()
 	w.settled(widePatience)
 	w.progress(l, 0)
 	l.stop()
