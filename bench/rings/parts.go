@@ -1,0 +1,176 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"strconv"
+	"syscall"
+	"time"
+
+	"evensong/bench/run"
+	"evensong/client"
+)
+
+const (
+	idleTime = 2 * time.Second
+	// lones is how many lone messages or updates a run measures. Their median counts.
+	lones = 5
+	// inFlight bounds the messages of all senders together, so that a large ring delivers the last ones soon.
+	inFlight = 800
+	// busyTime is how long the busy loops run before the kill.
+	busyTime = 3 * time.Second
+)
+
+func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+
+// form starts all daemons, and chooses the victim.
+func (r *ring) form(ctx context.Context) (float64, error) {
+	begin := time.Now()
+	for _, d := range r.daemons {
+		if err := r.start(d); err != nil {
+			return 0, err
+		}
+	}
+	installed, representative, err := r.awaitRing(ctx)
+	r.victim = (representative + r.round*(r.size-1)/max(1, r.o.runs-1)) % r.size
+	return millis(installed.Sub(begin)), err
+}
+
+func (r *ring) idle(ctx context.Context) (float64, error) {
+	if err := r.calm(ctx); err != nil {
+		return 0, err
+	}
+	begin, before := time.Now(), run.CPU(r.daemons)
+	err := run.Pause(ctx, idleTime)
+	return (run.CPU(r.daemons) - before).Seconds() / time.Since(begin).Seconds(), err
+}
+
+func (r *ring) agreed(ctx context.Context) (float64, error) { return r.message(ctx, client.Agreed) }
+func (r *ring) safe(ctx context.Context) (float64, error)   { return r.message(ctx, client.Safe) }
+
+func (r *ring) message(ctx context.Context, service client.Service) (float64, error) {
+	return r.lone(ctx, func(begin time.Time) (time.Time, error) {
+		sender := r.group.members[r.daemons[rand.IntN(r.size)].Name]
+		if err := sender.conn.Multicast(ctx, service, 0, make([]byte, 100), groupName); err != nil {
+			return begin, err
+		}
+		return r.group.await(ctx, "message", func(m *member) (time.Time, bool) {
+			return m.messageAt, m.messageAt.After(begin)
+		})
+	})
+}
+
+// update uses the daemon of the victim, so that some runs use a voter and others do not.
+func (r *ring) update(ctx context.Context) (float64, error) {
+	space, m, err := run.OpenMap[string](ctx, "unix:"+r.daemons[r.victim].Unix, "rings", "m")
+	if err != nil {
+		return 0, err
+	}
+	defer space.Close()
+	if err := m.Put(ctx, "k", "v"); err != nil { // the first update also registers the program
+		return 0, err
+	}
+	return r.lone(ctx, func(time.Time) (time.Time, error) {
+		err := m.Put(ctx, "k", "v")
+		return time.Now(), err
+	})
+}
+
+// lone returns the median time of an action on an idle ring. Random pauses vary the position of the token.
+func (r *ring) lone(ctx context.Context, act func(begin time.Time) (end time.Time, err error)) (float64, error) {
+	if err := r.calm(ctx); err != nil {
+		return 0, err
+	}
+	var times []float64
+	for range lones {
+		if err := run.Pause(ctx, 100*time.Millisecond+rand.N(100*time.Millisecond)); err != nil {
+			return 0, err
+		}
+		begin := time.Now()
+		end, err := act(begin)
+		if err != nil {
+			return 0, err
+		}
+		times = append(times, millis(end.Sub(begin)))
+	}
+	return run.Median(times), nil
+}
+
+func (r *ring) throughput(ctx context.Context) (float64, error) {
+	if err := r.calm(ctx); err != nil {
+		return 0, err
+	}
+	load, err := r.bench.Load(ctx, r.daemons, "max", "--bytes", "1350", "--window", strconv.Itoa(inFlight/r.size),
+		"--warm", "500ms", "--time", "2s")
+	if err != nil {
+		return 0, err
+	}
+	r.loadAt = time.Now()
+	return load.Slowest, nil
+}
+
+func (r *ring) kill(ctx context.Context) (float64, error) {
+	if err := r.calm(ctx); err != nil {
+		return 0, err
+	}
+	var loops []*run.Child
+	defer func() { run.Stop(loops) }()
+	for i := range r.o.busy {
+		loop, err := r.bench.Start(r.dir, fmt.Sprint("busy", i), nil, run.Self(), "busy")
+		if err != nil {
+			return 0, err
+		}
+		loops = append(loops, loop)
+	}
+	if len(loops) > 0 {
+		if _, err := run.Ask(ctx, loops, ""); err != nil {
+			return 0, err
+		}
+		if _, err := run.Ask(ctx, loops, "spin"); err != nil {
+			return 0, err
+		}
+		if err := run.Pause(ctx, busyTime); err != nil {
+			return 0, err
+		}
+	}
+	return r.fault(ctx, syscall.SIGKILL)
+}
+
+// busyLoop uses a processor from its first command until its input ends.
+func busyLoop(_ context.Context, _ []string, in io.Reader, out io.Writer) error {
+	return run.Answer(in, out, func([]string) (string, error) {
+		go func() {
+			for n := 0; ; n++ {
+			}
+		}()
+		return "spinning", nil
+	})
+}
+
+func (r *ring) hang(ctx context.Context) (float64, error) {
+	if err := r.calm(ctx); err != nil {
+		return 0, err
+	}
+	return r.fault(ctx, syscall.SIGSTOP)
+}
+
+// fault sends a signal to the victim, and returns the time until all other clients have one view.
+func (r *ring) fault(ctx context.Context, signal syscall.Signal) (float64, error) {
+	d := r.daemons[r.victim]
+	defer r.group.forget(d.Name).Abort()
+	r.group.takeSplit() // joins have made smaller views
+	begin := time.Now()
+	if err := syscall.Kill(d.PID(), signal); err != nil {
+		return 0, err
+	}
+	end, err := r.group.awaitView(ctx)
+	if split := r.group.takeSplit(); split != "" {
+		r.leftOut = append(r.leftOut, fmt.Errorf("ANOTHER DAEMON WAS LEFT OUT after %s got the signal %q at %s: %s",
+			d.Name, signal, begin.UTC().Format("15:04:05.000"), split))
+	}
+	return millis(end.Sub(begin)), err
+}
