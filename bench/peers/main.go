@@ -15,6 +15,7 @@
 //	go run -C bench ./peers -what evensong+client=c -against evensong+client=baseline+binary=OLD -measure half,most
 //	go run -C bench ./peers -against nats -nodes 1 -members 2 -one-sender
 //	go run -C bench ./peers -what evensong+causal -against raw-multicast -o markdown
+//	go run -C bench ./peers -against raw-multicast,raw-segment -bytes 1350   # a call for each datagram; for many
 //
 // Each node is a network namespace. Cables connect the nodes to one bridge, which carries multicast. Each system has a
 // network of its own, and both systems of a pair run all the time, one of them idle. Each node has a daemon and a

@@ -37,6 +37,7 @@ const (
 	corosync     = "corosync"      // the best of a sweep
 	nats         = "nats"          // no order among senders
 	rawMulticast = "raw-multicast"
+	rawSegment   = "raw-segment" // multicast with segmentation offload, as daemons use it; at most 1,472 bytes
 	rawUnicast   = "raw-unicast"
 	rawUnix      = "raw-unix"
 )
@@ -49,7 +50,7 @@ func names() []string {
 	for _, t := range transports {
 		all = append(all, corosync+"-"+t)
 	}
-	return append(all, nats, rawMulticast, rawUnicast, rawUnix)
+	return append(all, nats, rawMulticast, rawSegment, rawUnicast, rawUnix)
 }
 
 func parseSystem(text string) (system, error) {

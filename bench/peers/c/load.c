@@ -222,6 +222,7 @@ int load(struct link *l, int m, int n) {
 			for (int i = 0; i < members; i++) acked[i] = sent;
 		}
 		send_what_may();
+		if (way->flush) way->flush();
 		if (stopping && got[me] == sent) {
 			stopping = false;
 			puts("stopped");

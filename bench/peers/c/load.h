@@ -16,6 +16,8 @@ struct link {
 	bool lossy; // messages may be missing; then nothing is said about order either
 	// send hands a message over: 1 if it did, 0 if it must be tried again later. It ends the process on errors.
 	int (*send)(const void *data, size_t bytes);
+	// flush sends the messages that send has kept back; NULL if it keeps none.
+	void (*flush)(void);
 	// receive calls received for what is there, and does not wait.
 	void (*receive)(void);
 };

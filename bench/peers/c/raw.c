@@ -3,6 +3,7 @@
 // A member of nothing: what the sockets carry, one call for each message and receiver, without order or repair.
 //
 //	raw multicast GROUP PORT ME ADDRESS...   UDP, one send to a group
+//	raw segment GROUP PORT ME ADDRESS...     the same, but many datagrams in one call (UDP_SEGMENT, UDP_GRO)
 //	raw unicast - PORT ME ADDRESS...         UDP, one send to each
 //	raw unix DIR - ME NAME...                Unix stream sockets between all, one write to each
 //
@@ -14,6 +15,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/in.h>
+#include <netinet/udp.h>
 #include <poll.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -48,6 +50,45 @@ static void udp_receive(void) {
 		if (k < 0 && (errno == EAGAIN || errno == EINTR)) return;
 		must(k, "recv");
 		received(buf, k);
+	}
+}
+
+// Messages of one size that wait for segment_flush. The kernel cuts them into datagrams, which must fit the MTU.
+enum { MAX_SEGMENT = 1472, MAX_KEPT = 65000 };
+static char kept[MAX_KEPT];
+static int kept_count, kept_size;
+
+static void segment_flush(void) {
+	static int size; // that the socket has
+	if (kept_count == 0) return;
+	if (size != kept_size) {
+		size = kept_size;
+		must(setsockopt(out, SOL_UDP, UDP_SEGMENT, &size, sizeof size), "UDP_SEGMENT");
+	}
+	udp_send(kept, kept_count * size);
+	kept_count = 0;
+}
+
+static int segment_send(const void *data, size_t bytes) {
+	if (bytes > MAX_SEGMENT) die(2, "segments have at most %d bytes", MAX_SEGMENT);
+	if ((int)bytes != kept_size || kept_count == BATCH || (kept_count + 1) * bytes > MAX_KEPT) segment_flush();
+	kept_size = bytes;
+	memcpy(kept + kept_count++ * bytes, data, bytes);
+	return 1;
+}
+
+static void segment_receive(void) {
+	static char buf[1 << 16];
+	for (int i = 0; i < BATCH; i++) {
+		_Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(int))];
+		struct iovec v = {buf, sizeof buf};
+		struct msghdr m = {.msg_iov = &v, .msg_iovlen = 1, .msg_control = control, .msg_controllen = sizeof control};
+		int k = recvmsg(in, &m, MSG_DONTWAIT), size = k;
+		if (k < 0 && (errno == EAGAIN || errno == EINTR)) return;
+		must(k, "recvmsg");
+		struct cmsghdr *c = CMSG_FIRSTHDR(&m);
+		if (c && c->cmsg_level == SOL_UDP && c->cmsg_type == UDP_GRO) memcpy(&size, CMSG_DATA(c), sizeof size);
+		for (int at = 0; at < k; at += size) received(buf + at, k - at < size ? k - at : size);
 	}
 }
 
@@ -150,12 +191,16 @@ static void unix_mesh(char **argv, int me, int n) {
 }
 
 int main(int argc, char **argv) {
-	if (argc < 6 || argc - 5 > MAX_MEMBERS) die(2, "arguments: multicast|unicast|unix GROUP|DIR PORT ME ADDRESS...");
+	if (argc < 6 || argc - 5 > MAX_MEMBERS) die(2, "arguments: multicast|segment|unicast|unix GROUP|DIR PORT ME ADDRESS...");
 	int me = atoi(argv[4]), n = argc - 5;
 	struct link l = {.lossy = true, .send = udp_send, .receive = udp_receive};
 	if (strcmp(argv[1], "unix") == 0) {
 		l = (struct link){.send = unix_send, .receive = unix_receive};
 		unix_mesh(argv, me, n);
+	} else if (strcmp(argv[1], "segment") == 0) {
+		l = (struct link){.lossy = true, .send = segment_send, .flush = segment_flush, .receive = segment_receive};
+		udp(true, argv, me, n);
+		must(setsockopt(in, SOL_UDP, UDP_GRO, &(int){1}, sizeof(int)), "UDP_GRO");
 	} else {
 		udp(strcmp(argv[1], "multicast") == 0, argv, me, n);
 	}
