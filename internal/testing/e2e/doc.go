@@ -23,6 +23,8 @@
 //	EVENSONG_E2E_LOSSES  how often the logs of all voters are damaged together (default 1)
 //	EVENSONG_E2E_TIMES   under how many kinds of faults the times of locks and updates are measured (default 1)
 //	EVENSONG_E2E_HISTORIES how many histories of replicated data are checked (default 5)
+//	EVENSONG_E2E_DAEMONS how many daemons a large ring has; at most 32 with those of the releases (default 20)
+//	EVENSONG_E2E_KILLS   how many daemons of a large ring are killed and restarted (default 4)
 //	EVENSONG_E2E_ALERTS  firing: wait until the alerts of Prometheus fire, not only until they are pending
 //	EVENSONG_E2E_SEED    of the random faults (default: another one each time; it is printed)
 //	EVENSONG_E2E_LOG     log level of the daemons

@@ -64,7 +64,8 @@ func TestReplicatedHistories(t *testing.T) {
 	answered, unknown := 0, 0
 	for h := range number(t, "EVENSONG_E2E_HISTORIES", 5) {
 		seed := uint64(time.Now().UnixNano()) % 1000000
-		a, u := c.judgeEntries(ctx, maps, h, rand.New(rand.NewPCG(seed, 1)))
+		r := rand.New(rand.NewPCG(seed, 1))
+		a, u := c.judgeEntries(ctx, maps, h, r, func() string { return c.briefFaults(ctx, r) })
 		answered, unknown = answered+a, unknown+u
 		if t.Failed() {
 			return
@@ -94,8 +95,9 @@ func openHistories(ctx context.Context, t *testing.T, addresses string, opts []r
 	}
 }
 
-// judgeEntries runs one history: all programs use three new entries during some faults.
-func (c *cluster) judgeEntries(ctx context.Context, maps []*replicated.Map[int64], h int, r *rand.Rand) (answered, unknown int) {
+// judgeEntries runs one history: all programs use three new entries while faults runs. faults describes them.
+func (c *cluster) judgeEntries(ctx context.Context, maps []*replicated.Map[int64], h int, r *rand.Rand,
+	faults func() string) (answered, unknown int) {
 	keys := []string{fmt.Sprint(h, "a"), fmt.Sprint(h, "b"), fmt.Sprint(h, "c")}
 	var clock atomic.Int64
 	var lock sync.Mutex
@@ -132,6 +134,23 @@ func (c *cluster) judgeEntries(ctx context.Context, maps []*replicated.Map[int64
 			}
 		})
 	}
+	what := faults()
+	close(stop)
+	work.Wait()
+	for key, ops := range calls {
+		if result := porcupine.CheckOperationsTimeout(entries, ops, time.Minute); result != porcupine.Ok {
+			var b strings.Builder
+			for _, o := range ops {
+				fmt.Fprintf(&b, "\n%d-%d program %d: %+v", o.Call, o.Return, o.ClientId, o.Input)
+			}
+			c.t.Errorf("%s: no order explains the answers about entry %s (%s):%s", what, key, result, b.String())
+		}
+	}
+	return answered, unknown
+}
+
+// briefFaults injects up to three faults, one after the other, and describes them.
+func (c *cluster) briefFaults(ctx context.Context, r *rand.Rand) string {
 	var texts []string
 	for range 1 + r.IntN(3) {
 		f := c.someFault(r, r.IntN(len(c.daemons)))
@@ -144,18 +163,7 @@ func (c *cluster) judgeEntries(ctx context.Context, maps []*replicated.Map[int64
 			d.listening(ctx)
 		}
 	}
-	close(stop)
-	work.Wait()
-	for key, ops := range calls {
-		if result := porcupine.CheckOperationsTimeout(entries, ops, time.Minute); result != porcupine.Ok {
-			var b strings.Builder
-			for _, o := range ops {
-				fmt.Fprintf(&b, "\n%d-%d program %d: %+v", o.Call, o.Return, o.ClientId, o.Input)
-			}
-			c.t.Errorf("%s: no order explains the answers about entry %s (%s):%s", strings.Join(texts, ", "), key, result, b.String())
-		}
-	}
-	return answered, unknown
+	return strings.Join(texts, ", ")
 }
 
 // listening waits until clients can connect to the daemon.

@@ -1,0 +1,297 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/server/seal"
+	"evensong/internal/testing/testrelease"
+	"evensong/replicated"
+)
+
+const (
+	// largeWait bounds each wait for a large ring. These tests check guarantees; bench/rings measures the times.
+	largeWait = 2 * time.Minute
+	// largeVoters makes the first seven daemons vote, as a file does by default.
+	largeVoters = "EVENSONG_DATA_VOTERS=d001,d002,d003,d004,d005,d006,d007"
+)
+
+// largeSize is the number of daemons. With the default, more than 16 survive three faults, and so send brief Joins.
+func largeSize(t *testing.T) int {
+	t.Helper()
+	n := number(t, "EVENSONG_E2E_DAEMONS", 20)
+	if n < 10 {
+		t.Fatalf("EVENSONG_E2E_DAEMONS=%d: want at least 10", n)
+	}
+	return n
+}
+
+// newLarge makes a cluster on the loopback interface, with a cluster key and state directories in memory.
+func newLarge(t *testing.T, daemons int, env ...string) *cluster {
+	t.Helper()
+	c := makeCluster(t, daemons, false)
+	key := filepath.Join(t.TempDir(), "key")
+	if err := os.WriteFile(key, []byte(seal.Format(seal.Draw())+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for i, d := range c.daemons {
+		d.name = fmt.Sprintf("d%03d", i+1)
+		d.env = append([]string{"EVENSONG_CLUSTER_KEY_FILE=" + key}, env...)
+		d.stateInMemory()
+	}
+	return c
+}
+
+// startLarge starts all daemons at once, and gives each one client in room and another group. It waits for the common
+// views. Clients start after the first ring, because their attempts to connect would take the daemons' processor time.
+func (c *cluster) startLarge() {
+	c.t.Helper()
+	begin := time.Now()
+	for _, d := range c.daemons {
+		d.start()
+	}
+	for _, d := range c.daemons {
+		c.awaitLarge(func() string {
+			if n, _ := d.installed(begin); n == 0 {
+				return d.name + " has no ring"
+			}
+			return ""
+		})
+	}
+	for i, d := range c.daemons {
+		c.addMember(d, "c"+d.name, room, usual[1+i%2])
+	}
+	c.settled(largeWait)
+	c.t.Logf("%d daemons have one view after %v", len(c.daemons), time.Since(begin).Round(time.Millisecond))
+}
+
+// traffic lets the clients send about 100 messages per second together. The function that it returns stops them.
+func (c *cluster) traffic(r *rand.Rand) (stop func()) {
+	stop = sync.OnceFunc(c.work(r, max(1, 100/len(c.members))).stop)
+	c.t.Cleanup(func() {
+		c.end() // after a failure, a client may wait for its daemon
+		stop()
+	})
+	return stop
+}
+
+// awaitLarge waits until complaint returns no text.
+func (c *cluster) awaitLarge(complaint func() string) {
+	c.t.Helper()
+	end := time.Now().Add(largeWait)
+	for why := complaint(); why != ""; why = complaint() {
+		if time.Now().After(end) {
+			c.t.Fatalf("after %v: %s", largeWait, why)
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+// awaitWithout waits until room has exactly the clients of the other daemons, at each of them.
+func (c *cluster) awaitWithout(gone ...*daemon) {
+	c.t.Helper()
+	others := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return slices.Contains(gone, m.d) })
+	c.awaitLarge(func() string {
+		var truth []string
+		for _, m := range others {
+			name, _ := m.state()
+			truth = append(truth, name)
+		}
+		slices.Sort(truth)
+		for _, m := range others {
+			if why := m.sees(room, truth); why != "" {
+				return why
+			}
+		}
+		return ""
+	})
+}
+
+// restart starts a daemon that has ended, and waits for the common views with its new session.
+func (c *cluster) restart(d *daemon) {
+	c.t.Helper()
+	c.awaitLarge(func() string {
+		if name, _ := c.members[d.i].state(); name != "" {
+			return name + " has not noticed the end of its daemon"
+		}
+		return ""
+	})
+	d.start()
+	c.settled(largeWait)
+}
+
+func (c *cluster) representative() *daemon {
+	c.t.Helper()
+	a := admin.NewClient(c.daemons[0].path(".admin"), admin.DialOptions{})
+	defer a.Close()
+	s, err := a.Status(c.t.Context())
+	i := slices.IndexFunc(c.daemons, func(d *daemon) bool { return d.name == s.Leader })
+	if err != nil || i < 0 {
+		c.t.Fatalf("the representative is %q: %v", s.Leader, err)
+	}
+	return c.daemons[i]
+}
+
+// Daemons of a large ring lose 1 % of their datagrams, and are killed and restarted, while clients send and programs
+// update. The history of the groups passes the checkers, and the updates are linearizable.
+func TestLargeRingKills(t *testing.T) {
+	c := newLarge(t, largeSize(t), largeVoters, "EVENSONG_LOSS=0.01")
+	c.startLarge()
+	n := len(c.daemons)
+	ctx, cancel := context.WithTimeout(t.Context(), largeWait)
+	defer cancel()
+	var maps []*replicated.Map[int64]
+	for _, i := range []int{0, 3, n / 2, n - 2} {
+		addresses := "unix:" + c.daemons[i].socket() + ",unix:" + c.daemons[i+1].socket()
+		maps = append(maps, openHistories(ctx, t, addresses, nil))
+	}
+	r := rand.New(rand.NewPCG(rand.Uint64(), 1))
+	stop := c.traffic(r)
+	answered := 0
+	for k := range number(t, "EVENSONG_E2E_KILLS", 4) {
+		d := []*daemon{c.representative(), c.daemons[r.IntN(n)], c.daemons[r.IntN(7)]}[k%3]
+		begin := time.Now()
+		a, u := c.judgeEntries(t.Context(), maps, k, r, func() string {
+			time.Sleep(time.Duration(100+r.IntN(200)) * time.Millisecond) // so that the kill meets updates
+			d.kill()
+			if k%2 == 0 { // otherwise the daemon returns while the others gather
+				c.awaitWithout(d)
+			}
+			c.restart(d)
+			return "kill " + d.name
+		})
+		answered += a
+		t.Logf("kill %s: %v, %d calls answered, %d unknown", d.name, time.Since(begin).Round(time.Millisecond), a, u)
+	}
+	if answered == 0 {
+		t.Error("no call was answered")
+	}
+	stop()
+	c.quiesce(largeWait)
+	c.judge(true)
+}
+
+// Programs at a voter and at another daemon keep their locks while other hosts of a large ring hang. The representative
+// hangs first, then a voter and a further daemon at once. Then all three return.
+func TestLargeRingLocks(t *testing.T) {
+	c := newLarge(t, largeSize(t), largeVoters)
+	c.startLarge()
+	first := c.representative()
+	rest := slices.DeleteFunc(slices.Clone(c.daemons), func(d *daemon) bool { return d == first })
+	n := len(rest)
+	checks := []func(){c.holdLock(rest[1], rest[n-2]), c.holdLock(rest[n-1], rest[2])}
+
+	var hung []*daemon
+	for _, victims := range [][]*daemon{{first}, {rest[3], rest[n-3]}} {
+		begin := time.Now()
+		for _, d := range victims {
+			d.hold()
+		}
+		hung = append(hung, victims...)
+		c.awaitWithout(hung...)
+		t.Logf("%d hung daemons: one view after %v", len(hung), time.Since(begin).Round(time.Millisecond))
+	}
+	time.Sleep(4 * time.Second) // the holders renew their leases in the smaller ring
+	for _, d := range hung {
+		d.resume()
+	}
+	c.settled(largeWait)
+	for _, check := range checks {
+		check()
+	}
+	c.quiesce(largeWait)
+	c.judge(true)
+}
+
+// holdLock lets a program at one daemon hold a lock, and a rival at another daemon wait for it. The function that it
+// returns releases the lock. It checks that the holder has kept the lock, and that the rival gets it only then.
+func (c *cluster) holdLock(holder, rival *daemon) (check func()) {
+	t := c.t
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 5*largeWait)
+	t.Cleanup(cancel)
+	lock := func(at *daemon, f func(context.Context, replicated.Token) error) <-chan error {
+		s, err := replicated.Open(ctx, "unix:"+at.socket(), "large")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { s.Close() })
+		ended := make(chan error, 1)
+		go func() { ended <- s.Lock(ctx, holder.name, f) }()
+		return ended
+	}
+	held, release := make(chan struct{}), make(chan struct{})
+	holding := lock(holder, func(ctx context.Context, _ replicated.Token) error {
+		close(held)
+		select {
+		case <-release:
+			return ctx.Err()
+		case <-ctx.Done():
+			return fmt.Errorf("its context ended at %s", time.Now().UTC().Format(time.StampMilli))
+		}
+	})
+	select {
+	case <-held:
+	case err := <-holding:
+		t.Fatalf("the program at %s got no lock: %v", holder.name, err)
+	}
+	waiting := lock(rival, func(context.Context, replicated.Token) error {
+		select {
+		case <-release:
+			return nil
+		default:
+			return fmt.Errorf("it got the lock at %s, before the release", time.Now().UTC().Format(time.StampMilli))
+		}
+	})
+	return func() {
+		close(release)
+		if err := <-holding; err != nil {
+			t.Errorf("the holder at %s: %v", holder.name, err)
+		}
+		if err := <-waiting; err != nil {
+			t.Errorf("the rival at %s: %v", rival.name, err)
+		}
+	}
+}
+
+// Daemons of both releases and of this source form one ring. Those of the releases are replaced one by one while
+// clients send, and the history passes the checkers. The ring has at most 32 daemons: the releases form no larger one.
+func TestLargeRingUpgrade(t *testing.T) {
+	programs := []string{released(t, testrelease.First), released(t, testrelease.WithData), ""}
+	c := newLarge(t, min(largeSize(t), 32))
+	for i, d := range c.daemons {
+		d.bin = programs[i%len(programs)]
+	}
+	c.startLarge()
+	stop := c.traffic(rand.New(rand.NewPCG(rand.Uint64(), 1)))
+	var times []string
+	for i, d := range c.daemons {
+		if d.bin == "" {
+			continue
+		}
+		begin := time.Now()
+		if i%4 == 3 {
+			d.kill()
+		} else {
+			d.stop()
+		}
+		d.bin = ""
+		c.restart(d)
+		times = append(times, time.Since(begin).Round(time.Millisecond).String())
+	}
+	t.Log("replaced in", strings.Join(times, " "))
+	stop()
+	c.quiesce(largeWait)
+	c.judge(true)
+}
