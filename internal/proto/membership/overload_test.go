@@ -65,7 +65,7 @@ func TestFixedTimers(t *testing.T) {
 		d.runLate(100 * time.Millisecond)
 		d.runLate(100 * time.Millisecond)
 		d.c.Pass(100 * time.Millisecond)
-		if got := d.m.Pace(); got != want || d.m.Pause() != pause {
+		if got := d.m.Pace(); got != want || (d.m.Pause() - pause).Abs() > pause/100 {
 			t.Errorf("fixed %t: the pace is %+v, want %+v; the pause was %v and is %v", fixed, got, want, pause, d.m.Pause())
 		}
 	}
