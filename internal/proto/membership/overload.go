@@ -24,6 +24,7 @@ const (
 // overload is the state of a daemon's back-off.
 type overload struct {
 	level     uint8         // the daemon's timers are doubled so often
+	delay     time.Duration // by which its timers have lately run late, as a moving mean
 	announced uint8         // level in its last packet to all
 	changedAt time.Duration // when the level last rose or fell, or a sign has confirmed it
 	lateAt    time.Duration // when a timer last ran late
@@ -34,6 +35,7 @@ type overload struct {
 // HandleLate reports that a timer of this daemon has run after its time, by a delay.
 func (m *Machine) HandleLate(now, delay time.Duration) {
 	o := &m.overload
+	o.delay += (min(delay, m.cfg.TokenTimeout) - o.delay) / 4
 	if delay < m.sizedTimeout()/lateParts || now-delay <= o.lateAt { // one pause can make several timers late
 		return
 	}
@@ -56,6 +58,14 @@ func (m *Machine) HandleSlowToken(now time.Duration) {
 		m.slowDown(now)
 	}
 	m.overload.slowAt = now
+}
+
+// HandleOverdue reports that more than half of the token timeout has passed without the token. If each member waits for
+// a processor as long as this one, the token may only be slow.
+func (m *Machine) HandleOverdue(now time.Duration) {
+	if m.isCrowd() && m.overload.delay*time.Duration(m.crowd) >= m.sizedTimeout()/2 {
+		m.slowDown(now)
+	}
 }
 
 // slowDown doubles the timers, and reports whether they could grow.

@@ -46,6 +46,23 @@ func TestSlowdown(t *testing.T) {
 	}
 }
 
+// An overdue token stretches the timers of a crowd only if the daemon itself waits for the processor.
+func TestOverdueToken(t *testing.T) {
+	d := startedCluster(t, 24, nil).nodes[0]
+	for _, x := range []struct {
+		delay    time.Duration
+		slowdown int
+	}{{time.Millisecond, 1}, {10 * time.Millisecond, 2}} {
+		for range 5 {
+			d.runLate(x.delay)
+		}
+		d.input(func(now time.Duration, _ *Effects) { d.m.HandleOverdue(now) })
+		if got := d.m.Slowdown(); got != x.slowdown {
+			t.Errorf("OVERLOAD: with timers that are %v late, the slowdown is %d", x.delay, got)
+		}
+	}
+}
+
 // A file with twice the timeout is no overload.
 func TestOtherTimeoutIsNoSlowdown(t *testing.T) {
 	c := startedCluster(t, 2, func(i int, cfg *Config) { cfg.TokenTimeout = defaultTokenTimeout << i })
@@ -65,7 +82,7 @@ func TestFixedTimers(t *testing.T) {
 		d.runLate(100 * time.Millisecond)
 		d.runLate(100 * time.Millisecond)
 		d.c.Pass(100 * time.Millisecond)
-		if got := d.m.Pace(); got != want || (d.m.Pause() - pause).Abs() > pause/100 {
+		if got := d.m.Pace(); got != want || (d.m.Pause()-pause).Abs() > pause/100 {
 			t.Errorf("fixed %t: the pace is %+v, want %+v; the pause was %v and is %v", fixed, got, want, pause, d.m.Pause())
 		}
 	}

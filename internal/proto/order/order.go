@@ -359,7 +359,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 // checkLateness tells the membership by how much the next timer is overdue. That shows overload.
 func (m *Machine) checkLateness(now time.Duration, fx *Effects) {
 	due := m.Deadline()
-	if due != 0 && now > due {
+	if due != 0 && now >= due {
 		m.membership.HandleLate(now, now-due)
 		m.finish(now, fx) // longer timers count before the present ones run out
 	}

@@ -129,6 +129,9 @@ func (m *Machine) ringEffects(now time.Duration, r *ring.Machine, fx *Effects) {
 	m.stats.TokenRepeats += uint64(e.Repeats)
 	if e.Repeats > 0 {
 		m.membership.HandleStall(now)
+		if r.Overdue(now) {
+			m.membership.HandleOverdue(now)
+		}
 	}
 	m.stats.Sent += uint64(e.Sent)
 	m.stats.Rotations += uint64(e.Released)
