@@ -79,10 +79,23 @@ func (w *World) ration() {
 func (w *World) endure(p *Profile) {
 	w.over, w.traps = true, nil
 	w.net.heal(w.now)
+	limit := w.now + boundOverload*w.ring.TokenTimeout
 	if p.starved {
+		// A ring from before these shares is not yet the lasting one: its daemons have had no reason to slow down.
 		w.ration()
+		for _, h := range w.hosts {
+			w.repair(h)
+		}
+		w.runUntil(w.now + boundKeep*w.ring.TokenTimeout)
 	}
-	if !w.converge("LIVE-12", make([]int, len(w.hosts))) || !w.keeps() {
+	if !w.converge("LIVE-12", make([]int, len(w.hosts))) {
+		return
+	}
+	if w.now > limit {
+		w.complain("LIVE-12", "the daemons form their ring %v too late", w.now-limit)
+		return
+	}
+	if !w.keeps() {
 		return
 	}
 	w.stats.Steps[overloaded]++

@@ -87,7 +87,7 @@ func (m *Machine) joinInterval() time.Duration {
 // countFailure counts failed attempts with one membership. progress says that the attempt reached this daemon, so the
 // link to it is not to blame (recovery.md, step 7: the next attempt must differ).
 func (m *Machine) countFailure(now time.Duration, c set, progress bool, fx *Effects) {
-	strained := m.Starved(now) || !m.isCrowd() && m.hasSlowed(c)
+	strained := m.isStrained(now, c)
 	if (m.isCrowd() || strained) && m.slowDown(now) {
 		return // the daemons may only need more time
 	}

@@ -52,12 +52,25 @@ func (m *Machine) HandleLate(now, delay time.Duration) {
 	}
 }
 
-// HandleSlowToken reports that the token has come after more than half of the token timeout.
-func (m *Machine) HandleSlowToken(now time.Duration) {
-	if m.isCrowd() && now-m.overload.slowAt < calmTime*m.cfg.TokenTimeout {
+// HandleTokenWait reports that the token has come after a wait, and the timeout that was in force for it.
+func (m *Machine) HandleTokenWait(now, wait, timeout time.Duration) {
+	o := &m.overload
+	if wait <= timeout/4 {
+		return
+	}
+	o.changedAt = now // with half of the timeout, the token would be slow
+	if wait <= timeout/2 {
+		return
+	}
+	if (m.isCrowd() || m.isStrained(now, m.confSet)) && now-o.slowAt < calmTime*m.cfg.TokenTimeout {
 		m.slowDown(now)
 	}
-	m.overload.slowAt = now
+	o.slowAt = now
+}
+
+// isStrained reports whether this daemon, or another one of a small set, has too little processor time.
+func (m *Machine) isStrained(now time.Duration, c set) bool {
+	return m.Starved(now) || !m.isCrowd() && m.hasSlowed(c)
 }
 
 // HandleOverdue reports that more than half of the token timeout has passed without the token. If each member waits for

@@ -173,7 +173,7 @@ func TestCrowdCalmsDown(t *testing.T) {
 	for i, d := range c.nodes[1:3] {
 		var seen []int
 		for range 3 {
-			d.input(func(now time.Duration, _ *Effects) { d.m.HandleSlowToken(now) })
+			d.input(func(now time.Duration, _ *Effects) { d.m.HandleTokenWait(now, time.Second, time.Second) })
 			c.Pass(300 * time.Millisecond)
 			seen = append(seen, d.m.Slowdown())
 		}

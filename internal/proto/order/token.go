@@ -27,16 +27,14 @@ func (m *Machine) handleToken(now time.Duration, body []byte, fx *Effects) {
 		m.drop(DropForeign)
 		return
 	}
-	overdue := r.Overdue(now)
+	wait, timeout := r.Wait(now)
 	verdict := r.Accept(now, t)
 	if verdict == ring.Dropped {
 		m.drop(DropToken)
 		m.ringEffects(now, r, fx)
 		return
 	}
-	if overdue {
-		m.membership.HandleSlowToken(now)
-	}
+	m.membership.HandleTokenWait(now, wait, timeout)
 	if m.cfg.Trace {
 		m.trace(fx, evs.Trace{Kind: evs.TraceToken, Conf: evs.RegularID(r.ID()), Number: t.TokenSeq})
 	}
@@ -129,7 +127,8 @@ func (m *Machine) ringEffects(now time.Duration, r *ring.Machine, fx *Effects) {
 	m.stats.TokenRepeats += uint64(e.Repeats)
 	if e.Repeats > 0 {
 		m.membership.HandleStall(now)
-		if r.Overdue(now) {
+		wait, timeout := r.Wait(now)
+		if wait > timeout/2 {
 			m.membership.HandleOverdue(now)
 		}
 	}

@@ -208,8 +208,10 @@ func (m *Machine) Pass(now time.Duration) Verdict {
 // Passing reports whether Pass has a token to accept.
 func (m *Machine) Passing() bool { return m.away.self && m.phase != Lost }
 
-// Overdue reports whether this member has waited for the token for more than half of the token timeout.
-func (m *Machine) Overdue(now time.Duration) bool { return m.away.lossAt-now < m.cfg.TokenTimeout/2 }
+// Wait returns how long this member has been without a sign of the token, and the timeout for that.
+func (m *Machine) Wait(now time.Duration) (wait, timeout time.Duration) {
+	return m.cfg.TokenTimeout - (m.away.lossAt - now), m.cfg.TokenTimeout
+}
 
 // Away reports whether another member has the token.
 func (m *Machine) Away() bool { return m.n > 1 && !m.rest.held && !m.visit.due }
