@@ -48,7 +48,13 @@ updates, 2 wrong usage, 3 the configuration cannot be used, 5 refused by a daemo
 			if err != nil {
 				return err
 			}
-			return doctor.Write(cmd.OutOrStdout(), found, f.output == "json")
+			format := doctor.Text
+			if f.output == "json" {
+				format = doctor.JSON
+			} else if isTerminal(cmd.OutOrStdout()) {
+				format = doctor.Summary
+			}
+			return doctor.Write(cmd.OutOrStdout(), found, format)
 		}),
 	}
 	f.bind(cmd)

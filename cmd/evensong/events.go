@@ -77,7 +77,8 @@ Exit status: 0 success, 1 no such change, or a daemon did not answer, 2 wrong us
 		Args:              arguments(0, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, args []string) error {
-			return explain.Explain(ctx, f.reach, strings.Join(args, ""), f.output == "json", cmd.OutOrStdout())
+			w := cmd.OutOrStdout()
+			return explain.Explain(ctx, f.reach, strings.Join(args, ""), f.output == "json", isTerminal(w), w)
 		}),
 	}
 	f.bind(cmd)

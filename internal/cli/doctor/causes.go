@@ -6,15 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"evensong/internal/proto/evs"
 )
 
 // mostAlike is the number of causes with one text beyond which they count as one.
 const mostAlike = 3
 
 // causes returns the faults of the paths between so many daemons, each once.
-func causes(paths []Line, daemons int) (out []cause) {
+func causes(paths []Line, daemons int, format Format) (out []cause) {
 	type kind struct{ text, next string }
 	var kinds []kind
 	by, seen := map[kind][]cause{}, map[cause]bool{}
@@ -31,9 +29,13 @@ func causes(paths []Line, daemons int) (out []cause) {
 		list := merge(merge(by[k], of, at), at, of)
 		if len(list) > mostAlike {
 			list = []cause{common(by[k])}
+			if format != Summary { // with several daemons on both sides, "all others" would not say which
+				out = append(out, list...)
+				continue
+			}
 		}
 		for _, c := range list {
-			c.of, c.at = shorten(c.of, daemons), shorten(c.at, daemons)
+			c.of, c.at = shorten(c.of, daemons, format), shorten(c.at, daemons, format)
 			out = append(out, c)
 		}
 	}
@@ -73,16 +75,13 @@ func common(causes []cause) cause {
 	return cause{of: join(of), at: join(at), text: text, next: causes[0].next}
 }
 
-// shorten shortens a long list of names, in a cluster of so many daemons.
-func shorten(names string, daemons int) string {
+// shorten shortens a long list of names, in a cluster of so many daemons. Each format has "all others".
+func shorten(names string, daemons int, format Format) string {
 	switch n := strings.Count(names, ", ") + 1; {
-	case n > 4 && n == daemons:
+	case n > 4 && n == daemons && format == Summary:
 		return "all daemons"
 	case n > 4 && n == daemons-1:
 		return "all others"
 	}
-	return some(names)
+	return format.list(strings.Split(names, ", "))
 }
-
-// some shortens a long list of names with commas.
-func some(names string) string { return evs.Some(strings.Split(names, ", "), ", ") }

@@ -66,9 +66,56 @@ func TestCommonCause(t *testing.T) {
 			daemons[i] = d
 		}
 		var out strings.Builder
-		_ = Write(&out, daemons, false) // the text has the findings
+		_ = Write(&out, daemons, Summary) // the text has the findings
 		if text := out.String(); strings.Count(text, c.once) != 1 || strings.Contains(text, c.never) || len(text) > 2500 {
 			t.Errorf("want %q once, and no %q:\n%.3000s", c.once, c.never, text)
+		}
+	}
+}
+
+// A pipe and JSON get the name of each daemon. Only a summary shortens lists.
+func TestOnlySummaryShortens(t *testing.T) {
+	var names, stopped, versions []string
+	for i := range 20 {
+		names, versions = append(names, fmt.Sprintf("d%02d", i)), append(versions, fmt.Sprintf("d%02d %d", i, 1+i/19))
+		stopped = append(stopped, fmt.Sprintf("x%d", 10+i))
+	}
+	all := strings.Join(names, ", ")
+	refused := silent(func(p *ping.Path) { p.Fault = "refused" })
+	for _, c := range []struct {
+		want   string
+		inJSON bool
+		change func(i int, d *Daemon)
+	}{
+		{all, true, func(_ int, d *Daemon) { d.status.Host.Starved = true }},
+		{"no measurement by " + all, false, func(_ int, d *Daemon) { d.Error = "timed out" }},
+		{strings.Join(versions, ", "), true, func(i int, d *Daemon) { d.status.Version = fmt.Sprint(1 + i/19) }},
+		{"from that of " + all, true, func(_ int, d *Daemon) {
+			d.status.Missing = []admin.Member{{Name: "x", Differs: []string{"Port"}}}
+		}},
+		{"the host of " + strings.Join(stopped[:15], ", ") + " rejects", false, func(i int, d *Daemon) {
+			if i == 19 {
+				for _, to := range stopped[:15] {
+					d.Paths = append(d.Paths, path(to, refused))
+				}
+			}
+		}},
+		{"the host of " + strings.Join(stopped, ", ") + " rejects", false, func(i int, d *Daemon) { // twenty pairs with one cause
+			d.Paths = []ping.Path{path(stopped[i], refused)}
+		}},
+	} {
+		var daemons []Daemon
+		for i, name := range names {
+			d := Daemon{Name: name, status: &admin.Status{}}
+			c.change(i, &d)
+			daemons = append(daemons, d)
+		}
+		for format, want := range map[Format]bool{Text: true, Summary: false, JSON: c.inJSON} {
+			var out strings.Builder
+			_ = Write(&out, daemons, format) // the text has the findings
+			if strings.Contains(out.String(), c.want) != want {
+				t.Errorf("format %d has %q: want %v\n%.2000s", format, c.want, want, &out)
+			}
 		}
 	}
 }

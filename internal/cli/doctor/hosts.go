@@ -29,8 +29,9 @@ type Finding struct {
 }
 
 // JudgeHosts compares the daemons' reports: addresses, files, receive buffers, certificates, versions.
-func JudgeHosts(daemons []Daemon, now time.Time) (out []Finding) {
+func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) {
 	versions := map[string][]string{}
+	var list []string // each daemon with its version
 	for _, d := range daemons {
 		s := d.status
 		if s == nil {
@@ -69,12 +70,15 @@ func JudgeHosts(daemons []Daemon, now time.Time) (out []Finding) {
 		}
 		version := cmp.Or(s.Version, "?")
 		versions[version] = append(versions[version], d.Name)
+		list = append(list, d.Name+" "+version)
 	}
-	out = append(out, judgeFiles(daemons)...)
+	out = append(out, judgeFiles(daemons, format)...)
 	if len(versions) > 1 {
-		var list []string
-		for _, v := range slices.Sorted(maps.Keys(versions)) {
-			list = append(list, evs.Some(versions[v], " ")+" "+v)
+		if format == Summary {
+			list = nil
+			for _, v := range slices.Sorted(maps.Keys(versions)) {
+				list = append(list, evs.Some(versions[v], " ")+" "+v)
+			}
 		}
 		text := "the daemons run different versions: " + strings.Join(list, ", ")
 		out = append(out, Finding{Daemon: "all", Text: text, Next: "upgrade one daemon after the other: evensong help upgrade"})
@@ -113,7 +117,7 @@ func judgeData(s *admin.Status) (out []Finding) {
 
 // judgeFiles finds the files that differ from the others. If two daemons see a difference, the one that differs from
 // more daemons gets the blame.
-func judgeFiles(daemons []Daemon) (out []Finding) {
+func judgeFiles(daemons []Daemon, format Format) (out []Finding) {
 	type pair struct{ seen, by string }
 	pairs := map[pair]string{}
 	for _, d := range daemons {
@@ -139,7 +143,7 @@ func judgeFiles(daemons []Daemon) (out []Finding) {
 			}
 		}
 		slices.Sort(others)
-		text := fmt.Sprintf("its file differs from that of %s: %s", evs.Some(others, ", "), pairs[pair{odd, others[0]}])
+		text := fmt.Sprintf("its file differs from that of %s: %s", format.list(others), pairs[pair{odd, others[0]}])
 		out = append(out, Finding{Daemon: odd, Text: text, Next: copyFile})
 		maps.DeleteFunc(pairs, func(p pair, _ string) bool { return p.seen == odd || p.by == odd })
 	}

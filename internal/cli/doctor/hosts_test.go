@@ -31,7 +31,7 @@ func TestJudgeHosts(t *testing.T) {
 	} {
 		b := fine()
 		change(b)
-		got := JudgeHosts([]Daemon{{Name: "a", status: fine()}, {Name: "b", status: b}, {Name: "gone"}}, now)
+		got := JudgeHosts([]Daemon{{Name: "a", status: fine()}, {Name: "b", status: b}, {Name: "gone"}}, now, Text)
 		if want == "" {
 			if len(got) > 0 {
 				t.Errorf("fine hosts: %+v", got)
@@ -51,13 +51,13 @@ func TestJudgeHosts(t *testing.T) {
 	one, other := fine(), fine() // c has another file than a and b
 	one.Members = []admin.Member{{Name: "a"}, {Name: "b"}, {Name: "c", Differs: []string{"x"}}}
 	other.Members = []admin.Member{{Name: "a", Differs: []string{"y"}}, {Name: "b", Differs: []string{"y"}}, {Name: "c"}}
-	files := JudgeHosts([]Daemon{{Name: "a", status: one}, {Name: "b", status: one}, {Name: "c", status: other}}, now)
+	files := JudgeHosts([]Daemon{{Name: "a", status: one}, {Name: "b", status: one}, {Name: "c", status: other}}, now, Text)
 	if len(files) != 1 || files[0].Daemon != "c" || files[0].Text != "its file differs from that of a, b: x" {
 		t.Errorf("one file differs from the others: %+v", files)
 	}
 	old := fine()
 	old.Others = []admin.Member{{Name: "x"}}
-	if got := JudgeHosts([]Daemon{{Name: "a", status: old}, {Name: "b", status: old}}, now); len(got) != 1 || got[0].Daemon != "a, b" {
+	if got := JudgeHosts([]Daemon{{Name: "a", status: old}, {Name: "b", status: old}}, now, Text); len(got) != 1 || got[0].Daemon != "a, b" {
 		t.Errorf("what two daemons say: %+v", got)
 	}
 }
@@ -85,7 +85,7 @@ func TestJudgeData(t *testing.T) {
 			Data: admin.DataState{Commits: true, Rules: 2, Limit: 100, Voters: []admin.DataVoter{{Name: "a"}}}}
 		c.change(s)
 		var out strings.Builder
-		err := Write(&out, []Daemon{{Name: "a", status: s}}, false)
+		err := Write(&out, []Daemon{{Name: "a", status: s}}, Text)
 		silent := !strings.Contains(out.String(), "\na: ")
 		if (err != nil) != c.fails || !strings.Contains(out.String(), c.says) || silent != (c.says == "") {
 			t.Errorf("want %q, failure %v; got %v and\n%s", c.says, c.fails, err, &out)

@@ -116,9 +116,28 @@ type Report struct {
 	Hosts []Finding `json:"hosts"`
 }
 
+// Format is the form of a report.
+type Format int
+
+// Formats.
+const (
+	Text    Format = iota // for a pipe: lists have all names
+	Summary               // for a terminal: long lists are shortened
+	JSON                  // lists have all names
+)
+
+// list joins the names of daemons.
+func (f Format) list(names []string) string {
+	if f == Summary {
+		return evs.Some(names, ", ")
+	}
+	return strings.Join(names, ", ")
+}
+
 // Write judges and prints. The error says that there is a failure.
-func Write(w io.Writer, daemons []Daemon, asJSON bool) error {
-	r := Report{daemons, append([]Line{}, Judge(daemons)...), append([]Finding{}, JudgeHosts(daemons, time.Now())...)}
+func Write(w io.Writer, daemons []Daemon, format Format) error {
+	hosts := JudgeHosts(daemons, time.Now(), format)
+	r := Report{daemons, append([]Line{}, Judge(daemons)...), append([]Finding{}, hosts...)}
 	var err error
 	if slices.ContainsFunc(r.Hosts, func(f Finding) bool { return f.Failure }) {
 		err = errData
@@ -135,7 +154,7 @@ func Write(w io.Writer, daemons []Daemon, asJSON bool) error {
 			mute, why, err = append(mute, d.Name), cmp.Or(why, d.Error), errFailure
 		}
 	}
-	if asJSON {
+	if format == JSON {
 		return errors.Join(cli.WriteJSON(w, r), err)
 	}
 	w = termsafe.Writer(w)
@@ -149,15 +168,15 @@ func Write(w io.Writer, daemons []Daemon, asJSON bool) error {
 	if sent := leastSent(r.Paths); sent < ping.Counted {
 		fmt.Fprintf(w, "loss is a sample: with %d daemons, a path gets only %d pings\n", len(daemons), sent)
 	}
-	for _, c := range causes(r.Paths, len(daemons)) {
+	for _, c := range causes(r.Paths, len(daemons), format) {
 		text, next := c.render()
 		fmt.Fprintf(w, "\n%s\n  %s\n", text, next)
 	}
 	for _, f := range r.Hosts {
-		fmt.Fprintf(w, "\n%s: %s\n  %s\n", some(f.Daemon), f.Text, f.Next)
+		fmt.Fprintf(w, "\n%s: %s\n  %s\n", format.list(strings.Split(f.Daemon, ", ")), f.Text, f.Next)
 	}
 	if mute != nil {
-		fmt.Fprintf(w, "\nno measurement by %s: %s\n  see why: evensong explain\n", evs.Some(mute, ", "), why)
+		fmt.Fprintf(w, "\nno measurement by %s: %s\n  see why: evensong explain\n", format.list(mute), why)
 	}
 	return err
 }

@@ -20,7 +20,7 @@ import (
 	"evensong/internal/proto/evs"
 )
 
-// The text about a change in a large cluster has at most so many causes of one kind, and so many events for each.
+// The summary of a change in a large cluster has at most so many causes of one kind, and so many events for each.
 const (
 	mostCauses   = 5
 	mostEvidence = 10
@@ -49,8 +49,8 @@ func number(ring string) string {
 }
 
 // Explain prints the causes of a change. subject is the number of a membership change, or a group, whose last change it
-// explains. If subject is empty, it explains the last change of the membership.
-func Explain(ctx context.Context, r monitor.Reach, subject string, asJSON bool, w io.Writer) error {
+// explains. If subject is empty, it explains the last change of the membership. A summary omits repeated causes.
+func Explain(ctx context.Context, r monitor.Reach, subject string, asJSON, summary bool, w io.Writer) error {
 	r.All = true // evidence can be anywhere
 	hs, missing := ask(ctx, r, Choice{Limit: admin.MaxPage, about: history.AboutDaemons})
 	if hs == nil && missing != nil {
@@ -74,7 +74,7 @@ func Explain(ctx context.Context, r monitor.Reach, subject string, asJSON bool, 
 	if asJSON {
 		return errors.Join(cli.WriteJSON(w, x), missing)
 	}
-	return errors.Join(x.write(w), missing)
+	return errors.Join(x.write(w, summary), missing)
 }
 
 // membershipChange finds the last change of the membership, or the last one with a number.
@@ -130,7 +130,7 @@ func join(parts ...[]history.History) (out []history.History) {
 	return out
 }
 
-func (x *Explanation) write(w io.Writer) error {
+func (x *Explanation) write(w io.Writer, summary bool) error {
 	var b strings.Builder
 	print := func(format string, args ...any) { b.WriteString(line(fmt.Sprintf(format, args...)) + "\n") }
 	name := "change " + number(x.Change.Ring)
@@ -140,7 +140,7 @@ func (x *Explanation) write(w io.Writer) error {
 	print("%s at %s: %s", name, x.Change.Time.Local().Format(timeFormat), x.Change.Text)
 	count, omitted := map[string]int{}, map[string][]string{} // by kind
 	for _, c := range x.Causes {
-		if count[c.Kind]++; count[c.Kind] > mostCauses {
+		if count[c.Kind]++; summary && count[c.Kind] > mostCauses {
 			omitted[c.Kind] = append(omitted[c.Kind], c.Daemons...)
 			continue
 		}
@@ -151,10 +151,14 @@ func (x *Explanation) write(w io.Writer) error {
 			sure = ""
 		}
 		print("%s%s", sure, c.Text)
-		for _, e := range c.Evidence[:min(len(c.Evidence), mostEvidence)] {
+		shown := c.Evidence
+		if summary {
+			shown = shown[:min(len(shown), mostEvidence)]
+		}
+		for _, e := range shown {
 			print("  %s  %s  %s", e.Time.Local().Format(timeFormat), e.Daemon, e.Text)
 		}
-		if n := len(c.Evidence) - mostEvidence; n > 0 {
+		if n := len(c.Evidence) - len(shown); n > 0 {
 			print("  and %s; -o json shows all", amount.Of(n, "more event"))
 		}
 		if c.Advice != "" {
@@ -170,5 +174,5 @@ func (x *Explanation) write(w io.Writer) error {
 	if _, err := io.WriteString(w, "\nbefore that:\n"); err != nil {
 		return err
 	}
-	return x.Before.write(w)
+	return x.Before.write(w, summary)
 }

@@ -111,7 +111,7 @@ func (c *cluster) explained(what, want string) {
 	var out bytes.Buffer
 	testwait.Until(c.t, func() bool {
 		out.Reset()
-		if err := Explain(c.t.Context(), monitor.Reach{Dir: filepath.Join(c.dir, "a")}, what, false, &out); err != nil {
+		if err := Explain(c.t.Context(), monitor.Reach{Dir: filepath.Join(c.dir, "a")}, what, false, false, &out); err != nil {
 			fmt.Fprint(&out, err)
 		}
 		return strings.Contains(out.String(), want)

@@ -99,3 +99,31 @@ func TestStatusTellsOfTheGroupAddress(t *testing.T) {
 		}
 	}
 }
+
+// A pipe gets a note for each daemon, however many have the same one. A summary merges them.
+func TestOnlySummaryMergesNotes(t *testing.T) {
+	s := &admin.Status{}
+	var want []string
+	for name := range strings.FieldsSeq("a b c d e f g h i") {
+		s.Members = append(s.Members, admin.Member{Name: name, Differs: []string{"Port"}})
+		want = append(want, name+": different configuration file")
+	}
+	if got := remark(s, time.Time{}, listAll); got != strings.Join(want, "; ") {
+		t.Errorf("a pipe gets %q", got)
+	}
+	if got := remark(s, time.Time{}, listSome); strings.Count(got, "different") != 1 {
+		t.Errorf("a summary gets %q", got)
+	}
+}
+
+// The error names each daemon that did not answer.
+func TestFailedNamesAll(t *testing.T) {
+	const names = "a, b, c, d, e, f, g, h, i, j, k, l"
+	var rs []*Report
+	for name := range strings.SplitSeq(names, ", ") {
+		rs = append(rs, &Report{Daemon: name, err: fs.ErrClosed})
+	}
+	if err := failed(rs); err == nil || !strings.HasSuffix(err.Error(), names) {
+		t.Errorf("got %v", err)
+	}
+}

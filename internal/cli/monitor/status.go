@@ -119,7 +119,7 @@ func failed(rs []*Report) error {
 		return exit(errs[0])
 	}
 	// The reports say why. A refusal decides the exit status.
-	err := fmt.Errorf("%d of %s did not answer: %s", len(errs), amount.Of(len(rs), "daemon"), evs.Some(silent, ", "))
+	err := fmt.Errorf("%d of %s did not answer: %s", len(errs), amount.Of(len(rs), "daemon"), strings.Join(silent, ", "))
 	if e, ok := errors.AsType[*cli.ExitError](exit(errors.Join(errs...))); ok {
 		return cli.Exit(e.Code, err)
 	}
@@ -271,11 +271,20 @@ func remark(s *admin.Status, now time.Time, list lister) string {
 	return strings.Join(warnings(s, now, list), "; ")
 }
 
-// A lister joins the names of daemons: listAll for pipes, listSome for a summary.
-type lister func(names []string) string
+// A lister says how to list daemons.
+type lister int
 
-func listAll(names []string) string  { return strings.Join(names, " ") }
-func listSome(names []string) string { return evs.Some(names, " ") }
+const (
+	listAll  lister = iota // for pipes
+	listSome               // for a summary, which shortens long lists and merges many notes
+)
+
+func (l lister) join(names []string) string {
+	if l == listSome {
+		return evs.Some(names, " ")
+	}
+	return strings.Join(names, " ")
+}
 
 // overloadText says that a daemon is overloaded, or waits longer for overloaded ones. Otherwise it is empty.
 func overloadText(h *admin.HostState) string {
@@ -306,7 +315,7 @@ func warnings(s *admin.Status, now time.Time, list lister) (parts []string) {
 		parts = append(parts, fmt.Sprintf("partitioned, component %d for %v", p.Component, p.Remaining))
 	}
 	if _, missing := cutOff(s); len(missing) > 0 {
-		parts = append(parts, "missing "+list(namesOf(missing)))
+		parts = append(parts, "missing "+list.join(namesOf(missing)))
 	}
 	var each, merged notes
 	for _, x := range slices.Concat(s.Members, s.Missing, s.Others) {
@@ -315,17 +324,17 @@ func warnings(s *admin.Status, now time.Time, list lister) (parts []string) {
 			merged.add(x.Name, ": "+text)
 		}
 	}
-	if len(each) > mostNotes {
+	if list == listSome && len(each) > mostNotes {
 		each = merged
 	}
 	for _, n := range each {
-		parts = append(parts, list(n.names)+n.text)
+		parts = append(parts, list.join(n.names)+n.text)
 	}
 	if older := admin.OlderMembers(s.Features); len(older) > 0 {
-		parts = append(parts, "older release on "+list(older))
+		parts = append(parts, "older release on "+list.join(older))
 	}
 	if g := s.GroupAddress; g != nil && len(g.Missing) > 0 && g.Reason != path.ReachAsked.String() {
-		parts = append(parts, g.Address+" does not reach "+list(g.Missing))
+		parts = append(parts, g.Address+" does not reach "+list.join(g.Missing))
 	}
 	if s.Slow.Daemon != "" {
 		parts = append(parts, "waiting for daemon "+s.Slow.Daemon)
@@ -473,7 +482,7 @@ func writeMemberTroubles(row rowFunc, s *admin.Status, list lister) {
 	}
 	cut, missing := cutOff(s)
 	if len(cut) > 0 {
-		row("partitioned", "%s, by the partition below", list(namesOf(cut)))
+		row("partitioned", "%s, by the partition below", list.join(namesOf(cut)))
 	}
 	if len(missing) > 0 {
 		writeMissing(row, s, missing, list)
@@ -507,14 +516,14 @@ func writeMissing(row rowFunc, s *admin.Status, missing []admin.Member, list lis
 		}
 	}
 	if len(heard) > 0 {
-		row("missing", "%s; heard lately, but probably with too little processor time", list(heard))
+		row("missing", "%s; heard lately, but probably with too little processor time", list.join(heard))
 	}
 	switch {
 	case len(silent) == 0:
 	case s.Host.Starved:
-		row("missing", "%s; the overload can be the cause", list(silent))
+		row("missing", "%s; the overload can be the cause", list.join(silent))
 	default:
-		row("missing", "%s; start them, or read their logs. See: evensong help troubleshooting", list(silent))
+		row("missing", "%s; start them, or read their logs. See: evensong help troubleshooting", list.join(silent))
 	}
 }
 
@@ -605,7 +614,7 @@ func writeOperations(row rowFunc, s *admin.Status) {
 }
 
 // names lists daemons.
-func names(ms []admin.Member) string { return listAll(namesOf(ms)) }
+func names(ms []admin.Member) string { return listAll.join(namesOf(ms)) }
 
 func namesOf(ms []admin.Member) (out []string) {
 	for _, m := range ms {

@@ -281,7 +281,7 @@ func (n notes) writeSome(w io.Writer, columns int) {
 		rest = append(rest, x.names...)
 	}
 	if len(rest) > 0 {
-		writeFolded(w, columns, listSome(rest)+": further troubles; see: evensong status --all | less")
+		writeFolded(w, columns, listSome.join(rest)+": further troubles; see: evensong status --all | less")
 	}
 }
 
@@ -296,7 +296,7 @@ func versions(rs []*Report) string {
 	list := slices.Sorted(maps.Keys(by))
 	for i, v := range list {
 		if len(list) > 1 {
-			list[i] += " at " + listSome(by[v])
+			list[i] += " at " + listSome.join(by[v])
 		}
 	}
 	return strings.Join(list, "; ")

@@ -90,7 +90,7 @@ type note struct {
 
 func (n notes) write(w io.Writer, columns int, list lister) {
 	for _, x := range n {
-		writeFolded(w, columns, list(x.names)+x.text)
+		writeFolded(w, columns, list.join(x.names)+x.text)
 	}
 }
 
