@@ -61,6 +61,7 @@ type Peer struct {
 	Name    string
 	KeptOut bool // no configuration that counts lists it
 	Older   bool // it runs a release whose admin plane does not answer other daemons
+	Probing bool // it has sent a packet within two probe intervals
 	SpokeAt time.Duration
 	Facts   []byte // its facts about its configuration, if they differ from mine; must not be changed
 }
@@ -70,7 +71,10 @@ func (m *Machine) Peers(now time.Duration) []Peer {
 	var out []Peer
 	for _, s := range m.order {
 		if r := m.rows[s]; s != 0 && r.usable() && now-r.spokeAt <= m.windowOf(r) {
-			out = append(out, Peer{Name: r.id.Name, KeptOut: r.kept, SpokeAt: r.spokeAt, Older: r.timeout != 0 && !r.features.Has(evs.FeatureAdmin), Facts: r.toldFacts})
+			out = append(out, Peer{
+				Name: r.id.Name, KeptOut: r.kept, Older: r.timeout != 0 && !r.features.Has(evs.FeatureAdmin),
+				Probing: now-r.spokeAt <= 2*m.windowOf(r)/longProbes, SpokeAt: r.spokeAt, Facts: r.toldFacts,
+			})
 		}
 	}
 	return out

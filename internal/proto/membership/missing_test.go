@@ -70,3 +70,28 @@ func TestMissing(t *testing.T) {
 	c.Pass(missingAfter)
 	check("healed and not there", []string{"d02", "d03"})
 }
+
+// A running peer counts as probing. A killed peer stops to count long before the daemon forgets it.
+func TestPeerProbing(t *testing.T) {
+	const daemons = 20
+	c := newCluster(t, 1, daemons)
+	for i := range daemons {
+		c.start(i)
+	}
+	c.Pass(10 * time.Second)
+	m := c.nodes[0].m
+	check := func(want bool) {
+		t.Helper()
+		peers := m.Peers(c.Now)
+		if i := slices.IndexFunc(peers, func(p Peer) bool { return p.Name == "d01" }); i < 0 || peers[i].Probing != want {
+			t.Fatalf("want d01 with Probing %v: %+v", want, peers)
+		}
+	}
+	for range 20 {
+		c.Pass(m.probeInterval() / 4)
+		check(true)
+	}
+	c.kill(1)
+	c.Pass(3 * m.probeInterval())
+	check(false)
+}

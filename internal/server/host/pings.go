@@ -25,8 +25,7 @@ import (
 const (
 	// maxPings bounds the answers to pings in a second. The daemon ignores further ones.
 	maxPings = 5000
-	// heardTime is how long before a measurement a datagram still counts. Up to admin.AtOnce daemons measure at
-	// the same time. More take turns, so each daemon that sends probes counts as heard.
+	// heardTime is how long before a measurement a datagram still shows that its sender runs.
 	heardTime = time.Second
 	// knownTime is how long the loop caches the list of targets, so that each ping need not rebuild it. A ping
 	// from an unknown address rebuilds it after strangerTime.
@@ -207,14 +206,14 @@ func (c *core) paths(now time.Duration, began time.Time, run *ping.Run, faults m
 		if i < len(routes) {
 			x.Device, x.MTU = routes[i].Device, routes[i].MTU
 		}
+		if x.Name == "" {
+			x.Fault = faults[x.Address]
+		}
 		at, ok := c.pings.heard[addr]
 		x.Heard = ok && time.Since(c.start)-at < recent
 		if k := slices.IndexFunc(known, func(p membership.Peer) bool { return p.Name == x.To }); k >= 0 {
-			x.Heard = x.Heard || now-known[k].SpokeAt < recent || len(out) >= admin.AtOnce
+			x.Heard = x.Heard || now-known[k].SpokeAt < recent || heardByProbes(&known[k], len(out)+1, x.Fault)
 			x.Older = known[k].Older
-		}
-		if x.Name == "" {
-			x.Fault = faults[x.Address]
 		}
 		refused := func(v seal.Verdict) bool {
 			at, ok := c.sealing.noted[refusedBy{addr.Addr(), v}]
@@ -228,6 +227,12 @@ func (c *core) paths(now time.Duration, began time.Time, run *ping.Run, faults m
 		}
 	}
 	return slices.DeleteFunc(out, func(x ping.Path) bool { return x.To == c.cfg.Name })
+}
+
+// heardByProbes reports whether a peer counts as heard because of its probes. In a large cluster, daemons measure in
+// turns, so the peer may send nothing during this measurement. A fault of its address is newer evidence than a probe.
+func heardByProbes(p *membership.Peer, daemons int, fault string) bool {
+	return daemons > admin.AtOnce && p.Probing && (fault == "" || fault == transport.FaultPort)
 }
 
 // await receives from a channel, unless the request or the host ends first.
