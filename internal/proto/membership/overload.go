@@ -29,7 +29,7 @@ type overload struct {
 	changedAt time.Duration // when the level last rose or fell, or a sign has confirmed it
 	lateAt    time.Duration // when a timer last ran late
 	slowAt    time.Duration // when the token last came late
-	starvedAt time.Duration // when one last ran late again
+	starvedAt time.Duration // when a timer last ran late soon after another late timer
 }
 
 // HandleLate reports that a timer of this daemon has run after its time, by a delay.

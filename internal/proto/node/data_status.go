@@ -46,17 +46,17 @@ func (m *Machine) DataStatus() dataserver.Status {
 	return dataserver.Status{Text: cmp.Or(m.overloadText(), m.replica.WhyWaiting(), dataserver.Synchronizing)}
 }
 
-// overloadLook is the time between two looks for overload.
-const overloadLook = 100 * time.Millisecond
+// overloadInterval is the time between two checks for overload.
+const overloadInterval = 100 * time.Millisecond
 
-// overload has the signs of overload at the last look.
+// overload has the signs of overload at the last check.
 type overload struct {
-	at      time.Duration // of the next look
+	at      time.Duration // time of the next check
 	starved bool          // this daemon gets too little processor time
 	others  []string      // daemons that are heard, and have slowed down
 }
 
-// watchOverload looks for overload, so that programs get a new status when it begins or ends.
+// watchOverload checks for overload, so that programs get a new status when it begins or ends.
 func (m *Machine) watchOverload(now time.Duration) {
 	o := &m.data.overload
 	if now < o.at {
@@ -66,7 +66,7 @@ func (m *Machine) watchOverload(now time.Duration) {
 	if !m.data.status.Commits && (starved != o.starved || !slices.Equal(others, o.others)) {
 		m.data.changed = true
 	}
-	*o = overload{now + overloadLook, starved, others}
+	*o = overload{now + overloadInterval, starved, others}
 }
 
 // overloadText says that overload keeps the voters apart. They probably run, so an operator must neither start them nor

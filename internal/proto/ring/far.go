@@ -20,8 +20,8 @@ const (
 	farStep = 4
 )
 
-// measurePath notes the rotation that has just ended, if the token has passed all members without a hold. No member
-// holds the token or skips another during recovery, or while new packets of this member are not stable.
+// measurePath records the last rotation if the token has visited all members without a hold. The token always does so
+// during recovery, and while new packets of this member wait to become stable.
 func (m *Machine) measurePath() {
 	a := &m.away
 	full := m.phase == Recovering || m.last.originated > 0 && !m.rest.skipped

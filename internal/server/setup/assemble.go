@@ -336,10 +336,10 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 // a second, and one lost token must not end the ring.
 const wideTokenTimeout = 2 * time.Second
 
-// Buffers for a visit of ring.DefaultTuneFar packets.
+// Buffer sizes in a wide-area network, where a daemon sends up to ring.DefaultTuneFar packets in one token visit.
 const (
-	wideInputBytes  = 1 << 20 // one client can fill the visit
-	wideBufferBytes = 8 << 20 // a socket holds its copies for eight daemons
+	wideInputBytes  = 1 << 20 // one client can queue enough messages for a whole visit
+	wideBufferBytes = 8 << 20 // a socket can buffer the packets of one visit for eight receivers
 )
 
 // RingConfig returns the settings of the ring, with all defaults.
