@@ -65,7 +65,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.instance }} keeps losing datagrams. Set net.core.rmem_max to 4194304, and restart the daemon.
+            {{ $labels.instance }} keeps losing datagrams. Set net.core.rmem_max to 8388608, and restart the daemon.
 
       - alert: EvensongWrongKey
         expr: >-

@@ -28,7 +28,6 @@ import (
 	"evensong/internal/proto/ring"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
-	"evensong/internal/server/transport"
 )
 
 // slowShown is the number of slow sessions in a status.
@@ -309,7 +308,8 @@ func (c *Control) process(cfg *host.Config) admin.HostState {
 	s := admin.HostState{
 		Stalls: x.Stalls(), LongestStall: admin.Duration(x.LongestStall()), SendErrors: t.DropsError.Load(), SendsDropped: t.DropsFull.Load(),
 		LogLines: x.NotesSuppressed.Load() + x.NotesLost.Load() + lost, StoreErrors: x.StoreErrors.Load(), MaxSessions: cfg.MaxSessions,
-		ReceiveBuffer: t.ReceiveBuffer.Load(), ReceiveWanted: 2 * transport.DefaultBufferBytes, ReceiveDrops: t.DropsReceive.Load(), SendBuffer: t.SendBuffer.Load(), Wakeups: x.Wakeups.Load(), PID: os.Getpid(), CPU: admin.Duration(host.ProcessCPU()),
+		ReceiveBuffer: t.ReceiveBuffer.Load(), ReceiveWanted: 2 * int64(cfg.Transport.WantedBuffer()),
+		ReceiveDrops: t.DropsReceive.Load(), SendBuffer: t.SendBuffer.Load(), Wakeups: x.Wakeups.Load(), PID: os.Getpid(), CPU: admin.Duration(host.ProcessCPU()),
 		Goroutines: runtime.NumGoroutine(), HeapBytes: heap[0].Value.Uint64(),
 		Listen: []string{}, Datagrams: h.Addr().String(), DatagramPath: t.Path().String(), AdminSockets: c.Addrs(),
 	}

@@ -254,7 +254,7 @@ func (c *core) watchDrops() {
 		c.trouble(false, "dropping datagrams, because the send buffer is full; the daemon will log when this ends")
 	}
 	if begins := c.watch(&c.overflow, t.DropsReceive.Load(), t.DatagramsIn.Load(), "the receive buffer has space again"); begins {
-		c.trouble(false, "losing datagrams, because the receive buffer is full; other daemons retransmit them. The daemon will log when this ends", slog.String("reason", bufferText(t)))
+		c.trouble(false, "losing datagrams, because the receive buffer is full; other daemons retransmit them. The daemon will log when this ends", slog.String("reason", c.bufferText(t)))
 	}
 	if !c.runsRefused && t.RunsRefused.Load() > 0 {
 		c.runsRefused = true // once, because it depends on a route and affects only the speed
@@ -282,19 +282,20 @@ func (c *core) trouble(over bool, text string, attrs ...slog.Attr) {
 }
 
 // bufferText describes the size of the receive buffer, and how to enlarge it.
-func bufferText(t *transport.Stats) string {
+func (c *core) bufferText(t *transport.Stats) string {
+	wanted := int64(c.cfg.Transport.WantedBuffer())
 	size := t.ReceiveBuffer.Load() / 2 // half is for the system's own bookkeeping
-	if size >= transport.DefaultBufferBytes {
+	if size >= wanted {
 		return fmt.Sprintf("the buffer has its full size, %d KiB, but the daemon is getting too little processor time; use a faster or less busy machine", size>>10)
 	}
-	return fmt.Sprintf("the operating system limits the receive buffer to %d KiB: set net.core.rmem_max to %d (sysctl -w, and in /etc/sysctl.d), and restart the daemon", size>>10, transport.DefaultBufferBytes)
+	return fmt.Sprintf("the operating system limits the receive buffer to %d KiB: set net.core.rmem_max to %d (sysctl -w, and in /etc/sysctl.d), and restart the daemon", size>>10, wanted)
 }
 
 // CheckBuffer warns if the system limits the receive buffer so much that datagrams of other daemons will be lost.
 func (h *Host) CheckBuffer() {
-	t := h.stats.Transport
-	if size := t.ReceiveBuffer.Load(); !h.addr.Addr().IsLoopback() && size > 0 && size/2 < transport.DefaultBufferBytes {
-		h.core.cfg.Logger.Warn("the receive buffer is small; under load, this daemon will lose datagrams, and other daemons must retransmit them", "reason", bufferText(t))
+	t, wanted := h.stats.Transport, int64(h.core.cfg.Transport.WantedBuffer())
+	if size := t.ReceiveBuffer.Load(); !h.addr.Addr().IsLoopback() && size > 0 && size/2 < wanted {
+		h.core.cfg.Logger.Warn("the receive buffer is small; under load, this daemon will lose datagrams, and other daemons must retransmit them", "reason", h.core.bufferText(t))
 	}
 }
 

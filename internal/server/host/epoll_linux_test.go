@@ -429,22 +429,28 @@ func TestLooksLikeTLS(t *testing.T) {
 // TestSmallBuffer: a daemon that others can reach warns of a small receive buffer, and names the sysctl.
 func TestSmallBuffer(t *testing.T) {
 	for _, r := range []struct {
-		bytes int
-		addr  string
-		warns bool
+		wanted  int
+		granted int64
+		addr    string
+		warning string
 	}{
-		{208 << 10, "0.0.0.0:0", true},
-		{208 << 10, "127.0.0.1:0", false},
+		{0, 208 << 10, "0.0.0.0:0", "limits the receive buffer to 208 KiB: set net.core.rmem_max to 4194304"},
+		{0, 208 << 10, "127.0.0.1:0", ""},
+		{0, 4 << 20, "0.0.0.0:0", ""},
+		{8 << 20, 4 << 20, "0.0.0.0:0", "limits the receive buffer to 4096 KiB: set net.core.rmem_max to 8388608"},
+		{8 << 20, 8 << 20, "0.0.0.0:0", ""},
 	} {
 		var log bytes.Buffer
 		cfg := local(LoopEpoll)
 		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		cfg.Transport.Bind = netip.MustParseAddrPort(r.addr)
-		cfg.Transport.BufferBytes = r.bytes
+		cfg.Transport.BufferBytes = r.wanted
 		h := start(t, cfg, &echo{})
+		h.stats.Transport.ReceiveBuffer.Store(2 * r.granted)
 		h.CheckBuffer()
 		h.Close()
-		if got := strings.Contains(log.String(), "the operating system limits the receive buffer to 208 KiB: set net.core.rmem_max to 4194304"); got != r.warns {
+		warns := strings.Contains(log.String(), "the receive buffer is small")
+		if warns != (r.warning != "") || !strings.Contains(log.String(), r.warning) {
 			t.Errorf("%+v: %s", r, &log)
 		}
 	}

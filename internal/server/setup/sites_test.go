@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"os"
 	"strings"
 	"testing"
 
@@ -84,6 +85,20 @@ func TestWideWindows(t *testing.T) {
 		sockets := transportConfig(c, 0, slog.New(slog.DiscardHandler), netip.AddrPort{}, nil).BufferBytes
 		if n.Ring.TuneFar != x.far || n.InputBytes != x.input || sockets != x.sockets {
 			t.Errorf("%+v: window %d, input %d, sockets %d", x, n.Ring.TuneFar, n.InputBytes, sockets)
+		}
+	}
+}
+
+// The packages and the manual permit the largest buffer that a daemon requests, so that no daemon warns.
+func TestSysctlPermitsWideBuffer(t *testing.T) {
+	for _, file := range []string{"release/files/sysctl.conf", "docs/install.md"} {
+		b, err := os.ReadFile("../../../" + file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := fmt.Sprint("net.core.rmem_max=", wideBufferBytes)
+		if !strings.Contains(strings.ReplaceAll(string(b), " ", ""), want) {
+			t.Errorf("%s does not set %s", file, want)
 		}
 	}
 }

@@ -76,8 +76,8 @@ func OpenPortable(cfg Config) (*Portable, error) {
 	}
 	for _, c := range p.conns {
 		// The kernel may have a lower limit. Then it sets that, or refuses and keeps the default.
-		_ = c.SetReadBuffer(cfg.bufferBytes())
-		_ = c.SetWriteBuffer(cfg.bufferBytes())
+		_ = c.SetReadBuffer(cfg.WantedBuffer())
+		_ = c.SetWriteBuffer(cfg.WantedBuffer())
 	}
 	return p, nil
 }

@@ -75,8 +75,8 @@ func (b *Batch) socket(cfg Config, addr netip.AddrPort, shared bool) error {
 		_ = unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_ALL, 0)
 	}
 	keepAnswers(fd)
-	bufferOption(fd, unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, cfg.bufferBytes())
-	bufferOption(fd, unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, cfg.bufferBytes())
+	bufferOption(fd, unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, cfg.WantedBuffer())
+	bufferOption(fd, unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, cfg.WantedBuffer())
 	var sa unix.Sockaddr
 	if b.is4 {
 		sa = &unix.SockaddrInet4{Port: int(addr.Port()), Addr: addr.Addr().As4()}

@@ -161,7 +161,8 @@ func (c Config) checkGroups() (errs []error) {
 	return errs
 }
 
-func (c Config) bufferBytes() int {
+// WantedBuffer returns the size in bytes that the transport requests for each socket buffer.
+func (c Config) WantedBuffer() int {
 	if c.BufferBytes == 0 {
 		return DefaultBufferBytes
 	}
