@@ -110,6 +110,8 @@ var kinds = []struct{ prefix, event string }{
 	{"not scheduled", Events},
 	{"the daemon is stuck", Events},
 	{"the daemon got no processor time", Events},
+	{"the daemon gets enough processor time", Events},
+	{"the daemons answer ", Events},
 	{"suppressed repeated log lines", Events},
 	{"cannot write to the state directory", Status},
 	{"the daemon can write to its state directory", Status},
