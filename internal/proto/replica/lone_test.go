@@ -213,12 +213,15 @@ func (w *world) reload(d int) {
 
 // isContested reports whether the newest data of some daemons has one voter, and one of them has updates from older
 // data with other voters. Older data of several voters that are all present is no contest: it must go on.
+// Newer data on a damaged disk counts like older data.
 func (w *world) isContested(set uint8, newest *logSummary) (contested bool) {
 	sound := map[data.Epoch][]Voter{}
 	var older []*logSummary
 	for d := range w.daemons {
 		m := w.daemons[d].replica
-		if e := m.logSummary(); set&(1<<d) != 0 && m.checks && e.votes && !e.blank && e.epoch < newest.epoch {
+		e := m.logSummary()
+		other := e.epoch < newest.epoch || e.epoch > newest.epoch && e.health == Damaged
+		if set&(1<<d) != 0 && m.checks && e.votes && !e.blank && other {
 			older = append(older, e)
 			if e.health == Sound {
 				sound[e.epoch] = append(sound[e.epoch], Voter{w.names[d], e.id})
