@@ -121,8 +121,8 @@ func (m *Machine) sendRows(now time.Duration, kind packet.Kind, fx *Effects) {
 	}
 	m.rows[0].version++
 	m.refreshSelf(now)
-	if to := m.targets(); len(to) > crowdAt && m.cfg.Features.Has(evs.FeatureBrief) {
-		m.sendCrowd(now, kind, to, fx)
+	if to := m.targets(); len(to) > largeAt && m.cfg.Features.Has(evs.FeatureBrief) {
+		m.sendBrief(now, kind, to, fx)
 	} else if len(to) > 0 {
 		b := m.encode(now, kind, m.fresh(now), m.rows[0].version, m.cfg.Facts)
 		m.sendLong(now, to, b, kind, fx)

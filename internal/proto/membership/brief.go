@@ -11,7 +11,7 @@ import (
 )
 
 // If each daemon sent all rows to all others, a round would cost the third power of their number in bytes. So among
-// more than crowdAt daemons, most Joins and probes are brief: they have only the sender's row. Each daemon still gets a
+// more than largeAt daemons, most Joins and probes are brief: they have only the sender's row. Each daemon still gets a
 // packet from each other one, so the rules for hearing, loss and consensus stay as they are.
 //
 // Daemons need the rows of others at second hand where packets are lost or a link is cut. For that, each packet goes
@@ -20,8 +20,8 @@ import (
 // relayTargets is how many daemons get all rows of a packet in turn.
 const relayTargets = 3
 
-// sendCrowd sends a Join or probe to more than crowdAt addresses.
-func (m *Machine) sendCrowd(now time.Duration, kind packet.Kind, to []netip.AddrPort, fx *Effects) {
+// sendBrief sends a Join or probe to more than largeAt addresses.
+func (m *Machine) sendBrief(now time.Duration, kind packet.Kind, to []netip.AddrPort, fx *Effects) {
 	slots, version := m.fresh(now), m.rows[0].version
 	peers := m.byAddress()
 	var whole, brief, silent []netip.AddrPort
@@ -32,7 +32,7 @@ func (m *Machine) sendCrowd(now time.Duration, kind packet.Kind, to []netip.Addr
 		switch r := peers[a]; {
 		case r == nil:
 			silent = append(silent, a)
-		case len(slots) <= crowdAt || !r.features.Has(evs.FeatureBrief) || (i+m.relayAt)%len(to) < relayTargets:
+		case len(slots) <= largeAt || !r.features.Has(evs.FeatureBrief) || (i+m.relayAt)%len(to) < relayTargets:
 			whole = append(whole, a)
 		default:
 			brief = append(brief, a)
@@ -45,10 +45,10 @@ func (m *Machine) sendCrowd(now time.Duration, kind packet.Kind, to []netip.Addr
 	if len(whole) > 0 {
 		m.sendLong(now, whole, m.encode(now, kind, slots, version, m.cfg.Facts), kind, fx)
 	}
-	// An address from which nothing has come gets only a greeting, and not more often than in an idle ring. A daemon
-	// that starts there greets this one.
-	if len(silent) > 0 && now-m.greetedAt >= m.cfg.ProbeInterval/2 {
-		m.greetedAt = now
+	// An address from which nothing has come gets only a probe of one row, and not more often than in an idle ring. A
+	// daemon that starts there sends its own.
+	if len(silent) > 0 && now-m.silentProbedAt >= m.cfg.ProbeInterval/2 {
+		m.silentProbedAt = now
 		b := m.encode(now, packet.KindProbe, []int{0}, version-1, nil) // for the version, see introduce
 		fx.Sends = append(fx.Sends, packet.Send{To: silent, Bytes: b, Kind: packet.KindProbe})
 	}
@@ -57,7 +57,9 @@ func (m *Machine) sendCrowd(now time.Duration, kind packet.Kind, to []netip.Addr
 // encodeBrief makes a Join or probe with my row alone. The other slots give its bits their meaning.
 func (m *Machine) encodeBrief(now time.Duration, kind packet.Kind, slots []int) []byte {
 	j := m.joinOf(kind, slots, 1)
-	j.Facts = m.cfg.Facts
+	if m.state == StateOperational { // facts would double the length, and have no part in forming a ring
+		j.Facts = m.cfg.Facts
+	}
 	j.Named = make([]evs.Incarnation, len(slots)-1)
 	for i, s := range slots[1:] {
 		j.Named[i] = m.rows[s].id.Inc
@@ -67,24 +69,18 @@ func (m *Machine) encodeBrief(now time.Duration, kind packet.Kind, slots []int) 
 
 // appendNamed appends the slots of the daemons that a brief packet names; -1: unknown.
 func (m *Machine) appendNamed(slots []int, named []evs.Incarnation) []int {
-	// Senders name daemons in the order of the table, so the next row is usually the right one.
-	next := 0
 	for _, inc := range named {
-		slot := -1
-		for k := range m.order {
-			i := (next + k) % len(m.order)
-			if m.rows[m.order[i]].id.Inc&packet.NamedMask == inc {
-				slot, next = m.order[i], i+1
-				break
-			}
+		slot, ok := m.byNamed[inc]
+		if !ok {
+			slot = -1
 		}
 		slots = append(slots, slot)
 	}
 	return slots
 }
 
-// A gist is the part of a row from which decisions follow. Most packets only repeat it.
-type gist struct {
+// A summary is the part of a row from which decisions follow. Most packets only repeat it.
+type summary struct {
 	state                   packet.JoinState
 	ringSeq                 uint64
 	ring                    evs.RingID
@@ -93,8 +89,8 @@ type gist struct {
 	lossy, stale            bool
 }
 
-func (m *Machine) gistOf(now time.Duration, r *row) gist {
-	return gist{
+func (m *Machine) summaryOf(now time.Duration, r *row) summary {
+	return summary{
 		state: r.state, ringSeq: r.ringSeq, ring: r.ring, heard: r.heard, proposal: r.proposal, listed: r.listed,
 		proposed: r.proposed, refused: r.refused, lossy: r.loss.vetoed || r.loss.poor >= poorScore,
 		stale: r.rowAt < m.since || m.state == StateGather && now-r.rowAt > m.gatherWindow(),

@@ -26,10 +26,6 @@ type attempt struct {
 	through bool // the ring's own token was seen
 }
 
-func (m *Machine) commitTimeout(members int) time.Duration {
-	return m.stretchWait(m.sizedCommit() + time.Duration(members)*m.cfg.TokenTimeout/25)
-}
-
 // startCommit forms the ring of my proposal, as its representative (membership.md, Commit). The entries are order's to
 // compute, so the token takes its first step through StepCommit.
 func (m *Machine) startCommit(now time.Duration, fx *Effects) {
@@ -64,25 +60,13 @@ func (m *Machine) armCommit(now time.Duration) {
 	m.armForming(now)
 }
 
-// copyInterval is the time between two copies of the Commit token. It grows with the crowd only if all members wait
-// longer for that: those of older releases do not, nor do those with fixed timers.
-func (m *Machine) copyInterval() time.Duration {
-	older := slices.ContainsFunc(m.order, func(s int) bool {
-		return s != 0 && m.attempt.set.has(s) && !m.rows[s].features.Has(evs.FeatureBrief)
-	})
-	if older || m.cfg.FixedTimers {
-		return m.slowed(m.brisk(m.cfg.JoinInterval))
-	}
-	return m.repeatInterval()
-}
-
 // armForming sets the timers for copies of the Commit token, and for probes. If the attempt takes long, a probe tells
-// the others why this daemon sends no Joins. In a crowd, earlier probes would only delay the attempt.
+// the others why this daemon sends no Joins. In a large cluster, earlier probes would only delay the attempt.
 func (m *Machine) armForming(now time.Duration) {
 	m.tickAt = now + m.copyInterval()
 	m.probeAt = m.tickAt
-	if m.isCrowd() {
-		m.probeAt = m.sentAt + m.slowed(m.scaled(m.cfg.ConsensusTimeout))/2
+	if m.isLarge() {
+		m.probeAt = m.sentAt + m.slowed(m.scaled(m.sized(m.cfg.ConsensusTimeout)))/2
 	}
 }
 
@@ -233,7 +217,7 @@ func (m *Machine) recover(now time.Duration, fx *Effects) {
 	probeAt := m.probeAt
 	m.transition(now, StateRecover, ReasonAllKnown, evs.ProcID{}, fx)
 	m.limitAt = now + m.cfg.RecoverTimeout
-	if m.isCrowd() {
+	if m.isLarge() {
 		m.tickAt, m.probeAt = now+m.copyInterval(), probeAt
 	} else {
 		m.armForming(now)
@@ -273,7 +257,7 @@ func (m *Machine) tickForming(now time.Duration, fx *Effects) {
 		m.forward(fx)
 	}
 	if now >= m.probeAt {
-		m.probeAt = now + m.jitter(m.slowed(m.scaled(m.cfg.ProbeInterval)))
+		m.probeAt = now + m.jitter(m.probeInterval())
 		m.sendNow(now, fx)
 	}
 }

@@ -55,40 +55,19 @@ func (m *Machine) beginGather(now time.Duration, expected set, trigger *row, fx 
 	m.propose(now, fx)
 }
 
-// repeatInterval is the time between two Joins.
-func (m *Machine) repeatInterval() time.Duration {
-	return m.slowed(m.brisk(m.scaled(m.cfg.JoinInterval)))
-}
-
-// changeGap is the least time between two Joins when the proposal changes. In a crowd it changes many times in a row.
-func (m *Machine) changeGap() time.Duration {
-	switch {
-	case !m.isCrowd():
-		return m.cfg.JoinInterval / 4
-	case m.hold:
-		return m.repeatInterval()
-	}
-	return m.repeatInterval() / 2
-}
-
 // extendHold lets a starting daemon wait for as long as more daemons of a large cluster appear.
 func (m *Machine) extendHold(now time.Duration) {
 	heard := m.rows[0].heard.len()
-	if m.hold && m.state == StateGather && len(m.cfg.Peers) > crowdAt && heard > m.holdPeers {
+	if m.hold && m.state == StateGather && len(m.cfg.Peers) > largeAt && heard > m.holdPeers {
 		m.holdPeers, m.waitFrom = heard, now
 	}
-}
-
-func (m *Machine) joinInterval() time.Duration {
-	d := m.repeatInterval()
-	return d - d/8 + time.Duration(m.rnd.Int64N(int64(d/8)+1))
 }
 
 // countFailure counts failed attempts with one membership. progress says that the attempt reached this daemon, so the
 // link to it is not to blame (recovery.md, step 7: the next attempt must differ).
 func (m *Machine) countFailure(now time.Duration, c set, progress bool, fx *Effects) {
-	strained := m.isStrained(now, c)
-	if (m.isCrowd() || strained) && m.slowDown(now) {
+	overloaded := m.isOverloaded(now, c)
+	if (m.isLarge() || overloaded) && m.slowDown(now) {
 		return // the daemons may only need more time
 	}
 	if c != m.lastFailed {
@@ -98,7 +77,7 @@ func (m *Machine) countFailure(now time.Duration, c set, progress bool, fx *Effe
 	if c.len() < 2 || m.failedTimes < vetoAfter {
 		return
 	}
-	if (progress || m.lowest(c) == 0 || strained) && m.failedTimes < changeAfter {
+	if (progress || m.lowest(c) == 0 || overloaded) && m.failedTimes < changeAfter {
 		return
 	}
 	pred := m.predecessor(c)
@@ -293,7 +272,7 @@ func (m *Machine) tickGather(now time.Duration, fx *Effects) {
 	m.propose(now, fx)
 	switch {
 	case m.state != StateGather:
-	case m.isCrowd():
+	case m.isLarge():
 		m.sendSoon(now, m.changeGap()*3/4, fx)
 	case now > m.sentAt:
 		m.sendNow(now, fx)

@@ -19,19 +19,19 @@ func (m *Machine) HandleJoin(now time.Duration, from netip.AddrPort, probe bool,
 	if r == nil {
 		return
 	}
-	// In a crowd, most packets only repeat what their sender has said. The timers notice what time alone changes.
+	// In a large cluster, most packets only repeat what their sender has said. The timers notice what time alone changes.
 	repeats := len(j.Named) > 0 && m.rows[0].heard.has(r.slot) && m.hears(now, r)
-	was := m.gistOf(now, r)
+	was := m.summaryOf(now, r)
 	r.speaks()
 	if !repeats {
 		m.refreshSelf(now)
 	}
 	before, isNew := m.rows[0].heard, r.spokeAt == never
 	slots := m.takeJoin(now, r, from, probe, j, fx)
-	if repeats && !was.lossy && !was.stale && m.gistOf(now, r) == was {
+	if repeats && !was.lossy && !was.stale && m.summaryOf(now, r) == was {
 		return
 	}
-	if isNew && len(m.order) > crowdAt {
+	if isNew && len(m.order) > largeAt {
 		m.takeCensus(now) // many daemons can appear between two ticks
 	}
 	m.refreshSelf(now)
@@ -224,7 +224,7 @@ func (m *Machine) review(now time.Duration, r *row, hearing bool, fx *Effects) {
 		}
 		if hearing {
 			// The others must know which daemons I hear before they can tell that we are mutual.
-			m.sendSoon(now, m.slowed(m.scaled(m.cfg.ProbeInterval))/8, fx)
+			m.sendSoon(now, m.probeInterval()/8, fx)
 		}
 	default:
 		panic("membership: unknown state")

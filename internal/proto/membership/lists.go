@@ -160,21 +160,3 @@ func (m *Machine) keepPace(now time.Duration) {
 		}
 	}
 }
-
-// stretchWait stretches the time to wait for other daemons.
-func (m *Machine) stretchWait(d time.Duration) time.Duration {
-	return stretch(d, m.pace.Slowest, m.cfg.TokenTimeout)
-}
-
-// brisk shortens the time between two packets that others wait for.
-func (m *Machine) brisk(d time.Duration) time.Duration {
-	return stretch(d, m.pace.Quickest, m.cfg.TokenTimeout)
-}
-
-// stretch is d times a/b, for times of the same magnitude as those in a Config.
-func stretch(d, a, b time.Duration) time.Duration {
-	if a == b {
-		return d
-	}
-	return time.Duration(float64(d) * (float64(a) / float64(b)))
-}

@@ -41,7 +41,7 @@ type loss struct {
 	bad, poor int // scores
 	run       int // packets since the last gap, up to soundRun
 	vetoed    bool
-	greeted   bool          // the last packet had one row, and so perhaps an older version (brief.go)
+	oneRow    bool          // the last packet had one row, and so perhaps an older version (brief.go)
 	lasting   bool          // a score has reached its maximum, so the veto outlasts the doubt
 	doubted   time.Duration // a link of this daemon has failed, by the row of a member; that counts until then
 }
@@ -66,11 +66,11 @@ func (l *loss) note(missing int) {
 // one or two rows shows no loss. Either it is an introduction, which skips versions (addresses.go), or only two
 // daemons are left, and they need each other.
 func (r *row) noteVersion(version uint64, rows int) {
-	afterGreeting := r.loss.greeted
-	r.loss.greeted = rows == 1
+	afterOneRow := r.loss.oneRow
+	r.loss.oneRow = rows == 1
 	switch {
 	case r.directVersion == 0:
-	case version > r.directVersion && (rows <= 2 || afterGreeting):
+	case version > r.directVersion && (rows <= 2 || afterOneRow):
 		r.loss.note(0)
 	case version < r.directVersion:
 		r.loss.note(-1)
@@ -87,8 +87,8 @@ func (m *Machine) HandleStall(now time.Duration) {
 	}
 	if m.soonAt == 0 && (m.state == StateOperational || m.state == StateRecover) {
 		m.soonAt = now + m.scaled(m.cfg.JoinInterval)
-		if m.isCrowd() { // a slow token makes all members retransmit, and their probes would slow it further
-			m.soonAt = max(m.soonAt, m.sentAt+m.slowed(m.scaled(m.cfg.ProbeInterval))/2)
+		if m.isLarge() { // a slow token makes all members retransmit, and their probes would slow it further
+			m.soonAt = max(m.soonAt, m.sentAt+m.probeInterval()/2)
 		}
 	}
 }

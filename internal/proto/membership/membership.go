@@ -15,7 +15,7 @@ import (
 
 // Fixed numbers of the protocol.
 const (
-	crowdAt     = 16 // daemons beyond which intervals stretch
+	largeAt     = 16 // daemons beyond which intervals stretch
 	longProbes  = 6  // probe intervals of silence that mean deafness: at 10 % loss one in a million
 	vetoAfter   = 2  // failures with one membership after which the link that failed is not used for a while
 	changeAfter = 6  // failures after which all members give up a link, so that the next attempt differs
@@ -51,12 +51,13 @@ type Machine struct {
 	// Known daemons.
 	rows     []*row                   // by slot, nil: free; 0 is me
 	byInc    map[evs.Incarnation]*row // every row
+	byNamed  map[evs.Incarnation]int  // slots by the part of the incarnation in a brief packet
 	order    []int                    // slots in ProcID order
 	ownAddrs []netip.AddrPort         // configured addresses that turned out to be mine
 	name     claim                    // mine
 	here     netip.AddrPort           // where others reach me, by their own word; invalid: not known
 	rivals   []rival                  // second daemons of a name
-	crowd    int                      // daemons alive at the last tick, at least crowdAt
+	living   int                      // daemons alive at the last tick, at least largeAt
 	pace     Pace                     // token timeouts among them
 	overload overload
 	relayAt  int // selects the next daemons that get all rows (brief.go); zero: none has yet
@@ -103,14 +104,14 @@ type Machine struct {
 	helpedAt   time.Duration // until then the vetoes of lossy links were of use (loss.go)
 
 	// Timers; zero: not set.
-	limitAt   time.Duration // the time limit of the state
-	waitFrom  time.Duration // in Gather and Commit: when the wait for that limit began
-	tickAt    time.Duration // the next periodic packet
-	soonAt    time.Duration // a packet that is wanted at once but would follow the previous one too closely
-	probeAt   time.Duration // in Commit and Recover: the next probe
-	sentAt    time.Duration // when the last Join or probe to all went out
-	greetedAt time.Duration // when silent addresses last got a greeting
-	byes      int           // good-byes still to send
+	limitAt        time.Duration // the time limit of the state
+	waitFrom       time.Duration // in Gather and Commit: when the wait for that limit began
+	tickAt         time.Duration // the next periodic packet
+	soonAt         time.Duration // a packet that is wanted at once but would follow the previous one too closely
+	probeAt        time.Duration // in Commit and Recover: the next probe
+	sentAt         time.Duration // when the last Join or probe to all went out
+	silentProbedAt time.Duration // when silent addresses last got a probe
+	byes           int           // good-byes still to send
 
 	slotScratch   []int
 	joinScratch   []int
@@ -136,9 +137,10 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 	return &Machine{
 		cfg: cfg, sealer: sealer, rnd: rnd, state: StateStarting,
 		known: cfg.StoredRingSeq, stored: cfg.StoredRingSeq,
-		rows: []*row{me}, byInc: map[evs.Incarnation]*row{cfg.Me.Inc: me}, order: []int{0}, crowd: crowdAt,
+		rows: []*row{me}, byInc: map[evs.Incarnation]*row{cfg.Me.Inc: me}, order: []int{0}, living: largeAt,
+		byNamed:  map[evs.Incarnation]int{cfg.Me.Inc & packet.NamedMask: 0},
 		pace:     Pace{cfg.TokenTimeout, cfg.TokenTimeout, 1, 1},
-		overload: overload{lateAt: never, slowAt: never, starvedAt: never}, greetedAt: never,
+		overload: overload{lateAt: never, slowAt: never, starvedAt: never}, silentProbedAt: never,
 		agreedAt: never, sentAt: never, unstoredAt: never, addrScratch: map[netip.AddrPort]struct{}{},
 	}, nil
 }
@@ -259,7 +261,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	m.keepPace(now)
 	m.transition(now, StateOperational, ReasonInstalled, evs.ProcID{}, fx)
 	m.tickAt = now + m.jitter(m.scaled(m.cfg.ProbeInterval))
-	if m.isCrowd() { // not all members at once, and not before they have exchanged their groups
+	if m.isLarge() { // not all members at once, and not before they have exchanged their groups
 		m.tickAt = now + (m.tickAt-now)/3
 		return
 	}
@@ -362,7 +364,7 @@ func (m *Machine) waitEnd() time.Duration {
 	case m.state != StateGather || m.outside():
 		return 0
 	case m.hold:
-		return m.waitFrom + m.stretchWait(m.scaled(m.cfg.StartHold))
+		return m.waitFrom + m.stretchWait(m.scaled(m.sized(m.cfg.StartHold)))
 	}
 	return m.waitFrom + m.gatherWindow()
 }
@@ -408,30 +410,9 @@ func (m *Machine) takeCensus(now time.Duration) {
 			n++
 		}
 	}
-	m.crowd = max(n, crowdAt)
+	m.living = max(n, largeAt)
 	m.keepPace(now)
 	m.forgetTheDead(now)
-}
-
-// scaled stretches an interval in proportion to the living daemons, once there are more than crowdAt. That bounds the
-// rate of packets that each daemon receives.
-func (m *Machine) scaled(d time.Duration) time.Duration {
-	return d * time.Duration(m.crowd) / crowdAt
-}
-
-// windowOf is how long r, which sends probes, may be silent and still count as heard. A slower pace of r extends it.
-func (m *Machine) windowOf(r *row) time.Duration {
-	return longProbes * m.scaled(max(m.sized(m.cfg.ProbeInterval), min(r.probe, maxStretch*m.cfg.ProbeInterval)))
-}
-
-// gatherWindow is the same time for daemons that send Joins.
-func (m *Machine) gatherWindow() time.Duration {
-	return m.stretchWait(m.scaled(m.cfg.ConsensusTimeout))
-}
-
-// jitter spreads d by a quarter to both sides, so that daemons do not fall into step.
-func (m *Machine) jitter(d time.Duration) time.Duration {
-	return d - d/4 + time.Duration(m.rnd.Int64N(int64(d/2)+1))
 }
 
 func millis(d time.Duration) uint32 { return uint32(d / time.Millisecond) }

@@ -88,7 +88,7 @@ func (m *Machine) ask(now time.Duration, fx *Effects) {
 	c := &m.name
 	c.at = min(now+m.claimTime()/claimCopies, c.until)
 	to := m.targets()
-	if len(to) > crowdAt { // daemons that start together would send each other too many copies
+	if len(to) > largeAt { // daemons that start together would send each other too many copies
 		to = slices.DeleteFunc(to, func(a netip.AddrPort) bool { return slices.Contains(c.free, a) })
 		c.at = min(now+m.claimTime()/2, c.until)
 	}

@@ -37,17 +37,11 @@ func (m *Machine) tickOperational(now time.Duration, fx *Effects) {
 	m.maybeMerge(now, nil, fx)
 }
 
-// probeInterval is the time between the probes of a working ring. Each probe wakes all daemons, and the token already
-// shows that they live. So in a large ring, it grows with the square of their number.
-func (m *Machine) probeInterval() time.Duration {
-	return m.slowed(m.scaled(m.sized(m.cfg.ProbeInterval)))
-}
-
 // Awake says that the token of an idle ring has woken this daemon, and soon wakes all others. Work that is due soon is
 // done at once, to save all daemons a wake-up: half of all wake-ups of an idle ring were probes. The next probe is
 // delayed by as much as this one was early.
 func (m *Machine) Awake(now time.Duration, fx *Effects) {
-	if m.confSet.len() > crowdAt {
+	if m.confSet.len() > largeAt {
 		return // so many probes at once would hold up the token
 	}
 	if m.state != StateOperational || m.tickAt == 0 || now < m.tickAt-m.scaled(m.cfg.ProbeInterval)*2/5 {

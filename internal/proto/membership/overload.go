@@ -8,9 +8,8 @@ import "time"
 // work, and the next attempt fails too. So an overloaded daemon slows down instead: it sends less often, and waits
 // longer. The timers in its Joins and probes say so, and the others wait for the slowest (Pace).
 //
-// The signs of overload are timers that run late again and again. Among more than crowdAt daemons, a failed attempt is
-// a sign too, and so are tokens that nearly come too late. A single late timer or token is none: a host was paused, or
-// a datagram was lost.
+// Timers that run late again and again show overload. Among more than largeAt daemons, so do a failed attempt, and
+// tokens that nearly come too late. A single late timer or token does not: a host was paused, or a datagram was lost.
 
 const (
 	// maxSlowdown is how often a daemon doubles its timers at most.
@@ -62,21 +61,21 @@ func (m *Machine) HandleTokenWait(now, wait, timeout time.Duration) {
 	if wait <= timeout/2 {
 		return
 	}
-	if (m.isCrowd() || m.isStrained(now, m.confSet)) && now-o.slowAt < calmTime*m.cfg.TokenTimeout {
+	if (m.isLarge() || m.isOverloaded(now, m.confSet)) && now-o.slowAt < calmTime*m.cfg.TokenTimeout {
 		m.slowDown(now)
 	}
 	o.slowAt = now
 }
 
-// isStrained reports whether this daemon, or another one of a small set, has too little processor time.
-func (m *Machine) isStrained(now time.Duration, c set) bool {
-	return m.Starved(now) || !m.isCrowd() && m.hasSlowed(c)
+// isOverloaded reports whether this daemon, or another one of a small set, has too little processor time.
+func (m *Machine) isOverloaded(now time.Duration, c set) bool {
+	return m.Starved(now) || !m.isLarge() && m.hasSlowed(c)
 }
 
 // HandleOverdue reports that more than half of the token timeout has passed without the token. If each member waits for
 // a processor as long as this one, the token may only be slow.
 func (m *Machine) HandleOverdue(now time.Duration) {
-	if m.isCrowd() && m.overload.delay*time.Duration(m.crowd) >= m.sizedTimeout()/2 {
+	if m.isLarge() && m.overload.delay*time.Duration(m.living) >= m.sizedTimeout()/2 {
 		m.slowDown(now)
 	}
 }
@@ -139,11 +138,6 @@ func (m *Machine) maybeSpeedUp(now time.Duration) {
 	m.tickAt = min(m.tickAt, now+1+time.Duration(m.rnd.Int64N(int64(m.scaled(m.cfg.ProbeInterval)))))
 }
 
-// slowed stretches the time between two packets, as far as the others expect it.
-func (m *Machine) slowed(d time.Duration) time.Duration {
-	return d << min(m.overload.level, m.overload.announced)
-}
-
 // timeoutMillis returns the token timeout in a Join of a daemon at a level of overload. The level is added, so that
 // others can tell overload from a file with twice the timeout.
 func (m *Machine) timeoutMillis(level uint8) uint32 {
@@ -178,26 +172,3 @@ func (m *Machine) Starved(now time.Duration) bool {
 
 // Slowdown returns the factor by which overload has stretched the timers of this daemon.
 func (m *Machine) Slowdown() int { return 1 << m.overload.level }
-
-// isCrowd reports whether so many daemons live that the timers follow their number.
-func (m *Machine) isCrowd() bool { return m.crowd > crowdAt }
-
-// sized stretches a time in proportion to the living daemons, once there are more than twice crowdAt.
-func (m *Machine) sized(d time.Duration) time.Duration {
-	if m.cfg.FixedTimers {
-		return d
-	}
-	return max(d, m.scaled(d)/2)
-}
-
-// sizedTimeout is the token timeout for the number of living daemons: each adds to the time of a rotation.
-func (m *Machine) sizedTimeout() time.Duration { return m.sized(m.cfg.TokenTimeout) }
-
-// sizedCommit is the part of the commit timeout that does not depend on the members. The Joins of a crowd delay the
-// Commit token.
-func (m *Machine) sizedCommit() time.Duration {
-	if m.cfg.FixedTimers {
-		return m.cfg.CommitTimeout
-	}
-	return m.scaled(m.cfg.CommitTimeout)
-}

@@ -46,7 +46,7 @@ func TestSlowdown(t *testing.T) {
 	}
 }
 
-// An overdue token stretches the timers of a crowd only if the daemon itself waits for the processor.
+// An overdue token stretches the timers of a large cluster only if the daemon itself waits for the processor.
 func TestOverdueToken(t *testing.T) {
 	d := startedCluster(t, 24, nil).nodes[0]
 	for _, x := range []struct {
@@ -88,7 +88,7 @@ func TestFixedTimers(t *testing.T) {
 	}
 }
 
-// In a crowd, most Joins and probes are brief. Daemons without the feature get whole ones.
+// In a large cluster, most Joins and probes are brief. Daemons without the feature get whole ones.
 func TestBriefPackets(t *testing.T) {
 	const older = 7
 	c := newCluster(t, 1, 40)
@@ -122,8 +122,8 @@ func TestBriefPackets(t *testing.T) {
 	}
 }
 
-// A crowd first takes failures for overload. It still gives up a link that is cut, and a daemon that loses much.
-func TestBadLinksInCrowd(t *testing.T) {
+// A large cluster first takes failures for overload. It still gives up a link that is cut, and a daemon that loses much.
+func TestBadLinksInLargeCluster(t *testing.T) {
 	const n, bad = 24, 23
 	for name, lost := range map[string]func(c *cluster, from, to int) bool{
 		"cut one way":     func(_ *cluster, from, to int) bool { return from == 5 && to == bad },
@@ -139,7 +139,7 @@ func TestBadLinksInCrowd(t *testing.T) {
 }
 
 // Brief packets fit a path that drops fragments, so they do not show that the Commit token needs parts.
-func TestCrowdWithoutFragments(t *testing.T) {
+func TestLargeClusterWithoutFragments(t *testing.T) {
 	c := newCluster(t, 1, 32)
 	c.quiet = true
 	c.offers = func(int) evs.Features { return evs.AllFeatures }
@@ -164,9 +164,9 @@ func TestStarvedDaemonEndsVeto(t *testing.T) {
 	}
 }
 
-// The timers of a crowd are normal soon after the overload, also if the slow daemon has ended. One slow token is no
+// The timers of a large cluster are normal soon after the overload, also if the slow daemon has ended. One slow token is no
 // overload.
-func TestCrowdCalmsDown(t *testing.T) {
+func TestLargeClusterCalmsDown(t *testing.T) {
 	c := startedCluster(t, 48, nil)
 	peer := c.nodes[0]
 	calm := func() bool { return peer.m.Pace().Slowest == defaultTokenTimeout && c.together(c.all()...) }

@@ -65,7 +65,7 @@ func (m *Machine) divide(now time.Duration, to []netip.AddrPort) (whole, parts [
 		r := peers[a]
 		in := r == nil || r.features.Has(evs.FeatureParts) && (r.inParts || now-r.spokeAt > m.windowOf(r))
 		// Brief packets arrive also where fragments do not, so they prove nothing about the path.
-		in = in || m.isCrowd() && r.features.Has(evs.FeatureBrief|evs.FeatureParts)
+		in = in || m.isLarge() && r.features.Has(evs.FeatureBrief|evs.FeatureParts)
 		if in {
 			parts = append(parts, a)
 		}

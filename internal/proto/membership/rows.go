@@ -186,7 +186,7 @@ func (m *Machine) admitRow(now time.Duration, id evs.ProcID, direct bool, fx *Ef
 	}
 	r := &row{id: id, slot: slot, state: packet.StateOperational, rowAt: now, heardAt: never, spokeAt: never, admittedAt: never, unlistedAt: never, mine: m.lists(id.Name)}
 	m.rows[slot] = r
-	m.byInc[id.Inc] = r
+	m.byInc[id.Inc], m.byNamed[id.Inc&packet.NamedMask] = r, slot
 	i, _ := slices.BinarySearchFunc(m.order, id, func(s int, id evs.ProcID) int { return m.rows[s].id.Compare(id) })
 	m.order = slices.Insert(m.order, i, slot)
 	return r
@@ -253,6 +253,7 @@ func (m *Machine) freeSlot(now time.Duration) int {
 
 func (m *Machine) forget(slot int) {
 	delete(m.byInc, m.rows[slot].id.Inc)
+	delete(m.byNamed, m.rows[slot].id.Inc&packet.NamedMask)
 	m.order = slices.DeleteFunc(m.order, func(s int) bool { return s == slot })
 	m.rows[slot] = nil
 	for _, s := range m.order {

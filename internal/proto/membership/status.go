@@ -63,7 +63,7 @@ func (m *Machine) Overloaded(now time.Duration) (names []string) {
 
 // TokenTimeoutFor returns the default token timeout of so many daemons; zero if they are too few to stretch it.
 func TokenTimeoutFor(daemons int) time.Duration {
-	m := Machine{cfg: Config{}.WithDefaults(), crowd: daemons}
+	m := Machine{cfg: Config{}.WithDefaults(), living: daemons}
 	if t := m.sizedTimeout(); t > m.cfg.TokenTimeout {
 		return t
 	}

@@ -55,6 +55,10 @@ const (
 	searchRest = 2   // token timeout divided by this: from a search to the next one that a retransmission begins
 	limitRetry = 240 // token timeouts until the full length is tried again: a minute
 
+	// staggerAt is the number of members beyond which they send their first probes one after the other, within the
+	// second and third token timeout. All at once would delay the new configuration.
+	staggerAt = 32
+
 	// probeMark distinguishes acknowledgments of these probes from answers about larger packets. Below it, a question's
 	// number has the number of the search and the length, 16 bits.
 	probeMark  = 1 << 31
@@ -70,8 +74,12 @@ func (m *Machine) startMTU(now time.Duration) {
 	p.best = make([]int, m.n)
 	p.bytes = m.shortPacket()
 	p.endedAt = now
-	if m.Single() {
-		m.search(now, false)
+	if !m.Single() {
+		return
+	}
+	m.search(now, false)
+	if m.n > staggerAt {
+		p.probeAt += m.cfg.TokenTimeout * time.Duration(m.n+2*m.me) / time.Duration(m.n)
 	}
 }
 

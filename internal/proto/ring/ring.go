@@ -327,7 +327,7 @@ func (m *Machine) take(now time.Duration, tokenSeq uint64) {
 		m.away.busyRotation = m.away.rotation
 	}
 	m.visit = visit{due: true, seq: m.token.Seq, aru: m.token.ARU}
-	m.rest.until, m.rest.hurryAt, m.rest.asker, m.rest.asked = 0, 0, -1, -1
+	m.rest.until, m.rest.hurryAt, m.rest.hurries, m.rest.asker, m.rest.asked = 0, 0, 0, -1, -1
 	m.away.trip.end(now)
 	m.away.retryAt, m.away.lossAt = 0, now+m.cfg.TokenTimeout
 }

@@ -23,6 +23,7 @@ type rest struct {
 	hurried bool          // a hurry came while the token was away, so the next visit must not hold it
 	hurryAt time.Duration // time of the next hurry that this member sends; zero: none
 	asked   int           // member that got the last hurry; -1: none
+	hurries int           // sent since the last visit
 }
 
 // away is the token while other members have it.
@@ -245,11 +246,26 @@ func (m *Machine) sendCopy(now time.Duration, fx *Effects) {
 	fx.Repeats++
 }
 
+// A late token may only be slow, and hurries of all members to all others would slow it further. So a member sends few
+// of them, and at worst waits for the end of the hold.
+const (
+	maxHurries = 4  // between two visits
+	hurryAllTo = 16 // members; in a larger ring, only the last sender gets hurries
+)
+
 // sendHurry asks the last sender for the token. If that did not help, it asks all members.
 func (m *Machine) sendHurry(now time.Duration, fx *Effects) {
-	to := m.others
-	if m.newest.sender != m.rest.asked {
-		to, m.rest.asked = m.addrs[m.newest.sender:m.newest.sender+1], m.newest.sender
+	to, again := m.addrs[m.newest.sender:][:1], m.newest.sender == m.rest.asked
+	m.rest.asked = m.newest.sender
+	switch m.rest.hurries++; {
+	case m.rest.hurries > maxHurries:
+		m.rest.hurryAt = now + m.cfg.TokenTimeout
+		return
+	case again && m.n <= hurryAllTo:
+		to = m.others
+	case m.newest.sender == m.me:
+		m.rest.hurryAt = now + m.cfg.HurryInterval
+		return
 	}
 	b := packet.AppendHurry(make([]byte, packet.HeaderSize, packet.HeaderSize+packet.HurrySize), packet.Hurry{Ring: m.id, Sender: uint16(m.me)})
 	m.sealer.Seal(b, packet.KindHurry)
