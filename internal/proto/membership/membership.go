@@ -246,6 +246,9 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 				m.raiseBackoff(now, r)
 			}
 		}
+		if m.isolated { // the others must install their ring first, or they never hold this daemon back (LIVE-6)
+			r.vetoUntil = max(r.vetoUntil, now+m.gatherWindow())
+		}
 		// Earlier packets do not count: a merge needs news from after the change.
 		r.heardAt = never
 	}

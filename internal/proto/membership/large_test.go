@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"testing"
+	"time"
+
+	"evensong/internal/proto/packet"
+	"evensong/internal/testing/testmutant"
+)
+
+func TestMutantsMatch(t *testing.T) { testmutant.Match(t) }
+
+func TestMutants(t *testing.T) { testmutant.Run(t, "TestLarge.*") }
+
+// While 64 daemons wait for a silent member, their Joins stay below a rate that two cores can read. Nearly all of them
+// are one datagram, whatever the length of the facts.
+func TestLargeClusterJoins(t *testing.T) {
+	const n, perSecond = 64, 40_000
+	c := startedCluster(t, n, func(_ int, cfg *Config) { cfg.Facts = make([]byte, packet.MaxFacts) })
+	var joins, parts int
+	var first, last time.Duration
+	c.Drop = func(_, _ int, s *packet.Send) bool {
+		if s.Kind == packet.KindJoin {
+			joins, last = joins+1, c.Now
+			if joins == 2*n*n { // the first proposals differ
+				first = c.Now
+			}
+		} else if s.Kind == packet.KindPart {
+			parts++
+		}
+		return false
+	}
+	c.kill(5)
+	c.within(3*time.Second, "crash", func() bool { return c.together(c.all()...) })
+	if parts > joins {
+		t.Fatalf("large-length: %d Joins are one datagram, beside %d parts", joins, parts)
+	}
+	if rate := float64(joins-2*n*n) / (last - first).Seconds(); rate > perSecond {
+		t.Errorf("large-rate: %.0f Joins per second", rate)
+	}
+}
+
+// A daemon that cannot receive forms its ring of one long before the others agree. It must not return before they have
+// installed a ring without it, or they would never hold it back (LIVE-6).
+func TestLargeClusterWithDeafMember(t *testing.T) {
+	const n = 24
+	c := startedCluster(t, n, nil)
+	deaf, begin := c.nodes[n-1], c.Now
+	c.Drop = func(from, to int, _ *packet.Send) bool { // the others need a few rounds of Joins
+		return from == 1 && to == 0 && c.Now < begin+70*time.Millisecond
+	}
+	deaf.input(func(now time.Duration, fx *Effects) { deaf.m.Suspect(now, deaf.id, ReasonFailedToReceive, fx) })
+	c.within(time.Second, "next ring", func() bool { return c.installsSince(0, begin) > 0 })
+	if c.nodes[0].m.confSet.len() != n-1 {
+		t.Errorf("LIVE-6: the next ring has %d members", c.nodes[0].m.confSet.len())
+	}
+	c.within(3*time.Second, "return", func() bool { return c.together(c.all()...) })
+}
