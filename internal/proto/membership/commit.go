@@ -22,6 +22,7 @@ type attempt struct {
 	mine    packet.CommitEntry
 	second  bool // token is the one of the second rotation
 	sent    bool // token was forwarded, and is repeated until something shows that it arrived
+	copies  int  // repetitions of it
 	heardOf bool // the token arrived here in the rotation to come next, or the ring's own token did
 	through bool // the ring's own token was seen
 }
@@ -201,8 +202,11 @@ func (m *Machine) maybeForward(now time.Duration, fx *Effects) {
 		return
 	}
 	m.forward(fx)
+	a.copies = 0
 	if a.me != 0 {
 		m.recover(now, fx)
+	} else if m.isLarge() {
+		m.tickAt = now + m.copyInterval()
 	}
 }
 
@@ -252,8 +256,10 @@ func (m *Machine) forward(fx *Effects) {
 
 // tickForming repeats the Commit token until there is a sign that it arrived, and sends probes as in Operational.
 func (m *Machine) tickForming(now time.Duration, fx *Effects) {
+	a := m.attempt
+	a.copies++
 	m.tickAt = now + m.copyInterval()
-	if a := m.attempt; a.token != nil && a.sent && !a.through {
+	if a.token != nil && a.sent && !a.through {
 		m.forward(fx)
 	}
 	if now >= m.probeAt {

@@ -19,7 +19,8 @@ func (m *Machine) HandleJoin(now time.Duration, from netip.AddrPort, probe bool,
 	if r == nil {
 		return
 	}
-	// In a large cluster, most packets only repeat what their sender has said. The timers notice what time alone changes.
+	// In a large cluster, most packets only repeat what their sender has said. The timers notice what time alone
+	// changes.
 	repeats := len(j.Named) > 0 && m.rows[0].heard.has(r.slot) && m.hears(now, r)
 	was := m.summaryOf(now, r)
 	r.speaks()

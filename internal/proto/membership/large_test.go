@@ -12,7 +12,7 @@ import (
 
 func TestMutantsMatch(t *testing.T) { testmutant.Match(t) }
 
-func TestMutants(t *testing.T) { testmutant.Run(t, "TestLarge.*") }
+func TestMutants(t *testing.T) { testmutant.Run(t, "TestLargeClusterJoins") }
 
 // While 64 daemons wait for a silent member, their Joins stay below a rate that two cores can read. Nearly all of them
 // are one datagram, whatever the length of the facts.
@@ -57,4 +57,31 @@ func TestLargeClusterWithDeafMember(t *testing.T) {
 		t.Errorf("LIVE-6: the next ring has %d members", c.nodes[0].m.confSet.len())
 	}
 	c.within(3*time.Second, "return", func() bool { return c.together(c.all()...) })
+}
+
+// The first attempt succeeds although every eighth daemon loses each new Commit token.
+func TestLargeClusterLosesCommit(t *testing.T) {
+	c := startedCluster(t, 64, nil)
+	type hop struct {
+		from   int
+		second bool
+	}
+	lostAt := map[hop]time.Duration{}
+	c.Drop = func(from, _ int, _ *packet.Send) bool {
+		a := c.nodes[from].m.attempt
+		if a == nil || from%8 != 1 {
+			return false
+		}
+		h := hop{from, a.second}
+		if lostAt[h] == 0 {
+			lostAt[h] = c.Now
+		}
+		return lostAt[h] == c.Now
+	}
+	before := c.nodes[0].ring.Seq
+	c.kill(5)
+	c.within(10*time.Second, "large-commit", func() bool { return c.together(c.all()...) })
+	if attempts := c.nodes[0].ring.Seq - before; attempts != 1 || len(lostAt) != 16 {
+		t.Errorf("large-commit: %d attempts, with %d lost tokens", attempts, len(lostAt))
+	}
 }

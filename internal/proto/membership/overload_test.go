@@ -122,7 +122,8 @@ func TestBriefPackets(t *testing.T) {
 	}
 }
 
-// A large cluster first takes failures for overload. It still gives up a link that is cut, and a daemon that loses much.
+// A large cluster first takes failures for overload. It still gives up a link that is cut, and a daemon that loses
+// much.
 func TestBadLinksInLargeCluster(t *testing.T) {
 	const n, bad = 24, 23
 	for name, lost := range map[string]func(c *cluster, from, to int) bool{
@@ -164,8 +165,8 @@ func TestStarvedDaemonEndsVeto(t *testing.T) {
 	}
 }
 
-// The timers of a large cluster are normal soon after the overload, also if the slow daemon has ended. One slow token is no
-// overload.
+// The timers of a large cluster are normal soon after the overload, also if the slow daemon has ended. One slow token
+// is no overload.
 func TestLargeClusterCalmsDown(t *testing.T) {
 	c := startedCluster(t, 48, nil)
 	peer := c.nodes[0]

@@ -98,13 +98,14 @@ func (m *Machine) commitTimeout(members int) time.Duration {
 	return m.stretchWait(base + time.Duration(members)*m.cfg.TokenTimeout/25)
 }
 
-// copyInterval is the time between two copies of the Commit token. It grows with the cluster only if all members wait
-// longer for that: those of older releases do not, nor do those with fixed timers.
+// copyInterval is the time until the next copy of the Commit token. The first one comes soon, because a long rotation
+// may lose the token many times. Later ones follow the size of the cluster, if all members wait longer for that: those
+// of older releases do not, nor do those with fixed timers.
 func (m *Machine) copyInterval() time.Duration {
 	older := slices.ContainsFunc(m.order, func(s int) bool {
 		return s != 0 && m.attempt.set.has(s) && !m.rows[s].features.Has(evs.FeatureBrief)
 	})
-	if older || m.cfg.FixedTimers {
+	if m.attempt.copies == 0 || older || m.cfg.FixedTimers {
 		return m.slowed(m.brisk(m.cfg.JoinInterval))
 	}
 	return m.slowed(m.brisk(m.scaled(m.cfg.JoinInterval)))

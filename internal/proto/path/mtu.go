@@ -52,12 +52,11 @@ const (
 	maxTries   = 3   // probes of a length, after longer and longer times, until it counts as too long
 	fan        = 7   // lengths probed at once between one that reaches all members and one that does not
 	firstTry   = 64  // token timeout divided by this: from the first probe to the second
-	searchRest = 2   // token timeout divided by this: from a search to the next one that a retransmission begins
 	limitRetry = 240 // token timeouts until the full length is tried again: a minute
 
-	// staggerAt is the number of members beyond which they send their first probes one after the other, within the
-	// second and third token timeout. All at once would delay the new configuration.
-	staggerAt = 32
+	// largeAt is the number of members beyond which a ring saves probes. Its members send their first ones in turn,
+	// within the second and third token timeout. All at once would delay the new configuration.
+	largeAt = 32
 
 	// probeMark distinguishes acknowledgments of these probes from answers about larger packets. Below it, a question's
 	// number has the number of the search and the length, 16 bits.
@@ -78,7 +77,7 @@ func (m *Machine) startMTU(now time.Duration) {
 		return
 	}
 	m.search(now, false)
-	if m.n > staggerAt {
+	if m.n > largeAt {
 		p.probeAt += m.cfg.TokenTimeout * time.Duration(m.n+2*m.me) / time.Duration(m.n)
 	}
 }
@@ -115,7 +114,7 @@ func (m *Machine) visitMTU(now time.Duration, fx *Effects) {
 	case p.limit > 0 && now-p.limitAt >= limitRetry*m.cfg.TokenTimeout:
 		p.limitAt = now
 		m.search(now, true)
-	case p.doubt && now-p.endedAt >= m.cfg.TokenTimeout/searchRest:
+	case p.doubt && now-p.endedAt >= m.searchRest():
 		m.search(now, false)
 	}
 	if !p.searching {
@@ -151,6 +150,15 @@ func (m *Machine) visitMTU(now time.Duration, fx *Effects) {
 	m.probe(p.full, fx) // each time: its loss may have been chance
 	p.tries++
 	p.probeAt = now + m.cfg.TokenTimeout/firstTry<<(p.tries-1)*time.Duration(1+m.n/16)
+}
+
+// searchRest is the time from a search to the next one that a retransmission begins. In a large ring, a little loss
+// causes a retransmission of most packets, and parts repair them if the path has become shorter.
+func (m *Machine) searchRest() time.Duration {
+	if m.n > largeAt && m.cfg.Parts {
+		return m.cfg.TokenTimeout * time.Duration(m.n) / 4
+	}
+	return m.cfg.TokenTimeout / 2
 }
 
 // leastAcknowledged returns the length of the longest probe that reaches every member.
@@ -247,8 +255,9 @@ func (m *Machine) TooLong(member, bytes int) bool {
 // first retransmission must go in parts, too. During a search, the packet may have been lost for its length. Then all
 // members would retransmit it without success, one after the other.
 func (m *Machine) PartBytes(times uint8) (bytes int, certain bool) {
-	if times > 2 || m.mtu.searching {
-		return MinPacket, m.mtu.searching
+	// A large ring has a search under way at most times, so its members try the whole packet first.
+	if searching := m.mtu.searching && m.n <= largeAt; times > 2 || searching {
+		return MinPacket, searching
 	}
 	return min(m.mtu.bytes, m.shortPacket()), false
 }

@@ -121,6 +121,12 @@ func (c *cluster) keep() {
 		return
 	}
 	dst := filepath.Join(to, strings.ReplaceAll(c.t.Name(), "/", "_")+"-"+filepath.Base(c.dir))
+	entries, _ := os.ReadDir(c.dir)
+	for _, e := range entries {
+		if e.Type()&os.ModeSocket != 0 { // of a killed daemon; CopyFS would stop there
+			os.Remove(filepath.Join(c.dir, e.Name()))
+		}
+	}
 	if err := os.CopyFS(dst, os.DirFS(c.dir)); err != nil {
 		c.t.Log(err)
 	}

@@ -169,6 +169,11 @@ func TestLargeRingKills(t *testing.T) {
 				c.awaitWithout(d)
 			}
 			c.restart(d)
+			resumed, cancel := context.WithTimeout(t.Context(), largeWait)
+			defer cancel()
+			if err := maps[k%len(maps)].Put(resumed, "resumed", int64(k)); err != nil {
+				t.Errorf("no update after the restart of %s: %v", d.name, err)
+			}
 			return "kill " + d.name
 		})
 		answered += a
