@@ -52,6 +52,7 @@ func (w *World) keep(end time.Duration) {
 		at := time.Duration(r.Int64N(int64(end * 3 / 4)))
 		w.at(at, func() { w.hosts[r.IntN(len(w.hosts))].update() })
 	}
+	w.net.losesDirect = w.dataLog%4 == 0
 }
 
 // update submits an update at a daemon.

@@ -75,11 +75,11 @@ type host struct {
 	groups       groups.Config // with the bounds for steps of its work on groups
 	learns       bool          // its groups.State is Learning
 	accelerated  bool
-	voters       []string // of its file: see World.vote
-	guest        bool     // a stranger: see strangers.go
-	twinned      bool     // there was a second daemon of its name
-	knewBrief    bool     // one of its daemons has offered evs.FeatureBrief
-	old          bool     // from its next start on, it is of a release without features
+	voters       []string     // of its file: see World.vote
+	guest        bool         // a stranger: see strangers.go
+	twinned      bool         // there was a second daemon of its name
+	offered      evs.Features // by any of its daemons
+	old          bool         // from its next start on, it is of a release without features
 
 	room         *buf.Buffer // of the present run of datagrams, or nil
 	waiting      []*datagram // while paused, or without processor time
@@ -159,7 +159,7 @@ func (h *host) start() {
 	h.me = evs.ProcID{Rank: uint16(rank), Name: h.name, Inc: evs.Incarnation(w.rnd.Uint64())}
 	h.byID, h.conns, h.writes, h.conf = map[uint64]*conn{}, nil, nil, nil
 	w.offers[h.me.Inc] = w.offer(h)
-	h.knewBrief = h.knewBrief || w.offers[h.me.Inc].Has(evs.FeatureBrief)
+	h.offered |= w.offers[h.me.Inc]
 	cfg := h.config()
 	h.openData(&cfg)
 	n, err := h.newMachine(cfg, rand.New(rand.NewPCG(w.rnd.Uint64(), w.rnd.Uint64())), h.clock())
@@ -617,7 +617,7 @@ func (h *host) changed() bool {
 		return true
 	}
 	for i := range fx.Sends {
-		if k := fx.Sends[i].Kind; k != packet.KindToken && k != packet.KindData && k != packet.KindHurry && k != packet.KindReach && k != packet.KindSize && k != packet.KindAck {
+		if k := fx.Sends[i].Kind; k != packet.KindToken && k != packet.KindData && k != packet.KindHurry && k != packet.KindReach && k != packet.KindSize && k != packet.KindAck && k != packet.KindDirect {
 			return true
 		}
 	}

@@ -47,9 +47,11 @@ type network struct {
 	last    []time.Duration
 	free    []*datagram
 	limbo   []straggler
-	dropIf  func(from, to int, k packet.Kind, b []byte) bool     // a script's filter; nil: none
-	watch   func(from, to int, s *packet.Send, at time.Duration) // see show; may be nil
-	sent    uint64
+	dropIf  func(from, to int, k packet.Kind, b []byte) bool // a script's filter; nil: none
+
+	losesDirect bool                                                 // half of the direct packets are lost, also after the faults
+	watch       func(from, to int, s *packet.Send, at time.Duration) // see show; may be nil
+	sent        uint64
 
 	windowEnd  time.Duration
 	windowSent int
@@ -177,7 +179,7 @@ func (w *World) maySend(from, i int, s *packet.Send) bool {
 	if s.Ring && !w.sendGroup(from, i, s) {
 		return false
 	}
-	if !w.sendBrief(from, i, s) {
+	if !w.sendOffered(from, i, s) {
 		return false
 	}
 	granted := packet.BaseDatagram
@@ -206,6 +208,11 @@ func (w *World) loses(from, i int, s *packet.Send) bool {
 		return true
 	}
 	if nw.dropIf != nil && nw.dropIf(from, i, s.Kind, s.Bytes) {
+		nw.lost++
+		nw.show(from, i, s, 0)
+		return true
+	}
+	if s.Kind == packet.KindDirect && nw.losesDirect && w.chance(0.5) {
 		nw.lost++
 		nw.show(from, i, s, 0)
 		return true

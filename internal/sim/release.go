@@ -24,7 +24,12 @@ func (w *World) offer(h *host) evs.Features {
 	case h.old, w.mixed && w.releases.IntN(4) == 0 && (!w.rarelyOld || w.releases.IntN(8) == 0):
 		return 0
 	case w.mixed:
-		return evs.AllFeatures | evs.Features(w.releases.Uint32())&tried
+		random := w.releases.Uint32()
+		offer := evs.AllFeatures | evs.Features(random)&tried
+		if random>>29 == 0 { // it keeps data, but only through the order
+			offer &^= evs.FeatureDirect
+		}
+		return offer
 	}
 	return evs.AllFeatures
 }
@@ -35,9 +40,14 @@ func isBrief(s *packet.Send) bool {
 	return (s.Kind == packet.KindJoin || s.Kind == packet.KindProbe) && s.Bytes[flags]&brief != 0
 }
 
-// sendBrief checks that no brief packet goes to a host whose daemons have never offered that feature.
-func (w *World) sendBrief(from, to int, s *packet.Send) bool {
-	if h := w.host(to); isBrief(s) && !h.knewBrief {
+// sendOffered checks that no brief or direct packet goes to a host whose daemons have never offered that feature.
+func (w *World) sendOffered(from, to int, s *packet.Send) bool {
+	h := w.host(to)
+	if s.Kind == packet.KindDirect && !h.offered.Has(evs.FeatureDirect) {
+		w.fail("FEATURES", "%s sends a direct packet to %s, which does not offer that feature", w.host(from).name, h.name)
+		return false
+	}
+	if isBrief(s) && !h.offered.Has(evs.FeatureBrief) {
 		w.fail("FEATURES", "%s sends a brief %v to %s, which does not offer that feature", w.host(from).name, s.Kind, h.name)
 		return false
 	}

@@ -51,7 +51,7 @@ func TestSchedules(t *testing.T) {
 		// All possible events of a slow reader, above all for GRP-16.
 		{"pressure", 18, 72, []string{"readers over their budgets", "messages left out", "waits for a reader", "closed: stalled", "closed: waited", "closed: slow-bytes", "closed: crowded"}},
 		// Daemons that use the group address, and daemons that know not to.
-		{"group", 2, 37, []string{"group address known: true", "group address known: false"}},
+		{"group", 5, 37, []string{"group address known: true", "group address known: false"}},
 		{"strangers", 2, 25, nil},
 		{"table", 2, 20, []string{slicedWork, learnedTables}},
 		{"path", 2, 25, nil},

@@ -38,6 +38,8 @@ const (
 	FeatureDataChecks
 	// FeatureBrief: the daemon reads Joins and probes that have only the row of their sender.
 	FeatureBrief
+	// FeatureDirect: replicas acknowledge writes and confirm reads in datagrams outside the order.
+	FeatureDirect
 )
 
 // InPlace is not a feature. In a Join or probe it says that the sender is at the address that its configuration gives
@@ -57,7 +59,7 @@ const Said = InPlace | Healed | Kept
 
 // AllFeatures are the features that a daemon of this version offers.
 const AllFeatures = FeatureGroupDigests | FeatureRingLimit | FeatureParts | FeatureOneName | FeatureData | FeatureAcks |
-	FeatureAdmin | FeatureDataChecks | FeatureBrief
+	FeatureAdmin | FeatureDataChecks | FeatureBrief | FeatureDirect
 
 // features are the names and texts for operators, by bit.
 var features = [...]struct{ name, text string }{
@@ -70,6 +72,7 @@ var features = [...]struct{ name, text string }{
 	{"admin", "operators can ask any daemon about all daemons"},
 	{"data-checks", "the daemons compare their logs of replicated data, and do not trust a damaged disk"},
 	{"brief", "in a large cluster, daemons send each other much shorter packets about the membership"},
+	{"direct", "reads of the replicated data, and confirmations of writes to disk, do not wait for the token"},
 }
 
 // Has reports whether all features of g are in f.

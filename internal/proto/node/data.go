@@ -15,7 +15,8 @@ import (
 //  1. replicated.Space.send writes an UPDATE frame to the program's connection.
 //  2. update checks the access rules, and submitUpdate gives the update to the order as a Safe message.
 //  3. handleReplica runs at every daemon when the order delivers it. The replica appends it to its log.
-//  4. host.dataDisk writes the log to disk, and calls HandleDataWritten. The replica acknowledges it (sendHold).
+//     With data on disk, previewUpdates lets it append the update as soon as it arrives.
+//  4. host.dataDisk writes the log to disk, and calls HandleDataWritten. The replica acknowledges it with a hold.
 //     The update commits when a majority of the voters has written it. With data in memory, it commits in step 3.
 //  5. feedData puts the committed update into Effects.Data.
 //  6. host.applier gives it to package dataserver, which applies it to the data.State, and encodes CHANGE and ANSWER.

@@ -155,7 +155,7 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 		fx.Suspects = append(fx.Suspects, uint64(id))
 	}
 	for _, id := range out.ReadIndexes {
-		m.replica.ReadIndex(id, &m.rfx)
+		m.replica.ReadIndex(now, id, uint64(m.order.Received()), &m.rfx)
 	}
 	m.sendReplica()
 	if m.DataRules() == 1 && out.Progress.Rules > 1 && m.data.upgrading {

@@ -24,7 +24,8 @@ func (m *Machine) HandleDiskError(now time.Duration, t replica.DiskError, fx *Ef
 // HandleDataWritten notes that the replica's durable state is on disk up to a mark.
 func (m *Machine) HandleDataWritten(now time.Duration, mark replica.Mark, fx *Effects) {
 	m.begin()
-	m.replica.HandleWritten(mark.Version, mark.Length, &m.rfx)
+	m.replica.HandleWritten(now, mark.Version, mark.Length, &m.rfx)
+	m.data.changed = true
 	m.sendReplica()
 	m.finish(now, fx)
 }

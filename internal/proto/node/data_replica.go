@@ -26,16 +26,32 @@ func (m *Machine) handleReplica(now time.Duration, msg *order.Message) bool {
 		m.replica.HandleHole()
 	}
 	m.noteOffer(msg.Payload)
-	from, length := m.conf.Members[msg.Sender].Name, m.replica.Len()
+	from, length := m.conf.Members[msg.Sender].Name, m.replica.Delivered()
 	if m.replica.HandleMessage(now, from, msg.Payload, &m.rfx) != nil {
 		m.stats.GroupDrops++
 	}
 	m.data.seen = m.data.seen || m.replica.SeesData()
-	if m.replica.Len() > length && from == m.cfg.Me.Name {
-		m.data.timer.order(m.replica.Len())
+	if m.replica.Delivered() > length && from == m.cfg.Me.Name {
+		m.data.timer.order(m.replica.Delivered())
 	}
 	m.data.changed = true
 	return true
+}
+
+// handleDirects gives the replica the datagrams of other replicas.
+func (m *Machine) handleDirects(now time.Duration) {
+	committed := m.replica.Committed()
+	for _, d := range m.ofx.Directs {
+		m.replica.HandleDirect(now, d, &m.rfx)
+	}
+	m.data.changed = m.data.changed || m.replica.Committed() != committed
+}
+
+// previewUpdates gives the replica the updates that wait for their delivery, so that the disk can write them.
+func (m *Machine) previewUpdates() {
+	if m.replica.WritesEarly() {
+		m.order.Preview(replica.Op, m.replica.HandleReceived)
+	}
 }
 
 // configureReplica gives the replica a new configuration.
@@ -50,6 +66,7 @@ func (m *Machine) configureReplica(now time.Duration, conf *evs.Configuration) {
 		m.ignoreConfiguration()
 		return
 	}
+	m.replica.SetRetransmit(m.order.Retransmit())
 	m.replica.HandleConfiguration(now, conf, m.wallClock(now), &m.rfx)
 	if m.data.logDropped { // the others wait for its state, which says that it has no data
 		m.ignoreConfiguration()
@@ -70,7 +87,7 @@ func (m *Machine) ignoreConfiguration() {
 	m.replica.HandleHole()
 }
 
-// advanceReplica lets updates commit when no other daemon can have a lease.
+// advanceReplica handles the timers of the replica.
 func (m *Machine) advanceReplica(now time.Duration) {
 	if d := m.replica.Deadline(); d != 0 && now >= d {
 		m.replica.Advance(now, &m.rfx)
@@ -126,6 +143,10 @@ func (m *Machine) sendReplica() {
 	}
 	clear(m.rfx.Sends)
 	m.rfx.Sends = m.rfx.Sends[:0]
+	for _, d := range m.rfx.Directs {
+		m.order.SendDirect(d.To, d.Direct, &m.ofx)
+	}
+	m.rfx.Directs = m.rfx.Directs[:0]
 }
 
 // replicaLane is the lane of entries that the daemon itself proposes. Sessions have smaller numbers.

@@ -431,6 +431,7 @@ func (m *Machine) finish(now time.Duration, fx *Effects) {
 		m.handleOrderEffects(now, fx)
 	}
 	if !m.order.More() {
+		m.previewUpdates()
 		m.throttle()
 		if fx.Stopped && !m.stopped {
 			m.stopped = true
@@ -477,6 +478,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 			m.configureReplica(now, e.Conf)
 		}
 	}
+	m.handleDirects(now)
 	m.answerReads(now, fx)
 	m.handReadIndexes()
 	m.noteDiverged(fx)

@@ -23,6 +23,8 @@ type cursor struct {
 	pool  *buf.Pool
 	// By sender, for delivery after holes: the count of its last packet that the cursor has passed.
 	counts []uint64
+
+	preview preview
 }
 
 // part is a message of want bytes that has arrived in part.
@@ -32,7 +34,10 @@ type part struct {
 }
 
 func newCursor(r *ring.Machine, members int, pool *buf.Pool) cursor {
-	return cursor{r: r, pool: pool, parts: map[uint32]part{}, counts: make([]uint64, members)}
+	return cursor{
+		r: r, pool: pool, parts: map[uint32]part{}, counts: make([]uint64, members),
+		preview: preview{parts: map[uint32]previewPart{}},
+	}
 }
 
 func partKey(sender uint16, stream uint8) uint32 { return uint32(sender)<<8 | uint32(stream) }

@@ -50,6 +50,7 @@ type Store struct {
 type Effects struct {
 	Sends   []packet.Send
 	Events  []Event
+	Directs []evs.Direct // from other members; their ring may not be installed yet
 	Stores  []Store
 	Trace   []evs.Trace
 	Notes   []evs.Note
@@ -60,13 +61,13 @@ type Effects struct {
 
 // None reports whether nothing is to be done.
 func (e *Effects) None() bool {
-	return len(e.Sends)+len(e.Events)+len(e.Stores)+len(e.Trace)+len(e.Notes) == 0 && !e.Stopped
+	return len(e.Sends)+len(e.Events)+len(e.Directs)+len(e.Stores)+len(e.Trace)+len(e.Notes) == 0 && !e.Stopped
 }
 
 // Reset empties e and keeps its memory.
 func (e *Effects) Reset() {
 	e.Sends, e.Events, e.Stores, e.Trace, e.Notes = e.Sends[:0], e.Events[:0], e.Stores[:0], e.Trace[:0], e.Notes[:0]
-	e.Stopped = false
+	e.Directs, e.Stopped = e.Directs[:0], false
 	for _, b := range e.buffers {
 		b.Release()
 	}

@@ -175,6 +175,8 @@ func (m *Machine) HandleDatagram(now time.Duration, from netip.AddrPort, b []byt
 		m.handleQuestion(&h, body, fx)
 	case packet.KindAck:
 		m.handleAck(&h, body, fx)
+	case packet.KindDirect:
+		m.handleDirect(&h, body, fx)
 	case packet.KindJoin, packet.KindProbe:
 		j := &m.join
 		switch {

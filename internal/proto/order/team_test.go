@@ -26,6 +26,7 @@ type team struct {
 	t       *testing.T
 	players []*player
 	sent    func(from int, sends []packet.Send) // sees the sends of each input; may be nil
+	handled func(p *player)                     // sees the events of each input; may be nil
 }
 
 type player struct {
@@ -95,6 +96,9 @@ func (w *team) after(i int) {
 		} else if e.Conf.ID.Kind == evs.Regular {
 			p.m.Open()
 		}
+	}
+	if w.handled != nil {
+		w.handled(p)
 	}
 	for _, n := range p.fx.Notes {
 		p.logs = append(p.logs, n.Text)

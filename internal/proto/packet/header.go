@@ -76,11 +76,17 @@ const (
 	KindClaim
 	// KindAck acknowledges packets of a ring. Only daemons that offer evs.FeatureAcks take it.
 	KindAck
+	// KindDirect goes from one replica to another. Only daemons that offer evs.FeatureDirect take it.
+	KindDirect
 
 	kindEnd
 )
 
-var kindNames = [...]string{KindData: "data", KindToken: "token", KindJoin: "join", KindProbe: "probe", KindCommit: "commit", KindHurry: "hurry", KindReach: "reach", KindSize: "size", KindPart: "part", KindClaim: "claim", KindAck: "ack"}
+var kindNames = [...]string{
+	KindData: "data", KindToken: "token", KindJoin: "join", KindProbe: "probe", KindCommit: "commit",
+	KindHurry: "hurry", KindReach: "reach", KindSize: "size", KindPart: "part", KindClaim: "claim", KindAck: "ack",
+	KindDirect: "direct",
+}
 
 // String is the lower-case name.
 func (k Kind) String() string {

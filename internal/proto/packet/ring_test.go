@@ -183,6 +183,28 @@ func TestAck(t *testing.T) {
 	}
 }
 
+// The bytes of a direct packet never change.
+func TestDirect(t *testing.T) {
+	want := evs.Direct{Ring: evs.RingID{Seq: 1, Rep: 2}, Number: 0x0506, Sender: 4, Verb: evs.VerbConfirm}
+	b := AppendDirect(nil, want)
+	if text := "010000000000000002000000000000000605000000000000040003"; hex.EncodeToString(b) != text {
+		t.Errorf("%x, want %s", b, text)
+	}
+	if got, err := ParseDirect(b); err != nil || got != want {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
+	}
+	for name, b := range map[string][]byte{
+		"short":        b[:DirectSize-1],
+		"long":         append(bytes.Clone(b), 0),
+		"no verb":      AppendDirect(nil, evs.Direct{}),
+		"unknown verb": AppendDirect(nil, evs.Direct{Verb: evs.VerbConfirm + 1}),
+	} {
+		if _, err := ParseDirect(b); !errors.Is(err, ErrBody) {
+			t.Errorf("%s: %v, want %v", name, err, ErrBody)
+		}
+	}
+}
+
 func TestHasSafe(t *testing.T) {
 	piece := func(p Piece) []byte { return append(AppendPieceHeader(nil, p, 4), 4, 0, 0, 0) }
 	for _, x := range []struct {
@@ -209,6 +231,7 @@ func FuzzRing(f *testing.F) {
 	f.Add(AppendHurry(nil, Hurry{Ring: evs.RingID{Seq: 1, Rep: 2}}))
 	f.Add(AppendQuestion(nil, Question{Ring: evs.RingID{Seq: 1, Rep: 2}, Sender: 1, Asker: 2, Number: 3}))
 	f.Add(AppendAck(nil, Ack{Ring: evs.RingID{Seq: 1, Rep: 2}, ARU: 5, Stable: 4, Sender: 1}))
+	f.Add(AppendDirect(nil, evs.Direct{Ring: evs.RingID{Seq: 1, Rep: 2}, Number: 5, Sender: 1, Verb: evs.VerbHold}))
 	f.Add(append(AppendQuestion(nil, Question{Ring: evs.RingID{Seq: 1, Rep: 2}, Sender: 2, Asker: 2, Number: 3}), 0))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var k Token
@@ -237,6 +260,9 @@ func FuzzRing(f *testing.F) {
 		}
 		if a, err := ParseAck(b); err == nil && (!bytes.Equal(AppendAck(nil, a), b) || a.Stable > a.ARU) {
 			t.Fatal("another encoding of the same acknowledgment")
+		}
+		if d, err := ParseDirect(b); err == nil && !bytes.Equal(AppendDirect(nil, d), b) {
+			t.Fatal("another encoding of the same direct packet")
 		}
 		if r, err := ParseQuestion(KindReach, b); err == nil && !bytes.Equal(AppendQuestion(nil, r), b) {
 			t.Fatal("another encoding of the same question")

@@ -21,6 +21,7 @@ type disks struct {
 	older   uint8               // daemons whose configurations lack FeatureDataChecks
 	backups map[uint64][]backup // earlier contents of the disks, by ID and name
 	few     bool                // there was a list of fewer than three voters: one disk can have the only copy
+	lost    bool                // a log has lost its end
 	damaged map[evs.RingID]bool // configurations with a damaged member
 	repairs int
 
@@ -117,7 +118,7 @@ func (w *world) loseTail(d int) {
 		return
 	}
 	if b, ok := w.earlier(d); ok && b.durable.Epoch == w.daemons[d].disk.Epoch {
-		w.daemons[d].disk = b.durable.copyWith(Doubtful)
+		w.daemons[d].disk, w.lost = b.durable.copyWith(Doubtful), true
 		w.logf("the log of %s loses its end", w.names[d])
 		w.again(d, w.crash)
 	}

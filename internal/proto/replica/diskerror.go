@@ -49,6 +49,8 @@ func (m *Machine) HandleDiskError(t DiskError, fx *Effects) {
 
 func (m *Machine) tellDiskError(fx *Effects) {
 	if m.diskError != NoDiskError && !m.isEnded() {
+		m.repeatHold(fx)
+		m.errorsSent++
 		fx.send(evs.Agreed, appendHold(nil, m.ring, m.diskError, 0))
 	}
 }
@@ -84,6 +86,11 @@ func (m *Machine) LacksRoom() bool {
 	return len(m.lowSpaceDaemons) > 0 && !m.voters().majority(func(v Voter) bool {
 		return m.canWrite(v) && !slices.Contains(m.lowSpaceDaemons, v.Name)
 	})
+}
+
+// isFailing reports whether the order has delivered a disk error of a daemon, and no hold after it.
+func (m *Machine) isFailing(name string) bool {
+	return slices.ContainsFunc(m.failingDisks, func(x failingDisk) bool { return x.name == name })
 }
 
 // diskErrorOf is the disk error of a daemon in the present configuration.

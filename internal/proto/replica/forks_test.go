@@ -182,7 +182,11 @@ func runForks(seed uint64, verbose bool) (w *world) {
 	// Without changes of the voters, one of two conflicting logs always has a majority.
 	actions := slices.Concat(daemonActions[:len(daemonActions)-2], []action{{6, (*world).update}, {6, (*world).compactHistory}})
 	if w.forks.unknown {
-		actions = append(actions, action{4, (*world).forgetLineage})
+		actions = append(actions, action{4, (*world).forgetLineage}, action{8, func(w *world, d int) {
+			w.compactHistory(d)
+			w.save(d)
+			w.forgetLineage(d)
+		}})
 	}
 	play := func() {
 		for range w.r.IntN(25) {

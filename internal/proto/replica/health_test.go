@@ -50,7 +50,7 @@ func TestLoneVoter(t *testing.T) {
 	if !change.Unconfirmed {
 		t.Error("the owner does not learn that updates may be lost")
 	}
-	a.HandleWritten(mark.Version, mark.Length, &Effects{})
+	a.HandleWritten(r.now(), mark.Version, mark.Length, &Effects{})
 	if change, _ := a.Since(Mark{}); change.Unconfirmed {
 		t.Error("the owner learns it again when it rewrites its files")
 	}

@@ -16,7 +16,7 @@ func TestHolds(t *testing.T) {
 		t.Helper()
 		var fx Effects
 		_, version, length := m.DurableState()
-		if m.HandleWritten(version, length, &fx); len(fx.Sends) != want {
+		if m.HandleWritten(r.now(), version, length, &fx); len(fx.Sends) != want {
 			t.Fatalf("HOLDS: %s: %s sends %d holds, want %d", when, m.cfg.Me, len(fx.Sends), want)
 		}
 		r.order(m, &fx)

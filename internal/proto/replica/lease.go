@@ -67,18 +67,20 @@ func (m *Machine) Read(now time.Duration, r Read, received uint64, fx *Effects) 
 }
 
 // HandleDelivered reports that the replica has all messages of this configuration up to a number, as Read counts them.
+// The owner also calls it after ReadIndex and HandleDirect.
 func (m *Machine) HandleDelivered(through uint64, fx *Effects) {
 	n := 0
 	for ; n < len(m.reads) && m.reads[n].mark <= through; n++ {
 		r := m.reads[n].Read
-		r.Position = m.log.length
+		r.Position = m.Delivered()
 		fx.Reads = append(fx.Reads, r)
 	}
 	m.reads = slices.Delete(m.reads, 0, n)
+	m.answerQuestions(through, fx)
 }
 
 // Reading reports whether reads wait for HandleDelivered.
-func (m *Machine) Reading() bool { return len(m.reads) > 0 }
+func (m *Machine) Reading() bool { return len(m.reads)+len(m.pending) > 0 }
 
 // endReads gives back the reads that wait.
 func (m *Machine) endReads(fx *Effects) {

@@ -83,6 +83,9 @@ func (w *world) wait() {
 // latest begins a latest read at daemon d.
 func (w *world) latest(d int) {
 	dm := &w.daemons[d]
+	if w.reader == nil {
+		w.askIndex(d)
+	}
 	if !w.leased && w.reader == nil || dm.reading == nil || w.bad != "" {
 		return
 	}
@@ -143,7 +146,10 @@ func (w *world) read(d int, r Read) bool {
 // find lets the owner of a replica ask which entries a read must see.
 func (w *world) find(d int, id uint64) {
 	var fx Effects
-	w.daemons[d].replica.ReadIndex(id, &fx)
+	if dm := &w.daemons[d]; dm.reading != nil {
+		dm.replica.ReadIndex(w.clock(d), id, uint64(dm.reading.has[d]), &fx)
+	}
+	w.sendDirects(d, fx.Directs)
 	for _, s := range fx.Sends {
 		w.daemons[d].out = append(w.daemons[d].out, &sent{d, s.Service == evs.Safe, s.Payload})
 	}

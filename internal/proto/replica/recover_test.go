@@ -20,6 +20,7 @@ type ringOf struct {
 	n   uint64
 
 	checks bool // the replicas offer FeatureDataChecks
+	direct bool // and FeatureDirect
 }
 
 // form begins a configuration of the replicas.
@@ -35,7 +36,11 @@ func (r *ringOf) form(all ...*Machine) {
 	}
 	out := make([]Effects, len(all))
 	for i, m := range all {
-		m.HandleConfiguration(r.now(), regular(evs.RingID{Seq: r.n, Rep: 1}, procs(names...), r.checks), 1000*r.n, &out[i])
+		conf := regular(evs.RingID{Seq: r.n, Rep: 1}, procs(names...), r.checks)
+		if r.direct {
+			conf.Features |= evs.FeatureDirect
+		}
+		m.HandleConfiguration(r.now(), conf, 1000*r.n, &out[i])
 	}
 	for i := range out {
 		r.order(all[i], &out[i])

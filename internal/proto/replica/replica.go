@@ -22,7 +22,8 @@
 //	lone.go     data that a daemon has begun alone
 //	content.go  a log with its snapshot    size.go     the bytes that a log takes
 //	lease.go    reads of the newest state without a message between daemons
-//	readindex.go  reads of the newest state through the order
+//	readindex.go  reads of the newest state that ask other daemons
+//	direct.go   writes before the delivery, and holds outside the order
 //	diskerror.go  disks that cannot write
 //	status.go, advice.go  facts for operators; why updates wait, and what to do
 package replica
@@ -64,12 +65,13 @@ type Machine struct {
 	leases  // read leases of other daemons
 	losses  // lost updates that the disk must record
 
-	version   uint64        // counts replacements of the log
-	committed data.Position // entries before this position are committed
-	now       time.Duration // time of the last input that has one
-	diskError DiskError     // the present error of this daemon's disk
-	lowSpace  bool          // the disk is low on space
-	notice    bool          // the owner has a notice of lost data that no operator has acknowledged
+	version    uint64        // counts replacements of the log
+	committed  data.Position // entries before this position are committed
+	now        time.Duration // time of the last input that has one
+	retransmit time.Duration // see SetRetransmit
+	diskError  DiskError     // the present error of this daemon's disk
+	lowSpace   bool          // the disk is low on space
+	notice     bool          // the owner has a notice of lost data that no operator has acknowledged
 }
 
 // Send is an ordered message that the replica wants to send.
@@ -81,6 +83,7 @@ type Send struct {
 // Inputs fill Effects. The caller empties it and uses it again.
 type Effects struct {
 	Sends       []Send
+	Directs     []Direct
 	Reads       []Read // see Machine.Read
 	ReadIndexes []ReadIndexResult
 
@@ -138,6 +141,8 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 	m.endReads(fx)
 	m.transition(StateComparing)
 	m.attempt = attempt{ring: conf.ID.New, procs: conf.Members, checks: conf.Features.Has(evs.FeatureDataChecks)}
+	m.directReads = conf.Features.Has(evs.FeatureDirect)
+	m.directHolds = m.directReads && len(conf.Members) <= directMembers
 	for _, p := range conf.Members {
 		m.members = append(m.members, p.Name)
 	}
@@ -160,6 +165,7 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 // HandleSignal handles the transitional signal, which ends the configuration. Other daemons may lack later messages.
 func (m *Machine) HandleSignal(fx *Effects) {
 	m.endReads(fx)
+	m.told, m.repeatAt, m.pending = m.onDisk, 0, nil // the next configuration has its own holds and questions
 	if m.isInTerm() || m.state == StateDraining {
 		m.transition(StateDraining)
 	} else {
@@ -184,6 +190,7 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 	}
 	if p.kind == kindUpdate || p.kind == kindList {
 		m.takeEntry(&p)
+		m.maybeTellHold(fx)
 		if p.kind == kindList {
 			m.claimSeat(fx)
 		}
@@ -199,6 +206,7 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 		m.takeRecover(&p, fx)
 	case kindHold:
 		m.takeHold(from, p.diskError, p.through)
+		m.maybeTellHold(fx)
 	case kindWant:
 		m.give(from, &p, fx)
 	case kindCopy:
@@ -215,7 +223,7 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 	return nil
 }
 
-// Advance lets updates commit at the time of Deadline.
+// Advance handles the timers that are due at the time of Deadline.
 func (m *Machine) Advance(now time.Duration, fx *Effects) {
 	m.now = now
 	if m.state == StateHolding {
@@ -223,11 +231,32 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 		m.commit()
 		m.claimSeat(fx)
 	}
+	if now >= m.repeatAt {
+		m.repeatHold(fx)
+	}
+	m.orderLateQuestions(fx)
 }
 
-// Deadline is when Advance must be called next; zero: never. It can be in the past: a message may advance m.now beyond
-// commitAfter before the timer fires. Then takeHold starts the term if a majority is still missing.
+// Deadline is when Advance must be called next; zero: never. It can be in the past.
 func (m *Machine) Deadline() time.Duration {
+	d := earlier(m.startDeadline(), m.repeatAt)
+	for i := range m.pending {
+		d = earlier(d, m.pending[i].orderAt)
+	}
+	return d
+}
+
+// earlier returns the earlier of two deadlines. Zero means never.
+func earlier(a, b time.Duration) time.Duration {
+	if a == 0 || b != 0 && b < a {
+		return b
+	}
+	return a
+}
+
+// startDeadline is when the leases of absent daemons end. A message may advance m.now beyond commitAfter before the
+// timer fires. Then takeHold starts the term if a majority is still missing.
+func (m *Machine) startDeadline() time.Duration {
 	if m.state != StateHolding || m.commitAfter <= m.now && !m.voters().majority(m.holds) {
 		return 0
 	}
@@ -245,7 +274,11 @@ func (m *Machine) takeEntry(p *message) {
 	case StateComparing, StateWaiting, StateCopying:
 		m.waiting.append(entry)
 	case StateHolding, StateStarted, StateDraining:
-		m.append(entry)
+		if m.early > 0 {
+			m.early-- // HandleReceived has appended it
+		} else {
+			m.append(entry)
+		}
 		if p.kind == kindList && m.state == StateStarted {
 			m.start()
 		}
@@ -255,11 +288,16 @@ func (m *Machine) takeEntry(p *message) {
 
 // HandleWritten reports that the owner has written the durable state of this version to disk, with all entries before a
 // position.
-func (m *Machine) HandleWritten(version uint64, length data.Position, fx *Effects) {
+func (m *Machine) HandleWritten(now time.Duration, version uint64, length data.Position, fx *Effects) {
+	m.now = now
 	failed := m.diskError != NoDiskError
 	m.diskError = NoDiskError
 	m.losses.forget(version)
-	if version == m.version && m.isInTerm() && (failed || m.owesHold()) {
+	switch {
+	case version != m.version || !m.isInTerm() || !failed && !m.owesHold():
+	case m.mayHoldDirectly():
+		m.holdDirectly(length, fx)
+	default:
 		m.sendHold(length, fx)
 	}
 }
@@ -270,7 +308,7 @@ func (m *Machine) commit() {
 	if m.state != StateStarted {
 		return
 	}
-	m.committed = max(m.committed, min(m.log.length, m.majorityLength))
+	m.committed = max(m.committed, min(m.Delivered(), m.majorityLength))
 }
 
 // Epoch returns the epoch of the data; zero if this replica knows of no committed entry.

@@ -79,7 +79,7 @@ func (m *Machine) isDecided() bool { return m.state == StateCopying || m.isInTer
 func (m *Machine) CheckInvariants() error {
 	adopted := m.isInTerm() || m.state == StateDraining
 	switch {
-	case m.log.base != m.base() || m.committed < m.base() || m.committed > m.log.length:
+	case m.log.base != m.base() || m.committed < m.base() || m.committed > m.Delivered():
 		return fmt.Errorf("the log has the entries from %d to %d, with a snapshot at %d and %d committed",
 			m.log.base, m.log.length, m.base(), m.committed)
 	case m.log.length > 0 && (!m.votes || len(m.lists) == 0):

@@ -40,6 +40,9 @@ type attempt struct {
 	claimed         data.Position // the list of voters in which this daemon has asked for its seat; see claimSeat
 	commitAfter     time.Duration // no update commits before: an absent daemon may have a lease
 	lease                         // read lease of this daemon
+	errorsSent      int           // disk errors that this replica has reported, and the order has not delivered
+	overlap
+	questions
 }
 
 type stateOf struct {
@@ -99,11 +102,12 @@ func (m *Machine) takeState(from string, e *logSummary, fx *Effects) {
 func (m *Machine) owesHold() bool {
 	me := m.cfg.Me
 	return slices.ContainsFunc(m.voters().Voters, func(v Voter) bool { return v.Name == me }) || !m.holds(m.voter(me)) ||
-		slices.ContainsFunc(m.failingDisks, func(x failingDisk) bool { return x.name == me })
+		m.isFailing(me)
 }
 
 // sendHold acknowledges to all replicas that this one has the log up to a position.
 func (m *Machine) sendHold(through data.Position, fx *Effects) {
+	m.onDisk, m.told, m.repeatAt = through, through, 0
 	fx.send(evs.Agreed, appendHold(nil, m.ring, NoDiskError, through))
 }
 
@@ -115,6 +119,9 @@ func (m *Machine) takeHold(from string, t DiskError, through data.Position) {
 	m.failingDisks = slices.DeleteFunc(m.failingDisks, func(x failingDisk) bool { return x.name == from })
 	if t != NoDiskError {
 		m.failingDisks = append(m.failingDisks, failingDisk{from, t})
+		if from == m.cfg.Me {
+			m.errorsSent--
+		}
 		return
 	}
 	v := m.voter(from)

@@ -64,11 +64,16 @@ func (m *Machine) configured() (l List) {
 
 // majorityHolds is the position up to which a majority of the voters has the log.
 func (m *Machine) majorityHolds() data.Position {
-	var through []data.Position
+	return m.majorityOf(func(h holder) data.Position { return h.through })
+}
+
+// majorityOf returns the highest position that a majority of the voters has reached.
+func (m *Machine) majorityOf(position func(holder) data.Position) data.Position {
+	through := make([]data.Position, 0, MaxVoters)
 	list := m.voters()
 	for i := range m.holders {
 		if slices.ContainsFunc(list.Voters, m.holders[i].is) {
-			through = append(through, m.holders[i].through)
+			through = append(through, position(m.holders[i]))
 		}
 	}
 	need := list.need()

@@ -44,25 +44,26 @@ type event struct {
 }
 
 type daemon struct {
-	id      uint64
-	c       *conf
-	pos     int     // handed to the replica up to here
-	number  uint64  // highest ring number that it knows
-	queue   []event // handed over, not yet read
-	out     []*sent // not ordered yet; a later configuration may order them
-	replica *Machine
-	disk    *DurableState
-	written Mark          // what disk has
-	judged  data.Position // committed positions that the judge has seen,
-	epoch   data.Epoch    // of these data
-	state   *data.State
-	stateOf data.Epoch   // the data of state
-	reading *conf        // of the event that the replica has read last,
-	read    int          // and how many of its messages
-	page    *shown       // to programs on its host
-	resets  uint64       // of the replica, when state began
-	names   []data.Epoch // of all data that the replica has had
-	past                 // see forks_test.go
+	id        uint64
+	c         *conf
+	pos       int     // handed to the replica up to here
+	previewed int     // shown to the replica before the delivery up to here
+	number    uint64  // highest ring number that it knows
+	queue     []event // handed over, not yet read
+	out       []*sent // not ordered yet; a later configuration may order them
+	replica   *Machine
+	disk      *DurableState
+	written   Mark          // what disk has
+	judged    data.Position // committed positions that the judge has seen,
+	epoch     data.Epoch    // of these data
+	state     *data.State
+	stateOf   data.Epoch   // the data of state
+	reading   *conf        // of the event that the replica has read last,
+	read      int          // and how many of its messages
+	page      *shown       // to programs on its host
+	resets    uint64       // of the replica, when state began
+	names     []data.Epoch // of all data that the replica has had
+	past                   // see forks_test.go
 }
 
 type world struct {
@@ -88,6 +89,7 @@ type world struct {
 	judges    map[data.Epoch]*judge
 	operator
 	timing
+	datagrams
 	disks
 	ids       map[row]uint64 // of the clients, by registration
 	outcomes  int
@@ -127,6 +129,10 @@ func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
 	w.named = w.r.IntN(8) == 0
 	w.listed = w.r.IntN(2) * len(w.daemons)
 	w.disks = newDisks(w.r)
+	w.found = w.judgeIndex
+	if w.r.IntN(4) == 0 {
+		w.ordered = 1 << w.r.IntN(len(w.daemons))
+	}
 	if tune != nil {
 		tune(w)
 	}
@@ -157,6 +163,7 @@ func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
 
 func (w *world) boot(d int, m *DurableState) {
 	w.daemons[d].replica = New(Config{Me: w.names[d], ID: w.daemons[d].id, Voters: w.voters, Daemons: w.listed, Durable: w.durable[d], Now: w.clock(d)}, m)
+	w.daemons[d].replica.SetRetransmit(retransmit)
 	w.daemons[d].judged, w.daemons[d].page = 0, w.newPage(d)
 	w.daemons[d].written = w.daemons[d].replica.Stored()
 }
@@ -184,6 +191,7 @@ func (w *world) perform(d int, fx *Effects) {
 	if w.r.IntN(8) > 0 {
 		w.originate(d)
 	}
+	w.sendDirects(d, fx.Directs)
 	w.judgeReads(d, fx.Reads)
 	for _, f := range fx.ReadIndexes {
 		w.found(d, f)
@@ -265,6 +273,7 @@ func (w *world) receive(d, n int) {
 		dm.queue = append(dm.queue, event{m: c.log[dm.pos]})
 		dm.pos++
 	}
+	w.preview(d)
 }
 
 func (w *world) together(c *conf) (set uint8) {
@@ -295,7 +304,7 @@ func (w *world) regroup(set uint8) *conf {
 	for d := range w.daemons {
 		if set&(1<<d) != 0 {
 			dm := &w.daemons[d]
-			dm.c, dm.pos, dm.number = next, 0, next.ring.Seq
+			dm.c, dm.pos, dm.previewed, dm.number = next, 0, 0, next.ring.Seq
 			dm.queue = append(dm.queue, event{c: next})
 		}
 	}
@@ -371,7 +380,11 @@ func (w *world) step(d int) bool {
 				members = append(members, evs.ProcID{Name: name, Inc: w.runs[i]})
 			}
 		}
-		m.HandleConfiguration(w.clock(d), regular(e.c.ring, members, e.c.members&w.older == 0), w.confs<<16, &fx) // fewer updates than microseconds: see data.New
+		conf := regular(e.c.ring, members, e.c.members&w.older == 0)
+		if e.c.members&(w.older|w.ordered) == 0 {
+			conf.Features |= evs.FeatureDirect
+		}
+		m.HandleConfiguration(w.clock(d), conf, w.confs<<16, &fx) // fewer updates than microseconds: see data.New
 	case e.hole:
 		m.HandleHole()
 	case e.m == nil:
@@ -415,7 +428,7 @@ func (w *world) save(d int) {
 	}
 	if w.durable[d] {
 		var fx Effects
-		dm.replica.HandleWritten(mark.Version, mark.Length, &fx)
+		dm.replica.HandleWritten(w.clock(d), mark.Version, mark.Length, &fx)
 		w.perform(d, &fx)
 	}
 }
@@ -549,6 +562,9 @@ func (w *world) settle(c *conf, rounds int) {
 			if w.durable[d] && w.slow&(1<<d) == 0 {
 				w.save(d)
 			}
+			if most > 0 {
+				w.receiveDirects(d)
+			}
 		}
 	}
 }
@@ -574,6 +590,9 @@ var daemonActions = []action{
 		}
 	}},
 	{3, func(w *world, d int) { w.save(d) }},
+	{4, (*world).receiveDirects},
+	{3, (*world).latest},
+	{1, (*world).failDisk},
 	{3, func(w *world, d int) {
 		if dm := &w.daemons[d]; dm.state != nil && dm.stateOf == dm.replica.epoch && dm.resets == dm.replica.Resets() {
 			dm.replica.Compact(dm.stateOf, dm.state.Index(), dm.state.Snapshot())
@@ -603,7 +622,9 @@ var daemonActions = []action{
 func (w *world) reelect(d int) {
 	var fx Effects
 	m, name := w.daemons[d].replica, w.names[w.r.IntN(len(w.names))]
-	if m.AddVoter(name, &fx) == nil || m.RemoveVoter(name, &fx) == nil {
+	// As in loseTail: among two voters, a disk that has lost its end can have had the only copy.
+	stays := w.lost && !w.isSound() && m.voters().count() <= 3
+	if m.AddVoter(name, &fx) == nil || !stays && m.RemoveVoter(name, &fx) == nil {
 		w.changes++
 	}
 	w.propose(d, &fx)
@@ -874,6 +895,7 @@ func (w *world) heal() {
 // TestModel plays random schedules.
 func TestModel(t *testing.T) {
 	committed, healed, changes, outcomes, recoveries, repairs, reads, pages := 0, 0, 0, 0, 0, 0, 0, 0
+	directs, previews, indexes := 0, 0, 0
 	for seed := range testseed.Of(t, 1000, 10_000) {
 		w := run(seed, false)
 		if w.bad != "" {
@@ -891,11 +913,16 @@ func TestModel(t *testing.T) {
 		reads += w.answered
 		repairs += w.repairs
 		pages += w.seen
+		directs, previews, indexes = directs+w.directs, previews+w.previews, indexes+w.indexes
 		if w.healed {
 			healed++
 		}
 	}
 	t.Logf("%d entries committed, %d operations ended, %d schedules healed, %d changes of voters, %d recoveries, %d repairs, %d latest reads, %d pages", committed, outcomes, healed, changes, recoveries, repairs, reads, pages)
+	t.Logf("%d direct packets, %d previews, %d read indexes", directs, previews, indexes)
+	if testseed.Several() && min(directs, previews, indexes) == 0 {
+		t.Error("the model did nothing outside the order")
+	}
 	if testseed.Several() && (reads == 0 || pages == 0 || outcomes == 0 || healed == 0 || changes == 0 || recoveries == 0 || repairs == 0) {
 		t.Error("the model did nothing")
 	}

@@ -106,7 +106,8 @@ func isShort(list []dataserver.Input) bool {
 				bytes += len(e)
 			}
 			entries += len(in.Entries)
-		case dataserver.InputClient, dataserver.InputRegister, dataserver.InputRead, dataserver.InputKeepalive:
+		case dataserver.InputClient, dataserver.InputRegister, dataserver.InputRead, dataserver.InputKeepalive,
+			dataserver.InputReadIndex:
 			entries++
 		default:
 			return false

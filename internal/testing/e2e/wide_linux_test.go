@@ -223,8 +223,8 @@ func (w *wideArea) lone() {
 	names := []string{"wide: lone Agreed message, to the last client", "wide: lone Safe message, to the last client", "wide: lone update"}
 	// The ring needs a few rotations to become idle.
 	rest := func(run int) { time.Sleep(6*wideRotation + time.Duration(137*run%600)*time.Millisecond) }
-	// An update waits up to one rotation for the token. Its Safe message and the answers of the voters take two more.
-	measured(t, names, []time.Duration{0, 0, 3 * wideRotation}, func(run int) []time.Duration {
+	// An update waits up to one rotation for the token. The voters write it while its Safe message takes another one.
+	measured(t, names, []time.Duration{0, 0, 2 * wideRotation}, func(run int) []time.Duration {
 		rest(run)
 		_, agreed := lone(t, conns, 4*run, client.Agreed)
 		rest(run)

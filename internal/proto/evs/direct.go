@@ -1,0 +1,24 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package evs
+
+// Direct is a number that one replica tells another, outside the order. Only members of a ring with FeatureDirect
+// send it. It can be lost, late or duplicated.
+type Direct struct {
+	Ring   RingID
+	Number uint64
+	Sender uint16 // index in the ring
+	Verb   Verb
+}
+
+// Verb is the meaning of Direct.Number.
+type Verb uint8
+
+const (
+	// VerbHold says that the sender has written its log up to this position.
+	VerbHold Verb = iota + 1
+	// VerbAsk asks whether the receiver is still in the ring. The number counts the sender's questions.
+	VerbAsk
+	// VerbConfirm answers the question with this number.
+	VerbConfirm
+)

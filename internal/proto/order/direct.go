@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+)
+
+// SendDirect sends a packet outside the order to a member of the current ring, or to all other members if to is
+// negative. It drops a packet of an earlier ring.
+func (m *Machine) SendDirect(to int, d evs.Direct, fx *Effects) {
+	if d.Ring == m.conf.ID.New {
+		m.ring.SendDirect(to, d, &m.rfx)
+		m.ringEffects(m.now, m.ring, fx)
+	}
+}
+
+// Retransmit is the time after which a datagram of the current ring counts as lost.
+func (m *Machine) Retransmit() time.Duration { return m.ring.Retransmit() }
+
+// handleDirect passes a direct packet of a member to the owner.
+func (m *Machine) handleDirect(h *packet.Header, body []byte, fx *Effects) {
+	d, err := packet.ParseDirect(body)
+	if err != nil {
+		m.drop(DropPacket)
+		return
+	}
+	if m.ringOf(d.Ring, int(d.Sender), h.Sender) != nil {
+		fx.Directs = append(fx.Directs, d)
+	}
+}

@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"slices"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
+)
+
+// With evs.FeatureDirect, an update on disk waits for the token only once:
+//
+//   - A replica appends an update when it arrives, so the disk writes while the update becomes stable. The update still
+//     commits only after its delivery.
+//   - A voter sends its hold in a datagram to each member. It repeats its newest hold through the order a little later,
+//     because datagrams can be lost.
+//
+// A direct hold only raises the position of a voter whose first hold was ordered. So all replicas agree on the start of
+// the term, and on disk errors. But they commit at different places in the order: see readindex.go.
+
+// directMembers is the size of the largest configuration with direct holds. In a larger one, a datagram from each voter
+// to each member costs more than the wait for the token.
+const directMembers = 16
+
+// Direct is a datagram for another replica.
+type Direct struct {
+	To int // index of a member, or ToAll
+	evs.Direct
+}
+
+// ToAll stands for all other members.
+const ToAll = -1
+
+// overlap is the state of early writes and direct holds in the present configuration.
+type overlap struct {
+	directHolds bool          // the configuration uses both
+	early       data.Position // so many entries at the end of the log are not delivered yet
+	onDisk      data.Position // position of this replica's newest hold
+	told        data.Position // position of the newest hold that it has sent
+	repeatAt    time.Duration // when it sends the newest hold through the order; zero: it has done so
+}
+
+// SetRetransmit sets the time after which a direct datagram counts as lost.
+func (m *Machine) SetRetransmit(d time.Duration) { m.retransmit = d }
+
+// WritesEarly reports whether the owner should call HandleReceived.
+func (m *Machine) WritesEarly() bool { return m.directHolds && m.cfg.Durable && m.isInTerm() }
+
+// HandleReceived takes a Safe message between replicas before its delivery. The owner passes these messages in their
+// order, and skips none. After false, it must wait until that message is delivered.
+func (m *Machine) HandleReceived(b []byte) bool {
+	if len(b) < 2 || kind(b[1]) == kindList { // a list counts as soon as the log has it
+		return false
+	}
+	if kind(b[1]) == kindUpdate {
+		m.append(b[1:])
+		m.early++
+	}
+	return true
+}
+
+// Delivered is the position after the last entry that the order has delivered.
+func (m *Machine) Delivered() data.Position { return m.log.length - m.early }
+
+// HandleDirect takes a datagram of another replica.
+func (m *Machine) HandleDirect(now time.Duration, d evs.Direct, fx *Effects) {
+	if m.isEnded() || d.Ring != m.ring {
+		return
+	}
+	m.now = now
+	switch d.Verb {
+	case evs.VerbHold:
+		m.raiseHold(m.members[d.Sender], data.Position(d.Number))
+		m.maybeTellHold(fx)
+	case evs.VerbAsk:
+		m.sendDirect(int(d.Sender), evs.VerbConfirm, d.Number, fx)
+	case evs.VerbConfirm:
+		m.takeConfirm(m.members[d.Sender], d.Number)
+	}
+}
+
+func (m *Machine) sendDirect(to int, verb evs.Verb, number uint64, fx *Effects) {
+	fx.Directs = append(fx.Directs, Direct{to, evs.Direct{Ring: m.ring, Verb: verb, Number: number}})
+}
+
+// mayHoldDirectly reports whether the order has shown that this replica holds the log, and that its disk works.
+func (m *Machine) mayHoldDirectly() bool {
+	return m.directHolds && m.holds(m.voter(m.cfg.Me)) && !m.isFailing(m.cfg.Me) && m.errorsSent == 0
+}
+
+// holdDirectly acknowledges a write without the token.
+func (m *Machine) holdDirectly(through data.Position, fx *Effects) {
+	m.onDisk = through
+	m.raiseHold(m.cfg.Me, through)
+	if m.repeatAt == 0 {
+		m.repeatAt = m.now + max(m.retransmit, 1)
+	}
+	m.maybeTellHold(fx)
+}
+
+// maybeTellHold sends the newest hold once the entries of the previous one have committed. So under load one datagram
+// covers many writes.
+func (m *Machine) maybeTellHold(fx *Effects) {
+	if m.told < m.onDisk && m.told <= m.committed && len(m.members) > 1 {
+		m.told = m.onDisk
+		m.sendDirect(ToAll, evs.VerbHold, uint64(m.told), fx)
+	}
+}
+
+// repeatHold sends the newest direct hold through the order, unless the order has it.
+func (m *Machine) repeatHold(fx *Effects) {
+	if m.repeatAt != 0 {
+		m.sendHold(m.onDisk, fx)
+	}
+}
+
+// raiseHold takes a direct hold.
+func (m *Machine) raiseHold(from string, through data.Position) {
+	i := slices.IndexFunc(m.holders, func(h holder) bool { return h.Name == from })
+	if i >= 0 && through > m.holders[i].through {
+		m.holders[i].through = through
+		m.majorityLength = m.majorityHolds()
+		m.commit()
+	}
+}

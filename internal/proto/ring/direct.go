@@ -1,0 +1,25 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ring
+
+import (
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+)
+
+// SendDirect sends a packet outside the order to a member, or to all other members if to is negative.
+func (m *Machine) SendDirect(to int, d evs.Direct, fx *Effects) {
+	addrs := m.others
+	if to >= 0 {
+		addrs = m.addrs[to : to+1]
+	}
+	d.Sender = uint16(m.me)
+	b := packet.AppendDirect(make([]byte, packet.HeaderSize, packet.HeaderSize+packet.DirectSize), d)
+	m.sealer.Seal(b, packet.KindDirect)
+	fx.Sends = append(fx.Sends, packet.Send{To: addrs, Bytes: b, Kind: packet.KindDirect})
+}
+
+// Retransmit is the time after which a member takes a datagram for lost.
+func (m *Machine) Retransmit() time.Duration { return m.cfg.TokenRetransmit }
