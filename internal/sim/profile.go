@@ -129,6 +129,11 @@ func (w *World) build(p *Profile) time.Duration {
 	if p.wide {
 		q = Quality{Delay: w.between(5*time.Millisecond, 80*time.Millisecond), Jitter: w.between(time.Millisecond, 10*time.Millisecond), Loss: 0.01 * w.rnd.Float64()}
 	}
+	if p.wide && w.chance(0.5) { // windows that follow the path, so small that the clients fill them
+		c := &w.ring
+		c.PersonalWindow, c.AcceleratedWindow, c.GlobalWindow = 4, 2, 16
+		c.Tune, c.TuneLong, c.TuneFar, c.TuneGlobal, c.MaxGap = 8, 8, 32, 64, 128
+	}
 	allStable := w.chance(0.6) || p.damage
 	accelerated := w.chance(0.8)
 	if !p.calm && !p.wide { // a window of one packet carries hardly anything over such distances

@@ -56,7 +56,7 @@ func TestSchedules(t *testing.T) {
 		{"table", 2, 20, []string{slicedWork, learnedTables}},
 		{"path", 2, 25, nil},
 		{"damage", 2, 60, []string{damaged, unnoticed, lostKept, lagged}},
-		{"wide", 2, 10, nil},
+		{"wide", 4, 10, nil},
 		{"starved", 2, 25, []string{overloaded, slowedDown}},
 		{"big", 0, 1, nil}, // as slow as ten others
 		{"large", 0, 2, []string{overloaded}},

@@ -117,3 +117,23 @@ func TestFarLeavesRoom(t *testing.T) {
 		t.Errorf("far-room: %d packets in 50 rotations, beside a window of %d", old.src.next-before, got)
 	}
 }
+
+// While lost packets hold the aru back, two members with large windows leave room in the gap for a third one.
+func TestFarLeavesGap(t *testing.T) {
+	w := farNet(t, 200*time.Millisecond, DefaultTuneFar)
+	w.Loss = 0.03
+	w.submit(1, 1<<20)
+	w.submit(3, 1<<20)
+	w.window(20)
+	const rotations = 80
+	missed := 0
+	for range rotations {
+		w.submit(2, 1)
+		if w.window(1); w.members[2].src.waiting > 0 {
+			missed++
+		}
+	}
+	if missed > rotations/10 { // a lost token also delays a visit
+		t.Errorf("far-gap: a message misses %d of %d rotations", missed, rotations)
+	}
+}

@@ -88,7 +88,7 @@ func (m *Machine) allowance(t *packet.Token) int {
 		// Deviation: the members that sent first would otherwise keep the whole window for good.
 		allowed = max(allowed, min(personal, m.flow.global/m.n-v.sent))
 	}
-	return int(min(int64(allowed), int64(t.ARU)+int64(m.cfg.MaxGap)-int64(t.Seq)))
+	return int(min(int64(allowed), m.gapRoom(t)))
 }
 
 // batch is the new packets of one call of Visit. They are the last ones of Effects.Sends.
