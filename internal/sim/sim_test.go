@@ -49,7 +49,7 @@ func TestSchedules(t *testing.T) {
 		{"reload", 2, 25, nil},
 		{"primary", 2, 25, nil},
 		// All possible events of a slow reader, above all for GRP-16.
-		{"pressure", 18, 72, []string{"readers over their budgets", "messages left out", "waits for a reader", "closed: stalled", "closed: waited", "closed: slow-bytes", "closed: crowded"}},
+		{"pressure", 27, 72, []string{"readers over their budgets", "messages left out", "waits for a reader", "closed: stalled", "closed: waited", "closed: slow-bytes", "closed: crowded"}},
 		// Daemons that use the group address, and daemons that know not to.
 		{"group", 5, 37, []string{"group address known: true", "group address known: false"}},
 		{"strangers", 2, 25, nil},
