@@ -26,7 +26,8 @@ type conf struct {
 	ring    evs.RingID
 	members uint8
 	log     []*sent
-	has     [maxDaemons]int // received without a gap; no Safe message is delivered that a crashed member never received
+	has     [maxDaemons]int    // received without a gap; no Safe message is delivered that a crashed member never received
+	brought map[int]data.Epoch // the data with which members have entered; zero: none
 }
 
 type sent struct {
@@ -210,7 +211,7 @@ func (w *world) perform(d int, fx *Effects) {
 		if len(m.lists) > 0 && m.lists[0].isFirstAlone() { // it has begun with the file from before a reload
 			voters = 1
 		}
-		w.begin(m.epoch, voters)
+		w.begin(m.epoch, voters, dm.reading)
 		w.logf("daemon %s has data %d, last %v, len %d, lists %v", w.names[d], m.epoch, m.lastTerm, m.log.length, m.lists)
 		dm.epoch, dm.judged, dm.names = m.epoch, 0, append(dm.names, m.epoch)
 	}
@@ -233,8 +234,8 @@ func (w *world) perform(d int, fx *Effects) {
 }
 
 // begin judges the beginning of data: it must not take the place of updates that a majority of the first voters
-// still has.
-func (w *world) begin(next data.Epoch, voters int) {
+// still has. A replica may read configuration c late. So its members count with the data that they have brought to it.
+func (w *world) begin(next data.Epoch, voters int, c *conf) {
 	if w.committed[next] != nil || w.inherit(next) {
 		return
 	}
@@ -244,8 +245,12 @@ func (w *world) begin(next data.Epoch, voters int) {
 		}
 		have := 0
 		// The voters of the file cannot know of a later list if they have lost their memory.
-		for _, d := range w.daemons[:voters] {
-			if e := d.replica.logSummary(); e.votes && e.epoch == old {
+		for d := range voters {
+			epoch, member := c.brought[d]
+			if !member {
+				epoch = w.daemons[d].replica.epoch
+			}
+			if epoch == old {
 				have++
 			}
 		}
@@ -374,6 +379,10 @@ func (w *world) step(d int) bool {
 	case e.c != nil:
 		w.knows(d, e.c.ring)
 		dm.reading, dm.read = e.c, 0
+		if e.c.brought == nil {
+			e.c.brought = map[int]data.Epoch{}
+		}
+		e.c.brought[d] = m.epoch
 		var members []evs.ProcID
 		for i, name := range w.names {
 			if e.c.members&(1<<i) != 0 {
