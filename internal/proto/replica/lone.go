@@ -72,7 +72,7 @@ func (m *Machine) isContested(e *logSummary) bool {
 		return false
 	}
 	return slices.ContainsFunc(m.states, func(s stateOf) bool {
-		sameVoter := len(s.list.Voters) == 1 && s.list.Voters[0].Name == e.list.Voters[0].Name
+		sameVoter := len(s.list.Voters) == 1 && s.list.Voters[0].is(e.list.Voters[0])
 		return s.votes && !s.blank && s.family() != e.family() && !sameVoter
 	})
 }

@@ -179,6 +179,28 @@ func TestLoneDaemonReplacesVoter(t *testing.T) {
 	}
 }
 
+// The new host of the only voter has run alone under the voter's name. Another daemon has the last copy of the data.
+func TestLoneDaemonReplacesOnlyVoter(t *testing.T) {
+	for _, used := range []bool{false, true} {
+		r := &ringOf{t: t, checks: true}
+		b := New(Config{Me: "b", ID: 2, Voters: []string{"a"}}, nil)
+		r.form(r.alone("a", 1, true), b)
+		name, length := b.Epoch(), b.Len()
+		a := r.alone("a", 3, used)
+		r.form(a, b)
+		if b.State() != StateWaiting || b.Epoch() != name {
+			t.Fatalf("LOST: used %t: b is %v with the data %d, and had %d", used, b.State(), b.Epoch(), name)
+		}
+		var fx Effects
+		if err := b.Recover("b", 1e6, &fx); err != nil {
+			t.Fatal(err)
+		}
+		if r.order(b, &fx); a.State() != StateStarted || a.Committed() <= length {
+			t.Errorf("used %t: after the operator's choice, a is %v with %d entries", used, a.State(), a.Committed())
+		}
+	}
+}
+
 // A blank log still says which absent voters may have updates.
 func TestBlankLogOfOtherVoters(t *testing.T) {
 	r := &ringOf{t: t, checks: true}
@@ -233,7 +255,7 @@ func (w *world) isContested(set uint8, newest *logSummary) (contested bool) {
 		if len(e.list.Voters) > 1 && !slices.ContainsFunc(e.list.Voters, absent) {
 			return false
 		}
-		others := !slices.EqualFunc(e.list.Voters, newest.list.Voters, func(a, b Voter) bool { return a.Name == b.Name })
+		others := !slices.EqualFunc(e.list.Voters, newest.list.Voters, Voter.is)
 		contested = contested || others && len(newest.list.Voters) == 1 && !recovered(newest.epoch)
 	}
 	return contested
