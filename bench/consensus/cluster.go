@@ -3,8 +3,8 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,19 +13,10 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"evensong/bench/run"
 )
-
-// The systems, in the order of the tables.
-const (
-	evensongName = "Evensong"
-	raftName     = "hashicorp/raft"
-	etcdName     = "etcd"
-)
-
-var systems = []string{evensongName, raftName, etcdName}
-
-var errNoEtcd = errors.New("no program etcd in the PATH: install Debian's package etcd-server")
 
 // member is a program, which is a member of a Raft cluster or has a server of its own.
 type member []*run.Child
@@ -54,14 +45,14 @@ func (m member) signal(s syscall.Signal) {
 // cluster is a system with its members.
 type cluster struct {
 	*run.Cluster
-	system  string
+	system
 	state   string // directory with the data of Raft or etcd
 	members []member
 	first   int // the leader; without leaders, any member
 }
 
-// startCluster starts the members and waits for a leader. After an error the cluster must still be stopped.
-func (b *bench) startCluster(ctx context.Context, system string, s setting, w *network) (c *cluster, err error) {
+// startCluster starts the members. After an error the cluster must still be stopped.
+func (b *bench) startCluster(ctx context.Context, system system, s setting, w *network) (c *cluster, err error) {
 	b.clusters++
 	c = &cluster{system: system}
 	if c.Cluster, err = b.NewCluster(); err != nil {
@@ -80,8 +71,11 @@ func (b *bench) startCluster(ctx context.Context, system string, s setting, w *n
 		peers = append(peers, fmt.Sprintf("%s:%d", w.host(i), 7000+2*b.clusters))
 		clients = append(clients, fmt.Sprintf("%s:%d", w.host(i), 7001+2*b.clusters))
 	}
-	if system == evensongName {
-		place := func(d *run.Daemon) { d.TCP, d.Args = peers[d.Index], w.in(d.Index, d.Args...) }
+	if c.kind == evensongName {
+		place := func(d *run.Daemon) {
+			d.Args[0] = cmp.Or(c.server, d.Args[0])
+			d.TCP, d.Args = peers[d.Index], w.in(d.Index, d.Args...)
+		}
 		if err := c.StartVoters(ctx, s.Members, durability, place); err != nil {
 			return c, err
 		}
@@ -92,30 +86,43 @@ func (b *bench) startCluster(ctx context.Context, system string, s setting, w *n
 			return c, err
 		}
 		address, m := clients[i], member{nil}
-		switch system {
+		switch c.kind {
 		case evensongName:
 			address, m = "unix:"+c.Daemons[i].Unix, append(m, c.Daemons[i].Child)
 		case etcdName:
-			server, err := c.StartProgram("etcd", w.in(i, etcdServer(dir, i, peers, clients)...)...)
+			server, err := c.StartProgram("etcd", w.in(i, etcdServer(c.server, dir, i, peers, clients)...)...)
 			if err != nil {
 				return c, err
 			}
 			m = append(m, server)
-		case raftName:
+		case raftName, gatherName:
 			address = strings.Join(peers, ",")
 			if !s.Disk {
 				dir = ""
 			}
 		}
-		if m[0], err = c.StartProgram("program", w.in(i, run.Self(), "program", system, strconv.Itoa(i), address, dir)...); err != nil {
+		args := w.in(i, c.program, "program", c.kind, strconv.Itoa(i), address, dir)
+		if m[0], err = c.StartProgram("program", args...); err != nil {
 			return c, err
 		}
 		c.members = append(c.members, m)
 	}
-	if _, err := run.Ask(ctx, programs(c.members), ""); err != nil {
-		return c, err
+	_, err = run.Ask(ctx, programs(c.members), "")
+	return c, err
+}
+
+// times returns the processor time of each member. Unlike [run.CPU], it is exact enough for a short load.
+func (c *cluster) times() []time.Duration {
+	times := make([]time.Duration, len(c.members))
+	for i, m := range c.members {
+		for _, p := range m {
+			var t unix.Timespec
+			// The clock is the one that clock_getcpuclockid returns. A process that has ended fails the load.
+			_ = unix.ClockGettime(int32(^p.PID()<<3|2), &t)
+			times[i] += time.Duration(t.Nano())
+		}
 	}
-	return c, c.findLeader(ctx)
+	return times
 }
 
 // findLeader waits until a member leads.
@@ -141,7 +148,9 @@ func (c *cluster) findLeader(ctx context.Context) error {
 // stop ends all processes and removes their data.
 func (c *cluster) stop() {
 	for _, m := range c.members {
-		m.signal(syscall.SIGKILL) // an orderly stop would wait for members that have ended
+		if c.kind != evensongName { // Evensong writes its profiles at an orderly stop
+			m.signal(syscall.SIGKILL) // an orderly stop would wait for members that have ended
+		}
 	}
 	c.Stop()
 	_ = os.RemoveAll(c.state)
@@ -152,5 +161,5 @@ func (c *cluster) explain(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%s: %w", c.system, c.Explain(err))
+	return fmt.Errorf("%s: %w", c.name, c.Explain(err))
 }

@@ -15,13 +15,13 @@ import (
 )
 
 // etcdServer is the command line of server me.
-func etcdServer(dir string, me int, peers, clients []string) []string {
+func etcdServer(program, dir string, me int, peers, clients []string) []string {
 	var all []string
 	for i, p := range peers {
 		all = append(all, fmt.Sprintf("m%d=http://%s", i, p))
 	}
 	client, peer := "http://"+clients[me], "http://"+peers[me]
-	return []string{"etcd", "--name", fmt.Sprintf("m%d", me), "--data-dir", dir,
+	return []string{program, "--name", fmt.Sprintf("m%d", me), "--data-dir", dir,
 		"--listen-client-urls", client, "--advertise-client-urls", client,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 		"--initial-cluster", strings.Join(all, ","), "--log-level", "error"}
@@ -118,7 +118,7 @@ func (e *etcd) peek(ctx context.Context, key string) (int, error) {
 	return len(field(field(b, 2), 5)), err
 }
 
-func (e *etcd) leads(ctx context.Context) bool {
+func (e *etcd) leads(context.Context) bool {
 	r, err := http.Post(e.url+"/v3/maintenance/status", "application/json", strings.NewReader("{}"))
 	if err != nil {
 		return false

@@ -11,9 +11,11 @@ import (
 
 // song is a program with a copy of a map.
 type song struct {
-	space  *replicated.Space
-	values *replicated.Map[string]
-	leased *replicated.Map[string] // another one, whose reads trust clocks
+	space   *replicated.Space
+	values  *replicated.Map[string]
+	leased  *replicated.Map[string] // another one, whose reads trust clocks
+	json    *replicated.Map[string] // another one, with the default codec
+	machine *replicated.Object[*machine, operation, int]
 }
 
 func openEvensong(ctx context.Context, address string) (store, error) {
@@ -22,9 +24,30 @@ func openEvensong(ctx context.Context, address string) (store, error) {
 	if s.space, s.values, err = run.OpenMap[string](ctx, address, "", "values"); err != nil {
 		return nil, err
 	}
-	_, s.leased, err = run.OpenMap[string](ctx, address, "", "leased", replicated.WithLatest())
+	if _, s.leased, err = run.OpenMap[string](ctx, address, "", "leased", replicated.WithLatest()); err != nil {
+		return nil, err
+	}
+	usual, err := replicated.Open(ctx, address, "json")
+	if err != nil {
+		return nil, err
+	}
+	if s.json, err = replicated.OpenMap[string](ctx, usual, "values"); err != nil {
+		return nil, err
+	}
+	s.machine, err = replicated.OpenMachine(ctx, usual, "machine", newMachine)
 	return &s, err
 }
+
+// Apply implements [replicated.Machine].
+func (m *machine) Apply(_ replicated.Moment, op operation) int { return m.apply(op) }
+
+func (s *song) do(ctx context.Context, op operation) (int, error) { return s.machine.Do(ctx, op) }
+
+func (s *song) putAsync(ctx context.Context, key, value string) error {
+	return s.values.PutAsync(ctx, key, value)
+}
+
+func (s *song) flush(ctx context.Context) error { return s.space.Flush(ctx) }
 
 func (s *song) put(ctx context.Context, keys []string, value string) error {
 	if len(keys) == 1 {

@@ -35,8 +35,8 @@ const (
 // faults measures how long updates wait when a member pauses or dies. Each round has new clusters.
 func (b *bench) faults(ctx context.Context, s setting) error {
 	for round := range b.o.rounds {
-		for _, system := range systems {
-			b.Say("%v: round %d of %d, %s", s, round+1, b.o.rounds, system)
+		for _, system := range b.o.systems {
+			b.Say("%v: round %d of %d, %s", s, round+1, b.o.rounds, system.name)
 			if err := b.faultsOf(ctx, system, s); err != nil {
 				return err
 			}
@@ -45,7 +45,7 @@ func (b *bench) faults(ctx context.Context, s setting) error {
 	return nil
 }
 
-func (b *bench) faultsOf(ctx context.Context, system string, s setting) error {
+func (b *bench) faultsOf(ctx context.Context, system system, s setting) error {
 	c, err := b.startCluster(ctx, system, s, nil)
 	defer c.stop()
 	if err != nil {
@@ -59,7 +59,7 @@ func (b *bench) faultsOf(ctx context.Context, system string, s setting) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", f.what, c.explain(err))
 		}
-		b.r.add(waiting, f.what, s, system, float64(wait.Milliseconds()))
+		b.r.add(waiting, f.what, s, system.name, float64(wait.Milliseconds()))
 	}
 	return nil
 }

@@ -1,14 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Consensus compares Evensong's replicated data with the Raft library hashicorp/raft and with the etcd server. It needs
-// Linux, the program etcd in the PATH, and for links with a delay also root and iproute2.
+// Consensus compares Evensong's replicated data with the Raft library hashicorp/raft and with the etcd server, which it
+// builds from the Go module. It needs Linux, and for links with a delay also root and iproute2.
 //
 //	go run -C bench ./consensus -o markdown
-//	go run -C bench ./consensus -in 3,3-disk -rounds 1
+//	go run -C bench ./consensus -in 3 -rows put,get -systems evensong,raft -rounds 3
+//	go run -C bench ./consensus -in 3 -rows put1 -systems evensong,evensong=/path/of/another/checkout
+//	go run -C bench ./consensus -in 5,3-2ms,5-faults -systems evensong,raft,etcd -rounds 3
 //
 // All members run on this machine. Evensong has a daemon and a program for each member, etcd a server and a client.
-// With hashicorp/raft the program is the member. One system at a time has a load, in an order that changes with each
-// round. Figures are medians of the rounds.
+// With hashicorp/raft the program is the member. In "raft-gather", its concurrent callers share log entries and calls
+// of VerifyLeader. One system at a time has a load, in an order that changes with each round. Figures are medians of
+// the rounds. Ratios compare the first system with each other one, round by round.
 //
 // With "disk", a completed update is on the disks of a majority, in the folder of temporary files. Otherwise the data
 // is in memory, for etcd in a memory file system.
@@ -19,7 +22,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os/exec"
 	"strconv"
 	"strings"
 	"time"
@@ -28,9 +30,11 @@ import (
 )
 
 type options struct {
-	in     []setting
-	rounds int
-	load   time.Duration
+	in      []setting
+	systems []system
+	rows    []string
+	rounds  int
+	load    time.Duration
 }
 
 // setting is what all systems of a comparison have in common.
@@ -94,10 +98,17 @@ func main() {
 	run.Main("consensus", &options{}, map[string]run.Role{"program": {Args: 4, Run: runProgram}})
 }
 
+// usualRows selects the rows that matter in each setting.
+const usualRows = "usual"
+
 func (o *options) Flags(f *flag.FlagSet) {
-	run.List(f, &o.in, "in", "3,4,5,3-disk,5-disk,3-500µs,3-2ms,5-faults",
+	run.List(f, &o.in, "in", "3,3-disk",
 		"`SETTINGS`: members, then nothing, -disk, -faults or a round-trip time", parseSetting)
-	f.IntVar(&o.rounds, "rounds", 3, "`ROUNDS` of each setting")
+	run.List(f, &o.systems, "systems", strings.Join(allKinds, ","),
+		"`SYSTEMS`; evensong=DIR has the daemon and the library of another checkout", parseSystem)
+	run.List(f, &o.rows, "rows", usualRows, "`ROWS`: "+strings.Join(loadNames(), ", ")+
+		"; "+usualRows+" is all in memory, and put1, put and txn on disk", run.OneOf(append(loadNames(), usualRows)...))
+	f.IntVar(&o.rounds, "rounds", 9, "`ROUNDS` of each setting")
 	f.DurationVar(&o.load, "time", 400*time.Millisecond, "`TIME` of each load")
 }
 
@@ -117,10 +128,12 @@ type bench struct {
 }
 
 func (o *options) Measure(ctx context.Context, rb *run.Bench) (run.Result, error) {
-	if _, err := exec.LookPath("etcd"); err != nil {
-		return nil, errNoEtcd
+	b := &bench{Bench: rb, o: o, r: &result{Origin: rb.Origin, o: o}}
+	for i := range o.systems {
+		if err := b.build(ctx, &o.systems[i]); err != nil {
+			return nil, err
+		}
 	}
-	b := &bench{Bench: rb, o: o, r: &result{Origin: rb.Origin}}
 	var failed []error // the other settings still count
 	for _, s := range o.in {
 		stage := b.rates

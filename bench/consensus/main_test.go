@@ -4,10 +4,10 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -26,7 +26,8 @@ func TestFlags(t *testing.T) {
 	if !slices.Equal(o.in, want) {
 		t.Errorf("%+v, want %+v", o.in, want)
 	}
-	for _, args := range []string{"-in 2", "-in 3,x", "-in 3-disc", "-in 3--1ms", "-rounds 0"} {
+	for _, args := range []string{"-in 2", "-in 3,x", "-in 3-disc", "-in 3--1ms", "-rounds 0", "-rows x",
+		"-systems x", "-systems raft=/x", "-systems evensong=x", "-systems evensong="} {
 		if err := new(run.Bench).Parse(&options{}, strings.Fields(args), io.Discard); err == nil {
 			t.Errorf("%s: no error", args)
 		}
@@ -64,17 +65,23 @@ func TestProgram(t *testing.T) {
 		f := &fake{values: map[string]string{}}
 		p := newProgram(f, 1)
 		do := func(command string) (string, error) { return p.command(t.Context(), strings.Fields(command)) }
+		if _, err := do("keys 100"); err != nil {
+			t.Fatal(err)
+		}
 		for _, c := range []struct {
 			command string
 			want    float64
 		}{{"get 4 1 1s", 4000}, {"put 8 10 1s", 80_000}, {"peek 1 1 1s", 1000}} {
 			answer, err := do(c.command)
-			if rate, _ := strconv.ParseFloat(answer, 64); err != nil || math.Abs(rate/c.want-1) > 0.03 {
+			var n count
+			_ = json.Unmarshal([]byte(answer), &n)
+			total := c.want * (time.Second + warm).Seconds()
+			if err != nil || math.Abs(n.Rate/c.want-1) > 0.03 || math.Abs(float64(n.Total)/total-1) > 0.03 {
 				t.Errorf("%s: got %q, %v; want about %g", c.command, answer, err, c.want)
 			}
 		}
-		if len(f.values) != keysEach {
-			t.Errorf("%d keys, want %d", len(f.values), keysEach)
+		if len(f.values) != hotKeys {
+			t.Errorf("%d keys, want %d", len(f.values), hotKeys)
 		}
 		answer, err := do("try 1s")
 		time.Sleep(time.Second) // until the last calls end
@@ -100,10 +107,13 @@ func TestEtcdFields(t *testing.T) {
 }
 
 func TestRaftCopy(t *testing.T) {
-	m := &raftMember{values: map[string][]byte{}}
+	m := &raftMember{values: map[string][]byte{}, machine: newMachine()}
 	old := strings.Repeat("o", valueBytes)
 	m.apply(encode([]string{"x", "long key"}, old))
-	m.apply(encode([]string{"x"}, value))
+	op, _ := encodeOperation(operation{"k", "abc"})
+	if got := m.apply(slices.Concat(op, encode([]string{"x"}, value), op)); !slices.Equal(got.([]int), []int{3, 3}) {
+		t.Errorf("results %v, want 3 and 3", got)
+	}
 	for key, want := range map[string]string{"x": value, "long key": old, "y": ""} {
 		if got := string(m.values[key]); got != want {
 			t.Errorf("%s is %q, want %q", key, got, want)
@@ -127,21 +137,57 @@ func TestLongestWait(t *testing.T) {
 	}
 }
 
+// TestGatherer: callers share a pack, but never one whose call has begun.
+func TestGatherer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGatherer(func(p *pack) {
+			time.Sleep(time.Second)
+			close(p.done)
+		})
+		defer close(g.wake)
+		join := func() *pack { return g.join(func(p *pack) { p.operations++ }) }
+		first := join()
+		synctest.Wait()
+		second, third := join(), join()
+		if first == second || second != third || third.Error() != nil || third.operations != 2 {
+			t.Errorf("packs %+v, %+v, %+v", first, second, third)
+		}
+	})
+}
+
 func TestReport(t *testing.T) {
-	r := &result{}
-	for i, system := range systems {
+	o := &options{}
+	args := strings.Fields("-in 3,5-faults -systems evensong,raft -rows async")
+	if err := new(run.Bench).Parse(o, args, io.Discard); err != nil {
+		t.Fatal(err)
+	}
+	r := &result{o: o}
+	rates := map[string]float64{"evensong async": 6, "raft async": 1, "raft put": 2, "raft put4096": 3}
+	for i, s := range o.systems {
 		for _, v := range []float64{300, 1, 100} {
-			r.add(perSecond, "updates", setting{Members: 3}, system, v/float64(i+1))
-			r.add(perSecond, "updates", setting{Members: 3, Disk: true}, system, v*float64(i+1))
-			r.add(waiting, "the leader dies", setting{Members: 5, Faults: true}, system, v*float64(i+1))
+			for _, l := range loads {
+				rate, want := rates[s.name+" "+l.name]
+				if got := o.runs(l, s.kind, o.in[0]); got != want {
+					t.Errorf("%s runs %s: %v", s.name, l.name, got)
+				} else if got {
+					r.add(perSecond, l.what, o.in[0], s.name, v*rate)
+					r.add(busiest, l.what, o.in[0], s.name, v*6/rate)
+				}
+			}
+			r.add(waiting, "the leader dies", o.in[1], s.name, v*float64(i+1))
 		}
 	}
-	want := "| thousands per second: Evensong / hashicorp/raft / etcd | 3 members | 3 members, on disk |\n| --- | --- | --- |\n" +
-		"| updates | **100** / 50.0 / 33.3 | 100 / 200 / **300** |\n\n" +
-		"| milliseconds without an update: Evensong / hashicorp/raft / etcd | 5 members |\n| --- | --- |\n" +
-		"| the leader dies | **100** / 200 / 300 |\n"
-	if got := r.Markdown(); !strings.HasSuffix(got, want) {
-		t.Errorf("got\n%s\nwant at its end\n%s", got, want)
+	got := r.Markdown()
+	for _, want := range []string{
+		"| thousands per second: evensong / raft | 3 members |\n| --- | --- |\n" +
+			"| updates that do not wait | **600** / 300 |\n\n",
+		"| 3: updates that do not wait | 2.00 (2.00 to 2.00) |\n\n| " + busiest,
+		"| updates that do not wait | **100** / 200 |\n",
+		"| 3: updates that do not wait | 2.00 (2.00 to 2.00) |\n\n| " + waiting,
+		"| the leader dies | **100** / 200 |\n",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("no %q in\n%s", want, got)
+		}
 	}
-	var _ run.Result = r
 }

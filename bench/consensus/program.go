@@ -3,11 +3,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -29,9 +32,31 @@ type store interface {
 	leads(ctx context.Context) bool
 }
 
+// library is a store that runs in the program's process.
+type library interface {
+	// putAsync is like put, but waits only while too many updates are under way. It has one caller.
+	putAsync(ctx context.Context, key, value string) error
+	// flush waits for the updates of putAsync.
+	flush(ctx context.Context) error
+	// do sends an operation to the state machine as JSON, and returns its result.
+	do(ctx context.Context, op operation) (int, error)
+}
+
+// machine is the state machine of all libraries.
+type machine struct{ Values map[string]string }
+
+type operation struct{ Key, Value string }
+
+func newMachine() *machine { return &machine{map[string]string{}} }
+
+func (m *machine) apply(op operation) int {
+	m.Values[op.Key] = op.Value
+	return len(op.Value)
+}
+
 const (
 	valueBytes = 100
-	keysEach   = 100              // keys of a program
+	hotKeys    = 100              // keys of a program, in most loads
 	startTime  = 30 * time.Second // of a system
 )
 
@@ -39,18 +64,32 @@ const (
 // It ends with its input.
 //
 //	leads                    "true" if updates are fastest from here
-//	put CALLERS BATCH TIME   updates per second. Each caller puts so many keys and waits for the end
-//	get CALLERS 1 TIME       reads of the newest value per second
+//	keys N                   use so many keys, and put them unless they exist
+//	put CALLERS BATCH TIME   counts updates. Each caller puts so many keys and waits for the end
+//	json CALLERS 1 TIME      the same with Evensong's default codec
+//	async 1 1 TIME           counts updates that do not wait
+//	do CALLERS 1 TIME        counts operations of the state machine
+//	get CALLERS 1 TIME       counts reads of the newest value
 //	lease CALLERS 1 TIME     the same with Evensong's WithLatest
-//	peek CALLERS 1 TIME      reads of the own copy per second
+//	peek CALLERS 1 TIME      counts reads of the own copy
 //	try TIME                 put a value each few milliseconds, without waiting for earlier ones. The answer is
 //	                         when updates took effect, as JSON in Unix milliseconds
 type program struct {
-	store store
-	keys  []string
+	store  store
+	me     int
+	keys   []string
+	filled bool // all keys have a value
 }
 
-func newProgram(s store, me int) *program { return &program{s, run.Keys(me, keysEach)} }
+func newProgram(s store, me int) *program {
+	return &program{store: s, me: me, keys: run.Keys(me, hotKeys)}
+}
+
+// count is the answer to a load, as JSON.
+type count struct {
+	Rate  float64 // per second, after the warm-up
+	Total int64   // from the start of the load to its end
+}
 
 var value = strings.Repeat("v", valueBytes)
 
@@ -63,8 +102,12 @@ func runProgram(ctx context.Context, args []string, in io.Reader, out io.Writer)
 	switch args[0] {
 	case evensongName:
 		s, err = openEvensong(ctx, args[2])
-	case raftName:
-		s, err = openRaft(args[3], me, strings.Split(args[2], ","))
+	case raftName, gatherName:
+		var m *raftMember
+		m, err = openRaft(args[3], me, strings.Split(args[2], ","))
+		if s = m; args[0] == gatherName {
+			s = newGatherMember(m)
+		}
 	case etcdName:
 		s = openEtcd(args[2])
 	}
@@ -79,6 +122,13 @@ func (p *program) command(ctx context.Context, words []string) (string, error) {
 	if words[0] == "leads" {
 		return strconv.FormatBool(p.store.leads(ctx)), nil
 	}
+	if words[0] == "keys" {
+		n, err := strconv.Atoi(words[1])
+		if err != nil {
+			return "", err
+		}
+		return "", p.fill(ctx, n)
+	}
 	d, err := time.ParseDuration(words[len(words)-1])
 	if err != nil {
 		return "", err
@@ -92,20 +142,33 @@ func (p *program) command(ctx context.Context, words []string) (string, error) {
 	if err := errors.Join(err1, err2); err != nil {
 		return "", err
 	}
-	rate, err := p.rate(ctx, words[0], callers, batch, d)
-	return fmt.Sprint(rate), err
+	n, err := p.rate(ctx, words[0], callers, batch, d)
+	if err != nil {
+		return "", err
+	}
+	b, err := json.Marshal(n)
+	return string(b), err
+}
+
+// fill gives the program n keys, all with a value.
+func (p *program) fill(ctx context.Context, n int) error {
+	if p.filled && len(p.keys) == n {
+		return nil
+	}
+	p.keys, p.filled = run.Keys(p.me, n), true
+	for keys := range slices.Chunk(p.keys, hotKeys) { // etcd takes 128 in a transaction
+		if err := p.store.put(ctx, keys, value); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // warm is how long a load is under way before it is measured.
 const warm = 150 * time.Millisecond
 
-// rate measures updates or reads per second.
-func (p *program) rate(ctx context.Context, kind string, callers, batch int, d time.Duration) (float64, error) {
-	if kind != "put" { // a slow machine has not put all keys yet
-		if err := p.store.put(ctx, p.keys, value); err != nil {
-			return 0, err
-		}
-	}
+// rate counts updates or reads.
+func (p *program) rate(ctx context.Context, kind string, callers, batch int, d time.Duration) (count, error) {
 	var ended atomic.Bool
 	var done atomic.Int64
 	failed := make(chan error, callers)
@@ -114,7 +177,7 @@ func (p *program) rate(ctx context.Context, kind string, callers, batch int, d t
 			var err error
 			for i := g * batch; err == nil && !ended.Load(); i += batch {
 				var n int
-				n, err = p.do(ctx, kind, i, batch)
+				n, err = p.step(ctx, kind, i, batch)
 				done.Add(int64(n))
 			}
 			failed <- err
@@ -129,16 +192,33 @@ func (p *program) rate(ctx context.Context, kind string, callers, batch int, d t
 	for range callers {
 		errs = append(errs, <-failed)
 	}
-	return rate, errors.Join(errs...)
+	if kind == "async" {
+		errs = append(errs, p.store.(library).flush(ctx))
+	}
+	return count{rate, done.Load()}, cmp.Or(errs...)
 }
 
-// do is one step of a load. It returns the number of updates or reads.
-func (p *program) do(ctx context.Context, kind string, i, batch int) (int, error) {
-	i %= keysEach / batch * batch
+// step is one step of a load. It returns the number of updates or reads.
+func (p *program) step(ctx context.Context, kind string, i, batch int) (int, error) {
+	if len(p.keys) > hotKeys { // at random, so that the processor's caches do not help
+		i = rand.IntN(len(p.keys)/batch) * batch
+	} else {
+		i %= hotKeys / batch * batch
+	}
 	read, n := p.store.get, 1
 	switch kind {
 	case "put":
 		return batch, p.store.put(ctx, p.keys[i:i+batch], value)
+	case "json":
+		return 1, p.store.(*song).json.Put(ctx, p.keys[i], value)
+	case "async":
+		return 1, p.store.(library).putAsync(ctx, p.keys[i], value)
+	case "do":
+		size, err := p.store.(library).do(ctx, operation{p.keys[i], value})
+		if err == nil && size != valueBytes {
+			err = fmt.Errorf("the operation on %s returned %d, want %d", p.keys[i], size, valueBytes)
+		}
+		return 1, err
 	case "lease":
 		read = p.store.(*song).lease
 	case "peek":
@@ -167,7 +247,7 @@ func (p *program) try(ctx context.Context, d time.Duration) []int64 {
 	for end, i := time.Now().Add(d), 0; time.Now().Before(end); i++ {
 		<-tick.C
 		go func() {
-			if p.store.put(ctx, p.keys[i%keysEach:i%keysEach+1], value) == nil { // else this member takes no updates now
+			if p.store.put(ctx, p.keys[i%hotKeys:][:1], value) == nil { // else this member takes no updates now
 				mu.Lock()
 				defer mu.Unlock()
 				acked = append(acked, time.Now().UnixMilli())

@@ -3,7 +3,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"io"
 	"maps"
@@ -18,13 +20,15 @@ import (
 
 // raftMember is a member of a cluster of hashicorp/raft with its TCP transport. It keeps a copy of all values.
 type raftMember struct {
-	raft   *raft.Raft
-	mu     sync.RWMutex
-	values map[string][]byte
+	raft    *raft.Raft
+	mu      sync.RWMutex
+	values  map[string][]byte
+	machine *machine // not in snapshots: no member restores one while it is measured
+	window  window
 }
 
 // openRaft starts member me. Without a directory the log is in memory.
-func openRaft(dir string, me int, addresses []string) (store, error) {
+func openRaft(dir string, me int, addresses []string) (*raftMember, error) {
 	c := raft.DefaultConfig()
 	c.LocalID, c.LogLevel, c.NoLegacyTelemetry = raft.ServerID(strconv.Itoa(me)), "ERROR", true
 	// Many updates share a message to the followers, and a write to the disk.
@@ -45,7 +49,7 @@ func openRaft(dir string, me int, addresses []string) (store, error) {
 			return nil, err
 		}
 	}
-	m := &raftMember{values: map[string][]byte{}}
+	m := &raftMember{values: map[string][]byte{}, machine: newMachine()}
 	if m.raft, err = raft.NewRaft(c, m, logs, stable, raft.NewInmemSnapshotStore(), transport); err != nil {
 		return nil, err
 	}
@@ -70,9 +74,59 @@ func (m *raftMember) put(_ context.Context, keys []string, value string) error {
 	return m.raft.Apply(encode(keys, value), patience).Error()
 }
 
+func (m *raftMember) putAsync(_ context.Context, key, value string) error {
+	return m.window.add(m.raft.Apply(encode([]string{key}, value), patience))
+}
+
+func (m *raftMember) flush(context.Context) error { return m.window.flush() }
+
+// window has the updates that one caller has under way. It holds as many as a space of Evensong does.
+type window struct {
+	futures [4096]raft.Future
+	oldest  int
+}
+
+// add waits for the oldest update if the window is full.
+func (w *window) add(f raft.Future) error {
+	f, w.futures[w.oldest] = w.futures[w.oldest], f
+	w.oldest = (w.oldest + 1) % len(w.futures)
+	if f == nil {
+		return nil
+	}
+	return f.Error()
+}
+
+func (w *window) flush() (err error) {
+	for range w.futures {
+		err = cmp.Or(err, w.add(nil))
+	}
+	return err
+}
+
+func (m *raftMember) do(_ context.Context, op operation) (int, error) {
+	b, err := encodeOperation(op)
+	if err != nil {
+		return 0, err
+	}
+	f := m.raft.Apply(b, patience)
+	if err := f.Error(); err != nil {
+		return 0, err
+	}
+	return f.Response().([]int)[0], nil
+}
+
+// encodeOperation is a proposal for the state machine: a zero, the length in two bytes, and JSON.
+func encodeOperation(op operation) ([]byte, error) {
+	text, err := json.Marshal(op)
+	return append(binary.BigEndian.AppendUint16(make([]byte, 1, 3+len(text)), uint16(len(text))), text...), err
+}
+
 // encode is a proposal: for each key its length, the key and the value.
 func encode(keys []string, value string) []byte {
-	b := make([]byte, 0, len(keys)*(1+len(keys[0])+valueBytes))
+	return appendPuts(make([]byte, 0, len(keys)*(1+len(keys[0])+valueBytes)), keys, value)
+}
+
+func appendPuts(b []byte, keys []string, value string) []byte {
 	for _, k := range keys {
 		b = append(append(append(b, byte(len(k))), k...), value...)
 	}
@@ -84,22 +138,36 @@ func (m *raftMember) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l}
 
 // ApplyBatch implements [raft.BatchingFSM].
 func (m *raftMember) ApplyBatch(logs []*raft.Log) []any {
-	for _, l := range logs {
+	responses := make([]any, len(logs))
+	for i, l := range logs {
 		if l.Type == raft.LogCommand {
-			m.apply(l.Data)
+			responses[i] = m.apply(l.Data)
 		}
 	}
-	return make([]any, len(logs))
+	return responses
 }
 
-func (m *raftMember) apply(b []byte) {
+// apply applies proposals that follow each other. It returns the results of operations as []int, or nil.
+func (m *raftMember) apply(b []byte) any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	var results []int
 	for len(b) > 0 {
+		if b[0] == 0 {
+			var op operation
+			n := 3 + int(binary.BigEndian.Uint16(b[1:]))
+			_ = json.Unmarshal(b[3:n], &op) // the caller checks the result
+			results, b = append(results, m.machine.apply(op)), b[n:]
+			continue
+		}
 		n := 1 + int(b[0])
 		m.values[string(b[1:n])] = b[n : n+valueBytes]
 		b = b[n+valueBytes:]
 	}
+	if results == nil {
+		return nil
+	}
+	return results
 }
 
 // get asks the other members whether this one still leads, as the documentation of VerifyLeader recommends.

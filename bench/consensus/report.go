@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -20,18 +21,31 @@ type series struct {
 // The units, each of which has a table.
 const (
 	perSecond = "thousands per second"
-	processor = "microseconds of processor time for each, all processes"
+	busiest   = "µs of processor time, busiest member"
+	processor = "µs of processor time, all members"
 	waiting   = "milliseconds without an update"
 )
+
+// cost is lower for the better series.
+func (s *series) cost() float64 {
+	if s.Unit == perSecond {
+		return -run.Median(s.Values)
+	}
+	return run.Median(s.Values)
+}
 
 // result has all measurements, in the order of time.
 type result struct {
 	run.Origin
 	Series []*series
+
+	o *options
 }
 
 func (r *result) find(unit, what string, in setting, system string) *series {
-	i := slices.IndexFunc(r.Series, func(s *series) bool { return s.Unit == unit && s.What == what && s.In == in && s.System == system })
+	i := slices.IndexFunc(r.Series, func(s *series) bool {
+		return s.Unit == unit && s.What == what && s.In == in && s.System == system
+	})
 	if i < 0 {
 		return nil
 	}
@@ -47,55 +61,117 @@ func (r *result) add(unit, what string, in setting, system string, value float64
 	s.Values = append(s.Values, value)
 }
 
-// cell has the medians of all systems, the best of them in bold.
-func (r *result) cell(unit, what string, in setting) string {
+// shown returns the series of a system in a row, or nil. It can be a series of another row: see load.best.
+func (r *result) shown(unit string, row load, in setting, of system) *series {
+	if row.name != "" && !r.o.shows(row, in) {
+		return nil
+	}
+	if row.best == nil || of.kind == evensongName {
+		return r.find(unit, row.what, in, of.name)
+	}
+	var found []*series
+	for _, l := range loads {
+		if s := r.find(unit, l.what, in, of.name); s != nil && slices.Contains(row.best, l.name) {
+			found = append(found, s)
+		}
+	}
+	if found == nil {
+		return nil
+	}
+	return slices.MinFunc(found, func(a, b *series) int { return cmp.Compare(a.cost(), b.cost()) })
+}
+
+// cell has the medians of all systems, the best of them in bold. It is empty if no system has one.
+func (r *result) cell(unit string, row load, in setting) string {
 	var cells []string
-	best, least := 0, math.Inf(1)
-	for i, system := range systems {
-		s := r.find(unit, what, in, system)
+	best, least := -1, math.Inf(1)
+	for i, system := range r.o.systems {
+		s := r.shown(unit, row, in, system)
 		if s == nil {
 			cells = append(cells, "–")
 			continue
 		}
-		m := run.Median(s.Values)
-		cells = append(cells, run.Number(m))
-		if s.Unit == perSecond {
-			m = -m
+		cells = append(cells, run.Number(run.Median(s.Values)))
+		if s.cost() < least {
+			best, least = i, s.cost()
 		}
-		if m < least {
-			best, least = i, m
-		}
+	}
+	if best < 0 {
+		return ""
 	}
 	cells[best] = "**" + cells[best] + "**"
 	return strings.Join(cells, " / ")
 }
 
-// tables have a row for each measurement and a column for each setting.
-func (r *result) tables() (out []run.Table) {
-	for _, unit := range []string{perSecond, processor, waiting} {
-		t := run.Table{{unit + ": " + strings.Join(systems, " / ")}}
-		var in []setting
-		for _, s := range r.Series {
-			if s.Unit == unit && !slices.Contains(in, s.In) {
-				in = append(in, s.In)
-				t[0] = append(t[0], s.In.title())
-			}
+// ratio says how many times better the first system is than another: the median of the rounds, and their range.
+func (r *result) ratio(unit string, row load, in setting, other system) string {
+	a, b := r.shown(unit, row, in, r.o.systems[0]), r.shown(unit, row, in, other)
+	if a == nil || b == nil {
+		return ""
+	}
+	if unit != perSecond {
+		a, b = b, a
+	}
+	f := run.NewFigure("", "", "", run.Ratios(a.Values, b.Values)...)
+	return f.String()
+}
+
+// addRow appends a row to a table, unless all its cells are empty.
+func addRow(t run.Table, title string, cells []string) run.Table {
+	if strings.Join(cells, "") == "" {
+		return t
+	}
+	return append(t, append([]string{title}, cells...))
+}
+
+// medians has a row for each measurement and a column for each setting.
+func (r *result) medians(unit string, rows []load) run.Table {
+	var names []string
+	for _, s := range r.o.systems {
+		names = append(names, s.name)
+	}
+	t := run.Table{{unit + ": " + strings.Join(names, " / ")}}
+	in := slices.DeleteFunc(slices.Clone(r.o.in), func(s setting) bool { return s.Faults != (unit == waiting) })
+	for _, s := range in {
+		t[0] = append(t[0], s.title())
+	}
+	for _, row := range rows {
+		var cells []string
+		for _, s := range in {
+			cells = append(cells, r.cell(unit, row, s))
 		}
-		for _, s := range r.Series {
-			if s.Unit != unit || slices.ContainsFunc(t, func(cells []string) bool { return cells[0] == s.What }) {
-				continue
+		t = addRow(t, row.what, cells)
+	}
+	return t
+}
+
+// ratios has a row for each measurement in each setting, and a column for each system but the first.
+func (r *result) ratios(unit string) run.Table {
+	t := run.Table{{unit + ": " + r.o.systems[0].name + " is so many times as good as"}}
+	for _, other := range r.o.systems[1:] {
+		t[0] = append(t[0], other.name)
+	}
+	for _, in := range r.o.in {
+		for _, row := range loads {
+			var cells []string
+			for _, other := range r.o.systems[1:] {
+				cells = append(cells, r.ratio(unit, row, in, other))
 			}
-			row := []string{s.What}
-			for _, at := range in {
-				row = append(row, r.cell(unit, s.What, at))
-			}
-			t = append(t, row)
-		}
-		if len(t) > 1 {
-			out = append(out, t)
+			t = addRow(t, in.String()+": "+row.what, cells)
 		}
 	}
-	return out
+	return t
+}
+
+func (r *result) tables() (out []run.Table) {
+	for _, unit := range []string{perSecond, busiest, processor} {
+		out = append(out, r.medians(unit, loads), r.ratios(unit))
+	}
+	var rows []load
+	for _, f := range faults {
+		rows = append(rows, load{what: f.what})
+	}
+	return slices.DeleteFunc(append(out, r.medians(waiting, rows)), func(t run.Table) bool { return len(t) == 1 })
 }
 
 // Markdown implements [run.Result].

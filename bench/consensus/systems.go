@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"evensong/bench/run"
+)
+
+// The kinds of systems.
+const (
+	evensongName = "evensong"
+	raftName     = "raft"
+	gatherName   = "raft-gather"
+	etcdName     = "etcd"
+)
+
+// system is one side of a comparison.
+type system struct {
+	name, kind string
+	checkout   string // Evensong's source, if it is not this checkout
+	// The executables; build sets them. Without a server, Evensong runs the daemon of this checkout.
+	server, program string
+}
+
+// parseSystem reads a kind, or "evensong=DIR".
+func parseSystem(text string) (s system, err error) {
+	s.name = text
+	s.kind, s.checkout, _ = strings.Cut(text, "=")
+	if _, err = run.OneOf(allKinds...)(s.kind); err != nil {
+		return s, err
+	}
+	if s.name != s.kind && (s.kind != evensongName || !filepath.IsAbs(s.checkout)) {
+		return s, fmt.Errorf("%s: want evensong=DIR, with the absolute path of a checkout", text)
+	}
+	return s, nil
+}
+
+// build makes the executables of a system.
+func (b *bench) build(ctx context.Context, s *system) error {
+	s.program = run.Self()
+	if s.kind != etcdName && s.checkout == "" {
+		return nil
+	}
+	b.Say("building %s", s.name)
+	top, err := run.Source(ctx)
+	if err != nil {
+		return err
+	}
+	if s.kind == etcdName { // a module of its own pins the version, and the go command caches the executable
+		var problem strings.Builder
+		cmd := exec.CommandContext(ctx, "go", "tool", "-n", "go.etcd.io/etcd/server/v3")
+		cmd.Dir, cmd.Stderr = filepath.Join(top, "bench", "consensus", "etcd"), &problem
+		path, err := cmd.Output()
+		if err != nil {
+			return fmt.Errorf("build etcd: %w\n%s", err, problem.String())
+		}
+		s.server = strings.TrimSpace(string(path))
+		return nil
+	}
+	dir, err := os.MkdirTemp(b.Dir, "")
+	if err != nil {
+		return err
+	}
+	s.server, s.program = filepath.Join(dir, "evensong"), filepath.Join(dir, "consensus")
+	// The program has the loads of this checkout, and the library of the other one.
+	module, work := filepath.Join(top, "bench"), filepath.Join(dir, "go.mod")
+	for _, step := range [][]string{
+		{s.checkout, "go", "build", "-o", s.server, "./cmd/evensong"},
+		{module, "cp", "go.mod", "go.sum", dir},
+		{module, "go", "mod", "edit", "-replace", "evensong=" + s.checkout, work},
+		{module, "go", "build", "-modfile", work, "-o", s.program, "./consensus"},
+	} {
+		if err := run.Command(ctx, step[0], step[1:]...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
