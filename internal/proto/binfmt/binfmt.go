@@ -17,7 +17,8 @@ func (r *Reader) Done() bool { return !r.Short && len(r.Rest) == 0 }
 
 // Take is the next n bytes. They refer to Rest.
 func (r *Reader) Take(n int) []byte {
-	if r.Short = r.Short || n < 0 || len(r.Rest) < n; r.Short {
+	if r.Short || uint(n) > uint(len(r.Rest)) {
+		r.Short = true
 		return nil
 	}
 	b := r.Rest[:n:n]

@@ -3,6 +3,7 @@
 package data
 
 import (
+	"encoding/binary"
 	"fmt"
 	"hash/crc32"
 )
@@ -37,8 +38,13 @@ func (s *State) change(u *update) (a Answer) {
 
 // operateOn applies an operation that is about one object.
 func (s *State) operateOn(o *object, u *update) Answer {
-	e := entry{key: keyIn(o.kind, u.object, u.key), value: u.value, version: s.at}
-	p := o.entries.find(e.key)
+	key := keyIn(o.kind, u.object, u.key)
+	p := o.entries.locate(key)
+	if u.verb == verbPut && s.canOverwrite(o, p, key, u.value) {
+		s.overwrite(o, p, key, u.value)
+		return Answer{Outcome: Done, Version: s.at}
+	}
+	e := entry{key: key, value: u.value, version: s.at}
 	old := o.entries.get(p)
 	if u.verb == verbAdd {
 		e.value = encodeCount(count(old.value) + u.delta)
@@ -60,9 +66,13 @@ func (s *State) operateOn(o *object, u *update) Answer {
 // find returns the object that an operation changes; nil: there is none. If the object refuses the operation, the
 // outcome says why.
 func (s *State) find(space, name []byte, kind Kind) (*object, Outcome) {
-	o := s.spaces[string(space)].find(name, kind)
-	if o == nil {
-		return nil, Done
+	o := s.lastObject
+	if o == nil || o.name != string(name) || o.space.name != string(space) {
+		o = s.spaces[string(space)].find(name, kind)
+		if o == nil {
+			return nil, Done
+		}
+		s.lastObject = o
 	}
 	return o, o.accepts(kind)
 }
@@ -116,6 +126,7 @@ func (s *State) dropIfEmpty(o *object) {
 	if !o.isEmpty() || sp.objects[o.name] != o {
 		return
 	}
+	s.lastObject = nil
 	delete(sp.objects, o.name)
 	sp.names.remove(o.name)
 	s.grow(sp, -o.cost())
@@ -131,13 +142,14 @@ func (s *State) dropSpaceIfEmpty(sp *space) {
 }
 
 // changed notes the new entry of a key. Without a value, the key is gone.
-func (s *State) changed(o *object, e *entry) {
-	c := Change{Space: o.space.name, Object: o.name, Kind: o.kind, Key: e.key, Value: e.value, Version: e.version,
-		Ephemeral: e.client != 0}
+func (s *State) changed(o *object, key, value []byte, version uint64) *Change {
+	s.changes = append(s.changes, Change{})
+	c := &s.changes[len(s.changes)-1]
+	c.Space, c.Object, c.Kind, c.Key, c.Value, c.Version = o.space.name, o.name, o.kind, key, value, version
 	if o.kind == Counter {
-		c.Object, c.Key = string(e.key), nil
+		c.Object, c.Key = string(key), nil
 	}
-	s.changes = append(s.changes, c)
+	return c
 }
 
 // put gives a key another entry, if there is room. p is its place, and old the entry that is there.
@@ -158,8 +170,30 @@ func (s *State) put(o *object, p place, old, e *entry) bool {
 	if e.lease != 0 {
 		s.attachEntry(o, e)
 	}
-	s.changed(o, e)
+	s.changed(o, e.key, e.value, e.version).Ephemeral = e.client != 0
 	return true
+}
+
+// canOverwrite reports whether a put can change an entry in place. An earlier update must have written that entry, as
+// a permanent one of the same size. No snapshot may share its leaf.
+func (s *State) canOverwrite(o *object, p place, key, value []byte) bool {
+	if !p.found {
+		return false
+	}
+	l := o.entries.leaves[p.k]
+	b := l.buf[l.start(p.i)+numberBytes(len(key))+len(key) : l.ends[p.i]]
+	v, n := binary.Uvarint(b)
+	return l.snapshots == s.snapshots && v != 0 && v&1 == 0 && v>>1 != s.at &&
+		n == numberBytes(s.at<<1) && len(b)-n == numberBytes(len(value))+len(value)
+}
+
+// overwrite is put for an entry that canOverwrite has accepted. Sizes, sessions and leases stay as they are.
+func (s *State) overwrite(o *object, p place, key, value []byte) {
+	l := o.entries.leaves[p.k]
+	b := l.buf[l.start(p.i)+numberBytes(len(key))+len(key) : l.ends[p.i]]
+	binary.PutUvarint(b, s.at<<1)
+	copy(b[len(b)-len(value):], value)
+	s.changed(o, key, value, s.at)
 }
 
 // untrack takes an entry that is about to go from its session or its lease.
@@ -180,7 +214,7 @@ func (s *State) delete(o *object, key []byte, p place, old *entry) {
 	s.grow(o.space, -o.sizeOf(old))
 	s.untrack(o, old)
 	o.entries.remove(p, s.snapshots)
-	s.changed(o, &entry{key: key, version: s.at})
+	s.changed(o, key, nil, s.at)
 }
 
 // deleteKey is delete for a caller that has not looked the key up.

@@ -67,6 +67,14 @@ type table struct {
 
 func newTable() table { return table{rows: map[Registration]*client{}, ids: map[uint64]*client{}} }
 
+// find returns a client; nil: there is none.
+func (t *table) find(registration Registration) *client {
+	if c := t.ring.older; c != nil && c != &t.ring && c.registration == registration { // operations come in runs
+		return c
+	}
+	return t.rows[registration]
+}
+
 // register adds a row. A client that repeats its registration gets the one that it has. at differs for each update,
 // also of data that began at another time.
 func (t *table) register(id, at uint64) *client {
@@ -130,6 +138,9 @@ func (ring *client) all() (all []*client) {
 // touch makes a client the newest one of its ring. It moves it to the other ring if it has got its first ephemeral
 // entry, or lost its last.
 func (t *table) touch(c *client) {
+	if c == t.ring.older && len(c.ephemerals) == 0 {
+		return
+	}
 	t.unlink(c)
 	t.link(c, len(c.ephemerals) > 0)
 }
@@ -155,14 +166,22 @@ func (t *table) remove(c *client) {
 	delete(t.ids, c.id)
 }
 
+// reusedAnswers bounds the memory that a client keeps for its next answers.
+const reusedAnswers = 256
+
 // confirm deletes answers that the client has received.
 func (t *table) confirm(c *client, through uint64) {
 	if n := min(through, c.last); n >= c.first {
 		k := n - c.first + 1
 		t.answers -= int(k)
-		c.answers, c.first = c.answers[k:], n+1
-		if len(c.answers) == 0 {
+		c.first = n + 1
+		switch rest := c.answers[k:]; {
+		case len(rest) <= int(k) && cap(c.answers) <= reusedAnswers:
+			c.answers = append(c.answers[:0], rest...)
+		case len(rest) == 0:
 			c.answers = nil
+		default:
+			c.answers = rest
 		}
 	}
 }

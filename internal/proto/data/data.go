@@ -15,6 +15,7 @@
 //	rules.go     versions of the rules       sum.go                    finds replicas that differ
 //	versions.go  versions follow the clock   room.go, invariants.go    the reserve of full data; checks for tests
 //	limit.go     the limit of all data       refusal.go, describe.go   full disks; updates for operators
+//	hints.go     finds keys without search   preload.go                loads entries before their updates
 //	locks.go     counts locks for metrics    rosters.go                the rule for the maps of locks
 //	ranges.go    deletes ranges of keys      leases.go, clock.go       entries with a time to live
 package data
@@ -167,6 +168,10 @@ type State struct {
 	memory        []byte   // buffer for the old entries in undo
 	inTransaction bool     // a transaction is under way: only its end must respect the limits
 
+	lastObject  *object              // the last result of find; nil: an object has gone since
+	preloaded   uint16               // see entries.preload
+	positionKey [positionDigits]byte // the key of the last update's appends
+
 	snapshots uint64 // number of snapshots taken: see leaf
 }
 
@@ -205,22 +210,24 @@ func (s *State) Skip() { s.advance() }
 
 // Apply applies the update at position Index. Slices of the result refer to the state and the update. They must not be
 // changed, and are valid until the next update.
-func (s *State) Apply(update []byte) Applied {
+func (s *State) Apply(encoded []byte) (a Applied) {
 	if !s.Known() {
 		return Applied{}
 	}
 	s.advance()
 	s.moveCeiling()
-	u, err := parse(update)
-	if err != nil {
+	var u update
+	if u.parse(encoded) != nil {
 		return Applied{}
 	}
 	if cap(s.changes) > 2*MaxWrites {
 		s.changes = nil
 	}
 	s.changes, s.unlisted = s.changes[:0], nil
-	a := s.apply(&u)
-	s.dropUnusedLeases()
+	s.apply(&u, &a)
+	if len(s.detached) > 0 {
+		s.dropUnusedLeases()
+	}
 	a.Changes, a.Unlisted = s.changes, s.unlisted
 	switch { // these texts are no part of the state or its sum
 	case a.Answer.Outcome == Full && a.Answer.Value == nil:
@@ -231,85 +238,78 @@ func (s *State) Apply(update []byte) Applied {
 	return a
 }
 
-func (s *State) apply(u *update) Applied {
+func (s *State) apply(u *update, a *Applied) {
 	switch u.verb {
 	case verbRegister:
 		c := s.table.register(u.id, s.epoch.Plus(s.at))
 		s.touch(c)
-		return Applied{Client: c.registration, Answer: Answer{Outcome: Done, Version: u.id}}
+		*a = Applied{Client: c.registration, Answer: Answer{Outcome: Done, Version: u.id}}
 	case verbLeave:
 		s.remove(s.table.rows[u.client])
-		return Applied{Client: u.client}
+		*a = Applied{Client: u.client}
 	case verbAttach:
 		s.attach(u.client, Owner(u.id))
-		return Applied{Client: u.client, Owner: Owner(u.id)}
+		*a = Applied{Client: u.client, Owner: Owner(u.id)}
 	case verbKeepalive:
 		s.keepalive(Owner(u.id))
-		return Applied{Owner: Owner(u.id), Clock: u.version}
+		*a = Applied{Owner: Owner(u.id), Clock: u.version}
 	case verbPart:
 		s.part(u.client, u.version)
-		return Applied{Client: u.client}
+		*a = Applied{Client: u.client}
 	case verbLost:
 		s.lost(Owner(u.id), u.version)
-		return Applied{Owner: Owner(u.id)}
+		*a = Applied{Owner: Owner(u.id)}
 	case verbRules:
 		s.rules = max(s.rules, u.id)
-		return Applied{}
 	case verbSum:
-		return Applied{Report: Report{Daemon: u.id, At: Position(u.version), Sum: u.number}}
+		*a = Applied{Report: Report{Daemon: u.id, At: Position(u.version), Sum: u.number}}
 	case verbLimit:
 		s.limit = int(min(u.id, math.MaxInt))
-		return Applied{}
 	case verbBegin:
 		s.begin(u.id)
-		return Applied{}
 	case verbSessionLease:
 		s.setSessionLease(u.id)
-		return Applied{}
 	case verbSettle:
 		s.settle(u.id)
-		return Applied{}
 	case verbRaise:
 		s.raise(u.id)
-		return Applied{}
 	case verbTick:
-		if !s.tick(u.version) {
-			return Applied{}
+		if s.tick(u.version) {
+			a.Ticker = u.id
 		}
-		return Applied{Ticker: u.id}
 	default:
-		return s.applyOperation(u)
+		s.applyOperation(u, a)
 	}
 }
 
 // applyOperation applies an operation if it is the next one of its client.
-func (s *State) applyOperation(u *update) Applied {
-	a := Applied{Client: u.client, Number: u.number}
-	c := s.table.rows[u.client]
+func (s *State) applyOperation(u *update, a *Applied) {
+	a.Client, a.Number = u.client, u.number
+	c := s.table.find(u.client)
 	if c == nil {
 		a.Answer.Outcome = Gone
-		return a
+		return
 	}
 	if u.confirmed > c.last && s.rules >= 2 { // no later operation could ever take effect
 		s.remove(c)
 		a.Answer.Outcome, a.Lost = Gone, true
-		return a
+		return
 	}
 	s.table.confirm(c, u.confirmed)
 	switch {
 	case u.number > c.last+1:
 		a.Answer.Outcome = Early
-		return a
+		return
 	case u.number <= c.last:
 		a.Answer = c.answer(u.number)
 		if a.Answer.Outcome == Frozen {
 			a.Answer.Value = s.frozen(u)
 		}
-		return a
+		return
 	case len(c.answers) >= MaxOpen: // a client that confirms nothing must not push out others
 		s.remove(c)
 		a.Answer.Outcome = Gone
-		return a
+		return
 	case u.verb == verbCancel:
 		a.Answer.Outcome = Canceled
 	case u.verb == verbInvalid:
@@ -323,11 +323,10 @@ func (s *State) applyOperation(u *update) Applied {
 	}
 	s.table.add(c, a.Answer)
 	s.touch(c)
-	s.digest(&a)
+	s.digest(a)
 	if u.refusal {
 		a.Answer = s.explainRefusal(c)
 	}
-	return a
 }
 
 // Registration returns the registration with the id that a client chose; zero: there is none.

@@ -43,7 +43,8 @@ func (u *update) describeWrites() (list []Intent) {
 		readCheck(&r)
 	}
 	for range r.Uint16() {
-		w := readWrite(&r)
+		var w write
+		w.read(&r)
 		if r.Short || !w.isValid() {
 			return nil
 		}

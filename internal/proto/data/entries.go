@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"math"
+	"math/bits"
 	"slices"
 
 	"evensong/internal/proto/binfmt"
@@ -74,6 +75,7 @@ const leafMost = 1 << 30
 type entries struct {
 	leaves []*leaf // each with at least one entry
 	count  int
+	hints  *hints // nil: updates have found no key yet, or there are few
 }
 
 // leaf has consecutive entries. One larger than leafBytes has a single entry.
@@ -132,6 +134,9 @@ func number(b []byte) (n uint64, rest []byte) {
 	return n, b[k:]
 }
 
+// numberBytes returns the length of a number as a uvarint.
+func numberBytes[N int | uint64](n N) int { return (bits.Len64(uint64(n)|1) + 6) / 7 }
+
 // place is the place of an entry: leaf k, entry i. If no entry has the key, it is the place where one belongs.
 type place struct {
 	k, i  int
@@ -177,11 +182,14 @@ func (e *entries) get(p place) entry {
 	return e.leaves[p.k].entry(p.i)
 }
 
+// copiedBytes is the size of the largest entry that keep copies.
+const copiedBytes = leafBytes / 8
+
 // keep returns the entry at a place, encoded. Later changes do not affect it. keep appends a small entry to memory.
 func (e *entries) keep(p place, memory []byte) (entry, rest []byte) {
 	l := e.leaves[p.k]
 	b := l.buf[l.start(p.i):l.ends[p.i]:l.ends[p.i]]
-	if len(b) > leafBytes/8 {
+	if len(b) > copiedBytes {
 		l.snapshots = kept
 		return b, memory
 	}
@@ -203,6 +211,7 @@ func (e *entries) put(p place, entry []byte, snapshots uint64) {
 		return
 	}
 	e.count++
+	e.resized()
 	if len(e.leaves) > 0 && len(e.leaves[k].buf)+len(entry) > leafBytes && (i == 0 || i == len(e.leaves[k].ends)) {
 		// A full leaf stays as it is. So keys that come in their order fill the leaves, and a large value is not
 		// copied.
@@ -223,6 +232,7 @@ func (e *entries) put(p place, entry []byte, snapshots uint64) {
 // remove removes the entry at a place.
 func (e *entries) remove(p place, snapshots uint64) {
 	e.count--
+	e.resized()
 	e.splice(p.k, p.i, p.i+1, nil, snapshots)
 	e.rebalance(p.k, snapshots)
 }
@@ -234,6 +244,14 @@ func (e *entries) end() place {
 	}
 	k := len(e.leaves) - 1
 	return place{k: k, i: len(e.leaves[k].ends)}
+}
+
+// findLast is find for a key that is probably above all others.
+func (e *entries) findLast(key []byte) place {
+	if p := e.end(); p.i > 0 && bytes.Compare(e.leaves[p.k].key(p.i-1), key) < 0 {
+		return p
+	}
+	return e.find(key)
 }
 
 // removeIf removes the entries for which gone returns true, in one pass.
@@ -258,6 +276,7 @@ func (e *entries) cut(from, end []byte, snapshots uint64) {
 	if len(e.leaves) == 0 || len(end) > 0 && bytes.Compare(from, end) >= 0 {
 		return
 	}
+	defer e.resized()
 	if p.k == q.k {
 		e.count -= q.i - p.i
 		e.splice(p.k, p.i, q.i, nil, snapshots)
@@ -280,7 +299,7 @@ func (e *entries) cut(from, end []byte, snapshots uint64) {
 
 // clone returns the same entries. They do not change if later changes of e have a higher number of snapshots.
 func (e *entries) clone() entries {
-	leaves, c := make([]leaf, len(e.leaves)), entries{make([]*leaf, len(e.leaves)), e.count}
+	leaves, c := make([]leaf, len(e.leaves)), entries{leaves: make([]*leaf, len(e.leaves)), count: e.count}
 	for i, l := range e.leaves {
 		leaves[i] = *l
 		c.leaves[i] = &leaves[i]
@@ -372,6 +391,9 @@ func (e *entries) join(snapshots uint64, parts ...[]byte) *leaf {
 	for _, p := range parts {
 		for r := (binfmt.Reader{Rest: p}); len(r.Rest) > 0; {
 			readEntry(&r)
+			if r.Short { // the loop would never end
+				panic("a leaf is damaged")
+			}
 			l.ends = append(l.ends, uint32(at+len(p)-len(r.Rest)))
 		}
 		at += len(p)

@@ -81,6 +81,16 @@ func TestEntries(t *testing.T) {
 	}
 }
 
+// Dividing a damaged leaf panics, which freezes its object. It must not take all memory.
+func TestJoinOfDamagedLeaf(t *testing.T) {
+	defer func() {
+		if recover() == nil {
+			t.Error("no panic")
+		}
+	}()
+	new(entries).join(0, []byte{9, 'k'})
+}
+
 // The limits count at least the memory of the data, also of many small entries, maps, counters or spaces.
 func TestMemory(t *testing.T) {
 	heap := func() int {

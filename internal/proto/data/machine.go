@@ -41,7 +41,19 @@ const AnswersSuffix = ":answers"
 const FirstPosition = 1
 
 // PositionKey returns the key of the operation at a position.
-func PositionKey(at uint64) string { return fmt.Sprintf("%016x", at) }
+func PositionKey(at uint64) string {
+	return string(appendPositionKey(make([]byte, 0, positionDigits), at))
+}
+
+// positionDigits is the length of a PositionKey, which is hexadecimal.
+const positionDigits = 16
+
+func appendPositionKey(b []byte, at uint64) []byte {
+	for i := positionDigits - 1; i >= 0; i-- {
+		b = append(b, "0123456789abcdef"[at>>(4*i)&15])
+	}
+	return b
+}
 
 // PieceKey returns the key of a piece of the snapshot at a position.
 func PieceKey(at uint64, i int) string { return fmt.Sprintf("%016x/%06x", at, i) }

@@ -43,7 +43,8 @@ func (u *update) coordinates() bool {
 	}
 	r := binfmt.Reader{Rest: u.value}
 	for range skipChecks(&r) {
-		w := readWrite(&r)
+		var w write
+		w.read(&r)
 		if !w.do.deletes() && !w.coordinates() {
 			return false
 		}

@@ -48,13 +48,16 @@ func (s *State) Refusal(update []byte) string {
 func (s *State) refusal(u *update) string {
 	switch u.verb {
 	case verbPut, verbSwap:
-		return s.refusalOf(u, &write{do: WritePut, kind: Map, object: u.object, key: u.key})
+		if isRoster(u.object) {
+			return s.refusalOf(u, &write{do: WritePut, kind: Map, object: u.object, key: u.key})
+		}
 	case verbDelete, verbRemove:
 		return s.refusalOf(u, &write{do: WriteDelete, kind: Map, object: u.object, key: u.key})
 	case verbTransact:
 		r := binfmt.Reader{Rest: u.value}
 		for range skipChecks(&r) {
-			w := readWrite(&r)
+			var w write
+			w.read(&r)
 			if r.Short {
 				break
 			}

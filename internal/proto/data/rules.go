@@ -30,7 +30,8 @@ func NeedsRules(update []byte) uint64 {
 	rules := uint64(1)
 	r := binfmt.Reader{Rest: u.value}
 	for range skipChecks(&r) {
-		w := readWrite(&r)
+		var w write
+		w.read(&r)
 		if r.Short || !w.isValid() {
 			return 1 // all rules refuse it
 		}

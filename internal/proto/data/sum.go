@@ -39,7 +39,11 @@ func (s *State) Sum() uint64 { return s.sum }
 
 // digest adds an answer to the sum.
 func (s *State) digest(a *Applied) {
-	s.mix(s.at, uint64(a.Client), a.Number, uint64(a.Answer.Outcome), a.Answer.Version, uint64(crc32.ChecksumIEEE(a.Answer.Value)))
+	value := uint32(0)
+	if len(a.Answer.Value) > 0 {
+		value = crc32.ChecksumIEEE(a.Answer.Value)
+	}
+	s.mix(s.at, uint64(a.Client), a.Number, uint64(a.Answer.Outcome), a.Answer.Version, uint64(value))
 }
 
 // mix adds words to the sum, as FNV-1a does with bytes.

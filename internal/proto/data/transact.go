@@ -47,13 +47,12 @@ func (s *State) transact(u *update, c *client) (a Answer) {
 	if a.Outcome == Done {
 		a = s.writeAll(u, &r, &o, c)
 	}
-	sp := s.spaces[string(u.space)]
 	switch {
 	case a.Outcome != Done:
 		return a
 	case !r.Done():
 		return Answer{Outcome: Invalid}
-	case s.bytes > before && !s.admits(u, sp):
+	case s.bytes > before && !s.admits(u, s.spaces[string(u.space)]):
 		return Answer{Outcome: Full}
 	case !anyEphemeral && len(c.ephemerals) > 0:
 		// An update that is about to end the session does not know these ephemeral entries.
@@ -81,7 +80,7 @@ func (s *State) check(u *update, r *binfmt.Reader, o **object) Answer {
 		}
 		version := uint64(0)
 		if *o != nil {
-			version = (*o).entries.get((*o).entries.find(keyIn(k.kind, k.object, k.key))).version
+			version = (*o).entries.get((*o).entries.locate(keyIn(k.kind, k.object, k.key))).version
 		}
 		if version != k.version {
 			return Answer{Outcome: Conflict, Version: s.at}
@@ -97,7 +96,8 @@ func (s *State) writeAll(u *update, r *binfmt.Reader, o **object, c *client) Ans
 		return Answer{Outcome: Invalid}
 	}
 	for range writes {
-		w := readWrite(r)
+		var w write
+		w.read(r)
 		if r.Short || !w.isValid() || w.do.NeedsRules() > s.rules {
 			return Answer{Outcome: Invalid}
 		}
@@ -129,23 +129,33 @@ func (s *State) writeAll(u *update, r *binfmt.Reader, o **object, c *client) Ans
 
 // write makes one write of a transaction.
 func (s *State) write(o *object, w *write, c *client) Outcome {
-	e := entry{key: keyIn(w.kind, w.object, w.key), value: w.value, version: s.at}
+	key, p, lease := keyIn(w.kind, w.object, w.key), place{}, leaseID(0)
 	switch w.do {
 	case WriteTrim:
 		s.trim(o, w.key, w.end)
 		return Done
-	case WriteAppend:
-		e.key = fmt.Appendf(nil, "%016x", s.at)
-	case WriteEphemeral:
-		e.client = c.registration
-	case WriteExpiring:
-		e.lease = s.grant(o.space, w.ttl)
 	case WriteBreak:
 		s.breakEntry(o, w.key)
 		return Done
-	case WritePut, WriteDelete, WriteAdd, WriteRestore, WriteDeleteRange:
+	case WriteAppend:
+		key = appendPositionKey(s.positionKey[:0], s.at)
+		p = o.entries.findLast(key)
+	case WriteExpiring:
+		lease = s.grant(o.space, w.ttl)
+		fallthrough
+	case WritePut, WriteEphemeral, WriteDelete, WriteAdd, WriteRestore, WriteDeleteRange:
+		p = o.entries.locate(key)
 	}
-	p := o.entries.find(e.key)
+	small := len(key)+len(w.value) <= copiedBytes/2 // so remember copies the old entry
+	if w.do == WritePut && small && s.canOverwrite(o, p, key, w.value) {
+		s.remember(o, key, p)
+		s.overwrite(o, p, key, w.value)
+		return Done
+	}
+	e := entry{key: key, value: w.value, version: s.at, lease: lease}
+	if w.do == WriteEphemeral {
+		e.client = c.registration
+	}
 	old := o.entries.get(p)
 	if w.do == WriteAdd {
 		e.value = encodeCount(count(old.value) + w.delta)
@@ -167,11 +177,13 @@ func (s *State) write(o *object, w *write, c *client) Outcome {
 
 // remember keeps the entry with a key for undo.
 func (s *State) remember(o *object, key []byte, p place) {
-	u := undo{object: o, key: key}
+	var old []byte
 	if p.found {
-		u.entry, s.memory = o.entries.keep(p, s.memory)
+		old, s.memory = o.entries.keep(p, s.memory)
 	}
-	s.undo = append(s.undo, u)
+	s.undo = append(s.undo, undo{})
+	u := &s.undo[len(s.undo)-1]
+	u.object, u.key, u.entry = o, key, old
 }
 
 // trim removes the keys of a log from one up to another. Copies get the range, and each ephemeral key.
@@ -239,7 +251,9 @@ func (s *State) revert(u *undo) {
 // tidyAll deletes the objects that a transaction has left empty, and the data for undoing its writes.
 func (s *State) tidyAll() {
 	for i := range s.undo {
-		s.dropIfEmpty(s.undo[i].object)
+		if o := s.undo[i].object; i == 0 || o != s.undo[i-1].object {
+			s.dropIfEmpty(o)
+		}
 	}
 	clear(s.undo)
 	s.undo = s.undo[:0]
@@ -265,7 +279,8 @@ func (s *State) frozenOf(u *update) []byte {
 		}
 	}
 	for range r.Uint16() {
-		w := readWriteHead(&r)
+		var w write
+		w.readHead(&r)
 		if w.do.NeedsRules() <= s.rules { // older daemons read no arguments here, and must get the same text
 			w.readArguments(&r)
 		}

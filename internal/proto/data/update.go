@@ -189,6 +189,12 @@ func appendKey(b []byte, key string) []byte {
 }
 
 func parse(b []byte) (u update, err error) {
+	err = u.parse(b)
+	return u, err
+}
+
+// parse reads an update into a zero u.
+func (u *update) parse(b []byte) error {
 	r := binfmt.Reader{Rest: b}
 	switch u.verb = verb(r.Byte()); u.verb {
 	case verbRegister, verbLimit, verbBegin, verbRules, verbRaise, verbSessionLease, verbSettle:
@@ -204,11 +210,11 @@ func parse(b []byte) (u update, err error) {
 	case verbPart:
 		u.client, u.version = Registration(r.Uint64()), r.Uint64()
 	case verbCancel, verbAdd, verbDrop, verbPut, verbDelete, verbSwap, verbRemove, verbTransact:
-		return u, u.parseOperation(&r, len(b) > MaxUpdate)
+		return u.parseOperation(&r, len(b) > MaxUpdate)
 	default:
-		return u, errMalformed
+		return errMalformed
 	}
-	return u, end(&r)
+	return end(&r)
 }
 
 // parseOperation reads an operation after its verb. One with malformed arguments takes its number, and is answered.
@@ -248,6 +254,14 @@ func (u *update) parseOperation(r *binfmt.Reader, long bool) error {
 	return nil
 }
 
+// readHead reads an operation up to its arguments. It checks nothing.
+func readHead(r *binfmt.Reader) (v verb, object []byte) {
+	v = verb(r.Byte())
+	r.Take(24)
+	r.Name()
+	return v, r.Name()
+}
+
 // IsUpkeep reports whether an update concerns only clients, sessions or daemons, and is no operation of a user.
 func IsUpkeep(update []byte) bool {
 	u, err := parse(update)
@@ -259,9 +273,9 @@ func MayTakeLong(update []byte) bool {
 	if len(update) == 0 || verb(update[0]) != verbTransact {
 		return len(update) > 0 && verb(update[0]) == verbTick
 	}
-	u, err := parse(update)
-	r := binfmt.Reader{Rest: u.value}
-	return err == nil && skipChecks(&r) == 1 && WriteVerb(r.Byte()) == WriteDeleteRange
+	r := binfmt.Reader{Rest: update}
+	readHead(&r)
+	return skipChecks(&r) == 1 && WriteVerb(r.Byte()) == WriteDeleteRange
 }
 
 // isKey reports whether a map can have a key. Programs in every language can name it, and JSON can.

@@ -156,14 +156,16 @@ type write struct {
 	ttl              uint64 // milliseconds
 }
 
-func readWrite(r *binfmt.Reader) write {
-	w := readWriteHead(r)
+// read reads the next write into a zero w.
+func (w *write) read(r *binfmt.Reader) {
+	w.readHead(r)
 	w.readArguments(r)
-	return w
 }
 
-func readWriteHead(r *binfmt.Reader) write {
-	return write{do: WriteVerb(r.Byte()), kind: Kind(r.Byte()), object: r.Name(), key: r.Take(int(r.Uint16()))}
+func (w *write) readHead(r *binfmt.Reader) {
+	w.do, w.kind = WriteVerb(r.Byte()), Kind(r.Byte())
+	w.object = r.Take(int(r.Byte()))
+	w.key = r.Take(int(r.Uint16()))
 }
 
 func (w *write) readArguments(r *binfmt.Reader) {

@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"fmt"
+	"hash/fnv"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+)
+
+// Hints, preloads and overwrites change no result. The digest covers all answers, changes and snapshots of a run with a
+// large map. It comes from a state that searches each key, and encodes each entry anew.
+func TestShortcuts(t *testing.T) {
+	const want = 0xc27b45b2a8e96d05
+	r, s, digest := rand.New(rand.NewPCG(1, 1)), New(1000), fnv.New64a()
+	s.Apply(AppendRules(nil, 2))
+	c := enter(s, 1)
+	var snapshot [][]byte
+	for round := range 1500 {
+		c.Confirmed = c.Number
+		var updates [][]byte
+		for range 20 {
+			updates = append(updates, randomPuts(r, c))
+		}
+		if round%500 == 499 {
+			updates = append(updates, c.next("").AppendTransact(nil, nil, []Write{DeletePrefix("m", fmt.Sprint(round%9))}))
+		}
+		for len(updates) > 0 {
+			n := s.Preload(updates)
+			for _, u := range updates[:n] {
+				a := s.Apply(u)
+				fmt.Fprintf(digest, "%d %d %s", a.Answer.Outcome, a.Answer.Version, a.Answer.Value)
+				for _, x := range a.Changes {
+					fmt.Fprint(digest, x.Object, string(x.Key), string(x.Value), x.Value == nil, x.Version, x.Ephemeral)
+				}
+			}
+			updates = updates[n:]
+		}
+		if round%100 == 0 {
+			digest.Write(slices.Concat(snapshot...)) // after the updates that could have changed it
+			snapshot = s.Snapshot()
+		}
+	}
+	if err := s.CheckInvariants(); err != nil || digest.Sum64() != want {
+		t.Errorf("SAME: the digest is %#x, want %#x; %v", digest.Sum64(), uint64(want), err)
+	}
+	if n := s.Len("main", "m"); n < cachedKeys {
+		t.Errorf("%d keys need no preload", n)
+	}
+}
+
+// randomPuts returns an update of the map m. Most values have the same length, and some keys come often.
+func randomPuts(r *rand.Rand, c *session) []byte {
+	next := func() Write {
+		w := Write{Do: WritePut, Kind: Map, Object: "m", Key: fmt.Sprint(r.IntN([]int{30, 3 * cachedKeys / 2}[r.IntN(2)]))}
+		size := 20
+		switch r.IntN(50) {
+		case 0:
+			size = r.IntN(200)
+		case 1:
+			size = copiedBytes + 1
+		case 2:
+			w.Do, size = WriteEphemeral, size-8 // the entry has the usual size
+		case 3:
+			w.Do, w.TTL, size = WriteExpiring, time.Second, size-3
+		case 4:
+			w.Do = WriteDelete
+		}
+		w.Value = bytes.Repeat([]byte{byte(r.Uint32())}, size)
+		return w
+	}
+	if r.IntN(2) == 0 {
+		w := next()
+		return c.next("m").AppendPut(nil, w.Key, w.Value)
+	}
+	var writes []Write
+	for range 1 + r.IntN(8) {
+		writes = append(writes, next())
+	}
+	return c.next("").AppendTransact(nil, nil, writes)
+}
+
+// A key with the tag of another one does not get its place.
+func TestHintOfAnotherKey(t *testing.T) {
+	var e entries
+	for i := range hintedKeys {
+		key := fmt.Append(nil, i)
+		e.put(e.find(key), appendEntry(nil, &entry{key: key, version: 1}), 0)
+	}
+	key := []byte("7")
+	e.locate(key)
+	b, tag := e.hints.of(key)
+	for _, h := range []hint{{tag, 0, 0}, {tag, 1, 0}, {tag, 0, hintedKeys}} {
+		b[0] = h
+		if got, want := e.locate(key), e.find(key); got != want || b[0] == h {
+			t.Errorf("with the hint %v, the place is %v, want %v; the new hint is %v", h, got, want, b[0])
+		}
+	}
+}
