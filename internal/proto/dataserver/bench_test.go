@@ -3,32 +3,116 @@
 package dataserver
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"testing"
 
 	"evensong/internal/proto/data"
 )
 
-// BenchmarkChange applies updates of a map that a client has a copy of, 32 at a time.
-func BenchmarkChange(b *testing.B) {
-	const together = 32
-	m, fx := New(1), &Effects{}
-	m.HandleInput(&Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1 << 20}, fx)
-	m.HandleInput(&Input{Kind: InputConnOpened, Conn: 1}, fx)
-	m.HandleInput(&Input{Kind: InputOpen, Conn: 1, Open: &Open{Copy: 1, Kind: uint8(data.Map), Space: "s", Object: "m"}}, fx)
-	m.HandleInput(&Input{Kind: InputEntries, Entries: [][]byte{data.AppendRegister(nil, 7)}}, fx)
-	client, number, value := m.state.Registration(7), uint64(0), make([]byte, 100)
-	for b.Loop() {
-		in := Input{Kind: InputEntries}
-		for range together {
-			number++
-			o := data.Operation{Client: client, Number: number, Confirmed: number - 1, Space: "s", Object: "m"}
-			in.Entries = append(in.Entries, o.AppendPut(nil, "key", value))
+// writer sends updates of one object to a machine. Its connection has a copy of the object, and gets the answers.
+type writer struct {
+	m       *Machine
+	fx      Effects
+	o       data.Operation
+	kind    data.Kind
+	keys    string // each has keyBytes, in random order
+	next    int
+	value   []byte
+	writes  []data.Write // of a transaction; none: the writer sends puts
+	log     []byte
+	entries [][]byte
+}
+
+const (
+	keyBytes = 8
+	together = 32 // updates in an input
+)
+
+func newWriter(kind data.Kind, keys, writes int) *writer {
+	w := &writer{m: New(1), kind: kind, value: make([]byte, 100), writes: make([]data.Write, writes)}
+	w.m.HandleInputs(0, []Input{
+		{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1 << 20},
+		{Kind: InputConnOpened, Conn: 1},
+		{Kind: InputOpen, Conn: 1, Open: &Open{Copy: 1, Kind: uint8(kind), Space: "main", Object: "values"}},
+		{Kind: InputEntries, Entries: [][]byte{data.AppendRules(nil, data.Rules), data.AppendRegister(nil, 7)}},
+	}, &w.fx)
+	w.o = data.Operation{Client: w.m.state.Registration(7), Space: "main"}
+	w.m.HandleInput(&Input{Kind: InputClient, Conn: 1, Client: w.o.Client}, &w.fx)
+	var all []byte
+	for _, i := range rand.New(rand.NewPCG(1, 1)).Perm(keys) {
+		all = fmt.Appendf(all, "%0*d", keyBytes, i)
+	}
+	w.keys = string(all)
+	return w
+}
+
+// run applies one input with updates.
+func (w *writer) run() {
+	key := func() string {
+		w.next = (w.next + keyBytes) % len(w.keys)
+		return w.keys[w.next : w.next+keyBytes]
+	}
+	w.log, w.entries, w.o.Confirmed = w.log[:0], w.entries[:0], w.o.Number
+	for range together {
+		w.o.Number++
+		at := len(w.log)
+		for i := range w.writes {
+			w.writes[i] = data.Write{Do: data.WriteAppend, Kind: data.Log, Object: "values", Value: w.value}
+			if x := &w.writes[i]; w.kind == data.Map {
+				x.Do, x.Kind, x.Key = data.WritePut, data.Map, key()
+			}
 		}
-		fx := &Effects{}
-		m.HandleInput(&in, fx)
-		if len(fx.Frames) != 1 || len(fx.Frames[0].Bytes) < together*len(value) {
-			b.Fatalf("%d frames", len(fx.Frames))
+		if len(w.writes) > 0 {
+			w.log = w.o.AppendTransact(w.log, nil, w.writes)
+		} else {
+			w.o.Object = "values"
+			w.log = w.o.AppendPut(w.log, key(), w.value)
+		}
+		w.entries = append(w.entries, w.log[at:])
+	}
+	w.fx.Reset()
+	w.m.HandleInput(&Input{Kind: InputEntries, Entries: w.entries}, &w.fx)
+}
+
+// Puts of existing keys allocate nothing, alone or in transactions.
+func TestPutsDoNotAllocate(t *testing.T) {
+	for _, writes := range []int{0, 10} {
+		w := newWriter(data.Map, 300, writes)
+		for range 20 {
+			w.run()
+		}
+		if n := testing.AllocsPerRun(50, w.run); n > 0 {
+			t.Errorf("%d updates with %d writes allocate %v times", together, writes, n)
 		}
 	}
-	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*together), "ns/update")
+}
+
+// BenchmarkChange applies updates of an object that a client has a copy of. The time includes their encoding.
+func BenchmarkChange(b *testing.B) {
+	for _, x := range []struct {
+		name         string
+		kind         data.Kind
+		keys, writes int
+	}{
+		{"put", data.Map, 300, 0}, {"put-many-keys", data.Map, 90000, 0},
+		{"ten", data.Map, 300, 10}, {"ten-many-keys", data.Map, 90000, 10},
+		{"append", data.Log, 1, 1},
+	} {
+		b.Run(x.name, func(b *testing.B) {
+			w := newWriter(x.kind, x.keys, x.writes)
+			values := together * max(x.writes, 1)
+			for range 3 * x.keys / values {
+				w.run()
+			}
+			b.ReportAllocs()
+			for b.Loop() {
+				w.run()
+				if w.m.state.Bytes() > 16<<20 && x.kind == data.Log {
+					w = newWriter(x.kind, x.keys, x.writes)
+				}
+			}
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*values), "ns/value")
+		})
+	}
 }

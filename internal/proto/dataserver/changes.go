@@ -19,19 +19,20 @@ type target struct {
 // sendChanges sends the changes of an update to all clients with copies. A client shows them together, so the last
 // change that it gets is marked.
 func (m *Machine) sendChanges(list []data.Change, fx *Effects) {
+	if a := m.soleAudience(list); a != nil {
+		for i := range list {
+			fx.change(a.conns.list(), &list[i], a, i < len(list)-1)
+		}
+		return
+	}
 	targets := m.targets[:0]
 	for i := range list {
 		c := &list[i]
-		o, w := m.lastObject, m.lastWatch
-		if o.name != c.Object || o.space != c.Space { // most changes are in the same object as the one before
-			o = object{c.Space, c.Object}
-			w = m.watches[o]
-			m.lastObject, m.lastWatch = o, w
-		}
+		w := m.watchOf(c)
 		if w != nil && w.kind != c.Kind { // clients opened it as another kind, before it existed
 			for _, a := range w.audiences.root.all(nil) {
 				for _, id := range slices.Clone(a.conns.ids) {
-					m.endWrong(m.conns[id], o, c.Kind)
+					m.endWrong(m.conns[id], object{c.Space, c.Object}, c.Kind)
 				}
 			}
 			continue
@@ -61,6 +62,33 @@ func (m *Machine) sendChanges(list []data.Change, fx *Effects) {
 	}
 	clear(targets)
 	m.targets = targets[:0]
+}
+
+// watchOf returns the watch of a changed object; nil: it has no copies.
+func (m *Machine) watchOf(c *data.Change) *watch {
+	if o := &m.lastObject; o.name != c.Object || o.space != c.Space { // most changes are in the object of the one before
+		*o = object{c.Space, c.Object}
+		m.lastWatch = m.watches[*o]
+	}
+	return m.lastWatch
+}
+
+// soleAudience returns the audience of an update in the usual case, and otherwise nil. In that case the update has
+// changed one object, and all its copies are whole and alike.
+func (m *Machine) soleAudience(list []data.Change) *audience {
+	if len(list) == 0 {
+		return nil
+	}
+	w := m.watchOf(&list[0])
+	if w == nil || w.kind != list[0].Kind {
+		return nil
+	}
+	for i := 1; i < len(list); i++ {
+		if c := &list[i]; c.Kind != w.kind || m.watchOf(c) != w {
+			return nil
+		}
+	}
+	return w.audiences.sole()
 }
 
 // markLast fills target.last. Usually all changes are for the same connections, and only the last target has some.
@@ -110,7 +138,8 @@ func (fx *Effects) change(conns []ConnID, c *data.Change, a *audience, more bool
 	if len(conns) == 0 {
 		return
 	}
-	i := frame.NativeChanged{Deleted: c.Value == nil, Position: c.Version, Key: c.Key, Value: c.Value}
+	var i frame.NativeChanged
+	i.Deleted, i.Position, i.Key, i.Value = c.Value == nil, c.Version, c.Key, c.Value
 	i.Ephemeral = c.Ephemeral && a.marks
 	id := a.copy
 	if c.End != nil {

@@ -116,9 +116,13 @@ func (m *Machine) HandleInputs(now time.Duration, list []Input, fx *Effects) {
 func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	switch in.Kind {
 	case InputEntries:
-		for _, e := range in.Entries {
-			m.apply(in.Now, e, fx)
-			m.compare.maybeSendSum(m, fx)
+		for rest := in.Entries; len(rest) > 0; {
+			n := m.state.Preload(rest)
+			for _, e := range rest[:n] {
+				m.apply(in.Now, e, fx)
+				m.compare.maybeSendSum(m, fx)
+			}
+			rest = rest[n:]
 		}
 		if m.epochStart != 0 && m.hasEpoch() {
 			m.announce(in.Now, fx)
@@ -281,7 +285,8 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	if a.Answer.Outcome == data.Invalid && data.NeedsRules(entry) > m.state.Rules() {
 		a.Answer.Value = []byte(whyNoRules(m.gateway.noUpgrade))
 	}
-	if conn := m.clients[a.Client]; a.Lost && conn != nil && conn.startedOver == 0 {
+	conn := m.clients[a.Client]
+	if a.Lost && conn != nil && conn.startedOver == 0 {
 		m.startOver(conn, fx)
 	}
 	if a.Owner == m.leases.owner {
@@ -289,7 +294,7 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	}
 	switch {
 	case a.Number != 0 && a.Answer.Outcome != 0: // zero: confirmed already
-		m.answer(m.clients[a.Client], &a)
+		m.answer(conn, &a)
 	case a.Answer.Outcome != 0:
 		m.answer(m.registering[a.Answer.Version], &a)
 		delete(m.registering, a.Answer.Version)

@@ -55,7 +55,7 @@ type Input struct {
 	Kind InputKind
 	Now  time.Duration // never goes back
 
-	Entries [][]byte // stay as they are; nil: an entry that is no update
+	Entries [][]byte // valid until the node has the effects; nil: an entry that is no update
 
 	Conn     ConnID
 	Request  uint32 // number that the client gave its frame
@@ -192,7 +192,7 @@ const (
 	// joinBytes bounds a buffer with several frames for the same connections.
 	joinBytes = 64 << 10
 	// spareBytes of buffers are kept for the next frames.
-	spareBytes = 256 << 10
+	spareBytes = 512 << 10
 )
 
 // stream is the number of all bodies in pieces. One is enough, because a connection gets one body after the other.
@@ -241,6 +241,9 @@ func (fx *Effects) build(conns []ConnID, n int, encode func([]byte) []byte) {
 	}
 	f := fx.last(conns, n)
 	if f == nil {
+		if fx.last(conns, 0) != nil { // the last buffer is full, so this one will probably fill too
+			n = max(n, joinBytes)
+		}
 		fx.Frames = append(fx.Frames, Frame{conns, fx.buffer(n)})
 		f = &fx.Frames[len(fx.Frames)-1]
 	}

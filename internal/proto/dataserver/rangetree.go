@@ -65,6 +65,14 @@ func (t *rangeTree[V]) remove(id rangeID) {
 	t.root = lower.join(higher)
 }
 
+// sole returns the only value if its range has all keys, and otherwise nil.
+func (t *rangeTree[V]) sole() *V {
+	if n := t.root; n != nil && n.left == nil && n.right == nil && n.id.from == "" && n.id.end == "" {
+		return &n.value
+	}
+	return nil
+}
+
 // containing appends the values whose ranges contain a key, in the order of their IDs.
 func (t *rangeTree[V]) containing(list []*V, key []byte) []*V { return t.root.containing(list, key) }
 

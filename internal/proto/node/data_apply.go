@@ -3,6 +3,7 @@
 package node
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -28,7 +29,8 @@ func (m *Machine) feedData(fx *Effects) {
 	m.maybeSnapshot()
 	d.inFlight += len(d.queue)
 	fx.Data = append(fx.Data, d.queue...)
-	d.queue = nil
+	clear(d.queue)
+	d.queue = d.queue[:0]
 }
 
 // queueStatus queues an InputStatus if the status, the ring, the epoch, the snapshot or a setting has changed.
@@ -87,15 +89,17 @@ func (m *Machine) queueStatus() {
 func (m *Machine) queueEntries() {
 	d := &m.data
 	for d.next < m.replica.Committed() && d.unapplied < unappliedBytes {
-		entries := make([][]byte, 0, min(m.replica.Committed()-d.next, batchBytes/entryCost/2))
-		bytes := 0
+		if len(d.entries) >= listedEntries { // package dataserver may still read this list
+			d.entries = make([][]byte, 0, cap(d.entries))
+		}
+		first, bytes := len(d.entries), 0
 		for ; d.next < m.replica.Committed() && bytes < batchBytes; d.next++ {
 			e := m.replica.Update(d.next)
-			entries = append(entries, e)
+			d.entries = append(d.entries, e)
 			bytes += len(e) + entryCost
 		}
 		d.unapplied += bytes
-		d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputEntries, Entries: entries})
+		d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputEntries, Entries: slices.Clip(d.entries[first:])})
 	}
 }
 
@@ -137,6 +141,10 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 		}
 	}
 	m.data.inFlight -= len(done)
+	if m.data.unapplied == 0 {
+		clear(m.data.entries)
+		m.data.entries = m.data.entries[:0]
+	}
 	if m.data.next < m.replica.Committed() {
 		m.data.changed = true
 	}

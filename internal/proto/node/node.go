@@ -168,14 +168,12 @@ func (e *Effects) Reset() {
 	clear(e.Sends)
 	clear(e.Notes)
 	clear(e.Trace)
-	if len(e.Data) > 0 {
-		e.Data = nil // another goroutine has it
-	}
+	clear(e.Data)
 	clear(e.Replies)
 	clear(e.Admin)
 	// One by one, since that writes lengths only.
 	e.Sends, e.Outputs, e.Resumes, e.Closes = e.Sends[:0], e.Outputs[:0], e.Resumes[:0], e.Closes[:0]
-	e.Stores, e.Trace, e.Notes, e.Stopped = e.Stores[:0], e.Trace[:0], e.Notes[:0], false
+	e.Stores, e.Trace, e.Notes, e.Data, e.Stopped = e.Stores[:0], e.Trace[:0], e.Notes[:0], e.Data[:0], false
 	e.Replies, e.Admin, e.Pages, e.Suspects = e.Replies[:0], e.Admin[:0], e.Pages[:0], e.Suspects[:0]
 }
 

@@ -84,7 +84,12 @@ func (d *applier) put(in []dataserver.Input) {
 	if len(d.queue) == len(d.inLoop) {
 		d.filled.Signal()
 	}
-	d.inLoop = nil
+	d.emptyInLoop()
+}
+
+func (d *applier) emptyInLoop() {
+	clear(d.inLoop)
+	d.inLoop = d.inLoop[:0]
 }
 
 // Limits of the entries and bytes that the loop applies itself.
@@ -122,13 +127,12 @@ func (d *applier) applyInLoop() bool {
 	if len(d.inLoop) == 0 {
 		return false
 	}
-	done := d.inLoop
-	d.inLoop = nil
-	if out, failure := d.apply(done); failure != "" {
+	if out, failure := d.apply(d.inLoop); failure != "" {
 		d.fail(failure)
 	} else {
-		d.handleEffects(done, out)
+		d.handleEffects(d.inLoop, out)
 	}
+	d.emptyInLoop()
 	return true
 }
 
