@@ -8,16 +8,17 @@ import (
 	"evensong/internal/proto/data"
 )
 
-// A call waits for the daemons. The mutex of its space guards it until done is closed.
+// A call waits for the daemons. The mutex of its space guards it until done has a value.
 type call struct {
 	object     *object       // the object whose copy must include the result; nil: none
 	touches    []string      // names of such objects, if there are several
 	touchesAll bool          // all copies must include the result
 	reads      bool          // the call fails if that copy does not arrive
 	since      int           // tick at which the call began
+	shared     bool          // several callers wait, so done is closed instead
 	finished   bool          // err is final
 	err        error         // before the call begins: why it cannot
-	done       chan struct{} // closed when the call has finished; nil: no caller waits for this call alone
+	done       chan struct{} // gets a value when the call has finished; nil: no caller waits for this call alone
 	batch      *batch        // the batch of an asynchronous update, which Flush waits for
 }
 
@@ -25,22 +26,49 @@ type call struct {
 // numbers, each one once, however often the client sends it.
 type operation struct {
 	call
-	verb      verb
-	name      string // of the object
-	key       string
-	value     []byte
-	delta     int64
-	version   uint64       // for swap: the version that the key must have
-	checks    []data.Check // for transact
-	writes    []data.Write
-	recreates bool // the space recreates its ephemeral entries after a gap between sessions
-	inner     bool // part of another call; errors name that call instead
+	verb       verb
+	name       string // of the object
+	key        string
+	value      []byte
+	delta      int64
+	version    uint64       // for swap: the version that the key must have
+	checks     []data.Check // for transact
+	writes     []data.Write
+	firstTouch [1]string // memory for touches
+	recreates  bool      // the space recreates its ephemeral entries after a gap between sessions
+	inner      bool      // part of another call; errors name that call instead
 
 	number   uint64 // zero: not sent
 	sends    int
 	canceled bool // the caller has gone: send a cancellation instead
 	answered bool // the daemon has answered
 	answer   answer
+	reusable bool // the space does not refer to the operation any more
+}
+
+// newOperation returns an empty operation. Its channel and its slices may have memory from an earlier one.
+func (s *Space) newOperation() *operation {
+	if op, ok := s.operations.Get().(*operation); ok {
+		return op
+	}
+	return &operation{}
+}
+
+// maxRecycled bounds the size of an operation whose memory serves another one.
+const maxRecycled = 8 << 10
+
+// recycle keeps the memory of an operation for newOperation, unless the space may still use it. The caller must not use
+// the operation afterwards.
+func (s *Space) recycle(op *operation) {
+	if !op.reusable || op.size()+cap(op.value) > maxRecycled {
+		return
+	}
+	clear(op.checks)
+	clear(op.writes)
+	done, value, checks, writes := op.done, op.value[:0], op.checks[:0], op.writes[:0]
+	*op = operation{}
+	op.done, op.value, op.checks, op.writes = done, value, checks, writes
+	s.operations.Put(op)
 }
 
 type verb uint8

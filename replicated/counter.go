@@ -36,7 +36,8 @@ func (c *Counter) check() error {
 }
 
 func (c *Counter) operation(delta int64) *operation {
-	op := &operation{verb: add, name: c.name, delta: delta}
+	op := c.space.newOperation()
+	op.verb, op.name, op.delta = add, c.name, delta
 	op.err = op.wrap(c.check())
 	return op
 }
@@ -48,7 +49,9 @@ func (c *Counter) Add(ctx context.Context, delta int64) (int64, error) {
 	if err := c.space.do(ctx, op); err != nil {
 		return 0, err
 	}
-	return number(op.answer.value), nil
+	n := number(op.answer.value)
+	c.space.recycle(op)
+	return n, nil
 }
 
 // AddAsync is like Add, but does not wait for the answer. [Space.Flush] waits for it. An error means that the update

@@ -40,6 +40,7 @@ type cluster struct {
 	drop    int                       // so many updates get lost
 	forbid  bool                      // the access rules permit no update
 	refused int                       // updates that they have refused
+	shared  int                       // operations that came in shared updates
 	delay   time.Duration             // longest, of a frame to a daemon and from it
 	keeps   map[data.Registration]int // by client: how often its session was kept
 }
@@ -254,7 +255,7 @@ func (s *fakeSession) tell() {
 		i.Flags |= frame.NativeDataCommits
 	}
 	if !s.d.plain {
-		i.Flags |= frame.NativeDataOpenFlags
+		i.Flags |= frame.NativeDataOpenFlags | frame.NativeDataShares
 	}
 	s.send(frame.AppendNativeData(nil, &i))
 }
@@ -266,6 +267,10 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 	}
 	switch t {
 	case frame.NativeUpdate:
+		if data.IsShared(body) {
+			s.handleShared(body)
+			return
+		}
 		if client, ok := clientOf(body); ok {
 			d.last[client] = s
 		}
@@ -320,6 +325,18 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 	case frame.NativePing:
 		token, _ := frame.ParseNativeToken(body)
 		s.send(frame.AppendNativePong(nil, token))
+	}
+}
+
+// handleShared handles the operations of a shared update one by one.
+func (s *fakeSession) handleShared(update []byte) {
+	if _, err := data.Inspect(update); err != nil || s.d.plain {
+		s.d.c.t.Errorf("a shared update for a daemon of 0.1.0 (%t), or a malformed one: %v", s.d.plain, err)
+		return
+	}
+	for operation := range data.Split(nil, update) {
+		s.d.c.shared++
+		s.handle(frame.NativeUpdate, operation)
 	}
 }
 

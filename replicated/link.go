@@ -18,6 +18,7 @@ type link struct {
 	usable    bool          // the daemon has the epoch of our copies
 	commits   bool          // the daemon is usable, and updates commit there
 	openFlags bool          // the daemon knows ranges and marks in OPEN
+	shares    bool          // the daemon knows shared updates
 	status    Status
 	silent    int // ticks since the last frame
 
@@ -42,10 +43,15 @@ type link struct {
 	bytes   int          // size of the operations in sent and waiting
 	scratch []byte       // buffer for encoding an operation
 
-	reading []*call // calls that wait for the answer to the last READ
-	toRead  []*call // calls that wait for the next READ
-	request uint32  // number of the last READ
-	opening []*call // calls of Open that wait until the daemon is usable
+	lastUpdate span                        // the last UPDATE frame that a further operation can join
+	joiner     func([]byte, uint64) []byte // joinUpdate, as a value that needs no allocation
+	woken      []*operation                // their callers wake when the reading goroutine has released the lock
+
+	reading     []*call                 // calls that wait for the answer to the last READ
+	toRead      []*call                 // calls that wait for the next READ
+	sharedReads map[*object]*sharedRead // calls in toRead that further reads of an object can join
+	request     uint32                  // number of the last READ
+	opening     []*call                 // calls of Open that wait until the daemon is usable
 
 	askedAt   time.Duration          // when the last READ was sent first
 	wantsPage bool                   // see takePage
@@ -85,6 +91,7 @@ func (s *Space) start(c *candidate) *handler {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.conn, s.usable, s.commits, s.silent, s.idle = c.dataConn, false, false, 0, 0
+	s.shares, s.lastUpdate, s.joiner = false, span{}, s.joinUpdate
 	s.daemon, s.route.here = c.daemon(), c.address
 	s.route.learn(c.conn.Peers())
 	s.takePage(c.dataConn)
@@ -125,7 +132,7 @@ func (h *handler) Frame(t frame.NativeType, body []byte) (fault frame.NativeFaul
 	case frame.NativeAnswer:
 		var a frame.NativeAnswerInfo
 		if a, fault = frame.ParseNativeAnswer(body); fault == frame.NativeFine {
-			s.handleAnswer(&a)
+			s.handleAnswers(&a)
 			s.noteShown()
 		}
 	case frame.NativeReady:
@@ -175,6 +182,7 @@ func (s *Space) handleData(d *frame.NativeDataInfo) {
 	defer s.mu.Unlock()
 	s.forgetAddresses()
 	s.left, s.openFlags = false, d.Flags&frame.NativeDataOpenFlags != 0
+	s.shares = d.Flags&frame.NativeDataShares != 0
 	s.status = Status{
 		Majority: d.Flags&frame.NativeDataCommits != 0, Flushed: d.Flags&frame.NativeDataOnDisk != 0, Advice: d.Sentence,
 	}

@@ -181,7 +181,16 @@ func (m *Map[V]) PeekAll() (map[string]V, error) {
 // put returns the operation that sets a key. A version makes it conditional.
 func (m *Map[V]) put(v verb, key string, value V) *operation {
 	b, err := m.encode(v, key, value)
-	return &operation{call: call{object: m.object, touches: m.names, err: err}, verb: v, name: m.name, key: key, value: b}
+	op := m.operation(v, key)
+	op.value, op.err = b, err
+	return op
+}
+
+// operation returns an operation on a key.
+func (m *Map[V]) operation(v verb, key string) *operation {
+	op := m.space.newOperation()
+	op.object, op.touches, op.verb, op.name, op.key = m.object, m.names, v, m.name, key
+	return op
 }
 
 // encode returns the value for an operation that sets a key.
@@ -217,7 +226,7 @@ func checkSize(key string, value []byte) error {
 // Put sets the value of a key. The entry is permanent, also if it had a time to live. To change a value that depends on
 // the old one, use Update.
 func (m *Map[V]) Put(ctx context.Context, key string, value V) error {
-	return m.space.do(ctx, m.put(put, key, value))
+	return m.space.run(ctx, m.put(put, key, value))
 }
 
 // PutAsync is like Put, but does not wait for the answer. [Space.Flush] waits for it. An error means that the update
@@ -227,14 +236,14 @@ func (m *Map[V]) PutAsync(ctx context.Context, key string, value V) error {
 }
 
 func (m *Map[V]) remove(key string) *operation {
-	op := &operation{call: call{object: m.object, touches: m.names}, verb: remove, name: m.name, key: key}
+	op := m.operation(remove, key)
 	op.err = op.wrap(m.check(key, nil))
 	return op
 }
 
 // Delete removes a key. Deleting a missing key is not an error.
 func (m *Map[V]) Delete(ctx context.Context, key string) error {
-	return m.space.do(ctx, m.remove(key))
+	return m.space.run(ctx, m.remove(key))
 }
 
 // DeleteAsync is like Delete, but does not wait for the answer. See PutAsync.
@@ -300,6 +309,7 @@ func (m *Map[V]) update(ctx context.Context, key string, change func(V) (V, erro
 			return zero, err
 		}
 		if op.answer.outcome == data.Done {
+			m.space.recycle(op)
 			return value, nil
 		}
 		// The copy includes the other program's change by now.

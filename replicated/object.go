@@ -74,7 +74,7 @@ func (s *Space) open(ctx context.Context, o *object) error {
 		s.mu.Unlock()
 		return err
 	}
-	c := &call{object: o, since: s.tick, done: make(chan struct{})}
+	c := &call{object: o, since: s.tick, done: make(chan struct{}, 1)}
 	o.opening = append(o.opening, c)
 	if o.id == 0 {
 		s.attach(o)
@@ -281,11 +281,13 @@ func (s *Space) finish(c *call, err error) {
 		return
 	}
 	c.finished, c.err = true, err
-	if c.batch != nil {
+	switch {
+	case c.batch != nil:
 		s.endAsync(c.batch, err)
-	}
-	if c.done != nil {
+	case c.shared:
 		close(c.done)
+	case c.done != nil:
+		c.done <- struct{}{}
 	}
 }
 

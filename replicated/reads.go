@@ -14,7 +14,46 @@ func (s *Space) latest(ctx context.Context, o *object) error {
 	if s.leased && s.isLatest(o) {
 		return nil
 	}
-	return s.read(ctx, &call{object: o})
+	s.mu.Lock()
+	if err := s.checkOpen(o); err != nil {
+		s.mu.Unlock()
+		return err
+	}
+	r := s.joinRead(o)
+	s.mu.Unlock()
+	if r.await(ctx) {
+		return r.err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r.finished {
+		return r.err
+	}
+	err := s.contextError(ctx)
+	r.callers--
+	if r.callers == 0 {
+		s.finish(&r.call, err)
+	}
+	return err
+}
+
+// A sharedRead is one call for all reads of an object that wait for the same READ.
+type sharedRead struct {
+	call
+	callers int // that still wait
+}
+
+// joinRead adds a caller to the call that waits for the next READ. A READ that was sent may lack updates that have
+// ended meanwhile. A call of an earlier tick would time out too soon. The caller holds the lock.
+func (s *Space) joinRead(o *object) *sharedRead {
+	r := s.sharedReads[o]
+	if r == nil || r.finished || r.since != s.tick {
+		r = &sharedRead{call: call{object: o, shared: true, done: make(chan struct{})}}
+		s.sharedReads[o] = r
+		s.startRead(&r.call)
+	}
+	r.callers++
+	return r
 }
 
 // read waits until the copies that a call touches are as new as the call.
@@ -28,7 +67,7 @@ func (s *Space) read(ctx context.Context, c *call) error {
 		s.mu.Unlock()
 		return s.errNoMajority()
 	}
-	c.done = make(chan struct{})
+	c.done = make(chan struct{}, 1)
 	s.startRead(c)
 	s.mu.Unlock()
 	return s.wait(ctx, c, func(err error) { s.finish(c, err) })
@@ -49,6 +88,7 @@ func (s *Space) startRead(c *call) {
 func (s *Space) sendRead() {
 	if len(s.reading) == 0 {
 		s.reading, s.toRead = s.toRead, nil
+		clear(s.sharedReads)
 		s.request++
 		s.askedAt = clock()
 	}

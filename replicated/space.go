@@ -39,6 +39,8 @@ type Space struct {
 	view  view
 	turns turns // of Update and Transact
 
+	operations sync.Pool // see recycle. Its channels must not pass from one synctest bubble to another
+
 	mu sync.Mutex
 	link
 	maps       map[mapKey]openMap // so that opening a map again costs nothing
@@ -84,6 +86,7 @@ func Open(ctx context.Context, address, space string, opts ...Option) (*Space, e
 	s.holders.name = o.name
 	s.objects, s.named, s.awaited = map[uint32]*object{}, map[string][]*object{}, map[*object]bool{}
 	s.ephemerals, s.puts = map[place]ephemeral{}, map[place]puts{}
+	s.sharedReads = map[*object]*sharedRead{}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.dialOptions, s.route.given = o.client, addrs
 	c, err := s.connect(ctx)
@@ -114,7 +117,7 @@ func (s *Space) waitReady(ctx context.Context) error {
 		s.mu.Unlock()
 		return nil
 	}
-	c := &call{since: s.tick, done: make(chan struct{})}
+	c := &call{since: s.tick, done: make(chan struct{}, 1)}
 	s.opening = append(s.opening, c)
 	s.startTicking()
 	s.mu.Unlock()
@@ -123,16 +126,30 @@ func (s *Space) waitReady(ctx context.Context) error {
 
 // wait waits until a call is over. giveUp ends it when ctx ends first.
 func (s *Space) wait(ctx context.Context, c *call, giveUp func(error)) error {
-	select {
-	case <-c.done:
-	case <-ctx.Done():
+	if !c.await(ctx) {
 		s.mu.Lock()
 		if !c.finished {
 			giveUp(s.contextError(ctx))
 		}
 		s.mu.Unlock()
+		<-c.done // so that the channel is empty for the next operation
 	}
 	return c.err
+}
+
+// await reports whether the call has finished before ctx ended.
+func (c *call) await(ctx context.Context) bool {
+	ended := ctx.Done()
+	if ended == nil { // a plain receive costs less than a select
+		<-c.done
+		return true
+	}
+	select {
+	case <-c.done:
+		return true
+	case <-ended:
+		return false
+	}
 }
 
 // checkOpen returns the reason why a call cannot begin. o may be nil. The caller holds the lock.
@@ -157,12 +174,21 @@ func (s *Space) do(ctx context.Context, op *operation) error {
 	return s.wait(ctx, &op.call, func(err error) { s.giveUp(op, err) })
 }
 
+// run is do for a caller that needs only the error. It must not use the operation afterwards.
+func (s *Space) run(ctx context.Context, op *operation) error {
+	err := s.do(ctx, op)
+	s.recycle(op)
+	return err
+}
+
 // begin accepts an operation whose caller waits for the answer.
 func (s *Space) begin(ctx context.Context, op *operation) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	op.done = make(chan struct{})
+	if op.done == nil {
+		op.done = make(chan struct{}, 1)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.checkOpen(op.object); err != nil {

@@ -24,11 +24,12 @@ func (s *Space) transact(ctx context.Context, checks []data.Check, writes []data
 // try does a transaction.
 func (s *Space) try(ctx context.Context, op *operation) (version uint64, err error) {
 	checks, writes := op.checks, op.writes
-	for _, c := range checks {
-		op.touch(c.Object)
+	op.touches = op.firstTouch[:0]
+	for i := range checks {
+		op.touch(checks[i].Object)
 	}
-	for _, w := range writes {
-		op.touch(w.Object)
+	for i := range writes {
+		op.touch(writes[i].Object)
 	}
 	switch {
 	case len(checks) > data.MaxChecks:
@@ -107,8 +108,9 @@ func (s *Space) Transact(ctx context.Context, f func(tx *Tx) error) error {
 type Tx struct {
 	space         *Space
 	reads         map[place]read
-	since         int    // tick from which on it waits
-	shows         uint64 // of the view, when the reads were valid
+	since         int        // tick from which on it waits
+	shows         uint64     // of the view, when the reads were valid
+	op            *operation // has the memory for the writes; nil: there are none
 	writes        []data.Write
 	written       map[place]int // index in writes; nil: there are few
 	hasEphemerals bool          // some writes are ephemeral
@@ -196,7 +198,8 @@ func (tx *Tx) write(w data.Write) {
 	}
 	switch n := len(tx.writes); {
 	case n == 0:
-		tx.writes = make([]data.Write, 0, fewWrites/2)
+		tx.op = tx.space.newOperation()
+		tx.writes = slices.Grow(tx.op.writes, fewWrites/2)
 	case n == fewWrites:
 		tx.written = map[place]int{}
 		for i := range tx.writes {
@@ -273,13 +276,14 @@ func (tx *Tx) commit(ctx context.Context) error {
 			return errConflict
 		}
 	}
-	checks := make([]data.Check, 0, len(tx.reads))
+	op := tx.op
+	op.since, op.verb, op.writes, op.recreates = tx.since, transact, tx.writes, tx.hasEphemerals
+	op.checks = slices.Grow(op.checks, len(tx.reads))
 	for p, r := range tx.reads {
-		checks = append(checks, data.Check{Kind: r.object.kind, Object: p.object, Key: p.key, Version: r.version})
+		op.checks = append(op.checks, data.Check{Kind: r.object.kind, Object: p.object, Key: p.key, Version: r.version})
 	}
-	op := &operation{call: call{since: tx.since}, verb: transact, checks: checks, writes: tx.writes}
-	op.recreates = tx.hasEphemerals
 	_, err := s.try(ctx, op)
+	s.recycle(op) // only after success, which ends the transaction
 	return err
 }
 

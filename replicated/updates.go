@@ -20,6 +20,10 @@ const maxSent = 4096
 func (s *Space) send(op *operation) {
 	op.sends++
 	s.scratch = op.encode(s.scratch[:0], s.client, s.confirmed, s.name)
+	if s.shares && s.conn != nil && len(s.scratch) < data.MaxSharedBytes {
+		s.conn.Extend(s.joiner)
+		return
+	}
 	s.push(func(b []byte, stream func() uint16) []byte {
 		n := uint16(0)
 		if len(s.scratch) > frame.NativeFragment {
@@ -32,6 +36,26 @@ func (s *Space) send(op *operation) {
 	}
 }
 
+// span is a range of the bytes that a connection sends.
+type span struct{ from, to uint64 }
+
+// joinUpdate appends the operation in s.scratch to the send buffer. If the buffer ends with the operation before it,
+// both share one update. So operations gather only while the connection is busy, and none waits for another.
+func (s *Space) joinUpdate(b []byte, sent uint64) []byte {
+	last, joined := &s.lastUpdate, false
+	if last.from >= sent && last.to == sent+uint64(len(b)) && last.to > 0 {
+		at := int(last.from - sent)
+		b, joined = data.Join(b, at+frame.NativeHeaderSize, s.scratch)
+		b = frame.EndNativeUpdate(b, at)
+	}
+	if !joined {
+		last.from = sent + uint64(len(b))
+		b = frame.AppendNativeUpdate(b, 0, s.scratch)
+	}
+	last.to = sent + uint64(len(b))
+	return b
+}
+
 // sendWaiting sends operations that wait, as far as the bounds allow. The first one needs a registration. The caller
 // holds the lock.
 func (s *Space) sendWaiting() {
@@ -42,15 +66,23 @@ func (s *Space) sendWaiting() {
 		s.register()
 		return
 	}
-	for len(s.waiting) > 0 && len(s.sent) < maxSent {
-		op := s.waiting[0]
-		s.waiting[0] = nil
-		s.waiting = s.waiting[1:]
+	n := min(len(s.waiting), maxSent-len(s.sent))
+	for _, op := range s.waiting[:n] {
 		s.last++
 		op.number = s.last
 		s.sent = append(s.sent, op)
 		s.send(op)
 	}
+	s.waiting = dropFirst(s.waiting, n)
+}
+
+// dropFirst removes the first n operations of a queue. An empty queue keeps its memory.
+func dropFirst(queue []*operation, n int) []*operation {
+	clear(queue[:n])
+	if n == len(queue) {
+		return queue[:0]
+	}
+	return queue[n:]
 }
 
 // register asks for a registration, unless the space has done so. The caller holds the lock.
@@ -78,10 +110,24 @@ func (s *Space) submit(op *operation) {
 	s.startTicking()
 }
 
-// handleAnswer ends an operation.
-func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
+// handleAnswers ends the operations that an ANSWER stands for.
+func (s *Space) handleAnswers(a *frame.NativeAnswerInfo) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
+	for more := true; more; more = a.Next() {
+		s.handleAnswer(a)
+	}
+	s.sendWaiting()
+	s.unblockAsync()
+	s.mu.Unlock()
+	// A caller that woke earlier would only wait for the lock, with its next operation.
+	for _, op := range s.woken {
+		op.done <- struct{}{}
+	}
+	s.woken = dropFirst(s.woken, len(s.woken))
+}
+
+// handleAnswer ends an operation. The caller holds the lock.
+func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 	s.position = max(s.position, a.Position)
 	if a.Number == 0 {
 		if s.client == 0 && a.Version == s.id && s.id != 0 {
@@ -116,21 +162,34 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 	s.progress = s.tick
 	for len(s.sent) > 0 && s.sent[0].answered {
 		s.bytes -= s.sent[0].size()
-		s.sent[0] = nil
-		s.sent = s.sent[1:]
+		s.sent = dropFirst(s.sent, 1)
 		s.confirmed++
 	}
 	if op.answer.outcome == data.Done && (len(s.ephemerals) > 0 || op.recreates) {
 		s.noteEphemerals(op)
 	}
-	if op.answer.outcome == data.Conflict {
+	switch {
+	case op.answer.outcome == data.Done && op.number <= s.confirmed && !op.finished && s.incomplete(&op.call) == nil:
+		s.complete(op)
+	case op.answer.outcome == data.Conflict:
 		op.reads = true // the caller tries again, with the conflicting value
 		s.finishWhenVisible(&op.call, nil)
-	} else {
+	default:
 		s.finishWhenVisible(&op.call, op.wrap(op.failure()))
 	}
-	s.sendWaiting()
-	s.unblockAsync()
+}
+
+// complete ends an operation that has succeeded, and that no queue of the space has. So its memory can serve another
+// one. The caller is handleAnswer.
+func (s *Space) complete(op *operation) {
+	op.finished, op.reusable = true, !op.recreates // the space keeps the values of ephemeral entries
+	switch {
+	case op.batch != nil:
+		s.endAsync(op.batch, nil)
+		s.recycle(op)
+	case op.done != nil:
+		s.woken = append(s.woken, op)
+	}
 }
 
 // registerAgain begins with a new registration, because the daemons have dropped the old one. An operation that was

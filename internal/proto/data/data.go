@@ -18,6 +18,7 @@
 //	hints.go     finds keys without search   preload.go                loads entries before their updates
 //	locks.go     counts locks for metrics    rosters.go                the rule for the maps of locks
 //	ranges.go    deletes ranges of keys      leases.go, clock.go       entries with a time to live
+//	shared.go    several operations in a message
 package data
 
 import (

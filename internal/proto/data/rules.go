@@ -21,8 +21,16 @@ func AppendRules(b []byte, version uint64) []byte { return appendNumbers(b, verb
 // Rules returns the version of the rules that the state follows.
 func (s *State) Rules() uint64 { return s.rules }
 
-// NeedsRules returns the lowest version of the rules that knows all writes of an update.
+// NeedsRules returns the lowest version of the rules that knows all writes of an update. A shared update must be
+// well-formed.
 func NeedsRules(update []byte) uint64 {
+	if IsShared(update) {
+		rules := uint64(1)
+		for operation := range Split(nil, update) {
+			rules = max(rules, NeedsRules(operation))
+		}
+		return rules
+	}
 	u, err := parse(update)
 	if err != nil || u.verb != verbTransact {
 		return 1

@@ -36,6 +36,7 @@ import (
 //	remove  version 8 · key: length 2, bytes             delete, on the same condition
 //	drop    deletes a counter
 //	transact  several writes with conditions: see writes.go
+//	shared  several operations in one message: see shared.go
 //
 // A verb keeps its meaning forever: daemons of later releases apply old logs.
 type verb uint8
@@ -64,6 +65,7 @@ const (
 	verbSessionLease
 	verbSettle
 	verbTick
+	verbShared
 
 	verbInvalid verb = 255 // an operation whose arguments are malformed; never sent
 )
@@ -74,6 +76,11 @@ func (v verb) kind() Kind {
 		return Counter
 	}
 	return Map
+}
+
+// isOperation reports whether the verb has a client, a number and a space.
+func (v verb) isOperation() bool {
+	return v == verbCancel || v >= verbAdd && v <= verbRemove || v == verbDrop || v == verbTransact
 }
 
 // deletes reports whether the verb makes nothing.
@@ -297,6 +304,7 @@ type Info struct {
 	Client Registration // registration; zero: this asks for one
 	Number uint64       // of the operation, or the id of a registration; zero: the end of one
 	Space  []byte       // that the operation may change
+	Shared int          // operations in a shared update; zero: it is another update
 }
 
 // MaxUpdate bounds an update, in bytes. It has room for a transaction that checks and sets a key of the largest size.
@@ -321,6 +329,8 @@ func Inspect(b []byte) (i Info, err error) {
 			return i, errMalformed
 		}
 		return i, nil
+	case verbShared:
+		return inspectShared(b)
 	default: // the others are for daemons
 		return i, errMalformed
 	}

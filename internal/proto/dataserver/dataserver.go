@@ -15,6 +15,7 @@
 //	sessions_owners.go, sessions_length.go  lost daemons, and the length of leases
 //	ticks.go    moves the clock for entries with a time to live
 //	rangetree.go  finds the copies that have a key
+//	shared.go   one ANSWER for several operations
 //	invariants.go  what holds between inputs
 package dataserver
 
@@ -82,6 +83,8 @@ type connection struct {
 	id          []ConnID // one number, in the form that Frame wants
 	gone        bool
 	out         []byte // answers, which follow the changes that come with them
+	lastAnswer  lastAnswer
+	shares      bool // its client has sent a shared update, so it knows shared answers
 	reads       int
 	clients     []data.Registration // registrations whose answers it gets
 	registering []uint64
@@ -191,6 +194,7 @@ func (m *Machine) request(conn *connection, in *Input, fx *Effects) {
 		m.end(conn)
 	case InputClient:
 		conn.clients = route(m.clients, conn, conn.clients, in.Client)
+		conn.shares = in.Shares
 	case InputRegister:
 		conn.registering = route(m.registering, conn, conn.registering, in.ClientID)
 	case InputRead:
@@ -246,7 +250,7 @@ func route[K comparable](routes map[K]*connection, conn *connection, list []K, k
 
 // end forgets a connection.
 func (m *Machine) end(conn *connection) {
-	conn.gone, conn.out = true, nil
+	conn.gone, conn.out, conn.lastAnswer = true, nil, lastAnswer{}
 	delete(m.conns, conn.id[0])
 	m.all.remove(conn.id[0])
 	for _, c := range conn.clients {
@@ -299,18 +303,6 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 		m.answer(m.registering[a.Answer.Version], &a)
 		delete(m.registering, a.Answer.Version)
 	}
-}
-
-func (m *Machine) answer(conn *connection, a *data.Applied) {
-	if conn == nil {
-		return // its client is at another daemon
-	}
-	m.enqueue(conn, func(b []byte) []byte {
-		return frame.AppendNativeAnswer(b, stream, &frame.NativeAnswerInfo{
-			Client: uint64(a.Client), Number: a.Number, Position: m.state.At(), Version: a.Answer.Version,
-			Outcome: uint8(a.Answer.Outcome), Value: a.Answer.Value,
-		})
-	})
 }
 
 // setState continues with other data, or with a later state of the same data.
@@ -395,7 +387,7 @@ func (m *Machine) flush(fx *Effects) {
 			if cap(conn.out) <= joinBytes && len(m.buffers) < maxBuffers {
 				m.buffers = append(m.buffers, conn.out[:0])
 			}
-			conn.out = nil
+			conn.out, conn.lastAnswer = nil, lastAnswer{}
 		}
 	}
 	clear(m.pending)

@@ -22,7 +22,7 @@ const (
 	// InputConnOpened and InputConnClosed: a connection with the capability has begun or ended. Conn.
 	InputConnOpened
 	InputConnClosed
-	// InputClient: the connection sends updates of a registration. Conn, Client.
+	// InputClient: the connection sends updates of a registration. Conn, Client, Shares.
 	InputClient
 	// InputRegister: the connection asks for a registration. Conn, ClientID.
 	InputRegister
@@ -61,6 +61,7 @@ type Input struct {
 	Request  uint32 // number that the client gave its frame
 	Copy     uint32 // number that the client gave its copy
 	Client   data.Registration
+	Shares   bool          // the connection has sent a shared update
 	ClientID uint64        // random id by which a client finds its new registration
 	ReadID   uint64        // one of Effects.ReadIndexes
 	Position data.Position // a read must see all entries before it; zero: request a read index

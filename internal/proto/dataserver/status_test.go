@@ -48,8 +48,9 @@ func TestStartOver(t *testing.T) {
 		for _, f := range fx.Frames {
 			got = append(got, f.Bytes...)
 		}
-		want := frame.AppendNativeData(nil, &frame.NativeDataInfo{Epoch: 1001, Flags: frame.NativeDataCommits | frame.NativeDataOpenFlags})
-		want = frame.AppendNativeData(want, &frame.NativeDataInfo{Epoch: 1000, Flags: frame.NativeDataCommits | frame.NativeDataOpenFlags})
+		const flags = frame.NativeDataCommits | frame.NativeDataOpenFlags | frame.NativeDataShares
+		want := frame.AppendNativeData(nil, &frame.NativeDataInfo{Epoch: 1001, Flags: flags})
+		want = frame.AppendNativeData(want, &frame.NativeDataInfo{Epoch: 1000, Flags: flags})
 		if fx.Lost != x.lost || bytes.HasSuffix(got, want) != x.lost {
 			t.Errorf("%s: lost is %t, and the frames are %q", name, fx.Lost, got)
 		}

@@ -34,7 +34,7 @@ const (
 	// FeatureAdmin: the admin plane of the daemon answers other daemons.
 	FeatureAdmin
 	// FeatureDataChecks: replicas compare their logs before they join them, and do not count voters with a damaged
-	// disk. They know rules 2 of the replicated data.
+	// disk. They know rules 2 of the replicated data, and shared updates.
 	FeatureDataChecks
 	// FeatureBrief: the daemon reads Joins and probes that have only the row of their sender.
 	FeatureBrief

@@ -4,6 +4,7 @@ package frame
 
 import (
 	"encoding/binary"
+	"math"
 	"unicode/utf8"
 )
 
@@ -16,6 +17,10 @@ func AppendNativeUpdate(dst []byte, stream uint16, update []byte) []byte {
 	at := len(dst)
 	return endNative(append(beginNative(dst, NativeUpdate), update...), at, stream)
 }
+
+// EndNativeUpdate corrects the length of the UPDATE frame that begins at dst[at:], after its body has grown to the end
+// of dst. The body must fit into one frame.
+func EndNativeUpdate(dst []byte, at int) []byte { return endNative(dst, at, 0) }
 
 // AppendNativeRead writes the READ frame. READY with the same request answers it.
 //
@@ -146,6 +151,7 @@ const (
 	NativeDataCommits   NativeDataFlags = 1 // updates commit
 	NativeDataOnDisk    NativeDataFlags = 2 // committed updates are on disk
 	NativeDataOpenFlags NativeDataFlags = 4 // the daemon knows the flags of OPEN
+	NativeDataShares    NativeDataFlags = 8 // the daemon knows shared updates
 )
 
 // NativeDataInfo describes the daemon's data to a client.
@@ -168,7 +174,7 @@ func AppendNativeData(dst []byte, d *NativeDataInfo) []byte {
 // ParseNativeData reads the body of a DATA frame. It ignores flags of later versions.
 func ParseNativeData(body []byte) (d NativeDataInfo, fault NativeFault) {
 	r := reader{b: body}
-	d.Flags = NativeDataFlags(r.u8()) & (NativeDataCommits | NativeDataOnDisk | NativeDataOpenFlags)
+	d.Flags = NativeDataFlags(r.u8()) & (NativeDataCommits | NativeDataOnDisk | NativeDataOpenFlags | NativeDataShares)
 	r.zero(3)
 	d.Epoch = r.u64()
 	sentence := r.rest()
@@ -184,14 +190,17 @@ func ParseNativeData(body []byte) (d NativeDataInfo, fault NativeFault) {
 
 // NativeAnswerInfo is the result of an update. After ParseNativeAnswer, Value aliases its input.
 //
-//	client 8 · number 8 · position 8 · version 8 · outcome 1 · zero 3 · value, to the end
+//	client 8 · number 8 · position 8 · version 8 · outcome 1 · zero 1 · more 2 · value, to the end
 type NativeAnswerInfo struct {
 	Client   uint64 // registration
 	Number   uint64 // of the operation; zero: Client is the new registration for the id in Version
 	Position uint64 // after the update: a copy at this position includes it
 	Version  uint64 // of the key or counter after the operation; zero: it does not exist
 	Outcome  uint8  // a data.Outcome
-	Value    []byte
+	// More operations have the same outcome and no value. Number, Position and Version grow by 1 from each to the next.
+	// Only a session that has sent a shared update gets such answers.
+	More  uint16
+	Value []byte
 }
 
 // AppendNativeAnswer writes the ANSWER frame. If one frame cannot hold it, it is sent in pieces with the number stream.
@@ -199,15 +208,42 @@ func AppendNativeAnswer(dst []byte, stream uint16, a *NativeAnswerInfo) []byte {
 	at, le := len(dst), binary.LittleEndian
 	dst = le.AppendUint64(le.AppendUint64(beginNative(dst, NativeAnswer), a.Client), a.Number)
 	dst = le.AppendUint64(le.AppendUint64(dst, a.Position), a.Version)
-	return endNative(append(append(dst, a.Outcome, 0, 0, 0), a.Value...), at, stream)
+	return endNative(append(le.AppendUint16(append(dst, a.Outcome, 0), a.More), a.Value...), at, stream)
+}
+
+// nativeAnswerHead is the size of an ANSWER without its value.
+const nativeAnswerHead = 36
+
+// JoinNativeAnswer lets the ANSWER frame last also stand for the answer a, if it can. last may be empty.
+func JoinNativeAnswer(last []byte, a *NativeAnswerInfo) (joined bool) {
+	if len(last) != NativeHeaderSize+nativeAnswerHead || len(a.Value) > 0 {
+		return false
+	}
+	le, b := binary.LittleEndian, last[NativeHeaderSize:]
+	number, n := le.Uint64(b[8:]), uint64(le.Uint16(b[34:]))+1
+	if le.Uint64(b) != a.Client || number == 0 || number+n != a.Number || le.Uint64(b[16:])+n != a.Position ||
+		le.Uint64(b[24:])+n != a.Version || b[32] != a.Outcome || n > math.MaxUint16 {
+		return false
+	}
+	le.PutUint16(b[34:], uint16(n))
+	return true
+}
+
+// Next changes a into the answer to the next operation, and reports whether the frame has one.
+func (a *NativeAnswerInfo) Next() bool {
+	if a.More == 0 {
+		return false
+	}
+	a.Number, a.Position, a.Version, a.More = a.Number+1, a.Position+1, a.Version+1, a.More-1
+	return true
 }
 
 // ParseNativeAnswer reads the body of an ANSWER frame.
 func ParseNativeAnswer(body []byte) (a NativeAnswerInfo, fault NativeFault) {
 	r := reader{b: body}
 	a = NativeAnswerInfo{Client: r.u64(), Number: r.u64(), Position: r.u64(), Version: r.u64(), Outcome: r.u8()}
-	r.zero(3)
-	a.Value = r.rest()
+	r.zero(1)
+	a.More, a.Value = r.u16(), r.rest()
 	return a, r.end()
 }
 

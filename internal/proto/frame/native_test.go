@@ -52,7 +52,7 @@ func nativeCases() []nativeCase {
 	ranged := open
 	ranged.From, ranged.End, ranged.Marks = []byte("a/"), []byte("a0"), true
 	state := NativeDataInfo{NativeDataOnDisk, 1 << 50, "no majority"}
-	answer := NativeAnswerInfo{1<<50 + 7, 3, 80, 80, 1, []byte("v")}
+	answer := NativeAnswerInfo{1<<50 + 7, 3, 80, 80, 1, 0, []byte("v")}
 	part := NativeCopyPart{4, NativeCopyLast, 2, 1 << 50, 79, NativeEntries(nil).Append(12, "eu", []byte("100")).Append(13, "us", nil)}
 	changed := NativeChanged{80, false, []byte("eu"), []byte("200"), false}
 	ephemeral := NativeChanged{80, false, []byte("eu"), []byte("200"), true}

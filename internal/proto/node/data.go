@@ -32,6 +32,7 @@ import (
 //	data_apply.go     dataserver (steps 5 and 7)        data_memory.go    data that is too large for the daemon
 //	data_status.go    whether updates commit            data_fault.go     a daemon whose data has failed
 //	data_operator.go  commands of operators             data_committimes.go  the time from step 2 to the commit
+//	data_shared.go    several updates in one message
 
 const (
 	unappliedBytes   = 1 << 20  // limit of the entries that package dataserver has received and not applied

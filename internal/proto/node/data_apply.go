@@ -157,7 +157,7 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 		m.data.snapshotPending = false
 	}
 	for _, u := range out.Updates {
-		m.submitUpdate(now, replicaLane, u)
+		m.submitUpdate(now, replicaLane, u, 1)
 	}
 	for _, id := range out.Suspects {
 		fx.Suspects = append(fx.Suspects, uint64(id))

@@ -31,8 +31,10 @@ func (m *Machine) handleReplica(now time.Duration, msg *order.Message) bool {
 		m.stats.GroupDrops++
 	}
 	m.data.seen = m.data.seen || m.replica.SeesData()
-	if m.replica.Delivered() > length && from == m.cfg.Me.Name {
-		m.data.timer.order(m.replica.Delivered())
+	if from == m.cfg.Me.Name {
+		for ; length < m.replica.Delivered(); length++ {
+			m.data.timer.order(length + 1)
+		}
 	}
 	m.data.changed = true
 	return true

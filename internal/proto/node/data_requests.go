@@ -89,6 +89,10 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 		c.session.Close(now, session.ReasonMalformed, &m.sfx)
 		return
 	}
+	if u.Shared > 0 && !m.staysWhole(c, u.Space, update) {
+		m.splitUpdate(now, c, update, fx)
+		return
+	}
 	if !c.session.MaySome(access.Change) {
 		// Updates without a space are in the log, too: a client that may change nothing must not make it longer.
 		request := uint32(u.Number)
@@ -104,11 +108,11 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 	switch {
 	case u.Client == 0:
 		m.queueInput(c, dataserver.Input{Kind: dataserver.InputRegister, ClientID: u.Number})
-	case u.Client != c.client:
-		c.client = u.Client
-		m.queueInput(c, dataserver.Input{Kind: dataserver.InputClient, Client: u.Client})
+	case u.Client != c.client || u.Shared > 0 && !c.shares:
+		c.client, c.shares = u.Client, c.shares || u.Shared > 0
+		m.queueInput(c, dataserver.Input{Kind: dataserver.InputClient, Client: u.Client, Shares: c.shares})
 	}
-	m.submitUpdate(now, c.id, update)
+	m.submitUpdate(now, c.id, update, max(u.Shared, 1))
 }
 
 // authorize checks a request about a space against the access rules, and rejects it if they forbid it.
@@ -120,7 +124,8 @@ func (m *Machine) authorize(now time.Duration, c *conn, at access.Point, space [
 	return ok
 }
 
-func (m *Machine) submitUpdate(now time.Duration, lane uint64, update []byte) {
+// submitUpdate submits an update that makes a number of entries.
+func (m *Machine) submitUpdate(now time.Duration, lane uint64, update []byte, entries int) {
 	if m.replica.State() != replica.StateStarted || m.data.full || m.data.fault != dataserver.NoFault {
 		return
 	}
@@ -136,7 +141,9 @@ func (m *Machine) submitUpdate(now time.Duration, lane uint64, update []byte) {
 		m.orderUpdate(lane, data.AppendRules(nil, data.Rules)) // in the same lane, so that it comes first
 	}
 	m.orderUpdate(lane, update)
-	m.data.timer.submit(now)
+	for range entries {
+		m.data.timer.submit(now)
+	}
 }
 
 // orderUpdate gives an update to the order.

@@ -44,11 +44,14 @@ func (c *cluster) dataEvents(k *nativeConn) (list []string) {
 		case frame.NativeData:
 			var d frame.NativeDataInfo
 			d, fault = frame.ParseNativeData(b.b)
-			text = fmt.Sprintf("data %d %t %s", d.Flags&^frame.NativeDataOpenFlags, d.Epoch == uint64(epoch), d.Sentence)
+			text = fmt.Sprintf("data %d %t %s", d.Flags&^(frame.NativeDataOpenFlags|frame.NativeDataShares), d.Epoch == uint64(epoch), d.Sentence)
 		case frame.NativeAnswer:
 			var a frame.NativeAnswerInfo
 			a, fault = frame.ParseNativeAnswer(b.b)
 			text = fmt.Sprintf("answer %d at %d: %v %d %x", a.Number, a.Position, data.Outcome(a.Outcome), a.Version, a.Value)
+			if a.More > 0 {
+				text += fmt.Sprintf("and %d more", a.More)
+			}
 		case frame.NativeReady:
 			var r frame.NativeReadyInfo
 			r, fault = frame.ParseNativeReady(b.b)

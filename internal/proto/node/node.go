@@ -267,6 +267,7 @@ type conn struct {
 	stalled bool
 	data    bool              // it has the capability
 	client  data.Registration // registration of its last update
+	shares  bool              // it has sent a shared update
 	closing bool              // the machine has closed it; the last bytes are being written
 	over    bool              // over its budget, and not caught up since
 	timer   time.Duration

@@ -58,6 +58,9 @@ func (m *Machine) HandleReceived(b []byte) bool {
 		m.append(b[1:])
 		m.early++
 	}
+	if kind(b[1]) == kindShared {
+		m.receiveShared(b[2:])
+	}
 	return true
 }
 

@@ -45,6 +45,8 @@ type user struct {
 	at    *station // nil: no session
 	id    uint64
 	inbox []byte
+
+	shares bool // the session has sent a shared update
 }
 
 type linear struct {
@@ -201,7 +203,13 @@ func (l *linear) found(d int, f ReadIndexResult) {
 }
 
 func (l *linear) submit(d int, update []byte) {
-	if l.w.daemons[d].replica.State() == StateStarted {
+	switch m := l.w.daemons[d].replica; {
+	case m.State() != StateStarted:
+	case data.IsShared(update) && !m.Shares():
+		for operation := range data.Split(nil, update) {
+			l.w.send(d, operation)
+		}
+	default:
 		l.w.send(d, update)
 	}
 }
@@ -232,7 +240,7 @@ func (l *linear) step(u *user, d int) {
 }
 
 func (l *linear) lose(u *user) {
-	u.at, u.id = nil, 0
+	u.at, u.id, u.shares = nil, 0, false
 	u.Lose()
 }
 
@@ -261,6 +269,8 @@ func (l *linear) frames(u *user) {
 				return
 			}
 			in.Kind, in.Client = dataserver.InputClient, i.Client
+			u.shares = u.shares || i.Shared > 0
+			in.Shares = u.shares
 			if i.Client == 0 {
 				in.Kind, in.ClientID = dataserver.InputRegister, i.Number
 			}

@@ -22,6 +22,7 @@ const Op = 65
 //
 //	+0 65 · +1 kind
 //	update  bytes
+//	shared  bytes                                        several updates; with FeatureDataChecks
 //	list    since 8 · voters · ring
 //	recover ring · epoch 8 · from · list                 new data begins: with the log of a replica, or empty
 //	state   ring · id 8 · daemons 8 · flags 1 (1: votes) · clock 8 · epoch 8 · last ring · length 8 · wait 4 ·
@@ -58,6 +59,7 @@ const (
 	kindTerm                     // an entry only: the first one of a term
 	kindCheckedState             // a state with the facts for comparing logs
 	kindNotice                   // the sender has given up updates, or an operator has acknowledged that: see notice.go
+	kindShared                   // several entries for the log, delivered Safe: see shared.go
 	kinds
 )
 
@@ -224,7 +226,7 @@ func parse(b []byte) (m message, err error) {
 		return m, errShort
 	}
 	m.kind = kind(b[1])
-	if m.kind == kindUpdate {
+	if m.kind == kindUpdate || m.kind == kindShared {
 		m.entry = b[1:]
 		return m, nil
 	}
@@ -265,7 +267,7 @@ func parse(b []byte) (m message, err error) {
 		m.entries, r.Rest = r.Rest, nil
 	case kindRecover:
 		m.epoch, m.to, m.list = data.Epoch(r.Uint64()), r.name(), r.list()
-	case kindUpdate, kindList, kindBegin, kindTerm, kinds:
+	case kindUpdate, kindShared, kindList, kindBegin, kindTerm, kinds:
 	}
 	if !r.Done() {
 		return m, errShort

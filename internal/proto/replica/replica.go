@@ -25,6 +25,7 @@
 //	readindex.go  reads of the newest state that ask other daemons
 //	direct.go   writes before the delivery, and holds outside the order
 //	diskerror.go  disks that cannot write
+//	shared.go     several updates in one message
 //	status.go, advice.go  facts for operators; why updates wait, and what to do
 package replica
 
@@ -131,7 +132,11 @@ func (m *Machine) DurableState() (durable *DurableState, version uint64, length 
 
 // AppendUpdate appends the payload of a message that carries an update. It must be sent as a Safe message.
 func AppendUpdate(b, update []byte) []byte {
-	return append(append(b, Op, byte(kindUpdate)), update...)
+	k := kindUpdate
+	if data.IsShared(update) {
+		k = kindShared
+	}
+	return append(append(b, Op, byte(k)), update...)
 }
 
 // HandleConfiguration begins a regular configuration. clock is the wall clock in microseconds. It distinguishes new
@@ -184,6 +189,10 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 		return err
 	}
 	m.now = now
+	if p.kind == kindShared {
+		m.takeShared(p.entry[1:], fx)
+		return nil
+	}
 	if p.kind == kindTick {
 		m.takeTick(from, &p)
 		return nil
@@ -217,7 +226,7 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 		m.takeNotice(from, p.open)
 	case kindReadIndex:
 		m.takeReadIndex(from, p.readID, fx)
-	case kindUpdate, kindList, kindBegin, kindTerm, kindTick, kinds:
+	case kindUpdate, kindShared, kindList, kindBegin, kindTerm, kindTick, kinds:
 	}
 	m.claimSeat(fx)
 	return nil

@@ -47,6 +47,8 @@ type Program struct {
 	Page  func() (data, position uint64, ok bool)
 	Paged int
 
+	Joined int // operations that have joined another one in a shared update
+
 	h  *History
 	r  *rand.Rand
 	me int
@@ -55,6 +57,7 @@ type Program struct {
 	asm             frame.NativeAssembly
 	connected       bool
 	usable, commits bool   // see DATA
+	shares          bool   // see DATA
 	epoch           uint64 // the newest epoch seen
 	position        uint64 // the newest position seen in that epoch
 	shown           uint64 // up to which the copies that are whole have all updates
@@ -152,7 +155,9 @@ func (p *Program) Frame(t frame.NativeType, body []byte) (err error) {
 	case frame.NativeAnswer:
 		var a frame.NativeAnswerInfo
 		a, fault = frame.ParseNativeAnswer(body)
-		err = p.answer(&a)
+		for more := true; more && err == nil; more = a.Next() {
+			err = p.answer(&a)
+		}
 		p.shown = p.position
 	case frame.NativeReady:
 		var r frame.NativeReadyInfo
@@ -203,6 +208,7 @@ func (p *Program) status(d *frame.NativeDataInfo) {
 			})
 		}
 	}
+	p.shares = d.Flags&frame.NativeDataShares != 0
 	p.usable, p.commits = usable, usable && d.Flags&frame.NativeDataCommits != 0
 	p.sendAll()
 }
@@ -281,7 +287,31 @@ func (p *Program) send(c *call) {
 		o.Object = ""
 		b = o.AppendTransact(nil, c.checks, c.writes)
 	}
-	p.Out = frame.AppendNativeUpdate(p.Out, 0, b)
+	if !p.shares || p.r.IntN(8) == 0 || !p.join(b) {
+		p.Out = frame.AppendNativeUpdate(p.Out, 0, b)
+	}
+}
+
+// join adds an operation to the last frame of Out, if that has the operation before it.
+func (p *Program) join(operation []byte) (joined bool) {
+	var last frame.NativeHeader
+	at := 0
+	for next := 0; next < len(p.Out); next += frame.NativeHeaderSize + last.Length {
+		at = next
+		last, _ = frame.ParseNativeHeader(p.Out[at:])
+	}
+	if last.Type != frame.NativeUpdate {
+		return false
+	}
+	if i, _ := data.Inspect(p.Out[at+frame.NativeHeaderSize:]); i.Client == 0 || i.Number == 0 {
+		return false // it is about a registration
+	}
+	p.Out, joined = data.Join(p.Out, at+frame.NativeHeaderSize, operation)
+	p.Out = frame.EndNativeUpdate(p.Out, at)
+	if joined {
+		p.Joined++
+	}
+	return joined
 }
 
 // answer ends an update.
@@ -509,8 +539,10 @@ func (p *Program) Act() {
 	case x < 18:
 		p.ReadOne()
 	default:
-		if len(p.sent)+len(p.waiting) < maxUpdates {
-			p.update()
+		for range 1 + p.r.IntN(2)*p.r.IntN(maxUpdates) { // several callers at once
+			if len(p.sent)+len(p.waiting) < maxUpdates {
+				p.update()
+			}
 		}
 	}
 }
