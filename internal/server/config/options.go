@@ -151,6 +151,9 @@ func Assemble(file *Config, v *Values, getenv func(string) (string, bool),
 	if file == nil && len(c.Daemons) == 0 || c.Origin("peer").Kind > FromFile {
 		if err := c.addSelf(hostName); err != nil {
 			problems = append(problems, Problem{File: "--name", Severity: Error, Text: err.Error(), Hint: "set --name"})
+		} else if len(c.Daemons) > MaxDaemons {
+			problems = append(problems, Problem{File: "--peer", Severity: Error, Hint: "remove a peer, or set --name",
+				Text: fmt.Sprintf("%d peers beside this daemon; a cluster has at most %d daemons", MaxDaemons, MaxDaemons)})
 		}
 	}
 	if c.Ranked && c.Local.Name != "" && c.Index(ShortName(c.Local.Name)) < 0 {
@@ -316,8 +319,8 @@ func checkPath(v string) error {
 }
 
 func (c *Config) setPeers(list []string) error {
-	if len(list) > MaxDaemons-1 {
-		return fmt.Errorf("%d peers; at most %d are allowed", len(list), MaxDaemons-1)
+	if len(list) > MaxDaemons { // the list may have this daemon
+		return fmt.Errorf("%d peers; a cluster has at most %d daemons", len(list), MaxDaemons)
 	}
 	var out []Daemon
 	var errs []string

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -174,6 +175,20 @@ func TestMajorityOfTwo(t *testing.T) {
 		}
 		if err != nil || n > 1 || (n == 1) != x.told {
 			t.Errorf("%q %s: %v, told %d times", x.file, x.args, err, n)
+		}
+	}
+}
+
+// One list of peers serves all daemons of the largest cluster.
+func TestMostPeers(t *testing.T) {
+	var peers []string
+	for i := range MaxDaemons {
+		peers = append(peers, fmt.Sprintf("d%d=10.0.0.%d", i, i+1))
+	}
+	for name, fits := range map[string]bool{"d7": true, "other": false} {
+		_, err := Assemble(nil, flags(t, "--name", name, "--peer", strings.Join(peers, ",")), env(nil), hostAlpha)
+		if fits != (err == nil) || !fits && !strings.Contains(err.Error(), "at most 128 daemons") {
+			t.Errorf("daemon %s: %v", name, err)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -266,6 +267,30 @@ func (c *cluster) holdLock(holder, rival *daemon) (check func()) {
 		}
 		if err := <-waiting; err != nil {
 			t.Errorf("the rival at %s: %v", rival.name, err)
+		}
+	}
+}
+
+// The doctor tests all paths of a large ring, and changes no membership. Piped output of status has each daemon.
+func TestLargeRingDoctor(t *testing.T) {
+	c := newLarge(t, largeSize(t), largeVoters)
+	c.startLarge()
+	begin := time.Now()
+	run := func(command string) string {
+		start := time.Now()
+		out, err := exec.CommandContext(t.Context(), setup.binary, command, "--admin", c.daemons[1].path(".admin")).Output()
+		if t.Logf("%s: %v", command, time.Since(start).Round(time.Millisecond)); err != nil {
+			t.Errorf("%s: %v\n%s", command, err, out)
+		}
+		return string(out)
+	}
+	for range number(t, "EVENSONG_E2E_RUNS", 1) {
+		run("doctor")
+	}
+	status := run("status")
+	for _, d := range c.daemons {
+		if n, _ := d.installed(begin); n > 0 || !strings.Contains(status, d.name) {
+			t.Fatalf("%s has installed %d rings; the status is:\n%s", d.name, n, status)
 		}
 	}
 }
