@@ -193,7 +193,7 @@ func (s *Server) ask(here http.Handler, outer *http.Request, p *peer, name, path
 	return readResult(h)
 }
 
-// askAll sends a request to all daemons, AtOnce at a time.
+// askAll sends a request to all daemons, a few at a time.
 func (s *Server) askAll(here http.Handler, outer *http.Request, p *peer, path string) ([]Answer, error) {
 	names := []string{""}
 	if s.cfg.Others != nil {

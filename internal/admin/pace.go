@@ -15,16 +15,20 @@ import (
 // answer at a time, and they compress long answers.
 
 const (
-	// AtOnce is the number of daemons that get a request at the same time.
+	// AtOnce is the number of daemons that get a request at the same time, in a cluster of up to 64.
 	AtOnce = 16
 	// compressFrom is the length from which an answer for another daemon is compressed, in bytes.
 	compressFrom = 6 << 10
 )
 
-// Each calls ask for the numbers of n daemons, AtOnce at a time, and waits for all calls.
+// atOnce returns the number of daemons that get a request at the same time. Beyond 64 daemons, the token needs more of
+// the processors, and each request causes more datagrams.
+func atOnce(n int) int { return max(1, min(AtOnce, AtOnce*64*64/max(1, n*n))) }
+
+// Each calls ask for the numbers of n daemons, a few at a time, and waits for all calls.
 func Each(n int, ask func(i int)) {
 	var all sync.WaitGroup
-	slots := make(chan struct{}, AtOnce)
+	slots := make(chan struct{}, atOnce(n))
 	for i := range n {
 		slots <- struct{}{}
 		all.Go(func() {
@@ -36,7 +40,7 @@ func Each(n int, ask func(i int)) {
 }
 
 // Turns returns how many times as long as one request Each can take for n daemons.
-func Turns(n int) int { return max(1, (n+AtOnce-1)/AtOnce) }
+func Turns(n int) int { return max(1, (n+atOnce(n)-1)/atOnce(n)) }
 
 // compress compresses a long answer if the request permits it. Requests of older releases do not.
 func (a *result) compress(r *http.Request) {

@@ -68,7 +68,7 @@ func TestAskAllPacesItself(t *testing.T) {
 			}
 			plain += len(a.Answer)
 		}
-		if c.most != AtOnce || c.bytes > plain/3 {
+		if c.most != 4 || c.bytes > plain/3 {
 			t.Errorf("%d requests at a time; %d bytes on the ring for %d bytes of answers", c.most, c.bytes, plain)
 		}
 		released := c.server.Answer(t.Context(), "old", []byte("GET /v1/status HTTP/1.1\r\nHost: evensong\r\n\r\n"))

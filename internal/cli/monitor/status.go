@@ -204,7 +204,7 @@ func (w *Watcher) beside(ctx context.Context, t Target, r *Report) {
 		}
 	}
 	brief := Watcher{reach: w.reach, last: w.last}
-	brief.reach.Timeout = besideTime * time.Duration(1+len(others)/(2*admin.AtOnce))
+	brief.reach.Timeout = besideTime * time.Duration(1+admin.Turns(len(others))/2)
 	self := *r
 	r.Cluster = append([]*Report{&self}, brief.Ask(ctx, others)...)
 	slices.SortFunc(r.Cluster, func(a, b *Report) int { return strings.Compare(a.Daemon, b.Daemon) })
