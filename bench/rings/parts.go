@@ -17,8 +17,8 @@ import (
 
 const (
 	idleTime = 2 * time.Second
-	// lones is how many lone messages or updates a run measures. Their median counts.
-	lones = 5
+	// loneSamples is how many lone messages or updates a run measures. Their median counts.
+	loneSamples = 5
 	// inFlight bounds the messages of all senders together, so that a large ring delivers the last ones soon.
 	inFlight = 800
 	// busyTime is how long the busy loops run before the kill.
@@ -86,7 +86,7 @@ func (r *ring) lone(ctx context.Context, act func(begin time.Time) (end time.Tim
 		return 0, err
 	}
 	var times []float64
-	for range lones {
+	for range loneSamples {
 		if err := run.Pause(ctx, 100*time.Millisecond+rand.N(100*time.Millisecond)); err != nil {
 			return 0, err
 		}

@@ -12,7 +12,7 @@ import (
 const (
 	leastQuota    = 2 * time.Millisecond // of processor time for each daemon in each quotaPeriod
 	quotaPeriod   = 100 * time.Millisecond
-	mostCrowded   = 4 // daemons that stall in each period, even if they idle
+	mostStalling  = 4 // daemons that stall in each period, even if they idle
 	boundOverload = 80
 	boundKeep     = 12 // for how long the simulator watches that the ring stays
 )
@@ -23,8 +23,8 @@ const (
 	slowedDown = "timers back to normal"
 )
 
-// provide gives the daemons their processors: a machine for all, or a core for each.
-func (w *World) provide(p *Profile) {
+// assignProcessors gives the daemons their processors: a machine for all, or a core for each.
+func (w *World) assignProcessors(p *Profile) {
 	shared := &processor{idle: p.cores}
 	socket := socketBytes
 	if w.chance(0.5) {
@@ -37,25 +37,25 @@ func (w *World) provide(p *Profile) {
 		}
 	}
 	if p.starved && w.chance(0.3) {
-		w.ration()
+		w.setLeastQuotas()
 	}
 }
 
 // setThrottle throttles a daemon. Its periods begin at a random moment.
-func (h *host) setThrottle(period, quota time.Duration, crowded bool) {
-	h.throttle = throttle{period: period, quota: quota, crowded: crowded, end: h.w.now + h.w.between(0, period)}
+func (h *host) setThrottle(period, quota time.Duration, stalls bool) {
+	h.throttle = throttle{period: period, quota: quota, stalls: stalls, end: h.w.now + h.w.between(0, period)}
 }
 
 // starve gives one daemon, some or all less processor time than any rule requires, for a while or until the faults end.
 func (w *World) starve(on *host) {
 	share := []float64{0, 0.3, 1}[w.rnd.IntN(3)]
-	period, crowded := w.between(quotaPeriod, 4*quotaPeriod), w.chance(0.5)
+	period, stalls := w.between(quotaPeriod, 4*quotaPeriod), w.chance(0.5)
 	quota, length := w.between(leastQuota/20, leastQuota), w.between(time.Second, 8*time.Second)
 	for _, h := range w.hosts {
 		if h != on && !w.chance(share) {
 			continue
 		}
-		h.setThrottle(period, quota, crowded)
+		h.setThrottle(period, quota, stalls)
 		w.after(length, func() {
 			if h.throttle.period == period && !w.over {
 				h.throttle = throttle{}
@@ -64,25 +64,25 @@ func (w *World) starve(on *host) {
 	}
 }
 
-// ration gives some daemons or all the least processor time that LIVE-12 requires, and the others a whole core.
-func (w *World) ration() {
-	all, crowded := w.chance(0.7), w.rnd.IntN(mostCrowded+1)
+// setLeastQuotas gives some daemons or all the least processor time that LIVE-12 requires, and the others a whole core.
+func (w *World) setLeastQuotas() {
+	all, stalls := w.chance(0.7), w.rnd.IntN(mostStalling+1)
 	for k, i := range w.rnd.Perm(len(w.hosts)) {
 		h := w.hosts[i]
-		if h.throttle = (throttle{}); all || k <= crowded {
-			h.setThrottle(quotaPeriod, leastQuota, k < crowded)
+		if h.throttle = (throttle{}); all || k <= stalls {
+			h.setThrottle(quotaPeriod, leastQuota, k < stalls)
 		}
 	}
 }
 
-// endure ends all faults but the lack of processor time, and checks LIVE-12.
-func (w *World) endure(p *Profile) {
+// checkOverload ends all faults but the lack of processor time, and checks LIVE-12.
+func (w *World) checkOverload(p *Profile) {
 	w.over, w.traps = true, nil
 	w.net.heal(w.now)
 	limit := w.now + boundOverload*w.ring.TokenTimeout
 	if p.starved {
 		// A ring from before these shares is not yet the lasting one: its daemons have had no reason to slow down.
-		w.ration()
+		w.setLeastQuotas()
 		for _, h := range w.hosts {
 			w.repair(h)
 		}
@@ -95,21 +95,21 @@ func (w *World) endure(p *Profile) {
 		w.complain("LIVE-12", "the daemons form their ring %v too late", w.now-limit)
 		return
 	}
-	if !w.keeps() {
+	if !w.checkRingStays() {
 		return
 	}
 	w.stats.Steps[overloaded]++
-	if w.chance(0.3) && !w.survives() {
+	if w.chance(0.3) && !w.checkCrash() {
 		return
 	}
 	for _, h := range w.hosts {
 		h.throttle = throttle{}
 	}
-	w.normalizes()
+	w.checkTimersReturn()
 }
 
-// keeps requires that no daemon installs another configuration.
-func (w *World) keeps() bool {
+// checkRingStays requires that no daemon installs another configuration.
+func (w *World) checkRingStays() bool {
 	installs := w.stats.Installs
 	if w.runUntil(w.now + boundKeep*w.ring.TokenTimeout); w.stats.Installs != installs {
 		w.complain("LIVE-12", "the daemons do not keep their ring although they have enough processor time")
@@ -117,8 +117,8 @@ func (w *World) keeps() bool {
 	return w.failure == nil && len(w.live) == 0
 }
 
-// survives lets a daemon crash or hang. The others must form one ring, and leave no other daemon out on the way.
-func (w *World) survives() bool {
+// checkCrash lets a daemon crash or hang. The others must form one ring, and leave no other daemon out on the way.
+func (w *World) checkCrash() bool {
 	victim := w.hosts[w.rnd.IntN(2)*w.rnd.IntN(len(w.hosts))] // often the representative
 	if w.chance(0.5) {
 		victim.crash()
@@ -137,8 +137,8 @@ func (w *World) survives() bool {
 	return ok && w.converge("LIVE-12", make([]int, len(w.hosts)))
 }
 
-// normalizes requires that all daemons return to the timers of their files.
-func (w *World) normalizes() {
+// checkTimersReturn requires that all daemons return to the timers of their files.
+func (w *World) checkTimersReturn() {
 	slow := func() string {
 		for _, h := range w.hosts {
 			if n, ok := h.node.(present); ok {

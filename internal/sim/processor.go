@@ -48,7 +48,7 @@ type process struct {
 // throttle limits a daemon to a quota of processor time in each period, like a container. The zero value does not.
 type throttle struct {
 	period, quota time.Duration
-	crowded       bool          // busy programs share the container: it stalls after the quota, even if the daemon idles
+	stalls        bool          // busy programs share the container: it stalls after the quota, even if the daemon idles
 	end           time.Duration // of the present period
 	used          time.Duration // of the quota; an excess counts against the next periods
 }
@@ -62,7 +62,7 @@ func (t *throttle) next(now time.Duration) time.Duration {
 		periods := (now-t.end)/t.period + 1
 		t.end, t.used = t.end+periods*t.period, max(t.used-periods*t.quota, 0)
 	}
-	if t.used >= t.quota || t.crowded && now >= t.end-t.period+t.quota {
+	if t.used >= t.quota || t.stalls && now >= t.end-t.period+t.quota {
 		return t.end
 	}
 	return now

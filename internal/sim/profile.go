@@ -165,7 +165,7 @@ func (w *World) build(p *Profile) time.Duration {
 	}
 	w.startDaemons(p, n, allStable, accelerated)
 	if p.charges() {
-		w.provide(p)
+		w.assignProcessors(p)
 	}
 	w.mixed, w.rarelyOld = w.releases.IntN(2) == 0, p.cores > 0
 	w.net.rejects, w.net.silent = w.refusals.IntN(4) == 0, w.refusals.IntN(5)

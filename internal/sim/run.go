@@ -73,7 +73,7 @@ func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 	w.runUntil(end)
 	w.guard(w.dismiss)
 	if w.failure == nil && p.charges() {
-		w.guard(func() { w.endure(&p) })
+		w.guard(func() { w.checkOverload(&p) })
 	}
 	if w.failure == nil && w.chance(p.asym) {
 		w.guard(w.asymmetric)

@@ -60,7 +60,7 @@ func TestRun(t *testing.T) {
 }
 
 // With many targets, a run sends few pings, and still measures each path.
-func TestCrowd(t *testing.T) {
+func TestManyTargets(t *testing.T) {
 	for n, most := range map[int]int{15: 330, 63: 550, 127: 850} {
 		r, total := NewRun("c", 42, 0, true, make([]Target, n)), 0
 		for step := range Steps {

@@ -30,11 +30,11 @@ const (
 	// sizeEvery is how many steps are between two tests of a size. An answer in that time saves the shorter tests.
 	sizeEvery = (Steps - Greetings) / (2 * tries * len(sizes))
 
-	// crowd is the number of targets from which each gets fewer pings, so that pings do not delay the token. A step
-	// then has fewer than crowdPings pings that count.
-	crowd      = 6
-	crowdPings = 3
-	// leastGreetings is the number of greetings for a silent target in a crowd.
+	// manyTargets is the number of targets from which each gets fewer pings, so that pings do not delay the token. A
+	// step then has fewer than maxStepPings pings that count.
+	manyTargets  = 6
+	maxStepPings = 3
+	// leastGreetings is the number of greetings for a silent target among many.
 	leastGreetings = 4
 	// groupEvery is how many steps are between two pings to the group address.
 	groupEvery = 12
@@ -166,8 +166,8 @@ func (r *Run) Step(step int, now time.Duration) (out []packet.Send) {
 		out = append(out, r.groupStep(step))
 	}
 	every := 1
-	if n := len(r.targets); n >= crowd {
-		every += n / crowdPings
+	if n := len(r.targets); n >= manyTargets {
+		every += n / maxStepPings
 	}
 	for i := range r.targets {
 		p, s := &r.paths[i], sent{at: now}

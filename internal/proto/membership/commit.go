@@ -22,7 +22,7 @@ type attempt struct {
 	mine    packet.CommitEntry
 	second  bool // token is the one of the second rotation
 	sent    bool // token was forwarded, and is repeated until something shows that it arrived
-	copies  int  // repetitions of it
+	copies  int  // ticks since the token was forwarded
 	heardOf bool // the token arrived here in the rotation to come next, or the ring's own token did
 	through bool // the ring's own token was seen
 }

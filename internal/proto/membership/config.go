@@ -19,7 +19,7 @@ type Config struct {
 	Peers         []netip.AddrPort // configured addresses of daemons; my own may be among them
 	Accelerated   bool             // the ring variant if I am representative
 	TokenTimeout  time.Duration    // zero means 250ms; at least 12ms. All other timers derive from it.
-	FixedTimers   bool             // an operator has set timers, so the rules of overload.go do not stretch them
+	FixedTimers   bool             // an operator has set timers; timers.go says which factors still apply
 	StoredRingSeq uint64           // highest ring sequence known to stable storage
 	Stable        bool             // write ring sequences to stable storage (Stores, HandleStored); else assume it
 	StoreAhead    int              // ring numbers stored ahead of need; zero means 64, negative none
@@ -27,10 +27,10 @@ type Config struct {
 	Daemons       []string         // names of daemons expected to run, to note missing ones; nil: none is expected
 	Features      evs.Features     // what this daemon offers; fixed at New
 	Placed        bool             // this daemon is at the address that its configuration gives it; fixed at New
-	Facts         []byte           // sent to the others in each Join; at most packet.MaxFacts bytes
+	Facts         []byte           // sent in probes and whole Joins; at most packet.MaxFacts bytes
 	Voters        []string         // names of voters; a primary configuration has a majority (primary.go); nil: none is
 
-	// Timers. Zero means derived from the token timeout T, as given. Those marked * stretch with more than 16 daemons.
+	// Timers. Zero means derived from the token timeout T, as given. Those marked * grow with the cluster (timers.go).
 	JoinInterval     time.Duration // T/12 *: between Joins while gathering, and between copies of a Commit token
 	ConsensusTimeout time.Duration // 2T/5 *: how long to wait for expected daemons; at least four Join intervals
 	StartHold        time.Duration // T *: how long a daemon that starts waits for the configured peers

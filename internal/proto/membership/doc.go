@@ -68,7 +68,7 @@
 // # Timers
 //
 // All derive from the token timeout T, 250 ms unless configured: Joins every T/12, consensus after 2T/5, a probe every
-// 4T/5. With more than 16 daemons these stretch in proportion, so that the traffic of one daemon stays bounded. The
+// 4T/5. With more than 16 daemons these grow, so that the traffic stays bounded. The
 // Commit timeout is 2T/5 and T/25 per member. Silence means deafness after six probe intervals; if the peer is known to
 // gather, after one and a half consensus timeouts. timers.go has the factors for size and overload.
 //
@@ -78,9 +78,10 @@
 // # Failures that repeat
 //
 // After two failed attempts with the same members, the link from a ring predecessor has failed. So each member that saw
-// no progress treats its predecessor as not heard for a while. After six failures all members do so, so that the next
-// attempt differs in any case (recovery.md, step 7). Some daemons keep sending, but a ring could not keep them. The
-// next merge with them waits for a back-off, which doubles each time except the first. Silence in between ends the
-// back-off, because the circumstances have changed. The back-off delays the daemon that starts a merge, not an invited
-// one. A ring without a majority excuses one more failure. loss.go keeps daemons on lossy links out.
+// no progress treats its predecessor as not heard for a while. In a large cluster, only the last holder of the Commit
+// token gives up its link (failures.go). After six failures all members do so, so that the next attempt differs in any
+// case (recovery.md, step 7). Some daemons keep sending, but a ring could not keep them. The next merge with them waits
+// for a back-off, which doubles each time except the first. Silence in between ends the back-off, because the
+// circumstances have changed. The back-off delays the daemon that starts a merge, not an invited one. A ring without a
+// majority excuses one more failure. loss.go keeps daemons on lossy links out.
 package membership

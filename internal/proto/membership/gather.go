@@ -17,7 +17,7 @@ func (m *Machine) enterGather(now time.Duration, why Reason, who evs.ProcID, ext
 	expected := m.confSet
 	if a := m.attempt; a != nil {
 		expected = a.set // do not wait again for daemons lost before the attempt
-		m.countFailure(now, a.set, a.heardOf, fx)
+		m.countFailure(now, a.set, m.failedLink(a), fx)
 	}
 	if m.state == StateOperational {
 		m.cause, m.causedBy = why, who
@@ -61,42 +61,6 @@ func (m *Machine) extendHold(now time.Duration) {
 	if m.hold && m.state == StateGather && len(m.cfg.Peers) > largeAt && heard > m.holdPeers {
 		m.holdPeers, m.waitFrom = heard, now
 	}
-}
-
-// countFailure counts failed attempts with one membership. progress says that the attempt reached this daemon, so the
-// link to it is not to blame (recovery.md, step 7: the next attempt must differ).
-func (m *Machine) countFailure(now time.Duration, c set, progress bool, fx *Effects) {
-	overloaded := m.isOverloaded(now, c)
-	if (m.isLarge() || overloaded) && m.slowDown(now) {
-		return // the daemons may only need more time
-	}
-	if c != m.lastFailed {
-		m.lastFailed, m.failedTimes = c, 0
-	}
-	m.failedTimes++
-	if c.len() < 2 || m.failedTimes < vetoAfter {
-		return
-	}
-	if (progress || m.lowest(c) == 0 || overloaded) && m.failedTimes < changeAfter {
-		return
-	}
-	pred := m.predecessor(c)
-	m.raiseBackoff(now, pred)
-	// Turbulence looks like a bad link too, so this veto stays short. The back-off limits the merges that follow.
-	pred.vetoUntil = min(pred.backoffUntil, now+2*m.cfg.BackoffMin)
-	fx.Notes = append(fx.Notes, Note{Kind: NoteSuspect, Reason: ReasonCommitTimeout, Peer: pred.id})
-}
-
-// predecessor is the row before me in c's ring order; c has at least one other.
-func (m *Machine) predecessor(c set) *row {
-	var members []int
-	for _, s := range m.order {
-		if c.has(s) {
-			members = append(members, s)
-		}
-	}
-	i := slices.Index(members, 0)
-	return m.rows[members[(i+len(members)-1)%len(members)]]
 }
 
 // invited is the proposal that r has sent, if I am in it.
@@ -267,7 +231,11 @@ func (m *Machine) tickGather(now time.Duration, fx *Effects) {
 	if m.agreedAt != never && m.lowest(m.proposal) != 0 && now-m.agreedAt > m.commitTimeout(m.proposal.len()) {
 		// All agreed, and the Commit token did not reach me.
 		m.agreedAt = now
-		m.countFailure(now, m.proposal, false, fx)
+		var suspect *row
+		if !m.isLarge() { // otherwise the last holder of the token reports the link
+			suspect = m.neighbor(m.proposal, -1)
+		}
+		m.countFailure(now, m.proposal, suspect, fx)
 	}
 	m.propose(now, fx)
 	switch {

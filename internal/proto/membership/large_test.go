@@ -85,3 +85,20 @@ func TestLargeClusterLosesCommit(t *testing.T) {
 		t.Errorf("large-commit: %d attempts, with %d lost tokens", attempts, len(lostAt))
 	}
 }
+
+// One link passes only Joins and probes. The ring forms without one of its ends (LIVE-7).
+func TestLargeClusterLinkWithoutTokens(t *testing.T) {
+	for _, x := range []struct{ n, from, to int }{{24, 12, 13}, {24, 23, 0}} {
+		// This back-off is below a round of Joins, as the default is among 128 daemons.
+		c := startedCluster(t, x.n, func(_ int, cfg *Config) { cfg.BackoffMin = 5 * time.Millisecond })
+		c.Drop = func(from, to int, s *packet.Send) bool {
+			return from == x.from && to == x.to && s.Kind != packet.KindJoin && s.Kind != packet.KindProbe
+		}
+		begin := c.Now
+		c.kill(5)
+		c.within(30*time.Second, "LIVE-7", func() bool { return c.installsSince(0, begin) > 0 })
+		if members := c.nodes[0].m.confSet.len(); members != x.n-2 {
+			t.Errorf("LIVE-7: the ring has %d of %d members", members, x.n)
+		}
+	}
+}

@@ -160,7 +160,7 @@ func (m *Machine) forgiveLoss(now time.Duration) {
 	if !vetoes || m.seesMajority(now) {
 		m.helpedAt = now
 	}
-	if now-m.helpedAt < lossPatience*m.cfg.TokenTimeout {
+	if now-m.helpedAt < lossPatience*m.cfg.TokenTimeout+m.leastVeto() {
 		return
 	}
 	for _, s := range m.order {

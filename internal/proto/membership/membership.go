@@ -273,7 +273,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 
 func (m *Machine) raiseBackoff(now time.Duration, r *row) {
 	d := m.cfg.BackoffMin << min(r.backoffStep, maxBackoffSteps)
-	r.backoffUntil = now + m.jitter(min(d, m.cfg.BackoffMax))
+	r.backoffUntil = now + m.jitter(max(min(d, m.cfg.BackoffMax), m.leastVeto()))
 	r.backoffStep++
 }
 

@@ -253,7 +253,9 @@ func (m *Machine) freeSlot(now time.Duration) int {
 
 func (m *Machine) forget(slot int) {
 	delete(m.byInc, m.rows[slot].id.Inc)
-	delete(m.byNamed, m.rows[slot].id.Inc&packet.NamedMask)
+	if named := m.rows[slot].id.Inc & packet.NamedMask; m.byNamed[named] == slot {
+		delete(m.byNamed, named)
+	}
 	m.order = slices.DeleteFunc(m.order, func(s int) bool { return s == slot })
 	m.rows[slot] = nil
 	for _, s := range m.order {

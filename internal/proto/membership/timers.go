@@ -89,6 +89,14 @@ func (m *Machine) gatherWindow() time.Duration {
 	return m.stretchWait(m.scaled(m.sized(m.cfg.ConsensusTimeout)))
 }
 
+// leastVeto is how long a veto lasts at least, so that a large cluster can agree on a ring that respects it.
+func (m *Machine) leastVeto() time.Duration {
+	if !m.isLarge() {
+		return 0
+	}
+	return m.gatherWindow()
+}
+
 // commitTimeout is the time for both rotations of the Commit token. The Joins of a large cluster delay it.
 func (m *Machine) commitTimeout(members int) time.Duration {
 	base := m.cfg.CommitTimeout

@@ -42,6 +42,7 @@ type mtu struct {
 	group     bool          // probes go to the group address
 	endedAt   time.Duration // end of the last search
 	doubt     bool          // a packet of this member was retransmitted after the search began
+	urgent    bool          // and it was retransmitted more than once
 	full      []byte        // a probe of the full length
 }
 
@@ -54,9 +55,9 @@ const (
 	firstTry   = 64  // token timeout divided by this: from the first probe to the second
 	limitRetry = 240 // token timeouts until the full length is tried again: a minute
 
-	// largeAt is the number of members beyond which a ring saves probes. Its members send their first ones in turn,
+	// Rings of more than staggerAbove members probe less often. Their members send their first probes in turn,
 	// within the second and third token timeout. All at once would delay the new configuration.
-	largeAt = 32
+	staggerAbove = 32
 
 	// probeMark distinguishes acknowledgments of these probes from answers about larger packets. Below it, a question's
 	// number has the number of the search and the length, 16 bits.
@@ -77,7 +78,7 @@ func (m *Machine) startMTU(now time.Duration) {
 		return
 	}
 	m.search(now, false)
-	if m.n > largeAt {
+	if m.n > staggerAbove {
 		p.probeAt += m.cfg.TokenTimeout * time.Duration(m.n+2*m.me) / time.Duration(m.n)
 	}
 }
@@ -94,7 +95,7 @@ func (m *Machine) shortPacket() int {
 func (m *Machine) search(now time.Duration, further bool) {
 	p := &m.mtu
 	clear(p.best)
-	p.searching, p.doubt, p.group = true, false, m.group.open
+	p.searching, p.doubt, p.urgent, p.group = true, false, false, m.group.open
 	p.round = (p.round + 1) & searchMask
 	p.above, p.lengths, p.tries, p.probeAt, p.further = m.cfg.PacketBytes+1, p.lengths[:0], 0, now, further
 	if p.limit > 0 {
@@ -108,8 +109,11 @@ func (m *Machine) visitMTU(now time.Duration, fx *Effects) {
 	case m.n < 2:
 		return
 	case p.group != m.group.open: // another path
+		turn := p.probeAt
 		p.bytes = m.shortPacket()
-		m.search(now, false)
+		if m.search(now, false); m.n > staggerAbove {
+			p.probeAt = max(now, turn)
+		}
 	case p.searching:
 	case p.limit > 0 && now-p.limitAt >= limitRetry*m.cfg.TokenTimeout:
 		p.limitAt = now
@@ -153,9 +157,9 @@ func (m *Machine) visitMTU(now time.Duration, fx *Effects) {
 }
 
 // searchRest is the time from a search to the next one that a retransmission begins. In a large ring, a little loss
-// causes a retransmission of most packets, and parts repair them if the path has become shorter.
+// causes a first retransmission of most packets, so only a further one is urgent.
 func (m *Machine) searchRest() time.Duration {
-	if m.n > largeAt && m.cfg.Parts {
+	if m.n > staggerAbove && m.cfg.Parts && !m.mtu.urgent {
 		return m.cfg.TokenTimeout * time.Duration(m.n) / 4
 	}
 	return m.cfg.TokenTimeout / 2
@@ -255,8 +259,8 @@ func (m *Machine) TooLong(member, bytes int) bool {
 // first retransmission must go in parts, too. During a search, the packet may have been lost for its length. Then all
 // members would retransmit it without success, one after the other.
 func (m *Machine) PartBytes(times uint8) (bytes int, certain bool) {
-	// A large ring has a search under way at most times, so its members try the whole packet first.
-	if searching := m.mtu.searching && m.n <= largeAt; times > 2 || searching {
+	// In a large ring, a search rarely means a shorter path, so members retransmit the whole packet first.
+	if searching := m.mtu.searching && m.n <= staggerAbove; times > 2 || searching {
 		return MinPacket, searching
 	}
 	return min(m.mtu.bytes, m.shortPacket()), false

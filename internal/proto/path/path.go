@@ -76,6 +76,7 @@ func (m *Machine) SetTokenTimeout(t time.Duration) { m.cfg.TokenTimeout = t }
 // again says that an earlier retransmission did not arrive.
 func (m *Machine) Retransmitted(bytes int, again bool) {
 	m.group.doubt, m.mtu.doubt, m.larger.doubt = true, true, true
+	m.mtu.urgent = m.mtu.urgent || again
 	m.larger.failed = m.larger.failed || again && bytes > m.cfg.PacketBytes && !m.cfg.LargerCut
 }
 

@@ -253,12 +253,12 @@ const (
 	hurryAllTo = 16 // members; in a larger ring, only the last sender gets hurries
 )
 
-// sendHurry asks the last sender for the token. If that did not help, it asks all members.
+// sendHurry asks the last sender for the token. If that did not help, a member of a small ring asks all members.
 func (m *Machine) sendHurry(now time.Duration, fx *Effects) {
 	to, again := m.addrs[m.newest.sender:][:1], m.newest.sender == m.rest.asked
 	m.rest.asked = m.newest.sender
 	switch m.rest.hurries++; {
-	case m.rest.hurries > maxHurries:
+	case m.rest.hurries > maxHurries && (again || m.n > hurryAllTo):
 		m.rest.hurryAt = now + m.cfg.TokenTimeout
 		return
 	case again && m.n <= hurryAllTo:

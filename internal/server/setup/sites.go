@@ -12,7 +12,7 @@ import (
 )
 
 // siteOrder returns a notice if the token of a wide-area ring enters a network more than once in a rotation. Only the
-// operator can mend that, because daemons of all releases must compute the same ring order.
+// operator can change that, because daemons of all releases must compute the same ring order.
 func siteOrder(c *config.Config) []config.Problem {
 	if !c.WideTimers() {
 		return nil

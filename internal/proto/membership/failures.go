@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"slices"
+	"time"
+
+	"evensong/internal/proto/packet"
+)
+
+// countFailure counts failed attempts with one membership, and gives up a link when they repeat (recovery.md, step 7:
+// the next attempt must differ). suspect is the neighbor whose link has probably failed; nil: both links have worked.
+func (m *Machine) countFailure(now time.Duration, c set, suspect *row, fx *Effects) {
+	overloaded := m.isOverloaded(now, c)
+	if (m.isLarge() || overloaded) && m.slowDown(now) {
+		return // the daemons may only need more time
+	}
+	if c != m.lastFailed {
+		m.lastFailed, m.failedTimes = c, 0
+	}
+	m.failedTimes++
+	if c.len() < 2 || m.failedTimes < vetoAfter || (suspect == nil || overloaded) && m.failedTimes < changeAfter {
+		return
+	}
+	if suspect == nil {
+		suspect = m.neighbor(c, -1)
+	}
+	m.raiseBackoff(now, suspect)
+	// Turbulence looks like a bad link too, so this veto stays short. The back-off limits the merges that follow.
+	suspect.vetoUntil = min(suspect.backoffUntil, now+max(2*m.cfg.BackoffMin, m.leastVeto()))
+	fx.Notes = append(fx.Notes, Note{Kind: NoteSuspect, Reason: ReasonCommitTimeout, Peer: suspect.id})
+}
+
+// failedLink returns the neighbor whose link has probably made an attempt fail, or nil.
+func (m *Machine) failedLink(a *attempt) *row {
+	before, next := m.neighbor(a.set, -1), m.neighbor(a.set, 1)
+	if !m.isLarge() || a.second {
+		if a.heardOf || a.me == 0 {
+			return nil
+		}
+		return before
+	}
+	// All members before the failed link miss the second rotation. If each of them gave up a link, a large ring would
+	// lose a quarter of its members. The rows show where the first rotation has stopped.
+	switch {
+	case next.state == packet.StateGather && next.ringSeq < a.ring.Seq && next.rowAt > m.waitFrom+m.repeatInterval():
+		return next
+	case a.me == 0 && before.ringSeq >= a.ring.Seq:
+		return before
+	}
+	return nil
+}
+
+// neighbor returns the row before me (-1) or after me (1) in the ring order of c.
+func (m *Machine) neighbor(c set, step int) *row {
+	var members []int
+	for _, s := range m.order {
+		if c.has(s) {
+			members = append(members, s)
+		}
+	}
+	i := slices.Index(members, 0)
+	return m.rows[members[(i+len(members)+step)%len(members)]]
+}
