@@ -88,17 +88,33 @@ func TestLargeClusterLosesCommit(t *testing.T) {
 
 // One link passes only Joins and probes. The ring forms without one of its ends (LIVE-7).
 func TestLargeClusterLinkWithoutTokens(t *testing.T) {
-	for _, x := range []struct{ n, from, to int }{{24, 12, 13}, {24, 23, 0}} {
-		// This back-off is below a round of Joins, as the default is among 128 daemons.
-		c := startedCluster(t, x.n, func(_ int, cfg *Config) { cfg.BackoffMin = 5 * time.Millisecond })
+	const n = 24
+	for _, sender := range []int{12, n - 1} {
+		c := startedCluster(t, n, nil)
 		c.Drop = func(from, to int, s *packet.Send) bool {
-			return from == x.from && to == x.to && s.Kind != packet.KindJoin && s.Kind != packet.KindProbe
+			return from == sender && to == (sender+1)%n && s.Kind != packet.KindJoin && s.Kind != packet.KindProbe
 		}
 		begin := c.Now
 		c.kill(5)
 		c.within(30*time.Second, "LIVE-7", func() bool { return c.installsSince(0, begin) > 0 })
-		if members := c.nodes[0].m.confSet.len(); members != x.n-2 {
-			t.Errorf("LIVE-7: the ring has %d of %d members", members, x.n)
+		if members := c.nodes[0].m.confSet.len(); members != n-2 {
+			t.Errorf("LIVE-7: the ring has %d members", members)
 		}
+	}
+}
+
+// The veto of a suspected member lasts until the others have agreed on it, although they need several rounds of Joins.
+func TestLargeClusterVeto(t *testing.T) {
+	const n = 24
+	// This back-off is below a round of Joins, as the default is among 128 daemons.
+	c := startedCluster(t, n, func(_ int, cfg *Config) { cfg.BackoffMin = 5 * time.Millisecond })
+	d, begin := c.nodes[3], c.Now
+	c.Drop = func(from, to int, _ *packet.Send) bool {
+		return from == 1 && to == 0 && c.Now < begin+70*time.Millisecond
+	}
+	d.input(func(now time.Duration, fx *Effects) { d.m.Suspect(now, c.nodes[n-1].id, ReasonFailedToReceive, fx) })
+	c.within(time.Second, "next ring", func() bool { return c.installsSince(0, begin) > 0 })
+	if members := c.nodes[0].m.confSet.len(); members != n-1 {
+		t.Errorf("LIVE-6: the next ring has %d members", members)
 	}
 }
