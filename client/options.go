@@ -16,6 +16,10 @@ import (
 const (
 	// defaultReadBuffer holds many frames, because one read for each would limit the rate of small messages.
 	defaultReadBuffer = 256 << 10
+	// idleReadBuffer is the buffer of a session with replicated data and without load, because a process may hold
+	// thousands of them. It returns to this size when no read has filled it for calmTime.
+	idleReadBuffer = 16 << 10
+	calmTime       = time.Second
 	// minReadBuffer holds a header with the names of a usual message.
 	minReadBuffer = 4 << 10
 	// defaultReceiveQueue lets a receiver pause for a moment. Daemons close the sessions of slow readers, and a Spread

@@ -60,7 +60,8 @@ func (c *Conn) Waiting() int { return c.Buffered() }
 // events in one batch.
 func (c *Conn) readLoop(rest []byte) {
 	defer close(c.readerDone)
-	r := reader{conn: c, buf: make([]byte, max(c.opts.readBuffer, len(rest))), read: directReader(c.nc, &c.takeFile)}
+	r := reader{conn: c, read: directReader(c.nc, &c.takeFile)}
+	r.buf = make([]byte, max(r.usualSize(), len(rest)))
 	r.decode = r.next
 	if c.native != nil {
 		r.decode = r.nextNative
@@ -141,25 +142,43 @@ type reader struct {
 	need    int
 	large   largeMessage
 	renewed time.Time // when the deadline of reads was set
+	// In a session with replicated data: the size that the load needs, or zero, and when a read last filled the buffer.
+	loadSize int
+	filled   time.Time
+}
+
+// usualSize returns the size of the buffer for the next read, unless a frame is larger. With replicated data, it
+// doubles when the last read has filled the buffer.
+func (r *reader) usualSize() int {
+	most := r.conn.opts.readBuffer
+	switch {
+	case r.conn.data == nil:
+		return most
+	case r.tail > 0 && r.tail == len(r.buf):
+		r.loadSize, r.filled = 2*len(r.buf), time.Now()
+	case r.loadSize > 0 && time.Since(r.filled) > calmTime:
+		r.loadSize = 0
+	}
+	return min(most, max(idleReadBuffer, r.loadSize))
 }
 
 // fill reads once. First it moves the incomplete frame to the front of the buffer. For a larger frame the buffer
 // doubles while data arrives, so a header alone cannot claim memory.
 func (r *reader) fill() error {
+	usual := r.usualSize()
 	if r.head > 0 {
 		r.tail = copy(r.buf, r.buf[r.head:r.tail])
 		r.head = 0
 	}
-	usual := r.conn.opts.readBuffer
 	switch {
 	case r.tail == len(r.buf):
 		bigger := make([]byte, min(2*len(r.buf), max(r.need, usual)))
 		copy(bigger, r.buf[:r.tail])
 		r.buf = bigger
-	case len(r.buf) > usual && r.tail <= usual && r.need <= usual:
-		small := make([]byte, usual)
-		copy(small, r.buf[:r.tail])
-		r.buf = small
+	case len(r.buf) != usual && r.tail <= usual && r.need <= usual:
+		resized := make([]byte, usual)
+		copy(resized, r.buf[:r.tail])
+		r.buf = resized
 	}
 	if s := r.conn.native; s != nil && s.ping > 0 {
 		// Setting the deadline costs more than looking at the clock, so it may be a little early.

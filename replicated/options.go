@@ -44,17 +44,12 @@ func WithClient(opts ...client.Option) Option {
 // serves others.
 func WithName(name string) Option { return func(o *options) { o.name = name } }
 
-const (
-	// connectTimeout bounds an attempt to connect, so that a daemon that hangs does not delay the next attempt for
-	// long.
-	connectTimeout = 5 * time.Second
-	// readBuffer is smaller than the default, because a process may hold thousands of spaces.
-	readBuffer = 16 << 10
-)
+// connectTimeout bounds an attempt to connect, so that a daemon that hangs does not delay the next attempt for long.
+const connectTimeout = 5 * time.Second
 
 func newOptions(opts []Option) options {
 	o := options{codec: statecodec.JSON{}, client: []client.Option{
-		client.WithMembership(false), client.WithConnectTimeout(connectTimeout), client.WithReadBuffer(readBuffer),
+		client.WithMembership(false), client.WithConnectTimeout(connectTimeout),
 	}}
 	for _, opt := range opts {
 		opt(&o)
