@@ -3,9 +3,11 @@
 package statecodec
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"sync"
 	"unicode/utf8"
 )
 
@@ -17,8 +19,12 @@ func Encode[V any](codec Codec, value V) ([]byte, error) {
 	if err != nil || !isJSON { // another codec has other rules
 		return b, err
 	}
+	t := reflect.TypeFor[V]()
+	if isPlain(t) && !bytes.Contains(b, []byte(`\ufffd`)) && !bytes.Contains(b, []byte("\ufffd")) {
+		return b, nil
+	}
 	var c *change
-	t, v := reflect.TypeFor[V](), reflect.ValueOf(value)
+	v := reflect.ValueOf(value)
 	if t.Kind() == reflect.Interface {
 		c = inInterface(t, v, typed)
 	} else {
@@ -28,6 +34,45 @@ func Encode[V any](codec Codec, value V) ([]byte, error) {
 		return nil, fmt.Errorf("the value%s %s", c.path, c.why)
 	}
 	return b, nil
+}
+
+// plainTypes has the result of isPlain for each reflect.Type.
+var plainTypes sync.Map
+
+// isPlain reports whether JSON can change a value of a type only in strings that are not UTF-8. The encoding then has a
+// replacement character, so most values need no inspection.
+func isPlain(t reflect.Type) bool {
+	plain, known := plainTypes.Load(t)
+	if !known {
+		plain = hasPlainParts(t, map[reflect.Type]bool{})
+		plainTypes.Store(t, plain)
+	}
+	return plain.(bool)
+}
+
+// hasPlainParts follows a type as inValue follows a value.
+func hasPlainParts(t reflect.Type, seen map[reflect.Type]bool) bool {
+	if seen[t] {
+		return true
+	}
+	seen[t] = true
+	if t.Kind() == reflect.Pointer {
+		return hasPlainParts(t.Elem(), seen)
+	}
+	l := layoutOf(t)
+	if t.Kind() == reflect.Interface || len(l.lost) > 0 {
+		return false
+	}
+	if l.pointerEncodes { // without encodes, it depends on the place of the value whether JSON calls the method
+		return l.encodes
+	}
+	for _, f := range l.stored {
+		if !hasPlainParts(t.FieldByIndex(f.index).Type, seen) {
+			return false
+		}
+	}
+	isList := t.Kind() == reflect.Map || t.Kind() == reflect.Slice || t.Kind() == reflect.Array
+	return !isList || hasPlainParts(t.Elem(), seen)
 }
 
 // A change is a part of a value that JSON would change.
