@@ -18,6 +18,7 @@ type queue struct {
 	kept    map[string]logEntry // of those, by key, and with the deleted ones
 	fresh   []logEntry          // the others, until show
 	waiting []logEntry
+	taken   []logEntry // the result of take, whose memory waiting gets next
 	bytes   int
 	ready   chan struct{} // has an element if something waits
 	ended   chan struct{}
@@ -103,8 +104,15 @@ func (q *queue) pass() <-chan struct{} {
 	return reached
 }
 
-// take waits for entries; nil: the queue has ended.
+// maxReused bounds the entries whose memory a queue keeps.
+const maxReused = 1024
+
+// take waits for entries; nil: the queue has ended. They are valid until the next call.
 func (q *queue) take() []logEntry {
+	clear(q.taken)
+	if cap(q.taken) > maxReused {
+		q.taken = nil
+	}
 	for {
 		select {
 		case <-q.ready:
@@ -112,11 +120,10 @@ func (q *queue) take() []logEntry {
 			return nil
 		}
 		q.lock.Lock()
-		w := q.waiting
-		q.waiting, q.bytes = nil, 0
+		q.taken, q.waiting, q.bytes = q.waiting, q.taken[:0], 0
 		q.lock.Unlock()
-		if len(w) > 0 {
-			return w
+		if len(q.taken) > 0 {
+			return q.taken
 		}
 	}
 }
@@ -132,7 +139,10 @@ func (q *queue) stop(err error) {
 
 // why is the error that ended the queue.
 func (q *queue) why() error {
-	q.lock.Lock()
-	defer q.lock.Unlock()
-	return q.err
+	select {
+	case <-q.ended:
+		return q.err
+	default:
+		return nil
+	}
 }

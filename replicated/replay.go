@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"io"
 	"math/rand/v2"
+	"slices"
 	"sort"
 	"strings"
 
@@ -81,22 +82,25 @@ type replay struct {
 type sum struct {
 	at   uint64
 	sum  uint32
-	text string // how the operation begins, for errors
+	size uint8         // of text
+	text [maxText]byte // how the operation begins, for errors
 }
 
 // maxText bounds the text of an operation in errors.
 const maxText = 80
 
 func newSum(at uint64, all uint32, operation []byte) sum {
-	return sum{at, all, string(operation[:min(len(operation), maxText)])}
+	s := sum{at: at, sum: all}
+	s.size = uint8(copy(s.text[:], operation))
+	return s
 }
 
 func (s *sum) String() string {
-	if s.text == "" {
+	if s.size == 0 {
 		return fmt.Sprintf("at position %d", s.at)
 	}
-	text := strings.ToValidUTF8(s.text, "")
-	if len(s.text) == maxText {
+	text := strings.ToValidUTF8(string(s.text[:s.size]), "")
+	if s.size == maxText {
 		text += "..."
 	}
 	return fmt.Sprintf("%d (%s)", s.at, text)
@@ -253,10 +257,10 @@ func (r *replay) operate(e *logEntry, fx *effects) error {
 	}
 	done := newSum(e.at, r.sum, o.Operation)
 	if err != nil {
-		return fmt.Errorf("operation %v: %w", &done, err)
+		return fmt.Errorf("operation %s: %w", done.String(), err)
 	}
 	if len(r.recent) >= maxRecent {
-		r.recent = r.recent[maxRecent/2:]
+		r.recent = slices.Delete(r.recent, 0, maxRecent/2)
 	}
 	r.recent = append(r.recent, done)
 	if string(o.Sender) == r.self {
@@ -276,23 +280,26 @@ func (r *replay) results() data.Results {
 // compare compares the results of another copy. Before this program is a member, it replays operations alone: then a
 // difference is no reason to stop, because the other program may be long gone.
 func (r *replay) compare(theirs *data.Results) error {
+	if theirs.Since < r.recent[0].at { // the usual case under load: the copies have agreed on later results
+		return nil
+	}
 	// The last operation up to a position; -1: it is before recent.
 	find := func(at uint64) int {
 		return sort.Search(len(r.recent), func(i int) bool { return r.recent[i].at > at }) - 1
 	}
 	from, to := find(theirs.Since), find(theirs.Seen)
-	if from < 0 || to < from || theirs.Shape != r.shape {
+	if to < from || theirs.Shape != r.shape {
 		return nil
 	}
-	ours, first := r.recent[to], r.recent[min(from+1, to)]
+	ours, first := &r.recent[to], &r.recent[min(from+1, to)]
 	_, joined := r.members[r.self]
 	if joined && ours.sum-r.recent[from].sum != theirs.Sum {
 		if n := to - from; n > 1 {
-			return fmt.Errorf("operation %v or one of the next %d had another result in another program; %w", &first, n-1, errDiffers)
+			return fmt.Errorf("operation %v or one of the next %d had another result in another program; %w", first, n-1, errDiffers)
 		}
-		return fmt.Errorf("operation %v had another result in another program; %w", &first, errDiffers)
+		return fmt.Errorf("operation %v had another result in another program; %w", first, errDiffers)
 	}
-	r.recent, r.agreed = r.recent[to:], theirs.Seen
+	r.recent, r.agreed = slices.Delete(r.recent, 0, to), theirs.Seen
 	return nil
 }
 

@@ -33,7 +33,8 @@ type machineRules[M Machine[Op, R], Op, R any] struct {
 	codec   Codec
 	fresh   func() M
 	machine M
-	shared  bool // callers can share a result
+	shared  bool              // callers can share a result
+	strict  statecodec.Strict // decodes operations in place of the default codec
 }
 
 // newRules checks the types, so that a mistake shows at the first start and not at the first snapshot.
@@ -56,8 +57,8 @@ func (p *machineRules[M, Op, R]) apply(m Moment, operation []byte) (r result, er
 		}
 	}()
 	var op Op
-	if c, ok := p.codec.(statecodec.JSON); ok {
-		err = c.UnmarshalStrict(operation, &op)
+	if _, ok := p.codec.(statecodec.JSON); ok {
+		err = p.strict.Unmarshal(operation, &op)
 	} else {
 		err = p.codec.Unmarshal(operation, &op)
 	}

@@ -29,11 +29,32 @@ type JSON struct{}
 func (JSON) Marshal(v any) ([]byte, error)      { return json.Marshal(v) }
 func (JSON) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
 
-// UnmarshalStrict refuses fields that the type does not have.
-func (JSON) UnmarshalStrict(data []byte, v any) error {
-	d := json.NewDecoder(bytes.NewReader(data))
-	d.DisallowUnknownFields()
-	return d.Decode(v)
+// Strict decodes JSON, and refuses fields that the type does not have. It reuses its memory, so calls must not be
+// concurrent. The zero value is ready for use.
+type Strict struct {
+	input   bytes.Reader
+	decoder *json.Decoder // has no input left; nil: the next call makes one
+}
+
+// maxStrictBuffer bounds the input whose buffer a Strict keeps.
+const maxStrictBuffer = 64 << 10
+
+// Unmarshal decodes the first value in data. The result does not depend on earlier calls.
+func (s *Strict) Unmarshal(data []byte, v any) error {
+	d := s.decoder
+	if d == nil {
+		d = json.NewDecoder(&s.input)
+		d.DisallowUnknownFields()
+	}
+	s.decoder = nil
+	s.input.Reset(data)
+	end := d.InputOffset() + int64(len(data))
+	err := d.Decode(v)
+	if err == nil && d.InputOffset() == end && len(data) <= maxStrictBuffer {
+		s.decoder = d
+	}
+	s.input.Reset(nil)
+	return err
 }
 
 // snapshotter is a machine that writes its own snapshots.

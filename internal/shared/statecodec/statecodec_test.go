@@ -3,6 +3,8 @@
 package statecodec
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"math/big"
@@ -95,4 +97,28 @@ func TestSnapshotsForTests(t *testing.T) {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}
+}
+
+// Copies of a state machine begin at different operations, so a Strict must treat each input as a new decoder does.
+func FuzzStrict(f *testing.F) {
+	inputs := []string{`{"N":1}`, `{"N":1} `, `{"N":1}{"N":2}`, `{"M":1}`, `{"N":`, `{"N":"x"}`, `12`, `3 4`, `null`, ``}
+	for _, first := range inputs {
+		for _, second := range inputs {
+			f.Add([]byte(first), []byte(second))
+		}
+	}
+	f.Fuzz(func(t *testing.T, first, second []byte) {
+		for _, target := range []reflect.Type{reflect.TypeFor[hiddenOperation](), reflect.TypeFor[int]()} {
+			var s Strict
+			for _, input := range [][]byte{first, second, first} {
+				got, want := reflect.New(target).Interface(), reflect.New(target).Interface()
+				d := json.NewDecoder(bytes.NewReader(input))
+				d.DisallowUnknownFields()
+				err, wantErr := s.Unmarshal(input, got), d.Decode(want)
+				if fmt.Sprint(err) != fmt.Sprint(wantErr) || !reflect.DeepEqual(got, want) {
+					t.Fatalf("%q gives %v, %v; want %v, %v", input, got, err, want, wantErr)
+				}
+			}
+		}
+	})
 }
