@@ -3,9 +3,14 @@
 package replicated
 
 import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
 	"sync"
 	"testing"
 
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -30,7 +35,7 @@ func newObject() (o []*object, v *view, value []byte) {
 	return []*object{{contents: newTable[limit](statecodec.JSON{}, v)}}, v, []byte(`{"PerSecond":100}`)
 }
 
-// Peek allocates nothing if values have no pointers. An update of a key allocates its entry and value.
+// Peek allocates nothing if values have no pointers. An update of a key allocates its entry, with the value.
 func TestAllocations(t *testing.T) {
 	o, v, value := newObject()
 	m := o[0].contents.(*table[limit])
@@ -44,8 +49,82 @@ func TestAllocations(t *testing.T) {
 	if n := testing.AllocsPerRun(100, func() { m.peek(keys[0]) }); n != 0 {
 		t.Errorf("a Peek has %v allocations", n)
 	}
-	if n := testing.AllocsPerRun(100, set); n > 2 {
+	if n := testing.AllocsPerRun(100, set); n > 1 {
 		t.Errorf("an update has %v allocations", n)
+	}
+}
+
+// BenchmarkChange shows the cost of a change in a copy. A frame has 32 changes of random keys.
+func BenchmarkChange(b *testing.B) {
+	for _, n := range []int{300, 90_000} {
+		b.Run(fmt.Sprint(n, " keys"), func(b *testing.B) {
+			s := &Space{}
+			s.objects = map[uint32]*object{1: {contents: newTable[string](statecodec.JSON{}, &s.view), state: following}}
+			h := handler{s: s}
+			x := frame.NativeChanged{Position: 1, Value: make([]byte, 100)}
+			var frames [][]byte
+			for i := range 4 * 90_000 / 32 {
+				var f []byte
+				for k := range 32 {
+					x.Key = fmt.Append(nil, "key-", rand.IntN(n))
+					if k == 0 {
+						f = frame.AppendNativeChange(nil, 0, 1, false, &x)
+					} else {
+						f = frame.JoinNativeChange(f, 0, false, &x)
+					}
+				}
+				frames = append(frames, f[frame.NativeHeaderSize:])
+				h.Frame(frame.NativeChange, frames[i])
+			}
+			var received []byte
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i++ {
+				if i%32 == 0 {
+					received = append(received[:0], frames[i/32%len(frames)]...)
+					h.Frame(frame.NativeChange, received)
+				}
+			}
+		})
+	}
+}
+
+// settings is a state machine with little work in Apply.
+type settings struct{ Values map[string]string }
+
+type setting struct{ Key, Value string }
+
+func (s *settings) Apply(_ Moment, op setting) int {
+	s.Values[op.Key] = op.Value
+	return len(op.Value)
+}
+
+func newSettings() *settings { return &settings{map[string]string{}} }
+
+// BenchmarkReplay shows the cost of another program's operation in the copy of a state machine.
+func BenchmarkReplay(b *testing.B) {
+	rules, err := newRules(statecodec.JSON{}, newSettings)
+	if err != nil {
+		b.Fatal(err)
+	}
+	f := newMachineCopy(&Space{}, "settings", rules, 0, 0)
+	e := data.Envelope{Number: 1, Sender: []byte("another")}
+	e.Operation = fmt.Appendf(nil, `{"Key":"key","Value":"%s"}`, bytes.Repeat([]byte("v"), 100))
+	var value []byte
+	b.ReportAllocs()
+	for at := uint64(1); b.Loop(); at++ {
+		value = e.Append(value[:0])
+		f.set(nil, value, at, false)
+		if at%32 != 0 {
+			continue
+		}
+		f.show()
+		entries := f.take()
+		for i := range entries {
+			if err := f.advance(&entries[i]); err != nil {
+				b.Fatal(err)
+			}
+		}
+		e.Results = f.replay.results()
 	}
 }
 

@@ -18,10 +18,19 @@ const indexTables = 64
 
 // cells are a hash table with linear probing: a slot is in the first cell that was free, beginning at its hash.
 type cells[V any] struct {
-	slots []atomic.Pointer[slot[V]] // their number is a power of two, and a quarter of them is free
-	used  int                       // cells that are not free,
-	dead  int                       // and those among them whose key is gone
+	slots []cell[V] // their number is a power of two, and a quarter of them is free
+	used  int       // cells that are not free,
+	dead  int       // and those among them whose key is gone
 }
+
+// A cell has the hash of its key, so that a search loads no other key from memory.
+type cell[V any] struct {
+	slot atomic.Pointer[slot[V]] // nil: the cell is free
+	hash uint64                  // set before slot
+}
+
+// at returns cell i, counted around the table.
+func (c *cells[V]) at(i uint64) *cell[V] { return &c.slots[i&uint64(len(c.slots)-1)] }
 
 var seed = maphash.MakeSeed()
 
@@ -32,8 +41,9 @@ func look[V any, K string | []byte](x *index[V], hash uint64, key K) *slot[V] {
 		return nil
 	}
 	for i := hash / indexTables; ; i++ {
-		s := c.slots[i&uint64(len(c.slots)-1)].Load()
-		if s == nil || s.key == string(key) {
+		at := c.at(i)
+		s := at.slot.Load()
+		if s == nil || at.hash == hash && s.key == string(key) {
 			return s
 		}
 	}
@@ -61,6 +71,45 @@ func (x *index[V]) take(key []byte) *slot[V] {
 	return s
 }
 
+// isLarge reports whether the index has thousands of keys, too many for the processor's near caches.
+func (x *index[V]) isLarge() bool {
+	c := x.tables[0].Load()
+	return c != nil && c.used >= 4096/indexTables
+}
+
+// prefetchKeys is how many keys prefetch takes at most.
+const prefetchKeys = 64
+
+// prefetch loads the memory that changes of the keys with these hashes need. A single change waits for its cell, then
+// its slot, then its key and entry. The loads of each loop here are independent, so the processor overlaps them. The
+// result only keeps the compiler from dropping loads.
+func (x *index[V]) prefetch(hashes []uint64) (sum byte) {
+	var slots [prefetchKeys]*slot[V]
+	for i, hash := range hashes {
+		if c := x.tables[hash%indexTables].Load(); c != nil {
+			slots[i] = c.at(hash / indexTables).slot.Load()
+		}
+	}
+	for i, hash := range hashes {
+		c := x.tables[hash%indexTables].Load()
+		for k := hash / indexTables; slots[i] != nil && c.at(k).hash != hash; k++ {
+			slots[i] = c.at(k + 1).slot.Load()
+		}
+	}
+	for _, s := range slots[:len(hashes)] {
+		if s != nil {
+			s.entry.Load()
+		}
+	}
+	for _, s := range slots[:len(hashes)] {
+		if e := s.present(); e != nil && s.key != "" {
+			sum += s.key[0] + byte(e.version)
+			e.until.Load()
+		}
+	}
+	return sum
+}
+
 // remove notes that the key of a slot is gone. Readers can still find the slot.
 func (x *index[V]) remove(s *slot[V]) {
 	table := &x.tables[maphash.String(seed, s.key)%indexTables]
@@ -80,10 +129,10 @@ func (c *cells[V]) copy() *cells[V] {
 			size *= 2
 		}
 	}
-	to := &cells[V]{slots: make([]atomic.Pointer[slot[V]], size)}
-	for s := range c.all() {
+	to := &cells[V]{slots: make([]cell[V], size)}
+	for hash, s := range c.all() {
 		if !s.dead {
-			to.add(maphash.String(seed, s.key), s)
+			to.add(hash, s)
 		}
 	}
 	return to
@@ -91,21 +140,22 @@ func (c *cells[V]) copy() *cells[V] {
 
 func (c *cells[V]) add(hash uint64, s *slot[V]) {
 	i := hash / indexTables
-	for c.slots[i&uint64(len(c.slots)-1)].Load() != nil {
+	for c.at(i).slot.Load() != nil {
 		i++
 	}
-	c.slots[i&uint64(len(c.slots)-1)].Store(s)
+	c.at(i).hash = hash
+	c.at(i).slot.Store(s)
 	c.used++
 }
 
-// all yields the slots of a table, which may be nil.
-func (c *cells[V]) all() iter.Seq[*slot[V]] {
-	return func(yield func(*slot[V]) bool) {
+// all yields the hashes and slots of a table, which may be nil.
+func (c *cells[V]) all() iter.Seq2[uint64, *slot[V]] {
+	return func(yield func(uint64, *slot[V]) bool) {
 		if c == nil {
 			return
 		}
 		for i := range c.slots {
-			if s := c.slots[i].Load(); s != nil && !yield(s) {
+			if s := c.slots[i].slot.Load(); s != nil && !yield(c.slots[i].hash, s) {
 				return
 			}
 		}
@@ -116,7 +166,7 @@ func (c *cells[V]) all() iter.Seq[*slot[V]] {
 func (x *index[V]) all() iter.Seq2[*slot[V], *entry[V]] {
 	return func(yield func(*slot[V], *entry[V]) bool) {
 		for i := range x.tables {
-			for s := range x.tables[i].Load().all() {
+			for _, s := range x.tables[i].Load().all() {
 				if e := s.entry.Load(); e != nil && !yield(s, e) {
 					return
 				}

@@ -6,7 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"strings"
 	"testing"
+
+	"evensong/internal/proto/frame"
+	"evensong/internal/shared/statecodec"
 )
 
 // An index has the same keys as a Go map, while it grows and shrinks.
@@ -52,5 +56,31 @@ func TestIndex(t *testing.T) {
 	}
 	if slots > 8*len(want)+4*indexTables {
 		t.Errorf("%d cells for %d keys", slots, len(want))
+	}
+}
+
+// A large copy prefetches the keys of a frame: present, deleted and new ones. Values of each length arrive unchanged.
+func TestManyKeys(t *testing.T) {
+	s := &Space{}
+	m := newTable[string](statecodec.JSON{}, &s.view)
+	s.objects = map[uint32]*object{1: {contents: m, state: following}}
+	want := map[string]string{}
+	for at := uint64(1); at <= 300; at++ {
+		var changes frame.NativeChanges
+		for range rand.IntN(3 * prefetchKeys) {
+			key, value := fmt.Sprint(rand.IntN(20000)), strings.Repeat("v", rand.IntN(200))
+			x := frame.NativeChanged{Position: at, Key: []byte(key), Deleted: rand.IntN(5) == 0}
+			delete(want, key)
+			if !x.Deleted {
+				x.Value, want[key] = []byte(`"`+value+`"`), value
+			}
+			changes = changes.Append(&x)
+		}
+		s.handleChange(&frame.NativeChangeInfo{Copy: 1, Position: at, Changes: changes})
+		clear(changes)
+	}
+	got, err := (&Map[string]{table: m}).PeekAll()
+	if err != nil || !maps.Equal(got, want) || !m.shown.Load().isLarge() {
+		t.Errorf("%d keys, %v; want %d in a large index", len(got), err, len(want))
 	}
 }

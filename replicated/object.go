@@ -245,6 +245,9 @@ func (s *Space) handleChange(c *frame.NativeChangeInfo) {
 	}
 	s.mu.Unlock()
 	if state >= building {
+		if t, isMap := o.contents.(atomicContents); isMap {
+			t.prefetch(c.Changes)
+		}
 		n := 0
 		for x := range c.Changes.All() {
 			if o.covers(x.Key) {

@@ -5,12 +5,14 @@ package replicated
 import (
 	"cmp"
 	"fmt"
+	"hash/maphash"
 	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"evensong/internal/proto/frame"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -48,6 +50,35 @@ type entry[V any] struct {
 	value   V
 	version uint64
 	deleted bool // the key is gone
+}
+
+// withBytes is an entry and the array for its encoded value.
+type withBytes[V, A any] struct {
+	entry entry[V]
+	bytes A
+}
+
+// newEntry returns an entry with a copy of an encoded value. A short value needs no allocation of its own.
+func newEntry[V any](value []byte) (e *entry[V]) {
+	var room []byte
+	switch n := len(value); {
+	case n <= 24:
+		x := new(withBytes[V, [24]byte])
+		e, room = &x.entry, x.bytes[:]
+	case n <= 56:
+		x := new(withBytes[V, [56]byte])
+		e, room = &x.entry, x.bytes[:]
+	case n <= 120:
+		x := new(withBytes[V, [120]byte])
+		e, room = &x.entry, x.bytes[:]
+	case n <= 184:
+		x := new(withBytes[V, [184]byte])
+		e, room = &x.entry, x.bytes[:]
+	default:
+		e = new(entry[V])
+	}
+	e.encoded = append(room[:0], value...)
+	return e
 }
 
 // A step replaces the entry of a slot.
@@ -173,6 +204,22 @@ func (t *table[V]) begin() { t.next, t.changes = new(index[V]), nil }
 
 func (t *table[V]) complete(position uint64) { t.nextAt = position }
 
+func (t *table[V]) prefetch(changes frame.NativeChanges) {
+	x := t.shown.Load()
+	if !x.isLarge() {
+		return
+	}
+	hashes := make([]uint64, 0, prefetchKeys)
+	for c := range changes.All() {
+		hashes = append(hashes, maphash.Bytes(seed, c.Key))
+		if len(hashes) == prefetchKeys {
+			x.prefetch(hashes)
+			hashes = hashes[:0]
+		}
+	}
+	x.prefetch(hashes)
+}
+
 func (t *table[V]) set(key, value []byte, version uint64, deleted bool) {
 	to := t.next
 	if to == nil {
@@ -182,10 +229,13 @@ func (t *table[V]) set(key, value []byte, version uint64, deleted bool) {
 	if old := s.entry.Load(); old != nil && old.version > version {
 		return
 	}
-	e := &entry[V]{version: version, deleted: deleted}
-	if !deleted {
-		e.encoded = append(make([]byte, 0, len(value)), value...)
+	var e *entry[V]
+	if deleted {
+		e = &entry[V]{deleted: true}
+	} else {
+		e = newEntry[V](value)
 	}
+	e.version = version
 	if t.next == nil {
 		t.changes = append(t.changes, step[V]{s, e})
 	} else {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"evensong/internal/proto/frame"
 )
 
 // A view lets a program see all its maps at one position. Callers hold its lock, except for Peek, which relies on
@@ -37,6 +39,8 @@ func (e *entry[V]) visible() *entry[V] {
 // atomicContents show the changes of one update at the same moment as other objects.
 type atomicContents interface {
 	contents
+	// prefetch makes the calls of set for these changes faster.
+	prefetch(frame.NativeChanges)
 	// complete takes the position of a new copy, before show.
 	complete(position uint64)
 	// stage stores the changes, which become visible at the moment. If there is only one, the moment is nil, and the
