@@ -19,7 +19,7 @@ import (
 
 func TestFlags(t *testing.T) {
 	o := &options{}
-	if err := new(run.Bench).Parse(o, []string{"-in", "3,4-disk,5-2ms,5-faults", "-rounds", "2"}, io.Discard); err != nil {
+	if err := new(run.Bench).Parse(o, strings.Fields("-in 3,4-disk,5-2ms,5-faults -rounds 2"), io.Discard); err != nil {
 		t.Fatal(err)
 	}
 	want := []setting{{Members: 3}, {Members: 4, Disk: true}, {Members: 5, Trip: 2 * time.Millisecond}, {Members: 5, Disk: true, Faults: true}}

@@ -21,6 +21,8 @@ const (
 	etcdName     = "etcd"
 )
 
+const etcdPackage = "go.etcd.io/etcd/server/v3"
+
 // system is one side of a comparison.
 type system struct {
 	name, kind string
@@ -53,10 +55,10 @@ func (b *bench) build(ctx context.Context, s *system) error {
 	if err != nil {
 		return err
 	}
-	if s.kind == etcdName { // a module of its own pins the version, and the go command caches the executable
+	if s.kind == etcdName { // etcd.mod pins the version, and the go command caches the executable
 		var problem strings.Builder
-		cmd := exec.CommandContext(ctx, "go", "tool", "-n", "go.etcd.io/etcd/server/v3")
-		cmd.Dir, cmd.Stderr = filepath.Join(top, "bench", "consensus", "etcd"), &problem
+		cmd := exec.CommandContext(ctx, "go", "tool", "-modfile", "consensus/etcd.mod", "-n", etcdPackage)
+		cmd.Dir, cmd.Stderr = filepath.Join(top, "bench"), &problem
 		path, err := cmd.Output()
 		if err != nil {
 			return fmt.Errorf("build etcd: %w\n%s", err, problem.String())
