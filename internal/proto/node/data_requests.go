@@ -89,7 +89,7 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 		c.session.Close(now, session.ReasonMalformed, &m.sfx)
 		return
 	}
-	if u.Shared > 0 && !m.staysWhole(c, u.Space, update) {
+	if u.Shared > 0 && !m.staysWhole(c, u.Space) {
 		m.splitUpdate(now, c, update, fx)
 		return
 	}

@@ -13,9 +13,9 @@ import (
 // node handles them as if the client had sent them one by one.
 
 // staysWhole reports whether a shared update for a space can be one message.
-func (m *Machine) staysWhole(c *conn, space, update []byte) bool {
+func (m *Machine) staysWhole(c *conn, space []byte) bool {
 	allowed, _ := c.session.May(access.Change, space)
-	return allowed && m.replica.Shares() && !m.replica.LacksRoom() && !m.needsUpgrade(update)
+	return allowed && m.replica.Shares() && !m.replica.LacksRoom()
 }
 
 // splitUpdate handles each operation of a shared update.
