@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,6 +34,8 @@ type machineCopy struct {
 	last    atomic.Uint64 // number of the last operation of this program
 	callsMu sync.Mutex
 	calls   map[uint64]chan result // of operations under way
+	spare   sync.Pool              // empty channels for calls
+	sender  []byte                 // replay.self
 
 	moved atomic.Pointer[chan struct{}] // closed when the copy has applied entries; nil: no caller waits
 
@@ -238,25 +241,28 @@ func (f *machineCopy) want() data.Write {
 	return f.entry(data.WritePut, data.WantedKey, []byte(f.replay.self))
 }
 
-// envelope encodes an operation, or without one only the sum of the results.
-func (f *machineCopy) envelope(ctx context.Context, number uint64, operation []byte) ([]byte, error) {
+// envelope appends an operation to b, or without one only the sum of the results.
+func (f *machineCopy) envelope(ctx context.Context, b []byte, number uint64, operation []byte) ([]byte, error) {
 	if err := f.rlock(ctx); err != nil {
 		return nil, err
 	}
 	defer f.mu.RUnlock()
 	r := f.replay
-	e := data.Envelope{Time: time.Now().UnixNano(), Version: r.proposal(), Results: r.results(), Number: number, Sender: []byte(r.self), Operation: operation}
-	return e.Append(make([]byte, 0, 64+len(operation))), nil
+	e := data.Envelope{Time: time.Now().UnixNano(), Version: r.proposal(), Results: r.results(), Number: number, Sender: f.sender, Operation: operation}
+	return e.Append(slices.Grow(b, 64+len(f.sender)+len(operation))), nil
 }
 
 // append appends an operation to the log.
 func (f *machineCopy) append(ctx context.Context, number uint64, operation []byte) error {
-	value, err := f.envelope(ctx, number, operation)
+	op := f.space.newOperation()
+	value, err := f.envelope(ctx, op.value, number, operation)
 	if err != nil {
 		return err
 	}
-	w := data.Write{Do: data.WriteAppend, Kind: data.Log, Object: f.name, Value: value}
-	_, err = f.space.transact(ctx, f.same(), []data.Write{w})
+	op.verb, op.inner, op.value = transact, true, value // so that recycle keeps its memory
+	op.checks, op.writes = append(op.checks, f.same()...), append(op.writes, f.entry(data.WriteAppend, "", value))
+	_, err = f.space.try(ctx, op)
+	f.space.recycle(op)
 	if errors.Is(err, errConflict) {
 		err = fmt.Errorf("%w: %w", ErrStopped, errDeleted)
 	}
@@ -268,19 +274,13 @@ func (f *machineCopy) do(ctx context.Context, operation []byte) (result, error) 
 	if err := f.why(); err != nil {
 		return result{}, err
 	}
+	f.awaitIdle(ctx)
 	err := f.awaitRoom(ctx)
 	if err != nil {
 		return result{}, err
 	}
-	number, done := f.last.Add(1), make(chan result, 1)
-	f.callsMu.Lock()
-	f.calls[number] = done
-	f.callsMu.Unlock()
-	defer func() {
-		f.callsMu.Lock()
-		defer f.callsMu.Unlock()
-		delete(f.calls, number)
-	}()
+	number, done := f.beginCall()
+	defer f.endCall(number, done)
 	if err := f.append(ctx, number, operation); err != nil {
 		return result{}, err
 	}
@@ -306,6 +306,54 @@ func (f *machineCopy) do(ctx context.Context, operation []byte) (result, error) 
 		err = ctx.Err()
 	}
 	return result{}, noResult(err)
+}
+
+// awaitIdle waits while the copy applies the entries that it has taken. The result of a new operation comes after them
+// anyway, and callers that wait here need no goroutine of rlock.
+func (f *machineCopy) awaitIdle(ctx context.Context) {
+	if !f.isApplying() {
+		return
+	}
+	moved := f.moves()
+	if !f.isApplying() { // the last move may have come before moves
+		return
+	}
+	select {
+	case <-moved:
+	case <-f.ended:
+	case <-ctx.Done():
+	}
+}
+
+func (f *machineCopy) isApplying() bool {
+	if !f.mu.TryRLock() {
+		return true
+	}
+	f.mu.RUnlock()
+	return false
+}
+
+// beginCall returns the number for an operation, and the channel that gets its result.
+func (f *machineCopy) beginCall() (number uint64, done chan result) {
+	done, ok := f.spare.Get().(chan result)
+	if !ok {
+		done = make(chan result, 1)
+	}
+	number = f.last.Add(1)
+	f.callsMu.Lock()
+	defer f.callsMu.Unlock()
+	f.calls[number] = done
+	return number, done
+}
+
+// endCall keeps the channel for another operation, unless it has a result that the caller did not wait for.
+func (f *machineCopy) endCall(number uint64, done chan result) {
+	f.callsMu.Lock()
+	defer f.callsMu.Unlock()
+	delete(f.calls, number)
+	if len(done) == 0 {
+		f.spare.Put(done)
+	}
 }
 
 // noResult is the error for an operation that took effect, and whose result the caller cannot have.

@@ -152,6 +152,7 @@ func (s *Space) DeleteMachine(ctx context.Context, name string) error {
 func newMachineCopy(s *Space, name string, r rules, version int, shape uint32) *machineCopy {
 	f := &machineCopy{space: s, name: name, queue: newQueue(), calls: map[uint64]chan result{}}
 	f.replay = newReplay(r, programName(), version, shape)
+	f.sender = []byte(f.replay.self)
 	f.object = &object{contents: f, kind: data.Log, name: name}
 	return f
 }
