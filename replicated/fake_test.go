@@ -331,7 +331,7 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 // handleShared handles the operations of a shared update one by one.
 func (s *fakeSession) handleShared(update []byte) {
 	if _, err := data.Inspect(update); err != nil || s.d.plain {
-		s.d.c.t.Errorf("a shared update for a daemon of 0.1.0 (%t), or a malformed one: %v", s.d.plain, err)
+		s.d.c.t.Errorf("SHARED: a shared update for a daemon of 0.1.0 (%t), or a malformed one: %v", s.d.plain, err)
 		return
 	}
 	for operation := range data.Split(nil, update) {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/access"
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/groups"
@@ -75,11 +76,12 @@ type host struct {
 	groups       groups.Config // with the bounds for steps of its work on groups
 	learns       bool          // its groups.State is Learning
 	accelerated  bool
-	voters       []string     // of its file: see World.vote
-	guest        bool         // a stranger: see strangers.go
-	twinned      bool         // there was a second daemon of its name
-	offered      evs.Features // by any of its daemons
-	old          bool         // from its next start on, it is of a release without features
+	voters       []string      // of its file: see World.vote
+	guest        bool          // a stranger: see strangers.go
+	twinned      bool          // there was a second daemon of its name
+	offered      evs.Features  // by any of its daemons
+	rules        *access.Rules // nil: clients may do everything
+	old          bool          // from its next start on, it is of a release without features
 
 	room         *buf.Buffer // of the present run of datagrams, or nil
 	waiting      []*datagram // while paused, or without processor time
@@ -201,6 +203,7 @@ func (h *host) config() node.Config {
 	}
 	cfg.Membership.StoreAhead, cfg.Membership.Features = h.storeAhead, w.offers[h.me.Inc]
 	cfg.DataID, cfg.DataVoters, cfg.DataLog, cfg.Started = uint64(h.i+1), w.voters, w.dataLog, uint64(h.born/time.Microsecond)
+	cfg.Session.Rules = h.rules
 	cfg.Membership.Placed = w.placed && !h.guest
 	return cfg
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
@@ -82,19 +83,56 @@ func (w *World) endFaults(end time.Duration) {
 	}
 }
 
-// runLinear runs one schedule in which programs call the data. It returns how many calls ended.
-func runLinear(seed uint64) (ended, paged int, bad string) {
+// readOnly lets programs register and read, and refuses their operations.
+var readOnly = &access.Rules{List: []access.Rule{
+	{Allow: true, Points: access.PointsOf(access.Read), Space: []access.Pattern{"linear"}},
+	{Allow: true, Points: access.PointsOf(access.Change), Space: []access.Pattern{"other"}},
+}}
+
+// refuseOperations makes daemons refuse operations for a while: by access rules, or for lack of room on their disks.
+func (w *World) refuseOperations(r *rand.Rand, end time.Duration) {
+	for i := range 4 {
+		from := time.Duration(r.Int64N(int64(end * 7 / 8)))
+		for _, h := range w.hosts {
+			if r.IntN(4) == 0 {
+				continue
+			}
+			set := func(on bool) {
+				if i%2 == 0 {
+					h.rules = map[bool]*access.Rules{true: readOnly}[on]
+					h.reload()
+				} else if h.deliver(); h.node != nil && !h.paused {
+					h.node.(present).HandleDataRoom(h.clock(), on, &h.fx)
+					h.perform()
+				}
+			}
+			w.at(from, func() { set(true) })
+			w.at(from+end/16, func() { set(false) })
+		}
+	}
+}
+
+// linearCounts say what the programs have done.
+type linearCounts struct{ ended, paged, joined, refused atomic.Int64 }
+
+// runLinear runs one schedule in which programs call the data.
+func runLinear(seed uint64, counts *linearCounts) (bad string) {
 	r := rand.New(rand.NewPCG(seed, 0x11ea))
 	w, end := newDataWorld(seed, r, 0)
 	for _, h := range w.hosts {
 		h.rate = r.Int64N(101)
 	}
+	refusals := r.IntN(2) == 0
+	if refusals {
+		w.refuseOperations(r, end)
+	}
+	w.olderData = r.IntN(4) == 0
 	var h testlinear.History
 	w.committed = func(m *replica.Machine, position uint64) { h.Commit(m, data.Position(position)) }
 	var users []*reader
 	for i := range 3 {
 		u := &reader{Program: testlinear.NewProgram(&h, r, i), c: w.addClient("linear"+strconv.Itoa(i), r.IntN(len(w.hosts)))}
-		u.Latest, u.c.native, u.c.stray = true, &nativeState{}, true
+		u.Latest, u.Refusals, u.c.native, u.c.stray = true, refusals, &nativeState{}, true
 		u.Page = func() (data, position uint64, ok bool) {
 			if u.page == nil {
 				return 0, 0, false
@@ -124,29 +162,28 @@ func runLinear(seed uint64) (ended, paged int, bad string) {
 		w.after(0, func() { u.do(u.Read) })
 	}
 	w.runUntil(w.now + 4*w.ring.TokenTimeout)
+	counts.ended.Add(int64(h.Ended()))
 	for _, u := range users {
-		paged += u.Paged
+		counts.paged.Add(int64(u.Paged))
+		counts.joined.Add(int64(u.Joined))
+		counts.refused.Add(int64(u.Refused))
 	}
 	if w.failure != nil {
-		return h.Ended(), paged, w.failure.String()
+		return w.failure.String()
 	}
 	if err := h.Check(); err != nil {
-		return h.Ended(), paged, err.Error()
+		return err.Error()
 	}
-	return h.Ended(), paged, ""
+	return ""
 }
 
 // TestLinear checks histories of whole daemons.
 func TestLinear(t *testing.T) {
-	var ended, paged atomic.Uint64
-	testseed.Each(t, 5, 50, func(seed uint64) string {
-		calls, pages, bad := runLinear(seed)
-		ended.Add(uint64(calls))
-		paged.Add(uint64(pages))
-		return bad
-	})
-	t.Logf("%d calls ended, %d of them reads with a page", ended.Load(), paged.Load())
-	if testseed.Several() && (ended.Load() == 0 || paged.Load() == 0) {
+	var n linearCounts
+	testseed.Each(t, 5, 50, func(seed uint64) string { return runLinear(seed, &n) })
+	t.Logf("%d calls ended, %d of them reads with a page; %d operations joined a shared update, %d were refused",
+		n.ended.Load(), n.paged.Load(), n.joined.Load(), n.refused.Load())
+	if testseed.Several() && min(n.ended.Load(), n.paged.Load(), n.joined.Load(), n.refused.Load()) == 0 {
 		t.Error("the programs did nothing")
 	}
 }

@@ -23,6 +23,8 @@ func (w *World) offer(h *host) evs.Features {
 	switch {
 	case h.old, w.mixed && w.releases.IntN(4) == 0 && (!w.rarelyOld || w.releases.IntN(8) == 0):
 		return 0
+	case w.olderData && w.releases.IntN(4) == 0:
+		return evs.FeatureDataChecks - 1 // the features before it
 	case w.mixed:
 		random := w.releases.Uint32()
 		offer := evs.AllFeatures | evs.Features(random)&tried

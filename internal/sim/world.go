@@ -60,6 +60,7 @@ type World struct {
 	pressure  bool // slow clients may stop reading
 	voting    bool // files have a rule for primary configurations
 	mixed     bool // some daemons are of an older release
+	olderData bool // some daemons offer only the features of the first release with data
 	rarelyOld bool // only a few of them
 	over      bool // the faults have ended
 	forgetful bool // it keeps no history, because its test checks other results

@@ -15,7 +15,8 @@ import (
 // A shared update carries consecutive operations of one client in one space. The first one has the number in the
 // header, and each further one the next number.
 //
-//	shared  verb 1 · client 8 · number 8 · confirmed 8 · space · count 2 · for each: length 2 · verb 1 · object · arguments
+//	shared  verb 1 · client 8 · number 8 · confirmed 8 · space · count 2 · operations
+//	each    length 2 · verb 1 · object · arguments
 //
 // It is never an entry of the log. Replicas append its operations one by one, so each has its own position and outcome.
 

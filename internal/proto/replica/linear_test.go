@@ -370,7 +370,7 @@ func runLinear(seed uint64, verbose bool) (l *linear) {
 
 // TestLinear checks histories.
 func TestLinear(t *testing.T) {
-	var histories, ended, latest, pages atomic.Uint64
+	var histories, ended, latest, pages, joined, refused atomic.Uint64
 	testseed.Each(t, 150, 1000, func(seed uint64) (bad string) {
 		l := runLinear(seed, false)
 		histories.Add(1)
@@ -378,6 +378,8 @@ func TestLinear(t *testing.T) {
 		latest.Add(uint64(l.latest))
 		for _, u := range l.users {
 			pages.Add(uint64(u.Paged))
+			joined.Add(uint64(u.Joined))
+			refused.Add(uint64(u.Refused))
 		}
 		if l.w.bad != "" {
 			bad = l.w.bad + "\n" + strings.Join(runLinear(seed, true).w.trace, "\n")
@@ -385,7 +387,8 @@ func TestLinear(t *testing.T) {
 		return bad
 	})
 	t.Logf("%d calls ended in %d histories, %d latest reads with a lease, %d with a page", ended.Load(), histories.Load(), latest.Load(), pages.Load())
-	if testseed.Several() && (ended.Load() == 0 || latest.Load() == 0 || pages.Load() == 0) {
+	t.Logf("%d operations joined a shared update, %d were refused", joined.Load(), refused.Load())
+	if testseed.Several() && (ended.Load() == 0 || joined.Load() == 0 || latest.Load() == 0 || pages.Load() == 0) {
 		t.Error("the programs did nothing")
 	}
 }

@@ -398,6 +398,9 @@ func (w *world) step(d int) bool {
 		m.HandleHole()
 	case e.m == nil:
 		m.HandleSignal(&fx)
+	case w.older&(1<<d) != 0 && kind(e.m.b[1]) == kindShared: // an older release drops it
+		dm.read++
+		m.HandleDelivered(uint64(dm.read), &fx)
 	default:
 		if err := m.HandleMessage(w.clock(d), w.names[e.m.from], e.m.b, &fx); err != nil {
 			w.fail("MESSAGE: %v", err)

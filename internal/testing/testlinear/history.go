@@ -58,6 +58,7 @@ type call struct {
 	epoch   data.Epoch // identity of the data that it belongs to
 	verb    verb
 	key     string
+	invalid bool   // it is sent with an empty key, so the daemons refuse it
 	value   string // to write; each is written once, so it names a version
 	delta   int64
 	old     string // putIf, removeIf: the value that must be there; empty: none
@@ -133,7 +134,7 @@ func (h *History) Check() error {
 		if !c.consistent() {
 			return fmt.Errorf("DATA-2: the answer contradicts the log, where the call has place %d: %v", c.place, c)
 		}
-		if c.outcome == data.Canceled || c.outcome == 0 && c.place == 0 {
+		if c.isRefused() || c.outcome == 0 && c.place == 0 {
 			continue // without any effect
 		}
 		p := part{c.epoch, c.key}
@@ -180,5 +181,13 @@ func (c *call) until() int64 {
 
 // possible are the outcomes that a call may have.
 func (c *call) possible(o data.Outcome) bool {
+	if c.invalid && o != data.Canceled {
+		return o == data.Invalid
+	}
 	return o == data.Done || o == data.Canceled && c.cancel || o == data.Conflict && slices.Contains([]verb{putIf, removeIf, transact, snapshot}, c.verb)
+}
+
+// isRefused reports whether the answer says that the call has no place in the order.
+func (c *call) isRefused() bool {
+	return c.outcome == data.Canceled || c.outcome == data.Invalid || c.outcome == data.Full
 }

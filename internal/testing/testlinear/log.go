@@ -69,6 +69,6 @@ func (c *call) consistent() bool {
 	case readCounter, readKey, readAll, readMachine:
 		return true
 	default:
-		return c.outcome == 0 || (c.place != 0) == (c.outcome != data.Canceled)
+		return c.outcome == 0 || (c.place != 0) != c.isRefused()
 	}
 }

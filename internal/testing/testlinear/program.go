@@ -49,6 +49,9 @@ type Program struct {
 
 	Joined int // operations that have joined another one in a shared update
 
+	Refusals bool // daemons may refuse operations, by their access rules or for lack of room on their disks
+	Refused  int  // operations that daemons have refused for any reason
+
 	h  *History
 	r  *rand.Rand
 	me int
@@ -179,13 +182,28 @@ func (p *Program) Frame(t frame.NativeType, body []byte) (err error) {
 			p.shown = p.position
 		}
 	case frame.NativeReject:
-		err = fmt.Errorf("PROTOCOL: REJECT %q", body)
+		var r frame.NativeRejectInfo
+		r, fault = frame.ParseNativeReject(body)
+		err = p.reject(&r)
 	default:
 	}
 	if fault != frame.NativeFine {
 		return fmt.Errorf("PROTOCOL: %v: %v", t, fault)
 	}
 	return err
+}
+
+// reject cancels an operation that the access rules have refused.
+func (p *Program) reject(r *frame.NativeRejectInfo) error {
+	if !p.Refusals || r.Type != frame.NativeUpdate {
+		return fmt.Errorf("PROTOCOL: REJECT of %v: %s", r.Type, r.Sentence)
+	}
+	if i := r.Request - uint32(p.confirmed) - 1; int64(i) < int64(len(p.sent)) && p.sent[i].outcome == 0 {
+		p.Refused++
+		p.sent[i].cancel = true
+		p.send(p.sent[i])
+	}
+	return nil
 }
 
 // status learns how the data of the daemon are.
@@ -266,6 +284,8 @@ func (p *Program) send(c *call) {
 	switch {
 	case c.cancel:
 		b = o.AppendCancel(nil)
+	case c.invalid:
+		b = o.AppendPut(nil, "", nil)
 	case c.verb == add:
 		b = o.AppendAdd(nil, c.delta)
 	case c.verb == put:
@@ -333,6 +353,7 @@ func (p *Program) answer(a *frame.NativeAnswerInfo) error {
 	case outcome == data.Gone:
 		p.registerAgain()
 		return nil
+	case p.Refusals && (outcome == data.Full || outcome == data.Invalid): // rules 1 give the latter for full disks
 	case !c.possible(outcome):
 		return fmt.Errorf("OUTCOME: %v: %v", c, outcome)
 	}
@@ -341,6 +362,9 @@ func (p *Program) answer(a *frame.NativeAnswerInfo) error {
 		c.sum = int64(binary.BigEndian.Uint64(a.Value))
 	}
 	p.h.end(c, outcome)
+	if c.isRefused() && outcome != data.Canceled {
+		p.Refused++
+	}
 	if c.verb == operate && outcome == data.Done {
 		c.version, c.end = a.Version, math.MaxInt64 // the call ends with its result
 		p.read(c)
@@ -585,6 +609,7 @@ func (p *Program) update() {
 	} else {
 		c.key = keys[p.r.IntN(len(keys))]
 	}
+	c.invalid = c.verb == put && p.r.IntN(6) == 0
 	if c.verb == put || c.verb == putIf {
 		c.value = strconv.FormatUint(n, 10)
 	}

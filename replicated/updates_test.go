@@ -1,0 +1,177 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"evensong/client"
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
+	"evensong/internal/shared/datalink"
+	"evensong/internal/shared/statecodec"
+)
+
+// gather runs calls one after the other while the space cannot send. So their operations leave in one shared update.
+// It returns a function that waits for their errors.
+func gather(c *cluster, calls ...func() error) (wait func() []error) {
+	c.change(func() { c.commits = false })
+	synctest.Wait()
+	errs := make([]error, len(calls))
+	var wg sync.WaitGroup
+	for i, call := range calls {
+		wg.Go(func() { errs[i] = call() })
+		synctest.Wait()
+	}
+	c.change(func() { c.commits = true })
+	synctest.Wait()
+	return func() []error {
+		wg.Wait()
+		return errs
+	}
+}
+
+func (c *cluster) sharedOperations() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.shared
+}
+
+// Calls of all kinds share an update, and each has its own outcome.
+func TestSharedOutcomes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s, ctx := c.open(), t.Context()
+		defer s.Close()
+		m, secret := openInts(t, s, "m"), openInts(t, s, "secret")
+		must(t, m.Put(ctx, "gone", 1))
+		errs := gather(c,
+			func() error { return m.Put(ctx, "k", 1) },
+			func() error { return second(s.Counter("m").Add(ctx, 1)) },
+			func() error { return secret.Put(ctx, "k", 1) },
+			func() error { return m.PutAsync(ctx, "k", 2) },
+			func() error { return second(m.Update(ctx, "k", increment)) }, // it has a conflict first
+			func() error { return m.Delete(ctx, "gone") },
+			func() error { return second(s.Counter("n").Add(ctx, 1)) },
+		)()
+		if errs[1] == nil || !errors.Is(errs[2], client.ErrAuth) {
+			t.Error(errs)
+		}
+		must(t, errs[0], errors.Join(errs[3:]...), s.Flush(ctx))
+		all, err := m.All(ctx)
+		if fmt.Sprint(all) != "map[k:3]" || err != nil || c.sharedOperations() == 0 {
+			t.Error(all, err, c.sharedOperations())
+		}
+	})
+}
+
+// A shared update is lost, one of its callers gives up, and the next daemon is of release 0.1.0.
+func TestSharedFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		c.daemons[1].plain = true
+		s, ctx := c.open(), t.Context()
+		defer s.Close()
+		n := s.Counter("n")
+		must(t, second(n.Add(ctx, 1<<20)))
+		brief, cancel := context.WithCancel(ctx)
+		var calls []func() error
+		for i := range 16 {
+			calls = append(calls, func() error { return second(n.Add(map[bool]context.Context{true: brief, false: ctx}[i == 4], 1<<i)) })
+		}
+		c.change(func() { c.drop = len(calls) })
+		wait := gather(c, calls...)
+		cancel()
+		synctest.Wait()
+		c.mu.Lock()
+		c.daemons[0].down = true
+		c.mu.Unlock()
+		c.cut(0)
+		for i, err := range wait() {
+			if (i == 4) != errors.Is(err, ErrUnknown) || i != 4 && err != nil {
+				t.Error(i, err)
+			}
+		}
+		if got, err := n.Get(ctx); got != 1<<20|0xffef || err != nil || c.sharedOperations() == 0 {
+			t.Errorf("the counter is %#x, after %d shared operations: %v", got, c.sharedOperations(), err)
+		}
+	})
+}
+
+// Reads share a READ, but none that has left before them. Each keeps its own context.
+func TestSharedRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s, ctx := c.open(), t.Context()
+		defer s.Close()
+		m := openInts(t, s, "m")
+		must(t, m.Put(ctx, "k", 1))
+		c.change(func() { c.daemons[0].silent = true })
+		synctest.Wait()
+		before := s.request
+		brief, cancel := context.WithCancel(ctx)
+		var wg sync.WaitGroup
+		for i, ctx := range []context.Context{ctx, brief, ctx, ctx} {
+			wg.Go(func() {
+				if _, err := m.Get(ctx, "k"); (i == 1) != (err != nil) {
+					t.Errorf("SHARED: read %d: %v", i, err)
+				}
+			})
+			synctest.Wait()
+		}
+		cancel()
+		synctest.Wait()
+		c.change(func() { c.daemons[0].silent = false })
+		wg.Wait()
+		if n := s.request - before; n != 2 {
+			t.Errorf("STALE: the reads had %d READs, want one for the first and one for the others", n)
+		}
+	})
+}
+
+// answering is a connection that allocates nothing. It tells the test about each operation.
+type answering struct {
+	datalink.Conn
+	buf  []byte
+	sent chan struct{}
+}
+
+func (a *answering) Extend(encode func([]byte, uint64) []byte, _ bool) {
+	a.buf = encode(a.buf[:0], 0)
+	a.sent <- struct{}{}
+}
+
+// constant is a codec that allocates nothing.
+type constant struct {
+	Codec
+	encoded []byte
+}
+
+func (c constant) Marshal(any) ([]byte, error) { return c.encoded, nil }
+
+// A put allocates nothing beside the work of its codec.
+func TestPutAllocations(t *testing.T) {
+	s, ctx := newCluster(t, 1).open(WithCodec(constant{statecodec.JSON{}, []byte("1")})), t.Context()
+	m := openInts(t, s, "m")
+	must(t, m.Put(ctx, "k", 1))
+	s.mu.Lock()
+	conn := &answering{Conn: s.conn, sent: make(chan struct{}, 1)}
+	a := frame.NativeAnswerInfo{Client: uint64(s.client), Number: s.last, Outcome: uint8(data.Done)}
+	s.conn = conn
+	s.mu.Unlock()
+	defer close(conn.sent)
+	go func() {
+		for range conn.sent {
+			a.Number++
+			s.handleAnswers(&a)
+		}
+	}()
+	if n := testing.AllocsPerRun(1000, func() { _ = m.Put(ctx, "k", 1) }); n != 0 {
+		t.Errorf("a Put has %v allocations", n)
+	}
+}
