@@ -36,7 +36,11 @@ func newLog(base data.Position) log { return log{base: base, length: base} }
 func (l *log) append(entry []byte) {
 	k := len(l.blocks)
 	if k == 0 || len(l.blocks[k-1].buf)+len(entry) > cap(l.blocks[k-1].buf) {
-		l.blocks = append(l.blocks, block{first: l.length, buf: make([]byte, 0, max(min(l.bytes, blockBytes), leastBlock, len(entry)))})
+		b := block{first: l.length, buf: make([]byte, 0, max(min(l.bytes, blockBytes), leastBlock, len(entry)))}
+		if k > 0 { // the entries are probably like those before
+			b.ends = make([]uint32, 0, len(l.blocks[k-1].ends))
+		}
+		l.blocks = append(l.blocks, b)
 		k++
 	}
 	b := &l.blocks[k-1]

@@ -73,6 +73,8 @@ type Machine struct {
 	diskError  DiskError     // the present error of this daemon's disk
 	lowSpace   bool          // the disk is low on space
 	notice     bool          // the owner has a notice of lost data that no operator has acknowledged
+
+	splitBuffer [2 << 10]byte // for one entry of a shared update; a longer one gets other memory
 }
 
 // Send is an ordered message that the replica wants to send.

@@ -41,7 +41,8 @@ func (m *Machine) sharedEntries(update []byte) iter.Seq[[]byte] {
 			return
 		}
 		if i, err := data.Inspect(update); err == nil && i.Shared > 0 {
-			data.Split(append(make([]byte, 0, 512), byte(kindUpdate)), update)(yield) // most entries fit
+			m.splitBuffer[0] = byte(kindUpdate)
+			data.Split(m.splitBuffer[:1], update)(yield)
 		}
 	}
 }
