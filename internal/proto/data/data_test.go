@@ -283,7 +283,7 @@ func FuzzUpdate(f *testing.F) {
 		before := show(s)
 		_, err := Inspect(b)
 		appendKeys(make([][]byte, 0, 2), b, "m")
-		MayTakeLong(b)
+		Work(b)
 		a := s.Apply(b)
 		if a.Number > 0 && a.Answer.Outcome != Done && (show(s) != before || len(a.Changes) > 0) {
 			t.Errorf("%v, but it has changed\n%s\nto\n%s", a.Answer.Outcome, before, show(s))

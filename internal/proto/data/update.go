@@ -275,14 +275,24 @@ func IsUpkeep(update []byte) bool {
 	return err == nil && u.space == nil && u.verb != verbInvalid
 }
 
-// MayTakeLong reports whether a short update can delete many entries: it is a tick, or deletes a range.
-func MayTakeLong(update []byte) bool {
+// Work estimates the time that an update takes, as a number of keys that it checks or writes. A tick or the delete of a
+// range can remove any number, and counts as more than any other update.
+func Work(update []byte) int {
+	const unbounded = MaxChecks + MaxWrites + 1
+	if len(update) > 0 && verb(update[0]) == verbTick {
+		return unbounded
+	}
 	if len(update) == 0 || verb(update[0]) != verbTransact {
-		return len(update) > 0 && verb(update[0]) == verbTick
+		return 1
 	}
 	r := binfmt.Reader{Rest: update}
 	readHead(&r)
-	return skipChecks(&r) == 1 && WriteVerb(r.Byte()) == WriteDeleteRange
+	ahead := r
+	checks, writes := ahead.Uint16(), skipChecks(&r)
+	if writes == 1 && WriteVerb(r.Byte()) == WriteDeleteRange {
+		return unbounded
+	}
+	return max(int(checks)+int(writes), 1)
 }
 
 // isKey reports whether a map can have a key. Programs in every language can name it, and JSON can.

@@ -92,33 +92,29 @@ func (d *applier) emptyInLoop() {
 	d.inLoop = d.inLoop[:0]
 }
 
-// Limits of the entries and bytes that the loop applies itself.
+// Limits of the work that the loop does itself, in keys (see data.Work) and bytes of entries. It takes about 0.1 ms.
 const (
-	loopEntries = 32
-	loopBytes   = 16 << 10
+	loopKeys  = 256
+	loopBytes = 64 << 10
 )
 
 // isShort reports whether the inputs are cheap enough for the loop to apply them itself.
 func isShort(list []dataserver.Input) bool {
-	entries, bytes := 0, 0
+	keys, bytes := 0, 0
 	for i := range list {
 		switch in := &list[i]; in.Kind {
 		case dataserver.InputEntries:
 			for _, e := range in.Entries {
-				if data.MayTakeLong(e) {
-					return false
-				}
-				bytes += len(e)
+				keys, bytes = keys+data.Work(e), bytes+len(e)
 			}
-			entries += len(in.Entries)
 		case dataserver.InputClient, dataserver.InputRegister, dataserver.InputRead, dataserver.InputKeepalive,
 			dataserver.InputReadIndex:
-			entries++
+			keys++
 		default:
 			return false
 		}
 	}
-	return entries <= loopEntries && bytes <= loopBytes
+	return keys <= loopKeys && bytes <= loopBytes
 }
 
 // applyInLoop handles the inputs that put has left for the loop, and reports whether there were any. The caller

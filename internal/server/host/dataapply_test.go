@@ -3,6 +3,7 @@
 package host
 
 import (
+	"slices"
 	"testing"
 
 	"evensong/internal/proto/data"
@@ -33,15 +34,18 @@ func TestDataProgress(t *testing.T) {
 	await(2, false)
 }
 
-// The loop leaves updates that can delete many entries to the goroutine, however short they are.
+// The loop leaves updates that can change many entries to the goroutine, however short they are.
 func TestLongUpdatesLeaveTheLoop(t *testing.T) {
 	o := data.Operation{Client: 1, Number: 1, Space: "s"}
+	puts := slices.Repeat([]data.Write{{Do: data.WritePut, Kind: data.Map, Object: "m", Key: "k"}}, loopKeys)
 	for name, x := range map[string]struct {
 		update []byte
 		short  bool
 	}{
 		"no update": {nil, true},
 		"put":       {o.AppendTransact(nil, nil, []data.Write{{Do: data.WritePut, Kind: data.Map, Object: "m", Key: "k"}}), true},
+		"most keys": {o.AppendTransact(nil, nil, puts), true},
+		"more keys": {o.AppendTransact(nil, []data.Check{{Kind: data.Map, Object: "m", Key: "k"}}, puts), false},
 		"range":     {o.AppendTransact(nil, nil, []data.Write{data.DeleteSpace()}), false},
 		"tick":      {data.AppendTick(nil, 1, 0), false},
 	} {
