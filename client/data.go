@@ -17,13 +17,13 @@ type dataConn struct{ c *Conn }
 
 // Push implements [datalink.Conn].
 func (s dataConn) Push(encode func(buf []byte, stream func() uint16) []byte) {
-	s.c.out.push(func(buf []byte) []byte { return encode(buf, s.c.native.nextStream) }, false)
+	s.c.out.push(func(buf []byte) []byte { return encode(buf, s.c.native.nextStream) })
 }
 
 // Extend implements [datalink.Conn].
-func (s dataConn) Extend(encode func(buf []byte, sent uint64) []byte, gather bool) {
+func (s dataConn) Extend(encode func(buf []byte, sent uint64) []byte) {
 	out := &s.c.out
-	out.push(func(buf []byte) []byte { return encode(buf, out.accepted-uint64(len(buf))) }, gather)
+	out.push(func(buf []byte) []byte { return encode(buf, out.accepted-uint64(len(buf))) })
 }
 
 // TakeFile implements [datalink.Conn].

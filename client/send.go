@@ -251,7 +251,7 @@ func (o *outbox) begin(ctx context.Context, bytes int) ([]byte, error) {
 
 // commit stores the buffer of begin with the appended frame, and unlocks the outbox.
 func (o *outbox) commit(buf []byte) {
-	left := o.accept(buf, false)
+	left := o.accept(buf)
 	o.mu.Unlock()
 	<-o.turn
 	if left {
@@ -261,22 +261,22 @@ func (o *outbox) commit(buf []byte) {
 
 // push appends frames at once, even if the buffer is full or other senders wait. After the end of the session it does
 // nothing.
-func (o *outbox) push(f func(buf []byte) []byte, gather bool) {
+func (o *outbox) push(f func(buf []byte) []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.refusal() == nil && o.accept(f(o.buf), gather) {
+	if o.refusal() == nil && o.accept(f(o.buf)) {
 		o.pushed = true
 		inbox.Wake(o.wake)
 	}
 }
 
-// accept stores the buffer with the appended frames. If the writer is idle, accept writes them itself, unless
-// more frames are about to gather. It reports whether bytes remain for the writer. The caller holds the lock.
-func (o *outbox) accept(buf []byte, gather bool) (left bool) {
+// accept stores the buffer with the appended frames. If the writer is idle, accept writes them itself. It reports
+// whether bytes remain for the writer. The caller holds the lock.
+func (o *outbox) accept(buf []byte) (left bool) {
 	alone := len(o.buf) == 0
 	o.accepted += uint64(len(buf) - len(o.buf))
 	o.buf = buf
-	if alone && !gather && o.idle && o.direct != nil && time.Since(o.pausedAt) >= directPause {
+	if alone && o.idle && o.direct != nil && time.Since(o.pausedAt) >= directPause {
 		n := o.direct(buf)
 		o.written += uint64(n)
 		o.buf = buf[:copy(buf, buf[n:])] // the rest is the writer's, and so is any error

@@ -45,7 +45,6 @@ type link struct {
 
 	lastUpdate span                        // the last UPDATE frame that a further operation can join
 	joiner     func([]byte, uint64) []byte // joinUpdate, as a value that needs no allocation
-	crowded    bool                        // the last ANSWER found several operations under way
 	woken      []*operation                // their callers wake when the reading goroutine has released the lock
 
 	reading     []*call                 // calls that wait for the answer to the last READ

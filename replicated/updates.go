@@ -21,7 +21,7 @@ func (s *Space) send(op *operation) {
 	op.sends++
 	s.scratch = op.encode(s.scratch[:0], s.client, s.confirmed, s.name)
 	if s.shares && s.conn != nil && len(s.scratch) < data.MaxSharedBytes {
-		s.conn.Extend(s.joiner, s.crowded)
+		s.conn.Extend(s.joiner)
 		return
 	}
 	s.push(func(b []byte, stream func() uint16) []byte {
@@ -116,7 +116,6 @@ func (s *Space) handleAnswers(a *frame.NativeAnswerInfo) {
 	for more := true; more; more = a.Next() {
 		s.handleAnswer(a)
 	}
-	s.crowded = len(s.woken)+len(s.sent) > 1
 	s.sendWaiting()
 	s.unblockAsync()
 	s.mu.Unlock()

@@ -141,7 +141,7 @@ type answering struct {
 	sent chan struct{}
 }
 
-func (a *answering) Extend(encode func([]byte, uint64) []byte, _ bool) {
+func (a *answering) Extend(encode func([]byte, uint64) []byte) {
 	a.buf = encode(a.buf[:0], 0)
 	a.sent <- struct{}{}
 }
