@@ -65,15 +65,15 @@ func (m *Machine) wasOffered(name string) bool {
 	return len(m.lists) > 1 && m.lists[0].isFirstAlone() && slices.Contains(m.lists[1].Voters, Voter{name, vacant})
 }
 
-// isContested reports whether the log of a lone voter would replace updates of data with other voters. An
-// operator's choice is never contested. Replicas of older releases lack this rule, and all members must choose alike.
+// isContested reports whether the log of a lone voter would replace updates of other data. That data may have
+// the same voter, which has lost its log. An operator's choice is never contested. Replicas of older releases lack
+// this rule, and all members must choose alike.
 func (m *Machine) isContested(e *logSummary) bool {
 	if !m.checks || len(e.list.Voters) != 1 || recovered(e.family()) {
 		return false
 	}
 	return slices.ContainsFunc(m.states, func(s stateOf) bool {
-		sameVoter := len(s.list.Voters) == 1 && s.list.Voters[0].is(e.list.Voters[0])
-		return s.votes && !s.blank && s.family() != e.family() && !sameVoter
+		return s.votes && !s.blank && s.family() != e.family()
 	})
 }
 

@@ -179,17 +179,19 @@ func TestLoneDaemonReplacesVoter(t *testing.T) {
 	}
 }
 
-// The new host of the only voter has run alone under the voter's name. Another daemon has the last copy of the data.
+// The only voter returns without its log, and has run alone: with a new ID, its old one, or none. Another daemon has
+// the last copy of the data.
 func TestLoneDaemonReplacesOnlyVoter(t *testing.T) {
-	for _, used := range []bool{false, true} {
+	for i, id := range []uint64{3, 3, 1, 1, 0, 0} {
+		used := i%2 == 1
 		r := &ringOf{t: t, checks: true}
 		b := New(Config{Me: "b", ID: 2, Voters: []string{"a"}}, nil)
 		r.form(r.alone("a", 1, true), b)
 		name, length := b.Epoch(), b.Len()
-		a := r.alone("a", 3, used)
+		a := r.alone("a", id, used)
 		r.form(a, b)
 		if b.State() != StateWaiting || b.Epoch() != name {
-			t.Fatalf("LOST: used %t: b is %v with the data %d, and had %d", used, b.State(), b.Epoch(), name)
+			t.Fatalf("LOST: ID %d, used %t: b is %v with the data %d, and had %d", id, used, b.State(), b.Epoch(), name)
 		}
 		var fx Effects
 		if err := b.Recover("b", 1e6, &fx); err != nil {
@@ -234,7 +236,7 @@ func (w *world) reload(d int) {
 }
 
 // isContested reports whether the newest data of some daemons has one voter, and one of them has updates from older
-// data with other voters. Older data of several voters that are all present is no contest: it must go on.
+// data. Older data of several voters that are all present is no contest: it must go on.
 // Newer data on a damaged disk counts like older data.
 func (w *world) isContested(set uint8, newest *logSummary) (contested bool) {
 	sound := map[data.Epoch][]Voter{}
@@ -255,8 +257,7 @@ func (w *world) isContested(set uint8, newest *logSummary) (contested bool) {
 		if len(e.list.Voters) > 1 && !slices.ContainsFunc(e.list.Voters, absent) {
 			return false
 		}
-		others := !slices.EqualFunc(e.list.Voters, newest.list.Voters, Voter.is)
-		contested = contested || others && len(newest.list.Voters) == 1 && !recovered(newest.epoch)
+		contested = contested || len(newest.list.Voters) == 1 && !recovered(newest.epoch)
 	}
 	return contested
 }
