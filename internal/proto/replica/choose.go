@@ -83,6 +83,8 @@ func choose(logs []*stateOf) *logSummary {
 // hasQuorum reports whether a majority of the voters of e is connected, with logs that do not conflict with it.
 //
 // A doubtful voter may have lost an update that only absent voters have. So it counts only if no voter is absent.
+// That includes a voter whose removal may not have committed. If the doubtful voter has the removal in the same term as
+// e, both remaining voters have it, and no later term can lack it.
 func (e *logSummary) hasQuorum(logs []*stateOf) bool {
 	logOf := func(v Voter) *stateOf {
 		i := slices.IndexFunc(logs, func(s *stateOf) bool { return s.health != Damaged && v.is(Voter{s.name, s.id}) })
@@ -91,10 +93,15 @@ func (e *logSummary) hasQuorum(logs []*stateOf) bool {
 		}
 		return logs[i]
 	}
-	absent := slices.ContainsFunc(e.list.Voters, func(v Voter) bool { return v.ID != vacant && logOf(v) == nil })
+	isAbsent := func(v Voter) bool { return v.ID != vacant && logOf(v) == nil }
 	return e.list.majority(func(v Voter) bool {
 		s := logOf(v)
-		return s != nil && (s.health == Sound || !absent) && !s.conflicts(e)
+		if s == nil {
+			return false
+		}
+		removed := s.lastTerm == e.lastTerm && s.length >= e.list.Since
+		absent := slices.ContainsFunc(e.list.Voters, isAbsent) || !removed && slices.ContainsFunc(e.previous.Voters, isAbsent)
+		return (s.health == Sound || !absent) && !s.conflicts(e)
 	})
 }
 

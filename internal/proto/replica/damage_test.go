@@ -20,8 +20,7 @@ import (
 type disks struct {
 	older   uint8               // daemons whose configurations lack FeatureDataChecks
 	backups map[uint64][]backup // earlier contents of the disks, by ID and name
-	few     bool                // there was a list of fewer than three voters: one disk can have the only copy
-	lost    bool                // a log has lost its end
+	few     bool                // there was a list with one voter: its disk can have the only copy
 	damaged map[evs.RingID]bool // configurations with a damaged member
 	repairs int
 
@@ -118,7 +117,7 @@ func (w *world) loseTail(d int) {
 		return
 	}
 	if b, ok := w.earlier(d); ok && b.durable.Epoch == w.daemons[d].disk.Epoch {
-		w.daemons[d].disk, w.lost = b.durable.copyWith(Doubtful), true
+		w.daemons[d].disk = b.durable.copyWith(Doubtful)
 		w.logf("the log of %s loses its end", w.names[d])
 		w.again(d, w.crash)
 	}
@@ -159,10 +158,10 @@ func (w *world) forgetLineage(d int) {
 	w.again(d, w.crash)
 }
 
-// noteLists notes whether a replica proposes fewer than three voters. Another one may read that much later.
+// noteLists notes whether a replica proposes a single voter. Another one may read that much later.
 func (w *world) noteLists(fx *Effects) {
 	for _, s := range fx.Sends {
-		if l, _, ok := parseList(s.Payload[1:max(len(s.Payload)-16, 2)]); ok && l.count() < 3 {
+		if l, _, ok := parseList(s.Payload[1:max(len(s.Payload)-16, 2)]); ok && l.count() < 2 {
 			w.few = true
 		}
 	}
@@ -179,7 +178,7 @@ func (w *world) judgeHealth(d int, fx *Effects) {
 	if m.isDecided() && w.damaged[m.ring] && m.best.length == 0 && !recovered(m.nextEpoch) {
 		w.fail("EMPTY: data begins in %v, beside a damaged daemon", m.ring)
 	}
-	w.few = w.few || len(m.lists) > 0 && m.voters().count() < 3
+	w.few = w.few || len(m.lists) > 0 && m.voters().count() < 2
 	if len(fx.Diverged) > 0 {
 		w.fail("ALARM: daemon %s reports a mismatch with %v", w.names[d], fx.Diverged)
 	}

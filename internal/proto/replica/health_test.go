@@ -36,6 +36,40 @@ func TestDoubt(t *testing.T) {
 	started(t, 7, a, b)
 }
 
+// Only a has an uncommitted removal of c. b and c commit an update, which the disk of b then loses. So c has the only
+// copy, and b must not count without c.
+func TestDoubtDuringRemoval(t *testing.T) {
+	for _, committed := range []bool{false, true} {
+		r := &ringOf{t: t, checks: true}
+		a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+		r.form(a, b, c)
+		r.update(a)
+		var fx Effects
+		if err := a.RemoveVoter("c", &fx); err != nil {
+			t.Fatal(err)
+		}
+		short := restarted(b, Doubtful)
+		if committed {
+			r.order(a, &fx)
+			if r.form(a, short); a.State() != StateStarted {
+				t.Errorf("LIVE: after the removal has committed, a is %v without c", a.State())
+			}
+			continue
+		}
+		r.all = []*Machine{a}
+		a.HandleSignal(&Effects{})
+		r.order(a, &fx)
+		r.form(b, c)
+		r.update(b)
+		if r.form(a, short); a.State() != StateWaiting {
+			t.Fatalf("DATA-6: a is %v without c, which has the only copy of an update", a.State())
+		}
+		want := uint64(c.Committed()) + 1
+		r.form(a, short, c)
+		started(t, want, a, short, c)
+	}
+}
+
 // A lone voter goes on after a dropped tail. It tells its owner once.
 func TestLoneVoter(t *testing.T) {
 	r := &ringOf{t: t, checks: true}

@@ -27,7 +27,8 @@ const Op = 65
 //	recover ring · epoch 8 · from · list                 new data begins: with the log of a replica, or empty
 //	state   ring · id 8 · daemons 8 · flags 1 (1: votes) · clock 8 · epoch 8 · last ring · length 8 · wait 4 ·
 //	        since 8 · voters
-//	checked state      as state, then health 1 · blank 1 · committed 8 · Lineage      with FeatureDataChecks
+//	checked state      as state, then health 1 · blank 1 · committed 8 · Lineage · previous: since 8 · voters
+//	                                                     with FeatureDataChecks
 //	hold    ring · disk error 1 · through 8   with a DiskError, it says only that the sender cannot write to disk
 //	want    ring · from 8 · donor · snapshot 8 · offset 8      at which position, and how much of it is here
 //	snap    ring · at 8 · to · length 8 · offset 8 · list · bytes
@@ -100,6 +101,7 @@ type logSummary struct {
 	blank     bool // see content.isBlank
 	committed data.Position
 	lineage   Lineage
+	previous  List // see Machine.previous
 }
 
 // family is the first epoch of the data. The replicas begin another epoch after a conflict.
@@ -177,7 +179,7 @@ func appendState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 
 func appendCheckedState(b []byte, ring evs.RingID, e *logSummary) []byte {
 	b = append(appendState(b, kindCheckedState, ring, e), byte(e.health), flag(e.blank))
-	return e.lineage.Append(binary.BigEndian.AppendUint64(b, uint64(e.committed)))
+	return e.previous.Append(e.lineage.Append(binary.BigEndian.AppendUint64(b, uint64(e.committed))))
 }
 
 func flag(set bool) byte {
@@ -247,6 +249,7 @@ func parse(b []byte) (m message, err error) {
 		if m.kind == kindCheckedState {
 			m.health, m.blank, m.committed = min(Health(r.Byte()), Damaged), r.Byte() == 1, data.Position(r.Uint64())
 			m.lineage = readLineage(&r.Reader)
+			m.previous = r.list()
 		}
 	case kindTick:
 		m.at = time.Duration(r.Uint64())

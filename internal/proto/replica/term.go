@@ -78,6 +78,7 @@ func (m *Machine) logSummary() *logSummary {
 	return &logSummary{
 		id: m.cfg.ID, daemons: uint64(m.cfg.Daemons), votes: m.votes, epoch: m.epoch, lastTerm: m.lastTerm, length: m.log.length,
 		list: m.voters(), health: m.health, blank: m.health == Sound && m.isBlank(), committed: m.committed, lineage: m.lineage,
+		previous: m.previous(),
 	}
 }
 

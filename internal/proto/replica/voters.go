@@ -54,6 +54,15 @@ func (m *Machine) voters() List {
 	return m.lists[len(m.lists)-1]
 }
 
+// previous returns the previous list while a change to two voters is not committed; otherwise an empty list. A majority
+// of the previous list may have gone on without this change, and only one of the two voters need be part of it.
+func (m *Machine) previous() List {
+	if len(m.lists) < 2 || m.Agreed() || m.voters().count() != 2 {
+		return List{}
+	}
+	return m.lists[len(m.lists)-2]
+}
+
 // configured returns Config.Voters as a list.
 func (m *Machine) configured() (l List) {
 	for _, name := range m.cfg.Voters {

@@ -634,9 +634,7 @@ var daemonActions = []action{
 func (w *world) reelect(d int) {
 	var fx Effects
 	m, name := w.daemons[d].replica, w.names[w.r.IntN(len(w.names))]
-	// As in loseTail: among two voters, a disk that has lost its end can have had the only copy.
-	stays := w.lost && !w.isSound() && m.voters().count() <= 3
-	if m.AddVoter(name, &fx) == nil || !stays && m.RemoveVoter(name, &fx) == nil {
+	if m.AddVoter(name, &fx) == nil || m.RemoveVoter(name, &fx) == nil {
 		w.changes++
 	}
 	w.propose(d, &fx)
@@ -859,6 +857,14 @@ func (w *world) heal() {
 	}
 	if doubts && count(best.list.Voters, voting) < best.list.count() {
 		voting = sound
+	}
+	if count(best.previous.Voters, voting) < best.previous.count() { // DATA-6: the removed voter may have the only copy
+		for d := range w.daemons {
+			e := w.daemons[d].replica.logSummary()
+			if doubts && e.health == Doubtful && (e.lastTerm != best.lastTerm || e.length < best.list.Since) {
+				delete(voting, Voter{w.names[d], e.id})
+			}
+		}
 	}
 	if w.isContested(set, &best) {
 		return // only an operator may give up one of the two
