@@ -151,6 +151,9 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		m.gateway.HandleJSONRequest(in.Now, in.JSON, fx)
 	case InputReadIndex:
 		m.takeReadIndex(in, fx)
+	case InputRepeatReads:
+		m.resetReadIndex(fx)
+		m.gateway.RepeatReads(in.Now, fx)
 	case InputTime:
 		m.gateway.Advance(in.Now, fx)
 		m.advanceLeases(in.Now, fx)

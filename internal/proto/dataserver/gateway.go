@@ -221,6 +221,12 @@ func (g *Gateway) HandleReadIndex(now time.Duration, readID uint64, position dat
 	}
 }
 
+// RepeatReads asks for a new read index for the reads that wait for the state.
+func (g *Gateway) RepeatReads(now time.Duration, fx *Effects) {
+	g.resetReadIndex()
+	g.proceed(now, fx)
+}
+
 // HandleEntries answers reads after the state has changed, as many as may come at once.
 func (g *Gateway) HandleEntries(now time.Duration, fx *Effects) {
 	if !g.canRead() {

@@ -41,6 +41,8 @@ const (
 	InputJSONRequest
 	// InputReadIndex: the answer to one of Effects.ReadIndexes. ReadID, Position.
 	InputReadIndex
+	// InputRepeatReads: the entries before earlier read indexes may never commit, so their reads need new ones.
+	InputRepeatReads
 	// InputTime: the time of Effects.Deadline has come.
 	InputTime
 	// InputSnapshot: the log is long; give a Snapshot in place of its entries.

@@ -32,8 +32,8 @@ func (m *Machine) requestReadIndex(fx *Effects) {
 	fx.ReadIndexes = append(fx.ReadIndexes, m.readID)
 }
 
-// resetReadIndex begins a new configuration. A request may be lost with the last one. Updates before a read index
-// may never commit, so their reads need others.
+// resetReadIndex asks again after a new configuration or a disk error. A request may be lost with the last
+// configuration. Updates before a read index may never commit, so their reads need others.
 func (m *Machine) resetReadIndex(fx *Effects) {
 	for _, r := range m.indexed {
 		m.reads = append(m.reads, r.read)

@@ -77,7 +77,11 @@ func (m *Machine) handReadIndexes() {
 		m.data.queue = append(m.data.queue, dataserver.Input{Kind: dataserver.InputReadIndex, ReadID: f.ID, Position: f.Position})
 		m.data.changed = true
 	}
-	m.rfx.ReadIndexes = m.rfx.ReadIndexes[:0]
+	if m.rfx.RepeatReads {
+		m.data.queue = append(m.data.queue, dataserver.Input{Kind: dataserver.InputRepeatReads})
+		m.data.changed = true
+	}
+	m.rfx.ReadIndexes, m.rfx.RepeatReads = m.rfx.ReadIndexes[:0], false
 }
 
 // readyBytes is the size of a READY frame.

@@ -7,7 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/replica"
 )
 
 // A daemon with a lease answers a latest read at once. Without one it asks the others, so it gives no answer when it is
@@ -50,5 +53,59 @@ func TestLatestRead(t *testing.T) {
 	c.Pass(5 * time.Second)
 	if got := c.dataEvents(x); len(got) == 0 || !strings.HasPrefix(got[len(got)-1], "ready 31") {
 		t.Errorf("connected again: %q", got)
+	}
+}
+
+// stalledCluster has three voters with disks, and an update that only the disk of a has written. x is a client of a.
+func stalledCluster(t *testing.T) (c *cluster, x *nativeConn) {
+	t.Helper()
+	names := []string{"a", "b", "c"}
+	c = newTunedCluster(t, func(cfg *Config) {
+		cfg.DataVoters, cfg.Membership.Features, cfg.DataDurable = names, evs.AllFeatures, true
+	}, names...)
+	for range 2 {
+		for i := range names {
+			c.writeLog(i)
+		}
+	}
+	x = c.dialData(0, "x")
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.Pass(50 * time.Millisecond)
+	c.writeLog(0)
+	c.dataEvents(x)
+	return c, x
+}
+
+func (c *cluster) writeLog(i int) {
+	n := c.nodes[i]
+	_, mark := n.m.Replica().Since(replica.Mark{})
+	n.m.HandleDataWritten(c.Now, mark, &n.fx)
+	c.after(i)
+	c.Pass(50 * time.Millisecond)
+}
+
+func (c *cluster) failDisks(e replica.DiskError, daemons ...int) {
+	for _, i := range daemons {
+		c.nodes[i].m.HandleDiskError(c.Now, e, &c.nodes[i].fx)
+		c.after(i)
+		c.Pass(50 * time.Millisecond)
+	}
+}
+
+// A read begins before the daemons report that their disks hang. It ends after these reports, and so do later reads.
+func TestReadWithStalledDisks(t *testing.T) {
+	c, x := stalledCluster(t)
+	c.send(x.testConn, frame.AppendNativeRead(nil, 1))
+	y := c.connect(0, "y", false)
+	c.askPlain(y, "#y#a", `{"do":"get","map":"m","key":"k"}`)
+	c.Pass(time.Second)
+	c.failDisks(replica.DiskSlow, 1, 2)
+	c.send(x.testConn, frame.AppendNativeRead(nil, 2))
+	c.Pass(time.Second)
+	if got := strings.Join(c.dataEvents(x), ", "); got != "ready 1 at 3, ready 2 at 3" {
+		t.Errorf("LIVE: the client gets %q", got)
+	}
+	if got := c.answers(y, "#!data#a"); len(got) != 1 {
+		t.Errorf("LIVE: the request in JSON gets %q", got)
 	}
 }

@@ -14,8 +14,8 @@ import (
 //
 //   - A replica appends an update when it arrives, so the disk writes while the update becomes stable. The update still
 //     commits only after its delivery.
-//   - A voter sends its hold in a datagram to each member. It repeats its newest hold through the order a little later,
-//     because datagrams can be lost.
+//   - A voter sends its hold, the acknowledgment of a write, in a datagram to each member. It repeats its newest hold
+//     through the order a little later, because datagrams can be lost.
 //
 // A direct hold only raises the position of a voter whose first hold was ordered. So all replicas agree on the start of
 // the term, and on disk errors. But they commit at different places in the order: see readindex.go.
@@ -33,12 +33,12 @@ type Direct struct {
 // ToAll stands for all other members.
 const ToAll = -1
 
-// overlap is the state of early writes and direct holds in the present configuration.
-type overlap struct {
-	directHolds bool          // the configuration uses both
-	early       data.Position // so many entries at the end of the log are not delivered yet
+// directState is the state of early writes and direct holds in the present configuration.
+type directState struct {
+	directHolds bool          // the configuration uses early writes and direct holds
+	early       data.Position // number of undelivered entries at the end of the log
 	onDisk      data.Position // position of this replica's newest hold
-	told        data.Position // position of the newest hold that it has sent
+	sentThrough data.Position // position of the newest hold that it has sent
 	repeatAt    time.Duration // when it sends the newest hold through the order; zero: it has done so
 }
 
@@ -106,9 +106,9 @@ func (m *Machine) holdDirectly(through data.Position, fx *Effects) {
 // maybeTellHold sends the newest hold once the entries of the previous one have committed. So under load one datagram
 // covers many writes.
 func (m *Machine) maybeTellHold(fx *Effects) {
-	if m.told < m.onDisk && m.told <= m.committed && len(m.members) > 1 {
-		m.told = m.onDisk
-		m.sendDirect(ToAll, evs.VerbHold, uint64(m.told), fx)
+	if m.sentThrough < m.onDisk && m.sentThrough <= m.committed && len(m.members) > 1 {
+		m.sentThrough = m.onDisk
+		m.sendDirect(ToAll, evs.VerbHold, uint64(m.sentThrough), fx)
 	}
 }
 

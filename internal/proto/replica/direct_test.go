@@ -12,7 +12,7 @@ import (
 	"evensong/internal/proto/evs"
 )
 
-// retransmit is the time after which the replicas of tests take a datagram for lost.
+// retransmit is the time after which the replicas of tests consider a datagram lost.
 const retransmit = 25 * time.Millisecond
 
 // datagrams is the network of the model for direct packets. It loses, delays and duplicates them.
@@ -223,13 +223,70 @@ func TestReadWithFullDisks(t *testing.T) {
 		m.HandleDiskError(DiskFull, &fx)
 		r.order(m, &fx)
 	}
-	var read, out Effects
-	c.ReadIndex(r.now(), 1, 0, &read)
-	if len(read.Sends) != 1 || read.Sends[0].Service != evs.Safe {
-		t.Fatalf("DATA-2: the read sends %+v", read)
+	if got := r.orderedIndex(c); got != committed {
+		t.Errorf("DATA-2: the read index is %d, want %d", got, committed)
 	}
-	err := c.HandleMessage(r.now(), "c", read.Sends[0].Payload, &out)
-	if want := []ReadIndexResult{{1, committed}}; err != nil || !slices.Equal(out.ReadIndexes, want) {
-		t.Errorf("DATA-2: the read gets %v (%v), want %v", out.ReadIndexes, err, want)
+}
+
+// orderedIndex returns the read index of a replica that must ask through the order.
+func (r *ringOf) orderedIndex(m *Machine) data.Position {
+	r.t.Helper()
+	var read, out Effects
+	m.ReadIndex(r.now(), 1, 0, &read)
+	if len(read.Sends) != 1 || read.Sends[0].Service != evs.Safe {
+		r.t.Fatalf("DATA-2: the read sends %+v", read)
+	}
+	if err := m.HandleMessage(r.now(), m.cfg.Me, read.Sends[0].Payload, &out); err != nil || len(out.ReadIndexes) != 1 {
+		r.t.Fatalf("the read gets %v, %v", out.ReadIndexes, err)
+	}
+	return out.ReadIndexes[0].Position
+}
+
+// TestReadDuringRemoval: a list of voters cannot commit, because disks are full. A read does not wait for it. The read
+// includes an update that the previous voters have committed elsewhere.
+func TestReadDuringRemoval(t *testing.T) {
+	for _, full := range []string{"bc", "c"} {
+		r := directRing(t, 3)
+		a, b, c := r.all[0], r.all[1], r.all[2]
+		r.update(a)
+		r.write(a)
+		r.tell(b, a, r.write(b))
+		want := a.Committed()
+		for _, name := range full {
+			var fx Effects
+			r.all[name-'a'].HandleDiskError(DiskFull, &fx)
+			r.order(r.all[name-'a'], &fx)
+		}
+		var fx Effects
+		if err := a.RemoveVoter("b", &fx); err != nil {
+			t.Fatal(err)
+		}
+		r.order(a, &fx)
+		if got := r.orderedIndex(c); got < want {
+			t.Errorf("DATA-2: full disks %s: the read index is %d, and a has committed %d", full, got, want)
+		} else if got > want {
+			t.Errorf("LIVE: full disks %s: the read index is %d, and only %d can commit", full, got, want)
+		}
+	}
+}
+
+// TestReadBesideSilentVoter: after a late answer, reads ask further voters until the silent one answers again.
+func TestReadBesideSilentVoter(t *testing.T) {
+	r := directRing(t, 3)
+	a, b, c := r.all[0], r.all[1], r.all[2]
+	a.ReadIndex(r.now(), 1, 0, &Effects{})
+	var late Effects
+	a.Advance(a.Deadline(), &late)
+	r.order(a, &late)
+	for i, step := range []struct {
+		asked   int
+		answers *Machine
+	}{{2, c}, {2, c}, {2, b}, {1, b}} {
+		var fx Effects
+		a.ReadIndex(r.now(), uint64(2+i), 0, &fx)
+		wantSends(t, fmt.Sprint("read ", 2+i), &fx, 0, step.asked)
+		if got := r.tell(step.answers, a, r.tell(a, step.answers, &fx)).ReadIndexes; len(got) != 1 {
+			t.Fatalf("read %d gets %v", 2+i, got)
+		}
 	}
 }

@@ -29,6 +29,7 @@ type ReadIndexResult struct {
 type questions struct {
 	directReads bool              // all members answer them
 	asked       uint64            // number of the last question
+	late        uint64            // number of the last question whose answer was late
 	confirmed   map[string]uint64 // by member: the last question that it has answered
 	pending     []question        // in the order of their numbers
 }
@@ -52,7 +53,7 @@ func (m *Machine) ReadIndex(now time.Duration, id, received uint64, fx *Effects)
 	}
 	m.asked++
 	m.pending = append(m.pending, question{id, m.asked, received, now + max(m.retransmit, 1)})
-	// The next voters in the ring are probably near.
+	// The next voters in the ring are probably near. Those that are silent after a late question may stay silent.
 	list, me := m.voters(), slices.Index(m.members, m.cfg.Me)
 	for i, missing := 0, list.need(); i < len(m.members) && missing > 0; i++ {
 		to := (me + i) % len(m.members)
@@ -60,7 +61,9 @@ func (m *Machine) ReadIndex(now time.Duration, id, received uint64, fx *Effects)
 		if k < 0 || !m.holds(list.Voters[k]) {
 			continue
 		}
-		missing--
+		if to == me || m.confirmed[m.members[to]] >= m.late {
+			missing--
+		}
 		if to != me {
 			m.sendDirect(to, evs.VerbAsk, m.asked, fx)
 		}
@@ -105,7 +108,7 @@ func (m *Machine) orderLateQuestions(fx *Effects) {
 	for i := range m.pending {
 		q := &m.pending[i]
 		if q.orderAt != 0 && q.orderAt <= m.now {
-			q.orderAt = 0
+			q.orderAt, m.late = 0, q.number
 			m.orderReadIndex(q.id, fx)
 		}
 	}
@@ -132,14 +135,16 @@ func (m *Machine) committedAnywhere() data.Position {
 	if !m.directHolds {
 		return m.committed
 	}
-	if !m.Agreed() {
-		return m.Delivered()
-	}
-	most := m.majorityOf(func(h holder) data.Position {
+	possible := func(h holder) data.Position {
 		if m.isFailing(h.Name) {
 			return h.through
 		}
 		return m.Delivered()
-	})
-	return max(m.committed, min(most, m.Delivered()))
+	}
+	// Each list of voters has committed only entries before the next list.
+	most, end := m.committed, m.Delivered()
+	for _, list := range slices.Backward(m.lists) {
+		most, end = max(most, min(m.majorityOf(list, possible), end)), list.Since-1
+	}
+	return most
 }

@@ -90,6 +90,10 @@ type Effects struct {
 	Reads       []Read // see Machine.Read
 	ReadIndexes []ReadIndexResult
 
+	// RepeatReads: a disk has failed, so the entries before earlier read indexes may never commit. The owner must ask
+	// again for the reads that still wait.
+	RepeatReads bool
+
 	// Diverged names daemons that have committed updates which the chosen log lacks. They replace their data.
 	Diverged []string
 }
@@ -172,7 +176,7 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 // HandleSignal handles the transitional signal, which ends the configuration. Other daemons may lack later messages.
 func (m *Machine) HandleSignal(fx *Effects) {
 	m.endReads(fx)
-	m.told, m.repeatAt, m.pending = m.onDisk, 0, nil // the next configuration has its own holds and questions
+	m.sentThrough, m.repeatAt, m.pending = m.onDisk, 0, nil // the next configuration has its own holds and questions
 	if m.isInTerm() || m.state == StateDraining {
 		m.transition(StateDraining)
 	} else {
@@ -216,7 +220,7 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 	case kindRecover:
 		m.takeRecover(&p, fx)
 	case kindHold:
-		m.takeHold(from, p.diskError, p.through)
+		m.takeHold(from, p.diskError, p.through, fx)
 		m.maybeTellHold(fx)
 	case kindWant:
 		m.give(from, &p, fx)

@@ -41,7 +41,7 @@ type attempt struct {
 	commitAfter     time.Duration // no update commits before: an absent daemon may have a lease
 	lease                         // read lease of this daemon
 	errorsSent      int           // disk errors that this replica has reported, and the order has not delivered
-	overlap
+	directState
 	questions
 }
 
@@ -108,11 +108,11 @@ func (m *Machine) owesHold() bool {
 
 // sendHold acknowledges to all replicas that this one has the log up to a position.
 func (m *Machine) sendHold(through data.Position, fx *Effects) {
-	m.onDisk, m.told, m.repeatAt = through, through, 0
+	m.onDisk, m.sentThrough, m.repeatAt = through, through, 0
 	fx.send(evs.Agreed, appendHold(nil, m.ring, NoDiskError, through))
 }
 
-func (m *Machine) takeHold(from string, t DiskError, through data.Position) {
+func (m *Machine) takeHold(from string, t DiskError, through data.Position, fx *Effects) {
 	if t == diskShort {
 		m.takeRoom(from, through != 0)
 		return
@@ -120,6 +120,7 @@ func (m *Machine) takeHold(from string, t DiskError, through data.Position) {
 	m.failingDisks = slices.DeleteFunc(m.failingDisks, func(x failingDisk) bool { return x.name == from })
 	if t != NoDiskError {
 		m.failingDisks = append(m.failingDisks, failingDisk{from, t})
+		fx.RepeatReads = m.directHolds
 		if from == m.cfg.Me {
 			m.errorsSent--
 		}

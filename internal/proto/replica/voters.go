@@ -73,13 +73,12 @@ func (m *Machine) configured() (l List) {
 
 // majorityHolds is the position up to which a majority of the voters has the log.
 func (m *Machine) majorityHolds() data.Position {
-	return m.majorityOf(func(h holder) data.Position { return h.through })
+	return m.majorityOf(m.voters(), func(h holder) data.Position { return h.through })
 }
 
-// majorityOf returns the highest position that a majority of the voters has reached.
-func (m *Machine) majorityOf(position func(holder) data.Position) data.Position {
+// majorityOf returns the highest position that a majority of a list has reached.
+func (m *Machine) majorityOf(list List, position func(holder) data.Position) data.Position {
 	through := make([]data.Position, 0, MaxVoters)
-	list := m.voters()
 	for i := range m.holders {
 		if slices.ContainsFunc(list.Voters, m.holders[i].is) {
 			through = append(through, position(m.holders[i]))

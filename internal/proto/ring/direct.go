@@ -21,5 +21,5 @@ func (m *Machine) SendDirect(to int, d evs.Direct, fx *Effects) {
 	fx.Sends = append(fx.Sends, packet.Send{To: addrs, Bytes: b, Kind: packet.KindDirect})
 }
 
-// Retransmit is the time after which a member takes a datagram for lost.
+// Retransmit is the time after which a member considers a datagram lost.
 func (m *Machine) Retransmit() time.Duration { return m.cfg.TokenRetransmit }
