@@ -35,7 +35,7 @@ func newObject() (o []*object, v *view, value []byte) {
 	return []*object{{contents: newTable[limit](statecodec.JSON{}, v)}}, v, []byte(`{"PerSecond":100}`)
 }
 
-// Peek allocates nothing if values have no pointers. An update of a key allocates its entry, with the value.
+// Peek allocates nothing if values have no pointers. An update allocates only if a reader had the old value.
 func TestAllocations(t *testing.T) {
 	o, v, value := newObject()
 	m := o[0].contents.(*table[limit])
@@ -49,7 +49,7 @@ func TestAllocations(t *testing.T) {
 	if n := testing.AllocsPerRun(100, func() { m.peek(keys[0]) }); n != 0 {
 		t.Errorf("a Peek has %v allocations", n)
 	}
-	if n := testing.AllocsPerRun(100, set); n > 1 {
+	if n := testing.AllocsPerRun(100, set); n > 0 {
 		t.Errorf("an update has %v allocations", n)
 	}
 }

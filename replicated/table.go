@@ -29,6 +29,7 @@ type table[V any] struct {
 	next    *index[V] // becomes shown once it is whole; nil: shown follows the changes
 	nextAt  uint64    // position of next, when it is whole
 	changes []step[V] // not shown yet, in their order
+	spares  spares[V]
 
 	// The view guards these.
 	watchers map[*watcher[V]]struct{}
@@ -42,49 +43,11 @@ type slot[V any] struct {
 	dead  bool                     // for the index
 }
 
-// An entry never changes, except that it becomes visible.
-type entry[V any] struct {
-	until   atomic.Pointer[moment]   // when it becomes visible; nil: it is
-	before  atomic.Pointer[entry[V]] // what Peek sees until then; nil: there was no such key
-	encoded []byte                   // the value as it came; nil: it is decoded
-	value   V
-	version uint64
-	deleted bool // the key is gone
-}
-
-// withBytes is an entry and the array for its encoded value.
-type withBytes[V, A any] struct {
-	entry entry[V]
-	bytes A
-}
-
-// newEntry returns an entry with a copy of an encoded value. A short value needs no allocation of its own.
-func newEntry[V any](value []byte) (e *entry[V]) {
-	var room []byte
-	switch n := len(value); {
-	case n <= 24:
-		x := new(withBytes[V, [24]byte])
-		e, room = &x.entry, x.bytes[:]
-	case n <= 56:
-		x := new(withBytes[V, [56]byte])
-		e, room = &x.entry, x.bytes[:]
-	case n <= 120:
-		x := new(withBytes[V, [120]byte])
-		e, room = &x.entry, x.bytes[:]
-	case n <= 184:
-		x := new(withBytes[V, [184]byte])
-		e, room = &x.entry, x.bytes[:]
-	default:
-		e = new(entry[V])
-	}
-	e.encoded = append(room[:0], value...)
-	return e
-}
-
 // A step replaces the entry of a slot.
 type step[V any] struct {
-	slot  *slot[V]
-	entry *entry[V]
+	slot   *slot[V]
+	entry  *entry[V]
+	unused *entry[V] // after the step, no slot has it; may be nil
 }
 
 func newTable[V any](codec Codec, v *view) *table[V] {
@@ -131,7 +94,10 @@ func (t *table[V]) get(e *entry[V]) (V, error) {
 
 func (t *table[V]) peek(key string) (V, error) {
 	if s := t.shown.Load().find(key); s != nil {
-		if e := s.entry.Load().visible(); e != nil {
+		if e := s.entry.Load(); e != nil && e.state.Load() == entryDecoded {
+			return e.value, nil
+		}
+		if e := s.visible(); e != nil {
 			return t.read(s, e)
 		}
 	}
@@ -150,7 +116,9 @@ func (t *table[V]) read(s *slot[V], e *entry[V]) (V, error) {
 	}
 	v, err := t.decode(e.encoded)
 	if t.shared && err == nil {
-		s.entry.CompareAndSwap(e, &entry[V]{value: v, version: e.version})
+		decoded := &entry[V]{value: v, version: e.version}
+		decoded.state.Store(entryDecoded)
+		s.entry.CompareAndSwap(e, decoded)
 	}
 	return v, err
 }
@@ -160,6 +128,7 @@ func (t *table[V]) read(s *slot[V], e *entry[V]) (V, error) {
 func (t *table[V]) find(key string) (*slot[V], *entry[V]) {
 	s := t.shown.Load().find(key)
 	if e := s.present(); e != nil {
+		e.claim()
 		return s, e
 	}
 	return nil, &entry[V]{}
@@ -231,13 +200,12 @@ func (t *table[V]) set(key, value []byte, version uint64, deleted bool) {
 	}
 	var e *entry[V]
 	if deleted {
-		e = &entry[V]{deleted: true}
+		e = &entry[V]{version: version, deleted: true}
 	} else {
-		e = newEntry[V](value)
+		e = t.spares.take(value, version)
 	}
-	e.version = version
 	if t.next == nil {
-		t.changes = append(t.changes, step[V]{s, e})
+		t.changes = append(t.changes, step[V]{slot: s, entry: e})
 	} else {
 		s.entry.Store(e)
 	}
@@ -298,6 +266,7 @@ func (t *table[V]) stop(err error) {
 
 // tell passes a change to the watchers. The caller holds the view.
 func (t *table[V]) tell(c change[V]) {
+	c.entry.claim()
 	for w := range t.watchers {
 		w.add(c)
 	}
@@ -320,6 +289,7 @@ func (t *table[V]) all() []change[V] {
 func (t *table[V]) allLocked() (out []change[V]) {
 	for s, e := range t.shown.Load().all() {
 		if !e.deleted {
+			e.claim()
 			out = append(out, change[V]{s.key, e})
 		}
 	}

@@ -21,21 +21,6 @@ type view struct {
 // entry.
 type moment struct{ passed atomic.Bool }
 
-// visible returns what Peek sees while e is the entry of a slot; nil: there is no such key.
-func (e *entry[V]) visible() *entry[V] {
-	if e == nil {
-		return nil
-	}
-	before := e.before.Load() // valid if the moment has not passed after that
-	if m := e.until.Load(); m != nil && !m.passed.Load() {
-		e = before
-	}
-	if e == nil || e.deleted {
-		return nil
-	}
-	return e
-}
-
 // atomicContents show the changes of one update at the same moment as other objects.
 type atomicContents interface {
 	contents
@@ -82,10 +67,12 @@ func (v *view) show(objects []*object, n int) {
 }
 
 func (t *table[V]) stage(m *moment) {
-	for _, c := range slices.Backward(t.changes) {
+	for i, c := range slices.Backward(t.changes) {
+		old := c.slot.entry.Load()
+		t.changes[i].unused = old
 		if m != nil {
-			old := c.slot.entry.Load()
 			if old != nil && old.until.Load() == m { // a later change of the key, the only one that Peek may see
+				t.changes[i].unused = c.entry
 				continue
 			}
 			c.entry.before.Store(old)
@@ -106,6 +93,7 @@ func (t *table[V]) publish() {
 		if len(t.watchers) > 0 {
 			t.tell(change[V]{c.slot.key, c.entry})
 		}
+		t.spares.add(c.unused)
 	}
 	if len(t.watchers) > 0 {
 		t.endUpdate()
