@@ -126,3 +126,27 @@ func FuzzPing(f *testing.F) {
 		r.Take(2, time.Unix(1e9, 0), b)
 	})
 }
+
+// A path is late if one answer takes much longer than another, or if the first one comes after the greetings.
+func TestLateAnswers(t *testing.T) {
+	for _, c := range []struct {
+		first, slow int // steps of the first answer and of a slow one
+		want        bool
+	}{{0, -1, false}, {0, 50, true}, {Greetings + 30, -1, true}} {
+		r := NewRun("c", 42, 0, true, make([]Target, 1))
+		for step := range Steps {
+			now := time.Duration(1+step) * Interval
+			for _, s := range r.Step(step, now) {
+				if step == c.slow {
+					now += 2 * lateTime
+				}
+				if step >= c.first {
+					r.Take(now, time.Time{}, Answer(s.Bytes, "c", "b", time.Time{}))
+				}
+			}
+		}
+		if got := r.Paths()[0].Late; got != c.want {
+			t.Errorf("%+v: late is %v", c, got)
+		}
+	}
+}

@@ -4,6 +4,7 @@ package ping
 
 import (
 	"cmp"
+	"math"
 	"net/netip"
 	"slices"
 	"time"
@@ -29,6 +30,9 @@ const (
 
 	// sizeEvery is how many steps are between two tests of a size. An answer in that time saves the shorter tests.
 	sizeEvery = (Steps - Greetings) / (2 * tries * len(sizes))
+
+	// lateTime is how much longer than the quickest answer another one can take without counting as late.
+	lateTime = 100 * time.Millisecond
 
 	// manyTargets is the number of targets from which each gets fewer pings, so that pings do not delay the token. A
 	// step then has fewer than maxStepPings pings that count.
@@ -80,6 +84,8 @@ type Path struct {
 	// 9000 are tested. Zero: unknown.
 	Out  int `json:"packet_bytes_out"`
 	Back int `json:"packet_bytes_back"`
+	// Late is true if answers came late. Out and Back can then be too low.
+	Late bool `json:"late,omitempty"`
 	// MTU is the longest IP packet that this host would send there whole, through Device. Zero: unknown.
 	MTU    int    `json:"mtu"`
 	Device string `json:"device,omitempty"`
@@ -257,7 +263,14 @@ func (r *Run) Take(now time.Duration, clock time.Time, b []byte) bool {
 	if s.back {
 		p.Back = max(p.Back, s.out)
 	}
-	if trip := now - s.at; p.Name == "" || trip.Seconds() < p.Delay {
+	trip := now - s.at
+	if p.Name == "" {
+		// Sizes are tested only after the first answer.
+		p.Late = slices.ContainsFunc(r.sent[i][Greetings:], func(x sent) bool { return x.at != 0 })
+	} else if math.Abs(trip.Seconds()-p.Delay) > lateTime.Seconds() {
+		p.Late = true
+	}
+	if p.Name == "" || trip.Seconds() < p.Delay {
 		p.Delay = trip.Seconds()
 		p.Ahead = time.Unix(0, m.clock).Sub(clock.Add(-trip / 2)).Seconds()
 	}

@@ -107,9 +107,10 @@ func Judge(daemons []Daemon) (out []Line) {
 				out = append(out, judgeSilence(d, p, other, witness(daemons, p.To)))
 				continue
 			}
-			out = append(out, judge(d, p, pathTo(other, d.Name)))
+			late := p.Late || p.Answered < p.Sent || d.isSlow() || other.isSlow()
+			out = append(out, judge(d, p, pathTo(other, d.Name), late))
 			if other == nil || other.Paths == nil {
-				out = append(out, judgeBack(d, p))
+				out = append(out, judgeBack(d, p, late))
 			}
 		}
 	}
@@ -165,6 +166,11 @@ func sumLoss(lines []Line) {
 
 // isStarved reports whether a daemon gets too little processor time.
 func (d Daemon) isStarved() bool { return d.status != nil && d.status.Host.Starved }
+
+// isSlow reports whether a daemon gets too little processor time, or waits longer for daemons that do.
+func (d *Daemon) isSlow() bool {
+	return d != nil && d.status != nil && (d.status.Host.Starved || d.status.Host.Slowdown > 1)
+}
 
 // isOverloaded reports whether a missing daemon is heard, but has slowed down.
 func (d *Daemon) isOverloaded(name string) bool {
@@ -243,9 +249,10 @@ func isLossy(p *ping.Path) bool {
 	return lost > maxLost && lost*100 > maxLost*p.Sent
 }
 
-// judge judges a path with answers. back is the path in the other direction; nil: unknown.
-func judge(from *Daemon, p, back *ping.Path) Line {
-	l := lineOf(from, p)
+// judge judges a path with answers. back is the path in the other direction; nil: unknown. late says that late or
+// lost answers can explain why long packets seem lost.
+func judge(from *Daemon, p, back *ping.Path, late bool) Line {
+	l, short := lineOf(from, p), p.Out > 0 && p.Out < ping.Tried(p.MTU)
 	c := cause{of: from.Name, at: p.To}
 	switch {
 	case p.OtherCluster:
@@ -260,7 +267,7 @@ func judge(from *Daemon, p, back *ping.Path) Line {
 		c.text = lossText
 		c.next = lossNext
 		return l.find(Warning, c)
-	case p.Out > 0 && p.Out < ping.Tried(p.MTU):
+	case short && !late:
 		return l.find(Warning, judgeSize(c, p, back))
 	case p.GroupSent > 0 && p.ByGroup == 0:
 		c.text = fmt.Sprintf("packets of {of} to the group address %s do not arrive at {at}. Daemons send each packet several times", p.Group)
@@ -274,7 +281,17 @@ func judge(from *Daemon, p, back *ping.Path) Line {
 		c.next = "on both hosts, set the clock by the network: timedatectl set-ntp true"
 		return l.find(Warning, c)
 	}
+	if short {
+		return l.sizeUnknown()
+	}
 	return l
+}
+
+// sizeUnknown is the verdict on a path whose long packets got no answer, while other answers were late or lost.
+func (l *Line) sizeUnknown() Line {
+	l.Bytes = 0
+	return l.find(Unknown, cause{of: l.From, at: l.To, next: "test again when the hosts are less busy",
+		text: "{of} to {at}: the longest packet is unknown, because answers came late or not at all"})
 }
 
 // judgeSize is about a path that loses packets although the sender's host considers them short enough. Either the
@@ -291,11 +308,13 @@ func judgeSize(c cause, p, back *ping.Path) cause {
 }
 
 // judgeBack is the opposite direction of a path, for a daemon that has measured nothing.
-func judgeBack(d *Daemon, p *ping.Path) Line {
+func judgeBack(d *Daemon, p *ping.Path, late bool) Line {
 	l := lineOf(d, p)
 	l.From, l.To, l.Bytes = p.To, d.Name, p.Back
 	if isLossy(p) {
 		l.Verdict = Warning // the other direction has the text
+	} else if p.Back < p.Out && late {
+		return l.sizeUnknown()
 	} else if p.Back < p.Out { // answers longer than the requests were not tested
 		return l.find(Warning, judgeSize(cause{of: l.From, at: l.To}, &ping.Path{Out: p.Back, MTU: p.Out}, nil))
 	}

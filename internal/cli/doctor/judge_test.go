@@ -112,3 +112,23 @@ func TestOlderMemberWithoutFile(t *testing.T) {
 		t.Errorf("%+v", l)
 	}
 }
+
+// Late or lost answers explain why long packets seem lost, so the MTU gets no blame.
+func TestNoMTUAdviceUnderLoad(t *testing.T) {
+	for name, change := range map[string]func(ds []Daemon){
+		"late answers":     func(ds []Daemon) { ds[0].Paths[0].Late = true },
+		"one lost ping":    func(ds []Daemon) { ds[0].Paths[0].Answered-- },
+		"starved sender":   func(ds []Daemon) { ds[0].status.Host.Starved = true },
+		"starved receiver": func(ds []Daemon) { ds[1].status.Host.Starved = true },
+		"longer timers":    func(ds []Daemon) { ds[1].status.Host.Slowdown = 2 },
+	} {
+		p := path("d2", func(p *ping.Path) { p.MTU, p.Back = 65535, 1400 })
+		ds := []Daemon{{Name: "d1", Paths: []ping.Path{p}, status: &admin.Status{}}, {Name: "d2", status: &admin.Status{}}}
+		change(ds)
+		for _, l := range Judge(ds) {
+			if l.Verdict != Unknown || l.Bytes != 0 || strings.Contains(l.Next, "mtu") {
+				t.Errorf("%s: %+v", name, l)
+			}
+		}
+	}
+}

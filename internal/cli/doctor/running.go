@@ -150,7 +150,9 @@ func Write(w io.Writer, daemons []Daemon, format Format) error {
 	var mute []string // without measurements, and without a reason in any path
 	why := ""         // of the first one
 	for _, d := range daemons {
-		if d.Error != "" && !slices.ContainsFunc(r.Paths, func(l Line) bool { return l.To == d.Name && (l.Verdict == Failure || l.Verdict == Unknown) }) {
+		if d.Error != "" && !slices.ContainsFunc(r.Paths, func(l Line) bool {
+			return l.To == d.Name && (l.Verdict == Failure || l.Verdict == Unknown && l.Lost == l.Sent)
+		}) {
 			mute, why, err = append(mute, d.Name), cmp.Or(why, d.Error), errFailure
 		}
 	}
