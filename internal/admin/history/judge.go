@@ -90,6 +90,7 @@ func (j *inquiry) membership() (out []Finding) {
 			out = add(out, j.again(c))
 		}
 	}
+	out = j.silentFirst(out)
 	for i := range out {
 		f := &out[i]
 		if f.Kind != CauseStart && f.Kind != CauseReturn && f.Kind != CauseShutdown {
@@ -99,6 +100,26 @@ func (j *inquiry) membership() (out []Finding) {
 		f.Evidence = slices.CompactFunc(f.Evidence, func(a, b Record) bool { return a.Daemon == b.Daemon && a.ID == b.ID })
 	}
 	return out
+}
+
+// silentFirst moves the findings about daemons that are gone and do not answer to the front.
+func (j *inquiry) silentFirst(list []Finding) []Finding {
+	var silent, rest []Finding
+	for _, f := range list {
+		if f.Kind == CauseUnknown && slices.ContainsFunc(f.Daemons, j.isSilent) {
+			silent = append(silent, f)
+		} else {
+			rest = append(rest, f)
+		}
+	}
+	return append(silent, rest...)
+}
+
+// isSilent reports whether a daemon has left with the change, and does not answer. If most daemons have left, this one
+// was more likely excluded, and their silence says nothing.
+func (j *inquiry) isSilent(peer string) bool {
+	c := j.change
+	return j.of[peer] == nil && slices.Contains(c.Gone, peer) && len(c.Gone) <= len(c.Members)
 }
 
 // add merges a finding with an equal one about other daemons.
@@ -126,7 +147,7 @@ func (j *inquiry) gone(peer, reason string) Finding {
 	}
 	f := Finding{Kind: CauseUnknown, Daemons: []string{peer}, Text: "unknown: no daemon has recorded why " + peer + " left"}
 	if j.of[peer] == nil {
-		f.Text = fmt.Sprintf("unknown: %s does not answer. It crashed, or the network separates it", peer)
+		f.Text = fmt.Sprintf("unknown: %s does not answer. It crashed or hangs, or the network separates it", peer)
 	}
 	return f
 }
@@ -182,9 +203,9 @@ func (j *inquiry) paused(peer string) *Finding {
 }
 
 // pausedHere finds a pause of this daemon's process, during which the others excluded this daemon.
-func (j *inquiry) pausedHere(string) *Finding {
+func (j *inquiry) pausedHere(peer string) *Finding {
 	e, _ := j.stall(j.me)
-	if e == nil {
+	if e == nil || j.isSilent(peer) {
 		return nil
 	}
 	return stalled(e)
@@ -193,17 +214,18 @@ func (j *inquiry) pausedHere(string) *Finding {
 // starved finds overload of this daemon or of one that has left.
 func (j *inquiry) starved(peer string) *Finding {
 	f := j.overload()
-	if f == nil || !slices.Contains(f.Daemons, peer) && !slices.Contains(f.Daemons, j.me) {
+	if f == nil || j.isSilent(peer) || !slices.Contains(f.Daemons, peer) && !slices.Contains(f.Daemons, j.me) {
 		return nil
 	}
 	return f
 }
 
-// overload finds all daemons that had too little processor time at the change: it is their common cause.
+// overload finds all daemons that had too little processor time at the change: it is their common cause. Overload
+// that began later is no cause: the change itself takes processor time.
 func (j *inquiry) overload() *Finding {
 	f := &Finding{Kind: CauseProcess}
 	for _, h := range j.hs {
-		e := j.trouble(h.Daemon, func(e *Event) bool { return e.Kind == Overload || e.Kind == Start })
+		e := j.troubleUntil(h.Daemon, j.change.Time, func(e *Event) bool { return e.Kind == Overload || e.Kind == Start })
 		if e != nil && e.Kind == Overload {
 			f.Daemons, f.Evidence = append(f.Daemons, h.Daemon), append(f.Evidence, *e)
 		}
@@ -226,7 +248,8 @@ func (j *inquiry) stall(daemon string) (found *Record, waited bool) {
 	lost := j.lost(daemon)
 	_, next := j.stay(daemon)
 	for _, e := range j.find(daemon, lost.Add(-skew), lost.Add(24*time.Hour), func(e *Event) bool { return e.Kind == Stall }) {
-		if began := e.Time.Add(-time.Duration(e.Seconds * float64(time.Second))); began.After(lost.Add(skew)) {
+		began := e.Time.Add(-time.Duration(e.Seconds * float64(time.Second)))
+		if began.After(lost.Add(skew)) || began.After(j.change.Time) {
 			break
 		}
 		found = &e
@@ -294,7 +317,12 @@ func (j *inquiry) short(a, b string) (out []Record) {
 // trouble is the last event that matches, up to shortly after the change, unless the trouble was over when the ring
 // failed.
 func (j *inquiry) trouble(daemon string, match func(*Event) bool) *Record {
-	list := j.find(daemon, time.Time{}, j.change.Time.Add(near), match)
+	return j.troubleUntil(daemon, j.change.Time.Add(near), match)
+}
+
+// troubleUntil is trouble for the events up to a time.
+func (j *inquiry) troubleUntil(daemon string, until time.Time, match func(*Event) bool) *Record {
+	list := j.find(daemon, time.Time{}, until, match)
 	if len(list) == 0 {
 		return nil
 	}

@@ -186,7 +186,11 @@ func TestCauses(t *testing.T) {
 		{"a crash", append(cGone, crashed("c", 5000)), nil, CauseCrash, "c", false},
 		{"a crash, and the daemon was here before", append(cGone, told{"c", 100, Event{Kind: Stop}}, told{"c", 200, Event{Kind: Start}}), nil, CauseUnknown, "c", false},
 		{"a daemon is silent", cGone, []string{"c"}, CauseUnknown, "c", false},
-		{"a daemon is silent, and this process was paused", append(cGone, stall("a", 1050, 0.3)), []string{"c"}, CauseProcess, "a", false},
+		{"a daemon is silent, and this process was paused", append(cGone, stall("a", 1050, 0.3)), []string{"c"}, CauseUnknown, "c", false},
+		{"all others are silent, and this process was paused", []told{stall("a", 1880, 1.2), without("a", 1900, "3.a", unreachable, "b", "c")}, []string{"b", "c"}, CauseProcess, "a", false},
+		{"a daemon is silent, and the others are overloaded", append(cGone, told{"a", 300, Event{Kind: Overload}}, told{"b", 300, Event{Kind: Overload}}), []string{"c"}, CauseUnknown, "c", false},
+		{"overload after the change", append(cGone, told{"a", 1500, Event{Kind: Overload}}), nil, CauseUnknown, "c", false},
+		{"a pause after the change", []told{without("a", 1100, "3.a", vanished, "c"), stall("a", 1420, 0.3)}, nil, CauseUnknown, "c", false},
 		{"a client ends", []told{view("a", 1001, "#x#b", "disconnect")}, nil, CauseClient, "b", false},
 		{"a shutdown", []told{without("a", 800, "3.a", membership.ReasonMemberLeaving, "b"), {"b", 810, Event{Kind: Stop}}}, nil, CauseShutdown, "b", true},
 		{"a pause, then a shutdown", []told{lost("a", 1000, "c"), without("a", 1100, "3.a", membership.ReasonMemberLeaving, "b"), {"b", 1110, Event{Kind: Stop}}}, nil, CauseShutdown, "b", false},
@@ -252,5 +256,15 @@ func TestOverloadIsTheCause(t *testing.T) {
 	list = append(list, told{"b", 500, Event{Kind: Overload, Over: true}}, told{"c", 500, Event{Kind: Overload, Over: true}})
 	if got := causesOfLast(list, nil); got[0].Kind != CauseLink {
 		t.Errorf("after the overload: %+v", got)
+	}
+}
+
+// A daemon that is gone and silent comes before one that left because of a pause.
+func TestSilentDaemonComesFirst(t *testing.T) {
+	change := without("a", 1100, "3.a", membership.ReasonVanished, "b", "c")
+	change.Members = []string{"a", "d", "e"}
+	got := causesOfLast([]told{lost("a", 1000, "c"), change, stall("b", 1500, 0.8)}, []string{"c"})
+	if len(got) != 2 || !strings.Contains(got[0].Text, "c does not answer") || got[1].Kind != CauseProcess {
+		t.Errorf("%+v", got)
 	}
 }
