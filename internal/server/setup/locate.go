@@ -33,7 +33,7 @@ func Locate(ctx context.Context, c config.Config) (config.Config, config.Identit
 
 // LogWarnings logs the problems of a configuration that do not keep the daemon from starting, and further ones.
 func LogWarnings(log *slog.Logger, c *config.Config, more ...config.Problem) {
-	list := slices.Clip(c.Warnings)
+	list := slices.Concat(c.Warnings, siteVoters(c))
 	if p, ok := c.Unsealed(); ok {
 		list = append(list, p)
 	}

@@ -33,6 +33,7 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 		add(config.Notice, how, "programs on other machines can connect to %s of daemon %q", ports(listen), d.Name)
 	}
 	out = append(out, siteOrder(c)...)
+	out = append(out, siteVoters(c)...)
 	if self < 0 {
 		return out
 	}

@@ -102,3 +102,25 @@ func TestSysctlPermitsWideBuffer(t *testing.T) {
 		}
 	}
 }
+
+// "config check" and the log warn if one of three sites has a majority of the default voters.
+func TestSiteVoters(t *testing.T) {
+	const four = "10.1.0.1 10.1.0.2 10.1.0.3 10.1.0.4 10.2.0.1 10.2.0.2 10.2.0.3 "
+	for _, x := range []struct{ addrs, settings, want string }{
+		{four + "10.3.0.1", "", "DataVoters = { d0 d4 d7 }"},
+		{four + "10.3.0.1 10.4.0.1", "", "DataVoters = { d0 d4 d7 }"},
+		{four + "10.3.0.1", "DataVoters = { d0 d1 d2 }", ""},
+		{four + "10.3.0.1", "TimerProfile = LAN", ""},
+		{four, "", ""}, // of two sites, one always has the majority
+		{"10.1.0.1 10.1.0.2 10.1.0.3 10.2.0.1 10.2.0.2 10.2.0.3 10.3.0.1 10.3.0.2", "", ""},
+	} {
+		c := sitesFile(t, x.addrs, x.settings)
+		var log strings.Builder
+		LogWarnings(slog.New(slog.NewTextHandler(&log, nil)), c)
+		for _, got := range []string{fmt.Sprint(Preflight(c, -1)), log.String()} {
+			if strings.Contains(got, "default voters") != (x.want != "") || !strings.Contains(got, x.want) {
+				t.Errorf("%+v: %s", x, got)
+			}
+		}
+	}
+}
