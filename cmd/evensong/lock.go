@@ -40,8 +40,10 @@ On macOS, FreeBSD and Linux without /proc, only the command's process group ends
 not end a calling script, and a command in a pipe cannot read the terminal. On Windows only the command itself ends.
 
 "evensong locks" lists the holders. --break NAME takes the lock from its holder, whose command ends as after a lost
-connection. The next command starts when the holder's lease has ended, after about 4 s. A stopped holder of release
+connection. The next command starts when the holder's lease has ended. A stopped holder of release
 0.1.0 cannot end its command: kill that command first.
+
+The lease is 3 s, or longer in large rings and with slow timers. "evensong status" shows it as "lock lease".
 
 NAME cannot contain "/".
 If no program has NAME, --break ends with status 1.`
@@ -52,7 +54,7 @@ func newLockCommand() *cobra.Command {
 		`Only one command at a time runs under a lock, on all machines. The others wait, in the order in which they came. The lock ends with
 the command, and also if its machine crashes.
 
-If this machine has no connection to a majority of the daemons for about 3 s (longer with slow timers), the lock is lost. The
+If this machine has no connection to a majority of the daemons for a lease, the lock is lost. The
 command then gets SIGTERM, and 0.1 s later SIGKILL, before another command starts. `+lockHelp,
 		`Exit status: that of the command; 128 and more if a signal has ended it. Otherwise 1 interrupted, or daemon not reached, 2 wrong
 usage, 5 refused, 6 the lock was lost while the command ran, 7 not free within --wait, 126 or 127 the command cannot be started.`,
@@ -69,7 +71,7 @@ func newElectCommand() *cobra.Command {
 COMMAND should run until it is stopped, such as a server. If it ends, with any status, this machine leaves the election, and the
 command starts on the next one. Use "evensong lock" for a job that ends.
 
-A leader that has no connection to a majority of the daemons for about 3 s (longer with slow timers) leads no more. Its command gets
+A leader that has no connection to a majority of the daemons for a lease leads no more. Its command gets
 SIGTERM, and 0.1 s later SIGKILL, before another one starts. It starts again when this machine is elected again. `+lockHelp,
 		`Exit status: that of the command, when it ends by itself; 128 and more if a signal has ended it. Otherwise 1 interrupted, or daemon
 not reached, 2 wrong usage, 5 refused, 7 not elected within --wait, 126 or 127 the command cannot be started.`,

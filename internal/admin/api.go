@@ -164,6 +164,8 @@ type DataState struct {
 
 	Locks       int `json:"locks"`        // locks that programs hold, in the whole cluster
 	LockWaiters int `json:"lock_waiters"` // requests that wait for one of them
+	// Lease is how long a lock outlasts the connection of its holder. Zero: unknown, or there is no data.
+	Lease Duration `json:"lease,omitempty"`
 	// CommitTimes is about the updates that this daemon has submitted. Only the metrics show it.
 	CommitTimes Histogram `json:"-"`
 }

@@ -4,6 +4,7 @@ package monitor
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -87,7 +88,17 @@ func dataRemark(d *admin.DataState) string {
 }
 
 // dataRows returns labels and texts of the lines that follow the line "data" in the status.
-func dataRows(d *admin.DataState) [][2]string { return append(lossRows(d), rulesRows(d)...) }
+func dataRows(d *admin.DataState) [][2]string {
+	return slices.Concat(leaseRows(d), lossRows(d), rulesRows(d))
+}
+
+// leaseRows returns the line about the lease of locks. Older daemons do not report it.
+func leaseRows(d *admin.DataState) [][2]string {
+	if d.Lease == 0 {
+		return nil
+	}
+	return [][2]string{{"lock lease", d.Lease.String()}}
+}
 
 // lossRows returns the lines about damaged files and lost updates.
 func lossRows(d *admin.DataState) (rows [][2]string) {

@@ -62,7 +62,11 @@ func writeDataSummary(row rowFunc, d *admin.DataState) {
 		row("data", "%s", text)
 	}
 	if len(d.Voters) > 0 && d.Limit > 0 {
-		row("data size", "%.1f of %.0f MiB", float64(d.Bytes)/(1<<20), float64(d.Limit)/(1<<20))
+		lease := ""
+		if d.Lease > 0 {
+			lease = "; lock lease " + d.Lease.String()
+		}
+		row("data size", "%.1f of %.0f MiB%s", float64(d.Bytes)/(1<<20), float64(d.Limit)/(1<<20), lease)
 	}
 	rows := lossRows(d)
 	switch {
@@ -220,6 +224,12 @@ func (o Output) writeOverview(w io.Writer, rs []*Report) error {
 	if text := versions(rs); text != "" {
 		row("version", "%s", text)
 	}
+	byRing := map[string][]string{}
+	for _, r := range rs {
+		if s := r.Status; s != nil {
+			byRing[s.Ring] = append(byRing[s.Ring], s.Name)
+		}
+	}
 	told := map[string]bool{}
 	for _, r := range rs {
 		s := r.Status
@@ -227,11 +237,15 @@ func (o Output) writeOverview(w io.Writer, rs []*Report) error {
 			continue
 		}
 		told[s.Ring] = true
+		whose := ""
+		if len(byRing) > 1 {
+			whose = "at " + listSome.join(byRing[s.Ring]) + ": "
+		}
 		if s.Data.Commits { // else the notes below the table say why not
-			row("data", "%s", shortDataText(&s.Data))
+			row("data", "%s%s", whose, shortDataText(&s.Data))
 		}
 		if len(s.Changes) > 0 {
-			row("last change", "%s", lastChange(s, o.columns()-keyColumns))
+			row("last change", "%s%s", whose, lastChange(s, o.columns()-keyColumns))
 		}
 	}
 	return t.Flush()
@@ -258,18 +272,25 @@ func exceptions(rs []*Report, all notes) (shown, rest []*Report) {
 
 // statesText counts daemons by their state.
 func statesText(rs []*Report) string {
-	by := map[string]uint64{}
+	by := map[string]int{}
 	for _, r := range rs {
-		if r.Status == nil {
-			by["no answer"]++
-		} else {
-			by[state(r.Status)]++
+		switch s := r.Status; {
+		case s == nil:
+			by["without an answer"]++
+		case s.Ready || s.State == "operational":
+			by[state(s)]++
+		default:
+			by["in a membership change"]++
 		}
 	}
-	if by["ready"] == uint64(len(rs)) {
-		return "all ready"
+	list := slices.Sorted(maps.Keys(by))
+	if len(list) == 1 {
+		return "all " + list[0]
 	}
-	return counts(by)
+	for i, text := range list {
+		list[i] = fmt.Sprint(by[text], " ", text)
+	}
+	return "of which " + strings.Join(list, ", ")
 }
 
 // writeSome prints the notes for a summary. Beyond mostNotes, it only names the daemons.

@@ -32,6 +32,7 @@ func healthy(daemons int, format string) (rs []*Report) {
 			Data: admin.DataState{Commits: true, Voters: voters, Rules: 1, Checks: true, Bytes: 1 << 20, Limit: 512 << 20},
 			Host: admin.HostState{ReceiveBuffer: 1, ReceiveWanted: 8 << 20}, // as on most hosts; it is no trouble yet
 		}
+		s.Data.Lease = admin.Duration(3 * time.Second)
 		s.Slow.Sessions = []admin.Session{{Name: "#busy#" + m.Name, QueuedBytes: 100}}
 		rs = append(rs, &Report{Daemon: m.Name, Status: s, when: time.Now()})
 	}
@@ -184,6 +185,39 @@ func TestSummarySparesOverloadedRing(t *testing.T) {
 		w.beside(t.Context(), Target{Client: admin.NewClient(t.TempDir()+"/none", admin.DialOptions{})}, r)
 		if asked := len(r.Cluster) > 0; asked == summary {
 			t.Errorf("summary %v: the others were asked: %v", summary, asked)
+		}
+	}
+}
+
+// The summary and the full status show the lease of locks.
+func TestStatusShowsLease(t *testing.T) {
+	rs := healthy(3, "d%d")
+	one, _ := onTerminal(t, rs)
+	var full strings.Builder
+	if err := writeStatus(&full, 80, rs[0]); err != nil {
+		t.Fatal(err)
+	}
+	for _, text := range []string{one, full.String()} {
+		if !strings.Contains(strings.Join(strings.Fields(text), " "), "lock lease 3s") {
+			t.Errorf("no lease in\n%s", text)
+		}
+	}
+}
+
+// During a membership change, the overview uses plain words, says whose change each line is, and names all missing
+// daemons.
+func TestOverviewDuringChange(t *testing.T) {
+	rs := healthy(19, "d%02d")
+	for _, r := range rs {
+		s := r.Status
+		s.Ready, s.State, s.Missing = false, "commit", []admin.Member{{Name: "d03"}, {Name: "d20"}}
+	}
+	rs[1].Status.Ring = "8.1"
+	rs[3] = &Report{Daemon: "d03", Error: "timed out"}
+	_, all := onTerminal(t, rs)
+	for _, want := range []string{"and 14 more, all in a membership change", "last change    at d01: ", "missing d03 d20"} {
+		if !strings.Contains(all, want) {
+			t.Errorf("no %q in\n%s", want, all)
 		}
 	}
 }

@@ -68,10 +68,13 @@ func notesOf(rs []*Report, list lister) (all notes) {
 			all.add(silence(r))
 			continue
 		}
-		rest := *s // missing daemons have lines of their own
-		rest.Missing = slices.DeleteFunc(slices.Clone(s.Missing), func(m admin.Member) bool {
-			return slices.ContainsFunc(rs, func(r *Report) bool { return r.Daemon == m.Name && r.Status == nil })
-		})
+		// Omit the missing daemons only if all have lines of their own: a part would read as the whole list.
+		rest := *s
+		if !slices.ContainsFunc(s.Missing, func(m admin.Member) bool {
+			return !slices.ContainsFunc(rs, func(r *Report) bool { return r.Daemon == m.Name && r.Status == nil })
+		}) {
+			rest.Missing = nil
+		}
 		if text := remark(&rest, r.when, list); text != "" {
 			all.add(cmp.Or(r.Daemon, r.At), ": "+text)
 		}

@@ -179,6 +179,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	fx.Usage = Usage{Copies: m.copies}
 	if m.state != nil {
 		fx.Usage.Bytes, fx.Usage.Limit, fx.Usage.Locks = m.state.Bytes(), m.state.Limit(), m.state.Locks()
+		fx.Usage.Lease = m.leaseOfLocks()
 		if !m.state.Known() {
 			fx.Fault = FaultRules
 		}

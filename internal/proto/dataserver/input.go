@@ -176,6 +176,7 @@ type Usage struct {
 	Bytes, Limit int // as the data count them
 	Copies       int // at clients
 	Locks        data.Locks
+	Lease        time.Duration // of locks; zero: there is no state
 }
 
 // Snapshot is a state as bytes, in pieces.

@@ -33,6 +33,15 @@ func (l *lengths) set(wanted time.Duration) {
 	l.wanted, l.mayLower, l.retry = max(wanted, data.MinLease), true, 0
 }
 
+// leaseOfLocks returns the lease that a lock has. The log follows the timers only while there are sessions, so without
+// any it returns the lease that the next one gets.
+func (m *Machine) leaseOfLocks() time.Duration {
+	if l := &m.leases; len(l.clients)+len(l.owners) == 0 && m.state.Rules() >= 2 {
+		return max(l.lengths.wanted, data.MinLease)
+	}
+	return m.lease().Length
+}
+
 // proposeLength sends the update that the length of the lease needs, if there is one and it is time.
 func (m *Machine) proposeLength(now time.Duration, fx *Effects) {
 	l := &m.leases.lengths

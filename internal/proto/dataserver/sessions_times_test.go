@@ -111,8 +111,12 @@ func TestLeaseFollowsTimers(t *testing.T) {
 		if len(w.sent) > 0 {
 			t.Errorf("rules %d: %d updates without a session", rules, len(w.sent))
 		}
+		idle := w.m.leaseOfLocks()
 		if got := w.keep(time.Second, 1, w.holder(time.Second, 7)); got != want {
 			t.Errorf("rules %d: %s, want %s", rules, got, want)
+		}
+		if used := w.m.leaseOfLocks(); used != idle || fmt.Sprintf("[kept 1 %d]", used.Milliseconds()) != want {
+			t.Errorf("rules %d: the status shows %v without a session, and %v with one", rules, idle, used)
 		}
 	}
 }
