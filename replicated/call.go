@@ -10,16 +10,16 @@ import (
 
 // A call waits for the daemons. The mutex of its space guards it until done has a value.
 type call struct {
-	object     *object       // the object whose copy must include the result; nil: none
-	touches    []string      // names of such objects, if there are several
-	touchesAll bool          // all copies must include the result
-	reads      bool          // the call fails if that copy does not arrive
-	since      int           // tick at which the call began
-	shared     bool          // several callers wait, so done is closed instead
-	finished   bool          // err is final
-	err        error         // before the call begins: why it cannot
-	done       chan struct{} // gets a value when the call has finished; nil: no caller waits for this call alone
-	batch      *batch        // the batch of an asynchronous update, which Flush waits for
+	object      *object       // the object whose copy must include the result; nil: none
+	touches     []string      // names of such objects, if there are several
+	touchesAll  bool          // all copies must include the result
+	reads       bool          // the call fails if that copy does not arrive
+	since       int           // tick at which the call began
+	manyCallers bool          // several callers wait, so done is closed instead
+	finished    bool          // err is final
+	err         error         // before the call begins: why it cannot
+	done        chan struct{} // gets a value when the call has finished; nil: no caller waits for this call alone
+	batch       *batch        // the batch of an asynchronous update, which Flush waits for
 }
 
 // An operation is a call that updates an object. The daemons apply the operations of a client in the order of their
@@ -29,7 +29,8 @@ type operation struct {
 	verb       verb
 	name       string // of the object
 	key        string
-	value      []byte
+	value      []byte // may be the caller's own memory
+	envelope   []byte // memory for an operation of a state machine
 	delta      int64
 	version    uint64       // for swap: the version that the key must have
 	checks     []data.Check // for transact
@@ -60,14 +61,14 @@ const maxRecycled = 8 << 10
 // recycle keeps the memory of an operation for newOperation, unless the space may still use it. The caller must not use
 // the operation afterwards.
 func (s *Space) recycle(op *operation) {
-	if !op.reusable || op.size()+cap(op.value) > maxRecycled {
+	if !op.reusable || op.size()+cap(op.envelope) > maxRecycled {
 		return
 	}
 	clear(op.checks)
 	clear(op.writes)
-	done, value, checks, writes := op.done, op.value[:0], op.checks[:0], op.writes[:0]
+	done, envelope, checks, writes := op.done, op.envelope[:0], op.checks[:0], op.writes[:0]
 	*op = operation{}
-	op.done, op.value, op.checks, op.writes = done, value, checks, writes
+	op.done, op.envelope, op.checks, op.writes = done, envelope, checks, writes
 	s.operations.Put(op)
 }
 

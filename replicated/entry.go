@@ -21,8 +21,8 @@ type entry[V any] struct {
 
 // The states of an entry. Only the table changes an unclaimed entry to spare and back.
 const (
-	entryClaimed = iota // for ever
-	entryDecoded        // claimed and visible from its start, and has its value
+	entryClaimed = iota // a reader may refer to it, so the table never reuses it
+	entryDecoded        // as entryClaimed, and its value was decoded before readers could see it
 	entryUnclaimed
 	entrySpare
 )

@@ -167,6 +167,7 @@ func (f *machineCopy) advance(e *logEntry) error {
 		return fmt.Errorf("%w: %w", ErrStopped, err)
 	}
 	if fx.fetch {
+		f.move() // callers in awaitIdle must not wait for the daemons without their timeout
 		return f.catchUp()
 	}
 	if fx.number != 0 {
@@ -255,11 +256,11 @@ func (f *machineCopy) envelope(ctx context.Context, b []byte, number uint64, ope
 // append appends an operation to the log.
 func (f *machineCopy) append(ctx context.Context, number uint64, operation []byte) error {
 	op := f.space.newOperation()
-	value, err := f.envelope(ctx, op.value, number, operation)
+	value, err := f.envelope(ctx, op.envelope, number, operation)
 	if err != nil {
 		return err
 	}
-	op.verb, op.inner, op.value = transact, true, value // so that recycle keeps its memory
+	op.verb, op.inner, op.envelope = transact, true, value
 	op.checks, op.writes = append(op.checks, f.same()...), append(op.writes, f.entry(data.WriteAppend, "", value))
 	_, err = f.space.try(ctx, op)
 	f.space.recycle(op)

@@ -45,7 +45,7 @@ type link struct {
 
 	lastUpdate span                        // the last UPDATE frame that a further operation can join
 	joiner     func([]byte, uint64) []byte // joinUpdate, as a value that needs no allocation
-	woken      []*operation                // their callers wake when the reading goroutine has released the lock
+	woken      []*operation                // finished operations; their callers wake when the lock is free
 
 	reading     []*call                 // calls that wait for the answer to the last READ
 	toRead      []*call                 // calls that wait for the next READ

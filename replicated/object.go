@@ -287,7 +287,7 @@ func (s *Space) finish(c *call, err error) {
 	switch {
 	case c.batch != nil:
 		s.endAsync(c.batch, err)
-	case c.shared:
+	case c.manyCallers:
 		close(c.done)
 	case c.done != nil:
 		c.done <- struct{}{}

@@ -48,7 +48,7 @@ type sharedRead struct {
 func (s *Space) joinRead(o *object) *sharedRead {
 	r := s.sharedReads[o]
 	if r == nil || r.finished || r.since != s.tick {
-		r = &sharedRead{call: call{object: o, shared: true, done: make(chan struct{})}}
+		r = &sharedRead{call: call{object: o, manyCallers: true, done: make(chan struct{})}}
 		s.sharedReads[o] = r
 		s.startRead(&r.call)
 	}

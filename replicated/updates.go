@@ -170,7 +170,7 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 	}
 	switch {
 	case op.answer.outcome == data.Done && op.number <= s.confirmed && !op.finished && s.incomplete(&op.call) == nil:
-		s.complete(op)
+		s.finishReusable(op)
 	case op.answer.outcome == data.Conflict:
 		op.reads = true // the caller tries again, with the conflicting value
 		s.finishWhenVisible(&op.call, nil)
@@ -179,9 +179,9 @@ func (s *Space) handleAnswer(a *frame.NativeAnswerInfo) {
 	}
 }
 
-// complete ends an operation that has succeeded, and that no queue of the space has. So its memory can serve another
-// one. The caller is handleAnswer.
-func (s *Space) complete(op *operation) {
+// finishReusable ends an operation that has succeeded, and that no queue of the space has. So its memory can serve
+// another one. The caller is handleAnswer.
+func (s *Space) finishReusable(op *operation) {
 	op.finished, op.reusable = true, !op.recreates // the space keeps the values of ephemeral entries
 	switch {
 	case op.batch != nil:

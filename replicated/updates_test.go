@@ -3,7 +3,9 @@
 package replicated
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -174,4 +176,37 @@ func TestPutAllocations(t *testing.T) {
 	if n := testing.AllocsPerRun(1000, func() { _ = m.Put(ctx, "k", 1) }); n != 0 {
 		t.Errorf("a Put has %v allocations", n)
 	}
+}
+
+// aliasCodec returns the caller's own bytes from Marshal.
+type aliasCodec struct{}
+
+func (aliasCodec) Marshal(v any) ([]byte, error) {
+	if b, ok := v.([]byte); ok {
+		return b, nil
+	}
+	return json.Marshal(v)
+}
+
+func (aliasCodec) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
+
+// An operation that reuses the memory of another one leaves the value of that one alone.
+func TestReuseKeepsCallersBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newCluster(t, 1).open(WithCodec(aliasCodec{}))
+		m, err := OpenMap[[]byte](t.Context(), s, "m")
+		if err != nil {
+			t.Fatal(err)
+		}
+		notes, mine := openNotes(t, s), bytes.Repeat([]byte("1"), 300)
+		if err := m.Put(t.Context(), "k", mine); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := notes.Do(t.Context(), note{Text: "hello"}); err != nil {
+			t.Fatal(err)
+		}
+		if bytes.Count(mine, []byte("1")) != len(mine) {
+			t.Errorf("Do has changed the caller's bytes: %q", mine)
+		}
+	})
 }

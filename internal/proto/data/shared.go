@@ -26,6 +26,11 @@ const (
 	MaxSharedBytes = 32 << 10 // of the whole update
 )
 
+// isTooMany reports whether a number of operations is beyond the limits. The log repeats the header for each of them.
+func isTooMany(operations, header int) bool {
+	return operations > MaxShared || operations*header > 2*MaxSharedBytes
+}
+
 // Offsets in an operation, and in a shared update.
 const (
 	clientAt    = 1
@@ -54,7 +59,7 @@ func Join(b []byte, at int, operation []byte) (_ []byte, joined bool) {
 	if IsShared(update) {
 		count = be.Uint16(update[header:])
 	}
-	if count == MaxShared || be.Uint64(update[numberAt:])+uint64(count) != be.Uint64(operation[numberAt:]) {
+	if isTooMany(int(count)+1, header) || be.Uint64(update[numberAt:])+uint64(count) != be.Uint64(operation[numberAt:]) {
 		return b, false
 	}
 	if !IsShared(update) {
@@ -67,13 +72,13 @@ func Join(b []byte, at int, operation []byte) (_ []byte, joined bool) {
 	return append(append(b, operation[0]), operation[header:]...), true
 }
 
-// inspectShared checks a shared update. Only operations may be in it: the other verbs are no business of a client.
+// inspectShared checks a shared update. Only operations may be in it. Only daemons send the other verbs.
 func inspectShared(b []byte) (i Info, err error) {
 	r := binfmt.Reader{Rest: b[1:]}
 	i.Client, i.Number, _ = Registration(r.Uint64()), r.Uint64(), r.Uint64()
 	i.Space, i.Shared = r.Name(), int(r.Uint16())
 	if i.Client == 0 || i.Number == 0 || i.Number > math.MaxUint64-MaxShared ||
-		i.Shared < 2 || i.Shared > MaxShared || len(b) > MaxSharedBytes {
+		i.Shared < 2 || isTooMany(i.Shared, spaceAt+1+len(i.Space)) || len(b) > MaxSharedBytes {
 		return i, errMalformed
 	}
 	for range i.Shared {

@@ -85,6 +85,18 @@ func TestJoin(t *testing.T) {
 	}
 }
 
+// A long name of the space does not multiply the size of a shared update in the log.
+func TestJoinLongSpace(t *testing.T) {
+	var all [][]byte
+	for n := range uint64(MaxShared) {
+		all = append(all, (&Operation{7, n + 1, 0, string(bytes.Repeat([]byte("s"), 255)), "m"}).AppendCancel(nil))
+	}
+	shared, _ := share(all...)
+	if _, err := Inspect(shared); err != nil || len(slices.Concat(split(shared)...)) > 3*MaxSharedBytes {
+		t.Errorf("SHARED: %d entries: %v", len(split(shared)), err)
+	}
+}
+
 func TestSharedMalformed(t *testing.T) {
 	shared, _ := share(everyOperation()[:2]...)
 	for n := range shared {

@@ -221,6 +221,9 @@ func (g *Gateway) HandleReadIndex(now time.Duration, readID uint64, position dat
 	}
 }
 
+// HasJSONReads reports whether reads in JSON wait. An entry or a read index may then cause a long answer.
+func (m *Machine) HasJSONReads() bool { return len(m.gateway.reading) > 0 }
+
 // RepeatReads asks for a new read index for the reads that wait for the state.
 func (g *Gateway) RepeatReads(now time.Duration, fx *Effects) {
 	g.resetReadIndex()

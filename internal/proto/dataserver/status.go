@@ -51,7 +51,8 @@ func (m *Machine) hasEpoch() bool { return m.state == nil || m.state.Index() >= 
 // announce puts the status of the node in force, and tells the clients.
 func (m *Machine) announce(now time.Duration, fx *Effects) {
 	m.status = m.reported
-	info := frame.NativeDataInfo{Flags: frame.NativeDataOpenFlags | frame.NativeDataShares, Epoch: uint64(m.progress().Epoch)}
+	const flags = frame.NativeDataOpenFlags | frame.NativeDataShares
+	info := frame.NativeDataInfo{Flags: flags, Epoch: uint64(m.progress().Epoch)}
 	if m.hasEpoch() {
 		m.epochStart = 0
 	} else {
