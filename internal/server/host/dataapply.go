@@ -77,7 +77,7 @@ func (d *applier) put(in []dataserver.Input) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.inLoop = append(d.inLoop, in...)
-	if !d.busy && len(d.queue) == 0 && len(d.inFlight) == 0 && !d.m.HasJSONReads() && isShort(d.inLoop) {
+	if !d.busy && len(d.queue) == 0 && len(d.inFlight) == 0 && !d.server.HasJSONReads() && isShort(d.inLoop) {
 		return
 	}
 	d.queue = append(d.queue, d.inLoop...)
