@@ -40,9 +40,9 @@ type operation struct {
 	inner      bool      // part of another call; errors name that call instead
 
 	number   uint64 // zero: not sent
-	sends    int
-	canceled bool // the caller has gone: send a cancellation instead
-	answered bool // the daemon has answered
+	sends    int    // more than one: it may have taken effect without an answer
+	canceled bool   // the caller has gone: send a cancellation instead
+	answered bool   // the daemon has answered
 	answer   answer
 	reusable bool // the space does not refer to the operation any more
 }

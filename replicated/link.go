@@ -213,6 +213,12 @@ func (s *Space) handleData(d *frame.NativeDataInfo) {
 	if commits {
 		// While updates did not commit, the daemon may have dropped requests.
 		s.sendAll()
+		return
+	}
+	// The daemon may continue with a snapshot, and skip answers. A missing answer then proves nothing, as after a
+	// retransmission.
+	for _, op := range s.sent {
+		op.sends++
 	}
 }
 

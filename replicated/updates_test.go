@@ -210,3 +210,49 @@ func TestReuseKeepsCallersBytes(t *testing.T) {
 		}
 	})
 }
+
+// A daemon that catches up by a snapshot skips the answer to an operation. If the registration has ended meanwhile, the
+// program must not repeat that operation.
+func TestAnswerSkipped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		s, d := c.open(), c.daemons[0]
+		n := s.Counter("n")
+		if _, err := n.Add(t.Context(), 1); err != nil {
+			t.Fatal(err)
+		}
+		c.change(func() { d.lag = 3 })
+		synctest.Wait()
+		errs := make(chan error)
+		for i := range 2 {
+			go func() {
+				_, err := n.Add(t.Context(), 10)
+				errs <- err
+			}()
+			synctest.Wait()
+			if i == 0 {
+				c.mu.Lock()
+				c.commit(data.AppendLeave(nil, s.client))
+				c.mu.Unlock()
+			}
+		}
+		c.change(func() { c.commits = false })
+		c.mu.Lock()
+		for int(d.state.At()) < len(c.log)-1 { // the snapshot
+			d.state.Apply(c.log[d.state.At()])
+		}
+		d.lag = 0
+		d.apply(len(c.log))
+		c.mu.Unlock()
+		synctest.Wait()
+		c.change(func() { c.commits = true })
+		for range 2 {
+			if err := <-errs; !errors.Is(err, ErrUnknown) {
+				t.Errorf("ONCE: an operation has ended with %v", err)
+			}
+		}
+		if v, err := n.Get(t.Context()); v != 11 || err != nil {
+			t.Errorf("ONCE: the counter is %d: %v", v, err)
+		}
+	})
+}

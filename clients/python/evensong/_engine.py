@@ -584,6 +584,8 @@ class _Engine:
         if self.updates.commits:
             self.updates.send_all()
             self._due = 0.0
+        else:
+            self.updates.doubt_all()
         self._reported = True
         self._ring_all()
 

@@ -242,6 +242,12 @@ class _Updates:
             self._enter()
         self._pump()
 
+    def doubt_all(self) -> None:
+        """Notes that the daemon may continue with a snapshot, and skip answers. A missing answer then proves nothing,
+        as after a retransmission."""
+        for op in self.sent:
+            op.sends += 1
+
     def forget_registration(self) -> None:
         """Notes that the daemons have dropped the registration. An operation that was sent once has not taken effect.
         Another one may have."""

@@ -228,6 +228,11 @@ func (p *Program) status(d *frame.NativeDataInfo) {
 	}
 	p.shares = d.Flags&frame.NativeDataShares != 0
 	p.usable, p.commits = usable, usable && d.Flags&frame.NativeDataCommits != 0
+	if !p.commits {
+		for _, c := range p.sent {
+			c.sends++ // the daemon may skip its answer
+		}
+	}
 	p.sendAll()
 }
 
