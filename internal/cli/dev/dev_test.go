@@ -191,7 +191,7 @@ func TestSteps(t *testing.T) {
 		want []string // lines, with others in between
 	}{
 		{"kill a", []string{
-			`    ben cem  new view: ben@b, cem@c.*`,
+			`(    ben cem  new view: |ada ben cem  new view: ada@b, )ben@b, cem@c.*`, // ada may join again first
 			`ada ben cem  2 of 3 daemons: a majority\..*`,
 			`             As a crashed, ada sent \d+ more messages, not shown here\.`,
 			`    ben cem  .* reached both\.`,
