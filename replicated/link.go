@@ -82,8 +82,9 @@ type link struct {
 
 // handler receives the frames of one connection.
 type handler struct {
-	s    *Space
-	conn datalink.Conn
+	s     *Space
+	conn  datalink.Conn
+	woken []*operation // memory for handleAnswers
 }
 
 // start begins to use a connection.
@@ -95,7 +96,7 @@ func (s *Space) start(c *candidate) *handler {
 	s.daemon, s.route.here = c.daemon(), c.address
 	s.route.learn(c.conn.Peers())
 	s.takePage(c.dataConn)
-	return &handler{s, c.dataConn}
+	return &handler{s: s, conn: c.dataConn}
 }
 
 // End implements [datalink.Handler].
@@ -132,7 +133,7 @@ func (h *handler) Frame(t frame.NativeType, body []byte) (fault frame.NativeFaul
 	case frame.NativeAnswer:
 		var a frame.NativeAnswerInfo
 		if a, fault = frame.ParseNativeAnswer(body); fault == frame.NativeFine {
-			s.handleAnswers(&a)
+			h.woken = s.handleAnswers(&a, h.woken)
 			s.noteShown()
 		}
 	case frame.NativeReady:

@@ -110,20 +110,22 @@ func (s *Space) submit(op *operation) {
 	s.startTicking()
 }
 
-// handleAnswers ends the operations that an ANSWER stands for.
-func (s *Space) handleAnswers(a *frame.NativeAnswerInfo) {
+// handleAnswers ends the operations that an ANSWER stands for. It borrows the memory of woken, and returns it.
+func (s *Space) handleAnswers(a *frame.NativeAnswerInfo, woken []*operation) []*operation {
 	s.mu.Lock()
+	s.woken = woken
 	for more := true; more; more = a.Next() {
 		s.handleAnswer(a)
 	}
 	s.sendWaiting()
 	s.unblockAsync()
+	woken, s.woken = s.woken, nil
 	s.mu.Unlock()
 	// A caller that woke earlier would only wait for the lock, with its next operation.
-	for _, op := range s.woken {
+	for _, op := range woken {
 		op.done <- struct{}{}
 	}
-	s.woken = dropFirst(s.woken, len(s.woken))
+	return dropFirst(woken, len(woken))
 }
 
 // handleAnswer ends an operation. The caller holds the lock.

@@ -168,9 +168,10 @@ func TestPutAllocations(t *testing.T) {
 	s.mu.Unlock()
 	defer close(conn.sent)
 	go func() {
+		var woken []*operation
 		for range conn.sent {
 			a.Number++
-			s.handleAnswers(&a)
+			woken = s.handleAnswers(&a, woken)
 		}
 	}()
 	if n := testing.AllocsPerRun(1000, func() { _ = m.Put(ctx, "k", 1) }); n != 0 {
