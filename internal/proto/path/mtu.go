@@ -159,11 +159,17 @@ func (m *Machine) visitMTU(now time.Duration, fx *Effects) {
 // searchRest is the time from a search to the next one that a retransmission begins. In a large ring, a little loss
 // causes a first retransmission of most packets, so only a further one is urgent.
 func (m *Machine) searchRest() time.Duration {
-	if m.n > staggerAbove && m.cfg.Parts && !m.mtu.urgent {
+	switch {
+	case m.n > staggerAbove && m.cfg.Parts && !m.mtu.urgent:
 		return m.cfg.TokenTimeout * time.Duration(m.n) / 4
+	case !m.cfg.Parts && m.mtu.urgent:
+		return m.cfg.TokenTimeout / 8 // the result must come before the member that lacks the packet leaves
 	}
 	return m.cfg.TokenTimeout / 2
 }
+
+// DoubtMTU tells that a retransmission of this member has not arrived. Another search follows soon.
+func (m *Machine) DoubtMTU() { m.mtu.doubt, m.mtu.urgent = true, true }
 
 // leastAcknowledged returns the length of the longest probe that reaches every member.
 func (m *Machine) leastAcknowledged() int {

@@ -90,6 +90,8 @@ func (m *Machine) resend(p *Packet, times uint8, fx *Effects) {
 	each := times > 1
 	if int(p.Sender) == m.me {
 		m.path.Retransmitted(len(p.Buf), each)
+	} else if each && !m.cfg.Parts {
+		m.path.DoubtMTU() // the originator may see neither the request nor the answers
 	}
 	d := packet.Data{
 		Ring: m.id, Seq: p.Seq, Visit: p.Visit, Count: p.Count, Sender: p.Sender,
