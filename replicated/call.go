@@ -44,7 +44,7 @@ type operation struct {
 	canceled bool   // the caller has gone: send a cancellation instead
 	answered bool   // the daemon has answered
 	answer   answer
-	reusable bool // the space does not refer to the operation any more
+	reusable bool // the space has no reference to the operation
 }
 
 // newOperation returns an empty operation. Its channel and its slices may have memory from an earlier one.

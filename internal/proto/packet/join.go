@@ -68,8 +68,8 @@ const (
 //	    facts: length 2, bytes
 //
 // Flag 1 of the parameters: the ring is accelerated. Flag 2: the packet is brief (evs.FeatureBrief). Then all procs but
-// the first have only the low 6 bytes of their incarnation. So the packet of 128 daemons fits a BaseDatagram,
-// if it has no facts.
+// the first have only the low 6 bytes of their incarnation. So the packet of 128 daemons fits a BaseDatagram, if it has
+// no facts.
 //
 // The state of Procs[0] is that of the Join. Facts describe the sender's configuration. The shell compares them with
 // its own, and reports differences by name.

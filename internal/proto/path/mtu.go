@@ -42,7 +42,7 @@ type mtu struct {
 	group     bool          // probes go to the group address
 	endedAt   time.Duration // end of the last search
 	doubt     bool          // a packet of this member was retransmitted after the search began
-	urgent    bool          // and it was retransmitted more than once
+	urgent    bool          // a retransmission has failed, too
 	full      []byte        // a probe of the full length
 }
 
@@ -168,7 +168,7 @@ func (m *Machine) searchRest() time.Duration {
 	return m.cfg.TokenTimeout / 2
 }
 
-// DoubtMTU tells that a retransmission of this member has not arrived. Another search follows soon.
+// DoubtMTU reports that a retransmission of this member has not arrived. Another search follows soon.
 func (m *Machine) DoubtMTU() { m.mtu.doubt, m.mtu.urgent = true, true }
 
 // leastAcknowledged returns the length of the longest probe that reaches every member.
