@@ -4,9 +4,11 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os"
+	"time"
 
 	"evensong/bench/run"
 )
@@ -43,7 +45,7 @@ func (b *bench) beside(ctx context.Context) error {
 		b.Say("beside: round %d of %d, %s", round+1, b.o.pairs, [...]string{"without data", "with data"}[kind])
 		c := rings[kind]
 		before := c.collections()
-		middle, tail, err := c.paced(ctx)
+		middle, tail, err := c.paced(ctx, fmt.Sprintf("pace %d %d", b.o.bytes, c.eachRate()), besideTime*b.o.load)
 		if err != nil {
 			return c.Explain(err)
 		}
@@ -61,16 +63,54 @@ func (b *bench) beside(ctx context.Context) error {
 	return nil
 }
 
-// paced has members send messages and programs update a small map, both by schedule. It returns the means of the
-// members' latencies, in microseconds.
-func (c *cluster) paced(ctx context.Context) (p50, p99 float64, err error) {
+// flood compares the latency of ordinary messages beside a flood of updates with that at daemons of an earlier commit.
+func (b *bench) flood(ctx context.Context) error {
+	commit := cmp.Or(b.o.before, firstWithData)
+	b.Say("flood: building commit %s", commit)
+	old, err := b.buildCommit(ctx, commit)
+	if err != nil {
+		return err
+	}
+	var rings [2]*cluster
+	for kind, edit := range []func(*run.Daemon){func(d *run.Daemon) { d.Args[0] = old }, nil} {
+		c, err := b.startCluster(ctx, b.o.daemons[0], edit)
+		if err != nil {
+			return err
+		}
+		defer c.Stop()
+		for _, role := range []string{"member", "program"} {
+			if _, err = c.startPrograms(ctx, role); err != nil {
+				return c.Explain(err)
+			}
+		}
+		rings[kind] = c
+	}
+	var p99 [2][]float64
+	for round, kind := range run.Turns(b.o.pairs, 2) {
+		b.Say("flood: round %d of %d, %s", round+1, b.o.pairs, [...]string{"earlier commit", "this checkout"}[kind])
+		_, tail, err := rings[kind].paced(ctx, fmt.Sprint("flood ", b.o.bytes), b.o.load)
+		if err != nil {
+			return rings[kind].Explain(err)
+		}
+		p99[kind] = append(p99[kind], tail)
+	}
+	b.r.Add(fmt.Sprintf("%d messages/s beside a flood of updates: p99", b.o.rate), "µs", "", p99[1]...)
+	b.r.Add("... compared with commit "+commit, "times", "<1.2", run.Ratios(p99[1], p99[0])...)
+	return nil
+}
+
+// eachRate is the share of one daemon's program in -rate.
+func (c *cluster) eachRate() int { return max(c.o.rate/len(c.Daemons), 1) }
+
+// paced has members send messages by schedule, while programs carry out a command. It returns the means of the members'
+// latencies, in microseconds.
+func (c *cluster) paced(ctx context.Context, command string, d time.Duration) (p50, p99 float64, err error) {
 	n := len(c.Daemons)
 	members, programs := c.Programs[:n], c.Programs[n:]
-	each := max(c.o.rate/n, 1)
-	if _, err := run.Ask(ctx, programs, fmt.Sprintf("pace %d %d", c.o.bytes, each)); err != nil {
+	if _, err := run.Ask(ctx, programs, command); err != nil {
 		return 0, 0, err
 	}
-	reports, _, err := measure[run.Report](ctx, c, members, fmt.Sprintf("pace agreed %d %d", c.o.bytes, each), besideTime*c.o.load)
+	reports, _, err := measure[run.Report](ctx, c, members, fmt.Sprintf("pace agreed %d %d", c.o.bytes, c.eachRate()), d)
 	if err != nil {
 		return 0, 0, err
 	}

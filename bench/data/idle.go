@@ -3,7 +3,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"os"
 	"path/filepath"
 	"strconv"
 
@@ -11,11 +13,18 @@ import (
 	"evensong/release/source"
 )
 
+// The releases to compare with, unless -before names a commit.
+const (
+	lastWithoutData = "2c9308f"
+	firstWithData   = "9a6e7e61"
+)
+
 // idle compares ordinary messages of daemons with replicated data, which no program uses, with those of an earlier
 // commit.
 func (b *bench) idle(ctx context.Context) error {
-	b.Say("idle: building commit %s", b.o.before)
-	old, err := b.buildCommit(ctx, b.o.before)
+	commit := cmp.Or(b.o.before, lastWithoutData)
+	b.Say("idle: building commit %s", commit)
+	old, err := b.buildCommit(ctx, commit)
 	if err != nil {
 		return err
 	}
@@ -39,7 +48,7 @@ func (b *bench) idle(ctx context.Context) error {
 		}
 		rates[kind] = append(rates[kind], l.Messages.PerSecond)
 	}
-	b.r.Add("messages of commit "+b.o.before, "1/s", "", rates[0]...)
+	b.r.Add("messages of commit "+commit, "1/s", "", rates[0]...)
 	b.r.Add("... with replicated data that is not used", "1/s", "", rates[1]...)
 	b.r.Add("... of the earlier commit", "times", ">0.98", run.Ratios(rates[1], rates[0])...)
 	return nil
@@ -47,7 +56,10 @@ func (b *bench) idle(ctx context.Context) error {
 
 // buildCommit builds the program of an earlier commit from a copy of its files.
 func (b *bench) buildCommit(ctx context.Context, commit string) (string, error) {
-	dir, program := filepath.Join(b.Dir, "before"), filepath.Join(b.Dir, "evensong-before")
+	dir, program := filepath.Join(b.Dir, commit), filepath.Join(b.Dir, "evensong-"+commit)
+	if _, err := os.Stat(program); err == nil {
+		return program, nil
+	}
 	top, err := run.Source(ctx)
 	if err != nil {
 		return "", err

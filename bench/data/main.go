@@ -8,6 +8,7 @@
 //	go run -C bench ./data -part kills -kills 200   # daemons are killed, one after the other
 //	go run -C bench ./data -part join -mib 250      # a program opens a large map
 //	go run -C bench ./data -part beside -mib 250    # ordinary messages beside a large map
+//	go run -C bench ./data -part flood              # ordinary messages beside a flood, compared with 0.1.0
 //	go run -C bench ./data -part sessions -sessions 10000
 //	go run -C bench ./data -part expiry             # updates while a million times to live end
 //	go run -C bench ./data -part ask                # a search by two programs, compared with one
@@ -27,6 +28,9 @@
 //
 // Part beside: programs send ordinary messages and update a small map, both by schedule. One ring of daemons has a
 // large map, the other has none. Each run takes ten times -time, so that daemons collect garbage in it.
+//
+// Part flood: programs send ordinary messages by schedule, and others put values as fast as they can. One ring has the
+// daemons of commit -before.
 //
 // Part sessions: two processes hold all sessions. Each session has a copy of a small map, and waits for changes.
 //
@@ -75,22 +79,22 @@ func main() {
 }
 
 func (o *options) Flags(f *flag.FlagSet) {
-	run.List(f, &o.parts, "part", "updates,rolling,kills,join,beside,sessions,ask,latest,idle,expiry",
+	run.List(f, &o.parts, "part", "updates,rolling,kills,join,beside,flood,sessions,ask,latest,idle,expiry",
 		"`PARTS` to measure",
-		run.OneOf("updates", "rolling", "kills", "join", "beside", "sessions", "ask", "latest", "idle", "expiry"))
+		run.OneOf("updates", "rolling", "kills", "join", "beside", "flood", "sessions", "ask", "latest", "idle", "expiry"))
 	run.List(f, &o.daemons, "daemons", "3,4", "`NUMBERS` of daemons; parts other than updates use the first", run.Between(1, 7))
 	f.IntVar(&o.bytes, "bytes", 100, "`BYTES` of a value, and of a message")
-	f.IntVar(&o.pairs, "pairs", 9, "updates, join, beside, ask, latest, idle: `PAIRS` of runs")
+	f.IntVar(&o.pairs, "pairs", 9, "updates, join, beside, flood, ask, latest, idle: `PAIRS` of runs")
 	f.DurationVar(&o.load, "time", time.Second, "`TIME` of each load")
 	f.IntVar(&o.rolls, "rolls", 3, "rolling: all daemons restart `N` times")
 	f.IntVar(&o.kills, "kills", 20, "kills: kill `N` daemons")
 	f.IntVar(&o.mib, "mib", 64, "join, beside: `SIZE` of the map in MiB, up to 250")
-	f.IntVar(&o.rate, "rate", 5000, "join, beside: `UPDATES` per second")
+	f.IntVar(&o.rate, "rate", 5000, "join, beside: `UPDATES` per second; flood: messages")
 	f.IntVar(&o.sessions, "sessions", 2000, "sessions: `SESSIONS` with one daemon")
 	f.IntVar(&o.texts, "texts", 10_000_000, "ask: `TEXTS` to search")
 	f.IntVar(&o.entries, "entries", 1_000_000, "expiry: `ENTRIES` with a time to live")
 	f.DurationVar(&o.ttl, "ttl", time.Minute, "expiry: `TIME` from the first put until all entries end")
-	f.StringVar(&o.before, "before", "2c9308f", "idle: `COMMIT` to compare with")
+	f.StringVar(&o.before, "before", "", "idle, flood: `COMMIT` to compare with (default: releases 0.0.1 and 0.1.0)")
 	f.StringVar(&o.durability, "durability", "memory", "where daemons keep the data: `memory or disk`")
 }
 
@@ -121,6 +125,7 @@ func (o *options) Measure(ctx context.Context, rb *run.Bench) (run.Result, error
 	n := o.daemons[0]
 	parts := map[string]func(context.Context) error{
 		"updates": b.updates, "rolling": b.on(n, b.rolling), "kills": b.on(n, b.kills), "join": b.on(n, b.join), "beside": b.beside,
+		"flood":    b.flood,
 		"sessions": b.on(n, b.sessions), "ask": b.on(2, b.ask), "latest": b.on(n, b.latest), "idle": b.idle,
 		"expiry": b.on(n, b.expiry),
 	}
