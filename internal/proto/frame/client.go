@@ -17,11 +17,14 @@ func appendCommand(dst []byte, t Type, private, group string) []byte {
 // appendHead writes a header in little-endian order, like Header.Append. It also accepts names that are strings,
 // without an allocation.
 func appendHead[T ~string | ~[]byte](dst []byte, t Type, name T, groups int, hint Hint, data int) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(t)&^Mark|Mark)
-	dst = AppendName(dst, name)
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(groups))
-	dst = append(dst, hint[:]...)
-	return binary.LittleEndian.AppendUint32(dst, uint32(data))
+	dst = append(dst, make([]byte, HeaderSize)...) // no allocation
+	h := (*[HeaderSize]byte)(dst[len(dst)-HeaderSize:])
+	binary.LittleEndian.PutUint32(h[:], uint32(t)&^Mark|Mark)
+	copy(h[4:4+MaxGroupName], name)
+	binary.LittleEndian.PutUint32(h[4+NameSize:], uint32(groups))
+	copy(h[8+NameSize:], hint[:])
+	binary.LittleEndian.PutUint32(h[12+NameSize:], uint32(data))
+	return dst
 }
 
 // CommandSize is the size of a join, leave or kill.

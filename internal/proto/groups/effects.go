@@ -95,24 +95,25 @@ func (k DeliveryKind) String() string {
 }
 
 // Delivery is one item for some local sessions. Sessions holds each number once; it is empty for KindPrimary only.
+// The small fields are side by side, because each message fills a Delivery.
 type Delivery struct {
-	Kind     DeliveryKind
-	Sessions []uint64
-
-	Sender  string // private name, "#user#daemon"
+	Kind    DeliveryKind
 	Service evs.Service
-	Data    Data        // aliases the payload given to HandleMessage
-	Buffer  *buf.Buffer // for the caller: what ends with Data.Body
-
-	Group string
-	ID    evs.ViewID
-	View  *View
-	Mine  int // index of the recipients' own set in View.Sets (client-protocol 5.3)
-
 	Detail  evs.Detail
-	Request uint32
 	Outcome Outcome
 	Primary evs.Primary
+	Request uint32
+	ID      evs.ViewID
+
+	Sessions []uint64
+
+	Sender string      // private name, "#user#daemon"
+	Data   Data        // aliases the payload given to HandleMessage
+	Buffer *buf.Buffer // for the caller: what ends with Data.Body
+
+	Group string
+	View  *View
+	Mine  int // index of the recipients' own set in View.Sets (client-protocol 5.3)
 }
 
 // Outcome is the result of a request at its place in the order. The numbers are those of

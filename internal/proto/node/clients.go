@@ -476,11 +476,13 @@ func (m *Machine) push(now time.Duration, c *conn, e session.Extent, fx *Effects
 	if c.queue.Bytes() == 0 {
 		c.moved = now // the client has something to read since this moment
 	}
-	push := c.queue.Push
+	var v session.Verdict
 	if c.session.Native() {
-		push = c.queue.PushFrames
+		v = c.queue.PushFrames(e)
+	} else {
+		v = c.queue.Push(e)
 	}
-	if v := push(e); v != session.Queued {
+	if v != session.Queued {
 		m.slow = append(m.slow, slow{c, v.Reason()})
 		return false
 	}

@@ -65,23 +65,20 @@ func (m *Machine) announce(news bool) {
 	m.wake = true
 }
 
-// handleAnnounce handles the announcement of a daemon. It returns false for other payloads.
-func (m *Machine) handleAnnounce(from evs.ProcID, p []byte) bool {
-	if len(p) == 0 || p[0] != announceOp {
-		return false
-	}
+// handleAnnounce handles the announcement of a daemon.
+func (m *Machine) handleAnnounce(from evs.ProcID, p []byte) {
 	addrs, ok := parseAnnounce(p)
 	if !ok {
 		m.stats.GroupDrops++
-		return true
+		return
 	}
 	if from == m.cfg.Me {
-		return true
+		return
 	}
 	i, found := m.listenersOf(from)
 	switch {
 	case found && slices.Equal(m.daemons[i].addrs, addrs), !found && len(addrs) == 0:
-		return true
+		return
 	case found && len(addrs) == 0:
 		m.daemons = slices.Delete(m.daemons, i, i+1)
 	case found:
@@ -90,7 +87,6 @@ func (m *Machine) handleAnnounce(from evs.ProcID, p []byte) bool {
 		m.daemons = slices.Insert(m.daemons, i, listeners{from, addrs})
 	}
 	m.daemonsNews = true
-	return true
 }
 
 func parseAnnounce(p []byte) (addrs []string, ok bool) {

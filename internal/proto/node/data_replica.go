@@ -17,11 +17,8 @@ import (
 // clients; their first byte identifies them. While a daemon without replicated data, of an older release, is in the
 // ring, the replicas wait.
 
-// handleReplica takes a message between replicas. It is false for payloads that are something else.
-func (m *Machine) handleReplica(now time.Duration, msg *order.Message) bool {
-	if len(msg.Payload) == 0 || msg.Payload[0] != replica.Op {
-		return false
-	}
+// handleReplica takes a message between replicas.
+func (m *Machine) handleReplica(now time.Duration, msg *order.Message) {
 	if msg.BehindHole {
 		m.replica.HandleHole()
 	}
@@ -37,7 +34,6 @@ func (m *Machine) handleReplica(now time.Duration, msg *order.Message) bool {
 		}
 	}
 	m.data.changed = true
-	return true
 }
 
 // handleDirects gives the replica the datagrams of other replicas.

@@ -457,8 +457,10 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 	for i := range o.Events {
 		e := &o.Events[i]
 		switch {
-		case e.Kind == order.Deliver && m.handleReplica(now, &e.Message):
-		case e.Kind == order.Deliver && m.handleAnnounce(m.conf.Members[e.Message.Sender], e.Message.Payload):
+		case e.Kind == order.Deliver && hasOp(e.Message.Payload, replica.Op):
+			m.handleReplica(now, &e.Message)
+		case e.Kind == order.Deliver && hasOp(e.Message.Payload, announceOp):
+			m.handleAnnounce(m.conf.Members[e.Message.Sender], e.Message.Payload)
 		case e.Kind == order.Deliver:
 			if d := m.groups.HandleMessage(m.conf.Members[e.Message.Sender], e.Message.Service, e.Message.Payload, &m.gfx); d != nil {
 				d.Buffer = e.Message.Buffer
@@ -527,6 +529,9 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 	fx.Stopped = fx.Stopped || o.Stopped
 	o.Reset()
 }
+
+// hasOp reports whether an ordered message begins with a byte, which says what the message is.
+func hasOp(payload []byte, op byte) bool { return len(payload) > 0 && payload[0] == op }
 
 // groupNote turns a note of the group layer into one for operators.
 func (m *Machine) groupNote(n *groups.Note, fx *Effects) {
