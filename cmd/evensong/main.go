@@ -17,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	_ "evensong/etcdapi" // gives the daemon its port for etcd's API
 	"evensong/internal/cli"
 	"evensong/internal/shared/termsafe"
 )
