@@ -34,6 +34,9 @@ const (
 	DataList   = "list"
 	// DataTransact makes several changes, or none.
 	DataTransact = "transact"
+	// DataSpaces lists all spaces, and DataStatus says whether updates take effect.
+	DataSpaces = "spaces"
+	DataStatus = "status"
 )
 
 // DataRequest is a request for replicated data.
@@ -50,6 +53,7 @@ type DataRequest struct {
 	TTL    time.Duration // put: the entry ends after this time; zero: it is permanent
 	Prefix string        // list and delete: only keys that begin with it; in the list of a space, only such names
 	All    bool          // delete: the whole map, and without Map the whole space
+	Cut    int           // list: only so many bytes of each value; zero: all
 }
 
 // DataAnswer is the answer.
@@ -67,6 +71,7 @@ var dataErrors = map[string]string{
 }
 
 func (s *Server) handleData(mux *http.ServeMux) {
+	mux.HandleFunc("/v1/spaces", s.known(maxRequestBytes, func(*peer, *http.Request) *Error { return nil }, s.serveSpaces))
 	for _, path := range []string{"/v1/kv/{space}", "/v1/kv/{space}/{map}", "/v1/kv/{space}/{map}/{key...}"} {
 		mux.HandleFunc(path, s.known(maxValueBytes, mayUse, func(w http.ResponseWriter, r *http.Request, _ *peer) {
 			d, err := dataRequest(w, r)
@@ -207,6 +212,11 @@ func (d *DataRequest) readOptions(r *http.Request) (err error) {
 	}
 	if d.Raw && (d.Do == DataDelete || d.Do == DataTransact) {
 		return Invalid("set raw only for GET and PUT", "%s takes no parameter raw", r.Method)
+	}
+	if q.Has("cut") {
+		if d.Cut, err = strconv.Atoi(q.Get("cut")); err != nil || d.Cut < 1 || d.Do != DataList {
+			return Invalid("set cut only for a list, to a number of bytes above 0", "cut=%.20q is invalid", q.Get("cut"))
+		}
 	}
 	if q.Has("version") {
 		n, err := strconv.ParseUint(q.Get("version"), 10, 64)

@@ -49,6 +49,8 @@ func TestData(t *testing.T) {
 		{"PUT", "/v1/kv/main/limits/eu?version=x", "", 400, ""},
 		{"GET", "/v1/kv/main/limits/eu?stale=perhaps", "", 400, ""},
 		{"GET", "/v1/kv/main/limits?limit=0", "", 400, ""},
+		{"GET", "/v1/kv/main/limits?cut=0", "", 400, ""},
+		{"GET", "/v1/kv/main/limits/eu?cut=9", "", 400, ""},
 		{"PUT", "/v1/kv/main/limits/eu", strings.Repeat("x", maxValueBytes), 200, "put main/limits/eu " + strings.Repeat("x", maxValueBytes)},
 		{"PUT", "/v1/kv/main/limits/eu", strings.Repeat("x", maxValueBytes+1), 413, ""},
 	} {

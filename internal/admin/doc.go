@@ -18,6 +18,7 @@
 //	POST /v1/reload             read the file again          (T)     Reloaded
 //	POST /v1/drain              no new clients, then leave   (T)     Drain -> Done
 //	POST /v1/terminate          stop like a crash            (D)     Done
+//	GET  /v1/spaces             the spaces that the peer may read    SpacePage
 //	GET  /v1/kv/{space}/{map}   replicated data, in pages; see data.go
 //	GET, PUT, DELETE            one key of it
 //	     /v1/kv/{space}/{map}/{key}

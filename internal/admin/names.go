@@ -18,7 +18,7 @@ const (
 )
 
 // userPaths matches the paths whose answers have names and data of users, or no JSON. These answers stay as they are.
-var userPaths = regexp.MustCompile(`^/v1/(all/|daemons/[^/]+/)?(kv|groups|sessions|metrics)\b`)
+var userPaths = regexp.MustCompile(`^/v1/(all/|daemons/[^/]+/)?(kv|groups|sessions|spaces|metrics)\b`)
 
 // withLongNames lets h answer with long names if the client asks for them.
 func (s *Server) withLongNames(h http.Handler) http.Handler {

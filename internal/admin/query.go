@@ -17,7 +17,8 @@ var parameters = map[string][]string{
 	"/v1/events":     {"about", "after", "group", "limit"},
 	"/v1/groups":     {"after", "limit"},
 	"/v1/sessions":   {"after", "limit"},
-	dataPath:         {"after", "all", "limit", "prefix", "raw", "stale", "ttl", "version"},
+	"/v1/spaces":     {"after", "limit"},
+	dataPath:         {"after", "all", "cut", "limit", "prefix", "raw", "stale", "ttl", "version"},
 }
 
 // checkQuery refuses a query with a part that the daemon would ignore: a mistyped condition must not pass.

@@ -36,7 +36,7 @@ const unavailable = `{"code":"unavailable","error":"no daemon answers","next":"s
 // answering returns the admin address of a running daemon; empty: none runs.
 func newPage(dir string, answering func() string) (*page, error) {
 	p := &page{tokenFile: filepath.Join(dir, "token"), token: rand.Text(), to: &http.Transport{DisableCompression: true}}
-	if err := os.WriteFile(p.tokenFile, []byte(p.token+"\n"), 0o600); err != nil {
+	if err := os.WriteFile(p.tokenFile, []byte("admin "+p.token+" operate read=*\n"), 0o600); err != nil {
 		return nil, fmt.Errorf("token for the page: %w", err)
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -125,7 +125,7 @@ func (l *list) add(e Entry) bool {
 	}
 	n := len(encode(&e)) + 1 // with its comma
 	if n > l.room && len(l.Entries) == 0 {
-		e.Size, e.Value, e.Bytes = len(e.Value)+len(e.Bytes), nil, nil // it would fit into no answer
+		e.Size, e.Value, e.Bytes = max(e.Size, len(e.Value)+len(e.Bytes)), nil, nil // it would fit into no answer
 		n = len(encode(&e)) + 1
 	}
 	l.room -= n
@@ -149,7 +149,11 @@ func (r *Request) listMap(s *data.State, most int) Answer {
 		if !strings.HasPrefix(e.Key, prefix) {
 			return false
 		}
-		e.Value, e.Bytes = r.value(v)
+		if r.Cut > 0 && len(v) > r.Cut {
+			e.Bytes, e.Size = bytes.Clone(v[:r.Cut]), len(v)
+		} else {
+			e.Value, e.Bytes = r.value(v)
+		}
 		e.TTL = SecondsOf(s.TTL(r.Space, r.Map, e.Key))
 		e.Permanent = data.HasHolder(r.Map) && s.IsPermanent(r.Space, r.Map, e.Key)
 		return l.add(e)

@@ -93,6 +93,8 @@ type Request struct {
 	Stale bool        `json:"stale,omitempty"` // get, list and export: answer from this daemon's data, however old
 	// Raw makes get and list return each value as Bytes, also JSON. Value would lose its spaces.
 	Raw bool `json:"raw,omitempty"`
+	// Cut makes list return only the first Cut bytes of a longer value, as Bytes, and its Size.
+	Cut int `json:"cut,omitempty"`
 	// Machines adds the stored entries of state machines to an export.
 	Machines bool `json:"machines,omitempty"`
 	// Format is the newest format of an export that the sender knows; zero means 1.
@@ -236,6 +238,8 @@ func (r *Request) check() error {
 		return fmt.Errorf(`%s takes no "page"`, r.Do)
 	case r.Raw && r.Do != DoGet && r.Do != DoList:
 		return fmt.Errorf(`%s takes no "raw"`, r.Do)
+	case r.Cut < 0 || r.Cut > 0 && r.Do != DoList:
+		return errors.New(`"cut" is a number of bytes above 0, and only for list`)
 	case r.Machines && r.Do != DoExport:
 		return fmt.Errorf(`%s takes no "machines"`, r.Do)
 	case (r.If != nil || r.Then != nil) && r.Do != DoTransact:

@@ -50,6 +50,16 @@ func TestTTLRequests(t *testing.T) {
 	)
 }
 
+func TestCutRequests(t *testing.T) {
+	withLock(2).wantAnswers(t,
+		`{"do":"put","map":"m","key":"a","value":1234}`, `"done"`,
+		`{"do":"list","map":"m","cut":3}`, `"bytes":"MTIz","size":4}]`,
+		`{"do":"list","map":"m","cut":4}`, `"value":1234}]`,
+		`{"do":"list","map":"m","cut":-1}`, `"invalid"`,
+		`{"do":"get","map":"m","key":"a","cut":1}`, `"invalid"`,
+	)
+}
+
 func TestRangeRequests(t *testing.T) {
 	w := withLock(2)
 	for _, key := range []string{"a", "a/1", "a/2", "a/3", "a0"} {

@@ -42,7 +42,7 @@ func (a *asks) answer(r *dataserver.JSONReply) {
 // Data implements admin.Daemon.
 func (c *Control) Data(ctx context.Context, d admin.DataRequest) (admin.DataAnswer, error) {
 	r := dataserver.Request{Do: d.Do, Space: d.Space, Map: d.Map, Key: d.Key, Version: d.Version, After: d.After, Limit: d.Limit, Stale: d.Stale}
-	r.All = d.All
+	r.All, r.Cut = d.All, d.Cut
 	if d.Prefix != "" {
 		r.Prefix = &d.Prefix
 	}
@@ -79,7 +79,7 @@ func (c *Control) Data(ctx context.Context, d admin.DataRequest) (admin.DataAnsw
 	case <-ctx.Done():
 	}
 	a := admin.DataAnswer{Outcome: dataserver.Unknown, Text: "the daemon did not answer in time, and the change may have taken effect; read the value before you try again"}
-	if d.Do == admin.DataGet || d.Do == admin.DataList {
+	if !r.Changes() {
 		a = admin.DataAnswer{Outcome: dataserver.NoMajority, Text: "the daemon did not answer in time"}
 	}
 	return a, nil
