@@ -13,6 +13,7 @@ import (
 
 const (
 	module  = "evensong"
+	program = module + "/cmd/evensong" // a module of its own
 	unknown = "development"
 )
 
@@ -52,6 +53,8 @@ var this = sync.OnceValue(func() Build {
 	return buildOf(exported, info)
 })
 
+func isOurs(m *debug.Module) bool { return m.Path == module || m.Path == program }
+
 // buildOf prefers exported: the go command may have found another repository around an unpacked archive.
 func buildOf(exported string, info *debug.BuildInfo) Build {
 	if version, revision := parse(exported); revision != "" || info == nil {
@@ -59,11 +62,11 @@ func buildOf(exported string, info *debug.BuildInfo) Build {
 	}
 	b := Build{Version: unknown}
 	for _, m := range append([]*debug.Module{&info.Main}, info.Deps...) {
-		if m.Path == module && m.Replace == nil && m.Version != "" && m.Version != "(devel)" {
+		if isOurs(m) && m.Replace == nil && m.Version != "" && m.Version != "(devel)" {
 			b.Version = m.Version
 		}
 	}
-	if info.Main.Path != module {
+	if !isOurs(&info.Main) {
 		return b // the commit is that of a program that embeds a daemon
 	}
 	for _, s := range info.Settings {

@@ -35,6 +35,10 @@ func TestBuilds(t *testing.T) {
 	}{
 		{"release", "v0.1.0 def", &debug.BuildInfo{Main: theirs, Settings: git}, Build{"v0.1.0", "def", false}},
 		{"clone", checkout, &debug.BuildInfo{Main: ours, Settings: git}, Build{"v0.2.0", "abc", false}},
+		{"program in a clone", checkout, &debug.BuildInfo{
+			Main: debug.Module{Path: "evensong/cmd/evensong", Version: "v0.2.0"},
+			Deps: []*debug.Module{{Path: module, Version: "(devel)"}}, Settings: git,
+		}, Build{"v0.2.0", "abc", false}},
 		{"embedded", checkout, &debug.BuildInfo{Main: theirs, Deps: []*debug.Module{&ours}, Settings: git},
 			Build{Version: "v0.2.0"}},
 		{"no information", checkout, nil, Build{Version: unknown}},
