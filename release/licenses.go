@@ -24,17 +24,14 @@ var licenseFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)([
 // A linkedPackage is a part of the output of go list.
 type linkedPackage struct {
 	Dir, Root string // Root is the directory of its module, or of Go
-	Module    *struct {
-		Path, Version string
-		Main          bool
-	}
+	Module    *struct{ Path, Version string }
 }
 
 // linked lists the packages that the program in source has on any target.
 func linked(source string) (list []linkedPackage, err error) {
 	for _, t := range targets {
-		cmd := exec.Command("go", "list", "-deps", "-buildvcs=false", "-json=Dir,Root,Module", "./cmd/evensong")
-		cmd.Dir, cmd.Env, cmd.Stderr = source, t.environment(), os.Stderr
+		cmd := exec.Command("go", "list", "-deps", "-buildvcs=false", "-json=Dir,Root,Module", ".")
+		cmd.Dir, cmd.Env, cmd.Stderr = filepath.Join(source, programModule), t.environment(), os.Stderr
 		data, err := cmd.Output()
 		if err != nil {
 			return nil, fmt.Errorf("list the packages for %s: %w", t, err)
@@ -57,7 +54,7 @@ func licenses(packages []linkedPackage) ([]byte, error) {
 	for _, p := range packages {
 		module := "Go"
 		if p.Module != nil {
-			if p.Module.Main {
+			if strings.HasPrefix(p.Module.Path+"/", ownModule+"/") {
 				continue
 			}
 			module = p.Module.Path + " " + p.Module.Version

@@ -79,6 +79,7 @@ func (t target) program() string {
 }
 
 // environment is the environment of the go command for t. Settings of this machine must not change a release.
+// Without the workspace, the program has the same dependencies as after go install of a published copy.
 func (t target) environment() []string {
 	return append(os.Environ(), "CGO_ENABLED=0", "GOOS="+t.system, "GOARCH="+t.arch,
 		"GOFLAGS=", "GOEXPERIMENT=", "GOAMD64=v1", "GOWORK=off")
@@ -227,8 +228,8 @@ func versionOf(described, commit string, at time.Time) string {
 // compile builds the program for t. It is static, and the same in each directory.
 func (b *build) compile(t target, program string) error {
 	fmt.Println("building for", t)
-	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", program, "./cmd/evensong")
-	cmd.Dir, cmd.Stdout, cmd.Stderr = b.source, os.Stdout, os.Stderr
+	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", program, ".")
+	cmd.Dir, cmd.Stdout, cmd.Stderr = filepath.Join(b.source, programModule), os.Stdout, os.Stderr
 	cmd.Env = t.environment()
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("build for %s: %w", t, err)

@@ -9,6 +9,7 @@ import (
 	"go/token"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -18,6 +19,12 @@ import (
 // ownModule is the path of this module. It has no dot, so the go command cannot fetch it. Released programs import it.
 const ownModule = "evensong"
 
+// programModule is the folder of the program, which is a module of its own.
+const programModule = "cmd/evensong"
+
+// modules are the folders of the modules in go.work. Each one requires all before it.
+var modules = []string{".", "etcdapi", programModule}
+
 var (
 	modulePath = regexp.MustCompile(`^[a-z0-9][a-z0-9-]*(\.[a-z0-9-]+)+(/[\w~-]+(\.[\w~-]+)*)+$`)
 
@@ -25,7 +32,8 @@ var (
 	moduleTag = regexp.MustCompile(`^v[01](\.(0|[1-9][0-9]*)){2}(-[0-9A-Za-z]+(\.[0-9A-Za-z]+)*)?$`)
 )
 
-// moduleCopy writes a bare git repository with one tagged commit: the source as the module with the given path.
+// moduleCopy writes a bare git repository with one commit: the source as the module with the given path, and the other
+// modules below it. Each module has a tag.
 func moduleCopy(out, module, version string) error {
 	if !modulePath.MatchString(module) {
 		return fmt.Errorf("module %q: write it like example.org/team/evensong, without https://", module)
@@ -47,7 +55,7 @@ func moduleCopy(out, module, version string) error {
 	if _, err := os.Lstat(repository); err == nil {
 		return fmt.Errorf("%s exists: move it away, or choose another directory with -o", repository)
 	}
-	if _, err := output(b.source, "go", "mod", "edit", "-module", module, "go.mod"); err != nil {
+	if err := b.renameModules(module, tag); err != nil {
 		return err
 	}
 	commit, err := b.moduleCommit(module, tag)
@@ -62,7 +70,22 @@ func moduleCopy(out, module, version string) error {
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("git fast-import: %w", err)
 	}
-	fmt.Printf("To publish %s, push its tag:\n\n    git -C %q push https://%[1]s %[3]s\n", module, repository, tag)
+	fmt.Printf("To publish %s, push its tags:\n\n    git -C %q push --tags https://%[1]s\n", module, repository)
+	return nil
+}
+
+// renameModules moves the modules below the path module. They require each other by the tag, because go install refuses
+// a module with replacements. The sums of our own modules are missing: go get and go install do not read them.
+func (b *build) renameModules(module, tag string) error {
+	var requirements []string
+	for _, dir := range modules {
+		old, renamed := path.Join(ownModule, dir), path.Join(module, dir)
+		args := slices.Concat([]string{"mod", "edit", "-module=" + renamed}, requirements, []string{"go.mod"})
+		if _, err := output(filepath.Join(b.source, dir), "go", args...); err != nil {
+			return err
+		}
+		requirements = append(requirements, "-droprequire="+old, "-dropreplace="+old, "-require="+renamed+"@"+tag)
+	}
 	return nil
 }
 
@@ -77,8 +100,9 @@ func (b *build) moduleCommit(module, tag string) ([]byte, error) {
 		maintainer, b.time.Unix(), len(message), message)
 	omitted := []string{"."} // a forge must not run the workflows on the copy
 	for _, e := range list {
-		if strings.HasSuffix(e.name, "/go.mod") { // a nested module requires the module by its own path
-			omitted = append(omitted, strings.TrimSuffix(e.name, "go.mod"))
+		// The other nested modules require ours by its own path.
+		if dir, ok := strings.CutSuffix(e.name, "/go.mod"); ok && !slices.Contains(modules, dir) {
+			omitted = append(omitted, dir+"/")
 		}
 	}
 	for _, e := range list {
@@ -92,7 +116,10 @@ func (b *build) moduleCommit(module, tag string) ([]byte, error) {
 		}
 		out = fmt.Appendf(out, "M 644 inline %s\ndata %d\n%s\n", e.name, len(e.data), e.data)
 	}
-	return fmt.Appendf(out, "\nreset refs/tags/%s\nfrom refs/heads/main\n", tag), nil
+	for _, dir := range modules {
+		out = fmt.Appendf(out, "\nreset refs/tags/%s\nfrom refs/heads/main\n", path.Join(dir, tag))
+	}
+	return out, nil
 }
 
 // renameImports returns a Go file that imports our packages from module. Other strings stay.

@@ -58,16 +58,21 @@ func TestFetch(t *testing.T) {
 	if len(ways) != 2 {
 		t.Fatalf("client-go.md shows %d ways to depend on Evensong, want 2", len(ways))
 	}
-	cache := script(t, "..", `go mod download >/dev/null 2>&1; go env GOMODCACHE`)
+	ports := []string{ // the same two ways for the module etcdapi
+		"go mod edit -require evensong/etcdapi@v0.0.0 -replace evensong/etcdapi=" + host + "/evensong.git/etcdapi@v" +
+			version + "; go get evensong/etcdapi@v0.0.0",
+		"go get " + host + "/copy.git/etcdapi@v" + version,
+	}
+	cache := download(t)
 	forge, dist, bin := t.TempDir(), t.TempDir(), t.TempDir()
 	source := filepath.Join(forge, "evensong")
 	commitAll(t, source, "..")
 	t.Chdir(source)
-	script(t, source, `git tag v`+version)
+	script(t, source, `git tag "$1"; git tag "etcdapi/$1"`, "v"+version)
 	if err := moduleCopy(dist, host+"/copy.git", ""); err != nil {
 		t.Fatal(err)
 	}
-	script(t, forge, `git init -q --bare copy; git -C "$1"/*.git push -q "$PWD/copy" v`+version, dist)
+	script(t, forge, `git init -q --bare copy; git -C "$1"/*.git push -q --tags "$PWD/copy"`, dist)
 	for name, value := range map[string]string{
 		"GIT_CONFIG_COUNT": "1", "GIT_CONFIG_KEY_0": "url.file://" + forge + ".insteadOf", "GIT_CONFIG_VALUE_0": "https://" + host,
 		"GIT_ALLOW_PROTOCOL": "https:file", // the go command must not try ssh
@@ -81,6 +86,9 @@ func TestFetch(t *testing.T) {
 		script(t, dir, `go mod init app; sed "s#\"evensong/#\"$2/#" "$1/examples/counter/main.go" >main.go
 			`+ways[i]+`go build -o counter .`, source, module)
 		count(t, filepath.Join(dir, "counter"))
+		checkNoEtcd(t, dir)
+		script(t, dir, `printf 'package main\nimport _ "%s/etcdapi"\n' "$1" >port.go
+			`+ports[i]+`; go list -deps .`, module)
 	}
 	script(t, bin, `go install "$1/examples/counter@latest"`, host+"/copy.git")
 	count(t, filepath.Join(bin, "counter"))
@@ -88,6 +96,53 @@ func TestFetch(t *testing.T) {
 		script(t, bin, `go install -n "$1/cmd/evensong@latest"`, host+"/copy.git")
 	} else if got := script(t, bin, `go install "$1/cmd/evensong@latest"; ./evensong version`, host+"/copy.git"); !strings.Contains(got, "evensong v"+version) {
 		t.Errorf("the installed program says %q, want version %s", got, version)
+	}
+}
+
+// download fills the module cache with the dependencies of each module, and returns its directory.
+func download(t *testing.T) string {
+	t.Helper()
+	return script(t, "..", `for m; do GOWORK=off go mod download -C "$m" >/dev/null 2>&1; done; go env GOMODCACHE`,
+		modules...)
+}
+
+// checkNoEtcd requires that the module in dir has no version of gRPC or etcd forced on it.
+func checkNoEtcd(t *testing.T, dir string) {
+	t.Helper()
+	graph := script(t, dir, `GOWORK=off go mod graph`)
+	if found := regexp.MustCompile(`(?m)^.*(grpc|etcd).*$`).FindAllString(graph, -1); found != nil {
+		t.Errorf("a program that imports our libraries requires:\n%s", strings.Join(found, "\n"))
+	}
+}
+
+// TestLibrariesRequireNoEtcd: a requirement raises versions in each dependent program, linked or not, and the client of
+// etcd 3.6 does not compile with the API module of 3.7.
+func TestLibrariesRequireNoEtcd(t *testing.T) {
+	checkout, err := filepath.Abs("..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("GOWORK", "off")
+	dir := t.TempDir()
+	linked := script(t, dir, `go mod init app 2>/dev/null; cp "$1/go.sum" .
+		go mod edit -require evensong@v0.0.0 -replace "evensong=$1"
+		echo package app >app.go
+		printf 'import _ "evensong/%s"\n' daemon client vsync replicated evensongtest >>app.go
+		go list -mod=mod -deps .`, checkout)
+	if !strings.Contains(linked, "evensong/daemon") || strings.Contains(linked, "grpc") {
+		t.Errorf("want the daemon without gRPC, got the packages:\n%s", linked)
+	}
+	checkNoEtcd(t, dir)
+}
+
+// TestModulesStandAlone: in the workspace, a module can use the requirements of another one. Its users cannot.
+func TestModulesStandAlone(t *testing.T) {
+	joined := strings.Fields(script(t, "..", `go list -m`))
+	if len(joined) != len(modules) {
+		t.Errorf("go.work has the modules %q, but a copy gets only %q", joined, modules)
+	}
+	for _, dir := range modules {
+		script(t, filepath.Join("..", dir), `GOWORK=off go list -deps -test ./... >/dev/null`)
 	}
 }
 
@@ -122,7 +177,9 @@ func count(t *testing.T, counter string) {
 
 func TestModuleCopyMistakes(t *testing.T) {
 	source := filepath.Join(t.TempDir(), "source")
-	commitAll(t, source, fill(t, t.TempDir(), folder{"go.mod": "module evensong\n"}))
+	commitAll(t, source, fill(t, t.TempDir(), folder{
+		"go.mod": "module evensong\n", "etcdapi/go.mod": "module a\n", "cmd/evensong/go.mod": "module b\n",
+	}))
 	t.Chdir(source)
 	for _, c := range []struct{ module, version, want string }{
 		{"evensong", "0.2.0", "write it like example.org"},

@@ -173,6 +173,7 @@ func (b *build) nfpm(format string, t target, work string, description map[strin
 	}
 	cmd := exec.Command("go", "tool", "-modfile=tools/go.mod", "nfpm", "package", "--config", filepath.Join(work, "package.json"), "--packager", format, "--target", dir)
 	cmd.Dir = b.source
+	cmd.Env = append(cmd.Environ(), "GOWORK=off") // a workspace refuses -modfile
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("nfpm: %w: %s", err, text)
 	}
