@@ -35,4 +35,4 @@ jobs:
         with:
           go-version: "1.26"
           check-latest: true
-      - run: go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...
+      - run: go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 work

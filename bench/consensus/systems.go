@@ -59,6 +59,7 @@ func (b *bench) build(ctx context.Context, s *system) error {
 		var problem strings.Builder
 		cmd := exec.CommandContext(ctx, "go", "tool", "-modfile", "consensus/etcd.mod", "-n", etcdPackage)
 		cmd.Dir, cmd.Stderr = filepath.Join(top, "bench"), &problem
+		cmd.Env = append(cmd.Environ(), "GOWORK=off") // a workspace refuses -modfile
 		path, err := cmd.Output()
 		if err != nil {
 			return fmt.Errorf("build etcd: %w\n%s", err, problem.String())
@@ -77,7 +78,7 @@ func (b *bench) build(ctx context.Context, s *system) error {
 		{s.checkout, "go", "build", "-o", s.server, "./cmd/evensong"},
 		{module, "cp", "go.mod", "go.sum", dir},
 		{module, "go", "mod", "edit", "-replace", "evensong=" + s.checkout, work},
-		{module, "go", "build", "-modfile", work, "-o", s.program, "./consensus"},
+		{module, "env", "GOWORK=off", "go", "build", "-modfile", work, "-o", s.program, "./consensus"},
 	} {
 		if err := run.Command(ctx, step[0], step[1:]...); err != nil {
 			return err

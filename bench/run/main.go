@@ -160,7 +160,7 @@ func (b *Bench) Binary(ctx context.Context) (string, error) {
 		return "", err
 	}
 	program := filepath.Join(b.Dir, "evensong")
-	// In its own module, so that it has the versions of modules that Evensong names.
+	// In its own workspace, so that it has the versions of modules that Evensong names.
 	if err := Command(ctx, top, "go", "build", "-o", program, "./cmd/evensong"); err != nil {
 		return "", err
 	}

@@ -413,17 +413,13 @@ func checkSteps(t *tree) []problem {
 	return out
 }
 
-// checkDependencies requires a line with a reason for each module that go.mod requires, also for indirect ones.
-func checkDependencies(t *tree) []problem {
-	mod, doc := t.byPath["go.mod"], t.byPath[dependencies]
-	if mod == nil {
-		return []problem{{"go.mod", 0, "missing"}}
-	}
-	reasons := ""
-	if doc != nil {
-		reasons = string(doc.data)
-	}
-	var out []problem
+// A requirement is a line of a go.mod.
+type requirement struct {
+	line            int
+	module, version string
+}
+
+func requirements(mod *file) (list []requirement) {
 	in := false
 	for i, line := range strings.Split(string(mod.data), "\n") {
 		f := strings.Fields(line)
@@ -439,8 +435,34 @@ func checkDependencies(t *tree) []problem {
 		case !in || len(f) < 2 || strings.HasPrefix(f[0], "//"):
 			continue
 		}
-		if !strings.Contains(reasons, "`"+f[0]+"`") {
-			out = append(out, problem{"go.mod", i + 1, fmt.Sprintf("no reason for `%s` in %s", f[0], dependencies)})
+		list = append(list, requirement{i + 1, f[0], f[1]})
+	}
+	return list
+}
+
+// checkDependencies requires a line with a reason for each module that the workspace requires, also for indirect ones.
+// All its modules must name the same version: tests use the highest one, and users of a library get the library's.
+func checkDependencies(t *tree) []problem {
+	reasons := ""
+	if doc := t.byPath[dependencies]; doc != nil {
+		reasons = string(doc.data)
+	}
+	var out []problem
+	versions := map[string]string{}
+	for _, dir := range t.workspace() {
+		name := path.Join(dir, "go.mod")
+		if t.byPath[name] == nil {
+			return []problem{{name, 0, "missing"}}
+		}
+		for _, r := range requirements(t.byPath[name]) {
+			other, seen := versions[r.module]
+			versions[r.module] = r.version
+			switch {
+			case seen && other != r.version:
+				out = append(out, problem{name, r.line, fmt.Sprintf("another go.mod has %s %s", r.module, other)})
+			case !seen && !strings.HasPrefix(r.module+"/", t.module+"/") && !strings.Contains(reasons, "`"+r.module+"`"):
+				out = append(out, problem{name, r.line, fmt.Sprintf("no reason for `%s` in %s", r.module, dependencies)})
+			}
 		}
 	}
 	return out
@@ -556,6 +578,9 @@ func TestDocChecksObject(t *testing.T) {
 		{"fine", made("go.mod", "module x\n\nrequire a.b/c v1.0.0\n\nrequire (\n\td.e/f v1.0.0 // indirect\n)\n", dependencies, "`a.b/c` and `d.e/f`"), nil},
 		{"single", made("go.mod", "module x\n\nrequire a.b/c v1.0.0\n", dependencies, ""), []string{"go.mod:3: no reason for `a.b/c`"}},
 		{"block", made("go.mod", "module x\n\nrequire (\n\ta.b/c v1.0.0\n\td.e/f v1.0.0 // indirect\n)\n", dependencies, "`a.b/c/v2`"), []string{"`a.b/c`", "`d.e/f`"}},
+		{"workspace", made("go.work", "use ./x", "go.mod", "require a.b/c v1.0.0\n", dependencies, "`a.b/c`",
+			"x/go.mod", "require evensong v0.0.0\nrequire a.b/c v1.1.0\nrequire d.e/f v1.0.0\n"),
+			[]string{"x/go.mod:2: another go.mod has a.b/c v1.0.0", "x/go.mod:3: no reason for `d.e/f`"}},
 		{"no record", made("go.mod", "require a.b/c v1.0.0\n"), []string{"a.b/c"}},
 	})
 }

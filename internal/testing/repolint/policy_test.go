@@ -81,6 +81,7 @@ var policy = []struct{ name, dir, may string }{
 	{"interop", "internal/testing/interop", "client daemon check"}, // daemons and histories for those tests
 	{"clients", "clients", ""},                                     // clients in other languages, with their manuals and tests
 	{"cli", "internal/cli", everything},
+	{"etcdapi", "etcdapi", everything}, // below cli: the root module must not import it
 	{"cmd", "cmd", everything},
 
 	// Not part of the program: this package, end-to-end tests, and small programs like those of users.
@@ -325,6 +326,9 @@ func TestImportPolicyObjects(t *testing.T) {
 		{"unknown package", made("util/a.go", goFile("util")), []string{"no line in the import policy"}},
 		{"unknown import", made("cmd/evensong/a.go", goFile("main", "evensong/util")), []string{"cmd may not import evensong/util"}},
 		{"nested module", made("bench/other/go.mod", "module x", "bench/other/a.go", goFile("main", "evensong/util")), nil},
+		{"module of the workspace", made(
+			"go.work", "use ./cmd/evensong", "cmd/evensong/go.mod", "module x",
+			"cmd/evensong/a.go", goFile("main", "evensong/util")), []string{"cmd may not import"}},
 		{"program", made("cmd/evensong/a.go", goFile("main", "evensong/internal/cli", "evensong/internal/sim", "evensong/client")), nil},
 		{"nothing but public", made("examples/a/a.go", goFile("main", "evensong/client", "evensong/internal/sim")), []string{"an example imports what its reader cannot: evensong/internal/sim"}},
 	})

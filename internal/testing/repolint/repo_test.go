@@ -79,14 +79,27 @@ func (t *tree) goFiles() []*file {
 	})
 }
 
-// nested reports whether the directory belongs to another module inside the repository.
+// nested reports whether the directory belongs to a module outside the workspace, such as that of the benchmarks.
 func (t *tree) nested(dir string) bool {
 	for ; dir != "."; dir = path.Dir(dir) {
 		if t.byPath[dir+"/go.mod"] != nil {
-			return true
+			return !slices.Contains(t.workspace(), dir)
 		}
 	}
 	return false
+}
+
+// workspace lists the directories of the modules that go.work joins, the root first.
+func (t *tree) workspace() []string {
+	dirs := []string{"."}
+	if work := t.byPath["go.work"]; work != nil {
+		for word := range strings.FieldsSeq(string(work.data)) {
+			if dir, ok := strings.CutPrefix(word, "./"); ok {
+				dirs = append(dirs, dir)
+			}
+		}
+	}
+	return dirs
 }
 
 // A pkg is a directory with Go files. One directory is one package here: external test packages count to it.
@@ -96,7 +109,7 @@ type pkg struct {
 	tests []*file
 }
 
-// packages lists the packages of the root module by directory.
+// packages lists the packages of the workspace by directory.
 func (t *tree) packages() []*pkg {
 	var list []*pkg
 	for _, f := range t.goFiles() {

@@ -29,7 +29,7 @@ func TestWine(t *testing.T) {
 	}
 	dir := t.TempDir()
 	drive, system := startWine(t, dir)
-	t.Setenv("GOFLAGS", strings.Join(adaptLibraries(t, dir), " "))
+	adaptLibraries(t, dir)
 	t.Setenv("GOOS", "windows")
 	t.Setenv("GOARCH", "amd64")
 	t.Setenv("CGO_ENABLED", "0")
@@ -87,19 +87,20 @@ func startWine(t *testing.T, dir string) (drive, system string) {
 	return drive, out.Name()
 }
 
-// adaptLibraries returns the flags of a go command that builds for Wine 8. They change three lines of libraries, and
-// none of this module.
-func adaptLibraries(t *testing.T, dir string) []string {
+// adaptLibraries makes the go command build for Wine 8. It changes three lines of libraries, and none of ours.
+func adaptLibraries(t *testing.T, dir string) {
 	std := filepath.Join(must(t, "go", "env", "GOROOT"), "src")
-	module := filepath.Dir(must(t, "go", "env", "GOMOD"))
+	modules := strings.Split(must(t, "go", "list", "-m", "-f={{.Dir}}"), "\n")
 	// An overlay may not replace files of the module cache, so the build uses a copy of x/sys.
-	sys, modfile := filepath.Join(dir, "sys"), filepath.Join(dir, "go.mod")
+	sys := filepath.Join(dir, "sys")
 	must(t, "go", "mod", "download", "golang.org/x/sys")
 	if err := os.CopyFS(sys, os.DirFS(must(t, "go", "list", "-m", "-f={{.Dir}}", "golang.org/x/sys"))); err != nil {
 		t.Fatal(err)
 	}
-	must(t, "cp", filepath.Join(module, "go.mod"), filepath.Join(module, "go.sum"), dir)
-	must(t, "go", "mod", "edit", "-replace=golang.org/x/sys="+sys, modfile)
+	must(t, "cp", must(t, "go", "env", "GOWORK")+".sum", dir)
+	t.Setenv("GOWORK", filepath.Join(dir, "go.work"))
+	must(t, append([]string{"go", "work", "init"}, modules...)...)
+	must(t, "go", "work", "edit", "-replace=golang.org/x/sys="+sys)
 
 	const ioctl = " = syscall.WSAIoctl(fd.pfd.Sysfd, windows.SIO_UDP_NETRESET"
 	replace := map[string]string{}
@@ -118,7 +119,7 @@ func adaptLibraries(t *testing.T, dir string) []string {
 		replace[edit.path] = write(t, dir, filepath.Base(edit.path), strings.Replace(string(source), edit.old, edit.new, 1))
 	}
 	list, _ := json.Marshal(map[string]any{"Replace": replace})
-	return []string{"-modfile=" + modfile, "-overlay=" + write(t, dir, "overlay.json", string(list))}
+	t.Setenv("GOFLAGS", "-overlay="+write(t, dir, "overlay.json", string(list)))
 }
 
 func write(t *testing.T, dir, name, text string) (path string) {
