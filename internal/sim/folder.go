@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"errors"
 	"io/fs"
 	"maps"
 	"slices"
@@ -32,6 +33,10 @@ func (c *content) Write(b []byte) (int, error) {
 	c.bytes = append(c.bytes, b...)
 	return len(b), nil
 }
+
+// WriteAt and Truncate refuse, because clones share their bytes. Only filler needs them, which these logs do not use.
+func (c *content) WriteAt([]byte, int64) (int, error) { return 0, errors.ErrUnsupported }
+func (c *content) Truncate(int64) error               { return errors.ErrUnsupported }
 
 func (f folder) Names() ([]string, error) { return slices.Sorted(maps.Keys(f)), nil }
 func (f folder) Sync() error              { return nil }

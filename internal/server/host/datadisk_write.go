@@ -82,6 +82,7 @@ func (d *dataDisk) write(w *dataWrite) error {
 	if w.discards && !d.space.holds(size) {
 		d.discard(w.change)
 	}
+	d.log.SetFilling(d.space.holds(size + plentySpace))
 	err := d.space.use(size, func() error { return d.backUpAndWrite(w) })
 	slow.Stop()
 	took := time.Since(began)

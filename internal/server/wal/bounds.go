@@ -27,7 +27,7 @@ type bounds struct {
 // Stop notes the last record and closes the log, at an orderly stop. The next Open notices if the end of the log is
 // lost, and knows that Write has reported nothing behind this record. A log without a successful Write stays as it is.
 func (l *Log) Stop() error {
-	l.Close()
+	defer l.Close() // after the note, which tells the reader that half-removed filler is no torn record
 	if l.last == (bounds{}) {
 		return nil
 	}

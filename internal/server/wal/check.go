@@ -23,7 +23,7 @@ const checkBytes = 256 << 10
 func (l *Log) Check(open func(name string) (io.ReadCloser, error)) error {
 	buf := make([]byte, checkBytes)
 	for _, f := range l.written.list() {
-		err := f.check(open, buf)
+		err := f.check(open, buf, &l.written)
 		if err != nil && l.written.has(f) { // else the log has replaced or removed the file meanwhile
 			return err
 		}
@@ -34,7 +34,7 @@ func (l *Log) Check(open func(name string) (io.ReadCloser, error)) error {
 // Bytes returns the size of the files that Check reads. It may run beside all other methods.
 func (l *Log) Bytes() (n uint64) {
 	for _, f := range l.written.list() {
-		n += f.size
+		n += max(f.size, f.filled)
 	}
 	return n
 }
@@ -45,9 +45,11 @@ type known struct {
 	readers *readers // also distinguishes files with the same name
 	size    uint64
 	sum     uint32 // see summed
+
+	marker, filled uint64 // from size to filled, the file has the filler of this marker
 }
 
-func (f known) check(open func(name string) (io.ReadCloser, error), buf []byte) error {
+func (f known) check(open func(name string) (io.ReadCloser, error), buf []byte, v *inventory) error {
 	r, err := f.readers.add(f.name, open)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %s is missing", ErrDamaged, f.name)
@@ -65,8 +67,15 @@ func (f known) check(open func(name string) (io.ReadCloser, error), buf []byte) 
 		return fmt.Errorf("%w: %s has %d of %d bytes", ErrDamaged, f.name, n, f.size)
 	case h.Sum32() != f.sum:
 		return fmt.Errorf("%w: the content of %s has changed", ErrDamaged, f.name)
+	case f.filled <= f.size:
+		return nil
 	}
-	return nil
+	// Damaged filler loses nothing, but it would make the durable state Doubtful after a crash.
+	b, err := io.ReadAll(io.LimitReader(r, int64(f.filled-f.size)))
+	if err == nil && (f.size+uint64(len(b)) < f.filled || beforeFiller(b, f.marker, f.size) > 0) && v.unchanged(f) {
+		return fmt.Errorf("%w: the unused end of %s has changed", ErrDamaged, f.name)
+	}
+	return err
 }
 
 // summed is a file with the size and checksum of all that was written to it. The polynomial is not that of the
@@ -96,7 +105,7 @@ func (v *inventory) put(name string, size uint64, sum uint32) *known {
 	if v.files == nil {
 		v.files = map[string]*known{}
 	}
-	v.files[name] = &known{name, new(readers), size, sum}
+	v.files[name] = &known{name: name, readers: new(readers), size: size, sum: sum}
 	return v.files[name]
 }
 
@@ -111,6 +120,20 @@ func (v *inventory) grow(size uint64, sum uint32) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.growing.size, v.growing.sum = size, sum
+}
+
+// setFiller notes the filler of the growing file. The log sets it to zero before it overwrites or removes filler.
+func (v *inventory) setFiller(marker, filled uint64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.growing.marker, v.growing.filled = marker, filled
+}
+
+// unchanged reports whether the log has not touched a file since list returned it.
+func (v *inventory) unchanged(f known) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.files[f.name] != nil && *v.files[f.name] == f
 }
 
 // remove forgets a file, and returns when no check has it open.

@@ -20,9 +20,12 @@ type Dir interface {
 	Sync() error // writes the names to disk
 }
 
-// File is a file that is written from the beginning to the end.
+// File is a file that is written from the beginning to the end. Write continues after the last Write, also if WriteAt
+// has put filler there.
 type File interface {
 	io.WriteCloser
+	io.WriterAt
+	Truncate(size int64) error
 	Sync() error // writes the content to disk
 }
 
@@ -50,8 +53,19 @@ func (f Folder) Create(name string) (File, error) {
 
 // Append opens a file to continue it.
 func (f Folder) Append(name string) (File, error) {
-	return os.OpenFile(f.path(name), os.O_WRONLY|os.O_APPEND, 0)
+	file, err := os.OpenFile(f.path(name), os.O_WRONLY, 0) // O_APPEND would write behind the filler
+	if err != nil {
+		return nil, err
+	}
+	if _, err := file.Seek(0, io.SeekEnd); err != nil {
+		file.Close()
+		return nil, err
+	}
+	return continued{file}, nil
 }
+
+// continued is the file of Append. On Linux it has a faster Sync.
+type continued struct{ *os.File }
 
 // Rename renames a file or a directory. The new name is on disk after Sync.
 func (f Folder) Rename(from, to string) error { return rename(f.path(from), f.path(to)) }

@@ -15,8 +15,8 @@ import (
 )
 
 // disk is a directory on a disk that can lose its power at any operation, and reports errors now and then. After a loss
-// of power, each unsynced sector and name may be there or not. Like Windows, it refuses to rename, replace or remove
-// an open file.
+// of power, each unsynced sector and name may be there or not, and a sector can have any of its unsynced
+// versions. Like Windows, it refuses to rename, replace or remove an open file.
 type disk struct {
 	r      *rand.Rand
 	now    map[string]*content // what processes see
@@ -37,8 +37,9 @@ type content struct {
 }
 
 type write struct {
-	at int
-	b  []byte
+	at   int
+	b    []byte
+	cuts bool // the file ends at at
 }
 
 const sector = 512
@@ -85,13 +86,16 @@ func (d *disk) restart(power bool) {
 	odds := d.r.IntN(5) // in four, that a sector was written
 	for _, c := range d.all {
 		for _, w := range c.writes {
+			if w.cuts && d.r.IntN(2) == 0 {
+				c.keep(w, nil)
+			}
 			for at := w.at; at < w.at+len(w.b); {
 				end := min((at/sector+1)*sector, w.at+len(w.b))
 				if d.r.IntN(4) < odds {
 					if d.r.IntN(8) == 0 {
 						end = at + 1 + d.r.IntN(end-at) // torn
 					}
-					c.keep(write{at, w.b[at-w.at : end-w.at]}, d.r)
+					c.keep(write{at: at, b: w.b[at-w.at : end-w.at]}, d.r)
 				}
 				at = (at/sector + 1) * sector
 			}
@@ -111,6 +115,10 @@ func (d *disk) restart(power bool) {
 
 // keep writes to the disk itself. A hole before it has zeros, or what another file has left there.
 func (c *content) keep(w write, r *rand.Rand) {
+	if w.cuts {
+		c.safe = c.safe[:min(w.at, len(c.safe))]
+		return
+	}
 	if hole := w.at + len(w.b) - len(c.safe); hole > 0 {
 		old := len(c.safe)
 		c.safe = append(c.safe, make([]byte, hole)...)
@@ -224,12 +232,13 @@ func (d *disk) Sync() error {
 type handle struct {
 	d      *disk
 	c      *content
+	at     int // of the next Write
 	closed bool
 }
 
 func (d *disk) handle(c *content) *handle {
 	c.handles++
-	return &handle{d: d, c: c}
+	return &handle{d: d, c: c, at: len(c.now)}
 }
 
 // readHandle is a file that is open for reading.
@@ -246,6 +255,24 @@ func (h *readHandle) Read(b []byte) (int, error) {
 }
 
 func (h *handle) Write(b []byte) (int, error) {
+	n, err := h.WriteAt(b, int64(h.at))
+	h.at += n
+	return n, err
+}
+
+// Truncate shortens the file. Like a file system, it zeroes the rest of the last sector in a write of its own.
+func (h *handle) Truncate(size int64) error {
+	if err := h.d.step(); err != nil {
+		return err
+	}
+	at := min(int(size), len(h.c.now))
+	zeros := make([]byte, min(sector-at%sector, len(h.c.now)-at))
+	h.c.writes = append(h.c.writes, write{at: at, b: zeros}, write{at: at, cuts: true})
+	h.c.now = h.c.now[:at]
+	return nil
+}
+
+func (h *handle) WriteAt(b []byte, offset int64) (int, error) {
 	if h.closed {
 		return 0, fs.ErrClosed
 	}
@@ -257,8 +284,10 @@ func (h *handle) Write(b []byte) (int, error) {
 	if err == errIO {
 		err = errFull
 	}
-	h.c.writes = append(h.c.writes, write{len(h.c.now), slices.Clone(b[:n])})
-	h.c.now = append(h.c.now, b[:n]...)
+	at := int(offset)
+	h.c.writes = append(h.c.writes, write{at: at, b: slices.Clone(b[:n])})
+	h.c.now = append(h.c.now, make([]byte, max(at+n-len(h.c.now), 0))...)
+	copy(h.c.now[at:], b[:n])
 	return n, err
 }
 

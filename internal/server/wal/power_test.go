@@ -173,14 +173,14 @@ func TestModel(t *testing.T) {
 		}
 		w := writer{r: r}
 		possible := []state{{}} // the last reported one, and later attempts
-		stopped := false
+		stopped := false        // or crashed, after a write that succeeded
 		for range 50 {
 			l, mem, err := Open(d, 7)
 			if err != nil || healthOf(mem) == replica.Damaged {
 				t.Fatalf("seed %d: OPEN: %v", seed, cmp.Or(err, l.Damage()))
 			}
 			if stopped && healthOf(mem) != replica.Sound {
-				t.Fatalf("seed %d: OPEN: after an orderly stop: %v", seed, l.Damage())
+				t.Fatalf("seed %d: OPEN: after a stop between two writes: %v", seed, l.Damage())
 			}
 			got := stateOf(mem)
 			if !slices.ContainsFunc(possible, func(s state) bool { return s.equal(got) }) {
@@ -192,6 +192,7 @@ func TestModel(t *testing.T) {
 			}
 			w.now, w.same = *got, len(got.log)
 			l.limit = uint64(r.IntN(10000))
+			l.SetFilling(r.IntN(4) > 0)
 			d.left = r.IntN(60)
 			for stopped = false; d.left >= 0; {
 				w.update()
@@ -205,6 +206,9 @@ func TestModel(t *testing.T) {
 				if r.IntN(20) == 0 {
 					stopped = l.Stop() == nil && err == nil
 					break
+				}
+				if stopped = err == nil && r.IntN(20) == 0; stopped {
+					break // a crash, which leaves the filler
 				}
 			}
 			if err := l.Check(d.open); err != nil {

@@ -115,7 +115,7 @@ type reading struct {
 	durable     replica.DurableState
 	lost        error  // records are missing, and no later one begins at the start
 	badSnapshot error  // then the durable state has the entries from position 0 on, if the segments still have them
-	rest        []byte // of the segment that was read last, after its last good record
+	rest        []byte // of the segment that was read last, after its last good record and without filler
 }
 
 // log reads the snapshot and all segments.
@@ -232,7 +232,11 @@ func (r *reading) segment(i int) error {
 		at += recordHeaderBytes + len(rec.entries)
 		r.next++
 	}
-	r.rest = b[at:]
+	if n := beforeFiller(b[at:], marker, uint64(at)); n > 0 {
+		r.rest = b[at:min(at+n+8, len(b))] // the last bytes of a record can equal the filler by chance
+	} else {
+		at = len(b)
+	}
 	r.written.add(s.name(), b[:at])
 	return nil
 }

@@ -5,6 +5,7 @@ package wal
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"evensong/internal/proto/replica"
 )
@@ -50,6 +51,21 @@ func Owner(dir Dir) (daemon uint64, err error) {
 
 // readOnly keeps the files that Open would remove or replace.
 type readOnly struct{ Dir }
+
+// Read returns the part of a segment on which two reads agree. A running daemon overwrites filler, so one read can see
+// filler and then later records, which looks like damage.
+func (d readOnly) Read(name string) ([]byte, error) {
+	first, err := d.Dir.Read(name)
+	if err != nil || !strings.HasPrefix(name, "log-") {
+		return first, err
+	}
+	second, err := d.Dir.Read(name)
+	n := 0
+	for n < min(len(first), len(second)) && first[n] == second[n] {
+		n++
+	}
+	return first[:n], err
+}
 
 func (readOnly) Create(string) (File, error) { return nil, errors.ErrUnsupported }
 func (readOnly) Append(string) (File, error) { return nil, errors.ErrUnsupported }

@@ -26,12 +26,20 @@
 // gets its name when its first records are on disk. Records with the same or a higher number in earlier segments do not
 // count then.
 //
+// # Filler
+//
+// A sync is faster if the file does not grow. So the last segment can end with filler, which later records overwrite
+// (filler.go). Close removes it, and a crash leaves it. Release 0.1.0 drops it like a torn record.
+//
 // # Damage
 //
-// The reader drops the tail: the bytes after the last good record. A damaged last record looks like a torn one, so the
-// durable state is Doubtful then. It is Damaged if a record, segment or snapshot that it needs is bad or missing. The
-// reader changes none of these files, so each start finds the same. A whole change replaces them all, in a segment with
-// a higher number.
+// The reader drops the tail: the bytes after the last good record, unless all of them are filler. A damaged last record
+// looks like a torn one, so the durable state is Doubtful then. After a crash, the reader cannot notice that whole
+// records at the end were cut off, or that the disk has ignored all their writes.
+//
+// The durable state is Damaged if a record, segment or snapshot that it needs is bad or missing. The reader changes
+// none of these files, so each start finds the same. A whole change replaces them all, in a segment with a higher
+// number.
 //
 // # Other files
 //
@@ -128,6 +136,9 @@ type Log struct {
 	buf    *bufio.Writer // after an error, all writes fail until the next segment
 	prefix [4]byte       // of an entry
 
+	filling bool   // see SetFilling
+	filled  uint64 // where the latest filler of the last segment ends; zero: it has had none
+
 	temporaries atomic.Uint64 // counts the files of replace
 	written     inventory
 }
@@ -172,11 +183,11 @@ func (l *Log) write(c *replica.Change) error {
 		h.sum = crc32.Update(crc32.Update(h.sum, castagnoli, l.lengthOf(e)), castagnoli, e)
 		h.length += 4 + uint64(len(e))
 	}
-	if l.file == nil || l.file.size >= l.limit || c.Whole || l.supersedes(&h) {
+	// Damaged filler behind a record without an epoch would look like lost data.
+	if l.file == nil || l.file.size >= l.limit || c.Whole || c.Epoch == 0 || l.supersedes(&h) {
 		err = l.startSegment(&h, c)
 	} else {
-		l.bufferRecord(&h, c, l.last.marker)
-		err = l.flush()
+		err = l.continueSegment(&h, c)
 	}
 	if err != nil {
 		return err
@@ -186,6 +197,7 @@ func (l *Log) write(c *replica.Change) error {
 	l.next, l.last = h.number+1, bounds{segment: s.first, record: h.number, marker: s.marker}
 	l.inherited, l.damage, l.tail = nil, nil, nil
 	l.written.grow(l.file.size, l.file.sum)
+	l.written.setFiller(s.marker, l.filled)
 	l.clean()
 	if c.Epoch == 0 {
 		l.Close() // a torn record behind this one would look like lost data
@@ -316,6 +328,17 @@ func (l *Log) startSegment(h *recordHeader, c *replica.Change) error {
 	return nil
 }
 
+// continueSegment writes a record to the last segment.
+func (l *Log) continueSegment(h *recordHeader, c *replica.Change) error {
+	l.written.setFiller(0, 0) // a check must not take the record for damaged filler
+	l.bufferRecord(h, c, l.last.marker)
+	if err := l.buf.Flush(); err != nil {
+		return err
+	}
+	l.fill(h)
+	return l.file.Sync()
+}
+
 // bufferRecord writes a record to the buffer.
 func (l *Log) bufferRecord(h *recordHeader, c *replica.Change, marker uint64) {
 	h.marker = marker
@@ -362,6 +385,7 @@ func (l *Log) remove(name string) {
 // Close closes the last segment. The next Write begins another one.
 func (l *Log) Close() {
 	if l.file != nil {
+		l.cutFiller()
 		l.file.Close() // all valid records are synced
 		l.file = nil
 	}

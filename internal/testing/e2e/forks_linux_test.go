@@ -3,6 +3,8 @@
 package e2e
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
 	"os"
 	"slices"
@@ -121,13 +123,15 @@ func TestLogLosesItsEnd(t *testing.T) {
 	}
 }
 
-// cutLog removes the last bytes of the log of a daemon that does not run.
+// cutLog removes the last bytes of the last record of a daemon that does not run, and the filler after it.
 func (o *operator) cutLog(d *daemon) {
 	o.t.Helper()
 	newest := slices.Max(d.files("data/log-*"))
-	info, err := os.Stat(newest)
+	b, err := os.ReadFile(newest)
 	if err == nil {
-		err = os.Truncate(newest, info.Size()-3)
+		const markerAt, lengthAt, headBytes = 24, 64, 80 // see package wal
+		last := bytes.LastIndex(b, b[markerAt:][:8])
+		err = os.Truncate(newest, int64(last)+headBytes+int64(binary.BigEndian.Uint64(b[last+lengthAt:]))-3)
 	}
 	if err != nil {
 		o.t.Fatal(err)

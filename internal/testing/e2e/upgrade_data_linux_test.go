@@ -37,6 +37,7 @@ func (o *operator) wantNoDamage(d *daemon) {
 }
 
 // replaceAllAtOnce stops or kills all daemons, and starts them with the other release. Both releases write snapshots.
+// A killed daemon of this source leaves filler in its log, which the release must ignore.
 func replaceAllAtOnce(o *operator, old string) {
 	for turn := range 6 {
 		for _, d := range o.daemons {
