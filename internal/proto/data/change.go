@@ -161,6 +161,9 @@ func (s *State) put(o *object, p place, old, e *entry) bool {
 	if !s.grow(o.space, grows) {
 		return false
 	}
+	if o.store != nil {
+		s.recordPut(old, e)
+	}
 	s.untrack(o, old)
 	s.entry = appendEntry(s.entry[:0], e)
 	o.entries.put(p, s.entry, s.snapshots)
@@ -177,7 +180,7 @@ func (s *State) put(o *object, p place, old, e *entry) bool {
 // canOverwrite reports whether a put can change an entry in place. An earlier update must have written that entry, as
 // a permanent one of the same size. No snapshot may share its leaf.
 func (s *State) canOverwrite(o *object, p place, key, value []byte) bool {
-	if !p.found {
+	if !p.found || o.store != nil {
 		return false
 	}
 	l := o.entries.leaves[p.k]
@@ -211,10 +214,18 @@ func (s *State) delete(o *object, key []byte, p place, old *entry) {
 	if old.version == 0 {
 		return
 	}
-	s.grow(o.space, -o.sizeOf(old))
-	s.untrack(o, old)
+	s.retire(o, old)
 	o.entries.remove(p, s.snapshots)
 	s.changed(o, key, nil, s.at)
+}
+
+// retire does all for the delete of an entry, except for removing it from its leaf.
+func (s *State) retire(o *object, old *entry) {
+	s.grow(o.space, -o.sizeOf(old))
+	s.untrack(o, old)
+	if o.store != nil {
+		s.record(deleted, old.key, old)
+	}
 }
 
 // deleteKey is delete for a caller that has not looked the key up.
@@ -247,6 +258,9 @@ func (s *State) freeze(o *object, reason any) {
 	s.countLock(o)
 	s.untrackEphemerals(o)
 	s.detachObject(o)
+	if st := o.store; st != nil {
+		st.restart(st.revision + 1) // its tables may be damaged, too
+	}
 }
 
 // frozen returns the reason why an object is frozen; nil: it is not.

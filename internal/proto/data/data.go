@@ -19,12 +19,15 @@
 //	locks.go     counts locks for metrics    rosters.go                the rule for the maps of locks
 //	ranges.go    deletes ranges of keys      leases.go, clock.go       entries with a time to live
 //	shared.go    several operations in a message
+//	store*.go    the map of etcd's clients, with its history
 package data
 
 import (
 	"errors"
 	"fmt"
 	"math"
+
+	"evensong/internal/proto/binfmt"
 )
 
 // Limits. An update that would exceed one is refused, at all daemons alike.
@@ -103,6 +106,7 @@ type Applied struct {
 	Answer   Answer       // to a registration: the version is the id that the client chose
 	Changes  []Change     // in their order, all with the position of the update. Valid until the next update
 	Unlisted *Range       // the update has deleted this range, with too many keys for Changes
+	Result   *Result      // of an update of the store, when it is applied for the first time
 	Ticker   uint64       // the daemon whose tick has moved the clock, or has ended leases
 	Clock    uint64       // of a keepalive
 	Owner    Owner        // the owner that has got a session, has sent a keepalive, or is lost
@@ -155,6 +159,8 @@ type State struct {
 	due       entries    // the leases of all spaces: see leases.go
 	detached  []leaseRef // leases that the present update may leave without entries
 
+	store *Store // nil: it has not begun
+
 	ceiling int // limit of the size, without the reserve: see room.go
 
 	skipped uint64 // versions that belong to no update: see versions.go
@@ -198,7 +204,7 @@ func (s *State) Limit() int { return s.LimitInForce().Bytes }
 
 // grow adds n bytes to a space, if there is room.
 func (s *State) grow(sp *space, n int) bool {
-	if n > 0 && !s.inTransaction && (sp.bytes+n > s.spaceLimit || s.bytes+n > s.limit) {
+	if n > 0 && !s.inTransaction && (sp.bytes+n > s.limitOf(sp.name) || s.bytes+n > s.limit) {
 		return false
 	}
 	sp.bytes += n
@@ -218,14 +224,20 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	s.advance()
 	s.moveCeiling()
 	var u update
-	if u.parse(encoded) != nil {
+	if u.parse(encoded) != nil || u.verb == verbStore && s.rules < 2 { // older daemons know no such operation
 		return Applied{}
 	}
 	if cap(s.changes) > 2*MaxWrites {
 		s.changes = nil
 	}
 	s.changes, s.unlisted = s.changes[:0], nil
+	if s.store != nil {
+		s.trimHistory()
+	}
 	s.apply(&u, &a)
+	if s.store != nil && s.store.changes > 0 {
+		s.endRevision()
+	}
 	if len(s.detached) > 0 {
 		s.dropUnusedLeases()
 	}
@@ -278,6 +290,8 @@ func (s *State) apply(u *update, a *Applied) {
 		if s.tick(u.version) {
 			a.Ticker = u.id
 		}
+	case verbPort:
+		s.announce(readPort(&binfmt.Reader{Rest: u.value}))
 	default:
 		s.applyOperation(u, a)
 	}
@@ -313,6 +327,8 @@ func (s *State) applyOperation(u *update, a *Applied) {
 		return
 	case u.verb == verbCancel:
 		a.Answer.Outcome = Canceled
+	case u.verb == verbStore:
+		s.applyStore(u.value, a)
 	case u.verb == verbInvalid:
 		a.Answer.Outcome = Invalid
 	case s.rules >= 2 && s.refusal(u) != "":

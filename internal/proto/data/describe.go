@@ -26,6 +26,8 @@ func Describe(update []byte) (list []Intent) {
 	switch {
 	case u.verb == verbTransact:
 		return u.describeWrites()
+	case u.verb == verbStore:
+		return u.describeStore()
 	case u.verb == verbAdd:
 		w.Do = WriteAdd
 	case u.verb.deletes():
@@ -52,5 +54,24 @@ func (u *update) describeWrites() (list []Intent) {
 			time.Duration(w.ttl) * time.Millisecond}
 		list = append(list, Intent{write, string(u.space), checks > 0})
 	}
+	return list
+}
+
+// describeStore returns the puts and deletes in all branches of a transaction of the store.
+func (u *update) describeStore() (list []Intent) {
+	s, _ := parseStoreUpdate(u.value)
+	s.Txn.has(func(op *Op) bool {
+		w := Write{Do: WritePut, Kind: Map, Object: StoreMap, Key: string(op.Key), Value: op.Value}
+		if op.Kind == OpDelete {
+			w.Do = WriteDelete
+		}
+		if _, end := op.Bounds(); len(op.End) > 0 {
+			w.Do, w.End = WriteDeleteRange, string(end)
+		}
+		if op.Kind == OpPut || op.Kind == OpDelete {
+			list = append(list, Intent{w, StoreSpace, len(s.Txn.If) > 0})
+		}
+		return false
+	})
 	return list
 }

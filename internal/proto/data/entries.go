@@ -21,6 +21,26 @@ type entry struct {
 	version    uint64       // position of the update that wrote it; zero: there is no such key
 	client     Registration // whose session it ends with; zero: it is not ephemeral
 	lease      leaseID      // the lease that ends it; zero: it has no time to live
+	revisions
+}
+
+// revisions are the numbers of an entry in the store. They are zero in other maps, and in entries from before the store.
+type revisions struct{ create, mod, puts int64 }
+
+// numbers returns the revisions as etcd's clients see them.
+func (r revisions) numbers() revisions {
+	if r.mod == 0 {
+		return revisions{1, 1, 1}
+	}
+	return r
+}
+
+// readLong reads the fields of an entry between the zero and its version. next reads a number.
+func (e *entry) readLong(next func() uint64) {
+	e.lease = leaseID(next())
+	if e.lease == 0 {
+		e.lease, e.revisions = leaseID(next()), revisions{int64(next()), int64(next()), int64(next())}
+	}
 }
 
 // isPermanent reports whether only a write can end the entry.
@@ -41,7 +61,9 @@ func (o *object) sizeOf(e *entry) int {
 
 func appendEntry(b []byte, e *entry) []byte {
 	b = append(binary.AppendUvarint(b, uint64(len(e.key))), e.key...)
-	if e.lease != 0 {
+	if e.mod != 0 {
+		b = appendInts(append(b, 0, 0), int64(e.lease), e.create, e.mod, e.puts)
+	} else if e.lease != 0 {
 		b = binary.AppendUvarint(append(b, 0), uint64(e.lease))
 	}
 	if e.client == 0 {
@@ -56,7 +78,8 @@ func readEntry(r *binfmt.Reader) (e entry) {
 	e.key = r.Take(int(min(r.Uvarint(), leafMost)))
 	v := r.Uvarint()
 	if v == 0 {
-		e.lease, v = leaseID(r.Uvarint()), r.Uvarint()
+		e.readLong(r.Uvarint)
+		v = r.Uvarint()
 	}
 	e.version = v >> 1
 	if v&1 != 0 {
@@ -80,8 +103,9 @@ type entries struct {
 
 // leaf has consecutive entries. One larger than leafBytes has a single entry.
 //
-//	entry   length of the key · key · 0 and the lease, if it has one · 2 * version, and 1 if it is ephemeral ·
-//	        client 8 if it is ephemeral · length of the value · value
+//	entry   length of the key · key · extra · 2 * version, and 1 if it is ephemeral · client 8 if it is ephemeral ·
+//	        length of the value · value
+//	extra   nothing; or 0 · lease; or in the store 0 · 0 · lease · create · mod · puts
 //
 // The other numbers are uvarint. No version is zero.
 type leaf struct {
@@ -112,9 +136,7 @@ func (l *leaf) entry(i int) (e entry) {
 	e.key, b = b[:n:n], b[n:]
 	v, b := number(b)
 	if v == 0 {
-		v, b = number(b)
-		e.lease = leaseID(v)
-		v, b = number(b)
+		return l.longEntry(i)
 	}
 	e.version = v >> 1
 	if v&1 != 0 {
@@ -122,6 +144,16 @@ func (l *leaf) entry(i int) (e entry) {
 	}
 	n, b = number(b)
 	e.value = b[:n:n]
+	return e
+}
+
+// longEntry is entry for one with a lease or revisions.
+func (l *leaf) longEntry(i int) entry {
+	r := binfmt.Reader{Rest: l.buf[l.start(i):l.ends[i]]}
+	e := readEntry(&r)
+	if r.Short {
+		panic("a leaf is damaged")
+	}
 	return e
 }
 

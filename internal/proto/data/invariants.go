@@ -16,7 +16,7 @@ func (s *State) CheckInvariants() error {
 	if s.inTransaction || len(s.undo) > 0 || len(s.detached) > 0 {
 		err = errors.New("a transaction has not ended")
 	}
-	for _, check := range []func() error{s.checkSpaces, s.checkTable, s.checkOwners, s.checkLocks, s.checkLeases} {
+	for _, check := range []func() error{s.checkSpaces, s.checkTable, s.checkOwners, s.checkLocks, s.checkLeases, s.checkStore} {
 		if err == nil {
 			err = check()
 		}
@@ -103,6 +103,28 @@ func (s *State) checkLeases() error {
 	return nil
 }
 
+// checkStore checks that the tables of the history agree with each other.
+func (s *State) checkStore() error {
+	st := s.store
+	if st == nil {
+		return nil
+	}
+	size, wrong := 0, 0
+	st.byKey.from(nil, func(row entry) bool {
+		twin := st.byTime.get(st.byTime.find(momentOf(row.key).append(nil)))
+		if !st.isRecord(&row) || !bytes.Equal(twin.value, slices.Concat(row.value[:1], keyOf(row.key))) {
+			wrong++
+		}
+		size += recordCost + 2*len(row.key) + len(row.value)
+		return true
+	})
+	if wrong > 0 || size != st.historyBytes || st.byKey.count != st.byTime.count || st.changes > 0 {
+		return fmt.Errorf("the history has %d and %d rows, %d wrong ones, %d open changes, and %d bytes, but counts %d",
+			st.byKey.count, st.byTime.count, wrong, st.changes, size, st.historyBytes)
+	}
+	return nil
+}
+
 // checkNames checks that a sorted list has the same elements as a map.
 func checkNames[V comparable](list *keys[V], byName map[string]V) error {
 	n, last := 0, ""
@@ -127,6 +149,12 @@ func (s *State) checkSpace(sp *space) (ephemerals int, err error) {
 		return 0, err
 	}
 	size, frozen := sp.cost(), false
+	sp.leases.from(nil, func(row entry) bool {
+		if readLease(row.value).granted {
+			size += leaseCost
+		}
+		return true
+	})
 	for o := range sp.names.from("") {
 		if o.frozen != "" { // it has failed halfway, so its size is unknown
 			frozen = true

@@ -16,7 +16,7 @@ import (
 //
 // Three sorted tables have the leases. Snapshots have only the first one, from which Restore makes the others.
 //
-//	space.leases   id 8                         time to live 8 · deadline 8, in milliseconds
+//	space.leases   id 8                         time to live 8 · deadline 8, in milliseconds · granted 1
 //	space.leased   id 8 · object, name · key
 //	State.due      deadline 8 · id 8 · space
 
@@ -35,7 +35,13 @@ func (id leaseID) key() []byte { return binary.BigEndian.AppendUint64(nil, uint6
 func leaseIn(key []byte) leaseID { return leaseID(binary.BigEndian.Uint64(key)) }
 
 // lease is a row of space.leases.
-type lease struct{ ttl, deadline uint64 }
+type lease struct {
+	ttl, deadline uint64
+	granted       bool // it lasts without entries: see store_leases.go
+}
+
+// leaseBytes is the size of the value of that row.
+const leaseBytes = 17
 
 // leaseRef names a lease of any space.
 type leaseRef struct {
@@ -53,7 +59,7 @@ func (sp *space) lease(id leaseID) lease {
 }
 
 func readLease(b []byte) lease {
-	return lease{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}
+	return lease{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:]), b[16] != 0}
 }
 
 func dueKey(sp *space, id leaseID, l lease) []byte {
@@ -76,14 +82,19 @@ func leasedEntry(row []byte) (object, key []byte) {
 // grant makes a lease for the entry that the caller puts next.
 func (s *State) grant(sp *space, ttl uint64) leaseID {
 	s.lastLease++
-	// The next tick can come at once, so it does not count.
-	s.addLease(sp, s.lastLease, lease{ttl: ttl, deadline: s.clock + tickMillis + ttl})
+	for sp.lease(s.lastLease) != (lease{}) { // a client of the store has chosen this ID
+		s.lastLease++
+	}
+	s.addLease(sp, s.lastLease, lease{ttl: ttl, deadline: s.deadline(ttl)})
 	s.detached = append(s.detached, leaseRef{sp, s.lastLease}) // the put can fail
 	return s.lastLease
 }
 
+// deadline returns the end of a time to live that begins now. The next tick can come at once, so it does not count.
+func (s *State) deadline(ttl uint64) uint64 { return s.clock + tickMillis + ttl }
+
 func (s *State) addLease(sp *space, id leaseID, l lease) {
-	var row [16]byte
+	row := [leaseBytes]byte{16: flags(l.granted)}
 	binary.BigEndian.PutUint64(row[:], l.ttl)
 	binary.BigEndian.PutUint64(row[8:], l.deadline)
 	s.setRow(&sp.leases, id.key(), row[:])
@@ -134,9 +145,8 @@ func (s *State) detachObject(o *object) {
 func (s *State) dropUnusedLeases() {
 	for _, r := range s.detached {
 		l := r.space.lease(r.id)
-		if l != (lease{}) && r.space.firstLeased(r.id) == nil {
-			s.deleteRow(&r.space.leases, r.id.key())
-			s.deleteRow(&s.due, dueKey(r.space, r.id, l))
+		if l != (lease{}) && !l.granted && r.space.firstLeased(r.id) == nil {
+			s.dropLease(r.space, r.id, l)
 		}
 	}
 	clear(s.detached)
@@ -144,6 +154,11 @@ func (s *State) dropUnusedLeases() {
 	if cap(s.detached) > 2*MaxWrites {
 		s.detached = nil
 	}
+}
+
+func (s *State) dropLease(sp *space, id leaseID, l lease) {
+	s.deleteRow(&sp.leases, id.key())
+	s.deleteRow(&s.due, dueKey(sp, id, l))
 }
 
 // firstLeased returns the first row of space.leased for a lease; nil: the lease has no entries.
@@ -169,10 +184,10 @@ func (s *State) dropLeasesIn(sp *space, r *Range) {
 	})
 	unused := func(key []byte) bool {
 		_, found := slices.BinarySearch(used, leaseIn(key))
-		return !found
+		return !found && (sp.name != StoreSpace || !sp.lease(leaseIn(key)).granted)
 	}
-	sp.leases.removeIf(s.snapshots, func(row entry) bool { return unused(row.key) })
 	s.due.removeIf(s.snapshots, func(row entry) bool { return string(row.key[16:]) == sp.name && unused(row.key[8:]) })
+	sp.leases.removeIf(s.snapshots, func(row entry) bool { return unused(row.key) })
 }
 
 // endLease deletes the entries of a lease, and with them the lease. It returns their number.
@@ -184,6 +199,10 @@ func (s *State) endLease(sp *space, id leaseID) (n int) {
 		object, key := leasedEntry(row)
 		s.expire(sp.objects[string(object)], key)
 		n++
+	}
+	if l := sp.lease(id); l.granted {
+		s.dropLease(sp, id, l)
+		s.grow(sp, -leaseCost)
 	}
 	return n
 }
@@ -225,11 +244,11 @@ func (w *writer) leases(sp *space) {
 func (r *joined) leases(s *State, sp *space) bool {
 	for n := range int(r.count()) {
 		row := r.entry()
-		if len(row.key) != 8 || len(row.value) != 16 {
+		if len(row.key) != 8 || len(row.value) != leaseBytes {
 			return false
 		}
 		id, l := leaseIn(row.key), readLease(row.value)
-		if id == 0 || id > s.lastLease || l.ttl == 0 {
+		if id == 0 || l.ttl == 0 || l.granted && sp.name != StoreSpace || !l.granted && id > s.lastLease {
 			return false
 		}
 		s.addLease(sp, id, l)
@@ -240,7 +259,7 @@ func (r *joined) leases(s *State, sp *space) bool {
 	return true
 }
 
-// hasOnlyUsedLeases reports whether the leases of a space are exactly those of its entries.
+// hasOnlyUsedLeases reports whether the leases of a space are exactly those of its entries, and granted ones.
 func (sp *space) hasOnlyUsedLeases() bool {
 	var used, all []leaseID
 	sp.leased.from(nil, func(row entry) bool {
@@ -249,7 +268,11 @@ func (sp *space) hasOnlyUsedLeases() bool {
 	})
 	sp.leases.from(nil, func(row entry) bool {
 		all = append(all, leaseIn(row.key))
+		if readLease(row.value).granted {
+			used = append(used, leaseIn(row.key))
+		}
 		return true
 	})
+	slices.Sort(used)
 	return slices.Equal(slices.Compact(used), all)
 }

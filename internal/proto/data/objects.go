@@ -43,6 +43,7 @@ type object struct {
 	counted int32  // entries of a lock, as State.locks has them
 	frozen  string // why it takes no more operations
 	entries entries
+	store   *Store // not nil: this is the map of the store
 }
 
 func newSpace(name string) *space { return &space{name: name, objects: map[string]*object{}} }
@@ -66,7 +67,7 @@ func (o *object) cost() int { return objectCost + len(o.name) }
 func (o *object) whyFrozen() []byte { return fmt.Appendf(nil, "%q: %s", o.name, o.frozen) }
 
 // isEmpty reports whether nothing is lost without the object.
-func (o *object) isEmpty() bool { return o.entries.count == 0 && o.frozen == "" }
+func (o *object) isEmpty() bool { return o.entries.count == 0 && o.frozen == "" && o.store == nil }
 
 // find returns the object for an operation of a kind, or an object of another kind with that name; nil: there is none.
 // Readers pass kind zero.

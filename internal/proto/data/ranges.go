@@ -136,11 +136,13 @@ func (s *State) deleteEach(o *object, r *Range) {
 // gone already.
 func (s *State) cutRange(o *object, r *Range, detached bool) {
 	r.scan(o, func(e entry) bool {
-		s.grow(o.space, -o.sizeOf(&e))
-		if detached {
+		if detached && o.store == nil { // the history keeps the lease of an entry
+			s.grow(o.space, -o.sizeOf(&e))
 			e.lease = 0
+			s.untrack(o, &e)
+		} else {
+			s.retire(o, &e)
 		}
-		s.untrack(o, &e)
 		return true
 	})
 	o.entries.cut([]byte(r.From), []byte(r.End), s.snapshots)

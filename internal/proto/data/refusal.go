@@ -17,10 +17,14 @@ const (
 // locks and elections.
 func WithoutRoom(update []byte) []byte {
 	u, err := parse(update)
+	var store StoreUpdate
+	if u.verb == verbStore {
+		store, _ = parseStoreUpdate(u.value)
+	}
 	switch {
 	case err != nil:
 		return update
-	case u.verb == verbAdd, u.verb == verbPut, u.verb == verbSwap, u.verb == verbTransact && !u.coordinates():
+	case store.needsRoom(), u.verb == verbAdd, u.verb == verbPut, u.verb == verbSwap, u.verb == verbTransact && !u.coordinates():
 		b := appendNumbers(nil, verbCancel, uint64(u.client), u.number, u.confirmed)
 		return binfmt.AppendName(binfmt.AppendName(b, string(u.space)), refusalObject)
 	}

@@ -58,7 +58,7 @@ func Restore(pieces [][]byte) (*State, error) {
 			return nil, ErrSnapshot
 		}
 	}
-	if r.short || r.left > 0 || !s.hasSessions() {
+	if s.rules >= 2 && !r.store(s) || r.short || r.left > 0 || !s.hasSessions() {
 		return nil, ErrSnapshot
 	}
 	return s, nil
@@ -139,7 +139,8 @@ func (r *joined) entry() entry {
 	e := entry{key: r.take(r.count())}
 	v := r.uvarint()
 	if v == 0 {
-		e.lease, v = leaseID(r.uvarint()), r.uvarint()
+		e.readLong(r.uvarint)
+		v = r.uvarint()
 	}
 	e.version = v >> 1
 	if v&1 != 0 {

@@ -30,10 +30,10 @@ func (s *State) moveCeiling() {
 
 // admits reports whether the limits permit a transaction that has made a space larger.
 func (s *State) admits(u *update, sp *space) bool {
-	if sp.bytes <= s.spaceLimit && s.bytes <= s.limit {
+	if sp.bytes <= s.limitOf(sp.name) && s.bytes <= s.limit {
 		return true
 	}
-	return s.rules >= 2 && sp.bytes-ReserveBytes <= s.spaceLimit && s.bytes-ReserveBytes <= s.ceiling && u.coordinates()
+	return s.rules >= 2 && sp.bytes-ReserveBytes <= s.limitOf(sp.name) && s.bytes-ReserveBytes <= s.ceiling && u.coordinates()
 }
 
 // coordinates reports whether an update adds only entries that may use the reserve.
@@ -66,7 +66,7 @@ func (w *write) coordinates() bool {
 
 // WhyFull names the limit that leaves a space the least room, and says what to do. It explains the outcome Full.
 func (s *State) WhyFull(space string) string {
-	if s.spaceLimit-s.Size(space) < s.limit-s.bytes {
+	if s.limitOf(space)-s.Size(space) < s.limit-s.bytes {
 		return fmt.Sprintf("the space is full: %q has reached the limit of %s for one space; "+
 			"delete keys that are not needed, or use further spaces", space, sizeText(s.spaceLimit))
 	}

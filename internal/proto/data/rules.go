@@ -13,6 +13,7 @@ import "evensong/internal/proto/binfmt"
 // They give full data a reserve for locks (room.go).
 // They put the lease of sessions into the log (sessions_lease.go).
 // They guard the maps of locks (rosters.go), and add times to live (leases.go) and deletes of ranges (ranges.go).
+// They add the store of etcd's clients (store.go).
 const Rules = 2
 
 // AppendRules appends an update. The updates after it follow the rules of this version.
@@ -32,6 +33,9 @@ func NeedsRules(update []byte) uint64 {
 		return rules
 	}
 	u, err := parse(update)
+	if err == nil && (u.verb == verbPort || u.verb == verbStore) {
+		return 2
+	}
 	if err != nil || u.verb != verbTransact {
 		return 1
 	}

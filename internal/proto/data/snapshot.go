@@ -47,6 +47,9 @@ func (s *State) Snapshot() [][]byte {
 			w.object(o)
 		}
 	}
+	if s.rules >= 2 {
+		w.store(s.store)
+	}
 	w.end()
 	return w.pieces
 }

@@ -223,6 +223,7 @@ func (s *State) rollBack() {
 	for i := len(s.undo) - 1; i >= 0; i-- {
 		s.revert(&s.undo[i])
 	}
+	s.undoRecords()
 	s.changes = s.changes[:0]
 }
 

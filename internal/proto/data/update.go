@@ -26,6 +26,7 @@ import (
 //	lease   verb 1 · milliseconds 8         the length of the lease of sessions: see sessions_lease.go
 //	settle  verb 1 · since 8                longer leases from before have run out
 //	tick    verb 1 · daemon 8 · seen 8      moves the clock of leases: see clock.go
+//	port    verb 1 · daemon · URL · guarded 1   a port for etcd's clients: see store.go
 //	others  verb 1 · client 8 · number 8 · confirmed 8 · space · object · arguments
 //	        space, object: length 1, bytes
 //
@@ -36,6 +37,7 @@ import (
 //	remove  version 8 · key: length 2, bytes             delete, on the same condition
 //	drop    deletes a counter
 //	transact  several writes with conditions: see writes.go
+//	store   a request of etcd's clients: see store_update.go
 //	shared  several operations in one message: see shared.go
 //
 // A verb keeps its meaning forever: daemons of later releases apply old logs.
@@ -66,6 +68,8 @@ const (
 	verbSettle
 	verbTick
 	verbShared
+	verbPort
+	verbStore
 
 	verbInvalid verb = 255 // an operation whose arguments are malformed; never sent
 )
@@ -96,7 +100,7 @@ type update struct {
 	delta         int64
 	key           []byte
 	version       uint64 // part: since; lost: aliveAt; keepalive: clock; sum: position; tick: seen
-	value         []byte // transact: all arguments
+	value         []byte // transact, store, port: all arguments
 	refusal       bool   // see refusal.go
 }
 
@@ -216,7 +220,10 @@ func (u *update) parse(b []byte) error {
 		u.id, u.version = r.Uint64(), r.Uint64()
 	case verbPart:
 		u.client, u.version = Registration(r.Uint64()), r.Uint64()
-	case verbCancel, verbAdd, verbDrop, verbPut, verbDelete, verbSwap, verbRemove, verbTransact:
+	case verbPort:
+		u.value = r.Rest
+		readPort(&r)
+	case verbCancel, verbAdd, verbDrop, verbPut, verbDelete, verbSwap, verbRemove, verbTransact, verbStore:
 		return u.parseOperation(&r, len(b) > MaxUpdate)
 	default:
 		return errMalformed
@@ -249,12 +256,14 @@ func (u *update) parseOperation(r *binfmt.Reader, long bool) error {
 			u.verb = verbInvalid
 		}
 		u.object = nil
+	case verbStore:
+		u.value = r.Take(len(r.Rest))
 	default:
 	}
 	switch {
 	case u.number == 0:
 		return errMalformed
-	case u.verb == verbTransact || u.verb == verbInvalid:
+	case u.verb == verbTransact || u.verb == verbStore || u.verb == verbInvalid:
 	case hasKey && !isKey(u.key) || len(u.value) > MaxValue || !isName(u.space) || !isName(u.object) || !r.Done():
 		u.verb = verbInvalid
 	}
@@ -282,11 +291,17 @@ func Work(update []byte) int {
 	if len(update) > 0 && verb(update[0]) == verbTick {
 		return unbounded
 	}
-	if len(update) == 0 || verb(update[0]) != verbTransact {
+	if len(update) == 0 || verb(update[0]) != verbTransact && verb(update[0]) != verbStore {
 		return 1
 	}
 	r := binfmt.Reader{Rest: update}
-	readHead(&r)
+	if v, _ := readHead(&r); v == verbStore {
+		const withHistory = 8
+		if u, _ := parseStoreUpdate(r.Rest); !u.isShort() {
+			return unbounded
+		}
+		return withHistory
+	}
 	ahead := r
 	checks, writes := ahead.Uint16(), skipChecks(&r)
 	if writes == 1 && WriteVerb(r.Byte()) == WriteDeleteRange {

@@ -53,6 +53,9 @@ func (s *State) begin(clock uint64) {
 	// The versions go on. With the clock as the epoch, tokens would be ahead of the clock by the age of the data.
 	s.epoch = Epoch(max(clock, s.epoch.Plus(s.at)+1) - s.at)
 	s.gaps = nil
+	if st := s.store; st != nil {
+		st.restart(st.revision + revisionLeap)
+	}
 }
 
 func (w *writer) versions(s *State) {

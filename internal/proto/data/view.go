@@ -20,6 +20,11 @@ func (s *State) View(name string) *State {
 		c := *o
 		c.space, c.entries = sp, o.entries.clone()
 		sp.add(&c)
+		if st := o.store; st != nil {
+			v.store = &Store{keys: &c, id: st.id, isView: true}
+			v.store.restart(st.revision)
+			c.store = v.store
+		}
 	}
 	return v
 }

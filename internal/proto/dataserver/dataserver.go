@@ -16,6 +16,7 @@
 //	ticks.go    moves the clock for entries with a time to live
 //	rangetree.go  finds the copies that have a key
 //	shared.go   one ANSWER for several operations
+//	calls.go, watchers.go, port.go  requests of etcd's clients
 //	invariants.go  what holds between inputs
 package dataserver
 
@@ -72,10 +73,12 @@ type Machine struct {
 	scheduled  []*copying          // copies whose clients can take a part; the first one is next
 	part       frame.NativeEntries // memory for the entries of a part
 
-	limit   limiting
-	leases  leases
-	ticks   ticking
-	compare comparing
+	limit    limiting
+	leases   leases
+	ticks    ticking
+	compare  comparing
+	port     announcing
+	watchers watchers
 }
 
 // connection is one connection of a client. The session of the client can outlast it: see sessions.go.
@@ -101,7 +104,8 @@ type connection struct {
 func New(id uint64) *Machine {
 	return &Machine{gateway: NewGateway(id + 1<<31), lastReadID: id, conns: map[ConnID]*connection{},
 		clients: map[data.Registration]*connection{}, registering: map[uint64]*connection{},
-		watches: map[object]*watch{}, leases: newLeases(data.Owner(id + 1)), compare: comparing{daemon: id}}
+		watches: map[object]*watch{}, leases: newLeases(data.Owner(id + 1)), compare: comparing{daemon: id},
+		watchers: watchers{streams: map[uint64]*watchStream{}}}
 }
 
 // State returns the state of the data; nil if there is none.
@@ -149,6 +153,8 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		}
 	case InputJSONRequest:
 		m.gateway.HandleJSONRequest(in.Now, in.JSON, fx)
+	case InputCall:
+		m.handleCall(in, fx)
 	case InputReadIndex:
 		m.takeReadIndex(in, fx)
 	case InputRepeatReads:
@@ -170,6 +176,8 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		m.answerAll(in.Now, fx)
 	}
 	m.proposeTick(in.Now, fx)
+	m.proposePort(in.Now, fx)
+	m.watchers.serve(m.state, fx)
 	m.flush(fx)
 	fx.Deadline = sooner(sooner(m.gateway.Deadline(), m.leases.deadline(m.status.Commits)), m.ticks.due)
 	if len(m.scheduled) > 0 {
@@ -179,7 +187,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	fx.Usage = Usage{Copies: m.copies}
 	if m.state != nil {
 		fx.Usage.Bytes, fx.Usage.Limit, fx.Usage.Locks = m.state.Bytes(), m.state.Limit(), m.state.Locks()
-		fx.Usage.Lease = m.leaseOfLocks()
+		fx.Usage.Lease, fx.Usage.History = m.leaseOfLocks(), m.state.Store().HistoryBytes()
 		if !m.state.Known() {
 			fx.Fault = FaultRules
 		}
@@ -283,6 +291,7 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	m.limit.observe(m.state)
 	m.compare.take(a.Report)
 	m.gateway.HandleApplied(now, &a, fx)
+	m.watchers.observe(m.state.Store(), a.Changes)
 	m.sendChanges(a.Changes, fx)
 	if a.Unlisted != nil {
 		m.copyAgain(fx, func(c *copying) bool { return c.overlaps(a.Unlisted) })
@@ -328,6 +337,7 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 	case in.Epoch != 0:
 		m.state = data.New(in.Epoch)
 	}
+	m.watchers.observe(m.state.Store(), nil)
 	if same {
 		m.copyAgain(fx, func(*copying) bool { return true })
 		m.openLate(fx)

@@ -72,9 +72,11 @@ type Gateway struct {
 	open    []request // changes that were sent
 	reads   []request // until a read index is requested
 	reading []request // until it is answered, the state has that position, and there was room for the answers
+	placed  []request // latest reads, until the state has their own positions
 
 	exports        []*export
 	pending, bytes int           // requests that wait
+	long           int           // of these, reads and calls whose answers can take long
 	moved          time.Duration // when updates were last sent, or applied
 	resends        int           // since one was applied, because of the time
 }
@@ -87,6 +89,19 @@ type request struct {
 	size  int
 	until time.Duration
 	over  bool // its sender has heard that the outcome is unknown
+
+	call      *Call         // not nil: it is no request in JSON
+	arguments []byte        // of the call's update
+	position  data.Position // of a latest read
+}
+
+func (r *request) changes() bool { return r.Changes() || r.call != nil && r.call.Do == CallUpdate }
+
+func (r *request) isLong() bool {
+	if r.call == nil {
+		return !r.Changes()
+	}
+	return !r.call.IsShort()
 }
 
 // NewGateway returns a gateway. No other client of the cluster may ever have a seed near its own.
@@ -122,7 +137,7 @@ func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effec
 	case r.Stale && !r.Changes():
 		reply(fx, &r, Answer{Outcome: NoMajority, Text: cmp.Or(g.status.Text, noData)})
 		return
-	case g.pending == maxPending || g.bytes+r.size > maxPendingBytes || r.Changes() && len(g.open)+len(g.waiting) >= maxPending:
+	case g.isBusy(&r):
 		reply(fx, &r, Answer{Outcome: Busy, Text: "too many requests wait at this daemon, so it did nothing; try again later, or at another daemon"})
 		return
 	}
@@ -133,14 +148,40 @@ func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effec
 			return
 		}
 	}
+	g.admit(now, &r, fx)
+}
+
+func (g *Gateway) isBusy(r *request) bool {
+	return g.pending == maxPending || g.bytes+r.size > maxPendingBytes ||
+		r.changes() && len(g.open)+len(g.waiting) >= maxPending
+}
+
+// admit lets a request wait for its answer.
+func (g *Gateway) admit(now time.Duration, r *request, fx *Effects) {
 	g.pending++
 	g.bytes += r.size
-	if r.Changes() {
-		g.waiting = append(g.waiting, r)
-	} else {
-		g.reads = append(g.reads, r)
+	if r.isLong() {
+		g.long++
+	}
+	switch {
+	case r.changes():
+		g.waiting = append(g.waiting, *r)
+	case r.position != 0 && g.status.Commits:
+		g.placed = append(g.placed, *r)
+		g.answerPlaced(now, fx)
+	default:
+		g.reads = append(g.reads, *r)
 	}
 	g.proceed(now, fx)
+}
+
+// answerPlaced answers the latest reads whose positions the state has reached.
+func (g *Gateway) answerPlaced(now time.Duration, fx *Effects) {
+	n := 0
+	for ; n < len(g.placed) && g.state != nil && g.placed[n].position <= g.state.Index(); n++ {
+		g.finish(&g.placed[n], g.read(now, &g.placed[n]), fx)
+	}
+	g.placed = slices.Delete(g.placed, 0, n)
 }
 
 // guardOldData protects the locks in data of rules 1, which has no rule for them. It returns why it refuses a request.
@@ -196,7 +237,7 @@ func (g *Gateway) HandleState(now time.Duration, epoch data.Epoch, s *data.State
 	g.id = g.seed + uint64(epoch) + g.epochChanges<<48 // an epoch can come again
 	g.state = s
 	if s != nil {
-		g.settle(now, false, fx)
+		g.settle(now, nil, fx)
 	}
 	g.resetReadIndex()
 	g.proceed(now, fx)
@@ -205,7 +246,7 @@ func (g *Gateway) HandleState(now time.Duration, epoch data.Epoch, s *data.State
 // HandleApplied handles an update that the state has just applied.
 func (g *Gateway) HandleApplied(now time.Duration, a *data.Applied, fx *Effects) {
 	if a.Client != 0 && a.Client == g.client || a.Client != 0 && a.Number == 0 && a.Answer.Version == g.id {
-		g.settle(now, true, fx)
+		g.settle(now, a, fx)
 		if a.Answer.Outcome == data.Early && a.Number == g.number {
 			g.resend(now, len(g.open), fx) // once for all operations that came too early
 		}
@@ -221,8 +262,13 @@ func (g *Gateway) HandleReadIndex(now time.Duration, readID uint64, position dat
 	}
 }
 
-// HasJSONReads reports whether reads in JSON wait. An entry or a read index may then cause a long answer.
-func (m *Machine) HasJSONReads() bool { return len(m.gateway.reading) > 0 }
+// MayTakeLong reports whether a small entry or a read index may cause much work: long answers, events for many
+// watchers, or the removal of much history.
+func (m *Machine) MayTakeLong() bool {
+	const calls, watchers, historyBytes = 128, 16, 32 << 10
+	return m.gateway.long > 0 || m.gateway.pending > calls || m.watchers.count > watchers ||
+		m.state != nil && m.state.ExcessHistory() > historyBytes
+}
 
 // RepeatReads asks for a new read index for the reads that wait for the state.
 func (g *Gateway) RepeatReads(now time.Duration, fx *Effects) {
@@ -232,13 +278,18 @@ func (g *Gateway) RepeatReads(now time.Duration, fx *Effects) {
 
 // HandleEntries answers reads after the state has changed, as many as may come at once.
 func (g *Gateway) HandleEntries(now time.Duration, fx *Effects) {
+	g.answerPlaced(now, fx)
 	if !g.canRead() {
 		return
 	}
 	for bytes := 0; len(g.reading) > 0 && bytes < readBytes; g.reading = g.reading[1:] {
 		r := &g.reading[0]
 		g.finish(r, g.read(now, r), fx)
-		bytes += len(fx.Replies[len(fx.Replies)-1].Body)
+		if r.call == nil {
+			bytes += len(fx.Replies[len(fx.Replies)-1].Body)
+		} else if r.isLong() {
+			bytes += readBytes / 8
+		}
 	}
 	g.proceed(now, fx)
 }
@@ -254,19 +305,27 @@ func (g *Gateway) resetReadIndex() {
 	if g.readID == 0 {
 		g.reads, g.reading = append(g.reading, g.reads...), nil
 	}
+	if len(g.placed) > 0 {
+		g.reads, g.placed = append(g.placed, g.reads...), nil
+		slices.SortStableFunc(g.reads, func(a, b request) int { return cmp.Compare(a.until, b.until) })
+	}
 }
 
 // read answers a request that changes nothing from the state.
 func (g *Gateway) read(now time.Duration, r *request) Answer {
-	if r.Do == DoExport {
+	switch {
+	case r.call != nil:
+		g.readStore(r.call)
+		return Answer{}
+	case r.Do == DoExport:
 		return g.export(now, r)
 	}
 	return r.read(g.state, r.most)
 }
 
-// settle looks up the registration and the outcomes of the open operations in the state. seen says that the gateway has
-// seen all updates that the state has.
-func (g *Gateway) settle(now time.Duration, seen bool, fx *Effects) {
+// settle looks up the registration and the outcomes of the open operations in the state. applied is the last update;
+// nil: the gateway may have missed updates.
+func (g *Gateway) settle(now time.Duration, applied *data.Applied, fx *Effects) {
 	if g.client == 0 {
 		g.client = g.state.Registration(g.id)
 		if g.client == 0 {
@@ -277,12 +336,24 @@ func (g *Gateway) settle(now time.Duration, seen bool, fx *Effects) {
 	}
 	last, ok := g.state.Client(g.client, g.id)
 	if !ok {
-		g.unregistered(now, seen, fx)
+		g.unregistered(now, applied != nil, fx)
 		return
 	}
 	for len(g.open) > 0 && g.oldest() <= last {
-		r := &g.open[0]
-		g.finish(r, g.outcome(r, g.state.Answer(g.client, g.oldest())), fx)
+		r, a := &g.open[0], g.state.Answer(g.client, g.oldest())
+		switch {
+		case r.over:
+		case r.call == nil:
+			g.finish(r, g.outcome(r, a), fx)
+		default:
+			var result *data.Result
+			if applied != nil && applied.Number == g.oldest() {
+				result = applied.Result
+			}
+			g.settleCall(r.call, a, result)
+			g.finish(r, Answer{}, fx)
+		}
+		*r = request{}
 		g.open, g.moved, g.resends = g.open[1:], now, 0
 	}
 }
@@ -335,6 +406,11 @@ func (g *Gateway) proceed(now time.Duration, fx *Effects) {
 		return
 	}
 	for _, r := range g.waiting {
+		if r.call != nil && g.state.Store() == nil { // data of rules 1 would never answer it
+			r.call.Err = g.whyNoStore()
+			g.finish(&r, Answer{}, fx)
+			continue
+		}
 		r.until = now + patience
 		g.open = append(g.open, r)
 		g.number++
@@ -360,6 +436,9 @@ func (g *Gateway) update(i int) []byte {
 	o := data.Operation{Client: g.client, Number: g.oldest() + uint64(i), Confirmed: g.oldest() - 1, Space: r.Space, Object: r.object()}
 	if r.over {
 		return o.AppendCancel(nil)
+	}
+	if r.call != nil {
+		return o.AppendStore(nil, r.arguments)
 	}
 	return r.append(nil, &o)
 }
@@ -387,7 +466,7 @@ func (g *Gateway) Deadline() (at time.Duration) {
 			at = t
 		}
 	}
-	for _, list := range [][]request{g.waiting, g.reads, g.reading, g.open[g.given():]} {
+	for _, list := range [][]request{g.waiting, g.reads, g.reading, g.placed, g.open[g.given():]} {
 		if len(list) > 0 {
 			sooner(list[0].until)
 		}
@@ -416,7 +495,7 @@ func (g *Gateway) given() (n int) {
 func (g *Gateway) Advance(now time.Duration, fx *Effects) {
 	g.HandleEntries(now, fx)
 	g.exports = slices.DeleteFunc(g.exports, func(e *export) bool { return e.until <= now })
-	for _, list := range []*[]request{&g.waiting, &g.reads, &g.reading} {
+	for _, list := range []*[]request{&g.waiting, &g.reads, &g.reading, &g.placed} {
 		for len(*list) > 0 && (*list)[0].until <= now {
 			text := g.status.Text
 			if g.status.Commits || text == "" {
@@ -432,6 +511,7 @@ func (g *Gateway) Advance(now time.Duration, fx *Effects) {
 		g.open[i].over = true
 		// The gateway retransmits only a cancellation.
 		g.open[i].Value, g.open[i].Bytes, g.open[i].If, g.open[i].Then = nil, nil, nil, nil
+		g.open[i].call, g.open[i].arguments = nil, nil
 	}
 	if g.status.Commits && g.underWay() && now >= g.moved+resendTime<<g.resends {
 		g.resends = min(g.resends+1, maxResends)
@@ -451,6 +531,13 @@ func (g *Gateway) finish(r *request, a Answer, fx *Effects) {
 	}
 	g.pending--
 	g.bytes -= r.size
+	if r.isLong() {
+		g.long--
+	}
+	if r.call != nil {
+		fx.end(r.call, g.state, errorOf(&a))
+		return
+	}
 	reply(fx, r, a)
 }
 

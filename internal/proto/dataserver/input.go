@@ -39,6 +39,8 @@ const (
 	InputRights
 	// InputJSONRequest: a request in JSON. JSON.
 	InputJSONRequest
+	// InputCall: a call of the port for etcd's clients. Call, and for a latest read Position.
+	InputCall
 	// InputReadIndex: the answer to one of Effects.ReadIndexes. ReadID, Position.
 	InputReadIndex
 	// InputRepeatReads: the entries before earlier read indexes may never commit, so their reads need new ones.
@@ -69,6 +71,7 @@ type Input struct {
 	Position data.Position // a read must see all entries before it; zero: request a read index
 	Open     *Open
 	JSON     *JSONRequest
+	Call     *Call
 	Judge    *access.Judge // only this package may use it
 
 	// The remaining fields belong to InputStatus.
@@ -82,6 +85,14 @@ type Input struct {
 	Daemons      int           // members of the configuration
 	Lease        time.Duration // length that the timers of the ring need: see LeaseFor
 	NoUpgrade    string        // why the data cannot get newer rules, and what to do; empty: it can
+	Names        *Names
+}
+
+// Names has names of daemons.
+type Names struct {
+	Me        string
+	Connected []string
+	Absent    []string // voters
 }
 
 // Open asks for a copy of an object.
@@ -108,6 +119,7 @@ type Effects struct {
 	Updates     [][]byte    // for the order
 	ReadIndexes []uint64    // ids of read index requests. InputReadIndex or a new status answers each
 	Replies     []JSONReply // to requests in JSON
+	Calls       []*Call     // that have ended
 	// Suspects are connections whose clients have let their leases run out. End those whose hosts do not answer.
 	Suspects []ConnID
 	// Deadline is when InputTime must come; zero: never. It replaces all earlier ones.
@@ -174,6 +186,7 @@ func (f Fault) String() string {
 // Usage is the memory that the data needs at a daemon.
 type Usage struct {
 	Bytes, Limit int // as the data count them
+	History      int // bytes of the store's history, in addition
 	Copies       int // at clients
 	Locks        data.Locks
 	Lease        time.Duration // of locks; zero: there is no state

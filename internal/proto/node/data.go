@@ -32,7 +32,7 @@ import (
 //	data_apply.go     dataserver (steps 5 and 7)        data_memory.go    data that is too large for the daemon
 //	data_status.go    whether updates commit            data_fault.go     a daemon whose data has failed
 //	data_operator.go  commands of operators             data_committimes.go  the time from step 2 to the commit
-//	data_shared.go    several updates in one message
+//	data_shared.go    several updates in one message    data_calls.go     calls of etcd's clients
 
 const (
 	unappliedBytes   = 1 << 20  // limit of the entries that package dataserver has received and not applied
@@ -50,6 +50,10 @@ type dataFeed struct {
 	changed bool               // there may be inputs to hand over
 	queue   []dataserver.Input // inputs for the next Effects.Data
 	entries [][]byte           // memory for their Entries; reused when all are applied
+
+	// Calls that wait for the position of a latest read, by their number there.
+	leased     map[uint64]*dataserver.Call
+	lastLeased uint64
 
 	overload overload // for the text of the status
 

@@ -81,7 +81,7 @@ func (m *Machine) queueStatus() {
 	d.queue = append(d.queue, dataserver.Input{
 		Kind: dataserver.InputStatus, Status: s, Epoch: epoch, Snapshot: state, Committed: m.replica.Committed(),
 		EpochStart: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
-		NoUpgrade: noUpgrade,
+		NoUpgrade: noUpgrade, Names: m.daemonNames(),
 	})
 }
 
@@ -176,6 +176,7 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 	for i := range out.Replies {
 		m.reply(now, &out.Replies[i], fx)
 	}
+	fx.Calls = append(fx.Calls, out.Calls...)
 	for i := range out.Frames {
 		f := &out.Frames[i]
 		var e session.Extent

@@ -55,6 +55,8 @@ func (m *Machine) answerReads(now time.Duration, fx *Effects) {
 	for _, r := range m.rfx.Reads {
 		switch {
 		case m.data.fault != dataserver.NoFault:
+		case r.Conn >= Outside:
+			m.handLeasedCall(r)
 		case r.Position != 0 && m.isServed(r.Position):
 			m.discharge(r.Conn)
 			if c := m.conns[r.Conn]; c != nil && !c.closing {

@@ -153,6 +153,7 @@ type Effects struct {
 	Notes   []evs.Note
 	Data    []dataserver.Input     // for package dataserver, in order; HandleDataEffects answers
 	Replies []dataserver.JSONReply // to requests of HandleJSONRequest
+	Calls   []*dataserver.Call     // of HandleCall, that have ended
 	Admin   []AdminMessage
 	Stopped bool // the leave is complete
 
@@ -170,11 +171,13 @@ func (e *Effects) Reset() {
 	clear(e.Trace)
 	clear(e.Data)
 	clear(e.Replies)
+	clear(e.Calls)
 	clear(e.Admin)
 	// One by one, since that writes lengths only.
 	e.Sends, e.Outputs, e.Resumes, e.Closes = e.Sends[:0], e.Outputs[:0], e.Resumes[:0], e.Closes[:0]
 	e.Stores, e.Trace, e.Notes, e.Data, e.Stopped = e.Stores[:0], e.Trace[:0], e.Notes[:0], e.Data[:0], false
 	e.Replies, e.Admin, e.Pages, e.Suspects = e.Replies[:0], e.Admin[:0], e.Pages[:0], e.Suspects[:0]
+	e.Calls = e.Calls[:0]
 }
 
 // Stats counts what happened since the start.

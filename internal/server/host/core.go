@@ -176,6 +176,9 @@ func (c *core) performOne() {
 	for i := range fx.Replies {
 		c.cfg.Replies(&fx.Replies[i])
 	}
+	for _, call := range fx.Calls {
+		call.Owner.(func())()
+	}
 	for i := range fx.Admin {
 		if c.cfg.Messages != nil {
 			c.cfg.Messages(fx.Admin[i])

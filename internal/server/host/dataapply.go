@@ -77,7 +77,7 @@ func (d *applier) put(in []dataserver.Input) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.inLoop = append(d.inLoop, in...)
-	if !d.busy && len(d.queue) == 0 && len(d.inFlight) == 0 && !d.server.HasJSONReads() && isShort(d.inLoop) {
+	if !d.busy && len(d.queue) == 0 && len(d.inFlight) == 0 && !d.server.MayTakeLong() && isShort(d.inLoop) {
 		return
 	}
 	d.queue = append(d.queue, d.inLoop...)
@@ -109,6 +109,11 @@ func isShort(list []dataserver.Input) bool {
 			}
 		case dataserver.InputClient, dataserver.InputRegister, dataserver.InputRead, dataserver.InputKeepalive,
 			dataserver.InputReadIndex:
+			keys++
+		case dataserver.InputCall:
+			if !in.Call.IsShort() {
+				return false
+			}
 			keys++
 		default:
 			return false

@@ -1,0 +1,213 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"evensong/internal/proto/binfmt"
+)
+
+// The store is the data that etcd's clients see. It is an ordinary map with a history, so native programs copy and
+// change it like any other. It begins when the first daemon announces a port for these clients, and needs rules 2.
+//
+//	store.go          its start, its ports and its snapshot    store_history.go  revisions, compaction and events
+//	store_txn.go      transactions                             store_range.go    reads, also of the past
+//	store_leases.go   leases that clients grant                store_update.go   the encoding of its updates
+
+// The names of the store's map.
+const (
+	StoreSpace = "etcd"
+	StoreMap   = "keys"
+)
+
+// Limits of the store. Native writes to its map keep MaxKey and MaxValue.
+const (
+	MaxStoreKey   = 1<<16 - 1 // the frames of copies carry no longer key
+	MaxStoreValue = 3 << 19
+	maxPorts      = 1024 // a further port takes the place of the first one
+)
+
+// A Store is the map of etcd's clients with its history. It belongs to its State, unless it is a view.
+type Store struct {
+	keys      *object
+	id        uint64
+	revision  int64
+	compacted int64  // the history is complete from this revision on; -1: nothing is compacted
+	changes   uint32 // changes of keys in the present update
+	ports     []Port // sorted by name
+	isView    bool
+
+	byKey, byTime entries // see store_history.go
+	historyBytes  int
+}
+
+// A Port is the port of one daemon for etcd's clients.
+type Port struct {
+	Name    string // of the daemon
+	URL     string // at most MaxName bytes; empty: the daemon has no port
+	Guarded bool   // its clients need credentials
+}
+
+// Store returns the store; nil: it has not begun. The receiver may be nil.
+func (s *State) Store() *Store {
+	if s == nil {
+		return nil
+	}
+	return s.store
+}
+
+// ID tells this store from those of other data.
+func (st *Store) ID() uint64 { return st.id }
+
+// Revision counts the updates that have changed keys. A new store has revision 1.
+func (st *Store) Revision() int64 { return st.revision }
+
+// Compacted returns the oldest revision that reads and watches can have; -1: nothing is compacted.
+func (st *Store) Compacted() int64 { return st.compacted }
+
+// HistoryBytes is the size of the history. It does not count against the limit of the data. The receiver may be nil.
+func (st *Store) HistoryBytes() int {
+	if st == nil {
+		return 0
+	}
+	return st.historyBytes
+}
+
+// Frozen returns why the map takes no more operations; empty: it does.
+func (st *Store) Frozen() string { return st.keys.frozen }
+
+// Ports returns the announced ports, sorted by name. The list never changes.
+func (st *Store) Ports() []Port { return st.ports }
+
+// Port returns the port of a daemon. Its URL is empty if there is none. The receiver may be nil.
+func (st *Store) Port(name string) Port {
+	if st != nil {
+		if i, found := st.findPort(name); found {
+			return st.ports[i]
+		}
+	}
+	return Port{Name: name}
+}
+
+// IsGuarded reports whether any port demands credentials. The receiver may be nil.
+func (st *Store) IsGuarded() bool {
+	return st != nil && slices.ContainsFunc(st.ports, func(p Port) bool { return p.Guarded })
+}
+
+func (st *Store) findPort(name string) (int, bool) {
+	return slices.BinarySearchFunc(st.ports, name, func(p Port, name string) int { return cmp.Compare(p.Name, name) })
+}
+
+// Append appends the update that announces the port, or withdraws it. With rules 1 it changes nothing.
+func (p Port) Append(b []byte) []byte { return p.encode(append(b, byte(verbPort))) }
+
+func (p Port) encode(b []byte) []byte {
+	return append(binfmt.AppendName(binfmt.AppendName(b, p.Name), p.URL), flags(p.Guarded))
+}
+
+func readPort(r *binfmt.Reader) Port {
+	return Port{Name: string(r.Name()), URL: string(r.Name()), Guarded: r.Byte() != 0}
+}
+
+// announce applies the update of a port.
+func (s *State) announce(p Port) {
+	if s.store == nil && p.URL != "" && s.rules >= 2 && s.StoreObstacle() == "" {
+		s.startStore()
+	}
+	st := s.store
+	if st == nil {
+		return
+	}
+	st.ports = slices.DeleteFunc(slices.Clone(st.ports), func(old Port) bool { return old.Name == p.Name })
+	if p.URL != "" {
+		st.ports = st.ports[max(len(st.ports)+1-maxPorts, 0):]
+		i, _ := st.findPort(p.Name)
+		st.ports = slices.Insert(st.ports, i, p)
+	}
+}
+
+// StoreObstacle returns why the store cannot begin, and what to do; empty: it can.
+func (s *State) StoreObstacle() string {
+	kind := s.Kind(StoreSpace, StoreMap)
+	if kind == 0 || kind == Map {
+		return ""
+	}
+	return fmt.Sprintf("%q in the space %q is a %v, but etcd's keys need this name; delete it with \"evensong kv delete\"",
+		StoreMap, StoreSpace, kind)
+}
+
+// startStore gives the map a history. Its entries count as written once, at revision 1.
+func (s *State) startStore() {
+	o, _ := s.find([]byte(StoreSpace), []byte(StoreMap), Map)
+	if o == nil {
+		s.inTransaction = true // clients must be able to read and delete in full data, too
+		o, _ = s.create([]byte(StoreSpace), []byte(StoreMap), Map)
+		s.inTransaction = false
+	}
+	s.store = &Store{keys: o, id: uint64(registrationOf(uint64(s.epoch), s.at)), revision: 1, compacted: -1}
+	o.store = s.store
+}
+
+// StoreView returns the store as it is. Later updates do not change the view, so any goroutine may read it.
+func (s *State) StoreView() *Store {
+	s.snapshots++
+	v := *s.store
+	v.keys = &object{entries: v.keys.entries.clone()}
+	v.byKey, v.byTime, v.isView = v.byKey.clone(), v.byTime.clone(), true
+	return &v
+}
+
+// limitOf returns the limit of a space. The limit of all data alone bounds the space of the store.
+func (s *State) limitOf(space string) int {
+	if s.store != nil && space == StoreSpace {
+		return max(s.limit, s.spaceLimit)
+	}
+	return s.spaceLimit
+}
+
+// A snapshot has only one table of the history, from which Restore makes the other.
+
+func (w *writer) store(st *Store) {
+	if st == nil {
+		w.uint64(0)
+		return
+	}
+	w.uint64(uint64(st.revision))
+	w.uint64(uint64(st.compacted + 1))
+	w.uint64(st.id)
+	w.uint64(uint64(len(st.ports)))
+	for _, p := range st.ports {
+		w.string(string(p.encode(nil)))
+	}
+	w.uint64(uint64(st.byKey.count))
+	w.entries(&st.byKey)
+}
+
+func (r *joined) store(s *State) bool {
+	revision := int64(r.uvarint())
+	if revision == 0 {
+		return true
+	}
+	st := &Store{keys: s.named(StoreSpace, StoreMap), revision: revision, compacted: int64(r.uvarint()) - 1, id: r.uvarint()}
+	if st.keys == nil || st.keys.kind != Map || revision < 0 || st.compacted < -1 || st.compacted > revision {
+		return false
+	}
+	s.store, st.keys.store = st, st
+	for range r.count() {
+		st.ports = append(st.ports, readPort(&binfmt.Reader{Rest: r.take(r.count())}))
+	}
+	for n := range int(r.count()) {
+		row := r.entry()
+		if !st.isRecord(&row) {
+			return false
+		}
+		s.addRecord(row.key, row.value)
+		if st.byKey.count != n+1 || st.byTime.count != n+1 {
+			return false
+		}
+	}
+	return true
+}

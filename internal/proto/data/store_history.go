@@ -1,0 +1,310 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"iter"
+	"slices"
+
+	"evensong/internal/proto/binfmt"
+)
+
+// The history has a record for each change of a key, with the entry that the change has replaced. So the store has
+// each present value once. A key at a moment is the entry in its first record from then on, or else its present entry.
+//
+//	byKey    escaped key · 0 0 · moment 12      effect 1 · the replaced entry without its key, if there was one
+//	byTime   moment 12                          effect 1 · key
+//
+// An escaped key has 0 255 for each zero byte. So the records of a key precede those of all keys that it begins.
+
+const (
+	momentBytes = 12
+	recordCost  = 32
+	// historyShare is the part of the data's limit that the history may take in addition.
+	historyShare = 4
+	// Each update removes compactedStep bytes of compacted records, and excessStep bytes of a history that is too large.
+	compactedStep = 4 << 10
+	excessStep    = 4 << 20
+	// revisionLeap separates the revisions of data that may have lost updates from all that clients have seen.
+	revisionLeap = 1_000_000_000
+)
+
+// effect is what a change has done to a key.
+type effect byte
+
+const (
+	created effect = iota + 1
+	updated
+	deleted
+)
+
+// A Moment is the place of a change in the history: its revision, and the number of earlier changes in that revision.
+type Moment struct {
+	Revision int64
+	Index    uint32
+}
+
+func (m Moment) compare(o Moment) int {
+	return cmp.Or(cmp.Compare(m.Revision, o.Revision), cmp.Compare(m.Index, o.Index))
+}
+
+func (m Moment) append(b []byte) []byte {
+	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b, uint64(m.Revision)), m.Index)
+}
+
+// momentOf returns the moment with which the key of a row ends.
+func momentOf(row []byte) Moment {
+	b := row[len(row)-momentBytes:]
+	return Moment{int64(binary.BigEndian.Uint64(b)), binary.BigEndian.Uint32(b[8:])}
+}
+
+// now returns the moment of the next change.
+func (st *Store) now() Moment { return Moment{st.revision + 1, st.changes} }
+
+// recordsOf returns the beginning of the rows of a key in byKey, with room for a moment.
+func recordsOf(key []byte) []byte {
+	b := make([]byte, 0, len(key)+2+momentBytes)
+	for _, c := range key {
+		b = append(b, c)
+		if c == 0 {
+			b = append(b, 0xff)
+		}
+	}
+	return append(b, 0, 0)
+}
+
+// keyOf returns the key of a row in byKey.
+func keyOf(row []byte) []byte {
+	key := row[:len(row)-2-momentBytes]
+	if bytes.IndexByte(key, 0) < 0 {
+		return key
+	}
+	return bytes.ReplaceAll(key, []byte{0, 0xff}, []byte{0})
+}
+
+// replacedBy returns the entry in the value of a row in byKey. Its version is zero if there was none.
+func replacedBy(value []byte) entry {
+	if effect(value[0]) == created {
+		return entry{}
+	}
+	return readEntry(&binfmt.Reader{Rest: value[1:]})
+}
+
+// isRecord reports whether a row of a snapshot can be in byKey.
+func (st *Store) isRecord(row *entry) bool {
+	if len(row.key) <= 2+momentBytes || len(row.value) == 0 {
+		return false
+	}
+	at, e := momentOf(row.key), effect(row.value[0])
+	return bytes.Equal(at.append(recordsOf(keyOf(row.key))), row.key) && at.Revision > 0 && at.Revision <= st.revision &&
+		e >= created && e <= deleted
+}
+
+// recordPut gives the new entry of a key its revisions, and records the change. old is the entry that it replaces.
+func (s *State) recordPut(old, e *entry) {
+	if next := s.store.revision + 1; e.version == s.at && e.mod == 0 { // else a failed transaction puts it back
+		e.revisions = revisions{create: next, mod: next, puts: 1}
+		if old.version != 0 {
+			was := old.numbers()
+			e.create, e.puts = was.create, was.puts+1
+		}
+	}
+	if old.version == 0 {
+		s.record(created, e.key, old)
+	} else {
+		s.record(updated, e.key, old)
+	}
+}
+
+// record adds a change of the present update to the history.
+func (s *State) record(e effect, key []byte, old *entry) {
+	value := append(make([]byte, 0, len(old.value)+48), byte(e))
+	if e != created {
+		value = appendEntry(value, &entry{value: old.value, version: old.version, lease: old.lease, revisions: old.revisions})
+	}
+	s.addRecord(s.store.now().append(recordsOf(key)), value)
+	s.store.changes++
+}
+
+// addRecord adds a row to byKey, and its twin to byTime.
+func (s *State) addRecord(row, value []byte) {
+	st := s.store
+	s.setRow(&st.byKey, row, value)
+	s.setRow(&st.byTime, row[len(row)-momentBytes:], slices.Concat(value[:1], keyOf(row)))
+	st.historyBytes += recordCost + 2*len(row) + len(value)
+}
+
+// removeRecord removes the record at a place in byTime, and returns its size.
+func (s *State) removeRecord(p place) int {
+	st := s.store
+	twin := st.byTime.leaves[p.k].entry(p.i)
+	q := st.byKey.find(append(recordsOf(twin.value[1:]), twin.key...))
+	row := st.byKey.get(q)
+	size := recordCost + 2*len(row.key) + len(row.value)
+	st.byKey.remove(q, s.snapshots)
+	st.byTime.remove(p, s.snapshots)
+	st.historyBytes -= size
+	return size
+}
+
+// undoRecords removes the records of a transaction that has failed.
+func (s *State) undoRecords() {
+	for st := s.store; st != nil && st.changes > 0; st.changes-- {
+		last := st.byTime.end()
+		last.i--
+		s.removeRecord(last)
+	}
+}
+
+// endRevision ends an update that has changed keys of the store. Copies get too many changes as a new copy.
+func (s *State) endRevision() {
+	st := s.store
+	st.revision, st.changes = st.revision+1, 0
+	s.mix(uint64(st.revision), uint64(st.compacted), uint64(st.historyBytes))
+	keyBytes, valueBytes := 0, 0
+	for i := range s.changes {
+		if c := &s.changes[i]; c.InStore() {
+			keyBytes, valueBytes = keyBytes+listedCost+len(c.Key), valueBytes+len(c.Value)
+		}
+	}
+	if s.unlisted == nil && (keyBytes > s.listedLimit || valueBytes > MaxStoreUpdate) {
+		s.unlisted = &Range{Space: StoreSpace, Object: StoreMap}
+	}
+	if s.unlisted != nil {
+		s.changes = slices.DeleteFunc(s.changes, func(c Change) bool { return c.InStore() })
+	}
+}
+
+// InStore reports whether the change is in the map of the store.
+func (c *Change) InStore() bool { return c.Object == StoreMap && c.Space == StoreSpace }
+
+// trimHistory removes some compacted records, and compacts a history that is too large. It runs before an update, so
+// the answer to the previous one has found all that it needed. The newest revision always stays.
+func (s *State) trimHistory() {
+	st := s.store
+	for left := compactedStep; st.byTime.count > 0 && left > 0 && st.oldest() < st.compacted; {
+		left -= s.removeRecord(place{})
+	}
+	// One update can add more than excessStep. Removing half of the excess keeps up with any series of these.
+	excess := s.ExcessHistory()
+	for left := min(excess, max(excessStep, excess/2)); st.byTime.count > 0 && left > 0 && st.oldest() < st.revision; {
+		st.compacted = max(st.compacted, st.oldest()+1)
+		left -= s.removeRecord(place{})
+	}
+}
+
+// ExcessHistory returns the bytes by which the history exceeds its budget. The next updates remove them.
+func (s *State) ExcessHistory() int { return s.store.HistoryBytes() - s.limit/historyShare }
+
+// oldest returns the revision of the first record.
+func (st *Store) oldest() int64 { return momentOf(st.byTime.leaves[0].key(0)).Revision }
+
+// restart continues with a revision, and without a history.
+func (st *Store) restart(revision int64) {
+	st.revision, st.compacted, st.changes = revision, revision, 0
+	st.byKey, st.byTime, st.historyBytes = entries{}, entries{}, 0
+}
+
+// A Watch selects events.
+type Watch struct {
+	Keys
+	NoPut, NoDelete bool
+	Previous        bool // events have the key as it was in the revision before
+}
+
+// An Event is a change of a key. For a delete, the KeyValue has only Key and Mod.
+type Event struct {
+	KeyValue
+	Deleted  bool
+	Previous *KeyValue // nil: the key is new, or that revision is compacted
+}
+
+// Events returns events of a watch, from a moment that is not compacted up to the end of the revision last. They never
+// change. It stops at next when it has used up work, which starts at ShortWork. If the Index of next is not zero, a
+// large revision is incomplete, and a call from there ends with that revision.
+func (st *Store) Events(w *Watch, from Moment, last int64, work *int) (events []Event, next Moment) {
+	r := reader{Store: st, left: *work}
+	defer func() { *work = r.left }()
+	if from.Index > 0 {
+		last = from.Revision
+	}
+	revision := from.Revision
+	for at, key := range r.changes(w.Keys, from, last) {
+		if at.Revision != revision && r.left <= 0 {
+			return events, Moment{Revision: at.Revision}
+		}
+		if r.left <= -ShortWork {
+			return events, at
+		}
+		revision = at.Revision
+		r.left--
+		if !w.Contains(key) {
+			continue
+		}
+		if e := r.event(key, at, w); !(e.Deleted && w.NoDelete || !e.Deleted && w.NoPut) {
+			events = append(events, e)
+		}
+	}
+	return events, Moment{Revision: last + 1}
+}
+
+// changes yields the moments and keys of changes in their order. It yields all changes of k, and may yield others.
+func (r *reader) changes(k Keys, from Moment, last int64) iter.Seq2[Moment, []byte] {
+	return func(yield func(Moment, []byte) bool) {
+		if rows, few := r.fewRecords(k, from, last); few {
+			for _, row := range rows {
+				if !yield(momentOf(row), keyOf(row)) {
+					return
+				}
+			}
+			return
+		}
+		r.byTime.from(from.append(nil), func(row entry) bool {
+			at := momentOf(row.key)
+			return at.Revision <= last && yield(at, row.value[1:])
+		})
+	}
+}
+
+// fewRecords returns the rows of some changes from byKey, in the order of time, if that is cheaper than a scan of
+// byTime. So many watchers of single keys can catch up with a long history.
+func (r *reader) fewRecords(k Keys, from Moment, last int64) (rows [][]byte, few bool) {
+	const leastSpan = 16
+	if last-from.Revision < leastSpan {
+		return nil, false
+	}
+	begin, end := k.Bounds()
+	if end != nil {
+		end = recordsOf(end)
+	}
+	begin = recordsOf(begin)
+	n := r.byKey.between(begin, end)
+	if int64(n) > min(last-from.Revision, ShortWork) {
+		return nil, false
+	}
+	r.left -= n
+	for i := r.byKey.seek(begin); n > 0; n-- {
+		if at := momentOf(i.key()); at.compare(from) >= 0 && at.Revision <= last {
+			rows = append(rows, i.key())
+		}
+		i.next()
+	}
+	slices.SortFunc(rows, func(a, b []byte) int { return momentOf(a).compare(momentOf(b)) })
+	return rows, true
+}
+
+// event returns the event of a change.
+func (r *reader) event(key []byte, at Moment, w *Watch) Event {
+	after := r.get(key, Moment{at.Revision, at.Index + 1})
+	e := Event{KeyValue: KeyValue{Key: r.keep(key, nil), Mod: at.Revision}, Deleted: true}
+	if after != nil {
+		e = Event{KeyValue: *after}
+	}
+	if w.Previous && e.Create != at.Revision && at.Revision > r.compacted {
+		e.Previous = r.get(key, Moment{Revision: at.Revision})
+	}
+	return e
+}

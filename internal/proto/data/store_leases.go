@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"math"
+	"time"
+)
+
+// Clients of the store grant leases, which last without entries. They are leases of the store's space like those that
+// a put with a time to live makes: see leases.go.
+
+// A LeaseInfo describes a lease of the store.
+type LeaseInfo struct {
+	ID   int64
+	TTL  time.Duration // zero: there is no such lease
+	Left time.Duration // that it lives at least
+}
+
+// Lease returns a lease.
+func (s *State) Lease(id int64) LeaseInfo {
+	l := s.store.keys.space.lease(leaseID(id))
+	left := max(l.deadline, s.clock+tickMillis) - s.clock - tickMillis // the next tick can come at once
+	left = min(left, max(l.ttl, 1)-1)                                  // and some time has passed since the renewal
+	return LeaseInfo{ID: id, TTL: time.Duration(l.ttl) * time.Millisecond, Left: time.Duration(left) * time.Millisecond}
+}
+
+// Leases returns the IDs of all leases of the store.
+func (s *State) Leases() (ids []int64) {
+	s.store.keys.space.leases.from(nil, func(row entry) bool {
+		ids = append(ids, int64(leaseIn(row.key)))
+		return true
+	})
+	return ids
+}
+
+// LeasedKeys returns the keys of the store that end with a lease, in their order.
+func (s *State) LeasedKeys(id int64) (keys [][]byte) {
+	s.store.keys.space.leased.from(leaseID(id).key(), func(row entry) bool {
+		object, key := leasedEntry(row.key)
+		if leaseIn(row.key) == leaseID(id) && string(object) == StoreMap {
+			keys = append(keys, bytes.Clone(key))
+		}
+		return leaseIn(row.key) == leaseID(id)
+	})
+	return keys
+}
+
+// grantLease makes a lease that lasts without entries. For the ID zero, it chooses one.
+func (s *State) grantLease(id leaseID, ttl uint64, out *Result) error {
+	sp := s.store.keys.space
+	if id != 0 && sp.lease(id) != (lease{}) {
+		return ErrLeaseExists
+	}
+	if s.bytes+leaseCost > s.limit {
+		return ErrFull
+	}
+	for n := uint64(0); id == 0 || sp.lease(id) != (lease{}); n++ {
+		id = leaseID(registrationOf(uint64(s.epoch)+n, s.at)) & math.MaxInt64
+	}
+	s.grow(sp, leaseCost)
+	s.addLease(sp, id, lease{ttl: ttl, deadline: s.deadline(ttl), granted: true})
+	out.Lease = int64(id)
+	return nil
+}
+
+// renewLease gives a lease its whole time to live again, if it exists.
+func (s *State) renewLease(id leaseID) {
+	sp := s.store.keys.space
+	l := sp.lease(id)
+	if l != (lease{}) {
+		s.deleteRow(&s.due, dueKey(sp, id, l))
+		l.deadline = s.deadline(l.ttl)
+		s.addLease(sp, id, l)
+	}
+}
+
+// revokeLease ends a lease with its keys.
+func (s *State) revokeLease(id leaseID) error {
+	sp := s.store.keys.space
+	if sp.lease(id) == (lease{}) {
+		return ErrNoLease
+	}
+	s.endLease(sp, id)
+	return nil
+}

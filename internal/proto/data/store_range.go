@@ -1,0 +1,262 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+)
+
+// A read counts its work. A short one runs between two updates. A longer one gives up, and its caller repeats it on a
+// view, beside the updates.
+
+const (
+	// ShortWork is about 3,000 small keys, or 1 MiB of events.
+	ShortWork = 1 << 14
+	rowWork   = 4  // of a key that a read visits
+	viewWork  = 12 // in addition, of a key that a view returns
+	workBytes = 64 // bytes that count as one
+)
+
+// Keys are the keys from Key up to End, without End. An empty End stands for Key alone, and one zero byte for no end.
+type Keys struct{ Key, End []byte }
+
+func (k Keys) isEndless() bool { return len(k.End) == 1 && k.End[0] == 0 }
+
+// Bounds returns the first key and the end; nil: there is no end.
+func (k Keys) Bounds() (from, end []byte) {
+	switch {
+	case len(k.End) == 0:
+		return k.Key, append(slices.Clip(k.Key), 0)
+	case k.isEndless():
+		return k.Key, nil
+	}
+	return k.Key, k.End
+}
+
+// Contains reports whether a key is one of these.
+func (k Keys) Contains(key []byte) bool {
+	if len(k.End) == 0 {
+		return bytes.Equal(key, k.Key)
+	}
+	return bytes.Compare(k.Key, key) <= 0 && (k.isEndless() || bytes.Compare(key, k.End) < 0)
+}
+
+// A KeyValue is an entry of the store, as etcd's clients see it.
+type KeyValue struct {
+	Key, Value  []byte
+	Create, Mod int64 // revisions of its creation and of its last put
+	Version     int64 // counts its puts
+	Lease       int64
+}
+
+func (e *entry) keyValue() KeyValue {
+	n := e.numbers()
+	return KeyValue{Key: e.key, Value: e.value, Create: n.create, Mod: n.mod, Version: n.puts, Lease: int64(e.lease)}
+}
+
+// A Field is a field of a KeyValue.
+type Field uint8
+
+// The fields.
+const (
+	FieldKey Field = iota
+	FieldVersion
+	FieldCreate
+	FieldMod
+	FieldValue
+	FieldLease
+)
+
+func (f Field) compare(a, b *KeyValue) int {
+	switch f {
+	case FieldKey:
+		return bytes.Compare(a.Key, b.Key)
+	case FieldVersion:
+		return cmp.Compare(a.Version, b.Version)
+	case FieldCreate:
+		return cmp.Compare(a.Create, b.Create)
+	case FieldMod:
+		return cmp.Compare(a.Mod, b.Mod)
+	case FieldValue:
+		return bytes.Compare(a.Value, b.Value)
+	case FieldLease:
+		return cmp.Compare(a.Lease, b.Lease)
+	}
+	panic("data: impossible field")
+}
+
+// A Query says how to read a range: filter, then sort, then limit. The zero value returns all present keys in order.
+type Query struct {
+	Revision            int64 // above zero: read the past
+	Limit               int64 // above zero: at most so many keys
+	SortBy              Field
+	Descending          bool
+	KeysOnly, CountOnly bool
+
+	// The bounds of the revisions are included. Zero is no bound.
+	MinMod, MaxMod, MinCreate, MaxCreate int64
+}
+
+func (q *Query) admits(kv *KeyValue) bool {
+	within := func(n, least, most int64) bool { return (least == 0 || n >= least) && (most == 0 || n <= most) }
+	return within(kv.Mod, q.MinMod, q.MaxMod) && within(kv.Create, q.MinCreate, q.MaxCreate)
+}
+
+// reader reads a store with bounded work. Its results never change.
+type reader struct {
+	*Store
+	left   int    // work; the results are incomplete if it is negative
+	memory []byte // for small keys and values
+}
+
+// mostWork bounds the work of any request: eight passes over the store. Only a transaction can need more.
+func (st *Store) mostWork() int {
+	return ShortWork<<8 + 8*rowWork*(st.keys.entries.count+st.byTime.count)
+}
+
+// keep returns bytes of the store so that no update changes them. It shares large ones with their leaf, if it has one.
+func (r *reader) keep(b []byte, l *leaf) []byte {
+	if r.isView || len(b) == 0 {
+		return b
+	}
+	r.left -= len(b) / workBytes
+	if l != nil && len(b) > copiedBytes {
+		l.snapshots = kept
+		return b
+	}
+	if len(b) > cap(r.memory)-len(r.memory) {
+		r.memory = make([]byte, 0, max(len(b), 192, min(2*cap(r.memory), 64<<10)))
+	}
+	n := len(r.memory)
+	r.memory = append(r.memory, b...)
+	return slices.Clip(r.memory[n:])
+}
+
+// get returns a key as it was before the change of a moment; nil: it did not exist.
+func (r *reader) get(key []byte, at Moment) *KeyValue {
+	i := r.keys.entries.seek(key)
+	var e entry
+	if i.isValid() && bytes.Equal(i.key(), key) {
+		e = i.entry()
+	}
+	if e.version == 0 || e.mod >= at.Revision || e.mod == 0 { // else it has not changed since then
+		records := recordsOf(key)
+		if past := r.byKey.seek(at.append(records)); past.isValid() && bytes.HasPrefix(past.key(), records) {
+			i, e = past, replacedBy(past.entry().value)
+		}
+	}
+	r.left -= rowWork
+	if e.version == 0 {
+		return nil
+	}
+	e.key, e.value = r.keep(key, nil), r.keep(e.value, i.leaf())
+	return new(e.keyValue())
+}
+
+// scan yields the keys as they were before the change of a moment, each with the leaf of its value. It merges the
+// present entries with the history. It reports whether it has reached the end.
+func (r *reader) scan(k Keys, at Moment, yield func(KeyValue, *leaf) bool) bool {
+	present, past := r.keys.entries.seek(k.Key), iterator{table: &entries{}}
+	if at.compare(r.now()) < 0 {
+		past = r.byKey.seek(recordsOf(k.Key))
+	}
+	for ; r.left >= 0; r.left -= rowWork {
+		var e entry
+		var l *leaf
+		var recorded []byte
+		if past.isValid() {
+			recorded = keyOf(past.key())
+		}
+		key := recorded
+		if present.isValid() && (recorded == nil || bytes.Compare(present.key(), recorded) <= 0) {
+			e, l = present.entry(), present.leaf()
+			key = e.key
+			present.next()
+		}
+		if key == nil || !k.Contains(key) {
+			return true
+		}
+		if bytes.Equal(key, recorded) {
+			records := recordsOf(key)
+			past.skipTo(at.append(records))
+			if past.isValid() && bytes.HasPrefix(past.key(), records) {
+				e, l = replacedBy(past.entry().value), past.leaf()
+				past.skipTo(append(records, 0xff))
+			}
+		}
+		e.key = key
+		if e.version != 0 && !yield(e.keyValue(), l) {
+			return false
+		}
+	}
+	return false
+}
+
+// count returns the number of keys before the change of a moment. It counts the present ones by their leaves, and
+// undoes the later changes. A scan would make the pages of a long list quadratic.
+func (r *reader) count(k Keys, at Moment) int64 {
+	n := int64(r.keys.entries.between(k.Bounds()))
+	r.byTime.from(at.append(nil), func(row entry) bool {
+		if e := effect(row.value[0]); e == created && k.Contains(row.value[1:]) {
+			n--
+		} else if e == deleted && k.Contains(row.value[1:]) {
+			n++
+		}
+		r.left--
+		return r.left >= 0
+	})
+	return n
+}
+
+// query fills the result of a range.
+func (r *reader) query(k Keys, q *Query, at Moment, out *Result) {
+	out.KVs, out.Count, out.More = nil, 0, false
+	if q.Revision > 0 {
+		at = Moment{Revision: q.Revision + 1}
+	}
+	inOrder := q.SortBy == FieldKey && !q.Descending
+	cut := func() {
+		if !inOrder {
+			slices.SortStableFunc(out.KVs, func(a, b KeyValue) int {
+				if q.Descending {
+					return q.SortBy.compare(&b, &a)
+				}
+				return q.SortBy.compare(&a, &b)
+			})
+		}
+		if q.Limit > 0 && int64(len(out.KVs)) > q.Limit {
+			out.KVs, out.More = out.KVs[:q.Limit], true
+		}
+	}
+	whole := r.scan(k, at, func(kv KeyValue, l *leaf) bool {
+		out.Count++
+		if q.CountOnly || !q.admits(&kv) {
+			return !q.CountOnly || len(k.End) == 0
+		}
+		if q.KeysOnly && q.SortBy != FieldValue {
+			kv.Value = nil
+		}
+		kv.Key, kv.Value = r.keep(kv.Key, nil), r.keep(kv.Value, l)
+		out.KVs = append(out.KVs, kv)
+		if r.isView {
+			r.left -= viewWork
+		}
+		n := int64(len(out.KVs))
+		if q.Limit > 0 && n/2-64 > q.Limit { // so a sort with a limit needs little memory
+			cut()
+		}
+		return !inOrder || q.Limit <= 0 || n <= q.Limit
+	})
+	if r.left < 0 {
+		return
+	}
+	if !whole {
+		out.Count = r.count(k, at)
+	}
+	cut()
+	for i := 0; q.KeysOnly && i < len(out.KVs); i++ {
+		out.KVs[i].Value = nil
+	}
+}

@@ -1,0 +1,288 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"encoding/binary"
+	"time"
+
+	"evensong/internal/proto/binfmt"
+)
+
+// An update of the store is an operation of a daemon's own client, with these arguments. Numbers are uvarint, and bytes
+// follow their length.
+//
+//	txn      1 · comparisons · for each: key · end · field 1 · less, equal, greater 1 · value or number
+//	           · then: operations · for each: kind 1 · arguments · else: the same
+//	compact  2 · revision            grant  3 · id · milliseconds
+//	revoke   4 · id                  renew  5 · count · ids
+//
+//	range    revision                put    key · value · lease · keep value, keep lease 1
+//	delete   key · end               txn    as above
+
+const (
+	// MaxStoreUpdate bounds an update of the store. A request of MaxStoreValue bytes in etcd's encoding fits.
+	MaxStoreUpdate = 2 << 20
+	// maxNesting bounds the depth of transactions.
+	maxNesting = 256
+)
+
+// StoreVerb is the kind of a StoreUpdate.
+type StoreVerb uint8
+
+// The verbs, with the fields of StoreUpdate that they use.
+const (
+	StoreTxn     StoreVerb = iota + 1 // Txn
+	StoreCompact                      // Revision
+	StoreGrant                        // Lease, which may be zero; TTL
+	StoreRevoke                       // Lease
+	StoreRenew                        // Leases
+)
+
+// A StoreUpdate changes the store.
+type StoreUpdate struct {
+	Do       StoreVerb
+	Txn      Txn
+	Revision int64
+	Lease    int64
+	TTL      time.Duration // from 1 ms to MaxTTL
+	Leases   []int64
+}
+
+// AppendStore appends an update of the store, with arguments from StoreUpdate.Append. Only daemons may send it.
+func (o *Operation) AppendStore(b, arguments []byte) []byte {
+	return append(o.append(b, verbStore), arguments...)
+}
+
+// Append appends the arguments of the update.
+func (u *StoreUpdate) Append(b []byte) []byte {
+	b = append(b, byte(u.Do))
+	switch u.Do {
+	case StoreTxn:
+		b = u.Txn.append(b)
+	case StoreCompact:
+		b = appendInts(b, u.Revision)
+	case StoreGrant:
+		b = appendInts(b, u.Lease, u.TTL.Milliseconds())
+	case StoreRevoke:
+		b = appendInts(b, u.Lease)
+	case StoreRenew:
+		b = appendInts(appendInts(b, int64(len(u.Leases))), u.Leases...)
+	}
+	return b
+}
+
+func (t *Txn) append(b []byte) []byte {
+	b = appendInts(b, int64(len(t.If)))
+	for i := range t.If {
+		c := &t.If[i]
+		b = append(appendBytes(b, c.Key, c.End), byte(c.Field), flags(c.Less, c.Equal, c.Greater))
+		if n := c.number(); n != nil {
+			b = appendInts(b, *n)
+		} else {
+			b = appendBytes(b, c.With.Value)
+		}
+	}
+	for _, ops := range [][]Op{t.Then, t.Else} {
+		b = appendInts(b, int64(len(ops)))
+		for i := range ops {
+			op := &ops[i]
+			b = append(b, byte(op.Kind))
+			switch op.Kind {
+			case OpRange:
+				b = appendInts(b, op.Query.Revision)
+			case OpPut:
+				b = append(appendInts(appendBytes(b, op.Key, op.Value), op.Lease), flags(op.KeepValue, op.KeepLease))
+			case OpDelete:
+				b = appendBytes(b, op.Key, op.End)
+			case OpTxn:
+				b = op.Txn.append(b)
+			}
+		}
+	}
+	return b
+}
+
+// number returns the number that the comparison uses; nil: it compares values.
+func (c *Compare) number() *int64 {
+	return [...]*int64{
+		FieldVersion: &c.With.Version, FieldCreate: &c.With.Create, FieldMod: &c.With.Mod, FieldLease: &c.With.Lease,
+	}[min(c.Field, FieldLease)]
+}
+
+func appendInts(b []byte, list ...int64) []byte {
+	for _, n := range list {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	return b
+}
+
+func appendBytes(b []byte, list ...[]byte) []byte {
+	for _, s := range list {
+		b = append(binary.AppendUvarint(b, uint64(len(s))), s...)
+	}
+	return b
+}
+
+// flags returns a byte with a bit for each value, from the lowest bit on.
+func flags(list ...bool) (b byte) {
+	for i, set := range list {
+		if set {
+			b |= 1 << i
+		}
+	}
+	return b
+}
+
+// storeReader reads the arguments of an update of the store. It sets Short for all that are malformed.
+type storeReader struct{ binfmt.Reader }
+
+func (r *storeReader) demand(ok bool) { r.Short = r.Short || !ok }
+
+func (r *storeReader) int() int64 { return int64(r.Uvarint()) }
+
+// count reads the number of elements that follow. Each has at least one byte.
+func (r *storeReader) count() int {
+	n := r.Uvarint()
+	r.demand(n <= uint64(len(r.Rest)))
+	if r.Short {
+		return 0
+	}
+	return int(n)
+}
+
+func (r *storeReader) bytes() []byte { return r.Take(r.count()) }
+
+// parseStoreUpdate reads the arguments of an update. The result refers to them.
+func parseStoreUpdate(b []byte) (u StoreUpdate, ok bool) {
+	r := storeReader{binfmt.Reader{Rest: b}}
+	u.Do = StoreVerb(r.Byte())
+	switch u.Do {
+	case StoreTxn:
+		r.txn(&u.Txn, maxNesting)
+	case StoreCompact:
+		u.Revision = r.int()
+	case StoreGrant:
+		u.Lease = r.int()
+		ttl := r.int()
+		r.demand(ttl > 0 && ttl <= MaxTTL.Milliseconds())
+		u.TTL = time.Duration(ttl) * time.Millisecond
+	case StoreRevoke:
+		u.Lease = r.int()
+	case StoreRenew:
+		for range r.count() {
+			u.Leases = append(u.Leases, r.int())
+		}
+	default:
+		return u, false
+	}
+	return u, r.Done() && len(b) <= MaxStoreUpdate
+}
+
+func (r *storeReader) txn(t *Txn, depth int) {
+	r.demand(depth > 0)
+	for n := r.count(); n > 0 && !r.Short; n-- {
+		c := Compare{Keys: Keys{r.bytes(), r.bytes()}, Field: Field(r.Byte())}
+		set := r.Byte()
+		c.Less, c.Equal, c.Greater = set&1 != 0, set&2 != 0, set&4 != 0
+		r.demand(c.Field > FieldKey && c.Field <= FieldLease)
+		if number := c.number(); number != nil {
+			*number = r.int()
+		} else {
+			c.With.Value = r.bytes()
+		}
+		t.If = append(t.If, c)
+	}
+	for _, ops := range []*[]Op{&t.Then, &t.Else} {
+		for n := r.count(); n > 0 && !r.Short; n-- {
+			*ops = append(*ops, r.op(depth))
+		}
+	}
+}
+
+func (r *storeReader) op(depth int) (op Op) {
+	op.Kind = OpKind(r.Byte())
+	switch op.Kind {
+	case OpRange:
+		op.Query.Revision = r.int()
+	case OpPut:
+		op.Key, op.Value, op.Lease = r.bytes(), r.bytes(), r.int()
+		set := r.Byte()
+		op.KeepValue, op.KeepLease = set&1 != 0, set&2 != 0
+		r.demand(len(op.Key) > 0 && len(op.Key) <= MaxStoreKey && len(op.Value) <= MaxStoreValue)
+	case OpDelete:
+		op.Keys = Keys{r.bytes(), r.bytes()}
+	case OpTxn:
+		op.Txn = &Txn{}
+		r.txn(op.Txn, depth-1)
+	default:
+		r.Short = true
+	}
+	return op
+}
+
+// needsRoom reports whether the update can make the data larger.
+func (u *StoreUpdate) needsRoom() bool {
+	return u.Do == StoreGrant || u.Txn.has(func(op *Op) bool { return op.Kind == OpPut })
+}
+
+// isShort reports whether the update takes little time in any store.
+func (u *StoreUpdate) isShort() bool {
+	return u.Do != StoreRevoke && len(u.Leases) <= 8 && u.Txn.IsShort()
+}
+
+// applyStore applies an update of the store. The table of clients keeps only its outcome. A panic freezes the map.
+func (s *State) applyStore(arguments []byte, a *Applied) {
+	st := s.store
+	u, ok := parseStoreUpdate(arguments)
+	if st == nil || !ok {
+		a.Answer.Outcome = Invalid
+		return
+	}
+	defer func() {
+		s.inTransaction = false
+		if p := recover(); p != nil {
+			s.changes = s.changes[:0]
+			s.freeze(st.keys, p)
+		}
+		if st.keys.frozen != "" {
+			a.Answer, a.Result = Answer{Outcome: Frozen, Value: []byte(st.keys.frozen)}, nil
+		}
+	}()
+	if st.keys.frozen != "" {
+		return
+	}
+	s.inTransaction = true // the verbs check the limit before they write
+	out := &Result{}
+	switch u.Do {
+	case StoreTxn:
+		out.Err = s.transactStore(&u.Txn, out)
+	case StoreCompact:
+		out.Err = st.compact(u.Revision)
+	case StoreGrant:
+		out.Err = s.grantLease(leaseID(u.Lease), uint64(u.TTL.Milliseconds()), out)
+	case StoreRevoke:
+		out.Err = s.revokeLease(leaseID(u.Lease))
+	case StoreRenew:
+		for _, id := range u.Leases {
+			s.renewLease(leaseID(id))
+		}
+	}
+	out.Revision = st.pending()
+	a.Answer, a.Result = Answer{Outcome: Done, Version: s.at}, out
+	if out.Err != nil {
+		a.Answer.Outcome = Conflict
+	}
+}
+
+// compact gives up the history before a revision. Later updates remove its records.
+func (st *Store) compact(revision int64) error {
+	switch {
+	case revision <= st.compacted:
+		return ErrCompacted
+	case revision > st.revision:
+		return ErrFuture
+	}
+	st.compacted = revision
+	return nil
+}

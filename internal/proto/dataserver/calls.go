@@ -1,0 +1,219 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"evensong/internal/proto/data"
+)
+
+// The port for etcd's clients turns their requests into calls. The gateway carries them out like requests in JSON: an
+// update counts once across changes of the ring, and a read waits for a read index. watchers.go has the calls of
+// watches, and port.go the others.
+
+// Errors of a call, beside those of a data.Result. Only ErrUnknown means "perhaps done".
+var (
+	ErrNoMajority = errors.New("updates are waiting")
+	ErrUnknown    = errors.New("the outcome is unknown")
+	ErrBusy       = errors.New("too many requests wait at this daemon")
+	ErrFailed     = errors.New("this daemon cannot serve the keys")
+)
+
+// CallVerb is the kind of a Call.
+type CallVerb uint8
+
+// The verbs, with the fields of Call that they use and set.
+const (
+	// CallUpdate changes the store: Update; Result, and for a grant or a renewal Leases.
+	CallUpdate CallVerb = iota + 1
+	// CallRead carries out a transaction without writes: Update.Txn, Stale; Result.
+	CallRead
+	// CallLease describes a lease: Update.Lease, WithKeys; Leases, Keys.
+	CallLease
+	// CallLeases lists the leases: IDs.
+	CallLeases
+	// CallStatus never waits: Port, which the daemon then keeps announced; Status.
+	CallStatus
+	// CallWatch gives a stream of watchers a request, and ends when a CallPoll has taken it: Stream, Watch.
+	CallWatch
+	// CallPoll waits for the next notices of a stream, which may be none: Stream; Notices.
+	CallPoll
+	// CallHangUp ends a stream with its watchers and calls. No call of the stream may follow: Stream.
+	CallHangUp
+)
+
+// A Call is a request to the store. It belongs to the daemon until it is in Effects.Calls. Its results never change.
+type Call struct {
+	Do       CallVerb
+	Update   data.StoreUpdate
+	Stale    bool // read this daemon's data, however old
+	Leased   bool // a read may trust the clocks, like a latest read
+	WithKeys bool
+	Port     data.Port
+	Stream   uint64 // a number that the caller chooses
+	Watch    *WatchRequest
+	// Owner is for the shell, to find the caller.
+	Owner any
+
+	Err      error
+	Store    uint64 // see data.Store.ID; zero: there is no store
+	Revision int64  // of the store at the time of the answer
+	Result   *data.Result
+	Leases   []data.LeaseInfo
+	Keys     [][]byte
+	IDs      []int64
+	Status   *PortStatus
+	Notices  []Notice
+
+	view *data.Store // not nil: the result needs Finish
+}
+
+// IsLong reports whether Finish has to read many keys.
+func (c *Call) IsLong() bool { return c.view != nil }
+
+// Finish completes the result of a call that has ended, and returns its error. It needs no machine, so the caller's
+// goroutine does the work of a long read.
+func (c *Call) Finish() error {
+	if c.view != nil {
+		c.Result, c.view = c.view.Answer(&c.Update.Txn, c.Result), nil
+	}
+	if c.Err == nil && c.Result != nil {
+		c.Err = c.Result.Err
+	}
+	return c.Err
+}
+
+// NeedsReadIndex reports whether the call reads the newest state.
+func (c *Call) NeedsReadIndex() bool { return c.Do >= CallRead && c.Do <= CallLeases && !c.Stale }
+
+// IsShort reports whether the call takes little time in any store.
+func (c *Call) IsShort() bool {
+	return (c.Do == CallUpdate || c.Do == CallRead) && c.Update.Txn.IsShort() || c.Do == CallStatus ||
+		c.Do == CallLease && !c.WithKeys
+}
+
+// handleCall takes a call. If its position is not zero, a read must see the entries before it.
+func (m *Machine) handleCall(in *Input, fx *Effects) {
+	switch c := in.Call; c.Do {
+	case CallStatus:
+		m.answerStatus(c, fx)
+	case CallWatch, CallPoll, CallHangUp:
+		m.watchers.handleCall(c, fx)
+	case CallUpdate, CallRead, CallLease, CallLeases:
+		m.gateway.handleCall(in.Now, c, in.Position, fx)
+	default:
+		panic("dataserver: impossible call")
+	}
+}
+
+func (g *Gateway) handleCall(now time.Duration, c *Call, position data.Position, fx *Effects) {
+	r := request{call: c, until: now + patience, position: position}
+	r.Space, r.Map = data.StoreSpace, data.StoreMap
+	if c.Do == CallUpdate {
+		r.arguments = c.Update.Append(nil)
+		r.size = len(r.arguments)
+	}
+	switch {
+	case c.Do == CallRead && c.Stale:
+		g.readStore(c)
+		fx.end(c, g.state, nil)
+	case r.size > data.MaxStoreUpdate:
+		fx.end(c, g.state, data.ErrTooMuch)
+	case g.isBusy(&r):
+		fx.end(c, g.state, ErrBusy)
+	default:
+		g.admit(now, &r, fx)
+	}
+}
+
+// end ends a call. An earlier error stays.
+func (fx *Effects) end(c *Call, s *data.State, err error) {
+	c.Err = cmp.Or(c.Err, err)
+	if st := s.Store(); st != nil {
+		c.Store, c.Revision = st.ID(), st.Revision()
+	}
+	fx.Calls = append(fx.Calls, c)
+}
+
+// whyNoStore returns why the state cannot serve calls; nil: it can.
+func (g *Gateway) whyNoStore() error {
+	st := g.state.Store()
+	switch {
+	case st != nil && st.Frozen() != "":
+		return fmt.Errorf("%w: an update has failed on all daemons: %s", ErrFailed, st.Frozen())
+	case st != nil:
+		return nil
+	case !g.status.Commits || g.state == nil:
+		return fmt.Errorf("%w: %s", ErrNoMajority, cmp.Or(g.status.Text, noData))
+	case g.state.StoreObstacle() != "":
+		return fmt.Errorf("%w: %s", ErrFailed, g.state.StoreObstacle())
+	case g.state.Rules() < 2 && g.noUpgrade != "":
+		return fmt.Errorf("%w: etcd's keys need data of rules 2: %s", ErrFailed, g.noUpgrade)
+	}
+	return fmt.Errorf("%w: %s", ErrNoMajority, Synchronizing)
+}
+
+// readStore sets the results of a call that changes nothing.
+func (g *Gateway) readStore(c *Call) {
+	c.Err = g.whyNoStore()
+	switch {
+	case c.Err != nil:
+	case c.Do == CallRead:
+		g.answerTxn(c)
+	case c.Do == CallLeases:
+		c.IDs = g.state.Leases()
+	default:
+		c.Leases = []data.LeaseInfo{g.state.Lease(c.Update.Lease)}
+		if c.WithKeys {
+			c.Keys = g.state.LeasedKeys(c.Update.Lease)
+		}
+	}
+}
+
+// answerTxn reads the keys for the result of a transaction, or leaves that to Finish.
+func (g *Gateway) answerTxn(c *Call) {
+	out := g.state.Store().Answer(&c.Update.Txn, c.Result)
+	if out == nil {
+		c.view = g.state.StoreView()
+		return
+	}
+	c.Result = out
+}
+
+// settleCall sets the results of an update that the data has answered. result is nil unless the state has applied the
+// update just now.
+func (g *Gateway) settleCall(c *Call, a data.Answer, result *data.Result) {
+	c.Result = result
+	switch u := &c.Update; {
+	case a.Outcome == data.Full:
+		c.Err = data.ErrFull
+	case a.Outcome == data.Invalid || a.Outcome == data.Frozen:
+		c.Err = cmp.Or(g.whyNoStore(), fmt.Errorf("%w: the daemons have refused the update", ErrFailed))
+	case result == nil: // a snapshot has skipped that moment
+		c.Err = ErrUnknown
+	case result.Err != nil:
+	case u.Do == data.StoreTxn:
+		g.answerTxn(c)
+	case u.Do == data.StoreGrant:
+		c.Leases = []data.LeaseInfo{g.state.Lease(result.Lease)}
+	case u.Do == data.StoreRenew:
+		for _, id := range u.Leases {
+			c.Leases = append(c.Leases, g.state.Lease(id))
+		}
+	}
+}
+
+// errorOf returns the error of a call for an answer of the gateway; nil: the call has its results.
+func errorOf(a *Answer) error {
+	switch a.Outcome {
+	case NoMajority:
+		return fmt.Errorf("%w: %s", ErrNoMajority, a.Text)
+	case Unknown:
+		return ErrUnknown
+	}
+	return nil
+}

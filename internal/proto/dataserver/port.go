@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"evensong/internal/proto/data"
+)
+
+// The store lists the daemons with a port for etcd's clients. Each daemon keeps its own entry right: it announces its
+// port, and withdraws the port of an earlier run. The first announcement starts the store.
+
+// PortStatus describes the store at one daemon.
+type PortStatus struct {
+	Err    error       // why the daemon cannot serve the newest state; nil: it can
+	Ports  []data.Port // of the connected daemons and of all voters
+	Leader string      // the first connected daemon with a port; empty: updates wait
+	Bytes  int         // of the keys and their history
+	Limit  int
+	Index  data.Position
+}
+
+// announcing is a daemon's state about its port.
+type announcing struct {
+	port              data.Port // its name is empty before the first status
+	connected, absent []string  // daemons; voters
+	retry             time.Duration
+}
+
+// set takes the daemons of an InputStatus. An announcement under way may be lost.
+func (a *announcing) set(in *Input) {
+	if d := in.Names; d != nil {
+		a.port.Name, a.connected, a.absent = d.Me, d.Connected, d.Absent
+	}
+	a.retry = 0
+}
+
+// proposePort announces or withdraws the port of this daemon if the state has another one.
+func (m *Machine) proposePort(now time.Duration, fx *Effects) {
+	a, st := &m.port, m.state.Store()
+	if st == nil && a.port.URL == "" || !m.status.Commits || m.state == nil || m.state.Index() < m.limit.behind {
+		return
+	}
+	if st.Port(a.port.Name) == a.port || now < a.retry {
+		return
+	}
+	if st == nil && (m.state.StoreObstacle() != "" || m.state.Rules() < 2 && m.gateway.noUpgrade != "") {
+		return
+	}
+	a.retry = now + resendTime
+	fx.Updates = append(fx.Updates, a.port.Append(nil))
+}
+
+// answerStatus answers a CallStatus.
+func (m *Machine) answerStatus(c *Call, fx *Effects) {
+	a := &m.port
+	if c.Port.URL != a.port.URL || c.Port.Guarded != a.port.Guarded {
+		a.port.URL, a.port.Guarded, a.retry = c.Port.URL, c.Port.Guarded, 0
+	}
+	s := &PortStatus{Err: m.gateway.whyNoStore()}
+	if s.Err == nil && !m.status.Commits {
+		s.Err = fmt.Errorf("%w: %s", ErrNoMajority, m.status.Text)
+	}
+	if st := m.state.Store(); st != nil {
+		s.Bytes, s.Limit, s.Index = m.state.Size(data.StoreSpace)+st.HistoryBytes(), m.state.Limit(), m.state.Index()
+		for _, p := range st.Ports() {
+			connected := slices.Contains(a.connected, p.Name)
+			if connected && s.Leader == "" && s.Err == nil {
+				s.Leader = p.Name
+			}
+			if connected || slices.Contains(a.absent, p.Name) {
+				s.Ports = append(s.Ports, p)
+			}
+		}
+	}
+	c.Status = s
+	fx.end(c, m.state, nil)
+}
