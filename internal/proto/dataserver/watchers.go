@@ -46,15 +46,15 @@ type WatchRequest struct {
 	Fragment bool // for the notices
 }
 
-// A Notice is a message for the client of a stream. One without events and flags reports progress: the client has all
-// events up to the revision of the call.
+// A Notice is a message for the client of a stream.
 type Notice struct {
 	ID                int64
 	Created, Canceled bool
+	Progress          bool   // the client has all events up to the revision of the call
 	Reason            string // why a watcher was not created
 	Compacted         int64  // not zero: the watcher is canceled, because the history begins at this revision
 	Events            []data.Event
-	// Partial says that the last revision is incomplete. The stream's next notice with events for this ID continues it.
+	// Partial says that the last revision is incomplete. The stream's next notice for this ID continues it.
 	Partial  bool
 	Fragment bool // as requested
 }
@@ -209,7 +209,7 @@ func (ws *watchers) serve(state *data.State, fx *Effects) {
 		if s.wantsProgress && len(s.behind) == 0 {
 			s.wantsProgress = false
 			if ws.hasStarted(s) {
-				notices = append(notices, Notice{ID: AnyWatcher})
+				notices = append(notices, Notice{ID: AnyWatcher, Progress: true})
 			}
 		}
 		if len(notices) > 0 || len(s.behind) > 0 {
@@ -225,7 +225,7 @@ func (ws *watchers) serve(state *data.State, fx *Effects) {
 func (ws *watchers) catchUp(s *watchStream, st *data.Store) (notices []Notice) {
 	for work := data.ShortWork; work > 0 && len(s.behind) > 0; work-- {
 		w := s.behind[0]
-		n := Notice{ID: w.ID, Fragment: w.Fragment}
+		n, continues := Notice{ID: w.ID, Fragment: w.Fragment}, w.next.Index > 0 && !w.isGone
 		switch {
 		case w.isGone:
 		case w.isLost || w.next.Revision < st.Compacted():
@@ -236,7 +236,7 @@ func (ws *watchers) catchUp(s *watchStream, st *data.Store) (notices []Notice) {
 			n.Partial = w.next.Index > 0
 			w.isIdle = w.isIdle && len(n.Events) == 0
 		}
-		if n.Canceled || len(n.Events) > 0 || n.Partial {
+		if n.Canceled || len(n.Events) > 0 || continues {
 			notices = append(notices, n)
 		}
 		if n.Partial { // it stays first, so the client's stream holds one incomplete revision at most
@@ -278,7 +278,7 @@ func (ws *watchers) answer(notices []Notice, s *watchStream, r *WatchRequest) []
 		for _, id := range slices.Sorted(maps.Keys(s.watchers)) {
 			w := s.watchers[id]
 			if w.Notify && w.isIdle && w.last == 0 && w.Start <= ws.seen {
-				notices = append(notices, Notice{ID: id})
+				notices = append(notices, Notice{ID: id, Progress: true})
 			}
 			w.isIdle = true
 		}

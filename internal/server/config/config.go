@@ -81,6 +81,7 @@ type Config struct {
 	Auth     Auth
 	TLS      TLS
 	Admin    Admin
+	Etcd     Etcd
 
 	// Certificate is what TLS comes to, with its files read; nil without TLS, and before Read or LoadTLS.
 	Certificate *Certificate

@@ -43,7 +43,8 @@ type Daemon struct {
 	*host.Host
 	cfg     Config
 	control *control.Control
-	finder  *finder // nil: there are no host names to look up
+	finder  *finder   // nil: there are no host names to look up
+	etcd    *EtcdPort // nil: there is none
 
 	reloading sync.Mutex     // held by a reload
 	now       *config.Config // in force, except for settings that need a restart; reloading guards it and parts
@@ -59,10 +60,13 @@ func Start(cfg Config, build func(host.Boot) (host.Machine, error)) (*Daemon, er
 	if d.control, err = control.New(&cfg.Admin, &cfg.Config); err != nil {
 		return nil, fmt.Errorf("%w: %w", host.ErrConfig, err)
 	}
-	cfg.Open, cfg.Background = d.open, append(cfg.Background, d.find)
+	cfg.Open, cfg.Background = d.open, append(cfg.Background, d.find, d.serveEtcd)
 	d.cfg = cfg
 	if _, err = host.Start(cfg.Config, build); err != nil {
 		d.control.Close()
+		if d.etcd != nil {
+			_ = d.etcd.Listener.Close()
+		}
 		return nil, err
 	}
 	return d, nil
@@ -81,6 +85,9 @@ func (d *Daemon) open(h *host.Host) error {
 	if len(cfg.Peers.Names) > 0 || cfg.Reread != nil {
 		d.finder = newFinder(&cfg.Peers, append([]netip.AddrPort{h.Addr()}, cfg.Transport.Also...), h.Config().Logger)
 		h.SetFound(d.finder.targets()) // the loop does not run yet
+	}
+	if err := d.openEtcd(cfg.start); err != nil {
+		return err
 	}
 	if err := d.control.Open(h); err != nil || cfg.Bound == nil {
 		return err

@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
+)
+
+const (
+	leastTTL = 2 // seconds
+	// batchRenewals bounds the renewals of a stream that share an update.
+	batchRenewals = 1024
+)
+
+type leaseServer struct {
+	pb.UnimplementedLeaseServer
+	*server
+}
+
+func seconds(d time.Duration) int64 { return int64(d / time.Second) }
+
+// LeaseGrant makes a lease.
+func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
+	if r.TTL > seconds(data.MaxTTL) {
+		return nil, rpctypes.ErrGRPCLeaseTTLTooLarge
+	}
+	ttl := max(r.TTL, leastTTL)
+	c, err := s.update(ctx, data.StoreUpdate{Do: data.StoreGrant, Lease: r.ID, TTL: time.Duration(ttl) * time.Second})
+	if err != nil {
+		return nil, err
+	}
+	return &pb.LeaseGrantResponse{Header: s.header(c), ID: c.Result.Lease, TTL: ttl}, nil
+}
+
+// LeaseRevoke ends a lease with its keys.
+func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
+	c, err := s.update(ctx, data.StoreUpdate{Do: data.StoreRevoke, Lease: r.ID})
+	if err != nil {
+		return nil, err
+	}
+	return &pb.LeaseRevokeResponse{Header: s.header(c)}, nil
+}
+
+// LeaseKeepAlive renews leases. The requests that arrive during one update share the next one.
+func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
+	ctx, fail := context.WithCancelCause(stream.Context())
+	defer fail(nil)
+	requests := receive(ctx, fail, stream.Recv, batchRenewals)
+	for {
+		var ids []int64
+		select {
+		case r, open := <-requests:
+			if !open {
+				return nil
+			}
+			ids = append(ids, r.ID)
+		case <-ctx.Done():
+			return clientError(context.Cause(ctx))
+		}
+		for range len(requests) {
+			ids = append(ids, (<-requests).ID)
+		}
+		c, err := s.update(ctx, data.StoreUpdate{Do: data.StoreRenew, Leases: ids})
+		for i := 0; err == nil && i < len(ids); i++ {
+			err = stream.Send(&pb.LeaseKeepAliveResponse{Header: s.header(c), ID: ids[i], TTL: seconds(c.Leases[i].TTL)})
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// receive reads the requests of a stream into a channel, and closes that when the client has sent all. It passes other
+// errors to fail.
+func receive[T any](ctx context.Context, fail func(error), next func() (T, error), capacity int) <-chan T {
+	requests := make(chan T, capacity)
+	go func() {
+		for {
+			r, err := next()
+			if errors.Is(err, io.EOF) {
+				close(requests)
+				return
+			}
+			if err != nil {
+				fail(err)
+				return
+			}
+			select {
+			case requests <- r:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	return requests
+}
+
+// LeaseTimeToLive describes a lease.
+func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+	c := &dataserver.Call{Do: dataserver.CallLease, Update: data.StoreUpdate{Lease: r.ID}, WithKeys: r.Keys}
+	if err := s.do(ctx, c); err != nil {
+		return nil, err
+	}
+	out := &pb.LeaseTimeToLiveResponse{Header: s.header(c), ID: r.ID, TTL: -1}
+	if l := c.Leases[0]; l.TTL != 0 {
+		out.TTL, out.GrantedTTL, out.Keys = seconds(l.Left), seconds(l.TTL), c.Keys
+	}
+	return out, nil
+}
+
+// LeaseLeases lists the leases.
+func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
+	c := &dataserver.Call{Do: dataserver.CallLeases}
+	if err := s.do(ctx, c); err != nil {
+		return nil, err
+	}
+	out := &pb.LeaseLeasesResponse{Header: s.header(c)}
+	for _, id := range c.IDs {
+		out.Leases = append(out.Leases, &pb.LeaseStatus{ID: id})
+	}
+	return out, nil
+}
