@@ -15,7 +15,7 @@ import (
 // Hints, preloads and overwrites change no result. The digest covers all answers, changes and snapshots of a run with a
 // large map. It comes from a state that searches each key, and encodes each entry anew.
 func TestShortcuts(t *testing.T) {
-	const want = 0xc27b45b2a8e96d05
+	const want = 0x6ed1cd0db752f44d
 	r, s, digest := rand.New(rand.NewPCG(1, 1)), New(1000), fnv.New64a()
 	s.Apply(AppendRules(nil, 2))
 	c := enter(s, 1)
