@@ -21,6 +21,8 @@ func TestLicensesOfTheProgram(t *testing.T) {
 	for part, want := range map[string]bool{
 		"== Go\n\nCopyright 2009 The Go Authors":   true,
 		"== github.com/spf13/cobra v":              true,
+		"== google.golang.org/grpc v":              true,
+		"== go.etcd.io/etcd/api/v3 v":              true,
 		"== github.com/inconshreveable/mousetrap ": true,  // only on Windows
 		"== go.uber.org/goleak":                    false, // only in tests
 		"== evensong":                              false,
