@@ -78,6 +78,10 @@ func (cfg *Config) resolved() (*config.Config, error) {
 		Sessions: config.Sessions{Timeout: cfg.ClientTimeout},
 		TLS:      config.TLS{Required: cfg.TLSRequired},
 		Admin:    config.Admin{Socket: config.NoSocket},
+		Etcd:     config.Etcd{Listen: cfg.EtcdListen, Advertise: cfg.EtcdAdvertise},
+	}
+	if cfg.EtcdLeaseReads {
+		c.Etcd.Reads = config.EtcdByLease
 	}
 	cfg.local(c)
 	name, bind := c.Local.Name, c.Local.Bind[0]

@@ -103,6 +103,17 @@ type Config struct {
 	AccessRules string
 	AccessDeny  bool
 
+	// EtcdListen is the address for etcd's clients, as HOST:PORT. With "https://" before it, the port uses TLS. Port 0
+	// selects a free port: see Daemon.EtcdURL. The program must import package evensong/etcdapi. The keys are
+	// replicated data, so set Voters too, also for a single daemon.
+	EtcdListen string
+	// EtcdAdvertise is the URL of this daemon in etcd's member list. Empty means EtcdListen, with the address of the
+	// daemon in place of all addresses.
+	EtcdAdvertise string
+	// EtcdLeaseReads lets etcd's clients read without asking a majority. That is faster, and depends on the clocks as
+	// replicated.WithLatest does.
+	EtcdLeaseReads bool
+
 	// ClusterKeyFile is a file with the key that encrypts and authenticates traffic between daemons. The command
 	// "evensong config key" writes it. All daemons need the same key. Only the file's owner may have access to it. If
 	// empty, traffic between daemons is neither encrypted nor authenticated.
@@ -170,6 +181,14 @@ func (d *Daemon) Addr() netip.AddrPort { return d.host.Addr() }
 
 // ListenAddrs returns the TCP addresses for clients, with the ports in use, in the order of [Config.Listen].
 func (d *Daemon) ListenAddrs() []netip.AddrPort { return slices.Clone(d.host.ListenAddrs()) }
+
+// EtcdURL returns the URL for etcd's clients, with the port in use. It is empty if the daemon has no such port.
+func (d *Daemon) EtcdURL() string {
+	if p := d.host.EtcdPort(); p != nil {
+		return p.URL
+	}
+	return ""
+}
 
 // Members returns the names of the connected daemons, including this one, in ring order. The list is empty until the
 // daemon has formed its first ring. Members fails if ctx ends or the daemon has ended.

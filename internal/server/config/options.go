@@ -170,6 +170,10 @@ func Assemble(file *Config, v *Values, getenv func(string) (string, bool),
 		}
 	}
 	problems = append(problems, c.adminProblems()...)
+	for _, p := range c.etcdProblems() { // only here, because flags may complete the file
+		p.File = c.lastOrigin(p.keys)
+		problems = append(problems, p.Problem)
+	}
 	for _, p := range slices.Concat(c.nameProblems(), c.addressProblems()) {
 		if !slices.Contains(problems, p) {
 			problems = append(problems, p)

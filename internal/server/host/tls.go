@@ -61,6 +61,9 @@ func (s *tlsSide) set(config *tls.Config) {
 	s.config.Store(config)
 }
 
+// TLS returns the configuration for new connections, which the caller must not change; nil: there is no certificate.
+func (h *Host) TLS() *tls.Config { return h.core.tls.config.Load() }
+
 // hardened returns a copy of a program's configuration with our bounds. They also apply to configurations that it
 // chooses for single clients.
 func hardened(config *tls.Config) *tls.Config {

@@ -33,6 +33,7 @@ var kinds = []struct{ prefix, event string }{
 	{"the daemon stopped", Exit},
 	{"the daemon shut down", Exit},
 	{"clients can connect from", Print},
+	{"the port for etcd's clients is open", Print},
 	{"cannot write the CPU profile", Print},
 	{"the daemon could not start", Exit},
 

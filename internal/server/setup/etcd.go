@@ -5,24 +5,41 @@ package setup
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
 
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
+	"evensong/internal/shared/errno"
 )
 
 // An EtcdPort is the port of a daemon for etcd's clients.
 type EtcdPort struct {
 	Host     *host.Host
 	Listener net.Listener
-	URL      string // that the daemon announces
-	Leased   bool   // reads trust the clocks
+	// TLS is for the handshakes on Listener; nil: the port has no TLS. It follows reloads, and sets the protocols for
+	// ALPN.
+	TLS    *tls.Config
+	URL    string // that the daemon announces
+	Leased bool   // reads trust the clocks
+	// ProgressTime is the interval of progress_notify. Zero means etcd's ten minutes; tests set a shorter one.
+	ProgressTime time.Duration
 }
 
 // ServeEtcd serves a port until ctx ends, and closes its listener. Package etcdapi sets it. That package is a module of
 // its own, so a program without it gets no version of gRPC forced on it.
 var ServeEtcd func(ctx context.Context, p *EtcdPort)
+
+// EtcdPort returns the port for etcd's clients; nil: the daemon has none.
+func (d *Daemon) EtcdPort() *EtcdPort { return d.etcd }
 
 // openEtcd binds the port for etcd's clients, if the daemon has one.
 func (d *Daemon) openEtcd(c *config.Config) error {
@@ -32,12 +49,30 @@ func (d *Daemon) openEtcd(c *config.Config) error {
 	if ServeEtcd == nil {
 		return fmt.Errorf(`%w: EtcdListen needs a program with this line: import _ "evensong/etcdapi"`, host.ErrConfig)
 	}
-	l, err := net.Listen("tcp", c.Etcd.Listen)
+	self := c.Index(d.Config().Name)
+	a, err := etcdAddress(c, self)
 	if err != nil {
-		return fmt.Errorf("%w: %w", host.ErrBind, err)
+		return fmt.Errorf("%w: %w", host.ErrConfig, err)
 	}
-	url := cmp.Or(c.Etcd.Advertise, "http://"+l.Addr().String())
-	d.etcd = &EtcdPort{Host: d.Host, Listener: l, URL: url, Leased: c.Etcd.Reads == config.EtcdByLease}
+	l, err := net.Listen("tcp", net.JoinHostPort(a.Host, strconv.Itoa(int(a.Port))))
+	if err != nil {
+		advice := "Correct EtcdListen (--etcd-listen)"
+		if errno.Is(err, syscall.EADDRINUSE) {
+			advice = "If etcd runs on this machine, stop it, or choose another port with EtcdListen (--etcd-listen)"
+		}
+		// Without the cause in the chain, the command adds no advice about its other ports.
+		return fmt.Errorf("%w: the port for etcd's clients: %s. %s", host.ErrBind, err.Error(), advice)
+	}
+	a.Port = uint16(l.Addr().(*net.TCPAddr).Port)
+	d.etcd = &EtcdPort{Host: d.Host, Listener: l, URL: etcdURL(c, self, a), Leased: c.Etcd.Reads == config.EtcdByLease}
+	if a.TLS {
+		d.etcd.TLS = &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: d.etcdTLS}
+	}
+	log := d.Config().Logger
+	log.Info("the port for etcd's clients is open", "address", l.Addr().String(), "url", d.etcd.URL)
+	for _, p := range etcdWarnings(c, self, d.parts.access) {
+		log.Log(context.Background(), LevelOf(p), "configuration", "reason", p.String())
+	}
 	return nil
 }
 
@@ -45,4 +80,96 @@ func (d *Daemon) serveEtcd(ctx context.Context) {
 	if d.etcd != nil {
 		ServeEtcd(ctx, d.etcd)
 	}
+}
+
+// etcdTLS returns the settings of TLS that other clients get at this moment.
+func (d *Daemon) etcdTLS(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	c := d.Host.TLS()
+	if c == nil {
+		return nil, errors.New("a reload has removed TLSCertificate")
+	}
+	if c.GetConfigForClient != nil {
+		chosen, err := c.GetConfigForClient(hello)
+		if err != nil {
+			return nil, err
+		}
+		c = cmp.Or(chosen, c)
+	}
+	c = c.Clone()
+	c.NextProtos = []string{"http/1.1", "h2"} // clients of JSON offer both, clients of gRPC only the second
+	return c, nil
+}
+
+// etcdAddress returns the address that daemon self binds. Without a host in EtcdListen, these are all addresses, unless
+// the file restricts the daemon's interfaces, or has several daemons at loopback addresses.
+func etcdAddress(c *config.Config, self int) (config.EtcdAddress, error) {
+	if err := c.CheckEtcd(); err != nil {
+		return config.EtcdAddress{}, err
+	}
+	a, err := config.ParseEtcdAddress(c.Etcd.Listen)
+	d := c.Daemons[self]
+	own := d.Addr.Addr()
+	neighbor := func(o config.Daemon) bool { return o.Addr.Addr() != own && o.Addr.Addr().IsLoopback() }
+	switch {
+	case err != nil || a.Host != "":
+	case len(d.Interfaces) > 0:
+		i := slices.IndexFunc(d.Interfaces, func(in config.Interface) bool { return in.Client && in.Addr.IsValid() })
+		if i < 0 {
+			return a, fmt.Errorf("daemon %q has no interface for clients; add one, or write a host in EtcdListen", d.Name)
+		}
+		a.Host = d.Interfaces[i].Addr.String()
+	case own.IsLoopback() && slices.ContainsFunc(c.Daemons, neighbor):
+		a.Host = own.String()
+	}
+	return a, err
+}
+
+// etcdURL returns the URL that daemon self announces for its port at a.
+func etcdURL(c *config.Config, self int, a config.EtcdAddress) string {
+	if set, err := config.ParseEtcdAddress(c.Etcd.Advertise); err == nil {
+		set.TLS = set.TLS || a.TLS && !strings.Contains(c.Etcd.Advertise, "://")
+		return set.URL()
+	}
+	const room = 240 // for a host name in a URL that the data can hold
+	switch d := c.Daemons[self]; {
+	case !a.IsAny():
+	case d.Host != "" && len(d.Host) <= room: // certificates usually have the name
+		a.Host = d.Host
+	case d.Addr.Addr().IsValid() && !d.Addr.Addr().IsUnspecified():
+		a.Host = d.Addr.Addr().String()
+	default:
+		a.Host = "127.0.0.1"
+		here, _ := config.ThisHost()
+		outer := slices.DeleteFunc(here.Addrs, func(ip netip.Addr) bool { return !ip.IsGlobalUnicast() })
+		if outer = config.PreferIPv4(outer); len(outer) > 0 {
+			a.Host = outer[0].String()
+		}
+	}
+	return a.URL()
+}
+
+// etcdWarnings returns the problems of the port that do not keep daemon self from starting.
+func etcdWarnings(c *config.Config, self int, access *config.Access) (out []config.Problem) {
+	if c.Etcd.Listen == "" {
+		return nil
+	}
+	warn := func(text, hint string) {
+		out = append(out, config.Problem{Severity: config.Warning, Text: text, Hint: hint})
+	}
+	a, err := etcdAddress(c, self)
+	if err != nil {
+		warn(err.Error(), "")
+		return out
+	}
+	if len(c.DataVoters()) == 0 {
+		warn(`the replicated data has no voters, so etcd's clients get "no leader" unless another daemon has the data`,
+			"set --data-voters to the names of the daemons; for a single daemon: --data-voters "+c.Daemons[self].Name)
+	}
+	ip, _ := netip.ParseAddr(a.Host)
+	open := (access == nil || access.Rules == nil) && (!a.TLS || c.TLS.ClientCAFile == "")
+	if open && !ip.IsLoopback() && a.Host != "localhost" {
+		warn("programs on other machines can read and change etcd's keys without credentials",
+			"write https:// in EtcdListen and set TLSClientCA, or listen at 127.0.0.1")
+	}
+	return out
 }
