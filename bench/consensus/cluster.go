@@ -71,9 +71,15 @@ func (b *bench) startCluster(ctx context.Context, system system, s setting, w *n
 		peers = append(peers, fmt.Sprintf("%s:%d", w.host(i), 7000+2*b.clusters))
 		clients = append(clients, fmt.Sprintf("%s:%d", w.host(i), 7001+2*b.clusters))
 	}
-	if c.kind == evensongName {
+	if c.hasDaemons() {
 		place := func(d *run.Daemon) {
 			d.Args[0] = cmp.Or(c.server, d.Args[0])
+			if c.kind != evensongName {
+				d.Args = append(d.Args, "--etcd-listen", clients[d.Index])
+			}
+			if c.kind == leasedPortName {
+				d.Args = append(d.Args, "--etcd-reads", "lease")
+			}
 			d.TCP, d.Args = peers[d.Index], w.in(d.Index, d.Args...)
 		}
 		if err := c.StartVoters(ctx, s.Members, durability, place); err != nil {
@@ -89,6 +95,8 @@ func (b *bench) startCluster(ctx context.Context, system system, s setting, w *n
 		switch c.kind {
 		case evensongName:
 			address, m = "unix:"+c.Daemons[i].Unix, append(m, c.Daemons[i].Child)
+		case portName, leasedPortName:
+			m = append(m, c.Daemons[i].Child)
 		case etcdName:
 			server, err := c.StartProgram("etcd", w.in(i, etcdServer(c.server, dir, i, peers, clients)...)...)
 			if err != nil {
@@ -148,7 +156,7 @@ func (c *cluster) findLeader(ctx context.Context) error {
 // stop ends all processes and removes their data.
 func (c *cluster) stop() {
 	for _, m := range c.members {
-		if c.kind != evensongName { // Evensong writes its profiles at an orderly stop
+		if !c.hasDaemons() { // Evensong writes its profiles at an orderly stop
 			m.signal(syscall.SIGKILL) // an orderly stop would wait for members that have ended
 		}
 	}

@@ -3,15 +3,14 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
-	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"strings"
 	"sync/atomic"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 )
 
 // etcdServer is the command line of server me.
@@ -27,108 +26,61 @@ func etcdServer(program, dir string, me int, peers, clients []string) []string {
 		"--initial-cluster", strings.Join(all, ","), "--log-level", "error"}
 }
 
-// etcd is a client of one server. It speaks gRPC by itself, because etcd's client needs 150 packages. Its connections
-// take turns, because one alone limits the rate.
+// etcd is a gRPC client of one server, which may be a port of Evensong. Its connections take turns, because one alone
+// limits the rate.
 type etcd struct {
-	url      string
-	conns    [8]http.Client
+	conns    [4]*grpc.ClientConn
 	requests atomic.Uint32
 }
 
-func openEtcd(address string) store {
-	e := &etcd{url: "http://" + address}
+func openEtcd(address string) (store, error) {
+	e := &etcd{}
 	for i := range e.conns {
-		t := &http.Transport{Protocols: new(http.Protocols), DisableCompression: true}
-		t.Protocols.SetUnencryptedHTTP2(true)
-		e.conns[i].Transport = t
-	}
-	return e
-}
-
-// call sends a request and returns the response, both in Protocol Buffers. gRPC puts a zero and the length before each.
-func (e *etcd) call(ctx context.Context, method string, request []byte) ([]byte, error) {
-	body := append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(request))), request...)
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url+"/etcdserverpb."+method, bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	r.Header["Content-Type"], r.Header["Te"] = []string{"application/grpc"}, []string{"trailers"}
-	response, err := e.conns[e.requests.Add(1)%uint32(len(e.conns))].Do(r)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	b, err := io.ReadAll(response.Body)
-	if status := response.Trailer.Get("Grpc-Status"); err == nil && (status != "0" || len(b) < 5) {
-		err = fmt.Errorf("%s: gRPC status %s: %s", method, status, response.Trailer.Get("Grpc-Message"))
-	}
-	if err != nil {
-		return nil, err
-	}
-	return b[5:], nil
-}
-
-// appendField appends a field of type string, bytes or message.
-func appendField(b []byte, number byte, value []byte) []byte {
-	return append(binary.AppendUvarint(append(b, number<<3|2), uint64(len(value))), value...)
-}
-
-// field returns a field of type string, bytes or message, or nil. All fields must be of these types or varints.
-func field(b []byte, number byte) []byte {
-	for len(b) > 0 {
-		tag := b[0]
-		value, n := binary.Uvarint(b[1:])
-		b = b[1+n:]
-		if tag&7 == 0 {
-			continue
+		var err error
+		e.conns[i], err = grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		if err != nil {
+			return nil, err
 		}
-		if tag>>3 == number {
-			return b[:value]
-		}
-		b = b[value:]
 	}
-	return nil
+	return e, nil
+}
+
+func (e *etcd) kv() pb.KVClient {
+	return pb.NewKVClient(e.conns[e.requests.Add(1)%uint32(len(e.conns))])
 }
 
 func (e *etcd) put(ctx context.Context, keys []string, value string) error {
-	var puts [][]byte
-	for _, k := range keys {
-		puts = append(puts, appendField(appendField(nil, 1, []byte(k)), 2, []byte(value))) // PutRequest
-	}
 	if len(keys) == 1 {
-		_, err := e.call(ctx, "KV/Put", puts[0])
+		_, err := e.kv().Put(ctx, &pb.PutRequest{Key: []byte(keys[0]), Value: []byte(value)})
 		return err
 	}
-	var txn []byte
-	for _, p := range puts {
-		txn = appendField(txn, 2, appendField(nil, 2, p)) // RequestOp in TxnRequest.success
+	txn := &pb.TxnRequest{}
+	for _, k := range keys {
+		put := &pb.PutRequest{Key: []byte(k), Value: []byte(value)}
+		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 	}
-	_, err := e.call(ctx, "KV/Txn", txn)
+	_, err := e.kv().Txn(ctx, txn)
 	return err
 }
 
+func (e *etcd) read(ctx context.Context, r *pb.RangeRequest) (int, error) {
+	answer, err := e.kv().Range(ctx, r)
+	if len(answer.GetKvs()) == 0 {
+		return 0, err
+	}
+	return len(answer.Kvs[0].Value), nil
+}
+
 func (e *etcd) get(ctx context.Context, key string) (int, error) {
-	b, err := e.call(ctx, "KV/Range", appendField(nil, 1, []byte(key)))
-	return len(field(field(b, 2), 5)), err // RangeResponse.kvs, KeyValue.value
+	return e.read(ctx, &pb.RangeRequest{Key: []byte(key)})
 }
 
 // peek reads the copy of this client's server.
 func (e *etcd) peek(ctx context.Context, key string) (int, error) {
-	b, err := e.call(ctx, "KV/Range", append(appendField(nil, 1, []byte(key)), 7<<3, 1)) // serializable
-	return len(field(field(b, 2), 5)), err
+	return e.read(ctx, &pb.RangeRequest{Key: []byte(key), Serializable: true})
 }
 
-func (e *etcd) leads(context.Context) bool {
-	r, err := http.Post(e.url+"/v3/maintenance/status", "application/json", strings.NewReader("{}"))
-	if err != nil {
-		return false
-	}
-	defer r.Body.Close()
-	var s struct {
-		Leader string
-		Header struct {
-			Member string `json:"member_id"`
-		}
-	}
-	return json.NewDecoder(r.Body).Decode(&s) == nil && s.Leader != "" && s.Leader == s.Header.Member
+func (e *etcd) leads(ctx context.Context) bool {
+	s, err := pb.NewMaintenanceClient(e.conns[0]).Status(ctx, &pb.StatusRequest{})
+	return err == nil && s.Leader == s.Header.MemberId
 }

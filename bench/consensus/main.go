@@ -7,6 +7,9 @@
 //	go run -C bench ./consensus -in 3 -rows put,get -systems evensong,raft -rounds 3
 //	go run -C bench ./consensus -in 3 -rows put1 -systems evensong,evensong=/path/of/another/checkout
 //	go run -C bench ./consensus -in 5,3-2ms,5-faults -systems evensong,raft,etcd -rounds 3
+//	go run -C bench ./consensus -in 3-disk -rows put1,put64,get1,get64 -systems port,etcd,port-lease
+//
+// The systems "port" and "port-lease" are daemons of Evensong with the clients of etcd.
 //
 // All members run on this machine. Evensong has a daemon and a program for each member, etcd a server and a client.
 // With hashicorp/raft the program is the member. In "raft-gather", its concurrent callers share log entries and calls
@@ -104,8 +107,8 @@ const usualRows = "usual"
 func (o *options) Flags(f *flag.FlagSet) {
 	run.List(f, &o.in, "in", "3,3-disk",
 		"`SETTINGS`: members, then nothing, -disk, -faults or a round-trip time", parseSetting)
-	run.List(f, &o.systems, "systems", strings.Join(allKinds, ","),
-		"`SYSTEMS`; evensong=DIR has the daemon and the library of another checkout", parseSystem)
+	run.List(f, &o.systems, "systems", "evensong,raft,raft-gather,etcd",
+		"`SYSTEMS`: "+strings.Join(allKinds, ", ")+"; evensong=DIR has the daemon and the library of another checkout", parseSystem)
 	run.List(f, &o.rows, "rows", usualRows, "`ROWS`: "+strings.Join(loadNames(), ", ")+
 		"; "+usualRows+" is all in memory, and put1, put and txn on disk", run.OneOf(append(loadNames(), usualRows)...))
 	f.IntVar(&o.rounds, "rounds", 9, "`ROUNDS` of each setting")

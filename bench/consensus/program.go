@@ -108,8 +108,8 @@ func runProgram(ctx context.Context, args []string, in io.Reader, out io.Writer)
 		if s = m; args[0] == gatherName {
 			s = newGatherMember(m)
 		}
-	case etcdName:
-		s = openEtcd(args[2])
+	case etcdName, portName, leasedPortName:
+		s, err = openEtcd(args[2])
 	}
 	if err != nil {
 		return err

@@ -22,9 +22,10 @@ type load struct {
 }
 
 var (
-	allKinds  = []string{evensongName, raftName, gatherName, etcdName}
-	loneKinds = []string{evensongName, raftName, etcdName}   // one caller has nothing to gather
-	libraries = []string{evensongName, raftName, gatherName} // etcd has no such call, or answers too late
+	allKinds  = []string{evensongName, raftName, gatherName, etcdName, portName, leasedPortName}
+	loneKinds = []string{evensongName, raftName, etcdName, portName, leasedPortName} // one caller has nothing to gather
+	libraries = []string{evensongName, raftName, gatherName}                         // etcd has no such call, or answers too late
+	grpcKinds = []string{etcdName, portName, leasedPortName}
 	ownKind   = []string{evensongName}
 )
 
@@ -35,6 +36,8 @@ var loads = []load{
 	{"lease", "reads with WithLatest, 1 caller", "lease", 1, 1, 0, ownKind, []string{"get1"}, false},
 	{"get1", "linearizable reads, 1 caller", "get", 1, 1, 0, loneKinds, nil, false},
 	{"get", "linearizable reads, 256 callers", "get", 256, 1, 0, allKinds, nil, false},
+	{"get64", "linearizable reads, 64 callers", "get", 64, 1, 0, grpcKinds, nil, false},
+	{"put64", "updates, 64 callers", "put", 64, 1, 0, grpcKinds, nil, false},
 	{"put1", "updates, 1 caller", "put", 1, 1, 0, loneKinds, nil, true},
 	{"put", "updates, 256 callers", "put", 256, 1, 0, allKinds, nil, true},
 	{"json", "updates, 256 callers, default codec", "json", 256, 1, 0, ownKind, []string{"put"}, false},
@@ -62,7 +65,7 @@ func (o *options) runs(l load, kind string, s setting) bool {
 // shows reports whether the tables have a row in a setting.
 func (o *options) shows(l load, s setting) bool {
 	if slices.Contains(o.rows, usualRows) {
-		return l.disk || !s.Disk
+		return (l.disk || !s.Disk) && !slices.Equal(l.kinds, grpcKinds)
 	}
 	return slices.Contains(o.rows, l.name)
 }

@@ -19,6 +19,9 @@ const (
 	raftName     = "raft"
 	gatherName   = "raft-gather"
 	etcdName     = "etcd"
+	// These are daemons of Evensong with etcd's clients. The second kind reads by lease.
+	portName       = "port"
+	leasedPortName = "port-lease"
 )
 
 const etcdPackage = "go.etcd.io/etcd/server/v3"
@@ -29,6 +32,11 @@ type system struct {
 	checkout   string // Evensong's source, if it is not this checkout
 	// The executables; build sets them. Without a server, Evensong runs the daemon of this checkout.
 	server, program string
+}
+
+// hasDaemons reports whether the members are daemons of Evensong.
+func (s *system) hasDaemons() bool {
+	return s.kind == evensongName || s.kind == portName || s.kind == leasedPortName
 }
 
 // parseSystem reads a kind, or "evensong=DIR".
