@@ -31,7 +31,7 @@ type Codec interface {
 }
 
 // WithCodec replaces the codec. The default is JSON, which the command "evensong kv" can show. With JSON a program
-// skips fields that its type does not have.
+// skips fields that its type does not have. [Raw] stores strings and bytes unchanged.
 func WithCodec(c Codec) Option { return func(o *options) { o.codec = c } }
 
 // WithClient passes options to the session with the daemon, for example [client.WithTLS] or [client.WithAuth].

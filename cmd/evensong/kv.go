@@ -212,7 +212,7 @@ func kvPut() *cobra.Command {
 	cmd := kvCommand("put MAP/KEY VALUE|-", "Set a key",
 		`A value that is not JSON is stored as a string, with a warning if it begins like JSON. With "-", the command reads the value from
 its input. Text loses its last newline, and binary input keeps all bytes. To keep every byte of any file, use --raw here and
-with get.
+with get. The map "keys" of the space "etcd" belongs to etcd's clients, and gets each value unchanged.
 
 With --ttl, the daemons delete the key after that time: never early, and up to about 1 s and 1 % late. Time without a
 majority does not count. Another put with --ttl renews the key, and any other put makes it permanent.`,
@@ -230,7 +230,7 @@ majority does not count. Another put with --ttl renews the key, and any other pu
 			if ttl > 0 {
 				r.TTL = new(dataserver.SecondsOf(ttl))
 			}
-			if exact {
+			if exact || dataserver.IsStore(r.Space, r.Map) {
 				r.Bytes = value
 				return s.Do(ctx, r, f.out(cmd))
 			}
@@ -413,7 +413,7 @@ goes on at another one. With -o json, each line has the version of its change.`,
 				return usage(fmt.Errorf("%q is not MAP/PREFIX; to watch a whole map, omit --prefix", args[0]))
 			}
 			a, err := s.Ask(ctx, dataserver.Request{Do: dataserver.DoList, Space: f.space, Map: w.Map, Limit: 1, Stale: true})
-			if err == nil && len(a.Entries) == 0 { // the name may be mistyped
+			if err == nil && len(a.Entries)+a.Skipped == 0 { // the name may be mistyped
 				cmd.PrintErrf("the map %q has no keys yet; waiting for changes\n", w.Map)
 			}
 			if !w.Prefix {

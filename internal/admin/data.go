@@ -5,6 +5,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -54,6 +55,9 @@ type DataRequest struct {
 	Prefix string        // list and delete: only keys that begin with it; in the list of a space, only such names
 	All    bool          // delete: the whole map, and without Map the whole space
 	Cut    int           // list: only so many bytes of each value; zero: all
+
+	Binary     bool   // list: also the keys of etcd's clients that are not UTF-8, or longer than 1 KiB
+	AfterBytes []byte // list: such a key in place of After
 }
 
 // DataAnswer is the answer.
@@ -202,7 +206,10 @@ func (d *DataRequest) readOptions(r *http.Request) (err error) {
 		name  string
 		given bool
 		value *bool
-	}{{"stale", q.Get("stale") != "", &d.Stale}, {"raw", q.Has("raw"), &d.Raw}, {"all", q.Has("all"), &d.All}} {
+	}{
+		{"stale", q.Get("stale") != "", &d.Stale}, {"raw", q.Has("raw"), &d.Raw}, {"all", q.Has("all"), &d.All},
+		{"binary", q.Has("binary"), &d.Binary},
+	} {
 		if !flag.given {
 			continue
 		}
@@ -212,6 +219,12 @@ func (d *DataRequest) readOptions(r *http.Request) (err error) {
 	}
 	if d.Raw && (d.Do == DataDelete || d.Do == DataTransact) {
 		return Invalid("set raw only for GET and PUT", "%s takes no parameter raw", r.Method)
+	}
+	if text := q.Get("after_bytes"); text != "" {
+		d.AfterBytes, err = base64.StdEncoding.DecodeString(strings.ReplaceAll(text, " ", "+")) // a URL changes the plus
+		if err != nil {
+			return Invalid("use key_bytes of the last entry, which is base64", "after_bytes=%.20q is invalid", text)
+		}
 	}
 	if q.Has("cut") {
 		if d.Cut, err = strconv.Atoi(q.Get("cut")); err != nil || d.Cut < 1 || d.Do != DataList {

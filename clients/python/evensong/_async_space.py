@@ -98,15 +98,15 @@ class AsyncSpace:
         """Ends the connection. Ephemeral entries and locks of the program end, too. It may be called more than once."""
         await self._engine.close(_TaskBell())
 
-    async def get(self, map: str, key: str, default: Any = None) -> Any:
+    async def get(self, map: str, key: str, default: Any = None, *, raw: bool = False) -> Any:
         """Returns the value of a key, or default if there is none."""
-        entry = await self.entry(map, key)
+        entry = await self.entry(map, key, raw=raw)
         return default if entry is None else entry.value
 
-    async def entry(self, map: str, key: str) -> Optional[Entry]:
+    async def entry(self, map: str, key: str, *, raw: bool = False) -> Optional[Entry]:
         """Returns the value of a key with its version, or None if there is none."""
         with _tolerate("not found"):
-            return _decode_entry(key, await self._ask(do="get", map=map, key=key))
+            return _decode_entry(key, await self._ask(do="get", map=map, key=key, raw=bool(raw)))
         return None
 
     async def put(self, map: str, key: str, value: Any, version: Optional[int] = None, *, ttl: _TTL = None) -> int:
@@ -152,13 +152,13 @@ class AsyncSpace:
                     await self._ask(**request)
                 return result
 
-    async def entries(self, map: str, *, prefix: str = "") -> AsyncIterator[Entry]:
+    async def entries(self, map: str, *, prefix: str = "", raw: bool = False) -> AsyncIterator[Entry]:
         """Returns the entries of a map for async for, as Data.entries does."""
-        listing = _Listing(map, prefix)
+        listing = _Listing(self._engine.space, map, prefix, raw)
         while listing.more:
             for e in listing.take(await self._send(listing.request)):
                 # A value that is too large for the list has only its size there.
-                found = await self.entry(map, e["key"]) if "size" in e else _decode_entry(e["key"], e)
+                found = await self.entry(map, e["key"], raw=raw) if "size" in e else _decode_entry(e["key"], e)
                 if found is not None:
                     yield found
 
@@ -170,13 +170,15 @@ class AsyncSpace:
         """Returns the value of a counter: 0 if no program has added to it."""
         return (await self._count(counter))[0]
 
-    async def watch(self, map: str, *, prefix: str = "", synced: bool = False) -> AsyncIterator[Entry]:
+    async def watch(
+        self, map: str, *, prefix: str = "", synced: bool = False, raw: bool = False
+    ) -> AsyncIterator[Entry]:
         """Returns the entries of a map and then each change for async for, as Space.watch does. Like every async
         generator, it ends when a task is canceled while it waits for the next entry."""
         engine = self._engine
         with engine.feed(_TaskBell(), map, prefix, synced) as feed:
             while True:
-                entry = await engine.next_entry(feed)
+                entry = await engine.next_entry(feed, raw)
                 if entry is None:
                     return
                 yield entry

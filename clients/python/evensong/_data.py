@@ -14,10 +14,13 @@ from ._arguments import _TTL, _number, _text, _ttl, _wrong
 from ._errors import _OUTDATED, Code, DataError, Error, UnknownOutcome
 from ._roamer import Roamer
 from ._session import Session, _Unanswered
-from ._values import _stored
+from ._values import _key, _key_field, _stored
 
 # How long a daemon may take to answer, in seconds. It gives up itself after ten.
 _ANSWER = 15.0
+
+# The space and the map of etcd's clients.
+_STORE = "etcd", "keys"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -69,6 +72,13 @@ def _checked(space: str, request: dict[str, Any]) -> dict[str, Any]:
     if request.get("version", 0) is None:
         del request["version"]
     _number("version", request.get("version", 0))
+    if not request.get("raw", True):
+        del request["raw"]
+    if (space, request.get("map")) == _STORE:
+        request = dict(request)
+        field = {"get": "key", "list": "after"}.get(request["do"])
+        if field is not None:
+            request.update(_key_field(field, request.pop(field)))
     return {**request, "space": space}
 
 
@@ -118,19 +128,26 @@ def _tolerate(outcome: str) -> Iterator[None]:
 class _Listing:
     """The pages of one call of entries. It needs no daemon, so it serves threads and asyncio alike."""
 
-    def __init__(self, map: str, prefix: str) -> None:
+    def __init__(self, space: str, map: str, prefix: str, raw: bool) -> None:
         if not _text("map", map):  # the daemon would list the maps of the space
             raise DataError("invalid", "the name of the map is empty")
         self._prefix = _text("prefix", prefix)
-        self.request = {"do": "list", "map": map, "after": "", **({"prefix": prefix} if prefix else {})}
+        options = {"prefix": prefix, "raw": bool(raw), "binary": (space, map) == _STORE}
+        self.request: dict[str, Any] = {"do": "list", "map": map, "after": ""}
+        self.request.update((name, value) for name, value in options.items() if value)
         self.more = True
 
     def take(self, answer: dict[str, Any]) -> list[dict[str, Any]]:
         """Takes the answer to request, and returns its entries."""
+        if _is_outdated(answer) and self.request.pop("binary", False):  # that daemon has no such keys
+            return []
         if _is_outdated(answer) and self.request.pop("prefix", ""):  # ask again from just before the prefix, and filter
             self.request["after"] = self.request["after"] or self._prefix[:-1]
             return []
         entries = _done(answer)["entries"]
+        for e in entries:
+            if "key_bytes" in e:
+                e["key"] = _key(base64.b64decode(e["key_bytes"]))
         if entries:
             self.request["after"] = entries[-1]["key"]
         self.more = answer.get("more", False) and self.request["after"][: len(self._prefix)] <= self._prefix
@@ -213,7 +230,11 @@ class Data:
     raises UnknownOutcome. It is never sent twice.
 
     A value is anything that json.dumps accepts, or bytes. Bytes that are valid JSON are read back as what they say.
-    JSON that Python cannot decode, such as a list nested thousands deep, is read as bytes."""
+    JSON that Python cannot decode, such as a list nested thousands deep, is read as bytes. With raw=True,
+    every value is read as its stored bytes.
+
+    The keys of etcd's clients are the map "keys" in the space "etcd". Read them with raw=True, and put bytes. If such a
+    key is not UTF-8, key.encode(errors="surrogateescape") returns its bytes."""
 
     def __init__(self, session: Union[Session, Roamer], space: str = "main") -> None:
         if not isinstance(session, (Session, Roamer)):
@@ -222,15 +243,15 @@ class Data:
         self._space = _text("space", space) or "main"
         self._named = bool(space)
 
-    def get(self, map: str, key: str, default: Any = None) -> Any:
+    def get(self, map: str, key: str, default: Any = None, *, raw: bool = False) -> Any:
         """Returns the value of a key, or default if there is none. It includes all changes that were done before."""
-        entry = self.entry(map, key)
+        entry = self.entry(map, key, raw=raw)
         return default if entry is None else entry.value
 
-    def entry(self, map: str, key: str) -> Optional[Entry]:
+    def entry(self, map: str, key: str, *, raw: bool = False) -> Optional[Entry]:
         """Returns the value of a key with its version, or None if there is none."""
         with _tolerate("not found"):
-            return _decode_entry(key, self._ask(do="get", map=map, key=key))
+            return _decode_entry(key, self._ask(do="get", map=map, key=key, raw=bool(raw)))
         return None
 
     def put(self, map: str, key: str, value: Any, version: Optional[int] = None, *, ttl: _TTL = None) -> int:
@@ -290,14 +311,14 @@ class Data:
                     self._ask(**request)
                 return result
 
-    def entries(self, map: str, *, prefix: str = "") -> Iterator[Entry]:
+    def entries(self, map: str, *, prefix: str = "", raw: bool = False) -> Iterator[Entry]:
         """Returns the entries of a map whose keys begin with prefix, sorted by key. They come in several parts, so
         they need not be of one moment."""
-        listing = _Listing(map, prefix)
+        listing = _Listing(self._space, map, prefix, raw)
         while listing.more:
             for e in listing.take(self._send(listing.request)):
                 # A value that is too large for the list has only its size there.
-                found = self.entry(map, e["key"]) if "size" in e else _decode_entry(e["key"], e)
+                found = self.entry(map, e["key"], raw=raw) if "size" in e else _decode_entry(e["key"], e)
                 if found is not None:
                     yield found
 

@@ -73,7 +73,7 @@ from ._roamer import _LASTING, _LONGEST_PAUSE, _PAUSE, _Route
 from ._session import _CALL, _Call
 from ._sockets import _CLOSE_TIMEOUT, _SILENCE, _context
 from ._updates import _change, _Operation, _Updates
-from ._values import _decode_answer, _raw, _stored, _value
+from ._values import _decode_answer, _key, _raw, _stored, _value
 
 
 def _is_host(address: object) -> bool:
@@ -312,7 +312,7 @@ class _Engine:
                 with self.mutex:
                     self.drop(feed)
 
-    async def next_entry(self, feed: _Feed) -> Optional[Entry]:
+    async def next_entry(self, feed: _Feed, raw: bool) -> Optional[Entry]:
         """Waits for the next change of a map. It returns None when the space is closed."""
         self.owner.check()
         await self.wait(feed.bell, lambda: feed.changes or feed.fault, None)
@@ -322,7 +322,7 @@ class _Engine:
                     raise feed.fault
                 return None
             key, version, value = feed.take()
-        return Entry(key, None if value is None else _value(value), version, value is None)
+        return Entry(key, value if raw or value is None else _value(value), version, value is None)
 
     def _push(self, kind: int, body: bytes) -> None:
         if self._link is not None:
@@ -642,7 +642,7 @@ class _Engine:
         copy, entries = self._copies.get(number), []
         while f.at < len(f.body):
             version, key, value = f.numbers("QHI")
-            entries.append((f.take(key).decode(), version, f.take(value)))
+            entries.append((_key(f.take(key)), version, f.take(value)))
         if copy is not None:
             copy.part(flags, position, entries)
             if not flags & 2:
@@ -653,7 +653,7 @@ class _Engine:
         copy = self._copies.get(number)
         while f.at < len(f.body):
             position, flags, size, length = f.numbers("QBHI")
-            key, value = f.take(size).decode(), f.take(length)
+            key, value = _key(f.take(size)), f.take(length)
             if copy is not None:
                 copy.change(key, position, None if flags & 1 else value, bool(flags & 2))
 

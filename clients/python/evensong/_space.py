@@ -64,18 +64,18 @@ class Space(Data):
         """Ends the connection. Ephemeral entries and locks of the program end, too. It may be called more than once."""
         _finish(self._engine.close(_ThreadBell()))
 
-    def watch(self, map: str, *, prefix: str = "", synced: bool = False) -> Iterator[Entry]:
+    def watch(self, map: str, *, prefix: str = "", synced: bool = False, raw: bool = False) -> Iterator[Entry]:
         """Returns the entries of a map, sorted by key, and then each change, in an order that is the same for all
         programs. deleted marks a key that is gone. After a lost connection, several changes of a key can come as one.
 
         With prefix, the loop gets only the keys that begin with it. With synced, it also gets one mark between the
-        first entries and the changes, even in an empty map: an Entry whose synced is true.
+        first entries and the changes, even in an empty map: an Entry whose synced is true. With raw, values are bytes.
 
         The loop ends when the space is closed. It raises DataError if it is more than 8 MiB of changes behind."""
         engine = self._engine
         with engine.feed(_ThreadBell(), map, prefix, synced) as feed:
             while True:
-                entry = _finish(engine.next_entry(feed))
+                entry = _finish(engine.next_entry(feed, raw))
                 if entry is None:
                     return
                 yield entry

@@ -26,6 +26,19 @@ def _raw(stored: dict[str, Any]) -> bytes:
     return json.dumps(stored["value"], ensure_ascii=False, allow_nan=False).encode()
 
 
+def _key(raw: bytes) -> str:
+    """Decodes a key. Those of etcd's clients can have any bytes, which become surrogates as in file names."""
+    return raw.decode(errors="surrogateescape")
+
+
+def _key_field(name: str, key: str) -> dict[str, str]:
+    """Returns the field of a request that has a key of etcd's clients. JSON carries only short keys in UTF-8."""
+    raw = key.encode(errors="surrogateescape")
+    if len(raw) <= 1024 and raw.decode(errors="ignore") == key:
+        return {name: key}
+    return {name + "_bytes": base64.b64encode(raw).decode()}
+
+
 def _value(raw: bytes) -> Any:
     """Decodes a stored value. It stays bytes if it is no JSON, or if it is too deep or too long for Python."""
 

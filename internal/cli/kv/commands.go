@@ -58,11 +58,25 @@ func (s *Session) Do(ctx context.Context, r dataserver.Request, o Output) error 
 			return err
 		}
 	}
+	plain := !r.Raw && !o.JSON && r.Do == dataserver.DoGet && dataserver.IsStore(r.Space, r.Map)
+	r.Raw = r.Raw || plain
 	a, err := s.Ask(ctx, r)
+	if plain && err == nil {
+		a.Value, a.Bytes = asText(a.Bytes)
+	}
 	if e, ok := errors.AsType[*cli.ExitError](err); ok && r.Do == dataserver.DoDelete && namesMap(&r, &a) {
 		e.Hint = Advice("delete", r.Space, r.Map+r.Counter)
 	}
 	return o.result(&a, err)
+}
+
+// asText returns a value of etcd's clients for the output. Their texts have no quotes, so it adds them.
+func asText(stored []byte) (value json.RawMessage, other []byte) {
+	if isBinary(stored) {
+		return nil, stored
+	}
+	value, _ = json.Marshal(string(stored)) // it takes any string
+	return value, nil
 }
 
 // namesMap reports whether a request has failed because it names a map without a key.
@@ -116,16 +130,20 @@ func text(value json.RawMessage) string {
 // entries returns all pages of a list.
 func (s *Session) entries(ctx context.Context, r dataserver.Request) ([]dataserver.Entry, error) {
 	all := []dataserver.Entry{}
-	r.Do, r.Limit = dataserver.DoList, dataserver.MaxPage
+	r.Do, r.Limit, r.Binary = dataserver.DoList, dataserver.MaxPage, dataserver.IsStore(r.Space, r.Map)
 	for more := true; more; {
 		a, err := s.Ask(ctx, r)
+		if r.Binary && a.Outcome == dataserver.Invalid { // a daemon of 0.1.0 has no such keys
+			r.Binary = false
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, a.Entries...)
 		if more = a.More && len(a.Entries) > 0; more {
 			last := a.Entries[len(a.Entries)-1]
-			r.After = last.Key + last.Map + last.Counter
+			r.After = last.AnyKey() + last.Map + last.Counter
 		}
 	}
 	return all, nil
@@ -151,7 +169,7 @@ func ListSpaces(ctx context.Context, s Asker) (all []dataserver.Entry, hidden bo
 // List prints the entries of a map, or without one the maps and counters of the space, and returns their number. It
 // takes only keys or names that begin with the prefix.
 func (s *Session) List(ctx context.Context, space, name, prefix string, o Output) (int, error) {
-	r := dataserver.Request{Space: space, Map: name}
+	r := dataserver.Request{Space: space, Map: name, Raw: !o.JSON && dataserver.IsStore(space, name)}
 	if prefix != "" {
 		r.Prefix = &prefix
 	}
@@ -181,7 +199,12 @@ func (s *Session) List(ctx context.Context, space, name, prefix string, o Output
 		fmt.Fprintln(tw, "KEY\tVERSION\tVALUE")
 	}
 	for i := range all {
-		switch e := &all[i]; {
+		e := &all[i]
+		e.Key = e.AnyKey()
+		if r.Raw && e.Size == 0 {
+			e.Value, e.Bytes = asText(e.Bytes)
+		}
+		switch {
 		case e.Counter != "":
 			fmt.Fprintf(tw, "%s\tcounter, %s\n", termsafe.Name(e.Counter), e.Value)
 		case e.Machine && (strings.HasSuffix(e.Map, ":snapshot") || strings.HasSuffix(e.Map, ":answers")):

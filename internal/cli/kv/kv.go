@@ -49,6 +49,7 @@ func (s *Session) Close() error { return s.conn.Close() }
 // Ask sends a request and returns its answer. The error is an *cli.ExitError. It has a text for users and the exit
 // code of the outcome, and the answer is valid unless its outcome is empty.
 func (s *Session) Ask(ctx context.Context, r dataserver.Request) (a dataserver.Answer, err error) {
+	r.MoveBinaryKeys()
 	if _, err := dataserver.ParseRequest(r.Encode()); err != nil {
 		return a, cli.Exit(cli.ExitUsage, err)
 	}

@@ -102,7 +102,7 @@ func (t *Transaction) add(step string) error {
 			if !more {
 				return errors.New("put needs a value after MAP/KEY")
 			}
-			s.Value, s.Bytes = dataserver.ParseValue([]byte(rest))
+			s.Value, s.Bytes = dataserver.ParseValueFor(t.Space, n.Map, []byte(rest))
 			if strayTTL.MatchString(rest) && !json.Valid([]byte(rest)) {
 				t.warnings = append(t.warnings, fmt.Sprintf("warning: --ttl is a part of the value of %s; "+
 					"for a time to live, write: put --ttl 30s MAP/KEY VALUE", termsafe.Name(name)))
@@ -184,7 +184,7 @@ func (t *Transaction) addCondition(n dataserver.Request, text string) error {
 	switch operator, operand, ok := strings.Cut(text, " "); {
 	case operator == "=" && ok:
 		e := expected{i: len(t.If)}
-		e.value, e.bytes = dataserver.ParseValue([]byte(operand))
+		e.value, e.bytes = dataserver.ParseValueFor(t.Space, n.Map, []byte(operand))
 		t.values = append(t.values, e)
 	case operator == "version" && ok:
 		v, err := strconv.ParseUint(operand, 10, 64)
@@ -233,13 +233,19 @@ func (s *Session) Transact(ctx context.Context, t *Transaction, o Output) error 
 // find returns the entry with an expected value. The error says that it has another one.
 func (s *Session) find(ctx context.Context, t *Transaction, e expected) (dataserver.Answer, error) {
 	c := &t.If[e.i]
-	a, err := s.Ask(ctx, dataserver.Request{Do: dataserver.DoGet, Space: t.Space, Map: c.Map, Counter: c.Counter, Key: c.Key})
+	r := dataserver.Request{Do: dataserver.DoGet, Space: t.Space, Map: c.Map, Counter: c.Counter, Key: c.Key}
+	r.Raw = dataserver.IsStore(t.Space, c.Map)
+	a, err := s.Ask(ctx, r)
 	switch {
 	case a.Outcome == dataserver.NotFound:
 		a.Outcome = dataserver.Conflict
 	case err == nil && !e.equals(&a):
 		name := strings.TrimPrefix(c.Map+"/"+c.Key, "/") + c.Counter
 		is, want := dataserver.Entry{Value: a.Value, Bytes: a.Bytes}, dataserver.Entry{Value: e.value, Bytes: e.bytes}
+		if r.Raw {
+			is.Value, _ = asText(is.Bytes)
+			want.Value, _ = asText(want.Bytes)
+		}
 		a = dataserver.Answer{Outcome: dataserver.Conflict, Version: a.Version, Text: fmt.Sprintf("%s is %s, not %s", name, shown(&is), shown(&want))}
 	default:
 		return a, err

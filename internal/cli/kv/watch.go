@@ -40,19 +40,9 @@ type change struct {
 	Synced  bool `json:"synced,omitempty"`
 }
 
-// stored makes values come as the daemons store them.
-type stored struct{}
-
-func (stored) Marshal(any) ([]byte, error) { return nil, errors.ErrUnsupported }
-
-func (stored) Unmarshal(data []byte, v any) error {
-	*v.(*[]byte) = append([]byte{}, data...)
-	return nil
-}
-
 // Watch prints the entries of a map, and then each change until ctx ends.
 func (s *Session) Watch(ctx context.Context, w Watched, out Output) error {
-	space, err := OpenSpace(ctx, s.o, w.Space, replicated.WithCodec(stored{}))
+	space, err := OpenSpace(ctx, s.o, w.Space, replicated.WithCodec(replicated.Raw{}))
 	if err != nil {
 		return err
 	}
@@ -79,7 +69,7 @@ func (s *Session) Watch(ctx context.Context, w Watched, out Output) error {
 		if !w.shows(&c) {
 			continue
 		}
-		if err := out.change(&c); err != nil {
+		if err := out.change(&c, dataserver.IsStore(w.Space, w.Map)); err != nil {
 			return err
 		}
 		if lines++; lines == w.Count {
@@ -159,11 +149,14 @@ func (s *Session) DeleteMachine(ctx context.Context, space, name string) error {
 	return cli.Exit(cli.ExitRefused, err)
 }
 
-// change prints one change.
-func (o Output) change(e *replicated.Entry[[]byte]) (err error) {
+// change prints one change. inStore says that it is in the map of etcd's clients.
+func (o Output) change(e *replicated.Entry[[]byte], inStore bool) (err error) {
 	key, v := e.Key, e.Value
-	c := change{Entry: dataserver.Entry{Key: key, Version: e.Version}, Deleted: e.Deleted, Synced: e.Synced}
-	if !e.Deleted {
+	c := change{Entry: dataserver.Entry{Version: e.Version}, Deleted: e.Deleted, Synced: e.Synced}
+	c.Key, c.KeyBytes = dataserver.SplitKey(key)
+	if inStore && !o.JSON {
+		c.Value, c.Bytes = asText(v)
+	} else if !e.Deleted {
 		if c.Bytes = v; utf8.Valid(v) && json.Valid(v) {
 			c.Value, c.Bytes = v, nil
 		}

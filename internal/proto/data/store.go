@@ -139,6 +139,15 @@ func (s *State) StoreObstacle() string {
 		StoreMap, StoreSpace, kind)
 }
 
+// IsStoreUnused reports whether the space of the store exists only because the store has begun.
+func (s *State) IsStoreUnused() bool {
+	if s.store == nil {
+		return false
+	}
+	o := s.store.keys
+	return o.entries.count == 0 && o.frozen == "" && o.space.leases.count == 0 && len(o.space.objects) == 1
+}
+
 // startStore gives the map a history. Its entries count as written once, at revision 1.
 func (s *State) startStore() {
 	o, _ := s.find([]byte(StoreSpace), []byte(StoreMap), Map)

@@ -76,6 +76,9 @@ func (r *Request) name() string {
 	if r.Counter != "" {
 		return r.Counter
 	}
+	if r.KeyBytes != nil {
+		return fmt.Sprintf("%s/%.100q", r.Map, r.KeyBytes)
+	}
 	return r.Map + "/" + r.Key
 }
 
@@ -89,7 +92,8 @@ func (r *Request) read(s *data.State, most int) Answer {
 	case r.Do == DoList:
 		return r.listMap(s, most)
 	}
-	v, version := s.Value(r.Space, r.object(), r.Key)
+	key := r.Key + string(r.KeyBytes)
+	v, version := s.Value(r.Space, r.object(), key)
 	switch {
 	case version == 0 && s.Kind(r.Space, r.object()) == data.Log:
 		return r.wrongKind(s)
@@ -98,7 +102,7 @@ func (r *Request) read(s *data.State, most int) Answer {
 	case r.Counter != "":
 		return Answer{Outcome: Done, Version: version, Value: number(v)}
 	}
-	out := Answer{Outcome: Done, Version: version, TTL: SecondsOf(s.TTL(r.Space, r.Map, r.Key))}
+	out := Answer{Outcome: Done, Version: version, TTL: SecondsOf(s.TTL(r.Space, r.Map, key))}
 	out.Value, out.Bytes = r.value(v)
 	return out
 }
@@ -141,23 +145,47 @@ func (l *list) add(e Entry) bool {
 func (r *Request) listMap(s *data.State, most int) Answer {
 	l, prefix := newList(r, most), r.prefix()
 	from := prefix
-	if r.After != "" {
-		from = max(from, r.After+"\x00") // the lowest key after it
+	if after := r.After + string(r.AfterBytes); after != "" {
+		from = max(from, after+"\x00") // the lowest key after it
 	}
+	if IsStore(r.Space, r.Map) {
+		l.room -= len(`,"revision":9223372036854775807,"skipped":99999`)
+	}
+	skipped := 0
 	s.Scan(r.Space, r.Map, from, func(key, v []byte, version uint64) bool {
-		e := Entry{Key: string(key), Version: version}
-		if !strings.HasPrefix(e.Key, prefix) {
+		if len(key) < len(prefix) || string(key[:len(prefix)]) != prefix {
 			return false
 		}
+		if !r.Binary && isBinary(key) {
+			skipped++
+			l.More = skipped > maxSkipped
+			return !l.More
+		}
+		e := Entry{Version: version}
+		e.Key, e.KeyBytes = SplitKey(string(key))
 		if r.Cut > 0 && len(v) > r.Cut {
 			e.Bytes, e.Size = bytes.Clone(v[:r.Cut]), len(v)
 		} else {
 			e.Value, e.Bytes = r.value(v)
 		}
-		e.TTL = SecondsOf(s.TTL(r.Space, r.Map, e.Key))
+		e.TTL = SecondsOf(s.TTL(r.Space, r.Map, e.AnyKey()))
 		e.Permanent = data.HasHolder(r.Map) && s.IsPermanent(r.Space, r.Map, e.Key)
-		return l.add(e)
+		if l.add(e) {
+			l.Skipped = skipped // the next page counts those after its last entry
+		}
+		return !l.More
 	})
+	switch {
+	case !l.More:
+		l.Skipped = skipped
+	case len(l.Entries) > 0:
+	case skipped > maxSkipped:
+		return Answer{Outcome: TooLarge, Text: fmt.Sprintf(`more than %d keys in a row are binary; list them with `+
+			`"binary":true, or with a newer command or library`, maxSkipped)}
+	case IsStore(r.Space, r.Map):
+		return Answer{Outcome: TooLarge, Text: "the next key is longer than this answer can carry; read it with a " +
+			"program that has a copy, or by HTTP"}
+	}
 	return l.Answer
 }
 
@@ -186,6 +214,9 @@ func (r *Request) listSpaces(s *data.State, j *access.Judge, most int) Answer {
 	l := newList(r, most)
 	l.room -= len(`,"hidden":true`)
 	s.Spaces(r.After, func(name string) bool {
+		if name == data.StoreSpace && s.IsStoreUnused() {
+			return true
+		}
 		ok, _ := j.May(access.Read, []byte(name))
 		l.Hidden = l.Hidden || !ok
 		return !ok || name == r.After || l.add(Entry{Space: name, Size: s.Size(name)})

@@ -320,7 +320,7 @@ func (g *Gateway) read(now time.Duration, r *request) Answer {
 	case r.Do == DoExport:
 		return g.export(now, r)
 	}
-	return r.read(g.state, r.most)
+	return r.addRevision(g.state, r.read(g.state, r.most))
 }
 
 // settle looks up the registration and the outcomes of the open operations in the state. applied is the last update;
@@ -363,7 +363,7 @@ func (g *Gateway) outcome(r *request, a data.Answer) Answer {
 	if a.Outcome == data.Invalid && data.NeedsRules(r.encoded()) > g.state.Rules() {
 		return Answer{Outcome: Refused, Text: whyNoRules(g.noUpgrade)}
 	}
-	return r.outcome(g.state, a)
+	return r.addRevision(g.state, r.outcome(g.state, a))
 }
 
 // oldest is the number of open[0].

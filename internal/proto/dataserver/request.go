@@ -99,6 +99,10 @@ type Request struct {
 	Machines bool `json:"machines,omitempty"`
 	// Format is the newest format of an export that the sender knows; zero means 1.
 	Format int `json:"format,omitempty"`
+	// Binary makes list return binary keys, too. KeyBytes and AfterBytes have such a key in place of Key and After.
+	Binary     bool   `json:"binary,omitempty"`
+	KeyBytes   []byte `json:"key_bytes,omitempty"`
+	AfterBytes []byte `json:"after_bytes,omitempty"`
 
 	delta int64 // of add
 }
@@ -119,6 +123,10 @@ type Answer struct {
 	TTL     Seconds         `json:"ttl,omitempty"`     // the time that the entry has left
 	Deleted *int64          `json:"deleted,omitempty"` // counts the keys and counters that Prefix or All has deleted
 	Format  int             `json:"format,omitempty"`  // the format that an export needs; zero means 1
+	// Revision is that of the map of etcd's clients, if the request is about it.
+	Revision int64 `json:"revision,omitempty"`
+	// Skipped counts the binary keys that this page of a list leaves out.
+	Skipped int `json:"skipped,omitempty"`
 	// Lines are the entries of an export, which has its position as Version. They follow the JSON and a newline.
 	Lines []byte `json:"-"`
 }
@@ -149,6 +157,8 @@ type Entry struct {
 	Machine bool `json:"machine,omitempty"`
 	// Permanent marks an entry of a lock or an election that belongs to no program. Only a delete ends it.
 	Permanent bool `json:"permanent,omitempty"`
+	// KeyBytes has a binary key in place of Key.
+	KeyBytes []byte `json:"key_bytes,omitempty"`
 }
 
 // Encode is the request as JSON. Its Value, if there is one, must be JSON.
@@ -245,7 +255,7 @@ func (r *Request) check() error {
 	case (r.If != nil || r.Then != nil) && r.Do != DoTransact:
 		return fmt.Errorf(`%s takes no "if" and no "then"; they are for transact`, r.Do)
 	}
-	return cmp.Or(r.checkOptions(), r.checkVerb())
+	return cmp.Or(r.checkOptions(), r.checkBinary(), r.checkVerb())
 }
 
 // checkVerb finds what this verb needs or does not take.
@@ -314,7 +324,7 @@ func checkName(name string) error {
 }
 
 func (r *Request) needsKey() error {
-	if r.Map == "" || r.Key == "" {
+	if r.Map == "" || r.Key == "" && len(r.KeyBytes) == 0 {
 		return fmt.Errorf(`%s needs a "map" and a "key"`, r.Do)
 	}
 	return nil

@@ -14,8 +14,9 @@ import (
 	"evensong/internal/server/host"
 )
 
-// largestAnswer is how many bytes an answer to a request by HTTP may have: the largest value in base64 fits.
-const largestAnswer = 2 << 20
+// largestAnswer is how many bytes an answer to a request by HTTP may have: the largest key and value fit in
+// base64.
+const largestAnswer = 2<<20 + 128<<10
 
 // asks are the requests by HTTP that wait for answers. They belong to the loop's goroutine.
 type asks struct {
@@ -42,7 +43,8 @@ func (a *asks) answer(r *dataserver.JSONReply) {
 // Data implements admin.Daemon.
 func (c *Control) Data(ctx context.Context, d admin.DataRequest) (admin.DataAnswer, error) {
 	r := dataserver.Request{Do: d.Do, Space: d.Space, Map: d.Map, Key: d.Key, Version: d.Version, After: d.After, Limit: d.Limit, Stale: d.Stale}
-	r.All, r.Cut = d.All, d.Cut
+	r.All, r.Cut, r.Binary, r.AfterBytes = d.All, d.Cut, d.Binary, d.AfterBytes
+	r.MoveBinaryKeys()
 	if d.Prefix != "" {
 		r.Prefix = &d.Prefix
 	}
@@ -54,7 +56,7 @@ func (c *Control) Data(ctx context.Context, d admin.DataRequest) (admin.DataAnsw
 	case d.Do == admin.DataPut && d.Raw:
 		r.Bytes = d.Value
 	case d.Do == admin.DataPut:
-		r.Value, r.Bytes = dataserver.ParseValue(d.Value)
+		r.Value, r.Bytes = dataserver.ParseValueFor(d.Space, d.Map, d.Value)
 	case d.Do == admin.DataTransact:
 		r, err = dataserver.ParseTransaction(d.Space, d.Value)
 	default:
