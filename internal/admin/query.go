@@ -18,7 +18,9 @@ var parameters = map[string][]string{
 	"/v1/groups":     {"after", "limit"},
 	"/v1/sessions":   {"after", "limit"},
 	"/v1/spaces":     {"after", "limit"},
-	dataPath:         {"after", "after_bytes", "all", "binary", "cut", "limit", "prefix", "raw", "stale", "ttl", "version"},
+	dataPath: {
+		"after", "after_bytes", "all", "binary", "cut", "limit", "prefix", "raw", "stale", "ttl", "version",
+	},
 }
 
 // checkQuery refuses a query with a part that the daemon would ignore: a mistyped condition must not pass.

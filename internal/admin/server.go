@@ -25,7 +25,7 @@ import (
 const (
 	maxConns        = 64        // over TCP, and as many at the Unix socket; see limiter for further ones
 	maxRequestBytes = 128 << 10 // body of a request: a partition of MaxComponents daemons fits
-	maxHeaderBytes  = 16 << 10
+	maxHeaderBytes  = 96 << 10  // the longest key of etcd's clients fits into a query, in base64
 	headerTime      = 5 * time.Second
 	requestTime     = 10 * time.Second // to read a request, and for the daemon to answer
 	answerTime      = 20 * time.Second // to write the answer; profiles have a separate limit
