@@ -207,9 +207,7 @@ func (h *recorder) note(now time.Duration, n *evs.Note) {
 		if peer != "" {
 			e.Daemons = []string{peer}
 		}
-		if e.Text = "the daemon left the ring: " + e.Reason; peer != "" && e.Reason == membership.ReasonTokenLost.String() {
-			e.Text = "the token did not come from " + peer
-		}
+		e.Text = faultText(peer, e.Reason)
 	case evs.TopicShortPath, evs.TopicLongPath:
 		e.Kind, e.Daemons, e.Over = history.PacketSize, strings.Fields(text("peers")), n.Topic == evs.TopicLongPath
 	case evs.TopicExpired:
@@ -218,6 +216,21 @@ func (h *recorder) note(now time.Duration, n *evs.Note) {
 		panic("a note with an unknown topic: " + n.Text)
 	}
 	h.add(e)
+}
+
+// faultText describes why the daemon gives up its ring. It names the member that the reason is about, because the
+// daemon that notices a fault is seldom its cause.
+func faultText(peer, reason string) string {
+	rest, ofMember := strings.CutPrefix(reason, "member ")
+	switch {
+	case peer == "":
+		return "the daemon noticed a fault of the ring: " + reason
+	case reason == membership.ReasonTokenLost.String():
+		return "the token did not come from " + peer
+	case ofMember:
+		return "daemon " + peer + " " + rest
+	}
+	return fmt.Sprintf("the daemon noticed a fault of the ring at %s: %s", peer, reason)
 }
 
 // leave records that the daemon leaves its ring.

@@ -28,6 +28,20 @@ func TestHistoryOfCrowds(t *testing.T) {
 	}
 }
 
+// The event about a fault names the daemon that has failed, and not the one that has noticed it.
+func TestHistoryOfFault(t *testing.T) {
+	h := recorder{log: history.Open("a", "", nil)}
+	h.note(0, &evs.Note{Topic: evs.TopicRingLeft, Attrs: []evs.Attr{
+		{Key: "reason", Value: "member stopped responding"}, {Key: "peer", Value: "c/1f"},
+	}})
+	go h.log.Run()
+	h.log.Close()
+	p, _ := h.log.Page(history.Query{Limit: 1})
+	if len(p.Events) != 1 || !strings.Contains(string(p.Events[0]), `"daemon c stopped responding"`) {
+		t.Errorf("%s", p.Events)
+	}
+}
+
 // Cost of a group change in the loop, with thousands in a second.
 func BenchmarkHistoryOfCrowds(b *testing.B) {
 	h := recorder{log: history.Open("a", "", nil)}
