@@ -40,6 +40,7 @@ type Demo struct {
 	next    int          // the first that is not done
 	talking int          // counts the times that programs started or stopped talking; they talk if it is odd
 	losing  []bool       // hosts that the next message does not reach
+	lock    demoLock     // without programs, unless the first action is "data"
 	scene   Scene
 	hosts   []hostState
 	notes   []*note
@@ -80,6 +81,7 @@ type Scene struct {
 	Hosts    []HostState `json:"hosts,omitempty"`
 	Said     []Said      `json:"said,omitempty"`
 	Receipts []Receipt   `json:"receipts,omitempty"`
+	Locks    []LockState `json:"locks,omitempty"`
 	Events   []DemoEvent `json:"events,omitempty"`
 }
 
@@ -133,7 +135,7 @@ type Receipt struct {
 // DemoEvent describes an event in a sentence.
 type DemoEvent struct {
 	At   int64  `json:"at"`
-	Kind string `json:"kind"` // message, action, trouble, ring or view
+	Kind string `json:"kind"` // message, action, trouble, ring, view or lock
 	Text string `json:"text"`
 }
 
@@ -158,7 +160,11 @@ func NewDemo(seed uint64, actions []DemoAction) (*Demo, error) {
 		c.wanted[0] = true
 		c.dialLater(time.Millisecond)
 	}
-	for !d.complete() {
+	if hasData(actions) {
+		d.addData(seed)
+		d.next++ // it is done, so a visitor's action at time 0 does not replace it
+	}
+	for !d.complete() || !d.lock.ready() {
 		if w.now > 10*time.Second || w.failure != nil {
 			return nil, errors.Join(errors.New("the cluster does not start"), d.failure())
 		}
@@ -265,11 +271,14 @@ func (d *Demo) perform(a *DemoAction) {
 			switch a.Do {
 			case "say":
 				d.say(i)
+			case "lock", "unlock":
+				d.want(i, a.Do == "lock")
 			case "kill":
 				if h.node != nil {
 					c.retired = true
 					c.hang(true)
 					h.crash()
+					d.lock.crash(i)
 					d.event("action", "Host %s crashes, with its daemon and program. The others do not know it yet.", h.name)
 				}
 			case "start":
@@ -453,6 +462,7 @@ func (d *Demo) tell() {
 		d.record(&w.history[i], part)
 	}
 	w.history = w.history[:0]
+	d.tellLock()
 }
 
 // record records an event that a daemon or a program has seen.

@@ -33,7 +33,13 @@ var demoWords = map[string][2]int{
 	"heal":   {0, 0}, // all reach all
 	"talk":   {0, 0}, // programs send messages on their own
 	"hush":   {0, 0}, // or stop
+	"data":   {0, 0}, // all daemons vote on replicated data; only as the first action, at time 0
+	"lock":   {1, 5}, // programs ask for the lock; this needs data
+	"unlock": {1, 5}, // they release it, or stop waiting
 }
+
+// hasData reports whether the daemons of a history keep replicated data.
+func hasData(list []DemoAction) bool { return len(list) > 0 && list[0].Do == "data" }
 
 func (a DemoAction) String() string {
 	text := strconv.FormatInt(a.At.Milliseconds(), 10) + a.Do
@@ -110,6 +116,11 @@ func checkActions(list []DemoAction) error {
 	}
 	if !slices.IsSortedFunc(list, func(a, b DemoAction) int { return int(a.At - b.At) }) {
 		return fmt.Errorf("the actions are not in order of time")
+	}
+	for i, a := range list {
+		if a.Do == "data" && (i > 0 || a.At > 0) || (a.Do == "lock" || a.Do == "unlock") && !hasData(list) {
+			return fmt.Errorf("action %v: a history with a lock begins with 0data", a)
+		}
 	}
 	return nil
 }

@@ -2,7 +2,7 @@
 
 package sim
 
-// A Moment is a prepared history that shows one property of virtual synchrony.
+// A Moment is a prepared history that shows one property of virtual synchrony or of the replicated data.
 type Moment struct {
 	Name    string `json:"name"`
 	Title   string `json:"title"`
@@ -39,6 +39,12 @@ func Moments() []Moment {
 			"pause", "A paused daemon", "Daemon b stops for a while, as on an overloaded host. To the others this looks like a crash, so they go on " +
 				"without it. When it wakes, it finds that they have moved on, and joins them again.",
 			1, "100say.a,150pause.b,1300say.de,1900resume.b", 2250,
+		},
+		{
+			"lock", "A minority loses its lock", "Dee holds a lock, and Ada waits for it. Then d and e are cut off. " +
+				"Two of five daemons cannot renew Dee's lease, so she gives up when it ends. " +
+				"The majority waits longer, and only then gives the lock to Ada.",
+			1, "0data,20lock.d,250lock.a,500cut.de,4200heal", 4700,
 		},
 	}
 }

@@ -51,6 +51,7 @@ func (w *watcher) look() {
 	w.all.Hosts = append(w.all.Hosts, s.Hosts...)
 	w.all.Said = append(w.all.Said, s.Said...)
 	w.all.Receipts = append(w.all.Receipts, s.Receipts...)
+	w.all.Locks = append(w.all.Locks, s.Locks...)
 	w.all.Events = append(w.all.Events, s.Events...)
 }
 
@@ -63,11 +64,14 @@ func (w *watcher) text() string {
 }
 
 // randomDemo simulates a visitor who watches and changes a history at random, frame by frame.
-func randomDemo(t *testing.T, seed uint64, until time.Duration) *watcher {
+func randomDemo(t *testing.T, seed uint64, first string, until time.Duration) *watcher {
 	t.Helper()
 	r := rand.New(rand.NewPCG(seed, 1))
-	w := watch(t, seed, "0talk")
+	w := watch(t, seed, first)
 	words := []string{"say", "say", "kill", "start", "start", "pause", "resume", "resume", "cut", "heal", "heal", "lose"}
+	if hasData(w.d.actions) {
+		words = append(words, "lock", "lock", "lock", "unlock", "heal", "start", "resume")
+	}
 	for now := time.Duration(0); now < until; {
 		now = min(now+time.Duration(r.Int64N(int64(40*time.Millisecond))), until)
 		w.advance(now)
@@ -94,7 +98,7 @@ func randomDemo(t *testing.T, seed uint64, until time.Duration) *watcher {
 // TestDemoRepeats: the link of a history that a visitor has made gives the same history, in frames of any length.
 func TestDemoRepeats(t *testing.T) {
 	for seed := range testseed.Of(t, 2, 10) {
-		live := randomDemo(t, seed, 8*time.Second)
+		live := randomDemo(t, seed, []string{"0talk", "0data,0lock.ad"}[seed%2], 8*time.Second)
 		again := watch(t, seed, ActionsText(live.d.Actions()))
 		for now := time.Duration(0); now < 8*time.Second; now += 333 * time.Millisecond {
 			again.advance(now)
@@ -146,7 +150,7 @@ func (w *watcher) lanes() [][]string {
 func TestDemoSays(t *testing.T) {
 	compared := 0
 	for seed := range testseed.Of(t, 4, 10) {
-		w := randomDemo(t, 100+seed, 12*time.Second)
+		w := randomDemo(t, 100+seed, "0talk", 12*time.Second)
 		between := map[string]string{} // messages by the two views around them
 		for i, lane := range w.lanes() {
 			last := -1
@@ -182,6 +186,8 @@ var momentEvents = map[string][]string{
 	"cut": {"The network is cut", "New view of Dee and Eli.", "New view of Ada, Ben and Cem.", "Dee and Eli have received e1", "Ada, Ben and Cem have received a1",
 		"The network is whole again", "New view of all five"},
 	"pause": {"Daemon b is paused", "New view of Ada, Cem, Dee and Eli.", "Daemon b goes on", "New view of all five"},
+	"lock": {"Dee holds the lock.", "Ada asks for the lock.", "The network is cut", "Daemon d has no majority",
+		"Dee stops working and gives up the lock.", "Ada gets the lock", "New view of all five"},
 }
 
 // TestMoments: each prepared moment shows what its text says, until its end. There, all programs are together again.
@@ -214,15 +220,43 @@ func TestMoments(t *testing.T) {
 	}
 }
 
+// TestDemoLock: whatever a visitor does, the page never shows two holders, nor a holder after the end of its lease.
+// When the faults have ended, a program gets the lock.
+func TestDemoLock(t *testing.T) {
+	for seed := range testseed.Of(t, 2, 10) {
+		w := randomDemo(t, 200+seed, "0data,0lock.ad", 10*time.Second)
+		for _, action := range []string{"heal", "start.abcde", "resume.abcde", "unlock.abcde", "lock.bc"} {
+			if _, err := w.d.Do(action); err != nil {
+				t.Fatal(err)
+			}
+		}
+		w.advance(22 * time.Second)
+		var holder *LockState
+		for _, s := range w.all.Locks {
+			switch {
+			case holder != nil && (s.At > holder.Until || s.Host != holder.Host && s.State == lockHolds):
+				t.Fatalf("seed %d: %+v while %+v", seed, s, *holder)
+			case s.State == lockHolds:
+				holder = &s
+			case holder != nil && s.Host == holder.Host:
+				holder = nil
+			}
+		}
+		if holder == nil {
+			t.Errorf("seed %d, %s: no program has the lock at the end", seed, ActionsText(w.d.Actions()))
+		}
+	}
+}
+
 func TestParseActions(t *testing.T) {
-	for _, good := range []string{"", "0talk", "100say.abc,100kill.a,300000heal", "5cut.de", "5lose.ab"} {
+	for _, good := range []string{"", "0talk", "100say.abc,100kill.a,300000heal", "5cut.de", "5lose.ab", "0data,1lock.ab,2unlock.a"} {
 		if list, err := ParseActions(good); err != nil || ActionsText(list) != good {
 			t.Errorf("%q: %q, %v", good, ActionsText(list), err)
 		}
 	}
 	for _, bad := range []string{
 		",", "talk", "-1talk", "1", "1.a", "1dance", "1say", "1say.", "1say.x", "1say.aa", "1say.ab.c", "1cut.abcde", "1heal.a", "5say.a,4say.a", "300001heal",
-		"99999999999say.a", "1say.\xff", strings.Repeat("1heal,", 500) + "1heal",
+		"1lock.a", "1data", "0talk,0data", "99999999999say.a", "1say.\xff", strings.Repeat("1heal,", 500) + "1heal",
 	} {
 		if list, err := ParseActions(bad); err == nil {
 			t.Errorf("%.40q gives %v", bad, list)

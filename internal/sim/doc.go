@@ -15,6 +15,7 @@
 //	processor.go the processor time that daemons need in some profiles; overload.go its lack, and the rule about that
 //	room.go     datagrams in shared buffers, which get garbage after their release
 //	client.go   a client: handshake, requests, what it received; native.go one that speaks the Evensong protocol
+//	locker.go   a program that takes a lock
 //	profile.go  schedules from seeds; fault.go performs their faults
 //	disk.go     replicated data in the files of package wal; folder.go holds these files in memory
 //	apply.go    the goroutine that applies updates, and its lag

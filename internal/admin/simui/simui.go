@@ -35,7 +35,8 @@ const Released = "internal/admin/simui/" + releasedFile
 
 const releasedFile = "released/page.html.gz"
 
-// Handler serves the page. Without a page, it says how to get one.
+// Handler serves the page. Without a page, it says how to get one. A daemon does not build the page, because a visitor
+// without a token must not start a compiler.
 func Handler() http.Handler { return handler(released) }
 
 func handler(files fs.ReadFileFS) http.Handler {
@@ -45,8 +46,10 @@ func handler(files fs.ReadFileFS) http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		header(w)
-		w.WriteHeader(http.StatusNotFound)
-		_, _ = io.WriteString(w, note("This program has no simulator", "Programs of a release have it. From a checkout, run <code>go run ./cmd/evensong dev</code>."))
+		_, _ = io.WriteString(w, note("How to open the simulator", "In your checkout of Evensong, run "+
+			"<code>go run ./cmd/evensong dev</code>. Open the address that it prints for the simulator.</p>"+
+			"<p>This daemon comes from <code>go build</code> or <code>go install</code>, which omit the simulator. "+
+			"Daemons from <code>go run ./release</code> show it here."))
 	})
 }
 

@@ -79,7 +79,7 @@ func TestHandler(t *testing.T) {
 	if w := get(handler(fstest.MapFS{releasedFile: {Data: packed}}), ""); w.Code != http.StatusOK || w.Body.String() != "<p>page</p>" {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	if w := get(handler(fstest.MapFS{}), ""); w.Code != http.StatusNotFound || !strings.Contains(w.Body.String(), "go run ./cmd/evensong dev") {
+	if w := get(handler(fstest.MapFS{}), ""); w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "go run ./cmd/evensong dev") {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }

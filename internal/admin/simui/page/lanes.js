@@ -103,6 +103,12 @@ class Diagram {
         if (item.view) begin = item;
       });
       if (begin) this.open.push({ x: begin.x, rect: this.band(bands, begin, this.at) });
+      const claims = items.filter((item, k) => item.host === i && k < known && item.kind === "lock");
+      claims.forEach((item, k) => {
+        if (!item.state) return;
+        const rect = this.claim(lines, item, claims[k + 1]?.x ?? this.at);
+        if (!claims[k + 1]) this.open.push({ x: item.x, rect });
+      });
     });
     const last = new Map(); // the item above in the column of a message
     items.forEach((item, k) => {
@@ -113,7 +119,8 @@ class Diagram {
       }
       const y = top + lane * (item.host + 0.5), x = item.x + item.width / 2;
       const g = shape("g", { class: k < known ? "" : "later", transform: `translate(${x} ${y})` }, this.content);
-      const kind = item.view ? "view" : item.message ? `message from-${item.message[0]}` : "mark";
+      const kind = item.view ? "view" : item.message ? `message from-${item.message[0]}`
+        : item.kind === "lock" && item.state ? item.state : "mark";
       shape("rect", { class: kind, x: -item.width / 2, y: -11, width: item.width, height: 22, rx: item.view ? 5 : 11 }, g);
       shape("text", { class: kind, y: 5 }, g, item.text);
       if (!item.message || k >= known) return;
@@ -121,6 +128,13 @@ class Diagram {
       if (before) shape("line", { class: `same from-${item.message[0]}`, x1: before.x, y1: before.y, x2: x, y2: y }, lines);
       last.set(item.message, { x, y });
     });
+  }
+
+  // claim draws how long a program holds the lock, or waits for it.
+  claim(parent, item, end) {
+    const thick = item.state === "holds" ? 32 : 3, y = top + lane * (item.host + 0.5) - thick / 2;
+    const width = Math.max(end - item.x, 0);
+    return shape("rect", { class: `claim ${item.state}`, x: item.x, y, width, height: thick, rx: 6 }, parent);
   }
 
   // band draws how long a program has a view. Views at the same time have different tints.

@@ -49,12 +49,11 @@ function play(on) {
 // step goes to the next event: to the end of its microsecond.
 function step() {
   const from = time;
-  for (let k = 0; k < 200; k++) {
-    const next = run.events[upTo(run.events, time)];
+  for (let k = 0; k < 500; k++) {
+    const next = run.events[upTo(run.events, from)];
     if (next) return show(next.at + 1);
     if (run.over || run.failure) break;
-    time = run.end + 10000;
-    run.advance(time);
+    run.advance(run.end + 10000);
   }
   show(Math.max(from, run.end));
 }
@@ -86,6 +85,8 @@ function show(to) {
   set(slider, "aria-valuetext", clock);
   events();
   programs();
+  $("about-views").hidden = run.hasLock;
+  $("about-lock").hidden = !run.hasLock;
   actions();
   if (run.failure) notice(`You have found a bug in Evensong. Please report it with the link to this moment. ${run.failure}`);
   if (ends) conclude();
@@ -117,7 +118,8 @@ function programs() {
   daemons.forEach((_, i) => {
     const host = run.host(i, time), { members, messages } = run.view(i, time);
     say($("programs").children[i], host.state === "down" ? `${users[i]}: crashed.`
-      : `${users[i]}: view of ${members.map((m) => users[m]).join(", ")}; since then ${messages.slice(-10).join(", ") || "no message"}.`);
+      : `${users[i]}: view of ${members.map((m) => users[m]).join(", ")}; since then ${messages.slice(-10).join(", ") || "no message"}.` +
+        ({ holds: " Holds the lock.", waits: " Waits for the lock." }[run.lock(i, time).state] ?? ""));
   });
 }
 

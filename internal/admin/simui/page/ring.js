@@ -68,6 +68,7 @@ class Picture {
         body: shape("circle", { class: `body from-${name}`, r: size }, g),
         letter: shape("text", { class: "letter", y: 2 }, g, name), name: shape("text", { class: "name", y: 18 }, g, users[i]),
         state: shape("text", { class: "state", y: size + 17 }, g),
+        claim: shape("text", { class: "claim", y: -size - 13 }, g), padlock: padlock(g),
       };
     });
     this.queues = shape("g", {}, svg);
@@ -122,7 +123,10 @@ class Picture {
       set(station.g, "class", `station ${host.paused ? "paused" : host.state}`);
       set(station.halo, "opacity", halo[i].toFixed(2));
       set(station.chosen, "opacity", chosen[i] ? 1 : 0);
-      say(station.state, stateText(host));
+      const lock = run.lock(i, time), left = `${((lock.until - time) / 1e6).toFixed(1)} s`;
+      say(station.state, lock.minority && !host.paused ? "no majority" : stateText(host));
+      say(station.claim, { holds: `lease: ${left}`, waits: "waits for the lock" }[lock.state] ?? "");
+      station.padlock.style.display = lock.state === "holds" ? "" : "none";
     });
     this.rings(hosts, places);
     this.cut(hosts, places);
@@ -186,6 +190,15 @@ class Picture {
     });
     pills(this.queues, this.queued, shown);
   }
+}
+
+// padlock draws the sign of the holder.
+function padlock(parent) {
+  const g = shape("g", { class: "padlock", transform: `translate(${size - 3} ${11 - size})` }, parent);
+  shape("circle", { r: 15 }, g);
+  shape("path", { d: "M-4 -1v-3a4 4 0 0 1 8 0v3" }, g);
+  shape("rect", { x: -7, y: -2, width: 14, height: 11, rx: 2 }, g);
+  return g;
 }
 
 function ends(line, ...places) {

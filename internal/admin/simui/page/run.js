@@ -35,6 +35,7 @@ class Run {
     this.networks = []; // the parts of the network, each with its start
     this.hosts = daemons.map(() => []);
     this.receipts = daemons.map(() => []);
+    this.locks = daemons.map(() => []);
     this.layout = new Layout();
   }
 
@@ -67,6 +68,12 @@ class Run {
       }
       this.networks.at(-1).parts[h.host] = h.part;
     }
+    for (const l of scene.locks ?? []) {
+      const before = this.locks[l.host].at(-1)?.state;
+      this.locks[l.host].push(l);
+      const text = { waits: "asks", holds: "holds" }[l.state] ?? "gives up";
+      if (l.state !== before) items.push({ at: l.at, host: l.host, kind: "lock", state: l.state, text });
+    }
     for (const r of scene.receipts ?? []) this.receipts[r.host].push(r);
     for (const item of items.sort((a, b) => a.at - b.at)) {
       if (item.wall) this.layout.wall(item.at, new Set(this.networks[upTo(this.networks, item.at) - 1].parts).size > 1 ? "gap" : "whole");
@@ -93,6 +100,11 @@ class Run {
   }
 
   host(i, time) { return this.hosts[i][Math.max(upTo(this.hosts[i], time) - 1, 0)]; }
+
+  // lock returns what a program knows about the lock.
+  lock(i, time) { return this.locks[i][upTo(this.locks[i], time) - 1] ?? {}; }
+
+  get hasLock() { return this.actions.startsWith("0data"); }
 
   // moving lists the packets in flight.
   moving(time) {

@@ -12,14 +12,23 @@ const chosen = () => [...$("hosts").querySelectorAll("input")].map((box) => box.
 const deeds = [
   { id: "say", text: () => "Send a message", can: (hosts) => hosts.some((h) => h.state !== "down") },
   { id: "lose", text: () => "Lose the next message", can: (hosts) => hosts.length > 0 && hosts.length < daemons.length },
-  { id: "pause", text: (hosts) => (all(hosts, "paused") ? "Resume" : "Pause"), can: (hosts) => hosts.some((h) => h.state !== "down") },
+  {
+    id: "pause", text: (hosts) => (all(hosts, "paused") ? "Resume daemon" : "Pause daemon"),
+    can: (hosts) => hosts.some((h) => h.state !== "down"),
+  },
   { id: "kill", text: (hosts) => (all(hosts, "down") ? "Start again" : "Crash"), can: (hosts) => hosts.length > 0 },
   { id: "cut", text: () => "Cut off", can: (hosts) => hosts.length > 0 && hosts.length < daemons.length },
+  {
+    id: "lock", text: (hosts) => (hosts.some((h) => h.lock) ? "Release the lock" : "Ask for the lock"),
+    can: (hosts) => hosts.some((h) => h.state !== "down"),
+  },
 ];
 const all = (hosts, what) => hosts.length > 0 && hosts.every((h) => (what === "paused" ? h.paused : h.state === what));
-const words = { Resume: "resume", "Start again": "start" }; // if they differ from the button's name
+// words are the actions that differ from the id of their button.
+const words = { "Resume daemon": "resume", "Start again": "start", "Release the lock": "unlock" };
 
-const chosenHosts = () => chosen().flatMap((is, i) => (is ? [run.host(i, time)] : []));
+const chosenHosts = () =>
+  chosen().flatMap((is, i) => (is ? [{ ...run.host(i, time), lock: run.lock(i, time).state }] : []));
 const talks = () => /talk$/.test(run.actions.split(",").filter((a) => /talk|hush/.test(a) && parseInt(a) * 1000 <= time).at(-1) ?? "");
 
 function actions() {
@@ -28,6 +37,7 @@ function actions() {
     say(deed.button, deed.text(hosts));
     set(deed.button, "aria-label", `${deed.text(hosts)}: ${names || "choose daemons first"}`);
     deed.button.disabled = !deed.can(hosts);
+    deed.button.hidden = deed.id === "lock" && !run.hasLock;
   }
   $("heal").disabled = new Set(daemons.map((_, i) => run.host(i, time).part)).size < 2;
   set($("talk"), "aria-pressed", talks());

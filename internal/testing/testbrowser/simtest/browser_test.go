@@ -123,6 +123,41 @@ func TestPage(t *testing.T) {
 	compareHistories(t, p)
 }
 
+// TestLock: the visitor steps through the history of the lock. The holder on the small side gives up, and only then the
+// waiter gets the lock.
+func TestLock(t *testing.T) {
+	p, _ := visit(t)
+	p.Show(testbrowser.View{Still: true})
+	p.See("One order for all")
+	p.Click("A minority loses its lock")
+	holders := `[...document.querySelectorAll("#ring .padlock")].filter((e) => e.style.display !== "none")
+		.map((e) => e.parentElement.querySelector(".name").textContent).join()`
+	for _, step := range []struct{ name, event, holder, sees string }{
+		{"cut", "Daemon d has no majority", "Dee", "waits for the lock"},
+		{"free", "Dee stops working and gives up the lock", "", "gives up"},
+		{"passed", "Ada gets the lock", "Ada", "lease: "},
+	} {
+		p.Wait(fmt.Sprintf(`document.getElementById("events").textContent.includes(%q) ||
+			document.getElementById("next").click()`, step.event))
+		p.See(step.sees, "no majority")
+		var holder string
+		if p.Eval(holders, &holder); holder != step.holder {
+			t.Errorf("at %q, the picture has the holder %q, want %q", step.event, holder, step.holder)
+		}
+		picture(p, "lock-"+step.name)
+	}
+	p.Show(testbrowser.View{Width: 360, Dark: true, Still: true})
+	picture(p, "lock-narrow")
+	p.Click("Ask for the lock: d e")
+	p.See("Eli asks for the lock.", "Release the lock")
+	var pauses int
+	p.Click("Play")
+	p.Eval(`[...document.querySelectorAll("button")].filter((b) => b.textContent === "Pause").length`, &pauses)
+	if pauses != 1 {
+		t.Errorf("%d buttons are named Pause", pauses)
+	}
+}
+
 // TestLooks: the page fits each screen, and readers without a pointer or without motion can use it.
 func TestLooks(t *testing.T) {
 	p, address := visit(t)
