@@ -32,7 +32,7 @@ function rates(s) {
 }
 
 // describe returns the state of a daemon for the table. own is the status of the daemon that serves the page.
-function describe({ name, answer, error }, own) {
+function describe({ name, answer, error, unasked }, own) {
   const d = { name, status: answer, rates: answer ? rates(answer) : null, kind: "", mark: "", text: "connected", missing: false };
   if (answer) {
     if (own.leader === name) d.text = "leads the ring";
@@ -41,7 +41,7 @@ function describe({ name, answer, error }, own) {
     if (answer.draining) d.text = `is being drained; ${count(answer.draining.sessions, "client")} left`;
     if (own.slow.daemon === name) Object.assign(d, { kind: "bad", mark: "!", text: "delays the others" });
   } else if (own.members.some((m) => m.name === name)) {
-    Object.assign(d, { kind: "bad", mark: "?", text: error.error });
+    Object.assign(d, { kind: "bad", mark: "?", text: error.error, mute: !unasked });
   } else {
     Object.assign(d, { kind: "bad", mark: "×", text: error.error.replace(`daemon ${name} is `, ""), missing: true });
     if (own.missing?.some((m) => m.name === name && m.overloaded)) {
@@ -61,12 +61,12 @@ export function show(all, own, every) {
   document.title = (missing.length ? `${missing.length} missing: ` : "") + (own.cluster || "Evensong");
   say($("cluster"), own.cluster);
   const late = daemons.filter((d) => d.starved).map((d) => d.name);
-  const connected = missing.length
-    ? `${daemons.length - missing.length} of ${count(daemons.length, "daemon")} connected. Missing: ${list(missing)}.`
-    : daemons.length === 1 ? "The daemon is running." : `All ${daemons.length} daemons are connected.`;
-  headline(connected + (late.length ? ` ${sentence(starved)}: ${list(late)}.` : ""), missing.length + late.length > 0);
+  const trouble = troubleOf(daemons, missing, own);
+  const well = daemons.length === 1 ? "The daemon is running." : `All ${daemons.length} daemons are connected.`;
+  headline((trouble || well) + (late.length ? ` ${sentence(starved)}: ${list(late)}.` : ""), trouble || late.length);
   say($("source"), `As daemon ${own.name} sees it` + (every ? `. It asks the others every ${duration(every)}` : ""));
   partition(own.partition, daemons);
+  waits(own);
   facts(own);
   ring.show(daemons);
   // If the table cannot show all daemons, it begins with those that have problems.
@@ -84,6 +84,15 @@ export function show(all, own, every) {
   });
 }
 
+// troubleOf says why not all daemons are known to be connected. It is empty if they are.
+function troubleOf(daemons, missing, own) {
+  const mute = daemons.filter((d) => d.mute).map((d) => d.name);
+  const present = `${daemons.length - missing.length} of ${count(daemons.length, "daemon")}`;
+  if (missing.length) return `${present} connected. Missing: ${list(missing)}.`;
+  if (["gather", "commit", "recover"].includes(own.state)) return "The daemons are forming a new ring.";
+  return mute.length ? `No answer from ${list(mute)}.` : "";
+}
+
 function headline(text, bad) {
   say($("headline"), text);
   $("headline").className = bad ? "bad" : "";
@@ -94,6 +103,21 @@ export function silent(name, error) {
   const why = error instanceof TypeError || error.name === "TimeoutError" ? "" : " " + error.message;
   headline(`Daemon ${name || "here"} does not answer.${why} The page tries again.`, true);
   document.title = `No answer: ${$("cluster").textContent || "Evensong"}`;
+}
+
+// refused shows that the token has no right to see the daemons.
+export function refused() {
+  headline("This token shows only data.", false);
+  say($("source"), "To see the daemons, add the word operate to its rights in the daemon's token file.");
+}
+
+// waits shows why updates of the data wait. The daemon's reason offers a recovery, which is wrong while the missing
+// voters are only behind an operator's partition.
+function waits({ data, partition: p }) {
+  $("waits").hidden = data.commits || !data.voters?.length;
+  const cutOff = p && data.voters?.some((v) => (p.components[v.name] ?? 0) !== p.component);
+  const heal = "this side of the partition has too few voters. To end the partition now: evensong monitor heal";
+  say($("waits"), `Updates of the data wait: ${cutOff ? heal : data.reason}`);
 }
 
 function partition(p, daemons) {
@@ -111,7 +135,7 @@ function partition(p, daemons) {
 function facts(own) {
   const items = [];
   if (own.primary !== "unclaimed") items.push(["Primary component", own.primary]);
-  items.push(["Replicated data", own.data.commits ? "accepts updates" : own.data.reason || "no updates"]);
+  items.push(["Replicated data", own.data.commits ? "accepts updates" : "accepts no updates"]);
   if (own.host.slowdown > 1) items.push(["Timers", `${own.host.slowdown} times as long, because daemons answer late`]);
   if (own.data.damage) items.push(["Damaged data", own.data.damage]);
   if (own.data.unacknowledged) items.push(["Updates may be lost", `see the status of ${own.data.unacknowledged.join(", ")}`]);
@@ -143,6 +167,6 @@ export function clear() {
   ring.clear();
   for (const id of ["daemons", "facts"]) empty($(id));
   for (const id of ["headline", "source", "cluster"]) say($(id), "");
-  $("partition").hidden = true;
+  $("partition").hidden = $("waits").hidden = true;
   document.title = "Evensong";
 }

@@ -18,7 +18,8 @@ export const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
 export function bytes(n) {
   if (n < 1024) return count(n, "byte");
-  return n < 1 << 20 ? `${(n / 1024).toFixed(1)} KiB` : `${(n / (1 << 20)).toFixed(1)} MiB`;
+  const power = n < 1 << 20 ? 1 : n < 1 << 30 ? 2 : 3;
+  return `${(n / 1024 ** power).toFixed(1)} ${"KMG"[power - 1]}iB`;
 }
 
 export function duration(seconds) {

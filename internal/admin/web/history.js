@@ -88,7 +88,7 @@ function lines(newest) {
       out.push({ ...h, key: "crowd " + run.at(-1).key, text: `${run.length} changes of ${count(groups, "group")}`, run });
     } else if (h.fault && change && change.time - h.time < near) { // the reason for that change
       const { text, detail } = words(h);
-      change.detail.push(`${text} (${list(detail).replace("At", "at")})`);
+      change.detail.push(detail.length ? `${text} (${list(detail).replace("At", "at")})` : text);
     } else {
       out.push(...run.map(words));
       if (h.moved !== undefined) change = out.at(-1);

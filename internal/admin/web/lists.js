@@ -6,7 +6,9 @@ import { $, bytes, count, duration, empty, fill, make, number, say, title } from
 
 const mostNames = 200; // of a group's members
 const mostClients = 100;
-let few = 12; // clients to show
+const invented = /^#r\d+-\d+#/; // the daemon gives such a name to a client that has chosen none
+const fewAtFirst = 6;
+let few = fewAtFirst; // clients to show
 let last = []; // the last argument of clients
 
 // clients shows all clients, or the slowest if a daemon has too many to list.
@@ -39,8 +41,10 @@ function create() {
 function update(row, s) {
   const [name, queue] = row.cells;
   const reads = s.stalled_seconds < 1 ? "catching up" : `${duration(s.stalled_seconds)} without reading`;
-  title(name.firstChild, s.name || `${s.peer || `session ${s.id}`} at daemon ${s.daemon}`);
-  say(name.lastChild, !s.queued_bytes ? "" : (s.slow ? "too slow, " : "") + reads);
+  const place = s.peer ? `from ${s.peer}` : `on the host of ${s.daemon}`, named = s.name && !invented.test(s.name);
+  const lag = s.queued_bytes && (s.slow ? "too slow, " : "") + reads;
+  title(name.firstChild, named ? s.name : `Client ${place}`);
+  say(name.lastChild, [named ? place : s.name || `at daemon ${s.daemon}`, lag].filter(Boolean).join(", "));
   say(queue, s.queued_bytes ? bytes(s.queued_bytes) : "–");
   row.className = s.slow ? "bad" : "";
 }
@@ -89,6 +93,6 @@ async function open(e, name, members) {
 
 export function clear() {
   last = [];
-  few = 12;
+  few = fewAtFirst;
   for (const id of ["clients", "groups"]) empty($(id));
 }

@@ -1,22 +1,27 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// The token, and the times of the requests to the daemon. The other files show the answers.
+// The form for the token, and the times of the requests to the daemon. The other files show the answers.
 
-import { $, moment, say, sentence } from "./dom.js";
+import { Failed, Forgotten, get, now, setToken, token } from "./api.js";
+import { $, moment, say } from "./dom.js";
 import * as daemons from "./daemons.js";
+import * as data from "./data.js";
 import * as history from "./history.js";
 import * as lists from "./lists.js";
+import * as locks from "./locks.js";
 
 const patience = 3000; // for an answer, in milliseconds
 const atOnce = 16; // the daemon asks so many others at a time
-const key = "evensong-token";
+const brief = 500; // the headline waits so long for the other daemons
+const dataRate = 25; // bytes in a millisecond: long keys and long lines of waiters are asked for less often
 
 let here = ""; // the daemon that answers
-let clock = 0; // difference between its clock and the browser's
+let operates = true; // the token has the right to see the daemons
 let newest = new Map(); // ID of the last event, by daemon
 let groups = 20; // groups to list
 let size = 1; // number of daemons
 let asked = null; // the last answers of all daemons, their time, and the ring at that time
+let asking = null; // the request to all daemons that is under way
 
 const othersPatience = () => 3000 + 5000 * Math.ceil(size / atOnce); // the daemon waits up to 5 s for each turn
 
@@ -25,56 +30,50 @@ const othersPatience = () => 3000 + 5000 * Math.ceil(size / atOnce); // the daem
 const allEvery = () => (size > atOnce ? 4 * size * size : 0);
 
 // Each part of the page sends its own requests, so that a slow answer does not delay the others.
-const part = (id, every, ask) => ({ id, every, ask, at: 0, failure: null, busy: false, timer: 0 });
+const part = (id, every, ask) => ({ id, every, ask, at: 0, failure: null, busy: false, again: false, timer: 0 });
 const status = part("daemons-part", 2000, askStatus);
 const others = [part("history-part", 4000, askHistory), part("clients-part", 4000, askClients), part("groups-part", 4000, askGroups)];
-const parts = [status, ...others];
+const dataPart = part("data-part", 4000, async () => pace(dataPart, await data.ask()));
+const locksPart = part("locks-part", 4000, async () => pace(locksPart, await locks.ask(data.space)));
+const cluster = [status, ...others], parts = [...cluster, dataPart, locksPart];
 
-class Refused extends Error {}
-class Forgotten extends Error {}
+const pace = (p, bytes) => { p.every = Math.max(4000, bytes / dataRate); };
 
-async function get(path) {
-  const token = sessionStorage.getItem(key);
-  const answer = await fetch(path, {
-    headers: { Authorization: "Bearer " + token },
-    signal: AbortSignal.timeout(/^.v1.(all|daemons)/.test(path) ? othersPatience() : patience),
-    cache: "no-store",
-  });
-  const body = await answer.json();
-  if (sessionStorage.getItem(key) !== token) throw new Forgotten();
-  const date = Date.parse(answer.headers.get("Date"));
-  if (Math.abs(date - Date.now() - clock) > 2000) clock = date - Date.now(); // the header has whole seconds
-  if (answer.ok) return body;
-  const text = sentence(body.error) + "." + (body.next ? ` ${sentence(body.next)}.` : "");
-  throw answer.status === 401 || answer.status === 403 ? new Refused(text) : new Error(text);
-}
+const ask = (path) => get(path, /^.v1.(all|daemons)/.test(path) ? othersPatience() : patience);
 
 async function askStatus() {
   const back = !here || status.failure;
-  const own = await get("/v1/status"); // "evensong dev" can let another daemon answer
+  const own = await ask("/v1/status"); // "evensong dev" can let another daemon answer
   size = own.members.length + (own.missing?.length ?? 0);
   others[1].every = Math.max(4000, allEvery());
   const all = await askAll(own);
   here = own.name;
   newest = new Map(all.filter((d) => d.answer).map((d) => [d.name, d.answer.last_event]));
   daemons.show(all, own, allEvery() / 1000);
-  for (const s of [own, ...all.map((d) => d.answer)]) if (s) history.changes(s.changes, Date.now() + clock);
+  data.voters(own);
+  locks.total(own);
+  // The history must not be ahead of the headline, so it takes only reports from the same ring.
+  for (const d of all) if (d.answer?.ring === own.ring) history.changes(d.answer.changes, now());
   if (back) others.forEach(turn);
   else if (news().length) turn(others[0]);
 }
 
 // askAll returns the status of all daemons. In a large cluster, it asks them seldom, and sooner after a membership
-// change. Meanwhile, the status of this daemon says which ones are connected.
+// change. A daemon that has just died delays their answers by seconds, so the page does not wait for those. Meanwhile,
+// the status of this daemon says which ones are connected.
 async function askAll(own) {
-  if (!asked || Date.now() - asked.at >= allEvery() / (asked.ring === own.ring ? 1 : 4)) {
-    asked = { all: (await get("/v1/all/status")).daemons, at: Date.now(), ring: own.ring };
-    return asked.all;
+  if (!asking && (!asked || Date.now() - asked.at >= allEvery() / (asked.ring === own.ring ? 1 : 4))) {
+    asking = ask("/v1/all/status").then((a) => { asked = { all: a.daemons, at: Date.now(), ring: own.ring }; });
+    asking.catch(() => {}).then(() => { asking = null; });
   }
+  await (asked ? Promise.race([asking, new Promise((go) => setTimeout(go, brief))]) : asking);
+  if (!asked) throw new Forgotten();
   const connected = new Set(own.members.map((m) => m.name));
   return asked.all.map((d) => {
     if (d.name === own.name) return { name: d.name, answer: own };
     if (asked.ring === own.ring || connected.has(d.name) === Boolean(d.answer)) return d;
-    return { name: d.name, error: { error: d.answer ? "not connected" : "connected; its figures follow" } };
+    const text = d.answer ? "not connected" : "connected; its figures follow";
+    return { name: d.name, error: { error: text }, unasked: true };
   });
 }
 
@@ -95,25 +94,26 @@ async function askHistory() {
 async function askEvents(name) {
   const after = last.get(name);
   const limit = size > atOnce && name !== here && !after ? 20 : 200;
-  const page = await get(`/v1/daemons/${encodeURIComponent(name)}/events?limit=${limit}${after ? `&after=${after}` : ""}`);
+  const page = await ask(`/v1/daemons/${encodeURIComponent(name)}/events?limit=${limit}${after ? `&after=${after}` : ""}`);
   last.set(name, page.next);
   history.events(name, page.events, name === here);
+  if (after && name === here && page.events.some((e) => e.kind === "membership")) again(status); // for the headline
 }
 
 async function askClients() {
-  const { daemons: all } = await get(`/v1/all/sessions?limit=${size > atOnce ? 10 : 100}`);
+  const { daemons: all } = await ask(`/v1/all/sessions?limit=${size > atOnce ? 10 : 100}`);
   lists.clients(all.filter((d) => d.answer), daemons.slow());
 }
 
 async function askGroups() {
-  lists.groups(await get("/v1/groups?limit=" + groups), (name) => get("/v1/groups/" + encodeURIComponent(name)));
+  lists.groups(await ask("/v1/groups?limit=" + groups), (name) => ask("/v1/groups/" + encodeURIComponent(name)));
 }
 
 // turn sends a part's request, and repeats it after a pause. A hidden page sends none.
 async function turn(p) {
   clearTimeout(p.timer);
-  if (p.busy || document.hidden || !sessionStorage.getItem(key)) return;
-  p.busy = true;
+  if (p.busy || document.hidden || !token() || !operates && cluster.includes(p)) return;
+  Object.assign(p, { busy: true, again: false });
   let failure = null;
   try {
     await p.ask();
@@ -122,61 +122,79 @@ async function turn(p) {
     failure = error;
   }
   p.busy = false;
-  if (failure instanceof Refused) return forget(failure.message);
   if (failure instanceof Forgotten) return turn(p);
+  if (failure instanceof Failed && failure.status === 401) return forget(failure.message);
+  if (failure instanceof Failed && failure.status === 403) return showOnlyData();
   p.failure = failure;
-  p.timer = setTimeout(turn, p.every, p);
+  p.timer = setTimeout(turn, p.again ? 0 : p.every, p);
+  age();
+}
+
+// again sends a part's request at once, or after the one that is under way.
+function again(p) {
+  p.again = true;
+  turn(p);
+}
+
+// showOnlyData is for a token without the right to operate. The page stops asking, because the daemon logs refusals.
+function showOnlyData() {
+  operates = false;
+  for (const p of cluster) Object.assign(p, { at: 0, failure: null });
+  for (const shown of [daemons, history, lists]) shown.clear();
   age();
 }
 
 // age marks the parts with old data: their requests failed, or the browser slept.
 function age() {
-  const token = sessionStorage.getItem(key);
-  $("ask").hidden = Boolean(token);
-  $("shown").hidden = $("forget").hidden = !token || !(status.at || status.failure);
+  $("ask").hidden = Boolean(token());
+  $("shown").hidden = $("forget").hidden = !token() || !(status.at || status.failure || !operates);
+  $("shown").classList.toggle("only-data", !operates);
   for (const p of parts) {
-    const old = p.failure || Date.now() - p.at > p.every + othersPatience();
-    $(p.id).hidden = !p.at;
+    const old = p.at && (p.failure || Date.now() - p.at > p.every + othersPatience());
+    $(p.id).hidden = !p.at || p === locksPart && !data.space;
     $(p.id).classList.toggle("old", Boolean(old));
-    say($(p.id).querySelector(".age"), old && p.at ? `as of ${moment(p.at + clock)}` : "");
+    say($(p.id).querySelector(".age"), old ? `as of ${moment(p.at + now() - Date.now())}` : "");
   }
   if (status.failure) daemons.silent(here, status.failure);
+  if (!operates) daemons.refused();
 }
 
 function forget(why) {
-  sessionStorage.removeItem(key);
+  setToken("");
   here = "";
+  operates = true;
   asked = null;
   newest.clear();
   last.clear();
   for (const p of parts) Object.assign(p, { at: 0, failure: null });
-  for (const shown of [daemons, history, lists]) shown.clear();
+  for (const shown of [daemons, history, lists, data, locks]) shown.clear();
   age();
   say($("refusal"), why);
   $("token").focus();
 }
 
-function use(token) {
-  if (token !== sessionStorage.getItem(key)) forget("");
-  sessionStorage.setItem(key, token);
+function use(text) {
+  if (text !== token()) forget("");
+  setToken(text);
   age();
   turn(status);
+  turn(dataPart);
 }
 
 // The browser never sends the fragment of an address. It is removed, so that the history does not keep the token.
 function takeToken() {
-  const token = new URLSearchParams(location.hash.slice(1)).get("token");
-  if (!token) return false;
+  const text = new URLSearchParams(location.hash.slice(1)).get("token");
+  if (!text) return false;
   window.history.replaceState(null, "", location.pathname);
-  use(token);
+  use(text);
   return true;
 }
 
 $("ask").addEventListener("submit", (event) => {
   event.preventDefault();
-  const token = $("token").value.trim();
+  const text = $("token").value.trim();
   $("token").value = "";
-  if (/^[\x21-\x7e]+$/.test(token)) use(token);
+  if (/^[\x21-\x7e]+$/.test(text)) use(text);
   else say($("refusal"), "A token has only letters, digits and signs, without blanks.");
 });
 $("forget").addEventListener("click", () => forget(""));
@@ -184,11 +202,17 @@ $("more-groups").addEventListener("click", () => {
   groups = Math.min(groups * 5, 1000);
   turn(parts[3]);
 });
+data.changes.addEventListener("list", () => again(dataPart));
+data.changes.addEventListener("space", () => {
+  locks.leave();
+  again(locksPart);
+});
+locks.changes.addEventListener("list", () => again(locksPart));
 addEventListener("hashchange", takeToken);
 document.addEventListener("visibilitychange", () => parts.forEach(turn));
 setInterval(age, 1000);
 
 if (!takeToken()) {
-  if (sessionStorage.getItem(key)) turn(status);
+  if (token()) use(token());
   else forget("");
 }

@@ -94,6 +94,7 @@ func TestPage(t *testing.T) {
 
 	c.crash("c")
 	p.See("2 of 3 daemons connected. Missing: c.", "c left", "Connected: a, b")
+	lacks(t, p, "()", "a left the ring")
 	c.start("c")
 	p.See("All 3 daemons are connected.", "c joined", "its last run ended without a shutdown")
 
@@ -169,7 +170,7 @@ func TestDev(t *testing.T) {
 	}()
 	p := b.Open(address)
 	p.Show(testbrowser.View{Still: true}) // drawing takes time from the daemons
-	p.See("All 3 daemons are connected.", "As daemon a sees it", "demo")
+	p.See("All 3 daemons are connected.", "As daemon a sees it", "demo", "Keys of lines")
 	for _, s := range []struct{ step, sees string }{
 		{"kill a", "2 of 3 daemons connected. Missing: a."},
 		{"start a", "All 3 daemons are connected."},
@@ -225,11 +226,16 @@ func TestCost(t *testing.T) {
 		t.Skip("NOT RUN: EVENSONG_PAGE_COST=1m measures for a minute with the page, and for one without")
 	}
 	b := testbrowser.Start(t)
-	for _, row := range []struct{ daemons, clients int }{{3, 0}, {12, 0}, {3, 10_000}} {
-		t.Run(fmt.Sprintf("%d daemons, %d clients", row.daemons, row.clients), func(t *testing.T) {
+	rows := []struct{ daemons, clients, keys int }{{3, 0, 0}, {12, 0, 0}, {3, 10_000, 0}, {3, 0, 1_000_000}}
+	for _, row := range rows {
+		t.Run(fmt.Sprintf("%d daemons, %d clients, %d keys", row.daemons, row.clients, row.keys), func(t *testing.T) {
 			c := newCluster(t, strings.Split("abcdefghijkl"[:row.daemons], "")...)
 			for i := range row.clients {
 				c.join("a", fmt.Sprintf("c%d", i), fmt.Sprintf("group %d", i%300))
+			}
+			c.fill(row.keys)
+			for i := range min(row.keys, 20) { // the first page has only the largest values
+				c.send("PUT", fmt.Sprintf("main/orders/k%07d?raw=true", i), strings.Repeat("x", 1<<20))
 			}
 			a := admin.NewClient(c.daemons["a"].page, admin.DialOptions{Token: c.token})
 			used := func() time.Duration {
@@ -246,6 +252,9 @@ func TestCost(t *testing.T) {
 				if i%2 == 1 {
 					p.Go("http://" + c.daemons["a"].page + "/#token=" + c.token)
 					p.See(fmt.Sprintf("All %d daemons are connected.", row.daemons))
+					if row.keys > 0 {
+						p.See("1,000,000 keys", "1.0 MiB")
+					}
 				} else {
 					p.Go("about:blank")
 				}

@@ -18,6 +18,12 @@ import (
 	"evensong/internal/testing/testwait"
 )
 
+// These tokens have fewer rights than that of a cluster, which has all.
+const (
+	operatorToken = "secret-of-an-operator"
+	shopToken     = "secret-of-the-shop"
+)
+
 // cluster is daemons in processes of their own, on the loopback interface.
 type cluster struct {
 	t       *testing.T
@@ -54,7 +60,8 @@ func newCluster(t *testing.T, names ...string) *cluster {
 			name: name, clients: fmt.Sprintf("127.0.0.1:%d", testport.Reserve(t)), page: fmt.Sprintf("127.0.0.1:%d", testport.Reserve(t)),
 		}
 	}
-	for file, text := range map[string]string{"conf": conf, "token": c.token + "\n"} {
+	tokens := fmt.Sprintf("admin %s operate read=* change=*\n%s\nshop %s read=shop\n", c.token, operatorToken, shopToken)
+	for file, text := range map[string]string{"conf": conf, "token": tokens} {
 		if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -105,6 +105,7 @@ func (s *scene) status(i int) admin.Status {
 		Name: s.daemon(i), ID: s.daemon(i) + "/1", Cluster: "shop", Uptime: admin.Duration(time.Hour + up), Ready: true,
 		LastEvent: s.history(i).Next, Leader: s.daemon(0), Primary: "yes", Changes: []admin.Change{}, Slow: admin.Slow{Sessions: []admin.Session{}},
 	}
+	st.Ring = strconv.Itoa(4+min(s.missing, 1)) + ".1"
 	n := uint64(up.Milliseconds())
 	st.Order.DeliveredMessages, st.Packets.Sent, st.Clients.Deliveries = 12*n, 3*n, 4*n
 	st.Clients.Sessions, st.Clients.Groups = s.clients, s.groups
@@ -113,6 +114,9 @@ func (s *scene) status(i int) admin.Status {
 	if !st.Data.Commits {
 		st.Data.Reason = fmt.Sprintf("only %d of %d voters are connected, and %d are needed", s.daemons-s.missing, s.daemons, s.daemons/2+1)
 		st.Primary = "no"
+	}
+	for k := range min(s.daemons, 7) {
+		st.Data.Voters = append(st.Data.Voters, admin.DataVoter{Name: s.daemon(k), Complete: true})
 	}
 	for k := range s.daemons - s.missing {
 		st.Members = append(st.Members, admin.Member{Name: s.daemon(k)})
@@ -191,6 +195,12 @@ func (s *scene) all(answer func(i int) any) any {
 
 // serve starts a server that answers for the cluster.
 func (s *scene) serve(t *testing.T) string {
+	server := httptest.NewServer(s.handler(t))
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+func (s *scene) handler(t *testing.T) http.Handler {
 	s.began, s.asked = time.Now(), new(atomic.Int32)
 	mux := http.NewServeMux()
 	for pattern, file := range web.Handlers() {
@@ -213,6 +223,7 @@ func (s *scene) serve(t *testing.T) string {
 	answer("/v1/all/sessions", func(*http.Request) any {
 		return s.all(func(i int) any { return admin.SessionPage{Total: s.clients, Sessions: s.sessions(i)} })
 	})
+	answer("/v1/spaces", func(*http.Request) any { return admin.SpacePage{Entries: []admin.Space{}} })
 	answer("/v1/groups", func(r *http.Request) any {
 		limit, _ := strconv.Atoi(r.URL.Query().Get("limit"))
 		p := admin.GroupPage{Total: s.groups, Groups: []admin.GroupSummary{}}
@@ -234,9 +245,31 @@ func (s *scene) serve(t *testing.T) string {
 		}
 		return history.Page{}
 	})
-	server := httptest.NewServer(mux)
+	return mux
+}
+
+// TestHeadline: the headline follows the page's own daemon, while the request to all daemons waits for a dead one.
+func TestHeadline(t *testing.T) {
+	t.Parallel()
+	b := testbrowser.Start(t)
+	before, after := (&scene{daemons: 3}).handler(t), (&scene{daemons: 3, missing: 1}).handler(t)
+	var dead atomic.Bool
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case !dead.Load():
+			before.ServeHTTP(w, r)
+		case strings.HasPrefix(r.URL.Path, "/v1/all/"):
+			<-t.Context().Done()
+		default:
+			after.ServeHTTP(w, r)
+		}
+	}))
 	t.Cleanup(server.Close)
-	return server.URL
+	p := b.Open(server.URL + "/#token=x")
+	p.Show(testbrowser.View{Still: true})
+	p.See("All 3 daemons are connected.")
+	dead.Store(true)
+	p.See("Missing: c.")
 }
 
 // faults finds visible errors: a page that is wider than the screen, texts of the picture that overlap or are cut off,

@@ -1,0 +1,208 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// The replicated data: voters, spaces, their maps, counters and state machines, and the keys of a map.
+
+import { dataPatience, entries, get } from "./api.js";
+import { $, bytes, count, duration, empty, fill, make, number, say } from "./dom.js";
+import { Pager } from "./pager.js";
+import { decode, octets, shorten, write } from "./text.js";
+
+const rows = { spaces: 5, objects: 10, keys: 15 }; // of a page
+const preview = 120; // bytes of a value in the table
+const mostShown = 32 << 10; // bytes of a value in its window; a browser needs seconds to lay out a megabyte
+const longestPrefix = 256; // characters that always fit the daemon's limit for a prefix
+
+// changes tells when the reader wants other data: "list" for another page or map, and "space" for another space.
+export const changes = new EventTarget();
+const tell = (what) => changes.dispatchEvent(new Event(what));
+
+const spaces = new Pager("spaces", "spaces", () => tell("list"));
+const objects = new Pager("objects", "maps and counters", () => tell("list"));
+const keys = new Pager("keys", "keys", () => tell("list"));
+
+export let space = ""; // that the reader has chosen
+let map = "";
+
+// voters shows the voters and the size of all data, from the status of the page's daemon.
+export function voters(own) {
+  const { data } = own, connected = new Set(own.members.map((m) => m.name));
+  const problem = (v) => {
+    if (!connected.has(v.name)) return "not connected";
+    if (v.disk) return `disk ${v.disk}`;
+    return data.commits && !v.complete ? "lacks updates" : ""; // without a majority, no voter counts as complete
+  };
+  $("voters-line").hidden = !data.voters?.length;
+  fill($("voters"), data.voters ?? [], (v) => v.name, () => make("li"), (e, v) => {
+    say(e, problem(v) ? `${v.name}: ${problem(v)}` : v.name);
+    e.className = problem(v) ? "name bad" : "name";
+  });
+  const place = data.durability === "disk" ? "on disk" : "in memory";
+  say($("usage"), `${bytes(data.bytes)} of ${bytes(data.limit)}, ${place}`);
+}
+
+// ask shows the chosen pages. It returns about how many bytes that took.
+export async function ask() {
+  const page = await spaces.load((last) => get(`/v1/spaces?${new URLSearchParams({
+    limit: rows.spaces, after: last?.space ?? "" })}`, dataPatience), "");
+  const none = !page.entries.length && !spaces.trail.length;
+  if (none) chooseSpace("");
+  else if (!space) chooseSpace((page.entries.find((e) => e.space === "main") ?? page.entries[0])?.space ?? "");
+  $("browser").hidden = none;
+  $("stale").hidden = none || Boolean(page.error) || page.status.commits;
+  say($("data-note"), none && page.error ? page.error.message : rights(page.hidden, none));
+  fill($("spaces"), page.entries, (e) => e.space, (e) => item(e.space, chooseSpace),
+    (li, e) => mark(li, bytes(e.size), e.space === space));
+  if (space) await askObjects();
+  return map ? askKeys() : 0;
+}
+
+function rights(hidden, none) {
+  if (!hidden) return none ? "There is no data yet. Store a key with: evensong kv put MAP/KEY VALUE" : "";
+  if (!none) return "This token has no right to read other spaces.";
+  return "This token has no right to read the data. To permit it, write its line in the daemon's token file as: " +
+    "NAME TOKEN operate read=*";
+}
+
+const nameOf = (object) => object?.map ?? object?.counter;
+
+async function askObjects() {
+  const page = await objects.load((last) =>
+    entries([space], { prefix: objects.prefix, after: nameOf(last), limit: rows.objects }), "This space is empty.");
+  const maps = page.entries.filter((e) => e.map && !e.machine);
+  if (!map && maps.length) chooseMap((maps.find((e) => !roster(e)) ?? maps[0]).map);
+  fill($("objects"), page.entries, (e) => `${maps.includes(e)} ${nameOf(e)}`,
+    (e) => item(nameOf(e), maps.includes(e) && chooseMap), (li, e) => mark(li, describe(e), nameOf(e) === map));
+}
+
+const roster = (object) => ({ "lock:": "lock", "lead:": "election" })[object.map.slice(0, 5)];
+
+function describe(object) {
+  if (object.counter) return `counter: ${number(object.value)}`;
+  if (object.machine) return /:(snapshot|answers)$/.test(object.map) ? "part of a machine" : "state machine";
+  return roster(object) ?? count(object.size ?? 0, "key");
+}
+
+// item returns an entry of a list of names. With choose, it is a button.
+function item(name, choose) {
+  const li = make("li"), e = make(choose ? "button" : "div", "item", li);
+  write(make("span", "text", e), shorten(name, 64));
+  e.append(" ");
+  make("span", "quiet", e);
+  if (choose) {
+    e.type = "button";
+    e.addEventListener("click", () => {
+      choose(name);
+      for (const other of li.parentElement.children) other.firstChild.ariaCurrent = other === li;
+      tell("list");
+    });
+  }
+  return li;
+}
+
+function mark(li, detail, chosen) {
+  say(li.firstChild.lastChild, detail);
+  li.firstChild.ariaCurrent = chosen;
+}
+
+function chooseSpace(name) {
+  if (name === space) return;
+  space = name;
+  objects.reset();
+  empty($("objects"));
+  chooseMap("");
+  tell("space");
+}
+
+function chooseMap(name) {
+  map = name;
+  keys.reset();
+  empty($("keys"));
+  $("map").hidden = !name;
+  write($("map-name"), shorten(name, 64));
+}
+
+// Only the keys of etcd's programs can be other bytes than UTF-8.
+const keyOf = (entry) => entry.key ?? decode(atob(entry.key_bytes));
+const after = (entry) => ({ after: entry?.key, after_bytes: entry?.key_bytes });
+const list = (query) => entries([space, map], { ...query, raw: true, binary: space === "etcd" && map === "keys" });
+
+async function askKeys() {
+  const page = await keys.load((last) =>
+    list({ ...after(last), prefix: keys.prefix, limit: rows.keys, cut: preview }), "This map has no keys.");
+  const all = page.entries.map((e, i) => ({ ...e, text: keyOf(e), before: page.entries[i - 1] ?? keys.trail.at(-1) }));
+  $("keys-table").hidden = !all.length;
+  $("keys-table").classList.toggle("revisions", all.some((e) => e.revision));
+  fill($("keys"), all, (e) => e.text, row, (tr, e) => {
+    const [key, value, version, revision, ttl] = tr.cells;
+    key.onclick = () => open(e); // the button of a short key is a small target
+    write(value.firstChild, decode(atob(e.bytes ?? ""), e.size) + (e.size ? "…" : ""));
+    say(value.lastChild, e.size ? bytes(e.size) : e.bytes ? "" : "empty");
+    say(version, String(e.version));
+    say(revision, String(e.revision ?? ""));
+    say(ttl, e.ttl ? duration(e.ttl) : "");
+  });
+  return all.reduce((sum, e) => sum + e.text.length + preview, 0);
+}
+
+function row(entry) {
+  const tr = make("tr"), key = make("th", "", tr), button = make("button", "text", key), value = make("td", "", tr);
+  key.scope = "row";
+  button.type = "button";
+  write(button, shorten(entry.text, 90));
+  make("span", "text", value);
+  make("span", "detail", value);
+  for (const name of ["version", "revision", "ends in"]) make("td", "number", tr).dataset.name = name;
+  return tr;
+}
+
+let opened = null; // the entry in the window
+
+// open shows one entry in a window. It asks for a list of one, because a path cannot name each key.
+async function open(entry) {
+  close();
+  opened = entry;
+  write($("entry-key"), entry.text);
+  say($("entry-facts"), "Loading…");
+  $("entry").showModal();
+  let facts;
+  try {
+    const prefix = entry.key?.length <= longestPrefix ? entry.key : keys.prefix;
+    const [found] = (await list({ ...after(entry.before), prefix, limit: 1 })).entries;
+    if (opened !== entry) return;
+    facts = found && keyOf(found) === entry.text ? show(found) : "The list has changed. Close this, and look again.";
+  } catch (error) {
+    facts = error.message;
+  }
+  if (opened === entry) say($("entry-facts"), facts);
+}
+
+// show fills the window, and returns the facts about the entry.
+function show(entry) {
+  if (entry.size) return `The value has ${bytes(entry.size)}, more than an answer can carry.`;
+  const value = atob(entry.bytes ?? ""), long = value.length > mostShown;
+  write($("entry-value"), decode(value.slice(0, mostShown), long), true);
+  $("entry-save").href = URL.createObjectURL(new Blob([octets(value)], { type: "application/octet-stream" }));
+  $("entry-save").hidden = false;
+  return [
+    `Version ${entry.version}`, entry.revision && `revision ${entry.revision}`,
+    entry.ttl && `ends in ${duration(entry.ttl)}`, bytes(value.length), long && `the first ${bytes(mostShown)} follow`,
+  ].filter(Boolean).join(", ");
+}
+
+function close() {
+  opened = null;
+  $("entry").close();
+  URL.revokeObjectURL($("entry-save").href);
+  $("entry-save").hidden = true;
+  for (const id of ["entry-key", "entry-value"]) write($(id), "");
+}
+
+$("entry-close").addEventListener("click", close);
+
+export function clear() {
+  close();
+  chooseSpace("");
+  spaces.reset();
+  for (const id of ["spaces", "voters"]) empty($(id));
+  $("voters-line").hidden = true;
+}
