@@ -52,6 +52,7 @@ func (s *server) read(ctx context.Context, r *pb.RangeRequest) (*data.Result, *p
 	if err != nil {
 		return nil, nil, err
 	}
+	op.Query.Revision = max(r.Revision, 0) // only in a transaction, a negative revision can be compacted
 	return s.single(ctx, r, op, !r.Serializable)
 }
 

@@ -124,8 +124,12 @@ func (s *noticeSender) sendNotice(c *dataserver.Call, n *dataserver.Notice) erro
 	}
 	switch {
 	case n.Created || n.Canceled || n.Progress:
+		header := s.header(c)
+		if n.Compacted != 0 {
+			header.Revision = 0 // the watcher has missed events, so no client may resume from here
+		}
 		return s.send(&pb.WatchResponse{
-			Header: s.header(c), WatchId: n.ID, Created: n.Created, Canceled: n.Canceled, CancelReason: n.Reason,
+			Header: header, WatchId: n.ID, Created: n.Created, Canceled: n.Canceled, CancelReason: n.Reason,
 			CompactRevision: n.Compacted,
 		})
 	case n.Partial:
