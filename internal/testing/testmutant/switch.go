@@ -20,8 +20,19 @@ import (
 	"testing"
 )
 
-// build compiles the tests of the package in the working directory, with all mutants behind their switches.
-func build(t *testing.T, all []*Mutant) string {
+// build compiles the tests of the package in the working directory with an overlay.
+func build(t *testing.T, overlay string) string {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), "mutants.exe")
+	out, err := exec.Command("go", "test", "-c", "-overlay", overlay, "-vet=off", "-ldflags=-s -w", "-o", program, ".").CombinedOutput()
+	if err != nil {
+		t.Fatalf("the mutants do not build: %v\n%s", err, out)
+	}
+	return program
+}
+
+// writeOverlay returns a file for the flag -overlay of the go command. It puts all mutants behind their switches.
+func writeOverlay(t *testing.T, all []*Mutant) string {
 	t.Helper()
 	files, err := switches(all)
 	if err != nil {
@@ -43,15 +54,11 @@ func build(t *testing.T, all []*Mutant) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	overlay, program := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "mutants.exe")
+	overlay := filepath.Join(dir, "overlay.json")
 	if err := os.WriteFile(overlay, table, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	out, err := exec.Command("go", "test", "-c", "-overlay", overlay, "-vet=off", "-ldflags=-s -w", "-o", program, ".").CombinedOutput()
-	if err != nil {
-		t.Fatalf("the mutants do not build: %v\n%s", err, out)
-	}
-	return program
+	return overlay
 }
 
 // switches returns the text of each file that a mutant changes, and an additional file with the switches for each

@@ -137,6 +137,13 @@ const planted = "EVENSONG_MUTANT"
 // of the names.
 func Run(t *testing.T, usual string) {
 	t.Helper()
+	RunBuilt(t, usual, func(overlay string) (string, []string) { return build(t, overlay), nil })
+}
+
+// RunBuilt is Run for mutants in a program that the tests start. compile builds that program with the overlay. It returns
+// the test program, and further variables for it.
+func RunBuilt(t *testing.T, usual string, compile func(overlay string) (program string, env []string)) {
+	t.Helper()
 	part := os.Getenv("EVENSONG_MUTANTS")
 	if part == "" {
 		t.Skip("EVENSONG_MUTANTS is not set")
@@ -145,13 +152,14 @@ func Run(t *testing.T, usual string) {
 		part = ""
 	}
 	all := readAll(t, part)
-	program := build(t, all)
+	program, env := compile(writeOverlay(t, all))
 	for _, m := range all {
 		t.Run(m.Name, func(t *testing.T) {
 			t.Parallel()
 			cmd := exec.Command(program, "-test.run=^"+cmp.Or(m.test, usual)+"$", "-test.timeout=10m")
 			// Some errors show in one of thousands of runs only.
 			cmd.Env = append(os.Environ(), planted+"="+m.Name, "EVENSONG_SEEDS=40000")
+			cmd.Env = append(cmd.Env, env...)
 			out, err := cmd.CombinedOutput()
 			if err == nil {
 				t.Fatalf("survived: %s", out)
