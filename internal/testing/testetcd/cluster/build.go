@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"evensong/internal/testing/testmutant"
 )
 
 // built is the command of this process. The first call of Binary builds it, and Main removes it.
@@ -56,6 +58,18 @@ func Build(t testing.TB, dir string, flags ...string) string {
 		t.Fatalf("the command does not build: %v\n%s", err, out)
 	}
 	return path
+}
+
+// RunMutants plants the errors of testdata/mutants in the command, and demands that a test of this program finds each.
+func RunMutants(t *testing.T, test string) {
+	t.Helper()
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	testmutant.RunBuilt(t, test, func(overlay string) (string, []string) {
+		return self, []string{"EVENSONG_BINARY=" + Build(t, t.TempDir(), "-overlay", overlay)}
+	})
 }
 
 // checkout returns the root of the repository that holds the working directory.
