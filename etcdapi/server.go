@@ -6,15 +6,20 @@ import (
 	"context"
 	"errors"
 	"hash/fnv"
-	"math"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	electionpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	lockpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/health"
+	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
@@ -28,39 +33,106 @@ func init() { setup.ServeEtcd = serve }
 const (
 	// receiveBytes is above the limit of a write, so that a large one gets etcd's error instead of gRPC's.
 	receiveBytes = 2 << 20
+	headerBytes  = 64 << 10
+	// mostStreams bounds the calls and streams of one connection. Its client holds further ones back.
+	mostStreams = 1 << 14
+	// streamWindow bounds the bytes of a request that waits unread. Fixed windows also spare gRPC its pings.
+	streamWindow, connectionWindow = 64 << 10, 4 << 20
+	// workers keep their grown stacks between calls. A call that finds none free gets a new goroutine.
+	workers = 128
 	// raftTerm is the term in all answers. The daemons have no leader, and so no terms.
 	raftTerm = 1
 )
+
+// The daemon's table of waiting requests also serves native requests in JSON, and refuses all when it is full. So the
+// port lets its further calls wait outside.
+const (
+	mostReads                   = 1024
+	mostUpdates, allUpdateBytes = 1024, 16 << 20
+	// mostLong bounds the long reads that run, or wait for memory with their result.
+	mostLong = 4
+)
+
+var errLongAnswer = status.Error(codes.ResourceExhausted,
+	"the answer is too large, but writes of the request took effect; ask for fewer keys at a time")
 
 // server turns the requests of etcd's clients into calls of one daemon. The meaning of each call is in the pure
 // packages data and dataserver; this package only checks and converts.
 type server struct {
 	*setup.EtcdPort
+	log      *slog.Logger
 	memberID uint64
 	streams  atomic.Uint64 // counts the streams of watchers
+	grpc     *grpc.Server
+	methods  map[string]*method
 
-	status atomic.Pointer[dataserver.PortStatus] // the last one; see status.go
-	gone   context.Context                       // ends when the daemon will answer no more calls; its cause says why
+	clients              sync.Map // its keys are the connections
+	warned               atomic.Pointer[time.Time]
+	calls                atomic.Int32 // under way, with the streams
+	requests, answers    budget
+	reads, updates, long *room
+
+	status  atomic.Pointer[portStatus] // the last one; see status.go
+	started chan struct{}              // closed when calls need not wait for the store to begin
+	running context.Context            // ends with the daemon
+	open    context.Context            // ends before that, when the daemon drains or leaves
+	gone    context.Context            // ends when the daemon will answer no more calls; its cause says why
 }
 
 // serve implements setup.ServeEtcd.
 func serve(ctx context.Context, p *setup.EtcdPort) {
+	s := &server{
+		EtcdPort: p, log: p.Host.Config().Logger, memberID: idOf(p.Host.Config().Name), methods: map[string]*method{},
+		requests: newBudget(), answers: newBudget(), started: make(chan struct{}), running: ctx,
+		reads: newRoom(mostReads), updates: newRoom(allUpdateBytes), long: newRoom(mostLong),
+	}
 	gone, fail := context.WithCancelCause(ctx)
-	s := &server{EtcdPort: p, memberID: idOf(p.Host.Config().Name), gone: gone}
-	s.status.Store(&dataserver.PortStatus{Err: dataserver.ErrNoMajority})
-	g := grpc.NewServer(grpc.MaxRecvMsgSize(receiveBytes), grpc.MaxSendMsgSize(math.MaxInt32), grpc.WaitForHandlers(true),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}))
-	pb.RegisterKVServer(g, &kvServer{server: s})
-	pb.RegisterWatchServer(g, &watchServer{server: s})
-	pb.RegisterLeaseServer(g, &leaseServer{server: s})
-	pb.RegisterClusterServer(g, &clusterServer{server: s})
-	pb.RegisterMaintenanceServer(g, &maintenanceServer{server: s})
+	open, closePort := context.WithCancel(ctx)
+	s.gone, s.open = gone, open
+	majority := s.newMajority()
+	s.grpc = newGRPC()
+	checks, json := health.NewServer(), s.newHTTP()
+	pb.RegisterKVServer(s, &kvServer{server: s})
+	pb.RegisterWatchServer(s, &watchServer{server: s})
+	pb.RegisterLeaseServer(s, &leaseServer{server: s})
+	pb.RegisterClusterServer(s, &clusterServer{server: s})
+	pb.RegisterMaintenanceServer(s, &maintenanceServer{server: s})
+	pb.RegisterAuthServer(s, &authServer{server: s})
+	lockpb.RegisterLockServer(s, &lockServer{server: s})
+	electionpb.RegisterElectionServer(s, &electionServer{server: s})
+	grpc_health_v1.RegisterHealthServer(s, checks)
+
 	var side sync.WaitGroup
 	defer side.Wait()
-	side.Go(func() { fail(s.followStatus()) })
-	side.Go(func() { _ = g.Serve(p.Listener) })
-	<-ctx.Done()
-	g.Stop()
+	forGRPC, forJSON := newQueue(p.Listener), newQueue(p.Listener)
+	side.Go(func() { fail(s.followStatus(majority)) })
+	side.Go(s.sweep)
+	side.Go(func() { s.accept(forGRPC, forJSON) })
+	side.Go(func() { _ = s.grpc.Serve(forGRPC) })
+	side.Go(func() { _ = json.Serve(forJSON) })
+	select {
+	case <-p.Host.Closing():
+	case <-ctx.Done():
+	}
+	// Clients move to other daemons: streams end, and connections close after their last call, or with the daemon.
+	_ = p.Listener.Close()
+	side.Go(s.grpc.GracefulStop)
+	side.Go(func() { _ = json.Shutdown(ctx) })
+	checks.Shutdown()
+	closePort()
+}
+
+func newGRPC() *grpc.Server {
+	return grpc.NewServer(grpc.Creds(newGreeted()), grpc.ConnectionTimeout(greetingTime),
+		grpc.MaxRecvMsgSize(receiveBytes), grpc.MaxHeaderListSize(headerBytes), grpc.MaxConcurrentStreams(mostStreams),
+		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
+		grpc.NumStreamWorkers(workers), grpc.ForceServerCodecV2(encoded{encoding.GetCodecV2("proto")}),
+		// Clients may ping every 5 s, and a ping can come early.
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 4 * time.Second, PermitWithoutStream: true}),
+		grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+			name, _ := grpc.MethodFromServerStream(stream)
+			return unserved(name)
+		}))
 }
 
 // idOf returns the ID of the member that a daemon is.
@@ -70,15 +142,19 @@ func idOf(name string) uint64 {
 	return h.Sum64()
 }
 
-// submit lets the daemon carry out a call. After an error of ctx, the call still belongs to the daemon.
-func (s *server) submit(ctx context.Context, c *dataserver.Call) error {
-	ended := make(chan struct{})
-	s.Host.Submit(c, func() { close(ended) })
+// submit lets the daemon carry out a call, and runs ended in the daemon's loop. After an error of ctx, the call still
+// belongs to the daemon.
+func (s *server) submit(ctx context.Context, c *dataserver.Call, ended func()) error {
+	done := make(chan struct{})
+	s.Host.Submit(c, func() {
+		ended()
+		close(done)
+	})
 	select {
-	case <-ended:
+	case <-done:
 		return nil
 	case <-ctx.Done():
-		return ctx.Err()
+		return context.Cause(ctx)
 	case <-s.gone.Done():
 		return s.whyGone()
 	}
@@ -92,14 +168,91 @@ func (s *server) whyGone() error {
 	return err
 }
 
-// do carries out a call, and returns its error for the client.
+// do carries out a call for a client that has the right to it, and returns its error for the client.
 func (s *server) do(ctx context.Context, c *dataserver.Call) error {
+	if err := s.authorize(ctx, c.Do == dataserver.CallUpdate); err != nil {
+		return err
+	}
+	r, again := requestOf(ctx), c.Do == dataserver.CallRead
+	switch err := s.carryOut(ctx, c, r.bytes); {
+	case err != nil || c.Result == nil && !c.IsLong():
+		return err
+	case !c.IsLong():
+		return s.reserveFor(r, c.Result)
+	}
+	if !s.long.TryAcquire(1) {
+		// A view that waits keeps old data alive, so a read gives its view up. A write cannot be repeated: it counts as
+		// an update until it has its turn.
+		if again {
+			*c = dataserver.Call{Do: c.Do, Update: c.Update, Stale: c.Stale}
+		} else if err := s.updates.enter(ctx, allUpdateBytes/mostUpdates); err != nil {
+			return err
+		}
+		err := s.long.enter(ctx, 1)
+		if !again {
+			s.updates.Release(allUpdateBytes / mostUpdates)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	defer s.long.Release(1)
+	if !c.IsLong() {
+		if err := s.carryOut(ctx, c, 0); err != nil {
+			return err
+		}
+	}
+	if err := c.Finish(); err != nil {
+		return clientError(err)
+	}
+	return s.reserveFor(r, c.Result)
+}
+
+// carryOut lets the daemon carry out a call of so many bytes when it has room. A long call still needs its Finish.
+func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) error {
+	if err := s.awaitStart(ctx); err != nil {
+		return err
+	}
+	room, n := s.reads, int64(1)
+	if c.Do == dataserver.CallUpdate {
+		room, n = s.updates, int64(max(bytes, allUpdateBytes/mostUpdates))
+	}
+	ended := func() {}
+	if !c.Stale { // a stale read does not wait in the daemon
+		if err := room.enter(ctx, n); err != nil {
+			return err
+		}
+		ended = func() { room.Release(n) }
+	}
 	c.Leased = s.Leased
-	err := s.submit(ctx, c)
-	if err == nil {
+	err := s.submit(ctx, c, ended)
+	if err == nil && !c.IsLong() {
 		err = c.Finish()
 	}
 	return clientError(err)
+}
+
+// reserveFor waits for the memory for the answer with a result. Only a transaction that reads keys many times can have
+// an answer much larger than the store.
+func (s *server) reserveFor(r *request, result *data.Result) error {
+	const keyBytes = 192 // of the structures for one key
+	keys, bytes := measure(result)
+	if bytes > 64*keys+s.status.Load().Bytes+2*shareBytes {
+		return errLongAnswer
+	}
+	return r.reserve(bytes + keys*keyBytes)
+}
+
+// measure returns the number of keys in a result, and a bound for their size in an answer.
+func measure(r *data.Result) (keys, bytes int) {
+	for i := range r.KVs {
+		bytes += sizeOf(&r.KVs[i])
+	}
+	for i := range r.Results {
+		k, b := measure(&r.Results[i])
+		keys, bytes = keys+k, bytes+b
+	}
+	return keys + len(r.KVs), bytes
 }
 
 // header returns the header of the answer to a call.

@@ -4,6 +4,8 @@ package etcdapi
 
 import (
 	"context"
+	"errors"
+	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -17,32 +19,113 @@ const (
 	version = "3.7.0"
 	// statusTime is how often the port asks its daemon for the status.
 	statusTime = 250 * time.Millisecond
+	// startTime is how long calls wait for the store of a new port.
+	startTime = 5 * time.Second
+	// An ordinary change of the ring is shorter than cutOffTime. After that time without a majority, the port refuses
+	// calls with the metadata "hasleader". After endTime it ends such streams.
+	cutOffTime, endTime = time.Second, 3 * time.Second
 )
+
+// portStatus is the status of the daemon, and what follows from its duration.
+type portStatus struct {
+	*dataserver.PortStatus
+	isCutOff  bool
+	connected context.Context // ends after endTime without a majority
+}
 
 // askStatus asks the daemon for its status. That also keeps the port announced.
 func (s *server) askStatus(ctx context.Context) (*dataserver.Call, error) {
 	c := &dataserver.Call{Do: dataserver.CallStatus, Port: data.Port{URL: s.URL}}
-	return c, s.do(ctx, c)
+	err := s.submit(ctx, c, func() {})
+	if err == nil {
+		err = c.Finish()
+	}
+	return c, clientError(err)
+}
+
+// awaitStart waits while the port is new and its store has not begun.
+func (s *server) awaitStart(ctx context.Context) error {
+	select {
+	case <-s.started: // the usual case needs no lock
+		return nil
+	default:
+	}
+	select {
+	case <-s.started:
+		return nil
+	case <-ctx.Done():
+		return clientError(context.Cause(ctx))
+	}
+}
+
+// majority follows whether the daemon can serve.
+type majority struct {
+	*server
+	start      func()    // lets calls begin
+	hasStarted bool      // the wait for the store is over
+	served     time.Time // when the daemon could last serve, or the port began
+	disconnect func()    // ends portStatus.connected
+	logged     string
+}
+
+func (s *server) newMajority() *majority {
+	connected, disconnect := context.WithCancel(context.Background())
+	s.status.Store(&portStatus{PortStatus: &dataserver.PortStatus{Err: dataserver.ErrNoMajority}, connected: connected})
+	return &majority{server: s, start: sync.OnceFunc(func() { close(s.started) }), served: time.Now(), disconnect: disconnect}
+}
+
+// note publishes a status, and logs a change.
+func (m *majority) note(st *dataserver.PortStatus) {
+	next := &portStatus{PortStatus: st, connected: m.status.Load().connected}
+	away, failed := time.Since(m.served), errors.Is(st.Err, dataserver.ErrFailed)
+	m.hasStarted = m.hasStarted || st.Err == nil || failed || away >= startTime
+	switch {
+	case st.Err == nil:
+		m.served = time.Now()
+		if next.connected.Err() != nil {
+			next.connected, m.disconnect = context.WithCancel(context.Background())
+		}
+		if m.logged != "ready" {
+			m.logged = "ready"
+			m.log.Info("the port for etcd's clients is ready", "url", m.URL)
+		}
+	case m.hasStarted && away >= cutOffTime:
+		// The calls of a daemon that has failed get its reason instead.
+		next.isCutOff = !failed
+		if away >= endTime {
+			m.disconnect()
+		}
+		if away >= endTime && m.logged != st.Err.Error() {
+			m.logged = st.Err.Error()
+			m.log.Warn("the port for etcd's clients cannot serve", "reason", m.logged)
+		}
+	}
+	m.status.Store(next)
+	if m.hasStarted {
+		m.start()
+	}
 }
 
 // followStatus keeps server.status up to date. It returns when the daemon ends, or its data fails.
-func (s *server) followStatus() error {
-	for {
+func (s *server) followStatus(m *majority) error {
+	defer m.start()
+	for pause := time.Millisecond; ; pause = min(2*pause, statusTime) {
 		ctx, cancel := context.WithTimeout(s.gone, time.Second) // a call is lost if the data fails
 		c, err := s.askStatus(ctx)
 		answered := ctx.Err() == nil
 		cancel()
 		if answered && err != nil {
-			s.status.Store(&dataserver.PortStatus{Err: err})
+			s.log.Error("the port for etcd's clients cannot serve", "reason", c.Err.Error())
 			return err
 		}
 		if err == nil {
-			s.status.Store(c.Status)
+			m.note(c.Status)
 		}
-		select {
-		case <-s.gone.Done():
+		if !m.hasStarted {
+			pause = min(pause, statusTime/10)
+		}
+		if !sleep(s.gone, pause) {
 			return nil
-		case <-time.After(statusTime):
 		}
 	}
 }
@@ -55,9 +138,12 @@ type clusterServer struct {
 // MemberList lists the daemons with a port.
 func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
 	if r.Linearizable {
-		if err := s.do(ctx, &dataserver.Call{Do: dataserver.CallRead}); err != nil {
+		if err := s.carryOut(ctx, &dataserver.Call{Do: dataserver.CallRead}, 0); err != nil {
 			return nil, err
 		}
+	}
+	if err := s.awaitStart(ctx); err != nil {
+		return nil, err
 	}
 	c, err := s.askStatus(ctx)
 	if err != nil {
@@ -77,6 +163,9 @@ type maintenanceServer struct {
 
 // Status describes this daemon.
 func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
+	if err := s.awaitStart(ctx); err != nil {
+		return nil, err
+	}
 	c, err := s.askStatus(ctx)
 	if err != nil {
 		return nil, err
@@ -94,4 +183,19 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 		out.Errors = []string{st.Err.Error()}
 	}
 	return out, nil
+}
+
+// Alarm finds no alarm, and can raise none. A full store takes writes again as soon as it has room.
+func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+	if r.Action == pb.AlarmRequest_ACTIVATE {
+		return nil, unserved(pb.Maintenance_Alarm_FullMethodName)
+	}
+	out, err := s.Status(ctx, nil)
+	return &pb.AlarmResponse{Header: out.GetHeader()}, err
+}
+
+// Defragment does nothing: the store has no file with holes.
+func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
+	out, err := s.Status(ctx, nil)
+	return &pb.DefragmentResponse{Header: out.GetHeader()}, err
 }

@@ -3,7 +3,9 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -32,6 +34,12 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 // watch serves a stream of watchers until ctx ends or send fails. It asks the daemon for more events only when it has
 // sent the last ones, and gives it one request at a time.
 func (s *server) watch(ctx context.Context, requests <-chan *pb.WatchRequest, send func(*pb.WatchResponse) error) error {
+	if err := cmp.Or(s.authorize(ctx, false), s.awaitStart(ctx)); err != nil {
+		return err
+	}
+	if err := s.status.Load().Err; errors.Is(err, dataserver.ErrFailed) {
+		return clientError(err)
+	}
 	id, ended := s.streams.Add(1), make(chan *dataserver.Call, 3)
 	submit := func(do dataserver.CallVerb, r *dataserver.WatchRequest) {
 		c := &dataserver.Call{Do: do, Stream: id, Watch: r}
@@ -39,7 +47,7 @@ func (s *server) watch(ctx context.Context, requests <-chan *pb.WatchRequest, se
 	}
 	defer submit(dataserver.CallHangUp, nil)
 	submit(dataserver.CallPoll, nil)
-	notify := time.NewTicker(notifyTime)
+	notify := time.NewTicker(cmp.Or(s.ProgressTime, notifyTime))
 	defer notify.Stop()
 	out := noticeSender{server: s, send: send}
 	for waits := false; ; {

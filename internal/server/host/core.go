@@ -79,8 +79,9 @@ type core struct {
 	refused, noRoom, overflow trouble // with datagrams
 	runsRefused               bool    // the log has the refusal of runs of datagrams
 
-	draining bool // no new clients
-	drained  bool // the daemon leaves at the end of a drain
+	draining bool          // no new clients
+	closing  chan struct{} // closed with draining or leaving
+	drained  bool          // the daemon leaves at the end of a drain
 	leaving  bool
 	needed   bool          // dataNeeded checks again soon,
 	lastNeed time.Duration // at the latest until then; zero: it has not waited yet
@@ -308,9 +309,19 @@ func (c *core) leave() {
 		return
 	}
 	c.leaving = true
+	c.turnAway()
 	c.leaveEnd = c.now + leaveTime
 	c.m.Leave(c.now, &c.fx)
 	c.perform()
+}
+
+// turnAway tells the port for etcd's clients to send them to other daemons.
+func (c *core) turnAway() {
+	select {
+	case <-c.closing:
+	default:
+		close(c.closing)
+	}
 }
 
 // begin starts the machine.

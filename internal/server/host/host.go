@@ -295,6 +295,7 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	cfg.setDefaults()
 	h := &Host{quit: make(chan struct{}), over: make(chan struct{}), done: make(chan struct{}), releaseProcs: func() {}}
 	c := &core{cfg: &cfg, stats: &h.stats, notes: newNotes(cfg.Logger, &h.stats), mail: &h.mail, quit: h.quit, over: h.over, tls: newTLSSide(cfg.TLS, &h.stats)}
+	c.closing = make(chan struct{})
 	h.core = c
 	c.stall.Store(int64(cfg.TokenTimeout / 2))
 	var undo []func()
@@ -579,6 +580,9 @@ func (h *Host) Stats() *Stats { return &h.stats }
 // Sockets returns the paths of the Unix sockets for clients.
 func (h *Host) Sockets() []string { return h.unix }
 
+// Closing is closed once the host takes no new clients, because it drains or leaves.
+func (h *Host) Closing() <-chan struct{} { return h.core.closing }
+
 // Over is closed once the loop has ended.
 func (h *Host) Over() <-chan struct{} { return h.over }
 
@@ -593,6 +597,7 @@ func (h *Host) Refuse() {
 	h.mail.post(func() {
 		c := h.core
 		c.draining = true
+		c.turnAway()
 		if m, ok := c.m.(interface {
 			SetListeners(now time.Duration, addrs []string, fx *Effects)
 		}); ok {

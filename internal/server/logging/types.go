@@ -34,6 +34,8 @@ var kinds = []struct{ prefix, event string }{
 	{"the daemon shut down", Exit},
 	{"clients can connect from", Print},
 	{"the port for etcd's clients is open", Print},
+	{"the port for etcd's clients is ready", Print},
+	{"the port for etcd's clients ", Status},
 	{"cannot write the CPU profile", Print},
 	{"the daemon could not start", Exit},
 

@@ -1,0 +1,197 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/peer"
+
+	"evensong/internal/server/host"
+)
+
+const (
+	// greetingTime bounds the handshakes of a connection, and the headers of a request in HTTP/1.
+	greetingTime = 10 * time.Second
+	// preface begins each connection of HTTP/2, and no request of HTTP/1.
+	preface = "PRI "
+)
+
+// A client is one connection to the port.
+type client struct {
+	net.Conn
+	tls    *tls.ConnectionState // nil: the port has no TLS
+	socket net.Conn             // below TLS
+	first  []byte               // bytes that greet has taken, and Read returns first
+	open   context.Context      // ends with the connection
+	cancel func()
+
+	requests, answers share
+	moved             atomic.Int64 // bytes in both directions since the last sweep
+}
+
+// clientOf returns the connection on which the request of a context has come, in gRPC or in JSON.
+func clientOf(ctx context.Context) *client {
+	p, _ := peer.FromContext(ctx)
+	return p.AuthInfo.(*client)
+}
+
+// AuthType lets gRPC carry a client in the contexts of its requests.
+func (*client) AuthType() string { return "evensong" }
+
+func (c *client) Read(b []byte) (n int, err error) {
+	if len(c.first) > 0 {
+		n = copy(b, c.first)
+		c.first = c.first[n:]
+		return n, nil
+	}
+	n, err = c.Conn.Read(b)
+	c.moved.Add(int64(n))
+	return n, err
+}
+
+// Write writes in parts, so that a sweep sees the progress of a long answer.
+func (c *client) Write(b []byte) (written int, err error) {
+	for written < len(b) && err == nil {
+		var n int
+		n, err = c.Conn.Write(b[written:min(len(b), written+leastProgress)])
+		written += n
+		c.moved.Add(int64(n))
+	}
+	return written, err
+}
+
+// Close sends no alert of TLS, which would wait for a client that does not read.
+func (c *client) Close() error {
+	c.cancel()
+	return c.socket.Close()
+}
+
+// greet does the handshake of TLS, if config is not nil, and reads the first bytes.
+func (c *client) greet(config *tls.Config) error {
+	_ = c.SetDeadline(time.Now().Add(greetingTime))
+	if config != nil {
+		secure := tls.Server(c.socket, config)
+		if err := secure.Handshake(); err != nil {
+			return err
+		}
+		c.Conn, c.tls = secure, new(secure.ConnectionState())
+	}
+	c.first = make([]byte, len(preface))
+	if _, err := io.ReadFull(c.Conn, c.first); err != nil {
+		return err
+	}
+	return c.SetDeadline(time.Time{})
+}
+
+// accept gives each connection to the server of its protocol, until the listener closes. Then it waits for the end of
+// all connections.
+func (s *server) accept(forGRPC, forJSON *queue) {
+	var all sync.WaitGroup
+	defer all.Wait()
+	// The other half of the file descriptors remains for native clients and the disk.
+	slots := make(chan struct{}, max(host.SessionLimit(0, false)/2, 1))
+	for {
+		socket, err := s.Listener.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil { // such as a lack of file descriptors
+			s.warnRefused(err.Error())
+			time.Sleep(statusTime)
+			continue
+		}
+		select {
+		case slots <- struct{}{}:
+			all.Go(func() {
+				s.attend(socket, forGRPC, forJSON)
+				<-slots
+			})
+		default:
+			_ = socket.Close()
+			s.warnRefused("the port has too many connections; spread the clients over the daemons, or raise ulimit -n")
+		}
+	}
+}
+
+// attend serves a connection until it ends.
+func (s *server) attend(socket net.Conn, forGRPC, forJSON *queue) {
+	c := &client{Conn: socket, socket: socket, requests: s.requests.newShare(), answers: s.answers.newShare()}
+	c.open, c.cancel = context.WithCancel(s.running)
+	defer c.Close()
+	context.AfterFunc(c.open, func() { _ = socket.Close() })
+	if err := c.greet(s.TLS); err != nil {
+		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
+			_, _ = io.WriteString(socket, "HTTP/1.0 400 Bad Request\r\n\r\nThis port needs TLS. Use https://.\n")
+		}
+		if !errors.Is(err, io.EOF) && s.TLS != nil && c.tls == nil && c.open.Err() == nil { // probes only connect
+			s.warnRefused("TLS with " + socket.RemoteAddr().String() + ": " + err.Error())
+		}
+		return
+	}
+	q := forJSON
+	if string(c.first) == preface {
+		q = forGRPC
+	}
+	s.clients.Store(c, nil)
+	defer s.clients.Delete(c)
+	select {
+	case q.clients <- c:
+		<-c.open.Done()
+	case <-q.closed:
+	}
+}
+
+// warnRefused logs one refusal a minute at most.
+func (s *server) warnRefused(reason string) {
+	last, now := s.warned.Load(), time.Now()
+	if (last == nil || now.Sub(*last) > time.Minute) && s.warned.CompareAndSwap(last, &now) {
+		s.log.Warn("cannot accept a client of etcd's port", "reason", reason)
+	}
+}
+
+// A queue is the listener of the server for one protocol.
+type queue struct {
+	net.Listener // for its address
+	clients      chan *client
+	closed       chan struct{}
+	once         sync.Once
+}
+
+func newQueue(l net.Listener) *queue {
+	return &queue{Listener: l, clients: make(chan *client), closed: make(chan struct{})}
+}
+
+func (q *queue) Accept() (net.Conn, error) {
+	select {
+	case c := <-q.clients:
+		return c, nil
+	case <-q.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (q *queue) Close() error {
+	q.once.Do(func() { close(q.closed) })
+	return nil
+}
+
+// greeted tells gRPC that its connections have had their handshake.
+type greeted struct {
+	credentials.TransportCredentials
+}
+
+func newGreeted() greeted { return greeted{insecure.NewCredentials()} }
+
+func (greeted) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	return c, c.(*client), nil
+}

@@ -1,0 +1,200 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	electionpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	electiongw "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb/gw"
+	lockpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
+	lockgw "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb/gw"
+	spb "google.golang.org/genproto/googleapis/rpc/status"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"evensong/internal/proto/dataserver"
+)
+
+const (
+	// bodyBytes bounds the body of a request, also of a stream. It has room for the longest write in base64.
+	bodyBytes = 3 << 20
+	bodyTime  = time.Minute
+	// In JSON a message takes about jsonFactor times its size in memory, so answers have a lower limit.
+	jsonFactor    = 4
+	mostJSONBytes = 128 << 20
+	// healthTime bounds the read of a health check.
+	healthTime = 3 * time.Second
+)
+
+// newHTTP returns the server for HTTP/1.
+func (s *server) newHTTP() *http.Server {
+	ctx, conn := context.Background(), inMemory{s}
+	gateway := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &marshaler{runtime.JSONPb{
+		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
+		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
+	}}), runtime.WithDisablePathLengthFallback()) // or curl's content type would make a form of the body
+	// These functions never fail.
+	_ = gw.RegisterKVHandlerClient(ctx, gateway, pb.NewKVClient(conn))
+	_ = gw.RegisterWatchHandlerClient(ctx, gateway, pb.NewWatchClient(conn))
+	_ = gw.RegisterLeaseHandlerClient(ctx, gateway, pb.NewLeaseClient(conn))
+	_ = gw.RegisterClusterHandlerClient(ctx, gateway, pb.NewClusterClient(conn))
+	_ = gw.RegisterMaintenanceHandlerClient(ctx, gateway, pb.NewMaintenanceClient(conn))
+	_ = gw.RegisterAuthHandlerClient(ctx, gateway, pb.NewAuthClient(conn))
+	_ = lockgw.RegisterLockHandlerClient(ctx, gateway, lockpb.NewLockClient(conn))
+	_ = electiongw.RegisterElectionHandlerClient(ctx, gateway, electionpb.NewElectionClient(conn))
+
+	mux := http.NewServeMux()
+	for _, prefix := range []string{"/v3/", "/v3beta/"} {
+		mux.HandleFunc(prefix, func(w http.ResponseWriter, r *http.Request) {
+			r.URL.Path, r.URL.RawPath = "/v3/"+strings.TrimPrefix(r.URL.Path, prefix), ""
+			serveJSON(gateway, w, r)
+		})
+	}
+	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, http.StatusOK, map[string]string{"etcdserver": version, "etcdcluster": version, "storage": version})
+	})
+	for _, path := range []string{"/health", "/livez", "/readyz"} {
+		mux.HandleFunc("GET "+path, s.serveHealth)
+	}
+	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+		writeError(w, status.Error(codes.NotFound, "this port serves etcd's API v3, but not v2: use gRPC, "+
+			"POST /v3/..., or GET /version, /health, /livez and /readyz"))
+	})
+	return &http.Server{
+		// A web page must not make the browser of an operator change keys.
+		Handler:           http.NewCrossOriginProtection().Handler(mux),
+		ReadHeaderTimeout: greetingTime, ReadTimeout: bodyTime, IdleTimeout: 10 * time.Minute, MaxHeaderBytes: headerBytes,
+		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr(), AuthInfo: c.(*client)})
+		},
+	}
+}
+
+// bodyKey finds the hold of a body in the context of its request.
+type bodyKey struct{}
+
+// serveJSON passes a request to the gateway, within the bounds for its body.
+func serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.Request) {
+	control := http.NewResponseController(w)
+	isStream := r.URL.Path == "/v3/watch" || r.URL.Path == "/v3/lease/keepalive"
+	r.Body = http.MaxBytesReader(w, r.Body, bodyBytes)
+	switch {
+	case r.Header.Get("Upgrade") != "" && r.Method == http.MethodGet:
+		writeError(w, status.Error(codes.Unimplemented, "this port has no WebSocket; use POST, whose answer is a stream"))
+		return
+	case r.ContentLength > bodyBytes:
+		writeError(w, rpctypes.ErrGRPCRequestTooLarge)
+		return
+	case isStream && r.ContentLength < 0: // the client may send more requests while it reads answers
+		w.Header().Set("Connection", "close")
+		_, _ = control.EnableFullDuplex(), control.SetReadDeadline(time.Time{})
+		defer func() { _ = control.SetReadDeadline(time.Now()) }() // ends the gateway's reader
+		gateway.ServeHTTP(w, r)
+		return
+	}
+	var h *hold
+	if size := int(min(uint64(r.ContentLength), bodyBytes)); size > smallBytes { // -1 is an unknown size
+		var err error
+		if h, err = clientOf(r.Context()).requests.take(r.Context(), jsonFactor*size); err != nil {
+			return
+		}
+		defer h.release()
+	}
+	body, err := io.ReadAll(r.Body)
+	if _, isLong := errors.AsType[*http.MaxBytesError](err); isLong {
+		writeError(w, rpctypes.ErrGRPCRequestTooLarge)
+		return
+	} else if err != nil {
+		writeError(w, status.Errorf(codes.InvalidArgument, "read the body: %v", err))
+		return
+	}
+	_ = control.SetReadDeadline(time.Time{})
+	if h.settle(jsonFactor*len(body), jsonFactor*len(body)); isStream {
+		h.release()
+	}
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	gateway.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), bodyKey{}, h)))
+}
+
+// serveHealth answers the checks. Those for liveness, and serializable ones, need no majority.
+func (s *server) serveHealth(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), healthTime)
+	defer cancel()
+	st, err := s.askStatus(ctx)
+	switch {
+	case err != nil || r.URL.Path == "/livez" || r.URL.Query().Get("serializable") == "true":
+	case s.status.Load().isCutOff && st.Status.Err != nil:
+		err = st.Status.Err
+	default:
+		err = s.carryOut(ctx, &dataserver.Call{Do: dataserver.CallRead}, 0)
+	}
+	code, text := http.StatusOK, ""
+	if err != nil {
+		code, text = http.StatusServiceUnavailable, status.Convert(err).Message()
+	}
+	switch {
+	case r.URL.Path == "/health":
+		writeJSON(w, code, map[string]string{"health": fmt.Sprint(err == nil), "reason": text})
+	case err != nil:
+		http.Error(w, text, code)
+	default:
+		_, _ = io.WriteString(w, "ok\n")
+	}
+}
+
+func writeJSON(w http.ResponseWriter, code int, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(code)
+	_ = json.NewEncoder(w).Encode(v)
+}
+
+func writeError(w http.ResponseWriter, err error) {
+	st := status.Convert(err)
+	writeJSON(w, runtime.HTTPStatusFromCode(st.Code()), errorFields(st.Proto()))
+}
+
+// errorFields has the text twice: etcd 3.7 has only "message", but older clients match "error".
+func errorFields(st *spb.Status) map[string]any {
+	return map[string]any{"error": st.Message, "code": st.Code, "message": st.Message}
+}
+
+// marshaler adds the fields of errors that older clients need. It ends each message with its line, because some
+// clients take each chunk of a stream for a message.
+type marshaler struct{ runtime.JSONPb }
+
+func (*marshaler) Delimiter() []byte { return nil }
+
+func (m *marshaler) Marshal(v any) (b []byte, err error) {
+	switch v := v.(type) {
+	case *spb.Status:
+		b, err = json.Marshal(errorFields(v))
+	case map[string]proto.Message: // the error that ends a stream
+		st, _ := v["error"].(*spb.Status)
+		b, err = json.Marshal(map[string]any{"error": map[string]any{
+			"code": st.GetCode(), "message": st.GetMessage(),
+			"grpc_code": st.GetCode(), "http_code": runtime.HTTPStatusFromCode(codes.Code(st.GetCode())),
+		}})
+	default:
+		b, err = m.JSONPb.Marshal(v)
+	}
+	return append(b, '\n'), err
+}

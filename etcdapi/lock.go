@@ -1,0 +1,276 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	electionpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	lockpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"evensong/internal/proto/data"
+)
+
+// A lock or an election is a line of keys NAME/LEASE, with the lease in hexadecimal. The oldest key holds the lock, or
+// leads. Package concurrency of etcd's client has the same keys, so its callers share the line.
+
+// defaultTTL is for the lease of a request that names none, in seconds.
+const defaultTTL = 60
+
+// Clients match these texts. They are no passing faults, and have the code that etcd gives them.
+var (
+	errExpired   = status.Error(codes.Unknown, "mutex: session is expired")
+	errNotLeader = status.Error(codes.Unknown, "election: not leader")
+	errNoLeader  = status.Error(codes.Unknown, "election: no leader")
+	errNoKey     = status.Error(codes.Unknown, `"leader" field must be provided`)
+)
+
+func lineOf(name []byte) data.Keys {
+	return data.Keys{Key: fmt.Appendf(nil, "%s/", name), End: fmt.Appendf(nil, "%s%c", name, '/'+1)}
+}
+
+// createdAt is the condition that a key was created at a revision; zero: the key is absent.
+func createdAt(key []byte, revision int64) []data.Compare {
+	return []data.Compare{{
+		Keys: data.Keys{Key: key}, Field: data.FieldCreate, Equal: true, With: data.KeyValue{Create: revision},
+	}}
+}
+
+// step carries out a transaction for a request. Its result is not the answer, so it keeps no memory for one.
+func (s *server) step(ctx context.Context, r proto.Message, t data.Txn) (*data.Result, *pb.ResponseHeader, error) {
+	c, err := s.transact(ctx, r, t, true)
+	if err != nil {
+		return nil, nil, err
+	}
+	q := requestOf(ctx)
+	q.answer.release()
+	q.answer = nil
+	return c.Result, s.header(c), nil
+}
+
+// lineUp puts a key into the line, unless its lease has one there, and waits until that key is the oldest.
+func (s *server) lineUp(ctx context.Context, r *electionpb.CampaignRequest, isLock bool) (
+	*electionpb.LeaderKey, *pb.ResponseHeader, error,
+) {
+	line := lineOf(r.Name)
+	me := &electionpb.LeaderKey{Name: r.Name, Lease: r.Lease}
+	if me.Lease == 0 {
+		l, err := (&leaseServer{server: s}).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: defaultTTL})
+		if err != nil {
+			return nil, nil, err
+		}
+		me.Lease = l.ID
+	}
+	me.Key = fmt.Appendf(nil, "%s%x", line.Key, me.Lease)
+	put, err := putOp(&pb.PutRequest{Key: me.Key, Value: r.Value, Lease: me.Lease})
+	if err != nil {
+		return nil, nil, err
+	}
+	// A key that stays behind would block the line as long as its lease lives. So the client's end stops neither the
+	// put nor the delete.
+	lasting := context.WithoutCancel(ctx)
+	get := data.Op{Kind: data.OpRange, Keys: put.Keys}
+	out, header, err := s.step(lasting, r, data.Txn{
+		If: createdAt(me.Key, 0), Then: []data.Op{put}, Else: []data.Op{get},
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	if me.Rev = header.Revision; !out.Succeeded {
+		old := &out.Results[0].KVs[0]
+		if me.Rev = old.Create; !isLock && string(old.Value) != string(r.Value) {
+			_, err = s.proclaim(ctx, &electionpb.ProclaimRequest{Leader: me, Value: r.Value})
+		}
+	}
+	if err == nil {
+		header, err = s.awaitTurn(ctx, line, me)
+	}
+	if err != nil {
+		_, _ = s.resign(lasting, me)
+	}
+	return me, header, err
+}
+
+// awaitTurn waits until no key of the line is older. It watches only the next older key and its own, so the end of a
+// key wakes one waiter.
+func (s *server) awaitTurn(ctx context.Context, line data.Keys, me *electionpb.LeaderKey) (*pb.ResponseHeader, error) {
+	for {
+		out, header, err := s.step(ctx, me, data.Txn{If: createdAt(me.Key, me.Rev), Then: []data.Op{{
+			Kind: data.OpRange, Keys: line,
+			Query: data.Query{SortBy: data.FieldCreate, Descending: true, MaxCreate: me.Rev - 1, Limit: 1, KeysOnly: true},
+		}}})
+		switch {
+		case err != nil:
+			return nil, err
+		case !out.Succeeded:
+			return nil, errExpired
+		case len(out.Results[0].KVs) == 0:
+			return header, nil
+		}
+		older := data.Keys{Key: out.Results[0].KVs[0].Key}
+		_, err = s.awaitEvent(ctx, header.Revision+1, true, older, data.Keys{Key: me.Key})
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// errEnough ends the watch of awaitEvent.
+var errEnough = errors.New("enough events")
+
+// awaitEvent returns the revision of the next event of keys, or of their next delete; zero: the history lacks it.
+func (s *server) awaitEvent(ctx context.Context, from int64, deletes bool, keys ...data.Keys) (at int64, err error) {
+	requests := make(chan *pb.WatchRequest, len(keys))
+	for _, k := range keys {
+		r := &pb.WatchCreateRequest{Key: k.Key, RangeEnd: k.End, StartRevision: from}
+		if deletes {
+			r.Filters = append(r.Filters, pb.WatchCreateRequest_NOPUT)
+		}
+		requests <- &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}}
+	}
+	err = s.watch(ctx, requests, func(r *pb.WatchResponse) error {
+		switch {
+		case len(r.Events) > 0:
+			at = r.Events[0].Kv.ModRevision
+		case !r.Canceled:
+			return nil
+		case r.CompactRevision == 0:
+			return status.Error(codes.ResourceExhausted, r.CancelReason)
+		}
+		return errEnough
+	})
+	if errors.Is(err, errEnough) {
+		err = nil
+	}
+	return at, err
+}
+
+// resign deletes a key of a line, unless a newer one has taken its place.
+func (s *server) resign(ctx context.Context, me *electionpb.LeaderKey) (*pb.ResponseHeader, error) {
+	if len(me.GetKey()) == 0 {
+		return nil, errNoKey
+	}
+	op := data.Op{Kind: data.OpDelete, Keys: data.Keys{Key: me.Key}}
+	_, header, err := s.step(ctx, me, data.Txn{If: createdAt(me.Key, me.Rev), Then: []data.Op{op}})
+	return header, err
+}
+
+// proclaim changes the value of a key in a line.
+func (s *server) proclaim(ctx context.Context, r *electionpb.ProclaimRequest) (*pb.ResponseHeader, error) {
+	me := r.Leader
+	if me == nil {
+		return nil, errNoKey
+	}
+	put, err := putOp(&pb.PutRequest{Key: me.Key, Value: r.Value, Lease: me.Lease})
+	if err != nil {
+		return nil, err
+	}
+	if me.Rev == 0 { // the condition would hold for an absent key
+		return nil, errNotLeader
+	}
+	out, header, err := s.step(ctx, r, data.Txn{If: createdAt(me.Key, me.Rev), Then: []data.Op{put}})
+	if err == nil && !out.Succeeded {
+		return nil, errNotLeader
+	}
+	return header, err
+}
+
+type lockServer struct {
+	lockpb.UnimplementedLockServer
+	*server
+}
+
+// Lock waits for a lock.
+func (s *lockServer) Lock(ctx context.Context, r *lockpb.LockRequest) (*lockpb.LockResponse, error) {
+	me, header, err := s.lineUp(ctx, &electionpb.CampaignRequest{Name: r.Name, Lease: r.Lease}, true)
+	return &lockpb.LockResponse{Header: header, Key: me.GetKey()}, err
+}
+
+// Unlock deletes the key of a lock.
+func (s *lockServer) Unlock(ctx context.Context, r *lockpb.UnlockRequest) (*lockpb.UnlockResponse, error) {
+	out, err := (&kvServer{server: s.server}).DeleteRange(ctx, &pb.DeleteRangeRequest{Key: r.Key})
+	return &lockpb.UnlockResponse{Header: out.GetHeader()}, err
+}
+
+type electionServer struct {
+	electionpb.UnimplementedElectionServer
+	*server
+}
+
+// Campaign waits until the caller leads.
+func (s *electionServer) Campaign(ctx context.Context, r *electionpb.CampaignRequest) (*electionpb.CampaignResponse, error) {
+	me, header, err := s.lineUp(ctx, r, false)
+	return &electionpb.CampaignResponse{Header: header, Leader: me}, err
+}
+
+// Proclaim changes the value of the leader.
+func (s *electionServer) Proclaim(ctx context.Context, r *electionpb.ProclaimRequest) (*electionpb.ProclaimResponse, error) {
+	header, err := s.proclaim(ctx, r)
+	return &electionpb.ProclaimResponse{Header: header}, err
+}
+
+// Resign lets the next candidate lead.
+func (s *electionServer) Resign(ctx context.Context, r *electionpb.ResignRequest) (*electionpb.ResignResponse, error) {
+	header, err := s.resign(ctx, r.Leader)
+	return &electionpb.ResignResponse{Header: header}, err
+}
+
+// leader returns the oldest key of a line as it was at a revision; zero: now. Without a key, the answer has only a header.
+func (s *server) leader(ctx context.Context, r *electionpb.LeaderRequest, at int64) (*electionpb.LeaderResponse, error) {
+	out, header, err := s.step(ctx, r, data.Txn{Then: []data.Op{{
+		Kind: data.OpRange, Keys: lineOf(r.Name), Query: data.Query{Revision: at, SortBy: data.FieldCreate, Limit: 1},
+	}}})
+	answer := &electionpb.LeaderResponse{Header: header}
+	if err == nil && len(out.Results[0].KVs) > 0 {
+		answer.Kv = keyValues(out.Results[0].KVs)[0]
+	}
+	return answer, err
+}
+
+// Leader returns the key of the leader.
+func (s *electionServer) Leader(ctx context.Context, r *electionpb.LeaderRequest) (*electionpb.LeaderResponse, error) {
+	out, err := s.leader(ctx, r, 0)
+	if err == nil && out.Kv == nil {
+		return nil, errNoLeader
+	}
+	return out, err
+}
+
+// Observe sends the key of the leader, and again after each change of it.
+func (s *electionServer) Observe(r *electionpb.LeaderRequest, stream electionpb.Election_ObserveServer) error {
+	ctx := stream.Context()
+	var sent *mvccpb.KeyValue
+	for at := int64(0); ; {
+		out, err := s.leader(ctx, r, at)
+		if at != 0 && status.Code(err) == codes.OutOfRange { // the history lacks that revision
+			at = 0
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		keys := lineOf(r.Name)
+		if at != 0 {
+			out.Header.Revision = at
+		}
+		if out.Kv != nil {
+			keys = data.Keys{Key: out.Kv.Key}
+		}
+		if out.Kv != nil && !proto.Equal(out.Kv, sent) {
+			if err := stream.Send(out); err != nil {
+				return err
+			}
+		}
+		sent = out.Kv
+		if at, err = s.awaitEvent(ctx, out.Header.Revision+1, false, keys); err != nil {
+			return err
+		}
+	}
+}
