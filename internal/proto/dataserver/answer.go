@@ -210,14 +210,15 @@ func (r *Request) listSpace(s *data.State, most int) Answer {
 }
 
 // listSpaces lists the spaces that the sender may read, as this daemon has them.
-func (r *Request) listSpaces(s *data.State, j *access.Judge, most int) Answer {
-	l := newList(r, most)
+func (r *request) listSpaces(s *data.State, j *access.Judge, most int) Answer {
+	l := newList(&r.Request, most)
 	l.room -= len(`,"hidden":true`)
 	s.Spaces(r.After, func(name string) bool {
 		if name == data.StoreSpace && s.IsStoreUnused() {
 			return true
 		}
 		ok, _ := j.May(access.Read, []byte(name))
+		ok = ok && (!r.unruled || !hides(s, name))
 		l.Hidden = l.Hidden || !ok
 		return !ok || name == r.After || l.add(Entry{Space: name, Size: s.Size(name)})
 	})

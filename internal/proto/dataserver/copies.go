@@ -57,6 +57,7 @@ type copying struct {
 	credit int // parts that the client can take
 
 	scheduled bool // in Machine.scheduled
+	unruled   bool // see guard.go
 }
 
 // audience identifies the audience of a copy in its watch.
@@ -112,7 +113,7 @@ func (m *Machine) open(conn *connection, in *Input, fx *Effects) {
 		return
 	}
 	c := &copying{conn: conn, id: o.Copy, object: object{o.Space, o.Object}, kind: data.Kind(o.Kind), epoch: o.Epoch, at: o.Position}
-	c.keys, c.marks = keyRange{o.From, o.End}, o.Marks
+	c.keys, c.marks, c.unruled = keyRange{o.From, o.End}, o.Marks, o.Unruled
 	conn.copies[c.id] = c
 	m.copies++
 	if m.older(c) {
@@ -149,6 +150,9 @@ func (m *Machine) openLate(fx *Effects) {
 // begin sends the first part of a copy, and its changes from now on. Where many copies begin in one step, this part has
 // no entries.
 func (m *Machine) begin(c *copying, entries bool, fx *Effects) {
+	if m.endHidden(c) {
+		return
+	}
 	if c.epoch == m.state.Epoch() && m.state.Skipped(c.at) {
 		if c.at > c.conn.startedOver { // else another one of its copies has shown this loss
 			m.startOver(c.conn, fx)
@@ -189,6 +193,9 @@ func (m *Machine) wrongKind(c *copying, is data.Kind) {
 func (m *Machine) judge(conn *connection, j *access.Judge) {
 	for _, id := range slices.Sorted(maps.Keys(conn.copies)) {
 		c := conn.copies[id]
+		if c.unruled = j == nil; m.endHidden(c) {
+			continue
+		}
 		if ok, _ := j.May(access.Read, []byte(c.object.space)); !ok {
 			m.reject(conn, frame.ErrRejectAuth, frame.NativeOpen, id, fmt.Sprintf("the access rules no longer permit reading the space %q", c.object.space))
 			m.drop(c)

@@ -17,6 +17,7 @@
 //	rangetree.go  finds the copies that have a key
 //	shared.go   one ANSWER for several operations
 //	calls.go, watchers.go, port.go  requests of etcd's clients
+//	guard.go    hides their space from other clients
 //	invariants.go  what holds between inputs
 package dataserver
 
@@ -79,6 +80,7 @@ type Machine struct {
 	compare  comparing
 	port     announcing
 	watchers watchers
+	guarded  bool // the state had a guard after the last update
 }
 
 // connection is one connection of a client. The session of the client can outlast it: see sessions.go.
@@ -188,6 +190,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	if m.state != nil {
 		fx.Usage.Bytes, fx.Usage.Limit, fx.Usage.Locks = m.state.Bytes(), m.state.Limit(), m.state.Locks()
 		fx.Usage.Lease, fx.Usage.History = m.leaseOfLocks(), m.state.Store().HistoryBytes()
+		fx.Usage.Guarded = m.guarded
 		if !m.state.Known() {
 			fx.Fault = FaultRules
 		}
@@ -289,6 +292,7 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	}
 	a := m.state.Apply(entry)
 	m.limit.observe(m.state)
+	m.observeGuard()
 	m.compare.take(a.Report)
 	m.gateway.HandleApplied(now, &a, fx)
 	m.watchers.observe(m.state.Store(), a.Changes)
@@ -337,6 +341,7 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 	case in.Epoch != 0:
 		m.state = data.New(in.Epoch)
 	}
+	m.observeGuard()
 	m.watchers.observe(m.state.Store(), nil)
 	if same {
 		m.copyAgain(fx, func(*copying) bool { return true })

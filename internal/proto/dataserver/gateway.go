@@ -37,6 +37,8 @@ type JSONRequest struct {
 	Body  []byte        // not kept
 	Judge *access.Judge // rights of the sender; nil permits everything
 	Most  int           // bytes of the answer
+	// Unruled says that the sender is a client of a daemon without rules, and no operator: see guard.go.
+	Unruled bool
 }
 
 // JSONReply is the answer to a JSONRequest, in JSON.
@@ -58,7 +60,8 @@ type Gateway struct {
 	id           uint64 // by which the state finds the registration; see HandleState
 	state        *data.State
 	status       Status
-	noUpgrade    string // see Input
+	noUpgrade    string        // see Input
+	current      data.Position // likewise
 
 	client      data.Registration // registration; zero: none
 	registering bool              // an update that registers is under way
@@ -90,6 +93,8 @@ type request struct {
 	until time.Duration
 	over  bool // its sender has heard that the outcome is unknown
 
+	unruled bool // see JSONRequest
+
 	call      *Call         // not nil: it is no request in JSON
 	arguments []byte        // of the call's update
 	position  data.Position // of a latest read
@@ -109,7 +114,7 @@ func NewGateway(seed uint64) *Gateway { return &Gateway{seed: seed, id: seed} }
 
 // HandleJSONRequest takes a request.
 func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effects) {
-	r := request{from: a.From, most: a.Most, size: len(a.Body), until: now + patience}
+	r := request{from: a.From, most: a.Most, size: len(a.Body), until: now + patience, unruled: a.Unruled}
 	var err error
 	if r.Request, err = ParseRequest(a.Body); err != nil {
 		reply(fx, &r, Answer{Outcome: Invalid, Text: err.Error()})
@@ -127,6 +132,9 @@ func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effec
 		return
 	case refusal != "":
 		reply(fx, &r, Answer{Outcome: Refused, Text: refusal})
+		return
+	case r.isHidden(g.state):
+		reply(fx, &r, r.hidden())
 		return
 	case r.Do == DoExport && r.Page > 1:
 		reply(fx, &r, g.export(now, &r))
@@ -280,6 +288,9 @@ func (g *Gateway) RepeatReads(now time.Duration, fx *Effects) {
 func (g *Gateway) HandleEntries(now time.Duration, fx *Effects) {
 	g.answerPlaced(now, fx)
 	if !g.canRead() {
+		if len(g.waiting) > 0 { // they may have waited for the state to catch up
+			g.proceed(now, fx)
+		}
 		return
 	}
 	for bytes := 0; len(g.reading) > 0 && bytes < readBytes; g.reading = g.reading[1:] {
@@ -317,6 +328,8 @@ func (g *Gateway) read(now time.Duration, r *request) Answer {
 	case r.call != nil:
 		g.readStore(r.call)
 		return Answer{}
+	case r.isHidden(g.state):
+		return r.hidden()
 	case r.Do == DoExport:
 		return g.export(now, r)
 	}
@@ -405,7 +418,15 @@ func (g *Gateway) proceed(now time.Duration, fx *Effects) {
 	if g.client == 0 {
 		return
 	}
-	for _, r := range g.waiting {
+	for i, r := range g.waiting {
+		if r.unruled && r.Space == data.StoreSpace && g.state.Index() < g.current { // a guard may be still to come
+			g.waiting = g.waiting[i:]
+			return
+		}
+		if r.isHidden(g.state) {
+			g.finish(&r, r.hidden(), fx)
+			continue
+		}
 		if r.call != nil && g.state.Store() == nil { // data of rules 1 would never answer it
 			r.call.Err = g.whyNoStore()
 			g.finish(&r, Answer{}, fx)

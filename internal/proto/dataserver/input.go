@@ -79,6 +79,7 @@ type Input struct {
 	Epoch        data.Epoch    // zero: there is no data
 	EpochStart   data.Position // position after the entry that has changed the epoch; zero: the log has none
 	Committed    data.Position // position after the last committed entry
+	Current      data.Position // a state at this position has all updates that were done when updates began to commit
 	Snapshot     [][]byte      // in pieces: the state that the next entries continue; nil: the present one
 	Limit        uint64        // the operator's setting: see limiting
 	DefaultLimit *DefaultLimit // counts without a setting
@@ -93,6 +94,7 @@ type Names struct {
 	Me        string
 	Connected []string
 	Absent    []string // voters
+	HasPort   bool     // this daemon has a port for etcd's clients
 }
 
 // Open asks for a copy of an object.
@@ -104,6 +106,7 @@ type Open struct {
 	Space, Object string
 	From, End     string // range of the keys of a map; an empty End is no end
 	Marks         bool   // changes say which entries are ephemeral
+	Unruled       bool   // see guard.go
 }
 
 // Status says whether updates take effect at this daemon.
@@ -190,6 +193,7 @@ type Usage struct {
 	Copies       int // at clients
 	Locks        data.Locks
 	Lease        time.Duration // of locks; zero: there is no state
+	Guarded      bool          // see guard.go
 }
 
 // Snapshot is a state as bytes, in pieces.

@@ -27,13 +27,14 @@ type PortStatus struct {
 type announcing struct {
 	port              data.Port // its name is empty before the first status
 	connected, absent []string  // daemons; voters
+	expected          bool      // the daemon has a port, but its first CallStatus may be still to come
 	retry             time.Duration
 }
 
 // set takes the daemons of an InputStatus. An announcement under way may be lost.
 func (a *announcing) set(in *Input) {
 	if d := in.Names; d != nil {
-		a.port.Name, a.connected, a.absent = d.Me, d.Connected, d.Absent
+		a.port.Name, a.connected, a.absent, a.expected = d.Me, d.Connected, d.Absent, d.HasPort
 	}
 	a.retry = 0
 }
@@ -42,6 +43,9 @@ func (a *announcing) set(in *Input) {
 func (m *Machine) proposePort(now time.Duration, fx *Effects) {
 	a, st := &m.port, m.state.Store()
 	if st == nil && a.port.URL == "" || !m.status.Commits || m.state == nil || m.state.Index() < m.limit.behind {
+		return
+	}
+	if a.expected && a.port.URL == "" { // a withdrawal would lift the guard for a moment
 		return
 	}
 	if st.Port(a.port.Name) == a.port || now < a.retry {

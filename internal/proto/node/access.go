@@ -45,10 +45,11 @@ func (m *Machine) RefuseTLS(now time.Duration, id uint64, why string, fx *Effect
 
 // setSessions replaces the configuration of sessions, see session.Machine.Reconfigure for those that are here.
 func (m *Machine) setSessions(next *session.Config) {
+	judged := !next.Rules.Empty() || m.sessions != nil && !m.sessions.Rules.Empty()
 	m.sessions = next
 	var copies []uint64
 	for id, c := range m.conns {
-		if c.session.Reconfigure(next); c.data && !c.closing && !next.Rules.Empty() {
+		if c.session.Reconfigure(next); c.data && !c.closing && judged {
 			copies = append(copies, id)
 		}
 	}
@@ -70,6 +71,8 @@ func (m *Machine) refuse(now time.Duration, c *conn, op *session.Op, fx *Effects
 		by = op.Rule.String()
 	case len(op.Group) == 0 && (op.At == access.Read || op.At == access.Change):
 		by = fmt.Sprintf("no rule allows %v for any space", op.At)
+	case (op.At == access.Read || op.At == access.Change) && m.isGuarded(op.Group):
+		by = dataserver.GuardText(op.At)
 	case op.At == access.Read || op.At == access.Change:
 		by = fmt.Sprintf("no rule allows %v space=%s", op.At, op.Group)
 	}

@@ -56,6 +56,7 @@ type dataFeed struct {
 	lastLeased uint64
 
 	overload overload // for the text of the status
+	guard    guarding
 
 	// The last InputStatus had these values.
 	reported bool // false before the first one

@@ -71,6 +71,9 @@ func (m *Machine) queueStatus() {
 	if d.reported && s == d.status && ring == d.ring && epoch == d.epoch && sameSettings && state == nil {
 		return
 	}
+	if ring != d.ring || epoch != d.epoch || state != nil {
+		d.guard.current, d.guard.knows = max(m.replica.Delivered(), m.replica.Committed()), false
+	}
 	d.reported, d.status, d.ring, d.epoch, d.limit = true, s, ring, epoch, limit
 	d.lease = lease
 	noUpgrade := ""
@@ -81,7 +84,7 @@ func (m *Machine) queueStatus() {
 	d.queue = append(d.queue, dataserver.Input{
 		Kind: dataserver.InputStatus, Status: s, Epoch: epoch, Snapshot: state, Committed: m.replica.Committed(),
 		EpochStart: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
-		NoUpgrade: noUpgrade, Names: m.daemonNames(),
+		NoUpgrade: noUpgrade, Names: m.daemonNames(), Current: d.guard.current,
 	})
 }
 
@@ -173,6 +176,7 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 	}
 	m.data.deadline, m.data.usage, m.data.progress = out.Deadline, out.Usage, out.Progress
 	m.noteSize(now, done)
+	m.noteCaughtUp()
 	for i := range out.Replies {
 		m.reply(now, &out.Replies[i], fx)
 	}

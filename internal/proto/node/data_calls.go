@@ -42,7 +42,7 @@ func (m *Machine) handLeasedCall(r replica.Read) {
 
 // daemonNames returns the names that package dataserver needs for the list of ports.
 func (m *Machine) daemonNames() *dataserver.Names {
-	names := &dataserver.Names{Me: m.cfg.Me.Name, Absent: m.replica.Absent()}
+	names := &dataserver.Names{Me: m.cfg.Me.Name, Absent: m.replica.Absent(), HasPort: m.cfg.EtcdPort}
 	if m.conf != nil {
 		for _, p := range m.conf.Members {
 			names.Connected = append(names.Connected, p.Name)

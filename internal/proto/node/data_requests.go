@@ -75,6 +75,7 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 		in.Kind = dataserver.InputOpen
 		in.Open = &dataserver.Open{Copy: o.Copy, Kind: o.Kind, Epoch: data.Epoch(o.Epoch), Position: o.Position,
 			Space: string(o.Space), Object: string(o.Object), From: string(o.From), End: string(o.End), Marks: o.Marks}
+		in.Open.Unruled = m.sessions.Rules.Empty()
 	default:
 		panic("node: no frame about data: " + op.Frame.String())
 	}
@@ -105,6 +106,9 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 	if u.Space != nil && !m.authorize(now, c, access.Change, u.Space, frame.NativeUpdate, uint32(u.Number), fx) {
 		return
 	}
+	if m.dropsUnjudged(u.Space) {
+		return
+	}
 	switch {
 	case u.Client == 0:
 		m.queueInput(c, dataserver.Input{Kind: dataserver.InputRegister, ClientID: u.Number})
@@ -118,7 +122,7 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 // authorize checks a request about a space against the access rules, and rejects it if they forbid it.
 func (m *Machine) authorize(now time.Duration, c *conn, at access.Point, space []byte, t frame.NativeType, request uint32, fx *Effects) bool {
 	ok, by := c.session.May(at, space)
-	if !ok {
+	if ok = ok && !m.isGuarded(space); !ok {
 		m.refuse(now, c, &session.Op{At: at, Rule: by, Group: space, Frame: t, Request: request}, fx)
 	}
 	return ok

@@ -15,7 +15,7 @@ import (
 // staysWhole reports whether a shared update for a space can be one message.
 func (m *Machine) staysWhole(c *conn, space []byte) bool {
 	allowed, _ := c.session.May(access.Change, space)
-	return allowed && m.replica.Shares() && !m.replica.LacksRoom()
+	return allowed && !m.isGuarded(space) && m.replica.Shares() && !m.replica.LacksRoom()
 }
 
 // splitUpdate handles each operation of a shared update.

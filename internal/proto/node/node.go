@@ -78,6 +78,7 @@ type Config struct {
 	// Replicated data (data.go).
 	DataID           uint64                // see replica.Config
 	DataVoters       []string              // daemons that vote when the data begins
+	EtcdPort         bool                  // the daemon has a port for etcd's clients
 	DataDurable      bool                  // see replica.Config
 	DataLimit        uint64                // bytes of all data, for the log; zero: no setting
 	DataDurableState *replica.DurableState // the replica's state when the daemon stopped

@@ -28,15 +28,15 @@ import (
 //     the rest of it, and MessageBytes, SessionBytes, SessionHardBytes and SessionQueue, for new clients
 //
 // Other fields keep their value from the start: Me, because the others must see the same daemon; Cluster;
-// Ring.PacketBytes, the size of the buffers; Stable and StoredRingSeq; the other Data fields; LeaveTime and Trace.
-// SetListeners changes the listeners.
+// Ring.PacketBytes, the size of the buffers; Stable and StoredRingSeq; the other Data fields; EtcdPort;
+// LeaveTime and Trace. SetListeners changes the listeners.
 //
 // Reconfigure works in every state, also during a membership change, and causes no such change itself (P-31). It
 // reports all errors in next, and then changes nothing.
 func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error {
 	was := &m.cfg
 	next.Me, next.Cluster, next.LeaveTime, next.Trace = was.Me, was.Cluster, was.LeaveTime, was.Trace
-	next.Stable, next.StoredRingSeq = was.Stable, was.StoredRingSeq
+	next.Stable, next.StoredRingSeq, next.EtcdPort = was.Stable, was.StoredRingSeq, was.EtcdPort
 	next.DataID, next.DataDurable, next.DataDurableState = was.DataID, was.DataDurable, was.DataDurableState
 	if len(next.DataVoters) == 0 {
 		next.DataVoters = was.DataVoters

@@ -320,6 +320,7 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	}
 	n.Peers = newFinder(new(peersOf(c, self)), append([]netip.AddrPort{bind}, also...), nil).peers()
 	n.Voters, n.DataVoters, n.DataLimit = c.Voters(), c.DataVoters(), uint64(c.Data.Limit)
+	n.EtcdPort = c.Etcd.Listen != ""
 	if c.Ranked {
 		n.Listed = c.Names() // without a file, every daemon that connects belongs to the cluster
 	}

@@ -1,0 +1,140 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/access"
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/frame"
+	"evensong/internal/proto/session"
+)
+
+// announcePort lets a daemon announce a port for etcd's clients.
+func (c *cluster) announcePort(node int, guarded bool) {
+	n := c.nodes[node]
+	call := &dataserver.Call{Do: dataserver.CallStatus, Port: data.Port{URL: "https://a:2379", Guarded: guarded}}
+	n.m.HandleCall(c.Now, call, &n.fx)
+	n.fx.Calls = nil
+	c.after(node)
+	c.Pass(50 * time.Millisecond)
+}
+
+func (c *cluster) openKeys(k *nativeConn, id uint32) {
+	c.send(k.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{
+		Copy: id, Kind: uint8(data.Map), Space: []byte(data.StoreSpace), Object: []byte(data.StoreMap),
+	}))
+}
+
+// wantEvents compares the beginnings of the events of a client.
+func (c *cluster) wantEvents(k *nativeConn, want ...string) {
+	c.t.Helper()
+	c.Pass(50 * time.Millisecond)
+	got := c.dataEvents(k)
+	for i := range max(len(got), len(want)) {
+		if len(got) != len(want) || !strings.HasPrefix(got[i], want[i]) {
+			c.t.Fatalf("got  %q\nwant %q", got, want)
+		}
+	}
+}
+
+// A guarded port closes its space at a daemon without that port, until a rule opens it.
+func TestGuard(t *testing.T) {
+	c := dataCluster(t, "a", "b", "c")
+	x, plain := c.dialData(1, "x"), c.connect(1, "plain", false)
+	c.announcePort(0, false)
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	c.wantEvents(x, "answer 0")
+	o := data.Operation{Client: c.registration(77), Number: 1, Space: data.StoreSpace, Object: data.StoreMap}
+	put := func() { c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", []byte("v")))) }
+	c.openKeys(x, 1)
+	put()
+	c.wantEvents(x, "copy 1", "change 1", "answer 1")
+
+	c.announcePort(0, true)
+	c.wantEvents(x, "reject 1 OPEN -9: "+dataserver.GuardText(access.Read))
+	c.openKeys(x, 2)
+	c.wantEvents(x, "reject 2 OPEN -9")
+	o.Number++
+	put()
+	c.wantEvents(x, "reject 2 UPDATE -9: the access rules do not permit this: "+dataserver.GuardText(access.Change))
+	for _, request := range []string{
+		`"do":"get","map":"keys","key":"k"`, `"do":"get","map":"keys","key":"k","stale":true`, `"do":"list"`,
+		`"do":"export"`, `"do":"put","map":"keys","key":"k","value":1`, `"do":"add","counter":"n"`,
+	} {
+		c.askPlain(plain, "#plain#b", `{"space":"etcd",`+request+`}`)
+		c.Pass(50 * time.Millisecond)
+		if got := fmt.Sprint(c.answers(plain, "#!data#b")); !strings.Contains(got, "space=etcd") {
+			t.Errorf("%s: %s", request, got)
+		}
+	}
+	c.askPlain(plain, "#plain#b", `{"do":"add","counter":"n"}`)
+	c.Pass(50 * time.Millisecond)
+	c.askPlain(plain, "#plain#b", `{"do":"spaces"}`)
+	got := fmt.Sprint(c.answers(plain, "#!data#b"))
+	if strings.Contains(got, "etcd") || !strings.Contains(got, `"main"`) || !strings.Contains(got, `"hidden":true`) {
+		t.Errorf("spaces: %s", got)
+	}
+
+	c.setAccess(1, &access.Rules{List: []access.Rule{{Allow: true, Points: access.SpacePoints}}}, session.Null())
+	c.openKeys(x, 3)
+	put()
+	c.wantEvents(x, "copy 3", "change 3", "answer 2")
+	c.setAccess(1, nil, session.Null())
+	c.wantEvents(x, "reject 3 OPEN -9")
+
+	c.announcePort(0, false)
+	c.openKeys(x, 4)
+	c.wantEvents(x, "copy 4")
+}
+
+// A daemon that was cut off while the guard began accepts no update of the space until its state has caught up.
+func TestGuardAfterPartition(t *testing.T) {
+	for _, guarded := range []bool{true, false} {
+		c := dataCluster(t, "a", "b", "c")
+		x, plain := c.dialData(2, "x"), c.connect(2, "plain", false)
+		c.announcePort(0, false)
+		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+		c.askPlain(plain, "#plain#c", `{"do":"add","counter":"n"}`)
+		c.wantEvents(x, "answer 0")
+		c.answers(plain, "#!data#c")
+		c.side[2] = 1
+		c.Pass(2 * time.Second)
+		c.announcePort(0, !guarded)
+		c.announcePort(0, guarded)
+		c.askPlain(plain, "#plain#c", `{"do":"put","space":"etcd","map":"keys","key":"json","value":1}`)
+
+		c.lags = true
+		work := func(nodes ...int) {
+			for range 100 {
+				c.Pass(20 * time.Millisecond)
+				for _, i := range nodes {
+					for n := c.nodes[i]; len(n.handed) > 0; c.after(i) {
+						n.apply()
+					}
+				}
+			}
+		}
+		c.side[2] = 0
+		work(0, 1)
+		o := data.Operation{Client: c.registration(77), Number: 1, Space: data.StoreSpace, Object: data.StoreMap}
+		put := frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "native", []byte("1")))
+		c.send(x.testConn, put)
+		work(0, 1, 2)
+		if events := c.dataEvents(x); !strings.HasPrefix(events[len(events)-1], "data 1") {
+			t.Fatalf("the client is not told to retransmit: %q", events)
+		}
+		c.send(x.testConn, put)
+		work(0, 1, 2)
+		for _, key := range []string{"native", "json"} {
+			if _, version := c.nodes[0].serve.State().Value(data.StoreSpace, data.StoreMap, key); version == 0 != guarded {
+				t.Errorf("guarded %v: the key %q has version %d", guarded, key, version)
+			}
+		}
+	}
+}
