@@ -462,6 +462,8 @@ type HostState struct {
 	Listen       []string `json:"listen"`        // where clients connect
 	DatagramPath string   `json:"datagram_path"` // segment, batch or single
 	Datagrams    string   `json:"datagrams"`     // address for packets from daemons
+	// EtcdURL is the announced URL of the port for etcd's clients. Empty: there is no such port.
+	EtcdURL string `json:"etcd_url,omitempty"`
 	// ClusterKeys are the IDs of the cluster keys. The first one encrypts, and all decrypt. Empty: no encryption.
 	ClusterKeys  []string `json:"cluster_keys,omitempty"`
 	AdminSockets []string `json:"admin_endpoints"` // addresses of this API

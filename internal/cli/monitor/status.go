@@ -601,6 +601,9 @@ func writeHost(row rowFunc, s *admin.Status) {
 	writeOperations(row, s)
 	row("control", "dangerous commands %s, log level %s, clients at %s, daemons at %s", permitted(s.DangerousMonitor), cmp.Or(s.LogLevel, "fixed"),
 		strings.Join(s.Host.Listen, " "), s.Host.Datagrams)
+	if url := s.Host.EtcdURL; url != "" {
+		row("etcd", "clients at %s", url)
+	}
 }
 
 // writeOperations prints the commands of operators that are under way.

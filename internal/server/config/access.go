@@ -24,10 +24,10 @@ import (
 const (
 	methodNull     = "NULL"
 	methodIP       = "IP"
-	methodPassword = "PWORD"
+	MethodPassword = "PWORD"
 )
 
-var authMethods = []string{methodNull, methodIP, methodPassword}
+var authMethods = []string{methodNull, methodIP, MethodPassword}
 
 // The files of Spread, looked for in the working directory and then in accessDir.
 const (
@@ -66,6 +66,17 @@ func (a *Access) ChangedFiles(before *Access) (out []string) {
 	return out
 }
 
+// CheckPassword reports whether a user has this password. As with the method PWORD, only its first 8 bytes count.
+func (a *Access) CheckPassword(user, password string) bool {
+	var credentials [maxPasswordUser + 8]byte
+	copy(credentials[:maxPasswordUser], user)
+	copy(credentials[maxPasswordUser:], password)
+	return a.users.check(credentials[:]) && passwordUser(credentials[:]) == user
+}
+
+// PasswordHash returns the hash of a user's password; empty: there is no such user.
+func (a *Access) PasswordHash(user string) string { return a.users[user] }
+
 // LoadAccess reads the files that the methods of c need and checks everything. It does not change c. The error is
 // Problems, all at once; the Access of an error is nil.
 func LoadAccess(c *Config) (*Access, error) {
@@ -87,7 +98,7 @@ func LoadAccess(c *Config) (*Access, error) {
 			problems = append(problems, more...)
 			a.networks = list
 			m.Check = func(peer netip.Addr, _ []byte) bool { return list.Contains(peer) }
-		case methodPassword:
+		case MethodPassword:
 			var users passwords
 			var more Problems
 			a.PasswordsFile, users, more = loadAccessFile(c, c.Auth.PasswordsFile, passwordsFile, name, "AccessPasswordFile", parsePasswords)
@@ -329,10 +340,10 @@ func (c *Config) authProblems() []keyedProblem {
 			"the Spread toolkit refuses every client if RequiredAuthMethods is empty and AllowedAuthMethods is not set")
 	case len(a.Required) > 0 && a.Allowed == nil:
 		add("add AllowedAuthMethods = "+a.Required[0], "RequiredAuthMethods without AllowedAuthMethods allows no method, so no client can connect")
-	case len(a.Allowed) > 0 && slices.Contains(a.Required, methodPassword) && !slices.Contains(a.Allowed, methodPassword):
+	case len(a.Allowed) > 0 && slices.Contains(a.Required, MethodPassword) && !slices.Contains(a.Allowed, MethodPassword):
 		add("add PWORD to AllowedAuthMethods", "method PWORD is required but not allowed, so clients would not send a password")
 	}
-	for _, f := range []struct{ method, path, key string }{{methodIP, a.NetworksFile, "AccessIPFile"}, {methodPassword, a.PasswordsFile, "AccessPasswordFile"}} {
+	for _, f := range []struct{ method, path, key string }{{methodIP, a.NetworksFile, "AccessIPFile"}, {MethodPassword, a.PasswordsFile, "AccessPasswordFile"}} {
 		if f.path != "" && !a.uses(f.method) {
 			out = append(out, keyedProblem{Problem{Severity: Warning, Text: fmt.Sprintf("%s is set, but the method %s is neither required nor allowed", f.key, f.method),
 				Hint: fmt.Sprintf("add %s to RequiredAuthMethods or AllowedAuthMethods, or remove %s", f.method, f.key)}, []string{f.key}})

@@ -97,6 +97,9 @@ func (a *Config) hosts(name string) []string {
 
 // Control answers operators of a daemon, at its own sockets and through other daemons.
 type Control struct {
+	// EtcdURL is the URL of the port for etcd's clients, for the status. Set it before Open.
+	EtcdURL string
+
 	host      *host.Host
 	cfg       atomic.Pointer[Config]
 	server    *admin.Server

@@ -128,6 +128,17 @@ func (k *Keys) IDs() []KeyID {
 	return ids
 }
 
+// Derive returns a secret for another purpose from each key, that of the sealing key first. The secrets reveal nothing
+// about the keys.
+func (k *Keys) Derive(purpose string) (secrets [][]byte) {
+	for i := range k.list {
+		mac := hmac.New(sha256.New, k.list[i].prk[:])
+		mac.Write([]byte(purpose))
+		secrets = append(secrets, mac.Sum(nil))
+	}
+	return secrets
+}
+
 // Equal reports whether both have the same keys in the same order.
 func (k *Keys) Equal(o *Keys) bool {
 	if len(k.list) != len(o.list) {

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -32,6 +33,8 @@ type EtcdPort struct {
 	Leased bool   // reads trust the clocks
 	// ProgressTime is the interval of progress_notify. Zero means etcd's ten minutes; tests set a shorter one.
 	ProgressTime time.Duration
+
+	access atomic.Pointer[EtcdAccess]
 }
 
 // ServeEtcd serves a port until ctx ends, and closes its listener. Package etcdapi sets it. That package is a module of
@@ -68,9 +71,11 @@ func (d *Daemon) openEtcd(c *config.Config) error {
 	if a.TLS {
 		d.etcd.TLS = &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: d.etcdTLS}
 	}
+	d.etcd.setAccess(&d.parts)
+	d.control.EtcdURL = d.etcd.URL
 	log := d.Config().Logger
 	log.Info("the port for etcd's clients is open", "address", l.Addr().String(), "url", d.etcd.URL)
-	for _, p := range etcdWarnings(c, self, d.parts.access) {
+	for _, p := range etcdWarnings(c, self, d.etcd.Access().Guarded) {
 		log.Log(context.Background(), LevelOf(p), "configuration", "reason", p.String())
 	}
 	return nil
@@ -149,10 +154,7 @@ func etcdURL(c *config.Config, self int, a config.EtcdAddress) string {
 }
 
 // etcdWarnings returns the problems of the port that do not keep daemon self from starting.
-func etcdWarnings(c *config.Config, self int, access *config.Access) (out []config.Problem) {
-	if c.Etcd.Listen == "" {
-		return nil
-	}
+func etcdWarnings(c *config.Config, self int, guarded bool) (out []config.Problem) {
 	warn := func(text, hint string) {
 		out = append(out, config.Problem{Severity: config.Warning, Text: text, Hint: hint})
 	}
@@ -166,10 +168,24 @@ func etcdWarnings(c *config.Config, self int, access *config.Access) (out []conf
 			"set --data-voters to the names of the daemons; for a single daemon: --data-voters "+c.Daemons[self].Name)
 	}
 	ip, _ := netip.ParseAddr(a.Host)
-	open := (access == nil || access.Rules == nil) && (!a.TLS || c.TLS.ClientCAFile == "")
-	if open && !ip.IsLoopback() && a.Host != "localhost" {
-		warn("programs on other machines can read and change etcd's keys without credentials",
+	switch {
+	case ip.IsLoopback() || a.Host == "localhost":
+	case !guarded:
+		warn("programs on other machines can connect to the port for etcd's clients, and need no credentials",
 			"write https:// in EtcdListen and set TLSClientCA, or listen at 127.0.0.1")
+	case !a.TLS:
+		warn("the port for etcd's clients has no TLS, so other machines can read passwords, tokens and keys",
+			"write https:// in EtcdListen")
 	}
 	return out
+}
+
+// etcdPreflight returns the warnings of etcdWarnings for a daemon that does not run.
+func etcdPreflight(c *config.Config, self int) []config.Problem {
+	a, err := config.ParseEtcdAddress(c.Etcd.Listen)
+	if err != nil {
+		return nil
+	}
+	from := parts{access: cmp.Or(c.Access, &config.Access{}), certificate: c.Certificate}
+	return etcdWarnings(c, self, newEtcdAccess(&from, a.TLS).Guarded)
 }

@@ -32,7 +32,7 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 	if open, how := reachOf(listen); open {
 		add(config.Notice, how, "programs on other machines can connect to %s of daemon %q", ports(listen), d.Name)
 	}
-	out = append(out, etcdWarnings(c, max(self, 0), c.Access)...)
+	out = append(out, etcdPreflight(c, max(self, 0))...)
 	out = append(out, siteOrder(c)...)
 	out = append(out, siteVoters(c)...)
 	if self < 0 {

@@ -270,6 +270,9 @@ func (d *Daemon) apply(ctx context.Context, n *next) error {
 		return err
 	}
 	d.now, d.parts = n.config, n.parts
+	if d.etcd != nil {
+		d.etcd.setAccess(&d.parts)
+	}
 	d.finder.replace(new(peersOf(n.config, n.self)))
 	addLongNames(d.cfg.Admin.Names, n.config)
 	d.control.Update(new(controlConfig(n.config, n.self)))

@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package access
+
+import "slices"
+
+// ForAnyName returns rules for a client that has passed a method with an unknown name. They permit everything that r
+// permits for at least one name. The receiver may be nil.
+func (r *Rules) ForAnyName() *Rules {
+	if r.Empty() {
+		return nil
+	}
+	out := &Rules{Deny: r.Deny}
+	for _, rule := range r.List {
+		if rule.Allow || len(rule.Name)+len(rule.User) == 0 {
+			rule.Name, rule.User = nil, nil
+			out.List = append(out.List, rule)
+		}
+	}
+	return out
+}
+
+// NeedCredentials reports whether the rules let no client both read and change a space without a certificate or the
+// method with passwords. Addresses are no credentials. The receiver may be nil.
+func (r *Rules) NeedCredentials(space, passwords string) bool {
+	if r.Empty() {
+		return false
+	}
+	isOpen := func(at Point) bool {
+		for i := range r.List {
+			rule := &r.List[i]
+			names, decides := rule.names(at)
+			proves := len(rule.Name)+len(rule.Cert)+len(rule.UID) > 0 || slices.Equal(rule.Method, []string{passwords})
+			switch {
+			case !rule.Points.Has(at) || !decides || len(names) > 0 && !matchAny(names, space) || proves:
+			case rule.Allow:
+				return true
+			case len(rule.From)+len(rule.User) == 0: // it refuses all that remain, or all that use no password
+				return false
+			}
+		}
+		return !r.Deny && !at.ofSpace()
+	}
+	return !isOpen(Open) || !isOpen(Read) || !isOpen(Change)
+}
