@@ -35,8 +35,9 @@ share.
 On a terminal, keys kill, pause, start and cut off daemons, and the demo shows what each side then sees. In a pipe, lines
 such as "kill c" do the same. Each step waits for the one before.
 
-The daemons serve clients on ports 4803, 4804 and 4805, and on sockets such as /tmp/4803. If another program uses a port,
-the daemon takes a free one, and prints it. The data is in a temporary directory, and ends with the demo.`,
+The daemons serve clients on ports 4803, 4804 and 4805, and on sockets such as /tmp/4803. For etcd's clients, they
+have the ports 2379, 2380 and 2381. If another program uses a port, the daemon takes a free one, and prints it. The data
+is in a temporary directory, and ends with the demo.`,
 		Example: "  evensong dev\n  evensong dev --for 10s\n  evensong join -u dan -s 4803,4804,4805 demo    # in another terminal\n" +
 			"  (sleep 5; echo kill c; sleep 5; echo start c) | evensong dev --for 20s",
 		Args: arguments(0, 0),

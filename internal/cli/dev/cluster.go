@@ -246,6 +246,7 @@ func (c *cluster) keep(ctx context.Context, i int, after time.Duration, p *print
 			p.say("daemon %s does not start, and tries again in %v: %v", names[i], after, err)
 			soon = time.After(after)
 		}
+		p.replaceLinks(c.links())
 		if err := c.separate(ctx, i); err != nil && ctx.Err() == nil {
 			p.say("the cut does not reach a daemon: %v", err)
 		}

@@ -23,6 +23,8 @@ type Options struct {
 	For   time.Duration // how long; zero: until the context ends
 	Pause time.Duration // between two lines of the conversation; zero means 2s
 	Color bool
+	// EtcdPort is the port of the first daemon for etcd's clients. Zero means 2379. See etcdListen.
+	EtcdPort int
 	// RuntimeDir is the directory of the admin sockets. Empty: the default of the commands.
 	RuntimeDir string
 	Log        *slog.Logger // for warnings and errors of the daemons; nil: none
@@ -96,11 +98,15 @@ const usualPorts = "4803,4804,4805"
 
 // links are the addresses that the printer keeps in sight.
 func (c *cluster) links() []link {
-	return []link{
+	list := []link{
 		{"in a browser", c.page.address()},
 		{"slow motion", c.page.simulator()},
 		{"programs use", strings.Join(c.addresses(), ",")},
 	}
+	if command := c.etcdctl(); command != "" {
+		list = append(list, link{address: command}) // a label would make the line too long
+	}
+	return list
 }
 
 // introduction describes the cluster and the user's possible steps. join is the command that joins the group.
@@ -116,6 +122,9 @@ func (c *cluster) introduction(o Options) (text, join string) {
 	program, short, note := cmp.Or(o.Program, "evensong"), strings.Join(list, ","), ""
 	if o.Port == 0 && short != usualPorts {
 		note = "\nA port of " + usualPorts + " is in use, so the demo took others.\n"
+	}
+	if command := c.etcdctl(); command != "" {
+		note = "  " + command + "\n" + note
 	}
 	join = fmt.Sprintf("%s join -u dan -s %s %s", program, short, Group)
 	return fmt.Sprintf(`Three daemons run: a, b and c. Through them, the programs

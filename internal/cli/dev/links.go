@@ -4,6 +4,7 @@ package dev
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -21,6 +22,17 @@ func (p *printer) introduce(text string, links []link) {
 	p.write(text)
 	_, rest, _ := strings.Cut(text, links[0].address)
 	p.links, p.rows = links, 1+strings.Count(rest, "\n")
+}
+
+// replaceLinks writes the links if they have changed.
+func (p *printer) replaceLinks(links []link) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !slices.Equal(p.links, links) {
+		p.links = links
+		p.write("Another program has taken a port, so the daemon has a new one.")
+		p.writeLinks()
+	}
 }
 
 // help writes the user's steps. They fill half a terminal, so the links follow.
@@ -43,7 +55,7 @@ func (p *printer) writeLinks() {
 	p.rows = 0
 	for _, l := range p.links {
 		line := fmt.Sprintf("  %-14s %s", l.label, l.address)
-		if width := p.width(); width > 0 && len(line) > width {
+		if width := p.width(); l.label == "" || width > 0 && len(line) > width {
 			line = "  " + l.address
 		}
 		p.write(line)

@@ -53,6 +53,7 @@ func tryStart(o Options) (*cluster, error) {
 	c.boot = func(i int, listen, unix []string) (*setup.Daemon, error) {
 		conf := base
 		conf.Local.Listen, conf.Local.UnixSockets = listen, unix
+		conf.Etcd.Listen = c.etcdListen(cmp.Or(o.EtcdPort, etcdPort), i)
 		conf.Local.StateDir = filepath.Join(c.dir, names[i]) // so that the data survives a crash of all daemons
 		if err := os.MkdirAll(conf.Local.StateDir, 0o700); err != nil {
 			return nil, fmt.Errorf("start daemon %s: %w", names[i], err)
