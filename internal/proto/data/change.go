@@ -259,7 +259,7 @@ func (s *State) freeze(o *object, reason any) {
 	s.untrackEphemerals(o)
 	s.detachObject(o)
 	if st := o.store; st != nil {
-		st.restart(st.revision + 1) // its tables may be damaged, too
+		st.restart(st.revision + 2) // its tables may be damaged, too; the gap cancels all watchers
 	}
 }
 

@@ -268,6 +268,7 @@ func FuzzUpdate(f *testing.F) {
 		all.AppendTransact(nil, nil, []Write{expiring("m", "k", time.Second), {Do: WriteBreak, Kind: Map, Object: "lock:l", Key: "k"}}),
 		all.AppendTransact(nil, nil, []Write{DeletePrefix("m", "k")}), all.AppendTransact(nil, nil, []Write{DeleteSpace()}),
 		AppendTick(nil, 1, 0), AppendAttach(nil, 1, 2), AppendPart(nil, 1, 0), AppendLost(nil, 2, 9),
+		Port{Name: "a", URL: "u"}.Append(nil), Port{Name: "a", URL: "ur"}.Append(nil), o.AppendStore(nil, []byte{1, 0, 0, 0}),
 	} {
 		f.Add(b)
 	}
@@ -311,11 +312,13 @@ func FuzzRestore(f *testing.F) {
 	f.Add(slices.Concat(New(1000).Snapshot()...))
 	leased, _ := withLeases(3, time.Second)
 	f.Add(slices.Concat(leased.Snapshot()...))
+	f.Add(snapshotOf(usedStore().s))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if s, err := Restore([][]byte{b[:len(b)/3], nil, b[len(b)/3:]}); err == nil {
 			if c, err := Restore(s.Snapshot()); err != nil || c.At() != s.At() {
 				t.Errorf("a snapshot of a snapshot: %v", err)
 			}
+			readStore(s)
 		}
 	})
 }
