@@ -80,6 +80,9 @@ func (c *Call) IsLong() bool { return c.view != nil }
 func (c *Call) Finish() error {
 	if c.view != nil {
 		c.Result, c.view = c.view.Answer(&c.Update.Txn, c.Result), nil
+		if c.Do == CallUpdate && c.Result.Err != nil { // only the answer is too long; the writes are made
+			c.Err = ErrUnknown
+		}
 	}
 	if c.Err == nil && c.Result != nil {
 		c.Err = c.Result.Err
@@ -177,11 +180,14 @@ func (g *Gateway) readStore(c *Call) {
 // answerTxn reads the keys for the result of a transaction, or leaves that to Finish.
 func (g *Gateway) answerTxn(c *Call) {
 	out := g.state.Store().Answer(&c.Update.Txn, c.Result)
-	if out == nil {
-		c.view = g.state.StoreView()
+	if out != nil {
+		c.Result = out
 		return
 	}
-	c.Result = out
+	if g.view == nil {
+		g.view = g.state.StoreView()
+	}
+	c.view = g.view
 }
 
 // settleCall sets the results of an update that the data has answered. result is nil unless the state has applied the

@@ -59,6 +59,7 @@ type Gateway struct {
 	epochChanges uint64 // the epoch of the data, and how often it has changed
 	id           uint64 // by which the state finds the registration; see HandleState
 	state        *data.State
+	view         *data.Store // that the long reads of the present state share; nil: there was none
 	status       Status
 	noUpgrade    string        // see Input
 	current      data.Position // likewise
@@ -243,7 +244,7 @@ func (g *Gateway) HandleState(now time.Duration, epoch data.Epoch, s *data.State
 		g.epoch, g.epochChanges = epoch, g.epochChanges+1
 	}
 	g.id = g.seed + uint64(epoch) + g.epochChanges<<48 // an epoch can come again
-	g.state = s
+	g.state, g.view = s, nil
 	if s != nil {
 		g.settle(now, nil, fx)
 	}
@@ -253,6 +254,7 @@ func (g *Gateway) HandleState(now time.Duration, epoch data.Epoch, s *data.State
 
 // HandleApplied handles an update that the state has just applied.
 func (g *Gateway) HandleApplied(now time.Duration, a *data.Applied, fx *Effects) {
+	g.view = nil
 	if a.Client != 0 && a.Client == g.client || a.Client != 0 && a.Number == 0 && a.Answer.Version == g.id {
 		g.settle(now, a, fx)
 		if a.Answer.Outcome == data.Early && a.Number == g.number {

@@ -1,0 +1,337 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/data"
+)
+
+// porter is a daemon with a port. Its updates and read indexes wait until the test lets them commit.
+type porter struct {
+	t       *testing.T
+	m       *Machine
+	now     time.Duration
+	status  Input
+	updates [][]byte
+	indexes []uint64
+	ended   map[*Call]bool
+}
+
+var (
+	everyKey = data.Keys{Key: []byte{0}, End: []byte{0}}
+	portOfA  = data.Port{Name: "a", URL: "http://a"}
+)
+
+// newPorter returns a daemon with data of rules 1, which has announced nothing.
+func newPorter(t *testing.T, noUpgrade string) *porter {
+	w := &porter{t: t, m: New(1 << 32), now: time.Second, ended: map[*Call]bool{}}
+	w.status = Input{
+		Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000, NoUpgrade: noUpgrade,
+		Names: &Names{Me: "a", Connected: []string{"a", "c"}, Absent: []string{"b"}},
+	}
+	w.input(w.status)
+	return w
+}
+
+func openPorter(t *testing.T) *porter {
+	w := newPorter(t, "")
+	w.do(&Call{Do: CallStatus, Port: portOfA})
+	return w
+}
+
+func (w *porter) input(in Input) {
+	w.t.Helper()
+	var fx Effects
+	in.Now = w.now
+	w.m.HandleInput(&in, &fx)
+	w.updates, w.indexes = append(w.updates, fx.Updates...), append(w.indexes, fx.ReadIndexes...)
+	for _, c := range fx.Calls {
+		if w.ended[c] {
+			w.t.Fatalf("a call has ended twice: %+v", c)
+		}
+		w.ended[c] = true
+	}
+	if err := w.m.CheckInvariants(); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *porter) apply(entries ...[]byte) { w.input(Input{Kind: InputEntries, Entries: entries}) }
+
+// commit does the work of the node until nothing waits. Like the node, it raises the rules for an update.
+func (w *porter) commit() {
+	for len(w.updates)+len(w.indexes) > 0 {
+		updates, indexes := w.updates, w.indexes
+		w.updates, w.indexes = nil, nil
+		for _, u := range updates {
+			if data.NeedsRules(u) > w.m.state.Rules() {
+				w.apply(data.AppendRules(nil, 2))
+			}
+			w.apply(u)
+		}
+		for _, id := range indexes {
+			w.input(Input{Kind: InputReadIndex, ReadID: id, Position: w.m.state.Index()})
+		}
+	}
+}
+
+func (w *porter) begin(c *Call) *Call {
+	w.input(Input{Kind: InputCall, Call: c})
+	return c
+}
+
+// do carries out a call that nothing disturbs.
+func (w *porter) do(c *Call) *Call {
+	w.t.Helper()
+	w.begin(c)
+	w.commit()
+	if !w.ended[c] {
+		w.t.Fatalf("the call has not ended: %+v", c)
+	}
+	return c
+}
+
+func (w *porter) wait(d time.Duration) {
+	w.now += d
+	w.input(Input{Kind: InputTime})
+}
+
+func (w *porter) wantError(c *Call, want error) {
+	w.t.Helper()
+	if !w.ended[c] || !errors.Is(c.Finish(), want) {
+		w.t.Errorf("ended %t with %v, want %v", w.ended[c], c.Err, want)
+	}
+}
+
+// skip lets another daemon apply the waiting updates. This one gets the result as a snapshot.
+func (w *porter) skip() {
+	other, err := data.Restore(w.m.state.Snapshot())
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	for _, u := range w.updates {
+		other.Apply(u)
+	}
+	in := w.status
+	in.Snapshot, w.updates = other.Snapshot(), nil
+	w.input(in)
+}
+
+func writeCall(ops ...data.Op) *Call {
+	return &Call{Do: CallUpdate, Update: data.StoreUpdate{Do: data.StoreTxn, Txn: data.Txn{Then: ops}}}
+}
+
+func readCall(ranges int) *Call {
+	c := writeCall(slices.Repeat([]data.Op{{Kind: data.OpRange, Keys: everyKey}}, ranges)...)
+	c.Do = CallRead
+	return c
+}
+
+func putsOf(keys ...string) (ops []data.Op) {
+	for _, key := range keys {
+		ops = append(ops, data.Op{Kind: data.OpPut, Keys: data.Keys{Key: []byte(key)}, Value: []byte("v")})
+	}
+	return ops
+}
+
+func (w *porter) put(keys ...string) { w.do(writeCall(putsOf(keys...)...)) }
+
+// fill puts n keys in one revision.
+func (w *porter) fill(n int) {
+	var keys []string
+	for i := range n {
+		keys = append(keys, fmt.Sprintf("k%05d", i))
+	}
+	w.put(keys...)
+}
+
+func (w *porter) compact(revision int64) {
+	w.wantError(w.do(&Call{Do: CallUpdate, Update: data.StoreUpdate{Do: data.StoreCompact, Revision: revision}}), nil)
+}
+
+func TestCallCountsOnce(t *testing.T) {
+	w := openPorter(t)
+	w.put("a")
+	c := w.begin(writeCall(putsOf("a")...))
+	w.input(w.status) // the ring has changed, so the daemon retransmits
+	if len(w.updates) != 2 {
+		t.Errorf("%d updates are under way", len(w.updates))
+	}
+	w.commit()
+	w.wantError(c, nil)
+	if kvs := w.do(readCall(1)).Result.Results[0].KVs; c.Revision != 3 || kvs[0].Version != 2 || kvs[0].Mod != 3 {
+		t.Errorf("revision %d, %+v", c.Revision, kvs)
+	}
+}
+
+func TestCallsWithoutMajority(t *testing.T) {
+	w := openPorter(t)
+	w.put("a")
+	sent := w.begin(writeCall(append(putsOf("b"), readCall(1).Update.Txn.Then...)...))
+	w.updates = nil
+	w.input(Input{Kind: InputStatus, Epoch: 1000, Status: Status{Text: "1 of 3 voters is connected"}})
+	stale := readCall(1)
+	stale.Stale = true
+	w.wantError(w.begin(stale), nil)
+	waiting := []*Call{w.begin(readCall(1)), w.begin(writeCall(putsOf("c")...)), w.begin(&Call{Do: CallLeases}), readCall(1)}
+	w.input(Input{Kind: InputCall, Call: waiting[3], Position: 1}) // a lease is no reason to trust this state
+	if s := w.begin(&Call{Do: CallStatus, Port: portOfA}).Status; !errors.Is(s.Err, ErrNoMajority) || s.Leader != "" {
+		t.Errorf("the status is %+v", s)
+	}
+	w.wait(patience)
+	w.wantError(sent, ErrUnknown)
+	for _, c := range waiting {
+		w.wantError(c, ErrNoMajority)
+	}
+	w.input(w.status)
+	w.commit()
+	if g := w.m.gateway; g.pending != 0 || g.bytes != 0 || g.long != 0 || w.m.state.Store().Revision() != 2 {
+		t.Errorf("%d calls wait, with %d bytes and %d long ones, at revision %d",
+			g.pending, g.bytes, g.long, w.m.state.Store().Revision())
+	}
+}
+
+func TestLeasedReadWaitsForItsPosition(t *testing.T) {
+	w := openPorter(t)
+	w.put("a")
+	w.begin(writeCall(putsOf("b")...))
+	c := readCall(1)
+	w.input(Input{Kind: InputCall, Call: c, Position: w.m.state.Index() + 1})
+	if w.ended[c] || len(w.indexes) > 0 {
+		t.Fatalf("ended %t, with %d read indexes", w.ended[c], len(w.indexes))
+	}
+	w.commit()
+	if w.wantError(c, nil); c.Result.Results[0].Count != 2 {
+		t.Errorf("%+v", c.Result)
+	}
+}
+
+func TestSnapshotSkipsCall(t *testing.T) {
+	w := openPorter(t)
+	w.put("a")
+	c := w.begin(writeCall(putsOf("b")...))
+	w.skip()
+	w.wantError(c, ErrUnknown)
+	w.commit()
+	if got := w.do(readCall(1)).Revision; got != 3 {
+		t.Errorf("the revision is %d", got)
+	}
+}
+
+// Long reads have the keys of their time. Those of one time share a view, which takes memory for each leaf.
+func TestLongReads(t *testing.T) {
+	const n = data.ShortWork / 3
+	w := openPorter(t)
+	w.fill(n)
+	first, second := w.do(readCall(1)), w.do(readCall(1))
+	if !first.IsLong() || first.view != second.view {
+		t.Errorf("the views are %p and %p", first.view, second.view)
+	}
+	w.put("a")
+	third := w.do(readCall(1))
+	w.begin(writeCall(putsOf("b")...))
+	w.skip()
+	fourth := w.do(readCall(1))
+	last := w.do(writeCall(data.Op{Kind: data.OpDelete, Keys: everyKey, Previous: true}))
+	w.put("c")
+	for c, want := range map[*Call]int{first: n, second: n, third: n + 1, fourth: n + 2, last: n + 2} {
+		if w.wantError(c, nil); len(c.Result.Results[0].KVs) != want {
+			t.Errorf("%d keys at revision %d, want %d", len(c.Result.Results[0].KVs), c.Revision, want)
+		}
+	}
+}
+
+// A transaction whose answer is too long has made its writes. Its error must not deny that.
+func TestTooLongAnswer(t *testing.T) {
+	w := openPorter(t)
+	w.fill(2500)
+	read := readCall(127)
+	w.wantError(w.do(read), data.ErrTooMuch)
+	w.wantError(w.do(writeCall(append(putsOf("a"), read.Update.Txn.Then...)...)), ErrUnknown)
+}
+
+func TestLeaseCalls(t *testing.T) {
+	w := openPorter(t)
+	grant := w.do(&Call{Do: CallUpdate, Update: data.StoreUpdate{Do: data.StoreGrant, TTL: 2 * time.Second}})
+	id, puts := grant.Leases[0].ID, putsOf("a")
+	puts[0].Lease = id
+	w.do(writeCall(puts...))
+	renew := func() []data.LeaseInfo {
+		return w.do(&Call{Do: CallUpdate, Update: data.StoreUpdate{Do: data.StoreRenew, Leases: []int64{id, 5}}}).Leases
+	}
+	if got := renew(); got[0].TTL != 2*time.Second || got[1] != (data.LeaseInfo{ID: 5}) {
+		t.Errorf("renewed: %+v", got)
+	}
+	one, all := w.do(&Call{Do: CallLease, Update: data.StoreUpdate{Lease: id}, WithKeys: true}), w.do(&Call{Do: CallLeases})
+	if fmt.Sprintf("%s", one.Keys) != "[a]" || !slices.Equal(all.IDs, []int64{id}) {
+		t.Errorf("keys %q, leases %d", one.Keys, all.IDs)
+	}
+	for range 5 {
+		w.wait(time.Second)
+		w.commit()
+	}
+	if got := renew(); got[0].TTL != 0 || w.do(readCall(1)).Result.Results[0].Count != 0 {
+		t.Errorf("after its time: %+v", got)
+	}
+}
+
+func TestPortIsAnnounced(t *testing.T) {
+	w := newPorter(t, "")
+	if w.commit(); w.m.state.Rules() != 1 {
+		t.Fatal("a daemon without a port has raised the rules")
+	}
+	w.begin(&Call{Do: CallStatus, Port: portOfA})
+	w.updates = nil // lost with the ring
+	w.input(w.status)
+	w.commit()
+	for _, name := range []string{"b", "c", "gone"} {
+		w.apply(data.Port{Name: name, URL: "http://" + name}.Append(nil))
+	}
+	status := func(p data.Port) string {
+		w.do(&Call{Do: CallStatus, Port: p})
+		s := w.do(&Call{Do: CallStatus, Port: p}).Status
+		return fmt.Sprint(s.Err, " ", s.Leader, s.Ports)
+	}
+	for _, c := range []struct {
+		port data.Port
+		want string
+	}{
+		{portOfA, "<nil> a[{a http://a false} {b http://b false} {c http://c false}]"},
+		{data.Port{URL: "https://a", Guarded: true}, "<nil> a[{a https://a true} {b http://b false} {c http://c false}]"},
+		{data.Port{}, "<nil> c[{b http://b false} {c http://c false}]"},
+	} {
+		if got := status(c.port); got != c.want {
+			t.Errorf("%s, want %s", got, c.want)
+		}
+	}
+	if w.wait(time.Minute); len(w.updates) > 0 {
+		t.Errorf("the daemon goes on with %x", w.updates)
+	}
+}
+
+func TestPortStaysClosed(t *testing.T) {
+	old, taken := newPorter(t, "upgrade b first"), newPorter(t, "")
+	taken.input(Input{Kind: InputJSONRequest, JSON: &JSONRequest{
+		Body: []byte(`{"do":"add","space":"etcd","counter":"keys"}`), Most: 1000,
+	}})
+	taken.commit()
+	for w, want := range map[*porter]string{old: "upgrade b first", taken: "is a counter"} {
+		status := w.do(&Call{Do: CallStatus, Port: portOfA}).Status
+		for _, err := range []error{status.Err, w.do(readCall(1)).Err, w.do(writeCall(putsOf("a")...)).Err} {
+			if !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), want) || w.m.state.Rules() != 1 {
+				t.Errorf("%v with rules %d, want %q", err, w.m.state.Rules(), want)
+			}
+		}
+	}
+	old.status.NoUpgrade = ""
+	old.input(old.status)
+	old.commit()
+	old.wantError(old.do(readCall(1)), nil)
+}
