@@ -78,6 +78,9 @@ func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err e
 			err = status.Error(codes.Internal, "the daemon has an internal error; see its log")
 		}
 	}()
+	if err := s.admit(r.ctx); err != nil {
+		return err
+	}
 	leader := metadata.ValueFromIncomingContext(r.ctx, rpctypes.MetadataRequireLeaderKey)
 	needsMajority, st := slices.Contains(leader, rpctypes.MetadataHasLeader), s.status.Load()
 	switch {

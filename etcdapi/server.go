@@ -65,6 +65,7 @@ type server struct {
 	streams  atomic.Uint64 // counts the streams of watchers
 	grpc     *grpc.Server
 	methods  map[string]*method
+	auth     authState
 
 	clients              sync.Map // its keys are the connections
 	warned               atomic.Pointer[time.Time]
@@ -88,7 +89,7 @@ func serve(ctx context.Context, p *setup.EtcdPort) {
 	}
 	gone, fail := context.WithCancelCause(ctx)
 	open, closePort := context.WithCancel(ctx)
-	s.gone, s.open = gone, open
+	s.gone, s.open, s.auth.checking = gone, open, make(chan struct{}, 1)
 	majority := s.newMajority()
 	s.grpc = newGRPC()
 	checks, json := health.NewServer(), s.newHTTP()
@@ -172,6 +173,11 @@ func (s *server) whyGone() error {
 func (s *server) do(ctx context.Context, c *dataserver.Call) error {
 	if err := s.authorize(ctx, c.Do == dataserver.CallUpdate); err != nil {
 		return err
+	}
+	if c.Do == dataserver.CallUpdate && reveals(&c.Update.Txn) {
+		if err := s.authorize(ctx, false); err != nil {
+			return err
+		}
 	}
 	r, again := requestOf(ctx), c.Do == dataserver.CallRead
 	switch err := s.carryOut(ctx, c, r.bytes); {

@@ -35,7 +35,7 @@ type portStatus struct {
 
 // askStatus asks the daemon for its status. That also keeps the port announced.
 func (s *server) askStatus(ctx context.Context) (*dataserver.Call, error) {
-	c := &dataserver.Call{Do: dataserver.CallStatus, Port: data.Port{URL: s.URL}}
+	c := &dataserver.Call{Do: dataserver.CallStatus, Port: data.Port{URL: s.URL, Guarded: s.Access().Guarded}}
 	err := s.submit(ctx, c, func() {})
 	if err == nil {
 		err = c.Finish()

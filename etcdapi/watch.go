@@ -34,6 +34,7 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 // watch serves a stream of watchers until ctx ends or send fails. It asks the daemon for more events only when it has
 // sent the last ones, and gives it one request at a time.
 func (s *server) watch(ctx context.Context, requests <-chan *pb.WatchRequest, send func(*pb.WatchResponse) error) error {
+	admitted := s.Access()
 	if err := cmp.Or(s.authorize(ctx, false), s.awaitStart(ctx)); err != nil {
 		return err
 	}
@@ -64,7 +65,14 @@ func (s *server) watch(ctx context.Context, requests <-chan *pb.WatchRequest, se
 			}
 		case <-due:
 			r = &dataserver.WatchRequest{Do: dataserver.WatchNotify}
+		case <-admitted.Replaced:
+			if err := s.authorizeAgain(ctx, &admitted); err != nil {
+				return err
+			}
 		case c := <-ended:
+			if err := s.authorizeAgain(ctx, &admitted); err != nil {
+				return err
+			}
 			if err := out.sendAll(c); err != nil {
 				return err
 			}

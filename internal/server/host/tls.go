@@ -97,7 +97,7 @@ func (s *tlsSide) handshake(c *tls.Conn, g *gated) (cert string, err error) {
 	err = c.Handshake()
 	g.leave()
 	if err == nil {
-		cert, err = certName(c.ConnectionState().VerifiedChains)
+		cert, err = CertName(c.ConnectionState().VerifiedChains)
 	}
 	if err != nil {
 		s.stats.TLSFailures.Add(1)
@@ -106,10 +106,10 @@ func (s *tlsSide) handshake(c *tls.Conn, g *gated) (cert string, err error) {
 	return cert, nil
 }
 
-// certName returns the name in a client's certificate: its common name, or else the first DNS name or URI among its
+// CertName returns the name in a client's certificate: its common name, or else the first DNS name or URI among its
 // alternative names; empty if there is no certificate or no name in it. A certificate without a verified authority has
 // no name: a program may accept one, but any client can write any name into it.
-func certName(verified [][]*x509.Certificate) (string, error) {
+func CertName(verified [][]*x509.Certificate) (string, error) {
 	if len(verified) == 0 {
 		return "", nil
 	}

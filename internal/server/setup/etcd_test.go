@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"evensong/internal/proto/access"
+	"evensong/internal/server/config"
+	"evensong/internal/server/host"
+	"evensong/internal/server/seal"
+)
+
+// etcdConfig returns the configuration of a file in which "; " ends a line.
+func etcdConfig(t testing.TB, text string) *config.Config {
+	t.Helper()
+	users := filepath.Join(t.TempDir(), "users")
+	if err := os.WriteFile(users, []byte("alice:abJnggxhB/yWI\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c, err := config.Parse("f", []byte(strings.NewReplacer("; ", "\n", "USERS", users).Replace(text)+"\n"))
+	if err == nil {
+		c.Access, err = config.LoadAccess(&c)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &c
+}
+
+func TestEtcdAddresses(t *testing.T) {
+	for _, c := range []struct{ daemons, settings, binds, url string }{
+		{"a 10.0.0.1", "EtcdListen = :2379", "", "http://10.0.0.1:2379"},
+		{"a 10.0.0.1", "EtcdListen = 0.0.0.0:2379", "0.0.0.0", "http://10.0.0.1:2379"},
+		{"a fd00::1", "EtcdListen = [::]:2379", "::", "http://[fd00::1]:2379"},
+		{"a = db1.example.org", "EtcdListen = :2379", "", "http://db1.example.org:2379"},
+		{"a 10.0.0.1 { D 10.0.0.1  C 10.20.0.1 }", "EtcdListen = :2379", "10.20.0.1", "http://10.20.0.1:2379"},
+		{"a 127.0.0.2; b 127.0.0.3", "EtcdListen = :2379", "127.0.0.2", "http://127.0.0.2:2379"},
+		{"a 10.0.0.1", "EtcdListen = :2379; EtcdAdvertise = etcd:80", "", "http://etcd:80"},
+	} {
+		conf := etcdConfig(t, "Spread_Segment unicast {; "+c.daemons+"; }; "+c.settings)
+		a, err := etcdAddress(conf, 0)
+		if url := etcdURL(conf, 0, a); err != nil || a.Host != c.binds || url != c.url {
+			t.Errorf("%+v: binds %q, announces %s, %v", c, a.Host, url, err)
+		}
+	}
+}
+
+const oneDaemon = "Spread_Segment unicast { a 10.0.0.1 }; EtcdListen = :2379; "
+
+func TestEtcdGuarded(t *testing.T) {
+	for settings, want := range map[string]bool{
+		"": false,
+		`AllowedAuthMethods = "NULL PWORD"; AccessPasswordFile = USERS`:                              false,
+		`AllowedAuthMethods = PWORD; AccessPasswordFile = USERS`:                                     true,
+		`AllowedAuthMethods = "NULL PWORD"; RequiredAuthMethods = PWORD; AccessPasswordFile = USERS`: true,
+		"AccessRules {; allow read,change space=etcd from=10.0.0.0/8; }":                             false,
+		"AccessRules {; allow read,change cert=kube; }":                                              true,
+		"AccessRules {; allow read; allow change name=alice; }":                                      true,
+		"AccessRules {; allow open cert=*; deny open; allow read,change; }":                          true,
+	} {
+		warnings := fmt.Sprint(etcdPreflight(etcdConfig(t, oneDaemon+settings), 0))
+		if strings.Contains(warnings, "need no credentials") == want || strings.Contains(warnings, "has no TLS") != want {
+			t.Errorf("%s: %s", settings, warnings)
+		}
+	}
+}
+
+// accessWithKeys returns the access for a file with a password, and with cluster keys that begin with these bytes.
+func accessWithKeys(t testing.TB, firsts ...byte) *EtcdAccess {
+	from := parts{access: etcdConfig(t, oneDaemon+"AllowedAuthMethods = PWORD; AccessPasswordFile = USERS").Access}
+	var list []seal.Key
+	for _, b := range firsts {
+		k, _ := seal.NewKey([seal.KeySize]byte{b})
+		list = append(list, k)
+	}
+	from.keys, _ = seal.NewKeys(list...)
+	return newEtcdAccess(&from, false)
+}
+
+// With a cluster key, the password file alone makes no token. A token survives the steps that change the key.
+func TestEtcdTokensNeedClusterKey(t *testing.T) {
+	a := accessWithKeys(t, 1)
+	c := EtcdClient{Addr: netip.MustParseAddr("10.0.0.9"), Token: a.token("alice", a.secrets[0])}
+	for keys, want := range map[string]error{"": ErrEtcdToken, "\x02": ErrEtcdToken, "\x01": nil, "\x02\x01": nil} {
+		if err := accessWithKeys(t, []byte(keys)...).Authorize(c, access.Read); !errors.Is(err, want) {
+			t.Errorf("keys %x: %v", keys, err)
+		}
+	}
+}
+
+// Only the daemon's own tokens prove a name. An unknown user has no hash, so any program could compute its MAC.
+func FuzzEtcdToken(f *testing.F) {
+	a := accessWithKeys(f)
+	valid := a.token("alice", nil)
+	for _, s := range []string{valid, valid[1:], valid + "\n", a.token("eve", nil), a.token("", nil), "alice"} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, token string) {
+		if name := a.nameIn(token); (name != "") != (token == valid) {
+			t.Errorf("%q proves %q", token, name)
+		}
+	})
+}
+
+func TestEtcdPortInUse(t *testing.T) {
+	ServeEtcd = func(context.Context, *EtcdPort) {}
+	defer func() { ServeEtcd = nil }()
+	etcd, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer etcd.Close()
+	c := Loopback("", []uint16{0}, func(int) string { return "a" })
+	c.Local.Listen, c.Local.UnixSockets, c.Etcd.Listen = []string{}, []string{}, etcd.Addr().String()
+	h, build, err := Assemble(&c, 0, nil)
+	if err == nil {
+		_, err = Start(h, build)
+	}
+	if !errors.Is(err, host.ErrBind) || !strings.Contains(err.Error(), "If etcd runs on this machine") {
+		t.Error(err)
+	}
+}
