@@ -27,7 +27,7 @@ func Describe(update []byte) (list []Intent) {
 	case u.verb == verbTransact:
 		return u.describeWrites()
 	case u.verb == verbStore:
-		return u.describeStore()
+		return describeStore(update)
 	case u.verb == verbAdd:
 		w.Do = WriteAdd
 	case u.verb.deletes():
@@ -57,9 +57,18 @@ func (u *update) describeWrites() (list []Intent) {
 	return list
 }
 
+// ParseStore returns the update of the store in an entry of the log; ok is false for other entries.
+func ParseStore(update []byte) (_ StoreUpdate, ok bool) {
+	u, err := parse(update)
+	if err != nil || u.verb != verbStore {
+		return StoreUpdate{}, false
+	}
+	return parseStoreUpdate(u.value)
+}
+
 // describeStore returns the puts and deletes in all branches of a transaction of the store.
-func (u *update) describeStore() (list []Intent) {
-	s, _ := parseStoreUpdate(u.value)
+func describeStore(update []byte) (list []Intent) {
+	s, _ := ParseStore(update)
 	s.Txn.has(func(op *Op) bool {
 		w := Write{Do: WritePut, Kind: Map, Object: StoreMap, Key: string(op.Key), Value: op.Value}
 		if op.Kind == OpDelete {
