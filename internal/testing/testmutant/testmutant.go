@@ -140,8 +140,8 @@ func Run(t *testing.T, usual string) {
 	RunBuilt(t, usual, func(overlay string) (string, []string) { return build(t, overlay), nil })
 }
 
-// RunBuilt is Run for mutants in a program that the tests start. compile builds that program with the overlay. It returns
-// the test program, and further variables for it.
+// RunBuilt is Run for mutants in a program that the tests start. compile builds that program with the overlay. It
+// returns the test program, and further variables for it.
 func RunBuilt(t *testing.T, usual string, compile func(overlay string) (program string, env []string)) {
 	t.Helper()
 	part := os.Getenv("EVENSONG_MUTANTS")

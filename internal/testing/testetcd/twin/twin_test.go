@@ -270,13 +270,13 @@ func (w *twins) leaseStep() {
 	id := pick(w.Rand, leaseIDs...)
 	switch n := w.IntN(20); {
 	case n < 7:
-		ttl := pick[int64](w.Rand, 3600, 86400, 9_000_000_000, 9_000_000_001, math.MaxInt64)
+		ttl := pick[int64](w.Rand, 3600, 3600, 86400, 9_000_000_000, pick[int64](w.Rand, 9_000_000_001, math.MaxInt64))
 		unary[pb.LeaseGrantResponse](w, pb.Lease_LeaseGrant_FullMethodName, &pb.LeaseGrantRequest{ID: id, TTL: ttl})
 	case n < 8:
 		w.grantShort()
-	case n < 11:
-		id = w.lease()
-		unary[pb.LeaseRevokeResponse](w, pb.Lease_LeaseRevoke_FullMethodName, &pb.LeaseRevokeRequest{ID: id})
+	case n < 10:
+		r := &pb.LeaseRevokeRequest{ID: pick(w.Rand, id, id, id, 0)}
+		unary[pb.LeaseRevokeResponse](w, pb.Lease_LeaseRevoke_FullMethodName, r)
 	case n < 16:
 		r := &pb.LeaseTimeToLiveRequest{ID: pick(w.Rand, id, id, id, 0), Keys: !w.oneIn(4)}
 		unary[pb.LeaseTimeToLiveResponse](w, pb.Lease_LeaseTimeToLive_FullMethodName, r)
