@@ -52,5 +52,6 @@ export function entries(names, query) {
     throw new Failed("A browser cannot ask for a name that is one or two dots. Use: evensong kv list", 400);
   }
   const given = Object.entries({ ...query, stale: true }).filter(([, value]) => value);
-  return get(`/v1/kv/${names.map(encodeURIComponent).join("/")}?${new URLSearchParams(given)}`, dataPatience);
+  const text = String(new URLSearchParams(given)).replaceAll("%2F", "/"); // or the longest key would not fit
+  return get(`/v1/kv/${names.map(encodeURIComponent).join("/")}?${text}`, dataPatience);
 }

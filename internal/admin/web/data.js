@@ -118,12 +118,13 @@ function chooseMap(name) {
   keys.reset();
   empty($("keys"));
   $("map").hidden = !name;
+  say($("revision"), "");
   write($("map-name"), shorten(name, 64));
 }
 
-// Only the keys of etcd's programs can be other bytes than UTF-8.
+// Only the keys of etcd's programs can be any bytes. The daemon takes a blank for a plus, which is shorter in a query.
 const keyOf = (entry) => entry.key ?? decode(atob(entry.key_bytes));
-const after = (entry) => ({ after: entry?.key, after_bytes: entry?.key_bytes });
+const after = (entry) => ({ after: entry?.key, after_bytes: entry?.key_bytes?.replaceAll("+", " ") });
 const list = (query) => entries([space, map], { ...query, raw: true, binary: space === "etcd" && map === "keys" });
 
 async function askKeys() {
@@ -131,14 +132,13 @@ async function askKeys() {
     list({ ...after(last), prefix: keys.prefix, limit: rows.keys, cut: preview }), "This map has no keys.");
   const all = page.entries.map((e, i) => ({ ...e, text: keyOf(e), before: page.entries[i - 1] ?? keys.trail.at(-1) }));
   $("keys-table").hidden = !all.length;
-  $("keys-table").classList.toggle("revisions", all.some((e) => e.revision));
+  say($("revision"), page.revision ? `, at revision ${page.revision}` : "");
   fill($("keys"), all, (e) => e.text, row, (tr, e) => {
-    const [key, value, version, revision, ttl] = tr.cells;
+    const [key, value, version, ttl] = tr.cells;
     key.onclick = () => open(e); // the button of a short key is a small target
     write(value.firstChild, decode(atob(e.bytes ?? ""), e.size) + (e.size ? "…" : ""));
     say(value.lastChild, e.size ? bytes(e.size) : e.bytes ? "" : "empty");
     say(version, String(e.version));
-    say(revision, String(e.revision ?? ""));
     say(ttl, e.ttl ? duration(e.ttl) : "");
   });
   return all.reduce((sum, e) => sum + e.text.length + preview, 0);
@@ -148,10 +148,10 @@ function row(entry) {
   const tr = make("tr"), key = make("th", "", tr), button = make("button", "text", key), value = make("td", "", tr);
   key.scope = "row";
   button.type = "button";
-  write(button, shorten(entry.text, 90));
+  write(button, shorten(entry.text, entry.key_bytes ? 45 : 90));
   make("span", "text", value);
   make("span", "detail", value);
-  for (const name of ["version", "revision", "ends in"]) make("td", "number", tr).dataset.name = name;
+  for (const name of ["version", "ends in"]) make("td", "number", tr).dataset.name = name;
   return tr;
 }
 
@@ -184,8 +184,8 @@ function show(entry) {
   $("entry-save").href = URL.createObjectURL(new Blob([octets(value)], { type: "application/octet-stream" }));
   $("entry-save").hidden = false;
   return [
-    `Version ${entry.version}`, entry.revision && `revision ${entry.revision}`,
-    entry.ttl && `ends in ${duration(entry.ttl)}`, bytes(value.length), long && `the first ${bytes(mostShown)} follow`,
+    `Version ${entry.version}`, entry.ttl && `ends in ${duration(entry.ttl)}`, bytes(value.length),
+    long && `the first ${bytes(mostShown)} follow`,
   ].filter(Boolean).join(", ");
 }
 

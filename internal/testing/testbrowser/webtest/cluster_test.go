@@ -85,11 +85,12 @@ func (c *cluster) command(args ...string) *exec.Cmd {
 }
 
 // start starts a daemon as an operator would.
-func (c *cluster) start(name string) {
+func (c *cluster) start(name string, flags ...string) {
 	c.t.Helper()
 	d := c.daemons[name]
 	d.process = c.command("serve", "-c", "conf", "-n", name, "--listen", d.clients, "--unix-socket", name+".socket",
 		"--state-dir", name+".state", "--runtime-dir", ".", "--admin-listen", d.page, "--admin-token-file", "token")
+	d.process.Args = append(d.process.Args, flags...)
 	log, err := os.OpenFile(filepath.Join(c.dir, name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		c.t.Fatal(err)

@@ -76,10 +76,10 @@ func (m *tally) Apply(_ replicated.Moment, n int) int {
 	return m.Sum
 }
 
-// look checks the page on a narrow and a wide screen, and draws it if EVENSONG_PICTURES names a directory.
+// look checks the page on narrow and wide screens, and draws it if EVENSONG_PICTURES names a directory.
 func look(t *testing.T, p *testbrowser.Page, name string) {
 	t.Helper()
-	for _, v := range []testbrowser.View{{Width: 360, Height: 740, Dark: true}, {Width: 1280}} {
+	for _, v := range []testbrowser.View{{Width: 360, Height: 740, Dark: true}, {Width: 1920}, {Width: 1280}} {
 		v.Still = true
 		p.Show(v)
 		var found []string
