@@ -24,7 +24,8 @@ export function total({ data }) {
 
 // ask shows the chosen page. It returns about how many bytes that took.
 export async function ask(space) {
-  const page = await pages.load((last) => (space ? read(space, last?.map) : { entries: [] }), "There are none.");
+  const none = space === "etcd" ? "Locks of etcd's clients are among their keys." : "There are none.";
+  const page = await pages.load((last) => (space ? read(space, last?.map) : { entries: [] }), none);
   write($("locks-space"), shorten(space, 64));
   $("locks-table").hidden = !page.entries.length;
   fill($("locks"), page.entries, (l) => l.map, row, update);
