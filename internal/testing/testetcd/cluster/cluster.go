@@ -163,6 +163,9 @@ func (d *Daemon) Kill() {
 	d.cmd = nil
 }
 
+// PID returns the ID of the running process.
+func (d *Daemon) PID() int { return d.cmd.Process.Pid }
+
 // Pause stops the process with SIGSTOP.
 func (d *Daemon) Pause() { d.signal(syscall.SIGSTOP) }
 
