@@ -75,10 +75,14 @@ A key with a time to live is saved with the time that it has left. Release 0.1.0
 --dir reads the state directory of a daemon that does not run, or a directory with replaced data that the log of a daemon names.
 Use it when the cluster has lost data that the directory still has.
 
+--etcd reads an etcd 3.4 or later, and writes its keys at one revision and its leases as the space "etcd". It takes
+--cacert, --cert, --key and --user like etcdctl, and the password from ` + envPassword + `.
+
 ` + kvHelp,
 		Example: `  evensong data export --all -f all.backup
   evensong data export --space billing | gzip >billing.gz
-  evensong data export --dir /var/lib/evensong -f rescued.backup`,
+  evensong data export --dir /var/lib/evensong -f rescued.backup
+  evensong data export --etcd https://10.0.0.1:2379 --cacert ca.pem -f etcd.backup`,
 		Args: arguments(0, 0),
 	}
 	cmd.Flags().StringVar(&space, "space", dataserver.DefaultSpace, "`NAME` of the space")
@@ -87,25 +91,37 @@ Use it when the cluster has lost data that the directory still has.
 	cmd.Flags().BoolVar(&stale, "stale", false, "export the data of this daemon even without a majority, or from a damaged directory; it can be out of date")
 	completeNoFiles(cmd, "space")
 	open := dataSource(cmd)
+	etcdOptions := etcdSource(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		etcd, err := etcdOptions()
+		if err != nil {
+			return err
+		}
 		if all && cmd.Flags().Changed("space") {
 			return usage(errors.New("use either --all or --space"))
 		}
 		space = spaceOrDefault(cmd, space)
 		ctx, stop := interruptible(cmd)
 		defer stop()
-		s, err := open(ctx, stale)
-		if err != nil {
-			return err
+		var s data.Session
+		if etcd == nil {
+			s, err = open(ctx, stale)
+			if err != nil {
+				return err
+			}
+			defer s.Close()
 		}
-		defer s.Close()
 		var x data.Exported
 		what := fmt.Sprintf("the space %q", space)
 		export := func(w io.Writer) (err error) {
-			if all {
+			switch {
+			case etcd != nil:
+				x, err = data.ExportEtcd(ctx, *etcd, w)
+				what = etcd.URL
+			case all:
 				x, err = data.ExportAll(ctx, s, stale, w)
 				what = amount.Of(x.Spaces, "space")
-			} else {
+			default:
 				x, err = data.Export(ctx, s, space, stale, w)
 			}
 			return err
@@ -164,6 +180,9 @@ have stay as they are. A time to live begins again at the import, with the time 
 
 The command reads the whole file first. If the file is damaged, or if an entry has another value in the cluster, the command
 changes nothing. If it is interrupted, repeat it: it goes on where it stopped. You need the rights to read and to change the space.
+
+The keys of etcd's clients keep their revisions if their map is empty. The store's revision then exceeds that of the file
+by 1,000,000,000, and its watchers must list the keys again. Otherwise the import makes ordinary puts.
 
 ` + kvHelp,
 		Example: `  evensong data import all.backup

@@ -162,6 +162,9 @@ type DataState struct {
 	Writes    uint64   `json:"writes"`     // to disk; a write can have many updates
 	WriteTime Duration `json:"write_time"` // that they took together
 
+	HistoryBytes int `json:"history_bytes,omitempty"` // of etcd's keys, besides Bytes
+	Watchers     int `json:"watchers,omitempty"`      // of etcd's clients at this daemon
+
 	Locks       int `json:"locks"`        // locks that programs hold, in the whole cluster
 	LockWaiters int `json:"lock_waiters"` // requests that wait for one of them
 	// Lease is how long a lock outlasts the connection of its holder. Zero: unknown, or there is no data.

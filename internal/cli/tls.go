@@ -43,14 +43,24 @@ func (t *TLS) Secure(address string) bool { return t.Use || strings.HasPrefix(ad
 
 // options returns the options of client.Dial for an address. Its errors are mistakes of the user.
 func (t *TLS) options(address string) ([]client.Option, error) {
-	wrong := func(hint, format string, args ...any) ([]client.Option, error) {
-		return nil, &ExitError{Code: ExitUsage, Err: fmt.Errorf(format, args...), Hint: hint}
-	}
 	if !t.Secure(address) {
 		if !t.Implied && t.CA+t.Cert+t.Key != "" {
-			return wrong("use an evensongs:// address, or add --tls", "--ca, --cert and --key need TLS, but %s does not use TLS", address)
+			err := fmt.Errorf("--ca, --cert and --key need TLS, but %s does not use TLS", address)
+			return nil, &ExitError{Code: ExitUsage, Err: err, Hint: "use an evensongs:// address, or add --tls"}
 		}
 		return nil, nil
+	}
+	config, err := t.Config()
+	if err != nil {
+		return nil, err
+	}
+	return []client.Option{client.WithTLS(config)}, nil
+}
+
+// Config reads the files. Its errors are mistakes of the user.
+func (t *TLS) Config() (*tls.Config, error) {
+	wrong := func(hint, format string, args ...any) (*tls.Config, error) {
+		return nil, &ExitError{Code: ExitUsage, Err: fmt.Errorf(format, args...), Hint: hint}
 	}
 	if (t.Cert == "") != (t.Key == "") {
 		return wrong("set both --cert and --key", "only one of --cert and --key is set")
@@ -74,7 +84,7 @@ func (t *TLS) options(address string) ([]client.Option, error) {
 		// Show the certificate even if the daemon names other authorities, so that its answer explains the problem.
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
-	return []client.Option{client.WithTLS(config)}, nil
+	return config, nil
 }
 
 // tlsHint returns the next step after an error that has to do with TLS, or an empty text.

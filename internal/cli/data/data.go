@@ -6,6 +6,7 @@
 //	import.go  restores it                      directory.go  reads the data of a stopped daemon
 //	voters.go  shows and changes the voters     recover.go    goes on without a majority of them
 //	dropped.go lists dropped updates            machine.go    restores state machines
+//	etcd*.go   exports from an etcd             store.go      restores the keys of etcd's clients
 package data
 
 import (

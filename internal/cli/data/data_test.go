@@ -28,18 +28,20 @@ type cluster struct {
 	s       *store.State
 	fx      dataserver.Effects
 	changes int
+	most    int               // bytes of an answer
 	before  func(n int) error // is called before the change n, and can fail it; 0: before a read
 }
 
 func newCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, g: dataserver.NewGateway(1), s: store.New(1), before: func(int) error { return nil }}
+	c.most = 2 << 20
 	c.g.HandleState(0, 0, c.s, &c.fx)
 	c.g.HandleStatus(0, dataserver.Status{Commits: true}, &c.fx)
 	return c
 }
 
 func (c *cluster) ask(r dataserver.Request) dataserver.Answer {
-	c.g.HandleJSONRequest(time.Second, &dataserver.JSONRequest{Body: r.Encode(), Most: 2 << 20}, &c.fx)
+	c.g.HandleJSONRequest(time.Second, &dataserver.JSONRequest{Body: r.Encode(), Most: c.most}, &c.fx)
 	for len(c.fx.Updates)+len(c.fx.ReadIndexes) > 0 {
 		if finds := c.fx.ReadIndexes; len(finds) > 0 {
 			c.fx.ReadIndexes = nil
@@ -107,7 +109,7 @@ func (c *cluster) file(space string) string {
 	c.t.Helper()
 	var b bytes.Buffer
 	x, err := Export(c.t.Context(), c, space, false, &b)
-	if err != nil || x.Entries != bytes.Count(b.Bytes(), []byte("\n"))-2 {
+	if err != nil || x.Entries+x.Leases+bytes.Count(b.Bytes(), []byte(`{"revision":`)) != bytes.Count(b.Bytes(), []byte("\n"))-2 {
 		c.t.Fatalf("%+v %v", x, err)
 	}
 	return b.String()

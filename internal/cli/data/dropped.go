@@ -15,6 +15,7 @@ import (
 
 	"evensong/internal/cli"
 	store "evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/server/wal"
 	"evensong/internal/shared/termsafe"
 )
@@ -28,6 +29,8 @@ type droppedChange struct {
 	Object      string          `json:"object,omitempty"`
 	Key         string          `json:"key,omitempty"`
 	End         string          `json:"end,omitempty"`
+	KeyBytes    []byte          `json:"key_bytes,omitempty"` // in place of Key and End, for binary keys of etcd's clients
+	EndBytes    []byte          `json:"end_bytes,omitempty"`
 	TTL         float64         `json:"ttl,omitempty"` // seconds
 	Value       json.RawMessage `json:"value,omitempty"`
 	Text        *string         `json:"text,omitempty"`
@@ -88,9 +91,10 @@ func changesOf(item wal.Dropped) (list []droppedChange) {
 
 func changeOf(i *store.Intent) droppedChange {
 	c := droppedChange{
-		Operation: operations[i.Do], Space: i.Space, Object: i.Object, Key: i.Key, End: i.End, TTL: i.TTL.Seconds(),
-		Conditional: i.Conditional,
+		Operation: operations[i.Do], Space: i.Space, Object: i.Object, TTL: i.TTL.Seconds(), Conditional: i.Conditional,
 	}
+	c.Key, c.KeyBytes = dataserver.SplitKey(i.Key)
+	c.End, c.EndBytes = dataserver.SplitKey(i.End)
 	c.setValue(i)
 	return c
 }
@@ -130,15 +134,18 @@ func (c *droppedChange) cell() string {
 
 // keys returns the key or the range of keys for the table.
 func (c *droppedChange) keys() string {
+	key, end := c.Key+string(c.KeyBytes), c.End+string(c.EndBytes)
 	switch {
 	case c.Operation != operations[store.WriteDeleteRange]:
-		return optional(c.Key)
-	case c.Key+c.End == "":
+		return optional(key)
+	case key+end == "":
 		return "(all)"
-	case c.End == store.PrefixEnd(c.Key):
-		return fmt.Sprintf("(prefix %q)", c.Key)
+	case end == store.PrefixEnd(key):
+		return fmt.Sprintf("(prefix %q)", key)
+	case end == "":
+		return fmt.Sprintf("(from %q on)", key)
 	}
-	return fmt.Sprintf("(from %q to %q)", c.Key, c.End)
+	return fmt.Sprintf("(from %q to %q)", key, end)
 }
 
 func optional(name string) string {

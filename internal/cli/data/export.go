@@ -41,6 +41,7 @@ type Exported struct {
 	Entries  int // of maps, and counters
 	Spaces   int
 	Machines int    // in the file
+	Leases   int    // that etcd's clients have granted
 	Omitted  string // names the data that the file lacks; empty: there is none
 }
 
@@ -199,11 +200,16 @@ var errOlder = errors.New("this daemon runs an older release, which has no backu
 func (x *exporter) count(space string, lines []byte) error {
 	for line := range bytes.Lines(lines) {
 		x.lines++
-		if !bytes.HasPrefix(line, []byte(`{"machine":`)) {
+		switch {
+		case bytes.HasPrefix(line, []byte(`{"lease":`)):
+			x.Leases++
+			continue
+		case bytes.HasPrefix(line, []byte(`{"revision":`)):
+			continue
+		case !bytes.HasPrefix(line, []byte(`{"machine":`)):
 			x.Entries++
 			continue
-		}
-		if !bytes.Contains(line, []byte(`"key":"!`)) { // an operation, or a piece of a snapshot
+		case !bytes.Contains(line, []byte(`"key":"!`)): // an operation, or a piece of a snapshot
 			continue
 		}
 		l, err := dataserver.ParseLine(line)
@@ -224,8 +230,13 @@ func (x *exporter) finish() error {
 	return writeJSON(x.out, &end{Entries: x.lines, Sum: hex.EncodeToString(x.sum.Sum(nil))})
 }
 
-// Contents names the entries and state machines of the export.
-func (x *Exported) Contents() string { return contents(x.Entries, x.Machines) }
+// Contents names the entries, state machines and leases of the export.
+func (x *Exported) Contents() string {
+	if x.Leases > 0 {
+		return contents(x.Entries, x.Machines) + " with " + amount.Of(x.Leases, "lease")
+	}
+	return contents(x.Entries, x.Machines)
+}
 
 func contents(entries, machines int) string {
 	if machines == 0 {

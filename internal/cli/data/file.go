@@ -24,8 +24,8 @@ import (
 //	{"map":"limits","key":"eu","value":{"PerSecond":100}}
 //	{"entries":1,"sha256":"..."}
 //
-// A space whose entries have times to live has format 2. So has a file of all spaces, with their state machines. Its
-// first line names no space, and a line begins each space:
+// A space with times to live or with etcd's keys has format 2. So has a file of all spaces, with their state machines.
+// Its first line names no space, and a line begins each space:
 //
 //	{"format":"evensong data 2","time":"2026-12-23T19:40:00Z"}
 //	{"space":"main","position":812}
@@ -80,10 +80,14 @@ type space struct {
 	kinds    map[string]string // of its objects
 	stored   storedMachines
 	machines []*machine // made of stored, when the file has ended
+	storeFile
 }
 
 func newSpace(name string) *space {
-	return &space{name: name, index: map[entry]int{}, kinds: map[string]string{}, stored: storedMachines{}}
+	return &space{
+		name: name, index: map[entry]int{}, kinds: map[string]string{}, stored: storedMachines{},
+		storeFile: storeFile{leaseAt: map[int64]int{}},
+	}
 }
 
 // kindOf returns the kind of the object that has an entry.
@@ -99,6 +103,9 @@ func kindOf(l *dataserver.Line) string {
 
 // add adds an entry.
 func (s *space) add(l dataserver.Line) error {
+	if !l.IsEntry() {
+		return s.storeFile.add(&l)
+	}
 	object, kind := l.Map+l.Counter, kindOf(&l)
 	old := s.kinds[object]
 	_, twice := s.index[entryOf(&l)]

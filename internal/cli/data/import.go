@@ -58,6 +58,10 @@ type restore struct {
 
 	older bool                // the daemon is of 0.1.0
 	found map[string]*machine // state machines of the space that the file has, too
+
+	before  storeFound // see store.go
+	after   int64      // revision of the store
+	granted int        // leases
 }
 
 // state compares an entry of the space with the entry of the file.
@@ -75,6 +79,9 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 	b, err := read(in, o.Edited)
 	if err == nil {
 		err = b.choose(o.Space)
+	}
+	for i := 0; err == nil && i < len(b.spaces); i++ {
+		err = b.spaces[i].fit()
 	}
 	if err != nil {
 		return fail(cli.ExitFailure, "cannot import %s, so nothing was changed: %w", o.File, err)
@@ -111,6 +118,9 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 	for _, r := range all {
 		machines, err := r.writeMachines(ctx, t)
 		if err == nil {
+			err = r.writeStore(ctx, t, o.Replace)
+		}
+		if err == nil {
 			err = r.write(ctx, t)
 		}
 		if err != nil {
@@ -127,15 +137,15 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 	return nil
 }
 
-// checkDaemon reports whether the daemon is of 0.1.0. That is an error if an entry has a time to live.
+// checkDaemon reports whether the daemon is of 0.1.0. That is an error if the file needs rules 2.
 func (b *backup) checkDaemon(ctx context.Context, t Target) (older bool, err error) {
 	if len(b.spaces) > 0 {
 		older, err = kv.IsOlder(ctx, t, b.spaces[0].name)
 	}
 	for _, s := range b.spaces {
-		if older && slices.ContainsFunc(s.lines, func(l dataserver.Line) bool { return l.TTL > 0 }) {
-			return true, fail(cli.ExitRefused,
-				"nothing was changed: this daemon runs an older release, which has no times to live; upgrade the daemons")
+		if older && (s.revision != 0 || slices.ContainsFunc(s.lines, func(l dataserver.Line) bool { return l.TTL > 0 })) {
+			return true, fail(cli.ExitRefused, "nothing was changed: this daemon runs an older release, "+
+				"which has no times to live and no keys of etcd; upgrade the daemons")
 		}
 	}
 	return older, err
@@ -201,7 +211,7 @@ func (r *restore) summary(machines int) string {
 	if len(r.kept) > 0 {
 		text += fmt.Sprintf("; kept %d with %s: %s", len(r.kept), r.difference(), list(r.kept, len(r.kept)))
 	}
-	return text
+	return text + r.storeSummary()
 }
 
 // incomplete returns an error if the space differs from the backup after the import.
@@ -215,6 +225,7 @@ func (r *restore) incomplete() error {
 // compare finds the entries of the file that are in the space.
 func (r *restore) compare(ctx context.Context, t Target) error {
 	stored := storedMachines{}
+	r.before.leases = map[int64]bool{}
 	q := dataserver.Request{Space: r.name, Machines: len(r.machines) > 0}
 	outcome, err := pages(ctx, t, q, func(a *dataserver.Answer) error {
 		for line := range bytes.Lines(a.Lines) {
@@ -222,6 +233,7 @@ func (r *restore) compare(ctx context.Context, t Target) error {
 			if err != nil {
 				return fail(cli.ExitFailure, "the daemon's answer is invalid: %w", err)
 			}
+			r.observe(&l)
 			object := l.Map + l.Counter
 			kind := r.kinds[object]
 			if kind != "" && kind != kindOf(&l) {
@@ -237,7 +249,7 @@ func (r *restore) compare(ctx context.Context, t Target) error {
 			r.count[i] = l.Count
 			// The time left always differs, so only its presence counts.
 			if f := &r.lines[i]; l.Count == f.Count && bytes.Equal(l.Value, f.Value) {
-				if (l.TTL > 0) == (f.TTL > 0) {
+				if (l.TTL > 0) == (f.TTL > 0) && l.Lease == f.Lease {
 					r.present[i] = same
 					r.same++
 					continue
@@ -344,7 +356,7 @@ func (r *restore) requests() iter.Seq[dataserver.Request] {
 		for i := range r.lines {
 			l := &r.lines[i]
 			version, unchanged := r.versions[i]
-			if r.present[i] == same || l.Counter != "" && !unchanged {
+			if r.present[i] == same || r.inStore(l) || l.Counter != "" && !unchanged {
 				continue
 			}
 			var q dataserver.Request

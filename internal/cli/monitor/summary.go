@@ -62,11 +62,14 @@ func writeDataSummary(row rowFunc, d *admin.DataState) {
 		row("data", "%s", text)
 	}
 	if len(d.Voters) > 0 && d.Limit > 0 {
-		lease := ""
-		if d.Lease > 0 {
-			lease = "; lock lease " + d.Lease.String()
+		more := ""
+		if d.HistoryBytes > 0 {
+			more = fmt.Sprintf("; %.1f MiB of history", float64(d.HistoryBytes)/(1<<20))
 		}
-		row("data size", "%.1f of %.0f MiB%s", float64(d.Bytes)/(1<<20), float64(d.Limit)/(1<<20), lease)
+		if d.Lease > 0 {
+			more += "; lock lease " + d.Lease.String()
+		}
+		row("data size", "%.1f of %.0f MiB%s", float64(d.Bytes)/(1<<20), float64(d.Limit)/(1<<20), more)
 	}
 	rows := lossRows(d)
 	switch {

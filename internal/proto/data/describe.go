@@ -66,9 +66,15 @@ func ParseStore(update []byte) (_ StoreUpdate, ok bool) {
 	return parseStoreUpdate(u.value)
 }
 
-// describeStore returns the puts and deletes in all branches of a transaction of the store.
+// describeStore returns the puts and deletes in all branches of a transaction of the store, or in an import.
 func describeStore(update []byte) (list []Intent) {
 	s, _ := ParseStore(update)
+	if s.Import != nil {
+		for _, k := range s.Import.Keys {
+			w := Write{Do: WritePut, Kind: Map, Object: StoreMap, Key: string(k.Key), Value: k.Value, TTL: k.TTL}
+			list = append(list, Intent{w, StoreSpace, !s.Import.Replace})
+		}
+	}
 	s.Txn.has(func(op *Op) bool {
 		w := Write{Do: WritePut, Kind: Map, Object: StoreMap, Key: string(op.Key), Value: op.Value}
 		if op.Kind == OpDelete {

@@ -213,7 +213,11 @@ func (s *State) TTL(space, object, key string) time.Duration {
 	if o == nil || o.space.leases.count == 0 {
 		return 0
 	}
-	l := o.space.lease(o.entries.get(o.entries.find([]byte(key))).lease)
+	return s.timeLeft(o.space.lease(o.entries.get(o.entries.find([]byte(key))).lease))
+}
+
+// timeLeft is TTL for a lease, which may be zero.
+func (s *State) timeLeft(l lease) time.Duration {
 	if l == (lease{}) {
 		return 0
 	}

@@ -11,11 +11,13 @@ import (
 )
 
 // The store is the data that etcd's clients see. It is an ordinary map with a history, so native programs copy and
-// change it like any other. It begins when the first daemon announces a port for these clients, and needs rules 2.
+// change it like any other. It begins when the first daemon announces a port for these clients, or with an import.
+// It needs rules 2.
 //
 //	store.go          its start, its ports and its snapshot    store_history.go  revisions, compaction and events
 //	store_txn.go      transactions                             store_range.go    reads, also of the past
 //	store_leases.go   leases that clients grant                store_update.go   the encoding of its updates
+//	store_import.go   exports and imports
 
 // The names of the store's map.
 const (

@@ -216,7 +216,7 @@ func TestStoreAfterRecovery(t *testing.T) {
 	c.transact(nil, putEphemeral(StoreMap, "e"))
 	id, before := st.ID(), st.Revision()
 	c.s.Apply(AppendBegin(nil, 5000))
-	if st.Revision() != before+revisionLeap || st.Compacted() != st.Revision() || st.ID() != id {
+	if st.Revision() != before+RevisionLeap || st.Compacted() != st.Revision() || st.ID() != id {
 		t.Errorf("revision %d has become %d, and %d is compacted", before, st.Revision(), st.Compacted())
 	}
 	if err := c.s.CheckInvariants(); err != nil || c.s.Len(StoreSpace, StoreMap) != 2 {

@@ -16,6 +16,7 @@ import (
 //	           · then: operations · for each: kind 1 · arguments · else: the same
 //	compact  2 · revision            grant  3 · id · milliseconds
 //	revoke   4 · id                  renew  5 · count · ids
+//	import   6 · see store_import.go
 //
 //	range    revision                put    key · value · lease · keep value, keep lease 1
 //	delete   key · end               txn    as above
@@ -37,6 +38,7 @@ const (
 	StoreGrant                        // Lease, which may be zero; TTL
 	StoreRevoke                       // Lease
 	StoreRenew                        // Leases
+	StoreImport                       // Import
 )
 
 // A StoreUpdate changes the store.
@@ -47,6 +49,7 @@ type StoreUpdate struct {
 	Lease    int64
 	TTL      time.Duration // from 1 ms to MaxTTL
 	Leases   []int64
+	Import   *Import
 }
 
 // AppendStore appends an update of the store, with arguments from StoreUpdate.Append. Only daemons may send it.
@@ -68,6 +71,8 @@ func (u *StoreUpdate) Append(b []byte) []byte {
 		b = appendInts(b, u.Lease)
 	case StoreRenew:
 		b = appendInts(appendInts(b, int64(len(u.Leases))), u.Leases...)
+	case StoreImport:
+		b = u.Import.append(b)
 	}
 	return b
 }
@@ -173,6 +178,8 @@ func parseStoreUpdate(b []byte) (u StoreUpdate, ok bool) {
 		for range r.count() {
 			u.Leases = append(u.Leases, r.int())
 		}
+	case StoreImport:
+		u.Import = r.imported()
 	default:
 		return u, false
 	}
@@ -223,18 +230,21 @@ func (r *storeReader) op(depth int) (op Op) {
 
 // needsRoom reports whether the update can make the data larger.
 func (u *StoreUpdate) needsRoom() bool {
-	return u.Do == StoreGrant || u.Txn.has(func(op *Op) bool { return op.Kind == OpPut })
+	return u.Do == StoreGrant || u.Do == StoreImport || u.Txn.has(func(op *Op) bool { return op.Kind == OpPut })
 }
 
 // isShort reports whether the update takes little time in any store.
 func (u *StoreUpdate) isShort() bool {
-	return u.Do != StoreRevoke && len(u.Leases) <= 8 && u.Txn.IsShort()
+	return u.Do != StoreRevoke && u.Do != StoreImport && len(u.Leases) <= 8 && u.Txn.IsShort()
 }
 
 // applyStore applies an update of the store. The table of clients keeps only its outcome. A panic freezes the map.
 func (s *State) applyStore(arguments []byte, a *Applied) {
-	st := s.store
 	u, ok := parseStoreUpdate(arguments)
+	if ok && u.Do == StoreImport && s.store == nil && s.StoreObstacle() == "" {
+		s.startStore()
+	}
+	st := s.store
 	if st == nil || !ok {
 		a.Answer.Outcome = Invalid
 		return
@@ -267,6 +277,8 @@ func (s *State) applyStore(arguments []byte, a *Applied) {
 		for _, id := range u.Leases {
 			s.renewLease(leaseID(id))
 		}
+	case StoreImport:
+		out.Err = s.importStore(u.Import, out)
 	}
 	out.Revision = st.pending()
 	a.Answer, a.Result = Answer{Outcome: Done, Version: s.at}, out

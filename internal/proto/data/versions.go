@@ -54,7 +54,7 @@ func (s *State) begin(clock uint64) {
 	s.epoch = Epoch(max(clock, s.epoch.Plus(s.at)+1) - s.at)
 	s.gaps = nil
 	if st := s.store; st != nil {
-		st.restart(st.revision + revisionLeap)
+		st.restart(st.revision + RevisionLeap)
 	}
 }
 

@@ -186,7 +186,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		fx.Deadline = 1 // at once
 	}
 	fx.Progress = m.progress()
-	fx.Usage = Usage{Copies: m.copies}
+	fx.Usage = Usage{Copies: m.copies, Watchers: m.watchers.count}
 	if m.state != nil {
 		fx.Usage.Bytes, fx.Usage.Limit, fx.Usage.Locks = m.state.Bytes(), m.state.Limit(), m.state.Locks()
 		fx.Usage.Lease, fx.Usage.History = m.leaseOfLocks(), m.state.Store().HistoryBytes()

@@ -3,6 +3,7 @@
 package dataserver
 
 import (
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"time"
@@ -23,8 +24,8 @@ const (
 	exportMost = time.Hour
 	// awayTime without a request means that the program has probably ended. Then another program may take its place.
 	awayTime = 5 * time.Second
-	// ttlFormat is the format of an export with times to live. An older command would make these entries permanent.
-	ttlFormat = 2
+	// newFormat is the format of an export with times to live or revisions. An older command would lose these.
+	newFormat = 2
 	// pageBytes bounds a page, because other requests wait meanwhile.
 	pageBytes = 256 << 10
 )
@@ -36,6 +37,7 @@ type export struct {
 	view   *data.State
 	object string // the next entry is of this object or a later one,
 	key    string // and has this key or a later one
+	lease  int64  // before the first object: the next lease of the store has this ID or a later one
 	done   bool
 	page   int // the next one
 	until  time.Duration
@@ -47,13 +49,17 @@ type export struct {
 // export answers a request for a page.
 func (g *Gateway) export(now time.Duration, r *request) Answer {
 	i := slices.IndexFunc(g.exports, func(e *export) bool { return e.from == r.from })
-	format := 0
-	if r.Page <= 1 && g.state.HasTTL(r.Space) {
-		format = ttlFormat
+	format, needs := 0, ""
+	switch {
+	case r.Page > 1:
+	case g.state.HasStoreData(r.Space):
+		format, needs = newFormat, "keys or leases of etcd's clients"
+	case g.state.HasTTL(r.Space):
+		format, needs = newFormat, "entries with a time to live"
 	}
 	if r.Format < format {
-		return Answer{Outcome: Refused, Format: format, Text: fmt.Sprintf("the space %q has entries with a time to live; "+
-			`export it with a newer evensong command, or with "format":%d`, r.Space, format)}
+		return Answer{Outcome: Refused, Format: format, Text: fmt.Sprintf("the space %q has %s; "+
+			`export it with a newer evensong command, or with "format":%d`, r.Space, needs, format)}
 	}
 	if r.Page <= 1 {
 		if i >= 0 { // the program begins anew
@@ -92,25 +98,46 @@ func (g *Gateway) export(now time.Duration, r *request) Answer {
 	return a
 }
 
-// read gives the next entries: at least one, and others if all have at most so many bytes.
+// read gives the next lines: at least one, and others if all have at most so many bytes.
 func (e *export) read(most int) (lines []byte) {
 	e.done = true
+	add := func(l Line) bool {
+		n := len(lines)
+		lines = l.Append(lines)
+		if n > 0 && len(lines) > most {
+			lines, e.key, e.done = lines[:n], l.Key, false
+		}
+		return e.done
+	}
+	hasStore := e.view.HasStoreData(e.space)
+	if hasStore && e.page == 1 {
+		add(Line{StoreFields: StoreFields{Revision: e.view.Store().Revision()}})
+	}
+	if hasStore && e.object == "" {
+		e.view.ScanLeases(e.lease, func(l data.LeaseInfo) bool {
+			e.lease = l.ID
+			return add(LeaseLine(l))
+		})
+	}
+	if !e.done {
+		return lines
+	}
 	e.view.Objects(e.space, e.object, func(object string) bool {
 		if object != e.object {
 			e.object, e.key = object, ""
 		}
-		kind := e.view.Kind(e.space, object)
-		if kind == data.Log && !e.machines {
-			return true
+		switch kind := e.view.Kind(e.space, object); {
+		case kind == data.Counter:
+			value, _ := e.view.Value(e.space, object, "")
+			add(Line{Counter: object, Count: int64(binary.BigEndian.Uint64(value))})
+		case hasStore && object == data.StoreMap:
+			e.view.ScanStore(e.key, func(k data.StoredKey) bool { return add(KeyLine(&k)) })
+		case kind == data.Map || e.machines:
+			e.view.ScanLasting(e.space, object, e.key, func(key, value []byte, _ uint64) bool {
+				ttl := e.view.TTL(e.space, object, string(key))
+				return add(Line{Map: object, Key: string(key), Value: value, Machine: kind == data.Log, TTL: ttl})
+			})
 		}
-		e.view.ScanLasting(e.space, object, e.key, func(key, value []byte, _ uint64) bool {
-			n := len(lines)
-			lines = appendLine(lines, kind, object, string(key), value, e.view.TTL(e.space, object, string(key)))
-			if n > 0 && len(lines) > most {
-				lines, e.key, e.done = lines[:n], string(key), false
-			}
-			return e.done
-		})
 		return e.done
 	})
 	return lines

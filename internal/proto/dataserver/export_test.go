@@ -4,7 +4,6 @@ package dataserver
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"reflect"
 	"strings"
@@ -193,7 +192,7 @@ func FuzzExportedValue(f *testing.F) {
 		if key == "" || !utf8.ValidString(key) || len(key) > data.MaxKey || len(value) > data.MaxValue {
 			return
 		}
-		b := appendLine(nil, data.Map, "m", key, value, 0)
+		b := (&Line{Map: "m", Key: key, Value: value}).Append(nil)
 		if bytes.IndexByte(b, '\n') != len(b)-1 {
 			t.Fatalf("not one line: %q", b)
 		}
@@ -212,6 +211,8 @@ func FuzzParseLine(f *testing.F) {
 	for _, s := range []string{
 		`{"map":"limits","key":"eu","value":{"PerSecond":100}}`, `{"map":"m","key":"k","text":"a\nb"}`, `{"map":"m","key":"k","bytes":"/w=="}`,
 		`{"counter":"c","value":-1}`, `{"counter":"c","value":null}`, `{"counter":"c"}`, `{"map":"m","key":"k"}`, `{"map":"a/b","key":"k","value":1}`, "{}", "[", "",
+		`{"revision":7}`, `{"lease":"ffffffffffffffff","granted":60,"ttl":0.5}`, `{"map":"m","key":"k","ttl":2,"text":""}`,
+		`{"map":"keys","key_bytes":"/w==","create_revision":2,"mod_revision":3,"puts":2,"lease":"1f","text":""}`,
 	} {
 		f.Add([]byte(s))
 	}
@@ -220,11 +221,7 @@ func FuzzParseLine(f *testing.F) {
 		if err != nil {
 			return
 		}
-		line := appendLine(nil, data.Map, l.Map, l.Key, l.Value, 0)
-		if l.Counter != "" {
-			line = appendLine(nil, data.Counter, l.Counter, "", binary.BigEndian.AppendUint64(nil, uint64(l.Count)), 0)
-		}
-		again, err := ParseLine(line)
+		again, err := ParseLine(l.Append(nil))
 		if err != nil || !reflect.DeepEqual(again, l) {
 			t.Errorf("%q: %+v, and again %+v, %v", b, l, again, err)
 		}

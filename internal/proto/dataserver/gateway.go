@@ -356,15 +356,17 @@ func (g *Gateway) settle(now time.Duration, applied *data.Applied, fx *Effects) 
 	}
 	for len(g.open) > 0 && g.oldest() <= last {
 		r, a := &g.open[0], g.state.Answer(g.client, g.oldest())
+		var result *data.Result
+		if applied != nil && applied.Number == g.oldest() {
+			result = applied.Result
+		}
 		switch {
 		case r.over:
+		case r.Do == DoImport:
+			g.finish(r, g.importOutcome(r, a, result), fx)
 		case r.call == nil:
 			g.finish(r, g.outcome(r, a), fx)
 		default:
-			var result *data.Result
-			if applied != nil && applied.Number == g.oldest() {
-				result = applied.Result
-			}
 			g.settleCall(r.call, a, result)
 			g.finish(r, Answer{}, fx)
 		}
@@ -432,6 +434,10 @@ func (g *Gateway) proceed(now time.Duration, fx *Effects) {
 		if r.call != nil && g.state.Store() == nil { // data of rules 1 would never answer it
 			r.call.Err = g.whyNoStore()
 			g.finish(&r, Answer{}, fx)
+			continue
+		}
+		if r.Do == DoImport && g.whyNoImport() != "" {
+			g.finish(&r, Answer{Outcome: Refused, Text: g.whyNoImport()}, fx)
 			continue
 		}
 		r.until = now + patience
@@ -534,7 +540,7 @@ func (g *Gateway) Advance(now time.Duration, fx *Effects) {
 		g.open[i].over = true
 		// The gateway retransmits only a cancellation.
 		g.open[i].Value, g.open[i].Bytes, g.open[i].If, g.open[i].Then = nil, nil, nil, nil
-		g.open[i].call, g.open[i].arguments = nil, nil
+		g.open[i].call, g.open[i].arguments, g.open[i].imported = nil, nil, nil
 	}
 	if g.status.Commits && g.underWay() && now >= g.moved+resendTime<<g.resends {
 		g.resends = min(g.resends+1, maxResends)

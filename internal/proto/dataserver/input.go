@@ -191,10 +191,14 @@ type Usage struct {
 	Bytes, Limit int // as the data count them
 	History      int // bytes of the store's history, in addition
 	Copies       int // at clients
+	Watchers     int // of etcd's clients
 	Locks        data.Locks
 	Lease        time.Duration // of locks; zero: there is no state
 	Guarded      bool          // see guard.go
 }
+
+// Size is the size of the state in memory and in snapshots.
+func (u Usage) Size() int { return u.Bytes + u.History }
 
 // Snapshot is a state as bytes, in pieces.
 type Snapshot struct {

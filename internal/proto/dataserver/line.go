@@ -5,7 +5,6 @@ package dataserver
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,7 +24,7 @@ import (
 //	{"counter":"visits","value":17}
 //	{"machine":"jobs","key":"!born","text":""}                 in its stored form: see data.Envelope
 
-// Line is an exported entry of a map, or a counter.
+// Line is an exported entry of a map, or a counter. line_store.go has further kinds.
 type Line struct {
 	Map, Key string
 	Value    []byte // as it is stored
@@ -33,6 +32,7 @@ type Line struct {
 	Count    int64
 	Machine  bool          // Map is an object of a state machine
 	TTL      time.Duration // zero: the entry is permanent
+	StoreFields
 }
 
 // lineJSON is a Line as JSON.
@@ -45,38 +45,57 @@ type lineJSON struct {
 	Value   json.RawMessage `json:"value,omitempty"`
 	Text    *string         `json:"text,omitempty"`
 	Bytes   []byte          `json:"bytes,omitzero"`
+	storeJSON
 }
 
-// appendLine appends an entry of a view, with its newline.
-func appendLine(b []byte, kind data.Kind, object, key string, value []byte, ttl time.Duration) []byte {
-	if kind == data.Counter {
-		b = appendString(append(b, `{"counter":`...), object)
-		b = strconv.AppendInt(append(b, `,"value":`...), int64(binary.BigEndian.Uint64(value)), 10)
-		return append(b, "}\n"...)
+// Append appends the line with its newline.
+func (l *Line) Append(b []byte) []byte {
+	switch {
+	case l.Revision != 0:
+		return fmt.Appendf(b, `{"revision":%d}`+"\n", l.Revision)
+	case l.Granted != 0:
+		b = append(l.StoreFields.append(append(b, '{')), `"ttl":`...)
+		return append(appendSeconds(b, l.TTL), "}\n"...)
+	case l.Counter != "":
+		b = appendString(append(b, `{"counter":`...), l.Counter)
+		return append(strconv.AppendInt(append(b, `,"value":`...), l.Count, 10), "}\n"...)
+	case l.Machine:
+		b = appendString(append(b, `{"machine":`...), l.Map)
+	default:
+		b = appendString(append(b, `{"map":`...), l.Map)
 	}
-	head := `{"map":`
-	if kind == data.Log {
-		head = `{"machine":`
+	if key, binary := SplitKey(l.Key); binary == nil {
+		b = appendString(append(b, `,"key":`...), key)
+	} else {
+		b = append(append(b, `,"key_bytes":`...), encode(binary)...)
 	}
-	b = appendString(append(b, head...), object)
-	b = appendString(append(b, `,"key":`...), key)
-	if ttl > 0 {
-		b = strconv.AppendFloat(append(b, `,"ttl":`...), ttl.Seconds(), 'f', -1, 64)
+	b = l.StoreFields.append(append(b, ','))
+	if l.TTL > 0 {
+		b = append(appendSeconds(append(b, `"ttl":`...), l.TTL), ',')
 	}
+	return appendValue(b, l.Value)
+}
+
+func appendSeconds(b []byte, d time.Duration) []byte {
+	return strconv.AppendFloat(b, d.Seconds(), 'f', -1, 64)
+}
+
+// appendValue ends a line with its value.
+func appendValue(b, value []byte) []byte {
 	if isLine(value) {
-		b = append(append(b, `,"value":`...), value...)
+		b = append(append(b, `"value":`...), value...)
 		return append(b, "}\n"...)
 	}
 	if utf8.Valid(value) {
 		// Control characters have six bytes each. Where these prevail, base64 is shorter, and as easy to read.
 		before := len(b)
-		b = appendString(append(b, `,"text":`...), string(value))
+		b = appendString(append(b, `"text":`...), string(value))
 		if len(b)-before < 2*len(value)+64 {
 			return append(b, "}\n"...)
 		}
 		b = b[:before]
 	}
-	return append(append(append(b, `,"bytes":`...), encode(value)...), "}\n"...) // in base64
+	return append(append(append(b, `"bytes":`...), encode(value)...), "}\n"...) // in base64
 }
 
 // isLine reports whether a value is JSON that fits unchanged into one line.
@@ -129,6 +148,10 @@ func ParseLine(b []byte) (l Line, err error) {
 		}
 		l.TTL = j.TTL.Duration()
 	}
+	err = j.readStore(&l)
+	if err != nil || !l.IsEntry() {
+		return l, err
+	}
 	if j.Counter != "" {
 		if j.Map != "" || j.Key != "" || j.Text != nil || j.Bytes != nil {
 			return l, errors.New(`a counter has only a "value"`)
@@ -151,15 +174,19 @@ func ParseLine(b []byte) (l Line, err error) {
 		l.Value = j.Bytes
 		values++
 	}
+	maxKey, maxValue := data.MaxKey, data.MaxValue
+	if j.Map == data.StoreMap && !l.Machine { // the importer knows the space, and asks NeedsStore
+		maxKey, maxValue = data.MaxStoreKey, data.MaxStoreValue
+	}
 	switch {
-	case j.Map == "" || j.Key == "":
+	case j.Map == "" || l.Key == "":
 		return l, errors.New(`an entry has a "map" and a "key", or a "counter"`)
 	case values != 1:
 		return l, errors.New(`an entry has either a "value", a "text" or "bytes"`)
-	case len(j.Key) > data.MaxKey:
-		return l, fmt.Errorf("the key has %d bytes; at most %d are allowed", len(j.Key), data.MaxKey)
-	case len(l.Value) > data.MaxValue:
-		return l, fmt.Errorf("the value has %d bytes; at most %d are allowed", len(l.Value), data.MaxValue)
+	case len(l.Key) > maxKey:
+		return l, fmt.Errorf("the key has %d bytes; at most %d are allowed", len(l.Key), maxKey)
+	case len(l.Value) > maxValue:
+		return l, fmt.Errorf("the value has %d bytes; at most %d are allowed", len(l.Value), maxValue)
 	}
 	return l, checkName(j.Map)
 }

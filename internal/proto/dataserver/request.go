@@ -31,9 +31,11 @@ const (
 	DoTransact = "transact"
 	// DoBreak takes an entry of a lock or an election from its program: see data.WriteBreak.
 	DoBreak = "break"
+	// DoImport adds the lines of an export to the map of etcd's clients.
+	DoImport = "import"
 )
 
-var verbs = []string{DoGet, DoPut, DoDelete, DoAdd, DoTransact, DoList, DoSpaces, DoExport, DoStatus, DoBreak}
+var verbs = []string{DoGet, DoPut, DoDelete, DoAdd, DoTransact, DoList, DoSpaces, DoExport, DoStatus, DoBreak, DoImport}
 
 // Outcomes of a request. Only Unknown means "perhaps done".
 const (
@@ -103,8 +105,13 @@ type Request struct {
 	Binary     bool   `json:"binary,omitempty"`
 	KeyBytes   []byte `json:"key_bytes,omitempty"`
 	AfterBytes []byte `json:"after_bytes,omitempty"`
+	// Revision and Replace are those of a data.Import. Its Lines follow the JSON and a newline.
+	Revision int64  `json:"revision,omitempty"`
+	Replace  bool   `json:"replace,omitempty"`
+	Lines    []byte `json:"-"`
 
-	delta int64 // of add
+	delta    int64  // of add
+	imported []byte // the arguments of an import's update
 }
 
 // Answer is the answer to a request.
@@ -162,7 +169,12 @@ type Entry struct {
 }
 
 // Encode is the request as JSON. Its Value, if there is one, must be JSON.
-func (r *Request) Encode() []byte { return encode(r) }
+func (r *Request) Encode() []byte {
+	if len(r.Lines) > 0 {
+		return slices.Concat(encode(r), []byte("\n"), r.Lines)
+	}
+	return encode(r)
+}
 
 // ParseRequest reads a request. The error is for its sender. After an error, only the ID is valid.
 func ParseRequest(b []byte) (r Request, err error) {
@@ -172,8 +184,8 @@ func ParseRequest(b []byte) (r Request, err error) {
 
 // parse reads a request. Fields that it does not have stay.
 func (r *Request) parse(b []byte) error {
-	if len(b) > maxRequest {
-		return fmt.Errorf("the request has %d bytes; at most %d are allowed", len(b), maxRequest)
+	if len(b) > maxRequest && len(b) > limitOf(b) {
+		return fmt.Errorf("the request has %d bytes; at most %d are allowed", len(b), limitOf(b))
 	}
 	if !utf8.Valid(b) {
 		return errors.New(`the request is not UTF-8; send a value that is not text as "bytes", in base64`)
@@ -186,7 +198,8 @@ func (r *Request) parse(b []byte) error {
 	if err := d.Decode(r); err != nil {
 		return notUnderstood(err)
 	}
-	if len(bytes.TrimSpace(b[d.InputOffset():])) > 0 {
+	rest := b[d.InputOffset():]
+	if r.Do != DoImport && len(bytes.TrimSpace(rest)) > 0 {
 		return errors.New("there is data after the request; send one JSON object in each message")
 	}
 	if len(r.ID) > maxID {
@@ -202,7 +215,11 @@ func (r *Request) parse(b []byte) error {
 	if r.Space == "" {
 		r.Space = DefaultSpace
 	}
-	return r.check()
+	err := r.check()
+	if err == nil && r.Do == DoImport {
+		err = r.readImport(rest)
+	}
+	return err
 }
 
 // notUnderstood explains a mistake in JSON.
@@ -250,6 +267,8 @@ func (r *Request) check() error {
 		return fmt.Errorf(`%s takes no "raw"`, r.Do)
 	case r.Cut < 0 || r.Cut > 0 && r.Do != DoList:
 		return errors.New(`"cut" is a number of bytes above 0, and only for list`)
+	case (r.Revision != 0 || r.Replace) && r.Do != DoImport:
+		return fmt.Errorf(`%s takes no "revision" and no "replace"; they are for import`, r.Do)
 	case r.Machines && r.Do != DoExport:
 		return fmt.Errorf(`%s takes no "machines"`, r.Do)
 	case (r.If != nil || r.Then != nil) && r.Do != DoTransact:
@@ -332,7 +351,7 @@ func (r *Request) needsKey() error {
 
 // Changes reports whether the request changes data, or would.
 func (r *Request) Changes() bool {
-	return r.Do == DoPut || r.Do == DoDelete || r.Do == DoAdd || r.Do == DoTransact || r.Do == DoBreak
+	return r.Do == DoPut || r.Do == DoDelete || r.Do == DoAdd || r.Do == DoTransact || r.Do == DoBreak || r.Do == DoImport
 }
 
 // stored returns the value as the data stores it.
@@ -351,6 +370,8 @@ func (r *Request) append(b []byte, o *data.Operation) []byte {
 		return r.appendWrite(b, *o, w)
 	case r.Do == DoTransact:
 		return r.appendTransaction(b, o)
+	case r.Do == DoImport:
+		return o.AppendStore(b, r.imported)
 	case r.Do == DoAdd:
 		return o.AppendAdd(b, r.delta)
 	case r.Do == DoPut && r.Version != nil:

@@ -104,7 +104,7 @@ func (m *Machine) lacksMemory() int64 {
 	if m.replica.State() == replica.StateCopying && !CanLoad(memory, in) {
 		return MemoryFor(in)
 	}
-	bytes := int64(m.data.usage.Bytes)
+	bytes := int64(m.data.usage.Size())
 	if bytes <= memory/DataFactor+data.ReserveBytes {
 		return 0
 	}

@@ -36,13 +36,13 @@ func (m *Machine) maybeSnapshot() {
 
 func (m *Machine) askSnapshot() {
 	d := &m.data
-	d.snapshotPending, d.shrink = true, shrinking{peak: d.usage.Bytes}
+	d.snapshotPending, d.shrink = true, shrinking{peak: d.usage.Size()}
 	d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputSnapshot})
 }
 
 // noteSize plans a snapshot if the data has lost a quarter of its size. done are the inputs that have led to this size.
 func (m *Machine) noteSize(now time.Duration, done []dataserver.Input) {
-	s, bytes := &m.data.shrink, m.data.usage.Bytes
+	s, bytes := &m.data.shrink, m.data.usage.Size()
 	for i := range done {
 		restored := 0
 		for _, piece := range done[i].Snapshot {

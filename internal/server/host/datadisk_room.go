@@ -31,7 +31,7 @@ type dataRoom struct {
 
 // noteSnapshot takes the size of the replica's snapshot.
 func (d *dataDisk) noteSnapshot() {
-	d.room.excess = int64(d.m.Replica().Size().Snapshot - d.m.DataUsage().Bytes)
+	d.room.excess = int64(d.m.Replica().Size().Snapshot - d.m.DataUsage().Size())
 	d.room.excess = max(0, d.room.excess)
 }
 
@@ -39,7 +39,7 @@ func (d *dataDisk) noteSnapshot() {
 func (d *dataDisk) lookAtRoom() {
 	r, s := &d.room, d.space
 	free, margin, starved := s.free.Load(), s.margin.Load(), s.starved.Load()
-	live := int64(d.m.DataUsage().Bytes)
+	live := int64(d.m.DataUsage().Size())
 	if free > live+plentySpace && !starved && !r.tight && !r.short && !r.stuck {
 		return
 	}

@@ -35,7 +35,7 @@ type dataMemory struct {
 // follow takes the effects of package dataserver.
 func (m *dataMemory) follow(c *core, out *dataserver.Effects) {
 	m.warn(c, out.Usage)
-	bytes := out.Usage.Bytes
+	bytes := out.Usage.Size()
 	m.peak = max(m.peak, bytes)
 	logIsGone := out.Snapshot != nil || out.Usage.Limit == 0 // without a limit, there is no state either
 	if logIsGone && c.cfg.Alone && m.peak-bytes >= max(freeBytes, m.peak/4) {
@@ -55,15 +55,15 @@ func (m *dataMemory) follow(c *core, out *dataserver.Effects) {
 	go debug.SetGCPercent(percent) // it waits for a running collection
 }
 
-// warn logs once that the data and their limit are larger than this daemon's default limit.
+// warn logs once that the data, within their limit, and the history are larger than this daemon's default limit.
 func (m *dataMemory) warn(c *core, u dataserver.Usage) {
 	memory := c.cfg.Memory
-	if m.warned || memory.Bytes == 0 || int64(min(u.Bytes, u.Limit)) <= memory.Bytes/node.DataFactor {
+	if m.warned || memory.Bytes == 0 || int64(min(u.Bytes, u.Limit)+u.History) <= memory.Bytes/node.DataFactor {
 		return
 	}
 	m.warned = true
 	c.note(slog.LevelWarn, "the replicated data may need more memory than is available; "+
 		"delete entries, lower DataLimit, or give the daemon more memory",
-		slog.Int("bytes", u.Bytes), slog.Int("limit", u.Limit),
+		slog.Int("bytes", u.Size()), slog.Int("limit", u.Limit),
 		slog.Int64("memory", memory.Bytes), slog.String("reason", memory.By))
 }

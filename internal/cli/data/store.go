@@ -1,0 +1,201 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+
+	"evensong/internal/cli/amount"
+	"evensong/internal/cli/kv"
+	store "evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
+)
+
+// The keys of etcd's clients keep their numbers if the import finds their map empty. The first update raises the
+// revision by half of the leap, so no key is ever ahead of the store. The last one completes the leap.
+
+// batchBytes bounds the lines of one update, unless it has only one. Other updates wait meanwhile.
+const batchBytes = 256 << 10
+
+// storeFile is the part of a file that only the store of etcd's clients has.
+type storeFile struct {
+	revision int64 // zero: the space has ordinary maps
+	leases   []dataserver.Line
+	leaseAt  map[int64]int // index in leases, by ID
+}
+
+// storeFound describes the store before an import.
+type storeFound struct {
+	revision int64
+	keys     int
+	imported int // keys that are in the file, with the same numbers
+	leases   map[int64]bool
+}
+
+func (f *storeFile) add(l *dataserver.Line) error {
+	_, twice := f.leaseAt[l.Lease]
+	switch {
+	case l.Revision != 0 && f.revision != 0:
+		return errors.New("duplicate revision")
+	case l.Revision != 0:
+		f.revision = l.Revision
+	case twice:
+		return fmt.Errorf("duplicate lease %016x", uint64(l.Lease))
+	default:
+		f.leaseAt[l.Lease], f.leases = len(f.leases), append(f.leases, *l)
+	}
+	return nil
+}
+
+// fit checks the lines of the store. For another space, it turns them into ordinary entries.
+func (s *space) fit() error {
+	isStore := s.name == store.StoreSpace && s.revision != 0
+	for i := range s.lines {
+		l := &s.lines[i]
+		at, granted := s.leaseAt[l.Lease]
+		switch {
+		case l.Lease != 0 && !granted:
+			return fmt.Errorf("%.100s has the lease %016x, which the file lacks", name(l), uint64(l.Lease))
+		case l.Mod > s.revision:
+			return fmt.Errorf(`the "mod_revision" of %.100s is above the "revision" of the file`, name(l))
+		case isStore:
+		case l.NeedsStore():
+			return fmt.Errorf("%.100s has a binary key, a key above 1 KiB or a value above 1 MiB; "+
+				"that needs the space %q, and a line with its revision", name(l), store.StoreSpace)
+		case granted:
+			l.TTL, l.StoreFields = s.leases[at].TTL, dataserver.StoreFields{}
+		}
+	}
+	if !isStore {
+		s.storeFile = storeFile{}
+	}
+	return nil
+}
+
+// inStore reports whether an entry goes into the store.
+func (s *space) inStore(l *dataserver.Line) bool { return s.revision != 0 && l.Map == store.StoreMap }
+
+// observe notes a line of the space.
+func (r *restore) observe(l *dataserver.Line) {
+	switch {
+	case l.Revision != 0:
+		r.before.revision = l.Revision
+	case l.Granted != 0:
+		r.before.leases[l.Lease] = true
+	case r.inStore(l):
+		r.before.keys++
+		i, ok := r.index[entryOf(l)]
+		if ok && (r.lines[i].StoreFields == l.StoreFields || r.lines[i].Mod == 0) {
+			r.before.imported++
+		}
+	}
+}
+
+// keepsNumbers reports whether the map is empty, or has only keys from an earlier import of this file.
+func (r *restore) keepsNumbers() bool {
+	b := &r.before
+	isDifferent := func(i int) bool { return r.inStore(&r.lines[i]) }
+	return b.keys == 0 ||
+		b.keys == b.imported && b.revision >= r.revision+store.RevisionLeap/2 && !slices.ContainsFunc(r.differ, isDifferent)
+}
+
+// writeStore writes the leases and keys of etcd's clients.
+func (r *restore) writeStore(ctx context.Context, t Target, replace bool) error {
+	if r.revision == 0 {
+		return nil
+	}
+	var lines []*dataserver.Line
+	for i := range r.leases {
+		if !r.before.leases[r.leases[i].Lease] {
+			lines = append(lines, &r.leases[i])
+		}
+	}
+	r.granted = len(lines)
+	for i := range r.lines {
+		if r.inStore(&r.lines[i]) && r.present[i] != same {
+			lines = append(lines, &r.lines[i])
+		}
+	}
+	slices.SortStableFunc(lines, func(a, b *dataserver.Line) int { return cmp.Compare(a.Key, b.Key) }) // leases first
+	q := dataserver.Request{Do: dataserver.DoImport, Space: r.name, Map: store.StoreMap, Replace: replace}
+	if r.keepsNumbers() {
+		q.Revision, q.Replace = r.revision+store.RevisionLeap/2, false
+	}
+	sent := map[*byte][]*dataserver.Line{} // by the beginning of their text
+	requests := func(yield func(dataserver.Request) bool) {
+		for batch, text := range batches(lines) {
+			q.Lines, sent[&text[0]] = text, batch
+			if !yield(q) {
+				return
+			}
+		}
+	}
+	r.after = r.before.revision
+	err := t.AskAll(ctx, requests, func(q *dataserver.Request, a *dataserver.Answer) error {
+		defer delete(sent, &q.Lines[0])
+		return r.countBatch(sent[&q.Lines[0]], a)
+	})
+	if err != nil || q.Revision == 0 || r.after >= r.revision+store.RevisionLeap {
+		return err
+	}
+	q.Revision, q.Lines = r.revision+store.RevisionLeap, nil
+	a, err := t.Ask(ctx, q)
+	r.after = a.Revision
+	return err
+}
+
+// batches yields the lines of each update, with their text.
+func batches(lines []*dataserver.Line) iter.Seq2[[]*dataserver.Line, []byte] {
+	return func(yield func([]*dataserver.Line, []byte) bool) {
+		for len(lines) > 0 {
+			text, n := lines[0].Append(nil), 1
+			for ; n < min(len(lines), store.MaxImported) && len(text)+len(lines[n].Key)+len(lines[n].Value) < batchBytes; n++ {
+				text = lines[n].Append(text)
+			}
+			if !yield(lines[:n], text) {
+				return
+			}
+			lines = lines[n:]
+		}
+	}
+}
+
+// countBatch takes the answer to an update. It names the keys that another program has written first.
+func (r *restore) countBatch(batch []*dataserver.Line, a *dataserver.Answer) error {
+	if a.Outcome != dataserver.Done {
+		return kv.Outcome(a)
+	}
+	r.after = a.Revision
+	for _, l := range batch {
+		switch {
+		case !l.IsEntry():
+		case len(a.Entries) > 0 && a.Entries[0].AnyKey() == l.Key:
+			r.late, a.Entries = append(r.late, name(l)), a.Entries[1:]
+		case r.present[r.index[entryOf(l)]] == different:
+			r.replaced++
+			fallthrough
+		default:
+			r.written++
+		}
+	}
+	return nil
+}
+
+// storeSummary says what has become of the revisions and leases.
+func (r *restore) storeSummary() (text string) {
+	if r.granted > 0 {
+		text = "; granted " + amount.Of(r.granted, "lease")
+	}
+	switch {
+	case r.revision == 0 || r.after == r.before.revision:
+		return text
+	case r.keepsNumbers():
+		return fmt.Sprintf("%s; etcd's keys keep their revisions, and the store has revision %d", text, r.after)
+	}
+	return text + "; etcd's keys have new revisions, because their map was not empty"
+}

@@ -1,0 +1,241 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"evensong/internal/cli"
+	store "evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
+)
+
+const storeHeader = `{"format":"evensong data 2","space":"etcd"}` + "\n"
+
+// storeLines has each kind of line, in the order of an export.
+const storeLines = `{"lease":"0000000000000007","granted":60,"ttl":60}
+{"lease":"ffffffffffffffff","granted":5,"ttl":5}
+{"counter":"c","value":1}
+{"map":"keys","key":"a","create_revision":2,"mod_revision":90,"puts":3,"text":"hello"}
+{"map":"keys","key":"b","create_revision":3,"mod_revision":3,"puts":1,"lease":"0000000000000007","text":""}
+{"map":"keys","key":"c","create_revision":4,"mod_revision":4,"puts":1,"ttl":30,"value":1}
+{"map":"keys","key_bytes":"/w==","create_revision":5,"mod_revision":100,"puts":2,"bytes":"/w=="}
+{"map":"other","key":"a","value":2}
+`
+
+func revisionLine(n int64) string { return fmt.Sprintf(`{"revision":%d}`+"\n", n) }
+
+// newStoreCluster returns a cluster with rules 2, whose store has not begun.
+func newStoreCluster(t *testing.T) *cluster {
+	c := newCluster(t)
+	c.s.Apply(store.AppendRules(nil, 2))
+	t.Cleanup(func() {
+		if err := c.s.CheckInvariants(); err != nil {
+			t.Error(err)
+		}
+		if _, err := store.Restore(c.s.Snapshot()); err != nil {
+			t.Error(err)
+		}
+	})
+	return c
+}
+
+// importStore imports the lines of a store with revision 100.
+func (c *cluster) importStore(lines string, o ImportOptions) (string, error) {
+	var out strings.Builder
+	o.Edited = true
+	err := Import(c.t.Context(), c, strings.NewReader(storeHeader+revisionLine(100)+lines), o, &out)
+	return out.String(), err
+}
+
+func (c *cluster) putKey(key, value string) {
+	c.t.Helper()
+	a := c.ask(dataserver.Request{Do: dataserver.DoPut, Space: "etcd", Map: "keys", Key: key, Bytes: []byte(value)})
+	if a.Outcome != dataserver.Done {
+		c.t.Fatal(a)
+	}
+}
+
+func TestImportKeepsNumbers(t *testing.T) {
+	c := newStoreCluster(t)
+	const revision = 100 + store.RevisionLeap
+	for _, want := range []string{
+		`imported 6 entries into the space "etcd"; granted 2 leases; etcd's keys keep their revisions, and the store has revision 1000000100`,
+		`imported 0 entries into the space "etcd"; 6 entries did not differ`,
+	} {
+		out, err := c.importStore(storeLines, ImportOptions{})
+		if err != nil || out != want+"\n" || c.s.Store().Compacted() != revision {
+			t.Fatalf("%v, %s, compacted at %d", err, out, c.s.Store().Compacted())
+		}
+	}
+	var all bytes.Buffer
+	x, err := ExportAll(t.Context(), c, false, &all)
+	if err != nil || x.Contents() != "6 entries with 2 leases" || !strings.Contains(all.String(), revisionLine(revision)+storeLines) {
+		t.Fatalf("%v, %s:\n%s", err, x.Contents(), &all)
+	}
+	// An import never lowers the revision.
+	c.ask(dataserver.Request{Do: dataserver.DoDelete, Space: "etcd", Map: "keys", All: true})
+	if _, err := c.importStore(storeLines, ImportOptions{}); err != nil || c.s.Store().Revision() <= revision+1 {
+		t.Errorf("%v, revision %d", err, c.s.Store().Revision())
+	}
+	other := newStoreCluster(t)
+	err = Import(t.Context(), other, &all, ImportOptions{}, &bytes.Buffer{})
+	if err != nil || !strings.Contains(other.file("etcd"), revisionLine(revision+store.RevisionLeap)+storeLines) {
+		t.Errorf("%v:\n%s", err, other.file("etcd"))
+	}
+}
+
+func TestImportBesideKeys(t *testing.T) {
+	c := newStoreCluster(t)
+	c.s.Apply(store.Port{Name: "d", URL: "http://d"}.Append(nil))
+	c.putKey("a", "mine")
+	if _, err := c.importStore(storeLines, ImportOptions{}); status(err) != cli.ExitRefused {
+		t.Errorf("another value: %v", err)
+	}
+	for _, step := range []struct {
+		o         ImportOptions
+		says, has string
+	}{
+		{ImportOptions{Keep: true}, "imported 5 entries", `"a","create_revision":2,"mod_revision":2,"puts":1,"text":"mine"`},
+		{ImportOptions{Replace: true}, "1 of them had another value", `"a","create_revision":2,"mod_revision":4,"puts":2,"text":"hello"`},
+	} {
+		out, err := c.importStore(storeLines, step.o)
+		file := c.file("etcd")
+		if err != nil || !strings.Contains(out, step.says) || !strings.Contains(out, "have new revisions") ||
+			!strings.Contains(file, step.has) || !strings.Contains(file, `"/w==","create_revision":3,"mod_revision":3,"puts":1`) {
+			t.Errorf("%+v: %v, %s%s", step.o, err, out, file)
+		}
+	}
+	if c.s.Store().Compacted() != -1 {
+		t.Error("ordinary puts have compacted the history")
+	}
+}
+
+// largeLines returns keys for several updates, with the largest key and value.
+func largeLines() string {
+	var b strings.Builder
+	const numbers = `"create_revision":2,"mod_revision":99,"puts":5`
+	for i := range 2500 {
+		fmt.Fprintf(&b, `{"map":"keys","key":"k%04d",%s,"value":%d}`+"\n", i, numbers, i)
+	}
+	ff := func(n int) string { return base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{0xff}, n)) }
+	fmt.Fprintf(&b, `{"map":"keys","key_bytes":%q,%s,"bytes":%q}`+"\n", ff(store.MaxStoreKey), numbers, ff(store.MaxStoreValue))
+	return b.String()
+}
+
+func TestInterruptedImportOfStore(t *testing.T) {
+	lines := largeLines()
+	c := newStoreCluster(t)
+	c.most = 16 << 20
+	c.before = func(n int) error {
+		if n > 1 && c.s.Store().Revision() < 100 {
+			t.Errorf("before update %d, keys are ahead of the revision %d", n, c.s.Store().Revision())
+		}
+		if n == 2 || n == 5 {
+			return errors.New("lost")
+		}
+		return nil
+	}
+	for _, want := range []int{cli.ExitUnknown, cli.ExitUnknown, 0} {
+		if _, err := c.importStore(lines, ImportOptions{}); status(err) != want {
+			t.Fatalf("%v, want status %d", err, want)
+		}
+	}
+	if !strings.Contains(c.file("etcd"), revisionLine(100+store.RevisionLeap)+lines) {
+		t.Errorf("the store differs from the file: %.500s", c.file("etcd"))
+	}
+}
+
+func TestKeyWrittenDuringImport(t *testing.T) {
+	c := newStoreCluster(t)
+	c.before = func(n int) error {
+		if n == 1 {
+			c.putKey("b", "mine")
+		}
+		return nil
+	}
+	_, err := c.importStore(storeLines, ImportOptions{})
+	if value, _ := c.s.Value("etcd", "keys", "b"); err == nil || !strings.Contains(err.Error(), "1 entry meanwhile: keys/b") ||
+		string(value) != "mine" {
+		t.Errorf("%v, %s", err, value)
+	}
+}
+
+func TestStoreIntoAnotherSpace(t *testing.T) {
+	c := newStoreCluster(t)
+	if _, err := c.importStore(storeLines, ImportOptions{Space: "copy"}); err == nil || !strings.Contains(err.Error(), "binary key") {
+		t.Errorf("a binary key: %v", err)
+	}
+	lines := strings.Replace(storeLines, `"key_bytes":"/w=="`, `"key":"d"`, 1)
+	_, err := c.importStore(lines, ImportOptions{Space: "copy"})
+	if err != nil || !strings.Contains(c.export("copy"), `{"map":"keys","key":"b","ttl":60,"text":""}`) || c.s.Store() != nil {
+		t.Errorf("%v: %s", err, c.export("copy"))
+	}
+}
+
+func TestBadLinesOfStore(t *testing.T) {
+	const key = `{"map":"keys","key":"a","text":"",`
+	for line, want := range map[string]string{
+		`{"revision":7}`:                                         "duplicate revision",
+		`{"revision":-1}`:                                        "above 0",
+		`{"lease":"1","granted":5,"ttl":6}`:                      "a lease has only",
+		`{"lease":"x","granted":5,"ttl":5}`:                      "hexadecimal",
+		`{"lease":"1"}`:                                          "only the map",
+		key + `"lease":"1"}`:                                     "which the file lacks",
+		key + `"key_bytes":"/w=="}`:                              "either",
+		key + `"mod_revision":5}`:                                "above 0",
+		key + `"create_revision":1,"mod_revision":101,"puts":1}`: `above the "revision"`,
+		`{"map":"m","key_bytes":"/w==","text":""}`:               "only the map",
+	} {
+		c := newStoreCluster(t)
+		if _, err := c.importStore(line, ImportOptions{}); err == nil || !strings.Contains(err.Error(), want) || c.changes > 0 {
+			t.Errorf("%s: %v, want %s", line, err, want)
+		}
+	}
+}
+
+func TestImportThatStoreRefuses(t *testing.T) {
+	for want, prepare := range map[string]func(*cluster){
+		"DataLimit": func(c *cluster) { c.s.Apply(store.AppendLimit(nil, 1000)) },
+		"uses the ID of an imported lease": func(c *cluster) {
+			for i := range 7 {
+				ttl := new(dataserver.Seconds(9))
+				c.ask(dataserver.Request{Do: dataserver.DoPut, Space: "etcd", Map: "m", Key: fmt.Sprint(i), Bytes: []byte{}, TTL: ttl})
+			}
+		},
+	} {
+		c := newStoreCluster(t)
+		prepare(c)
+		_, err := c.importStore(storeLines, ImportOptions{})
+		if status(err) != cli.ExitRefused || !strings.Contains(err.Error(), want) || c.s.Len("etcd", "keys") > 0 {
+			t.Errorf("%v, want %s", err, want)
+		}
+	}
+}
+
+// An unused store, as in "evensong dev", is in no export, and older commands can export all spaces.
+func TestUnusedStore(t *testing.T) {
+	c := newStoreCluster(t)
+	c.s.Apply(store.Port{Name: "d", URL: "http://d"}.Append(nil))
+	c.put("m/k", "1")
+	var out bytes.Buffer
+	if x, err := Export(t.Context(), c, "main", false, &out); err != nil || x.Omitted != "" {
+		t.Errorf("%v, omitted: %s", err, x.Omitted)
+	}
+	if _, err := ExportAll(t.Context(), c, false, &out); err != nil || strings.Contains(out.String(), "etcd") {
+		t.Errorf("%v: %s", err, &out)
+	}
+	older := dataserver.Request{Do: dataserver.DoExport, Space: "etcd"}
+	if a := c.ask(older); a.Outcome != dataserver.Done || len(a.Lines) > 0 {
+		t.Errorf("an older command, without keys: %+v", a)
+	}
+	c.putKey("a", "1")
+	if a := c.ask(older); a.Outcome != dataserver.Refused || !strings.Contains(a.Text, "newer evensong command") {
+		t.Errorf("an older command, with a key: %+v", a)
+	}
+}

@@ -1,0 +1,201 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// An export has the keys of the store with their numbers, and the granted leases. An import brings them back in several
+// updates, with or without these numbers.
+//
+//	import   6 · revision · replace 1 · leases · for each: id · time to live · time left, in milliseconds
+//	           · keys · for each: key · value · create · mod · puts · lease · milliseconds
+
+const (
+	// MaxImported bounds the keys and leases of one update. Copies can take so many changes at once.
+	MaxImported = MaxWrites
+	// MaxRevision bounds the revision of an export, far below an overflow.
+	MaxRevision = 1 << 61
+)
+
+// A StoredKey is a key in an export. Its Lease is a granted one.
+type StoredKey struct {
+	KeyValue
+	TTL time.Duration // that a key without such a lease has left; zero: it is permanent
+}
+
+// An Import adds leases and keys to the store, and starts the store if necessary. Existing leases stay as they are.
+type Import struct {
+	// Revision zero makes ordinary puts, in one revision. Otherwise the keys keep their numbers, which must be lower.
+	// The store then has at least this revision, and no history: no events could describe such keys.
+	Revision int64
+	Replace  bool // existing keys; only for ordinary puts
+	Leases   []LeaseInfo
+	Keys     []StoredKey // ascending; a key with the Mod zero gets new numbers
+}
+
+// Check returns why no daemon would apply the import; nil: it is valid.
+func (m *Import) Check() error {
+	switch {
+	case m.Revision < 0 || m.Revision > 2*MaxRevision || m.Revision > 0 && m.Replace:
+		return errors.New("the revision is out of range, or the import would replace keys with older numbers")
+	case len(m.Leases)+len(m.Keys) > MaxImported:
+		return fmt.Errorf("an import has at most %d keys and leases", MaxImported)
+	}
+	for _, l := range m.Leases {
+		if l.ID == 0 || l.Left < time.Millisecond || l.Left > l.TTL || l.TTL > MaxTTL {
+			return fmt.Errorf("the lease %x needs an ID, and a time left within its time to live", uint64(l.ID))
+		}
+	}
+	for i := range m.Keys {
+		switch k := &m.Keys[i]; {
+		case len(k.Key) == 0 || len(k.Key) > MaxStoreKey || len(k.Value) > MaxStoreValue:
+			return fmt.Errorf("a key has 1 to %d bytes, and a value at most %d", MaxStoreKey, MaxStoreValue)
+		case i > 0 && bytes.Compare(m.Keys[i-1].Key, k.Key) >= 0:
+			return fmt.Errorf("the key %.100q is out of order", k.Key)
+		case k.TTL < 0 || k.TTL > MaxTTL || k.TTL > 0 && k.Lease != 0:
+			return fmt.Errorf("the key %.100q has a time to live that is out of range, or beside a lease", k.Key)
+		case k.Create|k.Mod|k.Version != 0 && (k.Create < 1 || k.Create > k.Mod || k.Mod >= m.Revision || k.Version < 1):
+			return fmt.Errorf("the numbers of the key %.100q do not fit the revision", k.Key)
+		}
+	}
+	return nil
+}
+
+func (m *Import) append(b []byte) []byte {
+	b = appendInts(append(appendInts(b, m.Revision), flags(m.Replace)), int64(len(m.Leases)))
+	for _, l := range m.Leases {
+		b = appendInts(b, l.ID, l.TTL.Milliseconds(), l.Left.Milliseconds())
+	}
+	b = appendInts(b, int64(len(m.Keys)))
+	for i := range m.Keys {
+		k := &m.Keys[i]
+		b = appendInts(appendBytes(b, k.Key, k.Value), k.Create, k.Mod, k.Version, k.Lease, k.TTL.Milliseconds())
+	}
+	return b
+}
+
+func (r *storeReader) millis() time.Duration {
+	n := r.int()
+	r.demand(n >= 0 && n <= MaxTTL.Milliseconds())
+	return time.Duration(n) * time.Millisecond
+}
+
+func (r *storeReader) imported() *Import {
+	m := &Import{Revision: r.int(), Replace: r.Byte() != 0}
+	for range min(r.count(), MaxImported+1) {
+		m.Leases = append(m.Leases, LeaseInfo{ID: r.int(), TTL: r.millis(), Left: r.millis()})
+	}
+	for range min(r.count(), MaxImported+1) {
+		kv := KeyValue{Key: r.bytes(), Value: r.bytes(), Create: r.int(), Mod: r.int(), Version: r.int(), Lease: r.int()}
+		m.Keys = append(m.Keys, StoredKey{kv, r.millis()})
+	}
+	r.demand(m.Check() == nil)
+	return m
+}
+
+// importStore applies an import. The KVs of the result name the existing keys that it has left alone.
+func (s *State) importStore(m *Import, out *Result) error {
+	st, sp := s.store, s.store.keys.space
+	err := s.checkImport(m)
+	if err != nil {
+		return err
+	}
+	if m.Revision > 0 {
+		// Skipping one revision puts the cursor of each watcher below the compaction.
+		st.revision = max(st.revision+1, m.Revision-1)
+	}
+	for _, l := range m.Leases {
+		if sp.lease(leaseID(l.ID)) == (lease{}) {
+			s.grow(sp, leaseCost)
+			ttl, left := uint64(l.TTL.Milliseconds()), uint64(l.Left.Milliseconds())
+			s.addLease(sp, leaseID(l.ID), lease{ttl: ttl, deadline: s.deadline(left), granted: true})
+		}
+	}
+	for i := range m.Keys {
+		k := &m.Keys[i]
+		p, old, e := s.importedEntry(k)
+		switch {
+		case old.version != 0 && !m.Replace:
+			out.KVs = append(out.KVs, KeyValue{Key: bytes.Clone(k.Key)})
+		case k.TTL > 0:
+			e.lease = s.grant(sp, uint64(k.TTL.Milliseconds()))
+			s.put(st.keys, p, &old, &e)
+		case k.Lease == 0 || sp.lease(e.lease).granted: // else the lease has ended since its import, and with it the key
+			s.put(st.keys, p, &old, &e)
+		}
+	}
+	if m.Revision > 0 {
+		st.restart(st.revision + 1)
+		s.mix(uint64(st.revision))
+	}
+	return nil
+}
+
+// checkImport returns why the store does not take an import, before anything changes.
+func (s *State) checkImport(m *Import) error {
+	o, growth := s.store.keys, 0
+	for _, l := range m.Leases {
+		switch old := o.space.lease(leaseID(l.ID)); {
+		case old == (lease{}):
+			growth += leaseCost
+		case !old.granted:
+			return ErrLeaseExists
+		}
+	}
+	for i := range m.Keys {
+		_, old, e := s.importedEntry(&m.Keys[i])
+		if m.Keys[i].TTL > 0 {
+			e.lease = 1 // only its size counts here
+		}
+		if old.version == 0 {
+			growth += o.sizeOf(&e)
+		} else if m.Replace {
+			growth += o.sizeOf(&e) - o.sizeOf(&old)
+		}
+	}
+	if growth > 0 && s.bytes+growth > s.limit {
+		return ErrFull
+	}
+	return nil
+}
+
+// importedEntry returns the place of a key, the entry there, and the new entry.
+func (s *State) importedEntry(k *StoredKey) (p place, old, e entry) {
+	p, old, e = s.entryFor(&Op{Keys: Keys{Key: k.Key}, Value: k.Value, Lease: k.Lease})
+	e.revisions = revisions{create: k.Create, mod: k.Mod, puts: k.Version}
+	if e.value == nil {
+		e.value = []byte{} // in a Change, nil means deleted
+	}
+	return p, old, e
+}
+
+// HasStoreData reports whether an export of a space needs the revision of the store.
+func (s *State) HasStoreData(space string) bool {
+	return space == StoreSpace && s.store != nil && s.store.keys.entries.count+s.store.keys.space.leases.count > 0
+}
+
+// ScanStore is ScanLasting for the map of the store.
+func (s *State) ScanStore(from string, yield func(StoredKey) bool) {
+	o := s.store.keys
+	o.entries.from([]byte(from), func(e entry) bool {
+		k := StoredKey{KeyValue: e.keyValue()}
+		if l := o.space.lease(e.lease); e.lease != 0 && !l.granted {
+			k.Lease, k.TTL = 0, s.timeLeft(l)
+		}
+		return e.client != 0 || yield(k)
+	})
+}
+
+// ScanLeases yields the granted leases from an ID on, in the order of unsigned numbers. Left is rounded up to a tick.
+func (s *State) ScanLeases(from int64, yield func(LeaseInfo) bool) {
+	s.store.keys.space.leases.from(leaseID(from).key(), func(row entry) bool {
+		l := readLease(row.value)
+		info := LeaseInfo{ID: int64(leaseIn(row.key)), TTL: time.Duration(l.ttl) * time.Millisecond, Left: s.timeLeft(l)}
+		return !l.granted || yield(info)
+	})
+}

@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+
+	"evensong/internal/proto/data"
+)
+
+// An import brings leases and keys of an export into the map of etcd's clients: see data.Import. Their lines follow the
+// JSON of the request, as they follow the answer to an export. Other maps need only ordinary puts.
+
+// maxImport has room for the longest line.
+const maxImport = 4 << 20
+
+// limitOf returns the most bytes that a request may have.
+func limitOf(request []byte) int {
+	if bytes.Contains(request[:min(len(request), 2*maxID)], []byte(`"do":"import"`)) {
+		return maxImport
+	}
+	return maxRequest
+}
+
+// readImport turns the lines of a request into an update of the store.
+func (r *Request) readImport(lines []byte) error {
+	if !IsStore(r.Space, r.Map) {
+		return fmt.Errorf(`import is only for the map %q of the space %q; use put`, data.StoreMap, data.StoreSpace)
+	}
+	m := &data.Import{Revision: r.Revision, Replace: r.Replace}
+	for line := range bytes.Lines(bytes.TrimSpace(lines)) {
+		l, err := ParseLine(line)
+		switch {
+		case err != nil:
+			return err
+		case len(m.Leases)+len(m.Keys) > data.MaxImported:
+			return m.Check()
+		case l.Granted != 0:
+			m.Leases = append(m.Leases, data.LeaseInfo{ID: l.Lease, TTL: l.Granted, Left: l.TTL})
+		case l.Map != data.StoreMap || l.Machine:
+			return errors.New("the lines of an import are leases, and keys of its map")
+		default:
+			kv := data.KeyValue{Key: []byte(l.Key), Value: l.Value, Lease: l.Lease}
+			if r.Revision != 0 {
+				kv.Create, kv.Mod, kv.Version = l.Create, l.Mod, l.Puts
+			}
+			m.Keys = append(m.Keys, data.StoredKey{KeyValue: kv, TTL: l.TTL})
+		}
+	}
+	r.imported = (&data.StoreUpdate{Do: data.StoreImport, Import: m}).Append(nil)
+	if len(r.imported) > data.MaxStoreUpdate {
+		return fmt.Errorf("the import has %d bytes; at most %d are allowed", len(r.imported), data.MaxStoreUpdate)
+	}
+	return m.Check()
+}
+
+// whyNoImport returns why the data cannot take an import; empty: it can. Data of rules 1 would never answer it.
+func (g *Gateway) whyNoImport() string {
+	if g.state.Rules() < 2 && g.noUpgrade != "" {
+		return "etcd's keys need data of rules 2: " + g.noUpgrade
+	}
+	return g.state.StoreObstacle()
+}
+
+// importOutcome returns the answer to an import. result is nil unless the state has applied the update just now.
+func (g *Gateway) importOutcome(r *request, a data.Answer, result *data.Result) Answer {
+	switch {
+	case a.Outcome == data.Invalid:
+		return Answer{Outcome: Refused, Text: cmp.Or(g.whyNoImport(), "the daemons have refused the import")}
+	case a.Outcome != data.Done && a.Outcome != data.Conflict:
+		return r.outcome(g.state, a)
+	case result == nil:
+		return Answer{Outcome: Unknown, Text: "this daemon has missed the outcome, and the change may have taken effect"}
+	case errors.Is(result.Err, data.ErrFull):
+		return Answer{Outcome: Full, Text: g.state.WhyFull(r.Space)}
+	case result.Err != nil:
+		return Answer{Outcome: Refused, Text: "a key with a time to live uses the ID of an imported lease; " +
+			"wait until that key ends, or delete it"}
+	}
+	out := Answer{Outcome: Done, Version: a.Version, Revision: result.Revision}
+	for _, kv := range result.KVs {
+		var e Entry
+		e.Key, e.KeyBytes = SplitKey(string(kv.Key))
+		out.Entries = append(out.Entries, e)
+	}
+	return out
+}
