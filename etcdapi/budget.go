@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+
+	"evensong/internal/server/host"
 )
 
 // One budget bounds the memory of requests, and another the memory of answers that clients have not read. A call waits
@@ -48,7 +50,10 @@ func (r *room) enter(ctx context.Context, n int64) error {
 
 type budget struct{ all, huge *room }
 
-func newBudget() budget { return budget{newRoom(budgetBytes), newRoom(mostHuge)} }
+// newBudget returns a budget that is smaller if the process has little memory.
+func newBudget(m host.Memory) budget {
+	return budget{newRoom(int64(max(m.Share(budgetBytes), 2*shareBytes))), newRoom(mostHuge)}
+}
 
 func (b budget) newShare() share { return share{budget: b, own: newRoom(shareBytes)} }
 
@@ -67,7 +72,7 @@ type hold struct {
 	owed           atomic.Bool
 }
 
-// take waits for memory. The client then owes the rest of the message: it must send it, or read it.
+// take waits for the memory for a message.
 func (s *share) take(ctx context.Context, bytes int) (*hold, error) {
 	h, n := &hold{share: s}, int64(min(bytes, hugeBytes))
 	enter := func(r *room, held *atomic.Int64, n int64) error {
@@ -88,9 +93,14 @@ func (s *share) take(ctx context.Context, bytes int) (*hold, error) {
 		h.release()
 		return nil, err
 	}
-	h.owed.Store(true)
-	s.owed.Add(1)
 	return h, nil
+}
+
+// owe notes that the hold waits for the client, which must send the message or read it.
+func (h *hold) owe() {
+	if h != nil && !h.owed.Swap(true) {
+		h.share.owed.Add(1)
+	}
 }
 
 // settle notes that the client has done its part. It keeps at most so many bytes of the share and of the budget.

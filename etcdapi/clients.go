@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,6 +37,7 @@ type client struct {
 	cancel func()
 
 	requests, answers share
+	long              *room        // see mostLong
 	moved             atomic.Int64 // bytes in both directions since the last sweep
 }
 
@@ -116,6 +118,7 @@ func (s *server) accept(forGRPC, forJSON *queue) {
 				s.attend(socket, forGRPC, forJSON)
 				<-slots
 			})
+			runtime.Gosched() // a crowd of handshakes waits in the kernel, and not in front of the daemon's loop
 		default:
 			_ = socket.Close()
 			s.warnRefused("the port has too many connections; spread the clients over the daemons, or raise ulimit -n")
@@ -126,6 +129,7 @@ func (s *server) accept(forGRPC, forJSON *queue) {
 // attend serves a connection until it ends.
 func (s *server) attend(socket net.Conn, forGRPC, forJSON *queue) {
 	c := &client{Conn: socket, socket: socket, requests: s.requests.newShare(), answers: s.answers.newShare()}
+	c.long = newRoom(mostLong / 2)
 	c.open, c.cancel = context.WithCancel(s.running)
 	defer c.Close()
 	context.AfterFunc(c.open, func() { _ = socket.Close() })

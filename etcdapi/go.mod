@@ -6,6 +6,7 @@ require (
 	evensong v0.0.0
 	go.etcd.io/etcd/api/v3 v3.7.5
 	go.etcd.io/etcd/server/v3 v3.7.5
+	go.uber.org/goleak v1.3.0
 	google.golang.org/grpc v1.83.2
 )
 

@@ -118,6 +118,7 @@ func serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		defer h.release()
+		h.owe()
 	}
 	body, err := io.ReadAll(r.Body)
 	if _, isLong := errors.AsType[*http.MaxBytesError](err); isLong {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -130,6 +131,8 @@ func (r *request) RecvMsg(m any) (err error) {
 		r.asked, _ = p.ctx.Value(bodyKey{}).(*hold)
 	} else if r.asked, err = r.client.requests.take(r.ctx, receiveBytes); err != nil {
 		return err
+	} else {
+		r.asked.owe()
 	}
 	err = r.ServerStream.RecvMsg(m)
 	r.bytes = proto.Size(m.(proto.Message))
@@ -158,12 +161,13 @@ func (r *request) reserve(bytes int) (err error) {
 // SendMsg encodes a message when there is room. gRPC keeps the bytes after this call, until the client reads them.
 func (r *request) SendMsg(m any) error {
 	message := m.(proto.Message)
-	size, isPart := proto.Size(message), r.answer != nil && r.method.ServerStreams
+	size := proto.Size(message)
 	if err := r.reserve(size); err != nil {
 		return err
 	}
+	r.answer.owe()
 	var h *hold
-	if !isPart { // the parts of a long result share its hold
+	if !isPart(m) { // the parts of a result share its hold, and the last one takes it along
 		h, r.answer = r.answer, nil
 	}
 	if p, isJSON := r.ServerStream.(*pipe); isJSON {
@@ -185,6 +189,17 @@ func (r *request) SendMsg(m any) error {
 	}))})
 }
 
+// isPart reports whether the next message continues this one.
+func isPart(m any) bool {
+	switch m := m.(type) {
+	case *pb.WatchResponse:
+		return m.Fragment
+	case *pb.RangeStreamResponse:
+		return m.RangeResponse.Header == nil
+	}
+	return false
+}
+
 // onFree is a pool for one buffer. gRPC calls the function when it needs the buffer no more.
 type onFree func()
 
@@ -200,7 +215,7 @@ func (encoded) Marshal(v any) (mem.BufferSlice, error) { return v.(mem.BufferSli
 var advice = []struct{ prefix, text string }{
 	{"Cluster/", `daemons join by their configuration; change the voters with "evensong data voters"`},
 	{"Maintenance/Snapshot", `use "evensong data export"`},
-	{"Maintenance/Hash", `the daemons compare their checksums themselves; see "evensong data"`},
+	{"Maintenance/Hash", `to check the data, use "evensong doctor"`},
 	{"Maintenance/MoveLeader", `the daemons have no leader; to take one out, use "evensong drain"`},
 	{"Maintenance/Downgrade", `the data changes its rules only upward; see "evensong data upgrade"`},
 	{"Maintenance/Alarm", `the daemons have no alarms; see "evensong doctor"`},

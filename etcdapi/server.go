@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"hash/fnv"
+	"io"
 	"log/slog"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +20,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/grpclog"
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
@@ -49,7 +52,7 @@ const (
 const (
 	mostReads                   = 1024
 	mostUpdates, allUpdateBytes = 1024, 16 << 20
-	// mostLong bounds the long reads that run, or wait for memory with their result.
+	// mostLong bounds the long reads that run, or wait for memory with their result. A connection gets half.
 	mostLong = 4
 )
 
@@ -63,6 +66,7 @@ type server struct {
 	log      *slog.Logger
 	memberID uint64
 	streams  atomic.Uint64 // counts the streams of watchers
+	wakeups  chan wakeup
 	grpc     *grpc.Server
 	methods  map[string]*method
 	auth     authState
@@ -82,10 +86,16 @@ type server struct {
 
 // serve implements setup.ServeEtcd.
 func serve(ctx context.Context, p *setup.EtcdPort) {
+	if p.Host.Config().Alone && os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" {
+		// The gateway reports each bad request, which would let any client fill the daemon's log.
+		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
+	}
+	memory := p.Host.Config().Memory
 	s := &server{
 		EtcdPort: p, log: p.Host.Config().Logger, memberID: idOf(p.Host.Config().Name), methods: map[string]*method{},
-		requests: newBudget(), answers: newBudget(), started: make(chan struct{}), running: ctx,
+		requests: newBudget(memory), answers: newBudget(memory), started: make(chan struct{}), running: ctx,
 		reads: newRoom(mostReads), updates: newRoom(allUpdateBytes), long: newRoom(mostLong),
+		wakeups: make(chan wakeup, 2*mostCalls),
 	}
 	gone, fail := context.WithCancelCause(ctx)
 	open, closePort := context.WithCancel(ctx)
@@ -108,6 +118,7 @@ func serve(ctx context.Context, p *setup.EtcdPort) {
 	forGRPC, forJSON := newQueue(p.Listener), newQueue(p.Listener)
 	side.Go(func() { fail(s.followStatus(majority)) })
 	side.Go(s.sweep)
+	side.Go(s.wakeStreams)
 	side.Go(func() { s.accept(forGRPC, forJSON) })
 	side.Go(func() { _ = s.grpc.Serve(forGRPC) })
 	side.Go(func() { _ = json.Serve(forJSON) })
@@ -179,30 +190,26 @@ func (s *server) do(ctx context.Context, c *dataserver.Call) error {
 			return err
 		}
 	}
-	r, again := requestOf(ctx), c.Do == dataserver.CallRead
+	r := requestOf(ctx)
 	switch err := s.carryOut(ctx, c, r.bytes); {
 	case err != nil || c.Result == nil && !c.IsLong():
 		return err
 	case !c.IsLong():
 		return s.reserveFor(r, c.Result)
 	}
-	if !s.long.TryAcquire(1) {
-		// A view that waits keeps old data alive, so a read gives its view up. A write cannot be repeated: it counts as
-		// an update until it has its turn.
-		if again {
-			*c = dataserver.Call{Do: c.Do, Update: c.Update, Stale: c.Stale}
-		} else if err := s.updates.enter(ctx, allUpdateBytes/mostUpdates); err != nil {
-			return err
+	// A view that waits keeps old data alive, so a read gives its view up and begins again. A write cannot do that,
+	// so only its turnBytes bound such views.
+	for _, turns := range []*room{r.client.long, s.long} {
+		if !turns.TryAcquire(1) {
+			if c.Do == dataserver.CallRead {
+				*c = dataserver.Call{Do: c.Do, Update: c.Update, Stale: c.Stale}
+			}
+			if err := turns.enter(ctx, 1); err != nil {
+				return err
+			}
 		}
-		err := s.long.enter(ctx, 1)
-		if !again {
-			s.updates.Release(allUpdateBytes / mostUpdates)
-		}
-		if err != nil {
-			return err
-		}
+		defer turns.Release(1)
 	}
-	defer s.long.Release(1)
 	if !c.IsLong() {
 		if err := s.carryOut(ctx, c, 0); err != nil {
 			return err

@@ -63,7 +63,7 @@ type majority struct {
 	*server
 	start      func()    // lets calls begin
 	hasStarted bool      // the wait for the store is over
-	served     time.Time // when the daemon could last serve, or the port began
+	since      time.Time // of the first status without a majority
 	disconnect func()    // ends portStatus.connected
 	logged     string
 }
@@ -71,17 +71,20 @@ type majority struct {
 func (s *server) newMajority() *majority {
 	connected, disconnect := context.WithCancel(context.Background())
 	s.status.Store(&portStatus{PortStatus: &dataserver.PortStatus{Err: dataserver.ErrNoMajority}, connected: connected})
-	return &majority{server: s, start: sync.OnceFunc(func() { close(s.started) }), served: time.Now(), disconnect: disconnect}
+	start := sync.OnceFunc(func() { close(s.started) })
+	return &majority{server: s, start: start, since: time.Now(), disconnect: disconnect}
 }
 
 // note publishes a status, and logs a change.
 func (m *majority) note(st *dataserver.PortStatus) {
 	next := &portStatus{PortStatus: st, connected: m.status.Load().connected}
-	away, failed := time.Since(m.served), errors.Is(st.Err, dataserver.ErrFailed)
+	if m.status.Load().Err == nil {
+		m.since = time.Now()
+	}
+	away, failed := time.Since(m.since), errors.Is(st.Err, dataserver.ErrFailed)
 	m.hasStarted = m.hasStarted || st.Err == nil || failed || away >= startTime
 	switch {
 	case st.Err == nil:
-		m.served = time.Now()
 		if next.connected.Err() != nil {
 			next.connected, m.disconnect = context.WithCancel(context.Background())
 		}

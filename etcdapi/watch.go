@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"runtime"
 	"slices"
 	"time"
 
@@ -18,6 +19,10 @@ import (
 
 // notifyTime is how often an idle watcher with progress_notify hears the revision.
 const notifyTime = 10 * time.Minute
+
+// mostHeld is how many events of a revision a stream collects before they count as a huge answer. Its size is not known
+// yet, and a delete of a range can make it as large as the store.
+const mostHeld = 512
 
 type watchServer struct {
 	pb.UnimplementedWatchServer
@@ -44,13 +49,13 @@ func (s *server) watch(ctx context.Context, requests <-chan *pb.WatchRequest, se
 	id, ended := s.streams.Add(1), make(chan *dataserver.Call, 3)
 	submit := func(do dataserver.CallVerb, r *dataserver.WatchRequest) {
 		c := &dataserver.Call{Do: do, Stream: id, Watch: r}
-		s.Host.Submit(c, func() { ended <- c })
+		s.Host.Submit(c, func() { s.wakeups <- wakeup{ended, c} })
 	}
 	defer submit(dataserver.CallHangUp, nil)
 	submit(dataserver.CallPoll, nil)
 	notify := time.NewTicker(cmp.Or(s.ProgressTime, notifyTime))
 	defer notify.Stop()
-	out := noticeSender{server: s, send: send}
+	out := noticeSender{server: s, request: requestOf(ctx), send: send}
 	for waits := false; ; {
 		next, due := requests, notify.C
 		if waits {
@@ -93,6 +98,28 @@ func (s *server) watch(ctx context.Context, requests <-chan *pb.WatchRequest, se
 	}
 }
 
+// A wakeup is a call that has ended, on the way to its stream. The channel has room for it.
+type wakeup struct {
+	stream chan<- *dataserver.Call
+	call   *dataserver.Call
+}
+
+// wakeStreams passes calls to their streams until the daemon ends. One update can end the polls of all streams. If the
+// loop woke them at once, it would wait behind all of them for Go's scheduler, and could miss the token.
+func (s *server) wakeStreams() {
+	for n := 1; ; n++ {
+		select {
+		case w := <-s.wakeups:
+			w.stream <- w.call
+		case <-s.running.Done():
+			return
+		}
+		if n%64 == 0 {
+			runtime.Gosched()
+		}
+	}
+}
+
 // watchRequest converts a request; nil: it asks for nothing that this version knows.
 func watchRequest(r *pb.WatchRequest) *dataserver.WatchRequest {
 	switch c := r.GetCreateRequest(); {
@@ -120,9 +147,10 @@ func watchRequest(r *pb.WatchRequest) *dataserver.WatchRequest {
 // noticeSender sends the notices of a stream.
 type noticeSender struct {
 	*server
-	send   func(*pb.WatchResponse) error
-	heldID int64
-	held   []data.Event // they end with an incomplete revision
+	request *request
+	send    func(*pb.WatchResponse) error
+	heldID  int64
+	held    []data.Event // they end with an incomplete revision
 }
 
 func (s *noticeSender) sendAll(c *dataserver.Call) error {
@@ -150,6 +178,9 @@ func (s *noticeSender) sendNotice(c *dataserver.Call, n *dataserver.Notice) erro
 		})
 	case n.Partial:
 		s.heldID, s.held = n.ID, events
+		if len(events) > mostHeld {
+			return s.request.reserve(hugeBytes + 1)
+		}
 		return nil
 	}
 	for len(events) > 0 {

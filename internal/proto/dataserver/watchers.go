@@ -223,7 +223,10 @@ func (ws *watchers) serve(state *data.State, fx *Effects) {
 
 // catchUp returns the next events of the watchers that are behind, with bounded work.
 func (ws *watchers) catchUp(s *watchStream, st *data.Store) (notices []Notice) {
-	for work := data.ShortWork; work > 0 && len(s.behind) > 0; work-- {
+	// All streams may be behind at once, so among very many of them each gets fewer events at a time.
+	const fewStreams = 256
+	most := max(data.ShortWork*fewStreams/max(len(ws.streams), fewStreams), data.ShortWork/16)
+	for work := most; work > 0 && len(s.behind) > 0; work-- {
 		w := s.behind[0]
 		n, continues := Notice{ID: w.ID, Fragment: w.Fragment}, w.next.Index > 0 && !w.isGone
 		switch {

@@ -113,6 +113,9 @@ func (d *Daemon) find(ctx context.Context) {
 // signal. A second signal stops it at once. The process should do nothing else.
 func Run(ctx context.Context, cfg Config, build func(host.Boot) (host.Machine, error), signals <-chan os.Signal) error {
 	cfg.Alone = true
+	if cfg.start != nil && cfg.start.Etcd.Listen != "" {
+		cfg.MaxProcs = host.AutoProcs // the goroutines of gRPC compute beside the loop, which keeps a processor
+	}
 	d, err := Start(cfg, build)
 	if err != nil {
 		return err

@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"bufio"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+// wantAnswer checks the status of an answer, and that its body has a text. The encoder of protobuf varies its spaces.
+func wantAnswer(t *testing.T, answer *http.Response, code int, text string) {
+	t.Helper()
+	body := string(must(io.ReadAll(answer.Body)))
+	if answer.StatusCode != code || !strings.Contains(strings.ReplaceAll(body, `, "`, `,"`), text) {
+		t.Errorf("%s: got %d %.300s, want %d with %s", answer.Request.URL.Path, answer.StatusCode, body, code, text)
+	}
+}
+
+func TestJSON(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	const noKey, large = "etcdserver: key is not provided", "request is too large"
+	value := func(n int) string { return `{"key":"Yg==","value":"` + strings.Repeat("AAAA", n/3) + `"}` }
+	for _, c := range []struct {
+		method, path, body string
+		code               int
+		text               string
+	}{
+		{"POST", "/v3/kv/put", `{"key":"YQ==","value":"MQ==","future":1}`, 200, `"revision":"2"`},
+		{"POST", "/v3beta/kv/range", `{"key":"YQ=="}`, 200, `"create_revision":"2"`},
+		{"POST", "/v3/kv/txn", `{"compare":[{"key":"YQ==","target":"MOD","mod_revision":2}]}`, 200, `"succeeded":true`},
+		{"POST", "/v3/kv/put", `{}`, 400, `{"code":3,"error":"` + noKey + `","message":"` + noKey + `"}`},
+		{"POST", "/v3/kv/put", `{"key":`, 400, `"code":3`},
+		{"POST", "/v3/kv/put", value(1 << 20), 200, `"revision":"3"`},
+		{"POST", "/v3/kv/range", `{"key":"Yg=="}`, 200, strings.Repeat("AAAA", 1<<20/3)},
+		{"POST", "/v3/kv/put", value(2 << 20), 400, large},
+		{"POST", "/v3/lease/grant", `{"ID":255,"TTL":600}`, 200, `"TTL":"600"`},
+		{"POST", "/v3/lease/keepalive", `{"ID":255}`, 200, `"ID":"255","TTL":"600"}}` + "\n"},
+		{"POST", "/v3/lock/lock", `{"name":"bA==","lease":255}`, 200, `"key":"bC9mZg=="`},
+		{"POST", "/v3/election/leader", `{"name":"bA=="}`, 200, `"lease":"255"`},
+		{"POST", "/v3/cluster/member/list", ``, 200, `"clientURLs":["` + r.EtcdURL()},
+		{"POST", "/v3/maintenance/snapshot", ``, 501, "evensong data export"},
+		{"POST", "/v3/watch", `{"create_request":{"key":"no base64"}}`, 400, `"grpc_code":3`},
+		{"POST", "/v3/other", ``, 404, `"code":5`},
+		{"GET", "/v2/keys/a", ``, 404, "not v2"},
+		{"GET", "/version", ``, 200, `"etcdserver":"3.7.0"`},
+		{"GET", "/health", ``, 200, `"health":"true"`},
+		{"GET", "/livez", ``, 200, "ok"},
+		{"GET", "/readyz", ``, 200, "ok"},
+	} {
+		answer := r.request(c.method, c.path, strings.NewReader(c.body), "Content-Type", "application/x-www-form-urlencoded")
+		wantAnswer(t, answer, c.code, c.text)
+	}
+	wantAnswer(t, r.request("GET", "/v3/watch", nil, "Upgrade", "websocket"), 501, "no WebSocket")
+	wantAnswer(t, r.request("POST", "/v3/kv/put", strings.NewReader(value(3)), "Sec-Fetch-Site", "cross-site"), 403, "")
+	unsized := io.MultiReader(strings.NewReader(strings.Repeat(" ", bodyBytes+1)))
+	wantAnswer(t, r.request("POST", "/v3/kv/put", unsized), 400, large)
+}
+
+func TestJSONStreams(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	const create = `{"create_request":{"key":"YQ=="}}`
+	next := func(lines *bufio.Reader, want string) {
+		t.Helper()
+		if line := must(lines.ReadString('\n')); !strings.Contains(line, want) {
+			t.Errorf("got %s, want %s", line, want)
+		}
+	}
+	whole := bufio.NewReader(r.request("POST", "/v3/watch", strings.NewReader(create)).Body)
+	more, requests := io.Pipe()
+	defer requests.Close()
+	duplex := bufio.NewReader(r.request("POST", "/v3/watch", io.MultiReader(strings.NewReader(create), more)).Body)
+	r.put("a", "1")
+	for _, lines := range []*bufio.Reader{whole, duplex} {
+		next(lines, `"created":true`)
+		next(lines, `"value":"MQ=="`)
+	}
+	must(io.WriteString(requests, `{"cancel_request":{}}`))
+	next(duplex, `"canceled":true`)
+}

@@ -1,0 +1,108 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	electionpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	lockpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
+
+	"evensong/internal/testing/testwait"
+)
+
+func TestLockWaiters(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	locks, name := lockpb.NewLockClient(r.conn), []byte("l")
+	lock := func(ctx context.Context, lease int64) (*lockpb.LockResponse, error) {
+		return locks.Lock(ctx, &lockpb.LockRequest{Name: name, Lease: lease})
+	}
+	awaitKeys := func(n int64) { testwait.Until(t, func() bool { return r.count() == n }, n, "keys") }
+	lease := r.lease()
+	first := must(lock(r.ctx, lease))
+	if again := must(lock(r.ctx, lease)); string(again.Key) != fmt.Sprintf("l/%x", lease) {
+		t.Errorf("the key is %q", again.Key)
+	}
+	wantError(t, failure(lock(r.ctx, lease+1)), rpctypes.ErrGRPCLeaseNotFound)
+
+	// A waiter leaves the line with its client, or with its lease.
+	failed, other := make(chan error, 2), r.lease()
+	ctx, cancel := context.WithCancel(r.ctx)
+	go func() { failed <- failure(lock(ctx, 0)) }()
+	awaitKeys(2)
+	go func() { failed <- failure(lock(r.ctx, other)) }()
+	awaitKeys(3)
+	cancel()
+	<-failed
+	awaitKeys(2)
+	must(r.LeaseRevoke(r.ctx, &pb.LeaseRevokeRequest{ID: other}))
+	wantError(t, <-failed, errExpired)
+
+	// They are more than the short calls that a connection may have under way.
+	const waiters = 1000
+	var all sync.WaitGroup
+	var holders, last atomic.Int64
+	for range waiters {
+		all.Go(func() {
+			key := must(lock(r.ctx, 0)).Key
+			alone := holders.Add(1) == 1
+			created := must(r.Range(r.ctx, &pb.RangeRequest{Key: key, Serializable: true})).Kvs[0].CreateRevision
+			if before := last.Swap(created); !alone || before > created {
+				t.Errorf("the key of revision %d has the lock after that of %d; alone: %v", created, before, alone)
+			}
+			holders.Add(-1)
+			must(locks.Unlock(r.ctx, &lockpb.UnlockRequest{Key: key}))
+		})
+	}
+	awaitKeys(1 + waiters)
+	if last.Load() != 0 {
+		t.Error("a waiter has the lock too early")
+	}
+	must(locks.Unlock(r.ctx, &lockpb.UnlockRequest{Key: first.Key}))
+	all.Wait()
+}
+
+func TestElection(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	e, which := electionpb.NewElectionClient(r.conn), &electionpb.LeaderRequest{Name: []byte("e")}
+	campaign := func(lease int64, value string) *electionpb.LeaderKey {
+		return must(e.Campaign(r.ctx, &electionpb.CampaignRequest{Name: which.Name, Lease: lease, Value: []byte(value)})).Leader
+	}
+	proclaim := func(key *electionpb.LeaderKey, value string) error {
+		return failure(e.Proclaim(r.ctx, &electionpb.ProclaimRequest{Leader: key, Value: []byte(value)}))
+	}
+	wantError(t, failure(e.Leader(r.ctx, which)), errNoLeader)
+	observer := must(e.Observe(r.ctx, which))
+	observe := func(values ...string) {
+		t.Helper()
+		for _, want := range values {
+			if got := must(observer.Recv()).Kv; string(got.Value) != want {
+				t.Fatalf("the observer sees %v, want %q", got, want)
+			}
+		}
+	}
+	a := campaign(r.lease(), "a1")
+	observe("a1")
+	next := make(chan *electionpb.LeaderKey)
+	go func() { next <- campaign(r.lease(), "b1") }()
+	testwait.Until(t, func() bool { return r.count() == 2 }, "the second candidate")
+	wantError(t, proclaim(a, "a2"), nil)
+	campaign(a.Lease, "a3")
+	must(e.Resign(r.ctx, &electionpb.ResignRequest{Leader: a}))
+	b := <-next
+	observe("a2", "a3", "b1")
+	if got := must(e.Leader(r.ctx, which)).Kv; string(got.Key) != string(b.Key) || got.CreateRevision != b.Rev {
+		t.Errorf("the leader is %v, want %v", got, b)
+	}
+	wantError(t, proclaim(a, "a4"), errNotLeader)
+	wantError(t, proclaim(nil, ""), errNoKey)
+	wantError(t, failure(e.Resign(r.ctx, &electionpb.ResignRequest{})), errNoKey)
+}

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"evensong/internal/proto/data"
+)
+
+// FuzzRequests checks that a transaction is refused as an invalid argument, or keeps within the bounds of the store.
+func FuzzRequests(f *testing.F) {
+	key := []byte("k")
+	ops := []*pb.RequestOp{
+		{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, SortTarget: pb.RangeRequest_MOD}}},
+		{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: key, Lease: -1}}},
+		{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key, RangeEnd: []byte{0}}}},
+	}
+	inner := &pb.TxnRequest{Compare: []*pb.Compare{{Key: key, Target: pb.Compare_VALUE}}, Success: ops}
+	outer := &pb.TxnRequest{Success: ops, Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestTxn{RequestTxn: inner}}}}
+	f.Add(must(proto.Marshal(inner)))
+	f.Add(must(proto.Marshal(outer)))
+	f.Add(must(proto.Marshal(&pb.TxnRequest{Success: []*pb.RequestOp{{}}})))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		var r pb.TxnRequest
+		if proto.Unmarshal(b, &r) != nil {
+			return
+		}
+		txn, err := new(converter).txn(&r, maxOps)
+		if err != nil {
+			if status.Code(err) != codes.InvalidArgument {
+				t.Fatalf("%v: %v", &r, err)
+			}
+			return
+		}
+		w, ok := writesOf(&txn)
+		if ok && txn.Writes() != (len(w.puts)+len(w.deletes) > 0) {
+			t.Fatalf("%v has the writes %v", &r, w)
+		}
+		u := data.StoreUpdate{Do: data.StoreTxn, Txn: txn}
+		if n := len(u.Append(nil)); len(b) <= data.MaxStoreValue && n > data.MaxStoreUpdate {
+			t.Fatalf("a request of %d bytes is an update of %d", len(b), n)
+		}
+	})
+}

@@ -1,0 +1,154 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/netip"
+	"strings"
+	"sync"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.uber.org/goleak"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"evensong/daemon"
+	"evensong/internal/testing/testwait"
+)
+
+// TestMain fails if a goroutine outlives the daemons.
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// A rig is a daemon with a port, and one connection to it.
+type rig struct {
+	*daemon.Daemon
+	pb.KVClient
+	pb.LeaseClient
+	t    *testing.T
+	ctx  context.Context
+	conn *grpc.ClientConn
+	web  *http.Client
+
+	mu  sync.Mutex
+	log strings.Builder
+}
+
+// newRig starts the daemon "a". Without a change of its configuration, it is the only voter.
+func newRig(t *testing.T, changes ...func(*daemon.Config)) *rig {
+	t.Helper()
+	r := &rig{t: t, ctx: testwait.Context(t), web: &http.Client{Transport: &http.Transport{}}}
+	cfg := daemon.Config{
+		Name: "a", Voters: []string{"a"}, Bind: netip.MustParseAddrPort("127.0.0.1:0"), EtcdListen: "127.0.0.1:0",
+		TokenTimeout: testwait.TokenTimeout, Logger: slog.New(slog.NewTextHandler(r, nil)),
+	}
+	for _, change := range changes {
+		change(&cfg)
+	}
+	r.Daemon = must(daemon.Start(context.Background(), cfg))
+	t.Cleanup(func() {
+		r.web.CloseIdleConnections()
+		if err := r.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	r.conn = r.dial()
+	r.KVClient, r.LeaseClient = pb.NewKVClient(r.conn), pb.NewLeaseClient(r.conn)
+	return r
+}
+
+func (r *rig) Write(line []byte) (int, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.log.Write(line)
+}
+
+// logged counts a text in the daemon's log.
+func (r *rig) logged(text string) int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return strings.Count(r.log.String(), text)
+}
+
+func (r *rig) address() string { return strings.TrimPrefix(r.EtcdURL(), "http://") }
+
+func (r *rig) dial(options ...grpc.DialOption) *grpc.ClientConn {
+	conn := must(grpc.NewClient(r.address(), append(options, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))...))
+	r.t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+func (r *rig) put(key, value string) int64 {
+	return must(r.Put(r.ctx, &pb.PutRequest{Key: []byte(key), Value: []byte(value)})).Header.Revision
+}
+
+// fill puts at least n keys with a prefix, and returns their number.
+func (r *rig) fill(prefix string, n, valueBytes int) (count int) {
+	for count < n {
+		t := &pb.TxnRequest{}
+		for range min(maxOps, 1<<20/valueBytes) {
+			put := &pb.PutRequest{Key: fmt.Appendf(nil, "%s%06d", prefix, count), Value: make([]byte, valueBytes)}
+			t.Success = append(t.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+			count++
+		}
+		must(r.Txn(r.ctx, t))
+	}
+	return count
+}
+
+// everything is the range of all keys.
+func everything() *pb.RangeRequest { return &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}} }
+
+func (r *rig) count() int64 {
+	q := everything()
+	q.CountOnly = true
+	return must(r.Range(r.ctx, q)).Count
+}
+
+func (r *rig) lease() int64 { return must(r.LeaseGrant(r.ctx, &pb.LeaseGrantRequest{TTL: 600})).ID }
+
+// watch opens a stream with one watcher, and waits until that exists.
+func (r *rig) watch(ctx context.Context, create *pb.WatchCreateRequest) pb.Watch_WatchClient {
+	r.t.Helper()
+	w := must(pb.NewWatchClient(r.conn).Watch(ctx))
+	_ = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+	if first := must(w.Recv()); !first.Created || first.Canceled {
+		r.t.Fatalf("the first answer is %v", first)
+	}
+	return w
+}
+
+// request sends a request in HTTP. header has names and values in turn.
+func (r *rig) request(method, path string, body io.Reader, header ...string) *http.Response {
+	q := must(http.NewRequestWithContext(r.ctx, method, r.EtcdURL()+path, body))
+	for i := 0; i < len(header); i += 2 {
+		q.Header.Set(header[i], header[i+1])
+	}
+	answer := must(r.web.Do(q))
+	r.t.Cleanup(func() { _ = answer.Body.Close() })
+	return answer
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func failure[T any](_ T, err error) error { return err }
+
+// wantError compares code and text, as clients do.
+func wantError(t *testing.T, got, want error) {
+	t.Helper()
+	if g, w := status.Convert(got), status.Convert(want); g.Code() != w.Code() || g.Message() != w.Message() {
+		t.Errorf("got the error %v, want %v", got, want)
+	}
+}

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"errors"
+	"log/slog"
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"evensong/daemon"
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/server/setup"
+	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testwait"
+)
+
+func TestCutOffDaemon(t *testing.T) {
+	t.Parallel()
+	peers := []netip.AddrPort{testport.Addr(t), testport.Addr(t)}
+	start := func(i int) *rig {
+		return newRig(t, func(c *daemon.Config) {
+			c.Voters, c.Peers = []string{"first", "second"}, peers
+			c.Name, c.Bind = c.Voters[i], peers[i]
+		})
+	}
+	b, a := start(0), start(1) // of two daemons, only the first one votes
+	get, strict := &pb.RangeRequest{Key: []byte("k"), Serializable: true}, metadata.AppendToOutgoingContext(a.ctx,
+		rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)
+	testwait.Until(t, func() bool { return failure(a.Put(strict, &pb.PutRequest{Key: get.Key})) == nil }, "a majority")
+	create := &pb.WatchCreateRequest{Key: get.Key}
+	ends, stays, moves := a.watch(strict, create), a.watch(a.ctx, create), b.watch(b.ctx, create)
+
+	if err := b.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := moves.Recv(); status.Code(err) != codes.Unavailable {
+		t.Errorf("the stream of a daemon that stops ends with %v", err)
+	}
+	wantError(t, failure(ends.Recv()), rpctypes.ErrGRPCNoLeader)
+	wantError(t, failure(a.Range(strict, get)), rpctypes.ErrGRPCNoLeader)
+	must(a.Range(a.ctx, get))
+	_ = stays.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+	must(stays.Recv())
+	if st := must(pb.NewMaintenanceClient(a.conn).Status(a.ctx, &pb.StatusRequest{})); st.Leader != 0 {
+		t.Errorf("the status is %v", st)
+	}
+	wantAnswer(t, a.request("GET", "/health", nil), 503, `"health":"false"`)
+	wantAnswer(t, a.request("GET", "/readyz", nil), 503, "waiting")
+	wantAnswer(t, a.request("GET", "/livez", nil), 200, "ok")
+	wantAnswer(t, a.request("POST", "/v3/kv/range", nil, "Grpc-Metadata-Hasleader", "true"), 503, "no leader")
+	if a.logged("the port for etcd's clients cannot serve") == 0 {
+		t.Error("the log does not say that the port cannot serve")
+	}
+}
+
+func TestStatusOverTime(t *testing.T) { synctest.Test(t, statusOverTime) }
+
+func statusOverTime(t *testing.T) {
+	r := &rig{}
+	s := &server{EtcdPort: &setup.EtcdPort{}, log: slog.New(slog.NewTextHandler(r, nil)), started: make(chan struct{})}
+	m, failed := s.newMajority(), errors.Join(dataserver.ErrFailed)
+	for i, c := range []struct {
+		err                       error
+		away                      time.Duration
+		started, isCutOff, isOver bool
+		lines                     int
+	}{
+		{dataserver.ErrNoMajority, endTime, false, false, false, 0},
+		{nil, 0, true, false, false, 1},
+		{dataserver.ErrNoMajority, 0, true, false, false, 1}, // an ordinary change of the ring
+		{dataserver.ErrNoMajority, cutOffTime, true, true, false, 1},
+		{dataserver.ErrNoMajority, endTime, true, true, true, 2},
+		{dataserver.ErrNoMajority, 2 * endTime, true, true, true, 2},
+		{failed, endTime, true, false, true, 3},
+		{nil, 0, true, false, false, 4},
+		{nil, 0, true, false, false, 4},
+	} {
+		m.since = time.Now().Add(-c.away)
+		m.note(&dataserver.PortStatus{Err: c.err})
+		st, lines := s.status.Load(), r.logged("\n")
+		if over := st.connected.Err() != nil; m.hasStarted != c.started || st.isCutOff != c.isCutOff || over != c.isOver ||
+			lines != c.lines {
+			t.Errorf("step %d: got %v, %v, %v, %d; want %+v", i, m.hasStarted, st.isCutOff, over, lines, c)
+		}
+	}
+}
