@@ -117,6 +117,11 @@ func (s *State) deleteRange(r *Range, present **object) Answer {
 		s.dropIfEmpty(o)
 	}
 	*present = nil
+	if s.store != nil && r.Space == StoreSpace && r.Object == "" { // granted leases have outlasted their entries
+		for _, id := range s.Leases() {
+			s.endLease(s.store.keys.space, leaseID(id))
+		}
+	}
 	return Answer{Outcome: Done, Value: encodeCount(int64(count))}
 }
 

@@ -223,3 +223,14 @@ func TestStoreAfterRecovery(t *testing.T) {
 		t.Errorf("%v; %s", err, readStore(c.s))
 	}
 }
+
+func TestDeleteSpaceEndsGrantedLeases(t *testing.T) {
+	c := usedStore()
+	c.storeUpdate(&StoreUpdate{Do: StoreGrant, TTL: time.Second})
+	c.transact(nil, DeletePrefix(StoreMap, ""))
+	kept := c.s.Leases()
+	c.transact(nil, DeleteSpace())
+	if err := c.s.CheckInvariants(); err != nil || len(kept) != 2 || len(c.s.Leases()) > 0 {
+		t.Errorf("%v; the leases are %d without the map, and %d without the space", err, kept, c.s.Leases())
+	}
+}
