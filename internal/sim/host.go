@@ -528,6 +528,9 @@ func (h *host) performOne() bool {
 	for i := range fx.Replies {
 		w.replied(&fx.Replies[i])
 	}
+	for _, c := range fx.Calls {
+		c.Owner.(func())()
+	}
 	for i := range fx.Admin {
 		w.letter(h, &fx.Admin[i])
 	}

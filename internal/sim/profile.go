@@ -35,6 +35,7 @@ type Profile struct {
 	pressure                         bool          // small budgets for readers, a policy for slow ones, many messages
 	table                            bool          // many groups
 	damage                           bool          // disks lose replicated data
+	store                            bool          // clients of etcd
 	cores                            int           // of the machine that all daemons share; zero: there is none
 	starved                          bool          // each daemon has a core, but may be throttled
 }
@@ -97,6 +98,9 @@ func Profiles() []Profile {
 			weights: [faultEnd]int{faultPartition: 3, faultHeal: 5, faultCrashQuick: 4, faultCrashAll: 1, faultLeave: 2, faultPause: 2, faultDiskSlow: 2, faultDiskFails: 1, faultTrap: 1}},
 		{Name: "wide", Text: "up to 80 ms from daemon to daemon, some loss, and the timers of a wide-area network", hosts: [2]int{3, 6}, clients: [2]int{6, 12}, messages: [2]int{100, 150}, faults: [2]int{2, 4},
 			length: 60 * time.Second, least: 60 * time.Second, weights: everything, kinds: 2, wide: true},
+		{Name: "etcd", Text: "clients of etcd write, read, watch and hold leases, among all faults",
+			hosts: [2]int{3, 5}, clients: [2]int{2, 4}, messages: [2]int{10, 20}, faults: [2]int{5, 10},
+			length: 8 * time.Second, weights: everything, kinds: 3, store: true},
 	}
 }
 
@@ -169,9 +173,12 @@ func (w *World) build(p *Profile) time.Duration {
 	}
 	w.mixed, w.rarelyOld = w.releases.IntN(2) == 0, p.cores > 0
 	w.net.rejects, w.net.silent = w.refusals.IntN(4) == 0, w.refusals.IntN(5)
-	if p.damage {
+	switch {
+	case p.damage:
 		w.planDamage(time.Second + p.length)
-	} else {
+	case p.store:
+		w.planStore(time.Second + p.length)
+	default:
 		w.keep(time.Second + p.length)
 	}
 	if w.votes.Float64() < p.primary {

@@ -87,6 +87,9 @@ func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 	if w.failure == nil {
 		w.guard(w.settle)
 	}
+	if w.failure == nil && len(w.live) == 0 && p.store {
+		w.guard(w.store.finish)
+	}
 	if w.failure == nil && len(w.live) == 0 && p.group {
 		w.guard(w.finds)
 	}
@@ -161,6 +164,12 @@ func (w *World) liveness(found []check.Violation) []check.RuleReport {
 		{Rule: "DATA-5", Title: "daemons and programs agree after they have met", Antecedents: int64(w.stats.Steps[damaged])},
 		{Rule: "DATA-6", Title: "no acknowledged update is lost in silence", Antecedents: int64(w.stats.Steps[damaged])},
 		{Rule: "DATA-7", Title: "fencing tokens do not fall", Antecedents: int64(w.stats.Steps[damaged])},
+		{Rule: "DATA-12", Title: "revisions have no gaps and one meaning", Antecedents: int64(w.stats.Steps[storeWrites])},
+		{Rule: "DATA-13", Title: "reads of the store are linearizable", Antecedents: int64(w.stats.Steps[storeReads])},
+		{Rule: "DATA-14", Title: "watchers get each change once, in order", Antecedents: int64(w.stats.Steps[storeEvents])},
+		{Rule: "DATA-15", Title: "progress is true", Antecedents: int64(w.stats.Steps[storeProgress])},
+		{Rule: "DATA-16", Title: "leases end, but not early", Antecedents: int64(w.stats.Steps[storeExpired])},
+		{Rule: "DATA-17", Title: "calls end", Antecedents: int64(w.stats.Steps[storeCalls])},
 	}
 	for i := range rules {
 		r := &rules[i]

@@ -56,6 +56,7 @@ func TestSchedules(t *testing.T) {
 		{"table", 2, 20, []string{slicedWork, learnedTables}},
 		{"path", 2, 25, nil},
 		{"damage", 2, 60, []string{damaged, unnoticed, lostKept, lagged}},
+		{"etcd", 4, 60, []string{storeWrites, storeReads, storeLong, storeEvents, storeCanceled, storeProgress, storeExpired}},
 		{"wide", 4, 10, nil},
 		{"starved", 2, 25, []string{overloaded, slowedDown}},
 		{"big", 0, 1, nil}, // as slow as ten others
@@ -93,7 +94,7 @@ func TestRepeatable(t *testing.T) {
 	t.Parallel()
 	var used Arena
 	for seed := range testseed.Of(t, 1, 3) {
-		for _, profile := range []string{"mixed", "restart", "churn", "pressure", "group", "path", "starved"} {
+		for _, profile := range []string{"mixed", "restart", "churn", "pressure", "group", "path", "starved", "etcd"} {
 			first, err := Run(seed, profile)
 			if err != nil {
 				t.Fatal(err)

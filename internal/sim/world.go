@@ -31,6 +31,7 @@ type World struct {
 	lags      *rand.Rand                                // of the delays in applying updates
 	disks     *rand.Rand                                // of the disks with replicated data
 	damage    *damage                                   // nil: no disk is damaged
+	store     *storeRun                                 // nil: there are no clients of etcd
 	stalls    int                                       // percent of the delays in applying updates that are long
 	voters    []string                                  // names of the daemons that keep the data
 	dataLog   int                                       // bytes of updates that they keep

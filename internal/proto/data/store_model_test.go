@@ -41,7 +41,8 @@ type plainStore struct {
 }
 
 func (m *plainStore) put(key string, value []byte, lease int64) {
-	kv := KeyValue{Key: []byte(key), Value: value, Create: m.revision + 1, Mod: m.revision + 1, Version: 1, Lease: lease}
+	next := m.revision + 1
+	kv := KeyValue{Key: []byte(key), Value: value, Create: next, Mod: next, Version: 1, Lease: lease}
 	if old, found := m.keys[key]; found {
 		kv.Create, kv.Version = old.Create, old.Version+1
 	}

@@ -99,7 +99,8 @@ func (w *storeTest) lease() int64 {
 }
 
 func (w *storeTest) query() (q Query) {
-	for _, n := range []*int64{&q.Revision, &q.Revision, &q.Revision, &q.MinMod, &q.MaxMod, &q.MinCreate, &q.MaxCreate} {
+	past := &q.Revision
+	for _, n := range []*int64{past, past, past, &q.MinMod, &q.MaxMod, &q.MinCreate, &q.MaxCreate} {
 		if w.oneIn(6) {
 			*n = w.revision()
 		}
@@ -116,7 +117,9 @@ func (w *storeTest) txn(depth int, writes bool) *Txn {
 	for range w.r.IntN(4) / 2 * (1 + w.r.IntN(2)) {
 		t.If = append(t.If, Compare{
 			Keys: w.keys(), Field: Field(1 + w.r.IntN(5)), Less: w.oneIn(2), Equal: w.oneIn(2), Greater: !w.oneIn(4),
-			With: KeyValue{Value: w.value(), Create: w.revision(), Mod: w.revision(), Version: w.r.Int64N(3), Lease: w.lease()},
+			With: KeyValue{
+				Value: w.value(), Create: w.revision(), Mod: w.revision(), Version: w.r.Int64N(3), Lease: w.lease(),
+			},
 		})
 	}
 	for _, ops := range []*[]Op{&t.Then, &t.Else} {
@@ -227,7 +230,7 @@ func (w *storeTest) changeLease() {
 		}
 		w.same("grant", out.Err, map[bool]error{true: ErrLeaseExists}[found])
 		if !found {
-			w.same("the ID is the chosen one, or positive", out.Lease == id && id != 0 || id == 0 && out.Lease > 0, true)
+			w.same("the ID is right", out.Lease == id && id != 0 || id == 0 && out.Lease > 0, true)
 			m.leases[out.Lease] = lease{ttl, m.clock + tickMillis + ttl, true}
 		}
 	}
@@ -341,7 +344,8 @@ func (w *storeTest) check() {
 		w.same("leased keys", s.LeasedKeys(id), m.leased(id))
 		l := s.Lease(id)
 		w.same("time to live", l.TTL.Milliseconds(), m.leases[id].ttl)
-		w.same("the time left is true", l.TTL == 0 || m.clock+uint64(l.Left.Milliseconds()) < m.leases[id].deadline, true)
+		promised := m.clock + uint64(l.Left.Milliseconds())
+		w.same("the time left is true", l.TTL == 0 || promised < m.leases[id].deadline, true)
 	}
 	sameValue := func(kv KeyValue, value string) bool { return string(kv.Value) == value }
 	w.same("the copy has the keys", maps.EqualFunc(m.keys, w.copy, sameValue), true)

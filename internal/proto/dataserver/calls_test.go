@@ -180,7 +180,9 @@ func TestCallsWithoutMajority(t *testing.T) {
 	stale := readCall(1)
 	stale.Stale = true
 	w.wantError(w.begin(stale), nil)
-	waiting := []*Call{w.begin(readCall(1)), w.begin(writeCall(putsOf("c")...)), w.begin(&Call{Do: CallLeases}), readCall(1)}
+	waiting := []*Call{
+		w.begin(readCall(1)), w.begin(writeCall(putsOf("c")...)), w.begin(&Call{Do: CallLeases}), readCall(1),
+	}
 	w.input(Input{Kind: InputCall, Call: waiting[3], Position: 1}) // a lease is no reason to trust this state
 	if s := w.begin(&Call{Do: CallStatus, Port: portOfA}).Status; !errors.Is(s.Err, ErrNoMajority) || s.Leader != "" {
 		t.Errorf("the status is %+v", s)
@@ -269,7 +271,8 @@ func TestLeaseCalls(t *testing.T) {
 	if got := renew(); got[0].TTL != 2*time.Second || got[1] != (data.LeaseInfo{ID: 5}) {
 		t.Errorf("renewed: %+v", got)
 	}
-	one, all := w.do(&Call{Do: CallLease, Update: data.StoreUpdate{Lease: id}, WithKeys: true}), w.do(&Call{Do: CallLeases})
+	one := w.do(&Call{Do: CallLease, Update: data.StoreUpdate{Lease: id}, WithKeys: true})
+	all := w.do(&Call{Do: CallLeases})
 	if fmt.Sprintf("%s", one.Keys) != "[a]" || !slices.Equal(all.IDs, []int64{id}) {
 		t.Errorf("keys %q, leases %d", one.Keys, all.IDs)
 	}
@@ -304,7 +307,7 @@ func TestPortIsAnnounced(t *testing.T) {
 		want string
 	}{
 		{portOfA, "<nil> a[{a http://a false} {b http://b false} {c http://c false}]"},
-		{data.Port{URL: "https://a", Guarded: true}, "<nil> a[{a https://a true} {b http://b false} {c http://c false}]"},
+		{data.Port{URL: "new", Guarded: true}, "<nil> a[{a new true} {b http://b false} {c http://c false}]"},
 		{data.Port{}, "<nil> c[{b http://b false} {c http://c false}]"},
 	} {
 		if got := status(c.port); got != c.want {

@@ -170,7 +170,9 @@ func TestWatchProgress(t *testing.T) {
 
 func TestWatchNotify(t *testing.T) {
 	s := newListener(t)
-	for i, r := range []WatchRequest{{Notify: true}, {Notify: true, Watch: watchOf("b", "")}, {Notify: true, Start: 9}, {}} {
+	for i, r := range []WatchRequest{
+		{Notify: true}, {Notify: true, Watch: watchOf("b", "")}, {Notify: true, Start: 9}, {},
+	} {
 		s.create(r, fmt.Sprint(i, " created at 1"))
 	}
 	s.put("a")
@@ -205,7 +207,8 @@ func TestWatchOfLargeRevision(t *testing.T) {
 			parts = append(parts, showNotice(&notice, c.Revision))
 		}
 	}
-	if got := strings.Join(parts, "; "); got != "0 partial; 0; 1 partial; 1; -1 progress 4" || events[0]+events[1] != 2*n+2 {
+	got := strings.Join(parts, "; ")
+	if got != "0 partial; 0; 1 partial; 1; -1 progress 4" || events[0]+events[1] != 2*n+2 {
 		t.Errorf("WATCH: %s, with the events %v", got, events)
 	}
 }

@@ -1,0 +1,340 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/replica"
+	"evensong/internal/sim/check"
+)
+
+// In the profile etcd, all daemons have a port, and get calls as package etcdapi makes them. The simulator applies the
+// committed log to a state of its own. That tells the checker what the calls must show.
+
+// Counts in the summary about the store.
+const (
+	storeWrites   = "store: writes"
+	storeReads    = "store: reads"
+	storeLong     = "store: long reads"
+	storeUnknown  = "store: unknown outcomes"
+	storeEvents   = "store: events"
+	storeCanceled = "store: watchers behind the compaction"
+	storeProgress = "store: promises of progress"
+	storeExpired  = "store: leases that ran out"
+	storeCalls    = "store: calls"
+)
+
+const (
+	storeKeys  = 12
+	longestTTL = 2 * time.Second
+	// callTime is the longest time of a call at a daemon that runs: twice the patience of the gateway, and a margin.
+	callTime = 12 * time.Second
+)
+
+// storeRun has the clients of the store in one schedule.
+type storeRun struct {
+	w       *World
+	r       *rand.Rand
+	fastest int64 // rate of the fastest clock, as host.rate
+	states  map[data.Epoch]*data.State
+	stores  map[uint64]*check.Store // by ID
+	ports   []*storePort            // by host
+	values  int                     // puts so far
+	leases  []int64                 // all that clients have asked for
+	revoked map[int64]bool
+	newest  int64 // revision of the last answer
+}
+
+// storePort is the port of one life of a daemon.
+type storePort struct {
+	*storeRun
+	h       *host
+	life    int
+	open    int // calls that must end
+	streams []*storeStream
+}
+
+// planStore lets all daemons keep data, and plans calls until the end of the faults.
+func (w *World) planStore(end time.Duration) {
+	r := w.updates
+	x := &storeRun{
+		w: w, r: r, states: map[data.Epoch]*data.State{}, stores: map[uint64]*check.Store{},
+		ports: make([]*storePort, len(w.hosts)), revoked: map[int64]bool{},
+	}
+	w.store, w.committed, w.mixed = x, x.commit, false
+	w.dataLog = 1 + r.IntN(4000)
+	w.net.losesDirect = w.dataLog%4 == 0
+	voters := 1 + r.IntN(min(len(w.hosts), 5))
+	for i, h := range w.hosts {
+		if i < voters {
+			w.voters = append(w.voters, h.name)
+		}
+		h.rate = r.Int64N(101)
+		x.fastest = max(x.fastest, h.rate)
+	}
+	for range 150 {
+		at := x.delay(end)
+		for range 1 + r.IntN(6) { // a read directly after a write at another daemon is the hardest one
+			at += x.delay(2 * time.Millisecond)
+			w.at(at, func() { x.port(r.IntN(len(w.hosts))).act() })
+		}
+	}
+	for range 40 {
+		h := w.hosts[r.IntN(len(w.hosts))]
+		w.at(x.delay(end-time.Second), func() { h.hangs = x.delay(80 * time.Millisecond) })
+	}
+}
+
+func (x *storeRun) delay(most time.Duration) time.Duration {
+	return time.Duration(x.r.Int64N(int64(most)))
+}
+
+// commit applies an entry when the first daemon has committed it.
+func (x *storeRun) commit(m *replica.Machine, position uint64) {
+	s := x.states[m.Epoch()]
+	if s == nil {
+		s = data.New(m.Epoch())
+		x.states[m.Epoch()] = s
+	}
+	if data.Position(position) != s.Index() {
+		return
+	}
+	var leases []int64
+	if s.Store() != nil {
+		leases = s.Leases()
+	}
+	var changes []check.StoreKey
+	for _, c := range s.Apply(m.Update(s.Index())).Changes {
+		changes = append(changes, check.StoreKey{Key: string(c.Key), Value: string(c.Value)})
+	}
+	st := s.Store()
+	if st == nil {
+		return
+	}
+	if x.stores[st.ID()] == nil {
+		x.stores[st.ID()] = check.NewStore(x.w.fail)
+	}
+	x.stores[st.ID()].Commit(st.Revision(), changes)
+	for _, id := range leases {
+		if s.Lease(id).TTL == 0 && !x.revoked[id] {
+			x.w.stats.Steps[storeExpired]++
+			x.stores[st.ID()].Lease(id, 0, x.w.now)
+		}
+	}
+}
+
+// port returns the port of a host. A new life announces it.
+func (x *storeRun) port(i int) *storePort {
+	h := x.w.hosts[i]
+	if p := x.ports[i]; p == nil || p.life != h.life {
+		x.ports[i] = &storePort{storeRun: x, h: h, life: h.life}
+		status := &dataserver.Call{Do: dataserver.CallStatus, Port: data.Port{URL: h.name}}
+		x.ports[i].call(status, func(*check.Store) {})
+	}
+	return x.ports[i]
+}
+
+// call gives a call to the daemon. ended gets the checker of the store that has answered; nil: none has. It runs a
+// moment after the call has ended, so that later updates could spoil the results.
+func (p *storePort) call(c *dataserver.Call, ended func(*check.Store)) {
+	w, h := p.w, p.h
+	if h.life != p.life {
+		return
+	}
+	least := map[uint64]int64{}
+	if c.NeedsReadIndex() || c.Do == dataserver.CallUpdate {
+		for id, st := range p.stores {
+			least[id] = st.Seen()
+		}
+	}
+	waits := 1
+	if c.Do == dataserver.CallPoll || c.Do == dataserver.CallWatch { // they wait as long as there is no store
+		waits = 0
+	}
+	p.open += waits
+	c.Owner = func() {
+		p.open -= waits
+		w.stats.Steps[storeCalls]++
+		st := p.stores[c.Store]
+		if st != nil && c.Err == nil {
+			st.Answered(c.Revision, least[c.Store])
+			p.newest = c.Revision
+		}
+		w.after(p.delay(3*time.Millisecond), func() {
+			if c.IsLong() {
+				w.stats.Steps[storeLong]++
+			}
+			c.Err = c.Finish()
+			ended(st)
+		})
+	}
+	h.soon(0, func() {
+		h.node.(present).HandleCall(h.clock(), c, &h.fx)
+		h.perform()
+	})
+}
+
+// act makes a random call.
+func (p *storePort) act() {
+	switch n := p.r.IntN(100); {
+	case n < 35:
+		p.write()
+	case n < 70:
+		p.read()
+	case n < 72:
+		p.update(&data.StoreUpdate{Do: data.StoreCompact, Revision: p.newest - p.r.Int64N(10)})
+	case n < 82:
+		p.changeLease()
+	default:
+		p.watch()
+	}
+}
+
+func (p *storePort) key() []byte { return []byte{byte('a' + p.r.IntN(storeKeys))} }
+
+// keys returns a range, which may be empty.
+func (p *storePort) keys() data.Keys {
+	from := p.key()
+	return data.Keys{Key: from, End: []byte{from[0] + byte(p.r.IntN(storeKeys))}}
+}
+
+// recentLease returns a lease that may still exist; zero: none.
+func (p *storePort) recentLease() int64 {
+	if len(p.leases) == 0 {
+		return 0
+	}
+	return p.leases[max(len(p.leases)-1-p.r.IntN(4), 0)]
+}
+
+func storeKey(kv *data.KeyValue) check.StoreKey {
+	return check.StoreKey{
+		Key: string(kv.Key), Value: string(kv.Value), Create: kv.Create, Mod: kv.Mod, Version: kv.Version,
+	}
+}
+
+// checkRange checks the result of a range at a revision.
+func checkRange(st *check.Store, revision int64, k data.Keys, out *data.Result) {
+	var got []check.StoreKey
+	for i := range out.KVs {
+		got = append(got, storeKey(&out.KVs[i]))
+	}
+	st.Read(revision, string(k.Key), string(k.End), got)
+}
+
+// write makes a put, often in a transaction with a condition, a delete and ranges around them.
+func (p *storePort) write() {
+	p.values++
+	value, k := strconv.Itoa(p.values), p.keys()
+	put := data.Op{Kind: data.OpPut, Keys: data.Keys{Key: p.key()}, Value: []byte(value)}
+	if p.r.IntN(4) == 0 {
+		put.Lease = p.recentLease()
+	}
+	t := data.Txn{Then: []data.Op{{Kind: data.OpRange, Keys: k}, put, {Kind: data.OpRange, Keys: k}}}
+	if p.r.IntN(3) == 0 {
+		recent := data.KeyValue{Mod: p.newest - 3}
+		t.If = []data.Compare{{Keys: put.Keys, Field: data.FieldMod, Less: true, With: recent}}
+	}
+	if p.r.IntN(8) == 0 {
+		t.Then = slices.Insert(t.Then, 1, data.Op{Kind: data.OpDelete, Keys: p.keys()})
+	}
+	c := &dataserver.Call{Do: dataserver.CallUpdate, Update: data.StoreUpdate{Do: data.StoreTxn, Txn: t}}
+	p.call(c, func(st *check.Store) {
+		switch {
+		case errors.Is(c.Err, dataserver.ErrUnknown):
+			p.w.stats.Steps[storeUnknown]++
+		case st == nil:
+		case c.Err != nil || !c.Result.Succeeded:
+			st.Refused(value)
+		default:
+			p.w.stats.Steps[storeWrites]++
+			st.Wrote(value, c.Result.Revision)
+			checkRange(st, c.Result.Revision-1, k, &c.Result.Results[0])
+			checkRange(st, c.Result.Revision, k, &c.Result.Results[len(t.Then)-1])
+		}
+	})
+}
+
+// read reads the present or the past. A long read repeats its range very often.
+func (p *storePort) read() {
+	op, n := data.Op{Kind: data.OpRange, Keys: p.keys()}, 1
+	if p.r.IntN(5) == 0 {
+		op.Query.Revision = max(p.newest-p.r.Int64N(10), 0)
+	}
+	if p.r.IntN(20) == 0 {
+		n = data.ShortWork / 16
+	}
+	c := &dataserver.Call{Do: dataserver.CallRead, Stale: p.r.IntN(8) == 0, Leased: p.r.IntN(2) == 0}
+	c.Update.Txn.Then = slices.Repeat([]data.Op{op}, n)
+	p.call(c, func(st *check.Store) {
+		if c.Err != nil {
+			return
+		}
+		revision := op.Query.Revision
+		if revision == 0 {
+			revision = c.Revision
+		}
+		p.w.stats.Steps[storeReads]++
+		checkRange(st, revision, op.Keys, &c.Result.Results[n-1])
+	})
+}
+
+func (p *storePort) changeLease() {
+	switch id, n := p.recentLease(), p.r.IntN(10); {
+	case n < 3:
+		id = int64(len(p.leases) + 1)
+		p.leases = append(p.leases, id)
+		p.update(&data.StoreUpdate{Do: data.StoreGrant, Lease: id, TTL: time.Millisecond + p.delay(longestTTL)})
+	case n < 9:
+		p.update(&data.StoreUpdate{Do: data.StoreRenew, Leases: []int64{id}})
+	default:
+		p.revoked[id] = true
+		p.update(&data.StoreUpdate{Do: data.StoreRevoke, Lease: id})
+	}
+}
+
+// update makes an update whose answer can only promise leases.
+func (p *storePort) update(u *data.StoreUpdate) {
+	c, start := &dataserver.Call{Do: dataserver.CallUpdate, Update: *u}, p.w.now
+	p.call(c, func(st *check.Store) {
+		for _, l := range c.Leases {
+			if l.TTL > 0 {
+				st.Lease(l.ID, start+l.TTL*1000/time.Duration(1000+p.fastest), 0)
+			}
+		}
+	})
+}
+
+// finish requires that calls and leases end after the faults, and that the watchers get all events.
+func (x *storeRun) finish() {
+	w := x.w
+	w.runUntil(w.now + 3*longestTTL)
+	isOpen := func(p *storePort) bool { return p != nil && p.life == p.h.life && p.open > 0 }
+	for end := w.now + callTime; w.now < end && slices.ContainsFunc(x.ports, isOpen); {
+		w.runUntil(w.now + time.Second)
+	}
+	for _, p := range x.ports {
+		if p == nil || p.life != p.h.life {
+			continue
+		}
+		if p.open > 0 {
+			w.fail("DATA-17", "%d calls at %s never end", p.open, p.h.name)
+		}
+		s := p.h.applier.State()
+		if s.Store() == nil || !p.h.node.(keeper).DataStatus().Commits {
+			continue // an operator must choose the data
+		}
+		if left := s.Leases(); len(left) > 0 {
+			w.fail("DATA-16", "without faults, the leases %d outlive three times their time at %s", left, p.h.name)
+		}
+		for _, stream := range p.streams {
+			stream.finish(x.stores[s.Store().ID()])
+		}
+	}
+}
