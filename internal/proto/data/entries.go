@@ -24,7 +24,7 @@ type entry struct {
 	revisions
 }
 
-// revisions are the numbers of an entry in the store. They are zero in other maps, and in entries from before the store.
+// revisions are the numbers of an entry in the store. They are zero in other maps, and in older entries.
 type revisions struct{ create, mod, puts int64 }
 
 // numbers returns the revisions as etcd's clients see them.

@@ -25,7 +25,7 @@ const (
 	recordCost  = 32
 	// historyShare is the part of the data's limit that the history may take in addition.
 	historyShare = 4
-	// Each update removes compactedStep bytes of compacted records, and excessStep bytes of a history that is too large.
+	// Each update removes compactedStep bytes of compacted records, and excessStep bytes of too large a history.
 	compactedStep = 4 << 10
 	excessStep    = 4 << 20
 	// RevisionLeap separates the revisions of data that may have lost updates from all that clients have seen.
