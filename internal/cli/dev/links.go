@@ -24,14 +24,13 @@ func (p *printer) introduce(text string, links []link) {
 	p.links, p.rows = links, 1+strings.Count(rest, "\n")
 }
 
-// replaceLinks writes the links if they have changed.
+// replaceLinks takes the links after a restart. Only the last one, the command for etcd's clients, can change.
 func (p *printer) replaceLinks(links []link) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !slices.Equal(p.links, links) {
 		p.links = links
-		p.write("Another program has taken a port, so the daemon has a new one.")
-		p.writeLinks()
+		p.write("Another program has taken the daemon's port. Use:\n  " + links[len(links)-1].address)
 	}
 }
 
@@ -50,14 +49,18 @@ func (p *printer) keepLinks(n int) {
 	}
 }
 
-// writeLinks writes a line for each link. It omits a label that does not fit the screen. The caller holds the lock.
+// writeLinks writes a line for each link. It omits a label that does not fit the screen, and likewise a link without a
+// label. The caller holds the lock.
 func (p *printer) writeLinks() {
 	p.rows = 0
 	for _, l := range p.links {
 		line := fmt.Sprintf("  %-14s %s", l.label, l.address)
-		if width := p.width(); l.label == "" || width > 0 && len(line) > width {
+		fits := func() bool { return p.width() == 0 || len(line) <= p.width() }
+		if l.label == "" || !fits() {
 			line = "  " + l.address
 		}
-		p.write(line)
+		if l.label != "" || fits() {
+			p.write(line)
+		}
 	}
 }

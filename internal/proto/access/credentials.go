@@ -20,8 +20,8 @@ func (r *Rules) ForAnyName() *Rules {
 	return out
 }
 
-// NeedCredentials reports whether the rules let no client both read and change a space without a certificate or the
-// method with passwords. Addresses are no credentials. The receiver may be nil.
+// NeedCredentials reports whether the rules let no client over TCP both read and change a space without a certificate
+// or the method with passwords. Addresses are no credentials. The client has no private name. The receiver may be nil.
 func (r *Rules) NeedCredentials(space, passwords string) bool {
 	if r.Empty() {
 		return false
@@ -30,12 +30,14 @@ func (r *Rules) NeedCredentials(space, passwords string) bool {
 		for i := range r.List {
 			rule := &r.List[i]
 			names, decides := rule.names(at)
-			proves := len(rule.Name)+len(rule.Cert)+len(rule.UID) > 0 || slices.Equal(rule.Method, []string{passwords})
 			switch {
-			case !rule.Points.Has(at) || !decides || len(names) > 0 && !matchAny(names, space) || proves:
+			case !rule.Points.Has(at) || !decides || len(names) > 0 && !matchAny(names, space):
+			case len(rule.Name)+len(rule.Cert)+len(rule.UID) > 0 || slices.Equal(rule.Method, []string{passwords}):
+			case len(rule.User) > 0 && !matchAny(rule.User, ""):
+			case len(rule.From) > 0 && !slices.ContainsFunc(rule.From, func(f From) bool { return f.Net.IsValid() }):
 			case rule.Allow:
 				return true
-			case len(rule.From)+len(rule.User) == 0: // it refuses all that remain, or all that use no password
+			case len(rule.From) == 0: // it refuses all that remain, or all that use no password
 				return false
 			}
 		}

@@ -159,7 +159,7 @@ var settings = []Setting{
 		func(c *Config) field { return duration(&c.Timers.Lookup, time.Millisecond) }},
 
 	{"Ring", "Window", "window", "PACKETS", "tuned", OnReload,
-		"Maximum number of packets that all daemons together send in a token round, 1 to 999999. By default, the daemons tune all windows.",
+		"Maximum number of packets that all daemons together send in a token round, 1 to 999999.",
 		func(c *Config) field { return number(&c.Ring.Global, 1, maxWindow) }},
 	{"Ring", "PersonalWindow", "personal-window", "PACKETS", "tuned", OnReload,
 		"Maximum number of packets that one daemon sends in a token round, 1 to 999999, at most Window.",
@@ -186,7 +186,7 @@ var settings = []Setting{
 		"Where voters store updates: disk or memory. With disk, completed updates survive a power failure. memory is faster. Must be the same on all daemons.",
 		func(c *Config) field { return word(&c.Data.Durability, DataDisk, DataMemory) }},
 	{"Replicated data", "DataLimit", "data-limit", "BYTES", "the value of another daemon, or 1/4 of the smallest voter's memory, at most 512MiB", OnReload,
-		"Maximum size of all replicated data, 1MiB to 64GiB. Every daemon needs up to four times as much memory. The value that any daemon read most recently applies to all daemons. Should be the same on all daemons.",
+		"Maximum size of all replicated data, 1MiB to 64GiB. Every daemon needs up to four times as much memory. The value that any daemon read last applies to all, so use the same everywhere.",
 		func(c *Config) field { return size(&c.Data.Limit, "1MiB", "64GiB") }},
 	{"Replicated data", "EtcdListen", "etcd-listen", "HOST:PORT", "none", OnRestart,
 		"Address for etcd's clients, such as :2379. Write https://:2379 for TLS.",

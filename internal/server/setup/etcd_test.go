@@ -64,6 +64,7 @@ func TestEtcdGuarded(t *testing.T) {
 		`AllowedAuthMethods = "NULL PWORD"; RequiredAuthMethods = PWORD; AccessPasswordFile = USERS`: true,
 		"AccessRules {; allow read,change space=etcd from=10.0.0.0/8; }":                             false,
 		"AccessRules {; allow read,change cert=kube; }":                                              true,
+		"AccessRules {; allow read,change from=unix; allow read,change cert=kube; }":                 true,
 		"AccessRules {; allow read; allow change name=alice; }":                                      true,
 		"AccessRules {; allow open cert=*; deny open; allow read,change; }":                          true,
 	} {
