@@ -72,6 +72,9 @@ func TestSameAsServe(t *testing.T) {
 		{"TokenTimeout", func(c *Config) { c.TokenTimeout = 3 * time.Second }, "--token-timeout=3s"},
 		{"PlainRing", func(c *Config) { c.PlainRing = true }, "--accelerated-ring=false"},
 		{"StateDir", func(c *Config) { c.StateDir = dir }, "--state-dir=" + dir},
+		{"EtcdListen", func(c *Config) { c.EtcdListen = ":2379" }, "--etcd-listen=:2379"},
+		{"EtcdAdvertise", func(c *Config) { c.EtcdAdvertise = "http://db:80" }, "--etcd-advertise=http://db:80"},
+		{"EtcdLeaseReads", func(c *Config) { c.EtcdLeaseReads = true }, "--etcd-reads=lease"},
 	} {
 		tested[r.field] = true
 		flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
@@ -95,6 +98,9 @@ func TestSameAsServe(t *testing.T) {
 		embedded, err := cfg.resolved()
 		if err != nil {
 			t.Fatalf("%s: %v", r.field, err)
+		}
+		if embedded.Etcd != serve.Etcd {
+			t.Errorf("%s: an embedded daemon has %+v instead of %+v", r.field, embedded.Etcd, serve.Etcd)
 		}
 		for _, boot := range []host.Boot{{}, {RingSeq: 7, Stable: true, Segments: true, Listen: []netip.AddrPort{netip.MustParseAddrPort("[::]:9")}}} {
 			want, err := setup.NodeConfig(&serve, 0, boot)
