@@ -173,8 +173,8 @@ func (s *State) endRevision() {
 	if s.unlisted == nil && (keyBytes > s.listedLimit || valueBytes > MaxStoreUpdate) {
 		s.unlisted = &Range{Space: StoreSpace, Object: StoreMap}
 	}
-	if s.unlisted != nil {
-		s.changes = slices.DeleteFunc(s.changes, func(c Change) bool { return c.InStore() })
+	if r := s.unlisted; r != nil && r.Space == StoreSpace {
+		s.changes = slices.DeleteFunc(s.changes, func(c Change) bool { return c.InStore() && r.contains([]byte(StoreMap), c.Key) })
 	}
 }
 

@@ -234,3 +234,18 @@ func TestDeleteSpaceEndsGrantedLeases(t *testing.T) {
 		t.Errorf("%v; the leases are %d without the map, and %d without the space", err, kept, c.s.Leases())
 	}
 }
+
+// An update can delete an unlisted range, and also end the session of a client that the table has no room for.
+func TestChangesBesideUnlistedRange(t *testing.T) {
+	for _, unlisted := range []Range{{Space: "other"}, {Space: StoreSpace, Object: StoreMap, From: "x"}} {
+		c := withStore(DefaultBytes)
+		c.storeOps(putOp("a", 1))
+		s := c.s
+		s.changes, s.unlisted = nil, &unlisted
+		s.expire(s.store.keys, []byte("a"))
+		s.endRevision()
+		if len(s.changes) != 1 {
+			t.Errorf("beside %+v, copies get the changes %v", unlisted, s.changes)
+		}
+	}
+}

@@ -295,9 +295,12 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	m.observeGuard()
 	m.compare.take(a.Report)
 	m.gateway.HandleApplied(now, &a, fx)
-	m.watchers.observe(m.state.Store(), a.Changes)
+	if a.Unlisted == nil {
+		m.watchers.observe(m.state.Store(), a.Changes)
+	}
 	m.sendChanges(a.Changes, fx)
 	if a.Unlisted != nil {
+		m.watchers.observe(m.state.Store(), nil)
 		m.copyAgain(fx, func(c *copying) bool { return c.overlaps(a.Unlisted) })
 	}
 	if a.Ticker != 0 {
