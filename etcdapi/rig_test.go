@@ -31,7 +31,7 @@ type rig struct {
 	*daemon.Daemon
 	pb.KVClient
 	pb.LeaseClient
-	t    *testing.T
+	t    testing.TB
 	ctx  context.Context
 	conn *grpc.ClientConn
 	web  *http.Client
@@ -41,7 +41,7 @@ type rig struct {
 }
 
 // newRig starts the daemon "a". Without a change of its configuration, it is the only voter.
-func newRig(t *testing.T, changes ...func(*daemon.Config)) *rig {
+func newRig(t testing.TB, changes ...func(*daemon.Config)) *rig {
 	t.Helper()
 	r := &rig{t: t, ctx: testwait.Context(t), web: &http.Client{Transport: &http.Transport{}}}
 	cfg := daemon.Config{
