@@ -39,8 +39,8 @@ func TestClientThatDoesNotRead(t *testing.T) {
 	for range shareBytes>>20 + 8 {
 		must(r.Range(r.ctx, everything()))
 	}
-	testwait.Until(t, func() bool { return r.logged("etcd's port closes its connection") > 0 }, "the end of the slow client")
-	must(pb.NewKVClient(slow).Range(r.ctx, everything(), grpc.WaitForReady(true)))
+	testwait.Until(t, func() bool { return r.logged("etcd's port closes its connection") > 0 }, "a line in the log")
+	testwait.Until(t, func() bool { return failure(pb.NewKVClient(slow).Range(r.ctx, everything())) == nil }, "a read")
 }
 
 func TestAnswerMuchLargerThanTheStore(t *testing.T) {
@@ -48,7 +48,8 @@ func TestAnswerMuchLargerThanTheStore(t *testing.T) {
 	r := newRig(t)
 	r.fill("k", 8, 1<<20)
 	op := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: everything()}}
-	wantError(t, failure(r.Txn(r.ctx, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{op}, maxOps)})), errLongAnswer)
+	_, err := r.Txn(r.ctx, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{op}, maxOps)})
+	wantError(t, err, errLongAnswer)
 }
 
 // More calls come at once than the daemon's table has room for, and more long reads than may run.

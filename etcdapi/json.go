@@ -69,7 +69,8 @@ func (s *server) newHTTP() *http.Server {
 		})
 	}
 	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, http.StatusOK, map[string]string{"etcdserver": version, "etcdcluster": version, "storage": version})
+		versions := map[string]string{"etcdserver": version, "etcdcluster": version, "storage": version}
+		writeJSON(w, http.StatusOK, versions)
 	})
 	for _, path := range []string{"/health", "/livez", "/readyz"} {
 		mux.HandleFunc("GET "+path, s.serveHealth)
@@ -81,8 +82,9 @@ func (s *server) newHTTP() *http.Server {
 	return &http.Server{
 		// A web page must not make the browser of an operator change keys.
 		Handler:           http.NewCrossOriginProtection().Handler(s.admitHTTP(mux)),
-		ReadHeaderTimeout: greetingTime, ReadTimeout: bodyTime, IdleTimeout: 10 * time.Minute, MaxHeaderBytes: headerBytes,
-		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
+		ReadHeaderTimeout: greetingTime, ReadTimeout: bodyTime, IdleTimeout: 10 * time.Minute,
+		MaxHeaderBytes: headerBytes,
+		ErrorLog:       slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr(), AuthInfo: c.(*client)})
 		},
@@ -99,7 +101,7 @@ func serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, bodyBytes)
 	switch {
 	case r.Header.Get("Upgrade") != "" && r.Method == http.MethodGet:
-		writeError(w, status.Error(codes.Unimplemented, "this port has no WebSocket; use POST, whose answer is a stream"))
+		writeError(w, status.Error(codes.Unimplemented, "this port has no WebSocket; POST answers with a stream"))
 		return
 	case r.ContentLength > bodyBytes:
 		writeError(w, rpctypes.ErrGRPCRequestTooLarge)

@@ -51,7 +51,8 @@ func TestJSON(t *testing.T) {
 		{"GET", "/livez", ``, 200, "ok"},
 		{"GET", "/readyz", ``, 200, "ok"},
 	} {
-		answer := r.request(c.method, c.path, strings.NewReader(c.body), "Content-Type", "application/x-www-form-urlencoded")
+		const ofCurl = "application/x-www-form-urlencoded"
+		answer := r.request(c.method, c.path, strings.NewReader(c.body), "Content-Type", ofCurl)
 		wantAnswer(t, answer, c.code, c.text)
 	}
 	wantAnswer(t, r.request("GET", "/v3/watch", nil, "Upgrade", "websocket"), 501, "no WebSocket")

@@ -38,7 +38,9 @@ func (s *server) transact(ctx context.Context, r proto.Message, t data.Txn, fres
 }
 
 // single carries out a request with one operation.
-func (s *server) single(ctx context.Context, r proto.Message, op data.Op, fresh bool) (*data.Result, *pb.ResponseHeader, error) {
+func (s *server) single(ctx context.Context, r proto.Message, op data.Op, fresh bool) (
+	*data.Result, *pb.ResponseHeader, error,
+) {
 	c, err := s.transact(ctx, r, data.Txn{Then: []data.Op{op}}, fresh)
 	if err != nil {
 		return nil, nil, err

@@ -71,7 +71,8 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 		}
 		c, err := s.update(ctx, data.StoreUpdate{Do: data.StoreRenew, Leases: ids})
 		for i := 0; err == nil && i < len(ids); i++ {
-			err = stream.Send(&pb.LeaseKeepAliveResponse{Header: s.header(c), ID: ids[i], TTL: seconds(c.Leases[i].TTL)})
+			ttl := seconds(c.Leases[i].TTL)
+			err = stream.Send(&pb.LeaseKeepAliveResponse{Header: s.header(c), ID: ids[i], TTL: ttl})
 		}
 		if err != nil {
 			return err
@@ -105,7 +106,9 @@ func receive[T any](ctx context.Context, fail func(error), next func() (T, error
 }
 
 // LeaseTimeToLive describes a lease.
-func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (
+	*pb.LeaseTimeToLiveResponse, error,
+) {
 	c := &dataserver.Call{Do: dataserver.CallLease, Update: data.StoreUpdate{Lease: r.ID}, WithKeys: r.Keys}
 	if err := s.do(ctx, c); err != nil {
 		return nil, err

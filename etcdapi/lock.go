@@ -104,7 +104,9 @@ func (s *server) awaitTurn(ctx context.Context, line data.Keys, me *electionpb.L
 	for {
 		out, header, err := s.step(ctx, me, data.Txn{If: createdAt(me.Key, me.Rev), Then: []data.Op{{
 			Kind: data.OpRange, Keys: line,
-			Query: data.Query{SortBy: data.FieldCreate, Descending: true, MaxCreate: me.Rev - 1, Limit: 1, KeysOnly: true},
+			Query: data.Query{
+				SortBy: data.FieldCreate, Descending: true, MaxCreate: me.Rev - 1, Limit: 1, KeysOnly: true,
+			},
 		}}})
 		switch {
 		case err != nil:
@@ -205,13 +207,17 @@ type electionServer struct {
 }
 
 // Campaign waits until the caller leads.
-func (s *electionServer) Campaign(ctx context.Context, r *electionpb.CampaignRequest) (*electionpb.CampaignResponse, error) {
+func (s *electionServer) Campaign(ctx context.Context, r *electionpb.CampaignRequest) (
+	*electionpb.CampaignResponse, error,
+) {
 	me, header, err := s.lineUp(ctx, r, false)
 	return &electionpb.CampaignResponse{Header: header, Leader: me}, err
 }
 
 // Proclaim changes the value of the leader.
-func (s *electionServer) Proclaim(ctx context.Context, r *electionpb.ProclaimRequest) (*electionpb.ProclaimResponse, error) {
+func (s *electionServer) Proclaim(ctx context.Context, r *electionpb.ProclaimRequest) (
+	*electionpb.ProclaimResponse, error,
+) {
 	header, err := s.proclaim(ctx, r)
 	return &electionpb.ProclaimResponse{Header: header}, err
 }
@@ -222,8 +228,10 @@ func (s *electionServer) Resign(ctx context.Context, r *electionpb.ResignRequest
 	return &electionpb.ResignResponse{Header: header}, err
 }
 
-// leader returns the oldest key of a line as it was at a revision; zero: now. Without a key, the answer has only a header.
-func (s *server) leader(ctx context.Context, r *electionpb.LeaderRequest, at int64) (*electionpb.LeaderResponse, error) {
+// leader returns the oldest key of a line as it was at a revision; zero: now. An empty line gives only a header.
+func (s *server) leader(ctx context.Context, r *electionpb.LeaderRequest, at int64) (
+	*electionpb.LeaderResponse, error,
+) {
 	out, header, err := s.step(ctx, r, data.Txn{Then: []data.Op{{
 		Kind: data.OpRange, Keys: lineOf(r.Name), Query: data.Query{Revision: at, SortBy: data.FieldCreate, Limit: 1},
 	}}})

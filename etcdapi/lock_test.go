@@ -46,7 +46,7 @@ func TestLockWaiters(t *testing.T) {
 	wantError(t, <-failed, errExpired)
 
 	// They are more than the short calls that a connection may have under way.
-	const waiters = 1000
+	const waiters = shareBytes/turnBytes + 50
 	var all sync.WaitGroup
 	var holders, last atomic.Int64
 	for range waiters {
@@ -74,7 +74,8 @@ func TestElection(t *testing.T) {
 	r := newRig(t)
 	e, which := electionpb.NewElectionClient(r.conn), &electionpb.LeaderRequest{Name: []byte("e")}
 	campaign := func(lease int64, value string) *electionpb.LeaderKey {
-		return must(e.Campaign(r.ctx, &electionpb.CampaignRequest{Name: which.Name, Lease: lease, Value: []byte(value)})).Leader
+		q := &electionpb.CampaignRequest{Name: which.Name, Lease: lease, Value: []byte(value)}
+		return must(e.Campaign(r.ctx, q)).Leader
 	}
 	proclaim := func(key *electionpb.LeaderKey, value string) error {
 		return failure(e.Proclaim(r.ctx, &electionpb.ProclaimRequest{Leader: key, Value: []byte(value)}))

@@ -99,7 +99,7 @@ func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err e
 		r.ctx = ctx
 	}
 	err = m.Handler(nil, r)
-	if st, _ := status.FromError(err); st.Code() == codes.Unimplemented && strings.HasSuffix(st.Message(), "implemented") {
+	if status.Code(err) == codes.Unimplemented && strings.HasSuffix(err.Error(), " not implemented") {
 		return unserved(name) // instead of the text of the generated code
 	}
 	return err
@@ -226,6 +226,9 @@ var advice = []struct{ prefix, text string }{
 // unserved returns the error for a method that the port does not serve.
 func unserved(name string) error {
 	short := strings.TrimPrefix(name, "/etcdserverpb.")
-	i := slices.IndexFunc(advice, func(a struct{ prefix, text string }) bool { return strings.HasPrefix(short, a.prefix) })
+	i := 0
+	for !strings.HasPrefix(short, advice[i].prefix) {
+		i++
+	}
 	return status.Errorf(codes.Unimplemented, "Evensong does not serve %s: %s", short, advice[i].text)
 }

@@ -25,8 +25,9 @@ const (
 var errLongKey = status.Errorf(codes.InvalidArgument, "the key is too long; use at most %d bytes", data.MaxStoreKey)
 
 var sortFields = map[pb.RangeRequest_SortTarget]data.Field{
-	pb.RangeRequest_KEY: data.FieldKey, pb.RangeRequest_VERSION: data.FieldVersion, pb.RangeRequest_CREATE: data.FieldCreate,
-	pb.RangeRequest_MOD: data.FieldMod, pb.RangeRequest_VALUE: data.FieldValue,
+	pb.RangeRequest_KEY: data.FieldKey, pb.RangeRequest_VERSION: data.FieldVersion,
+	pb.RangeRequest_CREATE: data.FieldCreate, pb.RangeRequest_MOD: data.FieldMod,
+	pb.RangeRequest_VALUE: data.FieldValue,
 }
 
 func rangeOp(r *pb.RangeRequest) (data.Op, error) {
@@ -40,7 +41,8 @@ func rangeOp(r *pb.RangeRequest) (data.Op, error) {
 	return data.Op{Kind: data.OpRange, Keys: data.Keys{Key: r.Key, End: r.RangeEnd}, Query: data.Query{
 		Revision: r.Revision, Limit: r.Limit, SortBy: field, Descending: r.SortOrder == pb.RangeRequest_DESCEND,
 		KeysOnly: r.KeysOnly, CountOnly: r.CountOnly,
-		MinMod: r.MinModRevision, MaxMod: r.MaxModRevision, MinCreate: r.MinCreateRevision, MaxCreate: r.MaxCreateRevision,
+		MinMod: r.MinModRevision, MaxMod: r.MaxModRevision,
+		MinCreate: r.MinCreateRevision, MaxCreate: r.MaxCreateRevision,
 	}}, nil
 }
 
@@ -164,8 +166,8 @@ func writesOf(t *data.Txn) (w writes, ok bool) {
 func writesOfList(ops []data.Op) (w writes, ok bool) {
 	ok = true
 	put := func(key string) {
-		ok = ok && !slices.Contains(w.puts, key) &&
-			!slices.ContainsFunc(w.deletes, func(k data.Keys) bool { return string(k.End) != "\x00" && k.Contains([]byte(key)) })
+		deletes := func(k data.Keys) bool { return string(k.End) != "\x00" && k.Contains([]byte(key)) }
+		ok = ok && !slices.Contains(w.puts, key) && !slices.ContainsFunc(w.deletes, deletes)
 		w.puts = append(w.puts, key)
 	}
 	for _, kind := range []data.OpKind{data.OpDelete, data.OpTxn, data.OpPut} {

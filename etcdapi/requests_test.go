@@ -16,13 +16,15 @@ import (
 // FuzzRequests checks that a transaction is refused as an invalid argument, or keeps within the bounds of the store.
 func FuzzRequests(f *testing.F) {
 	key := []byte("k")
+	rest := &pb.DeleteRangeRequest{Key: key, RangeEnd: []byte{0}}
 	ops := []*pb.RequestOp{
-		{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, SortTarget: pb.RangeRequest_MOD}}},
+		{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, SortTarget: 3}}},
 		{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: key, Lease: -1}}},
-		{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key, RangeEnd: []byte{0}}}},
+		{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: rest}},
 	}
 	inner := &pb.TxnRequest{Compare: []*pb.Compare{{Key: key, Target: pb.Compare_VALUE}}, Success: ops}
-	outer := &pb.TxnRequest{Success: ops, Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestTxn{RequestTxn: inner}}}}
+	nested := &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: inner}}
+	outer := &pb.TxnRequest{Success: ops, Failure: []*pb.RequestOp{nested}}
 	f.Add(must(proto.Marshal(inner)))
 	f.Add(must(proto.Marshal(outer)))
 	f.Add(must(proto.Marshal(&pb.TxnRequest{Success: []*pb.RequestOp{{}}})))

@@ -135,12 +135,13 @@ func serve(ctx context.Context, p *setup.EtcdPort) {
 }
 
 func newGRPC() *grpc.Server {
+	// Clients may ping every 5 s, and a ping can come early.
+	pings := keepalive.EnforcementPolicy{MinTime: 4 * time.Second, PermitWithoutStream: true}
 	return grpc.NewServer(grpc.Creds(newGreeted()), grpc.ConnectionTimeout(greetingTime),
 		grpc.MaxRecvMsgSize(receiveBytes), grpc.MaxHeaderListSize(headerBytes), grpc.MaxConcurrentStreams(mostStreams),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
 		grpc.NumStreamWorkers(workers), grpc.ForceServerCodecV2(encoded{encoding.GetCodecV2("proto")}),
-		// Clients may ping every 5 s, and a ping can come early.
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 4 * time.Second, PermitWithoutStream: true}),
+		grpc.KeepaliveEnforcementPolicy(pings),
 		grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 			name, _ := grpc.MethodFromServerStream(stream)
 			return unserved(name)

@@ -31,6 +31,7 @@ func TestKeysAndTheirErrors(t *testing.T) {
 	must(r.Compact(r.ctx, &pb.CompactionRequest{Revision: 3}))
 	r.put(strings.Repeat("k", data.MaxStoreKey), strings.Repeat("v", data.MaxStoreValue-data.MaxStoreKey-16))
 
+	large := make([]byte, receiveBytes)
 	put := func(q *pb.PutRequest) error { return failure(r.Put(r.ctx, q)) }
 	get := func(q *pb.RangeRequest) error { return failure(r.Range(r.ctx, q)) }
 	op := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key}}}
@@ -39,13 +40,13 @@ func TestKeysAndTheirErrors(t *testing.T) {
 	}
 	wantError(t, put(&pb.PutRequest{}), rpctypes.ErrGRPCEmptyKey)
 	wantError(t, put(&pb.PutRequest{Key: key, Lease: 7}), rpctypes.ErrGRPCLeaseNotFound)
-	wantError(t, put(&pb.PutRequest{Key: key, Value: make([]byte, data.MaxStoreValue)}), rpctypes.ErrGRPCRequestTooLarge)
+	wantError(t, put(&pb.PutRequest{Key: key, Value: large[:data.MaxStoreValue]}), rpctypes.ErrGRPCRequestTooLarge)
 	wantError(t, put(&pb.PutRequest{Key: make([]byte, data.MaxStoreKey+1)}), errLongKey)
 	wantError(t, get(&pb.RangeRequest{Key: key, Revision: 2}), rpctypes.ErrGRPCCompacted)
 	wantError(t, get(&pb.RangeRequest{Key: key, Revision: 99}), rpctypes.ErrGRPCFutureRev)
 	wantError(t, puts(2), rpctypes.ErrGRPCDuplicateKey)
 	wantError(t, puts(maxOps+1), rpctypes.ErrGRPCTooManyOps)
-	if err := put(&pb.PutRequest{Key: key, Value: make([]byte, receiveBytes)}); status.Code(err) != codes.ResourceExhausted {
+	if err := put(&pb.PutRequest{Key: key, Value: large}); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("a put above the limit of gRPC: %v", err)
 	}
 	if out := must(r.DeleteRange(r.ctx, &pb.DeleteRangeRequest{Key: key, PrevKv: true})); out.PrevKvs[0].Version != 2 {
@@ -84,7 +85,8 @@ func TestOtherServices(t *testing.T) {
 	members := must(pb.NewClusterClient(r.conn).MemberList(r.ctx, &pb.MemberListRequest{Linearizable: true})).Members
 	m := pb.NewMaintenanceClient(r.conn)
 	st := must(m.Status(r.ctx, &pb.StatusRequest{}))
-	if len(members) != 1 || members[0].ClientURLs[0] != r.EtcdURL() || st.Leader != members[0].ID || st.Version != "3.7.0" {
+	if len(members) != 1 || members[0].ClientURLs[0] != r.EtcdURL() || st.Leader != members[0].ID ||
+		st.Version != "3.7.0" {
 		t.Errorf("the members are %v, and the status is %v", members, st)
 	}
 	must(m.Defragment(r.ctx, &pb.DefragmentRequest{}))

@@ -87,8 +87,8 @@ func statusOverTime(t *testing.T) {
 		m.since = time.Now().Add(-c.away)
 		m.note(&dataserver.PortStatus{Err: c.err})
 		st, lines := s.status.Load(), r.logged("\n")
-		if over := st.connected.Err() != nil; m.hasStarted != c.started || st.isCutOff != c.isCutOff || over != c.isOver ||
-			lines != c.lines {
+		over := st.connected.Err() != nil
+		if m.hasStarted != c.started || st.isCutOff != c.isCutOff || over != c.isOver || lines != c.lines {
 			t.Errorf("step %d: got %v, %v, %v, %d; want %+v", i, m.hasStarted, st.isCutOff, over, lines, c)
 		}
 	}

@@ -38,7 +38,9 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 
 // watch serves a stream of watchers until ctx ends or send fails. It asks the daemon for more events only when it has
 // sent the last ones, and gives it one request at a time.
-func (s *server) watch(ctx context.Context, requests <-chan *pb.WatchRequest, send func(*pb.WatchResponse) error) error {
+func (s *server) watch(
+	ctx context.Context, requests <-chan *pb.WatchRequest, send func(*pb.WatchResponse) error,
+) error {
 	admitted := s.Access()
 	if err := cmp.Or(s.authorize(ctx, false), s.awaitStart(ctx)); err != nil {
 		return err
@@ -129,7 +131,8 @@ func watchRequest(r *pb.WatchRequest) *dataserver.WatchRequest {
 			keys.Key = []byte{0} // the lowest key
 		}
 		return &dataserver.WatchRequest{
-			Do: dataserver.WatchCreate, ID: c.WatchId, Start: c.StartRevision, Notify: c.ProgressNotify, Fragment: c.Fragment,
+			Do: dataserver.WatchCreate, ID: c.WatchId, Start: c.StartRevision, Notify: c.ProgressNotify,
+			Fragment: c.Fragment,
 			Watch: data.Watch{
 				Keys: keys, Previous: c.PrevKv,
 				NoPut:    slices.Contains(c.Filters, pb.WatchCreateRequest_NOPUT),
@@ -188,7 +191,9 @@ func (s *noticeSender) sendNotice(c *dataserver.Call, n *dataserver.Notice) erro
 		if n.Fragment {
 			k = chunkOf(events, func(e *data.Event) int { return sizeOf(&e.KeyValue) + sizeOf(e.Previous) })
 		}
-		err := s.send(&pb.WatchResponse{Header: s.header(c), WatchId: n.ID, Events: eventsOf(events[:k]), Fragment: k < len(events)})
+		err := s.send(&pb.WatchResponse{
+			Header: s.header(c), WatchId: n.ID, Events: eventsOf(events[:k]), Fragment: k < len(events),
+		})
 		if err != nil {
 			return err
 		}
