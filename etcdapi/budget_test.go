@@ -14,11 +14,13 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testwait"
@@ -72,6 +74,19 @@ func TestCallsWaitForTheirTurn(t *testing.T) {
 		}
 	}
 	all.Wait()
+}
+
+// The call that takes a waiter out of a lock's line has no deadline, and must not keep the daemon from ending.
+func TestWaitingCallEndsWithTheDaemon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		gone, end := context.WithCancel(t.Context())
+		s := &server{gone: gone, started: make(chan struct{}), updates: newRoom(allUpdateBytes)}
+		close(s.started)
+		s.updates.TryAcquire(allUpdateBytes)
+		time.AfterFunc(time.Second, end)
+		err := s.carryOut(context.Background(), &dataserver.Call{Do: dataserver.CallUpdate}, 0)
+		wantError(t, err, rpctypes.ErrGRPCStopped)
+	})
 }
 
 func TestSweepClosesOnlyClientsInTheWay(t *testing.T) {

@@ -125,7 +125,9 @@ func (r *request) Context() context.Context { return r.ctx }
 // RecvMsg waits for room for the longest message, because gRPC shows the size only afterwards.
 func (r *request) RecvMsg(m any) (err error) {
 	if r.method.ClientStreams { // the next message can take any time
-		return r.ServerStream.RecvMsg(m)
+		err = r.ServerStream.RecvMsg(m)
+		m.(proto.Message).ProtoReflect().SetUnknown(nil) // many renewals can wait, so they must be small
+		return err
 	}
 	if p, isJSON := r.ServerStream.(*pipe); isJSON {
 		r.asked, _ = p.ctx.Value(bodyKey{}).(*hold)

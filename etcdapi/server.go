@@ -233,7 +233,7 @@ func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) er
 	}
 	ended := func() {}
 	if !c.Stale { // a stale read does not wait in the daemon
-		if err := room.enter(ctx, n); err != nil {
+		if err := s.enter(ctx, room, n); err != nil {
 			return err
 		}
 		ended = func() { room.Release(n) }
@@ -244,6 +244,17 @@ func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) er
 		err = c.Finish()
 	}
 	return clientError(err)
+}
+
+// enter waits for room in the daemon. A daemon that is gone never ends its calls, so their room does not come back.
+func (s *server) enter(ctx context.Context, r *room, n int64) error {
+	if r.TryAcquire(n) {
+		return nil
+	}
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	defer context.AfterFunc(s.gone, func() { end(s.whyGone()) })()
+	return r.enter(ctx, n)
 }
 
 // reserveFor waits for the memory for the answer with a result. Only a transaction that reads keys many times can have

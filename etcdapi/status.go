@@ -115,7 +115,7 @@ func (s *server) followStatus(m *majority) error {
 	for pause := time.Millisecond; ; pause = min(2*pause, statusTime) {
 		ctx, cancel := context.WithTimeout(s.gone, time.Second) // a call is lost if the data fails
 		c, err := s.askStatus(ctx)
-		answered := ctx.Err() == nil
+		answered := ctx.Err() == nil && s.gone.Err() == nil // the end of gone reaches ctx a moment later
 		cancel()
 		if answered && err != nil {
 			s.log.Error("the port for etcd's clients cannot serve", "reason", c.Err.Error())
