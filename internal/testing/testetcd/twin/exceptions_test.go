@@ -35,10 +35,11 @@ var exceptions = []struct {
 	{reason: "With such a request, etcd's RangeStream repeats or loses keys. streamRequest makes none."},
 	{reason: "etcd omits the lease with keys_only, unless it sorts by value.", answer: hideLeaseOfKeys},
 	{reason: "etcd crashes if ignore_value or ignore_lease follows a delete of the key. See mayCrashEtcd."},
-	{reason: "etcd drops a progress request while a watcher catches up. Evensong answers later. settle asks etcd again."},
+	{reason: "etcd drops a progress request while a watcher catches up. Evensong answers later. progress asks again."},
 	{reason: "etcd keeps a compacted watcher, which blocks its ID and all progress answers. create cancels it there."},
 	{reason: "etcd's size limit includes some bytes of its own. putLarge keeps a distance from the limit."},
-	{reason: "Evensong refuses keys above 65,535 bytes, and more than 8,192 items in all lists of a Txn. None is sent."},
+	{reason: "etcd also applies that limit to a nested Txn without writes. txnRequest and longTxn stay below it."},
+	{reason: "Evensong refuses keys above 65,535 bytes, and more than 8,192 items in a whole Txn. None is sent."},
 }
 
 // requestForEtcd returns the request to which etcd gives the answer that Evensong must give.
@@ -114,7 +115,8 @@ func hideChosenLease(_ *twins, request, answer proto.Message) {
 
 func roundRemainingTime(w *twins, _, answer proto.Message) {
 	most := int64(time.Since(w.began)/time.Second) + 2
-	if a, ok := answer.(*pb.LeaseTimeToLiveResponse); ok && a.TTL < a.GrantedTTL && a.TTL >= a.GrantedTTL-most && a.TTL > 0 {
+	a, ok := answer.(*pb.LeaseTimeToLiveResponse)
+	if ok && a.TTL > 0 && a.TTL < a.GrantedTTL && a.TTL >= a.GrantedTTL-most {
 		a.TTL = a.GrantedTTL - 1
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // maxOps is etcd's limit for each list of a transaction.
@@ -200,7 +201,7 @@ func rangeOp(r *pb.RangeRequest) *pb.RequestOp {
 
 func (g *generator) txnRequest() *pb.TxnRequest {
 	for {
-		if r := g.nestedTxn(3); !mayCrashEtcd(r) {
+		if r := g.nestedTxn(3); !mayCrashEtcd(r) && proto.Size(r) < 1<<20 {
 			return r
 		}
 	}
@@ -236,14 +237,16 @@ func (g *generator) operation(depth int) *pb.RequestOp {
 // longTxn returns nested transactions whose longest lists together are near the limit.
 func (g *generator) longTxn() *pb.TxnRequest {
 	var r *pb.TxnRequest
-	read := rangeOp(&pb.RangeRequest{Key: g.key(), CountOnly: true})
+	key := fillKey(g.IntN(300))
+	read, test := rangeOp(&pb.RangeRequest{Key: key, CountOnly: true}), g.comparison()
+	test.Key, test.RangeEnd = key, nil
 	for left := maxOps - 1 + g.IntN(3); left > 0; {
 		n := pick(g.Rand, 1, 1+g.IntN(left), left)
 		left -= n
 		outer := &pb.TxnRequest{}
 		switch g.IntN(3) {
 		case 0:
-			outer.Compare = slices.Repeat([]*pb.Compare{g.comparison()}, n)
+			outer.Compare = slices.Repeat([]*pb.Compare{test}, n)
 		case 1:
 			outer.Success = slices.Repeat([]*pb.RequestOp{read}, n)
 		default:

@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"net/url"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -41,16 +42,27 @@ const (
 func TestMain(m *testing.M) { cluster.Main(m) }
 
 func TestTwin(t *testing.T) {
+	var mu sync.Mutex
 	outcomes := map[string]int{}
-	for seed := range testseed.Of(t, 2, 100) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w := start(t, seed, outcomes)
+	testseed.Each(t, 2, 100, func(seed uint64) (bad string) {
+		passed := t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w := start(t, seed)
 			for w.requests < requestsPerSeed {
 				w.step()
 			}
 			w.settle()
+			w.outcomes["requests"] = w.requests
+			mu.Lock()
+			defer mu.Unlock()
+			for outcome, n := range w.outcomes {
+				outcomes[outcome] += n
+			}
 		})
-	}
+		if !passed {
+			return "the twins differ"
+		}
+		return ""
+	})
 	for _, outcome := range slices.Sorted(maps.Keys(outcomes)) {
 		t.Logf("%7d %s", outcomes[outcome], outcome)
 	}
@@ -79,8 +91,8 @@ type twins struct {
 	began    time.Time
 }
 
-func start(t *testing.T, seed uint64, outcomes map[string]int) *twins {
-	w := &twins{t: t, outcomes: outcomes, began: time.Now()}
+func start(t *testing.T, seed uint64) *twins {
+	w := &twins{t: t, outcomes: map[string]int{}, began: time.Now()}
 	w.generator = newGenerator(rand.New(rand.NewPCG(seed, 0)))
 	c := cluster.Start(t, cluster.Options{Daemons: 1, Flags: []string{"--data-durability", "memory"}})
 	for side, address := range [2]string{startEtcd(t), c.Daemons[0].Etcd} {
@@ -235,7 +247,8 @@ func (w *twins) fill() {
 	for i := range pick(w.Rand, 1, 3, 50) {
 		r, lease := &pb.TxnRequest{}, w.lease()
 		for k := range maxOps {
-			r.Success = append(r.Success, putOp(&pb.PutRequest{Key: fillKey(i*maxOps + k), Value: w.value(), Lease: lease}))
+			put := &pb.PutRequest{Key: fillKey(i*maxOps + k), Value: w.value(), Lease: lease}
+			r.Success = append(r.Success, putOp(put))
 		}
 		w.txn(r)
 	}
@@ -270,7 +283,8 @@ func (w *twins) leaseStep() {
 	id := pick(w.Rand, leaseIDs...)
 	switch n := w.IntN(20); {
 	case n < 7:
-		ttl := pick[int64](w.Rand, 3600, 3600, 86400, 9_000_000_000, pick[int64](w.Rand, 9_000_000_001, math.MaxInt64))
+		tooLong := pick[int64](w.Rand, 9_000_000_001, math.MaxInt64)
+		ttl := pick(w.Rand, 3600, 3600, 86400, 9_000_000_000, tooLong)
 		unary[pb.LeaseGrantResponse](w, pb.Lease_LeaseGrant_FullMethodName, &pb.LeaseGrantRequest{ID: id, TTL: ttl})
 	case n < 8:
 		w.grantShort()
@@ -283,7 +297,8 @@ func (w *twins) leaseStep() {
 	case n < 17:
 		unary[pb.LeaseLeasesResponse](w, pb.Lease_LeaseLeases_FullMethodName, &pb.LeaseLeasesRequest{})
 	default:
-		w.compare(pb.Lease_LeaseKeepAlive_FullMethodName, &pb.LeaseKeepAliveRequest{ID: pick(w.Rand, id, id, id, 0)}, renew)
+		r := &pb.LeaseKeepAliveRequest{ID: pick(w.Rand, id, id, id, 0)}
+		w.compare(pb.Lease_LeaseKeepAlive_FullMethodName, r, renew)
 	}
 }
 
@@ -291,7 +306,8 @@ func (w *twins) leaseStep() {
 func (w *twins) grantShort() {
 	r := &pb.LeaseGrantRequest{TTL: pick[int64](w.Rand, math.MinInt64, -1, 0, 1, 2, 3)}
 	for side, granted := range unary[pb.LeaseGrantResponse](w, pb.Lease_LeaseGrant_FullMethodName, r) {
-		_, err := pb.NewLeaseClient(w.conns[side]).LeaseRevoke(w.t.Context(), &pb.LeaseRevokeRequest{ID: granted.GetID()})
+		leases := pb.NewLeaseClient(w.conns[side])
+		_, err := leases.LeaseRevoke(w.t.Context(), &pb.LeaseRevokeRequest{ID: granted.GetID()})
 		if err != nil && status.Code(err) != codes.NotFound { // it has expired on a slow machine
 			w.t.Fatal(err)
 		}
