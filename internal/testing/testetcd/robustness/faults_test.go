@@ -10,6 +10,16 @@ import (
 	"evensong/internal/testing/testwait"
 )
 
+// delayDetection gives one daemon a long token timeout. If it is cut off, the others commit again before it notices.
+// Then only the end of its lease prevents stale reads.
+func (r *run) delayDetection() {
+	d := r.Daemons[r.rand.IntN(len(r.Daemons))]
+	d.Kill()
+	d.Args = append(d.Args, "--token-timeout", "1500ms")
+	d.Start()
+	d.AwaitReady()
+}
+
 // injectFault kills, pauses or cuts off daemons for a time. Most faults hit one daemon, and last until the others have
 // made progress: only then can that daemon give stale answers. The other faults end at a random moment.
 func (r *run) injectFault() {

@@ -57,7 +57,8 @@ func (r *run) readLog(d *cluster.Daemon) (requests []model.EtcdRequest) {
 func (r *run) request(u *data.StoreUpdate, granted int64) model.EtcdRequest {
 	switch u.Do {
 	case data.StoreTxn:
-		txn := &model.TxnRequest{OperationsOnSuccess: r.operations(u.Txn.Then), OperationsOnFailure: r.operations(u.Txn.Else)}
+		txn := &model.TxnRequest{}
+		txn.OperationsOnSuccess, txn.OperationsOnFailure = r.operations(u.Txn.Then), r.operations(u.Txn.Else)
 		for _, c := range u.Txn.If {
 			txn.Conditions = append(txn.Conditions,
 				model.EtcdCondition{Key: string(c.Key), ExpectedRevision: c.With.Mod, ExpectedVersion: c.With.Version})

@@ -34,11 +34,15 @@ import (
 const (
 	requestsPerSecond = 200
 	// someRevisions is the progress that a run awaits before and after each fault. So a slow machine checks no less.
-	someRevisions = 20
+	someRevisions = 40
 	checkTime     = 5 * time.Minute
 )
 
-func TestMain(m *testing.M) { cluster.Main(m) }
+func TestMain(m *testing.M) {
+	// Each write without an answer can double the checker's search. With this limit, most outlast a change of the ring.
+	traffic.RequestTimeout = time.Second
+	cluster.Main(m)
+}
 
 func TestRobustness(t *testing.T) {
 	runs, err := strconv.Atoi(cmp.Or(os.Getenv("EVENSONG_ROBUSTNESS"), "4"))
@@ -77,7 +81,11 @@ func runAll(all *testing.T, runs int) {
 				t.Skip("another run has failed")
 			}
 			r := &run{t: t, rand: rand.New(rand.NewPCG(uint64(n), 0))}
-			r.Cluster = cluster.Start(t, cluster.Options{Flags: []string{"--etcd-reads", reads, "--dangerous-monitor=true"}})
+			flags := []string{"--etcd-reads", reads, "--dangerous-monitor=true"}
+			r.Cluster = cluster.Start(t, cluster.Options{Flags: flags})
+			if reads == "lease" {
+				r.delayDetection()
+			}
 			reports := r.record(w.Traffic)
 			r.judge(w.Traffic, reports, r.committed())
 		})
@@ -143,13 +151,15 @@ func (r *run) startTraffic(ctx context.Context, load traffic.Traffic, clients *c
 		NonUniqueRequestConcurrencyLimiter: traffic.NewConcurrencyLimiter(3), KeyStore: keys, Storage: objects,
 		Finish: finish,
 	}))
-	watch := traffic.Watch{MemberClientCount: 3, ClusterClientCount: 1, RevisionOffsetRange: traffic.Range{Min: -40, Max: 10}}
+	starts := traffic.Range{Min: -40, Max: 10}
+	watch := traffic.Watch{MemberClientCount: 3, ClusterClientCount: 1, RevisionOffsetRange: starts}
 	r.must(traffic.SimulateWatchTraffic(ctx, loops, &watch, urls, clients, load, traffic.RunWatchLoopParam{
 		Config: watch, QPSLimiter: limiter, KeyStore: keys, Storage: objects, Finish: finish, Logger: zap.NewNop(),
 	}))
 	// With the longer period, a daemon that returns usually has the history that its watchers need. All runs compact
 	// like Kubernetes: the other loop panics if a daemon that starts reports an old revision.
-	compact := traffic.RunCompactLoopParam{Period: [2]time.Duration{200, 1500}[r.rand.IntN(2)] * time.Millisecond, Finish: finish}
+	period := [2]time.Duration{200, 1500}[r.rand.IntN(2)] * time.Millisecond
+	compact := traffic.RunCompactLoopParam{Period: period, Finish: finish}
 	r.must(traffic.SimulateCompactionTraffic(ctx, loops, nil, urls, clients, traffic.Kubernetes, compact))
 }
 
@@ -187,7 +197,8 @@ func (r *run) awaitRevision(revision int64, daemons ...int) {
 	r.t.Helper()
 	for _, i := range daemons {
 		testwait.Until(r.t, func() bool { return r.seen[i].Load() >= revision }, func() string {
-			return fmt.Sprintf("the watcher at %s has revision %d, want %d", r.Daemons[i].Name, r.seen[i].Load(), revision)
+			return fmt.Sprintf("the watcher at %s has revision %d, want %d",
+				r.Daemons[i].Name, r.seen[i].Load(), revision)
 		})
 	}
 }
@@ -224,9 +235,9 @@ func (r *run) judge(load traffic.Traffic, reports []report.ClientReport, committ
 			r.t.Errorf("the check %q has no verdict: %s", check.name, cmp.Or(check.String(), "skipped"))
 		}
 	}
-	requests, watches := traffic.CalculateStats(reports, 0, time.Hour), traffic.CalculateWatchStats(reports, 0, time.Hour)
-	r.t.Logf("%d answers, %d failed requests, %d committed, %d events, %d progress notices",
-		requests.Successes, requests.Failures, len(committed), watches.Events, watches.ProgressNotifies)
+	watches := traffic.CalculateWatchStats(reports, 0, time.Hour)
+	r.t.Logf("%d committed requests, %d events, %d progress notices; outcomes: %v",
+		len(committed), watches.Events, watches.ProgressNotifies, countOutcomes(reports))
 	if watches.Events == 0 || watches.ProgressNotifies == 0 {
 		r.t.Error("the history has too little for the checks of watches")
 	}
@@ -235,4 +246,14 @@ func (r *run) judge(load traffic.Traffic, reports []report.ClientReport, committ
 		r.must(err)
 		r.must(os.WriteFile(filepath.Join(r.t.ArtifactDir(), "history.json"), b, 0o644))
 	}
+}
+
+func countOutcomes(reports []report.ClientReport) map[string]int {
+	counts := map[string]int{}
+	for _, c := range reports {
+		for _, op := range c.KeyValue {
+			counts[fmt.Sprintf("%.80s", cmp.Or(op.Output.(model.MaybeEtcdResponse).Error, "answered"))]++
+		}
+	}
+	return counts
 }
