@@ -100,3 +100,17 @@ func TestDroppedRangesAndTimes(t *testing.T) {
 		t.Errorf("got %v\n%swant\n%s", err, &out, want)
 	}
 }
+
+func TestDroppedBinaryKeys(t *testing.T) {
+	ops := []store.Op{{Kind: store.OpPut, Keys: store.Keys{Key: []byte("\xff")}}, {Kind: store.OpDelete, Keys: store.Keys{Key: []byte("\xfe"), End: []byte{0}}}}
+	u := store.StoreUpdate{Do: store.StoreTxn, Txn: store.Txn{Then: ops}}
+	o := store.Operation{Client: 1, Number: 1, Space: store.StoreSpace}
+	var got []string
+	for _, i := range store.Describe(o.AppendStore(nil, u.Append(nil))) {
+		c := changeOf(&i)
+		got = append(got, c.keys(), c.Key, string(c.KeyBytes))
+	}
+	if want := []string{`"\xff"`, "", "\xff", `(from "\xfe" on)`, "", "\xfe"}; !slices.Equal(got, want) {
+		t.Errorf("%q, want %q", got, want)
+	}
+}

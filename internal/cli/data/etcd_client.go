@@ -55,8 +55,8 @@ var etcdAdvice = [][2]string{
 	{"remote error: tls", "set --cert and --key to a certificate that etcd accepts"},
 	{"HTTP response to HTTPS", "use http:// in the URL"},
 	{"HTTP request to an HTTPS", "use https:// in the URL"},
-	{"EOF", "if etcd uses TLS, use https:// in the URL"},
-	{"connection reset", "if etcd uses TLS, use https:// in the URL, and perhaps --cert and --key"},
+	{"EOF", "use https:// in the URL if etcd uses TLS, and otherwise http://"},
+	{"connection reset", "use https:// in the URL if etcd uses TLS, and otherwise http://; check --cert and --key"},
 	{"connection refused", "name a URL from etcd's --advertise-client-urls"},
 }
 

@@ -58,6 +58,11 @@ func storeUpdates() []*StoreUpdate {
 		{Do: StoreCompact, Revision: 2},
 		{Do: StoreTxn, Txn: Txn{Then: []Op{{Kind: OpDelete, Keys: allKeys}}}},
 		{Do: StoreRevoke, Lease: -7},
+		{Do: StoreImport, Import: &Import{Replace: true, Keys: []StoredKey{{KeyValue{Key: []byte("k")}, time.Second}}}},
+		{Do: StoreImport, Import: &Import{
+			Revision: 90, Leases: []LeaseInfo{{ID: 5, TTL: time.Minute, Left: time.Second}},
+			Keys: []StoredKey{{KeyValue: KeyValue{Key: []byte("i"), Create: 2, Mod: 80, Version: 3, Lease: 5}}},
+		}},
 	}
 }
 

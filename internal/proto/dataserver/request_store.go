@@ -34,11 +34,11 @@ func SplitKey(key string) (text string, binary []byte) {
 // AnyKey returns the key of an entry, also a binary one.
 func (e *Entry) AnyKey() string { return e.Key + string(e.KeyBytes) }
 
-// MoveBinaryKeys moves the binary keys of a read to the fields that JSON can carry.
+// MoveBinaryKeys moves binary keys to the fields that JSON can carry. The check of a write then says why it fails.
 func (r *Request) MoveBinaryKeys() {
 	switch {
 	case !IsStore(r.Space, r.Map):
-	case r.Do == DoGet && r.KeyBytes == nil:
+	case r.Do != DoList && r.KeyBytes == nil:
 		r.Key, r.KeyBytes = SplitKey(r.Key)
 	case r.Do == DoList && r.AfterBytes == nil:
 		r.After, r.AfterBytes = SplitKey(r.After)
@@ -56,8 +56,10 @@ func ParseValueFor(space, name string, text []byte) (value json.RawMessage, othe
 // checkBinary finds the mistakes in the fields for binary keys.
 func (r *Request) checkBinary() error {
 	switch {
+	case r.KeyBytes != nil && r.Changes():
+		return fmt.Errorf("only etcd's clients can change a key that is not UTF-8, or longer than %d bytes", data.MaxKey)
 	case r.KeyBytes != nil && (r.Do != DoGet || r.Key != "" || r.Map == ""):
-		return errors.New(`"key_bytes" is only for get, with a "map" and in place of "key"; only etcd's clients change such keys`)
+		return errors.New(`"key_bytes" is only for get, with a "map" and in place of "key"`)
 	case r.AfterBytes != nil && (r.Do != DoList || r.After != "" || r.Map == ""):
 		return errors.New(`"after_bytes" is only for the list of a map, in place of "after"`)
 	case r.Binary && r.Do != DoList:

@@ -229,3 +229,26 @@ func TestFirstLogIsFreed(t *testing.T) {
 		t.Errorf("the data has %d bytes; the first log is in memory: %t", bytes, first.Value() != nil)
 	}
 }
+
+// The history of etcd's keys takes memory too. While it has the deleted values, a snapshot would free nothing.
+func TestHistoryCounts(t *testing.T) {
+	c := memoryCluster(t, 1, 0)
+	c.update(data.Port{Name: "other", URL: "http://other"}.Append(nil))
+	c.update(data.AppendRegister(nil, 77))
+	m := c.nodes[0].m
+	o := data.Operation{Client: c.registration(77), Space: data.StoreSpace, Object: data.StoreMap}
+	for _, put := range []bool{true, false} {
+		for key := range 8 {
+			o.Confirmed, o.Number = o.Number, o.Number+1
+			if put {
+				c.update(o.AppendPut(nil, fmt.Sprint(key), make([]byte, 256<<10)))
+			} else {
+				c.update(o.AppendDelete(nil, fmt.Sprint(key)))
+			}
+		}
+	}
+	c.Pass(2 * shrinkTime)
+	if u := m.DataUsage(); u.Bytes > 1<<20 || u.Size() < 2<<20 || m.replica.Snapshot() != nil {
+		t.Errorf("SHRINK: %+v, and a snapshot: %t", u, m.replica.Snapshot() != nil)
+	}
+}

@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"bytes"
+	"encoding/base64"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/testing/testrelease"
+)
+
+// TestKeysOfEtcd: daemons without the port take etcd's keys by an import. Commands of this source and of 0.1.0 show
+// them; "kv watch" is a Go program with a copy. A state directory has them, and a recovery raises their revision.
+func TestKeysOfEtcd(t *testing.T) {
+	t.Parallel()
+	old := released(t, testrelease.WithData)
+	o := newOperator(t, 3, "")
+	a, b, c := o.daemons[0], o.daemons[1], o.daemons[2]
+	ff := func(n int) string { return base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{0xff}, n)) }
+	const key = `{"map":"keys","create_revision":2,"mod_revision":9,"puts":3,`
+	file := filepath.Join(o.dir, "etcd.backup")
+	lines := []string{
+		`{"format":"evensong data 2","space":"etcd"}`, `{"revision":9}`,
+		key + `"key":"empty","text":""}`, key + `"key":"text","text":"hello"}`, key + `"key_bytes":"/w==","text":"binary"}`,
+		key + fmt.Sprintf(`"key":"large","bytes":%q}`, ff(data.MaxStoreValue)),
+		key + fmt.Sprintf(`"key_bytes":%q,"text":"long"}`, ff(data.MaxStoreKey)),
+	}
+	if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	want := func(line string, parts ...string) {
+		t.Helper()
+		out := o.until(b, parts[0], line)
+		for _, part := range parts {
+			if !strings.Contains(out, part) {
+				t.Errorf("%s: %.500s, want %s", line, out, part)
+			}
+		}
+	}
+	o.until(a, "the store has revision 1000000009", "data import --edited", file)
+	o.until(a, "", "kv put --space etcd keys/native word")
+	want("kv list --space etcd keys", "hello", "word", "(1572864 bytes)", `"\xff"`, `\xff\xff"`)
+	want("kv get --space etcd keys/\xff", "binary")
+	want("kv watch --space etcd --count 6 keys", `empty = large = (1572864 bytes) native = word text = hello "\xff" = binary`)
+	want("data export --space etcd", `{"revision":1000000010}`, `"puts":1,"text":"word"`)
+
+	o.bin = old
+	want("kv watch --space etcd --count 6 keys", "empty = (0 bytes) large = (1572864 bytes)", `\xff\xff" = (4 bytes)`)
+	want("kv list --space etcd keys", "(1572864 bytes)", "text")
+	want("data export --space etcd", "export it with a newer evensong command")
+	o.until(a, "use the release that wrote it", "data import --edited", file)
+	o.bin = setup.binary
+
+	o.until(c, "word", "kv get --space etcd keys/native")
+	o.stop(a, b, c)
+	o.until(c, `{"revision":1000000010}`, "data export --space etcd --dir", c.path(".state"))
+	o.move(a, ".state", ".lost")
+	o.move(b, ".state", ".lost")
+	o.start(a, b, c)
+	o.until(a, "recovered", "data recover --yes --from "+c.name)
+	want("data export --space etcd", `{"revision":2000000010}`, `"mod_revision":9,"puts":3,"text":"hello"`)
+}
