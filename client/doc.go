@@ -53,5 +53,28 @@
 //
 // # Programs written for the Spread toolkit
 //
-// The command "evensong help client-go" lists the Go counterpart of each C function.
+// Each C function has a counterpart:
+//
+//	SP_connect, SP_connect_timeout                    Dial with a context
+//	SP_set_auth_method, SP_set_auth_methods           WithAuth
+//	SP_disconnect, SP_kill                            Close, Abort
+//	SP_join, SP_leave                                 Join, Leave
+//	SP_multicast, SP_multigroup_multicast             Multicast
+//	SP_scat_multicast, SP_multigroup_scat_multicast   MulticastParts
+//	SP_receive, SP_scat_receive                       Next, Events
+//	SP_poll                                           Buffered, which counts events, not bytes
+//	SP_get_memb_info, SP_get_vs_sets_info,
+//	SP_get_vs_set_members                             the fields of View
+//	SP_equal_group_ids                                ==
+//	SP_error                                          the error's text; codes keep their numbers
+//	E_init, E_attach_fd, E_handle_events              a goroutine
+//
+// Some calls behave differently:
+//
+//   - Each message has its own memory, so no receive buffer can be too short.
+//   - In C, the mess_type of a view is the member's index. Use view.Rank(c.PrivateGroup()).
+//   - A name that is too long is an error. C cuts it.
+//   - A message without a group is an error. C returns 0.
+//   - As in C, a Spread daemon drops a message to more than 43 groups: see [MaxGroupsEverywhere].
+//   - A message above 143,120 bytes crashes a Spread daemon. So it is an error, unless [WithMaxMessage] allows it.
 package client

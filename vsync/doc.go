@@ -51,6 +51,15 @@
 //
 // # Programs written for Spread's flush library
 //
-// The package speaks the protocol of that library, so C and Go programs can be members of one group. The command
-// "evensong help client-go" lists the Go counterpart of each C function.
+// The package speaks the protocol of that library, so C and Go programs can be members of one group. Each C function
+// has a counterpart:
+//
+//	FL_connect, FL_disconnect               Dial, Close
+//	FL_join, FL_leave, FL_flush             Join, Leave, Flush
+//	FL_multicast, FL_scat_multicast         Multicast, MulticastParts
+//	FL_subgroupcast, FL_scat_subgroupcast   Subgroupcast, SubgroupcastParts
+//	FL_unicast, FL_scat_unicast             Unicast
+//	FL_receive, FL_scat_receive             Next, TryNext
+//	FL_more_msgs, FL_poll                   Buffered, Waiting
+//	FL_error, FL_version                    the error's text, ProtocolVersion
 package vsync
