@@ -82,7 +82,7 @@ Use it when the cluster has lost data that the directory still has.
 		Example: `  evensong data export --all -f all.backup
   evensong data export --space billing | gzip >billing.gz
   evensong data export --dir /var/lib/evensong -f rescued.backup
-  evensong data export --etcd https://10.0.0.1:2379 --cacert ca.pem -f etcd.backup`,
+  evensong data export --etcd https://db1:2379 --cacert ca.pem -f etcd.backup`,
 		Args: arguments(0, 0),
 	}
 	cmd.Flags().StringVar(&space, "space", dataserver.DefaultSpace, "`NAME` of the space")
