@@ -98,7 +98,9 @@ func TestCopiesHaveAllKeys(t *testing.T) {
 	defer stop()
 	for e, _, ok := next(); ok && !e.Synced; e, _, ok = next() {
 	}
-	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("z"), Value: []byte("v")}}}
+	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{
+		RequestPut: &pb.PutRequest{Key: []byte("z"), Value: []byte("v")},
+	}}
 	remove := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{
 		RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte("z"), RangeEnd: []byte{0}},
 	}}

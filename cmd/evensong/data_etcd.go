@@ -18,7 +18,7 @@ import (
 func etcdSource(cmd *cobra.Command) func() (*data.EtcdOptions, error) {
 	f := cmd.Flags()
 	url := f.String("etcd", "", "read the keys and leases of the etcd at this `URL`, instead of asking a daemon")
-	authorities := f.String("cacert", "", "with --etcd: `FILE` (PEM) with the certificate authorities to trust, like --ca")
+	authorities := f.String("cacert", "", "with --etcd: `FILE` (PEM) with the authorities to trust, like --ca")
 	completeNoFiles(cmd, "etcd")
 	return func() (*data.EtcdOptions, error) {
 		if !f.Changed("etcd") {
@@ -34,7 +34,8 @@ func etcdSource(cmd *cobra.Command) func() (*data.EtcdOptions, error) {
 		}
 		text := func(name string) string { return f.Lookup(name).Value.String() }
 		o := &data.EtcdOptions{URL: *url, User: cmp.Or(text("user"), text("login")), Password: text("password")}
-		o.TLS = cli.TLS{Use: text("tls") == "true", CA: cmp.Or(*authorities, text("ca")), Cert: text("cert"), Key: text("key")}
+		o.TLS = cli.TLS{CA: cmp.Or(*authorities, text("ca")), Cert: text("cert"), Key: text("key")}
+		o.TLS.Use, _ = f.GetBool("tls")
 		o.Timeout, _ = f.GetDuration("timeout")
 		fromEnv(cmd, "password", envPassword, &o.Password)
 		return o, nil

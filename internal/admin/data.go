@@ -221,7 +221,8 @@ func (d *DataRequest) readOptions(r *http.Request) (err error) {
 		return Invalid("set raw only for GET and PUT", "%s takes no parameter raw", r.Method)
 	}
 	if text := q.Get("after_bytes"); text != "" {
-		d.AfterBytes, err = base64.StdEncoding.DecodeString(strings.ReplaceAll(text, " ", "+")) // a URL changes the plus
+		// A plus in a query arrives as a space.
+		d.AfterBytes, err = base64.StdEncoding.DecodeString(strings.ReplaceAll(text, " ", "+"))
 		if err != nil {
 			return Invalid("use key_bytes of the last entry, which is base64", "after_bytes=%.20q is invalid", text)
 		}

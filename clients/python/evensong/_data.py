@@ -76,9 +76,9 @@ def _checked(space: str, request: dict[str, Any]) -> dict[str, Any]:
         del request["raw"]
     if (space, request.get("map")) == _STORE:
         request = dict(request)
-        field = {"get": "key", "list": "after"}.get(request["do"])
-        if field is not None:
-            request.update(_key_field(field, request.pop(field)))
+        name = {"get": "key", "list": "after"}.get(request["do"])
+        if name is not None:
+            request.update(_key_field(name, request.pop(name)))
     return {**request, "space": space}
 
 

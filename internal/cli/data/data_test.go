@@ -109,7 +109,8 @@ func (c *cluster) file(space string) string {
 	c.t.Helper()
 	var b bytes.Buffer
 	x, err := Export(c.t.Context(), c, space, false, &b)
-	if err != nil || x.Entries+x.Leases+bytes.Count(b.Bytes(), []byte(`{"revision":`)) != bytes.Count(b.Bytes(), []byte("\n"))-2 {
+	revisions := bytes.Count(b.Bytes(), []byte(`{"revision":`))
+	if err != nil || x.Entries+x.Leases+revisions != bytes.Count(b.Bytes(), []byte("\n"))-2 {
 		c.t.Fatalf("%+v %v", x, err)
 	}
 	return b.String()

@@ -29,7 +29,7 @@ type droppedChange struct {
 	Object      string          `json:"object,omitempty"`
 	Key         string          `json:"key,omitempty"`
 	End         string          `json:"end,omitempty"`
-	KeyBytes    []byte          `json:"key_bytes,omitempty"` // in place of Key and End, for binary keys of etcd's clients
+	KeyBytes    []byte          `json:"key_bytes,omitempty"` // in place of Key and End, if they are binary
 	EndBytes    []byte          `json:"end_bytes,omitempty"`
 	TTL         float64         `json:"ttl,omitempty"` // seconds
 	Value       json.RawMessage `json:"value,omitempty"`

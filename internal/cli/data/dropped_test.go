@@ -102,7 +102,10 @@ func TestDroppedRangesAndTimes(t *testing.T) {
 }
 
 func TestDroppedBinaryKeys(t *testing.T) {
-	ops := []store.Op{{Kind: store.OpPut, Keys: store.Keys{Key: []byte("\xff")}}, {Kind: store.OpDelete, Keys: store.Keys{Key: []byte("\xfe"), End: []byte{0}}}}
+	ops := []store.Op{
+		{Kind: store.OpPut, Keys: store.Keys{Key: []byte("\xff")}},
+		{Kind: store.OpDelete, Keys: store.Keys{Key: []byte("\xfe"), End: []byte{0}}},
+	}
 	u := store.StoreUpdate{Do: store.StoreTxn, Txn: store.Txn{Then: ops}}
 	o := store.Operation{Client: 1, Number: 1, Space: store.StoreSpace}
 	var got []string

@@ -136,7 +136,8 @@ func (x *etcdExport) begin(p *etcdPage) error {
 	}
 	line := dataserver.Line{StoreFields: dataserver.StoreFields{Revision: x.revision}}
 	x.text = slices.Concat(line.Append(nil), x.text)
-	return writeJSON(x.out, &header{Format: formatTwo, Space: store.StoreSpace, Position: uint64(x.revision), Time: now()})
+	h := header{Format: formatTwo, Space: store.StoreSpace, Position: uint64(x.revision), Time: now()}
+	return writeJSON(x.out, &h)
 }
 
 // write writes a page that begins at a key.
@@ -146,8 +147,9 @@ func (x *etcdExport) write(ctx context.Context, p *etcdPage, from []byte) error 
 	}
 	for _, kv := range p.KVs {
 		if len(kv.Key) > store.MaxStoreKey || len(kv.Value) > store.MaxStoreValue {
-			return fail(cli.ExitFailure, "the key %.100q has %d bytes, and its value %d; Evensong takes at most %d and %d. "+
-				"Delete the key in etcd, or make it smaller", kv.Key, len(kv.Key), len(kv.Value), store.MaxStoreKey, store.MaxStoreValue)
+			return fail(cli.ExitFailure, "the key %.100q has %d bytes, and its value %d; "+
+				"Evensong takes at most %d and %d. Delete the key in etcd, or make it smaller",
+				kv.Key, len(kv.Key), len(kv.Value), store.MaxStoreKey, store.MaxStoreValue)
 		}
 		err := x.addLease(ctx, kv.Lease, true)
 		if err != nil {

@@ -48,7 +48,7 @@ var etcdAdvice = [][2]string{
 	{"authentication is not enabled", "omit --user"},
 	{"authentication failed", "check --user, and the password in EVENSONG_PASSWORD"},
 	{"permission denied", "use an account that may read all keys, such as root"},
-	{"CommonName of client", "etcd's gateway takes no user from a certificate; use one without a common name, and --user"},
+	{"CommonName of client", "etcd's gateway needs a certificate without a common name, and --user"},
 	{"has been compacted", "etcd has compacted the revision of this export; repeat the command"},
 	{"Not Found", "start etcd 3.4 or later with --enable-grpc-gateway, and name the URL for clients"},
 	{"unknown authority", "set --cacert to the authority that has signed etcd's certificate"},
@@ -81,9 +81,13 @@ func (e *etcdError) Is(target error) bool { return target == errLargeAnswer && e
 
 // dialEtcd checks the options, and logs in.
 func dialEtcd(ctx context.Context, o EtcdOptions) (*etcdClient, error) {
-	hasFiles := o.TLS.CA+o.TLS.Cert+o.TLS.Key != ""
-	if !strings.Contains(o.URL, "://") {
-		o.URL = map[bool]string{false: "http://", true: "https://"}[hasFiles || o.TLS.Use] + o.URL
+	secure := o.TLS.Use || o.TLS.CA+o.TLS.Cert+o.TLS.Key != ""
+	switch {
+	case strings.Contains(o.URL, "://"):
+	case secure:
+		o.URL = "https://" + o.URL
+	default:
+		o.URL = "http://" + o.URL
 	}
 	u, err := url.Parse(o.URL)
 	switch {
@@ -91,7 +95,7 @@ func dialEtcd(ctx context.Context, o EtcdOptions) (*etcdClient, error) {
 		return nil, fail(cli.ExitUsage, "--etcd takes one URL, such as https://10.0.0.1:2379")
 	case u.User != nil || strings.Contains(o.User, ":") || o.User != "" && o.Password == "":
 		return nil, fail(cli.ExitUsage, "name only the user with --user, and put the password into EVENSONG_PASSWORD")
-	case u.Scheme == "http" && (hasFiles || o.TLS.Use):
+	case u.Scheme == "http" && secure:
 		return nil, fail(cli.ExitUsage, "--cacert, --cert and --key need a URL with https://")
 	}
 	var config *tls.Config
@@ -100,10 +104,12 @@ func dialEtcd(ctx context.Context, o EtcdOptions) (*etcdClient, error) {
 	}
 	c := &etcdClient{EtcdOptions: o, url: strings.TrimSuffix(o.URL, "/"), http: http.Client{
 		Transport: &http.Transport{
-			DialContext: (&net.Dialer{Timeout: o.Timeout}).DialContext, TLSClientConfig: config, TLSHandshakeTimeout: o.Timeout,
+			DialContext: (&net.Dialer{Timeout: o.Timeout}).DialContext, TLSClientConfig: config,
+			TLSHandshakeTimeout: o.Timeout,
 		},
-		Timeout:       etcdCallTime,
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // keeps the password here
+		Timeout: etcdCallTime,
+		// A redirect would take the password to another server.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 	return c, c.explain(c.login(ctx))
 }

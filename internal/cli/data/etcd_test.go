@@ -67,11 +67,14 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		for i := range 100 {
 			if key := fmt.Appendf(nil, "k%02d", i); bytes.Compare(key, q.Key) >= 0 {
 				lease := map[bool]string{false: "0", true: "3"}[i == 50] // it has ended since
-				kvs = append(kvs, map[string]any{"key": key, "create_revision": "2", "mod_revision": "7", "version": "3", "lease": lease})
+				kvs = append(kvs, map[string]any{
+					"key": key, "create_revision": "2", "mod_revision": "7", "version": "3", "lease": lease,
+				})
 			}
 		}
 		header := map[string]string{"revision": fmt.Sprint(7 + g.ranges)}
-		_ = json.NewEncoder(w).Encode(map[string]any{"header": header, "kvs": kvs[:min(len(kvs), q.Limit)], "more": len(kvs) > q.Limit})
+		page := map[string]any{"header": header, "kvs": kvs[:min(len(kvs), q.Limit)], "more": len(kvs) > q.Limit}
+		_ = json.NewEncoder(w).Encode(page)
 		g.ranges++
 	}
 }
@@ -80,7 +83,9 @@ func TestExportEtcd(t *testing.T) {
 	ca, dir := testcert.New(t), t.TempDir()
 	server := httptest.NewUnstartedServer(&gateway{t: t})
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)
-	server.TLS = &tls.Config{Certificates: []tls.Certificate{ca.Sign(nil).TLS}, ClientCAs: ca.Pool, ClientAuth: tls.RequireAndVerifyClientCert}
+	server.TLS = &tls.Config{
+		Certificates: []tls.Certificate{ca.Sign(nil).TLS}, ClientCAs: ca.Pool, ClientAuth: tls.RequireAndVerifyClientCert,
+	}
 	server.StartTLS()
 	defer server.Close()
 	good := EtcdOptions{URL: server.URL, TLS: cli.TLS{CA: ca.File(dir)}, User: "root", Password: "secret"}
@@ -96,7 +101,8 @@ func TestExportEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		`{"revision":1000000007}`, `{"lease":"ffffffffffffffff","granted":60,"ttl":30.5}`, `{"lease":"0000000000000003","granted":1,"ttl":0.501}`,
+		`{"revision":1000000007}`, `{"lease":"ffffffffffffffff","granted":60,"ttl":30.5}`,
+		`{"lease":"0000000000000003","granted":1,"ttl":0.501}`,
 		`"key":"k99","create_revision":2,"mod_revision":7,"puts":3,"text":""}`,
 	} {
 		if !strings.Contains(c.file("etcd"), want) {
@@ -131,7 +137,9 @@ func TestExportOfNoEtcd(t *testing.T) {
 		head + `"kvs":[{"key":"YQ=="}],"more":true}`:                   "do not advance",
 		head + `"kvs":[{"key":"` + strings.Repeat("A", 1<<17) + `"}]}`: "takes at most",
 	} {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, answer) }))
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprint(w, answer)
+		}))
 		_, err := ExportEtcd(t.Context(), EtcdOptions{URL: server.URL}, io.Discard)
 		if server.Close(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.60s: %.200v, want %s", answer, err, want)

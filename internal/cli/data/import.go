@@ -143,7 +143,8 @@ func (b *backup) checkDaemon(ctx context.Context, t Target) (older bool, err err
 		older, err = kv.IsOlder(ctx, t, b.spaces[0].name)
 	}
 	for _, s := range b.spaces {
-		if older && (s.revision != 0 || slices.ContainsFunc(s.lines, func(l dataserver.Line) bool { return l.TTL > 0 })) {
+		expires := func(l dataserver.Line) bool { return l.TTL > 0 }
+		if older && (s.revision != 0 || slices.ContainsFunc(s.lines, expires)) {
 			return true, fail(cli.ExitRefused, "nothing was changed: this daemon runs an older release, "+
 				"which has no times to live and no keys of etcd; upgrade the daemons")
 		}

@@ -100,8 +100,8 @@ func (r *restore) observe(l *dataserver.Line) {
 func (r *restore) keepsNumbers() bool {
 	b := &r.before
 	isDifferent := func(i int) bool { return r.inStore(&r.lines[i]) }
-	return b.keys == 0 ||
-		b.keys == b.imported && b.revision >= r.revision+store.RevisionLeap/2 && !slices.ContainsFunc(r.differ, isDifferent)
+	hasBegun := b.revision >= r.revision+store.RevisionLeap/2
+	return b.keys == 0 || hasBegun && b.keys == b.imported && !slices.ContainsFunc(r.differ, isDifferent)
 }
 
 // writeStore writes the leases and keys of etcd's clients.
@@ -154,7 +154,8 @@ func batches(lines []*dataserver.Line) iter.Seq2[[]*dataserver.Line, []byte] {
 	return func(yield func([]*dataserver.Line, []byte) bool) {
 		for len(lines) > 0 {
 			text, n := lines[0].Append(nil), 1
-			for ; n < min(len(lines), store.MaxImported) && len(text)+len(lines[n].Key)+len(lines[n].Value) < batchBytes; n++ {
+			most := min(len(lines), store.MaxImported)
+			for ; n < most && len(text)+len(lines[n].Key)+len(lines[n].Value) < batchBytes; n++ {
 				text = lines[n].Append(text)
 			}
 			if !yield(lines[:n], text) {

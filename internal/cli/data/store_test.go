@@ -65,7 +65,8 @@ func TestImportKeepsNumbers(t *testing.T) {
 	c := newStoreCluster(t)
 	const revision = 100 + store.RevisionLeap
 	for _, want := range []string{
-		`imported 6 entries into the space "etcd"; granted 2 leases; etcd's keys keep their revisions, and the store has revision 1000000100`,
+		`imported 6 entries into the space "etcd"; granted 2 leases; ` +
+			`etcd's keys keep their revisions, and the store has revision 1000000100`,
 		`imported 0 entries into the space "etcd"; 6 entries did not differ`,
 	} {
 		out, err := c.importStore(storeLines, ImportOptions{})
@@ -75,7 +76,8 @@ func TestImportKeepsNumbers(t *testing.T) {
 	}
 	var all bytes.Buffer
 	x, err := ExportAll(t.Context(), c, false, &all)
-	if err != nil || x.Contents() != "6 entries with 2 leases" || !strings.Contains(all.String(), revisionLine(revision)+storeLines) {
+	if err != nil || x.Contents() != "6 entries with 2 leases" ||
+		!strings.Contains(all.String(), revisionLine(revision)+storeLines) {
 		t.Fatalf("%v, %s:\n%s", err, x.Contents(), &all)
 	}
 	// An import never lowers the revision.
@@ -101,13 +103,16 @@ func TestImportBesideKeys(t *testing.T) {
 		o         ImportOptions
 		says, has string
 	}{
-		{ImportOptions{Keep: true}, "imported 5 entries", `"a","create_revision":2,"mod_revision":2,"puts":1,"text":"mine"`},
-		{ImportOptions{Replace: true}, "1 of them had another value", `"a","create_revision":2,"mod_revision":4,"puts":2,"text":"hello"`},
+		{ImportOptions{Keep: true}, "imported 5 entries",
+			`"a","create_revision":2,"mod_revision":2,"puts":1,"text":"mine"`},
+		{ImportOptions{Replace: true}, "1 of them had another value",
+			`"a","create_revision":2,"mod_revision":4,"puts":2,"text":"hello"`},
 	} {
 		out, err := c.importStore(storeLines, step.o)
 		file := c.file("etcd")
 		if err != nil || !strings.Contains(out, step.says) || !strings.Contains(out, "have new revisions") ||
-			!strings.Contains(file, step.has) || !strings.Contains(file, `"/w==","create_revision":3,"mod_revision":3,"puts":1`) {
+			!strings.Contains(file, step.has) ||
+			!strings.Contains(file, `"/w==","create_revision":3,"mod_revision":3,"puts":1`) {
 			t.Errorf("%+v: %v, %s%s", step.o, err, out, file)
 		}
 	}
@@ -124,7 +129,8 @@ func largeLines() string {
 		fmt.Fprintf(&b, `{"map":"keys","key":"k%04d",%s,"value":%d}`+"\n", i, numbers, i)
 	}
 	ff := func(n int) string { return base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{0xff}, n)) }
-	fmt.Fprintf(&b, `{"map":"keys","key_bytes":%q,%s,"bytes":%q}`+"\n", ff(store.MaxStoreKey), numbers, ff(store.MaxStoreValue))
+	fmt.Fprintf(&b, `{"map":"keys","key_bytes":%q,%s,"bytes":%q}`+"\n",
+		ff(store.MaxStoreKey), numbers, ff(store.MaxStoreValue))
 	return b.String()
 }
 
@@ -160,20 +166,22 @@ func TestKeyWrittenDuringImport(t *testing.T) {
 		return nil
 	}
 	_, err := c.importStore(storeLines, ImportOptions{})
-	if value, _ := c.s.Value("etcd", "keys", "b"); err == nil || !strings.Contains(err.Error(), "1 entry meanwhile: keys/b") ||
-		string(value) != "mine" {
+	value, _ := c.s.Value("etcd", "keys", "b")
+	if err == nil || !strings.Contains(err.Error(), "1 entry meanwhile: keys/b") || string(value) != "mine" {
 		t.Errorf("%v, %s", err, value)
 	}
 }
 
 func TestStoreIntoAnotherSpace(t *testing.T) {
 	c := newStoreCluster(t)
-	if _, err := c.importStore(storeLines, ImportOptions{Space: "copy"}); err == nil || !strings.Contains(err.Error(), "binary key") {
+	_, err := c.importStore(storeLines, ImportOptions{Space: "copy"})
+	if err == nil || !strings.Contains(err.Error(), "binary key") {
 		t.Errorf("a binary key: %v", err)
 	}
 	lines := strings.Replace(storeLines, `"key_bytes":"/w=="`, `"key":"d"`, 1)
-	_, err := c.importStore(lines, ImportOptions{Space: "copy"})
-	if err != nil || !strings.Contains(c.export("copy"), `{"map":"keys","key":"b","ttl":60,"text":""}`) || c.s.Store() != nil {
+	_, err = c.importStore(lines, ImportOptions{Space: "copy"})
+	if err != nil || !strings.Contains(c.export("copy"), `{"map":"keys","key":"b","ttl":60,"text":""}`) ||
+		c.s.Store() != nil {
 		t.Errorf("%v: %s", err, c.export("copy"))
 	}
 }
@@ -193,7 +201,8 @@ func TestBadLinesOfStore(t *testing.T) {
 		`{"map":"m","key_bytes":"/w==","text":""}`:               "only the map",
 	} {
 		c := newStoreCluster(t)
-		if _, err := c.importStore(line, ImportOptions{}); err == nil || !strings.Contains(err.Error(), want) || c.changes > 0 {
+		_, err := c.importStore(line, ImportOptions{})
+		if err == nil || !strings.Contains(err.Error(), want) || c.changes > 0 {
 			t.Errorf("%s: %v, want %s", line, err, want)
 		}
 	}
@@ -204,8 +213,9 @@ func TestImportThatStoreRefuses(t *testing.T) {
 		"DataLimit": func(c *cluster) { c.s.Apply(store.AppendLimit(nil, 1000)) },
 		"uses the ID of an imported lease": func(c *cluster) {
 			for i := range 7 {
-				ttl := new(dataserver.Seconds(9))
-				c.ask(dataserver.Request{Do: dataserver.DoPut, Space: "etcd", Map: "m", Key: fmt.Sprint(i), Bytes: []byte{}, TTL: ttl})
+				r := dataserver.Request{Do: dataserver.DoPut, Space: "etcd", Map: "m", Key: fmt.Sprint(i)}
+				r.Bytes, r.TTL = []byte{}, new(dataserver.Seconds(9))
+				c.ask(r)
 			}
 		},
 	} {

@@ -21,7 +21,8 @@ func TestKeysOfEtcd(t *testing.T) {
 	for _, key := range []string{"/P8=", "/f8=", "/v8=", "/w==", "//8="} {
 		lines += `{"map":"keys","key_bytes":"` + key + `","bytes":"AA=="}` + "\n"
 	}
-	if _, err := s.Ask(ctx, dataserver.Request{Do: dataserver.DoImport, Space: "etcd", Map: "keys", Lines: []byte(lines)}); err != nil {
+	imported := dataserver.Request{Do: dataserver.DoImport, Space: "etcd", Map: "keys", Lines: []byte(lines)}
+	if _, err := s.Ask(ctx, imported); err != nil {
 		t.Fatal(err)
 	}
 	var out strings.Builder
@@ -42,7 +43,8 @@ func TestKeysOfEtcd(t *testing.T) {
 	}
 	n, err := s.List(ctx, "etcd", "keys", "", o)
 	got := strings.Join(strings.Fields(out.String()), " ")
-	if err != nil || n != 7 || !strings.HasPrefix(got, `"q" two words `+"\x00KEY") || !strings.Contains(got, `"\xff\xff" 3 (1 byte)`) {
+	if err != nil || n != 7 || !strings.HasPrefix(got, `"q" two words `+"\x00KEY") ||
+		!strings.Contains(got, `"\xff\xff" 3 (1 byte)`) {
 		t.Errorf("%v, %d keys: %q", err, n, got)
 	}
 	err = s.Do(ctx, dataserver.Request{Do: dataserver.DoDelete, Space: "etcd", Map: "keys", Key: "\xff"}, o)

@@ -59,7 +59,7 @@ func (m *Import) Check() error {
 			return fmt.Errorf("the key %.100q is out of order", k.Key)
 		case k.TTL < 0 || k.TTL > MaxTTL || k.TTL > 0 && k.Lease != 0:
 			return fmt.Errorf("the key %.100q has a time to live that is out of range, or beside a lease", k.Key)
-		case k.Create|k.Mod|k.Version != 0 && (k.Create < 1 || k.Create > k.Mod || k.Mod >= m.Revision || k.Version < 1):
+		case k.Create|k.Mod|k.Version != 0 && (min(k.Create, k.Version) < 1 || k.Create > k.Mod || k.Mod >= m.Revision):
 			return fmt.Errorf("the numbers of the key %.100q do not fit the revision", k.Key)
 		}
 	}
@@ -91,7 +91,8 @@ func (r *storeReader) imported() *Import {
 		m.Leases = append(m.Leases, LeaseInfo{ID: r.int(), TTL: r.millis(), Left: r.millis()})
 	}
 	for range min(r.count(), MaxImported+1) {
-		kv := KeyValue{Key: r.bytes(), Value: r.bytes(), Create: r.int(), Mod: r.int(), Version: r.int(), Lease: r.int()}
+		kv := KeyValue{Key: r.bytes(), Value: r.bytes(), Create: r.int(), Mod: r.int(), Version: r.int()}
+		kv.Lease = r.int()
 		m.Keys = append(m.Keys, StoredKey{kv, r.millis()})
 	}
 	r.demand(m.Check() == nil)
@@ -125,7 +126,7 @@ func (s *State) importStore(m *Import, out *Result) error {
 		case k.TTL > 0:
 			e.lease = s.grant(sp, uint64(k.TTL.Milliseconds()))
 			s.put(st.keys, p, &old, &e)
-		case k.Lease == 0 || sp.lease(e.lease).granted: // else the lease has ended since its import, and with it the key
+		case k.Lease == 0 || sp.lease(e.lease).granted: // else the lease has ended meanwhile, and with it the key
 			s.put(st.keys, p, &old, &e)
 		}
 	}
@@ -195,7 +196,7 @@ func (s *State) ScanStore(from string, yield func(StoredKey) bool) {
 func (s *State) ScanLeases(from int64, yield func(LeaseInfo) bool) {
 	s.store.keys.space.leases.from(leaseID(from).key(), func(row entry) bool {
 		l := readLease(row.value)
-		info := LeaseInfo{ID: int64(leaseIn(row.key)), TTL: time.Duration(l.ttl) * time.Millisecond, Left: s.timeLeft(l)}
-		return !l.granted || yield(info)
+		ttl := time.Duration(l.ttl) * time.Millisecond
+		return !l.granted || yield(LeaseInfo{ID: int64(leaseIn(row.key)), TTL: ttl, Left: s.timeLeft(l)})
 	})
 }

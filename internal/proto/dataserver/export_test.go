@@ -211,7 +211,8 @@ func FuzzParseLine(f *testing.F) {
 	for _, s := range []string{
 		`{"map":"limits","key":"eu","value":{"PerSecond":100}}`, `{"map":"m","key":"k","text":"a\nb"}`, `{"map":"m","key":"k","bytes":"/w=="}`,
 		`{"counter":"c","value":-1}`, `{"counter":"c","value":null}`, `{"counter":"c"}`, `{"map":"m","key":"k"}`, `{"map":"a/b","key":"k","value":1}`, "{}", "[", "",
-		`{"revision":7}`, `{"lease":"ffffffffffffffff","granted":60,"ttl":0.5}`, `{"map":"m","key":"k","ttl":2,"text":""}`,
+		`{"revision":7}`, `{"lease":"ffffffffffffffff","granted":60,"ttl":0.5}`,
+		`{"map":"m","key":"k","ttl":2,"text":""}`,
 		`{"map":"keys","key_bytes":"/w==","create_revision":2,"mod_revision":3,"puts":2,"lease":"1f","text":""}`,
 	} {
 		f.Add([]byte(s))

@@ -73,7 +73,7 @@ func (g *Gateway) importOutcome(r *request, a data.Answer, result *data.Result) 
 	case a.Outcome != data.Done && a.Outcome != data.Conflict:
 		return r.outcome(g.state, a)
 	case result == nil:
-		return Answer{Outcome: Unknown, Text: "this daemon has missed the outcome, and the change may have taken effect"}
+		return Answer{Outcome: Unknown, Text: "the outcome is unknown, and the change may have taken effect"}
 	case errors.Is(result.Err, data.ErrFull):
 		return Answer{Outcome: Full, Text: g.state.WhyFull(r.Space)}
 	case result.Err != nil:

@@ -83,7 +83,8 @@ func (j *lineJSON) readStore(l *Line) error {
 	isEntry := j.Map+j.Key+j.Counter != "" || j.KeyBytes != nil || j.Value != nil || j.Text != nil || j.Bytes != nil
 	switch {
 	case j.Revision != 0:
-		if isEntry || numbered || l.Lease != 0 || l.TTL != 0 || j.Granted != nil || j.Revision < 0 || j.Revision > data.MaxRevision {
+		hasMore := isEntry || numbered || l.Lease != 0 || l.TTL != 0 || j.Granted != nil
+		if hasMore || j.Revision < 0 || j.Revision > data.MaxRevision {
 			return errors.New(`"revision" is a number above 0, and has a line of its own`)
 		}
 	case j.Granted != nil:
@@ -97,7 +98,7 @@ func (j *lineJSON) readStore(l *Line) error {
 	case j.Key != "" && j.KeyBytes != nil, l.Lease != 0 && l.TTL != 0:
 		return errors.New(`an entry has either a "key" or "key_bytes", and either a "lease" or a "ttl"`)
 	case numbered && (j.Create < 1 || j.Create > j.Mod || j.Puts < 1):
-		return errors.New(`"create_revision", "mod_revision" and "puts" are above 0, and the first is at most the second`)
+		return errors.New(`"create_revision" and "puts" are above 0, and "mod_revision" is at least the first`)
 	}
 	l.Key += string(j.KeyBytes)
 	return nil

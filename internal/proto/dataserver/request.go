@@ -351,7 +351,8 @@ func (r *Request) needsKey() error {
 
 // Changes reports whether the request changes data, or would.
 func (r *Request) Changes() bool {
-	return r.Do == DoPut || r.Do == DoDelete || r.Do == DoAdd || r.Do == DoTransact || r.Do == DoBreak || r.Do == DoImport
+	return r.Do == DoPut || r.Do == DoDelete || r.Do == DoAdd || r.Do == DoTransact || r.Do == DoBreak ||
+		r.Do == DoImport
 }
 
 // stored returns the value as the data stores it.

@@ -57,7 +57,7 @@ func ParseValueFor(space, name string, text []byte) (value json.RawMessage, othe
 func (r *Request) checkBinary() error {
 	switch {
 	case r.KeyBytes != nil && r.Changes():
-		return fmt.Errorf("only etcd's clients can change a key that is not UTF-8, or longer than %d bytes", data.MaxKey)
+		return fmt.Errorf("only etcd's clients can change a key that is not UTF-8, or above %d bytes", data.MaxKey)
 	case r.KeyBytes != nil && (r.Do != DoGet || r.Key != "" || r.Map == ""):
 		return errors.New(`"key_bytes" is only for get, with a "map" and in place of "key"`)
 	case r.AfterBytes != nil && (r.Do != DoList || r.After != "" || r.Map == ""):

@@ -36,7 +36,8 @@ func (w *world) putKeys(t *testing.T, value []byte, lease int64, keys ...string)
 	t.Helper()
 	u := data.StoreUpdate{Do: data.StoreTxn}
 	for _, key := range keys {
-		u.Txn.Then = append(u.Txn.Then, data.Op{Kind: data.OpPut, Keys: data.Keys{Key: []byte(key)}, Value: value, Lease: lease})
+		op := data.Op{Kind: data.OpPut, Keys: data.Keys{Key: []byte(key)}, Value: value, Lease: lease}
+		u.Txn.Then = append(u.Txn.Then, op)
 	}
 	w.updateStore(t, u)
 }
@@ -98,7 +99,9 @@ func TestPagesOfBinaryKeys(t *testing.T) {
 				}
 				more, skipped = a.More, skipped+a.Skipped
 			}
-			want := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !binary && isBinary([]byte(key)) })
+			want := slices.DeleteFunc(slices.Clone(keys), func(key string) bool {
+				return !binary && isBinary([]byte(key))
+			})
 			if !slices.Equal(got, want) || skipped != len(keys)-len(want) {
 				t.Errorf("binary %v, limit %d: %.20q, skipped %d", binary, limit, got, skipped)
 			}

@@ -27,7 +27,8 @@ func TestKeysOfEtcd(t *testing.T) {
 	file := filepath.Join(o.dir, "etcd.backup")
 	lines := []string{
 		`{"format":"evensong data 2","space":"etcd"}`, `{"revision":9}`,
-		key + `"key":"empty","text":""}`, key + `"key":"text","text":"hello"}`, key + `"key_bytes":"/w==","text":"binary"}`,
+		key + `"key":"empty","text":""}`, key + `"key":"text","text":"hello"}`,
+		key + `"key_bytes":"/w==","text":"binary"}`,
 		key + fmt.Sprintf(`"key":"large","bytes":%q}`, ff(data.MaxStoreValue)),
 		key + fmt.Sprintf(`"key_bytes":%q,"text":"long"}`, ff(data.MaxStoreKey)),
 	}
@@ -47,7 +48,8 @@ func TestKeysOfEtcd(t *testing.T) {
 	o.until(a, "", "kv put --space etcd keys/native word")
 	want("kv list --space etcd keys", "hello", "word", "(1572864 bytes)", `"\xff"`, `\xff\xff"`)
 	want("kv get --space etcd keys/\xff", "binary")
-	want("kv watch --space etcd --count 6 keys", `empty = large = (1572864 bytes) native = word text = hello "\xff" = binary`)
+	want("kv watch --space etcd --count 6 keys",
+		`empty = large = (1572864 bytes) native = word text = hello "\xff" = binary`)
 	want("data export --space etcd", `{"revision":1000000010}`, `"puts":1,"text":"word"`)
 
 	o.bin = old
