@@ -24,7 +24,7 @@ import (
 // defaultTTL is for the lease of a request that names none, in seconds.
 const defaultTTL = 60
 
-// Clients match these texts. They are no passing faults, and have the code that etcd gives them.
+// Clients match these texts. The errors are permanent, and have the code that etcd gives them.
 var (
 	errExpired   = status.Error(codes.Unknown, "mutex: session is expired")
 	errNotLeader = status.Error(codes.Unknown, "election: not leader")
@@ -92,10 +92,24 @@ func (s *server) lineUp(ctx context.Context, r *electionpb.CampaignRequest, isLo
 	if err == nil {
 		header, err = s.awaitTurn(ctx, line, me)
 	}
-	if err != nil {
+	switch {
+	case err == nil:
+	case r.Lease == 0: // no other call knows the lease
 		_, _ = s.resign(lasting, me)
+	default:
+		s.stopWaiting(lasting, line, me)
 	}
 	return me, header, err
+}
+
+// stopWaiting deletes a key of a line, unless it is the oldest. Another call with the same lease may have told the
+// client that it holds the lock, for example a retry after a timeout.
+func (s *server) stopWaiting(ctx context.Context, line data.Keys, me *electionpb.LeaderKey) {
+	isOldest := data.Compare{
+		Keys: line, Field: data.FieldCreate, Equal: true, Greater: true, With: data.KeyValue{Create: me.Rev},
+	}
+	remove := []data.Op{{Kind: data.OpTxn, Txn: new(deletion(me))}}
+	_, _, _ = s.step(ctx, me, data.Txn{If: []data.Compare{isOldest}, Else: remove}) // or the key ends with its lease
 }
 
 // awaitTurn waits until no key of the line is older. It watches only the next older key and its own, so the end of a
@@ -154,13 +168,18 @@ func (s *server) awaitEvent(ctx context.Context, from int64, deletes bool, keys 
 	return at, err
 }
 
-// resign deletes a key of a line, unless a newer one has taken its place.
+// deletion deletes a key of a line, unless a newer one has taken its place.
+func deletion(me *electionpb.LeaderKey) data.Txn {
+	op := data.Op{Kind: data.OpDelete, Keys: data.Keys{Key: me.Key}}
+	return data.Txn{If: createdAt(me.Key, me.Rev), Then: []data.Op{op}}
+}
+
+// resign deletes a key of a line, also the oldest.
 func (s *server) resign(ctx context.Context, me *electionpb.LeaderKey) (*pb.ResponseHeader, error) {
 	if len(me.GetKey()) == 0 {
 		return nil, errNoKey
 	}
-	op := data.Op{Kind: data.OpDelete, Keys: data.Keys{Key: me.Key}}
-	_, header, err := s.step(ctx, me, data.Txn{If: createdAt(me.Key, me.Rev), Then: []data.Op{op}})
+	_, header, err := s.step(ctx, me, deletion(me))
 	return header, err
 }
 

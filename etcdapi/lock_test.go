@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -67,6 +68,28 @@ func TestLockWaiters(t *testing.T) {
 	}
 	must(locks.Unlock(r.ctx, &lockpb.UnlockRequest{Key: first.Key}))
 	all.Wait()
+}
+
+// A client repeats a call that has timed out. The failed call must not release the lock that another call has returned.
+func TestFailedLockKeepsHolder(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	locks, request := lockpb.NewLockClient(r.conn), &lockpb.LockRequest{Name: []byte("l"), Lease: r.lease()}
+	granted := must(locks.Lock(r.ctx, request)).Header.Revision
+	var all sync.WaitGroup
+	for range 8 {
+		all.Go(func() {
+			for i := range 100 {
+				ctx, cancel := context.WithTimeout(r.ctx, time.Duration(i)*20*time.Microsecond)
+				_, _ = locks.Lock(ctx, request)
+				cancel()
+			}
+		})
+	}
+	all.Wait()
+	if revision := must(locks.Lock(r.ctx, request)).Header.Revision; revision != granted {
+		t.Errorf("the key of the holder has changed: the revision is %d, want %d", revision, granted)
+	}
 }
 
 func TestElection(t *testing.T) {
