@@ -152,12 +152,18 @@ func (g *Gateway) whyNoStore() error {
 		return nil
 	case !g.status.Commits || g.state == nil:
 		return fmt.Errorf("%w: %s", ErrNoMajority, cmp.Or(g.status.Text, noData))
-	case g.state.StoreObstacle() != "":
-		return fmt.Errorf("%w: %s", ErrFailed, g.state.StoreObstacle())
-	case g.state.Rules() < 2 && g.noUpgrade != "":
-		return fmt.Errorf("%w: etcd's keys need data of rules 2: %s", ErrFailed, g.noUpgrade)
+	case g.storeObstacle() != "":
+		return fmt.Errorf("%w: %s", ErrFailed, g.storeObstacle())
 	}
 	return fmt.Errorf("%w: %s", ErrNoMajority, Synchronizing)
+}
+
+// storeObstacle returns why neither a port nor an import can start the store; empty: they can, or it has begun.
+func (g *Gateway) storeObstacle() string {
+	if g.state.Rules() < 2 && g.noUpgrade != "" {
+		return "etcd's keys need data of rules 2: " + g.noUpgrade
+	}
+	return g.state.StoreObstacle()
 }
 
 // readStore sets the results of a call that changes nothing.

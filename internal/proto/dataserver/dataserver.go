@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 )
 
@@ -181,7 +182,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	m.proposePort(in.Now, fx)
 	m.watchers.serve(m.state, fx)
 	m.flush(fx)
-	fx.Deadline = sooner(sooner(m.gateway.Deadline(), m.leases.deadline(m.status.Commits)), m.ticks.due)
+	fx.Deadline = evs.Sooner(evs.Sooner(m.gateway.Deadline(), m.leases.deadline(m.status.Commits)), m.ticks.due)
 	if len(m.scheduled) > 0 {
 		fx.Deadline = 1 // at once
 	}

@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
 )
 
 const (
@@ -436,8 +437,8 @@ func (g *Gateway) proceed(now time.Duration, fx *Effects) {
 			g.finish(&r, Answer{}, fx)
 			continue
 		}
-		if r.Do == DoImport && g.whyNoImport() != "" {
-			g.finish(&r, Answer{Outcome: Refused, Text: g.whyNoImport()}, fx)
+		if r.Do == DoImport && g.storeObstacle() != "" { // likewise
+			g.finish(&r, Answer{Outcome: Refused, Text: g.storeObstacle()}, fx)
 			continue
 		}
 		r.until = now + patience
@@ -490,24 +491,19 @@ func (g *Gateway) underWay() bool { return g.readID != 0 || g.registering || len
 
 // Deadline is when Advance must be called next; zero: never.
 func (g *Gateway) Deadline() (at time.Duration) {
-	sooner := func(t time.Duration) {
-		if at == 0 || t < at {
-			at = t
-		}
-	}
 	for _, list := range [][]request{g.waiting, g.reads, g.reading, g.placed, g.open[g.given():]} {
 		if len(list) > 0 {
-			sooner(list[0].until)
+			at = evs.Sooner(at, list[0].until)
 		}
 	}
 	if g.canRead() {
-		sooner(max(g.moved, 1)) // at once
+		at = evs.Sooner(at, max(g.moved, 1)) // at once
 	}
 	for _, e := range g.exports {
-		sooner(e.until)
+		at = evs.Sooner(at, e.until)
 	}
 	if g.status.Commits && g.underWay() {
-		sooner(g.moved + resendTime<<g.resends)
+		at = evs.Sooner(at, g.moved+resendTime<<g.resends)
 	}
 	return at
 }

@@ -57,19 +57,11 @@ func (r *Request) readImport(lines []byte) error {
 	return m.Check()
 }
 
-// whyNoImport returns why the data cannot take an import; empty: it can. Data of rules 1 would never answer it.
-func (g *Gateway) whyNoImport() string {
-	if g.state.Rules() < 2 && g.noUpgrade != "" {
-		return "etcd's keys need data of rules 2: " + g.noUpgrade
-	}
-	return g.state.StoreObstacle()
-}
-
 // importOutcome returns the answer to an import. result is nil unless the state has applied the update just now.
 func (g *Gateway) importOutcome(r *request, a data.Answer, result *data.Result) Answer {
 	switch {
 	case a.Outcome == data.Invalid:
-		return Answer{Outcome: Refused, Text: cmp.Or(g.whyNoImport(), "the daemons have refused the import")}
+		return Answer{Outcome: Refused, Text: cmp.Or(g.storeObstacle(), "the daemons have refused the import")}
 	case a.Outcome != data.Done && a.Outcome != data.Conflict:
 		return r.outcome(g.state, a)
 	case result == nil:

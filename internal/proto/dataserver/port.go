@@ -48,10 +48,7 @@ func (m *Machine) proposePort(now time.Duration, fx *Effects) {
 	if a.expected && a.port.URL == "" { // a withdrawal would lift the guard for a moment
 		return
 	}
-	if st.Port(a.port.Name) == a.port || now < a.retry {
-		return
-	}
-	if st == nil && (m.state.StoreObstacle() != "" || m.state.Rules() < 2 && m.gateway.noUpgrade != "") {
+	if st.Port(a.port.Name) == a.port || now < a.retry || m.gateway.storeObstacle() != "" {
 		return
 	}
 	a.retry = now + resendTime

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 )
 
@@ -50,14 +51,6 @@ const (
 
 // later is d by the slowest clock.
 func later(d time.Duration) time.Duration { return d + d/10 }
-
-// sooner returns the earlier of two times. Zero is never.
-func sooner(a, b time.Duration) time.Duration {
-	if a == 0 || b != 0 && b < a {
-		return b
-	}
-	return a
-}
 
 // longAgo is before every time of a daemon.
 const longAgo = time.Duration(math.MinInt64 / 2)
@@ -421,12 +414,12 @@ func (m *Machine) releaseLease(conn *connection, client data.Registration) {
 
 // deadline is when advanceLeases must be called next; zero: never.
 func (l *leases) deadline(commits bool) time.Duration {
-	at := sooner(l.lookAt, l.lengths.due)
+	at := evs.Sooner(l.lookAt, l.lengths.due)
 	if l.connected > 0 && commits {
-		at = sooner(at, max(l.next, 1))
+		at = evs.Sooner(at, max(l.next, 1))
 	}
 	if len(l.checks) > 0 {
-		at = sooner(at, max(l.checks[0].at, 1))
+		at = evs.Sooner(at, max(l.checks[0].at, 1))
 	}
 	return at
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
 )
 
 // lookTime is the least time between two looks that new keepalives cause. A look takes time for each owner.
@@ -24,7 +25,7 @@ func (m *Machine) watch(now time.Duration, fx *Effects) {
 	if m.state == nil {
 		l.lookAt = 0
 	} else if m.state.LastKeepalive() != l.lastKeepalive {
-		l.lookAt = sooner(l.lookAt, l.looked+lookTime)
+		l.lookAt = evs.Sooner(l.lookAt, l.looked+lookTime)
 	}
 	if l.lookAt != 0 && now >= l.lookAt {
 		m.look(now, fx)
@@ -53,7 +54,7 @@ func (m *Machine) look(now time.Duration, fx *Effects) {
 		}
 		owners[owner] = h
 		if m.status.Commits {
-			l.lookAt = sooner(l.lookAt, due)
+			l.lookAt = evs.Sooner(l.lookAt, due)
 		}
 	}
 	l.owners = owners

@@ -254,19 +254,11 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 
 // Deadline is when Advance must be called next; zero: never. It can be in the past.
 func (m *Machine) Deadline() time.Duration {
-	d := earlier(m.startDeadline(), m.repeatAt)
+	d := evs.Sooner(m.startDeadline(), m.repeatAt)
 	for i := range m.pending {
-		d = earlier(d, m.pending[i].orderAt)
+		d = evs.Sooner(d, m.pending[i].orderAt)
 	}
 	return d
-}
-
-// earlier returns the earlier of two deadlines. Zero means never.
-func earlier(a, b time.Duration) time.Duration {
-	if a == 0 || b != 0 && b < a {
-		return b
-	}
-	return a
 }
 
 // startDeadline is when the leases of absent daemons end. A message may advance m.now beyond commitAfter before the
