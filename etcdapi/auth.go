@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -114,7 +113,7 @@ func (s *server) refusal(c setup.EtcdClient, at access.Point, why error) error {
 	if why == nil {
 		return nil
 	}
-	if isDue(&s.auth.refusalLogged) {
+	if s.refusalLog.allows(time.Second) {
 		s.log.Warn("request refused by the access rules", "request", at.String(), "session", "a client of etcd's port",
 			"peer", c.Addr.String(), "reason", why.Error())
 	}
@@ -125,18 +124,6 @@ func (s *server) refusal(c setup.EtcdClient, at access.Point, why error) error {
 		return rpctypes.ErrGRPCUserEmpty
 	}
 	return rpctypes.ErrGRPCPermissionDenied
-}
-
-// isDue permits one line a second. last is the time of the last one.
-func isDue(last *atomic.Int64) bool {
-	now := time.Now().Unix()
-	return last.Swap(now) != now
-}
-
-// authState bounds the work that strangers can cause.
-type authState struct {
-	checking                     chan struct{} // holds the one check of a password that runs
-	refusalLogged, failureLogged atomic.Int64
 }
 
 // checkPause follows each check of a password. So checks take a small part of one processor, and guessing is slow.
@@ -153,14 +140,14 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 		return nil, rpctypes.ErrGRPCAuthNotEnabled
 	}
 	select {
-	case s.auth.checking <- struct{}{}:
+	case s.checking <- struct{}{}:
 	case <-ctx.Done():
 		return nil, clientError(context.Cause(ctx))
 	}
 	token, ok := s.Access().Authenticate(r.Name, r.Password)
-	time.AfterFunc(checkPause, func() { <-s.auth.checking })
+	time.AfterFunc(checkPause, func() { <-s.checking })
 	if !ok {
-		if isDue(&s.auth.failureLogged) {
+		if s.loginLog.allows(time.Second) {
 			s.log.Warn("authentication of a client of etcd's port failed", "peer", clientOf(ctx).RemoteAddr().String(),
 				"reason", "AccessPasswordFile has no such user with this password")
 		}

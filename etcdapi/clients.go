@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/peer"
 
 	"evensong/internal/server/host"
@@ -157,8 +156,7 @@ func (s *server) attend(socket net.Conn, forGRPC, forJSON *queue) {
 
 // warnRefused logs one refusal a minute at most.
 func (s *server) warnRefused(reason string) {
-	last, now := s.warned.Load(), time.Now()
-	if (last == nil || now.Sub(*last) > time.Minute) && s.warned.CompareAndSwap(last, &now) {
+	if s.acceptLog.allows(time.Minute) {
 		s.log.Warn("cannot accept a client of etcd's port", "reason", reason)
 	}
 }
@@ -193,8 +191,6 @@ func (q *queue) Close() error {
 type greeted struct {
 	credentials.TransportCredentials
 }
-
-func newGreeted() greeted { return greeted{insecure.NewCredentials()} }
 
 func (greeted) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return c, c.(*client), nil

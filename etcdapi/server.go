@@ -19,6 +19,7 @@ import (
 	lockpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/grpclog"
 	"google.golang.org/grpc/health"
@@ -69,10 +70,11 @@ type server struct {
 	wakeups  chan wakeup
 	grpc     *grpc.Server
 	methods  map[string]*method
-	auth     authState
+	checking chan struct{} // holds the one check of a password that runs
 
-	clients              sync.Map // its keys are the connections
-	warned               atomic.Pointer[time.Time]
+	acceptLog, loginLog, refusalLog logLimit
+
+	clients              sync.Map     // its keys are the connections
 	calls                atomic.Int32 // under way, with the streams
 	requests, answers    budget
 	reads, updates, long *room
@@ -82,6 +84,15 @@ type server struct {
 	running context.Context            // ends with the daemon
 	open    context.Context            // ends before that, when the daemon drains or leaves
 	gone    context.Context            // ends when the daemon will answer no more calls; its cause says why
+}
+
+// A logLimit keeps clients from filling the log with one kind of line.
+type logLimit struct{ last atomic.Pointer[time.Time] }
+
+// allows reports whether the last line is older than a pause. If so, the caller writes the next one.
+func (l *logLimit) allows(pause time.Duration) bool {
+	last, now := l.last.Load(), time.Now()
+	return (last == nil || now.Sub(*last) > pause) && l.last.CompareAndSwap(last, &now)
 }
 
 // serve implements setup.ServeEtcd.
@@ -99,7 +110,7 @@ func serve(ctx context.Context, p *setup.EtcdPort) {
 	}
 	gone, fail := context.WithCancelCause(ctx)
 	open, closePort := context.WithCancel(ctx)
-	s.gone, s.open, s.auth.checking = gone, open, make(chan struct{}, 1)
+	s.gone, s.open, s.checking = gone, open, make(chan struct{}, 1)
 	majority := s.newMajority()
 	s.grpc = newGRPC()
 	checks, json := health.NewServer(), s.newHTTP()
@@ -137,7 +148,7 @@ func serve(ctx context.Context, p *setup.EtcdPort) {
 func newGRPC() *grpc.Server {
 	// Clients may ping every 5 s, and a ping can come early.
 	pings := keepalive.EnforcementPolicy{MinTime: 4 * time.Second, PermitWithoutStream: true}
-	return grpc.NewServer(grpc.Creds(newGreeted()), grpc.ConnectionTimeout(greetingTime),
+	return grpc.NewServer(grpc.Creds(greeted{insecure.NewCredentials()}), grpc.ConnectionTimeout(greetingTime),
 		grpc.MaxRecvMsgSize(receiveBytes), grpc.MaxHeaderListSize(headerBytes), grpc.MaxConcurrentStreams(mostStreams),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
 		grpc.NumStreamWorkers(workers), grpc.ForceServerCodecV2(encoded{encoding.GetCodecV2("proto")}),

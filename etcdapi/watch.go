@@ -55,7 +55,7 @@ func (s *server) watch(
 	}
 	defer submit(dataserver.CallHangUp, nil)
 	submit(dataserver.CallPoll, nil)
-	notify := time.NewTicker(cmp.Or(s.ProgressTime, notifyTime))
+	notify := time.NewTicker(notifyTime)
 	defer notify.Stop()
 	out := noticeSender{server: s, request: requestOf(ctx), send: send}
 	for waits := false; ; {

@@ -15,7 +15,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
@@ -31,8 +30,6 @@ type EtcdPort struct {
 	TLS    *tls.Config
 	URL    string // that the daemon announces
 	Leased bool   // reads trust the clocks
-	// ProgressTime is the interval of progress_notify. Zero means etcd's ten minutes; tests set a shorter one.
-	ProgressTime time.Duration
 
 	access atomic.Pointer[EtcdAccess]
 }
