@@ -88,7 +88,7 @@ func reveals(t *data.Txn) bool {
 		slices.ContainsFunc(t.Then, reads) || slices.ContainsFunc(t.Else, reads)
 }
 
-// identify returns what the connection of a request proves.
+// identify returns the address and the certificate of the connection of a request.
 func identify(ctx context.Context) (c setup.EtcdClient, err error) {
 	conn := clientOf(ctx)
 	c.Addr = conn.socket.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()

@@ -128,18 +128,18 @@ func shrink(r *room, held *atomic.Int64, to int64) {
 	}
 }
 
-// isInTheWay reports whether calls wait, while the client has completed nothing since the last sweep.
-func (s *share) isInTheWay() bool {
+// blocksOthers reports whether calls wait, while the client has completed nothing since the last sweep.
+func (s *share) blocksOthers() bool {
 	owes := s.owed.Load() > 0
 	return s.stalled.Swap(owes) && owes && s.own.waiting.Load()+s.all.waiting.Load()+s.huge.waiting.Load() > 0
 }
 
-// sweep closes the connections that are in the way, until the daemon ends.
+// sweep closes the connections that block others, until the daemon ends.
 func (s *server) sweep() {
 	for sleep(s.running, sweepTime) {
 		for key := range s.clients.Range {
 			c := key.(*client)
-			sends, reads := c.requests.isInTheWay(), c.answers.isInTheWay()
+			sends, reads := c.requests.blocksOthers(), c.answers.blocksOthers()
 			if c.moved.Swap(0) < leastProgress && (sends || reads) {
 				s.log.Warn("client is reading too slowly, or sending too slowly; etcd's port closes its connection",
 					"peer", c.RemoteAddr().String())

@@ -124,9 +124,9 @@ func TestSilentConnectionTimesOut(t *testing.T) {
 		near, far := net.Pipe()
 		s := &server{EtcdPort: &setup.EtcdPort{}, running: t.Context(), requests: newBudget(host.Memory{})}
 		start := time.Now()
-		go s.attend(near, nil, nil)
+		go s.serveConn(near, nil, nil)
 		must(io.ReadAll(far))
-		if took := time.Since(start); took != greetingTime {
+		if took := time.Since(start); took != handshakeTime {
 			t.Errorf("the connection ends after %v", took)
 		}
 	})

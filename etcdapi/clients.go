@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// greetingTime bounds the handshakes of a connection, and the headers of a request in HTTP/1.
-	greetingTime = 10 * time.Second
+	// handshakeTime bounds the handshakes of a connection, and the headers of a request in HTTP/1.
+	handshakeTime = 10 * time.Second
 	// preface begins each connection of HTTP/2, and no request of HTTP/1.
 	preface = "PRI "
 )
@@ -31,7 +31,7 @@ type client struct {
 	net.Conn
 	tls    *tls.ConnectionState // nil: the port has no TLS
 	socket net.Conn             // below TLS
-	first  []byte               // bytes that greet has taken, and Read returns first
+	first  []byte               // bytes that handshake has taken, and Read returns first
 	open   context.Context      // ends with the connection
 	cancel func()
 
@@ -77,9 +77,9 @@ func (c *client) Close() error {
 	return c.socket.Close()
 }
 
-// greet does the handshake of TLS, if config is not nil, and reads the first bytes.
-func (c *client) greet(config *tls.Config) error {
-	_ = c.SetDeadline(time.Now().Add(greetingTime))
+// handshake starts TLS, if config is not nil, and reads the first bytes.
+func (c *client) handshake(config *tls.Config) error {
+	_ = c.SetDeadline(time.Now().Add(handshakeTime))
 	if config != nil {
 		secure := tls.Server(c.socket, config)
 		if err := secure.Handshake(); err != nil {
@@ -114,10 +114,10 @@ func (s *server) accept(forGRPC, forJSON *queue) {
 		select {
 		case slots <- struct{}{}:
 			all.Go(func() {
-				s.attend(socket, forGRPC, forJSON)
+				s.serveConn(socket, forGRPC, forJSON)
 				<-slots
 			})
-			runtime.Gosched() // a crowd of handshakes waits in the kernel, and not in front of the daemon's loop
+			runtime.Gosched() // many handshakes wait in the kernel, and do not delay the daemon's loop
 		default:
 			_ = socket.Close()
 			s.warnRefused("the port has too many connections; spread the clients over the daemons, or raise ulimit -n")
@@ -125,14 +125,14 @@ func (s *server) accept(forGRPC, forJSON *queue) {
 	}
 }
 
-// attend serves a connection until it ends.
-func (s *server) attend(socket net.Conn, forGRPC, forJSON *queue) {
+// serveConn serves a connection until it ends.
+func (s *server) serveConn(socket net.Conn, forGRPC, forJSON *queue) {
 	c := &client{Conn: socket, socket: socket, requests: s.requests.newShare(), answers: s.answers.newShare()}
 	c.long = newRoom(mostLong / 2)
 	c.open, c.cancel = context.WithCancel(s.running)
 	defer c.Close()
 	context.AfterFunc(c.open, func() { _ = socket.Close() })
-	if err := c.greet(s.TLS); err != nil {
+	if err := c.handshake(s.TLS); err != nil {
 		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
 			_, _ = io.WriteString(socket, "HTTP/1.0 400 Bad Request\r\n\r\nThis port needs TLS. Use https://.\n")
 		}
@@ -187,11 +187,11 @@ func (q *queue) Close() error {
 	return nil
 }
 
-// greeted tells gRPC that its connections have had their handshake.
-type greeted struct {
+// handshakeDone tells gRPC that its connections have had their handshake.
+type handshakeDone struct {
 	credentials.TransportCredentials
 }
 
-func (greeted) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (handshakeDone) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return c, c.(*client), nil
 }

@@ -7,3 +7,9 @@
 // The daemon then opens the port that its setting EtcdListen names. The package is a module of its own, so only
 // programs that import it depend on gRPC and on etcd's modules.
 package etcdapi
+
+//	server.go   starts the port; calls to the daemon    kv.go, requests.go  ranges, writes and transactions
+//	clients.go  connections and TLS                     watch.go, lease.go  watchers and leases
+//	methods.go  the path of each request                lock.go             locks and elections
+//	budget.go   bounds the memory of messages           status.go           members, status and the majority
+//	auth.go     credentials                             json.go, pipe.go    HTTP/1 and the gateway for JSON

@@ -82,7 +82,7 @@ func (s *server) newHTTP() *http.Server {
 	return &http.Server{
 		// A web page must not make the browser of an operator change keys.
 		Handler:           http.NewCrossOriginProtection().Handler(s.admitHTTP(mux)),
-		ReadHeaderTimeout: greetingTime, ReadTimeout: bodyTime, IdleTimeout: 10 * time.Minute,
+		ReadHeaderTimeout: handshakeTime, ReadTimeout: bodyTime, IdleTimeout: 10 * time.Minute,
 		MaxHeaderBytes: headerBytes,
 		ErrorLog:       slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {

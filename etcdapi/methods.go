@@ -202,7 +202,7 @@ func isPart(m any) bool {
 	return false
 }
 
-// onFree is a pool for one buffer. gRPC calls the function when it needs the buffer no more.
+// onFree is a pool for one buffer. gRPC calls the function when it frees the buffer.
 type onFree func()
 
 func (onFree) Get(n int) *[]byte { return new(make([]byte, n)) }
@@ -213,7 +213,7 @@ type encoded struct{ encoding.CodecV2 }
 
 func (encoded) Marshal(v any) (mem.BufferSlice, error) { return v.(mem.BufferSlice), nil }
 
-// advice says what to use instead of a method, by the beginning of its name. The first match counts.
+// advice names the replacement of a method, by the beginning of its name. The first match counts.
 var advice = []struct{ prefix, text string }{
 	{"Cluster/", `daemons join by their configuration; change the voters with "evensong data voters"`},
 	{"Maintenance/Snapshot", `use "evensong data export"`},

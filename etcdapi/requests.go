@@ -16,7 +16,7 @@ import (
 // These functions check the requests about keys, and convert them into transactions of package data.
 
 const (
-	// maxOps bounds each list of a transaction. A nested one gets what the longest list of its parent has left.
+	// maxOps bounds each list of a transaction. The longest list of a parent counts against a nested one.
 	maxOps = 128
 	// maxAllOps bounds all lists of a request together, because the search for duplicates is quadratic.
 	maxAllOps = 8192
@@ -161,7 +161,7 @@ func writesOf(t *data.Txn) (w writes, ok bool) {
 	return w, ok && otherOK
 }
 
-// writesOfList is writesOf for one branch. It lets pass what etcd does: a delete without an end, and a delete in a
+// writesOfList is writesOf for one branch. Like etcd, it permits a delete without an end. It also permits a delete in a
 // nested transaction after a put in an earlier one.
 func writesOfList(ops []data.Op) (w writes, ok bool) {
 	ok = true

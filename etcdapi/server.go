@@ -148,7 +148,7 @@ func serve(ctx context.Context, p *setup.EtcdPort) {
 func newGRPC() *grpc.Server {
 	// Clients may ping every 5 s, and a ping can come early.
 	pings := keepalive.EnforcementPolicy{MinTime: 4 * time.Second, PermitWithoutStream: true}
-	return grpc.NewServer(grpc.Creds(greeted{insecure.NewCredentials()}), grpc.ConnectionTimeout(greetingTime),
+	return grpc.NewServer(grpc.Creds(handshakeDone{insecure.NewCredentials()}), grpc.ConnectionTimeout(handshakeTime),
 		grpc.MaxRecvMsgSize(receiveBytes), grpc.MaxHeaderListSize(headerBytes), grpc.MaxConcurrentStreams(mostStreams),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
 		grpc.NumStreamWorkers(workers), grpc.ForceServerCodecV2(encoded{encoding.GetCodecV2("proto")}),

@@ -26,7 +26,7 @@ const (
 	cutOffTime, endTime = time.Second, 3 * time.Second
 )
 
-// portStatus is the status of the daemon, and what follows from its duration.
+// portStatus is the status of the daemon, and the effects of a long time without a majority.
 type portStatus struct {
 	*dataserver.PortStatus
 	isCutOff  bool

@@ -187,7 +187,7 @@ func (r *restore) countBatch(batch []*dataserver.Line, a *dataserver.Answer) err
 	return nil
 }
 
-// storeSummary says what has become of the revisions and leases.
+// storeSummary describes the revisions and leases after the import.
 func (r *restore) storeSummary() (text string) {
 	if r.granted > 0 {
 		text = "; granted " + amount.Of(r.granted, "lease")

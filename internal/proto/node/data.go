@@ -33,6 +33,7 @@ import (
 //	data_status.go    whether updates commit            data_fault.go     a daemon whose data has failed
 //	data_operator.go  commands of operators             data_committimes.go  the time from step 2 to the commit
 //	data_shared.go    several updates in one message    data_calls.go     calls of etcd's clients
+//	data_guard.go     refuses their space to other clients
 
 const (
 	unappliedBytes   = 1 << 20  // limit of the entries that package dataserver has received and not applied

@@ -119,7 +119,7 @@ func NewKeys(list ...Key) (*Keys, error) {
 	return &Keys{append([]Key(nil), list...)}, nil
 }
 
-// IDs returns the IDs of the keys, that of the sealing key first.
+// IDs returns the IDs of the keys, beginning with the sealing key.
 func (k *Keys) IDs() []KeyID {
 	var ids []KeyID
 	for i := range k.list {
@@ -128,7 +128,7 @@ func (k *Keys) IDs() []KeyID {
 	return ids
 }
 
-// Derive returns a secret for another purpose from each key, that of the sealing key first. The secrets reveal nothing
+// Derive returns a secret for another purpose from each key, beginning with the sealing key. The secrets reveal nothing
 // about the keys.
 func (k *Keys) Derive(purpose string) (secrets [][]byte) {
 	for i := range k.list {

@@ -42,12 +42,12 @@ type EtcdAccess struct {
 
 	access   *config.Access
 	password *session.AuthMethod // nil: there are no passwords
-	hopeful  *access.Rules       // the rules for a client that may still prove any name
+	anyName  *access.Rules       // the rules for a client that may still prove any name
 	secrets  [][]byte            // for tokens; the first one signs
-	exposed  bool                // a reload has set TLSRequired, and the port has no TLS
+	lacksTLS bool                // a reload has set TLSRequired, and the port has no TLS
 }
 
-// Access returns who may use the port at this moment.
+// Access returns the methods and rules that are in force.
 func (p *EtcdPort) Access() *EtcdAccess { return p.access.Load() }
 
 // setAccess puts the settings of a start or a reload in force.
@@ -59,7 +59,7 @@ func (p *EtcdPort) setAccess(from *parts) {
 
 func newEtcdAccess(from *parts, secure bool) *EtcdAccess {
 	a := &EtcdAccess{Replaced: make(chan struct{}), access: from.access, secrets: [][]byte{nil}}
-	a.exposed = from.node.Session.TLSRequired && !secure
+	a.lacksTLS = from.node.Session.TLSRequired && !secure
 	if from.keys != nil {
 		a.secrets = from.keys.Derive("evensong etcd tokens")
 	}
@@ -72,8 +72,8 @@ func newEtcdAccess(from *parts, secure bool) *EtcdAccess {
 		}
 	}
 	rules := a.access.Rules
-	if a.hopeful = rules; a.password != nil {
-		a.hopeful = rules.ForAnyName()
+	if a.anyName = rules; a.password != nil {
+		a.anyName = rules.ForAnyName()
 	}
 	c := from.certificate.Config()
 	a.Guarded = secure && c != nil && c.ClientAuth == tls.RequireAndVerifyClientCert ||
@@ -125,7 +125,7 @@ func (a *EtcdAccess) Admit(c EtcdClient) error {
 	if a.judge(a.access.Rules, c, "", access.Open) == nil {
 		return nil
 	}
-	return a.judge(a.hopeful, c, "?", access.Open)
+	return a.judge(a.anyName, c, "?", access.Open)
 }
 
 // Authorize checks a call that reads or changes keys. The error says why the call is refused, for the log.
@@ -137,7 +137,7 @@ func (a *EtcdAccess) Authorize(c EtcdClient, at access.Point) error {
 		}
 	}
 	err := a.judge(a.access.Rules, c, name, at)
-	if err != nil && name == "" && a.password != nil && a.judge(a.hopeful, c, "?", at) == nil {
+	if err != nil && name == "" && a.password != nil && a.judge(a.anyName, c, "?", at) == nil {
 		return fmt.Errorf("%w: %w", ErrEtcdAnonymous, err)
 	}
 	return err
@@ -145,7 +145,7 @@ func (a *EtcdAccess) Authorize(c EtcdClient, at access.Point) error {
 
 // judge treats a call as a session that opens and makes one request. name is the user whose password the client has.
 func (a *EtcdAccess) judge(rules *access.Rules, c EtcdClient, name string, at access.Point) error {
-	if a.exposed {
+	if a.lacksTLS {
 		return fmt.Errorf("%w: TLSRequired is set; restart the daemon with https:// in EtcdListen", ErrEtcdDenied)
 	}
 	var room [3]string

@@ -17,7 +17,7 @@ import (
 
 // Programs of the release and of this source have many callers. Their daemons are killed and replaced one by one, until
 // the ring has had all eight mixtures of the two releases. No update is lost or doubled.
-func TestCrowdsBesideRelease(t *testing.T) {
+func TestConcurrentCallersDuringUpgrade(t *testing.T) {
 	t.Parallel()
 	old := released(t, testrelease.WithData)
 	source := filepath.Join(filepath.Dir(old), "crowd")
