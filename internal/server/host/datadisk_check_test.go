@@ -73,6 +73,11 @@ func (k *keeper) files(pattern string) []string {
 // edit changes the last file that matches a pattern; a nil result removes it.
 func (k *keeper) edit(pattern string, f func([]byte) []byte) {
 	k.t.Helper()
+	select {
+	case <-k.host.done:
+		<-k.host.core.disk.done // a stop does not wait until the log has removed its filler
+	default:
+	}
 	files := k.files(pattern)
 	path := files[len(files)-1]
 	b, err := os.ReadFile(path)
