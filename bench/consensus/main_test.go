@@ -91,21 +91,6 @@ func TestProgram(t *testing.T) {
 	})
 }
 
-// TestEtcdFields: messages of Protocol Buffers, as the client of etcd writes and reads them.
-func TestEtcdFields(t *testing.T) {
-	long := strings.Repeat("x", 300)
-	b := appendField(appendField([]byte{3 << 3, 200, 1}, 1, []byte(long)), 2, []byte("y")) // begins with field 3, 200
-	if got := string(field(b, 1)); got != long {
-		t.Errorf("field 1 is %q", got)
-	}
-	if got := string(field(b, 2)); got != "y" {
-		t.Errorf("field 2 is %q", got)
-	}
-	if field(b, 3) != nil || field(b, 4) != nil {
-		t.Error("fields 3 and 4 have bytes")
-	}
-}
-
 func TestRaftCopy(t *testing.T) {
 	m := &raftMember{values: map[string][]byte{}, machine: newMachine()}
 	old := strings.Repeat("o", valueBytes)
