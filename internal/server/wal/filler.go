@@ -35,7 +35,7 @@ func (l *Log) fill(h *recordHeader) {
 func (l *Log) cutFiller() {
 	if l.filled > l.file.size {
 		l.written.setFiller(0, 0)
-		l.file.Truncate(int64(l.file.size))
+		_ = l.file.Truncate(int64(l.file.size))
 	}
 	l.filled = 0
 }
