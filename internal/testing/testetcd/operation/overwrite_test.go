@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -38,14 +39,22 @@ func TestOverwrites(t *testing.T) {
 	random := make([]byte, 1<<20-8)
 	rand.Read(random)
 	value := func(i int) string { return fmt.Sprintf("%8d%s", i, random) }
+	var repeats atomic.Int64 // they fail the test, but only after it has measured
 	began, disk := time.Now(), int64(0)
 	for done := 0; done < gib<<10; done += keys {
 		parallel(t, keys, 4, func(i int) error {
-			_, err := etcd.Put(ctx, fmt.Sprintf("%02d", i), value(done+i))
-			return err
+			for {
+				_, err := etcd.Put(ctx, fmt.Sprintf("%02d", i), value(done+i))
+				if !errors.Is(err, rpctypes.ErrTimeout) && !errors.Is(err, rpctypes.ErrNoLeader) || repeats.Add(1) > 100 {
+					return err
+				}
+			}
 		})
 		for _, d := range c.Daemons {
 			disk = max(disk, diskMiB(d.StateDir))
+		}
+		if (done+keys)%1024 == 0 {
+			t.Logf("%d MiB after %v; %d repeats", done+keys, time.Since(began).Round(time.Second), repeats.Load())
 		}
 	}
 	took, memory := time.Since(began).Round(time.Second), int64(0)
@@ -56,10 +65,13 @@ func TestOverwrites(t *testing.T) {
 	if memory > memoryBound || disk > diskBound {
 		t.Errorf("the bounds are %d MiB in memory and %d MiB on disk", memoryBound, diskBound)
 	}
+	if n := repeats.Load(); n > 0 {
+		t.Errorf("%d puts have waited too long", n)
+	}
 	for _, d := range c.Daemons {
 		r, err := outside.Client(t, d.URL).Get(ctx, "", clientv3.WithPrefix())
 		outside.Check(t, err)
-		if r.Count != keys || r.Header.Revision != int64(gib<<10)+1 {
+		if extra := r.Header.Revision - int64(gib<<10) - 1; r.Count != keys || extra < 0 || extra > repeats.Load() {
 			t.Fatalf("%s has %d keys at revision %d", d.Name, r.Count, r.Header.Revision)
 		}
 		for i, kv := range r.Kvs {
