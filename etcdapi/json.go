@@ -75,6 +75,9 @@ func (s *server) newHTTP() *http.Server {
 	for _, path := range []string{"/health", "/livez", "/readyz"} {
 		mux.HandleFunc("GET "+path, s.serveHealth)
 	}
+	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) {
+		writeError(w, status.Error(codes.NotFound, `the daemon has its metrics at another port; see "evensong help metrics"`))
+	})
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 		writeError(w, status.Error(codes.NotFound, "this port serves etcd's API v3, but not v2: use gRPC, "+
 			"POST /v3/..., or GET /version, /health, /livez and /readyz"))

@@ -4,6 +4,7 @@ package replicated
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"hash/maphash"
 	"reflect"
@@ -79,6 +80,9 @@ func immutable(t reflect.Type) bool {
 func (t *table[V]) decode(data []byte) (v V, err error) {
 	if err = t.codec.Unmarshal(data, &v); err != nil {
 		var zero V
+		if _, isJSON := t.codec.(statecodec.JSON); isJSON && !json.Valid(data) {
+			return zero, fmt.Errorf("decode %T: %w; read values that are not JSON with WithCodec(Raw{})", v, err)
+		}
 		return zero, fmt.Errorf("decode %T: %w", v, err)
 	}
 	return v, nil

@@ -164,8 +164,17 @@ func etcdWarnings(c *config.Config, self int, guarded bool) (out []config.Proble
 		warn(`the replicated data has no voters, so etcd's clients get "no leader" unless another daemon has the data`,
 			"set --data-voters to the names of the daemons; for a single daemon: --data-voters "+c.Daemons[self].Name)
 	}
+	own, _ := listenAddrs(c, c.Daemons[self])
 	ip, _ := netip.ParseAddr(a.Host)
+	if a.Port != 0 && slices.ContainsFunc(own, func(l netip.AddrPort) bool {
+		return l.Port() == a.Port && (a.IsAny() || l.Addr().IsUnspecified() || l.Addr() == ip)
+	}) {
+		warn("EtcdListen has the TCP port of the daemon's other clients", "use another port, such as 2379")
+	}
 	switch {
+	case !guarded && c.Access != nil && c.Access.PasswordsFile != "":
+		warn("the daemon has passwords, but etcd's clients need no credentials",
+			"allow only the method PWORD, or add an access rule such as: allow read,change space=etcd name=NAME")
 	case ip.IsLoopback() || a.Host == "localhost":
 	case !guarded:
 		warn("programs on other machines can connect to the port for etcd's clients, and need no credentials",

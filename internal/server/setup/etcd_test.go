@@ -130,3 +130,15 @@ func TestEtcdPortInUse(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestEtcdWarnings(t *testing.T) {
+	const daemon = "Spread_Segment unicast { a 10.0.0.1 }; "
+	for settings, want := range map[string]string{
+		"EtcdListen = :4803": "TCP port of the daemon's other clients",
+		`EtcdListen = 127.0.0.1:2379; AllowedAuthMethods = "NULL PWORD"; AccessPasswordFile = USERS`: "has passwords, but",
+	} {
+		if warnings := fmt.Sprint(etcdPreflight(etcdConfig(t, daemon+settings), 0)); !strings.Contains(warnings, want) {
+			t.Errorf("%s: %s", settings, warnings)
+		}
+	}
+}
