@@ -238,6 +238,9 @@ func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) er
 	if err := s.awaitStart(ctx); err != nil {
 		return err
 	}
+	if s.Leased && s.Host.ReadLatest(c) {
+		return clientError(c.Finish())
+	}
 	room, n := s.reads, int64(1)
 	if c.Do == dataserver.CallUpdate {
 		room, n = s.updates, int64(max(bytes, allUpdateBytes/mostUpdates))

@@ -99,6 +99,17 @@ func (c *Call) IsShort() bool {
 		c.Do == CallLease && !c.WithKeys
 }
 
+// ReadAt carries out a short read at once, if the state has an epoch and a position as programs count it. It reports
+// whether it has. It is no input, and changes no later effect.
+func (m *Machine) ReadAt(c *Call, epoch data.Epoch, position uint64) bool {
+	st := m.state.Store()
+	if st == nil || st.Frozen() != "" || m.compare.differs || m.state.Epoch() != epoch || m.state.At() < position {
+		return false
+	}
+	c.Result, c.Store, c.Revision = st.Answer(&c.Update.Txn, nil), st.ID(), st.Revision()
+	return c.Result != nil
+}
+
 // handleCall takes a call. If its position is not zero, a read must see the entries before it.
 func (m *Machine) handleCall(in *Input, fx *Effects) {
 	switch c := in.Call; c.Do {

@@ -88,6 +88,9 @@ type core struct {
 	stopped  bool          // the machine has sent its last messages
 	leaveEnd time.Duration // limit of an orderly exit
 	farewell time.Duration // end of the time for clients to read their last bytes; zero before the machine has stopped
+
+	ownPage    ownPage
+	endedCalls int // calls of etcd's clients that have ended since the loop has slept
 }
 
 // tick reads the clock.
@@ -130,6 +133,7 @@ func (c *core) performOne() {
 	if c.page != nil { // before other daemons learn what this one has received
 		c.page.Show(shm.Values(fx.Page))
 	}
+	c.ownPage.show(fx.Page)
 	c.sends = append(c.sends, fx.Sends...)
 	if slices.ContainsFunc(fx.Sends, func(s packet.Send) bool { return !s.Calm }) {
 		c.sendAll()
@@ -177,6 +181,7 @@ func (c *core) performOne() {
 	for i := range fx.Replies {
 		c.cfg.Replies(&fx.Replies[i])
 	}
+	c.endedCalls += len(fx.Calls)
 	for _, call := range fx.Calls {
 		call.Owner.(func())()
 	}

@@ -45,6 +45,10 @@ type applier struct {
 
 	clockAt time.Duration // when the loop has last read the wall clock
 
+	// using is held while server takes inputs, or Host.ReadLatest reads it. The loop never waits for it. After a panic
+	// it stays locked.
+	using sync.Mutex
+
 	steps atomic.Uint64 // inputs that the goroutine has handled
 
 	mu     sync.Mutex
@@ -80,6 +84,11 @@ func (d *applier) put(in []dataserver.Input) {
 	if !d.busy && len(d.queue) == 0 && len(d.inFlight) == 0 && !d.server.MayTakeLong() && isShort(d.inLoop) {
 		return
 	}
+	d.handOver()
+}
+
+// handOver gives the goroutine the inputs that wait for the loop. The caller holds mu.
+func (d *applier) handOver() {
 	d.queue = append(d.queue, d.inLoop...)
 	if len(d.queue) == len(d.inLoop) {
 		d.filled.Signal()
@@ -128,6 +137,12 @@ func (d *applier) applyInLoop() bool {
 	if len(d.inLoop) == 0 {
 		return false
 	}
+	if !d.using.TryLock() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.handOver()
+		return false
+	}
 	if out, failure := d.apply(d.inLoop); failure != "" {
 		d.fail(failure)
 	} else {
@@ -158,7 +173,7 @@ func (d *applier) handleEffects(done []dataserver.Input, out *dataserver.Effects
 	}
 }
 
-// apply handles a list in the loop. failure is the text of a panic.
+// apply handles a list in the loop, and unlocks using. failure is the text of a panic.
 func (d *applier) apply(list []dataserver.Input) (out *dataserver.Effects, failure string) {
 	defer func() { failure = panicText(recover()) }()
 	d.stamp(list)
@@ -166,6 +181,7 @@ func (d *applier) apply(list []dataserver.Input) (out *dataserver.Effects, failu
 	for i := range list {
 		d.server.HandleInput(&list[i], out)
 	}
+	d.using.Unlock()
 	return out, ""
 }
 
@@ -210,7 +226,9 @@ func (d *applier) run() {
 			out, n, bytes := d.effects(), 0, 0
 			for n < len(queue) && bytes < resultBytes {
 				frames, replies := len(out.Frames), len(out.Replies)
+				d.using.Lock()
 				d.server.HandleInput(&queue[n], out)
+				d.using.Unlock()
 				for _, f := range out.Frames[frames:] {
 					bytes += len(f.Bytes)
 				}

@@ -57,11 +57,14 @@ const turnTime = 8 * time.Millisecond
 // yield occasionally lets the runtime's scheduler run, to show that this goroutine does not keep its processor.
 // Otherwise the runtime's monitor takes the processor away, and checks again every 20 µs for a while: a thousand
 // wake-ups in a second that hinder other programs. For a loop that is not busy, this would cost more than the monitor.
+//
+// The loop also yields to a lone caller that it has woken. Another thread takes that goroutine only after a sleep.
 func (l *epollLoop) yield() {
-	if l.slept < longSleep/8 && l.now-l.yielded >= turnTime {
+	if l.endedCalls == 1 || l.slept < longSleep/8 && l.now-l.yielded >= turnTime {
 		l.yielded = l.now
 		runtime.Gosched()
 	}
+	l.endedCalls = 0
 }
 
 // wait waits until an event or a given time, and returns the number of events.
