@@ -5,6 +5,7 @@ package dataserver
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -337,4 +338,57 @@ func TestPortStaysClosed(t *testing.T) {
 	old.input(old.status)
 	old.commit()
 	old.wantError(old.do(readCall(1)), nil)
+}
+
+func TestReadAt(t *testing.T) {
+	if New(1).ReadAt(readCall(1), 0, 0) || newPorter(t, "").m.ReadAt(readCall(1), 1000, 0) {
+		t.Error("a daemon without a store has answered")
+	}
+	w := openPorter(t)
+	w.put("a")
+	epoch, at := w.m.state.Epoch(), w.m.state.At()
+	w.put("a")
+	c := readCall(1)
+	if !w.m.ReadAt(c, epoch, at) || c.Finish() != nil || c.Revision != 3 || c.Result.Results[0].KVs[0].Mod != 3 {
+		t.Fatalf("a state that is ahead has answered %+v", c)
+	}
+	w.fill(data.ShortWork)
+	at = w.m.state.At()
+	for name, x := range map[string]struct {
+		keys     data.Keys
+		epoch    data.Epoch
+		position uint64
+		want     bool
+	}{
+		"at the position": {data.Keys{Key: []byte("a")}, epoch, at, true},
+		"behind":          {data.Keys{Key: []byte("a")}, epoch, at + 1, false},
+		"no position":     {data.Keys{Key: []byte("a")}, epoch, math.MaxUint64, false}, // replica.NoPosition
+		"other epoch":     {data.Keys{Key: []byte("a")}, epoch + 1, at, false},
+		"long read":       {everyKey, epoch, at, false},
+	} {
+		c := readCall(1)
+		c.Update.Txn.Then[0].Keys = x.keys
+		if got := w.m.ReadAt(c, x.epoch, x.position); got != x.want || (c.Result != nil) != x.want {
+			t.Errorf("%s: ReadAt returns %t with %+v", name, got, c.Result)
+		}
+	}
+}
+
+// ReadAt shares a large value with the state. A later put must leave the result alone.
+func TestReadAtKeepsItsResult(t *testing.T) {
+	w := openPorter(t)
+	put := func(letter string) {
+		ops := putsOf("a")
+		ops[0].Value = []byte(strings.Repeat(letter, 2000))
+		w.do(writeCall(ops...))
+	}
+	put("x")
+	c := readCall(1)
+	if !w.m.ReadAt(c, w.m.state.Epoch(), w.m.state.At()) {
+		t.Fatal("no answer")
+	}
+	put("y")
+	if value := c.Result.Results[0].KVs[0].Value; string(value) != strings.Repeat("x", 2000) {
+		t.Errorf("the result has changed to %.10q", value)
+	}
 }
