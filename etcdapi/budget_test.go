@@ -80,7 +80,10 @@ func TestCallsWaitForTheirTurn(t *testing.T) {
 func TestWaitingCallEndsWithTheDaemon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gone, end := context.WithCancel(t.Context())
-		s := &server{gone: gone, started: make(chan struct{}), updates: newRoom(allUpdateBytes)}
+		s := &server{
+			EtcdPort: &setup.EtcdPort{},
+			gone:     gone, started: make(chan struct{}), updates: newRoom(allUpdateBytes),
+		}
 		close(s.started)
 		s.updates.TryAcquire(allUpdateBytes)
 		time.AfterFunc(time.Second, end)

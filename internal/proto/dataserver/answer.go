@@ -97,7 +97,7 @@ func (r *Request) read(s *data.State, most int) Answer {
 	switch {
 	case version == 0 && s.Kind(r.Space, r.object()) == data.Log:
 		return r.wrongKind(s)
-	case version == 0 && r.Space == data.StoreSpace && s.Store() != nil && s.Kind(r.Space, r.object()) == 0:
+	case version == 0 && r.Space == data.StoreSpace && s.Store() != nil && r.Counter != "":
 		return Answer{Outcome: NotFound, Text: fmt.Sprintf("%s does not exist; the keys of etcd's clients are in the map "+
 			"%[2]s, as in %[2]s/%[1]s", r.name(), data.StoreMap)}
 	case version == 0:

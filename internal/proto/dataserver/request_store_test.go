@@ -62,6 +62,7 @@ func TestRequestsAboutTheStore(t *testing.T) {
 		{`{"do":"transact","space":"etcd","then":[{"do":"delete","map":"keys","key":"c"}]}`, `"revision":4}`},
 		{`{"do":"delete",` + keys + `,"prefix":"b"}`, `"deleted":2,"revision":5}`},
 		{`{"do":"get","space":"etcd","map":"other","key":"a"}`, `does not exist"}`},
+		{`{"do":"get","space":"etcd","counter":"a"}`, `as in keys/a"}`},
 		{`{"do":"spaces"}`, `"space":"etcd"`},
 		{`{"do":"delete",` + keys + `,"key_bytes":"Yf8="}`, `"invalid"`},
 		{`{"do":"get",` + keys + `,"key":"a","key_bytes":"Yf8="}`, `"invalid"`},
