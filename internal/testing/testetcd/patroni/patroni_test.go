@@ -44,6 +44,9 @@ func TestPatroni(t *testing.T) {
 	write := func(primary, replica *node) {
 		t.Helper()
 		rows++
+		// Patroni calls a node the primary before PostgreSQL has finished its promotion.
+		promoted := func() bool { return primary.sql("select pg_is_in_recovery()") == "f" }
+		testwait.Until(t, promoted, "the primary is read-only")
 		primary.sql("insert into t values (1)")
 		arrived := func() bool { return replica.sql("select count(*) from t") == strconv.Itoa(rows) }
 		testwait.Until(t, arrived, "the replica lacks a row")
