@@ -25,7 +25,7 @@ const (
 // A StoredKey is a key in an export. Its Lease is a granted one.
 type StoredKey struct {
 	KeyValue
-	TTL time.Duration // that a key without such a lease has left; zero: it is permanent
+	TTL time.Duration // remaining time of a key without such a lease; zero: it is permanent
 }
 
 // An Import adds leases and keys to the store, and starts the store if necessary. Existing leases stay as they are.

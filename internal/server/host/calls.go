@@ -23,7 +23,7 @@ func (h *Host) Submit(call *dataserver.Call, ended func()) {
 	})
 }
 
-// renewBefore is the rest of the read lease from which on a read takes the way through the loop, which renews it.
+// renewBefore is how long before the end of the read lease reads go through the loop again, which renews it.
 const renewBefore = 50 * time.Millisecond
 
 // ownPage shows the page of latest reads to other goroutines of this process.
