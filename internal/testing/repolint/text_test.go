@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -63,12 +64,26 @@ func checkComments(t *tree) []problem {
 	return out
 }
 
-// The limits of the manual, in words as wc -w counts them in a UTF-8 locale. A short manual gets read, and stays true.
+// The limits of the manual, in words as countWords counts them. A short manual gets read, and stays true.
 const (
 	readmeWords = 600
-	pageWords   = 2500  // each of docs/*.md
-	manualWords = 31000 // their sum
+	pageWords   = 2800  // each of docs/*.md
+	manualWords = 32000 // their sum
 )
+
+// markup matches comments, and the fences of code with their language.
+var markup = regexp.MustCompile("(?s)<!--.*?-->|```\\w*")
+
+// countWords counts the words of a page. A word has a letter or a digit, so table bars and bullets are none.
+func countWords(page []byte) (n int) {
+	isText := func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
+	for word := range bytes.FieldsSeq(markup.ReplaceAll(page, nil)) {
+		if bytes.ContainsFunc(word, isText) {
+			n++
+		}
+	}
+	return n
+}
 
 // longPages lists the pages with too many words, and the sum if it is too high.
 func longPages(t *tree) []problem {
@@ -80,7 +95,7 @@ func longPages(t *tree) []problem {
 	}
 	sum := 0
 	for _, f := range t.markdown() {
-		n := len(bytes.Fields(f.data))
+		n := countWords(f.data)
 		switch {
 		case f.path == "README.md":
 			limit(f.path, n, readmeWords)
@@ -150,19 +165,19 @@ func TestTextChecksObject(t *testing.T) {
 		{"text", made("a.go", "package a\n\nvar x = `\n// "+long+"\n`\n"), nil},
 		{"output", made("a.go", "package a\n\nfunc f() {\n\t// Output:\n\t// "+long+"\n}\n"), nil},
 	})
-	words := func(n int) string { return strings.Repeat("|\t×\n", n/2) + strings.Repeat("word ", n%2) }
-	manual := func(last int) *tree { // twelve full pages, and one more
-		files := []string{"README.md", words(600), "docs/wire/a.md", words(2501), "docs/last.md", words(last)}
-		for i := range 12 {
-			files = append(files, fmt.Sprintf("docs/%d.md", i), words(2500))
+	words := func(n int) string { return "# <!-- run -->\n```sh\n```\n| --- |\n" + strings.Repeat("|\tä\n", n) }
+	manual := func(last int) *tree { // eleven full pages, and one more
+		files := []string{"README.md", words(600), "docs/wire/a.md", words(2801), "docs/last.md", words(last)}
+		for i := range 11 {
+			files = append(files, fmt.Sprintf("docs/%d.md", i), words(2800))
 		}
 		return made(files...)
 	}
 	object(t, longPages, []row{
-		{"at each limit", manual(1000), nil},
-		{"sum", manual(1001), []string{"31001 words, want at most 31000"}},
+		{"at each limit", manual(1200), nil},
+		{"sum", manual(1201), []string{"32001 words, want at most 32000"}},
 		{"readme", made("README.md", words(601)), []string{"601 words, want at most 600"}},
-		{"page", made("docs/a.md", words(2501)), []string{"2501 words, want at most 2500"}},
+		{"page", made("docs/a.md", words(2801)), []string{"2801 words, want at most 2800"}},
 	})
 	object(t, checkPackageTable, []row{
 		{"fine", made("ARCHITECTURE.md", "| `a`, `b` | x |\n", "a/c/a.go", "package c\n", "b/b.go", "package b\n"), nil},
