@@ -40,6 +40,9 @@ const (
 	FeatureBrief
 	// FeatureDirect: replicas acknowledge writes and confirm reads in datagrams outside the order.
 	FeatureDirect
+	// FeatureDataRecovery: replicas resume copies, and never replace used data without an operator's command. They know
+	// rules 3 of the replicated data.
+	FeatureDataRecovery
 )
 
 // InPlace is not a feature. In a Join or probe it says that the sender is at the address that its configuration gives
@@ -59,7 +62,7 @@ const Said = InPlace | Healed | Kept
 
 // AllFeatures are the features that a daemon of this version offers.
 const AllFeatures = FeatureGroupDigests | FeatureRingLimit | FeatureParts | FeatureOneName | FeatureData | FeatureAcks |
-	FeatureAdmin | FeatureDataChecks | FeatureBrief | FeatureDirect
+	FeatureAdmin | FeatureDataChecks | FeatureBrief | FeatureDirect | FeatureDataRecovery
 
 // features are the names and texts for operators, by bit.
 var features = [...]struct{ name, text string }{
@@ -73,6 +76,7 @@ var features = [...]struct{ name, text string }{
 	{"data-checks", "the daemons compare their logs of replicated data, and do not trust a damaged disk"},
 	{"brief", "in a large cluster, daemons send each other much shorter packets about the membership"},
 	{"direct", "reads of the replicated data, and confirmations of writes to disk, do not wait for the token"},
+	{"data-recovery", "copies of the replicated data resume, and used data is never replaced without a command"},
 }
 
 // Has reports whether all features of g are in f.

@@ -15,6 +15,7 @@ import (
 const (
 	First    = "2c9308f97e7f8d5d6be0ca74b9efecc53ca1ae55" // 0.0.1
 	WithData = "9a6e7e613e1d4c12364d403c8b3824ee431a025c" // 0.1.0, the first one with replicated data
+	WithEtcd = "83c4866687cef02c0b61ccb1d94d12d08a132b1f" // 0.2.0, the first one with etcd's API
 )
 
 // Source writes a release's files into dir, or only those below the given paths. It takes them from the history of
