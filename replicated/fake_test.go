@@ -291,7 +291,7 @@ func (s *fakeSession) handle(t frame.NativeType, body []byte) {
 			d.c.drop--
 		} else if d.c.commits {
 			if !d.plain && data.NeedsRules(body) > d.state.Rules() {
-				d.c.commit(data.AppendRules(nil, data.Rules))
+				d.c.commit(data.AppendRules(nil, 2))
 			}
 			d.c.commit(body)
 		}

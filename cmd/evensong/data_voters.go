@@ -82,8 +82,8 @@ func dataUpgrade() *cobra.Command {
 		Short: "Let older replicated data follow the newest rules",
 		Long: `Let replicated data of an older release follow the newest rules. "evensong help upgrade" says what they bring.
 
-All voters must be connected, and all connected daemons must run this release. Afterwards you cannot go back to the older release.
-Programs need no change.
+All voters must be connected. The data gets the newest rules that all connected daemons know. Afterwards you cannot go
+back to a release that lacks these rules. Programs need no change.
 
 ` + reachHelp + `
 

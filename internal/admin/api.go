@@ -153,6 +153,8 @@ type DataState struct {
 	// Rules is the version of the rules that the data follows; zero: there is no data. The first release with
 	// replicated data knows only version 1.
 	Rules uint64 `json:"rules"`
+	// KnownRules is the newest version that all connected daemons know. Releases up to 0.2.0 omit it.
+	KnownRules uint64 `json:"known_rules,omitempty"`
 
 	Bytes     int      `json:"bytes"`      // of all data, with 64 for each entry and more for names
 	Limit     int      `json:"limit"`      // of Bytes; further updates are refused
@@ -682,3 +684,20 @@ func (e *Error) status() int {
 func Invalid(next, format string, a ...any) *Error {
 	return &Error{Code: CodeInvalid, Text: fmt.Sprintf(format, a...), Next: next}
 }
+
+// knownRules is KnownRules, also for the status of an older daemon.
+func (d *DataState) knownRules() uint64 {
+	switch {
+	case d.KnownRules > 0:
+		return d.KnownRules
+	case d.Checks:
+		return 2
+	}
+	return 1
+}
+
+// CanUpgrade reports whether all connected daemons know newer rules than the data follows.
+func (d *DataState) CanUpgrade() bool { return d.Rules > 0 && d.Rules < d.knownRules() }
+
+// HasUnknownRules reports whether a connected daemon does not know the rules of the data.
+func (d *DataState) HasUnknownRules() bool { return d.Rules > d.knownRules() }

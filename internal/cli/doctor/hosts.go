@@ -97,6 +97,10 @@ func judgeData(s *admin.Status) (out []Finding) {
 		used := d.Rules > 0 || slices.ContainsFunc(s.Features, func(f admin.Feature) bool { return f.Name == "data" && f.Used })
 		find(used, "updates of replicated data are waiting", d.Reason)
 	}
+	if d.CanUpgrade() {
+		find(false, fmt.Sprintf("the replicated data follows rules %d, and the daemons know newer ones", d.Rules),
+			"if you will not go back to an older release, run: evensong data upgrade")
+	}
 	if d.IsFull() {
 		find(false, "the replicated data is nearly full", "delete entries, or raise DataLimit")
 	}

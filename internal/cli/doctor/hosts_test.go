@@ -78,11 +78,12 @@ func TestJudgeData(t *testing.T) {
 		{"bad record", true, func(s *admin.Status) { s.Data.Damage = "bad record" }},
 		{"no space", true, func(s *admin.Status) { s.Data.Disk = "no space" }},
 		{"updates may be lost", true, func(s *admin.Status) { s.Data.Notices = []admin.DataNotice{{}} }},
+		{"evensong data upgrade", false, func(s *admin.Status) { s.Data.KnownRules = 3 }},
 		{"nearly full", false, func(s *admin.Status) { s.Data.Bytes = 99 }},
 		{"replaced damaged files", false, func(s *admin.Status) { s.Data.Repairs = 1 }},
 	} {
 		s := &admin.Status{Features: []admin.Feature{{Name: "data", Used: true}},
-			Data: admin.DataState{Commits: true, Rules: 2, Limit: 100, Voters: []admin.DataVoter{{Name: "a"}}}}
+			Data: admin.DataState{Commits: true, Rules: 2, KnownRules: 2, Limit: 100, Voters: []admin.DataVoter{{Name: "a"}}}}
 		c.change(s)
 		var out strings.Builder
 		err := Write(&out, []Daemon{{Name: "a", status: s}}, Text)

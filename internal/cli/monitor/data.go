@@ -65,7 +65,7 @@ func dataWarning(d *admin.DataState) string {
 	if d.Damage != "" {
 		parts = append(parts, "this daemon waits for a whole copy of the data")
 	}
-	if d.Rules > 1 && !d.Checks {
+	if d.HasUnknownRules() {
 		parts = append(parts, "daemons of an older release cannot serve this data: upgrade them")
 	}
 	return strings.Join(parts, "; ")
@@ -116,16 +116,21 @@ func lossRows(d *admin.DataState) (rows [][2]string) {
 
 // rulesRows returns the lines about the rules that the data follows.
 func rulesRows(d *admin.DataState) (rows [][2]string) {
-	switch {
-	case d.Rules == 1 && d.Checks:
-		rows = append(rows, [2]string{"data rules",
-			"1: you can go back to the previous release. For the newer rules: evensong data upgrade"})
-	case d.Rules == 1:
-		rows = append(rows, [2]string{"data rules", "1: you can go back to the previous release"})
-	case d.Rules > 1:
-		rows = append(rows, [2]string{"data rules", fmt.Sprintf("%d: you cannot go back to a release that knows only rules 1", d.Rules)})
+	if d.Rules == 0 {
+		return nil
 	}
-	if d.Rules > 0 && !d.Checks {
+	text := fmt.Sprintf("%d: you cannot go back to a release that knows only rules %d", d.Rules, d.Rules-1)
+	switch d.Rules {
+	case 1:
+		text = "1: you can go back to release 0.1.0"
+	case 2:
+		text = "2: you can go back to release 0.2.0"
+	}
+	if d.CanUpgrade() {
+		text += ". For the newer rules: evensong data upgrade"
+	}
+	rows = append(rows, [2]string{"data rules", text})
+	if !d.Checks {
 		rows = append(rows, [2]string{"",
 			"beside a daemon of an older release, the daemons do not compare their logs, and trust a log that has lost its end"})
 	}

@@ -75,8 +75,9 @@ func writeDataSummary(row rowFunc, d *admin.DataState) {
 	switch {
 	case !d.Checks:
 		rows = append(rows, rulesRows(d)...)
-	case d.Rules == 1:
-		rows = append(rows, [2]string{"data rules", "1: for the newer rules, run evensong data upgrade"})
+	case d.CanUpgrade():
+		text := fmt.Sprintf("%d: for the newer rules, run evensong data upgrade", d.Rules)
+		rows = append(rows, [2]string{"data rules", text})
 	}
 	for _, r := range rows {
 		row(r[0], "%s", r[1])

@@ -14,7 +14,9 @@ import "evensong/internal/proto/binfmt"
 // They put the lease of sessions into the log (sessions_lease.go).
 // They guard the maps of locks (rosters.go), and add times to live (leases.go) and deletes of ranges (ranges.go).
 // They add the store of etcd's clients (store.go).
-const Rules = 2
+//
+// Rules 3 let the revision of the store follow the clock in a new epoch (versions.go).
+const Rules = 3
 
 // AppendRules appends an update. The updates after it follow the rules of this version.
 func AppendRules(b []byte, version uint64) []byte { return appendNumbers(b, verbRules, version) }

@@ -78,7 +78,7 @@ func (m *Machine) queueStatus() {
 	d.lease = lease
 	noUpgrade := ""
 	if s.Commits {
-		noUpgrade = strings.NewReplacer(m.cfg.LongNames...).Replace(m.whyNoUpgrade())
+		noUpgrade = strings.NewReplacer(m.cfg.LongNames...).Replace(m.whyNoUpgrade(automaticRules))
 	}
 	d.statuses++
 	d.queue = append(d.queue, dataserver.Input{

@@ -10,7 +10,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
-	"evensong/internal/proto/evs"
+	"evensong/internal/proto/replica"
 )
 
 // HandleDataNotice reports whether the daemon has given up updates, and no operator has acknowledged that.
@@ -23,28 +23,40 @@ func (m *Machine) HandleDataNotice(now time.Duration, open bool, fx *Effects) {
 // DataRules returns the version of the rules that the data follows; zero: there is no data.
 func (m *Machine) DataRules() uint64 { return m.data.progress.Rules }
 
-// UpgradeData proposes that the data follows the newest rules. Daemons of older releases cannot apply it afterwards.
-// So all voters must be connected, and all members must know these rules.
-func (m *Machine) UpgradeData(now time.Duration, fx *Effects) error {
-	if s := m.DataStatus(); !s.Commits {
-		return errors.New("updates are waiting: " + s.Text)
+// KnownRules returns the newest rules that all connected daemons know; zero: the daemon is in no configuration yet.
+func (m *Machine) KnownRules() uint64 {
+	conf := m.Configuration()
+	if conf == nil {
+		return 0
 	}
-	why := m.whyNoUpgrade()
-	if why != "" {
-		return errors.New(why)
-	}
-	if m.DataRules() < data.Rules {
-		m.Update(now, data.AppendRules(nil, data.Rules), fx)
-	}
-	return nil
+	return replica.RulesOf(conf.Features)
 }
 
-// whyNoUpgrade says why the data cannot follow the newest rules, and what to do; empty: it can. Updates must commit.
-func (m *Machine) whyNoUpgrade() string {
-	if !m.conf.Features.Has(evs.FeatureDataChecks) {
+// UpgradeData proposes that the data follows the newest rules that all members know, and returns their version. Daemons
+// of older releases cannot apply the data afterwards, so all voters must be connected.
+func (m *Machine) UpgradeData(now time.Duration, fx *Effects) (rules uint64, err error) {
+	status := m.DataStatus()
+	if !status.Commits {
+		return 0, errors.New("updates are waiting: " + status.Text)
+	}
+	next := min(max(m.DataRules(), 1)+1, data.Rules)
+	rules = max(m.KnownRules(), next)
+	why := m.whyNoUpgrade(rules)
+	if why != "" {
+		return 0, errors.New(why)
+	}
+	if m.DataRules() < rules {
+		m.Update(now, data.AppendRules(nil, rules), fx)
+	}
+	return rules, nil
+}
+
+// whyNoUpgrade says why the data cannot follow these rules, and what to do; empty: it can. Updates must commit.
+func (m *Machine) whyNoUpgrade(rules uint64) string {
+	if m.KnownRules() < rules {
 		var older []string
 		for _, p := range m.conf.Members {
-			if !m.order.Membership().FeaturesOf(p).Has(evs.FeatureDataChecks) {
+			if replica.RulesOf(m.order.Membership().FeaturesOf(p)) < rules {
 				older = append(older, p.Name)
 			}
 		}
@@ -57,10 +69,15 @@ func (m *Machine) whyNoUpgrade() string {
 	return ""
 }
 
-// needsUpgrade reports whether the data should get the newest rules for an update. Without them it refuses the update.
+// automaticRules are the rules that older data gets before a write that needs them. Later rules need an operator.
+const automaticRules = 2
+
+// needsUpgrade reports whether the data should get automaticRules for an update. Without them it refuses the update.
 func (m *Machine) needsUpgrade(update []byte) bool {
-	rules := max(m.DataRules(), 1)
-	return rules < data.Rules && data.NeedsRules(update) > rules && m.whyNoUpgrade() == ""
+	if m.DataRules() >= automaticRules {
+		return false
+	}
+	return data.NeedsRules(update) == automaticRules && m.whyNoUpgrade(automaticRules) == ""
 }
 
 // AddVoter and RemoveVoter propose another list of voters for the replicated data.

@@ -142,7 +142,7 @@ func (m *Machine) submitUpdate(now time.Duration, lane uint64, update []byte, en
 	}
 	if m.needsUpgrade(update) {
 		m.data.upgrading = m.DataRules() == 1
-		m.orderUpdate(lane, data.AppendRules(nil, data.Rules)) // in the same lane, so that it comes first
+		m.orderUpdate(lane, data.AppendRules(nil, automaticRules)) // in the same lane, so that it comes first
 	}
 	m.orderUpdate(lane, update)
 	for range entries {

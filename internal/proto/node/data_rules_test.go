@@ -82,3 +82,72 @@ func TestRangesAndTTL(t *testing.T) {
 		t.Errorf("five ticks make a log of %d entries, and without leases it grows to %d", before, after)
 	}
 }
+
+// clusterOffering returns three voters. c offers only some features.
+func clusterOffering(t *testing.T, features evs.Features) *cluster {
+	return newTunedCluster(t, func(cfg *Config) {
+		cfg.DataVoters = []string{"a", "b", "c"}
+		cfg.Membership.Features = evs.AllFeatures
+		if cfg.Me.Name == "c" {
+			cfg.Membership.Features = features
+		}
+	}, "a", "b", "c")
+}
+
+// The features of the releases that know rules 1 and rules 2.
+const (
+	featuresOfRules1 = evs.FeatureDataChecks - 1
+	featuresOfRules2 = evs.FeatureDataRecovery - 1
+)
+
+func TestRulesOfNewData(t *testing.T) {
+	for i, features := range []evs.Features{featuresOfRules1, featuresOfRules2, evs.AllFeatures} {
+		c := clusterOffering(t, features)
+		c.Pass(time.Second)
+		got := c.nodes[0].m.DataRules()
+		if got != uint64(i+1) {
+			t.Errorf("beside a daemon with the features %#x, new data follows rules %d, want %d", features, got, i+1)
+		}
+	}
+}
+
+// The command gives the data the newest rules that all daemons know. If there are none, it names the older daemon.
+func TestUpgradeStepByStep(t *testing.T) {
+	c := clusterOffering(t, featuresOfRules1)
+	a := c.nodes[0]
+	for i, next := range []evs.Features{featuresOfRules2, evs.AllFeatures} {
+		_, err := a.m.UpgradeData(c.Now, &a.fx)
+		if err == nil || !strings.Contains(err.Error(), "upgrade c first") {
+			t.Fatalf("with rules %d, the error is %v", i+1, err)
+		}
+		c.restartWith(2, func(cfg *Config) { cfg.Membership.Features = next })
+		c.Pass(5 * time.Second)
+		if a.m.DataRules() != uint64(i+1) {
+			t.Fatalf("without a command, rules %d became rules %d", i+1, a.m.DataRules())
+		}
+		rules, err := a.m.UpgradeData(c.Now, &a.fx)
+		c.Pass(time.Second)
+		if err != nil || rules != uint64(i+2) || a.m.DataRules() != rules {
+			t.Fatalf("the command returns %d, %v, and the data follows rules %d, want %d", rules, err, a.m.DataRules(), i+2)
+		}
+	}
+}
+
+// A write that needs rules 2 gets these, whether or not the daemons know later ones.
+func TestAutomaticUpgradeEndsAtRules2(t *testing.T) {
+	for _, next := range []evs.Features{featuresOfRules2, evs.AllFeatures} {
+		c := clusterOffering(t, featuresOfRules1)
+		c.restartWith(2, func(cfg *Config) { cfg.Membership.Features = next })
+		c.Pass(5 * time.Second)
+		x := c.dialData(0, "x")
+		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+		c.Pass(50 * time.Millisecond)
+		o := data.Operation{Client: c.registration(77), Number: 1, Space: "main"}
+		c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendTransact(nil, nil, []data.Write{data.DeleteSpace()})))
+		c.Pass(50 * time.Millisecond)
+		got := c.nodes[0].m.DataRules()
+		if got != 2 {
+			t.Errorf("beside a daemon with the features %#x, the data follows rules %d", next, got)
+		}
+	}
+}

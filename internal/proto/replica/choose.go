@@ -171,7 +171,11 @@ func (m *Machine) bootstrap() bool {
 func (m *Machine) begin(from logSummary, epoch data.Epoch, list List) {
 	first := [][]byte{appendBegin(nil, epoch, list)}
 	if m.checks && from.length == 0 {
-		first = append(first, firstUpdate)
+		rules := m.rules
+		if slices.ContainsFunc(list.Voters, func(v Voter) bool { return v.ID == vacant }) {
+			rules = 2 // an absent voter may run an older release
+		}
+		first = append(first, firstUpdate(rules))
 	}
 	from.list = list
 	m.open(from, epoch, epoch, first...)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
 )
 
 // content is a log with its snapshot, and the facts that follow from their entries.
@@ -80,8 +81,24 @@ func (c *content) compact(s *Snapshot) {
 	c.log.drop(s.At)
 }
 
-// firstUpdate follows the first entry of data that replicas with FeatureDataChecks begin.
-var firstUpdate = data.AppendRules([]byte{byte(kindUpdate)}, 2)
+// firstUpdate returns the entry that gives new data its rules. Data of rules 1 has none.
+func firstUpdate(rules uint64) []byte { return data.AppendRules([]byte{byte(kindUpdate)}, rules) }
+
+// isFirstUpdate reports whether an entry gives data its rules.
+func isFirstUpdate(entry []byte) bool {
+	return bytes.Equal(entry, firstUpdate(2)) || bytes.Equal(entry, firstUpdate(3))
+}
+
+// RulesOf returns the newest rules of the data that daemons with these features know.
+func RulesOf(features evs.Features) uint64 {
+	switch {
+	case !features.Has(evs.FeatureDataChecks):
+		return 1
+	case !features.Has(evs.FeatureDataRecovery):
+		return 2
+	}
+	return 3
+}
 
 // isBlank reports whether the data can begin again without a loss: the replicas themselves have made all entries, or
 // the data of a lone voter is unused.
@@ -89,7 +106,7 @@ func (c *content) isBlank() bool {
 	if len(c.lists) == 1 && c.lists[0].isFirstAlone() {
 		return c.isUnused()
 	}
-	return c.hasOnly(func(e []byte) bool { return bytes.Equal(e, firstUpdate) })
+	return c.hasOnly(isFirstUpdate)
 }
 
 // isUnused reports whether no user has changed the data or its voters. Programs may have registered.

@@ -59,7 +59,7 @@ func (w *world) judgeForks(d int) {
 	if m.version != dm.version && !isPrefix(dm.applied, f.entries(&m.content, m.Len())) && !f.unknown {
 		f.renamed++
 		dm.owes = dm.owes || slices.ContainsFunc(dm.applied, func(e string) bool {
-			return kind(e[0]) == kindUpdate && e != string(firstUpdate)
+			return kind(e[0]) == kindUpdate && !isFirstUpdate([]byte(e))
 		})
 		if m.epoch == dm.name {
 			w.fail("RENAMED: daemon %s gives up committed entries of data %d, which keeps its name", w.names[d], m.epoch)

@@ -21,6 +21,7 @@ type ringOf struct {
 
 	checks bool // the replicas offer FeatureDataChecks
 	direct bool // and FeatureDirect
+	rules3 bool // and FeatureDataRecovery
 }
 
 // form begins a configuration of the replicas.
@@ -39,6 +40,9 @@ func (r *ringOf) form(all ...*Machine) {
 		conf := regular(evs.RingID{Seq: r.n, Rep: 1}, procs(names...), r.checks)
 		if r.direct {
 			conf.Features |= evs.FeatureDirect
+		}
+		if r.rules3 {
+			conf.Features |= evs.FeatureDataRecovery
 		}
 		m.HandleConfiguration(r.now(), conf, 1000*r.n, &out[i])
 	}
@@ -285,5 +289,29 @@ func TestOlderCopy(t *testing.T) {
 		if m.State() != StateStarted || m.Committed() != 3 || m.Snapshot() != nil {
 			t.Errorf("LIVE: %s is %v with %d entries committed, want those of c and the new beginning", m.cfg.Me, m.State(), m.Committed())
 		}
+	}
+}
+
+// New data has rules 3, unless a voter is absent that may not know them.
+func TestRulesBesideAbsentVoter(t *testing.T) {
+	a, b := replicaOf("a", 1), replicaOf("b", 2)
+	r := &ringOf{t: t, checks: true, rules3: true}
+	r.form(a, b)
+	var fx Effects
+	err := a.Recover("", 5000, &fx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.order(a, &fx)
+	got := a.Update(1)
+	if !bytes.Equal(got, data.AppendRules(nil, 2)) {
+		t.Errorf("without c, the data begins with %x", got)
+	}
+
+	a = replicaOf("a", 1)
+	r.form(a, replicaOf("b", 2), replicaOf("c", 3))
+	got = a.Update(1)
+	if !bytes.Equal(got, data.AppendRules(nil, 3)) {
+		t.Errorf("with all voters, the data begins with %x", got)
 	}
 }

@@ -152,6 +152,7 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 	m.endReads(fx)
 	m.transition(StateComparing)
 	m.attempt = attempt{ring: conf.ID.New, procs: conf.Members, checks: conf.Features.Has(evs.FeatureDataChecks)}
+	m.rules = RulesOf(conf.Features)
 	m.directReads = conf.Features.Has(evs.FeatureDirect)
 	m.directHolds = m.directReads && len(conf.Members) <= directMembers
 	for _, p := range conf.Members {

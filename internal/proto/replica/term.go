@@ -23,6 +23,7 @@ type attempt struct {
 	procs   []evs.ProcID
 	members []string // names of procs
 	checks  bool     // all members offer FeatureDataChecks
+	rules   uint64   // the newest rules of the data that all members know
 
 	states    []stateOf  // of the members, in the order of arrival
 	best      logSummary // the log to continue

@@ -240,7 +240,7 @@ func (w *world) begin(next data.Epoch, voters int, c *conf) {
 		return
 	}
 	for old, order := range w.committed {
-		if old > next || !slices.ContainsFunc(order, func(e []byte) bool { return e[0] == byte(kindUpdate) && !bytes.Equal(e, firstUpdate) }) {
+		if old > next || !slices.ContainsFunc(order, func(e []byte) bool { return e[0] == byte(kindUpdate) && !isFirstUpdate(e) }) {
 			continue // the newer data win
 		}
 		have := 0

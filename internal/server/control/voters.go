@@ -65,13 +65,25 @@ func (c *Control) RecoverData(ctx context.Context, r admin.Recovery) (admin.Done
 
 // UpgradeData implements admin.Daemon.
 func (c *Control) UpgradeData(ctx context.Context) (admin.Done, error) {
-	upgraded := func(m *node.Machine) bool { return m.DataRules() >= data.Rules }
-	over, err := c.agree(ctx, "", (*node.Machine).UpgradeData, upgraded)
+	var rules uint64
+	upgrade := func(m *node.Machine, now time.Duration, fx *host.Effects) (err error) {
+		rules, err = m.UpgradeData(now, fx)
+		return err
+	}
+	upgraded := func(m *node.Machine) bool { return m.DataRules() >= rules }
+	over, err := c.agree(ctx, "", upgrade, upgraded)
 	if err == nil && !over {
 		err = &admin.Error{Code: admin.CodeUnavailable, Text: "the daemons have not agreed on the new rules yet",
 			Next: "run: evensong status"}
 	}
-	return admin.Done{Text: fmt.Sprintf("the data follows rules %d", data.Rules)}, err
+	if err != nil {
+		return admin.Done{}, err
+	}
+	text := fmt.Sprintf("the data follows rules %d", rules)
+	if rules < data.Rules {
+		text += fmt.Sprintf("; for rules %d, upgrade all daemons and repeat the command", data.Rules)
+	}
+	return admin.Done{Text: text}, nil
 }
 
 // AcknowledgeData implements admin.Daemon.

@@ -31,6 +31,7 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 		out.Notices = append(out.Notices, admin.DataNotice{Time: n.Time, Path: n.Path, Text: n.Text})
 	}
 	out.Rules = m.DataRules()
+	out.KnownRules = m.KnownRules()
 	if conf := m.Configuration(); conf != nil {
 		out.Checks = conf.Features.Has(evs.FeatureDataChecks)
 	}

@@ -114,7 +114,7 @@ func replaceOneByOne(t *testing.T, o *operator, old string) {
 	o.bin = old
 	o.until(a, "", "data export -f "+backup)
 	o.bin = setup.binary
-	o.until(a, "rules 2", "data upgrade --yes")
+	o.until(a, "rules 3", "data upgrade --yes")
 	o.until(c, "you cannot go back", "status")
 	o.until(a, "", "data import --space again "+backup)
 	if got := o.until(c, "", "kv get --space again visits"); got != strconv.Itoa(visits) {
