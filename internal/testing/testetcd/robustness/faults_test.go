@@ -3,11 +3,15 @@
 package robustness
 
 import (
+	"os"
+	"slices"
+	"strconv"
 	"time"
 
 	"evensong/internal/admin"
 	"evensong/internal/testing/testetcd/cluster"
 	"evensong/internal/testing/testwait"
+	"evensong/replicated"
 )
 
 // delayDetection gives one daemon a long token timeout. If it is cut off, the others commit again before it notices.
@@ -21,7 +25,8 @@ func (r *run) delayDetection() {
 }
 
 // injectFault kills, pauses or cuts off daemons for a time. Most faults hit one daemon, and last until the others have
-// made progress: only then can that daemon give stale answers. The other faults end at a random moment.
+// made progress: only then can that daemon give stale answers. Some of these last until the others have a snapshot,
+// which that daemon must copy. The other faults end at a random moment.
 func (r *run) injectFault() {
 	order := r.rand.Perm(len(r.Daemons))
 	var victims []*cluster.Daemon
@@ -35,6 +40,12 @@ func (r *run) injectFault() {
 		}
 	}
 	hold := func() { r.awaitProgress(order[1:]...) }
+	if r.rand.IntN(3) == 0 {
+		hold = func() {
+			r.awaitProgress(order[1:]...)
+			r.forceSnapshots(order[1:]...)
+		}
+	}
 	if len(victims) > 1 || r.rand.IntN(4) == 0 {
 		short := time.Duration(r.rand.IntN(600)) * time.Millisecond
 		hold = func() { time.Sleep(short) }
@@ -54,6 +65,73 @@ func (r *run) injectFault() {
 		r.t.Log("cut off", names)
 		r.partition(names, hold)
 	}
+}
+
+// wipe removes the state directory of one daemon while all are complete. It returns when that daemon has copied a
+// snapshot. Half of the time, the daemon is killed once more soon after its start.
+func (r *run) wipe() {
+	order := r.rand.Perm(len(r.Daemons))
+	d := r.Daemons[order[0]]
+	r.forceSnapshots(order...)
+	r.awaitComplete()
+	r.t.Log("wipe", d.Name)
+	d.Kill()
+	r.archive()
+	r.must(os.RemoveAll(d.StateDir))
+	r.wipes[order[0]]++
+	if r.rand.IntN(2) == 0 {
+		r.awaitProgress(order[1:]...)
+	}
+	d.Start()
+	if r.rand.IntN(2) == 0 {
+		time.Sleep(time.Duration(r.rand.IntN(600)) * time.Millisecond)
+		r.t.Log("kill", d.Name)
+		d.Kill()
+		d.Start()
+	}
+	d.AwaitReady()
+	r.awaitComplete()
+}
+
+// awaitComplete waits until each daemon knows that all voters have all updates.
+func (r *run) awaitComplete() {
+	r.t.Helper()
+	for _, d := range r.Daemons {
+		operator := admin.NewClient(d.Admin, admin.DialOptions{})
+		defer operator.Close()
+		testwait.Until(r.t, func() bool {
+			s, err := operator.Status(r.t.Context())
+			return err == nil && s.Data.CompleteVoters() == len(r.Daemons)
+		}, "a voter is not complete at", d.Name)
+	}
+}
+
+// forceSnapshots writes large values until each of some daemons has a new snapshot on its disk. The values are in
+// another space, so etcd's clients see none of them. Enough of them stay that a snapshot needs many messages.
+func (r *run) forceSnapshots(daemons ...int) {
+	r.t.Helper()
+	const keys, valueBytes = 32, 128 << 10
+	ctx := testwait.Context(r.t)
+	s, err := replicated.Open(ctx, r.Daemons[daemons[0]].Client, "ballast", replicated.WithCodec(replicated.Raw{}))
+	r.must(err)
+	defer s.Close()
+	ballast, err := replicated.OpenMap[[]byte](ctx, s, "values")
+	r.must(err)
+	newest := map[int]string{}
+	for _, i := range daemons {
+		newest[i] = r.newestSnapshot(i)
+	}
+	for _, i := range daemons {
+		for n := 0; r.newestSnapshot(i) <= newest[i]; n++ {
+			r.archive()
+			r.must(ballast.Put(ctx, strconv.Itoa(n%keys), make([]byte, valueBytes)))
+		}
+	}
+}
+
+// newestSnapshot returns the path of a daemon's last snapshot, or an empty text. Later ones have greater paths.
+func (r *run) newestSnapshot(daemon int) string {
+	return slices.Max(append(r.glob(r.Daemons[daemon].StateDir, "data", "snapshot-*[0-9a-f]"), ""))
 }
 
 // partition separates each of some daemons from all others while hold runs. Their clients still reach them.

@@ -4,43 +4,47 @@ package robustness
 
 import (
 	"path/filepath"
-	"reflect"
+	"slices"
 
 	"go.etcd.io/etcd/tests/v3/robustness/model"
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/wal"
-	"evensong/internal/testing/testetcd/cluster"
 )
 
 // committed kills the daemons, and returns the requests in their logs. The checker replays these in its own model, and
-// skips the checks of watches and of reads of the past without them.
-func (r *run) committed() (longest []model.EtcdRequest) {
+// skips the checks of watches and of reads of the past without them. The logs must also prove that the run has crossed
+// snapshots and their copies.
+func (r *run) committed() []model.EtcdRequest {
 	for _, d := range r.Daemons {
 		d.Kill()
 	}
-	for _, d := range r.Daemons {
-		log := r.readLog(d)
-		if n := min(len(log), len(longest)); n > 0 && !reflect.DeepEqual(log[:n], longest[:n]) {
-			r.t.Fatalf("logs: %s has other requests than the daemons before it", d.Name)
-		}
-		if len(log) > len(longest) {
-			longest = log
-		}
+	r.archive()
+	h := r.readArchive()
+	wipes := r.wipes[0] + r.wipes[1] + r.wipes[2]
+	r.t.Logf("%d wipes, %d snapshots, %d copies of snapshots", wipes, h.snapshots, h.copies)
+	if wipes == 0 || h.snapshots == 0 || h.copies < wipes {
+		r.t.Error("the run needs a wipe, a snapshot, and the copy of a snapshot after each wipe")
 	}
-	return longest
+	var entries [][]byte
+	for p := range data.Position(len(h.committed)) {
+		if h.committed[p] == nil {
+			r.t.Fatalf("logs: no daemon has written the committed entry %d", p)
+		}
+		entries = append(entries, h.committed[p])
+	}
+	return r.requestsIn(entries)
 }
 
-// readLog returns the requests in the log of a daemon. A log can have a request twice, so this applies the entries and
-// takes those that count.
-func (r *run) readLog(d *cluster.Daemon) (requests []model.EtcdRequest) {
-	durable, err := wal.Read(wal.Folder(filepath.Join(d.StateDir, "data")))
+// requestsIn returns the requests in a whole log. A log can have a request twice, so this applies the entries and takes
+// those that count.
+func (r *run) requestsIn(entries [][]byte) (requests []model.EtcdRequest) {
+	stored, err := wal.Read(wal.Folder(filepath.Join(r.Daemons[0].StateDir, "data")))
 	r.must(err)
-	log, state := replica.New(replica.Config{}, durable), data.New(durable.Epoch)
-	if log.Snapshot() != nil {
-		r.t.Fatalf("a snapshot has replaced a part of the log of %s; shorten the run", d.Name)
-	}
+	var whole replica.DurableState
+	r.must(whole.Apply(&replica.Change{Epoch: stored.Epoch, Entries: slices.Values(entries)}))
+	log, state := replica.New(replica.Config{}, &whole), data.New(whole.Epoch)
 	for p := range log.Len() {
 		update := log.Update(p)
 		if update == nil {

@@ -95,9 +95,10 @@ func runAll(all *testing.T, runs int) {
 // run is one cluster with its clients.
 type run struct {
 	*cluster.Cluster
-	t    *testing.T
-	rand *rand.Rand
-	seen [3]atomic.Int64 // by daemon: its watcher has all events up to this revision
+	t     *testing.T
+	rand  *rand.Rand
+	seen  [3]atomic.Int64 // by daemon: its watcher has all events up to this revision
+	wipes [3]int          // by daemon
 }
 
 func (r *run) must(err error) {
@@ -129,8 +130,9 @@ func (r *run) record(load traffic.Traffic) []report.ClientReport {
 	}
 	r.startTraffic(ctx, load, clients, &loops, finish)
 	r.awaitProgress(0, 1, 2)
-	for range 2 {
-		r.injectFault()
+	faults := []func(){r.injectFault, r.injectFault, r.wipe, r.wipe}[:3+r.rand.IntN(2)]
+	for _, i := range r.rand.Perm(len(faults)) {
+		faults[i]()
 		r.awaitProgress(0, 1, 2)
 	}
 	stop()
