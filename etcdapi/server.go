@@ -44,8 +44,6 @@ const (
 	streamWindow, connectionWindow = 64 << 10, 4 << 20
 	// workers keep their grown stacks between calls. A call that finds none free gets a new goroutine.
 	workers = 128
-	// raftTerm is the term in all answers. The daemons have no leader, and so no terms.
-	raftTerm = 1
 )
 
 // The daemon's table of waiting requests also serves native requests in JSON, and refuses all when it is full. So the
@@ -296,7 +294,7 @@ func measure(r *data.Result) (keys, bytes int) {
 
 // header returns the header of the answer to a call.
 func (s *server) header(c *dataserver.Call) *pb.ResponseHeader {
-	return &pb.ResponseHeader{ClusterId: c.Store, MemberId: s.memberID, Revision: c.Revision, RaftTerm: raftTerm}
+	return &pb.ResponseHeader{ClusterId: c.Store, MemberId: s.memberID, Revision: c.Revision, RaftTerm: c.Term}
 }
 
 // clientErrors has the errors that clients know. They match both code and text.

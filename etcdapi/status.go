@@ -175,7 +175,7 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 	}
 	st := c.Status
 	out := &pb.StatusResponse{
-		Header: s.header(c), Version: version, StorageVersion: version, RaftTerm: raftTerm,
+		Header: s.header(c), Version: version, StorageVersion: version, RaftTerm: c.Term,
 		RaftIndex: uint64(st.Index), RaftAppliedIndex: uint64(st.Index),
 		DbSize: int64(st.Bytes), DbSizeInUse: int64(st.Bytes), DbSizeQuota: int64(st.Limit),
 	}

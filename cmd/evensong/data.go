@@ -181,8 +181,8 @@ have stay as they are. A time to live begins again at the import, with the time 
 The command reads the whole file first. If the file is damaged, or if an entry has another value in the cluster, the command
 changes nothing. If it is interrupted, repeat it: it goes on where it stopped. You need the rights to read and to change the space.
 
-The keys of etcd's clients keep their revisions if their map is empty. The store's revision then exceeds that of the
-file by 1,000,000,000, and its watchers must list the keys again. Otherwise the import makes ordinary puts.
+The keys of etcd's clients keep their revisions if their map is empty. Otherwise the import makes ordinary puts. In both
+cases the store's revision jumps above that of the file and the clock, and its watchers must list the keys again.
 
 ` + kvHelp,
 		Example: `  evensong data import all.backup

@@ -28,20 +28,25 @@ type cluster struct {
 	s       *store.State
 	fx      dataserver.Effects
 	changes int
+	clock   uint64            // of the daemon
 	most    int               // bytes of an answer
 	before  func(n int) error // is called before the change n, and can fail it; 0: before a read
 }
 
+// testClock is a time in 2027, in microseconds.
+const testClock = 1_800_000_000_000_000
+
 func newCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, g: dataserver.NewGateway(1), s: store.New(1), before: func(int) error { return nil }}
 	c.most = 2 << 20
+	c.clock = testClock
 	c.g.HandleState(0, 0, c.s, &c.fx)
 	c.g.HandleStatus(0, dataserver.Status{Commits: true}, &c.fx)
 	return c
 }
 
 func (c *cluster) ask(r dataserver.Request) dataserver.Answer {
-	c.g.HandleJSONRequest(time.Second, &dataserver.JSONRequest{Body: r.Encode(), Most: c.most}, &c.fx)
+	c.g.HandleJSONRequest(time.Second, &dataserver.JSONRequest{Body: r.Encode(), Most: c.most, Clock: c.clock}, &c.fx)
 	for len(c.fx.Updates)+len(c.fx.ReadIndexes) > 0 {
 		if finds := c.fx.ReadIndexes; len(finds) > 0 {
 			c.fx.ReadIndexes = nil

@@ -101,7 +101,7 @@ func TestExportEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		`{"revision":1000000007}`, `{"lease":"ffffffffffffffff","granted":60,"ttl":30.5}`,
+		`{"revision":1800000000000000}`, `{"lease":"ffffffffffffffff","granted":60,"ttl":30.5}`,
 		`{"lease":"0000000000000003","granted":1,"ttl":0.501}`,
 		`"key":"k99","create_revision":2,"mod_revision":7,"puts":3,"text":""}`,
 	} {

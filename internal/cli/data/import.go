@@ -60,6 +60,7 @@ type restore struct {
 	found map[string]*machine // state machines of the space that the file has, too
 
 	before  storeFound // see store.go
+	lifted  int64      // see liftedRevision; zero: the file has none of etcd's keys
 	after   int64      // revision of the store
 	granted int        // leases
 }
@@ -108,6 +109,9 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 			r.keep()
 		default:
 			err = r.conflicts()
+		}
+		if err == nil && s.hasKeys() {
+			r.lifted, err = s.liftedRevision(ctx, t)
 		}
 		if err != nil {
 			return err

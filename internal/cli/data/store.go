@@ -9,15 +9,17 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"time"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 	"evensong/internal/cli/kv"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 )
 
-// The keys of etcd's clients keep their numbers if the import finds their map empty. The first update raises the
-// revision by half of the leap, so no key is ever ahead of the store. The last one completes the leap.
+// The keys of etcd's clients keep their numbers if the import finds their map empty. In any case, the first update
+// lifts the revision of the store above that of the file and the clock.
 
 // batchBytes bounds the lines of one update, unless it has only one. Other updates wait meanwhile.
 const batchBytes = 256 << 10
@@ -31,7 +33,6 @@ type storeFile struct {
 
 // storeFound describes the store before an import.
 type storeFound struct {
-	revision int64
 	keys     int
 	imported int // keys that are in the file, with the same numbers
 	leases   map[int64]bool
@@ -55,6 +56,10 @@ func (f *storeFile) add(l *dataserver.Line) error {
 // fit checks the lines of the store. For another space, it turns them into ordinary entries.
 func (s *space) fit() error {
 	isStore := s.name == store.StoreSpace && s.revision != 0
+	if isStore && store.Lifted(s.revision, 0) > store.MaxLift {
+		return fmt.Errorf("its revision %d is too high, because revisions must stay below 2^53; lower the revisions "+
+			"in the file, and add --edited", s.revision)
+	}
 	for i := range s.lines {
 		l := &s.lines[i]
 		at, granted := s.leaseAt[l.Lease]
@@ -83,8 +88,6 @@ func (s *space) inStore(l *dataserver.Line) bool { return s.revision != 0 && l.M
 // observe notes a line of the space.
 func (r *restore) observe(l *dataserver.Line) {
 	switch {
-	case l.Revision != 0:
-		r.before.revision = l.Revision
 	case l.Granted != 0:
 		r.before.leases[l.Lease] = true
 	case r.inStore(l):
@@ -100,13 +103,44 @@ func (r *restore) observe(l *dataserver.Line) {
 func (r *restore) keepsNumbers() bool {
 	b := &r.before
 	isDifferent := func(i int) bool { return r.inStore(&r.lines[i]) }
-	hasBegun := b.revision >= r.revision+store.RevisionLeap/2
-	return b.keys == 0 || hasBegun && b.keys == b.imported && !slices.ContainsFunc(r.differ, isDifferent)
+	return b.keys == b.imported && !slices.ContainsFunc(r.differ, isDifferent)
+}
+
+// hasKeys reports whether the file has etcd's keys for the space, with or without their revision.
+func (s *space) hasKeys() bool {
+	return s.revision != 0 || s.name == store.StoreSpace && s.kinds[store.StoreMap] == "map"
+}
+
+// liftedRevision returns the revision to which an import lifts the store; zero: neither the file nor the space has one.
+func (s *space) liftedRevision(ctx context.Context, t Target) (int64, error) {
+	if s.name != store.StoreSpace {
+		return 0, nil
+	}
+	if s.revision == 0 {
+		a, err := t.Ask(ctx, dataserver.Request{Do: dataserver.DoList, Space: s.name, Map: store.StoreMap, Limit: 1})
+		switch {
+		case a.Revision != 0:
+		case a.Outcome == dataserver.WrongKind:
+			return 0, nil
+		default:
+			return 0, err
+		}
+	}
+	a, err := t.Ask(ctx, dataserver.Request{Do: dataserver.DoStatus})
+	if err != nil {
+		return 0, err
+	}
+	clock := cmp.Or(a.Clock, uint64(time.Now().UnixMicro())) // a daemon of 0.2.0 does not send its clock
+	if clock > store.MaxLift {
+		return 0, fail(cli.ExitRefused, "nothing was changed: revisions follow the clock, which shows the year %d, "+
+			"and must stay below 2^53; set the clock", time.UnixMicro(int64(clock)).Year())
+	}
+	return store.Lifted(s.revision, clock), nil
 }
 
 // writeStore writes the leases and keys of etcd's clients.
 func (r *restore) writeStore(ctx context.Context, t Target, replace bool) error {
-	if r.revision == 0 {
+	if r.lifted == 0 {
 		return nil
 	}
 	var lines []*dataserver.Line
@@ -122,9 +156,15 @@ func (r *restore) writeStore(ctx context.Context, t Target, replace bool) error 
 		}
 	}
 	slices.SortStableFunc(lines, func(a, b *dataserver.Line) int { return cmp.Compare(a.Key, b.Key) }) // leases first
-	q := dataserver.Request{Do: dataserver.DoImport, Space: r.name, Map: store.StoreMap, Replace: replace}
-	if r.keepsNumbers() {
-		q.Revision, q.Replace = r.revision+store.RevisionLeap/2, false
+	q := dataserver.Request{Do: dataserver.DoImport, Space: r.name, Map: store.StoreMap, Revision: r.lifted}
+	if len(lines) == 0 || !r.keepsNumbers() {
+		a, err := t.Ask(ctx, q)
+		if err != nil {
+			return err
+		}
+		r.after = a.Revision
+		q.Revision = 0
+		q.Replace = replace
 	}
 	sent := map[*byte][]*dataserver.Line{} // by the beginning of their text
 	requests := func(yield func(dataserver.Request) bool) {
@@ -135,18 +175,10 @@ func (r *restore) writeStore(ctx context.Context, t Target, replace bool) error 
 			}
 		}
 	}
-	r.after = r.before.revision
-	err := t.AskAll(ctx, requests, func(q *dataserver.Request, a *dataserver.Answer) error {
+	return t.AskAll(ctx, requests, func(q *dataserver.Request, a *dataserver.Answer) error {
 		defer delete(sent, &q.Lines[0])
 		return r.countBatch(sent[&q.Lines[0]], a)
 	})
-	if err != nil || q.Revision == 0 || r.after >= r.revision+store.RevisionLeap {
-		return err
-	}
-	q.Revision, q.Lines = r.revision+store.RevisionLeap, nil
-	a, err := t.Ask(ctx, q)
-	r.after = a.Revision
-	return err
 }
 
 // batches yields the lines of each update, with their text.
@@ -193,10 +225,13 @@ func (r *restore) storeSummary() (text string) {
 		text = "; granted " + amount.Of(r.granted, "lease")
 	}
 	switch {
-	case r.revision == 0 || r.after == r.before.revision:
+	case r.lifted == 0:
 		return text
+	case r.revision == 0:
 	case r.keepsNumbers():
-		return fmt.Sprintf("%s; etcd's keys keep their revisions, and the store has revision %d", text, r.after)
+		text += "; etcd's keys keep their revisions"
+	default:
+		text += "; the imported keys have new revisions, because their map was not empty"
 	}
-	return text + "; etcd's keys have new revisions, because their map was not empty"
+	return fmt.Sprintf("%s; the store has revision %d", text, r.after)
 }

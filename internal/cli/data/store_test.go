@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 
@@ -63,12 +64,15 @@ func (c *cluster) putKey(key, value string) {
 
 func TestImportKeepsNumbers(t *testing.T) {
 	c := newStoreCluster(t)
-	const revision = 100 + store.RevisionLeap
+	revision := int64(0)
 	for _, want := range []string{
 		`imported 6 entries into the space "etcd"; granted 2 leases; ` +
-			`etcd's keys keep their revisions, and the store has revision 1000000100`,
-		`imported 0 entries into the space "etcd"; 6 entries did not differ`,
+			`etcd's keys keep their revisions; the store has revision 1800000000000010`,
+		`imported 0 entries into the space "etcd"; 6 entries did not differ; ` +
+			`etcd's keys keep their revisions; the store has revision 1800000000000020`,
 	} {
+		c.clock += 10
+		revision = int64(c.clock)
 		out, err := c.importStore(storeLines, ImportOptions{})
 		if err != nil || out != want+"\n" || c.s.Store().Compacted() != revision {
 			t.Fatalf("%v, %s, compacted at %d", err, out, c.s.Store().Compacted())
@@ -106,18 +110,18 @@ func TestImportBesideKeys(t *testing.T) {
 		{ImportOptions{Keep: true}, "imported 5 entries",
 			`"a","create_revision":2,"mod_revision":2,"puts":1,"text":"mine"`},
 		{ImportOptions{Replace: true}, "1 of them had another value",
-			`"a","create_revision":2,"mod_revision":4,"puts":2,"text":"hello"`},
+			`"a","create_revision":2,"mod_revision":1800000000000004,"puts":2,"text":"hello"`},
 	} {
 		out, err := c.importStore(storeLines, step.o)
 		file := c.file("etcd")
 		if err != nil || !strings.Contains(out, step.says) || !strings.Contains(out, "have new revisions") ||
 			!strings.Contains(file, step.has) ||
-			!strings.Contains(file, `"/w==","create_revision":3,"mod_revision":3,"puts":1`) {
+			!strings.Contains(file, `"/w==","create_revision":1800000000000001,"mod_revision":1800000000000001`) {
 			t.Errorf("%+v: %v, %s%s", step.o, err, out, file)
 		}
 	}
-	if c.s.Store().Compacted() != -1 {
-		t.Error("ordinary puts have compacted the history")
+	if c.s.Store().Compacted() != c.s.Store().Revision()-1 {
+		t.Error("the history lacks the ordinary puts")
 	}
 }
 
@@ -152,7 +156,7 @@ func TestInterruptedImportOfStore(t *testing.T) {
 			t.Fatalf("%v, want status %d", err, want)
 		}
 	}
-	if !strings.Contains(c.file("etcd"), revisionLine(100+store.RevisionLeap)+lines) {
+	if !strings.Contains(c.file("etcd"), revisionLine(c.s.Store().Revision())+lines) || c.s.Store().Compacted() < testClock {
 		t.Errorf("the store differs from the file: %.500s", c.file("etcd"))
 	}
 }
@@ -247,5 +251,65 @@ func TestUnusedStore(t *testing.T) {
 	c.putKey("a", "1")
 	if a := c.ask(older); a.Outcome != dataserver.Refused || !strings.Contains(a.Text, "newer evensong command") {
 		t.Errorf("an older command, with a key: %+v", a)
+	}
+}
+
+// Each import of etcd's keys lifts the revision above the store's, the file's and the clock, and compacts there.
+func TestEachImportLifts(t *testing.T) {
+	const key = `{"map":"keys","key":"a","text":"old"}` + "\n"
+	const ahead = testClock + 5*store.RevisionLeap
+	for name, test := range map[string]struct {
+		present string // the value of the key in the store
+		own     int64  // revision of the store
+		file    int64  // zero: it has no line with a revision
+		o       ImportOptions
+	}{
+		"the same value":          {present: "old", file: 100},
+		"--keep":                  {present: "new", file: 100, o: ImportOptions{Keep: true}},
+		"--replace":               {present: "new", file: 100, o: ImportOptions{Replace: true}},
+		"no revision in the file": {present: "new", o: ImportOptions{Replace: true}},
+		"the store is ahead":      {present: "old", own: ahead, file: 100},
+		"the file is ahead":       {present: "old", file: ahead},
+	} {
+		c := newStoreCluster(t)
+		c.ask(dataserver.Request{Do: dataserver.DoImport, Space: "etcd", Map: "keys", Revision: test.own})
+		c.putKey("a", test.present)
+		own := c.s.Store().Revision()
+		file := storeHeader + key
+		if test.file != 0 {
+			file += revisionLine(test.file)
+		}
+		test.o.Edited = true
+		err := Import(t.Context(), c, strings.NewReader(file), test.o, io.Discard)
+		least := max(own+2, test.file+2, testClock)
+		if err != nil || c.s.Store().Compacted() < least {
+			t.Errorf("%s: %v; the store is compacted at %d, want at least %d", name, err, c.s.Store().Compacted(), least)
+		}
+	}
+}
+
+func TestRevisionsStayBelow53Bits(t *testing.T) {
+	for _, test := range []struct {
+		file  int64
+		clock uint64
+		says  string // empty: the import succeeds
+	}{
+		{store.MaxLift - 2, testClock, ""},
+		{100, store.MaxLift, ""},
+		{store.MaxLift - 1, testClock, "lower the revisions"},
+		{1 << 62, testClock, "below 2^53"},
+		{100, 1 << 53, "set the clock"},
+	} {
+		c := newStoreCluster(t)
+		c.clock = test.clock
+		file := strings.NewReader(storeHeader + revisionLine(test.file) + storeLines)
+		err := Import(t.Context(), c, file, ImportOptions{Edited: true}, io.Discard)
+		if test.says == "" {
+			if err != nil || c.s.Store().Revision() != store.MaxLift {
+				t.Errorf("%+v: %v", test, err)
+			}
+		} else if !strings.Contains(fmt.Sprint(err), test.says) || c.s.Store() != nil {
+			t.Errorf("%+v: %v", test, err)
+		}
 	}
 }

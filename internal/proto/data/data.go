@@ -129,6 +129,10 @@ type Change struct {
 // and registrations of one epoch mean nothing in another.
 type Epoch uint64
 
+// IsRecovered reports whether an operator has let the data of this epoch take the place of older data. Package replica
+// chooses odd epochs for that.
+func (e Epoch) IsRecovered() bool { return e&1 == 1 }
+
 // Plus returns the sum of the epoch and a position. For the version of an entry, that is its fencing token.
 func (e Epoch) Plus(position uint64) uint64 { return uint64(e) + position }
 
@@ -165,6 +169,9 @@ type State struct {
 
 	skipped uint64 // versions that belong to no update: see versions.go
 	gaps    []gap  // the last of them
+	term    uint64 // see Term
+
+	recovered bool // with rules 3: the data follows other data, whose revisions clients may have seen
 
 	unsummed cursor // the next part of the entries for the sum
 
@@ -273,7 +280,7 @@ func (s *State) apply(u *update, a *Applied) {
 		s.lost(Owner(u.id), u.version)
 		*a = Applied{Owner: Owner(u.id)}
 	case verbRules:
-		s.rules = max(s.rules, u.id)
+		s.upgrade(u.id)
 	case verbSum:
 		*a = Applied{Report: Report{Daemon: u.id, At: Position(u.version), Sum: u.number}}
 	case verbLimit:

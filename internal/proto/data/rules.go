@@ -15,11 +15,22 @@ import "evensong/internal/proto/binfmt"
 // They guard the maps of locks (rosters.go), and add times to live (leases.go) and deletes of ranges (ranges.go).
 // They add the store of etcd's clients (store.go).
 //
-// Rules 3 let the revision of the store follow the clock in a new epoch (versions.go).
+// Rules 3 let the revision of the store follow the clock in a new epoch (store_lift.go).
+// They put the term into the snapshot (versions.go).
 const Rules = 3
 
 // AppendRules appends an update. The updates after it follow the rules of this version.
 func AppendRules(b []byte, version uint64) []byte { return appendNumbers(b, verbRules, version) }
+
+// upgrade applies that update.
+func (s *State) upgrade(version uint64) {
+	if s.rules < 3 && version >= 3 {
+		const ofNewData = 2 // the position after the entries for the epoch and the rules
+		s.recovered = s.Index() == ofNewData && s.epoch.IsRecovered()
+		s.term = s.epoch.Plus(s.at) // daemons may differ in the term of rules 2
+	}
+	s.rules = max(s.rules, version)
+}
 
 // Rules returns the version of the rules that the state follows.
 func (s *State) Rules() uint64 { return s.rules }

@@ -17,7 +17,7 @@ import (
 //	store.go          its start, its ports and its snapshot    store_history.go  revisions, compaction and events
 //	store_txn.go      transactions                             store_range.go    reads, also of the past
 //	store_leases.go   leases that clients grant                store_update.go   the encoding of its updates
-//	store_import.go   exports and imports
+//	store_import.go   exports and imports                      store_lift.go     revisions follow the clock
 
 // The names of the store's map.
 const (
@@ -64,7 +64,7 @@ func (s *State) Store() *Store {
 // ID tells this store from those of other data.
 func (st *Store) ID() uint64 { return st.id }
 
-// Revision counts the updates that have changed keys. A new store has revision 1.
+// Revision counts the updates that have changed keys. A new store has revision 1, unless the data is recovered.
 func (st *Store) Revision() int64 { return st.revision }
 
 // Compacted returns the oldest revision that reads and watches can have; -1: nothing is compacted.
@@ -160,6 +160,9 @@ func (s *State) startStore() {
 	}
 	s.store = &Store{keys: o, id: uint64(registrationOf(uint64(s.epoch), s.at)), revision: 1, compacted: -1}
 	o.store = s.store
+	if s.recovered {
+		s.liftStore()
+	}
 }
 
 // StoreView returns the store as it is. Later updates do not change the view, so any goroutine may read it.

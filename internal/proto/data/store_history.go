@@ -28,8 +28,6 @@ const (
 	// Each update removes compactedStep bytes of compacted records, and excessStep bytes of too large a history.
 	compactedStep = 4 << 10
 	excessStep    = 4 << 20
-	// RevisionLeap separates the revisions of data that may have lost updates from all that clients have seen.
-	RevisionLeap = 1_000_000_000
 )
 
 // effect is what a change has done to a key.

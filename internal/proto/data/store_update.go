@@ -230,7 +230,10 @@ func (r *storeReader) op(depth int) (op Op) {
 
 // needsRoom reports whether the update can make the data larger.
 func (u *StoreUpdate) needsRoom() bool {
-	return u.Do == StoreGrant || u.Do == StoreImport || u.Txn.has(func(op *Op) bool { return op.Kind == OpPut })
+	if u.Import != nil {
+		return len(u.Import.Leases)+len(u.Import.Keys) > 0
+	}
+	return u.Do == StoreGrant || u.Txn.has(func(op *Op) bool { return op.Kind == OpPut })
 }
 
 // isShort reports whether the update takes little time in any store.

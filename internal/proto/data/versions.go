@@ -30,7 +30,11 @@ func (s *State) Skipped(version uint64) bool {
 }
 
 func (s *State) raise(clock uint64) {
-	if s.rules < 2 || clock <= s.epoch.Plus(s.at) {
+	if s.rules < 2 {
+		return
+	}
+	s.term = max(clock, s.epoch.Plus(s.at))
+	if clock <= s.epoch.Plus(s.at) {
 		return
 	}
 	if len(s.gaps) == maxGaps {
@@ -53,9 +57,22 @@ func (s *State) begin(clock uint64) {
 	// The versions go on. With the clock as the epoch, tokens would be ahead of the clock by the age of the data.
 	s.epoch = Epoch(max(clock, s.epoch.Plus(s.at)+1) - s.at)
 	s.gaps = nil
-	if st := s.store; st != nil {
-		st.restart(st.revision + RevisionLeap)
+	s.recovered = s.rules >= 3
+	s.liftStore()
+}
+
+// Term names the last majority that this state knows. It is the sum of epoch and version at the first entry of that
+// term, so it follows the clock and rises with each term.
+//
+// A snapshot of rules 2 lacks it. There the skipped versions give the term, unless the term has skipped none: after a
+// recovery, or with a clock that was set back. Then the result is too low until the next term.
+func (s *State) Term() uint64 {
+	const firstTerm = 3 // its entry follows those for the epoch and the rules
+	least := s.skipped + firstTerm
+	if len(s.gaps) > 0 {
+		least = s.gaps[len(s.gaps)-1].to
 	}
+	return max(s.term, s.epoch.Plus(least))
 }
 
 func (w *writer) versions(s *State) {
@@ -65,12 +82,20 @@ func (w *writer) versions(s *State) {
 		w.uint64(g.from)
 		w.uint64(g.to)
 	}
+	if s.rules >= 3 {
+		w.uint64(s.term)
+		w.uint64(uint64(flags(s.recovered)))
+	}
 }
 
 func (r *joined) versions(s *State) {
 	s.skipped = r.uvarint()
 	for range r.count() {
 		s.gaps = append(s.gaps, gap{r.uvarint(), r.uvarint()})
+	}
+	if s.rules >= 3 {
+		s.term = r.uvarint()
+		s.recovered = r.uvarint() != 0
 	}
 	r.short = r.short || s.skipped > s.at || len(s.gaps) > maxGaps
 }

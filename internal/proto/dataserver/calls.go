@@ -62,6 +62,7 @@ type Call struct {
 	Err      error
 	Store    uint64 // see data.Store.ID; zero: there is no store
 	Revision int64  // of the store at the time of the answer
+	Term     uint64 // of the state at that time: see data.State.Term
 	Result   *data.Result
 	Leases   []data.LeaseInfo
 	Keys     [][]byte
@@ -107,6 +108,7 @@ func (m *Machine) ReadAt(c *Call, epoch data.Epoch, position uint64) bool {
 		return false
 	}
 	c.Result, c.Store, c.Revision = st.Answer(&c.Update.Txn, nil), st.ID(), st.Revision()
+	c.Term = m.state.Term()
 	return c.Result != nil
 }
 
@@ -149,6 +151,9 @@ func (fx *Effects) end(c *Call, s *data.State, err error) {
 	c.Err = cmp.Or(c.Err, err)
 	if st := s.Store(); st != nil {
 		c.Store, c.Revision = st.ID(), st.Revision()
+	}
+	if s != nil {
+		c.Term = s.Term()
 	}
 	fx.Calls = append(fx.Calls, c)
 }

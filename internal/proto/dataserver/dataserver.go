@@ -18,6 +18,7 @@
 //	rangetree.go  finds the copies that have a key
 //	shared.go   one ANSWER for several operations
 //	calls.go, watchers.go, port.go  requests of etcd's clients; request_store.go has their map in JSON
+//	lift.go     keeps their revision from falling
 //	guard.go    hides their space from other clients
 //	invariants.go  what holds between inputs
 package dataserver
@@ -181,6 +182,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	}
 	m.proposeTick(in.Now, fx)
 	m.proposePort(in.Now, fx)
+	m.gateway.proposeLift(in.Now, fx)
 	m.watchers.serve(m.state, fx)
 	m.flush(fx)
 	fx.Deadline = evs.Sooner(evs.Sooner(m.gateway.Deadline(), m.leases.deadline(m.status.Commits)), m.ticks.due)

@@ -38,6 +38,7 @@ type JSONRequest struct {
 	Body  []byte        // not kept
 	Judge *access.Judge // rights of the sender; nil permits everything
 	Most  int           // bytes of the answer
+	Clock uint64        // the wall clock of the daemon, in microseconds
 	// Unruled says that the sender is a client of a daemon without rules, and no operator: see guard.go.
 	Unruled bool
 }
@@ -79,6 +80,7 @@ type Gateway struct {
 	reading []request // until it is answered, the state has that position, and there was room for the answers
 	placed  []request // latest reads, until the state has their own positions
 
+	lift           lifting
 	exports        []*export
 	pending, bytes int           // requests that wait
 	long           int           // of these, reads and calls whose answers can take long
@@ -96,6 +98,7 @@ type request struct {
 	over  bool // its sender has heard that the outcome is unknown
 
 	unruled bool // see JSONRequest
+	isLift  bool // the daemon itself has made it: see lift.go
 
 	call      *Call         // not nil: it is no request in JSON
 	arguments []byte        // of the call's update
@@ -124,7 +127,7 @@ func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effec
 	}
 	switch refusal := r.refusal(a.Judge); {
 	case r.Do == DoStatus:
-		reply(fx, &r, Answer{Outcome: Done, Status: &g.status})
+		reply(fx, &r, Answer{Outcome: Done, Status: &g.status, Clock: a.Clock})
 		return
 	case r.Do == DoSpaces && g.state != nil:
 		reply(fx, &r, r.listSpaces(g.state, a.Judge, r.most))
@@ -559,11 +562,14 @@ func (g *Gateway) finish(r *request, a Answer, fx *Effects) {
 	if r.isLong() {
 		g.long--
 	}
-	if r.call != nil {
+	switch {
+	case r.isLift:
+		g.lift.underWay = false
+	case r.call != nil:
 		fx.end(r.call, g.state, errorOf(&a))
-		return
+	default:
+		reply(fx, r, a)
 	}
-	reply(fx, r, a)
 }
 
 // reply answers a request.

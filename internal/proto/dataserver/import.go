@@ -30,6 +30,9 @@ func (r *Request) readImport(lines []byte) error {
 	if !IsStore(r.Space, r.Map) {
 		return fmt.Errorf(`import is only for the map %q of the space %q; use put`, data.StoreMap, data.StoreSpace)
 	}
+	if r.Revision > data.MaxLift {
+		return fmt.Errorf("the revision %d is out of range: revisions must stay below 2^53", r.Revision)
+	}
 	m := &data.Import{Revision: r.Revision, Replace: r.Replace}
 	for line := range bytes.Lines(bytes.TrimSpace(lines)) {
 		l, err := ParseLine(line)

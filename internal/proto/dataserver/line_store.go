@@ -85,7 +85,7 @@ func (j *lineJSON) readStore(l *Line) error {
 	case j.Revision != 0:
 		hasMore := isEntry || numbered || l.Lease != 0 || l.TTL != 0 || j.Granted != nil
 		if hasMore || j.Revision < 0 || j.Revision > data.MaxRevision {
-			return errors.New(`"revision" is a number above 0, and has a line of its own`)
+			return errors.New(`"revision" is a number above 0 and below 2^53, and has a line of its own`)
 		}
 	case j.Granted != nil:
 		l.Granted = j.Granted.Duration()

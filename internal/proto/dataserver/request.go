@@ -132,6 +132,8 @@ type Answer struct {
 	Format  int             `json:"format,omitempty"`  // the format that an export needs; zero means 1
 	// Revision is that of the map of etcd's clients, if the request is about it.
 	Revision int64 `json:"revision,omitempty"`
+	// Clock is the wall clock of the daemon in microseconds, in the answer to status.
+	Clock uint64 `json:"clock,omitempty"`
 	// Skipped counts the binary keys that this page of a list leaves out.
 	Skipped int `json:"skipped,omitempty"`
 	// Lines are the entries of an export, which has its position as Version. They follow the JSON and a newline.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"evensong/internal/proto/data"
 )
@@ -218,6 +219,7 @@ func TestWatchAcrossSnapshots(t *testing.T) {
 	s.put("a")
 	old := s.status
 	old.Snapshot = s.m.state.Snapshot()
+	old.Current = s.m.state.Index() + 2
 	s.create(WatchRequest{}, "0 created at 2")
 	s.begin(writeCall(putsOf("b")...))
 	s.begin(writeCall(putsOf("c")...))
@@ -254,6 +256,33 @@ func TestWatchOfOtherData(t *testing.T) {
 	s.create(WatchRequest{}, "3 created at 1")
 	s.put("b")
 	s.expect("3 +b2")
+}
+
+// Recovered data yields to the data from which it was copied. Its watchers are told, and its revision does not return.
+func TestWatchWhenRecoveredDataYields(t *testing.T) {
+	for _, rules := range []uint64{2, 3} {
+		s := newListener(t)
+		s.apply(data.AppendRules(nil, rules))
+		s.put("a")
+		older := s.status
+		older.Snapshot = s.m.state.Snapshot()
+		older.Current = s.m.state.Index()
+		s.apply(data.AppendBegin(nil, 5001))
+		recovered := s.m.state.Store().Revision()
+		s.create(WatchRequest{}, fmt.Sprint("0 created at ", recovered))
+
+		s.input(older)
+		s.commit()
+		lifted := s.m.state.Store().Revision()
+		if lifted <= recovered+1 {
+			t.Fatalf("with rules %d, revision %d follows %d", rules, lifted, recovered)
+		}
+		s.expect(fmt.Sprint("0 canceled below ", lifted))
+		s.wait(time.Minute)
+		if len(s.updates) > 0 {
+			t.Errorf("with rules %d, the daemon lifts the store again", rules)
+		}
+	}
 }
 
 func TestHangUp(t *testing.T) {

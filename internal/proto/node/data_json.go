@@ -37,6 +37,7 @@ func (m *Machine) isJSONRequest(op *session.Op) (is, here bool) {
 func (m *Machine) handJSONRequest(now time.Duration, c *conn, op *session.Op, here bool, fx *Effects) {
 	a := &dataserver.JSONRequest{From: c.id, Body: append([]byte(nil), op.Data...), Judge: c.session.Rights(), Most: frame.SafeBody - frame.NameSize}
 	a.Unruled = a.Judge == nil
+	a.Clock = m.wallClock(now)
 	if c.session.Native() {
 		a.Most = c.session.Info().MessageLimit
 	}
@@ -62,6 +63,7 @@ const Outside = 1 << 63
 // in Effects.Replies.
 func (m *Machine) HandleJSONRequest(now time.Duration, a *dataserver.JSONRequest, fx *Effects) {
 	m.begin()
+	a.Clock = m.wallClock(now)
 	if m.data.fault != dataserver.NoFault {
 		m.reply(now, new(dataserver.Refuse(a, dataserver.Failed, m.faultText())), fx)
 	} else {

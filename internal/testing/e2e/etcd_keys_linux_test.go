@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"evensong/internal/proto/data"
 	"evensong/internal/testing/testrelease"
@@ -44,13 +45,18 @@ func TestKeysOfEtcd(t *testing.T) {
 			}
 		}
 	}
-	o.until(a, "the store has revision 1000000009", "data import --edited", file)
+	clock := time.Now().UnixMicro()
+	imported := lastNumber(t, o.until(a, "keep their revisions", "data import --edited", file), "has revision ")
+	if imported < clock {
+		t.Errorf("the import gives revision %d at the time %d", imported, clock)
+	}
+	exported := fmt.Sprintf(`{"revision":%d}`, imported+1)
 	o.until(a, "", "kv put --space etcd keys/native word")
 	want("kv list --space etcd keys", "hello", "word", "(1572864 bytes)", `"\xff"`, `\xff\xff"`)
 	want("kv get --space etcd keys/\xff", "binary")
 	want("kv watch --space etcd --count 6 keys",
 		`empty = large = (1572864 bytes) native = word text = hello "\xff" = binary`)
-	want("data export --space etcd", `{"revision":1000000010}`, `"puts":1,"text":"word"`)
+	want("data export --space etcd", exported, `"puts":1,"text":"word"`)
 
 	o.bin = old
 	want("kv watch --space etcd --count 6 keys", "empty = (0 bytes) large = (1572864 bytes)", `\xff\xff" = (4 bytes)`)
@@ -61,10 +67,25 @@ func TestKeysOfEtcd(t *testing.T) {
 
 	o.until(c, "word", "kv get --space etcd keys/native")
 	o.stop(a, b, c)
-	o.until(c, `{"revision":1000000010}`, "data export --space etcd --dir", c.path(".state"))
+	o.until(c, exported, "data export --space etcd --dir", c.path(".state"))
 	o.move(a, ".state", ".lost")
 	o.move(b, ".state", ".lost")
 	o.start(a, b, c)
+	clock = time.Now().UnixMicro()
 	o.until(a, "recovered", "data recover --yes --from "+c.name)
-	want("data export --space etcd", `{"revision":2000000010}`, `"mod_revision":9,"puts":3,"text":"hello"`)
+	out := o.until(b, `"mod_revision":9,"puts":3,"text":"hello"`, "data export --space etcd")
+	recovered := lastNumber(t, out, `{"revision":`)
+	if recovered < clock {
+		t.Errorf("the recovery gives revision %d at the time %d", recovered, clock)
+	}
+}
+
+// lastNumber returns the number after the last label in a text.
+func lastNumber(t *testing.T, text, label string) (n int64) {
+	t.Helper()
+	_, err := fmt.Sscanf(text[max(strings.LastIndex(text, label), 0):], label+"%d", &n)
+	if err != nil {
+		t.Fatalf("no %q in %.500s: %v", label, text, err)
+	}
+	return n
 }
