@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"slices"
+	"sync"
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
@@ -36,6 +38,7 @@ func (p snapshotID) name() string { return fmt.Sprintf("snapshot-%016x-%016x", p
 // the call of Compact on.
 func (l *Log) Snapshot(epoch data.Epoch, s *replica.Snapshot) error {
 	p := snapshotID{epoch, s.At}
+	defer l.attempts.add(p)
 	list := s.List.Append(nil)
 	b := binary.BigEndian.AppendUint64([]byte(snapshotLine), l.id)
 	for _, v := range [...]uint64{uint64(epoch), uint64(s.At), uint64(len(list)), uint64(s.Length)} {
@@ -56,6 +59,33 @@ func (l *Log) Snapshot(epoch data.Epoch, s *replica.Snapshot) error {
 		return fmt.Errorf("write a snapshot of replicated data: %w", err)
 	}
 	return nil
+}
+
+// attempts lists the snapshots whose files Snapshot may have left. The log never begins with one that has failed, or
+// that a later one has overtaken before the call of Compact.
+type attempts struct {
+	mu   sync.Mutex
+	list []snapshotID
+}
+
+func (a *attempts) add(p snapshotID) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.list = append(a.list, p)
+}
+
+// takeUseless removes and returns the snapshots that are no later start for a log.
+func (a *attempts) takeUseless(start snapshotID, all bool) (useless []snapshotID) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.list = slices.DeleteFunc(a.list, func(p snapshotID) bool {
+		later := !all && p.epoch == start.epoch && p.at > start.at
+		if !later {
+			useless = append(useless, p)
+		}
+		return !later
+	})
+	return useless
 }
 
 // readSnapshot reads the snapshot at the beginning of the log.

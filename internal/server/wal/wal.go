@@ -141,6 +141,7 @@ type Log struct {
 
 	temporaries atomic.Uint64 // counts the files of replace
 	written     inventory
+	attempts    attempts
 }
 
 // Damage returns why Open has found the durable state Damaged or Doubtful. It is nil if it was Sound,
@@ -198,7 +199,7 @@ func (l *Log) write(c *replica.Change) error {
 	l.inherited, l.damage, l.tail = nil, nil, nil
 	l.written.grow(l.file.size, l.file.sum)
 	l.written.setFiller(s.marker, l.filled)
-	l.clean()
+	l.clean(c.Whole)
 	if c.Epoch == 0 {
 		l.Close() // a torn record behind this one would look like lost data
 	}
@@ -269,7 +270,7 @@ func (l *Log) Discard() error {
 		l.remove(s.name())
 	}
 	l.old, l.start, l.segments = append(l.old, l.start), snapshotID{}, nil
-	l.clean()
+	l.clean(true)
 	return nil
 }
 
@@ -356,8 +357,12 @@ func (l *Log) flush() error {
 	return l.file.Sync()
 }
 
-// clean removes files that the last record does not need. One that stays does no harm.
-func (l *Log) clean() {
+// clean removes files that the last record does not need. One that stays does no harm. whole says that no earlier
+// snapshot can become the start of the log.
+func (l *Log) clean(whole bool) {
+	if len(l.old) > 0 {
+		l.old = append(l.old, l.attempts.takeUseless(l.start, whole)...)
+	}
 	for _, p := range l.old {
 		if p != l.start && p.at > 0 {
 			l.remove(p.name())
