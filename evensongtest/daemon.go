@@ -14,6 +14,7 @@ import (
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/persist"
 	"evensong/internal/proto/replica"
 	"evensong/internal/sim/virtual"
 )
@@ -57,11 +58,13 @@ type daemon struct {
 	recorded string             // the last status that the history has
 
 	// The disk.
-	ringSeq uint64
-	durable *replica.DurableState // nil: no data yet
-	mark    replica.Mark          // of the durable state, in the terms of this process
-	writing bool
+	ringSeq  uint64
+	durable  *replica.DurableState // nil: no data yet
+	snapshot *replica.Snapshot     // the last one that was written beside it
 }
+
+// endless is the space of a disk. Only the fault fullDisk lets a write fail.
+var endless = persist.Space{Free: math.MaxInt64 / 4, Slack: persist.Slack}
 
 // clock returns the time of this process, which is never zero.
 func (d *daemon) clock() time.Duration { return d.c.now() - d.born + 1 }
@@ -70,7 +73,10 @@ func (d *daemon) clock() time.Duration { return d.c.now() - d.born + 1 }
 func (d *daemon) start() {
 	c := d.c
 	d.life++
-	d.born, d.timerAt, d.writing, d.status, d.recorded = c.now(), 0, false, "", ""
+	d.born = c.now()
+	d.timerAt = 0
+	d.status = ""
+	d.recorded = ""
 	d.me = evs.ProcID{Rank: uint16(d.i), Name: d.name, Inc: evs.Incarnation(c.rnd.Uint64() | 1)}
 	d.conns = map[uint64]*conn{}
 	cfg := node.Config{
@@ -78,6 +84,7 @@ func (d *daemon) start() {
 		Membership: membership.Config{Features: evs.AllFeatures, Placed: true}, Stable: true, StoredRingSeq: d.ringSeq,
 		Started: uint64(c.begin.Add(d.born).UnixMicro()),
 		DataID:  uint64(d.i + 1), DataDurable: true, DataDurableState: d.durable,
+		Disk: &persist.Config{Durable: true, Stored: d.durable != nil, Space: endless},
 	}
 	for _, o := range c.daemons {
 		cfg.Peers, cfg.Listed = append(cfg.Peers, virtual.Address(o.i)), append(cfg.Listed, o.name)
@@ -88,7 +95,7 @@ func (d *daemon) start() {
 	if err != nil {
 		panic("evensongtest: " + err.Error())
 	}
-	d.node, d.mark = n, n.Replica().Stored()
+	d.node = n
 	d.server, d.inputs = dataserver.New(c.rnd.Uint64()), nil
 	d.fx.Reset()
 	n.Start(d.clock(), &d.fx)
@@ -196,6 +203,7 @@ func (d *daemon) perform() {
 				d.perform()
 			})
 		}
+		d.performDisk(fx)
 		if len(d.inputs) == 0 && len(fx.Data) > 0 {
 			d.after(time.Duration(d.c.rnd.Int64N(int64(applyTime))), d.apply)
 		}
@@ -234,7 +242,6 @@ func (d *daemon) perform() {
 			d.outputs = d.outputs[1:]
 		}
 	}
-	d.save()
 	d.c.history.data(d)
 	d.arm()
 }
@@ -249,32 +256,41 @@ func (d *daemon) apply() {
 	d.perform()
 }
 
-// save writes changes of the replicated data to disk, one after the other.
-func (d *daemon) save() {
-	if d.writing {
-		return
-	}
-	change, mark := d.node.Replica().Since(d.mark)
-	if change == nil {
-		return
-	}
-	d.writing = true
-	d.after(d.faults.writeTime(), func() {
-		if d.faults.fullDisk { // the disk stays full, so the daemon does not retry
-			d.node.HandleDiskError(d.clock(), replica.DiskFull, &d.fx)
+// performDisk begins the writes and snapshots of an input.
+func (d *daemon) performDisk(fx *node.Effects) {
+	for _, w := range fx.Writes {
+		d.after(d.faults.writeTime(), func() {
+			result := persist.Result{Err: d.faults.writeError(), Full: d.faults.fullDisk, Space: endless}
+			if result.Err == nil {
+				d.write(&w)
+			}
+			d.node.HandleDiskWritten(d.clock(), result, &d.fx)
 			d.perform()
-			return
-		}
-		if d.durable == nil {
-			d.durable = &replica.DurableState{}
-		}
-		if err := d.durable.Apply(change); err != nil {
-			panic("evensongtest: " + err.Error())
-		}
-		d.writing, d.mark = false, mark
-		d.node.HandleDataWritten(d.clock(), mark, &d.fx)
-		d.perform()
-	})
+		})
+	}
+	for _, s := range fx.Snapshots {
+		d.after(d.faults.writeTime(), func() {
+			d.snapshot = s.Snapshot
+			d.node.HandleSnapshotWritten(d.clock(), d.faults.writeError(), &d.fx)
+			d.perform()
+		})
+	}
+}
+
+// write applies a write to the durable state.
+func (d *daemon) write(w *persist.Write) {
+	c := *w.Change
+	compacts := w.Compact.At > 0 && w.Compact.At == d.snapshot.At
+	if compacts && c.Snapshot == nil && !c.Whole {
+		c.Snapshot = d.snapshot
+	}
+	if d.durable == nil {
+		d.durable = &replica.DurableState{}
+	}
+	err := d.durable.Apply(&c)
+	if err != nil {
+		panic("evensongtest: " + err.Error())
+	}
 }
 
 // settled reports whether the daemon has noticed which others are within reach, and whether updates of replicated data

@@ -66,7 +66,7 @@ func (w *World) planDamage(end time.Duration) {
 
 // written notes that a daemon has written a change.
 func (d *damage) written(h *host) {
-	if d == nil {
+	if d == nil || d.backups == nil {
 		return
 	}
 	if d.victim == h {

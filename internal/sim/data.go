@@ -17,8 +17,6 @@ type keeper interface {
 	Update(now time.Duration, update []byte, fx *node.Effects)
 	HandleDataEffects(now time.Duration, done []dataserver.Input, out *dataserver.Effects, fx *node.Effects)
 	HandleJSONRequest(now time.Duration, a *dataserver.JSONRequest, fx *node.Effects)
-	HandleDataWritten(now time.Duration, mark replica.Mark, fx *node.Effects)
-	HandleDiskError(now time.Duration, t replica.DiskError, fx *node.Effects)
 	RecoverData(now time.Duration, from string, fx *node.Effects) error
 	DataStatus() dataserver.Status
 	Replica() *replica.Machine

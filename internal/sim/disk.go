@@ -6,118 +6,289 @@ import (
 	"time"
 
 	"evensong/internal/proto/node"
-	"evensong/internal/proto/replica"
-	"evensong/internal/server/wal"
+	"evensong/internal/proto/persist"
+	"evensong/internal/server/disk"
 )
 
-// tornWrites counts crashes that left a part of a record.
-const tornWrites = "torn writes"
+// A simulated daemon has the disk machine and the disk.Writer of a real one. This file takes the place of the
+// goroutines of package host. volume.go has the disk, disk_faults.go its faults, and disk_judge.go the rules.
+
+// Counts in the summary.
+const (
+	tornWrites      = "disk: crashes during a write"
+	tornSnapshots   = "disk: crashes during a snapshot"
+	powerLosses     = "disk: losses of power with unsynced data"
+	snapshotsBeside = "disk: snapshots beside the log"
+	compactions     = "disk: compactions"
+	fillerWrites    = "disk: writes that may add filler"
+	tightWrites     = "disk: writes to a tight disk"
+	shortWrites     = "disk: writes to a disk that is short of room"
+	fullWrites      = "disk: writes without room"
+	discards        = "disk: discarded logs"
+	repairs         = "disk: repairs"
+)
+
+// diskSlack takes the place of persist.Slack, for disks of some kilobytes.
+const diskSlack = 128
+
+// persister is a daemon with a disk machine. The released daemons have none.
+type persister interface {
+	keeper
+	Disk() *persist.Machine
+	HandleDiskWritten(now time.Duration, r persist.Result, fx *node.Effects)
+	HandleSnapshotWritten(now time.Duration, err error, fx *node.Effects)
+	HandleDiskSpace(now time.Duration, s persist.Space, fx *node.Effects)
+	HandleDiskDamage(now time.Duration, fx *node.Effects)
+	StopDisk() persist.LastWrite
+}
 
 // dataDisk has the replicated data of a host, in the files of package wal. It survives crashes.
 type dataDisk struct {
-	durable bool     // updates wait for the disk. Otherwise only an orderly stop writes them
-	files   folder   // nil: the host has never had data
-	copies  []folder // kept copies of replaced data
-	orderly bool     // the last daemon has written, and has stopped in order
-
+	volume
+	durable  bool // updates wait for the disk. Otherwise only an orderly stop writes them
+	orderly  bool // the last daemon has written, and has stopped in order
 	restored bool // the ring number has gone back with the files
+	expected expected
+	flipped  *flip  // see disk_faults.go
+	onWork   func() // is called when a write or a snapshot begins; may be nil
 
 	// These fields belong to the running daemon.
-	log     *wal.Log // nil: it keeps no data on disk
-	mark    replica.Mark
-	writing *replica.Change
+	writer  *disk.Writer      // nil: it keeps no data on disk
+	writing *persist.Write    // has begun, and has not touched the files yet
+	saving  *persist.Snapshot // the same
 	wrote   bool
 }
 
 // openData reads the disk for a daemon that starts.
 func (h *host) openData(cfg *node.Config) {
 	d := &h.data
-	d.log, d.writing, d.wrote, d.orderly = nil, nil, false, false
+	d.wrote = false
+	d.orderly = false
 	if !h.stable || len(h.w.voters) == 0 {
 		return
 	}
-	d.files = d.files.clone() // the end of a process closes its files
+	d.r = h.w.volumes
+	d.beginProcess()
+	h.expectChangedFiles()
 	var err error
-	d.log, cfg.DataDurableState, err = wal.Open(d.files, cfg.DataID)
-	if err == nil && !d.durable && cfg.DataDurableState != nil {
-		err = d.log.Clear()
-	}
+	d.writer, cfg.DataDurableState, err = disk.Open(disk.Config{
+		Files: &d.volume, Volume: &d.volume, ID: cfg.DataID, Durable: d.durable, Slack: diskSlack,
+		Memory:  4 << 10 << d.r.IntN(8), // for segments of 512 bytes to 64 KiB
+		Damaged: h.judgeDamage, Repaired: func() { h.w.stats.Steps[repairs]++ },
+	})
 	if err != nil {
 		panic("sim: " + err.Error())
 	}
+	d.writer.Log().SetMarkers(d.r.Uint64)
+	h.judgeOpened(cfg.DataDurableState)
 	cfg.DataDurable = d.durable
-}
-
-// writeData begins to write the next change, unless a write is under way.
-func (h *host) writeData() {
-	d := &h.data
-	k, ok := h.node.(keeper)
-	if !ok || d.log == nil || !d.durable || d.writing != nil {
-		return
+	cfg.Disk = new(d.writer.Found())
+	if cfg.Disk.MustClear() {
+		d.release() // or the start could fail
 	}
-	change, mark := k.Replica().Since(d.mark)
-	if change == nil {
-		return
-	}
-	d.writing = change
-	var finish func()
-	finish = func() {
-		if h.diskFails {
-			h.soon(h.w.ring.TokenTimeout, finish)
-			k.HandleDiskError(h.clock(), replica.DiskFails, &h.fx)
-		} else {
-			d.write(change)
-			d.writing, d.mark = nil, mark
-			h.w.damage.written(h)
-			k.HandleDataWritten(h.clock(), mark, &h.fx)
-		}
-		h.perform()
-	}
-	h.soon(h.diskDelay+time.Duration(h.w.disks.Int64N(int64(h.diskDelay))), finish)
-}
-
-func (d *dataDisk) write(c *replica.Change) {
-	d.wrote = true
-	if c.Replaces {
-		d.copies = append(d.copies, d.files.clone())
-	}
-	if err := d.log.Write(c); err != nil {
+	err = d.writer.Start()
+	if err != nil {
 		panic("sim: " + err.Error())
 	}
+}
+
+// watchData begins the periodic work of a daemon that has started.
+func (h *host) watchData() {
+	_, persists := h.node.(persister)
+	if !persists || h.data.writer == nil {
+		return
+	}
+	h.every(disk.RefillPause, h.measureDisk)
+	h.every(time.Second+time.Duration(h.w.volumes.Int64N(int64(longestCheckPause-time.Second))), h.checkFiles)
+}
+
+// longestCheckPause bounds the time between two checks of the files.
+const longestCheckPause = 3 * time.Second
+
+// every calls do after each pause, while this daemon runs.
+func (h *host) every(pause time.Duration, do func()) {
+	h.soon(pause, func() {
+		h.every(pause, do)
+		do()
+	})
+}
+
+func (h *host) measureDisk() {
+	matters := h.data.writer.Refill()
+	if matters {
+		h.node.(persister).HandleDiskSpace(h.clock(), h.data.writer.Space(), &h.fx)
+		h.perform()
+	}
+}
+
+func (h *host) checkFiles() {
+	d := &h.data
+	known := d.writer.Damage() != ""
+	damaged, err := d.writer.Check(func(time.Duration) bool { return true })
+	switch {
+	case err != nil:
+		panic("sim: " + err.Error())
+	case damaged:
+		h.node.(persister).HandleDiskDamage(h.clock(), &h.fx)
+		h.perform()
+	case !known:
+		d.flipped = nil // the log has replaced that byte, or does not need it
+	}
+}
+
+// performDisk begins the writes and snapshots of an input.
+func (h *host) performDisk(fx *node.Effects) {
+	d := &h.data
+	for _, job := range fx.Writes {
+		d.writing = &job
+		h.countWrite(&job)
+		took := h.diskDelay + time.Duration(h.w.disks.Int64N(int64(h.diskDelay)))
+		h.soon(took, func() {
+			result := h.write()
+			result.Took = took
+			result.Space = d.writer.Space()
+			h.node.(persister).HandleDiskWritten(h.clock(), result, &h.fx)
+			h.perform()
+		})
+	}
+	for _, job := range fx.Snapshots {
+		d.saving = &job
+		h.soon(h.snapshotTime(), func() {
+			err := h.save()
+			h.soon(h.snapshotTime()/4, func() {
+				h.node.(persister).HandleSnapshotWritten(h.clock(), err, &h.fx)
+				h.perform()
+			})
+		})
+	}
+	if d.onWork != nil && len(fx.Writes)+len(fx.Snapshots) > 0 {
+		d.onWork()
+	}
+}
+
+// snapshotTime draws a time in which up to hundreds of writes can end.
+func (h *host) snapshotTime() time.Duration {
+	most := min(h.diskDelay<<h.w.volumes.IntN(12), 2*h.w.ring.TokenTimeout)
+	return time.Duration(h.w.volumes.Int64N(int64(most)))
+}
+
+func (h *host) countWrite(job *persist.Write) {
+	count := func(what string, happens bool) {
+		if happens {
+			h.w.stats.Steps[what]++
+		}
+	}
+	m := h.node.(persister).Disk()
+	count(compactions, job.Compact.At > 0)
+	count(fillerWrites, job.Filler)
+	count(tightWrites, m.IsTight())
+	count(shortWrites, m.IsFull())
+}
+
+// applyFailure lets the next work fail if the disk does. The first operation may succeed.
+func (h *host) applyFailure() {
+	d := &h.data
+	if h.diskFails && d.fault == nil {
+		d.failAfter(d.r.IntN(2), errDisk)
+	}
+}
+
+// write performs the write that is under way.
+func (h *host) write() persist.Result {
+	d := &h.data
+	job := d.writing
+	d.writing = nil
+	h.applyFailure()
+	result := d.writer.Write(h.clock(), job)
+	d.failAfter(0, nil)
+	h.judgeWritten(job, &result)
+	if result.Full {
+		h.w.stats.Steps[fullWrites]++
+	}
+	if result.Err == nil {
+		d.wrote = true
+		h.w.damage.written(h)
+	}
+	return result
+}
+
+// save writes the snapshot that is under way.
+func (h *host) save() error {
+	d := &h.data
+	job := d.saving
+	d.saving = nil
+	h.applyFailure()
+	err := d.writer.Snapshot(*job)
+	d.failAfter(0, nil)
+	if err == nil {
+		h.w.stats.Steps[snapshotsBeside]++
+	}
+	return err
 }
 
 // stopData writes the rest of the data after an orderly stop.
 func (h *host) stopData() {
 	d := &h.data
-	k, ok := h.node.(keeper)
-	if !ok || d.log == nil || h.diskFails {
-		return
+	p, persists := h.node.(persister)
+	if persists && d.writer != nil {
+		last := p.StopDisk()
+		if d.writing != nil {
+			h.write()
+		}
+		awaitSnapshot := func() {
+			if d.saving != nil {
+				_ = h.save() // the result comes too late for the daemon
+				h.applyFailure()
+			}
+		}
+		h.applyFailure()
+		err := d.writer.Stop(h.clock(), &last, awaitSnapshot)
+		h.judgeStopped(&last, err)
+		awaitSnapshot()
+		undisturbed := !h.diskFails && d.size == 0 // else the note of the stop may be missing
+		d.orderly = err == nil && undisturbed && (d.wrote || last.Change != nil)
 	}
-	change, _ := k.Replica().Since(d.mark)
-	if change != nil {
-		d.write(change)
-	}
-	if err := d.log.Stop(); err != nil {
-		panic("sim: " + err.Error())
-	}
-	d.orderly = d.wrote
+	d.close()
 }
 
-// tearData ends a write in a crash. The disk has all of it, a part, or nothing.
-func (h *host) tearData() {
-	d, r := &h.data, h.w.disks
-	if d.writing == nil || h.diskFails || r.IntN(3) == 0 {
+// crashData ends the process at any operation of the work that is under way. In half of the crashes, the host loses
+// its power.
+func (h *host) crashData() {
+	d := &h.data
+	if d.writer == nil {
 		return
 	}
-	before, name := d.files.clone(), d.files.newest()
-	segment := d.files[name]
-	d.write(d.writing)
-	if segment == nil || d.files[name] != segment || d.files.newest() != name || r.IntN(2) == 0 {
-		return // a new segment gets its name only when it is complete
+	kill := func(what string) {
+		h.w.stats.Steps[what]++
+		d.failAfter(d.r.IntN(1+d.r.IntN(2<<d.r.IntN(5))), errKilled)
 	}
-	old := before[name]
-	record := segment.bytes[len(old.bytes):]
-	old.bytes = append(old.bytes, record[:r.IntN(len(record))]...)
-	d.files = before
-	h.w.stats.Steps[tornWrites]++
+	if d.saving != nil && !h.diskFails {
+		kill(tornSnapshots)
+		_ = h.save() // no process takes the result
+	}
+	if d.writing != nil && !h.diskFails {
+		kill(tornWrites)
+		h.write()
+	}
+	if d.r.IntN(2) == 0 {
+		h.losePower()
+	}
+	d.close()
+}
+
+func (h *host) losePower() {
+	h.data.undoFlip()
+	unsynced := h.data.losePower()
+	if unsynced {
+		h.w.stats.Steps[powerLosses]++
+	}
+}
+
+// close ends the process that has used the disk.
+func (d *dataDisk) close() {
+	d.undoFlip()
+	d.endProcess()
+	d.writer = nil
+	d.writing = nil
+	d.saving = nil
 }

@@ -16,7 +16,6 @@ import (
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/packet"
-	"evensong/internal/proto/replica"
 	"evensong/internal/proto/ring"
 	"evensong/internal/proto/session"
 	"evensong/internal/sim/virtual"
@@ -169,10 +168,7 @@ func (h *host) start() {
 		panic("sim: a daemon's configuration is wrong: " + err.Error())
 	}
 	h.node, h.page = n, &shown{h: h, born: h.born}
-	h.data.mark = replica.Mark{}
-	if k, ok := n.(keeper); ok && h.data.durable {
-		h.data.mark = k.Replica().Stored()
-	}
+	h.watchData()
 	h.applier, h.waitingWork = newApplier(w.lags), nil
 	h.fx.Reset()
 	n.Start(h.clock(), &h.fx)
@@ -250,7 +246,7 @@ func (h *host) crash() {
 		}
 		h.disk = max(h.disk, wr.seq)
 	}
-	h.tearData()
+	h.crashData()
 	h.end(true)
 }
 
@@ -493,7 +489,6 @@ func (h *host) perform() {
 		}
 		if h.busy || len(h.outputs) == 0 {
 			h.sendLater()
-			h.writeData()
 			h.arm()
 			return
 		}
@@ -556,6 +551,7 @@ func (h *host) performOne() bool {
 		h.writes = append(h.writes, write{s.ID, s.RingSeq})
 		w.events.Push(w.now+h.diskDelay+time.Duration(w.rnd.Uint64N(uint64(h.diskDelay))), event{kind: evStored, a: int32(h.i), b: int32(h.life), n: s.ID})
 	}
+	h.performDisk(fx)
 	h.applier.queue = append(h.applier.queue, fx.Data...)
 	h.outputs = append(h.outputs, fx.Outputs...)
 	h.closes = append(h.closes, fx.Closes...)
@@ -627,7 +623,7 @@ func (h *host) changed() bool {
 			return true
 		}
 	}
-	return len(fx.Outputs)+len(fx.Closes)+len(fx.Notes)+len(fx.Stores)+len(fx.Resumes) > 0
+	return len(fx.Outputs)+len(fx.Closes)+len(fx.Notes)+len(fx.Stores)+len(fx.Resumes)+len(fx.Snapshots) > 0
 }
 
 // check checks the node's invariants: all, or only those of its ring.

@@ -13,6 +13,7 @@ import (
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/persist"
 	"evensong/internal/proto/replica"
 	"evensong/internal/testing/testlinear"
 	"evensong/internal/testing/testseed"
@@ -101,8 +102,13 @@ func (w *World) refuseOperations(r *rand.Rand, end time.Duration) {
 				if i%2 == 0 {
 					h.rules = map[bool]*access.Rules{true: readOnly}[on]
 					h.reload()
-				} else if h.deliver(); h.node != nil && !h.paused {
-					h.node.(present).HandleDataRoom(h.clock(), on, &h.fx)
+				} else if h.deliver(); h.data.writer != nil && !h.paused {
+					h.data.size = roomyDisk
+					h.data.release()
+					if on {
+						h.data.squeeze(roomyDisk / 128)
+					}
+					h.node.(present).HandleDiskSpace(h.clock(), measured(h), &h.fx)
 					h.perform()
 				}
 			}
@@ -110,6 +116,12 @@ func (w *World) refuseOperations(r *rand.Rand, end time.Duration) {
 			w.at(from+end/16, func() { set(false) })
 		}
 	}
+}
+
+// measured returns the present space of a host's disk.
+func measured(h *host) persist.Space {
+	h.data.writer.Refill()
+	return h.data.writer.Space()
 }
 
 // linearCounts say what the programs have done.

@@ -35,6 +35,7 @@ type Profile struct {
 	pressure                         bool          // small budgets for readers, a policy for slow ones, many messages
 	table                            bool          // many groups
 	damage                           bool          // disks lose replicated data
+	disk                             bool          // disks are small, and daemons crash while they write
 	store                            bool          // clients of etcd
 	cores                            int           // of the machine that all daemons share; zero: there is none
 	starved                          bool          // each daemon has a core, but may be throttled
@@ -101,6 +102,13 @@ func Profiles() []Profile {
 		{Name: "etcd", Text: "clients of etcd write, read, watch and hold leases, among all faults",
 			hosts: [2]int{3, 5}, clients: [2]int{2, 4}, messages: [2]int{10, 20}, faults: [2]int{5, 10},
 			length: 8 * time.Second, weights: everything, kinds: 3, store: true},
+		{Name: "disk", Text: "small disks get full, files get damaged, and daemons crash while they write",
+			hosts: [2]int{3, 5}, clients: [2]int{2, 4}, messages: [2]int{10, 20}, faults: [2]int{1, 5},
+			length: 8 * time.Second, kinds: 1, calm: true, disk: true,
+			weights: [faultEnd]int{
+				faultPartition: 2, faultHeal: 5, faultCrashQuick: 3, faultCrashAll: 2, faultLeave: 4, faultPause: 1,
+				faultDiskSlow: 3, faultDiskFails: 4,
+			}},
 	}
 }
 
@@ -138,7 +146,7 @@ func (w *World) build(p *Profile) time.Duration {
 		c.PersonalWindow, c.AcceleratedWindow, c.GlobalWindow = 4, 2, 16
 		c.Tune, c.TuneLong, c.TuneFar, c.TuneGlobal, c.MaxGap = 8, 8, 32, 64, 128
 	}
-	allStable := w.chance(0.6) || p.damage
+	allStable := w.chance(0.6) || p.damage || p.disk
 	accelerated := w.chance(0.8)
 	if !p.calm && !p.wide { // a window of one packet carries hardly anything over such distances
 		w.vary(&q)
@@ -176,6 +184,8 @@ func (w *World) build(p *Profile) time.Duration {
 	switch {
 	case p.damage:
 		w.planDamage(time.Second + p.length)
+	case p.disk:
+		w.planDisk(time.Second + p.length)
 	case p.store:
 		w.planStore(time.Second + p.length)
 	default:
@@ -220,7 +230,7 @@ func (w *World) startDaemons(p *Profile, n int, allStable, accelerated bool) {
 	for i := range n {
 		h := w.addHost("d"+strconv.Itoa(i), allStable || w.chance(0.5))
 		h.accelerated, h.slow = accelerated, slow
-		h.data.durable = p.damage || w.disks.IntN(2) < durable
+		h.data.durable = p.damage || p.disk || w.disks.IntN(2) < durable
 		if p.table || w.tables.IntN(2) == 0 {
 			h.groups = groups.Config{Steps: 1 + w.tables.IntN(12), StateBytes: 100 + w.tables.IntN(1000)}
 		}

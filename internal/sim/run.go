@@ -67,6 +67,7 @@ func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 	clear(a.history)
 	w.history, w.events, w.unchecked = a.history[:0], a.events, a.Unchecked
 	end := w.build(&p)
+	w.disturbDisks(end)
 	w.net.free = a.free
 	w.buffers, w.rooms = a.buffers, &a.rooms
 	w.rooms.Overwrite = true
@@ -89,6 +90,9 @@ func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 	}
 	if w.failure == nil && len(w.live) == 0 && p.store {
 		w.guard(w.store.finish)
+	}
+	if w.failure == nil && len(w.live) == 0 && p.disk {
+		w.guard(w.judgeDisks)
 	}
 	if w.failure == nil && len(w.live) == 0 && p.group {
 		w.guard(w.finds)

@@ -49,13 +49,17 @@ func TestSchedules(t *testing.T) {
 		{"reload", 2, 25, nil},
 		{"primary", 2, 25, nil},
 		// All possible events of a slow reader, above all for GRP-16.
-		{"pressure", 27, 72, []string{"readers over their budgets", "messages left out", "waits for a reader", "closed: stalled", "closed: waited", "closed: slow-bytes", "closed: crowded"}},
+		{"pressure", 47, 72, []string{"readers over their budgets", "messages left out", "waits for a reader", "closed: stalled", "closed: waited", "closed: slow-bytes", "closed: crowded"}},
 		// Daemons that use the group address, and daemons that know not to.
 		{"group", 5, 37, []string{"group address known: true", "group address known: false"}},
 		{"strangers", 2, 25, nil},
 		{"table", 2, 20, []string{slicedWork, learnedTables}},
 		{"path", 2, 25, nil},
 		{"damage", 2, 60, []string{damaged, unnoticed, lostKept, lagged}},
+		{"disk", 9, 60, []string{
+			tornWrites, tornSnapshots, powerLosses, snapshotsBeside, compactions, fillerWrites, tightWrites, shortWrites,
+			fullWrites, discards, repairs, reopened, recovered,
+		}},
 		{"etcd", 4, 60, []string{storeWrites, storeReads, storeLong, storeEvents, storeCanceled, storeProgress, storeExpired}},
 		{"wide", 4, 10, nil},
 		{"starved", 2, 25, []string{overloaded, slowedDown}},
@@ -94,7 +98,7 @@ func TestRepeatable(t *testing.T) {
 	t.Parallel()
 	var used Arena
 	for seed := range testseed.Of(t, 1, 3) {
-		for _, profile := range []string{"mixed", "restart", "churn", "pressure", "group", "path", "starved", "etcd"} {
+		for _, profile := range []string{"mixed", "restart", "churn", "pressure", "group", "path", "starved", "etcd", "disk"} {
 			first, err := Run(seed, profile)
 			if err != nil {
 				t.Fatal(err)

@@ -147,6 +147,10 @@ func (w *World) hostOf(p evs.ProcID) int {
 // repair ends all faults of a host and ensures that its daemon runs.
 func (w *World) repair(h *host) {
 	h.diskFails, h.diskDelay = false, 200*time.Microsecond
+	h.data.release()
+	if h.data.size > 0 {
+		h.data.size = roomyDisk
+	}
 	if h.paused {
 		h.resume()
 	}

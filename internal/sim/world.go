@@ -30,6 +30,7 @@ type World struct {
 	updates   *rand.Rand                                // of replicated data
 	lags      *rand.Rand                                // of the delays in applying updates
 	disks     *rand.Rand                                // of the disks with replicated data
+	volumes   *rand.Rand                                // of their space, their crashes and their faults
 	damage    *damage                                   // nil: no disk is damaged
 	store     *storeRun                                 // nil: there are no clients of etcd
 	stalls    int                                       // percent of the delays in applying updates that are long
@@ -104,6 +105,7 @@ func newWorld(seed uint64) *World {
 		offers: map[evs.Incarnation]evs.Features{}, rooms: new(buf.Pool), now: time.Millisecond}
 	w.lags = rand.New(rand.NewPCG(seed, 0x1a95))
 	w.disks = rand.New(rand.NewPCG(seed, 0xd15c))
+	w.volumes = rand.New(rand.NewPCG(seed, 0x7015))
 	w.stalls = w.lags.IntN(3)
 	w.stats.Faults, w.stats.Steps = map[string]int{}, map[string]int{}
 	return w

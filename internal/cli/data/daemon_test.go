@@ -137,7 +137,7 @@ func TestMissingSnapshot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := wal.Nothing()
+	c := replica.Nothing()
 	c.Epoch, c.Committed, c.From, c.Snapshot = 1, 5, 5, &replica.Snapshot{At: 5}
 	if err := log.Write(c); err != nil {
 		t.Fatal(err)

@@ -23,7 +23,7 @@ func TestDropped(t *testing.T) {
 		t.Fatal(err)
 	}
 	o, all := store.Operation{Client: 1, Number: 1, Space: "main", Object: "m"}, store.Operation{Client: 1, Number: 1, Space: "s"}
-	c := wal.Nothing()
+	c := replica.Nothing()
 	c.Epoch = 1_000_000
 	for i, update := range [][]byte{
 		o.AppendPut(nil, "a", []byte(`{"n":1}`)), store.AppendKeepalive(nil, 1, 1), o.AppendSwap(nil, "b", 3, []byte("paid")), o.AppendAdd(nil, -2),

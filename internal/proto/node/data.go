@@ -16,19 +16,20 @@ import (
 //  2. update checks the access rules, and submitUpdate gives the update to the order as a Safe message.
 //  3. handleReplica runs at every daemon when the order delivers it. The replica appends it to its log.
 //     With data on disk, previewUpdates lets it append the update as soon as it arrives.
-//  4. host.dataDisk writes the log to disk, and calls HandleDataWritten. The replica acknowledges it with a hold.
-//     The update commits when a majority of the voters has written it. With data in memory, it commits in step 3.
+//  4. feedDisk lets package persist put a write into Effects.Writes. disk.Writer performs it, and the host calls
+//     HandleDiskWritten. The replica acknowledges the write with a hold. The update commits when a majority of the
+//     voters has written it. With data in memory, it commits in step 3.
 //  5. feedData puts the committed update into Effects.Data.
 //  6. host.applier gives it to package dataserver, which applies it to the data.State, and encodes CHANGE and ANSWER.
 //  7. HandleDataEffects queues these frames for the clients.
 //  8. replicated.Space.handleChange updates the program's copy, and handleAnswer lets the Put return.
 //
-// Steps 4 and 6 wait or call the system, so they are in internal/server/host/data*.go. The simulator and evensongtest
+// Steps 4 and 6 wait or call the system, so internal/server/host/data*.go runs them. The simulator and evensongtest
 // take the place of package host.
 //
 //	data_requests.go  frames of clients (step 2)        data_reads.go     read indexes and latest reads
 //	data_replica.go   the replica (step 3)              data_json.go      requests in JSON
-//	data_disk.go      reports of the disk (step 4)      data_snapshot.go  when a snapshot replaces the log
+//	data_disk.go      package persist (step 4)          data_snapshot.go  when a snapshot replaces the log
 //	data_apply.go     dataserver (steps 5 and 7)        data_memory.go    data that is too large for the daemon
 //	data_status.go    whether updates commit            data_fault.go     a daemon whose data has failed
 //	data_operator.go  commands of operators             data_committimes.go  the time from step 2 to the commit

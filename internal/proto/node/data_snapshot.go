@@ -24,9 +24,6 @@ type shrinking struct {
 	last bool          // it was the reason for the last snapshot
 }
 
-// DataShrunk reports whether the last snapshot has followed deletes. The disk should then drop the old log at once.
-func (m *Machine) DataShrunk() bool { return m.data.shrink.last }
-
 // maybeSnapshot asks for a snapshot if the log is long.
 func (m *Machine) maybeSnapshot() {
 	if !m.data.snapshotPending && m.isLogLong() {

@@ -378,7 +378,7 @@ func TestWrongData(t *testing.T) {
 	}
 	for i, n := range c.nodes {
 		s := n.m.DataStatus()
-		if wrong := i == 0; s.Commits == wrong || strings.Contains(s.Text, "differs from that of the other daemons") != wrong || n.m.DataDiffers() != wrong {
+		if wrong := i == 0; s.Commits == wrong || strings.Contains(s.Text, "differs from that of the other daemons") != wrong || n.m.diskData().Differs != wrong {
 			t.Errorf("%d: %+v", i, s)
 		}
 	}

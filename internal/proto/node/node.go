@@ -39,6 +39,7 @@ import (
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/persist"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/ring"
 	"evensong/internal/proto/session"
@@ -82,6 +83,7 @@ type Config struct {
 	DataDurable      bool                  // see replica.Config
 	DataLimit        uint64                // bytes of all data, for the log; zero: no setting
 	DataDurableState *replica.DurableState // the replica's state when the daemon stopped
+	Disk             *persist.Config       // the disk that has this state; nil: the data has none
 	DataLog          int                   // bytes of entries that the log keeps at least; zero: a useful value
 	DataNeeds        int64                 // memory for the data on disk, which the owner has not loaded; zero: it has loaded them
 	Memory           int64                 // bytes that the daemon may use (data_memory.go); zero: unknown
@@ -158,6 +160,9 @@ type Effects struct {
 	Admin   []AdminMessage
 	Stopped bool // the leave is complete
 
+	Writes    []persist.Write    // of replicated data; HandleDiskWritten answers
+	Snapshots []persist.Snapshot // beside these writes; HandleSnapshotWritten answers
+
 	// Suspects are connections that were sent a ping in vain. Close those whose peers have not acknowledged its bytes.
 	Suspects []uint64
 
@@ -179,6 +184,10 @@ func (e *Effects) Reset() {
 	e.Stores, e.Trace, e.Notes, e.Data, e.Stopped = e.Stores[:0], e.Trace[:0], e.Notes[:0], e.Data[:0], false
 	e.Replies, e.Admin, e.Pages, e.Suspects = e.Replies[:0], e.Admin[:0], e.Pages[:0], e.Suspects[:0]
 	e.Calls = e.Calls[:0]
+	clear(e.Writes)
+	clear(e.Snapshots)
+	e.Writes = e.Writes[:0]
+	e.Snapshots = e.Snapshots[:0]
 }
 
 // Stats counts what happened since the start.
@@ -238,6 +247,8 @@ type Machine struct {
 
 	replica *replica.Machine
 	rfx     replica.Effects
+	disk    *persist.Machine // nil without Config.Disk
+	dfx     persist.Effects
 
 	data dataFeed
 
@@ -307,6 +318,9 @@ func New(cfg Config, rnd *rand.Rand, now time.Duration) (*Machine, error) {
 	m.replica = replica.New(replica.Config{Me: cfg.Me.Name, Daemons: len(cfg.Listed), ID: cfg.DataID, Voters: cfg.DataVoters, Durable: cfg.DataDurable, Now: now}, cfg.DataDurableState)
 	m.cfg.DataDurableState = nil // the replica frees it with the next snapshot
 	m.data.changed, m.data.started, m.data.searching = true, cfg.Started, now
+	if cfg.Disk != nil {
+		m.disk = persist.New(*cfg.Disk, m.replica.Stored())
+	}
 	m.maybeStartWithoutData()
 	m.groups.Open(evs.AdminSession, evs.AdminUser, false)
 	m.arena = session.NewArena(&m.pool)
@@ -372,6 +386,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 	m.advanceReplica(now)
 	m.advanceData(now)
 	m.advanceMemory(now)
+	m.advanceDisk(now, fx)
 	if m.groups.More() {
 		m.groups.Continue(&m.gfx)
 	}
@@ -388,7 +403,7 @@ func (m *Machine) Deadline() time.Duration {
 	if len(m.timers) > 0 && (d == 0 || m.timers[0].at < d) {
 		d = m.timers[0].at
 	}
-	for _, at := range []time.Duration{m.outsideDeadline(), m.data.deadline, m.replica.Deadline(), m.memoryDeadline()} {
+	for _, at := range []time.Duration{m.outsideDeadline(), m.data.deadline, m.replica.Deadline(), m.memoryDeadline(), m.diskDeadline()} {
 		if at != 0 && (d == 0 || at < d) {
 			d = at
 		}
@@ -441,6 +456,11 @@ func (m *Machine) finish(now time.Duration, fx *Effects) {
 			m.farewell(now, fx)
 		}
 		m.resume(now, fx)
+	}
+	news := m.feedDisk(now, fx)
+	if news {
+		m.finish(now, fx)
+		return
 	}
 	m.unlist(fx)
 	fx.Page = m.page(now)
@@ -599,6 +619,12 @@ func (m *Machine) CheckInvariants() error {
 	}
 	if err := m.replica.CheckInvariants(); err != nil {
 		return fmt.Errorf("replica: %w", err)
+	}
+	if m.disk != nil {
+		err := m.disk.CheckInvariants()
+		if err != nil {
+			return fmt.Errorf("persist: %w", err)
+		}
 	}
 	for user, id := range m.names {
 		c := m.conns[id]

@@ -38,6 +38,7 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	next.Me, next.Cluster, next.LeaveTime, next.Trace = was.Me, was.Cluster, was.LeaveTime, was.Trace
 	next.Stable, next.StoredRingSeq, next.EtcdPort = was.Stable, was.StoredRingSeq, was.EtcdPort
 	next.DataID, next.DataDurable, next.DataDurableState = was.DataID, was.DataDurable, was.DataDurableState
+	next.Disk = was.Disk
 	if len(next.DataVoters) == 0 {
 		next.DataVoters = was.DataVoters
 	}

@@ -42,6 +42,11 @@ type Change struct {
 	Unconfirmed bool
 }
 
+// Nothing returns the change after which the disk has no durable state.
+func Nothing() *Change {
+	return &Change{Whole: true, Entries: func(func([]byte) bool) {}}
+}
+
 // Dropped is an update that has left the log.
 type Dropped struct {
 	Epoch    data.Epoch

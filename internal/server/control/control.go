@@ -27,6 +27,7 @@ import (
 	"evensong/internal/proto/path"
 	"evensong/internal/proto/ring"
 	"evensong/internal/server/config"
+	"evensong/internal/server/disk"
 	"evensong/internal/server/host"
 )
 
@@ -64,7 +65,7 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 	if err != nil {
 		return admin.Status{}, err
 	}
-	st.data.DiskBytes = host.DataFiles(st.cfg.StateDir)
+	st.data.DiskBytes = disk.Bytes(st.cfg.StateDir)
 	a := c.cfg.Load()
 	out := admin.Status{
 		Name: st.Me.Name, ID: st.Me.String(), Cluster: st.cfg.Cluster, Version: host.Version(), Uptime: admin.Duration(st.now),

@@ -190,13 +190,13 @@ func (c *core) performOne() {
 			c.cfg.Messages(fx.Admin[i])
 		}
 	}
+	if c.disk != nil {
+		c.disk.perform(fx)
+	}
 	c.stopped = c.stopped || fx.Stopped
 	fx.Reset()
 	if c.data != nil {
 		c.data.readClock()
-	}
-	if c.disk != nil {
-		c.disk.maybePersist()
 	}
 }
 

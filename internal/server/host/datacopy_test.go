@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/replica"
+	"evensong/internal/server/disk"
 	"evensong/internal/server/wal"
 )
 
@@ -24,9 +25,9 @@ func TestKeepData(t *testing.T) {
 	k.host.Close()
 	var copies []string
 	for i := range 6 {
-		c := openCopies(k.dir)
+		c := disk.OpenCopies(k.dir)
 		for again := range 2 {
-			path, fresh, err := c.keep(replacedCopy, time.UnixMilli(int64(2*i+again)))
+			path, fresh, err := c.Keep(disk.ReplacedCopy, time.UnixMilli(int64(2*i+again)))
 			if err != nil || fresh != (again == 0) {
 				t.Fatal(fresh, err)
 			}
@@ -50,7 +51,7 @@ func TestKeepData(t *testing.T) {
 			}
 		}
 	}
-	if _, err := os.Stat(filepath.Join(k.dir, dataDir+".copy")); err == nil {
+	if _, err := os.Stat(filepath.Join(k.dir, disk.DataDir+".copy")); err == nil {
 		t.Error("a temporary directory is left")
 	}
 }

@@ -3,299 +3,230 @@
 package host
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
-	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/node"
+	"evensong/internal/proto/persist"
 	"evensong/internal/proto/replica"
+	"evensong/internal/server/disk"
 	"evensong/internal/server/wal"
 )
 
-// dataDir is the folder in the state directory that has the replica's durable state.
-const dataDir = "data"
+// lastWriteTimeout is how long a daemon that stops waits for its last write.
+const lastWriteTimeout = 30 * time.Second
 
-const (
-	// slowWrite is the duration above which the daemon logs a warning about a write.
-	slowWrite = time.Second
-	// writeRetryDelay is the pause after a write that failed.
-	writeRetryDelay = time.Second
-	// lastWriteTimeout is how long a daemon that stops waits for its last write.
-	lastWriteTimeout = 30 * time.Second
-)
-
-// dataDisk keeps the durable state of the replica on disk. If updates wait for the disk, a goroutine writes
-// continuously: each change has the updates that came during the previous write. Otherwise it writes the whole durable
-// state after an orderly stop, and the next start removes it. After a later crash, that state would be too old
-// to vote with.
-//
-//	datadisk_write.go  the goroutine that writes    datadisk_check.go  damage and its repair
-//	datadisk_room.go   what a full disk changes     datadisk_space.go  the free space and its reserve
-//	datacopy.go        copies of old data, and their notices
-//	dataload.go        files that are too large to load
+// dataDisk has the goroutines that wait for the disk of the replicated data. The node decides what they do (package
+// persist), and package disk does it.
 type dataDisk struct {
-	core    *core
-	log     *wal.Log
-	id      uint64
-	newID   bool // the file with the ID was damaged or missing
-	durable bool
-	state   string                // directory
-	stored  *replica.DurableState // as read at the start
-	damage  atomic.Pointer[string]
-	writer
+	core   *core
+	m      *node.Machine // belongs to the loop
+	files  *disk.Writer
+	id     uint64
+	newID  bool                  // the file with the ID was damaged or missing
+	stored *replica.DurableState // as read at the start
 
-	// These belong to the loop.
-	m       *node.Machine
-	mark    replica.Mark // how much of the durable state is on disk
-	busy    bool         // a change is being written, or has just failed
-	writeID uint64       // number of the latest write
-	wrote   bool         // a write has succeeded, and has removed the snapshots of an earlier process
-	rewrite bool         // the files are invalid: the next change replaces them
-	unsound bool         // the files still have a durable state that was not Sound at the start
-	cleared bool         // the disk has dropped data that differed from the cluster's
-	unsaved snapshotID   // a snapshot of the durable state that is not on disk
-	saving  bool         // a snapshot is being written
-	saved   snapshotID   // a written snapshot that the log does not begin with yet
-	room    dataRoom
-
-	snapshotWrites sync.WaitGroup
-	work           chan dataWrite
-	closing        chan struct{}
-	done           chan struct{}
+	writes    chan persist.Write // has at most one
+	last      *persist.LastWrite // set before writes is closed; nil: the stop is not orderly
+	snapshots sync.WaitGroup
+	closing   chan struct{}
+	done      chan struct{}
 }
 
-// snapshotID is the position of a snapshot; zero: none.
-type snapshotID struct {
-	epoch data.Epoch
-	at    data.Position
-}
-
-// openDataDisk reads the content of the state directory.
-func openDataDisk(dir string, durable bool, folder func(path string) wal.Dir) (*dataDisk, error) {
-	d := &dataDisk{state: dir, durable: durable, work: make(chan dataWrite, 1), closing: make(chan struct{}), done: make(chan struct{})}
-	if err := makeDataDir(dir); err != nil {
-		return nil, fmt.Errorf("state directory: %w", err)
-	}
-	path := filepath.Join(dir, dataDir)
-	files := folder(path)
-	var err error
-	if d.id, d.newID, err = readID(dir, files); err != nil {
-		return nil, fmt.Errorf("state directory: %w", withAdvice(err))
-	}
-	if d.log, d.stored, err = wal.Open(files, d.id); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, withAdvice(err))
-	}
-	d.space = newSpace(dir, files, d.log)
-	d.rewrite = !durable && d.stored != nil
-	return d, nil
-}
-
-func makeDataDir(state string) error {
-	err := os.Mkdir(filepath.Join(state, dataDir), 0o700)
-	if err == nil {
-		return syncDir(state)
-	}
-	if errors.Is(err, fs.ErrExist) {
+// openData opens the replicated data of the state directory, unless the daemon cannot hold it.
+func (c *core) openData() error {
+	memory := c.cfg.Memory.Bytes
+	c.needs = disk.FilesNeed(c.cfg.StateDir, memory)
+	if c.needs != 0 {
 		return nil
 	}
-	return err
-}
-
-// removeSavedState removes the durable state of an orderly stop. It is the last step of a start: if the start fails,
-// the next one needs the data. A durable state that is not Sound stays until the replica has adopted a log.
-func (d *dataDisk) removeSavedState() error {
-	if !d.rewrite || d.durable || d.log.Damage() != nil {
+	d := &dataDisk{core: c, writes: make(chan persist.Write, 1), closing: make(chan struct{}), done: make(chan struct{})}
+	err := d.open()
+	if err != nil {
+		return err
+	}
+	if d.stored != nil && !node.CanLoad(memory, d.stored.Size()) {
+		d.files.Log().Close()
+		c.needs = node.MemoryFor(d.stored.Size())
 		return nil
 	}
-	if err := d.space.use(0, d.log.Clear); err != nil {
-		return fmt.Errorf("cannot remove the old replicated data from the state directory: %w", err)
-	}
-	d.rewrite = false
+	c.disk = d
 	return nil
 }
 
-// attach connects the machine that was built with d.stored.
-func (d *dataDisk) attach(c *core, m *node.Machine) {
-	d.core, d.m = c, m
-	if d.durable {
-		d.mark = m.Replica().Stored()
-	}
-	d.stored = nil
-	d.noteDamage()
-}
+// path is the directory of the log.
+func (d *dataDisk) path() string { return filepath.Join(d.core.cfg.StateDir, disk.DataDir) }
 
-// maybePersist starts the writes that are due. The loop calls it after each input.
-func (d *dataDisk) maybePersist() {
-	if !d.durable && !d.rewrite {
-		return
+func (d *dataDisk) open() error {
+	cfg := d.core.cfg
+	files := disk.Config{
+		Files:   wal.Folder(d.path()),
+		Volume:  &disk.StateDir{Path: cfg.StateDir, Copies: d.core.store.copies, Kept: d.noteCopy},
+		Durable: cfg.DataOnDisk, Memory: cfg.Memory.Bytes, Slack: persist.Slack,
+		Damaged: d.noteDamage, Repaired: d.noteRepair,
 	}
-	if d.durable {
-		d.lookAtRoom()
+	if cfg.editDisk != nil {
+		cfg.editDisk(&files)
 	}
-	if !d.busy {
-		d.maybeWrite()
-	}
-	d.maybeSave()
-}
-
-func (d *dataDisk) maybeWrite() {
-	w := d.next()
-	if w.change == nil || w.change.Whole && d.saving { // that snapshot must not outlive the log that it belongs to
-		return
-	}
-	if w.change.Whole || w.change.Snapshot != nil {
-		d.unsaved = snapshotID{}
-		d.noteSnapshot()
-	}
-	d.busy = true
-	d.writeID++
-	w.writeID, w.start, d.saved = d.writeID, d.saved, snapshotID{}
-	d.work <- w
-}
-
-// next returns the change that the disk lacks.
-func (d *dataDisk) next() (w dataWrite) {
-	r := d.m.Replica()
-	switch {
-	case d.m.DataDiffers() && (!d.cleared || d.rewrite): // the next start copies the data of the others
-		return dataWrite{change: wal.Nothing(), mark: d.mark}
-	case !d.durable:
-		return d.nextClearing()
-	case d.rewrite || d.mayDiscard():
-		w.change, w.mark = r.Since(replica.Mark{})
-		w.discards, d.rewrite = d.mayDiscard(), true
-		return w
-	}
-	w.change, w.mark = r.Since(d.mark)
-	if d.shortens(w.change) {
-		w.change, w.mark = r.Since(replica.Mark{})
-		w.change.Snapshot, w.change.Whole = nil, false
-	}
-	// A snapshot of entries that the disk has is written beside the log, because updates need not wait for it.
-	if c := w.change; c != nil && c.Snapshot != nil && !c.Whole && w.mark.Version == d.mark.Version && c.Snapshot.At <= d.mark.Length {
-		d.unsaved, c.Snapshot = snapshotID{c.Epoch, c.Snapshot.At}, nil
-		d.noteSnapshot()
-	}
-	return w
-}
-
-// nextClearing returns the change that empties the files of a daemon that keeps its data in memory.
-func (d *dataDisk) nextClearing() dataWrite {
-	r := d.m.Replica()
-	if r.Health() != replica.Sound {
-		return dataWrite{}
-	}
-	nothing := wal.Nothing()
-	if c, _ := r.Since(replica.Mark{}); c != nil && d.unsound {
-		nothing.Replaces, nothing.Unconfirmed = c.Replaces, c.Unconfirmed
-	}
-	return dataWrite{change: nothing}
-}
-
-// shortens reports whether the next change should repeat the entries after the saved snapshot. With such a change, the
-// log can remove all of its segments. Under load the log soon begins another segment anyway, unless space is tight.
-// After deletes, that could take too long.
-func (d *dataDisk) shortens(next *replica.Change) bool {
-	if d.saved.at == 0 || next != nil && (!d.room.tight && !d.m.DataShrunk() || next.Whole || next.Snapshot != nil) {
-		return false
-	}
-	r := d.m.Replica()
-	return r.Health() == replica.Sound && r.Epoch() == d.saved.epoch && r.Snapshot() != nil && r.Snapshot().At == d.saved.at
-}
-
-// written takes the result of a write.
-func (d *dataDisk) written(w *dataWrite, err error) {
+	err := files.Volume.MakeDir()
 	if err != nil {
-		d.room.stuck = isFull(err)
-		d.reportDiskError(diskErrorOf(err))
-		time.AfterFunc(writeRetryDelay, func() { d.inLoop(func() { d.busy = false }) })
-		return
+		return fmt.Errorf("state directory: %w", err)
 	}
-	d.busy, d.mark, d.cleared = false, w.mark, d.m.DataDiffers() && w.change.Epoch == 0
-	d.unsound, d.wrote, d.room.stuck = false, true, false
-	if w.change.Whole {
-		d.rewrite = false
-		if d.countRepair() {
-			d.core.note(slog.LevelInfo, wholeLine)
-		}
+	d.id, d.newID, err = readID(cfg.StateDir, files.Files)
+	if err != nil {
+		return fmt.Errorf("state directory: %w", withAdvice(err))
 	}
-	if d.durable {
-		d.m.HandleDataWritten(d.core.now, w.mark, &d.core.fx)
+	files.ID = d.id
+	d.files, d.stored, err = disk.Open(files)
+	if err != nil {
+		return fmt.Errorf("%s: %w", d.path(), withAdvice(err))
+	}
+	return nil
+}
+
+// found describes the disk for the node.
+func (d *dataDisk) found() *persist.Config {
+	found := d.files.Found()
+	found.Path = d.core.cfg.StateDir
+	return &found
+}
+
+// attach connects the machine that was built with d.stored.
+func (d *dataDisk) attach(m *node.Machine) {
+	d.m = m
+	d.stored = nil
+	d.noteFound()
+}
+
+// perform begins the work that the last input has asked for. It does not wait.
+func (d *dataDisk) perform(fx *Effects) {
+	for _, w := range fx.Writes {
+		d.writes <- w
+	}
+	for _, s := range fx.Snapshots {
+		d.snapshots.Go(func() {
+			err := d.files.Snapshot(s)
+			d.inLoop(func(c *core) { d.m.HandleSnapshotWritten(c.now, err, &c.fx) })
+		})
 	}
 }
 
-// reportDiskError informs the other daemons why this one does not write, if updates wait for that.
-func (d *dataDisk) reportDiskError(t replica.DiskError) {
-	if d.durable {
-		d.m.HandleDiskError(d.core.now, t, &d.core.fx)
-	}
-}
-
-// inLoop runs f in the loop, and performs its effects.
-func (d *dataDisk) inLoop(f func()) {
+// inLoop runs an input in the loop, and performs its effects.
+func (d *dataDisk) inLoop(input func(c *core)) {
 	d.core.mail.post(func() {
-		f()
+		input(d.core)
 		d.core.perform()
 	})
 }
 
-// postLog logs from a goroutine other than the loop.
-func (d *dataDisk) postLog(level slog.Level, text string, attrs ...slog.Attr) {
-	d.core.mail.post(func() { d.core.note(level, text, attrs...) })
+// run performs the writes until close.
+func (d *dataDisk) run() {
+	var watchers sync.WaitGroup
+	defer close(d.done)
+	defer watchers.Wait()
+	defer d.snapshots.Wait()
+	defer d.files.Log().Close()
+	d.inLoop(d.tellNotices)
+	watchers.Go(d.watchFiles)
+	watchers.Go(d.watchSpace)
+	for w := range d.writes {
+		d.write(&w)
+	}
+	if d.last == nil {
+		return
+	}
+	d.checkID()
+	err := d.files.Stop(time.Since(d.core.start), d.last, d.snapshots.Wait)
+	if d.last.Change != nil {
+		d.noteError(err)
+	}
 }
 
-// maybeSave writes a snapshot beside the log. Until that succeeds, the log on disk keeps its old entries.
-func (d *dataDisk) maybeSave() {
-	if d.unsaved.at == 0 || d.saving || d.rewrite || !d.wrote {
-		return
-	}
-	start, s := d.unsaved, d.m.Replica().Snapshot()
-	if s == nil || s.At != start.at || d.m.Replica().Epoch() != start.epoch { // the next change has a later one
-		d.unsaved = snapshotID{}
-		return
-	}
-	if !d.space.holds(s.Length) {
-		return
-	}
-	d.unsaved, d.saving = snapshotID{}, true
-	d.snapshotWrites.Go(func() {
-		err := d.log.Snapshot(start.epoch, s)
-		d.inLoop(func() {
-			d.saving = false
-			if err != nil {
-				d.core.note(slog.LevelWarn, "cannot write a snapshot of the replicated data; old updates stay on "+
-					"disk until the next snapshot", slog.String("reason", err.Error()))
-				return
-			}
-			d.saved = start
-		})
+func (d *dataDisk) write(w *persist.Write) {
+	began := time.Since(d.core.start)
+	result := d.files.Write(began, w)
+	took := time.Since(d.core.start) - began
+	d.core.stats.DataWrites.Add(1)
+	d.core.stats.DataWriteTime.Add(int64(took))
+	d.noteError(result.Err)
+	d.inLoop(func(c *core) {
+		r := result
+		r.Took = took
+		r.Space = d.files.Space() // read here, or it could be older than the last one of watchSpace
+		d.m.HandleDiskWritten(c.now, r, &c.fx)
 	})
+}
+
+// noteError shows the result of a write in the statistics.
+func (d *dataDisk) noteError(err error) {
+	if err == nil {
+		d.core.stats.DataError.Store(nil)
+	} else {
+		d.core.stats.DataError.Store(new(err.Error()))
+	}
+}
+
+// watchSpace notices what other programs do to the disk, until the daemon stops.
+func (d *dataDisk) watchSpace() {
+	for running := true; running; running = d.sleep(disk.RefillPause) {
+		matters := d.files.Refill()
+		if matters {
+			d.inLoop(func(c *core) { d.m.HandleDiskSpace(c.now, d.files.Space(), &c.fx) })
+		}
+	}
+}
+
+// watchFiles checks the files of the state directory until the daemon stops.
+func (d *dataDisk) watchFiles() {
+	for d.sleep(d.files.NextCheck(cmp.Or(d.core.cfg.checkPause, disk.CheckPause))) {
+		d.core.store.put(storeJob{Check: true})
+		d.checkID()
+		damaged, err := d.files.Check(d.sleep)
+		if damaged {
+			d.inLoop(func(c *core) { d.m.HandleDiskDamage(c.now, &c.fx) })
+		} else if err != nil {
+			d.postLog(slog.LevelWarn, "cannot read the replicated data on disk, so the next start would fail; check "+
+				"the permissions", slog.String("reason", err.Error()))
+		}
+	}
+}
+
+func (d *dataDisk) checkID() {
+	state := d.core.cfg.StateDir
+	id, _, err := storedID(state)
+	if err != nil || id == d.id {
+		return
+	}
+	err = writeState(state, idFile, encodeID(d.id))
+	if err == nil {
+		d.core.store.repaired(idFile)
+	}
+}
+
+// sleep reports whether a time has passed before the daemon stops.
+func (d *dataDisk) sleep(span time.Duration) bool {
+	select {
+	case <-d.closing:
+		return false
+	case <-time.After(span):
+		return true
+	}
 }
 
 // close ends the work after the loop has ended. orderly says that the machine has left the cluster and read all
 // received messages. quit ends the wait.
 func (d *dataDisk) close(orderly bool, quit <-chan struct{}) {
 	close(d.closing)
-	var last dataWrite
+	saves := false
 	if orderly {
-		whole, mark := d.m.Replica().Since(replica.Mark{})
-		if d.durable {
-			last = d.next()
-		} else if whole != nil {
-			whole.Replaces, whole.Unconfirmed = whole.Replaces && d.unsound, whole.Unconfirmed && d.unsound
-			last = dataWrite{change: whole, mark: mark}
-		}
-		last.start, last.stops, last.whole = d.saved, true, whole
-		d.work <- last
+		d.last = new(d.m.StopDisk())
+		saves = d.last.Change != nil && !d.core.cfg.DataOnDisk
 	}
-	close(d.work)
+	close(d.writes)
 	why := "a write to disk is taking too long"
 	select {
 	case <-d.done:
@@ -307,7 +238,7 @@ func (d *dataDisk) close(orderly bool, quit <-chan struct{}) {
 	case <-quit:
 	case <-time.After(lastWriteTimeout):
 	}
-	if last.change != nil && !d.durable {
+	if saves {
 		d.core.note(slog.LevelError, "cannot save the replicated data while stopping; at the next start, this daemon "+
 			"will copy the data from the other daemons", slog.String("reason", why))
 	}

@@ -15,6 +15,7 @@ import (
 	"evensong/internal/admin"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/replica"
+	"evensong/internal/server/disk"
 	"evensong/internal/server/wal"
 	"evensong/internal/testing/testwait"
 )
@@ -104,7 +105,7 @@ func (k *keeper) logged(want string, n int) {
 // stored returns the length of the log on disk, which must be Sound.
 func (k *keeper) stored() data.Position {
 	k.t.Helper()
-	mem, err := wal.Read(wal.Folder(filepath.Join(k.dir, dataDir)))
+	mem, err := wal.Read(wal.Folder(filepath.Join(k.dir, disk.DataDir)))
 	if err != nil || mem != nil && mem.Health != replica.Sound {
 		k.t.Fatalf("the disk has %+v, %v", mem, err)
 	}
@@ -216,7 +217,7 @@ func TestRepairFromMemory(t *testing.T) {
 // TestRepairOfLostDirectory: the directory of the data is removed under a running daemon.
 func TestRepairOfLostDirectory(t *testing.T) {
 	k, committed := filled(t, "disk", time.Millisecond)
-	if err := os.Rename(filepath.Join(k.dir, dataDir), filepath.Join(k.dir, "away")); err != nil {
+	if err := os.Rename(filepath.Join(k.dir, disk.DataDir), filepath.Join(k.dir, "away")); err != nil {
 		t.Fatal(err)
 	}
 	k.logged(wholeLine, 1)
@@ -236,11 +237,11 @@ func TestRingAndIDRepaired(t *testing.T) {
 		harm func([]byte) []byte
 	}{{idFile, flipped}, {idFile, removed}, {ringFile, shortened}, {ringFile, removed}, {ringFile, older}} {
 		k.host.Close()
-		before, _ := wal.Read(wal.Folder(filepath.Join(k.dir, dataDir)))
+		before, _ := wal.Read(wal.Folder(filepath.Join(k.dir, disk.DataDir)))
 		k.edit(c.name, c.harm)
 		k.run("disk")
 		k.confirmed()
-		after, _ := wal.Read(wal.Folder(filepath.Join(k.dir, dataDir)))
+		after, _ := wal.Read(wal.Folder(filepath.Join(k.dir, disk.DataDir)))
 		now, _, _ := storedID(k.dir)
 		if now != id || after.Epoch != before.Epoch || after.LastTerm.Seq <= before.LastTerm.Seq || k.host.Stats().DataRepairs.Load() != 1 {
 			t.Fatalf("%s: ID %x, then %x; ring %v, then %v\n%s", c.name, id, now, before.LastTerm, after.LastTerm, &k.log)
@@ -259,7 +260,8 @@ func TestUnusableFiles(t *testing.T) {
 	if b, _ := os.ReadFile(filepath.Join(k.dir, idFile)); !strings.Contains(string(b), "another form") {
 		t.Errorf("the file has %q", b)
 	}
-	_, err := openDataDisk(t.TempDir(), true, func(path string) wal.Dir { return forbidden{wal.Folder(path)} })
+	k = &keeper{t: t, dir: t.TempDir(), editDisk: func(c *disk.Config) { c.Files = forbidden{c.Files} }}
+	err := k.start("disk")
 	if err == nil || strings.Contains(err.Error(), "damaged") || !strings.Contains(err.Error(), "to the user of the daemon") {
 		t.Error(err)
 	}
@@ -272,11 +274,11 @@ func TestThreeAnswers(t *testing.T) {
 	newer := func(b []byte) []byte { return append(b[:bytes.IndexByte(b, '1')], "2 "+strings.Repeat("new", 40)...) }
 	for _, pattern := range []string{ringFile, idFile, "data/log-*", "data/snapshot-*"} {
 		for answer, change := range map[string]func([]byte) []byte{"cannot read": removed, "damaged": digit, "newer": newer} {
-			k, _ := filled(t, "disk", 0)
+			k := &keeper{t: t, dir: t.TempDir(), dataLog: 1}
+			k.run("disk")
 			testwait.Until(t, func() bool {
-				k.host.core.disk.inLoop(func() { k.node.ShortenData(k.host.core.now, &k.host.core.fx) })
 				k.confirmed()
-				mem, _ := wal.Read(wal.Folder(filepath.Join(k.dir, dataDir)))
+				mem, _ := wal.Read(wal.Folder(filepath.Join(k.dir, disk.DataDir)))
 				return mem != nil && mem.Health == replica.Sound && replica.New(replica.Config{}, mem).Snapshot() != nil
 			}, "a snapshot")
 			k.host.Close()
@@ -307,6 +309,6 @@ func TestThreeAnswers(t *testing.T) {
 	}
 }
 
-type forbidden struct{ wal.Folder }
+type forbidden struct{ wal.Dir }
 
 func (forbidden) Read(string) ([]byte, error) { return nil, fs.ErrPermission }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/server/disk"
 	"evensong/internal/testing/testwait"
 )
 
@@ -19,7 +20,7 @@ func TestSmallDisk(t *testing.T) {
 	k.confirmed()
 	for i := range 20 { // the state keeps nothing of them
 		k.commit(make([]byte, 512<<10))
-		testwait.Until(t, func() bool { return DataFiles(k.dir) < 6<<20 }, fmt.Sprint("a snapshot after update ", i), "\n", &k.log)
+		testwait.Until(t, func() bool { return disk.Bytes(k.dir) < 6<<20 }, fmt.Sprint("a snapshot after update ", i), "\n", &k.log)
 	}
 }
 
@@ -30,7 +31,7 @@ func TestDiskFilledByOthers(t *testing.T) {
 	k.run("disk")
 	k.confirmed()
 	testwait.Until(t, func() bool { return sizeOfFile(k.dir+"/"+reserveFile) == reserveBytes }, "the reserve")
-	k.size.Store(reserveBytes + DataFiles(k.dir))
+	k.size.Store(reserveBytes + disk.Bytes(k.dir))
 	k.await("a full disk", func(s *admin.DataState) bool { return s.Voters[0].Disk == "is full" })
 	k.commit(make([]byte, 100<<10))
 	k.crash()

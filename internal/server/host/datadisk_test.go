@@ -25,23 +25,45 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
+	"evensong/internal/server/disk"
 	"evensong/internal/server/transport"
 	"evensong/internal/server/wal"
 	"evensong/internal/testing/testwait"
 )
 
+// Facts that the manual states about the state directory.
+const (
+	reserveFile  = "reserve"
+	reserveBytes = 4 << 20
+	noticeFile   = "unacknowledged"
+	copiesKept   = 3
+)
+
 // moody is a directory of a disk that is full at times.
 type moody struct {
 	wal.Folder
-	full *atomic.Bool
-	size *atomic.Int64 // zero: unknown
-	snap *sync.Mutex   // while it is held, no snapshot can begin
+	full    *atomic.Bool
+	snap    *sync.Mutex   // while it is held, no snapshot can begin
+	waiting *atomic.Int32 // snapshots that wait for it
 }
 
-// Space counts the files of the state directory against the size.
-func (m moody) Space() (free, size int64) {
-	state := filepath.Dir(string(m.Folder))
-	return m.size.Load() - DataFiles(state) - sizeOfFile(filepath.Join(state, reserveFile)), m.size.Load()
+// sized is a disk that has only a state directory.
+type sized struct {
+	disk.Volume
+	state string
+	size  *atomic.Int64 // zero: unknown
+}
+
+func (s sized) Space() (free, size int64) {
+	return s.size.Load() - disk.Bytes(s.state) - s.Reserve(), s.size.Load()
+}
+
+func sizeOfFile(path string) int64 {
+	info, err := os.Stat(path)
+	if err != nil {
+		return 0
+	}
+	return info.Size()
 }
 
 type moodyFile struct {
@@ -51,7 +73,9 @@ type moodyFile struct {
 
 func (m moody) Create(name string) (wal.File, error) {
 	if strings.HasPrefix(name, "snapshot-") {
+		m.waiting.Add(1)
 		m.snap.Lock()
+		m.waiting.Add(-1)
 		defer m.snap.Unlock()
 	}
 	f, err := m.Folder.Create(name)
@@ -72,17 +96,21 @@ func (f moodyFile) Write(b []byte) (int, error) {
 
 // keeper is a cluster with one daemon that keeps its data in a directory.
 type keeper struct {
-	t     *testing.T
-	dir   string
-	host  *Host
-	node  *node.Machine
-	full  atomic.Bool
-	size  atomic.Int64 // of the disk
-	snap  sync.Mutex
-	pause time.Duration // between checks of the files
-	fail  error         // of each start; nil: it succeeds
-	log   lockedBuffer
-	n     uint64
+	t       *testing.T
+	dir     string
+	host    *Host
+	node    *node.Machine
+	full    atomic.Bool
+	size    atomic.Int64 // of the disk
+	snap    sync.Mutex
+	waiting atomic.Int32
+	pause   time.Duration // between checks of the files
+	fail    error         // of each start; nil: it succeeds
+	log     lockedBuffer
+	n       uint64
+
+	dataLog  int                // see node.Config
+	editDisk func(*disk.Config) // may be nil
 }
 
 type lockedBuffer struct {
@@ -105,8 +133,15 @@ func (l *lockedBuffer) String() string {
 func (k *keeper) start(durability string) error {
 	cfg := Config{
 		Name: "a", Transport: transport.Config{Bind: netip.MustParseAddrPort("127.0.0.1:0")}, StateDir: k.dir, DataOnDisk: durability == "disk",
-		Logger: slog.New(slog.NewTextHandler(&k.log, nil)), folder: func(path string) wal.Dir { return moody{wal.Folder(path), &k.full, &k.size, &k.snap} },
+		Logger:     slog.New(slog.NewTextHandler(&k.log, nil)),
 		checkPause: k.pause,
+		editDisk: func(c *disk.Config) {
+			c.Files = moody{c.Files.(wal.Folder), &k.full, &k.snap, &k.waiting}
+			c.Volume = sized{c.Volume, k.dir, &k.size}
+			if k.editDisk != nil {
+				k.editDisk(c)
+			}
+		},
 	}
 	var err error
 	k.host, err = Start(cfg, func(b Boot) (Machine, error) {
@@ -116,6 +151,7 @@ func (k *keeper) start(durability string) error {
 		}
 		n := node.Config{Me: evs.ProcID{Name: "a", Inc: inc}, Accelerated: true, DataVoters: []string{"a"}, DataDurable: cfg.DataOnDisk, Started: uint64(time.Now().UnixMicro())}
 		n.Membership.Features = evs.AllFeatures
+		n.DataLog = k.dataLog
 		b.Configure(&n)
 		k.node, err = node.New(n, rnd, 0)
 		return k.node, err
@@ -185,8 +221,8 @@ func TestFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	k.confirmed()
-	if s := k.await("a limit", func(s *admin.DataState) bool { return s.Limit > 0 }); s.Writes == 0 || s.WriteTime <= 0 || s.LogBytes == 0 || s.Limit != data.DefaultBytes || DataFiles(k.dir) < 100 {
-		t.Errorf("%+v, %d bytes on disk", s, DataFiles(k.dir))
+	if s := k.await("a limit", func(s *admin.DataState) bool { return s.Limit > 0 }); s.Writes == 0 || s.WriteTime <= 0 || s.LogBytes == 0 || s.Limit != data.DefaultBytes || disk.Bytes(k.dir) < 100 {
+		t.Errorf("%+v, %d bytes on disk", s, disk.Bytes(k.dir))
 	}
 	before := k.status().Updates
 	k.full.Store(true)
@@ -250,7 +286,7 @@ func TestLongLog(t *testing.T) {
 	var n data.Position
 	update := func(b []byte) { n = k.commit(b) }
 	log := func(pattern string) []string {
-		files, _ := filepath.Glob(filepath.Join(k.dir, dataDir, pattern))
+		files, _ := filepath.Glob(filepath.Join(k.dir, disk.DataDir, pattern))
 		return files
 	}
 	first := ""
@@ -329,7 +365,7 @@ func TestWrongData(t *testing.T) {
 	if s.Commits || !strings.Contains(s.Reason, "restart this daemon") || !strings.Contains(k.log.String(), s.Reason) {
 		t.Errorf("%+v", s)
 	}
-	if m, err := wal.Read(wal.Folder(filepath.Join(k.dir, dataDir))); m != nil && m.Epoch != 0 || err != nil {
+	if m, err := wal.Read(wal.Folder(filepath.Join(k.dir, disk.DataDir))); m != nil && m.Epoch != 0 || err != nil {
 		t.Errorf("the disk has %+v, %v", m, err)
 	}
 }
@@ -344,17 +380,14 @@ func TestRoomDuringSnapshot(t *testing.T) {
 	release := sync.OnceFunc(k.snap.Unlock)
 	defer release()
 	k.commit(make([]byte, 700<<10))
-	k.size.Store(reserveBytes + DataFiles(k.dir) + 400<<10)
-	d := k.host.core.disk
+	k.size.Store(reserveBytes + disk.Bytes(k.dir) + 400<<10)
 	k.await("a full disk and a snapshot", func(s *admin.DataState) bool {
-		saving := false
-		do(t, k.host, func() { saving = d.saving })
-		return saving && s.Voters[0].Disk == "is full"
+		return k.waiting.Load() > 0 && s.Voters[0].Disk == "is full"
 	})
 	k.size.Store(100 << 30)
 	k.await("free space", func(*admin.DataState) bool {
 		tight := true
-		do(t, k.host, func() { tight = d.room.tight })
+		do(t, k.host, func() { tight = k.node.Disk().IsTight() })
 		return !tight
 	})
 	release()

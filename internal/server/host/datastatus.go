@@ -3,8 +3,6 @@
 package host
 
 import (
-	"os"
-	"path/filepath"
 	"time"
 
 	"evensong/internal/admin"
@@ -53,9 +51,7 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	if err := h.stats.DataError.Load(); err != nil {
 		out.Disk = *err
 	}
-	if d := h.core.disk; d != nil {
-		out.DiskFull = d.room.short || d.room.stuck
-	}
+	out.DiskFull = m.Disk() != nil && m.Disk().IsFull()
 	return out
 }
 
@@ -68,18 +64,4 @@ func histogramOf(t node.CommitTimes) admin.Histogram {
 		}
 	}
 	return h
-}
-
-// DataFiles returns the size of the replicated data in a state directory.
-func DataFiles(dir string) (bytes int64) {
-	if dir == "" {
-		return 0
-	}
-	list, _ := os.ReadDir(filepath.Join(dir, dataDir))
-	for _, e := range list {
-		if i, err := e.Info(); err == nil { // else it has just been removed
-			bytes += i.Size()
-		}
-	}
-	return bytes
 }

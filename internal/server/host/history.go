@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
+	"evensong/internal/server/disk"
 )
 
 // Groups and clients can change thousands of times in a second. The history accepts crowdBurst such events at once, and
@@ -304,7 +305,7 @@ func (h *recorder) repair(text string) {
 }
 
 // loss records a notice that no operator has acknowledged.
-func (h *recorder) loss(n DataNotice) {
+func (h *recorder) loss(n disk.Notice) {
 	h.add(&history.Event{Kind: history.Loss, Reason: n.Text,
 		Text: "acknowledged updates may be lost: " + n.Text + "; kept in " + n.Path})
 }

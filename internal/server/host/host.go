@@ -44,10 +44,11 @@ import (
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
+	"evensong/internal/proto/persist"
 	"evensong/internal/proto/replica"
+	"evensong/internal/server/disk"
 	"evensong/internal/server/seal"
 	"evensong/internal/server/transport"
-	"evensong/internal/server/wal"
 )
 
 // The bounds of the host, each with the behavior at the bound.
@@ -200,7 +201,8 @@ type Config struct {
 	ownMemory bool // Alone, and the user has not set GOGC
 	// ownProc says that the loop may keep a processor of the Go runtime while it waits: see epollLoop.block.
 	ownProc bool
-	folder  func(path string) wal.Dir // storage of replicated data; nil: the file system
+	// editDisk lets a test replace the storage of replicated data, unless it is nil.
+	editDisk func(*disk.Config)
 	// checkPause replaces the constant with this name, unless it is zero.
 	checkPause time.Duration
 }
@@ -240,6 +242,8 @@ type Boot struct {
 	// DataID and DataDurableState are the replica's part of the state directory; zero and nil without one.
 	DataID           uint64
 	DataDurableState *replica.DurableState
+	// Disk describes the disk that has them; nil without one.
+	Disk *persist.Config
 	// DataNeeds is the memory for data that the host has not loaded; zero: it has loaded them.
 	DataNeeds int64
 }
@@ -247,6 +251,7 @@ type Boot struct {
 // Configure completes the configuration of a daemon's machine.
 func (b *Boot) Configure(n *node.Config) {
 	n.Stable, n.StoredRingSeq, n.DataID, n.DataDurableState = b.Stable, b.RingSeq, b.DataID, b.DataDurableState
+	n.Disk = b.Disk
 	n.DataNeeds = b.DataNeeds
 }
 
@@ -275,9 +280,6 @@ func (c *Config) setDefaults() {
 		c.MaxSessions = SessionLimit(0, c.TLS != nil)
 	}
 	c.TokenTimeout, c.ClientTimeout = cmp.Or(c.TokenTimeout, DefaultTokenTimeout), cmp.Or(c.ClientTimeout, DefaultClientTimeout)
-	if c.folder == nil {
-		c.folder = func(path string) wal.Dir { return wal.Folder(path) }
-	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -313,7 +315,7 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 		undo = append(undo, func() { c.store.lock.Close() })
 	}
 	if c.disk != nil {
-		undo = append(undo, c.disk.log.Close)
+		undo = append(undo, c.disk.files.Log().Close)
 	}
 	ls, err := bindListeners(&cfg)
 	if err != nil {
@@ -351,7 +353,7 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 		undo = append(undo, h.releaseProcs)
 	}
 	if c.disk != nil {
-		if err := c.disk.removeSavedState(); err != nil {
+		if err := c.disk.files.Start(); err != nil {
 			return nil, err
 		}
 	}
@@ -398,6 +400,7 @@ func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
 	}
 	if c.disk != nil {
 		boot.DataID, boot.DataDurableState = c.disk.id, c.disk.stored
+		boot.Disk = c.disk.found()
 	}
 	if c.m, err = build(boot); err != nil {
 		return err
@@ -406,9 +409,9 @@ func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
 		c.data = newApplier(c, m)
 	}
 	if m, ok := c.m.(*node.Machine); ok && c.disk != nil {
-		c.disk.attach(c, m)
+		c.disk.attach(m)
 	} else if c.disk != nil {
-		c.disk.log.Close()
+		c.disk.files.Log().Close()
 		c.disk = nil
 	}
 	return nil

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/membership"
+	"evensong/internal/server/disk"
 	"evensong/internal/server/wal"
 	"evensong/internal/shared/errno"
 )
@@ -93,7 +94,7 @@ func withAdvice(err error) error {
 func writeRing(dir string, seq uint64) error {
 	line := encodeRing(seq)
 	err := writeState(dir, ringFile, line)
-	if !isFull(err) {
+	if !disk.IsFull(err) {
 		return err
 	}
 	f, openErr := os.OpenFile(filepath.Join(dir, ringFile), os.O_WRONLY, 0)
@@ -176,7 +177,7 @@ type store struct {
 	lock     *os.File
 	made     bool // the directory is new
 	bad      bool // the file was damaged at the start
-	copies   *dataCopies
+	copies   *disk.Copies
 
 	mu     sync.Mutex
 	wake   sync.Cond
@@ -220,7 +221,7 @@ func openStore(dir string, stats *Stats) (*store, error) {
 			"with such a number, remove this file from each state directory, and start them again", filepath.Join(dir, ringFile), err)
 	}
 	s := &store{dir: dir, stats: stats, lock: lock, last: seq, made: missing != nil, bad: bad, done: make(chan struct{})}
-	s.copies, s.repaired = openCopies(dir), func(string) {}
+	s.copies, s.repaired = disk.OpenCopies(dir), func(string) {}
 	s.wake.L = &s.mu
 	return s, nil
 }
@@ -235,8 +236,8 @@ func (c *core) repairState() {
 		c.cfg.Logger.Warn("a file of the state directory was damaged, missing or too old. The daemon has repaired it; check the disk",
 			slog.String("path", filepath.Join(s.dir, name)))
 	}
-	for _, n := range s.copies.list() {
-		c.cfg.Logger.LogAttrs(context.Background(), slog.LevelWarn, noticeLine, n.attrs()...)
+	for _, n := range s.copies.Notices() {
+		c.cfg.Logger.LogAttrs(context.Background(), slog.LevelWarn, noticeLine, noticeAttrs(n)...)
 	}
 	least := uint64(0)
 	if c.disk != nil && c.disk.stored != nil && membership.CheckStoredRing(c.disk.stored.LastTerm.Seq) == nil {

@@ -36,6 +36,7 @@ type record struct {
 // for files that cannot be read, or are newer.
 func Open(dir Dir, daemon uint64) (*Log, *replica.DurableState, error) {
 	r := reading{Log: &Log{dir: dir, id: daemon, next: 1, limit: segmentBytes, buf: bufio.NewWriterSize(nil, bufferBytes)}}
+	r.markers = random
 	files, err := list(dir)
 	if err != nil {
 		return nil, nil, err

@@ -139,6 +139,8 @@ type Log struct {
 	filling bool   // see SetFilling
 	filled  uint64 // where the latest filler of the last segment ends; zero: it has had none
 
+	markers func() uint64 // see SetMarkers
+
 	temporaries atomic.Uint64 // counts the files of replace
 	written     inventory
 	attempts    attempts
@@ -255,7 +257,7 @@ func (l *Log) beginWith(p snapshotID) {
 }
 
 // Clear removes the durable state from the disk, and returns when the removal is durable.
-func (l *Log) Clear() error { return l.Write(Nothing()) }
+func (l *Log) Clear() error { return l.Write(replica.Nothing()) }
 
 // Discard removes the log and its snapshots, to get room for a change that is Whole. Until that is written, Open finds
 // the durable state Damaged. No call of Snapshot may run beside it.
@@ -274,11 +276,6 @@ func (l *Log) Discard() error {
 	return nil
 }
 
-// Nothing returns the change after which the disk has no durable state.
-func Nothing() *replica.Change {
-	return &replica.Change{Whole: true, Entries: func(func([]byte) bool) {}}
-}
-
 // startSegment creates a segment, and writes a record to it.
 func (l *Log) startSegment(h *recordHeader, c *replica.Change) error {
 	l.Close()
@@ -289,7 +286,7 @@ func (l *Log) startSegment(h *recordHeader, c *replica.Change) error {
 	f := &summed{File: file}
 	l.file = f
 	l.buf.Reset(f)
-	s := segment{first: h.number, from: h.from, marker: random()}
+	s := segment{first: h.number, from: h.from, marker: l.markers()}
 	again := l.inherited
 	if h.from <= h.base { // the record needs no earlier one
 		again = nil
@@ -409,6 +406,9 @@ func (l *Log) lengthOf(entry []byte) []byte {
 	binary.BigEndian.PutUint32(l.prefix[:], uint32(len(entry)))
 	return l.prefix[:]
 }
+
+// SetMarkers replaces the source of the segments' random markers, so that a simulation repeats exactly.
+func (l *Log) SetMarkers(random func() uint64) { l.markers = random }
 
 func random() uint64 {
 	var b [8]byte

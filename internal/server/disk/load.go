@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package host
+package disk
 
 import (
 	"os"
@@ -14,11 +14,11 @@ import (
 // A daemon that loads more data than it can hold would be killed at each start, and could not serve its groups. So it
 // leaves such data on the disk. The sizes of the files decide first, and then the log that they contain.
 
-// filesNeed returns the memory that the data in a state directory need, if the daemon must not read them; else zero.
-func filesNeed(state string, memory int64) int64 {
+// FilesNeed returns the memory that the data in a state directory need, if the daemon must not read them; else zero.
+func FilesNeed(state string, memory int64) int64 {
 	var all replica.Size
 	first := 0                                            // the oldest segment can have entries that the snapshot replaces
-	files, _ := os.ReadDir(filepath.Join(state, dataDir)) // sorted; the next reader reports errors
+	files, _ := os.ReadDir(filepath.Join(state, DataDir)) // sorted; the next reader reports errors
 	for _, f := range files {
 		info, err := f.Info()
 		switch {
@@ -39,22 +39,16 @@ func filesNeed(state string, memory int64) int64 {
 	return node.MemoryFor(all)
 }
 
-// openData opens the replicated data of the state directory, unless the daemon cannot hold them.
-func (c *core) openData() (err error) {
-	memory := c.cfg.Memory.Bytes
-	c.needs = filesNeed(c.cfg.StateDir, memory)
-	if c.needs != 0 {
-		return nil
+// Bytes returns the size of the replicated data in a state directory.
+func Bytes(dir string) (bytes int64) {
+	if dir == "" {
+		return 0
 	}
-	c.disk, err = openDataDisk(c.cfg.StateDir, c.cfg.DataOnDisk, c.cfg.folder)
-	if err != nil {
-		return err
+	list, _ := os.ReadDir(filepath.Join(dir, DataDir))
+	for _, e := range list {
+		if i, err := e.Info(); err == nil { // else it has just been removed
+			bytes += i.Size()
+		}
 	}
-	if c.disk.stored == nil || node.CanLoad(memory, c.disk.stored.Size()) {
-		c.disk.log.FitMemory(memory)
-		return nil
-	}
-	c.disk.log.Close()
-	c.disk, c.needs = nil, node.MemoryFor(c.disk.stored.Size())
-	return nil
+	return bytes
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package host
+package disk
 
 import (
 	"os"
@@ -25,9 +25,9 @@ func TestFilesNeed(t *testing.T) {
 		{"an unfinished snapshot", map[string]int64{"snapshot-1.new": 200, "snapshot-2": 1, "log-1": 1}, 256, 0},
 	} {
 		state := t.TempDir()
-		err := os.Mkdir(filepath.Join(state, dataDir), 0o700)
+		err := os.Mkdir(filepath.Join(state, DataDir), 0o700)
 		for name, size := range x.files {
-			path := filepath.Join(state, dataDir, name)
+			path := filepath.Join(state, DataDir, name)
 			if err == nil {
 				err = os.WriteFile(path, nil, 0o600)
 			}
@@ -38,8 +38,8 @@ func TestFilesNeed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		needs := filesNeed(state, x.memory<<20)
-		if needs != x.needs<<20 || filesNeed(state, needs) != 0 {
+		needs := FilesNeed(state, x.memory<<20)
+		if needs != x.needs<<20 || FilesNeed(state, needs) != 0 {
 			t.Errorf("%s: %d MiB, want %d", x.name, needs>>20, x.needs)
 		}
 	}

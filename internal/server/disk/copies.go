@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package host
+package disk
 
 import (
 	"bytes"
@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,7 +16,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"evensong/internal/admin"
 	"evensong/internal/server/wal"
 )
 
@@ -26,80 +24,61 @@ import (
 
 const (
 	noticeFile = "unacknowledged"
-	noticeLine = "acknowledged updates of the replicated data may be lost. The daemon keeps a copy of its old data"
 	// copiesKept is the number of copies of each kind to keep, beside those with a notice. The oldest is removed.
 	copiesKept = 3
 	copyTime   = "20060102T150405.000Z"
 )
 
-// copyKind is a reason for a copy.
-type copyKind struct {
+// CopyKind is a reason for a copy.
+type CopyKind struct {
 	prefix string // of its name, before the time
 	text   string // of its notice; empty: it has none
 }
 
+// The kinds of copies.
 var (
-	replacedCopy = copyKind{dataDir + ".replaced-", "the daemon has given up its data for that of the cluster, " +
+	ReplacedCopy = CopyKind{DataDir + ".replaced-", "the daemon has given up its data for that of the cluster, " +
 		"after a damaged or restored disk, a start without the state directories, or an operator's choice"}
-	unconfirmedCopy = copyKind{dataDir + ".unconfirmed-", "the only voter has dropped an incomplete record at the end " +
+	UnconfirmedCopy = CopyKind{DataDir + ".unconfirmed-", "the only voter has dropped an incomplete record at the end " +
 		"of its log. After a loss of power that is harmless, but a damaged disk may have lost acknowledged updates"}
-	damagedCopy = copyKind{prefix: dataDir + ".damaged-"}
+	DamagedCopy = CopyKind{prefix: DataDir + ".damaged-"}
 )
 
-// DataNotice tells the operator that acknowledged updates may be lost. It lasts until AcknowledgeData.
-type DataNotice struct {
+// Notice tells the operator that acknowledged updates may be lost. It lasts until Copies.Acknowledge.
+type Notice struct {
 	Time time.Time
 	Path string // of the copy of the old data
 	Text string // what has happened
 }
 
-func (k copyKind) notice(path string) DataNotice {
+// Notice returns the notice of a copy of this kind.
+func (k CopyKind) Notice(path string) Notice {
 	at, _ := time.Parse(copyTime, strings.TrimPrefix(filepath.Base(path), k.prefix)) // zero after a renaming
-	return DataNotice{Time: at, Path: path, Text: k.text}
+	return Notice{Time: at, Path: path, Text: k.text}
 }
 
-func (n DataNotice) attrs() []slog.Attr {
-	return []slog.Attr{slog.String("path", n.Path), slog.String("reason", n.Text),
-		slog.String("next", admin.NoticeAdvice(n.Path))}
-}
-
-// DataNotices returns the open notices, the oldest first. It does not wait for the disk.
-func (h *Host) DataNotices() []DataNotice {
-	if h.core.store == nil {
-		return nil
-	}
-	return h.core.store.copies.list()
-}
-
-// AcknowledgeData ends the open notices, and returns those that it has ended. Their copies stay until later ones take
-// their place. It waits for the disk, so the loop must not call it.
-func (h *Host) AcknowledgeData() ([]DataNotice, error) {
-	if h.core.store == nil {
-		return nil, nil
-	}
-	return h.core.store.copies.acknowledge()
-}
-
-// dataCopies are the copies in a state directory.
-type dataCopies struct {
+// Copies are the copies in a state directory. Methods may be called concurrently.
+type Copies struct {
 	state   string
 	mu      sync.Mutex // held while the files change
-	notices atomic.Pointer[[]DataNotice]
+	notices atomic.Pointer[[]Notice]
 }
 
-func openCopies(state string) *dataCopies {
+// OpenCopies reads the notices of a state directory.
+func OpenCopies(state string) *Copies {
 	if full, err := filepath.Abs(state); err == nil {
 		state = full
 	}
-	c := &dataCopies{state: state}
+	c := &Copies{state: state}
 	c.readNotices()
 	return c
 }
 
-func (c *dataCopies) list() []DataNotice { return slices.Clone(*c.notices.Load()) }
+// Notices returns the open notices, the oldest first. It does not wait for the disk.
+func (c *Copies) Notices() []Notice { return slices.Clone(*c.notices.Load()) }
 
 // paths returns the copies of a kind, the oldest first.
-func (c *dataCopies) paths(kind copyKind) (paths []string) {
+func (c *Copies) paths(kind CopyKind) (paths []string) {
 	list, _ := os.ReadDir(c.state) // sorted, and the names are dates
 	for _, e := range list {
 		if e.IsDir() && strings.HasPrefix(e.Name(), kind.prefix) {
@@ -114,24 +93,25 @@ func hasNotice(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-func (c *dataCopies) readNotices() {
-	var notices []DataNotice
-	for _, kind := range []copyKind{replacedCopy, unconfirmedCopy} {
+func (c *Copies) readNotices() {
+	var notices []Notice
+	for _, kind := range []CopyKind{ReplacedCopy, UnconfirmedCopy} {
 		for _, path := range c.paths(kind) {
 			if hasNotice(path) {
-				notices = append(notices, kind.notice(path))
+				notices = append(notices, kind.Notice(path))
 			}
 		}
 	}
-	slices.SortStableFunc(notices, func(a, b DataNotice) int { return a.Time.Compare(b.Time) })
+	slices.SortStableFunc(notices, func(a, b Notice) int { return a.Time.Compare(b.Time) })
 	c.notices.Store(&notices)
 }
 
-func (c *dataCopies) acknowledge() (ended []DataNotice, err error) {
+// Acknowledge ends the open notices, and returns those that it has ended.
+func (c *Copies) Acknowledge() (ended []Notice, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer c.readNotices()
-	for _, n := range c.list() {
+	for _, n := range c.Notices() {
 		if err = os.Remove(filepath.Join(n.Path, noticeFile)); err == nil {
 			err = syncDir(n.Path)
 		}
@@ -143,18 +123,18 @@ func (c *dataCopies) acknowledge() (ended []DataNotice, err error) {
 	return ended, nil
 }
 
-// keep copies the replicated data, and returns the path of the copy. fresh is false if there already was a copy of this
+// Keep copies the replicated data, and returns the path of the copy. fresh is false if there already was a copy of this
 // log, so that restarts and failed writes do not push out older copies. The log must not write to its old files
 // afterwards, because the copy shares them.
-func (c *dataCopies) keep(kind copyKind, now time.Time) (path string, fresh bool, err error) {
+func (c *Copies) Keep(kind CopyKind, now time.Time) (path string, fresh bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer c.readNotices()
-	from, older := filepath.Join(c.state, dataDir), c.paths(kind)
+	from, older := filepath.Join(c.state, DataDir), c.paths(kind)
 	if i := slices.IndexFunc(older, func(path string) bool { return sameLog(from, path) }); i >= 0 {
 		return older[i], false, syncDir(c.state)
 	}
-	temporary := filepath.Join(c.state, dataDir+".copy")
+	temporary := filepath.Join(c.state, DataDir+".copy")
 	path = filepath.Join(c.state, kind.prefix+now.UTC().Format(copyTime))
 	if err = copyFiles(from, temporary, kind.text != ""); err == nil {
 		err = wal.Folder(c.state).Rename(filepath.Base(temporary), filepath.Base(path))

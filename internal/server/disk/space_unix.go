@@ -2,7 +2,7 @@
 
 //go:build linux || darwin || freebsd
 
-package host
+package disk
 
 import "golang.org/x/sys/unix"
 

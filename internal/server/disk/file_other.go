@@ -2,7 +2,7 @@
 
 //go:build !linux
 
-package host
+package disk
 
 import "os"
 
