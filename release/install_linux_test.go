@@ -30,8 +30,11 @@ func TestDebian(t *testing.T) {
 	dir := t.TempDir()
 	base, packages := filepath.Join(dir, "base"), filepath.Join(dir, "packages")
 	shell(t, `mmdebstrap --variant=minbase --include=systemd-sysv,nftables bookworm "$1"`, base)
-	shell(t, `git clone -q .. "$1"; cd "$1"; git checkout -q $3; go run ./release -only linux/amd64 -version 0.1.0 -o "$2"`,
-		filepath.Join(dir, "clone"), filepath.Join(packages, "old"), testrelease.WithData)
+	releases := map[string]string{"0.1.0": testrelease.WithData, "0.2.0": testrelease.WithEtcd}
+	for version, commit := range releases {
+		shell(t, `git clone -q .. "$1"; cd "$1"; git checkout -q $3; go run ./release -only linux/amd64 -version $4 -o "$2"`,
+			filepath.Join(dir, version), filepath.Join(packages, version), commit, version)
+	}
 	if err := release(filepath.Join(packages, "new"), "linux/amd64", newVersion); err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +55,7 @@ func TestDebian(t *testing.T) {
 	for _, c := range []struct {
 		name, first string
 		order       []int // in which the operator changes the hosts
-	}{{"with data", "new", []int{0, 2, 1}}, {"with data of the old package", "old", []int{1, 0, 2}}} {
+	}{{"with data", "new", []int{0, 2, 1}}, {"with data of the old package", "0.1.0", []int{1, 0, 2}}} {
 		t.Run(c.name, func(t *testing.T) {
 			hosts := three(t, c.first)
 			hosts[1].run(`evensong kv put notes/first early`)
@@ -67,14 +70,14 @@ func TestDebian(t *testing.T) {
 			hosts[2].expect(`evensong kv get notes/first`, "early")
 		})
 	}
-	t.Run("upgrade and back", func(t *testing.T) {
-		hosts := three(t, "old")
+	upgradeAndBack := func(t *testing.T, old string) {
+		hosts := three(t, old)
 		for _, h := range hosts { // 0.1.0 cannot begin a cluster with the state of a lone daemon
 			h.run(`systemctl stop evensong; rm -r /var/lib/evensong/*`)
 		}
 		connect(t, hosts)
 		use(t, hosts)
-		for _, which := range []string{"new", "old", "new"} {
+		for _, which := range []string{"new", old, "new"} {
 			hosts[0].run(`evensong kv put notes/before ` + which)
 			for _, h := range hosts {
 				h.run(`evensong drain --deadline 1m`)
@@ -86,7 +89,10 @@ func TestDebian(t *testing.T) {
 		use(t, hosts)
 		hosts[0].expect(`evensong status`, "version v"+newVersion)
 		hosts[0].expect(`apt purge -y evensong; test ! -e /etc/evensong/evensong.conf`, "stays in /var/lib/evensong")
-	})
+	}
+	for old := range releases {
+		t.Run("upgrade and back to "+old, func(t *testing.T) { upgradeAndBack(t, old) })
+	}
 	t.Run("service", func(t *testing.T) {
 		h := boot(t, base, packages, "alpha")[0]
 		h.install("new")
@@ -113,7 +119,7 @@ func TestDebian(t *testing.T) {
 	})
 }
 
-// install installs the old or the new package, and waits until its daemon serves data.
+// install installs the package of a release or the new one, and waits until its daemon serves data.
 func (h *host) install(which string) {
 	h.t.Helper()
 	h.run(`cd /mnt/` + which + `; apt install -y --allow-downgrades ./evensong_*_amd64.deb`)

@@ -85,11 +85,16 @@ func TestBreakLead(t *testing.T) {
 	})
 }
 
-// Programs of 0.1.0 know no stand-in. Their holder stops all the same, and their waiter waits for that.
+// The holder of a release stops, and its waiter waits for that. That holds for 0.1.0 too, which knows no stand-in.
 func TestBreakWithRelease(t *testing.T) {
+	t.Parallel()
+	testrelease.Run(t, testrelease.Since(testrelease.WithData), breakWithRelease)
+}
+
+func breakWithRelease(t *testing.T, commit string) {
 	t.Parallel() // it waits for seconds
 	source := t.TempDir()
-	if err := testrelease.Source(testrelease.WithData, source); err != nil {
+	if err := testrelease.Source(commit, source); err != nil {
 		t.Skip("the source of the release is missing: ", err)
 	}
 	if err := os.CopyFS(filepath.Join(source, "broken"), os.DirFS("testdata/broken")); err != nil {

@@ -19,11 +19,15 @@ import (
 	"evensong/replicated"
 )
 
-// TestLockWithRelease: a program of 0.1.0 and a program of this source take turns at a lock and at an election. Each
-// asks while the other one holds. They never hold at once, and the tokens rise.
+// TestLockWithRelease: a program of a release and a program of this source take turns at a lock and at an election.
+// Each asks while the other one holds. They never hold at once, and the tokens rise.
 func TestLockWithRelease(t *testing.T) {
+	testrelease.Run(t, testrelease.Since(testrelease.WithData), lockWithRelease)
+}
+
+func lockWithRelease(t *testing.T, commit string) {
 	source := t.TempDir()
-	if err := testrelease.Source(testrelease.WithData, source); err != nil {
+	if err := testrelease.Source(commit, source); err != nil {
 		t.Skip("the source of the release is missing: ", err)
 	}
 	if err := os.CopyFS(filepath.Join(source, "contender"), os.DirFS("testdata/contender")); err != nil {

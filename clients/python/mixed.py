@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""This client beside the client and the daemon of 0.1.0. TestMixed of mixed_test.go runs these tests."""
+"""This client beside the client of a release, and the daemon of 0.1.0. TestMixed runs these tests."""
 
 from __future__ import annotations
 

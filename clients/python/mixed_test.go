@@ -9,34 +9,56 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"evensong/internal/testing/interop"
 	"evensong/internal/testing/testrelease"
 )
 
-// TestMixed runs mixed.py: this client takes turns with the client of 0.1.0, and uses a daemon of 0.1.0.
+// TestMixed has this client take turns with the client of a release, and use the daemon of that release. The release's
+// own tests of replicated data run at daemons of this source.
 func TestMixed(t *testing.T) {
 	interpreter(t)
-	source := t.TempDir()
-	if err := testrelease.Source(testrelease.WithData, source); err != nil {
-		t.Skip("the source of the release is missing: ", err)
+	releases := map[string]struct{ module, atOldDaemon, ownTests string }{
+		testrelease.WithData: {"evensong.py", "mixed.TestOldDaemon", "test_evensong.TestData"},
+		testrelease.WithEtcd: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
 	}
-	if err := errors.Join(
-		os.Rename(filepath.Join(source, "clients/python/evensong.py"), filepath.Join(source, "released.py")),
-		os.CopyFS(filepath.Join(source, "lone"), os.DirFS("testdata/lone")),
-	); err != nil {
-		t.Fatal(err)
-	}
-	_, addrs := interop.Cluster(t, 1)
-	for class, address := range map[string]string{"TestOldClient": addrs[0], "TestOldDaemon": startLone(t, source)} {
-		cmd := python(t, "-m", "unittest", "-v", "mixed."+class)
-		cmd.Env = append(os.Environ(), "EVENSONG_DAEMONS="+address, "PYTHONPATH="+source)
-		out, err := cmd.CombinedOutput()
-		if err != nil || strings.Contains(string(out), "skipped") {
-			t.Errorf("%s: %v\n%s", class, err, out)
+	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
+		t.Parallel()
+		r, source := releases[commit], t.TempDir()
+		err := testrelease.Source(commit, source)
+		if err != nil {
+			t.Skip("the source of the release is missing: ", err)
 		}
-	}
+		_, addrs := interop.Cluster(t, 1)
+		unittest := func(dir, address, tests string) {
+			cmd := python(t, append([]string{"-m", "unittest", "-v"}, strings.Fields(tests)...)...)
+			cmd.Dir = dir
+			cmd.Env = append(os.Environ(), "EVENSONG_DAEMONS="+address, "PYTHONPATH="+source)
+			out, err := cmd.CombinedOutput()
+			if err != nil || strings.Contains(string(out), "skipped") {
+				t.Errorf("%s in %s: %v\n%s", tests, dir, err, out)
+			}
+		}
+		client, whole := filepath.Join(source, "clients/python"), filepath.Join(source, "clients/whole")
+		err = errors.Join(
+			os.CopyFS(whole, os.DirFS(client)),
+			os.Rename(filepath.Join(client, r.module), filepath.Join(source, "released"+filepath.Ext(r.module))),
+			os.CopyFS(filepath.Join(source, "lone"), os.DirFS("testdata/lone")),
+		)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var running sync.WaitGroup // the programs mostly wait
+		defer running.Wait()
+		running.Go(func() { unittest(".", addrs[0], "mixed.TestOldClient") })
+		if all {
+			_, others := interop.Cluster(t, 1)
+			running.Go(func() { unittest(whole, others[0], r.ownTests) })
+		}
+		unittest(".", startLone(t, source), r.atOldDaemon)
+	})
 }
 
 // startLone builds the command lone in a source tree, starts it, and returns the address of its daemon.

@@ -16,7 +16,9 @@ import (
 
 // releasedSurfaces has, for each release, the file with what surface lists for its source.
 var releasedSurfaces = map[string]string{
-	testrelease.First: "testdata/2c9308f.txt", testrelease.WithData: "testdata/9a6e7e61.txt",
+	testrelease.First:    "testdata/2c9308f.txt",
+	testrelease.WithData: "testdata/9a6e7e61.txt",
+	testrelease.WithEtcd: "testdata/83c48666.txt",
 }
 
 // moved gives the names of today to the packages that the lists of the releases name.
@@ -34,10 +36,11 @@ var record = flag.Bool("record", false, "list the surface of the release anew, f
 //	go test -v -run TestReleasedSurface ./cmd/evensong                   # also lists what is new
 //	go test -v -run TestReleasedSurface ./cmd/evensong -record           # with a list made from the release's source
 func TestReleasedSurface(t *testing.T) {
-	today := surface(t, "../..")
-	for commit, file := range releasedSurfaces {
-		t.Run(commit[:7], func(t *testing.T) { checkReleasedSurface(t, commit, file, today) })
-	}
+	today := strings.Split(strings.Join(surface(t, "../.."), "\n"), "\n") // the type of a field can have several lines
+	slices.Sort(today)
+	testrelease.Run(t, testrelease.All, func(t *testing.T, commit string) {
+		checkReleasedSurface(t, commit, releasedSurfaces[commit], today)
+	})
 }
 
 func checkReleasedSurface(t *testing.T, commit, releasedSurface string, today []string) {
@@ -62,15 +65,18 @@ func checkReleasedSurface(t *testing.T, commit, releasedSurface string, today []
 	}
 }
 
-// recordReleasedSurface compiles the surface_test.go of the newest release with the source of a release. That file
-// knows the folders of both.
+// recordReleasedSurface runs the surface_test.go of a release. The first release lacks that file, and takes it from
+// the second one.
 func recordReleasedSurface(t *testing.T, commit, releasedSurface string) {
 	dir := t.TempDir()
 	if err := testrelease.Source(commit, dir); err != nil {
 		t.Fatal(err)
 	}
-	if err := testrelease.Source(testrelease.WithData, dir, "cmd/evensong/surface_test.go"); err != nil {
-		t.Fatal(err)
+	if commit == testrelease.First {
+		err := testrelease.Source(testrelease.WithData, dir, "cmd/evensong/surface_test.go")
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
 	file, err := filepath.Abs(releasedSurface)
 	if err != nil {

@@ -5,7 +5,6 @@ package e2e
 import (
 	"context"
 	"errors"
-	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -100,10 +99,7 @@ func TestBackupOfEverything(t *testing.T) {
 	}
 
 	for _, d := range o.daemons {
-		d.kill()
-		if err := os.RemoveAll(d.path(".state")); err != nil {
-			t.Fatal(err)
-		}
+		d.wipe()
 	}
 	o.begin()
 	if out, err = o.run(first, "data import", file); err != nil {

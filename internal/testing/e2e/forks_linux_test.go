@@ -19,12 +19,13 @@ import (
 // A state directory is restored from a copy, and a majority goes on without an acknowledged order. When the daemon with
 // that order returns, all agree again, its program learns of that, and the order is kept and reported.
 func TestRestoredDirectory(t *testing.T) {
-	for _, rules := range []string{"rules 2", "rules 1"} {
+	beginners := map[string]string{"rules 1": testrelease.WithData, "rules 2": testrelease.WithEtcd, "newest rules": ""}
+	for rules, commit := range beginners {
 		t.Run(rules, func(t *testing.T) {
 			t.Parallel()
 			bin := ""
-			if rules == "rules 1" {
-				bin = released(t, testrelease.WithData)
+			if commit != "" {
+				bin = released(t, commit)
 			}
 			restoreDirectory(t, newOperator(t, 3, bin))
 		})

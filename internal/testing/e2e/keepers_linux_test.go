@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,7 +21,9 @@ import (
 // keepers is a cluster on the loopback interface that keeps replicated data on disk.
 type keepers struct {
 	*cluster
-	acked int64 // additions to the counter
+	acked     int64 // additions to the counter
+	nonVoters int   // so many of the last daemons have no vote
+	withEtcd  bool  // the daemons have etcd's port
 }
 
 func newKeepers(t *testing.T, daemons int) *keepers {
@@ -30,7 +33,7 @@ func newKeepers(t *testing.T, daemons int) *keepers {
 // voters returns the names of the daemons that vote. Of two daemons, only the first one does.
 func (k *keepers) voters() []string {
 	var names []string
-	for _, d := range k.daemons {
+	for _, d := range k.daemons[:len(k.daemons)-k.nonVoters] {
 		names = append(names, d.name)
 	}
 	return replica.DefaultVoters(names)
@@ -41,6 +44,9 @@ func (k *keepers) begin() {
 	k.t.Helper()
 	for _, d := range k.daemons {
 		d.env = []string{"EVENSONG_DATA_VOTERS=" + strings.Join(k.voters(), ",")}
+		if k.withEtcd {
+			d.env = append(d.env, "EVENSONG_ETCD_LISTEN="+d.etcdAddr())
+		}
 		d.start()
 	}
 	k.whole()
@@ -143,12 +149,23 @@ func (k *keepers) snapshots() {
 	})
 	for _, d := range k.daemons {
 		k.eventually(func() string {
-			if len(d.files("data/snapshot-*[0-9a-f]")) == 0 {
+			if d.snapshotPosition() == 0 {
 				return d.name + " has no snapshot"
 			}
 			return ""
 		})
 	}
+}
+
+// snapshotPosition returns the position of the newest complete snapshot on the daemon's disk, or zero.
+func (d *daemon) snapshotPosition() (newest uint64) {
+	for _, path := range d.files("data/snapshot-*") {
+		position, err := strconv.ParseUint(path[strings.LastIndex(path, "-")+1:], 16, 64)
+		if err == nil {
+			newest = max(newest, position)
+		}
+	}
+	return newest
 }
 
 // files returns the files of the state directory that match the patterns.
@@ -164,6 +181,16 @@ func (d *daemon) stop() {
 	d.c.t.Helper()
 	d.signal(syscall.SIGTERM)
 	d.await()
+}
+
+// wipe kills the daemon, and removes its state directory.
+func (d *daemon) wipe() {
+	d.c.t.Helper()
+	d.kill()
+	err := os.RemoveAll(d.path(".state"))
+	if err != nil {
+		d.c.t.Fatal(err)
+	}
 }
 
 // logged returns the log of the daemon's last start.

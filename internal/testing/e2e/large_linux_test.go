@@ -295,10 +295,14 @@ func TestLargeRingDoctor(t *testing.T) {
 	}
 }
 
-// Daemons of both releases and of this source form one ring. Those of the releases are replaced one by one while
+// Daemons of all releases and of this source form one ring. Those of the releases are replaced one by one while
 // clients send, and the history passes the checkers. The ring has at most 32 daemons: the releases form no larger one.
 func TestLargeRingUpgrade(t *testing.T) {
-	programs := []string{released(t, testrelease.First), released(t, testrelease.WithData), ""}
+	var programs []string
+	for _, commit := range testrelease.All {
+		programs = append(programs, released(t, commit))
+	}
+	programs = append(programs, "")
 	c := newLarge(t, min(largeSize(t), 32))
 	for i, d := range c.daemons {
 		d.bin = programs[i%len(programs)]
@@ -311,7 +315,7 @@ func TestLargeRingUpgrade(t *testing.T) {
 			continue
 		}
 		begin := time.Now()
-		if i%4 == 3 {
+		if i%5 == 2 {
 			d.kill()
 		} else {
 			d.stop()

@@ -23,9 +23,16 @@ type operator struct {
 // newOperator starts a cluster. bin is the program of the daemons; empty: the one under test.
 func newOperator(t *testing.T, daemons int, bin string) *operator {
 	t.Helper()
+	return newKeepers(t, daemons).operate(bin)
+}
+
+// operate starts the daemons with a program, as newOperator does.
+func (k *keepers) operate(bin string) *operator {
+	t := k.t
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	t.Cleanup(cancel)
-	o := &operator{newKeepers(t, daemons), ctx, setup.binary}
+	o := &operator{k, ctx, setup.binary}
 	for _, d := range o.daemons {
 		d.bin = bin
 	}

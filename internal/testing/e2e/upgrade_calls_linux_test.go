@@ -92,10 +92,15 @@ func (o *operator) holdLock(d *daemon, bin, name string) *exec.Cmd {
 // After a break, the next job does not begin while a process of the last one is left. The kernel is the judge.
 func TestBreak(t *testing.T) {
 	t.Parallel()
-	old := released(t, testrelease.WithData)
+	programs := map[string]string{
+		"running": setup.binary,
+		"stopped": setup.binary,
+		"0.1.0":   released(t, testrelease.WithData),
+		"0.2.0":   released(t, testrelease.WithEtcd),
+	}
 	o := newOperator(t, 3, "")
 	a, b := o.daemons[0], o.daemons[1]
-	for name, bin := range map[string]string{"running": setup.binary, "released": old, "stopped": setup.binary} {
+	for name, bin := range programs {
 		job := o.holdLock(a, bin, name)
 		if name == "stopped" { // only the process that has the lock stops; the job works on
 			holder := o.childOf(job.Process.Pid)

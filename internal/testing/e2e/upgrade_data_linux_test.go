@@ -13,17 +13,21 @@ import (
 	"evensong/internal/testing/testrelease"
 )
 
-// Daemons of the release and of this source take turns on the same directories, and no daemon reports damage.
+// Daemons of a release and of this source take turns on the same directories, and no daemon reports damage. From 0.2.0
+// on, etcd's clients work too.
 func TestDataOfRelease(t *testing.T) {
 	t.Parallel()
-	old := released(t, testrelease.WithData)
-	t.Run("one by one", func(t *testing.T) {
+	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
 		t.Parallel()
-		replaceOneByOne(t, newOperator(t, 3, old), old)
-	})
-	t.Run("all at once", func(t *testing.T) {
-		t.Parallel()
-		replaceAllAtOnce(newOperator(t, 3, old), old)
+		old := released(t, commit)
+		begin := func(t *testing.T) *operator {
+			t.Parallel()
+			k := newKeepers(t, 3)
+			k.withEtcd = commit != testrelease.WithData
+			return k.operate(old)
+		}
+		t.Run("one by one", func(t *testing.T) { replaceOneByOne(t, begin(t), commit) })
+		t.Run("all at once", func(t *testing.T) { replaceAllAtOnce(begin(t), old) })
 	})
 }
 
@@ -39,6 +43,7 @@ func (o *operator) wantNoDamage(d *daemon) {
 // replaceAllAtOnce stops or kills all daemons, and starts them with the other release. Both releases write snapshots.
 // A killed daemon of this source leaves filler in its log, which the release must ignore.
 func replaceAllAtOnce(o *operator, old string) {
+	store := etcdUser{operator: o}
 	for turn := range 6 {
 		for _, d := range o.daemons {
 			d.bin = []string{old, ""}[turn%2]
@@ -48,6 +53,7 @@ func replaceAllAtOnce(o *operator, old string) {
 			o.snapshots()
 		}
 		o.add(o.daemons[0], 3)
+		store.work()
 		for i, d := range o.daemons {
 			o.wantNoDamage(d)
 			if (turn/2+i)%2 == 0 {
@@ -59,7 +65,8 @@ func replaceAllAtOnce(o *operator, old string) {
 }
 
 // replaceOneByOne replaces the daemons while programs of both releases work. Then an operator upgrades the data.
-func replaceOneByOne(t *testing.T, o *operator, old string) {
+func replaceOneByOne(t *testing.T, o *operator, commit string) {
+	old, store := released(t, commit), etcdUser{operator: o}
 	a, c := o.daemons[0], o.daemons[2]
 	value := filepath.Join(o.dir, "value")
 	if err := os.WriteFile(value, []byte(strings.Repeat("x", 900_000)), 0o600); err != nil {
@@ -78,6 +85,7 @@ func replaceOneByOne(t *testing.T, o *operator, old string) {
 			}
 			token = next
 		}
+		store.work()
 	}
 	replace := func(d *daemon, bin string) {
 		o.wantNoDamage(d)
@@ -87,7 +95,7 @@ func replaceOneByOne(t *testing.T, o *operator, old string) {
 		o.whole()
 		work()
 	}
-	for _, bin := range []string{"", old, ""} {
+	for turn, bin := range []string{"", old, ""} {
 		for range 20 { // so that the daemons write a snapshot
 			put := exec.CommandContext(o.ctx, "sh", "-c", `"$0" kv put -s "$1" big/k - <"$2"`, old, "unix:"+a.socket(), value)
 			if out, err := put.CombinedOutput(); err != nil {
@@ -96,8 +104,17 @@ func replaceOneByOne(t *testing.T, o *operator, old string) {
 		}
 		replace(a, bin)
 		if bin == "" {
-			o.until(a, "the daemons do not compare their logs", "status")
 			o.until(a, "older release", "data upgrade --yes")
+		}
+		if bin == "" && commit == testrelease.WithData {
+			o.until(a, "the daemons do not compare their logs", "status")
+		}
+		if turn < 2 { // in a mixed ring, a daemon copies the snapshot of the other release
+			o.wantNoDamage(a)
+			a.wipe()
+			a.start()
+			o.whole()
+			work()
 		}
 		replace(o.daemons[1], bin)
 		replace(c, bin)

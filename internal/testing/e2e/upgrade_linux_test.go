@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,6 +21,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/admin"
+	"evensong/internal/proto/evs"
 	"evensong/internal/testing/testrelease"
 )
 
@@ -31,9 +33,12 @@ type releaseBuild struct {
 }
 
 // builds has, for each release, the function that builds its program once.
-var builds = map[string]func() releaseBuild{
-	testrelease.First:    sync.OnceValue(func() releaseBuild { return buildRelease(testrelease.First) }),
-	testrelease.WithData: sync.OnceValue(func() releaseBuild { return buildRelease(testrelease.WithData) }),
+var builds = map[string]func() releaseBuild{}
+
+func init() {
+	for _, commit := range testrelease.All {
+		builds[commit] = sync.OnceValue(func() releaseBuild { return buildRelease(commit) })
+	}
 }
 
 func buildRelease(commit string) releaseBuild {
@@ -68,7 +73,16 @@ func released(t *testing.T, commit string) string {
 // leave and return. In the end, all programs have the same list. EVENSONG_E2E_UPGRADES is how often the three are
 // replaced.
 func TestRollingUpgrade(t *testing.T) {
-	old := released(t, testrelease.First)
+	firstLacking := map[string]evs.Features{
+		testrelease.First:    evs.FeatureGroupDigests,
+		testrelease.WithEtcd: evs.FeatureDataRecovery,
+	}
+	testrelease.Run(t, slices.Sorted(maps.Keys(firstLacking)), func(t *testing.T, commit string) {
+		rollingUpgrade(t, released(t, commit), firstLacking[commit]-1)
+	})
+}
+
+func rollingUpgrade(t *testing.T, old string, offers evs.Features) {
 	c := newCluster(t, 3)
 	var ledgers []*ledger
 	for i, d := range c.daemons {
@@ -106,7 +120,7 @@ func TestRollingUpgrade(t *testing.T) {
 				d.bin = old
 			}
 			c.replace(d, (3*k+i)%4 == 3, ledgers[i], ledgers)
-			c.statusOfUpgrade(old)
+			c.statusOfUpgrade(old, offers)
 		}
 	}
 	took := time.Since(begin)
@@ -190,9 +204,9 @@ func (c *cluster) replace(d *daemon, kill bool, mover *ledger, ledgers []*ledger
 	}
 }
 
-// statusOfUpgrade requires that each newer daemon names the daemons with the old program, and uses all features when
-// there are none.
-func (c *cluster) statusOfUpgrade(old string) {
+// statusOfUpgrade requires that each newer daemon names the daemons with the old program for each feature that this
+// program does not offer. It must use all other features.
+func (c *cluster) statusOfUpgrade(old string, offers evs.Features) {
 	c.t.Helper()
 	var older []string
 	for _, d := range c.daemons {
@@ -211,7 +225,11 @@ func (c *cluster) statusOfUpgrade(old string) {
 			c.t.Errorf("%s, status: %v, features %v", d.name, err, s.Features)
 		}
 		for _, f := range s.Features {
-			if f.Used != (len(older) == 0) || !slices.Equal(f.Lacking, older) {
+			lacking := older
+			if slices.Contains(offers.Names(), f.Name) {
+				lacking = nil
+			}
+			if f.Used != (len(lacking) == 0) || !slices.Equal(f.Lacking, lacking) {
 				c.t.Errorf("%s says %+v; older daemons are %v", d.name, f, older)
 			}
 		}
@@ -221,7 +239,11 @@ func (c *cluster) statusOfUpgrade(old string) {
 // Clients of both releases work at daemons of both, in one ring: the Go client by the commands pub and sub, the Python
 // client by its own tests.
 func TestClientsOfBothReleases(t *testing.T) {
-	old := released(t, testrelease.First)
+	testrelease.Run(t, testrelease.All, clientsOfBothReleases)
+}
+
+func clientsOfBothReleases(t *testing.T, commit string) {
+	old := released(t, commit)
 	c := newCluster(t, 2)
 	c.daemons[0].bin = old
 	c.started()

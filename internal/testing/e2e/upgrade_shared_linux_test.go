@@ -19,7 +19,12 @@ import (
 // the ring has had all eight mixtures of the two releases. No update is lost or doubled.
 func TestConcurrentCallersDuringUpgrade(t *testing.T) {
 	t.Parallel()
-	old := released(t, testrelease.WithData)
+	testrelease.Run(t, testrelease.Since(testrelease.WithData), callersDuringUpgrade)
+}
+
+func callersDuringUpgrade(t *testing.T, commit string) {
+	t.Parallel()
+	old := released(t, commit)
 	source := filepath.Join(filepath.Dir(old), "crowd")
 	if err := errors.Join(os.RemoveAll(source), os.CopyFS(source, os.DirFS("testdata/crowd"))); err != nil {
 		t.Fatal(err)

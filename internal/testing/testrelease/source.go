@@ -6,7 +6,9 @@ package testrelease
 import (
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
+	"testing"
 
 	"evensong/release/source"
 )
@@ -17,6 +19,20 @@ const (
 	WithData = "9a6e7e613e1d4c12364d403c8b3824ee431a025c" // 0.1.0, the first one with replicated data
 	WithEtcd = "83c4866687cef02c0b61ccb1d94d12d08a132b1f" // 0.2.0, the first one with etcd's API
 )
+
+// All has the commits of all releases, the oldest first.
+var All = []string{First, WithData, WithEtcd}
+
+// Since returns the commits of a release and of all later ones.
+func Since(commit string) []string { return All[slices.Index(All, commit):] }
+
+// Run runs a subtest for each release, and names it after the commit.
+func Run(t *testing.T, commits []string, test func(t *testing.T, commit string)) {
+	t.Helper()
+	for _, commit := range commits {
+		t.Run(commit[:8], func(t *testing.T) { test(t, commit) })
+	}
+}
 
 // Source writes a release's files into dir, or only those below the given paths. It takes them from the history of
 // the repository of the test. The error says why that is impossible, for example in a shallow clone.
