@@ -81,6 +81,12 @@ class TestParts(unittest.TestCase):
         self.assertEqual(repr(expiring), "Entry(key='k', value='v', version=2, deleted=False, ttl=3.0)")
         self.assertEqual(repr(Entry("", None, 2)), "Entry(key='', value=None, version=2, deleted=False, synced=True)")
 
+    def test_list_across_an_exact_import(self) -> None:
+        page = {"outcome": "done", "entries": [{"key": "k", "value": 1, "version": 2}], "more": True}
+        listing = evensong._data._Listing("main", "m", "", False)
+        self.assertEqual(len(listing.take(page) + listing.take(page)), 2)
+        self.assertRaisesRegex(DataError, "list the map again", listing.take, {**page, "imported": 7})
+
     def test_addresses_with_commas(self) -> None:
         for text in ("a:1,b:2", "1@a,2@b", "a,b", "evensongs://a:1,evensongs://b:2", ["a:1,b:2"]):
             self.assertRaisesRegex(evensong.Error, "pass a list", evensong.AsyncSpace, text)

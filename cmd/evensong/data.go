@@ -181,11 +181,16 @@ have stay as they are. A time to live begins again at the import, with the time 
 The command reads the whole file first. If the file is damaged, or if an entry has another value in the cluster, the command
 changes nothing. If it is interrupted, repeat it: it goes on where it stopped. You need the rights to read and to change the space.
 
-The keys of etcd's clients keep their revisions if their map is empty. Otherwise the import makes ordinary puts. In both
-cases the store's revision jumps above that of the file and the clock, and its watchers must list the keys again.
+With --exact, each space gets the content of the file at one moment, and loses all else. Ephemeral entries and held
+locks stay. State machines stay unless the file is from "export --all". The data needs rules 3, and room for the old
+space beside the new one. An interrupted import leaves the space as it was; repeat it.
+
+The keys of etcd's clients keep their revisions with --exact, or if their map is empty. Otherwise the import makes
+ordinary puts. The store's revision always jumps above the file's and the clock, so watchers must list the keys again.
 
 ` + kvHelp,
 		Example: `  evensong data import all.backup
+  evensong data import --exact all.backup         # back to the moment of the export
   evensong data import --replace main.backup      # back to the old values
   evensong data import --space copy main.backup   # into another space`,
 		Args: arguments(0, 1),
@@ -193,12 +198,16 @@ cases the store's revision jumps above that of the file and the clock, and its w
 	cmd.Flags().StringVar(&o.Space, "space", "", "`NAME` of the space to restore into; for a file of all spaces, the only one to restore")
 	cmd.Flags().BoolVar(&o.Replace, "replace", false, "replace entries and state machines that differ")
 	cmd.Flags().BoolVar(&o.Keep, "keep", false, "keep entries and state machines that differ, and import the others")
+	cmd.Flags().BoolVar(&o.Exact, "exact", false, "replace each space of the file as a whole: delete what the file lacks")
 	cmd.Flags().BoolVar(&o.Edited, "edited", false, "accept a file that you have edited: ignore its checksum")
 	completeNoFiles(cmd, "space")
 	open := dataSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if o.Keep && o.Replace {
 			return usage(errors.New("use either --keep or --replace"))
+		}
+		if o.Exact && (o.Keep || o.Replace) {
+			return usage(errors.New("--exact replaces whole spaces; omit --keep and --replace"))
 		}
 		o.EmptySpace, o.Notes = needSpace(cmd) != nil, cmd.ErrOrStderr()
 		in := cmd.InOrStdin()

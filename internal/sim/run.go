@@ -174,6 +174,9 @@ func (w *World) liveness(found []check.Violation) []check.RuleReport {
 		{Rule: "DATA-15", Title: "progress is true", Antecedents: int64(w.stats.Steps[storeProgress])},
 		{Rule: "DATA-16", Title: "leases end, but not early", Antecedents: int64(w.stats.Steps[storeExpired])},
 		{Rule: "DATA-17", Title: "calls end", Antecedents: int64(w.stats.Steps[storeCalls])},
+		{Rule: "DATA-20", Title: "imports lift the revision", Antecedents: int64(w.stats.Steps[storeLifts])},
+		{Rule: "DATA-21", Title: "the term rises with each majority", Antecedents: int64(w.stats.Steps[storeTerms])},
+		{Rule: "DATA-22", Title: "exact imports are whole", Antecedents: int64(w.stats.Steps[storeReplaced])},
 	}
 	for i := range rules {
 		r := &rules[i]

@@ -60,7 +60,10 @@ func TestSchedules(t *testing.T) {
 			tornWrites, tornSnapshots, powerLosses, snapshotsBeside, compactions, fillerWrites, tightWrites, shortWrites,
 			fullWrites, discards, repairs, reopened, recovered,
 		}},
-		{"etcd", 4, 60, []string{storeWrites, storeReads, storeLong, storeEvents, storeCanceled, storeProgress, storeExpired}},
+		{"etcd", 4, 60, []string{
+			storeWrites, storeReads, storeLong, storeEvents, storeCanceled, storeProgress, storeExpired, storeLifts,
+			storeReplaced, storeTerms,
+		}},
 		{"wide", 4, 10, nil},
 		{"starved", 2, 25, []string{overloaded, slowedDown}},
 		{"big", 0, 1, nil}, // as slow as ten others

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"bytes"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -29,6 +30,9 @@ const (
 	storeProgress = "store: promises of progress"
 	storeExpired  = "store: leases that ran out"
 	storeCalls    = "store: calls"
+	storeLifts    = "store: imports"
+	storeReplaced = "store: exact imports"
+	storeTerms    = "store: new terms"
 )
 
 const (
@@ -49,7 +53,8 @@ type storeRun struct {
 	values  int                     // puts so far
 	leases  []int64                 // all that clients have asked for
 	revoked map[int64]bool
-	newest  int64 // revision of the last answer
+	newest  int64              // revision of the last answer
+	files   [][]check.StoreKey // of exact imports
 }
 
 // storePort is the port of one life of a daemon.
@@ -90,6 +95,9 @@ func (w *World) planStore(end time.Duration) {
 		h := w.hosts[r.IntN(len(w.hosts))]
 		w.at(x.delay(end-time.Second), func() { h.hangs = x.delay(80 * time.Millisecond) })
 	}
+	if w.dataLog%3 == 0 {
+		x.planImports(end)
+	}
 }
 
 func (x *storeRun) delay(most time.Duration) time.Duration {
@@ -111,7 +119,9 @@ func (x *storeRun) commit(m *replica.Machine, position uint64) {
 		leases = s.Leases()
 	}
 	var changes []check.StoreKey
-	for _, c := range s.Apply(m.Update(s.Index())).Changes {
+	update := m.Update(s.Index())
+	applied := s.Apply(update)
+	for _, c := range applied.Changes {
 		changes = append(changes, check.StoreKey{Key: string(c.Key), Value: string(c.Value)})
 	}
 	st := s.Store()
@@ -121,7 +131,18 @@ func (x *storeRun) commit(m *replica.Machine, position uint64) {
 	if x.stores[st.ID()] == nil {
 		x.stores[st.ID()] = check.NewStore(x.w.fail)
 	}
-	x.stores[st.ID()].Commit(st.Revision(), changes)
+	checker := x.stores[st.ID()]
+	if !x.commitImport(checker, s, update, &applied) {
+		checker.Commit(st.Revision(), changes)
+	}
+	beginsTerm := bytes.HasPrefix(update, data.AppendRaise(nil, 0)[:1])
+	if beginsTerm {
+		x.w.stats.Steps[storeTerms]++
+	}
+	checker.Term(s.Term(), beginsTerm)
+	if applied.Unlisted != nil { // an exact import has ended the leases
+		return
+	}
 	for _, id := range leases {
 		if s.Lease(id).TTL == 0 && !x.revoked[id] {
 			x.w.stats.Steps[storeExpired]++
@@ -149,9 +170,11 @@ func (p *storePort) call(c *dataserver.Call, ended func(*check.Store)) {
 		return
 	}
 	least := map[uint64]int64{}
+	leastTerm := map[uint64]uint64{}
 	if c.NeedsReadIndex() || c.Do == dataserver.CallUpdate {
 		for id, st := range p.stores {
 			least[id] = st.Seen()
+			leastTerm[id] = st.SeenTerm()
 		}
 	}
 	waits := 1
@@ -165,6 +188,7 @@ func (p *storePort) call(c *dataserver.Call, ended func(*check.Store)) {
 		st := p.stores[c.Store]
 		if st != nil && c.Err == nil {
 			st.Answered(c.Revision, least[c.Store])
+			st.AnsweredTerm(c.Term, leastTerm[c.Store], c.Revision)
 			p.newest = c.Revision
 		}
 		w.after(p.delay(3*time.Millisecond), func() {

@@ -136,6 +136,7 @@ class _Listing:
         self.request: dict[str, Any] = {"do": "list", "map": map, "after": ""}
         self.request.update((name, value) for name, value in options.items() if value)
         self.more = True
+        self._imported: Optional[int] = None  # of the first page
 
     def take(self, answer: dict[str, Any]) -> list[dict[str, Any]]:
         """Takes the answer to request, and returns its entries."""
@@ -145,6 +146,10 @@ class _Listing:
             self.request["after"] = self.request["after"] or self._prefix[:-1]
             return []
         entries = _done(answer)["entries"]
+        imported = answer.get("imported", 0)
+        if self._imported not in (None, imported):
+            raise DataError("conflict", "an import has replaced the space during the list; list the map again")
+        self._imported = imported
         for e in entries:
             if "key_bytes" in e:
                 e["key"] = _key(base64.b64decode(e["key_bytes"]))
@@ -313,7 +318,7 @@ class Data:
 
     def entries(self, map: str, *, prefix: str = "", raw: bool = False) -> Iterator[Entry]:
         """Returns the entries of a map whose keys begin with prefix, sorted by key. They come in several parts, so
-        they need not be of one moment."""
+        they need not be of one moment. If an exact import replaces the space meanwhile, it raises DataError."""
         listing = _Listing(self._space, map, prefix, raw)
         while listing.more:
             for e in listing.take(self._send(listing.request)):

@@ -7,6 +7,7 @@
 //	voters.go  shows and changes the voters     recover.go    goes on without a majority of them
 //	dropped.go lists dropped updates            machine.go    restores state machines
 //	etcd*.go   exports from an etcd             store.go      restores the keys of etcd's clients
+//	exact.go   replaces whole spaces
 package data
 
 import (

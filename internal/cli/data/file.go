@@ -67,6 +67,7 @@ type end struct {
 type backup struct {
 	header
 	all     bool // it is a file of all spaces
+	chosen  bool // the user wants only one of them
 	spaces  []*space
 	named   map[string]bool // of spaces
 	entries int             // lines with an entry

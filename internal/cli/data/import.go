@@ -33,6 +33,7 @@ type ImportOptions struct {
 	Space   string // to restore into; of a file with all spaces, the only one to restore. Empty: as in the file
 	Replace bool   // entries that have another value
 	Keep    bool   // these entries as they are
+	Exact   bool   // replace whole spaces
 	Edited  bool   // the file was edited, so its checksum does not count
 
 	EmptySpace bool      // the user has given an empty --space, probably from an unset variable
@@ -93,6 +94,9 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 	if o.EmptySpace { // 0.1.0 accepts this
 		fmt.Fprintf(o.Notes, "warning: --space is empty, so the command uses the space %q of the file\n",
 			cmp.Or(b.spaces[0].name, dataserver.DefaultSpace))
+	}
+	if o.Exact {
+		return b.importExact(ctx, t, out)
 	}
 	older, err := b.checkDaemon(ctx, t)
 	if err != nil {
@@ -166,6 +170,7 @@ func (b *backup) choose(name string) error {
 		return fmt.Errorf("it has no space %q; with a file of all spaces, --space chooses one of them", name)
 	default:
 		b.spaces = slices.DeleteFunc(b.spaces, func(s *space) bool { return s.name != name })
+		b.chosen = true
 	}
 	return nil
 }

@@ -127,10 +127,11 @@ func text(value json.RawMessage) string {
 	return string(value)
 }
 
-// entries returns all pages of a list.
+// entries returns all pages of a list. It begins again if an exact import replaces the space meanwhile.
 func (s *Session) entries(ctx context.Context, r dataserver.Request) ([]dataserver.Entry, error) {
 	all := []dataserver.Entry{}
 	r.Do, r.Limit, r.Binary = dataserver.DoList, dataserver.MaxPage, dataserver.IsStore(r.Space, r.Map)
+	imported := uint64(0)
 	for more := true; more; {
 		a, err := s.Ask(ctx, r)
 		if r.Binary && a.Outcome == dataserver.Invalid { // a daemon of 0.1.0 has no such keys
@@ -140,6 +141,12 @@ func (s *Session) entries(ctx context.Context, r dataserver.Request) ([]dataserv
 		if err != nil {
 			return nil, err
 		}
+		if len(all) > 0 && a.Imported != imported {
+			all = all[:0]
+			r.After = ""
+			continue
+		}
+		imported = a.Imported
 		all = append(all, a.Entries...)
 		if more = a.More && len(a.Entries) > 0; more {
 			last := a.Entries[len(a.Entries)-1]

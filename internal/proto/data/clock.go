@@ -23,15 +23,17 @@ const (
 // Clock describes the clock of the state.
 type Clock struct {
 	Now     uint64 // milliseconds
-	Leases  bool   // leases exist, so the clock needs ticks
+	Leases  bool   // leases or exact imports exist, so the clock needs ticks
 	Overdue bool   // leases are due that the last tick has left for the next one
 }
 
 // Clock returns the clock of the state.
 func (s *State) Clock() Clock {
 	_, due := s.firstDue()
-	return Clock{Now: s.clock, Leases: s.due.count > 0, Overdue: due}
+	return Clock{Now: s.clock, Leases: s.needsTicks(), Overdue: due}
 }
+
+func (s *State) needsTicks() bool { return s.due.count > 0 || len(s.stagings) > 0 }
 
 // AppendTick appends a tick of a daemon. It moves the clock if that still shows seen, so duplicates do no harm. Each
 // tick ends some leases that are due. With rules 1 it changes nothing.
@@ -41,8 +43,9 @@ func AppendTick(b []byte, daemon, seen uint64) []byte {
 
 // tick applies a tick, and reports whether it has changed anything.
 func (s *State) tick(seen uint64) (changed bool) {
-	if seen == s.clock && s.due.count > 0 {
+	if seen == s.clock && s.needsTicks() {
 		s.clock += tickMillis
+		s.dropStagings(func(g *staging) bool { return g.deadline <= s.clock })
 		changed = true
 	}
 	for left := tickEntries; left > 0; {

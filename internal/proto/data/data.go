@@ -18,7 +18,7 @@
 //	hints.go     finds keys without search   preload.go                loads entries before their updates
 //	locks.go     counts locks for metrics    rosters.go                the rule for the maps of locks
 //	ranges.go    deletes ranges of keys      leases.go, clock.go       entries with a time to live
-//	shared.go    several operations in a message
+//	shared.go    several operations in a message   exact*.go   imports that replace a space
 //	store*.go    the map of etcd's clients, with its history
 package data
 
@@ -163,7 +163,8 @@ type State struct {
 	due       entries    // the leases of all spaces: see leases.go
 	detached  []leaseRef // leases that the present update may leave without entries
 
-	store *Store // nil: it has not begun
+	store    *Store     // nil: it has not begun
+	stagings []*staging // exact imports under way, the oldest first
 
 	ceiling int // limit of the size, without the reserve: see room.go
 
@@ -231,7 +232,7 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	s.advance()
 	s.moveCeiling()
 	var u update
-	if u.parse(encoded) != nil || u.verb == verbStore && s.rules < 2 { // older daemons know no such operation
+	if u.parse(encoded) != nil || u.verb.needsRules() > s.rules { // older daemons know no such update
 		return Applied{}
 	}
 	if cap(s.changes) > 2*MaxWrites {
@@ -336,6 +337,8 @@ func (s *State) applyOperation(u *update, a *Applied) {
 		a.Answer.Outcome = Canceled
 	case u.verb == verbStore:
 		s.applyStore(u.value, a)
+	case u.verb == verbExact:
+		a.Answer = Answer{Outcome: s.applyExact(u), Version: s.at}
 	case u.verb == verbInvalid:
 		a.Answer.Outcome = Invalid
 	case s.rules >= 2 && s.refusal(u) != "":

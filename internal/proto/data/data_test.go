@@ -274,7 +274,7 @@ func FuzzUpdate(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s := New(1000)
-		s.Apply(AppendRules(nil, 1+uint64(len(b)%2)))
+		s.Apply(AppendRules(nil, 1+uint64(len(b)%Rules)))
 		c, other := enter(s, 1), enter(s, 2)
 		other.transact(nil, expiring("m", "e", time.Second), putEphemeral("lock:l", "k"))
 		other.transact(nil, put("m", "k", "v"), putEphemeral("m", "t"), Write{Do: WriteAppend, Kind: Log, Object: "l"}, Write{Do: WriteEphemeral, Kind: Log, Object: "l", Key: "a"})
@@ -313,6 +313,7 @@ func FuzzRestore(f *testing.F) {
 	leased, _ := withLeases(3, time.Second)
 	f.Add(slices.Concat(leased.Snapshot()...))
 	f.Add(snapshotOf(usedStore().s))
+	f.Add(snapshotOf(stagedStore().s))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if s, err := Restore([][]byte{b[:len(b)/3], nil, b[len(b)/3:]}); err == nil {
 			if c, err := Restore(s.Snapshot()); err != nil || c.At() != s.At() {

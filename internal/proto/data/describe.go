@@ -28,6 +28,8 @@ func Describe(update []byte) (list []Intent) {
 		return u.describeWrites()
 	case u.verb == verbStore:
 		return describeStore(update)
+	case u.verb == verbExact:
+		return u.describeExact()
 	case u.verb == verbAdd:
 		w.Do = WriteAdd
 	case u.verb.deletes():
@@ -55,6 +57,15 @@ func (u *update) describeWrites() (list []Intent) {
 		list = append(list, Intent{write, string(u.space), checks > 0})
 	}
 	return list
+}
+
+// describeExact describes the commit of an exact import as the delete of its space. The importer has the entries.
+func (u *update) describeExact() []Intent {
+	x, ok := ParseExactStep(u.value)
+	if !ok || x.Do != ExactCommit {
+		return nil
+	}
+	return []Intent{{DeleteSpace(), string(u.space), true}}
 }
 
 // ParseStore returns the update of the store in an entry of the log; ok is false for other entries.

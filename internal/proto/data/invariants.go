@@ -33,7 +33,7 @@ func (s *State) checkSpaces() error {
 	if err != nil {
 		return fmt.Errorf("spaces: %w", err)
 	}
-	size, ephemerals := 0, 0
+	size, ephemerals := s.Staged(), 0
 	for sp := range s.names.from("") {
 		n, err := s.checkSpace(sp)
 		if err != nil {

@@ -24,7 +24,8 @@ type model struct {
 	clock   uint64
 	spaces  map[string]modelSpace
 	clients map[Registration]*modelClient
-	kept    map[uint64]uint64 // by owner
+	kept    map[uint64]uint64       // by owner
+	imports map[string]*modelImport // by space
 }
 
 type modelSpace map[string]*modelObject
@@ -195,8 +196,12 @@ func (sp modelSpace) refuses(client Registration, w Write) bool {
 	return false
 }
 
-// tick moves the clock if it shows seen, and an entry has a time to live.
+// tick moves the clock if it shows seen, and an entry has a time to live or an import is under way.
 func (m *model) tick(seen uint64) {
+	if len(m.imports) > 0 && seen == m.clock {
+		m.clock += 500
+	}
+	maps.DeleteFunc(m.imports, func(_ string, g *modelImport) bool { return g.ends <= m.clock })
 	for _, sp := range m.spaces {
 		for _, o := range sp {
 			for _, e := range o.entries {
@@ -372,6 +377,8 @@ type modelTest struct {
 	c       copies
 	numbers map[Registration]uint64
 	ended   map[Outcome]int
+
+	imported int // exact imports that have committed
 }
 
 func (w *modelTest) transaction() (checks []Check, writes []Write) {
@@ -414,7 +421,7 @@ func (w *modelTest) transaction() (checks []Check, writes []Write) {
 		default:
 		}
 		x.Object = object(x.Kind)
-		if x.Kind == Map && r.IntN(20) < 1+10*int(w.m.rules-1) {
+		if x.Kind == Map && r.IntN(20) < 1+10*int(min(w.m.rules, 2)-1) {
 			w.vary(&x)
 		}
 		writes = append(writes, x)
@@ -460,6 +467,9 @@ func (w *modelTest) step() error {
 		return w.c.apply(a.Changes, m.at)
 	}
 	row := clients[r.IntN(len(clients))]
+	if m.rules >= 3 && r.IntN(4) == 0 {
+		return w.importStep(row)
+	}
 	c := m.clients[row]
 	var a Applied
 	switch r.IntN(20) {
@@ -559,7 +569,9 @@ func TestModel(t *testing.T) {
 			r: rand.New(rand.NewPCG(seed, 1)), s: New(1000), c: copies{}, numbers: map[Registration]uint64{}, ended: ended,
 			m: &model{room: 2000 + int(seed%3)*1500, spaces: map[string]modelSpace{}, clients: map[Registration]*modelClient{}, kept: map[uint64]uint64{}},
 		}
-		w.m.at, w.m.rules = 1, 1+min(seed%4, 1)
+		w.m.at = 1
+		w.m.rules = []uint64{1, 2, 3, 2}[seed%4]
+		w.m.imports = map[string]*modelImport{}
 		w.s.Apply(AppendRules(nil, w.m.rules))
 		w.s.spaceLimit, w.s.listedLimit = w.m.room, 3*listedCost
 		for step := range 600 {
@@ -583,6 +595,9 @@ func TestModel(t *testing.T) {
 			}
 			s.spaceLimit, s.listedLimit = w.s.spaceLimit, w.s.listedLimit
 			w.s = s
+		}
+		if w.m.rules == 3 && w.imported == 0 {
+			t.Errorf("seed %d: no exact import has committed", seed)
 		}
 	}
 	for _, o := range []Outcome{Done, Conflict, Full, WrongKind, Invalid, Refused} {

@@ -30,6 +30,7 @@ type space struct {
 	names   keys[*object]
 
 	leases, leased entries // see leases.go
+	imported       uint64  // see State.Imported
 }
 
 // object is a map or a log. All counters of a space are entries of one object without a name: the name of a counter is

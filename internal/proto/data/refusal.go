@@ -21,10 +21,14 @@ func WithoutRoom(update []byte) []byte {
 	if u.verb == verbStore {
 		store, _ = parseStoreUpdate(u.value)
 	}
+	var exact ExactStep
+	if u.verb == verbExact {
+		exact, _ = ParseExactStep(u.value)
+	}
 	switch {
 	case err != nil:
 		return update
-	case store.needsRoom(), u.verb == verbAdd, u.verb == verbPut, u.verb == verbSwap, u.verb == verbTransact && !u.coordinates():
+	case store.needsRoom(), exact.needsRoom(), u.verb == verbAdd, u.verb == verbPut, u.verb == verbSwap, u.verb == verbTransact && !u.coordinates():
 		b := appendNumbers(nil, verbCancel, uint64(u.client), u.number, u.confirmed)
 		return binfmt.AppendName(binfmt.AppendName(b, string(u.space)), refusalObject)
 	}

@@ -49,6 +49,9 @@ func Restore(pieces [][]byte) (*State, error) {
 		if s.rules >= 2 && !r.leases(s, sp) {
 			return nil, ErrSnapshot
 		}
+		if s.rules >= 3 {
+			sp.imported = r.uvarint()
+		}
 		for range r.count() {
 			if !r.object(s, sp) {
 				return nil, ErrSnapshot
@@ -58,7 +61,13 @@ func Restore(pieces [][]byte) (*State, error) {
 			return nil, ErrSnapshot
 		}
 	}
-	if s.rules >= 2 && !r.store(s) || r.short || r.left > 0 || !s.hasSessions() {
+	if s.rules >= 2 && !r.store(s) {
+		return nil, ErrSnapshot
+	}
+	if s.rules >= 3 && !r.stagings(s) {
+		return nil, ErrSnapshot
+	}
+	if r.short || r.left > 0 || !s.hasSessions() {
 		return nil, ErrSnapshot
 	}
 	return s, nil

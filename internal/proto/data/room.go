@@ -71,7 +71,7 @@ func (s *State) WhyFull(space string) string {
 			"delete keys that are not needed, or use further spaces", space, sizeText(s.spaceLimit))
 	}
 	return fmt.Sprintf("all spaces together have reached DataLimit (%s); "+
-		"delete keys that are not needed, or raise DataLimit", sizeText(s.Limit()))
+		"delete keys that are not needed, or raise DataLimit", sizeText(s.Limit())) + s.stagedText(nil)
 }
 
 // whyFull explains the outcome Full of an operation.
@@ -88,4 +88,4 @@ func (s *State) whyFull(u *update) []byte {
 }
 
 // sizeText returns a size for people.
-func sizeText(bytes int) string { return fmt.Sprintf("%.5g MiB", float64(bytes)/(1<<20)) }
+func sizeText[N int | int64](bytes N) string { return fmt.Sprintf("%.5g MiB", float64(bytes)/(1<<20)) }

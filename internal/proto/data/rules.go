@@ -16,7 +16,7 @@ import "evensong/internal/proto/binfmt"
 // They add the store of etcd's clients (store.go).
 //
 // Rules 3 let the revision of the store follow the clock in a new epoch (store_lift.go).
-// They put the term into the snapshot (versions.go).
+// They put the term into the snapshot (versions.go), and add exact imports (exact.go).
 const Rules = 3
 
 // AppendRules appends an update. The updates after it follow the rules of this version.
@@ -46,11 +46,11 @@ func NeedsRules(update []byte) uint64 {
 		return rules
 	}
 	u, err := parse(update)
-	if err == nil && (u.verb == verbPort || u.verb == verbStore) {
-		return 2
-	}
-	if err != nil || u.verb != verbTransact {
+	if err != nil {
 		return 1
+	}
+	if u.verb != verbTransact {
+		return u.verb.needsRules()
 	}
 	rules := uint64(1)
 	r := binfmt.Reader{Rest: u.value}

@@ -2,7 +2,10 @@
 
 package data
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"slices"
+)
 
 // Snapshot returns the whole state as bytes, in pieces. Equal states give equal bytes. The pieces share memory with the
 // state, and never change: the state copies an entry before it changes it. So a snapshot of much data takes little
@@ -42,6 +45,9 @@ func (s *State) Snapshot() [][]byte {
 		if s.rules >= 2 {
 			w.leases(sp)
 		}
+		if s.rules >= 3 {
+			w.uint64(sp.imported)
+		}
 		w.uint64(uint64(len(sp.objects)))
 		for o := range sp.names.from("") {
 			w.object(o)
@@ -49,6 +55,9 @@ func (s *State) Snapshot() [][]byte {
 	}
 	if s.rules >= 2 {
 		w.store(s.store)
+	}
+	if s.rules >= 3 {
+		w.stagings(s)
 	}
 	w.end()
 	return w.pieces
@@ -115,11 +124,16 @@ func (w *writer) object(o *object) {
 
 func (w *writer) entries(e *entries) {
 	for _, l := range e.leaves {
-		if len(l.buf) < shareBytes {
-			w.b = append(w.b, l.buf...)
-			continue
-		}
-		w.end()
-		w.pieces = append(w.pieces, l.buf[:len(l.buf):len(l.buf)])
+		w.share(l.buf)
 	}
+}
+
+// share appends bytes that never change. It copies only few.
+func (w *writer) share(b []byte) {
+	if len(b) < shareBytes {
+		w.b = append(w.b, b...)
+		return
+	}
+	w.end()
+	w.pieces = append(w.pieces, slices.Clip(b))
 }

@@ -38,6 +38,7 @@ import (
 //	drop    deletes a counter
 //	transact  several writes with conditions: see writes.go
 //	store   a request of etcd's clients: see store_update.go
+//	exact   a step of an exact import: see exact_update.go
 //	shared  several operations in one message: see shared.go
 //
 // A verb keeps its meaning forever: daemons of later releases apply old logs.
@@ -70,6 +71,7 @@ const (
 	verbShared
 	verbPort
 	verbStore
+	verbExact
 
 	verbInvalid verb = 255 // an operation whose arguments are malformed; never sent
 )
@@ -87,6 +89,18 @@ func (v verb) isOperation() bool {
 	return v == verbCancel || v >= verbAdd && v <= verbRemove || v == verbDrop || v == verbTransact
 }
 
+// needsRules returns the lowest version of the rules that knows the verb.
+func (v verb) needsRules() uint64 {
+	switch v {
+	case verbPort, verbStore:
+		return 2
+	case verbExact:
+		return 3
+	default:
+		return 1
+	}
+}
+
 // deletes reports whether the verb makes nothing.
 func (v verb) deletes() bool { return v == verbDelete || v == verbRemove || v == verbDrop }
 
@@ -100,7 +114,7 @@ type update struct {
 	delta         int64
 	key           []byte
 	version       uint64 // part: since; lost: aliveAt; keepalive: clock; sum: position; tick: seen
-	value         []byte // transact, store, port: all arguments
+	value         []byte // transact, store, exact, port: all arguments
 	refusal       bool   // see refusal.go
 }
 
@@ -223,7 +237,7 @@ func (u *update) parse(b []byte) error {
 	case verbPort:
 		u.value = r.Rest
 		readPort(&r)
-	case verbCancel, verbAdd, verbDrop, verbPut, verbDelete, verbSwap, verbRemove, verbTransact, verbStore:
+	case verbCancel, verbAdd, verbDrop, verbPut, verbDelete, verbSwap, verbRemove, verbTransact, verbStore, verbExact:
 		return u.parseOperation(&r, len(b) > MaxUpdate)
 	default:
 		return errMalformed
@@ -258,12 +272,16 @@ func (u *update) parseOperation(r *binfmt.Reader, long bool) error {
 		u.object = nil
 	case verbStore:
 		u.value = r.Take(len(r.Rest))
+	case verbExact:
+		if isName(u.space) { // else the empty arguments are invalid
+			u.value = r.Take(len(r.Rest))
+		}
 	default:
 	}
 	switch {
 	case u.number == 0:
 		return errMalformed
-	case u.verb == verbTransact || u.verb == verbStore || u.verb == verbInvalid:
+	case u.verb == verbTransact, u.verb == verbStore, u.verb == verbExact, u.verb == verbInvalid:
 	case hasKey && !isKey(u.key) || len(u.value) > MaxValue || !isName(u.space) || !isName(u.object) || !r.Done():
 		u.verb = verbInvalid
 	}
@@ -284,11 +302,11 @@ func IsUpkeep(update []byte) bool {
 	return err == nil && u.space == nil && u.verb != verbInvalid
 }
 
-// Work estimates the time that an update takes, as a number of keys that it checks or writes. A tick or the delete of a
-// range can remove any number, and counts as more than any other update.
+// Work estimates the time that an update takes, as a number of keys that it checks or writes. A tick, an exact import
+// or the delete of a range can remove any number, and counts as more than any other update.
 func Work(update []byte) int {
 	const unbounded = MaxChecks + MaxWrites + 1
-	if len(update) > 0 && verb(update[0]) == verbTick {
+	if len(update) > 0 && (verb(update[0]) == verbTick || verb(update[0]) == verbExact) {
 		return unbounded
 	}
 	if len(update) == 0 || verb(update[0]) != verbTransact && verb(update[0]) != verbStore {

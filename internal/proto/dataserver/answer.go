@@ -117,8 +117,8 @@ type list struct {
 	room  int // bytes for more entries
 }
 
-func newList(r *Request, most int) *list {
-	l := &list{Answer: Answer{ID: r.ID, Outcome: Done, Entries: []Entry{}, More: true}, limit: r.Limit}
+func newList(r *Request, imported uint64, most int) *list {
+	l := &list{Answer: Answer{ID: r.ID, Outcome: Done, Entries: []Entry{}, More: true, Imported: imported}, limit: r.Limit}
 	l.room = most - len(encode(&l.Answer))
 	l.More = false
 	return l
@@ -146,7 +146,7 @@ func (l *list) add(e Entry) bool {
 
 // listMap lists the entries of a map.
 func (r *Request) listMap(s *data.State, most int) Answer {
-	l, prefix := newList(r, most), r.prefix()
+	l, prefix := newList(r, s.Imported(r.Space), most), r.prefix()
 	from := prefix
 	if after := r.After + string(r.AfterBytes); after != "" {
 		from = max(from, after+"\x00") // the lowest key after it
@@ -194,7 +194,7 @@ func (r *Request) listMap(s *data.State, most int) Answer {
 
 // listSpace lists the objects of a space.
 func (r *Request) listSpace(s *data.State, most int) Answer {
-	l := newList(r, most)
+	l := newList(r, s.Imported(r.Space), most)
 	s.Objects(r.Space, max(r.After, r.prefix()), func(name string) bool {
 		if !strings.HasPrefix(name, r.prefix()) {
 			return false
@@ -214,7 +214,7 @@ func (r *Request) listSpace(s *data.State, most int) Answer {
 
 // listSpaces lists the spaces that the sender may read, as this daemon has them.
 func (r *request) listSpaces(s *data.State, j *access.Judge, most int) Answer {
-	l := newList(&r.Request, most)
+	l := newList(&r.Request, 0, most)
 	l.room -= len(`,"hidden":true`)
 	s.Spaces(r.After, func(name string) bool {
 		if name == data.StoreSpace && s.IsStoreUnused() {

@@ -10,7 +10,7 @@
 //	copies.go   copies of objects             sessions.go  leases of clients, and the end of their sessions
 //	input.go    inputs and effects            limit.go     the limit of all data
 //	gateway.go  requests in JSON, with request.go, answer.go and transact.go
-//	export.go, import.go  exports and imports, with line.go and line_store.go
+//	export.go, import*.go  exports and imports, with line.go and line_store.go
 //	compare.go  finds out whether this daemon has wrong data
 //	status.go   whether updates commit, and the epoch
 //	sessions_owners.go, sessions_length.go  lost daemons, and the length of leases

@@ -366,6 +366,8 @@ func (g *Gateway) settle(now time.Duration, applied *data.Applied, fx *Effects) 
 		}
 		switch {
 		case r.over:
+		case r.Exact != nil:
+			g.finish(r, g.exactOutcome(r, a), fx)
 		case r.Do == DoImport:
 			g.finish(r, g.importOutcome(r, a, result), fx)
 		case r.call == nil:
@@ -440,8 +442,9 @@ func (g *Gateway) proceed(now time.Duration, fx *Effects) {
 			g.finish(&r, Answer{}, fx)
 			continue
 		}
-		if r.Do == DoImport && g.storeObstacle() != "" { // likewise
-			g.finish(&r, Answer{Outcome: Refused, Text: g.storeObstacle()}, fx)
+		why := g.importObstacle(&r)
+		if why != "" { // likewise
+			g.finish(&r, Answer{Outcome: Refused, Text: why}, fx)
 			continue
 		}
 		r.until = now + patience
@@ -540,6 +543,7 @@ func (g *Gateway) Advance(now time.Duration, fx *Effects) {
 		// The gateway retransmits only a cancellation.
 		g.open[i].Value, g.open[i].Bytes, g.open[i].If, g.open[i].Then = nil, nil, nil, nil
 		g.open[i].call, g.open[i].arguments, g.open[i].imported = nil, nil, nil
+		g.open[i].Exact = nil
 	}
 	if g.status.Commits && g.underWay() && now >= g.moved+resendTime<<g.resends {
 		g.resends = min(g.resends+1, maxResends)

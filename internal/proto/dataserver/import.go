@@ -60,6 +60,19 @@ func (r *Request) readImport(lines []byte) error {
 	return m.Check()
 }
 
+// importObstacle returns why the state cannot take an import; empty: it can, or the request is none.
+func (g *Gateway) importObstacle(r *request) string {
+	switch {
+	case r.Do != DoImport:
+		return ""
+	case r.Exact == nil:
+		return g.storeObstacle()
+	case g.state.Rules() < 3:
+		return exactNeedsRules
+	}
+	return ""
+}
+
 // importOutcome returns the answer to an import. result is nil unless the state has applied the update just now.
 func (g *Gateway) importOutcome(r *request, a data.Answer, result *data.Result) Answer {
 	switch {

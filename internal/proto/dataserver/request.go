@@ -31,7 +31,7 @@ const (
 	DoTransact = "transact"
 	// DoBreak takes an entry of a lock or an election from its program: see data.WriteBreak.
 	DoBreak = "break"
-	// DoImport adds the lines of an export to the map of etcd's clients.
+	// DoImport adds the lines of an export to the map of etcd's clients, or is a step of an exact import.
 	DoImport = "import"
 )
 
@@ -109,6 +109,8 @@ type Request struct {
 	Revision int64  `json:"revision,omitempty"`
 	Replace  bool   `json:"replace,omitempty"`
 	Lines    []byte `json:"-"`
+	// Exact makes import a step of an exact import, in the encoding of data.ExactStep.
+	Exact []byte `json:"exact,omitempty"`
 
 	delta    int64  // of add
 	imported []byte // the arguments of an import's update
@@ -132,6 +134,8 @@ type Answer struct {
 	Format  int             `json:"format,omitempty"`  // the format that an export needs; zero means 1
 	// Revision is that of the map of etcd's clients, if the request is about it.
 	Revision int64 `json:"revision,omitempty"`
+	// Imported is the version of the space's last exact import, in a list. Pages of one list must agree in it.
+	Imported uint64 `json:"imported,omitempty"`
 	// Clock is the wall clock of the daemon in microseconds, in the answer to status.
 	Clock uint64 `json:"clock,omitempty"`
 	// Skipped counts the binary keys that this page of a list leaves out.
@@ -218,10 +222,13 @@ func (r *Request) parse(b []byte) error {
 		r.Space = DefaultSpace
 	}
 	err := r.check()
-	if err == nil && r.Do == DoImport {
-		err = r.readImport(rest)
+	switch {
+	case err != nil || r.Do != DoImport:
+		return err
+	case r.Exact != nil:
+		return r.checkExact(bytes.TrimSpace(rest))
 	}
-	return err
+	return r.readImport(rest)
 }
 
 // notUnderstood explains a mistake in JSON.
@@ -271,6 +278,8 @@ func (r *Request) check() error {
 		return errors.New(`"cut" is a number of bytes above 0, and only for list`)
 	case (r.Revision != 0 || r.Replace) && r.Do != DoImport:
 		return fmt.Errorf(`%s takes no "revision" and no "replace"; they are for import`, r.Do)
+	case r.Exact != nil && r.Do != DoImport:
+		return fmt.Errorf(`%s takes no "exact"`, r.Do)
 	case r.Machines && r.Do != DoExport:
 		return fmt.Errorf(`%s takes no "machines"`, r.Do)
 	case (r.If != nil || r.Then != nil) && r.Do != DoTransact:
@@ -373,6 +382,8 @@ func (r *Request) append(b []byte, o *data.Operation) []byte {
 		return r.appendWrite(b, *o, w)
 	case r.Do == DoTransact:
 		return r.appendTransaction(b, o)
+	case r.Exact != nil:
+		return o.AppendExact(b, r.Exact)
 	case r.Do == DoImport:
 		return o.AppendStore(b, r.imported)
 	case r.Do == DoAdd:

@@ -6,18 +6,21 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sort"
 	"time"
 )
 
-// A Store checks the answers to etcd's clients against the committed changes (DATA-12 to DATA-16). Unlike the other
-// checkers, it follows a run: call its methods in the order of time. Each put must have a value of its own.
+// A Store checks the answers to etcd's clients against the committed changes (DATA-12 to DATA-16, and DATA-20
+// to DATA-22). Unlike the other checkers, it follows a run: call its methods in the order of time. Each put must have a
+// value of its own.
 type Store struct {
-	fail    func(rule, format string, args ...any)
-	changes [][]StoreKey          // by revision
-	keys    []map[string]StoreKey // likewise
-	values  map[string]int64      // the revision of each put; -1: its client has heard that it changed nothing
-	seen    int64                 // the highest revision that a client has seen
-	leases  map[int64]*storeLease
+	fail     func(rule, format string, args ...any)
+	history  []storeRevision  // ascending
+	terms    []storeTerm      // ascending
+	seenTerm uint64           // the highest term that a client has seen
+	values   map[string]int64 // the revision of each put; -1: its client has heard that it changed nothing
+	seen     int64            // the highest revision that a client has seen
+	leases   map[int64]*storeLease
 }
 
 // A StoreKey is a key with its numbers, or a change of it. A delete has only Key and Mod.
@@ -26,18 +29,40 @@ type StoreKey struct {
 	Create, Mod, Version int64
 }
 
+// storeRevision is the store at one revision.
+type storeRevision struct {
+	number  int64
+	isLift  bool // an import has made it, and no changes describe it
+	changes []StoreKey
+	keys    map[string]StoreKey
+}
+
+// storeTerm is a term, with the revisions that the store had in it.
+type storeTerm struct {
+	number      uint64
+	first, last int64
+}
+
 type storeLease struct{ promised, ended time.Duration }
 
 // NewStore returns the checker of an empty store. It reports violations to fail.
 func NewStore(fail func(rule, format string, args ...any)) *Store {
 	return &Store{
-		fail: fail, changes: make([][]StoreKey, 2), keys: []map[string]StoreKey{nil, {}},
+		fail: fail, history: []storeRevision{{number: 1, keys: map[string]StoreKey{}}},
 		values: map[string]int64{}, leases: map[int64]*storeLease{},
 	}
 }
 
 // Revision returns the last committed revision.
-func (s *Store) Revision() int64 { return int64(len(s.keys) - 1) }
+func (s *Store) Revision() int64 { return s.newest().number }
+
+func (s *Store) newest() *storeRevision { return &s.history[len(s.history)-1] }
+
+// from returns the history from a revision on.
+func (s *Store) from(revision int64) []storeRevision {
+	i := sort.Search(len(s.history), func(i int) bool { return s.history[i].number >= revision })
+	return s.history[i:]
+}
 
 // Seen returns the highest revision that a client has seen.
 func (s *Store) Seen() int64 { return s.seen }
@@ -51,7 +76,7 @@ func (s *Store) Commit(revision int64, changes []StoreKey) {
 	if len(changes) == 0 {
 		return
 	}
-	keys := maps.Clone(s.keys[revision-1])
+	keys := maps.Clone(s.newest().keys)
 	for i := range changes {
 		c := &changes[i]
 		old, found := keys[c.Key]
@@ -69,7 +94,56 @@ func (s *Store) Commit(revision int64, changes []StoreKey) {
 		c.Create, c.Version = old.Create, old.Version+1
 		keys[c.Key], s.values[c.Value] = *c, revision
 	}
-	s.changes, s.keys = append(s.changes, changes), append(s.keys, keys)
+	s.history = append(s.history, storeRevision{number: revision, changes: changes, keys: keys})
+}
+
+// Lift is Commit for an import that asks for at least a revision. compacted is the store's compaction after it.
+func (s *Store) Lift(revision, least, compacted int64) {
+	if revision < max(s.Revision()+2, least) || compacted != revision {
+		s.fail("DATA-20", "an import that asks for revision %d leads from %d to %d, compacted at %d",
+			least, s.Revision(), revision, compacted)
+	}
+	s.history = append(s.history, storeRevision{number: revision, isLift: true, keys: s.newest().keys})
+}
+
+// Replace follows Lift for an exact import. It takes the keys of the store, and those of each file that clients send.
+func (s *Store) Replace(got []StoreKey, files [][]StoreKey) {
+	if !slices.ContainsFunc(files, func(file []StoreKey) bool { return slices.Equal(file, got) }) {
+		s.fail("DATA-22", "after an exact import, the keys are those of no file: %v", got)
+	}
+	keys := map[string]StoreKey{}
+	for _, k := range got {
+		keys[k.Key] = k
+	}
+	s.newest().keys = keys
+}
+
+// Term follows each Commit and Lift with the term after the update. begins says that a new majority has made it.
+func (s *Store) Term(term uint64, begins bool) {
+	if len(s.terms) > 0 {
+		last := &s.terms[len(s.terms)-1]
+		if term < last.number || (term > last.number) != begins {
+			s.fail("DATA-21", "term %d follows %d; a new majority has begun: %t", term, last.number, begins)
+		}
+		if term == last.number {
+			last.last = s.Revision()
+			return
+		}
+	}
+	s.terms = append(s.terms, storeTerm{term, s.Revision(), s.Revision()})
+}
+
+// SeenTerm returns the highest term that a client has seen.
+func (s *Store) SeenTerm() uint64 { return s.seenTerm }
+
+// AnsweredTerm takes the term and the revision of any answer. least is as for Answered, from SeenTerm.
+func (s *Store) AnsweredTerm(term, least uint64, revision int64) {
+	fits := func(t storeTerm) bool { return t.number == term && t.first <= revision && revision <= t.last }
+	if term < least || !slices.ContainsFunc(s.terms, fits) {
+		s.fail("DATA-21", "an answer has term %d at revision %d; a client had seen %d before the call, and the terms are %v",
+			term, revision, least, s.terms)
+	}
+	s.seenTerm = max(s.seenTerm, term)
 }
 
 // Wrote takes the answer that a put has made a revision.
@@ -99,7 +173,7 @@ func (s *Store) Answered(revision, least int64) {
 // Read takes the keys that an answer shows for a revision, from one key up to another.
 func (s *Store) Read(revision int64, from, end string, got []StoreKey) {
 	var want []StoreKey
-	keys := s.keys[min(revision, s.Revision())]
+	keys := s.from(min(revision, s.Revision()))[0].keys
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		if from <= key && key < end {
 			want = append(want, keys[key])
@@ -123,8 +197,15 @@ func (w *StoreWatcher) String() string {
 
 // due returns the events that a watcher lacks up to a revision, and moves it behind them.
 func (s *Store) due(w *StoreWatcher, last int64) (events []StoreKey) {
-	for ; w.Next <= min(last, s.Revision()); w.Next++ {
-		for _, c := range s.changes[w.Next] {
+	for _, r := range s.from(w.Next) {
+		if r.number > last {
+			break
+		}
+		if r.isLift && w.Next < r.number {
+			s.fail("DATA-20", "%v at revision %d is not told of the import at %d", w, w.Next, r.number)
+		}
+		w.Next = r.number + 1
+		for _, c := range r.changes {
 			if w.From <= c.Key && c.Key < w.End {
 				events = append(events, c)
 			}

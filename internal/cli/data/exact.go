@@ -1,0 +1,305 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"evensong/internal/cli"
+	"evensong/internal/cli/amount"
+	"evensong/internal/cli/kv"
+	store "evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/shared/termsafe"
+)
+
+// An exact import sends the entries of a space in batches that no client sees. One update then replaces the space.
+
+// cancelTime is how long a failed import waits for the daemons to free its room. Otherwise they do so later.
+const cancelTime = 2 * time.Second
+
+// exact is the exact import of one space.
+type exact struct {
+	name     string
+	contents string // for the summary
+	entries  []store.ExactEntry
+	begin    store.ExactStep
+}
+
+// importExact replaces the spaces of the file, one after the other. It checks the room for all of them first.
+func (b *backup) importExact(ctx context.Context, t Target, out io.Writer) error {
+	var all []*exact
+	for _, s := range b.spaces {
+		x, err := s.exact(ctx, t)
+		if err != nil {
+			return err
+		}
+		x.begin.Machines = b.all
+		all = append(all, x)
+	}
+	others, err := checkExact(ctx, t, all)
+	if err != nil {
+		return fail(exitCode(err), "nothing was changed: %w", err)
+	}
+	for i, x := range all {
+		revision, err := x.run(ctx, t)
+		if err != nil {
+			if i > 0 {
+				err = fmt.Errorf("%w\n%d of %s are restored", err, i, amount.Of(len(all), "space"))
+			}
+			return cli.Exit(exitCode(err), err)
+		}
+		_, err = fmt.Fprintln(out, x.summary(ctx, t, revision))
+		if err != nil {
+			return err
+		}
+	}
+	if b.all && !b.chosen && len(others) > 0 {
+		_, err = fmt.Fprintf(out, "kept %s that the file lacks: %s\n", amount.Of(len(others), "space"), list(others, len(others)))
+	}
+	return err
+}
+
+// exitCode returns the exit status that an error of a session has.
+func exitCode(err error) int {
+	e, ok := errors.AsType[*cli.ExitError](err)
+	if !ok {
+		return cli.ExitFailure
+	}
+	return e.Code
+}
+
+// exact puts the content of the space into the order of an exact import.
+func (s *space) exact(ctx context.Context, t Target) (*exact, error) {
+	revision, err := s.liftedRevision(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	x := &exact{name: s.name, contents: contents(len(s.lines), len(s.machines))}
+	x.entries = make([]store.ExactEntry, 0, len(s.leases)+len(s.lines))
+	kind := s.kinds[store.StoreMap]
+	if revision != 0 && kind != "" && kind != "map" {
+		return nil, fail(cli.ExitFailure, "nothing was changed: the file has the %s %q, but etcd's keys need this name; "+
+			"rename it in the file, and add --edited", kind, store.StoreMap)
+	}
+	for i := range s.leases {
+		x.entries = append(x.entries, exactEntry(&s.leases[i], false))
+	}
+	for i := range s.lines {
+		l := &s.lines[i]
+		if l.TTL > 0 && store.IsRoster(l.Map) {
+			return nil, fail(cli.ExitFailure, "nothing was changed: %s has a time to live, but its map belongs to a lock, "+
+				"an election or a split; remove it from the file, and add --edited", name(l))
+		}
+		x.entries = append(x.entries, exactEntry(l, s.inStore(l)))
+	}
+	for _, m := range s.machines {
+		x.entries = m.appendExact(x.entries)
+	}
+	slices.SortStableFunc(x.entries, compareExact)
+	x.begin = store.ExactStep{Do: store.ExactBegin, ID: rand.Uint64() | 1, Revision: revision}
+	x.begin.Size = store.ExactSize(s.name, x.entries)
+	s.lines = nil
+	s.index = nil
+	return x, nil
+}
+
+func exactEntry(l *dataserver.Line, inStore bool) store.ExactEntry {
+	e := store.ExactEntry{Granted: l.Granted}
+	e.TTL = l.TTL
+	e.Lease = l.Lease
+	switch {
+	case l.Granted != 0:
+	case l.Counter != "":
+		e.Kind = store.Counter
+		e.Object = l.Counter
+		e.Value = binary.BigEndian.AppendUint64(nil, uint64(l.Count))
+	default:
+		e.Kind = store.Map
+		e.Object = l.Map
+		e.Key = []byte(l.Key)
+		e.Value = l.Value
+	}
+	if inStore {
+		e.Create = l.Create
+		e.Mod = l.Mod
+		e.Version = l.Puts
+	}
+	return e
+}
+
+// appendExact appends the entries that write leaves.
+func (m *machine) appendExact(entries []store.ExactEntry) []store.ExactEntry {
+	add := func(object, key string, value []byte) {
+		e := store.ExactEntry{Kind: store.Log, Object: object}
+		e.Key = []byte(key)
+		e.Value = value
+		entries = append(entries, e)
+	}
+	add(m.name, store.BornKey, nil)
+	if m.base == nil {
+		add(m.name, store.WantedKey, nil)
+	} else {
+		add(m.name, store.BaseKey, m.base)
+		add(m.name+store.SnapshotSuffix, store.HeadKey, m.base)
+	}
+	for i, piece := range m.pieces {
+		add(m.name+store.SnapshotSuffix, store.PieceKey(store.FirstPosition, i), piece)
+	}
+	for _, operation := range m.operations {
+		add(m.name, "", operation)
+	}
+	return entries
+}
+
+func isOperation(e *store.ExactEntry) bool { return e.Kind == store.Log && len(e.Key) == 0 }
+
+// compareExact orders entries as an import needs them. Operations are equal, and follow the other entries of their log.
+func compareExact(a, b store.ExactEntry) int {
+	switch {
+	case a.Object != b.Object:
+		return cmp.Compare(a.Object, b.Object)
+	case a.Kind == 0:
+		return cmp.Compare(uint64(a.Lease), uint64(b.Lease))
+	case isOperation(&a) != isOperation(&b):
+		return cmp.Compare(len(b.Key), len(a.Key))
+	}
+	return bytes.Compare(a.Key, b.Key)
+}
+
+func (x *exact) request(step *store.ExactStep) dataserver.Request {
+	return dataserver.Request{Do: dataserver.DoImport, Space: x.name, Exact: step.Append(nil)}
+}
+
+// checkExact checks rules, rights and room for all imports. It returns the spaces that have data, and no import.
+func checkExact(ctx context.Context, t Target, all []*exact) (others []string, err error) {
+	if len(all) == 0 {
+		return nil, nil
+	}
+	// An interrupted run of this command may still hold room. Ask names an older daemon, which AskAll does not.
+	cancel := &store.ExactStep{Do: store.ExactCancel}
+	_, err = t.Ask(ctx, all[0].request(cancel))
+	if err != nil {
+		return nil, err
+	}
+	var requests []dataserver.Request
+	for _, x := range all[1:] {
+		requests = append(requests, x.request(cancel))
+	}
+	spaces, _, err := kv.ListSpaces(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	sizes := map[string]int64{}
+	for _, e := range spaces {
+		sizes[e.Space] = int64(e.Size)
+	}
+	// Spaces that shrink go first, and make room for the others.
+	growthOf := func(x *exact) int64 { return x.begin.Size - sizes[x.name] }
+	slices.SortStableFunc(all, func(a, b *exact) int { return cmp.Compare(min(growthOf(a), 0), min(growthOf(b), 0)) })
+	growth := int64(0)
+	for _, x := range all {
+		check := x.begin
+		check.Do = store.ExactCheck
+		check.Growth = growth
+		requests = append(requests, x.request(&check))
+		growth += growthOf(x)
+		delete(sizes, x.name)
+	}
+	for _, e := range spaces {
+		if sizes[e.Space] != 0 {
+			others = append(others, termsafe.Name(e.Space))
+		}
+	}
+	return others, t.AskAll(ctx, slices.Values(requests), needDone)
+}
+
+func needDone(_ *dataserver.Request, a *dataserver.Answer) error { return kv.Outcome(a) }
+
+// run replaces the space, and returns the revision of its store.
+func (x *exact) run(ctx context.Context, t Target) (revision int64, err error) {
+	commit := store.ExactStep{Do: store.ExactCommit, ID: x.begin.ID}
+	err = t.AskAll(ctx, x.steps(&commit.Batches), needDone)
+	if err != nil {
+		x.cancel(ctx, t)
+		code := exitCode(err)
+		if code == cli.ExitUnknown { // only a batch is in doubt
+			code = cli.ExitFailure
+		}
+		return 0, fail(code, "%w\nthe space %q has its old data; repeat the command", err, x.name)
+	}
+	a, err := t.Ask(ctx, x.request(&commit))
+	switch {
+	case err == nil:
+		x.entries = nil
+		return a.Revision, nil
+	case a.Outcome == "" || a.Outcome == dataserver.Unknown:
+		return 0, fail(cli.ExitUnknown, "%w\nthe space %q has either its old data or that of the file; repeat the command",
+			err, x.name)
+	}
+	x.cancel(ctx, t)
+	return 0, fail(exitCode(err), "%w\nthe space %q has its old data", err, x.name)
+}
+
+// cancel frees the room of a failed import, also after an interrupt.
+func (x *exact) cancel(ctx context.Context, t Target) {
+	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), cancelTime)
+	defer stop()
+	_, _ = t.Ask(ctx, x.request(&store.ExactStep{Do: store.ExactCancel, ID: x.begin.ID})) // the import ends by itself, too
+}
+
+// steps yields the requests before the commit, and counts the batches.
+func (x *exact) steps(batches *int) iter.Seq[dataserver.Request] {
+	return func(yield func(dataserver.Request) bool) {
+		more := yield(x.request(&x.begin))
+		for rest := x.entries; more && len(rest) > 0; *batches++ {
+			step := store.ExactStep{Do: store.ExactAdd, ID: x.begin.ID, Batches: *batches}
+			step.Entries, rest = nextBatch(rest)
+			more = yield(x.request(&step))
+		}
+	}
+}
+
+// nextBatch encodes the first entries. An operation ends its batch, because it needs a position of its own.
+func nextBatch(entries []store.ExactEntry) (batch []byte, rest []store.ExactEntry) {
+	previous := ""
+	for i := range entries {
+		e := &entries[i]
+		if i > 0 && len(batch)+len(e.Key)+len(e.Value) > batchBytes {
+			return batch, entries[i:]
+		}
+		batch = store.AppendExactEntry(batch, e, previous)
+		previous = e.Object
+		if isOperation(e) {
+			return batch, entries[i+1:]
+		}
+	}
+	return batch, nil
+}
+
+// summary describes the space after the import.
+func (x *exact) summary(ctx context.Context, t Target, revision int64) string {
+	text := fmt.Sprintf("restored the space %q exactly, with %s", x.name, x.contents)
+	if revision != 0 {
+		text += fmt.Sprintf("; the store has revision %d", revision)
+	}
+	if x.begin.Machines {
+		return text
+	}
+	machines, _ := listMachines(ctx, t, x.name) // the import is done, whatever happens here
+	if len(machines) > 0 {
+		text += fmt.Sprintf("; kept %s, because only an export of all spaces has these: %s",
+			amount.Of(len(machines), "state machine"), list(machines, len(machines)))
+	}
+	return text
+}

@@ -1,0 +1,218 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// An exact import replaces all that its file could have. The rest stays: entries that end with a session, so that a
+// held lock stays held, and state machines unless the file has those, too.
+
+// outlastsImport reports whether an entry of a map stays: it ends with a session, or stands in for such an entry.
+func (o *object) outlastsImport(e *entry) bool {
+	return o.kind == Map && (e.client != 0 || (e.lease != 0 && IsRoster(o.name)))
+}
+
+// whyInUse returns why the commit would disturb data that stays; empty: it would not. The import may be nil.
+func (s *State) whyInUse(g *staging) string {
+	if g == nil || s.spaces[g.space] == nil {
+		return ""
+	}
+	sp := s.spaces[g.space]
+	for _, id := range g.leases {
+		row := sp.firstLeased(id)
+		if row != nil && isOfRoster(row) {
+			return "a broken lock uses the ID of an imported lease; try again when the lock has passed on"
+		}
+	}
+	checked := ""
+	for _, b := range g.batches {
+		for e := range b.all() {
+			if e.Object == checked {
+				continue
+			}
+			checked = e.Object
+			o := sp.objects[e.Object]
+			if o != nil && g.disturbs(o, e.Kind) {
+				return fmt.Sprintf("the %v %q is in use, and the file has a %v of this name; "+
+					"end its programs, and delete it with \"evensong kv delete\"", o.kind, o.name, e.Kind)
+			}
+		}
+	}
+	return ""
+}
+
+// disturbs reports whether an object stays, and cannot take the file's entries of a kind.
+func (g *staging) disturbs(o *object, kind Kind) bool {
+	if o.kind == Log {
+		return !g.machines
+	}
+	if kind == Map && !IsRoster(o.name) {
+		return false
+	}
+	stays := o.store != nil
+	o.entries.from(nil, func(e entry) bool {
+		stays = stays || o.outlastsImport(&e)
+		return !stays
+	})
+	return stays
+}
+
+// isOfRoster reports whether a row of space.leased is for the entry of a roster.
+func isOfRoster(row []byte) bool {
+	object, _ := leasedEntry(row)
+	return isRoster(object)
+}
+
+// commitExact replaces a space. Copies begin again, and the store drops its history. A panic freezes the space's
+// objects, so that no client takes them for the file.
+func (s *State) commitExact(g *staging) (outcome Outcome) {
+	s.dropStagings(func(other *staging) bool { return other == g })
+	s.unlisted = &Range{Space: g.space}
+	s.inTransaction = true // the import has reserved the room
+	defer func() {
+		s.inTransaction = false
+		s.changes = s.changes[:0]
+		p := recover()
+		if p == nil {
+			return
+		}
+		for _, o := range s.objectsIn(s.unlisted) {
+			s.freeze(o, p)
+		}
+		outcome = Frozen
+	}()
+	var st *Store
+	var old entries // of the store
+	if g.space == StoreSpace && s.store != nil {
+		st = s.store
+		old = st.keys.entries
+	}
+	s.emptySpace(g)
+	if st == nil && g.revision != 0 {
+		s.startStore()
+		st = s.store
+	}
+	if st != nil {
+		st.restart(max(st.revision+2, g.revision, int64(min(s.epoch.Plus(s.at), MaxLift))))
+		s.mix(uint64(st.revision))
+	}
+	for i, b := range g.batches {
+		for e := range b.all() {
+			s.putExact(g.space, e, b.at, &old)
+		}
+		g.batches[i] = batch{} // frees its memory
+	}
+	sp := s.spaces[g.space]
+	if sp != nil {
+		sp.imported = s.at
+	}
+	return Done
+}
+
+// emptySpace deletes all that an import replaces, without changes and without records in the history.
+func (s *State) emptySpace(g *staging) {
+	sp := s.spaces[g.space]
+	if sp == nil {
+		return
+	}
+	s.emptyLeases(sp)
+	for _, o := range s.objectsIn(&Range{Space: g.space}) {
+		if o.kind == Log && !g.machines {
+			continue
+		}
+		o.entries.removeIf(s.snapshots, func(e entry) bool {
+			if o.outlastsImport(&e) {
+				return false
+			}
+			s.grow(sp, -o.sizeOf(&e))
+			if e.client != 0 {
+				s.untrackEphemeral(o, &e)
+			}
+			return true
+		})
+		s.dropIfEmpty(o)
+	}
+}
+
+// emptyLeases deletes the leases of a space, except for those of rosters. It leaves their entries to the caller.
+func (s *State) emptyLeases(sp *space) {
+	var kept []leaseID // sorted
+	sp.leased.removeIf(s.snapshots, func(row entry) bool {
+		if !isOfRoster(row.key) {
+			return true
+		}
+		kept = append(kept, leaseIn(row.key))
+		return false
+	})
+	ends := func(key []byte) bool {
+		_, found := slices.BinarySearch(kept, leaseIn(key))
+		return !found
+	}
+	s.due.removeIf(s.snapshots, func(row entry) bool { return string(row.key[16:]) == sp.name && ends(row.key[8:]) })
+	sp.leases.removeIf(s.snapshots, func(row entry) bool {
+		if readLease(row.value).granted {
+			s.grow(sp, -leaseCost)
+		}
+		return ends(row.key)
+	})
+}
+
+// putExact adds an entry of the batch with a version. old has the keys of the store before the import.
+func (s *State) putExact(space string, x *ExactEntry, version uint64, old *entries) {
+	ttl := uint64(x.TTL.Milliseconds())
+	if x.Kind == 0 {
+		sp := s.spaces[space]
+		s.grow(sp, leaseCost)
+		s.addLease(sp, leaseID(x.Lease), lease{ttl: uint64(x.Granted.Milliseconds()), deadline: s.deadline(ttl), granted: true})
+		return
+	}
+	o := s.lastObject
+	if o == nil || o.name != x.Object || o.space.name != space {
+		o, _ = s.find([]byte(space), []byte(x.Object), x.Kind)
+	}
+	if o == nil {
+		o, _ = s.create([]byte(space), []byte(x.Object), x.Kind)
+	}
+	e := entry{key: x.Key, value: x.Value, version: s.at, lease: leaseID(x.Lease)}
+	switch {
+	case x.Kind == Counter:
+		e.key = []byte(x.Object)
+	case x.Kind == Log && string(x.Key) == PositionKey(version):
+		e.version = version
+	case ttl > 0:
+		e.lease = s.grant(o.space, ttl)
+		s.detached = s.detached[:0] // the put cannot fail
+	}
+	if o.store != nil {
+		e.revisions = o.store.importedNumbers(x, old)
+	}
+	p := o.entries.findLast(e.key)
+	ephemeral := o.entries.get(p) // the file's entry takes its place, as a put would
+	if p.found {
+		s.grow(o.space, -o.sizeOf(&ephemeral))
+		s.untrack(o, &ephemeral)
+	}
+	s.grow(o.space, o.sizeOf(&e))
+	s.entry = appendEntry(s.entry[:0], &e)
+	o.entries.put(p, s.entry, s.snapshots)
+	if e.lease != 0 {
+		s.attachEntry(o, &e)
+	}
+	s.countLock(o)
+}
+
+// importedNumbers returns the revisions of an imported key. It keeps those of the file, unless the store has had
+// another value with the same mod revision. A condition on that revision must fail.
+func (st *Store) importedNumbers(x *ExactEntry, old *entries) revisions {
+	numbers := revisions{create: cmp.Or(x.Create, st.revision), mod: cmp.Or(x.Mod, st.revision), puts: cmp.Or(x.Version, 1)}
+	was := old.get(old.find(x.Key))
+	if was.version != 0 && was.numbers().mod == x.Mod && !bytes.Equal(was.value, x.Value) {
+		numbers.mod = st.revision
+	}
+	return numbers
+}
