@@ -42,14 +42,14 @@ func (b *backup) importExact(ctx context.Context, t Target, out io.Writer) error
 	for _, s := range b.spaces {
 		x, err := s.exact(ctx, t)
 		if err != nil {
-			return err
+			return unchanged(err)
 		}
 		x.begin.Machines = b.all
 		all = append(all, x)
 	}
 	others, err := checkExact(ctx, t, all)
 	if err != nil {
-		return fail(exitCode(err), "nothing was changed: %w", err)
+		return unchanged(err)
 	}
 	for i, x := range all {
 		revision, err := x.run(ctx, t)
@@ -68,6 +68,15 @@ func (b *backup) importExact(ctx context.Context, t Target, out io.Writer) error
 		_, err = fmt.Fprintf(out, "kept %s that the file lacks: %s\n", amount.Of(len(others), "space"), list(others, len(others)))
 	}
 	return err
+}
+
+// unchanged returns the error of an import that has failed before its first change.
+func unchanged(err error) error {
+	code := exitCode(err)
+	if code == cli.ExitUnknown { // only a check is in doubt
+		code = cli.ExitFailure
+	}
+	return fail(code, "nothing was changed: %w", err)
 }
 
 // exitCode returns the exit status that an error of a session has.
@@ -89,7 +98,7 @@ func (s *space) exact(ctx context.Context, t Target) (*exact, error) {
 	x.entries = make([]store.ExactEntry, 0, len(s.leases)+len(s.lines))
 	kind := s.kinds[store.StoreMap]
 	if revision != 0 && kind != "" && kind != "map" {
-		return nil, fail(cli.ExitFailure, "nothing was changed: the file has the %s %q, but etcd's keys need this name; "+
+		return nil, fail(cli.ExitFailure, "the file has the %s %q, but etcd's keys need this name; "+
 			"rename it in the file, and add --edited", kind, store.StoreMap)
 	}
 	for i := range s.leases {
@@ -98,7 +107,7 @@ func (s *space) exact(ctx context.Context, t Target) (*exact, error) {
 	for i := range s.lines {
 		l := &s.lines[i]
 		if l.TTL > 0 && store.IsRoster(l.Map) {
-			return nil, fail(cli.ExitFailure, "nothing was changed: %s has a time to live, but its map belongs to a lock, "+
+			return nil, fail(cli.ExitFailure, "%s has a time to live, but its map belongs to a lock, "+
 				"an election or a split; remove it from the file, and add --edited", name(l))
 		}
 		x.entries = append(x.entries, exactEntry(l, s.inStore(l)))

@@ -114,11 +114,14 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 		default:
 			err = r.conflicts()
 		}
-		if err == nil && s.hasKeys() {
-			r.lifted, err = s.liftedRevision(ctx, t)
-		}
 		if err != nil {
 			return err
+		}
+		if s.hasKeys() {
+			r.lifted, err = s.liftedRevision(ctx, t)
+			if err != nil {
+				return unchanged(err)
+			}
 		}
 		all = append(all, r)
 	}

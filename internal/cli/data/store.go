@@ -132,7 +132,7 @@ func (s *space) liftedRevision(ctx context.Context, t Target) (int64, error) {
 	}
 	clock := cmp.Or(a.Clock, uint64(time.Now().UnixMicro())) // a daemon of 0.2.0 does not send its clock
 	if clock > store.MaxLift {
-		return 0, fail(cli.ExitRefused, "nothing was changed: revisions follow the clock, which shows the year %d, "+
+		return 0, fail(cli.ExitRefused, "revisions follow the clock, which shows the year %d, "+
 			"and must stay below 2^53; set the clock", time.UnixMicro(int64(clock)).Year())
 	}
 	return store.Lifted(s.revision, clock), nil
@@ -227,7 +227,7 @@ func (r *restore) storeSummary() (text string) {
 	switch {
 	case r.lifted == 0:
 		return text
-	case r.revision == 0:
+	case r.revision == 0, r.written == 0:
 	case r.keepsNumbers():
 		text += "; etcd's keys keep their revisions"
 	default:

@@ -68,8 +68,7 @@ func TestImportKeepsNumbers(t *testing.T) {
 	for _, want := range []string{
 		`imported 6 entries into the space "etcd"; granted 2 leases; ` +
 			`etcd's keys keep their revisions; the store has revision 1800000000000010`,
-		`imported 0 entries into the space "etcd"; 6 entries did not differ; ` +
-			`etcd's keys keep their revisions; the store has revision 1800000000000020`,
+		`imported 0 entries into the space "etcd"; 6 entries did not differ; the store has revision 1800000000000020`,
 	} {
 		c.clock += 10
 		revision = int64(c.clock)
