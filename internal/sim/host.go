@@ -76,6 +76,7 @@ type host struct {
 	learns       bool          // its groups.State is Learning
 	accelerated  bool
 	voters       []string      // of its file: see World.vote
+	dataVoters   []string      // of its file; nil: those of the world
 	guest        bool          // a stranger: see strangers.go
 	twinned      bool          // there was a second daemon of its name
 	offered      evs.Features  // by any of its daemons
@@ -199,6 +200,10 @@ func (h *host) config() node.Config {
 	}
 	cfg.Membership.StoreAhead, cfg.Membership.Features = h.storeAhead, w.offers[h.me.Inc]
 	cfg.DataID, cfg.DataVoters, cfg.DataLog, cfg.Started = uint64(h.i+1), w.voters, w.dataLog, uint64(h.born/time.Microsecond)
+	cfg.DataPart = w.dataPart
+	if h.dataVoters != nil {
+		cfg.DataVoters = h.dataVoters
+	}
 	cfg.Session.Rules = h.rules
 	cfg.Membership.Placed = w.placed && !h.guest
 	return cfg

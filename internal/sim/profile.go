@@ -37,6 +37,7 @@ type Profile struct {
 	damage                           bool          // disks lose replicated data
 	disk                             bool          // disks are small, and daemons crash while they write
 	store                            bool          // clients of etcd
+	recovery                         bool          // long copies, and unrelated data that meets
 	cores                            int           // of the machine that all daemons share; zero: there is none
 	starved                          bool          // each daemon has a core, but may be throttled
 }
@@ -97,6 +98,10 @@ func Profiles() []Profile {
 			hosts: [2]int{3, 5}, clients: [2]int{2, 4}, messages: [2]int{10, 20}, faults: [2]int{1, 5},
 			length: 10 * time.Second, kinds: 1, damage: true,
 			weights: [faultEnd]int{faultPartition: 3, faultHeal: 5, faultCrashQuick: 4, faultCrashAll: 1, faultLeave: 2, faultPause: 2, faultDiskSlow: 2, faultDiskFails: 1, faultTrap: 1}},
+		{Name: "recovery", Text: "daemons copy the data beside writes and restarts, and unrelated data meets",
+			hosts: [2]int{4, 5}, clients: [2]int{2, 4}, messages: [2]int{10, 20}, faults: [2]int{1, 3},
+			length: 3 * time.Second, kinds: 1, recovery: true, calm: true,
+			weights: [faultEnd]int{faultPartition: 3, faultHeal: 5, faultCrashQuick: 4, faultCrashAll: 1, faultLeave: 2, faultPause: 2, faultDiskSlow: 2}},
 		{Name: "wide", Text: "up to 80 ms from daemon to daemon, some loss, and the timers of a wide-area network", hosts: [2]int{3, 6}, clients: [2]int{6, 12}, messages: [2]int{100, 150}, faults: [2]int{2, 4},
 			length: 60 * time.Second, least: 60 * time.Second, weights: everything, kinds: 2, wide: true},
 		{Name: "etcd", Text: "clients of etcd write, read, watch and hold leases, among all faults",
@@ -146,7 +151,7 @@ func (w *World) build(p *Profile) time.Duration {
 		c.PersonalWindow, c.AcceleratedWindow, c.GlobalWindow = 4, 2, 16
 		c.Tune, c.TuneLong, c.TuneFar, c.TuneGlobal, c.MaxGap = 8, 8, 32, 64, 128
 	}
-	allStable := w.chance(0.6) || p.damage || p.disk
+	allStable := w.chance(0.6) || p.damage || p.disk || p.recovery
 	accelerated := w.chance(0.8)
 	if !p.calm && !p.wide { // a window of one packet carries hardly anything over such distances
 		w.vary(&q)
@@ -186,6 +191,8 @@ func (w *World) build(p *Profile) time.Duration {
 		w.planDamage(time.Second + p.length)
 	case p.disk:
 		w.planDisk(time.Second + p.length)
+	case p.recovery:
+		w.planRecovery(time.Second + p.length)
 	case p.store:
 		w.planStore(time.Second + p.length)
 	default:
@@ -230,7 +237,7 @@ func (w *World) startDaemons(p *Profile, n int, allStable, accelerated bool) {
 	for i := range n {
 		h := w.addHost("d"+strconv.Itoa(i), allStable || w.chance(0.5))
 		h.accelerated, h.slow = accelerated, slow
-		h.data.durable = p.damage || p.disk || w.disks.IntN(2) < durable
+		h.data.durable = p.damage || p.disk || p.recovery || w.disks.IntN(2) < durable
 		if p.table || w.tables.IntN(2) == 0 {
 			h.groups = groups.Config{Steps: 1 + w.tables.IntN(12), StateBytes: 100 + w.tables.IntN(1000)}
 		}

@@ -85,6 +85,9 @@ func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 	if w.failure == nil && w.chance(0.05) {
 		w.guard(w.deafen)
 	}
+	if w.failure == nil && len(w.live) == 0 && p.recovery {
+		w.guard(w.recovery.play)
+	}
 	if w.failure == nil {
 		w.guard(w.settle)
 	}
@@ -174,6 +177,8 @@ func (w *World) liveness(found []check.Violation) []check.RuleReport {
 		{Rule: "DATA-15", Title: "progress is true", Antecedents: int64(w.stats.Steps[storeProgress])},
 		{Rule: "DATA-16", Title: "leases end, but not early", Antecedents: int64(w.stats.Steps[storeExpired])},
 		{Rule: "DATA-17", Title: "calls end", Antecedents: int64(w.stats.Steps[storeCalls])},
+		{Rule: "DATA-18", Title: "copies end", Antecedents: int64(w.stats.Steps[copiesEnded])},
+		{Rule: "DATA-19", Title: "used data is not replaced without a command", Antecedents: int64(w.stats.Steps[yielded] + w.stats.Steps[contests])},
 		{Rule: "DATA-20", Title: "imports lift the revision", Antecedents: int64(w.stats.Steps[storeLifts])},
 		{Rule: "DATA-21", Title: "the term rises with each majority", Antecedents: int64(w.stats.Steps[storeTerms])},
 		{Rule: "DATA-22", Title: "exact imports are whole", Antecedents: int64(w.stats.Steps[storeReplaced])},

@@ -33,9 +33,11 @@ type World struct {
 	volumes   *rand.Rand                                // of their space, their crashes and their faults
 	damage    *damage                                   // nil: no disk is damaged
 	store     *storeRun                                 // nil: there are no clients of etcd
+	recovery  *recoveryRun                              // nil: the schedule has no episodes of recovery
 	stalls    int                                       // percent of the delays in applying updates that are long
 	voters    []string                                  // names of the daemons that keep the data
 	dataLog   int                                       // bytes of updates that they keep
+	dataPart  int                                       // bytes in one message of a copy; zero: the default
 	changes   uint64                                    // updates so far
 	replied   func(*dataserver.JSONReply)               // takes answers to requests of HandleJSONRequest
 	letter    func(h *host, m *node.AdminMessage)       // takes messages between admin planes

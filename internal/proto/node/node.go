@@ -85,6 +85,7 @@ type Config struct {
 	DataDurableState *replica.DurableState // the replica's state when the daemon stopped
 	Disk             *persist.Config       // the disk that has this state; nil: the data has none
 	DataLog          int                   // bytes of entries that the log keeps at least; zero: a useful value
+	DataPart         int                   // see replica.Config.PartBytes
 	DataNeeds        int64                 // memory for the data on disk, which the owner has not loaded; zero: it has loaded them
 	Memory           int64                 // bytes that the daemon may use (data_memory.go); zero: unknown
 
@@ -315,7 +316,10 @@ func New(cfg Config, rnd *rand.Rand, now time.Duration) (*Machine, error) {
 	m.sessions = new(m.cfg.Session)
 	m.announced = cutListeners(cfg.Listeners)
 	m.dataName = frame.PrivateName(evs.DataUser, cfg.Me.Name)
-	m.replica = replica.New(replica.Config{Me: cfg.Me.Name, Daemons: len(cfg.Listed), ID: cfg.DataID, Voters: cfg.DataVoters, Durable: cfg.DataDurable, Now: now}, cfg.DataDurableState)
+	m.replica = replica.New(replica.Config{
+		Me: cfg.Me.Name, Daemons: len(cfg.Listed), ID: cfg.DataID, Voters: cfg.DataVoters, Durable: cfg.DataDurable,
+		PartBytes: cfg.DataPart, Now: now,
+	}, cfg.DataDurableState)
 	m.cfg.DataDurableState = nil // the replica frees it with the next snapshot
 	m.data.changed, m.data.started, m.data.searching = true, cfg.Started, now
 	if cfg.Disk != nil {

@@ -173,7 +173,7 @@ func (m *Machine) give(to string, p *message, fx *Effects) {
 		return
 	}
 	b := appendTransfer(nil, kindCopy, m.ring, p.from, to)
-	for q := p.from; q < m.best.length && len(b) < copyBytes; q++ {
+	for q := p.from; q < m.best.length && len(b) < m.cfg.PartBytes; q++ {
 		e := m.log.at(q)
 		b = append(binary.BigEndian.AppendUint32(b, uint32(len(e))), e...)
 	}

@@ -30,6 +30,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -44,6 +45,8 @@ type Config struct {
 	Voters  []string // list for the first start of the data; at most MaxVoters
 	Daemons int      // in the cluster; zero: unknown. The data begins only when more than half of them are connected
 	Durable bool     // the owner writes the durable state to disk, and reports that with HandleWritten
+
+	PartBytes int // of a log or snapshot in one message of a copy; zero: 128 KiB
 
 	Now time.Duration // when New is called, on the clock of all inputs
 }
@@ -106,6 +109,7 @@ func (fx *Effects) send(s evs.Service, payload []byte) {
 func New(cfg Config, durable *DurableState) *Machine {
 	m := &Machine{cfg: cfg}
 	m.cfg.Voters = slices.Compact(slices.Sorted(slices.Values(cfg.Voters)))
+	m.cfg.PartBytes = cmp.Or(cfg.PartBytes, copyBytes)
 	m.leases = leases{}
 	if durable != nil {
 		m.leases[unknown] = cfg.Now + waitTime

@@ -97,7 +97,7 @@ func (m *Machine) giveSnapshot(to string, p *message, fx *Effects) {
 	b := appendTransfer(nil, kindSnapshot, m.ring, s.At, to)
 	b = binary.BigEndian.AppendUint64(b, uint64(s.Length))
 	b = s.List.Append(binary.BigEndian.AppendUint64(b, uint64(offset)))
-	fx.send(evs.Agreed, s.append(b, offset, copyBytes))
+	fx.send(evs.Agreed, s.append(b, offset, m.cfg.PartBytes))
 }
 
 // takeSnapshot takes a part of the donor's snapshot. The donor may have made a later one: then it begins again.

@@ -1,0 +1,188 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/node"
+	"evensong/internal/proto/replica"
+)
+
+// After its random faults, a schedule of the profile "recovery" plays episodes with a known right outcome.
+// recovery_copy.go lets a daemon copy the data beside writes and restarts (DATA-18). recovery_choice.go lets unrelated
+// data meet (DATA-19).
+
+// healTime bounds how long connected daemons may need to agree on small data.
+const healTime = 20 * time.Second
+
+// recoveryRun is the state of such a schedule.
+type recoveryRun struct {
+	w       *World
+	rnd     *rand.Rand
+	replies []func() // by request: called if the put is acknowledged
+	keys    []string // acknowledged keys that the cluster must have
+}
+
+// planRecovery makes three daemons the voters, and plans puts during the random faults.
+func (w *World) planRecovery(end time.Duration) {
+	r := &recoveryRun{w: w, rnd: w.updates}
+	w.recovery = r
+	w.mixed = false
+	w.dataLog = 1000 + r.rnd.IntN(4000)
+	w.dataPart = 200 + r.rnd.IntN(200)
+	w.replied = r.replied
+	for _, h := range w.hosts[:3] {
+		w.voters = append(w.voters, h.name)
+	}
+	for range 20 {
+		w.at(r.between(0, end), func() { r.putNewKey(r.anyOf(w.hosts), 10, &r.keys) })
+	}
+}
+
+func (r *recoveryRun) between(low, high time.Duration) time.Duration {
+	return low + time.Duration(r.rnd.Int64N(int64(high-low)))
+}
+
+func (r *recoveryRun) anyOf(hosts []*host) *host { return hosts[r.rnd.IntN(len(hosts))] }
+
+// play runs the episodes. Each begins and ends with a healthy cluster.
+func (r *recoveryRun) play() {
+	w := r.w
+	w.net.heal(w.now)
+	if !w.converge("LIVE-1", make([]int, len(w.hosts))) || !r.heals("DATA-1") {
+		return
+	}
+	choices := []func(){r.startWithoutVolumes, r.chooseBehindCut, r.joinNewcomer}
+	episodes := []func(){r.copyBesideWrites, choices[r.rnd.IntN(len(choices))]}
+	r.rnd.Shuffle(len(episodes), func(i, j int) { episodes[i], episodes[j] = episodes[j], episodes[i] })
+	for _, episode := range episodes {
+		if w.failure == nil && len(w.live) == 0 {
+			episode()
+		}
+	}
+}
+
+// put sends a put to a daemon, unless that is down. The answer calls done if the put has succeeded.
+func (r *recoveryRun) put(h *host, key string, size int, done func()) {
+	h.deliver()
+	if h.node == nil || h.paused {
+		return
+	}
+	value := bytes.Repeat([]byte("1"), size)
+	put := dataserver.Request{Do: dataserver.DoPut, Space: ledgerSpace, Map: ledgerMap, Key: key, Value: value}
+	request := &dataserver.JSONRequest{From: node.Outside + uint64(len(r.replies)), Body: put.Encode(), Most: 1000}
+	r.replies = append(r.replies, done)
+	h.node.(keeper).HandleJSONRequest(h.clock(), request, &h.fx)
+	h.perform()
+}
+
+// putNewKey puts a key of its own, and adds it to a list when the put is acknowledged.
+func (r *recoveryRun) putNewKey(h *host, size int, acknowledged *[]string) {
+	key := keyOf(len(r.replies))
+	r.put(h, key, size, func() { *acknowledged = append(*acknowledged, key) })
+}
+
+// write puts new keys, and waits until all of them are acknowledged.
+func (r *recoveryRun) write(h *host, count, size int, acknowledged *[]string) bool {
+	want := len(*acknowledged) + count
+	for range count {
+		r.putNewKey(h, size, acknowledged)
+	}
+	return r.await("DATA-1", "puts at "+h.name+" do not end", healTime, func() bool { return len(*acknowledged) >= want })
+}
+
+func (r *recoveryRun) replied(reply *dataserver.JSONReply) {
+	answer, err := dataserver.ParseAnswer(reply.Body)
+	if err == nil && answer.Outcome == dataserver.Done {
+		r.replies[reply.To-node.Outside]()
+	}
+}
+
+// await runs the world until a condition holds. After the limit, it reports that a rule is violated.
+func (r *recoveryRun) await(rule, complaint string, limit time.Duration, holds func() bool) bool {
+	w := r.w
+	for end := w.now + limit; w.failure == nil && !holds(); {
+		if w.now > end {
+			w.complain(rule, "%s within %v:%s", complaint, limit, r.describe())
+			return false
+		}
+		w.runUntil(w.now + 10*time.Millisecond)
+	}
+	return w.failure == nil
+}
+
+// describe returns the status of each running daemon.
+func (r *recoveryRun) describe() (text string) {
+	for _, h := range r.w.hosts {
+		if h.node != nil {
+			text += fmt.Sprintf(" [%s is %v: %s]", h.name, replicaOf(h).State(), h.node.(keeper).DataStatus().Text)
+		}
+	}
+	return text
+}
+
+func replicaOf(h *host) *replica.Machine { return h.node.(keeper).Replica() }
+
+// isComplete reports whether some daemons form a configuration of their own, and each has applied all committed
+// updates.
+func isComplete(hosts ...*host) bool {
+	return !slices.ContainsFunc(hosts, func(h *host) bool {
+		if h.node == nil || len(h.conf) != len(hosts) {
+			return true
+		}
+		m := replicaOf(h)
+		state := h.applier.State()
+		return !m.Complete() || state == nil || state.Index() != m.Len()
+	})
+}
+
+// heals requires that all daemons accept updates, and have all acknowledged keys.
+func (r *recoveryRun) heals(rule string) bool {
+	w := r.w
+	if !r.await(rule, "the daemons do not agree on their data", healTime, func() bool { return isComplete(w.hosts...) }) {
+		return false
+	}
+	for _, h := range w.hosts {
+		has := keysOf(h.applier.State())
+		i := slices.IndexFunc(r.keys, func(key string) bool { return has[key] == 0 })
+		if i >= 0 {
+			w.complain(rule, "%s lacks the acknowledged %s", h.name, r.keys[i])
+			return false
+		}
+	}
+	return true
+}
+
+// mayRecover reports whether DATA-18 and DATA-19 hold. They need a feature at each daemon.
+func (r *recoveryRun) mayRecover() bool {
+	return !slices.ContainsFunc(r.w.hosts, func(h *host) bool {
+		return !r.w.offers[h.me.Inc].Has(evs.FeatureDataRecovery)
+	})
+}
+
+// stop ends a daemon in order.
+func (r *recoveryRun) stop(h *host) bool {
+	h.leave()
+	return r.await("LIVE-1", h.name+" does not stop", healTime, func() bool { return h.node == nil })
+}
+
+// cutOff separates a host from all others.
+func (r *recoveryRun) cutOff(h *host) {
+	part := make([]int, len(r.w.hosts))
+	part[h.i] = 1
+	r.w.net.partition(r.w.now, part)
+}
+
+// swapVolume gives a host without a daemon other files, and returns those that it had. nil is an empty disk.
+func (h *host) swapVolume(files folder) folder {
+	old := h.data.files
+	h.data.files = files
+	return old
+}
