@@ -133,6 +133,8 @@ type DataState struct {
 	Voters []DataVoter `json:"voters"`
 	// Choices are the copies of the connected daemons, while too few voters have the data. An operator can choose one.
 	Choices []DataCopy `json:"choices,omitempty"`
+	// Transfers are the copies that connected daemons make at present. Releases up to 0.2.0 omit them.
+	Transfers []DataTransfer `json:"transfers,omitempty"`
 	// Unready says why /readyz?data=true fails. Empty: the copy of this daemon is complete, or this is the first start.
 	Unready string `json:"unready,omitempty"`
 	// Disk says why this daemon cannot write the data. Empty: it can.
@@ -214,6 +216,21 @@ type DataVoter struct {
 	Complete bool   `json:"complete"`
 	// Disk is the problem of its disk: is full, fails or is slow. Empty: none.
 	Disk string `json:"disk,omitempty"`
+	// Outdated says that its release cannot apply the rules of the data. It is never complete then.
+	Outdated bool `json:"outdated,omitempty"`
+}
+
+// DataTransfer is the progress of a daemon that copies the replicated data.
+type DataTransfer struct {
+	Name     string `json:"name"`
+	Donor    string `json:"donor"`
+	Bytes    int    `json:"bytes"`    // of the snapshot that it has received
+	Size     int    `json:"size"`     // of the whole snapshot; zero: it needs none
+	Updates  uint64 `json:"updates"`  // that it asks for; zero while it gets the snapshot
+	Restarts int    `json:"restarts"` // how often the snapshot has begun again
+	// Trouble is "stalled" while the copy makes no progress. It is "outpaced" or "no room" if this daemon has released
+	// its snapshot for lack of memory or disk space.
+	Trouble string `json:"trouble,omitempty"`
 }
 
 // DataCopy describes a daemon's copy of the replicated data.
@@ -226,7 +243,7 @@ type DataCopy struct {
 	Health string `json:"health,omitempty"`
 	// Empty says that no user has changed the data.
 	Empty bool `json:"empty,omitempty"`
-	// Unrelated says that another copy has begun separately. Neither has the updates of the other.
+	// Unrelated says that this copy and one of other data each have updates that the other lacks.
 	Unrelated bool `json:"unrelated,omitempty"`
 }
 

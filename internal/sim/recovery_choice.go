@@ -72,7 +72,10 @@ func (r *recoveryRun) chooseBehindCut() {
 	if !r.await("LIVE-3", lonely.name+" does not notice the cut", healTime, isAlone) {
 		return
 	}
-	unchanged := replicaOf(lonely).Snapshot()
+	chosenAt := replicaOf(lonely).Len()
+	if from == "" {
+		chosenAt = 0
+	}
 	if !r.recover(lonely, from) || !r.await("DATA-1", "the recovery does not end", healTime, func() bool { return isComplete(lonely) }) {
 		return
 	}
@@ -84,11 +87,20 @@ func (r *recoveryRun) chooseBehindCut() {
 		return
 	}
 	w.net.heal(w.now)
+	hasMet := func() bool {
+		return len(lonely.conf) == len(w.hosts) && replicaOf(lonely).State() != replica.StateComparing
+	}
+	if !r.await("LIVE-1", "the daemons do not meet", healTime, hasMet) {
+		return
+	}
+	// A later snapshot hides that the chosen data is unused.
+	snapshot := replicaOf(lonely).Snapshot()
+	hidden := snapshot != nil && snapshot.At > chosenAt && replicaOf(lonely).State() == replica.StateWaiting
 	switch {
 	case !r.mayRecover():
 		r.keys = others
 		r.heals("DATA-1")
-	case len(others) > 0 || replicaOf(lonely).Snapshot() != unchanged: // a snapshot hides whether the data is used
+	case len(others) > 0 || hidden:
 		r.contest(other, lonely, others)
 	default:
 		r.yields()
@@ -148,11 +160,7 @@ func (r *recoveryRun) contest(winner, loser *host, keys []string) {
 	// The command stays in force if the membership changes during the copies.
 	w.runUntil(w.now + r.between(150*time.Millisecond, 400*time.Millisecond))
 	spare := w.hosts[len(w.hosts)-1]
-	hasWinnersData := replicaOf(spare).Epoch() == replicaOf(winner).Epoch()
-	if spare != winner && hasWinnersData && replicaOf(spare).Complete() {
-		spare.crash()
-		spare.start()
-	} else if spare != winner {
+	if spare != winner {
 		r.cutOff(spare)
 		w.runUntil(w.now + 2*w.ring.TokenTimeout)
 	}

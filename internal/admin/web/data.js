@@ -29,6 +29,7 @@ export function voters(own) {
   const problem = (v) => {
     if (!connected.has(v.name)) return "not connected";
     if (v.disk) return `disk ${v.disk}`;
+    if (v.outdated) return "needs an upgrade";
     return data.commits && !v.complete ? "lacks updates" : ""; // without a majority, no voter counts as complete
   };
   $("voters-line").hidden = !data.voters?.length;

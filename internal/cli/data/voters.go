@@ -39,8 +39,11 @@ func Voters(ctx context.Context, r monitor.Reach, o monitor.Output, w io.Writer)
 		fmt.Fprintln(tw, "VOTER\tCOMPLETE")
 		for _, v := range s.Data.Voters {
 			complete := "no"
-			if v.Complete {
+			switch {
+			case v.Complete:
 				complete = "yes"
+			case v.Outdated:
+				complete = "no: its release cannot apply the data's rules; upgrade it"
 			}
 			fmt.Fprintf(tw, "%s\t%s\n", v.Name, complete)
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/cli/amount"
 )
 
 // dataText describes the state of the replicated data. Without voters, it says how to set them.
@@ -80,6 +81,11 @@ func dataRemark(d *admin.DataState) string {
 	if d.IsFull() {
 		parts = append(parts, "the data is nearly full")
 	}
+	for _, t := range d.Transfers {
+		if t.Trouble != "" {
+			parts = append(parts, transferText(t))
+		}
+	}
 	warning := dataWarning(d)
 	if warning != "" {
 		parts = append(parts, warning)
@@ -89,7 +95,38 @@ func dataRemark(d *admin.DataState) string {
 
 // dataRows returns labels and texts of the lines that follow the line "data" in the status.
 func dataRows(d *admin.DataState) [][2]string {
-	return slices.Concat(leaseRows(d), lossRows(d), rulesRows(d))
+	return slices.Concat(transferRows(d), leaseRows(d), lossRows(d), rulesRows(d))
+}
+
+// transferRows returns a line for each daemon that copies the data.
+func transferRows(d *admin.DataState) (rows [][2]string) {
+	for _, t := range d.Transfers {
+		rows = append(rows, [2]string{"data copy", transferText(t)})
+	}
+	return rows
+}
+
+// troubleAdvice says what an operator can do about the trouble of a copy.
+var troubleAdvice = map[string]string{
+	"stalled":  "it has stalled: check both daemons and the network",
+	"outpaced": "updates came faster than the copy: write less for a while, or give the daemons more memory",
+	"no room":  "this daemon's disk had no room for the updates meanwhile: free space on it",
+}
+
+// transferText describes the progress of a copy.
+func transferText(t admin.DataTransfer) string {
+	text := fmt.Sprintf("%s fetches %s from %s", t.Name, amount.Of(t.Updates, "update"), t.Donor)
+	if t.Updates == 0 && t.Size > 0 {
+		text = fmt.Sprintf("%s has %.1f of %.1f MiB from %s", t.Name, float64(t.Bytes)/(1<<20), float64(t.Size)/(1<<20), t.Donor)
+	}
+	if t.Restarts > 0 {
+		text += " (" + amount.Of(t.Restarts, "restart") + ")"
+	}
+	advice := troubleAdvice[t.Trouble]
+	if advice != "" {
+		text += "; " + advice
+	}
+	return text
 }
 
 // leaseRows returns the line about the lease of locks. Older daemons do not report it.

@@ -34,7 +34,7 @@ import (
 //	data_status.go    whether updates commit            data_fault.go     a daemon whose data has failed
 //	data_operator.go  commands of operators             data_committimes.go  the time from step 2 to the commit
 //	data_shared.go    several updates in one message    data_calls.go     calls of etcd's clients
-//	data_guard.go     refuses their space to other clients
+//	data_guard.go     refuses their space to other clients   data_copy.go  the memory that copies may take
 
 const (
 	unappliedBytes   = 1 << 20  // limit of the entries that package dataserver has received and not applied
@@ -76,6 +76,7 @@ type dataFeed struct {
 	statuses        int           // status inputs among them
 	stale           int           // inputs among them from before the replica replaced its log
 	snapshotPending bool          // an InputSnapshot has no answer yet
+	checkpoint      data.Position // of the last InputSnapshot for a checkpoint
 
 	// Package dataserver has reported these values last.
 	deadline time.Duration // when dataserver.InputTime is due; zero: never

@@ -26,7 +26,11 @@ func (m *Machine) feedData(fx *Effects) {
 	d.changed = false
 	m.queueStatus()
 	m.queueEntries()
+	m.maybeCheckpoint()
 	m.maybeSnapshot()
+	if len(m.rfx.Troubles) > 0 {
+		m.noteTroubles(fx)
+	}
 	d.inFlight += len(d.queue)
 	fx.Data = append(fx.Data, d.queue...)
 	clear(d.queue)
@@ -91,12 +95,16 @@ func (m *Machine) queueStatus() {
 // queueEntries queues committed entries in batches, up to unappliedBytes.
 func (m *Machine) queueEntries() {
 	d := &m.data
-	for d.next < m.replica.Committed() && d.unapplied < unappliedBytes {
+	end := m.replica.Committed()
+	if m.awaitsCheckpoint() {
+		end = min(end, m.replica.Checkpoint())
+	}
+	for d.next < end && d.unapplied < unappliedBytes {
 		if len(d.entries) >= listedEntries { // package dataserver may still read this list
 			d.entries = make([][]byte, 0, cap(d.entries))
 		}
 		first, bytes := len(d.entries), 0
-		for ; d.next < m.replica.Committed() && bytes < batchBytes; d.next++ {
+		for ; d.next < end && bytes < batchBytes; d.next++ {
 			e := m.replica.Update(d.next)
 			d.entries = append(d.entries, e)
 			bytes += len(e) + entryCost

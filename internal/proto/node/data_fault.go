@@ -64,6 +64,9 @@ func (m *Machine) maybeDropReplica(fx *Effects) {
 // dropReplica forgets the data and their log.
 func (m *Machine) dropReplica() {
 	m.data.logDropped = true
+	if m.replica.IsDonor() { // a new configuration gives the copy another donor
+		m.data.memory.reform = true
+	}
 	m.replica = replica.New(replica.Config{Me: m.cfg.Me.Name, Voters: m.cfg.DataVoters}, m.remains())
 	m.replica.HandleHole()
 }

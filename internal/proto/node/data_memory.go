@@ -3,7 +3,6 @@
 package node
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -37,22 +36,14 @@ func MemoryFor(s replica.Size) int64 { return DataFactor * (int64(s.Snapshot) + 
 
 // memoryState is a node's state about the memory for its data.
 type memoryState struct {
-	offered int   // length of the snapshot that the replica copies
-	needs   int64 // for the data that the daemon does not hold; zero: it holds them
-	told    bool  // the log says so
-	reform  bool  // the other replicas count on this one until the configuration ends
+	needs  int64 // for the data that the daemon does not hold; zero: it holds them
+	told   bool  // the log says so
+	reform bool  // the other replicas count on this one until the configuration ends
 
 	// The default limit that was handed over last, and what it depends on.
 	handed *dataserver.DefaultLimit
 	bytes  int64
 	since  data.Position
-}
-
-// noteOffer notes the length of a snapshot from a message between replicas.
-func (m *Machine) noteOffer(payload []byte) {
-	if m.replica.State() == replica.StateCopying {
-		m.data.memory.offered = cmp.Or(m.replica.Offered(payload), m.data.memory.offered)
-	}
 }
 
 // checkMemory gives up data that do not fit.
@@ -97,12 +88,8 @@ func (m *Machine) lacksMemory() int64 {
 	if memory == 0 {
 		return 0
 	}
-	if m.replica.State() != replica.StateCopying {
-		m.data.memory.offered = 0
-	}
-	in := replica.Size{Snapshot: m.data.memory.offered, Entries: m.replica.Copied()}
-	if m.replica.State() == replica.StateCopying && !CanLoad(memory, in) {
-		return MemoryFor(in)
+	if m.replica.State() == replica.StateCopying && !CanLoad(memory, m.replica.Downloaded()) {
+		return MemoryFor(m.replica.Downloaded())
 	}
 	bytes := int64(m.data.usage.Size())
 	if bytes <= memory/DataFactor+data.ReserveBytes {

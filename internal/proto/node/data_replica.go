@@ -22,10 +22,12 @@ func (m *Machine) handleReplica(now time.Duration, msg *order.Message) {
 	if msg.BehindHole {
 		m.replica.HandleHole()
 	}
-	m.noteOffer(msg.Payload)
 	from, length := m.conf.Members[msg.Sender].Name, m.replica.Delivered()
 	if m.replica.HandleMessage(now, from, msg.Payload, &m.rfx) != nil {
 		m.stats.GroupDrops++
+	}
+	if m.replica.State() == replica.StateCopying {
+		m.boundQueued()
 	}
 	m.data.seen = m.data.seen || m.replica.SeesData()
 	if from == m.cfg.Me.Name {

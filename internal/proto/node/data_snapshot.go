@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/replica"
 )
 
 // A snapshot takes the place of the log when the log has grown, and when the data has shrunk. Until then, deleted
@@ -26,7 +27,14 @@ type shrinking struct {
 
 // maybeSnapshot asks for a snapshot if the log is long.
 func (m *Machine) maybeSnapshot() {
-	if !m.data.snapshotPending && m.isLogLong() {
+	if m.data.snapshotPending || !m.isLogLong() {
+		return
+	}
+	size := m.replica.Size()
+	if size.Entries > m.backlogLimit(size.Snapshot) {
+		m.replica.ReleaseSnapshot(replica.Outpaced, &m.rfx)
+	}
+	if !m.replica.KeepsSnapshot() {
 		m.askSnapshot()
 	}
 }
@@ -62,7 +70,7 @@ func (m *Machine) advanceShrinking(now time.Duration) {
 	case d.shrink.due == 0 || now < d.shrink.due:
 	case d.fault != dataserver.NoFault:
 		d.shrink.due = 0
-	case d.snapshotPending:
+	case d.snapshotPending || m.replica.KeepsSnapshot():
 		d.shrink.due = now + shrinkTime
 	default:
 		m.askSnapshot()

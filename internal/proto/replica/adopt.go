@@ -3,56 +3,44 @@
 package replica
 
 import (
-	"encoding/binary"
-	"slices"
-
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 )
 
-// copyBytes is how much of the log goes into one message.
-const copyBytes = 128 << 10
-
-// transfer has the parts of the best log that a replica has received.
-type transfer struct {
-	requested  bool      // the replica has asked for entries
-	anew       bool      // the replica keeps nothing of its own log
-	parts      *Snapshot // received parts of the snapshot that the log begins with
-	copiedFrom *Snapshot // the complete snapshot
-	copied     log       // received entries
+// acquire gets the chosen log. The replica adopts it at once unless it must download entries.
+func (m *Machine) acquire(fx *Effects) {
+	if !m.hasBest() {
+		m.beginDownload()
+		from, until, _ := m.firstGap()
+		if from < until {
+			m.fetch(fx)
+			return
+		}
+	}
+	m.adopt(fx)
 }
 
 // adopt replaces the log of this replica by the best log, followed by the entries of this configuration. The old log
 // counts until the whole new one has arrived.
 func (m *Machine) adopt(fx *Effects) {
-	has := m.hasBest()
-	if !has && (!m.requested || m.copied.length < m.best.length) {
-		m.want(fx)
-		return
-	}
 	own, old := m.own(), m.log.clone()
 	sure := m.committed // the old and the new log are equal before this position
 	switch {
 	case m.best.length == 0:
 		sure = m.clear()
-	case has:
+	case !m.fetching.active:
 		if m.nextEpoch != m.epoch { // an operator gives up the updates after the best log
 			m.committed = min(m.committed, m.best.length)
 			sure = m.committed
 		}
-		m.replace(m.best.length, newLog(m.best.length))
+		m.truncate(m.best.length)
 	default:
-		if m.anew {
+		if m.fetching.anew {
 			sure = m.clear()
 		}
-		if m.copiedFrom != nil {
-			m.install(m.copiedFrom)
-		}
-		m.replace(m.copied.base, m.copied)
+		m.installDownload(fx)
 	}
-	for e := range m.waiting.from(m.log.length - m.best.length) { // the snapshot may have some of the entries that wait
-		m.append(e)
-	}
+	m.extend(&m.waiting)
 	s := m.snapshot
 	if s != nil && s.Lineage.family != 0 && m.nextEpoch != m.epoch {
 		// The snapshot may be all that a damaged disk leaves. So it must name the new family.
@@ -62,7 +50,10 @@ func (m *Machine) adopt(fx *Effects) {
 	}
 	m.version++
 	m.noteLosses(own, &old, sure)
-	m.transfer, m.waiting = transfer{}, log{}
+	m.download = download{}
+	m.fetching = fetching{}
+	m.waiting = log{}
+	m.boundTo = 0
 	m.votes, m.health, m.epoch, m.lastTerm = true, Sound, m.nextEpoch, m.ring
 	m.transition(StateHolding)
 	if !m.cfg.Durable {
@@ -70,6 +61,23 @@ func (m *Machine) adopt(fx *Effects) {
 	}
 	m.start()
 	m.commit()
+	m.answerRequests(fx)
+}
+
+// installDownload continues the entries that the replica keeps with those that it has downloaded.
+func (m *Machine) installDownload(fx *Effects) {
+	d := &m.download
+	if d.hasSnapshot() {
+		m.install(d.snapshot)
+	} else {
+		m.truncate(m.fetching.kept)
+	}
+	for i := range d.runs {
+		m.extend(&d.runs[i])
+	}
+	if m.recovery { // the donors need not wait until the disk has the log
+		fx.send(evs.Agreed, appendFetch(nil, &message{kind: kindFetch, ring: m.ring}))
+	}
 }
 
 // own describes the log of this replica, with the family that the other replicas know.
@@ -91,7 +99,7 @@ func (m *Machine) hasBest() bool {
 		return true
 	}
 	return m.lastTerm == m.best.lastTerm && m.log.length >= m.best.length && m.base() <= m.best.length &&
-		(m.health != Damaged || m.donor == m.cfg.Me)
+		(m.health != Damaged || m.chosen == m.cfg.Me)
 }
 
 // clear forgets the log. It returns the position of its first entry.
@@ -104,25 +112,22 @@ func (m *Machine) clear() (base data.Position) {
 // install replaces the log by the snapshot of another replica. Its entries are committed, because they were applied.
 func (m *Machine) install(s *Snapshot) {
 	if m.checks {
-		s.Lineage = m.best.lineage.before(m.best.length)
-		for p := m.best.length; p < s.At; p++ {
-			s.Lineage.note(p, m.waiting.at(p-m.best.length))
-		}
-		s.Lineage = s.Lineage.before(s.At)
+		s.Lineage = m.download.lineage.before(s.At)
 		s.Lineage.family = m.family
 	}
-	m.content, m.committed = contentOf(s), max(m.committed, s.At)
+	if s.At < m.committed {
+		panic("replica: a committed entry would be lost")
+	}
+	m.content = contentOf(s)
+	m.committed = s.At
 }
 
-// replace keeps the log up to position p, and continues it with next.
-func (m *Machine) replace(p data.Position, next log) {
-	if p < m.committed || next.length < m.committed {
+// truncate keeps the log up to position p.
+func (m *Machine) truncate(p data.Position) {
+	if p < m.committed {
 		panic("replica: a committed entry would be lost")
 	}
 	m.cut(p)
-	for e := range next.from(next.base) {
-		m.append(e)
-	}
 }
 
 // keeps returns how much of its log this replica can keep. ok is false if the best log may have another beginning.
@@ -136,61 +141,4 @@ func (m *Machine) keeps() (length data.Position, ok bool) {
 		return 0, false
 	}
 	return m.committed, true
-}
-
-// want asks another replica for entries.
-func (m *Machine) want(fx *Effects) {
-	if !m.requested {
-		from, ok := m.keeps()
-		m.requested, m.anew, m.copied = true, !ok, newLog(from)
-	}
-	donor := m.donor
-	if donor == "" {
-		var donors []string
-		for i := range m.states {
-			s := &m.states[i]
-			if s.votes && s.health != Damaged && s.compare(&m.best) == 0 {
-				donors = append(donors, s.name)
-			}
-		}
-		donor = donors[slices.Index(m.members, m.cfg.Me)%len(donors)]
-	}
-	b := appendTransfer(nil, kindWant, m.ring, m.copied.length, donor)
-	at, offset := data.Position(0), 0
-	if m.parts != nil {
-		at, offset = m.parts.At, m.parts.Length
-	}
-	fx.send(evs.Agreed, binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(at)), uint64(offset)))
-}
-
-// give sends entries of the best log to a replica that lacks them.
-func (m *Machine) give(to string, p *message, fx *Effects) {
-	if p.to != m.cfg.Me || !m.isInTerm() || p.from > m.best.length {
-		return
-	}
-	if p.from < m.base() {
-		m.giveSnapshot(to, p, fx)
-		return
-	}
-	b := appendTransfer(nil, kindCopy, m.ring, p.from, to)
-	for q := p.from; q < m.best.length && len(b) < m.cfg.PartBytes; q++ {
-		e := m.log.at(q)
-		b = append(binary.BigEndian.AppendUint32(b, uint32(len(e))), e...)
-	}
-	fx.send(evs.Agreed, b)
-}
-
-func (m *Machine) takeCopy(p *message, fx *Effects) {
-	if p.to != m.cfg.Me || m.state != StateCopying || p.from != m.copied.length {
-		return
-	}
-	r := newReader(p.entries)
-	for len(r.Rest) > 0 {
-		e := r.Take(int(r.Uint32()))
-		if len(e) == 0 {
-			return
-		}
-		m.copied.append(e)
-	}
-	m.adopt(fx)
 }

@@ -2,34 +2,85 @@
 
 package replica
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // WhyWaiting tells operators why the replicas have chosen no log, and what to do. It is empty if they only need time.
 func (m *Machine) WhyWaiting() string {
 	absent := m.Absent()
 	undecided, lost := m.Undecided()
-	distrust := ""
+	var distrust, rivalry string
 	if undecided { // it compares each log with each other one
 		distrust = m.distrustText()
+		rivalry = m.rivalryText()
 	}
 	lone := m.Lone()
 	switch {
 	case len(lone) > 0:
 		return loneText(lone, m.Unconnected())
+	case rivalry != "":
+		return rivalry
 	case distrust != "":
 		return distrust
 	case len(absent) > 0:
-		return "too few of the voters that have the data are connected; start " + strings.Join(absent,
-			", ") + ", or repair the network; if their data is permanently lost, choose a copy: evensong data recover"
+		return absentText(absent)
 	case lost:
 		return "most voters have lost the data. Choose the copy to continue with: evensong data recover"
 	case undecided && m.Few():
 		return "the cluster has not created its data yet, because most daemons in the file are not connected and may " +
-			"have older data; start them, or start without data: evensong data recover --empty"
+			"have older data; start them, and " + checkNetwork + ". Only if none of them has data: evensong data recover --empty"
 	case undecided:
 		return "the daemons have different lists of voters; start all with the same configuration file, or the same --data-voters"
 	}
 	return ""
+}
+
+// checkNetwork is the advice that comes before a recovery: a daemon that seems lost is more often cut off.
+const checkNetwork = "check the network and its firewalls with evensong doctor"
+
+// absentText says what to do about voters that are not connected.
+func absentText(absent []string) string {
+	return "too few of the voters that have the data are connected; start " + strings.Join(absent, ", ") + ", and " +
+		checkNetwork + ". Only if their data is permanently lost, choose a copy: evensong data recover"
+}
+
+// rivalryText says what to do if the members have data of several families. It is empty if they have one.
+func (m *Machine) rivalryText() string {
+	sets := m.dataSets()
+	if !m.recovery || len(sets) < 2 {
+		return ""
+	}
+	heirs := heirsOf(sets)
+	if len(heirs) == 0 {
+		var groups []string
+		for _, set := range sets {
+			groups = append(groups, strings.Join(set.names(), ", "))
+		}
+		return "programs have changed different data: that of " + strings.Join(groups, ", and that of ") + ". None of it is " +
+			"replaced. If a daemon has the wrong state directory, stop it. Otherwise choose a copy: evensong data recover"
+	}
+	heir := heirs[0]
+	owners := heir.names()
+	var absent, displaced []string
+	for _, v := range heir.logs[0].list.Voters {
+		switch {
+		case v.ID == vacant || slices.Contains(owners, v.Name):
+		case slices.Contains(m.members, v.Name):
+			displaced = append(displaced, v.Name)
+		default:
+			absent = append(absent, v.Name)
+		}
+	}
+	switch {
+	case len(absent) > 0:
+		return absentText(absent)
+	case len(displaced) == 0:
+		return ""
+	}
+	return "too few voters have the data of " + strings.Join(owners, ", ") + "; restart " + strings.Join(displaced, ", ") +
+		" with the state directories that have it. Only if those are lost, choose a copy: evensong data recover"
 }
 
 // loneText says how to continue with the data that daemons have begun alone. It names a choice only when all voters are
@@ -39,7 +90,7 @@ func loneText(lone, absent []string) string {
 	switch {
 	case len(absent) > 0:
 		return "the data of " + names + " has begun with other voters. Start " + strings.Join(absent, ", ") +
-			", which may have data, too. To go on without them: evensong data recover"
+			", which may have data, too, and " + checkNetwork + ". To go on without them: evensong data recover"
 	case len(lone) == 1:
 		return names + " has data from the time when it ran alone. To carry it into this cluster, run: " +
 			"evensong data recover --from " + names + " --yes"
@@ -79,7 +130,8 @@ func (m *Machine) distrustText() string {
 	text := strings.Join(causes, ", and ") + "; "
 	if absent := m.Absent(); len(absent) > 0 {
 		names := strings.Join(absent, ", ")
-		return text + "start " + names + ", which may have more updates. To go on without " + names + ": evensong data recover"
+		return text + "start " + names + ", which may have more updates, and " + checkNetwork + ". To go on without " + names +
+			": evensong data recover"
 	}
 	return text + "too few voters have a whole copy. Choose the copy to continue with: evensong data recover"
 }

@@ -21,9 +21,14 @@ func (e *logSummary) compare(f *logSummary) int {
 	return cmp.Or(e.lastTerm.Compare(f.lastTerm), cmp.Compare(e.length, f.length))
 }
 
-// decide chooses the newest data for which a majority of its voters is connected, and reports whether there is any.
-// Newer data without its voters does not block older data, unless an operator has chosen it.
+// decide chooses the data that goes on, and reports whether there is any.
+//
+// Beside an older release, all members must choose as it does: the newest data for which a majority of its voters is
+// connected. Newer data without its voters does not block older data, unless an operator has chosen it.
 func (m *Machine) decide(fx *Effects) bool {
+	if m.recovery {
+		return m.decideByPrecedence(fx)
+	}
 	for _, logs := range slices.Backward(m.families()) {
 		best := choose(logs)
 		if best != nil && !m.isContested(best) {
@@ -170,6 +175,11 @@ func (m *Machine) bootstrap() bool {
 // begin begins a new family with the log of from, which may be empty.
 func (m *Machine) begin(from logSummary, epoch data.Epoch, list List) {
 	first := [][]byte{appendBegin(nil, epoch, list)}
+	singleAmongOthers := len(list.Voters) == 1 && len(m.members) > 1
+	if m.recovery && from.length == 0 && singleAmongOthers {
+		// The repeated list tells this data from stray data, also in a snapshot.
+		first = append(first, List{1, list.Voters}.Append([]byte{byte(kindList)}))
+	}
 	if m.checks && from.length == 0 {
 		rules := m.rules
 		if slices.ContainsFunc(list.Voters, func(v Voter) bool { return v.ID == vacant }) {
@@ -189,7 +199,7 @@ func (m *Machine) open(best logSummary, epoch, family data.Epoch, first ...[]byt
 	if m.checks {
 		first = append(first, appendTerm(nil, m.clock(best.list), family, m.ring))
 	}
-	var next log
+	next := newLog(best.length)
 	for _, e := range first {
 		next.append(e)
 	}

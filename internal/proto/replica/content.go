@@ -17,6 +17,9 @@ type content struct {
 	lists      []List    // of voters, by position; the last one counts
 	lineage    Lineage
 	epochStart data.Position // see Machine.EpochStart
+
+	// usedThrough has read the entries before scanned, and has returned lastUse.
+	scanned, lastUse data.Position
 }
 
 // contentOf returns a log without entries that continues a snapshot.
@@ -30,7 +33,11 @@ func contentOf(s *Snapshot) content {
 
 // clone returns an independent copy.
 func (c *content) clone() content {
-	return content{c.log.clone(), c.snapshot, slices.Clone(c.lists), c.lineage.before(c.log.length), c.epochStart}
+	clone := *c
+	clone.log = c.log.clone()
+	clone.lists = slices.Clone(c.lists)
+	clone.lineage = c.lineage.before(c.log.length)
+	return clone
 }
 
 // base is the position of the first entry of the log.
@@ -45,8 +52,40 @@ func (c *content) base() data.Position {
 func (c *content) append(entry []byte) {
 	c.log.append(entry)
 	if kind(entry[0]) != kindUpdate {
-		c.enlist(entry)
-		c.lineage.note(c.log.length-1, entry)
+		c.note(entry)
+	}
+}
+
+// note takes the last entry of the log, which is no update.
+func (c *content) note(entry []byte) {
+	c.enlist(entry)
+	c.lineage.note(c.log.length-1, entry)
+}
+
+// extend appends the entries of another log that follow the end of this one. It takes over their memory, so the caller
+// must drop that log.
+func (c *content) extend(next *log) {
+	if next.base > c.log.length {
+		panic("replica: a gap in the log")
+	}
+	for _, b := range next.blocks {
+		if b.first != c.log.length {
+			overlapping := log{blocks: []block{b}}
+			for e := range overlapping.from(c.log.length) {
+				c.append(e)
+			}
+			continue
+		}
+		c.log.blocks = append(c.log.blocks, b)
+		c.log.bytes += len(b.buf)
+		start := uint32(0)
+		for _, end := range b.ends {
+			c.log.length++
+			if kind(b.buf[start]) != kindUpdate {
+				c.note(b.buf[start:end])
+			}
+			start = end
+		}
 	}
 }
 
@@ -68,6 +107,11 @@ func (c *content) cut(p data.Position) {
 		return
 	}
 	c.log.cut(p)
+	c.scanned = min(c.scanned, p)
+	if c.lastUse > p {
+		c.scanned = 0
+		c.lastUse = 0
+	}
 	for len(c.lists) > 0 && c.lists[len(c.lists)-1].Since > p {
 		c.lists = c.lists[:len(c.lists)-1]
 	}
@@ -103,10 +147,29 @@ func RulesOf(features evs.Features) uint64 {
 // isBlank reports whether the data can begin again without a loss: the replicas themselves have made all entries, or
 // the data of a lone voter is unused.
 func (c *content) isBlank() bool {
-	if len(c.lists) == 1 && c.lists[0].isFirstAlone() {
+	if c.hasFirstVoter() {
 		return c.isUnused()
 	}
 	return c.hasOnly(isFirstUpdate)
+}
+
+// hasFirstVoter reports whether the data has one voter, and has had no other.
+func (c *content) hasFirstVoter() bool {
+	return len(c.lists) > 0 && c.lists[len(c.lists)-1].isFirstSingle()
+}
+
+// usedThrough returns the position after the last update of a user; zero: there is none. A snapshot may have any
+// update.
+func (c *content) usedThrough() data.Position {
+	for p := c.log.length; p > max(c.scanned, c.base()); p-- {
+		e := c.log.at(p - 1)
+		if kind(e[0]) == kindUpdate && !data.IsUpkeep(e[1:]) {
+			c.lastUse = p
+			break
+		}
+	}
+	c.scanned = c.log.length
+	return max(c.lastUse, c.base())
 }
 
 // isUnused reports whether no user has changed the data or its voters. Programs may have registered.
@@ -122,7 +185,11 @@ func (c *content) hasOnly(harmless func(entry []byte) bool) bool {
 	if c.snapshot != nil {
 		return false
 	}
-	for e := range c.log.from(1) {
+	first := data.Position(1)
+	if c.hasFirstVoter() {
+		first = c.lists[len(c.lists)-1].Since
+	}
+	for e := range c.log.from(first) {
 		if kind(e[0]) != kindTerm && !harmless(e) {
 			return false
 		}

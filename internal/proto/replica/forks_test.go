@@ -150,7 +150,7 @@ func (w *world) restore(d int) {
 func (w *world) reunite() {
 	w.late, w.slow = 0, 0
 	c := w.regroup(1<<len(w.daemons) - 1)
-	for range 100 {
+	for range w.rounds(100) {
 		w.settle(c, 1)
 		if w.bad != "" || !slices.ContainsFunc(w.daemons, func(dm daemon) bool {
 			m := dm.replica

@@ -143,7 +143,9 @@ func TestNotices(t *testing.T) {
 // FuzzMessage: no message makes the parser panic, and a lineage that is accepted can be written again.
 func FuzzMessage(f *testing.F) {
 	e := &logSummary{votes: true, lineage: Lineage{7, 2, []origin{{2, 9}, {40, 8}}}, list: List{1, []Voter{{"a", 1}}}}
-	f.Add(appendCheckedState(nil, e.lastTerm, e))
+	f.Add(appendCheckedState(nil, kindCheckedState, e.lastTerm, e))
+	f.Add(appendFullState(nil, e.lastTerm, e))
+	f.Add(appendFetch(nil, &message{kind: kindFetch, to: "a", until: 9, parts: 2}))
 	f.Add(e.lineage.Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_, _ = parse(b)

@@ -4,6 +4,7 @@ package replica
 
 import (
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -328,7 +329,7 @@ func runLinear(seed uint64, verbose bool) (l *linear) {
 	w := l.w
 	defer func() {
 		if p := recover(); p != nil {
-			w.fail("INVARIANT: %v", p)
+			w.fail("INVARIANT: %v\n%s", p, debug.Stack())
 		}
 	}()
 	users := 10 + l.r.IntN(60) // of 100 steps

@@ -9,8 +9,7 @@ import "slices"
 //
 //   - A daemon forgets unused data at its start, and the cluster begins with the configured voters.
 //   - The lone voter of a user's data gives seats to the other configured voters.
-//   - Its data never replaces unrelated data of users. The daemons wait for an operator's choice. Data that an
-//     operator has recovered is such a choice: it replaces all older data.
+//   - Its data never replaces unrelated data of users: see precedence.go, and isContested for older releases.
 
 // isOutgrown reports whether the replica can forget its log in favor of the configured voters. The log must be unused.
 // Each other voter of the log must be a configured one, because it may have updates: new data begins only with it.
@@ -33,12 +32,25 @@ func (m *Machine) SetVoters(names []string, fx *Effects) {
 // isFirstAlone reports whether data has begun with this list, and the list has one voter.
 func (l List) isFirstAlone() bool { return l.Since == 1 && len(l.Voters) == 1 }
 
+// isFirstSingle reports whether data has begun with this list of one voter, alone or beside other daemons. Beside
+// others, its second entry repeats the list: see Machine.begin.
+func (l List) isFirstSingle() bool { return l.Since > 0 && l.Since <= 2 && len(l.Voters) == 1 }
+
+// isStray reports whether a daemon has begun the data alone, and the file names other voters.
+func (m *Machine) isStray() bool {
+	list := m.voters()
+	if !list.isFirstAlone() || len(m.cfg.Voters) == 0 {
+		return false
+	}
+	return !slices.Equal(m.cfg.Voters, []string{list.Voters[0].Name})
+}
+
 // maybeOfferSeats adds the configured voters to data that has begun with this daemon alone. Their seats are vacant, so
 // the majority stays the same until they claim them. It waits until all of them hold the log: two voters would
 // tolerate no failure.
 func (m *Machine) maybeOfferSeats(fx *Effects) {
 	now := m.voters()
-	if m.state != StateStarted || !now.isFirstAlone() || m.claimed == now.Since || len(m.cfg.Voters) < 2 {
+	if m.state != StateStarted || !now.isFirstSingle() || m.claimed == now.Since || len(m.cfg.Voters) < 2 {
 		return
 	}
 	if !now.Voters[0].names(m.voter(m.cfg.Me)) || !slices.Contains(m.cfg.Voters, m.cfg.Me) {
@@ -62,7 +74,8 @@ func (m *Machine) maybeOfferSeats(fx *Effects) {
 
 // wasOffered reports whether a daemon has its seat from maybeOfferSeats, as far as the log still shows that.
 func (m *Machine) wasOffered(name string) bool {
-	return len(m.lists) > 1 && m.lists[0].isFirstAlone() && slices.Contains(m.lists[1].Voters, Voter{name, vacant})
+	i := slices.IndexFunc(m.lists, func(l List) bool { return !l.isFirstSingle() })
+	return i > 0 && slices.Contains(m.lists[i].Voters, Voter{name, vacant})
 }
 
 // isContested reports whether the log of a lone voter would replace updates of other data. That data may have

@@ -29,8 +29,10 @@ const Op = 65
 //	        since 8 · voters
 //	checked state      as state, then health 1 · blank 1 · committed 8 · Lineage · previous: since 8 · voters
 //	                                                     with FeatureDataChecks
+//	full state         as checked state, then used through 8 · stray 1 · bound to 8 · base 8   with FeatureDataRecovery
 //	hold    ring · disk error 1 · through 8   with a DiskError, it says only that the sender cannot write to disk
 //	want    ring · from 8 · donor · snapshot 8 · offset 8      at which position, and how much of it is here
+//	fetch   as want, then until 8 · parts 1 · verify 1 · checksum 4     with FeatureDataRecovery; no parts: the end
 //	snap    ring · at 8 · to · length 8 · offset 8 · list · bytes
 //	copy    ring · from 8 · to · per entry: length 4, kind 1, bytes
 //	tick    ring · clock 8                    asks for a lease
@@ -61,6 +63,8 @@ const (
 	kindCheckedState             // a state with the facts for comparing logs
 	kindNotice                   // the sender has given up updates, or an operator has acknowledged that: see notice.go
 	kindShared                   // several entries for the log, delivered Safe: see shared.go
+	kindFullState                // a checked state with the facts for precedence.go
+	kindFetch                    // a want for a batch of parts: see fetch.go
 	kinds
 )
 
@@ -82,6 +86,11 @@ type message struct {
 	snapshot data.Position // want: position of the snapshot that the sender has in part
 	offset   uint64        // want, snapshot: bytes of the snapshot before this part
 	size     uint64        // snapshot: bytes of the whole snapshot
+
+	until    data.Position // fetch: the end of the entries that the sender lacks
+	parts    int           // want, fetch: how many the donor should send
+	checksum uint32        // fetch: of the bytes before offset
+	verify   bool          // fetch: these bytes may be from another donor
 }
 
 // logSummary describes the log of a replica.
@@ -102,6 +111,12 @@ type logSummary struct {
 	committed data.Position
 	lineage   Lineage
 	previous  List // see Machine.previous
+
+	// Only a full state has these fields. In other states, a log that is not blank counts as used to its end.
+	usedThrough data.Position // see content.usedThrough
+	stray       bool          // see Machine.isStray
+	boundTo     data.Epoch    // see Machine
+	base        data.Position // position of the snapshot
 }
 
 // family is the first epoch of the data. The replicas begin another epoch after a conflict.
@@ -177,9 +192,30 @@ func appendState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 	return e.list.Append(b)
 }
 
-func appendCheckedState(b []byte, ring evs.RingID, e *logSummary) []byte {
-	b = append(appendState(b, kindCheckedState, ring, e), byte(e.health), flag(e.blank))
+func appendCheckedState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
+	b = append(appendState(b, k, ring, e), byte(e.health), flag(e.blank))
 	return e.previous.Append(e.lineage.Append(binary.BigEndian.AppendUint64(b, uint64(e.committed))))
+}
+
+func appendFullState(b []byte, ring evs.RingID, e *logSummary) []byte {
+	b = appendCheckedState(b, kindFullState, ring, e)
+	b = binary.BigEndian.AppendUint64(b, uint64(e.usedThrough))
+	b = append(b, flag(e.stray))
+	b = binary.BigEndian.AppendUint64(b, uint64(e.boundTo))
+	return binary.BigEndian.AppendUint64(b, uint64(e.base))
+}
+
+// appendFetch appends a want or a fetch.
+func appendFetch(b []byte, p *message) []byte {
+	b = appendTransfer(b, p.kind, p.ring, p.from, p.to)
+	b = binary.BigEndian.AppendUint64(b, uint64(p.snapshot))
+	b = binary.BigEndian.AppendUint64(b, p.offset)
+	if p.kind == kindWant {
+		return b
+	}
+	b = binary.BigEndian.AppendUint64(b, uint64(p.until))
+	b = append(b, byte(p.parts), flag(p.verify))
+	return binary.BigEndian.AppendUint32(b, p.checksum)
 }
 
 func flag(set bool) byte {
@@ -241,15 +277,23 @@ func parse(b []byte) (m message, err error) {
 		m.ring = r.ring()
 	}
 	switch m.kind {
-	case kindState, kindCheckedState:
+	case kindState, kindCheckedState, kindFullState:
 		m.id, m.daemons, m.votes = r.Uint64(), r.Uint64(), r.Byte() == 1
 		m.clock, m.epoch, m.lastTerm, m.length = r.Uint64(), data.Epoch(r.Uint64()), r.ring(), data.Position(r.Uint64())
 		m.wait = min(time.Duration(r.Uint32())*time.Microsecond, waitTime)
 		m.list, m.blank, m.lineage.from = r.list(), m.length <= 1, m.length
-		if m.kind == kindCheckedState {
+		if m.kind != kindState {
 			m.health, m.blank, m.committed = min(Health(r.Byte()), Damaged), r.Byte() == 1, data.Position(r.Uint64())
 			m.lineage = readLineage(&r.Reader)
 			m.previous = r.list()
+		}
+		if m.kind == kindFullState {
+			m.usedThrough = data.Position(r.Uint64())
+			m.stray = r.Byte() == 1
+			m.boundTo = data.Epoch(r.Uint64())
+			m.base = data.Position(r.Uint64())
+		} else if !m.blank {
+			m.usedThrough = m.length
 		}
 	case kindTick:
 		m.at = time.Duration(r.Uint64())
@@ -259,8 +303,15 @@ func parse(b []byte) (m message, err error) {
 		m.readID = r.Uint64()
 	case kindHold:
 		m.diskError, m.through = min(DiskError(r.Byte()), diskErrors-1), data.Position(r.Uint64())
-	case kindWant:
+	case kindWant, kindFetch:
 		m.from, m.to, m.snapshot, m.offset = data.Position(r.Uint64()), r.name(), data.Position(r.Uint64()), r.Uint64()
+		m.parts = 1
+		if m.kind == kindFetch {
+			m.until = data.Position(r.Uint64())
+			m.parts = min(int(r.Byte()), maxBatch)
+			m.verify = r.Byte() == 1
+			m.checksum = r.Uint32()
+		}
 	case kindSnapshot:
 		m.from, m.to, m.size, m.offset = data.Position(r.Uint64()), r.name(), r.Uint64(), r.Uint64()
 		m.list = r.list()

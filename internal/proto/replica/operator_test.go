@@ -4,6 +4,7 @@ package replica
 
 import (
 	"maps"
+	"math/bits"
 	"slices"
 
 	"evensong/internal/proto/data"
@@ -15,7 +16,8 @@ import (
 //
 //	KEPT     the new data has all that the chosen daemon had, and continues it
 //	MIX      the updates of a configuration belong to one data: the operator is refused where updates commit
-//	REVIVED  older data does not go on where a daemon has the data that the operator chose
+//	REVIVED  beside an older release, older data does not go on where a daemon has the data that the operator chose
+//	REPLACED otherwise, no daemon gives up a user's update of other data, except for a later choice of an operator
 
 type operator struct {
 	recoveries int
@@ -29,6 +31,7 @@ type operator struct {
 type copyOf struct {
 	epoch data.Epoch
 	order [][]byte
+	stray bool // it has begun with one voter, and the file has others
 }
 
 func newOperator() operator {
@@ -48,7 +51,7 @@ func (w *world) knows(d int, ring evs.RingID) {
 		w.copies[ring] = make([]*copyOf, len(w.daemons))
 	}
 	if m.votes {
-		c := &copyOf{m.epoch, slices.Clone(w.committed[m.epoch][:m.base()])}
+		c := &copyOf{m.epoch, slices.Clone(w.committed[m.epoch][:m.base()]), m.voters().isFirstAlone() && len(m.cfg.Voters) > 1}
 		for p := m.base(); p < m.Len(); p++ {
 			c.order = append(c.order, m.log.at(p))
 		}
@@ -64,9 +67,58 @@ func (w *world) judgeRing(m *Machine) {
 	if was := w.commits[m.ring]; was != 0 && was != m.epoch {
 		w.fail("MIX: configuration %v commits updates of data %d and %d", m.ring, was, m.epoch)
 	}
-	if w.commits[m.ring] = m.epoch; w.known[m.ring] > m.epoch {
+	if m.recovery && w.commits[m.ring] == 0 {
+		w.judgeReplaced(m)
+	}
+	w.commits[m.ring] = m.epoch
+	if !m.recovery && w.known[m.ring] > m.epoch {
 		w.fail("REVIVED: data %d goes on in configuration %v, where a daemon has data %d", m.epoch, m.ring, w.known[m.ring])
 	}
+}
+
+// judgeReplaced judges the data that the members of a configuration have brought, when it begins to commit.
+func (w *world) judgeReplaced(m *Machine) {
+	order := slices.Clone(w.committed[m.epoch][:m.base()])
+	order = slices.AppendSeq(order, m.log.from(m.base()))
+	_, chosen := w.chosen[m.epoch]
+	for d, c := range w.copies[m.ring] {
+		if c == nil || c.epoch == m.epoch || chosen && c.epoch < m.epoch || c.stray {
+			continue
+		}
+		for p, e := range c.order {
+			used := kind(e[0]) == kindUpdate && !data.IsUpkeep(e[1:])
+			if used && (p >= len(order) || string(order[p]) != string(e)) {
+				w.fail("REPLACED: daemon %s gives up an update of data %d for data %d", w.names[d], c.epoch, m.epoch)
+			}
+		}
+	}
+}
+
+// hasRivals reports whether some daemons have several data, and decide by precedence.
+func (w *world) hasRivals(set uint8) bool {
+	epochs := map[data.Epoch]bool{}
+	for d := range w.daemons {
+		m := w.daemons[d].replica
+		if set&(1<<d) != 0 && m.votes {
+			epochs[m.epoch] = true
+		}
+	}
+	return set&(w.older|w.released) == 0 && len(epochs) > 1
+}
+
+// settleRivals requires that updates commit, if need be after a command. precedence_test.go judges the need.
+func (w *world) settleRivals(c *conf) {
+	d := bits.TrailingZeros8(c.members)
+	m := w.daemons[d].replica
+	w.settle(c, 20)
+	for tries := 0; m.State() == StateWaiting && w.bad == ""; tries++ {
+		if tries == 50 {
+			return // none of the configured voters is here
+		}
+		w.recover(d)
+		w.settle(c, 10)
+	}
+	w.mustCommit(c)
 }
 
 // inherit starts the data that an operator has chosen. The updates in the copy of the chosen daemon count as committed.

@@ -15,8 +15,8 @@ import (
 // committed. An operator then chooses a replica. New data begins with its log, and with the configured voters that are
 // connected. The absent ones get vacant seats.
 //
-// Absent daemons may come back with the old data, even with a majority of its voters. Their data must not win. So the
-// epoch of the new data says that an operator has chosen it, and replicas then ignore all older data.
+// Absent daemons may come back with the old data, even with a majority of its voters. So the epoch of the new data says
+// that an operator has chosen it. precedence.go decides between the two.
 
 // recovered reports whether an operator has let the data of this epoch take the place of all older data.
 func recovered(epoch data.Epoch) bool { return epoch&1 == 1 }
@@ -87,9 +87,10 @@ func (m *Machine) takeRecover(p *message, fx *Effects) {
 		}
 		from = s.logSummary
 	}
-	m.donor = p.to
+	m.chosen = p.to
+	m.boundTo = p.epoch
 	m.begin(from, p.epoch, p.list)
-	m.adopt(fx)
+	m.acquire(fx)
 }
 
 // Copy describes a daemon's copy of the data.
@@ -101,7 +102,7 @@ type Copy struct {
 	Health  Health
 
 	Blank     bool // no user has changed the data
-	Unrelated bool // another copy has begun separately, so neither has the updates of the other
+	Unrelated bool // this copy and one of other data have updates that the other lacks
 }
 
 // compareCopies orders copies by how many updates they are likely to have. A damaged log can lack any entry, whatever
@@ -110,6 +111,8 @@ func (e *logSummary) compareCopies(f *logSummary) int {
 	switch {
 	case e.blank != f.blank:
 		return cmp.Compare(flag(f.blank), flag(e.blank))
+	case e.family() != f.family() && e.hasMoreThan(f) != f.hasMoreThan(e):
+		return cmp.Compare(flag(e.hasMoreThan(f)), flag(f.hasMoreThan(e)))
 	case e.family() != f.family():
 		return cmp.Compare(e.family(), f.family())
 	case e.health == Damaged && f.health == Damaged:
@@ -122,9 +125,9 @@ func (e *logSummary) compareCopies(f *logSummary) int {
 	return e.compare(f)
 }
 
-// isUnrelated reports whether both logs have updates of users, and are not known to have a common beginning.
+// isUnrelated reports whether two logs are of other families, and each has updates of users that the other lacks.
 func (e *logSummary) isUnrelated(o stateOf) bool {
-	return o.votes && !e.blank && !o.blank && e.family() != o.family() && e.shared(&o.logSummary) == 0
+	return o.votes && e.family() != o.family() && e.hasMoreThan(&o.logSummary) && o.hasMoreThan(e)
 }
 
 // Copies lists the copies that the members of the present configuration had when it began, by name.
@@ -142,7 +145,8 @@ func (m *Machine) Copies() []Copy {
 		c := Copy{Name: s.name, Health: s.health}
 		if s.votes {
 			c.Epoch, c.Updates, c.Newest = s.epoch, uint64(s.length), s.compareCopies(&best.logSummary) == 0
-			c.Blank, c.Unrelated = s.blank, slices.ContainsFunc(m.states, s.isUnrelated)
+			c.Blank = s.usedThrough == 0 && s.health == Sound
+			c.Unrelated = slices.ContainsFunc(m.states, s.isUnrelated)
 		}
 		out = append(out, c)
 	}

@@ -22,6 +22,8 @@ type ringOf struct {
 	checks bool // the replicas offer FeatureDataChecks
 	direct bool // and FeatureDirect
 	rules3 bool // and FeatureDataRecovery
+
+	clock func() uint64 // the wall clock of a replica; nil: it follows the configurations
 }
 
 // form begins a configuration of the replicas.
@@ -44,7 +46,11 @@ func (r *ringOf) form(all ...*Machine) {
 		if r.rules3 {
 			conf.Features |= evs.FeatureDataRecovery
 		}
-		m.HandleConfiguration(r.now(), conf, 1000*r.n, &out[i])
+		clock := 1000 * r.n
+		if r.clock != nil {
+			clock = r.clock()
+		}
+		m.HandleConfiguration(r.now(), conf, clock, &out[i])
 	}
 	for i := range out {
 		r.order(all[i], &out[i])

@@ -26,6 +26,9 @@
 //	direct.go   writes before the delivery, and holds outside the order
 //	diskerror.go  disks that cannot write
 //	shared.go     several updates in one message
+//	precedence.go which data goes on if members bring several
+//	download.go   the pieces of a copy     fetch.go    how a replica asks for them
+//	donor.go      how replicas give them, and keep their snapshots meanwhile
 //	status.go, advice.go  facts for operators; why updates wait, and what to do
 package replica
 
@@ -69,6 +72,10 @@ type Machine struct {
 	leases  // read leases of other daemons
 	losses  // lost updates that the disk must record
 
+	download download   // of the log that this replica lacks
+	boundTo  data.Epoch // an operator has chosen this data here, and the replica has not adopted it yet; zero: none
+	donorState
+
 	version    uint64        // counts replacements of the log
 	committed  data.Position // entries before this position are committed
 	now        time.Duration // time of the last input that has one
@@ -99,6 +106,9 @@ type Effects struct {
 
 	// Diverged names daemons that have committed updates which the chosen log lacks. They replace their data.
 	Diverged []string
+
+	// Troubles has the copies for which this replica, their donor, has released its snapshot.
+	Troubles []Transfer
 }
 
 func (fx *Effects) send(s evs.Service, payload []byte) {
@@ -155,7 +165,9 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 	m.now = now
 	m.endReads(fx)
 	m.transition(StateComparing)
+	m.suspendDownload()
 	m.attempt = attempt{ring: conf.ID.New, procs: conf.Members, checks: conf.Features.Has(evs.FeatureDataChecks)}
+	m.recovery = m.checks && conf.Features.Has(evs.FeatureDataRecovery)
 	m.rules = RulesOf(conf.Features)
 	m.directReads = conf.Features.Has(evs.FeatureDirect)
 	m.directHolds = m.directReads && len(conf.Members) <= directMembers
@@ -164,9 +176,16 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 	}
 	e := m.logSummary()
 	e.clock, e.wait = clock, m.leases.rest(now, conf.Members)
-	if m.checks {
-		fx.send(evs.Agreed, appendCheckedState(nil, m.ring, e))
-	} else {
+	switch {
+	case m.recovery:
+		e.usedThrough = m.usedThrough()
+		e.stray = m.isStray()
+		e.boundTo = m.boundTo
+		e.base = m.base()
+		fx.send(evs.Agreed, appendFullState(nil, m.ring, e))
+	case m.checks:
+		fx.send(evs.Agreed, appendCheckedState(nil, kindCheckedState, m.ring, e))
+	default:
 		fx.send(evs.Agreed, appendState(nil, kindState, m.ring, e.unchecked()))
 	}
 	m.tellDiskError(fx)
@@ -220,18 +239,20 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 		return nil // it speaks of an earlier configuration
 	}
 	switch p.kind {
-	case kindState, kindCheckedState:
+	case kindState, kindCheckedState, kindFullState:
 		m.takeState(from, &p.logSummary, fx)
 	case kindRecover:
 		m.takeRecover(&p, fx)
 	case kindHold:
 		m.takeHold(from, p.diskError, p.through, fx)
 		m.maybeTellHold(fx)
-	case kindWant:
-		m.give(from, &p, fx)
+	case kindWant, kindFetch:
+		m.takeFetch(from, &p, fx)
 	case kindCopy:
+		m.watchPart(&p)
 		m.takeCopy(&p, fx)
 	case kindSnapshot:
+		m.watchPart(&p)
 		m.takeSnapshot(&p, fx)
 	case kindNotice:
 		m.takeNotice(from, p.open)
@@ -255,11 +276,14 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 		m.repeatHold(fx)
 	}
 	m.orderLateQuestions(fx)
+	m.advanceFetching(fx)
+	m.advanceDonor(fx)
 }
 
 // Deadline is when Advance must be called next; zero: never. It can be in the past.
 func (m *Machine) Deadline() time.Duration {
 	d := evs.Sooner(m.startDeadline(), m.repeatAt)
+	d = evs.Sooner(d, evs.Sooner(m.fetching.nextAt, m.donorDeadline()))
 	for i := range m.pending {
 		d = evs.Sooner(d, m.pending[i].orderAt)
 	}
@@ -285,6 +309,7 @@ func (m *Machine) takeEntry(p *message) {
 	case StateIdle:
 	case StateComparing, StateWaiting, StateCopying:
 		m.waiting.append(entry)
+		m.fetching.noteUpdate(len(entry))
 	case StateHolding, StateStarted, StateDraining:
 		if m.early > 0 {
 			m.early-- // HandleReceived has appended it

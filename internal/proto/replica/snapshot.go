@@ -3,16 +3,18 @@
 package replica
 
 import (
-	"encoding/binary"
-	"slices"
+	"hash/crc32"
+	"math"
 
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/evs"
 )
 
 // Snapshots keep the log short. The owner applies committed entries, and replaces them by a snapshot of the result.
 // Each replica does so at a time of its own. If a donor has dropped entries that another replica lacks, it sends its
 // snapshot first.
+
+// maxSnapshotBytes bounds the sizes that other replicas report, so that sums of them do not overflow.
+const maxSnapshotBytes = math.MaxInt / 2
 
 // Snapshot takes the place of the entries before a position.
 type Snapshot struct {
@@ -47,6 +49,16 @@ func (s *Snapshot) append(b []byte, offset, n int) []byte {
 	return b
 }
 
+// checksum returns the checksum of the first n bytes of the state.
+func (s *Snapshot) checksum(n int) (sum uint32) {
+	for _, piece := range s.State {
+		k := min(n, len(piece))
+		sum = crc32.Update(sum, castagnoli, piece[:k])
+		n -= k
+	}
+	return sum
+}
+
 // Snapshot returns the snapshot that the log begins with; nil: the log has all entries.
 func (m *Machine) Snapshot() *Snapshot { return m.snapshot }
 
@@ -67,17 +79,21 @@ func (m *Machine) Uncommitted() (bytes int) {
 
 // Compact replaces the entries before a position by a snapshot. They must be committed. data identifies the data of the
 // snapshot: new data may have begun meanwhile. At the position of the present snapshot, state has the same bytes, and
-// shares memory with the owner.
+// shares memory with the owner. While KeepsSnapshot is true, the replica ignores all snapshots but the checkpoint.
 func (m *Machine) Compact(epoch data.Epoch, at data.Position, state [][]byte) {
 	if epoch != m.epoch || at < m.base() || at == 0 {
 		return
 	}
 	if at == m.base() {
+		m.noteSnapshot(at)
 		m.snapshot = newSnapshot(at, m.snapshot.List, m.snapshot.Lineage, state)
 		return
 	}
 	if at > m.committed {
 		panic("replica: a snapshot of what is not committed")
+	}
+	if !m.noteSnapshot(at) {
+		return
 	}
 	k := 0
 	for k+1 < len(m.lists) && m.lists[k+1].Since <= at {
@@ -86,36 +102,4 @@ func (m *Machine) Compact(epoch data.Epoch, at data.Position, state [][]byte) {
 	lineage := m.lineage.before(at)
 	lineage.family = m.logSummary().family()
 	m.compact(newSnapshot(at, m.lists[k], lineage, state))
-}
-
-// giveSnapshot sends the next part of the snapshot to a replica that lacks entries before it.
-func (m *Machine) giveSnapshot(to string, p *message, fx *Effects) {
-	s, offset := m.snapshot, 0
-	if p.snapshot == s.At {
-		offset = int(min(p.offset, uint64(s.Length)))
-	}
-	b := appendTransfer(nil, kindSnapshot, m.ring, s.At, to)
-	b = binary.BigEndian.AppendUint64(b, uint64(s.Length))
-	b = s.List.Append(binary.BigEndian.AppendUint64(b, uint64(offset)))
-	fx.send(evs.Agreed, s.append(b, offset, m.cfg.PartBytes))
-}
-
-// takeSnapshot takes a part of the donor's snapshot. The donor may have made a later one: then it begins again.
-func (m *Machine) takeSnapshot(p *message, fx *Effects) {
-	if p.to != m.cfg.Me || m.state != StateCopying {
-		return
-	}
-	if c := m.parts; c == nil || c.At != p.from {
-		m.parts = &Snapshot{At: p.from, List: p.list}
-	}
-	c := m.parts
-	if p.offset != uint64(c.Length) {
-		return
-	}
-	c.State = append(c.State, slices.Clone(p.entries))
-	c.Length += len(p.entries)
-	if uint64(c.Length) == p.size {
-		m.copied, m.copiedFrom, m.parts = newLog(c.At), c, nil
-	}
-	m.adopt(fx)
 }

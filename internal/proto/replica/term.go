@@ -19,19 +19,21 @@ import (
 
 // attempt is the state of the present configuration.
 type attempt struct {
-	ring    evs.RingID
-	procs   []evs.ProcID
-	members []string // names of procs
-	checks  bool     // all members offer FeatureDataChecks
-	rules   uint64   // the newest rules of the data that all members know
+	ring     evs.RingID
+	procs    []evs.ProcID
+	members  []string // names of procs
+	checks   bool     // all members offer FeatureDataChecks
+	recovery bool     // and FeatureDataRecovery
+	rules    uint64   // the newest rules of the data that all members know
 
 	states    []stateOf  // of the members, in the order of arrival
 	best      logSummary // the log to continue
 	nextEpoch data.Epoch // epoch of this term; differs from best.epoch if a new epoch begins
 	family    data.Epoch // family of that epoch
-	donor     string     // daemon with that log, by an operator's choice; empty: all daemons whose states have it
+	chosen    string     // daemon with that log, by an operator's choice; empty: all daemons whose states have it
 	waiting   log        // entries of this configuration, to append to that log
-	transfer
+	fetching  fetching
+	requests  []request // of other replicas, which wait for an answer
 
 	holders         []holder
 	failingDisks    []failingDisk
@@ -93,7 +95,7 @@ func (m *Machine) takeState(from string, e *logSummary, fx *Effects) {
 		return // the last one may know that an operator has given up the data of all others
 	}
 	if m.decide(fx) || m.bootstrap() {
-		m.adopt(fx)
+		m.acquire(fx)
 	} else {
 		m.transition(StateWaiting)
 	}
@@ -126,6 +128,9 @@ func (m *Machine) takeHold(from string, t DiskError, through data.Position, fx *
 			m.errorsSent--
 		}
 		return
+	}
+	if len(m.transfers) > 0 {
+		m.endTransfer(from)
 	}
 	v := m.voter(from)
 	i := slices.IndexFunc(m.holders, func(h holder) bool { return h.is(v) })

@@ -33,6 +33,11 @@ func (l List) majority(in func(Voter) bool) bool {
 	return n >= l.need()
 }
 
+// hasName reports whether a daemon of this name is a voter, or has a vacant seat.
+func (l List) hasName(name string) bool {
+	return slices.ContainsFunc(l.Voters, func(v Voter) bool { return v.Name == name })
+}
+
 // need is the least number of voters that is a majority.
 func (l List) need() int { return l.count()/2 + 1 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/bits"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"testing"
 
@@ -92,6 +93,7 @@ type world struct {
 	timing
 	datagrams
 	disks
+	copying
 	ids       map[row]uint64 // of the clients, by registration
 	outcomes  int
 	performed func(d int) // called when a replica may have committed something; may be nil
@@ -130,6 +132,7 @@ func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
 	w.named = w.r.IntN(8) == 0
 	w.listed = w.r.IntN(2) * len(w.daemons)
 	w.disks = newDisks(w.r)
+	w.copying = newCopying(seed)
 	w.found = w.judgeIndex
 	if w.r.IntN(4) == 0 {
 		w.ordered = 1 << w.r.IntN(len(w.daemons))
@@ -163,7 +166,7 @@ func newWorldWith(seed uint64, verbose bool, tune func(*world)) *world {
 }
 
 func (w *world) boot(d int, m *DurableState) {
-	w.daemons[d].replica = New(Config{Me: w.names[d], ID: w.daemons[d].id, Voters: w.voters, Daemons: w.listed, Durable: w.durable[d], Now: w.clock(d)}, m)
+	w.daemons[d].replica = New(Config{Me: w.names[d], ID: w.daemons[d].id, Voters: w.voters, Daemons: w.listed, Durable: w.durable[d], PartBytes: w.partBytes, Now: w.clock(d)}, m)
 	w.daemons[d].replica.SetRetransmit(retransmit)
 	w.daemons[d].judged, w.daemons[d].page = 0, w.newPage(d)
 	w.daemons[d].written = w.daemons[d].replica.Stored()
@@ -206,6 +209,7 @@ func (w *world) perform(d int, fx *Effects) {
 		return
 	}
 	w.judgeHealth(d, fx)
+	w.noteResumption(m)
 	if dm.epoch != m.epoch {
 		voters := len(w.voters)
 		if len(m.lists) > 0 && m.lists[0].isFirstAlone() { // it has begun with the file from before a reload
@@ -230,6 +234,9 @@ func (w *world) perform(d int, fx *Effects) {
 	w.judgeRing(m)
 	if w.performed != nil && w.bad == "" {
 		w.performed(d)
+	}
+	if dm.state != nil && dm.state.Index() == m.Checkpoint() {
+		w.compact(d)
 	}
 }
 
@@ -392,6 +399,9 @@ func (w *world) step(d int) bool {
 		conf := regular(e.c.ring, members, e.c.members&w.older == 0)
 		if e.c.members&(w.older|w.ordered) == 0 {
 			conf.Features |= evs.FeatureDirect
+		}
+		if e.c.members&(w.older|w.released) == 0 {
+			conf.Features |= evs.FeatureDataRecovery
 		}
 		m.HandleConfiguration(w.clock(d), conf, w.confs<<16, &fx) // fewer updates than microseconds: see data.New
 	case e.hole:
@@ -605,11 +615,7 @@ var daemonActions = []action{
 	{4, (*world).receiveDirects},
 	{3, (*world).latest},
 	{1, (*world).failDisk},
-	{3, func(w *world, d int) {
-		if dm := &w.daemons[d]; dm.state != nil && dm.stateOf == dm.replica.epoch && dm.resets == dm.replica.Resets() {
-			dm.replica.Compact(dm.stateOf, dm.state.Index(), dm.state.Snapshot())
-		}
-	}},
+	{3, (*world).compact},
 	{3, func(w *world, _ int) { w.cut() }},
 	{1, func(w *world, d int) { w.part(d) }},
 	{2, func(w *world, d int) { w.again(d, w.crash) }},
@@ -628,6 +634,14 @@ var daemonActions = []action{
 			}
 		}
 	}},
+}
+
+// compact gives a replica the snapshot of its daemon's state.
+func (w *world) compact(d int) {
+	dm := &w.daemons[d]
+	if dm.state != nil && dm.stateOf == dm.replica.epoch && dm.resets == dm.replica.Resets() {
+		dm.replica.Compact(dm.stateOf, dm.state.Index(), dm.state.Snapshot())
+	}
 }
 
 // reelect proposes other voters at daemon d.
@@ -664,7 +678,7 @@ func (w *world) play(actions []action) (played *world) {
 	played = w
 	defer func() {
 		if p := recover(); p != nil {
-			w.fail("INVARIANT: %v", p)
+			w.fail("INVARIANT: %v\n%s", p, debug.Stack())
 		}
 	}()
 	if w.named {
@@ -678,6 +692,9 @@ func (w *world) play(actions []action) (played *world) {
 	}
 	if w.r.IntN(4) == 0 {
 		actions = append([]action{{2, (*world).forgetLineage}}, actions...)
+	}
+	if w.partBytes > 0 {
+		actions = append(slices.Clone(copyActions), actions...)
 	}
 	if w.leased {
 		actions = append(leaseActions, actions...)
@@ -852,6 +869,10 @@ func (w *world) heal() {
 		}
 		return n
 	}
+	if w.hasRivals(set) {
+		w.settleRivals(c)
+		return
+	}
 	if chosen > best.epoch {
 		return // only a damaged daemon has the data that an operator has chosen
 	}
@@ -879,11 +900,21 @@ func (w *world) heal() {
 	if n := len(last); count(best.list.Voters, voting) < best.list.need() && (updates || 2*len(here) <= w.listed || count(first, here) < len(first) || n > 0 && !slices.Equal(first, last)) {
 		return // too many are away or have lost their memory: only an operator may continue
 	}
-	d := bits.TrailingZeros8(set)
-	w.update(d)
+	w.mustCommit(c)
+}
+
+// mustCommit requires that an update commits at all daemons of a configuration.
+func (w *world) mustCommit(c *conf) {
+	set := c.members
+	w.update(bits.TrailingZeros8(set))
 	newest := w.updates
-	for range 60 {
+	for range w.rounds(60) {
 		w.pass(waitTime / 10)
+		// The owners of this model often apply beyond a checkpoint.
+		waits := func(dm daemon) bool { return dm.replica.Checkpoint() != 0 || dm.replica.fetching.nextAt != 0 }
+		if slices.ContainsFunc(w.daemons, waits) {
+			w.pass(max(checkpointTime, maxPause))
+		}
 		w.settle(c, 1)
 		if w.bad != "" {
 			return
@@ -894,7 +925,7 @@ func (w *world) heal() {
 			done = done && (set&(1<<d) == 0 || m.State() == StateStarted && m.Committed() == m.Len())
 		}
 		if done {
-			order := w.committed[w.daemons[d].epoch]
+			order := w.committed[w.daemons[bits.TrailingZeros8(set)].epoch]
 			if !slices.ContainsFunc(order, func(e []byte) bool {
 				return e[0] == byte(kindUpdate) && bytes.Equal(e[1:], data.AppendLeave(nil, data.Registration(newest)))
 			}) {
@@ -914,6 +945,7 @@ func (w *world) heal() {
 func TestModel(t *testing.T) {
 	committed, healed, changes, outcomes, recoveries, repairs, reads, pages := 0, 0, 0, 0, 0, 0, 0, 0
 	directs, previews, indexes := 0, 0, 0
+	resumed := 0
 	for seed := range testseed.Of(t, 1000, 10_000) {
 		w := run(seed, false)
 		if w.bad != "" {
@@ -926,6 +958,7 @@ func TestModel(t *testing.T) {
 			committed += len(order)
 		}
 		changes += w.changes
+		resumed += len(w.resumed)
 		outcomes += w.outcomes
 		recoveries += w.recoveries
 		reads += w.answered
@@ -938,6 +971,10 @@ func TestModel(t *testing.T) {
 	}
 	t.Logf("%d entries committed, %d operations ended, %d schedules healed, %d changes of voters, %d recoveries, %d repairs, %d latest reads, %d pages", committed, outcomes, healed, changes, recoveries, repairs, reads, pages)
 	t.Logf("%d direct packets, %d previews, %d read indexes", directs, previews, indexes)
+	t.Logf("%d configurations with a resumed copy", resumed)
+	if testseed.Several() && resumed == 0 {
+		t.Error("no copy was resumed")
+	}
 	if testseed.Several() && min(directs, previews, indexes) == 0 {
 		t.Error("the model did nothing outside the order")
 	}

@@ -33,8 +33,14 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	if conf := m.Configuration(); conf != nil {
 		out.Checks = conf.Features.Has(evs.FeatureDataChecks)
 	}
-	for _, v := range r.VoterStates() {
-		out.Voters = append(out.Voters, admin.DataVoter(v))
+	for _, v := range m.DataVoters() {
+		out.Voters = append(out.Voters, admin.DataVoter{Name: v.Name, Complete: v.Complete, Disk: v.Disk, Outdated: v.Outdated})
+	}
+	for _, t := range r.Transfers() {
+		out.Transfers = append(out.Transfers, admin.DataTransfer{
+			Name: t.Name, Donor: t.Donor, Bytes: t.Bytes, Size: t.Size, Updates: t.Entries, Restarts: t.Restarts,
+			Trouble: t.Trouble.String(),
+		})
 	}
 	if undecided, _ := r.Undecided(); undecided {
 		for _, c := range r.Copies() {

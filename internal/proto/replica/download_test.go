@@ -1,0 +1,332 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/evs"
+)
+
+// copying is the state of the adversary of world_test.go that makes copies long, and disturbs them.
+type copying struct {
+	released  uint8 // daemons whose configurations lack FeatureDataRecovery
+	partBytes int   // zero: a copy fits into one part
+	resumed   map[evs.RingID]bool
+}
+
+func newCopying(seed uint64) copying {
+	r := rand.New(rand.NewPCG(seed, 18))
+	c := copying{released: []uint8{0, 0, 0, uint8(r.IntN(32)), 31, 31}[r.IntN(6)], resumed: map[evs.RingID]bool{}}
+	if r.IntN(3) == 0 {
+		c.partBytes = 20 + r.IntN(100)
+	}
+	return c
+}
+
+// rounds returns the time for a copy, which takes a round trip and a pause for each part.
+func (c *copying) rounds(withOnePart int) int {
+	if c.partBytes == 0 {
+		return withOnePart
+	}
+	return 30 * withOnePart
+}
+
+func (c *copying) noteResumption(m *Machine) {
+	d := &m.download
+	if m.state == StateCopying && m.fetching.partBytes == 0 && !m.fetching.answered && d.snapshot != nil {
+		c.resumed[m.ring] = true
+	}
+}
+
+var copyActions = []action{
+	{3, func(w *world, d int) { w.daemons[d].replica.DropQueued() }},
+	{2, func(w *world, d int) { w.daemons[d].replica.ReleaseSnapshot(Outpaced, &Effects{}) }},
+	{4, (*world).interruptCopy},
+}
+
+// interruptCopy lets a daemon miss updates that the others replace by snapshots. Then configurations change while it
+// copies, with updates in each.
+func (w *world) interruptCopy(d int) {
+	all := uint8(1<<len(w.daemons) - 1)
+	work := func(set uint8, rounds int) {
+		c := w.regroup(set)
+		for range rounds {
+			w.update(w.r.IntN(len(w.daemons)))
+			w.settle(c, 1)
+		}
+	}
+	w.late = 0
+	w.slow = 0
+	work(all&^(1<<d), 6)
+	for i := range w.daemons {
+		w.compact(i)
+	}
+	for range 1 + w.r.IntN(5) {
+		work(all&^uint8(w.r.IntN(32)&w.r.IntN(32))|1<<w.r.IntN(len(w.daemons)), 2+w.r.IntN(8))
+		if w.r.IntN(3) == 0 {
+			w.crash(w.r.IntN(len(w.daemons)))
+		}
+	}
+}
+
+// copyTest delivers messages one by one, in virtual time. a, b and c vote, and d does not.
+type copyTest struct {
+	*ringOf
+	a, b, c, d *Machine
+	time       time.Duration
+	queue      []queued
+	troubles   []Transfer
+	given      int // bytes of parts of snapshots
+}
+
+type queued struct {
+	from    *Machine
+	payload []byte
+}
+
+const (
+	testPart     = 100
+	testSnapshot = 100 * testPart
+)
+
+// newCopyTest returns replicas whose snapshots are at different positions.
+func newCopyTest(t *testing.T) *copyTest {
+	x := &copyTest{ringOf: &ringOf{t: t, checks: true, rules3: true}, time: time.Hour}
+	x.a, x.b = x.empty("a", 1), x.empty("b", 2)
+	x.c, x.d = x.empty("c", 3), x.empty("d", 4)
+	x.form(x.a, x.b, x.c, x.d)
+	for _, m := range x.all {
+		x.update(x.a)
+		m.Compact(m.epoch, m.Committed(), stateAt(m))
+	}
+	return x
+}
+
+func (x *copyTest) empty(name string, id uint64) *Machine {
+	return New(Config{Me: name, ID: id, Voters: []string{"a", "b", "c"}, PartBytes: testPart}, nil)
+}
+
+// stateAt returns a state that depends on the committed position.
+func stateAt(m *Machine) [][]byte {
+	return [][]byte{bytes.Repeat([]byte{byte(m.Committed())}, testSnapshot)}
+}
+
+func (x *copyTest) perform(m *Machine, fx *Effects) {
+	for _, s := range fx.Sends {
+		x.queue = append(x.queue, queued{m, s.Payload})
+	}
+	x.troubles = append(x.troubles, fx.Troubles...)
+	err := m.CheckInvariants()
+	if err != nil {
+		x.t.Fatal(err)
+	}
+}
+
+// change begins a configuration. The messages of the last one are lost.
+func (x *copyTest) change(members ...*Machine) {
+	x.n++
+	x.all = members
+	x.queue = nil
+	var names []string
+	for _, m := range members {
+		names = append(names, m.cfg.Me)
+	}
+	for _, m := range members {
+		var fx Effects
+		conf := regular(evs.RingID{Seq: x.n, Rep: 1}, procs(names...), true)
+		conf.Features |= evs.FeatureDataRecovery
+		m.HandleSignal(&fx)
+		m.HandleConfiguration(x.time, conf, 1000*x.n, &fx)
+		x.perform(m, &fx)
+	}
+}
+
+func (x *copyTest) put(size int) {
+	x.queue = append(x.queue, queued{x.a, AppendUpdate(nil, bytes.Repeat([]byte("x"), size))})
+}
+
+// tick lets a millisecond pass, and delivers a message. The owners make their checkpoints.
+func (x *copyTest) tick() {
+	x.time += time.Millisecond
+	for _, m := range x.all {
+		var fx Effects
+		if len(x.queue) > 0 {
+			err := m.HandleMessage(x.time, x.queue[0].from.cfg.Me, x.queue[0].payload, &fx)
+			if err != nil {
+				x.t.Fatal(err)
+			}
+		}
+		if m.Checkpoint() != 0 && m.Checkpoint() == m.Committed() {
+			m.Compact(m.epoch, m.Committed(), stateAt(m))
+		}
+		if m.Deadline() != 0 && m.Deadline() <= x.time {
+			m.Advance(x.time, &fx)
+		}
+		defer x.perform(m, &fx)
+	}
+	if len(x.queue) > 0 {
+		p, _ := parse(x.queue[0].payload)
+		if p.kind == kindSnapshot {
+			x.given += len(p.entries)
+		}
+		x.queue = x.queue[1:]
+	}
+}
+
+// until delivers messages until a condition holds. It returns the time that this has taken.
+func (x *copyTest) until(what string, holds func() bool) time.Duration {
+	x.t.Helper()
+	began := x.time
+	for !holds() {
+		if x.time-began > time.Minute {
+			x.t.Fatalf("COPY: %s does not happen", what)
+		}
+		x.tick()
+	}
+	return x.time - began
+}
+
+// copyHalf wipes c, and lets it copy half of the snapshot. It returns the donor, and the other voter.
+func (x *copyTest) copyHalf() (donor, other *Machine) {
+	x.c = x.empty("c", 5)
+	x.change(x.a, x.b, x.c, x.d)
+	x.until("half of the copy", func() bool { return x.given >= testSnapshot/2 })
+	if x.c.fetching.donor == "a" {
+		return x.a, x.b
+	}
+	return x.b, x.a
+}
+
+// finish requires that a replica gets the log of another one, with so many bytes of snapshots in all.
+func (x *copyTest) finish(m, other *Machine, wantGiven int) {
+	x.t.Helper()
+	x.until("the end of the copy", func() bool { return m.isInTerm() && len(x.queue) == 0 })
+	got := slices.Concat(m.snapshot.State...)
+	if m.Len() != other.Len() || m.base() != other.base() || !bytes.Equal(got, slices.Concat(other.snapshot.State...)) {
+		x.t.Errorf("COPY: %s has %d entries after its snapshot at %d, or another state", m.cfg.Me, m.Len(), m.base())
+	}
+	if x.given < wantGiven || x.given > wantGiven+maxBatch*testPart {
+		x.t.Errorf("COPY: the donors gave %d bytes, want %d", x.given, wantGiven)
+	}
+	if len(other.Transfers()) > 0 || other.KeepsSnapshot() {
+		x.t.Errorf("COPY: after the copy, %s knows of %+v", other.cfg.Me, other.Transfers())
+	}
+}
+
+func TestCopyResumes(t *testing.T) {
+	x := newCopyTest(t)
+	donor, _ := x.copyHalf()
+	for range 3 {
+		x.put(10)
+		x.change(x.a, x.b) // c misses a term, and a snapshot is due
+		x.put(10)
+		x.until("an update", func() bool { return len(x.queue) == 0 })
+		donor.Compact(donor.epoch, donor.Committed(), stateAt(donor))
+		x.change(x.a, x.b, x.c)
+		x.put(10)
+		more := x.given + testPart
+		x.until("a part", func() bool { return x.given >= more })
+	}
+	x.finish(x.c, donor, testSnapshot)
+}
+
+// copyHalfWithoutVote is copyHalf for d. So the voters keep their majority without the donor.
+func (x *copyTest) copyHalfWithoutVote() (others []*Machine) {
+	x.d = x.empty("d", 5)
+	x.change(x.a, x.b, x.c, x.d)
+	x.until("half of the copy", func() bool { return x.given >= testSnapshot/2 })
+	return slices.DeleteFunc([]*Machine{x.a, x.b, x.c}, (*Machine).IsDonor)
+}
+
+func TestCopyGoesOnFromAnotherDonor(t *testing.T) {
+	x := newCopyTest(t)
+	others := x.copyHalfWithoutVote()
+	x.change(others[0], others[1], x.d)
+	x.finish(x.d, others[0], testSnapshot)
+}
+
+// The next donor has other bytes at the same position, as a later release might.
+func TestCopyMixesNoSnapshots(t *testing.T) {
+	x := newCopyTest(t)
+	others := x.copyHalfWithoutVote()
+	for _, m := range others {
+		m.Compact(m.epoch, m.base(), [][]byte{make([]byte, testSnapshot)})
+	}
+	half := x.given
+	x.change(others[0], others[1], x.d)
+	x.finish(x.d, others[0], half+testSnapshot)
+}
+
+func TestStalledCopyReleasesItsSnapshot(t *testing.T) {
+	x := newCopyTest(t)
+	donor, _ := x.copyHalf()
+	progress := donor.Transfers()
+	if len(progress) != 1 || progress[0].Bytes != x.given || progress[0].Size != testSnapshot {
+		t.Errorf("COPY: after %d bytes, the progress is %+v", x.given, progress)
+	}
+	x.change(x.a, x.b)
+	took := x.until("the release", func() bool { return !donor.KeepsSnapshot() })
+	if took < stallTime-time.Second || len(x.troubles) != 1 || x.troubles[0].Trouble != Stalled {
+		t.Errorf("COPY: after %v, the reports are %+v", took, x.troubles)
+	}
+}
+
+// A donor whose disk is short of room releases its snapshot. The copy moves to a donor with room.
+func TestCopyLeavesDonorWithoutRoom(t *testing.T) {
+	x := newCopyTest(t)
+	donor, other := x.copyHalf()
+	x.until("the end of the copy", func() bool {
+		if len(x.queue) == 0 || x.time%(20*time.Millisecond) == 0 {
+			var fx Effects
+			x.put(10)
+			donor.ReleaseSnapshot(NoRoom, &fx)
+			donor.Compact(donor.epoch, donor.Committed(), stateAt(donor))
+			x.perform(donor, &fx)
+		}
+		return x.c.isInTerm()
+	})
+	if x.c.base() != other.base() || len(x.troubles) == 0 || x.troubles[0].Trouble != NoRoom {
+		t.Errorf("COPY: c has the snapshot at %d, and the reports are %+v", x.c.base(), x.troubles)
+	}
+}
+
+// A writer sends its next update when the last one is delivered. The parts of a batch go first.
+func TestCopyLeavesTimeForUpdates(t *testing.T) {
+	for name, least := range map[string]float64{"c": 0.5, "d": 0.8} {
+		x := newCopyTest(t)
+		receiver := x.empty(name, 5)
+		x.change(x.a, x.b, receiver)
+		x.until("the first part", func() bool { return x.given > 0 })
+		before := x.a.Len()
+		took := x.until("the end of the copy", func() bool {
+			if !slices.ContainsFunc(x.queue, func(q queued) bool { return kind(q.payload[1]) == kindUpdate }) {
+				x.put(1)
+			}
+			return receiver.download.snapshot != nil && receiver.download.snapshot.Length >= testSnapshot*9/10
+		})
+		// The last pause is missing, and the first batch saw no update.
+		share := float64(x.a.Len()-before) / float64(took/time.Millisecond-maxBatch)
+		if share < least {
+			t.Errorf("COPY: beside the copy of %s, updates get %.2f of the ring, want %.2f", name, share, least)
+		}
+	}
+}
+
+func TestDroppedUpdatesAreFetched(t *testing.T) {
+	x := newCopyTest(t)
+	donor, _ := x.copyHalf()
+	for range 5 {
+		x.put(50)
+	}
+	x.until("the updates", func() bool { return x.c.Queued() >= 250 })
+	x.c.DropQueued()
+	if x.c.Queued() != 0 {
+		t.Errorf("COPY: %d bytes are still queued", x.c.Queued())
+	}
+	x.finish(x.c, donor, testSnapshot)
+}

@@ -1,0 +1,195 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
+)
+
+// A replica fetches its download in batches of parts, one request at a time. The parts share the ring with updates,
+// and go first at their donor. So while updates come, the replica pauses after each batch. Without
+// evs.FeatureDataRecovery, it asks for single parts and does not pause.
+
+const (
+	copyBytes = 128 << 10 // of a log or snapshot in one part
+	maxBatch  = 16        // parts
+	// batchTime is how long a batch should take at most, because the clients of the donor wait meanwhile.
+	batchTime = 150 * time.Millisecond
+	maxPause  = time.Second
+
+	// The time for updates alone, in multiples of the time for a batch. So a voter's copy takes at most half of the
+	// ring's time, and another copy a fifth.
+	voterPause = 1
+	otherPause = 4
+)
+
+// fetching is the state of the requests in the present configuration.
+type fetching struct {
+	active bool          // the replica downloads the chosen log
+	anew   bool          // it keeps nothing of its own log
+	kept   data.Position // otherwise the entries before this position
+
+	donor    string // got the last request
+	answered bool   // and has given a part of its snapshot
+	shunned  string // has replaced the snapshot that it gave
+
+	until       data.Position // end of the entries that the last request has asked for
+	awaited     int           // parts that the donor still owes
+	askedAt     time.Duration
+	partBytes   int           // received since then
+	updateBytes int           // likewise
+	busy        bool          // an update was delivered since the previous batch
+	nextAt      time.Duration // when the pause ends; zero: there is none
+}
+
+// fetch asks a donor for the next batch.
+func (m *Machine) fetch(fx *Effects) {
+	f := &m.fetching
+	d := &m.download
+	from, until, _ := m.firstGap()
+	request := message{kind: kindWant, ring: m.ring, from: from, until: until, parts: 1}
+	if d.snapshot != nil && !d.hasSnapshot() {
+		request.snapshot = d.snapshot.At
+		request.offset = uint64(d.snapshot.Length)
+		request.checksum = d.checksum
+	}
+	if f.donor == "" || f.donor == f.shunned {
+		f.donor = m.chooseDonor(&request)
+		f.answered = false
+		f.shunned = ""
+	}
+	request.to = f.donor
+	if m.recovery {
+		request.kind = kindFetch
+		request.parts = max(d.batch, 1)
+		request.verify = !f.answered
+	}
+	f.until = until
+	f.awaited = request.parts
+	f.askedAt = m.now
+	f.partBytes = 0
+	f.updateBytes = 0
+	fx.send(evs.Agreed, appendFetch(nil, &request))
+}
+
+// chooseDonor returns the member that can answer a request with the fewest bytes.
+func (m *Machine) chooseDonor(request *message) string {
+	if m.chosen != "" {
+		return m.chosen
+	}
+	var donors []*stateOf
+	for i := range m.states {
+		s := &m.states[i]
+		if m.canGive(s, request) {
+			donors = append(donors, s)
+		}
+	}
+	// Each preference counts only if it leaves a donor.
+	prefer := func(is func(s *stateOf) bool) {
+		if slices.ContainsFunc(donors, is) {
+			donors = slices.DeleteFunc(donors, func(s *stateOf) bool { return !is(s) })
+		}
+	}
+	if m.recovery {
+		prefer(func(s *stateOf) bool { return s.name != m.fetching.shunned })
+		prefer(func(s *stateOf) bool { return request.offset > 0 && s.base == request.snapshot })
+		prefer(func(s *stateOf) bool { return s.base <= request.from })
+		prefer(func(s *stateOf) bool { return m.best.list.hasName(s.name) })
+	}
+	return donors[slices.Index(m.members, m.cfg.Me)%len(donors)].name
+}
+
+// canGive reports whether a member has the chosen log. A member that lacks only its end also counts if it has the
+// snapshot of a request. It answers when it has fetched that end, from a member with a longer log.
+func (m *Machine) canGive(s *stateOf, request *message) bool {
+	if !s.votes || s.health == Damaged || s.lastTerm != m.best.lastTerm {
+		return false
+	}
+	continues := m.recovery && request.offset > 0 && s.base == request.snapshot
+	keepsLog := s.epoch == m.nextEpoch && s.length < m.best.length
+	return s.length == m.best.length || continues && keepsLog && s.name != m.cfg.Me
+}
+
+// noteRestart is called before a snapshot begins. A donor that drops the snapshot that it gives is short of disk or
+// memory. So the next request goes to another one.
+func (m *Machine) noteRestart() {
+	f := &m.fetching
+	if m.recovery && f.answered {
+		f.shunned = f.donor
+	}
+}
+
+// noteUpdate counts an update that the order delivers during the download.
+func (f *fetching) noteUpdate(bytes int) {
+	f.updateBytes += bytes
+	f.busy = true
+}
+
+// notePart counts a part. last says that the donor has nothing more for this request.
+func (m *Machine) notePart(bytes int, last bool, fx *Effects) {
+	f := &m.fetching
+	f.partBytes += bytes
+	f.awaited--
+	f.answered = m.download.snapshot != nil
+	from, until, _ := m.firstGap()
+	switch {
+	case from == until:
+		m.adopt(fx)
+	case !last && f.awaited > 0:
+	case m.recovery:
+		m.endBatch(fx)
+	default:
+		m.fetch(fx)
+	}
+}
+
+// endBatch adapts the size of batches to the link, and asks for the next one after the pause.
+func (m *Machine) endBatch(fx *Effects) {
+	f := &m.fetching
+	d := &m.download
+	took := m.now - f.askedAt
+	switch {
+	case took > batchTime:
+		d.batch /= 2
+	case took < batchTime/2:
+		d.batch = min(2*max(d.batch, 1), maxBatch)
+	}
+	pause := m.pauseAfter(took)
+	f.busy = false
+	if pause > 0 {
+		f.nextAt = m.now + pause
+	} else {
+		m.fetch(fx)
+	}
+}
+
+// pauseAfter returns the pause after a batch. Updates that got through beside the batch shorten it.
+func (m *Machine) pauseAfter(took time.Duration) time.Duration {
+	f := &m.fetching
+	if !f.busy {
+		return 0
+	}
+	factor := float64(otherPause)
+	if m.best.list.hasName(m.cfg.Me) || slices.Contains(m.cfg.Voters, m.cfg.Me) {
+		factor = voterPause
+	}
+	factor -= float64(f.updateBytes) / float64(cmp.Or(f.partBytes, 1))
+	return min(time.Duration(float64(took)*max(factor, 0)), maxPause)
+}
+
+// advanceFetching ends the pause when it is due.
+func (m *Machine) advanceFetching(fx *Effects) {
+	due := m.fetching.nextAt
+	if due == 0 || due > m.now {
+		return
+	}
+	m.fetching.nextAt = 0
+	if m.state == StateCopying {
+		m.fetch(fx)
+	}
+}

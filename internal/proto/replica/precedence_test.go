@@ -1,0 +1,336 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
+	"evensong/internal/testing/testseed"
+)
+
+// This model is about data of several families. Operators swap and wipe disks, run daemons alone, and recover data on
+// any side of a partition, with clocks that jump. Configurations run to their end: world_test.go interrupts them. The
+// judge knows the history of each family, and which puts each daemon has. It demands that
+//
+//	REPLACED  a daemon gives up a put only for an operator's later choice that no majority opposes, or from stray data
+//	KEPT      it then tells its owner to keep a copy
+//	HEALS     if only one family has puts and it has a majority, it goes on. Stray data does not stop it either
+//	COMMAND   each recovery leaves all connected daemons with the chosen puts, also after an interruption
+//	ADVICE    daemons that wait say why
+
+// A meeting is the state of this model.
+type meeting struct {
+	t        *testing.T
+	rnd      *rand.Rand
+	ring     *ringOf
+	daemons  []*Machine
+	shelved  []*DurableState // the other disk of each daemon
+	voters   []string        // of the file
+	families map[data.Epoch]history
+	puts     int
+	counts   map[string]int
+}
+
+// history is what the judge knows of a family.
+type history struct {
+	chosen bool
+	alone  bool // a daemon has begun it with no other daemon connected
+}
+
+// holding is the data of a daemon before a configuration.
+type holding struct {
+	epoch data.Epoch // of its family
+	puts  []string
+	list  List
+	id    uint64
+}
+
+const putMark = "put-"
+
+func familyOf(m *Machine) data.Epoch { return m.logSummary().family() }
+
+func putsOf(m *Machine) (puts []string) {
+	if m.snapshot != nil {
+		puts = strings.Fields(string(slices.Concat(m.snapshot.State...)))
+	}
+	for p := m.base(); p < m.Len(); p++ {
+		update, _ := m.Entry(p)
+		if bytes.HasPrefix(update, []byte(putMark)) {
+			puts = append(puts, string(update))
+		}
+	}
+	return puts
+}
+
+func newMeeting(t *testing.T, seed uint64, counts map[string]int) *meeting {
+	w := &meeting{t: t, rnd: rand.New(rand.NewPCG(seed, 19)), families: map[data.Epoch]history{}, counts: counts}
+	w.ring = &ringOf{t: t, checks: true, rules3: true, clock: func() uint64 { return w.rnd.Uint64N(1 << 40) }}
+	names := []string{"a", "b", "c", "d", "e"}[:3+w.rnd.IntN(3)]
+	w.voters = names[:[]int{1, 3, 3, len(names)}[w.rnd.IntN(4)]]
+	for i, name := range names {
+		w.daemons = append(w.daemons, New(Config{Me: name, ID: uint64(i + 1), Voters: w.voters, PartBytes: 8}, nil))
+	}
+	w.shelved = make([]*DurableState, len(names))
+	return w
+}
+
+// restart starts a daemon with a disk and the voters of a file.
+func (w *meeting) restart(i int, disk *DurableState, voters []string) {
+	cfg := w.daemons[i].cfg
+	cfg.Voters = voters
+	w.daemons[i] = New(cfg, disk)
+}
+
+func (w *meeting) diskOf(i int) *DurableState {
+	disk, _, _ := w.daemons[i].DurableState()
+	return disk
+}
+
+// swap starts a daemon with its other disk, which may be empty.
+func (w *meeting) swap(i int) {
+	other := w.shelved[i]
+	w.shelved[i] = w.diskOf(i)
+	w.restart(i, other, w.voters)
+}
+
+func (w *meeting) step() {
+	i := w.rnd.IntN(len(w.daemons))
+	members := slices.Clone(w.daemons)
+	switch w.rnd.IntN(10) {
+	case 0:
+		w.swap(i)
+		return
+	case 1:
+		for k := range w.daemons {
+			w.swap(k)
+		}
+		members = slices.Clone(w.daemons)
+	case 2:
+		w.restart(i, nil, []string{w.daemons[i].cfg.Me})
+		w.meet([]*Machine{w.daemons[i]})
+		w.restart(i, w.diskOf(i), w.voters)
+		return
+	case 3:
+		m := w.daemons[i]
+		if m.Committed() == m.Len() && len(putsOf(m)) > 0 && m.base() < m.Len() && m.usedThrough() == m.Len() {
+			m.Compact(m.epoch, m.Len(), [][]byte{[]byte(strings.Join(putsOf(m), " "))})
+		}
+		return
+	case 4, 5, 6, 7:
+		members = slices.DeleteFunc(members, func(m *Machine) bool { return m != w.daemons[i] && w.rnd.IntN(2) == 0 })
+	}
+	w.meet(members)
+}
+
+// meet forms a configuration, and judges its outcome. Then an operator may recover, and a user may put.
+func (w *meeting) meet(members []*Machine) {
+	var before []holding
+	var marks []Mark
+	for _, m := range members {
+		before = append(before, holding{familyOf(m), putsOf(m), m.voters(), m.cfg.ID})
+		marks = append(marks, Mark{Version: m.version})
+	}
+	w.ring.form(members...)
+	w.skipCheckpoints(members)
+	first := members[0]
+	if first.State() == StateStarted {
+		w.judgeLosses(members, before, marks)
+	} else {
+		w.judgeWait(members, before)
+		if w.rnd.IntN(2) == 0 {
+			w.recover(members, before)
+		}
+	}
+	_, known := w.families[familyOf(first)]
+	if !known && first.State() == StateStarted {
+		w.families[familyOf(first)] = history{alone: len(members) == 1}
+	}
+	if first.State() == StateStarted && w.rnd.IntN(2) == 0 {
+		w.puts++
+		w.ring.order(first, &Effects{Sends: []Send{{evs.Safe, AppendUpdate(nil, fmt.Append(nil, putMark, w.puts))}}})
+	}
+}
+
+// skipCheckpoints lets donors answer without the snapshots that they wait for.
+func (w *meeting) skipCheckpoints(members []*Machine) {
+	for {
+		i := slices.IndexFunc(members, func(m *Machine) bool { return m.Checkpoint() != 0 })
+		if i < 0 {
+			return
+		}
+		var fx Effects
+		members[i].Advance(members[i].answerAt, &fx)
+		w.ring.order(members[i], &fx)
+	}
+}
+
+// hasMajority reports whether most voters of a family have brought it.
+func hasMajority(epoch data.Epoch, all []holding) bool {
+	return !slices.ContainsFunc(all, func(h holding) bool {
+		brought := func(v Voter) bool {
+			return slices.ContainsFunc(all, func(o holding) bool { return o.epoch == epoch && o.id == v.ID })
+		}
+		return h.epoch == epoch && !h.list.majority(brought)
+	})
+}
+
+func (w *meeting) isStray(h holding) bool {
+	single := len(h.list.Voters) == 1
+	return single && w.families[h.epoch].alone && !slices.Equal(w.voters, []string{h.list.Voters[0].Name})
+}
+
+func (w *meeting) judgeLosses(members []*Machine, before []holding, marks []Mark) {
+	winner := familyOf(members[0])
+	kept := putsOf(members[0])
+	for i, h := range before {
+		lost := slices.DeleteFunc(slices.Clone(h.puts), func(put string) bool { return slices.Contains(kept, put) })
+		if len(lost) == 0 || h.epoch == winner { // a voter that has lost its disk can lose puts of its own family
+			continue
+		}
+		opposes := hasMajority(h.epoch, before) && !members[0].Conflicting() // swapped disks can split a family
+		byChoice := w.families[winner].chosen && winner > h.epoch && !opposes
+		switch {
+		case w.isStray(h):
+			w.counts["stray data yields"]++
+		case byChoice:
+			w.counts["a choice replaces older data"]++
+		default:
+			w.t.Fatalf("REPLACED: %s gives up %v of data %d for data %d", members[i].cfg.Me, lost, h.epoch, winner)
+		}
+		change, _ := members[i].Since(marks[i])
+		if !change.Replaces {
+			w.t.Fatalf("KEPT: %s gives up %v without a copy", members[i].cfg.Me, lost)
+		}
+	}
+}
+
+func (w *meeting) judgeWait(members []*Machine, before []holding) {
+	if members[0].State() == StateWaiting && members[0].WhyWaiting() == "" {
+		w.t.Fatalf("ADVICE: %s waits without a reason", members[0].cfg.Me)
+	}
+	for _, h := range before {
+		if len(h.puts) == 0 || w.isStray(h) || !hasMajority(h.epoch, before) || members[0].Conflicting() {
+			continue
+		}
+		isRival := func(o holding) bool { return o.epoch != h.epoch && len(o.puts) > 0 && !w.isStray(o) }
+		if !slices.ContainsFunc(before, isRival) {
+			w.t.Fatalf("HEALS: data %d has a majority and no rival, but: %s", h.epoch, members[0].WhyWaiting())
+		}
+		w.counts["used data waits for an operator"]++
+	}
+}
+
+// recover chooses the copy of a member, or none. The configuration may end before any copy has begun.
+func (w *meeting) recover(members []*Machine, before []holding) {
+	from := ""
+	var want []string
+	i := w.rnd.IntN(len(members) + 1)
+	if i < len(members) {
+		from = members[i].cfg.Me
+		want = before[i].puts
+	}
+	var fx Effects
+	if members[0].Recover(from, w.ring.clock(), &fx) != nil {
+		return
+	}
+	proposal, _ := parse(fx.Sends[0].Payload)
+	_, taken := w.families[proposal.epoch]
+	if taken { // with clocks that are behind, two recoveries of one log can get the same epoch
+		return
+	}
+	if w.rnd.IntN(2) == 0 {
+		w.ring.order(members[0], &fx)
+	} else {
+		for _, m := range members {
+			err := m.HandleMessage(w.ring.now(), members[0].cfg.Me, fx.Sends[0].Payload, &Effects{})
+			if err != nil {
+				w.t.Fatal(err)
+			}
+		}
+		w.ring.form(members...)
+		w.counts["interrupted recoveries"]++
+	}
+	w.skipCheckpoints(members)
+	for _, m := range members {
+		if m.State() != StateStarted || !slices.Equal(putsOf(m), want) {
+			w.t.Fatalf("COMMAND: after a recovery from %q, %s is %v with %v, want %v", from, m.cfg.Me, m.State(), putsOf(m), want)
+		}
+	}
+	w.families[members[0].epoch] = history{chosen: true, alone: len(members) == 1}
+}
+
+// TestPrecedence plays random schedules of the model.
+func TestPrecedence(t *testing.T) {
+	counts := map[string]int{}
+	for seed := range testseed.Of(t, 2000, 100_000) {
+		func() {
+			defer func() {
+				if t.Failed() {
+					t.Logf("seed %d", seed)
+				}
+			}()
+			w := newMeeting(t, seed, counts)
+			for range 40 {
+				w.step()
+			}
+		}()
+	}
+	t.Log(counts)
+	if testseed.Several() && len(counts) < 4 {
+		t.Errorf("the model did little: %v", counts)
+	}
+}
+
+// A cluster of two has one voter. Its file grows to three voters, and the new host has run alone.
+func TestClusterOfTwoMeetsNewcomer(t *testing.T) {
+	r := &ringOf{t: t, checks: true, rules3: true}
+	a := New(Config{Me: "a", ID: 1, Voters: []string{"a"}}, nil)
+	b := New(Config{Me: "b", ID: 2, Voters: []string{"a"}}, nil)
+	r.form(a, b)
+	r.update(a)
+	compact(a)
+	epoch := a.Epoch()
+	c := joined(r.alone("c", 3, true), "c", "a", "b", "c")
+	a = joined(a, "a", "a", "b", "c")
+	r.form(a, joined(b, "b", "a", "b", "c"), c)
+	r.allVote(true)
+	if c.Epoch() != epoch || !replaces(c) || replaces(a) {
+		t.Errorf("HEALS: c has the data %d, and the cluster had %d", c.Epoch(), epoch)
+	}
+}
+
+// Entries that the daemons make themselves are no use. The status tells the operator how to go on.
+func TestUnusedMajorityWaitsForUsedData(t *testing.T) {
+	r := &ringOf{t: t, checks: true, rules3: true}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	r.update(a)
+	epoch := a.Epoch()
+	empty := []*Machine{replicaOf("a", 4), replicaOf("b", 5), replicaOf("c", 6)}
+	r.form(empty...)
+	port := data.Port{Name: "a", URL: "http://a:2379"}
+	for _, update := range [][]byte{port.Append(nil), data.AppendLimit(nil, 1<<20), data.AppendRegister(nil, 7)} {
+		r.order(empty[0], &Effects{Sends: []Send{{evs.Safe, AppendUpdate(nil, update)}}})
+	}
+	r.form(a, empty[1], empty[2])
+	why := empty[1].WhyWaiting()
+	if !strings.Contains(why, "too few voters have the data of a; restart b, c with") {
+		t.Errorf("REPLACED: b is %v, and says %q", empty[1].State(), why)
+	}
+	copies := a.Copies()
+	if !copies[0].Newest || !copies[1].Blank {
+		t.Errorf("the copies are %+v", copies)
+	}
+	r.form(a, b, empty[2])
+	r.allVote(true)
+	if empty[2].Epoch() != epoch {
+		t.Errorf("HEALS: c has the data %d, want %d", empty[2].Epoch(), epoch)
+	}
+}
