@@ -38,7 +38,7 @@ func (r *recoveryRun) startWithoutVolumes() {
 	if r.rnd.IntN(2) == 0 && !r.write(r.anyOf(w.hosts), 1, 10, &others) {
 		return
 	}
-	for _, i := range r.rnd.Perm(len(w.hosts)) {
+	for done, i := range r.rnd.Perm(len(w.hosts)) {
 		h := w.hosts[i]
 		if !r.stop(h) {
 			return
@@ -46,7 +46,8 @@ func (r *recoveryRun) startWithoutVolumes() {
 		h.swapVolume(volumes[i])
 		h.start()
 		w.runUntil(w.now + r.between(time.Second/2, 2*time.Second))
-		if len(others) > 0 && r.mayRecover() && r.rnd.IntN(2) == 0 {
+		hasRival := len(others) > 0 && done < len(w.hosts)-1
+		if hasRival && r.mayRecover() && r.rnd.IntN(2) == 0 {
 			r.contest(h, nil, nil)
 			return
 		}

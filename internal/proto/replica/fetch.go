@@ -22,7 +22,7 @@ const (
 	batchTime = 150 * time.Millisecond
 	maxPause  = time.Second
 
-	// The time for updates alone, in multiples of the time for a batch. So a voter's copy takes at most half of the
+	// The time for updates alone, in multiples of the time for parts. So a voter's copy takes at most half of the
 	// ring's time, and another copy a fifth.
 	voterPause = 1
 	otherPause = 4
@@ -39,10 +39,12 @@ type fetching struct {
 	shunned  string // has replaced the snapshot that it gave
 
 	until       data.Position // end of the entries that the last request has asked for
-	awaited     int           // parts that the donor still owes
+	asked       int           // parts
 	askedAt     time.Duration
-	partBytes   int           // received since then
-	updateBytes int           // likewise
+	received    int           // parts since then
+	firstAt     time.Duration // when the first of them came
+	partBytes   int           // of these parts
+	updateBytes int           // delivered meanwhile
 	busy        bool          // an update was delivered since the previous batch
 	nextAt      time.Duration // when the pause ends; zero: there is none
 }
@@ -70,7 +72,8 @@ func (m *Machine) fetch(fx *Effects) {
 		request.verify = !f.answered
 	}
 	f.until = until
-	f.awaited = request.parts
+	f.asked = request.parts
+	f.received = 0
 	f.askedAt = m.now
 	f.partBytes = 0
 	f.updateBytes = 0
@@ -134,13 +137,16 @@ func (f *fetching) noteUpdate(bytes int) {
 func (m *Machine) notePart(bytes int, last bool, fx *Effects) {
 	f := &m.fetching
 	f.partBytes += bytes
-	f.awaited--
+	f.received++
+	if f.received == 1 {
+		f.firstAt = m.now
+	}
 	f.answered = m.download.snapshot != nil
 	from, until, _ := m.firstGap()
 	switch {
 	case from == until:
 		m.adopt(fx)
-	case !last && f.awaited > 0:
+	case !last && f.received < f.asked:
 	case m.recovery:
 		m.endBatch(fx)
 	default:
@@ -168,7 +174,8 @@ func (m *Machine) endBatch(fx *Effects) {
 	}
 }
 
-// pauseAfter returns the pause after a batch. Updates that got through beside the batch shorten it.
+// pauseAfter returns the pause after a batch. The ring was free while the request traveled, and updates may have got
+// through beside the parts. Both shorten the pause.
 func (m *Machine) pauseAfter(took time.Duration) time.Duration {
 	f := &m.fetching
 	if !f.busy {
@@ -179,7 +186,13 @@ func (m *Machine) pauseAfter(took time.Duration) time.Duration {
 		factor = voterPause
 	}
 	factor -= float64(f.updateBytes) / float64(cmp.Or(f.partBytes, 1))
-	return min(time.Duration(float64(took)*max(factor, 0)), maxPause)
+	occupied := took / 2
+	if f.received > 1 {
+		parts := time.Duration(f.received)
+		occupied = min((m.now-f.firstAt)*parts/(parts-1), took)
+	}
+	free := took - occupied
+	return min(time.Duration(float64(occupied)*factor)-free, maxPause)
 }
 
 // advanceFetching ends the pause when it is due.
