@@ -48,7 +48,8 @@ type Transfer struct {
 // transfer is a copy of any replica, this one included.
 type transfer struct {
 	Transfer
-	stallAt time.Duration // zero: it has stalled
+	stallAt  time.Duration // zero: it has stalled
+	snapshot data.Position // of the last request that named one
 }
 
 // donorState is the state of a replica about copies. It lasts from one configuration to the next.
@@ -132,15 +133,26 @@ func (m *Machine) noteProgress(name string) *transfer {
 // watchPart notes the progress that a part makes.
 func (m *Machine) watchPart(p *message) {
 	t := m.noteProgress(p.to)
-	if p.kind != kindSnapshot {
+	if p.kind == kindSnapshot {
+		t.Size = int(min(p.size, maxSnapshotBytes))
+		t.Entries = 0
+	}
+}
+
+// watchRequest notes the progress that a request shows.
+func (m *Machine) watchRequest(from string, p *message) {
+	t := m.noteProgress(from)
+	t.Donor = p.to
+	if p.offset == 0 {
+		t.Entries = uint64(max(p.until, p.from) - p.from)
 		return
 	}
-	if p.offset == 0 && t.Bytes > 0 {
+	bytes := int(min(p.offset, maxSnapshotBytes))
+	if t.snapshot != 0 && (t.snapshot != p.snapshot || bytes < t.Bytes) {
 		t.Restarts++
 	}
-	t.Size = int(min(p.size, maxSnapshotBytes))
-	t.Bytes = int(min(p.offset, maxSnapshotBytes)) + len(p.entries)
-	t.Entries = 0
+	t.snapshot = p.snapshot
+	t.Bytes = bytes
 }
 
 // endTransfer forgets the copy of a replica that has adopted the log.
@@ -158,11 +170,7 @@ func (m *Machine) takeFetch(from string, p *message, fx *Effects) {
 		p.until = m.best.length
 	}
 	m.maybeCheckpoint(from, p)
-	t := m.noteProgress(from)
-	t.Donor = p.to
-	if p.offset == 0 {
-		t.Entries = uint64(max(p.until, p.from) - p.from)
-	}
+	m.watchRequest(from, p)
 	if p.to == m.cfg.Me {
 		m.requests = append(m.requests, request{from, *p})
 		m.answerRequests(fx)

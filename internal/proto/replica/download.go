@@ -108,11 +108,21 @@ func (m *Machine) firstGap() (from, until data.Position, later int) {
 	return from, max(from, m.waiting.base), len(d.runs)
 }
 
+// takePart takes a part of any replica's copy.
+func (m *Machine) takePart(from string, p *message, fx *Effects) {
+	m.watchPart(p)
+	awaited := p.to == m.cfg.Me && m.state == StateCopying && from == m.fetching.donor
+	switch {
+	case !awaited:
+	case p.kind == kindCopy:
+		m.takeCopy(p, fx)
+	default:
+		m.takeSnapshot(p, fx)
+	}
+}
+
 // takeCopy takes entries from the donor.
 func (m *Machine) takeCopy(p *message, fx *Effects) {
-	if p.to != m.cfg.Me || m.state != StateCopying {
-		return
-	}
 	from, _, later := m.firstGap()
 	if p.from != from {
 		return
@@ -136,12 +146,11 @@ func (m *Machine) takeCopy(p *message, fx *Effects) {
 
 // takeSnapshot takes a part of the donor's snapshot. A first part replaces the parts so far.
 func (m *Machine) takeSnapshot(p *message, fx *Effects) {
-	if p.to != m.cfg.Me || m.state != StateCopying {
-		return
-	}
 	d := &m.download
 	if p.offset == 0 {
-		m.noteRestart()
+		if m.tryNextDonor(fx) {
+			return
+		}
 		d.snapshot = &Snapshot{At: p.from, List: p.list}
 		d.size = int(min(p.size, maxSnapshotBytes))
 		d.checksum = 0

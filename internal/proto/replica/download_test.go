@@ -259,14 +259,15 @@ func TestCopyMixesNoSnapshots(t *testing.T) {
 	}
 	half := x.given
 	x.change(others[0], others[1], x.d)
-	x.finish(x.d, others[0], half+testSnapshot)
+	x.finish(x.d, others[0], half+maxBatch*testPart+testSnapshot) // the first donor's batch is not taken
 }
 
 func TestStalledCopyReleasesItsSnapshot(t *testing.T) {
 	x := newCopyTest(t)
 	donor, _ := x.copyHalf()
+	x.until("the next request", func() bool { return donor.Transfers()[0].Bytes == x.given })
 	progress := donor.Transfers()
-	if len(progress) != 1 || progress[0].Bytes != x.given || progress[0].Size != testSnapshot {
+	if len(progress) != 1 || progress[0].Bytes < testSnapshot/2 || progress[0].Size != testSnapshot {
 		t.Errorf("COPY: after %d bytes, the progress is %+v", x.given, progress)
 	}
 	x.change(x.a, x.b)
@@ -290,7 +291,7 @@ func TestCopyLeavesDonorWithoutRoom(t *testing.T) {
 		}
 		return x.c.isInTerm()
 	})
-	if x.c.base() != other.base() || len(x.troubles) == 0 || x.troubles[0].Trouble != NoRoom {
+	if x.c.base() != other.base() || x.given > testSnapshot+maxBatch*testPart || len(x.troubles) == 0 || x.troubles[0].Trouble != NoRoom {
 		t.Errorf("COPY: c has the snapshot at %d, and the reports are %+v", x.c.base(), x.troubles)
 	}
 }

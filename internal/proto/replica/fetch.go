@@ -34,9 +34,9 @@ type fetching struct {
 	anew   bool          // it keeps nothing of its own log
 	kept   data.Position // otherwise the entries before this position
 
-	donor    string // got the last request
-	answered bool   // and has given a part of its snapshot
-	shunned  string // has replaced the snapshot that it gave
+	donor    string   // got the last request
+	answered bool     // and has given a part of its snapshot
+	tried    []string // donors that could not go on with the present snapshot
 
 	until       data.Position // end of the entries that the last request has asked for
 	asked       int           // parts
@@ -49,9 +49,8 @@ type fetching struct {
 	nextAt      time.Duration // when the pause ends; zero: there is none
 }
 
-// fetch asks a donor for the next batch.
-func (m *Machine) fetch(fx *Effects) {
-	f := &m.fetching
+// nextRequest describes the first piece that the replica lacks.
+func (m *Machine) nextRequest() message {
 	d := &m.download
 	from, until, _ := m.firstGap()
 	request := message{kind: kindWant, ring: m.ring, from: from, until: until, parts: 1}
@@ -60,10 +59,16 @@ func (m *Machine) fetch(fx *Effects) {
 		request.offset = uint64(d.snapshot.Length)
 		request.checksum = d.checksum
 	}
-	if f.donor == "" || f.donor == f.shunned {
+	return request
+}
+
+// fetch asks a donor for the next batch.
+func (m *Machine) fetch(fx *Effects) {
+	f := &m.fetching
+	d := &m.download
+	request := m.nextRequest()
+	if f.donor == "" {
 		f.donor = m.chooseDonor(&request)
-		f.answered = false
-		f.shunned = ""
 	}
 	request.to = f.donor
 	if m.recovery {
@@ -71,7 +76,7 @@ func (m *Machine) fetch(fx *Effects) {
 		request.parts = max(d.batch, 1)
 		request.verify = !f.answered
 	}
-	f.until = until
+	f.until = request.until
 	f.asked = request.parts
 	f.received = 0
 	f.askedAt = m.now
@@ -80,7 +85,7 @@ func (m *Machine) fetch(fx *Effects) {
 	fx.send(evs.Agreed, appendFetch(nil, &request))
 }
 
-// chooseDonor returns the member that can answer a request with the fewest bytes.
+// chooseDonor returns the member that can answer a request with the fewest bytes; empty: all are tried.
 func (m *Machine) chooseDonor(request *message) string {
 	if m.chosen != "" {
 		return m.chosen
@@ -88,9 +93,12 @@ func (m *Machine) chooseDonor(request *message) string {
 	var donors []*stateOf
 	for i := range m.states {
 		s := &m.states[i]
-		if m.canGive(s, request) {
+		if m.canGive(s, request) && !slices.Contains(m.fetching.tried, s.name) {
 			donors = append(donors, s)
 		}
+	}
+	if len(donors) == 0 {
+		return ""
 	}
 	// Each preference counts only if it leaves a donor.
 	prefer := func(is func(s *stateOf) bool) {
@@ -99,7 +107,6 @@ func (m *Machine) chooseDonor(request *message) string {
 		}
 	}
 	if m.recovery {
-		prefer(func(s *stateOf) bool { return s.name != m.fetching.shunned })
 		prefer(func(s *stateOf) bool { return request.offset > 0 && s.base == request.snapshot })
 		prefer(func(s *stateOf) bool { return s.base <= request.from })
 		prefer(func(s *stateOf) bool { return m.best.list.hasName(s.name) })
@@ -118,13 +125,24 @@ func (m *Machine) canGive(s *stateOf, request *message) bool {
 	return s.length == m.best.length || continues && keepsLog && s.name != m.cfg.Me
 }
 
-// noteRestart is called before a snapshot begins. A donor that drops the snapshot that it gives is short of disk or
-// memory. So the next request goes to another one.
-func (m *Machine) noteRestart() {
+// tryNextDonor is called when the donor offers another snapshot than the present one. It asks a donor that may still
+// have that one, and reports whether there is any. So a copy also leaves a donor that is short of disk or memory.
+func (m *Machine) tryNextDonor(fx *Effects) bool {
 	f := &m.fetching
-	if m.recovery && f.answered {
-		f.shunned = f.donor
+	if !m.recovery || m.chosen != "" || m.download.snapshot == nil {
+		return false
 	}
+	f.tried = append(f.tried, f.donor)
+	request := m.nextRequest()
+	next := m.chooseDonor(&request)
+	if next == "" {
+		f.tried = nil
+		return false
+	}
+	f.donor = next
+	f.answered = false
+	m.fetch(fx)
+	return true
 }
 
 // noteUpdate counts an update that the order delivers during the download.
@@ -174,8 +192,8 @@ func (m *Machine) endBatch(fx *Effects) {
 	}
 }
 
-// pauseAfter returns the pause after a batch. The ring was free while the request traveled, and updates may have got
-// through beside the parts. Both shorten the pause.
+// pauseAfter returns the pause after a batch. It depends on the time for which the parts have occupied the ring.
+// Updates that got through beside them shorten it.
 func (m *Machine) pauseAfter(took time.Duration) time.Duration {
 	f := &m.fetching
 	if !f.busy {
@@ -191,8 +209,7 @@ func (m *Machine) pauseAfter(took time.Duration) time.Duration {
 		parts := time.Duration(f.received)
 		occupied = min((m.now-f.firstAt)*parts/(parts-1), took)
 	}
-	free := took - occupied
-	return min(time.Duration(float64(occupied)*factor)-free, maxPause)
+	return min(time.Duration(float64(occupied)*factor), maxPause)
 }
 
 // advanceFetching ends the pause when it is due.

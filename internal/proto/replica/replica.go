@@ -248,12 +248,8 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 		m.maybeTellHold(fx)
 	case kindWant, kindFetch:
 		m.takeFetch(from, &p, fx)
-	case kindCopy:
-		m.watchPart(&p)
-		m.takeCopy(&p, fx)
-	case kindSnapshot:
-		m.watchPart(&p)
-		m.takeSnapshot(&p, fx)
+	case kindCopy, kindSnapshot:
+		m.takePart(from, &p, fx)
 	case kindNotice:
 		m.takeNotice(from, p.open)
 	case kindReadIndex:
