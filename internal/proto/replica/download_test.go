@@ -304,14 +304,15 @@ func TestCopyLeavesTimeForUpdates(t *testing.T) {
 		x.change(x.a, x.b, receiver)
 		x.until("the first part", func() bool { return x.given > 0 })
 		before := x.a.Len()
-		took := x.until("the end of the copy", func() bool {
+		x.until("the end of the copy", func() bool {
 			if !slices.ContainsFunc(x.queue, func(q queued) bool { return kind(q.payload[1]) == kindUpdate }) {
 				x.put(1)
 			}
 			return receiver.download.snapshot != nil && receiver.download.snapshot.Length >= testSnapshot*9/10
 		})
-		// The last pause is missing, and the first batch saw no update.
-		share := float64(x.a.Len()-before) / float64(took/time.Millisecond-maxBatch)
+		updates := int(x.a.Len() - before)
+		parts := x.given/testPart - maxBatch // the last batch has no pause yet
+		share := float64(updates) / float64(updates+parts)
 		if share < least {
 			t.Errorf("COPY: beside the copy of %s, updates get %.2f of the ring, want %.2f", name, share, least)
 		}
