@@ -127,7 +127,7 @@ func losses(d *admin.DataState, r *admin.Recovery) (string, error) {
 	case d.Choices[i].Began.IsZero():
 		return "", fmt.Errorf("%s has no copy of the data", r.From)
 	case (d.Choices[i].Empty || d.Choices[i].Unrelated) && othersWithData(d, &d.Choices[i]) != "":
-		return fmt.Sprintf("the data of %s would leave the cluster: the copy of %s lacks its updates.\n"+
+		return fmt.Sprintf("all data of %s would leave the cluster: the copy of %s lacks its updates.\n"+
 			"To see its entries, or to save them for an import, run on that host: "+
 			"evensong data export --all --dir STATE-DIRECTORY", othersWithData(d, &d.Choices[i]), r.From), nil
 	case d.Choices[i].Health == "damaged":

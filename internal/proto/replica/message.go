@@ -29,7 +29,7 @@ const Op = 65
 //	        since 8 · voters
 //	checked state      as state, then health 1 · blank 1 · committed 8 · Lineage · previous: since 8 · voters
 //	                                                     with FeatureDataChecks
-//	full state         as checked state, then used through 8 · stray 1 · bound to 8 · base 8   with FeatureDataRecovery
+//	full state         as checked state, then used through 8 · stray 1 · bound to 8 · base 8; with FeatureDataRecovery
 //	hold    ring · disk error 1 · through 8   with a DiskError, it says only that the sender cannot write to disk
 //	want    ring · from 8 · donor · snapshot 8 · offset 8      at which position, and how much of it is here
 //	fetch   as want, then until 8 · parts 1 · verify 1 · checksum 4     with FeatureDataRecovery; no parts: the end
