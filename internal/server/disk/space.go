@@ -45,7 +45,6 @@ type space struct {
 	reserve  int64         // size of the file
 	wanted   int64         // its full size
 	measured time.Duration // by a write
-	refilled int64         // free space after the last Refill
 }
 
 func (s *space) open(volume Volume, log *wal.Log, slack int64) {
@@ -130,12 +129,13 @@ func (w *Writer) Refill() (matters bool) {
 	s := &w.space
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	before := s.last()
 	s.refill()
-	now := s.last()
-	least := min(now.Free, s.refilled)
-	s.refilled = now.Free
-	return least < 2*now.Files+now.Plenty() || now.Starved
+	return isScarce(before) || isScarce(s.last())
 }
+
+// isScarce reports whether the decisions of package persist can depend on the exact free space.
+func isScarce(s persist.Space) bool { return s.Starved || s.Free < 2*s.Files+s.Plenty() }
 
 func (s *space) refill() {
 	s.measure()
