@@ -3,7 +3,6 @@
 package sim
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -123,11 +122,14 @@ func (d *damage) harm(h *host) {
 		return
 	}
 	files := h.data.files.clone()
-	before := stored(files)
+	before := h.data.stored(files)
 	names, _ := files.Names()
 	name, kind := names[r.IntN(len(names))], r.IntN(damageKinds)
 	if r.IntN(2) == 0 {
 		name = files.newest()
+	}
+	if files[name] == nil || len(files[name].bytes) == 0 {
+		return // a full disk or a loss of power has left nothing to damage
 	}
 	old := backups[len(backups)-1-r.IntN(1+r.IntN(len(backups)))]
 	b := slices.Clone(files[name].bytes)
@@ -149,8 +151,9 @@ func (d *damage) harm(h *host) {
 	h.data.files, d.victim = files, h
 	d.count++
 	w.stats.Faults[damageNames[kind]]++
-	after := stored(files)
-	if after.health != replica.Sound || after.log == before.log {
+	after := h.data.stored(files)
+	lostNothing := after.end == before.end || after.end == h.data.expected.written
+	if after.health != replica.Sound || lostNothing {
 		return
 	}
 	// The files show an earlier memory. After a crash, a log that ends with a whole record looks the same.
@@ -164,17 +167,18 @@ func (d *damage) harm(h *host) {
 // reading describes the memory that a daemon would read from a disk.
 type reading struct {
 	health replica.Health
-	log    string
+	end    logEnd
 }
 
-func stored(files folder) reading {
+// stored returns what a daemon would read if the volume had these files.
+func (v *volume) stored(files folder) reading {
 	id, _ := wal.Owner(files) // a folder has no errors
-	_, mem, err := wal.Open(files.clone(), id)
+	_, mem, err := wal.Open(&volume{files: files.clone(), boots: v.boots, anonymous: v.anonymous}, id)
 	if err != nil {
 		panic("sim: " + err.Error())
 	}
 	if mem == nil {
 		return reading{}
 	}
-	return reading{mem.Health, fmt.Sprint(mem.Epoch, mem.LastTerm, replica.New(replica.Config{}, mem).Len())}
+	return reading{mem.Health, endOfState(mem)}
 }

@@ -245,8 +245,8 @@ func (h *host) stopData() {
 		err := d.writer.Stop(h.clock(), &last, awaitSnapshot)
 		h.judgeStopped(&last, err)
 		awaitSnapshot()
-		undisturbed := !h.diskFails && d.size == 0 // else the note of the stop may be missing
-		d.orderly = err == nil && undisturbed && (d.wrote || last.Change != nil)
+		noted := err == nil && !d.erred // else the note of the stop may be missing
+		d.orderly = noted && (d.wrote || last.Change != nil)
 	}
 	d.close()
 }
@@ -278,6 +278,7 @@ func (h *host) crashData() {
 
 func (h *host) losePower() {
 	h.data.undoFlip()
+	h.data.expected.rebooted = true
 	unsynced := h.data.losePower()
 	if unsynced {
 		h.w.stats.Steps[powerLosses]++
@@ -287,6 +288,7 @@ func (h *host) losePower() {
 // close ends the process that has used the disk.
 func (d *dataDisk) close() {
 	d.undoFlip()
+	d.expected.erred = d.expected.erred || d.erred
 	d.endProcess()
 	d.writer = nil
 	d.writing = nil

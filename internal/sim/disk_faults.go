@@ -46,18 +46,33 @@ func (w *World) disturbDisks(end time.Duration) {
 	if len(w.voters) == 0 {
 		return
 	}
+	for _, h := range w.hosts {
+		if h.data.size == 0 && w.volumes.IntN(3) == 0 {
+			h.data.size = plainDisk
+		}
+	}
 	w.sometimes(2, end, func(h *host) { h.flipBit(false) })
 	if w.volumes.IntN(2) == 0 {
 		w.sometimes(3, end*3/4, (*host).fillDisk)
 	}
 }
 
-// roomyDisk is the size of a disk that the data of no schedule fills.
-const roomyDisk = 16 << 20
+// hasData reports whether a write has succeeded. A fault that prevents the first one is like a lost disk: no daemon can
+// tell the two apart. DATA-5 does not allow that beside other damage.
+func (d *dataDisk) hasData() bool { return d.expected.written.epoch != 0 }
+
+// Sizes of disks that the data of no schedule fills.
+const (
+	roomyDisk = 16 << 20
+	plainDisk = 1 << 20 // it is too small for filler
+)
 
 // fillDisk lets another program take most of the free space for a while, or all of it.
 func (h *host) fillDisk() {
 	w, d := h.w, &h.data
+	if w.damage != nil && !d.hasData() {
+		return
+	}
 	w.stats.Faults[filledDisk]++
 	if d.size == 0 {
 		d.size = roomyDisk
@@ -131,6 +146,7 @@ func (w *World) planDisk(end time.Duration) {
 		w.voters = append(w.voters, h.name)
 	}
 	for _, h := range w.hosts {
+		h.data.anonymous = r.IntN(8) == 0
 		if r.IntN(4) > 0 {
 			h.data.size = 64<<10 + r.Int64N(128<<10)
 		}
@@ -139,8 +155,8 @@ func (w *World) planDisk(end time.Duration) {
 	w.planBallast(end)
 	w.sometimes(8, end, (*host).fillDisk)
 	w.sometimes(3, end, func(h *host) { h.flipBit(true) })
-	w.sometimes(10, end, func(h *host) { h.crashAtWork(h.w.now + time.Second) })
-	w.sometimes(1, end*3/4, (*host).outliveMajority)
+	w.sometimes(20, end, func(h *host) { h.crashAtWork(h.w.now + time.Second) })
+	w.sometimes(3, end*3/4, (*host).outliveMajority)
 }
 
 // ballastSender sends the requests of planBallast. The puts of the ledger have lower numbers.
@@ -175,15 +191,21 @@ func (w *World) planBallast(end time.Duration) {
 	}
 }
 
-// crashAtWork crashes a daemon when it next writes, if that happens before a limit.
+// crashAtWork crashes a daemon in its next write, snapshot or long write, if that happens before a limit.
 func (h *host) crashAtWork(limit time.Duration) {
 	w := h.w
-	snapshot := w.volumes.IntN(3) == 0
-	h.data.onWork = func() {
-		if snapshot && h.data.saving == nil {
+	d := &h.data
+	aims := [...]func() bool{
+		func() bool { return true },
+		func() bool { return d.saving != nil },
+		func() bool { return d.writing != nil && isLong(d.writing.Change) },
+	}
+	hits := aims[w.volumes.IntN(len(aims))]
+	d.onWork = func() {
+		if !d.hasData() || !hits() {
 			return
 		}
-		h.data.onWork = nil
+		d.onWork = nil
 		w.after(w.span(h.diskDelay), func() {
 			if w.now < limit && !w.over {
 				w.stats.Faults[aimedCrash]++
@@ -191,6 +213,16 @@ func (h *host) crashAtWork(limit time.Duration) {
 			}
 		})
 	}
+}
+
+// isLong reports whether a change has an entry that will likely cross a page.
+func isLong(c *replica.Change) bool {
+	for e := range c.Entries {
+		if len(e) > pageBytes/2 {
+			return true
+		}
+	}
+	return false
 }
 
 // outliveMajority crashes all daemons, and takes the last segment from most voters. The disk of h stays, and has all

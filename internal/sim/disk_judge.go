@@ -18,8 +18,12 @@ import (
 // DATA-6 for one disk: a daemon that starts finds the last change that was written, or a later attempt. The checks
 // know the changes that reach the disk, and nothing of the machine that makes them.
 
-// reopened counts the starts that these checks have judged.
-const reopened = "disk: starts with known files"
+// Counts in the summary.
+const (
+	reopened     = "disk: starts with known files"
+	killedTails  = "disk: torn records after a kill, without doubt"
+	doubtedTails = "disk: torn records with doubt"
+)
 
 // logEnd identifies a durable state. The zero logEnd belongs to an empty disk.
 type logEnd struct {
@@ -48,6 +52,8 @@ type expected struct {
 	written  logEnd   // by the last write that has succeeded
 	attempts []logEnd // of later writes
 	unknown  bool     // since then, a fault has changed the files, or the daemon has discarded them
+	rebooted bool     // since then, the host has lost its power
+	erred    bool     // the process of that write, or a later one, has had an error of the disk
 }
 
 // expectChangedFiles notices files that have changed while no daemon ran.
@@ -119,9 +125,27 @@ func (h *host) judgeOpened(state *replica.DurableState) {
 		h.w.fail("DATA-6", "%s reads the log %v; it has written %v, and attempted %v", h.name, end, x.written, x.attempts)
 	default:
 		h.w.stats.Steps[reopened]++
+		h.judgeTail(why != nil)
 	}
 	if !d.durable && why == nil {
 		*x = expected{} // a crash must not bring this data back
+	}
+}
+
+// judgeTail demands doubt about a torn record after a loss of power, and none after a kill.
+func (h *host) judgeTail(doubts bool) {
+	d := &h.data
+	mayBePower := d.expected.rebooted || d.anonymous
+	switch {
+	case doubts && !mayBePower && !d.expected.erred:
+		h.w.fail("DATA-1", "%s doubts its log after a mere kill", h.name)
+	case doubts:
+		h.w.stats.Steps[doubtedTails]++
+	case !d.writer.Log().Killed():
+	case mayBePower:
+		h.w.fail("DATA-6", "%s does not doubt a torn record, although its host may have lost power", h.name)
+	default:
+		h.w.stats.Steps[killedTails]++
 	}
 }
 

@@ -90,8 +90,8 @@ func (c *content) flip(at int) {
 
 // losePower gives each sector its synced or its latest content, and the file a size between the two.
 func (c *content) losePower(r *rand.Rand) {
-	if len(c.undo) == 0 {
-		return
+	if len(c.undo) == 0 || r.IntN(4) == 0 {
+		return // the system has written all of it
 	}
 	synced := slices.Clone(c.bytes)
 	for _, u := range slices.Backward(c.undo) {

@@ -49,23 +49,23 @@ func TestSchedules(t *testing.T) {
 		{"reload", 2, 25, nil},
 		{"primary", 2, 25, nil},
 		// All possible events of a slow reader, above all for GRP-16.
-		{"pressure", 47, 72, []string{"readers over their budgets", "messages left out", "waits for a reader", "closed: stalled", "closed: waited", "closed: slow-bytes", "closed: crowded"}},
+		{"pressure", 27, 72, []string{"readers over their budgets", "messages left out", "waits for a reader", "closed: stalled", "closed: waited", "closed: slow-bytes", "closed: crowded"}},
 		// Daemons that use the group address, and daemons that know not to.
 		{"group", 5, 37, []string{"group address known: true", "group address known: false"}},
 		{"strangers", 2, 25, nil},
 		{"table", 2, 20, []string{slicedWork, learnedTables}},
 		{"path", 2, 25, nil},
 		{"damage", 2, 60, []string{damaged, unnoticed, lostKept, lagged}},
-		{"disk", 9, 60, []string{
+		{"disk", 15, 60, []string{
 			tornWrites, tornSnapshots, powerLosses, snapshotsBeside, compactions, fillerWrites, tightWrites, shortWrites,
-			fullWrites, discards, repairs, reopened, recovered,
+			fullWrites, discards, repairs, reopened, recovered, killedTails, doubtedTails,
 		}},
 		{"etcd", 4, 60, []string{
 			storeWrites, storeReads, storeLong, storeEvents, storeCanceled, storeProgress, storeExpired, storeLifts,
 			storeReplaced, storeTerms,
 		}},
 		{"wide", 4, 10, nil},
-		{"starved", 2, 25, []string{overloaded, slowedDown}},
+		{"starved", 5, 25, []string{overloaded, slowedDown}},
 		{"big", 0, 1, nil}, // as slow as ten others
 		{"large", 0, 2, []string{overloaded}},
 	} {

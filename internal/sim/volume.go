@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"syscall"
 
 	"evensong/internal/server/disk"
@@ -22,7 +23,7 @@ const pageBytes = 4096
 var errKilled = errors.New("the process has ended")
 
 // volume is a disk with the files of one log. It implements wal.Dir and disk.Volume. It can get full, fail, and lose
-// its power.
+// its power. A kill differs from that: the system keeps the unsynced data.
 type volume struct {
 	r      *rand.Rand
 	files  folder   // nil: the host has never had data
@@ -30,6 +31,10 @@ type volume struct {
 
 	unsynced folder // the earlier file of each name that has changed since the last Sync; nil content: there was none
 	left     folder // the files as the last process has left them
+
+	boots     int  // counts losses of power
+	anonymous bool // the system cannot identify its boots
+	erred     bool // an operation of the running process has failed, and not by its end
 
 	size    int64 // zero: unlimited
 	foreign int64 // bytes of other programs
@@ -55,6 +60,7 @@ func (v *volume) step() error {
 	if v.steps >= 0 {
 		return nil
 	}
+	v.erred = v.erred || !errors.Is(v.fault, errKilled)
 	return v.fault
 }
 
@@ -69,6 +75,7 @@ func (v *volume) endProcess() {
 
 // beginProcess takes files that an operator or a fault has put there for synced.
 func (v *volume) beginProcess() {
+	v.erred = false
 	if !maps.Equal(v.files, v.left) {
 		v.unsynced = nil
 	}
@@ -79,6 +86,7 @@ func (v *volume) beginProcess() {
 
 // losePower keeps or drops each unsynced name and sector. It reports whether there were any.
 func (v *volume) losePower() (unsynced bool) {
+	v.boots++
 	for _, name := range slices.Sorted(maps.Keys(v.unsynced)) {
 		unsynced = true
 		switch old := v.unsynced[name]; {
@@ -130,6 +138,14 @@ func (v *volume) grant(bytes int64) int64 {
 		return bytes
 	}
 	return min(bytes, free)
+}
+
+// Identity implements wal.Identifier.
+func (v *volume) Identity(string, string) string {
+	if v.anonymous {
+		return ""
+	}
+	return strconv.Itoa(v.boots)
 }
 
 func (v *volume) Reserve() int64 { return v.reserve }
@@ -241,7 +257,7 @@ func (f volumeFile) WriteAt(b []byte, offset int64) (int, error) {
 	case v.steps < -1:
 		end = offset
 	case errors.Is(err, errKilled):
-		end = max(offset, (offset+v.r.Int64N(int64(len(b))+1))/pageBytes*pageBytes)
+		end = max(offset, (end/pageBytes-v.r.Int64N(1+int64(len(b))/pageBytes))*pageBytes)
 	default:
 		end = offset + v.r.Int64N(int64(len(b))+1)
 	}
@@ -250,6 +266,7 @@ func (f volumeFile) WriteAt(b []byte, offset int64) (int, error) {
 	if end > most {
 		end = max(offset, most)
 		err = syscall.ENOSPC
+		v.erred = true
 	}
 	n, _ := f.content.WriteAt(b[:end-offset], offset) // it has no errors
 	return n, err

@@ -46,6 +46,10 @@ func (h *Host) AcknowledgeData() ([]disk.Notice, error) {
 
 // noteFound logs the doubt or damage that the start has found.
 func (d *dataDisk) noteFound() {
+	if d.files.Log().Killed() {
+		d.core.cfg.Logger.Info("the last daemon was killed while it wrote replicated data; no acknowledged update is lost",
+			slog.String("path", d.path()))
+	}
 	why := d.files.Log().Damage()
 	if why == nil {
 		return

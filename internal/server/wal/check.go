@@ -82,6 +82,7 @@ func (f known) check(open func(name string) (io.ReadCloser, error), buf []byte, 
 // checksums within the file, which could cancel out.
 type summed struct {
 	File
+	log  *Log // learns of failed syncs
 	size uint64
 	sum  uint32
 }
@@ -91,6 +92,8 @@ func (f *summed) Write(b []byte) (int, error) {
 	f.size, f.sum = f.size+uint64(n), crc32.Update(f.sum, crc32.IEEETable, b[:n])
 	return n, err
 }
+
+func (f *summed) Sync() error { return f.log.noteSync(f.File.Sync()) }
 
 // inventory has the files of a log. The log removes a file from it before it replaces or removes that file.
 type inventory struct {

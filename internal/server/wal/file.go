@@ -26,7 +26,7 @@ func (l *Log) replace(name string, content ...[]byte) error {
 	if err != nil {
 		return err
 	}
-	f := &summed{File: file}
+	f := &summed{File: file, log: l}
 	size := 0
 	for _, b := range content {
 		size += len(b)
@@ -43,7 +43,7 @@ func (l *Log) replace(name string, content ...[]byte) error {
 		err = l.dir.Rename(temporary, name)
 	}
 	if err == nil {
-		err = l.dir.Sync()
+		err = l.noteSync(l.dir.Sync())
 	}
 	if err != nil {
 		l.dir.Remove(temporary) // a full disk needs the space

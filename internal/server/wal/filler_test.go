@@ -137,7 +137,7 @@ func TestFillerGoes(t *testing.T) {
 		t.Helper()
 		all, _ := dir.Names()
 		filled, size := 0, 0
-		for _, name := range all {
+		for _, name := range slices.DeleteFunc(all, func(name string) bool { return name == bootFile }) {
 			b, err := dir.Read(name)
 			must(t, err)
 			size += len(b)

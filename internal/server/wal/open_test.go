@@ -84,7 +84,9 @@ func TestChecksBesideWrites(t *testing.T) {
 		s.grow(t, l)
 		must(t, l.Write(s.whole(i+1)))
 	}
-	if left, err := dir.Names(); len(left) != 4 { // bounds, segment, snapshot and lineage
+	left, err := dir.Names()
+	left = slices.DeleteFunc(left, func(name string) bool { return name == bootFile })
+	if len(left) != 4 { // bounds, segment, snapshot and lineage
 		t.Errorf("the directory has %v, %v", left, err)
 	}
 }

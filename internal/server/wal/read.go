@@ -58,7 +58,11 @@ func Open(dir Dir, daemon uint64) (*Log, *replica.DurableState, error) {
 	r.old = slices.Concat(files.snapshots, files.lineages)
 	r.damage = cmp.Or(r.badSnapshot, r.lost, r.lostEnd(noted, files))
 	if r.damage == nil && len(r.rest) > 0 && !r.stoppedAtEnd(noted) {
-		r.tail, r.durable.Health = tailOf(r.rest, r.inherited), replica.Doubtful
+		r.tail = tailOf(r.rest, r.inherited)
+		r.killed = r.durable.Epoch != 0 && r.wasKilled()
+		if !r.killed {
+			r.durable.Health = replica.Doubtful
+		}
 		if r.durable.Epoch == 0 {
 			r.damage = fmt.Errorf("%w: %w", ErrDamaged, r.Damage())
 		}
@@ -117,6 +121,8 @@ type reading struct {
 	lost        error  // records are missing, and no later one begins at the start
 	badSnapshot error  // then the durable state has the entries from position 0 on, if the segments still have them
 	rest        []byte // of the segment that was read last, after its last good record and without filler
+
+	restEndsWithPage bool // see endsWithPage
 }
 
 // log reads the snapshot and all segments.
@@ -235,6 +241,7 @@ func (r *reading) segment(i int) error {
 	}
 	if n := beforeFiller(b[at:], marker, uint64(at)); n > 0 {
 		r.rest = b[at:min(at+n+8, len(b))] // the last bytes of a record can equal the filler by chance
+		r.restEndsWithPage = endsWithPage(b, at, at+n, marker, r.next)
 	} else {
 		at = len(b)
 	}

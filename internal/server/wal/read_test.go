@@ -42,7 +42,9 @@ func names(t testing.TB, dir Folder) []string {
 		t.Fatal(err)
 	}
 	slices.Sort(names)
-	return slices.DeleteFunc(names, func(s string) bool { return s == boundsFile || strings.HasPrefix(s, "lineage-") })
+	return slices.DeleteFunc(names, func(s string) bool {
+		return s == boundsFile || s == bootFile || strings.HasPrefix(s, "lineage-")
+	})
 }
 
 func TestDamage(t *testing.T) {

@@ -34,8 +34,9 @@
 // # Damage
 //
 // The reader drops the tail: the bytes after the last good record, unless all of them are filler. A damaged last record
-// looks like a torn one, so the durable state is Doubtful then. After a crash, the reader cannot notice that whole
-// records at the end were cut off, or that the disk has ignored all their writes.
+// looks like a torn one, so the durable state is Doubtful then, unless a killed process has provably left the tail
+// (kill.go). After a crash, the reader cannot notice that whole records at the end were cut off, or that the disk has
+// ignored all their writes.
 //
 // The durable state is Damaged if a record, segment or snapshot that it needs is bad or missing. The reader changes
 // none of these files, so each start finds the same. A whole change replaces them all, in a segment with a higher
@@ -47,8 +48,9 @@
 //	lineage-EPOCH-POSITION   which terms wrote those entries. Without this file, that is unknown (lineage.go)
 //	bounds                   a record that the log must reach, so that a lost end is noticed (bounds.go)
 //	dropped                  updates and tails that have left the log (dropped.go)
+//	boot                     the boot of the system in which the last segment was written (kill.go)
 //
-// Earlier releases ignore the last three and never update them. Their content stays true while such a release runs.
+// Earlier releases ignore some of these and never update them. Their content stays true while such a release runs.
 // Names that end in ".new" belong to incomplete files.
 //
 //	wal.go      writes         read.go    reads               check.go  finds later damage
@@ -128,7 +130,8 @@ type Log struct {
 	old       []snapshotID // other snapshots
 
 	damage error    // why the durable state was Damaged; nil after the first write
-	tail   *Dropped // why the durable state was Doubtful; nil after the first write
+	tail   *Dropped // what followed the last good record; nil after the first write
+	killed bool     // a killed process has left the tail. Any other tail has made the durable state Doubtful
 	last   bounds   // the last record that this process has written; zero: none
 
 	limit  uint64        // length from which on another segment begins
@@ -144,12 +147,13 @@ type Log struct {
 	temporaries atomic.Uint64 // counts the files of replace
 	written     inventory
 	attempts    attempts
+	boot        bootMark
 }
 
 // Damage returns why Open has found the durable state Damaged or Doubtful. It is nil if it was Sound,
 // and after a successful Write. The reason of a Damaged durable state is an ErrDamaged.
 func (l *Log) Damage() error {
-	if l.damage == nil && l.tail != nil {
+	if l.damage == nil && l.tail != nil && !l.killed {
 		return fmt.Errorf("%s ends with an incomplete record", l.segments[len(l.segments)-1].name())
 	}
 	return l.damage
@@ -283,7 +287,7 @@ func (l *Log) startSegment(h *recordHeader, c *replica.Change) error {
 	if err != nil {
 		return err
 	}
-	f := &summed{File: file}
+	f := &summed{File: file, log: l}
 	l.file = f
 	l.buf.Reset(f)
 	s := segment{first: h.number, from: h.from, marker: l.markers()}
@@ -297,8 +301,8 @@ func (l *Log) startSegment(h *recordHeader, c *replica.Change) error {
 	l.buf.Write(appendHeader(nil, l.id, s.marker, s.first))
 	if again != nil {
 		again.marker = s.marker
-		l.buf.Write(again.recordHeader.append(nil))
-		l.buf.Write(again.entries)
+		l.buffer(again.recordHeader.append(nil))
+		l.buffer(again.entries)
 	}
 	l.bufferRecord(h, c, s.marker)
 	if err := l.flush(); err != nil {
@@ -316,13 +320,14 @@ func (l *Log) startSegment(h *recordHeader, c *replica.Change) error {
 		return err
 	}
 	l.file = f
-	if err := l.dir.Sync(); err != nil {
+	if err := l.noteSync(l.dir.Sync()); err != nil {
 		return err
 	}
 	if err := l.writeBounds(bounds{segment: s.first, record: h.number}); err != nil {
 		return err
 	}
 	l.written.addGrowing(s.name())
+	l.markBoot(s)
 	return nil
 }
 
@@ -340,10 +345,10 @@ func (l *Log) continueSegment(h *recordHeader, c *replica.Change) error {
 // bufferRecord writes a record to the buffer.
 func (l *Log) bufferRecord(h *recordHeader, c *replica.Change, marker uint64) {
 	h.marker = marker
-	l.buf.Write(h.append(nil))
+	l.buffer(h.append(nil))
 	for e := range c.Entries {
-		l.buf.Write(l.lengthOf(e))
-		l.buf.Write(e)
+		l.buffer(l.lengthOf(e))
+		l.buffer(e)
 	}
 }
 
