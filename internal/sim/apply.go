@@ -22,6 +22,16 @@ type applier struct {
 	queue []dataserver.Input
 	epoch data.Epoch // of the state after the last input
 	busy  bool       // the goroutine has taken inputs, or is about to
+
+	released func() *data.State // returns the state of a released daemon, which applies its updates itself
+}
+
+// State returns the state that the updates have made; nil: there is none.
+func (a *applier) State() *data.State {
+	if a.released != nil {
+		return a.released()
+	}
+	return a.Machine.State()
 }
 
 // lag draws a delay of the goroutine.

@@ -12,15 +12,30 @@ import (
 	"evensong/internal/proto/replica"
 )
 
-// keeper is a daemon that keeps replicated data. The released daemons do not.
+// keeper is a daemon that keeps replicated data. Those of 0.0.1 do not.
 type keeper interface {
 	Update(now time.Duration, update []byte, fx *node.Effects)
 	HandleDataEffects(now time.Duration, done []dataserver.Input, out *dataserver.Effects, fx *node.Effects)
 	HandleJSONRequest(now time.Duration, a *dataserver.JSONRequest, fx *node.Effects)
 	RecoverData(now time.Duration, from string, fx *node.Effects) error
 	DataStatus() dataserver.Status
-	Replica() *replica.Machine
+	Replica() replicaView
 }
+
+// replicaView is the part of a replica that the schedules read, in this source and in a release.
+type replicaView interface {
+	State() replica.State
+	Epoch() data.Epoch
+	Len() data.Position
+	Committed() data.Position
+	Complete() bool
+	Snapshot() *replica.Snapshot
+	Unsound(replica.Health) []string
+	Copies() []replica.Copy
+}
+
+// presentReplica returns the replica of a daemon of this source.
+func presentReplica(h *host) *replica.Machine { return h.node.(present).Machine.Replica() }
 
 // shown is the page that programs on a host see. It stays when the daemon crashes.
 type shown struct {

@@ -7,6 +7,7 @@ import (
 
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/persist"
+	"evensong/internal/proto/replica"
 	"evensong/internal/server/disk"
 )
 
@@ -59,17 +60,23 @@ type dataDisk struct {
 	wrote   bool
 }
 
+func (h *host) hasDataDisk() bool { return h.stable && len(h.w.voters) > 0 }
+
 // openData reads the disk for a daemon that starts.
 func (h *host) openData(cfg *node.Config) {
 	d := &h.data
 	d.wrote = false
 	d.orderly = false
-	if !h.stable || len(h.w.voters) == 0 {
+	if !h.hasDataDisk() {
 		return
 	}
 	d.r = h.w.volumes
 	d.beginProcess()
 	h.expectChangedFiles()
+	cfg.DataDurable = d.durable
+	if h.isReleased() { // it reads the files itself
+		return
+	}
 	var err error
 	d.writer, cfg.DataDurableState, err = disk.Open(disk.Config{
 		Files: &d.volume, Volume: &d.volume, ID: cfg.DataID, Durable: d.durable, Slack: diskSlack,
@@ -80,8 +87,8 @@ func (h *host) openData(cfg *node.Config) {
 		panic("sim: " + err.Error())
 	}
 	d.writer.Log().SetMarkers(d.r.Uint64)
-	h.judgeOpened(cfg.DataDurableState)
-	cfg.DataDurable = d.durable
+	state := cfg.DataDurableState
+	h.judgeOpened(endOfState(state), state != nil && state.Health == replica.Damaged, d.writer.Log().Damage())
 	cfg.Disk = new(d.writer.Found())
 	if cfg.Disk.MustClear() {
 		d.release() // or the start could fail
@@ -255,8 +262,12 @@ func (h *host) stopData() {
 // its power.
 func (h *host) crashData() {
 	d := &h.data
-	if d.writer == nil {
+	own, hasOwnLoop := h.node.(interface{ tearWrite() }) // a released daemon
+	if d.writer == nil && (!hasOwnLoop || !h.hasDataDisk()) {
 		return
+	}
+	if hasOwnLoop {
+		own.tearWrite()
 	}
 	kill := func(what string) {
 		h.w.stats.Steps[what]++

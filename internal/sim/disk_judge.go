@@ -100,7 +100,7 @@ func (h *host) judgeDiscard() {
 // judgeStopped takes the result of an orderly stop, which must leave the whole log of the replica.
 func (h *host) judgeStopped(last *persist.LastWrite, err error) {
 	d := &h.data
-	state, _, _ := h.node.(keeper).Replica().DurableState()
+	state, _, _ := presentReplica(h).DurableState()
 	switch {
 	case state == nil || state.Health != replica.Sound:
 	case err == nil:
@@ -111,15 +111,13 @@ func (h *host) judgeStopped(last *persist.LastWrite, err error) {
 	}
 }
 
-// judgeOpened checks the durable state that a starting daemon has read.
-func (h *host) judgeOpened(state *replica.DurableState) {
+// judgeOpened checks the durable state that a starting daemon has read. why is the reason for damage or doubt.
+func (h *host) judgeOpened(end logEnd, damaged bool, why error) {
 	d := &h.data
 	x := &d.expected
-	why := d.writer.Log().Damage()
-	end := endOfState(state)
 	switch {
 	case x.unknown:
-	case state != nil && state.Health == replica.Damaged:
+	case damaged:
 		h.w.fail("DATA-6", "%s has damaged its own files: %v", h.name, why)
 	case end != x.written && !slices.Contains(x.attempts, end):
 		h.w.fail("DATA-6", "%s reads the log %v; it has written %v, and attempted %v", h.name, end, x.written, x.attempts)
@@ -137,6 +135,7 @@ func (h *host) judgeTail(doubts bool) {
 	d := &h.data
 	mayBePower := d.expected.rebooted || d.anonymous
 	switch {
+	case h.isReleased(): // it doubts each one
 	case doubts && !mayBePower && !d.expected.erred:
 		h.w.fail("DATA-1", "%s doubts its log after a mere kill", h.name)
 	case doubts:
@@ -159,7 +158,10 @@ func (h *host) judgeDamage(why error) {
 // judgeFiles checks the disks of a cluster that commits updates, some time after the last fault.
 func (w *World) judgeFiles() {
 	for _, h := range w.hosts {
-		p := h.node.(persister)
+		p, persists := h.node.(persister)
+		if !persists {
+			continue
+		}
 		state, err := wal.Read(h.data.files)
 		switch {
 		case err != nil:

@@ -81,6 +81,7 @@ type host struct {
 	twinned      bool          // there was a second daemon of its name
 	offered      evs.Features  // by any of its daemons
 	rules        *access.Rules // nil: clients may do everything
+	chosen       evs.Features  // that its next daemon offers; zero: they are drawn
 	old          bool          // from its next start on, it is of a release without features
 
 	room         *buf.Buffer // of the present run of datagrams, or nil
@@ -662,7 +663,7 @@ func (h *host) watch(t *evs.Trace) {
 		h.w.stats.Deliveries++
 	case evs.TraceCommit:
 		if h.w.committed != nil {
-			h.w.committed(h.node.(keeper).Replica(), t.Number)
+			h.w.committed(presentReplica(h), t.Number)
 		}
 	default:
 	}

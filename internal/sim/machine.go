@@ -50,6 +50,7 @@ func (p present) State() membership.State { return p.Order().Membership().State(
 func (p present) Exchanging() bool        { return p.Groups().Exchanging() }
 func (p present) Learning() bool          { return p.Groups().State() == groups.Learning }
 func (p present) More() bool              { return p.Groups().More() }
+func (p present) Replica() replicaView    { return p.Machine.Replica() }
 func (p present) CheckRing() error {
 	if r := p.Order().Ring(); r != nil {
 		return r.CheckInvariants()
@@ -57,17 +58,29 @@ func (p present) CheckRing() error {
 	return nil
 }
 
-// newReleased makes a released node, if the test has compiled one; else nil.
-var newReleased func(cfg node.Config, rnd *rand.Rand, now time.Duration) (machine, error)
+// compiled is the release whose protocols TestReleasedDaemons has compiled into this program. Otherwise it is nil, and
+// older daemons are nodes of this source that offer fewer features.
+var compiled *release
+
+// A release runs in place of each daemon that offers exactly its features.
+type release struct {
+	offers     evs.Features
+	newMachine func(h *host, cfg node.Config, rnd *rand.Rand, now time.Duration) (machine, error)
+}
 
 // newMachine makes the node of a daemon that starts.
 func (h *host) newMachine(cfg node.Config, rnd *rand.Rand, now time.Duration) (machine, error) {
-	if newReleased != nil && cfg.Membership.Features == 0 {
-		return newReleased(cfg, rnd, now)
+	if h.isReleased() {
+		return compiled.newMachine(h, cfg, rnd, now)
 	}
 	n, err := node.New(cfg, rnd, now)
 	return present{n}, err
 }
 
-// released reports whether host i runs a released node.
-func (w *World) released(i int) bool { return newReleased != nil && w.offers[w.host(i).me.Inc] == 0 }
+// isReleased reports whether the last daemon of the host runs the protocols of a release.
+func (h *host) isReleased() bool { return compiled != nil && h.w.offers[h.me.Inc] == compiled.offers }
+
+// runsFirstRelease reports whether host i runs the protocols of 0.0.1.
+func (w *World) runsFirstRelease(i int) bool { return hasFirstRelease() && w.host(i).isReleased() }
+
+func hasFirstRelease() bool { return compiled != nil && compiled.offers == 0 }

@@ -183,7 +183,7 @@ func (w *World) maySend(from, i int, s *packet.Send) bool {
 		return false
 	}
 	granted := packet.BaseDatagram
-	if w.released(from) {
+	if w.runsFirstRelease(from) {
 		granted = max(granted, w.ring.PacketBytes) // the release requests only longer ones
 	}
 	if s.Kind == packet.KindData && len(s.Bytes) > granted && !w.sendLong(from, i, s) {

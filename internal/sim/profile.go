@@ -270,8 +270,8 @@ func (w *World) disturb(p *Profile, begin time.Duration, times []time.Duration) 
 			w.at(at, func() { w.inject(faultReconfigure, w.hosts[w.edits.IntN(len(w.hosts))]) })
 		}
 	}
-	// Released daemons continue to send packets of the usual length.
-	if newReleased == nil && w.limits.Float64() < p.limits {
+	// Daemons of 0.0.1 continue to send packets of the usual length.
+	if !hasFirstRelease() && w.limits.Float64() < p.limits {
 		for range 1 + w.limits.IntN(5) {
 			at := time.Duration(w.limits.Int64N(int64(begin + p.length))) // from before the first ring on
 			w.at(at, func() { w.inject(faultLimit, w.hosts[w.limits.IntN(len(w.hosts))]) })

@@ -12,7 +12,6 @@ import (
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
-	"evensong/internal/proto/replica"
 )
 
 // After its random faults, a schedule of the profile "recovery" plays episodes with a known right outcome.
@@ -61,6 +60,9 @@ func (r *recoveryRun) play() {
 	}
 	choices := []func(){r.startWithoutVolumes, r.chooseBehindCut, r.joinNewcomer}
 	episodes := []func(){r.copyBesideWrites, choices[r.rnd.IntN(len(choices))]}
+	if compiled != nil && r.rnd.IntN(2) == 0 {
+		episodes[0] = r.copyAcrossDowngrade
+	}
 	r.rnd.Shuffle(len(episodes), func(i, j int) { episodes[i], episodes[j] = episodes[j], episodes[i] })
 	for _, episode := range episodes {
 		if w.failure == nil && len(w.live) == 0 {
@@ -128,7 +130,7 @@ func (r *recoveryRun) describe() (text string) {
 	return text
 }
 
-func replicaOf(h *host) *replica.Machine { return h.node.(keeper).Replica() }
+func replicaOf(h *host) replicaView { return h.node.(keeper).Replica() }
 
 // isComplete reports whether some daemons form a configuration of their own, and each has applied all committed
 // updates.
@@ -143,13 +145,18 @@ func isComplete(hosts ...*host) bool {
 	})
 }
 
-// heals requires that all daemons accept updates, and have all acknowledged keys.
+// heals requires that all daemons accept updates, and have the same data with all acknowledged keys.
 func (r *recoveryRun) heals(rule string) bool {
 	w := r.w
 	if !r.await(rule, "the daemons do not agree on their data", healTime, func() bool { return isComplete(w.hosts...) }) {
 		return false
 	}
 	for _, h := range w.hosts {
+		first := w.hosts[0]
+		if replicaOf(h).Epoch() != replicaOf(first).Epoch() || !bytes.Equal(snapshotOf(h), snapshotOf(first)) {
+			w.complain(rule, "%s and %s go on with different data", h.name, first.name)
+			return false
+		}
 		has := keysOf(h.applier.State())
 		i := slices.IndexFunc(r.keys, func(key string) bool { return has[key] == 0 })
 		if i >= 0 {

@@ -73,11 +73,7 @@ func (r *recoveryRun) copyBesideWrites() {
 func (c *copyRun) disturb() {
 	c.keepWriting()
 	c.w.after(c.between(0, time.Second), c.keepRestarting)
-	isUnderWay := func() bool {
-		c.watch()
-		return 3*c.progress.Bytes > c.progress.Size || replicaOf(c.receiver).Complete()
-	}
-	if !c.await("DATA-18", c.receiver.name+" makes no progress", copyTime, isUnderWay) || c.progress.Donor == "" {
+	if !c.awaitUnderWay() || c.progress.Donor == "" {
 		return
 	}
 	donor := c.w.hosts[slices.IndexFunc(c.w.hosts, func(h *host) bool { return h.name == c.progress.Donor })]
@@ -91,6 +87,14 @@ func (c *copyRun) disturb() {
 		donor.data.size = donor.data.used() + copyValues*copyValueBytes*3/2
 		c.w.stats.Steps[copiesCramped]++
 	}
+}
+
+// awaitUnderWay waits until the receiver has a third of the snapshot.
+func (c *copyRun) awaitUnderWay() bool {
+	return c.await("DATA-18", c.receiver.name+" makes no progress", copyTime, func() bool {
+		c.watch()
+		return 3*c.progress.Bytes > c.progress.Size || replicaOf(c.receiver).Complete()
+	})
 }
 
 // killDonor crashes the donor, and starts it a second later.
@@ -122,7 +126,7 @@ func (c *copyRun) stall() {
 	}
 	w.stats.Steps[copiesStalled]++
 	c.over = true // the spare daemon must end its own copies
-	keeps := func(h *host) bool { return h != c.receiver && replicaOf(h).KeepsSnapshot() }
+	keeps := func(h *host) bool { return h != c.receiver && presentReplica(h).KeepsSnapshot() }
 	c.await("DATA-18", "a stalled copy keeps its snapshot", time.Second, func() bool { return !slices.ContainsFunc(w.hosts, keeps) })
 	w.net.heal(w.now)
 }
@@ -139,7 +143,7 @@ func (c *copyRun) watch() {
 		if h.node == nil {
 			continue
 		}
-		m := replicaOf(h)
+		m := presentReplica(h)
 		if m.Queued() > most || m.KeepsSnapshot() && m.Bytes() > most {
 			w.fail("DATA-18", "%s has queued %d bytes, and keeps a log of %d bytes for a copy", h.name, m.Queued(), m.Bytes())
 		}

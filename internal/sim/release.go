@@ -5,6 +5,8 @@ package sim
 import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/replica"
+	"evensong/internal/server/wal"
 )
 
 // In half of the schedules some daemons are of an older release: they offer no features. Each start draws anew, as if
@@ -21,6 +23,10 @@ const mixedRing = "configurations with older daemons"
 // offer returns the features that a starting daemon offers.
 func (w *World) offer(h *host) evs.Features {
 	switch {
+	case h.chosen != 0:
+		return h.chosen
+	case !h.old && w.drawsReleaseWithData(h):
+		return compiled.offers
 	case h.old, w.mixed && w.releases.IntN(4) == 0 && (!w.rarelyOld || w.releases.IntN(8) == 0):
 		return 0
 	case w.olderData && w.releases.IntN(4) == 0:
@@ -34,6 +40,30 @@ func (w *World) offer(h *host) evs.Features {
 		return offer
 	}
 	return evs.AllFeatures
+}
+
+// drawsReleaseWithData reports whether a daemon starts as the compiled release, if that keeps data. One voter always
+// does. Otherwise the data could begin with rules that the release lacks. A daemon that has begun such data alone
+// cannot go back.
+func (w *World) drawsReleaseWithData(h *host) bool {
+	if compiled == nil || !compiled.offers.Has(evs.FeatureData) {
+		return false
+	}
+	always := len(w.voters) > 0 && h.name == w.voters[w.dataLog%len(w.voters)]
+	return always || w.releases.IntN(3) == 0 && h.storedRules() <= replica.RulesOf(compiled.offers)
+}
+
+// storedRules returns the rules of the data on the host's disk; zero: it has none that can be read.
+func (h *host) storedRules() uint64 {
+	stored, _ := wal.Read(h.data.files) // with damage, it has the updates before it
+	if stored == nil {
+		return 0
+	}
+	state, err := replica.Replay(stored)
+	if err != nil {
+		return 0
+	}
+	return state.Rules()
 }
 
 // isBrief reports whether a packet is a Join or probe with only the row of its sender.

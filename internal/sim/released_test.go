@@ -4,123 +4,133 @@ package sim
 
 import (
 	"encoding/json"
+	"errors"
+	"maps"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"evensong/internal/testing/testrelease"
 )
 
-// releasedDriver runs schedules of a profile and prints those that fail.
-const releasedDriver = `package main
-
-import (
-	"fmt"
-	"os"
-	"strconv"
-
-	"evensong/internal/sim"
-)
-
-func main() {
-	var a sim.Arena
-	first, _ := strconv.ParseUint(os.Args[2], 10, 64)
-	n, _ := strconv.ParseUint(os.Args[3], 10, 64)
-	failed, letters := 0, 0
-	for seed := first; seed < first+n && failed < 3; seed++ {
-		r, err := a.Run(seed, os.Args[1])
-		if err != nil {
-			panic(err)
-		}
-		if r.Failed() {
-			failed++
-			fmt.Printf("schedule %d: %v\n", seed, r.Violations[0])
-		}
-		arrived, bad := sim.RunLetters(seed, os.Args[1])
-		if letters += arrived; bad != "" {
-			failed++
-			fmt.Printf("schedule %d with messages of admin planes: %s\n", seed, bad)
-		}
-	}
-	fmt.Printf("%d schedules with %d starts of released daemons, %d messages of admin planes\n", n, sim.ReleasedStarts, letters)
-	if failed > 0 || sim.ReleasedStarts == 0 {
-		os.Exit(1)
-	}
+// releasedProfiles has the profiles that run with each release. Those of the groups need only the oldest one.
+var releasedProfiles = map[string][]string{
+	testrelease.First: {
+		"mixed", "partition", "restart", "asym", "churn", "reload", "primary", "pressure", "group", "table", "strangers",
+	},
+	testrelease.WithEtcd: {"mixed", "restart", "damage", "disk", "recovery"},
 }
-`
 
-// TestReleasedDaemons simulates rings in which the older daemons run the protocols of the release, taken from the
-// history of the repository. EVENSONG_RELEASED is the number of schedules of each profile.
+// TestReleasedDaemons simulates rings in which the older daemons run the protocols of a release, taken from the
+// history of the repository. EVENSONG_RELEASED is the number of schedules of each profile, or a range of seeds such
+// as 17-17.
 func TestReleasedDaemons(t *testing.T) {
-	n := os.Getenv("EVENSONG_RELEASED")
-	if n == "" {
+	seeds := os.Getenv("EVENSONG_RELEASED")
+	if seeds == "" {
 		t.Skip("EVENSONG_RELEASED is not set")
 	}
-	source, build := t.TempDir(), t.TempDir()
-	if err := testrelease.Source(testrelease.First, source, "internal/proto"); err != nil {
-		t.Skip("NOT RUN: ", err)
-	}
-	abs, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	replace := map[string]string{}
-	add := func(path, text string) {
-		file := filepath.Join(build, strings.ReplaceAll(path, "/", "-"))
-		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
+	testrelease.Run(t, slices.Sorted(maps.Keys(releasedProfiles)), func(t *testing.T, commit string) {
+		program := buildReleased(t, commit)
+		var mu sync.Mutex
+		proofs := map[string]int{}
+		profilesRun := 0
+		t.Cleanup(func() {
+			isSelection := profilesRun < len(releasedProfiles[commit]) || strings.Contains(seeds, "-")
+			for what, count := range proofs {
+				if count == 0 && !isSelection {
+					t.Errorf("the schedules with released daemons have no %s", what)
+				}
+			}
+		})
+		for _, profile := range releasedProfiles[commit] {
+			t.Run(profile, func(t *testing.T) {
+				t.Parallel()
+				var counts map[string]int
+				var failures strings.Builder
+				cmd := exec.Command(program, profile, seeds)
+				cmd.Stderr = &failures
+				out, err := cmd.Output()
+				err = errors.Join(err, json.Unmarshal(out, &counts))
+				if err != nil {
+					t.Errorf("%v\n%.4000s", err, failures.String())
+				}
+				t.Log(counts)
+				mu.Lock()
+				defer mu.Unlock()
+				profilesRun++
+				for what, count := range counts {
+					proofs[what] += count
+				}
+			})
 		}
-		replace[filepath.Join(abs, filepath.FromSlash(path))] = file
-	}
-	read := func(path string) string {
-		b, err := os.ReadFile(path)
+	})
+}
+
+// copyHooks let the simulator count the snapshots that a released replica gives and takes.
+var copyHooks = []string{
+	"func (m *Machine) giveSnapshot(to string, p *message, fx *Effects) {",
+	"var Gives func(to string)\n\nfunc (m *Machine) giveSnapshot(to string, p *message, fx *Effects) {\nGives(to)",
+	"b := appendTransfer(nil, kindWant,", "Asks(m.cfg.Me, donor)\nb := appendTransfer(nil, kindWant,",
+	"// install replaces the log by", "var Asks func(me, donor string)\nvar Installs func(me string)\n\n//",
+	"m.install(m.copiedFrom)", "Installs(m.cfg.Me)\nm.install(m.copiedFrom)",
+}
+
+// buildReleased builds the simulator with the packages of a release below internal/released, and returns its path.
+func buildReleased(t *testing.T, commit string) string {
+	source, build := t.TempDir(), t.TempDir()
+	must := func(err error) {
+		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
-		return string(b)
 	}
-	packages := []string{"seq", "packet", "frame", "ring", "membership", "order", "groups", "access", "session", "node"}
-	var rewrites []string
-	for _, p := range packages {
-		rewrites = append(rewrites, `"evensong/internal/proto/`+p+`"`, `"evensong/internal/released/`+p+`"`)
-	}
-	rewrites = append(rewrites, `"evensong/internal/proto/prefetch"`, `"evensong/internal/released/prefetch"`)
-	// The release has its own window, but shares the type of positions with package evs.
-	rewrites = append(rewrites, "type Num uint64", "import shared \"evensong/internal/proto/seq\"\n\ntype Num = shared.Num")
-	add("internal/released/prefetch/none.go", "package prefetch\n\nfunc Read([]byte) {}\n\nfunc Write([]byte) {}\n\nfunc Line(*byte) {}\n")
-	for _, p := range packages {
-		files, err := filepath.Glob(filepath.Join(source, "internal", "proto", p, "*.go"))
-		if err != nil || len(files) == 0 {
-			t.Fatalf("package %s of the release: %v", p, err)
-		}
-		for _, f := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
-			add("internal/released/"+p+"/"+filepath.Base(f), strings.NewReplacer(rewrites...).Replace(read(f)))
-		}
-	}
-	add("internal/sim/releasedmachine.go", read("testdata/released/machine.go.txt"))
-	add("internal/sim/releaseddriver/driver.go", releasedDriver)
-	overlay, err := json.Marshal(map[string]any{"Replace": replace})
+	err := testrelease.Source(commit, source, "internal")
 	if err != nil {
-		t.Fatal(err)
+		t.Skip("NOT RUN: ", err)
 	}
-	add("overlay.json", string(overlay))
+	root, err := filepath.Abs("../..")
+	must(err)
+	replace := map[string]string{}
+	add := func(path, from string, rewrites ...string) {
+		b, err := os.ReadFile(from)
+		must(err)
+		file := filepath.Join(build, strings.ReplaceAll(path, "/", "-"))
+		must(os.WriteFile(file, []byte(strings.NewReplacer(rewrites...).Replace(string(b))), 0o644))
+		replace[filepath.Join(root, filepath.FromSlash(path))] = file
+	}
+	// The release has its own window, but shares the type of positions with package evs.
+	rewrites := []string{"type Num uint64", "import shared \"evensong/internal/proto/seq\"\n\ntype Num = shared.Num"}
+	rewrites = append(rewrites, copyHooks...)
+	packages := strings.Fields(`proto/seq proto/packet proto/frame proto/binfmt proto/ring proto/membership proto/path
+		proto/order proto/groups proto/access proto/session proto/node proto/data proto/dataserver proto/replica server/wal`)
+	for _, p := range append(packages, "proto/prefetch") {
+		rewrites = append(rewrites, `"evensong/internal/`+p+`"`, `"evensong/internal/released/`+path.Base(p)+`"`)
+	}
+	for _, p := range packages { // the first release lacks some
+		files, err := filepath.Glob(filepath.Join(source, "internal", p, "*.go"))
+		must(err)
+		for _, f := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
+			add("internal/released/"+path.Base(p)+"/"+filepath.Base(f), f, rewrites...)
+		}
+	}
+	add("internal/released/prefetch/none.go", "testdata/released/prefetch.go.txt")
+	add("internal/sim/releasedmachine.go", "testdata/released/machine.go.txt")
+	add("internal/sim/releasedversion.go", "testdata/released/"+commit[:8]+".go.txt")
+	add("internal/sim/releaseddriver/driver.go", "testdata/released/driver.go.txt")
+	overlay, err := json.Marshal(map[string]any{"Replace": replace})
+	must(err)
+	must(os.WriteFile(filepath.Join(build, "overlay.json"), overlay, 0o644))
 	program := filepath.Join(build, "driver.exe")
 	cmd := exec.Command("go", "build", "-overlay", filepath.Join(build, "overlay.json"), "-o", program, "./internal/sim/releaseddriver")
-	cmd.Dir = abs
-	if out, err := cmd.CombinedOutput(); err != nil {
+	cmd.Dir = root
+	out, err := cmd.CombinedOutput()
+	if err != nil {
 		t.Fatalf("the simulator with daemons of the release does not build: %v\n%s", err, out)
 	}
-	for _, profile := range []string{"mixed", "partition", "restart", "asym", "churn", "reload", "primary", "pressure", "group", "table", "strangers"} {
-		t.Run(profile, func(t *testing.T) {
-			t.Parallel()
-			out, err := exec.Command(program, profile, "1", n).CombinedOutput()
-			if err != nil {
-				t.Errorf("%v: %.4000s", err, out)
-			}
-			t.Log(strings.TrimSpace(string(out)))
-		})
-	}
+	return program
 }

@@ -205,7 +205,7 @@ func (w *World) named(h *host, d *datagram) {
 
 // outside checks a packet that a host sends to an address without a daemon.
 func (w *World) outside(from int, to netip.AddrPort, s *packet.Send) {
-	if w.released(from) {
+	if w.runsFirstRelease(from) {
 		return // it has no such rule
 	}
 	k := debt{from, to}
