@@ -11,7 +11,7 @@
 // Without root, or with EVENSONG_E2E=loopback, the daemons share the loopback interface. Then the tests that need
 // cables are skipped; crashes, stops and clients are still tested. With -v, there is a table of figures at the end.
 //
-//	EVENSONG_E2E_RUNS    how often each time is measured; the median counts (default 5)
+//	EVENSONG_E2E_RUNS    how often each time is measured; the median counts (default 5; for copies 1)
 //	EVENSONG_E2E_CALM    how long no view may change beside busy processors (default 20s)
 //	EVENSONG_E2E_DELAY   all: a lone Safe message among 5 and 9 daemons, too
 //	EVENSONG_E2E_WIDE    1: measure the figures of three distant sites
@@ -23,6 +23,9 @@
 //	EVENSONG_E2E_LOSSES  how often the logs of all voters are damaged together (default 1)
 //	EVENSONG_E2E_TIMES   under how many kinds of faults the times of locks and updates are measured (default 1)
 //	EVENSONG_E2E_HISTORIES how many histories of replicated data are checked (default 5)
+//	EVENSONG_E2E_COPY_MB how many megabytes a daemon copies beside writes (default 24). From 200 on, the membership
+//	                     changes only every 2 s, and TestCopyUnderLoad compares its times with the bar
+//	EVENSONG_E2E_ROLLS   how often all voters restart in turn under that load (default 1)
 //	EVENSONG_E2E_DAEMONS how many daemons a large ring has; at most 32 with those of the releases (default 20)
 //	EVENSONG_E2E_KILLS   how many daemons of a large ring are killed and restarted (default 4)
 //	EVENSONG_E2E_ALERTS  firing: wait until the alerts of Prometheus fire, not only until they are pending
