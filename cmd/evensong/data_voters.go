@@ -19,12 +19,13 @@ func dataRecover() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Choose the data to continue with when a majority of the voters is lost",
-		Long: `Choose the data to continue with when a majority of the voters has lost the data or is permanently gone. Updates wait until then.
+		Long: `Choose the data to continue with when a majority of the voters has lost the data or is permanently gone, or when programs
+have changed unrelated data at different daemons. Updates wait until then.
 
 Without --yes, the command shows what each connected daemon has, and what would be lost. Daemons that come back later take the
-chosen data. Programs get an error for the maps and counters that they have open, and must open them again.
+chosen data, unless they come as a majority of the old voters. Programs get an error for the maps and counters that they have open, and must open them again.
 
-First try to start the missing daemons: then nothing is lost.
+First check the network with "evensong doctor", and start the missing daemons: then nothing is lost.
 
 ` + reachHelp + `
 

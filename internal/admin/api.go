@@ -233,6 +233,17 @@ type DataTransfer struct {
 	Trouble string `json:"trouble,omitempty"`
 }
 
+// Advice says what an operator can do about the trouble of the copy.
+func (t DataTransfer) Advice() string {
+	switch t.Trouble {
+	case "outpaced":
+		return "updates came faster than the copy: write less for a while, or give the daemons more memory"
+	case "no room":
+		return "this daemon's disk had no room for the updates meanwhile: free space on it"
+	}
+	return "it has stalled: check both daemons and the network"
+}
+
 // DataCopy describes a daemon's copy of the replicated data.
 type DataCopy struct {
 	Name    string    `json:"name"`

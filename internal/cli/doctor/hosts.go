@@ -101,6 +101,11 @@ func judgeData(s *admin.Status) (out []Finding) {
 		find(false, fmt.Sprintf("the replicated data follows rules %d, and the daemons know newer ones", d.Rules),
 			"if you will not go back to an older release, run: evensong data upgrade")
 	}
+	for _, t := range d.Transfers {
+		if t.Trouble != "" {
+			find(false, t.Name+" does not get on with its copy of the replicated data", t.Advice())
+		}
+	}
 	if d.IsFull() {
 		find(false, "the replicated data is nearly full", "delete entries, or raise DataLimit")
 	}

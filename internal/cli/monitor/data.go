@@ -106,13 +106,6 @@ func transferRows(d *admin.DataState) (rows [][2]string) {
 	return rows
 }
 
-// troubleAdvice says what an operator can do about the trouble of a copy.
-var troubleAdvice = map[string]string{
-	"stalled":  "it has stalled: check both daemons and the network",
-	"outpaced": "updates came faster than the copy: write less for a while, or give the daemons more memory",
-	"no room":  "this daemon's disk had no room for the updates meanwhile: free space on it",
-}
-
 // transferText describes the progress of a copy.
 func transferText(t admin.DataTransfer) string {
 	text := fmt.Sprintf("%s fetches %s from %s", t.Name, amount.Of(t.Updates, "update"), t.Donor)
@@ -122,9 +115,8 @@ func transferText(t admin.DataTransfer) string {
 	if t.Restarts > 0 {
 		text += " (" + amount.Of(t.Restarts, "restart") + ")"
 	}
-	advice := troubleAdvice[t.Trouble]
-	if advice != "" {
-		text += "; " + advice
+	if t.Trouble != "" {
+		text += "; " + t.Advice()
 	}
 	return text
 }

@@ -33,6 +33,12 @@ func (m *Machine) boundQueued() {
 	if m.replica.Queued() > m.backlogLimit(m.replica.Downloaded().Snapshot) {
 		m.replica.DropQueued()
 	}
+	// A donor with more memory may keep more entries than fit here. A newer snapshot has few after it.
+	size := m.replica.Downloaded()
+	newer := replica.Size{Snapshot: size.Snapshot, Entries: size.Snapshot / 2}
+	if size.Snapshot > 0 && !CanLoad(m.cfg.Memory, size) && CanLoad(m.cfg.Memory, newer) {
+		m.replica.RestartDownload()
+	}
 }
 
 // awaitsCheckpoint reports whether package dataserver must stop at the replica's checkpoint.

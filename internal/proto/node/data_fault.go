@@ -64,9 +64,7 @@ func (m *Machine) maybeDropReplica(fx *Effects) {
 // dropReplica forgets the data and their log.
 func (m *Machine) dropReplica() {
 	m.data.logDropped = true
-	if m.replica.IsDonor() { // a new configuration gives the copy another donor
-		m.data.memory.reform = true
-	}
+	m.data.memory.reform = m.conf != nil // or a copy could choose this replica as its donor
 	m.replica = replica.New(replica.Config{Me: m.cfg.Me.Name, Voters: m.cfg.DataVoters}, m.remains())
 	m.replica.HandleHole()
 }

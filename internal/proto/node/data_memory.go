@@ -58,7 +58,7 @@ func (m *Machine) checkMemory(now time.Duration, fx *Effects) {
 	if m.data.fault == dataserver.NoFault {
 		m.stopData(now, dataserver.FaultMemory, fx)
 		m.dropReplica()
-		m.data.usage, s.reform = dataserver.Usage{}, true
+		m.data.usage = dataserver.Usage{}
 		fx.Data = append(fx.Data, dataserver.Input{Kind: dataserver.InputStatus, Status: m.DataStatus()}) // it frees the state
 	}
 	s.told = true
@@ -88,7 +88,8 @@ func (m *Machine) lacksMemory() int64 {
 	if memory == 0 {
 		return 0
 	}
-	if m.replica.State() == replica.StateCopying && !CanLoad(memory, m.replica.Downloaded()) {
+	copying := m.replica.State() == replica.StateCopying && !m.replica.Restarts()
+	if copying && !CanLoad(memory, m.replica.Downloaded()) {
 		return MemoryFor(m.replica.Downloaded())
 	}
 	bytes := int64(m.data.usage.Size())

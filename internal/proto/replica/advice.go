@@ -18,6 +18,9 @@ func (m *Machine) WhyWaiting() string {
 	}
 	lone := m.Lone()
 	switch {
+	case undecided && m.lacksChosenData():
+		return "an operator has chosen the data of a daemon that is not connected; start it, or " + checkNetwork +
+			". Only if its data is permanently lost, choose again: evensong data recover"
 	case len(lone) > 0:
 		return loneText(lone, m.Unconnected())
 	case rivalry != "":
@@ -30,7 +33,7 @@ func (m *Machine) WhyWaiting() string {
 		return "most voters have lost the data. Choose the copy to continue with: evensong data recover"
 	case undecided && m.Few():
 		return "the cluster has not created its data yet, because most daemons in the file are not connected and may " +
-			"have older data; start them, and " + checkNetwork + ". Only if none of them has data: evensong data recover --empty"
+			"have older data; start them, or " + checkNetwork + ". Only if none of them has data: evensong data recover --empty"
 	case undecided:
 		return "the daemons have different lists of voters; start all with the same configuration file, or the same --data-voters"
 	}
@@ -42,7 +45,7 @@ const checkNetwork = "check the network and its firewalls with evensong doctor"
 
 // absentText says what to do about voters that are not connected.
 func absentText(absent []string) string {
-	return "too few of the voters that have the data are connected; start " + strings.Join(absent, ", ") + ", and " +
+	return "too few of the voters that have the data are connected; start " + strings.Join(absent, ", ") + ", or " +
 		checkNetwork + ". Only if their data is permanently lost, choose a copy: evensong data recover"
 }
 
@@ -90,7 +93,7 @@ func loneText(lone, absent []string) string {
 	switch {
 	case len(absent) > 0:
 		return "the data of " + names + " has begun with other voters. Start " + strings.Join(absent, ", ") +
-			", which may have data, too, and " + checkNetwork + ". To go on without them: evensong data recover"
+			", which may have data, too, or " + checkNetwork + ". To go on without them: evensong data recover"
 	case len(lone) == 1:
 		return names + " has data from the time when it ran alone. To carry it into this cluster, run: " +
 			"evensong data recover --from " + names + " --yes"
@@ -130,7 +133,7 @@ func (m *Machine) distrustText() string {
 	text := strings.Join(causes, ", and ") + "; "
 	if absent := m.Absent(); len(absent) > 0 {
 		names := strings.Join(absent, ", ")
-		return text + "start " + names + ", which may have more updates, and " + checkNetwork + ". To go on without " + names +
+		return text + "start " + names + ", which may have more updates, or " + checkNetwork + ". To go on without " + names +
 			": evensong data recover"
 	}
 	return text + "too few voters have a whole copy. Choose the copy to continue with: evensong data recover"

@@ -134,7 +134,7 @@ func (m *Machine) join(best *logSummary, logs []*stateOf, fx *Effects) {
 // daemons may have the first entries already, from a configuration that ended at once. It reports whether the data
 // begins.
 func (m *Machine) bootstrap() bool {
-	if m.Few() {
+	if m.Few() || m.lacksChosenData() {
 		return false
 	}
 	var list []Voter

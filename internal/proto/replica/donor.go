@@ -78,11 +78,6 @@ func (m *Machine) Transfers() (list []Transfer) {
 	return list
 }
 
-// IsDonor reports whether a member waits for parts from this replica.
-func (m *Machine) IsDonor() bool {
-	return slices.ContainsFunc(m.Transfers(), func(t Transfer) bool { return t.Donor == m.cfg.Me })
-}
-
 // KeepsSnapshot reports whether a copy may need the snapshot and the entries after it. Compact then takes only the
 // checkpoint.
 func (m *Machine) KeepsSnapshot() bool { return !m.released && m.hasCopyBeside(m.cfg.Me) }

@@ -152,7 +152,6 @@ func (m *Machine) takeSnapshot(p *message, fx *Effects) {
 			return
 		}
 		d.snapshot = &Snapshot{At: p.from, List: p.list}
-		d.size = int(min(p.size, maxSnapshotBytes))
 		d.checksum = 0
 		d.runs = slices.DeleteFunc(d.runs, func(run log) bool { return run.length <= p.from })
 	}
@@ -160,6 +159,7 @@ func (m *Machine) takeSnapshot(p *message, fx *Effects) {
 	if s == nil || s.At != p.from || p.offset != uint64(s.Length) {
 		return
 	}
+	d.size = int(min(p.size, maxSnapshotBytes)) // the snapshot of another donor may end differently
 	s.State = append(s.State, slices.Clone(p.entries))
 	s.Length += len(p.entries)
 	d.checksum = crc32.Update(d.checksum, castagnoli, p.entries)
@@ -191,8 +191,15 @@ func (m *Machine) Queued() (bytes int) {
 	return bytes + m.waiting.bytes
 }
 
-// DropQueued frees the memory of these updates. The replica fetches them later. Donors of older releases cannot give
-// them, so beside those it does nothing.
+// RestartDownload lets the next request begin the download again, because its entries take too much memory. The donors
+// then make a newer snapshot. Those of older releases do not, so beside them it does nothing.
+func (m *Machine) RestartDownload() { m.fetching.restart = m.recovery }
+
+// Restarts reports whether the download is about to begin again.
+func (m *Machine) Restarts() bool { return m.fetching.restart }
+
+// DropQueued frees the memory of the updates that Queued counts. The replica fetches them later. Donors of
+// older releases cannot give them, so beside those it does nothing.
 func (m *Machine) DropQueued() {
 	if m.state != StateCopying || !m.recovery {
 		return

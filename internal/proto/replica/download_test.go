@@ -46,6 +46,7 @@ func (c *copying) noteResumption(m *Machine) {
 var copyActions = []action{
 	{3, func(w *world, d int) { w.daemons[d].replica.DropQueued() }},
 	{2, func(w *world, d int) { w.daemons[d].replica.ReleaseSnapshot(Outpaced, &Effects{}) }},
+	{1, func(w *world, d int) { w.daemons[d].replica.RestartDownload() }},
 	{4, (*world).interruptCopy},
 }
 
@@ -240,7 +241,7 @@ func (x *copyTest) copyHalfWithoutVote() (others []*Machine) {
 	x.d = x.empty("d", 5)
 	x.change(x.a, x.b, x.c, x.d)
 	x.until("half of the copy", func() bool { return x.given >= testSnapshot/2 })
-	return slices.DeleteFunc([]*Machine{x.a, x.b, x.c}, (*Machine).IsDonor)
+	return slices.DeleteFunc([]*Machine{x.a, x.b, x.c}, func(m *Machine) bool { return m.cfg.Me == x.d.fetching.donor })
 }
 
 func TestCopyGoesOnFromAnotherDonor(t *testing.T) {
@@ -331,4 +332,17 @@ func TestDroppedUpdatesAreFetched(t *testing.T) {
 		t.Errorf("COPY: %d bytes are still queued", x.c.Queued())
 	}
 	x.finish(x.c, donor, testSnapshot)
+}
+
+// The next donor's snapshot begins with the same bytes, but has another length.
+func TestCopyEndsWithItsLastDonor(t *testing.T) {
+	for _, size := range []int{testSnapshot - 250, testSnapshot + 250} {
+		x := newCopyTest(t)
+		others := x.copyHalfWithoutVote()
+		for _, m := range others {
+			m.Compact(m.epoch, m.base(), [][]byte{bytes.Repeat([]byte{byte(m.base())}, size)})
+		}
+		x.change(others[0], others[1], x.d)
+		x.finish(x.d, others[0], size)
+	}
 }

@@ -30,9 +30,10 @@ const (
 
 // fetching is the state of the requests in the present configuration.
 type fetching struct {
-	active bool          // the replica downloads the chosen log
-	anew   bool          // it keeps nothing of its own log
-	kept   data.Position // otherwise the entries before this position
+	active  bool          // the replica downloads the chosen log
+	anew    bool          // it keeps nothing of its own log
+	kept    data.Position // otherwise the entries before this position
+	restart bool          // see RestartDownload
 
 	donor    string   // got the last request
 	answered bool     // and has given a part of its snapshot
@@ -66,6 +67,11 @@ func (m *Machine) nextRequest() message {
 func (m *Machine) fetch(fx *Effects) {
 	f := &m.fetching
 	d := &m.download
+	if f.restart {
+		f.restart = false
+		d.snapshot = nil
+		d.runs = nil
+	}
 	request := m.nextRequest()
 	if f.donor == "" {
 		f.donor = m.chooseDonor(&request)

@@ -23,7 +23,7 @@ type dataSet struct {
 	logs   []*stateOf  // the greatest is first
 	best   *logSummary // the log to continue; nil: the family has no majority
 	family data.Epoch
-	used   bool // a log has an update of a user
+	used   bool // see stateOf.mayBeUsed
 }
 
 // decideByPrecedence chooses the family that goes on, and reports whether there is one.
@@ -37,16 +37,26 @@ func (m *Machine) decideByPrecedence(fx *Effects) bool {
 	return false
 }
 
+// isBound reports whether a member has delivered an operator's choice, and has not adopted the chosen log yet. It has
+// given up its own log, and counts for the chosen data with an empty one. So the choice outlasts a membership change
+// during the copies.
+func (s *stateOf) isBound() bool { return s.boundTo != 0 }
+
+// lacksChosenData reports whether a member is bound to data that no member has.
+func (m *Machine) lacksChosenData() bool {
+	return slices.ContainsFunc(m.states, func(s stateOf) bool {
+		return s.isBound() && !slices.ContainsFunc(m.states, func(o stateOf) bool { return o.family() == s.boundTo })
+	})
+}
+
+// mayBeUsed reports whether a log has an update of a user, or may have lost one to damage.
+func (s *stateOf) mayBeUsed() bool { return s.usedThrough > 0 || s.health == Damaged }
+
 // dataSets returns the families of the members, the newest first.
 func (m *Machine) dataSets() (sets []*dataSet) {
-	families := m.families()
-	// A member that an operator's choice has bound has given up its log. It counts for the chosen data, with an empty
-	// log. So the choice outlasts a membership change during the copies.
-	isBound := func(s *stateOf) bool {
-		return slices.ContainsFunc(families, func(logs []*stateOf) bool { return logs[0].family() == s.boundTo })
-	}
-	for _, logs := range slices.Backward(families) {
-		set := &dataSet{family: logs[0].family(), logs: slices.DeleteFunc(slices.Clone(logs), isBound)}
+	for _, logs := range slices.Backward(m.families()) {
+		set := &dataSet{family: logs[0].family()}
+		set.logs = slices.DeleteFunc(logs, (*stateOf).isBound)
 		if len(set.logs) == 0 {
 			continue
 		}
@@ -56,7 +66,7 @@ func (m *Machine) dataSets() (sets []*dataSet) {
 			}
 		}
 		set.best = choose(set.logs)
-		set.used = slices.ContainsFunc(set.logs, func(s *stateOf) bool { return s.usedThrough > 0 })
+		set.used = slices.ContainsFunc(set.logs, (*stateOf).mayBeUsed)
 		sets = append(sets, set)
 	}
 	return sets
@@ -103,7 +113,7 @@ func (d *dataSet) isContainedIn(other *dataSet) bool {
 	if other.best != nil {
 		whole = other.best
 	}
-	return !slices.ContainsFunc(d.logs, func(s *stateOf) bool { return s.hasMoreThan(whole) })
+	return !slices.ContainsFunc(d.logs, func(s *stateOf) bool { return s.health == Damaged || s.hasMoreThan(whole) })
 }
 
 // hasMoreThan reports whether e may have an update of a user that f lacks.

@@ -4,6 +4,7 @@ package replica
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -332,5 +333,48 @@ func TestUnusedMajorityWaitsForUsedData(t *testing.T) {
 	r.allVote(true)
 	if empty[2].Epoch() != epoch {
 		t.Errorf("HEALS: c has the data %d, want %d", empty[2].Epoch(), epoch)
+	}
+}
+
+// The log of b is damaged before its first update of a user. It meets stray data, and no other voter.
+func TestDamagedDataMayBeUsed(t *testing.T) {
+	r := &ringOf{t: t, checks: true, rules3: true}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	disk, _, _ := b.DurableState()
+	r.update(a)
+	b = New(b.cfg, disk.copyWith(Damaged))
+	r.form(b, joined(r.alone("d", 4, true), "d", "a", "b", "c"))
+	if b.State() != StateWaiting {
+		t.Errorf("REPLACED: b is %v", b.State())
+	}
+}
+
+// The chosen daemon is cut off before the others have its data. Their old data stays given up.
+func TestChoiceOutlastsItsDonor(t *testing.T) {
+	r := &ringOf{t: t, checks: true, rules3: true}
+	a := replicaOf("a", 1)
+	r.form(a, replicaOf("b", 2), replicaOf("c", 3))
+	r.update(a)
+	b, c := replicaOf("b", 5), replicaOf("c", 6)
+	r.form(replicaOf("a", 4), b, c)
+	r.update(b)
+	r.form(a, b, c)
+	var fx Effects
+	err := b.Recover("a", 1e6, &fx)
+	for _, m := range r.all {
+		err = errors.Join(err, m.HandleMessage(r.now(), "b", fx.Sends[0].Payload, &Effects{}))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.form(b, c)
+	if !strings.Contains(b.WhyWaiting(), "has chosen the data of a daemon that is not connected") {
+		t.Errorf("COMMAND: b is %v, and says %q", b.State(), b.WhyWaiting())
+	}
+	r.form(a, b, c)
+	r.allVote(true)
+	if b.Epoch() != 1e6+1 {
+		t.Errorf("COMMAND: b has the data %d", b.Epoch())
 	}
 }

@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package monitor
+
+import (
+	"strings"
+	"testing"
+
+	"evensong/internal/admin"
+)
+
+func TestTransferText(t *testing.T) {
+	for want, transfer := range map[string]admin.DataTransfer{
+		"c has 50.0 of 200.0 MiB from a": {Bytes: 50 << 20, Size: 200 << 20},
+		"c fetches 12 updates from a":    {Bytes: 200 << 20, Size: 200 << 20, Updates: 12},
+		"(2 restarts); updates came":     {Size: 1, Restarts: 2, Trouble: "outpaced"},
+		"; it has stalled: check":        {Size: 1, Trouble: "stalled"},
+	} {
+		transfer.Name = "c"
+		transfer.Donor = "a"
+		rows := dataRows(&admin.DataState{Transfers: []admin.DataTransfer{transfer}})
+		if len(rows) != 1 || !strings.Contains(rows[0][1], want) {
+			t.Errorf("%+v gives %q, want %q", transfer, rows, want)
+		}
+	}
+}

@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/replica"
+)
+
+// A voter goes back to a release that does not know the rules of the data.
+func TestOutdatedVoterIsNotComplete(t *testing.T) {
+	for _, features := range []evs.Features{featuresOfRules1, featuresOfRules2, evs.AllFeatures} {
+		c := clusterOffering(t, evs.AllFeatures)
+		c.Pass(time.Second)
+		c.restartWith(2, func(cfg *Config) { cfg.Membership.Features = features })
+		voters := c.nodes[0].m.DataVoters()
+		outdated := features != evs.AllFeatures
+		if !voters[1].Complete || voters[2].Complete == outdated || voters[2].Outdated != outdated {
+			t.Errorf("beside the features %#x, the voters are %+v", features, voters)
+		}
+	}
+}
+
+// slowCopy lets c begin a slow copy of 512 KiB, and returns a function that overwrites half of the data.
+func slowCopy(t *testing.T, tune func(*Config)) (c *cluster, receiver *Machine, overwrite func()) {
+	c = newTunedCluster(t, func(cfg *Config) {
+		cfg.DataVoters = []string{"a", "b", "c"}
+		cfg.Membership.Features = evs.AllFeatures
+		cfg.DataLog = 64 << 10
+		cfg.DataPart = 16
+		tune(cfg)
+	}, "a", "b", "c")
+	write := c.writer()
+	write(0, 2, true)
+	cfg := c.nodes[2].m.cfg
+	cfg.Me.Inc += 1000
+	receiver, err := New(cfg, rand.New(rand.NewPCG(2, 2)), c.Now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.boot(2, receiver)
+	return c, receiver, func() { write(0, 1, true) }
+}
+
+// The link is so slow that updates outpace a copy. No daemon holds more of them than its limit.
+func TestOutpacedCopy(t *testing.T) {
+	c, receiver, overwrite := slowCopy(t, func(*Config) {})
+	const most = 5*256<<10 + 1<<10 // twice the snapshot, and the update that exceeds that
+	queued := 0
+	for range 20 {
+		overwrite()
+		queued = max(queued, receiver.replica.Queued())
+		if queued > most || c.nodes[0].m.replica.Bytes() > most {
+			t.Fatalf("MEMORY: %d bytes wait at the receiver, and %d at a donor", queued, c.nodes[0].m.replica.Bytes())
+		}
+	}
+	if queued < most/2 || !slices.Contains(c.notes, troubleTexts[replica.Outpaced]) {
+		t.Errorf("at most %d bytes have waited, and the notes are %q", queued, c.notes)
+	}
+	c.Pass(time.Minute)
+	if !receiver.replica.Complete() {
+		t.Errorf("after the updates, the receiver is %v", receiver.replica.State())
+	}
+}
+
+// The donors keep more updates than the receiver can hold. It gets a newer snapshot, and does not give up its data.
+func TestCopyWithLessMemory(t *testing.T) {
+	c, receiver, overwrite := slowCopy(t, func(cfg *Config) {
+		cfg.DataLimit = 1 << 20
+		if cfg.Me.Name == "c" {
+			cfg.Memory = 2500 << 10
+		}
+	})
+	for range 4 {
+		overwrite()
+	}
+	c.Pass(time.Minute)
+	if !receiver.replica.Complete() {
+		t.Errorf("MEMORY: the receiver says %q", receiver.DataStatus().Text)
+	}
+}
+
+// A replica that forgets its data must not stay a possible donor of a copy.
+func TestDroppedReplicaEndsConfiguration(t *testing.T) {
+	c := clusterOffering(t, evs.AllFeatures)
+	c.Pass(time.Second)
+	b := c.nodes[1]
+	before := b.m.conf.ID
+	b.m.dropReplica()
+	c.after(1)
+	c.Pass(time.Second)
+	if c.nodes[0].m.conf.ID == before {
+		t.Error("the other replicas still count on its state")
+	}
+}
