@@ -190,7 +190,7 @@ ordinary puts. The store's revision always jumps above the file's and the clock,
 
 ` + kvHelp,
 		Example: `  evensong data import all.backup
-  evensong data import --exact all.backup         # back to the moment of the export
+  evensong data import --exact all.backup         # as at the export
   evensong data import --replace main.backup      # back to the old values
   evensong data import --space copy main.backup   # into another space`,
 		Args: arguments(0, 1),
