@@ -93,3 +93,27 @@ func statusOverTime(t *testing.T) {
 		}
 	}
 }
+
+// Patroni takes a member with a lower term for stale. Each kind of answer must have the same one.
+func TestTermInAnswers(t *testing.T) {
+	t.Parallel()
+	began := uint64(time.Now().UnixMicro())
+	r := newRig(t)
+	key := []byte("k")
+	term := must(r.Put(r.ctx, &pb.PutRequest{Key: key})).Header.RaftTerm
+	if term < began-uint64(time.Second.Microseconds()) {
+		t.Errorf("a daemon that starts at %d has the term %d", began, term)
+	}
+	watch := r.watch(r.ctx, &pb.WatchCreateRequest{Key: key})
+	must(r.Put(r.ctx, &pb.PutRequest{Key: key}))
+	for name, got := range map[string]uint64{
+		"a read":              must(r.Range(r.ctx, &pb.RangeRequest{Key: key})).Header.RaftTerm,
+		"a serializable read": must(r.Range(r.ctx, &pb.RangeRequest{Key: key, Serializable: true})).Header.RaftTerm,
+		"an event":            must(watch.Recv()).Header.RaftTerm,
+		"the status":          must(pb.NewMaintenanceClient(r.conn).Status(r.ctx, &pb.StatusRequest{})).RaftTerm,
+	} {
+		if got != term {
+			t.Errorf("%s has the term %d, and a put %d", name, got, term)
+		}
+	}
+}
