@@ -4,6 +4,7 @@ package host
 
 import (
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -53,4 +54,27 @@ func TestFullDiskInMemory(t *testing.T) {
 	k.confirmed()
 	k.full.Store(false)
 	k.logged(wholeLine, 1)
+}
+
+// Updates commit while a snapshot hangs beside the log. The log keeps all that a crash in that time would need.
+func TestSnapshotThatHangs(t *testing.T) {
+	k := &keeper{t: t, dir: t.TempDir(), dataLog: 100 << 10}
+	k.run("disk")
+	k.confirmed()
+	k.snap.Lock()
+	release := sync.OnceFunc(k.snap.Unlock)
+	defer release()
+	k.commit(make([]byte, 200<<10))
+	testwait.Until(t, func() bool { return k.waiting.Load() > 0 }, "a snapshot")
+	for range 3 { // each causes a later snapshot, which must wait
+		committed := k.commit(make([]byte, 200<<10))
+		if k.stored() < committed {
+			t.Fatalf("%d of %d entries are on disk", k.stored(), committed)
+		}
+	}
+	release()
+	testwait.Until(t, func() bool {
+		k.confirmed()
+		return disk.Bytes(k.dir) < 100<<10 && len(k.files("data/snapshot-*")) == 1
+	}, "one snapshot in place of the log")
 }

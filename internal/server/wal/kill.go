@@ -86,24 +86,24 @@ func (l *Log) noteSync(err error) error {
 }
 
 // buffer appends bytes to the last segment. Each write to the system before the last one of a record ends with a page,
-// so that a kill between two writes leaves the same tail as a kill within one.
+// so that a kill between two writes leaves the same tail as a kill within one. The last Flush reports all errors.
 func (l *Log) buffer(b []byte) {
 	if len(b)+pageBytes <= l.buf.Available() {
-		l.buf.Write(b)
+		_, _ = l.buf.Write(b)
 		return
 	}
 	offset := l.file.size + uint64(l.buf.Buffered())
 	head := int(-offset % pageBytes) // the buffer has room for the rest of its page
 	if head > len(b) {
-		l.buf.Write(b)
+		_, _ = l.buf.Write(b)
 		return
 	}
 	pages := head + (len(b)-head)/pageBytes*pageBytes
 	for _, part := range [...][]byte{b[:head], b[head:pages]} {
-		l.buf.Write(part)
-		l.buf.Flush() // the last Flush of the record reports the error
+		_, _ = l.buf.Write(part)
+		_ = l.buf.Flush()
 	}
-	l.buf.Write(b[pages:])
+	_, _ = l.buf.Write(b[pages:])
 }
 
 // endsWithPage reports whether the tail of a segment is the beginning of a record, up to the end of a page. The tail
