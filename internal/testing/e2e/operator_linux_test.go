@@ -30,7 +30,7 @@ func newOperator(t *testing.T, daemons int, bin string) *operator {
 func (k *keepers) operate(bin string) *operator {
 	t := k.t
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	t.Cleanup(cancel)
 	o := &operator{k, ctx, setup.binary}
 	for _, d := range o.daemons {

@@ -22,8 +22,8 @@ func TestConcurrentCallersDuringUpgrade(t *testing.T) {
 	testrelease.Run(t, testrelease.Since(testrelease.WithData), callersDuringUpgrade)
 }
 
+// callersDuringUpgrade keeps the processors busy, so the releases take turns.
 func callersDuringUpgrade(t *testing.T, commit string) {
-	t.Parallel()
 	old := released(t, commit)
 	source := filepath.Join(filepath.Dir(old), "crowd")
 	if err := errors.Join(os.RemoveAll(source), os.CopyFS(source, os.DirFS("testdata/crowd"))); err != nil {
