@@ -4,14 +4,17 @@ package robustness
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"evensong/internal/proto/data"
 )
@@ -24,21 +27,52 @@ const (
 	recordHeaderBytes  = 80
 )
 
+// keepArchiving calls archive until ctx ends. A copy lets the daemons make snapshots at moments of their own.
+func (r *run) keepArchiving(ctx context.Context) {
+	for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+		r.archive()
+	}
+}
+
 // archive links the present segments of all daemons. Each state directory has a folder, and a wipe begins another one.
+// Any goroutine may call it.
 func (r *run) archive() {
+	r.archiving.Lock()
+	defer r.archiving.Unlock()
 	for i, d := range r.Daemons {
 		folder := r.archiveOf(i)
-		r.must(os.MkdirAll(folder, 0o700))
-		for _, path := range r.glob(d.StateDir, "data", "log-*[0-9a-f]") {
-			link := filepath.Join(folder, "link") // renamed, because a later segment can take the name of an earlier one
-			_ = os.Remove(link)                   // it stays after a rename onto the same file
-			err := os.Link(path, link)
-			if !errors.Is(err, fs.ErrNotExist) {
-				r.must(err)
-				r.must(os.Rename(link, filepath.Join(folder, filepath.Base(path))))
-			}
+		err := os.MkdirAll(folder, 0o700)
+		for _, path := range glob(d.StateDir, "data", "log-*[0-9a-f]") {
+			err = errors.Join(err, link(path, folder))
+		}
+		if err != nil {
+			r.t.Error(err)
 		}
 	}
+}
+
+// link links a file into a folder, unless it is gone. A later segment can take the name of an earlier one.
+func link(path, folder string) error {
+	target, temporary := filepath.Join(folder, filepath.Base(path)), filepath.Join(folder, "link")
+	present, err := os.Stat(path)
+	linked, _ := os.Stat(target) // nil if there is none
+	if err == nil && os.SameFile(present, linked) {
+		return nil
+	}
+	err = os.Link(path, temporary)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return errors.Join(err, os.Rename(temporary, target))
+}
+
+// removeState removes the state directory of a daemon that does not run.
+func (r *run) removeState(daemon int) {
+	r.archive()
+	r.archiving.Lock()
+	defer r.archiving.Unlock()
+	r.must(os.RemoveAll(r.Daemons[daemon].StateDir))
+	r.wipes[daemon]++
 }
 
 func (r *run) archiveOf(daemon int) string {
@@ -46,9 +80,8 @@ func (r *run) archiveOf(daemon int) string {
 }
 
 // glob returns the paths that match a pattern, in order.
-func (r *run) glob(pattern ...string) []string {
-	paths, err := filepath.Glob(filepath.Join(pattern...))
-	r.must(err)
+func glob(pattern ...string) []string {
+	paths, _ := filepath.Glob(filepath.Join(pattern...)) // the patterns are valid
 	return paths
 }
 
@@ -88,17 +121,18 @@ func parseSegment(b []byte) (records []record) {
 // history is the content of all archived logs.
 type history struct {
 	committed map[data.Position][]byte
-	snapshots int // that daemons have made themselves
-	copies    int // snapshots that daemons have taken from others
+	written   map[data.Position][][]byte // the different entries at each position, also uncommitted ones
+	snapshots int                        // that daemons have made themselves
+	copies    int                        // snapshots that daemons have taken from others
 }
 
 // readArchive fails if two daemons have committed different entries at one position.
 func (r *run) readArchive() history {
-	h := history{committed: map[data.Position][]byte{}}
+	h := history{committed: map[data.Position][]byte{}, written: map[data.Position][][]byte{}}
 	final := []string{r.archiveOf(0), r.archiveOf(1), r.archiveOf(2)}
-	for _, folder := range r.glob(r.Dir, "archive-*") {
+	for _, folder := range glob(r.Dir, "archive-*") {
 		var records []record
-		for _, path := range r.glob(folder, "log-*") {
+		for _, path := range glob(folder, "log-*") {
 			b, err := os.ReadFile(path)
 			r.must(err)
 			records = append(records, parseSegment(b)...)
@@ -134,7 +168,11 @@ func (h *history) add(records []record) error {
 			checked = max(checked, rec.base)
 		}
 		for i, e := range rec.entries {
-			log[rec.from+data.Position(i)] = e
+			p := rec.from + data.Position(i)
+			log[p] = e
+			if !slices.ContainsFunc(h.written[p], func(other []byte) bool { return bytes.Equal(e, other) }) {
+				h.written[p] = append(h.written[p], e)
+			}
 		}
 		for checked = min(checked, rec.from); checked < rec.committed; checked++ {
 			e, known := log[checked], h.committed[checked]
@@ -149,4 +187,20 @@ func (h *history) add(records []record) error {
 		last = rec
 	}
 	return nil
+}
+
+// log returns the committed entries. A snapshot can replace an entry before any record says that it has committed. A
+// majority has written it all the same, so it is known if no daemon has written another one there.
+func (h *history) log() (entries [][]byte, err error) {
+	for p := range slices.Max(slices.Collect(maps.Keys(h.committed))) + 1 {
+		e := h.committed[p]
+		if e == nil && len(h.written[p]) != 1 {
+			return nil, fmt.Errorf("the daemons have written %d entries at the committed position %d", len(h.written[p]), p)
+		}
+		if e == nil {
+			e = h.written[p][0]
+		}
+		entries = append(entries, e)
+	}
+	return entries, nil
 }

@@ -3,7 +3,6 @@
 package robustness
 
 import (
-	"os"
 	"slices"
 	"strconv"
 	"time"
@@ -76,9 +75,7 @@ func (r *run) wipe() {
 	r.awaitComplete()
 	r.t.Log("wipe", d.Name)
 	d.Kill()
-	r.archive()
-	r.must(os.RemoveAll(d.StateDir))
-	r.wipes[order[0]]++
+	r.removeState(order[0])
 	if r.rand.IntN(2) == 0 {
 		r.awaitProgress(order[1:]...)
 	}
@@ -131,7 +128,7 @@ func (r *run) forceSnapshots(daemons ...int) {
 
 // newestSnapshot returns the path of a daemon's last snapshot, or an empty text. Later ones have greater paths.
 func (r *run) newestSnapshot(daemon int) string {
-	return slices.Max(append(r.glob(r.Daemons[daemon].StateDir, "data", "snapshot-*[0-9a-f]"), ""))
+	return slices.Max(append(glob(r.Daemons[daemon].StateDir, "data", "snapshot-*[0-9a-f]"), ""))
 }
 
 // partition separates each of some daemons from all others while hold runs. Their clients still reach them.

@@ -27,12 +27,9 @@ func (r *run) committed() []model.EtcdRequest {
 	if wipes == 0 || h.snapshots == 0 || h.copies < wipes {
 		r.t.Error("the run needs a wipe, a snapshot, and the copy of a snapshot after each wipe")
 	}
-	var entries [][]byte
-	for p := range data.Position(len(h.committed)) {
-		if h.committed[p] == nil {
-			r.t.Fatalf("logs: no daemon has written the committed entry %d", p)
-		}
-		entries = append(entries, h.committed[p])
+	entries, err := h.log()
+	if err != nil {
+		r.t.Fatal("logs: ", err)
 	}
 	return r.requestsIn(entries)
 }

@@ -95,10 +95,12 @@ func runAll(all *testing.T, runs int) {
 // run is one cluster with its clients.
 type run struct {
 	*cluster.Cluster
-	t     *testing.T
-	rand  *rand.Rand
-	seen  [3]atomic.Int64 // by daemon: its watcher has all events up to this revision
-	wipes [3]int          // by daemon
+	t    *testing.T
+	rand *rand.Rand
+	seen [3]atomic.Int64 // by daemon: its watcher has all events up to this revision
+
+	archiving sync.Mutex
+	wipes     [3]int // by daemon
 }
 
 func (r *run) must(err error) {
@@ -128,6 +130,7 @@ func (r *run) record(load traffic.Traffic) []report.ClientReport {
 		r.must(err)
 		watchers.Go(func() { follow(ctx, c, &r.seen[i]) })
 	}
+	watchers.Go(func() { r.keepArchiving(ctx) })
 	r.startTraffic(ctx, load, clients, &loops, finish)
 	r.awaitProgress(0, 1, 2)
 	faults := []func(){r.injectFault, r.injectFault, r.wipe, r.wipe}[:3+r.rand.IntN(2)]
