@@ -37,6 +37,7 @@ type damage struct {
 	victim    *host // its disk is damaged, and its daemon has not replaced the files yet
 	count     int
 	unnoticed bool // a daemon has lost entries, and takes its disk for sound. No other damage follows
+	chosen    bool // an operator has chosen a copy
 	backups   map[*host][]backup
 	ledger
 }

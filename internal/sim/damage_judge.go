@@ -198,9 +198,11 @@ func (d *damage) recover() {
 	h.deliver()
 	r := h.node.(keeper).Replica()
 	unsound := len(r.Unsound(replica.Doubtful)) + len(r.Unsound(replica.Damaged))
-	if r.State() != replica.StateWaiting || len(r.Unsound(replica.Damaged)) == 0 || 2*unsound < len(d.w.voters) {
+	noSoundMajority := len(r.Unsound(replica.Damaged)) > 0 && 2*unsound >= len(d.w.voters)
+	if r.State() != replica.StateWaiting || !noSoundMajority && !d.isChoiceUnwritten() {
 		return
 	}
+	d.chosen = true
 	copies := r.Copies()
 	newest := copies[slices.IndexFunc(copies, func(c replica.Copy) bool { return c.Newest })]
 	if err := h.node.(keeper).RecoverData(h.clock(), newest.Name, &h.fx); err != nil {
@@ -208,6 +210,23 @@ func (d *damage) recover() {
 	}
 	d.w.stats.Steps[recovered]++
 	h.perform()
+}
+
+// isChoiceUnwritten reports whether half of the voters have restarted before they could write an operator's choice. The
+// operator must repeat it then.
+func (d *damage) isChoiceUnwritten() bool {
+	voters := d.w.hosts[:len(d.w.voters)]
+	newest := data.Epoch(0)
+	for _, h := range d.w.hosts {
+		newest = max(newest, h.data.expected.written.epoch)
+	}
+	behind := 0
+	for _, h := range voters {
+		if h.data.expected.written.epoch < newest {
+			behind++
+		}
+	}
+	return d.chosen && 2*behind >= len(voters)
 }
 
 func snapshotOf(h *host) []byte { return slices.Concat(h.applier.State().Snapshot()...) }
