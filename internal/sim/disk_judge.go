@@ -101,8 +101,10 @@ func (h *host) judgeDiscard() {
 func (h *host) judgeStopped(last *persist.LastWrite, err error) {
 	d := &h.data
 	state, _, _ := presentReplica(h).DurableState()
+	untouched := !d.wrote && last.Change == nil
 	switch {
 	case state == nil || state.Health != replica.Sound:
+	case untouched && slices.Contains(d.expected.attempts, endOfState(state)): // a killed process has not synced it
 	case err == nil:
 		d.expected = expected{written: endOfState(state)}
 	default:
