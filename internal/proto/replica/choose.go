@@ -35,7 +35,7 @@ func (m *Machine) decide(fx *Effects) bool {
 			m.join(best, logs, fx)
 			return true
 		}
-		if recovered(logs[0].family()) {
+		if logs[0].family().IsRecovered() {
 			break
 		}
 	}
@@ -126,7 +126,7 @@ func (m *Machine) join(best *logSummary, logs []*stateOf, fx *Effects) {
 		m.open(*best, best.epoch, best.family())
 		return
 	}
-	epoch = bootstrapEpoch(epoch) | best.epoch&1 // replicas of older releases read the last bit: see recovered
+	epoch = bootstrapEpoch(epoch) | best.epoch&1 // replicas of older releases read the last bit: see data.Epoch.IsRecovered
 	m.open(*best, epoch, best.family(), appendBegin(nil, epoch, best.list))
 }
 

@@ -175,7 +175,7 @@ func (w *world) judgeHealth(d int, fx *Effects) {
 	if m.health == Damaged && !m.isEnded() {
 		w.damaged[m.ring] = true
 	}
-	if m.isDecided() && w.damaged[m.ring] && m.best.length == 0 && !recovered(m.nextEpoch) {
+	if m.isDecided() && w.damaged[m.ring] && m.best.length == 0 && !m.nextEpoch.IsRecovered() {
 		w.fail("EMPTY: data begins in %v, beside a damaged daemon", m.ring)
 	}
 	w.few = w.few || len(m.lists) > 0 && m.voters().count() < 2

@@ -6,10 +6,13 @@ import (
 	"bytes"
 	"math/rand/v2"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/testing/testseed"
 )
 
 // copying is the state of the adversary of world_test.go that makes copies long, and disturbs them.
@@ -21,11 +24,34 @@ type copying struct {
 
 func newCopying(seed uint64) copying {
 	r := rand.New(rand.NewPCG(seed, 18))
-	c := copying{released: []uint8{0, 0, 0, uint8(r.IntN(32)), 31, 31}[r.IntN(6)], resumed: map[evs.RingID]bool{}}
-	if r.IntN(3) == 0 {
-		c.partBytes = 20 + r.IntN(100)
+	return copying{released: []uint8{0, 0, 0, uint8(r.IntN(32))}[r.IntN(4)], resumed: map[evs.RingID]bool{}}
+}
+
+// withSmallParts makes the copies of a world long.
+func withSmallParts(w *world) { w.partBytes = 20 + w.r.IntN(100) }
+
+// TestModelRecovers plays the schedules of TestModel with FeatureDataRecovery at all daemons, or at some. In a third of
+// them, copies take many messages.
+func TestModelRecovers(t *testing.T) {
+	var resumed atomic.Int64
+	play := func(seed uint64, verbose bool) *world {
+		if seed%3 != 0 {
+			return newWorld(seed, verbose).play(actions)
+		}
+		return newWorldWith(seed, verbose, withSmallParts).play(slices.Concat(copyActions, actions))
 	}
-	return c
+	testseed.Each(t, 900, 30_000, func(seed uint64) string {
+		w := play(seed, false)
+		resumed.Add(int64(len(w.resumed)))
+		if w.bad != "" {
+			return w.bad + "\n" + strings.Join(play(seed, true).trace, "\n")
+		}
+		return ""
+	})
+	t.Logf("%d configurations with a resumed copy", resumed.Load())
+	if testseed.Several() && resumed.Load() == 0 {
+		t.Error("no copy was resumed")
+	}
 }
 
 // rounds returns the time for a copy, which takes a round trip and a pause for each part.

@@ -173,6 +173,9 @@ func runForks(seed uint64, verbose bool) (w *world) {
 		for d := range w.durable {
 			w.durable[d] = true
 		}
+		if seed%3 == 0 {
+			withSmallParts(w)
+		}
 	})
 	defer func() {
 		if p := recover(); p != nil {

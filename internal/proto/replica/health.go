@@ -96,7 +96,7 @@ func (m *Machine) noteLosses(own *logSummary, old *log, sure data.Position) {
 // best one is of another family: an operator has chosen it, or its voters have begun without this replica.
 func (m *Machine) loses(own *logSummary) bool {
 	switch {
-	case own.health == Damaged && recovered(m.family) && own.family() != m.family:
+	case own.health == Damaged && m.family.IsRecovered() && own.family() != m.family:
 		// The disk had more than the replica could read. That counts if the operator's choice came after the damage.
 		return own.votes || m.nextEpoch == m.family && m.nextEpoch != m.best.epoch
 	case own.length <= 1 || own.blank:

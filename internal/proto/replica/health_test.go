@@ -240,3 +240,36 @@ func TestDamageAfterRecovery(t *testing.T) {
 		t.Errorf("the data is %d and %d, and the operator has chosen %d", a.Epoch(), b.Epoch(), chosen)
 	}
 }
+
+// The damaged log of c names the newest term, but lacks an update. The others do not know yet that it has committed.
+func TestDamagedLogIsNotChosen(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	short, _, _ := c.DurableState()
+	r.update(a)
+	whole, _, _ := a.DurableState()
+	whole.Committed = short.Committed
+	r.form(a, b, c)
+	short.LastTerm = c.lastTerm
+	r.form(New(a.cfg, whole), New(b.cfg, whole), New(c.cfg, short.copyWith(Damaged)))
+	for _, m := range r.all {
+		if m.State() != StateStarted || m.Len() <= whole.log.length {
+			t.Errorf("LIVE: %s is %v with %d entries", m.cfg.Me, m.State(), m.Len())
+		}
+	}
+}
+
+// Only a and c have an update, and c loses it to damage.
+func TestDamagedVoterDoesNotCount(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	short, _, _ := c.DurableState()
+	r.form(a, c)
+	r.update(a)
+	r.form(b, New(c.cfg, short.copyWith(Damaged)))
+	if b.State() != StateWaiting {
+		t.Errorf("ORDER: b is %v without the update", b.State())
+	}
+}

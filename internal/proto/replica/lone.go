@@ -82,7 +82,7 @@ func (m *Machine) wasOffered(name string) bool {
 // the same voter, which has lost its log. An operator's choice is never contested. Replicas of older releases lack
 // this rule, and all members must choose alike.
 func (m *Machine) isContested(e *logSummary) bool {
-	if !m.checks || len(e.list.Voters) != 1 || recovered(e.family()) {
+	if !m.checks || len(e.list.Voters) != 1 || e.family().IsRecovered() {
 		return false
 	}
 	return slices.ContainsFunc(m.states, func(s stateOf) bool {

@@ -257,7 +257,7 @@ func (w *world) isContested(set uint8, newest *logSummary) (contested bool) {
 		if len(e.list.Voters) > 1 && !slices.ContainsFunc(e.list.Voters, absent) {
 			return false
 		}
-		contested = contested || len(newest.list.Voters) == 1 && !recovered(newest.epoch)
+		contested = contested || len(newest.list.Voters) == 1 && !newest.epoch.IsRecovered()
 	}
 	return contested
 }

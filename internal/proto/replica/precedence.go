@@ -104,7 +104,7 @@ func (d *dataSet) yieldsTo(other *dataSet) bool {
 
 // supersedes reports whether an operator has chosen d when the other data existed.
 func (d *dataSet) supersedes(other *dataSet) bool {
-	return recovered(d.family) && d.family > other.family
+	return d.family.IsRecovered() && d.family > other.family
 }
 
 // isContainedIn reports whether other data has each update that a user has made in d.

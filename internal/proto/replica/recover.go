@@ -18,9 +18,6 @@ import (
 // Absent daemons may come back with the old data, even with a majority of its voters. So the epoch of the new data says
 // that an operator has chosen it. precedence.go decides between the two.
 
-// recovered reports whether an operator has let the data of this epoch take the place of all older data.
-func recovered(epoch data.Epoch) bool { return epoch&1 == 1 }
-
 // bootstrapEpoch is the least epoch from n on for data that begins by itself.
 func bootstrapEpoch(n data.Epoch) data.Epoch { return n + n&1 }
 

@@ -321,3 +321,20 @@ func TestRulesBesideAbsentVoter(t *testing.T) {
 		t.Errorf("with all voters, the data begins with %x", got)
 	}
 }
+
+// Two operators change the same list of voters. Only the first change counts.
+func TestConcurrentChangesOfVoters(t *testing.T) {
+	r := &ringOf{t: t, checks: true}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	var first, second Effects
+	err := errors.Join(a.RemoveVoter("b", &first), b.RemoveVoter("c", &second))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.order(a, &first)
+	r.order(b, &second)
+	if !c.voters().hasName("c") || c.voters().hasName("b") {
+		t.Errorf("ORDER: the voters are %v", c.voters())
+	}
+}

@@ -670,8 +670,11 @@ func (w *world) hurry(d int) {
 	w.meet(set)
 }
 
-// run plays one schedule. Each draws its own taste for every action, so that some are wild and some nearly calm.
-func run(seed uint64, verbose bool) *world { return newWorld(seed, verbose).play(actions) }
+// run plays one schedule. Each draws its own taste for every action, so that some are wild and some nearly calm. The
+// configurations lack FeatureDataRecovery: TestModelRecovers has that.
+func run(seed uint64, verbose bool) *world {
+	return newWorldWith(seed, verbose, func(w *world) { w.released = 1<<maxDaemons - 1 }).play(actions)
+}
 
 // play plays a random schedule of these actions, and of further ones that the seed chooses.
 func (w *world) play(actions []action) (played *world) {
@@ -692,9 +695,6 @@ func (w *world) play(actions []action) (played *world) {
 	}
 	if w.r.IntN(4) == 0 {
 		actions = append([]action{{2, (*world).forgetLineage}}, actions...)
-	}
-	if w.partBytes > 0 {
-		actions = append(slices.Clone(copyActions), actions...)
 	}
 	if w.leased {
 		actions = append(leaseActions, actions...)
@@ -840,7 +840,7 @@ func (w *world) heal() {
 		e := m.logSummary()
 		here[Voter{Name: w.names[d]}], updates = true, updates || !e.blank || !m.checks && e.length > 1
 		doubts = doubts || e.health == Doubtful && m.checks
-		if recovered(e.epoch) {
+		if e.epoch.IsRecovered() {
 			chosen = max(chosen, e.epoch)
 		}
 		if e.votes && e.health != Damaged {
@@ -945,7 +945,6 @@ func (w *world) mustCommit(c *conf) {
 func TestModel(t *testing.T) {
 	committed, healed, changes, outcomes, recoveries, repairs, reads, pages := 0, 0, 0, 0, 0, 0, 0, 0
 	directs, previews, indexes := 0, 0, 0
-	resumed := 0
 	for seed := range testseed.Of(t, 1000, 10_000) {
 		w := run(seed, false)
 		if w.bad != "" {
@@ -958,7 +957,6 @@ func TestModel(t *testing.T) {
 			committed += len(order)
 		}
 		changes += w.changes
-		resumed += len(w.resumed)
 		outcomes += w.outcomes
 		recoveries += w.recoveries
 		reads += w.answered
@@ -971,10 +969,6 @@ func TestModel(t *testing.T) {
 	}
 	t.Logf("%d entries committed, %d operations ended, %d schedules healed, %d changes of voters, %d recoveries, %d repairs, %d latest reads, %d pages", committed, outcomes, healed, changes, recoveries, repairs, reads, pages)
 	t.Logf("%d direct packets, %d previews, %d read indexes", directs, previews, indexes)
-	t.Logf("%d configurations with a resumed copy", resumed)
-	if testseed.Several() && resumed == 0 {
-		t.Error("no copy was resumed")
-	}
 	if testseed.Several() && min(directs, previews, indexes) == 0 {
 		t.Error("the model did nothing outside the order")
 	}
