@@ -260,7 +260,7 @@ func TestDamagedLogIsNotChosen(t *testing.T) {
 	}
 }
 
-// Only a and c have an update, and c loses it to damage.
+// Only a and c have an update, and both lose it to damage.
 func TestDamagedVoterDoesNotCount(t *testing.T) {
 	r := &ringOf{t: t, checks: true}
 	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
@@ -268,7 +268,7 @@ func TestDamagedVoterDoesNotCount(t *testing.T) {
 	short, _, _ := c.DurableState()
 	r.form(a, c)
 	r.update(a)
-	r.form(b, New(c.cfg, short.copyWith(Damaged)))
+	r.form(New(a.cfg, short.copyWith(Damaged)), b, New(c.cfg, short.copyWith(Damaged)))
 	if b.State() != StateWaiting {
 		t.Errorf("ORDER: b is %v without the update", b.State())
 	}
