@@ -199,7 +199,7 @@ func (d *damage) recover() {
 	r := h.node.(keeper).Replica()
 	unsound := len(r.Unsound(replica.Doubtful)) + len(r.Unsound(replica.Damaged))
 	noSoundMajority := len(r.Unsound(replica.Damaged)) > 0 && 2*unsound >= len(d.w.voters)
-	if r.State() != replica.StateWaiting || !noSoundMajority && !d.isChoiceUnwritten() {
+	if r.State() != replica.StateWaiting || !noSoundMajority && !d.isChoiceUnwritten(unsound) {
 		return
 	}
 	d.chosen = true
@@ -212,9 +212,9 @@ func (d *damage) recover() {
 	h.perform()
 }
 
-// isChoiceUnwritten reports whether half of the voters have restarted before they could write an operator's choice. The
-// operator must repeat it then.
-func (d *damage) isChoiceUnwritten() bool {
+// isChoiceUnwritten reports whether voters have restarted before they could write an operator's choice, and leave no
+// sound majority with it. The operator must repeat the choice then.
+func (d *damage) isChoiceUnwritten(unsound int) bool {
 	voters := d.w.hosts[:len(d.w.voters)]
 	newest := data.Epoch(0)
 	for _, h := range d.w.hosts {
@@ -226,7 +226,7 @@ func (d *damage) isChoiceUnwritten() bool {
 			behind++
 		}
 	}
-	return d.chosen && 2*behind >= len(voters)
+	return d.chosen && behind > 0 && 2*(behind+unsound) >= len(voters)
 }
 
 func snapshotOf(h *host) []byte { return slices.Concat(h.applier.State().Snapshot()...) }

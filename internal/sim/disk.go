@@ -138,7 +138,7 @@ func (h *host) checkFiles() {
 	case damaged:
 		h.node.(persister).HandleDiskDamage(h.clock(), &h.fx)
 		h.perform()
-	case !known:
+	case !known && len(d.expected.attempts) == 0: // no check reads the segment of a write that has failed
 		d.flipped = nil // the log has replaced that byte, or does not need it
 	}
 }
