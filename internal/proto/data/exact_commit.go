@@ -22,6 +22,10 @@ func (s *State) whyInUse(g *staging) string {
 	if g == nil || s.spaces[g.space] == nil {
 		return ""
 	}
+	keepsMachine := !g.machines && s.Kind(g.space, StoreMap) == Log
+	if g.revision != 0 && keepsMachine {
+		return s.StoreObstacle()
+	}
 	sp := s.spaces[g.space]
 	for _, id := range g.leases {
 		row := sp.firstLeased(id)
@@ -95,6 +99,7 @@ func (s *State) commitExact(g *staging) (outcome Outcome) {
 	s.emptySpace(g)
 	if st == nil && g.revision != 0 {
 		s.startStore()
+		s.inTransaction = true // startStore has cleared it
 		st = s.store
 	}
 	if st != nil {

@@ -99,6 +99,37 @@ func TestExactImportOfStore(t *testing.T) {
 	}
 }
 
+// The import has reserved its room, so a lower limit must not affect a commit that starts the store.
+func TestExactImportStartsStoreAboveLimit(t *testing.T) {
+	c := enterStore(begun(1000, 3), 1)
+	c.stage(storeFile()...)
+	c.s.Apply(AppendLimit(nil, 1))
+	outcome := c.exact(commitStep).Answer.Outcome
+	want := ExactSize(StoreSpace, storeFile())
+	if outcome != Done || int64(c.s.Bytes()) != want {
+		t.Errorf("the commit is %v, and the data has %d bytes, want %d", outcome, c.s.Bytes(), want)
+	}
+}
+
+// A file with a revision starts the store even if it has no keys. A state machine of that name must prevent this.
+func TestExactImportStartsNoStoreInMachine(t *testing.T) {
+	c := enterStore(begun(1000, 3), 1)
+	commit := func(begin ExactStep, entries ...ExactEntry) Outcome {
+		begin.Do = ExactBegin
+		begin.ID = 1
+		begin.Size = ExactSize(StoreSpace, entries)
+		c.exact(begin)
+		c.exact(ExactStep{Do: ExactAdd, ID: 1, Entries: batchOf(entries...)})
+		return c.exact(commitStep).Answer.Outcome
+	}
+	machine := commit(ExactStep{Machines: true}, exactEntry(Log, StoreMap, BornKey, ""))
+	lease := commit(ExactStep{Revision: 100}, storeFile()[0])
+	if machine != Done || lease != Refused {
+		t.Errorf("the import of the state machine is %v, and the import of the lease %v", machine, lease)
+	}
+	restored(t, c.s)
+}
+
 // A condition on a mod revision of the old store must not hold for another value from the file.
 func TestExactImportRepeatsNoModRevision(t *testing.T) {
 	for value, keeps := range map[string]bool{"\x00": true, "other": false} {
