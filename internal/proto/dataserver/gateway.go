@@ -165,7 +165,7 @@ func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effec
 }
 
 func (g *Gateway) isBusy(r *request) bool {
-	return g.pending == maxPending || g.bytes+r.size > maxPendingBytes ||
+	return g.pending >= maxPending || g.bytes+r.size > maxPendingBytes ||
 		r.changes() && len(g.open)+len(g.waiting) >= maxPending
 }
 

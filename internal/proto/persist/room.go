@@ -73,7 +73,7 @@ type room struct {
 	short  bool
 	stuck  bool          // the last write has found no room
 	excess int64         // of the last snapshot over the size of its data
-	asked  time.Duration // for a snapshot; zero: never
+	askAt  time.Duration // the earliest time of the next request for a snapshot
 }
 
 // noteSnapshot takes the size of the replica's snapshot.
@@ -142,11 +142,11 @@ func (m *Machine) maybeShorten(now time.Duration, d *Data, fx *Effects) {
 	if aboutToSave || m.hasTwoSnapshots() {
 		return
 	}
-	tooSoon := r.asked > 0 && now < r.asked+shortenPause
+	tooSoon := now < r.askAt
 	if tooSoon || d.Replica.Committed() <= snapshotOf(d.Replica).At {
 		return
 	}
-	r.asked = now
+	r.askAt = now + shortenPause
 	fx.Report.Shorten = true
 }
 
