@@ -56,7 +56,7 @@ type dataDisk struct {
 	// These fields belong to the running daemon.
 	writer  *disk.Writer      // nil: it keeps no data on disk
 	writing *persist.Write    // has begun, and has not touched the files yet
-	saving  *persist.Snapshot // the same
+	saving  *persist.Snapshot // has begun, and has not touched the files yet
 	wrote   bool
 }
 

@@ -69,7 +69,8 @@ const (
 
 // fillDisk lets another program take most of the free space for a while, or all of it.
 func (h *host) fillDisk() {
-	w, d := h.w, &h.data
+	w := h.w
+	d := &h.data
 	if w.damage != nil && !d.hasData() {
 		return
 	}
@@ -99,9 +100,11 @@ func (f *flip) apply() { f.file.flip(f.at) }
 
 // flipBit damages a file that a running daemon checks. Lasting damage hits only one disk at a time.
 func (h *host) flipBit(lasts bool) {
-	w, d := h.w, &h.data
+	w := h.w
+	d := &h.data
 	_, persists := h.node.(persister)
-	if !persists || d.writer == nil || d.flipped != nil || lasts && w.hasDamage() {
+	checksFiles := persists && d.writer != nil
+	if !checksFiles || d.flipped != nil || (lasts && w.hasDamage()) {
 		return
 	}
 	names, _ := d.files.Names()

@@ -89,7 +89,8 @@ func (v *volume) losePower() (unsynced bool) {
 	v.boots++
 	for _, name := range slices.Sorted(maps.Keys(v.unsynced)) {
 		unsynced = true
-		switch old := v.unsynced[name]; {
+		old := v.unsynced[name]
+		switch {
 		case v.r.IntN(2) == 0:
 		case old == nil:
 			delete(v.files, name)

@@ -103,7 +103,7 @@ func judgeData(s *admin.Status) (out []Finding) {
 	}
 	for _, t := range d.Transfers {
 		if t.Trouble != "" {
-			find(false, t.Name+" does not get on with its copy of the replicated data", t.Advice())
+			find(false, t.Name+" has trouble with its copy of the replicated data", t.Advice())
 		}
 	}
 	if d.IsFull() {

@@ -14,7 +14,7 @@ import (
 // bytes follow their length.
 //
 //	step    do 1 · id · batches · size · growth · revision · machines 1 · entries, up to the end
-//	entry   kind 1 · object, or no bytes for that of the previous entry · key · value · time to live · lease ·
+//	entry   kind 1 · object, empty if it is the same as before · key · value · time to live · lease ·
 //	        granted time · create · mod · puts. Times are milliseconds
 
 // ExactVerb is the kind of an ExactStep.
@@ -163,7 +163,7 @@ func (e *ExactEntry) hasNumbers() bool { return e.Create|e.Mod|e.Version != 0 }
 // tally adds up the entries of an exact import, and checks their order.
 type tally struct {
 	size     int64
-	counters bool      // there are some
+	counters bool      // the entries include a counter
 	leases   []leaseID // sorted
 	kind     Kind      // of the last entry
 	object   string

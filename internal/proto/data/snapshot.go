@@ -128,7 +128,7 @@ func (w *writer) entries(e *entries) {
 	}
 }
 
-// share appends bytes that never change. It copies only few.
+// share appends bytes that never change. It copies a short slice, and shares a long one.
 func (w *writer) share(b []byte) {
 	if len(b) < shareBytes {
 		w.b = append(w.b, b...)

@@ -37,7 +37,7 @@ func MemoryFor(s replica.Size) int64 { return DataFactor * (int64(s.Snapshot) + 
 // memoryState is a node's state about the memory for its data.
 type memoryState struct {
 	needs  int64 // for the data that the daemon does not hold; zero: it holds them
-	told   bool  // the log says so
+	told   bool  // the daemon has logged that it lacks this memory
 	reform bool  // the other replicas count on this one until the configuration ends
 
 	// The default limit that was handed over last, and what it depends on.

@@ -84,7 +84,7 @@ type Report struct {
 	Shorten bool              // the disk needs the space that a snapshot would free
 }
 
-// HasNews reports whether r has any.
+// HasNews reports whether the replica must handle the report.
 func (r *Report) HasNews() bool {
 	return r.Written || r.Error != replica.NoDiskError || r.Room || r.Shorten
 }

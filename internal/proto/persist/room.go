@@ -72,7 +72,7 @@ type room struct {
 	tight  bool
 	short  bool
 	stuck  bool          // the last write has found no room
-	excess int64         // of the last snapshot over the size of its data
+	excess int64         // bytes by which the last snapshot exceeds its data
 	askAt  time.Duration // the earliest time of the next request for a snapshot
 }
 

@@ -100,7 +100,7 @@ func (m *Machine) nextChange(d *Data) (*replica.Change, replica.Mark) {
 	return c, mark
 }
 
-// clearing returns the change that empties the files of a daemon with data in memory; nil: they must stay for now.
+// clearing returns the change that empties the files of a daemon with data in memory; nil: they must stay.
 func (m *Machine) clearing(d *Data) *replica.Change {
 	if d.Replica.Health() != replica.Sound {
 		return nil

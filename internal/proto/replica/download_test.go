@@ -318,7 +318,9 @@ func TestCopyLeavesDonorWithoutRoom(t *testing.T) {
 		}
 		return x.c.isInTerm()
 	})
-	if x.c.base() != other.base() || x.given > testSnapshot+maxBatch*testPart || len(x.troubles) == 0 || x.troubles[0].Trouble != NoRoom {
+	resumed := x.c.base() == other.base() && x.given <= testSnapshot+maxBatch*testPart
+	reported := len(x.troubles) > 0 && x.troubles[0].Trouble == NoRoom
+	if !resumed || !reported {
 		t.Errorf("COPY: c has the snapshot at %d, and the reports are %+v", x.c.base(), x.troubles)
 	}
 }

@@ -35,14 +35,14 @@ type fetching struct {
 	kept    data.Position // otherwise the entries before this position
 	restart bool          // see RestartDownload
 
-	donor    string   // got the last request
-	answered bool     // and has given a part of its snapshot
+	donor    string   // the member that got the last request
+	answered bool     // the donor has given a part of its snapshot
 	tried    []string // donors that could not go on with the present snapshot
 
 	until       data.Position // end of the entries that the last request has asked for
-	asked       int           // parts
+	asked       int           // number of parts in that request
 	askedAt     time.Duration
-	received    int           // parts since then
+	received    int           // number of parts that have arrived for it
 	firstAt     time.Duration // when the first of them came
 	partBytes   int           // of these parts
 	updateBytes int           // delivered meanwhile
@@ -128,7 +128,8 @@ func (m *Machine) canGive(s *stateOf, request *message) bool {
 	}
 	continues := m.recovery && request.offset > 0 && s.base == request.snapshot
 	keepsLog := s.epoch == m.nextEpoch && s.length < m.best.length
-	return s.length == m.best.length || continues && keepsLog && s.name != m.cfg.Me
+	givesLater := continues && keepsLog && s.name != m.cfg.Me
+	return s.length == m.best.length || givesLater
 }
 
 // tryNextDonor is called when the donor offers another snapshot than the present one. It asks a donor that may still

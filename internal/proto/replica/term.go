@@ -23,7 +23,7 @@ type attempt struct {
 	procs    []evs.ProcID
 	members  []string // names of procs
 	checks   bool     // all members offer FeatureDataChecks
-	recovery bool     // and FeatureDataRecovery
+	recovery bool     // all members also offer FeatureDataRecovery
 	rules    uint64   // the newest rules of the data that all members know
 
 	states    []stateOf  // of the members, in the order of arrival
