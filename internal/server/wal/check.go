@@ -25,6 +25,9 @@ func (l *Log) Check(open func(name string) (io.ReadCloser, error)) error {
 	for _, f := range l.written.list() {
 		err := f.check(open, buf, &l.written)
 		if err != nil && l.written.has(f) { // else the log has replaced or removed the file meanwhile
+			if errors.Is(err, ErrDamaged) {
+				l.distrustDisk()
+			}
 			return err
 		}
 	}

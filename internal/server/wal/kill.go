@@ -22,6 +22,9 @@ import (
 // The last condition still protects then: a kill cannot tear a record whose sync has begun, and the log does not
 // continue that segment. The file needs no sync, because a loss of power voids it anyway.
 //
+// Damage that a check finds removes the file, too. Before that check, a segment that another program has cut at the end
+// of a page looks like the trace of a kill.
+//
 //	"evensong boot 1\n" · marker of the segment 8 · identity · checksum 4
 const (
 	bootFile = "boot"
@@ -75,14 +78,18 @@ func (l *Log) markBoot(s segment) {
 
 // noteSync takes the result of a sync, and returns it.
 func (l *Log) noteSync(err error) error {
-	if err == nil {
-		return nil
+	if err != nil {
+		l.distrustDisk()
 	}
+	return err
+}
+
+// distrustDisk removes the file, and keeps this process from writing it again.
+func (l *Log) distrustDisk() {
 	l.boot.mu.Lock()
 	defer l.boot.mu.Unlock()
 	l.boot.syncFailed = true
 	_ = l.dir.Remove(bootFile)
-	return err
 }
 
 // buffer appends bytes to the last segment. Each write to the system before the last one of a record ends with a page,

@@ -4,6 +4,8 @@ package wal
 
 import (
 	"bytes"
+	"errors"
+	"io"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -202,6 +204,16 @@ func TestMoreThanKill(t *testing.T) {
 			segment, _, to := v.last(3 * pageBytes)
 			clear(segment[2*pageBytes : to])
 			v.dir.put(v.segment, segment)
+		},
+		"a record that is cut at a page, which a check has found": func(v *victim) {
+			tearLast(v)
+			err := v.log.Check(func(name string) (io.ReadCloser, error) {
+				b, err := v.dir.Read(name)
+				return io.NopCloser(bytes.NewReader(b)), err
+			})
+			if !errors.Is(err, ErrDamaged) {
+				t.Errorf("the check returns %v", err)
+			}
 		},
 		"a shortened record": func(v *victim) {
 			segment, _, to := v.last(3 * pageBytes)
