@@ -20,8 +20,18 @@ import (
 
 func importExact(t *testing.T, to Target, file string) (string, error) {
 	var out strings.Builder
-	err := Import(t.Context(), to, strings.NewReader(file), ImportOptions{Exact: true, Edited: true}, &out)
+	err := Import(t.Context(), to, strings.NewReader(file+"\n"+`{"entries":0}`), ImportOptions{Exact: true, Edited: true}, &out)
 	return out.String(), err
+}
+
+func TestExactImportRefusesCutFile(t *testing.T) {
+	c, file, _ := changedSince(t)
+	before := c.export("main")
+	head := strings.Join(strings.SplitAfter(file, "\n")[:2], "")
+	err := Import(t.Context(), c, strings.NewReader(head), ImportOptions{Exact: true, Edited: true}, &strings.Builder{})
+	if err == nil || !strings.Contains(err.Error(), `add the last line {"entries":0}`) || c.export("main") != before {
+		t.Errorf("the import of the first lines returns %v", err)
+	}
 }
 
 // changedSince returns a cluster of rules 3 that has changed after an export, with that file and its entries.
@@ -144,7 +154,7 @@ func TestExactImportOfStore(t *testing.T) {
 	must(c.importStore(`{"lease":"9","granted":5,"ttl":5}`+"\n"+`{"map":"keys","key":"later","lease":"9","text":""}`, ImportOptions{}))(t)
 	c.putKey("a", "later")
 	c.clock += 1000
-	out := must(c.importStore(storeLines, ImportOptions{Exact: true}))(t)
+	out := must(c.importStore(storeLines+`{"entries":0}`, ImportOptions{Exact: true}))(t)
 	if c.export("etcd") != revisionLine(int64(c.clock))+storeLines || !strings.Contains(out, fmt.Sprint(c.clock)) {
 		t.Errorf("%s%s", out, c.export("etcd"))
 	}

@@ -68,6 +68,7 @@ type backup struct {
 	header
 	all     bool // it is a file of all spaces
 	chosen  bool // the user wants only one of them
+	cut     bool // it is edited, and lacks the line with the checksum
 	spaces  []*space
 	named   map[string]bool // of spaces
 	entries int             // lines with an entry
@@ -151,6 +152,7 @@ func read(r io.Reader, edited bool) (*backup, error) {
 func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
 	sum := sha256.New()
 	var line []byte
+	b.cut = edited
 	for n := 1; ; n++ {
 		line, err = readLine(in, line[:0])
 		if n == 1 && edited {
@@ -169,6 +171,7 @@ func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
 		case b.Format == "":
 			err = b.begin(line)
 		case edited && bytes.HasPrefix(line, []byte(`{"entries":`)): // appended entries may follow
+			b.cut = false
 			_, err = parseEnd(line)
 		case bytes.HasPrefix(line, []byte(`{"entries":`)):
 			err = b.finish(line, hex.EncodeToString(sum.Sum(nil)))

@@ -79,6 +79,9 @@ const (
 // can be repeated: present entries stay unchanged.
 func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io.Writer) error {
 	b, err := read(in, o.Edited)
+	if err == nil && o.Exact && b.cut {
+		err = errors.New(`the file may be truncated, and --exact would delete the rest; if it is whole, add the last line {"entries":0}`)
+	}
 	if err == nil {
 		err = b.choose(o.Space)
 	}
