@@ -55,7 +55,11 @@ func (r *recoveryRun) anyOf(hosts []*host) *host { return hosts[r.rnd.IntN(len(h
 func (r *recoveryRun) play() {
 	w := r.w
 	w.net.heal(w.now)
-	if !w.converge("LIVE-1", make([]int, len(w.hosts))) || !r.heals("DATA-1") {
+	if !w.converge("LIVE-1", make([]int, len(w.hosts))) {
+		return
+	}
+	w.runUntil(w.now + 2*disk.RefillPause) // a daemon whose disk was full must measure it again
+	if !r.heals("DATA-1") {
 		return
 	}
 	choices := []func(){r.startWithoutVolumes, r.chooseBehindCut, r.joinNewcomer}

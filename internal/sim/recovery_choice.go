@@ -73,10 +73,6 @@ func (r *recoveryRun) chooseBehindCut() {
 	if !r.await("LIVE-3", lonely.name+" does not notice the cut", healTime, isAlone) {
 		return
 	}
-	chosenAt := replicaOf(lonely).Len()
-	if from == "" {
-		chosenAt = 0
-	}
 	if !r.recover(lonely, from) || !r.await("DATA-1", "the recovery does not end", healTime, func() bool { return isComplete(lonely) }) {
 		return
 	}
@@ -88,20 +84,11 @@ func (r *recoveryRun) chooseBehindCut() {
 		return
 	}
 	w.net.heal(w.now)
-	hasMet := func() bool {
-		return len(lonely.conf) == len(w.hosts) && replicaOf(lonely).State() != replica.StateComparing
-	}
-	if !r.await("LIVE-1", "the daemons do not meet", healTime, hasMet) {
-		return
-	}
-	// A later snapshot hides that the chosen data is unused.
-	snapshot := replicaOf(lonely).Snapshot()
-	hidden := snapshot != nil && snapshot.At > chosenAt && replicaOf(lonely).State() == replica.StateWaiting
 	switch {
 	case !r.mayRecover():
 		r.keys = others
 		r.heals("DATA-1")
-	case len(others) > 0 || hidden:
+	case len(others) > 0:
 		r.contest(other, lonely, others)
 	default:
 		r.yields()

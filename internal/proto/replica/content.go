@@ -25,6 +25,8 @@ type content struct {
 // contentOf returns a log without entries that continues a snapshot.
 func contentOf(s *Snapshot) content {
 	c := content{log: newLog(s.At), snapshot: s, lists: []List{s.List}, lineage: s.Lineage.before(s.At)}
+	c.scanned = s.At
+	c.lastUse = s.At
 	if s.Lineage.family == 0 {
 		c.lineage = Lineage{from: s.At}
 	}
@@ -109,8 +111,8 @@ func (c *content) cut(p data.Position) {
 	c.log.cut(p)
 	c.scanned = min(c.scanned, p)
 	if c.lastUse > p {
-		c.scanned = 0
-		c.lastUse = 0
+		c.scanned = c.base()
+		c.lastUse = c.base()
 	}
 	for len(c.lists) > 0 && c.lists[len(c.lists)-1].Since > p {
 		c.lists = c.lists[:len(c.lists)-1]
@@ -120,6 +122,7 @@ func (c *content) cut(p data.Position) {
 
 // compact installs a snapshot, and drops the entries that it replaces. The log must have these entries.
 func (c *content) compact(s *Snapshot) {
+	c.usedThrough() // while the entries are here
 	c.lists = slices.DeleteFunc(c.lists, func(l List) bool { return l.Since <= s.At })
 	c.lists, c.snapshot = slices.Insert(c.lists, 0, s.List), s
 	c.log.drop(s.At)
@@ -158,10 +161,10 @@ func (c *content) hasFirstVoter() bool {
 	return len(c.lists) > 0 && c.lists[len(c.lists)-1].isFirstSingle()
 }
 
-// usedThrough returns the position after the last update of a user; zero: there is none. A snapshot may have any
-// update.
+// usedThrough returns the position after the last update of a user; zero: there is none. A snapshot from the disk
+// or from another replica may have any update.
 func (c *content) usedThrough() data.Position {
-	for p := c.log.length; p > max(c.scanned, c.base()); p-- {
+	for p := c.log.length; p > c.scanned; p-- {
 		e := c.log.at(p - 1)
 		if kind(e[0]) == kindUpdate && !data.IsUpkeep(e[1:]) {
 			c.lastUse = p
@@ -169,7 +172,7 @@ func (c *content) usedThrough() data.Position {
 		}
 	}
 	c.scanned = c.log.length
-	return max(c.lastUse, c.base())
+	return c.lastUse
 }
 
 // isUnused reports whether no user has changed the data or its voters. Programs may have registered.
