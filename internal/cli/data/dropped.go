@@ -157,7 +157,7 @@ func optional(name string) string {
 
 func droppedTable(changes []droppedChange, w io.Writer) error {
 	if len(changes) == 0 {
-		_, err := fmt.Fprintln(w, "this directory lists no dropped updates of programs. For a copy of old data, also try the state directory")
+		_, err := fmt.Fprintln(w, "this directory lists no dropped updates of programs. If it is a copy of old data, also try the state directory")
 		return err
 	}
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -128,8 +128,7 @@ func losses(d *admin.DataState, r *admin.Recovery) (string, error) {
 		return "", fmt.Errorf("%s has no copy of the data", r.From)
 	case (d.Choices[i].Empty || d.Choices[i].Unrelated) && othersWithData(d, &d.Choices[i]) != "":
 		return fmt.Sprintf("all data of %s would leave the cluster: the copy of %s lacks its updates.\n"+
-			"To see its entries, or to save them for an import, run on that host: "+
-			"evensong data export --all --dir STATE-DIRECTORY", othersWithData(d, &d.Choices[i]), r.From), nil
+			"First save it for an import: evensong data export --all --stale -s HOST -f FILE", othersWithData(d, &d.Choices[i]), r.From), nil
 	case d.Choices[i].Health == "damaged":
 		return fmt.Sprintf("the copy of %s is damaged: all updates after the damage would be lost.", r.From), nil
 	case d.Choices[i].Newest && slices.ContainsFunc(d.Choices, func(c admin.DataCopy) bool { return c.Health != "" }):

@@ -108,7 +108,7 @@ func transferRows(d *admin.DataState) (rows [][2]string) {
 
 // transferText describes the progress of a copy.
 func transferText(t admin.DataTransfer) string {
-	text := fmt.Sprintf("%s fetches %s from %s", t.Name, amount.Of(t.Updates, "update"), t.Donor)
+	text := fmt.Sprintf("%s has %s left to fetch from %s", t.Name, amount.Of(t.Updates, "update"), t.Donor)
 	if t.Updates == 0 && t.Size > 0 {
 		text = fmt.Sprintf("%s has %.1f of %.1f MiB from %s", t.Name, float64(t.Bytes)/(1<<20), float64(t.Size)/(1<<20), t.Donor)
 	}

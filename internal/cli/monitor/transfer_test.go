@@ -11,10 +11,10 @@ import (
 
 func TestTransferText(t *testing.T) {
 	for want, transfer := range map[string]admin.DataTransfer{
-		"c has 50.0 of 200.0 MiB from a": {Bytes: 50 << 20, Size: 200 << 20},
-		"c fetches 12 updates from a":    {Bytes: 200 << 20, Size: 200 << 20, Updates: 12},
-		"(2 restarts); updates came":     {Size: 1, Restarts: 2, Trouble: "outpaced"},
-		"; it has stalled: check":        {Size: 1, Trouble: "stalled"},
+		"c has 50.0 of 200.0 MiB from a":        {Bytes: 50 << 20, Size: 200 << 20},
+		"c has 12 updates left to fetch from a": {Bytes: 200 << 20, Size: 200 << 20, Updates: 12},
+		"(2 restarts); updates came":            {Size: 1, Restarts: 2, Trouble: "outpaced"},
+		"; it has stalled: check":               {Size: 1, Trouble: "stalled"},
 	} {
 		transfer.Name = "c"
 		transfer.Donor = "a"

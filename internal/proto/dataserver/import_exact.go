@@ -13,7 +13,7 @@ import (
 // A request for an exact import has one step in the encoding of its update: see data.ExactStep.
 
 // exactNeedsRules is the refusal of an exact import by data of older rules.
-const exactNeedsRules = `an exact import needs data of rules 3; upgrade all daemons, and run "evensong data upgrade"`
+const exactNeedsRules = `an exact import needs data of rules 3; when all daemons run this release, run "evensong data upgrade"`
 
 // checkExact finds the mistakes in such a request. The state checks the entries.
 func (r *Request) checkExact(lines []byte) error {

@@ -76,6 +76,7 @@ type dataFeed struct {
 	statuses        int           // status inputs among them
 	stale           int           // inputs among them from before the replica replaced its log
 	snapshotPending bool          // an InputSnapshot has no answer yet
+	replacements    uint64        // of the replica, as the log has reported them
 	checkpoint      data.Position // of the last InputSnapshot for a checkpoint
 
 	// Package dataserver has reported these values last.

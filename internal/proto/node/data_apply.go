@@ -24,6 +24,7 @@ func (m *Machine) feedData(fx *Effects) {
 		return
 	}
 	d.changed = false
+	m.noteReplaced(fx)
 	m.queueStatus()
 	m.queueEntries()
 	m.maybeCheckpoint()

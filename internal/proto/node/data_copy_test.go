@@ -5,6 +5,7 @@ package node
 import (
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -96,5 +97,25 @@ func TestDroppedReplicaEndsConfiguration(t *testing.T) {
 	c.Pass(time.Second)
 	if c.nodes[0].m.conf.ID == before {
 		t.Error("the other replicas still count on its state")
+	}
+}
+
+// A daemon without a disk can keep no copy of the data that it gives up. It logs the loss.
+func TestReplacedDataInMemoryIsLogged(t *testing.T) {
+	c := newTunedCluster(t, func(cfg *Config) {
+		cfg.DataVoters = []string{"b"}
+		cfg.Membership.Features = evs.AllFeatures
+	}, "a", "b")
+	c.writer()(0, 1, true)
+	c.restartWith(1, func(cfg *Config) { cfg.DataID = 9 })
+	isLoss := func(note string) bool { return strings.Contains(note, "given up the data in its memory") }
+	if slices.ContainsFunc(c.notes, isLoss) {
+		t.Fatalf("before the command, the notes are %q", c.notes)
+	}
+	err := c.nodes[1].m.RecoverData(c.Now, "", &c.nodes[1].fx)
+	c.after(1)
+	c.Pass(time.Second)
+	if err != nil || !slices.ContainsFunc(c.notes, isLoss) {
+		t.Errorf("the command returns %v, and the notes are %q", err, c.notes)
 	}
 }

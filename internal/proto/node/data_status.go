@@ -118,3 +118,14 @@ func (m *Machine) noteDiverged(fx *Effects) {
 	}
 	m.rfx.Diverged = nil
 }
+
+// noteReplaced logs that a daemon with its data only in memory has given up updates. Others keep a copy on disk.
+func (m *Machine) noteReplaced(fx *Effects) {
+	replacements := m.replica.Replacements()
+	if m.cfg.DataDurable || replacements <= m.data.replacements {
+		return
+	}
+	m.data.replacements = replacements
+	fx.Notes = append(fx.Notes, evs.Note{Level: evs.Error, Text: "acknowledged updates of the replicated data may be " +
+		"lost: the daemon has given up the data in its memory for that of the cluster"})
+}

@@ -62,7 +62,8 @@ func (m *Machine) rivalryText() string {
 			groups = append(groups, strings.Join(set.names(), ", "))
 		}
 		return "programs have changed different data: that of " + strings.Join(groups, ", and that of ") + ". None of it is " +
-			"replaced. If a daemon has the wrong state directory, stop it. Otherwise choose a copy: evensong data recover"
+			"replaced. Save each with evensong data export --all --stale. Then stop a daemon that has the wrong state " +
+			"directory, or choose a copy: evensong data recover"
 	}
 	heir := heirs[0]
 	owners := heir.names()
@@ -83,7 +84,7 @@ func (m *Machine) rivalryText() string {
 		return ""
 	}
 	return "too few voters have the data of " + strings.Join(owners, ", ") + "; restart " + strings.Join(displaced, ", ") +
-		" with the state directories that have it. Only if those are lost, choose a copy: evensong data recover"
+		" with the state directories that have it. Only if there are none, choose a copy: evensong data recover"
 }
 
 // loneText says how to continue with the data that daemons have begun alone. It names a choice only when all voters are

@@ -51,6 +51,9 @@ func (l *losses) forget(version uint64) {
 	}
 }
 
+// Replacements changes when the replica gives up updates that may have committed.
+func (m *Machine) Replacements() uint64 { return m.replaced }
+
 // Resets changes when the replica replaces its whole log. The owner must then apply the log from its beginning.
 func (m *Machine) Resets() uint64 { return m.cleared }
 

@@ -19,6 +19,9 @@ func (m *Machine) VoterStates() []VoterState {
 	if len(m.Lone()) > 0 {
 		l = m.configured()
 	}
+	if m.state == StateCopying {
+		l = m.best.list
+	}
 	for _, v := range l.Voters {
 		complete := !m.isEnded() && m.holds(v) && (v.names(m.voter(v.Name)) || l.count() == 1)
 		out = append(out, VoterState{v.Name, complete, diskErrorTexts[m.diskErrorOf(v.Name)]})

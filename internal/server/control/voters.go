@@ -105,7 +105,7 @@ func (c *Control) AcknowledgeData(ctx context.Context) (admin.Done, error) {
 		return admin.Done{Text: strings.Join(lines, "\n")}, nil
 	case len(others) > 0:
 		return admin.Done{}, &admin.Error{Code: admin.CodeConflict, Text: "this daemon has nothing to acknowledge",
-			Next: "run the command on the host of " + strings.Join(others, ", ")}
+			Next: "run the command on the host of " + strings.Join(others, ", ") + ", or name the daemon with --admin"}
 	}
 	return admin.Done{Text: "there is nothing to acknowledge"}, err
 }

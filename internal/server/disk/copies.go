@@ -38,7 +38,7 @@ type CopyKind struct {
 // The kinds of copies.
 var (
 	ReplacedCopy = CopyKind{DataDir + ".replaced-", "the daemon has given up its data for that of the cluster, " +
-		"after a damaged or restored disk, a start without the state directories, or an operator's choice"}
+		"after a damaged or restored disk, a start alone or without the state directories, or an operator's choice"}
 	UnconfirmedCopy = CopyKind{DataDir + ".unconfirmed-", "the only voter has dropped an incomplete record at the end " +
 		"of its log. After a loss of power that is harmless, but a damaged disk may have lost acknowledged updates"}
 	DamagedCopy = CopyKind{prefix: DataDir + ".damaged-"}
