@@ -12,6 +12,7 @@ import (
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
+	"evensong/internal/server/disk"
 )
 
 // After its random faults, a schedule of the profile "recovery" plays episodes with a known right outcome.

@@ -159,7 +159,7 @@ func TestExactImportOfStore(t *testing.T) {
 		t.Errorf("%s%s", out, c.export("etcd"))
 	}
 	c.most = 16 << 20
-	must(c.importStore(largeLines(), ImportOptions{Exact: true}))(t)
+	must(c.importStore(largeLines()+`{"entries":0}`, ImportOptions{Exact: true}))(t)
 	if c.export("etcd") != revisionLine(c.s.Store().Revision())+largeLines() {
 		t.Errorf("the store differs from the large file: %.500s", c.export("etcd"))
 	}
