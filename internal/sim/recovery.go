@@ -72,6 +72,7 @@ func (r *recoveryRun) play() {
 	for _, episode := range episodes {
 		if w.failure == nil && len(w.live) == 0 {
 			episode()
+			w.runUntil(w.now + time.Second) // its last puts must not reach the data of the next one
 		}
 	}
 }
