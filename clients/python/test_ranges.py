@@ -82,7 +82,7 @@ class TestParts(unittest.TestCase):
         self.assertEqual(repr(Entry("", None, 2)), "Entry(key='', value=None, version=2, deleted=False, synced=True)")
 
     def test_list_across_an_exact_import(self) -> None:
-        page = {"outcome": "done", "entries": [{"key": "k", "value": 1, "version": 2}], "more": True}
+        page: dict[str, Any] = {"outcome": "done", "entries": [{"key": "k", "value": 1, "version": 2}], "more": True}
         listing = evensong._data._Listing("main", "m", "", False)
         self.assertEqual(len(listing.take(page) + listing.take(page)), 2)
         self.assertRaisesRegex(DataError, "list the map again", listing.take, {**page, "imported": 7})

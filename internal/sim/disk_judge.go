@@ -125,7 +125,7 @@ func (h *host) judgeOpened(end logEnd, damaged bool, why error) {
 		h.w.fail("DATA-6", "%s reads the log %v; it has written %v, and attempted %v", h.name, end, x.written, x.attempts)
 	default:
 		h.w.stats.Steps[reopened]++
-		h.judgeTail(why != nil)
+		h.judgeTail(why)
 	}
 	if !d.durable && why == nil {
 		*x = expected{} // a crash must not bring this data back
@@ -133,13 +133,14 @@ func (h *host) judgeOpened(end logEnd, damaged bool, why error) {
 }
 
 // judgeTail demands doubt about a torn record after a loss of power, and none after a kill.
-func (h *host) judgeTail(doubts bool) {
+func (h *host) judgeTail(why error) {
 	d := &h.data
+	doubts := why != nil
 	mayBePower := d.expected.rebooted || d.anonymous
 	switch {
 	case h.isReleased(): // it doubts each one
 	case doubts && !mayBePower && !d.expected.erred:
-		h.w.fail("DATA-1", "%s doubts its log after a mere kill", h.name)
+		h.w.fail("DATA-1", "%s doubts its log after a mere kill: %v", h.name, why)
 	case doubts:
 		h.w.stats.Steps[doubtedTails]++
 	case !d.writer.Log().Killed():
@@ -151,7 +152,9 @@ func (h *host) judgeTail(doubts bool) {
 }
 
 // judgeDamage takes damage that a check of the running daemon has found.
+// Like a failed sync, it ends the trust of this process in its disk.
 func (h *host) judgeDamage(why error) {
+	h.data.erred = true
 	if h.data.flipped == nil && !h.data.expected.unknown {
 		h.w.fail("DATA-6", "%s finds damage that no fault has caused: %v", h.name, why)
 	}

@@ -34,7 +34,7 @@ type volume struct {
 
 	boots     int  // counts losses of power
 	anonymous bool // the system cannot identify its boots
-	erred     bool // an operation of the running process has failed, and not by its end
+	erred     bool // the running process has found damage, or an operation has failed, and not by its end
 
 	size    int64 // zero: unlimited
 	foreign int64 // bytes of other programs

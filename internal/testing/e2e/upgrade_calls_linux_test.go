@@ -52,11 +52,11 @@ func TestNewCallsBesideRelease(t *testing.T) {
 	o.until(a, "imported 2 entries", "data import --space mixed "+before)
 
 	replace(c)
-	o.until(a, "you can go back", "status")
+	o.until(a, "you can go back to release 0.1.0", "status")
 	for _, call := range calls {
 		o.until(c, "", call)
 	}
-	o.until(a, "you cannot go back", "status")
+	o.until(a, "you can go back to release 0.2.0", "status") // the calls need rules 2
 	o.until(a, "imported 2 entries", "data import --space new "+before)
 	o.until(a, "deleted the permanent entry", "lock --break backup")
 	o.until(a, "", "data export -f "+after)
