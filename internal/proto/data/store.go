@@ -14,10 +14,11 @@ import (
 // change it like any other. It begins when the first daemon announces a port for these clients, or with an import.
 // It needs rules 2.
 //
-//	store.go          its start, its ports and its snapshot    store_history.go  revisions, compaction and events
+//	store.go          its start, its ports and its snapshot    store_history.go  revisions and compaction
 //	store_txn.go      transactions                             store_range.go    reads, also of the past
 //	store_leases.go   leases that clients grant                store_update.go   the encoding of its updates
 //	store_import.go   exports and imports                      store_lift.go     revisions follow the clock
+//	store_events.go   events for watchers
 
 // The names of the store's map.
 const (
