@@ -119,16 +119,21 @@ func (b *bench) startCluster(ctx context.Context, system system, s setting, w *n
 	return c, err
 }
 
-// times returns the processor time of each member. Unlike [run.CPU], it is exact enough for a short load.
-func (c *cluster) times() []time.Duration {
-	times := make([]time.Duration, len(c.members))
-	for i, m := range c.members {
-		for _, p := range m {
-			var t unix.Timespec
-			// The clock is the one that clock_getcpuclockid returns. A process that has ended fails the load.
-			_ = unix.ClockGettime(int32(^p.PID()<<3|2), &t)
-			times[i] += time.Duration(t.Nano())
-		}
+// time returns the processor time of some processes. Unlike [run.CPU], it is exact enough for a short load.
+func (m member) time() (sum time.Duration) {
+	for _, p := range m {
+		var t unix.Timespec
+		// The clock is the one that clock_getcpuclockid returns. A process that has ended fails the load.
+		_ = unix.ClockGettime(int32(^p.PID()<<3|2), &t)
+		sum += time.Duration(t.Nano())
+	}
+	return sum
+}
+
+// times returns the processor time of each member.
+func (c *cluster) times() (times []time.Duration) {
+	for _, m := range c.members {
+		times = append(times, m.time())
 	}
 	return times
 }

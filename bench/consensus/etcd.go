@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 )
@@ -31,13 +32,23 @@ func etcdServer(program, dir string, me int, peers, clients []string) []string {
 type etcd struct {
 	conns    [4]*grpc.ClientConn
 	requests atomic.Uint32
+	revision atomic.Int64 // of an update that has ended
+}
+
+func dial(address string) (*grpc.ClientConn, error) {
+	return grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+}
+
+// isEntry reports whether kv is a key with the usual value.
+func isEntry(kv *mvccpb.KeyValue, key string) bool {
+	return string(kv.Key) == key && string(kv.Value) == value
 }
 
 func openEtcd(address string) (store, error) {
 	e := &etcd{}
 	for i := range e.conns {
 		var err error
-		e.conns[i], err = grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		e.conns[i], err = dial(address)
 		if err != nil {
 			return nil, err
 		}
@@ -51,8 +62,16 @@ func (e *etcd) kv() pb.KVClient {
 
 func (e *etcd) put(ctx context.Context, keys []string, value string) error {
 	if len(keys) == 1 {
-		_, err := e.kv().Put(ctx, &pb.PutRequest{Key: []byte(keys[0]), Value: []byte(value)})
-		return err
+		before := e.revision.Load()
+		answer, err := e.kv().Put(ctx, &pb.PutRequest{Key: []byte(keys[0]), Value: []byte(value)})
+		if err != nil {
+			return err
+		}
+		if answer.Header.Revision <= before {
+			return fmt.Errorf("a put after revision %d has revision %d", before, answer.Header.Revision)
+		}
+		e.revision.Store(answer.Header.Revision)
+		return nil
 	}
 	txn := &pb.TxnRequest{}
 	for _, k := range keys {
@@ -67,6 +86,9 @@ func (e *etcd) read(ctx context.Context, r *pb.RangeRequest) (int, error) {
 	answer, err := e.kv().Range(ctx, r)
 	if len(answer.GetKvs()) == 0 {
 		return 0, err
+	}
+	if len(answer.Kvs) != 1 || !isEntry(answer.Kvs[0], string(r.Key)) {
+		return 0, fmt.Errorf("read of %s: %v", r.Key, answer)
 	}
 	return len(answer.Kvs[0].Value), nil
 }

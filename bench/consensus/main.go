@@ -7,9 +7,11 @@
 //	go run -C bench ./consensus -in 3 -rows put,get -systems evensong,raft -rounds 3
 //	go run -C bench ./consensus -in 3 -rows put1 -systems evensong,evensong=/path/of/another/checkout
 //	go run -C bench ./consensus -in 5,3-2ms,5-faults -systems evensong,raft,etcd -rounds 3
-//	go run -C bench ./consensus -in 3-disk -rows put1,put64,get1,get64 -systems port,etcd,port-lease
+//	go run -C bench ./consensus -in 3-disk -rows port,put1,get1 -systems port,etcd,port-lease
+//	go run -C bench ./consensus -in 3-disk -rows renew -systems port,port=/path/of/evensong -profile /tmp/profiles
 //
-// The systems "port" and "port-lease" are daemons of Evensong with the clients of etcd.
+// The systems "port" and "port-lease" are daemons of Evensong with the clients of etcd. For them and for etcd, one table
+// has the processor time of the called server alone. The time of a member includes its client.
 //
 // All members run on this machine. Evensong has a daemon and a program for each member, etcd a server and a client.
 // With hashicorp/raft the program is the member. In "raft-gather", its concurrent callers share log entries and calls
@@ -101,16 +103,21 @@ func main() {
 	run.Main("consensus", &options{}, map[string]run.Role{"program": {Args: 4, Run: runProgram}})
 }
 
-// usualRows selects the rows that matter in each setting.
-const usualRows = "usual"
+// These names select several rows.
+const (
+	usualRows = "usual" // the rows that matter in each setting
+	portRows  = "port"  // the rows that only etcd's clients have
+)
 
 func (o *options) Flags(f *flag.FlagSet) {
 	run.List(f, &o.in, "in", "3,3-disk",
 		"`SETTINGS`: members, then nothing, -disk, -faults or a round-trip time", parseSetting)
 	run.List(f, &o.systems, "systems", "evensong,raft,raft-gather,etcd",
-		"`SYSTEMS`: "+strings.Join(allKinds, ", ")+"; evensong=DIR has the daemon and the library of another checkout", parseSystem)
+		"`SYSTEMS`: "+strings.Join(allKinds, ", ")+"; evensong=PATH and port=PATH have another checkout, or another program",
+		parseSystem)
 	run.List(f, &o.rows, "rows", usualRows, "`ROWS`: "+strings.Join(loadNames(), ", ")+
-		"; "+usualRows+" is all in memory, and put1, put and txn on disk", run.OneOf(append(loadNames(), usualRows)...))
+		"; "+usualRows+" is all in memory, and put1, put and txn on disk; "+portRows+" is get64 to renew",
+		run.OneOf(append(loadNames(), usualRows, portRows)...))
 	f.IntVar(&o.rounds, "rounds", 9, "`ROUNDS` of each setting")
 	f.DurationVar(&o.load, "time", 400*time.Millisecond, "`TIME` of each load")
 }

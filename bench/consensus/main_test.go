@@ -27,7 +27,7 @@ func TestFlags(t *testing.T) {
 		t.Errorf("%+v, want %+v", o.in, want)
 	}
 	for _, args := range []string{"-in 2", "-in 3,x", "-in 3-disc", "-in 3--1ms", "-rounds 0", "-rows x",
-		"-systems x", "-systems raft=/x", "-systems evensong=x", "-systems evensong="} {
+		"-systems x", "-systems raft=/x", "-systems evensong=x", "-systems evensong=", "-systems etcd=/x"} {
 		if err := new(run.Bench).Parse(&options{}, strings.Fields(args), io.Discard); err == nil {
 			t.Errorf("%s: no error", args)
 		}

@@ -72,13 +72,17 @@ const (
 //	get CALLERS 1 TIME       counts reads of the newest value
 //	lease CALLERS 1 TIME     the same with Evensong's WithLatest
 //	peek CALLERS 1 TIME      counts reads of the own copy
+//	open SCENE CALLERS       prepares a load of etcd's clients: see scenes
+//	SCENE CALLERS 1 TIME     counts its operations
+//	close                    ends its streams and leases
 //	try TIME                 put a value each few milliseconds, without waiting for earlier ones. The answer is
 //	                         when updates took effect, as JSON in Unix milliseconds
 type program struct {
 	store  store
 	me     int
 	keys   []string
-	filled bool // all keys have a value
+	filled bool   // all keys have a value
+	scene  *scene // the open one, or nil
 }
 
 func newProgram(s store, me int) *program {
@@ -129,6 +133,18 @@ func (p *program) command(ctx context.Context, words []string) (string, error) {
 		}
 		return "", p.fill(ctx, n)
 	}
+	if words[0] == "open" {
+		n, err := strconv.Atoi(words[2])
+		if err == nil {
+			p.scene, err = p.store.(*etcd).openScene(ctx, words[1], n)
+		}
+		return "", err
+	}
+	if words[0] == "close" {
+		err := p.scene.close()
+		p.scene = nil
+		return "", err
+	}
 	d, err := time.ParseDuration(words[len(words)-1])
 	if err != nil {
 		return "", err
@@ -156,8 +172,12 @@ func (p *program) fill(ctx context.Context, n int) error {
 		return nil
 	}
 	p.keys, p.filled = run.Keys(p.me, n), true
-	for keys := range slices.Chunk(p.keys, hotKeys) { // etcd takes 128 in a transaction
-		if err := p.store.put(ctx, keys, value); err != nil {
+	return putAll(ctx, p.store, p.keys)
+}
+
+func putAll(ctx context.Context, s store, all []string) error {
+	for keys := range slices.Chunk(all, hotKeys) { // etcd takes 128 in a transaction
+		if err := s.put(ctx, keys, value); err != nil {
 			return err
 		}
 	}
@@ -177,7 +197,11 @@ func (p *program) rate(ctx context.Context, kind string, callers, batch int, d t
 			var err error
 			for i := g * batch; err == nil && !ended.Load(); i += batch {
 				var n int
-				n, err = p.step(ctx, kind, i, batch)
+				if p.scene != nil {
+					n, err = p.scene.callers[g]()
+				} else {
+					n, err = p.step(ctx, kind, i, batch)
+				}
 				done.Add(int64(n))
 			}
 			failed <- err

@@ -38,6 +38,10 @@ var loads = []load{
 	{"get", "linearizable reads, 256 callers", "get", 256, 1, 0, allKinds, nil, false},
 	{"get64", "linearizable reads, 64 callers", "get", 64, 1, 0, grpcKinds, nil, false},
 	{"put64", "updates, 64 callers", "put", 64, 1, 0, grpcKinds, nil, false},
+	{"write", "transactions with one condition, 64 callers", "write", 64, 1, 0, grpcKinds, nil, false},
+	{"watch", "watch events, 1,000 streams on 10 connections", "watch", 1, 1, 0, grpcKinds, nil, false},
+	{"page", "pages of 500 keys, 4 callers", "page", 4, 1, 0, grpcKinds, nil, false},
+	{"renew", "lease renewals, 64 streams", "renew", 64, 1, 0, grpcKinds, nil, false},
 	{"put1", "updates, 1 caller", "put", 1, 1, 0, loneKinds, nil, true},
 	{"put", "updates, 256 callers", "put", 256, 1, 0, allKinds, nil, true},
 	{"json", "updates, 256 callers, default codec", "json", 256, 1, 0, ownKind, []string{"put"}, false},
@@ -64,10 +68,11 @@ func (o *options) runs(l load, kind string, s setting) bool {
 
 // shows reports whether the tables have a row in a setting.
 func (o *options) shows(l load, s setting) bool {
+	isForPort := slices.Equal(l.kinds, grpcKinds)
 	if slices.Contains(o.rows, usualRows) {
-		return (l.disk || !s.Disk) && !slices.Equal(l.kinds, grpcKinds)
+		return (l.disk || !s.Disk) && !isForPort
 	}
-	return slices.Contains(o.rows, l.name)
+	return slices.Contains(o.rows, l.name) || isForPort && slices.Contains(o.rows, portRows)
 }
 
 // rates compares the systems under load.
@@ -108,6 +113,9 @@ func (b *bench) rounds(ctx context.Context, s setting, w *network, keys int) err
 		if err := c.findLeader(ctx); err != nil {
 			return c.explain(err)
 		}
+		if c.hasDaemons() && c.kind != evensongName {
+			b.Note("%s: clients call the daemon %s", c.name, c.Daemons[c.first].Name) // to find its profile
+		}
 	}
 	for round := 0; round < b.o.rounds && clusters != nil; round++ {
 		b.Say("%v: round %d of %d", s, round+1, b.o.rounds)
@@ -139,7 +147,16 @@ func (b *bench) rate(ctx context.Context, c *cluster, l load, s setting) error {
 	if _, err := run.Ask(ctx, programs(members), fmt.Sprint("keys ", max(hotKeys, l.keys/len(members)))); err != nil {
 		return err
 	}
+	hasScene := scenes[l.command] != nil
+	if hasScene {
+		_, err := run.Ask(ctx, programs(members), fmt.Sprint("open ", l.command, " ", l.callers))
+		if err != nil {
+			return err
+		}
+	}
+	server := members[0][1:]
 	before := c.times()
+	serverBefore := server.time()
 	for i, m := range members {
 		callers := max(1, (l.callers+i)/len(members))
 		if err := m.program().Tell(fmt.Sprintf("%s %d %d %v", l.command, callers, l.batch, b.o.load)); err != nil {
@@ -150,6 +167,7 @@ func (b *bench) rate(ctx context.Context, c *cluster, l load, s setting) error {
 	if err != nil {
 		return err
 	}
+	serverTime := server.time() - serverBefore
 	var all, most time.Duration
 	for i, after := range c.times() {
 		all, most = all+after-before[i], max(most, after-before[i])
@@ -159,9 +177,15 @@ func (b *bench) rate(ctx context.Context, c *cluster, l load, s setting) error {
 		sum.Rate, sum.Total = sum.Rate+n.Rate, sum.Total+n.Total
 	}
 	b.r.add(perSecond, l.what, s, c.name, sum.Rate/1000)
-	if l.callers != 1 {
+	if slices.Contains(grpcKinds, c.kind) {
+		b.r.add(called, l.what, s, c.name, serverTime.Seconds()*1e6/float64(sum.Total))
+	}
+	if l.callers != 1 || hasScene {
 		b.r.add(busiest, l.what, s, c.name, most.Seconds()*1e6/float64(sum.Total))
 		b.r.add(processor, l.what, s, c.name, all.Seconds()*1e6/float64(sum.Total))
 	}
-	return nil
+	if hasScene {
+		_, err = run.Ask(ctx, programs(members), "close")
+	}
+	return err
 }

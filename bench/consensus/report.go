@@ -21,6 +21,7 @@ type series struct {
 // The units, each of which has a table.
 const (
 	perSecond = "thousands per second"
+	called    = "µs of processor time, called server"
 	busiest   = "µs of processor time, busiest member"
 	processor = "µs of processor time, all members"
 	waiting   = "milliseconds without an update"
@@ -164,7 +165,7 @@ func (r *result) ratios(unit string) run.Table {
 }
 
 func (r *result) tables() (out []run.Table) {
-	for _, unit := range []string{perSecond, busiest, processor} {
+	for _, unit := range []string{perSecond, called, busiest, processor} {
 		out = append(out, r.medians(unit, loads), r.ratios(unit))
 	}
 	var rows []load

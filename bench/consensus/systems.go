@@ -29,7 +29,7 @@ const etcdPackage = "go.etcd.io/etcd/server/v3"
 // system is one side of a comparison.
 type system struct {
 	name, kind string
-	checkout   string // Evensong's source, if it is not this checkout
+	path       string // Evensong's source or program, if it is not of this checkout
 	// The executables; build sets them. Without a server, Evensong runs the daemon of this checkout.
 	server, program string
 }
@@ -39,15 +39,15 @@ func (s *system) hasDaemons() bool {
 	return s.kind == evensongName || s.kind == portName || s.kind == leasedPortName
 }
 
-// parseSystem reads a kind, or "evensong=DIR".
+// parseSystem reads a kind, or a kind with daemons and a path, as in "port=PATH".
 func parseSystem(text string) (s system, err error) {
 	s.name = text
-	s.kind, s.checkout, _ = strings.Cut(text, "=")
+	s.kind, s.path, _ = strings.Cut(text, "=")
 	if _, err = run.OneOf(allKinds...)(s.kind); err != nil {
 		return s, err
 	}
-	if s.name != s.kind && (s.kind != evensongName || !filepath.IsAbs(s.checkout)) {
-		return s, fmt.Errorf("%s: want evensong=DIR, with the absolute path of a checkout", text)
+	if s.name != s.kind && (!s.hasDaemons() || !filepath.IsAbs(s.path)) {
+		return s, fmt.Errorf("%s: want evensong=PATH or port=PATH, with the absolute path of a checkout or a program", text)
 	}
 	return s, nil
 }
@@ -55,7 +55,12 @@ func parseSystem(text string) (s system, err error) {
 // build makes the executables of a system.
 func (b *bench) build(ctx context.Context, s *system) error {
 	s.program = run.Self()
-	if s.kind != etcdName && s.checkout == "" {
+	if s.kind != etcdName && s.path == "" {
+		return nil
+	}
+	file, err := os.Stat(s.path)
+	if err == nil && !file.IsDir() {
+		s.server = s.path
 		return nil
 	}
 	b.Say("building %s", s.name)
@@ -83,9 +88,9 @@ func (b *bench) build(ctx context.Context, s *system) error {
 	// The program has the loads of this checkout, and the library of the other one.
 	module, work := filepath.Join(top, "bench"), filepath.Join(dir, "go.mod")
 	for _, step := range [][]string{
-		{s.checkout, "go", "build", "-o", s.server, "./cmd/evensong"},
+		{s.path, "go", "build", "-o", s.server, "./cmd/evensong"},
 		{module, "cp", "go.mod", "go.sum", dir},
-		{module, "go", "mod", "edit", "-replace", "evensong=" + s.checkout, work},
+		{module, "go", "mod", "edit", "-replace", "evensong=" + s.path, work},
 		{module, "env", "GOWORK=off", "go", "build", "-modfile", work, "-o", s.program, "./consensus"},
 	} {
 		if err := run.Command(ctx, step[0], step[1:]...); err != nil {
