@@ -11,12 +11,8 @@ import (
 	"evensong/internal/proto/node"
 )
 
-// Garbage may take as much memory as all live data. With largeData, the collector runs when garbage takes largePercent
-// of that. The data have few pointers, so this costs little.
-const (
-	largeData    = 64 << 20
-	largePercent = 30
-)
+// From largeData on, the garbage collector runs more often: see largePercent.
+const largeData = 64 << 20
 
 // An idle process collects no garbage for minutes. So the daemon returns memory to the system when the data has lost a
 // quarter of its size, and at least freeBytes. It repeats that after freeTime, when the disk has let go of the log.
@@ -27,9 +23,10 @@ const (
 
 // dataMemory adapts the memory of the process to the size of the replicated data.
 type dataMemory struct {
-	large  bool // see largeData
-	warned bool // that the memory may be too small
-	peak   int  // greatest size of the data since memory was returned
+	collector collector
+	hasCalls  bool // of etcd's clients
+	warned    bool // that the memory may be too small
+	peak      int  // greatest size of the data since memory was returned
 }
 
 // follow takes the effects of package dataserver.
@@ -43,16 +40,19 @@ func (m *dataMemory) follow(c *core, out *dataserver.Effects) {
 		go debug.FreeOSMemory()
 		time.AfterFunc(freeTime, debug.FreeOSMemory)
 	}
-	large := bytes > largeData || m.large && bytes > largeData/2
-	if large == m.large || !c.cfg.ownMemory {
+	if !c.cfg.ownMemory {
 		return
 	}
-	m.large = large
-	percent := 100
-	if large {
-		percent = largePercent
+	if len(out.Calls) > 0 && !m.hasCalls {
+		m.hasCalls = true
+		go m.collector.followCollections(garbageFor(c.cfg.Memory), c.over)
 	}
-	go debug.SetGCPercent(percent) // it waits for a running collection
+	wasLarge := m.collector.large.Load()
+	large := bytes > largeData || wasLarge && bytes > largeData/2
+	if large != wasLarge {
+		m.collector.large.Store(large)
+		go m.collector.adjust(0)
+	}
 }
 
 // warn logs once that the data, within their limit, and the history are larger than this daemon's default limit.

@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// Garbage may usually take as much memory as all live objects. With large data, the collector runs when garbage
+	// takes largePercent of that. The data have few pointers, so this costs little.
+	usualPercent, largePercent = 100, 30
+	// Each call of etcd's clients leaves kilobytes of garbage, so a small heap would be collected many times a second.
+	// While collections are less than busyPause apart, the garbage in a small heap may grow to busyGarbage. That is at
+	// most one part in garbageShare of the daemon's memory.
+	busyGarbage  = 32 << 20
+	garbageShare = 16
+	busyPause    = 2 * time.Second
+	// leastHeap is the runtime's least heap goal at 100 percent. It grows with the percentage.
+	leastHeap = 4 << 20
+)
+
+// collector sets how often the garbage collector runs, in a process with only a daemon.
+type collector struct {
+	large atomic.Bool // see largeData
+
+	mu      sync.Mutex // the loop never waits for it
+	percent int        // the last setting; zero: none
+}
+
+// garbageFor returns the garbage that a busy daemon may have in a small heap.
+func garbageFor(m Memory) int64 {
+	if m.Bytes == 0 {
+		return busyGarbage
+	}
+	return min(busyGarbage, m.Bytes/garbageShare)
+}
+
+// gcPercent returns the percentage that lets a heap grow by its usual share, or by at most so much garbage.
+func gcPercent(large bool, live, garbage int64) int {
+	if large {
+		return largePercent
+	}
+	return usualPercent * int(max(1, garbage/max(live, leastHeap))) // in steps, because a change stops the world
+}
+
+// adjust sets the percentage for the present heap. It can wait for a running collection.
+func (g *collector) adjust(garbage int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	sizes := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}} // the goal counts both
+	metrics.Read(sizes)
+	percent := gcPercent(g.large.Load(), int64(sizes[0].Value.Uint64()+sizes[1].Value.Uint64()), garbage)
+	if percent != g.percent {
+		g.percent = percent
+		debug.SetGCPercent(percent)
+	}
+}
+
+// followCollections adjusts the percentage after each collection, until over is closed. A high percentage must fall
+// as soon as the heap has grown, and clients can make it grow without any change of the data.
+func (g *collector) followCollections(garbage int64, over <-chan struct{}) {
+	defer g.adjust(0)
+	collected := make(chan struct{}, 1)
+	for {
+		last := time.Now()
+		runtime.AddCleanup(new(*byte), func(c chan struct{}) { c <- struct{}{} }, collected)
+		select {
+		case <-collected:
+		case <-over:
+			return
+		}
+		if time.Since(last) < busyPause {
+			g.adjust(garbage)
+		} else {
+			g.adjust(0)
+		}
+	}
+}
