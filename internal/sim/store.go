@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 	"evensong/internal/sim/check"
 )
@@ -30,6 +31,7 @@ const (
 	storeProgress = "store: promises of progress"
 	storeExpired  = "store: leases that ran out"
 	storeCalls    = "store: calls"
+	storeBatches  = "store: inputs with several calls"
 	storeLifts    = "store: imports"
 	storeReplaced = "store: exact imports"
 	storeTerms    = "store: new terms"
@@ -62,7 +64,8 @@ type storePort struct {
 	*storeRun
 	h       *host
 	life    int
-	open    int // calls that must end
+	open    int                // calls that must end
+	mail    []*dataserver.Call // calls that the daemon has not taken
 	streams []*storeStream
 }
 
@@ -199,8 +202,32 @@ func (p *storePort) call(c *dataserver.Call, ended func(*check.Store)) {
 			ended(st)
 		})
 	}
-	h.soon(0, func() {
-		h.node.(present).HandleCall(h.clock(), c, &h.fx)
+	p.mail = append(p.mail, c)
+	if len(p.mail) == 1 {
+		p.wake()
+	}
+}
+
+// wake lets the daemon take the waiting calls as one input, as package host does. Some daemons wake up late, so that
+// calls gather, and take only a few at a time.
+func (p *storePort) wake() {
+	h := p.h
+	delay := time.Duration(0)
+	most := node.MaxCalls
+	if p.r.IntN(2) == 0 {
+		delay = p.delay(2 * time.Millisecond)
+		most = 1 + p.r.IntN(4)
+	}
+	h.soon(delay, func() {
+		calls := p.mail[:min(len(p.mail), most)]
+		p.mail = p.mail[len(calls):]
+		if len(p.mail) > 0 {
+			p.wake()
+		}
+		if len(calls) > 1 {
+			p.w.stats.Steps[storeBatches]++
+		}
+		h.node.(present).HandleCalls(h.clock(), calls, &h.fx)
 		h.perform()
 	})
 }

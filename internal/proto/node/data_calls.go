@@ -10,10 +10,20 @@ import (
 	"evensong/internal/proto/replica"
 )
 
-// HandleCall takes a call of the port for etcd's clients. It will be in Effects.Calls when it has ended, unless the
-// data of this daemon fails meanwhile.
-func (m *Machine) HandleCall(now time.Duration, c *dataserver.Call, fx *Effects) {
+// MaxCalls bounds the calls of one input, because the token waits meanwhile.
+const MaxCalls = 128
+
+// HandleCalls takes at most MaxCalls calls of the port for etcd's clients. Their updates can share a datagram. Each
+// call will be in Effects.Calls when it has ended, unless the data of this daemon fails meanwhile.
+func (m *Machine) HandleCalls(now time.Duration, calls []*dataserver.Call, fx *Effects) {
 	m.begin()
+	for _, c := range calls {
+		m.takeCall(now, c, fx)
+	}
+	m.finish(now, fx)
+}
+
+func (m *Machine) takeCall(now time.Duration, c *dataserver.Call, fx *Effects) {
 	d := &m.data
 	read := replica.Read{Conn: Outside + d.lastLeased}
 	switch {
@@ -29,7 +39,6 @@ func (m *Machine) HandleCall(now time.Duration, c *dataserver.Call, fx *Effects)
 	default:
 		d.queue, d.changed = append(d.queue, dataserver.Input{Kind: dataserver.InputCall, Call: c}), true
 	}
-	m.finish(now, fx)
 }
 
 // handLeasedCall hands over a call whose latest read has its position.

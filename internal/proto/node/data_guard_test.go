@@ -19,7 +19,7 @@ import (
 func (c *cluster) announcePort(node int, guarded bool) {
 	n := c.nodes[node]
 	call := &dataserver.Call{Do: dataserver.CallStatus, Port: data.Port{URL: "https://a:2379", Guarded: guarded}}
-	n.m.HandleCall(c.Now, call, &n.fx)
+	n.m.HandleCalls(c.Now, []*dataserver.Call{call}, &n.fx)
 	n.fx.Calls = nil
 	c.after(node)
 	c.Pass(50 * time.Millisecond)

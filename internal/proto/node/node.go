@@ -157,7 +157,7 @@ type Effects struct {
 	Notes   []evs.Note
 	Data    []dataserver.Input     // for package dataserver, in order; HandleDataEffects answers
 	Replies []dataserver.JSONReply // to requests of HandleJSONRequest
-	Calls   []*dataserver.Call     // of HandleCall, that have ended
+	Calls   []*dataserver.Call     // of HandleCalls, that have ended
 	Admin   []AdminMessage
 	Stopped bool // the leave is complete
 

@@ -8,7 +8,6 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
-	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 )
 
@@ -16,11 +15,7 @@ import (
 // runs ended when the call has ended, so ended must not block. It never runs if the host ends first, or its data fails.
 func (h *Host) Submit(call *dataserver.Call, ended func()) {
 	call.Owner = ended
-	c := h.core
-	h.mail.post(func() {
-		c.m.(*node.Machine).HandleCall(c.now, call, &c.fx)
-		c.perform()
-	})
+	h.mail.postCall(call)
 }
 
 // renewBefore is how long before the end of the read lease reads go through the loop again, which renews it.

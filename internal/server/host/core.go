@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -366,13 +365,6 @@ func (c *core) beginCloses() {
 	}
 }
 
-// readMail runs the functions of other goroutines.
-func (c *core) readMail() {
-	for _, f := range c.mail.take() {
-		f()
-	}
-}
-
 // timers runs the machine's timers if they are due.
 func (c *core) timers() {
 	if d := c.m.Deadline(); d != 0 && d <= c.now && !c.stopped {
@@ -398,40 +390,4 @@ func (c *core) next() time.Duration {
 		d = min(d, c.leaveEnd)
 	}
 	return d
-}
-
-// mailbox passes functions of other goroutines to the loop.
-type mailbox struct {
-	mu     sync.Mutex
-	queue  []func()
-	closed bool
-	wake   func()
-}
-
-// post queues f for the loop. False means that the loop has ended and f will not run.
-func (m *mailbox) post(f func()) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.closed {
-		return false
-	}
-	m.queue = append(m.queue, f)
-	m.wake()
-	return true
-}
-
-// take empties the mailbox.
-func (m *mailbox) take() []func() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	q := m.queue
-	m.queue = nil
-	return q
-}
-
-// close refuses further functions, and drops the queued ones.
-func (m *mailbox) close() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.closed, m.queue = true, nil
 }
