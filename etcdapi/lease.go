@@ -15,15 +15,12 @@ import (
 	"evensong/internal/proto/dataserver"
 )
 
-const (
-	leastTTL = 2 // seconds
-	// batchRenewals bounds the renewals of a stream that share an update.
-	batchRenewals = 1024
-)
+const leastTTL = 2 // seconds
 
 type leaseServer struct {
 	pb.UnimplementedLeaseServer
 	*server
+	renewals renewals
 }
 
 func seconds(d time.Duration) int64 { return int64(d / time.Second) }
@@ -48,36 +45,6 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 		return nil, err
 	}
 	return &pb.LeaseRevokeResponse{Header: s.header(c)}, nil
-}
-
-// LeaseKeepAlive renews leases. The requests that arrive during one update share the next one.
-func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
-	ctx, fail := context.WithCancelCause(stream.Context())
-	defer fail(nil)
-	requests := receive(ctx, fail, stream.Recv, batchRenewals)
-	for {
-		var ids []int64
-		select {
-		case r, open := <-requests:
-			if !open {
-				return nil
-			}
-			ids = append(ids, r.ID)
-		case <-ctx.Done():
-			return clientError(context.Cause(ctx))
-		}
-		for range len(requests) {
-			ids = append(ids, (<-requests).ID)
-		}
-		c, err := s.update(ctx, data.StoreUpdate{Do: data.StoreRenew, Leases: ids})
-		for i := 0; err == nil && i < len(ids); i++ {
-			ttl := seconds(c.Leases[i].TTL)
-			err = stream.Send(&pb.LeaseKeepAliveResponse{Header: s.header(c), ID: ids[i], TTL: ttl})
-		}
-		if err != nil {
-			return err
-		}
-	}
 }
 
 // receive reads the requests of a stream into a channel, and closes that when the client has sent all. It passes other
