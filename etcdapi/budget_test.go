@@ -3,11 +3,15 @@
 package etcdapi
 
 import (
+	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -15,43 +19,136 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"evensong/internal/proto/dataserver"
-	"evensong/internal/server/host"
+	"evensong/internal/server/budget"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testwait"
 )
 
-func TestClientThatDoesNotRead(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
-	r.fill("k", 1, 1<<20)
-	silent := must(net.Dial("tcp", r.address()))
-	defer silent.Close()
-	slow := r.dial(grpc.WithStaticStreamWindowSize(64 << 10))
-	for range 2 * budgetBytes >> 20 {
-		stream := must(slow.NewStream(r.ctx, &grpc.StreamDesc{}, pb.KV_Range_FullMethodName))
-		_ = stream.SendMsg(everything())
+const closesClient = "etcd's port closes its connection"
+
+// askWithoutReading sends ranges on a new connection, and returns when the port has so much memory reserved.
+func (r *rig) askWithoutReading(q *pb.RangeRequest, ranges int, bytes int64) *grpc.ClientConn {
+	conn := r.dial(grpc.WithStaticStreamWindowSize(64 << 10))
+	for range ranges {
+		stream := must(conn.NewStream(r.ctx, &grpc.StreamDesc{}, pb.KV_Range_FullMethodName))
+		_ = stream.SendMsg(q)
 	}
-	// Together, these answers are more than a share: their memory must come back.
-	for range shareBytes>>20 + 8 {
-		must(r.Range(r.ctx, everything()))
-	}
-	testwait.Until(t, func() bool { return r.logged("etcd's port closes its connection") > 0 }, "a line in the log")
-	testwait.Until(t, func() bool { return failure(pb.NewKVClient(slow).Range(r.ctx, everything())) == nil }, "a read")
+	testwait.Until(r.t, func() bool { return r.budget().Used() >= bytes }, "the unread answers")
+	return conn
 }
 
-func TestAnswerMuchLargerThanTheStore(t *testing.T) {
+func TestClientThatDoesNotReadDelaysOnlyItself(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withSmallMemory)
+	r.fill("k", 1, 1<<20)
+	r.askWithoutReading(everything(), 500, 10<<20)
+	for range 2 * smallMemory >> 22 { // together more than any part: their memory must come back
+		must(r.Range(r.ctx, everything()))
+	}
+	if used := r.budget().Used(); used > smallMemory/8 || r.logged(closesClient) > 0 {
+		t.Errorf("%d MiB are reserved, and the log has %s", used>>20, &r.log)
+	}
+}
+
+func TestStalledListGivesWayToAnother(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withSmallMemory)
+	n := r.fill("k", 40, 1<<20)
+	r.fill("s", 5000, 1)
+	stalled := r.askWithoutReading(everything(), 1, 40<<20)
+	must(r.Range(r.ctx, &pb.RangeRequest{Key: []byte("s"), RangeEnd: []byte("t")}))
+	if r.logged(closesClient) > 0 {
+		t.Error("the port has closed a client that was in no call's way")
+	}
+	got := must(r.Range(r.ctx, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
+	if len(got.Kvs) != n || r.logged(closesClient) != 1 {
+		t.Errorf("got %d of %d keys, and the log %s", len(got.Kvs), n, &r.log)
+	}
+	testwait.Until(t, func() bool { return failure(pb.NewKVClient(stalled).Range(r.ctx, everything())) == nil }, "a read")
+}
+
+func TestAnswerThatNeverFits(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withSmallMemory)
+	r.fill("k", 12, 1<<20)
+	all := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: everything()}}
+	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("p")}}}
+	reads := slices.Repeat([]*pb.RequestOp{all}, 8)
+	const limit = "the answer is too large: it needs 97 MiB, but this daemon with 192 MiB of memory has "
+	_, err := r.Txn(r.ctx, &pb.TxnRequest{Success: reads})
+	wantError(t, err, status.Error(codes.ResourceExhausted,
+		limit+"51 MiB for one message; ask for fewer keys at a time, with a limit or a smaller range"))
+	_, err = r.Txn(r.ctx, &pb.TxnRequest{Success: append(reads, put)})
+	if !strings.Contains(fmt.Sprint(err), "the writes have taken effect, but "+limit) || r.count() != 13 {
+		t.Errorf("got the error %v, and %d keys", err, r.count())
+	}
+	answer := r.request(http.MethodPost, "/v3/kv/range", strings.NewReader(`{"key":"AA==","range_end":"AA=="}`))
+	if text := string(must(io.ReadAll(answer.Body))); !strings.Contains(text, "use gRPC") {
+		t.Errorf("a list in JSON gets %d: %.200s", answer.StatusCode, text)
+	}
+	if got := len(must(r.Range(r.ctx, everything())).Kvs); got != 13 {
+		t.Errorf("a list in gRPC has %d keys", got)
+	}
+}
+
+func TestStreamsStopBeforeTheMemoryEnds(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withSmallMemory)
+	create := &pb.WatchCreateRequest{Key: []byte("k")}
+	var err error
+	for streams := 0; err == nil; streams++ {
+		if streams > smallMemory/streamBytes {
+			t.Fatalf("the port serves %d streams", streams)
+		}
+		w := must(pb.NewWatchClient(r.conn).Watch(r.ctx))
+		_ = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+		_, err = w.Recv()
+	}
+	wantError(t, err, rpctypes.ErrGRPCRequestTooManyRequests)
+	must(pb.NewKVClient(r.dial()).Put(r.ctx, &pb.PutRequest{Key: []byte("other")}))
+	if r.logged("no memory for further calls and streams") != 1 {
+		t.Errorf("the log has %s", &r.log)
+	}
+}
+
+// The refusal needs no more memory than the request itself.
+func TestFarTooManyOperations(t *testing.T) {
+	r := newRig(t)
+	const comparisons = 400_000
+	txn := &pb.TxnRequest{Compare: slices.Repeat([]*pb.Compare{{Key: []byte("k")}}, comparisons)}
+	body := []byte(`{"compare":[` + strings.Repeat("{},", comparisons) + `{}]}`)
+	allocations := testing.AllocsPerRun(1, func() {
+		wantError(t, failure(r.Txn(r.ctx, txn)), rpctypes.ErrGRPCTooManyOps)
+		answer := r.request(http.MethodPost, "/v3/kv/txn", bytes.NewReader(body))
+		if text := string(must(io.ReadAll(answer.Body))); !strings.Contains(text, "too many operations") {
+			t.Errorf("JSON gets %s", text)
+		}
+	})
+	if allocations > comparisons/10 {
+		t.Errorf("the refusals need %.0f allocations", allocations)
+	}
+}
+
+func TestCompressedRequests(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.fill("k", 8, 1<<20)
-	op := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: everything()}}
-	_, err := r.Txn(r.ctx, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{op}, maxOps)})
-	wantError(t, err, errLongAnswer)
+	compress := grpc.UseCompressor(gzip.Name)
+	must(r.Put(r.ctx, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}, compress))
+	if got := must(r.Range(r.ctx, everything(), compress)).Kvs; len(got) != 1 || len(got[0].Value) != 1<<20 {
+		t.Errorf("got %d keys", len(got))
+	}
+	_, err := r.Put(r.ctx, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 2*receiveBytes)}, compress)
+	if status.Code(err) != codes.ResourceExhausted {
+		t.Errorf("a long request gets %v", err)
+	}
 }
 
 // More calls come at once than the daemon's table has room for, and more long reads than may run.
@@ -65,7 +162,7 @@ func TestCallsWaitForTheirTurn(t *testing.T) {
 		for range 500 {
 			all.Go(func() { must(kv.Put(r.ctx, &pb.PutRequest{Key: []byte("k000000")})) })
 		}
-		for range mostLong {
+		for range 2 * mostScans {
 			all.Go(func() {
 				if got := len(must(kv.Range(r.ctx, everything())).Kvs); got != n {
 					t.Errorf("got %d of %d keys", got, n)
@@ -82,7 +179,7 @@ func TestWaitingCallEndsWithTheDaemon(t *testing.T) {
 		gone, end := context.WithCancel(t.Context())
 		s := &server{
 			EtcdPort: &setup.EtcdPort{},
-			gone:     gone, started: make(chan struct{}), updates: newRoom(allUpdateBytes),
+			gone:     gone, started: make(chan struct{}), updates: semaphore.NewWeighted(allUpdateBytes),
 		}
 		close(s.started)
 		s.updates.TryAcquire(allUpdateBytes)
@@ -92,40 +189,10 @@ func TestWaitingCallEndsWithTheDaemon(t *testing.T) {
 	})
 }
 
-func TestSweepClosesOnlyClientsInTheWay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx := t.Context()
-		s := &server{log: slog.New(slog.DiscardHandler), running: ctx, answers: newBudget(host.Memory{})}
-		go s.sweep()
-		holder := func() (*client, *hold) {
-			conn, _ := net.Pipe()
-			c := &client{Conn: conn, socket: conn, requests: s.answers.newShare(), answers: s.answers.newShare()}
-			c.open, c.cancel = context.WithCancel(ctx)
-			s.clients.Store(c, nil)
-			h := must(c.answers.take(ctx, 1<<30))
-			h.owe()
-			context.AfterFunc(c.open, h.release)
-			return c, h
-		}
-		stalled, _ := holder()
-		moving, _ := holder()
-		time.Sleep(10 * sweepTime)
-		if stalled.open.Err() != nil {
-			t.Fatal("the sweep has closed a client although no call waits")
-		}
-		moving.moved.Store(leastProgress)
-		holder()
-		synctest.Wait()
-		if stalled.open.Err() == nil || moving.open.Err() != nil {
-			t.Errorf("the stalled client has %v, and the moving one %v", stalled.open.Err(), moving.open.Err())
-		}
-	})
-}
-
 func TestSilentConnectionTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
-		s := &server{EtcdPort: &setup.EtcdPort{}, running: t.Context(), requests: newBudget(host.Memory{})}
+		s := &server{EtcdPort: &setup.EtcdPort{}, running: t.Context(), budget: budget.New(0)}
 		start := time.Now()
 		go s.serveConn(near, nil, nil)
 		must(io.ReadAll(far))
@@ -138,8 +205,9 @@ func TestSilentConnectionTimesOut(t *testing.T) {
 func TestPanicEndsOnlyItsCall(t *testing.T) {
 	r := &rig{}
 	s := &server{log: slog.New(slog.NewTextHandler(r, nil))} // its missing parts cause the panic
-	err := s.handle("/a/b", &method{}, &pipe{ctx: peer.NewContext(t.Context(), &peer.Peer{AuthInfo: &client{}})})
-	if status.Code(err) != codes.Internal || r.logged("nil pointer") != 1 || s.calls.Load() != 0 {
-		t.Errorf("got %v with %d calls under way, and the log %s", err, s.calls.Load(), &r.log)
+	c := &client{account: budget.New(0).Shared()}
+	err := s.handle("/a/b", &method{}, &pipe{ctx: peer.NewContext(t.Context(), &peer.Peer{AuthInfo: c})})
+	if status.Code(err) != codes.Internal || r.logged("nil pointer") != 1 {
+		t.Errorf("got %v, and the log %s", err, &r.log)
 	}
 }

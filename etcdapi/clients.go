@@ -10,12 +10,13 @@ import (
 	"net"
 	"runtime"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
+	"evensong/internal/server/budget"
 	"evensong/internal/server/host"
 )
 
@@ -24,6 +25,9 @@ const (
 	handshakeTime = 10 * time.Second
 	// preface begins each connection of HTTP/2, and no request of HTTP/1.
 	preface = "PRI "
+	// The overhead of a connection: its buffers and goroutines, and those of TLS.
+	connectionBytes = 64 << 10
+	tlsBytes        = 48 << 10
 )
 
 // A client is one connection to the port.
@@ -35,9 +39,10 @@ type client struct {
 	open   context.Context      // ends with the connection
 	cancel func()
 
-	requests, answers share
-	long              *room        // see mostLong
-	moved             atomic.Int64 // bytes in both directions since the last sweep
+	account *budget.Account
+	unread  unreadList
+	turns   *semaphore.Weighted // see mostTurns
+	scans   *semaphore.Weighted // one at a time, so that the connections take turns
 }
 
 // clientOf returns the connection on which the request of a context has come, in gRPC or in JSON.
@@ -55,20 +60,7 @@ func (c *client) Read(b []byte) (n int, err error) {
 		c.first = c.first[n:]
 		return n, nil
 	}
-	n, err = c.Conn.Read(b)
-	c.moved.Add(int64(n))
-	return n, err
-}
-
-// Write writes in parts, so that a sweep sees the progress of a long answer.
-func (c *client) Write(b []byte) (written int, err error) {
-	for written < len(b) && err == nil {
-		var n int
-		n, err = c.Conn.Write(b[written:min(len(b), written+leastProgress)])
-		written += n
-		c.moved.Add(int64(n))
-	}
-	return written, err
+	return c.Conn.Read(b)
 }
 
 // Close sends no alert of TLS, which would wait for a client that does not read.
@@ -127,10 +119,24 @@ func (s *server) accept(forGRPC, forJSON *queue) {
 
 // serveConn serves a connection until it ends.
 func (s *server) serveConn(socket net.Conn, forGRPC, forJSON *queue) {
-	c := &client{Conn: socket, socket: socket, requests: s.requests.newShare(), answers: s.answers.newShare()}
-	c.long = newRoom(mostLong / 2)
+	c := &client{Conn: socket, socket: socket, turns: semaphore.NewWeighted(mostTurns), scans: semaphore.NewWeighted(1)}
 	c.open, c.cancel = context.WithCancel(s.running)
 	defer c.Close()
+	overhead := connectionBytes
+	if s.TLS != nil {
+		overhead += tlsBytes
+	}
+	c.account = s.budget.Open(overhead, func() {
+		s.log.Warn("client is reading too slowly, or sending too slowly; etcd's port closes its connection",
+			"peer", socket.RemoteAddr().String(), "reason", "other clients need the memory that it holds")
+		_ = c.Close()
+	})
+	if c.account == nil {
+		s.warnFull("connections")
+		return
+	}
+	defer c.account.Close()
+	defer c.unread.close()
 	context.AfterFunc(c.open, func() { _ = socket.Close() })
 	if err := c.handshake(s.TLS); err != nil {
 		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
@@ -145,8 +151,6 @@ func (s *server) serveConn(socket net.Conn, forGRPC, forJSON *queue) {
 	if string(c.first) == preface {
 		q = forGRPC
 	}
-	s.clients.Store(c, nil)
-	defer s.clients.Delete(c)
 	select {
 	case q.clients <- c:
 		<-c.open.Done()
@@ -158,6 +162,14 @@ func (s *server) serveConn(socket net.Conn, forGRPC, forJSON *queue) {
 func (s *server) warnRefused(reason string) {
 	if s.acceptLog.allows(time.Minute) {
 		s.log.Warn("cannot accept a client of etcd's port", "reason", reason)
+	}
+}
+
+// warnFull logs one refusal for lack of memory a minute at most.
+func (s *server) warnFull(what string) {
+	if s.fullLog.allows(time.Minute) {
+		s.log.Warn("cannot accept a client of etcd's port", "reason", "the daemon has no memory for further "+what+
+			"; spread the clients over the daemons, or give this one more memory")
 	}
 }
 

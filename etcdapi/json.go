@@ -3,10 +3,8 @@
 package etcdapi
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -18,7 +16,6 @@ import (
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	electionpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	electiongw "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb/gw"
 	lockpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
@@ -34,12 +31,7 @@ import (
 )
 
 const (
-	// bodyBytes bounds the body of a request, also of a stream. It has room for the longest write in base64.
-	bodyBytes = 3 << 20
-	bodyTime  = time.Minute
-	// In JSON a message takes about jsonFactor times its size in memory, so answers have a lower limit.
-	jsonFactor    = 4
-	mostJSONBytes = 128 << 20
+	bodyTime = time.Minute
 	// healthTime bounds the read of a health check.
 	healthTime = 3 * time.Second
 )
@@ -65,7 +57,7 @@ func (s *server) newHTTP() *http.Server {
 	for _, prefix := range []string{"/v3/", "/v3beta/"} {
 		mux.HandleFunc(prefix, func(w http.ResponseWriter, r *http.Request) {
 			r.URL.Path, r.URL.RawPath = "/v3/"+strings.TrimPrefix(r.URL.Path, prefix), ""
-			serveJSON(gateway, w, r)
+			s.serveJSON(gateway, w, r)
 		})
 	}
 	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
@@ -92,53 +84,6 @@ func (s *server) newHTTP() *http.Server {
 			return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr(), AuthInfo: c.(*client)})
 		},
 	}
-}
-
-// bodyKey finds the hold of a body in the context of its request.
-type bodyKey struct{}
-
-// serveJSON passes a request to the gateway, within the bounds for its body.
-func serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.Request) {
-	control := http.NewResponseController(w)
-	isStream := r.URL.Path == "/v3/watch" || r.URL.Path == "/v3/lease/keepalive"
-	r.Body = http.MaxBytesReader(w, r.Body, bodyBytes)
-	switch {
-	case r.Header.Get("Upgrade") != "" && r.Method == http.MethodGet:
-		writeError(w, status.Error(codes.Unimplemented, "this port has no WebSocket; POST answers with a stream"))
-		return
-	case r.ContentLength > bodyBytes:
-		writeError(w, rpctypes.ErrGRPCRequestTooLarge)
-		return
-	case isStream && r.ContentLength < 0: // the client may send more requests while it reads answers
-		w.Header().Set("Connection", "close")
-		_, _ = control.EnableFullDuplex(), control.SetReadDeadline(time.Time{})
-		defer func() { _ = control.SetReadDeadline(time.Now()) }() // ends the gateway's reader
-		gateway.ServeHTTP(w, r)
-		return
-	}
-	var h *hold
-	if size := int(min(uint64(r.ContentLength), bodyBytes)); size > smallBytes { // -1 is an unknown size
-		var err error
-		if h, err = clientOf(r.Context()).requests.take(r.Context(), jsonFactor*size); err != nil {
-			return
-		}
-		defer h.release()
-		h.owe()
-	}
-	body, err := io.ReadAll(r.Body)
-	if _, isLong := errors.AsType[*http.MaxBytesError](err); isLong {
-		writeError(w, rpctypes.ErrGRPCRequestTooLarge)
-		return
-	} else if err != nil {
-		writeError(w, status.Errorf(codes.InvalidArgument, "read the body: %v", err))
-		return
-	}
-	_ = control.SetReadDeadline(time.Time{})
-	if h.settle(jsonFactor*len(body), jsonFactor*len(body)); isStream {
-		h.release()
-	}
-	r.Body = io.NopCloser(bytes.NewReader(body))
-	gateway.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), bodyKey{}, h)))
 }
 
 // serveHealth answers the checks. Those for liveness, and serializable ones, need no majority.

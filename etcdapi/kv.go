@@ -20,9 +20,26 @@ import (
 // chunkBytes is the usual size of a part of a long answer.
 const chunkBytes = 1 << 20
 
-type kvServer struct {
-	pb.UnimplementedKVServer
-	*server
+// kvService describes the service KV. Its methods encode their answers themselves, so it has no generated handlers.
+func (s *server) kvService() *grpc.ServiceDesc {
+	rangeStream := kvMethod("RangeStream", s.serveRangeStream)
+	rangeStream.ServerStreams = true
+	return &grpc.ServiceDesc{ServiceName: pb.KV_ServiceDesc.ServiceName, Streams: []grpc.StreamDesc{
+		kvMethod("Range", s.serveRange), rangeStream, kvMethod("Put", s.servePut),
+		kvMethod("DeleteRange", s.serveDelete), kvMethod("Txn", s.serveTxn), kvMethod("Compact", s.serveCompact),
+	}}
+}
+
+// kvMethod describes a method that takes one request of type T.
+func kvMethod[T any](name string, serve func(*request, *T) error) grpc.StreamDesc {
+	return grpc.StreamDesc{StreamName: name, Handler: func(_ any, stream grpc.ServerStream) error {
+		in := new(T)
+		err := stream.RecvMsg(in)
+		if err != nil {
+			return err
+		}
+		return serve(stream.(*request), in)
+	}}
 }
 
 // transact carries out the transaction of a request. A read that is not fresh needs no majority.
@@ -38,54 +55,62 @@ func (s *server) transact(ctx context.Context, r proto.Message, t data.Txn, fres
 }
 
 // single carries out a request with one operation.
-func (s *server) single(ctx context.Context, r proto.Message, op data.Op, fresh bool) (
-	*data.Result, *pb.ResponseHeader, error,
-) {
-	c, err := s.transact(ctx, r, data.Txn{Then: []data.Op{op}}, fresh)
-	if err != nil {
-		return nil, nil, err
-	}
-	return &c.Result.Results[0], s.header(c), nil
+func (s *server) single(ctx context.Context, r proto.Message, op data.Op, fresh bool) (*dataserver.Call, error) {
+	return s.transact(ctx, r, data.Txn{Then: []data.Op{op}}, fresh)
 }
 
-// read carries out a range.
-func (s *server) read(ctx context.Context, r *pb.RangeRequest) (*data.Result, *pb.ResponseHeader, error) {
-	op, err := rangeOp(r)
+// serveSingle carries out a request with one operation, and sends the answer.
+func (s *server) serveSingle(r *request, in proto.Message, op data.Op, fresh bool) error {
+	c, err := s.single(r.ctx, in, op, fresh)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
-	op.Query.Revision = max(r.Revision, 0) // only in a transaction, a negative revision can be compacted
-	return s.single(ctx, r, op, !r.Serializable)
+	return r.sendResult(&op, &c.Result.Results[0], s.header(c))
 }
 
-// Range reads keys.
-func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	out, header, err := s.read(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	return rangeResponse(out, header), nil
+// sendResult sends the answer to an operation. The request has the memory for that.
+func (r *request) sendResult(op *data.Op, result *data.Result, h *pb.ResponseHeader) error {
+	e := newEncoder(encodedBytes(result, result.Size()))
+	e.answer(op, result, h)
+	return r.send(&outgoing{own: e.take(), isPooled: true})
 }
 
-// RangeStream is Range with an answer in parts. The last one has the header and the count.
-func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingServer[pb.RangeStreamResponse]) error {
-	op, err := rangeOp(r)
+// singleRangeOp converts a range outside a transaction. Only inside one, a negative revision can be compacted.
+func singleRangeOp(in *pb.RangeRequest) (data.Op, error) {
+	op, err := rangeOp(in)
+	op.Query.Revision = max(op.Query.Revision, 0)
+	return op, err
+}
+
+// serveRange reads keys.
+func (s *server) serveRange(r *request, in *pb.RangeRequest) error {
+	op, err := singleRangeOp(in)
+	if err != nil {
+		return err
+	}
+	return s.serveSingle(r, in, op, !in.Serializable)
+}
+
+// serveRangeStream is serveRange with an answer in parts.
+func (s *server) serveRangeStream(r *request, in *pb.RangeRequest) error {
+	op, err := singleRangeOp(in)
 	switch q := op.Query; {
 	case err != nil:
 		return err
-	case q.Descending || q.SortBy != data.FieldKey && r.SortOrder != pb.RangeRequest_NONE:
+	case q.Descending || q.SortBy != data.FieldKey && in.SortOrder != pb.RangeRequest_NONE:
 		return status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")
 	case q.MinMod != 0 || q.MaxMod != 0 || q.MinCreate != 0 || q.MaxCreate != 0:
 		return status.Error(codes.Unimplemented, "RangeStream does not support revision filters")
 	}
-	out, header, err := s.read(stream.Context(), r)
-	for err == nil {
-		n := chunkOf(out.KVs, sizeOf)
-		if n == len(out.KVs) {
-			return stream.Send(&pb.RangeStreamResponse{RangeResponse: rangeResponse(out, header)})
-		}
-		err = stream.Send(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: keyValues(out.KVs[:n])}})
-		out.KVs = out.KVs[n:]
+	c, err := s.single(r.ctx, in, op, !in.Serializable)
+	if err != nil {
+		return err
+	}
+	parts := rangeParts(&c.Result.Results[0], s.header(c))
+	c.Result = nil // a slow client must not keep old data alive
+	for i := 0; i < len(parts) && err == nil; i++ {
+		err = r.send(&outgoing{own: parts[i], isPooled: true, continues: i+1 < len(parts)})
+		parts[i] = nil
 	}
 	return err
 }
@@ -109,57 +134,49 @@ func sizeOf(kv *data.KeyValue) int {
 	return 64 + len(kv.Key) + len(kv.Value)
 }
 
-// Put sets a key.
-func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
-	op, err := putOp(r)
+// servePut sets a key.
+func (s *server) servePut(r *request, in *pb.PutRequest) error {
+	op, err := putOp(in)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	out, header, err := s.single(ctx, r, op, true)
-	if err != nil {
-		return nil, err
-	}
-	return putResponse(out, header), nil
+	return s.serveSingle(r, in, op, true)
 }
 
-// DeleteRange deletes keys.
-func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
-	op, err := deleteOp(r)
+// serveDelete deletes keys.
+func (s *server) serveDelete(r *request, in *pb.DeleteRangeRequest) error {
+	op, err := deleteOp(in)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	out, header, err := s.single(ctx, r, op, true)
-	if err != nil {
-		return nil, err
-	}
-	return deleteResponse(out, header), nil
+	return s.serveSingle(r, in, op, true)
 }
 
-// Txn carries out a transaction.
-func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+// serveTxn carries out a transaction.
+func (s *server) serveTxn(r *request, in *pb.TxnRequest) error {
 	var v converter
-	t, err := v.txn(r, maxOps)
+	t, err := v.txn(in, maxOps)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if _, ok := writesOf(&t); !ok {
-		return nil, rpctypes.ErrGRPCDuplicateKey
+		return rpctypes.ErrGRPCDuplicateKey
 	}
 	// Without a range, no part of the request asks for old data.
-	c, err := s.transact(ctx, r, t, v.fresh || v.ranges == 0)
+	c, err := s.transact(r.ctx, in, t, v.fresh || v.ranges == 0)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return txnResponse(&t, c.Result, s.header(c)), nil
+	return r.sendResult(&data.Op{Kind: data.OpTxn, Txn: &t}, c.Result, s.header(c))
 }
 
-// Compact gives up the history before a revision.
-func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
-	c, err := s.update(ctx, data.StoreUpdate{Do: data.StoreCompact, Revision: r.Revision})
+// serveCompact gives up the history before a revision.
+func (s *server) serveCompact(r *request, in *pb.CompactionRequest) error {
+	c, err := s.update(r.ctx, data.StoreUpdate{Do: data.StoreCompact, Revision: in.Revision})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return &pb.CompactionResponse{Header: s.header(c)}, nil
+	return r.SendMsg(&pb.CompactionResponse{Header: s.header(c)})
 }
 
 // update carries out an update.
@@ -171,50 +188,5 @@ func (s *server) update(ctx context.Context, u data.StoreUpdate) (*dataserver.Ca
 func setKeyValue(out *mvccpb.KeyValue, kv *data.KeyValue) *mvccpb.KeyValue {
 	out.Key, out.Value, out.Lease = kv.Key, kv.Value, kv.Lease
 	out.CreateRevision, out.ModRevision, out.Version = kv.Create, kv.Mod, kv.Version
-	return out
-}
-
-func keyValues(list []data.KeyValue) []*mvccpb.KeyValue {
-	out, memory := make([]*mvccpb.KeyValue, len(list)), make([]mvccpb.KeyValue, len(list))
-	for i := range list {
-		out[i] = setKeyValue(&memory[i], &list[i])
-	}
-	return out
-}
-
-func rangeResponse(r *data.Result, h *pb.ResponseHeader) *pb.RangeResponse {
-	return &pb.RangeResponse{Header: h, Kvs: keyValues(r.KVs), More: r.More, Count: r.Count}
-}
-
-func putResponse(r *data.Result, h *pb.ResponseHeader) *pb.PutResponse {
-	out := &pb.PutResponse{Header: h}
-	if len(r.KVs) > 0 {
-		out.PrevKv = keyValues(r.KVs)[0]
-	}
-	return out
-}
-
-func deleteResponse(r *data.Result, h *pb.ResponseHeader) *pb.DeleteRangeResponse {
-	return &pb.DeleteRangeResponse{Header: h, Deleted: r.Count, PrevKvs: keyValues(r.KVs)}
-}
-
-func txnResponse(t *data.Txn, r *data.Result, h *pb.ResponseHeader) *pb.TxnResponse {
-	out := &pb.TxnResponse{Header: h, Succeeded: r.Succeeded}
-	ops := t.Branch(r.Succeeded)
-	for i := range ops {
-		result, answer := &r.Results[i], &pb.ResponseOp{}
-		h := &pb.ResponseHeader{Revision: result.Revision}
-		switch ops[i].Kind {
-		case data.OpRange:
-			answer.Response = &pb.ResponseOp_ResponseRange{ResponseRange: rangeResponse(result, h)}
-		case data.OpPut:
-			answer.Response = &pb.ResponseOp_ResponsePut{ResponsePut: putResponse(result, h)}
-		case data.OpDelete:
-			answer.Response = &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: deleteResponse(result, h)}
-		case data.OpTxn:
-			answer.Response = &pb.ResponseOp_ResponseTxn{ResponseTxn: txnResponse(ops[i].Txn, result, h)}
-		}
-		out.Responses = append(out.Responses, answer)
-	}
 	return out
 }

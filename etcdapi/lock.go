@@ -49,9 +49,7 @@ func (s *server) step(ctx context.Context, r proto.Message, t data.Txn) (*data.R
 	if err != nil {
 		return nil, nil, err
 	}
-	q := requestOf(ctx)
-	q.answer.release()
-	q.answer = nil
+	requestOf(ctx).releaseAnswer()
 	return c.Result, s.header(c), nil
 }
 
@@ -216,8 +214,12 @@ func (s *lockServer) Lock(ctx context.Context, r *lockpb.LockRequest) (*lockpb.L
 
 // Unlock deletes the key of a lock.
 func (s *lockServer) Unlock(ctx context.Context, r *lockpb.UnlockRequest) (*lockpb.UnlockResponse, error) {
-	out, err := (&kvServer{server: s.server}).DeleteRange(ctx, &pb.DeleteRangeRequest{Key: r.Key})
-	return &lockpb.UnlockResponse{Header: out.GetHeader()}, err
+	op, err := deleteOp(&pb.DeleteRangeRequest{Key: r.Key})
+	if err != nil {
+		return nil, err
+	}
+	_, header, err := s.step(ctx, r, data.Txn{Then: []data.Op{op}})
+	return &lockpb.UnlockResponse{Header: header}, err
 }
 
 type electionServer struct {
@@ -256,7 +258,7 @@ func (s *server) leader(ctx context.Context, r *electionpb.LeaderRequest, at int
 	}}})
 	answer := &electionpb.LeaderResponse{Header: header}
 	if err == nil && len(out.Results[0].KVs) > 0 {
-		answer.Kv = keyValues(out.Results[0].KVs)[0]
+		answer.Kv = setKeyValue(&mvccpb.KeyValue{}, &out.Results[0].KVs[0])
 	}
 	return answer, err
 }

@@ -47,7 +47,7 @@ func TestLockWaiters(t *testing.T) {
 	wantError(t, <-failed, errExpired)
 
 	// They are more than the short calls that a connection may have under way.
-	const waiters = shareBytes/turnBytes + 50
+	const waiters = mostTurns + 50
 	var all sync.WaitGroup
 	var holders, last atomic.Int64
 	for range waiters {

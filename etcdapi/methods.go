@@ -8,27 +8,28 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+	"sync"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
-	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
+
+	"evensong/internal/server/budget"
 )
 
 // Each request passes through handle, in gRPC and in JSON. gRPC sees unary methods as streams too, because only then
 // does the port decide when a request is read and when its answer is encoded.
 
 const (
-	// mostCalls bounds the calls and streams of the port. A further one gets "too many requests".
-	mostCalls = 1 << 16
-	// turnBytes is the least that a short call holds of its connection's share. So a connection has at most 512 such
-	// calls under way, and its further ones wait unread.
-	turnBytes = shareBytes / 512
+	// The overhead of a call, and of a stream or a call that lasts: its goroutines, and gRPC's structures.
+	callBytes   = 12 << 10
+	streamBytes = 22 << 10
+	// mostTurns bounds the short calls of a connection that are under way. Its further ones wait unread, so the calls
+	// of other connections never wait behind all of them.
+	mostTurns = 512
 )
 
 // A method is one method of a service.
@@ -66,13 +67,9 @@ func (s *server) RegisterService(service *grpc.ServiceDesc, impl any) {
 
 // handle serves one call or stream.
 func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err error) {
-	r := &request{ServerStream: stream, method: m, client: clientOf(stream.Context())}
-	r.ctx = context.WithValue(stream.Context(), requestKey{}, r)
-	calls := s.calls.Add(1)
+	r := newRequest(m, stream)
 	defer func() {
-		s.calls.Add(-1)
-		r.asked.release()
-		r.answer.release()
+		r.end()
 		if p := recover(); p != nil {
 			s.log.Error("the port for etcd's clients has an internal error; please report it", "request", name,
 				"reason", fmt.Sprint(p), "stack", string(debug.Stack()))
@@ -82,11 +79,13 @@ func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err e
 	if err := s.admit(r.ctx); err != nil {
 		return err
 	}
+	if r.raiseOverhead(0) != nil {
+		s.warnFull("calls and streams")
+		return rpctypes.ErrGRPCRequestTooManyRequests
+	}
 	leader := metadata.ValueFromIncomingContext(r.ctx, rpctypes.MetadataRequireLeaderKey)
 	needsMajority, st := slices.Contains(leader, rpctypes.MetadataHasLeader), s.status.Load()
 	switch {
-	case calls > mostCalls:
-		return rpctypes.ErrGRPCRequestTooManyRequests
 	case needsMajority && st.isCutOff:
 		return rpctypes.ErrGRPCNoLeader
 	case m.lasts:
@@ -105,15 +104,37 @@ func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err e
 	return err
 }
 
-// A request is a call or a stream of a client. It charges its messages to the budgets.
+// A request is a call or a stream of a client. It charges its messages to the budget: see receive.go and send.go. One
+// goroutine may receive while another one sends.
 type request struct {
 	grpc.ServerStream
 	ctx    context.Context
 	method *method
 	client *client
-	bytes  int   // of its message, unless the client sends a stream
-	asked  *hold // for that message
-	answer *hold // for a result that is not encoded yet
+	wire   wireStream // nil: the request is in JSON
+	pipe   *pipe      // nil: it is in gRPC
+	prefix [5]byte    // of the message that is being received
+
+	bytes   int          // of its message, unless it lasts
+	hasTurn bool         // see mostTurns
+	asked   *budget.Hold // for that message
+	answer  *budget.Hold // for the next message to the client
+
+	mu       sync.Mutex
+	overhead int // that the budget has admitted
+	hasEnded bool
+}
+
+func newRequest(m *method, stream grpc.ServerStream) *request {
+	ctx := stream.Context()
+	r := &request{ServerStream: stream, method: m, client: clientOf(ctx)}
+	r.ctx = context.WithValue(ctx, requestKey{}, r)
+	r.pipe, _ = stream.(*pipe)
+	r.wire, _ = grpc.ServerTransportStreamFromContext(ctx).(wireStream)
+	if r.wire != nil && r.wire.RecvCompress() != "" { // a compressed copy of each answer would escape the budget
+		_ = grpc.SetSendCompressor(ctx, encoding.Identity)
+	}
+	return r
 }
 
 type requestKey struct{}
@@ -122,96 +143,51 @@ func requestOf(ctx context.Context) *request { return ctx.Value(requestKey{}).(*
 
 func (r *request) Context() context.Context { return r.ctx }
 
-// RecvMsg waits for room for the longest message, because gRPC shows the size only afterwards.
-func (r *request) RecvMsg(m any) (err error) {
-	if r.method.ClientStreams { // the next message can take any time
-		err = r.ServerStream.RecvMsg(m)
-		m.(proto.Message).ProtoReflect().SetUnknown(nil) // many renewals can wait, so they must be small
-		return err
+// raiseOverhead makes sure that the budget has admitted the request with so many bytes of messages.
+func (r *request) raiseOverhead(bytes int) error {
+	bytes += callBytes
+	if r.method.lasts || r.pipe != nil {
+		bytes += streamBytes - callBytes
 	}
-	if p, isJSON := r.ServerStream.(*pipe); isJSON {
-		r.asked, _ = p.ctx.Value(bodyKey{}).(*hold)
-	} else if r.asked, err = r.client.requests.take(r.ctx, receiveBytes); err != nil {
-		return err
-	} else {
-		r.asked.owe()
+	if r.wire != nil {
+		bytes += r.wire.HeaderWireLength()
 	}
-	err = r.ServerStream.RecvMsg(m)
-	r.bytes = proto.Size(m.(proto.Message))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if bytes <= r.overhead {
+		return nil
+	}
+	if r.hasEnded || !r.client.account.Begin(bytes-r.overhead, r.method.lasts) {
+		return rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	r.overhead = bytes
+	return nil
+}
+
+// awaitTurn waits until a short call may begin: see mostTurns.
+func (r *request) awaitTurn() error {
 	if r.method.lasts {
-		r.asked.release()
-	} else {
-		r.asked.settle(max(r.bytes, turnBytes), r.bytes)
+		return nil
 	}
+	err := acquire(r.ctx, r.client.turns, 1)
+	r.hasTurn = err == nil
 	return err
 }
 
-// reserve waits for memory for the answer, unless the request has some already.
-func (r *request) reserve(bytes int) (err error) {
-	if _, isJSON := r.ServerStream.(*pipe); isJSON {
-		if bytes > mostJSONBytes {
-			return errLongAnswer
-		}
-		bytes *= jsonFactor
+// end returns all that the request has reserved, but its unread messages.
+func (r *request) end() {
+	r.asked.Release()
+	r.releaseAnswer()
+	if r.hasTurn {
+		r.client.turns.Release(1)
 	}
-	if r.answer == nil && bytes > smallBytes {
-		r.answer, err = r.client.answers.take(r.ctx, bytes)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.hasEnded = true
+	if r.overhead > 0 {
+		r.client.account.End(r.overhead, r.method.lasts)
 	}
-	return err
 }
-
-// SendMsg encodes a message when there is room. gRPC keeps the bytes after this call, until the client reads them.
-func (r *request) SendMsg(m any) error {
-	message := m.(proto.Message)
-	size := proto.Size(message)
-	if err := r.reserve(size); err != nil {
-		return err
-	}
-	r.answer.owe()
-	var h *hold
-	if !isPart(m) { // the parts of a result share its hold, and the last one takes it along
-		h, r.answer = r.answer, nil
-	}
-	if p, isJSON := r.ServerStream.(*pipe); isJSON {
-		return p.send(message, h)
-	}
-	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, 0, size), message)
-	if err != nil || h == nil || size <= smallBytes {
-		h.release()
-		if err != nil {
-			return status.Error(codes.Internal, err.Error())
-		}
-		return r.ServerStream.SendMsg(mem.BufferSlice{mem.SliceBuffer(b)})
-	}
-	// When a connection ends, gRPC leaves its buffers to the garbage collector.
-	stop := context.AfterFunc(r.client.open, h.release)
-	return r.ServerStream.SendMsg(mem.BufferSlice{mem.NewBuffer(&b, onFree(func() {
-		stop()
-		h.release()
-	}))})
-}
-
-// isPart reports whether the next message continues this one.
-func isPart(m any) bool {
-	switch m := m.(type) {
-	case *pb.WatchResponse:
-		return m.Fragment
-	case *pb.RangeStreamResponse:
-		return m.RangeResponse.Header == nil
-	}
-	return false
-}
-
-// onFree is a pool for one buffer. gRPC calls the function when it frees the buffer.
-type onFree func()
-
-func (onFree) Get(n int) *[]byte { return new(make([]byte, n)) }
-func (f onFree) Put(*[]byte)     { f() }
-
-// encoded is the codec for answers that SendMsg has encoded.
-type encoded struct{ encoding.CodecV2 }
-
-func (encoded) Marshal(v any) (mem.BufferSlice, error) { return v.(mem.BufferSlice), nil }
 
 // advice names the replacement of a method, by the beginning of its name. The first match counts.
 var advice = []struct{ prefix, text string }{

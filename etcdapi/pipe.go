@@ -12,9 +12,11 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"evensong/internal/server/budget"
 )
 
-// inMemory connects the gateway for JSON to the methods. Messages pass without encoding. The context of the request in
+// inMemory connects the gateway for JSON to the methods. Requests pass without encoding. The context of the request in
 // HTTP passes too, so the identity of the client needs no metadata that a client could forge.
 type inMemory struct{ *server }
 
@@ -57,22 +59,22 @@ type pipe struct {
 }
 
 type pipeAnswer struct {
-	message proto.Message
-	hold    *hold
+	message []byte // in the wire format
+	hold    *budget.Hold
 }
 
 func (p *pipe) Context() context.Context   { return p.ctx }
 func (*pipe) SetHeader(metadata.MD) error  { return nil }
 func (*pipe) SendHeader(metadata.MD) error { return nil }
 func (*pipe) SetTrailer(metadata.MD)       {}
-func (p *pipe) SendMsg(m any) error        { return p.send(m.(proto.Message), nil) }
+func (*pipe) SendMsg(any) error            { panic("etcdapi: a request sends with pipe.send") }
 
-func (p *pipe) send(m proto.Message, h *hold) error {
+func (p *pipe) send(a pipeAnswer) error {
 	select {
-	case p.answers <- pipeAnswer{m, h}:
+	case p.answers <- a:
 		return nil
 	case <-p.ctx.Done():
-		h.release()
+		a.hold.Release()
 		return clientError(p.ctx.Err())
 	}
 }
@@ -136,14 +138,14 @@ func (e *pipeEnd) RecvMsg(m any) error {
 	select {
 	case a := <-e.answers:
 		if a.hold != nil {
-			stop := context.AfterFunc(e.ctx, a.hold.release)
+			stop := context.AfterFunc(e.ctx, a.hold.Release)
 			e.written = func() {
-				stop()
-				a.hold.release()
+				if stop() {
+					a.hold.Release()
+				}
 			}
 		}
-		assign(m, a.message)
-		return nil
+		return proto.Unmarshal(a.message, m.(proto.Message))
 	case <-e.ended:
 		if e.err != nil {
 			return e.err

@@ -20,11 +20,34 @@ import (
 	"google.golang.org/grpc/status"
 
 	"evensong/daemon"
+	"evensong/internal/server/budget"
+	"evensong/internal/server/setup"
 	"evensong/internal/testing/testwait"
 )
 
 // TestMain fails if a goroutine outlives the daemons.
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	setup.ServeEtcd = func(ctx context.Context, p *setup.EtcdPort) {
+		b := p.Host.Budget()
+		if p.Host.Config().Name == "small" {
+			b = budget.New(smallMemory)
+		}
+		budgets.Store(p.URL, b)
+		serve(ctx, p, b)
+	}
+	goleak.VerifyTestMain(m)
+}
+
+const smallMemory = 192 << 20
+
+// budgets has the budget of each port by its URL.
+var budgets sync.Map
+
+// withSmallMemory gives the port of a rig the budget of a daemon with smallMemory.
+func withSmallMemory(c *daemon.Config) {
+	c.Name = "small"
+	c.Voters = []string{c.Name}
+}
 
 // A rig is a daemon with a port, and one connection to it.
 type rig struct {
@@ -54,9 +77,13 @@ func newRig(t testing.TB, changes ...func(*daemon.Config)) *rig {
 	r.Daemon = must(daemon.Start(context.Background(), cfg))
 	t.Cleanup(func() {
 		r.web.CloseIdleConnections()
+		testwait.Until(t, func() bool { return r.budget() != nil }, "the port")
+		b := r.budget()
+		budgets.Delete(r.EtcdURL())
 		if err := r.Close(); err != nil {
 			t.Error(err)
 		}
+		testwait.Until(t, func() bool { return b.Used() == 0 }, "the return of all memory")
 	})
 	r.conn = r.dial()
 	r.KVClient, r.LeaseClient = pb.NewKVClient(r.conn), pb.NewLeaseClient(r.conn)
@@ -74,6 +101,12 @@ func (r *rig) logged(text string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return strings.Count(r.log.String(), text)
+}
+
+func (r *rig) budget() *budget.Budget {
+	found, _ := budgets.Load(r.EtcdURL())
+	b, _ := found.(*budget.Budget)
+	return b
 }
 
 func (r *rig) address() string { return strings.TrimPrefix(r.EtcdURL(), "http://") }

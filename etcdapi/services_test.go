@@ -131,10 +131,10 @@ func TestHugeRevisionAndLongRange(t *testing.T) {
 		t.Errorf("the stream has %d of %d keys in %d parts", keys, n, parts)
 	}
 
-	// More streams collect the revision than huge answers may exist.
+	// Several streams get the revision in one message.
 	var whole []pb.Watch_WatchClient
 	create := &pb.WatchCreateRequest{Key: all.Key, RangeEnd: all.RangeEnd, PrevKv: true}
-	for range mostHuge + 1 {
+	for range 3 {
 		whole = append(whole, r.watch(r.ctx, create))
 	}
 	create.Fragment = true

@@ -202,3 +202,13 @@ func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequ
 	out, err := s.Status(ctx, nil)
 	return &pb.DefragmentResponse{Header: out.GetHeader()}, err
 }
+
+// sleep reports whether the time has passed before the end of ctx.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

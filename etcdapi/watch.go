@@ -20,10 +20,6 @@ import (
 // notifyTime is how often an idle watcher with progress_notify hears the revision.
 const notifyTime = 10 * time.Minute
 
-// mostHeld is how many events of a revision a stream collects before they count as a huge answer. Its size is not known
-// yet, and a delete of a range can make it as large as the store.
-const mostHeld = 512
-
 type watchServer struct {
 	pb.UnimplementedWatchServer
 	*server
@@ -181,9 +177,6 @@ func (s *noticeSender) sendNotice(c *dataserver.Call, n *dataserver.Notice) erro
 		})
 	case n.Partial:
 		s.heldID, s.held = n.ID, events
-		if len(events) > mostHeld {
-			return s.request.reserve(hugeBytes + 1)
-		}
 		return nil
 	}
 	for len(events) > 0 {

@@ -273,8 +273,8 @@ func storeKey(kv *data.KeyValue) check.StoreKey {
 // checkRange checks the result of a range at a revision.
 func checkRange(st *check.Store, revision int64, k data.Keys, out *data.Result) {
 	var got []check.StoreKey
-	for i := range out.KVs {
-		got = append(got, storeKey(&out.KVs[i]))
+	for kv := range out.All() {
+		got = append(got, storeKey(kv))
 	}
 	st.Read(revision, string(k.Key), string(k.End), got)
 }

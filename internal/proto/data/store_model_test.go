@@ -253,8 +253,15 @@ func showResult(r *Result) string {
 		return r.Err.Error()
 	}
 	parts := []string{fmt.Sprintf("at %d %t count %d more %t", r.Revision, r.Succeeded, r.Count, r.More)}
-	for i := range r.KVs {
-		parts = append(parts, showKey(&r.KVs[i]))
+	promised := r.Size()
+	keys, bytes := 0, 0
+	for kv := range r.All() {
+		parts = append(parts, showKey(kv))
+		keys++
+		bytes += len(kv.Key) + len(kv.Value)
+	}
+	if len(r.Results) == 0 && (keys != promised.Keys || bytes > promised.Bytes) {
+		parts = append(parts, fmt.Sprintf("%d keys of %d bytes, but the size is %+v", keys, bytes, promised))
 	}
 	for i := range r.Results {
 		parts = append(parts, showResult(&r.Results[i]))

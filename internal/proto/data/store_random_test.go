@@ -109,6 +109,9 @@ func (w *storeTest) query() (q Query) {
 		q.SortBy, q.Descending = Field(w.r.IntN(5)), w.oneIn(2)
 	}
 	q.Limit, q.KeysOnly, q.CountOnly = w.r.Int64N(5), w.oneIn(5), w.oneIn(6)
+	if w.oneIn(4) {
+		q.Limit += fewKeys
+	}
 	return q
 }
 

@@ -17,6 +17,11 @@ const (
 	rowWork   = 4  // of a key that a read visits
 	viewWork  = 12 // in addition, of a key that a view returns
 	workBytes = 64 // bytes that count as one
+
+	// pageKeys bounds the room that a query with a limit makes for its keys at once.
+	pageKeys = 1024
+	// A sort with a limit keeps at most twice the sum of its limit and sortSlack.
+	sortSlack = 64
 )
 
 // Keys are the keys from Key up to End, without End. An empty End stands for Key alone, and one zero byte for no end.
@@ -104,11 +109,22 @@ func (q *Query) admits(kv *KeyValue) bool {
 	return within(kv.Mod, q.MinMod, q.MaxMod) && within(kv.Create, q.MinCreate, q.MaxCreate)
 }
 
+func (q *Query) isInOrder() bool { return q.SortBy == FieldKey && !q.Descending }
+
+// moment returns the moment that the query reads, if its operation has the moment at.
+func (q *Query) moment(at Moment) Moment {
+	if q.Revision > 0 {
+		at = Moment{Revision: q.Revision + 1}
+	}
+	return at
+}
+
 // reader reads a store with bounded work. Its results never change.
 type reader struct {
 	*Store
-	left   int    // work; the results are incomplete if it is negative
-	memory []byte // for small keys and values
+	left     int    // work; the results are incomplete if it is negative
+	memory   []byte // for small keys and values
+	expected int    // keys of a query; zero: unknown
 }
 
 // mostWork bounds the work of any request: eight passes over the store. Only a transaction can need more.
@@ -213,10 +229,8 @@ func (r *reader) count(k Keys, at Moment) int64 {
 // query fills the result of a range.
 func (r *reader) query(k Keys, q *Query, at Moment, out *Result) {
 	out.KVs, out.Count, out.More = nil, 0, false
-	if q.Revision > 0 {
-		at = Moment{Revision: q.Revision + 1}
-	}
-	inOrder := q.SortBy == FieldKey && !q.Descending
+	at = q.moment(at)
+	inOrder := q.isInOrder()
 	cut := func() {
 		if !inOrder {
 			slices.SortStableFunc(out.KVs, func(a, b KeyValue) int {
@@ -239,12 +253,15 @@ func (r *reader) query(k Keys, q *Query, at Moment, out *Result) {
 			kv.Value = nil
 		}
 		kv.Key, kv.Value = r.keep(kv.Key, nil), r.keep(kv.Value, l)
+		if len(out.KVs) == fewKeys {
+			out.KVs = slices.Grow(out.KVs, max(r.expected, int(min(q.Limit, pageKeys))+1, fewKeys)-fewKeys)
+		}
 		out.KVs = append(out.KVs, kv)
 		if r.isView {
 			r.left -= viewWork
 		}
 		n := int64(len(out.KVs))
-		if q.Limit > 0 && n/2-64 > q.Limit { // so a sort with a limit needs little memory
+		if q.Limit > 0 && n/2-sortSlack > q.Limit { // so a sort with a limit needs little memory
 			cut()
 		}
 		return !inOrder || q.Limit <= 0 || n <= q.Limit

@@ -66,12 +66,13 @@ type Result struct {
 	Revision  int64 // of the store after it
 	Succeeded bool  // Txn: the comparisons hold
 	Results   []Result
-	KVs       []KeyValue // of a range, or the previous ones
+	KVs       []KeyValue // of a range, or the previous ones; for more than fewKeys in a view, see All
 	Count     int64      // keys in the range, or deleted keys
 	More      bool       // the limit has cut KVs
 	Lease     int64      // the ID of a granted lease
 
-	at Moment // of its first change
+	at      Moment   // of its first change
+	listing *listing // not nil: it stands for KVs
 }
 
 // Branch returns the operations for a result of the comparisons.
@@ -137,11 +138,12 @@ func (st *Store) Answer(t *Txn, out *Result) *Result {
 // fill reads the keys that the result of an operation shows.
 func (r *reader) fill(op *Op, out *Result) error {
 	if op.Kind == OpRange {
-		r.query(op.Keys, &op.Query, out.at, out)
+		r.list(op.Keys, &op.Query, out.at, out)
 	} else if op.Previous {
 		var before Result
-		r.query(op.Keys, &Query{}, out.at, &before)
+		r.list(op.Keys, &Query{}, out.at, &before)
 		out.KVs = before.KVs
+		out.listing = before.listing
 	}
 	return nil
 }

@@ -245,8 +245,8 @@ func TestLongReads(t *testing.T) {
 	last := w.do(writeCall(data.Op{Kind: data.OpDelete, Keys: everyKey, Previous: true}))
 	w.put("c")
 	for c, want := range map[*Call]int{first: n, second: n, third: n + 1, fourth: n + 2, last: n + 2} {
-		if w.wantError(c, nil); len(c.Result.Results[0].KVs) != want {
-			t.Errorf("%d keys at revision %d, want %d", len(c.Result.Results[0].KVs), c.Revision, want)
+		if w.wantError(c, nil); c.Result.Size().Keys != want {
+			t.Errorf("%d keys at revision %d, want %d", c.Result.Size().Keys, c.Revision, want)
 		}
 	}
 }

@@ -46,6 +46,7 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/persist"
 	"evensong/internal/proto/replica"
+	"evensong/internal/server/budget"
 	"evensong/internal/server/disk"
 	"evensong/internal/server/seal"
 	"evensong/internal/server/transport"
@@ -257,16 +258,17 @@ func (b *Boot) Configure(n *node.Config) {
 
 // Host is a running machine. Its methods may be called concurrently.
 type Host struct {
-	stats Stats
-	addr  netip.AddrPort
-	tcp   []netip.AddrPort
-	unix  []string
-	mail  mailbox
-	core  *core
-	stop  sync.Once
-	quit  chan struct{} // stop at once
-	over  chan struct{} // the loop has ended
-	done  chan struct{} // everything has ended
+	stats  Stats
+	addr   netip.AddrPort
+	tcp    []netip.AddrPort
+	unix   []string
+	mail   mailbox
+	core   *core
+	budget *budget.Budget
+	stop   sync.Once
+	quit   chan struct{} // stop at once
+	over   chan struct{} // the loop has ended
+	done   chan struct{} // everything has ended
 
 	terminated   atomic.Bool // by an operator
 	releaseProcs func()      // reverts Config.MaxProcs
@@ -299,6 +301,7 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	c := &core{cfg: &cfg, stats: &h.stats, notes: newNotes(cfg.Logger, &h.stats), mail: &h.mail, quit: h.quit, over: h.over, tls: newTLSSide(cfg.TLS, &h.stats)}
 	c.closing = make(chan struct{})
 	h.core = c
+	h.budget = budget.New(cfg.Memory.Bytes)
 	c.stall.Store(int64(cfg.TokenTimeout / 2))
 	var undo []func()
 	defer func() {

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+
+	"evensong/internal/server/budget"
 )
 
 // fullMemory is the memory from which a daemon uses its default budgets. With less, each budget is smaller in
@@ -57,12 +59,15 @@ const leastBudget = 1 << 20
 func (m Memory) Limited() bool { return 0 < m.Bytes && m.Bytes < fullMemory }
 
 // Share returns the part of m for a budget with this default.
-func (m Memory) Share(budget int) int {
+func (m Memory) Share(usual int) int {
 	if !m.Limited() {
-		return budget
+		return usual
 	}
-	return max(int(float64(budget)*float64(m.Bytes)/fullMemory), leastBudget)
+	return max(int(float64(usual)*float64(m.Bytes)/fullMemory), leastBudget)
 }
+
+// Budget returns the memory for the clients of the ports for etcd and HTTP.
+func (h *Host) Budget() *budget.Budget { return h.budget }
 
 // limitRuntime sets the soft memory limit of the Go runtime according to the container's, unless the user has set one.
 // It is for a process with only a daemon.

@@ -1,0 +1,221 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"context"
+	"errors"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/server/budget"
+)
+
+// The daemon's table of waiting requests also serves native requests in JSON, and refuses all when it is full. So the
+// port lets its further calls wait outside.
+const (
+	mostReads                   = 1024
+	mostUpdates, allUpdateBytes = 1024, 16 << 20
+	// mostScans bounds the long reads that are being measured. Each one needs a processor, and keeps old data alive.
+	mostScans = 2
+)
+
+// A call reserves the memory for its result before it goes to the daemon. A result that may be larger comes as a view,
+// which the call measures before it reserves more.
+const (
+	keysBytes  = 2 << 10 // for a few single keys. Large values stay in the store until they are encoded.
+	rangeBytes = 3 << 19 // for the ranges that the daemon reads itself: see data.ShortWork
+	// structBytes is the memory of a data.KeyValue, or of a lease in an answer.
+	structBytes = 80
+)
+
+// do carries out a call for a client that has the right to it, and returns its error for the client. Afterwards the
+// request has the memory for an answer with the result.
+func (s *server) do(ctx context.Context, c *dataserver.Call) error {
+	isUpdate := c.Do == dataserver.CallUpdate
+	err := s.authorize(ctx, isUpdate)
+	if err == nil && isUpdate && reveals(&c.Update.Txn) {
+		err = s.authorize(ctx, false)
+	}
+	mustWait := !c.Stale && s.status.Load().Err != nil
+	if err == nil && mustWait && firstBytes(c) > keysBytes { // wait for a majority without that memory
+		err = s.carryOut(ctx, &dataserver.Call{Do: dataserver.CallRead}, 0)
+	}
+	if err != nil {
+		return err
+	}
+	r := requestOf(ctx)
+	if isUpdate {
+		return s.doUpdate(ctx, r, c)
+	}
+	return s.doRead(ctx, r, c)
+}
+
+// firstBytes returns the memory that a call reserves before its result is known.
+func firstBytes(c *dataserver.Call) int {
+	if c.IsShort() || (c.Do == dataserver.CallUpdate && !reveals(&c.Update.Txn)) {
+		return keysBytes
+	}
+	return rangeBytes
+}
+
+// doUpdate cannot repeat its call. So a result that has no room waits like an event, for no slow client.
+func (s *server) doUpdate(ctx context.Context, r *request, c *dataserver.Call) error {
+	err := r.reserve(ctx, budget.Answer, firstBytes(c))
+	if err == nil {
+		err = s.carryOut(ctx, c, r.bytes)
+	}
+	if err == nil {
+		err = clientError(c.Finish())
+	}
+	if err != nil {
+		return err
+	}
+	err = r.reserve(ctx, budget.Event, r.resultCost(c))
+	if status.Code(err) == codes.ResourceExhausted {
+		return status.Error(codes.ResourceExhausted, "the writes have taken effect, but "+status.Convert(err).Message())
+	}
+	return err
+}
+
+// doRead never waits with a result, which would keep old data alive. It drops the result, and reads again.
+func (s *server) doRead(ctx context.Context, r *request, c *dataserver.Call) error {
+	asked := *c
+	isLong := c.Do != dataserver.CallRead && !c.IsShort() // the daemon collects all leases, or all keys of one
+	bytes := firstBytes(c)
+	for {
+		err := r.reserve(ctx, budget.Answer, bytes)
+		if err == nil && !isLong {
+			err = s.carryOut(ctx, c, 0)
+			isLong = err == nil && c.IsLong()
+		}
+		if err == nil && isLong {
+			if bytes <= rangeBytes { // small calls need this memory while scans wait
+				r.answer.Shrink(0)
+			}
+			err = s.scan(ctx, r.client, c, &asked)
+		}
+		if err != nil {
+			return err
+		}
+		bytes = r.resultCost(c)
+		if r.answer.TryResize(bytes) {
+			return nil
+		}
+		*c = asked
+		if r.client.account.CanTake(budget.Answer, bytes+bytes/16) { // the keys can grow meanwhile
+			bytes += bytes / 16
+		}
+	}
+}
+
+// scan finishes a long read in its turn, and carries it out first unless c has a view. asked is the call as it began.
+func (s *server) scan(ctx context.Context, by *client, c, asked *dataserver.Call) error {
+	for _, turns := range [...]*semaphore.Weighted{by.scans, s.scans} {
+		if !turns.TryAcquire(1) {
+			*c = *asked
+			err := acquire(ctx, turns, 1)
+			if err != nil {
+				return err
+			}
+		}
+		defer turns.Release(1)
+	}
+	if !c.IsLong() {
+		err := s.carryOut(ctx, c, 0)
+		if err != nil {
+			return err
+		}
+	}
+	return clientError(c.Finish())
+}
+
+// resultCost returns the memory for the answer to a call that has ended.
+func (r *request) resultCost(c *dataserver.Call) int {
+	if c.Result != nil {
+		size := c.Result.Size()
+		return r.cost(encodedBytes(c.Result, size), size.Keys) + size.Sorted*structBytes
+	}
+	items := len(c.IDs) + len(c.Keys)
+	length := resultBytes + 16*items
+	for _, key := range c.Keys {
+		length += len(key)
+	}
+	return r.cost(length, items) + length + items*structBytes
+}
+
+// carryOut lets the daemon carry out a call of so many bytes when it has room. A long call still needs its Finish.
+func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) error {
+	if err := s.awaitStart(ctx); err != nil {
+		return err
+	}
+	if s.Leased && s.Host.ReadLatest(c) {
+		return clientError(c.Finish())
+	}
+	room, n := s.reads, int64(1)
+	if c.Do == dataserver.CallUpdate {
+		room, n = s.updates, int64(max(bytes, allUpdateBytes/mostUpdates))
+	}
+	ended := func() {}
+	if !c.Stale { // a stale read does not wait in the daemon
+		if err := s.enter(ctx, room, n); err != nil {
+			return err
+		}
+		ended = func() { room.Release(n) }
+	}
+	c.Leased = s.Leased
+	err := s.submit(ctx, c, ended)
+	if err == nil && !c.IsLong() {
+		err = c.Finish()
+	}
+	return clientError(err)
+}
+
+// enter waits for room in the daemon. A daemon that is gone never ends its calls, so their room does not come back.
+func (s *server) enter(ctx context.Context, r *semaphore.Weighted, n int64) error {
+	if r.TryAcquire(n) {
+		return nil
+	}
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	defer context.AfterFunc(s.gone, func() { end(s.whyGone()) })()
+	return acquire(ctx, r, n)
+}
+
+// submit lets the daemon carry out a call, and runs ended in the daemon's loop. After an error of ctx, the call still
+// belongs to the daemon.
+func (s *server) submit(ctx context.Context, c *dataserver.Call, ended func()) error {
+	done := make(chan struct{})
+	s.Host.Submit(c, func() {
+		ended()
+		close(done)
+	})
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-s.gone.Done():
+		return s.whyGone()
+	}
+}
+
+func (s *server) whyGone() error {
+	err := context.Cause(s.gone)
+	if errors.Is(err, context.Canceled) {
+		return rpctypes.ErrGRPCStopped
+	}
+	return err
+}
+
+// acquire waits for a semaphore.
+func acquire(ctx context.Context, s *semaphore.Weighted, n int64) error {
+	if s.TryAcquire(n) || s.Acquire(ctx, n) == nil {
+		return nil
+	}
+	return clientError(context.Cause(ctx))
+}

@@ -1,0 +1,193 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"evensong/internal/server/budget"
+)
+
+const (
+	// bodyBytes bounds the body of a request, also of a stream. It has room for the longest write in base64.
+	bodyBytes = 3 << 20
+	// mostObjects bounds the objects in the body of a transaction. An operation has two.
+	mostObjects = 3 * maxAllOps
+)
+
+// The paths of streams, and of the other calls that can keep their requests for any time.
+var (
+	streamPaths  = []string{"/v3/watch", "/v3/lease/keepalive"}
+	lastingPaths = []string{"/v3/lock/lock", "/v3/election/campaign", "/v3/election/observe"}
+)
+
+// serveJSON passes a request to the gateway, when there is memory for its body.
+func (s *server) serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.Request) {
+	control := http.NewResponseController(w)
+	c := clientOf(r.Context())
+	isStream := slices.Contains(streamPaths, r.URL.Path)
+	r.Body = http.MaxBytesReader(w, r.Body, bodyBytes)
+	w = &owedWriter{ResponseWriter: w, account: c.account}
+	switch {
+	case r.Header.Get("Upgrade") != "" && r.Method == http.MethodGet:
+		writeError(w, status.Error(codes.Unimplemented, "this port has no WebSocket; POST answers with a stream"))
+		return
+	case r.ContentLength > bodyBytes:
+		writeError(w, rpctypes.ErrGRPCRequestTooLarge)
+		return
+	case isStream && r.ContentLength < 0: // the client may send more requests while it reads answers
+		w.Header().Set("Connection", "close")
+		_, _ = control.EnableFullDuplex(), control.SetReadDeadline(time.Time{})
+		defer func() { _ = control.SetReadDeadline(time.Now()) }() // ends the gateway's reader
+		body := &lastingBody{ReadCloser: r.Body, account: c.account}
+		defer body.end()
+		r.Body = body
+		gateway.ServeHTTP(w, r)
+		return
+	}
+	body, hold, err := readBody(c, r)
+	defer hold.Release()
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	if cost := hold.Bytes(); isStream || slices.Contains(lastingPaths, r.URL.Path) {
+		if !c.account.Begin(cost, true) { // no other request may wait for this memory
+			s.warnFull("calls and streams")
+			writeError(w, rpctypes.ErrGRPCRequestTooManyRequests)
+			return
+		}
+		defer c.account.End(cost, true)
+		hold.Release()
+	}
+	_ = control.SetReadDeadline(time.Time{})
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	gateway.ServeHTTP(w, r)
+}
+
+// readBody returns the body of a request, and the memory for decoding it. Release that also after an error.
+func readBody(c *client, r *http.Request) (body []byte, hold *budget.Hold, err error) {
+	isTxn := r.URL.Path == "/v3/kv/txn"
+	most := int(min(uint64(r.ContentLength), bodyBytes)) // -1 is an unknown size
+	objects := 0
+	if most > smallBytes {
+		if isTxn {
+			objects = min(most/leastOpBytes, mostObjects)
+		}
+		hold, err = c.account.Take(r.Context(), budget.Request, requestCost(jsonFactor, most, objects))
+		if err != nil {
+			return nil, nil, clientError(err)
+		}
+	}
+	in := &owedReader{Reader: r.Body, account: c.account, owed: most}
+	c.account.Owe(most)
+	body, err = io.ReadAll(in)
+	c.account.Pay(in.owed)
+	if isTxn {
+		objects = bytes.Count(body, []byte("{"))
+	}
+	_, isLong := errors.AsType[*http.MaxBytesError](err)
+	switch {
+	case isLong:
+		return nil, hold, rpctypes.ErrGRPCRequestTooLarge
+	case err != nil:
+		return nil, hold, status.Errorf(codes.InvalidArgument, "read the body: %v", err)
+	case objects > mostObjects:
+		return nil, hold, rpctypes.ErrGRPCTooManyOps
+	}
+	hold, err = c.fitRequest(r.Context(), hold, requestCost(jsonFactor, len(body), objects))
+	return body, hold, clientError(err)
+}
+
+// An owedReader pays a debt of the client with the bytes that it reads.
+type owedReader struct {
+	io.Reader
+	account *budget.Account
+	owed    int
+}
+
+func (r *owedReader) Read(b []byte) (int, error) {
+	n, err := r.Reader.Read(b)
+	paid := min(n, r.owed)
+	r.account.Pay(paid)
+	r.owed -= paid
+	return n, err
+}
+
+// An owedWriter makes the bytes of an answer a debt of the client while it writes them. So the time in which the daemon
+// encodes them never counts against the client.
+type owedWriter struct {
+	http.ResponseWriter
+	account *budget.Account
+}
+
+func (w *owedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func (w *owedWriter) Write(b []byte) (written int, err error) {
+	w.account.Owe(len(b))
+	for written < len(b) && err == nil {
+		var n int
+		n, err = w.ResponseWriter.Write(b[written:min(len(b), written+blockBytes)])
+		written += n
+		w.account.Pay(n)
+	}
+	w.account.Pay(len(b) - written)
+	return written, err
+}
+
+// FlushError is for http.ResponseController. A flush waits for the client, too.
+func (w *owedWriter) FlushError() error {
+	w.account.Owe(1)
+	defer w.account.Pay(1)
+	return http.NewResponseController(w.ResponseWriter).Flush()
+}
+
+// A lastingBody is the body of a stream whose length is unknown. It counts the memory for its longest request as
+// overhead.
+type lastingBody struct {
+	io.ReadCloser
+	account *budget.Account
+
+	mu       sync.Mutex
+	admitted int
+	hasEnded bool
+}
+
+func (b *lastingBody) Read(p []byte) (int, error) {
+	if !b.admit(len(p)) {
+		return 0, rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	return b.ReadCloser.Read(p)
+}
+
+// admit reports whether there is memory for a buffer with so many free bytes. That is at least half of the buffer.
+func (b *lastingBody) admit(free int) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	cost := requestCost(jsonFactor, 2*free, 0)
+	if cost <= b.admitted {
+		return true
+	}
+	if b.hasEnded || !b.account.Begin(cost-b.admitted, true) {
+		return false
+	}
+	b.admitted = cost
+	return true
+}
+
+func (b *lastingBody) end() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.hasEnded = true
+	b.account.End(b.admitted, true)
+}

@@ -1,0 +1,173 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package budget
+
+import (
+	"context"
+	"math"
+	"sync/atomic"
+)
+
+// One account can take these fractions of the parts, or one message of any size.
+const (
+	requestShares = 8
+	smallShares   = 32
+	largeShares   = 4
+)
+
+// Streams, connections and the calls of busy connections stop at so many eighths of the overhead. So a new connection
+// and its calls find room beside any number of streams, and the calls of a connection beside those of others.
+const (
+	streamEighths     = 6
+	connectionEighths = 7
+	// fewCallsBytes is the overhead of calls from which a connection counts as busy.
+	fewCallsBytes = 256 << 10
+)
+
+// An Account is the share of one connection.
+type Account struct {
+	budget *Budget
+	evict  func() // closes the connection
+	bytes  int64  // overhead of the connection itself
+	calls  int64  // overhead of its calls
+	pools  [parts]pool
+
+	owed, paid atomic.Int64 // sums of the bytes in Owe and Pay
+	shared     atomic.Int64 // see Share
+	progress   progress     // belongs to the sweep
+}
+
+// Open admits a connection that costs so many bytes; nil: there is no room. The budget calls evict to close a
+// connection that is too slow. Call Close when the connection has ended.
+func (b *Budget) Open(bytes int, evict func()) *Account {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.addOverhead(int64(bytes), connectionEighths) {
+		return nil
+	}
+	a := &Account{budget: b, evict: evict, bytes: int64(bytes)}
+	a.pools[requests].size = b.pools[requests].size / requestShares
+	a.pools[small].size = b.pools[small].size / smallShares
+	a.pools[large].size = answerUnits * b.unit / largeShares
+	b.accounts[a] = struct{}{}
+	return a
+}
+
+// Shared returns an account for memory that many connections share. It can take whole parts, and needs no Close.
+func (b *Budget) Shared() *Account {
+	a := &Account{budget: b}
+	for p := range a.pools {
+		a.pools[p].size = math.MaxInt64
+	}
+	return a
+}
+
+// Close returns the overhead of the connection. Its holds, calls and streams stay until they end.
+func (a *Account) Close() {
+	b := a.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.accounts, a)
+	b.overhead -= a.bytes
+	a.bytes = 0
+}
+
+// Begin admits a call that costs so many bytes, or a stream if it lasts. It reports whether there is room.
+func (a *Account) Begin(bytes int, lasts bool) bool {
+	b := a.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if lasts {
+		return b.addOverhead(int64(bytes), streamEighths)
+	}
+	eighths := int64(8)
+	if a.calls >= fewCallsBytes {
+		eighths = connectionEighths
+	}
+	admitted := b.addOverhead(int64(bytes), eighths)
+	if admitted {
+		a.calls += int64(bytes)
+	}
+	return admitted
+}
+
+// End takes the arguments of a Begin that has succeeded.
+func (a *Account) End(bytes int, lasts bool) {
+	b := a.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !lasts {
+		a.calls -= int64(bytes)
+	}
+	b.overhead -= int64(bytes)
+}
+
+// addOverhead ignores large messages, which may belong to slow clients. If both together are too much, the sweep closes
+// those clients.
+func (b *Budget) addOverhead(bytes, eighths int64) bool {
+	if b.overhead+bytes > overheadUnits*b.unit/8*eighths {
+		return false
+	}
+	b.overhead += bytes
+	if b.isOverdrawn() {
+		b.startSweep()
+	}
+	return true
+}
+
+func (b *Budget) isOverdrawn() bool { return b.pools[large].used > b.most(Event) }
+
+// Take waits until so many bytes are reserved. It returns the cause of ctx, or a *TooLargeError. A request that is
+// larger than its part takes the whole part. Do not wait for an answer or event while you hold another one.
+func (a *Account) Take(ctx context.Context, kind Kind, bytes int) (*Hold, error) {
+	b := a.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	h := &Hold{account: a, kind: kind}
+	if h.tryTake(int64(bytes)) {
+		return h, nil
+	}
+	p, n := b.partFor(kind, int64(bytes))
+	if p == large {
+		err := b.tooLarge(kind, n)
+		if err != nil {
+			return nil, err
+		}
+	}
+	h.part = p
+	h.bytes = n
+	err := h.await(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return h, nil
+}
+
+// CanTake reports whether Take would not return a *TooLargeError at present.
+func (a *Account) CanTake(kind Kind, bytes int) bool {
+	b := a.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.tooLarge(kind, int64(bytes)) == nil
+}
+
+// partFor returns the part in which a message waits, and the bytes that it takes there.
+func (b *Budget) partFor(kind Kind, bytes int64) (part, int64) {
+	switch {
+	case kind == Request:
+		return requests, min(bytes, b.pools[requests].size)
+	case bytes <= smallBytes:
+		return small, bytes
+	}
+	return large, bytes
+}
+
+// Owe notes that so many more bytes wait for the client, which must send or read them. Call it only when the daemon
+// has done its own work.
+func (a *Account) Owe(bytes int) { a.owed.Add(int64(bytes)) }
+
+// Pay notes that so many owed bytes have moved, or wait no more.
+func (a *Account) Pay(bytes int) { a.paid.Add(int64(bytes)) }
+
+// Share notes that the client keeps so many more bytes of a Shared account alive, or fewer if the number is negative.
+func (a *Account) Share(bytes int) { a.shared.Add(int64(bytes)) }

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package budget bounds the memory that a daemon spends on the clients of its ports for etcd and HTTP. A caller
+// reserves memory before it uses it. All sizes follow the memory of the daemon.
+//
+// The budget has four parts, so that no kind of use can starve another:
+//
+//	part       share of the memory   holds                                   when it is full
+//	overhead   12/64                 connections, calls and streams          further ones are refused
+//	requests    3/64                 requests, at their decoded size         they wait
+//	small       3/64                 answers and events up to smallBytes     they use free room of "large", or wait
+//	large      21/64 less overhead   larger answers and events               they wait, events first
+//
+// Each connection has an Account, which can take only a fraction of each part. So a client that does not read soon
+// waits for itself. If many such clients fill a part, and other clients wait, the budget closes them: see sweep.go.
+//
+// All methods may be called concurrently, but those of one Hold must not.
+package budget
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"sync"
+)
+
+const (
+	// The parts are multiples of a unit, which is this fraction of the memory.
+	units         = 64
+	overheadUnits = 12
+	requestUnits  = 3
+	smallUnits    = 3
+	largeUnits    = 21
+	// answerUnits of the large part are for answers: a little more than the default DataLimit. Events can use all.
+	answerUnits = 17
+
+	// leastMemory makes each part large enough for the longest request and value.
+	leastMemory = 192 << 20
+	// usualMemory stands for a memory of unknown size.
+	usualMemory = 2 << 30
+
+	// smallBytes has room for the longest value, and for a page of keys.
+	smallBytes = 2 << 20
+	// mostBytes bounds any message, because gRPC has 32 bits for its length.
+	mostBytes = math.MaxInt32
+)
+
+// Kind says for what memory is taken.
+type Kind uint8
+
+// The kinds.
+const (
+	// Request is a message of a client, from its first byte until its call ends.
+	Request Kind = iota
+	// Answer is a message for a client that can wait for its turn.
+	Answer
+	// Event is a message for a client that must not wait for slow clients.
+	Event
+)
+
+// part is a part of the budget for which callers can wait.
+type part uint8
+
+const (
+	requests part = iota
+	small
+	large
+	parts
+)
+
+// A Budget is the memory for the clients of one daemon.
+type Budget struct {
+	memory int64 // of the daemon
+	unit   int64
+
+	mu       sync.Mutex
+	overhead int64
+	pools    [parts]pool
+	accounts map[*Account]struct{} // the open connections
+	sweeping bool
+}
+
+// New returns the budget of a daemon with so many bytes of memory. Zero and math.MaxInt64 stand for an unknown size.
+func New(memory int64) *Budget {
+	if memory == math.MaxInt64 {
+		memory = 0
+	}
+	b := &Budget{memory: cmp.Or(memory, usualMemory), accounts: map[*Account]struct{}{}}
+	b.unit = max(b.memory, leastMemory) / units
+	b.pools[requests].size = requestUnits * b.unit
+	b.pools[small].size = smallUnits * b.unit
+	return b
+}
+
+// most returns the limit of the large part for a kind.
+func (b *Budget) most(kind Kind) int64 {
+	most := largeUnits*b.unit - b.overhead
+	if kind == Answer {
+		return min(most, answerUnits*b.unit)
+	}
+	return most
+}
+
+// Used returns the bytes that are reserved.
+func (b *Budget) Used() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.overhead + b.pools[requests].used + b.pools[small].used + b.pools[large].used
+}
+
+// A TooLargeError says that a message would not fit even if it were the only one.
+type TooLargeError struct {
+	Bytes  int64 // that the message needs
+	Most   int64 // that one message can get
+	Memory int64 // of the daemon
+}
+
+func (e *TooLargeError) Error() string {
+	return fmt.Sprintf("it needs %d MiB, but this daemon with %d MiB of memory has %d MiB for one message",
+		(e.Bytes+1<<20-1)>>20, e.Memory>>20, e.Most>>20)
+}
+
+// tooLarge returns the error for a large message that can never fit; nil: it can.
+func (b *Budget) tooLarge(kind Kind, bytes int64) error {
+	most := min(b.most(kind), mostBytes)
+	if bytes <= most {
+		return nil
+	}
+	return &TooLargeError{Bytes: bytes, Most: most, Memory: b.memory}
+}
