@@ -14,7 +14,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
 const (
@@ -101,11 +101,11 @@ func fill(ctx context.Context, at cli.Options, first, end int, due time.Time) er
 		if left < calm {
 			return errors.New("the puts take too long; raise -ttl")
 		}
-		r := dataserver.Request{Do: dataserver.DoTransact, Space: space}
+		r := datajson.Request{Do: datajson.DoTransact, Space: space}
 		for i := first; i < min(first+data.MaxWrites, end); i++ {
-			r.Then = append(r.Then, dataserver.Step{
-				Do: dataserver.DoPut, Map: expiring, Key: strconv.Itoa(i), Value: []byte("1"),
-				TTL: new(dataserver.SecondsOf(left)),
+			r.Then = append(r.Then, datajson.Step{
+				Do: datajson.DoPut, Map: expiring, Key: strconv.Itoa(i), Value: []byte("1"),
+				TTL: new(datajson.SecondsOf(left)),
 			})
 		}
 		if _, err := s.Ask(ctx, r); err != nil {
@@ -118,8 +118,8 @@ func fill(ctx context.Context, at cli.Options, first, end int, due time.Time) er
 // awaitEnd returns when the first and the last of all entries were gone.
 func awaitEnd(ctx context.Context, s *kv.Session, all int) (first, last time.Time, err error) {
 	for err == nil {
-		var a dataserver.Answer
-		a, err = s.Ask(ctx, dataserver.Request{Do: dataserver.DoList, Space: space, Prefix: new(expiring)})
+		var a datajson.Answer
+		a, err = s.Ask(ctx, datajson.Request{Do: datajson.DoList, Space: space, Prefix: new(expiring)})
 		last = time.Now()
 		if first.IsZero() && (len(a.Entries) == 0 || a.Entries[0].Size < all) {
 			first = last

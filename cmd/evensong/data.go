@@ -15,7 +15,7 @@ import (
 	"evensong/internal/cli/amount"
 	"evensong/internal/cli/data"
 	"evensong/internal/cli/kv"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
 // newDataCommand is "evensong data": commands of operators for all replicated data.
@@ -85,7 +85,7 @@ Use it when the cluster has lost data that the directory still has.
   evensong data export --etcd https://db1:2379 --cacert ca.pem -f etcd.backup`,
 		Args: arguments(0, 0),
 	}
-	cmd.Flags().StringVar(&space, "space", dataserver.DefaultSpace, "`NAME` of the space")
+	cmd.Flags().StringVar(&space, "space", datajson.DefaultSpace, "`NAME` of the space")
 	cmd.Flags().BoolVar(&all, "all", false, "export all spaces, with their state machines")
 	cmd.Flags().StringVarP(&file, "file", "f", "-", "`FILE` to write; an existing one is replaced when the export is complete")
 	cmd.Flags().BoolVar(&stale, "stale", false, "export the data of this daemon even without a majority, or from a damaged directory; it can be out of date")

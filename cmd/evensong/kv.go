@@ -14,7 +14,7 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
 // kvHelp is the common paragraph in the help of these commands.
@@ -70,7 +70,7 @@ func kvCommand(use, short, more, example string, args cobra.PositionalArgs, run 
 		Use: use, Short: short, Long: short + ".\n\n" + more + "\n\n" + kvHelp, Example: example, Args: args,
 		ValidArgsFunction: f.complete,
 	}
-	cmd.Flags().StringVar(&f.space, "space", dataserver.DefaultSpace, "`NAME` of the space")
+	cmd.Flags().StringVar(&f.space, "space", datajson.DefaultSpace, "`NAME` of the space")
 	bindOutput(cmd, &f.output)
 	completeNoFiles(cmd, "space")
 	f.session = bindSession(cmd, &f.o, "")
@@ -98,8 +98,8 @@ func spaceOrDefault(cmd *cobra.Command, space string) string {
 	if space != "" {
 		return space
 	}
-	cmd.PrintErrf("warning: --space is empty, so the command uses the space %q\n", dataserver.DefaultSpace)
-	return dataserver.DefaultSpace
+	cmd.PrintErrf("warning: --space is empty, so the command uses the space %q\n", datajson.DefaultSpace)
+	return datajson.DefaultSpace
 }
 
 // needSpace refuses an empty --space.
@@ -182,7 +182,7 @@ shows the time that the key has left.`,
 		"  evensong kv get limits/eu\n  evensong kv get -o json limits/eu | jq .value\n  evensong kv get visits", arguments(1, 1),
 		func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) error {
 			r := kv.Name(f.space, args[0])
-			r.Do, r.Stale, r.Raw = dataserver.DoGet, stale, raw
+			r.Do, r.Stale, r.Raw = datajson.DoGet, stale, raw
 			out := f.out(cmd)
 			out.Terminal = out.Terminal && !raw
 			f.hint(ctx, s, cmd, "list", args[0])
@@ -226,15 +226,15 @@ majority does not count. Another put with --ttl renews the key, and any other pu
 				}
 			}
 			r := kv.Name(f.space, args[0])
-			r.Do, r.Version = dataserver.DoPut, version()
+			r.Do, r.Version = datajson.DoPut, version()
 			if ttl > 0 {
-				r.TTL = new(dataserver.SecondsOf(ttl))
+				r.TTL = new(datajson.SecondsOf(ttl))
 			}
-			if exact || dataserver.IsStore(r.Space, r.Map) {
+			if exact || datajson.IsStore(r.Space, r.Map) {
 				r.Bytes = value
 				return s.Do(ctx, r, f.out(cmd))
 			}
-			r.Value, r.Bytes = dataserver.ParseValue(value)
+			r.Value, r.Bytes = datajson.ParseValue(value)
 			if err := s.Do(ctx, r, f.out(cmd)); err != nil {
 				return err
 			}
@@ -294,7 +294,7 @@ split there.`,
 			}
 			f.hint(ctx, s, cmd, "delete", args[0])
 			r := kv.Name(f.space, args[0])
-			r.Do, r.Version = dataserver.DoDelete, version()
+			r.Do, r.Version = datajson.DoDelete, version()
 			return s.Do(ctx, r, f.out(cmd))
 		})
 	version = bindVersion(cmd)
@@ -316,7 +316,7 @@ func kvAdd() *cobra.Command {
 			return arguments(1, 2)(cmd, args)
 		},
 		func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) (err error) {
-			r := dataserver.Request{Do: dataserver.DoAdd, Space: f.space, Counter: args[0]}
+			r := datajson.Request{Do: datajson.DoAdd, Space: f.space, Counter: args[0]}
 			if len(args) > 1 {
 				if r.Value, err = kv.ParseDelta(args[1]); err != nil {
 					return usage(err)
@@ -412,7 +412,7 @@ goes on at another one. With -o json, each line has the version of its change.`,
 			if w.Prefix && !slash {
 				return usage(fmt.Errorf("%q is not MAP/PREFIX; to watch a whole map, omit --prefix", args[0]))
 			}
-			a, err := s.Ask(ctx, dataserver.Request{Do: dataserver.DoList, Space: f.space, Map: w.Map, Limit: 1, Stale: true})
+			a, err := s.Ask(ctx, datajson.Request{Do: datajson.DoList, Space: f.space, Map: w.Map, Limit: 1, Stale: true})
 			if err == nil && len(a.Entries)+a.Skipped == 0 { // the name may be mistyped
 				cmd.PrintErrf("the map %q has no keys yet; waiting for changes\n", w.Map)
 			}

@@ -15,7 +15,7 @@ import (
 	"evensong/internal/cli/kv"
 	"evensong/internal/cli/lock"
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 	"evensong/replicated"
 )
 
@@ -98,7 +98,7 @@ func jobCommand(elect bool, use, short, long, status, example string) *cobra.Com
 		},
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.Flags().StringVar(&j.Space, "space", dataserver.DefaultSpace, "`NAME` of the space with the lock")
+	cmd.Flags().StringVar(&j.Space, "space", datajson.DefaultSpace, "`NAME` of the space with the lock")
 	cmd.Flags().DurationVar(&j.Wait, "wait", 0,
 		"give up if the command has not started after this `DURATION`; 0 tries once (default: no limit)")
 	cmd.Flags().BoolVar(&breaks, "break", false, "take NAME from its holder, and run no command")

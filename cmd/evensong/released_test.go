@@ -24,7 +24,8 @@ var releasedSurfaces = map[string]string{
 // moved gives the names of today to the packages that the lists of the releases name.
 var moved = strings.NewReplacer(
 	"json internal/config.", "json internal/server/config.", "json internal/events.", "json internal/admin/history.",
-	"json internal/ping.", "json internal/admin/ping.", "json internal/proto/serve.", "json internal/proto/dataserver.",
+	"json internal/ping.", "json internal/admin/ping.", "json internal/proto/serve.", "json internal/proto/datajson.",
+	"json internal/proto/dataserver.", "json internal/proto/datajson.",
 	"json internal/tools/link.", "json internal/cli/udptest.", "json internal/tools/", "json internal/cli/",
 	" events.", " history.", "]events.", "]history.", "*events.", "*history.", "*link.", "*udptest.",
 )

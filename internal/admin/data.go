@@ -16,6 +16,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"evensong/internal/proto/datajson"
 )
 
 // Replicated data over HTTP, for programs without a client library. It needs separate rights: a token to operate the
@@ -27,80 +29,56 @@ const (
 	dataTime      = 12 * time.Second // for an answer: a daemon abandons a request after ten seconds
 )
 
-// The actions of a DataRequest.
-const (
-	DataGet    = "get"
-	DataPut    = "put"
-	DataDelete = "delete"
-	DataList   = "list"
-	// DataTransact makes several changes, or none.
-	DataTransact = "transact"
-	// DataSpaces lists all spaces, and DataStatus says whether updates take effect.
-	DataSpaces = "spaces"
-	DataStatus = "status"
-)
+// MaxDataAnswer is how many bytes an answer may have: the largest key and value fit in base64.
+const MaxDataAnswer = 2<<20 + 128<<10
 
-// DataRequest is a request for replicated data.
-type DataRequest struct {
-	Do              string
-	Space, Map, Key string
-	Value           []byte  // of DataPut and DataTransact, as the client sent it
-	Version         *uint64 // put and delete: only if the key has this version
-	After           string  // list: only keys after this one
-	Limit           int     // list: entries
-	Stale           bool    // get and list: the daemon's own copy, however old it is
-	Raw             bool    // get, list and put: values keep all their bytes
-
-	TTL    time.Duration // put: the entry ends after this time; zero: it is permanent
-	Prefix string        // list and delete: only keys that begin with it; in the list of a space, only such names
-	All    bool          // delete: the whole map, and without Map the whole space
-	Cut    int           // list: only so many bytes of each value; zero: all
-
-	Binary     bool   // list: also the keys of etcd's clients that are not UTF-8, or longer than 1 KiB
-	AfterBytes []byte // list: such a key in place of After
-}
-
-// DataAnswer is the answer.
-type DataAnswer struct {
-	Outcome string // a word such as "done"
-	Text    string // for users, if it is not done
-	JSON    []byte // the whole answer
-}
+// dataQuery is a request for replicated data while the server reads it.
+type dataQuery struct{ datajson.Request }
 
 // dataErrors are the codes and statuses of outcomes other than "done".
 var dataErrors = map[string]string{
-	"not found": CodeNotFound, "invalid": CodeInvalid, "too large": CodeTooLarge, "conflict": CodeConflict, "wrong kind": CodeConflict, "frozen": CodeConflict,
-	"full": CodeFull, "busy": CodeUnavailable, "no majority": CodeUnavailable, "unknown": CodeUnknown,
-	"refused": CodeRefused,
+	datajson.NotFound: CodeNotFound, datajson.Invalid: CodeInvalid, datajson.TooLarge: CodeTooLarge,
+	datajson.Conflict: CodeConflict, datajson.WrongKind: CodeConflict, datajson.Frozen: CodeConflict,
+	datajson.Full: CodeFull, datajson.Busy: CodeUnavailable, datajson.NoMajority: CodeUnavailable,
+	datajson.Unknown: CodeUnknown, datajson.Refused: CodeRefused,
 }
 
 func (s *Server) handleData(mux *http.ServeMux) {
 	mux.HandleFunc("/v1/spaces", s.known(maxRequestBytes, func(*peer, *http.Request) *Error { return nil }, s.serveSpaces))
 	for _, path := range []string{"/v1/kv/{space}", "/v1/kv/{space}/{map}", "/v1/kv/{space}/{map}/{key...}"} {
-		mux.HandleFunc(path, s.known(maxValueBytes, mayUse, func(w http.ResponseWriter, r *http.Request, _ *peer) {
-			d, err := dataRequest(w, r)
-			if err != nil {
-				if !errors.Is(err, errAnswered) {
-					reply(w, nil, err)
-				}
-				return
-			}
-			// The body is read. The rest of its time limit must not end the wait for the answer.
-			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(dataTime + time.Second))
-			ctx, cancel := context.WithTimeout(r.Context(), dataTime)
-			defer cancel()
-			a, err := s.daemon.Data(ctx, d)
-			if err == nil && a.Outcome != "done" {
-				err = &Error{Code: cmp.Or(dataErrors[a.Outcome], CodeFailed), Text: a.Text, Next: d.advice(&a)}
-			}
-			reply(w, rawJSON(a.JSON), err)
-		}))
+		mux.HandleFunc(path, s.known(maxValueBytes, mayUse, s.serveData))
+	}
+}
+
+func (s *Server) serveData(w http.ResponseWriter, r *http.Request, _ *peer) {
+	d, err := dataRequest(w, r)
+	if err == nil {
+		err = d.readBody(r)
+	}
+	if err != nil {
+		if !errors.Is(err, errAnswered) {
+			reply(w, nil, err)
+		}
+		return
+	}
+	// The body is read. The rest of its time limit must not end the wait for the answer.
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(dataTime + time.Second))
+	ctx, cancel := context.WithTimeout(r.Context(), dataTime)
+	defer cancel()
+	a, err := s.daemon.Data(ctx, d.Request)
+	switch {
+	case err != nil:
+		reply(w, nil, err)
+	case a.Outcome != datajson.Done:
+		reply(w, nil, &Error{Code: cmp.Or(dataErrors[a.Outcome], CodeFailed), Text: a.Text, Next: d.advice(&a)})
+	default:
+		reply(w, rawJSON(a.Encode(MaxDataAnswer)), nil)
 	}
 }
 
 // advice returns the next step after a read of a counter, which has no path of its own. Otherwise it is empty.
-func (d *DataRequest) advice(a *DataAnswer) string {
-	if d.Do != DataList && d.Do != DataGet || !strings.HasSuffix(a.Text, " is a counter") {
+func (d *dataQuery) advice(a *datajson.Answer) string {
+	if d.Do != datajson.DoList && d.Do != datajson.DoGet || !strings.HasSuffix(a.Text, " is a counter") {
 		return ""
 	}
 	return fmt.Sprintf("the list of the space has its value: GET %s%s?prefix=%s",
@@ -150,17 +128,17 @@ func mayUse(p *peer, r *http.Request) *Error {
 var errAnswered = errors.New("answered")
 
 // dataRequest reads a request.
-func dataRequest(w http.ResponseWriter, r *http.Request) (d DataRequest, err error) {
-	d = DataRequest{Do: DataList, Space: r.PathValue("space"), Map: r.PathValue("map"), Key: r.PathValue("key")}
+func dataRequest(w http.ResponseWriter, r *http.Request) (d dataQuery, err error) {
+	d.Request = datajson.Request{Do: datajson.DoList, Space: r.PathValue("space"), Map: r.PathValue("map"), Key: r.PathValue("key")}
 	switch {
 	case d.Map == "" && r.Method == http.MethodPost:
-		d.Do = DataTransact
+		d.Do = datajson.DoTransact
 	case d.Key == "" && r.Method == http.MethodDelete:
 		if !r.URL.Query().Has("prefix") && !r.URL.Query().Has("all") {
 			w.Header().Set("Allow", http.MethodGet)
 			return d, &Error{Code: CodeMethod, Text: "the path has no key", Next: manyKeysAdvice}
 		}
-		d.Do = DataDelete
+		d.Do = datajson.DoDelete
 	case d.Key == "":
 		if !methodIs(w, r, http.MethodGet) {
 			return d, errAnswered
@@ -172,35 +150,53 @@ func dataRequest(w http.ResponseWriter, r *http.Request) (d DataRequest, err err
 	default:
 		switch r.Method {
 		case http.MethodPut:
-			d.Do = DataPut
+			d.Do = datajson.DoPut
 		case http.MethodDelete:
-			d.Do = DataDelete
+			d.Do = datajson.DoDelete
 		case http.MethodGet, http.MethodHead:
-			d.Do = DataGet
+			d.Do = datajson.DoGet
 		default:
 			w.Header().Set("Allow", "GET, PUT, DELETE")
 			return d, &Error{Code: CodeMethod, Text: fmt.Sprintf("this path does not support %.20s", r.Method), Next: "use GET, PUT or DELETE"}
 		}
 	}
-	if err := cmp.Or(d.readOptions(r), d.readTTL(r.URL.Query()), d.readRange(r.URL.Query())); err != nil {
-		return d, err
-	}
-	if d.Do == DataPut || d.Do == DataTransact {
-		d.Value, err = io.ReadAll(r.Body)
-		if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-			return d, &Error{Code: CodeTooLarge, Text: fmt.Sprintf("the body of the request is larger than %d bytes", large.Limit)}
-		}
-	}
-	if d.Do == DataPut {
-		if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind == "application/json" && err == nil && !json.Valid(d.Value) {
-			return d, Invalid("correct the value, or omit this Content-Type to store it as a string", "the value is not JSON, although its Content-Type says so")
-		}
-	}
+	err = cmp.Or(d.readOptions(r), d.readTTL(r.URL.Query()), d.readRange(r.URL.Query()))
+	d.MoveBinaryKeys()
 	return d, err
 }
 
+// readBody reads the value of a put, or a transaction.
+func (d *dataQuery) readBody(r *http.Request) error {
+	if d.Do != datajson.DoPut && d.Do != datajson.DoTransact {
+		return nil
+	}
+	body, err := io.ReadAll(r.Body)
+	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return &Error{Code: CodeTooLarge, Text: fmt.Sprintf("the body of the request is larger than %d bytes", large.Limit)}
+	}
+	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	switch {
+	case err != nil:
+		return err
+	case d.Do == datajson.DoTransact:
+		d.Request, err = datajson.ParseTransaction(d.Space, body)
+		if err != nil {
+			return &Error{Code: CodeInvalid, Text: err.Error()}
+		}
+	case kind == "application/json" && !json.Valid(body):
+		return Invalid("correct the value, or omit this Content-Type to store it as a string",
+			"the value is not JSON, although its Content-Type says so")
+	case d.Raw:
+		d.Bytes = body
+		d.Raw = false
+	default:
+		d.Value, d.Bytes = datajson.ParseValueFor(d.Space, d.Map, body)
+	}
+	return nil
+}
+
 // readOptions reads the options and the condition of a request.
-func (d *DataRequest) readOptions(r *http.Request) (err error) {
+func (d *dataQuery) readOptions(r *http.Request) (err error) {
 	q := r.URL.Query()
 	for _, flag := range []struct {
 		name  string
@@ -217,7 +213,7 @@ func (d *DataRequest) readOptions(r *http.Request) (err error) {
 			return Invalid("use true or false", "%s=%.20q is invalid", flag.name, q.Get(flag.name))
 		}
 	}
-	if d.Raw && (d.Do == DataDelete || d.Do == DataTransact) {
+	if d.Raw && (d.Do == datajson.DoDelete || d.Do == datajson.DoTransact) {
 		return Invalid("set raw only for GET and PUT", "%s takes no parameter raw", r.Method)
 	}
 	if text := q.Get("after_bytes"); text != "" {
@@ -228,20 +224,20 @@ func (d *DataRequest) readOptions(r *http.Request) (err error) {
 		}
 	}
 	if q.Has("cut") {
-		if d.Cut, err = strconv.Atoi(q.Get("cut")); err != nil || d.Cut < 1 || d.Do != DataList {
+		if d.Cut, err = strconv.Atoi(q.Get("cut")); err != nil || d.Cut < 1 || d.Do != datajson.DoList {
 			return Invalid("set cut only for a list, to a number of bytes above 0", "cut=%.20q is invalid", q.Get("cut"))
 		}
 	}
 	if q.Has("version") {
 		n, err := strconv.ParseUint(q.Get("version"), 10, 64)
-		if err != nil || d.Do != DataPut && d.Do != DataDelete {
+		if err != nil || d.Do != datajson.DoPut && d.Do != datajson.DoDelete {
 			return Invalid("set version only for PUT and DELETE, to the version from a previous answer",
 				"version=%.20q is invalid", q.Get("version"))
 		}
 		d.Version = &n
 	}
 	for _, name := range []string{"If-Match", "If-None-Match", "If-Unmodified-Since"} {
-		if r.Header[name] != nil && d.Do != DataGet && d.Do != DataList {
+		if r.Header[name] != nil && d.Do != datajson.DoGet && d.Do != datajson.DoList {
 			return Invalid("use ?version=N, with 0 if the key must not exist", "the header %s is not supported", name)
 		}
 	}
@@ -249,41 +245,44 @@ func (d *DataRequest) readOptions(r *http.Request) (err error) {
 }
 
 // readTTL reads the time to live: a duration, or a number of seconds.
-func (d *DataRequest) readTTL(q url.Values) (err error) {
+func (d *dataQuery) readTTL(q url.Values) error {
 	if !q.Has("ttl") {
 		return nil
 	}
-	if d.Do != DataPut {
+	if d.Do != datajson.DoPut {
 		return Invalid(`set ttl only for PUT; in a transaction, give "ttl" to each put`, "this request takes no ttl")
 	}
 	text := q.Get("ttl")
 	if strings.Trim(text, "0123456789.") == "" {
 		text += "s"
 	}
-	d.TTL, err = time.ParseDuration(text)
-	if err != nil || d.TTL <= 0 {
+	ttl, err := time.ParseDuration(text)
+	if err != nil || ttl <= 0 {
 		return Invalid("use a time above 0, such as 30s or 30, or 24h for one day; omit ttl for a permanent entry",
 			"ttl=%.20q is invalid", q.Get("ttl"))
 	}
+	d.TTL = new(datajson.SecondsOf(ttl))
 	return nil
 }
 
 const manyKeysAdvice = "to delete many keys, use /v1/kv/SPACE/MAP?prefix=TEXT, or /v1/kv/SPACE[/MAP]?all=true"
 
 // readRange reads the prefix. It refuses a delete that could take more keys than its sender expects.
-func (d *DataRequest) readRange(q url.Values) error {
-	d.Prefix = q.Get("prefix")
-	many := d.Do == DataDelete && d.Key == ""
+func (d *dataQuery) readRange(q url.Values) error {
+	if q.Get("prefix") != "" {
+		d.Prefix = new(q.Get("prefix"))
+	}
+	many := d.Do == datajson.DoDelete && d.Key == ""
 	switch {
 	case q.Has("all") && !many:
 		return Invalid("set all only for DELETE of a map or a space", "this request takes no parameter all")
-	case q.Has("prefix") && !many && d.Do != DataList:
+	case q.Has("prefix") && !many && d.Do != datajson.DoList:
 		return Invalid("set prefix only for GET or DELETE, on a path without a key", "this request takes no prefix")
 	case !many:
 		return nil
 	case len(q) > 1:
 		return Invalid(manyKeysAdvice, "a DELETE of many keys takes only one parameter")
-	case !d.All && (d.Prefix == "" || d.Map == ""):
+	case !d.All && (d.Prefix == nil || d.Map == ""):
 		return Invalid(manyKeysAdvice, "a DELETE of many keys needs all=true, or a map and a prefix that is not empty")
 	}
 	return nil

@@ -9,11 +9,16 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"evensong/internal/proto/datajson"
 )
+
+// addition is a transaction.
+const addition = `{"then":[{"do":"add","counter":"c"}]}`
 
 // TestData: each path and method is one request for data.
 func TestData(t *testing.T) {
-	f := &fake{data: DataAnswer{Outcome: "done", JSON: []byte(`{"outcome":"done","value":7}`)}}
+	f := &fake{data: datajson.Answer{Outcome: "done", Value: []byte("7")}}
 	h := NewServer(Config{}, f).handler()
 	for _, row := range []struct {
 		method, path, body string
@@ -23,15 +28,16 @@ func TestData(t *testing.T) {
 		{"GET", "/v1/kv/main/limits/eu", "", 200, "get main/limits/eu "},
 		{"GET", "/v1/kv/main/limits/a/b%2Fc%2F%2Fd?stale=true", "", 200, "get main/limits/a/b/c//d "},
 		{"PUT", "/v1/kv/main/limits/eu", `{"a": 1}`, 200, `put main/limits/eu {"a": 1}`},
-		{"PUT", "/v1/kv/main/limits/eu?version=0", "x", 200, "put main/limits/eu x version 0"},
+		{"PUT", "/v1/kv/main/limits/eu?version=0", "x", 200, `put main/limits/eu "x" version 0`},
 		{"DELETE", "/v1/kv/main/limits/eu?version=9", "", 200, "delete main/limits/eu  version 9"},
 		{"GET", "/v1/kv/main/limits?after=a&limit=7", "", 200, "list main/limits/ "},
 		{"GET", "/v1/kv/main", "", 200, "list main// "},
-		{"POST", "/v1/kv/main", `{"then":[]}`, 200, `transact main// {"then":[]}`},
+		{"POST", "/v1/kv/main", addition, 200, "transact main// add c"},
+		{"POST", "/v1/kv/main", `{"then":[]}`, 400, ""},
 		{"POST", "/v1/kv/main?version=1", "{}", 400, ""},
 		{"POST", "/v1/kv/main", strings.Repeat("x", maxValueBytes+1), 413, ""},
-		{"PUT", "/v1/kv/main/limits/eu?ttl=1m30s", "x", 200, "put main/limits/eu x ttl 1m30s"},
-		{"PUT", "/v1/kv/main/limits/eu?ttl=2.5&version=0", "x", 200, "put main/limits/eu x version 0 ttl 2.5s"},
+		{"PUT", "/v1/kv/main/limits/eu?ttl=1m30s", "x", 200, `put main/limits/eu "x" ttl 1m30s`},
+		{"PUT", "/v1/kv/main/limits/eu?ttl=2.5&version=0", "x", 200, `put main/limits/eu "x" version 0 ttl 2.5s`},
 		{"GET", "/v1/kv/main/limits?prefix=e/", "", 200, "list main/limits/  prefix e/"},
 		{"GET", "/v1/kv/main?prefix=l", "", 200, "list main//  prefix l"},
 		{"GET", "/v1/kv/main/limits?prefix=", "", 200, "list main/limits/ "},
@@ -53,7 +59,7 @@ func TestData(t *testing.T) {
 		{"GET", "/v1/kv/etcd/keys?binary=true&after_bytes=+/8=", "", 200, "list etcd/keys/ "},
 		{"GET", "/v1/kv/etcd/keys?after_bytes=x", "", 400, ""},
 		{"GET", "/v1/kv/main/limits/eu?cut=9", "", 400, ""},
-		{"PUT", "/v1/kv/main/limits/eu", strings.Repeat("x", maxValueBytes), 200, "put main/limits/eu " + strings.Repeat("x", maxValueBytes)},
+		{"PUT", "/v1/kv/main/limits/eu?raw=true", strings.Repeat("x", maxValueBytes), 200, "put main/limits/eu " + strings.Repeat("x", maxValueBytes)},
 		{"PUT", "/v1/kv/main/limits/eu", strings.Repeat("x", maxValueBytes+1), 413, ""},
 	} {
 		w := httptest.NewRecorder()
@@ -61,7 +67,7 @@ func TestData(t *testing.T) {
 		if asked := strings.Join(f.asked(), "; "); w.Code != row.want || asked != row.asked {
 			t.Errorf("%s %s: %d %s, asked %.80q; want %d, %.80q", row.method, row.path, w.Code, w.Body, asked, row.want, row.asked)
 		}
-		if row.want == 200 && strings.TrimSpace(w.Body.String()) != string(f.data.JSON) {
+		if row.want == 200 && strings.TrimSpace(w.Body.String()) != `{"outcome":"done","value":7}` {
 			t.Errorf("%s %s: %s", row.method, row.path, w.Body)
 		}
 	}
@@ -75,7 +81,7 @@ func TestData(t *testing.T) {
 	}
 	for outcome, want := range map[string]int{"not found": 404, "conflict": 409, "wrong kind": 409, "frozen": 409, "full": 507, "busy": 503, "no majority": 503, "unknown": 504,
 		"invalid": 400, "too large": 413, "refused": 403, "something new": 500} {
-		f.data = DataAnswer{Outcome: outcome, Text: "why"}
+		f.data = datajson.Answer{Outcome: outcome, Text: "why"}
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, fromSocket(httptest.NewRequest("GET", "http://evensong/v1/kv/main/limits/eu", nil)))
 		if w.Code != want || !strings.Contains(w.Body.String(), `"error":"why"`) {
@@ -100,7 +106,7 @@ func TestRightsOfTokens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := NewServer(Config{Tokens: tokens}, &fake{data: DataAnswer{Outcome: "done", JSON: []byte("{}")}}).handler()
+	h := NewServer(Config{Tokens: tokens}, &fake{data: datajson.Answer{Outcome: "done"}}).handler()
 	for _, row := range []struct{ name, may string }{
 		{"plain", "status"}, {"alice", "status"}, {"web", "read main, read shop-a, change shop-a, transact in shop-a"}, {"reader", "read main, read shop-a"}, {"both", "status, read main"},
 	} {
@@ -109,7 +115,7 @@ func TestRightsOfTokens(t *testing.T) {
 			{"status", "GET", "/v1/status"}, {"read main", "GET", "/v1/kv/main/m"}, {"change main", "PUT", "/v1/kv/main/m/k"},
 			{"read shop-a", "GET", "/v1/kv/shop-a"}, {"change shop-a", "DELETE", "/v1/kv/shop-a/m/k"}, {"transact in shop-a", "POST", "/v1/kv/shop-a"},
 		} {
-			r := httptest.NewRequest(x.method, "http://evensong"+x.path, nil)
+			r := httptest.NewRequest(x.method, "http://evensong"+x.path, strings.NewReader(addition))
 			r.Header.Set("Authorization", "bearer "+token(row.name)) // the scheme has no case
 			w := httptest.NewRecorder()
 			switch h.ServeHTTP(w, r); w.Code {
@@ -139,7 +145,7 @@ func TestRightsOfTokens(t *testing.T) {
 
 // The path of a counter, and a time to live in days, get advice.
 func TestDataAdvice(t *testing.T) {
-	h := NewServer(Config{}, &fake{data: DataAnswer{Outcome: "wrong kind", Text: `"a b" is a counter`}}).handler()
+	h := NewServer(Config{}, &fake{data: datajson.Answer{Outcome: "wrong kind", Text: `"a b" is a counter`}}).handler()
 	for _, row := range []struct {
 		method, path string
 		status       int

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"evensong/internal/proto/datajson"
 )
 
 // fake is a daemon that records its requests.
@@ -20,7 +22,7 @@ type fake struct {
 	mu     sync.Mutex
 	did    []string
 	status Status
-	data   DataAnswer
+	data   datajson.Answer
 	err    error
 }
 
@@ -72,16 +74,19 @@ func (f *fake) RecoverData(_ context.Context, r Recovery) (Done, error) {
 }
 func (f *fake) UpgradeData(context.Context) (Done, error)     { return Done{}, f.note("upgrade") }
 func (f *fake) AcknowledgeData(context.Context) (Done, error) { return Done{}, f.note("acknowledge") }
-func (f *fake) Data(_ context.Context, r DataRequest) (DataAnswer, error) {
-	what := fmt.Sprintf("%s %s/%s/%s %s", r.Do, r.Space, r.Map, r.Key, r.Value)
+func (f *fake) Data(_ context.Context, r datajson.Request) (datajson.Answer, error) {
+	what := fmt.Sprintf("%s %s/%s/%s %s", r.Do, r.Space, r.Map, r.Key, string(r.Value)+string(r.Bytes))
+	for _, s := range r.Then {
+		what += s.Do + " " + s.Counter
+	}
 	if r.Version != nil {
 		what += fmt.Sprint(" version ", *r.Version)
 	}
-	if r.TTL != 0 {
-		what += fmt.Sprint(" ttl ", r.TTL)
+	if r.TTL != nil {
+		what += fmt.Sprint(" ttl ", r.TTL.Duration())
 	}
-	if r.Prefix != "" {
-		what += " prefix " + r.Prefix
+	if r.Prefix != nil {
+		what += " prefix " + *r.Prefix
 	}
 	if r.All {
 		what += " all"

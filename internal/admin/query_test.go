@@ -6,11 +6,13 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"evensong/internal/proto/datajson"
 )
 
 // TestNothingIgnored: the daemon refuses a request with a part that it would drop, and keeps each key as it is.
 func TestNothingIgnored(t *testing.T) {
-	f := &fake{data: DataAnswer{Outcome: "done", JSON: []byte(`{}`)}}
+	f := &fake{data: datajson.Answer{Outcome: "done"}}
 	h := NewServer(Config{}, f).handler()
 	for _, row := range []struct{ request, asked string }{ // method, path, header; nothing asked: status 400
 		{"PUT /v1/kv/main/m/k?version=", ""},

@@ -19,6 +19,7 @@ import (
 	"evensong/internal/admin/history"
 	"evensong/internal/admin/longname"
 	"evensong/internal/admin/ping"
+	"evensong/internal/proto/datajson"
 )
 
 // The bounds of a server. Beyond them it closes connections or answers with an error; no request waits for long.
@@ -62,8 +63,8 @@ type Daemon interface {
 	UpgradeData(ctx context.Context) (Done, error)
 	// AcknowledgeData ends the notices of this daemon about lost updates.
 	AcknowledgeData(ctx context.Context) (Done, error)
-	// Data reads or changes replicated data. The caller has checked the right to do so.
-	Data(ctx context.Context, r DataRequest) (DataAnswer, error)
+	// Data reads or changes replicated data. The caller has checked the right to do so, but not the request.
+	Data(ctx context.Context, r datajson.Request) (datajson.Answer, error)
 }
 
 // Config configures a server.

@@ -5,8 +5,9 @@ package admin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"net/http"
+
+	"evensong/internal/proto/datajson"
 )
 
 // SpacePage is a page of the spaces that a peer may read, as this daemon has them.
@@ -46,36 +47,37 @@ func (s *Server) serveSpaces(w http.ResponseWriter, r *http.Request, p *peer) {
 
 // spaces returns up to limit spaces that fit one of the patterns.
 func (s *Server) spaces(ctx context.Context, patterns []string, after string, limit int) (SpacePage, error) {
-	page, err := s.askSpaces(ctx, DataRequest{Do: DataStatus})
-	page.Entries = []Space{}
+	page := SpacePage{Entries: []Space{}}
+	a, err := s.askSpaces(ctx, datajson.Request{Do: datajson.DoStatus})
+	if err != nil {
+		return page, err
+	}
+	page.Status.Commits = a.Status.Commits
+	page.Status.Text = a.Status.Text
 	for more := true; more && err == nil; {
-		var all SpacePage
-		all, err = s.askSpaces(ctx, DataRequest{Do: DataSpaces, After: after, Limit: MaxPage})
-		for _, space := range all.Entries {
-			switch after = space.Name; {
-			case !fits(patterns, space.Name):
+		a, err = s.askSpaces(ctx, datajson.Request{Do: datajson.DoSpaces, After: after, Limit: MaxPage})
+		for i := range a.Entries {
+			after = a.Entries[i].Space
+			switch {
+			case !fits(patterns, after):
 				page.Hidden = true
 			case len(page.Entries) == limit:
 				page.More = true
 				return page, nil
 			default:
-				page.Entries = append(page.Entries, space)
+				page.Entries = append(page.Entries, Space{after, a.Entries[i].Size})
 			}
 		}
-		more = all.More && len(patterns) > 0
+		more = a.More && len(patterns) > 0
 	}
 	return page, err
 }
 
 // askSpaces returns the daemon's answer to a request for its spaces or its status.
-func (s *Server) askSpaces(ctx context.Context, d DataRequest) (page SpacePage, err error) {
-	a, err := s.daemon.Data(ctx, d)
-	switch {
-	case err != nil:
-		return page, err
-	case a.Outcome != "done":
-		return page, &Error{Code: cmp.Or(dataErrors[a.Outcome], CodeFailed), Text: a.Text}
+func (s *Server) askSpaces(ctx context.Context, r datajson.Request) (datajson.Answer, error) {
+	a, err := s.daemon.Data(ctx, r)
+	if err == nil && a.Outcome != datajson.Done {
+		err = &Error{Code: cmp.Or(dataErrors[a.Outcome], CodeFailed), Text: a.Text}
 	}
-	err = json.Unmarshal(a.JSON, &page)
-	return page, err
+	return a, err
 }

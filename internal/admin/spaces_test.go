@@ -4,31 +4,31 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"evensong/internal/proto/datajson"
 )
 
 // manySpaces is a daemon without a majority, with the spaces s0000 to s2499.
 type manySpaces struct{ fake }
 
-func (*manySpaces) Data(_ context.Context, r DataRequest) (DataAnswer, error) {
-	var page SpacePage
-	if r.Do == DataStatus {
-		page.Status.Text = "why"
+func (*manySpaces) Data(_ context.Context, r datajson.Request) (datajson.Answer, error) {
+	page := datajson.Answer{Outcome: datajson.Done}
+	if r.Do == datajson.DoStatus {
+		page.Status = &datajson.Status{Text: "why"}
 	}
-	for i := 0; i < 2500 && r.Do == DataSpaces && !page.More; i++ {
+	for i := 0; i < 2500 && r.Do == datajson.DoSpaces && !page.More; i++ {
 		name := fmt.Sprintf("s%04d", i)
 		if page.More = len(page.Entries) == r.Limit; !page.More && name > r.After {
-			page.Entries = append(page.Entries, Space{name, i})
+			page.Entries = append(page.Entries, datajson.Entry{Space: name, Size: i})
 		}
 	}
-	b, err := json.Marshal(page)
-	return DataAnswer{Outcome: "done", JSON: b}, err
+	return page, nil
 }
 
 // TestSpaces: a token sees the names of the spaces that it may read, and no others.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/node"
 	"evensong/internal/testing/testseed"
@@ -26,12 +27,12 @@ type bank struct {
 	w    *World
 	r    *rand.Rand
 	last uint64
-	open map[uint64]func(*dataserver.Answer)
+	open map[uint64]func(*datajson.Answer)
 	done int // transfers
 }
 
 // ask sends a request to any daemon.
-func (b *bank) ask(q *dataserver.Request, then func(*dataserver.Answer)) {
+func (b *bank) ask(q *datajson.Request, then func(*datajson.Answer)) {
 	h := b.w.hosts[b.r.IntN(len(b.w.hosts))]
 	h.deliver()
 	n, ok := h.node.(present)
@@ -48,8 +49,8 @@ func (b *bank) ask(q *dataserver.Request, then func(*dataserver.Answer)) {
 func (b *bank) reply(r *dataserver.JSONReply) {
 	then := b.open[r.To]
 	delete(b.open, r.To)
-	a, err := dataserver.ParseAnswer(r.Body)
-	if err != nil || then == nil || a.Outcome == dataserver.Invalid {
+	a, err := datajson.ParseAnswer(r.Body)
+	if err != nil || then == nil || a.Outcome == datajson.Invalid {
 		b.w.fail("BANK", "answer %s, %v", r.Body, err)
 		return
 	}
@@ -57,9 +58,9 @@ func (b *bank) reply(r *dataserver.JSONReply) {
 }
 
 // list reads the accounts, and checks their sum.
-func (b *bank) list(stale bool, then func([]dataserver.Entry)) {
-	b.ask(&dataserver.Request{Do: dataserver.DoList, Map: "accounts", Stale: stale}, func(a *dataserver.Answer) {
-		if a.Outcome != dataserver.Done {
+func (b *bank) list(stale bool, then func([]datajson.Entry)) {
+	b.ask(&datajson.Request{Do: datajson.DoList, Map: "accounts", Stale: stale}, func(a *datajson.Answer) {
+		if a.Outcome != datajson.Done {
 			return
 		}
 		sum := 0
@@ -73,7 +74,7 @@ func (b *bank) list(stale bool, then func([]dataserver.Entry)) {
 	})
 }
 
-func balance(e *dataserver.Entry) (n int) {
+func balance(e *datajson.Entry) (n int) {
 	if err := json.Unmarshal(e.Value, &n); err != nil {
 		panic(err)
 	}
@@ -82,11 +83,11 @@ func balance(e *dataserver.Entry) (n int) {
 
 // move moves money from one account to another one. It opens all accounts if there are none.
 func (b *bank) move() {
-	b.list(b.r.IntN(3) == 0, func(list []dataserver.Entry) {
-		q := dataserver.Request{Do: dataserver.DoTransact}
+	b.list(b.r.IntN(3) == 0, func(list []datajson.Entry) {
+		q := datajson.Request{Do: datajson.DoTransact}
 		set := func(key string, version uint64, n int) {
-			q.If = append(q.If, dataserver.Condition{Map: "accounts", Key: key, Version: &version})
-			q.Then = append(q.Then, dataserver.Step{Do: dataserver.DoPut, Map: "accounts", Key: key, Value: fmt.Append(nil, n)})
+			q.If = append(q.If, datajson.Condition{Map: "accounts", Key: key, Version: &version})
+			q.Then = append(q.Then, datajson.Step{Do: datajson.DoPut, Map: "accounts", Key: key, Value: fmt.Append(nil, n)})
 		}
 		if len(list) == 0 {
 			for i := range accounts {
@@ -98,11 +99,11 @@ func (b *bank) move() {
 			set(from.Key, from.Version, balance(&from)-n)
 			set(to.Key, to.Version, balance(&to)+n)
 		}
-		b.ask(&q, func(a *dataserver.Answer) {
+		b.ask(&q, func(a *datajson.Answer) {
 			switch a.Outcome {
-			case dataserver.Done:
+			case datajson.Done:
 				b.done++
-			case dataserver.Conflict:
+			case datajson.Conflict:
 				b.move()
 			}
 		})
@@ -113,7 +114,7 @@ func (b *bank) move() {
 func runBank(seed uint64) (done int, bad string) {
 	r := rand.New(rand.NewPCG(seed, 0xba2c))
 	w, end := newDataWorld(seed, r, 0)
-	b := &bank{w: w, r: r, open: map[uint64]func(*dataserver.Answer){}}
+	b := &bank{w: w, r: r, open: map[uint64]func(*datajson.Answer){}}
 	w.replied = b.reply
 	for range 300 {
 		w.at(time.Duration(r.Int64N(int64(end))), b.move)
@@ -121,7 +122,7 @@ func runBank(seed uint64) (done int, bad string) {
 	w.endFaults(end)
 	read := 0
 	for range 10 { // all faults are over
-		w.after(0, func() { b.list(false, func([]dataserver.Entry) { read++ }) })
+		w.after(0, func() { b.list(false, func([]datajson.Entry) { read++ }) })
 	}
 	w.runUntil(w.now + 4*w.ring.TokenTimeout)
 	if w.failure != nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/node"
@@ -69,15 +70,15 @@ func (d *damage) put(h *host) {
 	}
 	n := len(d.puts)
 	d.puts = append(d.puts, put{at: h, floor: d.token})
-	r := dataserver.Request{Do: dataserver.DoPut, Space: ledgerSpace, Map: ledgerMap, Key: keyOf(n), Value: []byte("1")}
+	r := datajson.Request{Do: datajson.DoPut, Space: ledgerSpace, Map: ledgerMap, Key: keyOf(n), Value: []byte("1")}
 	h.node.(keeper).HandleJSONRequest(h.clock(), &dataserver.JSONRequest{From: node.Outside + uint64(n), Body: r.Encode(), Most: 1000}, &h.fx)
 	h.perform()
 }
 
 // replied takes the answer to a put. DATA-7: its token is higher than those of all puts that had ended before it began.
 func (d *damage) replied(r *dataserver.JSONReply) {
-	a, err := dataserver.ParseAnswer(r.Body)
-	if err != nil || a.Outcome != dataserver.Done {
+	a, err := datajson.ParseAnswer(r.Body)
+	if err != nil || a.Outcome != datajson.Done {
 		return
 	}
 	p := &d.puts[r.To-node.Outside]

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
@@ -176,9 +177,9 @@ func (w *World) planBallast(end time.Duration) {
 	}
 	keys := 1 + r.IntN(12)
 	for i := range uint64(200) {
-		request := dataserver.Request{Do: dataserver.DoDelete, Space: ledgerSpace, Map: "ballast", Key: strconv.Itoa(r.IntN(keys))}
+		request := datajson.Request{Do: datajson.DoDelete, Space: ledgerSpace, Map: "ballast", Key: strconv.Itoa(r.IntN(keys))}
 		if r.IntN(8) > 0 {
-			request.Do = dataserver.DoPut
+			request.Do = datajson.DoPut
 			request.Value = []byte(strconv.Quote(strings.Repeat("x", r.IntN(6000))))
 		}
 		h := w.hosts[r.IntN(len(w.hosts))]

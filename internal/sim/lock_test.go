@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/replica"
 	"evensong/internal/testing/testseed"
@@ -96,7 +97,7 @@ func (o *office) breakLock() {
 			p.c.hang(true)
 			p.c.dialLater(5 * time.Second)
 		}
-		o.w.hosts[o.r.IntN(len(o.w.hosts))].request(&dataserver.Request{Do: dataserver.DoBreak, Map: sharedLock, Key: p.name})
+		o.w.hosts[o.r.IntN(len(o.w.hosts))].request(&datajson.Request{Do: datajson.DoBreak, Map: sharedLock, Key: p.name})
 	}
 }
 

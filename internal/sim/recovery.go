@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
@@ -84,7 +85,7 @@ func (r *recoveryRun) put(h *host, key string, size int, done func()) {
 		return
 	}
 	value := bytes.Repeat([]byte("1"), size)
-	put := dataserver.Request{Do: dataserver.DoPut, Space: ledgerSpace, Map: ledgerMap, Key: key, Value: value}
+	put := datajson.Request{Do: datajson.DoPut, Space: ledgerSpace, Map: ledgerMap, Key: key, Value: value}
 	request := &dataserver.JSONRequest{From: node.Outside + uint64(len(r.replies)), Body: put.Encode(), Most: 1000}
 	r.replies = append(r.replies, done)
 	h.node.(keeper).HandleJSONRequest(h.clock(), request, &h.fx)
@@ -107,8 +108,8 @@ func (r *recoveryRun) write(h *host, count, size int, acknowledged *[]string) bo
 }
 
 func (r *recoveryRun) replied(reply *dataserver.JSONReply) {
-	answer, err := dataserver.ParseAnswer(reply.Body)
-	if err == nil && answer.Outcome == dataserver.Done {
+	answer, err := datajson.ParseAnswer(reply.Body)
+	if err == nil && answer.Outcome == datajson.Done {
 		r.replies[reply.To-node.Outside]()
 	}
 }

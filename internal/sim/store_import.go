@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/node"
 	"evensong/internal/sim/check"
@@ -52,7 +53,7 @@ func (x *storeRun) newFile() []data.ExactStep {
 // importStep gives a step to the daemon. The importer does not wait for the answer.
 func (p *storePort) importStep(step *data.ExactStep) {
 	h := p.h
-	r := dataserver.Request{Do: dataserver.DoImport, Space: data.StoreSpace, Exact: step.Append(nil)}
+	r := datajson.Request{Do: datajson.DoImport, Space: data.StoreSpace, Exact: step.Append(nil)}
 	h.soon(0, func() {
 		h.node.(keeper).HandleJSONRequest(h.clock(), &dataserver.JSONRequest{From: node.Outside, Body: r.Encode(), Most: 1000}, &h.fx)
 		h.perform()

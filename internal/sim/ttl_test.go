@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
@@ -34,7 +35,7 @@ type expiry struct {
 }
 
 // request sends a request in JSON to a daemon, if it runs.
-func (h *host) request(q *dataserver.Request) {
+func (h *host) request(q *datajson.Request) {
 	h.deliver()
 	if k, ok := h.node.(keeper); ok && !h.paused && h.w.failure == nil {
 		h.w.changes++
@@ -47,8 +48,8 @@ func (h *host) request(q *dataserver.Request) {
 func (x *expiry) put(h *host, ttl time.Duration) *mortal {
 	e := &mortal{key: strconv.Itoa(len(x.entries)), earliest: x.w.now + ttl*1000/time.Duration(1000+x.fastest)}
 	x.entries = append(x.entries, e)
-	h.request(&dataserver.Request{
-		Do: dataserver.DoPut, Map: "m", Key: e.key, Bytes: []byte{}, TTL: new(dataserver.SecondsOf(ttl)),
+	h.request(&datajson.Request{
+		Do: datajson.DoPut, Map: "m", Key: e.key, Bytes: []byte{}, TTL: new(datajson.SecondsOf(ttl)),
 	})
 	return e
 }
@@ -64,7 +65,7 @@ func (x *expiry) look() {
 			if e.ended {
 				continue
 			}
-			_, version := s.Value(dataserver.DefaultSpace, "m", e.key)
+			_, version := s.Value(datajson.DefaultSpace, "m", e.key)
 			switch {
 			case version != 0:
 				e.epoch, e.version = s.Epoch(), version
@@ -99,7 +100,7 @@ func runExpiry(seed uint64) (ended int, bad string) {
 	if w.failure == nil && w.hosts[0].node.(keeper).Replica().State() == replica.StateStarted {
 		last := x.put(w.hosts[0], longest)
 		w.runUntil(w.now + 2*longest)
-		left := w.hosts[0].applier.State().Len(dataserver.DefaultSpace, "m")
+		left := w.hosts[0].applier.State().Len(datajson.DefaultSpace, "m")
 		if !last.ended || left > 0 {
 			w.fail("DATA-11", "without faults, %d entries outlive twice their time; the last one is %+v", left, last)
 		}

@@ -17,7 +17,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 	"evensong/replicated"
 )
 
@@ -129,7 +129,7 @@ func TestAllUnderLoad(t *testing.T) {
 			space := openSpace(t, d, name)
 			o, other := must(openTally(t, space))(t), must(openTally(t, openSpace(t, d, name)))(t)
 			state, n := readTally(t, o), int(must(space.Counter("n").Get(t.Context()))(t))
-			last := must(s.Ask(t.Context(), dataserver.Request{Do: dataserver.DoGet, Space: name, Map: "last", Key: "n"}))(t)
+			last := must(s.Ask(t.Context(), datajson.Request{Do: datajson.DoGet, Space: name, Map: "last", Key: "n"}))(t)
 			moment := fmt.Sprint(state.N-n, " ", string(last.Value))
 			if moment != fmt.Sprint(0, " ", n) && moment != fmt.Sprint(0, " ", n-1) && moment != fmt.Sprint(1, " ", n) {
 				t.Errorf("%s: %d operations, the counter %d and the key %s are of no moment", name, state.N, n, last.Value)
@@ -157,7 +157,7 @@ type failing struct {
 	left int
 }
 
-func (f *failing) AskAll(ctx context.Context, all iter.Seq[dataserver.Request], done func(*dataserver.Request, *dataserver.Answer) error) error {
+func (f *failing) AskAll(ctx context.Context, all iter.Seq[datajson.Request], done func(*datajson.Request, *datajson.Answer) error) error {
 	for r := range all {
 		if f.left--; f.left < 0 {
 			return io.ErrUnexpectedEOF
@@ -179,8 +179,8 @@ func TestMachineImport(t *testing.T) {
 	if _, err := Export(t.Context(), s, "main", false, io.Discard); err == nil || !strings.Contains(err.Error(), "--all") {
 		t.Errorf("a space with only a state machine: %v", err)
 	}
-	must(s.Ask(t.Context(), dataserver.Request{Do: dataserver.DoAdd, Counter: "n"}))(t)
-	must(s.Ask(t.Context(), dataserver.Request{Do: dataserver.DoAdd, Space: "billing", Counter: "n"}))(t)
+	must(s.Ask(t.Context(), datajson.Request{Do: datajson.DoAdd, Counter: "n"}))(t)
+	must(s.Ask(t.Context(), datajson.Request{Do: datajson.DoAdd, Space: "billing", Counter: "n"}))(t)
 	if x := must(Export(t.Context(), s, "main", false, io.Discard))(t); x.Omitted != "1 state machine (tally) and 1 other space (billing)" {
 		t.Errorf("a plain export leaves out %q", x.Omitted)
 	}
@@ -214,10 +214,10 @@ func TestMachineImport(t *testing.T) {
 	if _, err = restore(s, file, ImportOptions{}); status(err) != cli.ExitRefused || readTally(t, o).Pad != "later" {
 		t.Errorf("an import over another state: %v", err)
 	}
-	must(s.Ask(t.Context(), dataserver.Request{Do: dataserver.DoAdd, Counter: "n"}))(t)
-	must(s.Ask(t.Context(), dataserver.Request{Do: dataserver.DoDelete, Space: "billing", Counter: "n"}))(t)
+	must(s.Ask(t.Context(), datajson.Request{Do: datajson.DoAdd, Counter: "n"}))(t)
+	must(s.Ask(t.Context(), datajson.Request{Do: datajson.DoDelete, Space: "billing", Counter: "n"}))(t)
 	said := must(restore(s, file, ImportOptions{Keep: true}))(t)
-	n := must(s.Ask(t.Context(), dataserver.Request{Do: dataserver.DoGet, Counter: "n"}))(t)
+	n := must(s.Ask(t.Context(), datajson.Request{Do: datajson.DoGet, Counter: "n"}))(t)
 	if !strings.Contains(said, "kept 2 with another value: n, tally") || !strings.Contains(said, `1 entry into the space "billing"`) ||
 		string(n.Value) != "2" || readTally(t, o).Pad != "later" {
 		t.Errorf("with --keep, the counter is %s, and the import says:\n%s", n.Value, said)

@@ -15,7 +15,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/wal"
 	"evensong/internal/testing/testwait"
@@ -52,12 +52,12 @@ func TestDirectory(t *testing.T) {
 		d := startDaemon(t, dir)
 		s := open(t, d)
 		for i := range 3 + 15*round { // the second time more than the log keeps, in few entries
-			r := dataserver.Request{Do: dataserver.DoPut, Map: fmt.Sprint("m", round), Key: fmt.Sprint("k", i%2), Value: value}
+			r := datajson.Request{Do: datajson.DoPut, Map: fmt.Sprint("m", round), Key: fmt.Sprint("k", i%2), Value: value}
 			if _, err := s.Ask(t.Context(), r); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if _, err := s.Ask(t.Context(), dataserver.Request{Do: dataserver.DoAdd, Counter: "visits"}); err != nil {
+		if _, err := s.Ask(t.Context(), datajson.Request{Do: datajson.DoAdd, Counter: "visits"}); err != nil {
 			t.Fatal(err)
 		}
 		entries := func(s Session) string {
@@ -96,7 +96,7 @@ func TestDamagedDirectory(t *testing.T) {
 	d := startDaemon(t, dir)
 	s := open(t, d)
 	for i := range 20 {
-		r := dataserver.Request{Do: dataserver.DoPut, Map: "m", Key: fmt.Sprint("k", i), Bytes: bytes.Repeat([]byte("x"), 1000)}
+		r := datajson.Request{Do: datajson.DoPut, Map: "m", Key: fmt.Sprint("k", i), Bytes: bytes.Repeat([]byte("x"), 1000)}
 		if _, err := s.Ask(t.Context(), r); err != nil {
 			t.Fatal(err)
 		}
@@ -180,7 +180,7 @@ func TestWhileWritten(t *testing.T) {
 			}
 			n++
 			for _, name := range []string{"a", "z"} {
-				if _, err := writer.Ask(t.Context(), dataserver.Request{Do: dataserver.DoAdd, Counter: name}); err != nil {
+				if _, err := writer.Ask(t.Context(), datajson.Request{Do: datajson.DoAdd, Counter: name}); err != nil {
 					t.Error(err)
 				}
 			}

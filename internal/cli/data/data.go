@@ -19,7 +19,7 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -53,7 +53,7 @@ func Spaces(ctx context.Context, s Session, asJSON bool, w io.Writer) error {
 }
 
 // name is an entry as users see it.
-func name(l *dataserver.Line) string {
+func name(l *datajson.Line) string {
 	if l.Counter != "" {
 		return termsafe.Name(l.Counter)
 	}

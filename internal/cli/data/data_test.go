@@ -18,6 +18,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
 	store "evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 )
 
@@ -45,7 +46,7 @@ func newCluster(t *testing.T) *cluster {
 	return c
 }
 
-func (c *cluster) ask(r dataserver.Request) dataserver.Answer {
+func (c *cluster) ask(r datajson.Request) datajson.Answer {
 	c.g.HandleJSONRequest(time.Second, &dataserver.JSONRequest{Body: r.Encode(), Most: c.most, Clock: c.clock}, &c.fx)
 	for len(c.fx.Updates)+len(c.fx.ReadIndexes) > 0 {
 		if finds := c.fx.ReadIndexes; len(finds) > 0 {
@@ -57,7 +58,7 @@ func (c *cluster) ask(r dataserver.Request) dataserver.Answer {
 		c.fx.Updates = c.fx.Updates[1:]
 		c.g.HandleApplied(time.Second, &a, &c.fx)
 	}
-	a, err := dataserver.ParseAnswer(c.fx.Replies[0].Body)
+	a, err := datajson.ParseAnswer(c.fx.Replies[0].Body)
 	if err != nil || len(c.fx.Replies) != 1 {
 		c.t.Fatalf("%d answers, %v", len(c.fx.Replies), err)
 	}
@@ -65,14 +66,14 @@ func (c *cluster) ask(r dataserver.Request) dataserver.Answer {
 	return a
 }
 
-func (c *cluster) Ask(_ context.Context, r dataserver.Request) (dataserver.Answer, error) {
+func (c *cluster) Ask(_ context.Context, r datajson.Request) (datajson.Answer, error) {
 	a := c.ask(r)
 	return a, kv.Outcome(&a)
 }
 
 func (c *cluster) Close() error { return nil }
 
-func (c *cluster) AskAll(_ context.Context, requests iter.Seq[dataserver.Request], done func(*dataserver.Request, *dataserver.Answer) error) error {
+func (c *cluster) AskAll(_ context.Context, requests iter.Seq[datajson.Request], done func(*datajson.Request, *datajson.Answer) error) error {
 	for r := range requests {
 		n := 0
 		if r.Changes() {
@@ -94,11 +95,11 @@ func (c *cluster) AskAll(_ context.Context, requests iter.Seq[dataserver.Request
 func (c *cluster) put(name, value string) {
 	c.t.Helper()
 	r := kv.Name("", name)
-	r.Do, r.Value = dataserver.DoAdd, []byte(value)
+	r.Do, r.Value = datajson.DoAdd, []byte(value)
 	if r.Map != "" {
-		r.Do, r.Value, r.Bytes = dataserver.DoPut, nil, []byte(value)
+		r.Do, r.Value, r.Bytes = datajson.DoPut, nil, []byte(value)
 	}
-	if a := c.ask(r); a.Outcome != dataserver.Done {
+	if a := c.ask(r); a.Outcome != datajson.Done {
 		c.t.Fatalf("%s: %+v", name, a)
 	}
 }
@@ -129,7 +130,7 @@ func filled(t *testing.T) *cluster {
 	c.put("limits/raw", "\xff\x00")
 	c.put("limits/empty", "")
 	c.put("gone/x", "1")
-	c.ask(dataserver.Request{Do: dataserver.DoDelete, Map: "gone", Key: "x"})
+	c.ask(datajson.Request{Do: datajson.DoDelete, Map: "gone", Key: "x"})
 	c.put("visits", "17")
 	c.put("zero", "0")
 	c.put("less", "-9223372036854775808")
@@ -189,7 +190,7 @@ func TestOverwrite(t *testing.T) {
 	if err := Import(t.Context(), c, strings.NewReader(file), ImportOptions{Replace: true}, &out); err != nil || !strings.Contains(out.String(), "imported 2 entries") || !strings.Contains(out.String(), "2 of them had another value") {
 		t.Errorf("%v %s", err, &out)
 	}
-	c.ask(dataserver.Request{Do: dataserver.DoDelete, Map: "limits", Key: "more"}) // the file does not have it, so it stayed
+	c.ask(datajson.Request{Do: datajson.DoDelete, Map: "limits", Key: "more"}) // the file does not have it, so it stayed
 	if c.export("main") != want {
 		t.Error("the space is not as it was")
 	}

@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/wal"
@@ -60,14 +61,16 @@ func dataFiles(path string) string {
 }
 
 // Ask answers a request for an export or for the spaces.
-func (d *Directory) Ask(_ context.Context, r dataserver.Request) (a dataserver.Answer, err error) {
+func (d *Directory) Ask(_ context.Context, r datajson.Request) (datajson.Answer, error) {
 	var fx dataserver.Effects
 	r.Stale = true // there is no other daemon to ask
-	d.gateway.HandleJSONRequest(0, &dataserver.JSONRequest{Body: r.Encode(), Most: maxLine}, &fx)
-	if a, err = dataserver.ParseAnswer(fx.Replies[0].Body); err == nil {
-		err = kv.Outcome(&a)
+	err := r.Check()
+	if err != nil {
+		return datajson.Mistake(err), err
 	}
-	return a, err
+	d.gateway.HandleJSONRequest(0, &dataserver.JSONRequest{Parsed: &r, Most: maxLine}, &fx)
+	a := fx.Replies[0].Answer
+	return *a, kv.Outcome(a)
 }
 
 // Close does nothing.

@@ -15,7 +15,7 @@ import (
 
 	"evensong/internal/cli"
 	store "evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/server/wal"
 	"evensong/internal/shared/termsafe"
 )
@@ -93,8 +93,8 @@ func changeOf(i *store.Intent) droppedChange {
 	c := droppedChange{
 		Operation: operations[i.Do], Space: i.Space, Object: i.Object, TTL: i.TTL.Seconds(), Conditional: i.Conditional,
 	}
-	c.Key, c.KeyBytes = dataserver.SplitKey(i.Key)
-	c.End, c.EndBytes = dataserver.SplitKey(i.End)
+	c.Key, c.KeyBytes = datajson.SplitKey(i.Key)
+	c.End, c.EndBytes = datajson.SplitKey(i.End)
 	c.setValue(i)
 	return c
 }

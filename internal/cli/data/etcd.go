@@ -11,7 +11,7 @@ import (
 
 	"evensong/internal/cli"
 	store "evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
 // etcd limits a page only by the number of its keys. So pages begin small, and follow the size of the values.
@@ -91,7 +91,7 @@ func (x *etcdExport) addLease(ctx context.Context, id int64, hasKey bool) error 
 	ttl := min(max(l.Granted, 1), int64(store.MaxTTL/time.Second))
 	info := store.LeaseInfo{ID: id, TTL: time.Duration(ttl) * time.Second}
 	info.Left = max(time.Duration(min(l.Left, ttl-1)+1)*time.Second, time.Millisecond)
-	line := dataserver.LeaseLine(info)
+	line := datajson.LeaseLine(info)
 	x.text, x.leases[id] = line.Append(x.text), true
 	return nil
 }
@@ -134,7 +134,7 @@ func (x *etcdExport) begin(p *etcdPage) error {
 	case len(p.KVs)+len(x.leases) == 0:
 		return fail(cli.ExitFailure, "%s has no keys and no leases, so there is nothing to export", x.c.url)
 	}
-	line := dataserver.Line{StoreFields: dataserver.StoreFields{Revision: x.revision}}
+	line := datajson.Line{StoreFields: datajson.StoreFields{Revision: x.revision}}
 	x.text = slices.Concat(line.Append(nil), x.text)
 	h := header{Format: formatTwo, Space: store.StoreSpace, Position: uint64(x.revision), Time: now()}
 	return writeJSON(x.out, &h)
@@ -155,7 +155,7 @@ func (x *etcdExport) write(ctx context.Context, p *etcdPage, from []byte) error 
 		if err != nil {
 			return err
 		}
-		line := dataserver.KeyLine(&store.StoredKey{KeyValue: store.KeyValue(kv)})
+		line := datajson.KeyLine(&store.StoredKey{KeyValue: store.KeyValue(kv)})
 		x.text = line.Append(x.text)
 	}
 	err := x.count(store.StoreSpace, x.text)

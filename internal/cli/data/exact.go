@@ -19,7 +19,7 @@ import (
 	"evensong/internal/cli/amount"
 	"evensong/internal/cli/kv"
 	store "evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -123,7 +123,7 @@ func (s *space) exact(ctx context.Context, t Target) (*exact, error) {
 	return x, nil
 }
 
-func exactEntry(l *dataserver.Line, inStore bool) store.ExactEntry {
+func exactEntry(l *datajson.Line, inStore bool) store.ExactEntry {
 	e := store.ExactEntry{Granted: l.Granted}
 	e.TTL = l.TTL
 	e.Lease = l.Lease
@@ -186,8 +186,8 @@ func compareExact(a, b store.ExactEntry) int {
 	return bytes.Compare(a.Key, b.Key)
 }
 
-func (x *exact) request(step *store.ExactStep) dataserver.Request {
-	return dataserver.Request{Do: dataserver.DoImport, Space: x.name, Exact: step.Append(nil)}
+func (x *exact) request(step *store.ExactStep) datajson.Request {
+	return datajson.Request{Do: datajson.DoImport, Space: x.name, Exact: step.Append(nil)}
 }
 
 // checkExact checks rules, rights and room for all imports. It returns the spaces that have data, and no import.
@@ -201,7 +201,7 @@ func checkExact(ctx context.Context, t Target, all []*exact) (others []string, e
 	if err != nil {
 		return nil, err
 	}
-	var requests []dataserver.Request
+	var requests []datajson.Request
 	for _, x := range all[1:] {
 		requests = append(requests, x.request(cancel))
 	}
@@ -233,7 +233,7 @@ func checkExact(ctx context.Context, t Target, all []*exact) (others []string, e
 	return others, t.AskAll(ctx, slices.Values(requests), needDone)
 }
 
-func needDone(_ *dataserver.Request, a *dataserver.Answer) error { return kv.Outcome(a) }
+func needDone(_ *datajson.Request, a *datajson.Answer) error { return kv.Outcome(a) }
 
 // run replaces the space, and returns the revision of its store.
 func (x *exact) run(ctx context.Context, t Target) (revision int64, err error) {
@@ -252,7 +252,7 @@ func (x *exact) run(ctx context.Context, t Target) (revision int64, err error) {
 	case err == nil:
 		x.entries = nil
 		return a.Revision, nil
-	case a.Outcome == "" || a.Outcome == dataserver.Unknown:
+	case a.Outcome == "" || a.Outcome == datajson.Unknown:
 		return 0, fail(cli.ExitUnknown, "%w\nthe space %q has either its old data or that of the file; repeat the command",
 			err, x.name)
 	}
@@ -268,8 +268,8 @@ func (x *exact) cancel(ctx context.Context, t Target) {
 }
 
 // steps yields the requests before the commit, and counts the batches.
-func (x *exact) steps(batches *int) iter.Seq[dataserver.Request] {
-	return func(yield func(dataserver.Request) bool) {
+func (x *exact) steps(batches *int) iter.Seq[datajson.Request] {
+	return func(yield func(datajson.Request) bool) {
 		more := yield(x.request(&x.begin))
 		for rest := x.entries; more && len(rest) > 0; *batches++ {
 			step := store.ExactStep{Do: store.ExactAdd, ID: x.begin.ID, Batches: *batches}

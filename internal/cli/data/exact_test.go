@@ -14,7 +14,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
 	store "evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 	"evensong/replicated"
 )
 
@@ -44,7 +44,7 @@ func changedSince(t *testing.T) (c *cluster, file, entries string) {
 	c.put("limits/later", "2")
 	c.put("later/k", "2")
 	c.put("later-counter", "2")
-	c.ask(dataserver.Request{Do: dataserver.DoDelete, Counter: "visits"})
+	c.ask(datajson.Request{Do: datajson.DoDelete, Counter: "visits"})
 	c.put("visits/as-a-map", "2")
 	return c, file, entries
 }
@@ -63,10 +63,10 @@ func (k *killed) take(int) error {
 	return nil
 }
 
-func (k *killed) Ask(ctx context.Context, r dataserver.Request) (dataserver.Answer, error) {
+func (k *killed) Ask(ctx context.Context, r datajson.Request) (datajson.Answer, error) {
 	err := k.take(0)
 	if err != nil {
-		return dataserver.Answer{}, err
+		return datajson.Answer{}, err
 	}
 	return k.cluster.Ask(ctx, r)
 }
@@ -133,7 +133,7 @@ func TestExactImportOfSeveralSpaces(t *testing.T) {
 	c.s.Apply(store.AppendRules(nil, 3))
 	c.s.Apply(store.AppendLimit(nil, 1<<20))
 	put := func(space string, bytes int) {
-		must(c.Ask(t.Context(), dataserver.Request{Do: dataserver.DoPut, Space: space, Map: "m", Key: "k", Bytes: make([]byte, bytes)}))(t)
+		must(c.Ask(t.Context(), datajson.Request{Do: datajson.DoPut, Space: space, Map: "m", Key: "k", Bytes: make([]byte, bytes)}))(t)
 	}
 	put("a", 600_000)
 	put("b", 1)

@@ -24,7 +24,7 @@ import (
 	"evensong/internal/cli/amount"
 	"evensong/internal/cli/kv"
 	store "evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/server/wal"
 	"evensong/internal/shared/errno"
 	"evensong/internal/shared/termsafe"
@@ -32,7 +32,7 @@ import (
 
 // Session is a session with a daemon, or a Directory.
 type Session interface {
-	Ask(ctx context.Context, r dataserver.Request) (dataserver.Answer, error)
+	Ask(ctx context.Context, r datajson.Request) (datajson.Answer, error)
 	Close() error
 }
 
@@ -63,7 +63,7 @@ func newExporter(s Session, w io.Writer) *exporter {
 // fails. A stale export uses the daemon's own copy, however old it is.
 func Export(ctx context.Context, s Session, space string, stale bool, w io.Writer) (Exported, error) {
 	x := newExporter(s, w)
-	err := x.space(ctx, dataserver.Request{Space: space, Stale: stale}, func(a *dataserver.Answer) error {
+	err := x.space(ctx, datajson.Request{Space: space, Stale: stale}, func(a *datajson.Answer) error {
 		format := formatOne
 		if a.Format > 1 { // 0.1.0 must refuse the file
 			format = formatTwo
@@ -88,7 +88,7 @@ func Export(ctx context.Context, s Session, space string, stale bool, w io.Write
 
 // listMachines returns the names of the state machines in a space, as users see them.
 func listMachines(ctx context.Context, s Session, space string) (names []string, err error) {
-	r := dataserver.Request{Do: dataserver.DoList, Space: space, Limit: dataserver.MaxPage, Stale: true}
+	r := datajson.Request{Do: datajson.DoList, Space: space, Limit: datajson.MaxPage, Stale: true}
 	for {
 		a, err := s.Ask(ctx, r)
 		for _, e := range a.Entries {
@@ -142,8 +142,8 @@ func ExportAll(ctx context.Context, s Session, stale bool, w io.Writer) (Exporte
 				continue
 			}
 			done[e.Space] = true
-			r := dataserver.Request{Space: e.Space, Stale: stale, Machines: true}
-			err := x.space(ctx, r, func(a *dataserver.Answer) error { return x.section(e.Space, a.Version) })
+			r := datajson.Request{Space: e.Space, Stale: stale, Machines: true}
+			err := x.space(ctx, r, func(a *datajson.Answer) error { return x.section(e.Space, a.Version) })
 			if err != nil {
 				return x.Exported, err
 			}
@@ -167,9 +167,9 @@ func (x *exporter) section(space string, position uint64) error {
 }
 
 // space writes the entries of a space, and calls begin before the first one.
-func (x *exporter) space(ctx context.Context, r dataserver.Request, begin func(*dataserver.Answer) error) error {
+func (x *exporter) space(ctx context.Context, r datajson.Request, begin func(*datajson.Answer) error) error {
 	began := false
-	outcome, err := pages(ctx, x.s, r, func(a *dataserver.Answer) error {
+	outcome, err := pages(ctx, x.s, r, func(a *datajson.Answer) error {
 		if !began && len(a.Lines) > 0 {
 			err := begin(a)
 			if err != nil {
@@ -185,9 +185,9 @@ func (x *exporter) space(ctx context.Context, r dataserver.Request, begin func(*
 		return err
 	})
 	switch {
-	case outcome == dataserver.NoMajority:
+	case outcome == datajson.NoMajority:
 		err = fail(cli.ExitRefused, "%w\nto export the data that this daemon has, add --stale", err)
-	case outcome == dataserver.Invalid && r.Machines:
+	case outcome == datajson.Invalid && r.Machines:
 		err = fail(cli.ExitFailure, "%w\nupgrade the daemon, or read its state directory with --dir", errOlder)
 	}
 	return err
@@ -212,7 +212,7 @@ func (x *exporter) count(space string, lines []byte) error {
 		case !bytes.Contains(line, []byte(`"key":"!`)): // an operation, or a piece of a snapshot
 			continue
 		}
-		l, err := dataserver.ParseLine(line)
+		l, err := datajson.ParseLine(line)
 		switch {
 		case err != nil:
 			return fail(cli.ExitFailure, "the daemon's answer is invalid: %w", err)
@@ -248,10 +248,10 @@ func contents(entries, machines int) string {
 func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
 
 // pages calls page for each page of the export that r asks for. outcome is the outcome of the last request.
-func pages(ctx context.Context, s Session, r dataserver.Request, page func(*dataserver.Answer) error) (outcome string, err error) {
-	for r.Do, r.Page = dataserver.DoExport, 1; ; r.Page++ {
+func pages(ctx context.Context, s Session, r datajson.Request, page func(*datajson.Answer) error) (outcome string, err error) {
+	for r.Do, r.Page = datajson.DoExport, 1; ; r.Page++ {
 		a, err := s.Ask(ctx, r)
-		if a.Outcome == dataserver.Refused && a.Format == newestFormat { // a daemon of 0.1.0 refuses the field
+		if a.Outcome == datajson.Refused && a.Format == newestFormat { // a daemon of 0.1.0 refuses the field
 			r.Format = newestFormat
 			a, err = s.Ask(ctx, r)
 		}

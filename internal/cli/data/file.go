@@ -14,10 +14,10 @@ import (
 	"strings"
 	"time"
 
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
-// A backup is text. The first line has the format, each further one an entry (dataserver.Line), and the last one a
+// A backup is text. The first line has the format, each further one an entry (datajson.Line), and the last one a
 // checksum of all lines above it:
 //
 //	{"format":"evensong data 1","space":"main","position":812,"time":"2026-12-23T19:40:00Z"}
@@ -77,7 +77,7 @@ type backup struct {
 // space is the content of one space.
 type space struct {
 	name     string
-	lines    []dataserver.Line // of maps and counters
+	lines    []datajson.Line   // of maps and counters
 	index    map[entry]int     // in lines
 	kinds    map[string]string // of its objects
 	stored   storedMachines
@@ -93,7 +93,7 @@ func newSpace(name string) *space {
 }
 
 // kindOf returns the kind of the object that has an entry.
-func kindOf(l *dataserver.Line) string {
+func kindOf(l *datajson.Line) string {
 	switch {
 	case l.Counter != "":
 		return "counter"
@@ -104,7 +104,7 @@ func kindOf(l *dataserver.Line) string {
 }
 
 // add adds an entry.
-func (s *space) add(l dataserver.Line) error {
+func (s *space) add(l datajson.Line) error {
 	if !l.IsEntry() {
 		return s.storeFile.add(&l)
 	}
@@ -129,7 +129,7 @@ func (s *space) add(l dataserver.Line) error {
 // entry identifies an entry of the file. A counter has an empty key.
 type entry struct{ object, key string }
 
-func entryOf(l *dataserver.Line) entry { return entry{l.Map + l.Counter, l.Key} }
+func entryOf(l *datajson.Line) entry { return entry{l.Map + l.Counter, l.Key} }
 
 // read reads a whole backup, and checks it. An edited one may lack its last line, or have a wrong one.
 func read(r io.Reader, edited bool) (*backup, error) {
@@ -156,7 +156,7 @@ func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
 	for n := 1; ; n++ {
 		line, err = readLine(in, line[:0])
 		if n == 1 && edited {
-			line = bytes.TrimPrefix(line, []byte(dataserver.ByteOrderMark))
+			line = bytes.TrimPrefix(line, []byte(datajson.ByteOrderMark))
 		}
 		switch {
 		case errors.Is(err, io.EOF) && b.Format == "":
@@ -200,7 +200,7 @@ func (b *backup) add(line []byte) error {
 	if b.all && bytes.HasPrefix(line, []byte(`{"space":`)) {
 		return b.addSpace(line)
 	}
-	l, err := dataserver.ParseLine(line)
+	l, err := datajson.ParseLine(line)
 	switch {
 	case err != nil:
 		return err
@@ -217,7 +217,7 @@ func (b *backup) addSpace(line []byte) error {
 	var s section
 	err := json.Unmarshal(line, &s)
 	if err == nil {
-		_, err = dataserver.ParseRequest((&dataserver.Request{Do: dataserver.DoExport, Space: s.Space}).Encode())
+		_, err = datajson.ParseRequest((&datajson.Request{Do: datajson.DoExport, Space: s.Space}).Encode())
 	}
 	switch {
 	case err != nil:
@@ -254,7 +254,7 @@ func (b *backup) begin(line []byte) error {
 		return errors.New(`the file is not from "evensong data export", but from gzip; pipe it through gunzip`)
 	case bytes.HasPrefix(line, []byte("\xff\xfe")), bytes.HasPrefix(line, []byte("\xfe\xff")):
 		return errors.New("the file is in UTF-16; save it as UTF-8, and add --edited")
-	case bytes.HasPrefix(line, []byte(dataserver.ByteOrderMark)):
+	case bytes.HasPrefix(line, []byte(datajson.ByteOrderMark)):
 		return errors.New("an editor has added a byte order mark to the file; add --edited")
 	}
 	if err := json.Unmarshal(line, &b.header); err != nil || !strings.HasPrefix(b.Format, formatKind) {

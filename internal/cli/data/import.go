@@ -17,14 +17,14 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
 	store "evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/shared/termsafe"
 )
 
 // A Target is a session with a daemon that accepts entries.
 type Target interface {
 	Session
-	AskAll(ctx context.Context, requests iter.Seq[dataserver.Request], done func(*dataserver.Request, *dataserver.Answer) error) error
+	AskAll(ctx context.Context, requests iter.Seq[datajson.Request], done func(*datajson.Request, *datajson.Answer) error) error
 }
 
 // ImportOptions are the options of an import.
@@ -96,7 +96,7 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 	}
 	if o.EmptySpace { // 0.1.0 accepts this
 		fmt.Fprintf(o.Notes, "warning: --space is empty, so the command uses the space %q of the file\n",
-			cmp.Or(b.spaces[0].name, dataserver.DefaultSpace))
+			cmp.Or(b.spaces[0].name, datajson.DefaultSpace))
 	}
 	if o.Exact {
 		return b.importExact(ctx, t, out)
@@ -157,7 +157,7 @@ func (b *backup) checkDaemon(ctx context.Context, t Target) (older bool, err err
 		older, err = kv.IsOlder(ctx, t, b.spaces[0].name)
 	}
 	for _, s := range b.spaces {
-		expires := func(l dataserver.Line) bool { return l.TTL > 0 }
+		expires := func(l datajson.Line) bool { return l.TTL > 0 }
 		if older && (s.revision != 0 || slices.ContainsFunc(s.lines, expires)) {
 			return true, fail(cli.ExitRefused, "nothing was changed: this daemon runs an older release, "+
 				"which has no times to live and no keys of etcd; upgrade the daemons")
@@ -242,10 +242,10 @@ func (r *restore) incomplete() error {
 func (r *restore) compare(ctx context.Context, t Target) error {
 	stored := storedMachines{}
 	r.before.leases = map[int64]bool{}
-	q := dataserver.Request{Space: r.name, Machines: len(r.machines) > 0}
-	outcome, err := pages(ctx, t, q, func(a *dataserver.Answer) error {
+	q := datajson.Request{Space: r.name, Machines: len(r.machines) > 0}
+	outcome, err := pages(ctx, t, q, func(a *datajson.Answer) error {
 		for line := range bytes.Lines(a.Lines) {
-			l, err := dataserver.ParseLine(line)
+			l, err := datajson.ParseLine(line)
 			if err != nil {
 				return fail(cli.ExitFailure, "the daemon's answer is invalid: %w", err)
 			}
@@ -277,7 +277,7 @@ func (r *restore) compare(ctx context.Context, t Target) error {
 		}
 		return nil
 	})
-	if outcome == dataserver.Invalid && q.Machines {
+	if outcome == datajson.Invalid && q.Machines {
 		return fail(cli.ExitFailure, "nothing was changed: %w; upgrade it", errOlder)
 	}
 	r.found = map[string]*machine{}
@@ -320,16 +320,16 @@ func (r *restore) write(ctx context.Context, t Target) error {
 	if err := t.AskAll(ctx, r.counters(), r.version); err != nil {
 		return err
 	}
-	return t.AskAll(ctx, r.requests(), func(q *dataserver.Request, a *dataserver.Answer) error {
-		l := dataserver.Line{Map: q.Map, Key: q.Key}
-		if q.Do == dataserver.DoTransact {
-			l = dataserver.Line{Map: q.Then[0].Map, Key: q.Then[0].Key, Counter: q.Then[0].Counter}
+	return t.AskAll(ctx, r.requests(), func(q *datajson.Request, a *datajson.Answer) error {
+		l := datajson.Line{Map: q.Map, Key: q.Key}
+		if q.Do == datajson.DoTransact {
+			l = datajson.Line{Map: q.Then[0].Map, Key: q.Then[0].Key, Counter: q.Then[0].Counter}
 		}
 		switch i := r.index[entryOf(&l)]; {
-		case a.Outcome == dataserver.Conflict: // a counter, or a key that was absent
+		case a.Outcome == datajson.Conflict: // a counter, or a key that was absent
 			r.late = append(r.late, name(&l))
 			return nil
-		case a.Outcome != dataserver.Done:
+		case a.Outcome != datajson.Done:
 			return fmt.Errorf("%s: %w", name(&l), kv.Outcome(a))
 		case r.present[i] == different:
 			r.replaced++
@@ -340,10 +340,10 @@ func (r *restore) write(ctx context.Context, t Target) error {
 }
 
 // counters gets the versions of the counters to write.
-func (r *restore) counters() iter.Seq[dataserver.Request] {
-	return func(yield func(dataserver.Request) bool) {
+func (r *restore) counters() iter.Seq[datajson.Request] {
+	return func(yield func(datajson.Request) bool) {
 		for i := range r.lines {
-			if l := &r.lines[i]; l.Counter != "" && r.present[i] != same && !yield(dataserver.Request{Do: dataserver.DoGet, Space: r.name, Counter: l.Counter}) {
+			if l := &r.lines[i]; l.Counter != "" && r.present[i] != same && !yield(datajson.Request{Do: datajson.DoGet, Space: r.name, Counter: l.Counter}) {
 				return
 			}
 		}
@@ -351,11 +351,11 @@ func (r *restore) counters() iter.Seq[dataserver.Request] {
 }
 
 // version stores the version of a counter, if the counter still has its former value.
-func (r *restore) version(q *dataserver.Request, a *dataserver.Answer) error {
-	l := dataserver.Line{Counter: q.Counter}
+func (r *restore) version(q *datajson.Request, a *datajson.Answer) error {
+	l := datajson.Line{Counter: q.Counter}
 	i := r.index[entryOf(&l)]
 	switch now := cmp.Or(string(a.Value), "0"); {
-	case a.Outcome != dataserver.Done && a.Outcome != dataserver.NotFound:
+	case a.Outcome != datajson.Done && a.Outcome != datajson.NotFound:
 		return fmt.Errorf("%s: %w", name(&l), kv.Outcome(a))
 	case now != strconv.FormatInt(r.count[i], 10):
 		r.late = append(r.late, name(&l))
@@ -367,19 +367,19 @@ func (r *restore) version(q *dataserver.Request, a *dataserver.Answer) error {
 
 // requests returns the updates. An entry of a map that was absent is written only if it still is. A counter gets the
 // difference to the value of the backup, unless it has changed.
-func (r *restore) requests() iter.Seq[dataserver.Request] {
-	return func(yield func(dataserver.Request) bool) {
+func (r *restore) requests() iter.Seq[datajson.Request] {
+	return func(yield func(datajson.Request) bool) {
 		for i := range r.lines {
 			l := &r.lines[i]
 			version, unchanged := r.versions[i]
 			if r.present[i] == same || r.inStore(l) || l.Counter != "" && !unchanged {
 				continue
 			}
-			var q dataserver.Request
+			var q datajson.Request
 			if l.Counter != "" {
-				q = dataserver.Request{
-					Do: dataserver.DoTransact, Space: r.name, If: []dataserver.Condition{{Counter: l.Counter, Version: &version}},
-					Then: []dataserver.Step{{Do: dataserver.DoAdd, Counter: l.Counter, Value: strconv.AppendInt(nil, l.Count-r.count[i], 10)}},
+				q = datajson.Request{
+					Do: datajson.DoTransact, Space: r.name, If: []datajson.Condition{{Counter: l.Counter, Version: &version}},
+					Then: []datajson.Step{{Do: datajson.DoAdd, Counter: l.Counter, Value: strconv.AppendInt(nil, l.Count-r.count[i], 10)}},
 				}
 			} else {
 				q = r.put(l, r.present[i] == absent)
@@ -392,22 +392,22 @@ func (r *restore) requests() iter.Seq[dataserver.Request] {
 }
 
 // put returns the update for the entry of a map.
-func (r *restore) put(l *dataserver.Line, ifAbsent bool) dataserver.Request {
-	q := dataserver.Request{Do: dataserver.DoPut, Space: r.name, Map: l.Map, Key: l.Key, Bytes: l.Value}
+func (r *restore) put(l *datajson.Line, ifAbsent bool) datajson.Request {
+	q := datajson.Request{Do: datajson.DoPut, Space: r.name, Map: l.Map, Key: l.Key, Bytes: l.Value}
 	if ifAbsent {
 		q.Version = new(uint64)
 	}
 	if l.TTL > 0 {
-		q.TTL = new(dataserver.SecondsOf(l.TTL))
+		q.TTL = new(datajson.SecondsOf(l.TTL))
 	}
 	if l.TTL > 0 || r.older || !store.IsRoster(l.Map) {
 		return q
 	}
 	// The map of a lock refuses a put, but an export of older data can have permanent entries there.
-	step := dataserver.Step{Do: dataserver.DoPut, Map: l.Map, Key: l.Key, Bytes: l.Value, Restore: true}
-	q = dataserver.Request{Do: dataserver.DoTransact, Space: r.name, Then: []dataserver.Step{step}}
+	step := datajson.Step{Do: datajson.DoPut, Map: l.Map, Key: l.Key, Bytes: l.Value, Restore: true}
+	q = datajson.Request{Do: datajson.DoTransact, Space: r.name, Then: []datajson.Step{step}}
 	if ifAbsent {
-		q.If = []dataserver.Condition{{Map: l.Map, Key: l.Key, Version: new(uint64)}}
+		q.If = []datajson.Condition{{Map: l.Map, Key: l.Key, Version: new(uint64)}}
 	}
 	return q
 }

@@ -15,7 +15,7 @@ import (
 
 	"evensong/internal/cli/kv"
 	store "evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
 // A backup has a state machine in its stored form: a snapshot, and the operations after it. That form has positions of
@@ -25,7 +25,7 @@ import (
 // storedMachines has the entries of state machines, by object and key.
 type storedMachines map[string]map[string][]byte
 
-func (s storedMachines) add(l *dataserver.Line) {
+func (s storedMachines) add(l *datajson.Line) {
 	if s[l.Map] == nil {
 		s[l.Map] = map[string][]byte{}
 	}
@@ -121,25 +121,25 @@ func (r *restore) writeMachines(ctx context.Context, t Target) (written int, err
 // write writes a state machine. Until the last transaction, programs cannot open it, and a further import begins again.
 func (m *machine) write(ctx context.Context, t Target, space string, replace bool) error {
 	var born uint64 // each transaction depends on it
-	transact := func(steps ...dataserver.Step) dataserver.Request {
-		same := dataserver.Condition{Map: m.name, Machine: true, Key: store.BornKey, Version: new(born)}
-		return dataserver.Request{Do: dataserver.DoTransact, Space: space, If: []dataserver.Condition{same}, Then: steps}
+	transact := func(steps ...datajson.Step) datajson.Request {
+		same := datajson.Condition{Map: m.name, Machine: true, Key: store.BornKey, Version: new(born)}
+		return datajson.Request{Do: datajson.DoTransact, Space: space, If: []datajson.Condition{same}, Then: steps}
 	}
-	done := func(_ *dataserver.Request, a *dataserver.Answer) error {
-		if a.Outcome == dataserver.Conflict {
+	done := func(_ *datajson.Request, a *datajson.Answer) error {
+		if a.Outcome == datajson.Conflict {
 			return errors.New("another program has opened or deleted it meanwhile; stop that program, and add --replace")
 		}
 		return kv.Outcome(a)
 	}
 
 	// Both requests travel together, so that a program has little time to begin a fresh state between them.
-	var first []dataserver.Request
+	var first []datajson.Request
 	if replace {
-		remove := dataserver.Step{Do: dataserver.DoDelete, Map: m.name, Machine: true}
-		first = append(first, dataserver.Request{Do: dataserver.DoTransact, Space: space, Then: []dataserver.Step{remove}})
+		remove := datajson.Step{Do: datajson.DoDelete, Map: m.name, Machine: true}
+		first = append(first, datajson.Request{Do: datajson.DoTransact, Space: space, Then: []datajson.Step{remove}})
 	}
 	first = append(first, transact(put(m.name, store.BornKey, nil), put(m.name, store.BaseKey, []byte(store.Importing))))
-	err := t.AskAll(ctx, slices.Values(first), func(q *dataserver.Request, a *dataserver.Answer) error {
+	err := t.AskAll(ctx, slices.Values(first), func(q *datajson.Request, a *datajson.Answer) error {
 		born = max(born, a.Version)
 		return done(q, a)
 	})
@@ -148,7 +148,7 @@ func (m *machine) write(ctx context.Context, t Target, space string, replace boo
 	}
 
 	// A transaction can append one operation. The daemon keeps the order of a session's requests.
-	err = t.AskAll(ctx, func(yield func(dataserver.Request) bool) {
+	err = t.AskAll(ctx, func(yield func(datajson.Request) bool) {
 		for i, piece := range m.pieces {
 			if !yield(transact(put(m.name+store.SnapshotSuffix, store.PieceKey(store.FirstPosition, i), piece))) {
 				return
@@ -166,13 +166,13 @@ func (m *machine) write(ctx context.Context, t Target, space string, replace boo
 
 	last := transact(put(m.name+store.SnapshotSuffix, store.HeadKey, m.base), put(m.name, store.BaseKey, m.base))
 	if m.base == nil {
-		unmark := dataserver.Step{Do: dataserver.DoDelete, Map: m.name, Machine: true, Key: store.BaseKey}
+		unmark := datajson.Step{Do: datajson.DoDelete, Map: m.name, Machine: true, Key: store.BaseKey}
 		last = transact(unmark, put(m.name, store.WantedKey, nil))
 	}
-	return t.AskAll(ctx, slices.Values([]dataserver.Request{last}), done)
+	return t.AskAll(ctx, slices.Values([]datajson.Request{last}), done)
 }
 
 // put returns the step that writes an entry of a state machine. Without a key, it appends an operation.
-func put(object, key string, value []byte) dataserver.Step {
-	return dataserver.Step{Do: dataserver.DoPut, Map: object, Machine: true, Key: key, Bytes: append([]byte{}, value...)}
+func put(object, key string, value []byte) datajson.Step {
+	return datajson.Step{Do: datajson.DoPut, Map: object, Machine: true, Key: key, Bytes: append([]byte{}, value...)}
 }

@@ -15,7 +15,7 @@ import (
 	"evensong/internal/cli/amount"
 	"evensong/internal/cli/kv"
 	store "evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
 // The keys of etcd's clients keep their numbers if the import finds their map empty. In any case, the first update
@@ -27,7 +27,7 @@ const batchBytes = 256 << 10
 // storeFile is the part of a file that only the store of etcd's clients has.
 type storeFile struct {
 	revision int64 // zero: the space has ordinary maps
-	leases   []dataserver.Line
+	leases   []datajson.Line
 	leaseAt  map[int64]int // index in leases, by ID
 }
 
@@ -38,7 +38,7 @@ type storeFound struct {
 	leases   map[int64]bool
 }
 
-func (f *storeFile) add(l *dataserver.Line) error {
+func (f *storeFile) add(l *datajson.Line) error {
 	_, twice := f.leaseAt[l.Lease]
 	switch {
 	case l.Revision != 0 && f.revision != 0:
@@ -73,7 +73,7 @@ func (s *space) fit() error {
 			return fmt.Errorf("%.100s has a binary key, a key above 1 KiB or a value above 1 MiB; "+
 				"that needs the space %q, and a line with its revision", name(l), store.StoreSpace)
 		case granted:
-			l.TTL, l.StoreFields = s.leases[at].TTL, dataserver.StoreFields{}
+			l.TTL, l.StoreFields = s.leases[at].TTL, datajson.StoreFields{}
 		}
 	}
 	if !isStore {
@@ -83,10 +83,10 @@ func (s *space) fit() error {
 }
 
 // inStore reports whether an entry goes into the store.
-func (s *space) inStore(l *dataserver.Line) bool { return s.revision != 0 && l.Map == store.StoreMap }
+func (s *space) inStore(l *datajson.Line) bool { return s.revision != 0 && l.Map == store.StoreMap }
 
 // observe notes a line of the space.
-func (r *restore) observe(l *dataserver.Line) {
+func (r *restore) observe(l *datajson.Line) {
 	switch {
 	case l.Granted != 0:
 		r.before.leases[l.Lease] = true
@@ -117,16 +117,16 @@ func (s *space) liftedRevision(ctx context.Context, t Target) (int64, error) {
 		return 0, nil
 	}
 	if s.revision == 0 {
-		a, err := t.Ask(ctx, dataserver.Request{Do: dataserver.DoList, Space: s.name, Map: store.StoreMap, Limit: 1})
+		a, err := t.Ask(ctx, datajson.Request{Do: datajson.DoList, Space: s.name, Map: store.StoreMap, Limit: 1})
 		switch {
 		case a.Revision != 0:
-		case a.Outcome == dataserver.WrongKind:
+		case a.Outcome == datajson.WrongKind:
 			return 0, nil
 		default:
 			return 0, err
 		}
 	}
-	a, err := t.Ask(ctx, dataserver.Request{Do: dataserver.DoStatus})
+	a, err := t.Ask(ctx, datajson.Request{Do: datajson.DoStatus})
 	if err != nil {
 		return 0, err
 	}
@@ -143,7 +143,7 @@ func (r *restore) writeStore(ctx context.Context, t Target, replace bool) error 
 	if r.lifted == 0 {
 		return nil
 	}
-	var lines []*dataserver.Line
+	var lines []*datajson.Line
 	for i := range r.leases {
 		if !r.before.leases[r.leases[i].Lease] {
 			lines = append(lines, &r.leases[i])
@@ -155,8 +155,8 @@ func (r *restore) writeStore(ctx context.Context, t Target, replace bool) error 
 			lines = append(lines, &r.lines[i])
 		}
 	}
-	slices.SortStableFunc(lines, func(a, b *dataserver.Line) int { return cmp.Compare(a.Key, b.Key) }) // leases first
-	q := dataserver.Request{Do: dataserver.DoImport, Space: r.name, Map: store.StoreMap, Revision: r.lifted}
+	slices.SortStableFunc(lines, func(a, b *datajson.Line) int { return cmp.Compare(a.Key, b.Key) }) // leases first
+	q := datajson.Request{Do: datajson.DoImport, Space: r.name, Map: store.StoreMap, Revision: r.lifted}
 	if len(lines) == 0 || !r.keepsNumbers() {
 		a, err := t.Ask(ctx, q)
 		if err != nil {
@@ -166,8 +166,8 @@ func (r *restore) writeStore(ctx context.Context, t Target, replace bool) error 
 		q.Revision = 0
 		q.Replace = replace
 	}
-	sent := map[*byte][]*dataserver.Line{} // by the beginning of their text
-	requests := func(yield func(dataserver.Request) bool) {
+	sent := map[*byte][]*datajson.Line{} // by the beginning of their text
+	requests := func(yield func(datajson.Request) bool) {
 		for batch, text := range batches(lines) {
 			q.Lines, sent[&text[0]] = text, batch
 			if !yield(q) {
@@ -175,15 +175,15 @@ func (r *restore) writeStore(ctx context.Context, t Target, replace bool) error 
 			}
 		}
 	}
-	return t.AskAll(ctx, requests, func(q *dataserver.Request, a *dataserver.Answer) error {
+	return t.AskAll(ctx, requests, func(q *datajson.Request, a *datajson.Answer) error {
 		defer delete(sent, &q.Lines[0])
 		return r.countBatch(sent[&q.Lines[0]], a)
 	})
 }
 
 // batches yields the lines of each update, with their text.
-func batches(lines []*dataserver.Line) iter.Seq2[[]*dataserver.Line, []byte] {
-	return func(yield func([]*dataserver.Line, []byte) bool) {
+func batches(lines []*datajson.Line) iter.Seq2[[]*datajson.Line, []byte] {
+	return func(yield func([]*datajson.Line, []byte) bool) {
 		for len(lines) > 0 {
 			text, n := lines[0].Append(nil), 1
 			most := min(len(lines), store.MaxImported)
@@ -199,8 +199,8 @@ func batches(lines []*dataserver.Line) iter.Seq2[[]*dataserver.Line, []byte] {
 }
 
 // countBatch takes the answer to an update. It names the keys that another program has written first.
-func (r *restore) countBatch(batch []*dataserver.Line, a *dataserver.Answer) error {
-	if a.Outcome != dataserver.Done {
+func (r *restore) countBatch(batch []*datajson.Line, a *datajson.Answer) error {
+	if a.Outcome != datajson.Done {
 		return kv.Outcome(a)
 	}
 	r.after = a.Revision

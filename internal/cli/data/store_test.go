@@ -13,7 +13,7 @@ import (
 
 	"evensong/internal/cli"
 	store "evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
 const storeHeader = `{"format":"evensong data 2","space":"etcd"}` + "\n"
@@ -56,8 +56,8 @@ func (c *cluster) importStore(lines string, o ImportOptions) (string, error) {
 
 func (c *cluster) putKey(key, value string) {
 	c.t.Helper()
-	a := c.ask(dataserver.Request{Do: dataserver.DoPut, Space: "etcd", Map: "keys", Key: key, Bytes: []byte(value)})
-	if a.Outcome != dataserver.Done {
+	a := c.ask(datajson.Request{Do: datajson.DoPut, Space: "etcd", Map: "keys", Key: key, Bytes: []byte(value)})
+	if a.Outcome != datajson.Done {
 		c.t.Fatal(a)
 	}
 }
@@ -84,7 +84,7 @@ func TestImportKeepsNumbers(t *testing.T) {
 		t.Fatalf("%v, %s:\n%s", err, x.Contents(), &all)
 	}
 	// An import never lowers the revision.
-	c.ask(dataserver.Request{Do: dataserver.DoDelete, Space: "etcd", Map: "keys", All: true})
+	c.ask(datajson.Request{Do: datajson.DoDelete, Space: "etcd", Map: "keys", All: true})
 	if _, err := c.importStore(storeLines, ImportOptions{}); err != nil || c.s.Store().Revision() <= revision+1 {
 		t.Errorf("%v, revision %d", err, c.s.Store().Revision())
 	}
@@ -216,8 +216,8 @@ func TestImportThatStoreRefuses(t *testing.T) {
 		"DataLimit": func(c *cluster) { c.s.Apply(store.AppendLimit(nil, 1000)) },
 		"uses the ID of an imported lease": func(c *cluster) {
 			for i := range 7 {
-				r := dataserver.Request{Do: dataserver.DoPut, Space: "etcd", Map: "m", Key: fmt.Sprint(i)}
-				r.Bytes, r.TTL = []byte{}, new(dataserver.Seconds(9))
+				r := datajson.Request{Do: datajson.DoPut, Space: "etcd", Map: "m", Key: fmt.Sprint(i)}
+				r.Bytes, r.TTL = []byte{}, new(datajson.Seconds(9))
 				c.ask(r)
 			}
 		},
@@ -243,12 +243,12 @@ func TestUnusedStore(t *testing.T) {
 	if _, err := ExportAll(t.Context(), c, false, &out); err != nil || strings.Contains(out.String(), "etcd") {
 		t.Errorf("%v: %s", err, &out)
 	}
-	older := dataserver.Request{Do: dataserver.DoExport, Space: "etcd"}
-	if a := c.ask(older); a.Outcome != dataserver.Done || len(a.Lines) > 0 {
+	older := datajson.Request{Do: datajson.DoExport, Space: "etcd"}
+	if a := c.ask(older); a.Outcome != datajson.Done || len(a.Lines) > 0 {
 		t.Errorf("an older command, without keys: %+v", a)
 	}
 	c.putKey("a", "1")
-	if a := c.ask(older); a.Outcome != dataserver.Refused || !strings.Contains(a.Text, "newer evensong command") {
+	if a := c.ask(older); a.Outcome != datajson.Refused || !strings.Contains(a.Text, "newer evensong command") {
 		t.Errorf("an older command, with a key: %+v", a)
 	}
 }
@@ -271,7 +271,7 @@ func TestEachImportLifts(t *testing.T) {
 		"the file is ahead":       {present: "old", file: ahead},
 	} {
 		c := newStoreCluster(t)
-		c.ask(dataserver.Request{Do: dataserver.DoImport, Space: "etcd", Map: "keys", Revision: test.own})
+		c.ask(datajson.Request{Do: datajson.DoImport, Space: "etcd", Map: "keys", Revision: test.own})
 		c.putKey("a", test.present)
 		own := c.s.Store().Revision()
 		file := storeHeader + key

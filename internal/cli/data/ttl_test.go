@@ -8,7 +8,7 @@ import (
 
 	"evensong/internal/cli"
 	store "evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
 // A backup keeps times to live. Only such a file has a format that 0.1.0 refuses.
@@ -17,7 +17,7 @@ func TestTimesToLive(t *testing.T) {
 	c.s.Apply(store.AppendRules(nil, 2))
 	c.put("m/a", "1")
 	permanent := c.file("main")
-	c.ask(dataserver.Request{Do: dataserver.DoPut, Map: "m", Key: "a", Value: []byte("1"), TTL: new(dataserver.Seconds(30))})
+	c.ask(datajson.Request{Do: datajson.DoPut, Map: "m", Key: "a", Value: []byte("1"), TTL: new(datajson.Seconds(30))})
 	expiring := c.file("main")
 	if !strings.Contains(permanent, formatOne) || !strings.Contains(expiring, formatTwo) {
 		t.Errorf("the files are\n%s%s", permanent, expiring)
@@ -71,7 +71,7 @@ func TestWhatDiffers(t *testing.T) {
 		c.put("m/a", "1")
 		c.put("m/b", "1")
 		file := c.file("main")
-		c.ask(dataserver.Request{Do: dataserver.DoPut, Map: "m", Key: "a", Value: []byte("1"), TTL: new(dataserver.Seconds(30))})
+		c.ask(datajson.Request{Do: datajson.DoPut, Map: "m", Key: "a", Value: []byte("1"), TTL: new(datajson.Seconds(30))})
 		c.put("m/b", row.b)
 		for _, o := range []ImportOptions{{}, {Keep: true}, {Replace: true}} {
 			var out strings.Builder

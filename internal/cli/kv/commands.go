@@ -20,7 +20,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -41,8 +41,8 @@ func (o Output) note(text string) {
 }
 
 // Name splits MAP/KEY. A name without a slash is a counter.
-func Name(space, text string) dataserver.Request {
-	r := dataserver.Request{Space: space}
+func Name(space, text string) datajson.Request {
+	r := datajson.Request{Space: space}
 	if m, key, ok := strings.Cut(text, "/"); ok {
 		r.Map, r.Key = m, key
 	} else {
@@ -52,19 +52,19 @@ func Name(space, text string) dataserver.Request {
 }
 
 // Do sends one request and prints its result, if it has one.
-func (s *Session) Do(ctx context.Context, r dataserver.Request, o Output) error {
-	if r.Do == dataserver.DoDelete {
+func (s *Session) Do(ctx context.Context, r datajson.Request, o Output) error {
+	if r.Do == datajson.DoDelete {
 		if err := s.guardOlder(ctx, r.Space, r.Map, r.Key); err != nil {
 			return err
 		}
 	}
-	plain := !r.Raw && !o.JSON && r.Do == dataserver.DoGet && dataserver.IsStore(r.Space, r.Map)
+	plain := !r.Raw && !o.JSON && r.Do == datajson.DoGet && datajson.IsStore(r.Space, r.Map)
 	r.Raw = r.Raw || plain
 	a, err := s.Ask(ctx, r)
 	if plain && err == nil {
 		a.Value, a.Bytes = asText(a.Bytes)
 	}
-	if e, ok := errors.AsType[*cli.ExitError](err); ok && r.Do == dataserver.DoDelete && namesMap(&r, &a) {
+	if e, ok := errors.AsType[*cli.ExitError](err); ok && r.Do == datajson.DoDelete && namesMap(&r, &a) {
 		e.Hint = Advice("delete", r.Space, r.Map+r.Counter)
 	}
 	return o.result(&a, err)
@@ -80,12 +80,12 @@ func asText(stored []byte) (value json.RawMessage, other []byte) {
 }
 
 // namesMap reports whether a request has failed because it names a map without a key.
-func namesMap(r *dataserver.Request, a *dataserver.Answer) bool {
-	return r.Map != "" && r.Key == "" || a.Outcome == dataserver.WrongKind && strings.HasSuffix(a.Text, " is a map")
+func namesMap(r *datajson.Request, a *datajson.Answer) bool {
+	return r.Map != "" && r.Key == "" || a.Outcome == datajson.WrongKind && strings.HasSuffix(a.Text, " is a map")
 }
 
 // result prints the answer to a request, and returns its error.
-func (o Output) result(a *dataserver.Answer, err error) error {
+func (o Output) result(a *datajson.Answer, err error) error {
 	if o.JSON && a.Outcome != "" {
 		a.ID = ""
 		return cmp.Or(err, o.json(a))
@@ -108,7 +108,7 @@ func (o Output) result(a *dataserver.Answer, err error) error {
 }
 
 // timeLeft returns a time to live for people, rounded up to seconds.
-func timeLeft(ttl dataserver.Seconds) string {
+func timeLeft(ttl datajson.Seconds) string {
 	return (ttl.Duration() + time.Second - 1).Truncate(time.Second).String()
 }
 
@@ -128,13 +128,13 @@ func text(value json.RawMessage) string {
 }
 
 // entries returns all pages of a list. It begins again if an exact import replaces the space meanwhile.
-func (s *Session) entries(ctx context.Context, r dataserver.Request) ([]dataserver.Entry, error) {
-	all := []dataserver.Entry{}
-	r.Do, r.Limit, r.Binary = dataserver.DoList, dataserver.MaxPage, dataserver.IsStore(r.Space, r.Map)
+func (s *Session) entries(ctx context.Context, r datajson.Request) ([]datajson.Entry, error) {
+	all := []datajson.Entry{}
+	r.Do, r.Limit, r.Binary = datajson.DoList, datajson.MaxPage, datajson.IsStore(r.Space, r.Map)
 	imported := uint64(0)
 	for more := true; more; {
 		a, err := s.Ask(ctx, r)
-		if r.Binary && a.Outcome == dataserver.Invalid { // a daemon of 0.1.0 has no such keys
+		if r.Binary && a.Outcome == datajson.Invalid { // a daemon of 0.1.0 has no such keys
 			r.Binary = false
 			continue
 		}
@@ -157,9 +157,9 @@ func (s *Session) entries(ctx context.Context, r dataserver.Request) ([]dataserv
 }
 
 // ListSpaces returns the spaces that have data. hidden says that there are others, which the session may not read.
-func ListSpaces(ctx context.Context, s Asker) (all []dataserver.Entry, hidden bool, err error) {
-	all = []dataserver.Entry{}
-	r := dataserver.Request{Do: dataserver.DoSpaces, Limit: dataserver.MaxPage}
+func ListSpaces(ctx context.Context, s Asker) (all []datajson.Entry, hidden bool, err error) {
+	all = []datajson.Entry{}
+	r := datajson.Request{Do: datajson.DoSpaces, Limit: datajson.MaxPage}
 	for more := true; more; {
 		a, err := s.Ask(ctx, r)
 		if err != nil {
@@ -176,7 +176,7 @@ func ListSpaces(ctx context.Context, s Asker) (all []dataserver.Entry, hidden bo
 // List prints the entries of a map, or without one the maps and counters of the space, and returns their number. It
 // takes only keys or names that begin with the prefix.
 func (s *Session) List(ctx context.Context, space, name, prefix string, o Output) (int, error) {
-	r := dataserver.Request{Space: space, Map: name, Raw: !o.JSON && dataserver.IsStore(space, name)}
+	r := datajson.Request{Space: space, Map: name, Raw: !o.JSON && datajson.IsStore(space, name)}
 	if prefix != "" {
 		r.Prefix = &prefix
 	}
@@ -194,7 +194,7 @@ func (s *Session) List(ctx context.Context, space, name, prefix string, o Output
 		states = standings(name, all)
 	}
 	// Scripts rely on the columns, so only a terminal gets another one.
-	expires := o.Terminal && slices.ContainsFunc(all, func(e dataserver.Entry) bool { return e.TTL > 0 })
+	expires := o.Terminal && slices.ContainsFunc(all, func(e datajson.Entry) bool { return e.TTL > 0 })
 	switch {
 	case name == "":
 		fmt.Fprintln(tw, "NAME\tCONTENT")
@@ -239,7 +239,7 @@ func (s *Session) List(ctx context.Context, space, name, prefix string, o Output
 
 // standings returns the state of each program in the map of a lock or an election, and nil for any other map. The
 // program with the oldest entry has the lock.
-func standings(name string, all []dataserver.Entry) []string {
+func standings(name string, all []datajson.Entry) []string {
 	has := "has the lock"
 	if strings.HasPrefix(name, data.LeadPrefix) {
 		has = "leads"
@@ -274,7 +274,7 @@ func Names(ctx context.Context, o cli.Options, space, typed string) (names []str
 }
 
 func (s *Session) names(ctx context.Context, space, typed string) (names []string, err error) {
-	r := dataserver.Request{Do: dataserver.DoList, Space: space, Limit: dataserver.MaxPage, Stale: true}
+	r := datajson.Request{Do: datajson.DoList, Space: space, Limit: datajson.MaxPage, Stale: true}
 	m, _, inMap := strings.Cut(typed, "/")
 	if inMap {
 		r.Map = m
@@ -298,7 +298,7 @@ func (s *Session) names(ctx context.Context, space, typed string) (names []strin
 const longest = 100
 
 // shown is the value of an entry in a table.
-func shown(e *dataserver.Entry) string {
+func shown(e *datajson.Entry) string {
 	if e.Value == nil {
 		return fmt.Sprintf("(%s)", amount.Of(max(e.Size, len(e.Bytes)), "byte"))
 	}

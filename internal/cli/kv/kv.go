@@ -14,7 +14,7 @@ import (
 	"evensong/client"
 	"evensong/internal/cli"
 	"evensong/internal/cli/user"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
 // answerTime is how long the daemon may take to answer. It gives up itself after ten seconds.
@@ -48,9 +48,9 @@ func (s *Session) Close() error { return s.conn.Close() }
 
 // Ask sends a request and returns its answer. The error is an *cli.ExitError. It has a text for users and the exit
 // code of the outcome, and the answer is valid unless its outcome is empty.
-func (s *Session) Ask(ctx context.Context, r dataserver.Request) (a dataserver.Answer, err error) {
+func (s *Session) Ask(ctx context.Context, r datajson.Request) (a datajson.Answer, err error) {
 	r.MoveBinaryKeys()
-	if _, err := dataserver.ParseRequest(r.Encode()); err != nil {
+	if _, err := datajson.ParseRequest(r.Encode()); err != nil {
 		return a, cli.Exit(cli.ExitUsage, err)
 	}
 	if _, err := s.send(ctx, &r); err != nil {
@@ -61,7 +61,7 @@ func (s *Session) Ask(ctx context.Context, r dataserver.Request) (a dataserver.A
 	for {
 		a, err := s.answer(wait, r.Changes())
 		if err != nil {
-			return dataserver.Answer{}, err
+			return datajson.Answer{}, err
 		}
 		if a.ID == r.ID { // else it belongs to an abandoned request
 			if isFromOlder(&a) {
@@ -73,7 +73,7 @@ func (s *Session) Ask(ctx context.Context, r dataserver.Request) (a dataserver.A
 }
 
 // send gives a request its ID, and sends it. size is its length in bytes.
-func (s *Session) send(ctx context.Context, r *dataserver.Request) (size int, err error) {
+func (s *Session) send(ctx context.Context, r *datajson.Request) (size int, err error) {
 	if err := r.CheckText(); err != nil {
 		return 0, cli.Exit(cli.ExitUsage, err)
 	}
@@ -87,17 +87,17 @@ func (s *Session) send(ctx context.Context, r *dataserver.Request) (size int, er
 }
 
 // answer receives the next answer. changes says that a request could change something, for the error.
-func (s *Session) answer(ctx context.Context, changes bool) (dataserver.Answer, error) {
+func (s *Session) answer(ctx context.Context, changes bool) (datajson.Answer, error) {
 	for {
 		ev, err := s.conn.Next(ctx)
 		if err != nil {
-			return dataserver.Answer{}, s.unanswered(changes, err)
+			return datajson.Answer{}, s.unanswered(changes, err)
 		}
 		m, ok := ev.(*client.Message)
 		if !ok || m.Sender != s.daemon {
 			continue
 		}
-		a, err := dataserver.ParseAnswer(m.Data)
+		a, err := datajson.ParseAnswer(m.Data)
 		if err != nil {
 			err = cli.Exit(cli.ExitFailure, fmt.Errorf("the daemon's answer is invalid: %w", err))
 		}
@@ -124,18 +124,18 @@ func (s *Session) unanswered(changes bool, err error) error {
 }
 
 // Outcome is an error with the exit code of an answer; nil: it is done.
-func Outcome(a *dataserver.Answer) error {
+func Outcome(a *datajson.Answer) error {
 	code := cli.ExitRefused
 	switch a.Outcome {
-	case dataserver.Done:
+	case datajson.Done:
 		return nil
-	case dataserver.NotFound, dataserver.TooLarge:
+	case datajson.NotFound, datajson.TooLarge:
 		code = cli.ExitFailure
-	case dataserver.Invalid:
+	case datajson.Invalid:
 		code = cli.ExitUsage
-	case dataserver.Unknown:
+	case datajson.Unknown:
 		code = cli.ExitUnknown
-	case dataserver.Conflict:
+	case datajson.Conflict:
 		code = cli.ExitConflict
 	}
 	text := a.Text

@@ -15,6 +15,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/user"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/replicated"
 )
@@ -89,14 +90,14 @@ func code(err error) int {
 func TestCommands(t *testing.T) {
 	f := newFake(t)
 	s := newSession(f, cli.Options{})
-	put := func(name, text string) dataserver.Request {
+	put := func(name, text string) datajson.Request {
 		r := Name("", name)
-		r.Do = dataserver.DoPut
+		r.Do = datajson.DoPut
 		value, _, _ := ReadValue(strings.NewReader(text), false)
-		r.Value, r.Bytes = dataserver.ParseValue(value)
+		r.Value, r.Bytes = datajson.ParseValue(value)
 		return r
 	}
-	do := func(verb, name string) dataserver.Request {
+	do := func(verb, name string) datajson.Request {
 		r := Name("", name)
 		r.Do = verb
 		return r
@@ -104,25 +105,25 @@ func TestCommands(t *testing.T) {
 	conditional := put("limits/eu", "1")
 	conditional.Version = new(uint64(99))
 	for _, c := range []struct {
-		r    dataserver.Request
+		r    datajson.Request
 		json bool
 		want string
 		code int
 	}{
 		{put("limits/eu", `{"PerSecond": 100}`), false, "", 0},
-		{do(dataserver.DoGet, "limits/eu"), false, "{\"PerSecond\":100}\n", 0},
-		{do(dataserver.DoGet, "limits/eu"), true, `{"outcome":"done","version":2,"value":{"PerSecond":100}}` + "\n", 0},
+		{do(datajson.DoGet, "limits/eu"), false, "{\"PerSecond\":100}\n", 0},
+		{do(datajson.DoGet, "limits/eu"), true, `{"outcome":"done","version":2,"value":{"PerSecond":100}}` + "\n", 0},
 		{conditional, false, "", cli.ExitConflict},
 		{conditional, true, `{"outcome":"conflict","text":"limits/eu has version 2","version":2}` + "\n", cli.ExitConflict},
 		{put("names/a/b", "<Ada> & \"Ben\"\n"), true, `{"outcome":"done","version":5}` + "\n", 0},
-		{do(dataserver.DoGet, "names/a/b"), false, "<Ada> & \"Ben\"\n", 0},
+		{do(datajson.DoGet, "names/a/b"), false, "<Ada> & \"Ben\"\n", 0},
 		{put("names/raw", "\xff\n"), false, "", 0},
-		{do(dataserver.DoGet, "names/raw"), false, "\xff\n", 0},
-		{do(dataserver.DoGet, "limits/us"), false, "", cli.ExitFailure},
-		{do(dataserver.DoDelete, "limits/us"), false, "", 0},
-		{do(dataserver.DoAdd, "visits"), false, "1\n", 0},
-		{do(dataserver.DoGet, "visits"), false, "1\n", 0},
-		{do(dataserver.DoGet, "limits/"), false, "", cli.ExitUsage},
+		{do(datajson.DoGet, "names/raw"), false, "\xff\n", 0},
+		{do(datajson.DoGet, "limits/us"), false, "", cli.ExitFailure},
+		{do(datajson.DoDelete, "limits/us"), false, "", 0},
+		{do(datajson.DoAdd, "visits"), false, "1\n", 0},
+		{do(datajson.DoGet, "visits"), false, "1\n", 0},
+		{do(datajson.DoGet, "limits/"), false, "", cli.ExitUsage},
 	} {
 		var out bytes.Buffer
 		err := s.Do(t.Context(), c.r, Output{Writer: &out, JSON: c.json})
@@ -180,12 +181,12 @@ func TestHolder(t *testing.T) {
 	}
 	for _, key := range keys {
 		r := Name("demo", key)
-		r.Do = dataserver.DoDelete
+		r.Do = datajson.DoDelete
 		command := map[string]string{"lock:l": "lock", "lead:l": "elect"}[r.Map]
 		for want, older := range map[string]bool{"evensong " + command + " --break": false, "list --space demo " + r.Map: true} {
 			f.older = older
-			x := &Transaction{Request: dataserver.Request{
-				Do: dataserver.DoTransact, Space: "demo", Then: []dataserver.Step{{Do: r.Do, Map: r.Map, Key: r.Key}},
+			x := &Transaction{Request: datajson.Request{
+				Do: datajson.DoTransact, Space: "demo", Then: []datajson.Step{{Do: r.Do, Map: r.Map, Key: r.Key}},
 			}}
 			for _, err := range []error{s.Do(t.Context(), r, Output{}), s.Transact(t.Context(), x, Output{})} {
 				if code(err) != cli.ExitRefused || !strings.Contains(err.Error(), want) {
@@ -222,12 +223,12 @@ func TestNames(t *testing.T) {
 	s := newSession(newFake(t), cli.Options{})
 	for _, name := range []string{"limits/eu", "limits/us", "names/a"} {
 		r := Name("", name)
-		r.Do, r.Value = dataserver.DoPut, []byte("1")
+		r.Do, r.Value = datajson.DoPut, []byte("1")
 		if _, err := s.Ask(t.Context(), r); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := s.Ask(t.Context(), dataserver.Request{Do: dataserver.DoAdd, Counter: "load"}); err != nil {
+	if _, err := s.Ask(t.Context(), datajson.Request{Do: datajson.DoAdd, Counter: "load"}); err != nil {
 		t.Fatal(err)
 	}
 	for typed, want := range map[string]string{"": "limits/ load names/", "l": "limits/ load", "limits/": "limits/eu limits/us", "limits/e": "limits/eu", "x/": ""} {
@@ -243,7 +244,7 @@ func TestListPages(t *testing.T) {
 	s := newSession(f, cli.Options{})
 	for i := range 50 {
 		r := Name("", "m/"+strings.Repeat("k", i+1))
-		r.Do, r.Value = dataserver.DoPut, []byte("1")
+		r.Do, r.Value = datajson.DoPut, []byte("1")
 		if _, err := s.Ask(t.Context(), r); err != nil {
 			t.Fatal(err)
 		}
@@ -260,11 +261,11 @@ func TestUnanswered(t *testing.T) {
 	f := newFake(t)
 	f.lose = true
 	s := newSession(f, cli.Options{})
-	for verb, want := range map[string]int{dataserver.DoGet: cli.ExitFailure, dataserver.DoStatus: cli.ExitFailure, dataserver.DoAdd: cli.ExitUnknown} {
+	for verb, want := range map[string]int{datajson.DoGet: cli.ExitFailure, datajson.DoStatus: cli.ExitFailure, datajson.DoAdd: cli.ExitUnknown} {
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(10*time.Millisecond, cancel)
-		r := dataserver.Request{Do: verb, Counter: "c"}
-		if verb == dataserver.DoStatus {
+		r := datajson.Request{Do: verb, Counter: "c"}
+		if verb == datajson.DoStatus {
 			r.Counter = ""
 		}
 		_, err := s.Ask(ctx, r)
@@ -275,7 +276,7 @@ func TestUnanswered(t *testing.T) {
 	// The answer to a request that was given up is not taken for that to the next one.
 	f.lose = false
 	f.answers = append(f.answers, &client.Message{Sender: "#!data#d", Data: []byte(`{"id":"2","outcome":"done","value":77}`)})
-	if a, err := s.Ask(t.Context(), dataserver.Request{Do: dataserver.DoGet, Counter: "c"}); err != nil || string(a.Value) != "1" {
+	if a, err := s.Ask(t.Context(), datajson.Request{Do: datajson.DoGet, Counter: "c"}); err != nil || string(a.Value) != "1" {
 		t.Errorf("%s %v", a.Value, err)
 	}
 }

@@ -16,7 +16,7 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -41,7 +41,7 @@ type lockInfo struct {
 
 // An entrant is a program that has a lock, or waits for it. Its value is the name that the program has chosen.
 type entrant struct {
-	dataserver.Entry
+	datajson.Entry
 	Host  string    `json:"host,omitempty"`
 	Asked time.Time `json:"asked,omitzero"` // when it asked for the lock, by the clock of its host
 }
@@ -57,7 +57,7 @@ var (
 	keyTime = regexp.MustCompile(`@(\d{1,10})$`)
 )
 
-func newEntrant(e dataserver.Entry) entrant {
+func newEntrant(e datajson.Entry) entrant {
 	n := entrant{Entry: e}
 	if e.Permanent {
 		return n
@@ -80,17 +80,17 @@ func newEntrant(e dataserver.Entry) entrant {
 }
 
 // isStandIn reports whether an entry keeps the place of a broken one.
-func isStandIn(e *dataserver.Entry) bool {
+func isStandIn(e *datajson.Entry) bool {
 	return e.TTL > 0 && strings.HasPrefix(e.Key, data.BrokenPrefix)
 }
 
 // lock reads the map of a lock or an election. The result is nil if that has no entries.
 func (s *Session) lock(ctx context.Context, space, object string) (*lockInfo, error) {
-	all, err := s.entries(ctx, dataserver.Request{Space: space, Map: object})
+	all, err := s.entries(ctx, datajson.Request{Space: space, Map: object})
 	if len(all) == 0 {
 		return nil, err
 	}
-	slices.SortStableFunc(all, func(a, b dataserver.Entry) int { return cmp.Compare(a.Version, b.Version) })
+	slices.SortStableFunc(all, func(a, b datajson.Entry) int { return cmp.Compare(a.Version, b.Version) })
 	l := &lockInfo{Space: space, State: stateHeld, Holder: newEntrant(all[0]), Waiters: []entrant{}}
 	l.Kind, l.Name = splitRoster(object)
 	switch {
@@ -115,7 +115,7 @@ func splitRoster(object string) (kind, name string) {
 
 // Locks prints the locks and elections of a space. Without a space, it takes all that the session may read.
 func (s *Session) Locks(ctx context.Context, space string, o Output) error {
-	spaces := []dataserver.Entry{{Space: space}}
+	spaces := []datajson.Entry{{Space: space}}
 	if space == "" {
 		var hidden bool
 		var err error
@@ -128,7 +128,7 @@ func (s *Session) Locks(ctx context.Context, space string, o Output) error {
 	}
 	locks := []*lockInfo{}
 	for _, sp := range spaces {
-		objects, err := s.entries(ctx, dataserver.Request{Space: sp.Space})
+		objects, err := s.entries(ctx, datajson.Request{Space: sp.Space})
 		if err != nil {
 			return err
 		}
@@ -201,7 +201,7 @@ func (s *Session) Break(ctx context.Context, space, object string, o Output) err
 			what, shown(&l.Holder.Entry), timeLeft(l.Holder.TTL))
 	case l.State == stateBlocked:
 		h := &l.Holder
-		_, err = s.Ask(ctx, dataserver.Request{Do: dataserver.DoDelete, Space: space, Map: object, Key: h.Key, Version: &h.Version})
+		_, err = s.Ask(ctx, datajson.Request{Do: datajson.DoDelete, Space: space, Map: object, Key: h.Key, Version: &h.Version})
 		result = fmt.Sprintf("deleted the permanent entry %s (%s); %s passes on now", termsafe.Name(h.Key), shown(&h.Entry), what)
 	default:
 		result, err = s.breakHolder(ctx, object, l, what)
@@ -218,7 +218,7 @@ func (s *Session) elsewhere(ctx context.Context, space, object string) string {
 	spaces, _, _ := ListSpaces(ctx, s)
 	var lines []string
 	for _, e := range spaces {
-		a, err := s.Ask(ctx, dataserver.Request{Do: dataserver.DoList, Space: e.Space, Map: object, Limit: 1, Stale: true})
+		a, err := s.Ask(ctx, datajson.Request{Do: datajson.DoList, Space: e.Space, Map: object, Limit: 1, Stale: true})
 		if a.Outcome == "" { // the daemon does not answer
 			break
 		}
@@ -232,7 +232,7 @@ func (s *Session) elsewhere(ctx context.Context, space, object string) string {
 
 // breakHolder breaks the entry of a running program, and describes the result. It never takes a later holder's entry.
 func (s *Session) breakHolder(ctx context.Context, object string, l *lockInfo, what string) (string, error) {
-	r := dataserver.Request{Do: dataserver.DoBreak, Space: l.Space, Map: object, Key: l.Holder.Key}
+	r := datajson.Request{Do: datajson.DoBreak, Space: l.Space, Map: object, Key: l.Holder.Key}
 	if _, err := s.Ask(ctx, r); err != nil {
 		return "", err
 	}

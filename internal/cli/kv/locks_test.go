@@ -11,7 +11,7 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
 // The list shows each state of a lock, and a break says what it has done.
@@ -82,7 +82,7 @@ func TestHostOfHolder(t *testing.T) {
 		{pythonKey, "db1 7", "db1"}, // of 0.1.0
 		{pythonKey + "@1", "nightly report 7", ""},
 	} {
-		e := dataserver.Entry{Key: row.key, Value: fmt.Appendf(nil, "%q", row.name)}
+		e := datajson.Entry{Key: row.key, Value: fmt.Appendf(nil, "%q", row.name)}
 		if got := newEntrant(e).Host; got != row.want {
 			t.Errorf("%+v: the host is %q", row, got)
 		}
@@ -107,7 +107,7 @@ func TestTimeLeft(t *testing.T) {
 	} {
 		var out strings.Builder
 		o := Output{Writer: &out, Notes: &out, Terminal: terminal}
-		err := s.Do(t.Context(), dataserver.Request{Do: dataserver.DoGet, Map: "m", Key: "a"}, o)
+		err := s.Do(t.Context(), datajson.Request{Do: datajson.DoGet, Map: "m", Key: "a"}, o)
 		if err == nil {
 			_, err = s.List(t.Context(), "main", "m", "", o)
 		}

@@ -6,7 +6,7 @@ import (
 	"context"
 	"iter"
 
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
 // Bounds of the unanswered requests of AskAll. A daemon accepts more.
@@ -17,9 +17,9 @@ const (
 
 // AskAll sends many requests without waiting for each answer. It calls done for each request with its answer, also
 // after a failure. An error of done ends the call. After any other error, requests without an answer are perhaps done.
-func (s *Session) AskAll(ctx context.Context, requests iter.Seq[dataserver.Request], done func(*dataserver.Request, *dataserver.Answer) error) error {
+func (s *Session) AskAll(ctx context.Context, requests iter.Seq[datajson.Request], done func(*datajson.Request, *datajson.Answer) error) error {
 	type sent struct {
-		dataserver.Request
+		datajson.Request
 		size int
 	}
 	open, bytes := map[string]*sent{}, 0

@@ -11,7 +11,7 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -26,7 +26,7 @@ func (s *Session) DeletePrefix(ctx context.Context, space, text string, o Output
 	if m == "" || prefix == "" {
 		return cli.Exit(cli.ExitUsage, fmt.Errorf("%q is not MAP/PREFIX; to delete all keys of a map, use --map", text))
 	}
-	return s.deleteMany(ctx, dataserver.Request{Space: space, Map: m, Prefix: &prefix}, o)
+	return s.deleteMany(ctx, datajson.Request{Space: space, Map: m, Prefix: &prefix}, o)
 }
 
 // DeleteMap deletes all keys of a map.
@@ -34,15 +34,15 @@ func (s *Session) DeleteMap(ctx context.Context, space, name string, o Output) e
 	if name == "" || strings.Contains(name, "/") {
 		return cli.Exit(cli.ExitUsage, fmt.Errorf("%q is not the name of a map; for a part of a map, use --prefix", name))
 	}
-	return s.deleteMany(ctx, dataserver.Request{Space: space, Map: name, All: true}, o)
+	return s.deleteMany(ctx, datajson.Request{Space: space, Map: name, All: true}, o)
 }
 
 // DeleteSpace deletes all maps and counters of a space. Without yes, the error says how much that would be.
 func (s *Session) DeleteSpace(ctx context.Context, space string, yes bool, o Output) error {
 	if yes {
-		return s.deleteMany(ctx, dataserver.Request{Space: space, All: true}, o)
+		return s.deleteMany(ctx, datajson.Request{Space: space, All: true}, o)
 	}
-	all, err := s.entries(ctx, dataserver.Request{Space: space})
+	all, err := s.entries(ctx, datajson.Request{Space: space})
 	if err != nil {
 		return err
 	}
@@ -59,11 +59,11 @@ func (s *Session) DeleteSpace(ctx context.Context, space string, yes bool, o Out
 }
 
 // deleteMany sends a delete of many keys, and prints their number.
-func (s *Session) deleteMany(ctx context.Context, r dataserver.Request, o Output) error {
+func (s *Session) deleteMany(ctx context.Context, r datajson.Request, o Output) error {
 	if r.Space == "" { // probably an empty variable, and the daemon would take the default space
 		return cli.Exit(cli.ExitUsage, ErrEmptySpace)
 	}
-	r.Do = dataserver.DoDelete
+	r.Do = datajson.DoDelete
 	a, err := s.Ask(ctx, r)
 	if err != nil || o.JSON || a.Deleted == nil {
 		return o.result(&a, err)
@@ -83,8 +83,8 @@ func (s *Session) Hint(ctx context.Context, verb, space, name string) string {
 	if !strings.HasSuffix(r.Key, "/") && !strings.HasSuffix(r.Key, "*") {
 		return ""
 	}
-	r.Do, r.Stale = dataserver.DoGet, true
-	if a, _ := s.Ask(ctx, r); a.Outcome != dataserver.NotFound {
+	r.Do, r.Stale = datajson.DoGet, true
+	if a, _ := s.Ask(ctx, r); a.Outcome != datajson.NotFound {
 		return ""
 	}
 	return fmt.Sprintf("%s is a single key, which does not exist; %s", termsafe.Name(name), Advice(verb, space, name))
@@ -105,7 +105,7 @@ func Advice(verb, space, name string) string {
 
 // command returns a command line that a user can paste.
 func command(words, space, name string) string {
-	if space != dataserver.DefaultSpace && space != "" {
+	if space != datajson.DefaultSpace && space != "" {
 		words += " --space " + shellWord(space)
 	}
 	return "evensong kv " + words + " " + shellWord(name)

@@ -8,7 +8,7 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
 // The values of etcd's clients have no quotes, and their keys can be binary.
@@ -21,7 +21,7 @@ func TestKeysOfEtcd(t *testing.T) {
 	for _, key := range []string{"/P8=", "/f8=", "/v8=", "/w==", "//8="} {
 		lines += `{"map":"keys","key_bytes":"` + key + `","bytes":"AA=="}` + "\n"
 	}
-	imported := dataserver.Request{Do: dataserver.DoImport, Space: "etcd", Map: "keys", Lines: []byte(lines)}
+	imported := datajson.Request{Do: datajson.DoImport, Space: "etcd", Map: "keys", Lines: []byte(lines)}
 	if _, err := s.Ask(ctx, imported); err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func TestKeysOfEtcd(t *testing.T) {
 	}
 	for _, name := range []string{"keys/a", "keys/b", "keys/\xff"} {
 		r := Name("etcd", name)
-		r.Do = dataserver.DoGet
+		r.Do = datajson.DoGet
 		if err := s.Do(ctx, r, o); err != nil {
 			t.Fatal(err)
 		}
@@ -47,7 +47,7 @@ func TestKeysOfEtcd(t *testing.T) {
 		!strings.Contains(got, `"\xff\xff" 3 (1 byte)`) {
 		t.Errorf("%v, %d keys: %q", err, n, got)
 	}
-	err = s.Do(ctx, dataserver.Request{Do: dataserver.DoDelete, Space: "etcd", Map: "keys", Key: "\xff"}, o)
+	err = s.Do(ctx, datajson.Request{Do: datajson.DoDelete, Space: "etcd", Map: "keys", Key: "\xff"}, o)
 	if code(err) != cli.ExitUsage || !strings.Contains(err.Error(), "only etcd's clients") {
 		t.Errorf("delete a binary key: %v", err)
 	}

@@ -18,14 +18,14 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/shared/termsafe"
 )
 
 // Transaction is a request for several changes at once. Requests have conditions about versions only. So this package
 // checks conditions about values, and the request gets the versions with these values.
 type Transaction struct {
-	dataserver.Request
+	datajson.Request
 	values   []expected
 	warnings []string // about steps that probably do not mean what they say
 }
@@ -44,7 +44,7 @@ func ReadSteps(in io.Reader) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	text = bytes.TrimPrefix(text, []byte(dataserver.ByteOrderMark))
+	text = bytes.TrimPrefix(text, []byte(datajson.ByteOrderMark))
 	if isJSON(string(text)) {
 		return []string{string(text)}, nil
 	}
@@ -62,10 +62,10 @@ func isJSON(text string) bool { return strings.HasPrefix(strings.TrimSpace(text)
 
 // ParseTransaction reads the steps of a transaction, or a single one in JSON.
 func ParseTransaction(space string, steps []string) (*Transaction, error) {
-	t := &Transaction{Request: dataserver.Request{Do: dataserver.DoTransact, Space: space}}
+	t := &Transaction{Request: datajson.Request{Do: datajson.DoTransact, Space: space}}
 	var err error
 	if len(steps) == 1 && isJSON(steps[0]) {
-		if t.Request, err = dataserver.ParseTransaction(space, []byte(steps[0])); err != nil {
+		if t.Request, err = datajson.ParseTransaction(space, []byte(steps[0])); err != nil {
 			return nil, cli.Exit(cli.ExitUsage, err)
 		}
 		return t, nil
@@ -93,16 +93,16 @@ func (t *Transaction) add(step string) error {
 	switch verb {
 	case "if":
 		return t.addCondition(n, rest)
-	case dataserver.DoPut, dataserver.DoDelete:
+	case datajson.DoPut, datajson.DoDelete:
 		if n.Key == "" {
 			return fmt.Errorf("%s needs MAP/KEY, such as limits/eu", verb)
 		}
-		s := dataserver.Step{Do: verb, Map: n.Map, Key: n.Key, TTL: ttl}
-		if verb == dataserver.DoPut {
+		s := datajson.Step{Do: verb, Map: n.Map, Key: n.Key, TTL: ttl}
+		if verb == datajson.DoPut {
 			if !more {
 				return errors.New("put needs a value after MAP/KEY")
 			}
-			s.Value, s.Bytes = dataserver.ParseValueFor(t.Space, n.Map, []byte(rest))
+			s.Value, s.Bytes = datajson.ParseValueFor(t.Space, n.Map, []byte(rest))
 			if strayTTL.MatchString(rest) && !json.Valid([]byte(rest)) {
 				t.warnings = append(t.warnings, fmt.Sprintf("warning: --ttl is a part of the value of %s; "+
 					"for a time to live, write: put --ttl 30s MAP/KEY VALUE", termsafe.Name(name)))
@@ -111,8 +111,8 @@ func (t *Transaction) add(step string) error {
 			return errors.New("delete takes only MAP/KEY")
 		}
 		t.Then = append(t.Then, s)
-	case dataserver.DoAdd:
-		s := dataserver.Step{Do: verb, Counter: name}
+	case datajson.DoAdd:
+		s := datajson.Step{Do: verb, Counter: name}
 		if n.Counter == "" {
 			return errors.New("add needs a counter, which is a name without a slash")
 		}
@@ -132,9 +132,9 @@ func (t *Transaction) add(step string) error {
 var strayTTL = regexp.MustCompile(`(^|\s)--ttl(\s|=|$)`)
 
 // cutTTL cuts "--ttl DURATION" from the beginning of a put. ttl is nil if there is none.
-func cutTTL(verb, text string) (ttl *dataserver.Seconds, rest string, err error) {
+func cutTTL(verb, text string) (ttl *datajson.Seconds, rest string, err error) {
 	rest, ok := strings.CutPrefix(text, "--ttl ")
-	if !ok || verb != dataserver.DoPut {
+	if !ok || verb != datajson.DoPut {
 		return nil, text, nil
 	}
 	word, rest, _ := strings.Cut(strings.TrimSpace(rest), " ")
@@ -142,7 +142,7 @@ func cutTTL(verb, text string) (ttl *dataserver.Seconds, rest string, err error)
 	if err != nil || d <= 0 {
 		return nil, "", fmt.Errorf("--ttl %s: use a positive duration, such as 30s, or 24h for one day", word)
 	}
-	return new(dataserver.SecondsOf(d)), strings.TrimSpace(rest), nil
+	return new(datajson.SecondsOf(d)), strings.TrimSpace(rest), nil
 }
 
 // cutName cuts MAP/KEY or a counter from the beginning of a text. A name with spaces has quotes around it. more says
@@ -176,15 +176,15 @@ func firstQuote(text string) string {
 }
 
 // addCondition adds a condition: "= VALUE" or "version N".
-func (t *Transaction) addCondition(n dataserver.Request, text string) error {
-	c := dataserver.Condition{Map: n.Map, Counter: n.Counter, Key: n.Key}
+func (t *Transaction) addCondition(n datajson.Request, text string) error {
+	c := datajson.Condition{Map: n.Map, Counter: n.Counter, Key: n.Key}
 	if n.Counter+n.Key == "" {
 		return errors.New("if needs MAP/KEY, such as limits/eu, or a counter")
 	}
 	switch operator, operand, ok := strings.Cut(text, " "); {
 	case operator == "=" && ok:
 		e := expected{i: len(t.If)}
-		e.value, e.bytes = dataserver.ParseValueFor(t.Space, n.Map, []byte(operand))
+		e.value, e.bytes = datajson.ParseValueFor(t.Space, n.Map, []byte(operand))
 		t.values = append(t.values, e)
 	case operator == "version" && ok:
 		v, err := strconv.ParseUint(operand, 10, 64)
@@ -205,7 +205,7 @@ func (s *Session) Transact(ctx context.Context, t *Transaction, o Output) error 
 		o.note(text)
 	}
 	for i := range t.Then {
-		if c := &t.Then[i]; c.Do == dataserver.DoDelete {
+		if c := &t.Then[i]; c.Do == datajson.DoDelete {
 			if err := s.guardOlder(ctx, t.Space, c.Map, c.Key); err != nil {
 				return err
 			}
@@ -223,7 +223,7 @@ func (s *Session) Transact(ctx context.Context, t *Transaction, o Output) error 
 			versions = append(versions, a.Version)
 		}
 		a, err := s.Ask(ctx, t.Request)
-		if a.Outcome != dataserver.Conflict || slices.Equal(versions, last) {
+		if a.Outcome != datajson.Conflict || slices.Equal(versions, last) {
 			return o.result(&a, err)
 		}
 		last = versions // another program may have written the same value again
@@ -231,22 +231,22 @@ func (s *Session) Transact(ctx context.Context, t *Transaction, o Output) error 
 }
 
 // find returns the entry with an expected value. The error says that it has another one.
-func (s *Session) find(ctx context.Context, t *Transaction, e expected) (dataserver.Answer, error) {
+func (s *Session) find(ctx context.Context, t *Transaction, e expected) (datajson.Answer, error) {
 	c := &t.If[e.i]
-	r := dataserver.Request{Do: dataserver.DoGet, Space: t.Space, Map: c.Map, Counter: c.Counter, Key: c.Key}
-	r.Raw = dataserver.IsStore(t.Space, c.Map)
+	r := datajson.Request{Do: datajson.DoGet, Space: t.Space, Map: c.Map, Counter: c.Counter, Key: c.Key}
+	r.Raw = datajson.IsStore(t.Space, c.Map)
 	a, err := s.Ask(ctx, r)
 	switch {
-	case a.Outcome == dataserver.NotFound:
-		a.Outcome = dataserver.Conflict
+	case a.Outcome == datajson.NotFound:
+		a.Outcome = datajson.Conflict
 	case err == nil && !e.equals(&a):
 		name := strings.TrimPrefix(c.Map+"/"+c.Key, "/") + c.Counter
-		is, want := dataserver.Entry{Value: a.Value, Bytes: a.Bytes}, dataserver.Entry{Value: e.value, Bytes: e.bytes}
+		is, want := datajson.Entry{Value: a.Value, Bytes: a.Bytes}, datajson.Entry{Value: e.value, Bytes: e.bytes}
 		if r.Raw {
 			is.Value, _ = asText(is.Bytes)
 			want.Value, _ = asText(want.Bytes)
 		}
-		a = dataserver.Answer{Outcome: dataserver.Conflict, Version: a.Version, Text: fmt.Sprintf("%s is %s, not %s", name, shown(&is), shown(&want))}
+		a = datajson.Answer{Outcome: datajson.Conflict, Version: a.Version, Text: fmt.Sprintf("%s is %s, not %s", name, shown(&is), shown(&want))}
 	default:
 		return a, err
 	}
@@ -254,7 +254,7 @@ func (s *Session) find(ctx context.Context, t *Transaction, e expected) (dataser
 }
 
 // equals compares the value of an answer. Programs can write the same JSON in different ways.
-func (e *expected) equals(a *dataserver.Answer) bool {
+func (e *expected) equals(a *datajson.Answer) bool {
 	if a.Value == nil || e.value == nil {
 		return a.Value == nil && e.value == nil && bytes.Equal(a.Bytes, e.bytes)
 	}

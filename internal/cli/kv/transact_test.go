@@ -10,7 +10,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/cli"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
 // TestTransact: the steps of a shell, in this order, at one daemon.
@@ -68,7 +68,7 @@ func TestTransact(t *testing.T) {
 			t.Errorf("%q: %v %s; want %q and status %d", c.steps, err, &out, c.want, c.code)
 		}
 	}
-	a, err := s.Ask(t.Context(), dataserver.Request{Do: dataserver.DoGet, Counter: "all"})
+	a, err := s.Ask(t.Context(), datajson.Request{Do: datajson.DoGet, Counter: "all"})
 	if string(a.Value) != "4" || err != nil {
 		t.Errorf("the counter is %s, %v", a.Value, err)
 	}
@@ -82,11 +82,11 @@ type rival struct {
 }
 
 func (r *rival) Multicast(ctx context.Context, service client.Service, kind int16, body []byte, groups ...string) error {
-	if q, _ := dataserver.ParseRequest(body); q.Do == dataserver.DoTransact && r.writes > 0 {
+	if q, _ := datajson.ParseRequest(body); q.Do == datajson.DoTransact && r.writes > 0 {
 		r.writes--
 		for _, value := range []string{"2", r.put} {
 			w := Name("", "jobs/7")
-			w.Do, w.Value = dataserver.DoPut, []byte(value)
+			w.Do, w.Value = datajson.DoPut, []byte(value)
 			if err := r.fake.Multicast(ctx, service, kind, w.Encode(), groups...); err != nil {
 				return err
 			}
@@ -102,7 +102,7 @@ func TestTransactRace(t *testing.T) {
 		r := &rival{newFake(t), put, 3}
 		s := newSession(r, cli.Options{})
 		first := Name("", "jobs/7")
-		first.Do, first.Value = dataserver.DoPut, []byte("1")
+		first.Do, first.Value = datajson.DoPut, []byte("1")
 		if _, err := s.Ask(t.Context(), first); err != nil {
 			t.Fatal(err)
 		}

@@ -13,7 +13,7 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
 // ReadValue reads a value from an input. A raw value keeps all its bytes, and so does a binary one: exact is true then.
@@ -40,7 +40,7 @@ func isBinary(value []byte) bool {
 // Warning returns a warning for the user who stores this value: it begins like JSON, but is a string. Empty: no
 // warning.
 func Warning(value []byte) string {
-	value = bytes.TrimSpace(bytes.TrimPrefix(value, []byte(dataserver.ByteOrderMark)))
+	value = bytes.TrimSpace(bytes.TrimPrefix(value, []byte(datajson.ByteOrderMark)))
 	if len(value) == 0 || strings.IndexByte("{[\"", value[0]) < 0 || !utf8.Valid(value) {
 		return ""
 	}

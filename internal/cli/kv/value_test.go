@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"evensong/internal/cli"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 )
 
 // TestValueForms: the output of get for each input of put.
@@ -34,12 +34,12 @@ func TestValueForms(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		put := dataserver.Request{Do: dataserver.DoPut, Map: "m", Key: "k", Bytes: value}
+		put := datajson.Request{Do: datajson.DoPut, Map: "m", Key: "k", Bytes: value}
 		if !exact {
-			put.Value, put.Bytes = dataserver.ParseValue(value)
+			put.Value, put.Bytes = datajson.ParseValue(value)
 		}
 		var out strings.Builder
-		for _, r := range []dataserver.Request{put, {Do: dataserver.DoGet, Map: "m", Key: "k", Raw: c.raw}} {
+		for _, r := range []datajson.Request{put, {Do: datajson.DoGet, Map: "m", Key: "k", Raw: c.raw}} {
 			if err := s.Do(t.Context(), r, Output{Writer: &out, Terminal: c.terminal}); err != nil {
 				t.Fatal(err)
 			}

@@ -15,7 +15,7 @@ import (
 	"evensong/client"
 	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
-	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/shared/termsafe"
 	"evensong/replicated"
 )
@@ -35,7 +35,7 @@ const lookTime = time.Second
 
 // change is a line of the output in JSON.
 type change struct {
-	dataserver.Entry
+	datajson.Entry
 	Deleted bool `json:"deleted,omitempty"`
 	Synced  bool `json:"synced,omitempty"`
 }
@@ -69,7 +69,7 @@ func (s *Session) Watch(ctx context.Context, w Watched, out Output) error {
 		if !w.shows(&c) {
 			continue
 		}
-		if err := out.change(&c, dataserver.IsStore(w.Space, w.Map)); err != nil {
+		if err := out.change(&c, datajson.IsStore(w.Space, w.Map)); err != nil {
 			return err
 		}
 		if lines++; lines == w.Count {
@@ -152,8 +152,8 @@ func (s *Session) DeleteMachine(ctx context.Context, space, name string) error {
 // change prints one change. inStore says that it is in the map of etcd's clients.
 func (o Output) change(e *replicated.Entry[[]byte], inStore bool) (err error) {
 	key, v := e.Key, e.Value
-	c := change{Entry: dataserver.Entry{Version: e.Version}, Deleted: e.Deleted, Synced: e.Synced}
-	c.Key, c.KeyBytes = dataserver.SplitKey(key)
+	c := change{Entry: datajson.Entry{Version: e.Version}, Deleted: e.Deleted, Synced: e.Synced}
+	c.Key, c.KeyBytes = datajson.SplitKey(key)
 	if inStore && !o.JSON {
 		c.Value, c.Bytes = asText(v)
 	} else if !e.Deleted {

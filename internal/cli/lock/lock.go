@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"evensong/internal/cli"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/replicated"
 )
@@ -129,7 +130,7 @@ func (j Job) Run(ctx context.Context, s Space) error {
 		if j.Once {
 			why = fmt.Errorf("another program has %q", j.Name)
 		}
-		if j.Space != dataserver.DefaultSpace {
+		if j.Space != datajson.DefaultSpace {
 			list += " --space " + j.Space
 		}
 		return &cli.ExitError{

@@ -10,8 +10,8 @@ import (
 	"evensong/internal/proto/data"
 )
 
-// writer sends updates of one object to a machine. Its connection has a copy of the object, and gets the answers.
-type writer struct {
+// putter sends updates of one object to a machine. Its connection has a copy of the object, and gets the answers.
+type putter struct {
 	m       *Machine
 	fx      Effects
 	o       data.Operation
@@ -19,7 +19,7 @@ type writer struct {
 	keys    string // each has keyBytes, in random order
 	next    int
 	value   []byte
-	writes  []data.Write // of a transaction; none: the writer sends puts
+	writes  []data.Write // of a transaction; none: the putter sends puts
 	log     []byte
 	entries [][]byte
 }
@@ -29,8 +29,8 @@ const (
 	together = 32 // updates in an input
 )
 
-func newWriter(kind data.Kind, keys, writes int) *writer {
-	w := &writer{m: New(1), kind: kind, value: make([]byte, 100), writes: make([]data.Write, writes)}
+func newPutter(kind data.Kind, keys, writes int) *putter {
+	w := &putter{m: New(1), kind: kind, value: make([]byte, 100), writes: make([]data.Write, writes)}
 	w.m.HandleInputs(0, []Input{
 		{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1 << 20},
 		{Kind: InputConnOpened, Conn: 1},
@@ -48,7 +48,7 @@ func newWriter(kind data.Kind, keys, writes int) *writer {
 }
 
 // run applies one input with updates.
-func (w *writer) run() {
+func (w *putter) run() {
 	key := func() string {
 		w.next = (w.next + keyBytes) % len(w.keys)
 		return w.keys[w.next : w.next+keyBytes]
@@ -78,7 +78,7 @@ func (w *writer) run() {
 // Puts of existing keys allocate nothing, alone or in transactions.
 func TestPutsDoNotAllocate(t *testing.T) {
 	for _, writes := range []int{0, 10} {
-		w := newWriter(data.Map, 300, writes)
+		w := newPutter(data.Map, 300, writes)
 		for range 20 {
 			w.run()
 		}
@@ -100,7 +100,7 @@ func BenchmarkChange(b *testing.B) {
 		{"append", data.Log, 1, 1},
 	} {
 		b.Run(x.name, func(b *testing.B) {
-			w := newWriter(x.kind, x.keys, x.writes)
+			w := newPutter(x.kind, x.keys, x.writes)
 			values := together * max(x.writes, 1)
 			for range 3 * x.keys / values {
 				w.run()
@@ -109,7 +109,7 @@ func BenchmarkChange(b *testing.B) {
 			for b.Loop() {
 				w.run()
 				if w.m.state.Bytes() > 16<<20 && x.kind == data.Log {
-					w = newWriter(x.kind, x.keys, x.writes)
+					w = newPutter(x.kind, x.keys, x.writes)
 				}
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*values), "ns/value")

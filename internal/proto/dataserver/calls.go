@@ -11,7 +11,7 @@ import (
 	"evensong/internal/proto/data"
 )
 
-// The port for etcd's clients turns their requests into calls. The gateway carries them out like requests in JSON: an
+// The port for etcd's clients turns their requests into calls. The gateway carries them out: an
 // update counts once across changes of the ring, and a read waits for a read index. watchers.go has the calls of
 // watches, and port.go the others.
 
@@ -127,22 +127,69 @@ func (m *Machine) handleCall(in *Input, fx *Effects) {
 }
 
 func (g *Gateway) handleCall(now time.Duration, c *Call, position data.Position, fx *Effects) {
-	r := request{call: c, until: now + patience, position: position}
-	r.Space, r.Map = data.StoreSpace, data.StoreMap
+	size := 0
 	if c.Do == CallUpdate {
-		r.arguments = c.Update.Append(nil)
-		r.size = len(r.arguments)
+		size = len(g.arguments(c))
 	}
 	switch {
 	case c.Do == CallRead && c.Stale:
-		g.readStore(c)
-		fx.end(c, g.state, nil)
-	case r.size > data.MaxStoreUpdate:
+		c.read(g, now, fx)
+	case size > data.MaxStoreUpdate:
 		fx.end(c, g.state, data.ErrTooMuch)
-	case g.isBusy(&r):
+	case g.isBusy(size, c.Do == CallUpdate):
 		fx.end(c, g.state, ErrBusy)
+	case c.Do == CallUpdate:
+		g.admitWriter(now, c, loadOf(size, !c.IsShort()), fx)
 	default:
-		g.admit(now, &r, fx)
+		r := read{reader: c, load: loadOf(0, !c.IsShort()), until: now + patience}
+		if g.status.Commits {
+			r.position = position
+		}
+		g.admitReader(now, r, fx)
+	}
+}
+
+// arguments returns the arguments of a call's update. They are valid until the next call.
+func (g *Gateway) arguments(c *Call) []byte {
+	b := c.Update.Append(g.scratch[:0])
+	if cap(b) <= joinBytes {
+		g.scratch = b
+	}
+	return b
+}
+
+func (c *Call) read(g *Gateway, _ time.Duration, fx *Effects) (cost int) {
+	g.readStore(c)
+	fx.end(c, g.state, nil)
+	return readBytes / 8
+}
+
+func (c *Call) judge(g *Gateway, fx *Effects) verdict {
+	if g.state.Store() != nil {
+		return accepted
+	}
+	fx.end(c, g.state, g.whyNoStore()) // data of rules 1 would never answer the update
+	return refused
+}
+
+func (*Call) target() (space, object string) { return data.StoreSpace, data.StoreMap }
+
+func (c *Call) encode(g *Gateway, o data.Operation) []byte {
+	const headBytes = 48 // of an operation of the store
+	arguments := g.arguments(c)
+	return o.AppendStore(make([]byte, 0, headBytes+len(arguments)), arguments)
+}
+
+func (c *Call) finish(g *Gateway, a data.Answer, result *data.Result, fx *Effects) {
+	g.settleCall(c, a, result)
+	fx.end(c, g.state, nil)
+}
+
+func (c *Call) fail(g *Gateway, f failure, fx *Effects) {
+	if f.unknown {
+		fx.end(c, g.state, ErrUnknown)
+	} else {
+		fx.end(c, g.state, fmt.Errorf("%w: %s", ErrNoMajority, f.text))
 	}
 }
 
@@ -233,15 +280,4 @@ func (g *Gateway) settleCall(c *Call, a data.Answer, result *data.Result) {
 			c.Leases = append(c.Leases, g.state.Lease(id))
 		}
 	}
-}
-
-// errorOf returns the error of a call for an answer of the gateway; nil: the call has its results.
-func errorOf(a *Answer) error {
-	switch a.Outcome {
-	case NoMajority:
-		return fmt.Errorf("%w: %s", ErrNoMajority, a.Text)
-	case Unknown:
-		return ErrUnknown
-	}
-	return nil
 }

@@ -195,9 +195,9 @@ func TestCallsWithoutMajority(t *testing.T) {
 	}
 	w.input(w.status)
 	w.commit()
-	if g := w.m.gateway; g.pending != 0 || g.bytes != 0 || g.long != 0 || w.m.state.Store().Revision() != 2 {
+	if g := w.m.gateway; g.pending != (load{}) || w.m.state.Store().Revision() != 2 {
 		t.Errorf("%d calls wait, with %d bytes and %d long ones, at revision %d",
-			g.pending, g.bytes, g.long, w.m.state.Store().Revision())
+			g.pending.requests, g.pending.bytes, g.pending.long, w.m.state.Store().Revision())
 	}
 }
 

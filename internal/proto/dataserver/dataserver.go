@@ -9,15 +9,15 @@
 //	changes.go  CHANGE frames for copies      read.go      reads of the newest state
 //	copies.go   copies of objects             sessions.go  leases of clients, and the end of their sessions
 //	input.go    inputs and effects            limit.go     the limit of all data
-//	gateway.go  requests in JSON, with request.go, answer.go and transact.go
-//	export.go, import*.go  exports and imports, with line.go and line_store.go
+//	gateway.go  requests of clients without a copy wait for their updates, in a queue.go
+//	json.go, export.go  requests of package datajson
 //	compare.go  finds out whether this daemon has wrong data
 //	status.go   whether updates commit, and the epoch
 //	sessions_owners.go, sessions_length.go  lost daemons, and the length of leases
 //	ticks.go    moves the clock for entries with a time to live
 //	rangetree.go  finds the copies that have a key
 //	shared.go   one ANSWER for several operations
-//	calls.go, watchers.go, port.go  requests of etcd's clients; request_store.go has their map in JSON
+//	calls.go, watchers.go, port.go  requests of etcd's clients
 //	lift.go     keeps their revision from falling
 //	guard.go    hides their space from other clients
 //	invariants.go  what holds between inputs
@@ -25,7 +25,6 @@ package dataserver
 
 import (
 	"bytes"
-	"slices"
 	"time"
 
 	"evensong/internal/proto/data"
@@ -60,11 +59,6 @@ type Machine struct {
 	// Connections that get the answers, by registration, and by the id of a registration under way.
 	clients     map[data.Registration]*connection
 	registering map[uint64]*connection
-
-	// One read index serves all reads that wait when it is requested. Later reads wait for the next one.
-	readID, lastReadID uint64   // id of the request under way, or zero; the last id
-	reads, indexing    []read   // reads before and after their read index is requested
-	indexed            []readAt // reads that wait until the state reaches their read index
 
 	watches    map[object]*watch
 	lastObject object      // the object that the last update has changed
@@ -107,7 +101,7 @@ type connection struct {
 // New returns a machine without data. Its read index requests and registrations get numbers from id on. Other daemons
 // must have other numbers.
 func New(id uint64) *Machine {
-	return &Machine{gateway: NewGateway(id + 1<<31), lastReadID: id, conns: map[ConnID]*connection{},
+	return &Machine{gateway: NewGateway(id + 1<<31), conns: map[ConnID]*connection{},
 		clients: map[data.Registration]*connection{}, registering: map[uint64]*connection{},
 		watches: map[object]*watch{}, leases: newLeases(data.Owner(id + 1)), compare: comparing{daemon: id},
 		watchers: watchers{streams: map[uint64]*watchStream{}}}
@@ -139,7 +133,6 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		if m.epochStart != 0 && m.hasEpoch() {
 			m.announce(in.Now, fx)
 		}
-		m.answerIndexed()
 		m.gateway.HandleEntries(in.Now, fx)
 		m.watch(in.Now, fx)
 		m.openLate(fx)
@@ -161,9 +154,8 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	case InputCall:
 		m.handleCall(in, fx)
 	case InputReadIndex:
-		m.takeReadIndex(in, fx)
+		m.gateway.HandleReadIndex(in.Now, in.ReadID, in.Position, fx)
 	case InputRepeatReads:
-		m.resetReadIndex(fx)
 		m.gateway.RepeatReads(in.Now, fx)
 	case InputTime:
 		m.gateway.Advance(in.Now, fx)
@@ -217,22 +209,7 @@ func (m *Machine) request(conn *connection, in *Input, fx *Effects) {
 	case InputRegister:
 		conn.registering = route(m.registering, conn, conn.registering, in.ClientID)
 	case InputRead:
-		if conn.reads == MaxReads {
-			m.reject(conn, frame.ErrRejectQuota, frame.NativeRead, in.Request,
-				"too many reads of this session are waiting; wait for answers before you send more")
-			return
-		}
-		conn.reads++
-		if r := (read{conn, in.Request}); in.Position != 0 {
-			m.indexed = append(m.indexed, readAt{r, in.Position})
-			m.answerIndexed()
-		} else {
-			if len(m.reads) == cap(m.reads) { // before it grows
-				m.reads = slices.DeleteFunc(m.reads, func(r read) bool { return r.conn.gone })
-			}
-			m.reads = append(m.reads, r)
-			m.requestReadIndex(fx)
-		}
+		m.takeRead(conn, in, fx)
 	case InputOpen:
 		m.open(conn, in, fx)
 	case InputMore:

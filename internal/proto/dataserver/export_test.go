@@ -5,17 +5,15 @@ package dataserver
 import (
 	"bytes"
 	"fmt"
-	"reflect"
 	"strings"
 	"testing"
 	"time"
-	"unicode/utf8"
 
-	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
 )
 
 // page asks for a page of an export.
-func (w *world) page(t *testing.T, from uint64, space string, page, most int) Answer {
+func (w *world) page(t *testing.T, from uint64, space string, page, most int) datajson.Answer {
 	t.Helper()
 	w.fx.Replies = nil
 	w.g.HandleJSONRequest(w.now, &JSONRequest{From: from, Body: fmt.Appendf(nil, `{"do":"export","space":%q,"page":%d}`, space, page), Most: most}, &w.fx)
@@ -26,7 +24,7 @@ func (w *world) page(t *testing.T, from uint64, space string, page, most int) An
 	if n := len(w.fx.Replies[0].Body); n > most {
 		t.Errorf("an answer has %d bytes, want at most %d", n, most)
 	}
-	a, err := ParseAnswer(w.fx.Replies[0].Body)
+	a, err := datajson.ParseAnswer(w.fx.Replies[0].Body)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +57,7 @@ func TestExportLines(t *testing.T) {
 {"map":"limits","key":"zeros","bytes":"` + strings.Repeat("AAAA", 50) + `"}
 {"counter":"visits","value":-3}
 `
-	if a.Outcome != Done || a.More || a.Version != w.s.At() || string(a.Lines) != want {
+	if a.Outcome != datajson.Done || a.More || a.Version != w.s.At() || string(a.Lines) != want {
 		t.Errorf("%+v\n%s\nwant\n%s", a, a.Lines, want)
 	}
 	if len(w.g.exports) > 0 {
@@ -85,7 +83,7 @@ func TestExportWhileUpdated(t *testing.T) {
 		at := w.s.At()
 		for page, more := 1, true; more; page++ {
 			a := w.page(t, 1, "main", page, most)
-			if a.Outcome != Done || a.Version != at {
+			if a.Outcome != datajson.Done || a.Version != at {
 				t.Fatalf("page %d: %+v, want position %d", page, a, at)
 			}
 			got.Write(a.Lines)
@@ -123,34 +121,34 @@ func TestExportLimits(t *testing.T) {
 	}
 	const most = 1000
 	for from := range uint64(maxExports) {
-		if a := w.page(t, from, "main", 1, most); a.Outcome != Done || !a.More {
+		if a := w.page(t, from, "main", 1, most); a.Outcome != datajson.Done || !a.More {
 			t.Fatalf("%+v", a)
 		}
 	}
-	if a := w.page(t, 9, "main", 1, most); a.Outcome != Busy {
+	if a := w.page(t, 9, "main", 1, most); a.Outcome != datajson.Busy {
 		t.Errorf("one export too many: %+v", a)
 	}
-	if a := w.page(t, 9, "main", 2, most); a.Outcome != NotFound {
+	if a := w.page(t, 9, "main", 2, most); a.Outcome != datajson.NotFound {
 		t.Errorf("the next page of an export that did not begin: %+v", a)
 	}
-	if a := w.page(t, 0, "main", 3, most); a.Outcome != NotFound {
+	if a := w.page(t, 0, "main", 3, most); a.Outcome != datajson.NotFound {
 		t.Errorf("a page was left out: %+v", a)
 	}
-	if a := w.page(t, 0, "other", 2, most); a.Outcome != NotFound {
+	if a := w.page(t, 0, "other", 2, most); a.Outcome != datajson.NotFound {
 		t.Errorf("the next page of another space: %+v", a)
 	}
 	w.pass(exportTime - time.Second)
-	if a := w.page(t, 0, "main", 2, most); a.Outcome != Done {
+	if a := w.page(t, 0, "main", 2, most); a.Outcome != datajson.Done {
 		t.Errorf("a page in time: %+v", a)
 	}
-	if a := w.page(t, 9, "main", 1, most); a.Outcome != Done || len(w.g.exports) != maxExports {
+	if a := w.page(t, 9, "main", 1, most); a.Outcome != datajson.Done || len(w.g.exports) != maxExports {
 		t.Errorf("another program takes the place of one that is away: %+v", a)
 	}
 	w.pass(time.Second)
-	if a := w.page(t, 1, "main", 2, most); a.Outcome != NotFound {
+	if a := w.page(t, 1, "main", 2, most); a.Outcome != datajson.NotFound {
 		t.Errorf("a page that comes too late: %+v", a)
 	}
-	if a := w.page(t, 0, "main", 1, most); a.Outcome != Done {
+	if a := w.page(t, 0, "main", 1, most); a.Outcome != datajson.Done {
 		t.Errorf("the same program begins anew: %+v", a)
 	}
 	w.pass(2 * exportTime)
@@ -158,11 +156,11 @@ func TestExportLimits(t *testing.T) {
 		t.Errorf("%d exports are left", len(w.g.exports))
 	}
 	w.ask(`{"do":"put","map":"m","key":"k1","value":"`+strings.Repeat("x", most)+`"}`, nil, 1<<20)
-	last := Answer{More: true}
+	last := datajson.Answer{More: true}
 	for page := 1; last.More; page++ {
 		last = w.page(t, 0, "main", page, most)
 	}
-	if last.Outcome != TooLarge || len(w.g.exports) > 0 {
+	if last.Outcome != datajson.TooLarge || len(w.g.exports) > 0 {
 		t.Errorf("an entry that fits into no answer: %+v", last)
 	}
 }
@@ -174,57 +172,11 @@ func TestLongExport(t *testing.T) {
 		w.ask(fmt.Sprintf(`{"do":"put","map":"m","key":"k%d","value":"%s"}`, i, strings.Repeat("x", 500)), nil, 1<<20)
 	}
 	pages := 1
-	for a := w.page(t, 1, "main", 1, 1000); a.Outcome == Done && a.More; pages++ {
+	for a := w.page(t, 1, "main", 1, 1000); a.Outcome == datajson.Done && a.More; pages++ {
 		w.pass(exportTime - time.Second)
 		a = w.page(t, 1, "main", pages+1, 1000)
 	}
 	if most := int(exportMost/(exportTime-time.Second)) + 2; pages > most || len(w.g.exports) > 0 {
 		t.Errorf("%d pages, want at most %d", pages, most)
 	}
-}
-
-// FuzzExportedValue: each value comes back from its line with the same bytes.
-func FuzzExportedValue(f *testing.F) {
-	for _, v := range []string{"", "1", " 1", `{"a": 1}`, "{\n}", "text\r\n", "\xff\x00", `"\ud800"`, "\u2028", `"` + "\u2028" + `"`, "null", "\x01\x02"} {
-		f.Add("key", []byte(v))
-	}
-	f.Fuzz(func(t *testing.T, key string, value []byte) {
-		if key == "" || !utf8.ValidString(key) || len(key) > data.MaxKey || len(value) > data.MaxValue {
-			return
-		}
-		b := (&Line{Map: "m", Key: key, Value: value}).Append(nil)
-		if bytes.IndexByte(b, '\n') != len(b)-1 {
-			t.Fatalf("not one line: %q", b)
-		}
-		if most := 6*len(key) + 2*len(value) + 128; len(b) > most {
-			t.Errorf("%d bytes for a value of %d", len(b), len(value))
-		}
-		got, err := ParseLine(b)
-		if err != nil || got.Map != "m" || got.Key != key || !bytes.Equal(got.Value, value) {
-			t.Errorf("%q=%q: %+v, %v", key, value, got, err)
-		}
-	})
-}
-
-// FuzzParseLine: the parser also accepts its own form of each accepted line, with the same meaning.
-func FuzzParseLine(f *testing.F) {
-	for _, s := range []string{
-		`{"map":"limits","key":"eu","value":{"PerSecond":100}}`, `{"map":"m","key":"k","text":"a\nb"}`, `{"map":"m","key":"k","bytes":"/w=="}`,
-		`{"counter":"c","value":-1}`, `{"counter":"c","value":null}`, `{"counter":"c"}`, `{"map":"m","key":"k"}`, `{"map":"a/b","key":"k","value":1}`, "{}", "[", "",
-		`{"revision":7}`, `{"lease":"ffffffffffffffff","granted":60,"ttl":0.5}`,
-		`{"map":"m","key":"k","ttl":2,"text":""}`,
-		`{"map":"keys","key_bytes":"/w==","create_revision":2,"mod_revision":3,"puts":2,"lease":"1f","text":""}`,
-	} {
-		f.Add([]byte(s))
-	}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		l, err := ParseLine(b)
-		if err != nil {
-			return
-		}
-		again, err := ParseLine(l.Append(nil))
-		if err != nil || !reflect.DeepEqual(again, l) {
-			t.Errorf("%q: %+v, and again %+v, %v", b, l, again, err)
-		}
-	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/testing/testseed"
 )
 
@@ -23,13 +24,13 @@ type world struct {
 	fx    Effects
 	lose  func() bool // an update that was sent
 	again func() bool // sends an update twice
-	got   map[uint64]Answer
+	got   map[uint64]datajson.Answer
 }
 
 func never() bool { return false }
 
 func newWorld(id uint64) *world {
-	w := &world{g: NewGateway(id), s: data.New(1000), now: time.Second, lose: never, again: never, got: map[uint64]Answer{}}
+	w := &world{g: NewGateway(id), s: data.New(1000), now: time.Second, lose: never, again: never, got: map[uint64]datajson.Answer{}}
 	w.g.HandleState(w.now, 0, w.s, &w.fx)
 	w.g.HandleStatus(w.now, Status{Commits: true}, &w.fx)
 	return w
@@ -89,7 +90,7 @@ func (w *world) ask(request string, j *access.Judge, most int) string {
 func (w *world) answers(t *testing.T) {
 	t.Helper()
 	for _, r := range w.fx.Replies {
-		var a Answer
+		var a datajson.Answer
 		if err := json.Unmarshal(r.Body, &a); err != nil {
 			t.Fatal(err)
 		}
@@ -109,13 +110,13 @@ func TestNoMajority(t *testing.T) {
 		w.g.HandleJSONRequest(w.now, &JSONRequest{From: uint64(i), Body: []byte(r), Most: 1 << 20}, &w.fx)
 	}
 	w.pass(patience - 1)
-	if w.answers(t); len(w.got) != 1 || w.got[2].Outcome != NotFound {
+	if w.answers(t); len(w.got) != 1 || w.got[2].Outcome != datajson.NotFound {
 		t.Errorf("early answers %v", w.got)
 	}
 	w.pass(1)
 	w.answers(t)
 	for i := range uint64(2) {
-		if a := w.got[i]; a.Outcome != NoMajority || a.Text != "nothing was done: 1 of 3 voters is connected" {
+		if a := w.got[i]; a.Outcome != datajson.NoMajority || a.Text != "nothing was done: 1 of 3 voters is connected" {
 			t.Errorf("request %d: %+v", i, a)
 		}
 	}
@@ -126,14 +127,14 @@ func TestNoMajority(t *testing.T) {
 	w.pass(patience / 2)
 	w.g.HandleStatus(w.now, Status{Commits: true}, &w.fx)
 	w.run()
-	if w.answers(t); w.got[3].Outcome != Done || string(w.got[3].Value) != "1" {
+	if w.answers(t); w.got[3].Outcome != datajson.Done || string(w.got[3].Value) != "1" {
 		t.Errorf("with a majority in time: %+v", w.got[3])
 	}
 }
 
 // TestNoData: a daemon without data has nothing stale to give.
 func TestNoData(t *testing.T) {
-	w := &world{g: NewGateway(1), now: time.Second, got: map[uint64]Answer{}}
+	w := &world{g: NewGateway(1), now: time.Second, got: map[uint64]datajson.Answer{}}
 	w.g.HandleStatus(w.now, Status{Text: "it has just started"}, &w.fx)
 	if got := w.ask(`{"do":"get","counter":"c","stale":true}`, nil, 1<<20); got != `{"outcome":"no majority","text":"it has just started"}` {
 		t.Error(got)
@@ -147,12 +148,12 @@ func TestBusy(t *testing.T) {
 	for i := range maxPending + 1 {
 		w.g.HandleJSONRequest(w.now, &JSONRequest{From: uint64(i), Body: []byte(`{"do":"add","counter":"c"}`), Most: 1 << 20}, &w.fx)
 	}
-	if w.answers(t); len(w.got) != 1 || w.got[maxPending].Outcome != Busy {
+	if w.answers(t); len(w.got) != 1 || w.got[maxPending].Outcome != datajson.Busy {
 		t.Errorf("%d answers, the last one is %v", len(w.got), w.got[maxPending])
 	}
 	w.pass(patience)
-	if w.answers(t); len(w.got) != maxPending+1 || w.g.pending != 0 || w.g.bytes != 0 {
-		t.Errorf("%d answers; %d requests and %d bytes wait", len(w.got), w.g.pending, w.g.bytes)
+	if w.answers(t); len(w.got) != maxPending+1 || w.g.pending != (load{}) {
+		t.Errorf("%d answers; %d requests and %d bytes wait", len(w.got), w.g.pending.requests, w.g.pending.bytes)
 	}
 }
 
@@ -212,7 +213,7 @@ func TestOutcomes(t *testing.T) {
 		w.run()
 		w.pass(2 * patience)
 		w.answers(t)
-		if len(w.got) != int(asked) || w.g.underWay() || w.g.pending != 0 {
+		if len(w.got) != int(asked) || w.g.underWay() || w.g.pending != (load{}) {
 			t.Fatalf("seed %d: %d of %d answers; something is under way: %v", seed, len(w.got), asked, w.g.underWay())
 		}
 		for i := range asked {
@@ -223,12 +224,12 @@ func TestOutcomes(t *testing.T) {
 			}
 			a := w.got[i]
 			seen[a.Outcome]++
-			if a.Outcome == Done && n != 1 || a.Outcome == NoMajority && n != 0 || n > 1 || a.Outcome != Done && a.Outcome != NoMajority && a.Outcome != Unknown {
+			if a.Outcome == datajson.Done && n != 1 || a.Outcome == datajson.NoMajority && n != 0 || n > 1 || a.Outcome != datajson.Done && a.Outcome != datajson.NoMajority && a.Outcome != datajson.Unknown {
 				t.Fatalf("seed %d: operation %d counts %d times, and its sender heard %+v", seed, i, n, a)
 			}
 		}
 	}
-	if testseed.Several() && (seen[Done] == 0 || seen[NoMajority] == 0 || seen[Unknown] == 0) {
+	if testseed.Several() && (seen[datajson.Done] == 0 || seen[datajson.NoMajority] == 0 || seen[datajson.Unknown] == 0) {
 		t.Errorf("outcomes %v", seen)
 	}
 	t.Log(seen)
@@ -286,16 +287,18 @@ func TestStalledCommits(t *testing.T) {
 	}
 	w.answers(t)
 	kept := 0
-	for _, r := range w.g.open {
-		kept += len(r.Value)
+	for _, r := range w.g.open.all() {
+		if r.writer != nil {
+			kept += r.load.bytes
+		}
 	}
-	if len(w.g.open) > maxPending || kept > 0 || w.got[100].Outcome != Unknown || w.got[asked-1].Outcome != Busy {
-		t.Errorf("%d requests are open, with %d bytes; the last answer is %+v", len(w.g.open), kept, w.got[asked-1])
+	if w.g.open.len() > maxPending || kept > 0 || w.got[100].Outcome != datajson.Unknown || w.got[asked-1].Outcome != datajson.Busy {
+		t.Errorf("%d requests are open, with %d bytes; the last answer is %+v", w.g.open.len(), kept, w.got[asked-1])
 	}
 	sent = 0
 	w.pass(10 * time.Minute)
-	if sent > 30*len(w.g.open) {
-		t.Errorf("in 10 min, the gateway sent %d updates for %d requests", sent, len(w.g.open))
+	if sent > 30*w.g.open.len() {
+		t.Errorf("in 10 min, the gateway sent %d updates for %d requests", sent, w.g.open.len())
 	}
 	w.lose = never
 	w.pass(time.Minute)
@@ -324,7 +327,7 @@ func TestLargeReads(t *testing.T) {
 		}
 		w.g.Advance(w.now, &w.fx)
 	}
-	if w.got[reads-1].Outcome != Done || w.g.pending != 0 {
-		t.Errorf("%v; %d requests wait", w.got[reads-1].Outcome, w.g.pending)
+	if w.got[reads-1].Outcome != datajson.Done || w.g.pending != (load{}) {
+		t.Errorf("%v; %d requests wait", w.got[reads-1].Outcome, w.g.pending.requests)
 	}
 }

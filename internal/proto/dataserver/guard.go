@@ -31,17 +31,6 @@ func hides(s *data.State, space string) bool {
 	return space == data.StoreSpace && s.Store().IsGuarded()
 }
 
-// isHidden reports whether the guard refuses a request in JSON.
-func (r *request) isHidden(s *data.State) bool { return r.unruled && hides(s, r.Space) }
-
-// hidden returns the answer to such a request.
-func (r *request) hidden() Answer {
-	if r.Changes() {
-		return Answer{Outcome: Refused, Text: GuardText(access.Change)}
-	}
-	return Answer{Outcome: Refused, Text: GuardText(access.Read)}
-}
-
 // endHidden ends a copy if the guard refuses it, and reports whether it did.
 func (m *Machine) endHidden(c *copying) bool {
 	if !c.unruled || !hides(m.state, c.object.space) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
 )
 
 const (
@@ -105,8 +106,8 @@ func TestExportOfStore(t *testing.T) {
 		var got strings.Builder
 		for page, more := 1, true; more; page++ {
 			request := fmt.Sprintf(`{"do":"export","space":"etcd","format":2,"page":%d}`, page)
-			a, err := ParseAnswer([]byte(w.ask(request, nil, most)))
-			if err != nil || a.Outcome != Done {
+			a, err := datajson.ParseAnswer([]byte(w.ask(request, nil, most)))
+			if err != nil || a.Outcome != datajson.Done {
 				t.Fatal(err, a)
 			}
 			got.Write(a.Lines)

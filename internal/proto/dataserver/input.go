@@ -8,6 +8,7 @@ import (
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
 )
 
 // InputKind is the kind of an Input.
@@ -110,11 +111,7 @@ type Open struct {
 }
 
 // Status says whether updates take effect at this daemon.
-type Status struct {
-	Commits bool   `json:"commits"`        // updates take effect
-	Disk    bool   `json:"disk"`           // a done update is on the disks of a majority
-	Text    string `json:"text,omitempty"` // why updates wait, and what to do
-}
+type Status = datajson.Status
 
 // Inputs fill Effects, and the caller empties it. The caller may also pass it on to another goroutine.
 type Effects struct {

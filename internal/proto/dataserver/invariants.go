@@ -34,7 +34,7 @@ func (m *Machine) CheckInvariants() error {
 	case copies != m.copies || late != len(m.late) || scheduled != len(m.scheduled):
 		return fmt.Errorf("the connections have %d copies, %d late and %d scheduled; counted are %d, %d and %d",
 			copies, late, scheduled, m.copies, len(m.late), len(m.scheduled))
-	case len(m.indexing) > 0 && m.readID == 0:
+	case m.gateway.reads.indexing.len() > 0 && m.gateway.reads.id == 0:
 		return errors.New("reads wait for no read index")
 	case m.status.Commits && !m.hasEpoch():
 		return errors.New("clients may send updates before the state has its epoch")

@@ -35,9 +35,25 @@ func (g *Gateway) proposeLift(now time.Duration, fx *Effects) {
 	if !isNewest || l.underWay || st.Frozen() != "" {
 		return
 	}
-	update := data.StoreUpdate{Do: data.StoreImport, Import: &data.Import{Revision: data.Lifted(l.highest, g.state.Term())}}
-	r := request{until: now + patience, isLift: true}
-	r.Request = Request{Do: DoImport, Space: data.StoreSpace, Map: data.StoreMap, imported: update.Append(nil)}
+	lift := &data.Import{Revision: data.Lifted(l.highest, g.state.Term())}
+	c := liftCall{&Call{Do: CallUpdate, Update: data.StoreUpdate{Do: data.StoreImport, Import: lift}}}
 	l.underWay = true
-	g.admit(now, &r, fx)
+	g.admitWriter(now, c, loadOf(0, false), fx)
 }
+
+// liftCall is the writer that lifts the store. If it has had no effect, proposeLift makes another one.
+type liftCall struct{ *Call }
+
+func (liftCall) judge(g *Gateway, _ *Effects) verdict {
+	if g.storeObstacle() == "" {
+		return accepted
+	}
+	g.lift.underWay = false
+	return refused
+}
+
+func (liftCall) finish(g *Gateway, _ data.Answer, _ *data.Result, _ *Effects) {
+	g.lift.underWay = false
+}
+
+func (liftCall) fail(g *Gateway, _ failure, _ *Effects) { g.lift.underWay = false }

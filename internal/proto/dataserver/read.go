@@ -3,71 +3,229 @@
 package dataserver
 
 import (
-	"slices"
+	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 )
 
-// read is a request for the newest state, from a connection with copies.
+// A read of the newest state waits for a read index, and then until the state has all entries before it. One read index
+// serves all reads that wait when it is requested. Later reads wait for the next one.
+
+const (
+	// readBytes bounds the long answers that come at once. Advance sends the others, after the waiting updates.
+	readBytes = 1 << 20
+	// sweepTime is the least time between two searches for reads that have timed out.
+	sweepTime = 50 * time.Millisecond
+)
+
+// read is a reader in a queue.
 type read struct {
+	reader
+	load     load
+	until    time.Duration // zero: it waits as long as its connection lasts
+	position data.Position // it must see all entries before it
+}
+
+// readQueue has the reads that wait. A read goes through the queues in this order.
+type readQueue struct {
+	waiting  queue[read] // until a read index is requested
+	indexing queue[read] // until that request has its answer
+	indexed  queue[read] // until the state has reached their positions
+	ready    queue[read] // long reads, until it is their turn
+
+	id     uint64 // of the request under way; zero: none
+	lastID uint64
+	retry  backoff
+
+	timed   int           // reads with a time limit
+	sweepAt time.Duration // no time limit ends much earlier
+	untimed bool          // waiting may have a read without a time limit
+}
+
+// admitReader lets a read wait for its answer. A latest read has its position, and others have zero.
+func (g *Gateway) admitReader(now time.Duration, r read, fx *Effects) {
+	q := &g.reads
+	g.pending.add(r.load)
+	if r.until != 0 {
+		if q.timed == 0 {
+			q.sweepAt = r.until
+		}
+		q.timed++
+	}
+	if r.position != 0 {
+		q.indexed.push(r)
+		g.answerReads(now, fx)
+		return
+	}
+	if len(q.waiting.items) == cap(q.waiting.items) { // before it grows
+		q.waiting.deleteFunc(isOrphan)
+	}
+	q.waiting.push(r)
+	q.untimed = q.untimed || r.until == 0
+	g.requestReadIndex(now, fx)
+}
+
+// requestReadIndex asks which entries the waiting reads must see, unless such a request is under way. The READ of a
+// program asks also while updates wait: the replica may still answer it, as when the disks are full.
+func (g *Gateway) requestReadIndex(now time.Duration, fx *Effects) {
+	q := &g.reads
+	mayAsk := q.untimed || (g.status.Commits && g.state != nil)
+	if q.id != 0 || q.waiting.len() == 0 || !mayAsk {
+		return
+	}
+	q.lastID++
+	q.id = q.lastID
+	q.waiting, q.indexing = q.indexing, q.waiting
+	q.untimed = false
+	q.retry = backoff{}
+	q.ask(now, fx)
+}
+
+// ask sends the request for a read index.
+func (q *readQueue) ask(now time.Duration, fx *Effects) {
+	fx.ReadIndexes = append(fx.ReadIndexes, q.id)
+	q.retry.since = now
+}
+
+// HandleReadIndex takes the answer to one of Effects.ReadIndexes.
+func (g *Gateway) HandleReadIndex(now time.Duration, id uint64, position data.Position, fx *Effects) {
+	q := &g.reads
+	if id != q.id {
+		return
+	}
+	q.id = 0
+	for q.indexing.len() > 0 {
+		r := q.indexing.pop()
+		r.position = position
+		q.indexed.push(r)
+	}
+	g.answerReads(now, fx)
+	g.requestReadIndex(now, fx)
+}
+
+// RepeatReads asks again after a new configuration or a disk error. A request may be lost with the last configuration.
+func (g *Gateway) RepeatReads(now time.Duration, fx *Effects) {
+	q := &g.reads
+	q.reset()
+	if g.status.Commits && q.id != 0 {
+		q.retry = backoff{}
+		q.ask(now, fx)
+	}
+	g.requestReadIndex(now, fx)
+}
+
+// reset forgets the positions of the reads. Entries before them may never commit, or belong to other data.
+func (q *readQueue) reset() {
+	var again queue[read]
+	q.ready.moveTo(&again)
+	q.indexed.moveTo(&again)
+	for _, r := range again.all() {
+		q.untimed = q.untimed || r.until == 0
+	}
+	q.waiting.moveTo(&again)
+	q.waiting = again
+}
+
+// answerReads answers the reads whose positions the state has reached. Short reads overtake long ones.
+func (g *Gateway) answerReads(now time.Duration, fx *Effects) {
+	q := &g.reads
+	for q.indexed.len() > 0 && g.state != nil && q.indexed.all()[0].position <= g.state.Index() {
+		r := q.indexed.pop()
+		if r.load.long == 0 {
+			g.answerRead(now, &r, fx)
+		} else {
+			q.ready.push(r)
+		}
+	}
+	for cost := 0; q.ready.len() > 0 && cost < readBytes; {
+		r := q.ready.pop()
+		cost += g.answerRead(now, &r, fx)
+	}
+}
+
+func (g *Gateway) answerRead(now time.Duration, r *read, fx *Effects) (cost int) {
+	g.pending.remove(r.load)
+	if r.until != 0 {
+		g.reads.timed--
+	}
+	return r.read(g, now, fx)
+}
+
+// advanceReads ends the reads that have timed out, and repeats a request that has no answer.
+func (g *Gateway) advanceReads(now time.Duration, fx *Effects) {
+	q := &g.reads
+	if q.timed > 0 && q.sweepAt <= now {
+		g.sweepReads(now, fx)
+	}
+	if g.status.Commits && q.id != 0 && q.retry.expire(now) {
+		q.ask(now, fx)
+	}
+}
+
+func (g *Gateway) sweepReads(now time.Duration, fx *Effects) {
+	q := &g.reads
+	var next time.Duration
+	for _, list := range []*queue[read]{&q.ready, &q.indexed, &q.indexing, &q.waiting} {
+		list.deleteFunc(func(r read) bool {
+			if r.until == 0 || now < r.until {
+				next = evs.Sooner(next, r.until)
+				return false
+			}
+			q.timed--
+			g.fail(r.reader, r.load, g.timedOut(), fx)
+			return true
+		})
+	}
+	q.sweepAt = max(next, now+sweepTime)
+}
+
+// deadline is when Gateway.Advance must be called next; zero: never.
+func (q *readQueue) deadline(commits bool) (at time.Duration) {
+	if q.ready.len() > 0 {
+		return 1 // at once
+	}
+	if q.timed > 0 {
+		at = q.sweepAt
+	}
+	if commits && q.id != 0 {
+		at = evs.Sooner(at, q.retry.due())
+	}
+	return at
+}
+
+// programRead is the READ of a program with copies. Its answer follows the changes that it must see. It has no time
+// limit and no load, because MaxReads bounds those of a connection.
+type programRead struct {
+	m       *Machine
 	conn    *connection
 	request uint32
 }
 
-// readAt is a read that must see all entries before a position.
-type readAt struct {
-	read
-	position data.Position
-}
-
-// requestReadIndex asks which entries the reads that wait must see, unless such a request is under way.
-func (m *Machine) requestReadIndex(fx *Effects) {
-	if len(m.reads) == 0 || m.readID != 0 {
+// takeRead takes a READ.
+func (m *Machine) takeRead(conn *connection, in *Input, fx *Effects) {
+	if conn.reads == MaxReads {
+		m.reject(conn, frame.ErrRejectQuota, frame.NativeRead, in.Request,
+			"too many reads of this session are waiting; wait for answers before you send more")
 		return
 	}
-	m.lastReadID++
-	m.readID = m.lastReadID
-	m.indexing, m.reads = m.reads, nil
-	fx.ReadIndexes = append(fx.ReadIndexes, m.readID)
+	conn.reads++
+	m.gateway.admitReader(in.Now, read{reader: &programRead{m, conn, in.Request}, position: in.Position}, fx)
 }
 
-// resetReadIndex asks again after a new configuration or a disk error. A request may be lost with the last
-// configuration. Updates before a read index may never commit, so their reads need others.
-func (m *Machine) resetReadIndex(fx *Effects) {
-	for _, r := range m.indexed {
-		m.reads = append(m.reads, r.read)
-	}
-	m.indexed = nil
-	if m.status.Commits && m.readID != 0 {
-		fx.ReadIndexes = append(fx.ReadIndexes, m.readID)
-	}
-	m.requestReadIndex(fx)
+func (r *programRead) read(g *Gateway, _ time.Duration, _ *Effects) (cost int) {
+	r.conn.reads--
+	r.m.enqueue(r.conn, func(b []byte) []byte {
+		return frame.AppendNativeReady(b, frame.NativeReadyInfo{Request: r.request, Position: g.state.At()})
+	})
+	return 0
 }
 
-// takeReadIndex takes a read index.
-func (m *Machine) takeReadIndex(in *Input, fx *Effects) {
-	if in.ReadID != m.readID {
-		m.gateway.HandleReadIndex(in.Now, in.ReadID, in.Position, fx)
-		return
-	}
-	for _, r := range m.indexing {
-		m.indexed = append(m.indexed, readAt{r, in.Position})
-	}
-	m.readID, m.indexing = 0, nil
-	m.answerIndexed()
-	m.requestReadIndex(fx)
-}
+func (*programRead) fail(*Gateway, failure, *Effects) { panic("dataserver: a READ has timed out") }
 
-// answerIndexed answers the reads whose positions the state has reached.
-func (m *Machine) answerIndexed() {
-	n := 0
-	for ; n < len(m.indexed) && m.state != nil && m.indexed[n].position <= m.state.Index(); n++ {
-		r := m.indexed[n]
-		r.conn.reads--
-		m.enqueue(r.conn, func(b []byte) []byte {
-			return frame.AppendNativeReady(b, frame.NativeReadyInfo{Request: r.request, Position: m.state.At()})
-		})
-	}
-	m.indexed = slices.Delete(m.indexed, 0, n)
+// isOrphan reports whether a read is that of a connection that has ended.
+func isOrphan(r read) bool {
+	p, ok := r.reader.(*programRead)
+	return ok && p.conn.gone
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
 )
 
 // newStoreWorld returns a world in which the store has begun.
@@ -85,14 +86,14 @@ func TestPagesOfBinaryKeys(t *testing.T) {
 	w.putKeys(t, bytes.Repeat([]byte{0xff}, data.MaxStoreValue), 0, "b")
 	for _, binary := range []bool{false, true} {
 		for _, limit := range []int{1, 2, 100} {
-			r := Request{Do: DoList, Space: data.StoreSpace, Map: data.StoreMap, Limit: limit, Binary: binary}
+			r := datajson.Request{Do: datajson.DoList, Space: data.StoreSpace, Map: data.StoreMap, Limit: limit, Binary: binary}
 			var got []string
 			skipped := 0
 			for more := true; more; {
 				q := r
 				q.MoveBinaryKeys()
-				a, err := ParseAnswer([]byte(w.ask(string(q.Encode()), nil, 100000)))
-				if err != nil || a.Outcome != Done || a.More && len(a.Entries) == 0 {
+				a, err := datajson.ParseAnswer([]byte(w.ask(string(q.Encode()), nil, 100000)))
+				if err != nil || a.Outcome != datajson.Done || a.More && len(a.Entries) == 0 {
 					t.Fatalf("after %.20q: %v, %s %s", r.After, err, a.Outcome, a.Text)
 				}
 				for _, e := range a.Entries {
@@ -101,7 +102,7 @@ func TestPagesOfBinaryKeys(t *testing.T) {
 				more, skipped = a.More, skipped+a.Skipped
 			}
 			want := slices.DeleteFunc(slices.Clone(keys), func(key string) bool {
-				return !binary && isBinary([]byte(key))
+				return !binary && datajson.IsBinary([]byte(key))
 			})
 			if !slices.Equal(got, want) || skipped != len(keys)-len(want) {
 				t.Errorf("binary %v, limit %d: %.20q, skipped %d", binary, limit, got, skipped)
@@ -117,7 +118,7 @@ func TestPagesOfBinaryKeys(t *testing.T) {
 func TestSkippingIsBounded(t *testing.T) {
 	w := newStoreWorld()
 	keys := []string{"a", "z"}
-	for i := range maxSkipped + 1 {
+	for i := range datajson.MaxSkipped + 1 {
 		keys = append(keys, fmt.Sprintf("k%05d\xff", i))
 	}
 	w.putKeys(t, nil, 0, keys...)

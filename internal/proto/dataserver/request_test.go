@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
 )
 
 // TestRequests: requests and their answers, as programs see them. All are for one gateway, one after the other.
@@ -99,7 +100,7 @@ func TestRequestMistakes(t *testing.T) {
 		{`{"do":"get","map":"m","key":"` + long + `"}`, `"key" has 2000 bytes; at most 1024 are allowed`},
 		{`{"do":"get","map":"` + long + `","key":"k"}`, `"map" has 2000 bytes; at most 255 are allowed`},
 		{`{"do":"put","map":"m","key":"k","value":"` + strings.Repeat("x", data.MaxValue) + `"}`, "the value has 1048578 bytes; at most 1048576"},
-		{strings.Repeat(" ", maxRequest+1), "at most"},
+		{strings.Repeat(" ", datajson.MaxRequest+1), "at most"},
 		{`{"do":"transact"}`, `transact needs "then", a list of changes such as`},
 		{`{"do":"transact","map":"m","key":"k","value":1}`, `transact takes only "if" and "then"`},
 		{`{"do":"put","map":"m","key":"k","value":1,"if":[]}`, `put takes no "if" and no "then"`},
@@ -119,8 +120,8 @@ func TestRequestMistakes(t *testing.T) {
 		{`{"do":"transact","then":[{"do":"put","map":"m","key":"a","value":"` + half + `"},{"do":"put","map":"m","key":"b","value":"` + half + `"}]}`, "the transaction has 1200"},
 		{`{"do":"status","id":"` + long + `"}`, "the id is longer than 255 bytes"},
 	} {
-		var a Answer
-		if err := json.Unmarshal([]byte(newWorld(1).ask(c.request, nil, 1<<20)), &a); err != nil || a.Outcome != Invalid || !strings.Contains(a.Text, c.want) {
+		var a datajson.Answer
+		if err := json.Unmarshal([]byte(newWorld(1).ask(c.request, nil, 1<<20)), &a); err != nil || a.Outcome != datajson.Invalid || !strings.Contains(a.Text, c.want) {
 			t.Errorf("%.80s: got %+v %v, want %s", c.request, a, err, c.want)
 		}
 	}
@@ -143,32 +144,6 @@ func TestTransactions(t *testing.T) {
 	} {
 		if got := w.ask(c.request, nil, 1<<20); got != c.want {
 			t.Errorf("%s:\ngot  %s\nwant %s", c.request, got, c.want)
-		}
-	}
-}
-
-// TestParseTransaction: the path of an HTTP request says in which space a transaction is.
-func TestParseTransaction(t *testing.T) {
-	for _, c := range []struct{ body, want string }{
-		{`{"then":[{"do":"add","counter":"c"}]}`, ""},
-		{`{"do":"transact","space":"s","then":[{"do":"add","counter":"c"}]}`, ""},
-		{`{"space":"other","then":[{"do":"add","counter":"c"}]}`, `omit "do" and "space"`},
-		{`{"do":"add","counter":"c"}`, `omit "do" and "space"`},
-		{`{"if":[]}`, `transact needs "then"`},
-		{``, "the request is empty"},
-	} {
-		if r, err := ParseTransaction("s", []byte(c.body)); err == nil != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) || err == nil && r.Space != "s" {
-			t.Errorf("%s: %+v %v, want %s", c.body, r, err, c.want)
-		}
-	}
-}
-
-func TestParseValue(t *testing.T) {
-	for text, want := range map[string]string{
-		` {"a": 1}` + "\n": `{"a": 1}`, "17": "17", "": `""`, "hello": `"hello"`, `"hello"`: `"hello"`, "a <b>\n": `"a <b>\n"`, "null": "null", "\xff": "",
-	} {
-		if value, other := ParseValue([]byte(text)); string(value) != want || other != nil != (want == "") {
-			t.Errorf("%q: %s %q, want %s", text, value, other, want)
 		}
 	}
 }
@@ -204,14 +179,14 @@ func TestSmallAnswers(t *testing.T) {
 	}
 	const most = 1000
 	got := w.ask(`{"id":"1","do":"get","map":"m","key":"k29"}`, nil, most)
-	var a Answer
-	if err := json.Unmarshal([]byte(got), &a); err != nil || a.Outcome != TooLarge || a.ID != "1" || a.Version == 0 || !strings.Contains(a.Text, "1162 bytes") {
+	var a datajson.Answer
+	if err := json.Unmarshal([]byte(got), &a); err != nil || a.Outcome != datajson.TooLarge || a.ID != "1" || a.Version == 0 || !strings.Contains(a.Text, "1162 bytes") {
 		t.Errorf("%s", got)
 	}
 	after, keys := "", 0
 	for more := true; more; {
 		got := w.ask(fmt.Sprintf(`{"do":"list","map":"m","after":%q}`, after), nil, most)
-		var a Answer
+		var a datajson.Answer
 		if err := json.Unmarshal([]byte(got), &a); err != nil || len(got) > most || len(a.Entries) == 0 {
 			t.Fatalf("%d bytes, %v: %s", len(got), err, got)
 		}
@@ -240,17 +215,17 @@ func FuzzRequest(f *testing.F) {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		r, err := ParseRequest(b)
+		r, err := datajson.ParseRequest(b)
 		if err == nil && r.Changes() {
-			o := data.Operation{Client: 1, Number: 1, Space: r.Space, Object: r.object()}
-			if info, err := data.Inspect(r.append(nil, &o)); err != nil || string(info.Space) != r.Space {
+			o := data.Operation{Client: 1, Number: 1, Space: r.Space, Object: r.Object()}
+			if info, err := data.Inspect(r.AppendUpdate(nil, &o)); err != nil || string(info.Space) != r.Space {
 				t.Errorf("%q: an update for %+v, %v", b, info, err)
 			}
 		}
 		w := newWorld(1)
 		got := w.ask(string(b), nil, 4096)
-		var a Answer
-		if json.Unmarshal([]byte(got), &a) != nil || a.Outcome == "" || a.Outcome == Invalid != (err != nil) || len(got) > 4096 {
+		var a datajson.Answer
+		if json.Unmarshal([]byte(got), &a) != nil || a.Outcome == "" || a.Outcome == datajson.Invalid != (err != nil) || len(got) > 4096 {
 			t.Errorf("%q: %s", b, got)
 		}
 	})

@@ -679,7 +679,7 @@ func TestConnectAgain(t *testing.T) {
 		w.input(time.Minute, Input{Kind: InputRead, Conn: ConnID(200 + i), Request: 2})
 		w.input(time.Minute, Input{Kind: InputConnClosed, Conn: ConnID(200 + i)})
 	}
-	if n := len(w.m.reads) + len(w.m.indexing) + len(w.m.indexed); n > 10 {
+	if n := w.m.gateway.reads.waiting.len() + w.m.gateway.reads.indexing.len() + w.m.gateway.reads.indexed.len(); n > 10 {
 		t.Errorf("%d reads of sessions that have ended", n)
 	}
 }

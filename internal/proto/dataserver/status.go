@@ -67,7 +67,6 @@ func (m *Machine) announce(now time.Duration, fx *Effects) {
 	m.gateway.HandleStatus(now, m.status, fx)
 	m.setLeaseStatus(now, fx)
 	m.watch(now, fx)
-	m.resetReadIndex(fx)
 	info.Sentence = m.status.Text
 	if m.status.Commits {
 		info.Flags |= frame.NativeDataCommits

@@ -8,40 +8,25 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf8"
-)
 
-// TestKeysInJSON: a key is stored as its sender wrote it, or refused.
-func TestKeysInJSON(t *testing.T) {
-	for key, want := range map[string]string{ // empty: refused
-		`M\udcfcller`: "", `\ud83d`: "", `\ud83d\ud83d`: "", `\ude00\ud83d`: "",
-		`\ud83d\ude00`: "\U0001f600", `\ufffd\ud83d\ude00`: "\ufffd\U0001f600", `\ufffd\\ud83d`: "\ufffd\\ud83d",
-	} {
-		r, err := ParseRequest([]byte(`{"do":"get","map":"m","key":"` + key + `"}`))
-		_, inStep := ParseTransaction("main", []byte(`{"then":[{"do":"delete","map":"m","key":"`+key+`"}]}`))
-		_, inLine := ParseLine([]byte(`{"map":"m","key":"` + key + `","value":1}`))
-		for _, err := range []error{err, inStep, inLine} {
-			if (err == nil) != (want != "") || err == nil && r.Key != want {
-				t.Errorf("%s: key %q, error %v; want %q", key, r.Key, err, want)
-			}
-		}
-	}
-}
+	"evensong/internal/proto/datajson"
+)
 
 // TestDeepValues: a deeply nested value keeps its bytes, and breaks no answer and no export.
 func TestDeepValues(t *testing.T) {
-	for _, n := range []int{maxDepth, maxDepth + 1, 9999, 10000} {
+	for _, n := range []int{datajson.MaxDepth, datajson.MaxDepth + 1, 9999, 10000} {
 		w, value := newWorld(1), []byte(strings.Repeat("[", n)+`"]]\"["`+strings.Repeat("]", n))
-		w.ask(string((&Request{Do: DoPut, Map: "m", Key: "k", Bytes: value}).Encode()), nil, 1<<20)
-		a, err := ParseAnswer([]byte(w.ask(`{"do":"list","map":"m"}`, nil, 1<<20)))
+		w.ask(string((&datajson.Request{Do: datajson.DoPut, Map: "m", Key: "k", Bytes: value}).Encode()), nil, 1<<20)
+		a, err := datajson.ParseAnswer([]byte(w.ask(`{"do":"list","map":"m"}`, nil, 1<<20)))
 		if err != nil || len(a.Entries) != 1 {
 			t.Fatalf("depth %d: %d entries, %v", n, len(a.Entries), err)
 		}
 		e := a.Entries[0]
-		if !bytes.Equal(append(e.Value, e.Bytes...), value) || (e.Value != nil) != (n <= maxDepth) {
+		if !bytes.Equal(append(e.Value, e.Bytes...), value) || (e.Value != nil) != (n <= datajson.MaxDepth) {
 			t.Errorf("depth %d: %d bytes of JSON, and %d others", n, len(e.Value), len(e.Bytes))
 		}
-		a, _ = ParseAnswer([]byte(w.ask(`{"do":"export"}`, nil, 1<<20)))
-		if l, err := ParseLine(a.Lines); err != nil || !bytes.Equal(l.Value, value) {
+		a, _ = datajson.ParseAnswer([]byte(w.ask(`{"do":"export"}`, nil, 1<<20)))
+		if l, err := datajson.ParseLine(a.Lines); err != nil || !bytes.Equal(l.Value, value) {
 			t.Errorf("depth %d: the export has %d bytes, %v", n, len(l.Value), err)
 		}
 	}
@@ -53,16 +38,16 @@ func FuzzRoundTrip(f *testing.F) {
 	f.Add("\ufffd<\\u", []byte("{\"a\": 1}\r\n"))
 	f.Add("a//b\x00", []byte{})
 	f.Fuzz(func(t *testing.T, key string, value []byte) {
-		put := Request{Do: DoPut, Map: "m", Key: key, Bytes: append([]byte{}, value...)}
+		put := datajson.Request{Do: datajson.DoPut, Map: "m", Key: key, Bytes: append([]byte{}, value...)}
 		if err := put.CheckText(); (err == nil) != utf8.ValidString(key) {
 			t.Fatalf("%q: %v", key, err)
 		}
-		if _, err := ParseRequest(put.Encode()); err != nil || !utf8.ValidString(key) {
+		if _, err := datajson.ParseRequest(put.Encode()); err != nil || !utf8.ValidString(key) {
 			return
 		}
 		w := newWorld(1)
 		w.ask(string(put.Encode()), nil, 2<<20)
-		var a Answer
+		var a datajson.Answer
 		err := json.Unmarshal([]byte(w.ask(`{"do":"list","map":"m","raw":true}`, nil, 2<<20)), &a)
 		if err != nil || len(a.Entries) != 1 || a.Entries[0].Key != key || !bytes.Equal(a.Entries[0].Bytes, value) {
 			t.Errorf("%q = %q comes back as %+v, %v", key, value, a.Entries, err)

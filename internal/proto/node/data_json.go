@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
@@ -45,9 +46,9 @@ func (m *Machine) handJSONRequest(now time.Duration, c *conn, op *session.Op, he
 	m.unhandled += len(a.Body)
 	switch {
 	case !here:
-		m.reply(now, new(dataserver.Refuse(a, dataserver.Invalid, "send this request to the daemon to which the client is connected: "+m.dataName)), fx)
+		m.reply(now, new(dataserver.Refuse(a, datajson.Invalid, "send this request to the daemon to which the client is connected: "+m.dataName)), fx)
 	case m.data.fault != dataserver.NoFault:
-		m.reply(now, new(dataserver.Refuse(a, dataserver.Failed, m.faultText())), fx)
+		m.reply(now, new(dataserver.Refuse(a, datajson.Failed, m.faultText())), fx)
 	default:
 		m.queueInput(c, dataserver.Input{Kind: dataserver.InputJSONRequest, JSON: a})
 	}
@@ -65,7 +66,7 @@ func (m *Machine) HandleJSONRequest(now time.Duration, a *dataserver.JSONRequest
 	m.begin()
 	a.Clock = m.wallClock(now)
 	if m.data.fault != dataserver.NoFault {
-		m.reply(now, new(dataserver.Refuse(a, dataserver.Failed, m.faultText())), fx)
+		m.reply(now, new(dataserver.Refuse(a, datajson.Failed, m.faultText())), fx)
 	} else {
 		m.data.queue = append(m.data.queue, dataserver.Input{Kind: dataserver.InputJSONRequest, JSON: a})
 		m.data.changed = true

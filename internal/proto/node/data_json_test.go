@@ -14,6 +14,7 @@ import (
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
@@ -254,7 +255,7 @@ func TestAsksUnderFaults(t *testing.T) {
 		collect := func() {
 			for i, k := range clients {
 				for _, text := range c.answers(k, "#!data"+me(i)[3:]) {
-					var a dataserver.Answer
+					var a datajson.Answer
 					if err := json.Unmarshal([]byte(text), &a); err != nil || outcomes[a.ID] != "" {
 						t.Fatalf("seed %d: answer %s, %v", seed, text, err)
 					}
@@ -289,12 +290,12 @@ func TestAsksUnderFaults(t *testing.T) {
 			}
 			outcome := outcomes[fmt.Sprint(i)]
 			seen[outcome]++
-			if outcome == "" || outcome == dataserver.Done && n != 1 || outcome == dataserver.NoMajority && n != 0 || n > 1 {
+			if outcome == "" || outcome == datajson.Done && n != 1 || outcome == datajson.NoMajority && n != 0 || n > 1 {
 				t.Fatalf("seed %d: request %d counts %d times, and its sender heard %q", seed, i, n, outcome)
 			}
 		}
 	}
-	if testseed.Several() && (seen[dataserver.Done] == 0 || seen[dataserver.NoMajority] == 0 || seen[dataserver.Unknown] == 0) {
+	if testseed.Several() && (seen[datajson.Done] == 0 || seen[datajson.NoMajority] == 0 || seen[datajson.Unknown] == 0) {
 		t.Errorf("outcomes %v", seen)
 	}
 	t.Log(seen)

@@ -233,7 +233,7 @@ func (d *applier) run() {
 					bytes += len(f.Bytes)
 				}
 				for _, r := range out.Replies[replies:] {
-					bytes += len(r.Body)
+					bytes += r.Bytes()
 				}
 				n++
 				d.steps.Add(1)

@@ -41,7 +41,8 @@ var policy = []struct{ name, dir, may string }{
 	{"binfmt", "internal/proto/binfmt", ""},
 	{"data", "internal/proto/data", "binfmt"},
 	{"replica", "internal/proto/replica", "evs data binfmt"},
-	{"dataserver", "internal/proto/dataserver", "frame data access"},
+	{"datajson", "internal/proto/datajson", "data"},
+	{"dataserver", "internal/proto/dataserver", "frame datajson access"},
 	{"persist", "internal/proto/persist", "replica"},
 	{"node", "internal/proto/node", "order groups session frame persist dataserver"},
 
@@ -59,7 +60,7 @@ var policy = []struct{ name, dir, may string }{
 	{"simui", "internal/admin/simui", ""}, // it has the simulator as a file, and imports none of it
 	{"history", "internal/admin/history", "membership"},
 	{"ping", "internal/admin/ping", "packet"},
-	{"admin", "internal/admin", "errno evs history web ping simui secret longname"},
+	{"admin", "internal/admin", "errno evs history web ping simui secret longname datajson"},
 	{"descrypt", "internal/server/config/descrypt", ""},
 	{"seal", "internal/server/seal", ""},
 	{"config", "internal/server/config", "node descrypt seal secret"},

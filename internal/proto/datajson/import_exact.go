@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package dataserver
+package datajson
 
 import (
 	"cmp"
@@ -11,9 +11,6 @@ import (
 )
 
 // A request for an exact import has one step in the encoding of its update: see data.ExactStep.
-
-// exactNeedsRules is the refusal of an exact import by data of older rules.
-const exactNeedsRules = `an exact import needs data of rules 3; when all daemons run this release, run "evensong data upgrade"`
 
 // checkExact finds the mistakes in such a request. The state checks the entries.
 func (r *Request) checkExact(lines []byte) error {
@@ -29,18 +26,18 @@ func (r *Request) checkExact(lines []byte) error {
 }
 
 // exactOutcome returns the answer to a step that the data has answered.
-func (g *Gateway) exactOutcome(r *request, a data.Answer) Answer {
+func (r *Request) exactOutcome(s *data.State, a data.Answer) Answer {
 	x, _ := data.ParseExactStep(r.Exact)
 	why := string(a.Value) // the disks are full
 	if why == "" && a.Outcome != data.Done && x.Do != data.ExactAdd {
-		_, why = g.state.ExactObstacle(r.Space, &x)
+		_, why = s.ExactObstacle(r.Space, &x)
 	}
 	why = cmp.Or(why, "the space could not take the import a moment ago; try again")
 	switch a.Outcome {
 	case data.Done:
 		out := Answer{Outcome: Done, Version: a.Version}
-		if r.Space == data.StoreSpace && g.state.Store() != nil {
-			out.Revision = g.state.Store().Revision()
+		if r.Space == data.StoreSpace && s.Store() != nil {
+			out.Revision = s.Store().Revision()
 		}
 		return out
 	case data.Conflict:
@@ -53,6 +50,6 @@ func (g *Gateway) exactOutcome(r *request, a data.Answer) Answer {
 	case data.Refused:
 		return Answer{Outcome: Refused, Text: why}
 	default:
-		return r.outcome(g.state, a)
+		return r.outcome(s, a)
 	}
 }

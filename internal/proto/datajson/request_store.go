@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package dataserver
+package datajson
 
 import (
 	"encoding/json"
@@ -15,17 +15,18 @@ import (
 // these are not UTF-8, or longer than data.MaxKey. Requests and answers carry them in base64, and only on request,
 // because a program that does not know them would ask for the same page forever.
 
-// maxSkipped bounds the binary keys that one list skips. Other requests wait meanwhile.
-const maxSkipped = 20000
+// MaxSkipped bounds the binary keys that one list skips. Other requests wait meanwhile.
+const MaxSkipped = 20000
 
 // IsStore reports whether a map is that of etcd's clients.
 func IsStore(space, name string) bool { return space == data.StoreSpace && name == data.StoreMap }
 
-func isBinary(key []byte) bool { return len(key) > data.MaxKey || !utf8.Valid(key) }
+// IsBinary reports whether JSON carries a key only in base64.
+func IsBinary(key []byte) bool { return len(key) > data.MaxKey || !utf8.Valid(key) }
 
 // SplitKey returns a key for JSON: as text, or else as bytes.
 func SplitKey(key string) (text string, binary []byte) {
-	if isBinary([]byte(key)) {
+	if IsBinary([]byte(key)) {
 		return "", []byte(key)
 	}
 	return key, nil

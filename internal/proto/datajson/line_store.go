@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package dataserver
+package datajson
 
 import (
 	"errors"
@@ -53,7 +53,7 @@ func LeaseLine(l data.LeaseInfo) Line {
 func (l *Line) IsEntry() bool { return l.Revision == 0 && l.Granted == 0 }
 
 // NeedsStore reports whether no other map can take the key or the value of the line.
-func (l *Line) NeedsStore() bool { return isBinary([]byte(l.Key)) || len(l.Value) > data.MaxValue }
+func (l *Line) NeedsStore() bool { return IsBinary([]byte(l.Key)) || len(l.Value) > data.MaxValue }
 
 // append appends the fields of a key or a lease, each with a comma behind it.
 func (f *StoreFields) append(b []byte) []byte {

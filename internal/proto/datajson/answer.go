@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package dataserver
+package datajson
 
 import (
 	"bytes"
@@ -11,11 +11,22 @@ import (
 	"strconv"
 	"strings"
 
-	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
 )
 
-// outcome returns the answer to an operation that the data has answered.
+// Outcome returns the answer to a change that the state has answered. result is nil unless the state has applied the
+// update just now.
+func (r *Request) Outcome(s *data.State, a data.Answer, result *data.Result) Answer {
+	switch {
+	case r.Exact != nil:
+		return r.exactOutcome(s, a)
+	case r.Do == DoImport:
+		return r.importOutcome(s, a, result)
+	}
+	return r.addRevision(s, r.outcome(s, a))
+}
+
+// outcome returns the answer to an ordinary operation.
 func (r *Request) outcome(s *data.State, a data.Answer) Answer {
 	if r.Do == DoTransact && (a.Outcome == data.Conflict || a.Outcome == data.WrongKind || a.Outcome == data.Frozen) {
 		return r.transactionOutcome(s, a)
@@ -36,13 +47,13 @@ func (r *Request) outcome(s *data.State, a data.Answer) Answer {
 		}
 		return r.conflict(a.Version)
 	case data.Refused:
-		return Answer{Outcome: Refused, Text: cmp.Or(s.Refusal(r.encoded()), "the change would disturb a lock; try again")}
+		return Answer{Outcome: Refused, Text: cmp.Or(s.Refusal(r.Update()), "the change would disturb a lock; try again")}
 	case data.Full:
 		return Answer{Outcome: Full, Text: cmp.Or(string(a.Value), s.WhyFull(r.Space))}
 	case data.WrongKind:
 		return r.wrongKind(s)
 	case data.Frozen:
-		return Answer{Outcome: Frozen, Text: fmt.Sprintf("%q accepts no more operations, because an operation failed on all daemons: %s", r.object(), a.Value)}
+		return Answer{Outcome: Frozen, Text: fmt.Sprintf("%q accepts no more operations, because an operation failed on all daemons: %s", r.Object(), a.Value)}
 	default:
 		return Answer{Outcome: Invalid, Text: fmt.Sprintf("the daemons refused the operation (%v)", a.Outcome)}
 	}
@@ -57,19 +68,19 @@ func (r *Request) conflict(version uint64) Answer {
 }
 
 func (r *Request) wrongKind(s *data.State) Answer {
-	kind := s.Kind(r.Space, r.object())
-	text := fmt.Sprintf("%q is a %v", r.object(), kind)
+	kind := s.Kind(r.Space, r.Object())
+	text := fmt.Sprintf("%q is a %v", r.Object(), kind)
 	switch {
 	case kind == data.Log && r.Do == DoDelete:
-		text += fmt.Sprintf("; to delete all of it: evensong kv delete --machine %s", r.object())
+		text += fmt.Sprintf("; to delete all of it: evensong kv delete --machine %s", r.Object())
 	case kind == data.Log:
 		text += "; only programs that open it can read and change it"
 	}
 	return Answer{Outcome: WrongKind, Text: text}
 }
 
-// object returns the name of the map or counter.
-func (r *Request) object() string { return r.Map + r.Counter }
+// Object returns the name of the map or counter.
+func (r *Request) Object() string { return r.Map + r.Counter }
 
 // name returns the name of the key or counter, for people.
 func (r *Request) name() string {
@@ -82,9 +93,12 @@ func (r *Request) name() string {
 	return r.Map + "/" + r.Key
 }
 
-// read answers get and list from a state. most bounds the size of a list, in bytes.
+// Read answers get and list from a state. most bounds the size of a list, in bytes. The answer shares no memory with the
+// state.
+func (r *Request) Read(s *data.State, most int) Answer { return r.addRevision(s, r.read(s, most)) }
+
 func (r *Request) read(s *data.State, most int) Answer {
-	switch kind := s.Kind(r.Space, r.object()); {
+	switch kind := s.Kind(r.Space, r.Object()); {
 	case r.Do == DoList && r.Map == "":
 		return r.listSpace(s, most)
 	case r.Counter != "" && kind > data.Counter, r.Map != "" && kind == data.Counter:
@@ -93,9 +107,9 @@ func (r *Request) read(s *data.State, most int) Answer {
 		return r.listMap(s, most)
 	}
 	key := r.Key + string(r.KeyBytes)
-	v, version := s.Value(r.Space, r.object(), key)
+	v, version := s.Value(r.Space, r.Object(), key)
 	switch {
-	case version == 0 && s.Kind(r.Space, r.object()) == data.Log:
+	case version == 0 && s.Kind(r.Space, r.Object()) == data.Log:
 		return r.wrongKind(s)
 	case version == 0 && r.Space == data.StoreSpace && s.Store() != nil && r.Counter != "":
 		return Answer{Outcome: NotFound, Text: fmt.Sprintf("%s does not exist; the keys of etcd's clients are in the map "+
@@ -159,9 +173,9 @@ func (r *Request) listMap(s *data.State, most int) Answer {
 		if len(key) < len(prefix) || string(key[:len(prefix)]) != prefix {
 			return false
 		}
-		if !r.Binary && isBinary(key) {
+		if !r.Binary && IsBinary(key) {
 			skipped++
-			l.More = skipped > maxSkipped
+			l.More = skipped > MaxSkipped
 			return !l.More
 		}
 		e := Entry{Version: version}
@@ -182,9 +196,9 @@ func (r *Request) listMap(s *data.State, most int) Answer {
 	case !l.More:
 		l.Skipped = skipped
 	case len(l.Entries) > 0:
-	case skipped > maxSkipped:
+	case skipped > MaxSkipped:
 		return Answer{Outcome: TooLarge, Text: fmt.Sprintf(`more than %d keys in a row are binary; list them with `+
-			`"binary":true, or with a newer command or library`, maxSkipped)}
+			`"binary":true, or with a newer command or library`, MaxSkipped)}
 	case IsStore(r.Space, r.Map):
 		return Answer{Outcome: TooLarge, Text: "the next key is longer than this answer can carry; read it with a " +
 			"program that has a copy, or by HTTP"}
@@ -212,16 +226,15 @@ func (r *Request) listSpace(s *data.State, most int) Answer {
 	return l.Answer
 }
 
-// listSpaces lists the spaces that the sender may read, as this daemon has them.
-func (r *request) listSpaces(s *data.State, j *access.Judge, most int) Answer {
-	l := newList(&r.Request, 0, most)
+// ListSpaces lists the spaces that the sender may read, as this daemon has them.
+func (r *Request) ListSpaces(s *data.State, mayRead func(space string) bool, most int) Answer {
+	l := newList(r, 0, most)
 	l.room -= len(`,"hidden":true`)
 	s.Spaces(r.After, func(name string) bool {
 		if name == data.StoreSpace && s.IsStoreUnused() {
 			return true
 		}
-		ok, _ := j.May(access.Read, []byte(name))
-		ok = ok && (!r.unruled || !hides(s, name))
+		ok := mayRead(name)
 		l.Hidden = l.Hidden || !ok
 		return !ok || name == r.After || l.add(Entry{Space: name, Size: s.Size(name)})
 	})
@@ -236,14 +249,28 @@ func number(v []byte) json.RawMessage {
 // value returns a stored value for an answer: raw if it is JSON, else other.
 func (r *Request) value(v []byte) (raw json.RawMessage, other []byte) {
 	if !r.Raw && isJSON(v) {
-		return v, nil
+		return bytes.Clone(v), nil
 	}
 	return nil, append([]byte{}, v...)
 }
 
-// encode returns the answer as JSON. If it is longer than most, it returns an answer that says so. Lists are never too
+// Mistake returns the answer to a request that ParseRequest or Check has refused.
+func Mistake(err error) Answer { return Answer{Outcome: Invalid, Text: err.Error()} }
+
+// Size returns the bytes that the answer has in memory, roughly.
+func (a *Answer) Size() int {
+	const entryBytes = 200
+	n := entryBytes + len(a.Text) + len(a.Value) + len(a.Bytes) + len(a.Lines)
+	for i := range a.Entries {
+		e := &a.Entries[i]
+		n += entryBytes + len(e.Key) + len(e.KeyBytes) + len(e.Value) + len(e.Bytes)
+	}
+	return n
+}
+
+// Encode returns the answer as JSON. If it is longer than most, it returns an answer that says so. Lists are never too
 // long.
-func (a *Answer) encode(most int) []byte {
+func (a *Answer) Encode(most int) []byte {
 	b := encode(a)
 	if len(a.Lines) > 0 {
 		b = append(append(b, '\n'), a.Lines...)
@@ -261,7 +288,7 @@ func encode(v any) []byte {
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false) // values come back as they were stored
 	if err := e.Encode(v); err != nil {
-		panic("dataserver: an answer that is no JSON: " + err.Error()) // value has checked it
+		panic("datajson: an answer that is no JSON: " + err.Error()) // value has checked it
 	}
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package dataserver
+package datajson
 
 import (
 	"encoding/json"
@@ -103,16 +103,7 @@ func (r *Request) appendWrite(b []byte, o data.Operation, w data.Write) []byte {
 	return o.AppendTransact(b, checks, []data.Write{w})
 }
 
-// encoded returns the request as an update of no client, to ask the state about it.
-func (r *Request) encoded() []byte {
-	return r.append(nil, &data.Operation{Number: 1, Space: r.Space, Object: r.object()})
-}
-
-// whyNoRules explains why the data refuses an update that needs rules 2.
-func whyNoRules(obstacle string) string {
-	const why = "times to live, deletes of many keys and breaking a lock need data of rules 2"
-	if obstacle == "" {
-		return why + "; try again"
-	}
-	return why + ": " + obstacle
+// Update returns the request as an update of no client, to ask the state about it.
+func (r *Request) Update() []byte {
+	return r.AppendUpdate(nil, &data.Operation{Number: 1, Space: r.Space, Object: r.Object()})
 }

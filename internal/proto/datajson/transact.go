@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package dataserver
+package datajson
 
 import (
 	"cmp"
@@ -86,7 +86,7 @@ func (r *Request) checkTransaction() error {
 			return fmt.Errorf(`change %d of "then": %w`, i+1, err)
 		}
 	}
-	if n := len(r.append(nil, &data.Operation{Space: r.Space})); n > data.MaxUpdate {
+	if n := len(r.AppendUpdate(nil, &data.Operation{Space: r.Space})); n > data.MaxUpdate {
 		return fmt.Errorf("the transaction has %d bytes; at most %d are allowed", n, data.MaxUpdate)
 	}
 	return nil
@@ -128,7 +128,7 @@ func (r *Request) appendTransaction(b []byte, o *data.Operation) []byte {
 
 func (s *Step) appendWrites(writes []data.Write) []data.Write {
 	q, _ := s.request()
-	w := data.Write{Do: data.WritePut, Kind: kindOf(s.Counter, s.Machine), Object: q.object(), Key: s.Key}
+	w := data.Write{Do: data.WritePut, Kind: kindOf(s.Counter, s.Machine), Object: q.Object(), Key: s.Key}
 	whole := s.Machine && s.Key == ""
 	switch {
 	case s.Do == DoAdd:
@@ -167,7 +167,7 @@ func (r *Request) transactionOutcome(s *data.State, a data.Answer) Answer {
 		for i := range r.If {
 			c := &r.If[i]
 			q := Request{Space: r.Space, Map: c.Map, Counter: c.Counter, Key: c.Key}
-			if _, version := s.Value(q.Space, q.object(), q.Key); version != *c.Version {
+			if _, version := s.Value(q.Space, q.Object(), q.Key); version != *c.Version {
 				return q.conflict(version)
 			}
 		}
@@ -194,5 +194,5 @@ func (r *Request) transactionOutcome(s *data.State, a data.Answer) Answer {
 // isWrongKind reports whether the object exists, and is of another kind than the request says.
 func (r *Request) isWrongKind(s *data.State) bool {
 	kind := kindOf(r.Counter, false)
-	return cmp.Or(s.Kind(r.Space, r.object()), kind) != kind
+	return cmp.Or(s.Kind(r.Space, r.Object()), kind) != kind
 }

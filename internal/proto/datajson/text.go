@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package dataserver
+package datajson
 
 import (
 	"bytes"
@@ -19,9 +19,9 @@ import (
 // ByteOrderMark begins the text files of some editors.
 const ByteOrderMark = "\ufeff"
 
-// maxDepth is the deepest nesting of a value that an answer carries as JSON. Answers add levels, and package json
+// MaxDepth is the deepest nesting of a value that an answer carries as JSON. Answers add levels, and package json
 // reads at most 10,000.
-const maxDepth = 9990
+const MaxDepth = 9990
 
 // CheckText returns an error if a key or name is not UTF-8. Call it before Encode, which would replace such bytes.
 func (r *Request) CheckText() error {
@@ -79,7 +79,7 @@ func hasLoneSurrogate(b []byte) bool {
 
 // isJSON reports whether an answer can carry a stored value as JSON.
 func isJSON(v []byte) bool {
-	return utf8.Valid(v) && json.Valid(v) && (len(v) <= 2*maxDepth || depth(v) <= maxDepth)
+	return utf8.Valid(v) && json.Valid(v) && (len(v) <= 2*MaxDepth || depth(v) <= MaxDepth)
 }
 
 // depth returns the deepest nesting in valid JSON.

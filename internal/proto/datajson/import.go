@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package dataserver
+package datajson
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 
@@ -22,7 +21,7 @@ func limitOf(request []byte) int {
 	if bytes.Contains(request[:min(len(request), 2*maxID)], []byte(`"do":"import"`)) {
 		return maxImport
 	}
-	return maxRequest
+	return MaxRequest
 }
 
 // readImport turns the lines of a request into an update of the store.
@@ -60,30 +59,17 @@ func (r *Request) readImport(lines []byte) error {
 	return m.Check()
 }
 
-// importObstacle returns why the state cannot take an import; empty: it can, or the request is none.
-func (g *Gateway) importObstacle(r *request) string {
-	switch {
-	case r.Do != DoImport:
-		return ""
-	case r.Exact == nil:
-		return g.storeObstacle()
-	case g.state.Rules() < 3:
-		return exactNeedsRules
-	}
-	return ""
-}
-
-// importOutcome returns the answer to an import. result is nil unless the state has applied the update just now.
-func (g *Gateway) importOutcome(r *request, a data.Answer, result *data.Result) Answer {
+// importOutcome returns the answer to an import.
+func (r *Request) importOutcome(s *data.State, a data.Answer, result *data.Result) Answer {
 	switch {
 	case a.Outcome == data.Invalid:
-		return Answer{Outcome: Refused, Text: cmp.Or(g.storeObstacle(), "the daemons have refused the import")}
+		return Answer{Outcome: Refused, Text: "the daemons have refused the import"}
 	case a.Outcome != data.Done && a.Outcome != data.Conflict:
-		return r.outcome(g.state, a)
+		return r.outcome(s, a)
 	case result == nil:
 		return Answer{Outcome: Unknown, Text: "the outcome is unknown, and the change may have taken effect"}
 	case errors.Is(result.Err, data.ErrFull):
-		return Answer{Outcome: Full, Text: g.state.WhyFull(r.Space)}
+		return Answer{Outcome: Full, Text: s.WhyFull(r.Space)}
 	case result.Err != nil:
 		return Answer{Outcome: Refused, Text: "a key with a time to live uses the ID of an imported lease; " +
 			"wait until that key ends, or delete it"}

@@ -1,6 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package dataserver
+// Package datajson has the replicated data in JSON: requests, their answers, and the lines of an export. Programs
+// without a copy send such requests, and so do "evensong kv" and HTTP. The package checks a request, encodes it as an
+// update, and answers it from a state. Package dataserver decides when.
+//
+//	request*.go, transact.go, import*.go  requests and their updates
+//	answer.go  answers from a state       export.go, line*.go  exports
+//	text.go    keys and values that JSON would change
+package datajson
 
 import (
 	"bytes"
@@ -14,8 +21,6 @@ import (
 
 	"evensong/internal/proto/data"
 )
-
-// Programs without a copy send requests in JSON, and get answers in JSON. "evensong kv" and HTTP do the same.
 
 // Values of Request.Do.
 const (
@@ -62,8 +67,8 @@ const (
 	MaxPage     = 1000
 	DefaultPage = 100
 	maxID       = 255 // bytes
-	// maxRequest has room for the largest key and value.
-	maxRequest = 4*data.MaxValue/3 + 8*data.MaxKey + 4096
+	// MaxRequest has room for the largest key and value.
+	MaxRequest = 4*data.MaxValue/3 + 8*data.MaxKey + 4096
 )
 
 // Request is a request of a program. In JSON, fields that are zero may be missing.
@@ -144,6 +149,13 @@ type Answer struct {
 	Lines []byte `json:"-"`
 }
 
+// Status says whether updates take effect at a daemon.
+type Status struct {
+	Commits bool   `json:"commits"`        // updates take effect
+	Disk    bool   `json:"disk"`           // a done update is on the disks of a majority
+	Text    string `json:"text,omitempty"` // why updates wait, and what to do
+}
+
 // ParseAnswer reads an answer.
 func ParseAnswer(b []byte) (a Answer, err error) {
 	head, lines, _ := bytes.Cut(b, []byte("\n"))
@@ -190,7 +202,7 @@ func ParseRequest(b []byte) (r Request, err error) {
 
 // parse reads a request. Fields that it does not have stay.
 func (r *Request) parse(b []byte) error {
-	if len(b) > maxRequest && len(b) > limitOf(b) {
+	if len(b) > MaxRequest && len(b) > limitOf(b) {
 		return fmt.Errorf("the request has %d bytes; at most %d are allowed", len(b), limitOf(b))
 	}
 	if !utf8.Valid(b) {
@@ -218,9 +230,39 @@ func (r *Request) parse(b []byte) error {
 	if r.All && hasEmptyName(b) {
 		return errors.New(`"space" or "map" is empty; name the map to delete, or omit "map" to delete the whole space`)
 	}
-	if r.Space == "" {
-		r.Space = DefaultSpace
+	return r.prepare(rest)
+}
+
+// Check finds the mistakes in a request that was not parsed, and sets its defaults. The error is for its sender. Values
+// lose their spaces, as in Encode.
+func (r *Request) Check() error {
+	err := cmp.Or(r.CheckText(), compact(&r.Value))
+	for i := range r.Then {
+		err = cmp.Or(err, compact(&r.Then[i].Value))
 	}
+	if err != nil {
+		return err
+	}
+	return r.prepare(r.Lines)
+}
+
+// compact removes the spaces of a value, if there is one.
+func compact(value *json.RawMessage) error {
+	if *value == nil {
+		return nil
+	}
+	b := bytes.NewBuffer(make([]byte, 0, len(*value)))
+	err := json.Compact(b, *value)
+	if err != nil {
+		return notUnderstood(err)
+	}
+	*value = b.Bytes()
+	return nil
+}
+
+// prepare sets the defaults, and checks the request. rest has the lines of an import.
+func (r *Request) prepare(rest []byte) error {
+	r.Space = cmp.Or(r.Space, DefaultSpace)
 	err := r.check()
 	switch {
 	case err != nil || r.Do != DoImport:
@@ -374,8 +416,8 @@ func (r *Request) stored() []byte {
 	return r.Value
 }
 
-// append appends the request as the operation o.
-func (r *Request) append(b []byte, o *data.Operation) []byte {
+// AppendUpdate appends the request as the operation o.
+func (r *Request) AppendUpdate(b []byte, o *data.Operation) []byte {
 	w, isWrite := r.write()
 	switch {
 	case isWrite:

@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package datajson
+
+import (
+	"encoding/binary"
+
+	"evensong/internal/proto/data"
+)
+
+// An Export returns the entries of a space as lines, page by page. It leaves out entries that end with a session.
+type Export struct {
+	view     *data.State
+	space    string
+	machines bool // it has the entries of state machines
+
+	object string // the next entry is of this object or a later one,
+	key    string // and has this key or a later one
+	lease  int64  // before the first object: the next lease of the store has this ID or a later one
+	begun  bool
+	done   bool
+}
+
+// NewExport begins the export that a request asks for. Later updates of the state do not change it.
+func NewExport(s *data.State, r *Request) *Export {
+	return &Export{view: s.View(r.Space), space: r.Space, machines: r.Machines}
+}
+
+// At returns the position of the export, as programs count it.
+func (e *Export) At() uint64 { return e.view.At() }
+
+// Done reports whether Next has returned the last line.
+func (e *Export) Done() bool { return e.done }
+
+// Next returns the next lines: at least one, and others if all have at most so many bytes.
+func (e *Export) Next(most int) (lines []byte) {
+	e.done = true
+	add := func(l Line) bool {
+		n := len(lines)
+		lines = l.Append(lines)
+		if n > 0 && len(lines) > most {
+			lines, e.key, e.done = lines[:n], l.Key, false
+		}
+		return e.done
+	}
+	hasStore := e.view.HasStoreData(e.space)
+	if hasStore && !e.begun {
+		add(Line{StoreFields: StoreFields{Revision: e.view.Store().Revision()}})
+	}
+	e.begun = true
+	if hasStore && e.object == "" {
+		e.view.ScanLeases(e.lease, func(l data.LeaseInfo) bool {
+			e.lease = l.ID
+			return add(LeaseLine(l))
+		})
+	}
+	if !e.done {
+		return lines
+	}
+	e.view.Objects(e.space, e.object, func(object string) bool {
+		if object != e.object {
+			e.object, e.key = object, ""
+		}
+		switch kind := e.view.Kind(e.space, object); {
+		case kind == data.Counter:
+			value, _ := e.view.Value(e.space, object, "")
+			add(Line{Counter: object, Count: int64(binary.BigEndian.Uint64(value))})
+		case hasStore && object == data.StoreMap:
+			e.view.ScanStore(e.key, func(k data.StoredKey) bool { return add(KeyLine(&k)) })
+		case kind == data.Map || e.machines:
+			e.view.ScanLasting(e.space, object, e.key, func(key, value []byte, _ uint64) bool {
+				ttl := e.view.TTL(e.space, object, string(key))
+				return add(Line{Map: object, Key: string(key), Value: value, Machine: kind == data.Log, TTL: ttl})
+			})
+		}
+		return e.done
+	})
+	return lines
+}

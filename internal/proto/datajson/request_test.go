@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package datajson
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestKeysInJSON: a key is stored as its sender wrote it, or refused.
+func TestKeysInJSON(t *testing.T) {
+	for key, want := range map[string]string{ // empty: refused
+		`M\udcfcller`: "", `\ud83d`: "", `\ud83d\ud83d`: "", `\ude00\ud83d`: "",
+		`\ud83d\ude00`: "\U0001f600", `\ufffd\ud83d\ude00`: "\ufffd\U0001f600", `\ufffd\\ud83d`: "\ufffd\\ud83d",
+	} {
+		r, err := ParseRequest([]byte(`{"do":"get","map":"m","key":"` + key + `"}`))
+		_, inStep := ParseTransaction("main", []byte(`{"then":[{"do":"delete","map":"m","key":"`+key+`"}]}`))
+		_, inLine := ParseLine([]byte(`{"map":"m","key":"` + key + `","value":1}`))
+		for _, err := range []error{err, inStep, inLine} {
+			if (err == nil) != (want != "") || err == nil && r.Key != want {
+				t.Errorf("%s: key %q, error %v; want %q", key, r.Key, err, want)
+			}
+		}
+	}
+}
+
+// TestParseTransaction: the path of an HTTP request says in which space a transaction is.
+func TestParseTransaction(t *testing.T) {
+	for _, c := range []struct{ body, want string }{
+		{`{"then":[{"do":"add","counter":"c"}]}`, ""},
+		{`{"do":"transact","space":"s","then":[{"do":"add","counter":"c"}]}`, ""},
+		{`{"space":"other","then":[{"do":"add","counter":"c"}]}`, `omit "do" and "space"`},
+		{`{"do":"add","counter":"c"}`, `omit "do" and "space"`},
+		{`{"if":[]}`, `transact needs "then"`},
+		{``, "the request is empty"},
+	} {
+		if r, err := ParseTransaction("s", []byte(c.body)); err == nil != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) || err == nil && r.Space != "s" {
+			t.Errorf("%s: %+v %v, want %s", c.body, r, err, c.want)
+		}
+	}
+}
+
+func TestParseValue(t *testing.T) {
+	for text, want := range map[string]string{
+		` {"a": 1}` + "\n": `{"a": 1}`, "17": "17", "": `""`, "hello": `"hello"`, `"hello"`: `"hello"`, "a <b>\n": `"a <b>\n"`, "null": "null", "\xff": "",
+	} {
+		if value, other := ParseValue([]byte(text)); string(value) != want || other != nil != (want == "") {
+			t.Errorf("%q: %s %q, want %s", text, value, other, want)
+		}
+	}
+}
+
+// A request from this process stores the same bytes as its encoded form.
+func TestCheck(t *testing.T) {
+	for _, r := range []Request{
+		{Do: DoPut, Map: "m", Key: "k", Value: []byte(`{"a": "<b c>"}`)},
+		{Do: DoTransact, Then: []Step{{Do: DoPut, Map: "m", Key: "k", Value: []byte("[1,\n2]")}}},
+		{Do: DoAdd, Counter: "c"},
+	} {
+		parsed, parseErr := ParseRequest(r.Encode())
+		err := r.Check()
+		if err != nil || parseErr != nil || string(r.Update()) != string(parsed.Update()) {
+			t.Errorf("%s: %q, %v; want %q, %v", r.Encode(), r.Update(), err, parsed.Update(), parseErr)
+		}
+	}
+	for _, r := range []Request{{Do: DoGet, Map: "m", Key: "\xff"}, {Do: DoPut, Map: "m", Key: "k", Value: []byte("{")}, {}} {
+		if r.Check() == nil {
+			t.Errorf("%+v passes", r)
+		}
+	}
+}

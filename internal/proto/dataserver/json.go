@@ -1,0 +1,244 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"evensong/internal/proto/access"
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
+)
+
+// JSONRequest is a request of package datajson, with the rights of its sender.
+type JSONRequest struct {
+	From uint64 // comes back with the answer
+	Body []byte // not kept
+	// Parsed takes the place of Body for a sender in this process, which has called its Check. It belongs to the daemon
+	// until the reply, which has an Answer in place of a Body.
+	Parsed *datajson.Request
+	Judge  *access.Judge // rights of the sender; nil permits everything
+	Most   int           // bytes of the answer
+	Clock  uint64        // the wall clock of the daemon, in microseconds
+	// Unruled says that the sender is a client of a daemon without rules, and no operator: see guard.go.
+	Unruled bool
+}
+
+// JSONReply is the answer to a JSONRequest.
+type JSONReply struct {
+	To     uint64
+	Body   []byte
+	Answer *datajson.Answer // see JSONRequest.Parsed
+	Size   int              // bytes of the request's Body
+}
+
+// Bytes returns the size of the answer, roughly.
+func (r *JSONReply) Bytes() int {
+	if r.Answer != nil {
+		return r.Answer.Size()
+	}
+	return len(r.Body)
+}
+
+// jsonRequest is a JSONRequest at the gateway. It is a reader or a writer.
+type jsonRequest struct {
+	*datajson.Request
+	sender JSONRequest // without its Body
+	size   int         // of that Body
+}
+
+// newJSONRequest parses a request. After an error, the result can only reply.
+func newJSONRequest(a *JSONRequest) (*jsonRequest, error) {
+	r := &jsonRequest{Request: a.Parsed, sender: *a, size: len(a.Body)}
+	r.sender.Body = nil
+	if a.Parsed != nil {
+		return r, nil
+	}
+	parsed, err := datajson.ParseRequest(a.Body)
+	r.Request = &parsed
+	return r, err
+}
+
+// Refuse returns the answer to a request that no gateway receives.
+func Refuse(a *JSONRequest, outcome, text string) JSONReply {
+	var fx Effects
+	r, _ := newJSONRequest(a)
+	r.refuse(outcome, text, &fx)
+	return fx.Replies[0]
+}
+
+// HandleJSONRequest takes a request.
+func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effects) {
+	r, err := newJSONRequest(a)
+	if err != nil {
+		r.reply(datajson.Mistake(err), fx)
+		return
+	}
+	isLocal := r.Do == datajson.DoSpaces || (r.Stale && !r.Changes()) // the present state answers it
+	bytes := max(r.size, len(r.Value)+len(r.Bytes))
+	switch refusal := r.refusal(g.state); {
+	case r.Do == datajson.DoStatus:
+		r.reply(datajson.Answer{Outcome: datajson.Done, Status: new(g.status), Clock: a.Clock}, fx)
+	case refusal != "":
+		r.refuse(datajson.Refused, refusal, fx)
+	case r.Do == datajson.DoExport && r.Page > 1, isLocal && g.state != nil:
+		r.read(g, now, fx)
+	case isLocal:
+		r.refuse(datajson.NoMajority, cmp.Or(g.status.Text, noData), fx)
+	case g.isBusy(bytes, r.Changes()):
+		r.refuse(datajson.Busy, "too many requests wait at this daemon, so it did nothing; "+
+			"try again later, or at another daemon", fx)
+	case !r.Changes():
+		g.admitReader(now, read{reader: r, load: loadOf(bytes, true), until: now + patience}, fx)
+	default:
+		why := r.guardOldData(g.state)
+		if why != "" {
+			r.refuse(datajson.Refused, why, fx)
+			return
+		}
+		g.admitWriter(now, r, loadOf(bytes, false), fx)
+	}
+}
+
+// refusal returns why the access rules or the guard refuse the request; empty: they permit it.
+func (r *jsonRequest) refusal(s *data.State) string {
+	if r.Do == datajson.DoSpaces { // its answer has only the permitted ones
+		return ""
+	}
+	switch ok, by := r.sender.Judge.May(r.point(), []byte(r.Space)); {
+	case ok && r.isHidden(s, r.Space):
+		return GuardText(r.point())
+	case ok:
+		return ""
+	case by != nil:
+		return fmt.Sprintf("an access rule does not permit this client to %v the space %q: %v", r.point(), r.Space, by)
+	}
+	return fmt.Sprintf("no access rule permits this client to %v the space %q; an operator can add the rule: "+
+		"allow %[1]v space=%[3]s", r.point(), r.Space, r.Space)
+}
+
+// point returns the right that the request needs.
+func (r *jsonRequest) point() access.Point {
+	if r.Changes() {
+		return access.Change
+	}
+	return access.Read
+}
+
+// isHidden reports whether the guard refuses a space to the sender.
+func (r *jsonRequest) isHidden(s *data.State, space string) bool {
+	return r.sender.Unruled && hides(s, space)
+}
+
+// guardOldData protects the locks in data of rules 1, which has no rule for them. It returns why it refuses a request.
+// It also turns restores into puts, so that an import does not raise the rules.
+func (r *jsonRequest) guardOldData(s *data.State) string {
+	if s == nil || s.Rules() >= 2 {
+		return ""
+	}
+	why := s.Refusal(r.Update())
+	for i := range r.Then {
+		r.Then[i].Restore = false // a put does the same, and needs no newer rules
+	}
+	return why
+}
+
+func (r *jsonRequest) read(g *Gateway, now time.Duration, fx *Effects) (cost int) {
+	switch {
+	case r.Do == datajson.DoSpaces:
+		r.reply(r.ListSpaces(g.state, func(space string) bool {
+			ok, _ := r.sender.Judge.May(access.Read, []byte(space))
+			return ok && !r.isHidden(g.state, space)
+		}, r.sender.Most), fx)
+	case r.isHidden(g.state, r.Space):
+		r.refuse(datajson.Refused, GuardText(access.Read), fx)
+	case r.Do == datajson.DoExport:
+		r.reply(g.export(now, r), fx)
+	default:
+		r.reply(r.Read(g.state, r.sender.Most), fx)
+	}
+	return fx.Replies[len(fx.Replies)-1].Bytes()
+}
+
+func (r *jsonRequest) judge(g *Gateway, fx *Effects) verdict {
+	mayBeHidden := r.sender.Unruled && r.Space == data.StoreSpace
+	if mayBeHidden && g.state.Index() < g.current { // a guard may be still to come
+		return postponed
+	}
+	why := r.importObstacle(g) // such data would never answer the update
+	if r.isHidden(g.state, r.Space) {
+		why = GuardText(access.Change)
+	}
+	if why == "" {
+		return accepted
+	}
+	r.refuse(datajson.Refused, why, fx)
+	return refused
+}
+
+// importObstacle returns why the state cannot take an import; empty: it can, or the request is none.
+func (r *jsonRequest) importObstacle(g *Gateway) string {
+	switch {
+	case r.Do != datajson.DoImport:
+		return ""
+	case r.Exact == nil:
+		return g.storeObstacle()
+	case g.state.Rules() < 3:
+		return `an exact import needs data of rules 3; when all daemons run this release, run "evensong data upgrade"`
+	}
+	return ""
+}
+
+func (r *jsonRequest) target() (space, object string) { return r.Space, r.Object() }
+
+func (r *jsonRequest) encode(_ *Gateway, o data.Operation) []byte { return r.AppendUpdate(nil, &o) }
+
+func (r *jsonRequest) finish(g *Gateway, a data.Answer, result *data.Result, fx *Effects) {
+	why := ""
+	switch {
+	case a.Outcome != data.Invalid:
+	case r.Do == datajson.DoImport:
+		why = r.importObstacle(g)
+	case data.NeedsRules(r.Update()) > g.state.Rules():
+		why = whyNoRules(g.noUpgrade)
+	}
+	if why != "" {
+		r.refuse(datajson.Refused, why, fx)
+		return
+	}
+	r.reply(r.Outcome(g.state, a, result), fx)
+}
+
+func (r *jsonRequest) fail(_ *Gateway, f failure, fx *Effects) {
+	if f.unknown {
+		r.refuse(datajson.Unknown, f.text, fx)
+	} else {
+		r.refuse(datajson.NoMajority, f.text, fx)
+	}
+}
+
+func (r *jsonRequest) refuse(outcome, text string, fx *Effects) {
+	r.reply(datajson.Answer{Outcome: outcome, Text: text}, fx)
+}
+
+func (r *jsonRequest) reply(a datajson.Answer, fx *Effects) {
+	a.ID = r.ID
+	reply := JSONReply{To: r.sender.From, Size: r.size}
+	if r.sender.Parsed != nil {
+		reply.Answer = &a
+	} else {
+		reply.Body = a.Encode(r.sender.Most)
+	}
+	fx.Replies = append(fx.Replies, reply)
+}
+
+// whyNoRules explains why the data refuses an update that needs rules 2.
+func whyNoRules(obstacle string) string {
+	const why = "times to live, deletes of many keys and breaking a lock need data of rules 2"
+	if obstacle == "" {
+		return why + "; try again"
+	}
+	return why + ": " + obstacle
+}
