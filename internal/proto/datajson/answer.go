@@ -93,8 +93,8 @@ func (r *Request) name() string {
 	return r.Map + "/" + r.Key
 }
 
-// Read answers get and list from a state. most bounds the size of a list, in bytes. The answer shares no memory with the
-// state.
+// Read answers get and list from a state. most bounds the size of a list, in bytes. The answer shares no memory with
+// the state.
 func (r *Request) Read(s *data.State, most int) Answer { return r.addRevision(s, r.read(s, most)) }
 
 func (r *Request) read(s *data.State, most int) Answer {
