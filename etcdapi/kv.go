@@ -173,6 +173,9 @@ func (s *server) serveTxn(r *request, in *pb.TxnRequest) error {
 // serveCompact gives up the history before a revision.
 func (s *server) serveCompact(r *request, in *pb.CompactionRequest) error {
 	c, err := s.update(r.ctx, data.StoreUpdate{Do: data.StoreCompact, Revision: in.Revision})
+	if err == nil && in.Physical {
+		err = s.awaitTrim(r.ctx)
+	}
 	if err != nil {
 		return err
 	}

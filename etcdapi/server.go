@@ -68,11 +68,12 @@ type server struct {
 	shared                *budget.Account     // for events that many connections share
 	reads, updates, scans *semaphore.Weighted // see calls.go
 
-	status  atomic.Pointer[portStatus] // the last one; see status.go
-	started chan struct{}              // closed when calls need not wait for the store to begin
-	running context.Context            // ends with the daemon
-	open    context.Context            // ends before that, when the daemon drains or leaves
-	gone    context.Context            // ends when the daemon will answer no more calls; its cause says why
+	status     atomic.Pointer[portStatus] // the last one; see status.go
+	isTrimming atomic.Bool                // see trim.go
+	started    chan struct{}              // closed when calls need not wait for the store to begin
+	running    context.Context            // ends with the daemon
+	open       context.Context            // ends before that, when the daemon drains or leaves
+	gone       context.Context            // ends when the daemon will answer no more calls; its cause says why
 }
 
 // A logLimit keeps clients from filling the log with one kind of line.

@@ -123,6 +123,7 @@ func (s *server) followStatus(m *majority) error {
 		}
 		if err == nil {
 			m.note(c.Status)
+			s.maybeTrim(c)
 		}
 		if !m.hasStarted {
 			pause = min(pause, statusTime/10)
@@ -197,9 +198,15 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	return &pb.AlarmResponse{Header: out.GetHeader()}, err
 }
 
-// Defragment does nothing: the store has no file with holes.
+// Defragment waits until the compacted history is gone. The store has no file with holes.
 func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
 	out, err := s.Status(ctx, nil)
+	if err == nil && len(out.Errors) == 0 { // another daemon may have answered the compaction
+		err = s.carryOut(ctx, &dataserver.Call{Do: dataserver.CallRead}, 0)
+	}
+	if err == nil {
+		err = s.awaitTrim(ctx)
+	}
 	return &pb.DefragmentResponse{Header: out.GetHeader()}, err
 }
 

@@ -30,6 +30,7 @@ const (
 	storeCanceled = "store: watchers behind the compaction"
 	storeProgress = "store: promises of progress"
 	storeExpired  = "store: leases that ran out"
+	storeTogether = "store: leases that ran out beside another one"
 	storeCalls    = "store: calls"
 	storeBatches  = "store: inputs with several calls"
 	storeLifts    = "store: imports"
@@ -121,6 +122,12 @@ func (x *storeRun) commit(m *replica.Machine, position uint64) {
 	if s.Store() != nil {
 		leases = s.Leases()
 	}
+	leaseOf := map[string]int64{}
+	for _, id := range leases {
+		for _, key := range s.LeasedKeys(id) {
+			leaseOf[string(key)] = id
+		}
+	}
 	var changes []check.StoreKey
 	update := m.Update(s.Index())
 	applied := s.Apply(update)
@@ -135,7 +142,11 @@ func (x *storeRun) commit(m *replica.Machine, position uint64) {
 		x.stores[st.ID()] = check.NewStore(x.w.fail)
 	}
 	checker := x.stores[st.ID()]
-	if !x.commitImport(checker, s, update, &applied) {
+	switch {
+	case x.commitImport(checker, s, update, &applied):
+	case applied.Ticker != 0 && s.Rules() >= 3:
+		x.commitTick(checker, st.Revision(), changes, leaseOf)
+	default:
 		checker.Commit(st.Revision(), changes)
 	}
 	beginsTerm := bytes.HasPrefix(update, data.AppendRaise(nil, 0)[:1])
@@ -152,6 +163,19 @@ func (x *storeRun) commit(m *replica.Machine, position uint64) {
 			x.stores[st.ID()].Lease(id, 0, x.w.now)
 		}
 	}
+}
+
+// commitTick gives the checker a revision for each lease whose keys a tick has deleted. The last one is the store's.
+func (x *storeRun) commitTick(checker *check.Store, last int64, changes []check.StoreKey, leaseOf map[string]int64) {
+	first := 0
+	for i := 1; i < len(changes); i++ {
+		if leaseOf[changes[i].Key] != leaseOf[changes[first].Key] {
+			checker.Commit(checker.Revision()+1, changes[first:i:i])
+			first = i
+			x.w.stats.Steps[storeTogether]++
+		}
+	}
+	checker.Commit(last, changes[first:])
 }
 
 // port returns the port of a host. A new life announces it.
@@ -236,13 +260,15 @@ func (p *storePort) wake() {
 func (p *storePort) act() {
 	switch n := p.r.IntN(100); {
 	case n < 35:
-		p.write()
+		p.write(0)
 	case n < 70:
 		p.read()
 	case n < 72:
 		p.update(&data.StoreUpdate{Do: data.StoreCompact, Revision: p.newest - p.r.Int64N(10)})
-	case n < 82:
+	case n < 81:
 		p.changeLease()
+	case n < 82:
+		p.register()
 	default:
 		p.watch()
 	}
@@ -280,11 +306,11 @@ func checkRange(st *check.Store, revision int64, k data.Keys, out *data.Result) 
 }
 
 // write makes a put, often in a transaction with a condition, a delete and ranges around them.
-func (p *storePort) write() {
+func (p *storePort) write(lease int64) {
 	p.values++
 	value, k := strconv.Itoa(p.values), p.keys()
-	put := data.Op{Kind: data.OpPut, Keys: data.Keys{Key: p.key()}, Value: []byte(value)}
-	if p.r.IntN(4) == 0 {
+	put := data.Op{Kind: data.OpPut, Keys: data.Keys{Key: p.key()}, Value: []byte(value), Lease: lease}
+	if lease == 0 && p.r.IntN(4) == 0 {
 		put.Lease = p.recentLease()
 	}
 	t := data.Txn{Then: []data.Op{{Kind: data.OpRange, Keys: k}, put, {Kind: data.OpRange, Keys: k}}}
@@ -336,12 +362,27 @@ func (p *storePort) read() {
 	})
 }
 
+func (p *storePort) grant(ttl time.Duration) (id int64) {
+	id = int64(len(p.leases) + 1)
+	p.leases = append(p.leases, id)
+	p.update(&data.StoreUpdate{Do: data.StoreGrant, Lease: id, TTL: ttl})
+	return id
+}
+
+// register gives some services a lease with keys each. They run out at the same tick.
+func (p *storePort) register() {
+	for range 3 {
+		id := p.grant(time.Millisecond)
+		for range 1 + p.r.IntN(2) {
+			p.write(id)
+		}
+	}
+}
+
 func (p *storePort) changeLease() {
 	switch id, n := p.recentLease(), p.r.IntN(10); {
 	case n < 3:
-		id = int64(len(p.leases) + 1)
-		p.leases = append(p.leases, id)
-		p.update(&data.StoreUpdate{Do: data.StoreGrant, Lease: id, TTL: time.Millisecond + p.delay(longestTTL)})
+		p.grant(time.Millisecond + p.delay(longestTTL))
 	case n < 9:
 		p.update(&data.StoreUpdate{Do: data.StoreRenew, Leases: []int64{id}})
 	default:

@@ -48,6 +48,7 @@ func (s *State) tick(seen uint64) (changed bool) {
 		s.dropStagings(func(g *staging) bool { return g.deadline <= s.clock })
 		changed = true
 	}
+	hasRevisions := false
 	for left := tickEntries; left > 0; {
 		r, due := s.firstDue()
 		if !due {
@@ -55,6 +56,14 @@ func (s *State) tick(seen uint64) (changed bool) {
 		}
 		left -= max(s.endLease(r.space, r.id), 1)
 		changed = true
+		// As in etcd, each lease has a revision of its own. Clients handle a revision as one message or transaction.
+		if s.rules >= 3 && s.store != nil && s.store.changes > 0 {
+			s.endRevision()
+			hasRevisions = true
+		}
+	}
+	if hasRevisions {
+		s.boundChanges()
 	}
 	return changed
 }

@@ -245,6 +245,7 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	s.apply(&u, &a)
 	if s.store != nil && s.store.changes > 0 {
 		s.endRevision()
+		s.boundChanges()
 	}
 	if len(s.detached) > 0 {
 		s.dropUnusedLeases()

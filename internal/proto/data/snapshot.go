@@ -54,7 +54,7 @@ func (s *State) Snapshot() [][]byte {
 		}
 	}
 	if s.rules >= 2 {
-		w.store(s.store)
+		w.store(s.store, s.rules)
 	}
 	if s.rules >= 3 {
 		w.stagings(s)

@@ -14,11 +14,11 @@ import (
 // change it like any other. It begins when the first daemon announces a port for these clients, or with an import.
 // It needs rules 2.
 //
-//	store.go          its start, its ports and its snapshot    store_history.go  revisions and compaction
+//	store.go          its start, its ports and its snapshot    store_history.go  revisions and their records
 //	store_txn.go      transactions                             store_range.go    reads, also of the past
 //	store_leases.go   leases that clients grant                store_update.go   the encoding of its updates
 //	store_import.go   exports and imports                      store_lift.go     revisions follow the clock
-//	store_events.go   events for watchers
+//	store_events.go   events for watchers                      store_compact.go  compaction
 
 // The names of the store's map.
 const (
@@ -39,7 +39,8 @@ type Store struct {
 	id        uint64
 	revision  int64
 	compacted int64  // the history is complete from this revision on; -1: nothing is compacted
-	changes   uint32 // changes of keys in the present update
+	requested Moment // with rules 3: the last compaction of a client, or -1, and its next record to strip
+	changes   uint32 // changes of keys in the present revision
 	ports     []Port // sorted by name
 	isView    bool
 
@@ -65,7 +66,8 @@ func (s *State) Store() *Store {
 // ID tells this store from those of other data.
 func (st *Store) ID() uint64 { return st.id }
 
-// Revision counts the updates that have changed keys. A new store has revision 1, unless the data is recovered.
+// Revision counts the updates that have changed keys. With rules 3, a tick counts once for each lease with keys that it
+// ends. A new store has revision 1, unless the data is recovered.
 func (st *Store) Revision() int64 { return st.revision }
 
 // Compacted returns the oldest revision that reads and watches can have; -1: nothing is compacted.
@@ -160,6 +162,7 @@ func (s *State) startStore() {
 		s.inTransaction = false
 	}
 	s.store = &Store{keys: o, id: uint64(registrationOf(uint64(s.epoch), s.at)), revision: 1, compacted: -1}
+	s.store.requested.Revision = -1
 	o.store = s.store
 	if s.recovered {
 		s.liftStore()
@@ -185,7 +188,7 @@ func (s *State) limitOf(space string) int {
 
 // A snapshot has only one table of the history, from which Restore makes the other.
 
-func (w *writer) store(st *Store) {
+func (w *writer) store(st *Store, rules uint64) {
 	if st == nil {
 		w.uint64(0)
 		return
@@ -199,6 +202,10 @@ func (w *writer) store(st *Store) {
 	}
 	w.uint64(uint64(st.byKey.count))
 	w.entries(&st.byKey)
+	if rules >= 3 {
+		w.uint64(uint64(st.requested.Revision + 1))
+		w.uint64(uint64(st.requested.Index))
+	}
 }
 
 func (r *joined) store(s *State) bool {
@@ -224,5 +231,10 @@ func (r *joined) store(s *State) bool {
 			return false
 		}
 	}
-	return true
+	st.requested.Revision = -1
+	if s.rules >= 3 {
+		st.requested.Revision = int64(r.uvarint()) - 1
+		st.requested.Index = uint32(r.uvarint())
+	}
+	return st.requested.Revision >= -1 && st.requested.Revision <= st.compacted
 }

@@ -22,11 +22,6 @@ import (
 const (
 	momentBytes = 12
 	recordCost  = 32
-	// historyShare is the part of the data's limit that the history may take in addition.
-	historyShare = 4
-	// Each update removes compactedStep bytes of compacted records, and excessStep bytes of too large a history.
-	compactedStep = 4 << 10
-	excessStep    = 4 << 20
 )
 
 // effect is what a change has done to a key.
@@ -82,9 +77,10 @@ func keyOf(row []byte) []byte {
 	return bytes.ReplaceAll(key, []byte{0, 0xff}, []byte{0})
 }
 
-// replacedBy returns the entry in the value of a row in byKey. Its version is zero if there was none.
+// replacedBy returns the entry in the value of a row in byKey. Its version is zero if there was none, or if
+// stripRecord has taken it.
 func replacedBy(value []byte) entry {
-	if effect(value[0]) == created {
+	if effect(value[0]) == created || len(value) == 1 {
 		return entry{}
 	}
 	return readEntry(&binfmt.Reader{Rest: value[1:]})
@@ -156,11 +152,15 @@ func (s *State) undoRecords() {
 	}
 }
 
-// endRevision ends an update that has changed keys of the store. Copies get too many changes as a new copy.
+// endRevision ends a revision with the changes since the last one.
 func (s *State) endRevision() {
 	st := s.store
 	st.revision, st.changes = st.revision+1, 0
 	s.mix(uint64(st.revision), uint64(st.compacted), uint64(st.historyBytes))
+}
+
+// boundChanges ends an update that has changed keys of the store. Copies get too many changes as a new copy.
+func (s *State) boundChanges() {
 	keyBytes, valueBytes := 0, 0
 	for i := range s.changes {
 		if c := &s.changes[i]; c.InStore() {
@@ -177,27 +177,6 @@ func (s *State) endRevision() {
 
 // InStore reports whether the change is in the map of the store.
 func (c *Change) InStore() bool { return c.Object == StoreMap && c.Space == StoreSpace }
-
-// trimHistory removes some compacted records, and compacts a history that is too large. It runs before an update, so
-// the answer to the previous one has found all that it needed. The newest revision always stays.
-func (s *State) trimHistory() {
-	st := s.store
-	for left := compactedStep; st.byTime.count > 0 && left > 0 && st.oldest() < st.compacted; {
-		left -= s.removeRecord(place{})
-	}
-	// One update can add more than excessStep. Removing half of the excess keeps up with any series of these.
-	excess := s.ExcessHistory()
-	for left := min(excess, max(excessStep, excess/2)); st.byTime.count > 0 && left > 0 && st.oldest() < st.revision; {
-		st.compacted = max(st.compacted, st.oldest()+1)
-		left -= s.removeRecord(place{})
-	}
-}
-
-// ExcessHistory returns the bytes by which the history exceeds its budget. The next updates remove them.
-func (s *State) ExcessHistory() int { return s.store.HistoryBytes() - s.limit/historyShare }
-
-// oldest returns the revision of the first record.
-func (st *Store) oldest() int64 { return momentOf(st.byTime.leaves[0].key(0)).Revision }
 
 // restart continues with a revision, and without a history.
 func (st *Store) restart(revision int64) {

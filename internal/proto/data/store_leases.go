@@ -69,7 +69,7 @@ func (s *State) grantLease(id leaseID, ttl uint64, out *Result) error {
 func (s *State) renewLease(id leaseID) {
 	sp := s.store.keys.space
 	l := sp.lease(id)
-	if l != (lease{}) {
+	if l != (lease{}) && l.deadline != s.deadline(l.ttl) {
 		s.deleteRow(&s.due, dueKey(sp, id, l))
 		l.deadline = s.deadline(l.ttl)
 		s.addLease(sp, id, l)

@@ -30,7 +30,9 @@ func isIn(k Keys, key string) bool {
 
 // plainStore is the model of the store. It has a full copy of the keys for each revision, and shares no code with it.
 type plainStore struct {
+	rules               uint64
 	revision, compacted int64
+	requested           int64 // the last compaction of a client
 	past                map[int64]plainKeys
 	events              map[int64][]Event
 	keys                plainKeys // with the changes of the present update
@@ -102,6 +104,9 @@ func (m *plainStore) tick() {
 	for _, id := range ids {
 		if m.leases[id].deadline <= m.clock {
 			m.endLease(id)
+			if m.rules >= 3 {
+				m.end()
+			}
 		}
 	}
 }

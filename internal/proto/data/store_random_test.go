@@ -29,7 +29,8 @@ type storeTest struct {
 
 func newStoreTest(t *testing.T, seed uint64, seen map[string]int) *storeTest {
 	w := &storeTest{t: t, r: rand.New(rand.NewPCG(seed, 7)), s: New(1000), seen: seen}
-	w.s.Apply(AppendRules(nil, 2))
+	rules := 2 + seed%2
+	w.s.Apply(AppendRules(nil, rules))
 	w.s.Apply(AppendLimit(nil, []uint64{DefaultBytes, 60000, 6000}[seed%3]))
 	w.own, w.native = enterStore(w.s, 1), enterStore(w.s, 2)
 	w.native.transact(nil, put(StoreMap, "a", "old"), put(StoreMap, "bb", "old"))
@@ -40,7 +41,7 @@ func newStoreTest(t *testing.T, seed uint64, seen map[string]int) *storeTest {
 		keys[key] = KeyValue{Key: []byte(key), Value: []byte(value), Create: 1, Mod: 1, Version: 1}
 	}
 	w.m = &plainStore{
-		revision: 1, compacted: -1, keys: keys, past: map[int64]plainKeys{1: maps.Clone(keys)},
+		rules: rules, requested: -1, revision: 1, compacted: -1, keys: keys, past: map[int64]plainKeys{1: maps.Clone(keys)},
 		events: map[int64][]Event{}, ephemeral: map[string]bool{}, leases: map[int64]lease{},
 	}
 	w.s = w.restored(w.s)
@@ -244,13 +245,18 @@ func (w *storeTest) compact() {
 	w.apply(AppendLeave(nil, 0), false) // now the state needs no compaction of its own
 	revision := w.revision()
 	var want error
+	last := w.m.requested
+	if w.m.rules < 3 {
+		last = min(w.m.compacted, w.m.revision-1)
+	}
 	switch {
-	case revision <= w.m.compacted:
+	case revision <= last:
 		want = ErrCompacted
 	case revision > w.m.revision:
 		want = ErrFuture
 	default:
-		w.m.compacted = revision
+		w.m.compacted = max(w.m.compacted, revision)
+		w.m.requested = revision
 	}
 	w.same("compact", w.update(&StoreUpdate{Do: StoreCompact, Revision: revision}).Err, want)
 }
@@ -319,8 +325,12 @@ func (w *storeTest) step() {
 	case x < 62:
 		w.changeLease()
 	case x < 70:
+		before := w.m.revision
 		w.apply(AppendTick(nil, 1, w.m.clock), false)
 		w.m.tick()
+		if w.m.revision > before+1 {
+			w.seen["several revisions"]++
+		}
 	case x < 72:
 		w.compact()
 	case x < 74:
@@ -388,7 +398,7 @@ func TestStoreModel(t *testing.T) {
 		w.compareReplicas()
 	}
 	for _, c := range []any{
-		"self-compaction", "unlisted", "rollback", "partial revision",
+		"self-compaction", "unlisted", "rollback", "partial revision", "several revisions",
 		ErrCompacted, ErrFuture, ErrNoKey, ErrNoLease, ErrLeaseExists, ErrFull,
 	} {
 		if testseed.Several() && seen[fmt.Sprint(c)] == 0 {

@@ -271,7 +271,7 @@ func (s *State) applyStore(arguments []byte, a *Applied) {
 	case StoreTxn:
 		out.Err = s.transactStore(&u.Txn, out)
 	case StoreCompact:
-		out.Err = st.compact(u.Revision)
+		out.Err = s.compact(u.Revision)
 	case StoreGrant:
 		out.Err = s.grantLease(leaseID(u.Lease), uint64(u.TTL.Milliseconds()), out)
 	case StoreRevoke:
@@ -288,16 +288,7 @@ func (s *State) applyStore(arguments []byte, a *Applied) {
 	if out.Err != nil {
 		a.Answer.Outcome = Conflict
 	}
-}
-
-// compact gives up the history before a revision. Later updates remove its records.
-func (st *Store) compact(revision int64) error {
-	switch {
-	case revision <= st.compacted:
-		return ErrCompacted
-	case revision > st.revision:
-		return ErrFuture
+	if s.rules < 3 && u.Do == StoreCompact && u.Revision == st.revision {
+		out.Err = nil // the store may have compacted itself; the result is no part of the state
 	}
-	st.compacted = revision
-	return nil
 }

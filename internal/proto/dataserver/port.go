@@ -15,12 +15,13 @@ import (
 
 // PortStatus describes the store at one daemon.
 type PortStatus struct {
-	Err    error       // why the daemon cannot serve the newest state; nil: it can
-	Ports  []data.Port // of the connected daemons and of all voters
-	Leader string      // the first connected daemon with a port; empty: updates wait
-	Bytes  int         // of the keys and their history
-	Limit  int
-	Index  data.Position
+	Err       error       // why the daemon cannot serve the newest state; nil: it can
+	Ports     []data.Port // of the connected daemons and of all voters
+	Leader    string      // the first connected daemon with a port; empty: updates wait
+	Bytes     int         // of the keys and their history
+	Limit     int         // Bytes and the room for further keys. It follows the history, which takes none of that room
+	Untrimmed int64       // see data.Store.Untrimmed
+	Index     data.Position
 }
 
 // announcing is a daemon's state about its port.
@@ -66,7 +67,10 @@ func (m *Machine) answerStatus(c *Call, fx *Effects) {
 		s.Err = fmt.Errorf("%w: %s", ErrNoMajority, m.status.Text)
 	}
 	if st := m.state.Store(); st != nil {
-		s.Bytes, s.Limit, s.Index = m.state.Size(data.StoreSpace)+st.HistoryBytes(), m.state.Limit(), m.state.Index()
+		s.Bytes = m.state.Size(data.StoreSpace) + st.HistoryBytes()
+		s.Limit = max(s.Bytes+m.state.Limit()-m.state.Bytes(), 1) // for clients, zero means the default
+		s.Untrimmed = st.Untrimmed()
+		s.Index = m.state.Index()
 		for _, p := range st.Ports() {
 			connected := slices.Contains(a.connected, p.Name)
 			if connected && s.Leader == "" && s.Err == nil {

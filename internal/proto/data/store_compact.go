@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import "bytes"
+
+// A compaction only moves a number. Each later update removes some of the records before that revision, so none takes
+// long. The records of the revision itself stay for watchers. With rules 3, those of a client's compaction lose the
+// entries that they have replaced: no read or event shows these.
+
+const (
+	// historyShare is the part of the data's limit that the history may take in addition.
+	historyShare = 4
+	// Each update removes compactedStep bytes of compacted records, and excessStep bytes of too large a history.
+	compactedStep = 4 << 10
+	excessStep    = 4 << 20
+)
+
+// compact gives up the history before a revision. With rules 3, only an earlier compaction of a client makes it fail.
+// A client cannot know how far the store has compacted itself.
+func (s *State) compact(revision int64) error {
+	st := s.store
+	last := st.compacted
+	if s.rules >= 3 {
+		last = st.requested.Revision
+	}
+	switch {
+	case revision <= last:
+		return ErrCompacted
+	case revision > st.revision:
+		return ErrFuture
+	}
+	st.compacted = max(st.compacted, revision)
+	if s.rules >= 3 {
+		st.requested = Moment{Revision: revision}
+	}
+	return nil
+}
+
+// trimHistory removes some compacted records, and compacts a history that is too large. It runs before an update, so
+// the answer to the previous one has found all that it needed. The newest revision always stays.
+func (s *State) trimHistory() {
+	st := s.store
+	left := compactedStep
+	for left > 0 && st.hasCompactedRecords() {
+		left -= s.removeRecord(place{})
+	}
+	for left > 0 && st.hasRequestedRecords() { // no older record is left
+		left -= s.stripRecord()
+	}
+	// One update can add more than excessStep. Removing half of the excess keeps up with any series of these.
+	excess := s.ExcessHistory()
+	for left := min(excess, max(excessStep, excess/2)); st.byTime.count > 0 && left > 0 && st.oldest() < st.revision; {
+		st.compacted = max(st.compacted, st.oldest()+1)
+		left -= s.removeRecord(place{})
+	}
+}
+
+func (st *Store) hasCompactedRecords() bool { return st.byTime.count > 0 && st.oldest() < st.compacted }
+
+// hasRequestedRecords reports whether the history begins with the revision of a client's compaction, and stripRecord
+// has not passed all its records.
+func (st *Store) hasRequestedRecords() bool {
+	var row [momentBytes]byte
+	return st.byTime.count > 0 && st.oldest() == st.requested.Revision &&
+		st.byTime.find(st.requested.append(row[:0])).found
+}
+
+// stripRecord takes the replaced entry out of the next record of that revision, and returns the size that the record
+// had. If a revision changes a key twice, the second record stays whole: it has the value of the first event.
+func (s *State) stripRecord() int {
+	st := s.store
+	twin := st.byTime.get(st.byTime.find(st.requested.append(nil)))
+	st.requested.Index++
+	records := recordsOf(twin.value[1:])
+	first := st.byKey.seek(records)
+	row := st.byKey.get(st.byKey.find(append(records, twin.key...)))
+	size := recordCost + 2*len(row.key) + len(row.value)
+	if bytes.Equal(first.key(), row.key) {
+		st.historyBytes -= len(row.value) - 1
+		s.setRow(&st.byKey, row.key, row.value[:1])
+	}
+	return size
+}
+
+// Untrimmed returns the oldest revision with compacted bytes, which the next updates remove; zero: there is none.
+func (st *Store) Untrimmed() int64 {
+	if st.hasCompactedRecords() || st.hasRequestedRecords() {
+		return st.oldest()
+	}
+	return 0
+}
+
+// ExcessHistory returns the bytes by which the history exceeds its budget. The next updates remove them.
+func (s *State) ExcessHistory() int { return s.store.HistoryBytes() - s.limit/historyShare }
+
+// oldest returns the revision of the first record.
+func (st *Store) oldest() int64 { return momentOf(st.byTime.leaves[0].key(0)).Revision }
