@@ -30,10 +30,15 @@ func FuzzRequests(f *testing.F) {
 	f.Add(must(proto.Marshal(&pb.TxnRequest{Success: []*pb.RequestOp{{}}})))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var r pb.TxnRequest
+		counted := countOps(b, maxOps)
 		if proto.Unmarshal(b, &r) != nil {
 			return
 		}
-		txn, err := new(converter).txn(&r, maxOps)
+		var v converter
+		txn, err := v.txn(&r, maxOps)
+		if counted < min(v.ops, maxAllOps+1) {
+			t.Fatalf("%v has %d operations, not %d", &r, v.ops, counted)
+		}
 		if err != nil {
 			if status.Code(err) != codes.InvalidArgument {
 				t.Fatalf("%v: %v", &r, err)

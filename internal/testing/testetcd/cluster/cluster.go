@@ -26,6 +26,7 @@ type Options struct {
 	Daemons int         // 0 means 3
 	Flags   []string    // for "evensong serve", after those of the package
 	Binary  string      // empty means the result of Binary
+	MiB     int         // of memory for each daemon; zero: no limit
 	TLS     *tls.Config // of a client; with it the etcd port uses https, and Flags must name the certificate
 }
 
@@ -48,6 +49,7 @@ type Daemon struct {
 	StateDir string   // path
 	Args     []string // of the next start
 	c        *Cluster
+	group    string // its control group; empty: none
 	cmd      *exec.Cmd
 	gone     chan struct{} // closed when the process has ended
 }
@@ -69,6 +71,9 @@ func Start(t testing.TB, o Options) *Cluster {
 	for i := range cmp.Or(o.Daemons, 3) {
 		d := c.add(string(rune('a' + i)))
 		names, peers = append(names, d.Name), append(peers, d.Name+"="+d.Client)
+		if o.MiB > 0 {
+			d.group = c.newMemoryGroup(d.Name, o.MiB)
+		}
 	}
 	t.Cleanup(c.end)
 	for _, d := range c.Daemons {
@@ -139,6 +144,9 @@ func (d *Daemon) Start() {
 	defer log.Close()
 	cmd, gone := d.c.Command(d.Args...), make(chan struct{})
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if d.group != "" {
+		runIn(d.group, cmd)
+	}
 	if err := cmd.Start(); err != nil {
 		d.c.t.Fatal(err)
 	}

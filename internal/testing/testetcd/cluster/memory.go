@@ -1,0 +1,46 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// newMemoryGroup makes a control group with a limit of so many MiB, below that of this process. It needs root.
+func (c *Cluster) newMemoryGroup(name string, mib int) string {
+	own, err := os.ReadFile("/proc/self/cgroup")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	parent := "/sys/fs/cgroup" // in version 2, only a group without processes can have children with limits
+	limit := "memory.max"
+	for line := range strings.Lines(string(own)) {
+		f := strings.SplitN(strings.TrimSpace(line), ":", 3)
+		if len(f) == 3 && slices.Contains(strings.Split(f[1], ","), "memory") {
+			parent = "/sys/fs/cgroup/memory" + f[2]
+			limit = "memory.limit_in_bytes"
+		}
+	}
+	group := filepath.Join(parent, fmt.Sprint(filepath.Base(c.Dir), "-", name))
+	err = os.Mkdir(group, 0o755)
+	if err == nil {
+		c.t.Cleanup(func() { _ = os.Remove(group) })
+		err = os.WriteFile(filepath.Join(group, limit), []byte(strconv.Itoa(mib<<20)), 0o644)
+	}
+	if err != nil {
+		c.t.Fatalf("a limit of the memory needs root and a control group: %v", err)
+	}
+	return group
+}
+
+// runIn changes a command so that its process joins a control group first.
+func runIn(group string, cmd *exec.Cmd) {
+	cmd.Args = append([]string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, group}, cmd.Args...)
+	cmd.Path = "/bin/sh"
+}
