@@ -78,7 +78,7 @@ func (cfg *Config) resolved() (*config.Config, error) {
 		Sessions: config.Sessions{Timeout: cfg.ClientTimeout},
 		TLS:      config.TLS{Required: cfg.TLSRequired},
 		Admin:    config.Admin{Socket: config.NoSocket},
-		Etcd:     config.Etcd{Listen: cfg.EtcdListen, Advertise: cfg.EtcdAdvertise},
+		Etcd:     config.Etcd{Listen: cfg.EtcdListen, Advertise: cfg.EtcdAdvertise, Progress: cfg.EtcdProgressInterval},
 	}
 	if cfg.EtcdLeaseReads {
 		c.Etcd.Reads = config.EtcdByLease

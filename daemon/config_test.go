@@ -75,6 +75,7 @@ func TestSameAsServe(t *testing.T) {
 		{"EtcdListen", func(c *Config) { c.EtcdListen = ":2379" }, "--etcd-listen=:2379"},
 		{"EtcdAdvertise", func(c *Config) { c.EtcdAdvertise = "http://db:80" }, "--etcd-advertise=http://db:80"},
 		{"EtcdLeaseReads", func(c *Config) { c.EtcdLeaseReads = true }, "--etcd-reads=lease"},
+		{"EtcdProgressInterval", func(c *Config) { c.EtcdProgressInterval = time.Minute }, "--etcd-progress-interval=1m"},
 	} {
 		tested[r.field] = true
 		flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)

@@ -113,6 +113,9 @@ type Config struct {
 	// EtcdLeaseReads lets etcd's clients read without asking a majority. That is faster, and depends on the clocks as
 	// replicated.WithLatest does.
 	EtcdLeaseReads bool
+	// EtcdProgressInterval is the time between two progress notices for an idle watcher that asks for them, from 100 ms
+	// to 1 h. Zero means 5 s.
+	EtcdProgressInterval time.Duration
 
 	// ClusterKeyFile is a file with the key that encrypts and authenticates traffic between daemons. The command
 	// "evensong config key" writes it. All daemons need the same key. Only the file's owner may have access to it. If

@@ -43,6 +43,7 @@ type client struct {
 	unread  unreadList
 	turns   *semaphore.Weighted // see mostTurns
 	scans   *semaphore.Weighted // one at a time, so that the connections take turns
+	spans   *semaphore.Weighted // see spanShare
 }
 
 // clientOf returns the connection on which the request of a context has come, in gRPC or in JSON.
@@ -120,6 +121,7 @@ func (s *server) accept(forGRPC, forJSON *queue) {
 // serveConn serves a connection until it ends.
 func (s *server) serveConn(socket net.Conn, forGRPC, forJSON *queue) {
 	c := &client{Conn: socket, socket: socket, turns: semaphore.NewWeighted(mostTurns), scans: semaphore.NewWeighted(1)}
+	c.spans = semaphore.NewWeighted(s.spanRoom())
 	c.open, c.cancel = context.WithCancel(s.running)
 	defer c.Close()
 	overhead := connectionBytes

@@ -115,25 +115,6 @@ func (s *server) serveRangeStream(r *request, in *pb.RangeRequest) error {
 	return err
 }
 
-// chunkOf returns how many items of a list fit into chunkBytes. The first one always does.
-func chunkOf[T any](list []T, size func(*T) int) (n int) {
-	for bytes := 0; n < len(list); n++ {
-		bytes += size(&list[n])
-		if bytes > chunkBytes && n > 0 {
-			break
-		}
-	}
-	return n
-}
-
-// sizeOf bounds the size of a key in an answer. kv may be nil.
-func sizeOf(kv *data.KeyValue) int {
-	if kv == nil {
-		return 0
-	}
-	return 64 + len(kv.Key) + len(kv.Value)
-}
-
 // servePut sets a key.
 func (s *server) servePut(r *request, in *pb.PutRequest) error {
 	op, err := putOp(in)

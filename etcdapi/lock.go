@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 )
 
 // A lock or an election is a line of keys NAME/LEASE, with the lease in hexadecimal. The oldest key holds the lock, or
@@ -136,32 +138,52 @@ func (s *server) awaitTurn(ctx context.Context, line data.Keys, me *electionpb.L
 	}
 }
 
-// errEnough ends the watch of awaitEvent.
-var errEnough = errors.New("enough events")
-
 // awaitEvent returns the revision of the next event of keys, or of their next delete; zero: the history lacks it.
-func (s *server) awaitEvent(ctx context.Context, from int64, deletes bool, keys ...data.Keys) (at int64, err error) {
-	requests := make(chan *pb.WatchRequest, len(keys))
-	for _, k := range keys {
-		r := &pb.WatchCreateRequest{Key: k.Key, RangeEnd: k.End, StartRevision: from}
-		if deletes {
-			r.Filters = append(r.Filters, pb.WatchCreateRequest_NOPUT)
-		}
-		requests <- &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}}
+func (s *server) awaitEvent(ctx context.Context, from int64, deletes bool, keys ...data.Keys) (int64, error) {
+	w, err := s.openStream(ctx)
+	if err != nil {
+		return 0, err
 	}
-	err = s.watch(ctx, requests, func(r *pb.WatchResponse) error {
-		switch {
-		case len(r.Events) > 0:
-			at = r.Events[0].Kv.ModRevision
-		case !r.Canceled:
-			return nil
-		case r.CompactRevision == 0:
-			return status.Error(codes.ResourceExhausted, r.CancelReason)
+	defer w.close()
+	for mayAsk := true; ; w.release() {
+		if mayAsk && len(keys) > 0 {
+			watch := data.Watch{Keys: keys[0], NoPut: deletes}
+			w.ask(&dataserver.WatchRequest{Do: dataserver.WatchCreate, Watch: watch, Start: from}, func() {})
+			keys = keys[1:]
 		}
-		return errEnough
-	})
-	if errors.Is(err, errEnough) {
-		err = nil
+		c, err := w.next()
+		if err != nil {
+			return 0, clientError(err)
+		}
+		mayAsk = slices.ContainsFunc(c.Notices, func(n dataserver.Notice) bool { return n.Created })
+		for i := range c.Notices {
+			at, err := w.firstRevision(&c.Notices[i])
+			if errors.Is(err, data.ErrCompacted) {
+				return 0, nil
+			}
+			if at != 0 || err != nil {
+				return at, clientError(err)
+			}
+		}
+	}
+}
+
+// firstRevision returns the revision of the first event of a notice; zero: it has none.
+func (w *watchStream) firstRevision(n *dataserver.Notice) (at int64, err error) {
+	switch {
+	case n.Compacted != 0:
+		err = data.ErrCompacted
+	case n.Canceled:
+		err = status.Error(codes.ResourceExhausted, n.Reason)
+	case len(n.Batches) > 0:
+		at = n.Batches[0].Events[0].Mod
+	case n.Span != nil:
+		err = w.readSpan(n.Span, func(events []data.Event) bool {
+			if len(events) > 0 {
+				at = events[0].Mod
+			}
+			return at == 0
+		})
 	}
 	return at, err
 }

@@ -85,7 +85,7 @@ func (r *request) SendMsg(m any) error {
 
 // sendEncoded sends an event in protobuf's wire format: first own, then the parts of shared, whose memory the caller
 // has reserved. It waits while the connection has too much unread. It calls done once, when the parts are needed no
-// more. done may be nil, and must not block.
+// more. done may be nil, and must not block. The error can be a *budget.TooLargeError.
 func (r *request) sendEncoded(own []byte, shared [][]byte, done func()) error {
 	m := &outgoing{own: [][]byte{own}, shared: shared, done: done}
 	cost := pieceCost + cap(own)
@@ -97,11 +97,12 @@ func (r *request) sendEncoded(own []byte, shared [][]byte, done func()) error {
 	if r.pipe != nil {
 		cost = r.cost(length, countFields(slices.Concat(m.own, shared)))
 	}
-	err := r.reserve(r.ctx, budget.Event, cost)
+	hold, err := r.client.account.Take(r.ctx, budget.Event, cost)
 	if err != nil {
 		m.end()
 		return err
 	}
+	r.answer = hold
 	return r.send(m)
 }
 

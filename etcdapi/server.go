@@ -56,8 +56,7 @@ type server struct {
 	*setup.EtcdPort
 	log      *slog.Logger
 	memberID uint64
-	streams  atomic.Uint64 // counts the streams of watchers
-	wakeups  chan wakeup
+	watching *watching
 	grpc     *grpc.Server
 	methods  map[string]*method
 	checking chan struct{} // holds the one check of a password that runs
@@ -95,8 +94,8 @@ func serve(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) {
 		EtcdPort: p, log: p.Host.Config().Logger, memberID: idOf(p.Host.Config().Name), methods: map[string]*method{},
 		budget: b, shared: b.Shared(), started: make(chan struct{}), running: ctx,
 		reads: semaphore.NewWeighted(mostReads), updates: semaphore.NewWeighted(allUpdateBytes),
-		scans:   semaphore.NewWeighted(mostScans),
-		wakeups: make(chan wakeup, 1<<17),
+		scans:    semaphore.NewWeighted(mostScans),
+		watching: newWatching(),
 	}
 	gone, fail := context.WithCancelCause(ctx)
 	open, closePort := context.WithCancel(ctx)
@@ -119,6 +118,7 @@ func serve(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) {
 	forGRPC, forJSON := newQueue(p.Listener), newQueue(p.Listener)
 	side.Go(func() { fail(s.followStatus(majority)) })
 	side.Go(s.wakeStreams)
+	side.Go(s.tendStreams)
 	side.Go(func() { s.accept(forGRPC, forJSON) })
 	side.Go(func() { _ = s.grpc.Serve(forGRPC) })
 	side.Go(func() { _ = json.Serve(forJSON) })

@@ -3,12 +3,9 @@
 package etcdapi
 
 import (
-	"cmp"
-	"context"
 	"errors"
-	"runtime"
+	"io"
 	"slices"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -17,103 +14,61 @@ import (
 	"evensong/internal/proto/dataserver"
 )
 
-// notifyTime is how often an idle watcher with progress_notify hears the revision.
-const notifyTime = 10 * time.Minute
-
 type watchServer struct {
 	pb.UnimplementedWatchServer
 	*server
 }
 
+// A watchSender sends the notices of a stream to its client.
+type watchSender struct {
+	*watchStream
+	request  *request
+	released func() // watchStream.release
+}
+
 // Watch serves a stream of watchers. It goes on when the client has closed its sending side.
 func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
-	ctx, fail := context.WithCancelCause(stream.Context())
-	defer fail(nil)
-	return s.watch(ctx, receive(ctx, fail, stream.Recv, 0), stream.Send)
-}
-
-// watch serves a stream of watchers until ctx ends or send fails. It asks the daemon for more events only when it has
-// sent the last ones, and gives it one request at a time.
-func (s *server) watch(
-	ctx context.Context, requests <-chan *pb.WatchRequest, send func(*pb.WatchResponse) error,
-) error {
-	admitted := s.Access()
-	if err := cmp.Or(s.authorize(ctx, false), s.awaitStart(ctx)); err != nil {
+	opened, err := s.openStream(stream.Context())
+	if err != nil {
 		return err
 	}
-	if err := s.status.Load().Err; errors.Is(err, dataserver.ErrFailed) {
-		return clientError(err)
-	}
-	id, ended := s.streams.Add(1), make(chan *dataserver.Call, 3)
-	submit := func(do dataserver.CallVerb, r *dataserver.WatchRequest) {
-		c := &dataserver.Call{Do: do, Stream: id, Watch: r}
-		s.Host.Submit(c, func() { s.wakeups <- wakeup{ended, c} })
-	}
-	defer submit(dataserver.CallHangUp, nil)
-	submit(dataserver.CallPoll, nil)
-	notify := time.NewTicker(notifyTime)
-	defer notify.Stop()
-	out := noticeSender{server: s, request: requestOf(ctx), send: send}
-	for waits := false; ; {
-		next, due := requests, notify.C
-		if waits {
-			next, due = nil, nil
+	defer opened.close()
+	w := &watchSender{watchStream: opened, request: requestOf(opened.ctx), released: opened.release}
+	go w.receive(stream)
+	for {
+		c, err := w.next()
+		for i := 0; err == nil && i < len(c.Notices); i++ {
+			err = w.send(c, &c.Notices[i])
 		}
-		var r *dataserver.WatchRequest
-		select {
-		case request, open := <-next:
-			r = watchRequest(request)
-			if !open {
-				requests = nil
-			}
-		case <-due:
-			r = &dataserver.WatchRequest{Do: dataserver.WatchNotify}
-		case <-admitted.Replaced:
-			if err := s.authorizeAgain(ctx, &admitted); err != nil {
-				return err
-			}
-		case c := <-ended:
-			if err := s.authorizeAgain(ctx, &admitted); err != nil {
-				return err
-			}
-			if err := out.sendAll(c); err != nil {
-				return err
-			}
-			if c.Do == dataserver.CallPoll {
-				submit(dataserver.CallPoll, nil)
-			} else {
-				waits = false
-			}
-		case <-ctx.Done():
-			return clientError(context.Cause(ctx))
-		case <-s.gone.Done():
-			return s.whyGone()
+		if err != nil {
+			return clientError(err)
 		}
-		if r != nil {
-			waits = true
-			submit(dataserver.CallWatch, r)
-		}
+		w.release()
 	}
 }
 
-// A wakeup is a call that has ended, on the way to its stream. The channel has room for it.
-type wakeup struct {
-	stream chan<- *dataserver.Call
-	call   *dataserver.Call
-}
-
-// wakeStreams passes calls to their streams until the daemon ends. One update can end the polls of all streams. If the
-// loop woke them at once, it would wait behind all of them for Go's scheduler, and could miss the token.
-func (s *server) wakeStreams() {
-	for n := 1; ; n++ {
-		select {
-		case w := <-s.wakeups:
-			w.stream <- w.call
-		case <-s.running.Done():
+// receive gives the daemon the requests of the client, one at a time.
+func (w *watchStream) receive(stream pb.Watch_WatchServer) {
+	for {
+		message, err := stream.Recv()
+		if err != nil {
+			if !errors.Is(err, io.EOF) {
+				w.end(err)
+			}
 			return
 		}
-		if n%64 == 0 {
-			runtime.Gosched()
+		r := watchRequest(message)
+		if r == nil {
+			continue
+		}
+		taken := make(chan struct{})
+		if !w.ask(r, func() { close(taken) }) {
+			return
+		}
+		select {
+		case <-taken:
+		case <-w.ctx.Done():
+			return
 		}
 	}
 }
@@ -143,69 +98,87 @@ func watchRequest(r *pb.WatchRequest) *dataserver.WatchRequest {
 	return nil
 }
 
-// noticeSender sends the notices of a stream.
-type noticeSender struct {
-	*server
-	request *request
-	send    func(*pb.WatchResponse) error
-	heldID  int64
-	held    []data.Event // they end with an incomplete revision
+// send sends a notice of a poll.
+func (w *watchSender) send(c *dataserver.Call, n *dataserver.Notice) error {
+	if n.Span != nil {
+		return w.sendSpan(c, n)
+	}
+	if len(n.Batches) > 0 {
+		parts := make([][]byte, len(n.Batches))
+		for i, b := range n.Batches {
+			parts[i] = b.Encoded
+		}
+		return w.sendEvents(c, n.ID, parts, false, w.released)
+	}
+	header := w.header(c)
+	if n.Compacted != 0 {
+		header.Revision = 0 // the watcher has missed events, so no client may resume from here
+	}
+	b := beginWatchResponse(header, n.ID)
+	b = appendNumber(b, 3, numberOf(n.Created))
+	b = appendNumber(b, 4, numberOf(n.Canceled))
+	b = appendNumber(b, 5, n.Compacted)
+	if n.Reason != "" {
+		b = append(appendLength(b, 6, len(n.Reason)), n.Reason...)
+	}
+	w.users.Add(1)
+	return w.request.sendEncoded(b, nil, w.released)
 }
 
-func (s *noticeSender) sendAll(c *dataserver.Call) error {
-	err := clientError(c.Err)
-	for i := 0; i < len(c.Notices) && err == nil; i++ {
-		err = s.sendNotice(c, &c.Notices[i])
-	}
-	return err
+// sendEvents sends a message with encoded events. done must release the notices.
+func (w *watchSender) sendEvents(c *dataserver.Call, id int64, events [][]byte, isFragment bool, done func()) error {
+	b := appendNumber(beginWatchResponse(w.header(c), id), 7, numberOf(isFragment))
+	w.users.Add(1)
+	return w.request.sendEncoded(b, events, done)
 }
 
-func (s *noticeSender) sendNotice(c *dataserver.Call, n *dataserver.Notice) error {
-	events := n.Events
-	if n.ID == s.heldID && s.held != nil && !n.Created && !n.Progress {
-		events, s.held = append(s.held, events...), nil
-	}
-	switch {
-	case n.Created || n.Canceled || n.Progress:
-		header := s.header(c)
-		if n.Compacted != 0 {
-			header.Revision = 0 // the watcher has missed events, so no client may resume from here
-		}
-		return s.send(&pb.WatchResponse{
-			Header: header, WatchId: n.ID, Created: n.Created, Canceled: n.Canceled, CancelReason: n.Reason,
-			CompactRevision: n.Compacted,
-		})
-	case n.Partial:
-		s.heldID, s.held = n.ID, events
-		return nil
-	}
-	for len(events) > 0 {
-		k := len(events)
-		if n.Fragment {
-			k = chunkOf(events, func(e *data.Event) int { return sizeOf(&e.KeyValue) + sizeOf(e.Previous) })
-		}
-		err := s.send(&pb.WatchResponse{
-			Header: s.header(c), WatchId: n.ID, Events: eventsOf(events[:k]), Fragment: k < len(events),
-		})
-		if err != nil {
-			return err
-		}
-		events = events[k:]
-	}
-	return nil
+// beginWatchResponse encodes the first fields of a WatchResponse. encode.go explains the numbers.
+func beginWatchResponse(h *pb.ResponseHeader, id int64) []byte {
+	const usualBytes = 64
+	return appendNumber(appendHeader(make([]byte, 0, usualBytes), h), 2, id)
 }
 
-func eventsOf(list []data.Event) []*mvccpb.Event {
-	out := make([]*mvccpb.Event, len(list))
-	for i := range list {
-		e := &list[i]
-		out[i] = &mvccpb.Event{Kv: setKeyValue(&mvccpb.KeyValue{}, &e.KeyValue)}
+// encodeBatches encodes those batches of some notices that no other stream has got before.
+func encodeBatches(notices []dataserver.Notice) {
+	for i := range notices {
+		for _, b := range notices[i].Batches {
+			if b.Encoded == nil {
+				b.Encoded = encodeEvents(b.Events)
+			}
+		}
+	}
+}
+
+// encodeEvents returns the field with the events of a WatchResponse.
+func encodeEvents(events []data.Event) []byte {
+	b := make([]byte, 0, eventsSize(events))
+	for i := range events {
+		e := &events[i]
+		b = appendLength(b, 11, eventSize(e))
 		if e.Deleted {
-			out[i].Type = mvccpb.Event_DELETE
+			b = appendNumber(b, 1, int64(mvccpb.Event_DELETE))
 		}
+		b = appendKeyValue(b, 2, &e.KeyValue)
 		if e.Previous != nil {
-			out[i].PrevKv = setKeyValue(&mvccpb.KeyValue{}, e.Previous)
+			b = appendKeyValue(b, 3, e.Previous)
 		}
 	}
-	return out
+	return b
+}
+
+// eventsSize is the length of the result of encodeEvents.
+func eventsSize(events []data.Event) (n int) {
+	for i := range events {
+		n += fieldSize(eventSize(&events[i]))
+	}
+	return n
+}
+
+// eventSize is the length of an Event.
+func eventSize(e *data.Event) int {
+	n := numberSize(numberOf(e.Deleted)) + fieldSize(keyValueSize(&e.KeyValue))
+	if e.Previous != nil {
+		n += fieldSize(keyValueSize(e.Previous))
+	}
+	return n
 }

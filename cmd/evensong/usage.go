@@ -49,7 +49,8 @@ var (
 		{"Daemon and cluster", strings.Fields("name cluster peer primary-rule state-dir user group")},
 		{"Traffic between daemons", strings.Fields("bind cluster-key-file packet-bytes datagram-path")},
 		{"Ring", strings.Fields("token-timeout timer-profile lookup-timeout accelerated-ring window personal-window accelerated-window")},
-		{"Replicated data", strings.Fields("data-voters data-durability data-limit etcd-listen etcd-advertise etcd-reads")},
+		{"Replicated data", strings.Fields("data-voters data-durability data-limit etcd-listen etcd-advertise etcd-reads " +
+			"etcd-progress-interval")},
 		{"Addresses for clients", strings.Fields("listen unix-socket unix-mode unix-group runtime-dir")},
 		{"Limits for clients", strings.Fields("max-clients client-timeout max-message client-bytes client-hard-bytes all-client-bytes max-session-messages slow-client slow-client-stall slow-client-wait")},
 		{"TLS for clients", strings.Fields("tls-certificate tls-key tls-client-ca tls-client-auth tls-required")},

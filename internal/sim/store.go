@@ -27,6 +27,8 @@ const (
 	storeLong     = "store: long reads"
 	storeUnknown  = "store: unknown outcomes"
 	storeEvents   = "store: events"
+	storeShared   = "store: shared batches of events"
+	storeSpans    = "store: spans of events"
 	storeCanceled = "store: watchers behind the compaction"
 	storeProgress = "store: promises of progress"
 	storeExpired  = "store: leases that ran out"
@@ -68,6 +70,7 @@ type storePort struct {
 	open    int                // calls that must end
 	mail    []*dataserver.Call // calls that the daemon has not taken
 	streams []*storeStream
+	spans   map[dataserver.SpanID][]data.Event
 }
 
 // planStore lets all daemons keep data, and plans calls until the end of the faults.
@@ -182,7 +185,9 @@ func (x *storeRun) commitTick(checker *check.Store, last int64, changes []check.
 func (x *storeRun) port(i int) *storePort {
 	h := x.w.hosts[i]
 	if p := x.ports[i]; p == nil || p.life != h.life {
-		x.ports[i] = &storePort{storeRun: x, h: h, life: h.life}
+		x.ports[i] = &storePort{storeRun: x, h: h, life: h.life, spans: map[dataserver.SpanID][]data.Event{}}
+		memory := watcherMemories[x.r.IntN(len(watcherMemories))]
+		h.soon(0, func() { h.applier.SetWatcherBytes(memory) })
 		status := &dataserver.Call{Do: dataserver.CallStatus, Port: data.Port{URL: h.name}}
 		x.ports[i].call(status, func(*check.Store) {})
 	}
@@ -205,8 +210,10 @@ func (p *storePort) call(c *dataserver.Call, ended func(*check.Store)) {
 		}
 	}
 	waits := 1
-	if c.Do == dataserver.CallPoll || c.Do == dataserver.CallWatch { // they wait as long as there is no store
+	switch c.Do {
+	case dataserver.CallPoll, dataserver.CallWatch, dataserver.CallEvents: // they wait as long as there is no store
 		waits = 0
+	default:
 	}
 	p.open += waits
 	c.Owner = func() {

@@ -3,8 +3,10 @@
 package sim
 
 import (
+	"errors"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/sim/check"
 )
@@ -18,6 +20,14 @@ type storeStream struct {
 	watchers []*storeWatcher // by ID, from 1
 }
 
+// watcherMemories are so small that a revision often exceeds a batch, and recent batches are soon gone.
+var watcherMemories = []int{32 << 10, 128 << 10, 512 << 10, dataserver.WatcherBytes}
+
+// commonRanges let watchers share a feed.
+var commonRanges = []data.Keys{{Key: []byte("a"), End: []byte("z")}, {Key: []byte("c"), End: []byte("f")}}
+
+var errSpanTooLarge = errors.New("the events do not fit")
+
 type storeWatcher struct {
 	check.StoreWatcher
 	store    *check.Store // nil: it is not created, or canceled
@@ -26,12 +36,12 @@ type storeWatcher struct {
 
 // watch gives a stream a random request.
 func (p *storePort) watch() {
-	i := p.r.IntN(2)
+	i := p.r.IntN(3)
 	if i >= len(p.streams) {
 		i = len(p.streams)
-		pause := []time.Duration{time.Millisecond, 400 * time.Millisecond}[i]
+		pause := []time.Duration{time.Millisecond, 400 * time.Millisecond, 20 * time.Millisecond}[i]
 		p.streams = append(p.streams, &storeStream{storePort: p, id: uint64(i), pause: pause})
-		p.streams[i].poll()
+		p.streams[i].poll(nil)
 	}
 	s := p.streams[i]
 	if s.asking {
@@ -41,6 +51,9 @@ func (p *storePort) watch() {
 	switch n := p.r.IntN(10); {
 	case n < 4 || len(s.watchers) == 0:
 		r.Do, r.ID, r.Keys, r.Notify = dataserver.WatchCreate, int64(len(s.watchers)+1), p.keys(), true
+		if p.r.IntN(3) > 0 {
+			r.Keys = commonRanges[p.r.IntN(len(commonRanges))]
+		}
 		if p.r.IntN(2) == 0 {
 			r.Start = max(p.newest+3-p.r.Int64N(15), 0)
 		}
@@ -51,20 +64,72 @@ func (p *storePort) watch() {
 		r.Do, r.ID = dataserver.WatchCancel, int64(1+p.r.IntN(len(s.watchers)))
 		s.watchers[r.ID-1].canceled = true
 	case n < 7:
-		r.Do = dataserver.WatchNotify
+		s.call(&dataserver.Call{Do: dataserver.CallNotify}, func(*check.Store) {})
+		return
 	}
 	s.asking = true
 	s.call(&dataserver.Call{Do: dataserver.CallWatch, Stream: s.id, Watch: r}, func(*check.Store) { s.asking = false })
 }
 
-func (s *storeStream) poll() {
-	c := &dataserver.Call{Do: dataserver.CallPoll, Stream: s.id}
+func (s *storeStream) poll(missed error) {
+	c := &dataserver.Call{Do: dataserver.CallPoll, Stream: s.id, Missed: missed}
 	s.call(c, func(st *check.Store) {
 		for i := range c.Notices {
 			s.take(st, c.Revision, &c.Notices[i])
 		}
-		s.w.after(s.delay(s.pause), s.poll)
+		last := &c.Notices[len(c.Notices)-1]
+		if last.Span != nil {
+			s.takeSpan(last.Span, s.watchers[last.ID-1])
+			return
+		}
+		s.pollLater(nil)
 	})
+}
+
+func (s *storeStream) pollLater(missed error) { s.w.after(s.delay(s.pause), func() { s.poll(missed) }) }
+
+// takeSpan gives a watcher the events of a span, and polls again. Like package etcdapi, it reads a span once for all
+// streams.
+func (s *storeStream) takeSpan(span *dataserver.Span, w *storeWatcher) {
+	events, isRead := s.spans[span.ID]
+	switch {
+	case isRead:
+		s.takeEvents(w, events)
+		s.pollLater(nil)
+	case s.r.IntN(50) == 0:
+		s.pollLater(errSpanTooLarge)
+	default:
+		s.readSpan(span, w, data.Moment{Revision: span.First}, nil)
+	}
+}
+
+func (s *storeStream) readSpan(span *dataserver.Span, w *storeWatcher, next data.Moment, events []data.Event) {
+	c := &dataserver.Call{Do: dataserver.CallEvents, Span: span, Next: next}
+	s.call(c, func(*check.Store) {
+		events = append(events, c.Events...)
+		switch {
+		case c.Err != nil:
+			s.pollLater(c.Err)
+		case c.Next.Revision <= span.Last:
+			s.readSpan(span, w, c.Next, events)
+		default:
+			s.w.stats.Steps[storeSpans]++
+			s.spans[span.ID] = events
+			s.takeEvents(w, events)
+			s.pollLater(nil)
+		}
+	})
+}
+
+func (s *storeStream) takeEvents(w *storeWatcher, list []data.Event) {
+	var events []check.StoreKey
+	for i := range list {
+		events = append(events, storeKey(&list[i].KeyValue))
+	}
+	if len(events) > 0 {
+		s.w.stats.Steps[storeEvents] += len(events)
+		w.store.Events(&w.StoreWatcher, events)
+	}
 }
 
 // take checks a notice that a store has given at a revision.
@@ -99,12 +164,13 @@ func (s *storeStream) take(st *check.Store, revision int64, n *dataserver.Notice
 		steps[storeProgress]++
 		st.Progress(&w.StoreWatcher, revision)
 	default:
-		var events []check.StoreKey
-		for i := range n.Events {
-			events = append(events, storeKey(&n.Events[i].KeyValue))
+		for _, b := range n.Batches {
+			if b.Encoded != nil {
+				steps[storeShared]++
+			}
+			b.Encoded = []byte{}
+			s.takeEvents(w, b.Events)
 		}
-		steps[storeEvents] += len(events)
-		st.Events(&w.StoreWatcher, events)
 	}
 }
 

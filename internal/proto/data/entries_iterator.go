@@ -63,3 +63,28 @@ func (e *entries) between(from, end []byte) int {
 	}
 	return max(sum(e.leaves[p.k:q.k])+q.i-p.i, 0)
 }
+
+// countUpTo is between for a caller that needs no count above most. So it passes few leaves.
+func (e *entries) countUpTo(from, end []byte, most int) int {
+	p, q := e.find(from), e.end()
+	if len(end) > 0 {
+		q = e.find(end)
+	}
+	if p.k > q.k {
+		return 0
+	}
+	n := q.i - p.i
+	for k := p.k; k < q.k && n < most; k++ {
+		n += len(e.leaves[k].ends)
+	}
+	return min(max(n, 0), most)
+}
+
+// estimate returns about the number of entries from a key up to a higher one. It passes no leaves.
+func (e *entries) estimate(from, end []byte) int {
+	p, q := e.find(from), e.find(end)
+	if p.k >= q.k {
+		return max(q.i-p.i, 0)
+	}
+	return len(e.leaves[p.k].ends) - p.i + (q.k-p.k-1)*(e.count/len(e.leaves)) + q.i
+}

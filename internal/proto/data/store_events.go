@@ -3,7 +3,9 @@
 package data
 
 import (
+	"bytes"
 	"iter"
+	"math"
 	"slices"
 )
 
@@ -21,58 +23,97 @@ type Event struct {
 	Previous *KeyValue // nil: the key is new, or that revision is compacted
 }
 
-// Events returns events of a watch, from a moment that is not compacted up to the end of the revision last. They never
-// change. It stops at next when it has used up work, which starts at ShortWork. If the Index of next is not zero, a
-// large revision is incomplete, and a call from there ends with that revision.
-func (st *Store) Events(w *Watch, from Moment, last int64, work *int) (events []Event, next Moment) {
-	r := reader{Store: st, left: *work}
-	defer func() { *work = r.left }()
-	if from.Index > 0 {
-		last = from.Revision
+// ChangedKeys yields the key of each change from a revision on, which is not compacted. The keys are valid until the
+// next update.
+func (st *Store) ChangedKeys(from int64) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		st.byTime.from(Moment{Revision: from}.append(nil), func(row entry) bool { return yield(row.value[1:]) })
 	}
+}
+
+// Events returns events of a watch, from a moment that is not compacted up to the end of the revision last. They never
+// change. It stops at next when it has used up work, but passes at least one change. If the Index of next is not zero,
+// that revision may be incomplete.
+func (st *Store) Events(w *Watch, from Moment, last int64, work *int) (events []Event, next Moment) {
+	changes, searched := st.changesOf(w.Keys, from, last, *work)
+	r := reader{Store: st, left: max(*work, 1)}
+	next = Moment{Revision: last + 1}
 	revision := from.Revision
-	for at, key := range r.changes(w.Keys, from, last) {
-		if at.Revision != revision && r.left <= 0 {
-			return events, Moment{Revision: at.Revision}
-		}
-		if r.left <= -ShortWork {
-			return events, at
+	for at, key := range changes {
+		if r.left <= 0 {
+			next = at
+			if at.Revision != revision {
+				next.Index = 0
+			}
+			break
 		}
 		revision = at.Revision
 		r.left--
 		if !w.Contains(key) {
 			continue
 		}
-		if e := r.event(key, at, w); !(e.Deleted && w.NoDelete || !e.Deleted && w.NoPut) {
+		e := r.event(key, at, w)
+		isFiltered := e.Deleted && w.NoDelete || !e.Deleted && w.NoPut
+		if !isFiltered {
 			events = append(events, e)
 		}
 	}
-	return events, Moment{Revision: last + 1}
+	*work = r.left - searched
+	return events, next
 }
 
-// changes yields the moments and keys of changes in their order. It yields all changes of k, and may yield others.
-func (r *reader) changes(k Keys, from Moment, last int64) iter.Seq2[Moment, []byte] {
+// changesOf yields the moments and keys of changes in their order. It yields all changes of k, and may yield others.
+// It chooses the cheaper table for a caller with so much work, and returns the work that it has done in advance.
+func (st *Store) changesOf(k Keys, from Moment, last int64, work int) (iter.Seq2[Moment, []byte], int) {
+	if len(k.End) == 0 {
+		return st.changesOfKey(k.Key, from, last), 0
+	}
+	// Each call sorts all records of the range, but passes only work/rowWork of them. A scan passes each change once.
+	scan := st.byTime.estimate(from.append(nil), Moment{Revision: last + 1}.append(nil))
+	most := min(scan/rowWork, int(math.Sqrt(float64(scan)*float64(max(work, 0))))/rowWork, ShortWork)
+	rows, isFew := st.fewRecords(k, most)
+	if !isFew {
+		return st.allChanges(from, last), 0
+	}
+	searched := len(rows)
+	rows = slices.DeleteFunc(rows, func(row []byte) bool {
+		at := momentOf(row)
+		return at.compare(from) < 0 || at.Revision > last
+	})
+	slices.SortFunc(rows, func(a, b []byte) int { return momentOf(a).compare(momentOf(b)) })
 	return func(yield func(Moment, []byte) bool) {
-		if rows, few := r.fewRecords(k, from, last); few {
-			for _, row := range rows {
-				if !yield(momentOf(row), keyOf(row)) {
-					return
-				}
+		for _, row := range rows {
+			if !yield(momentOf(row), keyOf(row)) {
+				return
 			}
-			return
 		}
-		r.byTime.from(from.append(nil), func(row entry) bool {
+	}, searched
+}
+
+func (st *Store) changesOfKey(key []byte, from Moment, last int64) iter.Seq2[Moment, []byte] {
+	return func(yield func(Moment, []byte) bool) {
+		records := recordsOf(key)
+		for i := st.byKey.seek(from.append(records)); i.isValid() && bytes.HasPrefix(i.key(), records); i.next() {
+			at := momentOf(i.key())
+			if at.Revision > last || !yield(at, key) {
+				return
+			}
+		}
+	}
+}
+
+func (st *Store) allChanges(from Moment, last int64) iter.Seq2[Moment, []byte] {
+	return func(yield func(Moment, []byte) bool) {
+		st.byTime.from(from.append(nil), func(row entry) bool {
 			at := momentOf(row.key)
 			return at.Revision <= last && yield(at, row.value[1:])
 		})
 	}
 }
 
-// fewRecords returns the rows of some changes from byKey, in the order of time, if that is cheaper than a scan of
-// byTime. So many watchers of single keys can catch up with a long history.
-func (r *reader) fewRecords(k Keys, from Moment, last int64) (rows [][]byte, few bool) {
-	const leastSpan = 16
-	if last-from.Revision < leastSpan {
+// fewRecords returns the rows of a range in byKey, if they are fewer than most.
+func (st *Store) fewRecords(k Keys, most int) (rows [][]byte, isFew bool) {
+	if most == 0 {
 		return nil, false
 	}
 	begin, end := k.Bounds()
@@ -80,18 +121,14 @@ func (r *reader) fewRecords(k Keys, from Moment, last int64) (rows [][]byte, few
 		end = recordsOf(end)
 	}
 	begin = recordsOf(begin)
-	n := r.byKey.between(begin, end)
-	if int64(n) > min(last-from.Revision, ShortWork) {
+	n := st.byKey.countUpTo(begin, end, most)
+	if n == most {
 		return nil, false
 	}
-	r.left -= n
-	for i := r.byKey.seek(begin); n > 0; n-- {
-		if at := momentOf(i.key()); at.compare(from) >= 0 && at.Revision <= last {
-			rows = append(rows, i.key())
-		}
-		i.next()
+	rows = make([][]byte, 0, n)
+	for i := st.byKey.seek(begin); len(rows) < n; i.next() {
+		rows = append(rows, i.key())
 	}
-	slices.SortFunc(rows, func(a, b []byte) int { return momentOf(a).compare(momentOf(b)) })
 	return rows, true
 }
 

@@ -306,7 +306,7 @@ func (w *storeTest) watch() {
 	from := max(w.revision(), w.m.compacted, 1)
 	var got []Event
 	for next := (Moment{Revision: from}); next.Revision <= w.m.revision; {
-		work := []int{ShortWork, 1 + w.r.IntN(20), 1 + w.r.IntN(20) - ShortWork}[w.r.IntN(3)]
+		work := []int{ShortWork, 1 + w.r.IntN(200), w.r.IntN(20)}[w.r.IntN(3)]
 		var events []Event
 		events, next = w.s.store.Events(watch, next, w.m.revision, &work)
 		got = append(got, events...)

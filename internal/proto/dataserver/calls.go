@@ -40,10 +40,14 @@ const (
 	CallStatus
 	// CallWatch gives a stream of watchers a request, and ends when a CallPoll has taken it: Stream, Watch.
 	CallWatch
-	// CallPoll waits for the next notices of a stream, which may be none: Stream; Notices.
+	// CallPoll waits for the next notices of a stream: Stream, Missed; Notices, whose memory it reuses.
 	CallPoll
 	// CallHangUp ends a stream with its watchers and calls. No call of the stream may follow: Stream.
 	CallHangUp
+	// CallEvents reads a piece of a span, or ends with data.ErrCompacted: Span, Next; Events, Next.
+	CallEvents
+	// CallNotify gives a notice of progress to each watcher with Notify that has had no event since the last such call.
+	CallNotify
 )
 
 // A Call is a request to the store. It belongs to the daemon until it is in Effects.Calls. Its results never change.
@@ -56,6 +60,9 @@ type Call struct {
 	Port     data.Port
 	Stream   uint64 // a number that the caller chooses
 	Watch    *WatchRequest
+	Missed   error // why the client has not got the events of the last poll's span; it cancels that watcher
+	Span     *Span
+	Next     data.Moment // of the next event of Span
 	// Owner is for the shell, to find the caller.
 	Owner any
 
@@ -69,6 +76,7 @@ type Call struct {
 	IDs      []int64
 	Status   *PortStatus
 	Notices  []Notice
+	Events   []data.Event
 
 	view *data.Store // not nil: the result needs Finish
 }
@@ -117,7 +125,7 @@ func (m *Machine) handleCall(in *Input, fx *Effects) {
 	switch c := in.Call; c.Do {
 	case CallStatus:
 		m.answerStatus(c, fx)
-	case CallWatch, CallPoll, CallHangUp:
+	case CallWatch, CallPoll, CallHangUp, CallEvents, CallNotify:
 		m.watchers.handleCall(c, fx)
 	case CallUpdate, CallRead, CallLease, CallLeases:
 		m.gateway.handleCall(in.Now, c, in.Position, fx)

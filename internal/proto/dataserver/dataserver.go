@@ -17,7 +17,7 @@
 //	ticks.go    moves the clock for entries with a time to live
 //	rangetree.go  finds the copies that have a key
 //	shared.go   one ANSWER for several operations
-//	calls.go, watchers.go, port.go  requests of etcd's clients
+//	calls.go, watch*.go, port.go  requests of etcd's clients
 //	lift.go     keeps their revision from falling
 //	guard.go    hides their space from other clients
 //	invariants.go  what holds between inputs
@@ -104,7 +104,7 @@ func New(id uint64) *Machine {
 	return &Machine{gateway: NewGateway(id + 1<<31), conns: map[ConnID]*connection{},
 		clients: map[data.Registration]*connection{}, registering: map[uint64]*connection{},
 		watches: map[object]*watch{}, leases: newLeases(data.Owner(id + 1)), compare: comparing{daemon: id},
-		watchers: watchers{streams: map[uint64]*watchStream{}}}
+		watchers: newWatchers()}
 }
 
 // State returns the state of the data; nil if there is none.
@@ -175,10 +175,10 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	m.proposeTick(in.Now, fx)
 	m.proposePort(in.Now, fx)
 	m.gateway.proposeLift(in.Now, fx)
-	m.watchers.serve(m.state, fx)
+	streamsWait := m.watchers.serve(m.state, in.Kind == InputTime, fx)
 	m.flush(fx)
 	fx.Deadline = evs.Sooner(evs.Sooner(m.gateway.Deadline(), m.leases.deadline(m.status.Commits)), m.ticks.due)
-	if len(m.scheduled) > 0 {
+	if len(m.scheduled) > 0 || streamsWait {
 		fx.Deadline = 1 // at once
 	}
 	fx.Progress = m.progress()
@@ -276,12 +276,9 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	m.observeGuard()
 	m.compare.take(a.Report)
 	m.gateway.HandleApplied(now, &a, fx)
-	if a.Unlisted == nil {
-		m.watchers.observe(m.state.Store(), a.Changes)
-	}
+	m.watchers.observe(m.state.Store())
 	m.sendChanges(a.Changes, fx)
 	if a.Unlisted != nil {
-		m.watchers.observe(m.state.Store(), nil)
 		m.copyAgain(fx, func(c *copying) bool { return c.overlaps(a.Unlisted) })
 	}
 	if a.Ticker != 0 {
@@ -326,7 +323,7 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 		m.state = data.New(in.Epoch)
 	}
 	m.observeGuard()
-	m.watchers.observe(m.state.Store(), nil)
+	m.watchers.observe(m.state.Store())
 	if same {
 		m.copyAgain(fx, func(*copying) bool { return true })
 		m.openLate(fx)

@@ -41,7 +41,7 @@ func (m *Machine) CheckInvariants() error {
 	case m.state == nil:
 		return m.leases.checkInvariants()
 	}
-	return errors.Join(m.leases.checkInvariants(), m.state.CheckInvariants())
+	return errors.Join(m.leases.checkInvariants(), m.watchers.checkInvariants(), m.state.CheckInvariants())
 }
 
 // isWatched reports whether a copy gets the changes of its object.
@@ -52,4 +52,43 @@ func (m *Machine) isWatched(c *copying) bool {
 	}
 	a := w.audiences.find(c.audience())
 	return a != nil && slices.Contains(a.conns.ids, c.conn.id[0])
+}
+
+// checkInvariants counts the watchers and their batches again.
+func (ws *watchers) checkInvariants() error {
+	count, bytes, heldBytes := 0, 0, 0
+	feeds, holders := map[*feed]int{}, map[*Batch]int{}
+	for _, b := range ws.batches.recent {
+		holders[b]++
+	}
+	for _, s := range ws.streams {
+		for _, b := range s.held {
+			holders[b]++
+		}
+		for _, w := range s.watchers {
+			isIdle := w.idleAt < len(w.feed.idle) && w.feed.idle[w.idleAt] == w
+			if isIdle == w.isBehind || isIdle && w.next <= w.feed.last || w.isBehind && !w.isQueued {
+				return fmt.Errorf("watcher %d waits neither for a change nor for its stream", w.id)
+			}
+			feeds[w.feed]++
+			count++
+		}
+	}
+	for f, n := range feeds {
+		if n != f.count {
+			return fmt.Errorf("a feed has %d watchers, but counts %d", n, f.count)
+		}
+		bytes += f.id.cost() + n*watcherCost
+	}
+	for b, n := range holders {
+		if n != b.holders {
+			return fmt.Errorf("a batch has %d holders, but counts %d", n, b.holders)
+		}
+		heldBytes += b.cost
+	}
+	if count != ws.count || bytes != ws.bytes || heldBytes != ws.batches.heldBytes {
+		return fmt.Errorf("%d watchers have %d bytes, and their batches %d; counted are %d, %d and %d",
+			count, bytes, heldBytes, ws.count, ws.bytes, ws.batches.heldBytes)
+	}
+	return nil
 }

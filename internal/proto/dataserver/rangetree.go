@@ -2,7 +2,10 @@
 
 package dataserver
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // keyRange is the keys from one up to another, without the latter. An empty end is no end.
 type keyRange struct{ from, end string }
@@ -87,6 +90,32 @@ func (n *rangeNode[V]) containing(list []*V, key []byte) []*V {
 		}
 	}
 	return list
+}
+
+// touching appends the values of a subtree whose ranges contain any of some sorted keys, in the order of their IDs.
+func (n *rangeNode[V]) touching(list []*V, keys [][]byte) []*V {
+	for ; n != nil && len(keys) > 0; n = n.right {
+		if n.lastEnd != "" {
+			keys = keys[:keysBelow(keys, n.lastEnd)]
+		}
+		list = n.left.touching(list, keys)
+		keys = keys[keysBelow(keys, n.id.from):]
+		if len(keys) > 0 && endsAfter(n.id.end, keys[0]) {
+			list = append(list, &n.value)
+		}
+	}
+	return list
+}
+
+// keysBelow counts the sorted keys that are below a bound.
+func keysBelow(keys [][]byte, bound string) int {
+	n, _ := slices.BinarySearchFunc(keys, bound, func(key []byte, bound string) int {
+		if string(key) < bound {
+			return -1
+		}
+		return 1
+	})
+	return n
 }
 
 // all appends the values of a subtree, in the order of their IDs.

@@ -39,6 +39,15 @@ func TestRangeTree(t *testing.T) {
 			if !same || len(tree.root.all(nil)) != len(list) {
 				t.Fatalf("seed %d: %d ranges contain %q, want %v", seed, len(got), k, want)
 			}
+			keys := [][]byte{[]byte(k), []byte(key()), []byte(key())}
+			slices.SortFunc(keys, slices.Compare)
+			want = slices.DeleteFunc(slices.Clone(list), func(x rangeID) bool {
+				return !slices.ContainsFunc(keys, func(k []byte) bool { return x.from <= string(k) && endsAfter(x.end, k) })
+			})
+			got = tree.root.touching(nil, keys)
+			if !slices.EqualFunc(got, want, func(a *rangeID, b rangeID) bool { return *a == b }) {
+				t.Fatalf("seed %d: %d ranges touch %q, want %v", seed, len(got), keys, want)
+			}
 		}
 	}
 }

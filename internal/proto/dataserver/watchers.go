@@ -3,6 +3,7 @@
 package dataserver
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,71 +12,36 @@ import (
 )
 
 // A watcher of the store is a cursor into its history, and has no queue. A change only marks the watchers of its key as
-// behind. Their stream reads the events when its client is ready for them, so a slow client costs no memory.
+// behind. Their stream gets the events when its client is ready for them, so a slow client costs little memory.
+// watch_feeds.go finds the watchers of a change, and watch_batches.go reads their events.
 
 const (
-	// watcherBytes bounds the memory of all watchers: about 200,000 with short keys. A further one is refused.
-	watcherBytes = 64 << 20
+	// WatcherBytes is the default memory of all watchers: 200,000 of few ranges, or 80,000 of different short keys. A
+	// further one is refused.
+	WatcherBytes = 64 << 20
 	watcherCost  = 320
+	// pollLength bounds the notices and the batches of a poll.
+	pollLength = 128
 	// AnyWatcher is the ID of a notice for a whole stream.
 	AnyWatcher = -1
 )
 
-// WatchVerb is the kind of a WatchRequest.
-type WatchVerb uint8
-
-// The verbs.
-const (
-	// WatchCreate adds a watcher. For the ID zero, the stream chooses one.
-	WatchCreate WatchVerb = iota + 1
-	// WatchCancel ends the watcher with the ID.
-	WatchCancel
-	// WatchProgress asks for one notice when all watchers of the stream have all their events.
-	WatchProgress
-	// WatchNotify asks for a notice for each watcher with Notify that has had no event since the last such request.
-	WatchNotify
-)
-
-// A WatchRequest is a request of a stream.
-type WatchRequest struct {
-	Do WatchVerb
-	ID int64
-	data.Watch
-	Start    int64 // revision of the first events; zero: the next one
-	Notify   bool
-	Fragment bool // for the notices
-}
-
-// A Notice is a message for the client of a stream.
-type Notice struct {
-	ID                int64
-	Created, Canceled bool
-	Progress          bool   // the client has all events up to the revision of the call
-	Reason            string // why a watcher was not created
-	Compacted         int64  // not zero: the watcher is canceled, because the history begins at this revision
-	Events            []data.Event
-	// Partial says that the last revision is incomplete. The stream's next notice for this ID continues it.
-	Partial  bool
-	Fragment bool // as requested
-}
-
-// Reasons why a watcher is not created. Clients know the first two texts.
-const (
-	emptyRange      = "mvcc: watcher range is empty"
-	duplicateID     = "mvcc: duplicate watch ID provided on the WatchStream"
-	negativeStart   = "etcdserver: mvcc: required revision has been compacted"
-	tooManyWatchers = "this daemon has too many watchers; cancel some, or use another daemon"
-)
-
 // watchers has all watchers of a daemon.
 type watchers struct {
-	streams map[uint64]*watchStream
-	ranges  rangeTree[*watcher]
-	found   []**watcher    // reused memory
-	ready   []*watchStream // they may have notices
+	streams  map[uint64]*watchStream
+	feeds    rangeTree[*feed]
+	batches  batches
+	ready    []*watchStream // they may have notices; the first one is next
+	pieces   []*Call        // CallEvents that wait
+	notified []*watcher     // those with Notify; some may be gone
+	changed  [][]byte       // reused memory
+	found    []**feed       // likewise
+
 	count   int
 	bytes   int
+	memory  int // bounds bytes
 	numbers uint64
+	work    int // left of this turn; other inputs come before the next turn
 
 	store uint64 // ID of the store that the cursors are for
 	seen  int64  // watchers that are not behind have all events up to this revision
@@ -84,7 +50,10 @@ type watchers struct {
 // watchStream has the watchers of one stream of a client.
 type watchStream struct {
 	watchers      map[int64]*watcher
-	behind        []*watcher // the first one is next; some may be gone
+	queue         []*watcher // they may have notices; the first one is next; some may be gone
+	held          []*Batch   // of the last poll
+	heldBytes     int
+	spanned       *watcher // the last poll has ended with its span
 	nextID        int64
 	request, poll *Call // that wait
 	wantsProgress bool
@@ -92,165 +61,272 @@ type watchStream struct {
 }
 
 type watcher struct {
-	WatchRequest
 	stream *watchStream
-	key    rangeID
-	next   data.Moment // of its next event, at the earliest
-	last   int64       // not zero: it is behind, and may have events up to this revision
-	isGone bool
-	isIdle bool // it has had no event since the last WatchNotify
-	isLost bool // its cursor is for another store
+	feed   *feed // nil: the watcher is gone
+	id     int64
+	start  int64
+	next   int64 // revision of its next event, at the earliest
+	idleAt int   // its place in feed.idle, unless it is behind
+
+	fragment bool
+	isBehind bool
+	isQueued bool
+	isQuiet  bool // it has had no event since the last CallNotify
+	isDue    bool // it gets a notice of progress, unless it gets events
 }
 
-func (w *WatchRequest) cost() int { return watcherCost + 2*(len(w.Key)+len(w.End)) }
+func newWatchers() watchers {
+	return watchers{
+		streams: map[uint64]*watchStream{},
+		batches: batches{recent: map[batchKey]*Batch{}},
+		memory:  WatcherBytes,
+		work:    data.ShortWork,
+	}
+}
+
+// SetWatcherBytes sets the memory of all watchers. Their events can take a quarter of that in addition.
+func (m *Machine) SetWatcherBytes(bytes int) { m.watchers.memory = bytes }
 
 func (ws *watchers) handleCall(c *Call, fx *Effects) {
-	s := ws.streams[c.Stream]
-	if s == nil {
-		s = &watchStream{watchers: map[int64]*watcher{}}
-		ws.streams[c.Stream] = s
-	}
-	slot := &s.poll
-	if c.Do == CallWatch {
-		slot = &s.request
-	}
-	switch {
-	case c.Do == CallHangUp:
-		ws.hangUp(s, fx)
+	switch c.Do {
+	case CallEvents:
+		ws.pieces = append(ws.pieces, c)
+	case CallNotify:
+		ws.notify()
+		fx.end(c, nil, nil)
+	case CallHangUp:
+		ws.hangUp(ws.stream(c.Stream), fx)
 		delete(ws.streams, c.Stream)
 		fx.end(c, nil, nil)
-	case *slot != nil:
-		fx.end(c, nil, fmt.Errorf("%w: the stream has such a call already", ErrBusy))
 	default:
-		*slot = c
-		ws.markReady(s)
+		ws.await(ws.stream(c.Stream), c, fx)
 	}
+}
+
+// stream returns the stream with a number, which may be new.
+func (ws *watchers) stream(number uint64) *watchStream {
+	s := ws.streams[number]
+	if s == nil {
+		s = &watchStream{watchers: map[int64]*watcher{}}
+		ws.streams[number] = s
+	}
+	return s
+}
+
+// await lets a request or a poll wait for the turn of its stream.
+func (ws *watchers) await(s *watchStream, c *Call, fx *Effects) {
+	switch {
+	case c.Do == CallWatch && s.request == nil:
+		s.request = c
+	case c.Do == CallPoll && s.poll == nil:
+		s.poll = c
+		ws.releaseBatches(s)
+		if c.Missed == nil {
+			s.spanned = nil
+		}
+	default:
+		fx.end(c, nil, fmt.Errorf("%w: the stream has such a call already", ErrBusy))
+	}
+	ws.markReady(s)
+}
+
+func (ws *watchers) releaseBatches(s *watchStream) {
+	for _, b := range s.held {
+		ws.batches.release(b)
+	}
+	s.held = shorten(s.held, 0)
+	s.heldBytes = 0
 }
 
 func (ws *watchers) hangUp(s *watchStream, fx *Effects) {
 	for _, id := range slices.Sorted(maps.Keys(s.watchers)) {
 		ws.remove(s.watchers[id])
 	}
+	s.held = slices.Clone(s.held) // the caller may still read the notices of the last poll
+	ws.releaseBatches(s)
 	for _, c := range []*Call{s.request, s.poll} {
 		if c != nil {
 			fx.end(c, nil, ErrUnknown)
 		}
 	}
-	s.request, s.poll = nil, nil
+	*s = watchStream{}
+}
+
+// notify makes a notice of progress due for each watcher with Notify that has had no event since the last time.
+func (ws *watchers) notify() {
+	ws.dropGone()
+	for _, w := range ws.notified {
+		if w.isQuiet && w.start <= ws.seen {
+			w.isDue = true
+			ws.enqueue(w)
+		}
+		w.isQuiet = true
+	}
+}
+
+func (ws *watchers) dropGone() {
+	ws.notified = slices.DeleteFunc(ws.notified, func(w *watcher) bool { return w.feed == nil })
+}
+
+func (ws *watchers) enqueue(w *watcher) {
+	if !w.isQueued {
+		w.isQueued = true
+		w.stream.queue = append(w.stream.queue, w)
+		ws.markReady(w.stream)
+	}
 }
 
 func (ws *watchers) markReady(s *watchStream) {
-	if !s.isReady && s.poll != nil {
+	hasWork := len(s.queue) > 0 || s.request != nil || s.spanned != nil || s.wantsProgress
+	if hasWork && !s.isReady && s.poll != nil {
 		s.isReady = true
 		ws.ready = append(ws.ready, s)
 	}
 }
 
-// wake notes that a watcher may have events in some revisions.
-func (ws *watchers) wake(w *watcher, from, last int64) {
-	if w.last == 0 {
-		if w.next.Revision > last && !w.isLost {
-			return
-		}
-		w.next.Revision = max(w.next.Revision, from)
-		w.stream.behind = append(w.stream.behind, w)
-	}
-	w.last = max(w.last, last)
-	ws.markReady(w.stream)
-}
+// turnWork is the work of one turn: data.ShortWork with the default memory.
+func (ws *watchers) turnWork() int { return ws.memory / (WatcherBytes / data.ShortWork) }
 
-// observe follows the store after an update, or after the daemon has taken another state. changes are those of the
-// update, if it lists all.
-func (ws *watchers) observe(st *data.Store, changes []data.Change) {
-	if st == nil || st.Revision() == ws.seen && st.ID() == ws.store {
-		return
+// serve answers the polls of streams that have notices. It reports whether it needs a new turn for more of them.
+func (ws *watchers) serve(state *data.State, isNewTurn bool, fx *Effects) bool {
+	if isNewTurn {
+		ws.work = ws.turnWork()
 	}
-	revision, isOther := st.Revision(), st.ID() != ws.store
-	switch {
-	case ws.count == 0:
-	case !isOther && revision < ws.seen: // the daemon applies old entries again
-		return
-	case !isOther && revision == ws.seen+1 && slices.ContainsFunc(changes, func(c data.Change) bool { return c.InStore() }):
-		for i := range changes {
-			if c := &changes[i]; c.InStore() {
-				ws.found = ws.ranges.containing(ws.found[:0], c.Key)
-				for _, w := range ws.found {
-					ws.wake(*w, revision, revision)
-				}
-			}
-		}
-	default:
-		for _, w := range ws.ranges.root.all(nil) {
-			(*w).isLost = (*w).isLost || isOther
-			ws.wake(*w, ws.seen+1, revision)
-		}
-	}
-	ws.store, ws.seen = st.ID(), revision
-}
-
-// serve answers the polls of all streams that have notices.
-func (ws *watchers) serve(state *data.State, fx *Effects) {
 	st := state.Store()
-	if len(ws.ready) == 0 || st == nil || st.Revision() != ws.seen {
-		return
+	if len(ws.ready)+len(ws.pieces) == 0 || st == nil || st.Revision() != ws.seen {
+		return false
 	}
-	ready := ws.ready
-	ws.ready = nil
-	for _, s := range ready {
-		if s.poll == nil { // it has ended
-			continue
-		}
-		notices := ws.catchUp(s, st)
-		if c := s.request; c != nil {
-			notices = ws.answer(notices, s, c.Watch)
-			s.request = nil
-			fx.end(c, state, nil)
-		}
-		if s.wantsProgress && len(s.behind) == 0 {
-			s.wantsProgress = false
-			if ws.hasStarted(s) {
-				notices = append(notices, Notice{ID: AnyWatcher, Progress: true})
-			}
-		}
-		if len(notices) > 0 || len(s.behind) > 0 {
-			s.poll.Notices = notices
-			fx.end(s.poll, state, nil)
-			s.poll = nil
-		}
+	ws.readPieces(state, fx)
+	n := 0
+	for ; n < len(ws.ready) && ws.work > 0; n++ {
+		s := ws.ready[n]
 		s.isReady = false
+		if s.poll != nil { // else it has ended
+			ws.serveStream(s, state, fx)
+		}
 	}
+	ws.ready = slices.Delete(ws.ready, 0, n)
+	return len(ws.ready) > 0
 }
 
-// catchUp returns the next events of the watchers that are behind, with bounded work.
-func (ws *watchers) catchUp(s *watchStream, st *data.Store) (notices []Notice) {
-	// All streams may be behind at once, so among very many of them each gets fewer events at a time.
-	const fewStreams = 256
-	most := max(data.ShortWork*fewStreams/max(len(ws.streams), fewStreams), data.ShortWork/16)
-	for work := most; work > 0 && len(s.behind) > 0; work-- {
-		w := s.behind[0]
-		n, continues := Notice{ID: w.ID, Fragment: w.Fragment}, w.next.Index > 0 && !w.isGone
+// serveStream ends the poll of a stream if it has notices.
+func (ws *watchers) serveStream(s *watchStream, state *data.State, fx *Effects) {
+	st := state.Store()
+	notices := s.poll.Notices[:0]
+	if s.spanned != nil {
+		notices = append(notices, ws.cancelMissed(s.spanned, st, s.poll.Missed))
+		s.spanned = nil
+	}
+	if c := s.request; c != nil {
+		notices = ws.answer(notices, s, c.Watch)
+		s.request = nil
+		fx.end(c, state, nil)
+	}
+	notices = ws.catchUp(notices, s, st)
+	if s.wantsProgress && len(s.queue) == 0 && s.spanned == nil {
+		s.wantsProgress = false
+		if ws.hasStarted(s) {
+			notices = append(notices, Notice{ID: AnyWatcher, Progress: true})
+		}
+	}
+	if len(notices) > 0 {
+		s.poll.Notices = notices
+		fx.end(s.poll, state, nil)
+		s.poll = nil
+	}
+	ws.markReady(s)
+}
+
+// cancelMissed cancels a watcher whose client has missed the events of a span. To the client these count as compacted,
+// so it lists the keys again.
+func (ws *watchers) cancelMissed(w *watcher, st *data.Store, why error) Notice {
+	n := ws.cancelCompacted(w, st)
+	if !errors.Is(why, data.ErrCompacted) {
+		n.Compacted = max(n.Compacted, w.next)
+		n.Reason = why.Error()
+	}
+	return n
+}
+
+func (ws *watchers) cancelCompacted(w *watcher, st *data.Store) Notice {
+	ws.remove(w)
+	return Notice{ID: w.id, Canceled: true, Compacted: max(st.Compacted(), 1)}
+}
+
+// hasRoom reports whether the present poll of a stream can take a further batch.
+func (ws *watchers) hasRoom(s *watchStream) bool {
+	isShort := len(s.held) < pollLength && s.heldBytes < ws.memory/batchShare
+	return ws.work > 0 && s.spanned == nil && (len(s.held) == 0 || isShort && !ws.isFull(freeBytes))
+}
+
+// catchUp appends the next notices of the watchers in the queue of a stream.
+func (ws *watchers) catchUp(notices []Notice, s *watchStream, st *data.Store) []Notice {
+	for len(s.queue) > 0 && len(notices) < pollLength && ws.hasRoom(s) {
+		w := s.dequeue()
+		ws.work--
 		switch {
-		case w.isGone:
-		case w.isLost || w.next.Revision < st.Compacted():
-			n.Canceled, n.Compacted = true, max(st.Compacted(), 1)
-			ws.remove(w)
-		default:
-			n.Events, w.next = st.Events(&w.Watch, w.next, w.last, &work)
-			n.Partial = w.next.Index > 0
-			w.isIdle = w.isIdle && len(n.Events) == 0
+		case w.feed == nil:
+			continue
+		case w.isBehind && (w.feed.isLost || w.next < st.Compacted()):
+			notices = append(notices, ws.cancelCompacted(w, st))
+			continue
+		case w.isBehind:
+			notices = ws.appendEvents(notices, w, st)
 		}
-		if n.Canceled || len(n.Events) > 0 || continues {
-			notices = append(notices, n)
+		if w.isBehind {
+			w.isQueued = true
+			s.queue = append(s.queue, w)
+		} else if w.isDue {
+			w.isDue = false
+			notices = append(notices, Notice{ID: w.id, Progress: true})
 		}
-		if n.Partial { // it stays first, so the client's stream holds one incomplete revision at most
-			break
+	}
+	return notices
+}
+
+func (s *watchStream) dequeue() *watcher {
+	w := s.queue[0]
+	w.isQueued = false
+	if len(s.queue) == 1 {
+		s.queue = shorten(s.queue, 0)
+	} else {
+		s.queue[0] = nil
+		s.queue = s.queue[1:]
+	}
+	return w
+}
+
+// appendEvents appends the next events of a watcher that is behind.
+func (ws *watchers) appendEvents(notices []Notice, w *watcher, st *data.Store) []Notice {
+	s, f := w.stream, w.feed
+	first := len(s.held)
+	var span *Span
+	for more := w.next <= f.last; more; more = w.next <= f.last && ws.hasRoom(s) {
+		b := ws.nextBatch(st, w)
+		ws.work--
+		switch {
+		case b.isSpan:
+			span = &Span{ID: SpanID{b.key, b.next}, First: w.next, Last: b.next - 1, watch: &f.Watch, store: ws.store}
+			s.spanned = w
+		case len(b.Events) > 0:
+			ws.batches.hold(b)
+			s.held = append(s.held, b)
+			s.heldBytes += b.cost
 		}
-		s.behind[0], s.behind = nil, s.behind[1:]
-		if w.isGone || w.next.Revision > w.last {
-			w.last = 0
-		} else {
-			s.behind = append(s.behind, w)
-		}
+		w.next = b.next
+	}
+	if w.next > f.last {
+		f.rest(w)
+	}
+	if len(s.held) > first {
+		notices = append(notices, Notice{ID: w.id, Batches: s.held[first:]})
+	}
+	if span != nil {
+		notices = append(notices, Notice{ID: w.id, Span: span, Fragment: w.fragment})
+	}
+	if len(s.held) > first || span != nil {
+		w.isQuiet = false
+		w.isDue = false
 	}
 	return notices
 }
@@ -258,71 +334,9 @@ func (ws *watchers) catchUp(s *watchStream, st *data.Store) (notices []Notice) {
 // hasStarted reports whether a stream has watchers, and none of them starts in the future.
 func (ws *watchers) hasStarted(s *watchStream) bool {
 	for _, w := range s.watchers {
-		if w.Start > ws.seen {
+		if w.start > ws.seen {
 			return false
 		}
 	}
 	return len(s.watchers) > 0
-}
-
-// answer appends the notices for a request.
-func (ws *watchers) answer(notices []Notice, s *watchStream, r *WatchRequest) []Notice {
-	switch r.Do {
-	case WatchCreate:
-		return append(notices, ws.create(s, r))
-	case WatchCancel:
-		if w := s.watchers[r.ID]; w != nil {
-			ws.remove(w)
-			return append(notices, Notice{ID: r.ID, Canceled: true})
-		}
-	case WatchProgress:
-		s.wantsProgress = true
-	case WatchNotify:
-		for _, id := range slices.Sorted(maps.Keys(s.watchers)) {
-			w := s.watchers[id]
-			if w.Notify && w.isIdle && w.last == 0 && w.Start <= ws.seen {
-				notices = append(notices, Notice{ID: id, Progress: true})
-			}
-			w.isIdle = true
-		}
-	}
-	return notices
-}
-
-func (ws *watchers) create(s *watchStream, r *WatchRequest) Notice {
-	from, end := r.Bounds()
-	n := Notice{ID: AnyWatcher, Created: true, Canceled: true}
-	switch {
-	case r.Start < 0:
-		n.Reason = negativeStart
-	case end != nil && string(from) >= string(end):
-		n.Reason = emptyRange
-	case r.ID != 0 && s.watchers[r.ID] != nil:
-		n.Reason = duplicateID
-	case ws.bytes+r.cost() > watcherBytes:
-		n.Reason = tooManyWatchers
-	}
-	if n.Reason != "" {
-		return n
-	}
-	ws.numbers++
-	w := &watcher{WatchRequest: *r, stream: s, key: rangeID{keyRange{string(from), string(end)}, ws.numbers}, isIdle: true}
-	for chosen := w.ID != 0; !chosen; s.nextID++ {
-		w.ID, chosen = s.nextID, s.watchers[s.nextID] == nil
-	}
-	s.watchers[w.ID], *ws.ranges.add(w.key) = w, w
-	ws.count, ws.bytes = ws.count+1, ws.bytes+w.cost()
-	w.next.Revision = ws.seen + 1
-	if r.Start != 0 {
-		w.next.Revision = r.Start
-		ws.wake(w, r.Start, ws.seen)
-	}
-	return Notice{ID: w.ID, Created: true}
-}
-
-func (ws *watchers) remove(w *watcher) {
-	w.isGone = true
-	delete(w.stream.watchers, w.ID)
-	ws.ranges.remove(w.key)
-	ws.count, ws.bytes = ws.count-1, ws.bytes-w.cost()
 }

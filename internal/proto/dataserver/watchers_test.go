@@ -3,7 +3,9 @@
 package dataserver
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -25,12 +27,36 @@ func (s *listener) next() *Call {
 	if s.poll == nil {
 		s.poll = s.begin(&Call{Do: CallPoll, Stream: s.id})
 	}
+	for !s.ended[s.poll] && len(s.m.watchers.ready) > 0 && s.m.watchers.work <= 0 {
+		s.wait(0)
+	}
 	if !s.ended[s.poll] {
 		return nil
 	}
 	c := s.poll
 	s.poll = nil
 	return c
+}
+
+// other returns a further stream with one watcher.
+func (s *listener) other(id uint64, w data.Watch) *listener {
+	o := &listener{porter: s.porter, id: id}
+	o.create(WatchRequest{Watch: w}, fmt.Sprint("0 created at ", s.m.state.Store().Revision()))
+	return o
+}
+
+// batches returns the batches of the next poll, which has one notice.
+func (s *listener) batches() []*Batch { return slices.Clone(s.next().Notices[0].Batches) }
+
+// read returns the events of a span, and the number of its pieces.
+func (s *listener) read(span *Span) (events []data.Event, pieces int) {
+	for next := (data.Moment{Revision: span.First}); next.Revision <= span.Last; pieces++ {
+		c := s.do(&Call{Do: CallEvents, Span: span, Next: next})
+		s.wantError(c, nil)
+		events = append(events, c.Events...)
+		next = c.Next
+	}
+	return events, pieces
 }
 
 func (s *listener) ask(r WatchRequest) { s.begin(&Call{Do: CallWatch, Stream: s.id, Watch: &r}) }
@@ -71,8 +97,14 @@ func showNotice(n *Notice, revision int64) string {
 	add(n.Reason != "", "%s", n.Reason)
 	add(n.Compacted != 0, "below %d", n.Compacted)
 	add(n.Progress, "progress %d", revision)
-	add(n.Partial, "partial")
-	for _, e := range n.Events {
+	if n.Span != nil {
+		add(true, "span %d to %d", n.Span.First, n.Span.Last)
+	}
+	var events []data.Event
+	for _, b := range n.Batches {
+		events = append(events, b.Events...)
+	}
+	for _, e := range events {
 		add(!e.Deleted, "+%s%d", e.Key, e.Mod)
 		add(e.Deleted, "-%s%d", e.Key, e.Mod)
 		if e.Previous != nil {
@@ -102,7 +134,7 @@ func TestWatchStarts(t *testing.T) {
 	s.ask(WatchRequest{Do: WatchCancel, ID: 1})
 	s.expect("")
 	s.put("d")
-	s.expect("0 +d5; 2 +d5")
+	s.expect("2 +d5; 0 +d5")
 }
 
 func TestWatchIsRefused(t *testing.T) {
@@ -113,8 +145,37 @@ func TestWatchIsRefused(t *testing.T) {
 	s.create(WatchRequest{Start: -1}, refused+negativeStart)
 	s.create(WatchRequest{Watch: watchOf("b", "b")}, refused+emptyRange)
 	s.create(WatchRequest{Watch: watchOf("b", "a")}, refused+emptyRange)
-	s.m.watchers.bytes += watcherBytes
+	s.m.SetWatcherBytes(s.m.watchers.bytes + watcherCost)
+	s.create(WatchRequest{Watch: watchOf("a", "")}, refused+tooManyWatchers)
+	s.create(WatchRequest{}, "0 created at 1")
 	s.create(WatchRequest{}, refused+tooManyWatchers)
+}
+
+// Bounds that are longer than any key select the right keys, and cannot take the memory of all watchers.
+func TestWatchOfLongKeys(t *testing.T) {
+	s := newListener(t)
+	longest := strings.Repeat("k", data.MaxStoreKey)
+	beyond := longest + strings.Repeat("k", 1<<20)
+	for i, w := range []data.Watch{
+		watchOf(beyond, ""), watchOf(beyond, "l"), watchOf(beyond, beyond+"k"), watchOf("k", beyond), watchOf(longest, ""),
+	} {
+		s.create(WatchRequest{Watch: w}, fmt.Sprint(i, " created at 1"))
+	}
+	s.put(longest)
+	s.expect(fmt.Sprintf("3 +%s2; 4 +%[1]s2", longest))
+
+	s.m.SetWatcherBytes(4 << 20)
+	created := 0
+	for reason := ""; reason == ""; created++ {
+		s.ask(WatchRequest{Do: WatchCreate, Watch: watchOf(fmt.Sprint(created, beyond), "")})
+		reason = s.next().Notices[0].Reason
+	}
+	if created < 4 {
+		t.Errorf("only %d watchers of long keys fit", created)
+	}
+	for i := range 500 {
+		s.create(WatchRequest{ID: int64(100 + i), Watch: watchOf(fmt.Sprint(i), "")}, fmt.Sprint(100+i, " created at 2"))
+	}
 }
 
 func TestWatchSelects(t *testing.T) {
@@ -179,38 +240,132 @@ func TestWatchNotify(t *testing.T) {
 	s.put("a")
 	s.expect("0 +a2; 3 +a2")
 	for _, want := range []string{"1 progress 2", "0 progress 2; 1 progress 2"} {
-		s.ask(WatchRequest{Do: WatchNotify})
+		s.do(&Call{Do: CallNotify})
 		s.expect(want)
 	}
 }
 
-// A large revision comes in parts. No other watcher's events, and no progress, come between them.
+// A large revision is one span for all watchers of a feed, also for a late one. No progress comes before it is sent.
 func TestWatchOfLargeRevision(t *testing.T) {
-	const n = 2 * data.ShortWork / 3
+	const n = data.ShortWork / 2
 	s := newListener(t)
 	s.fill(n)
+	s.create(WatchRequest{}, "0 created at 2")
+	late := s.other(2, data.Watch{Keys: everyKey})
 	s.put("z")
-	s.create(WatchRequest{Notify: true}, "0 created at 3")
-	s.create(WatchRequest{Notify: true}, "1 created at 3")
+	s.expect("0 +z3")
+	s.put("z")
 	s.deleteAll()
 	s.ask(WatchRequest{Do: WatchProgress})
-	var parts []string
-	events := map[int64]int{}
-	for c := s.next(); c != nil; c = s.next() {
-		for _, notice := range c.Notices {
-			for _, e := range notice.Events {
-				if i := events[notice.ID]; i < n && string(e.Key) != fmt.Sprintf("k%05d", i) {
-					t.Fatalf("WATCH: event %d is for %s", i, e.Key)
-				}
-				events[notice.ID]++
-			}
-			notice.Events = nil
-			parts = append(parts, showNotice(&notice, c.Revision))
-		}
+	s.next()
+	notices := s.next().Notices
+	span := notices[len(notices)-1].Span
+	if span == nil || span.First != 5 || span.Last != 5 {
+		t.Fatalf("WATCH: the poll ends with %+v", notices[len(notices)-1])
 	}
-	got := strings.Join(parts, "; ")
-	if got != "0 partial; 0; 1 partial; 1; -1 progress 4" || events[0]+events[1] != 2*n+2 {
-		t.Errorf("WATCH: %s, with the events %v", got, events)
+	events, pieces := s.read(span)
+	isSorted := slices.IsSortedFunc(events, func(a, b data.Event) int { return slices.Compare(a.Key, b.Key) })
+	if len(events) != n+1 || !isSorted || pieces < 2 {
+		t.Errorf("WATCH: %d events in %d pieces", len(events), pieces)
+	}
+	s.expect("-1 progress 5")
+
+	s.put("a")
+	var lateSpan *Span
+	for lateSpan == nil {
+		notices := late.next().Notices
+		lateSpan = notices[len(notices)-1].Span
+	}
+	if lateSpan.ID != span.ID {
+		t.Errorf("WATCH: the spans are %+v and %+v", span, lateSpan)
+	}
+	late.expect("0 +a6")
+}
+
+// A watcher whose client misses a span ends, and hears where it can go on.
+func TestWatchMissesSpan(t *testing.T) {
+	s := newListener(t)
+	s.fill(data.ShortWork / 4)
+	s.create(WatchRequest{}, "0 created at 2")
+	s.create(WatchRequest{}, "1 created at 2")
+	s.deleteAll()
+	s.next()
+	s.poll = s.begin(&Call{Do: CallPoll, Stream: s.id, Missed: errors.New("too large")})
+	notices := s.next().Notices
+	if got := showNotice(&notices[0], 0); got != "0 canceled too large below 4" {
+		t.Errorf("WATCH: %s", got)
+	}
+	s.put("a")
+	s.compact(4)
+	s.wantError(s.do(&Call{Do: CallEvents, Span: notices[1].Span, Next: data.Moment{Revision: 3}}), data.ErrCompacted)
+	s.poll = s.begin(&Call{Do: CallPoll, Stream: s.id, Missed: data.ErrCompacted})
+	s.expect("1 canceled below 4")
+}
+
+// Watchers of a feed get the same batches, also one that lags while other keys change.
+func TestWatchersShareBatches(t *testing.T) {
+	w := watchOf("a", "b")
+	fast := newListener(t).other(1, w)
+	slow := fast.other(2, w)
+	var want []*Batch
+	for range 5 {
+		fast.put("a")
+		want = append(want, fast.batches()...)
+		fast.expect("")
+		fast.put("other")
+	}
+	if got := append(slow.batches(), slow.batches()...); !slices.Equal(got, want) {
+		t.Errorf("WATCH: the batches are %v and %v", got, want)
+	}
+
+	// A batch from before the compaction has the previous keys of that revision, so nobody gets it again.
+	w.Previous = true
+	first, second := fast.other(3, w), fast.other(4, w)
+	fast.put("a")
+	first.expect("0 +a12 was 10")
+	second.expect("0 +a12 was 10")
+	fast.compact(12)
+	second.create(WatchRequest{Watch: w, Start: 12}, "1 created at 12; 1 +a12")
+}
+
+// Paused streams fill the memory for batches. Then other streams get small events as usual, and spans for larger ones.
+func TestPausedStreamsHoldLittle(t *testing.T) {
+	const memory = 4 << 20
+	s := newListener(t)
+	s.m.SetWatcherBytes(memory)
+	s.create(WatchRequest{Watch: watchOf("h", "i")}, "0 created at 1")
+	for i := range uint64(200) {
+		s.other(2+i, watchOf("p", fmt.Sprint("q", i)))
+	}
+	s.put("p" + strings.Repeat("x", 5000))
+	for len(s.m.watchers.ready) > 0 {
+		s.wait(0)
+	}
+	if held := s.m.watchers.batches.heldBytes; held > memory/heldShare || held < memory/heldShare/2 {
+		t.Errorf("WATCH: the batches have %d bytes", held)
+	}
+	s.put("h")
+	s.expect("0 +h3")
+	s.put("h" + strings.Repeat("x", 6000))
+	if events, _ := s.read(s.next().Notices[0].Span); len(events) != 1 {
+		t.Errorf("WATCH: the span has %d events", len(events))
+	}
+}
+
+// A delete of many keys wakes no watcher of other keys, and costs a watcher of one key only its event.
+func TestWatcherCostsWhatItWatches(t *testing.T) {
+	const n = data.ShortWork / 2
+	s := newListener(t)
+	s.fill(n)
+	other := s.other(2, watchOf("other", ""))
+	s.create(WatchRequest{Watch: watchOf("k04000", "")}, "0 created at 2")
+	s.create(WatchRequest{Watch: watchOf("k05000", "k05002")}, "1 created at 2")
+	s.wait(0)
+	s.deleteAll()
+	s.expect("0 -k040003; 1 -k050003 -k050013")
+	other.expect("")
+	if used := data.ShortWork - s.m.watchers.work; used > 50 {
+		t.Errorf("WATCH: three events have cost the work %d", used)
 	}
 }
 
@@ -296,7 +451,7 @@ func TestHangUp(t *testing.T) {
 	s.put("a")
 	other.expect("0 +a2")
 	s.begin(&Call{Do: CallHangUp, Stream: other.id})
-	if ws := &s.m.watchers; ws.count != 0 || ws.bytes != 0 || len(ws.streams) != 0 || ws.ranges.root != nil {
+	if ws := &s.m.watchers; ws.count != 0 || ws.bytes != 0 || len(ws.streams) != 0 || ws.feeds.root != nil {
 		t.Errorf("%d watchers with %d bytes and %d streams are left", ws.count, ws.bytes, len(ws.streams))
 	}
 }

@@ -101,6 +101,9 @@ func (b *Budget) most(kind Kind) int64 {
 	return most
 }
 
+// Memory returns the memory of the daemon.
+func (b *Budget) Memory() int64 { return b.memory }
+
 // Used returns the bytes that are reserved.
 func (b *Budget) Used() int64 {
 	b.mu.Lock()

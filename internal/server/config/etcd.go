@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
+	"time"
 
 	"evensong/internal/proto/data"
 )
@@ -18,7 +19,14 @@ type Etcd struct {
 	Listen    string // see ParseEtcdAddress; empty: there is no port
 	Advertise string // URL in the list of members; empty: it follows from Listen
 	Reads     string // empty means EtcdByMajority
+	// Progress is the time between two notices for an idle watcher; zero means DefaultEtcdProgress.
+	Progress time.Duration
 }
+
+// DefaultEtcdProgress is the time that Kubernetes' installers set for etcd.
+const DefaultEtcdProgress = 5 * time.Second
+
+const leastEtcdProgress = 100 * time.Millisecond
 
 // Values of Etcd.Reads.
 const (
@@ -106,6 +114,9 @@ func (c *Config) CheckEtcd() error {
 		if err := checkEtcdAdvertise(s); err != nil {
 			return fmt.Errorf("EtcdAdvertise: %w", err)
 		}
+	}
+	if d := c.Etcd.Progress; d != 0 && (d < leastEtcdProgress || d > maxTimer) {
+		return fmt.Errorf("EtcdProgressInterval: %v is out of range; choose %v to %v", d, leastEtcdProgress, maxTimer)
 	}
 	for _, p := range c.etcdProblems() {
 		if p.Severity == Error {

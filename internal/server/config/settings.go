@@ -197,6 +197,9 @@ var settings = []Setting{
 	{"Replicated data", "EtcdReads", "etcd-reads", "WORD", "majority", OnRestart,
 		"How etcd's clients read: majority, or lease, which is faster and needs steady clocks.",
 		func(c *Config) field { return word(&c.Etcd.Reads, EtcdByMajority, EtcdByLease) }},
+	{"Replicated data", "EtcdProgressInterval", "etcd-progress-interval", "DURATION", "5 s", OnReload,
+		"Time between two progress notices for an idle watcher of etcd's clients that asks for them, 100 ms to 1 h.",
+		func(c *Config) field { return duration(&c.Etcd.Progress, leastEtcdProgress) }},
 
 	{"Clients", "", "max-clients", "CLIENTS", "20000, or fewer if the limit of open files is lower", OnRestart,
 		"Maximum number of connected clients.",

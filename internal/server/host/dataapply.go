@@ -63,6 +63,7 @@ func newApplier(c *core, m dataMachine) *applier {
 	d := &applier{core: c, m: m, server: dataserver.New(rand.Uint64()), inFlight: make(chan struct{}, maxInFlight),
 		spare: make(chan *dataserver.Effects, maxInFlight), done: make(chan struct{})}
 	d.filled.L = &d.mu
+	d.server.SetWatcherBytes(c.cfg.Memory.Share(dataserver.WatcherBytes))
 	return d
 }
 

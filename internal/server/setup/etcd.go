@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
@@ -31,7 +32,22 @@ type EtcdPort struct {
 	URL    string // that the daemon announces
 	Leased bool   // reads trust the clocks
 
-	access atomic.Pointer[EtcdAccess]
+	access   atomic.Pointer[EtcdAccess]
+	progress atomic.Int64
+}
+
+// ProgressInterval returns the time between two notices for an idle watcher. A reload changes it before it replaces
+// the Access.
+func (p *EtcdPort) ProgressInterval() time.Duration { return time.Duration(p.progress.Load()) }
+
+func etcdProgress(c *config.Config) time.Duration {
+	return cmp.Or(c.Etcd.Progress, config.DefaultEtcdProgress)
+}
+
+// configure puts the settings of a start or a reload in force.
+func (p *EtcdPort) configure(c *config.Config, from *parts) {
+	p.progress.Store(int64(etcdProgress(c)))
+	p.setAccess(from)
 }
 
 // ServeEtcd serves a port until ctx ends, and closes its listener. Package etcdapi sets it. That package is a module of
@@ -68,7 +84,7 @@ func (d *Daemon) openEtcd(c *config.Config) error {
 	if a.TLS {
 		d.etcd.TLS = &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: d.etcdTLS}
 	}
-	d.etcd.setAccess(&d.parts)
+	d.etcd.configure(c, &d.parts)
 	d.control.EtcdURL = d.etcd.URL
 	log := d.Config().Logger
 	log.Info("the port for etcd's clients is open", "address", l.Addr().String(), "url", d.etcd.URL)

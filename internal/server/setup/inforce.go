@@ -43,6 +43,8 @@ func InForce(c *config.Config, self int) (map[string]string, error) {
 		"AcceleratedWindow": fmt.Sprint(rc.AcceleratedWindow),
 		"PacketBytes":       fmt.Sprintf("%d, or more if all daemons receive larger datagrams", rc.PacketBytes+rc.Overhead),
 
+		"EtcdProgressInterval": short(etcdProgress(c)),
+
 		"max-clients":       fmt.Sprint(host.SessionLimit(c.Sessions.Limit, c.TLS.CertFile != "")),
 		"ClientTimeout":     short(cmp.Or(c.Sessions.Timeout, host.DefaultClientTimeout)),
 		"client-bytes":      fmt.Sprint(n.SessionBytes),

@@ -271,7 +271,7 @@ func (d *Daemon) apply(ctx context.Context, n *next) error {
 	}
 	d.now, d.parts = n.config, n.parts
 	if d.etcd != nil {
-		d.etcd.setAccess(&d.parts)
+		d.etcd.configure(d.now, &d.parts)
 	}
 	d.finder.replace(new(peersOf(n.config, n.self)))
 	addLongNames(d.cfg.Admin.Names, n.config)

@@ -25,7 +25,6 @@ import (
 type Options struct {
 	Daemons int         // 0 means 3
 	Flags   []string    // for "evensong serve", after those of the package
-	Binary  string      // empty means the result of Binary
 	MiB     int         // of memory for each daemon; zero: no limit
 	TLS     *tls.Config // of a client; with it the etcd port uses https, and Flags must name the certificate
 }
@@ -63,10 +62,7 @@ func Start(t testing.TB, o Options) *Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Cluster{Dir: dir, t: t, binary: o.Binary, tls: o.TLS}
-	if c.binary == "" {
-		c.binary = Binary(t)
-	}
+	c := &Cluster{Dir: dir, t: t, binary: Binary(t), tls: o.TLS}
 	var names, peers []string
 	for i := range cmp.Or(o.Daemons, 3) {
 		d := c.add(string(rune('a' + i)))

@@ -133,10 +133,9 @@ func (c *test) name() string {
 // TestSuite runs each test on new daemons. It calls by reflection, so TestSuiteIsComplete sees what really runs.
 func TestSuite(t *testing.T) {
 	outside.Long(t)
-	binary := build(t)
 	for i, c := range tests() {
 		t.Run(strings.TrimSpace(c.name()+" "+c.variant), func(t *testing.T) {
-			urls := cluster.Start(t, cluster.Options{Binary: binary}).URLs()
+			urls := cluster.Start(t, cluster.Options{Flags: []string{"--etcd-progress-interval", "1s"}}).URLs()
 			s := newStore(t, urls[i%len(urls)], c.gates)
 			last := []any{s}
 			if c.last != nil {

@@ -94,7 +94,8 @@ type twins struct {
 func start(t *testing.T, seed uint64) *twins {
 	w := &twins{t: t, outcomes: map[string]int{}, began: time.Now()}
 	w.generator = newGenerator(rand.New(rand.NewPCG(seed, 0)))
-	c := cluster.Start(t, cluster.Options{Daemons: 1, Flags: []string{"--data-durability", "memory"}})
+	flags := []string{"--data-durability", "memory", "--etcd-progress-interval", "10m"} // as etcd by default
+	c := cluster.Start(t, cluster.Options{Daemons: 1, Flags: flags})
 	for side, address := range [2]string{startEtcd(t), c.Daemons[0].Etcd} {
 		conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))

@@ -1,0 +1,250 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/server/setup"
+)
+
+// watching has the streams of watchers of a port.
+type watching struct {
+	mu      sync.Mutex
+	streams map[*watchStream]struct{}
+	count   uint64 // numbers the streams
+	spans   map[dataserver.SpanID]*span
+
+	polledMu sync.Mutex
+	polled   []*watchStream // their polls have ended, and wakeStreams has not seen them
+	wake     chan struct{}  // polled is not empty
+
+	readers chan struct{} // see spanReaders
+	missLog logLimit
+}
+
+func newWatching() *watching {
+	return &watching{
+		streams: map[*watchStream]struct{}{},
+		spans:   map[dataserver.SpanID]*span{},
+		wake:    make(chan struct{}, 1),
+		readers: make(chan struct{}, spanReaders),
+	}
+}
+
+// A watchStream is a stream of watchers in the daemon. It has one poll, which it repeats only when the client has read
+// the last notices. So a paused client keeps only these in memory.
+type watchStream struct {
+	*server
+	ctx      context.Context
+	id       uint64
+	admitted *setup.EtcdAccess
+	wake     chan struct{} // next must look at the stream again
+
+	poll      dataserver.Call
+	pollEnded func()
+	isPolled  atomic.Bool  // poll has ended, and next has not returned it
+	users     atomic.Int32 // of the notices: the caller of next, and the messages that the client has not read
+	missed    error        // for the next poll
+
+	mu  sync.Mutex
+	err error // not nil: the stream has ended, and the daemon takes no more calls of it
+}
+
+// openStream begins a stream for a client with the right to read. The caller must close it.
+func (s *server) openStream(ctx context.Context) (*watchStream, error) {
+	w := &watchStream{server: s, ctx: ctx, admitted: s.Access(), wake: make(chan struct{}, 1)}
+	err := s.authorize(ctx, false)
+	if err == nil {
+		err = s.awaitStart(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	err = s.status.Load().Err
+	if errors.Is(err, dataserver.ErrFailed) {
+		return nil, clientError(err)
+	}
+	all := s.watching
+	all.mu.Lock()
+	all.count++
+	w.id = all.count
+	all.streams[w] = struct{}{}
+	all.mu.Unlock()
+	w.pollEnded = func() { all.addPolled(w) }
+	w.users.Store(1)
+	w.release()
+	signal(w.wake) // the daemon may have gone, or the rules may have changed, before the stream was listed
+	return w, nil
+}
+
+func (w *watchStream) close() {
+	w.end(context.Canceled)
+	w.Host.Submit(&dataserver.Call{Do: dataserver.CallHangUp, Stream: w.id}, func() {})
+	all := w.watching
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	delete(all.streams, w)
+}
+
+// end lets next return an error. Any goroutine may call it.
+func (w *watchStream) end(err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.err == nil {
+		w.err = err
+	}
+	signal(w.wake)
+}
+
+func signal(wake chan<- struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}
+
+// give passes a call to the daemon, unless the stream has ended. It reports whether it has.
+func (w *watchStream) give(c *dataserver.Call, ended func()) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.err == nil {
+		w.Host.Submit(c, ended)
+	}
+	return w.err == nil
+}
+
+// ask gives the daemon a request. The daemon takes it with the next poll, or when the stream ends, and then runs taken.
+// Only one request may wait.
+func (w *watchStream) ask(r *dataserver.WatchRequest, taken func()) bool {
+	return w.give(&dataserver.Call{Do: dataserver.CallWatch, Stream: w.id, Watch: r}, taken)
+}
+
+// next waits for the next poll that has ended. The caller must release its notices.
+func (w *watchStream) next() (*dataserver.Call, error) {
+	for {
+		select {
+		case <-w.wake:
+		case <-w.ctx.Done():
+			return nil, context.Cause(w.ctx)
+		}
+		isPolled := w.isPolled.Swap(false)
+		err := w.whyEnded()
+		switch {
+		case err != nil:
+			return nil, err
+		case isPolled:
+			w.users.Store(1)
+			return &w.poll, w.poll.Err
+		}
+	}
+}
+
+// whyEnded returns why the stream must end; nil: it goes on.
+func (w *watchStream) whyEnded() error {
+	if w.gone.Err() != nil {
+		return w.whyGone()
+	}
+	w.mu.Lock()
+	err := w.err
+	w.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	return w.authorizeAgain(w.ctx, &w.admitted)
+}
+
+// release ends one use of the notices. After the last one it polls again.
+func (w *watchStream) release() {
+	const fewNotices = 2
+	if w.users.Add(-1) > 0 {
+		return
+	}
+	notices := w.poll.Notices
+	clear(notices)
+	if cap(notices) > fewNotices {
+		notices = nil
+	}
+	w.poll = dataserver.Call{Do: dataserver.CallPoll, Stream: w.id, Missed: w.missed, Notices: notices[:0]}
+	w.missed = nil
+	w.give(&w.poll, w.pollEnded)
+}
+
+// addPolled runs in the daemon's loop.
+func (all *watching) addPolled(w *watchStream) {
+	all.polledMu.Lock()
+	all.polled = append(all.polled, w)
+	isFirst := len(all.polled) == 1
+	all.polledMu.Unlock()
+	if isFirst {
+		signal(all.wake)
+	}
+}
+
+// wakeStreams passes polls to their streams until the daemon ends. One update can end the polls of all streams. If the
+// loop woke them at once, it would wait behind all of them for Go's scheduler, and could miss the token.
+//
+// Only this goroutine encodes batches, so it needs no lock for that.
+func (s *server) wakeStreams() {
+	const burst = 64
+	all := s.watching
+	var list []*watchStream
+	for {
+		select {
+		case <-all.wake:
+		case <-s.running.Done():
+			return
+		}
+		all.polledMu.Lock()
+		list, all.polled = all.polled, list[:0]
+		all.polledMu.Unlock()
+		for i, w := range list {
+			encodeBatches(w.poll.Notices)
+			w.isPolled.Store(true)
+			signal(w.wake)
+			if i%burst == burst-1 {
+				runtime.Gosched()
+			}
+		}
+		clear(list)
+	}
+}
+
+// tendStreams asks for the notices of progress, and wakes all streams after a reload and when the daemon is gone. So a
+// stream needs no timer, and waits for no channel that others share.
+func (s *server) tendStreams() {
+	access := s.Access()
+	interval := s.ProgressInterval()
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			s.Host.Submit(&dataserver.Call{Do: dataserver.CallNotify}, func() {})
+		case <-access.Replaced:
+			access = s.Access()
+			if now := s.ProgressInterval(); now != interval {
+				interval = now
+				ticker.Reset(interval)
+			}
+			s.watching.wakeAll()
+		case <-s.gone.Done():
+			s.watching.wakeAll()
+			return
+		}
+	}
+}
+
+func (all *watching) wakeAll() {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for w := range all.streams {
+		signal(w.wake)
+	}
+}

@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	lockpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
+	"google.golang.org/grpc"
+
+	"evensong/internal/testing/testwait"
+)
+
+// watchOn opens a stream with one watcher on a connection, and waits until that exists.
+func watchOn(ctx context.Context, conn *grpc.ClientConn, create *pb.WatchCreateRequest) pb.Watch_WatchClient {
+	w := must(pb.NewWatchClient(conn).Watch(ctx))
+	must(0, w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}))
+	if first := must(w.Recv()); !first.Created || first.Canceled {
+		panic(fmt.Sprint("the first answer is ", first))
+	}
+	return w
+}
+
+// dialPausing returns a connection that reads little of a stream before the program asks for it.
+func (r *rig) dialPausing() *grpc.ClientConn {
+	return r.dial(grpc.WithStaticStreamWindowSize(64 << 10))
+}
+
+func (r *rig) deletePrefix(prefix string) int64 {
+	return must(r.DeleteRange(r.ctx, &pb.DeleteRangeRequest{Key: []byte(prefix), RangeEnd: []byte(prefix + "~")})).Header.Revision
+}
+
+func watchOfPrefix(prefix string) *pb.WatchCreateRequest {
+	return &pb.WatchCreateRequest{Key: []byte(prefix), RangeEnd: []byte(prefix + "~"), PrevKv: true}
+}
+
+// Paused streams hold one copy of a large revision. They delay no other stream, and lose nothing.
+func TestPausedStreamsShareRevision(t *testing.T) {
+	const revisionBytes = 4 << 20
+	r := newRig(t, withSmallMemory)
+	n := r.fill("k", 4096, revisionBytes/4096)
+	var paused []pb.Watch_WatchClient
+	for range 20 {
+		paused = append(paused, watchOn(r.ctx, r.dialPausing(), watchOfPrefix("k")))
+	}
+	healthy := r.watch(r.ctx, watchOfPrefix("k"))
+	before := r.budget().Used()
+	r.deletePrefix("k")
+	last := r.put("k", "")
+	check := func(w pb.Watch_WatchClient) {
+		t.Helper()
+		deletes, put := must(w.Recv()).Events, must(w.Recv()).Events
+		if len(deletes) != n || len(deletes[n-1].PrevKv.Value) != revisionBytes/4096 || put[0].Kv.ModRevision != last {
+			t.Errorf("%d of %d deletes, and then %v", len(deletes), n, put)
+		}
+	}
+	check(healthy)
+	if used := r.budget().Used() - before; used < revisionBytes || used > 2*revisionBytes {
+		t.Errorf("the paused streams hold %d bytes", used)
+	}
+	for _, w := range paused {
+		check(w)
+	}
+}
+
+// A paused connection encodes only a few large revisions, however many ranges it watches.
+func TestPausedConnectionTakesLittle(t *testing.T) {
+	r := newRig(t, withSmallMemory)
+	n := r.fill("k", 8, 1<<20)
+	conn := r.dialPausing()
+	const streams = 12 // together they need more than the budget
+	counts := make(chan int, streams)
+	resume := make(chan struct{})
+	for i := range streams {
+		create := watchOfPrefix("k")
+		create.RangeEnd = fmt.Append(create.RangeEnd, i)
+		w := watchOn(r.ctx, conn, create)
+		go func() {
+			<-resume
+			answer, _ := w.Recv()
+			counts <- len(answer.GetEvents())
+		}()
+	}
+	healthy := r.watch(r.ctx, watchOfPrefix("k"))
+	r.deletePrefix("k")
+	got := len(must(healthy.Recv()).Events)
+	close(resume)
+	for range streams {
+		got += <-counts
+	}
+	if got != (streams+1)*n {
+		t.Errorf("the streams have %d events, want %d for each", got, n)
+	}
+}
+
+// A revision that can never fit cancels its watchers with the reason, and no other watcher of their stream.
+func TestRevisionIsTooLarge(t *testing.T) {
+	r := newRig(t, withSmallMemory)
+	r.fill("j", 12, 1<<20)
+	n := r.fill("k", 66, 1<<20)
+	w := r.watch(r.ctx, watchOfPrefix("k"))
+	small := &pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l")}
+	must(0, w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: small}}))
+	must(w.Recv())
+	revision := r.deletePrefix("k")
+	for range 2 {
+		answer := must(w.Recv())
+		isCanceled := answer.Canceled && answer.CompactRevision == revision+1 && strings.Contains(answer.CancelReason, "MiB")
+		if answer.WatchId == 0 && !isCanceled || answer.WatchId == 1 && len(answer.Events) != n {
+			t.Errorf("watcher %d gets %d events, and the reason %q", answer.WatchId, len(answer.Events), answer.CancelReason)
+		}
+	}
+	if r.logged("is too large for this watcher") != 1 {
+		t.Error("the log lacks the reason")
+	}
+
+	create := `{"create_request":{"key":"ag==","range_end":"aw==","prev_kv":true}}`
+	lines := bufio.NewReader(r.request("POST", "/v3/watch", strings.NewReader(create)).Body)
+	must(lines.ReadString('\n'))
+	r.deletePrefix("j")
+	if line := must(lines.ReadString('\n')); !strings.Contains(line, "is too large for this watcher") {
+		t.Errorf("in JSON, the watcher gets %.200s", line)
+	}
+}
+
+// A waiter for a lock finds the end of the holder's key in a revision that is a span.
+func TestLockWaitsThroughSpan(t *testing.T) {
+	r := newRig(t)
+	locks := lockpb.NewLockClient(r.conn)
+	name := []byte(strings.Repeat("n", 60<<10))
+	holder := must(locks.Lock(r.ctx, &lockpb.LockRequest{Name: name, Lease: r.lease()}))
+	locked := make(chan error)
+	go func() { locked <- failure(locks.Lock(r.ctx, &lockpb.LockRequest{Name: name, Lease: r.lease()})) }()
+	testwait.Until(t, func() bool { return r.count() == 2 }, "the waiter")
+	r.put(string(holder.Key), strings.Repeat("v", 1<<20))
+	must(locks.Unlock(r.ctx, &lockpb.UnlockRequest{Key: holder.Key}))
+	must(0, <-locked)
+}
+
+// An idle watcher hears the revision as often as the settings in force say.
+func TestProgressInterval(t *testing.T) {
+	const settings = "DataVoters = { d0 }; EtcdListen = 127.0.0.1:0; EtcdProgressInterval = "
+	s := newSite(t, nil, settings+"3600000")
+	c := s.dial(0, nil)
+	s.want(nil, putting(s.ctx, c, false))
+	w := watchOn(s.ctx, c, &pb.WatchCreateRequest{Key: []byte("quiet"), ProgressNotify: true})
+	put := must(pb.NewKVClient(c).Put(s.ctx, &pb.PutRequest{Key: []byte("busy")}))
+	s.configure(0, settings+"100")
+	s.reload(0)
+	for range 2 {
+		if notice := must(w.Recv()); notice.Header.Revision != put.Header.Revision || len(notice.Events) > 0 {
+			t.Errorf("the notice is %v", notice)
+		}
+	}
+}
