@@ -58,6 +58,8 @@ type dataDisk struct {
 	writing *persist.Write    // has begun, and has not touched the files yet
 	saving  *persist.Snapshot // has begun, and has not touched the files yet
 	wrote   bool
+
+	hasPower bool // the next crash is only a kill
 }
 
 func (h *host) hasDataDisk() bool { return h.stable && len(h.w.voters) > 0 }
@@ -281,7 +283,7 @@ func (h *host) crashData() {
 		kill(tornWrites)
 		h.write()
 	}
-	if d.r.IntN(2) == 0 {
+	if d.r.IntN(2) == 0 && !d.hasPower {
 		h.losePower()
 	}
 	d.close()

@@ -110,7 +110,10 @@ func (c *copyRun) killDonor(donor *host) {
 	} else {
 		c.excused = true
 	}
+	// Beside a wiped voter, a torn record after a loss of power rightly needs an operator.
+	donor.data.hasPower = slices.Contains(w.voters, c.receiver.name)
 	donor.crash()
+	donor.data.hasPower = false
 	w.runUntil(w.now + time.Second)
 	w.repair(donor)
 }
