@@ -4,7 +4,6 @@ package etcdapi
 
 import (
 	"encoding/binary"
-	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -25,7 +24,24 @@ const (
 	resultBytes = 96
 )
 
-var blocks = sync.Pool{New: func() any { return new([blockBytes]byte) }}
+// freeBlocks keeps a few blocks. A sync.Pool would keep all blocks of a long list, beyond their reservation.
+var freeBlocks = make(chan []byte, 32)
+
+func newBlock() []byte {
+	select {
+	case b := <-freeBlocks:
+		return b
+	default:
+		return make([]byte, 0, blockBytes)
+	}
+}
+
+func freeBlock(b []byte) {
+	select {
+	case freeBlocks <- b[:0]:
+	default:
+	}
+}
 
 func numberSize[N int64 | uint64](n N) int {
 	if n == 0 {
@@ -141,7 +157,7 @@ func (e *encoder) write(b []byte) {
 			if e.last != nil {
 				e.full = append(e.full, e.last)
 			}
-			e.last = blocks.Get().(*[blockBytes]byte)[:0]
+			e.last = newBlock()
 		}
 		n := min(len(b), cap(e.last)-len(e.last))
 		e.last = append(e.last, b[:n]...)

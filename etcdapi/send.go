@@ -126,7 +126,7 @@ func countFields(parts [][]byte) (n int) {
 // An outgoing is an encoded message.
 type outgoing struct {
 	own       [][]byte // request.answer has their memory
-	isPooled  bool     // those of own with the capacity blockBytes belong to blocks
+	isPooled  bool     // those of own with the capacity blockBytes come from newBlock
 	shared    [][]byte
 	done      func()
 	continues bool // request.answer also has the memory of the next message
@@ -200,7 +200,7 @@ func (p *piece) Free() {
 		p.settle()
 	}
 	if p.isBlock {
-		blocks.Put((*[blockBytes]byte)(p.SliceBuffer[:blockBytes]))
+		freeBlock(p.SliceBuffer)
 	}
 	p.SliceBuffer = nil // the other pieces of the message keep this structure alive
 }

@@ -40,6 +40,7 @@ type persister interface {
 	HandleSnapshotWritten(now time.Duration, err error, fx *node.Effects)
 	HandleDiskSpace(now time.Duration, s persist.Space, fx *node.Effects)
 	HandleDiskDamage(now time.Duration, fx *node.Effects)
+	HandleMemoryPressure(now time.Duration, fx *node.Effects)
 	StopDisk() persist.LastWrite
 }
 
@@ -109,6 +110,17 @@ func (h *host) watchData() {
 	}
 	h.every(disk.RefillPause, h.measureDisk)
 	h.every(time.Second+time.Duration(h.w.volumes.Int64N(int64(longestCheckPause-time.Second))), h.checkFiles)
+	if h.data.size > 0 && h.i == 1 { // a small machine
+		h.every(pressurePause, h.lackMemory)
+	}
+}
+
+// pressurePause is how often a small machine lacks memory.
+const pressurePause = 700 * time.Millisecond
+
+func (h *host) lackMemory() {
+	h.node.(persister).HandleMemoryPressure(h.clock(), &h.fx)
+	h.perform()
 }
 
 // longestCheckPause bounds the time between two checks of the files.

@@ -217,6 +217,25 @@ func TestShrink(t *testing.T) {
 	}
 }
 
+func TestMemoryPressure(t *testing.T) {
+	c := memoryCluster(t, 1, 0)
+	write, n := c.writer(), c.nodes[0]
+	press := func() *replica.Snapshot {
+		n.m.HandleMemoryPressure(c.Now, &n.fx)
+		c.after(0)
+		c.Pass(time.Second)
+		return n.m.replica.Snapshot()
+	}
+	write(0, 4, true)
+	first := press()
+	if size := n.m.replica.Size(); first == nil || size.Entries > 1000 {
+		t.Errorf("the daemon keeps %+v", size)
+	}
+	if press() != first {
+		t.Error("the daemon takes a snapshot that frees nothing")
+	}
+}
+
 // A daemon lets go of the log that it has started with.
 func TestFirstLogIsFreed(t *testing.T) {
 	c := memoryCluster(t, 1, 0)

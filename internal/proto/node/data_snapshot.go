@@ -45,6 +45,26 @@ func (m *Machine) askSnapshot() {
 	d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputSnapshot})
 }
 
+// HandleMemoryPressure takes a snapshot if that can free memory. The last snapshot keeps each part of the data that an
+// update has changed since, so a short log of scattered updates can double the memory of the data.
+func (m *Machine) HandleMemoryPressure(now time.Duration, fx *Effects) {
+	m.begin()
+	d := &m.data
+	isBusy := d.snapshotPending || (m.disk != nil && m.disk.IsSaving())
+	if d.fault == dataserver.NoFault && !isBusy && !m.replica.KeepsSnapshot() && m.isWorthSnapshot() {
+		m.askSnapshot()
+		d.changed = true
+	}
+	m.finish(now, fx)
+}
+
+// isWorthSnapshot reports whether the log is so long that it may have changed a notable part of the data.
+func (m *Machine) isWorthSnapshot() bool {
+	const mostCopied = 512 // bytes of the data that an update copies, for each of its own bytes
+	size := m.replica.Size()
+	return m.replica.Complete() && size.Entries > size.Snapshot/mostCopied/4
+}
+
 // noteSize plans a snapshot if the data has lost a quarter of its size. done are the inputs that have led to this size.
 func (m *Machine) noteSize(now time.Duration, done []dataserver.Input) {
 	s, bytes := &m.data.shrink, m.data.usage.Size()

@@ -59,6 +59,9 @@ func (m *Machine) maybeSave(d *Data, fx *Effects) {
 	fx.Snapshots = append(fx.Snapshots, Snapshot{m.saving.Epoch, s})
 }
 
+// IsSaving reports whether a snapshot is on its way to the disk.
+func (m *Machine) IsSaving() bool { return m.saving.At > 0 }
+
 // HandleSnapshotWritten handles the end of a Snapshot. Without an error, the snapshot is on disk.
 func (m *Machine) HandleSnapshotWritten(err error, fx *Effects) {
 	if m.saving.At == 0 {

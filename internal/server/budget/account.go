@@ -78,7 +78,7 @@ func (a *Account) Begin(bytes int, lasts bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if lasts {
-		return b.addOverhead(int64(bytes), streamEighths)
+		return b.hasFreeForStream(int64(bytes)) && b.addOverhead(int64(bytes), streamEighths)
 	}
 	eighths := int64(8)
 	if a.calls >= fewCallsBytes {
@@ -115,7 +115,7 @@ func (b *Budget) addOverhead(bytes, eighths int64) bool {
 	return true
 }
 
-func (b *Budget) isOverdrawn() bool { return b.pools[large].used > b.most(Event) }
+func (b *Budget) isOverdrawn() bool { return b.pools[large].used > b.room(Event) }
 
 // Take waits until so many bytes are reserved. It returns the cause of ctx, or a *TooLargeError. A request that is
 // larger than its part takes the whole part. Do not wait for an answer or event while you hold another one.

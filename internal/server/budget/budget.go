@@ -13,6 +13,7 @@
 //
 // Each connection has an Account, which can take only a fraction of each part. So a client that does not read soon
 // waits for itself. If many such clients fill a part, and other clients wait, the budget closes them: see sweep.go.
+// The large part shrinks while the rest of the daemon needs more memory than usual: see pressure.go.
 //
 // All methods may be called concurrently, but those of one Hold must not.
 package budget
@@ -78,6 +79,9 @@ type Budget struct {
 	pools    [parts]pool
 	accounts map[*Account]struct{} // the open connections
 	sweeping bool
+	rounds   int   // of all sweeps
+	others   int64 // bytes that the process uses beside the budget: see pressure.go
+	short    chan struct{}
 }
 
 // New returns the budget of a daemon with so many bytes of memory. Zero and math.MaxInt64 stand for an unknown size.
@@ -86,6 +90,7 @@ func New(memory int64) *Budget {
 		memory = 0
 	}
 	b := &Budget{memory: cmp.Or(memory, usualMemory), accounts: map[*Account]struct{}{}}
+	b.short = make(chan struct{}, 1)
 	b.unit = max(b.memory, leastMemory) / units
 	b.pools[requests].size = requestUnits * b.unit
 	b.pools[small].size = smallUnits * b.unit
@@ -108,6 +113,10 @@ func (b *Budget) Memory() int64 { return b.memory }
 func (b *Budget) Used() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	return b.used()
+}
+
+func (b *Budget) used() int64 {
 	return b.overhead + b.pools[requests].used + b.pools[small].used + b.pools[large].used
 }
 

@@ -238,6 +238,38 @@ func TestOverhead(t *testing.T) {
 	})
 }
 
+func TestBudgetFollowsTheHeap(t *testing.T) {
+	run(t, func(t *testing.T, ctx context.Context, b *Budget) {
+		slow := holder(t, b, 40*mib)
+		if others := b.Measure(220 * mib); others != 180*mib {
+			t.Errorf("%d MiB are in other use", others/mib)
+		}
+		time.Sleep(500 * time.Millisecond)
+		if !slow.evicted.Load() {
+			t.Error("a paused client keeps memory that the daemon lacks")
+		}
+		refused := connect(t, b).wish(ctx, Answer, 20*mib)
+		time.Sleep(6 * time.Second)
+		if tooLarge, _ := errors.AsType[*TooLargeError](refused.err); tooLarge == nil || tooLarge.Most != 12*mib {
+			t.Errorf("a list without free memory gets %v", refused.err)
+		}
+		<-b.Short()
+		served := connect(t, b).wish(ctx, Answer, 20*mib)
+		<-b.Short()
+		b.Measure(100 * mib)
+		if !served.isOver() || served.err != nil {
+			t.Errorf("after the relief, a list gets %v", served.err)
+		}
+		b.Measure(210 * mib)
+		for c := connect(t, b); c.Begin(20<<10, true); {
+		}
+		if streams := b.Used() - 20*mib; streams > 18*mib || streams < 17*mib {
+			t.Errorf("streams have %d MiB", streams/mib)
+		}
+		served.hold.Release()
+	})
+}
+
 // Random callers never exceed a part, always get their turn, and leave nothing behind.
 func TestRandomCallers(t *testing.T) {
 	run(t, func(t *testing.T, ctx context.Context, b *Budget) {

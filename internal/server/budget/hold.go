@@ -86,7 +86,7 @@ func (a *Account) hasRoom(p part, bytes int64) bool {
 	case own.waiters.Len() > 0 || all.waiters.Len() > 0 || !own.fits(bytes):
 		return false
 	case p == large:
-		return bytes <= mostBytes && all.used+bytes <= b.most(Answer)
+		return bytes <= mostBytes && all.used+bytes <= b.room(Answer)
 	}
 	return all.fits(bytes)
 }

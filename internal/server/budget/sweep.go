@@ -82,6 +82,7 @@ func (b *Budget) sweep() {
 func (b *Budget) round(most int) (victims []*Account, goesOn bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.ageLarge()
 	b.grantLarge() // the overhead changes its size
 	needs := b.needs()
 	if needs == [parts]need{} {

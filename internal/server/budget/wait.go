@@ -9,18 +9,19 @@ import (
 
 // A pool is a part of the budget, or the share of one account in it.
 type pool struct {
-	size    int64 // unused in the large part of the budget: see Budget.most
+	size    int64 // unused in the large part of the budget: see Budget.room
 	used    int64
 	waiters list.List // of *waiter, the oldest first
 }
 
 // A waiter is a hold that waits for a pool.
 type waiter struct {
-	hold     *Hold
-	place    *list.Element // nil: the wait is over
-	over     chan struct{}
-	err      error
-	passedBy int64 // bytes of younger holds that have overtaken it
+	hold        *Hold
+	place       *list.Element // nil: the wait is over
+	over        chan struct{}
+	err         error
+	passedBy    int64 // bytes of younger holds that have overtaken it
+	shortRounds int   // in which it would not have fit into the free memory even alone
 }
 
 // fits reports whether the pool has room. An empty one has room for any size.
@@ -73,14 +74,14 @@ func (b *Budget) grantLarge() {
 			switch {
 			case err != nil:
 				p.end(w, err)
-			case p.used+h.bytes <= b.most(kind):
+			case p.used+h.bytes <= b.room(kind):
 				h.passed = oldest
 				if oldest != nil {
 					oldest.passedBy += h.bytes
 				}
 				p.end(w, nil)
 			case oldest != nil:
-			case kind == Event || p.used-w.passedBy+h.bytes <= b.most(kind):
+			case kind == Event || p.used-w.passedBy+h.bytes <= b.room(kind):
 				return
 			default:
 				oldest = w

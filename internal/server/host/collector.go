@@ -3,7 +3,6 @@
 package host
 
 import (
-	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
@@ -69,7 +68,7 @@ func (g *collector) followCollections(garbage int64, over <-chan struct{}) {
 	collected := make(chan struct{}, 1)
 	for {
 		last := time.Now()
-		runtime.AddCleanup(new(*byte), func(c chan struct{}) { c <- struct{}{} }, collected)
+		notifyCollection(collected)
 		select {
 		case <-collected:
 		case <-over:

@@ -361,6 +361,10 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 		}
 	}
 	h.run(l)
+	_, isNode := c.m.(*node.Machine)
+	if isNode && cfg.Alone && cfg.Memory.By != "" {
+		go h.followPressure(cfg.Memory.Bytes)
+	}
 	return h, nil
 }
 

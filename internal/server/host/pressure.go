@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package host
+
+import (
+	"context"
+	"runtime"
+	"runtime/metrics"
+	"time"
+
+	"evensong/internal/proto/node"
+)
+
+const (
+	// The daemon frees old data when all but the budget takes more than one part in tightShare of its memory.
+	tightShare = 2
+	// reliefPause lies between two snapshots for that reason, and collectionPause between two forced collections.
+	reliefPause     = 2 * time.Second
+	collectionPause = 200 * time.Millisecond
+)
+
+// notifyCollection lets a channel with room receive after the next collection of garbage.
+func notifyCollection(collected chan<- struct{}) {
+	runtime.AddCleanup(new(*byte), func(c chan<- struct{}) { c <- struct{}{} }, collected)
+}
+
+// liveBytes returns the memory of the objects that the last collection has kept, and of the stacks.
+func liveBytes() int64 {
+	sizes := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+	metrics.Read(sizes)
+	return int64(sizes[0].Value.Uint64() + sizes[1].Value.Uint64())
+}
+
+// followPressure tells the budget how much memory is in use, and frees old data when memory is short. It is for a
+// process with only a daemon, and ends with the loop.
+func (h *Host) followPressure(memory int64) {
+	collected := make(chan struct{}, 1)
+	notifyCollection(collected)
+	var relieved, forced time.Time
+	for {
+		isShort := false
+		select {
+		case <-collected:
+			notifyCollection(collected)
+		case <-h.budget.Short():
+			isShort = true
+		case <-h.over:
+			return
+		}
+		if isShort && time.Since(forced) >= collectionPause {
+			runtime.GC()
+			forced = time.Now()
+		}
+		isTight := h.budget.Measure(liveBytes()) > memory/tightShare
+		if (isShort || isTight) && time.Since(relieved) >= reliefPause {
+			relieved = time.Now()
+			_ = h.Change(context.Background(), (*node.Machine).HandleMemoryPressure) // it fails only at the end
+		}
+	}
+}
