@@ -4,8 +4,6 @@ package etcdapi
 
 import (
 	"context"
-	"errors"
-	"io"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -45,31 +43,6 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 		return nil, err
 	}
 	return &pb.LeaseRevokeResponse{Header: s.header(c)}, nil
-}
-
-// receive reads the requests of a stream into a channel, and closes that when the client has sent all. It passes other
-// errors to fail.
-func receive[T any](ctx context.Context, fail func(error), next func() (T, error), capacity int) <-chan T {
-	requests := make(chan T, capacity)
-	go func() {
-		for {
-			r, err := next()
-			if errors.Is(err, io.EOF) {
-				close(requests)
-				return
-			}
-			if err != nil {
-				fail(err)
-				return
-			}
-			select {
-			case requests <- r:
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	return requests
 }
 
 // LeaseTimeToLive describes a lease.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -23,6 +24,9 @@ const (
 	batchRenewals = 1024
 	// streamRenewals bounds the renewals of a stream that wait for an update. Its further requests wait unread.
 	streamRenewals = 256
+	// renewalPause follows an update that streams have shared, so that more of them share the next one. Each update
+	// costs all daemons a write to disk, and no lease is shorter than a thousand of these pauses.
+	renewalPause = time.Millisecond
 )
 
 // renewals has the streams that wait for an update. Its lock also guards the first fields of each keepAlive.
@@ -147,6 +151,9 @@ func (s *leaseServer) renewAll() {
 				r.leases = slices.Clone(c.Leases[p.first:p.end]) // a slow stream must not keep the whole list alive
 			}
 			p.stream.renewed <- r
+		}
+		if len(parts) > 1 {
+			time.Sleep(renewalPause)
 		}
 	}
 }
