@@ -104,3 +104,35 @@ func BenchmarkObjects(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkStoreWrite is the work of a daemon for Kubernetes' write, in a store whose history is full.
+func BenchmarkStoreWrite(b *testing.B) {
+	c := withStore(64 << 20)
+	c.s.Apply(AppendRules(nil, 3))
+	var arguments [][]byte
+	for i := range 1000 {
+		put := putOp(fmt.Sprint("/registry/pods/", i), 100)
+		u := StoreUpdate{Do: StoreTxn, Txn: Txn{
+			If:   []Compare{{Keys: put.Keys, Field: FieldMod, Equal: true, Greater: true}},
+			Then: []Op{put},
+			Else: []Op{{Kind: OpRange, Keys: put.Keys}},
+		}}
+		arguments = append(arguments, u.Append(nil))
+	}
+	var buf []byte
+	write := func() {
+		c.Confirmed = c.Number
+		buf = c.next(StoreMap).AppendStore(buf[:0], arguments[c.Number*7%1000])
+		Work(buf)
+		if !c.s.Apply(buf).Result.Succeeded {
+			b.Fatal("the condition fails")
+		}
+	}
+	for c.s.Store().Compacted() < 0 {
+		write()
+	}
+	b.ReportAllocs()
+	for b.Loop() {
+		write()
+	}
+}

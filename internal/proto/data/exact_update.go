@@ -75,7 +75,7 @@ func (x *ExactStep) Append(b []byte) []byte {
 
 // ParseExactStep reads the arguments of a step, except for its entries. The result refers to b.
 func ParseExactStep(b []byte) (x ExactStep, ok bool) {
-	r := storeReader{binfmt.Reader{Rest: b}}
+	r := storeReader{Reader: binfmt.Reader{Rest: b}}
 	x.Do = ExactVerb(r.Byte())
 	x.ID = r.Uvarint()
 	x.Batches = int(r.between(0, 1<<30))
@@ -120,7 +120,7 @@ type batch struct {
 // until the next one, but its key and value stay.
 func (b batch) all() iter.Seq[*ExactEntry] {
 	return func(yield func(*ExactEntry) bool) {
-		r := storeReader{binfmt.Reader{Rest: b.entries}}
+		r := storeReader{Reader: binfmt.Reader{Rest: b.entries}}
 		var e ExactEntry
 		for len(r.Rest) > 0 {
 			r.exactEntry(&e)

@@ -2,7 +2,10 @@
 
 package data
 
-import "bytes"
+import (
+	"bytes"
+	"math"
+)
 
 // A compaction only moves a number. Each later update removes some of the records before that revision, so none takes
 // long. The records of the revision itself stay for watchers. With rules 3, those of a client's compaction lose the
@@ -14,6 +17,8 @@ const (
 	// Each update removes compactedStep bytes of compacted records, and excessStep bytes of too large a history.
 	compactedStep = 4 << 10
 	excessStep    = 4 << 20
+	// allStripped as the index of Store.requested spares each later update a search.
+	allStripped = math.MaxUint32
 )
 
 // compact gives up the history before a revision. With rules 3, only an earlier compaction of a client makes it fail.
@@ -62,7 +67,7 @@ func (st *Store) hasCompactedRecords() bool { return st.byTime.count > 0 && st.o
 // has not passed all its records.
 func (st *Store) hasRequestedRecords() bool {
 	var row [momentBytes]byte
-	return st.byTime.count > 0 && st.oldest() == st.requested.Revision &&
+	return st.requested.Index != allStripped && st.byTime.count > 0 && st.oldest() == st.requested.Revision &&
 		st.byTime.find(st.requested.append(row[:0])).found
 }
 
@@ -72,6 +77,9 @@ func (s *State) stripRecord() int {
 	st := s.store
 	twin := st.byTime.get(st.byTime.find(st.requested.append(nil)))
 	st.requested.Index++
+	if !st.hasRequestedRecords() {
+		st.requested.Index = allStripped
+	}
 	records := recordsOf(twin.value[1:])
 	first := st.byKey.seek(records)
 	row := st.byKey.get(st.byKey.find(append(records, twin.key...)))

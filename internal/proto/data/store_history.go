@@ -22,6 +22,7 @@ import (
 const (
 	momentBytes = 12
 	recordCost  = 32
+	rowBytes    = 128 // room on the stack for the row of a usual key
 )
 
 // effect is what a change has done to a key.
@@ -58,7 +59,10 @@ func (st *Store) now() Moment { return Moment{st.revision + 1, st.changes} }
 
 // recordsOf returns the beginning of the rows of a key in byKey, with room for a moment.
 func recordsOf(key []byte) []byte {
-	b := make([]byte, 0, len(key)+2+momentBytes)
+	return appendRecordsOf(make([]byte, 0, len(key)+2+momentBytes), key)
+}
+
+func appendRecordsOf(b, key []byte) []byte {
 	for _, c := range key {
 		b = append(b, c)
 		if c == 0 {
@@ -114,11 +118,13 @@ func (s *State) recordPut(old, e *entry) {
 
 // record adds a change of the present update to the history.
 func (s *State) record(e effect, key []byte, old *entry) {
-	value := append(make([]byte, 0, len(old.value)+48), byte(e))
+	var room [512]byte // for the usual value
+	value := append(room[:0], byte(e))
 	if e != created {
 		value = appendEntry(value, &entry{value: old.value, version: old.version, lease: old.lease, revisions: old.revisions})
 	}
-	s.addRecord(s.store.now().append(recordsOf(key)), value)
+	var rowRoom [rowBytes]byte
+	s.addRecord(s.store.now().append(appendRecordsOf(rowRoom[:0], key)), value)
 	s.store.changes++
 }
 
@@ -126,7 +132,10 @@ func (s *State) record(e effect, key []byte, old *entry) {
 func (s *State) addRecord(row, value []byte) {
 	st := s.store
 	s.setRow(&st.byKey, row, value)
-	s.setRow(&st.byTime, row[len(row)-momentBytes:], slices.Concat(value[:1], keyOf(row)))
+	var room [rowBytes]byte
+	twin := entry{key: row[len(row)-momentBytes:], value: append(append(room[:0], value[0]), keyOf(row)...), version: 1}
+	s.entry = appendEntry(s.entry[:0], &twin)
+	st.byTime.put(st.byTime.findLast(twin.key), s.entry, s.snapshots)
 	st.historyBytes += recordCost + 2*len(row) + len(value)
 }
 
@@ -134,7 +143,8 @@ func (s *State) addRecord(row, value []byte) {
 func (s *State) removeRecord(p place) int {
 	st := s.store
 	twin := st.byTime.leaves[p.k].entry(p.i)
-	q := st.byKey.find(append(recordsOf(twin.value[1:]), twin.key...))
+	var room [rowBytes]byte
+	q := st.byKey.find(append(appendRecordsOf(room[:0], twin.value[1:]), twin.key...))
 	row := st.byKey.get(q)
 	size := recordCost + 2*len(row.key) + len(row.value)
 	st.byKey.remove(q, s.snapshots)

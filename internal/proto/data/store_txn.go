@@ -22,6 +22,9 @@ var (
 	ErrTooMuch     = errors.New("the transaction reads too many keys; use fewer or smaller ranges")
 )
 
+// fewItems bounds the comparisons and operations of a short transaction.
+const fewItems = 8
+
 // A Txn makes the operations of Then if all comparisons hold, and otherwise those of Else.
 type Txn struct {
 	If         []Compare
@@ -102,8 +105,7 @@ func (t *Txn) Writes() bool {
 
 // IsShort reports whether the transaction is about a few single keys, so that it takes little time in any store.
 func (t *Txn) IsShort() bool {
-	const few = 8
-	return len(t.If)+len(t.Then)+len(t.Else) <= few &&
+	return len(t.If)+len(t.Then)+len(t.Else) <= fewItems &&
 		!slices.ContainsFunc(t.If, func(c Compare) bool { return len(c.End) > 0 }) &&
 		!t.has(func(op *Op) bool { return len(op.End) > 0 || op.Kind == OpTxn })
 }

@@ -140,7 +140,12 @@ func flags(list ...bool) (b byte) {
 }
 
 // storeReader reads the arguments of an update of the store. It sets Short for all that are malformed.
-type storeReader struct{ binfmt.Reader }
+type storeReader struct {
+	binfmt.Reader
+	skims bool // it makes no lists of comparisons and operations
+	items int  // comparisons and operations so far
+	spans bool // one of them has a range of keys, or is a transaction
+}
 
 func (r *storeReader) demand(ok bool) { r.Short = r.Short || !ok }
 
@@ -160,7 +165,7 @@ func (r *storeReader) bytes() []byte { return r.Take(r.count()) }
 
 // parseStoreUpdate reads the arguments of an update. The result refers to them.
 func parseStoreUpdate(b []byte) (u StoreUpdate, ok bool) {
-	r := storeReader{binfmt.Reader{Rest: b}}
+	r := storeReader{Reader: binfmt.Reader{Rest: b}}
 	u.Do = StoreVerb(r.Byte())
 	switch u.Do {
 	case StoreTxn:
@@ -175,8 +180,9 @@ func parseStoreUpdate(b []byte) (u StoreUpdate, ok bool) {
 	case StoreRevoke:
 		u.Lease = r.int()
 	case StoreRenew:
-		for range r.count() {
-			u.Leases = append(u.Leases, r.int())
+		u.Leases = make([]int64, r.count())
+		for i := range u.Leases {
+			u.Leases[i] = r.int()
 		}
 	case StoreImport:
 		u.Import = r.imported()
@@ -198,11 +204,20 @@ func (r *storeReader) txn(t *Txn, depth int) {
 		} else {
 			c.With.Value = r.bytes()
 		}
-		t.If = append(t.If, c)
+		r.items++
+		r.spans = r.spans || len(c.End) > 0
+		if !r.skims {
+			t.If = append(t.If, c)
+		}
 	}
 	for _, ops := range []*[]Op{&t.Then, &t.Else} {
 		for n := r.count(); n > 0 && !r.Short; n-- {
-			*ops = append(*ops, r.op(depth))
+			op := r.op(depth)
+			r.items++
+			r.spans = r.spans || len(op.End) > 0 || op.Kind == OpTxn
+			if !r.skims {
+				*ops = append(*ops, op)
+			}
 		}
 	}
 }
@@ -236,9 +251,21 @@ func (u *StoreUpdate) needsRoom() bool {
 	return u.Do == StoreGrant || u.Txn.has(func(op *Op) bool { return op.Kind == OpPut })
 }
 
-// isShort reports whether the update takes little time in any store.
-func (u *StoreUpdate) isShort() bool {
-	return u.Do != StoreRevoke && u.Do != StoreImport && len(u.Leases) <= 8 && u.Txn.IsShort()
+// storeWork is Work for the arguments of an update of the store. isShort is false if the time depends on the store.
+func storeWork(arguments []byte) (work int, isShort bool) {
+	const withHistory = 8
+	r := storeReader{Reader: binfmt.Reader{Rest: arguments}, skims: true}
+	switch StoreVerb(r.Byte()) {
+	case StoreTxn:
+		r.txn(&Txn{}, 1)
+		return withHistory, r.items <= fewItems && !r.spans
+	case StoreRenew:
+		return 1 + 2*r.count(), true // each renewal changes two tables
+	case StoreRevoke, StoreImport:
+		return 0, false
+	default:
+		return withHistory, true
+	}
 }
 
 // applyStore applies an update of the store. The table of clients keeps only its outcome. A panic freezes the map.

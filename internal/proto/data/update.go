@@ -314,11 +314,11 @@ func Work(update []byte) int {
 	}
 	r := binfmt.Reader{Rest: update}
 	if v, _ := readHead(&r); v == verbStore {
-		const withHistory = 8
-		if u, _ := parseStoreUpdate(r.Rest); !u.isShort() {
+		work, isShort := storeWork(r.Rest)
+		if !isShort {
 			return unbounded
 		}
-		return withHistory
+		return work
 	}
 	ahead := r
 	checks, writes := ahead.Uint16(), skipChecks(&r)

@@ -38,6 +38,11 @@ func TestDataProgress(t *testing.T) {
 func TestLongUpdatesLeaveTheLoop(t *testing.T) {
 	o := data.Operation{Client: 1, Number: 1, Space: "s"}
 	puts := slices.Repeat([]data.Write{{Do: data.WritePut, Kind: data.Map, Object: "m", Key: "k"}}, loopKeys)
+	store := func(u data.StoreUpdate) []byte { return o.AppendStore(nil, u.Append(nil)) }
+	txn := func(t data.Txn) []byte { return store(data.StoreUpdate{Do: data.StoreTxn, Txn: t}) }
+	renew := func(n int) []byte { return store(data.StoreUpdate{Do: data.StoreRenew, Leases: make([]int64, n)}) }
+	key, keys := data.Keys{Key: []byte("a")}, data.Keys{Key: []byte("a"), End: []byte("b")}
+	put := []data.Op{{Kind: data.OpPut, Keys: key}}
 	for name, x := range map[string]struct {
 		update []byte
 		short  bool
@@ -48,6 +53,15 @@ func TestLongUpdatesLeaveTheLoop(t *testing.T) {
 		"more keys": {o.AppendTransact(nil, []data.Check{{Kind: data.Map, Object: "m", Key: "k"}}, puts), false},
 		"range":     {o.AppendTransact(nil, nil, []data.Write{data.DeleteSpace()}), false},
 		"tick":      {data.AppendTick(nil, 1, 0), false},
+
+		"store: write":         {txn(data.Txn{If: []data.Compare{{Keys: key, Field: data.FieldMod}}, Then: put}), true},
+		"store: many puts":     {txn(data.Txn{Else: slices.Repeat(put, 9)}), false},
+		"store: comparison":    {txn(data.Txn{If: []data.Compare{{Keys: keys, Field: data.FieldMod}}}), false},
+		"store: range":         {txn(data.Txn{Then: []data.Op{{Kind: data.OpDelete, Keys: keys}}}), false},
+		"store: nested":        {txn(data.Txn{Then: []data.Op{{Kind: data.OpTxn, Txn: &data.Txn{}}}}), false},
+		"store: renewals":      {renew(100), true},
+		"store: many renewals": {renew(loopKeys), false},
+		"store: revoke":        {store(data.StoreUpdate{Do: data.StoreRevoke}), false},
 	} {
 		got := isShort([]dataserver.Input{{Kind: dataserver.InputEntries, Entries: [][]byte{x.update}}})
 		if got != x.short {

@@ -306,7 +306,7 @@ func (l *epollLoop) turn(events []unix.EpollEvent) error {
 			datagrams = min(datagrams, t.index)
 		case targetMail:
 			var count [8]byte
-			_, _ = unix.Read(l.event, count[:]) // resets it; nothing there is fine
+			_, _ = readNow(l.event, count[:]) // resets it; nothing there is fine
 			l.readMail()
 		case targetTimer:
 			l.park.fired()
