@@ -129,7 +129,7 @@ func (r *request) makeRoom(length, most int, isTxn bool) (err error) {
 	return err
 }
 
-// keepRoom adapts the reservation to a message that has come. It refuses far too many operations before they are decoded.
+// keepRoom adapts the reservation to a message that has come. It refuses far too many operations undecoded.
 func (r *request) keepRoom(message []byte, isTxn bool) (err error) {
 	ops := 0
 	if isTxn {

@@ -33,7 +33,7 @@ func (h *Hold) Shrink(bytes int) {
 	h.give(h.bytes - int64(bytes))
 }
 
-// TryResize changes the size of the hold without waiting. If that is impossible, it releases the hold and returns false.
+// TryResize changes the size of the hold without waiting. If it cannot, it releases the hold and returns false.
 func (h *Hold) TryResize(bytes int) bool {
 	if h.Bytes() >= bytes {
 		h.Shrink(bytes)
