@@ -13,6 +13,8 @@ const (
 	requestShares = 8
 	smallShares   = 32
 	largeShares   = 4
+	// One part in privateShare of an account's overhead is for its small messages, so these never wait for others.
+	privateShare = 4
 )
 
 // Streams, connections and the calls of busy connections stop at so many eighths of the overhead. So a new connection
@@ -26,11 +28,12 @@ const (
 
 // An Account is the share of one connection.
 type Account struct {
-	budget *Budget
-	evict  func() // closes the connection
-	bytes  int64  // overhead of the connection itself
-	calls  int64  // overhead of its calls
-	pools  [parts]pool
+	budget  *Budget
+	evict   func() // closes the connection
+	bytes   int64  // overhead of the connection itself
+	calls   int64  // overhead of its calls
+	streams int64  // overhead of its streams
+	pools   [parts]pool
 
 	owed, paid atomic.Int64 // sums of the bytes in Owe and Pay
 	shared     atomic.Int64 // see Share
@@ -78,7 +81,11 @@ func (a *Account) Begin(bytes int, lasts bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if lasts {
-		return b.hasFreeForStream(int64(bytes)) && b.addOverhead(int64(bytes), streamEighths)
+		admitted := b.hasFreeForStream(int64(bytes)) && b.addOverhead(int64(bytes), streamEighths)
+		if admitted {
+			a.streams += int64(bytes)
+		}
+		return admitted
 	}
 	eighths := int64(8)
 	if a.calls >= fewCallsBytes {
@@ -96,7 +103,9 @@ func (a *Account) End(bytes int, lasts bool) {
 	b := a.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !lasts {
+	if lasts {
+		a.streams -= int64(bytes)
+	} else {
 		a.calls -= int64(bytes)
 	}
 	b.overhead -= int64(bytes)

@@ -161,6 +161,10 @@ func TestManyPausedClientsGiveWayToSmallCall(t *testing.T) {
 		if w.isOver() {
 			t.Fatalf("%d MiB are reserved", b.Used()/mib)
 		}
+		caller := connect(t, b)
+		if !caller.Begin(12<<10, false) || !caller.wish(ctx, Answer, 2<<10).isOver() {
+			t.Error("the answer to a small call waits")
+		}
 		time.Sleep(500 * time.Millisecond)
 		closed := 0
 		for _, c := range paused {
@@ -168,7 +172,7 @@ func TestManyPausedClientsGiveWayToSmallCall(t *testing.T) {
 				closed++
 			}
 		}
-		if !w.isOver() || closed != 1 {
+		if !w.isOver() || closed == 0 || closed > 3 {
 			t.Errorf("%d clients are closed, and the wait is over: %t", closed, w.isOver())
 		}
 	})

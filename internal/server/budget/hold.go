@@ -83,7 +83,11 @@ func (a *Account) hasRoom(p part, bytes int64) bool {
 	own := &a.pools[p]
 	all := &b.pools[p]
 	switch {
-	case own.waiters.Len() > 0 || all.waiters.Len() > 0 || !own.fits(bytes):
+	case own.waiters.Len() > 0 || !own.fits(bytes):
+		return false
+	case p == small && own.used+bytes <= (a.bytes+a.calls+a.streams)/privateShare:
+		return true
+	case all.waiters.Len() > 0:
 		return false
 	case p == large:
 		return bytes <= mostBytes && all.used+bytes <= b.room(Answer)
