@@ -64,6 +64,10 @@ func compare(b *testing.B, first, second func()) {
 			times[i] = append(times[i], time.Since(start))
 		}
 	}
+	reportRatio(b, times)
+}
+
+func reportRatio(b *testing.B, times [2][]time.Duration) {
 	median := func(list []time.Duration) float64 { return float64(slices.Sorted(slices.Values(list))[len(list)/2]) }
 	b.ReportMetric(median(times[1]), "ns/op")
 	b.ReportMetric(median(times[1])/median(times[0]), "ratio")

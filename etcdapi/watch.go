@@ -34,6 +34,9 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	}
 	defer opened.close()
 	w := &watchSender{watchStream: opened, request: requestOf(opened.ctx), released: opened.release}
+	if w.request.wire != nil {
+		w.direct = w.request.ServerStream
+	}
 	go w.receive(stream)
 	for {
 		c, err := w.next()
@@ -114,7 +117,7 @@ func (w *watchSender) send(c *dataserver.Call, n *dataserver.Notice) error {
 	if n.Compacted != 0 {
 		header.Revision = 0 // the watcher has missed events, so no client may resume from here
 	}
-	b := beginWatchResponse(header, n.ID)
+	b := appendWatchResponse(make([]byte, 0, watchResponseBytes), header, n.ID)
 	b = appendNumber(b, 3, numberOf(n.Created))
 	b = appendNumber(b, 4, numberOf(n.Canceled))
 	b = appendNumber(b, 5, n.Compacted)
@@ -127,15 +130,18 @@ func (w *watchSender) send(c *dataserver.Call, n *dataserver.Notice) error {
 
 // sendEvents sends a message with encoded events. done must release the notices.
 func (w *watchSender) sendEvents(c *dataserver.Call, id int64, events [][]byte, isFragment bool, done func()) error {
-	b := appendNumber(beginWatchResponse(w.header(c), id), 7, numberOf(isFragment))
+	b := appendWatchResponse(make([]byte, 0, watchResponseBytes), w.header(c), id)
+	b = appendNumber(b, 7, numberOf(isFragment))
 	w.users.Add(1)
 	return w.request.sendEncoded(b, events, done)
 }
 
-// beginWatchResponse encodes the first fields of a WatchResponse. encode.go explains the numbers.
-func beginWatchResponse(h *pb.ResponseHeader, id int64) []byte {
-	const usualBytes = 64
-	return appendNumber(appendHeader(make([]byte, 0, usualBytes), h), 2, id)
+// watchResponseBytes bounds a WatchResponse without its events and its reason.
+const watchResponseBytes = 80
+
+// appendWatchResponse appends the first fields of a WatchResponse. encode.go explains the numbers.
+func appendWatchResponse(b []byte, h *pb.ResponseHeader, id int64) []byte {
+	return appendNumber(appendHeader(b, h), 2, id)
 }
 
 // encodeBatches encodes those batches of some notices that no other stream has got before.

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/server/setup"
 )
@@ -42,10 +44,10 @@ func newWatching() *watching {
 // the last notices. So a paused client keeps only these in memory.
 type watchStream struct {
 	*server
-	ctx      context.Context
-	id       uint64
-	admitted *setup.EtcdAccess
-	wake     chan struct{} // next must look at the stream again
+	ctx    context.Context
+	id     uint64
+	direct grpc.ServerStream // see watch_direct.go; nil: the stream is not a Watch in gRPC
+	wake   chan struct{}     // next must look at the stream again
 
 	poll      dataserver.Call
 	pollEnded func()
@@ -53,8 +55,9 @@ type watchStream struct {
 	users     atomic.Int32 // of the notices: the caller of next, and the messages that the client has not read
 	missed    error        // for the next poll
 
-	mu  sync.Mutex
-	err error // not nil: the stream has ended, and the daemon takes no more calls of it
+	mu       sync.Mutex
+	admitted *setup.EtcdAccess
+	err      error // not nil: the stream has ended, and the daemon takes no more calls of it
 }
 
 // openStream begins a stream for a client with the right to read. The caller must close it.
@@ -152,12 +155,11 @@ func (w *watchStream) whyEnded() error {
 		return w.whyGone()
 	}
 	w.mu.Lock()
-	err := w.err
-	w.mu.Unlock()
-	if err != nil {
-		return err
+	defer w.mu.Unlock()
+	if w.err == nil {
+		w.err = w.authorizeAgain(w.ctx, &w.admitted)
 	}
-	return w.authorizeAgain(w.ctx, &w.admitted)
+	return w.err
 }
 
 // release ends one use of the notices. After the last one it polls again.
@@ -206,8 +208,10 @@ func (s *server) wakeStreams() {
 		all.polledMu.Unlock()
 		for i, w := range list {
 			encodeBatches(w.poll.Notices)
-			w.isPolled.Store(true)
-			signal(w.wake)
+			if !w.sendDirectly() {
+				w.isPolled.Store(true)
+				signal(w.wake)
+			}
 			if i%burst == burst-1 {
 				runtime.Gosched()
 			}

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -157,4 +158,43 @@ func TestProgressInterval(t *testing.T) {
 			t.Errorf("the notice is %v", notice)
 		}
 	}
+}
+
+// Streams of one range get each event once and in order, at whatever pace they read, and while others end.
+func TestStreamsAtDifferentPaces(t *testing.T) {
+	const streams, puts = 30, 300
+	r := newRig(t)
+	conn := r.dialPausing()
+	first := r.put("other", "") + 1
+	written := make(chan struct{})
+	var readers sync.WaitGroup
+	for i := range streams {
+		ctx, end := context.WithCancel(r.ctx)
+		w := watchOn(ctx, conn, watchOfPrefix("k"))
+		readers.Go(func() {
+			defer end()
+			want := puts
+			switch i % 3 {
+			case 1:
+				<-written
+			case 2:
+				want = i * puts / streams
+			}
+			for n := 0; n < want; {
+				for _, e := range must(w.Recv()).Events {
+					if e.Kv.ModRevision != first+2*int64(n) || len(e.Kv.Value) != n*n%5000 {
+						t.Errorf("event %d of stream %d has revision %d and %d bytes", n, i, e.Kv.ModRevision, len(e.Kv.Value))
+						return
+					}
+					n++
+				}
+			}
+		})
+	}
+	for n := range puts {
+		r.put(fmt.Sprint("k", n%7), strings.Repeat("v", n*n%5000))
+		r.put("other", "")
+	}
+	close(written)
+	readers.Wait()
 }
