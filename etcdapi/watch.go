@@ -40,13 +40,30 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	go w.receive(stream)
 	for {
 		c, err := w.next()
+		if err != nil {
+			w.end(err)
+			w.awaitClient()
+			return clientError(err)
+		}
 		for i := 0; err == nil && i < len(c.Notices); i++ {
 			err = w.send(c, &c.Notices[i])
 		}
 		if err != nil {
-			return clientError(err)
+			w.end(err)
 		}
 		w.release()
+	}
+}
+
+// awaitClient waits until the client of a stream that has ended has read its last messages, or has gone. Until then
+// their memory counts. The client could not see the end any sooner.
+func (w *watchSender) awaitClient() {
+	for w.users.Load() > 0 {
+		select {
+		case <-w.wake:
+		case <-w.request.ServerStream.Context().Done():
+			return
+		}
 	}
 }
 

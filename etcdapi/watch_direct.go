@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 
 	"google.golang.org/grpc/mem"
-
-	"evensong/internal/proto/dataserver"
 )
 
 // Most polls have one message, with events or progress. wakeStreams gives that to gRPC itself, which saves a switch to

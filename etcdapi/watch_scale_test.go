@@ -60,14 +60,14 @@ func BenchmarkBesideWatchers(b *testing.B) {
 	}
 }
 
-// BenchmarkWatcherForEachKey compares 50,000 keys that each have a watcher with 5,000. The watchers get the delete of
+// BenchmarkWatcherForEachKey compares 20,000 keys that each have a watcher with 2,000. The watchers get the delete of
 // all keys, or catch up with it afterwards. A ratio of 10 is linear.
 func BenchmarkWatcherForEachKey(b *testing.B) {
 	for _, name := range []string{"delete", "catch-up"} {
 		b.Run(name, func(b *testing.B) {
 			var times [2][]time.Duration
 			for b.Loop() {
-				for i, keys := range []int{5000, 50_000} {
+				for i, keys := range []int{2000, 20_000} {
 					times[i] = append(times[i], watchEachKey(b, keys, name == "catch-up"))
 				}
 			}

@@ -129,7 +129,7 @@ func (w *watchStream) ask(r *dataserver.WatchRequest, taken func()) bool {
 	return w.give(&dataserver.Call{Do: dataserver.CallWatch, Stream: w.id, Watch: r}, taken)
 }
 
-// next waits for the next poll that has ended. The caller must release its notices.
+// next waits for the next poll that has ended. Without an error, the caller must release its notices.
 func (w *watchStream) next() (*dataserver.Call, error) {
 	for {
 		select {
@@ -142,9 +142,11 @@ func (w *watchStream) next() (*dataserver.Call, error) {
 		switch {
 		case err != nil:
 			return nil, err
+		case isPolled && w.poll.Err != nil:
+			return nil, w.poll.Err
 		case isPolled:
 			w.users.Store(1)
-			return &w.poll, w.poll.Err
+			return &w.poll, nil
 		}
 	}
 }
@@ -175,7 +177,9 @@ func (w *watchStream) release() {
 	}
 	w.poll = dataserver.Call{Do: dataserver.CallPoll, Stream: w.id, Missed: w.missed, Notices: notices[:0]}
 	w.missed = nil
-	w.give(&w.poll, w.pollEnded)
+	if !w.give(&w.poll, w.pollEnded) {
+		signal(w.wake)
+	}
 }
 
 // addPolled runs in the daemon's loop.

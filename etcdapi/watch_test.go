@@ -13,6 +13,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	lockpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"evensong/internal/testing/testwait"
 )
@@ -197,4 +199,26 @@ func TestStreamsAtDifferentPaces(t *testing.T) {
 	}
 	close(written)
 	readers.Wait()
+}
+
+// A stream that ends with unread events keeps its place in the budget, because gRPC keeps these events.
+func TestEndedStreamCountsUntilItIsRead(t *testing.T) {
+	r := newRig(t)
+	w := watchOn(r.ctx, r.dialPausing(), watchOfPrefix("k"))
+	healthy := r.watch(r.ctx, watchOfPrefix("k"))
+	r.put("k", strings.Repeat("v", 100<<10))
+	must(healthy.Recv())
+	tooLong := &pb.WatchCreateRequest{Key: make([]byte, receiveBytes)}
+	before := r.budget().Used()
+	_ = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: tooLong}})
+	for range 20 {
+		r.put("other", "")
+	}
+	if used := r.budget().Used(); used <= before-streamBytes {
+		t.Errorf("the budget counts %d bytes, and %d before the end", used, before)
+	}
+	must(w.Recv())
+	if _, err := w.Recv(); status.Code(err) != codes.ResourceExhausted {
+		t.Errorf("the stream ends with %v", err)
+	}
 }
