@@ -60,6 +60,7 @@ type storeRun struct {
 	revoked map[int64]bool
 	newest  int64              // revision of the last answer
 	files   [][]check.StoreKey // of exact imports
+	isQuiet bool               // the faults are over, and no client is slow
 }
 
 // storePort is the port of one life of a daemon.
@@ -413,6 +414,7 @@ func (p *storePort) update(u *data.StoreUpdate) {
 // finish requires that calls and leases end after the faults, and that the watchers get all events.
 func (x *storeRun) finish() {
 	w := x.w
+	x.isQuiet = true
 	w.runUntil(w.now + 3*longestTTL)
 	isOpen := func(p *storePort) bool { return p != nil && p.life == p.h.life && p.open > 0 }
 	for end := w.now + callTime; w.now < end && slices.ContainsFunc(x.ports, isOpen); {

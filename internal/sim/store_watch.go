@@ -86,7 +86,12 @@ func (s *storeStream) poll(missed error) {
 	})
 }
 
-func (s *storeStream) pollLater(missed error) { s.w.after(s.delay(s.pause), func() { s.poll(missed) }) }
+func (s *storeStream) pollLater(missed error) {
+	if s.isQuiet { // with little memory, a poll has only one revision
+		s.pause = time.Millisecond
+	}
+	s.w.after(s.delay(s.pause), func() { s.poll(missed) })
+}
 
 // takeSpan gives a watcher the events of a span, and polls again. Like package etcdapi, it reads a span once for all
 // streams.

@@ -41,6 +41,7 @@ type watchers struct {
 	bytes   int
 	memory  int // bounds bytes
 	numbers uint64
+	turns   uint64
 	work    int // left of this turn; other inputs come before the next turn
 
 	store uint64 // ID of the store that the cursors are for
@@ -191,19 +192,23 @@ func (ws *watchers) turnWork() int { return ws.memory / (WatcherBytes / data.Sho
 func (ws *watchers) serve(state *data.State, isNewTurn bool, fx *Effects) bool {
 	if isNewTurn {
 		ws.work = ws.turnWork()
+		ws.turns++
 	}
 	st := state.Store()
 	if len(ws.ready)+len(ws.pieces) == 0 || st == nil || st.Revision() != ws.seen {
 		return false
 	}
 	ws.readPieces(state, fx)
+	// Every other turn begins with the newest stream. So a new event does not wait for all streams that catch up.
+	for isNewTurn && ws.turns%2 == 0 && len(ws.ready) > 0 && ws.work > 0 {
+		last := len(ws.ready) - 1
+		s := ws.ready[last]
+		ws.ready = slices.Delete(ws.ready, last, last+1)
+		ws.serveStream(s, state, fx)
+	}
 	n := 0
 	for ; n < len(ws.ready) && ws.work > 0; n++ {
-		s := ws.ready[n]
-		s.isReady = false
-		if s.poll != nil { // else it has ended
-			ws.serveStream(s, state, fx)
-		}
+		ws.serveStream(ws.ready[n], state, fx)
 	}
 	ws.ready = slices.Delete(ws.ready, 0, n)
 	return len(ws.ready) > 0
@@ -211,6 +216,10 @@ func (ws *watchers) serve(state *data.State, isNewTurn bool, fx *Effects) bool {
 
 // serveStream ends the poll of a stream if it has notices.
 func (ws *watchers) serveStream(s *watchStream, state *data.State, fx *Effects) {
+	s.isReady = false
+	if s.poll == nil { // it has ended
+		return
+	}
 	st := state.Store()
 	notices := s.poll.Notices[:0]
 	if s.spanned != nil {

@@ -369,6 +369,22 @@ func TestWatcherCostsWhatItWatches(t *testing.T) {
 	}
 }
 
+// Many streams of different ranges take several turns for a large delete. A later event does not wait for all of them.
+func TestWatchersTakeTurns(t *testing.T) {
+	s := newListener(t)
+	s.fill(data.ShortWork / 8)
+	s.create(WatchRequest{Watch: watchOf("h", "")}, "0 created at 2")
+	for i := range uint64(40) {
+		s.other(2+i, watchOf("k", fmt.Sprint("l", i)))
+	}
+	s.deleteAll()
+	s.put("h")
+	got := showNotice(&s.next().Notices[0], 0)
+	if waiting := len(s.m.watchers.ready); got != "0 +h4" || waiting < 20 {
+		t.Errorf("WATCH: %s, while %d streams wait for their turn", got, waiting)
+	}
+}
+
 func TestWatchAcrossSnapshots(t *testing.T) {
 	s := newListener(t)
 	s.put("a")
