@@ -48,7 +48,10 @@ func (r *run) requestsIn(entries [][]byte) (requests []model.EtcdRequest) {
 			state.Skip()
 		} else if result := state.Apply(update).Result; result != nil {
 			u, _ := data.ParseStore(update)
-			requests = append(requests, r.request(&u, result.Lease))
+			isEmpty := u.Do == data.StoreRenew && len(u.Leases) == 0 // it only frees compacted records
+			if !isEmpty {
+				requests = append(requests, r.request(&u, result.Lease))
+			}
 		}
 	}
 	return requests
