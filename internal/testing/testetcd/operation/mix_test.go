@@ -184,6 +184,9 @@ func (m *mix) probe(ctx context.Context) (reads, events []time.Duration) {
 	arrived := map[int64]time.Time{}
 	go func() {
 		for change := range changes {
+			if change.Err() != nil && lasting.Err() == nil {
+				m.t.Errorf("the healthy watcher: %v", change.Err())
+			}
 			mu.Lock()
 			for _, e := range change.Events {
 				arrived[e.Kv.ModRevision] = time.Now()
@@ -218,7 +221,8 @@ func (m *mix) probe(ctx context.Context) (reads, events []time.Duration) {
 	for revision, start := range began {
 		at, hasArrived := arrived[revision]
 		if !hasArrived {
-			m.t.Fatalf("the healthy watcher has missed revision %d", revision)
+			m.t.Errorf("the healthy watcher has missed revision %d; it has %d of %d", revision, len(arrived), len(began))
+			break
 		}
 		events = append(events, at.Sub(start))
 	}
