@@ -20,6 +20,8 @@ const (
 	blockBytes = 64 << 10
 	// keyValueBytes bounds what a KeyValue needs in an answer beside its key and value. Revisions are below 2^53.
 	keyValueBytes = 4 + 4 + 4 + 3*9 + 11
+	// tagBytes bounds the part of that which data.Size leaves out: the numbers of the fields, and the whole length.
+	tagBytes = 7 + 3
 	// resultBytes bounds what the result of an operation needs beside its keys.
 	resultBytes = 96
 )
@@ -117,7 +119,7 @@ func appendBeforeValue(b []byte, field byte, kv *data.KeyValue) []byte {
 
 // encodedBytes bounds the length of the answer with a result.
 func encodedBytes(r *data.Result, size data.Size) int {
-	return size.Bytes + size.Keys*keyValueBytes + countResults(r)*resultBytes
+	return size.Bytes + size.Keys*tagBytes + countResults(r)*resultBytes
 }
 
 func countResults(r *data.Result) int {

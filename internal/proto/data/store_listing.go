@@ -25,8 +25,18 @@ type listing struct {
 // A Size is the size of the keys that a result shows.
 type Size struct {
 	Keys   int
-	Bytes  int // of the keys and values, at most
+	Bytes  int // of the keys and values, and of their lengths and numbers as varints, at most
 	Sorted int // KeyValues that All needs in memory, for a sort
+}
+
+// mostNumberBytes bounds the lengths and numbers of a KeyValue as varints. Revisions are below 2^53.
+const mostNumberBytes = 2*3 + 3*8 + 10
+
+// size returns the bytes of kv in a Size.
+func (kv *KeyValue) size() int {
+	lengths := numberBytes(len(kv.Key)) + numberBytes(len(kv.Value))
+	revisions := numberBytes(uint64(kv.Create)) + numberBytes(uint64(kv.Mod)) + numberBytes(uint64(kv.Version))
+	return len(kv.Key) + len(kv.Value) + lengths + revisions + numberBytes(uint64(kv.Lease))
 }
 
 // Size measures the keys of a result and of its operations.
@@ -36,7 +46,7 @@ func (r *Result) Size() (size Size) {
 	}
 	size.Keys = len(r.KVs)
 	for i := range r.KVs {
-		size.Bytes += len(r.KVs[i].Key) + len(r.KVs[i].Value)
+		size.Bytes += len(r.KVs[i].Key) + len(r.KVs[i].Value) + mostNumberBytes
 	}
 	for i := range r.Results {
 		inner := r.Results[i].Size()
@@ -113,10 +123,10 @@ func (r *reader) list(k Keys, q *Query, at Moment, out *Result) {
 		if out.More && q.isInOrder() {
 			return false
 		}
-		bytes := len(kv.Key)
-		if !q.KeysOnly {
-			bytes += len(kv.Value)
+		if q.KeysOnly {
+			kv.Value = nil
 		}
+		bytes := kv.size()
 		largest = max(largest, bytes)
 		size.Keys++
 		size.Bytes += bytes

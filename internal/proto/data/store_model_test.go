@@ -263,7 +263,7 @@ func showResult(r *Result) string {
 	for kv := range r.All() {
 		parts = append(parts, showKey(kv))
 		keys++
-		bytes += len(kv.Key) + len(kv.Value)
+		bytes += kv.size()
 	}
 	if len(r.Results) == 0 && (keys != promised.Keys || bytes > promised.Bytes) {
 		parts = append(parts, fmt.Sprintf("%d keys of %d bytes, but the size is %+v", keys, bytes, promised))

@@ -17,13 +17,16 @@ const (
 	privateShare = 4
 )
 
-// Streams, connections and the calls of busy connections stop at so many eighths of the overhead. So a new connection
-// and its calls find room beside any number of streams, and the calls of a connection beside those of others.
+// Each kind of overhead stops at so many sixteenths of its part. So a new connection, its calls and a few streams find
+// room beside the streams and calls of busy connections.
 const (
-	streamEighths     = 6
-	connectionEighths = 7
-	// fewCallsBytes is the overhead of calls from which a connection counts as busy.
-	fewCallsBytes = 256 << 10
+	manyStreamsLevel = 12
+	fewStreamsLevel  = 13
+	connectionLevel  = 14
+	manyCallsLevel   = 14
+	fewCallsLevel    = 16
+	// fewBytes is the overhead from which a connection has many calls, or many streams.
+	fewBytes = 256 << 10
 )
 
 // An Account is the share of one connection.
@@ -45,7 +48,7 @@ type Account struct {
 func (b *Budget) Open(bytes int, evict func()) *Account {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.addOverhead(int64(bytes), connectionEighths) {
+	if !b.addOverhead(int64(bytes), connectionLevel) {
 		return nil
 	}
 	a := &Account{budget: b, evict: evict, bytes: int64(bytes)}
@@ -80,20 +83,24 @@ func (a *Account) Begin(bytes int, lasts bool) bool {
 	b := a.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	own := &a.calls
 	if lasts {
-		admitted := b.hasFreeForStream(int64(bytes)) && b.addOverhead(int64(bytes), streamEighths)
-		if admitted {
-			a.streams += int64(bytes)
-		}
-		return admitted
+		own = &a.streams
 	}
-	eighths := int64(8)
-	if a.calls >= fewCallsBytes {
-		eighths = connectionEighths
+	var level int64
+	switch hasFew := *own < fewBytes; {
+	case !lasts && hasFew:
+		level = fewCallsLevel
+	case !lasts:
+		level = manyCallsLevel
+	case hasFew:
+		level = fewStreamsLevel
+	case b.hasFreeForStream(int64(bytes)):
+		level = manyStreamsLevel
 	}
-	admitted := b.addOverhead(int64(bytes), eighths)
+	admitted := b.addOverhead(int64(bytes), level)
 	if admitted {
-		a.calls += int64(bytes)
+		*own += int64(bytes)
 	}
 	return admitted
 }
@@ -113,8 +120,8 @@ func (a *Account) End(bytes int, lasts bool) {
 
 // addOverhead ignores large messages, which may belong to slow clients. If both together are too much, the sweep closes
 // those clients.
-func (b *Budget) addOverhead(bytes, eighths int64) bool {
-	if b.overhead+bytes > overheadUnits*b.unit/8*eighths {
+func (b *Budget) addOverhead(bytes, level int64) bool {
+	if b.overhead+bytes > overheadUnits*b.unit/16*level {
 		return false
 	}
 	b.overhead += bytes

@@ -227,6 +227,9 @@ func TestOverhead(t *testing.T) {
 		busy := connect(t, b)
 		for busy.Begin(20<<10, true) {
 		}
+		if !connect(t, b).Begin(20<<10, true) {
+			t.Error("the streams of one connection leave no room for those of another")
+		}
 		for busy.Begin(10<<10, false) {
 		}
 		if b.Open(64<<10, nil) != nil || !connect(t, b).Begin(10<<10, false) {
@@ -254,7 +257,7 @@ func TestBudgetFollowsTheHeap(t *testing.T) {
 		}
 		refused := connect(t, b).wish(ctx, Answer, 20*mib)
 		time.Sleep(6 * time.Second)
-		if tooLarge, _ := errors.AsType[*TooLargeError](refused.err); tooLarge == nil || tooLarge.Most != 12*mib {
+		if tooLarge, _ := errors.AsType[*TooLargeError](refused.err); tooLarge == nil || tooLarge.Most != 16*mib {
 			t.Errorf("a list without free memory gets %v", refused.err)
 		}
 		<-b.Short()

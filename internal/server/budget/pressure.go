@@ -8,9 +8,9 @@ import "math"
 // old data of its last snapshot. Native clients need memory, too. So the budget follows the measured heap, and gives
 // large messages and new streams only the memory that is left.
 const (
-	// So many units of the memory may be in use when an answer begins, and when an event or a stream begins. The rest
-	// is for garbage, and for the buffers of the system.
-	answerLiveUnits = 48
+	// So many units of the memory may be in use when an answer begins, and when an event or a stream begins. The
+	// runtime's soft limit lies between them. The rest is for garbage, and for the buffers of the system.
+	answerLiveUnits = 49
 	eventLiveUnits  = 52
 	// Streams within so many units of overhead need no free memory.
 	leastStreamUnits = 2

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// The daemon frees old data when all but the budget takes more than one part in tightShare of its memory.
-	tightShare = 2
+	// The daemon frees old data when all but the budget takes more than this share of its memory.
+	tightShare = 0.6
 	// reliefPause lies between two snapshots for that reason, and collectionPause between two forced collections.
 	reliefPause     = 2 * time.Second
 	collectionPause = 200 * time.Millisecond
@@ -24,11 +24,21 @@ func notifyCollection(collected chan<- struct{}) {
 	runtime.AddCleanup(new(*byte), func(c chan<- struct{}) { c <- struct{}{} }, collected)
 }
 
-// liveBytes returns the memory of the objects that the last collection has kept, and of the stacks.
-func liveBytes() int64 {
-	sizes := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+// liveBytes returns the memory of the objects that the last collection has kept, and what the runtime needs beside them.
+func liveBytes() (bytes int64) {
+	sizes := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"},
+		{Name: "/memory/classes/heap/unused:bytes"},
+		{Name: "/memory/classes/heap/stacks:bytes"},
+		{Name: "/memory/classes/metadata/mspan/inuse:bytes"},
+		{Name: "/memory/classes/metadata/other:bytes"},
+		{Name: "/memory/classes/other:bytes"},
+	}
 	metrics.Read(sizes)
-	return int64(sizes[0].Value.Uint64() + sizes[1].Value.Uint64())
+	for _, s := range sizes {
+		bytes += int64(s.Value.Uint64())
+	}
+	return bytes
 }
 
 // followPressure tells the budget how much memory is in use, and frees old data when memory is short. It is for a
@@ -51,7 +61,7 @@ func (h *Host) followPressure(memory int64) {
 			runtime.GC()
 			forced = time.Now()
 		}
-		isTight := h.budget.Measure(liveBytes()) > memory/tightShare
+		isTight := h.budget.Measure(liveBytes()) > int64(tightShare*float64(memory))
 		if (isShort || isTight) && time.Since(relieved) >= reliefPause {
 			relieved = time.Now()
 			_ = h.Change(context.Background(), (*node.Machine).HandleMemoryPressure) // it fails only at the end
