@@ -160,15 +160,13 @@ func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) er
 	if c.Do == dataserver.CallUpdate {
 		room, n = s.updates, int64(max(bytes, allUpdateBytes/mostUpdates))
 	}
-	ended := func() {}
-	if !c.Stale { // a stale read does not wait in the daemon
-		if err := s.enter(ctx, room, n); err != nil {
-			return err
-		}
-		ended = func() { room.Release(n) }
+	if c.Stale { // a stale read does not wait in the daemon
+		room = nil
+	} else if err := s.enter(ctx, room, n); err != nil {
+		return err
 	}
 	c.Leased = s.Leased
-	err := s.submit(ctx, c, ended)
+	err := s.submit(ctx, c, room, n)
 	if err == nil && !c.IsLong() {
 		err = c.Finish()
 	}
@@ -186,16 +184,35 @@ func (s *server) enter(ctx context.Context, r *semaphore.Weighted, n int64) erro
 	return acquire(ctx, r, n)
 }
 
-// submit lets the daemon carry out a call, and runs ended in the daemon's loop. After an error of ctx, the call still
-// belongs to the daemon.
-func (s *server) submit(ctx context.Context, c *dataserver.Call, ended func()) error {
-	done := make(chan struct{})
-	s.Host.Submit(c, func() {
-		ended()
-		close(done)
-	})
+// A waiter waits for the end of a call, which has taken some room in the daemon.
+type waiter struct {
+	room  *semaphore.Weighted // nil: it has taken none
+	taken int64
+	done  chan struct{}
+	ended func() // the daemon's loop runs it
+}
+
+func newWaiter() any {
+	w := &waiter{done: make(chan struct{}, 1)}
+	w.ended = func() {
+		if w.room != nil {
+			w.room.Release(w.taken)
+		}
+		w.done <- struct{}{}
+	}
+	return w
+}
+
+// submit lets the daemon carry out a call, and returns the room that the call has taken when it ends. After an error of
+// ctx, the call and its waiter still belong to the daemon.
+func (s *server) submit(ctx context.Context, c *dataserver.Call, room *semaphore.Weighted, taken int64) error {
+	w := s.waiters.Get().(*waiter)
+	w.room = room
+	w.taken = taken
+	s.Host.Submit(c, w.ended)
 	select {
-	case <-done:
+	case <-w.done:
+		s.waiters.Put(w)
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)

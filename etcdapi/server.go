@@ -66,6 +66,7 @@ type server struct {
 	budget                *budget.Budget
 	shared                *budget.Account     // for events that many connections share
 	reads, updates, scans *semaphore.Weighted // see calls.go
+	waiters               sync.Pool
 
 	status     atomic.Pointer[portStatus] // the last one; see status.go
 	isTrimming atomic.Bool                // see trim.go
@@ -97,6 +98,7 @@ func serve(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) {
 		scans:    semaphore.NewWeighted(mostScans),
 		watching: newWatching(),
 	}
+	s.waiters.New = newWaiter
 	gone, fail := context.WithCancelCause(ctx)
 	open, closePort := context.WithCancel(ctx)
 	s.gone, s.open, s.checking = gone, open, make(chan struct{}, 1)

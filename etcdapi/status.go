@@ -36,7 +36,7 @@ type portStatus struct {
 // askStatus asks the daemon for its status. That also keeps the port announced.
 func (s *server) askStatus(ctx context.Context) (*dataserver.Call, error) {
 	c := &dataserver.Call{Do: dataserver.CallStatus, Port: data.Port{URL: s.URL, Guarded: s.Access().Guarded}}
-	err := s.submit(ctx, c, func() {})
+	err := s.submit(ctx, c, nil, 0)
 	if err == nil {
 		err = c.Finish()
 	}

@@ -154,7 +154,8 @@ func (fx *Effects) Reset() {
 		}
 	}
 	clear(fx.Frames)
-	*fx = Effects{Frames: fx.Frames[:0], spare: spare}
+	clear(fx.Calls)
+	*fx = Effects{Frames: fx.Frames[:0], Calls: fx.Calls[:0], spare: spare}
 }
 
 // Fault is why a daemon must continue without its data.

@@ -17,6 +17,8 @@ type mailbox struct {
 	woken  bool // the loop will read the mailbox without another wake-up
 	closed bool
 
+	taken [node.MaxCalls]*dataserver.Call // memory for the result of take; it belongs to the loop
+
 	wake   func()
 	waking sync.WaitGroup // calls of wake that are under way
 }
@@ -55,15 +57,20 @@ func (m *mailbox) unlock() {
 }
 
 // take removes all functions, and the calls for one input. Further calls wake the loop again, so it serves the token
-// in between.
+// in between. The list of calls is valid until the next take.
 func (m *mailbox) take() (queue []func(), calls []*dataserver.Call) {
 	m.mu.Lock()
 	defer m.unlock()
 	n := min(len(m.calls), node.MaxCalls)
 	queue = m.queue
-	calls = m.calls[:n:n]
+	calls = append(m.taken[:0], m.calls[:n]...)
+	clear(m.calls[:n])
 	m.queue = nil
-	m.calls = m.calls[n:]
+	if n < len(m.calls) {
+		m.calls = m.calls[n:]
+	} else {
+		m.calls = m.calls[:0]
+	}
 	m.woken = false
 	return queue, calls
 }
@@ -86,7 +93,7 @@ func (c *core) readMail() {
 	}
 	if len(calls) > 0 {
 		c.m.(*node.Machine).HandleCalls(c.now, calls, &c.fx)
-		clear(calls) // the mailbox still uses the rest of this array
+		clear(calls) // or they would stay in memory
 		c.perform()
 	}
 }
