@@ -62,7 +62,7 @@ func TestSchedules(t *testing.T) {
 		}},
 		{"etcd", 4, 60, []string{
 			storeWrites, storeReads, storeLong, storeEvents, storeCanceled, storeProgress, storeExpired, storeLifts,
-			storeReplaced, storeTerms, storeBatches, storeTogether, storeShared, storeSpans,
+			storeReplaced, storeTerms, storeBatches, storeTogether, storeShared, storeSpans, storePaged,
 		}},
 		{"wide", 4, 10, nil},
 		{"starved", 5, 25, []string{overloaded, slowedDown}},

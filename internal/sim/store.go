@@ -25,6 +25,7 @@ const (
 	storeWrites   = "store: writes"
 	storeReads    = "store: reads"
 	storeLong     = "store: long reads"
+	storePaged    = "store: reads beside the loop"
 	storeUnknown  = "store: unknown outcomes"
 	storeEvents   = "store: events"
 	storeShared   = "store: shared batches of events"
@@ -103,6 +104,7 @@ func (w *World) planStore(end time.Duration) {
 		h := w.hosts[r.IntN(len(w.hosts))]
 		w.at(x.delay(end-time.Second), func() { h.hangs = x.delay(80 * time.Millisecond) })
 	}
+	x.planLeasedReads(end)
 	if w.dataLog%3 == 0 {
 		x.planImports(end)
 	}
@@ -234,6 +236,15 @@ func (p *storePort) call(c *dataserver.Call, ended func(*check.Store)) {
 			ended(st)
 		})
 	}
+	if c.Leased && c.IsShort() && h.page != nil {
+		p.readByPage(c)
+	} else {
+		p.submit(c)
+	}
+}
+
+// submit puts a call into the daemon's mailbox.
+func (p *storePort) submit(c *dataserver.Call) {
 	p.mail = append(p.mail, c)
 	if len(p.mail) == 1 {
 		p.wake()

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 )
 
@@ -17,9 +17,6 @@ func (h *Host) Submit(call *dataserver.Call, ended func()) {
 	call.Owner = ended
 	h.mail.postCall(call)
 }
-
-// renewBefore is how long before the end of the read lease reads go through the loop again, which renews it.
-const renewBefore = 50 * time.Millisecond
 
 // ownPage shows the page of latest reads to other goroutines of this process.
 type ownPage struct {
@@ -33,10 +30,8 @@ func (p *ownPage) show(page replica.Page) {
 	}
 }
 
-// ReadLatest tries a short read by lease in the caller's goroutine, which saves two switches between threads. It is the
-// latest read of a program on this host, with the daemon's state as the copy. If it returns false, Submit the call.
-//
-// The order matters: first the page, then the state, then the clock.
+// ReadLatest tries a short read by lease in the caller's goroutine, which saves two switches between threads: see
+// node.ReadByPage. If it returns false, Submit the call.
 func (h *Host) ReadLatest(call *dataserver.Call) bool {
 	c := h.core
 	page := c.ownPage.shown.Load()
@@ -44,13 +39,9 @@ func (h *Host) ReadLatest(call *dataserver.Call) bool {
 		c.ownPage.wanted.Store(true)
 		return false
 	}
-	if call.Do != dataserver.CallRead || !call.IsShort() || !c.data.using.TryLock() {
+	if call.Do != dataserver.CallRead || !c.data.using.TryLock() {
 		return false
 	}
 	defer c.data.using.Unlock()
-	if c.data.server.ReadAt(call, data.Epoch(page.Epoch), page.Position) && time.Since(c.start) < page.Until-renewBefore {
-		return true
-	}
-	call.Result = nil
-	return false
+	return node.ReadByPage(call, page, c.data.server, func() time.Duration { return time.Since(c.start) })
 }
