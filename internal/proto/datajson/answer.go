@@ -124,11 +124,15 @@ func (r *Request) read(s *data.State, most int) Answer {
 	return out
 }
 
+// listBytes ends a list, whatever its sender could receive, because other requests wait meanwhile.
+const listBytes = 512 << 10
+
 // list is an answer with entries, of bounded size.
 type list struct {
 	Answer
 	limit int // entries
 	room  int // bytes for more entries
+	bytes int // of the entries
 }
 
 func newList(r *Request, imported uint64, most int) *list {
@@ -140,7 +144,7 @@ func newList(r *Request, imported uint64, most int) *list {
 
 // add adds an entry if there is room for it. Otherwise the list ends here.
 func (l *list) add(e Entry) bool {
-	if len(l.Entries) == l.limit {
+	if len(l.Entries) == l.limit || l.bytes >= listBytes {
 		l.More = true
 		return false
 	}
@@ -150,6 +154,7 @@ func (l *list) add(e Entry) bool {
 		n = len(encode(&e)) + 1
 	}
 	l.room -= n
+	l.bytes += n
 	if l.room < 0 {
 		l.More = true
 		return false

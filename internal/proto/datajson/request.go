@@ -211,6 +211,10 @@ func (r *Request) parse(b []byte) error {
 	if len(bytes.TrimSpace(b)) == 0 {
 		return errors.New(`the request is empty; send a JSON object such as {"do":"get","map":"limits","key":"eu"}`)
 	}
+	err := r.checkCounts(b)
+	if err != nil {
+		return err
+	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if err := d.Decode(r); err != nil {

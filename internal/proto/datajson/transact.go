@@ -3,6 +3,7 @@
 package datajson
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -46,6 +47,45 @@ func ParseTransaction(space string, b []byte) (Request, error) {
 	return r, err
 }
 
+// length is the greatest length of the JSON arrays that were decoded into it.
+type length int
+
+// UnmarshalJSON implements [json.Unmarshaler]. It needs no memory for the elements.
+func (n *length) UnmarshalJSON(b []byte) error {
+	var elements []struct{}
+	_ = json.Unmarshal(b, &elements) // the request's own decoding reports other types
+	*n = max(*n, length(len(elements)))
+	return nil
+}
+
+// checkCounts refuses a request with too many conditions or changes before it is decoded. Each would take fifty times
+// the bytes of an empty object.
+func (r *Request) checkCounts(b []byte) error {
+	if bytes.Count(b, []byte(",")) <= 8*(data.MaxChecks+data.MaxWrites) {
+		return nil
+	}
+	var lists struct {
+		ID       string
+		If, Then length
+	}
+	_ = json.NewDecoder(bytes.NewReader(b)).Decode(&lists) // likewise
+	err := checkLengths(int(lists.If), int(lists.Then))
+	if err != nil && len(lists.ID) <= maxID {
+		r.ID = lists.ID
+	}
+	return err
+}
+
+func checkLengths(conditions, changes int) error {
+	switch {
+	case conditions > data.MaxChecks:
+		return fmt.Errorf(`"if" has %d conditions; at most %d are allowed, so split the transaction`, conditions, data.MaxChecks)
+	case changes > data.MaxWrites:
+		return fmt.Errorf(`"then" has %d changes; at most %d are allowed, so split the transaction`, changes, data.MaxWrites)
+	}
+	return nil
+}
+
 // checkTransaction finds the mistakes of a transaction.
 func (r *Request) checkTransaction() error {
 	switch {
@@ -53,10 +93,10 @@ func (r *Request) checkTransaction() error {
 		return errors.New(`transact takes only "if" and "then"; write each change as an object in "then"`)
 	case len(r.Then)+len(r.If) == 0:
 		return errors.New(`transact needs "then", a list of changes such as {"do":"put","map":"limits","key":"eu","value":1}`)
-	case len(r.If) > data.MaxChecks:
-		return fmt.Errorf(`"if" has %d conditions; at most %d are allowed`, len(r.If), data.MaxChecks)
-	case len(r.Then) > data.MaxWrites:
-		return fmt.Errorf(`"then" has %d changes; at most %d are allowed`, len(r.Then), data.MaxWrites)
+	}
+	err := checkLengths(len(r.If), len(r.Then))
+	if err != nil {
+		return err
 	}
 	for i := range r.If {
 		c := &r.If[i]

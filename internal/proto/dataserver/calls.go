@@ -144,7 +144,7 @@ func (g *Gateway) handleCall(now time.Duration, c *Call, position data.Position,
 		c.read(g, now, fx)
 	case size > data.MaxStoreUpdate:
 		fx.end(c, g.state, data.ErrTooMuch)
-	case g.isBusy(size, c.Do == CallUpdate):
+	case g.isBusy(load{bytes: size}, c.Do == CallUpdate):
 		fx.end(c, g.state, ErrBusy)
 	case c.Do == CallUpdate:
 		g.admitWriter(now, c, loadOf(size, !c.IsShort()), fx)
@@ -165,6 +165,8 @@ func (g *Gateway) arguments(c *Call) []byte {
 	}
 	return b
 }
+
+func (c *Call) isQuick(*Gateway) bool { return c.IsShort() }
 
 func (c *Call) read(g *Gateway, _ time.Duration, fx *Effects) (cost int) {
 	g.readStore(c)

@@ -12,6 +12,7 @@ import (
 // target is a CHANGE for one audience.
 type target struct {
 	change int // index in the update's list of changes
+	cost   int // see fanout.go
 	*audience
 	last []ConnID // connections that get no further change of this update
 }
@@ -25,25 +26,11 @@ func (m *Machine) sendChanges(list []data.Change, fx *Effects) {
 		}
 		return
 	}
-	targets := m.targets[:0]
-	for i := range list {
-		c := &list[i]
-		w := m.watchOf(c)
-		if w != nil && w.kind != c.Kind { // clients opened it as another kind, before it existed
-			for _, a := range w.audiences.root.all(nil) {
-				for _, id := range slices.Clone(a.conns.ids) {
-					m.endWrong(m.conns[id], object{c.Space, c.Object}, c.Kind)
-				}
-			}
-			continue
-		}
-		if w != nil {
-			m.audiences = w.audiences.containing(m.audiences[:0], c.Key)
-			for _, a := range m.audiences {
-				targets = append(targets, target{change: i, audience: a})
-			}
-		}
+	m.endWrongKinds(list)
+	for !m.findTargets(list) {
+		m.shedCopies()
 	}
+	targets := m.targets
 	m.markLast(targets)
 	for i := range targets {
 		t := &targets[i]
@@ -62,6 +49,22 @@ func (m *Machine) sendChanges(list []data.Change, fx *Effects) {
 	}
 	clear(targets)
 	m.targets = targets[:0]
+}
+
+// endWrongKinds ends the copies that clients have opened as another kind, before their objects existed.
+func (m *Machine) endWrongKinds(list []data.Change) {
+	for i := range list {
+		c := &list[i]
+		w := m.watchOf(c)
+		if w == nil || w.kind == c.Kind {
+			continue
+		}
+		for _, a := range w.audiences.root.all(nil) {
+			for _, id := range slices.Clone(a.conns.ids) {
+				m.endWrong(m.conns[id], object{c.Space, c.Object}, c.Kind)
+			}
+		}
+	}
 }
 
 // watchOf returns the watch of a changed object; nil: it has no copies.

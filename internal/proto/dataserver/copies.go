@@ -23,6 +23,7 @@ import (
 const (
 	partBytes  = 64 << 10 // of entries; a part has at least one
 	partsAhead = 4        // parts before the client must ask for more
+	fewCopies  = 100      // a connection with fewer can use the last quarter of the memory for copies
 	partsInRow = 4        // parts between updates that wait: they take about 0.4 ms
 )
 
@@ -58,6 +59,46 @@ type copying struct {
 
 	scheduled bool // in Machine.scheduled
 	unruled   bool // see guard.go
+
+	before, after *copying // its neighbors in Machine.late or Machine.scheduled
+}
+
+// bytes returns the memory that the daemon needs for a copy, with its audience and its watch.
+func (c *copying) bytes() int64 {
+	const records = 512
+	return int64(records + len(c.object.space) + len(c.object.name) + len(c.keys.from) + len(c.keys.end))
+}
+
+// copyList is a queue from which any copy can leave at once. A copy is in at most one.
+type copyList struct {
+	first, last *copying
+	len         int
+}
+
+func (l *copyList) push(c *copying) {
+	c.before = l.last
+	if l.last == nil {
+		l.first = c
+	} else {
+		l.last.after = c
+	}
+	l.last = c
+	l.len++
+}
+
+func (l *copyList) remove(c *copying) {
+	if c.before == nil {
+		l.first = c.after
+	} else {
+		c.before.after = c.after
+	}
+	if c.after == nil {
+		l.last = c.before
+	} else {
+		c.after.before = c.before
+	}
+	c.before, c.after = nil, nil
+	l.len--
 }
 
 // audience identifies the audience of a copy in its watch.
@@ -114,14 +155,35 @@ func (m *Machine) open(conn *connection, in *Input, fx *Effects) {
 	}
 	c := &copying{conn: conn, id: o.Copy, object: object{o.Space, o.Object}, kind: data.Kind(o.Kind), epoch: o.Epoch, at: o.Position}
 	c.keys, c.marks, c.unruled = keyRange{o.From, o.End}, o.Marks, o.Unruled
-	conn.copies[c.id] = c
-	m.copies++
+	most := m.gateway.memory.forCopies()
+	if len(conn.copies) >= fewCopies {
+		most -= most / 4
+	}
+	if m.copyBytes+c.bytes() > most {
+		m.reject(conn, frame.ErrRejectQuota, frame.NativeOpen, o.Copy, fmt.Sprintf("the %d objects that the clients of "+
+			"this daemon have opened fill the %d MiB that it has for them; close some, use another daemon, or give "+
+			"this one more memory", m.copies, most>>20))
+		return
+	}
+	m.keep(c)
 	if m.older(c) {
-		c.late = true
-		m.late = append(m.late, c)
+		m.postpone(c)
 		return
 	}
 	m.begin(c, true, fx)
+}
+
+// keep counts a copy as open.
+func (m *Machine) keep(c *copying) {
+	c.conn.copies[c.id] = c
+	m.copies++
+	m.copyBytes += c.bytes()
+}
+
+// postpone lets a copy wait for openLate.
+func (m *Machine) postpone(c *copying) {
+	c.late = true
+	m.late.push(c)
 }
 
 // older reports whether the client of a copy has seen newer data than these.
@@ -131,20 +193,15 @@ func (m *Machine) older(c *copying) bool {
 
 // openLate begins the copies for which the state has become new enough.
 func (m *Machine) openLate(fx *Effects) {
-	if len(m.late) == 0 {
-		return
-	}
-	kept := m.late[:0]
-	for _, c := range m.late {
-		if m.older(c) {
-			kept = append(kept, c)
-			continue
+	var next *copying
+	for c := m.late.first; c != nil; c = next {
+		next = c.after
+		if !m.older(c) {
+			m.late.remove(c)
+			c.late = false
+			m.begin(c, false, fx)
 		}
-		c.late = false
-		m.begin(c, false, fx)
 	}
-	clear(m.late[len(kept):])
-	m.late = kept
 }
 
 // begin sends the first part of a copy, and its changes from now on. Where many copies begin in one step, this part has
@@ -215,14 +272,14 @@ func (m *Machine) more(c *copying) {
 func (m *Machine) schedule(c *copying) {
 	if !c.scheduled && !c.whole && c.credit > 0 {
 		c.scheduled = true
-		m.scheduled = append(m.scheduled, c)
+		m.scheduled.push(c)
 	}
 }
 
 // advanceCopies sends the next parts, of each copy in turn.
 func (m *Machine) advanceCopies(fx *Effects) {
-	for n := 0; n < partsInRow && len(m.scheduled) > 0; n++ {
-		c := m.scheduled[0]
+	for n := 0; n < partsInRow && m.scheduled.len > 0; n++ {
+		c := m.scheduled.first
 		m.unschedule(c)
 		m.sendPart(c, 0, true, fx)
 	}
@@ -231,8 +288,7 @@ func (m *Machine) advanceCopies(fx *Effects) {
 func (m *Machine) unschedule(c *copying) {
 	if c.scheduled {
 		c.scheduled = false
-		i := slices.Index(m.scheduled, c)
-		m.scheduled = slices.Delete(m.scheduled, i, i+1)
+		m.scheduled.remove(c)
 	}
 }
 
@@ -255,7 +311,9 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 		p.Flags |= frame.NativeCopyLast
 		m.leases.news = m.leases.news || c.conn.keepalives > 0 // see awaitsLock
 	}
-	fx.frame(c.conn.id, frame.AppendNativeCopy(fx.buffer(frame.NativeSize(copyHead+len(p.Entries))), stream, &p))
+	fx.build(c.conn.id, frame.NativeSize(copyHead+len(p.Entries)), func(b []byte) []byte {
+		return frame.AppendNativeCopy(b, stream, &p)
+	})
 	m.part = p.Entries
 	if cap(m.part) > 4*partBytes {
 		m.part = nil
@@ -280,9 +338,10 @@ func (m *Machine) endWrong(conn *connection, o object, is data.Kind) {
 func (m *Machine) drop(c *copying) {
 	delete(c.conn.copies, c.id)
 	m.copies--
+	m.copyBytes -= c.bytes()
 	m.leases.news = m.leases.news || c.isPartialLock()
 	if c.late {
-		m.late = slices.DeleteFunc(m.late, func(x *copying) bool { return x == c })
+		m.late.remove(c)
 		return
 	}
 	m.unschedule(c)
@@ -319,8 +378,7 @@ func (m *Machine) copyAgain(fx *Effects, stale func(*copying) bool) {
 		for _, n := range slices.Sorted(maps.Keys(conn.copies)) {
 			if c := conn.copies[n]; !c.late && stale(c) {
 				m.drop(c)
-				conn.copies[n] = c
-				m.copies++
+				m.keep(c)
 				m.begin(c, false, fx)
 			}
 		}

@@ -16,6 +16,7 @@
 //	sessions_owners.go, sessions_length.go  lost daemons, and the length of leases
 //	ticks.go    moves the clock for entries with a time to live
 //	rangetree.go  finds the copies that have a key
+//	fanout.go   bounds the changes for many copies; memory.go has the sizes
 //	shared.go   one ANSWER for several operations
 //	calls.go, watch*.go, port.go  requests of etcd's clients
 //	lift.go     keeps their revision from falling
@@ -67,8 +68,10 @@ type Machine struct {
 	audiences  []*audience // reused memory for the audiences of a change
 	updates    uint64      // counts the updates that have sent changes
 	copies     int
-	late       []*copying          // copies whose clients have seen a newer state than this one
-	scheduled  []*copying          // copies whose clients can take a part; the first one is next
+	copyBytes  int64               // see copying.bytes
+	fanOut     int                 // cost of the changes of the last InputEntries: see fanout.go
+	late       copyList            // copies whose clients have seen a newer state than this one, or that must begin again
+	scheduled  copyList            // copies whose clients can take a part; the first one is next
 	part       frame.NativeEntries // memory for the entries of a part
 
 	limit    limiting
@@ -122,6 +125,7 @@ func (m *Machine) HandleInputs(now time.Duration, list []Input, fx *Effects) {
 func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	switch in.Kind {
 	case InputEntries:
+		m.fanOut = 0
 		for rest := in.Entries; len(rest) > 0; {
 			n := m.state.Preload(rest)
 			for _, e := range rest[:n] {
@@ -178,7 +182,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	streamsWait := m.watchers.serve(m.state, in.Kind == InputTime, fx)
 	m.flush(fx)
 	fx.Deadline = evs.Sooner(evs.Sooner(m.gateway.Deadline(), m.leases.deadline(m.status.Commits)), m.ticks.due)
-	if len(m.scheduled) > 0 || streamsWait {
+	if m.scheduled.len > 0 || streamsWait {
 		fx.Deadline = 1 // at once
 	}
 	fx.Progress = m.progress()

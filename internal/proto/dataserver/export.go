@@ -35,6 +35,7 @@ type export struct {
 	lines *datajson.Export
 	from  uint64 // sender of the requests
 	space string
+	bytes int // of the space at its start
 	page  int // the next one
 	until time.Duration
 	end   time.Duration
@@ -59,15 +60,17 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 		if i >= 0 { // the program begins anew
 			g.exports = slices.Delete(g.exports, i, i+1)
 		}
-		if len(g.exports) == maxExports && g.exports[0].until-exportTime+awayTime <= now {
-			g.exports = g.exports[1:]
+		for g.whyNoExport(r.Space) != "" && g.exports[0].until-exportTime+awayTime <= now {
+			g.exports = slices.Delete(g.exports, 0, 1)
 		}
-		if len(g.exports) == maxExports {
-			return datajson.Answer{Outcome: datajson.Busy, Text: fmt.Sprintf("%d other exports are under way at this daemon; try again later, or at another daemon", maxExports)}
+		why := g.whyNoExport(r.Space)
+		if why != "" {
+			return datajson.Answer{Outcome: datajson.Busy, Text: why + "; try again later, or at another daemon"}
 		}
 		i = len(g.exports)
 		g.exports = append(g.exports, &export{
 			from: r.sender.From, space: r.Space, lines: datajson.NewExport(g.state, r.Request), page: 1, end: now + exportMost,
+			bytes: g.state.Size(r.Space),
 		})
 	}
 	if i < 0 || g.exports[i].space != r.Space || g.exports[i].page != max(r.Page, 1) {
@@ -89,4 +92,30 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 		g.exports = append(g.exports, e) // the one that waits longest is the first
 	}
 	return a
+}
+
+// whyNoExport returns why an export of a space cannot begin beside the others; empty: it can.
+func (g *Gateway) whyNoExport(space string) string {
+	if len(g.exports) == maxExports {
+		return fmt.Sprintf("%d other exports are under way at this daemon", maxExports)
+	}
+	type view struct {
+		space string
+		at    uint64
+	}
+	own := g.state.Size(space)
+	views := map[view]int{{space, g.state.At()}: own} // exports of one moment share their entries
+	for _, e := range g.exports {
+		views[view{e.space, e.lines.At()}] = e.bytes
+	}
+	var all int64
+	for _, bytes := range views {
+		all += int64(bytes)
+	}
+	most := g.memory.forExports()
+	if len(views) == 1 || all <= most || own <= readBytes {
+		return ""
+	}
+	return fmt.Sprintf("with the exports under way, this one could keep %d MiB of old data, but this daemon has %d MiB "+
+		"for that, a quarter of its memory", (all+1<<20-1)>>20, most>>20)
 }

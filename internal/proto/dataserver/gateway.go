@@ -24,6 +24,8 @@ const (
 	// limits the changes without an outcome, including those whose senders have the answer that it is unknown.
 	maxPending      = 5000
 	maxPendingBytes = 64 << 20
+	// The last fifth of maxPending is for senders with fewer than fewPending requests, so that a flood leaves them room.
+	fewPending = 8
 )
 
 const noData = "this daemon has no data"
@@ -38,6 +40,8 @@ type request interface {
 // A reader is a request that changes nothing.
 type reader interface {
 	request
+	// isQuick reports whether read would take little time in the present state.
+	isQuick(g *Gateway) bool
 	// read answers from the state, which is new enough. It returns its cost, in bytes of an answer.
 	read(g *Gateway, now time.Duration, fx *Effects) (cost int)
 }
@@ -58,6 +62,7 @@ type writer interface {
 // failure says why a request has no result.
 type failure struct {
 	unknown bool // the change may have taken effect
+	busy    bool // the read has waited only for its turn
 	text    string
 }
 
@@ -74,7 +79,11 @@ type load struct {
 	requests int
 	bytes    int
 	long     int // requests whose answers can take long
+	sender   sender
 }
+
+// sender identifies a client with requests in JSON; zero stands for all others.
+type sender uint64
 
 // loadOf returns the load of one request.
 func loadOf(bytes int, isLong bool) load {
@@ -84,14 +93,6 @@ func loadOf(bytes int, isLong bool) load {
 	}
 	return l
 }
-
-func (l *load) add(other load) {
-	l.requests += other.requests
-	l.bytes += other.bytes
-	l.long += other.long
-}
-
-func (l *load) remove(other load) { l.add(load{-other.requests, -other.bytes, -other.long}) }
 
 // write is a writer in a queue.
 type write struct {
@@ -128,7 +129,9 @@ type Gateway struct {
 	reads   readQueue
 	lift    lifting
 	exports []*export
-	pending load   // of all requests that wait
+	pending load           // of all requests that wait
+	senders map[sender]int // their requests that wait
+	memory  memory
 	scratch []byte // for the arguments of a call
 }
 
@@ -151,18 +154,37 @@ func (b *backoff) expire(now time.Duration) bool {
 
 // NewGateway returns a gateway. No other client of the cluster may ever have a seed near its own.
 func NewGateway(seed uint64) *Gateway {
-	return &Gateway{seed: seed, id: seed, reads: readQueue{lastID: seed}}
+	reads := readQueue{lastID: seed, lanes: map[sender]*queue[read]{}}
+	return &Gateway{seed: seed, id: seed, reads: reads, senders: map[sender]int{}}
 }
 
 // isBusy reports whether a further request must be refused.
-func (g *Gateway) isBusy(bytes int, writes bool) bool {
-	isFull := g.pending.requests >= maxPending || g.pending.bytes+bytes > maxPendingBytes
+func (g *Gateway) isBusy(l load, writes bool) bool {
+	most := maxPending
+	if g.senders[l.sender] >= fewPending {
+		most -= maxPending / 5
+	}
+	isFull := g.pending.requests >= most || g.pending.bytes+l.bytes > maxPendingBytes
 	return isFull || (writes && g.open.len()+g.waiting.len() >= maxPending)
+}
+
+// count adds a load to the pending ones if sign is 1, and removes it if sign is -1.
+func (g *Gateway) count(l load, sign int) {
+	g.pending.requests += sign * l.requests
+	g.pending.bytes += sign * l.bytes
+	g.pending.long += sign * l.long
+	if l.sender == 0 {
+		return
+	}
+	g.senders[l.sender] += sign
+	if g.senders[l.sender] == 0 {
+		delete(g.senders, l.sender)
+	}
 }
 
 // admitWriter lets a change wait for its outcome.
 func (g *Gateway) admitWriter(now time.Duration, w writer, l load, fx *Effects) {
-	g.pending.add(l)
+	g.count(l, 1)
 	g.waiting.push(write{writer: w, load: l, until: now + patience})
 	g.sendWrites(now, fx)
 }
@@ -209,10 +231,10 @@ func (g *Gateway) HandleApplied(now time.Duration, a *data.Applied, fx *Effects)
 }
 
 // MayTakeLong reports whether a small entry or a read index may cause much work: long answers, events for many
-// watchers, or the removal of much history.
+// watchers or copies, or the removal of much history.
 func (m *Machine) MayTakeLong() bool {
 	const calls, watchers, historyBytes = 128, 16, 32 << 10
-	return m.gateway.pending.long > 0 || m.gateway.pending.requests > calls || m.watchers.count > watchers ||
+	return m.fanOut > joinBytes*watchers || m.gateway.pending.long > 0 || m.gateway.pending.requests > calls || m.watchers.count > watchers ||
 		m.state != nil && m.state.ExcessHistory() > historyBytes
 }
 
@@ -251,7 +273,7 @@ func (g *Gateway) settle(now time.Duration, applied *data.Applied, fx *Effects) 
 		if applied != nil && applied.Number == number {
 			result = applied.Result
 		}
-		g.pending.remove(w.load)
+		g.count(w.load, -1)
 		w.finish(g, g.state.Answer(g.client, number), result, fx)
 	}
 }
@@ -295,7 +317,7 @@ func (g *Gateway) sendWrites(now time.Duration, fx *Effects) {
 		case postponed:
 			return
 		case refused:
-			g.pending.remove(g.waiting.pop().load)
+			g.count(g.waiting.pop().load, -1)
 		case accepted:
 			w := g.waiting.pop()
 			w.until = now + patience
@@ -357,6 +379,7 @@ func (g *Gateway) Deadline() time.Duration {
 
 // Advance handles all timers that are due at now.
 func (g *Gateway) Advance(now time.Duration, fx *Effects) {
+	g.reads.spent = 0
 	g.HandleEntries(now, fx)
 	g.exports = slices.DeleteFunc(g.exports, func(e *export) bool { return e.until <= now })
 	for g.waiting.len() > 0 && g.waiting.all()[0].until <= now {
@@ -397,6 +420,6 @@ func (g *Gateway) timedOut() failure {
 
 // fail ends a request that has waited.
 func (g *Gateway) fail(r request, l load, f failure, fx *Effects) {
-	g.pending.remove(l)
+	g.count(l, -1)
 	r.fail(g, f, fx)
 }

@@ -84,6 +84,7 @@ type Input struct {
 	Snapshot     [][]byte      // in pieces: the state that the next entries continue; nil: the present one
 	Limit        uint64        // the operator's setting: see limiting
 	DefaultLimit *DefaultLimit // counts without a setting
+	Memory       int64         // bytes that the daemon may use; zero: unknown
 	Daemons      int           // members of the configuration
 	Lease        time.Duration // length that the timers of the ring need: see LeaseFor
 	NoUpgrade    string        // why the data cannot get newer rules, and what to do; empty: it can
@@ -244,8 +245,12 @@ func (fx *Effects) last(conns []ConnID, n int) *Frame {
 	return f
 }
 
-// small is the size of the buffer for a first small frame. Others for the same connections usually follow.
-const small = 1 << 10
+// small is the size of the buffer for a first small frame. Others for the same connections usually follow, unless
+// there are manyFrames already.
+const (
+	small      = 1 << 10
+	manyFrames = 64
+)
 
 // buffer returns an empty buffer for at least n bytes.
 func (fx *Effects) buffer(n int) []byte {
@@ -253,6 +258,9 @@ func (fx *Effects) buffer(n int) []byte {
 		b := fx.spare[k-1]
 		fx.spare = fx.spare[:k-1]
 		return b
+	}
+	if len(fx.Frames) >= manyFrames {
+		return make([]byte, 0, n)
 	}
 	return make([]byte, 0, max(n, small))
 }

@@ -77,28 +77,26 @@ func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effec
 		return
 	}
 	isLocal := r.Do == datajson.DoSpaces || (r.Stale && !r.Changes()) // the present state answers it
-	bytes := max(r.size, len(r.Value)+len(r.Bytes))
+	isNextPage := r.Do == datajson.DoExport && r.Page > 1
+	l := loadOf(max(r.size, len(r.Value)+len(r.Bytes)), !r.Changes())
+	l.sender = sender(a.From + 1)
 	switch refusal := r.refusal(g.state); {
 	case r.Do == datajson.DoStatus:
 		r.reply(datajson.Answer{Outcome: datajson.Done, Status: new(g.status), Clock: a.Clock}, fx)
 	case refusal != "":
 		r.refuse(datajson.Refused, refusal, fx)
-	case r.Do == datajson.DoExport && r.Page > 1, isLocal && g.state != nil:
-		r.read(g, now, fx)
-	case isLocal:
-		r.refuse(datajson.NoMajority, cmp.Or(g.status.Text, noData), fx)
-	case g.isBusy(bytes, r.Changes()):
+	case g.isBusy(l, r.Changes()):
 		r.refuse(datajson.Busy, "too many requests wait at this daemon, so it did nothing; "+
 			"try again later, or at another daemon", fx)
 	case !r.Changes():
-		g.admitReader(now, read{reader: r, load: loadOf(bytes, true), until: now + patience}, fx)
+		g.admitReader(now, read{reader: r, load: l, until: now + patience, stale: isLocal || isNextPage}, fx)
 	default:
 		why := r.guardOldData(g.state)
 		if why != "" {
 			r.refuse(datajson.Refused, why, fx)
 			return
 		}
-		g.admitWriter(now, r, loadOf(bytes, false), fx)
+		g.admitWriter(now, r, l, fx)
 	}
 }
 
@@ -145,8 +143,19 @@ func (r *jsonRequest) guardOldData(s *data.State) string {
 	return why
 }
 
+func (r *jsonRequest) isQuick(g *Gateway) bool {
+	const quickBytes = 16 << 10
+	if g.state == nil || r.Do != datajson.DoGet {
+		return false
+	}
+	value, _ := g.state.Value(r.Space, r.Object(), r.Key+string(r.KeyBytes))
+	return len(value) <= quickBytes
+}
+
 func (r *jsonRequest) read(g *Gateway, now time.Duration, fx *Effects) (cost int) {
 	switch {
+	case g.state == nil:
+		r.refuse(datajson.NoMajority, cmp.Or(g.status.Text, noData), fx)
 	case r.Do == datajson.DoSpaces:
 		r.reply(r.ListSpaces(g.state, func(space string) bool {
 			ok, _ := r.sender.Judge.May(access.Read, []byte(space))
@@ -159,7 +168,7 @@ func (r *jsonRequest) read(g *Gateway, now time.Duration, fx *Effects) (cost int
 	default:
 		r.reply(r.Read(g.state, r.sender.Most), fx)
 	}
-	return fx.Replies[len(fx.Replies)-1].Bytes()
+	return fx.Replies[len(fx.Replies)-1].Bytes() + readBytes/1024 // also an empty answer takes time
 }
 
 func (r *jsonRequest) judge(g *Gateway, fx *Effects) verdict {
@@ -212,9 +221,12 @@ func (r *jsonRequest) finish(g *Gateway, a data.Answer, result *data.Result, fx 
 }
 
 func (r *jsonRequest) fail(_ *Gateway, f failure, fx *Effects) {
-	if f.unknown {
+	switch {
+	case f.unknown:
 		r.refuse(datajson.Unknown, f.text, fx)
-	} else {
+	case f.busy:
+		r.refuse(datajson.Busy, f.text, fx)
+	default:
 		r.refuse(datajson.NoMajority, f.text, fx)
 	}
 }

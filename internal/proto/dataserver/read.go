@@ -3,6 +3,7 @@
 package dataserver
 
 import (
+	"fmt"
 	"time"
 
 	"evensong/internal/proto/data"
@@ -12,6 +13,8 @@ import (
 
 // A read of the newest state waits for a read index, and then until the state has all entries before it. One read index
 // serves all reads that wait when it is requested. Later reads wait for the next one.
+//
+// Quick reads are answered at once then. For the others, the senders take turns, so a flood delays only its sender.
 
 const (
 	// readBytes bounds the long answers that come at once. Advance sends the others, after the waiting updates.
@@ -26,6 +29,7 @@ type read struct {
 	load     load
 	until    time.Duration // zero: it waits as long as its connection lasts
 	position data.Position // it must see all entries before it
+	stale    bool          // any state answers it
 }
 
 // readQueue has the reads that wait. A read goes through the queues in this order.
@@ -33,7 +37,12 @@ type readQueue struct {
 	waiting  queue[read] // until a read index is requested
 	indexing queue[read] // until that request has its answer
 	indexed  queue[read] // until the state has reached their positions
-	ready    queue[read] // long reads, until it is their turn
+	// Reads that wait for their turn are in the lanes of their senders. No lane is empty.
+	lanes map[sender]*queue[read]
+	turns queue[sender] // each sender with a lane
+
+	spent   int           // cost of the reads from lanes since Advance,
+	spentAt time.Duration // and in the inputs of this time
 
 	id     uint64 // of the request under way; zero: none
 	lastID uint64
@@ -47,12 +56,17 @@ type readQueue struct {
 // admitReader lets a read wait for its answer. A latest read has its position, and others have zero.
 func (g *Gateway) admitReader(now time.Duration, r read, fx *Effects) {
 	q := &g.reads
-	g.pending.add(r.load)
+	g.count(r.load, 1)
 	if r.until != 0 {
 		if q.timed == 0 {
 			q.sweepAt = r.until
 		}
 		q.timed++
+	}
+	if r.stale {
+		g.dispatch(now, r, fx)
+		g.answerReads(now, fx)
+		return
 	}
 	if r.position != 0 {
 		q.indexed.push(r)
@@ -119,7 +133,12 @@ func (g *Gateway) RepeatReads(now time.Duration, fx *Effects) {
 // reset forgets the positions of the reads. Entries before them may never commit, or belong to other data.
 func (q *readQueue) reset() {
 	var again queue[read]
-	q.ready.moveTo(&again)
+	q.filterLanes(func(r read) bool {
+		if !r.stale {
+			again.push(r)
+		}
+		return !r.stale
+	})
 	q.indexed.moveTo(&again)
 	for _, r := range again.all() {
 		q.untimed = q.untimed || r.until == 0
@@ -128,25 +147,59 @@ func (q *readQueue) reset() {
 	q.waiting = again
 }
 
-// answerReads answers the reads whose positions the state has reached. Short reads overtake long ones.
+// filterLanes removes the reads for which del returns true from all lanes.
+func (q *readQueue) filterLanes(del func(read) bool) {
+	q.turns.deleteFunc(func(s sender) bool {
+		lane := q.lanes[s]
+		lane.deleteFunc(del)
+		if lane.len() == 0 {
+			delete(q.lanes, s)
+		}
+		return lane.len() == 0
+	})
+}
+
+// answerReads answers the reads whose positions the state has reached, as many as may come at once.
 func (g *Gateway) answerReads(now time.Duration, fx *Effects) {
 	q := &g.reads
 	for q.indexed.len() > 0 && g.state != nil && q.indexed.all()[0].position <= g.state.Index() {
-		r := q.indexed.pop()
-		if r.load.long == 0 {
-			g.answerRead(now, &r, fx)
-		} else {
-			q.ready.push(r)
-		}
+		g.dispatch(now, q.indexed.pop(), fx)
 	}
-	for cost := 0; q.ready.len() > 0 && cost < readBytes; {
-		r := q.ready.pop()
-		cost += g.answerRead(now, &r, fx)
+	if now != q.spentAt {
+		q.spent = 0
+		q.spentAt = now
+	}
+	for q.turns.len() > 0 && q.spent < readBytes {
+		s := q.turns.pop()
+		lane := q.lanes[s]
+		r := lane.pop()
+		if lane.len() > 0 {
+			q.turns.push(s)
+		} else {
+			delete(q.lanes, s)
+		}
+		q.spent += g.answerRead(now, &r, fx)
 	}
 }
 
+// dispatch answers a quick read, and lets any other wait for its turn. The reads of a sender keep their order.
+func (g *Gateway) dispatch(now time.Duration, r read, fx *Effects) {
+	q := &g.reads
+	s := r.load.sender
+	mayPass := s == 0 || (q.lanes[s] == nil && g.senders[s] <= fewPending)
+	if mayPass && r.isQuick(g) {
+		g.answerRead(now, &r, fx)
+		return
+	}
+	if q.lanes[s] == nil {
+		q.lanes[s] = &queue[read]{}
+		q.turns.push(s)
+	}
+	q.lanes[s].push(r)
+}
+
 func (g *Gateway) answerRead(now time.Duration, r *read, fx *Effects) (cost int) {
-	g.pending.remove(r.load)
+	g.count(r.load, -1)
 	if r.until != 0 {
 		g.reads.timed--
 	}
@@ -167,23 +220,28 @@ func (g *Gateway) advanceReads(now time.Duration, fx *Effects) {
 func (g *Gateway) sweepReads(now time.Duration, fx *Effects) {
 	q := &g.reads
 	var next time.Duration
-	for _, list := range []*queue[read]{&q.ready, &q.indexed, &q.indexing, &q.waiting} {
-		list.deleteFunc(func(r read) bool {
+	endWith := func(f failure) func(read) bool {
+		return func(r read) bool {
 			if r.until == 0 || now < r.until {
 				next = evs.Sooner(next, r.until)
 				return false
 			}
 			q.timed--
-			g.fail(r.reader, r.load, g.timedOut(), fx)
+			g.fail(r.reader, r.load, f, fx)
 			return true
-		})
+		}
+	}
+	q.filterLanes(endWith(failure{busy: true, text: fmt.Sprintf("the read has waited for %v behind other large reads; "+
+		"send fewer at a time, or use another daemon", patience)}))
+	for _, list := range []*queue[read]{&q.indexed, &q.indexing, &q.waiting} {
+		list.deleteFunc(endWith(g.timedOut()))
 	}
 	q.sweepAt = max(next, now+sweepTime)
 }
 
 // deadline is when Gateway.Advance must be called next; zero: never.
 func (q *readQueue) deadline(commits bool) (at time.Duration) {
-	if q.ready.len() > 0 {
+	if q.turns.len() > 0 {
 		return 1 // at once
 	}
 	if q.timed > 0 {
@@ -213,6 +271,8 @@ func (m *Machine) takeRead(conn *connection, in *Input, fx *Effects) {
 	conn.reads++
 	m.gateway.admitReader(in.Now, read{reader: &programRead{m, conn, in.Request}, position: in.Position}, fx)
 }
+
+func (*programRead) isQuick(*Gateway) bool { return true }
 
 func (r *programRead) read(g *Gateway, _ time.Duration, _ *Effects) (cost int) {
 	r.conn.reads--

@@ -89,7 +89,7 @@ func (m *Machine) queueStatus() {
 	d.queue = append(d.queue, dataserver.Input{
 		Kind: dataserver.InputStatus, Status: s, Epoch: epoch, Snapshot: state, Committed: m.replica.Committed(),
 		EpochStart: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
-		NoUpgrade: noUpgrade, Names: m.daemonNames(), Current: d.guard.current,
+		NoUpgrade: noUpgrade, Names: m.daemonNames(), Current: d.guard.current, Memory: m.cfg.Memory,
 	})
 }
 

@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+// memory is the memory of the daemon in bytes; zero: unknown. It bounds what the clients of the data can make the
+// daemon keep, beside the queues of their sessions.
+type memory int64
+
+const (
+	usualMemory = 2 << 30
+	leastMemory = 128 << 20
+)
+
+// share returns one of so many parts.
+func (m memory) share(parts int64) int64 {
+	if m == 0 {
+		return usualMemory / parts
+	}
+	return max(int64(m), leastMemory) / parts
+}
+
+// forCopies bounds the records of all copies.
+func (m memory) forCopies() int64 { return m.share(8) }
+
+// forExports bounds the spaces of the exports under way, unless there is only one. Updates can replace all their entries.
+func (m memory) forExports() int64 { return m.share(4) }
+
+// forChanges bounds the CHANGE frames of one input: see fanout.go.
+func (m memory) forChanges() int { return int(min(m.share(32), 64<<20)) }
