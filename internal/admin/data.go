@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"mime"
 	"net/http"
 	"net/url"
@@ -50,10 +49,15 @@ func (s *Server) handleData(mux *http.ServeMux) {
 	}
 }
 
-func (s *Server) serveData(w http.ResponseWriter, r *http.Request, _ *peer) {
+func (s *Server) serveData(w http.ResponseWriter, r *http.Request, p *peer) {
+	var res *reservation
 	d, err := dataRequest(w, r)
 	if err == nil {
-		err = d.readBody(r)
+		res, err = s.reserve(r, p, &d.Request)
+	}
+	if err == nil {
+		defer res.release()
+		err = d.readBody(r, res)
 	}
 	if err != nil {
 		if !errors.Is(err, errAnswered) {
@@ -72,7 +76,7 @@ func (s *Server) serveData(w http.ResponseWriter, r *http.Request, _ *peer) {
 	case a.Outcome != datajson.Done:
 		reply(w, nil, &Error{Code: cmp.Or(dataErrors[a.Outcome], CodeFailed), Text: a.Text, Next: d.advice(&a)})
 	default:
-		reply(w, rawJSON(a.Encode(MaxDataAnswer)), nil)
+		reply(owedWriter{w, res}, rawJSON(a.Encode(MaxDataAnswer)), nil)
 	}
 }
 
@@ -166,11 +170,11 @@ func dataRequest(w http.ResponseWriter, r *http.Request) (d dataQuery, err error
 }
 
 // readBody reads the value of a put, or a transaction.
-func (d *dataQuery) readBody(r *http.Request) error {
+func (d *dataQuery) readBody(r *http.Request, res *reservation) error {
 	if d.Do != datajson.DoPut && d.Do != datajson.DoTransact {
 		return nil
 	}
-	body, err := io.ReadAll(r.Body)
+	body, err := res.readBody(r)
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return &Error{Code: CodeTooLarge, Text: fmt.Sprintf("the body of the request is larger than %d bytes", large.Limit)}
 	}

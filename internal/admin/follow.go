@@ -88,6 +88,7 @@ func (s *eventStream) send() bool {
 // streamEvents sends the page that q selects, and then each later event, until the client disconnects or the daemon
 // stops.
 func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request, q history.Query) {
+	defer peerOf(r).conn.yield()()
 	out := newEventStream(w)
 	pause := time.NewTicker(streamPause)
 	defer pause.Stop()
@@ -137,6 +138,7 @@ func (s *Server) streamAllEvents(here http.Handler, w http.ResponseWriter, r *ht
 		reply(w, nil, err)
 		return
 	}
+	defer p.conn.yield()()
 	out := newEventStream(w)
 	for first, over := true, false; ; first = false {
 		names := []string{""}

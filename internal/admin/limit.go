@@ -6,11 +6,12 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // limiter bounds the connections of one or several listeners. At the bound, a new connection replaces the one that has
 // been idle for longest. A connection is busy while the server works on a permitted request, and idle otherwise. So
-// strangers who only connect cannot keep operators out.
+// strangers who only connect cannot keep operators out. If none is idle, it replaces one that waits for its client.
 type limiter struct {
 	mu    sync.Mutex
 	most  int
@@ -22,10 +23,12 @@ type limitedConn struct {
 	net.Conn
 	in   *limiter
 	busy int // requests that are served; guarded by the limiter
+
+	yields atomic.Bool // the server streams events, or waits until the client sends or reads data
 }
 
-// add counts c. It returns the connection that must be closed for it, or nil. If all others are busy, it returns c
-// itself.
+// add counts c. It returns the connection that must be closed for it, or nil. If the server works for all others,
+// it returns c itself.
 func (l *limiter) add(c *limitedConn) (out *limitedConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -33,7 +36,15 @@ func (l *limiter) add(c *limitedConn) (out *limitedConn) {
 	if len(l.conns) <= l.most {
 		return nil
 	}
-	return l.conns[slices.IndexFunc(l.conns, func(x *limitedConn) bool { return x.busy == 0 })] // c is not busy
+	others := l.conns[:len(l.conns)-1]
+	i := slices.IndexFunc(others, func(x *limitedConn) bool { return x.busy == 0 })
+	if i < 0 {
+		i = slices.IndexFunc(others, func(x *limitedConn) bool { return x.yields.Load() })
+	}
+	if i < 0 {
+		return c
+	}
+	return others[i]
 }
 
 // remove removes c, and reports whether it was counted. The caller holds l.mu.
@@ -61,6 +72,15 @@ func (c *limitedConn) serve() (done func()) {
 			c.in.conns = append(c.in.conns, c)
 		}
 	}
+}
+
+// yield lets a new connection replace c until done is called. c may be nil.
+func (c *limitedConn) yield() (done func()) {
+	if c == nil {
+		return func() {}
+	}
+	c.yields.Store(true)
+	return func() { c.yields.Store(false) }
 }
 
 // Close implements net.Conn.

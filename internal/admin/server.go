@@ -3,6 +3,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -20,6 +21,7 @@ import (
 	"evensong/internal/admin/longname"
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/server/budget"
 )
 
 // The bounds of a server. Beyond them it closes connections or answers with an error; no request waits for long.
@@ -78,6 +80,7 @@ type Config struct {
 	Logger    *slog.Logger    // gets the audit; nil means none
 	Events    *history.Log    // the daemon's history, which gets the commands; nil means none
 	Names     *longname.Table // long names of daemons; nil means none
+	Budget    *budget.Budget  // memory for requests for data; nil means a budget of its own
 	// Measure measures the paths to the other daemons. Nil: this daemon cannot.
 	Measure func(ctx context.Context) ([]ping.Path, error)
 }
@@ -89,6 +92,7 @@ type Server struct {
 	log       *slog.Logger
 	dangerous atomic.Bool
 	tokens    atomic.Pointer[Tokens]
+	budget    *budget.Budget
 	registry  *prometheus.Registry
 	http      *http.Server
 	local     *limiter // connections at the Unix socket, counted separately from TCP
@@ -108,6 +112,7 @@ func NewServer(cfg Config, d Daemon) *Server {
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
+	s.budget = cmp.Or(cfg.Budget, budget.New(0))
 	s.dangerous.Store(cfg.Dangerous)
 	s.tokens.Store(cfg.Tokens)
 	s.registry = newRegistry(d)

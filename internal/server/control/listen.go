@@ -131,7 +131,7 @@ func (c *Control) Open(h *host.Host) (err error) {
 	a, cfg := c.cfg.Load(), h.Config()
 	sc := admin.Config{
 		Dangerous: a.Dangerous, Logger: cfg.Logger, Events: h.History(), Others: others{c}, Sealed: cfg.Keys != nil, Hosts: a.hosts(cfg.Name),
-		Measure: h.MeasurePaths, Names: a.Names,
+		Measure: h.MeasurePaths, Names: a.Names, Budget: h.Budget(),
 	}
 	if a.TokenFile != "" {
 		if sc.Tokens, err = admin.ReadTokens(a.TokenFile); err != nil {

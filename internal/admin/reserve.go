@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package admin
+
+import (
+	"context"
+	"io"
+	"net/http"
+
+	"evensong/internal/proto/datajson"
+	"evensong/internal/server/budget"
+)
+
+// A request for data reserves memory in the daemon's budget before it reads its body or asks for its answer. While
+// others wait for that memory, the budget closes clients that are too slow to send or read.
+
+const (
+	// dataCallBytes is the overhead of a request for data: its goroutine, its buffers and its longest header.
+	dataCallBytes = 128 << 10
+	// bodyCopies counts the body, its value, its update, and the slack of their buffers.
+	bodyCopies = 4
+	// readBytes is the memory of a get or a list until its size is known: a page, and one more value.
+	readBytes = 2 << 20
+	// blockBytes is the step in which a client's progress counts.
+	blockBytes = 64 << 10
+)
+
+var errNoMemory = &Error{
+	Code: CodeUnavailable, Text: "other clients use all memory that this daemon has for requests, so it did nothing",
+	Next: "try again later, or at another daemon",
+}
+
+// reservation is the memory of one request for data.
+type reservation struct {
+	conn    *limitedConn // may be nil
+	account *budget.Account
+	hold    *budget.Hold
+}
+
+// reserve waits for the memory of a request. Call release after the answer.
+func (s *Server) reserve(r *http.Request, p *peer, d *datajson.Request) (*reservation, error) {
+	res := &reservation{conn: p.conn}
+	res.account = s.budget.Open(dataCallBytes, func() {
+		if p.conn != nil {
+			p.conn.Close()
+		}
+	})
+	if res.account == nil {
+		return nil, errNoMemory
+	}
+	kind, bytes := budget.Answer, readBytes
+	if d.Changes() {
+		kind, bytes = budget.Request, bodyCopies*bodyLength(r)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), requestTime/2) // the rest is for the body
+	defer cancel()
+	var err error
+	res.hold, err = res.account.Take(ctx, kind, bytes)
+	if err != nil {
+		res.release()
+		return nil, errNoMemory
+	}
+	return res, nil
+}
+
+// bodyLength returns the most bytes that the server reads of a body.
+func bodyLength(r *http.Request) int {
+	if r.ContentLength < 0 {
+		return maxValueBytes
+	}
+	return int(min(r.ContentLength, maxValueBytes))
+}
+
+func (res *reservation) release() {
+	res.hold.Release()
+	res.account.Close()
+}
+
+// readBody reads the body of the request.
+func (res *reservation) readBody(r *http.Request) ([]byte, error) {
+	defer res.conn.yield()()
+	length := bodyLength(r)
+	res.account.Owe(length + 1)
+	body := make([]byte, 0, length+1) // a further byte shows a body that is too long
+	defer func() { res.account.Pay(cap(body) - len(body)) }()
+	for {
+		n, err := r.Body.Read(body[len(body):cap(body)])
+		body = body[:len(body)+n]
+		res.account.Pay(n)
+		if err == io.EOF {
+			return body, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// owedWriter writes an answer that has a reservation.
+type owedWriter struct {
+	http.ResponseWriter
+	*reservation
+}
+
+// Write implements http.ResponseWriter. It takes the whole answer.
+func (w owedWriter) Write(b []byte) (written int, err error) {
+	defer w.conn.yield()()
+	w.hold.Shrink(cap(b))
+	w.account.Owe(len(b))
+	for written < len(b) && err == nil {
+		var n int
+		n, err = w.ResponseWriter.Write(b[written:min(len(b), written+blockBytes)])
+		written += n
+		w.account.Pay(n)
+	}
+	w.account.Pay(len(b) - written)
+	return written, err
+}
