@@ -100,11 +100,18 @@ func insecure(prefix string) string {
 	return prefix
 }
 
+// portError is a text that stands in the place of a port.
+type portError string
+
+func (e portError) Error() string {
+	return fmt.Sprintf("port %q is not a number from 1 to 65535", string(e))
+}
+
 // parsePort returns the port in its shortest decimal form, so that "04803" finds the same socket file.
 func parsePort(s string) (string, error) {
 	n, err := strconv.ParseUint(s, 10, 16)
 	if err != nil || n == 0 {
-		return "", fmt.Errorf("port %q is not a number from 1 to 65535", s)
+		return "", portError(s)
 	}
 	return strconv.FormatUint(n, 10), nil
 }

@@ -57,7 +57,11 @@ func Dial(ctx context.Context, addr string, opts ...Option) (*Conn, error) {
 	o.secure = o.secure || secure
 	ep, err := parseAddress(strings.TrimSuffix(addr, where), where, runtime.GOOS)
 	if err != nil {
-		return nil, &Error{Op: op, Code: ErrIllegalAddress, Err: err}
+		e := &Error{Op: op, Code: ErrIllegalAddress, Err: err}
+		if _, ok := errors.AsType[portError](err); ok {
+			e.Reason = "port"
+		}
+		return nil, e
 	}
 	if o.secure && ep.network == "unix" {
 		return nil, &Error{Op: op, Code: ErrIllegalAddress, Detail: "TLS does not work over the Unix socket " + ep.address + "; dial host:port, or do not use TLS"}
@@ -140,6 +144,7 @@ func (h *handshake) run(o *options) error {
 		return n, code
 	})
 	if e, ok := errors.AsType[*Error](err); ok && e.Code == ErrAuth && !o.secure {
+		e.Reason = "before-auth"
 		e.Detail = "refused by the daemon before authentication; it may require TLS: see WithTLS"
 	}
 	if err != nil {
@@ -156,11 +161,25 @@ func (h *handshake) run(o *options) error {
 	})
 }
 
+// notOffered returns the error for a method that the daemon does not offer. list has the offered ones as text.
+func notOffered(method string, offered []string, list string) *Error {
+	e := &Error{Code: ErrAuth, Detail: fmt.Sprintf("the daemon offers the methods %s, not %s", list, method)}
+	switch {
+	case method == "PWORD":
+		e.Reason = "no-password"
+	case slices.Contains(offered, "PWORD"):
+		e.Reason = "wants-password"
+	case method == "NULL" && slices.Contains(offered, "IP"):
+		e.Reason = "wants-ip"
+	}
+	return e
+}
+
 func (h *handshake) authenticate(methods []Auth, offered []string) error {
 	var names []string
 	for _, m := range methods {
 		if !slices.Contains(offered, m.Name) {
-			return &Error{Code: ErrAuth, Detail: fmt.Sprintf("the daemon offers the methods %s, not %s", strings.Join(offered, ", "), m.Name)}
+			return notOffered(m.Name, offered, strings.Join(offered, ", "))
 		}
 		names = append(names, m.Name)
 	}

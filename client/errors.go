@@ -69,8 +69,15 @@ type Error struct {
 	Op string
 	// Code is zero if the protocol has no number for the error, for example when a context has ended.
 	Code Code
-	// Reason is the daemon's reason as a fixed word, such as "slow-bytes", for programs to compare. It is empty in
-	// the Spread protocol.
+	// Reason is the daemon's reason as a fixed word, such as "slow-bytes", for programs to compare. The Spread
+	// protocol has none. Dial adds its own words:
+	//
+	//	port            the port of the address is no number
+	//	other-protocol  the server does not seem to speak the Evensong protocol
+	//	before-auth     the daemon has refused before it offered methods, perhaps because it requires TLS
+	//	no-password     the daemon does not offer the method PWORD
+	//	wants-password  it offers PWORD, but not the chosen method
+	//	wants-ip        it offers IP, but neither NULL nor PWORD
 	Reason string
 	// Detail explains the error in a sentence. It can be empty.
 	Detail string

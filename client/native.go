@@ -155,7 +155,7 @@ func (h *nativeHandshake) authenticate(methods []Auth, offered []frame.NativeMet
 	}
 	for _, m := range methods {
 		if !slices.Contains(all, m.Name) {
-			return &Error{Code: ErrAuth, Detail: fmt.Sprintf("the daemon offers the methods %q, not %s", all, m.Name)}
+			return notOffered(m.Name, all, fmt.Sprintf("%q", all))
 		}
 		names = append(names, m.Name)
 	}
@@ -233,11 +233,17 @@ func (h *nativeHandshake) expect(want frame.NativeType) ([]byte, error) {
 		switch {
 		case n > 0:
 		case isEnd(err):
-			return nil, &Error{Code: ErrLost, Detail: "the daemon closed the connection during the handshake; for a Spread daemon, dial without evensong://", Err: err}
+			return nil, otherProtocol(ErrLost, "the daemon closed the connection during the handshake", err)
 		case err != nil:
 			return nil, &Error{Code: ErrLost, Detail: "handshake", Err: err}
 		}
 	}
+}
+
+// otherProtocol returns the error for a server that may speak only the Spread protocol.
+func otherProtocol(code Code, what string, cause error) *Error {
+	detail := what + "; for a Spread daemon, dial without evensong://"
+	return &Error{Code: code, Reason: "other-protocol", Detail: detail, Err: cause}
 }
 
 // frame parses the frame at the start of pending. n is zero if the frame is incomplete. t is zero if more frames of
@@ -253,7 +259,7 @@ func (h *nativeHandshake) frame() (t frame.NativeType, body []byte, n int, err e
 	}
 	head, fault := frame.ParseNativeHeader(b)
 	if fault != frame.NativeFine || !head.Type.FromDaemon() {
-		return 0, nil, 0, &Error{Code: ErrIllegalMessage, Detail: "the server does not speak the Evensong protocol; for a Spread daemon, dial without evensong://"}
+		return 0, nil, 0, otherProtocol(ErrIllegalMessage, "the server does not speak the Evensong protocol", nil)
 	}
 	if n = frame.NativeHeaderSize + head.Length; len(b) < n {
 		return 0, nil, 0, nil

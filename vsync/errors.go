@@ -46,7 +46,11 @@ func refused(verb, group string, err error) error {
 	if !ok {
 		panic(fmt.Sprintf("vsync: unexpected error of the machine: %v", err))
 	}
-	return &client.Error{Op: op(verb, group), Code: codes[r], Detail: r.Error()}
+	e := &client.Error{Op: op(verb, group), Code: codes[r], Detail: r.Error()}
+	if r == flush.RefuseGroup { // an illegal name has the same code
+		e.Reason = "membership"
+	}
+	return e
 }
 
 func op(verb, group string) string { return verb + " " + strconv.Quote(group) }

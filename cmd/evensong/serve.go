@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -234,8 +235,9 @@ func withStatus(err error) error {
 // isPortForbidden reports whether this user may not use a port. For sockets that the user may not create, the error
 // itself has advice.
 func isPortForbidden(err error) bool {
-	text := fmt.Sprint(err)
-	return errors.Is(err, host.ErrBind) && errors.Is(err, syscall.EACCES) && (strings.Contains(text, "listen tcp") || strings.Contains(text, "listen udp"))
+	op, ok := errors.AsType[*net.OpError](err)
+	isPort := ok && op.Op == "listen" && op.Net != "unix"
+	return isPort && errors.Is(err, host.ErrBind) && errors.Is(err, syscall.EACCES)
 }
 
 // logKeys are the settings of the log, which this program applies while a daemon runs.

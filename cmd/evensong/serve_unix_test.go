@@ -208,10 +208,12 @@ func TestOnlyByAddress(t *testing.T) {
 // TestPortForbidden: advice about ports appears only if the user may not use the port.
 func TestPortForbidden(t *testing.T) {
 	denied := os.NewSyscallError("bind", syscall.EACCES)
+	listen := func(network string, err error) error {
+		return fmt.Errorf("%w: %w", host.ErrBind, &net.OpError{Op: "listen", Net: network, Err: err})
+	}
 	for want, errs := range map[bool][]error{
-		true: {fmt.Errorf("%w: %w", host.ErrBind, &net.OpError{Op: "listen", Net: "tcp4", Err: denied}), fmt.Errorf("%w: listen udp 127.0.0.1:80: %w", host.ErrBind, denied)},
-		false: {nil, fmt.Errorf("%w: listen unix /x: %w", host.ErrBind, denied), fmt.Errorf("listen tcp: %w", denied),
-			fmt.Errorf("%w: listen udp 127.0.0.1:80: %w", host.ErrBind, syscall.EADDRINUSE)},
+		true:  {listen("tcp4", denied), listen("udp", denied)},
+		false: {nil, listen("unix", denied), &net.OpError{Op: "listen", Net: "tcp", Err: denied}, listen("udp", syscall.EADDRINUSE)},
 	} {
 		for _, err := range errs {
 			if isPortForbidden(err) != want {

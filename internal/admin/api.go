@@ -668,7 +668,12 @@ type Error struct {
 	Code string `json:"code"`           // one of the constants, for programs
 	Text string `json:"error"`          // a sentence for operators
 	Next string `json:"next,omitempty"` // advice
+	// Reason tells errors with the same code apart, for programs. It is ReasonUnknownPath or empty.
+	Reason string `json:"reason,omitempty"`
 }
+
+// ReasonUnknownPath comes with CodeNotFound if this release does not have the path. Daemons up to 0.2.0 send no reason.
+const ReasonUnknownPath = "unknown path"
 
 // Error returns the sentence and the advice.
 func (e *Error) Error() string {

@@ -82,7 +82,7 @@ func (s *Server) serveData(w http.ResponseWriter, r *http.Request, p *peer) {
 
 // advice returns the next step after a read of a counter, which has no path of its own. Otherwise it is empty.
 func (d *dataQuery) advice(a *datajson.Answer) string {
-	if d.Do != datajson.DoList && d.Do != datajson.DoGet || !strings.HasSuffix(a.Text, " is a counter") {
+	if d.Changes() || a.Reason != datajson.ReasonCounter {
 		return ""
 	}
 	return fmt.Sprintf("the list of the space has its value: GET %s%s?prefix=%s",

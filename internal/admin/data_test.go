@@ -145,7 +145,7 @@ func TestRightsOfTokens(t *testing.T) {
 
 // The path of a counter, and a time to live in days, get advice.
 func TestDataAdvice(t *testing.T) {
-	h := NewServer(Config{}, &fake{data: datajson.Answer{Outcome: "wrong kind", Text: `"a b" is a counter`}}).handler()
+	h := NewServer(Config{}, &fake{data: datajson.Answer{Outcome: "wrong kind", Reason: datajson.ReasonCounter}}).handler()
 	for _, row := range []struct {
 		method, path string
 		status       int

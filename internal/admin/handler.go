@@ -42,7 +42,11 @@ func (s *Server) handler() http.Handler {
 	s.addHealth(mux)
 	s.addProfiles(mux)
 	mux.HandleFunc("/", s.admit(func(w http.ResponseWriter, r *http.Request, _ *peer) {
-		reply(w, nil, &Error{Code: CodeNotFound, Text: fmt.Sprintf("unknown path %.200q", r.URL.Path), Next: "list the paths with: evensong help http-api"})
+		reply(w, nil, &Error{
+			Code: CodeNotFound, Reason: ReasonUnknownPath,
+			Text: fmt.Sprintf("unknown path %.200q", r.URL.Path), // released commands compare its first words
+			Next: "list the paths with: evensong help http-api",
+		})
 	}))
 	return keepKeys(mux)
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -108,7 +109,7 @@ func OffersIP(err error) bool {
 		return true // one of several addresses
 	}
 	e, ok := errors.AsType[*client.Error](err)
-	return ok && e.Code == client.ErrAuth && strings.HasSuffix(e.Detail, ", not NULL") && strings.Contains(e.Detail, "IP") && !strings.Contains(e.Detail, "PWORD")
+	return ok && e.Reason == "wants-ip"
 }
 
 // advice removes the library's advice for Go programs from errors. Users of commands get a hint instead.
@@ -133,15 +134,15 @@ func Explain(err error, o Options) error {
 	}
 	code, _ := errors.AsType[client.Code](err)
 	said, _ := errors.AsType[*client.Error](err)
-	if o.Long && said != nil && strings.HasSuffix(said.Detail, "for a Spread daemon, dial without evensong://") {
+	if o.Long && said != nil && said.Reason == "other-protocol" {
 		return &ExitError{ExitUsage, "use at most 31 characters from '$' to '~' for a group, and 10 for a client",
 			errors.New("this daemon speaks only the Spread protocol, which has no names like these")}
 	}
 	switch code {
 	case client.ErrIllegalAddress:
 		e.Code = ExitUsage
-		// Some errors already have a remedy.
-		if !strings.Contains(err.Error(), " write ") && !strings.Contains(err.Error(), " use ") {
+		_, isUnknownHost := errors.AsType[*net.DNSError](err)
+		if isUnknownHost || said == nil || said.Reason == "port" { // other errors have a remedy
 			e.Hint = "write the address as PORT (this machine), HOST, HOST:PORT, PORT@HOST or unix:/PATH, with the prefix evensong:// for the Evensong protocol"
 		}
 	case client.ErrIllegalName:
@@ -210,13 +211,13 @@ func groupHint(said *client.Error, o Options) string {
 // authHint is the hint for a failed authentication.
 func authHint(said *client.Error, o Options) string {
 	switch {
-	case said != nil && o.Login != "" && strings.HasSuffix(said.Detail, ", not PWORD"):
+	case said != nil && said.Reason == "no-password":
 		return "this daemon accepts clients without a password: omit -n and -p"
 	case o.Login != "" && o.Password == "":
 		return "set the password with -p, or in EVENSONG_PASSWORD, which other users cannot see"
 	case o.Login != "":
 		return "check the login (-n) and the password (-p)"
-	case said != nil && strings.Contains(said.Detail, "PWORD"):
+	case said != nil && said.Reason == "wants-password":
 		return "set the login with -n, and the password with -p or in EVENSONG_PASSWORD"
 	}
 	return "read the reason in the daemon's log. The daemon may need a login and a password (-n, -p), or its spread.access_ip may not list this address"
@@ -229,7 +230,7 @@ func closedHint(err error, said *client.Error) string {
 		return "a program accepts connections at this address but does not answer; check that the address is the client address of a daemon"
 	case isWithoutTLS(err):
 		return "without TLS, connect to HOST:PORT or evensong://HOST:PORT, and omit --tls, --ca, --cert and --key"
-	case said != nil && said.Reason != "":
+	case said != nil && said.Reason != "" && said.Reason != "other-protocol":
 		return "the daemon closed the session; run this command again"
 	default: // a killed daemon logs nothing
 		return "the connection was lost; check the daemon with \"evensong status\", and read the daemon's log"

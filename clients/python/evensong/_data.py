@@ -102,7 +102,9 @@ def _everything(named: bool) -> dict[str, Any]:
 
 def _is_outdated(answer: dict[str, Any]) -> bool:
     """Reports whether the daemon does not know a field of the request."""
-    return answer.get("outcome") == "invalid" and "has no field" in answer.get("text", "")
+    if "reason" in answer:
+        return bool(answer["reason"] == "unsupported")
+    return answer.get("outcome") == "invalid" and "has no field" in answer.get("text", "")  # daemons up to 0.2.0
 
 
 def _done(answer: dict[str, Any]) -> dict[str, Any]:

@@ -81,7 +81,7 @@ func asText(stored []byte) (value json.RawMessage, other []byte) {
 
 // namesMap reports whether a request has failed because it names a map without a key.
 func namesMap(r *datajson.Request, a *datajson.Answer) bool {
-	return r.Map != "" && r.Key == "" || a.Outcome == datajson.WrongKind && strings.HasSuffix(a.Text, " is a map")
+	return (r.Map != "" && r.Key == "") || a.Reason == datajson.ReasonMap
 }
 
 // result prints the answer to a request, and returns its error.

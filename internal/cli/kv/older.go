@@ -21,10 +21,7 @@ type Asker interface {
 }
 
 // isFromOlder reports whether the daemon does not know a field or the verb of a valid request.
-func isFromOlder(a *datajson.Answer) bool {
-	return a.Outcome == datajson.Invalid &&
-		(strings.HasPrefix(a.Text, "a request has no field") || strings.HasPrefix(a.Text, `"do" cannot be`))
-}
+func isFromOlder(a *datajson.Answer) bool { return a.Reason == datajson.ReasonUnsupported }
 
 // olderError advises an upgrade, for an answer that isFromOlder has matched.
 func (s *Session) olderError(a *datajson.Answer) error {

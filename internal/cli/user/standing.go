@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"evensong/client"
-	"evensong/internal/proto/flush"
 	"evensong/internal/shared/termsafe"
 	"evensong/vsync"
 )
@@ -156,6 +155,11 @@ func isLeaving(group string) mistake {
 	return mistake("you have already asked to leave " + termsafe.Name(group))
 }
 
+// isAboutMembership reports whether package vsync has refused a request because of the session's place in the group.
+func isAboutMembership(e *client.Error) bool {
+	return e.Code == vsync.ErrIllegalGroup && e.Reason == "membership"
+}
+
 // plainly explains a refusal of view synchrony to the user of a command. The library's text lists all possible reasons.
 // verb is the command.
 func (r *roll) plainly(verb, group string, err error) error {
@@ -163,11 +167,11 @@ func (r *roll) plainly(verb, group string, err error) error {
 	name := termsafe.Name(group)
 	switch {
 	case said == nil:
-	case said.Detail == flush.RefuseState.Error() && verb == "flush":
+	case said.Code == vsync.ErrIllegalState && verb == "flush":
 		return mistake(fmt.Sprintf("%s: nothing to flush, because no view change is announced, or you have already flushed", name))
-	case said.Detail == flush.RefuseState.Error():
+	case said.Code == vsync.ErrIllegalState:
 		return mistake(fmt.Sprintf("%s: you have flushed; wait for the next view before you send", name))
-	case said.Detail != flush.RefuseGroup.Error():
+	case !isAboutMembership(said):
 	case verb == "join":
 		switch r.of(group) {
 		case joining:

@@ -73,7 +73,7 @@ func TestRoll(t *testing.T) {
 }
 
 func TestPlainly(t *testing.T) {
-	group := &client.Error{Code: vsync.ErrIllegalGroup, Detail: flush.RefuseGroup.Error()}
+	group := &client.Error{Code: vsync.ErrIllegalGroup, Reason: "membership", Detail: flush.RefuseGroup.Error()}
 	state := &client.Error{Code: vsync.ErrIllegalState, Detail: flush.RefuseState.Error()}
 	for _, c := range []struct {
 		verb     string

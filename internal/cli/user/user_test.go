@@ -447,7 +447,7 @@ func TestAdvice(t *testing.T) {
 
 // TestExplainLongNames: the user has not chosen the Evensong protocol, and can only choose other names.
 func TestExplainLongNames(t *testing.T) {
-	err := &client.Error{Op: "dial evensong://db1:4803", Code: client.ErrIllegalMessage,
+	err := &client.Error{Op: "dial evensong://db1:4803", Code: client.ErrIllegalMessage, Reason: "other-protocol",
 		Detail: "the server does not speak the Evensong protocol; for a Spread daemon, dial without evensong://"}
 	if got := cli.Explain(err, cli.Options{Long: true}).Error(); strings.Contains(got, "evensong://") || !strings.Contains(got, "at most 31 characters") {
 		t.Error(got)
@@ -477,7 +477,7 @@ func TestExplainLost(t *testing.T) {
 // TestExplainPassword: the error names the missing part.
 func TestExplainPassword(t *testing.T) {
 	refused := &client.Error{Op: "dial 4803", Code: client.ErrAuth, Detail: "method PWORD: wrong user or password"}
-	offered := &client.Error{Op: "dial 4803", Code: client.ErrAuth, Detail: "the daemon offers PWORD, not NULL"}
+	offered := &client.Error{Op: "dial 4803", Code: client.ErrAuth, Reason: "wants-password"}
 	for _, r := range []struct {
 		err  error
 		o    cli.Options

@@ -2,6 +2,8 @@
 
 package data
 
+import "iter"
+
 // View returns a state with one space, and without clients. Later updates do not change it: s copies the entries that
 // they change. So a view of much data takes little time and memory.
 func (s *State) View(name string) *State {
@@ -27,6 +29,38 @@ func (s *State) View(name string) *State {
 		}
 	}
 	return v
+}
+
+// Replaced returns the bytes of entries that a view has, and that s has replaced or deleted since. s may be nil.
+func (s *State) Replaced(view *State) (bytes int) {
+	shared := map[*byte]bool{}
+	for name := range view.spaces { // it has at most one
+		for l := range s.leaves(name) {
+			shared[&l.buf[0]] = true
+		}
+		for l := range view.leaves(name) {
+			if !shared[&l.buf[0]] {
+				bytes += cap(l.buf)
+			}
+		}
+	}
+	return bytes
+}
+
+// leaves returns the leaves of all objects of a space. s may be nil.
+func (s *State) leaves(space string) iter.Seq[*leaf] {
+	return func(yield func(*leaf) bool) {
+		if s == nil || s.spaces[space] == nil {
+			return
+		}
+		for o := range s.spaces[space].names.from("") {
+			for _, l := range o.entries.leaves {
+				if !yield(l) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // Size returns the size of a space, as the limits count it.

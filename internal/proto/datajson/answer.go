@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -67,6 +68,8 @@ func (r *Request) conflict(version uint64) Answer {
 	return Answer{Outcome: Conflict, Version: version, Text: fmt.Sprintf("%s has version %d", r.name(), version)}
 }
 
+var kindReasons = map[data.Kind]string{data.Counter: ReasonCounter, data.Map: ReasonMap, data.Log: ReasonMachine}
+
 func (r *Request) wrongKind(s *data.State) Answer {
 	kind := s.Kind(r.Space, r.Object())
 	text := fmt.Sprintf("%q is a %v", r.Object(), kind)
@@ -76,7 +79,7 @@ func (r *Request) wrongKind(s *data.State) Answer {
 	case kind == data.Log:
 		text += "; only programs that open it can read and change it"
 	}
-	return Answer{Outcome: WrongKind, Text: text}
+	return Answer{Outcome: WrongKind, Text: text, Reason: kindReasons[kind]}
 }
 
 // Object returns the name of the map or counter.
@@ -260,7 +263,13 @@ func (r *Request) value(v []byte) (raw json.RawMessage, other []byte) {
 }
 
 // Mistake returns the answer to a request that ParseRequest or Check has refused.
-func Mistake(err error) Answer { return Answer{Outcome: Invalid, Text: err.Error()} }
+func Mistake(err error) Answer {
+	a := Answer{Outcome: Invalid, Text: err.Error()}
+	if _, ok := errors.AsType[unsupportedError](err); ok {
+		a.Reason = ReasonUnsupported
+	}
+	return a
+}
 
 // Size returns the bytes that the answer has in memory, roughly.
 func (a *Answer) Size() int {

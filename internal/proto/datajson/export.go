@@ -29,6 +29,9 @@ func NewExport(s *data.State, r *Request) *Export {
 // At returns the position of the export, as programs count it.
 func (e *Export) At() uint64 { return e.view.At() }
 
+// Replaced returns the bytes that the export keeps in memory, although the state s does not have them.
+func (e *Export) Replaced(s *data.State) int { return s.Replaced(e.view) }
+
 // Done reports whether Next has returned the last line.
 func (e *Export) Done() bool { return e.done }
 

@@ -59,6 +59,19 @@ const (
 	Unknown    = "unknown"     // perhaps done
 )
 
+// Reasons of an answer. Daemons up to 0.2.0 send none.
+const (
+	// ReasonUnsupported comes with Invalid: this release does not know a field or the verb.
+	ReasonUnsupported = "unsupported"
+	// These come with WrongKind, and name the kind that the object has.
+	ReasonCounter = "counter"
+	ReasonMap     = "map"
+	ReasonMachine = "machine"
+)
+
+// unsupportedError is the error for ReasonUnsupported.
+type unsupportedError struct{ error }
+
 // Bounds of requests.
 const (
 	// DefaultSpace is the space of a request that names none.
@@ -125,7 +138,8 @@ type Request struct {
 type Answer struct {
 	ID      string `json:"id,omitempty"`
 	Outcome string `json:"outcome"`
-	Text    string `json:"text,omitempty"` // a sentence for people, unless the request is done
+	Text    string `json:"text,omitempty"`   // a sentence for people, unless the request is done
+	Reason  string `json:"reason,omitempty"` // a fixed word for programs, with some outcomes
 	Version uint64 `json:"version,omitempty"`
 	// Value or Bytes have the value: Value if it is JSON.
 	Value   json.RawMessage `json:"value,omitempty"`
@@ -156,12 +170,26 @@ type Status struct {
 	Text    string `json:"text,omitempty"` // why updates wait, and what to do
 }
 
-// ParseAnswer reads an answer.
+// ParseAnswer reads an answer. It adds the reasons that older daemons do not send.
 func ParseAnswer(b []byte) (a Answer, err error) {
 	head, lines, _ := bytes.Cut(b, []byte("\n"))
 	err = json.Unmarshal(head, &a)
 	a.Lines = lines
+	a.Reason = cmp.Or(a.Reason, releasedReason(&a))
 	return a, err
+}
+
+// releasedReason finds the reason in the text of a daemon up to 0.2.0. Released clients compare the same words, so
+// these texts must stay.
+func releasedReason(a *Answer) string {
+	isUnsupported := strings.HasPrefix(a.Text, "a request has no field") || strings.HasPrefix(a.Text, `"do" cannot be`)
+	switch {
+	case a.Outcome == Invalid && isUnsupported:
+		return ReasonUnsupported
+	case a.Outcome == WrongKind && strings.HasSuffix(a.Text, " is a map"):
+		return ReasonMap
+	}
+	return ""
 }
 
 // Entry is an entry of a map. In the list of a space it is an object: Map or Counter is its name. It can also be a
@@ -286,7 +314,7 @@ func notUnderstood(err error) error {
 	case errors.As(err, &kind):
 		return fmt.Errorf("%q cannot be a JSON %s", kind.Field, kind.Value)
 	case strings.HasPrefix(text, "unknown field"):
-		return fmt.Errorf("a request has no field %s", strings.TrimPrefix(text, "unknown field "))
+		return unsupportedError{fmt.Errorf("a request has no field %s", strings.TrimPrefix(text, "unknown field "))}
 	default:
 		return fmt.Errorf("the request is not JSON: %s", text)
 	}
@@ -311,7 +339,7 @@ func (r *Request) check() error {
 	case r.Do == "":
 		return fmt.Errorf(`"do" is missing; use one of %s`, strings.Join(verbs, ", "))
 	case !slices.Contains(verbs, r.Do):
-		return fmt.Errorf(`"do" cannot be %.30q; use one of %s`, r.Do, strings.Join(verbs, ", "))
+		return unsupportedError{fmt.Errorf(`"do" cannot be %.30q; use one of %s`, r.Do, strings.Join(verbs, ", "))}
 	case r.Map != "" && r.Counter != "":
 		return errors.New(`"map" and "counter" cannot be combined`)
 	case r.Version != nil && r.Do != DoPut && r.Do != DoDelete:

@@ -5,6 +5,8 @@ package datajson
 import (
 	"strings"
 	"testing"
+
+	"evensong/internal/proto/data"
 )
 
 // TestKeysInJSON: a key is stored as its sender wrote it, or refused.
@@ -67,5 +69,47 @@ func TestCheck(t *testing.T) {
 		if r.Check() == nil {
 			t.Errorf("%+v passes", r)
 		}
+	}
+}
+
+// Programs decide by reasons. The texts of released daemons give the same ones, and released programs find their texts.
+func TestReasons(t *testing.T) {
+	s := data.New(1)
+	o := data.Operation{Client: s.Apply(data.AppendRegister(nil, 1)).Client, Number: 1, Space: DefaultSpace, Object: "m"}
+	s.Apply(o.AppendPut(nil, "k", []byte("1")))
+	for request, want := range map[string]string{
+		`{"do":"status","new":1}`: ReasonUnsupported, `{"do":"new"}`: ReasonUnsupported, `{"do":"get"}`: "",
+		`{"do":"get","counter":"m"}`: ReasonMap,
+	} {
+		r, err := ParseRequest([]byte(request))
+		var a Answer
+		if err != nil {
+			a = Mistake(err)
+		} else {
+			a = r.Read(s, 1000)
+		}
+		released, _ := ParseAnswer(encode(Answer{Outcome: a.Outcome, Text: a.Text}))
+		if a.Reason != want || released.Reason != want {
+			t.Errorf("%s: the reason is %q, and by the text %q; want %q", request, a.Reason, released.Reason, want)
+		}
+	}
+}
+
+// A request with far too many operations is refused before they take memory.
+func TestFarTooManyOperations(t *testing.T) {
+	many := strings.Repeat("{},", 100000) + "{}"
+	for _, request := range []string{
+		`{"id":"7","do":"transact","then":[` + many + `]}`,
+		`{"id":"7","do":"transact","IF":[` + many + `],"if":[]}`,
+		`{"id":"7","do":"get","then":[` + strings.ReplaceAll(many, "{}", "null") + `]} x`,
+	} {
+		r, err := ParseRequest([]byte(request))
+		if err == nil || !strings.Contains(err.Error(), "has 100001 c") || r.ID != "7" || cap(r.If)+cap(r.Then) > 0 {
+			t.Errorf("%.50s: id %q, %d operations decoded, %v", request, r.ID, cap(r.If)+cap(r.Then), err)
+		}
+	}
+	_, err := ParseRequest([]byte(`{"do":"put","map":"m","key":"k","value":{"then":[` + many + `]}}`))
+	if err != nil {
+		t.Errorf("a value with a long list: %v", err)
 	}
 }

@@ -392,3 +392,22 @@ func TestReadAtKeepsItsResult(t *testing.T) {
 		t.Errorf("the result has changed to %.10q", value)
 	}
 }
+
+// The gateway allocates only the update of a put.
+func TestCallAllocations(t *testing.T) {
+	g := openPorter(t).m.gateway
+	var fx Effects
+	c := writeCall(putsOf("first")...)
+	g.handleCall(time.Second, c, 0, &fx)
+	for _, u := range fx.Updates { // the registration
+		a := g.state.Apply(u)
+		g.HandleApplied(time.Second, &a, &fx)
+	}
+	n := testing.AllocsPerRun(1000, func() {
+		fx.Updates = fx.Updates[:0]
+		g.handleCall(time.Second, c, 0, &fx)
+	})
+	if n > 1 || len(fx.Updates) != 1 {
+		t.Errorf("%v allocations for %d updates", n, len(fx.Updates))
+	}
+}

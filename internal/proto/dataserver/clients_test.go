@@ -268,6 +268,11 @@ func (w *site) commit(n int) {
 	if n == 0 || w.state == nil {
 		return
 	}
+	if w.r != nil && w.r.IntN(20) == 0 { // as if the changes cost too much
+		if p := w.any(); p != nil {
+			w.m.suspend(w.m.conns[ConnID(p.id)])
+		}
+	}
 	w.input(Input{Kind: InputEntries, Entries: w.late[:n:n]})
 	w.late = w.late[n:]
 }

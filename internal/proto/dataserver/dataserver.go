@@ -97,6 +97,8 @@ type connection struct {
 	keepalives  int                 // KEEPs that wait
 	leased      []data.Registration // clients of its KEEPs
 
+	suspensions int // see fanout.go
+
 	startedOver uint64 // position at which the client was told to begin again; zero: never
 	startsOver  bool   // it is told so at the end of this input
 }
@@ -165,6 +167,8 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		m.gateway.Advance(in.Now, fx)
 		m.advanceLeases(in.Now, fx)
 		m.advanceCopies(fx)
+	case InputMemoryShortage:
+		m.gateway.endCostlyExports()
 	case InputSnapshot:
 		fx.Snapshot = &Snapshot{}
 		if m.state != nil {

@@ -32,10 +32,9 @@ const (
 
 // export is an export under way.
 type export struct {
-	lines *datajson.Export
-	from  uint64 // sender of the requests
+	lines *datajson.Export // nil: endCostlyExports has ended it
+	from  uint64           // sender of the requests
 	space string
-	bytes int // of the space at its start
 	page  int // the next one
 	until time.Duration
 	end   time.Duration
@@ -60,17 +59,16 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 		if i >= 0 { // the program begins anew
 			g.exports = slices.Delete(g.exports, i, i+1)
 		}
-		for g.whyNoExport(r.Space) != "" && g.exports[0].until-exportTime+awayTime <= now {
+		if len(g.exports) == maxExports && g.exports[0].until-exportTime+awayTime <= now {
 			g.exports = slices.Delete(g.exports, 0, 1)
 		}
-		why := g.whyNoExport(r.Space)
-		if why != "" {
-			return datajson.Answer{Outcome: datajson.Busy, Text: why + "; try again later, or at another daemon"}
+		if len(g.exports) == maxExports {
+			return datajson.Answer{Outcome: datajson.Busy, Text: fmt.Sprintf("%d other exports are under way at this "+
+				"daemon; try again later, or at another daemon", maxExports)}
 		}
 		i = len(g.exports)
 		g.exports = append(g.exports, &export{
 			from: r.sender.From, space: r.Space, lines: datajson.NewExport(g.state, r.Request), page: 1, end: now + exportMost,
-			bytes: g.state.Size(r.Space),
 		})
 	}
 	if i < 0 || g.exports[i].space != r.Space || g.exports[i].page != max(r.Page, 1) {
@@ -78,6 +76,12 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 			"each within %v and all within %v, and start again with page 1", exportTime, exportMost)}
 	}
 	e := g.exports[i]
+	if e.lines == nil {
+		g.exports = slices.Delete(g.exports, i, i+1)
+		return datajson.Answer{Outcome: datajson.Busy, Text: fmt.Sprintf("the daemon was short of memory, and updates had "+
+			"replaced more than %d MiB of this export, so it has ended; export again when there are fewer updates, read "+
+			"the pages faster, or give the daemon more memory", g.memory.forExport()>>20)}
+	}
 	a := datajson.Answer{ID: r.ID, Outcome: datajson.Done, Version: e.lines.At(), More: true, Format: format}
 	most := r.sender.Most - len(a.Encode(math.MaxInt)) - 1
 	a.Lines = e.lines.Next(min(most, pageBytes))
@@ -94,28 +98,11 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 	return a
 }
 
-// whyNoExport returns why an export of a space cannot begin beside the others; empty: it can.
-func (g *Gateway) whyNoExport(space string) string {
-	if len(g.exports) == maxExports {
-		return fmt.Sprintf("%d other exports are under way at this daemon", maxExports)
-	}
-	type view struct {
-		space string
-		at    uint64
-	}
-	own := g.state.Size(space)
-	views := map[view]int{{space, g.state.At()}: own} // exports of one moment share their entries
+// endCostlyExports ends the exports that keep much old data, because the daemon is about to run out of memory.
+func (g *Gateway) endCostlyExports() {
 	for _, e := range g.exports {
-		views[view{e.space, e.lines.At()}] = e.bytes
+		if e.lines != nil && int64(e.lines.Replaced(g.state)) > g.memory.forExport() {
+			e.lines = nil
+		}
 	}
-	var all int64
-	for _, bytes := range views {
-		all += int64(bytes)
-	}
-	most := g.memory.forExports()
-	if len(views) == 1 || all <= most || own <= readBytes {
-		return ""
-	}
-	return fmt.Sprintf("with the exports under way, this one could keep %d MiB of old data, but this daemon has %d MiB "+
-		"for that, a quarter of its memory", (all+1<<20-1)>>20, most>>20)
 }

@@ -180,3 +180,30 @@ func TestLongExport(t *testing.T) {
 		t.Errorf("%d pages, want at most %d", pages, most)
 	}
 }
+
+// When memory is short, an export ends if updates have replaced much of it. Others go on.
+func TestCostlyExport(t *testing.T) {
+	w := newWorld(1)
+	w.g.memory = leastMemory
+	rewrite := func(space string, keys int) {
+		for i := range keys {
+			put := datajson.Request{Do: datajson.DoPut, Space: space, Map: "m", Key: fmt.Sprint(i), Bytes: make([]byte, 200000)}
+			w.g.HandleJSONRequest(w.now, &JSONRequest{Parsed: &put}, &w.fx)
+			w.run()
+		}
+	}
+	for i, space := range []string{"calm", "busy"} {
+		rewrite(space, 30)
+		w.page(t, uint64(i), space, 1, 1<<20)
+	}
+	rewrite("calm", 3)
+	rewrite("busy", 30)
+	w.g.endCostlyExports()
+	if a := w.page(t, 0, "calm", 2, 1<<20); a.Outcome != datajson.Done {
+		t.Errorf("the export with few replaced entries: %s", a.Text)
+	}
+	a := w.page(t, 1, "busy", 2, 1<<20)
+	if a.Outcome != datajson.Busy || !strings.Contains(a.Text, "more than 4 MiB") || len(w.g.exports) != 1 {
+		t.Errorf("%d exports are left, and the answer is %s: %s", len(w.g.exports), a.Outcome, a.Text)
+	}
+}

@@ -74,7 +74,10 @@ func (m *Machine) shedCopies() {
 			all += cost / len(a.conns.ids)
 		}
 	}
-	dearestFirst := func(x, y ConnID) int { return cmp.Or(cmp.Compare(costs[y], costs[x]), cmp.Compare(y, x)) }
+	dearestFirst := func(x, y ConnID) int { // among equals, the same ones suffer again, and the oldest last
+		again := cmp.Compare(m.conns[y].suspensions, m.conns[x].suspensions)
+		return cmp.Or(cmp.Compare(costs[y], costs[x]), again, cmp.Compare(y, x))
+	}
 	shed := 0
 	for _, id := range slices.SortedFunc(maps.Keys(costs), dearestFirst) {
 		m.suspend(m.conns[id])
@@ -89,6 +92,7 @@ func (m *Machine) shedCopies() {
 // suspend lets all copies of a connection begin again at the end of the input. If one went on, its client could see a
 // later update there before it learns that the others are out of date.
 func (m *Machine) suspend(conn *connection) {
+	conn.suspensions++
 	for _, n := range slices.Sorted(maps.Keys(conn.copies)) {
 		c := conn.copies[n]
 		if !c.late {

@@ -331,3 +331,50 @@ func TestLargeReads(t *testing.T) {
 		t.Errorf("%v; %d requests wait", w.got[reads-1].Outcome, w.g.pending.requests)
 	}
 }
+
+// A client that floods the gateway with lists delays only itself, and leaves room for others.
+func TestFloodOfLists(t *testing.T) {
+	for _, stale := range []bool{false, true} {
+		w := newWorld(1)
+		w.ask(`{"do":"put","map":"small","key":"k","value":1}`, nil, 1<<20)
+		for i := range 8 {
+			w.ask(fmt.Sprintf(`{"do":"put","map":"m","key":"%d","value":"%0300000d"}`, i, 0), nil, 1<<20)
+		}
+		w.fx.Replies = nil
+		send := func(from uint64, r datajson.Request) {
+			r.Stale = stale
+			if err := r.Check(); err != nil {
+				t.Fatal(err)
+			}
+			w.g.HandleJSONRequest(w.now, &JSONRequest{From: from, Parsed: &r, Most: 16 << 20}, &w.fx)
+		}
+		count := func(from uint64, outcome string) (n int) {
+			for _, r := range w.fx.Replies {
+				if r.To == from && r.Answer.Outcome == outcome {
+					n++
+				}
+				if len(r.Answer.Entries) > 2 {
+					t.Fatalf("a list has %d large values", len(r.Answer.Entries))
+				}
+			}
+			return n
+		}
+		for range maxPending {
+			send(1, datajson.Request{Do: datajson.DoList, Map: "m"})
+		}
+		send(2, datajson.Request{Do: datajson.DoGet, Map: "small", Key: "k"})
+		send(3, datajson.Request{Do: datajson.DoList, Map: "m"})
+		w.run()
+		if count(2, datajson.Done) != 1 {
+			t.Errorf("stale %t: a small read waits behind the flood", stale)
+		}
+		w.g.Advance(w.now, &w.fx)
+		if count(3, datajson.Done) != 1 || count(1, datajson.Done) > 5 {
+			t.Errorf("stale %t: the flood has %d answers, the other list %d", stale, count(1, datajson.Done), count(3, datajson.Done))
+		}
+		w.g.Advance(w.now+patience, &w.fx)
+		if count(1, datajson.Done)+count(1, datajson.Busy) != maxPending || len(w.g.senders)+len(w.g.reads.lanes) > 0 {
+			t.Errorf("stale %t: %d answers, and %d are busy", stale, len(w.fx.Replies), count(1, datajson.Busy))
+		}
+	}
+}

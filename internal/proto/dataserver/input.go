@@ -50,6 +50,8 @@ const (
 	InputTime
 	// InputSnapshot: the log is long; give a Snapshot in place of its entries.
 	InputSnapshot
+	// InputMemoryShortage: the daemon is about to run out of memory.
+	InputMemoryShortage
 )
 
 // ConnID identifies a connection of a client to this daemon; zero: none.

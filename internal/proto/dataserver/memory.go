@@ -22,8 +22,8 @@ func (m memory) share(parts int64) int64 {
 // forCopies bounds the records of all copies.
 func (m memory) forCopies() int64 { return m.share(8) }
 
-// forExports bounds the spaces of the exports under way, unless there is only one. Updates can replace all their entries.
-func (m memory) forExports() int64 { return m.share(4) }
+// forExport bounds the replaced entries that an export keeps while the daemon is short of memory.
+func (m memory) forExport() int64 { return m.share(32) }
 
 // forChanges bounds the CHANGE frames of one input: see fanout.go.
 func (m memory) forChanges() int { return int(min(m.share(32), 64<<20)) }

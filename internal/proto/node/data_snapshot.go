@@ -58,6 +58,16 @@ func (m *Machine) HandleMemoryPressure(now time.Duration, fx *Effects) {
 	m.finish(now, fx)
 }
 
+// HandleMemoryShortage ends the exports that keep much old data. The daemon is about to run out of memory.
+func (m *Machine) HandleMemoryShortage(now time.Duration, fx *Effects) {
+	m.begin()
+	if m.data.fault == dataserver.NoFault {
+		m.data.queue = append(m.data.queue, dataserver.Input{Kind: dataserver.InputMemoryShortage})
+		m.data.changed = true
+	}
+	m.finish(now, fx)
+}
+
 // isWorthSnapshot reports whether the log is so long that it may have changed a notable part of the data.
 func (m *Machine) isWorthSnapshot() bool {
 	const mostCopied = 512 // bytes of the data that an update copies, for each of its own bytes

@@ -14,6 +14,8 @@ import (
 const (
 	// The daemon frees old data when all but the budget takes more than this share of its memory.
 	tightShare = 0.6
+	// It ends costly exports when that takes more than this share, at most once in collectionPause.
+	shortShare = 0.7
 	// reliefPause lies between two snapshots for that reason, and collectionPause between two forced collections.
 	reliefPause     = 2 * time.Second
 	collectionPause = 200 * time.Millisecond
@@ -46,7 +48,7 @@ func liveBytes() (bytes int64) {
 func (h *Host) followPressure(memory int64) {
 	collected := make(chan struct{}, 1)
 	notifyCollection(collected)
-	var relieved, forced time.Time
+	var relieved, forced, ended time.Time
 	for {
 		isShort := false
 		select {
@@ -61,7 +63,12 @@ func (h *Host) followPressure(memory int64) {
 			runtime.GC()
 			forced = time.Now()
 		}
-		isTight := h.budget.Measure(liveBytes()) > int64(tightShare*float64(memory))
+		share := float64(h.budget.Measure(liveBytes())) / float64(memory)
+		if share > shortShare && time.Since(ended) >= collectionPause {
+			ended = time.Now()
+			_ = h.Change(context.Background(), (*node.Machine).HandleMemoryShortage) // it fails only at the end
+		}
+		isTight := share > tightShare
 		if (isShort || isTight) && time.Since(relieved) >= reliefPause {
 			relieved = time.Now()
 			_ = h.Change(context.Background(), (*node.Machine).HandleMemoryPressure) // it fails only at the end

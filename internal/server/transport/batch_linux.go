@@ -4,7 +4,7 @@ package transport
 
 import (
 	"errors"
-	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"unsafe"
@@ -123,15 +123,20 @@ func OpenBatch(cfg Config) (*Batch, error) {
 	return b, nil
 }
 
+// listenError returns the error that package net would return.
+func listenError(a netip.AddrPort, err error) error {
+	return &net.OpError{Op: "listen", Net: "udp", Addr: net.UDPAddrFromAddrPort(a), Err: err}
+}
+
 func (b *Batch) open(cfg Config) error {
 	if err := b.socket(cfg, cfg.Bind, false); err != nil {
-		return fmt.Errorf("listen udp %v: %w", cfg.Bind, err)
+		return listenError(cfg.Bind, err)
 	}
 	main := b.fds[0]
 	b.learnCutting(main)
 	for _, a := range cfg.Also {
 		if err := b.socket(cfg, a, false); err != nil {
-			return fmt.Errorf("listen udp %v: %w", a, err)
+			return listenError(a, err)
 		}
 	}
 	var err error

@@ -23,7 +23,7 @@ func (b *Batch) group(cfg Config, g Group, index int) error {
 	fd := b.fds[0]
 	if !cfg.joinsOnMain(g, b.local) {
 		if err := b.socket(cfg, scoped(g.Addr, index), true); err != nil {
-			return fmt.Errorf("listen udp %v: %w", g.Addr, err)
+			return listenError(g.Addr, err)
 		}
 		fd = b.fds[len(b.fds)-1]
 	}
