@@ -47,6 +47,7 @@ func newCluster(t *testing.T) *cluster {
 }
 
 func (c *cluster) ask(r datajson.Request) datajson.Answer {
+	c.g.Advance(time.Second, &c.fx)
 	c.g.HandleJSONRequest(time.Second, &dataserver.JSONRequest{Body: r.Encode(), Most: c.most, Clock: c.clock}, &c.fx)
 	for len(c.fx.Updates)+len(c.fx.ReadIndexes) > 0 {
 		if finds := c.fx.ReadIndexes; len(finds) > 0 {

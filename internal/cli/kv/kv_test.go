@@ -49,6 +49,7 @@ func (f *fake) Multicast(_ context.Context, _ client.Service, _ int16, body []by
 	if f.older {
 		body = bytes.Replace(body, []byte(`"prefix"`), []byte(`"unknown"`), 1)
 	}
+	f.g.Advance(time.Second, &f.fx)
 	f.g.HandleJSONRequest(time.Second, &dataserver.JSONRequest{Body: body, Most: f.most}, &f.fx)
 	for len(f.fx.Updates)+len(f.fx.ReadIndexes) > 0 {
 		if finds := f.fx.ReadIndexes; len(finds) > 0 {

@@ -31,7 +31,7 @@ const (
 const noData = "this daemon has no data"
 
 // A request waits at the gateway: a request in JSON (json.go), a call of etcd's clients (calls.go), or the READ of a
-// program (read.go). It is a reader or a writer. The gateway ends it exactly once, by read, finish, a refusal or fail.
+// program (read.go). It is a reader or a writer. The gateway ends it once, by read, finish, a refusal or fail.
 type request interface {
 	// fail ends the request without a result.
 	fail(g *Gateway, f failure, fx *Effects)

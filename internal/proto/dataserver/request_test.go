@@ -33,15 +33,15 @@ func TestRequests(t *testing.T) {
 		{`{"do":"get","counter":"visits"}`, `{"outcome":"not found","text":"visits does not exist"}`},
 		{`{"do":"add","counter":"visits"}`, `{"outcome":"done","version":10,"value":1}`},
 		{`{"do":"add","counter":"visits","value":-9223372036854775808}`, `{"outcome":"done","version":11,"value":-9223372036854775807}`},
-		{`{"do":"get","counter":"limits"}`, `{"outcome":"wrong kind","text":"\"limits\" is a map"}`},
-		{`{"do":"put","map":"visits","key":"a","value":1}`, `{"outcome":"wrong kind","text":"\"visits\" is a counter"}`},
+		{`{"do":"get","counter":"limits"}`, `{"outcome":"wrong kind","text":"\"limits\" is a map","reason":"map"}`},
+		{`{"do":"put","map":"visits","key":"a","value":1}`, `{"outcome":"wrong kind","text":"\"visits\" is a counter","reason":"counter"}`},
 		{`{"do":"list"}`, `{"outcome":"done","entries":[{"map":"limits","size":2},{"counter":"visits","version":11,"value":-9223372036854775807}]}`},
 		{`{"do":"list","space":"other"}`, `{"outcome":"done","entries":[]}`},
 		{`{"do":"list","map":"none","stale":true}`, `{"outcome":"done","entries":[]}`},
 		{`{"do":"status","id":"s"}`, `{"id":"s","outcome":"done","status":{"commits":true,"disk":false}}`},
 		{`{"do":"delete","counter":"visits"}`, `{"outcome":"done"}`},
 		{`{"do":"get","counter":"visits"}`, `{"outcome":"not found","text":"visits does not exist"}`},
-		{`{"do":"delete","counter":"limits"}`, `{"outcome":"wrong kind","text":"\"limits\" is a map"}`},
+		{`{"do":"delete","counter":"limits"}`, `{"outcome":"wrong kind","text":"\"limits\" is a map","reason":"map"}`},
 	} {
 		if got := w.ask(c.request, nil, 1<<20); got != c.want {
 			t.Errorf("%s:\ngot  %s\nwant %s", c.request, got, c.want)
@@ -57,10 +57,10 @@ func TestStateMachine(t *testing.T) {
 	w.s.Apply(o.AppendTransact(nil, nil, []data.Write{{Do: data.WriteAppend, Kind: data.Log, Object: "bank", Value: []byte("x")}}))
 	for _, c := range []struct{ request, want string }{
 		{`{"do":"list"}`, `{"outcome":"done","entries":[{"map":"bank","size":1,"machine":true}]}`},
-		{`{"do":"get","counter":"bank"}`, `{"outcome":"wrong kind","text":"\"bank\" is a state machine; only programs that open it can read and change it"}`},
-		{`{"do":"get","map":"bank","key":"a"}`, `{"outcome":"wrong kind","text":"\"bank\" is a state machine; only programs that open it can read and change it"}`},
-		{`{"do":"delete","counter":"bank"}`, `{"outcome":"wrong kind","text":"\"bank\" is a state machine; to delete all of it: evensong kv delete --machine bank"}`},
-		{`{"do":"delete","map":"bank","key":"a"}`, `{"outcome":"wrong kind","text":"\"bank\" is a state machine; to delete all of it: evensong kv delete --machine bank"}`},
+		{`{"do":"get","counter":"bank"}`, `{"outcome":"wrong kind","text":"\"bank\" is a state machine; only programs that open it can read and change it","reason":"machine"}`},
+		{`{"do":"get","map":"bank","key":"a"}`, `{"outcome":"wrong kind","text":"\"bank\" is a state machine; only programs that open it can read and change it","reason":"machine"}`},
+		{`{"do":"delete","counter":"bank"}`, `{"outcome":"wrong kind","text":"\"bank\" is a state machine; to delete all of it: evensong kv delete --machine bank","reason":"machine"}`},
+		{`{"do":"delete","map":"bank","key":"a"}`, `{"outcome":"wrong kind","text":"\"bank\" is a state machine; to delete all of it: evensong kv delete --machine bank","reason":"machine"}`},
 	} {
 		if got := w.ask(c.request, nil, 1<<20); got != c.want {
 			t.Errorf("%s:\ngot  %s\nwant %s", c.request, got, c.want)
@@ -136,8 +136,8 @@ func TestTransactions(t *testing.T) {
 		{`{"do":"transact","if":[{"map":"m","key":"a","version":2},{"map":"m","key":"b","version":1}],"then":[{"do":"delete","map":"m","key":"a"}]}`, `{"outcome":"conflict","text":"m/b has version 2","version":2}`},
 		{`{"do":"transact","if":[{"map":"m","key":"c","version":1}],"then":[{"do":"delete","map":"m","key":"a"}]}`, `{"outcome":"conflict","text":"m/c does not exist"}`},
 		{`{"do":"transact","if":[{"counter":"n","version":1}],"then":[{"do":"delete","map":"m","key":"a"}]}`, `{"outcome":"conflict","text":"n has version 2","version":2}`},
-		{`{"do":"transact","then":[{"do":"delete","map":"m","key":"a"},{"do":"add","counter":"m"}]}`, `{"outcome":"wrong kind","text":"\"m\" is a map"}`},
-		{`{"do":"transact","if":[{"map":"n","key":"a","version":0}],"then":[{"do":"add","counter":"n"}]}`, `{"outcome":"wrong kind","text":"\"n\" is a counter"}`},
+		{`{"do":"transact","then":[{"do":"delete","map":"m","key":"a"},{"do":"add","counter":"m"}]}`, `{"outcome":"wrong kind","text":"\"m\" is a map","reason":"map"}`},
+		{`{"do":"transact","if":[{"map":"n","key":"a","version":0}],"then":[{"do":"add","counter":"n"}]}`, `{"outcome":"wrong kind","text":"\"n\" is a counter","reason":"counter"}`},
 		{`{"do":"transact","if":[{"map":"m","key":"a","version":2},{"counter":"n","version":2}]}`, `{"outcome":"done","version":8}`},
 		{`{"do":"transact","then":[{"do":"delete","map":"m","key":"a"},{"do":"delete","map":"m","key":"b"},{"do":"add","counter":"n"}]}`, `{"outcome":"done","version":9}`},
 		{`{"do":"list"}`, `{"outcome":"done","entries":[{"counter":"n","version":9,"value":6}]}`},

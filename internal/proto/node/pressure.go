@@ -65,7 +65,7 @@ func (c *Config) validatePressure() error {
 //	... and no progress for SessionStall       it ends: ReasonStalled
 //	... for SessionWait, under PolicyBlock     it ends: ReasonWaited
 //	at its hard bound                          it ends: ReasonSlowBytes (deliver)
-//	all together at QueueMemory                the session with the longest queue ends: ReasonCrowded (relieve)
+//	all together at QueueMemory                the session that is furthest behind ends: ReasonCrowded (relieve)
 //	at half its budget                         it has caught up: all limits end
 func (m *Machine) queued(now time.Duration, c *conn, fx *Effects) {
 	if c.over || !c.queue.Over() {
@@ -186,20 +186,11 @@ func (m *Machine) throttle() {
 	m.order.Throttle(m.blocking() && !m.groups.Exchanging() || m.groups.Lags())
 }
 
-// relieve ends sessions, the one with the longest queue first, until the memory of all queues is within its bound. The
-// session with the longest queue is furthest behind, so its messages are the oldest and the least shared. The queue of
-// an ended session is released like any other.
+// relieve ends sessions until the memory of all queues is within its bound. The queue of an ended session is released
+// like any other.
 func (m *Machine) relieve(now time.Duration, fx *Effects) {
 	for m.pool.Charged() > m.cfg.QueueMemory {
-		var worst *conn
-		for _, c := range m.conns { // in any order: the choice is by size and number
-			if c.queue.Bytes() == 0 {
-				continue
-			}
-			if worst == nil || cmp.Or(cmp.Compare(c.queue.Bytes(), worst.queue.Bytes()), cmp.Compare(worst.id, c.id)) > 0 {
-				worst = c
-			}
-		}
+		worst := m.furthestBehind()
 		if worst == nil {
 			return
 		}
@@ -210,6 +201,27 @@ func (m *Machine) relieve(now time.Duration, fx *Effects) {
 		worst.session.Close(now, session.ReasonCrowded, &m.sfx)
 		m.perform(now, worst, fx)
 	}
+}
+
+// furthestBehind returns the session to end first; nil: all queues are empty. Long queues have the oldest and the least
+// shared messages. Among those near the longest, it takes the one that has waited longest for its client: a client that
+// reads may just have got a large message.
+func (m *Machine) furthestBehind() (worst *conn) {
+	longest := 0
+	for _, c := range m.conns {
+		longest = max(longest, c.queue.Bytes())
+	}
+	isWorse := func(c *conn) bool {
+		bySize := cmp.Compare(c.queue.Bytes(), worst.queue.Bytes())
+		return cmp.Or(cmp.Compare(worst.moved, c.moved), bySize, cmp.Compare(worst.id, c.id)) > 0
+	}
+	for _, c := range m.conns { // in any order: the choice is by time, size and number
+		isLong := c.queue.Bytes() > longest/3
+		if isLong && (worst == nil || isWorse(c)) {
+			worst = c
+		}
+	}
+	return worst
 }
 
 func (m *Machine) slowNote(fx *Effects, topic evs.Topic, level evs.Level, text string, c *conn, attrs ...evs.Attr) {

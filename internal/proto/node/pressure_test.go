@@ -293,6 +293,25 @@ func TestQueueMemoryBound(t *testing.T) {
 	}
 }
 
+// A paused client ends before one that reads, although the queue of that one is longer.
+func TestCrowdedSparesReader(t *testing.T) {
+	s := newSlowCluster(t, func(cfg *Config) {
+		cfg.QueueMemory, cfg.SessionBytes, cfg.SessionHardBytes = 1<<20, 1<<20, 16<<20
+	})
+	w := s.connect(1, "w", true)
+	s.z.deaf, w.deaf = true, true
+	s.say(evs.Agreed, 400)
+	s.Pass(100 * time.Millisecond)
+	for i := 0; i < 20 && !s.z.closed && !w.closed; i++ {
+		s.send(s.x, frame.AppendMulticast(nil, "#x#a", frame.MulticastType(evs.Agreed, false), 1, []string{"#w#b"}, make([]byte, 50000)))
+		s.Pass(10 * time.Millisecond)
+		s.sip(w, 1)
+	}
+	if s.z.reason != session.ReasonCrowded.String() || w.closed {
+		t.Errorf("closed: the paused one %t %q, the reader %t %q", s.z.closed, s.z.reason, w.closed, w.reason)
+	}
+}
+
 // The memory of a session is free when the session ends, for any reason. Otherwise every slow client would reduce the
 // memory for all.
 func TestMemoryComesBack(t *testing.T) {

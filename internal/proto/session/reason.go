@@ -104,7 +104,7 @@ var reasonTexts = [...]struct {
 	ReasonSlowMessages:  {"slow-messages", "the client read too slowly: its queue reached its message limit (MaxSessionMessages)", 0},
 	ReasonStalled:       {"stalled", "the client stopped reading, and its queue was over its limit (--client-bytes, --slow-client-stall)", 0},
 	ReasonWaited:        {"waited", "the client read too slowly: the other clients waited for it too long (--slow-client-wait)", 0},
-	ReasonCrowded:       {"crowded", "the client read too slowly: all queues together reached their limit (--all-client-bytes), and its queue was the longest", 0},
+	ReasonCrowded:       {"crowded", "the client read too slowly: all queues together reached their limit (--all-client-bytes), and its queue was among the longest", 0},
 	ReasonEvicted:       {"evicted", "an operator closed the session", 0},
 	ReasonShutdown:      {"shutdown", "the daemon is stopping", 0},
 	ReasonStorage:       {"storage", "the daemon cannot write to its state directory and has left the membership; connect to another daemon", frame.ErrRejectQuota},
