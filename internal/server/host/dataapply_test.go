@@ -13,7 +13,7 @@ import (
 
 // TestDataProgress: a blocked goroutine is busy. One that is idle, or that a panic has ended, is not.
 func TestDataProgress(t *testing.T) {
-	d := newApplier(&core{mail: &mailbox{wake: func() {}}}, nil)
+	d := newApplier(&core{cfg: &Config{}, mail: &mailbox{wake: func() {}}}, nil)
 	for range maxInFlight {
 		d.inFlight <- struct{}{}
 	}
