@@ -10,8 +10,8 @@
 //	go run -C bench ./consensus -in 3-disk -rows port,put1,get1 -systems port,etcd,port-lease
 //	go run -C bench ./consensus -in 3-disk -rows renew -systems port,port=/path/of/evensong -profile /tmp/profiles
 //
-// The systems "port" and "port-lease" are daemons of Evensong with the clients of etcd. For them and for etcd, one table
-// has the processor time of the called server alone. The time of a member includes its client.
+// The systems "port" and "port-lease" are daemons of Evensong with the clients of etcd. For them and for etcd, one
+// table has the processor time of the called server alone. The time of a member includes its client.
 //
 // All members run on this machine. Evensong has a daemon and a program for each member, etcd a server and a client.
 // With hashicorp/raft the program is the member. In "raft-gather", its concurrent callers share log entries and calls
@@ -113,7 +113,7 @@ func (o *options) Flags(f *flag.FlagSet) {
 	run.List(f, &o.in, "in", "3,3-disk",
 		"`SETTINGS`: members, then nothing, -disk, -faults or a round-trip time", parseSetting)
 	run.List(f, &o.systems, "systems", "evensong,raft,raft-gather,etcd",
-		"`SYSTEMS`: "+strings.Join(allKinds, ", ")+"; evensong=PATH and port=PATH have another checkout, or another program",
+		"`SYSTEMS`: "+strings.Join(allKinds, ", ")+"; evensong=PATH and port=PATH have another checkout or program",
 		parseSystem)
 	run.List(f, &o.rows, "rows", usualRows, "`ROWS`: "+strings.Join(loadNames(), ", ")+
 		"; "+usualRows+" is all in memory, and put1, put and txn on disk; "+portRows+" is get64 to renew",

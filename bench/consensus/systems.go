@@ -47,7 +47,7 @@ func parseSystem(text string) (s system, err error) {
 		return s, err
 	}
 	if s.name != s.kind && (!s.hasDaemons() || !filepath.IsAbs(s.path)) {
-		return s, fmt.Errorf("%s: want evensong=PATH or port=PATH, with the absolute path of a checkout or a program", text)
+		return s, fmt.Errorf("%s: want evensong=PATH or port=PATH, with an absolute path of a checkout or program", text)
 	}
 	return s, nil
 }

@@ -41,7 +41,8 @@ func newStoreTest(t *testing.T, seed uint64, seen map[string]int) *storeTest {
 		keys[key] = KeyValue{Key: []byte(key), Value: []byte(value), Create: 1, Mod: 1, Version: 1}
 	}
 	w.m = &plainStore{
-		rules: rules, requested: -1, revision: 1, compacted: -1, keys: keys, past: map[int64]plainKeys{1: maps.Clone(keys)},
+		rules: rules, requested: -1,
+		revision: 1, compacted: -1, keys: keys, past: map[int64]plainKeys{1: maps.Clone(keys)},
 		events: map[int64][]Event{}, ephemeral: map[string]bool{}, leases: map[int64]lease{},
 	}
 	w.s = w.restored(w.s)
