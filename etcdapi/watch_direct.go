@@ -58,7 +58,7 @@ func (m *directMessage) Free() {
 	w.release()
 }
 
-// sendDirectly sends the notices of a poll if that needs nothing from the stream's goroutine. It reports whether it has.
+// sendDirectly sends the notices of a poll, unless they need the stream's goroutine. It reports whether it has.
 func (w *watchStream) sendDirectly() bool {
 	notices := w.poll.Notices
 	isPlain := len(notices) == 1 && (notices[0].Progress || len(notices[0].Batches) > 0)

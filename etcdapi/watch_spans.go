@@ -94,12 +94,13 @@ func (w *watchSender) sendSpan(c *dataserver.Call, n *dataserver.Notice) error {
 }
 
 func (w *watchSender) missTooLarge(s *dataserver.Span, why *budget.TooLargeError) {
-	way := "watch a smaller range or without prev_kv"
+	way := "watch a smaller range, or omit prev_kv"
 	if w.request.pipe != nil {
-		way += ", or by gRPC or with fragment"
+		way += ", or use gRPC or fragment"
 	}
-	w.missed = fmt.Errorf("revision %d is too large for this watcher: %w. List the keys, and watch from their revision. "+
-		"To avoid this, change fewer keys at a time, %s", s.Last, why, way)
+	w.missed = fmt.Errorf("revision %d is too large for this watcher: %w. "+
+		"List the keys, and watch from their revision. To avoid this, change fewer keys at a time, or %s",
+		s.Last, why, way)
 	if w.watching.missLog.allows(time.Minute) {
 		w.log.Warn("a watcher of etcd's port is canceled", "peer", w.request.client.RemoteAddr().String(),
 			"reason", w.missed.Error())

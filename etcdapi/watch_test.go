@@ -35,7 +35,8 @@ func (r *rig) dialPausing() *grpc.ClientConn {
 }
 
 func (r *rig) deletePrefix(prefix string) int64 {
-	return must(r.DeleteRange(r.ctx, &pb.DeleteRangeRequest{Key: []byte(prefix), RangeEnd: []byte(prefix + "~")})).Header.Revision
+	keys := watchOfPrefix(prefix)
+	return must(r.DeleteRange(r.ctx, &pb.DeleteRangeRequest{Key: keys.Key, RangeEnd: keys.RangeEnd})).Header.Revision
 }
 
 func watchOfPrefix(prefix string) *pb.WatchCreateRequest {
@@ -113,9 +114,10 @@ func TestRevisionIsTooLarge(t *testing.T) {
 	revision := r.deletePrefix("k")
 	for range 2 {
 		answer := must(w.Recv())
-		isCanceled := answer.Canceled && answer.CompactRevision == revision+1 && strings.Contains(answer.CancelReason, "MiB")
+		reason := answer.CancelReason
+		isCanceled := answer.Canceled && answer.CompactRevision == revision+1 && strings.Contains(reason, "MiB")
 		if answer.WatchId == 0 && !isCanceled || answer.WatchId == 1 && len(answer.Events) != n {
-			t.Errorf("watcher %d gets %d events, and the reason %q", answer.WatchId, len(answer.Events), answer.CancelReason)
+			t.Errorf("watcher %d gets %d events, and the reason %q", answer.WatchId, len(answer.Events), reason)
 		}
 	}
 	if r.logged("is too large for this watcher") != 1 {
@@ -125,7 +127,15 @@ func TestRevisionIsTooLarge(t *testing.T) {
 	create := `{"create_request":{"key":"ag==","range_end":"aw==","prev_kv":true}}`
 	lines := bufio.NewReader(r.request("POST", "/v3/watch", strings.NewReader(create)).Body)
 	must(lines.ReadString('\n'))
+	create = strings.Replace(create, "true", `true,"fragment":true`, 1)
+	fragments := bufio.NewReader(r.request("POST", "/v3/watch", strings.NewReader(create)).Body)
+	must(fragments.ReadString('\n'))
 	r.deletePrefix("j")
+	for range 12 {
+		if line := must(fragments.ReadString('\n')); !strings.Contains(line, "DELETE") {
+			t.Fatalf("in JSON, a fragment is %.200s", line)
+		}
+	}
 	if line := must(lines.ReadString('\n')); !strings.Contains(line, "is too large for this watcher") {
 		t.Errorf("in JSON, the watcher gets %.200s", line)
 	}
@@ -185,7 +195,7 @@ func TestStreamsAtDifferentPaces(t *testing.T) {
 			for n := 0; n < want; {
 				for _, e := range must(w.Recv()).Events {
 					if e.Kv.ModRevision != first+2*int64(n) || len(e.Kv.Value) != n*n%5000 {
-						t.Errorf("event %d of stream %d has revision %d and %d bytes", n, i, e.Kv.ModRevision, len(e.Kv.Value))
+						t.Errorf("event %d of stream %d is %.80v", n, i, e)
 						return
 					}
 					n++

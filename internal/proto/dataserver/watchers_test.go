@@ -157,7 +157,8 @@ func TestWatchOfLongKeys(t *testing.T) {
 	longest := strings.Repeat("k", data.MaxStoreKey)
 	beyond := longest + strings.Repeat("k", 1<<20)
 	for i, w := range []data.Watch{
-		watchOf(beyond, ""), watchOf(beyond, "l"), watchOf(beyond, beyond+"k"), watchOf("k", beyond), watchOf(longest, ""),
+		watchOf(beyond, ""), watchOf(beyond, "l"), watchOf(beyond, beyond+"k"),
+		watchOf("k", beyond), watchOf(longest, ""),
 	} {
 		s.create(WatchRequest{Watch: w}, fmt.Sprint(i, " created at 1"))
 	}
@@ -174,7 +175,8 @@ func TestWatchOfLongKeys(t *testing.T) {
 		t.Errorf("only %d watchers of long keys fit", created)
 	}
 	for i := range 500 {
-		s.create(WatchRequest{ID: int64(100 + i), Watch: watchOf(fmt.Sprint(i), "")}, fmt.Sprint(100+i, " created at 2"))
+		id := int64(100 + i)
+		s.create(WatchRequest{ID: id, Watch: watchOf(fmt.Sprint(i), "")}, fmt.Sprint(id, " created at 2"))
 	}
 }
 
