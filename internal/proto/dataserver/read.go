@@ -237,6 +237,10 @@ func (g *Gateway) sweepReads(now time.Duration, fx *Effects) {
 		list.deleteFunc(endWith(g.timedOut()))
 	}
 	q.sweepAt = max(next, now+sweepTime)
+	if q.id != 0 && q.indexing.len() == 0 { // the request may be lost, and no read needs it
+		q.id = 0
+		g.requestReadIndex(now, fx)
+	}
 }
 
 // deadline is when Gateway.Advance must be called next; zero: never.

@@ -105,10 +105,11 @@ func (bs *batches) keep(b *Batch, limit int) {
 }
 
 // extend moves the end of a recent batch over revisions without events. So a watcher that gets it late has the same
-// cursor as those that were up to date. A span keeps its end, which is part of its ID.
-func (bs *batches) extend(key batchKey, next int64) {
+// cursor as those that were up to date. A span keeps its end, which is part of its ID. So does a batch that
+// ends before head: a second reading at the same cursor can be shorter.
+func (bs *batches) extend(key batchKey, head, next int64) {
 	b := bs.recent[key]
-	if b != nil && !b.isSpan {
+	if b != nil && !b.isSpan && b.next == head {
 		b.next = next
 	}
 }

@@ -163,8 +163,8 @@ func (ws *watchers) wakeChanged(revision int64) {
 // wake notes that a feed may have events in some new revisions, and has none between its last one and these.
 func (ws *watchers) wake(f *feed, from, last int64) {
 	if f.head > f.last {
+		ws.batches.extend(f.newest, f.head, from)
 		f.head = from
-		ws.batches.extend(f.newest, from)
 	}
 	f.last = last
 	idle := f.idle
