@@ -3,6 +3,7 @@
 package etcdapi
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"fmt"
@@ -209,5 +210,49 @@ func TestPanicEndsOnlyItsCall(t *testing.T) {
 	err := s.handle("/a/b", &method{}, &pipe{ctx: peer.NewContext(t.Context(), &peer.Peer{AuthInfo: c})})
 	if status.Code(err) != codes.Internal || r.logged("nil pointer") != 1 {
 		t.Errorf("got %v, and the log %s", err, &r.log)
+	}
+}
+
+// The watcher holds the encoded revision, and then needs several times that for JSON.
+func TestWatcherInJSONDoesNotWaitForItself(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withSmallMemory)
+	r.fill("k", 128, 64<<10)
+	const create = `{"create_request":{"key":"aw==","range_end":"bA==","prev_kv":true}}`
+	lines := bufio.NewReader(r.request(http.MethodPost, "/v3/watch", strings.NewReader(create)).Body)
+	must(lines.ReadString('\n'))
+	r.deletePrefix("k")
+	if line := must(lines.ReadString('\n')); !strings.Contains(line, "too large for this watcher") {
+		t.Errorf("the watcher gets %.200s", line)
+	}
+}
+
+// gRPC drops the answer to a call that is canceled at a certain moment, and does not free it.
+func TestCanceledCallsReturnTheirMemory(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withSmallMemory)
+	r.put("k", strings.Repeat("x", 10_000))
+	var all sync.WaitGroup
+	for range 32 {
+		all.Go(func() {
+			for i := range 200 {
+				ctx, cancel := context.WithCancel(r.ctx)
+				time.AfterFunc(time.Duration(i)*8*time.Microsecond, cancel)
+				_, _ = r.Range(ctx, &pb.RangeRequest{Key: []byte("k"), Serializable: true})
+			}
+		})
+	}
+	all.Wait()
+	testwait.Until(t, func() bool { return r.budget().Used() == connectionBytes }, "the return of all answers")
+}
+
+func TestCompressedStreamCostsLittle(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withSmallMemory)
+	w := must(pb.NewWatchClient(r.conn).Watch(r.ctx, grpc.UseCompressor(gzip.Name)))
+	_ = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: watchOfPrefix("k")}})
+	must(w.Recv())
+	if used := r.budget().Used(); used > connectionBytes+2*streamBytes {
+		t.Errorf("the stream has %d bytes", used)
 	}
 }

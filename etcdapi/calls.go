@@ -65,12 +65,25 @@ func firstBytes(c *dataserver.Call) int {
 
 // doUpdate cannot repeat its call. So a result that has no room waits like an event, for no slow client.
 func (s *server) doUpdate(ctx context.Context, r *request, c *dataserver.Call) error {
-	err := r.reserve(ctx, budget.Answer, firstBytes(c))
+	first := firstBytes(c)
+	if first > keysBytes { // while a long result of the connection waits with its view, no further ones arise
+		err := acquire(ctx, r.client.longResult, 1)
+		if err != nil {
+			return err
+		}
+		r.client.longResult.Release(1)
+	}
+	err := r.reserve(ctx, budget.Answer, first)
 	if err == nil {
 		err = s.carryOut(ctx, c, r.bytes)
 	}
-	if err == nil {
-		err = clientError(c.Finish())
+	if err == nil && c.IsLong() {
+		err = acquire(ctx, r.client.longResult, 1)
+		if err != nil {
+			return err
+		}
+		defer r.client.longResult.Release(1)
+		err = s.scan(ctx, r.client, c, c)
 	}
 	if err != nil {
 		return err
@@ -107,13 +120,14 @@ func (s *server) doRead(ctx context.Context, r *request, c *dataserver.Call) err
 			return nil
 		}
 		*c = asked
-		if r.client.account.CanTake(budget.Answer, bytes+bytes/16) { // the keys can grow meanwhile
+		if r.client.account.Check(budget.Answer, bytes+bytes/16) == nil { // the keys can grow meanwhile
 			bytes += bytes / 16
 		}
 	}
 }
 
-// scan finishes a long read in its turn, and carries it out first unless c has a view. asked is the call as it began.
+// scan finishes a long call in its turn, and carries it out first unless c has a view. If it must wait, c becomes
+// asked: a read as it began, or the update itself.
 func (s *server) scan(ctx context.Context, by *client, c, asked *dataserver.Call) error {
 	for _, turns := range [...]*semaphore.Weighted{by.scans, s.scans} {
 		if !turns.TryAcquire(1) {

@@ -39,11 +39,12 @@ type client struct {
 	open   context.Context      // ends with the connection
 	cancel func()
 
-	account *budget.Account
-	unread  unreadList
-	turns   *semaphore.Weighted // see mostTurns
-	scans   *semaphore.Weighted // one at a time, so that the connections take turns
-	spans   *semaphore.Weighted // see spanShare
+	account    *budget.Account
+	unread     unreadList
+	turns      *semaphore.Weighted // see mostTurns
+	scans      *semaphore.Weighted // one at a time, so that the connections take turns
+	longResult *semaphore.Weighted // held by the one update whose long result waits for memory
+	spans      *semaphore.Weighted // see spanShare
 }
 
 // clientOf returns the connection on which the request of a context has come, in gRPC or in JSON.
@@ -122,6 +123,7 @@ func (s *server) accept(forGRPC, forJSON *queue) {
 func (s *server) serveConn(socket net.Conn, forGRPC, forJSON *queue) {
 	c := &client{Conn: socket, socket: socket, turns: semaphore.NewWeighted(mostTurns), scans: semaphore.NewWeighted(1)}
 	c.spans = semaphore.NewWeighted(s.spanRoom())
+	c.longResult = semaphore.NewWeighted(1)
 	c.open, c.cancel = context.WithCancel(s.running)
 	defer c.Close()
 	overhead := connectionBytes

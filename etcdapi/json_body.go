@@ -82,7 +82,7 @@ func readBody(c *client, r *http.Request) (body []byte, hold *budget.Hold, err e
 	objects := 0
 	if most > smallBytes {
 		if isTxn {
-			objects = min(most/leastOpBytes, mostObjects)
+			objects = opsBeforeReading(most, mostObjects)
 		}
 		hold, err = c.account.Take(r.Context(), budget.Request, requestCost(jsonFactor, most, objects))
 		if err != nil {

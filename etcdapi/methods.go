@@ -115,10 +115,11 @@ type request struct {
 	pipe   *pipe      // nil: it is in gRPC
 	prefix [5]byte    // of the message that is being received
 
-	bytes   int          // of its message, unless it lasts
-	hasTurn bool         // see mostTurns
-	asked   *budget.Hold // for that message
-	answer  *budget.Hold // for the next message to the client
+	bytes     int          // of its message, unless it lasts
+	hasTurn   bool         // see mostTurns
+	asked     *budget.Hold // for that message
+	answer    *budget.Hold // for the next message to the client
+	spanBytes int          // of the span that it is sending
 
 	mu       sync.Mutex
 	overhead int // that the budget has admitted

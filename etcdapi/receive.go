@@ -33,8 +33,6 @@ const (
 	grpcFactor = 3
 	// opBytes is the memory for a comparison or an operation: decoded, converted, and with its result.
 	opBytes = 768
-	// leastOpBytes is the least length of an encoded operation.
-	leastOpBytes = 2
 	// mostCompression is the highest ratio of gzip.
 	mostCompression = 1032
 )
@@ -84,6 +82,14 @@ func (r *request) receive(message proto.Message) error {
 		most = min(receiveBytes, most*mostCompression)
 	}
 	_, isTxn := message.(*pb.TxnRequest)
+	if r.method.lasts && isCompressed { // only until keepRoom knows the size
+		hold, err := r.client.account.Take(r.ctx, budget.Request, requestCost(grpcFactor, most, 0))
+		if err != nil {
+			return err
+		}
+		defer hold.Release()
+		most = int(length)
+	}
 	err = r.makeRoom(int(length), most, isTxn)
 	if err != nil {
 		return err
@@ -93,11 +99,9 @@ func (r *request) receive(message proto.Message) error {
 		return err
 	}
 	defer whole.Free()
-	if !r.method.lasts {
-		err = r.keepRoom(whole.ReadOnlyData(), isTxn)
-		if err != nil {
-			return err
-		}
+	err = r.keepRoom(whole.ReadOnlyData(), isTxn)
+	if err != nil {
+		return err
 	}
 	err = proto.UnmarshalOptions{Merge: true, DiscardUnknown: true}.Unmarshal(whole.ReadOnlyData(), message)
 	if err != nil {
@@ -123,14 +127,26 @@ func (r *request) makeRoom(length, most int, isTxn bool) (err error) {
 	}
 	ops := 0
 	if isTxn {
-		ops = min(most/leastOpBytes, maxAllOps)
+		ops = opsBeforeReading(most, maxAllOps)
 	}
 	r.asked, err = r.client.account.Take(r.ctx, budget.Request, requestCost(grpcFactor, most, ops))
 	return err
 }
 
+// opsBeforeReading returns for how many operations a transaction of a length reserves memory before they are counted.
+// A short one can wait for more memory afterwards, because its overhead covers its bytes.
+func opsBeforeReading(length, most int) int {
+	if length <= streamWindow {
+		return fewOps
+	}
+	return most
+}
+
 // keepRoom adapts the reservation to a message that has come. It refuses far too many operations undecoded.
 func (r *request) keepRoom(message []byte, isTxn bool) (err error) {
+	if r.method.lasts {
+		return r.raiseOverhead(requestCost(grpcFactor, len(message), 0))
+	}
 	ops := 0
 	if isTxn {
 		ops = countOps(message, maxOps)
@@ -151,10 +167,9 @@ func requestCost(factor, length, ops int) int {
 	return factor*length + ops*opBytes
 }
 
-// fitRequest returns a hold of a size for a request. It shrinks the old hold, or waits if there is none.
+// fitRequest returns a hold of a size for a request. It waits unless the old hold can get that size.
 func (c *client) fitRequest(ctx context.Context, old *budget.Hold, bytes int) (*budget.Hold, error) {
-	if old != nil || bytes == 0 {
-		old.Shrink(bytes)
+	if old.TryResize(bytes) {
 		return old, nil
 	}
 	return c.account.Take(ctx, budget.Request, bytes)

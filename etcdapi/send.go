@@ -97,13 +97,36 @@ func (r *request) sendEncoded(own []byte, shared [][]byte, done func()) error {
 	if r.pipe != nil {
 		cost = r.cost(length, countFields(slices.Concat(m.own, shared)))
 	}
-	hold, err := r.client.account.Take(r.ctx, budget.Event, cost)
+	hold, err := r.takeEvent(cost)
 	if err != nil {
 		m.end()
 		return err
 	}
 	r.answer = hold
 	return r.send(m)
+}
+
+// takeEvent waits for the memory of an event. A stream in JSON needs much of it while it holds a span. Such streams
+// could wait for each other forever, so they give up after spanPatience, unless their own client is the reason.
+func (r *request) takeEvent(bytes int) (*budget.Hold, error) {
+	account := r.client.account
+	if r.pipe == nil || r.spanBytes == 0 {
+		return account.Take(r.ctx, budget.Event, bytes)
+	}
+	err := account.Check(budget.Event, r.spanBytes+bytes)
+	for err == nil {
+		ctx, cancel := context.WithTimeoutCause(r.ctx, spanPatience, errNoRoom)
+		var hold *budget.Hold
+		hold, err = account.Take(ctx, budget.Event, bytes)
+		cancel()
+		if !errors.Is(err, errNoRoom) {
+			return hold, err
+		}
+		if account.Owes() {
+			err = nil
+		}
+	}
+	return nil, err
 }
 
 // countFields returns the number of fields in a message whose fields are numbers, bytes or messages.
@@ -162,7 +185,13 @@ func (r *request) send(m *outgoing) error {
 		buffers[i] = &pieces[i]
 	}
 	r.client.track(pieces)
-	return r.ServerStream.SendMsg(buffers)
+	err := r.ServerStream.SendMsg(buffers)
+	if r.ServerStream.Context().Err() != nil { // gRPC does not free a message that meets the end of its stream
+		for i := range pieces {
+			pieces[i].forget()
+		}
+	}
+	return err
 }
 
 func (r *request) sendJSON(m *outgoing) error {
@@ -196,17 +225,18 @@ func (p *piece) Free() {
 	if p.refs.Add(-1) >= 0 {
 		return
 	}
-	if p.client.unread.remove(p) {
-		p.settle()
-	}
+	p.forget()
 	if p.isBlock {
 		freeBlock(p.SliceBuffer)
 	}
 	p.SliceBuffer = nil // the other pieces of the message keep this structure alive
 }
 
-// settle ends the reservation and the debt of a piece.
-func (p *piece) settle() {
+// forget ends the reservation and the debt of a piece. It may be repeated, also concurrently.
+func (p *piece) forget() {
+	if !p.client.unread.remove(p) {
+		return
+	}
 	p.hold.Release()
 	p.client.account.Pay(p.length)
 	if p.isShared {
@@ -271,7 +301,7 @@ func (l *unreadList) remove(p *piece) bool {
 	return true
 }
 
-// close settles all pieces, and all later ones.
+// close forgets all pieces, and all later ones.
 func (l *unreadList) close() {
 	for {
 		l.mu.Lock()
@@ -281,9 +311,7 @@ func (l *unreadList) close() {
 		if p == nil {
 			return
 		}
-		if l.remove(p) {
-			p.settle()
-		}
+		p.forget()
 	}
 }
 

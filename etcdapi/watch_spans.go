@@ -25,7 +25,11 @@ const (
 	spanShare = 16
 	// spanLinger is how long the bytes of a span wait for the next watcher.
 	spanLinger = 100 * time.Millisecond
+	// spanPatience is how long a stream in JSON waits for memory while it holds a span.
+	spanPatience = 5 * time.Second
 )
+
+var errNoRoom = errors.New("other clients have used the memory that it needs in JSON")
 
 // A span has the encoded events of a dataserver.Span.
 type span struct {
@@ -77,23 +81,27 @@ func (w *watchSender) sendSpan(c *dataserver.Call, n *dataserver.Notice) error {
 		w.watching.releaseSpan(p)
 	}
 	if err == nil {
+		w.request.spanBytes = p.bytes
+		w.request.client.account.Share(p.bytes)
 		err = w.sendParts(c, n, p.parts, done)
+		w.request.client.account.Share(-p.bytes)
+		w.request.spanBytes = 0
 	} else {
 		done()
 	}
-	tooLarge, isTooLarge := errors.AsType[*budget.TooLargeError](err)
+	_, isTooLarge := errors.AsType[*budget.TooLargeError](err)
 	switch {
 	case errors.Is(err, data.ErrCompacted):
 		w.missed = err
-	case isTooLarge:
-		w.missTooLarge(n.Span, tooLarge)
+	case isTooLarge || errors.Is(err, errNoRoom):
+		w.missTooLarge(n.Span, err)
 	default:
 		return err
 	}
 	return nil
 }
 
-func (w *watchSender) missTooLarge(s *dataserver.Span, why *budget.TooLargeError) {
+func (w *watchSender) missTooLarge(s *dataserver.Span, why error) {
 	way := "watch a smaller range, or omit prev_kv"
 	if w.request.pipe != nil {
 		way += ", or use gRPC or fragment"

@@ -159,12 +159,12 @@ func (a *Account) Take(ctx context.Context, kind Kind, bytes int) (*Hold, error)
 	return h, nil
 }
 
-// CanTake reports whether Take would not return a *TooLargeError at present.
-func (a *Account) CanTake(kind Kind, bytes int) bool {
+// Check returns the *TooLargeError that Take would return at present, or nil.
+func (a *Account) Check(kind Kind, bytes int) error {
 	b := a.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.tooLarge(kind, int64(bytes)) == nil
+	return b.tooLarge(kind, int64(bytes))
 }
 
 // partFor returns the part in which a message waits, and the bytes that it takes there.
@@ -184,6 +184,9 @@ func (a *Account) Owe(bytes int) { a.owed.Add(int64(bytes)) }
 
 // Pay notes that so many owed bytes have moved, or wait no more.
 func (a *Account) Pay(bytes int) { a.paid.Add(int64(bytes)) }
+
+// Owes reports whether any bytes wait for the client.
+func (a *Account) Owes() bool { return a.paid.Load() < a.owed.Load() }
 
 // Share notes that the client keeps so many more bytes of a Shared account alive, or fewer if the number is negative.
 func (a *Account) Share(bytes int) { a.shared.Add(int64(bytes)) }

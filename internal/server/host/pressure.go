@@ -26,7 +26,7 @@ func notifyCollection(collected chan<- struct{}) {
 	runtime.AddCleanup(new(*byte), func(c chan<- struct{}) { c <- struct{}{} }, collected)
 }
 
-// liveBytes returns the memory of the objects that the last collection has kept, and what the runtime needs beside them.
+// liveBytes returns the memory of the objects that the last collection has kept, with the overhead of the runtime.
 func liveBytes() (bytes int64) {
 	sizes := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"},
