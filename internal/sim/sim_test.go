@@ -56,7 +56,7 @@ func TestSchedules(t *testing.T) {
 		{"table", 2, 20, []string{slicedWork, learnedTables}},
 		{"path", 2, 25, nil},
 		{"damage", 2, 60, []string{damaged, unnoticed, lostKept, lagged}},
-		{"disk", 15, 60, []string{
+		{"disk", 30, 60, []string{
 			tornWrites, tornSnapshots, powerLosses, snapshotsBeside, compactions, fillerWrites, tightWrites, shortWrites,
 			fullWrites, discards, repairs, reopened, recovered, killedTails, doubtedTails,
 		}},
