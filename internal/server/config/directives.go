@@ -5,6 +5,7 @@ package config
 import (
 	"fmt"
 	"strings"
+	"time"
 )
 
 const (
@@ -121,6 +122,10 @@ func (r *reader) extraWords(f *field, key string, first token) bool {
 		hint = fmt.Sprintf("quote a value of several words: write %s = \"%s\"", key, all)
 	case '{':
 		hint = fmt.Sprintf("write %s = { %s }", key, all)
+	}
+	d, err := time.ParseDuration(strings.Join(words, ""))
+	if f.example == millisecondsExample && err == nil {
+		hint = fmt.Sprintf("times in this file are in milliseconds: write %s = %d", key, d.Milliseconds())
 	}
 	r.errorf(r.peek(0).place, hint, "unexpected %s after the value of %s", shown(words[1]), key)
 	r.skipLine()

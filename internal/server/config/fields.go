@@ -97,10 +97,12 @@ func orEmpty[T comparable](v T) string {
 	return fmt.Sprint(v)
 }
 
+const millisecondsExample = "<milliseconds>"
+
 // duration is a time from least to maxTimer: in a file milliseconds, elsewhere a number with its unit.
 func duration(p *time.Duration, least time.Duration) field {
 	return field{
-		example: "<milliseconds>",
+		example: millisecondsExample,
 		set: func(g *given) {
 			d, err := time.ParseDuration(g.words[0])
 			hasUnit := err == nil && strings.Trim(g.words[0], "0123456789") != ""

@@ -204,6 +204,7 @@ func TestOneMistake(t *testing.T) {
 		{seg + "Window = +7", "3:10", "not a number"},
 		{seg + `Window = ""`, "3:10", "not a number"},
 		{seg + "Window = { 5 }", "3:10", "takes one value"},
+		{seg + "TokenTimeout = 5 s", "3:18", "write TokenTimeout = 5000"},
 		{seg + "Window = !", "3:10", "takes one value"},
 		{seg + "Window =\nPersonalWindow = 3", "3:1", "has no value"},
 		{seg + "Window\nPersonalWindow = 3", "3:1", "has no value"},

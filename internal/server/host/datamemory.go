@@ -63,7 +63,7 @@ func (m *dataMemory) warn(c *core, u dataserver.Usage) {
 	}
 	m.warned = true
 	c.note(slog.LevelWarn, "the replicated data may need more memory than is available; "+
-		"delete entries, lower DataLimit, or give the daemon more memory",
+		"delete entries, compact etcd's history, lower DataLimit, or give the daemon more memory",
 		slog.Int("bytes", u.Size()), slog.Int("limit", u.Limit),
 		slog.Int64("memory", memory.Bytes), slog.String("reason", memory.By))
 }
