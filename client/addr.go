@@ -100,7 +100,7 @@ func insecure(prefix string) string {
 	return prefix
 }
 
-// portError is a text that stands in the place of a port.
+// portError is the text of an invalid port.
 type portError string
 
 func (e portError) Error() string {

@@ -58,7 +58,8 @@ func Dial(ctx context.Context, addr string, opts ...Option) (*Conn, error) {
 	ep, err := parseAddress(strings.TrimSuffix(addr, where), where, runtime.GOOS)
 	if err != nil {
 		e := &Error{Op: op, Code: ErrIllegalAddress, Err: err}
-		if _, ok := errors.AsType[portError](err); ok {
+		_, isBadPort := errors.AsType[portError](err)
+		if isBadPort {
 			e.Reason = "port"
 		}
 		return nil, e

@@ -72,7 +72,7 @@ type Error struct {
 	// Reason is the daemon's reason as a fixed word, such as "slow-bytes", for programs to compare. The Spread
 	// protocol has none. Dial adds its own words:
 	//
-	//	port            the port of the address is no number
+	//	port            the port of the address is not a number from 1 to 65535
 	//	other-protocol  the server does not seem to speak the Evensong protocol
 	//	before-auth     the daemon has refused before it offered methods, perhaps because it requires TLS
 	//	no-password     the daemon does not offer the method PWORD

@@ -54,7 +54,8 @@ func TestClientThatDoesNotReadDelaysOnlyItself(t *testing.T) {
 	for range 2 * smallMemory >> 22 { // together more than any part: their memory must come back
 		must(r.Range(r.ctx, everything()))
 	}
-	if used := r.budget().Used(); used > smallMemory/8 || r.logged(closesClient) > 0 {
+	used := r.budget().Used()
+	if used > smallMemory/8 || r.logged(closesClient) > 0 {
 		t.Errorf("%d MiB are reserved, and the log has %s", used>>20, &r.log)
 	}
 }
@@ -92,10 +93,12 @@ func TestAnswerThatNeverFits(t *testing.T) {
 		t.Errorf("got the error %v, and %d keys", err, r.count())
 	}
 	answer := r.request(http.MethodPost, "/v3/kv/range", strings.NewReader(`{"key":"AA==","range_end":"AA=="}`))
-	if text := string(must(io.ReadAll(answer.Body))); !strings.Contains(text, "use gRPC") {
+	text := string(must(io.ReadAll(answer.Body)))
+	if !strings.Contains(text, "use gRPC") {
 		t.Errorf("a list in JSON gets %d: %.200s", answer.StatusCode, text)
 	}
-	if got := len(must(r.Range(r.ctx, everything())).Kvs); got != 13 {
+	got := len(must(r.Range(r.ctx, everything())).Kvs)
+	if got != 13 {
 		t.Errorf("a list in gRPC has %d keys", got)
 	}
 }
@@ -129,7 +132,8 @@ func TestFarTooManyOperations(t *testing.T) {
 	allocations := testing.AllocsPerRun(1, func() {
 		wantError(t, failure(r.Txn(r.ctx, txn)), rpctypes.ErrGRPCTooManyOps)
 		answer := r.request(http.MethodPost, "/v3/kv/txn", bytes.NewReader(body))
-		if text := string(must(io.ReadAll(answer.Body))); !strings.Contains(text, "too many operations") {
+		text := string(must(io.ReadAll(answer.Body)))
+		if !strings.Contains(text, "too many operations") {
 			t.Errorf("JSON gets %s", text)
 		}
 	})
@@ -143,7 +147,8 @@ func TestCompressedRequests(t *testing.T) {
 	r := newRig(t)
 	compress := grpc.UseCompressor(gzip.Name)
 	must(r.Put(r.ctx, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}, compress))
-	if got := must(r.Range(r.ctx, everything(), compress)).Kvs; len(got) != 1 || len(got[0].Value) != 1<<20 {
+	got := must(r.Range(r.ctx, everything(), compress)).Kvs
+	if len(got) != 1 || len(got[0].Value) != 1<<20 {
 		t.Errorf("got %d keys", len(got))
 	}
 	_, err := r.Put(r.ctx, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 2*receiveBytes)}, compress)
@@ -222,7 +227,8 @@ func TestWatcherInJSONDoesNotWaitForItself(t *testing.T) {
 	lines := bufio.NewReader(r.request(http.MethodPost, "/v3/watch", strings.NewReader(create)).Body)
 	must(lines.ReadString('\n'))
 	r.deletePrefix("k")
-	if line := must(lines.ReadString('\n')); !strings.Contains(line, "too large for this watcher") {
+	line := must(lines.ReadString('\n'))
+	if !strings.Contains(line, "too large for this watcher") {
 		t.Errorf("the watcher gets %.200s", line)
 	}
 }
@@ -252,7 +258,8 @@ func TestCompressedStreamCostsLittle(t *testing.T) {
 	w := must(pb.NewWatchClient(r.conn).Watch(r.ctx, grpc.UseCompressor(gzip.Name)))
 	_ = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: watchOfPrefix("k")}})
 	must(w.Recv())
-	if used := r.budget().Used(); used > connectionBytes+2*streamBytes {
+	used := r.budget().Used()
+	if used > connectionBytes+2*streamBytes {
 		t.Errorf("the stream has %d bytes", used)
 	}
 }

@@ -25,7 +25,7 @@ const (
 	handshakeTime = 10 * time.Second
 	// preface begins each connection of HTTP/2, and no request of HTTP/1.
 	preface = "PRI "
-	// The overhead of a connection: its buffers and goroutines, and those of TLS.
+	// connectionBytes covers the buffers and goroutines of a connection. TLS adds tlsBytes.
 	connectionBytes = 64 << 10
 	tlsBytes        = 48 << 10
 )
@@ -169,7 +169,7 @@ func (s *server) warnRefused(reason string) {
 	}
 }
 
-// warnFull logs one refusal for lack of memory a minute at most.
+// warnFull logs a refusal for lack of memory, at most once a minute.
 func (s *server) warnFull(what string) {
 	if s.fullLog.allows(time.Minute) {
 		s.log.Warn("cannot accept a client of etcd's port", "reason", "the daemon has no memory for further "+what+

@@ -20,7 +20,7 @@ const (
 	blockBytes = 64 << 10
 	// keyValueBytes bounds what a KeyValue needs in an answer beside its key and value. Revisions are below 2^53.
 	keyValueBytes = 4 + 4 + 4 + 3*9 + 11
-	// tagBytes bounds the part of that which data.Size leaves out: the numbers of the fields, and the whole length.
+	// tagBytes bounds the bytes of a KeyValue that data.Size omits: the field numbers and the total length.
 	tagBytes = 7 + 3
 	// resultBytes bounds what the result of an operation needs beside its keys.
 	resultBytes = 96
@@ -60,10 +60,10 @@ func appendNumber[N int64 | uint64](b []byte, field byte, n N) []byte {
 	return binary.AppendUvarint(append(b, field<<3), uint64(n))
 }
 
-// fieldSize is the size of a field with a message or bytes of a length.
+// fieldSize returns the encoded size of a length-delimited field.
 func fieldSize(length int) int { return 1 + protowire.SizeBytes(length) }
 
-// appendLength begins a field with a message or bytes of a length.
+// appendLength appends the tag and the length of a length-delimited field.
 func appendLength(b []byte, field byte, length int) []byte {
 	return binary.AppendUvarint(append(b, field<<3|byte(protowire.BytesType)), uint64(length))
 }
@@ -137,7 +137,7 @@ type encoder struct {
 	scratch []byte
 }
 
-// newEncoder returns an encoder for at most so many bytes.
+// newEncoder returns an encoder for an answer. most bounds its length.
 func newEncoder(most int) encoder {
 	if most > blockBytes/4 {
 		return encoder{}
@@ -183,7 +183,7 @@ var keysField = [...]byte{data.OpRange: 2, data.OpPut: 2, data.OpDelete: 3}
 // responseField is the field of ResponseOp for each kind of operation.
 var responseField = [...]byte{data.OpRange: 1, data.OpPut: 2, data.OpDelete: 3, data.OpTxn: 4}
 
-// appendSummary appends the fields of a RangeResponse, PutResponse, DeleteRangeResponse or TxnResponse but its lists.
+// appendSummary appends a RangeResponse, PutResponse, DeleteRangeResponse or TxnResponse without its lists.
 func appendSummary(b []byte, kind data.OpKind, r *data.Result, h *pb.ResponseHeader) []byte {
 	b = appendHeader(b, h)
 	switch kind {

@@ -28,7 +28,8 @@ func (r answers) keys(most int) (ours []data.KeyValue, theirs []*mvccpb.KeyValue
 		}
 		ours = append(ours, kv)
 		theirs = append(theirs, &mvccpb.KeyValue{
-			Key: kv.Key, Value: kv.Value, CreateRevision: kv.Create, ModRevision: kv.Mod, Version: kv.Version, Lease: kv.Lease,
+			Key: kv.Key, Value: kv.Value, Version: kv.Version, Lease: kv.Lease,
+			CreateRevision: kv.Create, ModRevision: kv.Mod,
 		})
 	}
 	return ours, theirs
@@ -52,7 +53,9 @@ func (r answers) txn(h *pb.ResponseHeader, depth int) (data.Op, data.Result, *pb
 			}
 		case data.OpPut:
 			result.KVs, keys = r.keys(1)
-			answer.Response = &pb.ResponseOp_ResponsePut{ResponsePut: &pb.PutResponse{Header: h, PrevKv: append(keys, nil)[0]}}
+			answer.Response = &pb.ResponseOp_ResponsePut{
+				ResponsePut: &pb.PutResponse{Header: h, PrevKv: append(keys, nil)[0]},
+			}
 		case data.OpDelete:
 			result.KVs, keys = r.keys(3)
 			answer.Response = &pb.ResponseOp_ResponseDeleteRange{
@@ -83,16 +86,19 @@ func TestEncodingEqualsProtobuf(t *testing.T) {
 		for _, b := range blocks {
 			memory += cap(b) + pieceCost
 		}
-		if reserved := new(request).cost(most, 0); memory > reserved {
+		reserved := new(request).cost(most, 0)
+		if memory > reserved {
 			t.Errorf("seed %d: the answer takes %d bytes of %d reserved", seed, memory, reserved)
 		}
 		var got pb.TxnResponse
 		wire := slices.Concat(blocks...)
-		if err := proto.Unmarshal(wire, &got); err != nil || !proto.Equal(&got, want) || len(wire) != proto.Size(want) {
+		err := proto.Unmarshal(wire, &got)
+		if err != nil || !proto.Equal(&got, want) || len(wire) != proto.Size(want) {
 			t.Fatalf("seed %d: %d bytes differ from protobuf's %d: %v", seed, len(wire), proto.Size(want), err)
 		}
 		fields := 1 + int(numberOf(want.Succeeded)) + len(want.Responses)
-		if n := countFields(blocks); n != fields {
+		n := countFields(blocks)
+		if n != fields {
 			t.Errorf("seed %d: counted %d of %d fields", seed, n, fields)
 		}
 	}

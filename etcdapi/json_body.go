@@ -25,7 +25,7 @@ const (
 	mostObjects = 3 * maxAllOps
 )
 
-// The paths of streams, and of the other calls that can keep their requests for any time.
+// Streams and the calls at lastingPaths can keep their requests indefinitely.
 var (
 	streamPaths  = []string{"/v3/watch", "/v3/lease/keepalive"}
 	lastingPaths = []string{"/v3/lock/lock", "/v3/election/campaign", "/v3/election/observe"}
@@ -61,8 +61,10 @@ func (s *server) serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.
 		writeError(w, err)
 		return
 	}
-	if cost := hold.Bytes(); isStream || slices.Contains(lastingPaths, r.URL.Path) {
-		if !c.account.Begin(cost, true) { // no other request may wait for this memory
+	cost := hold.Bytes()
+	if isStream || slices.Contains(lastingPaths, r.URL.Path) {
+		isAdmitted := c.account.Begin(cost, true) // no other request may wait for this memory
+		if !isAdmitted {
 			s.warnFull("calls and streams")
 			writeError(w, rpctypes.ErrGRPCRequestTooManyRequests)
 			return
@@ -75,7 +77,7 @@ func (s *server) serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.
 	gateway.ServeHTTP(w, r)
 }
 
-// readBody returns the body of a request, and the memory for decoding it. Release that also after an error.
+// readBody returns the body of a request, and the memory for decoding it. Release the hold even after an error.
 func readBody(c *client, r *http.Request) (body []byte, hold *budget.Hold, err error) {
 	isTxn := r.URL.Path == "/v3/kv/txn"
 	most := int(min(uint64(r.ContentLength), bodyBytes)) // -1 is an unknown size
@@ -109,7 +111,7 @@ func readBody(c *client, r *http.Request) (body []byte, hold *budget.Hold, err e
 	return body, hold, clientError(err)
 }
 
-// An owedReader pays a debt of the client with the bytes that it reads.
+// An owedReader reports the bytes that it reads to the budget, as progress of the client.
 type owedReader struct {
 	io.Reader
 	account *budget.Account
@@ -124,8 +126,8 @@ func (r *owedReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// An owedWriter makes the bytes of an answer a debt of the client while it writes them. So the time in which the daemon
-// encodes them never counts against the client.
+// An owedWriter counts an answer as waiting for the client only while it writes the answer. So the time in which the
+// daemon encodes the answer never counts against the client.
 type owedWriter struct {
 	http.ResponseWriter
 	account *budget.Account
@@ -164,13 +166,14 @@ type lastingBody struct {
 }
 
 func (b *lastingBody) Read(p []byte) (int, error) {
-	if !b.admit(len(p)) {
+	isAdmitted := b.admit(len(p))
+	if !isAdmitted {
 		return 0, rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	return b.ReadCloser.Read(p)
 }
 
-// admit reports whether there is memory for a buffer with so many free bytes. That is at least half of the buffer.
+// admit reports whether there is memory for a read buffer. free is its unused room, at least half of its size.
 func (b *lastingBody) admit(free int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -178,7 +181,8 @@ func (b *lastingBody) admit(free int) bool {
 	if cost <= b.admitted {
 		return true
 	}
-	if b.hasEnded || !b.account.Begin(cost-b.admitted, true) {
+	isAdmitted := !b.hasEnded && b.account.Begin(cost-b.admitted, true)
+	if !isAdmitted {
 		return false
 	}
 	b.admitted = cost

@@ -68,14 +68,14 @@ func (s *server) serveSingle(r *request, in proto.Message, op data.Op, fresh boo
 	return r.sendResult(&op, &c.Result.Results[0], s.header(c))
 }
 
-// sendResult sends the answer to an operation. The request has the memory for that.
+// sendResult sends the answer to an operation. The request has reserved the memory for the answer.
 func (r *request) sendResult(op *data.Op, result *data.Result, h *pb.ResponseHeader) error {
 	e := newEncoder(encodedBytes(result, result.Size()))
 	e.answer(op, result, h)
 	return r.send(&outgoing{own: e.take(), isPooled: true})
 }
 
-// singleRangeOp converts a range outside a transaction. Only inside one, a negative revision can be compacted.
+// singleRangeOp converts a range outside a transaction. A negative revision counts as compacted only inside one.
 func singleRangeOp(in *pb.RangeRequest) (data.Op, error) {
 	op, err := rangeOp(in)
 	op.Query.Revision = max(op.Query.Revision, 0)

@@ -168,7 +168,7 @@ func (s *server) awaitEvent(ctx context.Context, from int64, deletes bool, keys 
 	}
 }
 
-// firstRevision returns the revision of the first event of a notice; zero: it has none.
+// firstRevision returns the revision of the first event of a notice, or zero if the notice has no events.
 func (w *watchStream) firstRevision(n *dataserver.Notice) (at int64, err error) {
 	switch {
 	case n.Compacted != 0:

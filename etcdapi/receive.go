@@ -37,7 +37,7 @@ const (
 	mostCompression = 1032
 )
 
-// A wireStream is a stream of gRPC's transport. Unlike RecvMsg, it tells the length of a message before it reads that.
+// A wireStream is a stream of gRPC's transport. Unlike RecvMsg, it reports a message's length before reading it.
 type wireStream interface {
 	ReadMessageHeader(header []byte) error
 	Read(n int) (mem.BufferSlice, error)
@@ -110,12 +110,12 @@ func (r *request) receive(message proto.Message) error {
 	return nil
 }
 
-// makeRoom reserves the memory for a message of a length that has at most so many bytes when it is decompressed.
+// makeRoom reserves the memory for a message. length is its size on the wire, and most bounds its decompressed size.
 func (r *request) makeRoom(length, most int, isTxn bool) (err error) {
 	if most <= smallBytes {
 		return r.awaitTurn()
 	}
-	if r.method.lasts { // it can keep the message for any time, so no other request may wait for that memory
+	if r.method.lasts { // a stream can keep the message indefinitely, so no other request may wait for that memory
 		return r.raiseOverhead(grpcFactor * most)
 	}
 	err = r.raiseOverhead(min(length, streamWindow)) // gRPC buffers that much while the request waits
@@ -133,8 +133,8 @@ func (r *request) makeRoom(length, most int, isTxn bool) (err error) {
 	return err
 }
 
-// opsBeforeReading returns for how many operations a transaction of a length reserves memory before they are counted.
-// A short one can wait for more memory afterwards, because its overhead covers its bytes.
+// opsBeforeReading returns the number of operations for which an unread transaction reserves memory.
+// A short transaction can wait for more memory afterwards, because its overhead covers its bytes.
 func opsBeforeReading(length, most int) int {
 	if length <= streamWindow {
 		return fewOps
@@ -142,7 +142,7 @@ func opsBeforeReading(length, most int) int {
 	return most
 }
 
-// keepRoom adapts the reservation to a message that has come. It refuses far too many operations undecoded.
+// keepRoom adapts the reservation to a received message. It refuses far too many operations before decoding.
 func (r *request) keepRoom(message []byte, isTxn bool) (err error) {
 	if r.method.lasts {
 		return r.raiseOverhead(requestCost(grpcFactor, len(message), 0))
@@ -159,7 +159,7 @@ func (r *request) keepRoom(message []byte, isTxn bool) (err error) {
 	return err
 }
 
-// requestCost returns the memory for a request with a length and so many operations, beyond the overhead of its call.
+// requestCost returns the memory that a request needs beyond the overhead of its call.
 func requestCost(factor, length, ops int) int {
 	if length <= smallBytes && ops <= fewOps {
 		return 0
@@ -167,9 +167,10 @@ func requestCost(factor, length, ops int) int {
 	return factor*length + ops*opBytes
 }
 
-// fitRequest returns a hold of a size for a request. It waits unless the old hold can get that size.
+// fitRequest resizes the old hold of a request, or waits for a new hold if that fails.
 func (c *client) fitRequest(ctx context.Context, old *budget.Hold, bytes int) (*budget.Hold, error) {
-	if old.TryResize(bytes) {
+	isResized := old.TryResize(bytes)
+	if isResized {
 		return old, nil
 	}
 	return c.account.Take(ctx, budget.Request, bytes)
@@ -227,7 +228,7 @@ func (r *request) decompress(compressed mem.BufferSlice) (mem.Buffer, error) {
 }
 
 // countOps counts the comparisons and operations of an encoded TxnRequest, also the nested ones. It stops above
-// maxAllOps, which it also returns for a nesting beyond a depth. A fault in the encoding is left to the decoder.
+// maxAllOps. A nesting beyond depth also gives a count above maxAllOps. The decoder reports faults in the encoding.
 func countOps(txn []byte, depth int) (ops int) {
 	const compareField, nestedField = 1, 4
 	if depth < 0 {

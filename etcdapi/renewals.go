@@ -39,7 +39,7 @@ type renewals struct {
 // A keepAlive is a stream of renewals. It waits, is part of an update, sends its answers, and only then waits again.
 // So a client that does not read delays only its own leases.
 type keepAlive struct {
-	ids    []int64 // of the requests that no update has taken
+	ids    []int64 // the leases whose renewals wait for an update
 	isBusy bool    // it waits, is part of an update, or sends answers
 	isDone bool    // the client has sent its last request
 
@@ -165,7 +165,7 @@ type renewalPart struct {
 }
 
 // take returns the renewals of the next update. Streams get equal shares, so a flood cannot push other leases far
-// back. Without any renewal, renewAll must end.
+// back. If take returns no renewal, renewAll must end.
 func (q *renewals) take() (parts []renewalPart, ids []int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -49,7 +49,8 @@ func TestRenewalsShareUpdates(t *testing.T) {
 			_ = stream.CloseSend()
 			for n := range requests {
 				got, err := stream.Recv()
-				if err != nil || got.ID != want[n%2].ID || got.TTL != want[n%2].TTL || got.Header.Revision == 0 {
+				isWanted := err == nil && got.ID == want[n%2].ID && got.TTL == want[n%2].TTL
+				if !isWanted || got.Header.Revision == 0 {
 					t.Errorf("answer %d of stream %d is %v, %v; want %v", n, i, got, err, want[n%2])
 					return
 				}

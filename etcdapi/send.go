@@ -32,7 +32,7 @@ const (
 	jsonItemBytes = 512
 )
 
-// cost returns the memory for a message of a length, with so many keys, events or leases.
+// cost returns the memory for a message. items counts its keys, events or leases.
 func (r *request) cost(length, items int) int {
 	if r.pipe != nil {
 		return pieceCost + jsonFactor*length + jsonItemBytes*items
@@ -43,9 +43,10 @@ func (r *request) cost(length, items int) int {
 	return (length/blockBytes + 1) * (blockBytes + pieceCost)
 }
 
-// reserve waits until the request has so much memory for its next message.
+// reserve waits until the request has reserved bytes for its next message.
 func (r *request) reserve(ctx context.Context, kind budget.Kind, bytes int) (err error) {
-	if r.answer.TryResize(bytes) {
+	isResized := r.answer.TryResize(bytes)
+	if isResized {
 		return nil
 	}
 	r.answer, err = r.client.account.Take(ctx, kind, bytes)
@@ -70,7 +71,8 @@ func (r *request) releaseAnswer() {
 func (r *request) SendMsg(m any) error {
 	message := m.(proto.Message)
 	size := proto.Size(message)
-	if cost := r.cost(size, 0); cost > r.answer.Bytes() {
+	cost := r.cost(size, 0)
+	if cost > r.answer.Bytes() {
 		err := r.reserve(r.ctx, budget.Event, cost)
 		if err != nil {
 			return err
@@ -84,8 +86,8 @@ func (r *request) SendMsg(m any) error {
 }
 
 // sendEncoded sends an event in protobuf's wire format: first own, then the parts of shared, whose memory the caller
-// has reserved. It waits while the connection has too much unread. It calls done once, when the parts are needed no
-// more. done may be nil, and must not block. The error can be a *budget.TooLargeError.
+// has reserved. It waits while the connection has too many unread bytes. It calls done once, when it has released
+// the parts. done may be nil, and must not block. The error can be a *budget.TooLargeError.
 func (r *request) sendEncoded(own []byte, shared [][]byte, done func()) error {
 	m := &outgoing{own: [][]byte{own}, shared: shared, done: done}
 	cost := pieceCost + cap(own)
@@ -149,7 +151,7 @@ func countFields(parts [][]byte) (n int) {
 // An outgoing is an encoded message.
 type outgoing struct {
 	own       [][]byte // request.answer has their memory
-	isPooled  bool     // those of own with the capacity blockBytes come from newBlock
+	isPooled  bool     // the slices in own with the capacity blockBytes come from newBlock
 	shared    [][]byte
 	done      func()
 	continues bool // request.answer also has the memory of the next message
@@ -209,7 +211,7 @@ type piece struct {
 	mem.SliceBuffer
 	client   *client
 	length   int
-	refs     atomic.Int32 // beside the first one
+	refs     atomic.Int32 // counts the references after the first one
 	hold     budget.Hold
 	isBlock  bool
 	isShared bool
@@ -232,9 +234,10 @@ func (p *piece) Free() {
 	p.SliceBuffer = nil // the other pieces of the message keep this structure alive
 }
 
-// forget ends the reservation and the debt of a piece. It may be repeated, also concurrently.
+// forget ends the reservation of a piece, and stops counting it as unread. It may be repeated, also concurrently.
 func (p *piece) forget() {
-	if !p.client.unread.remove(p) {
+	wasUnread := p.client.unread.remove(p)
+	if !wasUnread {
 		return
 	}
 	p.hold.Release()
@@ -254,7 +257,7 @@ type unreadList struct {
 	isClosed bool
 }
 
-// track makes new pieces a debt of the client.
+// track counts new pieces as bytes that the client has yet to read.
 func (c *client) track(pieces []piece) {
 	l := &c.unread
 	l.mu.Lock()
@@ -280,7 +283,7 @@ func (c *client) track(pieces []piece) {
 	}
 }
 
-// remove reports whether the list had the piece.
+// remove takes a piece out of the list, and reports whether the list had it.
 func (l *unreadList) remove(p *piece) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 const (
 	// mostTrims bounds the empty updates under way.
 	mostTrims = 64
-	// trimPause is how often a client's call checks whether the compacted history is gone.
+	// trimPause is the time between two checks whether the compacted history is gone.
 	trimPause = 10 * time.Millisecond
 )
 
@@ -28,7 +28,8 @@ func needsTrim(st *dataserver.PortStatus, revision int64) bool {
 
 // maybeTrim takes the answer to a CallStatus, and begins to remove compacted history unless that is under way.
 func (s *server) maybeTrim(c *dataserver.Call) {
-	if needsTrim(c.Status, c.Revision) && s.isTrimming.CompareAndSwap(false, true) {
+	mustStart := needsTrim(c.Status, c.Revision) && s.isTrimming.CompareAndSwap(false, true)
+	if mustStart {
 		go s.trim(c.Revision)
 	}
 }
@@ -41,7 +42,8 @@ func (s *server) trim(revision int64) {
 		for range n {
 			updates.Go(func() {
 				empty := &dataserver.Call{Do: dataserver.CallUpdate, Update: data.StoreUpdate{Do: data.StoreRenew}}
-				if s.carryOut(s.gone, empty, 0) != nil {
+				err := s.carryOut(s.gone, empty, 0)
+				if err != nil {
 					sleep(s.gone, statusTime)
 				}
 			})
@@ -54,7 +56,7 @@ func (s *server) trim(revision int64) {
 	}
 }
 
-// awaitTrim waits until the history that is compacted by now has left this daemon's memory, or the majority is lost.
+// awaitTrim waits until the already compacted history has left this daemon's memory, or the majority is lost.
 func (s *server) awaitTrim(ctx context.Context) error {
 	c, err := s.askStatus(ctx)
 	if err != nil {

@@ -36,7 +36,8 @@ func TestFullStoreRunbook(t *testing.T) {
 
 			all := &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
 			revision := must(r.DeleteRange(r.ctx, all)).Header.Revision
-			if st := status(); st.DbSize < limit*9/10 || st.DbSizeQuota-st.DbSize < limit*9/10 {
+			st := status()
+			if st.DbSize < limit*9/10 || st.DbSizeQuota-st.DbSize < limit*9/10 {
 				t.Errorf("after the delete, the status is %v", st)
 			}
 			must(r.Compact(r.ctx, &pb.CompactionRequest{Revision: revision, Physical: way == "physical"}))

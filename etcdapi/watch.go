@@ -82,7 +82,8 @@ func (w *watchStream) receive(stream pb.Watch_WatchServer) {
 			continue
 		}
 		taken := make(chan struct{})
-		if !w.ask(r, func() { close(taken) }) {
+		isOpen := w.ask(r, func() { close(taken) })
+		if !isOpen {
 			return
 		}
 		select {
@@ -161,7 +162,7 @@ func appendWatchResponse(b []byte, h *pb.ResponseHeader, id int64) []byte {
 	return appendNumber(appendHeader(b, h), 2, id)
 }
 
-// encodeBatches encodes those batches of some notices that no other stream has got before.
+// encodeBatches encodes the batches of the notices, unless they are already encoded for another stream.
 func encodeBatches(notices []dataserver.Notice) {
 	for i := range notices {
 		for _, b := range notices[i].Batches {

@@ -17,7 +17,7 @@ import (
 type directMessage struct {
 	mem.SliceBuffer
 	stream  *watchStream
-	refs    atomic.Int32 // beside the first one
+	refs    atomic.Int32 // counts the references after the first one
 	head    [watchResponseBytes]byte
 	parts   []mem.SliceBuffer
 	buffers mem.BufferSlice
@@ -58,7 +58,7 @@ func (m *directMessage) Free() {
 	w.release()
 }
 
-// sendDirectly sends the notices of a poll, unless they need the stream's goroutine. It reports whether it has.
+// sendDirectly sends a poll's notices, unless they need the stream's goroutine. It returns true if it sent them.
 func (w *watchStream) sendDirectly() bool {
 	notices := w.poll.Notices
 	isPlain := len(notices) == 1 && (notices[0].Progress || len(notices[0].Batches) > 0)

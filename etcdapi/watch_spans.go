@@ -115,7 +115,7 @@ func (w *watchSender) missTooLarge(s *dataserver.Span, why error) {
 	}
 }
 
-// sendParts sends encoded events in one message, or in fragments. It calls done once, when they are needed no more.
+// sendParts sends encoded events in one message, or in fragments. It calls done once, when it has released them.
 func (w *watchSender) sendParts(c *dataserver.Call, n *dataserver.Notice, parts [][]byte, done func()) error {
 	for n.Fragment && len(parts) > 0 {
 		k := chunkOf(parts, func(part *[]byte) int { return len(*part) })
@@ -150,8 +150,8 @@ func chunkOf[T any](list []T, size func(*T) int) (n int) {
 	return n
 }
 
-// encodeSpan returns when this stream or another one has encoded a span. The caller must release so much room of the
-// connection, also after an error.
+// encodeSpan returns when this stream or another one has encoded a span. The caller must release room in the
+// connection's semaphore for spans, even after an error.
 func (w *watchSender) encodeSpan(p *span, s *dataserver.Span) (room int64, err error) {
 	ctx, stop := context.WithCancel(w.ctx) // it ends all waits when the span is encoded
 	defer stop()

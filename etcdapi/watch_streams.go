@@ -52,8 +52,8 @@ type watchStream struct {
 	poll      dataserver.Call
 	pollEnded func()
 	isPolled  atomic.Bool  // poll has ended, and next has not returned it
-	users     atomic.Int32 // of the notices: the caller of next, and the messages that the client has not read
-	missed    error        // for the next poll
+	users     atomic.Int32 // the caller of next and each unread message use the notices
+	missed    error        // becomes Call.Missed of the next poll
 
 	mu       sync.Mutex
 	admitted *setup.EtcdAccess
@@ -113,7 +113,7 @@ func signal(wake chan<- struct{}) {
 	}
 }
 
-// give passes a call to the daemon, unless the stream has ended. It reports whether it has.
+// give passes a call to the daemon, unless the stream has ended. It reports whether it passed the call.
 func (w *watchStream) give(c *dataserver.Call, ended func()) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -151,7 +151,7 @@ func (w *watchStream) next() (*dataserver.Call, error) {
 	}
 }
 
-// whyEnded returns why the stream must end; nil: it goes on.
+// whyEnded returns why the stream must end, or nil if it continues.
 func (w *watchStream) whyEnded() error {
 	if w.gone.Err() != nil {
 		return w.whyGone()
@@ -177,12 +177,13 @@ func (w *watchStream) release() {
 	}
 	w.poll = dataserver.Call{Do: dataserver.CallPoll, Stream: w.id, Missed: w.missed, Notices: notices[:0]}
 	w.missed = nil
-	if !w.give(&w.poll, w.pollEnded) {
+	isOpen := w.give(&w.poll, w.pollEnded)
+	if !isOpen {
 		signal(w.wake)
 	}
 }
 
-// addPolled runs in the daemon's loop.
+// addPolled queues a stream whose poll has ended for wakeStreams. It runs in the daemon's loop.
 func (all *watching) addPolled(w *watchStream) {
 	all.polledMu.Lock()
 	all.polled = append(all.polled, w)
@@ -212,7 +213,8 @@ func (s *server) wakeStreams() {
 		all.polledMu.Unlock()
 		for i, w := range list {
 			encodeBatches(w.poll.Notices)
-			if !w.sendDirectly() {
+			isSent := w.sendDirectly()
+			if !isSent {
 				w.isPolled.Store(true)
 				signal(w.wake)
 			}
@@ -237,8 +239,9 @@ func (s *server) tendStreams() {
 			s.Host.Submit(&dataserver.Call{Do: dataserver.CallNotify}, func() {})
 		case <-access.Replaced:
 			access = s.Access()
-			if now := s.ProgressInterval(); now != interval {
-				interval = now
+			configured := s.ProgressInterval()
+			if configured != interval {
+				interval = configured
 				ticker.Reset(interval)
 			}
 			s.watching.wakeAll()

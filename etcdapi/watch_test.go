@@ -23,7 +23,8 @@ import (
 func watchOn(ctx context.Context, conn *grpc.ClientConn, create *pb.WatchCreateRequest) pb.Watch_WatchClient {
 	w := must(pb.NewWatchClient(conn).Watch(ctx))
 	must(0, w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}))
-	if first := must(w.Recv()); !first.Created || first.Canceled {
+	first := must(w.Recv())
+	if !first.Created || first.Canceled {
 		panic(fmt.Sprint("the first answer is ", first))
 	}
 	return w
@@ -58,13 +59,15 @@ func TestPausedStreamsShareRevision(t *testing.T) {
 	last := r.put("k", "")
 	check := func(w pb.Watch_WatchClient) {
 		t.Helper()
-		deletes, put := must(w.Recv()).Events, must(w.Recv()).Events
+		deletes := must(w.Recv()).Events
+		put := must(w.Recv()).Events
 		if len(deletes) != n || len(deletes[n-1].PrevKv.Value) != revisionBytes/4096 || put[0].Kv.ModRevision != last {
 			t.Errorf("%d of %d deletes, and then %v", len(deletes), n, put)
 		}
 	}
 	check(healthy)
-	if used := r.budget().Used() - before; used < revisionBytes || used > 2*revisionBytes {
+	used := r.budget().Used() - before
+	if used < revisionBytes || used > 2*revisionBytes {
 		t.Errorf("the paused streams hold %d bytes", used)
 	}
 	for _, w := range paused {
@@ -116,7 +119,9 @@ func TestRevisionIsTooLarge(t *testing.T) {
 		answer := must(w.Recv())
 		reason := answer.CancelReason
 		isCanceled := answer.Canceled && answer.CompactRevision == revision+1 && strings.Contains(reason, "MiB")
-		if answer.WatchId == 0 && !isCanceled || answer.WatchId == 1 && len(answer.Events) != n {
+		lacksCancel := answer.WatchId == 0 && !isCanceled
+		lacksEvents := answer.WatchId == 1 && len(answer.Events) != n
+		if lacksCancel || lacksEvents {
 			t.Errorf("watcher %d gets %d events, and the reason %q", answer.WatchId, len(answer.Events), reason)
 		}
 	}
@@ -132,11 +137,13 @@ func TestRevisionIsTooLarge(t *testing.T) {
 	must(fragments.ReadString('\n'))
 	r.deletePrefix("j")
 	for range 12 {
-		if line := must(fragments.ReadString('\n')); !strings.Contains(line, "DELETE") {
+		line := must(fragments.ReadString('\n'))
+		if !strings.Contains(line, "DELETE") {
 			t.Fatalf("in JSON, a fragment is %.200s", line)
 		}
 	}
-	if line := must(lines.ReadString('\n')); !strings.Contains(line, "is too large for this watcher") {
+	line := must(lines.ReadString('\n'))
+	if !strings.Contains(line, "is too large for this watcher") {
 		t.Errorf("in JSON, the watcher gets %.200s", line)
 	}
 }
@@ -166,7 +173,8 @@ func TestProgressInterval(t *testing.T) {
 	s.configure(0, settings+"100")
 	s.reload(0)
 	for range 2 {
-		if notice := must(w.Recv()); notice.Header.Revision != put.Header.Revision || len(notice.Events) > 0 {
+		notice := must(w.Recv())
+		if notice.Header.Revision != put.Header.Revision || len(notice.Events) > 0 {
 			t.Errorf("the notice is %v", notice)
 		}
 	}
@@ -224,11 +232,13 @@ func TestEndedStreamCountsUntilItIsRead(t *testing.T) {
 	for range 20 {
 		r.put("other", "")
 	}
-	if used := r.budget().Used(); used <= before-streamBytes {
+	used := r.budget().Used()
+	if used <= before-streamBytes {
 		t.Errorf("the budget counts %d bytes, and %d before the end", used, before)
 	}
 	must(w.Recv())
-	if _, err := w.Recv(); status.Code(err) != codes.ResourceExhausted {
+	_, err := w.Recv()
+	if status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("the stream ends with %v", err)
 	}
 }

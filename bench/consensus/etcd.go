@@ -32,7 +32,7 @@ func etcdServer(program, dir string, me int, peers, clients []string) []string {
 type etcd struct {
 	conns    [4]*grpc.ClientConn
 	requests atomic.Uint32
-	revision atomic.Int64 // of an update that has ended
+	revision atomic.Int64 // the revision of a completed update
 }
 
 func dial(address string) (*grpc.ClientConn, error) {

@@ -33,9 +33,11 @@ var scenes = map[string]func(s *scene, index int) (caller, error){
 }
 
 const (
-	watchStreams, watchConnections = 1000, 10
-	pageKeys, pages                = 500, 4
-	leaseSeconds                   = 600
+	watchStreams     = 1000
+	watchConnections = 10
+	pageKeys         = 500
+	pages            = 4
+	leaseSeconds     = 600
 )
 
 func (e *etcd) openScene(ctx context.Context, kind string, callers int) (*scene, error) {

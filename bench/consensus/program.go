@@ -177,7 +177,8 @@ func (p *program) fill(ctx context.Context, n int) error {
 
 func putAll(ctx context.Context, s store, all []string) error {
 	for keys := range slices.Chunk(all, hotKeys) { // etcd takes 128 in a transaction
-		if err := s.put(ctx, keys, value); err != nil {
+		err := s.put(ctx, keys, value)
+		if err != nil {
 			return err
 		}
 	}

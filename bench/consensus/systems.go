@@ -29,7 +29,7 @@ const etcdPackage = "go.etcd.io/etcd/server/v3"
 // system is one side of a comparison.
 type system struct {
 	name, kind string
-	path       string // Evensong's source or program, if it is not of this checkout
+	path       string // Evensong's source or program, if it is not from this checkout
 	// The executables; build sets them. Without a server, Evensong runs the daemon of this checkout.
 	server, program string
 }

@@ -212,8 +212,11 @@ func TestPortForbidden(t *testing.T) {
 		return fmt.Errorf("%w: %w", host.ErrBind, &net.OpError{Op: "listen", Net: network, Err: err})
 	}
 	for want, errs := range map[bool][]error{
-		true:  {listen("tcp4", denied), listen("udp", denied)},
-		false: {nil, listen("unix", denied), &net.OpError{Op: "listen", Net: "tcp", Err: denied}, listen("udp", syscall.EADDRINUSE)},
+		true: {listen("tcp4", denied), listen("udp", denied)},
+		false: {
+			nil, listen("unix", denied), &net.OpError{Op: "listen", Net: "tcp", Err: denied},
+			listen("udp", syscall.EADDRINUSE),
+		},
 	} {
 		for _, err := range errs {
 			if isPortForbidden(err) != want {

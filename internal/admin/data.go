@@ -133,7 +133,9 @@ var errAnswered = errors.New("answered")
 
 // dataRequest reads a request.
 func dataRequest(w http.ResponseWriter, r *http.Request) (d dataQuery, err error) {
-	d.Request = datajson.Request{Do: datajson.DoList, Space: r.PathValue("space"), Map: r.PathValue("map"), Key: r.PathValue("key")}
+	d.Request = datajson.Request{
+		Do: datajson.DoList, Space: r.PathValue("space"), Map: r.PathValue("map"), Key: r.PathValue("key"),
+	}
 	switch {
 	case d.Map == "" && r.Method == http.MethodPost:
 		d.Do = datajson.DoTransact
@@ -175,7 +177,8 @@ func (d *dataQuery) readBody(r *http.Request, res *reservation) error {
 		return nil
 	}
 	body, err := res.readBody(r)
-	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
+	large, isTooLarge := errors.AsType[*http.MaxBytesError](err)
+	if isTooLarge {
 		return &Error{Code: CodeTooLarge, Text: fmt.Sprintf("the body of the request is larger than %d bytes", large.Limit)}
 	}
 	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
@@ -228,7 +231,8 @@ func (d *dataQuery) readOptions(r *http.Request) (err error) {
 		}
 	}
 	if q.Has("cut") {
-		if d.Cut, err = strconv.Atoi(q.Get("cut")); err != nil || d.Cut < 1 || d.Do != datajson.DoList {
+		d.Cut, err = strconv.Atoi(q.Get("cut"))
+		if err != nil || d.Cut < 1 || d.Do != datajson.DoList {
 			return Invalid("set cut only for a list, to a number of bytes above 0", "cut=%.20q is invalid", q.Get("cut"))
 		}
 	}

@@ -364,7 +364,7 @@ func TestClientErrors(t *testing.T) {
 	if _, err := NewClient(strings.TrimPrefix(s.URL, "http://"), DialOptions{}).Status(t.Context()); err == nil || !strings.Contains(err.Error(), "check that this is the admin address of a daemon") {
 		t.Errorf("another server: %v", err)
 	}
-	// The texts of the releases, which send no reason.
+	// Released daemons send these texts, and no reason.
 	for _, text := range []string{`there is no "/v1/status" here`, `unknown path "/v1/status"`} {
 		old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			reply(w, nil, &Error{Code: CodeNotFound, Text: text, Next: "read the manual"})

@@ -48,9 +48,11 @@ func (s *Server) reserve(r *http.Request, p *peer, d *datajson.Request) (*reserv
 	if res.account == nil {
 		return nil, errNoMemory
 	}
-	kind, bytes := budget.Answer, readBytes
+	kind := budget.Answer
+	bytes := readBytes
 	if d.Changes() {
-		kind, bytes = budget.Request, bodyCopies*bodyLength(r)
+		kind = budget.Request
+		bytes = bodyCopies * bodyLength(r)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTime/2) // the rest is for the body
 	defer cancel()

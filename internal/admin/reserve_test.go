@@ -44,7 +44,8 @@ func TestPausedClients(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := s.Serve(l); err != nil {
+			err = s.Serve(l)
+			if err != nil {
 				t.Fatal(err)
 			}
 			dial := func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", path) }
@@ -58,7 +59,8 @@ func TestPausedClients(t *testing.T) {
 				fmt.Fprint(c, request)
 			}
 			testwait.Until(t, s.local.waitsForClients, "requests that wait for their clients")
-			if used := b.Used(); used > memory/2 || (used == 0) != (name == "streams") {
+			used := b.Used()
+			if used > memory/2 || (used == 0) != (name == "streams") {
 				t.Errorf("%d bytes are reserved", used)
 			}
 			client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}

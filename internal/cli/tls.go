@@ -102,7 +102,8 @@ func tlsHint(err error, t *TLS) string {
 	if o, ok := errors.AsType[*net.OpError](err); ok && o.Op == "remote error" && strings.Contains(o.Err.Error(), "certificate") {
 		return "set --cert FILE and --key FILE (or EVENSONG_CERT and EVENSONG_KEY) to a certificate that the daemon accepts"
 	}
-	if said != nil && said.Code == client.ErrAuth && (said.Reason == "plain" || said.Reason == "before-auth") {
+	isRefused := said != nil && said.Code == client.ErrAuth
+	if isRefused && (said.Reason == "plain" || said.Reason == "before-auth") {
 		return "if this daemon requires TLS, use evensongs://HOST:PORT. For an authority that your system does not know, also set --ca FILE or EVENSONG_CA"
 	}
 	return ""

@@ -64,9 +64,10 @@ func (e *entries) between(from, end []byte) int {
 	return max(sum(e.leaves[p.k:q.k])+q.i-p.i, 0)
 }
 
-// countUpTo is between for a caller that needs no count above most. So it passes few leaves.
+// countUpTo counts entries as the method between does, but stops at most. So it visits few leaves.
 func (e *entries) countUpTo(from, end []byte, most int) int {
-	p, q := e.find(from), e.end()
+	p := e.find(from)
+	q := e.end()
 	if len(end) > 0 {
 		q = e.find(end)
 	}
@@ -80,9 +81,10 @@ func (e *entries) countUpTo(from, end []byte, most int) int {
 	return min(max(n, 0), most)
 }
 
-// estimate returns about the number of entries from a key up to a higher one. It passes no leaves.
+// estimate approximates the number of entries between two keys. It does not visit the leaves between them.
 func (e *entries) estimate(from, end []byte) int {
-	p, q := e.find(from), e.find(end)
+	p := e.find(from)
+	q := e.find(end)
 	if p.k >= q.k {
 		return max(q.i-p.i, 0)
 	}

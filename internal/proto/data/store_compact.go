@@ -43,7 +43,7 @@ func (s *State) compact(revision int64) error {
 }
 
 // trimHistory removes some compacted records, and compacts a history that is too large. It runs before an update, so
-// the answer to the previous one has found all that it needed. The newest revision always stays.
+// the answer to the previous update has already read its records. The newest revision always stays.
 func (s *State) trimHistory() {
 	st := s.store
 	left := compactedStep
@@ -67,12 +67,12 @@ func (st *Store) hasCompactedRecords() bool { return st.byTime.count > 0 && st.o
 // has not passed all its records.
 func (st *Store) hasRequestedRecords() bool {
 	var row [momentBytes]byte
-	return st.requested.Index != allStripped && st.byTime.count > 0 && st.oldest() == st.requested.Revision &&
-		st.byTime.find(st.requested.append(row[:0])).found
+	mayHaveMore := st.requested.Index != allStripped && st.byTime.count > 0
+	return mayHaveMore && st.oldest() == st.requested.Revision && st.byTime.find(st.requested.append(row[:0])).found
 }
 
-// stripRecord takes the replaced entry out of the next record of that revision, and returns the size that the record
-// had. If a revision changes a key twice, the second record stays whole: it has the value of the first event.
+// stripRecord takes the replaced entry out of the next record of a client's compaction. It returns the record's former
+// size. If a revision changes a key twice, the second record stays whole: it has the value of the first event.
 func (s *State) stripRecord() int {
 	st := s.store
 	twin := st.byTime.get(st.byTime.find(st.requested.append(nil)))
@@ -91,7 +91,7 @@ func (s *State) stripRecord() int {
 	return size
 }
 
-// Untrimmed returns the oldest revision with compacted bytes, which the next updates remove; zero: there is none.
+// Untrimmed returns the oldest revision with compacted bytes, or zero if there is none. The next updates remove them.
 func (st *Store) Untrimmed() int64 {
 	if st.hasCompactedRecords() || st.hasRequestedRecords() {
 		return st.oldest()

@@ -35,7 +35,8 @@ func TestCompactionOfFullStore(t *testing.T) {
 		before := readStore(c.s)
 		updates := c.trim()
 		isSmall := st.HistoryBytes() < limit/10
-		if isSmall != (rules == 3) || readStore(c.s) != before || isSmall && updates < limit/compactedStep/2 {
+		isTooFast := isSmall && updates < limit/compactedStep/2
+		if isSmall != (rules == 3) || readStore(c.s) != before || isTooFast {
 			t.Errorf("rules %d: %d bytes are left after %d updates, or reads differ", rules, st.HistoryBytes(), updates)
 		}
 		again := c.storeUpdate(compact).Result.Err
@@ -58,7 +59,8 @@ func TestCompactionStripsItsRevision(t *testing.T) {
 		c.s = restored(t, c.s)
 		st = c.s.Store()
 	}
-	if got := readStore(c.s); got != want || st.HistoryBytes() > 300 {
+	got := readStore(c.s)
+	if got != want || st.HistoryBytes() > 300 {
 		t.Errorf("STORE: with %d bytes of history:\n%s\nwant\n%s", st.HistoryBytes(), got, want)
 	}
 }

@@ -63,7 +63,7 @@ func (st *Store) Events(w *Watch, from Moment, last int64, work *int) (events []
 }
 
 // changesOf yields the moments and keys of changes in their order. It yields all changes of k, and may yield others.
-// It chooses the cheaper table for a caller with so much work, and returns the work that it has done in advance.
+// It chooses the cheaper table for the caller's work budget, and returns the work that it has done in advance.
 func (st *Store) changesOf(k Keys, from Moment, last int64, work int) (iter.Seq2[Moment, []byte], int) {
 	if len(k.End) == 0 {
 		return st.changesOfKey(k.Key, from, last), 0

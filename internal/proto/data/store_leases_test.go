@@ -17,7 +17,8 @@ func TestLeasesEndTogether(t *testing.T) {
 		revisions int64
 	}{{2, listedBytes, 5}, {3, listedBytes, leases}, {3, 10 * listedCost, leases}} {
 		c := withStore(DefaultBytes)
-		s, st := c.s, c.s.Store()
+		s := c.s
+		st := s.Store()
 		s.Apply(AppendRules(nil, x.rules))
 		s.listedLimit = x.listed
 		for id := int64(1); id <= leases; id++ {
@@ -34,11 +35,13 @@ func TestLeasesEndTogether(t *testing.T) {
 			a := s.Apply(AppendTick(nil, 1, s.Clock().Now))
 			gone := keys - s.Len(StoreSpace, StoreMap)
 			isTooLong := gone*listedCost >= x.listed
-			if gone > tickEntries || isTooLong != (a.Unlisted != nil) || !isTooLong && len(a.Changes) != gone {
+			lacksChanges := !isTooLong && len(a.Changes) != gone
+			if gone > tickEntries || isTooLong != (a.Unlisted != nil) || lacksChanges {
 				t.Fatalf("%+v: a tick deletes %d keys, and lists %d and %v", x, gone, len(a.Changes), a.Unlisted)
 			}
 		}
-		if got := st.Revision() - first; got != x.revisions {
+		got := st.Revision() - first
+		if got != x.revisions {
 			t.Errorf("%+v: the leases end in %d revisions", x, got)
 		}
 		err := restored(t, s).CheckInvariants()

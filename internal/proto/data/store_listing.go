@@ -25,7 +25,7 @@ type listing struct {
 // A Size is the size of the keys that a result shows.
 type Size struct {
 	Keys   int
-	Bytes  int // of the keys and values, and of their lengths and numbers as varints, at most
+	Bytes  int // bounds the keys and values, with their lengths and numbers as varints
 	Sorted int // KeyValues that All needs in memory, for a sort
 }
 
@@ -102,7 +102,8 @@ func (l *listing) each(yield func(*KeyValue) bool) {
 
 // list fills the result of a range, or gives it a listing.
 func (r *reader) list(k Keys, q *Query, at Moment, out *Result) {
-	isShort := len(k.End) == 0 || q.CountOnly || (q.Limit > 0 && q.Limit <= fewKeys)
+	hasLowLimit := q.Limit > 0 && q.Limit <= fewKeys
+	isShort := len(k.End) == 0 || q.CountOnly || hasLowLimit
 	if !r.isView || isShort {
 		r.query(k, q, at, out)
 		return

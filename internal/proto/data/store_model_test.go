@@ -259,7 +259,8 @@ func showResult(r *Result) string {
 	}
 	parts := []string{fmt.Sprintf("at %d %t count %d more %t", r.Revision, r.Succeeded, r.Count, r.More)}
 	promised := r.Size()
-	keys, bytes := 0, 0
+	keys := 0
+	bytes := 0
 	for kv := range r.All() {
 		parts = append(parts, showKey(kv))
 		keys++

@@ -31,7 +31,7 @@ func (s *State) View(name string) *State {
 	return v
 }
 
-// Replaced returns the bytes of entries that a view has, and that s has replaced or deleted since. s may be nil.
+// Replaced returns the bytes of the entries of a view that s has replaced or deleted. s may be nil.
 func (s *State) Replaced(view *State) (bytes int) {
 	shared := map[*byte]bool{}
 	for name := range view.spaces { // it has at most one

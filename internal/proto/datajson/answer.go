@@ -127,7 +127,7 @@ func (r *Request) read(s *data.State, most int) Answer {
 	return out
 }
 
-// listBytes ends a list, whatever its sender could receive, because other requests wait meanwhile.
+// listBytes bounds a list even if its sender could receive more, because other requests wait meanwhile.
 const listBytes = 512 << 10
 
 // list is an answer with entries, of bounded size.
@@ -265,7 +265,8 @@ func (r *Request) value(v []byte) (raw json.RawMessage, other []byte) {
 // Mistake returns the answer to a request that ParseRequest or Check has refused.
 func Mistake(err error) Answer {
 	a := Answer{Outcome: Invalid, Text: err.Error()}
-	if _, ok := errors.AsType[unsupportedError](err); ok {
+	_, isUnsupported := errors.AsType[unsupportedError](err)
+	if isUnsupported {
 		a.Reason = ReasonUnsupported
 	}
 	return a

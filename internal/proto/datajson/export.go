@@ -35,14 +35,16 @@ func (e *Export) Replaced(s *data.State) int { return s.Replaced(e.view) }
 // Done reports whether Next has returned the last line.
 func (e *Export) Done() bool { return e.done }
 
-// Next returns the next lines: at least one, and others if all have at most so many bytes.
+// Next returns at least one line. It adds further lines while the total length does not exceed most.
 func (e *Export) Next(most int) (lines []byte) {
 	e.done = true
 	add := func(l Line) bool {
 		n := len(lines)
 		lines = l.Append(lines)
 		if n > 0 && len(lines) > most {
-			lines, e.key, e.done = lines[:n], l.Key, false
+			lines = lines[:n]
+			e.key = l.Key
+			e.done = false
 		}
 		return e.done
 	}
@@ -62,7 +64,8 @@ func (e *Export) Next(most int) (lines []byte) {
 	}
 	e.view.Objects(e.space, e.object, func(object string) bool {
 		if object != e.object {
-			e.object, e.key = object, ""
+			e.object = object
+			e.key = ""
 		}
 		switch kind := e.view.Kind(e.space, object); {
 		case kind == data.Counter:

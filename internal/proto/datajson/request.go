@@ -2,7 +2,7 @@
 
 // Package datajson has the replicated data in JSON: requests, their answers, and the lines of an export. Programs
 // without a copy send such requests, and so do "evensong kv" and HTTP. The package checks a request, encodes it as an
-// update, and answers it from a state. Package dataserver decides when.
+// update, and answers it from a state. Package dataserver schedules these steps.
 //
 //	request*.go, transact.go, import*.go  requests and their updates
 //	answer.go  answers from a state       export.go, line*.go  exports

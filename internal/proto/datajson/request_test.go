@@ -65,7 +65,8 @@ func TestCheck(t *testing.T) {
 			t.Errorf("%s: %q, %v; want %q, %v", r.Encode(), r.Update(), err, parsed.Update(), parseErr)
 		}
 	}
-	for _, r := range []Request{{Do: DoGet, Map: "m", Key: "\xff"}, {Do: DoPut, Map: "m", Key: "k", Value: []byte("{")}, {}} {
+	invalid := []Request{{Do: DoGet, Map: "m", Key: "\xff"}, {Do: DoPut, Map: "m", Key: "k", Value: []byte("{")}, {}}
+	for _, r := range invalid {
 		if r.Check() == nil {
 			t.Errorf("%+v passes", r)
 		}
@@ -104,7 +105,8 @@ func TestFarTooManyOperations(t *testing.T) {
 		`{"id":"7","do":"get","then":[` + strings.ReplaceAll(many, "{}", "null") + `]} x`,
 	} {
 		r, err := ParseRequest([]byte(request))
-		if err == nil || !strings.Contains(err.Error(), "has 100001 c") || r.ID != "7" || cap(r.If)+cap(r.Then) > 0 {
+		isRefused := err != nil && strings.Contains(err.Error(), "has 100001 c")
+		if !isRefused || r.ID != "7" || cap(r.If)+cap(r.Then) > 0 {
 			t.Errorf("%.50s: id %q, %d operations decoded, %v", request, r.ID, cap(r.If)+cap(r.Then), err)
 		}
 	}

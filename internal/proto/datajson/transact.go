@@ -68,7 +68,7 @@ func (r *Request) checkCounts(b []byte) error {
 		ID       string
 		If, Then length
 	}
-	_ = json.NewDecoder(bytes.NewReader(b)).Decode(&lists) // likewise
+	_ = json.NewDecoder(bytes.NewReader(b)).Decode(&lists) // the request's own decoding reports errors
 	err := checkLengths(int(lists.If), int(lists.Then))
 	if err != nil && len(lists.ID) <= maxID {
 		r.ID = lists.ID
@@ -79,9 +79,11 @@ func (r *Request) checkCounts(b []byte) error {
 func checkLengths(conditions, changes int) error {
 	switch {
 	case conditions > data.MaxChecks:
-		return fmt.Errorf(`"if" has %d conditions; at most %d are allowed, so split the transaction`, conditions, data.MaxChecks)
+		return fmt.Errorf(`"if" has %d conditions; at most %d are allowed, so split the transaction`,
+			conditions, data.MaxChecks)
 	case changes > data.MaxWrites:
-		return fmt.Errorf(`"then" has %d changes; at most %d are allowed, so split the transaction`, changes, data.MaxWrites)
+		return fmt.Errorf(`"then" has %d changes; at most %d are allowed, so split the transaction`,
+			changes, data.MaxWrites)
 	}
 	return nil
 }
@@ -126,7 +128,8 @@ func (r *Request) checkTransaction() error {
 			return fmt.Errorf(`change %d of "then": %w`, i+1, err)
 		}
 	}
-	if n := len(r.AppendUpdate(nil, &data.Operation{Space: r.Space})); n > data.MaxUpdate {
+	n := len(r.AppendUpdate(nil, &data.Operation{Space: r.Space}))
+	if n > data.MaxUpdate {
 		return fmt.Errorf("the transaction has %d bytes; at most %d are allowed", n, data.MaxUpdate)
 	}
 	return nil

@@ -195,7 +195,8 @@ func TestCallsWithoutMajority(t *testing.T) {
 	}
 	w.input(w.status)
 	w.commit()
-	if g := w.m.gateway; g.pending != (load{}) || w.m.state.Store().Revision() != 2 {
+	g := w.m.gateway
+	if g.pending != (load{}) || w.m.state.Store().Revision() != 2 {
 		t.Errorf("%d calls wait, with %d bytes and %d long ones, at revision %d",
 			g.pending.requests, g.pending.bytes, g.pending.long, w.m.state.Store().Revision())
 	}
@@ -245,7 +246,8 @@ func TestLongReads(t *testing.T) {
 	last := w.do(writeCall(data.Op{Kind: data.OpDelete, Keys: everyKey, Previous: true}))
 	w.put("c")
 	for c, want := range map[*Call]int{first: n, second: n, third: n + 1, fourth: n + 2, last: n + 2} {
-		if w.wantError(c, nil); c.Result.Size().Keys != want {
+		w.wantError(c, nil)
+		if c.Result.Size().Keys != want {
 			t.Errorf("%d keys at revision %d, want %d", c.Result.Size().Keys, c.Revision, want)
 		}
 	}

@@ -269,7 +269,8 @@ func (w *site) commit(n int) {
 		return
 	}
 	if w.r != nil && w.r.IntN(20) == 0 { // as if the changes cost too much
-		if p := w.any(); p != nil {
+		p := w.any()
+		if p != nil {
 			w.m.suspend(w.m.conns[ConnID(p.id)])
 		}
 	}

@@ -97,7 +97,8 @@ func (l *copyList) remove(c *copying) {
 	} else {
 		c.after.before = c.before
 	}
-	c.before, c.after = nil, nil
+	c.before = nil
+	c.after = nil
 	l.len--
 }
 

@@ -9,7 +9,7 @@
 //	changes.go  CHANGE frames for copies      read.go      reads of the newest state
 //	copies.go   copies of objects             sessions.go  leases of clients, and the end of their sessions
 //	input.go    inputs and effects            limit.go     the limit of all data
-//	gateway.go  requests of clients without a copy wait for their updates, in a queue.go
+//	gateway.go  requests of clients without a copy wait for their updates; queue.go has their queue
 //	json.go, export.go  requests of package datajson
 //	compare.go  finds out whether this daemon has wrong data
 //	status.go   whether updates commit, and the epoch

@@ -68,7 +68,8 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 		}
 		i = len(g.exports)
 		g.exports = append(g.exports, &export{
-			from: r.sender.From, space: r.Space, lines: datajson.NewExport(g.state, r.Request), page: 1, end: now + exportMost,
+			from: r.sender.From, space: r.Space, lines: datajson.NewExport(g.state, r.Request),
+			page: 1, end: now + exportMost,
 		})
 	}
 	if i < 0 || g.exports[i].space != r.Space || g.exports[i].page != max(r.Page, 1) {

@@ -187,7 +187,8 @@ func TestCostlyExport(t *testing.T) {
 	w.g.memory = leastMemory
 	rewrite := func(space string, keys int) {
 		for i := range keys {
-			put := datajson.Request{Do: datajson.DoPut, Space: space, Map: "m", Key: fmt.Sprint(i), Bytes: make([]byte, 200000)}
+			value := make([]byte, 200000)
+			put := datajson.Request{Do: datajson.DoPut, Space: space, Map: "m", Key: fmt.Sprint(i), Bytes: value}
 			w.g.HandleJSONRequest(w.now, &JSONRequest{Parsed: &put}, &w.fx)
 			w.run()
 		}
@@ -199,8 +200,9 @@ func TestCostlyExport(t *testing.T) {
 	rewrite("calm", 3)
 	rewrite("busy", 30)
 	w.g.endCostlyExports()
-	if a := w.page(t, 0, "calm", 2, 1<<20); a.Outcome != datajson.Done {
-		t.Errorf("the export with few replaced entries: %s", a.Text)
+	calm := w.page(t, 0, "calm", 2, 1<<20)
+	if calm.Outcome != datajson.Done {
+		t.Errorf("the export with few replaced entries: %s", calm.Text)
 	}
 	a := w.page(t, 1, "busy", 2, 1<<20)
 	if a.Outcome != datajson.Busy || !strings.Contains(a.Text, "more than 4 MiB") || len(w.g.exports) != 1 {

@@ -15,10 +15,10 @@ import (
 // cost most get no changes: their copies begin again at the end of the input, at the pace of their clients.
 
 const (
-	// targetCost is the memory of a target and its frame, without key and value. connCost is that of each receiver.
+	// targetCost is the memory of a target and its frame, without key and value. Each receiver adds connCost.
 	targetCost = 192
 	connCost   = 8
-	// freeAudiences can have each change, also when earlier updates of the input have spent the budget.
+	// freeAudiences audiences can get each change, even if earlier updates of the input have spent the budget.
 	freeAudiences = 8
 )
 
@@ -74,12 +74,13 @@ func (m *Machine) shedCopies() {
 			all += cost / len(a.conns.ids)
 		}
 	}
-	dearestFirst := func(x, y ConnID) int { // among equals, the same ones suffer again, and the oldest last
+	// Among equal costs, connections with more suspensions come first, and then the newest connections.
+	costliestFirst := func(x, y ConnID) int {
 		again := cmp.Compare(m.conns[y].suspensions, m.conns[x].suspensions)
 		return cmp.Or(cmp.Compare(costs[y], costs[x]), again, cmp.Compare(y, x))
 	}
 	shed := 0
-	for _, id := range slices.SortedFunc(maps.Keys(costs), dearestFirst) {
+	for _, id := range slices.SortedFunc(maps.Keys(costs), costliestFirst) {
 		m.suspend(m.conns[id])
 		shed += costs[id]
 		if 2*shed >= all {

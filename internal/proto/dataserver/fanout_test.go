@@ -36,7 +36,8 @@ func (p *program) openMap(number uint32, name string) {
 func TestCostlyChanges(t *testing.T) {
 	for name, puts := range map[string]int{"one large update": 1, "many small updates": 200} {
 		w := smallSite(t)
-		modest, greedy := w.clients[1], w.clients[2]
+		modest := w.clients[1]
+		greedy := w.clients[2]
 		modest.openMap(1, "m")
 		greedy.openMap(1, "other")
 		for i := range uint32(200) {
@@ -48,7 +49,8 @@ func TestCostlyChanges(t *testing.T) {
 			w.late = append(w.late, o.AppendPut(nil, fmt.Sprint(i), make([]byte, 50000/puts)))
 		}
 		w.commit(len(w.late))
-		if most := w.m.gateway.memory.forChanges(); w.m.fanOut > most+most/8 {
+		most := w.m.gateway.memory.forChanges()
+		if w.m.fanOut > most+most/8 {
 			t.Errorf("%s: the changes cost %d bytes", name, w.m.fanOut)
 		}
 		if !modest.copies[1].whole || greedy.copies[1].whole || greedy.copies[2].whole {
@@ -57,7 +59,8 @@ func TestCostlyChanges(t *testing.T) {
 		for w.due {
 			w.input(Input{Kind: InputTime})
 		}
-		if err := w.m.CheckInvariants(); err != nil || len(greedy.copies[201].keys) != puts {
+		err := w.m.CheckInvariants()
+		if err != nil || len(greedy.copies[201].keys) != puts {
 			t.Errorf("%s: the last copy has %d keys; %v", name, len(greedy.copies[201].keys), err)
 		}
 	}
@@ -88,7 +91,8 @@ func TestMemoryForCopies(t *testing.T) {
 	}
 	open(2, 1)
 	input(Input{Kind: InputConnClosed, Conn: 1})
-	if err := m.CheckInvariants(); err != nil || m.copies != 1 || m.copyBytes > 3000 {
+	err := m.CheckInvariants()
+	if err != nil || m.copies != 1 || m.copyBytes > 3000 {
 		t.Errorf("%d copies with %d bytes are left, want that of the other program; %v", m.copies, m.copyBytes, err)
 	}
 }

@@ -51,7 +51,7 @@ type writer interface {
 	request
 	// judge decides whether the update may enter the log. If it returns refused, it has ended the request.
 	judge(g *Gateway, fx *Effects) verdict
-	// target returns what the update changes.
+	// target returns the object that the update changes.
 	target() (space, object string)
 	// encode returns the update, as the operation o.
 	encode(g *Gateway, o data.Operation) []byte
@@ -74,7 +74,7 @@ const (
 	refused
 )
 
-// load is what a waiting request counts against the limits of the gateway.
+// load is the cost of a waiting request, which counts against the limits of the gateway.
 type load struct {
 	requests int
 	bytes    int
@@ -123,14 +123,14 @@ type Gateway struct {
 	number      uint64            // of the last operation
 	waiting     queue[write]      // not sent, until updates commit and there is a registration
 	open        queue[write]      // sent, with the numbers up to number
-	abandoned   int               // the oldest of these, whose senders have given up
+	abandoned   int               // counts the oldest open writes, whose senders have given up
 	retry       backoff           // of the updates under way
 
 	reads   readQueue
 	lift    lifting
 	exports []*export
-	pending load           // of all requests that wait
-	senders map[sender]int // their requests that wait
+	pending load           // the sum of all waiting requests
+	senders map[sender]int // the number of waiting requests of each sender
 	memory  memory
 	scratch []byte // for the arguments of a call
 }
@@ -234,8 +234,10 @@ func (g *Gateway) HandleApplied(now time.Duration, a *data.Applied, fx *Effects)
 // watchers or copies, or the removal of much history.
 func (m *Machine) MayTakeLong() bool {
 	const calls, watchers, historyBytes = 128, 16, 32 << 10
-	return m.fanOut > joinBytes*watchers || m.gateway.pending.long > 0 || m.gateway.pending.requests > calls || m.watchers.count > watchers ||
-		m.state != nil && m.state.ExcessHistory() > historyBytes
+	hasManyReceivers := m.fanOut > joinBytes*watchers || m.watchers.count > watchers
+	hasLongAnswers := m.gateway.pending.long > 0 || m.gateway.pending.requests > calls
+	hasExcessHistory := m.state != nil && m.state.ExcessHistory() > historyBytes
+	return hasManyReceivers || hasLongAnswers || hasExcessHistory
 }
 
 // HandleEntries continues after the state has changed.
@@ -339,7 +341,8 @@ func (g *Gateway) update(i int) []byte {
 	w := &g.open.all()[i]
 	o := data.Operation{Client: g.client, Number: g.oldest() + uint64(i), Confirmed: g.oldest() - 1}
 	if w.writer == nil {
-		o.Space, o.Object = w.cancel.space, w.cancel.name
+		o.Space = w.cancel.space
+		o.Object = w.cancel.name
 		return o.AppendCancel(nil)
 	}
 	o.Space, o.Object = w.target()
@@ -409,7 +412,7 @@ func (g *Gateway) abandon(w *write, fx *Effects) {
 	w.cancel = &object{space, name}
 }
 
-// timedOut returns the failure of a request that has waited in vain, and has changed nothing.
+// timedOut returns the failure of a request that has timed out without changing anything.
 func (g *Gateway) timedOut() failure {
 	text := g.status.Text
 	if g.status.Commits || text == "" {

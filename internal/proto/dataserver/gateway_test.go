@@ -152,7 +152,8 @@ func TestBusy(t *testing.T) {
 		t.Errorf("%d answers, the last one is %v", len(w.got), w.got[maxPending])
 	}
 	w.pass(patience)
-	if w.answers(t); len(w.got) != maxPending+1 || w.g.pending != (load{}) {
+	w.answers(t)
+	if len(w.got) != maxPending+1 || w.g.pending != (load{}) {
 		t.Errorf("%d answers; %d requests and %d bytes wait", len(w.got), w.g.pending.requests, w.g.pending.bytes)
 	}
 }
@@ -292,7 +293,8 @@ func TestStalledCommits(t *testing.T) {
 			kept += r.load.bytes
 		}
 	}
-	if w.g.open.len() > maxPending || kept > 0 || w.got[100].Outcome != datajson.Unknown || w.got[asked-1].Outcome != datajson.Busy {
+	keepsTooMuch := w.g.open.len() > maxPending || kept > 0
+	if keepsTooMuch || w.got[100].Outcome != datajson.Unknown || w.got[asked-1].Outcome != datajson.Busy {
 		t.Errorf("%d requests are open, with %d bytes; the last answer is %+v", w.g.open.len(), kept, w.got[asked-1])
 	}
 	sent = 0
@@ -343,7 +345,8 @@ func TestFloodOfLists(t *testing.T) {
 		w.fx.Replies = nil
 		send := func(from uint64, r datajson.Request) {
 			r.Stale = stale
-			if err := r.Check(); err != nil {
+			err := r.Check()
+			if err != nil {
 				t.Fatal(err)
 			}
 			w.g.HandleJSONRequest(w.now, &JSONRequest{From: from, Parsed: &r, Most: 16 << 20}, &w.fx)
@@ -370,7 +373,8 @@ func TestFloodOfLists(t *testing.T) {
 		}
 		w.g.Advance(w.now, &w.fx)
 		if count(3, datajson.Done) != 1 || count(1, datajson.Done) > 5 {
-			t.Errorf("stale %t: the flood has %d answers, the other list %d", stale, count(1, datajson.Done), count(3, datajson.Done))
+			t.Errorf("stale %t: the flood has %d answers, the other list %d",
+				stale, count(1, datajson.Done), count(3, datajson.Done))
 		}
 		w.g.Advance(w.now+patience, &w.fx)
 		if count(1, datajson.Done)+count(1, datajson.Busy) != maxPending || len(w.g.senders)+len(w.g.reads.lanes) > 0 {

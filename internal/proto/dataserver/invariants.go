@@ -56,8 +56,11 @@ func (m *Machine) isWatched(c *copying) bool {
 
 // checkInvariants counts the watchers and their batches again.
 func (ws *watchers) checkInvariants() error {
-	count, bytes, heldBytes := 0, 0, 0
-	feeds, holders := map[*feed]int{}, map[*Batch]int{}
+	count := 0
+	bytes := 0
+	heldBytes := 0
+	feeds := map[*feed]int{}
+	holders := map[*Batch]int{}
 	for _, b := range ws.batches.recent {
 		holders[b]++
 	}
@@ -67,7 +70,9 @@ func (ws *watchers) checkInvariants() error {
 		}
 		for _, w := range s.watchers {
 			isIdle := w.idleAt < len(w.feed.idle) && w.feed.idle[w.idleAt] == w
-			if isIdle == w.isBehind || isIdle && w.next <= w.feed.last || w.isBehind && !w.isQueued {
+			missesEvents := isIdle && w.next <= w.feed.last
+			isForgotten := w.isBehind && !w.isQueued
+			if isIdle == w.isBehind || missesEvents || isForgotten {
 				return fmt.Errorf("watcher %d waits neither for a change nor for its stream", w.id)
 			}
 			feeds[w.feed]++

@@ -46,7 +46,7 @@ func (r *JSONReply) Bytes() int {
 type jsonRequest struct {
 	*datajson.Request
 	sender JSONRequest // without its Body
-	size   int         // of that Body
+	size   int         // the length of that Body
 }
 
 // newJSONRequest parses a request. After an error, the result can only reply.
@@ -100,7 +100,7 @@ func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effec
 	}
 }
 
-// refusal returns why the access rules or the guard refuse the request; empty: they permit it.
+// refusal returns why the access rules or the guard refuse the request. It is empty if they permit the request.
 func (r *jsonRequest) refusal(s *data.State) string {
 	if r.Do == datajson.DoSpaces { // its answer has only the permitted ones
 		return ""
@@ -187,7 +187,7 @@ func (r *jsonRequest) judge(g *Gateway, fx *Effects) verdict {
 	return refused
 }
 
-// importObstacle returns why the state cannot take an import; empty: it can, or the request is none.
+// importObstacle returns why the state cannot take an import. It is empty if the state can, and for other requests.
 func (r *jsonRequest) importObstacle(g *Gateway) string {
 	switch {
 	case r.Do != datajson.DoImport:

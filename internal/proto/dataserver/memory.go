@@ -11,7 +11,7 @@ const (
 	leastMemory = 128 << 20
 )
 
-// share returns one of so many parts.
+// share returns the memory divided by parts.
 func (m memory) share(parts int64) int64 {
 	if m == 0 {
 		return usualMemory / parts

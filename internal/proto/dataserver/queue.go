@@ -10,7 +10,7 @@ type queue[T any] struct {
 	head  int // items before it have left
 }
 
-// keptItems is the most memory that an empty queue keeps.
+// keptItems is the largest capacity that an empty queue keeps.
 const keptItems = 1024
 
 func (q *queue[T]) len() int { return len(q.items) - q.head }

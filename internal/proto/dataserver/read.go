@@ -14,7 +14,7 @@ import (
 // A read of the newest state waits for a read index, and then until the state has all entries before it. One read index
 // serves all reads that wait when it is requested. Later reads wait for the next one.
 //
-// Quick reads are answered at once then. For the others, the senders take turns, so a flood delays only its sender.
+// The gateway then answers quick reads at once. For other reads, senders take turns, so a flood delays only its sender.
 
 const (
 	// readBytes bounds the long answers that come at once. Advance sends the others, after the waiting updates.
@@ -44,7 +44,7 @@ type readQueue struct {
 	spent   int           // cost of the reads from lanes since Advance,
 	spentAt time.Duration // and in the inputs of this time
 
-	id     uint64 // of the request under way; zero: none
+	id     uint64 // identifies the request for a read index that is under way; zero: none
 	lastID uint64
 	retry  backoff
 
@@ -288,7 +288,7 @@ func (r *programRead) read(g *Gateway, _ time.Duration, _ *Effects) (cost int) {
 
 func (*programRead) fail(*Gateway, failure, *Effects) { panic("dataserver: a READ has timed out") }
 
-// isOrphan reports whether a read is that of a connection that has ended.
+// isOrphan reports whether a read belongs to a connection that has ended.
 func isOrphan(r read) bool {
 	p, ok := r.reader.(*programRead)
 	return ok && p.conn.gone

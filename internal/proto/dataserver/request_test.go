@@ -218,7 +218,8 @@ func FuzzRequest(f *testing.F) {
 		r, err := datajson.ParseRequest(b)
 		if err == nil && r.Changes() {
 			o := data.Operation{Client: 1, Number: 1, Space: r.Space, Object: r.Object()}
-			if info, err := data.Inspect(r.AppendUpdate(nil, &o)); err != nil || string(info.Space) != r.Space {
+			info, err := data.Inspect(r.AppendUpdate(nil, &o))
+			if err != nil || string(info.Space) != r.Space {
 				t.Errorf("%q: an update for %+v, %v", b, info, err)
 			}
 		}

@@ -679,7 +679,8 @@ func TestConnectAgain(t *testing.T) {
 		w.input(time.Minute, Input{Kind: InputRead, Conn: ConnID(200 + i), Request: 2})
 		w.input(time.Minute, Input{Kind: InputConnClosed, Conn: ConnID(200 + i)})
 	}
-	if n := w.m.gateway.reads.waiting.len() + w.m.gateway.reads.indexing.len() + w.m.gateway.reads.indexed.len(); n > 10 {
+	n := w.m.gateway.reads.waiting.len() + w.m.gateway.reads.indexing.len() + w.m.gateway.reads.indexed.len()
+	if n > 10 {
 		t.Errorf("%d reads of sessions that have ended", n)
 	}
 }

@@ -15,7 +15,7 @@ import (
 // revision, or if that memory is full, a stream gets only a Span. The shell reserves memory for its events, and reads
 // them in pieces.
 
-// Bounds, as parts of the memory for watchers. Their memory comes in addition.
+// The bounds of batches are fractions of the memory for watchers. Batches take their memory in addition to it.
 const (
 	batchShare  = 256 // one batch
 	recentShare = 16  // batches that the daemon keeps for other watchers
@@ -51,7 +51,7 @@ type batchKey struct {
 	isOldest bool
 }
 
-// A Span stands for the events of a watcher in some whole revisions. They can be none. CallEvents reads them.
+// A Span stands for the events of a watcher in some whole revisions. It can be empty. CallEvents reads it.
 type Span struct {
 	ID          SpanID
 	First, Last int64
@@ -105,8 +105,8 @@ func (bs *batches) keep(b *Batch, limit int) {
 }
 
 // extend moves the end of a recent batch over revisions without events. So a watcher that gets it late has the same
-// cursor as those that were up to date. A span keeps its end, which is part of its ID. So does a batch that
-// ends before head: a second reading at the same cursor can be shorter.
+// cursor as those that were up to date. A span keeps its end, which is part of its ID. A batch that ends before
+// head also keeps its end, because a second reading at the same cursor can be shorter.
 func (bs *batches) extend(key batchKey, head, next int64) {
 	b := bs.recent[key]
 	if b != nil && !b.isSpan && b.next == head {
@@ -114,7 +114,7 @@ func (bs *batches) extend(key batchKey, head, next int64) {
 	}
 }
 
-// isFull reports whether batches with so many more bytes would exceed their memory.
+// isFull reports whether the added bytes would exceed the memory for batches.
 func (ws *watchers) isFull(bytes int) bool { return ws.batches.heldBytes+bytes > ws.memory/heldShare }
 
 // nextBatch returns the batch at the cursor of a watcher that is behind.
@@ -156,7 +156,8 @@ func (ws *watchers) readBatch(st *data.Store, watch *data.Watch, key batchKey, l
 	events, next := st.Events(watch, data.Moment{Revision: key.first}, last, &work)
 	ws.work += work
 	b := &Batch{key: key, next: next.Revision, cost: batchCost}
-	for i, cost := 0, batchCost; i < len(events) && events[i].Mod < b.next; i++ {
+	cost := batchCost
+	for i := 0; i < len(events) && events[i].Mod < b.next; i++ {
 		cost += costOf(&events[i])
 		endsRevision := i+1 == len(events) || events[i+1].Mod != events[i].Mod
 		if cost > most {

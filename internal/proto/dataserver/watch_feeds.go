@@ -15,11 +15,11 @@ type feed struct {
 	data.Watch
 	id     rangeID
 	number uint64 // no other feed of the daemon ever has it
-	count  int    // of its watchers
+	count  int    // the number of its watchers
 	idle   []*watcher
 	last   int64    // no later revision has an event
 	head   int64    // cursor behind the newest batch
-	newest batchKey // of that batch
+	newest batchKey // the key of that batch
 	isLost bool     // it is for another store, and not in the tree
 }
 
@@ -48,10 +48,11 @@ func cutBound(b []byte) []byte { return b[:min(len(b), data.MaxStoreKey+1)] }
 
 func (r *keyRange) cost() int { return feedCost + 2*(len(r.from)+len(r.end)) }
 
-// join returns the feed for a new watcher; nil: the memory for watchers is full.
+// join returns the feed for a new watcher, or nil if the memory for watchers is full.
 func (ws *watchers) join(w *data.Watch) *feed {
 	id := feedID(w)
-	cost, limit := watcherCost, ws.memory
+	cost := watcherCost
+	limit := ws.memory
 	place := ws.feeds.find(id)
 	if place == nil {
 		cost += id.cost()

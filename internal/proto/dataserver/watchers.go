@@ -35,14 +35,14 @@ type watchers struct {
 	pieces   []*Call        // CallEvents that wait
 	notified []*watcher     // those with Notify; some may be gone
 	changed  [][]byte       // reused memory
-	found    []**feed       // likewise
+	found    []**feed       // reused memory
 
 	count   int
 	bytes   int
 	memory  int // bounds bytes
 	numbers uint64
 	turns   uint64
-	work    int // left of this turn; other inputs come before the next turn
+	work    int // the work left in this turn; other inputs come before the next turn
 
 	store uint64 // ID of the store that the cursors are for
 	seen  int64  // watchers that are not behind have all events up to this revision
@@ -178,7 +178,8 @@ func (ws *watchers) enqueue(w *watcher) {
 }
 
 func (ws *watchers) markReady(s *watchStream) {
-	hasWork := len(s.queue) > 0 || s.request != nil || s.spanned != nil || s.wantsProgress
+	isAsked := s.request != nil || s.wantsProgress
+	hasWork := isAsked || len(s.queue) > 0 || s.spanned != nil
 	if hasWork && !s.isReady && s.poll != nil {
 		s.isReady = true
 		ws.ready = append(ws.ready, s)
@@ -200,7 +201,8 @@ func (ws *watchers) serve(state *data.State, isNewTurn bool, fx *Effects) bool {
 	}
 	ws.readPieces(state, fx)
 	// Every other turn begins with the newest stream. So a new event does not wait for all streams that catch up.
-	for isNewTurn && ws.turns%2 == 0 && len(ws.ready) > 0 && ws.work > 0 {
+	newestFirst := isNewTurn && ws.turns%2 == 0
+	for newestFirst && len(ws.ready) > 0 && ws.work > 0 {
 		last := len(ws.ready) - 1
 		s := ws.ready[last]
 		ws.ready = slices.Delete(ws.ready, last, last+1)
@@ -265,7 +267,8 @@ func (ws *watchers) cancelCompacted(w *watcher, st *data.Store) Notice {
 // hasRoom reports whether the present poll of a stream can take a further batch.
 func (ws *watchers) hasRoom(s *watchStream) bool {
 	isShort := len(s.held) < pollLength && s.heldBytes < ws.memory/batchShare
-	return ws.work > 0 && s.spanned == nil && (len(s.held) == 0 || isShort && !ws.isFull(freeBytes))
+	fits := len(s.held) == 0 || isShort && !ws.isFull(freeBytes)
+	return ws.work > 0 && s.spanned == nil && fits
 }
 
 // catchUp appends the next notices of the watchers in the queue of a stream.
@@ -307,7 +310,8 @@ func (s *watchStream) dequeue() *watcher {
 
 // appendEvents appends the next events of a watcher that is behind.
 func (ws *watchers) appendEvents(notices []Notice, w *watcher, st *data.Store) []Notice {
-	s, f := w.stream, w.feed
+	s := w.stream
+	f := w.feed
 	first := len(s.held)
 	var span *Span
 	for more := w.next <= f.last; more; more = w.next <= f.last && ws.hasRoom(s) {

@@ -294,7 +294,8 @@ func TestWatchMissesSpan(t *testing.T) {
 	s.next()
 	s.poll = s.begin(&Call{Do: CallPoll, Stream: s.id, Missed: errors.New("too large")})
 	notices := s.next().Notices
-	if got := showNotice(&notices[0], 0); got != "0 canceled too large below 4" {
+	got := showNotice(&notices[0], 0)
+	if got != "0 canceled too large below 4" {
 		t.Errorf("WATCH: %s", got)
 	}
 	s.put("a")
@@ -316,13 +317,15 @@ func TestWatchersShareBatches(t *testing.T) {
 		fast.expect("")
 		fast.put("other")
 	}
-	if got := append(slow.batches(), slow.batches()...); !slices.Equal(got, want) {
+	got := append(slow.batches(), slow.batches()...)
+	if !slices.Equal(got, want) {
 		t.Errorf("WATCH: the batches are %v and %v", got, want)
 	}
 
-	// A batch from before the compaction has the previous keys of that revision, so nobody gets it again.
+	// A batch from before the compaction has the previous keys of that revision, so no watcher gets it again.
 	w.Previous = true
-	first, second := fast.other(3, w), fast.other(4, w)
+	first := fast.other(3, w)
+	second := fast.other(4, w)
 	fast.put("a")
 	first.expect("0 +a12 was 10")
 	second.expect("0 +a12 was 10")
@@ -343,13 +346,15 @@ func TestPausedStreamsHoldLittle(t *testing.T) {
 	for len(s.m.watchers.ready) > 0 {
 		s.wait(0)
 	}
-	if held := s.m.watchers.batches.heldBytes; held > memory/heldShare || held < memory/heldShare/2 {
+	held := s.m.watchers.batches.heldBytes
+	if held > memory/heldShare || held < memory/heldShare/2 {
 		t.Errorf("WATCH: the batches have %d bytes", held)
 	}
 	s.put("h")
 	s.expect("0 +h3")
 	s.put("h" + strings.Repeat("x", 6000))
-	if events, _ := s.read(s.next().Notices[0].Span); len(events) != 1 {
+	events, _ := s.read(s.next().Notices[0].Span)
+	if len(events) != 1 {
 		t.Errorf("WATCH: the span has %d events", len(events))
 	}
 }
@@ -366,7 +371,8 @@ func TestWatcherCostsWhatItWatches(t *testing.T) {
 	s.deleteAll()
 	s.expect("0 -k040003; 1 -k050003 -k050013")
 	other.expect("")
-	if used := data.ShortWork - s.m.watchers.work; used > 50 {
+	used := data.ShortWork - s.m.watchers.work
+	if used > 50 {
 		t.Errorf("WATCH: three events have cost the work %d", used)
 	}
 }
@@ -382,7 +388,8 @@ func TestWatchersTakeTurns(t *testing.T) {
 	s.deleteAll()
 	s.put("h")
 	got := showNotice(&s.next().Notices[0], 0)
-	if waiting := len(s.m.watchers.ready); got != "0 +h4" || waiting < 20 {
+	waiting := len(s.m.watchers.ready)
+	if got != "0 +h4" || waiting < 20 {
 		t.Errorf("WATCH: %s, while %d streams wait for their turn", got, waiting)
 	}
 }
@@ -469,7 +476,9 @@ func TestHangUp(t *testing.T) {
 	s.put("a")
 	other.expect("0 +a2")
 	s.begin(&Call{Do: CallHangUp, Stream: other.id})
-	if ws := &s.m.watchers; ws.count != 0 || ws.bytes != 0 || len(ws.streams) != 0 || ws.feeds.root != nil {
+	ws := &s.m.watchers
+	hasWatchers := ws.count != 0 || ws.bytes != 0
+	if hasWatchers || len(ws.streams) != 0 || ws.feeds.root != nil {
 		t.Errorf("%d watchers with %d bytes and %d streams are left", ws.count, ws.bytes, len(ws.streams))
 	}
 }

@@ -219,7 +219,8 @@ func TestShrink(t *testing.T) {
 
 func TestMemoryPressure(t *testing.T) {
 	c := memoryCluster(t, 1, 0)
-	write, n := c.writer(), c.nodes[0]
+	write := c.writer()
+	n := c.nodes[0]
 	press := func() *replica.Snapshot {
 		n.m.HandleMemoryPressure(c.Now, &n.fx)
 		c.after(0)
@@ -228,7 +229,8 @@ func TestMemoryPressure(t *testing.T) {
 	}
 	write(0, 4, true)
 	first := press()
-	if size := n.m.replica.Size(); first == nil || size.Entries > 1000 {
+	size := n.m.replica.Size()
+	if first == nil || size.Entries > 1000 {
 		t.Errorf("the daemon keeps %+v", size)
 	}
 	if press() != first {

@@ -46,10 +46,11 @@ func (m *Machine) page(now time.Duration) replica.Page {
 // renewBefore is how long before the end of the read lease reads go through the node again, which renews it.
 const renewBefore = 50 * time.Millisecond
 
-// ReadByPage carries out a short read by lease without the node, and reports whether it has. It is the latest read of
+// ReadByPage carries out a short read by lease without the node, and reports success. It works like the latest read of
 // a program on this host, with the daemon's state as the copy. The server must take no input meanwhile.
 //
-// The order matters. The caller has taken the page after the call began. Then come the state, and last the clock.
+// The order matters. The caller has taken the page after the call began. This function then reads the
+// state, and last the clock.
 func ReadByPage(c *dataserver.Call, page *replica.Page, server *dataserver.Machine, clock func() time.Duration) bool {
 	isRead := c.Do == dataserver.CallRead && c.IsShort()
 	if !isRead || !server.ReadAt(c, data.Epoch(page.Epoch), page.Position) {

@@ -51,7 +51,8 @@ func (m *Machine) HandleMemoryPressure(now time.Duration, fx *Effects) {
 	m.begin()
 	d := &m.data
 	isBusy := d.snapshotPending || (m.disk != nil && m.disk.IsSaving())
-	if d.fault == dataserver.NoFault && !isBusy && !m.replica.KeepsSnapshot() && m.isWorthSnapshot() {
+	maySnapshot := d.fault == dataserver.NoFault && !isBusy && !m.replica.KeepsSnapshot()
+	if maySnapshot && m.isWorthSnapshot() {
 		m.askSnapshot()
 		d.changed = true
 	}

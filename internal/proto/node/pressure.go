@@ -203,9 +203,9 @@ func (m *Machine) relieve(now time.Duration, fx *Effects) {
 	}
 }
 
-// furthestBehind returns the session to end first; nil: all queues are empty. Long queues have the oldest and the least
-// shared messages. Among those near the longest, it takes the one that has waited longest for its client: a client that
-// reads may just have got a large message.
+// furthestBehind returns the session to end first, or nil if all queues are empty. Long queues have the oldest and the
+// least shared messages. Among the longest queues, it chooses the one that has waited longest for its client. Length
+// alone would mislead: a client that reads may just have received a large message.
 func (m *Machine) furthestBehind() (worst *conn) {
 	longest := 0
 	for _, c := range m.conns {

@@ -296,14 +296,18 @@ func TestQueueMemoryBound(t *testing.T) {
 // A paused client ends before one that reads, although the queue of that one is longer.
 func TestCrowdedSparesReader(t *testing.T) {
 	s := newSlowCluster(t, func(cfg *Config) {
-		cfg.QueueMemory, cfg.SessionBytes, cfg.SessionHardBytes = 1<<20, 1<<20, 16<<20
+		cfg.QueueMemory = 1 << 20
+		cfg.SessionBytes = 1 << 20
+		cfg.SessionHardBytes = 16 << 20
 	})
 	w := s.connect(1, "w", true)
-	s.z.deaf, w.deaf = true, true
+	s.z.deaf = true
+	w.deaf = true
 	s.say(evs.Agreed, 400)
 	s.Pass(100 * time.Millisecond)
 	for i := 0; i < 20 && !s.z.closed && !w.closed; i++ {
-		s.send(s.x, frame.AppendMulticast(nil, "#x#a", frame.MulticastType(evs.Agreed, false), 1, []string{"#w#b"}, make([]byte, 50000)))
+		agreed := frame.MulticastType(evs.Agreed, false)
+		s.send(s.x, frame.AppendMulticast(nil, "#x#a", agreed, 1, []string{"#w#b"}, make([]byte, 50000)))
 		s.Pass(10 * time.Millisecond)
 		s.sip(w, 1)
 	}

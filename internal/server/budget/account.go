@@ -17,8 +17,8 @@ const (
 	privateShare = 4
 )
 
-// Each kind of overhead stops at so many sixteenths of its part. So a new connection, its calls and a few streams find
-// room beside the streams and calls of busy connections.
+// These levels limit each kind of overhead, in sixteenths of its part. So a new connection, its calls and a few streams
+// find room beside the streams and calls of busy connections.
 const (
 	manyStreamsLevel = 12
 	fewStreamsLevel  = 13
@@ -43,12 +43,13 @@ type Account struct {
 	progress   progress     // belongs to the sweep
 }
 
-// Open admits a connection that costs so many bytes; nil: there is no room. The budget calls evict to close a
-// connection that is too slow. Call Close when the connection has ended.
+// Open admits a connection with an overhead of bytes, or returns nil if there is no room. The budget calls evict to
+// close a connection that is too slow. Call Close when the connection has ended.
 func (b *Budget) Open(bytes int, evict func()) *Account {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.addOverhead(int64(bytes), connectionLevel) {
+	admitted := b.addOverhead(int64(bytes), connectionLevel)
+	if !admitted {
 		return nil
 	}
 	a := &Account{budget: b, evict: evict, bytes: int64(bytes)}
@@ -78,7 +79,7 @@ func (a *Account) Close() {
 	a.bytes = 0
 }
 
-// Begin admits a call that costs so many bytes, or a stream if it lasts. It reports whether there is room.
+// Begin admits a call with an overhead of bytes, or a stream if lasts is true. It reports whether there is room.
 func (a *Account) Begin(bytes int, lasts bool) bool {
 	b := a.budget
 	b.mu.Lock()
@@ -105,7 +106,7 @@ func (a *Account) Begin(bytes int, lasts bool) bool {
 	return admitted
 }
 
-// End takes the arguments of a Begin that has succeeded.
+// End releases the overhead of a call or a stream. Pass the arguments of the Begin that admitted it.
 func (a *Account) End(bytes int, lasts bool) {
 	b := a.budget
 	b.mu.Lock()
@@ -118,8 +119,8 @@ func (a *Account) End(bytes int, lasts bool) {
 	b.overhead -= int64(bytes)
 }
 
-// addOverhead ignores large messages, which may belong to slow clients. If both together are too much, the sweep closes
-// those clients.
+// addOverhead reserves overhead up to a level, and reports success. It ignores large messages, which may belong to slow
+// clients. If overhead and large messages together exceed the budget, the sweep closes those clients.
 func (b *Budget) addOverhead(bytes, level int64) bool {
 	if b.overhead+bytes > overheadUnits*b.unit/16*level {
 		return false
@@ -133,14 +134,15 @@ func (b *Budget) addOverhead(bytes, level int64) bool {
 
 func (b *Budget) isOverdrawn() bool { return b.pools[large].used > b.room(Event) }
 
-// Take waits until so many bytes are reserved. It returns the cause of ctx, or a *TooLargeError. A request that is
+// Take waits until it has reserved the bytes. It returns the cause of ctx, or a *TooLargeError. A request that is
 // larger than its part takes the whole part. Do not wait for an answer or event while you hold another one.
 func (a *Account) Take(ctx context.Context, kind Kind, bytes int) (*Hold, error) {
 	b := a.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	h := &Hold{account: a, kind: kind}
-	if h.tryTake(int64(bytes)) {
+	isTaken := h.tryTake(int64(bytes))
+	if isTaken {
 		return h, nil
 	}
 	p, n := b.partFor(kind, int64(bytes))
@@ -178,15 +180,15 @@ func (b *Budget) partFor(kind Kind, bytes int64) (part, int64) {
 	return large, bytes
 }
 
-// Owe notes that so many more bytes wait for the client, which must send or read them. Call it only when the daemon
-// has done its own work.
+// Owe adds to the client's debt: the bytes that the client must send or read. Call it only when the daemon has
+// done its own work.
 func (a *Account) Owe(bytes int) { a.owed.Add(int64(bytes)) }
 
-// Pay notes that so many owed bytes have moved, or wait no more.
+// Pay reduces the client's debt by bytes that the client has sent or read, or that the daemon has dropped.
 func (a *Account) Pay(bytes int) { a.paid.Add(int64(bytes)) }
 
 // Owes reports whether any bytes wait for the client.
 func (a *Account) Owes() bool { return a.paid.Load() < a.owed.Load() }
 
-// Share notes that the client keeps so many more bytes of a Shared account alive, or fewer if the number is negative.
+// Share adds to the bytes of a Shared account that the client keeps alive. A negative number subtracts.
 func (a *Account) Share(bytes int) { a.shared.Add(int64(bytes)) }

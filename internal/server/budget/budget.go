@@ -46,7 +46,7 @@ const (
 	mostBytes = math.MaxInt32
 )
 
-// Kind says for what memory is taken.
+// Kind is the purpose of a reservation.
 type Kind uint8
 
 // The kinds.
@@ -79,12 +79,12 @@ type Budget struct {
 	pools    [parts]pool
 	accounts map[*Account]struct{} // the open connections
 	sweeping bool
-	rounds   int   // of all sweeps
+	rounds   int   // counts the rounds of all sweeps
 	others   int64 // bytes that the process uses beside the budget: see pressure.go
 	short    chan struct{}
 }
 
-// New returns the budget of a daemon with so many bytes of memory. Zero and math.MaxInt64 stand for an unknown size.
+// New returns the budget for a daemon's memory, in bytes. Zero and math.MaxInt64 stand for an unknown size.
 func New(memory int64) *Budget {
 	if memory == math.MaxInt64 {
 		memory = 0
@@ -122,9 +122,9 @@ func (b *Budget) used() int64 {
 
 // A TooLargeError says that a message would not fit even if it were the only one.
 type TooLargeError struct {
-	Bytes  int64 // that the message needs
-	Most   int64 // that one message can get
-	Memory int64 // of the daemon
+	Bytes  int64 // the memory that the message needs
+	Most   int64 // the memory that one message can get
+	Memory int64 // the memory of the daemon
 }
 
 func (e *TooLargeError) Error() string {
@@ -132,7 +132,7 @@ func (e *TooLargeError) Error() string {
 		(e.Bytes+1<<20-1)>>20, e.Memory>>20, e.Most>>20)
 }
 
-// tooLarge returns the error for a large message that can never fit; nil: it can.
+// tooLarge returns the error for a large message that can never fit, and nil for any other.
 func (b *Budget) tooLarge(kind Kind, bytes int64) error {
 	most := min(b.most(kind), mostBytes)
 	if bytes <= most {

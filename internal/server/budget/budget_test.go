@@ -239,7 +239,8 @@ func TestOverhead(t *testing.T) {
 		if !slow.evicted.Load() || b.Used() > 48*mib {
 			t.Errorf("%d MiB are reserved beside the streams", b.Used()/mib)
 		}
-		if _, isTooLarge := errors.AsType[*TooLargeError](waiting.err); !waiting.isOver() || !isTooLarge {
+		_, isTooLarge := errors.AsType[*TooLargeError](waiting.err)
+		if !waiting.isOver() || !isTooLarge {
 			t.Errorf("a list that no longer fits gets %v", waiting.err)
 		}
 	})
@@ -248,7 +249,8 @@ func TestOverhead(t *testing.T) {
 func TestBudgetFollowsTheHeap(t *testing.T) {
 	run(t, func(t *testing.T, ctx context.Context, b *Budget) {
 		slow := holder(t, b, 40*mib)
-		if others := b.Measure(220 * mib); others != 180*mib {
+		others := b.Measure(220 * mib)
+		if others != 180*mib {
 			t.Errorf("%d MiB are in other use", others/mib)
 		}
 		time.Sleep(500 * time.Millisecond)
@@ -257,7 +259,8 @@ func TestBudgetFollowsTheHeap(t *testing.T) {
 		}
 		refused := connect(t, b).wish(ctx, Answer, 20*mib)
 		time.Sleep(6 * time.Second)
-		if tooLarge, _ := errors.AsType[*TooLargeError](refused.err); tooLarge == nil || tooLarge.Most != 16*mib {
+		tooLarge, _ := errors.AsType[*TooLargeError](refused.err)
+		if tooLarge == nil || tooLarge.Most != 16*mib {
 			t.Errorf("a list without free memory gets %v", refused.err)
 		}
 		<-b.Short()
@@ -270,7 +273,8 @@ func TestBudgetFollowsTheHeap(t *testing.T) {
 		b.Measure(210 * mib)
 		for c := connect(t, b); c.Begin(20<<10, true); {
 		}
-		if streams := b.Used() - 20*mib; streams > 18*mib || streams < 17*mib {
+		streams := b.Used() - 20*mib
+		if streams > 18*mib || streams < 17*mib {
 			t.Errorf("streams have %d MiB", streams/mib)
 		}
 		served.hold.Release()
@@ -290,7 +294,8 @@ func TestRandomCallers(t *testing.T) {
 			all.Go(func() {
 				r := rand.New(rand.NewPCG(seed, 1))
 				for range 30 {
-					kind, bytes := Kind(r.IntN(3)), 1+r.IntN(1<<r.IntN(27))
+					kind := Kind(r.IntN(3))
+					bytes := 1 + r.IntN(1<<r.IntN(27))
 					patience := time.Hour
 					if r.IntN(4) == 0 {
 						patience = time.Millisecond

@@ -22,7 +22,7 @@ func (h *Hold) Bytes() int {
 // Release returns all memory. It may be repeated.
 func (h *Hold) Release() { h.Shrink(0) }
 
-// Shrink returns the memory beyond so many bytes.
+// Shrink reduces the hold to at most bytes, and releases the rest.
 func (h *Hold) Shrink(bytes int) {
 	if h.Bytes() <= bytes {
 		return
@@ -49,7 +49,7 @@ func (h *Hold) TryResize(bytes int) bool {
 	return h.tryTake(int64(bytes))
 }
 
-// Split moves up to so many bytes to another hold.
+// Split moves the bytes to a new hold, or all bytes of h if it has fewer.
 func (h *Hold) Split(bytes int) Hold {
 	if h == nil {
 		return Hold{}
@@ -95,7 +95,7 @@ func (a *Account) hasRoom(p part, bytes int64) bool {
 	return all.fits(bytes)
 }
 
-// give returns so many bytes to the account and the budget.
+// give returns bytes of the hold to the account and the budget.
 func (h *Hold) give(bytes int64) {
 	a := h.account
 	b := a.budget

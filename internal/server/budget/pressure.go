@@ -8,11 +8,11 @@ import "math"
 // old data of its last snapshot. Native clients need memory, too. So the budget follows the measured heap, and gives
 // large messages and new streams only the memory that is left.
 const (
-	// So many units of the memory may be in use when an answer begins, and when an event or a stream begins. The
+	// An answer may begin while answerLiveUnits are in use, and an event or a stream while eventLiveUnits are. The
 	// runtime's soft limit lies between them. The rest is for garbage, and for the buffers of the system.
 	answerLiveUnits = 49
 	eventLiveUnits  = 52
-	// Streams within so many units of overhead need no free memory.
+	// While the overhead is below leastStreamUnits, a new stream needs no free memory.
 	leastStreamUnits = 2
 	// While a message waits for free memory, the sweep asks for relief after each reliefRounds. After shortRounds, the
 	// message gets an error.
@@ -33,7 +33,7 @@ func (b *Budget) Measure(live int64) (others int64) {
 	return b.others
 }
 
-// Short receives when a caller lacks free memory. The receiver should free what it can, and Measure again.
+// Short returns a channel that signals a lack of free memory. The receiver should free memory, and call Measure again.
 func (b *Budget) Short() <-chan struct{} { return b.short }
 
 func (b *Budget) askRelief() {

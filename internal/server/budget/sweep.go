@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// While callers wait for a part of the budget, a sweep looks for the clients that are in their way. It counts rounds,
+// While callers wait for a part of the budget, a sweep looks for slow clients that block them. It counts rounds,
 // not seconds. In each round, every goroutine that is ready has had a turn. So the rounds of a busy or throttled daemon
 // are longer, and its own delay never counts against a client.
 const (
@@ -33,7 +33,7 @@ type progress struct {
 // one caller after another.
 type window struct {
 	rounds int
-	goal   int64 // of Account.paid, which begins the next window
+	goal   int64 // the value of Account.paid that begins the next window
 }
 
 // advance counts a round.
@@ -78,7 +78,7 @@ func (b *Budget) sweep() {
 	}
 }
 
-// round returns at most so many clients to close, and whether the sweep goes on.
+// round returns the clients to close, no more than most, and reports whether the sweep continues.
 func (b *Budget) round(most int) (victims []*Account, goesOn bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -133,8 +133,9 @@ func (a *Account) isInTheWay(needs [parts]need) bool {
 	isStalled := p.stalled.rounds >= stalledRounds
 	for part := range parts {
 		holds := a.pools[part].used > 0 || (part != requests && a.shared.Load() > 0)
-		tooSlow := (needs[part] == urgent && isSlow) || (needs[part] == patient && isStalled)
-		if holds && tooSlow {
+		blocksUrgent := needs[part] == urgent && isSlow
+		blocksPatient := needs[part] == patient && isStalled
+		if holds && (blocksUrgent || blocksPatient) {
 			return true
 		}
 	}

@@ -21,7 +21,7 @@ type waiter struct {
 	over        chan struct{}
 	err         error
 	passedBy    int64 // bytes of younger holds that have overtaken it
-	shortRounds int   // in which it would not have fit into the free memory even alone
+	shortRounds int   // the rounds in which it would not have fit into the free memory even alone
 }
 
 // fits reports whether the pool has room. An empty one has room for any size.
@@ -62,7 +62,7 @@ func (b *Budget) grant(p part) {
 func (b *Budget) grantLarge() {
 	p := &b.pools[large]
 	for _, kind := range [...]Kind{Event, Answer} {
-		var oldest *waiter // that does not fit
+		var oldest *waiter // the oldest waiter that does not fit
 		for e := p.waiters.Front(); e != nil; {
 			w := e.Value.(*waiter)
 			e = e.Next()

@@ -115,7 +115,8 @@ func (c *Config) CheckEtcd() error {
 			return fmt.Errorf("EtcdAdvertise: %w", err)
 		}
 	}
-	if d := c.Etcd.Progress; d != 0 && (d < leastEtcdProgress || d > maxTimer) {
+	d := c.Etcd.Progress
+	if d != 0 && (d < leastEtcdProgress || d > maxTimer) {
 		return fmt.Errorf("EtcdProgressInterval: %v is out of range; choose %v to %v", d, leastEtcdProgress, maxTimer)
 	}
 	for _, p := range c.etcdProblems() {

@@ -48,7 +48,8 @@ func (c *Control) Data(ctx context.Context, r datajson.Request) (datajson.Answer
 	}
 	answer := make(chan *datajson.Answer, 1)
 	err = c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
-		m.HandleJSONRequest(now, &dataserver.JSONRequest{From: c.asks.add(answer), Parsed: &r, Most: admin.MaxDataAnswer}, fx)
+		request := &dataserver.JSONRequest{From: c.asks.add(answer), Parsed: &r, Most: admin.MaxDataAnswer}
+		m.HandleJSONRequest(now, request, fx)
 	})
 	if err != nil {
 		return datajson.Answer{}, err

@@ -13,7 +13,8 @@ import (
 const (
 	// Garbage may usually take as much memory as all live objects. With large data, the collector runs when garbage
 	// takes largePercent of that. The data have few pointers, so this costs little.
-	usualPercent, largePercent = 100, 30
+	usualPercent = 100
+	largePercent = 30
 	// Each call of etcd's clients leaves kilobytes of garbage, so a small heap would be collected many times a second.
 	// While collections are less than busyPause apart, the garbage in a small heap may grow to busyGarbage. That is at
 	// most one part in garbageShare of the daemon's memory.
@@ -40,7 +41,7 @@ func garbageFor(m Memory) int64 {
 	return min(busyGarbage, m.Bytes/garbageShare)
 }
 
-// gcPercent returns the percentage that lets a heap grow by its usual share, or by at most so much garbage.
+// gcPercent returns the percentage that lets a heap grow by its usual share, or by at most garbage bytes.
 func gcPercent(large bool, live, garbage int64) int {
 	if large {
 		return largePercent

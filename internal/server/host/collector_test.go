@@ -27,7 +27,8 @@ func TestGCPercent(t *testing.T) {
 		{false, 32 * MiB, MiB, 100},
 		{true, 0, 100 * MiB, 30},
 	} {
-		if got := gcPercent(c.large, c.live, garbageFor(Memory{Bytes: c.memory})); got != c.want {
+		got := gcPercent(c.large, c.live, garbageFor(Memory{Bytes: c.memory}))
+		if got != c.want {
 			t.Errorf("%+v: got %d", c, got)
 		}
 	}

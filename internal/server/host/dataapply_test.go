@@ -41,7 +41,8 @@ func TestLongUpdatesLeaveTheLoop(t *testing.T) {
 	store := func(u data.StoreUpdate) []byte { return o.AppendStore(nil, u.Append(nil)) }
 	txn := func(t data.Txn) []byte { return store(data.StoreUpdate{Do: data.StoreTxn, Txn: t}) }
 	renew := func(n int) []byte { return store(data.StoreUpdate{Do: data.StoreRenew, Leases: make([]int64, n)}) }
-	key, keys := data.Keys{Key: []byte("a")}, data.Keys{Key: []byte("a"), End: []byte("b")}
+	key := data.Keys{Key: []byte("a")}
+	keys := data.Keys{Key: []byte("a"), End: []byte("b")}
 	put := []data.Op{{Kind: data.OpPut, Keys: key}}
 	for name, x := range map[string]struct {
 		update []byte

@@ -24,7 +24,7 @@ const (
 // dataMemory adapts the memory of the process to the size of the replicated data.
 type dataMemory struct {
 	collector collector
-	hasCalls  bool // of etcd's clients
+	hasCalls  bool // etcd's clients have called the daemon
 	warned    bool // that the memory may be too small
 	peak      int  // greatest size of the data since memory was returned
 }

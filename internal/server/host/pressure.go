@@ -12,16 +12,17 @@ import (
 )
 
 const (
-	// The daemon frees old data when all but the budget takes more than this share of its memory.
+	// The daemon frees old data when its use outside the budget exceeds tightShare of its memory.
 	tightShare = 0.6
-	// It ends costly exports when that takes more than this share, at most once in collectionPause.
+	// Above shortShare, the daemon also ends costly exports, at most once in collectionPause.
 	shortShare = 0.7
-	// reliefPause lies between two snapshots for that reason, and collectionPause between two forced collections.
-	reliefPause     = 2 * time.Second
+	// reliefPause is the least time between two snapshots that free memory.
+	reliefPause = 2 * time.Second
+	// collectionPause is the least time between two forced collections.
 	collectionPause = 200 * time.Millisecond
 )
 
-// notifyCollection lets a channel with room receive after the next collection of garbage.
+// notifyCollection sends on collected after the next garbage collection. The channel must have room.
 func notifyCollection(collected chan<- struct{}) {
 	runtime.AddCleanup(new(*byte), func(c chan<- struct{}) { c <- struct{}{} }, collected)
 }

@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// newMemoryGroup makes a control group with a limit of so many MiB, below that of this process. It needs root.
+// newMemoryGroup makes a control group with a memory limit, as a child of this process's group. It needs root.
 func (c *Cluster) newMemoryGroup(name string, mib int) string {
 	own, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {

@@ -248,7 +248,8 @@ func (c rawClient) send(ctx context.Context, method string, body []byte, rate in
 		_, err = io.CopyN(io.Discard, answer.Body, int64(rate/10))
 	}
 	_, err = io.Copy(io.Discard, answer.Body)
-	if text := answer.Header.Get("Grpc-Message") + answer.Trailer.Get("Grpc-Message"); text != "" {
+	text := answer.Header.Get("Grpc-Message") + answer.Trailer.Get("Grpc-Message")
+	if text != "" {
 		return errors.New(text)
 	}
 	return err

@@ -87,7 +87,8 @@ func runMix(t *testing.T, mib int, length time.Duration, seed uint64) {
 	t.Logf("%d clients were closed as slow", m.logged("closes its connection"))
 	m.judge("reads", reads)
 	m.judge("events", events)
-	if n := m.logged("membership changed") - changes; n > 0 {
+	n := m.logged("membership changed") - changes
+	if n > 0 {
 		t.Errorf("the daemons have logged %d changes of the membership", n)
 	}
 	for _, d := range c.Daemons {
@@ -161,7 +162,8 @@ func (m *mix) putChurn(ctx context.Context, lease clientv3.LeaseID) error {
 	for i := 0; i < keys; i += 100 {
 		var puts []clientv3.Op
 		for k := i; k < i+100; k++ {
-			puts = append(puts, clientv3.OpPut(fmt.Sprintf("/churn/%05d", k), strings.Repeat("c", 50), clientv3.WithLease(lease)))
+			key := fmt.Sprintf("/churn/%05d", k)
+			puts = append(puts, clientv3.OpPut(key, strings.Repeat("c", 50), clientv3.WithLease(lease)))
 		}
 		_, err := m.etcd.Txn(ctx).Then(puts...).Commit()
 		if err != nil {
@@ -206,7 +208,8 @@ func (m *mix) probe(ctx context.Context) (reads, events []time.Duration) {
 			put, putErr := healthy.Put(patient, "/healthy", "1")
 			mu.Lock()
 			defer mu.Unlock()
-			if err = cmp.Or(err, putErr); err != nil {
+			err = cmp.Or(err, putErr)
+			if err != nil {
 				m.t.Errorf("the healthy client: %v", err)
 				return
 			}
