@@ -24,7 +24,7 @@ const (
 	// limits the changes without an outcome, including those whose senders have the answer that it is unknown.
 	maxPending      = 5000
 	maxPendingBytes = 64 << 20
-	// The last fifth of maxPending is for senders with fewer than fewPending requests, so that a flood leaves them room.
+	// The last fifth of maxPending is for senders with fewer than fewPending requests, so a flood leaves them room.
 	fewPending = 8
 )
 
