@@ -88,9 +88,11 @@ func (a *Account) Begin(bytes int, lasts bool) bool {
 	if lasts {
 		own = &a.streams
 	}
+	// Beyond the level for many calls, a connection may have as much as it leaves free. So the busiest ones stop first.
+	isModest := *own < overheadUnits*b.unit-b.overhead
 	var level int64
 	switch hasFew := *own < fewBytes; {
-	case !lasts && hasFew:
+	case !lasts && (hasFew || isModest):
 		level = fewCallsLevel
 	case !lasts:
 		level = manyCallsLevel

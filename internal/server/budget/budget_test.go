@@ -224,7 +224,7 @@ func TestOverhead(t *testing.T) {
 	run(t, func(t *testing.T, ctx context.Context, b *Budget) {
 		slow := holder(t, b, 60*mib)
 		waiting := connect(t, b).wish(ctx, Answer, 66*mib)
-		busy := connect(t, b)
+		busy, modest := connect(t, b), connect(t, b)
 		for busy.Begin(20<<10, true) {
 		}
 		if !connect(t, b).Begin(20<<10, true) {
@@ -232,8 +232,13 @@ func TestOverhead(t *testing.T) {
 		}
 		for busy.Begin(10<<10, false) {
 		}
-		if b.Open(64<<10, nil) != nil || !connect(t, b).Begin(10<<10, false) {
-			t.Error("a busy connection leaves room for another connection, or none for the calls of others")
+		if b.Open(64<<10, nil) != nil {
+			t.Error("a connection begins beyond its level")
+		}
+		for i := range 200 {
+			if !modest.Begin(10<<10, false) {
+				t.Fatalf("a busy connection leaves room for only %d calls of another", i)
+			}
 		}
 		time.Sleep(500 * time.Millisecond)
 		if !slow.evicted.Load() || b.Used() > 48*mib {
@@ -257,19 +262,24 @@ func TestBudgetFollowsTheHeap(t *testing.T) {
 		if !slow.evicted.Load() {
 			t.Error("a paused client keeps memory that the daemon lacks")
 		}
-		refused := connect(t, b).wish(ctx, Answer, 20*mib)
+		refused := connect(t, b).wish(ctx, Answer, 40*mib)
 		time.Sleep(6 * time.Second)
 		tooLarge, _ := errors.AsType[*TooLargeError](refused.err)
-		if tooLarge == nil || tooLarge.Most != 16*mib {
+		if tooLarge == nil || tooLarge.Most != 36*mib {
 			t.Errorf("a list without free memory gets %v", refused.err)
 		}
 		<-b.Short()
+		alone := connect(t, b).wish(ctx, Answer, 20*mib)
 		served := connect(t, b).wish(ctx, Answer, 20*mib)
+		if !alone.isOver() || served.isOver() {
+			t.Error("the memory is free for exactly one of two lists")
+		}
 		<-b.Short()
 		b.Measure(100 * mib)
 		if !served.isOver() || served.err != nil {
 			t.Errorf("after the relief, a list gets %v", served.err)
 		}
+		alone.hold.Release()
 		b.Measure(210 * mib)
 		for c := connect(t, b); c.Begin(20<<10, true); {
 		}

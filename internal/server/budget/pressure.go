@@ -12,6 +12,8 @@ const (
 	// runtime's soft limit lies between them. The rest is for garbage, and for the buffers of the system.
 	answerLiveUnits = 49
 	eventLiveUnits  = 52
+	// A large message that is the only one may use more. The sweep closes its client if that is slow.
+	aloneLiveUnits = 54
 	// While the overhead is below leastStreamUnits, a new stream needs no free memory.
 	leastStreamUnits = 2
 	// While a message waits for free memory, the sweep asks for relief after each reliefRounds. After shortRounds, the
@@ -45,18 +47,29 @@ func (b *Budget) askRelief() {
 
 // free returns the bytes that the large part may have for a kind, beside all other uses of the memory.
 func (b *Budget) free(kind Kind) int64 {
+	if kind == Answer {
+		return b.freeBelow(answerLiveUnits)
+	}
+	return b.freeBelow(eventLiveUnits)
+}
+
+func (b *Budget) freeBelow(liveUnits int64) int64 {
 	if b.others == 0 {
 		return math.MaxInt64
 	}
-	live := eventLiveUnits * b.unit
-	if kind == Answer {
-		live = answerLiveUnits * b.unit
-	}
-	return max(live-b.others-b.overhead-b.pools[requests].used-b.pools[small].used, 0)
+	return max(liveUnits*b.unit-b.others-b.overhead-b.pools[requests].used-b.pools[small].used, 0)
 }
 
 // room returns the present size of the large part for a kind.
 func (b *Budget) room(kind Kind) int64 { return min(b.most(kind), b.free(kind)) }
+
+// fitsLarge reports whether a message that is not too large fits into the large part beside so many bytes.
+func (b *Budget) fitsLarge(h *Hold, used int64) bool {
+	if used == 0 {
+		return h.bytes <= b.freeBelow(aloneLiveUnits)
+	}
+	return used+h.bytes <= b.room(h.kind)
+}
 
 // hasFreeForStream reports whether the process has memory for a further stream.
 func (b *Budget) hasFreeForStream(bytes int64) bool {
@@ -77,11 +90,11 @@ func (b *Budget) ageLarge() {
 		h := w.hold
 		isShort = isShort || b.free(h.kind) < min(p.used+h.bytes, b.most(h.kind))
 		w.shortRounds++
-		if h.bytes <= b.free(h.kind) {
+		if b.fitsLarge(h, 0) {
 			w.shortRounds = 0
 		}
 		if w.shortRounds >= shortRounds {
-			p.end(w, &TooLargeError{Bytes: h.bytes, Most: b.free(h.kind), Memory: b.memory})
+			p.end(w, &TooLargeError{Bytes: h.bytes, Most: b.freeBelow(aloneLiveUnits), Memory: b.memory})
 		}
 	}
 	if isShort && b.rounds%reliefRounds == 0 {

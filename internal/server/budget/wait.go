@@ -74,14 +74,14 @@ func (b *Budget) grantLarge() {
 			switch {
 			case err != nil:
 				p.end(w, err)
-			case p.used+h.bytes <= b.room(kind):
+			case b.fitsLarge(h, p.used):
 				h.passed = oldest
 				if oldest != nil {
 					oldest.passedBy += h.bytes
 				}
 				p.end(w, nil)
 			case oldest != nil:
-			case kind == Event || p.used-w.passedBy+h.bytes <= b.room(kind):
+			case kind == Event || b.fitsLarge(h, p.used-w.passedBy):
 				return
 			default:
 				oldest = w
