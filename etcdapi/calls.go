@@ -18,8 +18,9 @@ import (
 // The daemon's table of waiting requests also serves native requests in JSON, and refuses all when it is full. So the
 // port lets its further calls wait outside.
 const (
-	mostReads                   = 1024
-	mostUpdates, allUpdateBytes = 1024, 16 << 20
+	mostReads      = 1024
+	mostUpdates    = 1024
+	allUpdateBytes = 16 << 20
 	// mostScans bounds the long reads that are being measured. Each one needs a processor, and keeps old data alive.
 	mostScans = 2
 )
@@ -63,7 +64,8 @@ func firstBytes(c *dataserver.Call) int {
 	return rangeBytes
 }
 
-// doUpdate cannot repeat its call. So a result that has no room waits like an event, for no slow client.
+// doUpdate cannot repeat its call, so it must keep its result while it waits for memory. It takes that memory as an
+// event, which slow clients cannot delay.
 func (s *server) doUpdate(ctx context.Context, r *request, c *dataserver.Call) error {
 	first := firstBytes(c)
 	if first > keysBytes { // while a long result of the connection waits with its view, no further ones arise
@@ -126,8 +128,8 @@ func (s *server) doRead(ctx context.Context, r *request, c *dataserver.Call) err
 	}
 }
 
-// scan finishes a long call in its turn, and carries it out first unless c has a view. If it must wait, c becomes
-// asked: a read as it began, or the update itself.
+// scan finishes a long call in its turn, and carries it out first unless c has a view. Before a wait, it resets c to
+// asked, which drops the view of a read. An update must keep its view, and passes itself as asked.
 func (s *server) scan(ctx context.Context, by *client, c, asked *dataserver.Call) error {
 	for _, turns := range [...]*semaphore.Weighted{by.scans, s.scans} {
 		if !turns.TryAcquire(1) {
@@ -164,7 +166,8 @@ func (r *request) resultCost(c *dataserver.Call) int {
 
 // carryOut lets the daemon carry out a call of so many bytes when it has room. A long call still needs its Finish.
 func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) error {
-	if err := s.awaitStart(ctx); err != nil {
+	err := s.awaitStart(ctx)
+	if err != nil {
 		return err
 	}
 	if s.Leased && s.Host.ReadLatest(c) {
@@ -176,11 +179,14 @@ func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) er
 	}
 	if c.Stale { // a stale read does not wait in the daemon
 		room = nil
-	} else if err := s.enter(ctx, room, n); err != nil {
+	} else {
+		err = s.enter(ctx, room, n)
+	}
+	if err != nil {
 		return err
 	}
 	c.Leased = s.Leased
-	err := s.submit(ctx, c, room, n)
+	err = s.submit(ctx, c, room, n)
 	if err == nil && !c.IsLong() {
 		err = c.Finish()
 	}

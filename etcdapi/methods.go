@@ -79,9 +79,10 @@ func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err e
 	if err := s.admit(r.ctx); err != nil {
 		return err
 	}
-	if r.raiseOverhead(0) != nil {
+	err = r.raiseOverhead(0)
+	if err != nil {
 		s.warnFull("calls and streams")
-		return rpctypes.ErrGRPCRequestTooManyRequests
+		return err
 	}
 	leader := metadata.ValueFromIncomingContext(r.ctx, rpctypes.MetadataRequireLeaderKey)
 	needsMajority, st := slices.Contains(leader, rpctypes.MetadataHasLeader), s.status.Load()
@@ -115,11 +116,11 @@ type request struct {
 	pipe   *pipe      // nil: it is in gRPC
 	prefix [5]byte    // of the message that is being received
 
-	bytes     int          // of its message, unless it lasts
+	bytes     int          // the length of the message of a short call
 	hasTurn   bool         // see mostTurns
-	asked     *budget.Hold // for that message
-	answer    *budget.Hold // for the next message to the client
-	spanBytes int          // of the span that it is sending
+	asked     *budget.Hold // the memory for that message
+	answer    *budget.Hold // the memory for the next message to the client
+	spanBytes int          // the size of the span that a stream of watchers is sending
 
 	mu       sync.Mutex
 	overhead int // that the budget has admitted
