@@ -38,6 +38,7 @@ type client struct {
 	first  []byte               // bytes that handshake has taken, and Read returns first
 	open   context.Context      // ends with the connection
 	cancel func()
+	isGRPC bool
 
 	account    *budget.Account
 	unread     unreadList
@@ -63,6 +64,23 @@ func (c *client) Read(b []byte) (n int, err error) {
 		return n, nil
 	}
 	return c.Conn.Read(b)
+}
+
+// Write makes an answer in JSON a debt of the client while it writes that. So the time in which the daemon encodes it
+// never counts against the client. gRPC has its debts in unread.
+func (c *client) Write(b []byte) (written int, err error) {
+	if c.isGRPC {
+		return c.Conn.Write(b)
+	}
+	c.account.Owe(len(b))
+	for written < len(b) && err == nil {
+		var n int
+		n, err = c.Conn.Write(b[written:min(len(b), written+blockBytes)])
+		written += n
+		c.account.Pay(n)
+	}
+	c.account.Pay(len(b) - written)
+	return written, err
 }
 
 // Close sends no alert of TLS, which would wait for a client that does not read.
@@ -152,7 +170,8 @@ func (s *server) serveConn(socket net.Conn, forGRPC, forJSON *queue) {
 		return
 	}
 	q := forJSON
-	if string(c.first) == preface {
+	c.isGRPC = string(c.first) == preface
+	if c.isGRPC {
 		q = forGRPC
 	}
 	select {

@@ -37,7 +37,6 @@ func (s *server) serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.
 	c := clientOf(r.Context())
 	isStream := slices.Contains(streamPaths, r.URL.Path)
 	r.Body = http.MaxBytesReader(w, r.Body, bodyBytes)
-	w = &owedWriter{ResponseWriter: w, account: c.account}
 	switch {
 	case r.Header.Get("Upgrade") != "" && r.Method == http.MethodGet:
 		writeError(w, status.Error(codes.Unimplemented, "this port has no WebSocket; POST answers with a stream"))
@@ -124,34 +123,6 @@ func (r *owedReader) Read(b []byte) (int, error) {
 	r.account.Pay(paid)
 	r.owed -= paid
 	return n, err
-}
-
-// An owedWriter counts an answer as waiting for the client only while it writes the answer. So the time in which the
-// daemon encodes the answer never counts against the client.
-type owedWriter struct {
-	http.ResponseWriter
-	account *budget.Account
-}
-
-func (w *owedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-func (w *owedWriter) Write(b []byte) (written int, err error) {
-	w.account.Owe(len(b))
-	for written < len(b) && err == nil {
-		var n int
-		n, err = w.ResponseWriter.Write(b[written:min(len(b), written+blockBytes)])
-		written += n
-		w.account.Pay(n)
-	}
-	w.account.Pay(len(b) - written)
-	return written, err
-}
-
-// FlushError is for http.ResponseController. A flush waits for the client, too.
-func (w *owedWriter) FlushError() error {
-	w.account.Owe(1)
-	defer w.account.Pay(1)
-	return http.NewResponseController(w.ResponseWriter).Flush()
 }
 
 // A lastingBody is the body of a stream whose length is unknown. It counts the memory for its longest request as

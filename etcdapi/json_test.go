@@ -4,7 +4,10 @@ package etcdapi
 
 import (
 	"bufio"
+	"encoding/json"
+	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -82,4 +85,41 @@ func TestJSONStreams(t *testing.T) {
 	}
 	must(io.WriteString(requests, `{"cancel_request":{}}`))
 	next(duplex, `"canceled":true`)
+}
+
+// Python's etcd3gw takes each chunk of a stream for a message.
+func TestLongEventIsOneChunk(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	conn := must(net.Dial("tcp", r.address()))
+	defer conn.Close()
+	revision := r.put("k", strings.Repeat("x", 4*blockBytes))
+	body := fmt.Sprintf(`{"create_request":{"key":"aw==","start_revision":%d}}`, revision)
+	must(fmt.Fprintf(conn, "POST /v3/watch HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s", len(body), body))
+	for lines := bufio.NewReader(conn); ; {
+		line := must(lines.ReadString('\n'))
+		if strings.Contains(line, `"events"`) {
+			if !json.Valid([]byte(line)) {
+				t.Errorf("the chunk has only %d bytes of the message", len(line))
+			}
+			return
+		}
+	}
+}
+
+func TestStalledListInJSONGivesWay(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withSmallMemory)
+	r.fill("k", 6, 1<<20)
+	r.fill("l", 14, 1<<20)
+	conn := must(net.Dial("tcp", r.address()))
+	defer conn.Close()
+	must(0, conn.(*net.TCPConn).SetReadBuffer(4096))
+	const body = `{"key":"aw==","range_end":"bA=="}`
+	must(fmt.Fprintf(conn, "POST /v3/kv/range HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s", len(body), body))
+	must(conn.Read(make([]byte, 1)))
+	must(r.Range(r.ctx, everything()))
+	if r.logged(closesClient) != 1 {
+		t.Errorf("the log has %s", &r.log)
+	}
 }
