@@ -244,6 +244,7 @@ func TestOverhead(t *testing.T) {
 		if !slow.evicted.Load() || b.Used() > 48*mib {
 			t.Errorf("%d MiB are reserved beside the streams", b.Used()/mib)
 		}
+		synctest.Wait()
 		_, isTooLarge := errors.AsType[*TooLargeError](waiting.err)
 		if !waiting.isOver() || !isTooLarge {
 			t.Errorf("a list that no longer fits gets %v", waiting.err)
@@ -264,6 +265,7 @@ func TestBudgetFollowsTheHeap(t *testing.T) {
 		}
 		refused := connect(t, b).wish(ctx, Answer, 40*mib)
 		time.Sleep(6 * time.Second)
+		synctest.Wait()
 		tooLarge, _ := errors.AsType[*TooLargeError](refused.err)
 		if tooLarge == nil || tooLarge.Most != 36*mib {
 			t.Errorf("a list without free memory gets %v", refused.err)
