@@ -195,10 +195,20 @@ func (w *storeTest) answer(t *Txn, out, want *Result) {
 		w.same("answer", showResult(out), showResult(want))
 	}
 	w.later = append(w.later, func() {
-		if view {
-			out = st.Answer(t, out)
-		}
-		w.same("answer after later updates", showResult(out), showResult(want))
+		var got string
+		func() {
+			defer func() {
+				p := recover() // a view whose leaves have changed can be unreadable
+				if p != nil {
+					got = fmt.Sprint("panic: ", p)
+				}
+			}()
+			if view {
+				out = st.Answer(t, out)
+			}
+			got = showResult(out)
+		}()
+		w.same("answer after later updates", got, showResult(want))
 	})
 }
 
