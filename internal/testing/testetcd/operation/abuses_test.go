@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"os"
 	"slices"
@@ -47,7 +48,7 @@ var abuses = []struct {
 		q := prefixRange("/k/1000/")
 		q.Limit = 500
 		c := m.connect()
-		defer c.CloseIdleConnections()
+		defer c.close()
 		return together(300, func(int) error { return c.call(ctx, "KV/Range", q, paused) })
 	}},
 	{"lists in JSON", func(ctx context.Context, m *mix, r *rand.Rand) error {
@@ -61,7 +62,7 @@ var abuses = []struct {
 	}},
 	{"many streams", func(ctx context.Context, m *mix, r *rand.Rand) error {
 		c := m.connect()
-		defer c.CloseIdleConnections()
+		defer c.close()
 		rate := -r.IntN(2)
 		return together(min(10*m.mib, 10_000), func(i int) error {
 			prefix := fmt.Sprintf("/other/%d/", i)
@@ -77,7 +78,7 @@ var abuses = []struct {
 			requests = append(requests, watchOf(fmt.Sprintf("/other/%d/", i)))
 		}
 		c := m.connect()
-		defer c.CloseIdleConnections()
+		defer c.close()
 		return c.send(ctx, "Watch/Watch", encode(requests...), 0)
 	}},
 	{"deletes", func(ctx context.Context, m *mix, _ *rand.Rand) error {
@@ -114,7 +115,7 @@ var abuses = []struct {
 	{"far too many operations", func(ctx context.Context, m *mix, _ *rand.Rand) error {
 		return together(16, func(int) error {
 			c := m.connect()
-			defer c.CloseIdleConnections()
+			defer c.close()
 			return c.send(ctx, "KV/Txn", manyComparisons(), 0)
 		})
 	}},
@@ -183,7 +184,7 @@ func together(n int, call func(int) error) error {
 func (m *mix) each(ctx context.Context, n, rate int, method string, request proto.Message) error {
 	return together(n, func(int) error {
 		c := m.connect()
-		defer c.CloseIdleConnections()
+		defer c.close()
 		return c.call(ctx, method, request, rate)
 	})
 }
@@ -205,14 +206,23 @@ func (m *mix) post(ctx context.Context, path, body string) error {
 // A rawClient speaks gRPC, and drops the answers as they come. So it needs little of the machine.
 type rawClient struct {
 	*http.Transport
-	url string
+	url   string
+	close func() // also ends a connection that is not idle yet
 }
 
 func (m *mix) connect() rawClient {
 	t := &http.Transport{Protocols: &http.Protocols{}, MaxConnsPerHost: 1}
 	t.Protocols.SetUnencryptedHTTP2(true)
 	t.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 256 << 10}
-	return rawClient{t, m.d.URL}
+	open, end := context.WithCancel(m.t.Context())
+	t.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		if err == nil {
+			context.AfterFunc(open, func() { _ = conn.Close() })
+		}
+		return conn, err
+	}
+	return rawClient{t, m.d.URL, end}
 }
 
 func encode(requests ...proto.Message) (body []byte) {

@@ -96,7 +96,7 @@ func runMix(t *testing.T, mib int, length time.Duration, seed uint64) {
 		t.Logf("%s had at most %d MiB", d.Name, peakMiB(t, d))
 	}
 	whole := m.connect()
-	defer whole.CloseIdleConnections()
+	defer whole.close()
 	outside.Check(t, whole.call(t.Context(), "KV/Range", prefixRange("/"), 0))
 }
 
