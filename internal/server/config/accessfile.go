@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"evensong/internal/proto/access"
-	"evensong/internal/server/config/descrypt"
+	"evensong/internal/server/password/descrypt"
 )
 
 const (

@@ -15,6 +15,7 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/packet"
+	"evensong/internal/server/password"
 	"evensong/internal/server/transport"
 	"evensong/internal/shared/shm"
 )
@@ -60,6 +61,8 @@ type core struct {
 	over  <-chan struct{} // closed once the loop has ended
 	tls   *tlsSide
 	dog   *watchdog // set before the loop runs
+
+	passwords *password.Checker
 
 	start time.Time
 	now   time.Duration // of the current turn

@@ -48,6 +48,7 @@ import (
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/budget"
 	"evensong/internal/server/disk"
+	"evensong/internal/server/password"
 	"evensong/internal/server/seal"
 	"evensong/internal/server/transport"
 )
@@ -302,6 +303,7 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	c.closing = make(chan struct{})
 	h.core = c
 	h.budget = budget.New(cfg.Memory.Bytes)
+	c.passwords = password.NewChecker()
 	c.stall.Store(int64(cfg.TokenTimeout / 2))
 	var undo []func()
 	defer func() {
@@ -586,6 +588,9 @@ func (h *Host) ListenAddrs() []netip.AddrPort { return h.tcp }
 
 // Stats may be read at any time.
 func (h *Host) Stats() *Stats { return &h.stats }
+
+// Passwords returns the checker for the passwords of all ports.
+func (h *Host) Passwords() *password.Checker { return h.core.passwords }
 
 // Sockets returns the paths of the Unix sockets for clients.
 func (h *Host) Sockets() []string { return h.unix }

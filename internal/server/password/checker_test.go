@@ -1,0 +1,214 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package password
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+var (
+	here  = netip.MustParseAddr("127.0.0.1")
+	there = netip.MustParseAddr("192.0.2.1")
+)
+
+func TestHashes(t *testing.T) {
+	c := NewChecker()
+	made, err := c.Hash(t.Context(), here, "patroni-Xk29fq71")
+	if err != nil || !strings.HasPrefix(made, "$2a$10$") {
+		t.Fatalf("Hash: %q, %v", made, err)
+	}
+	const fromLibc = "$2b$05$abcdefghijklmnopqrstuuDk3grtahsgrDuEx7//9UhN5fy6aYzUW"
+	for i, row := range []struct {
+		hash, password string
+		want           bool
+		err            error
+	}{
+		{made, "patroni-Xk29fq71", true, nil},
+		{made, "patroni-", false, nil},
+		{fromLibc, "patroni-Xk29fq71", true, nil},
+		{"$2y" + fromLibc[3:], "patroni-Xk29fq71", true, nil},
+		{"$2x" + fromLibc[3:], "patroni-Xk29fq71", false, nil},
+		{"$2b$31" + fromLibc[6:], "patroni-Xk29fq71", false, ErrCost},
+		{"abJnggxhB/yWI", "password", true, nil},
+		{"abJnggxhB/yWI", "passwor", false, nil},
+		{"", "", false, nil},
+	} {
+		got, err := c.Check(t.Context(), here, fmt.Sprint(i), row.hash, row.password)
+		if got != row.want || !errors.Is(err, row.err) {
+			t.Errorf("%q with %q: got %v, %v; want %v, %v", row.hash, row.password, got, err, row.want, row.err)
+		}
+	}
+	_, err = c.Hash(t.Context(), here, strings.Repeat("x", MaxBytes+1))
+	if !errors.Is(err, ErrTooLong) {
+		t.Errorf("a password that is too long: %v", err)
+	}
+}
+
+const checkTime = 60 * time.Millisecond
+
+// A bench is a Checker with one slot in virtual time. Each hash is its own password.
+type bench struct {
+	*Checker
+	t        *testing.T
+	computed atomic.Int64
+}
+
+func inBench(t *testing.T, f func(b *bench)) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &bench{Checker: NewChecker(), t: t}
+		b.slots.free = 1
+		b.match = func(hash, password string) bool {
+			b.computed.Add(1)
+			time.Sleep(checkTime)
+			return hash == password
+		}
+		f(b)
+		time.Sleep(2 * longestPause)
+		synctest.Wait()
+		if b.slots.free != 1 || len(b.slots.turns)+len(b.slots.byAddr)+len(b.lanes.busy) > 0 {
+			t.Errorf("at the end: %d free slots, %d addresses, %d lanes", b.slots.free, len(b.slots.byAddr), len(b.lanes.busy))
+		}
+	})
+}
+
+// guess runs clients that try wrong passwords until the function that it returns is called.
+func (b *bench) guess(clients int, from netip.Addr, user func(client int) string) (stop func()) {
+	ctx, cancel := context.WithCancel(b.t.Context())
+	var all sync.WaitGroup
+	for i := range clients {
+		all.Go(func() {
+			for ctx.Err() == nil {
+				if ok, _ := b.Check(ctx, from, user(i), "right", "wrong"); ok {
+					b.t.Error("a wrong password has passed")
+				}
+			}
+		})
+	}
+	return func() {
+		cancel()
+		all.Wait()
+	}
+}
+
+func (b *bench) logIn(from netip.Addr, user, password string, within time.Duration) {
+	began := time.Now()
+	ok, err := b.Check(b.t.Context(), from, user, password, password)
+	if took := time.Since(began); !ok || took > within {
+		b.t.Errorf("%s from %v: %v, %v after %v; want success within %v", user, from, ok, err, took, within)
+	}
+}
+
+func alice(int) string { return "alice" }
+
+func TestPausesGrow(t *testing.T) {
+	inBench(t, func(b *bench) {
+		stop := b.guess(1, here, alice)
+		time.Sleep(time.Minute)
+		stop()
+		if n := b.computed.Load(); n < 25 || n > 40 {
+			t.Errorf("%d guesses in a minute, want about one in %v", n, longestPause)
+		}
+		time.Sleep(2 * forgetAfter)
+		b.Check(b.t.Context(), here, "alice", "right", "wrong")
+		b.logIn(here, "alice", "right", 2*checkTime)
+	})
+}
+
+func TestGuessingDelaysNoOtherClient(t *testing.T) {
+	const oneGuess = 2 * checkTime // with the rest of the slot
+	inBench(t, func(b *bench) {
+		defer b.guess(200, here, alice)()
+		time.Sleep(10 * time.Second)
+		b.logIn(here, "bob", "bob's", oneGuess+checkTime)
+		b.logIn(there, "alice", "right", oneGuess+checkTime)
+	})
+	inBench(t, func(b *bench) {
+		b.logIn(here, "bob", "bob's", checkTime)
+		defer b.guess(200, here, func(i int) string { return fmt.Sprint(i) })()
+		time.Sleep(10 * time.Second)
+		if n := b.computed.Load(); n > int64(10*time.Second/oneGuess)+2 {
+			t.Errorf("%d hashes in 10 s take more than half of the slot", n)
+		}
+		b.logIn(there, "carol", "carol's", 2*oneGuess+checkTime)
+		b.logIn(here, "bob", "bob's", 0)
+	})
+}
+
+func TestNoLockOut(t *testing.T) {
+	for _, clients := range []int{1, 8, 16} {
+		inBench(t, func(b *bench) {
+			defer b.guess(clients, here, alice)()
+			time.Sleep(time.Minute)
+			b.logIn(here, "alice", "right", 2*longestPause)
+		})
+	}
+}
+
+func TestManyClientsOfOneUserCostOneHash(t *testing.T) {
+	inBench(t, func(b *bench) {
+		var all sync.WaitGroup
+		for i := range 600 {
+			all.Go(func() { b.logIn(netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}), "alice", "right", checkTime) })
+		}
+		all.Wait()
+		time.Sleep(verifiedFor)
+		b.logIn(here, "alice", "right", checkTime)
+		if n := b.computed.Load(); n != 2 {
+			t.Errorf("%d hashes, want one at first and one after %v", n, verifiedFor)
+		}
+	})
+}
+
+func TestCanceledCallsDoNotGuessFast(t *testing.T) {
+	inBench(t, func(b *bench) {
+		b.logIn(here, "alice", "right", checkTime)
+		b.slots.take(b.t.Context(), there)
+		defer b.slots.release()
+		ctx, cancel := context.WithCancel(b.t.Context())
+		cancel()
+		for _, password := range []string{"wrong", "right"} {
+			ok, err := b.Check(ctx, here, "alice", "right", password)
+			if ok || !errors.Is(err, context.Canceled) {
+				t.Errorf("%q: %v, %v; want no verdict", password, ok, err)
+			}
+		}
+	})
+}
+
+func TestBounds(t *testing.T) {
+	inBench(t, func(b *bench) {
+		stop := b.guess(1+mostWaiting, here, alice)
+		synctest.Wait()
+		_, err := b.Check(b.t.Context(), here, "alice", "right", "wrong")
+		if !errors.Is(err, ErrBusy) {
+			t.Errorf("in a full lane: %v", err)
+		}
+		stop()
+		for i := range mostFailed + 10 {
+			b.Check(b.t.Context(), here, fmt.Sprint(i), "right", "wrong")
+			b.Check(b.t.Context(), there, "bob", fmt.Sprint(i), fmt.Sprint(i))
+		}
+		if len(b.lanes.failed) > mostFailed || len(b.verified.byHash) > mostVerified {
+			t.Errorf("%d failures and %d hashes are remembered", len(b.lanes.failed), len(b.verified.byHash))
+		}
+	})
+}
+
+func TestOneNetworkOfIPv6IsOneSource(t *testing.T) {
+	source := func(s string) netip.Addr { return sourceOf(netip.MustParseAddr(s)) }
+	if source("2001:db8::1") != source("2001:db8::2:3") || source("2001:db8::1") == source("2001:db8:0:1::1") {
+		t.Error("the source of an IPv6 address is not its /64")
+	}
+	if source("::ffff:192.0.2.1") != there {
+		t.Error("a mapped address is not its IPv4 address")
+	}
+}
