@@ -103,7 +103,7 @@ type Config struct {
 	AccessRules string
 	AccessDeny  bool
 
-	// EtcdListen is the address for etcd's clients, as HOST:PORT. With "https://" before it, the port uses TLS. Port 0
+	// EtcdListen lists addresses for etcd's clients, as HOST:PORT with commas between. "https://" selects TLS. Port 0
 	// selects a free port: see Daemon.EtcdURL. The program must import package evensong/etcdapi. The keys are
 	// replicated data, so set Voters too, also for a single daemon.
 	EtcdListen string

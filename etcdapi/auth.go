@@ -92,6 +92,8 @@ func reveals(t *data.Txn) bool {
 func identify(ctx context.Context) (c setup.EtcdClient, err error) {
 	conn := clientOf(ctx)
 	c.Addr = conn.socket.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
+	c.Secure = conn.listener.TLS != nil
+	c.Loopback = conn.listener.Loopback
 	if conn.tls != nil {
 		c.Cert, err = host.CertName(conn.tls.VerifiedChains)
 	}

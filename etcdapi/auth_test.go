@@ -110,7 +110,7 @@ func (s *site) dial(i int, secure *tls.Config) *grpc.ClientConn {
 	if secure != nil {
 		creds = credentials.NewTLS(secure)
 	}
-	c, err := grpc.NewClient(s.daemons[i].EtcdPort().Listener.Addr().String(), grpc.WithTransportCredentials(creds))
+	c, err := grpc.NewClient(s.daemons[i].EtcdPort().Listeners[0].Addr().String(), grpc.WithTransportCredentials(creds))
 	s.check(err)
 	s.t.Cleanup(func() { _ = c.Close() })
 	return c

@@ -200,7 +200,7 @@ func TestSilentConnectionTimesOut(t *testing.T) {
 		near, far := net.Pipe()
 		s := &server{EtcdPort: &setup.EtcdPort{}, running: t.Context(), budget: budget.New(0)}
 		start := time.Now()
-		go s.serveConn(near, nil, nil)
+		go s.serveConn(near, &setup.EtcdListener{}, nil, nil)
 		must(io.ReadAll(far))
 		if took := time.Since(start); took != handshakeTime {
 			t.Errorf("the connection ends after %v", took)

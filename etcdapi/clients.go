@@ -18,6 +18,7 @@ import (
 
 	"evensong/internal/server/budget"
 	"evensong/internal/server/host"
+	"evensong/internal/server/setup"
 )
 
 const (
@@ -33,12 +34,13 @@ const (
 // A client is one connection to the port.
 type client struct {
 	net.Conn
-	tls    *tls.ConnectionState // nil: the port has no TLS
-	socket net.Conn             // below TLS
-	first  []byte               // bytes that handshake has taken, and Read returns first
-	open   context.Context      // ends with the connection
-	cancel func()
-	isGRPC bool
+	listener *setup.EtcdListener
+	tls      *tls.ConnectionState // nil: the listener has no TLS
+	socket   net.Conn             // below TLS
+	first    []byte               // bytes that handshake has taken, and Read returns first
+	open     context.Context      // ends with the connection
+	cancel   func()
+	isGRPC   bool
 
 	account    *budget.Account
 	unread     unreadList
@@ -106,15 +108,24 @@ func (c *client) handshake(config *tls.Config) error {
 	return c.SetDeadline(time.Time{})
 }
 
-// accept gives each connection to the server of its protocol, until the listener closes. Then it waits for the end of
+// accept gives each connection to the server of its protocol, until the listeners close. Then it waits for the end of
 // all connections.
 func (s *server) accept(forGRPC, forJSON *queue) {
-	var all sync.WaitGroup
-	defer all.Wait()
 	// The other half of the file descriptors remains for native clients and the disk.
 	slots := make(chan struct{}, max(host.SessionLimit(0, false)/2, 1))
+	var all sync.WaitGroup
+	for i := range s.Listeners {
+		all.Go(func() { s.acceptAt(&s.Listeners[i], slots, forGRPC, forJSON) })
+	}
+	all.Wait()
+}
+
+// acceptAt serves one listener. Each connection holds one of slots.
+func (s *server) acceptAt(l *setup.EtcdListener, slots chan struct{}, forGRPC, forJSON *queue) {
+	var all sync.WaitGroup
+	defer all.Wait()
 	for {
-		socket, err := s.Listener.Accept()
+		socket, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
@@ -126,7 +137,7 @@ func (s *server) accept(forGRPC, forJSON *queue) {
 		select {
 		case slots <- struct{}{}:
 			all.Go(func() {
-				s.serveConn(socket, forGRPC, forJSON)
+				s.serveConn(socket, l, forGRPC, forJSON)
 				<-slots
 			})
 			runtime.Gosched() // many handshakes wait in the kernel, and do not delay the daemon's loop
@@ -138,14 +149,15 @@ func (s *server) accept(forGRPC, forJSON *queue) {
 }
 
 // serveConn serves a connection until it ends.
-func (s *server) serveConn(socket net.Conn, forGRPC, forJSON *queue) {
+func (s *server) serveConn(socket net.Conn, l *setup.EtcdListener, forGRPC, forJSON *queue) {
 	c := &client{Conn: socket, socket: socket, turns: semaphore.NewWeighted(mostTurns), scans: semaphore.NewWeighted(1)}
+	c.listener = l
 	c.spans = semaphore.NewWeighted(s.spanRoom())
 	c.longResult = semaphore.NewWeighted(1)
 	c.open, c.cancel = context.WithCancel(s.running)
 	defer c.Close()
 	overhead := connectionBytes
-	if s.TLS != nil {
+	if l.TLS != nil {
 		overhead += tlsBytes
 	}
 	c.account = s.budget.Open(overhead, func() {
@@ -160,11 +172,11 @@ func (s *server) serveConn(socket net.Conn, forGRPC, forJSON *queue) {
 	defer c.account.Close()
 	defer c.unread.close()
 	context.AfterFunc(c.open, func() { _ = socket.Close() })
-	if err := c.handshake(s.TLS); err != nil {
+	if err := c.handshake(l.TLS); err != nil {
 		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
 			_, _ = io.WriteString(socket, "HTTP/1.0 400 Bad Request\r\n\r\nThis port needs TLS. Use https://.\n")
 		}
-		if !errors.Is(err, io.EOF) && s.TLS != nil && c.tls == nil && c.open.Err() == nil { // probes only connect
+		if !errors.Is(err, io.EOF) && l.TLS != nil && c.tls == nil && c.open.Err() == nil { // probes only connect
 			s.warnRefused("TLS with " + socket.RemoteAddr().String() + ": " + err.Error())
 		}
 		return

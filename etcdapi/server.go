@@ -117,7 +117,7 @@ func serve(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) {
 
 	var side sync.WaitGroup
 	defer side.Wait()
-	forGRPC, forJSON := newQueue(p.Listener), newQueue(p.Listener)
+	forGRPC, forJSON := newQueue(p.Listeners[0]), newQueue(p.Listeners[0])
 	side.Go(func() { fail(s.followStatus(majority)) })
 	side.Go(s.wakeStreams)
 	side.Go(s.tendStreams)
@@ -129,7 +129,7 @@ func serve(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) {
 	case <-ctx.Done():
 	}
 	// Clients move to other daemons: streams end, and connections close after their last call, or with the daemon.
-	_ = p.Listener.Close()
+	p.Close()
 	side.Go(s.grpc.GracefulStop)
 	side.Go(func() { _ = json.Shutdown(ctx) })
 	checks.Shutdown()

@@ -21,7 +21,7 @@ func (c *cluster) etcdListen(first, i int) string {
 	}
 	want := fmt.Sprint("127.0.0.1:", first+i)
 	if i < len(c.seats) {
-		want = c.host(i).EtcdPort().Listener.Addr().String()
+		want = c.host(i).EtcdPort().Listeners[0].Addr().String()
 	}
 	l, err := net.Listen("tcp", want)
 	if err != nil {
@@ -39,7 +39,7 @@ func (c *cluster) etcdctl() string {
 		if p == nil {
 			return ""
 		}
-		list = append(list, p.Listener.Addr().String())
+		list = append(list, p.Listeners[0].Addr().String())
 	}
 	return "etcdctl --endpoints " + strings.Join(list, ",")
 }

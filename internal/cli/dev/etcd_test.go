@@ -16,7 +16,7 @@ import (
 func TestEtcdPorts(t *testing.T) {
 	setup.ServeEtcd = func(ctx context.Context, p *setup.EtcdPort) {
 		<-ctx.Done()
-		p.Listener.Close()
+		p.Close()
 	}
 	defer func() { setup.ServeEtcd = nil }()
 	etcd, err := net.Listen("tcp", "127.0.0.1:0")
@@ -37,7 +37,7 @@ func TestEtcdPorts(t *testing.T) {
 		t.Fatalf("the command is %q, and etcd is at %v:\n%s", command, etcd.Addr(), text)
 	}
 
-	own := c.host(0).EtcdPort().Listener.Addr().String()
+	own := c.host(0).EtcdPort().Listeners[0].Addr().String()
 	if err := c.kill(0); err != nil {
 		t.Fatal(err)
 	}

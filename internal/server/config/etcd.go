@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,7 +17,7 @@ import (
 
 // Etcd has the settings of the port for etcd's clients.
 type Etcd struct {
-	Listen    string // see ParseEtcdAddress; empty: there is no port
+	Listen    string // see ParseEtcdListen; empty: there is no port
 	Advertise string // URL in the list of members; empty: it follows from Listen
 	Reads     string // empty means EtcdByMajority
 	// Progress is the time between two notices for an idle watcher; zero means DefaultEtcdProgress.
@@ -56,6 +57,37 @@ func (a EtcdAddress) IsAny() bool {
 	return a.Host == "" || err == nil && ip.Unmap().IsUnspecified()
 }
 
+// IsLoopback reports whether only programs on this machine can reach the address.
+func (a EtcdAddress) IsLoopback() bool {
+	ip, _ := netip.ParseAddr(a.Host)
+	return ip.IsLoopback() || strings.EqualFold(a.Host, "localhost")
+}
+
+// ParseEtcdListen reads a list of addresses, separated by commas or spaces.
+func ParseEtcdListen(s string) (list []EtcdAddress, err error) {
+	for word := range strings.FieldsSeq(strings.ReplaceAll(s, ",", " ")) {
+		a, err := ParseEtcdAddress(word)
+		if err != nil {
+			return nil, err
+		}
+		i := slices.IndexFunc(list, a.overlaps)
+		if i >= 0 {
+			return nil, fmt.Errorf("%s and %s overlap; give them different hosts or ports", list[i].URL(), a.URL())
+		}
+		list = append(list, a)
+	}
+	if len(list) == 0 {
+		return nil, errors.New("no address is set; write for example :2379")
+	}
+	return list, nil
+}
+
+// overlaps reports whether a daemon cannot bind both addresses. For an empty host, the daemon chooses one that fits.
+func (a EtcdAddress) overlaps(b EtcdAddress) bool {
+	isWildcard := func(a EtcdAddress) bool { return a.Host != "" && a.IsAny() }
+	return a.Port == b.Port && a.Port != 0 && (a.Host == b.Host || isWildcard(a) || isWildcard(b))
+}
+
 // ParseEtcdAddress reads HOST:PORT, with or without http:// or https:// before it. HOST may be empty.
 func ParseEtcdAddress(s string) (a EtcdAddress, err error) {
 	rest := s
@@ -65,7 +97,7 @@ func ParseEtcdAddress(s string) (a EtcdAddress, err error) {
 		}
 	}
 	if strings.ContainsAny(s, ", ") {
-		return a, fmt.Errorf("%s is a list; write one address, or :2379 for all addresses", shown(s))
+		return a, fmt.Errorf("%s is a list; write the one URL that clients on other machines dial", shown(s))
 	}
 	name, port, err := net.SplitHostPort(rest)
 	if err != nil {
@@ -89,8 +121,12 @@ func isNotInHostName(r rune) bool {
 	return !strings.ContainsRune("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_", r)
 }
 
-func checkEtcdListen(s string) error {
-	_, err := ParseEtcdAddress(s)
+func (e *Etcd) setListen(words []string) error {
+	text := strings.Join(words, ",")
+	_, err := ParseEtcdListen(text)
+	if err == nil {
+		e.Listen = text
+	}
 	return err
 }
 
@@ -106,7 +142,8 @@ func checkEtcdAdvertise(s string) error {
 func (c *Config) CheckEtcd() error {
 	var errs []error
 	if s := c.Etcd.Listen; s != "" {
-		if err := checkEtcdListen(s); err != nil {
+		_, err := ParseEtcdListen(s)
+		if err != nil {
 			return fmt.Errorf("EtcdListen: %w", err)
 		}
 	}
@@ -127,18 +164,36 @@ func (c *Config) CheckEtcd() error {
 	return errors.Join(errs...)
 }
 
-// etcdProblems checks the port against the settings of TLS.
-func (c *Config) etcdProblems() []keyedProblem {
-	a, err := ParseEtcdAddress(c.Etcd.Listen)
-	switch {
-	case err != nil: // there is no port
-		return nil
-	case a.TLS && c.TLS.CertFile == "" && c.Certificate == nil:
-		return []keyedProblem{{Problem{Severity: Error, Text: "EtcdListen has https://, but the daemon has no certificate",
-			Hint: "set TLSCertificate and TLSKey"}, []string{"EtcdListen", "TLSCertificate"}}}
-	case !a.TLS && c.TLS.Required:
-		return []keyedProblem{{Problem{Severity: Error, Text: "TLSRequired is set, but EtcdListen is without TLS",
-			Hint: "write https:// before its address"}, []string{"EtcdListen", "TLSRequired"}}}
+// etcdProblems checks the addresses of the port against the settings of TLS, and against the list of daemons.
+func (c *Config) etcdProblems() (out []keyedProblem) {
+	add := func(s Severity, text, hint string, keys ...string) {
+		out = append(out, keyedProblem{Problem{Severity: s, Text: text, Hint: hint}, keys})
 	}
-	return nil
+	list, err := ParseEtcdListen(c.Etcd.Listen)
+	if err != nil { // there is no port
+		return nil
+	}
+	hasTLS := slices.ContainsFunc(list, func(a EtcdAddress) bool { return a.TLS })
+	if hasTLS && c.TLS.CertFile == "" && c.Certificate == nil {
+		add(Error, "EtcdListen has https://, but the daemon has no certificate", "set TLSCertificate and TLSKey",
+			"EtcdListen", "TLSCertificate")
+	}
+	needsCertificates := hasTLS && c.TLS.ClientCAFile != "" && c.TLS.ClientAuth != clientAuthOptional
+	const hint = "write https:// before this address, or use 127.0.0.1 as its host"
+	for _, a := range list {
+		switch {
+		case a.TLS || a.IsLoopback():
+		case c.TLS.Required:
+			add(Error, "TLSRequired is set, but EtcdListen has "+a.URL()+" without TLS", hint, "EtcdListen", "TLSRequired")
+		case needsCertificates:
+			add(Warning, "TLSClientCA demands certificates, so the daemon refuses the clients of "+a.URL()+" in EtcdListen",
+				hint, "EtcdListen", "TLSClientCA")
+		}
+	}
+	if c.origins["EtcdAdvertise"].Kind == FromFile && len(c.Daemons) > 1 {
+		add(Warning, "EtcdAdvertise gives all daemons of this file one URL, so clients of the member list find only that",
+			"unless a load balancer has this URL, remove the line, or give each daemon its own --etcd-advertise",
+			"EtcdAdvertise")
+	}
+	return out
 }

@@ -11,23 +11,53 @@ import (
 func TestEtcdSettings(t *testing.T) {
 	const certificate = " --tls-certificate=c --tls-key=k"
 	for args, want := range map[string]string{
-		"--etcd-listen=:2379":                                   "",
-		"--etcd-listen=http://[::1]:2379/":                      "",
-		"--etcd-listen=https://db1:2379" + certificate:          "",
-		"--etcd-listen=https://:2379":                           "set TLSCertificate",
-		"--etcd-listen=:2379 --tls-required=true" + certificate: "write https://",
-		"--etcd-listen=2379":                                    "is not HOST:PORT",
-		"--etcd-listen=unix://etcd:2379":                        "neither http:// nor https://",
-		"--etcd-listen=http://a:2379,http://b:2379":             "is a list",
-		"--etcd-listen=a:65536":                                 "up to 65535",
-		"--etcd-listen=a/b:1":                                   "neither a host name",
-		"--etcd-advertise=http://[::]:2379":                     "cannot connect",
-		"--etcd-advertise=a:0":                                  "cannot connect",
-		"--etcd-advertise=" + strings.Repeat("a", 250) + ":1":   "too long",
+		"--etcd-listen=:2379":                                                            "",
+		"--etcd-listen=http://[::1]:2379/":                                               "",
+		"--etcd-listen=https://db1:2379" + certificate:                                   "",
+		"--etcd-listen=https://:2379":                                                    "set TLSCertificate",
+		"--etcd-listen=:2379 --tls-required=true" + certificate:                          "write https://",
+		"--etcd-listen=2379":                                                             "is not HOST:PORT",
+		"--etcd-listen=unix://etcd:2379":                                                 "neither http:// nor https://",
+		"--etcd-listen=http://a:2379,http://b:2379":                                      "",
+		"--etcd-listen=a:1 --etcd-listen=b:1 --etcd-listen=a:1":                          "http://a:1 and http://a:1 overlap",
+		"--etcd-listen=0.0.0.0:1,127.0.0.1:1":                                            "overlap",
+		"--etcd-listen=,":                                                                "no address",
+		"--etcd-listen=:1,https://:2":                                                    "set TLSCertificate",
+		"--etcd-advertise=http://a:2379,http://b:2379":                                   "is a list",
+		"--etcd-listen=https://:1,localhost:1,[::1]:2 --tls-required=true" + certificate: "",
+		"--etcd-listen=https://:1,10.0.0.1:2 --tls-required=true" + certificate:          "write https://",
+		"--etcd-listen=a:65536":                                                          "up to 65535",
+		"--etcd-listen=a/b:1":                                                            "neither a host name",
+		"--etcd-advertise=http://[::]:2379":                                              "cannot connect",
+		"--etcd-advertise=a:0":                                                           "cannot connect",
+		"--etcd-advertise=" + strings.Repeat("a", 250) + ":1":                            "too long",
 	} {
 		_, err := Assemble(nil, flags(t, strings.Fields(args)...), env(nil), hostAlpha)
 		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: %v; want %q", args, err, want)
+		}
+	}
+}
+
+func TestEtcdWarnings(t *testing.T) {
+	const (
+		daemons     = "Spread_Segment unicast {\na 10.0.0.1\nb 10.0.0.2\n}\n"
+		authorities = "TLSCertificate = c\nTLSKey = k\nTLSClientCA = ca\n"
+	)
+	for _, c := range []struct{ settings, flag, want string }{
+		{authorities + "EtcdListen = https://:2379,http://127.0.0.1:2379", "", ""},
+		{authorities + `EtcdListen = "https://:2379, :2380"`, "", "refuses the clients of http://:2380"},
+		{"EtcdListen = :2379\nEtcdAdvertise = a:2379", "", "EtcdAdvertise gives all daemons"},
+		{"EtcdListen = :2379\nEtcdAdvertise = a:2379", "--etcd-advertise=b:2379", ""},
+	} {
+		file, err := Parse("f", []byte(daemons+c.settings+"\n"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		all, err := Assemble(&file, flags(t, strings.Fields(c.flag)...), env(nil), hostAlpha)
+		got := fmt.Sprint(all.Warnings)
+		if err != nil || strings.Contains(got, "Etcd") != (c.want != "") || !strings.Contains(got, c.want) {
+			t.Errorf("%+v: %s, %v", c, got, err)
 		}
 	}
 }

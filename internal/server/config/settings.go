@@ -189,8 +189,10 @@ var settings = []Setting{
 		"Maximum size of all replicated data, 1MiB to 64GiB. Every daemon needs up to four times as much memory. The value that any daemon read last applies to all, so use the same everywhere.",
 		func(c *Config) field { return size(&c.Data.Limit, "1MiB", "64GiB") }},
 	{"Replicated data", "EtcdListen", "etcd-listen", "HOST:PORT", "none", OnRestart,
-		"Address for etcd's clients, such as :2379. Write https://:2379 for TLS.",
-		func(c *Config) field { return text(&c.Etcd.Listen, checkEtcdListen) }},
+		"Addresses for etcd's clients, such as :2379. Write https://:2379 for TLS.",
+		func(c *Config) field {
+			return list(`"https://:2379,http://127.0.0.1:2379"`, c.Etcd.setListen, func() []string { return []string{c.Etcd.Listen} })
+		}},
 	{"Replicated data", "EtcdAdvertise", "etcd-advertise", "URL", "EtcdListen, with the daemon's address", OnRestart,
 		"This daemon's URL in etcd's member list.",
 		func(c *Config) field { return text(&c.Etcd.Advertise, checkEtcdAdvertise) }},

@@ -24,16 +24,34 @@ import (
 
 // An EtcdPort is the port of a daemon for etcd's clients.
 type EtcdPort struct {
-	Host     *host.Host
-	Listener net.Listener
-	// TLS is for the handshakes on Listener; nil: the port has no TLS. It follows reloads, and sets the protocols for
-	// ALPN.
-	TLS    *tls.Config
-	URL    string // that the daemon announces
-	Leased bool   // reads trust the clocks
+	Host      *host.Host
+	Listeners []EtcdListener // in the order of EtcdListen
+	URL       string         // that the daemon announces
+	Leased    bool           // reads trust the clocks
 
 	access   atomic.Pointer[EtcdAccess]
 	progress atomic.Int64
+}
+
+// An EtcdListener is one address of the port.
+type EtcdListener struct {
+	net.Listener
+	// TLS is for the handshakes; nil: the listener is plain. It follows reloads, and sets the protocols for ALPN.
+	TLS *tls.Config
+	// Loopback says that the listener is plain, and bound to a loopback address.
+	Loopback bool
+}
+
+// HasTLS reports whether any listener has TLS.
+func (p *EtcdPort) HasTLS() bool {
+	return slices.ContainsFunc(p.Listeners, func(l EtcdListener) bool { return l.TLS != nil })
+}
+
+// Close closes the listeners.
+func (p *EtcdPort) Close() {
+	for _, l := range p.Listeners {
+		_ = l.Close()
+	}
 }
 
 // ProgressInterval returns the time between two notices for an idle watcher. A reload changes it before it replaces
@@ -50,7 +68,7 @@ func (p *EtcdPort) configure(c *config.Config, from *parts) {
 	p.setAccess(from)
 }
 
-// ServeEtcd serves a port until ctx ends, and closes its listener. Package etcdapi sets it. That package is a module of
+// ServeEtcd serves a port until ctx ends, and closes its listeners. Package etcdapi sets it. That package is a module of
 // its own, so a program without it gets no version of gRPC forced on it.
 var ServeEtcd func(ctx context.Context, p *EtcdPort)
 
@@ -66,10 +84,33 @@ func (d *Daemon) openEtcd(c *config.Config) error {
 		return fmt.Errorf(`%w: EtcdListen needs a program with this line: import _ "evensong/etcdapi"`, host.ErrConfig)
 	}
 	self := c.Index(d.Config().Name)
-	a, err := etcdAddress(c, self)
+	list, err := etcdAddresses(c, self)
 	if err != nil {
 		return fmt.Errorf("%w: %w", host.ErrConfig, err)
 	}
+	d.etcd = &EtcdPort{Host: d.Host, Leased: c.Etcd.Reads == config.EtcdByLease}
+	var bound []string
+	for i, a := range list {
+		l, err := d.listenEtcd(a)
+		if err != nil {
+			return err
+		}
+		d.etcd.Listeners = append(d.etcd.Listeners, l)
+		list[i].Port = uint16(l.Addr().(*net.TCPAddr).Port)
+		bound = append(bound, l.Addr().String())
+	}
+	d.etcd.URL = etcdURL(c, self, list)
+	d.etcd.configure(c, &d.parts)
+	d.control.EtcdURL = d.etcd.URL
+	log := d.Config().Logger
+	log.Info("the port for etcd's clients is open", "address", strings.Join(bound, " "), "url", d.etcd.URL)
+	for _, p := range etcdWarnings(c, self, d.etcd.Access().Guarded) {
+		log.Log(context.Background(), LevelOf(p), "configuration", "reason", p.String())
+	}
+	return nil
+}
+
+func (d *Daemon) listenEtcd(a config.EtcdAddress) (EtcdListener, error) {
 	l, err := net.Listen("tcp", net.JoinHostPort(a.Host, strconv.Itoa(int(a.Port))))
 	if err != nil {
 		advice := "Correct EtcdListen (--etcd-listen)"
@@ -77,21 +118,12 @@ func (d *Daemon) openEtcd(c *config.Config) error {
 			advice = "If etcd runs on this machine, stop it, or choose another port with EtcdListen (--etcd-listen)"
 		}
 		// Without the cause in the chain, the command adds no advice about its other ports.
-		return fmt.Errorf("%w: the port for etcd's clients: %s. %s", host.ErrBind, err.Error(), advice)
+		return EtcdListener{}, fmt.Errorf("%w: the port for etcd's clients: %s. %s", host.ErrBind, err.Error(), advice)
 	}
-	a.Port = uint16(l.Addr().(*net.TCPAddr).Port)
-	d.etcd = &EtcdPort{Host: d.Host, Listener: l, URL: etcdURL(c, self, a), Leased: c.Etcd.Reads == config.EtcdByLease}
 	if a.TLS {
-		d.etcd.TLS = &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: d.etcdTLS}
+		return EtcdListener{Listener: l, TLS: &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: d.etcdTLS}}, nil
 	}
-	d.etcd.configure(c, &d.parts)
-	d.control.EtcdURL = d.etcd.URL
-	log := d.Config().Logger
-	log.Info("the port for etcd's clients is open", "address", l.Addr().String(), "url", d.etcd.URL)
-	for _, p := range etcdWarnings(c, self, d.etcd.Access().Guarded) {
-		log.Log(context.Background(), LevelOf(p), "configuration", "reason", p.String())
-	}
-	return nil
+	return EtcdListener{Listener: l, Loopback: l.Addr().(*net.TCPAddr).IP.IsLoopback()}, nil
 }
 
 func (d *Daemon) serveEtcd(ctx context.Context) {
@@ -118,32 +150,71 @@ func (d *Daemon) etcdTLS(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	return c, nil
 }
 
-// etcdAddress returns the address that daemon self binds. Without a host in EtcdListen, these are all addresses, unless
-// the file restricts the daemon's interfaces, or has several daemons at loopback addresses.
-func etcdAddress(c *config.Config, self int) (config.EtcdAddress, error) {
-	if err := c.CheckEtcd(); err != nil {
-		return config.EtcdAddress{}, err
+// etcdAddresses returns the addresses that daemon self binds.
+func etcdAddresses(c *config.Config, self int) ([]config.EtcdAddress, error) {
+	err := c.CheckEtcd()
+	if err != nil {
+		return nil, err
 	}
-	a, err := config.ParseEtcdAddress(c.Etcd.Listen)
+	written, err := config.ParseEtcdListen(c.Etcd.Listen)
+	if err != nil {
+		return nil, err
+	}
+	list := slices.Clone(written)
+	for i, a := range written {
+		if a.Host != "" {
+			continue
+		}
+		samePort := func(o config.EtcdAddress) bool { return o.Port == a.Port && o.Host != "" && a.Port != 0 }
+		list[i].Host, err = etcdHost(c, self, slices.ContainsFunc(written, samePort))
+		if err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(written, func(o config.EtcdAddress) bool { return samePort(o) && o.Host == list[i].Host }) {
+			return nil, fmt.Errorf("%s in EtcdListen means %s, and the list has that address too; "+
+				"write a host, or another port", a.URL(), list[i].URL())
+		}
+	}
+	return list, nil
+}
+
+// etcdHost returns the host that daemon self binds for an address without one. Empty means all addresses. isShared says
+// that another address of the list has the same port, so the daemon cannot bind all addresses.
+func etcdHost(c *config.Config, self int, isShared bool) (string, error) {
 	d := c.Daemons[self]
 	own := d.Addr.Addr()
 	neighbor := func(o config.Daemon) bool { return o.Addr.Addr() != own && o.Addr.Addr().IsLoopback() }
 	switch {
-	case err != nil || a.Host != "":
 	case len(d.Interfaces) > 0:
 		i := slices.IndexFunc(d.Interfaces, func(in config.Interface) bool { return in.Client && in.Addr.IsValid() })
 		if i < 0 {
-			return a, fmt.Errorf("daemon %q has no interface for clients; add one, or write a host in EtcdListen", d.Name)
+			return "", fmt.Errorf("daemon %q has no interface for clients; add one, or write a host in EtcdListen", d.Name)
 		}
-		a.Host = d.Interfaces[i].Addr.String()
+		return d.Interfaces[i].Addr.String(), nil
 	case own.IsLoopback() && slices.ContainsFunc(c.Daemons, neighbor):
-		a.Host = own.String()
+		return own.String(), nil
+	case isShared:
+		return ownAddress(d), nil
 	}
-	return a, err
+	return "", nil
 }
 
-// etcdURL returns the URL that daemon self announces for its port at a.
-func etcdURL(c *config.Config, self int, a config.EtcdAddress) string {
+// ownAddress returns the address at which other machines probably reach a daemon.
+func ownAddress(d config.Daemon) string {
+	if d.Addr.Addr().IsValid() && !d.Addr.Addr().IsUnspecified() {
+		return d.Addr.Addr().String()
+	}
+	here, _ := config.ThisHost()
+	outer := config.PreferIPv4(slices.DeleteFunc(here.Addrs, func(ip netip.Addr) bool { return !ip.IsGlobalUnicast() }))
+	if len(outer) == 0 {
+		return "127.0.0.1"
+	}
+	return outer[0].String()
+}
+
+// etcdURL returns the URL that daemon self announces: that of its first address that other machines can reach.
+func etcdURL(c *config.Config, self int, list []config.EtcdAddress) string {
+	a := list[max(0, slices.IndexFunc(list, func(a config.EtcdAddress) bool { return !a.IsLoopback() }))]
 	if set, err := config.ParseEtcdAddress(c.Etcd.Advertise); err == nil {
 		set.TLS = set.TLS || a.TLS && !strings.Contains(c.Etcd.Advertise, "://")
 		return set.URL()
@@ -153,15 +224,8 @@ func etcdURL(c *config.Config, self int, a config.EtcdAddress) string {
 	case !a.IsAny():
 	case d.Host != "" && len(d.Host) <= room: // certificates usually have the name
 		a.Host = d.Host
-	case d.Addr.Addr().IsValid() && !d.Addr.Addr().IsUnspecified():
-		a.Host = d.Addr.Addr().String()
 	default:
-		a.Host = "127.0.0.1"
-		here, _ := config.ThisHost()
-		outer := slices.DeleteFunc(here.Addrs, func(ip netip.Addr) bool { return !ip.IsGlobalUnicast() })
-		if outer = config.PreferIPv4(outer); len(outer) > 0 {
-			a.Host = outer[0].String()
-		}
+		a.Host = ownAddress(d)
 	}
 	return a.URL()
 }
@@ -171,7 +235,7 @@ func etcdWarnings(c *config.Config, self int, guarded bool) (out []config.Proble
 	warn := func(text, hint string) {
 		out = append(out, config.Problem{Severity: config.Warning, Text: text, Hint: hint})
 	}
-	a, err := etcdAddress(c, self)
+	list, err := etcdAddresses(c, self)
 	if err != nil {
 		warn(err.Error(), "")
 		return out
@@ -181,21 +245,25 @@ func etcdWarnings(c *config.Config, self int, guarded bool) (out []config.Proble
 			"set --data-voters to the names of the daemons; for a single daemon: --data-voters "+c.Daemons[self].Name)
 	}
 	own, _ := listenAddrs(c, c.Daemons[self])
-	ip, _ := netip.ParseAddr(a.Host)
-	if a.Port != 0 && slices.ContainsFunc(own, func(l netip.AddrPort) bool {
-		return l.Port() == a.Port && (a.IsAny() || l.Addr().IsUnspecified() || l.Addr() == ip)
-	}) {
+	takesOwnPort := func(a config.EtcdAddress) bool {
+		ip, _ := netip.ParseAddr(a.Host)
+		return a.Port != 0 && slices.ContainsFunc(own, func(l netip.AddrPort) bool {
+			return l.Port() == a.Port && (a.IsAny() || l.Addr().IsUnspecified() || l.Addr() == ip)
+		})
+	}
+	if slices.ContainsFunc(list, takesOwnPort) {
 		warn("EtcdListen has the TCP port of the daemon's other clients", "use another port, such as 2379")
 	}
+	outer := slices.DeleteFunc(list, config.EtcdAddress.IsLoopback)
 	switch {
 	case !guarded && c.Access != nil && c.Access.PasswordsFile != "":
 		warn("the daemon has passwords, but etcd's clients need no credentials",
 			"allow only the method PWORD, or add an access rule such as: allow read,change space=etcd name=NAME")
-	case ip.IsLoopback() || a.Host == "localhost":
+	case len(outer) == 0:
 	case !guarded:
 		warn("programs on other machines can connect to the port for etcd's clients, and need no credentials",
 			"write https:// in EtcdListen and set TLSClientCA, or listen at 127.0.0.1")
-	case !a.TLS:
+	case slices.ContainsFunc(outer, func(a config.EtcdAddress) bool { return !a.TLS }):
 		warn("the port for etcd's clients has no TLS, so other machines can read passwords, tokens and keys",
 			"write https:// in EtcdListen")
 	}
@@ -204,10 +272,11 @@ func etcdWarnings(c *config.Config, self int, guarded bool) (out []config.Proble
 
 // etcdPreflight returns the warnings of etcdWarnings for a daemon that does not run.
 func etcdPreflight(c *config.Config, self int) []config.Problem {
-	a, err := config.ParseEtcdAddress(c.Etcd.Listen)
+	list, err := config.ParseEtcdListen(c.Etcd.Listen)
 	if err != nil {
 		return nil
 	}
+	hasTLS := slices.ContainsFunc(list, func(a config.EtcdAddress) bool { return a.TLS })
 	from := parts{access: cmp.Or(c.Access, &config.Access{}), certificate: c.Certificate}
-	return etcdWarnings(c, self, newEtcdAccess(&from, a.TLS).Guarded)
+	return etcdWarnings(c, self, newEtcdAccess(&from, hasTLS).Guarded)
 }

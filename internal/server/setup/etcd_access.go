@@ -30,6 +30,9 @@ type EtcdClient struct {
 	Addr  netip.Addr
 	Cert  string // the name in its verified certificate
 	Token string // of EtcdAccess.Authenticate
+
+	Secure   bool // its listener has TLS
+	Loopback bool // its listener is plain, and bound to a loopback address
 }
 
 // EtcdAccess applies the daemon's authentication methods and access rules to etcd's clients. It does not change: a
@@ -44,7 +47,7 @@ type EtcdAccess struct {
 	password *session.AuthMethod // nil: there are no passwords
 	anyName  *access.Rules       // the rules for a client that may still prove any name
 	secrets  [][]byte            // for tokens; the first one signs
-	lacksTLS bool                // a reload has set TLSRequired, and the port has no TLS
+	needsTLS bool                // TLSRequired is set
 }
 
 // Access returns the methods and rules that are in force.
@@ -52,14 +55,14 @@ func (p *EtcdPort) Access() *EtcdAccess { return p.access.Load() }
 
 // setAccess puts the settings of a start or a reload in force.
 func (p *EtcdPort) setAccess(from *parts) {
-	if old := p.access.Swap(newEtcdAccess(from, p.TLS != nil)); old != nil {
+	if old := p.access.Swap(newEtcdAccess(from, p.HasTLS())); old != nil {
 		close(old.Replaced)
 	}
 }
 
 func newEtcdAccess(from *parts, secure bool) *EtcdAccess {
 	a := &EtcdAccess{Replaced: make(chan struct{}), access: from.access, secrets: [][]byte{nil}}
-	a.lacksTLS = from.node.Session.TLSRequired && !secure
+	a.needsTLS = from.node.Session.TLSRequired
 	if from.keys != nil {
 		a.secrets = from.keys.Derive("evensong etcd tokens")
 	}
@@ -145,7 +148,7 @@ func (a *EtcdAccess) Authorize(c EtcdClient, at access.Point) error {
 
 // judge treats a call as a session that opens and makes one request. name is the user whose password the client has.
 func (a *EtcdAccess) judge(rules *access.Rules, c EtcdClient, name string, at access.Point) error {
-	if a.lacksTLS {
+	if a.needsTLS && !c.Secure && !c.Loopback {
 		return fmt.Errorf("%w: TLSRequired is set; restart the daemon with https:// in EtcdListen", ErrEtcdDenied)
 	}
 	var room [3]string

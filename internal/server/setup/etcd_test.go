@@ -45,11 +45,22 @@ func TestEtcdAddresses(t *testing.T) {
 		{"a 10.0.0.1 { D 10.0.0.1  C 10.20.0.1 }", "EtcdListen = :2379", "10.20.0.1", "http://10.20.0.1:2379"},
 		{"a 127.0.0.2; b 127.0.0.3", "EtcdListen = :2379", "127.0.0.2", "http://127.0.0.2:2379"},
 		{"a 10.0.0.1", "EtcdListen = :2379; EtcdAdvertise = etcd:80", "", "http://etcd:80"},
+		{"a 10.0.0.1", "EtcdListen = 127.0.0.1:2379,:2380", "127.0.0.1 ", "http://10.0.0.1:2380"},
+		{"a 10.0.0.1", "EtcdListen = 127.0.0.1:2379,:2379", "127.0.0.1 10.0.0.1", "http://10.0.0.1:2379"},
+		{"a 10.0.0.1", "EtcdListen = 127.0.0.2:1,127.0.0.1:1", "127.0.0.2 127.0.0.1", "http://127.0.0.2:1"},
 	} {
 		conf := etcdConfig(t, "Spread_Segment unicast {; "+c.daemons+"; }; "+c.settings)
-		a, err := etcdAddress(conf, 0)
-		if url := etcdURL(conf, 0, a); err != nil || a.Host != c.binds || url != c.url {
-			t.Errorf("%+v: binds %q, announces %s, %v", c, a.Host, url, err)
+		list, err := etcdAddresses(conf, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var hosts []string
+		for _, a := range list {
+			hosts = append(hosts, a.Host)
+		}
+		url := etcdURL(conf, 0, list)
+		if strings.Join(hosts, " ") != c.binds || url != c.url {
+			t.Errorf("%+v: binds %q, announces %s", c, hosts, url)
 		}
 	}
 }

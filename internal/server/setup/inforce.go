@@ -78,8 +78,9 @@ func InForce(c *config.Config, self int) (map[string]string, error) {
 	out["listen"] = cmp.Or(spaced(listen), config.NoSocket)
 	out["unix-socket"] = strings.Join(unixPaths(c, clientPort(listen, d.Addr.Port())), " ")
 	out["RuntimeDir"] = admin.Dir(c.Local.RuntimeDir)
-	if a, err := etcdAddress(c, self); err == nil {
-		out["EtcdAdvertise"] = etcdURL(c, self, a)
+	etcd, err := etcdAddresses(c, self)
+	if err == nil {
+		out["EtcdAdvertise"] = etcdURL(c, self, etcd)
 	}
 	var a control.Config
 	a.UseDefaultSocket(c, self)

@@ -65,7 +65,7 @@ func Start(cfg Config, build func(host.Boot) (host.Machine, error)) (*Daemon, er
 	if _, err = host.Start(cfg.Config, build); err != nil {
 		d.control.Close()
 		if d.etcd != nil {
-			_ = d.etcd.Listener.Close()
+			d.etcd.Close()
 		}
 		return nil, err
 	}
