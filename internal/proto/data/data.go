@@ -77,7 +77,7 @@ const (
 	// TooManyEphemerals: the client has MaxEphemerals ephemeral entries, or MaxHolders clients have some. The operation
 	// changed nothing.
 	TooManyEphemerals
-	// Refused: the operation would disturb a lock or a state machine. It changed nothing.
+	// Refused: the operation would disturb a lock or a state machine, or etcd's roles forbid it. It changed nothing.
 	Refused
 )
 
@@ -212,7 +212,7 @@ func (s *State) Limit() int { return s.LimitInForce().Bytes }
 
 // grow adds n bytes to a space, if there is room.
 func (s *State) grow(sp *space, n int) bool {
-	if n > 0 && !s.inTransaction && (sp.bytes+n > s.limitOf(sp.name) || s.bytes+n > s.limit) {
+	if n > 0 && !s.inTransaction && !s.fits(sp, n) {
 		return false
 	}
 	sp.bytes += n
@@ -231,8 +231,9 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	}
 	s.advance()
 	s.moveCeiling()
+	s.moveOthersCeiling()
 	var u update
-	if u.parse(encoded) != nil || u.verb.needsRules() > s.rules { // older daemons know no such update
+	if u.parse(encoded) != nil || u.verb.needsRules() > s.rules || u.hasCaller && s.rules < 3 { // older daemons know no such update
 		return Applied{}
 	}
 	if cap(s.changes) > 2*MaxWrites {
@@ -255,7 +256,7 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	case a.Answer.Outcome == Full && a.Answer.Value == nil:
 		a.Answer.Value = s.whyFull(&u)
 	case a.Answer.Outcome == Refused:
-		a.Answer.Value = []byte(s.refusal(&u))
+		a.Answer.Value = []byte(s.whyRefused(&u))
 	}
 	return a
 }
@@ -337,7 +338,9 @@ func (s *State) applyOperation(u *update, a *Applied) {
 	case u.verb == verbCancel:
 		a.Answer.Outcome = Canceled
 	case u.verb == verbStore:
-		s.applyStore(u.value, a)
+		s.applyStore(u.value, u.caller, a)
+	case s.denial(u) != nil:
+		a.Answer.Outcome = Refused
 	case u.verb == verbExact:
 		a.Answer = Answer{Outcome: s.applyExact(u), Version: s.at}
 	case u.verb == verbInvalid:

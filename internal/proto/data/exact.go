@@ -146,6 +146,9 @@ func (s *State) whyNoRoom(space string, x *ExactStep) string {
 		used -= own.reserved
 	}
 	lacking := used + x.Size - int64(s.limit)
+	if s.takesStoreRoom(space, int(used+x.Size)-s.bytes) {
+		return s.storeRoomText()
+	}
 	if lacking <= 0 {
 		return ""
 	}

@@ -28,10 +28,18 @@ func (s *State) moveCeiling() {
 	s.ceiling = max(s.limit, min(s.ceiling, s.bytes))
 }
 
+// fits reports whether the limits permit a space to grow by n bytes.
+func (s *State) fits(sp *space, n int) bool {
+	return sp.bytes+n <= s.limitOf(sp.name) && s.bytes+n <= s.limit && !s.takesStoreRoom(sp.name, n)
+}
+
 // admits reports whether the limits permit a transaction that has made a space larger.
 func (s *State) admits(u *update, sp *space) bool {
-	if sp.bytes <= s.limitOf(sp.name) && s.bytes <= s.limit {
+	if s.fits(sp, 0) {
 		return true
+	}
+	if s.exceedsOthersReserve(sp.name) {
+		return false
 	}
 	return s.rules >= 2 && sp.bytes-ReserveBytes <= s.limitOf(sp.name) && s.bytes-ReserveBytes <= s.ceiling && u.coordinates()
 }
@@ -66,7 +74,11 @@ func (w *write) coordinates() bool {
 
 // WhyFull names the limit that leaves a space the least room, and says what to do. It explains the outcome Full.
 func (s *State) WhyFull(space string) string {
-	if s.limitOf(space)-s.Size(space) < s.limit-s.bytes {
+	spaceRoom := s.limitOf(space) - s.Size(space)
+	if s.takesStoreRoom(space, min(spaceRoom, s.limit-s.bytes)) {
+		return s.storeRoomText()
+	}
+	if spaceRoom < s.limit-s.bytes {
 		return fmt.Sprintf("the space is full: %q has reached the limit of %s for one space; "+
 			"delete keys that are not needed, or use further spaces", space, sizeText(s.spaceLimit))
 	}

@@ -36,13 +36,22 @@ func hasHolder(name []byte) bool {
 	return bytes.HasPrefix(name, []byte(LockPrefix)) || bytes.HasPrefix(name, []byte(LeadPrefix))
 }
 
-// Refusal returns why rules 2 refuse an operation in this state, and what to do; empty: they do not.
+// Refusal returns why the locks or the roles refuse an operation in this state, and what to do; empty: they do not.
 func (s *State) Refusal(update []byte) string {
 	u, err := parse(update)
 	if err != nil {
 		return ""
 	}
-	return s.refusal(&u)
+	return s.whyRefused(&u)
+}
+
+// whyRefused explains the outcome Refused.
+func (s *State) whyRefused(u *update) string {
+	denial := s.denial(u)
+	if denial != nil {
+		return DenialText(denial)
+	}
+	return s.refusal(u)
 }
 
 func (s *State) refusal(u *update) string {

@@ -18,6 +18,7 @@ import "evensong/internal/proto/binfmt"
 // Rules 3 let the revision of the store follow the clock in a new epoch (store_lift.go).
 // They put the term into the snapshot (versions.go), and add exact imports (exact.go).
 // They end each lease in a revision of its own (clock.go), and let a compaction free its revision (store_compact.go).
+// They add etcd's users and roles (store_auth.go), and keep room for a closed store (room_store.go).
 const Rules = 3
 
 // AppendRules appends an update. The updates after it follow the rules of this version.

@@ -19,6 +19,7 @@ import (
 //	store_leases.go   leases that clients grant                store_update.go   the encoding of its updates
 //	store_import.go   exports and imports                      store_lift.go     revisions follow the clock
 //	store_events.go   events for watchers                      store_compact.go  compaction
+//	store_auth*.go    users and roles                          store_rights.go   the rights of a caller
 
 // The names of the store's map.
 const (
@@ -42,7 +43,11 @@ type Store struct {
 	requested Moment // with rules 3: the last compaction of a client, or -1, and its next record to strip
 	changes   uint32 // changes of keys in the present revision
 	ports     []Port // sorted by name
+	auth      *Auth  // nil: see noAuth
 	isView    bool
+
+	isGuarded     bool // a port is
+	othersCeiling int  // see room_store.go
 
 	byKey, byTime entries // see store_history.go
 	historyBytes  int
@@ -52,7 +57,7 @@ type Store struct {
 type Port struct {
 	Name    string // of the daemon
 	URL     string // at most MaxName bytes; empty: the daemon has no port
-	Guarded bool   // its clients need credentials
+	Guarded bool   // its clients need credentials; with rules 3, this outlasts the port
 }
 
 // Store returns the store; nil: it has not begun. The receiver may be nil.
@@ -84,7 +89,7 @@ func (st *Store) HistoryBytes() int {
 // Frozen returns why the map takes no more operations; empty: it does.
 func (st *Store) Frozen() string { return st.keys.frozen }
 
-// Ports returns the announced ports, sorted by name. The list never changes.
+// Ports returns the announced ports, sorted by name. A withdrawn one can stay without its URL. The list never changes.
 func (st *Store) Ports() []Port { return st.ports }
 
 // Port returns the port of a daemon. Its URL is empty if there is none. The receiver may be nil.
@@ -98,8 +103,14 @@ func (st *Store) Port(name string) Port {
 }
 
 // IsGuarded reports whether any port demands credentials. The receiver may be nil.
-func (st *Store) IsGuarded() bool {
-	return st != nil && slices.ContainsFunc(st.ports, func(p Port) bool { return p.Guarded })
+func (st *Store) IsGuarded() bool { return st != nil && st.isGuarded }
+
+// IsClosed reports whether a port or the roles demand credentials. The receiver may be nil.
+func (st *Store) IsClosed() bool { return st.IsGuarded() || st.Auth().Enabled }
+
+func (st *Store) setPorts(ports []Port) {
+	st.ports = ports
+	st.isGuarded = slices.ContainsFunc(ports, func(p Port) bool { return p.Guarded })
 }
 
 func (st *Store) findPort(name string) (int, bool) {
@@ -126,12 +137,16 @@ func (s *State) announce(p Port) {
 	if st == nil {
 		return
 	}
+	if p.URL == "" { // only an open port of that daemon opens the keys again
+		p.Guarded = s.rules >= 3 && st.Port(p.Name).Guarded
+	}
 	st.ports = slices.DeleteFunc(slices.Clone(st.ports), func(old Port) bool { return old.Name == p.Name })
-	if p.URL != "" {
+	if p.URL != "" || p.Guarded {
 		st.ports = st.ports[max(len(st.ports)+1-maxPorts, 0):]
 		i, _ := st.findPort(p.Name)
 		st.ports = slices.Insert(st.ports, i, p)
 	}
+	st.setPorts(st.ports)
 }
 
 // StoreObstacle returns why the store cannot begin, and what to do; empty: it can.
@@ -205,6 +220,8 @@ func (w *writer) store(st *Store, rules uint64) {
 	if rules >= 3 {
 		w.uint64(uint64(st.requested.Revision + 1))
 		w.uint64(uint64(st.requested.Index))
+		w.uint64(uint64(st.othersCeiling))
+		w.auth(st.Auth())
 	}
 }
 
@@ -221,6 +238,7 @@ func (r *joined) store(s *State) bool {
 	for range r.count() {
 		st.ports = append(st.ports, readPort(&binfmt.Reader{Rest: r.take(r.count())}))
 	}
+	st.setPorts(st.ports)
 	for n := range int(r.count()) {
 		row := r.entry()
 		if !st.isRecord(&row) {
@@ -235,6 +253,10 @@ func (r *joined) store(s *State) bool {
 	if s.rules >= 3 {
 		st.requested.Revision = int64(r.uvarint()) - 1
 		st.requested.Index = uint32(r.uvarint())
+		st.othersCeiling = int(r.uvarint())
+		if !r.auth(st) {
+			return false
+		}
 	}
 	return st.requested.Revision >= -1 && st.requested.Revision <= st.compacted
 }

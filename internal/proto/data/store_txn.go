@@ -73,6 +73,7 @@ type Result struct {
 	Count     int64      // keys in the range, or deleted keys
 	More      bool       // the limit has cut KVs
 	Lease     int64      // the ID of a granted lease
+	Denied    []int64    // the leases of a renewal that the caller may not renew
 
 	at      Moment   // of its first change
 	listing *listing // not nil: it stands for KVs

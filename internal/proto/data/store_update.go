@@ -16,16 +16,21 @@ import (
 //	           · then: operations · for each: kind 1 · arguments · else: the same
 //	compact  2 · revision            grant  3 · id · milliseconds
 //	revoke   4 · id                  renew  5 · count · ids
-//	import   6 · see store_import.go
+//	import   6 · see store_import.go         auth   7 · see store_auth_change.go
 //
 //	range    revision                put    key · value · lease · keep value, keep lease 1
 //	delete   key · end               txn    as above
+//
+// The kind of an operation can have the bit opReads, with rules 3. A range then has key · end after its revision, and a
+// put or a delete returns the previous keys. Only the check of rights needs that.
 
 const (
 	// MaxStoreUpdate bounds an update of the store. A request of MaxStoreValue bytes in etcd's encoding fits.
 	MaxStoreUpdate = 2 << 20
 	// maxNesting bounds the depth of transactions.
 	maxNesting = 256
+	// opReads is a bit in the kind of an operation.
+	opReads = 0x80
 )
 
 // StoreVerb is the kind of a StoreUpdate.
@@ -39,6 +44,7 @@ const (
 	StoreRevoke                       // Lease
 	StoreRenew                        // Leases
 	StoreImport                       // Import
+	StoreAuth                         // Auth
 )
 
 // A StoreUpdate changes the store.
@@ -50,6 +56,9 @@ type StoreUpdate struct {
 	TTL      time.Duration // from 1 ms to MaxTTL
 	Leases   []int64
 	Import   *Import
+	Auth     *AuthChange
+	// WithReads says that the encoding of Txn has the keys that it reads. That needs rules 3.
+	WithReads bool
 }
 
 // AppendStore appends an update of the store, with arguments from StoreUpdate.Append. Only daemons may send it.
@@ -62,7 +71,7 @@ func (u *StoreUpdate) Append(b []byte) []byte {
 	b = append(b, byte(u.Do))
 	switch u.Do {
 	case StoreTxn:
-		b = u.Txn.append(b)
+		b = u.Txn.append(b, u.WithReads)
 	case StoreCompact:
 		b = appendInts(b, u.Revision)
 	case StoreGrant:
@@ -73,11 +82,13 @@ func (u *StoreUpdate) Append(b []byte) []byte {
 		b = appendInts(appendInts(b, int64(len(u.Leases))), u.Leases...)
 	case StoreImport:
 		b = u.Import.append(b)
+	case StoreAuth:
+		b = u.Auth.append(b)
 	}
 	return b
 }
 
-func (t *Txn) append(b []byte) []byte {
+func (t *Txn) append(b []byte, withReads bool) []byte {
 	b = appendInts(b, int64(len(t.If)))
 	for i := range t.If {
 		c := &t.If[i]
@@ -92,16 +103,23 @@ func (t *Txn) append(b []byte) []byte {
 		b = appendInts(b, int64(len(ops)))
 		for i := range ops {
 			op := &ops[i]
-			b = append(b, byte(op.Kind))
+			kind := byte(op.Kind)
+			if withReads && (op.Kind == OpRange || op.Previous) {
+				kind |= opReads
+			}
+			b = append(b, kind)
 			switch op.Kind {
 			case OpRange:
 				b = appendInts(b, op.Query.Revision)
+				if withReads {
+					b = appendBytes(b, op.Key, op.End)
+				}
 			case OpPut:
 				b = append(appendInts(appendBytes(b, op.Key, op.Value), op.Lease), flags(op.KeepValue, op.KeepLease))
 			case OpDelete:
 				b = appendBytes(b, op.Key, op.End)
 			case OpTxn:
-				b = op.Txn.append(b)
+				b = op.Txn.append(b, withReads)
 			}
 		}
 	}
@@ -144,6 +162,7 @@ type storeReader struct {
 	binfmt.Reader
 	skims bool // it makes no lists of comparisons and operations
 	items int  // comparisons and operations so far
+	reads bool // one of them has the bit opReads
 	spans bool // one of them has a range of keys, or is a transaction
 }
 
@@ -170,6 +189,7 @@ func parseStoreUpdate(b []byte) (u StoreUpdate, ok bool) {
 	switch u.Do {
 	case StoreTxn:
 		r.txn(&u.Txn, maxNesting)
+		u.WithReads = r.reads
 	case StoreCompact:
 		u.Revision = r.int()
 	case StoreGrant:
@@ -186,6 +206,8 @@ func parseStoreUpdate(b []byte) (u StoreUpdate, ok bool) {
 		}
 	case StoreImport:
 		u.Import = r.imported()
+	case StoreAuth:
+		u.Auth = r.authChange()
 	default:
 		return u, false
 	}
@@ -223,10 +245,17 @@ func (r *storeReader) txn(t *Txn, depth int) {
 }
 
 func (r *storeReader) op(depth int) (op Op) {
-	op.Kind = OpKind(r.Byte())
+	kind := r.Byte()
+	op.Kind = OpKind(kind &^ opReads)
+	reads := kind&opReads != 0
+	r.reads = r.reads || reads
+	op.Previous = reads && op.Kind != OpRange
 	switch op.Kind {
 	case OpRange:
 		op.Query.Revision = r.int()
+		if reads {
+			op.Keys = Keys{r.bytes(), r.bytes()}
+		}
 	case OpPut:
 		op.Key, op.Value, op.Lease = r.bytes(), r.bytes(), r.int()
 		set := r.Byte()
@@ -261,7 +290,7 @@ func storeWork(arguments []byte) (work int, isShort bool) {
 		return withHistory, r.items <= fewItems && !r.spans
 	case StoreRenew:
 		return 1 + 2*r.count(), true // each renewal changes two tables
-	case StoreRevoke, StoreImport:
+	case StoreRevoke, StoreImport, StoreAuth:
 		return 0, false
 	default:
 		return withHistory, true
@@ -269,9 +298,12 @@ func storeWork(arguments []byte) (work int, isShort bool) {
 }
 
 // applyStore applies an update of the store. The table of clients keeps only its outcome. A panic freezes the map.
-func (s *State) applyStore(arguments []byte, a *Applied) {
+func (s *State) applyStore(arguments []byte, caller Caller, a *Applied) {
 	u, ok := parseStoreUpdate(arguments)
-	if ok && u.Do == StoreImport && s.store == nil && s.StoreObstacle() == "" {
+	needsRules3 := u.Do == StoreAuth || u.WithReads
+	ok = ok && (s.rules >= 3 || !needsRules3)
+	imports := u.Do == StoreImport || u.Do == StoreAuth && u.Auth.Do == AuthReplace
+	if ok && imports && s.store == nil && s.StoreObstacle() == "" {
 		s.startStore()
 	}
 	st := s.store
@@ -294,21 +326,10 @@ func (s *State) applyStore(arguments []byte, a *Applied) {
 	}
 	s.inTransaction = true // the verbs check the limit before they write
 	out := &Result{}
-	switch u.Do {
-	case StoreTxn:
-		out.Err = s.transactStore(&u.Txn, out)
-	case StoreCompact:
-		out.Err = s.compact(u.Revision)
-	case StoreGrant:
-		out.Err = s.grantLease(leaseID(u.Lease), uint64(u.TTL.Milliseconds()), out)
-	case StoreRevoke:
-		out.Err = s.revokeLease(leaseID(u.Lease))
-	case StoreRenew:
-		for _, id := range u.Leases {
-			s.renewLease(leaseID(id))
-		}
-	case StoreImport:
-		out.Err = s.importStore(u.Import, out)
+	rights := st.Auth().RightsOf(caller)
+	out.Err = st.checkUpdate(rights, &u)
+	if out.Err == nil {
+		out.Err = s.updateStore(&u, rights, out)
 	}
 	out.Revision = st.pending()
 	a.Answer, a.Result = Answer{Outcome: Done, Version: s.at}, out
@@ -318,4 +339,32 @@ func (s *State) applyStore(arguments []byte, a *Applied) {
 	if s.rules < 3 && u.Do == StoreCompact && u.Revision == st.revision {
 		out.Err = nil // the store may have compacted itself; the result is no part of the state
 	}
+}
+
+// updateStore makes an update that the caller may make.
+func (s *State) updateStore(u *StoreUpdate, rights Rights, out *Result) error {
+	switch u.Do {
+	case StoreTxn:
+		return s.transactStore(&u.Txn, out)
+	case StoreCompact:
+		return s.compact(u.Revision)
+	case StoreGrant:
+		return s.grantLease(leaseID(u.Lease), uint64(u.TTL.Milliseconds()), out)
+	case StoreRevoke:
+		return s.revokeLease(leaseID(u.Lease))
+	case StoreRenew:
+		for _, id := range u.Leases {
+			err := s.store.CheckLease(rights, id, true)
+			if err != nil {
+				out.Denied = append(out.Denied, id)
+				continue
+			}
+			s.renewLease(leaseID(id))
+		}
+	case StoreImport:
+		return s.importStore(u.Import, out)
+	case StoreAuth:
+		return s.changeAuth(u.Auth)
+	}
+	return nil
 }

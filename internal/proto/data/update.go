@@ -39,6 +39,7 @@ import (
 //	transact  several writes with conditions: see writes.go
 //	store   a request of etcd's clients: see store_update.go
 //	exact   a step of an exact import: see exact_update.go
+//	as      verb 1 · root 1 · since · user · an operation      names its caller: see store_rights.go
 //	shared  several operations in one message: see shared.go
 //
 // A verb keeps its meaning forever: daemons of later releases apply old logs.
@@ -72,6 +73,7 @@ const (
 	verbPort
 	verbStore
 	verbExact
+	verbAs
 
 	verbInvalid verb = 255 // an operation whose arguments are malformed; never sent
 )
@@ -116,6 +118,8 @@ type update struct {
 	version       uint64 // part: since; lost: aliveAt; keepalive: clock; sum: position; tick: seen
 	value         []byte // transact, store, exact, port: all arguments
 	refusal       bool   // see refusal.go
+	caller        Caller
+	hasCaller     bool // it needs rules 3
 }
 
 // Operation has the client of an operation, its number, and the object.
@@ -220,6 +224,10 @@ func parse(b []byte) (u update, err error) {
 
 // parse reads an update into a zero u.
 func (u *update) parse(b []byte) error {
+	if len(b) > 0 && verb(b[0]) == verbAs {
+		u.hasCaller = true
+		u.caller, b = splitCaller(b)
+	}
 	r := binfmt.Reader{Rest: b}
 	switch u.verb = verb(r.Byte()); u.verb {
 	case verbRegister, verbLimit, verbBegin, verbRules, verbRaise, verbSessionLease, verbSettle:
@@ -306,6 +314,7 @@ func IsUpkeep(update []byte) bool {
 // or the delete of a range can remove any number, and counts as more than any other update.
 func Work(update []byte) int {
 	const unbounded = MaxChecks + MaxWrites + 1
+	_, update = splitCaller(update)
 	if len(update) > 0 && (verb(update[0]) == verbTick || verb(update[0]) == verbExact) {
 		return unbounded
 	}

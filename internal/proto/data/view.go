@@ -23,7 +23,7 @@ func (s *State) View(name string) *State {
 		c.space, c.entries = sp, o.entries.clone()
 		sp.add(&c)
 		if st := o.store; st != nil {
-			v.store = &Store{keys: &c, id: st.id, isView: true}
+			v.store = &Store{keys: &c, id: st.id, auth: st.auth, isView: true}
 			v.store.restart(st.revision)
 			c.store = v.store
 		}

@@ -49,7 +49,9 @@ func (m *Machine) proposePort(now time.Duration, fx *Effects) {
 	if a.expected && a.port.URL == "" { // a withdrawal would lift the guard for a moment
 		return
 	}
-	if st.Port(a.port.Name) == a.port || now < a.retry || m.gateway.storeObstacle() != "" {
+	known := st.Port(a.port.Name)
+	isAnnounced := known == a.port || known.URL == "" && a.port.URL == ""
+	if isAnnounced || now < a.retry || m.gateway.storeObstacle() != "" {
 		return
 	}
 	a.retry = now + resendTime
@@ -72,6 +74,9 @@ func (m *Machine) answerStatus(c *Call, fx *Effects) {
 		s.Untrimmed = st.Untrimmed()
 		s.Index = m.state.Index()
 		for _, p := range st.Ports() {
+			if p.URL == "" {
+				continue
+			}
 			connected := slices.Contains(a.connected, p.Name)
 			if connected && s.Leader == "" && s.Err == nil {
 				s.Leader = p.Name

@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import "fmt"
+
+// All spaces share one limit, and the other spaces can be open to clients that the store refuses. So with rules 3, the
+// other spaces get only half of the room that a closed store leaves. Their locks have the reserve beyond that.
+
+// keepsStoreRoom reports whether the store has room that other spaces cannot take.
+func (s *State) keepsStoreRoom() bool { return s.rules >= 3 && s.store.IsClosed() }
+
+// others returns the size of the other spaces together, and their limit. The store must have begun.
+func (s *State) others() (bytes, limit int) {
+	own := s.store.keys.space.bytes
+	importing := s.staging(StoreSpace)
+	if importing != nil {
+		own += int(importing.reserved)
+	}
+	return s.bytes - own, (s.limit - own) / 2
+}
+
+// takesStoreRoom reports whether a space would take room from the store if it grew by n bytes.
+func (s *State) takesStoreRoom(space string, n int) bool {
+	if !s.keepsStoreRoom() || space == StoreSpace {
+		return false
+	}
+	bytes, limit := s.others()
+	return bytes+n > limit
+}
+
+// moveOthersCeiling is moveCeiling for the other spaces, whose limit falls when the store grows.
+func (s *State) moveOthersCeiling() {
+	if s.rules < 3 || s.store == nil {
+		return
+	}
+	bytes, limit := s.others()
+	if !s.store.IsClosed() {
+		s.store.othersCeiling = bytes
+	}
+	s.store.othersCeiling = max(limit, min(s.store.othersCeiling, bytes))
+}
+
+// exceedsOthersReserve reports whether a space has taken room from the store beyond the reserve.
+func (s *State) exceedsOthersReserve(space string) bool {
+	if !s.takesStoreRoom(space, 0) {
+		return false
+	}
+	bytes, _ := s.others()
+	return bytes-ReserveBytes > s.store.othersCeiling
+}
+
+// storeRoomText explains the limit of the other spaces.
+func (s *State) storeRoomText() string {
+	_, limit := s.others()
+	return fmt.Sprintf("etcd's keys need credentials, so the other spaces get only half of the room that these keys "+
+		"leave (%s); delete keys that are not needed, or raise DataLimit", sizeText(max(limit, 0)))
+}

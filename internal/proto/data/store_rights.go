@@ -1,0 +1,346 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"math"
+	"slices"
+
+	"evensong/internal/proto/binfmt"
+)
+
+// While authentication is enabled, each request about the space of the store needs a role. The daemon of a client
+// proves who the client is, and puts that before its update. All daemons then check the update when they apply it. So
+// no write passes after a revocation. An update without a caller is anonymous.
+
+// Refusals by the roles.
+var (
+	ErrNoUser = errors.New("the client has not logged in")
+	ErrLapsed = errors.New("the client's login has expired, or its password has changed")
+	ErrDenied = errors.New("no role of the user permits this")
+)
+
+// A Caller is the sender of a request. The zero value is anonymous.
+type Caller struct {
+	User   string // the name that the client has proved
+	Since  uint64 // see User.Login; zero: a certificate or the password file has proved the name
+	IsRoot bool   // the daemon itself, or its operator
+}
+
+var (
+	// Root has all rights.
+	Root = Caller{IsRoot: true}
+	// Lapsed is a client with an invalid token.
+	Lapsed = Caller{Since: math.MaxUint64}
+)
+
+// Append appends the head of an operation by this caller. Only daemons may send it.
+func (c Caller) Append(b []byte) []byte {
+	b = append(b, byte(verbAs), flags(c.IsRoot))
+	return appendStrings(appendInts(b, int64(c.Since)), c.User)
+}
+
+// splitCaller returns the caller of an update, and the update without it. A malformed update becomes empty.
+func splitCaller(update []byte) (Caller, []byte) {
+	if len(update) == 0 || verb(update[0]) != verbAs {
+		return Caller{}, update
+	}
+	r := storeReader{Reader: binfmt.Reader{Rest: update[1:]}}
+	c := Caller{IsRoot: r.Byte() != 0, Since: r.Uvarint(), User: r.string()}
+	if r.Short {
+		return Caller{}, nil
+	}
+	return c, r.Rest
+}
+
+// A span is the keys from from up to end, without end. A nil end is no end.
+type span struct{ from, end []byte }
+
+// endsBefore reports whether a is a lower end than b.
+func endsBefore(a, b []byte) bool { return a != nil && (b == nil || bytes.Compare(a, b) < 0) }
+
+// merge computes the spans of a role from its grants.
+func (r *Role) merge() {
+	r.reads = union(r.Grants, func(g *Grant) bool { return g.Read })
+	r.writes = union(r.Grants, func(g *Grant) bool { return g.Write })
+}
+
+// union returns the keys of some grants as ascending spans that do not touch.
+func union(grants []Grant, counts func(*Grant) bool) []span {
+	var all, merged []span
+	for i := range grants {
+		if counts(&grants[i]) {
+			from, end := grants[i].Bounds()
+			all = append(all, span{from, end})
+		}
+	}
+	slices.SortFunc(all, func(a, b span) int { return bytes.Compare(a.from, b.from) })
+	for _, s := range all {
+		last := len(merged) - 1
+		switch {
+		case last < 0 || endsBefore(merged[last].end, s.from):
+			merged = append(merged, s)
+		case endsBefore(merged[last].end, s.end):
+			merged[last].end = s.end
+		}
+	}
+	return merged
+}
+
+// AllKeys is the range of all keys.
+var AllKeys = Keys{Key: []byte{0}, End: []byte{0}}
+
+// KeysBetween returns the keys from one up to another. An empty end is no end.
+func KeysBetween(from, end string) Keys {
+	return Keys{Key: []byte(cmp.Or(from, "\x00")), End: []byte(cmp.Or(end, "\x00"))}
+}
+
+// NativeKeys returns the keys whose rights hold for keys of an object in the space of the store. Roles know only the
+// map of the store. Each other object needs a right to all keys.
+func NativeKeys(object string, keys Keys) Keys {
+	if object != StoreMap {
+		return AllKeys
+	}
+	return keys
+}
+
+// Rights are the rights of a caller. Each method returns nil, or why the caller is refused.
+type Rights struct {
+	auth    *Auth
+	user    *User // nil: there is none with the caller's name
+	refusal error // of each request that needs a login
+	all     bool
+}
+
+// RightsOf returns the rights of a caller.
+func (a *Auth) RightsOf(c Caller) Rights {
+	if !a.Enabled || c.IsRoot {
+		return Rights{all: true}
+	}
+	u := a.User(c.User)
+	switch {
+	case c.Since != 0 && (u == nil || u.since != c.Since):
+		return Rights{refusal: ErrLapsed}
+	case c.User == "":
+		return Rights{refusal: ErrNoUser}
+	}
+	return Rights{auth: a, user: u, all: u.Has(RootName)}
+}
+
+// Valid refuses only a login that has lapsed.
+func (r Rights) Valid() error {
+	if errors.Is(r.refusal, ErrLapsed) {
+		return ErrLapsed
+	}
+	return nil
+}
+
+// Login checks that the caller has proved a name.
+func (r Rights) Login() error { return r.refusal }
+
+// Admin checks that the caller has the role RootName.
+func (r Rights) Admin() error {
+	switch {
+	case r.all || r.refusal != nil:
+		return r.refusal
+	case r.user == nil:
+		return ErrUnknownUser
+	}
+	return ErrDenied
+}
+
+// Read checks that the caller may read all of some keys.
+func (r Rights) Read(keys Keys) error { return r.check(keys, false) }
+
+// Write checks that the caller may write all of some keys.
+func (r Rights) Write(keys Keys) error { return r.check(keys, true) }
+
+func (r Rights) check(keys Keys, writes bool) error {
+	if r.all || r.refusal != nil {
+		return r.refusal
+	}
+	from := keys.Key
+	for {
+		reach, ok := r.reach(from, writes)
+		if !ok {
+			return ErrDenied
+		}
+		isSingle := len(keys.End) == 0
+		if reach == nil || isSingle || !keys.isEndless() && bytes.Compare(keys.End, reach) <= 0 {
+			return nil
+		}
+		from = reach // another role may go on from here
+	}
+}
+
+// reach returns the highest end of the spans that have a key. ok is false if none has it.
+func (r Rights) reach(key []byte, writes bool) (end []byte, ok bool) {
+	if r.user == nil {
+		return nil, false
+	}
+	for _, name := range r.user.Roles {
+		role := r.auth.Role(name) // only RootName can be missing
+		spans := role.reads
+		if writes {
+			spans = role.writes
+		}
+		i, found := slices.BinarySearchFunc(spans, key, func(s span, key []byte) int { return bytes.Compare(s.from, key) })
+		if !found {
+			i--
+		}
+		hasKey := i >= 0 && (spans[i].end == nil || bytes.Compare(key, spans[i].end) < 0)
+		if hasKey && (!ok || endsBefore(end, spans[i].end)) {
+			end = spans[i].end
+			ok = true
+		}
+	}
+	return end, ok
+}
+
+// CheckLease checks that the caller may read or write all keys of a lease. It skips the keys of each granted span.
+func (st *Store) CheckLease(r Rights, id int64, writes bool) error {
+	if r.all || r.refusal != nil || id == 0 {
+		return r.refusal
+	}
+	if r.check(AllKeys, writes) == nil {
+		return nil
+	}
+	inMap := binfmt.AppendName(leaseID(id).key(), StoreMap)
+	for next := leaseID(id).key(); ; {
+		var row []byte
+		st.keys.space.leased.from(next, func(e entry) bool {
+			row = e.key
+			return false
+		})
+		if row == nil || leaseIn(row) != leaseID(id) {
+			return nil
+		}
+		key, isInMap := bytes.CutPrefix(row, inMap)
+		end, ok := r.reach(key, writes)
+		if !isInMap || !ok {
+			return ErrDenied
+		}
+		next = slices.Concat(inMap, end)
+		if end == nil {
+			next = []byte(PrefixEnd(string(inMap)))
+		}
+	}
+}
+
+// CheckTxn checks the rights to a transaction. As in etcd, all its branches count.
+func (st *Store) CheckTxn(r Rights, t *Txn) error {
+	if r.all {
+		return nil
+	}
+	err := r.Valid()
+	for i := 0; i < len(t.If) && err == nil; i++ {
+		err = r.Read(t.If[i].Keys)
+	}
+	for _, ops := range [][]Op{t.Then, t.Else} {
+		for i := 0; i < len(ops) && err == nil; i++ {
+			err = st.checkOp(r, &ops[i])
+		}
+	}
+	return err
+}
+
+func (st *Store) checkOp(r Rights, op *Op) error {
+	var err error
+	switch op.Kind {
+	case OpRange:
+		return r.Read(op.Keys)
+	case OpTxn:
+		return st.CheckTxn(r, op.Txn)
+	case OpPut:
+		err = cmp.Or(r.Write(op.Keys), st.CheckLease(r, op.Lease, true)) // else it could not revoke the lease
+	case OpDelete:
+		err = r.Write(op.Keys)
+	}
+	if err == nil && op.Previous {
+		err = r.Read(op.Keys)
+	}
+	return err
+}
+
+// checkUpdate checks the rights to an update of the store. A renewal checks each lease later.
+func (st *Store) checkUpdate(r Rights, u *StoreUpdate) error {
+	switch u.Do {
+	case StoreTxn:
+		return st.CheckTxn(r, &u.Txn)
+	case StoreGrant, StoreRenew:
+		return r.Login()
+	case StoreRevoke:
+		return st.CheckLease(r, u.Lease, true)
+	default:
+		return r.Admin()
+	}
+}
+
+// denial returns why the roles refuse the operation of a native program; nil: they do not.
+func (s *State) denial(u *update) error {
+	if !s.store.Auth().Enabled || string(u.space) != StoreSpace {
+		return nil
+	}
+	r := s.store.auth.RightsOf(u.caller)
+	keys := NativeKeys(string(u.object), Keys{Key: u.key})
+	switch u.verb {
+	case verbPut, verbDelete, verbDrop:
+		return r.Write(keys)
+	case verbAdd, verbSwap, verbRemove:
+		return cmp.Or(r.Write(keys), r.Read(keys))
+	case verbTransact:
+		return r.checkTransaction(u.value)
+	case verbExact:
+		return r.Admin()
+	default:
+		return nil
+	}
+}
+
+// checkTransaction checks the arguments of a native transaction.
+func (r Rights) checkTransaction(arguments []byte) error {
+	in := binfmt.Reader{Rest: arguments}
+	err := r.Login()
+	for n := in.Uint16(); n > 0 && err == nil; n-- {
+		c := readCheck(&in)
+		err = r.Read(NativeKeys(string(c.object), Keys{Key: c.key}))
+	}
+	for n := in.Uint16(); n > 0 && err == nil; n-- {
+		var w write
+		w.read(&in)
+		keys := Keys{Key: w.key}
+		if w.do == WriteDeleteRange || w.do == WriteTrim {
+			keys = KeysBetween(string(w.key), string(w.end))
+		}
+		err = r.Write(NativeKeys(string(w.object), keys))
+	}
+	return err
+}
+
+// DenialText explains a refusal by the roles to the user of a native program.
+func DenialText(why error) string {
+	const head = "etcd's authentication is enabled, and "
+	if errors.Is(why, ErrNoUser) || errors.Is(why, ErrLapsed) {
+		return head + why.Error() + "; log in as one of etcd's users, with its password or its certificate"
+	}
+	return head + ErrDenied.Error() + `; see "etcdctl user get" and "etcdctl role get"`
+}
+
+// ChangesRights reports whether an entry of the log can take the right to the store from a client.
+func ChangesRights(entry []byte) bool {
+	_, entry = splitCaller(entry)
+	if len(entry) == 0 || verb(entry[0]) != verbPort && verb(entry[0]) != verbStore {
+		return false
+	}
+	u, err := parse(entry)
+	if err != nil || len(u.value) == 0 {
+		return false
+	}
+	if u.verb == verbPort {
+		return readPort(&binfmt.Reader{Rest: u.value}).Guarded
+	}
+	return StoreVerb(u.value[0]) == StoreAuth
+}
