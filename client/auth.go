@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
+
+	"evensong/internal/proto/frame"
 )
 
 // Auth is an authentication method. [WithAuth] selects methods for a session.
@@ -20,6 +23,8 @@ type Auth struct {
 	// In the Evensong protocol, Dial sends everything that Exchange writes as the credentials. Each Read returns one
 	// byte with the value 1, which means "accepted".
 	Exchange func(rw io.ReadWriter) error
+
+	long *Auth // takes the place of this method if the daemon offers it
 }
 
 // AuthNull returns the method NULL, which checks nothing. It is the default.
@@ -28,23 +33,28 @@ func AuthNull() Auth { return Auth{Name: "NULL"} }
 // AuthIP returns the method IP: the daemon checks the client's address.
 func AuthIP() Auth { return Auth{Name: "IP"} }
 
-// Sizes of the fixed fields of the PWORD exchange (client-protocol 2.3).
-const (
-	passwordUserBytes = 32
-	passwordBytes     = 8
-)
-
-// AuthPassword returns the method PWORD, which sends a user name of 1 to 31 bytes and a password. Only the first 8
-// bytes of the password count. Both travel in plain text: use TLS or a Unix socket.
+// AuthPassword returns the method PWORD, which sends a user name of 1 to 128 bytes and a password. Both travel in plain
+// text: use TLS or a Unix socket. The first 72 bytes of the password count, or 8 if the daemon has an old crypt hash
+// for the user. The Spread toolkit and Evensong up to 0.2.0 have only such hashes, and names of up to 31 bytes.
 func AuthPassword(user, password string) Auth {
-	return Auth{Name: "PWORD", Exchange: func(rw io.ReadWriter) error {
-		if user == "" || len(user) >= passwordUserBytes || strings.ContainsRune(user, 0) {
-			return fmt.Errorf("user name %q: use 1 to %d bytes", user, passwordUserBytes-1)
+	a := Auth{Name: frame.AuthPassword, Exchange: passwordExchange(user, password, false)}
+	if len(user) >= frame.ShortUserBytes || len(password) > frame.ShortPasswordBytes {
+		a.long = &Auth{Name: frame.AuthLongPassword, Exchange: passwordExchange(user, password, true)}
+	}
+	return a
+}
+
+// passwordExchange returns the Exchange of PWORD, or of its long form (client-protocol 2.3).
+func passwordExchange(user, password string, long bool) func(io.ReadWriter) error {
+	most := frame.ShortUserBytes - 1
+	if long {
+		most = frame.LongUserBytes
+	}
+	return func(rw io.ReadWriter) error {
+		if user == "" || len(user) > most || strings.ContainsRune(user, 0) {
+			return fmt.Errorf("user name %q: use 1 to %d bytes", user, most)
 		}
-		var block [passwordUserBytes + passwordBytes]byte
-		copy(block[:passwordUserBytes], user)
-		copy(block[passwordUserBytes:], password)
-		if _, err := rw.Write(block[:]); err != nil {
+		if _, err := rw.Write(frame.EncodePassword(user, password, long)); err != nil {
 			return err
 		}
 		var answer [1]byte
@@ -55,7 +65,18 @@ func AuthPassword(user, password string) Auth {
 			return errors.New("wrong user or password")
 		}
 		return nil
-	}}
+	}
+}
+
+// preferLong returns the methods, each in its long form if it has one that the daemon offers.
+func preferLong(methods []Auth, offered []string) []Auth {
+	methods = slices.Clone(methods)
+	for i, m := range methods {
+		if m.long != nil && slices.Contains(offered, m.long.Name) {
+			methods[i] = *m.long
+		}
+	}
+	return methods
 }
 
 // maxAuthName is the longest name that a slot of the choice block holds with its terminator.

@@ -177,6 +177,7 @@ func notOffered(method string, offered []string, list string) *Error {
 }
 
 func (h *handshake) authenticate(methods []Auth, offered []string) error {
+	methods = preferLong(methods, offered)
 	var names []string
 	for _, m := range methods {
 		if !slices.Contains(offered, m.Name) {

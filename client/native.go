@@ -153,6 +153,7 @@ func (h *nativeHandshake) authenticate(methods []Auth, offered []frame.NativeMet
 		all = append(all, m.Name)
 		wants[m.Name] = m.Credentials
 	}
+	methods = preferLong(methods, all)
 	for _, m := range methods {
 		if !slices.Contains(all, m.Name) {
 			return notOffered(m.Name, all, fmt.Sprintf("%q", all))

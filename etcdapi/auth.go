@@ -20,6 +20,7 @@ import (
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
 	"evensong/internal/server/host"
+	"evensong/internal/server/password"
 	"evensong/internal/server/setup"
 )
 
@@ -128,9 +129,6 @@ func (s *server) refusal(c setup.EtcdClient, at access.Point, why error) error {
 	return rpctypes.ErrGRPCPermissionDenied
 }
 
-// checkPause follows each check of a password. So checks take a small part of one processor, and guessing is slow.
-const checkPause = time.Millisecond
-
 type authServer struct {
 	pb.UnimplementedAuthServer
 	*server
@@ -141,14 +139,15 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	if !s.Access().HasPasswords() {
 		return nil, rpctypes.ErrGRPCAuthNotEnabled
 	}
-	select {
-	case s.checking <- struct{}{}:
-	case <-ctx.Done():
-		return nil, clientError(context.Cause(ctx))
+	client, _ := identify(ctx) // admit has refused a client with an error
+	token, err := s.EtcdPort.Authenticate(ctx, client.Addr, r.Name, r.Password)
+	if errors.Is(err, password.ErrBusy) {
+		return nil, rpctypes.ErrGRPCRequestTooManyRequests
 	}
-	token, ok := s.Access().Authenticate(r.Name, r.Password)
-	time.AfterFunc(checkPause, func() { <-s.checking })
-	if !ok {
+	if err != nil {
+		return nil, clientError(err)
+	}
+	if token == "" {
 		if s.loginLog.allows(time.Second) {
 			s.log.Warn("authentication of a client of etcd's port failed", "peer", clientOf(ctx).RemoteAddr().String(),
 				"reason", "AccessPasswordFile has no such user with this password")

@@ -59,7 +59,6 @@ type server struct {
 	watching *watching
 	grpc     *grpc.Server
 	methods  map[string]*method
-	checking chan struct{} // holds the one check of a password that runs
 
 	acceptLog, loginLog, refusalLog, fullLog logLimit
 
@@ -101,7 +100,8 @@ func serve(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) {
 	s.waiters.New = newWaiter
 	gone, fail := context.WithCancelCause(ctx)
 	open, closePort := context.WithCancel(ctx)
-	s.gone, s.open, s.checking = gone, open, make(chan struct{}, 1)
+	s.gone = gone
+	s.open = open
 	majority := s.newMajority()
 	s.grpc = newGRPC()
 	checks, json := health.NewServer(), s.newHTTP()

@@ -254,7 +254,7 @@ class TestCodec(unittest.TestCase):
             (Code.REJECT_ILLEGAL_NAME, lambda: evensong.encode_connect("elevenchars")),
             (Code.REJECT_ILLEGAL_NAME, lambda: evensong.encode_connect("a b")),
             (Code.REJECT_AUTH, lambda: evensong.encode_choice(["A", "B", "C"])),
-            (Code.REJECT_AUTH, lambda: evensong.password("u", "ninechars")),
+            (Code.REJECT_AUTH, lambda: evensong.password("u", "x" * 73)),
         ]
         for code, call in calls:
             with self.assertRaises(Error) as e:
@@ -453,6 +453,16 @@ class TestHandshakes(unittest.TestCase):
         with self.assertRaises(Error) as e:
             evensong.connect(self.serve(b"\x06PWORD ", b"\x00\xf7"), "joe", auth=[evensong.password("joe", "wrong")])
         self.assertEqual(e.exception.code, Code.REJECT_AUTH)
+
+    def test_long_password(self) -> None:
+        auth = [evensong.password("joe", "a long password")]
+        handshake = evensong.Handshake("joe", auth=auth)
+        sent = handshake.feed(b"\x11PWORD PWORD-LONG ")
+        self.assertEqual(
+            sent, b"PWORD-LONG".ljust(90, b"\0") + b"joe".ljust(128, b"\0") + b"a long password".ljust(72, b"\0")
+        )
+        with self.assertRaisesRegex(Error, "passwords of up to 8"):
+            evensong.Handshake("joe", auth=auth).feed(b"\x06PWORD ")
 
     def test_silence(self) -> None:
         with self.assertRaises(Error) as e:

@@ -41,7 +41,8 @@ func newConfigCommand() *cobra.Command {
 		Args: knownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newConfigCheckCommand(), newConfigShowCommand(), newConfigDiffCommand(), newConfigKeyCommand())
+	cmd.AddCommand(newConfigCheckCommand(), newConfigShowCommand(), newConfigDiffCommand(), newConfigKeyCommand(),
+		newConfigPasswordCommand())
 	return cmd
 }
 

@@ -28,11 +28,18 @@ NULL = Auth("NULL")
 IP = Auth("IP")
 
 
+_LONG = "PWORD-LONG"
+
+
 def password(user: str, secret: str) -> Auth:
-    """Returns the method PWORD (2.3). User and password travel in plain text: use TLS or a Unix socket."""
+    """Returns the method PWORD (2.3). User and password travel in plain text: use TLS or a Unix socket.
+
+    A user of more than 32 bytes or a password of more than 8 needs a daemon of Evensong after version 0.2.0."""
     name, word = _text("user", user).encode(), _text("secret", secret).encode()
-    if not 0 < len(name) <= 32 or not 0 < len(word) <= 8 or 0 in name or 0 in word:
-        raise Error(Code.REJECT_AUTH, "use a user of 1 to 32 bytes and a password of 1 to 8")
+    if not 0 < len(name) <= 128 or not 0 < len(word) <= 72 or 0 in name or 0 in word:
+        raise Error(Code.REJECT_AUTH, "use a user of 1 to 128 bytes and a password of 1 to 72")
+    if len(name) > 32 or len(word) > 8:
+        return Auth(_LONG, name.ljust(128, b"\0") + word.ljust(72, b"\0"), answer=True)
     return Auth("PWORD", name.ljust(32, b"\0") + word.ljust(8, b"\0"), answer=True)
 
 
@@ -104,6 +111,8 @@ class Handshake:
             self._step = self._accept  # the reason follows
             return b""
         for a in self._auth:
+            if a.name == _LONG and _LONG not in offered and "PWORD" in offered:
+                raise Error(Code.REJECT_AUTH, "this daemon takes users of up to 32 bytes and passwords of up to 8")
             if a.name not in offered:
                 raise Error(Code.REJECT_AUTH, "the daemon offers the methods %s, not %s" % (", ".join(offered), a.name))
         self._step = self._method

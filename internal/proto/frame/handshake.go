@@ -140,6 +140,9 @@ const (
 	AuthPassword = "PWORD"
 )
 
+// AuthLongPassword is PWORD with room for long names and passwords. Only Evensong has it, after version 0.2.0.
+const AuthLongPassword = "PWORD-LONG"
+
 // AppendAuthList writes the list of allowed methods in the given order: its length, then each name followed by a blank.
 // Put NULL first. The list must fit MaxAuthList. The caller must send it in one write (client-protocol 2.2).
 func AppendAuthList(dst []byte, methods []string) []byte {

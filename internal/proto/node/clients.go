@@ -141,7 +141,8 @@ func (m *Machine) room(c *conn) int {
 func (m *Machine) resume(now time.Duration, fx *Effects) {
 	kept := m.stalled[:0]
 	for _, c := range m.stalled {
-		if !c.closing && (m.room(c) < m.cfg.InputBytes/2 || c.paced(now)) {
+		logsIn := c.session.State() == session.StateLogin
+		if !c.closing && (logsIn || m.room(c) < m.cfg.InputBytes/2 || c.paced(now)) {
 			kept = append(kept, c)
 			continue
 		}
@@ -220,6 +221,8 @@ func (m *Machine) perform(now time.Duration, c *conn, fx *Effects) {
 		switch op.Kind {
 		case session.OpName:
 			m.decideName(now, c, op.Name)
+		case session.OpLogin:
+			fx.Logins = append(fx.Logins, Login{Login: *op.Login, Session: c.id, From: c.session.Peer()})
 		case session.OpEstablished:
 			c.open = true
 			m.greets--

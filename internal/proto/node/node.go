@@ -159,6 +159,7 @@ type Effects struct {
 	Replies []dataserver.JSONReply // to requests of HandleJSONRequest
 	Calls   []*dataserver.Call     // of HandleCalls, that have ended
 	Admin   []AdminMessage
+	Logins  []Login
 	Stopped bool // the leave is complete
 
 	Writes    []persist.Write    // of replicated data; HandleDiskWritten answers
@@ -185,6 +186,8 @@ func (e *Effects) Reset() {
 	e.Stores, e.Trace, e.Notes, e.Data, e.Stopped = e.Stores[:0], e.Trace[:0], e.Notes[:0], e.Data[:0], false
 	e.Replies, e.Admin, e.Pages, e.Suspects = e.Replies[:0], e.Admin[:0], e.Pages[:0], e.Suspects[:0]
 	e.Calls = e.Calls[:0]
+	clear(e.Logins)
+	e.Logins = e.Logins[:0]
 	clear(e.Writes)
 	clear(e.Snapshots)
 	e.Writes = e.Writes[:0]

@@ -79,7 +79,7 @@ func (m *Machine) Reconfigure(cfg *Config) {
 	switch m.state {
 	case StateConnect, StateName:
 		m.cfg = cfg
-	case StateAuth, StateCredentials, StateClosed:
+	case StateAuth, StateCredentials, StateLogin, StateClosed:
 	case StateOpen:
 		m.judge = m.rules.For(m.principal())
 	default:

@@ -20,8 +20,8 @@ const (
 	// OpName asks for a decision about the private name Name. If Name is empty, the node chooses a unique one of at
 	// most 10 characters. The node answers with NameDecided, at once or later. Until then the machine accepts no input.
 	OpName OpKind = iota + 1
-	// OpEstablished reports that the client was accepted: Info. Only OpName, and OpRefused at access.Open, can come
-	// before it.
+	// OpEstablished reports that the client was accepted: Info. Only OpName, OpLogin, and OpRefused at
+	// access.Open, can come before it.
 	OpEstablished
 	// OpJoin and OpLeave join or leave a group with a legal name: Group.
 	OpJoin
@@ -45,6 +45,8 @@ const (
 	// OpData is a frame about replicated data: its type in Frame, its body in Data, and its number in Request if it has
 	// one.
 	OpData
+	// OpLogin, in both protocols, asks for the check of Login. The node answers with LoginDecided.
+	OpLogin
 )
 
 // String returns the name in lower case.
@@ -74,6 +76,8 @@ func (k OpKind) String() string {
 		return "ping"
 	case OpData:
 		return "data"
+	case OpLogin:
+		return "login"
 	}
 	return "OpKind(" + strconv.Itoa(int(k)) + ")"
 }
@@ -92,6 +96,7 @@ type Op struct {
 	Data    []byte
 	At      access.Point // refused
 	Rule    *access.Rule // refused
+	Login   *Login       // login
 
 	// In the Evensong protocol.
 	Request uint32            // the number that the answer repeats; zero: no answer

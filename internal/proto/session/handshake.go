@@ -82,7 +82,7 @@ func (m *Machine) NameDecided(now time.Duration, user string, code frame.Code, f
 	case StateName:
 	case StateClosed:
 		return
-	case StateConnect, StateAuth, StateCredentials, StateOpen:
+	case StateConnect, StateAuth, StateCredentials, StateLogin, StateOpen:
 		panic("session: a name decided in state " + m.state.String())
 	default:
 		panic("session: impossible state " + m.state.String())
@@ -119,6 +119,9 @@ func (m *Machine) offered() []string {
 	for i := range m.cfg.Methods {
 		if a := &m.cfg.Methods[i]; !a.Unlisted {
 			names = append(names, a.Name)
+			if a.Hash != nil {
+				names = append(names, frame.AuthLongPassword)
+			}
 		}
 	}
 	return names
@@ -172,7 +175,7 @@ func (m *Machine) readChoice(now time.Duration, b []byte, fx *Effects) int {
 		}
 	}
 	for _, name := range chosen {
-		i := m.method(name)
+		i := m.chosen(name)
 		if i < 0 {
 			m.refusal = fmt.Sprintf("this daemon does not offer the authentication method %q", name)
 			m.Close(now, ReasonAuth, fx)
@@ -239,18 +242,27 @@ func (m *Machine) runMethods(now time.Duration, fx *Effects) {
 
 // finishMethod runs the current method.
 func (m *Machine) finishMethod(i int, credentials []byte, fx *Effects) {
-	yes := m.check(i, credentials)
+	name := ""
+	if a := &m.cfg.Methods[i]; a.Proves != nil && len(credentials) == a.CredentialBytes {
+		name = a.Proves(credentials)
+	}
+	m.endMethod(m.check(i, credentials), name, fx)
+}
+
+// endMethod takes the verdict of the current method. name is the user in its credentials, if they have one.
+func (m *Machine) endMethod(yes bool, name string, fx *Effects) {
+	i := m.run[0]
 	m.yes = m.yes && yes
 	m.run = m.run[1:]
 	a := &m.cfg.Methods[i]
 	switch {
 	case yes:
 		m.passed |= 1 << i
-		if a.Proves != nil {
-			m.proved = a.Proves(credentials)
+		if name != "" {
+			m.proved = name
 		}
-	case a.Proves != nil && len(credentials) == a.CredentialBytes:
-		m.refuse(fmt.Sprintf("method %s refused the user %q", a.Name, a.Proves(credentials)))
+	case name != "":
+		m.refuse(fmt.Sprintf("method %s refused the user %q", a.Name, name))
 	default:
 		m.refuse("method " + a.Name + " refused the client")
 	}
@@ -275,6 +287,9 @@ func (m *Machine) refuse(text string) {
 // readCredentials collects the credentials for the current method.
 func (m *Machine) readCredentials(now time.Duration, b []byte, fx *Effects) int {
 	i := int(m.run[0])
+	if m.cfg.Methods[i].Hash != nil {
+		return m.readPassword(now, b, fx)
+	}
 	want := m.cfg.Methods[i].CredentialBytes
 	taken := m.collect(b, want)
 	if int(m.have) < want {

@@ -66,6 +66,9 @@ type AuthMethod struct {
 	// accepted the credentials, and only claims it otherwise. The result must not share memory with credentials, which
 	// have CredentialBytes bytes. Proves may be nil.
 	Proves func(credentials []byte) string
+	// Hash returns the hash of a user's password, or nothing for an unknown user. Only PWORD may have it. Then the
+	// session offers frame.AuthLongPassword too, and emits OpLogin in place of Check and Proves.
+	Hash func(user string) string
 }
 
 // Null returns the method NULL, which accepts every client.
@@ -125,6 +128,8 @@ const (
 	StateAuth
 	// StateCredentials collects the credentials for the current method.
 	StateCredentials
+	// StateLogin waits for the node's LoginDecided. The session accepts no input.
+	StateLogin
 	// StateOpen is an accepted session. The client sends frames (client-protocol 4).
 	StateOpen
 	// StateClosed is the end. The session accepts and ignores input, so the shell can drain the connection.
@@ -142,6 +147,8 @@ func (s State) String() string {
 		return "auth"
 	case StateCredentials:
 		return "credentials"
+	case StateLogin:
+		return "login"
 	case StateOpen:
 		return "open"
 	case StateClosed:
@@ -155,7 +162,8 @@ var allowed = [...][]State{
 	StateConnect:     {StateName},
 	StateName:        {StateAuth, StateOpen},
 	StateAuth:        {StateCredentials, StateOpen},
-	StateCredentials: {StateOpen},
+	StateCredentials: {StateLogin, StateOpen},
+	StateLogin:       {StateCredentials},
 	StateOpen:        {},
 	StateClosed:      {},
 }
@@ -182,6 +190,7 @@ type Machine struct {
 	passed  uint64
 	proved  string
 	refusal string
+	login   *login // nil unless the method with passwords is under way
 
 	// Access, see access.go. judge is nil before the session is open, and if everything is permitted.
 	rules  *access.Rules
@@ -219,9 +228,9 @@ func orDefault(d, def time.Duration) time.Duration {
 }
 
 // HandleInput handles bytes from the client and returns how many it consumed. The caller keeps the rest and passes it
-// again, together with new bytes. HandleInput leaves bytes in two cases. While the node decides about the name, pass
-// the rest after NameDecided. If room is used up, pass the rest when there is room. The effects share memory with b:
-// see Op.
+// again, together with new bytes. HandleInput leaves bytes in two cases. While the node decides about the name or the
+// password, pass the rest after its decision. If room is used up, pass the rest when there is room. The effects share
+// memory with b: see Op.
 //
 // room is the number of bytes of frames that the node can take. In an open session HandleInput consumes nothing if room
 // is zero or less. It still delivers the message that exceeds room, so requests can exceed room by frame.MaxFrame
@@ -248,7 +257,7 @@ func (m *Machine) read(now time.Duration, b []byte, room int, fx *Effects) (cons
 		switch m.state {
 		case StateConnect:
 			consumed += m.readConnect(now, b[consumed:], fx)
-		case StateName:
+		case StateName, StateLogin:
 			return consumed
 		case StateAuth:
 			consumed += m.readChoice(now, b[consumed:], fx)
@@ -286,7 +295,7 @@ func (m *Machine) HandleClosed(now time.Duration, fx *Effects) {
 			return
 		}
 		m.Close(now, ReasonGoneEarly, fx)
-	case StateName, StateCredentials:
+	case StateName, StateCredentials, StateLogin:
 		m.Close(now, ReasonGoneEarly, fx)
 	case StateOpen:
 		if m.have > 0 || m.native != nil && (m.body != nil || m.native.asm.Pending()) {
@@ -312,7 +321,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 			return
 		}
 		m.Close(now, ReasonSilent, fx)
-	case StateAuth, StateCredentials:
+	case StateAuth, StateCredentials, StateLogin:
 		m.Close(now, ReasonAuthTimeout, fx)
 	case StateOpen:
 		m.advanceNative(now, fx)
@@ -361,7 +370,7 @@ func (m *Machine) transition(now time.Duration, to State) {
 	switch to {
 	case StateAuth:
 		m.deadline = now + orDefault(m.cfg.AuthTimeout, DefaultAuthTimeout)
-	case StateCredentials:
+	case StateCredentials, StateLogin:
 		// StateAuth has set one limit for the whole authentication.
 	case StateConnect, StateName, StateOpen, StateClosed:
 		m.deadline = 0
@@ -372,6 +381,7 @@ func (m *Machine) transition(now time.Duration, to State) {
 
 // CheckInvariants checks what must hold between inputs.
 func (m *Machine) CheckInvariants() error {
+	timed := m.state == StateConnect || m.state == StateAuth || m.state == StateCredentials || m.state == StateLogin
 	switch {
 	case int(m.have) > len(m.small):
 		return fmt.Errorf("session: collected %d bytes of %d", m.have, len(m.small))
@@ -379,7 +389,7 @@ func (m *Machine) CheckInvariants() error {
 		return fmt.Errorf("session: a message body in state %v", m.state)
 	case m.body != nil && m.native == nil && (m.have != frame.HeaderSize || len(m.body.Bytes) >= m.size || m.size > frame.MaxBody):
 		return fmt.Errorf("session: %d of %d bytes of a body behind %d of a header", len(m.body.Bytes), m.size, m.have)
-	case (m.state == StateConnect || m.state == StateAuth || m.state == StateCredentials) != (m.deadline != 0) && (m.native == nil || m.state != StateOpen):
+	case timed != (m.deadline != 0) && (m.native == nil || m.state != StateOpen):
 		return fmt.Errorf("session: deadline %v in state %v", m.deadline, m.state)
 	case m.state == StateOpen && m.info.Private == "":
 		return fmt.Errorf("session: open without a name")

@@ -536,6 +536,11 @@ func TestStatesAndInputs(t *testing.T) {
 			d.feed([]byte(connect("u")+choice("PWORD")), unlimited)
 			return d
 		},
+		StateLogin: func() *driver {
+			d := newDriver(t, config(Null(), pword))
+			d.m, _ = inLogin(t, "PWORD", "u", "p")
+			return d
+		},
 		StateOpen: func() *driver { return open(t) },
 		StateClosed: func() *driver {
 			d := open(t)
@@ -551,20 +556,22 @@ func TestStatesAndInputs(t *testing.T) {
 	}{
 		{"HandleInput", func(d *driver) {
 			n := d.m.HandleInput(0, []byte{4}, unlimited, &d.fx)
-			if (n == 0) != (d.m.State() == StateName) {
+			if (n == 0) != (d.m.State() == StateName || d.m.State() == StateLogin) {
 				d.t.Errorf("%v: took %d", d.m.State(), n)
 			}
-		}, map[State]string{StateConnect: "connect", StateName: "name", StateAuth: "auth", StateCredentials: "credentials", StateOpen: "open", StateClosed: "closed"}},
+		}, map[State]string{StateConnect: "connect", StateName: "name", StateAuth: "auth", StateCredentials: "credentials", StateLogin: "login", StateOpen: "open", StateClosed: "closed"}},
 		{"NameDecided", func(d *driver) { d.m.NameDecided(0, "u", 0, &d.fx) },
-			map[State]string{StateConnect: "bug", StateName: "auth", StateAuth: "bug", StateCredentials: "bug", StateOpen: "bug", StateClosed: "closed"}},
+			map[State]string{StateConnect: "bug", StateName: "auth", StateAuth: "bug", StateCredentials: "bug", StateLogin: "bug", StateOpen: "bug", StateClosed: "closed"}},
+		{"LoginDecided", func(d *driver) { d.m.LoginDecided(0, false, nil, &d.fx) },
+			map[State]string{StateConnect: "bug", StateName: "bug", StateAuth: "bug", StateCredentials: "bug", StateLogin: "closed", StateOpen: "bug", StateClosed: "closed"}},
 		{"HandleClosed", func(d *driver) { d.m.HandleClosed(0, &d.fx) },
-			map[State]string{StateConnect: "closed", StateName: "closed", StateAuth: "closed", StateCredentials: "closed", StateOpen: "closed", StateClosed: "closed"}},
+			map[State]string{StateConnect: "closed", StateName: "closed", StateAuth: "closed", StateCredentials: "closed", StateLogin: "closed", StateOpen: "closed", StateClosed: "closed"}},
 		{"Advance", func(d *driver) { d.m.Advance(24*time.Hour, &d.fx) },
-			map[State]string{StateConnect: "closed", StateName: "name", StateAuth: "closed", StateCredentials: "closed", StateOpen: "open", StateClosed: "closed"}},
+			map[State]string{StateConnect: "closed", StateName: "name", StateAuth: "closed", StateCredentials: "closed", StateLogin: "closed", StateOpen: "open", StateClosed: "closed"}},
 		{"Reconfigure", func(d *driver) { d.m.Reconfigure(config(Null())) },
-			map[State]string{StateConnect: "connect", StateName: "name", StateAuth: "auth", StateCredentials: "credentials", StateOpen: "open", StateClosed: "closed"}},
+			map[State]string{StateConnect: "connect", StateName: "name", StateAuth: "auth", StateCredentials: "credentials", StateLogin: "login", StateOpen: "open", StateClosed: "closed"}},
 		{"Close", func(d *driver) { d.m.Close(0, ReasonShutdown, &d.fx) },
-			map[State]string{StateConnect: "closed", StateName: "closed", StateAuth: "closed", StateCredentials: "closed", StateOpen: "closed", StateClosed: "closed"}},
+			map[State]string{StateConnect: "closed", StateName: "closed", StateAuth: "closed", StateCredentials: "closed", StateLogin: "closed", StateOpen: "closed", StateClosed: "closed"}},
 	}
 	for s := StateConnect; s <= StateClosed; s++ {
 		for _, in := range inputs {

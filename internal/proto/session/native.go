@@ -154,6 +154,9 @@ func (m *Machine) offerNative(now time.Duration, fx *Effects) {
 			continue
 		}
 		list = append(list, frame.NativeMethod{Name: a.Name, Credentials: a.CredentialBytes > 0, Required: a.Required})
+		if a.Hash != nil {
+			list = append(list, frame.NativeMethod{Name: frame.AuthLongPassword, Credentials: true})
+		}
 	}
 	if len(list) == 0 {
 		m.Close(now, ReasonNoMethod, fx)
@@ -172,7 +175,7 @@ func (m *Machine) chooseNative(now time.Duration, body []byte, fx *Effects) {
 	}
 	run := make([]uint8, 0, len(m.cfg.Methods))
 	for name := range names.All() {
-		i := m.method(string(name))
+		i := m.chosen(string(name))
 		if i < 0 {
 			m.closeNative(now, ReasonAuth, fmt.Sprintf("this daemon does not offer the authentication method %q", name), fx)
 			return
@@ -208,8 +211,16 @@ func (m *Machine) proveNative(now time.Duration, body []byte, fx *Effects) {
 		return
 	}
 	i := int(m.run[0])
-	if a := &m.cfg.Methods[i]; string(method) != a.Name {
-		m.closeNative(now, ReasonAuth, fmt.Sprintf("the client sent credentials for the authentication method %q instead of %q", method, a.Name), fx)
+	want := m.cfg.Methods[i].Name
+	if m.isLong(i) {
+		want = frame.AuthLongPassword
+	}
+	if string(method) != want {
+		m.closeNative(now, ReasonAuth, fmt.Sprintf("the client sent credentials for the authentication method %q instead of %q", method, want), fx)
+		return
+	}
+	if m.cfg.Methods[i].Hash != nil {
+		m.askLogin(now, credentials, fx)
 		return
 	}
 	m.finishMethod(i, credentials, fx)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/frame"
 	"evensong/internal/proto/session"
 )
 
@@ -66,14 +67,6 @@ func (a *Access) ChangedFiles(before *Access) (out []string) {
 	return out
 }
 
-// CheckPassword reports whether a user has this password. As with the method PWORD, only its first 8 bytes count.
-func (a *Access) CheckPassword(user, password string) bool {
-	var credentials [maxPasswordUser + 8]byte
-	copy(credentials[:maxPasswordUser], user)
-	copy(credentials[maxPasswordUser:], password)
-	return a.users.check(credentials[:]) && passwordUser(credentials[:]) == user
-}
-
 // PasswordHash returns the hash of a user's password; empty: there is no such user.
 func (a *Access) PasswordHash(user string) string { return a.users[user] }
 
@@ -103,11 +96,12 @@ func LoadAccess(c *Config) (*Access, error) {
 			var more Problems
 			a.PasswordsFile, users, more = loadAccessFile(c, c.Auth.PasswordsFile, passwordsFile, name, "AccessPasswordFile", parsePasswords)
 			problems = append(problems, more...)
-			problems = append(problems, exposed(a.PasswordsFile, "hashes", ". Attackers can crack these hashes quickly")...)
+			problems = append(problems, exposed(a.PasswordsFile, "hashes", ". With them, attackers can guess passwords at their own speed")...)
 			a.users = users
-			m.CredentialBytes, m.Answer = maxPasswordUser+8, true
-			m.Check = func(_ netip.Addr, credentials []byte) bool { return users.check(credentials) }
-			m.Proves = passwordUser
+			m.CredentialBytes = frame.PasswordCredentials(false)
+			m.Answer = true
+			m.Hash = a.PasswordHash
+			m.Check = func(netip.Addr, []byte) bool { return false } // only a check of the hash admits a client
 		}
 		a.Methods = append(a.Methods, m)
 	}

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/session"
+	"evensong/internal/server/password"
 )
 
 // TestNetworksFile: what an access file means, and each mistake with its place.
@@ -87,45 +88,29 @@ func TestNetworksOfTheOriginal(t *testing.T) {
 	}
 }
 
-func credentials(user, password string) []byte {
-	var b [40]byte
-	copy(b[:32], user)
-	copy(b[32:], password)
-	return b[:]
-}
+// newHash is a bcrypt hash of "patroni-Xk29fq71".
+const newHash = "$2b$05$abcdefghijklmnopqrstuuDk3grtahsgrDuEx7//9UhN5fy6aYzUW"
 
 func TestPasswordsFile(t *testing.T) {
-	users, problems := parsePasswords("f", []byte("# users\n\nalice:abJnggxhB/yWI\nbob:x/cjcjzF3wSII   # secret\nu2345678901234567890123456789012:0.sAWxKGal/lA\n"))
-	if len(problems) > 0 {
-		t.Fatal(problems)
+	long := strings.Repeat("u", 128)
+	users, problems := parsePasswords("f", []byte("# users\n\n"+long+":"+newHash+"\nbob:x/cjcjzF3wSII   # secret\n"))
+	if len(users) != 2 || users[long] != newHash || users["bob"] != "x/cjcjzF3wSII" {
+		t.Errorf("users: %v", users)
 	}
-	for _, row := range []struct {
-		user, password string
-		want           bool
-	}{
-		{"alice", "password", true}, {"alice", "passwords", true}, {"alice", "Password", false}, {"alice", "", false}, {"bob", "secret", true},
-		{"bob", "password", false}, {"carol", "password", false}, {"", "", false}, {"u2345678901234567890123456789012", "test", true},
-	} {
-		if got := users.check(credentials(row.user, row.password)); got != row.want {
-			t.Errorf("%q %q: %v", row.user, row.password, got)
-		}
-		if got := passwordUser(credentials(row.user, row.password)); got != row.user {
-			t.Errorf("user %q", got)
-		}
-	}
-	if users.check(credentials("alice", "password")[:39]) {
-		t.Error("39 bytes are enough")
+	if len(problems) != 1 || !strings.Contains(problems.Error(), `f:4:1: warning: user "bob" has an old crypt hash`) {
+		t.Errorf("problems: %v", problems)
 	}
 	for _, row := range []struct{ file, want string }{
 		{"alice", "f:1:1: error: the line has no colon between user and hash"},
-		{":abJnggxhB/yWI", "the user name has 0 bytes; use 1 to 32"},
-		{strings.Repeat("u", 33) + ":abJnggxhB/yWI", "33 bytes"},
+		{":abJnggxhB/yWI", "the user name has 0 bytes; use 1 to 128"},
+		{strings.Repeat("u", 129) + ":abJnggxhB/yWI", "129 bytes"},
 		{" alice:abJnggxhB/yW", "f:1:8: error: user \"alice\": not a traditional crypt hash: its length is 12, not 13"},
-		{"alice:$6$abc$def", "13-character hash from the traditional crypt(3); see evensong help security"},
+		{"alice:$6$abc$def", "not a bcrypt hash"},
+		{"alice:$2b$15" + newHash[6:], "too high: 15; use at most 14"},
 		{"alice:*", "remove the line to refuse this user"},
 		{"alice:", "remove the line to refuse this user"},
 		{"alice:abJnggxhB/yWI:0", "its length is 15"},
-		{"a:abJnggxhB/yWI\n\na:abJnggxhB/yWI", "f:3:1: error: user \"a\" is already on line 1"},
+		{"a:" + newHash + "\n\na:abJnggxhB/yWI", "f:3:1: error: user \"a\" is already on line 1"},
 		{"", "lists no "},
 	} {
 		_, problems := parsePasswords("f", []byte(row.file))
@@ -153,8 +138,10 @@ func FuzzAccessFiles(f *testing.F) {
 		if len(list) > 2*maxAccessEntries || len(users) > maxAccessEntries {
 			t.Errorf("%d networks, %d users", len(list), len(users))
 		}
-		for user := range users {
-			users.check(credentials(user, "password"))
+		for user, hash := range users {
+			if err := password.Validate(hash); err != nil {
+				t.Errorf("user %q: %v", user, err)
+			}
 		}
 		list.Contains(netip.IPv4Unspecified())
 	})
@@ -225,12 +212,12 @@ func TestLoadAccess(t *testing.T) {
 
 	// An optional method without its file refuses all clients. The daemon still starts.
 	if a, err := load(`AllowedAuthMethods = "NULL IP PWORD"`); err != nil || names(a.Methods) != "NULL IP PWORD" || len(a.Warnings) != 2 ||
-		a.Methods[1].Check(netip.MustParseAddr("127.0.0.1"), nil) || a.Methods[2].Check(netip.Addr{}, credentials("alice", "password")) {
+		a.Methods[1].Check(netip.MustParseAddr("127.0.0.1"), nil) || a.Methods[2].Hash("alice") != "" {
 		t.Errorf("allowed without files: %+v, %v", a, err)
 	}
 
 	write(t, filepath.Join(etc, "spread.access_ip"), "local\n")
-	write(t, filepath.Join(here, "spread.access_pword"), "alice:abJnggxhB/yWI\n")
+	write(t, filepath.Join(here, "spread.access_pword"), "alice:"+newHash+"\n")
 	a, err := load(`RequiredAuthMethods = IP AllowedAuthMethods = "PWORD NULL"`)
 	if err != nil || names(a.Methods) != "NULL IP!- PWORD" || a.NetworksFile != filepath.Join(etc, "spread.access_ip") || a.PasswordsFile != "spread.access_pword" {
 		t.Fatalf("%+v, %v", a, err)
@@ -243,7 +230,7 @@ func TestLoadAccess(t *testing.T) {
 	if !ip.Check(netip.MustParseAddr("127.0.0.1"), nil) || ip.Check(netip.IPv4Unspecified(), nil) {
 		t.Error("IP does not follow its file")
 	}
-	if !pword.Check(netip.Addr{}, credentials("alice", "password")) || pword.Proves(credentials("alice", "x")) != "alice" || pword.CredentialBytes != 40 || !pword.Answer {
+	if pword.Hash("alice") != newHash || pword.Hash("bob") != "" || pword.CredentialBytes != 40 || !pword.Answer {
 		t.Error("PWORD does not follow its file")
 	}
 	// The working directory comes first; a file that is named is the only one.

@@ -13,16 +13,11 @@ import (
 	"unicode/utf8"
 
 	"evensong/internal/proto/access"
-	"evensong/internal/server/password/descrypt"
 )
 
-const (
-	// maxAccessEntries limits the entries of a file of networks or passwords, because the daemon compares each client
-	// with all of them.
-	maxAccessEntries = 10_000
-	// maxPasswordUser is the length of the user's field in the credentials of a client (client-protocol 2.3).
-	maxPasswordUser = 32
-)
+// maxAccessEntries limits the entries of a file of networks or passwords, because the daemon compares each client with
+// all of them.
+const maxAccessEntries = 10_000
 
 // accessReader reads a file with one entry on each line, for networks and for passwords. "#" begins a comment, at the
 // start of a line or after a blank. The reader skips blank lines, and goes on after a mistake.
@@ -231,67 +226,4 @@ func parseNetwork(text string) (p netip.Prefix, masked bool, err error) {
 	}
 	a = a.Unmap()
 	return netip.PrefixFrom(a, a.BitLen()), false, nil
-}
-
-// passwords are the users of the method PWORD and their hashes.
-type passwords map[string]string
-
-// noSuchUser has the hash for unknown users, so that they take as long as a wrong password.
-const noSuchUser = "..no.such.user"
-
-// check reports whether credentials are right: 32 bytes user and 8 bytes password, both filled with zero bytes.
-func (p passwords) check(credentials []byte) bool {
-	if len(credentials) != maxPasswordUser+8 {
-		return false
-	}
-	hash, known := p[passwordUser(credentials)]
-	if !known {
-		hash = noSuchUser[:descrypt.HashSize]
-	}
-	return descrypt.Match(hash, credentials[maxPasswordUser:]) && known
-}
-
-// passwordUser returns the user in credentials.
-func passwordUser(credentials []byte) string {
-	user, _, _ := bytes.Cut(credentials[:maxPasswordUser], []byte{0})
-	return string(user)
-}
-
-// parsePasswords reads a file for the method PWORD: user:hash on each line.
-func parsePasswords(file string, data []byte) (passwords, Problems) {
-	r := &accessReader{file: file}
-	out, lines := passwords{}, map[string]int{}
-	const hint = "write user:hash, with a 13-character hash from the traditional crypt(3)"
-	r.each(data, func(text string, col int) {
-		user, hash, ok := strings.Cut(text, ":")
-		switch {
-		case !ok:
-			r.report(Error, col, hint, "the line has no colon between user and hash")
-			return
-		case user == "" || len(user) > maxPasswordUser:
-			r.report(Error, col, "shorten the name; clients cannot send a longer one", "the user name has %d bytes; use 1 to %d", len(user), maxPasswordUser)
-			return
-		case lines[user] > 0:
-			r.report(Error, col, "remove one of the two lines", "user %s is already on line %d", shown(user), lines[user])
-			return
-		}
-		lines[user] = r.line
-		if err := descrypt.Check(hash); err != nil {
-			what := hint
-			switch {
-			case strings.HasPrefix(hash, "$"):
-				what = "PWORD needs a 13-character hash from the traditional crypt(3); see evensong help security"
-			case hash == "" || strings.Trim(hash, "*!x") == "":
-				what = "remove the line to refuse this user"
-			}
-			r.report(Error, col+utf8.RuneCountInString(user)+1, what, "user %s: %v", shown(user), err)
-			return
-		}
-		out[user] = hash
-	})
-	if len(out) == 0 && r.problems.Errors() == 0 {
-		r.line = max(r.line, 1)
-		r.report(Warning, 1, hint, "the file lists no user, so the method PWORD refuses every client")
-	}
-	return out, r.problems
 }

@@ -252,7 +252,7 @@ func TestAccessPage(t *testing.T) {
 		case strings.HasPrefix(e, "# Who may connect"):
 			kinds["networks"]++
 			_, problems = parseNetworks("example", []byte(e))
-		case strings.Contains(e, ":abJ"):
+		case strings.Contains(e, ":$2"):
 			kinds["passwords"]++
 			_, problems = parsePasswords("example", []byte(e))
 		case first == "allow" || first == "deny":

@@ -126,6 +126,38 @@ func TestMethodsEndToEnd(t *testing.T) {
 	}
 }
 
+// TestLongPasswords: with a bcrypt hash, only the whole password logs in, in both protocols.
+func TestLongPasswords(t *testing.T) {
+	const hash = "$2b$05$abcdefghijklmnopqrstuuDk3grtahsgrDuEx7//9UhN5fy6aYzUW"
+	long := strings.Repeat("u", 128)
+	short, err := config.PasswordLine("short", "patroni-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	passwords := file(t, "patroni:"+hash+"\n"+long+":"+hash+"\nold:abJnggxhB/yWI\n"+short+"\n")
+	tcp, _, _, _ := serve(t, `AllowedAuthMethods = PWORD RequiredAuthMethods = PWORD AccessPasswordFile = `+passwords)
+	for _, row := range []struct {
+		user, password string
+		want           bool
+	}{
+		{"patroni", "patroni-Xk29fq71", true},
+		{"patroni", "patroni-", false},
+		{long, "patroni-Xk29fq71", true},
+		{long[:31], "patroni-Xk29fq71", false},
+		{"short", "patroni-", true},
+		{"short", "patroni-Xk29fq71", false},
+		{"old", "password", true},
+		{"old", "password-and-more", true},
+	} {
+		for _, addr := range []string{tcp, "evensong://" + tcp} {
+			_, err := dial(t, addr, client.WithAuth(client.AuthPassword(row.user, row.password)))
+			if (err == nil) != row.want || err != nil && !errors.Is(err, client.ErrAuth) {
+				t.Errorf("%s with %q at %s: %v", row.user, row.password, addr, err)
+			}
+		}
+	}
+}
+
 // TestAssembleRefusesAccess: a daemon does not start if a configured file is missing.
 func TestAssembleRefusesAccess(t *testing.T) {
 	c, err := config.Parse("test.conf", []byte("Spread_Segment unicast { a 127.0.0.1 }\nAllowedAuthMethods = IP\nAccessIPFile = "+filepath.Join(t.TempDir(), "none")))

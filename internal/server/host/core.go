@@ -15,7 +15,6 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/packet"
-	"evensong/internal/server/password"
 	"evensong/internal/server/transport"
 	"evensong/internal/shared/shm"
 )
@@ -62,7 +61,7 @@ type core struct {
 	tls   *tlsSide
 	dog   *watchdog // set before the loop runs
 
-	passwords *password.Checker
+	logins logins
 
 	start time.Time
 	now   time.Duration // of the current turn
@@ -151,6 +150,12 @@ func (c *core) performOne() {
 	}
 	for _, id := range fx.Pages {
 		c.shell.passPage(id)
+	}
+	for _, l := range fx.Logins {
+		c.checkLogin(l)
+	}
+	for i := range fx.Closes {
+		c.logins.cancel(fx.Closes[i].Session)
 	}
 	c.closes = append(c.closes, fx.Closes...)
 	for _, s := range fx.Stores {

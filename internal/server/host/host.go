@@ -303,7 +303,8 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	c.closing = make(chan struct{})
 	h.core = c
 	h.budget = budget.New(cfg.Memory.Bytes)
-	c.passwords = password.NewChecker()
+	c.logins.checker = password.NewChecker()
+	c.logins.cancels = map[uint64]context.CancelFunc{}
 	c.stall.Store(int64(cfg.TokenTimeout / 2))
 	var undo []func()
 	defer func() {
@@ -486,6 +487,7 @@ func (h *Host) run(l loop) {
 		if c.store != nil {
 			c.store.close() // its lock keeps the next daemon away from the last writes
 		}
+		c.logins.close()
 		side.Wait()
 		h.releaseProcs()
 		if h.err != nil {
@@ -588,9 +590,6 @@ func (h *Host) ListenAddrs() []netip.AddrPort { return h.tcp }
 
 // Stats may be read at any time.
 func (h *Host) Stats() *Stats { return &h.stats }
-
-// Passwords returns the checker for the passwords of all ports.
-func (h *Host) Passwords() *password.Checker { return h.core.passwords }
 
 // Sockets returns the paths of the Unix sockets for clients.
 func (h *Host) Sockets() []string { return h.unix }

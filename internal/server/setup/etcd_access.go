@@ -3,6 +3,7 @@
 package setup
 
 import (
+	"context"
 	"crypto/hmac"
 	"crypto/sha256"
 	"crypto/tls"
@@ -29,7 +30,7 @@ var (
 type EtcdClient struct {
 	Addr  netip.Addr
 	Cert  string // the name in its verified certificate
-	Token string // of EtcdAccess.Authenticate
+	Token string // of EtcdPort.Authenticate
 
 	Secure   bool // its listener has TLS
 	Loopback bool // its listener is plain, and bound to a loopback address
@@ -88,15 +89,17 @@ func newEtcdAccess(from *parts, secure bool) *EtcdAccess {
 // HasPasswords reports whether clients can authenticate with a name and a password.
 func (a *EtcdAccess) HasPasswords() bool { return a.password != nil }
 
-// Authenticate checks a password, which takes a fraction of a millisecond, and returns a token.
+// Authenticate checks a password, and returns a token, or nothing for a wrong one. The error is that of the checker.
 //
 // A token is the name with a MAC of it. The key comes from the password's hash and from the cluster key, if there is
 // one. So daemons store nothing, all of them accept the token, and it ends with the password.
-func (a *EtcdAccess) Authenticate(name, password string) (token string, ok bool) {
-	if !a.access.CheckPassword(name, password) {
-		return "", false
+func (p *EtcdPort) Authenticate(ctx context.Context, from netip.Addr, name, password string) (string, error) {
+	a := p.Access()
+	right, err := p.Host.Passwords().Check(ctx, from, name, a.access.PasswordHash(name), password)
+	if !right {
+		return "", err
 	}
-	return a.token(name, a.secrets[0]), true
+	return a.token(name, a.secrets[0]), nil
 }
 
 func (a *EtcdAccess) token(name string, secret []byte) string {
