@@ -69,7 +69,7 @@ func (d *Directory) Ask(_ context.Context, r datajson.Request) (datajson.Answer,
 		return datajson.Mistake(err), err
 	}
 	d.gateway.Advance(0, &fx) // so that the read need not wait for its turn
-	d.gateway.HandleJSONRequest(0, &dataserver.JSONRequest{Parsed: &r, Most: maxLine}, &fx)
+	d.gateway.HandleJSONRequest(0, &dataserver.JSONRequest{Parsed: &r, Most: maxLine, Pass: dataserver.RootPass}, &fx)
 	a := fx.Replies[0].Answer
 	return *a, kv.Outcome(a)
 }

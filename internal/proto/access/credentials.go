@@ -45,3 +45,29 @@ func (r *Rules) NeedCredentials(space, passwords string) bool {
 	}
 	return !isOpen(Open) || !isOpen(Read) || !isOpen(Change)
 }
+
+// Demands are the credentials that a daemon's port for etcd's clients demands.
+type Demands struct {
+	Certificate bool
+	Password    bool
+	ByRules     bool // see NeedCredentials
+}
+
+// Any reports whether the port demands any credentials.
+func (d Demands) Any() bool { return d != Demands{} }
+
+// Admits reports whether a client may use a space that needs credentials. With rules, a rule must allow that, and the
+// client's private name counts only if the client has proved it. Without rules, the client must meet the demands of
+// this daemon. The receiver may be nil.
+func (r *Rules) Admits(p Principal, at Point, space string, d Demands) bool {
+	if r.Empty() {
+		lacksCertificate := d.Certificate && p.Cert == ""
+		lacksPassword := d.Password && p.Name == ""
+		return d.Any() && !lacksCertificate && !lacksPassword
+	}
+	if p.User != p.Name && p.User != p.Cert {
+		p.User = ""
+	}
+	ok, _ := r.For(&p).May(at, []byte(space))
+	return ok
+}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
 )
 
@@ -21,6 +22,8 @@ var (
 	ErrUnknown    = errors.New("the outcome is unknown")
 	ErrBusy       = errors.New("too many requests wait at this daemon")
 	ErrFailed     = errors.New("this daemon cannot serve the keys")
+	ErrOldRules   = errors.New(`users and roles need data of rules 3; when all daemons run this release, run ` +
+		`"evensong data upgrade"`)
 )
 
 // CallVerb is the kind of a Call.
@@ -38,6 +41,8 @@ const (
 	CallLeases
 	// CallStatus never waits: Port, which the daemon then keeps announced; Status.
 	CallStatus
+	// CallRights never waits, and checks only the rights that a Need names: Need.
+	CallRights
 	// CallWatch gives a stream of watchers a request, and ends when a CallPoll has taken it: Stream, Watch.
 	CallWatch
 	// CallPoll waits for the next notices of a stream: Stream, Missed; Notices, whose memory it reuses.
@@ -57,6 +62,8 @@ type Call struct {
 	Stale    bool // read this daemon's data, however old
 	Leased   bool // a read may trust the clocks, like a latest read
 	WithKeys bool
+	Pass     Pass // of the client; for a watcher, see WatchRequest
+	Need     Need // beside the rights to the keys
 	Port     data.Port
 	Stream   uint64 // a number that the caller chooses
 	Watch    *WatchRequest
@@ -70,6 +77,7 @@ type Call struct {
 	Store    uint64 // see data.Store.ID; zero: there is no store
 	Revision int64  // of the store at the time of the answer
 	Term     uint64 // of the state at that time: see data.State.Term
+	Auth     *data.Auth
 	Result   *data.Result
 	Leases   []data.LeaseInfo
 	Keys     [][]byte
@@ -104,7 +112,7 @@ func (c *Call) NeedsReadIndex() bool { return c.Do >= CallRead && c.Do <= CallLe
 
 // IsShort reports whether the call takes little time in any store.
 func (c *Call) IsShort() bool {
-	return (c.Do == CallUpdate || c.Do == CallRead) && c.Update.Txn.IsShort() || c.Do == CallStatus ||
+	return (c.Do == CallUpdate || c.Do == CallRead) && c.Update.Txn.IsShort() || c.Do == CallStatus || c.Do == CallRights ||
 		c.Do == CallLease && !c.WithKeys
 }
 
@@ -115,6 +123,10 @@ func (m *Machine) ReadAt(c *Call, epoch data.Epoch, position uint64) bool {
 	if st == nil || st.Frozen() != "" || m.compare.differs || m.state.Epoch() != epoch || m.state.At() < position {
 		return false
 	}
+	if c.refusal(m.state) != nil { // the usual way reports it
+		return false
+	}
+	c.Auth = st.Auth()
 	c.Result, c.Store, c.Revision = st.Answer(&c.Update.Txn, nil), st.ID(), st.Revision()
 	c.Term = m.state.Term()
 	return c.Result != nil
@@ -125,6 +137,8 @@ func (m *Machine) handleCall(in *Input, fx *Effects) {
 	switch c := in.Call; c.Do {
 	case CallStatus:
 		m.answerStatus(c, fx)
+	case CallRights:
+		fx.end(c, m.state, m.gateway.judgeStale(c))
 	case CallWatch, CallPoll, CallHangUp, CallEvents, CallNotify:
 		m.watchers.handleCall(c, fx)
 	case CallUpdate, CallRead, CallLease, CallLeases:
@@ -159,6 +173,7 @@ func (g *Gateway) handleCall(now time.Duration, c *Call, position data.Position,
 
 // arguments returns the arguments of a call's update. They are valid until the next call.
 func (g *Gateway) arguments(c *Call) []byte {
+	c.Update.WithReads = g.state != nil && c.Pass.NeedsName(g.state.Rules())
 	b := c.Update.Append(g.scratch[:0])
 	if cap(b) <= joinBytes {
 		g.scratch = b
@@ -175,19 +190,30 @@ func (c *Call) read(g *Gateway, _ time.Duration, fx *Effects) (cost int) {
 }
 
 func (c *Call) judge(g *Gateway, fx *Effects) verdict {
-	if g.state.Store() != nil {
+	var err error
+	switch st := g.state.Store(); {
+	case !c.Pass.Changes && g.state.Index() < g.current: // a guard may be still to come
+		return postponed
+	case st == nil:
+		err = g.whyNoStore() // data of rules 1 would never answer the update
+	case c.Pass.IsStopped(access.Change, st.IsGuarded()):
+		err = ErrGuarded
+	case c.Update.Do == data.StoreAuth && g.state.Rules() < 3:
+		err = ErrOldRules
+	default:
 		return accepted
 	}
-	fx.end(c, g.state, g.whyNoStore()) // data of rules 1 would never answer the update
+	fx.end(c, g.state, err)
 	return refused
 }
 
 func (*Call) target() (space, object string) { return data.StoreSpace, data.StoreMap }
 
 func (c *Call) encode(g *Gateway, o data.Operation) []byte {
-	const headBytes = 48 // of an operation of the store
+	const headBytes = 64 // of an operation of the store, with a caller
 	arguments := g.arguments(c)
-	return o.AppendStore(make([]byte, 0, headBytes+len(arguments)), arguments)
+	b := make([]byte, 0, headBytes+len(c.Pass.User)+len(arguments))
+	return o.AppendStore(c.Pass.appendCaller(b, g.state), arguments)
 }
 
 func (c *Call) finish(g *Gateway, a data.Answer, result *data.Result, fx *Effects) {
@@ -206,6 +232,7 @@ func (c *Call) fail(g *Gateway, f failure, fx *Effects) {
 // end ends a call. An earlier error stays.
 func (fx *Effects) end(c *Call, s *data.State, err error) {
 	c.Err = cmp.Or(c.Err, err)
+	c.Auth = s.Store().Auth()
 	if st := s.Store(); st != nil {
 		c.Store, c.Revision = st.ID(), st.Revision()
 	}
@@ -242,6 +269,13 @@ func (g *Gateway) storeObstacle() string {
 // readStore sets the results of a call that changes nothing.
 func (g *Gateway) readStore(c *Call) {
 	c.Err = g.whyNoStore()
+	switch {
+	case c.Err != nil:
+	case c.Stale:
+		c.Err = g.judgeStale(c)
+	default:
+		c.Err = c.refusal(g.state)
+	}
 	switch {
 	case c.Err != nil:
 	case c.Do == CallRead:

@@ -58,7 +58,6 @@ type copying struct {
 	credit int // parts that the client can take
 
 	scheduled bool // in Machine.scheduled
-	unruled   bool // see guard.go
 
 	before, after *copying // its neighbors in Machine.late or Machine.scheduled
 }
@@ -155,7 +154,7 @@ func (m *Machine) open(conn *connection, in *Input, fx *Effects) {
 		return
 	}
 	c := &copying{conn: conn, id: o.Copy, object: object{o.Space, o.Object}, kind: data.Kind(o.Kind), epoch: o.Epoch, at: o.Position}
-	c.keys, c.marks, c.unruled = keyRange{o.From, o.End}, o.Marks, o.Unruled
+	c.keys, c.marks = keyRange{o.From, o.End}, o.Marks
 	most := m.gateway.memory.forCopies()
 	if len(conn.copies) >= fewCopies {
 		most -= most / 4
@@ -187,8 +186,11 @@ func (m *Machine) postpone(c *copying) {
 	m.late.push(c)
 }
 
-// older reports whether the client of a copy has seen newer data than these.
+// older reports whether the client of a copy has seen newer data than these, or may have lost its right in newer data.
 func (m *Machine) older(c *copying) bool {
+	if c.object.space == data.StoreSpace && !m.gateway.knowsRights() && !c.conn.pass.IsRoot {
+		return true
+	}
 	return m.state == nil || m.state.Epoch() < c.epoch || m.state.Epoch() == c.epoch && m.state.At() < c.at
 }
 
@@ -208,7 +210,7 @@ func (m *Machine) openLate(fx *Effects) {
 // begin sends the first part of a copy, and its changes from now on. Where many copies begin in one step, this part has
 // no entries.
 func (m *Machine) begin(c *copying, entries bool, fx *Effects) {
-	if m.endHidden(c) {
+	if m.endRefused(c) {
 		return
 	}
 	if c.epoch == m.state.Epoch() && m.state.Skipped(c.at) {
@@ -251,7 +253,7 @@ func (m *Machine) wrongKind(c *copying, is data.Kind) {
 func (m *Machine) judge(conn *connection, j *access.Judge) {
 	for _, id := range slices.Sorted(maps.Keys(conn.copies)) {
 		c := conn.copies[id]
-		if c.unruled = j == nil; m.endHidden(c) {
+		if m.endRefused(c) {
 			continue
 		}
 		if ok, _ := j.May(access.Read, []byte(c.object.space)); !ok {

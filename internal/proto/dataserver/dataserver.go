@@ -20,7 +20,7 @@
 //	shared.go   one ANSWER for several operations
 //	calls.go, watch*.go, port.go  requests of etcd's clients
 //	lift.go     keeps their revision from falling
-//	guard.go    hides their space from other clients
+//	guard.go    checks the rights to their space
 //	invariants.go  what holds between inputs
 package dataserver
 
@@ -80,7 +80,7 @@ type Machine struct {
 	compare  comparing
 	port     announcing
 	watchers watchers
-	guarded  bool // the state had a guard after the last update
+	rights   rightsView // after the last update
 }
 
 // connection is one connection of a client. The session of the client can outlast it: see sessions.go.
@@ -94,6 +94,7 @@ type connection struct {
 	clients     []data.Registration // registrations whose answers it gets
 	registering []uint64
 	copies      map[uint32]*copying
+	pass        Pass
 	keepalives  int                 // KEEPs that wait
 	leased      []data.Registration // clients of its KEEPs
 
@@ -183,7 +184,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	m.proposeTick(in.Now, fx)
 	m.proposePort(in.Now, fx)
 	m.gateway.proposeLift(in.Now, fx)
-	streamsWait := m.watchers.serve(m.state, in.Kind == InputTime, fx)
+	streamsWait := m.gateway.knowsRights() && m.watchers.serve(m.state, in.Kind == InputTime, fx)
 	m.flush(fx)
 	fx.Deadline = evs.Sooner(evs.Sooner(m.gateway.Deadline(), m.leases.deadline(m.status.Commits)), m.ticks.due)
 	if m.scheduled.len > 0 || streamsWait {
@@ -194,7 +195,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	if m.state != nil {
 		fx.Usage.Bytes, fx.Usage.Limit, fx.Usage.Locks = m.state.Bytes(), m.state.Limit(), m.state.Locks()
 		fx.Usage.Lease, fx.Usage.History = m.leaseOfLocks(), m.state.Store().HistoryBytes()
-		fx.Usage.Guarded = m.guarded
+		fx.Usage.Guarded = m.rights.isGuarded
 		if !m.state.Known() {
 			fx.Fault = FaultRules
 		}
@@ -208,6 +209,9 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 
 // request takes a request of a connection.
 func (m *Machine) request(conn *connection, in *Input, fx *Effects) {
+	if in.Pass != nil {
+		conn.pass = *in.Pass
+	}
 	switch in.Kind {
 	case InputConnClosed:
 		m.end(conn)
@@ -281,7 +285,7 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	}
 	a := m.state.Apply(entry)
 	m.limit.observe(m.state)
-	m.observeGuard()
+	m.observeRights()
 	m.compare.take(a.Report)
 	m.gateway.HandleApplied(now, &a, fx)
 	m.watchers.observe(m.state.Store())
@@ -330,7 +334,7 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 	case in.Epoch != 0:
 		m.state = data.New(in.Epoch)
 	}
-	m.observeGuard()
+	m.observeRights()
 	m.watchers.observe(m.state.Store())
 	if same {
 		m.copyAgain(fx, func(*copying) bool { return true })

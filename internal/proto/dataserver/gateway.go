@@ -117,6 +117,7 @@ type Gateway struct {
 	status       Status
 	noUpgrade    string        // see Input
 	current      data.Position // likewise
+	rightsKnown  data.Position // likewise
 
 	client      data.Registration // registration; zero: none
 	registering bool              // an update that registers is under way

@@ -3,6 +3,7 @@
 package dataserver
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,45 +13,121 @@ import (
 	"evensong/internal/proto/frame"
 )
 
-// While a port for etcd's clients demands credentials, the space of the store is guarded: other clients need an access
-// rule for it, at all daemons. A daemon with rules demands that for every space. So the guard concerns the clients of
-// daemons without rules, which are called unruled here.
+// A request about the space of the store passes two checks after the access rules. The guard stands while a port for
+// etcd's clients demands credentials, here or at another daemon. The roles count while authentication is enabled.
 //
-// A read is judged by the state that answers it. A state that has no guard yet lacks all later updates, too. An update
-// is judged before it enters the log, and only by a state that has caught up: see Input.Current.
+// The state that answers a read makes both checks. A state that lacks a guard or a revocation lacks all later updates,
+// too. But after a restart it can lack one that this daemon has enforced before: see Input.RightsKnown.
+//
+// The guard judges an update before it enters the log, and only in a state that has caught up: see Input.Current. The
+// roles judge it when it is applied.
 
-// GuardText says why the guard refuses a request, and which rule permits it.
+// ErrGuarded is the refusal of a call by the guard.
+var ErrGuarded = errors.New("the port of another daemon demands credentials")
+
+// A Pass has the daemon's knowledge of a client. The zero value is a client without credentials.
+type Pass struct {
+	data.Caller
+	Reads, Changes bool // the guard lets it read; lets it change
+	OwnGuard       bool // the port of this daemon demands credentials
+}
+
+// RootPass is the pass of the daemon itself, and of its operators.
+var RootPass = Pass{Caller: data.Root, Reads: true, Changes: true}
+
+// Admits reports whether the guard lets the client read or change, if the guard stands.
+func (p *Pass) Admits(at access.Point) bool {
+	if at == access.Change {
+		return p.Changes
+	}
+	return p.Reads
+}
+
+// IsStopped reports whether the guard refuses the client. isGuarded says that the data has a guarded port.
+func (p *Pass) IsStopped(at access.Point, isGuarded bool) bool {
+	return (isGuarded || p.OwnGuard) && !p.Admits(at)
+}
+
+// IsAdmin reports whether the client may see the hashes of passwords. The store may be nil.
+func (p *Pass) IsAdmin(st *data.Store) bool {
+	return p.IsRoot || st.Auth().Enabled && p.rights(st).Admin() == nil
+}
+
+func (p *Pass) rights(st *data.Store) data.Rights { return st.Auth().RightsOf(p.Caller) }
+
+// refusal returns why a native program may not read keys of the store; empty: it may. The store may be nil.
+func (p *Pass) refusal(st *data.Store, keys data.Keys) string {
+	if p.IsStopped(access.Read, st.IsGuarded()) {
+		return GuardText(access.Read)
+	}
+	err := p.rights(st).Read(keys)
+	if err != nil {
+		return data.DenialText(err)
+	}
+	return ""
+}
+
+// NeedsName reports whether the updates of the client must name it, in data of some rules.
+func (p *Pass) NeedsName(rules uint64) bool { return rules >= 3 && p.Caller != data.Caller{} }
+
+// appendCaller appends the head that the client's update of the store needs.
+func (p *Pass) appendCaller(b []byte, s *data.State) []byte {
+	if !p.NeedsName(s.Rules()) {
+		return b
+	}
+	return p.Append(b)
+}
+
+// GuardText says why the guard refuses a request, and how a client passes it.
 func GuardText(at access.Point) string {
-	return fmt.Sprintf("the port for etcd's clients demands credentials, so other clients need an access rule for the "+
-		"space %q; an operator can add: allow %v space=%[1]s, with a condition such as cert=NAME. "+
-		"With one rule, all other spaces need rules, too", data.StoreSpace, at)
+	return fmt.Sprintf("a port for etcd's clients demands credentials, and so does the space %q; connect with the "+
+		"certificate or password for this daemon's port, or as root through its Unix socket. For the right to %v, "+
+		`see "evensong help security"`, data.StoreSpace, at)
 }
 
-// hides reports whether a state refuses a space to unruled clients. The state may be nil.
-func hides(s *data.State, space string) bool {
-	return space == data.StoreSpace && s.Store().IsGuarded()
+// rightsUnknown is the text for a read that Gateway.knowsRights refuses.
+const rightsUnknown = "this daemon has not applied the last change of the rights to etcd's keys yet; " +
+	"start a majority of the voters, or use another daemon"
+
+// knowsRights reports whether the state has all changes of rights that this daemon may have enforced before.
+func (g *Gateway) knowsRights() bool { return g.state == nil || g.state.Index() >= g.rightsKnown }
+
+// rightsView has the parts of the store that decide about rights.
+type rightsView struct {
+	auth      *data.Auth
+	isGuarded bool
 }
 
-// endHidden ends a copy if the guard refuses it, and reports whether it did.
-func (m *Machine) endHidden(c *copying) bool {
-	if !c.unruled || !hides(m.state, c.object.space) {
+// endRefused ends a copy if the guard or the roles refuse it, and reports whether it did.
+func (m *Machine) endRefused(c *copying) bool {
+	if c.object.space != data.StoreSpace {
 		return false
 	}
-	m.reject(c.conn, frame.ErrRejectAuth, frame.NativeOpen, c.id, GuardText(access.Read))
-	m.drop(c)
-	return true
+	keys := data.NativeKeys(c.object.name, data.KeysBetween(c.keys.from, c.keys.end))
+	why := c.conn.pass.refusal(m.state.Store(), keys)
+	if why != "" {
+		m.reject(c.conn, frame.ErrRejectAuth, frame.NativeOpen, c.id, why)
+		m.drop(c)
+	}
+	return why != ""
 }
 
-// observeGuard ends the copies that a new guard refuses, before the next update can reach them.
-func (m *Machine) observeGuard() {
-	was := m.guarded
-	if m.guarded = m.state.Store().IsGuarded(); was || !m.guarded {
+// observeRights ends the copies and watchers that have lost their right, before the next update can reach them.
+func (m *Machine) observeRights() {
+	st := m.state.Store()
+	now := rightsView{st.Auth(), st.IsGuarded()}
+	if now == m.rights {
 		return
 	}
+	m.rights = now
+	if !st.IsClosed() {
+		return
+	}
+	m.watchers.judgeAgain()
 	for _, id := range m.all.ids {
 		copies := m.conns[id].copies
 		for _, n := range slices.Sorted(maps.Keys(copies)) {
-			m.endHidden(copies[n])
+			m.endRefused(copies[n])
 		}
 	}
 }

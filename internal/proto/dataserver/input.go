@@ -34,9 +34,9 @@ const (
 	InputDrop
 	// InputKeepalive: a KEEP of the connection. Conn, Request, Client.
 	InputKeepalive
-	// InputOpen: an OPEN of the connection. Conn, Open.
+	// InputOpen: an OPEN of the connection. Conn, Open, Pass.
 	InputOpen
-	// InputRights: the rights of the connection have changed. Conn, Judge.
+	// InputRights: the rights of the connection have changed. Conn, Judge, Pass.
 	InputRights
 	// InputJSONRequest: a request in JSON. JSON.
 	InputJSONRequest
@@ -76,6 +76,7 @@ type Input struct {
 	JSON     *JSONRequest
 	Call     *Call
 	Judge    *access.Judge // only this package may use it
+	Pass     *Pass         // never changes; nil: as before
 
 	// The remaining fields belong to InputStatus.
 	Status       Status
@@ -83,6 +84,7 @@ type Input struct {
 	EpochStart   data.Position // position after the entry that has changed the epoch; zero: the log has none
 	Committed    data.Position // position after the last committed entry
 	Current      data.Position // a state at this position has all updates that were done when updates began to commit
+	RightsKnown  data.Position // position after the last entry that can take rights: see data.ChangesRights
 	Snapshot     [][]byte      // in pieces: the state that the next entries continue; nil: the present one
 	Limit        uint64        // the operator's setting: see limiting
 	DefaultLimit *DefaultLimit // counts without a setting
@@ -110,7 +112,6 @@ type Open struct {
 	Space, Object string
 	From, End     string // range of the keys of a map; an empty End is no end
 	Marks         bool   // changes say which entries are ephemeral
-	Unruled       bool   // see guard.go
 }
 
 // Status says whether updates take effect at this daemon.

@@ -4,6 +4,7 @@ package dataserver
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"time"
 
@@ -22,8 +23,7 @@ type JSONRequest struct {
 	Judge  *access.Judge // rights of the sender; nil permits everything
 	Most   int           // bytes of the answer
 	Clock  uint64        // the wall clock of the daemon, in microseconds
-	// Unruled says that the sender is a client of a daemon without rules, and no operator: see guard.go.
-	Unruled bool
+	Pass   Pass
 }
 
 // JSONReply is the answer to a JSONRequest.
@@ -105,8 +105,8 @@ func (r *jsonRequest) refusal(s *data.State) string {
 	if r.Do == datajson.DoSpaces { // its answer has only the permitted ones
 		return ""
 	}
-	switch ok, by := r.sender.Judge.May(r.point(), []byte(r.Space)); {
-	case ok && r.isHidden(s, r.Space):
+	switch ok, by := r.askRules(r.point(), r.Space); {
+	case ok && r.isGuarded(s, r.point()):
 		return GuardText(r.point())
 	case ok:
 		return ""
@@ -125,9 +125,32 @@ func (r *jsonRequest) point() access.Point {
 	return access.Read
 }
 
-// isHidden reports whether the guard refuses a space to the sender.
-func (r *jsonRequest) isHidden(s *data.State, space string) bool {
-	return r.sender.Unruled && hides(s, space)
+// askRules asks the access rules. Root needs no rule for a backup, unless a rule refuses it.
+func (r *jsonRequest) askRules(at access.Point, space string) (ok bool, by *access.Rule) {
+	ok, by = r.sender.Judge.May(at, []byte(space))
+	listsNames := r.Do == datajson.DoSpaces || r.Do == datajson.DoList && r.Map == ""
+	isBackup := r.sender.Pass.IsRoot && (listsNames || r.Do == datajson.DoExport)
+	return ok || isBackup && by == nil, by
+}
+
+// isGuarded reports whether the guard refuses the request.
+func (r *jsonRequest) isGuarded(s *data.State, at access.Point) bool {
+	return r.Space == data.StoreSpace && r.sender.Pass.IsStopped(at, s.Store().IsGuarded())
+}
+
+// whyHidden returns why the guard or the roles refuse the read of a space; empty: they do not.
+func (r *jsonRequest) whyHidden(s *data.State, space string) string {
+	if space != data.StoreSpace {
+		return ""
+	}
+	keys := data.AllKeys
+	switch {
+	case r.Do == datajson.DoGet:
+		keys = data.NativeKeys(r.Map, data.Keys{Key: []byte(r.Key + string(r.KeyBytes))})
+	case r.Do == datajson.DoList && r.Prefix != nil:
+		keys = data.NativeKeys(r.Map, data.KeysBetween(*r.Prefix, data.PrefixEnd(*r.Prefix)))
+	}
+	return r.sender.Pass.refusal(s.Store(), keys)
 }
 
 // guardOldData protects the locks in data of rules 1, which has no rule for them. It returns why it refuses a request.
@@ -153,16 +176,20 @@ func (r *jsonRequest) isQuick(g *Gateway) bool {
 }
 
 func (r *jsonRequest) read(g *Gateway, now time.Duration, fx *Effects) (cost int) {
+	hidden := r.whyHidden(g.state, r.Space)
+	isUnsure := !g.knowsRights() && !r.sender.Pass.IsRoot
 	switch {
 	case g.state == nil:
 		r.refuse(datajson.NoMajority, cmp.Or(g.status.Text, noData), fx)
 	case r.Do == datajson.DoSpaces:
 		r.reply(r.ListSpaces(g.state, func(space string) bool {
-			ok, _ := r.sender.Judge.May(access.Read, []byte(space))
-			return ok && !r.isHidden(g.state, space)
+			ok, _ := r.askRules(access.Read, space)
+			return ok && r.whyHidden(g.state, space) == "" && (!isUnsure || space != data.StoreSpace)
 		}, r.sender.Most), fx)
-	case r.isHidden(g.state, r.Space):
-		r.refuse(datajson.Refused, GuardText(access.Read), fx)
+	case hidden != "":
+		r.refuse(datajson.Refused, hidden, fx)
+	case isUnsure && r.Stale && r.Space == data.StoreSpace:
+		r.refuse(datajson.NoMajority, rightsUnknown, fx)
 	case r.Do == datajson.DoExport:
 		r.reply(g.export(now, r), fx)
 	default:
@@ -172,12 +199,12 @@ func (r *jsonRequest) read(g *Gateway, now time.Duration, fx *Effects) (cost int
 }
 
 func (r *jsonRequest) judge(g *Gateway, fx *Effects) verdict {
-	mayBeHidden := r.sender.Unruled && r.Space == data.StoreSpace
-	if mayBeHidden && g.state.Index() < g.current { // a guard may be still to come
+	mayBeGuarded := !r.sender.Pass.Changes && r.Space == data.StoreSpace
+	if mayBeGuarded && g.state.Index() < g.current { // a guard may be still to come
 		return postponed
 	}
 	why := r.importObstacle(g) // such data would never answer the update
-	if r.isHidden(g.state, r.Space) {
+	if r.isGuarded(g.state, access.Change) {
 		why = GuardText(access.Change)
 	}
 	if why == "" {
@@ -202,11 +229,21 @@ func (r *jsonRequest) importObstacle(g *Gateway) string {
 
 func (r *jsonRequest) target() (space, object string) { return r.Space, r.Object() }
 
-func (r *jsonRequest) encode(_ *Gateway, o data.Operation) []byte { return r.AppendUpdate(nil, &o) }
+func (r *jsonRequest) encode(g *Gateway, o data.Operation) []byte {
+	if r.Space != data.StoreSpace {
+		return r.AppendUpdate(nil, &o)
+	}
+	return r.AppendUpdate(r.sender.Pass.appendCaller(nil, g.state), &o)
+}
 
 func (r *jsonRequest) finish(g *Gateway, a data.Answer, result *data.Result, fx *Effects) {
 	why := ""
 	switch {
+	case result != nil && (IsRefusal(result.Err) || errors.Is(result.Err, data.ErrUnknownUser)): // of an import
+		why = data.DenialText(result.Err)
+	case a.Outcome == data.Refused && r.Space == data.StoreSpace:
+		o := data.Operation{Number: 1, Space: r.Space, Object: r.Object()}
+		why = g.state.Refusal(r.encode(g, o))
 	case a.Outcome != data.Invalid:
 	case r.Do == datajson.DoImport:
 		why = r.importObstacle(g)

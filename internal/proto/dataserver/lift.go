@@ -37,6 +37,7 @@ func (g *Gateway) proposeLift(now time.Duration, fx *Effects) {
 	}
 	lift := &data.Import{Revision: data.Lifted(l.highest, g.state.Term())}
 	c := liftCall{&Call{Do: CallUpdate, Update: data.StoreUpdate{Do: data.StoreImport, Import: lift}}}
+	c.Pass = RootPass
 	l.underWay = true
 	g.admitWriter(now, c, loadOf(0, false), fx)
 }

@@ -38,6 +38,7 @@ func (m *Machine) setStatus(in *Input, fx *Effects) {
 	m.leases.lengths.set(in.Lease)
 	m.gateway.noUpgrade, m.ticks.retry = in.NoUpgrade, 0 // a tick under way may be lost
 	m.gateway.current = in.Current
+	m.gateway.rightsKnown = in.RightsKnown
 	m.gateway.memory = memory(in.Memory)
 	m.port.set(in)
 	m.compare.begin(in.Daemons)
@@ -46,6 +47,7 @@ func (m *Machine) setStatus(in *Input, fx *Effects) {
 		m.gateway.HandleState(in.Now, in.Epoch, m.state, fx)
 	}
 	m.announce(in.Now, fx)
+	m.openLate(fx) // they may have waited for an entry that the log has lost
 }
 
 // hasEpoch reports whether the state has the present epoch.

@@ -25,6 +25,7 @@ type WatchRequest struct {
 	Start    int64 // revision of the first events; zero: the next one
 	Notify   bool  // see CallNotify
 	Fragment bool  // for the notices
+	Pass     Pass
 }
 
 // A Notice is a message for the client of a stream.
@@ -34,6 +35,7 @@ type Notice struct {
 	Progress          bool     // the client has all events up to the revision of the call
 	Fragment          bool     // as requested
 	Reason            string   // why a watcher was not created, or was canceled
+	Refusal           error    // takes the place of Reason if the client lacks the right
 	Compacted         int64    // not zero: the watcher is canceled, and can have events only from this revision on
 	Batches           []*Batch // valid until the next poll
 	// Span is only in the last notice of a poll. The next poll says whether the client has missed its events.
@@ -49,10 +51,10 @@ const (
 )
 
 // answer appends the notices for a request.
-func (ws *watchers) answer(notices []Notice, s *watchStream, r *WatchRequest) []Notice {
+func (ws *watchers) answer(notices []Notice, s *watchStream, r *WatchRequest, st *data.Store) []Notice {
 	switch r.Do {
 	case WatchCreate:
-		return append(notices, ws.create(s, r))
+		return append(notices, ws.create(s, r, st))
 	case WatchCancel:
 		if w := s.watchers[r.ID]; w != nil {
 			ws.remove(w)
@@ -64,14 +66,17 @@ func (ws *watchers) answer(notices []Notice, s *watchStream, r *WatchRequest) []
 	return notices
 }
 
-func (ws *watchers) create(s *watchStream, r *WatchRequest) Notice {
+func (ws *watchers) create(s *watchStream, r *WatchRequest, st *data.Store) Notice {
 	refusal := func(reason string) Notice {
 		return Notice{ID: AnyWatcher, Created: true, Canceled: true, Reason: reason}
 	}
 	from, end := r.Bounds()
+	why := watchRefusal(&r.Pass, st, r.Keys)
 	switch {
 	case r.Start < 0:
 		return refusal(negativeStart)
+	case why != nil:
+		return Notice{ID: AnyWatcher, Created: true, Canceled: true, Refusal: why}
 	case end != nil && string(from) >= string(end):
 		return refusal(emptyRange)
 	case r.ID != 0 && s.watchers[r.ID] != nil:
@@ -87,6 +92,7 @@ func (ws *watchers) create(s *watchStream, r *WatchRequest) Notice {
 		chosen = s.watchers[w.id] == nil
 	}
 	s.watchers[w.id] = w
+	s.pass = r.Pass
 	if r.Start == 0 {
 		w.next = ws.seen + 1
 	}

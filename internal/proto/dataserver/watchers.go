@@ -57,6 +57,8 @@ type watchStream struct {
 	spanned       *watcher // the last poll has ended with its span
 	nextID        int64
 	request, poll *Call // that wait
+	pass          Pass  // of the last watcher that was created
+	isUnjudged    bool  // see watch_rights.go
 	wantsProgress bool
 	isReady       bool
 }
@@ -179,7 +181,7 @@ func (ws *watchers) enqueue(w *watcher) {
 
 func (ws *watchers) markReady(s *watchStream) {
 	isAsked := s.request != nil || s.wantsProgress
-	hasWork := isAsked || len(s.queue) > 0 || s.spanned != nil
+	hasWork := isAsked || s.isUnjudged || len(s.queue) > 0 || s.spanned != nil
 	if hasWork && !s.isReady && s.poll != nil {
 		s.isReady = true
 		ws.ready = append(ws.ready, s)
@@ -228,8 +230,17 @@ func (ws *watchers) serveStream(s *watchStream, state *data.State, fx *Effects) 
 		notices = append(notices, ws.cancelMissed(s.spanned, st, s.poll.Missed))
 		s.spanned = nil
 	}
+	if s.isUnjudged {
+		var err error
+		notices, err = ws.judge(notices, s, st)
+		if err != nil {
+			fx.end(s.poll, state, err)
+			s.poll = nil
+			return
+		}
+	}
 	if c := s.request; c != nil {
-		notices = ws.answer(notices, s, c.Watch)
+		notices = ws.answer(notices, s, c.Watch, st)
 		s.request = nil
 		fx.end(c, state, nil)
 	}

@@ -45,10 +45,12 @@ func (m *Machine) RefuseTLS(now time.Duration, id uint64, why string, fx *Effect
 
 // setSessions replaces the configuration of sessions, see session.Machine.Reconfigure for those that are here.
 func (m *Machine) setSessions(next *session.Config) {
-	judged := !next.Rules.Empty() || m.sessions != nil && !m.sessions.Rules.Empty()
+	isJudging := func(c *session.Config) bool { return c != nil && (!c.Rules.Empty() || c.EtcdDemands.Any()) }
+	judged := isJudging(next) || isJudging(m.sessions)
 	m.sessions = next
 	var copies []uint64
 	for id, c := range m.conns {
+		c.pass = nil
 		if c.session.Reconfigure(next); c.data && !c.closing && judged {
 			copies = append(copies, id)
 		}
@@ -56,7 +58,7 @@ func (m *Machine) setSessions(next *session.Config) {
 	slices.Sort(copies)
 	for _, id := range copies {
 		c := m.conns[id]
-		m.queueInput(c, dataserver.Input{Kind: dataserver.InputRights, Judge: c.session.Rights()})
+		m.queueInput(c, dataserver.Input{Kind: dataserver.InputRights, Judge: c.session.Rights(), Pass: m.passOf(c)})
 	}
 }
 
@@ -67,12 +69,12 @@ func (m *Machine) refuse(now time.Duration, c *conn, op *session.Op, fx *Effects
 	m.stats.Refused[op.At]++
 	by := "no rule allows it, and AccessControlPolicy is DENY"
 	switch {
-	case op.Rule != nil:
+	case op.Rule != nil && !op.Rule.Allow:
 		by = op.Rule.String()
 	case len(op.Group) == 0 && (op.At == access.Read || op.At == access.Change):
 		by = fmt.Sprintf("no rule allows %v for any space", op.At)
-	case (op.At == access.Read || op.At == access.Change) && m.isGuarded(op.Group):
-		by = dataserver.GuardText(op.At)
+	case (op.At == access.Read || op.At == access.Change) && (op.Rule != nil || m.sessions.Rules.Empty()):
+		by = dataserver.GuardText(op.At) // the rules have permitted it
 	case op.At == access.Read || op.At == access.Change:
 		by = fmt.Sprintf("no rule allows %v space=%s", op.At, op.Group)
 	}

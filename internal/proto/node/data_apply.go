@@ -77,7 +77,7 @@ func (m *Machine) queueStatus() {
 		return
 	}
 	if ring != d.ring || epoch != d.epoch || state != nil {
-		d.guard.current, d.guard.knows = max(m.replica.Delivered(), m.replica.Committed()), false
+		m.resetGuarding()
 	}
 	d.reported, d.status, d.ring, d.epoch, d.limit = true, s, ring, epoch, limit
 	d.lease = lease
@@ -90,6 +90,7 @@ func (m *Machine) queueStatus() {
 		Kind: dataserver.InputStatus, Status: s, Epoch: epoch, Snapshot: state, Committed: m.replica.Committed(),
 		EpochStart: m.replica.EpochStart(), Limit: limit, DefaultLimit: memory, Daemons: daemons, Lease: lease,
 		NoUpgrade: noUpgrade, Names: m.daemonNames(), Current: d.guard.current, Memory: m.cfg.Memory,
+		RightsKnown: d.guard.rights,
 	})
 }
 

@@ -3,35 +3,76 @@
 package node
 
 import (
+	"cmp"
+
+	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 )
 
-// The node refuses updates of a guarded space, and package dataserver the reads: see its file guard.go.
+// The node makes the pass of each client, and refuses its updates of a guarded store. Package dataserver judges the
+// reads: see its file guard.go.
 
 // guarding says whether the node can judge such updates.
 type guarding struct {
 	current data.Position // length of the log when updates began to commit
-	knows   bool          // the state has reached that position
+	rights  data.Position // see dataserver.Input.RightsKnown
+	knows   bool          // the state has reached current
 	dropped bool          // an update came before
 }
 
-// isGuardable reports whether a guard would refuse a space to the clients of this daemon.
-func (m *Machine) isGuardable(space []byte) bool {
-	return string(space) == data.StoreSpace && m.sessions.Rules.Empty()
+// passOf returns the pass of a client whose session is open.
+func (m *Machine) passOf(c *conn) *dataserver.Pass {
+	if c.pass != nil {
+		return c.pass
+	}
+	cfg := m.sessions
+	p := c.session.Principal()
+	isOperator := p.HasUID && (p.UID == 0 || p.UID == cfg.OwnerUID)
+	c.pass = &dataserver.Pass{
+		Caller:   data.Caller{User: cmp.Or(p.Name, p.Cert)},
+		Reads:    isOperator || cfg.Rules.Admits(*p, access.Read, data.StoreSpace, cfg.EtcdDemands),
+		Changes:  isOperator || cfg.Rules.Admits(*p, access.Change, data.StoreSpace, cfg.EtcdDemands),
+		OwnGuard: cfg.EtcdDemands.Any(),
+	}
+	c.pass.IsRoot = isOperator && c.pass.User == "" // an operator that logs in wants the rights of that user
+	return c.pass
 }
 
-// isGuarded reports whether the guard refuses a space to the clients of this daemon.
-func (m *Machine) isGuarded(space []byte) bool { return m.data.usage.Guarded && m.isGuardable(space) }
+// isGuarded reports whether the guard refuses a client a space.
+func (m *Machine) isGuarded(c *conn, at access.Point, space []byte) bool {
+	return string(space) == data.StoreSpace && m.passOf(c).IsStopped(at, m.data.usage.Guarded)
+}
 
-// dropsUnjudged reports whether the node must drop an update, because a guard may be among the entries that the state
-// has not applied yet.
-func (m *Machine) dropsUnjudged(space []byte) bool {
+// needsName reports whether the updates of a client for a space must name their caller.
+func (m *Machine) needsName(c *conn, space []byte) bool {
+	return string(space) == data.StoreSpace && m.passOf(c).NeedsName(m.DataRules())
+}
+
+// dropsUnjudged reports whether the node must drop an update. The entries that the state has not applied yet may have a
+// guard, or the rules that the name of a caller needs.
+func (m *Machine) dropsUnjudged(c *conn, space []byte) bool {
 	g := &m.data.guard
-	if g.knows || !m.isGuardable(space) {
+	if g.knows || string(space) != data.StoreSpace {
 		return false
 	}
-	g.dropped = true
-	return true
+	p := m.passOf(c)
+	isJudged := p.Changes && (m.DataRules() >= 3 || !p.NeedsName(data.Rules))
+	g.dropped = g.dropped || !isJudged
+	return !isJudged
+}
+
+// resetGuarding begins to wait for the state after another ring, epoch or snapshot.
+func (m *Machine) resetGuarding() {
+	d, g := &m.data, &m.data.guard
+	g.current = max(m.replica.Delivered(), m.replica.Committed())
+	g.knows = false
+	g.rights = 0
+	for p := m.replica.Len(); p > d.next && g.rights == 0; p-- {
+		if data.ChangesRights(m.replica.Update(p - 1)) {
+			g.rights = p
+		}
+	}
 }
 
 // noteCaughtUp checks whether the state has caught up. Then a repeated status makes clients retransmit at once.

@@ -37,7 +37,7 @@ func (m *Machine) isJSONRequest(op *session.Op) (is, here bool) {
 // handJSONRequest hands a request over to package dataserver. Until it is answered, it counts as input that waits.
 func (m *Machine) handJSONRequest(now time.Duration, c *conn, op *session.Op, here bool, fx *Effects) {
 	a := &dataserver.JSONRequest{From: c.id, Body: append([]byte(nil), op.Data...), Judge: c.session.Rights(), Most: frame.SafeBody - frame.NameSize}
-	a.Unruled = a.Judge == nil
+	a.Pass = *m.passOf(c)
 	a.Clock = m.wallClock(now)
 	if c.session.Native() {
 		a.Most = c.session.Info().MessageLimit

@@ -75,7 +75,7 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 		in.Kind = dataserver.InputOpen
 		in.Open = &dataserver.Open{Copy: o.Copy, Kind: o.Kind, Epoch: data.Epoch(o.Epoch), Position: o.Position,
 			Space: string(o.Space), Object: string(o.Object), From: string(o.From), End: string(o.End), Marks: o.Marks}
-		in.Open.Unruled = m.sessions.Rules.Empty()
+		in.Pass = m.passOf(c)
 	default:
 		panic("node: no frame about data: " + op.Frame.String())
 	}
@@ -106,7 +106,7 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 	if u.Space != nil && !m.authorize(now, c, access.Change, u.Space, frame.NativeUpdate, uint32(u.Number), fx) {
 		return
 	}
-	if m.dropsUnjudged(u.Space) {
+	if m.dropsUnjudged(c, u.Space) {
 		return
 	}
 	switch {
@@ -116,13 +116,16 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 		c.client, c.shares = u.Client, c.shares || u.Shared > 0
 		m.queueInput(c, dataserver.Input{Kind: dataserver.InputClient, Client: u.Client, Shares: c.shares})
 	}
+	if m.needsName(c, u.Space) {
+		update = append(c.pass.Append(nil), update...)
+	}
 	m.submitUpdate(now, c.id, update, max(u.Shared, 1))
 }
 
 // authorize checks a request about a space against the access rules, and rejects it if they forbid it.
 func (m *Machine) authorize(now time.Duration, c *conn, at access.Point, space []byte, t frame.NativeType, request uint32, fx *Effects) bool {
 	ok, by := c.session.May(at, space)
-	if ok = ok && !m.isGuarded(space); !ok {
+	if ok = ok && !m.isGuarded(c, at, space); !ok {
 		m.refuse(now, c, &session.Op{At: at, Rule: by, Group: space, Frame: t, Request: request}, fx)
 	}
 	return ok

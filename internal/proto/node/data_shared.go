@@ -15,7 +15,8 @@ import (
 // staysWhole reports whether a shared update for a space can be one message.
 func (m *Machine) staysWhole(c *conn, space []byte) bool {
 	allowed, _ := c.session.May(access.Change, space)
-	return allowed && !m.isGuarded(space) && m.replica.Shares() && !m.replica.LacksRoom()
+	isPlain := !m.isGuarded(c, access.Change, space) && !m.needsName(c, space)
+	return allowed && isPlain && m.replica.Shares() && !m.replica.LacksRoom()
 }
 
 // splitUpdate handles each operation of a shared update.

@@ -290,6 +290,7 @@ type conn struct {
 	closing bool              // the machine has closed it; the last bytes are being written
 	over    bool              // over its budget, and not caught up since
 	timer   time.Duration
+	pass    *dataserver.Pass // nil: see passOf
 
 	unhandled  int            // its part of Machine.unhandled
 	unfinished int            // its part of Machine.unfinished

@@ -42,8 +42,8 @@ func (m *Machine) User() (uid uint32, known bool) { return m.uid, m.hasUID }
 // Peer returns the client's address, or 0.0.0.0 for a Unix socket.
 func (m *Machine) Peer() netip.Addr { return m.peer }
 
-// principal returns the facts about the client that access rules can match.
-func (m *Machine) principal() *access.Principal {
+// Principal returns the facts about the client that access rules can match.
+func (m *Machine) Principal() *access.Principal {
 	p := &access.Principal{User: m.info.User, Addr: m.peer, Name: m.proved, Cert: m.cert, UID: m.uid, HasUID: m.hasUID}
 	if m.peer == netip.IPv4Unspecified() {
 		p.Addr = netip.Addr{}
@@ -69,7 +69,7 @@ func (m *Machine) MaySome(at access.Point) bool { return m.judge.MaySome(at) }
 
 // Rights returns a separate judge for code that handles this client's requests in another goroutine. A nil judge
 // permits everything.
-func (m *Machine) Rights() *access.Judge { return m.rules.For(m.principal()) }
+func (m *Machine) Rights() *access.Judge { return m.rules.For(m.Principal()) }
 
 // Reconfigure replaces the configuration between two inputs. A client that has not received the list of authentication
 // methods receives the new one. Other clients complete the old methods. The new rules apply to all clients at once. An
@@ -81,7 +81,7 @@ func (m *Machine) Reconfigure(cfg *Config) {
 		m.cfg = cfg
 	case StateAuth, StateCredentials, StateLogin, StateClosed:
 	case StateOpen:
-		m.judge = m.rules.For(m.principal())
+		m.judge = m.rules.For(m.Principal())
 	default:
 		panic("session: impossible state " + m.state.String())
 	}

@@ -32,6 +32,10 @@ type Config struct {
 	Rules *access.Rules
 	// TLSRequired refuses clients that connect over a network without TLS.
 	TLSRequired bool
+	// EtcdDemands are the credentials that the port for etcd's clients demands. The other doors demand them, too.
+	EtcdDemands access.Demands
+	// OwnerUID is the user that the daemon runs as. At the Unix socket it reaches etcd's keys, like root.
+	OwnerUID uint32
 	// ConnectTimeout limits the time until the connect message is complete. Zero means 5s.
 	ConnectTimeout time.Duration
 	// AuthTimeout limits the time from the authentication list to acceptance. Zero means 1min.

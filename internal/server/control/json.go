@@ -49,6 +49,7 @@ func (c *Control) Data(ctx context.Context, r datajson.Request) (datajson.Answer
 	answer := make(chan *datajson.Answer, 1)
 	err = c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
 		request := &dataserver.JSONRequest{From: c.asks.add(answer), Parsed: &r, Most: admin.MaxDataAnswer}
+		request.Pass = dataserver.RootPass // package admin has checked the operator's rights
 		m.HandleJSONRequest(now, request, fx)
 	})
 	if err != nil {
