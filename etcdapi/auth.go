@@ -3,36 +3,47 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/server/host"
-	"evensong/internal/server/password"
 	"evensong/internal/server/setup"
 )
 
-// setup.EtcdAccess decides about clients. This file finds their credentials, and gives them etcd's errors.
+// This file finds the credentials of a client, and lets setup.EtcdAccess apply the daemon's settings to them. The
+// result is a pass, with which the data applies the guard and the roles. auth_tokens.go has the tokens, and
+// auth_service.go the service that changes users and roles.
 
 // errNewToken ends an open stream whose token has become invalid. With this code, clients open the stream again, and
 // authenticate before that.
 var errNewToken = status.Error(codes.Unavailable, rpctypes.ErrorDesc(rpctypes.ErrGRPCInvalidAuthToken))
 
+// needs has the methods that tell about the store, but name no keys.
+var needs = map[string]dataserver.Need{
+	"/etcdserverpb.Cluster/MemberList":     dataserver.NeedLogin,
+	"/etcdserverpb.Maintenance/Status":     dataserver.NeedLogin,
+	"/etcdserverpb.Maintenance/Alarm":      dataserver.NeedLogin,
+	"/etcdserverpb.Maintenance/Defragment": dataserver.NeedAdmin,
+	"/etcdserverpb.Maintenance/Snapshot":   dataserver.NeedAdmin,
+	"/etcdserverpb.Maintenance/Hash":       dataserver.NeedAdmin,
+	"/etcdserverpb.Maintenance/HashKV":     dataserver.NeedAdmin,
+}
+
 // admit refuses a client that may not connect, whatever password it has. Every request must pass it.
 func (s *server) admit(ctx context.Context) error {
-	c, err := identify(ctx)
+	c, err := s.identify(ctx)
 	if err == nil {
 		err = s.Access().Admit(c)
 	}
@@ -50,34 +61,59 @@ func (s *server) admitHTTP(next http.Handler) http.Handler {
 	})
 }
 
-// authorize returns an error unless the client of a request may read the store, or change it.
-func (s *server) authorize(ctx context.Context, write bool) error {
-	at, a := access.Read, s.Access()
-	if write {
-		at = access.Change
-	}
-	c, err := identify(ctx)
-	if err == nil {
-		if a.HasPasswords() {
-			c.Token = tokenOf(ctx)
-		}
-		err = a.Authorize(c, at)
-	}
-	return s.refusal(c, at, err)
+// authorize returns the pass of a request's client, if the settings let it read the store, or change it.
+func (s *server) authorize(ctx context.Context, at access.Point) (dataserver.Pass, error) {
+	pass, c, err := s.passOf(ctx, at)
+	return pass, s.refusal(c, at, err)
 }
 
-// authorizeAgain checks an open stream if a reload has replaced the settings that admitted it.
-func (s *server) authorizeAgain(ctx context.Context, by **setup.EtcdAccess) error {
-	now := s.Access()
-	if *by == now {
-		return nil
+// passOf is authorize without the log.
+func (s *server) passOf(ctx context.Context, at access.Point) (dataserver.Pass, setup.EtcdClient, error) {
+	a := s.Access()
+	c, err := s.identify(ctx)
+	if err != nil {
+		return dataserver.Pass{}, c, err
 	}
-	*by = now
-	err := s.authorize(ctx, false)
-	if errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) || errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
+	l, err := s.loginOf(ctx, a)
+	if err != nil {
+		return dataserver.Pass{}, c, err
+	}
+	caller := data.Caller{User: c.Cert}
+	if l != nil {
+		caller = l.caller
+		c.Name = l.name
+		c.IsInFile = l.isInFile()
+	}
+	isAdmitted, err := a.Authorize(c, at)
+	return dataserver.Pass{Caller: caller, Reads: isAdmitted, Changes: isAdmitted}, c, err
+}
+
+// require refuses a client that lacks a need. It uses this daemon's copy of the roles, so it needs no majority.
+func (s *server) require(ctx context.Context, need dataserver.Need) error {
+	pass, _, err := s.passOf(ctx, access.Change)
+	if err != nil { // one of the two rights is enough
+		pass, err = s.authorize(ctx, access.Read)
+	}
+	if err != nil {
+		return err
+	}
+	c := &dataserver.Call{Do: dataserver.CallRights, Pass: pass, Need: need}
+	err = s.submit(ctx, c, nil, 0)
+	return s.callError(ctx, c, cmp.Or(err, c.Err))
+}
+
+// authorizeAgain checks an open stream after a reload.
+func (w *watchStream) authorizeAgain() error {
+	pass, err := w.authorize(w.ctx, access.Read)
+	if needsLogin(err) || err == nil && pass.Reads != w.pass.Reads {
 		return errNewToken
 	}
 	return err
+}
+
+// needsLogin reports whether an error for a client means that it must log in.
+func needsLogin(err error) bool {
+	return errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) || errors.Is(err, rpctypes.ErrGRPCUserEmpty)
 }
 
 // reveals reports whether the answer to a transaction tells anything about values. Then a write needs both rights.
@@ -90,82 +126,45 @@ func reveals(t *data.Txn) bool {
 }
 
 // identify returns the address and the certificate of the connection of a request.
-func identify(ctx context.Context) (c setup.EtcdClient, err error) {
+func (s *server) identify(ctx context.Context) (c setup.EtcdClient, err error) {
 	conn := clientOf(ctx)
 	c.Addr = conn.socket.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
 	c.Secure = conn.listener.TLS != nil
 	c.Loopback = conn.listener.Loopback
+	c.HasUsers = s.auth.Load().Enabled
 	if conn.tls != nil {
 		c.Cert, err = host.CertName(conn.tls.VerifiedChains)
 	}
 	return c, err
 }
 
-// tokenOf returns the token of a request in gRPC, or the header Authorization of one in JSON.
-func tokenOf(ctx context.Context) string {
-	for _, key := range []string{rpctypes.TokenFieldNameGRPC, rpctypes.TokenFieldNameSwagger} {
-		if list := metadata.ValueFromIncomingContext(ctx, key); len(list) > 0 {
-			return strings.TrimPrefix(list[0], "Bearer ")
-		}
-	}
-	return ""
-}
-
 // refusal returns etcd's error for a refusal, or nil. Clients match its text, so only the log can name the rule.
 func (s *server) refusal(c setup.EtcdClient, at access.Point, why error) error {
-	if why == nil {
-		return nil
+	if _, isStatus := status.FromError(why); isStatus { // or nil
+		return why
 	}
 	if s.refusalLog.allows(time.Second) {
 		s.log.Warn("request refused by the access rules", "request", at.String(), "session", "a client of etcd's port",
 			"peer", c.Addr.String(), "reason", why.Error())
 	}
 	switch {
-	case errors.Is(why, setup.ErrEtcdToken):
+	case errors.Is(why, data.ErrLapsed):
 		return rpctypes.ErrGRPCInvalidAuthToken
-	case errors.Is(why, setup.ErrEtcdAnonymous):
+	case errors.Is(why, setup.ErrEtcdAnonymous), errors.Is(why, data.ErrNoUser):
 		return rpctypes.ErrGRPCUserEmpty
 	}
 	return rpctypes.ErrGRPCPermissionDenied
 }
 
-type authServer struct {
-	pb.UnimplementedAuthServer
-	*server
-}
-
-// Authenticate checks a password, and returns a token for all daemons.
-func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
-	if !s.Access().HasPasswords() {
-		return nil, rpctypes.ErrGRPCAuthNotEnabled
+// callError returns the error of a call for its client, and logs a refusal by the guard or the roles.
+func (s *server) callError(ctx context.Context, c *dataserver.Call, err error) error {
+	if !dataserver.IsRefusal(err) || ctx.Value(requestKey{}) == nil {
+		return clientError(err)
 	}
-	client, _ := identify(ctx) // admit has refused a client with an error
-	token, err := s.EtcdPort.Authenticate(ctx, client.Addr, r.Name, r.Password)
-	if errors.Is(err, password.ErrBusy) {
-		return nil, rpctypes.ErrGRPCRequestTooManyRequests
+	at := access.Read
+	if c.Do == dataserver.CallUpdate {
+		at = access.Change
 	}
-	if err != nil {
-		return nil, clientError(err)
-	}
-	if token == "" {
-		if s.loginLog.allows(time.Second) {
-			s.log.Warn("authentication of a client of etcd's port failed", "peer", clientOf(ctx).RemoteAddr().String(),
-				"reason", "AccessPasswordFile has no such user with this password")
-		}
-		return nil, rpctypes.ErrGRPCAuthFailed
-	}
-	c, err := s.askStatus(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthenticateResponse{Header: s.header(c), Token: token}, nil
-}
-
-// AuthStatus says whether the daemon has passwords.
-func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
-	c, err := s.askStatus(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthStatusResponse{Header: s.header(c), Enabled: s.Access().HasPasswords(), AuthRevision: 1}, nil
+	client, _ := s.identify(ctx)
+	return s.refusal(client, at, err)
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"evensong/internal/proto/access"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/server/budget"
 )
@@ -38,9 +39,14 @@ const (
 // request has the memory for an answer with the result.
 func (s *server) do(ctx context.Context, c *dataserver.Call) error {
 	isUpdate := c.Do == dataserver.CallUpdate
-	err := s.authorize(ctx, isUpdate)
+	at := access.Read
+	if isUpdate {
+		at = access.Change
+	}
+	var err error
+	c.Pass, err = s.authorize(ctx, at)
 	if err == nil && isUpdate && reveals(&c.Update.Txn) {
-		err = s.authorize(ctx, false)
+		_, err = s.authorize(ctx, access.Read)
 	}
 	mustWait := !c.Stale && s.status.Load().Err != nil
 	if err == nil && mustWait && firstBytes(c) > keysBytes { // wait for a majority without that memory
@@ -190,7 +196,7 @@ func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) er
 	if err == nil && !c.IsLong() {
 		err = c.Finish()
 	}
-	return clientError(err)
+	return s.callError(ctx, c, err)
 }
 
 // enter waits for room in the daemon. A daemon that is gone never ends its calls, so their room does not come back.

@@ -173,6 +173,8 @@ func (w *watchStream) firstRevision(n *dataserver.Notice) (at int64, err error) 
 	switch {
 	case n.Compacted != 0:
 		err = data.ErrCompacted
+	case n.Refusal != nil:
+		err = n.Refusal
 	case n.Canceled:
 		err = status.Error(codes.ResourceExhausted, n.Reason)
 	case len(n.Batches) > 0:

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/server/budget"
 )
 
@@ -34,8 +36,9 @@ const (
 
 // A method is one method of a service.
 type method struct {
-	grpc.StreamDesc      // its handler needs no service
-	lasts           bool // a call can wait for any time
+	grpc.StreamDesc                 // its handler needs no service
+	lasts           bool            // a call can wait for any time
+	need            dataserver.Need // see needs
 }
 
 // RegisterService implements grpc.ServiceRegistrar.
@@ -43,7 +46,7 @@ func (s *server) RegisterService(service *grpc.ServiceDesc, impl any) {
 	desc := grpc.ServiceDesc{ServiceName: service.ServiceName}
 	add := func(d grpc.StreamDesc) {
 		name := "/" + service.ServiceName + "/" + d.StreamName
-		m := &method{d, d.ServerStreams || d.StreamName == "Lock" || d.StreamName == "Campaign"}
+		m := &method{d, d.ServerStreams || d.StreamName == "Lock" || d.StreamName == "Campaign", needs[name]}
 		s.methods[name] = m
 		d.Handler = func(_ any, stream grpc.ServerStream) error { return s.handle(name, m, stream) }
 		desc.Streams = append(desc.Streams, d)
@@ -98,6 +101,12 @@ func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err e
 		}
 		r.ctx = ctx
 	}
+	if m.need != 0 {
+		err = s.require(r.ctx, m.need)
+		if err != nil {
+			return err
+		}
+	}
 	err = m.Handler(nil, r)
 	if status.Code(err) == codes.Unimplemented && strings.HasSuffix(err.Error(), " not implemented") {
 		return unserved(name) // instead of the text of the generated code
@@ -121,6 +130,8 @@ type request struct {
 	asked     *budget.Hold // the memory for that message
 	answer    *budget.Hold // the memory for the next message to the client
 	spanBytes int          // the size of the span that a stream of watchers is sending
+
+	hasLoggedIn atomic.Bool // its token has been valid
 
 	mu       sync.Mutex
 	overhead int // that the budget has admitted
@@ -199,7 +210,6 @@ var advice = []struct{ prefix, text string }{
 	{"Maintenance/MoveLeader", `the daemons have no leader; to take one out, use "evensong drain"`},
 	{"Maintenance/Downgrade", `the data changes its rules only upward; see "evensong data upgrade"`},
 	{"Maintenance/Alarm", `the daemons have no alarms; see "evensong doctor"`},
-	{"Auth/", `users and rights are in the daemons' access rules; see "evensong help security"`},
 	{"", `see "evensong help coming-from-etcd"`},
 }
 

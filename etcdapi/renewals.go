@@ -11,13 +11,15 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 )
 
 // A renewal is an update, because a lease must outlive its daemon. So the renewals of all streams share updates: one is
-// under way, and the requests that arrive meanwhile wait for the next one.
+// under way for each user, and the requests that arrive meanwhile wait for the next round.
 
 const (
 	// batchRenewals bounds the renewals that share an update.
@@ -39,9 +41,10 @@ type renewals struct {
 // A keepAlive is a stream of renewals. It waits, is part of an update, sends its answers, and only then waits again.
 // So a client that does not read delays only its own leases.
 type keepAlive struct {
-	ids    []int64 // the leases whose renewals wait for an update
-	isBusy bool    // it waits, is part of an update, or sends answers
-	isDone bool    // the client has sent its last request
+	ids    []int64         // the leases whose renewals wait for an update
+	pass   dataserver.Pass // of the last request
+	isBusy bool            // it waits, is part of an update, or sends answers
+	isDone bool            // the client has sent its last request
 
 	room    chan struct{} // an update has taken some ids
 	renewed chan renewed  // the result of that update; closed after the last one
@@ -50,7 +53,7 @@ type keepAlive struct {
 // renewed is one stream's part of the result of an update.
 type renewed struct {
 	header *pb.ResponseHeader
-	leases []data.LeaseInfo
+	leases []data.LeaseInfo // those before an error
 	err    error
 }
 
@@ -68,14 +71,17 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	for {
 		select {
 		case r, open := <-k.renewed:
-			if !open || r.err != nil {
-				return r.err
+			if !open {
+				return nil
 			}
 			for _, l := range r.leases {
 				err := stream.Send(&pb.LeaseKeepAliveResponse{Header: r.header, ID: l.ID, TTL: seconds(l.TTL)})
 				if err != nil {
 					return err
 				}
+			}
+			if r.err != nil {
+				return r.err
 			}
 			s.changeStream(k, func() { k.isBusy = false })
 		case <-ctx.Done():
@@ -92,14 +98,16 @@ func (s *leaseServer) receiveRenewals(ctx context.Context, stream pb.Lease_Lease
 			s.changeStream(k, func() { k.isDone = true })
 			return nil
 		}
+		var pass dataserver.Pass
 		if err == nil {
-			err = s.authorize(ctx, true)
+			pass, err = s.authorize(ctx, access.Change)
 		}
 		if err != nil {
 			return err
 		}
 		isFull := false
 		s.changeStream(k, func() {
+			k.pass = pass
 			k.ids = append(k.ids, r.ID)
 			isFull = len(k.ids) == streamRenewals
 		})
@@ -137,25 +145,52 @@ func (s *leaseServer) changeStream(k *keepAlive, change func()) {
 // renewAll makes updates while streams wait. The updates belong to no stream, so the end of a stream cancels none.
 func (s *leaseServer) renewAll() {
 	for {
-		parts, ids := s.renewals.take()
-		if len(parts) == 0 {
+		batches := s.renewals.take()
+		if len(batches) == 0 {
 			return
 		}
-		c := &dataserver.Call{Do: dataserver.CallUpdate, Update: data.StoreUpdate{Do: data.StoreRenew, Leases: ids}}
-		r := renewed{err: s.carryOut(s.running, c, 0)}
-		if r.err == nil {
-			r.header = s.header(c)
+		var others sync.WaitGroup
+		for _, b := range batches[1:] {
+			others.Go(func() { s.renew(b) })
 		}
-		for _, p := range parts {
-			if r.err == nil {
-				r.leases = slices.Clone(c.Leases[p.first:p.end]) // a slow stream must not keep the whole list alive
-			}
-			p.stream.renewed <- r
-		}
-		if len(parts) > 1 {
+		s.renew(batches[0])
+		others.Wait()
+		if len(batches) > 1 || len(batches[0].parts) > 1 {
 			time.Sleep(renewalPause)
 		}
 	}
+}
+
+// renew makes the update of a batch, and gives each stream its part of the result.
+func (s *leaseServer) renew(b *renewalBatch) {
+	c := &dataserver.Call{Do: dataserver.CallUpdate, Update: data.StoreUpdate{Do: data.StoreRenew, Leases: b.ids}}
+	c.Pass = b.pass
+	err := s.carryOut(s.running, c, 0)
+	if err != nil {
+		for _, p := range b.parts {
+			p.stream.renewed <- renewed{err: err}
+		}
+		return
+	}
+	header := s.header(c)
+	isDenied := func(l data.LeaseInfo) bool { return slices.Contains(c.Result.Denied, l.ID) }
+	for _, p := range b.parts {
+		r := renewed{header: header}
+		r.leases = slices.Clone(c.Leases[p.first:p.end]) // a slow stream must not keep the whole list alive
+		denied := slices.IndexFunc(r.leases, isDenied)
+		if denied >= 0 {
+			r.leases = r.leases[:denied]
+			r.err = rpctypes.ErrGRPCPermissionDenied
+		}
+		p.stream.renewed <- r
+	}
+}
+
+// A renewalBatch has the renewals of an update. Its streams have the same pass.
+type renewalBatch struct {
+	pass  dataserver.Pass
+	parts []renewalPart
+	ids   []int64
 }
 
 // A renewalPart is the place of a stream's renewals in an update.
@@ -164,24 +199,29 @@ type renewalPart struct {
 	first, end int
 }
 
-// take returns the renewals of the next update. Streams get equal shares, so a flood cannot push other leases far
+// take returns the renewals of the next updates. Streams get equal shares, so a flood cannot push other leases far
 // back. If take returns no renewal, renewAll must end.
-func (q *renewals) take() (parts []renewalPart, ids []int64) {
+func (q *renewals) take() (batches []*renewalBatch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	streams := min(len(q.waiting), batchRenewals)
-	parts = make([]renewalPart, 0, streams)
-	ids = make([]int64, 0, streams)
+	byPass := map[dataserver.Pass]*renewalBatch{}
 	for _, k := range q.waiting[:streams] {
 		if len(k.ids) == streamRenewals {
 			k.room <- struct{}{}
 		}
+		b := byPass[k.pass]
+		if b == nil {
+			b = &renewalBatch{pass: k.pass}
+			byPass[k.pass] = b
+			batches = append(batches, b)
+		}
 		n := min(len(k.ids), batchRenewals/streams)
-		parts = append(parts, renewalPart{k, len(ids), len(ids) + n})
-		ids = append(ids, k.ids[:n]...)
+		b.parts = append(b.parts, renewalPart{k, len(b.ids), len(b.ids) + n})
+		b.ids = append(b.ids, k.ids[:n]...)
 		k.ids = slices.Delete(k.ids, 0, n)
 	}
 	q.waiting = slices.Delete(q.waiting, 0, streams)
 	q.running = streams > 0
-	return parts, ids
+	return batches
 }

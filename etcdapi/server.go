@@ -59,6 +59,8 @@ type server struct {
 	watching *watching
 	grpc     *grpc.Server
 	methods  map[string]*method
+	logins   logins
+	auth     atomic.Pointer[data.Auth] // as of the last status; only for tokens, since the data checks the rights
 
 	acceptLog, loginLog, refusalLog, fullLog logLimit
 
@@ -98,6 +100,7 @@ func serve(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) {
 		watching: newWatching(),
 	}
 	s.waiters.New = newWaiter
+	s.auth.Store(&data.Auth{})
 	gone, fail := context.WithCancelCause(ctx)
 	open, closePort := context.WithCancel(ctx)
 	s.gone = gone
@@ -162,21 +165,29 @@ func (s *server) header(c *dataserver.Call) *pb.ResponseHeader {
 	return &pb.ResponseHeader{ClusterId: c.Store, MemberId: s.memberID, Revision: c.Revision, RaftTerm: c.Term}
 }
 
+// An errorPair is an error of the daemon, and the error that clients get for it.
+type errorPair struct{ ours, theirs error }
+
+// withCode is for an error that etcd does not have.
+func withCode(err error, code codes.Code) errorPair {
+	return errorPair{err, status.Error(code, err.Error())}
+}
+
 // clientErrors has the errors that clients know. They match both code and text.
-var clientErrors = []struct{ ours, theirs error }{
+var clientErrors = append([]errorPair{
 	{data.ErrCompacted, rpctypes.ErrGRPCCompacted},
 	{data.ErrFuture, rpctypes.ErrGRPCFutureRev},
 	{data.ErrNoKey, rpctypes.ErrGRPCKeyNotFound},
 	{data.ErrNoLease, rpctypes.ErrGRPCLeaseNotFound},
 	{data.ErrLeaseExists, rpctypes.ErrGRPCLeaseExist},
 	{data.ErrFull, rpctypes.ErrGRPCNoSpace},
-	{data.ErrTooMuch, status.Error(codes.ResourceExhausted, data.ErrTooMuch.Error())},
+	withCode(data.ErrTooMuch, codes.ResourceExhausted),
 	{dataserver.ErrNoMajority, rpctypes.ErrGRPCNoLeader},
 	{dataserver.ErrUnknown, rpctypes.ErrGRPCTimeout},
 	{dataserver.ErrBusy, rpctypes.ErrGRPCRequestTooManyRequests},
 	{context.Canceled, rpctypes.ErrGRPCCanceled},
 	{context.DeadlineExceeded, rpctypes.ErrGRPCDeadlineExceeded},
-}
+}, authErrors...)
 
 // clientError returns an error as clients get it. Its code is never Unknown: clients would not try another member.
 func clientError(err error) error {

@@ -40,6 +40,9 @@ func (s *server) askStatus(ctx context.Context) (*dataserver.Call, error) {
 	if err == nil {
 		err = c.Finish()
 	}
+	if err == nil {
+		s.auth.Store(c.Auth)
+	}
 	return c, clientError(err)
 }
 

@@ -42,6 +42,7 @@ func (s *server) trim(revision int64) {
 		for range n {
 			updates.Go(func() {
 				empty := &dataserver.Call{Do: dataserver.CallUpdate, Update: data.StoreUpdate{Do: data.StoreRenew}}
+				empty.Pass = dataserver.RootPass
 				err := s.carryOut(s.gone, empty, 0)
 				if err != nil {
 					sleep(s.gone, statusTime)

@@ -139,8 +139,12 @@ func (w *watchSender) send(c *dataserver.Call, n *dataserver.Notice) error {
 	b = appendNumber(b, 3, numberOf(n.Created))
 	b = appendNumber(b, 4, numberOf(n.Canceled))
 	b = appendNumber(b, 5, n.Compacted)
-	if n.Reason != "" {
-		b = append(appendLength(b, 6, len(n.Reason)), n.Reason...)
+	reason := n.Reason
+	if n.Refusal != nil {
+		reason = w.callError(w.ctx, c, n.Refusal).Error()
+	}
+	if reason != "" {
+		b = append(appendLength(b, 6, len(reason)), reason...)
 	}
 	w.users.Add(1)
 	return w.request.sendEncoded(b, nil, w.released)

@@ -3,6 +3,7 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"runtime"
@@ -12,6 +13,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"evensong/internal/proto/access"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/server/setup"
 )
@@ -48,6 +50,7 @@ type watchStream struct {
 	id     uint64
 	direct grpc.ServerStream // see watch_direct.go; nil: the stream is not a Watch in gRPC
 	wake   chan struct{}     // next must look at the stream again
+	pass   dataserver.Pass   // of the client when the stream began
 
 	poll      dataserver.Call
 	pollEnded func()
@@ -63,8 +66,9 @@ type watchStream struct {
 // openStream begins a stream for a client with the right to read. The caller must close it.
 func (s *server) openStream(ctx context.Context) (*watchStream, error) {
 	w := &watchStream{server: s, ctx: ctx, admitted: s.Access(), wake: make(chan struct{}, 1)}
-	err := s.authorize(ctx, false)
-	if err == nil {
+	var err error
+	w.pass, err = s.authorize(ctx, access.Read)
+	if err == nil || needsLogin(err) && s.auth.Load().Enabled { // then etcd refuses each watcher instead
 		err = s.awaitStart(ctx)
 	}
 	if err != nil {
@@ -126,6 +130,9 @@ func (w *watchStream) give(c *dataserver.Call, ended func()) bool {
 // ask gives the daemon a request. The daemon takes it with the next poll, or when the stream ends, and then runs taken.
 // Only one request may wait.
 func (w *watchStream) ask(r *dataserver.WatchRequest, taken func()) bool {
+	if r.Do == dataserver.WatchCreate {
+		r.Pass, r.Refusal = w.authorize(w.ctx, access.Read)
+	}
 	return w.give(&dataserver.Call{Do: dataserver.CallWatch, Stream: w.id, Watch: r}, taken)
 }
 
@@ -142,6 +149,8 @@ func (w *watchStream) next() (*dataserver.Call, error) {
 		switch {
 		case err != nil:
 			return nil, err
+		case isPolled && dataserver.IsRefusal(w.poll.Err):
+			return nil, errNewToken
 		case isPolled && w.poll.Err != nil:
 			return nil, w.poll.Err
 		case isPolled:
@@ -156,11 +165,15 @@ func (w *watchStream) whyEnded() error {
 	if w.gone.Err() != nil {
 		return w.whyGone()
 	}
+	var refusal error
+	now := w.Access()
+	if now != w.admitted { // only this goroutine writes it. The check can wait, so it runs without the lock
+		refusal = w.authorizeAgain()
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.err == nil {
-		w.err = w.authorizeAgain(w.ctx, &w.admitted)
-	}
+	w.admitted = now
+	w.err = cmp.Or(w.err, refusal)
 	return w.err
 }
 
@@ -229,7 +242,7 @@ func (s *server) wakeStreams() {
 // tendStreams asks for the notices of progress, and wakes all streams after a reload and when the daemon is gone. So a
 // stream needs no timer, and waits for no channel that others share.
 func (s *server) tendStreams() {
-	access := s.Access()
+	settings := s.Access()
 	interval := s.ProgressInterval()
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
@@ -237,8 +250,8 @@ func (s *server) tendStreams() {
 		select {
 		case <-ticker.C:
 			s.Host.Submit(&dataserver.Call{Do: dataserver.CallNotify}, func() {})
-		case <-access.Replaced:
-			access = s.Access()
+		case <-settings.Replaced:
+			settings = s.Access()
 			configured := s.ProgressInterval()
 			if configured != interval {
 				interval = configured

@@ -98,9 +98,10 @@ type rightsView struct {
 	isGuarded bool
 }
 
-// endRefused ends a copy if the guard or the roles refuse it, and reports whether it did.
+// endRefused ends a copy if the guard or the roles refuse it, and reports whether it did. It judges a late copy when
+// that begins.
 func (m *Machine) endRefused(c *copying) bool {
-	if c.object.space != data.StoreSpace {
+	if c.object.space != data.StoreSpace || c.late {
 		return false
 	}
 	keys := data.NativeKeys(c.object.name, data.KeysBetween(c.keys.from, c.keys.end))

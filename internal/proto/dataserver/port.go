@@ -22,6 +22,7 @@ type PortStatus struct {
 	Limit     int         // Bytes and the room for further keys. It follows the history, which takes none of that room
 	Untrimmed int64       // see data.Store.Untrimmed
 	Index     data.Position
+	Rules     uint64 // of the data; zero: there is none
 }
 
 // announcing is a daemon's state about its port.
@@ -73,6 +74,7 @@ func (m *Machine) answerStatus(c *Call, fx *Effects) {
 		s.Limit = max(s.Bytes+m.state.Limit()-m.state.Bytes(), 1) // for clients, zero means the default
 		s.Untrimmed = st.Untrimmed()
 		s.Index = m.state.Index()
+		s.Rules = m.state.Rules()
 		for _, p := range st.Ports() {
 			if p.URL == "" {
 				continue

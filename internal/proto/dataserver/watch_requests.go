@@ -2,7 +2,11 @@
 
 package dataserver
 
-import "evensong/internal/proto/data"
+import (
+	"cmp"
+
+	"evensong/internal/proto/data"
+)
 
 // WatchVerb is the kind of a WatchRequest.
 type WatchVerb uint8
@@ -26,6 +30,7 @@ type WatchRequest struct {
 	Notify   bool  // see CallNotify
 	Fragment bool  // for the notices
 	Pass     Pass
+	Refusal  error // not nil: the port has refused the watcher
 }
 
 // A Notice is a message for the client of a stream.
@@ -71,7 +76,7 @@ func (ws *watchers) create(s *watchStream, r *WatchRequest, st *data.Store) Noti
 		return Notice{ID: AnyWatcher, Created: true, Canceled: true, Reason: reason}
 	}
 	from, end := r.Bounds()
-	why := watchRefusal(&r.Pass, st, r.Keys)
+	why := cmp.Or(r.Refusal, watchRefusal(&r.Pass, st, r.Keys))
 	switch {
 	case r.Start < 0:
 		return refusal(negativeStart)

@@ -34,7 +34,7 @@ type Config struct {
 	TLSRequired bool
 	// EtcdDemands are the credentials that the port for etcd's clients demands. The other doors demand them, too.
 	EtcdDemands access.Demands
-	// OwnerUID is the user that the daemon runs as. At the Unix socket it reaches etcd's keys, like root.
+	// OwnerUID is the user that has started the daemon. At the Unix socket it reaches etcd's keys, like root.
 	OwnerUID uint32
 	// ConnectTimeout limits the time until the connect message is complete. Zero means 5s.
 	ConnectTimeout time.Duration

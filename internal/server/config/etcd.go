@@ -22,12 +22,20 @@ type Etcd struct {
 	Reads     string // empty means EtcdByMajority
 	// Progress is the time between two notices for an idle watcher; zero means DefaultEtcdProgress.
 	Progress time.Duration
+	// TokenTime is how long an unused token stays valid; zero means DefaultEtcdTokenTime.
+	TokenTime time.Duration
 }
 
 // DefaultEtcdProgress is the time that Kubernetes' installers set for etcd.
 const DefaultEtcdProgress = 5 * time.Second
 
-const leastEtcdProgress = 100 * time.Millisecond
+// DefaultEtcdTokenTime is etcd's default.
+const DefaultEtcdTokenTime = 5 * time.Minute
+
+const (
+	leastEtcdProgress = 100 * time.Millisecond
+	longestEtcdToken  = 7 * 24 * time.Hour
+)
 
 // Values of Etcd.Reads.
 const (

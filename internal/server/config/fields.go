@@ -100,7 +100,9 @@ func orEmpty[T comparable](v T) string {
 const millisecondsExample = "<milliseconds>"
 
 // duration is a time from least to maxTimer: in a file milliseconds, elsewhere a number with its unit.
-func duration(p *time.Duration, least time.Duration) field {
+func duration(p *time.Duration, least time.Duration) field { return durationUpTo(p, least, maxTimer) }
+
+func durationUpTo(p *time.Duration, least, most time.Duration) field {
 	return field{
 		example: millisecondsExample,
 		set: func(g *given) {
@@ -111,13 +113,13 @@ func duration(p *time.Duration, least time.Duration) field {
 				g.refuse(fmt.Sprintf("write %s = %d", g.key, d.Milliseconds()),
 					"times in this file are in milliseconds, without a unit")
 			case g.inFile:
-				if n, ok := g.number(int(least.Milliseconds()), int(maxTimer.Milliseconds())); ok {
+				if n, ok := g.number(int(least.Milliseconds()), int(most.Milliseconds())); ok {
 					*p = time.Duration(n) * time.Millisecond
 				}
 			case err != nil:
 				g.refuse("write 500ms or 1.5s", "%s is not a duration", shown(g.words[0]))
-			case d < least || d > maxTimer:
-				g.refuse(fmt.Sprintf("choose %v to %v", least, maxTimer), "%v is out of range", d)
+			case d < least || d > most:
+				g.refuse(fmt.Sprintf("choose %v to %v", least, most), "%v is out of range", d)
 			default:
 				*p = d
 			}

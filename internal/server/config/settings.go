@@ -202,6 +202,9 @@ var settings = []Setting{
 	{"Replicated data", "EtcdProgressInterval", "etcd-progress-interval", "DURATION", "5 s", OnReload,
 		"Time between two progress notices for an idle watcher of etcd's clients that asks for them, 100 ms to 1 h.",
 		func(c *Config) field { return duration(&c.Etcd.Progress, leastEtcdProgress) }},
+	{"Replicated data", "EtcdTokenTimeout", "etcd-token-timeout", "DURATION", "5 min", OnReload,
+		"Time after which the unused token of a login at etcd's port expires, 1 s to 7 days.",
+		func(c *Config) field { return durationUpTo(&c.Etcd.TokenTime, time.Second, longestEtcdToken) }},
 
 	{"Clients", "", "max-clients", "CLIENTS", "20000, or fewer if the limit of open files is lower", OnRestart,
 		"Maximum number of connected clients.",

@@ -153,6 +153,8 @@ func load(c *config.Config, self int) (p parts, err error) {
 		}
 	}
 	p.node, p.differences, err = nodeConfig(c, self, p.access)
+	p.node.Session.EtcdDemands = p.etcdDemands(c.Etcd.Listen)
+	p.node.Session.OwnerUID = uint32(os.Geteuid())
 	return p, err
 }
 

@@ -65,7 +65,7 @@ func etcdProgress(c *config.Config) time.Duration {
 // configure puts the settings of a start or a reload in force.
 func (p *EtcdPort) configure(c *config.Config, from *parts) {
 	p.progress.Store(int64(etcdProgress(c)))
-	p.setAccess(from)
+	p.setAccess(c, from)
 }
 
 // ServeEtcd serves a port until ctx ends, and closes its listeners. Package etcdapi sets it. That package is a module of
@@ -272,11 +272,10 @@ func etcdWarnings(c *config.Config, self int, guarded bool) (out []config.Proble
 
 // etcdPreflight returns the warnings of etcdWarnings for a daemon that does not run.
 func etcdPreflight(c *config.Config, self int) []config.Problem {
-	list, err := config.ParseEtcdListen(c.Etcd.Listen)
+	_, err := config.ParseEtcdListen(c.Etcd.Listen)
 	if err != nil {
 		return nil
 	}
-	hasTLS := slices.ContainsFunc(list, func(a config.EtcdAddress) bool { return a.TLS })
 	from := parts{access: cmp.Or(c.Access, &config.Access{}), certificate: c.Certificate}
-	return etcdWarnings(c, self, newEtcdAccess(&from, hasTLS).Guarded)
+	return etcdWarnings(c, self, from.etcdDemands(c.Etcd.Listen).Any())
 }

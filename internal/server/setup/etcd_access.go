@@ -3,15 +3,13 @@
 package setup
 
 import (
-	"context"
-	"crypto/hmac"
-	"crypto/sha256"
+	"cmp"
 	"crypto/tls"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
@@ -23,17 +21,18 @@ import (
 var (
 	ErrEtcdDenied    = errors.New("refused")
 	ErrEtcdAnonymous = errors.New("refused without a password")
-	ErrEtcdToken     = errors.New("the token is invalid")
 )
 
 // An EtcdClient is the sender of a call.
 type EtcdClient struct {
-	Addr  netip.Addr
-	Cert  string // the name in its verified certificate
-	Token string // of EtcdPort.Authenticate
+	Addr     netip.Addr
+	Cert     string // the name in its verified certificate
+	Name     string // the user whose password it has proved
+	IsInFile bool   // that is a user of the password file, and not of the store
+	HasUsers bool   // the store has users that can log in
 
 	Secure   bool // its listener has TLS
-	Loopback bool // its listener is plain, and bound to a loopback address
+	Loopback bool // its listener is plain, and the operator has given it a loopback address
 }
 
 // EtcdAccess applies the daemon's authentication methods and access rules to etcd's clients. It does not change: a
@@ -43,11 +42,15 @@ type EtcdAccess struct {
 	Guarded bool
 	// Replaced is closed when a reload has replaced this value.
 	Replaced chan struct{}
+	// Secrets are for tokens. The first one signs.
+	Secrets [][]byte
+	// TokenTime is how long an unused token stays valid.
+	TokenTime time.Duration
 
 	access   *config.Access
+	demands  access.Demands
 	password *session.AuthMethod // nil: there are no passwords
 	anyName  *access.Rules       // the rules for a client that may still prove any name
-	secrets  [][]byte            // for tokens; the first one signs
 	needsTLS bool                // TLSRequired is set
 }
 
@@ -55,104 +58,94 @@ type EtcdAccess struct {
 func (p *EtcdPort) Access() *EtcdAccess { return p.access.Load() }
 
 // setAccess puts the settings of a start or a reload in force.
-func (p *EtcdPort) setAccess(from *parts) {
-	if old := p.access.Swap(newEtcdAccess(from, p.HasTLS())); old != nil {
+func (p *EtcdPort) setAccess(c *config.Config, from *parts) {
+	a := newEtcdAccess(from)
+	a.TokenTime = etcdTokenTime(c)
+	if old := p.access.Swap(a); old != nil {
 		close(old.Replaced)
 	}
 }
 
-func newEtcdAccess(from *parts, secure bool) *EtcdAccess {
-	a := &EtcdAccess{Replaced: make(chan struct{}), access: from.access, secrets: [][]byte{nil}}
+func etcdTokenTime(c *config.Config) time.Duration {
+	return cmp.Or(c.Etcd.TokenTime, config.DefaultEtcdTokenTime)
+}
+
+func newEtcdAccess(from *parts) *EtcdAccess {
+	a := &EtcdAccess{Replaced: make(chan struct{}), access: from.access, Secrets: [][]byte{nil}}
 	a.needsTLS = from.node.Session.TLSRequired
 	if from.keys != nil {
-		a.secrets = from.keys.Derive("evensong etcd tokens")
+		a.Secrets = from.keys.Derive("evensong etcd tokens")
 	}
-	anonymous := len(a.access.Methods) == 0
-	for i := range a.access.Methods {
-		if m := &a.access.Methods[i]; m.CredentialBytes > 0 {
-			a.password = m
-		} else if !m.Unlisted {
-			anonymous = true
-		}
-	}
-	rules := a.access.Rules
-	if a.anyName = rules; a.password != nil {
-		a.anyName = rules.ForAnyName()
-	}
-	c := from.certificate.Config()
-	a.Guarded = secure && c != nil && c.ClientAuth == tls.RequireAndVerifyClientCert ||
-		a.password != nil && (a.password.Required || !anonymous) ||
-		rules.NeedCredentials(data.StoreSpace, config.MethodPassword)
+	a.password = passwordMethod(a.access)
+	a.anyName = a.access.Rules.ForAnyName()
+	a.demands = from.node.Session.EtcdDemands
+	a.Guarded = a.demands.Any()
 	return a
 }
 
-// HasPasswords reports whether clients can authenticate with a name and a password.
-func (a *EtcdAccess) HasPasswords() bool { return a.password != nil }
-
-// Authenticate checks a password, and returns a token, or nothing for a wrong one. The error is that of the checker.
-//
-// A token is the name with a MAC of it. The key comes from the password's hash and from the cluster key, if there is
-// one. So daemons store nothing, all of them accept the token, and it ends with the password.
-func (p *EtcdPort) Authenticate(ctx context.Context, from netip.Addr, name, password string) (string, error) {
-	a := p.Access()
-	right, err := p.Host.Passwords().Check(ctx, from, name, a.access.PasswordHash(name), password)
-	if !right {
-		return "", err
-	}
-	return a.token(name, a.secrets[0]), nil
-}
-
-func (a *EtcdAccess) token(name string, secret []byte) string {
-	mac := hmac.New(sha256.New, slices.Concat(secret, []byte(a.access.PasswordHash(name))))
-	mac.Write([]byte("evensong etcd token for " + name))
-	return base64.RawURLEncoding.EncodeToString(append(mac.Sum(nil), name...))
-}
-
-// nameIn returns the name that a token proves; empty: it is invalid.
-func (a *EtcdAccess) nameIn(token string) string {
-	b, err := base64.RawURLEncoding.DecodeString(token)
-	if err != nil || len(b) <= sha256.Size {
-		return ""
-	}
-	name := string(b[sha256.Size:])
-	signed := func(secret []byte) bool { return hmac.Equal([]byte(token), []byte(a.token(name, secret))) }
-	if !slices.ContainsFunc(a.secrets, signed) || a.access.PasswordHash(name) == "" {
-		return ""
-	}
-	return name
-}
-
-// Admit checks a call that needs no token and touches no key, such as Authenticate or MemberList. It refuses only
-// clients that no password would help.
-func (a *EtcdAccess) Admit(c EtcdClient) error {
-	if a.password == nil {
-		return a.judge(a.access.Rules, c, "", access.Open)
-	}
-	if a.judge(a.access.Rules, c, "", access.Open) == nil {
+// passwordMethod returns the method with passwords; nil: there is none.
+func passwordMethod(a *config.Access) *session.AuthMethod {
+	i := slices.IndexFunc(a.Methods, func(m session.AuthMethod) bool { return m.CredentialBytes > 0 })
+	if i < 0 {
 		return nil
 	}
-	return a.judge(a.anyName, c, "?", access.Open)
+	return &a.Methods[i]
 }
 
-// Authorize checks a call that reads or changes keys. The error says why the call is refused, for the log.
-func (a *EtcdAccess) Authorize(c EtcdClient, at access.Point) error {
-	name := ""
-	if c.Token != "" && a.password != nil { // as in etcd, a token is harmless where none is needed
-		if name = a.nameIn(c.Token); name == "" {
-			return ErrEtcdToken
-		}
+// etcdDemands returns the credentials that a port demands. listen is its EtcdListen.
+func (p *parts) etcdDemands(listen string) (d access.Demands) {
+	list, err := config.ParseEtcdListen(listen)
+	if err != nil { // there is no port
+		return d
 	}
-	err := a.judge(a.access.Rules, c, name, at)
-	if err != nil && name == "" && a.password != nil && a.judge(a.anyName, c, "?", at) == nil {
-		return fmt.Errorf("%w: %w", ErrEtcdAnonymous, err)
+	hasTLS := slices.ContainsFunc(list, func(a config.EtcdAddress) bool { return a.TLS })
+	c := p.certificate.Config()
+	d.Certificate = hasTLS && c != nil && c.ClientAuth == tls.RequireAndVerifyClientCert
+	needsNone := func(m session.AuthMethod) bool { return m.CredentialBytes == 0 && !m.Unlisted }
+	password := passwordMethod(p.access)
+	d.Password = password != nil && (password.Required || !slices.ContainsFunc(p.access.Methods, needsNone))
+	d.ByRules = p.access.Rules.NeedCredentials(data.StoreSpace, config.MethodPassword)
+	return d
+}
+
+// HasPasswords reports whether the daemon has a password file.
+func (a *EtcdAccess) HasPasswords() bool { return a.password != nil }
+
+// PasswordHash returns the hash of a user in the password file; empty: there is no such user.
+func (a *EtcdAccess) PasswordHash(name string) string { return a.access.PasswordHash(name) }
+
+// Admit checks a call that needs no token and touches no key, such as Authenticate. It refuses only clients that no
+// password would help.
+func (a *EtcdAccess) Admit(c EtcdClient) error {
+	err := a.judge(a.access.Rules, c, "", access.Open)
+	if err != nil && a.hasLogins(c) {
+		return a.judge(a.anyName, c, "?", access.Open)
 	}
 	return err
+}
+
+func (a *EtcdAccess) hasLogins(c EtcdClient) bool { return a.password != nil || c.HasUsers }
+
+// Authorize checks a call that reads or changes keys. The error says why the call is refused, for the log. isAdmitted
+// says that the client also passes the guard of another daemon's port.
+func (a *EtcdAccess) Authorize(c EtcdClient, at access.Point) (isAdmitted bool, err error) {
+	err = a.judge(a.access.Rules, c, c.Name, at)
+	if err == nil {
+		return a.Guarded || !a.access.Rules.Empty() || c.Loopback || c.IsInFile, nil
+	}
+	if c.Name == "" && a.hasLogins(c) && a.judge(a.anyName, c, "?", at) == nil {
+		return false, fmt.Errorf("%w: %w", ErrEtcdAnonymous, err)
+	}
+	return false, err
 }
 
 // judge treats a call as a session that opens and makes one request. name is the user whose password the client has.
 func (a *EtcdAccess) judge(rules *access.Rules, c EtcdClient, name string, at access.Point) error {
 	if a.needsTLS && !c.Secure && !c.Loopback {
 		return fmt.Errorf("%w: TLSRequired is set; restart the daemon with https:// in EtcdListen", ErrEtcdDenied)
+	}
+	if a.demands.Certificate && !c.Secure && !c.Loopback {
+		return fmt.Errorf("%w: TLSClientCA is set, so clients of other machines need an https:// address", ErrEtcdDenied)
 	}
 	var room [3]string
 	passed, err := a.pass(room[:0], c.Addr, name)

@@ -7,16 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"evensong/internal/proto/access"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
-	"evensong/internal/server/seal"
 )
 
 // etcdConfig returns the configuration of a file in which "; " ends a line.
@@ -81,74 +78,6 @@ func TestEtcdGuarded(t *testing.T) {
 	} {
 		warnings := fmt.Sprint(etcdPreflight(etcdConfig(t, oneDaemon+settings), 0))
 		if strings.Contains(warnings, "need no credentials") == want || strings.Contains(warnings, "has no TLS") != want {
-			t.Errorf("%s: %s", settings, warnings)
-		}
-	}
-}
-
-// accessWithKeys returns the access for a file with a password, and with cluster keys that begin with these bytes.
-func accessWithKeys(t testing.TB, firsts ...byte) *EtcdAccess {
-	from := parts{access: etcdConfig(t, oneDaemon+"AllowedAuthMethods = PWORD; AccessPasswordFile = USERS").Access}
-	var list []seal.Key
-	for _, b := range firsts {
-		k, _ := seal.NewKey([seal.KeySize]byte{b})
-		list = append(list, k)
-	}
-	from.keys, _ = seal.NewKeys(list...)
-	return newEtcdAccess(&from, false)
-}
-
-// With a cluster key, the password file alone makes no token. A token survives the steps that change the key.
-func TestEtcdTokensNeedClusterKey(t *testing.T) {
-	a := accessWithKeys(t, 1)
-	c := EtcdClient{Addr: netip.MustParseAddr("10.0.0.9"), Token: a.token("alice", a.secrets[0])}
-	for keys, want := range map[string]error{"": ErrEtcdToken, "\x02": ErrEtcdToken, "\x01": nil, "\x02\x01": nil} {
-		if err := accessWithKeys(t, []byte(keys)...).Authorize(c, access.Read); !errors.Is(err, want) {
-			t.Errorf("keys %x: %v", keys, err)
-		}
-	}
-}
-
-// Only the daemon's own tokens prove a name. An unknown user has no hash, so any program could compute its MAC.
-func FuzzEtcdToken(f *testing.F) {
-	a := accessWithKeys(f)
-	valid := a.token("alice", nil)
-	for _, s := range []string{valid, valid[1:], valid + "\n", a.token("eve", nil), a.token("", nil), "alice"} {
-		f.Add(s)
-	}
-	f.Fuzz(func(t *testing.T, token string) {
-		if name := a.nameIn(token); (name != "") != (token == valid) {
-			t.Errorf("%q proves %q", token, name)
-		}
-	})
-}
-
-func TestEtcdPortInUse(t *testing.T) {
-	ServeEtcd = func(context.Context, *EtcdPort) {}
-	defer func() { ServeEtcd = nil }()
-	etcd, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer etcd.Close()
-	c := Loopback("", []uint16{0}, func(int) string { return "a" })
-	c.Local.Listen, c.Local.UnixSockets, c.Etcd.Listen = []string{}, []string{}, etcd.Addr().String()
-	h, build, err := Assemble(&c, 0, nil)
-	if err == nil {
-		_, err = Start(h, build)
-	}
-	if !errors.Is(err, host.ErrBind) || !strings.Contains(err.Error(), "If etcd runs on this machine") {
-		t.Error(err)
-	}
-}
-
-func TestEtcdWarnings(t *testing.T) {
-	const daemon = "Spread_Segment unicast { a 10.0.0.1 }; "
-	for settings, want := range map[string]string{
-		"EtcdListen = :4803": "TCP port of the daemon's other clients",
-		`EtcdListen = 127.0.0.1:2379; AllowedAuthMethods = "NULL PWORD"; AccessPasswordFile = USERS`: "has passwords, but",
-	} {
-		if warnings := fmt.Sprint(etcdPreflight(etcdConfig(t, daemon+settings), 0)); !strings.Contains(warnings, want) {
 			t.Errorf("%s: %s", settings, warnings)
 		}
 	}

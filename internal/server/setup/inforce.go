@@ -44,6 +44,7 @@ func InForce(c *config.Config, self int) (map[string]string, error) {
 		"PacketBytes":       fmt.Sprintf("%d, or more if all daemons receive larger datagrams", rc.PacketBytes+rc.Overhead),
 
 		"EtcdProgressInterval": short(etcdProgress(c)),
+		"EtcdTokenTimeout":     short(etcdTokenTime(c)),
 
 		"max-clients":       fmt.Sprint(host.SessionLimit(c.Sessions.Limit, c.TLS.CertFile != "")),
 		"ClientTimeout":     short(cmp.Or(c.Sessions.Timeout, host.DefaultClientTimeout)),

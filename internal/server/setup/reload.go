@@ -189,6 +189,9 @@ func (d *Daemon) prepare(n *next) (err error) {
 	if n.parts, err = load(n.config, n.self); err != nil {
 		return err
 	}
+	sessions := &n.parts.node.Session // the port and the user stay as they were at the start
+	sessions.EtcdDemands = n.parts.etcdDemands(d.cfg.start.Etcd.Listen)
+	sessions.OwnerUID = d.parts.node.Session.OwnerUID
 	d.compare(n)
 	for _, part := range d.cfg.Reloadables {
 		if len(part.Keys) > 0 && !slices.ContainsFunc(n.changes, func(c config.Change) bool { return slices.Contains(part.Keys, c.Key) }) {

@@ -1,0 +1,354 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"evensong/internal/proto/access"
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/server/password"
+)
+
+// errNoPassword has etcd's text and code. The error is permanent.
+var errNoPassword = status.Error(codes.Unknown, "auth: authentication failed, password was given for no password user")
+
+// authErrors has the errors about users and roles, for clientErrors.
+var authErrors = []errorPair{
+	{data.ErrNoUser, rpctypes.ErrGRPCUserEmpty},
+	{data.ErrLapsed, rpctypes.ErrGRPCInvalidAuthToken},
+	{data.ErrDenied, rpctypes.ErrGRPCPermissionDenied},
+	{dataserver.ErrGuarded, rpctypes.ErrGRPCPermissionDenied},
+	{data.ErrUserExists, rpctypes.ErrGRPCUserAlreadyExist},
+	{data.ErrUnknownUser, rpctypes.ErrGRPCUserNotFound},
+	{data.ErrRoleExists, rpctypes.ErrGRPCRoleAlreadyExist},
+	{data.ErrUnknownRole, rpctypes.ErrGRPCRoleNotFound},
+	{data.ErrEmptyRole, rpctypes.ErrGRPCRoleEmpty},
+	{data.ErrRoleNotGranted, rpctypes.ErrGRPCRoleNotGranted},
+	{data.ErrKeysNotGranted, rpctypes.ErrGRPCPermissionNotGranted},
+	{data.ErrNoRootUser, rpctypes.ErrGRPCRootUserNotExist},
+	{data.ErrNoRootRole, rpctypes.ErrGRPCRootRoleNotExist},
+	{data.ErrAuthChange, rpctypes.ErrGRPCInvalidAuthMgmt},
+	{password.ErrBusy, rpctypes.ErrGRPCRequestTooManyRequests},
+	withCode(data.ErrAuthName, codes.InvalidArgument),
+	withCode(data.ErrAuthFull, codes.ResourceExhausted),
+	withCode(dataserver.ErrOldRules, codes.FailedPrecondition),
+	withCode(password.ErrTooLong, codes.InvalidArgument),
+	withCode(password.ErrCost, codes.FailedPrecondition),
+}
+
+type authServer struct {
+	pb.UnimplementedAuthServer
+	*server
+}
+
+// Authenticate checks a password, and returns a token for all daemons. While authentication is enabled, the store has
+// the users. Otherwise the password file has them.
+func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+	c, err := s.newestStatus(ctx)
+	if err != nil {
+		return nil, err
+	}
+	a := s.Access()
+	l := &login{name: r.Name, caller: data.Lapsed}
+	switch u := c.Auth.User(r.Name); {
+	case !c.Auth.Enabled && !a.HasPasswords():
+		return nil, rpctypes.ErrGRPCAuthNotEnabled
+	case !c.Auth.Enabled || u == nil:
+	case u.NoPassword:
+		return nil, errNoPassword
+	default:
+		l.caller = u.Login()
+	}
+	hash := l.hash(a, c.Auth)
+	client, _ := s.identify(ctx) // admit has refused a client with an error
+	isRight, err := s.Host.Passwords().Check(ctx, client.Addr, r.Name, hash, r.Password)
+	if err != nil {
+		return nil, clientError(err)
+	}
+	if !isRight {
+		if s.loginLog.allows(time.Second) {
+			s.log.Warn("authentication of a client of etcd's port failed", "peer", clientOf(ctx).RemoteAddr().String(),
+				"reason", whyNoLogin(c.Auth))
+		}
+		return nil, rpctypes.ErrGRPCAuthFailed
+	}
+	if c.Status.Rules >= 3 {
+		l.issued = time.Now().Unix()
+	}
+	return &pb.AuthenticateResponse{Header: s.header(c), Token: l.token(a.Secrets[0], hash)}, nil
+}
+
+func whyNoLogin(auth *data.Auth) string {
+	if auth.Enabled {
+		return "etcd's users have no such name with this password"
+	}
+	return "AccessPasswordFile has no such user with this password"
+}
+
+// newestStatus returns the status after all earlier changes of users and roles, if the daemon has a majority.
+func (s *server) newestStatus(ctx context.Context) (*dataserver.Call, error) {
+	err := s.awaitStart(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s.refreshAuth(ctx, false)
+	c, err := s.askStatus(ctx)
+	if err == nil && c.Store == 0 && !s.Access().HasPasswords() { // the client must not conclude that it needs no login
+		err = clientError(c.Status.Err)
+	}
+	return c, err
+}
+
+// AuthStatus says whether clients can log in.
+func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
+	c, err := s.newestStatus(ctx)
+	if err != nil {
+		return nil, err
+	}
+	_, err = s.loginOf(ctx, s.Access())
+	if err != nil && c.Auth.Enabled {
+		return nil, clientError(err)
+	}
+	isEnabled := c.Auth.Enabled || s.Access().HasPasswords()
+	return &pb.AuthStatusResponse{Header: s.header(c), Enabled: isEnabled, AuthRevision: c.Auth.Revision}, nil
+}
+
+// readAuth returns a call with the newest users and roles, for a client that has a need.
+func (s *server) readAuth(ctx context.Context, need dataserver.Need) (*dataserver.Call, error) {
+	c := &dataserver.Call{Do: dataserver.CallRead, Need: need}
+	return c, s.do(ctx, c)
+}
+
+// change changes the users or roles. The settings must let the client read and change the store.
+func (s *authServer) change(ctx context.Context, change data.AuthChange) (*pb.ResponseHeader, error) {
+	_, err := s.authorize(ctx, access.Read)
+	if err != nil {
+		return nil, err
+	}
+	if len(change.User)+len(change.Role)+len(change.Grant.Key)+len(change.Grant.End) > data.MaxStoreValue {
+		return nil, rpctypes.ErrGRPCRequestTooLarge
+	}
+	c, err := s.update(ctx, data.StoreUpdate{Do: data.StoreAuth, Auth: &change})
+	if err != nil {
+		return nil, err
+	}
+	s.refreshAuth(ctx, true)
+	return s.header(c), nil
+}
+
+// changeWithPassword is change with a new password, or with its hash in base64.
+func (s *authServer) changeWithPassword(ctx context.Context, change data.AuthChange, plain, hashed string) (
+	*pb.ResponseHeader, error,
+) {
+	_, err := s.readAuth(ctx, dataserver.NeedAdmin) // other clients must not spend the time of a hash
+	if err != nil {
+		return nil, err
+	}
+	mayBeEmpty := change.Do == data.AuthAddUser && hashed == "" // as in etcd
+	switch {
+	case change.NoPassword:
+	case plain != "" || mayBeEmpty:
+		client, _ := s.identify(ctx)
+		change.Hash, err = s.Host.Passwords().Hash(ctx, client.Addr, plain)
+	case hashed != "":
+		change.Hash, err = decodeHash(hashed)
+	}
+	if err != nil {
+		return nil, clientError(err)
+	}
+	return s.change(ctx, change)
+}
+
+func decodeHash(text string) (string, error) {
+	b, err := base64.StdEncoding.DecodeString(text)
+	hash := string(b)
+	if err == nil {
+		err = password.Validate(hash)
+	}
+	if err == nil && password.IsWeak(hash) {
+		err = errors.New("it is not from bcrypt")
+	}
+	if err != nil {
+		return "", status.Errorf(codes.InvalidArgument, "hashedPassword needs a hash of bcrypt in base64: %v", err)
+	}
+	return hash, nil
+}
+
+// AuthEnable makes roles necessary.
+func (s *authServer) AuthEnable(ctx context.Context, _ *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error) {
+	h, err := s.change(ctx, data.AuthChange{Do: data.AuthEnable})
+	return &pb.AuthEnableResponse{Header: h}, err
+}
+
+// AuthDisable makes roles unnecessary, and keeps them.
+func (s *authServer) AuthDisable(ctx context.Context, _ *pb.AuthDisableRequest) (*pb.AuthDisableResponse, error) {
+	h, err := s.change(ctx, data.AuthChange{Do: data.AuthDisable})
+	return &pb.AuthDisableResponse{Header: h}, err
+}
+
+// UserAdd adds a user.
+func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb.AuthUserAddResponse, error) {
+	change := data.AuthChange{Do: data.AuthAddUser, User: r.Name, NoPassword: r.GetOptions().GetNoPassword()}
+	h, err := s.changeWithPassword(ctx, change, r.Password, r.HashedPassword)
+	return &pb.AuthUserAddResponse{Header: h}, err
+}
+
+// UserChangePassword sets a password, and ends the user's logins.
+func (s *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChangePasswordRequest) (
+	*pb.AuthUserChangePasswordResponse, error,
+) {
+	change := data.AuthChange{Do: data.AuthSetPassword, User: r.Name}
+	h, err := s.changeWithPassword(ctx, change, r.Password, r.HashedPassword)
+	return &pb.AuthUserChangePasswordResponse{Header: h}, err
+}
+
+// UserDelete deletes a user.
+func (s *authServer) UserDelete(ctx context.Context, r *pb.AuthUserDeleteRequest) (*pb.AuthUserDeleteResponse, error) {
+	h, err := s.change(ctx, data.AuthChange{Do: data.AuthDeleteUser, User: r.Name})
+	return &pb.AuthUserDeleteResponse{Header: h}, err
+}
+
+// UserGrantRole gives a user a role.
+func (s *authServer) UserGrantRole(ctx context.Context, r *pb.AuthUserGrantRoleRequest) (
+	*pb.AuthUserGrantRoleResponse, error,
+) {
+	h, err := s.change(ctx, data.AuthChange{Do: data.AuthGrantRole, User: r.User, Role: r.Role})
+	return &pb.AuthUserGrantRoleResponse{Header: h}, err
+}
+
+// UserRevokeRole takes a role from a user.
+func (s *authServer) UserRevokeRole(ctx context.Context, r *pb.AuthUserRevokeRoleRequest) (
+	*pb.AuthUserRevokeRoleResponse, error,
+) {
+	h, err := s.change(ctx, data.AuthChange{Do: data.AuthRevokeRole, User: r.Name, Role: r.Role})
+	return &pb.AuthUserRevokeRoleResponse{Header: h}, err
+}
+
+// UserGet returns the roles of a user. A user needs no right to see its own.
+func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb.AuthUserGetResponse, error) {
+	c, err := s.readAuth(ctx, dataserver.NeedAccess)
+	if err == nil && r.Name != c.Pass.User {
+		err = s.callError(ctx, c, c.Auth.RightsOf(c.Pass.Caller).Admin())
+	}
+	if err != nil {
+		return nil, err
+	}
+	u := c.Auth.User(r.Name)
+	if u == nil {
+		return nil, rpctypes.ErrGRPCUserNotFound
+	}
+	return &pb.AuthUserGetResponse{Header: s.header(c), Roles: u.Roles}, nil
+}
+
+// UserList lists the users.
+func (s *authServer) UserList(ctx context.Context, _ *pb.AuthUserListRequest) (*pb.AuthUserListResponse, error) {
+	c, err := s.readAuth(ctx, dataserver.NeedAdmin)
+	if err != nil {
+		return nil, err
+	}
+	out := &pb.AuthUserListResponse{Header: s.header(c)}
+	for i := range c.Auth.Users {
+		out.Users = append(out.Users, c.Auth.Users[i].Name)
+	}
+	return out, nil
+}
+
+// RoleAdd adds a role.
+func (s *authServer) RoleAdd(ctx context.Context, r *pb.AuthRoleAddRequest) (*pb.AuthRoleAddResponse, error) {
+	h, err := s.change(ctx, data.AuthChange{Do: data.AuthAddRole, Role: r.Name})
+	return &pb.AuthRoleAddResponse{Header: h}, err
+}
+
+// RoleDelete deletes a role, and takes it from its users.
+func (s *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest) (*pb.AuthRoleDeleteResponse, error) {
+	h, err := s.change(ctx, data.AuthChange{Do: data.AuthDeleteRole, Role: r.Role})
+	return &pb.AuthRoleDeleteResponse{Header: h}, err
+}
+
+// RoleGrantPermission gives a role a right to keys, or changes that right.
+func (s *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGrantPermissionRequest) (
+	*pb.AuthRoleGrantPermissionResponse, error,
+) {
+	p := r.Perm
+	if p == nil {
+		_, err := s.readAuth(ctx, dataserver.NeedAdmin)
+		if err == nil {
+			err = rpctypes.ErrGRPCPermissionNotGiven
+		}
+		return nil, err
+	}
+	h, err := s.change(ctx, data.AuthChange{Do: data.AuthGrantKeys, Role: r.Name, Grant: data.Grant{
+		Keys:  data.Keys{Key: p.Key, End: p.RangeEnd},
+		Read:  p.PermType == authpb.Permission_READ || p.PermType == authpb.Permission_READWRITE,
+		Write: p.PermType == authpb.Permission_WRITE || p.PermType == authpb.Permission_READWRITE,
+	}})
+	return &pb.AuthRoleGrantPermissionResponse{Header: h}, err
+}
+
+// RoleRevokePermission takes the right to keys from a role.
+func (s *authServer) RoleRevokePermission(ctx context.Context, r *pb.AuthRoleRevokePermissionRequest) (
+	*pb.AuthRoleRevokePermissionResponse, error,
+) {
+	grant := data.Grant{Keys: data.Keys{Key: r.Key, End: r.RangeEnd}}
+	h, err := s.change(ctx, data.AuthChange{Do: data.AuthRevokeKeys, Role: r.Role, Grant: grant})
+	return &pb.AuthRoleRevokePermissionResponse{Header: h}, err
+}
+
+// RoleGet returns the rights of a role. A user needs no right to see its own roles.
+func (s *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb.AuthRoleGetResponse, error) {
+	c, err := s.readAuth(ctx, dataserver.NeedAccess)
+	if err == nil && !c.Auth.User(c.Pass.User).Has(r.Role) {
+		err = s.callError(ctx, c, c.Auth.RightsOf(c.Pass.Caller).Admin())
+	}
+	if err != nil {
+		return nil, err
+	}
+	role := c.Auth.Role(r.Role)
+	if role == nil {
+		return nil, rpctypes.ErrGRPCRoleNotFound
+	}
+	grants := role.Grants
+	if role.Name == data.RootName {
+		grants = []data.Grant{{Keys: data.Keys{End: data.AllKeys.End}, Read: true, Write: true}}
+	}
+	out := &pb.AuthRoleGetResponse{Header: s.header(c)}
+	for _, g := range grants {
+		out.Perm = append(out.Perm, permissionOf(g))
+	}
+	return out, nil
+}
+
+func permissionOf(g data.Grant) *authpb.Permission {
+	p := &authpb.Permission{PermType: authpb.Permission_READ, Key: g.Key, RangeEnd: g.End}
+	switch {
+	case g.Read && g.Write:
+		p.PermType = authpb.Permission_READWRITE
+	case g.Write:
+		p.PermType = authpb.Permission_WRITE
+	}
+	return p
+}
+
+// RoleList lists the roles.
+func (s *authServer) RoleList(ctx context.Context, _ *pb.AuthRoleListRequest) (*pb.AuthRoleListResponse, error) {
+	c, err := s.readAuth(ctx, dataserver.NeedAdmin)
+	if err != nil {
+		return nil, err
+	}
+	out := &pb.AuthRoleListResponse{Header: s.header(c)}
+	for i := range c.Auth.Roles {
+		out.Roles = append(out.Roles, c.Auth.Roles[i].Name)
+	}
+	return out, nil
+}

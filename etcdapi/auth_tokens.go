@@ -1,0 +1,206 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/metadata"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/server/setup"
+)
+
+// A token is a login with its MAC. The key comes from the password's hash and from the cluster key, if there is one. So
+// all daemons accept the token without an update, and it ends with the password. As in etcd, it expires at each daemon
+// where it has not been used for some time.
+//
+//	"2." · in base64: MAC 32 · seconds since 1970 8 · data.Caller.Since 8 · name
+//
+// Release 0.2.0 knows only tokens without these two numbers and the prefix. They never expire. The port uses them while
+// the data has rules 2, because such a daemon can be in the ring.
+
+const (
+	tokenPrefix = "2."
+	// mostTokens bounds the tokens whose last use a port remembers. A further one expires as if it were unused.
+	mostTokens = 1 << 16
+)
+
+// A login is the content of a token.
+type login struct {
+	name   string
+	caller data.Caller // data.Lapsed for a user of the password file: the roles need a login of their own
+	issued int64       // seconds since 1970; zero: the token never expires
+
+	access atomic.Pointer[setup.EtcdAccess] // the settings with which the MAC was right
+	used   atomic.Int64                     // nanoseconds since 1970
+}
+
+func (l *login) isInFile() bool { return l.caller == data.Lapsed }
+
+// hash returns the hash of the login's password; empty: the login has lapsed.
+func (l *login) hash(a *setup.EtcdAccess, auth *data.Auth) string {
+	switch u := auth.User(l.name); {
+	case l.isInFile() && !auth.Enabled:
+		return a.PasswordHash(l.name)
+	case auth.Enabled && u != nil && u.Login() == l.caller:
+		return u.Hash
+	}
+	return ""
+}
+
+// token returns the token of a login.
+func (l *login) token(secret []byte, hash string) string {
+	mac := hmac.New(sha256.New, slices.Concat(secret, []byte(hash)))
+	if l.issued == 0 {
+		mac.Write([]byte("evensong etcd token for " + l.name))
+		return base64.RawURLEncoding.EncodeToString(append(mac.Sum(nil), l.name...))
+	}
+	body := binary.BigEndian.AppendUint64(nil, uint64(l.issued))
+	body = binary.BigEndian.AppendUint64(body, l.caller.Since)
+	body = append(body, l.name...)
+	mac.Write(body)
+	return tokenPrefix + base64.RawURLEncoding.EncodeToString(append(mac.Sum(nil), body...))
+}
+
+// parseToken returns the login that a token claims; nil: it is malformed.
+func parseToken(token string) *login {
+	text, expires := strings.CutPrefix(token, tokenPrefix)
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	if err != nil || len(b) <= sha256.Size {
+		return nil
+	}
+	b = b[sha256.Size:]
+	if !expires {
+		return &login{name: string(b), caller: data.Lapsed}
+	}
+	if len(b) <= 16 || binary.BigEndian.Uint64(b) == 0 {
+		return nil
+	}
+	l := &login{name: string(b[16:]), caller: data.Lapsed, issued: int64(binary.BigEndian.Uint64(b))}
+	if since := binary.BigEndian.Uint64(b[8:]); since != data.Lapsed.Since {
+		l.caller = data.Caller{User: l.name, Since: since}
+	}
+	return l
+}
+
+// isValid reports whether a token proves the login.
+func (l *login) isValid(token string, a *setup.EtcdAccess, auth *data.Auth) bool {
+	hash := l.hash(a, auth)
+	if hash == "" || l.access.Load() == a {
+		return hash != ""
+	}
+	isSigned := slices.ContainsFunc(a.Secrets, func(secret []byte) bool {
+		return hmac.Equal([]byte(token), []byte(l.token(secret, hash)))
+	})
+	if isSigned {
+		l.access.Store(a)
+	}
+	return isSigned
+}
+
+// hasExpired reports whether the login has been unused for too long.
+func (l *login) hasExpired(now time.Time, after time.Duration) bool {
+	const rounding = time.Second // of the time in a token
+	isNew := now.Sub(time.Unix(l.issued, 0)).Abs() <= after+rounding
+	return l.issued != 0 && !isNew && now.Sub(time.Unix(0, l.used.Load())) > after
+}
+
+// logins has the valid tokens that clients have used.
+type logins struct {
+	mu      sync.RWMutex
+	byToken map[string]*login
+	swept   time.Time
+}
+
+func (ls *logins) find(token string) *login {
+	ls.mu.RLock()
+	defer ls.mu.RUnlock()
+	return ls.byToken[token]
+}
+
+// add remembers a login, and forgets the expired ones from time to time.
+func (ls *logins) add(token string, l *login, now time.Time, after time.Duration) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if now.Sub(ls.swept) > after {
+		ls.swept = now
+		maps.DeleteFunc(ls.byToken, func(_ string, l *login) bool { return l.hasExpired(now, after) })
+	}
+	if ls.byToken == nil {
+		ls.byToken = map[string]*login{}
+	}
+	if len(ls.byToken) < mostTokens {
+		ls.byToken[strings.Clone(token)] = l
+	}
+}
+
+// loginOf returns the login of a request; nil: it has none. As in etcd, a token is harmless where none is needed.
+func (s *server) loginOf(ctx context.Context, a *setup.EtcdAccess) (*login, error) {
+	token := tokenOf(ctx)
+	if token == "" {
+		return nil, nil
+	}
+	now := time.Now()
+	known := s.logins.find(token)
+	l := known
+	if l == nil {
+		l = parseToken(token)
+	}
+	isValid := func() bool {
+		mayLast := l != nil && (l.issued != 0 || s.status.Load().Rules < 3)
+		return mayLast && l.isValid(token, a, s.auth.Load())
+	}
+	// The login may come from a daemon whose data is newer.
+	for _, isStale := range []bool{true, false} {
+		if !isValid() && (isStale || l != nil) {
+			s.refreshAuth(ctx, isStale)
+		}
+	}
+	r := requestOf(ctx)
+	isWaiting := !r.method.ClientStreams && r.hasLoggedIn.Load() // a Lock can wait longer than its token lasts
+	switch {
+	case isValid() && (isWaiting || !l.hasExpired(now, a.TokenTime)):
+	case a.HasPasswords() || s.auth.Load().Enabled:
+		return nil, data.ErrLapsed
+	default:
+		return nil, nil
+	}
+	r.hasLoggedIn.Store(true)
+	l.used.Store(now.UnixNano())
+	if known == nil {
+		s.logins.add(token, l, now, a.TokenTime)
+	}
+	return l, nil
+}
+
+// refreshAuth updates server.auth from this daemon's data, or from the newest data. Without a majority, it uses this
+// daemon's data, too.
+func (s *server) refreshAuth(ctx context.Context, isStale bool) {
+	if !isStale && s.status.Load().Err == nil {
+		_ = s.carryOut(ctx, &dataserver.Call{Do: dataserver.CallRead}, 0)
+	}
+	_, _ = s.askStatus(ctx)
+}
+
+// tokenOf returns the token of a request in gRPC, or the header Authorization of one in JSON.
+func tokenOf(ctx context.Context) string {
+	for _, key := range []string{rpctypes.TokenFieldNameGRPC, rpctypes.TokenFieldNameSwagger} {
+		if list := metadata.ValueFromIncomingContext(ctx, key); len(list) > 0 {
+			return strings.TrimPrefix(list[0], "Bearer ")
+		}
+	}
+	return ""
+}
