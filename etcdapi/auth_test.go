@@ -210,7 +210,7 @@ func TestWithoutPasswords(t *testing.T) {
 func TestTokens(t *testing.T) {
 	s := newSite(t, map[string]string{"users": aliceSecret + bobSecret}, passwordsOnly, passwordsOnly)
 	a, b := s.dial(0, nil), s.dial(1, nil)
-	s.want(nil, listing(s.ctx, a)) // Patroni asks before it authenticates
+	s.want(rpctypes.ErrGRPCUserEmpty, listing(s.ctx, a))
 	s.want(rpctypes.ErrGRPCUserEmpty, getting(s.ctx, a))
 	for _, wrong := range [][2]string{{"alice", "other"}, {"eve", "secret"}, {"", ""}, {"alice\x00", "secret"}} {
 		s.want(rpctypes.ErrGRPCAuthFailed, func() error {
@@ -222,7 +222,8 @@ func TestTokens(t *testing.T) {
 	s.want(rpctypes.ErrGRPCInvalidAuthToken, getting(metadata.AppendToOutgoingContext(s.ctx, "token", "alice"), a))
 
 	md, _ := metadata.FromOutgoingContext(alice)
-	s.contains(s.post(nil, "/v3/auth/authenticate", "", `{"name":"alice","password":"secret"}`), md["token"][0])
+	s.want(nil, listing(alice, a))
+	s.contains(s.post(nil, "/v3/auth/authenticate", "", `{"name":"alice","password":"secret"}`), `"token":"`+tokenPrefix)
 	s.contains(s.post(nil, "/v3/kv/range", md["token"][0], rangeOfK), `"kvs"`)
 	s.contains(s.post(nil, "/v3/kv/range", "", rangeOfK), "user name is empty")
 	s.contains(s.post(nil, "/v3/watch", "x", `{"create_request":`+rangeOfK+`}`), "invalid auth token")
@@ -340,7 +341,7 @@ func TestGuardAtOtherDaemon(t *testing.T) {
 		}
 		return keys.Put(s.ctx, "k", 2)
 	}
-	if err := use(); err == nil || !strings.Contains(err.Error(), "space=etcd") {
+	if err := use(); err == nil || !strings.Contains(err.Error(), "demands credentials") {
 		t.Errorf("without a rule: %v", err)
 	}
 	s.configure(1, "AccessRules {; allow read,change space=etcd from=local; }")

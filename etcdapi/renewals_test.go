@@ -72,7 +72,8 @@ func TestRenewalsHaveEqualShares(t *testing.T) {
 	}
 	flood := q.waiting[0]
 	q.waiting = append(q.waiting, &keepAlive{ids: []int64{7}})
-	parts, ids := q.take()
+	batch := q.take()[0]
+	parts, ids := batch.parts, batch.ids
 	if len(parts) != 11 || len(ids) > batchRenewals || ids[parts[10].first] != 7 {
 		t.Errorf("the update has %d streams and %d renewals", len(parts), len(ids))
 	}
@@ -83,7 +84,10 @@ func TestRenewalsHaveEqualShares(t *testing.T) {
 		q.waiting = append(q.waiting, &keepAlive{ids: []int64{1, 2}})
 	}
 	for _, want := range []int{batchRenewals, 2, 0} {
-		_, ids = q.take()
+		ids = nil
+		for _, b := range q.take() {
+			ids = append(ids, b.ids...)
+		}
 		if len(ids) != want || q.running != (want > 0) {
 			t.Errorf("the update has %d renewals, want %d; running: %v", len(ids), want, q.running)
 		}

@@ -196,6 +196,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		fx.Usage.Bytes, fx.Usage.Limit, fx.Usage.Locks = m.state.Bytes(), m.state.Limit(), m.state.Locks()
 		fx.Usage.Lease, fx.Usage.History = m.leaseOfLocks(), m.state.Store().HistoryBytes()
 		fx.Usage.Guarded = m.rights.isGuarded
+		fx.Usage.Auth = m.rights.auth
 		if !m.state.Known() {
 			fx.Fault = FaultRules
 		}

@@ -197,6 +197,7 @@ type Usage struct {
 	Locks        data.Locks
 	Lease        time.Duration // of locks; zero: there is no state
 	Guarded      bool          // see guard.go
+	Auth         *data.Auth    // nil: there is no state
 }
 
 // Size is the size of the state in memory and in snapshots.

@@ -30,7 +30,7 @@ func (m *Machine) passOf(c *conn) *dataserver.Pass {
 	p := c.session.Principal()
 	isOperator := p.HasUID && (p.UID == 0 || p.UID == cfg.OwnerUID)
 	c.pass = &dataserver.Pass{
-		Caller:   data.Caller{User: cmp.Or(p.Name, p.Cert)},
+		Caller:   cmp.Or(c.login, data.Caller{User: cmp.Or(p.Name, p.Cert)}),
 		Reads:    isOperator || cfg.Rules.Admits(*p, access.Read, data.StoreSpace, cfg.EtcdDemands),
 		Changes:  isOperator || cfg.Rules.Admits(*p, access.Change, data.StoreSpace, cfg.EtcdDemands),
 		OwnGuard: cfg.EtcdDemands.Any(),

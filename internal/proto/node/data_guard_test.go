@@ -69,7 +69,7 @@ func TestGuard(t *testing.T) {
 	} {
 		c.askPlain(plain, "#plain#b", `{"space":"etcd",`+request+`}`)
 		c.Pass(50 * time.Millisecond)
-		if got := fmt.Sprint(c.answers(plain, "#!data#b")); !strings.Contains(got, "space=etcd") {
+		if got := fmt.Sprint(c.answers(plain, "#!data#b")); !strings.Contains(got, "demands credentials") {
 			t.Errorf("%s: %s", request, got)
 		}
 	}

@@ -29,3 +29,30 @@ func (m *Machine) HandleLogin(now time.Duration, id uint64, right bool, err erro
 	m.arm(c, c.session.Deadline())
 	m.finish(now, fx)
 }
+
+// withStoreHash returns a login with the hash of etcd's user, if the password file does not know the name.
+func (m *Machine) withStoreHash(c *conn, l session.Login) session.Login {
+	if l.Hash != "" || !m.hasStoreUsers() {
+		return l
+	}
+	u := m.data.usage.Auth.User(l.User)
+	if u != nil && c.session.TakeAsGuest() {
+		l.Hash = u.Hash
+		c.login = u.Login() // the session opens only if the password is right
+	}
+	return l
+}
+
+// hasStoreUsers reports whether etcd's users can log in.
+func (m *Machine) hasStoreUsers() bool {
+	auth := m.data.usage.Auth
+	return auth != nil && auth.Enabled
+}
+
+// sessionConfig returns the configuration for new sessions.
+func (m *Machine) sessionConfig() *session.Config {
+	if m.hasStoreUsers() {
+		return m.cfg.Session.WithGuests()
+	}
+	return new(m.cfg.Session)
+}

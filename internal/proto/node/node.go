@@ -290,6 +290,7 @@ type conn struct {
 	closing bool              // the machine has closed it; the last bytes are being written
 	over    bool              // over its budget, and not caught up since
 	timer   time.Duration
+	login   data.Caller      // the user of the store whose password it has proved; zero: none
 	pass    *dataserver.Pass // nil: see passOf
 
 	unhandled  int            // its part of Machine.unhandled

@@ -59,7 +59,7 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	m.replica.SetVoters(next.DataVoters, &m.rfx)
 	m.sendReplica()
 	m.data.changed = true
-	m.setSessions(new(next.Session))
+	m.setSessions(m.sessionConfig())
 	m.pressureChanged(now, blocked)
 	m.finish(now, fx)
 	return nil

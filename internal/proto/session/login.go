@@ -18,6 +18,8 @@ type login struct {
 	long bool   // the client has chosen frame.AuthLongPassword
 	have []byte // the credentials so far, in the Spread protocol
 	user string
+
+	isGuest bool // see login_guest.go
 }
 
 // chosen returns the index of a method that the client has chosen, or -1. Both forms of PWORD are one method.
@@ -79,12 +81,18 @@ func (m *Machine) LoginDecided(now time.Duration, right bool, err error, fx *Eff
 	}
 	m.transition(now, StateCredentials)
 	user := m.login.user
+	isGuest := m.login.isGuest
 	m.login = nil
 	if err != nil {
 		m.refusal = err.Error()
 		m.Close(now, ReasonQuota, fx)
 		return
 	}
+	passed := m.passed
 	m.endMethod(right, user, fx)
+	if isGuest {
+		m.passed = passed | 1<<m.cfg.guestMethod()
+		m.proved = ""
+	}
 	m.runMethods(now, fx)
 }

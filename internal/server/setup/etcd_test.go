@@ -82,3 +82,34 @@ func TestEtcdGuarded(t *testing.T) {
 		}
 	}
 }
+
+func TestEtcdPortInUse(t *testing.T) {
+	ServeEtcd = func(context.Context, *EtcdPort) {}
+	defer func() { ServeEtcd = nil }()
+	etcd, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer etcd.Close()
+	c := Loopback("", []uint16{0}, func(int) string { return "a" })
+	c.Local.Listen, c.Local.UnixSockets, c.Etcd.Listen = []string{}, []string{}, etcd.Addr().String()
+	h, build, err := Assemble(&c, 0, nil)
+	if err == nil {
+		_, err = Start(h, build)
+	}
+	if !errors.Is(err, host.ErrBind) || !strings.Contains(err.Error(), "If etcd runs on this machine") {
+		t.Error(err)
+	}
+}
+
+func TestEtcdWarnings(t *testing.T) {
+	const daemon = "Spread_Segment unicast { a 10.0.0.1 }; "
+	for settings, want := range map[string]string{
+		"EtcdListen = :4803": "TCP port of the daemon's other clients",
+		`EtcdListen = 127.0.0.1:2379; AllowedAuthMethods = "NULL PWORD"; AccessPasswordFile = USERS`: "has passwords, but",
+	} {
+		if warnings := fmt.Sprint(etcdPreflight(etcdConfig(t, daemon+settings), 0)); !strings.Contains(warnings, want) {
+			t.Errorf("%s: %s", settings, warnings)
+		}
+	}
+}
