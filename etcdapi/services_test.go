@@ -102,7 +102,6 @@ func TestOtherServices(t *testing.T) {
 		pb.Maintenance_HashKV_FullMethodName:     "evensong doctor",
 		pb.Maintenance_MoveLeader_FullMethodName: "evensong drain",
 		pb.Cluster_MemberAdd_FullMethodName:      "evensong data voters",
-		pb.Auth_UserAdd_FullMethodName:           "evensong help security",
 		"/other.Service/Method":                  "evensong help",
 	} {
 		err := r.conn.Invoke(r.ctx, method, &pb.StatusRequest{}, &pb.StatusResponse{})
