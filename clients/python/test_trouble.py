@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import random
 import socket
 import threading
@@ -92,6 +93,45 @@ class TestTrouble(test_space.Spaces):
             return seconds < 1
 
         self.assertTrue(any(is_prompt() for _ in range(5)))
+
+    def test_async_disconnect_with_unsent_bytes(self) -> None:
+        async def test() -> None:
+            proxy = SilentProxy(self)
+            session = await evensong.connect_async(proxy.address)
+            proxy.flows.clear()
+            with contextlib.suppress(asyncio.TimeoutError):
+                while True:
+                    await asyncio.wait_for(session.multicast(bytes(100_000), self.group), 0.2)
+            with unittest.mock.patch("evensong._async_session._CLOSE_TIMEOUT", 0.1):
+                await asyncio.wait_for(session.disconnect(), WAIT)
+
+        asyncio.run(test())
+
+    def test_dropped_space_ends(self) -> None:
+        """Only a space with ephemeral entries goes on."""
+
+        async def use() -> evensong.AsyncSpace:
+            space = evensong.AsyncSpace(DAEMONS[0], self.group)
+            await space.put("m", "plain", 1)
+            return space
+
+        spaces: list[evensong.Space | evensong.AsyncSpace] = [asyncio.run(use())]
+        spaces.append(evensong.Space(DAEMONS[0], self.group))
+        ending = [space._engine._thread for space in spaces]
+        lasting = evensong.Space(DAEMONS[0], self.group)
+        lasting.put_ephemeral("m", "ephemeral", 1)
+        engine = lasting._engine
+        self.addCleanup(engine._stop)
+        with self.assertWarns(ResourceWarning):
+            del lasting, spaces
+            gc.collect()
+        for thread in ending:
+            assert thread is not None
+            thread.join(WAIT)
+            self.assertFalse(thread.is_alive())
+        with engine.mutex:
+            engine._stop_if_dropped()
+            self.assertEqual((engine._dropped, engine.closed), (True, False))
 
     def test_no_thread_for_the_first_call(self) -> None:
         async def test() -> None:

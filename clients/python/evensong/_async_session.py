@@ -113,7 +113,10 @@ class AsyncSession(_Frames):
             await asyncio.wait_for(self._drain(), _CLOSE_TIMEOUT)  # as in Session.disconnect
         self._writer.close()
         with contextlib.suppress(OSError):
-            await self._writer.wait_closed()
+            try:
+                await asyncio.wait_for(self._writer.wait_closed(), _CLOSE_TIMEOUT)
+            except asyncio.TimeoutError:  # the daemon does not read the unsent bytes
+                self._abort()
 
     async def close(self) -> None:
         """Does the same as disconnect."""

@@ -82,6 +82,10 @@ class AsyncSpace:
         self._named = bool(space)
         self._turns: weakref.WeakValueDictionary[tuple[object, str, str], asyncio.Lock] = weakref.WeakValueDictionary()
 
+    def __del__(self) -> None:
+        if hasattr(self, "_latest"):  # the arguments were valid
+            self._latest.abandon(self)
+
     @property
     def _engine(self) -> _Engine:
         self._latest = self._latest.here()

@@ -12,6 +12,7 @@ import ssl
 import struct
 import threading
 import time
+import warnings
 from collections.abc import Iterator, Sequence
 from typing import Any, Callable, Optional, Union
 
@@ -123,6 +124,7 @@ class _Engine:
         self._reported = False  # a daemon has said whether it takes changes
         self._link: Optional[_Link] = None
         self.closed = False
+        self._dropped = False  # the program has no reference to the space any more
         self._refusal: Optional[Error] = None  # ends the space
         self._why = "the program has no connection to a daemon"  # updates wait
         self._pinged: Optional[float] = None  # when the oldest ping without an answer was sent
@@ -229,6 +231,17 @@ class _Engine:
         self._stop()
         if self._thread not in (None, threading.current_thread()):
             await self._wait(bell, lambda: self._ended, self._end + 1)
+
+    def abandon(self, space: object) -> None:
+        """Notes that the program has dropped the space. The garbage collector calls it at any time, in any thread."""
+        if self._thread is not None and not self.closed and not self.owner.forked():
+            self._dropped = True
+            warnings.warn("unclosed evensong." + type(space).__name__, ResourceWarning, stacklevel=1, source=space)
+
+    def _stop_if_dropped(self) -> None:
+        """Ends a dropped space, unless it has ephemeral entries or locks. Those last as long as the program."""
+        if self._dropped and not self.closed and not self._needs_session():
+            self._stop()
 
     def _stop(self) -> None:
         """Ends the registration and the connection. The caller does not hold the mutex."""
@@ -414,6 +427,7 @@ class _Engine:
                     raise refusal
                 with self.mutex:
                     self._link, self._why = link, str(refusal or self._why)
+                    self._stop_if_dropped()
         finally:
             search.end()
 
@@ -519,6 +533,7 @@ class _Engine:
 
     def _advance(self, link: _Link, now: float) -> None:
         """Checks the daemon, retransmits changes, and renews the lease. It raises Error to end the connection."""
+        self._stop_if_dropped()
         if self.closed and now > self._end:
             raise Error(Code.ILLEGAL_SESSION)
         needs = self._needs_session()

@@ -49,6 +49,10 @@ class Space(Data):
         self._named = bool(space)
         _finish(self._latest.connect(_ThreadBell()))
 
+    def __del__(self) -> None:
+        if hasattr(self, "_latest"):  # the arguments were valid
+            self._latest.abandon(self)
+
     @property
     def _engine(self) -> _Engine:
         self._latest = self._latest.here()
