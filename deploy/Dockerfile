@@ -8,5 +8,7 @@ ADD evensong-*-rootfs-${TARGETARCH}.tar.gz /
 USER 4803:4803
 ENV EVENSONG_STATE_DIR=/var/lib/evensong EVENSONG_RUNTIME_DIR=/run/evensong
 EXPOSE 4803/tcp 4803/udp
+# The port for etcd's clients is closed until the container gets EVENSONG_ETCD_LISTEN=:2379.
+EXPOSE 2379/tcp
 ENTRYPOINT ["/usr/bin/evensong"]
 CMD ["serve"]

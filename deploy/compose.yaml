@@ -11,6 +11,8 @@ x-daemon: &daemon
     EVENSONG_PEER: evensong
     EVENSONG_DATA_VOTERS: a,b,c
     EVENSONG_CLUSTER_KEY_FILE: /run/secrets/cluster.key
+    # With this line, etcd's clients in this network connect to evensong:2379, without credentials.
+    #EVENSONG_ETCD_LISTEN: ":2379"
   networks:
     default:
       aliases: [evensong] # one name for all daemons

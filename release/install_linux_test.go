@@ -97,6 +97,11 @@ func TestDebian(t *testing.T) {
 		h := boot(t, base, packages, "alpha")[0]
 		h.install("new")
 		h.run(`evensong kv put notes/first early`)
+		const listens = `grep -i ':094B 0*:0000 0A' /proc/net/tcp /proc/net/tcp6` // at port 2379
+		h.run(`! ` + listens)
+		h.run(commands(t, "## The port for etcd's clients", 1)[0])
+		h.await(`journalctl -u evensong | grep "etcd's clients is ready"`)
+		h.expect(listens, "0100007F:094B")
 		h.run(`test ! -e /bin/kill; systemctl reload evensong`)
 		h.await(`journalctl -u evensong | grep 'configuration reloaded'`)
 		for _, signal := range []string{"SEGV", "KILL", "STOP"} { // a crash, the end of memory, a hang
@@ -107,6 +112,7 @@ func TestDebian(t *testing.T) {
 		}
 		h.run(`cd /etc/evensong; evensong config key key; echo "ClusterKeyFile = $PWD/key" >>evensong.conf
 			! systemctl restart evensong`) // only root can read the key
+		h.expect(`evensong config check`, "the user evensong cannot read this file")
 		h.expect(`sleep 3; systemctl show -p SubState evensong; systemctl show -p NRestarts evensong`, "=failed\nNRestarts=0")
 		h.run(h.run(`journalctl -u evensong | grep -o -m 1 'chown .* chmod 640 /etc/evensong/key'`))
 		h.run(`systemctl restart evensong`)
@@ -126,20 +132,28 @@ func (h *host) install(which string) {
 	h.await(`evensong status | grep 'accepts updates'`)
 }
 
-// manual returns the commands of install.md for three hosts.
-func manual(t *testing.T) (makeKey, configure, try string) {
+// commands returns the blocks of commands below a heading of install.md.
+func commands(t *testing.T, heading string, want int) []string {
 	page, err := os.ReadFile("../docs/install.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(page), "## From one host to three")
+	_, section, _ := strings.Cut(string(page), heading)
 	section, _, _ = strings.Cut(section, "\n## ")
 	blocks := regexp.MustCompile(`(?m)(^    .*\n)+`).FindAllString(section, -1)
-	if len(blocks) != 3 {
-		t.Fatalf("install.md has %d blocks of commands for three hosts, want 3", len(blocks))
+	if len(blocks) != want {
+		t.Fatalf("install.md has %d blocks of commands below %q, want %d", len(blocks), heading, want)
 	}
-	script := func(i int) string { return strings.ReplaceAll("\n"+blocks[i], "\n    ", "\n") }
-	return script(0), script(1), script(2)
+	for i, block := range blocks {
+		blocks[i] = strings.ReplaceAll("\n"+block, "\n    ", "\n")
+	}
+	return blocks
+}
+
+// manual returns the commands of install.md for three hosts.
+func manual(t *testing.T) (makeKey, configure, try string) {
+	blocks := commands(t, "## From one host to three", 3)
+	return blocks[0], blocks[1], blocks[2]
 }
 
 func connect(t *testing.T, hosts []*host) {

@@ -122,6 +122,7 @@ func (b *build) packageOf(format string, t target, program string, extras []entr
 		"description": "ordered group communication for programs on several machines\n" +
 			"All members of a group receive the same messages and the same changes of\n" +
 			"membership in the same order, also while machines crash and networks split.\n" +
+			"The daemons also keep replicated data, and can serve it by etcd's API v3.\n" +
 			"This package has the daemon and its tools.",
 		"contents": contents,
 		"depends":  map[string][]string{"deb": {"passwd"}, "rpm": {"shadow-utils"}}[format],

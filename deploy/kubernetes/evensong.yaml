@@ -10,6 +10,7 @@ spec:
     app.kubernetes.io/name: evensong
   ports:
     - {name: clients, port: 4803, targetPort: clients}
+    - {name: etcd, port: 2379, targetPort: etcd} # closed until the pods get EVENSONG_ETCD_LISTEN
 ---
 # One name for the addresses of all daemons.
 apiVersion: v1
@@ -77,10 +78,13 @@ spec:
             - {name: EVENSONG_CLUSTER_KEY_FILE, value: /etc/evensong/secret/cluster.key}
             - {name: EVENSONG_ADMIN_TOKEN_FILE, value: /etc/evensong/secret/tokens}
             - {name: EVENSONG_ADMIN_LISTEN, value: ":4899"} # for probes, which need no token, and for metrics
+            # With this line, etcd's clients in all pods connect to evensong:2379, without credentials.
+            #- {name: EVENSONG_ETCD_LISTEN, value: ":2379"}
           ports:
             - {name: clients, containerPort: 4803}
             - {name: daemons, containerPort: 4803, protocol: UDP}
             - {name: admin, containerPort: 4899}
+            - {name: etcd, containerPort: 2379}
           startupProbe: # a daemon first reads its data
             httpGet: {path: /livez, port: admin}
             periodSeconds: 2

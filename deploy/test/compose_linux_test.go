@@ -67,7 +67,8 @@ func (p *project) spec(service *compose.ServiceConfig) spec {
 	return s
 }
 
-// The services form a cluster, and keep its data from "docker compose down" to "docker compose up".
+// The services form a cluster, and keep its data from "docker compose down" to "docker compose up". The second
+// start opens the port for etcd's clients.
 func TestCompose(t *testing.T) {
 	t.Parallel()
 	im, dir := build(t), t.TempDir()
@@ -80,9 +81,12 @@ func TestCompose(t *testing.T) {
 	all := p.up()
 	all[0].shows("evensong kv put limits/eu 100", 0)
 	all[0].shows("evensong status", 0, "complete at a b c", "encryption with the key")
+	wantNoEtcd(t, all[0])
 	for _, c := range all {
 		c.stop(syscall.SIGTERM)
 	}
+	p.Project, err = parseCompose(t, strings.Replace(read(t, "../compose.yaml"), "#"+etcdVariable, etcdVariable, 1), dir)
+	check(t, err)
 	all = p.up()
 	for _, c := range all {
 		c.shows(strings.Join(p.Services[c.spec.Hostname].HealthCheck.Test[1:], " "), 0)
@@ -90,4 +94,5 @@ func TestCompose(t *testing.T) {
 	}
 	all[2].shows("evensong members", 0, fmt.Sprintf("a - %s:4803", all[0].addr), "!differ")
 	all[2].shows("evensong doctor", 0, "c a ")
+	wantEtcd(t, all)
 }

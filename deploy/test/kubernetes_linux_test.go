@@ -112,6 +112,7 @@ func TestAllPodsAtOnce(t *testing.T) {
 	k.startAll()
 	k.pods[0].shows("evensong kv put limits/eu 100", 0)
 	k.pods[0].shows("evensong data voters", 0, "!no")
+	wantNoEtcd(t, k.pods[0])
 	k.stale = true
 	for i := range k.pods {
 		k.stop(i, syscall.SIGKILL)
