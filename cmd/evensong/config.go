@@ -128,6 +128,7 @@ func preflight(c *config.Config) {
 		c.Warnings = append(c.Warnings, p)
 	}
 	c.Warnings = append(c.Warnings, setup.Preflight(c, self.Index)...)
+	c.Warnings = append(c.Warnings, config.EtcdVariables(os.Environ())...)
 }
 
 // report reads the configuration, prints its errors and warnings, and fails with status 3 if the configuration is

@@ -104,6 +104,10 @@ func flagMistake(cmd *cobra.Command, err error) error {
 				typed, word = fmt.Sprintf("%s (in -%s)", typed, letters), letters // perhaps a word after one dash
 			}
 		}
+		advice := config.EtcdFlagAdvice(word)
+		if advice != "" && cmd.Flags().Lookup("etcd-listen") != nil { // the command configures a daemon
+			return fmt.Errorf("--%s is a flag of etcd: %s", word, advice)
+		}
 		return fmt.Errorf("%q has no flag %s%s", cmd.CommandPath(), typed, didYouMean(nearFlags(cmd, word)))
 	}
 	if e, ok := errors.AsType[*pflag.ValueRequiredError](err); ok {

@@ -5,6 +5,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -82,6 +83,16 @@ func Changes(now, next *Config, name string) []Change {
 		out = append(out, Change{"access rules", fmt.Sprintf("access rules: %d instead of %d", len(b), len(a)), false})
 		if len(a) == len(b) {
 			out[len(out)-1].Text = fmt.Sprintf("access rules: %d, changed", len(b))
+		}
+	}
+	return out
+}
+
+// OverriddenChanges lists the changes in the file that have no effect, because a flag or a variable has the setting.
+func OverriddenChanges(now, next *Config) (out []string) {
+	for _, key := range slices.Sorted(maps.Keys(next.overridden)) {
+		if next.overridden[key] != now.overridden[key] {
+			out = append(out, fmt.Sprintf("%s has changed in the file, but %v overrides it", key, next.origins[key]))
 		}
 	}
 	return out

@@ -99,3 +99,28 @@ func TestRereader(t *testing.T) {
 		t.Errorf("standard input: %v", err)
 	}
 }
+
+func TestOverriddenChanges(t *testing.T) {
+	read := func(line string) *Config {
+		file, err := Parse("f", []byte("Spread_Segment unicast { alpha 10.0.0.1 }\n"+line+"\n"))
+		if err == nil {
+			file, err = Assemble(&file, flags(t, "--data-limit=8MiB"), env(nil), hostAlpha)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return &file
+	}
+	const changed = "DataLimit has changed in the file, but --data-limit overrides it"
+	for _, c := range []struct{ before, after, want string }{
+		{"DataLimit = 1MiB", "DataLimit = 2MiB", changed},
+		{"", "DataLimit = 2MiB", changed},
+		{"DataLimit = 2MiB", "DataLimit = 2MiB", ""},
+		{"DataLimit = 2MiB", "EtcdReads = lease", ""},
+	} {
+		got := strings.Join(OverriddenChanges(read(c.before), read(c.after)), "; ")
+		if got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}

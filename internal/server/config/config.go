@@ -98,9 +98,10 @@ type Config struct {
 	// Warnings holds the warnings and notices of a configuration without errors, in the order of the file.
 	Warnings []Problem
 
-	origins map[string]Origin
-	where   places
-	sought  bool // Resolve has looked up host names; it has not found those without an address
+	origins    map[string]Origin
+	overridden map[string]string // the values in the file that flags and variables replace, by key
+	where      places
+	sought     bool // Resolve has looked up host names; it has not found those without an address
 }
 
 // The rules for primary configurations.

@@ -4,6 +4,8 @@ package config
 
 import (
 	"fmt"
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -59,6 +61,46 @@ func TestEtcdWarnings(t *testing.T) {
 		if err != nil || strings.Contains(got, "Etcd") != (c.want != "") || !strings.Contains(got, c.want) {
 			t.Errorf("%+v: %s, %v", c, got, err)
 		}
+	}
+}
+
+// The file of the packages has no port, and each of its two examples opens one.
+func TestEtcdInShippedFile(t *testing.T) {
+	shipped, err := os.ReadFile("../../../release/files/evensong.conf")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for lines, want := range map[string]string{
+		"nothing": "", "EtcdListen = 127": "127.0.0.1:2379", "EtcdListen = https|TLS": "https://:2379",
+	} {
+		c, err := Parse("f", regexp.MustCompile("(?m)^#("+lines+")").ReplaceAll(shipped, []byte("$1")))
+		if err == nil {
+			c, err = Assemble(&c, nil, env(nil), hostAlpha)
+		}
+		if err != nil || len(c.Warnings) > 0 || c.Etcd.Listen != want {
+			t.Errorf("with %s: EtcdListen is %q; %v, %v", lines, c.Etcd.Listen, c.Warnings, err)
+		}
+	}
+}
+
+func TestEtcdFlagsNameOurFlags(t *testing.T) {
+	for _, row := range etcdFlags {
+		for _, m := range regexp.MustCompile(`--([a-z-]+)`).FindAllStringSubmatch(row.advice, -1) {
+			_, exists := settingOf(m[1])
+			if !exists && m[1] != "config" && m[1] != "help" {
+				t.Errorf("the advice for %s names --%s", row.names, m[1])
+			}
+		}
+	}
+}
+
+func TestEtcdVariables(t *testing.T) {
+	got := EtcdVariables([]string{
+		"ETCD_KEY_FILE=secret", "ETCD_DATA_DIR=", "ETCD_SERVICE_HOST=10.0.0.1", "ETCDCTL_API=3", "KEY_FILE=k",
+	})
+	const want = "[ETCD_KEY_FILE: warning: Evensong ignores etcd's variables; use --tls-key]"
+	if fmt.Sprint(got) != want {
+		t.Errorf("got %v", got)
 	}
 }
 

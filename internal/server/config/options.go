@@ -118,6 +118,7 @@ func Assemble(file *Config, v *Values, getenv func(string) (string, bool),
 	if c.origins = maps.Clone(c.origins); c.origins == nil {
 		c.origins = make(map[string]Origin)
 	}
+	c.overridden = map[string]string{}
 	problems := Problems(slices.Clone(c.Warnings))
 	aboutTimers := func(p Problem) bool { return strings.HasPrefix(p.Text, timersInForce) }
 	for _, s := range settings {
@@ -128,6 +129,9 @@ func Assemble(file *Config, v *Values, getenv func(string) (string, bool),
 		words, origin := v.lookup(&s, f.list, getenv)
 		if origin.Kind == FromDefault {
 			continue
+		}
+		if c.origins[s.key()].Kind == FromFile && f.show != nil {
+			c.overridden[s.key()] = f.show(true)
 		}
 		before := len(problems)
 		f.set(&given{key: s.Flag, words: words, report: func(_ int, severity Severity, hint, text string) {

@@ -165,7 +165,7 @@ func (p *parts) hostConfig(c *config.Config, self int) host.Config {
 		MaxSessions: host.SessionLimit(c.Sessions.Limit, p.certificate != nil), TokenTimeout: p.node.Ring.TokenTimeout, Differences: p.differences,
 	}
 	for i, d := range c.Daemons {
-		if i != self && d.Host == "" && d.Addr.Addr().IsValid() && !neverMeet(c, self, i) {
+		if i != self && d.Host == "" && d.Addr.Addr().IsValid() && !neverMeet(c, self, i) && !isOwnPeer(c, self, i) {
 			h.Daemons = append(h.Daemons, ping.Target{Name: d.Name, Addr: d.Addr})
 		}
 	}

@@ -79,6 +79,18 @@ func neverMeet(c *config.Config, self, i int) bool {
 	return i != self && c.Ranked && own.Addr().IsValid() && own == other || apart(own.Addr(), other.Addr())
 }
 
+// isOwnPeer reports whether peer i is daemon self, which binds all addresses of this machine. All daemons can get the
+// same list of peers.
+func isOwnPeer(c *config.Config, self, i int) bool {
+	own, peer := c.Daemons[self].Addr, c.Daemons[i].Addr
+	bindsAll := !slices.ContainsFunc(c.Local.Bind, func(a netip.AddrPort) bool { return !a.Addr().IsUnspecified() })
+	if c.Ranked || !bindsAll || own.Port() != peer.Port() {
+		return false
+	}
+	here, _ := config.ThisHost() // without its addresses, each peer counts as another daemon
+	return slices.Contains(here.Addrs, peer.Addr().Unmap())
+}
+
 // apart reports whether daemons at a and b can never reach each other, because one of the addresses is a loopback
 // address.
 func apart(a, b netip.Addr) bool {

@@ -382,3 +382,14 @@ func TestFileNamesNotKnownYet(t *testing.T) {
 		timeout(wideTokenTimeout, zoe, adam, bea)
 	})
 }
+
+// A daemon with a cluster key drops its own pings, so "evensong doctor" must not measure the path to itself.
+func TestOwnAddressAmongPeersGetsNoPings(t *testing.T) {
+	own, otherPort := netip.MustParseAddrPort("127.0.0.1:4803"), netip.MustParseAddrPort("127.0.0.1:4804")
+	var c config.Config
+	c.SetDaemons([]config.Daemon{{Name: "a", Addr: netip.AddrPortFrom(netip.Addr{}, 4803)}, {Addr: own}, {Addr: otherPort}})
+	targets := new(parts).hostConfig(&c, 0).Daemons
+	if len(targets) != 1 || targets[0].Addr != otherPort {
+		t.Errorf("the daemon pings %v", targets)
+	}
+}

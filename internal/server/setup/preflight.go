@@ -57,6 +57,7 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 			add(config.Warning, "the daemon does not start with this file", "AdminTokenFile: %v", err)
 		}
 	}
+	out = append(out, unreadableFiles(c)...)
 	if c.Local.User == "" {
 		return out
 	}
@@ -64,6 +65,34 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 		add(config.Warning, "a daemon that root starts with this file exits with status 3; create the user, or set DaemonUser to another one", "%v", err)
 	} else if rights.Root() {
 		add(config.Warning, "set DaemonUser to another user", "DaemonUser is %s, so a daemon that root starts keeps all rights of root", c.Local.User)
+	}
+	return out
+}
+
+// The service of the packages reads packageFile as packageUser.
+const packageFile, packageUser = "/etc/evensong/evensong.conf", "evensong"
+
+// unreadableFiles warns root of the files that root can read, but the daemon's user cannot.
+func unreadableFiles(c *config.Config) (out []config.Problem) {
+	name, effect := c.Local.User, "so reloads and renewals fail"
+	source, _ := filepath.Abs(c.Source)
+	if source == packageFile {
+		name, effect = packageUser, "so the service does not start"
+	}
+	if name == "" || os.Geteuid() != 0 {
+		return nil
+	}
+	rights, err := FindRights(name, c.Local.Group)
+	if err != nil {
+		return nil
+	}
+	for _, path := range append(c.Files(), c.Admin.TokenFile, c.Admin.CertFile, c.Admin.KeyFile) {
+		if path != "" && rights.cannotRead(path, source == packageFile) {
+			out = append(out, config.Problem{
+				File: path, Severity: config.Warning, Text: fmt.Sprintf("the user %s cannot read this file, %s", name, effect),
+				Hint: "make that user the owner of the file or of a copy, in a directory that the user can enter",
+			})
+		}
 	}
 	return out
 }

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"evensong/internal/server/config"
 )
 
 func TestFindRights(t *testing.T) {
@@ -109,5 +111,30 @@ func TestTakeRights(t *testing.T) {
 	cmd.Env = append(os.Environ(), "EVENSONG_TEST_RIGHTS="+dir, "GOCOVERDIR="+dir)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+func TestRootLearnsOfUnreadableFiles(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("only root can read more than the daemon's user")
+	}
+	dir := t.TempDir()
+	var c config.Config
+	c.Local.User = "4200017"
+	c.TLS.CertFile = filepath.Join(dir, "crt")
+	c.TLS.KeyFile = filepath.Join(dir, "key")
+	err := errors.Join(os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(dir, 0o755),
+		os.WriteFile(c.TLS.CertFile, nil, 0o644), os.WriteFile(c.TLS.KeyFile, nil, 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := unreadableFiles(&c)
+	if len(got) != 1 || got[0].File != c.TLS.KeyFile {
+		t.Errorf("with a key of root: %v", got)
+	}
+	err = os.Chown(c.TLS.KeyFile, 4200017, 0)
+	got = unreadableFiles(&c)
+	if err != nil || len(got) > 0 {
+		t.Errorf("with a key of the user: %v, %v", got, err)
 	}
 }

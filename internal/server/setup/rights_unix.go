@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"os/exec"
 	"os/user"
 	"path/filepath"
 	"strconv"
@@ -65,6 +66,24 @@ func (r *Rights) Root() bool { return r.uid == 0 }
 
 // IDs are the numbers of user and group.
 func (r *Rights) IDs() (uid, gid int) { return r.uid, r.gid }
+
+// cannotRead reports whether the system refuses the user a file. Only root can ask. A process with that identity finds
+// out, so access control lists count too. allGroups adds the user's further groups, as systemd does.
+func (r *Rights) cannotRead(path string, allGroups bool) bool {
+	identity := &syscall.Credential{Uid: uint32(r.uid), Gid: uint32(r.gid)}
+	u, err := user.Lookup(r.User)
+	if err == nil && allGroups {
+		groups, _ := u.GroupIds()
+		for _, group := range groups {
+			id, _ := number(group)
+			identity.Groups = append(identity.Groups, uint32(id))
+		}
+	}
+	probe := exec.Command("/bin/sh", "-c", `test -r "$0"`, path)
+	probe.SysProcAttr = &syscall.SysProcAttr{Credential: identity}
+	exit, hasRun := errors.AsType[*exec.ExitError](probe.Run())
+	return hasRun && exit.ExitCode() == 1
+}
 
 // TakeDir makes the user the owner of a directory that belongs to root alone, but not of the files in it. It leaves
 // other paths alone, because other programs use them, too.

@@ -16,6 +16,8 @@ func FindRights(string, string) (*Rights, error) {
 // IDs are no numbers here.
 func (r *Rights) IDs() (uid, gid int) { return -1, -1 }
 
+func (r *Rights) cannotRead(string, bool) bool { return false }
+
 // TakeDir does nothing.
 func (r *Rights) TakeDir(string) error { return nil }
 
