@@ -95,6 +95,7 @@ type Config struct {
 	// TLS enables TLS 1.3 for clients over TCP. It needs a certificate. ClientAuth and ClientCAs select whether
 	// clients need a certificate, and which ones the daemon accepts. Access rules can refer to the name in a verified
 	// certificate. TLS session resumption is always disabled. TLSRequired refuses clients over TCP without TLS.
+	// The port for etcd's clients also takes TLS 1.2, unless MinVersion is higher.
 	TLS         *tls.Config
 	TLSRequired bool
 

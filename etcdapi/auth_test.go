@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -42,6 +43,7 @@ type site struct {
 	dir     string
 	segment string
 	daemons []*setup.Daemon
+	log     rig // has the log of all daemons
 }
 
 // newSite starts a daemon for each text of settings, after it has written the files. DIR stands for their directory.
@@ -89,7 +91,7 @@ func (s *site) start(i int) {
 	}
 	c, err := read()
 	s.check(err)
-	h, build, err := setup.Assemble(&c, i, nil)
+	h, build, err := setup.Assemble(&c, i, slog.New(slog.NewTextHandler(&s.log, nil)))
 	s.check(err)
 	h.FollowFile(&c, i, read)
 	d, err := setup.Start(h, build)

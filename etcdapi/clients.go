@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -34,13 +35,14 @@ const (
 // A client is one connection to the port.
 type client struct {
 	net.Conn
-	listener *setup.EtcdListener
-	tls      *tls.ConnectionState // nil: the listener has no TLS
-	socket   net.Conn             // below TLS
-	first    []byte               // bytes that handshake has taken, and Read returns first
-	open     context.Context      // ends with the connection
-	cancel   func()
-	isGRPC   bool
+	listener    *setup.EtcdListener
+	tls         *tls.ConnectionState // nil: the listener has no TLS
+	socket      net.Conn             // below TLS
+	first       []byte               // bytes that handshake has taken, and Read returns first
+	open        context.Context      // ends with the connection
+	cancel      func()
+	isHTTP2     bool
+	offersHTTP1 bool // in its TLS handshake; see http2.go
 
 	account    *budget.Account
 	unread     unreadList
@@ -68,20 +70,25 @@ func (c *client) Read(b []byte) (n int, err error) {
 	return c.Conn.Read(b)
 }
 
-// Write makes an answer in JSON a debt of the client while it writes that. So the time in which the daemon encodes it
-// never counts against the client. gRPC has its debts in unread.
-func (c *client) Write(b []byte) (written int, err error) {
-	if c.isGRPC {
+// Write makes an answer in HTTP/1 a debt of the client. HTTP/2 has its debts in unread, and in owedWriter.
+func (c *client) Write(b []byte) (int, error) {
+	if c.isHTTP2 {
 		return c.Conn.Write(b)
 	}
-	c.account.Owe(len(b))
+	return writeOwed(c.Conn, c.account, b)
+}
+
+// writeOwed makes bytes a debt of the client while it writes them. So the time in which the daemon encodes them never
+// counts against the client.
+func writeOwed(to io.Writer, account *budget.Account, b []byte) (written int, err error) {
+	account.Owe(len(b))
 	for written < len(b) && err == nil {
 		var n int
-		n, err = c.Conn.Write(b[written:min(len(b), written+blockBytes)])
+		n, err = to.Write(b[written:min(len(b), written+blockBytes)])
 		written += n
-		c.account.Pay(n)
+		account.Pay(n)
 	}
-	c.account.Pay(len(b) - written)
+	account.Pay(len(b) - written)
 	return written, err
 }
 
@@ -91,15 +98,21 @@ func (c *client) Close() error {
 	return c.socket.Close()
 }
 
-// handshake starts TLS, if config is not nil, and reads the first bytes.
-func (c *client) handshake(config *tls.Config) error {
+// handshake starts TLS if the listener has it, and reads the first bytes.
+func (c *client) handshake(h *host.Host) error {
 	_ = c.SetDeadline(time.Now().Add(handshakeTime))
-	if config != nil {
-		secure := tls.Server(c.socket, config)
+	if c.listener.TLS != nil {
+		choose := func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			c.offersHTTP1 = slices.Contains(hello.SupportedProtos, "http/1.1")
+			return c.listener.TLS(hello)
+		}
+		before := h.TLS()
+		secure := tls.Server(c.socket, &tls.Config{GetConfigForClient: choose})
 		if err := secure.Handshake(); err != nil {
 			return err
 		}
 		c.Conn, c.tls = secure, new(secure.ConnectionState())
+		context.AfterFunc(c.open, h.FollowTLS(c, before, c.tls))
 	}
 	c.first = make([]byte, len(preface))
 	if _, err := io.ReadFull(c.Conn, c.first); err != nil {
@@ -172,7 +185,7 @@ func (s *server) serveConn(socket net.Conn, l *setup.EtcdListener, forGRPC, forJ
 	defer c.account.Close()
 	defer c.unread.close()
 	context.AfterFunc(c.open, func() { _ = socket.Close() })
-	if err := c.handshake(l.TLS); err != nil {
+	if err := c.handshake(s.Host); err != nil {
 		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
 			_, _ = io.WriteString(socket, "HTTP/1.0 400 Bad Request\r\n\r\nThis port needs TLS. Use https://.\n")
 		}
@@ -182,8 +195,8 @@ func (s *server) serveConn(socket net.Conn, l *setup.EtcdListener, forGRPC, forJ
 		return
 	}
 	q := forJSON
-	c.isGRPC = string(c.first) == preface
-	if c.isGRPC {
+	c.isHTTP2 = string(c.first) == preface
+	if c.isHTTP2 && !c.offersHTTP1 {
 		q = forGRPC
 	}
 	select {

@@ -4,8 +4,11 @@ package etcdapi
 
 import (
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
+	"net/http"
+	"strings"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -16,7 +19,10 @@ import (
 	"evensong/internal/testing/testcert"
 )
 
-const withCertificate = "TLSCertificate = DIR/crt; TLSKey = DIR/key; "
+const (
+	withCertificate = "TLSCertificate = DIR/crt; TLSKey = DIR/key; "
+	securePort      = withCertificate + "EtcdListen = https://127.0.0.1:0; "
+)
 
 // tlsFiles returns the files of a daemon whose certificate and clients have one authority.
 func tlsFiles(ca *testcert.Authority) map[string]string {
@@ -65,5 +71,65 @@ func TestSeveralListeners(t *testing.T) {
 	s.reload(0)
 	s.want(nil, getting(s.ctx, secure))
 	s.want(nil, getting(s.ctx, local))
-	s.want(rpctypes.ErrGRPCPermissionDenied, getting(s.ctx, network))
+	err := getting(s.ctx, network)()
+	if !errors.Is(err, rpctypes.ErrGRPCPermissionDenied) {
+		t.Errorf("LISTENER: a plain listener for the network answers %v", err)
+	}
+}
+
+func TestVersionsAndCiphers(t *testing.T) {
+	ca := testcert.New(t)
+	s := newSite(t, tlsFiles(ca), securePort)
+	for _, c := range []struct {
+		version, cipher uint16
+		connects        bool
+	}{
+		{tls.VersionTLS13, 0, true},
+		{tls.VersionTLS12, tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, true},
+		{tls.VersionTLS12, tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, true},
+		{tls.VersionTLS12, tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA, false},
+		{tls.VersionTLS11, tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA, false},
+	} {
+		secure := &tls.Config{RootCAs: ca.Pool, MinVersion: c.version, MaxVersion: c.version}
+		secure.CipherSuites = []uint16{c.cipher}
+		conn, err := tls.Dial("tcp", s.address(0), secure)
+		if (err == nil) != c.connects {
+			t.Fatalf("%+v: %v", c, err)
+		}
+		if c.connects {
+			_ = conn.Close()
+			s.want(nil, putting(s.ctx, s.dialAt(0, secure), false))
+		}
+	}
+	old := &tls.Config{RootCAs: ca.Pool, MaxVersion: tls.VersionTLS12}
+	_, err := tls.Dial("tcp", s.daemons[0].ListenAddrs()[0].String(), old)
+	if err == nil {
+		t.Error("the port for native clients takes TLS 1.2")
+	}
+}
+
+func TestReboundName(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	for _, c := range []struct {
+		host, origin string
+		want         int
+	}{
+		{"page.example:2379", "http://page.example:2379", http.StatusForbidden},
+		{"127.0.0.1:2379", "http://page.example", http.StatusForbidden},
+		{"db1.example.org:2379", "", http.StatusOK},
+		{"localhost:2379", "http://localhost:2379", http.StatusOK},
+		{"[::1]:2379", "http://[::1]:2379", http.StatusOK},
+	} {
+		q := must(http.NewRequestWithContext(r.ctx, http.MethodPost, r.EtcdURL()+"/v3/kv/put", strings.NewReader(rangeOfK)))
+		q.Host = c.host
+		if c.origin != "" {
+			q.Header.Set("Origin", c.origin)
+		}
+		answer := must(r.web.Do(q))
+		_ = answer.Body.Close()
+		if answer.StatusCode != c.want {
+			t.Errorf("PAGE: %+v gets %d", c, answer.StatusCode)
+		}
+	}
 }

@@ -13,3 +13,4 @@ package etcdapi
 //	methods.go  the path of each request                lock.go             locks and elections
 //	budget.go   bounds the memory of messages           status.go           members, status and the majority
 //	auth.go     credentials                             json.go, pipe.go    HTTP/1 and the gateway for JSON
+//	pages.go    refuses foreign web pages               http2.go            JSON and gRPC on one connection

@@ -45,7 +45,9 @@ func (s *server) serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.
 		writeError(w, rpctypes.ErrGRPCRequestTooLarge)
 		return
 	case isStream && r.ContentLength < 0: // the client may send more requests while it reads answers
-		w.Header().Set("Connection", "close")
+		if r.ProtoMajor == 1 {
+			w.Header().Set("Connection", "close")
+		}
 		_, _ = control.EnableFullDuplex(), control.SetReadDeadline(time.Time{})
 		defer func() { _ = control.SetReadDeadline(time.Now()) }() // ends the gateway's reader
 		body := &lastingBody{ReadCloser: r.Body, account: c.account}

@@ -143,7 +143,10 @@ func newRequest(m *method, stream grpc.ServerStream) *request {
 	r := &request{ServerStream: stream, method: m, client: clientOf(ctx)}
 	r.ctx = context.WithValue(ctx, requestKey{}, r)
 	r.pipe, _ = stream.(*pipe)
-	r.wire, _ = grpc.ServerTransportStreamFromContext(ctx).(wireStream)
+	r.wire, _ = stream.(wireStream)
+	if r.wire == nil {
+		r.wire, _ = grpc.ServerTransportStreamFromContext(ctx).(wireStream)
+	}
 	if r.wire != nil && r.wire.RecvCompress() != "" { // a compressed copy of each answer would escape the budget
 		_ = grpc.SetSendCompressor(ctx, encoding.Identity)
 	}

@@ -108,6 +108,8 @@ func serve(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) {
 	majority := s.newMajority()
 	s.grpc = newGRPC()
 	checks, json := health.NewServer(), s.newHTTP()
+	json.Handler = refuseReboundPages(json.Handler)
+	s.addHTTP2(json)
 	s.RegisterService(s.kvService(), nil)
 	pb.RegisterWatchServer(s, &watchServer{server: s})
 	pb.RegisterLeaseServer(s, &leaseServer{server: s})

@@ -34,7 +34,8 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	}
 	defer opened.close()
 	w := &watchSender{watchStream: opened, request: requestOf(opened.ctx), released: opened.release}
-	if w.request.wire != nil {
+	_, blocks := w.request.ServerStream.(*httpStream)
+	if w.request.wire != nil && !blocks {
 		w.direct = w.request.ServerStream
 	}
 	go w.receive(stream)

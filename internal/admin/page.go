@@ -52,21 +52,32 @@ func (s *Server) checkSite(r *http.Request) *Error {
 	return nil
 }
 
-// checkHost refuses names that an attacker could own and point to this machine (DNS rebinding). IP addresses and names
-// without a dot are safe. With TLS, the browser has compared the name with the certificate.
-func (s *Server) checkHost(r *http.Request) *Error {
-	host := r.Host
-	if h, _, err := net.SplitHostPort(host); err == nil {
-		host = h
-	}
-	host = strings.ToLower(strings.TrimSuffix(host, "."))
+// IsSafeHost reports whether no attacker can own the name in the header Host, and point it to this machine (DNS
+// rebinding). IP addresses, names without a dot, the name of this machine and the known names are safe.
+func IsSafeHost(header string, known []string) bool {
+	host := hostOf(header)
 	_, notIP := netip.ParseAddr(strings.Trim(host, "[]"))
-	if r.TLS != nil || notIP == nil || !strings.Contains(host, ".") || strings.HasSuffix(host, ".localhost") {
-		return nil
+	if notIP == nil || !strings.Contains(host, ".") || strings.HasSuffix(host, ".localhost") {
+		return true
 	}
 	own, _ := os.Hostname()
-	if strings.EqualFold(host, own) || slices.ContainsFunc(s.cfg.Hosts, func(h string) bool { return strings.EqualFold(host, h) }) {
+	isHost := func(name string) bool { return strings.EqualFold(host, name) }
+	return isHost(own) || slices.ContainsFunc(known, isHost)
+}
+
+func hostOf(header string) string {
+	host, _, err := net.SplitHostPort(header)
+	if err != nil {
+		host = header
+	}
+	return strings.ToLower(strings.TrimSuffix(host, "."))
+}
+
+// checkHost refuses names that are not safe. With TLS, the browser has compared the name with the certificate.
+func (s *Server) checkHost(r *http.Request) *Error {
+	if r.TLS != nil || IsSafeHost(r.Host, s.cfg.Hosts) {
 		return nil
 	}
+	host := hostOf(r.Host)
 	return &Error{Code: CodeRefused, Text: fmt.Sprintf("this daemon does not know the host name %.100q as its own", host), Next: "use its IP address, or TLS"}
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"evensong/client"
+	"evensong/internal/server/config"
 )
 
 // Prefixes of addresses.
@@ -65,14 +66,14 @@ func (t *TLS) Config() (*tls.Config, error) {
 	if (t.Cert == "") != (t.Key == "") {
 		return wrong("set both --cert and --key", "only one of --cert and --key is set")
 	}
-	config := &tls.Config{}
+	secure := &tls.Config{}
 	if t.CA != "" {
 		data, err := os.ReadFile(t.CA)
 		if err != nil {
 			return wrong("choose a PEM file with certificate authorities", "--ca: %w", err)
 		}
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(data) {
+		secure.RootCAs, _ = config.ReadAuthorities(t.CA, data) // the handshake reports a missing authority
+		if secure.RootCAs == nil {
 			return wrong("choose a PEM file with certificates, each with -----BEGIN CERTIFICATE-----", "--ca %s: the file has no certificate", t.CA)
 		}
 	}
@@ -82,9 +83,9 @@ func (t *TLS) Config() (*tls.Config, error) {
 			return wrong("set --cert to a certificate and --key to its key, both in PEM", "--cert %s, --key %s: %w", t.Cert, t.Key, err)
 		}
 		// Show the certificate even if the daemon names other authorities, so that its answer explains the problem.
-		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
+		secure.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
-	return config, nil
+	return secure, nil
 }
 
 // tlsHint returns the next step after an error that has to do with TLS, or an empty text.

@@ -8,7 +8,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -97,8 +96,8 @@ func (r *Reach) options() (o admin.DialOptions, err error) {
 		if err != nil {
 			return o, err
 		}
-		o.TLS.RootCAs = x509.NewCertPool()
-		if !o.TLS.RootCAs.AppendCertsFromPEM(pem) {
+		o.TLS.RootCAs, _ = config.ReadAuthorities(r.CAFile, pem) // the handshake reports a missing authority
+		if o.TLS.RootCAs == nil {
 			return o, fmt.Errorf("%s has no PEM certificate", r.CAFile)
 		}
 	}

@@ -81,6 +81,8 @@ type Certificate struct {
 	Text string
 	// Warnings are the problems below severity Error.
 	Warnings []Problem
+	// Skipped are the warnings about parts of the files that the daemon cannot read.
+	Skipped Problems
 }
 
 // Config returns the configuration for crypto/tls; nil without a certificate.
@@ -116,23 +118,27 @@ func LoadTLS(c *Config, now time.Time) (*Certificate, error) {
 	cert, key := read("TLSCertificate", t.CertFile), read("TLSKey", t.KeyFile)
 	out := &Certificate{TLS: &tls.Config{MinVersion: tls.VersionTLS13}}
 	if cert != nil && key != nil {
-		pair, err := tls.X509KeyPair(cert, key)
+		pair, err := tls.X509KeyPair(mendPEM(cert), mendPEM(key))
 		if err != nil {
 			problems = append(problems, pairProblem(t, cert, key, err))
 		} else {
 			out.TLS.Certificates = []tls.Certificate{pair}
 			out.Text = certificateText(&pair)
+			_, out.Skipped = readBundle(t.CertFile, cert)
 			problems = append(problems, leafProblems(t.CertFile, pair.Leaf, now)...)
 			problems = append(problems, exposed(t.KeyFile, "key", "")...)
 		}
 	}
 	if t.ClientCAFile != "" {
 		if data := read("TLSClientCA", t.ClientCAFile); data != nil {
-			out.TLS.ClientCAs, out.TLS.ClientAuth = x509.NewCertPool(), tls.RequireAndVerifyClientCert
+			pool, skipped := ReadAuthorities(t.ClientCAFile, data)
+			out.Skipped = append(out.Skipped, skipped...)
+			out.TLS.ClientCAs = pool
+			out.TLS.ClientAuth = tls.RequireAndVerifyClientCert
 			if t.ClientAuth == clientAuthOptional {
 				out.TLS.ClientAuth = tls.VerifyClientCertIfGiven
 			}
-			if !out.TLS.ClientCAs.AppendCertsFromPEM(data) {
+			if pool == nil {
 				problems = append(problems, Problem{File: t.ClientCAFile, Severity: Error, Text: "the file has no certificate authority", Hint: "add certificates in PEM, each with -----BEGIN CERTIFICATE-----"})
 			}
 			sum := sha256.Sum256(data)
@@ -142,7 +148,7 @@ func LoadTLS(c *Config, now time.Time) (*Certificate, error) {
 	if problems.Errors() > 0 {
 		return nil, problems
 	}
-	out.Warnings = problems
+	out.Warnings = append(problems, out.Skipped...)
 	return out, nil
 }
 
@@ -199,11 +205,11 @@ func leafProblems(file string, leaf *x509.Certificate, now time.Time) (out Probl
 	until := leaf.NotAfter.UTC().Format("2006-01-02 15:04")
 	switch {
 	case now.After(leaf.NotAfter):
-		warn("renew the certificate, then reload", "the certificate expired on %s, and clients refuse it", until)
+		warn("renew the certificate", "the certificate expired on %s, and clients refuse it", until)
 	case now.Before(leaf.NotBefore):
 		warn("check the clock of this machine", "the certificate is not valid before %s, and clients refuse it", leaf.NotBefore.UTC().Format("2006-01-02 15:04"))
 	case now.Add(ExpirySoon).After(leaf.NotAfter):
-		warn("renew the certificate, then reload", "the certificate expires soon, on %s", until)
+		warn("renew the certificate", "the certificate expires soon, on %s", until)
 	}
 	if len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 {
 		warn("create a certificate with the daemon's names and addresses as subjectAltName", "the certificate has no alternative names, but clients check only these")

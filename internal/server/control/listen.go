@@ -4,6 +4,7 @@
 package control
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -100,10 +101,11 @@ type Control struct {
 	// EtcdURL is the URL of the port for etcd's clients, for the status. Set it before Open.
 	EtcdURL string
 
-	host      *host.Host
-	cfg       atomic.Pointer[Config]
-	server    *admin.Server
-	listeners []net.Listener
+	host        *host.Host
+	cfg         atomic.Pointer[Config]
+	server      *admin.Server
+	listeners   []net.Listener
+	certificate atomic.Pointer[tls.Certificate] // for TCP
 
 	asks       asks
 	calls      calls
@@ -139,11 +141,14 @@ func (c *Control) Open(h *host.Host) (err error) {
 		}
 	}
 	if a.CertFile != "" {
-		pair, err := tls.LoadX509KeyPair(a.CertFile, a.KeyFile)
+		_, err := c.RenewCertificate()
 		if err != nil {
-			return fmt.Errorf("%w: cannot load the admin certificate %s and its key %s: %w. Both files must be PEM", host.ErrConfig, a.CertFile, a.KeyFile, err)
+			return fmt.Errorf("%w: %w", host.ErrConfig, err)
 		}
-		sc.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS13, NextProtos: []string{"http/1.1"}}
+		sc.TLS = &tls.Config{
+			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.certificate.Load(), nil },
+			MinVersion:     tls.VersionTLS13, NextProtos: []string{"http/1.1"},
+		}
 	}
 	c.server = admin.NewServer(sc, c)
 	if a.Socket != "" {
@@ -162,6 +167,21 @@ func (c *Control) Open(h *host.Host) (err error) {
 		}
 	}
 	return nil
+}
+
+// RenewCertificate reads the certificate for TCP, and describes it if it is new. After an error, the old one stays.
+func (c *Control) RenewCertificate() (text string, err error) {
+	a := c.cfg.Load()
+	pair, err := tls.LoadX509KeyPair(a.CertFile, a.KeyFile)
+	if err != nil {
+		return "", fmt.Errorf("cannot load the admin certificate %s and its key %s: %w. Both files must be PEM",
+			a.CertFile, a.KeyFile, err)
+	}
+	old := c.certificate.Swap(&pair)
+	if old != nil && slices.EqualFunc(old.Certificate, pair.Certificate, bytes.Equal) {
+		return "", nil
+	}
+	return "admin certificate for " + config.CertificateNames(pair.Leaf), nil
 }
 
 // ReloadTokens reads a token file, and reports whether its tokens are new. After an error, the old tokens stay.

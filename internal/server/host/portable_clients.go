@@ -87,8 +87,11 @@ func (l *portableLoop) breathe() error { return nil }
 
 // readClient passes the input of a connection to the loop, one buffer at a time.
 func (l *portableLoop) readClient(c *pclient) {
-	from, secure := l.beginTLS(c)
+	config := l.tls.config.Load()
+	from, secure := l.beginTLS(c, config)
 	if secure {
+		release := l.tls.follow(c.nc, config, new(c.tls.ConnectionState()))
+		defer release()
 		l.stats.TLSConnections.Add(1)
 		defer l.stats.TLSConnections.Add(-1)
 	}
@@ -124,8 +127,7 @@ func (l *portableLoop) readClient(c *pclient) {
 
 // beginTLS checks the first byte of a connection over TCP, and runs the handshake if it is TLS. It returns the reader
 // for the rest, and whether it uses TLS.
-func (l *portableLoop) beginTLS(c *pclient) (from io.Reader, secure bool) {
-	config := l.tls.config.Load()
+func (l *portableLoop) beginTLS(c *pclient, config *tls.Config) (from io.Reader, secure bool) {
 	if config == nil || !remoteAddr(c.nc).IsValid() {
 		return c.nc, false
 	}

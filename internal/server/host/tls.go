@@ -39,16 +39,20 @@ const (
 
 // tlsSide has the common state of a host's connections with TLS.
 type tlsSide struct {
-	config atomic.Pointer[tls.Config] // nil: no TLS. A reload replaces it; connections keep their configuration
+	config atomic.Pointer[tls.Config] // nil: no TLS. A reload replaces it
 	gate   chan struct{}
 	stats  *Stats
 	wg     sync.WaitGroup // goroutines of connections (epoll loop)
+
+	mu      sync.Mutex
+	trusted map[*trusted]struct{} // see tls_trust.go
 }
 
 func newTLSSide(config *tls.Config, stats *Stats) *tlsSide {
 	// Handshakes need much processor time, and Go lets a goroutine run for milliseconds before it runs another one.
 	// This reserves a processor for the loop, except if there is only one.
 	s := &tlsSide{gate: make(chan struct{}, max(runtime.GOMAXPROCS(0)-1, 1)), stats: stats}
+	s.trusted = map[*trusted]struct{}{}
 	s.set(config)
 	return s
 }
@@ -142,7 +146,7 @@ func handshakeText(err error) string {
 		{"unknown certificate authority", "the client does not trust the authority that signed TLSCertificate; give the client that authority's certificate"},
 		{"bad certificate", "the client rejects TLSCertificate; check its names and dates, and that the client trusts its authority"},
 		{"bad record MAC", "OpenSSL clients (Python, curl) report this error if they reject TLSCertificate; check its names and dates, and that the client trusts its authority"},
-		{"certificate expired", "renew TLSCertificate and reload"},
+		{"certificate expired", "renew TLSCertificate"},
 		{"protocol version", "clients need TLS 1.3"},
 		{"unsupported versions", "clients need TLS 1.3"},
 	} {

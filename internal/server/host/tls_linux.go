@@ -17,11 +17,12 @@ import (
 // terminal handles TLS for a connection: goroutines with crypto/tls between the client and a pair of sockets. The loop
 // has the other one of the pair, as if it were the client itself.
 type terminal struct {
-	side  *tlsSide
-	outer *net.TCPConn  // to the client
-	inner *net.UnixConn // to the loop
-	tls   *tls.Conn
-	gate  *gated
+	side   *tlsSide
+	outer  *net.TCPConn  // to the client
+	inner  *net.UnixConn // to the loop
+	config *tls.Config   // of the handshake
+	tls    *tls.Conn
+	gate   *gated
 	// secured and failed report the result of the handshake to the loop. secured returns when the loop has it; false:
 	// the loop has ended.
 	secured func(cert string) bool
@@ -111,7 +112,7 @@ func (l *epollLoop) newTerminal(c *client, config *tls.Config) (t *terminal, nea
 		outer.Close()
 		return nil, -1, err
 	}
-	t = &terminal{side: l.tls, outer: outer.(*net.TCPConn), inner: far.(*net.UnixConn)}
+	t = &terminal{side: l.tls, config: config, outer: outer.(*net.TCPConn), inner: far.(*net.UnixConn)}
 	_ = t.outer.SetKeepAliveConfig(keepalive(l.cfg.ClientTimeout).KeepAliveConfig)
 	t.tls, t.gate = l.tls.server(t.outer, config)
 	return t, pair[0], nil
@@ -138,6 +139,8 @@ func (t *terminal) run() {
 		t.dismiss()
 		return
 	}
+	release := t.side.follow(t.outer, t.config, new(t.tls.ConnectionState()))
+	defer release()
 	if !t.secured(cert) {
 		return
 	}

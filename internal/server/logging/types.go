@@ -83,6 +83,7 @@ var kinds = []struct{ prefix, event string }{
 	{"DaemonUser", Security},
 	{"datagrams between daemons", Security},
 	{"TLS is enabled", Security},
+	{"TLS: ", Security},
 
 	{"client is reading too slowly", FlowControl},
 	{"client has caught up", FlowControl},

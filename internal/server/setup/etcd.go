@@ -36,8 +36,8 @@ type EtcdPort struct {
 // An EtcdListener is one address of the port.
 type EtcdListener struct {
 	net.Listener
-	// TLS is for the handshakes; nil: the listener is plain. It follows reloads, and sets the protocols for ALPN.
-	TLS *tls.Config
+	// TLS returns the present settings for a handshake, with the protocols for ALPN; nil: the listener is plain.
+	TLS func(*tls.ClientHelloInfo) (*tls.Config, error)
 	// Loopback says that the listener is plain, and bound to a loopback address.
 	Loopback bool
 }
@@ -121,7 +121,7 @@ func (d *Daemon) listenEtcd(a config.EtcdAddress) (EtcdListener, error) {
 		return EtcdListener{}, fmt.Errorf("%w: the port for etcd's clients: %s. %s", host.ErrBind, err.Error(), advice)
 	}
 	if a.TLS {
-		return EtcdListener{Listener: l, TLS: &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: d.etcdTLS}}, nil
+		return EtcdListener{Listener: l, TLS: d.etcdTLS}, nil
 	}
 	return EtcdListener{Listener: l, Loopback: l.Addr().(*net.TCPAddr).IP.IsLoopback()}, nil
 }
@@ -132,7 +132,15 @@ func (d *Daemon) serveEtcd(ctx context.Context) {
 	}
 }
 
-// etcdTLS returns the settings of TLS that other clients get at this moment.
+// etcdCiphers are the ciphers for TLS 1.2: those with forward secrecy and authenticated encryption, as in TLS 1.3.
+var etcdCiphers = []uint16{
+	tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+	tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
+	tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+}
+
+// etcdTLS returns the settings of TLS that other clients get at this moment, but with TLS 1.2. etcd's own library had
+// that as its maximum up to 3.5.7.
 func (d *Daemon) etcdTLS(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	c := d.Host.TLS()
 	if c == nil {
@@ -146,7 +154,12 @@ func (d *Daemon) etcdTLS(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		c = cmp.Or(chosen, c)
 	}
 	c = c.Clone()
-	c.NextProtos = []string{"http/1.1", "h2"} // clients of JSON offer both, clients of gRPC only the second
+	c.MinVersion = tls.VersionTLS12
+	if d.cfg.start.TLS.CertFile == "" { // a program that embeds the daemon has given its own settings
+		c.MinVersion = max(c.MinVersion, d.cfg.TLS.MinVersion)
+	}
+	c.CipherSuites = etcdCiphers
+	c.NextProtos = []string{"h2", "http/1.1"}
 	return c, nil
 }
 

@@ -25,6 +25,8 @@ type ReloadReport struct {
 	Changed []string // in force
 	Restart []string // in force after a restart
 	Earlier []string // those of Restart that the previous reload has reported, too
+
+	overridden []string // changes in the file that a flag or a variable overrides
 }
 
 // Reloadable is a part of the program that takes over new settings while the daemon runs.
@@ -64,6 +66,10 @@ func (d *Daemon) Reload(ctx context.Context) (ReloadReport, error) {
 		}
 	}
 	d.waiting = r.Restart
+	for _, s := range r.overridden {
+		log.Warn("configuration: a change in the file has no effect", "reason", s)
+		r.Changed = append(r.Changed, s)
+	}
 	for _, s := range d.removedVoters(ctx) {
 		log.Warn("configuration: a voter is missing from the file", "reason", s)
 		r.Changed = append(r.Changed, s)
@@ -233,6 +239,7 @@ func (d *Daemon) compare(n *next) {
 		return c.Restart || c.Key == "EventPriority" && d.cfg.Admin.Level == nil
 	}
 	n.changes = config.Changes(d.now, n.config, name)
+	n.report.overridden = config.OverriddenChanges(d.now, n.config)
 	for _, c := range n.changes {
 		if !restart(c) {
 			n.report.Changed = append(n.report.Changed, c.Text)
@@ -276,6 +283,7 @@ func (d *Daemon) apply(ctx context.Context, n *next) error {
 	if d.etcd != nil {
 		d.etcd.configure(d.now, &d.parts)
 	}
+	d.CloseUntrusted()
 	d.finder.replace(new(peersOf(n.config, n.self)))
 	addLongNames(d.cfg.Admin.Names, n.config)
 	d.control.Update(new(controlConfig(n.config, n.self)))

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package config
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/pem"
+	"strings"
+)
+
+// Go's decoder skips the parts of a PEM file that it cannot read, and reports nothing. This file reports each of them.
+
+// addedLineEnd ends a line that has no end in the file. Its spaces tell it from the line ends of the file.
+const addedLineEnd = " \t \n"
+
+var pemBegin = []byte("-----BEGIN")
+
+// mendPEM undoes the two accidents of joining files: a byte order mark before a block, and a missing line end.
+func mendPEM(data []byte) []byte {
+	data = bytes.ReplaceAll(data, []byte("\ufeff"), nil)
+	return bytes.ReplaceAll(data, []byte("----------BEGIN"), []byte("-----"+addedLineEnd+"-----BEGIN"))
+}
+
+// ReadAuthorities returns the certificates of a bundle in PEM; nil: it has none. It warns of each part that it skips.
+func ReadAuthorities(file string, data []byte) (pool *x509.CertPool, skipped Problems) {
+	certificates, skipped := readBundle(file, data)
+	if len(certificates) > 0 {
+		pool = x509.NewCertPool()
+	}
+	for _, c := range certificates {
+		pool.AddCert(c)
+	}
+	return pool, skipped
+}
+
+// readBundle returns the certificates of a file, and a warning for each block that is neither a certificate nor a key.
+func readBundle(file string, data []byte) (certificates []*x509.Certificate, skipped Problems) {
+	skip := func(line int, text, hint string) {
+		p := Problem{File: file, Line: line, Col: min(line, 1), Severity: Warning, Text: printable(text), Hint: hint}
+		skipped = append(skipped, p)
+	}
+	const again = "copy the whole certificate again, from -----BEGIN to -----END, without indentation"
+	parts := bytes.Split(mendPEM(data), pemBegin)
+	line := 1
+	for i, part := range parts[1:] {
+		before := parts[i]
+		line += bytes.Count(before, []byte("\n")) - bytes.Count(before, []byte(addedLineEnd))
+		startsLine := i == 0 && len(before) == 0 || bytes.HasSuffix(before, []byte("\n"))
+		block, _ := pem.Decode(append(bytes.Clone(pemBegin), part...))
+		switch {
+		case block == nil || !startsLine || len(block.Headers) > 0 && block.Type == "CERTIFICATE":
+			skip(line, "this block is damaged or incomplete, so the daemon does not use it", again)
+		case strings.HasSuffix(block.Type, "PRIVATE KEY") || strings.HasSuffix(block.Type, "PARAMETERS"):
+		case block.Type != "CERTIFICATE":
+			skip(line, "the daemon does not use a block of the type "+shown(block.Type),
+				"remove it; if it is a certificate, convert it with: openssl x509 -in FILE")
+		default:
+			c, err := x509.ParseCertificate(block.Bytes)
+			if err != nil {
+				skip(line, "the daemon does not use this certificate: "+err.Error(), again)
+				continue
+			}
+			certificates = append(certificates, c)
+		}
+	}
+	if bytes.Count(data, []byte("-----END")) >= len(parts) {
+		skip(0, "a block has no line -----BEGIN, so the daemon does not use it", again)
+	}
+	if bytes.IndexByte(data, 0) >= 0 {
+		skip(0, "the file has binary data, such as DER or UTF-16, which the daemon does not use",
+			"write each certificate in PEM, as ASCII; convert DER with: openssl x509 -inform der -in FILE")
+	}
+	return certificates, skipped
+}
