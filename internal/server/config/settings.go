@@ -267,10 +267,10 @@ var settings = []Setting{
 	{"TLS", "TLSRequired", "tls-required", "BOOL", "false", ForNewClients,
 		"Refuse TCP clients without TLS.",
 		func(c *Config) field { return boolean(&c.TLS.Required) }},
-	{"TLS", "TLSClientCA", "tls-client-ca", "FILE", "none", ForNewClients,
+	{"TLS", "TLSClientCA", "tls-client-ca", "FILE", "none", OnReload,
 		"File with the certificate authorities that sign client certificates.",
 		func(c *Config) field { return path(&c.TLS.ClientCAFile) }},
-	{"TLS", "TLSClientAuth", "tls-client-auth", "WORD", "required", ForNewClients,
+	{"TLS", "TLSClientAuth", "tls-client-auth", "WORD", "required", OnReload,
 		"Whether client certificates are required or optional. Needs TLSClientCA.",
 		func(c *Config) field { return word(&c.TLS.ClientAuth, clientAuthRequired, clientAuthOptional) }},
 

@@ -278,7 +278,6 @@ func TestReloadOfTLS(t *testing.T) {
 	second := next.Sign(func(c *x509.Certificate) { c.NotAfter = c.NotAfter.Add(24 * time.Hour) })
 	second.Files(t, dir, "daemon")
 	end := second.TLS.Leaf.NotAfter
-	shown("files that nobody has read yet", &admin.TLSState{ClientCertificates: "none", Certificate: localhost, Expires: first.TLS.Leaf.NotAfter})
 	reload("another certificate", "TLS: certificate for localhost", "")
 	shown("another certificate", &admin.TLSState{ClientCertificates: "none", Certificate: localhost, Expires: end})
 	if err := try(next.Pool); err != nil {
@@ -287,8 +286,14 @@ func TestReloadOfTLS(t *testing.T) {
 	if err := try(ca.Pool); !errors.Is(err, client.ErrAuth) {
 		t.Errorf("the old certificate is in force: %v", err)
 	}
+	if _, err := stays.Groups(testwait.Context(t)); err != nil {
+		t.Errorf("the session from before the new certificate: %v", err)
+	}
 	f.write(with + fmt.Sprintf("TLSClientCA = %q\n", next.File(dir)))
 	reload("certificates of clients", "TLSClientCA", "")
+	if _, err := stays.Groups(testwait.Context(t)); err == nil {
+		t.Error("the session without a certificate stays")
+	}
 	shown("certificates of clients", &admin.TLSState{ClientCertificates: "required", Certificate: localhost, Expires: end})
 	f.write(with + fmt.Sprintf("TLSClientCA = %q\nTLSClientAuth = optional\n", next.File(dir)))
 	reload("certificates of clients who want", "TLSClientAuth", "")
@@ -300,6 +305,12 @@ func TestReloadOfTLS(t *testing.T) {
 	}
 	f.write(with + "TLSRequired = yes\n")
 	reload("TLS required", "TLSRequired", "")
+	stays, err = client.Dial(t.Context(), "evensongs://"+f.host.ListenAddrs()[0].String(),
+		client.WithTLS(&tls.Config{RootCAs: next.Pool}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stays.Close()
 	shown("TLS required", &admin.TLSState{Required: true, ClientCertificates: "none", Certificate: localhost, Expires: end})
 	if _, err := client.Dial(t.Context(), f.host.ListenAddrs()[0].String()); !errors.Is(err, client.ErrAuth) {
 		t.Errorf("plain: %v", err)

@@ -68,8 +68,8 @@ func (p *EtcdPort) configure(c *config.Config, from *parts) {
 	p.setAccess(c, from)
 }
 
-// ServeEtcd serves a port until ctx ends, and closes its listeners. Package etcdapi sets it. That package is a module of
-// its own, so a program without it gets no version of gRPC forced on it.
+// ServeEtcd serves a port until ctx ends, and closes its listeners. Package etcdapi sets it. That package is a module
+// of its own, so it forces no version of gRPC on a program without it.
 var ServeEtcd func(ctx context.Context, p *EtcdPort)
 
 // EtcdPort returns the port for etcd's clients; nil: the daemon has none.

@@ -212,7 +212,7 @@ func (d *Daemon) prepare(n *next) (err error) {
 	}
 	n.onlyFiles = len(n.report.Changed) == 0
 	n.report.Changed = append(n.report.Changed, n.parts.access.ChangedFiles(d.parts.access)...)
-	if was, is := textOf(d.parts.certificate), textOf(n.parts.certificate); was != is && is != "" {
+	if was, is := textOf(d.parts.certificate), textOf(n.parts.certificate); (was != is || d.renewed) && is != "" {
 		n.report.Changed = append(n.report.Changed, "TLS: "+is)
 	}
 	return nil
@@ -283,6 +283,7 @@ func (d *Daemon) apply(ctx context.Context, n *next) error {
 	if d.etcd != nil {
 		d.etcd.configure(d.now, &d.parts)
 	}
+	d.renewed = false
 	d.CloseUntrusted()
 	d.finder.replace(new(peersOf(n.config, n.self)))
 	addLongNames(d.cfg.Admin.Names, n.config)

@@ -112,6 +112,7 @@ func (d *Daemon) renew(ctx context.Context, w *fileWatch) (text string, err erro
 		return "", nil
 	}
 	d.now = &next
+	d.renewed = true
 	d.parts.certificate = next.Certificate
 	settings := d.parts.hostConfig(&next, next.Index(d.Config().Name))
 	err = d.Change(ctx, func(*node.Machine, time.Duration, *host.Effects) { d.Reconfigure(&settings) })

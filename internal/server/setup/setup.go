@@ -50,6 +50,7 @@ type Daemon struct {
 	now       *config.Config // in force, except for settings that need a restart; reloading guards it and parts
 	parts     parts
 	waiting   []string // settings that the last reload has left for a restart
+	renewed   bool     // the daemon has taken renewed files of TLS, and no reload has reported them
 }
 
 // Start binds all addresses, builds the machine and runs it. It returns once clients can connect.
