@@ -97,7 +97,7 @@ func TestDebian(t *testing.T) {
 		h := boot(t, base, packages, "alpha")[0]
 		h.install("new")
 		h.run(`evensong kv put notes/first early`)
-		const listens = `grep -i ':094B 0*:0000 0A' /proc/net/tcp /proc/net/tcp6` // at port 2379
+		const listens = `grep -i ':094B 0*:0000 0A' /proc/net/tcp*` // at port 2379
 		h.run(`! ` + listens)
 		h.run(commands(t, "## The port for etcd's clients", 1)[0])
 		h.await(`journalctl -u evensong | grep "etcd's clients is ready"`)
