@@ -50,10 +50,11 @@ func (s *server) admit(ctx context.Context) error {
 	return s.refusal(c, access.Open, err)
 }
 
-// admitHTTP applies admit to all requests in HTTP/1, also to the health checks.
+// admitHTTP applies admit to the requests in HTTP/1 that are no probes.
 func (s *server) admitHTTP(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := s.admit(r.Context()); err != nil {
+			s.countRefusal(s.list(clientOf(r.Context()), true), err)
 			writeError(w, err)
 			return
 		}

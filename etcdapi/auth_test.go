@@ -286,9 +286,10 @@ func TestRulesOfAddresses(t *testing.T) {
 		s.reload(0)
 		s.want(want, getting(s.ctx, c))
 		s.want(want, listing(s.ctx, c))
-		if got := s.post(nil, "/version", "", ""); strings.Contains(got, "permission denied") != (want != nil) {
-			t.Errorf("/version: %s", got)
+		if got := s.post(nil, "/v3/unknown", "", "{}"); strings.Contains(got, "permission denied") != (want != nil) {
+			t.Errorf("JSON: %s", got)
 		}
+		s.contains(s.post(nil, "/version", "", ""), "etcdserver") // a probe needs no rule
 	}
 }
 

@@ -180,7 +180,8 @@ func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) er
 		return clientError(c.Finish())
 	}
 	room, n := s.reads, int64(1)
-	if c.Do == dataserver.CallUpdate {
+	isUpdate := c.Do == dataserver.CallUpdate
+	if isUpdate {
 		room, n = s.updates, int64(max(bytes, allUpdateBytes/mostUpdates))
 	}
 	if c.Stale { // a stale read does not wait in the daemon
@@ -195,6 +196,9 @@ func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) er
 	err = s.submit(ctx, c, room, n)
 	if err == nil && !c.IsLong() {
 		err = c.Finish()
+	}
+	if err != nil && isUpdate {
+		s.countFailedUpdate(err)
 	}
 	return s.callError(ctx, c, err)
 }

@@ -44,6 +44,9 @@ type client struct {
 	isHTTP2     bool
 	offersHTTP1 bool // in its TLS handshake; see http2.go
 
+	listOnce sync.Once
+	listed   host.EtcdClient // see server.list
+
 	account    *budget.Account
 	unread     unreadList
 	turns      *semaphore.Weighted // see mostTurns

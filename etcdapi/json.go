@@ -5,8 +5,6 @@ package etcdapi
 import (
 	"context"
 	"encoding/json"
-	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -26,15 +24,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
-
-	"evensong/internal/proto/dataserver"
 )
 
-const (
-	bodyTime = time.Minute
-	// healthTime bounds the read of a health check.
-	healthTime = 3 * time.Second
-)
+const bodyTime = time.Minute
 
 // newHTTP returns the server for HTTP/1.
 func (s *server) newHTTP() *http.Server {
@@ -60,55 +52,22 @@ func (s *server) newHTTP() *http.Server {
 			s.serveJSON(gateway, w, r)
 		})
 	}
-	mux.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
-		versions := map[string]string{"etcdserver": version, "etcdcluster": version, "storage": version}
-		writeJSON(w, http.StatusOK, versions)
-	})
-	for _, path := range []string{"/health", "/livez", "/readyz"} {
-		mux.HandleFunc("GET "+path, s.serveHealth)
-	}
-	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) {
-		writeError(w, status.Error(codes.NotFound, `the daemon has its metrics at another port; see "evensong help metrics"`))
-	})
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 		writeError(w, status.Error(codes.NotFound, "this port serves etcd's API v3, but not v2: use gRPC, "+
-			"POST /v3/..., or GET /version, /health, /livez and /readyz"))
+			"POST /v3/..., or GET /version, /health, /livez, /readyz and /metrics"))
 	})
+	all := http.NewServeMux()
+	all.Handle("/", s.admitHTTP(mux))
+	s.handleProbes(all)
 	return &http.Server{
 		// A web page must not make the browser of an operator change keys.
-		Handler:           http.NewCrossOriginProtection().Handler(s.admitHTTP(mux)),
+		Handler:           http.NewCrossOriginProtection().Handler(all),
 		ReadHeaderTimeout: handshakeTime, ReadTimeout: bodyTime, IdleTimeout: 10 * time.Minute,
 		MaxHeaderBytes: headerBytes,
 		ErrorLog:       slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr(), AuthInfo: c.(*client)})
 		},
-	}
-}
-
-// serveHealth answers the checks. Those for liveness, and serializable ones, need no majority.
-func (s *server) serveHealth(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), healthTime)
-	defer cancel()
-	st, err := s.askStatus(ctx)
-	switch {
-	case err != nil || r.URL.Path == "/livez" || r.URL.Query().Get("serializable") == "true":
-	case s.status.Load().isCutOff && st.Status.Err != nil:
-		err = st.Status.Err
-	default:
-		err = s.carryOut(ctx, &dataserver.Call{Do: dataserver.CallRead}, 0)
-	}
-	code, text := http.StatusOK, ""
-	if err != nil {
-		code, text = http.StatusServiceUnavailable, status.Convert(err).Message()
-	}
-	switch {
-	case r.URL.Path == "/health":
-		writeJSON(w, code, map[string]string{"health": fmt.Sprint(err == nil), "reason": text})
-	case err != nil:
-		http.Error(w, text, code)
-	default:
-		_, _ = io.WriteString(w, "ok\n")
 	}
 }
 
@@ -140,9 +99,10 @@ func (m *marshaler) Marshal(v any) (b []byte, err error) {
 		b, err = json.Marshal(errorFields(v))
 	case map[string]proto.Message: // the error that ends a stream
 		st, _ := v["error"].(*spb.Status)
+		code := runtime.HTTPStatusFromCode(codes.Code(st.GetCode()))
 		b, err = json.Marshal(map[string]any{"error": map[string]any{
 			"code": st.GetCode(), "message": st.GetMessage(),
-			"grpc_code": st.GetCode(), "http_code": runtime.HTTPStatusFromCode(codes.Code(st.GetCode())),
+			"grpc_code": st.GetCode(), "http_code": code, "http_status": http.StatusText(code),
 		}})
 	default:
 		b, err = m.JSONPb.Marshal(v)

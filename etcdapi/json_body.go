@@ -21,6 +21,8 @@ import (
 const (
 	// bodyBytes bounds the body of a request, also of a stream. It has room for the longest write in base64.
 	bodyBytes = 3 << 20
+	// discardBytes bounds the bytes that the port reads of a longer body before it refuses the request.
+	discardBytes = 64 << 20
 	// mostObjects bounds the objects in the body of a transaction. An operation has two.
 	mostObjects = 3 * maxAllOps
 )
@@ -36,12 +38,16 @@ func (s *server) serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.
 	control := http.NewResponseController(w)
 	c := clientOf(r.Context())
 	isStream := slices.Contains(streamPaths, r.URL.Path)
+	whole := r.Body
 	r.Body = http.MaxBytesReader(w, r.Body, bodyBytes)
 	switch {
 	case r.Header.Get("Upgrade") != "" && r.Method == http.MethodGet:
 		writeError(w, status.Error(codes.Unimplemented, "this port has no WebSocket; POST answers with a stream"))
 		return
 	case r.ContentLength > bodyBytes:
+		if r.Header.Get("Expect") == "" { // otherwise the client waits for permission to send the body
+			discard(whole)
+		}
 		writeError(w, rpctypes.ErrGRPCRequestTooLarge)
 		return
 	case isStream && r.ContentLength < 0: // the client may send more requests while it reads answers
@@ -58,6 +64,10 @@ func (s *server) serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.
 	}
 	body, hold, err := readBody(c, r)
 	defer hold.Release()
+	if errors.Is(err, rpctypes.ErrGRPCRequestTooLarge) {
+		hold.Release()
+		discard(whole)
+	}
 	if err != nil {
 		writeError(w, err)
 		return
@@ -77,6 +87,10 @@ func (s *server) serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	gateway.ServeHTTP(w, r)
 }
+
+// discard reads the rest of a refused body. Many clients send all of it before they read, and would get a reset in place
+// of the error.
+func discard(body io.Reader) { _, _ = io.CopyN(io.Discard, body, discardBytes) }
 
 // readBody returns the body of a request, and the memory for decoding it. Release the hold even after an error.
 func readBody(c *client, r *http.Request) (body []byte, hold *budget.Hold, err error) {

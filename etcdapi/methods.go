@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -39,6 +40,7 @@ type method struct {
 	grpc.StreamDesc                 // its handler needs no service
 	lasts           bool            // a call can wait for any time
 	need            dataserver.Need // see needs
+	counts          methodCounts
 }
 
 // RegisterService implements grpc.ServiceRegistrar.
@@ -46,7 +48,8 @@ func (s *server) RegisterService(service *grpc.ServiceDesc, impl any) {
 	desc := grpc.ServiceDesc{ServiceName: service.ServiceName}
 	add := func(d grpc.StreamDesc) {
 		name := "/" + service.ServiceName + "/" + d.StreamName
-		m := &method{d, d.ServerStreams || d.StreamName == "Lock" || d.StreamName == "Campaign", needs[name]}
+		m := &method{StreamDesc: d, lasts: d.ServerStreams || d.StreamName == "Lock" || d.StreamName == "Campaign"}
+		m.need = needs[name]
 		s.methods[name] = m
 		d.Handler = func(_ any, stream grpc.ServerStream) error { return s.handle(name, m, stream) }
 		desc.Streams = append(desc.Streams, d)
@@ -71,6 +74,8 @@ func (s *server) RegisterService(service *grpc.ServiceDesc, impl any) {
 // handle serves one call or stream.
 func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err error) {
 	r := newRequest(m, stream)
+	r.counts = &s.counts
+	start := time.Since(s.began)
 	defer func() {
 		r.end()
 		if p := recover(); p != nil {
@@ -78,7 +83,9 @@ func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err e
 				"reason", fmt.Sprint(p), "stack", string(debug.Stack()))
 			err = status.Error(codes.Internal, "the daemon has an internal error; see its log")
 		}
+		s.countEnd(r, start, err)
 	}()
+	s.countStart(r)
 	if err := s.admit(r.ctx); err != nil {
 		return err
 	}
@@ -121,6 +128,7 @@ type request struct {
 	ctx    context.Context
 	method *method
 	client *client
+	counts *portCounts
 	wire   wireStream // nil: the request is in JSON
 	pipe   *pipe      // nil: it is in gRPC
 	prefix [5]byte    // of the message that is being received
@@ -212,7 +220,7 @@ var advice = []struct{ prefix, text string }{
 	{"Maintenance/Hash", `to check the data, use "evensong doctor"`},
 	{"Maintenance/MoveLeader", `the daemons have no leader; to take one out, use "evensong drain"`},
 	{"Maintenance/Downgrade", `the data changes its rules only upward; see "evensong data upgrade"`},
-	{"Maintenance/Alarm", `the daemons have no alarms; see "evensong doctor"`},
+	{"Maintenance/Alarm", `the only alarm is NOSPACE, which a full store raises by itself`},
 	{"", `see "evensong help coming-from-etcd"`},
 }
 

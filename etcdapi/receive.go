@@ -50,8 +50,10 @@ func (r *request) RecvMsg(m any) error {
 	message := m.(proto.Message)
 	if r.wire == nil { // in JSON, serveJSON has reserved the memory
 		err := r.ServerStream.RecvMsg(m)
+		size := proto.Size(message)
+		r.counts.received.Add(uint64(size))
 		if !r.method.ClientStreams {
-			r.bytes = proto.Size(message)
+			r.bytes = size
 		}
 		return err
 	}
@@ -99,6 +101,7 @@ func (r *request) receive(message proto.Message) error {
 		return err
 	}
 	defer whole.Free()
+	r.counts.received.Add(uint64(length))
 	err = r.keepRoom(whole.ReadOnlyData(), isTxn)
 	if err != nil {
 		return err

@@ -32,6 +32,8 @@ func TestMain(m *testing.M) {
 		if p.Host.Config().Name == "small" {
 			b = budget.New(smallMemory)
 		}
+		ports.Store(p.URL, p)
+		defer ports.CompareAndDelete(p.URL, p)
 		budgets.Store(p.URL, b)
 		serve(ctx, p, b)
 	}
@@ -42,6 +44,9 @@ const smallMemory = 192 << 20
 
 // budgets has the budget of each port by its URL.
 var budgets sync.Map
+
+// ports has each port by its URL.
+var ports sync.Map
 
 // withSmallMemory gives the port of a rig the budget of a daemon with smallMemory.
 func withSmallMemory(c *daemon.Config) {

@@ -165,6 +165,7 @@ func (m *outgoing) end() {
 
 // send passes a message on, with its memory.
 func (r *request) send(m *outgoing) error {
+	r.countSent(m)
 	if r.pipe != nil {
 		return r.sendJSON(m)
 	}

@@ -64,6 +64,9 @@ type server struct {
 
 	acceptLog, loginLog, refusalLog, fullLog logLimit
 
+	counts portCounts
+	began  time.Time // durations since then need only the monotonic clock
+
 	budget                *budget.Budget
 	shared                *budget.Account     // for events that many connections share
 	reads, updates, scans *semaphore.Weighted // see calls.go
@@ -97,7 +100,7 @@ func serve(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) {
 		budget: b, shared: b.Shared(), started: make(chan struct{}), running: ctx,
 		reads: semaphore.NewWeighted(mostReads), updates: semaphore.NewWeighted(allUpdateBytes),
 		scans:    semaphore.NewWeighted(mostScans),
-		watching: newWatching(),
+		watching: newWatching(), began: time.Now(),
 	}
 	s.waiters.New = newWaiter
 	s.auth.Store(&data.Auth{})

@@ -3,13 +3,19 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	"evensong/internal/admin"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 )
@@ -46,6 +52,15 @@ func (s *server) askStatus(ctx context.Context) (*dataserver.Call, error) {
 	return c, clientError(err)
 }
 
+// askCopy is askStatus for answers that need a copy of the store. Its error says why the daemon has none.
+func (s *server) askCopy(ctx context.Context) (*dataserver.Call, error) {
+	c, err := s.askStatus(ctx)
+	if err == nil && !c.Status.HasCopy {
+		err = status.Errorf(codes.Unavailable, "this daemon has no copy of the keys: %v", c.Status.Err)
+	}
+	return c, err
+}
+
 // awaitStart waits while the port is new and its store has not begun.
 func (s *server) awaitStart(ctx context.Context) error {
 	select {
@@ -69,6 +84,9 @@ type majority struct {
 	since      time.Time // of the first status without a majority
 	disconnect func()    // ends portStatus.connected
 	logged     string
+	leader     string // the last one
+	loggedFull bool   // the log says that the store is full
+	spaceLog   logLimit
 }
 
 func (s *server) newMajority() *majority {
@@ -110,6 +128,23 @@ func (m *majority) note(st *dataserver.PortStatus) {
 	if m.hasStarted {
 		m.start()
 	}
+	m.noteRoom(st)
+	if st.Leader != "" && st.Leader != m.leader {
+		m.leader = st.Leader
+		m.counts.leaderChanges.Add(1)
+	}
+}
+
+// noteRoom logs that the store is full, at most once a minute, and that it has room again.
+func (m *majority) noteRoom(st *dataserver.PortStatus) {
+	switch {
+	case st.Full != "" && !m.loggedFull && m.spaceLog.allows(time.Minute):
+		m.loggedFull = true
+		m.log.Error("the store of etcd's clients is full; writes that need room fail (alarm NOSPACE)", "reason", st.Full)
+	case st.Full == "" && m.loggedFull && st.HasCopy:
+		m.loggedFull = false
+		m.log.Info("the store of etcd's clients has room again")
+	}
 }
 
 // followStatus keeps server.status up to date. It returns when the daemon ends, or its data fails.
@@ -149,18 +184,37 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 			return nil, err
 		}
 	}
-	if err := s.awaitStart(ctx); err != nil {
-		return nil, err
-	}
-	c, err := s.askStatus(ctx)
+	c, err := s.awaitCopy(ctx)
 	if err != nil {
 		return nil, err
 	}
+	if len(c.Status.Ports) == 0 { // clients would forget all their endpoints
+		return nil, status.Error(codes.Unavailable, "no daemon has announced its port yet")
+	}
+	daemons, err := s.Admin.Members(ctx)
+	if err != nil {
+		return nil, clientError(err)
+	}
+	known := slices.Concat(daemons.Members, daemons.Missing)
 	out := &pb.MemberListResponse{Header: s.header(c)}
 	for _, p := range c.Status.Ports {
-		out.Members = append(out.Members, &pb.Member{ID: idOf(p.Name), Name: p.Name, ClientURLs: []string{p.URL}})
+		out.Members = append(out.Members, memberOf(p, known))
 	}
 	return out, nil
+}
+
+// memberOf describes the daemon of a port. Its peer URL has the address for datagrams from other daemons.
+func memberOf(p data.Port, known []admin.Member) *pb.Member {
+	m := &pb.Member{ID: idOf(p.Name), Name: p.Name, ClientURLs: []string{p.URL}}
+	i := slices.IndexFunc(known, func(d admin.Member) bool { return d.Name == p.Name })
+	if i < 0 {
+		return m
+	}
+	m.Name = cmp.Or(known[i].LongName, p.Name)
+	if known[i].Address != "" {
+		m.PeerURLs = []string{"udp://" + known[i].Address}
+	}
+	return m
 }
 
 type maintenanceServer struct {
@@ -168,12 +222,18 @@ type maintenanceServer struct {
 	*server
 }
 
-// Status describes this daemon.
-func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
-	if err := s.awaitStart(ctx); err != nil {
+// awaitCopy is askCopy after the wait for the store of a new port.
+func (s *server) awaitCopy(ctx context.Context) (*dataserver.Call, error) {
+	err := s.awaitStart(ctx)
+	if err != nil {
 		return nil, err
 	}
-	c, err := s.askStatus(ctx)
+	return s.askCopy(ctx)
+}
+
+// Status describes this daemon.
+func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
+	c, err := s.awaitCopy(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -189,28 +249,53 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 	if st.Err != nil {
 		out.Errors = []string{st.Err.Error()}
 	}
+	for _, a := range s.alarms(st) {
+		out.Errors = append(out.Errors, fmt.Sprintf("memberID:%d alarm:%v", a.MemberID, a.Alarm))
+	}
 	return out, nil
 }
 
-// Alarm finds no alarm, and can raise none. A full store takes writes again as soon as it has room.
+// alarms returns NOSPACE while the store is full.
+func (s *server) alarms(st *dataserver.PortStatus) []*pb.AlarmMember {
+	if st.Full == "" {
+		return nil
+	}
+	return []*pb.AlarmMember{{MemberID: s.memberID, Alarm: pb.AlarmType_NOSPACE}}
+}
+
+// Alarm lists the alarms. No client raises or disarms one: NOSPACE lasts as long as the store is full.
 func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	if r.Action == pb.AlarmRequest_ACTIVATE {
 		return nil, unserved(pb.Maintenance_Alarm_FullMethodName)
 	}
-	out, err := s.Status(ctx, nil)
-	return &pb.AlarmResponse{Header: out.GetHeader()}, err
+	c, err := s.awaitCopy(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out := &pb.AlarmResponse{Header: s.header(c)}
+	switch {
+	case r.Action == pb.AlarmRequest_GET && r.Alarm != pb.AlarmType_CORRUPT:
+		out.Alarms = s.alarms(c.Status)
+	case r.Alarm == pb.AlarmType_NOSPACE && c.Status.Full != "":
+		return nil, status.Errorf(codes.FailedPrecondition, "the store is still full: %s. The alarm then ends by itself",
+			c.Status.Full)
+	}
+	return out, nil
 }
 
 // Defragment waits until the compacted history is gone. The store has no file with holes.
 func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
-	out, err := s.Status(ctx, nil)
-	if err == nil && len(out.Errors) == 0 { // another daemon may have answered the compaction
+	c, err := s.awaitCopy(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if c.Status.Err == nil { // another daemon may have answered the compaction
 		err = s.carryOut(ctx, &dataserver.Call{Do: dataserver.CallRead}, 0)
 	}
 	if err == nil {
 		err = s.awaitTrim(ctx)
 	}
-	return &pb.DefragmentResponse{Header: out.GetHeader()}, err
+	return &pb.DefragmentResponse{Header: s.header(c)}, err
 }
 
 // sleep reports whether the time has passed before the end of ctx.

@@ -55,6 +55,8 @@ func TestCutOffDaemon(t *testing.T) {
 	}
 	wantAnswer(t, a.request("GET", "/health", nil), 503, `"health":"false"`)
 	wantAnswer(t, a.request("GET", "/readyz", nil), 503, "waiting")
+	wantAnswer(t, a.request("GET", "/readyz?exclude=linearizable_read", nil), 200, "ok")
+	a.wantMetric(0, "etcd_server_has_leader")
 	wantAnswer(t, a.request("GET", "/livez", nil), 200, "ok")
 	wantAnswer(t, a.request("POST", "/v3/kv/range", nil, "Grpc-Metadata-Hasleader", "true"), 503, "no leader")
 	if a.logged("the port for etcd's clients cannot serve") == 0 {

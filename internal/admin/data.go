@@ -211,7 +211,7 @@ func (d *dataQuery) readOptions(r *http.Request) (err error) {
 		value *bool
 	}{
 		{"stale", q.Get("stale") != "", &d.Stale}, {"raw", q.Has("raw"), &d.Raw}, {"all", q.Has("all"), &d.All},
-		{"binary", q.Has("binary"), &d.Binary},
+		{"binary", q.Has("binary"), &d.Binary}, {"tree", q.Has("tree"), &d.Tree},
 	} {
 		if !flag.given {
 			continue
@@ -222,6 +222,10 @@ func (d *dataQuery) readOptions(r *http.Request) (err error) {
 	}
 	if d.Raw && (d.Do == datajson.DoDelete || d.Do == datajson.DoTransact) {
 		return Invalid("set raw only for GET and PUT", "%s takes no parameter raw", r.Method)
+	}
+	listsEtcd := d.Do == datajson.DoList && datajson.IsStore(d.Space, d.Map)
+	if d.Tree && !listsEtcd {
+		return Invalid("set tree only for GET /v1/kv/etcd/keys", "this request takes no parameter tree")
 	}
 	if text := q.Get("after_bytes"); text != "" {
 		// A plus in a query arrives as a space.

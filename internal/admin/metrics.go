@@ -205,6 +205,8 @@ var metrics = []metric{
 		ofData(func(d *DataState) int { return d.LockWaiters })},
 	{"evensong_data_bytes", "Size of the replicated data.", gauge, "", ofData(func(d *DataState) int { return d.Bytes })},
 	{"evensong_data_bytes_max", "Limit of that size, in the whole cluster.", gauge, "", ofData(func(d *DataState) int { return d.Limit })},
+	{"evensong_data_full", "1 while that limit refuses writes.", gauge, "",
+		ofData(func(d *DataState) int { return bit(d.Full) })},
 	{"evensong_data_copies", "Copies of maps and counters at clients.", gauge, "", ofData(func(d *DataState) int { return d.Copies })},
 	{"evensong_data_history_bytes", "History of etcd's keys, besides the data.", gauge, "",
 		ofData(func(d *DataState) int { return d.HistoryBytes })},

@@ -78,7 +78,7 @@ export function show(all, own, every) {
     say(name.lastChild, d.text);
     name.colSpan = d.status ? 1 : 4;
     for (const cell of [clients, sent, delivered]) cell.hidden = !d.status;
-    say(clients, number(d.status?.clients.sessions ?? 0));
+    say(clients, number((d.status?.clients.sessions ?? 0) + (d.status?.clients.etcd?.connected ?? 0)));
     say(sent, d.rates ? rate(d.rates.sent) : "–");
     say(delivered, d.rates ? rate(d.rates.delivered) : "–");
   });

@@ -22,6 +22,7 @@ const keys = new Pager("keys", "keys", () => tell("list"));
 
 export let space = ""; // that the reader has chosen
 let map = "";
+const isEtcd = () => space === "etcd" && map === "keys";
 
 // voters shows the voters and the size of all data, from the status of the page's daemon.
 export function voters(own) {
@@ -47,7 +48,7 @@ export async function ask() {
     limit: rows.spaces, after: last?.space ?? "" })}`, dataPatience), "");
   const none = !page.entries.length && !spaces.trail.length;
   if (none) chooseSpace("");
-  else if (!space) chooseSpace((page.entries.find((e) => e.space === "main") ?? page.entries[0])?.space ?? "");
+  else if (!space) chooseSpace(firstSpace(page.entries.map((e) => e.space)));
   $("browser").hidden = none;
   $("stale").hidden = none || Boolean(page.error) || page.status.commits;
   say($("data-note"), none && page.error ? page.error.message : rights(page.hidden, none));
@@ -56,6 +57,9 @@ export async function ask() {
   if (space) await askObjects();
   return map ? askKeys() : 0;
 }
+
+// The daemon lists the space of etcd's programs only if they use it.
+const firstSpace = (names) => ["etcd", "main"].find((name) => names.includes(name)) ?? names[0] ?? "";
 
 function rights(hidden, none) {
   if (!hidden) return none ? "There is no data yet. Store a key with: evensong kv put MAP/KEY VALUE" : "";
@@ -120,39 +124,64 @@ function chooseMap(name) {
   empty($("keys"));
   $("map").hidden = !name;
   say($("revision"), "");
-  write($("map-name"), shorten(name, 64));
+  say($("map-title"), isEtcd() ? "Keys of etcd's programs" : "Keys of ");
+  write($("map-name"), isEtcd() ? "" : shorten(name, 64));
+  say($("version-title"), isEtcd() ? "Revision" : "Version");
+  empty($("folders"));
 }
 
 // Only the keys of etcd's programs can be any bytes. The daemon takes a blank for a plus, which is shorter in a query.
 const keyOf = (entry) => entry.key ?? decode(atob(entry.key_bytes));
 const after = (entry) => ({ after: entry?.key, after_bytes: entry?.key_bytes?.replaceAll("+", " ") });
-const list = (query) => entries([space, map], { ...query, raw: true, binary: space === "etcd" && map === "keys" });
+const list = (query) => entries([space, map], { ...query, raw: true, tree: isEtcd() });
+
+// Kubernetes keeps its Secrets under such keys. The table does not show their values to each passer-by.
+const isSecret = (key) => isEtcd() && /(^|\/)secrets?\//i.test(key);
 
 async function askKeys() {
   const page = await keys.load((last) =>
     list({ ...after(last), prefix: keys.prefix, limit: rows.keys, cut: preview }), "This map has no keys.");
+  const folder = isEtcd() ? keys.prefix.slice(0, keys.prefix.lastIndexOf("/") + 1) : "";
   const all = page.entries.map((e, i) => ({ ...e, text: keyOf(e), before: page.entries[i - 1] ?? keys.trail.at(-1) }));
   $("keys-table").hidden = !all.length;
   say($("revision"), page.revision ? `, at revision ${page.revision}` : "");
-  fill($("keys"), all, (e) => e.text, row, (tr, e) => {
+  showFolders(folder);
+  fill($("keys"), all, (e) => `${folder.length} ${e.folder} ${e.text}`, (e) => row(e, folder), (tr, e) => {
     const [key, value, version, ttl] = tr.cells;
-    key.onclick = () => open(e); // the button of a short key is a small target
-    write(value.firstChild, decode(atob(e.bytes ?? ""), e.size) + (e.size ? "…" : ""));
-    say(value.lastChild, e.size ? bytes(e.size) : e.bytes ? "" : "empty");
-    say(version, String(e.version));
+    key.onclick = () => (e.folder ? keys.search(e.text) : open(e)); // the button of a short key is a small target
+    if (e.folder) return;
+    const hidden = isSecret(e.text);
+    write(value.firstChild, hidden ? "" : decode(atob(e.bytes ?? ""), e.size) + (e.size ? "…" : ""));
+    say(value.lastChild, hidden ? "hidden until you open the key" : e.size ? bytes(e.size) : e.bytes ? "" : "empty");
+    say(version, String((isEtcd() ? e.etcd?.mod_revision : e.version) ?? ""));
     say(ttl, e.ttl ? duration(e.ttl) : "");
   });
   return all.reduce((sum, e) => sum + e.text.length + preview, 0);
 }
 
-function row(entry) {
-  const tr = make("tr"), key = make("th", "", tr), button = make("button", "text", key), value = make("td", "", tr);
+// showFolders shows the way to a folder of etcd's keys. Each step leads back there.
+function showFolders(folder) {
+  const steps = folder ? [{ name: "All keys", prefix: "" }] : [];
+  for (const name of folder.match(/\/*[^/]*\//g) ?? []) steps.push({ name, prefix: steps.at(-1).prefix + name });
+  fill($("folders"), steps, (step) => step.prefix, (step) => {
+    const button = make("button", "text");
+    button.type = "button";
+    write(button, shorten(step.name, 45));
+    button.addEventListener("click", () => keys.search(step.prefix));
+    return button;
+  }, (button, step) => { button.ariaCurrent = step.prefix === folder; });
+}
+
+// row returns the row of a key or a folder. Its name omits the folder that it is in.
+function row(entry, folder) {
+  const tr = make("tr", entry.folder ? "folder" : ""), key = make("th", "", tr), value = make("td", "", tr);
+  const button = make("button", "text", key);
   key.scope = "row";
   button.type = "button";
-  write(button, shorten(entry.text, entry.key_bytes ? 45 : 90));
+  write(button, shorten(entry.text.slice(folder.length) || entry.text, entry.key_bytes ? 45 : 90));
   make("span", "text", value);
-  make("span", "detail", value);
-  for (const name of ["version", "ends in"]) make("td", "number", tr).dataset.name = name;
+  say(make("span", "detail", value), entry.folder ? "folder" : "");
+  for (const name of [isEtcd() ? "revision" : "version", "ends in"]) make("td", "number", tr).dataset.name = name;
   return tr;
 }
 
@@ -184,8 +213,10 @@ function show(entry) {
   write($("entry-value"), decode(value.slice(0, mostShown), long), true);
   $("entry-save").href = URL.createObjectURL(new Blob([octets(value)], { type: "application/octet-stream" }));
   $("entry-save").hidden = false;
+  const { etcd } = entry, numbers = !etcd ? `Version ${entry.version}`
+    : `Version ${etcd.version}, created at revision ${etcd.create_revision}, changed at revision ${etcd.mod_revision}`;
   return [
-    `Version ${entry.version}`, entry.ttl && `ends in ${duration(entry.ttl)}`, bytes(value.length),
+    numbers, entry.ttl && `ends in ${duration(entry.ttl)}`, bytes(value.length),
     long && `the first ${bytes(mostShown)} follow`,
   ].filter(Boolean).join(", ");
 }

@@ -43,8 +43,10 @@ function update(row, s) {
   const reads = s.stalled_seconds < 1 ? "catching up" : `${duration(s.stalled_seconds)} without reading`;
   const place = s.peer ? `from ${s.peer}` : `on the host of ${s.daemon}`, named = s.name && !invented.test(s.name);
   const lag = s.queued_bytes && (s.slow ? "too slow, " : "") + reads;
+  const etcd = s.etcd ? [s.dialect, s.certificate, count(s.etcd.calls, "call"), count(s.etcd.streams, "open stream"),
+    s.etcd.refused && `${number(s.etcd.refused)} refused`] : [];
   title(name.firstChild, named ? s.name : `Client ${place}`);
-  say(name.lastChild, [named ? place : s.name || `at daemon ${s.daemon}`, lag].filter(Boolean).join(", "));
+  say(name.lastChild, [named ? place : s.name || `at daemon ${s.daemon}`, ...etcd, lag].filter(Boolean).join(", "));
   say(queue, s.queued_bytes ? bytes(s.queued_bytes) : "–");
   row.className = s.slow ? "bad" : "";
 }

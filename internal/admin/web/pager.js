@@ -46,6 +46,12 @@ export class Pager {
 
   get prefix() { return this.filter?.value ?? ""; }
 
+  // search shows the entries with a prefix, as if the reader had typed it.
+  search(prefix) {
+    this.filter.value = prefix;
+    this.filter.dispatchEvent(new Event("input"));
+  }
+
   // load asks for the present page, and returns the answer. ask gets the entry before that page, if there is one.
   // none is the note for an empty list.
   async load(ask, none) {

@@ -106,7 +106,9 @@ func judgeData(s *admin.Status) (out []Finding) {
 			find(false, t.Name+" has trouble with its copy of the replicated data", t.Advice())
 		}
 	}
-	if d.IsFull() {
+	if d.Full {
+		find(true, "the replicated data is full, so writes that need room fail", "delete entries, or raise DataLimit")
+	} else if d.IsNearlyFull() {
 		find(false, "the replicated data is nearly full", "delete entries, or raise DataLimit")
 	}
 	for _, n := range d.Notices {

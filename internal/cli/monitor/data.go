@@ -43,9 +43,9 @@ func dataText(d *admin.DataState) string {
 			text += "; the disk of " + v.Name + " " + v.Disk
 		}
 	}
-	if d.IsFull() {
-		text += fmt.Sprintf("; nearly full: %.1f of %.1f MiB are used: delete entries, or raise DataLimit",
-			float64(d.Bytes)/(1<<20), float64(d.Limit)/(1<<20))
+	if full := fullness(d); full != "" {
+		text += fmt.Sprintf("; %s: %.1f of %.1f MiB are used: delete entries, or raise DataLimit",
+			full, float64(d.Bytes)/(1<<20), float64(d.Limit)/(1<<20))
 	}
 	if d.Disk != "" {
 		text += "; " + d.Disk
@@ -55,6 +55,17 @@ func dataText(d *admin.DataState) string {
 		text += "; " + warning
 	}
 	return text
+}
+
+// fullness says how close the data is to its limit; empty: it has room.
+func fullness(d *admin.DataState) string {
+	switch {
+	case d.Full:
+		return "FULL, so writes that need room fail"
+	case d.IsNearlyFull():
+		return "nearly full"
+	}
+	return ""
 }
 
 // dataWarning says in a few words that data is damaged or lost; empty: it is not.
@@ -78,8 +89,8 @@ func dataRemark(d *admin.DataState) string {
 	if !d.Commits && len(d.Voters) > 0 {
 		parts = append(parts, "updates are waiting: "+d.Reason)
 	}
-	if d.IsFull() {
-		parts = append(parts, "the data is nearly full")
+	if full := fullness(d); full != "" {
+		parts = append(parts, "the data is "+full)
 	}
 	for _, t := range d.Transfers {
 		if t.Trouble != "" {

@@ -602,7 +602,7 @@ func writeHost(row rowFunc, s *admin.Status) {
 	row("control", "dangerous commands %s, log level %s, clients at %s, daemons at %s", permitted(s.DangerousMonitor), cmp.Or(s.LogLevel, "fixed"),
 		strings.Join(s.Host.Listen, " "), s.Host.Datagrams)
 	if url := s.Host.EtcdURL; url != "" {
-		row("etcd", "clients at %s", url)
+		row("etcd", "clients at %s%s", url, etcdCounts(s))
 	}
 }
 
@@ -685,4 +685,14 @@ func runs(n, datagrams uint64) string {
 		return "none"
 	}
 	return fmt.Sprintf("%d of %.1f datagrams", n, float64(datagrams)/float64(n))
+}
+
+// etcdCounts continues the line about etcd's port. Daemons up to 0.2.0 report no counts.
+func etcdCounts(s *admin.Status) string {
+	e := s.Clients.Etcd
+	if e == nil {
+		return ""
+	}
+	return fmt.Sprintf("; connected %d, streams %d, watchers %d, accepted %d, requests refused %d, failed logins %d",
+		e.Connected, e.Streams, s.Data.Watchers, e.Accepted, e.Refused, e.FailedLogins)
 }

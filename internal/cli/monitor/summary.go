@@ -43,7 +43,11 @@ func writeSummary(w io.Writer, columns int, r *Report) error {
 	}
 	writeMemberTroubles(row, s, listSome)
 	writeDataSummary(row, &s.Data)
-	row("clients", "%d at this daemon; %s in the cluster", s.Clients.Sessions, amount.Of(s.Clients.Groups, "group"))
+	ofEtcd := ""
+	if e := s.Clients.Etcd; e != nil && e.Connected > 0 {
+		ofEtcd = fmt.Sprintf(" (%d at etcd's port)", e.Connected)
+	}
+	row("clients", "%d at this daemon%s; %s in the cluster", s.Clients.All(), ofEtcd, amount.Of(s.Clients.Groups, "group"))
 	if d := r.Delta; d != nil {
 		row("traffic", "%s messages/s", rate(d.Messages, d.Seconds))
 	}
@@ -145,6 +149,10 @@ func mishaps(s *admin.Status) (list []string) {
 	add(ignored["packet"]+ignored["wrapped"]+ignored["impostor"]+ignored["format"], "foreign or corrupt datagram", "")
 	add(s.Order.Withheld, "message", " withheld")
 	add(s.Clients.RefusedSessions, "client", " refused at a limit")
+	if e := s.Clients.Etcd; e != nil {
+		add(e.Refused, "request", " refused at etcd's port")
+		add(e.FailedLogins, "failed login", " at etcd's port")
+	}
 	add(s.Clients.TLSFailures, "failed TLS handshake", "")
 	add(s.Clients.SlowTimes, "slow client", "")
 	add(s.Clients.Dropped, "message", " dropped for slow clients")

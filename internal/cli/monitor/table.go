@@ -54,7 +54,7 @@ func (o Output) writeRows(w io.Writer, rs []*Report) error {
 		if r.Delta != nil && r.Delta.Seconds > 0 {
 			speed = short(uint64(float64(r.Delta.Messages)/r.Delta.Seconds + 0.5))
 		}
-		row(s.Name, state(s), age(s.Uptime), short(uint64(s.Clients.Sessions)), short(s.Order.DeliveredMessages), speed,
+		row(s.Name, state(s), age(s.Uptime), short(uint64(s.Clients.All())), short(s.Order.DeliveredMessages), speed,
 			short(s.Packets.Retransmitted))
 	}
 	return t.Flush()

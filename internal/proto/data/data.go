@@ -210,6 +210,9 @@ func (s *State) Bytes() int { return s.bytes }
 // can exceed it: then only updates that need no room succeed.
 func (s *State) Limit() int { return s.LimitInForce().Bytes }
 
+// Room is the number of bytes that updates can still add. It is negative after an update that lowers the limit.
+func (s *State) Room() int { return s.limit - s.bytes }
+
 // grow adds n bytes to a space, if there is room.
 func (s *State) grow(sp *space, n int) bool {
 	if n > 0 && !s.inTransaction && !s.fits(sp, n) {

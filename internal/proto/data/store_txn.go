@@ -74,6 +74,7 @@ type Result struct {
 	More      bool       // the limit has cut KVs
 	Lease     int64      // the ID of a granted lease
 	Denied    []int64    // the leases of a renewal that the caller may not renew
+	Needed    int        // with ErrFull: the bytes that the write would have added
 
 	at      Moment   // of its first change
 	listing *listing // not nil: it stands for KVs
@@ -228,6 +229,7 @@ func (s *State) transactStore(t *Txn, out *Result) error {
 		return err
 	}
 	if growth > 0 && s.bytes+growth > s.limit {
+		out.Needed = growth
 		return ErrFull
 	}
 	return walk(t, out, func(op *Op, o *Result) error {

@@ -106,6 +106,8 @@ func (r *Request) read(s *data.State, most int) Answer {
 		return r.listSpace(s, most)
 	case r.Counter != "" && kind > data.Counter, r.Map != "" && kind == data.Counter:
 		return r.wrongKind(s)
+	case r.Tree:
+		return r.listTree(s, most)
 	case r.Do == DoList:
 		return r.listMap(s, most)
 	}
@@ -186,16 +188,7 @@ func (r *Request) listMap(s *data.State, most int) Answer {
 			l.More = skipped > MaxSkipped
 			return !l.More
 		}
-		e := Entry{Version: version}
-		e.Key, e.KeyBytes = SplitKey(string(key))
-		if r.Cut > 0 && len(v) > r.Cut {
-			e.Bytes, e.Size = bytes.Clone(v[:r.Cut]), len(v)
-		} else {
-			e.Value, e.Bytes = r.value(v)
-		}
-		e.TTL = SecondsOf(s.TTL(r.Space, r.Map, e.AnyKey()))
-		e.Permanent = data.HasHolder(r.Map) && s.IsPermanent(r.Space, r.Map, e.Key)
-		if l.add(e) {
+		if l.add(r.entry(s, key, v, version)) {
 			l.Skipped = skipped // the next page counts those after its last entry
 		}
 		return !l.More
@@ -212,6 +205,20 @@ func (r *Request) listMap(s *data.State, most int) Answer {
 			"program that has a copy, or by HTTP"}
 	}
 	return l.Answer
+}
+
+// entry returns an entry of a map for a list.
+func (r *Request) entry(s *data.State, key, v []byte, version uint64) Entry {
+	e := Entry{Version: version}
+	e.Key, e.KeyBytes = SplitKey(string(key))
+	if r.Cut > 0 && len(v) > r.Cut {
+		e.Bytes, e.Size = bytes.Clone(v[:r.Cut]), len(v)
+	} else {
+		e.Value, e.Bytes = r.value(v)
+	}
+	e.TTL = SecondsOf(s.TTL(r.Space, r.Map, e.AnyKey()))
+	e.Permanent = data.HasHolder(r.Map) && s.IsPermanent(r.Space, r.Map, e.Key)
+	return e
 }
 
 // listSpace lists the objects of a space.

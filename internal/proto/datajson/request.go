@@ -115,6 +115,8 @@ type Request struct {
 	Raw bool `json:"raw,omitempty"`
 	// Cut makes list return only the first Cut bytes of a longer value, as Bytes, and its Size.
 	Cut int `json:"cut,omitempty"`
+	// Tree makes the list of etcd's keys return one level of folders: see tree.go. Only HTTP has it.
+	Tree bool `json:"-"`
 	// Machines adds the stored entries of state machines to an export.
 	Machines bool `json:"machines,omitempty"`
 	// Format is the newest format of an export that the sender knows; zero means 1.
@@ -212,6 +214,9 @@ type Entry struct {
 	Permanent bool `json:"permanent,omitempty"`
 	// KeyBytes has a binary key in place of Key.
 	KeyBytes []byte `json:"key_bytes,omitempty"`
+	// In a list with Tree, Folder says that Key is the prefix of several keys. The other entries have Etcd.
+	Folder bool       `json:"folder,omitempty"`
+	Etcd   *Revisions `json:"etcd,omitempty"`
 }
 
 // Encode is the request as JSON. Its Value, if there is one, must be JSON.

@@ -72,6 +72,8 @@ type Call struct {
 	Next     data.Moment // of the next event of Span
 	// Owner is for the shell, to find the caller.
 	Owner any
+	// DisksFull is set by the node for a CallStatus: the daemons refuse updates that need room on their disks.
+	DisksFull bool
 
 	Err      error
 	Store    uint64 // see data.Store.ID; zero: there is no store

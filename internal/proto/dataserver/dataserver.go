@@ -79,6 +79,7 @@ type Machine struct {
 	ticks    ticking
 	compare  comparing
 	port     announcing
+	fullness fullness
 	watchers watchers
 	rights   rightsView // after the last update
 }
@@ -197,6 +198,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		fx.Usage.Lease, fx.Usage.History = m.leaseOfLocks(), m.state.Store().HistoryBytes()
 		fx.Usage.Guarded = m.rights.isGuarded
 		fx.Usage.Auth = m.rights.auth
+		fx.Usage.Full = m.fullness.isFull(m.state)
 		if !m.state.Known() {
 			fx.Fault = FaultRules
 		}
@@ -286,6 +288,7 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	}
 	a := m.state.Apply(entry)
 	m.limit.observe(m.state)
+	m.fullness.observe(m.state, a.Result)
 	m.observeRights()
 	m.compare.take(a.Report)
 	m.gateway.HandleApplied(now, &a, fx)

@@ -190,10 +190,11 @@ func (f Fault) String() string {
 
 // Usage is the memory that the data needs at a daemon.
 type Usage struct {
-	Bytes, Limit int // as the data count them
-	History      int // bytes of the store's history, in addition
-	Copies       int // at clients
-	Watchers     int // of etcd's clients
+	Bytes, Limit int  // as the data count them
+	Full         bool // see full.go
+	History      int  // bytes of the store's history, in addition
+	Copies       int  // at clients
+	Watchers     int  // of etcd's clients
 	Locks        data.Locks
 	Lease        time.Duration // of locks; zero: there is no state
 	Guarded      bool          // see guard.go

@@ -23,6 +23,9 @@ type PortStatus struct {
 	Untrimmed int64       // see data.Store.Untrimmed
 	Index     data.Position
 	Rules     uint64 // of the data; zero: there is none
+	HasCopy   bool   // the daemon has the store, however old
+	Full      string // why writes that need room fail, with advice; empty: they do not
+	Pending   int    // writes of this daemon without an outcome
 }
 
 // announcing is a daemon's state about its port.
@@ -70,8 +73,11 @@ func (m *Machine) answerStatus(c *Call, fx *Effects) {
 		s.Err = fmt.Errorf("%w: %s", ErrNoMajority, m.status.Text)
 	}
 	if st := m.state.Store(); st != nil {
-		s.Bytes = m.state.Size(data.StoreSpace) + st.HistoryBytes()
-		s.Limit = max(s.Bytes+m.state.Limit()-m.state.Bytes(), 1) // for clients, zero means the default
+		s.HasCopy = true
+		s.Full = m.whyFull(c.DisksFull)
+		s.Pending = m.gateway.waiting.len() + m.gateway.open.len() - m.gateway.abandoned
+		s.Bytes = max(m.state.Size(data.StoreSpace)+st.HistoryBytes(), 1) // etcdctl divides by it
+		s.Limit = max(s.Bytes+m.state.Limit()-m.state.Bytes(), 1)         // for clients, zero means the default
 		s.Untrimmed = st.Untrimmed()
 		s.Index = m.state.Index()
 		s.Rules = m.state.Rules()

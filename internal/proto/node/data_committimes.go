@@ -79,7 +79,7 @@ func (t *commitTimer) commit(now time.Duration, committed, length data.Position)
 		b := t.batch(t.first)
 		switch {
 		case b.position <= committed:
-			t.times.add(now-b.at, b.updates)
+			t.times.Add(now-b.at, b.updates)
 		case b.position <= length:
 			return
 		}
@@ -89,7 +89,8 @@ func (t *commitTimer) commit(now time.Duration, committed, length data.Position)
 // abandon drops the batches that are not in the log when a configuration begins. Their clients send them again.
 func (t *commitTimer) abandon() { t.end = t.logged }
 
-func (h *CommitTimes) add(took time.Duration, updates uint32) {
+// Add counts updates that took the same time.
+func (h *CommitTimes) Add(took time.Duration, updates uint32) {
 	i := 0
 	for i < len(CommitBounds) && took > CommitBounds[i] {
 		i++

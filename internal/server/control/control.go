@@ -74,6 +74,10 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 		Slow: admin.Slow{Sessions: st.slow}, TLS: tlsState(st.cfg.TLS, st.TLSRequired), Data: st.data,
 		Order: orderOf(&st), Packets: packetsOf(&st, c.host.Stats()), Clients: clientsOf(&st, c.host.Stats()), Host: c.process(&st.cfg),
 	}
+	if c.EtcdURL != "" {
+		out.Clients.Etcd = new(c.host.EtcdClients().Summary())
+		out.Clients.RefusedRequests["etcd"] = out.Clients.Etcd.Refused
+	}
 	out.Host.Starved, out.Host.Slowdown = st.Starved, st.Slowdown
 	out.Host.TokenTimeout, out.Host.FixedTimers = admin.Duration(st.Timeout), st.FixedTimers
 	if a.Level != nil {
@@ -458,26 +462,32 @@ func sessionOf(m *node.Machine, s *node.SessionStatus, now time.Duration) admin.
 // groupsShown bounds the groups that are listed for one session.
 const groupsShown = 20
 
-// Sessions implements admin.Daemon.
+// Sessions implements admin.Daemon. The clients of etcd's port have the highest IDs.
 func (c *Control) Sessions(ctx context.Context, after uint64, limit int) (admin.SessionPage, error) {
 	p := admin.SessionPage{Sessions: []admin.Session{}}
 	err := c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
 		p.Total = m.Stats().Sessions
 		page := m.SessionPage(after, limit+1)
 		for i := range page {
-			if i == limit {
-				p.Next = page[i-1].ID
-				break
-			}
 			p.Sessions = append(p.Sessions, sessionOf(m, &page[i], now))
 		}
 	})
+	others, total := c.host.EtcdClients().Page(after, limit+1-len(p.Sessions))
+	p.Total += total
+	p.Sessions = append(p.Sessions, others...)
+	if len(p.Sessions) > limit {
+		p.Sessions = p.Sessions[:limit]
+		p.Next = p.Sessions[limit-1].ID
+	}
 	return p, err
 }
 
 // CloseSession implements admin.Daemon.
 func (c *Control) CloseSession(ctx context.Context, id uint64) error {
-	var found bool
+	found := c.host.EtcdClients().Close(id)
+	if found {
+		return nil
+	}
 	err := c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) { found = m.CloseSession(now, id, fx) })
 	if err == nil && !found {
 		err = &admin.Error{Code: admin.CodeNotFound, Text: fmt.Sprintf("there is no session %d", id), Next: "\"evensong monitor sessions\" lists all sessions"}

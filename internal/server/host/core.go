@@ -61,7 +61,8 @@ type core struct {
 	tls   *tlsSide
 	dog   *watchdog // set before the loop runs
 
-	logins logins
+	logins    logins
+	logWrites node.CommitTimes // durations of the writes that append to the log on disk
 
 	start time.Time
 	now   time.Duration // of the current turn

@@ -153,7 +153,11 @@ func (d *dataDisk) write(w *persist.Write) {
 	d.core.stats.DataWrites.Add(1)
 	d.core.stats.DataWriteTime.Add(int64(took))
 	d.noteError(result.Err)
+	hasAppended := result.Err == nil && !w.Change.Whole
 	d.inLoop(func(c *core) {
+		if hasAppended {
+			c.logWrites.Add(took, 1)
+		}
 		r := result
 		r.Took = took
 		r.Space = d.files.Space() // read here, or it could be older than the last one of watchSpace

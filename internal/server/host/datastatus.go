@@ -19,6 +19,8 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	out.Bytes, out.Limit, out.Copies, out.LogBytes = u.Bytes, u.Limit, u.Copies, r.Bytes()
 	out.Locks, out.LockWaiters, out.CommitTimes = u.Locks.Held, u.Locks.Waiters, histogramOf(m.CommitTimes())
 	out.HistoryBytes, out.Watchers = u.History, u.Watchers
+	out.Full = u.Full
+	out.LogWriteTimes = histogramOf(h.core.logWrites)
 	out.Lease = admin.Duration(u.Lease)
 	out.Writes, out.WriteTime = h.stats.DataWrites.Load(), admin.Duration(h.stats.DataWriteTime.Load())
 	if s.Disk || !s.Commits && h.core.cfg.DataOnDisk {

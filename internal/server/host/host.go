@@ -271,6 +271,8 @@ type Host struct {
 	over   chan struct{} // the loop has ended
 	done   chan struct{} // everything has ended
 
+	etcdClients EtcdClients
+
 	terminated   atomic.Bool // by an operator
 	releaseProcs func()      // reverts Config.MaxProcs
 

@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"evensong/internal/admin"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/shared/errno"
@@ -25,6 +26,7 @@ import (
 // An EtcdPort is the port of a daemon for etcd's clients.
 type EtcdPort struct {
 	Host      *host.Host
+	Admin     admin.Daemon   // for the metrics and the member list
 	Listeners []EtcdListener // in the order of EtcdListen
 	URL       string         // that the daemon announces
 	Leased    bool           // reads trust the clocks
@@ -88,7 +90,7 @@ func (d *Daemon) openEtcd(c *config.Config) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", host.ErrConfig, err)
 	}
-	d.etcd = &EtcdPort{Host: d.Host, Leased: c.Etcd.Reads == config.EtcdByLease}
+	d.etcd = &EtcdPort{Host: d.Host, Admin: d.control, Leased: c.Etcd.Reads == config.EtcdByLease}
 	var bound []string
 	for i, a := range list {
 		l, err := d.listenEtcd(a)

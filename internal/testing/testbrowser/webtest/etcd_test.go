@@ -57,7 +57,7 @@ func TestKeysOfEtcd(t *testing.T) {
 	c.crash("a")
 	c.start("a", "--etcd-listen", port)
 	for i := range 14 {
-		putByEtcd(t, port, fmt.Sprintf("/registry/pods/%02d", i), "k8s\x00\n\x09")
+		putByEtcd(t, port, fmt.Sprintf("pod-%02d", i), "k8s\x00\n\x09")
 	}
 	// The last key of the first page is all slashes and plus signs in base64, which a query could make thrice as long.
 	putByEtcd(t, port, strings.Repeat("\xfb\xef\xbe\xff\xff\xff", 10922), "after the longest key")
@@ -66,12 +66,46 @@ func TestKeysOfEtcd(t *testing.T) {
 
 	p := b.Open("http://" + c.daemons["a"].page + "/#token=" + c.token)
 	p.Show(testbrowser.View{Still: true})
-	p.See("17 keys", "at revision 18", "/registry/pods/13", `k8s\x00\n\t`, `\xfb\xef\xbe\xff`, "after the longest key")
+	p.See("17 keys", "at revision 18", "pod-13", `k8s\x00\n\t`, `\xfb\xef\xbe\xff`, "after the longest key")
 	look(t, p, "etcd")
 	p.Click("Next keys")
 	p.See(`\xfc\x00big`, "1.5 MiB", `\xfd`, "empty")
 	p.Click(`\xfc\x00big`)
 	p.See("1.5 MiB, the first 32.0 KiB follow", "Save the value")
+	if errs := p.Errors(); len(errs) > 0 {
+		t.Errorf("errors of the page: %q", errs)
+	}
+}
+
+// TestTreeOfEtcd: the page opens on etcd's keys, and shows folders and revisions. It hides the values of Secrets.
+func TestTreeOfEtcd(t *testing.T) {
+	t.Parallel()
+	b := testbrowser.Start(t)
+	c := newCluster(t, "a")
+	port := fmt.Sprintf("127.0.0.1:%d", testport.Reserve(t))
+	c.crash("a")
+	c.start("a", "--etcd-listen", port)
+	for _, key := range []string{"pods/default/web-0", "pods/default/web-1", "health", "health"} {
+		putByEtcd(t, port, "/registry/"+key, "running")
+	}
+	putByEtcd(t, port, "/registry/secrets/default/token", "hunter2")
+
+	p := b.Open("http://" + c.daemons["a"].page + "/#token=" + c.token)
+	p.Show(testbrowser.View{Still: true})
+	p.See("Keys of etcd's programs, at revision 6", "folder")
+	p.Click("/registry/")
+	p.See("pods/default/", "secrets/default/token", "hidden until you open the key")
+	lacks(t, p, "hunter2")
+	look(t, p, "etcd-tree")
+	p.Click("health")
+	p.See("Version 2, created at revision 4, changed at revision 5")
+	p.Click("Close")
+	p.Click("pods/default/")
+	p.See("web-1")
+	p.Click("All keys")
+	p.Click("/registry/")
+	p.Click("secrets/default/token")
+	p.See("hunter2")
 	if errs := p.Errors(); len(errs) > 0 {
 		t.Errorf("errors of the page: %q", errs)
 	}

@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package etcdapi
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"google.golang.org/grpc/codes"
+)
+
+// The port has those series of etcd's published alerts and dashboard that have a true meaning here. docs/metrics.md
+// lists them, and those that it leaves out.
+
+// mostScrapes bounds the scrapes under way, which need no login. Further ones get 503.
+const mostScrapes = 4
+
+func (s *server) newMetricsHandler() http.Handler {
+	r := prometheus.NewRegistry()
+	r.MustRegister(collector{s}, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	// A compressor takes a megabyte outside the budget.
+	return promhttp.HandlerFor(r, promhttp.HandlerOpts{MaxRequestsInFlight: mostScrapes, DisableCompression: true})
+}
+
+// collector reads the counters and the daemon's state for each scrape.
+type collector struct{ *server }
+
+// Describe implements prometheus.Collector. It describes nothing, because the series depend on the daemon's state.
+func (collector) Describe(chan<- *prometheus.Desc) {}
+
+// Collect implements prometheus.Collector.
+func (c collector) Collect(ch chan<- prometheus.Metric) {
+	ctx, cancel := context.WithTimeout(c.running, healthTime)
+	defer cancel()
+	out := series{ch: ch}
+	c.collectStore(ctx, out)
+	c.collectDaemon(ctx, out)
+	out.counter("etcd_network_client_grpc_received_bytes_total", "Bytes of messages from clients.",
+		c.counts.received.Load())
+	out.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes of messages to clients.", c.counts.sent.Load())
+	for name, m := range c.methods {
+		m.collect(name, out)
+	}
+}
+
+// collectStore has the values that Status and Alarm report.
+func (c collector) collectStore(ctx context.Context, out series) {
+	call, err := c.askCopy(ctx)
+	out.gauge("etcd_server_has_leader", "1 while the daemon has a copy and a majority.",
+		bit(err == nil && call.Status.Err == nil))
+	out.counter("etcd_server_leader_changes_seen_total", "Changes of the member that Status calls the leader.",
+		c.counts.leaderChanges.Load())
+	out.counter("etcd_server_proposals_failed_total", "Writes of this port that did not commit in time.",
+		c.counts.failedUpdates.Load())
+	if err != nil {
+		return
+	}
+	st := call.Status
+	out.gauge("etcd_server_proposals_pending", "Writes of this daemon that wait for their commit.", st.Pending)
+	out.gauge("etcd_server_proposals_applied_total", "Updates of the replicated data that are applied.", int(st.Index))
+	out.gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the keys, the leases and the history.", st.Bytes)
+	out.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "The same size: the store has no holes.", st.Bytes)
+	out.gauge("etcd_server_quota_backend_bytes", "That size plus the room that DataLimit has left.", st.Limit)
+	out.labels = prometheus.Labels{"server_id": strconv.FormatUint(c.memberID, 16), "alarm_type": "NOSPACE"}
+	out.gauge("etcd_debugging_server_alarms", "1 while the store is full.", bit(st.Full != ""))
+}
+
+// collectDaemon has the values that the daemon's own metrics have under other names.
+func (c collector) collectDaemon(ctx context.Context, out series) {
+	st, err := c.Admin.Status(ctx)
+	if err != nil { // etcd_server_has_leader reports a daemon that does not answer
+		return
+	}
+	out.gauge("etcd_server_proposals_committed_total", "Updates of the replicated data that have committed.",
+		int(st.Data.Updates))
+	out.counter("etcd_network_peer_received_bytes_total", "Bytes from all other daemons.", st.Packets.BytesReceived)
+	out.counter("etcd_network_peer_sent_bytes_total", "Bytes to all other daemons.", st.Packets.BytesSent)
+	if h := &st.Data.LogWriteTimes; h.Count > 0 {
+		out.histogram("etcd_disk_wal_fsync_duration_seconds", "Time to write and sync the write-ahead log.",
+			h.Count, h.Seconds, h.UpTo)
+	}
+}
+
+// collect has the series of one method. name is /SERVICE/METHOD.
+func (m *method) collect(name string, out series) {
+	service, short, _ := strings.Cut(name[1:], "/")
+	out.labels = prometheus.Labels{"grpc_type": m.kind(), "grpc_service": service, "grpc_method": short}
+	out.counter("grpc_server_started_total", "Calls and streams that have begun.", m.counts.started.Load())
+	var count uint64
+	upTo := map[float64]uint64{}
+	for i := range m.counts.buckets {
+		count += m.counts.buckets[i].Load()
+		if i < len(handlingBounds) {
+			upTo[handlingBounds[i].Seconds()] = count
+		}
+	}
+	if count > 0 {
+		out.histogram("grpc_server_handling_seconds", "Durations of calls, without Lock and Campaign.",
+			count, time.Duration(m.counts.took.Load()).Seconds(), upTo)
+	}
+	for i := range m.counts.handled {
+		code := codes.Code(i)
+		n := m.counts.handled[i].Load()
+		if n > 0 || code == codes.OK {
+			out.labels["grpc_code"] = code.String()
+			out.counter("grpc_server_handled_total", "Calls and streams that have ended.", n)
+		}
+	}
+}
+
+// kind returns the label grpc_type.
+func (m *method) kind() string {
+	switch {
+	case m.ClientStreams:
+		return "bidi_stream"
+	case m.ServerStreams:
+		return "server_stream"
+	}
+	return "unary"
+}
+
+// series sends values to a scrape, all with the same labels.
+type series struct {
+	ch     chan<- prometheus.Metric
+	labels prometheus.Labels
+}
+
+func (s series) desc(name, help string) *prometheus.Desc {
+	return prometheus.NewDesc(name, help, nil, s.labels)
+}
+
+func (s series) gauge(name, help string, v int) {
+	s.ch <- prometheus.MustNewConstMetric(s.desc(name, help), prometheus.GaugeValue, float64(v))
+}
+
+func (s series) counter(name, help string, v uint64) {
+	s.ch <- prometheus.MustNewConstMetric(s.desc(name, help), prometheus.CounterValue, float64(v))
+}
+
+func (s series) histogram(name, help string, count uint64, seconds float64, upTo map[float64]uint64) {
+	s.ch <- prometheus.MustNewConstHistogram(s.desc(name, help), count, seconds, upTo)
+}
+
+// bit returns 1 for true, and 0 for false.
+func bit(yes bool) int {
+	if yes {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,177 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package admin
+
+import (
+	"path/filepath"
+	"time"
+)
+
+// DataState is about replicated data.
+type DataState struct {
+	Commits    bool   `json:"commits"`          // updates take effect
+	Reason     string `json:"reason,omitempty"` // why they do not, and what to do
+	Durability string `json:"durability"`       // disk or memory: where a majority must have an update
+	Updates    uint64 `json:"updates"`          // that have taken effect, with changes of the voters
+	// Voters are the daemons that count for the majority. Complete ones have all updates.
+	Voters []DataVoter `json:"voters"`
+	// Choices are the copies of the connected daemons, while too few voters have the data. An operator can choose one.
+	Choices []DataCopy `json:"choices,omitempty"`
+	// Transfers are the copies that connected daemons make at present. Releases up to 0.2.0 omit them.
+	Transfers []DataTransfer `json:"transfers,omitempty"`
+	// Unready says why /readyz?data=true fails. Empty: the copy of this daemon is complete, or this is the first start.
+	Unready string `json:"unready,omitempty"`
+	// Disk says why this daemon cannot write the data. Empty: it can.
+	Disk string `json:"disk,omitempty"`
+	// DiskFull says that the disk of this daemon lacks room for a snapshot, or for the last write.
+	DiskFull bool `json:"disk_full,omitempty"`
+
+	// Damage says what is wrong with the files of this daemon. Empty: nothing, or the daemon has a whole copy again.
+	Damage string `json:"damage,omitempty"`
+	// Repairs counts how often this daemon has replaced damaged files.
+	Repairs uint64 `json:"repairs"`
+	// Notices are the losses at this daemon that no operator has acknowledged.
+	Notices []DataNotice `json:"notices,omitempty"`
+	// Unacknowledged names the connected daemons that have notices.
+	Unacknowledged []string `json:"unacknowledged,omitempty"`
+	// Checks says that the daemons compare their logs, and distrust damaged disks. All members must support that.
+	Checks bool `json:"checks"`
+	// Rules is the version of the rules that the data follows; zero: there is no data. The first release with
+	// replicated data knows only version 1.
+	Rules uint64 `json:"rules"`
+	// KnownRules is the newest version that all connected daemons know. Releases up to 0.2.0 omit it.
+	KnownRules uint64 `json:"known_rules,omitempty"`
+
+	Bytes     int      `json:"bytes"`      // of all data, with 64 for each entry and more for names
+	Limit     int      `json:"limit"`      // of Bytes; further updates are refused
+	Copies    int      `json:"copies"`     // of maps and counters, at clients of this daemon
+	LogBytes  int      `json:"log_bytes"`  // updates in this daemon's memory, besides the data
+	DiskBytes int64    `json:"disk_bytes"` // files of this daemon
+	Writes    uint64   `json:"writes"`     // to disk; a write can have many updates
+	WriteTime Duration `json:"write_time"` // that they took together
+
+	// Full says that Limit leaves no room for an ordinary write, or for the last one that it refused to etcd's clients.
+	Full bool `json:"full,omitempty"`
+
+	HistoryBytes int `json:"history_bytes,omitempty"` // of etcd's keys, besides Bytes
+	Watchers     int `json:"watchers,omitempty"`      // of etcd's clients at this daemon
+
+	Locks       int `json:"locks"`        // locks that programs hold, in the whole cluster
+	LockWaiters int `json:"lock_waiters"` // requests that wait for one of them
+	// Lease is how long a lock outlasts the connection of its holder. Zero: unknown, or there is no data.
+	Lease Duration `json:"lease,omitempty"`
+	// CommitTimes is about the updates that this daemon has submitted. Only the metrics show it.
+	CommitTimes Histogram `json:"-"`
+	// LogWriteTimes is about the writes that append to the log on disk. Only the metrics of etcd's port show it.
+	LogWriteTimes Histogram `json:"-"`
+}
+
+// Histogram counts durations.
+type Histogram struct {
+	Count   uint64
+	Seconds float64            // sum of all durations
+	UpTo    map[float64]uint64 // by a bound in seconds: the durations that do not exceed it
+}
+
+// DataNotice reports that a daemon has given up updates that may have been acknowledged.
+type DataNotice struct {
+	Time time.Time `json:"time"`
+	Path string    `json:"path"` // where the daemon keeps these updates
+	Text string    `json:"text"`
+}
+
+// NoticeAdvice says what to do about a notice with this path.
+func NoticeAdvice(path string) string {
+	return "on that host, list the lost updates: evensong data dropped --dir " + filepath.Dir(path) +
+		". Save what you need (evensong help keep-data). Then run: evensong data acknowledge"
+}
+
+// IsNearlyFull reports whether the data has used nine tenths of its limit.
+func (d *DataState) IsNearlyFull() bool { return d.Bytes > d.Limit/10*9 }
+
+// CompleteVoters returns the number of voters that have all updates.
+func (d *DataState) CompleteVoters() (n int) {
+	for _, v := range d.Voters {
+		if v.Complete {
+			n++
+		}
+	}
+	return n
+}
+
+// DataVoter is a daemon that votes on replicated data.
+type DataVoter struct {
+	Name     string `json:"name"`
+	Complete bool   `json:"complete"`
+	// Disk is the problem of its disk: is full, fails or is slow. Empty: none.
+	Disk string `json:"disk,omitempty"`
+	// Outdated says that its release cannot apply the rules of the data. It is never complete then.
+	Outdated bool `json:"outdated,omitempty"`
+}
+
+// DataTransfer is the progress of a daemon that copies the replicated data.
+type DataTransfer struct {
+	Name     string `json:"name"`
+	Donor    string `json:"donor"`
+	Bytes    int    `json:"bytes"`    // of the snapshot that it has received
+	Size     int    `json:"size"`     // of the whole snapshot; zero: it needs none
+	Updates  uint64 `json:"updates"`  // that it asks for; zero while it gets the snapshot
+	Restarts int    `json:"restarts"` // how often the snapshot has begun again
+	// Trouble is "stalled" while the copy makes no progress. It is "outpaced" or "no room" if this daemon has released
+	// its snapshot for lack of memory or disk space.
+	Trouble string `json:"trouble,omitempty"`
+}
+
+// Advice says what an operator can do about the trouble of the copy.
+func (t DataTransfer) Advice() string {
+	switch t.Trouble {
+	case "outpaced":
+		return "updates came faster than the copy: write less for a while, or give the daemons more memory"
+	case "no room":
+		return "this daemon's disk had no room for the updates meanwhile: free space on it"
+	}
+	return "it has stalled: check both daemons and the network"
+}
+
+// DataCopy describes a daemon's copy of the replicated data.
+type DataCopy struct {
+	Name    string    `json:"name"`
+	Began   time.Time `json:"began,omitzero"` // when the data began; zero: the daemon has none
+	Updates uint64    `json:"updates"`        // with changes of the voters
+	Newest  bool      `json:"newest"`         // no connected daemon has a newer copy
+	// Health is "doubtful" if the log has lost its end, and "damaged" after other damage. Empty: it is sound.
+	Health string `json:"health,omitempty"`
+	// Empty says that no user has changed the data.
+	Empty bool `json:"empty,omitempty"`
+	// Unrelated says that this copy and one of other data each have updates that the other lacks.
+	Unrelated bool `json:"unrelated,omitempty"`
+}
+
+// VoterChange adds or removes a voter. Exactly one field is set.
+type VoterChange struct {
+	Add    string `json:"add,omitempty"`
+	Remove string `json:"remove,omitempty"`
+}
+
+// Recovery lets new data begin, because a majority of the voters is lost. Exactly one field is set.
+type Recovery struct {
+	From  string `json:"from,omitempty"`  // the daemon whose copy it begins with
+	Empty bool   `json:"empty,omitempty"` // it begins without updates
+}
+
+// knownRules is KnownRules, also for the status of an older daemon.
+func (d *DataState) knownRules() uint64 {
+	switch {
+	case d.KnownRules > 0:
+		return d.KnownRules
+	case d.Checks:
+		return 2
+	}
+	return 1
+}
+
+// CanUpgrade reports whether all connected daemons know newer rules than the data follows.
+func (d *DataState) CanUpgrade() bool { return d.Rules > 0 && d.Rules < d.knownRules() }
+
+// HasUnknownRules reports whether a connected daemon does not know the rules of the data.
+func (d *DataState) HasUnknownRules() bool { return d.Rules > d.knownRules() }

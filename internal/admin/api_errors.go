@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package admin
+
+import "fmt"
+
+// Codes of errors.
+const (
+	CodeInvalid     = "invalid"     // the request is wrong; status 400
+	CodeAuth        = "auth"        // missing or unknown token; status 401
+	CodeRefused     = "refused"     // not permitted here; status 403
+	CodeNotFound    = "not-found"   // no such group, session or path; status 404
+	CodeMethod      = "method"      // the path wants another method; status 405
+	CodeConflict    = "conflict"    // the data does not match the condition in the request; status 409
+	CodeTooLarge    = "too-large"   // the request is too large; status 413
+	CodeUnavailable = "unavailable" // the daemon is stopping, or too busy to answer in time; status 503
+	CodeFailed      = "failed"      // the request failed; status 500
+	CodeUnknown     = "unknown"     // perhaps the data were changed; status 504
+	CodeFull        = "full"        // there is no space for the data; status 507
+)
+
+// Error is the answer to a request that failed.
+type Error struct {
+	Code string `json:"code"`           // one of the constants, for programs
+	Text string `json:"error"`          // a sentence for operators
+	Next string `json:"next,omitempty"` // advice
+	// Reason tells errors with the same code apart, for programs. It is ReasonUnknownPath or empty.
+	Reason string `json:"reason,omitempty"`
+}
+
+// ReasonUnknownPath comes with CodeNotFound if this release does not have the path. Daemons up to 0.2.0 send no reason.
+const ReasonUnknownPath = "unknown path"
+
+// Error returns the sentence and the advice.
+func (e *Error) Error() string {
+	if e.Next == "" {
+		return e.Text
+	}
+	return e.Text + "; " + e.Next
+}
+
+// Refused reports whether the daemon refused the request, rather than failed.
+func (e *Error) Refused() bool { return e.Code == CodeRefused || e.Code == CodeAuth }
+
+// status returns the HTTP status of the code.
+func (e *Error) status() int {
+	switch e.Code {
+	case CodeInvalid:
+		return 400
+	case CodeAuth:
+		return 401
+	case CodeRefused:
+		return 403
+	case CodeNotFound:
+		return 404
+	case CodeMethod:
+		return 405
+	case CodeConflict:
+		return 409
+	case CodeTooLarge:
+		return 413
+	case CodeUnavailable:
+		return 503
+	case CodeUnknown:
+		return 504
+	case CodeFull:
+		return 507
+	}
+	return 500
+}
+
+// Invalid is an error about a request.
+func Invalid(next, format string, a ...any) *Error {
+	return &Error{Code: CodeInvalid, Text: fmt.Sprintf(format, a...), Next: next}
+}

@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import "evensong/internal/proto/data"
+
+// The data has no alarm of its own. Each daemon applies each refused write, and so all find the store full together.
+
+// leastRoom is the room below which the store counts as full even without a refusal, as after a restart.
+const leastRoom = 1 << 10
+
+// fullness follows whether DataLimit refuses the writes of etcd's clients.
+type fullness struct {
+	needed int // by the last refused write; zero: there has been room for it
+}
+
+// observe takes the result of an update, which may be nil.
+func (f *fullness) observe(s *data.State, r *data.Result) {
+	if r != nil && r.Needed > 0 && r.Needed < s.Limit() { // no delete makes room for a larger write
+		f.needed = r.Needed
+	}
+	if f.needed <= s.Room() {
+		f.needed = 0
+	}
+}
+
+// isFull reports whether the data lacks the room for an ordinary write, or for the last refused one.
+func (f *fullness) isFull(s *data.State) bool {
+	return s != nil && s.Room() < max(f.needed, leastRoom)
+}
+
+// whyFull returns PortStatus.Full.
+func (m *Machine) whyFull(disksFull bool) string {
+	switch {
+	case m.fullness.isFull(m.state):
+		return "the data has reached DataLimit; delete keys, or raise DataLimit"
+	case disksFull:
+		return "the disks of most voters are nearly full; free space on them"
+	}
+	return ""
+}
