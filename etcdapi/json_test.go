@@ -45,7 +45,7 @@ func TestJSON(t *testing.T) {
 		{"POST", "/v3/lock/lock", `{"name":"bA==","lease":255}`, 200, `"key":"bC9mZg=="`},
 		{"POST", "/v3/election/leader", `{"name":"bA=="}`, 200, `"lease":"255"`},
 		{"POST", "/v3/cluster/member/list", ``, 200, `"clientURLs":["` + r.EtcdURL()},
-		{"POST", "/v3/maintenance/snapshot", ``, 501, "evensong data export"},
+		{"POST", "/v3/maintenance/snapshot", ``, 200, `"blob"`},
 		{"POST", "/v3/watch", `{"create_request":{"key":"no base64"}}`, 400, `"grpc_code":3`},
 		{"POST", "/v3/other", ``, 404, `"code":5`},
 		{"GET", "/v2/keys/a", ``, 404, "not v2"},

@@ -216,8 +216,6 @@ func (r *request) end() {
 // advice names the replacement of a method, by the beginning of its name. The first match counts.
 var advice = []struct{ prefix, text string }{
 	{"Cluster/", `daemons join by their configuration; change the voters with "evensong data voters"`},
-	{"Maintenance/Snapshot", `use "evensong data export"`},
-	{"Maintenance/Hash", `to check the data, use "evensong doctor"`},
 	{"Maintenance/MoveLeader", `the daemons have no leader; to take one out, use "evensong drain"`},
 	{"Maintenance/Downgrade", `the data changes its rules only upward; see "evensong data upgrade"`},
 	{"Maintenance/Alarm", `the only alarm is NOSPACE, which a full store raises by itself`},

@@ -127,3 +127,16 @@ func TestCopiesHaveAllKeys(t *testing.T) {
 		t.Error(out, err)
 	}
 }
+
+// A key of a session would never end in an etcd. A time to live becomes a lease.
+func TestNativeKeysInSnapshot(t *testing.T) {
+	s, c, open := bothDoors(t)
+	_, m := open()
+	s.check(m.PutTTL(s.ctx, "expires", "x", time.Hour))
+	s.check(m.PutEphemeral(s.ctx, "session", "x"))
+	r := &rig{t: t, ctx: s.ctx, conn: c}
+	got := strings.Join(r.savedRows(), ", ")
+	if got != "2.0 expires 1 true, 3.0t  0 false" {
+		t.Errorf("the snapshot has the rows %q", got)
+	}
+}

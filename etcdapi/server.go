@@ -57,6 +57,7 @@ type server struct {
 	log      *slog.Logger
 	memberID uint64
 	watching *watching
+	dumping  *dumping
 	grpc     *grpc.Server
 	methods  map[string]*method
 	logins   logins
@@ -101,6 +102,7 @@ func serve(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) {
 		reads: semaphore.NewWeighted(mostReads), updates: semaphore.NewWeighted(allUpdateBytes),
 		scans:    semaphore.NewWeighted(mostScans),
 		watching: newWatching(), began: time.Now(),
+		dumping:  newDumping(),
 	}
 	s.waiters.New = newWaiter
 	s.auth.Store(&data.Auth{})

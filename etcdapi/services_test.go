@@ -98,8 +98,6 @@ func TestOtherServices(t *testing.T) {
 		t.Errorf("the health is %v", check)
 	}
 	for method, want := range map[string]string{
-		pb.Maintenance_Snapshot_FullMethodName:   "evensong data export",
-		pb.Maintenance_HashKV_FullMethodName:     "evensong doctor",
 		pb.Maintenance_MoveLeader_FullMethodName: "evensong drain",
 		pb.Cluster_MemberAdd_FullMethodName:      "evensong data voters",
 		"/other.Service/Method":                  "evensong help",

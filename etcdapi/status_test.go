@@ -48,6 +48,9 @@ func TestCutOffDaemon(t *testing.T) {
 	wantError(t, failure(ends.Recv()), rpctypes.ErrGRPCNoLeader)
 	wantError(t, failure(a.Range(strict, get)), rpctypes.ErrGRPCNoLeader)
 	must(a.Range(a.ctx, get))
+	if rows := a.savedRows(); len(rows) != 1 { // its copy may be the last one
+		t.Errorf("the snapshot has the rows %q", rows)
+	}
 	_ = stays.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
 	must(stays.Recv())
 	if st := must(pb.NewMaintenanceClient(a.conn).Status(a.ctx, &pb.StatusRequest{})); st.Leader != 0 {

@@ -37,6 +37,8 @@ const (
 	CallRead
 	// CallLease describes a lease: Update.Lease, WithKeys; Leases, Keys.
 	CallLease
+	// CallDump takes a view of the whole store: Stale; Dump.
+	CallDump
 	// CallLeases lists the leases: IDs.
 	CallLeases
 	// CallStatus never waits: Port, which the daemon then keeps announced; Status.
@@ -84,6 +86,7 @@ type Call struct {
 	Leases   []data.LeaseInfo
 	Keys     [][]byte
 	IDs      []int64
+	Dump     *data.Dump
 	Status   *PortStatus
 	Notices  []Notice
 	Events   []data.Event
@@ -143,7 +146,7 @@ func (m *Machine) handleCall(in *Input, fx *Effects) {
 		fx.end(c, m.state, m.gateway.judgeStale(c))
 	case CallWatch, CallPoll, CallHangUp, CallEvents, CallNotify:
 		m.watchers.handleCall(c, fx)
-	case CallUpdate, CallRead, CallLease, CallLeases:
+	case CallUpdate, CallRead, CallLease, CallDump, CallLeases:
 		m.gateway.handleCall(in.Now, c, in.Position, fx)
 	default:
 		panic("dataserver: impossible call")
@@ -156,7 +159,7 @@ func (g *Gateway) handleCall(now time.Duration, c *Call, position data.Position,
 		size = len(g.arguments(c))
 	}
 	switch {
-	case c.Do == CallRead && c.Stale:
+	case (c.Do == CallRead || c.Do == CallDump) && c.Stale:
 		c.read(g, now, fx)
 	case size > data.MaxStoreUpdate:
 		fx.end(c, g.state, data.ErrTooMuch)
@@ -282,6 +285,8 @@ func (g *Gateway) readStore(c *Call) {
 	case c.Err != nil:
 	case c.Do == CallRead:
 		g.answerTxn(c)
+	case c.Do == CallDump:
+		c.Dump = g.state.Dump()
 	case c.Do == CallLeases:
 		c.IDs = g.state.Leases()
 	default:

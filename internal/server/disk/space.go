@@ -67,6 +67,21 @@ func (s *space) last() persist.Space {
 // IsFull reports whether a write has failed for lack of space.
 func IsFull(err error) bool { return errno.Is(err, syscall.ENOSPC) || errno.Is(err, syscall.EDQUOT) }
 
+// Spare returns the bytes that a temporary file in a directory may still take. The rest is twice the margin below which
+// the daemon refuses updates.
+func Spare(dir string) int64 {
+	free, size := diskSpace(dir)
+	if size <= 0 {
+		return unknownSpace
+	}
+	return free - 2*marginOf(size, persist.Slack)
+}
+
+// marginOf returns the margin on a disk of a size.
+func marginOf(size, slack int64) int64 {
+	return max(min(reserveSlacks*slack, size/8), min(size/16, marginSlacks*slack))
+}
+
 func (s *space) measure() {
 	free, size := s.volume.Space()
 	if size <= 0 {
@@ -74,7 +89,7 @@ func (s *space) measure() {
 		size = unknownSpace
 	}
 	s.wanted = min(reserveSlacks*s.slack, size/8)
-	s.margin.Store(max(s.wanted, min(size/16, marginSlacks*s.slack)))
+	s.margin.Store(marginOf(size, s.slack))
 	s.files.Store(int64(s.log.Bytes()))
 	s.free.Store(free)
 }

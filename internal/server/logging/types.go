@@ -37,6 +37,7 @@ var kinds = []struct{ prefix, event string }{
 	{"the port for etcd's clients is ready", Print},
 	{"the port for etcd's clients ", Status},
 	{"the store of etcd's clients ", Status},
+	{"a client of etcd's port has saved", Security},
 	{"cannot write the CPU profile", Print},
 	{"the daemon could not start", Exit},
 

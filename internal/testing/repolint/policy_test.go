@@ -81,6 +81,7 @@ var policy = []struct{ name, dir, may string }{
 	{"replicated", "replicated", "vsync data shm statecodec"},
 	{"evensongtest", "evensongtest", "sim replicated"},
 
+	{"scratch", "internal/shared/scratch", ""},
 	{"docs", "docs", ""}, // the manual's pages, for the program
 	{"interop", "internal/testing/interop", "client daemon check"}, // daemons and histories for those tests
 	{"clients", "clients", ""},                                     // clients in other languages, with their manuals and tests

@@ -1,0 +1,141 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"cmp"
+	"iter"
+	"math"
+	"slices"
+	"time"
+)
+
+// dumpRowBytes is the memory of a dumpRow.
+const dumpRowBytes = 32
+
+// A Dump is a view of the store that lists all keys in the order of their last puts, as etcd's database does. Any one
+// goroutine may use it. Call SortAt or SortLasting once, before Keys.
+type Dump struct {
+	view   *Store
+	leases entries
+	bytes  int // of the space
+	total  int // of the state
+
+	at      Moment
+	rows    []dumpRow
+	deleted [][]byte
+}
+
+// A dumpRow has only what the sort needs, because a store can have millions of keys.
+type dumpRow struct {
+	mod int64
+	key []byte
+}
+
+// Dump returns a dump of the store. It takes as little time as a view.
+func (s *State) Dump() *Dump {
+	sp := s.store.keys.space
+	return &Dump{view: s.StoreView(), leases: sp.leases.clone(), bytes: sp.bytes, total: s.bytes + s.store.historyBytes}
+}
+
+// Sizes returns the size of the store's space, and the size of all data with the history.
+func (d *Dump) Sizes() (space, total int) { return d.bytes, d.total }
+
+// Store returns the view. It must not be read after the sort, which drops the history that the dump does not need.
+func (d *Dump) Store() *Store { return d.view }
+
+// Memory returns the bytes that a sort at a revision allocates. It also returns the bytes that the sorted dump keeps
+// alive if updates replace all keys.
+func (d *Dump) Memory(revision int64) (sorting, kept int) {
+	kept = d.bytes
+	if revision < d.view.revision {
+		kept += d.view.historyBytes
+	}
+	return dumpRowBytes * (d.view.keys.entries.count + d.changesFrom(revision)), kept
+}
+
+func (d *Dump) changesFrom(revision int64) int {
+	return d.view.byTime.between(Moment{Revision: revision}.append(nil), nil)
+}
+
+// SortAt selects the keys that a read at a revision returns.
+func (d *Dump) SortAt(revision int64) error {
+	st := d.view
+	switch {
+	case revision < st.compacted:
+		return ErrCompacted
+	case revision > st.revision:
+		return ErrFuture
+	}
+	d.rows = make([]dumpRow, 0, st.keys.entries.count+d.changesFrom(revision+1))
+	d.at = Moment{Revision: revision + 1}
+	r := reader{Store: st, left: math.MaxInt}
+	r.scan(Keys{Key: []byte{0}, End: []byte{0}}, d.at, func(kv KeyValue, _ *leaf) bool {
+		d.rows = append(d.rows, dumpRow{kv.Mod, kv.Key})
+		return true
+	})
+	d.sort()
+	return nil
+}
+
+// SortLasting selects the present keys, except for those that end with a session.
+func (d *Dump) SortLasting() {
+	st := d.view
+	d.rows = make([]dumpRow, 0, st.keys.entries.count)
+	d.at = Moment{Revision: st.revision + 1}
+	st.keys.entries.from(nil, func(e entry) bool {
+		if e.client == 0 {
+			d.rows = append(d.rows, dumpRow{e.numbers().mod, e.key})
+		}
+		return true
+	})
+	d.deleted = make([][]byte, 0, d.changesFrom(st.revision))
+	for key := range st.ChangedKeys(st.revision) {
+		if !st.keys.entries.find(key).found {
+			d.deleted = append(d.deleted, key)
+		}
+	}
+	slices.SortFunc(d.deleted, bytes.Compare)
+	d.deleted = slices.CompactFunc(d.deleted, bytes.Equal)
+	d.sort()
+}
+
+func (d *Dump) sort() {
+	st := d.view
+	if d.at.Revision > st.revision {
+		st.byKey = entries{}
+		st.byTime = entries{}
+	}
+	slices.SortFunc(d.rows, func(a, b dumpRow) int {
+		if a.mod != b.mod {
+			return cmp.Compare(a.mod, b.mod)
+		}
+		return bytes.Compare(a.key, b.key)
+	})
+}
+
+// Keys yields the selected keys by their mod revisions. The keys of one revision are in their own order.
+func (d *Dump) Keys() iter.Seq[*KeyValue] {
+	return func(yield func(*KeyValue) bool) {
+		r := reader{Store: d.view}
+		for _, row := range d.rows {
+			if !yield(r.get(row.key, d.at)) {
+				return
+			}
+		}
+	}
+}
+
+// Deleted returns the keys that the last revision has deleted. Only SortLasting finds them.
+func (d *Dump) Deleted() [][]byte { return d.deleted }
+
+// Leases yields the ID and the time to live of each lease, also of those that native programs have made with a put.
+// The IDs ascend as unsigned numbers.
+func (d *Dump) Leases() iter.Seq2[int64, time.Duration] {
+	return func(yield func(int64, time.Duration) bool) {
+		d.leases.from(nil, func(row entry) bool {
+			return yield(int64(leaseIn(row.key)), time.Duration(readLease(row.value).ttl)*time.Millisecond)
+		})
+	}
+}
