@@ -16,6 +16,7 @@ import (
 	"evensong/internal/cli/data"
 	"evensong/internal/cli/kv"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/shared/termsafe"
 )
 
 // newDataCommand is "evensong data": commands of operators for all replicated data.
@@ -62,7 +63,8 @@ func dataSource(cmd *cobra.Command) (open func(ctx context.Context, stale bool) 
 
 func dataExport() *cobra.Command {
 	var space, file string
-	var stale, all bool
+	var all bool
+	var o data.ExportOptions
 	cmd := &cobra.Command{
 		Use:   "export",
 		Short: "Write a space, or all replicated data, to a file",
@@ -75,8 +77,12 @@ A key with a time to live is saved with the time that it has left. Release 0.1.0
 --dir reads the state directory of a daemon that does not run, or a directory with replaced data that the log of a daemon names.
 Use it when the cluster has lost data that the directory still has.
 
+The space "etcd" comes with etcd's users and roles, and the hashes of their passwords, if root runs the command at the
+daemon's Unix socket. Release 0.2.0 cannot import such a file.
+
 --etcd reads an etcd 3.4 or later, and writes its keys at one revision and its leases as the space "etcd". It takes
---cacert, --cert, --key and --user like etcdctl, and the password from ` + envPassword + `.
+--cacert, --cert, --key, --user and --password like etcdctl, and also the password from ` + envPassword + `. For users and
+roles, it needs the role root, and room for a snapshot of that etcd in the directory for temporary files.
 
 ` + kvHelp,
 		Example: `  evensong data export --all -f all.backup
@@ -88,7 +94,8 @@ Use it when the cluster has lost data that the directory still has.
 	cmd.Flags().StringVar(&space, "space", datajson.DefaultSpace, "`NAME` of the space")
 	cmd.Flags().BoolVar(&all, "all", false, "export all spaces, with their state machines")
 	cmd.Flags().StringVarP(&file, "file", "f", "-", "`FILE` to write; an existing one is replaced when the export is complete")
-	cmd.Flags().BoolVar(&stale, "stale", false, "export the data of this daemon even without a majority, or from a damaged directory; it can be out of date")
+	cmd.Flags().BoolVar(&o.Stale, "stale", false, "export the data of this daemon even without a majority, or from a damaged directory; it can be out of date")
+	cmd.Flags().BoolVar(&o.WithoutUsers, "without-users", false, "leave out etcd's users and roles")
 	completeNoFiles(cmd, "space")
 	open := dataSource(cmd)
 	etcdOptions := etcdSource(cmd)
@@ -105,7 +112,7 @@ Use it when the cluster has lost data that the directory still has.
 		defer stop()
 		var s data.Session
 		if etcd == nil {
-			s, err = open(ctx, stale)
+			s, err = open(ctx, o.Stale)
 			if err != nil {
 				return err
 			}
@@ -116,26 +123,36 @@ Use it when the cluster has lost data that the directory still has.
 		export := func(w io.Writer) (err error) {
 			switch {
 			case etcd != nil:
-				x, err = data.ExportEtcd(ctx, *etcd, w)
+				x, err = exportEtcd(ctx, *etcd, o, w)
 				what = etcd.URL
 			case all:
-				x, err = data.ExportAll(ctx, s, stale, w)
+				x, err = data.ExportAll(ctx, s, o, w)
 				what = amount.Of(x.Spaces, "space")
 			default:
-				x, err = data.Export(ctx, s, space, stale, w)
+				x, err = data.Export(ctx, s, space, o, w)
 			}
 			return err
 		}
-		if file == "-" {
-			err = export(cmd.OutOrStdout())
-		} else {
+		switch out := cmd.OutOrStdout(); {
+		case file != "-":
 			err = data.WriteFile(file, export)
+		case isTerminal(out):
+			err = export(termsafe.Writer(out))
+		default:
+			err = export(out)
 		}
 		if err == nil && file != "-" {
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "exported %s of %s to %s\n", x.Contents(), what, file)
 		}
 		if err == nil && x.Omitted != "" {
 			cmd.PrintErrf("this export leaves out %s; to save everything, use --all\n", x.Omitted)
+		}
+		if err == nil && x.HiddenUsers {
+			advice := data.OnlyRoot
+			if etcd != nil {
+				advice = "to save them, log in as a user with the role root"
+			}
+			cmd.PrintErrf("this export leaves out etcd's users and roles; %s\n", advice)
 		}
 		return err
 	}
@@ -174,7 +191,7 @@ func dataImport() *cobra.Command {
 	var o data.ImportOptions
 	cmd := &cobra.Command{
 		Use:   "import [FILE]",
-		Short: "Restore the entries of an export",
+		Short: "Restore an export, or a snapshot of etcd",
 		Long: `Restore the entries of a file that "evensong data export" has written, or of the standard input. Entries that the file does not
 have stay as they are. A time to live begins again at the import, with the time that was left at the export.
 
@@ -188,11 +205,17 @@ space beside the new one. An interrupted import leaves the space as it was; repe
 The keys of etcd's clients keep their revisions with --exact, or if their map is empty. Otherwise the import makes
 ordinary puts. The store's revision always jumps above the file's and the clock, so watchers must list the keys again.
 
+The file can also be a snapshot of etcd 3.4 to 3.7: from "etcdctl snapshot save", or member/snap/db of a stopped etcd.
+
+etcd's users and roles come last, and as a whole. If the cluster has other ones, the command needs root, and --replace,
+--exact or --keep. An import never turns authentication off, and a file without users leaves the users as they are.
+
 ` + kvHelp,
 		Example: `  evensong data import all.backup
   evensong data import --exact all.backup         # as at the export
   evensong data import --replace main.backup      # back to the old values
-  evensong data import --space copy main.backup   # into another space`,
+  evensong data import --space copy main.backup   # into another space
+  evensong data import snapshot.db                # from etcd`,
 		Args: arguments(0, 1),
 	}
 	cmd.Flags().StringVar(&o.Space, "space", "", "`NAME` of the space to restore into; for a file of all spaces, the only one to restore")
@@ -200,6 +223,7 @@ ordinary puts. The store's revision always jumps above the file's and the clock,
 	cmd.Flags().BoolVar(&o.Keep, "keep", false, "keep entries and state machines that differ, and import the others")
 	cmd.Flags().BoolVar(&o.Exact, "exact", false, "replace each space of the file as a whole: delete what the file lacks")
 	cmd.Flags().BoolVar(&o.Edited, "edited", false, "accept a file that you have edited: ignore its checksum")
+	cmd.Flags().BoolVar(&o.WithoutUsers, "without-users", false, "leave etcd's users and roles as they are")
 	completeNoFiles(cmd, "space")
 	open := dataSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -229,7 +253,7 @@ ordinary puts. The store's revision always jumps above the file's and the clock,
 			return err
 		}
 		defer s.Close()
-		return data.Import(ctx, s, in, o, cmd.OutOrStdout())
+		return importAny(ctx, s, in, o, cmd.OutOrStdout())
 	}
 	return cmd
 }

@@ -4,23 +4,27 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"evensong/cmd/evensong/internal/frometcd"
 	"evensong/internal/cli"
 	"evensong/internal/cli/data"
 )
 
 // etcdSource adds the flags with which "data export" reads an etcd. The function returns nil without --etcd. It reads
 // the flags of the session, but not their variables: those name the certificates for daemons.
-func etcdSource(cmd *cobra.Command) func() (*data.EtcdOptions, error) {
+func etcdSource(cmd *cobra.Command) func() (*frometcd.Options, error) {
 	f := cmd.Flags()
 	url := f.String("etcd", "", "read the keys and leases of the etcd at this `URL`, instead of asking a daemon")
 	authorities := f.String("cacert", "", "with --etcd: `FILE` (PEM) with the authorities to trust, like --ca")
 	completeNoFiles(cmd, "etcd")
-	return func() (*data.EtcdOptions, error) {
+	return func() (*frometcd.Options, error) {
 		if !f.Changed("etcd") {
 			if f.Changed("cacert") {
 				return nil, usage(errors.New("--cacert is for --etcd; for a daemon, use --ca"))
@@ -33,11 +37,50 @@ func etcdSource(cmd *cobra.Command) func() (*data.EtcdOptions, error) {
 			}
 		}
 		text := func(name string) string { return f.Lookup(name).Value.String() }
-		o := &data.EtcdOptions{URL: *url, User: cmp.Or(text("user"), text("login")), Password: text("password")}
+		o := &frometcd.Options{URL: *url, User: cmp.Or(text("user"), text("login")), Password: text("password")}
 		o.TLS = cli.TLS{CA: cmp.Or(*authorities, text("ca")), Cert: text("cert"), Key: text("key")}
 		o.TLS.Use, _ = f.GetBool("tls")
 		o.Timeout, _ = f.GetDuration("timeout")
+		if f.Changed("password") && o.User == "" {
+			return nil, usage(errors.New("--password also needs --user"))
+		}
 		fromEnv(cmd, "password", envPassword, &o.Password)
+		user, password, hasPassword := strings.Cut(o.User, ":")
+		if hasPassword && !f.Changed("password") { // as in etcdctl
+			o.User = user
+			o.Password = password
+		}
 		return o, nil
 	}
+}
+
+// exportEtcd writes an export of an etcd.
+func exportEtcd(ctx context.Context, from frometcd.Options, o data.ExportOptions, w io.Writer) (data.Exported, error) {
+	c, err := frometcd.Dial(ctx, from)
+	if err != nil {
+		return data.Exported{}, err
+	}
+	defer c.Close()
+	return data.ExportEtcd(ctx, c, o, w)
+}
+
+// importAny imports an export, or a snapshot of etcd.
+func importAny(ctx context.Context, t data.Target, in io.Reader, o data.ImportOptions, out io.Writer) error {
+	file := frometcd.NewInput(in)
+	if !file.IsSnapshot() {
+		return data.Import(ctx, t, file, o, out)
+	}
+	wasRead := false
+	err := file.ReadSnapshot(ctx, o.Edited, func(s *frometcd.Snapshot) error {
+		wasRead = true
+		if !s.HasChecksum {
+			fmt.Fprintf(o.Notes, "warning: %s has no checksum, so a damaged value would go unnoticed. "+
+				"After a crash, the database of an etcd can also lack the last writes.\n", o.File)
+		}
+		return data.ImportSnapshot(ctx, t, &s.EtcdSnapshot, o, out)
+	})
+	if err != nil && !wasRead {
+		return data.Unreadable(o.File, err)
+	}
+	return err
 }

@@ -55,7 +55,9 @@ func checkFlags(cmd *cobra.Command) (err error) {
 			err = checkNumber(f)
 		}
 	})
-	if f := cmd.Flags(); err == nil && f.Changed("password") && f.Lookup("login") != nil && !f.Changed("login") {
+	f := cmd.Flags()
+	needsLogin := f.Lookup("login") != nil && !f.Changed("etcd") // etcd's login is --user
+	if err == nil && f.Changed("password") && needsLogin && !f.Changed("login") {
 		err = errors.New("-p also needs a login name; set the name with -n")
 	}
 	return err

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -30,6 +31,9 @@ var moved = strings.NewReplacer(
 	" events.", " history.", "]events.", "]history.", "*events.", "*history.", "*link.", "*udptest.",
 )
 
+// ofEtcd matches the answers of etcd's JSON gateway, which 0.2.0 reads. They are no surface of Evensong.
+var ofEtcd = regexp.MustCompile(`(?m)^json internal/cli/data\.etcd(Error|Lease|Page).*\n((\t.*\n)+}\n)?`)
+
 var record = flag.Bool("record", false, "list the surface of the release anew, from its source")
 
 // TestReleasedSurface: everything that users can rely on in a release is still there, and means the same.
@@ -52,6 +56,7 @@ func checkReleasedSurface(t *testing.T, commit, releasedSurface string, today []
 	if err != nil {
 		t.Fatal(err)
 	}
+	b = ofEtcd.ReplaceAll(b, nil)
 	released := strings.Split(strings.TrimSpace(moved.Replace(string(b))), "\n")
 	slices.Sort(released)
 	for _, line := range released {

@@ -79,7 +79,7 @@ func readTally(t *testing.T, o *tallyObject) (state tally) {
 func exportAll(t *testing.T, s Session) string {
 	t.Helper()
 	var file bytes.Buffer
-	must(ExportAll(t.Context(), s, false, &file))(t)
+	must(ExportAll(t.Context(), s, ExportOptions{}, &file))(t)
 	return file.String()
 }
 
@@ -176,12 +176,12 @@ func TestMachineImport(t *testing.T) {
 	for range 5 {
 		must(o.Do(t.Context(), "x"))(t)
 	}
-	if _, err := Export(t.Context(), s, "main", false, io.Discard); err == nil || !strings.Contains(err.Error(), "--all") {
+	if _, err := Export(t.Context(), s, "main", ExportOptions{}, io.Discard); err == nil || !strings.Contains(err.Error(), "--all") {
 		t.Errorf("a space with only a state machine: %v", err)
 	}
 	must(s.Ask(t.Context(), datajson.Request{Do: datajson.DoAdd, Counter: "n"}))(t)
 	must(s.Ask(t.Context(), datajson.Request{Do: datajson.DoAdd, Space: "billing", Counter: "n"}))(t)
-	if x := must(Export(t.Context(), s, "main", false, io.Discard))(t); x.Omitted != "1 state machine (tally) and 1 other space (billing)" {
+	if x := must(Export(t.Context(), s, "main", ExportOptions{}, io.Discard))(t); x.Omitted != "1 state machine (tally) and 1 other space (billing)" {
 		t.Errorf("a plain export leaves out %q", x.Omitted)
 	}
 	file, want := exportAll(t, s), readTally(t, o)
@@ -200,7 +200,7 @@ func TestMachineImport(t *testing.T) {
 	if _, err = openTally(t, openSpace(t, d, "main")); err == nil || !strings.Contains(err.Error(), "import") {
 		t.Errorf("during the import: %v", err)
 	}
-	if _, err = ExportAll(t.Context(), s, false, io.Discard); err == nil || !strings.Contains(err.Error(), "not finished") {
+	if _, err = ExportAll(t.Context(), s, ExportOptions{}, io.Discard); err == nil || !strings.Contains(err.Error(), "not finished") {
 		t.Errorf("a backup from the time of the import: %v", err)
 	}
 	must(restore(s, file, ImportOptions{}))(t)

@@ -62,7 +62,7 @@ func TestDirectory(t *testing.T) {
 		}
 		entries := func(s Session) string {
 			var out strings.Builder
-			if _, err := Export(t.Context(), s, "main", false, &out); err != nil {
+			if _, err := Export(t.Context(), s, "main", ExportOptions{}, &out); err != nil {
 				t.Fatal(err)
 			}
 			lines := strings.SplitAfter(out.String(), "\n")
@@ -125,7 +125,7 @@ func TestDamagedDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	var out bytes.Buffer
-	if x, err := Export(t.Context(), stored, "main", true, &out); err != nil || x.Entries < 5 || x.Entries > 15 {
+	if x, err := Export(t.Context(), stored, "main", ExportOptions{Stale: true}, &out); err != nil || x.Entries < 5 || x.Entries > 15 {
 		t.Errorf("%+v, %v", x, err)
 	}
 }
@@ -189,7 +189,7 @@ func TestWhileWritten(t *testing.T) {
 	var last int64
 	for range 5 {
 		var out bytes.Buffer
-		if _, err := Export(t.Context(), reader, "main", false, &out); err != nil {
+		if _, err := Export(t.Context(), reader, "main", ExportOptions{}, &out); err != nil {
 			t.Fatal(err)
 		}
 		b, err := read(&out, false)

@@ -6,8 +6,9 @@
 //	import.go  restores it                      directory.go  reads the data of a stopped daemon
 //	voters.go  shows and changes the voters     recover.go    goes on without a majority of them
 //	dropped.go lists dropped updates            machine.go    restores state machines
-//	etcd*.go   exports from an etcd             store.go      restores the keys of etcd's clients
-//	exact.go   replaces whole spaces
+//	etcd.go    takes data of an etcd            store.go      restores the keys of etcd's clients
+//	exact.go   replaces whole spaces            users*.go     saves and restores etcd's users and roles
+//	room.go    checks that an import fits
 package data
 
 import (

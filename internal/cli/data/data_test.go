@@ -29,8 +29,9 @@ type cluster struct {
 	s       *store.State
 	fx      dataserver.Effects
 	changes int
-	clock   uint64            // of the daemon
-	most    int               // bytes of an answer
+	clock   uint64 // of the daemon
+	most    int    // bytes of an answer
+	pass    dataserver.Pass
 	before  func(n int) error // is called before the change n, and can fail it; 0: before a read
 }
 
@@ -48,7 +49,8 @@ func newCluster(t *testing.T) *cluster {
 
 func (c *cluster) ask(r datajson.Request) datajson.Answer {
 	c.g.Advance(time.Second, &c.fx)
-	c.g.HandleJSONRequest(time.Second, &dataserver.JSONRequest{Body: r.Encode(), Most: c.most, Clock: c.clock}, &c.fx)
+	request := &dataserver.JSONRequest{Body: r.Encode(), Most: c.most, Clock: c.clock, Pass: c.pass}
+	c.g.HandleJSONRequest(time.Second, request, &c.fx)
 	for len(c.fx.Updates)+len(c.fx.ReadIndexes) > 0 {
 		if finds := c.fx.ReadIndexes; len(finds) > 0 {
 			c.fx.ReadIndexes = nil
@@ -115,7 +117,7 @@ func (c *cluster) export(space string) string {
 func (c *cluster) file(space string) string {
 	c.t.Helper()
 	var b bytes.Buffer
-	x, err := Export(c.t.Context(), c, space, false, &b)
+	x, err := Export(c.t.Context(), c, space, ExportOptions{}, &b)
 	revisions := bytes.Count(b.Bytes(), []byte(`{"revision":`))
 	if err != nil || x.Entries+x.Leases+revisions != bytes.Count(b.Bytes(), []byte("\n"))-2 {
 		c.t.Fatalf("%+v %v", x, err)
@@ -170,7 +172,7 @@ func TestRoundTrip(t *testing.T) {
 		}
 	}
 	var out bytes.Buffer
-	if _, err := Export(t.Context(), to, "none", false, &out); status(err) != cli.ExitFailure || !strings.Contains(err.Error(), `the space "none" has no data`) || out.Len() > 0 {
+	if _, err := Export(t.Context(), to, "none", ExportOptions{}, &out); status(err) != cli.ExitFailure || !strings.Contains(err.Error(), `the space "none" has no data`) || out.Len() > 0 {
 		t.Errorf("an empty space: %v\n%s", err, &out)
 	}
 }
@@ -270,7 +272,7 @@ func TestBadFiles(t *testing.T) {
 		{"", false, "the file is empty"},
 		{"hello\n", false, "the file is not from"},
 		{"\x1f\x8b\x08", false, "the file is not from"},
-		{strings.Replace(good, "data 1", "data 3", 1), false, `its format is "evensong data 3"`},
+		{strings.Replace(good, "data 1", "data 4", 1), false, `its format is "evensong data 4"`},
 		{head, false, "the file is truncated: the last line is missing"},
 		{good[:len(good)/2], false, "the file is truncated: line"},
 		{good[:len(good)-20], false, "the file is truncated: the last line is not complete"},

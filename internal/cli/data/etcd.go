@@ -21,53 +21,101 @@ const (
 	etcdPageBytes = 8 << 20
 )
 
-// etcdPage is the answer to a range.
-type etcdPage struct {
-	Header struct {
-		Revision int64 `json:"revision,string"`
-	} `json:"header"`
-	KVs []struct {
-		Key     []byte `json:"key"`
-		Value   []byte `json:"value"`
-		Create  int64  `json:"create_revision,string"`
-		Mod     int64  `json:"mod_revision,string"`
-		Version int64  `json:"version,string"`
-		Lease   int64  `json:"lease,string"`
-	} `json:"kvs"`
-	More bool `json:"more"`
+// An Etcd is a connection to an etcd. The module of the program implements it, so this module needs no gRPC.
+type Etcd interface {
+	// Auth returns the users and roles; nil: the login may not read them.
+	Auth(ctx context.Context) (*store.Auth, error)
+	Leases(ctx context.Context) ([]int64, error)
+	// Lease returns the time to live and the time left in seconds, rounded down. An ended lease has -1 left.
+	Lease(ctx context.Context, id int64) (granted, left int64, err error)
+	// Range reads the keys from one on. The revision zero is the present one.
+	Range(ctx context.Context, from []byte, limit int, revision int64) (EtcdPage, error)
+	// String returns its URL.
+	String() string
 }
 
-// etcdLease is a lease in requests and answers.
-type etcdLease struct {
-	ID      int64 `json:"ID,string"`
-	Left    int64 `json:"TTL,string,omitempty"` // seconds, rounded down; -1: the lease has ended
-	Granted int64 `json:"grantedTTL,string,omitempty"`
+// ErrLargeAnswer is the error of a Range that needs a lower limit.
+var ErrLargeAnswer = errors.New("the answer is too large")
+
+// EtcdPage is the answer to a range.
+type EtcdPage struct {
+	Revision int64 // of the store
+	Keys     []store.KeyValue
+	More     bool
+}
+
+// EtcdSnapshot is the content of a snapshot of etcd.
+type EtcdSnapshot struct {
+	Revision int64
+	Leases   []store.LeaseInfo
+	Keys     []store.KeyValue // sorted
+	Auth     *store.Auth
+}
+
+// ImportSnapshot is Import for a snapshot of etcd. It copies no values, so they can be in a mapped file.
+func ImportSnapshot(ctx context.Context, t Target, from *EtcdSnapshot, o ImportOptions, out io.Writer) error {
+	s := newSpace(store.StoreSpace)
+	s.revision = from.Revision
+	s.lines = make([]datajson.Line, 0, len(from.Keys))
+	if from.Auth.Exists() {
+		s.users = &usersFile{Auth: *from.Auth}
+	}
+	var err error
+	for i := 0; i < len(from.Leases) && err == nil; i++ {
+		err = s.add(datajson.LeaseLine(from.Leases[i]))
+	}
+	for i := 0; i < len(from.Keys) && err == nil; i++ {
+		key := &from.Keys[i]
+		if key.Value == nil {
+			key.Value = []byte{} // for a put, nil is no value
+		}
+		err = checkSize(key)
+		if err == nil {
+			err = s.add(datajson.KeyLine(&store.StoredKey{KeyValue: *key}))
+		}
+	}
+	if err != nil {
+		return Unreadable(o.File, err)
+	}
+	from.Keys = nil
+	b := &backup{spaces: []*space{s}}
+	return b.restore(ctx, t, o, out)
+}
+
+// checkSize returns an error for a key that the store cannot take.
+func checkSize(kv *store.KeyValue) error {
+	if len(kv.Key) <= store.MaxStoreKey && len(kv.Value) <= store.MaxStoreValue {
+		return nil
+	}
+	return fail(cli.ExitFailure, "the key %.100q has %d bytes, and its value %d; "+
+		"Evensong takes at most %d and %d. Delete the key in etcd, or make it smaller",
+		kv.Key, len(kv.Key), len(kv.Value), store.MaxStoreKey, store.MaxStoreValue)
 }
 
 // etcdExport is an export from an etcd.
 type etcdExport struct {
 	*exporter
-	c        *etcdClient
+	c        Etcd
 	revision int64          // zero: the first page has not come
 	leases   map[int64]bool // that have a line
 	text     []byte         // lines that are not written yet
 }
 
-// ExportEtcd writes the keys of an etcd at one revision, and its leases, as an export of the store's space.
-func ExportEtcd(ctx context.Context, o EtcdOptions, w io.Writer) (Exported, error) {
-	c, err := dialEtcd(ctx, o)
-	if err != nil {
-		return Exported{}, err
-	}
-	defer c.http.CloseIdleConnections()
+// ExportEtcd writes the keys of an etcd at one revision, its leases, users and roles, as the space of the store.
+func ExportEtcd(ctx context.Context, c Etcd, o ExportOptions, w io.Writer) (Exported, error) {
 	x := &etcdExport{exporter: newExporter(nil, w), c: c, leases: map[int64]bool{}}
-	// Leases come first, so that the revision is young when the keys are read.
-	var all struct {
-		Leases []etcdLease `json:"leases"`
+	// The keys come last, so that their revision is young when they are read.
+	if !o.WithoutUsers {
+		auth, err := c.Auth(ctx)
+		if err != nil {
+			return x.Exported, err
+		}
+		x.HiddenUsers = auth == nil
+		x.setUsers(auth)
 	}
-	_, err = c.call(ctx, "lease/leases", struct{}{}, &all)
-	for i := 0; i < len(all.Leases) && err == nil; i++ {
-		err = x.addLease(ctx, all.Leases[i].ID, false)
+	leases, err := c.Leases(ctx)
+	for i := 0; i < len(leases) && err == nil; i++ {
+		err = x.addLease(ctx, leases[i], false)
 	}
 	if err == nil {
 		err = x.keys(ctx)
@@ -83,14 +131,13 @@ func (x *etcdExport) addLease(ctx context.Context, id int64, hasKey bool) error 
 	if id == 0 || x.leases[id] {
 		return nil
 	}
-	var l etcdLease
-	_, err := x.c.call(ctx, "lease/timetolive", etcdLease{ID: id}, &l)
-	if err != nil || l.Left < 0 && !hasKey {
+	granted, left, err := x.c.Lease(ctx, id)
+	if err != nil || left < 0 && !hasKey {
 		return err
 	}
-	ttl := min(max(l.Granted, 1), int64(store.MaxTTL/time.Second))
+	ttl := min(max(granted, 1), int64(store.MaxTTL/time.Second))
 	info := store.LeaseInfo{ID: id, TTL: time.Duration(ttl) * time.Second}
-	info.Left = max(time.Duration(min(l.Left, ttl-1)+1)*time.Second, time.Millisecond)
+	info.Left = max(time.Duration(min(left, ttl-1)+1)*time.Second, time.Millisecond)
 	line := datajson.LeaseLine(info)
 	x.text, x.leases[id] = line.Append(x.text), true
 	return nil
@@ -100,10 +147,8 @@ func (x *etcdExport) addLease(ctx context.Context, id int64, hasKey bool) error 
 func (x *etcdExport) keys(ctx context.Context) error {
 	from, limit := []byte{0}, firstPage
 	for more := true; more; {
-		var p etcdPage
-		q := map[string]any{"key": from, "range_end": []byte{0}, "limit": limit, "revision": x.revision}
-		size, err := x.c.call(ctx, "kv/range", q, &p)
-		if errors.Is(err, errLargeAnswer) && limit > 1 {
+		p, err := x.c.Range(ctx, from, limit, x.revision)
+		if errors.Is(err, ErrLargeAnswer) && limit > 1 {
 			limit = max(limit/16, 1)
 			continue
 		}
@@ -118,44 +163,55 @@ func (x *etcdExport) keys(ctx context.Context) error {
 		}
 		more = p.More
 		if more {
-			from = append(p.KVs[len(p.KVs)-1].Key, 0)
-			limit = max(min(4*limit, largestPage, int(int64(limit)*etcdPageBytes/int64(size))), 1)
+			from = append(slices.Clip(p.Keys[len(p.Keys)-1].Key), 0)
+			limit = max(min(4*limit, largestPage, int(int64(limit)*etcdPageBytes/p.size())), 1)
 		}
 	}
 	return nil
 }
 
+// size returns the bytes of the page, roughly.
+func (p *EtcdPage) size() (bytes int64) {
+	const numberBytes = 32
+	for i := range p.Keys {
+		bytes += int64(numberBytes + len(p.Keys[i].Key) + len(p.Keys[i].Value))
+	}
+	return bytes
+}
+
 // begin takes the revision of the first page, and writes the header.
-func (x *etcdExport) begin(p *etcdPage) error {
-	x.revision, x.Spaces = p.Header.Revision, 1
+func (x *etcdExport) begin(p *EtcdPage) error {
+	x.revision, x.Spaces = p.Revision, 1
 	switch {
 	case x.revision < 1 || x.revision > store.MaxRevision:
-		return fail(cli.ExitFailure, "the answer of %s has no valid revision; is this an etcd?", x.c.url)
-	case len(p.KVs)+len(x.leases) == 0:
-		return fail(cli.ExitFailure, "%s has no keys and no leases, so there is nothing to export", x.c.url)
+		return fail(cli.ExitFailure, "the answer of %s has no valid revision; is this an etcd?", x.c)
+	case len(p.Keys)+len(x.leases)+len(x.users) == 0:
+		return fail(cli.ExitFailure, "%s has no keys and no leases, so there is nothing to export", x.c)
 	}
 	line := datajson.Line{StoreFields: datajson.StoreFields{Revision: x.revision}}
 	x.text = slices.Concat(line.Append(nil), x.text)
-	h := header{Format: formatTwo, Space: store.StoreSpace, Position: uint64(x.revision), Time: now()}
-	return writeJSON(x.out, &h)
+	h := header{Format: x.format(formatTwo), Space: store.StoreSpace, Position: uint64(x.revision), Time: now()}
+	err := writeJSON(x.out, &h)
+	if err != nil {
+		return err
+	}
+	return x.writeUsers()
 }
 
 // write writes a page that begins at a key.
-func (x *etcdExport) write(ctx context.Context, p *etcdPage, from []byte) error {
-	if len(p.KVs) == 0 && p.More || len(p.KVs) > 0 && string(p.KVs[len(p.KVs)-1].Key) < string(from) {
-		return fail(cli.ExitFailure, "the pages of %s do not advance; is this an etcd?", x.c.url)
+func (x *etcdExport) write(ctx context.Context, p *EtcdPage, from []byte) error {
+	if len(p.Keys) == 0 && p.More || len(p.Keys) > 0 && string(p.Keys[len(p.Keys)-1].Key) < string(from) {
+		return fail(cli.ExitFailure, "the pages of %s do not advance; is this an etcd?", x.c)
 	}
-	for _, kv := range p.KVs {
-		if len(kv.Key) > store.MaxStoreKey || len(kv.Value) > store.MaxStoreValue {
-			return fail(cli.ExitFailure, "the key %.100q has %d bytes, and its value %d; "+
-				"Evensong takes at most %d and %d. Delete the key in etcd, or make it smaller",
-				kv.Key, len(kv.Key), len(kv.Value), store.MaxStoreKey, store.MaxStoreValue)
+	for _, kv := range p.Keys {
+		err := checkSize(&kv)
+		if err == nil {
+			err = x.addLease(ctx, kv.Lease, true)
 		}
-		err := x.addLease(ctx, kv.Lease, true)
 		if err != nil {
 			return err
 		}
-		line := datajson.KeyLine(&store.StoredKey{KeyValue: store.KeyValue(kv)})
+		line := datajson.KeyLine(&store.StoredKey{KeyValue: kv})
 		x.text = line.Append(x.text)
 	}
 	err := x.count(store.StoreSpace, x.text)

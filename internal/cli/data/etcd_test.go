@@ -4,96 +4,59 @@ package data
 
 import (
 	"bytes"
-	"crypto/tls"
-	"encoding/json"
-	"errors"
+	"context"
 	"fmt"
 	"io"
-	"log"
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
-	"evensong/internal/cli"
-	"evensong/internal/testing/testcert"
+	store "evensong/internal/proto/data"
 )
 
-// gateway answers like etcd's JSON gateway. It has 100 keys at revision 7, and its revision grows after each range.
-// Its tokens last for three calls, and it refuses pages of more than 40 keys.
-type gateway struct {
-	t              *testing.T
-	ranges, tokens int
-	uses           int
+// fakeEtcd has two leases, of which one has ended.
+type fakeEtcd func(from []byte, limit int, revision int64) (EtcdPage, error)
+
+func (fakeEtcd) String() string                            { return "the etcd" }
+func (fakeEtcd) Auth(context.Context) (*store.Auth, error) { return &store.Auth{}, nil }
+func (fakeEtcd) Leases(context.Context) ([]int64, error)   { return []int64{-1, 2}, nil }
+
+func (fakeEtcd) Lease(_ context.Context, id int64) (granted, left int64, err error) {
+	if id == -1 {
+		return 60, 29, nil
+	}
+	return 0, -1, nil
 }
 
-func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var q struct {
-		Key             []byte
-		Limit, Revision int
-		ID, Password    string
-	}
-	if err := json.NewDecoder(r.Body).Decode(&q); err != nil {
-		g.t.Error(err)
-	}
-	refuse := func(code int, text string) {
-		w.WriteHeader(http.StatusBadRequest)
-		fmt.Fprintf(w, `{"code":%d,"message":%q}`, code, text)
-	}
-	g.uses++
-	switch token := r.Header.Get("Authorization"); {
-	case r.URL.Path == "/v3/auth/authenticate" && q.Password != "secret":
-		refuse(3, "etcdserver: authentication failed, invalid user ID or password")
-	case r.URL.Path == "/v3/auth/authenticate":
-		g.tokens, g.uses = g.tokens+1, 0
-		fmt.Fprintf(w, `{"token":"%d"}`, g.tokens)
-	case token == "":
-		refuse(3, "etcdserver: user name is empty")
-	case token != fmt.Sprint(g.tokens) || g.uses > 3:
-		refuse(codeUnauthenticated, "etcdserver: invalid auth token")
-	case r.URL.Path == "/v3/lease/leases":
-		fmt.Fprint(w, `{"leases":[{"ID":"-1"},{"ID":"2"}]}`)
-	case r.URL.Path == "/v3/lease/timetolive" && q.ID == "-1":
-		fmt.Fprint(w, `{"ID":"-1","TTL":"29","grantedTTL":"60"}`)
-	case r.URL.Path == "/v3/lease/timetolive":
-		fmt.Fprintf(w, `{"ID":%q,"TTL":"-1"}`, q.ID)
-	case q.Limit > 40:
-		refuse(codeExhausted, "message larger than max")
-	default:
-		if g.ranges > 0 && q.Revision != 7 {
-			g.t.Errorf("a page at revision %d", q.Revision)
+func (e fakeEtcd) Range(_ context.Context, from []byte, limit int, revision int64) (EtcdPage, error) {
+	return e(from, limit, revision)
+}
+
+// The etcd has 100 keys at revision 7, and its revision grows after each range. It refuses pages of more than 40 keys.
+func TestExportEtcd(t *testing.T) {
+	ranges := int64(0)
+	etcd := fakeEtcd(func(from []byte, limit int, revision int64) (EtcdPage, error) {
+		if limit > 40 {
+			return EtcdPage{}, ErrLargeAnswer
 		}
-		var kvs []map[string]any
+		if ranges > 0 && revision != 7 {
+			t.Errorf("a page at revision %d", revision)
+		}
+		var keys []store.KeyValue
 		for i := range 100 {
-			if key := fmt.Appendf(nil, "k%02d", i); bytes.Compare(key, q.Key) >= 0 {
-				lease := map[bool]string{false: "0", true: "3"}[i == 50] // it has ended since
-				kvs = append(kvs, map[string]any{
-					"key": key, "create_revision": "2", "mod_revision": "7", "version": "3", "lease": lease,
-				})
+			kv := store.KeyValue{Key: fmt.Appendf(nil, "k%02d", i), Create: 2, Mod: 7, Version: 3}
+			if i == 50 {
+				kv.Lease = 3 // it has ended since
+			}
+			if bytes.Compare(kv.Key, from) >= 0 {
+				keys = append(keys, kv)
 			}
 		}
-		header := map[string]string{"revision": fmt.Sprint(7 + g.ranges)}
-		page := map[string]any{"header": header, "kvs": kvs[:min(len(kvs), q.Limit)], "more": len(kvs) > q.Limit}
-		_ = json.NewEncoder(w).Encode(page)
-		g.ranges++
-	}
-}
-
-func TestExportEtcd(t *testing.T) {
-	ca, dir := testcert.New(t), t.TempDir()
-	server := httptest.NewUnstartedServer(&gateway{t: t})
-	server.Config.ErrorLog = log.New(io.Discard, "", 0)
-	server.TLS = &tls.Config{
-		Certificates: []tls.Certificate{ca.Sign(nil).TLS}, ClientCAs: ca.Pool, ClientAuth: tls.RequireAndVerifyClientCert,
-	}
-	server.StartTLS()
-	defer server.Close()
-	good := EtcdOptions{URL: server.URL, TLS: cli.TLS{CA: ca.File(dir)}, User: "root", Password: "secret"}
-	good.TLS.Cert, good.TLS.Key = ca.Named("alice").Files(t, dir, "alice")
-
+		ranges++
+		return EtcdPage{Revision: 6 + ranges, Keys: keys[:min(len(keys), limit)], More: len(keys) > limit}, nil
+	})
 	var file bytes.Buffer
-	x, err := ExportEtcd(t.Context(), good, &file)
-	if err != nil || x.Contents() != "100 entries with 2 leases" {
+	x, err := ExportEtcd(t.Context(), etcd, ExportOptions{}, &file)
+	if err != nil || x.Contents() != "100 entries with 2 leases" || !strings.Contains(file.String(), formatTwo) {
 		t.Fatal(err, x.Contents())
 	}
 	c := newStoreCluster(t)
@@ -109,40 +72,49 @@ func TestExportEtcd(t *testing.T) {
 			t.Errorf("the store lacks %s:\n%.500s", want, c.file("etcd"))
 		}
 	}
+}
 
-	for want, change := range map[string]func(*EtcdOptions){
-		"name a user":      func(o *EtcdOptions) { o.User = "" },
-		"check --user":     func(o *EtcdOptions) { o.Password = "wrong" },
-		"name only the":    func(o *EtcdOptions) { o.User = "root:secret" },
-		"set --cacert":     func(o *EtcdOptions) { o.TLS.CA = "" },
-		"set both":         func(o *EtcdOptions) { o.TLS.Key = "" },
-		"one URL":          func(o *EtcdOptions) { o.URL += "," + o.URL },
-		"need a URL with":  func(o *EtcdOptions) { o.URL = strings.Replace(o.URL, "https", "http", 1) },
-		"https:// in the ": func(o *EtcdOptions) { o.URL, o.TLS = strings.TrimPrefix(o.URL, "https://"), cli.TLS{} },
+type withoutLeases struct{ fakeEtcd }
+
+func (withoutLeases) Leases(context.Context) ([]int64, error) { return nil, nil }
+
+// Answers that no etcd gives end the export.
+func TestExportOfNoEtcd(t *testing.T) {
+	for want, page := range map[string]EtcdPage{
+		"no valid revision": {},
+		"nothing to export": {Revision: 2},
+		"do not advance":    {Revision: 2, Keys: []store.KeyValue{{Key: []byte("a")}}, More: true},
+		"takes at most":     {Revision: 2, Keys: []store.KeyValue{{Key: make([]byte, 1<<17)}}},
 	} {
-		o := good
-		change(&o)
-		_, err := ExportEtcd(t.Context(), o, io.Discard)
-		if e, ok := errors.AsType[*cli.ExitError](err); !ok || !strings.Contains(e.Err.Error()+e.Hint, want) {
-			t.Errorf("%v, want %s", err, want)
+		etcd := withoutLeases{func([]byte, int, int64) (EtcdPage, error) { return page, nil }}
+		_, err := ExportEtcd(t.Context(), etcd, ExportOptions{}, io.Discard)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.200v, want %s", err, want)
 		}
 	}
 }
 
-// Answers that no etcd gives end the export.
-func TestExportOfNoEtcd(t *testing.T) {
-	const head = `{"header":{"revision":"2"},`
-	for answer, want := range map[string]string{
-		"<html>": "not the JSON", "{}": "no valid revision", head + `"kvs":[]}`: "nothing to export",
-		head + `"kvs":[{"key":"YQ=="}],"more":true}`:                   "do not advance",
-		head + `"kvs":[{"key":"` + strings.Repeat("A", 1<<17) + `"}]}`: "takes at most",
-	} {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			fmt.Fprint(w, answer)
-		}))
-		_, err := ExportEtcd(t.Context(), EtcdOptions{URL: server.URL}, io.Discard)
-		if server.Close(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%.60s: %.200v, want %s", answer, err, want)
+func TestImportSnapshot(t *testing.T) {
+	snapshot := func(last []byte) *EtcdSnapshot {
+		return &EtcdSnapshot{Revision: 9, Auth: &store.Auth{}, Keys: []store.KeyValue{
+			{Key: []byte("a"), Create: 2, Mod: 4, Version: 2}, {Key: []byte("z"), Value: last, Create: 5, Mod: 5, Version: 1},
+		}}
+	}
+	for _, o := range []ImportOptions{{}, {Exact: true}, {Space: "copy"}} {
+		c := newUsersCluster(t)
+		err := ImportSnapshot(t.Context(), c, snapshot(make([]byte, store.MaxStoreValue+1)), o, io.Discard)
+		if err == nil || !strings.Contains(err.Error(), "nothing was changed") || c.changes > 0 {
+			t.Errorf("%+v: %.200v after %d changes", o, err, c.changes)
+		}
+		err = ImportSnapshot(t.Context(), c, snapshot(nil), o, io.Discard)
+		space := "etcd"
+		want := `"key":"a","create_revision":2,"mod_revision":4,"puts":2,"text":""}`
+		if o.Space != "" {
+			space = o.Space
+			want = `"key":"a","text":""}`
+		}
+		if err != nil || !strings.Contains(c.file(space), want) {
+			t.Errorf("%+v: %v\n%s", o, err, c.file(space))
 		}
 	}
 }

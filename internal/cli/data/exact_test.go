@@ -195,7 +195,7 @@ func TestExactImportBesidePrograms(t *testing.T) {
 		want := readTally(t, o)
 		all := exportAll(t, s)
 		var one strings.Builder
-		must(Export(ctx, s, "main", false, &one))(t)
+		must(Export(ctx, s, "main", ExportOptions{}, &one))(t)
 		must(o.Do(ctx, "later"))(t)
 		must(replicated.OpenMachine(ctx, space, "later", func() *tally { return &tally{} }))(t)
 

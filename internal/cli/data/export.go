@@ -43,6 +43,15 @@ type Exported struct {
 	Machines int    // in the file
 	Leases   int    // that etcd's clients have granted
 	Omitted  string // names the data that the file lacks; empty: there is none
+
+	Users, Roles int  // of etcd's clients
+	HiddenUsers  bool // there may be users and roles, but the exporter may not read them
+}
+
+// ExportOptions are the options of an export.
+type ExportOptions struct {
+	Stale        bool // use the daemon's own copy, however old it is
+	WithoutUsers bool // leave out etcd's users and roles
 }
 
 // exporter writes a backup.
@@ -51,7 +60,8 @@ type exporter struct {
 	s     Session
 	out   io.Writer // the file and sum
 	sum   hash.Hash
-	lines int // with entries, also those of state machines
+	lines int    // with entries, also those of state machines
+	users []byte // lines with etcd's users and roles
 }
 
 func newExporter(s Session, w io.Writer) *exporter {
@@ -60,15 +70,21 @@ func newExporter(s Session, w io.Writer) *exporter {
 }
 
 // Export writes the maps and counters of a space, as they were at one position of the order. If there are none, it
-// fails. A stale export uses the daemon's own copy, however old it is.
-func Export(ctx context.Context, s Session, space string, stale bool, w io.Writer) (Exported, error) {
+// fails.
+func Export(ctx context.Context, s Session, space string, o ExportOptions, w io.Writer) (Exported, error) {
 	x := newExporter(s, w)
-	err := x.space(ctx, datajson.Request{Space: space, Stale: stale}, func(a *datajson.Answer) error {
+	if space == store.StoreSpace {
+		err := x.askUsers(ctx, o)
+		if err != nil {
+			return x.Exported, err
+		}
+	}
+	err := x.space(ctx, datajson.Request{Space: space, Stale: o.Stale}, func(a *datajson.Answer) error {
 		format := formatOne
 		if a.Format > 1 { // 0.1.0 must refuse the file
 			format = formatTwo
 		}
-		return writeJSON(x.out, &header{Format: format, Space: space, Position: a.Version, Time: now()})
+		return writeJSON(x.out, &header{Format: x.format(format), Space: space, Position: a.Version, Time: now()})
 	})
 	if err != nil {
 		return x.Exported, err
@@ -79,6 +95,8 @@ func Export(ctx context.Context, s Session, space string, stale bool, w io.Write
 		return x.Exported, err
 	case x.Spaces == 0 && len(machines) > 0:
 		return x.Exported, fail(cli.ExitFailure, "the space %q has only state machines; to export them, use --all", space)
+	case x.Spaces == 0 && x.HiddenUsers:
+		return x.Exported, fail(cli.ExitRefused, "the space %q has only users and roles; %s", space, OnlyRoot)
 	case x.Spaces == 0:
 		return x.Exported, fail(cli.ExitFailure, "the space %q has no data; \"evensong data spaces\" lists those that have", space)
 	}
@@ -125,8 +143,12 @@ func omitted(ctx context.Context, s Session, space string, machines []string) st
 }
 
 // ExportAll writes all spaces with their state machines, each as it was at one position. If there are none, it fails.
-func ExportAll(ctx context.Context, s Session, stale bool, w io.Writer) (Exported, error) {
+func ExportAll(ctx context.Context, s Session, o ExportOptions, w io.Writer) (Exported, error) {
 	x, done := newExporter(s, w), map[string]bool{}
+	err := x.askUsers(ctx, o)
+	if err != nil {
+		return x.Exported, err
+	}
 	// The list comes from the daemon's own copy. That is up to date after an export, so a second list has all spaces.
 	for range 2 {
 		all, hidden, err := kv.ListSpaces(ctx, s)
@@ -134,15 +156,15 @@ func ExportAll(ctx context.Context, s Session, stale bool, w io.Writer) (Exporte
 			return x.Exported, err
 		}
 		if hidden {
-			return x.Exported, fail(cli.ExitRefused, "the access rules do not permit this client to read all spaces; "+
-				"add the rule \"allow read space=*\" for it, or export single spaces with --space")
+			return x.Exported, fail(cli.ExitRefused, "this client may not read all spaces; "+
+				"run the command as root on a daemon's host, at its Unix socket, or export single spaces with --space")
 		}
 		for _, e := range all {
 			if done[e.Space] {
 				continue
 			}
 			done[e.Space] = true
-			r := datajson.Request{Space: e.Space, Stale: stale, Machines: true}
+			r := datajson.Request{Space: e.Space, Stale: o.Stale, Machines: true}
 			err := x.space(ctx, r, func(a *datajson.Answer) error { return x.section(e.Space, a.Version) })
 			if err != nil {
 				return x.Exported, err
@@ -158,7 +180,7 @@ func ExportAll(ctx context.Context, s Session, stale bool, w io.Writer) (Exporte
 // section begins a space in a backup of all spaces.
 func (x *exporter) section(space string, position uint64) error {
 	if x.Spaces == 0 {
-		err := writeJSON(x.out, &headerAll{formatTwo, now()})
+		err := writeJSON(x.out, &headerAll{x.format(formatTwo), now()})
 		if err != nil {
 			return err
 		}
@@ -170,8 +192,12 @@ func (x *exporter) section(space string, position uint64) error {
 func (x *exporter) space(ctx context.Context, r datajson.Request, begin func(*datajson.Answer) error) error {
 	began := false
 	outcome, err := pages(ctx, x.s, r, func(a *datajson.Answer) error {
-		if !began && len(a.Lines) > 0 {
+		hasUsers := r.Space == store.StoreSpace && len(x.users) > 0
+		if !began && (len(a.Lines) > 0 || hasUsers) {
 			err := begin(a)
+			if err == nil && hasUsers {
+				err = x.writeUsers()
+			}
 			if err != nil {
 				return err
 			}
@@ -186,11 +212,15 @@ func (x *exporter) space(ctx context.Context, r datajson.Request, begin func(*da
 	})
 	switch {
 	case outcome == datajson.NoMajority:
-		err = fail(cli.ExitRefused, "%w\nto export the data that this daemon has, add --stale", err)
+		err = adviseStale(err)
 	case outcome == datajson.Invalid && r.Machines:
 		err = fail(cli.ExitFailure, "%w\nupgrade the daemon, or read its state directory with --dir", errOlder)
 	}
 	return err
+}
+
+func adviseStale(err error) error {
+	return fail(cli.ExitRefused, "%w\nto export the data that this daemon has, add --stale", err)
 }
 
 // errOlder is about a daemon that refuses requests about state machines.
@@ -230,12 +260,16 @@ func (x *exporter) finish() error {
 	return writeJSON(x.out, &end{Entries: x.lines, Sum: hex.EncodeToString(x.sum.Sum(nil))})
 }
 
-// Contents names the entries, state machines and leases of the export.
+// Contents names the entries, state machines, leases, users and roles of the export.
 func (x *Exported) Contents() string {
+	text := contents(x.Entries, x.Machines)
 	if x.Leases > 0 {
-		return contents(x.Entries, x.Machines) + " with " + amount.Of(x.Leases, "lease")
+		text += " with " + amount.Of(x.Leases, "lease")
 	}
-	return contents(x.Entries, x.Machines)
+	if x.Users+x.Roles > 0 {
+		text += ", " + usersAndRoles(x.Users, x.Roles)
+	}
+	return text
 }
 
 func contents(entries, machines int) string {

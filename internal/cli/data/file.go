@@ -29,12 +29,15 @@ import (
 //
 //	{"format":"evensong data 2","time":"2026-12-23T19:40:00Z"}
 //	{"space":"main","position":812}
+//
+// A file with etcd's users and roles has format 3: see users_file.go.
 
 const (
-	formatKind = "evensong data "
-	formatOne  = formatKind + "1"
-	formatTwo  = formatKind + "2"
-	// newestFormat is the number of that format in requests.
+	formatKind  = "evensong data "
+	formatOne   = formatKind + "1"
+	formatTwo   = formatKind + "2"
+	formatThree = formatKind + "3"
+	// newestFormat is the newest format of the lines that a daemon writes.
 	newestFormat = 2
 	// maxLine is enough for the largest entry in any encoding.
 	maxLine = 8 << 20
@@ -65,7 +68,7 @@ type end struct {
 
 // backup is the content of a file.
 type backup struct {
-	header
+	format  string
 	all     bool // it is a file of all spaces
 	chosen  bool // the user wants only one of them
 	cut     bool // it is edited, and lacks the line with the checksum
@@ -83,6 +86,7 @@ type space struct {
 	stored   storedMachines
 	machines []*machine // made of stored, when the file has ended
 	storeFile
+	users *usersFile // nil: the file has none
 }
 
 func newSpace(name string) *space {
@@ -139,6 +143,10 @@ func read(r io.Reader, edited bool) (*backup, error) {
 		return nil, err
 	}
 	for _, s := range b.spaces {
+		err = s.users.check()
+		if err != nil {
+			return nil, err
+		}
 		s.machines, s.stored = s.stored.assemble(), nil
 		for _, m := range s.machines {
 			if m.damage != nil {
@@ -158,8 +166,9 @@ func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
 		if n == 1 && edited {
 			line = bytes.TrimPrefix(line, []byte(datajson.ByteOrderMark))
 		}
+		isEnd := false
 		switch {
-		case errors.Is(err, io.EOF) && b.Format == "":
+		case errors.Is(err, io.EOF) && b.format == "":
 			return errors.New("the file is empty")
 		case err == io.EOF && edited:
 			return nil
@@ -168,25 +177,27 @@ func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
 		case err != nil:
 			return fmt.Errorf("line %d: %w", n, err)
 		case edited && len(bytes.TrimSpace(line)) == 0:
-		case b.Format == "":
+		case b.format == "":
 			err = b.begin(line)
-		case edited && bytes.HasPrefix(line, []byte(`{"entries":`)): // appended entries may follow
+		default:
+			isEnd, err = b.add(line)
+			if err != nil && !edited && line[len(line)-1] != '\n' {
+				err = fmt.Errorf("the file is truncated: line %d is not complete", n)
+			} else if err != nil {
+				err = fmt.Errorf("line %d: %w", n, err)
+			}
+		}
+		switch {
+		case isEnd && edited: // appended entries may follow
 			b.cut = false
 			_, err = parseEnd(line)
-		case bytes.HasPrefix(line, []byte(`{"entries":`)):
+		case isEnd:
 			err = b.finish(line, hex.EncodeToString(sum.Sum(nil)))
 			_, more := in.ReadByte()
 			if err == nil && more != io.EOF {
 				err = fmt.Errorf("line %d: unexpected data after the last line; if you have added it, add --edited", n+1)
 			}
 			return err
-		default:
-			err = b.add(line)
-			if err != nil && !edited && line[len(line)-1] != '\n' {
-				err = fmt.Errorf("the file is truncated: line %d is not complete", n)
-			} else if err != nil {
-				err = fmt.Errorf("line %d: %w", n, err)
-			}
 		}
 		if err != nil {
 			return err
@@ -195,22 +206,49 @@ func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
 	}
 }
 
-// add reads a line with an entry, or one that begins a space.
-func (b *backup) add(line []byte) error {
-	if b.all && bytes.HasPrefix(line, []byte(`{"space":`)) {
-		return b.addSpace(line)
+// lineKind has the fields that tell the other lines from an entry. Their order in a line means nothing.
+type lineKind struct {
+	Entries, Space, Auth, User, Role json.RawMessage
+	Map, Counter, Machine            json.RawMessage
+}
+
+func kindOfLine(line []byte) (k lineKind) {
+	err := json.Unmarshal(line, &k)
+	if err != nil && bytes.HasPrefix(line, []byte(`{"entries":`)) { // the last line is not complete
+		return lineKind{Entries: line}
 	}
+	if k.Map != nil || k.Counter != nil || k.Machine != nil { // an entry with a wrong field
+		return lineKind{}
+	}
+	return k
+}
+
+// add reads any line after the first one. It only recognizes the last line.
+func (b *backup) add(line []byte) (isEnd bool, err error) {
 	l, err := datajson.ParseLine(line)
+	var kind lineKind
+	if err != nil {
+		kind = kindOfLine(line)
+	}
+	isOfUsers := kind.Auth != nil || kind.User != nil || kind.Role != nil
 	switch {
-	case err != nil:
-		return err
+	case kind.Entries != nil:
+		return true, nil
+	case kind.Space != nil && b.all:
+		return false, b.addSpace(line)
+	case err != nil && !isOfUsers:
+		return false, err
 	case len(b.spaces) == 0:
-		return errors.New("no line before this entry names its space")
+		return false, errors.New("no line before this entry names its space")
 	case l.Machine && !b.all:
-		return errors.New("only an export of all spaces has state machines")
+		return false, errors.New("only an export of all spaces has state machines")
 	}
 	b.entries++
-	return b.spaces[len(b.spaces)-1].add(l)
+	s := b.spaces[len(b.spaces)-1]
+	if isOfUsers {
+		return false, s.addUsers(line, kind)
+	}
+	return false, s.add(l)
 }
 
 func (b *backup) addSpace(line []byte) error {
@@ -231,7 +269,8 @@ func (b *backup) addSpace(line []byte) error {
 	return nil
 }
 
-// readLine appends the next line with its newline. The last line of an edited file may have none.
+// readLine appends the next line with its newline. The last line of an edited file may have none. It drops the
+// carriage return that a transfer in text mode adds.
 func readLine(r *bufio.Reader, b []byte) ([]byte, error) {
 	for {
 		part, err := r.ReadSlice('\n')
@@ -241,6 +280,8 @@ func readLine(r *bufio.Reader, b []byte) ([]byte, error) {
 			return b, fmt.Errorf("the line is longer than %d bytes", maxLine)
 		case err == io.EOF && len(b) > 0:
 			return b, nil
+		case bytes.HasSuffix(b, []byte("\r\n")):
+			return append(b[:len(b)-2], '\n'), nil
 		case err != bufio.ErrBufferFull:
 			return b, err
 		}
@@ -257,19 +298,25 @@ func (b *backup) begin(line []byte) error {
 	case bytes.HasPrefix(line, []byte(datajson.ByteOrderMark)):
 		return errors.New("an editor has added a byte order mark to the file; add --edited")
 	}
-	if err := json.Unmarshal(line, &b.header); err != nil || !strings.HasPrefix(b.Format, formatKind) {
-		return errors.New(`the file is not from "evensong data export"`)
+	var h struct{ Format, Space string } // the other fields are for people
+	err := json.Unmarshal(line, &h)
+	if err != nil || !strings.HasPrefix(h.Format, formatKind) {
+		return errNoBackup
 	}
+	b.format = h.Format
 	switch {
-	case b.Format == formatTwo && b.Space == "":
+	case h.Format != formatOne && h.Format != formatTwo && h.Format != formatThree:
+		return fmt.Errorf("its format is %q, but this release reads up to %q; "+
+			"use the release that wrote it, or a later one", h.Format, formatThree)
+	case h.Format != formatOne && h.Space == "":
 		b.all = true
-	case b.Format == formatOne, b.Format == formatTwo:
-		b.spaces = []*space{newSpace(b.Space)}
 	default:
-		return fmt.Errorf("its format is %q, but this release reads up to %q; use the release that wrote it, or a later one", b.Format, formatTwo)
+		b.spaces = []*space{newSpace(h.Space)}
 	}
 	return nil
 }
+
+var errNoBackup = errors.New(`the file is not from "evensong data export", and is no snapshot of etcd`)
 
 // parseEnd reads the last line.
 func parseEnd(line []byte) (e end, err error) {

@@ -36,6 +36,8 @@ type ImportOptions struct {
 	Exact   bool   // replace whole spaces
 	Edited  bool   // the file was edited, so its checksum does not count
 
+	WithoutUsers bool // leave etcd's users and roles as they are
+
 	EmptySpace bool      // the user has given an empty --space, probably from an unset variable
 	Notes      io.Writer // takes the warning about that
 }
@@ -56,6 +58,7 @@ type restore struct {
 	replaced int
 	late     []string // entries that another program has changed meanwhile
 	kept     []string // entries and state machines that differ, and stay
+	freed    int64    // size of the entries that the import replaces
 
 	older bool                // the daemon is of 0.1.0
 	found map[string]*machine // state machines of the space that the file has, too
@@ -82,14 +85,25 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 	if err == nil && o.Exact && b.cut {
 		err = errors.New(`the file may be truncated, and --exact would delete the rest; if it is whole, add the last line {"entries":0}`)
 	}
-	if err == nil {
-		err = b.choose(o.Space)
+	if err != nil {
+		return Unreadable(o.File, err)
 	}
+	return b.restore(ctx, t, o, out)
+}
+
+// Unreadable returns the error for a file that an import cannot use.
+func Unreadable(file string, err error) error {
+	return fail(cli.ExitFailure, "cannot import %s, so nothing was changed: %w", file, err)
+}
+
+// restore imports the spaces. Users and roles come last, because they can take the importer's rights away.
+func (b *backup) restore(ctx context.Context, t Target, o ImportOptions, out io.Writer) error {
+	err := b.choose(o.Space)
 	for i := 0; err == nil && i < len(b.spaces); i++ {
 		err = b.spaces[i].fit()
 	}
 	if err != nil {
-		return fail(cli.ExitFailure, "cannot import %s, so nothing was changed: %w", o.File, err)
+		return Unreadable(o.File, err)
 	}
 	if o.EmptySpace && b.all {
 		return fail(cli.ExitUsage, "%w, or omit --space to import all spaces of the file", kv.ErrEmptySpace)
@@ -98,14 +112,28 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 		fmt.Fprintf(o.Notes, "warning: --space is empty, so the command uses the space %q of the file\n",
 			cmp.Or(b.spaces[0].name, datajson.DefaultSpace))
 	}
-	if o.Exact {
-		return b.importExact(ctx, t, out)
-	}
-	older, err := b.checkDaemon(ctx, t)
+	users, err := b.planUsers(ctx, t, o)
 	if err != nil {
 		return err
 	}
-	var all []*restore
+	var incomplete error
+	if o.Exact {
+		err = b.importExact(ctx, t, out)
+	} else {
+		incomplete, err = b.merge(ctx, t, o, out)
+	}
+	if err == nil {
+		err = users.write(ctx, t, out)
+	}
+	return cmp.Or(err, incomplete)
+}
+
+// plan compares all spaces with the file, and returns the imports that can succeed.
+func (b *backup) plan(ctx context.Context, t Target, o ImportOptions) (all []*restore, err error) {
+	older, err := b.checkDaemon(ctx, t)
+	if err != nil {
+		return nil, err
+	}
 	for _, s := range b.spaces {
 		n := len(s.lines)
 		r := &restore{space: s, present: make([]state, n), count: make([]int64, n), versions: map[int]uint64{}, older: older}
@@ -118,17 +146,25 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 			err = r.conflicts()
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if s.hasKeys() {
 			r.lifted, err = s.liftedRevision(ctx, t)
 			if err != nil {
-				return unchanged(err)
+				return nil, unchanged(err)
 			}
 		}
 		all = append(all, r)
 	}
-	var incomplete []error
+	return all, checkRoom(ctx, t, all)
+}
+
+// merge adds the entries of the file to the spaces. incomplete names the entries that other programs have changed.
+func (b *backup) merge(ctx context.Context, t Target, o ImportOptions, out io.Writer) (incomplete, err error) {
+	all, err := b.plan(ctx, t, o)
+	if err != nil {
+		return nil, err
+	}
 	for _, r := range all {
 		machines, err := r.writeMachines(ctx, t)
 		if err == nil {
@@ -138,17 +174,18 @@ func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io
 			err = r.write(ctx, t)
 		}
 		if err != nil {
-			return r.interrupted(err)
+			return nil, r.interrupted(err)
 		}
-		if _, err := fmt.Fprintln(out, r.summary(machines)); err != nil {
-			return err
+		_, err = fmt.Fprintln(out, r.summary(machines))
+		if err != nil {
+			return nil, err
 		}
-		incomplete = append(incomplete, r.incomplete())
+		incomplete = errors.Join(incomplete, r.incomplete())
 	}
-	if err := errors.Join(incomplete...); err != nil {
-		return fail(cli.ExitFailure, "%w", err)
+	if incomplete != nil {
+		return fail(cli.ExitFailure, "%w", incomplete), nil
 	}
-	return nil
+	return nil, nil
 }
 
 // checkDaemon reports whether the daemon is of 0.1.0. That is an error if the file needs rules 2.
@@ -203,6 +240,7 @@ func (r *restore) replaces(m *machine) bool {
 
 // keep leaves out the entries and state machines that differ.
 func (r *restore) keep() {
+	r.freed = 0
 	for _, i := range r.differ {
 		r.present[i] = same
 		r.kept = append(r.kept, name(&r.lines[i]))
@@ -274,6 +312,7 @@ func (r *restore) compare(ctx context.Context, t Target) error {
 			}
 			r.present[i] = different
 			r.differ = append(r.differ, i)
+			r.freed += r.sizeOf(&l)
 		}
 		return nil
 	})

@@ -78,7 +78,7 @@ func TestImportKeepsNumbers(t *testing.T) {
 		}
 	}
 	var all bytes.Buffer
-	x, err := ExportAll(t.Context(), c, false, &all)
+	x, err := ExportAll(t.Context(), c, ExportOptions{}, &all)
 	if err != nil || x.Contents() != "6 entries with 2 leases" ||
 		!strings.Contains(all.String(), revisionLine(revision)+storeLines) {
 		t.Fatalf("%v, %s:\n%s", err, x.Contents(), &all)
@@ -237,10 +237,10 @@ func TestUnusedStore(t *testing.T) {
 	c.s.Apply(store.Port{Name: "d", URL: "http://d"}.Append(nil))
 	c.put("m/k", "1")
 	var out bytes.Buffer
-	if x, err := Export(t.Context(), c, "main", false, &out); err != nil || x.Omitted != "" {
+	if x, err := Export(t.Context(), c, "main", ExportOptions{}, &out); err != nil || x.Omitted != "" {
 		t.Errorf("%v, omitted: %s", err, x.Omitted)
 	}
-	if _, err := ExportAll(t.Context(), c, false, &out); err != nil || strings.Contains(out.String(), "etcd") {
+	if _, err := ExportAll(t.Context(), c, ExportOptions{}, &out); err != nil || strings.Contains(out.String(), "etcd") {
 		t.Errorf("%v: %s", err, &out)
 	}
 	older := datajson.Request{Do: datajson.DoExport, Space: "etcd"}

@@ -23,7 +23,7 @@ func TestTimesToLive(t *testing.T) {
 		t.Errorf("the files are\n%s%s", permanent, expiring)
 	}
 	var all strings.Builder
-	if _, err := ExportAll(t.Context(), c, false, &all); err != nil {
+	if _, err := ExportAll(t.Context(), c, ExportOptions{}, &all); err != nil {
 		t.Fatal(err)
 	}
 	const withTTL, without = `{"map":"m","key":"a","ttl":30,"value":1}`, `{"map":"m","key":"a","value":1}`

@@ -179,6 +179,13 @@ func ExactSize(space string, entries []ExactEntry) int64 {
 	return t.size
 }
 
+// Size returns the bytes that the entry adds to an object that exists.
+func (e *ExactEntry) Size(space string) int64 {
+	t := tally{size: 1, object: e.Object, counters: true}
+	t.add(space, e)
+	return t.size - 1
+}
+
 // follows reports whether an entry is in order.
 func (t *tally) follows(e *ExactEntry) bool {
 	switch {

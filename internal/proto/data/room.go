@@ -72,6 +72,16 @@ func (w *write) coordinates() bool {
 	return isRoster(w.object)
 }
 
+// RoomOf returns the bytes by which the limits let a space grow.
+func (s *State) RoomOf(space string) int {
+	room := min(s.Room(), s.limitOf(space)-s.Size(space))
+	if s.takesStoreRoom(space, room) {
+		bytes, limit := s.others()
+		room = limit - bytes
+	}
+	return max(room, 0)
+}
+
 // WhyFull names the limit that leaves a space the least room, and says what to do. It explains the outcome Full.
 func (s *State) WhyFull(space string) string {
 	spaceRoom := s.limitOf(space) - s.Size(space)

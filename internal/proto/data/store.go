@@ -161,7 +161,7 @@ func (s *State) StoreObstacle() string {
 
 // IsStoreUnused reports whether the space of the store exists only because the store has begun.
 func (s *State) IsStoreUnused() bool {
-	if s.store == nil {
+	if s.store == nil || s.store.Auth().Exists() {
 		return false
 	}
 	o := s.store.keys

@@ -72,6 +72,9 @@ func (st *Store) Auth() *Auth {
 	return st.auth
 }
 
+// Exists reports whether there are any users or roles.
+func (a *Auth) Exists() bool { return len(a.Users)+len(a.Roles) > 0 }
+
 // User returns a user; nil: there is none.
 func (a *Auth) User(name string) *User {
 	i, found := a.findUser(name)

@@ -282,7 +282,7 @@ func Mistake(err error) Answer {
 // Size returns the bytes that the answer has in memory, roughly.
 func (a *Answer) Size() int {
 	const entryBytes = 200
-	n := entryBytes + len(a.Text) + len(a.Value) + len(a.Bytes) + len(a.Lines)
+	n := entryBytes + len(a.Text) + len(a.Value) + len(a.Bytes) + len(a.Lines) + len(a.Auth)
 	for i := range a.Entries {
 		e := &a.Entries[i]
 		n += entryBytes + len(e.Key) + len(e.KeyBytes) + len(e.Value) + len(e.Bytes)

@@ -131,6 +131,11 @@ type Request struct {
 	Lines    []byte `json:"-"`
 	// Exact makes import a step of an exact import, in the encoding of data.ExactStep.
 	Exact []byte `json:"exact,omitempty"`
+	// Users makes export return etcd's users and roles, instead of entries. Auth makes import replace them.
+	Users bool   `json:"users,omitempty"`
+	Auth  []byte `json:"auth,omitempty"`
+	// Room makes export return the room for an import, instead of entries.
+	Room bool `json:"room,omitempty"`
 
 	delta    int64  // of add
 	imported []byte // the arguments of an import's update
@@ -161,8 +166,19 @@ type Answer struct {
 	Clock uint64 `json:"clock,omitempty"`
 	// Skipped counts the binary keys that this page of a list leaves out.
 	Skipped int `json:"skipped,omitempty"`
+	// Auth has etcd's users and roles, in the encoding of data.Auth. It is missing in data before rules 3, and if
+	// Hidden says that the sender may not read them.
+	Auth []byte `json:"auth,omitempty"`
+	// Room answers a request for it.
+	Room *Room `json:"room,omitempty"`
 	// Lines are the entries of an export, which has its position as Version. They follow the JSON and a newline.
 	Lines []byte `json:"-"`
+}
+
+// Room has the bytes by which the limits let the data grow.
+type Room struct {
+	All   int `json:"all"`
+	Space int `json:"space"`
 }
 
 // Status says whether updates take effect at a daemon.
@@ -306,6 +322,8 @@ func (r *Request) prepare(rest []byte) error {
 		return err
 	case r.Exact != nil:
 		return r.checkExact(bytes.TrimSpace(rest))
+	case r.Auth != nil:
+		return r.readAuth(bytes.TrimSpace(rest))
 	}
 	return r.readImport(rest)
 }
@@ -359,12 +377,14 @@ func (r *Request) check() error {
 		return fmt.Errorf(`%s takes no "revision" and no "replace"; they are for import`, r.Do)
 	case r.Exact != nil && r.Do != DoImport:
 		return fmt.Errorf(`%s takes no "exact"`, r.Do)
+	case r.Room && (r.Do != DoExport || r.Users):
+		return errors.New(`"room" is only for an export without "users"`)
 	case r.Machines && r.Do != DoExport:
 		return fmt.Errorf(`%s takes no "machines"`, r.Do)
 	case (r.If != nil || r.Then != nil) && r.Do != DoTransact:
 		return fmt.Errorf(`%s takes no "if" and no "then"; they are for transact`, r.Do)
 	}
-	return cmp.Or(r.checkOptions(), r.checkBinary(), r.checkVerb())
+	return cmp.Or(r.checkOptions(), r.checkBinary(), r.checkUsers(), r.checkVerb())
 }
 
 // checkVerb finds what this verb needs or does not take.

@@ -42,6 +42,13 @@ type export struct {
 
 // export answers a request for a page.
 func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
+	if r.Users {
+		return datajson.ExportUsers(g.state, r.sender.Pass.IsAdmin(g.state.Store()))
+	}
+	if r.Room {
+		room := &datajson.Room{All: max(g.state.Room(), 0), Space: g.state.RoomOf(r.Space)}
+		return datajson.Answer{Outcome: datajson.Done, Room: room}
+	}
 	i := slices.IndexFunc(g.exports, func(e *export) bool { return e.from == r.sender.From })
 	format, needs := 0, ""
 	switch {

@@ -138,7 +138,12 @@ func TestEtcdctl(t *testing.T) {
 		e.expect("defrag", "", "(Finished defragmenting.*){3}")
 		e.refuse("member remove 1", "evensong ")
 		e.refuse("user list", "evensong ")
+		hash := e.expect("endpoint hashkv", "", `, (\d+)\n`)
+		e.expect("endpoint hashkv --cluster", "", "(, "+hash+"\n.*){3}")
 		e.endpoints = c.Daemons[0].URL
-		e.refuse("snapshot save "+filepath.Join(t.TempDir(), "snapshot"), "evensong data export")
+		dir := t.TempDir()
+		e.expect("snapshot save "+filepath.Join(dir, "snapshot"), "", "Snapshot saved")
+		e.expect("snapshot status "+filepath.Join(dir, "snapshot"), "", " kB| MB")
+		e.expect("snapshot restore --data-dir "+filepath.Join(dir, "restored")+" "+filepath.Join(dir, "snapshot"), "", "restored")
 	})
 }

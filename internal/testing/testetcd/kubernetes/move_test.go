@@ -7,7 +7,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"maps"
-	"net/url"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -16,12 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"go.etcd.io/etcd/server/v3/embed"
-
 	"evensong/internal/testing/testcert"
 	"evensong/internal/testing/testetcd/cluster"
 	"evensong/internal/testing/testetcd/outside"
-	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testetcd/realetcd"
 )
 
 func TestMain(m *testing.M) { cluster.Main(m) }
@@ -32,8 +29,8 @@ func TestMoveAndKill(t *testing.T) {
 	ca, dir := testcert.New(t), t.TempDir()
 	want := &objects{all: map[string]stored{}}
 
-	etcd, stopEtcd := startEtcd(t)
-	s := startAPIServer(t, ca, "--etcd-servers="+etcd)
+	etcd := realetcd.Start(t, realetcd.Options{})
+	s := startAPIServer(t, ca, "--etcd-servers="+etcd.URL)
 	want.add(s, 1000, func() {})
 	want.addOne(s, "large-moved", strings.Repeat("m", 1<<20))
 	s.Stop(syscall.SIGKILL)
@@ -45,8 +42,8 @@ func TestMoveAndKill(t *testing.T) {
 		TLS:   &tls.Config{RootCAs: ca.Pool, Certificates: []tls.Certificate{identity.TLS}},
 	})
 	file := filepath.Join(dir, "export")
-	outside.Run(t, c.Command("data", "export", "--etcd", etcd, "-f", file))
-	stopEtcd()
+	outside.Run(t, c.Command("data", "export", "--etcd", etcd.URL, "-f", file))
+	etcd.Stop()
 	outside.Run(t, c.Command("data", "import", "--server", c.Daemons[0].Client, file))
 	for _, d := range c.Daemons { // from here on, the port demands a certificate
 		d.Args = append(d.Args, "--tls-client-ca", ca.File(dir))
@@ -94,22 +91,6 @@ func TestMoveAndKill(t *testing.T) {
 	listed, _ = startAPIServer(t, ca, append(flags, "--watch-cache=false")...).list()
 	want.compare(t, "the list after a restart of everything", listed)
 	t.Logf("%d objects, %d of them moved; %d requests were repeated", len(listed), len(moved), want.repeats)
-}
-
-// startEtcd starts a real etcd, and returns its URL.
-func startEtcd(t *testing.T) (_ string, stop func()) {
-	at := func() []url.URL { return []url.URL{{Scheme: "http", Host: testport.Addr(t).String()}} }
-	c := embed.NewConfig()
-	c.Dir, c.LogLevel, c.UnsafeNoFsync = t.TempDir(), "panic", true
-	c.ListenClientUrls, c.ListenPeerUrls = at(), at()
-	c.AdvertiseClientUrls, c.AdvertisePeerUrls = c.ListenClientUrls, c.ListenPeerUrls
-	c.InitialCluster = c.InitialClusterFromName(c.Name)
-	e, err := embed.StartEtcd(c)
-	outside.Check(t, err)
-	stop = sync.OnceFunc(e.Close)
-	t.Cleanup(stop)
-	<-e.Server.ReadyNotify()
-	return c.ListenClientUrls[0].String(), stop
 }
 
 // objects has the ConfigMaps that kube-apiserver has acknowledged.

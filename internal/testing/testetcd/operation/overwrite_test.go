@@ -99,7 +99,7 @@ func diskMiB(dir string) (size int64) {
 }
 
 // peakMiB returns the most resident memory that a daemon has had.
-func peakMiB(t *testing.T, d *cluster.Daemon) (size int64) {
+func peakMiB(t testing.TB, d *cluster.Daemon) (size int64) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", d.PID()))
 	outside.Check(t, err)
 	_, line, _ := strings.Cut(string(status), "VmHWM:")

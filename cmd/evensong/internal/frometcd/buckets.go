@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package frometcd
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	store "evensong/internal/proto/data"
+)
+
+// etcdapi/snapshot_rows.go describes the buckets of etcd's database. The bucket "key" also has the history, so a later
+// row of a key replaces the earlier ones.
+
+// revisionBytes is the length of a revision in a row. A delete has one more byte.
+const revisionBytes = 17
+
+// each calls visit for the rows of a bucket, if the bucket exists.
+func (d *database) each(bucket string, visit func(key, value []byte) error) error {
+	b := d.tx.Bucket([]byte(bucket))
+	if b == nil {
+		return nil
+	}
+	return b.ForEach(visit)
+}
+
+// get returns the value of a row, or nil.
+func (d *database) get(bucket, key string) []byte {
+	b := d.tx.Bucket([]byte(bucket))
+	if b == nil {
+		return nil
+	}
+	return b.Get([]byte(key))
+}
+
+// snapshot reads the present keys, the leases, the users and the roles.
+func (d *database) snapshot(ctx context.Context) (*Snapshot, error) {
+	// etcd makes these at its first start. A damaged name must not pass for a bucket without rows.
+	for _, name := range []string{"key", "meta", "lease", "auth", "authUsers", "authRoles"} {
+		if d.tx.Bucket([]byte(name)) == nil {
+			return nil, damaged("it lacks the bucket %q, or is the database of another program", name)
+		}
+	}
+	s := &Snapshot{HasChecksum: d.hasChecksum}
+	s.Revision = 1
+	err := d.readKeys(ctx, s)
+	if err == nil {
+		err = d.readCompaction(s)
+	}
+	if err == nil {
+		err = d.readLeases(s)
+	}
+	if err == nil {
+		s.Auth, err = d.auth()
+	}
+	return s, err
+}
+
+// readRevision reads the beginning of a row in "key", or a value in "meta".
+func readRevision(b []byte) (revision int64, isDelete bool, err error) {
+	isDelete = len(b) == revisionBytes+1 && b[revisionBytes] == 't'
+	if len(b) != revisionBytes && !isDelete || b[8] != '_' || binary.BigEndian.Uint64(b) > store.MaxRevision {
+		return 0, false, damaged("%.20x is no revision", b)
+	}
+	return int64(binary.BigEndian.Uint64(b)), isDelete, nil
+}
+
+// readKeys needs memory for the keys that exist at one time, but none for values or the history.
+func (d *database) readKeys(ctx context.Context, s *Snapshot) error {
+	present := map[string]store.KeyValue{}
+	err := d.each("key", func(row, value []byte) error {
+		revision, isDelete, err := readRevision(row)
+		if err != nil {
+			return err
+		}
+		s.Revision = max(s.Revision, revision)
+		var m message
+		isValid := m.read(value)
+		kv := store.KeyValue{
+			Key: m.bytes[1], Create: m.numbers[2], Mod: m.numbers[3], Version: m.numbers[4], Value: m.bytes[5],
+			Lease: m.numbers[6],
+		}
+		fits := len(kv.Key) > 0 && kv.Mod == revision && kv.Create >= 1 && kv.Create <= kv.Mod && kv.Version >= 1
+		switch {
+		case len(value) == 0: // it only raises the revision, as after "etcdutl snapshot restore --bump-revision"
+		case !isValid || !isDelete && !fits:
+			return damaged("the key of revision %d is invalid", revision)
+		case isDelete:
+			delete(present, string(kv.Key))
+		default:
+			present[string(kv.Key)] = kv
+		}
+		return context.Cause(ctx)
+	})
+	s.Keys = slices.AppendSeq(make([]store.KeyValue, 0, len(present)), maps.Values(present))
+	slices.SortFunc(s.Keys, func(a, b store.KeyValue) int { return bytes.Compare(a.Key, b.Key) })
+	return err
+}
+
+// readCompaction raises the revision. A compaction can have removed the last rows, if they were deletes.
+func (d *database) readCompaction(s *Snapshot) error {
+	for _, name := range []string{"finishedCompactRev", "scheduledCompactRev"} {
+		value := d.get("meta", name)
+		if value == nil {
+			continue
+		}
+		revision, _, err := readRevision(value)
+		if err != nil {
+			return err
+		}
+		s.Revision = max(s.Revision, revision)
+	}
+	return nil
+}
+
+// readLeases gives each lease the time that a restart of etcd would give it: all of it, or the rest at its last
+// checkpoint. A key whose lease is missing never ends in etcd, so it loses that lease.
+func (d *database) readLeases(s *Snapshot) error {
+	granted := map[int64]bool{}
+	err := d.each("lease", func(row, value []byte) error {
+		var m message
+		isValid := m.read(value)
+		id := m.numbers[1]
+		if !isValid || id == 0 || len(row) != 8 || binary.BigEndian.Uint64(row) != uint64(id) {
+			return damaged("the lease %.8x is invalid", row)
+		}
+		ttl := min(max(m.numbers[2], 1), int64(store.MaxTTL/time.Second))
+		left := ttl
+		if m.numbers[3] > 0 {
+			left = min(m.numbers[3], ttl)
+		}
+		granted[id] = true
+		s.Leases = append(s.Leases, store.LeaseInfo{
+			ID: id, TTL: time.Duration(ttl) * time.Second, Left: time.Duration(left) * time.Second,
+		})
+		return nil
+	})
+	for i := range s.Keys {
+		if !granted[s.Keys[i].Lease] {
+			s.Keys[i].Lease = 0
+		}
+	}
+	return err
+}
+
+// A message has the fields of a key or a lease in protobuf, by their numbers. The generated code would copy each value.
+type message struct {
+	numbers [7]int64
+	bytes   [7][]byte
+}
+
+// read reports whether b has only such fields.
+func (m *message) read(b []byte) bool {
+	for len(b) > 0 {
+		field, kind, n := protowire.ConsumeTag(b)
+		if n < 0 || int(field) >= len(m.numbers) {
+			return false
+		}
+		b = b[n:]
+		switch kind {
+		case protowire.VarintType:
+			var number uint64
+			number, n = protowire.ConsumeVarint(b)
+			m.numbers[field] = int64(number)
+		case protowire.BytesType:
+			m.bytes[field], n = protowire.ConsumeBytes(b)
+		default:
+			return false
+		}
+		if n < 0 {
+			return false
+		}
+		b = b[n:]
+	}
+	return true
+}

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"cmp"
+	"context"
+
+	"evensong/internal/cli"
+	"evensong/internal/proto/datajson"
+)
+
+// checkRoom refuses imports that cannot fit, before they write anything. Other programs can still take the room later.
+func checkRoom(ctx context.Context, t Target, all []*restore) error {
+	const mebibyte = float64(1 << 20)
+	var total, left int64
+	for _, r := range all {
+		a, err := t.Ask(ctx, datajson.Request{Do: datajson.DoExport, Space: r.name, Room: true})
+		switch {
+		case a.Reason == datajson.ReasonUnsupported: // an older release stops the import at the limit
+			return nil
+		case err != nil:
+			return unchanged(err)
+		}
+		room := cmp.Or(a.Room, &datajson.Room{})
+		growth := r.growth()
+		total += growth
+		left = int64(room.All)
+		if growth > int64(room.Space) && room.Space < room.All {
+			return fail(cli.ExitRefused, "nothing was changed: the space %q would grow by %.5g MiB, but its limit "+
+				"leaves %.5g MiB; delete keys that are not needed, or see \"evensong help limits\"",
+				r.name, float64(growth)/mebibyte, float64(room.Space)/mebibyte)
+		}
+	}
+	if total > left {
+		return fail(cli.ExitRefused, "nothing was changed: the import needs %.5g MiB, but DataLimit leaves %.5g MiB; "+
+			"raise DataLimit, or delete keys that are not needed", float64(total)/mebibyte, float64(left)/mebibyte)
+	}
+	return nil
+}
+
+// growth returns the bytes by which the import makes the space larger, at least.
+func (r *restore) growth() int64 {
+	bytes := -r.freed
+	for i := range r.lines {
+		if r.present[i] != same {
+			bytes += r.sizeOf(&r.lines[i])
+		}
+	}
+	for i := range r.leases {
+		if !r.before.leases[r.leases[i].Lease] {
+			bytes += r.sizeOf(&r.leases[i])
+		}
+	}
+	for _, m := range r.machines {
+		bytes += r.sizeOfMachine(m) - r.sizeOfMachine(r.found[m.name])
+	}
+	return bytes
+}
+
+func (r *restore) sizeOf(l *datajson.Line) int64 {
+	e := exactEntry(l, false)
+	return e.Size(r.name)
+}
+
+// sizeOfMachine returns zero for nil.
+func (r *restore) sizeOfMachine(m *machine) (bytes int64) {
+	if m == nil {
+		return 0
+	}
+	for _, e := range m.appendExact(nil) {
+		bytes += e.Size(r.name)
+	}
+	return bytes
+}

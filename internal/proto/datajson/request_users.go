@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package datajson
+
+import (
+	"errors"
+	"fmt"
+
+	"evensong/internal/proto/data"
+)
+
+// Backups carry etcd's users and roles in two requests of their own, as a whole and in the encoding of data.Auth.
+
+// checkUsers finds the mistakes in the fields for users and roles.
+func (r *Request) checkUsers() error {
+	switch {
+	case !r.Users && r.Auth == nil:
+		return nil
+	case r.Users && (r.Do != DoExport || r.Page != 0):
+		return errors.New(`"users" is only for export, and has no pages`)
+	case r.Auth != nil && (r.Do != DoImport || r.Exact != nil):
+		return errors.New(`"auth" is only for an import without "exact"`)
+	case r.Space != data.StoreSpace:
+		return fmt.Errorf("only the space %q has users and roles", data.StoreSpace)
+	}
+	return nil
+}
+
+// readAuth turns the users and roles of an import into an update of the store.
+func (r *Request) readAuth(lines []byte) error {
+	hasMore := r.Map != data.StoreMap || r.Revision != 0 || r.Replace || len(lines) > 0
+	if hasMore {
+		return fmt.Errorf(`an import with "auth" takes only the "space" and the "map" %q`, data.StoreMap)
+	}
+	all, err := data.ReadAuth(r.Auth)
+	if err != nil {
+		return err
+	}
+	u := data.StoreUpdate{Do: data.StoreAuth, Auth: &data.AuthChange{Do: data.AuthReplace, All: all}}
+	r.imported = u.Append(nil)
+	return nil
+}
+
+// ExportUsers answers an export of the users and roles. They have the hashes of passwords, so only root gets any.
+func ExportUsers(s *data.State, isRoot bool) Answer {
+	auth := s.Store().Auth()
+	a := Answer{Outcome: Done, Hidden: auth.Exists() && !isRoot}
+	if s.Rules() >= 3 && !a.Hidden {
+		a.Auth = auth.Append(nil)
+	}
+	return a
+}
