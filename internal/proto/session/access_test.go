@@ -76,8 +76,7 @@ func TestRefusedRequests(t *testing.T) {
 // TestRefusalSaysWhat: the log names the method that refused a client, or the error in the client's choice.
 func TestRefusalSaysWhat(t *testing.T) {
 	proves := pword
-	proves.Proves = func(c []byte) string { return string(frame.Name(c[:32])) }
-	proves.Check = func(peer netip.Addr, c []byte) bool { return len(c) == 40 && pword.Check(peer, c) }
+	proves.Hash = func(string) string { return "secret" }
 	guess := "m\ne" + strings.Repeat("\x00", 29) + "guess\x00\x00\x00"
 	for _, row := range []struct {
 		what string
@@ -105,7 +104,7 @@ func TestRefusalSaysWhat(t *testing.T) {
 // TestRefusedOpen: access rules can match the user, the client's address, and the proved name.
 func TestRefusedOpen(t *testing.T) {
 	proves := pword
-	proves.Proves = func(c []byte) string { return string(frame.Name(c[:32])) }
+	proves.Hash = func(string) string { return "secret" }
 	creds := "me" + strings.Repeat("\x00", 30) + "secret\x00\x00"
 	for _, row := range []struct {
 		what string

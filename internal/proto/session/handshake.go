@@ -230,7 +230,7 @@ func (m *Machine) runMethods(now time.Duration, fx *Effects) {
 			}
 			return
 		}
-		m.finishMethod(i, nil, fx)
+		m.endMethod(m.check(i, nil), "", fx)
 	}
 	m.run = nil
 	if !m.yes {
@@ -238,15 +238,6 @@ func (m *Machine) runMethods(now time.Duration, fx *Effects) {
 		return
 	}
 	m.accept(now, fx)
-}
-
-// finishMethod runs the current method.
-func (m *Machine) finishMethod(i int, credentials []byte, fx *Effects) {
-	name := ""
-	if a := &m.cfg.Methods[i]; a.Proves != nil && len(credentials) == a.CredentialBytes {
-		name = a.Proves(credentials)
-	}
-	m.endMethod(m.check(i, credentials), name, fx)
 }
 
 // endMethod takes the verdict of the current method. name is the user in its credentials, if they have one.
@@ -295,7 +286,7 @@ func (m *Machine) readCredentials(now time.Duration, b []byte, fx *Effects) int 
 	if int(m.have) < want {
 		return taken
 	}
-	m.finishMethod(i, m.small[:want], fx)
+	m.endMethod(m.check(i, m.small[:want]), "", fx)
 	clear(m.small[:])
 	m.have = 0
 	m.runMethods(now, fx)

@@ -66,12 +66,8 @@ type AuthMethod struct {
 	// peer is 0.0.0.0 for a Unix socket. credentials are valid during the call. In the Evensong protocol they can have
 	// any length up to frame.MaxCredentials.
 	Check func(peer netip.Addr, credentials []byte) bool
-	// Proves returns the name in the credentials, for the access rules and the log. The client has proved it if Check
-	// accepted the credentials, and only claims it otherwise. The result must not share memory with credentials, which
-	// have CredentialBytes bytes. Proves may be nil.
-	Proves func(credentials []byte) string
 	// Hash returns the hash of a user's password, or nothing for an unknown user. Only PWORD may have it. Then the
-	// session offers frame.AuthLongPassword too, and emits OpLogin in place of Check and Proves.
+	// session offers frame.AuthLongPassword too, and emits OpLogin in place of Check.
 	Hash func(user string) string
 }
 

@@ -59,6 +59,11 @@ func (d *driver) take() {
 	if d.close != Running && (len(d.fx.Out) > 0 || len(d.fx.Ops) > 0 || d.fx.Close != Running) {
 		d.t.Fatalf("effects after the end: %q %v %v", d.fx.Out, d.fx.Ops, d.fx.Close)
 	}
+	if len(d.fx.Ops) == 1 && d.fx.Ops[0].Kind == OpLogin { // in these tests, a password is its own hash
+		l := d.fx.Ops[0].Login
+		d.fx.Ops = d.fx.Ops[:0]
+		d.m.LoginDecided(d.now, l.Password == l.Hash, nil, &d.fx)
+	}
 	d.out = append(d.out, d.fx.Out...)
 	for i := range d.fx.Ops {
 		op := &d.fx.Ops[i]

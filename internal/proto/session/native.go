@@ -223,7 +223,7 @@ func (m *Machine) proveNative(now time.Duration, body []byte, fx *Effects) {
 		m.askLogin(now, credentials, fx)
 		return
 	}
-	m.finishMethod(i, credentials, fx)
+	m.endMethod(m.check(i, credentials), "", fx)
 	m.runMethods(now, fx)
 }
 
