@@ -90,7 +90,7 @@ func (s *server) serveHealth(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	var err error
 	switch {
-	// Deviation: in etcd, an alarm fails this form too. It is a liveness probe, and a restart makes no room.
+	// In etcd, an alarm fails this form too. It is a liveness probe, and a restart makes no room.
 	case query.Get("serializable") == "true":
 		err = s.checkCopy(ctx)
 	case slices.Contains(query["exclude"], "NOSPACE"):

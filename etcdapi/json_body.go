@@ -88,8 +88,8 @@ func (s *server) serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.
 	gateway.ServeHTTP(w, r)
 }
 
-// discard reads the rest of a refused body. Many clients send all of it before they read, and would get a reset in place
-// of the error.
+// discard reads the rest of a refused body. Many clients send all of it before they read, and would get a reset in
+// place of the error.
 func discard(body io.Reader) { _, _ = io.CopyN(io.Discard, body, discardBytes) }
 
 // readBody returns the body of a request, and the memory for decoding it. Release the hold even after an error.

@@ -63,7 +63,8 @@ func (c collector) collectStore(ctx context.Context, out series) {
 	}
 	st := call.Status
 	out.gauge("etcd_server_proposals_pending", "Writes of this daemon that wait for their commit.", st.Pending)
-	out.gauge("etcd_server_proposals_applied_total", "Updates of the replicated data that are applied.", int(st.Index))
+	out.counter("etcd_server_proposals_applied_total", "Updates of the replicated data that are applied.",
+		uint64(st.Index))
 	out.gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the keys, the leases and the history.", st.Bytes)
 	out.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "The same size: the store has no holes.", st.Bytes)
 	out.gauge("etcd_server_quota_backend_bytes", "That size plus the room that DataLimit has left.", st.Limit)
@@ -77,8 +78,8 @@ func (c collector) collectDaemon(ctx context.Context, out series) {
 	if err != nil { // etcd_server_has_leader reports a daemon that does not answer
 		return
 	}
-	out.gauge("etcd_server_proposals_committed_total", "Updates of the replicated data that have committed.",
-		int(st.Data.Updates))
+	out.counter("etcd_server_proposals_committed_total", "Updates of the replicated data that have committed.",
+		st.Data.Updates)
 	out.counter("etcd_network_peer_received_bytes_total", "Bytes from all other daemons.", st.Packets.BytesReceived)
 	out.counter("etcd_network_peer_sent_bytes_total", "Bytes to all other daemons.", st.Packets.BytesSent)
 	if h := &st.Data.LogWriteTimes; h.Count > 0 {

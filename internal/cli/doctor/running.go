@@ -28,7 +28,7 @@ const maxShown = 20
 // These errors end the command with status 1, after the table with the reasons.
 var (
 	errFailure = errors.New("some daemons cannot reach each other")
-	errData    = errors.New("the replicated data needs repair")
+	errData    = errors.New("the replicated data needs attention")
 )
 
 // Running makes all daemons measure, through a running one. If the membership changes meanwhile, or updates are

@@ -66,7 +66,7 @@ func (ls *lanes) leave(l *lane, failed bool) {
 	defer ls.mu.Unlock()
 	switch {
 	case failed:
-		// The waiting calls share the pause. Otherwise a few guessing connections would make the rightful user time out.
+		// The waiting calls share the pause. Otherwise a few guessing clients would make the user time out.
 		pause := ls.recordFailure(l.key) / time.Duration(1+len(l.waiting))
 		time.AfterFunc(max(pause, firstPause), func() { ls.leave(l, false) })
 	case len(l.waiting) > 0:

@@ -89,10 +89,15 @@ func TestTreeOfEtcd(t *testing.T) {
 		putByEtcd(t, port, "/registry/"+key, "running")
 	}
 	putByEtcd(t, port, "/registry/secrets/default/token", "hunter2")
+	watch, err := http.Post("http://"+port+"/v3/watch", "", strings.NewReader(`{"create_request":{"key":"aw=="}}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer watch.Body.Close()
 
 	p := b.Open("http://" + c.daemons["a"].page + "/#token=" + c.token)
 	p.Show(testbrowser.View{Still: true})
-	p.See("Keys of etcd's programs, at revision 6", "folder")
+	p.See("Keys of etcd's programs, at revision 6", "folder", "etcd JSON, 1 call, 1 open stream")
 	p.Click("/registry/")
 	p.See("pods/default/", "secrets/default/token", "hidden until you open the key")
 	lacks(t, p, "hunter2")
@@ -102,8 +107,8 @@ func TestTreeOfEtcd(t *testing.T) {
 	p.Click("Close")
 	p.Click("pods/default/")
 	p.See("web-1")
-	p.Click("All keys")
 	p.Click("/registry/")
+	p.See("secrets/default/token")
 	p.Click("secrets/default/token")
 	p.See("hunter2")
 	if errs := p.Errors(); len(errs) > 0 {
