@@ -70,7 +70,7 @@ role app "a" "" true false
 
 func TestSnapshotsOfEachVersion(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	for _, version := range []string{"3.4", "3.5", "3.7"} {
+	for _, version := range []string{"3.4", "3.5", "3.6", "3.7"} {
 		for _, kind := range []string{"snapshot-", "db-"} {
 			content := sample(kind + version)
 			for _, in := range []io.Reader{bytes.NewReader(content), must(os.Open(writeFile(t, content)))} {
