@@ -18,6 +18,7 @@ import (
 //	key        revision 8 · "_" · index 8 · "t" for a delete     KeyValue
 //	lease      ID 8                                              ID, time to live
 //	meta       finishedCompactRev, scheduledCompactRev           revision 8 · "_" · 0 8
+//	           confState                                         no voters; without the row, etcd 3.6 logs errors
 //	auth       authEnabled; authRevision                         0 or 1; revision 8
 //	authUsers  name                                              User
 //	authRoles  name                                              Role
@@ -54,7 +55,8 @@ func bucketsOf(d *data.Dump) []bucket {
 		{"lease", leaseRows(d)},
 		{"members", fixedRows()},
 		{"members_removed", fixedRows()},
-		{"meta", fixedRows([]byte("finishedCompactRev"), compacted, []byte("scheduledCompactRev"), compacted)},
+		{"meta", fixedRows([]byte("confState"), []byte("{}"),
+			[]byte("finishedCompactRev"), compacted, []byte("scheduledCompactRev"), compacted)},
 	}
 }
 
