@@ -118,7 +118,7 @@ func TestPausesGrow(t *testing.T) {
 			t.Errorf("%d guesses in a minute, want about one in %v", n, longestPause)
 		}
 		time.Sleep(2 * forgetAfter)
-		b.Check(b.t.Context(), here, "alice", "right", "wrong")
+		_, _ = b.Check(b.t.Context(), here, "alice", "right", "wrong")
 		b.logIn(here, "alice", "right", 2*checkTime)
 	})
 }
@@ -171,7 +171,7 @@ func TestManyClientsOfOneUserCostOneHash(t *testing.T) {
 func TestCanceledCallsDoNotGuessFast(t *testing.T) {
 	inBench(t, func(b *bench) {
 		b.logIn(here, "alice", "right", checkTime)
-		b.slots.take(b.t.Context(), there)
+		_ = b.slots.take(b.t.Context(), there)
 		defer b.slots.release()
 		ctx, cancel := context.WithCancel(b.t.Context())
 		cancel()
@@ -194,8 +194,8 @@ func TestBounds(t *testing.T) {
 		}
 		stop()
 		for i := range mostFailed + 10 {
-			b.Check(b.t.Context(), here, fmt.Sprint(i), "right", "wrong")
-			b.Check(b.t.Context(), there, "bob", fmt.Sprint(i), fmt.Sprint(i))
+			_, _ = b.Check(b.t.Context(), here, fmt.Sprint(i), "right", "wrong")
+			_, _ = b.Check(b.t.Context(), there, "bob", fmt.Sprint(i), fmt.Sprint(i))
 		}
 		if len(b.lanes.failed) > mostFailed || len(b.verified.byHash) > mostVerified {
 			t.Errorf("%d failures and %d hashes are remembered", len(b.lanes.failed), len(b.verified.byHash))
