@@ -44,14 +44,19 @@ type site struct {
 	segment string
 	daemons []*setup.Daemon
 	log     rig // has the log of all daemons
+	isHost  bool // the daemons have state directories and Unix sockets
 }
 
 // newSite starts a daemon for each text of settings, after it has written the files. DIR stands for their directory.
 func newSite(t *testing.T, files map[string]string, settings ...string) *site {
+	return newSiteWith(t, false, files, settings...)
+}
+
+func newSiteWith(t *testing.T, isHost bool, files map[string]string, settings ...string) *site {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
-	s := &site{t: t, ctx: ctx, dir: t.TempDir(), daemons: make([]*setup.Daemon, len(settings))}
+	s := &site{t: t, ctx: ctx, dir: t.TempDir(), daemons: make([]*setup.Daemon, len(settings)), isHost: isHost}
 	ports, err := setup.FreePorts(len(settings))
 	s.check(err)
 	for i, port := range ports {
@@ -87,6 +92,11 @@ func (s *site) start(i int) {
 		path, noVariables := filepath.Join(s.dir, fmt.Sprint(i, ".conf")), func(string) (string, bool) { return "", false }
 		c, err := config.Read(path, nil, noVariables, os.Hostname)
 		c.Local.Listen, c.Local.UnixSockets, c.Admin.Socket = []string{"127.0.0.1:0"}, []string{}, config.NoSocket
+		if s.isHost {
+			c.Local.StateDir = s.path(i, "state")
+			c.Local.UnixSockets = []string{s.path(i, "clients")}
+			c.Admin.Socket = s.path(i, "admin")
+		}
 		return c, err
 	}
 	c, err := read()
@@ -99,6 +109,8 @@ func (s *site) start(i int) {
 	s.t.Cleanup(func() { _ = d.Close() })
 	s.daemons[i] = d
 }
+
+func (s *site) path(i int, name string) string { return filepath.Join(s.dir, fmt.Sprint(i, ".", name)) }
 
 func (s *site) reload(i int) {
 	s.t.Helper()

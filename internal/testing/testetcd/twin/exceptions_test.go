@@ -5,6 +5,7 @@ package twin
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -23,6 +24,7 @@ var exceptions = []struct {
 	// Each server chooses these for itself.
 	{reason: "The IDs of cluster and member, and the term, only have to be set.", answer: hideIDs},
 	{reason: "A lease ID that the server chooses only has to be positive.", answer: hideChosenLease},
+	{reason: "A token only has to be set.", answer: hideToken},
 	{reason: "The remaining time of a lease depends on the clock.", answer: roundRemainingTime},
 	{reason: "etcd lists leases, and the keys of a lease, in no fixed order.", answer: sortLeases},
 	{reason: "etcd's sort is not stable above 12 keys.", answer: sortTies},
@@ -39,6 +41,7 @@ var exceptions = []struct {
 	{reason: "etcd keeps a compacted watcher, which blocks its ID and all progress answers. create cancels it there."},
 	{reason: "etcd's size limit includes some bytes of its own. putLarge keeps a distance from the limit."},
 	{reason: "etcd also applies that limit to a nested Txn without writes. txnRequest and longTxn stay below it."},
+	{reason: "etcd changes only a role's first range with a key, and adds the others again. grantKeys makes one."},
 	{reason: "Evensong refuses keys above 65,535 bytes, and more than 8,192 items in a whole Txn. None is sent."},
 }
 
@@ -104,6 +107,12 @@ func hideIDs(_ *twins, _, answer proto.Message) {
 	if a, ok := answer.(interface{ GetHeader() *pb.ResponseHeader }); ok && a.GetHeader() != nil {
 		h := a.GetHeader()
 		h.ClusterId, h.MemberId, h.RaftTerm = min(h.ClusterId, 1), min(h.MemberId, 1), min(h.RaftTerm, 1)
+	}
+}
+
+func hideToken(_ *twins, _, answer proto.Message) {
+	if a, ok := answer.(*pb.AuthenticateResponse); ok {
+		a.Token = fmt.Sprint(a.Token != "")
 	}
 }
 

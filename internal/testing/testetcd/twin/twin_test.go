@@ -19,9 +19,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
+	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
@@ -41,14 +43,18 @@ const (
 
 func TestMain(m *testing.M) { cluster.Main(m) }
 
-func TestTwin(t *testing.T) {
+func TestTwin(t *testing.T) { runTwins(t, 2, 100, func(w *twins) func() { return w.step }) }
+
+// runTwins runs a number of seeds. prepare returns the step for a new pair of servers.
+func runTwins(t *testing.T, few, many int, prepare func(*twins) func()) {
 	var mu sync.Mutex
 	outcomes := map[string]int{}
-	testseed.Each(t, 2, 100, func(seed uint64) (bad string) {
+	testseed.Each(t, few, many, func(seed uint64) (bad string) {
 		passed := t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := start(t, seed)
+			step := prepare(w)
 			for w.requests < requestsPerSeed {
-				w.step()
+				step()
 			}
 			w.settle()
 			w.outcomes["requests"] = w.requests
@@ -85,6 +91,7 @@ type twins struct {
 	generator
 	t        *testing.T
 	conns    [2]*grpc.ClientConn
+	tokens   [2]string // for the next requests
 	streams  []*watchStream
 	requests int
 	outcomes map[string]int // shows what the requests have reached
@@ -117,6 +124,7 @@ func startEtcd(t *testing.T) string {
 	at := func(port int) []url.URL { return []url.URL{{Scheme: "http", Host: fmt.Sprint("127.0.0.1:", port)}} }
 	cfg := embed.NewConfig()
 	cfg.Dir, cfg.UnsafeNoFsync, cfg.EnableGRPCGateway = t.TempDir(), true, false
+	cfg.BcryptCost = uint(bcrypt.MinCost)
 	cfg.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
 	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = at(port), at(port)
 	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = at(port+1), at(port+1)
@@ -174,7 +182,7 @@ func (w *twins) compare(method string, request proto.Message, do call) (answers 
 	var errs [2]error
 	var plain [2]proto.Message
 	for side, sent := range [2]proto.Message{requestForEtcd(request), request} {
-		if answers[side], errs[side] = do(ctx, w.conns[side], sent); errs[side] != nil {
+		if answers[side], errs[side] = do(w.withToken(ctx, side), w.conns[side], sent); errs[side] != nil {
 			answers[side] = nil
 		} else {
 			plain[side] = w.normalize(request, answers[side])
@@ -194,6 +202,13 @@ func (w *twins) compare(method string, request proto.Message, do call) (answers 
 	}
 	w.outcomes[fmt.Sprint(method, " ", want.Code(), " ", want.Message())]++
 	return answers
+}
+
+func (w *twins) withToken(ctx context.Context, side int) context.Context {
+	if w.tokens[side] == "" {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, "token", w.tokens[side])
 }
 
 func show(m proto.Message) string {
@@ -307,8 +322,11 @@ func (w *twins) leaseStep() {
 func (w *twins) grantShort() {
 	r := &pb.LeaseGrantRequest{TTL: pick[int64](w.Rand, math.MinInt64, -1, 0, 1, 2, 3)}
 	for side, granted := range unary[pb.LeaseGrantResponse](w, pb.Lease_LeaseGrant_FullMethodName, r) {
+		if granted == nil { // the client has not logged in
+			return
+		}
 		leases := pb.NewLeaseClient(w.conns[side])
-		_, err := leases.LeaseRevoke(w.t.Context(), &pb.LeaseRevokeRequest{ID: granted.GetID()})
+		_, err := leases.LeaseRevoke(w.withToken(w.t.Context(), side), &pb.LeaseRevokeRequest{ID: granted.GetID()})
 		if err != nil && status.Code(err) != codes.NotFound { // it has expired on a slow machine
 			w.t.Fatal(err)
 		}
