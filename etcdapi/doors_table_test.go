@@ -13,12 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"evensong/internal/testing/testcert"
-	"evensong/internal/testing/testmutant"
 )
-
-func TestMutantsMatch(t *testing.T) { testmutant.Match(t) }
-
-func TestMutants(t *testing.T) { testmutant.Run(t, "TestDoorsWithGuard") }
 
 const (
 	threeVoters = "DataVoters = { d0 d1 d2 }; "

@@ -40,7 +40,7 @@ type EtcdListener struct {
 	net.Listener
 	// TLS returns the present settings for a handshake, with the protocols for ALPN; nil: the listener is plain.
 	TLS func(*tls.ClientHelloInfo) (*tls.Config, error)
-	// Loopback says that the listener is plain, and bound to a loopback address.
+	// Loopback says that the listener is plain, and that the operator has given it a loopback address.
 	Loopback bool
 }
 
@@ -91,12 +91,14 @@ func (d *Daemon) openEtcd(c *config.Config) error {
 		return fmt.Errorf("%w: %w", host.ErrConfig, err)
 	}
 	d.etcd = &EtcdPort{Host: d.Host, Admin: d.control, Leased: c.Etcd.Reads == config.EtcdByLease}
+	written, _ := config.ParseEtcdListen(c.Etcd.Listen) // etcdAddresses has checked it
 	var bound []string
 	for i, a := range list {
 		l, err := d.listenEtcd(a)
 		if err != nil {
 			return err
 		}
+		l.Loopback = l.Loopback && written[i].Host != ""
 		d.etcd.Listeners = append(d.etcd.Listeners, l)
 		list[i].Port = uint16(l.Addr().(*net.TCPAddr).Port)
 		bound = append(bound, l.Addr().String())

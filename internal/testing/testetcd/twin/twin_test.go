@@ -46,7 +46,7 @@ func TestMain(m *testing.M) { cluster.Main(m) }
 func TestTwin(t *testing.T) { runTwins(t, 2, 100, func(w *twins) func() { return w.step }) }
 
 // runTwins runs a number of seeds. prepare returns the step for a new pair of servers.
-func runTwins(t *testing.T, few, many int, prepare func(*twins) func()) {
+func runTwins(t *testing.T, few, many uint64, prepare func(*twins) func()) {
 	var mu sync.Mutex
 	outcomes := map[string]int{}
 	testseed.Each(t, few, many, func(seed uint64) (bad string) {
