@@ -43,7 +43,7 @@ type site struct {
 	dir     string
 	segment string
 	daemons []*setup.Daemon
-	log     rig // has the log of all daemons
+	log     rig  // has the log of all daemons
 	isHost  bool // the daemons have state directories and Unix sockets
 }
 

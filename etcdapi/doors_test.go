@@ -5,6 +5,7 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/base64"
@@ -329,14 +330,11 @@ func (s *site) follow(g *guest) follower {
 	keys, err := g.open(s.ctx, s)
 	s.check(err)
 	return func(want string) error {
-		for s.ctx.Err() == nil {
-			value, err := keys.Peek(doorKey)
-			if err != nil || value == want {
-				return err
-			}
-			time.Sleep(10 * time.Millisecond)
+		_, err := keys.Get(s.ctx, doorKey)
+		if value, _ := keys.Peek(doorKey); value == want {
+			return nil
 		}
-		return nil
+		return cmp.Or(err, errors.New("the copy has another value"))
 	}
 }
 

@@ -3,6 +3,7 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -26,7 +27,7 @@ func seconds(d time.Duration) int64 { return int64(d / time.Second) }
 // LeaseGrant makes a lease.
 func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	if r.TTL > seconds(data.MaxTTL) {
-		return nil, rpctypes.ErrGRPCLeaseTTLTooLarge
+		return nil, cmp.Or(s.require(ctx, dataserver.NeedLogin), rpctypes.ErrGRPCLeaseTTLTooLarge)
 	}
 	ttl := max(r.TTL, leastTTL)
 	c, err := s.update(ctx, data.StoreUpdate{Do: data.StoreGrant, Lease: r.ID, TTL: time.Duration(ttl) * time.Second})

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/proto/access"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/shared/errno"
@@ -108,7 +109,7 @@ func (d *Daemon) openEtcd(c *config.Config) error {
 	d.control.EtcdURL = d.etcd.URL
 	log := d.Config().Logger
 	log.Info("the port for etcd's clients is open", "address", strings.Join(bound, " "), "url", d.etcd.URL)
-	for _, p := range etcdWarnings(c, self, d.etcd.Access().Guarded) {
+	for _, p := range etcdWarnings(c, self, d.etcd.Access().demands) {
 		log.Log(context.Background(), LevelOf(p), "configuration", "reason", p.String())
 	}
 	return nil
@@ -248,7 +249,7 @@ func etcdURL(c *config.Config, self int, list []config.EtcdAddress) string {
 }
 
 // etcdWarnings returns the problems of the port that do not keep daemon self from starting.
-func etcdWarnings(c *config.Config, self int, guarded bool) (out []config.Problem) {
+func etcdWarnings(c *config.Config, self int, demands access.Demands) (out []config.Problem) {
 	warn := func(text, hint string) {
 		out = append(out, config.Problem{Severity: config.Warning, Text: text, Hint: hint})
 	}
@@ -271,16 +272,22 @@ func etcdWarnings(c *config.Config, self int, guarded bool) (out []config.Proble
 	if slices.ContainsFunc(list, takesOwnPort) {
 		warn("EtcdListen has the TCP port of the daemon's other clients", "use another port, such as 2379")
 	}
+	guarded := demands.Any()
+	if guarded {
+		out = append(out, guardProblems(c, self, demands)...)
+	}
 	outer := slices.DeleteFunc(list, config.EtcdAddress.IsLoopback)
+	hasPlain := slices.ContainsFunc(outer, func(a config.EtcdAddress) bool { return !a.TLS })
 	switch {
 	case !guarded && c.Access != nil && c.Access.PasswordsFile != "":
 		warn("the daemon has passwords, but etcd's clients need no credentials",
 			"allow only the method PWORD, or add an access rule such as: allow read,change space=etcd name=NAME")
 	case len(outer) == 0:
 	case !guarded:
-		warn("programs on other machines can connect to the port for etcd's clients, and need no credentials",
+		warn("programs on other machines can connect to the port for etcd's clients, and need no credentials "+
+			"unless etcd's authentication is enabled",
 			"write https:// in EtcdListen and set TLSClientCA, or listen at 127.0.0.1")
-	case slices.ContainsFunc(outer, func(a config.EtcdAddress) bool { return !a.TLS }):
+	case hasPlain:
 		warn("the port for etcd's clients has no TLS, so other machines can read passwords, tokens and keys",
 			"write https:// in EtcdListen")
 	}
@@ -294,5 +301,5 @@ func etcdPreflight(c *config.Config, self int) []config.Problem {
 		return nil
 	}
 	from := parts{access: cmp.Or(c.Access, &config.Access{}), certificate: c.Certificate}
-	return etcdWarnings(c, self, from.etcdDemands(c.Etcd.Listen).Any())
+	return etcdWarnings(c, self, from.etcdDemands(c.Etcd.Listen))
 }

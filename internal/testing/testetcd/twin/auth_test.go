@@ -20,6 +20,7 @@ import (
 func TestTwinWithUsers(t *testing.T) {
 	runTwins(t, 1, 20, func(w *twins) func() {
 		u := &users{twins: w, passwords: map[string]string{}, byName: map[string][2]string{"wrong": {"x.1", "x.1"}}}
+		w.hasUsers = true
 		u.install()
 		return u.step
 	})
@@ -90,6 +91,9 @@ func (u *users) step() {
 
 // login logs a user in, and returns its tokens.
 func (u *users) login(name string) [2]string {
+	if _, hasPassword := u.passwords[name]; !hasPassword && !u.oneIn(20) { // each failure makes Evensong pause
+		return u.byName[name]
+	}
 	before := u.tokens
 	defer func() { u.tokens = before }()
 	u.tokens = [2]string{}
@@ -193,7 +197,10 @@ func (u *users) changeUsers() {
 		name := u.user()
 		u.addUser(name, name != "root" && u.oneIn(5))
 	case n < 95:
-		unary[pb.AuthUserDeleteResponse](w, pb.Auth_UserDelete_FullMethodName, &pb.AuthUserDeleteRequest{Name: u.user()})
+		r := &pb.AuthUserDeleteRequest{Name: u.user()}
+		if unary[pb.AuthUserDeleteResponse](w, pb.Auth_UserDelete_FullMethodName, r)[etcd] != nil {
+			delete(u.passwords, r.Name)
+		}
 	case n < 98:
 		u.enable()
 	default:
@@ -243,7 +250,8 @@ func (u *users) createWatcher() {
 // otherCall compares whether a call succeeds whose answers differ anyway, or makes a compaction.
 func (u *users) otherCall() {
 	if u.oneIn(5) {
-		u.compact()
+		r := &pb.CompactionRequest{Revision: u.someRevision()}
+		unary[pb.CompactionResponse](u.twins, pb.KV_Compact_FullMethodName, r)
 		return
 	}
 	type other struct {

@@ -56,7 +56,9 @@ func runTwins(t *testing.T, few, many uint64, prepare func(*twins) func()) {
 			for w.requests < requestsPerSeed {
 				step()
 			}
-			w.settle()
+			if !w.hasUsers {
+				w.settle()
+			}
 			w.outcomes["requests"] = w.requests
 			mu.Lock()
 			defer mu.Unlock()
@@ -91,6 +93,7 @@ type twins struct {
 	generator
 	t        *testing.T
 	conns    [2]*grpc.ClientConn
+	hasUsers bool      // the streams have no watchers then
 	tokens   [2]string // for the next requests
 	streams  []*watchStream
 	requests int
