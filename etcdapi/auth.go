@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -168,4 +169,17 @@ func (s *server) callError(ctx context.Context, c *dataserver.Call, err error) e
 	}
 	client, _ := s.identify(ctx)
 	return s.refusal(client, at, err)
+}
+
+// noteGuard warns when the port of another daemon begins to demand credentials, and this one demands none.
+func (m *majority) noteGuard(st *dataserver.PortStatus) {
+	me := m.Host.Config().Name
+	others := slices.DeleteFunc(slices.Clone(st.Guards), func(name string) bool { return name == me })
+	isOpen := len(others) > 0 && !m.Access().Guarded
+	if isOpen && !m.loggedGuard {
+		m.log.Warn("the port for etcd's clients demands no credentials here, unlike the port of another daemon; it serves "+
+			"only loopback addresses in EtcdListen, and clients that a rule allows. Give all daemons the same settings",
+			"peer", strings.Join(others, " "))
+	}
+	m.loggedGuard = isOpen
 }

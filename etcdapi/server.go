@@ -102,7 +102,7 @@ func serve(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) {
 		reads: semaphore.NewWeighted(mostReads), updates: semaphore.NewWeighted(allUpdateBytes),
 		scans:    semaphore.NewWeighted(mostScans),
 		watching: newWatching(), began: time.Now(),
-		dumping:  newDumping(),
+		dumping: newDumping(),
 	}
 	s.waiters.New = newWaiter
 	s.auth.Store(&data.Auth{})

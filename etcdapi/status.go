@@ -79,14 +79,15 @@ func (s *server) awaitStart(ctx context.Context) error {
 // majority follows whether the daemon can serve.
 type majority struct {
 	*server
-	start      func()    // lets calls begin
-	hasStarted bool      // the wait for the store is over
-	since      time.Time // of the first status without a majority
-	disconnect func()    // ends portStatus.connected
-	logged     string
-	leader     string // the last one
-	loggedFull bool   // the log says that the store is full
-	spaceLog   logLimit
+	start       func()    // lets calls begin
+	hasStarted  bool      // the wait for the store is over
+	since       time.Time // of the first status without a majority
+	disconnect  func()    // ends portStatus.connected
+	logged      string
+	leader      string // the last one
+	loggedFull  bool   // the log says that the store is full
+	spaceLog    logLimit
+	loggedGuard bool // the log says that another port demands credentials
 }
 
 func (s *server) newMajority() *majority {
@@ -129,6 +130,7 @@ func (m *majority) note(st *dataserver.PortStatus) {
 		m.start()
 	}
 	m.noteRoom(st)
+	m.noteGuard(st)
 	if st.Leader != "" && st.Leader != m.leader {
 		m.leader = st.Leader
 		m.counts.leaderChanges.Add(1)

@@ -307,6 +307,8 @@ type HostState struct {
 	Datagrams    string   `json:"datagrams"`     // address for packets from daemons
 	// EtcdURL is the announced URL of the port for etcd's clients. Empty: there is no such port.
 	EtcdURL string `json:"etcd_url,omitempty"`
+	// EtcdDoors are the doors that this daemon leaves open while etcd's keys need credentials.
+	EtcdDoors []Door `json:"etcd_doors,omitempty"`
 	// ClusterKeys are the IDs of the cluster keys. The first one encrypts, and all decrypt. Empty: no encryption.
 	ClusterKeys  []string `json:"cluster_keys,omitempty"`
 	AdminSockets []string `json:"admin_endpoints"` // addresses of this API

@@ -55,6 +55,9 @@ type DataState struct {
 
 	HistoryBytes int `json:"history_bytes,omitempty"` // of etcd's keys, besides Bytes
 	Watchers     int `json:"watchers,omitempty"`      // of etcd's clients at this daemon
+	// Guarded says that a port for etcd's clients demands credentials, and AuthEnabled that etcd's roles count.
+	Guarded     bool `json:"guarded,omitempty"`
+	AuthEnabled bool `json:"auth_enabled,omitempty"`
 
 	Locks       int `json:"locks"`        // locks that programs hold, in the whole cluster
 	LockWaiters int `json:"lock_waiters"` // requests that wait for one of them

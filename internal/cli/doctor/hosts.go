@@ -61,7 +61,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		}
 		judgeTimers(s, find)
 		judgeBuffer(&s.Host, find)
-		for _, f := range judgeData(s) {
+		for _, f := range slices.Concat(judgeData(s), judgeDoors(s)) {
 			add(f)
 		}
 		if t := s.TLS; t != nil && !t.Expires.IsZero() && t.Expires.Sub(now) < certificateTime {
@@ -73,6 +73,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		list = append(list, d.Name+" "+version)
 	}
 	out = append(out, judgeFiles(daemons, format)...)
+	out = append(out, judgeOldDoors(daemons)...)
 	if len(versions) > 1 {
 		if format == Summary {
 			list = nil

@@ -22,10 +22,11 @@ type PortStatus struct {
 	Limit     int         // Bytes and the room for further keys. It follows the history, which takes none of that room
 	Untrimmed int64       // see data.Store.Untrimmed
 	Index     data.Position
-	Rules     uint64 // of the data; zero: there is none
-	HasCopy   bool   // the daemon has the store, however old
-	Full      string // why writes that need room fail, with advice; empty: they do not
-	Pending   int    // writes of this daemon without an outcome
+	Guards    []string // the daemons whose ports demand credentials, or have demanded them
+	Rules     uint64   // of the data; zero: there is none
+	HasCopy   bool     // the daemon has the store, however old
+	Full      string   // why writes that need room fail, with advice; empty: they do not
+	Pending   int      // writes of this daemon without an outcome
 }
 
 // announcing is a daemon's state about its port.
@@ -82,6 +83,9 @@ func (m *Machine) answerStatus(c *Call, fx *Effects) {
 		s.Index = m.state.Index()
 		s.Rules = m.state.Rules()
 		for _, p := range st.Ports() {
+			if p.Guarded {
+				s.Guards = append(s.Guards, p.Name)
+			}
 			if p.URL == "" {
 				continue
 			}

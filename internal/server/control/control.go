@@ -317,7 +317,7 @@ func (c *Control) process(cfg *host.Config) admin.HostState {
 		ReceiveDrops: t.DropsReceive.Load(), SendBuffer: t.SendBuffer.Load(), Wakeups: x.Wakeups.Load(), PID: os.Getpid(), CPU: admin.Duration(host.ProcessCPU()),
 		Goroutines: runtime.NumGoroutine(), HeapBytes: heap[0].Value.Uint64(),
 		Listen: []string{}, Datagrams: h.Addr().String(), DatagramPath: t.Path().String(), AdminSockets: c.Addrs(),
-		EtcdURL: c.EtcdURL,
+		EtcdURL: c.EtcdURL, EtcdDoors: a.EtcdDoors,
 	}
 	if m := cfg.Memory; m.By != "" {
 		s.MemoryLimit, s.MemoryLimitBy = m.Bytes, m.By

@@ -41,6 +41,8 @@ type Config struct {
 	// Daemons are the daemons of the configuration. Foreign: this machine does not have the daemon's address.
 	Daemons []admin.Member
 	Foreign bool
+	// EtcdDoors are for the status.
+	EtcdDoors []admin.Door
 	// NoFile means that no file lists the daemons. The voters then say which daemons are missing.
 	NoFile bool
 	// Names are the long names of daemons. Nil: there are none.
@@ -248,6 +250,7 @@ func (c *Control) Close() {
 func (c *Control) Update(next *Config) {
 	cfg := *c.cfg.Load()
 	cfg.Daemons, cfg.Dangerous = next.Daemons, next.Dangerous
+	cfg.EtcdDoors = next.EtcdDoors
 	c.cfg.Store(&cfg)
 	c.server.SetDangerous(cfg.Dangerous)
 }

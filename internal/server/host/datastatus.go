@@ -20,6 +20,8 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	out.Locks, out.LockWaiters, out.CommitTimes = u.Locks.Held, u.Locks.Waiters, histogramOf(m.CommitTimes())
 	out.HistoryBytes, out.Watchers = u.History, u.Watchers
 	out.Full = u.Full
+	out.Guarded = u.Guarded
+	out.AuthEnabled = u.Auth != nil && u.Auth.Enabled
 	out.LogWriteTimes = histogramOf(h.core.logWrites)
 	out.Lease = admin.Duration(u.Lease)
 	out.Writes, out.WriteTime = h.stats.DataWrites.Load(), admin.Duration(h.stats.DataWriteTime.Load())

@@ -62,7 +62,7 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 	}
 	h := Config{
 		Config: p.hostConfig(c, self),
-		Admin:  controlConfig(c, self),
+		Admin:  p.controlConfig(c, self),
 		Peers:  peersOf(c, self),
 		start:  new(*c),
 		parts:  p,
@@ -212,10 +212,10 @@ func announced(listen []netip.AddrPort, self netip.Addr) (list []string) {
 // controlConfig returns what operators may do with daemon self. There is a socket only if the configuration names one,
 // because a program with an embedded daemon may not want one. Daemons that self can never reach are left out: operators
 // would see them as missing for ever.
-func controlConfig(c *config.Config, self int) control.Config {
+func (p *parts) controlConfig(c *config.Config, self int) control.Config {
 	a := control.Config{
 		Listen: c.Admin.Listen, TokenFile: c.Admin.TokenFile, CertFile: c.Admin.CertFile, KeyFile: c.Admin.KeyFile,
-		Dangerous: c.DangerousMonitor, NoFile: !c.Ranked,
+		Dangerous: c.DangerousMonitor, NoFile: !c.Ranked, EtcdDoors: p.etcdDoors(c, self),
 	}
 	if c.Admin.Socket != config.NoSocket {
 		a.Socket = c.Admin.Socket

@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"evensong/internal/admin"
-	"evensong/internal/proto/access"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/shared/errno"
@@ -109,7 +108,7 @@ func (d *Daemon) openEtcd(c *config.Config) error {
 	d.control.EtcdURL = d.etcd.URL
 	log := d.Config().Logger
 	log.Info("the port for etcd's clients is open", "address", strings.Join(bound, " "), "url", d.etcd.URL)
-	for _, p := range etcdWarnings(c, self, d.etcd.Access().demands) {
+	for _, p := range d.parts.etcdWarnings(c, self) {
 		log.Log(context.Background(), LevelOf(p), "configuration", "reason", p.String())
 	}
 	return nil
@@ -249,7 +248,7 @@ func etcdURL(c *config.Config, self int, list []config.EtcdAddress) string {
 }
 
 // etcdWarnings returns the problems of the port that do not keep daemon self from starting.
-func etcdWarnings(c *config.Config, self int, demands access.Demands) (out []config.Problem) {
+func (p *parts) etcdWarnings(c *config.Config, self int) (out []config.Problem) {
 	warn := func(text, hint string) {
 		out = append(out, config.Problem{Severity: config.Warning, Text: text, Hint: hint})
 	}
@@ -272,9 +271,9 @@ func etcdWarnings(c *config.Config, self int, demands access.Demands) (out []con
 	if slices.ContainsFunc(list, takesOwnPort) {
 		warn("EtcdListen has the TCP port of the daemon's other clients", "use another port, such as 2379")
 	}
-	guarded := demands.Any()
+	guarded := p.node.Session.EtcdDemands.Any()
 	if guarded {
-		out = append(out, guardProblems(c, self, demands)...)
+		out = append(out, p.guardProblems(c, self)...)
 	}
 	outer := slices.DeleteFunc(list, config.EtcdAddress.IsLoopback)
 	hasPlain := slices.ContainsFunc(outer, func(a config.EtcdAddress) bool { return !a.TLS })
@@ -300,6 +299,7 @@ func etcdPreflight(c *config.Config, self int) []config.Problem {
 	if err != nil {
 		return nil
 	}
-	from := parts{access: cmp.Or(c.Access, &config.Access{}), certificate: c.Certificate}
-	return etcdWarnings(c, self, from.etcdDemands(c.Etcd.Listen))
+	from := parts{access: cmp.Or(c.Access, &config.Access{}), certificate: c.Certificate, keys: c.Keys}
+	from.node.Session.EtcdDemands = from.etcdDemands(c.Etcd.Listen)
+	return from.etcdWarnings(c, self)
 }

@@ -3,7 +3,6 @@
 package setup
 
 import (
-	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -15,11 +14,12 @@ import (
 )
 
 // etcdDoors returns the ways by which clients without credentials still reach etcd's keys at daemon self, when any
-// daemon demands credentials. d has the demands of this daemon.
-func etcdDoors(c *config.Config, self int, d access.Demands) (doors []admin.Door) {
+// daemon demands credentials.
+func (p *parts) etcdDoors(c *config.Config, self int) (doors []admin.Door) {
+	d := p.node.Session.EtcdDemands
 	isLoopback := c.Daemons[self].Addr.Addr().IsLoopback()
 	hasPeers := len(c.Daemons) > 1 || !c.Ranked
-	if c.Local.KeyFile == "" && c.Keys == nil && hasPeers && !isLoopback {
+	if c.Local.KeyFile == "" && p.keys == nil && hasPeers && !isLoopback {
 		doors = append(doors, admin.Door{
 			Text:        "the daemons have no cluster key, so other machines can read etcd's keys from their traffic, or join them",
 			Next:        "set ClusterKeyFile at all daemons",
@@ -29,16 +29,22 @@ func etcdDoors(c *config.Config, self int, d access.Demands) (doors []admin.Door
 	if d.Password {
 		return doors
 	}
-	rules := cmp.Or(c.Access, &config.Access{}).Rules
+	rules := p.access.Rules
 	if !rules.Empty() {
 		return append(doors, openRules(c, rules)...)
 	}
 	list, _ := config.ParseEtcdListen(c.Etcd.Listen)
 	for _, a := range list {
-		if !a.TLS && a.Host != "" && a.IsLoopback() {
+		switch {
+		case !a.TLS && a.Host != "" && a.IsLoopback():
 			doors = append(doors, admin.Door{
 				Text: fmt.Sprintf("each user of this machine can read and change etcd's keys at %s", a.URL()),
 				Next: "if they must not, remove that address from EtcdListen, or enable etcd's authentication",
+			})
+		case !d.Any():
+			doors = append(doors, admin.Door{
+				Text: fmt.Sprintf("%s demands no credentials, unlike the port of another daemon, so it refuses its clients", a.URL()),
+				Next: "give all daemons the same settings for certificates and passwords",
 			})
 		}
 	}
@@ -75,7 +81,7 @@ func strangers(c *config.Config, rule *access.Rule) (list []access.Principal) {
 		list = append(list, access.Principal{Methods: methods})
 	}
 	addrs := []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}
-	needsCertificate := c.TLS.Required && c.TLS.ClientCAFile != ""
+	needsCertificate := c.TLS.Required && c.TLS.ClientCAFile != "" && c.TLS.ClientAuth != "optional"
 	if !needsCertificate {
 		addrs = append(addrs, netip.AddrFrom4([4]byte{192, 0, 2, 1}))
 		for _, from := range rule.From {
@@ -98,15 +104,15 @@ func hasPlainAddress(c *config.Config) bool {
 }
 
 // guardProblems returns the warnings and notices for a daemon whose own port demands credentials.
-func guardProblems(c *config.Config, self int, d access.Demands) (out []config.Problem) {
-	for _, door := range etcdDoors(c, self, d) {
+func (p *parts) guardProblems(c *config.Config, self int) (out []config.Problem) {
+	for _, door := range p.etcdDoors(c, self) {
 		out = append(out, config.Problem{Severity: config.Warning, Text: door.Text, Hint: door.Next})
 	}
-	rules := cmp.Or(c.Access, &config.Access{}).Rules
+	rules := p.access.Rules
 	if rules.Empty() {
 		listen, _ := listenAddrs(c, c.Daemons[self])
 		isReached, _ := reachOf(listen)
-		if isReached && !d.Password && !c.TLS.Required {
+		if isReached && !p.node.Session.EtcdDemands.Password && !c.TLS.Required {
 			out = append(out, config.Problem{
 				Severity: config.Notice, Hint: "to close it, set TLSRequired = true",
 				Text: fmt.Sprintf("at %s, groups and all spaces but etcd's stay open to clients without a certificate", ports(listen)),

@@ -287,7 +287,7 @@ func (d *Daemon) apply(ctx context.Context, n *next) error {
 	d.CloseUntrusted()
 	d.finder.replace(new(peersOf(n.config, n.self)))
 	addLongNames(d.cfg.Admin.Names, n.config)
-	d.control.Update(new(controlConfig(n.config, n.self)))
+	d.control.Update(new(n.parts.controlConfig(n.config, n.self)))
 	if level := d.cfg.Admin.Level; level != nil && slices.ContainsFunc(n.changes, func(c config.Change) bool { return c.Key == "EventPriority" }) {
 		level.Set(n.config.Log.Level())
 	}
