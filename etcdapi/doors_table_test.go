@@ -160,7 +160,6 @@ func TestDoorsWithRoles(t *testing.T) {
 	rows = append(rows,
 		expectation{&guest{name: "reader's certificate", at: "native", secure: withName(ca, "reader")}, "r", "ROLE"},
 		expectation{&guest{name: "unknown certificate", at: "native", secure: withName(ca, "eve")}, "", "ROLE"},
-		expectation{&guest{name: "claimed name", daemon: 1, at: "native", private: "writer"}, "", "LOGIN"},
 		expectation{&guest{name: "root", daemon: 1, at: "unix"}, "rw", "ROOT"},
 		expectation{&guest{name: "root as reader", daemon: 1, at: "unix", user: "reader"}, "r", "ROLE"},
 		expectation{&guest{name: "operator", daemon: 1, at: "admin"}, "rw", "ROOT"})

@@ -16,6 +16,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -203,6 +204,8 @@ func (g *guest) request(ctx context.Context, s *site, method, path, body string)
 	return err
 }
 
+var names atomic.Int32
+
 func (g *guest) options() (list []native.Option) {
 	if g.secure != nil {
 		list = append(list, native.WithTLS(g.secure))
@@ -211,7 +214,7 @@ func (g *guest) options() (list []native.Option) {
 		list = append(list, native.WithAuth(native.AuthPassword(g.user, passwordOf(g.user))))
 	}
 	if g.private != "" {
-		list = append(list, native.WithName(fmt.Sprint(g.private, time.Now().UnixNano())))
+		list = append(list, native.WithName(fmt.Sprint(g.private, names.Add(1))))
 	}
 	return list
 }

@@ -248,7 +248,12 @@ func (c *cluster) hangUp(k *testConn) {
 // connect does a whole handshake and forgets its bytes.
 func (c *cluster) connect(i int, user string, membership bool) *testConn {
 	c.t.Helper()
-	k := c.dial(i)
+	return c.greet(c.dial(i), user, membership)
+}
+
+// greet makes the handshake of a new connection.
+func (c *cluster) greet(k *testConn, user string, membership bool) *testConn {
+	c.t.Helper()
 	b := []byte{4, 4, 0, 0, byte(len(user))}
 	if membership {
 		b[3] = 1

@@ -4,6 +4,7 @@ package node
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -136,5 +137,61 @@ func TestGuardAfterPartition(t *testing.T) {
 				t.Errorf("guarded %v: the key %q has version %d", guarded, key, version)
 			}
 		}
+	}
+}
+
+// After a restart, a guard or a revocation can be in the part of the log that does not count as committed yet. This
+// test gets such a log by a partition. Old keys stay hidden until a majority has decided.
+func TestRightsInUncommittedLog(t *testing.T) {
+	for _, guarded := range []bool{true, false} {
+		c, x := stalledCluster(t)
+		for i := range 3 {
+			c.writeLog(i)
+		}
+		c.dataEvents(x)
+		c.announcePort(1, guarded)
+		plain := c.connect(0, "plain", false)
+		c.side[0] = 1
+		c.Pass(2 * time.Second)
+		c.dataEvents(x)
+		c.askPlain(plain, "#plain#a", `{"space":"etcd","do":"get","map":"keys","key":"k","stale":true}`)
+		c.openKeys(x, 1)
+		c.Pass(50 * time.Millisecond)
+		answer, events := fmt.Sprint(c.answers(plain, "#!data#a")), fmt.Sprint(c.dataEvents(x))
+		if strings.Contains(answer, "not found") == guarded || strings.Contains(events, "copy") == guarded {
+			t.Errorf("UNKNOWN-RIGHTS: guarded %v: %s %s", guarded, answer, events)
+		}
+	}
+}
+
+// At the Unix socket, only root and the daemon's user pass the guard. Root needs no rule for a backup.
+func TestGuardAtUnixSocket(t *testing.T) {
+	c := dataCluster(t, "a")
+	c.announcePort(0, true)
+	ask := func(uid uint32, request string) bool {
+		n := c.nodes[0]
+		k := &testConn{id: n.m.HandleAccept(c.Now, true, netip.AddrPort{}, &n.fx)}
+		n.m.HandleUser(k.id, uid)
+		n.conns[k.id] = k
+		c.after(0)
+		name := fmt.Sprint("u", k.id)
+		c.greet(k, name, false)
+		c.askPlain(k, "#"+name+"#a", `{"space":"etcd",`+request+`}`)
+		c.Pass(50 * time.Millisecond)
+		return strings.Contains(fmt.Sprint(c.answers(k, "#!data#a")), `"done"`)
+	}
+	const put, export = `"do":"put","map":"keys","key":"k","value":1`, `"do":"export","format":2`
+	c.reconfigure(0, func(n *Config) { n.Session.OwnerUID = 100 })
+	if !ask(0, put) || !ask(100, put) || ask(65534, put) || ask(65534, export) {
+		t.Error("ROOT: without rules, the wrong users pass")
+	}
+	c.setAccess(0, &access.Rules{List: []access.Rule{{Allow: true, Points: access.SpacePoints, Cert: []access.Pattern{"*"}}}},
+		session.Null())
+	if !ask(0, export) || ask(0, put) || ask(65534, export) {
+		t.Error("ROOT: with rules, the wrong users pass")
+	}
+	c.setAccess(0, &access.Rules{List: []access.Rule{{Points: access.SpacePoints}}}, session.Null())
+	if ask(0, export) {
+		t.Error("ROOT: a rule does not refuse root")
 	}
 }

@@ -77,6 +77,8 @@ func home(t *testing.T) string {
 	}
 	ca := testcert.New(t)
 	ca.Sign(func(c *x509.Certificate) { c.IPAddresses = []net.IP{net.IPv4(10, 0, 0, 9)} }).Files(t, dir, "etcd")
+	ca.Sign(func(c *x509.Certificate) { c.IPAddresses = []net.IP{net.IPv4(10, 0, 0, 1)} }).Files(t, dir, "server")
+	ca.Named("client").Files(t, dir, "client")
 	outside.Check(t, os.WriteFile(dir+"/ca.pem", ca.PEM, 0o644))
 	return dir
 }
