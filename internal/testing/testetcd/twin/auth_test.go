@@ -41,10 +41,7 @@ type users struct {
 // install does what an installer does.
 func (u *users) install() {
 	for _, role := range roleNames[1:] {
-		unary[pb.AuthRoleAddResponse](u.twins, pb.Auth_RoleAdd_FullMethodName, &pb.AuthRoleAddRequest{Name: role})
-		for range 3 {
-			u.grantKeys(role)
-		}
+		u.addRole(role)
 	}
 	for i, name := range userNames {
 		u.enable()
@@ -128,6 +125,18 @@ func (u *users) addUser(name string, noPassword bool) {
 	}
 }
 
+// addRole adds a role with some keys, and gives it to a user.
+func (u *users) addRole(role string) {
+	r := &pb.AuthRoleAddRequest{Name: role}
+	if unary[pb.AuthRoleAddResponse](u.twins, pb.Auth_RoleAdd_FullMethodName, r)[etcd] == nil {
+		return
+	}
+	for range 6 {
+		u.grantKeys(role)
+	}
+	u.grantRole(u.user(), role)
+}
+
 func (u *users) grantRole(name, role string) {
 	r := &pb.AuthUserGrantRoleRequest{User: name, Role: role}
 	unary[pb.AuthUserGrantRoleResponse](u.twins, pb.Auth_UserGrantRole_FullMethodName, r)
@@ -188,15 +197,15 @@ func (u *users) changeUsers() {
 		r := &pb.AuthUserRevokeRoleRequest{Name: u.user(), Role: pick(u.Rand, u.role(), "root")}
 		unary[pb.AuthUserRevokeRoleResponse](w, pb.Auth_UserRevokeRole_FullMethodName, r)
 	case n < 78:
-		unary[pb.AuthRoleAddResponse](w, pb.Auth_RoleAdd_FullMethodName, &pb.AuthRoleAddRequest{Name: u.role()})
-	case n < 81:
+		u.addRole(u.role())
+	case n < 80:
 		unary[pb.AuthRoleDeleteResponse](w, pb.Auth_RoleDelete_FullMethodName, &pb.AuthRoleDeleteRequest{Role: u.role()})
 	case n < 86:
 		u.changePassword(u.user())
 	case n < 92:
 		name := u.user()
 		u.addUser(name, name != "root" && u.oneIn(5))
-	case n < 95:
+	case n < 94:
 		r := &pb.AuthUserDeleteRequest{Name: u.user()}
 		if unary[pb.AuthUserDeleteResponse](w, pb.Auth_UserDelete_FullMethodName, r)[etcd] != nil {
 			delete(u.passwords, r.Name)
