@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"io"
 	"os"
 	"sync"
@@ -43,10 +42,10 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenanc
 	}
 	f := &snapshotFile{dir: cmp.Or(s.Host.Config().StateDir, os.TempDir())}
 	end := sync.OnceFunc(func() {
-		f.close()
+		f.close(s.open)
 		s.dumping.files.Release(1)
 	})
-	defer end()
+	defer func() { go end() }() // the client need not wait for that
 	var header *pb.ResponseHeader
 	err = s.withDump(ctx, 0, func(c *dataserver.Call) error {
 		header = s.header(c)
@@ -93,9 +92,6 @@ func (s *server) sendSnapshot(stream pb.Maintenance_SnapshotServer, f *snapshotF
 	for left := f.size; left > 0; {
 		blob := buffer[:min(left, blobBytes)]
 		_, err := io.ReadFull(in, blob)
-		if errors.Is(err, os.ErrClosed) {
-			return status.Errorf(codes.Aborted, "the client has read nothing of the snapshot for %v", snapshotPatience)
-		}
 		err = cmp.Or(context.Cause(ctx), err)
 		if err != nil {
 			return s.snapshotError(ctx, err)
@@ -106,7 +102,10 @@ func (s *server) sendSnapshot(stream pb.Maintenance_SnapshotServer, f *snapshotF
 		if err != nil {
 			return err
 		}
-		stalled.Reset(snapshotPatience)
+		isInTime := stalled.Reset(snapshotPatience)
+		if !isInTime {
+			return status.Errorf(codes.Aborted, "the client has read nothing of the snapshot for %v", snapshotPatience)
+		}
 	}
 	return stream.Send(&pb.SnapshotResponse{Header: h, Blob: sum.Sum(nil), Version: version})
 }

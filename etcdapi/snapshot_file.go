@@ -3,10 +3,12 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"runtime/debug"
+	"time"
 
 	"go.etcd.io/bbolt"
 
@@ -19,6 +21,8 @@ const (
 	// bbolt keeps a transaction in memory, and the kernel keeps its pages until they are on disk. So each transaction
 	// has only batchBytes, and a sync follows it. A sync of the daemon's log then never waits behind more than that.
 	batchBytes = 1 << 20
+	// freedBytes is the size of the steps in which the file shrinks at its end.
+	freedBytes = 4 << 20
 	// rowBytes is the memory that bbolt needs for a row, beside its key and value.
 	rowBytes = 128
 	// pageBytes is the usual size of etcd's pages.
@@ -134,7 +138,7 @@ func (f *snapshotFile) commit(ctx context.Context) error {
 		err = f.tx.Commit()
 	}
 	if err == nil && f.batch >= batchBytes {
-		err = f.db.Sync()
+		err = leaveTurn(ctx, f.db.Sync)
 	}
 	if err != nil {
 		return err
@@ -145,12 +149,26 @@ func (f *snapshotFile) commit(ctx context.Context) error {
 	})
 }
 
-// close frees the space of the file.
-func (f *snapshotFile) close() {
+// leaveTurn uses the disk, and then leaves it to the daemon's log for as long.
+func leaveTurn(ctx context.Context, use func() error) error {
+	began := time.Now()
+	err := use()
+	sleep(ctx, time.Since(began))
+	return err
+}
+
+// close frees the space of the file. It does so in steps until ctx ends, because a file system that frees a large file
+// at once stalls other writes.
+func (f *snapshotFile) close(ctx context.Context) {
+	if f.db == nil {
+		return
+	}
 	if f.tx != nil {
 		_ = f.tx.Rollback() // it has usually ended
 	}
-	if f.db != nil {
-		_ = f.db.Close() // the content is of no further use
+	var err error
+	for size := f.size - freedBytes; size > 0 && err == nil && ctx.Err() == nil; size -= freedBytes {
+		err = leaveTurn(ctx, func() error { return cmp.Or(f.file.Truncate(size), f.file.Sync()) })
 	}
+	_ = f.db.Close() // the content is of no further use
 }

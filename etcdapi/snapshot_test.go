@@ -197,9 +197,7 @@ func TestSnapshotLeavesDiskToLog(t *testing.T) {
 		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "more of free space") {
 			t.Errorf("after %d checks: %v", n, err)
 		}
-		if openFiles(dir) > 0 {
-			t.Error("a file is left")
-		}
+		testwait.Until(t, func() bool { return openFiles(dir) == 0 }, "the end of the file")
 	}
 }
 
