@@ -112,6 +112,9 @@ func TestSavesUnderLoad(t *testing.T) {
 func BenchmarkSave(b *testing.B) {
 	outside.Long(b)
 	d := startSaving(b).Daemons[0]
+	// After the fill, the daemons compact their logs.
+	_, first := underLoad(b, d, func() { time.Sleep(15 * time.Second) })
+	b.Logf("before the first snapshot: longest put %v", first)
 	var with, without, saving time.Duration
 	for b.Loop() {
 		began := time.Now()
