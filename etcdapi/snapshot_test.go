@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -43,7 +44,7 @@ func beginSnapshot(ctx context.Context, conn *grpc.ClientConn) pb.Maintenance_Sn
 func receive(stream pb.Maintenance_SnapshotClient) (file []byte, err error) {
 	for {
 		part, err := stream.Recv()
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			return file, nil
 		}
 		if err != nil {

@@ -97,7 +97,8 @@ func TestExportOfNoEtcd(t *testing.T) {
 func TestImportSnapshot(t *testing.T) {
 	snapshot := func(last []byte) *EtcdSnapshot {
 		return &EtcdSnapshot{Revision: 9, Auth: &store.Auth{}, Keys: []store.KeyValue{
-			{Key: []byte("a"), Create: 2, Mod: 4, Version: 2}, {Key: []byte("z"), Value: last, Create: 5, Mod: 5, Version: 1},
+			{Key: []byte("a"), Create: 2, Mod: 4, Version: 2},
+			{Key: []byte("z"), Value: last, Create: 5, Mod: 5, Version: 1},
 		}}
 	}
 	for _, o := range []ImportOptions{{}, {Exact: true}, {Space: "copy"}} {

@@ -116,7 +116,8 @@ func (b *backup) planUsers(ctx context.Context, t Target, o ImportOptions) (user
 	case a.Hidden:
 		return refuse("the cluster has users or roles, and " + OnlyRoot)
 	case present == nil:
-		return refuse(`users and roles need data of rules 3; when all daemons run this release, run "evensong data upgrade"`)
+		return refuse(`users and roles need data of rules 3; ` +
+			`when all daemons run this release, run "evensong data upgrade"`)
 	case conflicts && !o.Replace && !o.Exact:
 		return refuse("the cluster has other users or roles than the file\nto replace all of them, add --replace")
 	case present.Enabled && !file.Enabled:
@@ -138,7 +139,8 @@ func isSameAuth(a, b *store.Auth) bool {
 
 func (p usersPlan) write(ctx context.Context, t Target, out io.Writer) error {
 	if p.auth != nil {
-		q := datajson.Request{Do: datajson.DoImport, Space: store.StoreSpace, Map: store.StoreMap, Auth: p.auth.Append(nil)}
+		q := datajson.Request{Do: datajson.DoImport, Space: store.StoreSpace, Map: store.StoreMap}
+		q.Auth = p.auth.Append(nil)
 		_, err := t.Ask(ctx, q)
 		if err != nil {
 			return fail(exitCode(err), "%w\nthe entries are imported, but the users and roles may be missing; "+

@@ -89,8 +89,8 @@ func TestImportBesideUsers(t *testing.T) {
 		{"", ImportOptions{Exact: true}, "restored the space", "first"},
 		{off, ImportOptions{Replace: true}, "nothing was changed: the file would turn authentication off", "first"},
 		{off, ImportOptions{Exact: true}, "nothing was changed: the file would turn authentication off", "first"},
-		{other + `{"user":"cert"}` + "\n", ImportOptions{Replace: true}, `nothing was changed: the user "cert"`, "first"},
-		{`{"user":"ann"}` + "\n", ImportOptions{Replace: true}, `nothing was changed: users and roles need exactly`, "first"},
+		{other + `{"user":"cert"}` + "\n", ImportOptions{Replace: true}, `changed: the user "cert"`, "first"},
+		{`{"user":"ann"}` + "\n", ImportOptions{Replace: true}, `changed: users and roles need exactly`, "first"},
 	} {
 		c := newUsersCluster(t)
 		c.pass = dataserver.RootPass

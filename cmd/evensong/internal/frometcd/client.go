@@ -211,7 +211,8 @@ func (c *Client) Range(ctx context.Context, from []byte, limit int, revision int
 	page := data.EtcdPage{Revision: a.GetHeader().GetRevision(), More: a.More}
 	for _, kv := range a.Kvs {
 		page.Keys = append(page.Keys, store.KeyValue{
-			Key: kv.Key, Value: kv.Value, Create: kv.CreateRevision, Mod: kv.ModRevision, Version: kv.Version, Lease: kv.Lease,
+			Key: kv.Key, Value: kv.Value, Lease: kv.Lease,
+			Create: kv.CreateRevision, Mod: kv.ModRevision, Version: kv.Version,
 		})
 	}
 	return page, c.explain(err)
@@ -276,7 +277,7 @@ func (c *Client) download(ctx context.Context, w io.Writer) error {
 			_, err = w.Write(part.Blob)
 		}
 	}
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		return nil
 	}
 	return err

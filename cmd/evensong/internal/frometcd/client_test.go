@@ -95,7 +95,8 @@ func (e *fakeEtcd) serve(_ any, stream grpc.ServerStream) error {
 	}
 	a := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: 7}}
 	for i := range 100 {
-		kv := &mvccpb.KeyValue{Key: fmt.Appendf(nil, "k%02d", i), CreateRevision: 2, ModRevision: 7, Version: 3, Lease: 7}
+		kv := &mvccpb.KeyValue{Key: fmt.Appendf(nil, "k%02d", i), CreateRevision: 2, ModRevision: 7, Version: 3}
+		kv.Lease = 7
 		a.More = len(a.Kvs) == int(q.Limit)
 		if !a.More && bytes.Compare(kv.Key, q.Key) >= 0 {
 			a.Kvs = append(a.Kvs, kv)
@@ -117,8 +118,8 @@ func TestExport(t *testing.T) {
 	ca := testcert.New(t)
 	dir := t.TempDir()
 	config := &tls.Config{
-		Certificates: []tls.Certificate{ca.Sign(nil).TLS}, ClientCAs: ca.Pool, ClientAuth: tls.RequireAndVerifyClientCert,
-		MaxVersion: tls.VersionTLS12,
+		Certificates: []tls.Certificate{ca.Sign(nil).TLS}, ClientCAs: ca.Pool,
+		ClientAuth: tls.RequireAndVerifyClientCert, MaxVersion: tls.VersionTLS12,
 	}
 	server := grpc.NewServer(grpc.Creds(credentials.NewTLS(config)), grpc.UnknownServiceHandler(new(fakeEtcd).serve))
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))

@@ -70,7 +70,7 @@ func (in *Input) ReadSnapshot(ctx context.Context, ignoresChecksum bool, use fun
 			_, err = io.Copy(f, interruptible{ctx, in.Reader})
 		}
 		if err != nil {
-			return fmt.Errorf("copy the snapshot to a temporary file: %w; name a file instead of a pipe, or set TMPDIR", err)
+			return fmt.Errorf("copy the snapshot to a temporary file: %w; name a file, or set TMPDIR", err)
 		}
 	}
 	return readDatabase(ctx, f, ignoresChecksum, func(d *database) error {

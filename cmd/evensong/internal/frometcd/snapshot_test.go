@@ -40,7 +40,8 @@ func describe(t testing.TB, in io.Reader, ignoresChecksum bool) (string, error) 
 			fmt.Fprintf(&b, "lease %v %v\n", l.TTL, l.Left)
 		}
 		for _, k := range s.Keys {
-			fmt.Fprintf(&b, "%q %.3q %d, %d %d %d %v\n", k.Key, k.Value, len(k.Value), k.Create, k.Mod, k.Version, k.Lease != 0)
+			fmt.Fprintf(&b, "%q %.3q %d, %d %d %d %v\n",
+				k.Key, k.Value, len(k.Value), k.Create, k.Mod, k.Version, k.Lease != 0)
 		}
 		fmt.Fprintf(&b, "auth %v\n", s.Auth.Enabled)
 		for _, u := range s.Auth.Users {

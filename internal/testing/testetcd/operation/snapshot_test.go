@@ -5,6 +5,7 @@ package operation
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
 	mathrand "math/rand/v2"
@@ -89,7 +90,7 @@ func save(t testing.TB, d *cluster.Daemon) {
 		part, err = stream.Recv()
 		size += len(part.GetBlob())
 	}
-	if err != io.EOF || size < savedKeys*savedBytes {
+	if !errors.Is(err, io.EOF) || size < savedKeys*savedBytes {
 		t.Errorf("a snapshot ends after %d bytes: %v", size, err)
 	}
 }

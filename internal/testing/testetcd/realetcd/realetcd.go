@@ -58,7 +58,8 @@ func Start(t *testing.T, o Options) *Etcd {
 	c.InitialCluster = c.InitialClusterFromName(c.Name)
 	if o.Snapshot != "" {
 		outside.Check(t, snapshot.NewV3(zap.NewNop()).Restore(snapshot.RestoreConfig{
-			SnapshotPath: o.Snapshot, Name: c.Name, OutputDataDir: c.Dir, PeerURLs: []string{c.ListenPeerUrls[0].String()},
+			SnapshotPath: o.Snapshot, Name: c.Name, OutputDataDir: c.Dir,
+			PeerURLs:       []string{c.ListenPeerUrls[0].String()},
 			InitialCluster: c.InitialCluster, InitialClusterToken: c.InitialClusterToken,
 		}))
 	}
