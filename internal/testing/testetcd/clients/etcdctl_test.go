@@ -137,7 +137,7 @@ func TestEtcdctl(t *testing.T) {
 		e.expect("alarm list", "", "^$")
 		e.expect("defrag", "", "(Finished defragmenting.*){3}")
 		e.refuse("member remove 1", "evensong ")
-		e.refuse("user list", "evensong ")
+		e.expect("user list", "", "^$")
 		hash := e.expect("endpoint hashkv", "", `, (\d+)\n`)
 		e.expect("endpoint hashkv --cluster", "", "(, "+hash+"\n.*){3}")
 		e.endpoints = c.Daemons[0].URL
