@@ -24,7 +24,7 @@ type Auth struct {
 	// byte with the value 1, which means "accepted".
 	Exchange func(rw io.ReadWriter) error
 
-	long *Auth // takes the place of this method if the daemon offers it
+	long *Auth // the form for long names and passwords; it replaces this method if the daemon offers it
 }
 
 // AuthNull returns the method NULL, which checks nothing. It is the default.

@@ -31,7 +31,7 @@ import (
 // authenticate before that.
 var errNewToken = status.Error(codes.Unavailable, rpctypes.ErrorDesc(rpctypes.ErrGRPCInvalidAuthToken))
 
-// needs has the methods that tell about the store, but name no keys.
+// needs has the right that a method requires if it reports on the store, but names no keys.
 var needs = map[string]dataserver.Need{
 	"/etcdserverpb.Cluster/MemberList":     dataserver.NeedLogin,
 	"/etcdserverpb.Maintenance/Status":     dataserver.NeedLogin,
@@ -90,7 +90,7 @@ func (s *server) passOf(ctx context.Context, at access.Point) (dataserver.Pass, 
 	return dataserver.Pass{Caller: caller, Reads: isAdmitted, Changes: isAdmitted}, c, err
 }
 
-// require refuses a client that lacks a need. It uses this daemon's copy of the roles, so it needs no majority.
+// require refuses a client that lacks a right. It uses this daemon's copy of the roles, so it needs no majority.
 func (s *server) require(ctx context.Context, need dataserver.Need) error {
 	pass, _, err := s.passOf(ctx, access.Change)
 	if err != nil { // one of the two rights is enough
@@ -107,7 +107,8 @@ func (s *server) require(ctx context.Context, need dataserver.Need) error {
 // authorizeAgain checks an open stream after a reload.
 func (w *watchStream) authorizeAgain() error {
 	pass, err := w.authorize(w.ctx, access.Read)
-	if needsLogin(err) || err == nil && pass.Reads != w.pass.Reads {
+	hasOtherPass := err == nil && pass.Reads != w.pass.Reads
+	if needsLogin(err) || hasOtherPass {
 		return errNewToken
 	}
 	return err

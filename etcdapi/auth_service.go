@@ -124,7 +124,7 @@ func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*
 	return &pb.AuthStatusResponse{Header: s.header(c), Enabled: isEnabled, AuthRevision: c.Auth.Revision}, nil
 }
 
-// readAuth returns a call with the newest users and roles, for a client that has a need.
+// readAuth returns a call with the newest users and roles. It refuses a client that lacks the needed right.
 func (s *server) readAuth(ctx context.Context, need dataserver.Need) (*dataserver.Call, error) {
 	c := &dataserver.Call{Do: dataserver.CallRead, Need: need}
 	return c, s.do(ctx, c)
@@ -151,7 +151,7 @@ func (s *authServer) change(ctx context.Context, change data.AuthChange) (*pb.Re
 func (s *authServer) changeWithPassword(ctx context.Context, change data.AuthChange, plain, hashed string) (
 	*pb.ResponseHeader, error,
 ) {
-	_, err := s.readAuth(ctx, dataserver.NeedAdmin) // other clients must not spend the time of a hash
+	_, err := s.readAuth(ctx, dataserver.NeedAdmin) // only root may make the daemon compute a hash
 	if err != nil {
 		return nil, err
 	}
@@ -185,13 +185,13 @@ func decodeHash(text string) (string, error) {
 	return hash, nil
 }
 
-// AuthEnable makes roles necessary.
+// AuthEnable turns authentication on.
 func (s *authServer) AuthEnable(ctx context.Context, _ *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error) {
 	h, err := s.change(ctx, data.AuthChange{Do: data.AuthEnable})
 	return &pb.AuthEnableResponse{Header: h}, err
 }
 
-// AuthDisable makes roles unnecessary, and keeps them.
+// AuthDisable turns authentication off. The users and roles stay.
 func (s *authServer) AuthDisable(ctx context.Context, _ *pb.AuthDisableRequest) (*pb.AuthDisableResponse, error) {
 	h, err := s.change(ctx, data.AuthChange{Do: data.AuthDisable})
 	return &pb.AuthDisableResponse{Header: h}, err

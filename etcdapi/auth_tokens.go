@@ -163,7 +163,7 @@ func (s *server) loginOf(ctx context.Context, a *setup.EtcdAccess) (*login, erro
 		mayLast := l != nil && (l.issued != 0 || s.status.Load().Rules < 3)
 		return mayLast && l.isValid(token, a, s.auth.Load())
 	}
-	// The login may come from a daemon whose data is newer.
+	// The login may come from a daemon whose data is newer. So try this daemon's data, and then the newest data.
 	for _, isStale := range []bool{true, false} {
 		if !isValid() && (isStale || l != nil) {
 			s.refreshAuth(ctx, isStale)

@@ -96,7 +96,7 @@ func (s *server) countFailedUpdate(err error) {
 	}
 }
 
-// list shows a connection to operators, from its first call on. So probes are no clients.
+// list shows a connection to operators, from its first call on. So probes do not count as clients.
 func (s *server) list(c *client, isJSON bool) *host.EtcdClient {
 	c.listOnce.Do(func() {
 		l := &c.listed

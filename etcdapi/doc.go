@@ -14,3 +14,6 @@ package etcdapi
 //	budget.go   bounds the memory of messages           status.go           members, status and the majority
 //	auth.go     credentials                             json.go, pipe.go    HTTP/1 and the gateway for JSON
 //	pages.go    refuses foreign web pages               http2.go            JSON and gRPC on one connection
+//	auth_*.go   tokens; the service for users           snapshot*.go        snapshots in etcd's format
+//	health.go   health checks                           hash.go             hashes of the store
+//	counts.go   counts requests                         metrics.go          serves /metrics

@@ -12,7 +12,7 @@ import (
 	"evensong/internal/proto/dataserver"
 )
 
-// HashKV hashes the keys at a revision, as an etcd does that is compacted there. etcd also hashes its history. But the
+// HashKV hashes the keys at a revision, like an etcd that is compacted at that revision. It omits the history. The
 // daemons compact theirs without a request, so two answers under load would rarely cover the same history.
 func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
 	out := &pb.HashKVResponse{}
@@ -30,7 +30,7 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 	return out, err
 }
 
-// Hash hashes all that a snapshot has: keys, leases, users and roles.
+// Hash hashes the content of a snapshot: keys, leases, users and roles.
 func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
 	out := &pb.HashResponse{}
 	err := s.withDump(ctx, 0, func(c *dataserver.Call) (err error) {

@@ -49,7 +49,8 @@ func (s *server) addHTTP2(h *http.Server) {
 	})
 }
 
-// serveBeside serves a request in JSON beside the others of its connection, which covers only one in its overhead.
+// serveBeside serves a request in JSON by HTTP/2, and reserves its memory. The connection's own reservation covers only
+// one request at a time.
 func (s *server) serveBeside(json http.Handler, w http.ResponseWriter, r *http.Request) {
 	account := clientOf(r.Context()).account
 	overhead := callBytes + headerLength(r) + int(min(uint64(r.ContentLength), streamWindow)) // -1 is an unknown size

@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// The port has those series of etcd's published alerts and dashboard that have a true meaning here. docs/metrics.md
-// lists them, and those that it leaves out.
+// The port has those series of etcd's published alerts and dashboard that have a true meaning here.
+// docs/wire/etcd.md lists them, and also the absent ones.
 
 // mostScrapes bounds the scrapes under way, which need no login. Further ones get 503.
 const mostScrapes = 4
@@ -49,7 +49,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// collectStore has the values that Status and Alarm report.
+// collectStore sends the values that Status and Alarm report.
 func (c collector) collectStore(ctx context.Context, out series) {
 	call, err := c.askCopy(ctx)
 	out.gauge("etcd_server_has_leader", "1 while the daemon has a copy and a majority.",
@@ -72,7 +72,7 @@ func (c collector) collectStore(ctx context.Context, out series) {
 	out.gauge("etcd_debugging_server_alarms", "1 while the store is full.", bit(st.Full != ""))
 }
 
-// collectDaemon has the values that the daemon's own metrics have under other names.
+// collectDaemon sends the values that the daemon's own metrics have under other names.
 func (c collector) collectDaemon(ctx context.Context, out series) {
 	st, err := c.Admin.Status(ctx)
 	if err != nil { // etcd_server_has_leader reports a daemon that does not answer
@@ -88,7 +88,7 @@ func (c collector) collectDaemon(ctx context.Context, out series) {
 	}
 }
 
-// collect has the series of one method. name is /SERVICE/METHOD.
+// collect sends the series of one method. name is /SERVICE/METHOD.
 func (m *method) collect(name string, out series) {
 	service, short, _ := strings.Cut(name[1:], "/")
 	out.labels = prometheus.Labels{"grpc_type": m.kind(), "grpc_service": service, "grpc_method": short}

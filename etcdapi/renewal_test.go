@@ -31,7 +31,7 @@ func (s *site) awaitLog(text string, count int) {
 	testwait.Until(s.t, func() bool { return s.log.logged(text) >= count }, "%q in the log", text)
 }
 
-// An older has one connection to each door for clients.
+// older has one connection to each port for clients, from before a change of the settings.
 type older struct {
 	watch   pb.Watch_WatchClient
 	session *native.Conn

@@ -30,7 +30,7 @@ const (
 	blobBytes = 128 << 10
 )
 
-// snapshotPatience is how long a client may read nothing. Then it loses its file, which blocks other snapshots.
+// snapshotPatience is how long a client may read nothing. Then the daemon drops the file, which blocks other snapshots.
 var snapshotPatience = time.Minute
 
 // Snapshot sends the keys, leases, users and roles as a snapshot of etcd.
@@ -45,7 +45,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenanc
 		f.close(s.open)
 		s.dumping.files.Release(1)
 	})
-	defer func() { go end() }() // the client need not wait for that
+	defer func() { go end() }() // the client need not wait until the file's space is free
 	var header *pb.ResponseHeader
 	err = s.withDump(ctx, 0, func(c *dataserver.Call) error {
 		header = s.header(c)

@@ -75,7 +75,8 @@ func (s *server) askDump(ctx context.Context) (*dataserver.Call, error) {
 // reserveDump reserves the memory that a dump needs, and as much as possible of the memory that it may keep alive. A
 // store that is nearly full must still get its backup.
 func (s *server) reserveDump(ctx context.Context, needed, kept int) (*budget.Hold, error) {
-	for bytes := needed + kept; ; {
+	bytes := needed + kept
+	for {
 		hold, err := s.shared.Take(ctx, budget.Answer, bytes)
 		tooLarge, isTooLarge := errors.AsType[*budget.TooLargeError](err)
 		if !isTooLarge {

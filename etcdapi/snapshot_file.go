@@ -149,7 +149,7 @@ func (f *snapshotFile) commit(ctx context.Context) error {
 	})
 }
 
-// leaveTurn uses the disk, and then leaves it to the daemon's log for as long.
+// leaveTurn calls use, and then sleeps for as long as use took. So the daemon's log gets half of the disk's time.
 func leaveTurn(ctx context.Context, use func() error) error {
 	began := time.Now()
 	err := use()

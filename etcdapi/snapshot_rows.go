@@ -60,7 +60,7 @@ func bucketsOf(d *data.Dump) []bucket {
 	}
 }
 
-// fixedRows takes keys and values in turn.
+// fixedRows returns the rows of a list in which keys and values alternate.
 func fixedRows(pairs ...[]byte) rows {
 	return func(yield func(key, value []byte) bool) {
 		for i := 0; i < len(pairs); i += 2 {
@@ -179,13 +179,7 @@ func roleRows(roles []data.Role) rows {
 		for _, r := range roles {
 			role := &authpb.Role{Name: []byte(r.Name)}
 			for _, g := range r.Grants {
-				p := &authpb.Permission{PermType: authpb.Permission_READWRITE, Key: g.Key, RangeEnd: g.End}
-				if !g.Write {
-					p.PermType = authpb.Permission_READ
-				} else if !g.Read {
-					p.PermType = authpb.Permission_WRITE
-				}
-				role.KeyPermission = append(role.KeyPermission, p)
+				role.KeyPermission = append(role.KeyPermission, permissionOf(g))
 			}
 			value, _ := proto.Marshal(role) // it has only numbers and bytes
 			if !yield(role.Name, value) {

@@ -84,7 +84,7 @@ type majority struct {
 	since       time.Time // of the first status without a majority
 	disconnect  func()    // ends portStatus.connected
 	logged      string
-	leader      string // the last one
+	leader      string // the last known leader
 	loggedFull  bool   // the log says that the store is full
 	spaceLog    logLimit
 	loggedGuard bool // the log says that another port demands credentials

@@ -68,7 +68,8 @@ func (s *server) openStream(ctx context.Context) (*watchStream, error) {
 	w := &watchStream{server: s, ctx: ctx, admitted: s.Access(), wake: make(chan struct{}, 1)}
 	var err error
 	w.pass, err = s.authorize(ctx, access.Read)
-	if err == nil || needsLogin(err) && s.auth.Load().Enabled { // then etcd refuses each watcher instead
+	refusesEachWatcher := needsLogin(err) && s.auth.Load().Enabled // as in etcd, the stream itself then opens
+	if err == nil || refusesEachWatcher {
 		err = s.awaitStart(ctx)
 	}
 	if err != nil {

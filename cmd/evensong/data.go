@@ -81,8 +81,8 @@ The space "etcd" comes with etcd's users and roles, and the hashes of their pass
 daemon's Unix socket. Release 0.2.0 cannot import such a file.
 
 --etcd reads an etcd 3.4 or later, and writes its keys at one revision and its leases as the space "etcd". It takes
---cacert, --cert, --key, --user and --password like etcdctl, and also the password from ` + envPassword + `. For users and
-roles, it needs the role root, and room for a snapshot of that etcd in the directory for temporary files.
+--cacert, --cert, --key, --user and --password like etcdctl, and also the password from ` + envPassword + `.
+For users and roles, it needs the role root, and room for a snapshot of that etcd in the directory for temporary files.
 
 ` + kvHelp,
 		Example: `  evensong data export --all -f all.backup
@@ -94,7 +94,8 @@ roles, it needs the role root, and room for a snapshot of that etcd in the direc
 	cmd.Flags().StringVar(&space, "space", datajson.DefaultSpace, "`NAME` of the space")
 	cmd.Flags().BoolVar(&all, "all", false, "export all spaces, with their state machines")
 	cmd.Flags().StringVarP(&file, "file", "f", "-", "`FILE` to write; an existing one is replaced when the export is complete")
-	cmd.Flags().BoolVar(&o.Stale, "stale", false, "export the data of this daemon even without a majority, or from a damaged directory; it can be out of date")
+	cmd.Flags().BoolVar(&o.Stale, "stale", false,
+		"export the data of this daemon even without a majority, or from a damaged directory; it can be out of date")
 	cmd.Flags().BoolVar(&o.WithoutUsers, "without-users", false, "leave out etcd's users and roles")
 	completeNoFiles(cmd, "space")
 	open := dataSource(cmd)

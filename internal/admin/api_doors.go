@@ -5,7 +5,7 @@ package admin
 // A Door is a way by which clients without credentials reach etcd's keys, although a port demands credentials.
 type Door struct {
 	Text string `json:"text"`
-	Next string `json:"next"` // how to close it
-	// PassesRoles says that it stays open while etcd's authentication is enabled.
+	Next string `json:"next"` // how to close the door
+	// PassesRoles says that the door stays open while etcd's authentication is enabled.
 	PassesRoles bool `json:"passes_roles,omitempty"`
 }

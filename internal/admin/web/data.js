@@ -135,7 +135,7 @@ const keyOf = (entry) => entry.key ?? decode(atob(entry.key_bytes));
 const after = (entry) => ({ after: entry?.key, after_bytes: entry?.key_bytes?.replaceAll("+", " ") });
 const list = (query) => entries([space, map], { ...query, raw: true, tree: isEtcd() });
 
-// Kubernetes keeps its Secrets under such keys. The table does not show their values to each passer-by.
+// Kubernetes keeps its Secrets under such keys. The table hides their values until the reader opens one.
 const isSecret = (key) => isEtcd() && /(^|\/)secrets?\//i.test(key);
 
 async function askKeys() {

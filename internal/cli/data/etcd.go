@@ -28,7 +28,7 @@ type Etcd interface {
 	Leases(ctx context.Context) ([]int64, error)
 	// Lease returns the time to live and the time left in seconds, rounded down. An ended lease has -1 left.
 	Lease(ctx context.Context, id int64) (granted, left int64, err error)
-	// Range reads the keys from one on. The revision zero is the present one.
+	// Range reads at most limit keys, starting at from. The revision zero is the present one.
 	Range(ctx context.Context, from []byte, limit int, revision int64) (EtcdPage, error)
 	// String returns its URL.
 	String() string
@@ -104,7 +104,7 @@ type etcdExport struct {
 // ExportEtcd writes the keys of an etcd at one revision, its leases, users and roles, as the space of the store.
 func ExportEtcd(ctx context.Context, c Etcd, o ExportOptions, w io.Writer) (Exported, error) {
 	x := &etcdExport{exporter: newExporter(nil, w), c: c, leases: map[int64]bool{}}
-	// The keys come last, so that their revision is young when they are read.
+	// The keys come last, so that etcd has little time to compact their revision.
 	if !o.WithoutUsers {
 		auth, err := c.Auth(ctx)
 		if err != nil {
@@ -181,7 +181,8 @@ func (p *EtcdPage) size() (bytes int64) {
 
 // begin takes the revision of the first page, and writes the header.
 func (x *etcdExport) begin(p *EtcdPage) error {
-	x.revision, x.Spaces = p.Revision, 1
+	x.revision = p.Revision
+	x.Spaces = 1
 	switch {
 	case x.revision < 1 || x.revision > store.MaxRevision:
 		return fail(cli.ExitFailure, "the answer of %s has no valid revision; is this an etcd?", x.c)
@@ -200,7 +201,9 @@ func (x *etcdExport) begin(p *EtcdPage) error {
 
 // write writes a page that begins at a key.
 func (x *etcdExport) write(ctx context.Context, p *EtcdPage, from []byte) error {
-	if len(p.Keys) == 0 && p.More || len(p.Keys) > 0 && string(p.Keys[len(p.Keys)-1].Key) < string(from) {
+	standsStill := len(p.Keys) == 0 && p.More
+	goesBack := len(p.Keys) > 0 && string(p.Keys[len(p.Keys)-1].Key) < string(from)
+	if standsStill || goesBack {
 		return fail(cli.ExitFailure, "the pages of %s do not advance; is this an etcd?", x.c)
 	}
 	for _, kv := range p.Keys {

@@ -13,12 +13,13 @@ import (
 	"evensong/internal/cli/amount"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/dataserver"
 )
 
 // etcd's users and roles travel as a whole. A mix of two sets could give a user the rights of another role with the
 // same name.
 
-// OnlyRoot tells how to get at the users and roles of a cluster.
+// OnlyRoot is the advice for a client that may not read the users and roles of a cluster.
 const OnlyRoot = "only root may read them: run the command as root on a daemon's host, at its Unix socket"
 
 func usersAndRoles(users, roles int) string {
@@ -116,8 +117,7 @@ func (b *backup) planUsers(ctx context.Context, t Target, o ImportOptions) (user
 	case a.Hidden:
 		return refuse("the cluster has users or roles, and " + OnlyRoot)
 	case present == nil:
-		return refuse(`users and roles need data of rules 3; ` +
-			`when all daemons run this release, run "evensong data upgrade"`)
+		return refuse(dataserver.ErrOldRules.Error())
 	case conflicts && !o.Replace && !o.Exact:
 		return refuse("the cluster has other users or roles than the file\nto replace all of them, add --replace")
 	case present.Enabled && !file.Enabled:
@@ -130,7 +130,7 @@ func (b *backup) planUsers(ctx context.Context, t Target, o ImportOptions) (user
 	return plan, nil
 }
 
-// isSameAuth compares all but the revisions.
+// isSameAuth reports whether two sets of users and roles are equal, apart from their revisions.
 func isSameAuth(a, b *store.Auth) bool {
 	renumbered := *a
 	renumbered.Revision = b.Revision

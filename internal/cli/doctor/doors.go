@@ -18,7 +18,9 @@ func isClosed(d Daemon) bool {
 // judgeDoors reports the ways by which clients without credentials reach etcd's keys through a daemon.
 func judgeDoors(s *admin.Status) (out []Finding) {
 	for _, door := range s.Host.EtcdDoors {
-		if s.Data.AuthEnabled && door.PassesRoles || s.Data.Guarded && !s.Data.AuthEnabled {
+		passesRoles := s.Data.AuthEnabled && door.PassesRoles
+		hasOnlyGuard := s.Data.Guarded && !s.Data.AuthEnabled
+		if passesRoles || hasOnlyGuard {
 			out = append(out, Finding{Text: door.Text, Next: door.Next})
 		}
 	}

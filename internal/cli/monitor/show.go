@@ -245,7 +245,9 @@ func sessions(ctx context.Context, r Reach, o Output, w io.Writer) error {
 		if s.Waits {
 			note = strings.TrimPrefix(note+", waits for the token", ", ")
 		}
-		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%s\t%v\t%d\t%d\t%s\t%d\t%d\t%d\t%s\n", s.ID, cmp.Or(s.Name, s.Certificate, "-"), s.State, cmp.Or(protocolText(s.Dialect), "-"), cmp.Or(s.Peer, "socket"), s.Age,
+		fmt.Fprintf(tw, "%d\t%s\t%s\t%s\t%s\t%v\t%d\t%d\t%s\t%d\t%d\t%d\t%s\n",
+			s.ID, cmp.Or(s.Name, s.Certificate, "-"), s.State, cmp.Or(protocolText(s.Dialect), "-"),
+			cmp.Or(s.Peer, "socket"), s.Age,
 			s.QueuedBytes, s.HighBytes, stalled, s.Dropped, s.WaitingBytes, s.InGroups, note)
 	}
 	return tw.Flush()

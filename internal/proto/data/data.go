@@ -236,7 +236,9 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	s.moveCeiling()
 	s.moveOthersCeiling()
 	var u update
-	if u.parse(encoded) != nil || u.verb.needsRules() > s.rules || u.hasCaller && s.rules < 3 { // older daemons know no such update
+	err := u.parse(encoded)
+	isTooNew := u.verb.needsRules() > s.rules || u.hasCaller && s.rules < 3 // older daemons know no such update
+	if err != nil || isTooNew {
 		return Applied{}
 	}
 	if cap(s.changes) > 2*MaxWrites {

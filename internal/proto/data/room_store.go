@@ -5,7 +5,8 @@ package data
 import "fmt"
 
 // All spaces share one limit, and the other spaces can be open to clients that the store refuses. So with rules 3, the
-// other spaces get only half of the room that a closed store leaves. Their locks have the reserve beyond that.
+// other spaces get only half of the room that the store leaves, while the store demands credentials. Their locks have
+// the reserve beyond that.
 
 // keepsStoreRoom reports whether the store has room that other spaces cannot take.
 func (s *State) keepsStoreRoom() bool { return s.rules >= 3 && s.store.IsClosed() }

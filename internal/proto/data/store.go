@@ -46,7 +46,7 @@ type Store struct {
 	auth      *Auth  // nil: see noAuth
 	isView    bool
 
-	isGuarded     bool // a port is
+	isGuarded     bool // at least one port demands credentials
 	othersCeiling int  // see room_store.go
 
 	byKey, byTime entries // see store_history.go
@@ -254,7 +254,8 @@ func (r *joined) store(s *State) bool {
 		st.requested.Revision = int64(r.uvarint()) - 1
 		st.requested.Index = uint32(r.uvarint())
 		st.othersCeiling = int(r.uvarint())
-		if !r.auth(st) {
+		isValid := r.auth(st)
+		if !isValid {
 			return false
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"slices"
 )
 
-// Errors of a change of users and roles. It has changed nothing.
+// Errors of a change of users and roles. After each of them, the users and roles are unchanged.
 var (
 	ErrUserExists     = errors.New("the user exists already")
 	ErrUnknownUser    = errors.New("the user does not exist")
@@ -83,7 +83,9 @@ var errUnchanged = errors.New("unchanged")
 // changeAuth applies a change to a copy of the users and roles.
 func (s *State) changeAuth(c *AuthChange) error {
 	old := s.store.Auth()
-	a := &Auth{Enabled: old.Enabled, Revision: old.Revision + 1, Users: slices.Clone(old.Users), Roles: slices.Clone(old.Roles)}
+	a := &Auth{
+		Enabled: old.Enabled, Revision: old.Revision + 1, Users: slices.Clone(old.Users), Roles: slices.Clone(old.Roles),
+	}
 	var err error
 	switch c.Do {
 	case AuthEnable:

@@ -71,7 +71,7 @@ func (d *Dump) SortAt(revision int64) error {
 	d.rows = make([]dumpRow, 0, st.keys.entries.count+d.changesFrom(revision+1))
 	d.at = Moment{Revision: revision + 1}
 	r := reader{Store: st, left: math.MaxInt}
-	r.scan(Keys{Key: []byte{0}, End: []byte{0}}, d.at, func(kv KeyValue, _ *leaf) bool {
+	r.scan(AllKeys, d.at, func(kv KeyValue, _ *leaf) bool {
 		d.rows = append(d.rows, dumpRow{kv.Mod, kv.Key})
 		return true
 	})

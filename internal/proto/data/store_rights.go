@@ -56,7 +56,7 @@ func splitCaller(update []byte) (Caller, []byte) {
 	return c, r.Rest
 }
 
-// A span is the keys from from up to end, without end. A nil end is no end.
+// A span is a range of keys that includes from and excludes end. With a nil end, it has no upper bound.
 type span struct{ from, end []byte }
 
 // endsBefore reports whether a is a lower end than b.
@@ -93,13 +93,13 @@ func union(grants []Grant, counts func(*Grant) bool) []span {
 // AllKeys is the range of all keys.
 var AllKeys = Keys{Key: []byte{0}, End: []byte{0}}
 
-// KeysBetween returns the keys from one up to another. An empty end is no end.
+// KeysBetween returns the range that includes from and excludes end. With an empty end, it has no upper bound.
 func KeysBetween(from, end string) Keys {
 	return Keys{Key: []byte(cmp.Or(from, "\x00")), End: []byte(cmp.Or(end, "\x00"))}
 }
 
-// NativeKeys returns the keys whose rights hold for keys of an object in the space of the store. Roles know only the
-// map of the store. Each other object needs a right to all keys.
+// NativeKeys returns the keys that a role must cover before a native program may use keys of an object. Roles know only
+// the map of the store. So each other object in its space needs the right to all keys.
 func NativeKeys(object string, keys Keys) Keys {
 	if object != StoreMap {
 		return AllKeys
@@ -152,10 +152,10 @@ func (r Rights) Admin() error {
 	return ErrDenied
 }
 
-// Read checks that the caller may read all of some keys.
+// Read checks that the caller may read each key of a range.
 func (r Rights) Read(keys Keys) error { return r.check(keys, false) }
 
-// Write checks that the caller may write all of some keys.
+// Write checks that the caller may write each key of a range.
 func (r Rights) Write(keys Keys) error { return r.check(keys, true) }
 
 func (r Rights) check(keys Keys, writes bool) error {

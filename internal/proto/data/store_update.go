@@ -21,8 +21,8 @@ import (
 //	range    revision                put    key · value · lease · keep value, keep lease 1
 //	delete   key · end               txn    as above
 //
-// The kind of an operation can have the bit opReads, with rules 3. A range then has key · end after its revision, and a
-// put or a delete returns the previous keys. Only the check of rights needs that.
+// The kind of an operation can have the bit opReads, with rules 3. A range then has key · end after its revision, and
+// a put or a delete returns the previous keys. Only the check of rights needs that.
 
 const (
 	// MaxStoreUpdate bounds an update of the store. A request of MaxStoreValue bytes in etcd's encoding fits.

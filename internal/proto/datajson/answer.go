@@ -188,7 +188,8 @@ func (r *Request) listMap(s *data.State, most int) Answer {
 			l.More = skipped > MaxSkipped
 			return !l.More
 		}
-		if l.add(r.entry(s, key, v, version)) {
+		isAdded := l.add(r.entry(s, key, v, version))
+		if isAdded {
 			l.Skipped = skipped // the next page counts those after its last entry
 		}
 		return !l.More
@@ -212,7 +213,8 @@ func (r *Request) entry(s *data.State, key, v []byte, version uint64) Entry {
 	e := Entry{Version: version}
 	e.Key, e.KeyBytes = SplitKey(string(key))
 	if r.Cut > 0 && len(v) > r.Cut {
-		e.Bytes, e.Size = bytes.Clone(v[:r.Cut]), len(v)
+		e.Bytes = bytes.Clone(v[:r.Cut])
+		e.Size = len(v)
 	} else {
 		e.Value, e.Bytes = r.value(v)
 	}

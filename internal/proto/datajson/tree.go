@@ -56,7 +56,8 @@ func (r *Request) listTree(s *data.State, most int) Answer {
 			e = r.entry(s, []byte(key), value, version)
 			e.Etcd = revisionsOf(s, key)
 		}
-		if !l.add(e) {
+		isAdded := l.add(e)
+		if !isAdded {
 			return l.Answer
 		}
 		from = next(e.AnyKey())

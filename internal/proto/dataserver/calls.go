@@ -117,8 +117,9 @@ func (c *Call) NeedsReadIndex() bool { return c.Do >= CallRead && c.Do <= CallLe
 
 // IsShort reports whether the call takes little time in any store.
 func (c *Call) IsShort() bool {
-	return (c.Do == CallUpdate || c.Do == CallRead) && c.Update.Txn.IsShort() || c.Do == CallStatus || c.Do == CallRights ||
-		c.Do == CallLease && !c.WithKeys
+	isShortTxn := (c.Do == CallUpdate || c.Do == CallRead) && c.Update.Txn.IsShort()
+	isBareLease := c.Do == CallLease && !c.WithKeys
+	return isShortTxn || isBareLease || c.Do == CallStatus || c.Do == CallRights
 }
 
 // ReadAt carries out a short read at once, if the state has an epoch and a position as programs count it. It reports
@@ -128,7 +129,7 @@ func (m *Machine) ReadAt(c *Call, epoch data.Epoch, position uint64) bool {
 	if st == nil || st.Frozen() != "" || m.compare.differs || m.state.Epoch() != epoch || m.state.At() < position {
 		return false
 	}
-	if c.refusal(m.state) != nil { // the usual way reports it
+	if c.refusal(m.state) != nil { // the gateway reports the refusal
 		return false
 	}
 	c.Auth = st.Auth()

@@ -14,11 +14,11 @@ type Need uint8
 
 // The needs. A read without keys and without a need is a probe, which every client may make.
 const (
-	// NeedAccess is to pass the guard, without a login that has lapsed.
+	// NeedAccess requires that the client passes the guard, and that its login has not lapsed.
 	NeedAccess Need = iota + 1
-	// NeedLogin is also to have logged in, if authentication is enabled.
+	// NeedLogin also requires a login, if authentication is enabled.
 	NeedLogin
-	// NeedAdmin is also to have the role root, if authentication is enabled.
+	// NeedAdmin also requires the role root, if authentication is enabled.
 	NeedAdmin
 )
 
@@ -28,7 +28,7 @@ func (c *Call) isProbe() bool {
 	return c.Do == CallRead && c.Need == 0 && len(t.If)+len(t.Then)+len(t.Else) == 0
 }
 
-// judgeStale is refusal for a read that any state answers.
+// judgeStale returns why a read that needs no majority is refused; nil: it is not.
 func (g *Gateway) judgeStale(c *Call) error {
 	if !g.knowsRights() && !c.isProbe() {
 		return fmt.Errorf("%w: %s", ErrNoMajority, rightsUnknown)

@@ -186,7 +186,7 @@ func (m *Machine) postpone(c *copying) {
 	m.late.push(c)
 }
 
-// older reports whether the client of a copy has seen newer data than these, or may have lost its right in newer data.
+// older reports whether the state is too old for a copy. Its client has seen newer data, or may lack its right there.
 func (m *Machine) older(c *copying) bool {
 	if c.object.space == data.StoreSpace && !m.gateway.knowsRights() && !c.conn.pass.IsRoot {
 		return true
@@ -210,7 +210,8 @@ func (m *Machine) openLate(fx *Effects) {
 // begin sends the first part of a copy, and its changes from now on. Where many copies begin in one step, this part has
 // no entries.
 func (m *Machine) begin(c *copying, entries bool, fx *Effects) {
-	if m.endRefused(c) {
+	hasEnded := m.endRefused(c)
+	if hasEnded {
 		return
 	}
 	if c.epoch == m.state.Epoch() && m.state.Skipped(c.at) {
@@ -253,7 +254,8 @@ func (m *Machine) wrongKind(c *copying, is data.Kind) {
 func (m *Machine) judge(conn *connection, j *access.Judge) {
 	for _, id := range slices.Sorted(maps.Keys(conn.copies)) {
 		c := conn.copies[id]
-		if m.endRefused(c) {
+		hasEnded := m.endRefused(c)
+		if hasEnded {
 			continue
 		}
 		if ok, _ := j.May(access.Read, []byte(c.object.space)); !ok {

@@ -11,7 +11,7 @@ const leastRoom = 1 << 10
 
 // fullness follows whether DataLimit refuses the writes of etcd's clients.
 type fullness struct {
-	needed int // by the last refused write; zero: there has been room for it
+	needed int // bytes that the last refused write needed; zero: the data has had that room since
 }
 
 // observe takes the result of an update, which may be nil.

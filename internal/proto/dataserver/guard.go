@@ -67,7 +67,7 @@ func (p *Pass) refusal(st *data.Store, keys data.Keys) string {
 	return ""
 }
 
-// NeedsName reports whether the updates of the client must name it, in data of some rules.
+// NeedsName reports whether the client's updates must name their caller. rules is the version of the data's rules.
 func (p *Pass) NeedsName(rules uint64) bool { return rules >= 3 && p.Caller != data.Caller{} }
 
 // appendCaller appends the head that the client's update of the store needs.

@@ -55,7 +55,8 @@ func (m *Machine) proposePort(now time.Duration, fx *Effects) {
 		return
 	}
 	known := st.Port(a.port.Name)
-	isAnnounced := known == a.port || known.URL == "" && a.port.URL == ""
+	isWithdrawn := known.URL == "" && a.port.URL == ""
+	isAnnounced := known == a.port || isWithdrawn
 	if isAnnounced || now < a.retry || m.gateway.storeObstacle() != "" {
 		return
 	}

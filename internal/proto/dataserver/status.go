@@ -47,7 +47,7 @@ func (m *Machine) setStatus(in *Input, fx *Effects) {
 		m.gateway.HandleState(in.Now, in.Epoch, m.state, fx)
 	}
 	m.announce(in.Now, fx)
-	m.openLate(fx) // they may have waited for an entry that the log has lost
+	m.openLate(fx) // late copies may have waited for an entry that the log has lost
 }
 
 // hasEpoch reports whether the state has the present epoch.

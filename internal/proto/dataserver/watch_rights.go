@@ -11,8 +11,8 @@ import (
 	"evensong/internal/proto/data"
 )
 
-// A watcher needs the right to its keys as long as it lasts. After a change of rights, each stream is judged again
-// before its next notices. So a change costs the update no time for each watcher.
+// A watcher needs the right to its keys as long as it lasts. A change of rights only marks the streams, so its cost
+// does not grow with the watchers. The machine judges a marked stream before that stream's next notices.
 
 // watchRefusal returns why a client may not watch keys; nil: it may.
 func watchRefusal(p *Pass, st *data.Store, keys data.Keys) error {

@@ -64,11 +64,11 @@ func (m *Machine) dropsUnjudged(c *conn, space []byte) bool {
 
 // resetGuarding begins to wait for the state after another ring, epoch or snapshot.
 func (m *Machine) resetGuarding() {
-	d, g := &m.data, &m.data.guard
+	g := &m.data.guard
 	g.current = max(m.replica.Delivered(), m.replica.Committed())
 	g.knows = false
 	g.rights = 0
-	for p := m.replica.Len(); p > d.next && g.rights == 0; p-- {
+	for p := m.replica.Len(); p > m.data.next && g.rights == 0; p-- {
 		if data.ChangesRights(m.replica.Update(p - 1)) {
 			g.rights = p
 		}

@@ -106,7 +106,8 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 	if u.Space != nil && !m.authorize(now, c, access.Change, u.Space, frame.NativeUpdate, uint32(u.Number), fx) {
 		return
 	}
-	if m.dropsUnjudged(c, u.Space) {
+	isDropped := m.dropsUnjudged(c, u.Space)
+	if isDropped {
 		return
 	}
 	switch {
@@ -125,7 +126,8 @@ func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects)
 // authorize checks a request about a space against the access rules, and rejects it if they forbid it.
 func (m *Machine) authorize(now time.Duration, c *conn, at access.Point, space []byte, t frame.NativeType, request uint32, fx *Effects) bool {
 	ok, by := c.session.May(at, space)
-	if ok = ok && !m.isGuarded(c, at, space); !ok {
+	ok = ok && !m.isGuarded(c, at, space)
+	if !ok {
 		m.refuse(now, c, &session.Op{At: at, Rule: by, Group: space, Frame: t, Request: request}, fx)
 	}
 	return ok

@@ -36,7 +36,11 @@ func (m *Machine) withStoreHash(c *conn, l session.Login) session.Login {
 		return l
 	}
 	u := m.data.usage.Auth.User(l.User)
-	if u != nil && c.session.TakeAsGuest() {
+	if u == nil {
+		return l
+	}
+	isGuest := c.session.TakeAsGuest()
+	if isGuest {
 		l.Hash = u.Hash
 		c.login = u.Login() // the session opens only if the password is right
 	}

@@ -8,7 +8,7 @@ import (
 	"evensong/internal/proto/frame"
 )
 
-// A hash of a password takes far too long for the machine. So the session passes it to the node, and waits.
+// Hashing a password takes far too long for the machine. So the session passes the password to the node, and waits.
 
 // A Login is a password that waits for its check. Hash is empty for an unknown user.
 type Login struct{ User, Password, Hash string }

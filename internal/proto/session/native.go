@@ -216,7 +216,8 @@ func (m *Machine) proveNative(now time.Duration, body []byte, fx *Effects) {
 		want = frame.AuthLongPassword
 	}
 	if string(method) != want {
-		m.closeNative(now, ReasonAuth, fmt.Sprintf("the client sent credentials for the authentication method %q instead of %q", method, want), fx)
+		why := fmt.Sprintf("the client sent credentials for the authentication method %q instead of %q", method, want)
+		m.closeNative(now, ReasonAuth, why, fx)
 		return
 	}
 	if m.cfg.Methods[i].Hash != nil {

@@ -96,7 +96,8 @@ func LoadAccess(c *Config) (*Access, error) {
 			var more Problems
 			a.PasswordsFile, users, more = loadAccessFile(c, c.Auth.PasswordsFile, passwordsFile, name, "AccessPasswordFile", parsePasswords)
 			problems = append(problems, more...)
-			problems = append(problems, exposed(a.PasswordsFile, "hashes", ". With them, attackers can guess passwords at their own speed")...)
+			const risk = ". With them, attackers can guess passwords at their own speed"
+			problems = append(problems, exposed(a.PasswordsFile, "hashes", risk)...)
 			a.users = users
 			m.CredentialBytes = frame.PasswordCredentials(false)
 			m.Answer = true

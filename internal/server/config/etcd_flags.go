@@ -4,8 +4,8 @@ package config
 
 import "strings"
 
-// etcdFlags has the advice for each flag of etcd's server. A name that ends with * stands for all that begin so. The
-// first match counts. A test compares the table with etcd 3.7.
+// etcdFlags has the advice for each flag of etcd's server. A name that ends with * is a prefix. The first match
+// counts. A test compares the table with etcd 3.7.
 var etcdFlags = []struct{ names, advice string }{
 	{"name", "use --name"},
 	{"config-file", `use --config, with a file in Evensong's format; see "evensong help configuration"`},

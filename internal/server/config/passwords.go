@@ -31,7 +31,7 @@ func PasswordLine(user, secret string) (string, error) {
 	return user + ":" + hash, err
 }
 
-// passwordsReader collects what parsePasswords returns.
+// passwordsReader collects the users and the problems of a password file.
 type passwordsReader struct {
 	accessReader
 	users passwords

@@ -191,7 +191,8 @@ var settings = []Setting{
 	{"Replicated data", "EtcdListen", "etcd-listen", "HOST:PORT", "none", OnRestart,
 		"Addresses for etcd's clients, such as :2379. Write https://:2379 for TLS.",
 		func(c *Config) field {
-			return list(`"https://:2379,http://127.0.0.1:2379"`, c.Etcd.setListen, func() []string { return []string{c.Etcd.Listen} })
+			show := func() []string { return []string{c.Etcd.Listen} }
+			return list(`"https://:2379,http://127.0.0.1:2379"`, c.Etcd.setListen, show)
 		}},
 	{"Replicated data", "EtcdAdvertise", "etcd-advertise", "URL", "EtcdListen, with the daemon's address", OnRestart,
 		"This daemon's URL in etcd's member list.",

@@ -15,7 +15,7 @@ import (
 // A connection can last for months, but a handshake checks its certificate only once. So the host keeps the
 // certificates of all connections with TLS, at each door, and checks them again when the authorities change.
 
-// A trusted is a connection that has passed its handshake.
+// trusted describes a connection that has passed its handshake.
 type trusted struct {
 	socket     io.Closer
 	admittedBy *tls.Config
@@ -70,10 +70,11 @@ func (h *Host) CloseUntrusted() {
 
 // check returns an error if config refuses the client. config is nil if the daemon has no certificate any more.
 func (c *trusted) check(config *tls.Config) error {
+	if config == c.admittedBy {
+		return nil
+	}
 	verifies := config != nil && config.ClientAuth >= tls.VerifyClientCertIfGiven
 	switch {
-	case config == c.admittedBy:
-		return nil
 	case c.isVerified && !verifies: // access rules would still match the name in the certificate
 		return errors.New("the daemon has no authority for a client's certificate")
 	case !c.isVerified && verifies && config.ClientAuth == tls.RequireAndVerifyClientCert:

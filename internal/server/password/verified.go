@@ -58,7 +58,7 @@ func (v *verified) has(hash string, mac []byte) bool {
 	return p != nil && hmac.Equal(p.mac, mac)
 }
 
-// hasRationed is has for a call without a slot. After a wrong password it reports false for the time of firstPause.
+// hasRationed is like has, for a call without a slot. After a wrong password, it reports false for firstPause.
 // Otherwise a client could guess at the speed of the MAC: it would cancel each call that does not succeed at once.
 func (v *verified) hasRationed(hash string, mac []byte) bool {
 	v.mu.Lock()

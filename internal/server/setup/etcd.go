@@ -44,11 +44,6 @@ type EtcdListener struct {
 	Loopback bool
 }
 
-// HasTLS reports whether any listener has TLS.
-func (p *EtcdPort) HasTLS() bool {
-	return slices.ContainsFunc(p.Listeners, func(l EtcdListener) bool { return l.TLS != nil })
-}
-
 // Close closes the listeners.
 func (p *EtcdPort) Close() {
 	for _, l := range p.Listeners {
@@ -143,8 +138,8 @@ var etcdCiphers = []uint16{
 	tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
 }
 
-// etcdTLS returns the settings of TLS that other clients get at this moment, but with TLS 1.2. etcd's own library had
-// that as its maximum up to 3.5.7.
+// etcdTLS returns the settings of TLS that other clients get at this moment, but also allows TLS 1.2. etcd's own
+// library up to 3.5.7 supports no later version.
 func (d *Daemon) etcdTLS(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	c := d.Host.TLS()
 	if c == nil {
@@ -231,7 +226,8 @@ func ownAddress(d config.Daemon) string {
 
 // etcdURL returns the URL that daemon self announces: that of its first address that other machines can reach.
 func etcdURL(c *config.Config, self int, list []config.EtcdAddress) string {
-	a := list[max(0, slices.IndexFunc(list, func(a config.EtcdAddress) bool { return !a.IsLoopback() }))]
+	firstOuter := slices.IndexFunc(list, func(a config.EtcdAddress) bool { return !a.IsLoopback() })
+	a := list[max(0, firstOuter)]
 	if set, err := config.ParseEtcdAddress(c.Etcd.Advertise); err == nil {
 		set.TLS = set.TLS || a.TLS && !strings.Contains(c.Etcd.Advertise, "://")
 		return set.URL()

@@ -28,7 +28,7 @@ type EtcdClient struct {
 	Addr     netip.Addr
 	Cert     string // the name in its verified certificate
 	Name     string // the user whose password it has proved
-	IsInFile bool   // that is a user of the password file, and not of the store
+	IsInFile bool   // Name is a user of the password file, and not of the store
 	HasUsers bool   // the store has users that can log in
 
 	Secure   bool // its listener has TLS
@@ -61,7 +61,8 @@ func (p *EtcdPort) Access() *EtcdAccess { return p.access.Load() }
 func (p *EtcdPort) setAccess(c *config.Config, from *parts) {
 	a := newEtcdAccess(from)
 	a.TokenTime = etcdTokenTime(c)
-	if old := p.access.Swap(a); old != nil {
+	old := p.access.Swap(a)
+	if old != nil {
 		close(old.Replaced)
 	}
 }

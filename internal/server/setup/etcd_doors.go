@@ -21,7 +21,8 @@ func (p *parts) etcdDoors(c *config.Config, self int) (doors []admin.Door) {
 	hasPeers := len(c.Daemons) > 1 || !c.Ranked
 	if c.Local.KeyFile == "" && p.keys == nil && hasPeers && !isLoopback {
 		doors = append(doors, admin.Door{
-			Text:        "the daemons have no cluster key, so other machines can read etcd's keys from their traffic, or join them",
+			Text: "the daemons have no cluster key, so other machines can read etcd's keys from their traffic, " +
+				"or join them",
 			Next:        "set ClusterKeyFile at all daemons",
 			PassesRoles: true,
 		})
@@ -43,7 +44,8 @@ func (p *parts) etcdDoors(c *config.Config, self int) (doors []admin.Door) {
 			})
 		case !d.Any():
 			doors = append(doors, admin.Door{
-				Text: fmt.Sprintf("%s demands no credentials, unlike the port of another daemon, so it refuses its clients", a.URL()),
+				Text: fmt.Sprintf("%s demands no credentials, unlike the port of another daemon, so it refuses its clients",
+					a.URL()),
 				Next: "give all daemons the same settings for certificates and passwords",
 			})
 		}
@@ -115,7 +117,8 @@ func (p *parts) guardProblems(c *config.Config, self int) (out []config.Problem)
 		if isReached && !p.node.Session.EtcdDemands.Password && !c.TLS.Required {
 			out = append(out, config.Problem{
 				Severity: config.Notice, Hint: "to close it, set TLSRequired = true",
-				Text: fmt.Sprintf("at %s, groups and all spaces but etcd's stay open to clients without a certificate", ports(listen)),
+				Text: fmt.Sprintf("at %s, groups and all spaces but etcd's stay open to clients without a certificate",
+					ports(listen)),
 			})
 		}
 		return out

@@ -82,7 +82,8 @@ func neverMeet(c *config.Config, self, i int) bool {
 // isOwnPeer reports whether peer i is daemon self, which binds all addresses of this machine. All daemons can get the
 // same list of peers.
 func isOwnPeer(c *config.Config, self, i int) bool {
-	own, peer := c.Daemons[self].Addr, c.Daemons[i].Addr
+	own := c.Daemons[self].Addr
+	peer := c.Daemons[i].Addr
 	bindsAll := !slices.ContainsFunc(c.Local.Bind, func(a netip.AddrPort) bool { return !a.Addr().IsUnspecified() })
 	if c.Ranked || !bindsAll || own.Port() != peer.Port() {
 		return false

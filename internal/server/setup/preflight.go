@@ -70,14 +70,19 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 }
 
 // The service of the packages reads packageFile as packageUser.
-const packageFile, packageUser = "/etc/evensong/evensong.conf", "evensong"
+const (
+	packageFile = "/etc/evensong/evensong.conf"
+	packageUser = "evensong"
+)
 
 // unreadableFiles warns root of the files that root can read, but the daemon's user cannot.
 func unreadableFiles(c *config.Config) (out []config.Problem) {
-	name, effect := c.Local.User, "so reloads and renewals fail"
+	name := c.Local.User
+	effect := "so reloads and renewals fail"
 	source, _ := filepath.Abs(c.Source)
 	if source == packageFile {
-		name, effect = packageUser, "so the service does not start"
+		name = packageUser
+		effect = "so the service does not start"
 	}
 	if name == "" || os.Geteuid() != 0 {
 		return nil

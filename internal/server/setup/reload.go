@@ -212,7 +212,9 @@ func (d *Daemon) prepare(n *next) (err error) {
 	}
 	n.onlyFiles = len(n.report.Changed) == 0
 	n.report.Changed = append(n.report.Changed, n.parts.access.ChangedFiles(d.parts.access)...)
-	if was, is := textOf(d.parts.certificate), textOf(n.parts.certificate); (was != is || d.renewed) && is != "" {
+	is := textOf(n.parts.certificate)
+	hasNewTLS := is != textOf(d.parts.certificate) || d.renewed
+	if hasNewTLS && is != "" {
 		n.report.Changed = append(n.report.Changed, "TLS: "+is)
 	}
 	return nil

@@ -18,7 +18,7 @@ import (
 // The daemon serves renewed certificates, keys and authorities without a signal. It compares the content of the files,
 // which works for every way to replace them, also for the symbolic links of Kubernetes.
 
-// renewalPause is the time between two looks at the files. A change counts when two looks in a row have found it.
+// renewalPause is the time between two reads of the files. A change counts when two reads in a row have found it.
 const renewalPause = 500 * time.Millisecond
 
 // A fileWatch follows files that belong together.
@@ -73,7 +73,11 @@ func (d *Daemon) followRenewals(ctx context.Context) {
 		}
 		text, err := d.renew(ctx, &forClients)
 		d.logRenewal(ctx, text, err)
-		if operators.CertFile != "" && forOperators.hasSettled(operators.CertFile, operators.KeyFile) {
+		if operators.CertFile == "" {
+			continue
+		}
+		isRenewed := forOperators.hasSettled(operators.CertFile, operators.KeyFile)
+		if isRenewed {
 			text, err = d.control.RenewCertificate()
 			d.logRenewal(ctx, text, err)
 		}
@@ -98,7 +102,8 @@ func (d *Daemon) renew(ctx context.Context, w *fileWatch) (text string, err erro
 		return "", nil
 	}
 	next := *d.now
-	if !w.hasSettled(next.TLS.CertFile, next.TLS.KeyFile, next.TLS.ClientCAFile) {
+	isRenewed := w.hasSettled(next.TLS.CertFile, next.TLS.KeyFile, next.TLS.ClientCAFile)
+	if !isRenewed {
 		return "", nil
 	}
 	old := d.parts.certificate

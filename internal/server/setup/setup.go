@@ -61,7 +61,8 @@ func Start(cfg Config, build func(host.Boot) (host.Machine, error)) (*Daemon, er
 	if d.control, err = control.New(&cfg.Admin, &cfg.Config); err != nil {
 		return nil, fmt.Errorf("%w: %w", host.ErrConfig, err)
 	}
-	cfg.Open, cfg.Background = d.open, append(cfg.Background, d.find, d.serveEtcd, d.followRenewals)
+	cfg.Open = d.open
+	cfg.Background = append(cfg.Background, d.find, d.serveEtcd, d.followRenewals)
 	d.cfg = cfg
 	if _, err = host.Start(cfg.Config, build); err != nil {
 		d.control.Close()

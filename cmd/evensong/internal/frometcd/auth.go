@@ -23,7 +23,7 @@ func (d *database) auth() (*store.Auth, error) {
 	err := d.each("auth", func(key, value []byte) error {
 		isSwitch := string(key) == "authEnabled" && len(value) == 1 && value[0] <= 1
 		isRevision := string(key) == "authRevision" && len(value) == 8
-		if !isSwitch && !isRevision { // a damage must not turn authentication off
+		if !isSwitch && !isRevision { // damage must not turn authentication off
 			return damaged("the setting %.30q of authentication is invalid", key)
 		}
 		return nil

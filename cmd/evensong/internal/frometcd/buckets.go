@@ -65,13 +65,14 @@ func (d *database) snapshot(ctx context.Context) (*Snapshot, error) {
 // readRevision reads the beginning of a row in "key", or a value in "meta".
 func readRevision(b []byte) (revision int64, isDelete bool, err error) {
 	isDelete = len(b) == revisionBytes+1 && b[revisionBytes] == 't'
-	if len(b) != revisionBytes && !isDelete || b[8] != '_' || binary.BigEndian.Uint64(b) > store.MaxRevision {
+	hasLength := len(b) == revisionBytes || isDelete
+	if !hasLength || b[8] != '_' || binary.BigEndian.Uint64(b) > store.MaxRevision {
 		return 0, false, damaged("%.20x is no revision", b)
 	}
 	return int64(binary.BigEndian.Uint64(b)), isDelete, nil
 }
 
-// readKeys needs memory for the keys that exist at one time, but none for values or the history.
+// readKeys reads the present keys. It needs memory for the keys that exist at one time, but none for values or history.
 func (d *database) readKeys(ctx context.Context, s *Snapshot) error {
 	present := map[string]store.KeyValue{}
 	err := d.each("key", func(row, value []byte) error {
@@ -155,7 +156,7 @@ type message struct {
 	bytes   [7][]byte
 }
 
-// read reports whether b has only such fields.
+// read decodes b. It returns false if b is malformed, or has a field that neither a key nor a lease has.
 func (m *message) read(b []byte) bool {
 	for len(b) > 0 {
 		field, kind, n := protowire.ConsumeTag(b)

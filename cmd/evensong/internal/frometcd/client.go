@@ -87,8 +87,10 @@ func (o *Options) address() (address string, isSecure bool, err error) {
 	o.URL = strings.TrimSuffix(o.URL, "/")
 	ports := map[string]string{"http": "80", "https": "443"}
 	u, err := url.Parse(o.URL)
+	isServerURL := err == nil && ports[u.Scheme] != "" && u.Host != "" && u.Path == ""
+	isList := strings.Contains(o.URL, ",")
 	switch {
-	case err != nil || ports[u.Scheme] == "" || u.Host == "" || u.Path != "" || strings.Contains(o.URL, ","):
+	case !isServerURL || isList:
 		return "", false, usage("--etcd takes one URL without a path, such as https://10.0.0.1:2379")
 	case u.User != nil || o.User != "" && o.Password == "":
 		return "", false, usage("name the user with --user, and put the password into EVENSONG_PASSWORD")
@@ -262,7 +264,7 @@ func (c *Client) authOfSnapshot(ctx context.Context) (auth *store.Auth, err erro
 	return auth, err
 }
 
-// download writes a snapshot.
+// download writes a snapshot of the etcd to w.
 func (c *Client) download(ctx context.Context, w io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

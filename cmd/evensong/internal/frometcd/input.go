@@ -32,7 +32,7 @@ const (
 
 var errTruncated = errors.New("the snapshot is truncated")
 
-// damaged returns the error for a snapshot with a damage.
+// damaged returns the error for a damaged snapshot.
 func damaged(format string, a ...any) error {
 	return fmt.Errorf("the snapshot is damaged: "+format, a...)
 }
@@ -49,7 +49,7 @@ type Input struct {
 	from io.Reader
 }
 
-// NewInput returns an input that nothing has been read of.
+// NewInput returns an Input for r, which must be at its beginning.
 func NewInput(r io.Reader) *Input { return &Input{bufio.NewReader(r), r} }
 
 // IsSnapshot reports whether the input begins as a database of bbolt does.
@@ -159,7 +159,7 @@ func catchFault(err *error) {
 	}
 }
 
-// checkSum compares the checksum after a database of so many bytes.
+// checkSum verifies the checksum that follows a database of size bytes.
 func checkSum(ctx context.Context, f io.ReaderAt, size int64) error {
 	sum := sha256.New()
 	_, err := io.Copy(sum, interruptible{ctx, io.NewSectionReader(f, 0, size)})

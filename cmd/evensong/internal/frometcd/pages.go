@@ -43,7 +43,7 @@ const (
 	// usualPageBytes is what the checker reads at once. It skips long values.
 	usualPageBytes = 4 << 10
 	mostKeyBytes   = bbolt.MaxKeySize
-	// mostDepth is far above the depth of any tree, with that of its parents.
+	// mostDepth bounds the depth of a page, counted through all enclosing buckets. Real databases stay far below it.
 	mostDepth = 64
 )
 
@@ -180,7 +180,9 @@ func (c *checker) node(id uint64, page *io.SectionReader, t *tree, depth int) er
 	for i := int64(0); i < count && err == nil; i++ {
 		e := readElement(elements[i*elementBytes:], isBranch)
 		at := pageHeaderBytes + i*elementBytes + e.offset
-		if at != used || e.keyBytes == 0 || e.keyBytes > mostKeyBytes || at+e.keyBytes+e.valueBytes > page.Size() {
+		hasValidKey := e.keyBytes != 0 && e.keyBytes <= mostKeyBytes
+		isInPlace := at == used && at+e.keyBytes+e.valueBytes <= page.Size()
+		if !hasValidKey || !isInPlace {
 			return wrong("an element outside its place")
 		}
 		used = at + e.keyBytes + e.valueBytes
