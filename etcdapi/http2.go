@@ -41,12 +41,27 @@ func (s *server) addHTTP2(h *http.Server) {
 		switch {
 		case r.ProtoMajor < 2:
 			json.ServeHTTP(w, r)
+			return
 		case r.Method == http.MethodPost && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"):
 			s.serveGRPC(w, r)
 		default:
 			s.serveBeside(json, w, r)
 		}
+		flushOwed(w, r)
 	})
+}
+
+// flushOwed writes the rest of an answer as a debt of the client. Otherwise net/http would wait for the client after
+// the handler, outside the budget. Without memory for that, it resets the stream.
+func flushOwed(w http.ResponseWriter, r *http.Request) {
+	account := clientOf(r.Context()).account
+	overhead := callBytes + headerLength(r)
+	isAdmitted := account.Begin(overhead, false)
+	if !isAdmitted {
+		panic(http.ErrAbortHandler)
+	}
+	defer account.End(overhead, false)
+	_ = (&owedWriter{w, account}).FlushError()
 }
 
 // serveBeside serves a request in JSON by HTTP/2, and reserves its memory. The connection's own reservation covers only
@@ -116,10 +131,7 @@ func (s *server) serveGRPC(w http.ResponseWriter, r *http.Request) {
 	} else {
 		err = s.handle(r.URL.Path, m, stream)
 	}
-	prefix := "" // without a message, the status is in the headers
-	if stream.hasSent {
-		prefix = http.TrailerPrefix
-	}
+	const prefix = http.TrailerPrefix
 	st := status.Convert(clientError(err))
 	w.Header().Set(prefix+"Grpc-Status", strconv.Itoa(int(st.Code())))
 	w.Header().Set(prefix+"Grpc-Message", strings.ReplaceAll(url.QueryEscape(st.Message()), "+", "%20"))
@@ -138,7 +150,6 @@ type httpStream struct {
 	w       http.ResponseWriter
 	r       *http.Request
 	control *http.ResponseController
-	hasSent bool
 }
 
 func (h *httpStream) Context() context.Context   { return h.ctx }
@@ -163,7 +174,6 @@ func (h *httpStream) Read(n int) (mem.BufferSlice, error) {
 // SendMsg writes an encoded message. It frees each piece when the client has room for it, which pays for the piece.
 func (h *httpStream) SendMsg(m any) error {
 	pieces := m.(mem.BufferSlice)
-	h.hasSent = true
 	_, err := h.w.Write(binary.BigEndian.AppendUint32([]byte{0}, uint32(pieces.Len())))
 	for i, p := range pieces {
 		if err == nil {

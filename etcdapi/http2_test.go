@@ -132,6 +132,27 @@ func TestStalledClientWithBothProtocolsGivesWay(t *testing.T) {
 	}
 }
 
+// A small answer waits in a buffer of net/http. The budget must count it while its client grants no window.
+func TestUnreadSmallAnswersCount(t *testing.T) {
+	r := newRigWithBoth(t)
+	settings := r.web.Transport.(*http.Transport).TLSClientConfig.Clone()
+	settings.NextProtos = []string{"http/1.1", "h2"}
+	conn := must((&tls.Dialer{Config: settings}).DialContext(r.ctx, "tcp", strings.TrimPrefix(r.EtcdURL(), "https://")))
+	defer conn.Close()
+	frame := func(kind, flags byte, stream uint32, body ...byte) {
+		head := binary.BigEndian.AppendUint32([]byte{0, 0, byte(len(body)), kind, flags}, stream)
+		must(conn.Write(append(head, body...)))
+	}
+	must(io.WriteString(conn, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"))
+	frame(4, 0, 0, 0, 4, 0, 0, 0, 0) // SETTINGS: streams begin without a window
+	before := r.budget().Used()
+	const streams = 100
+	for i := range uint32(streams) {
+		frame(1, 5, 2*i+1, append([]byte{0x82, 0x87, 0x01, 1, 'a', 0x04, 8}, "/version"...)...) // HEADERS of a whole GET
+	}
+	testwait.Until(t, func() bool { return r.budget().Used() >= before+streams*callBytes }, "the unread answers")
+}
+
 func TestParseTimeout(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"2H": 2 * time.Hour, "3M": 3 * time.Minute, "4S": 4 * time.Second, "5m": 5 * time.Millisecond,

@@ -18,14 +18,25 @@ import (
 // The port has those series of etcd's published alerts and dashboard that have a true meaning here.
 // docs/wire/etcd.md lists them, and also the absent ones.
 
-// mostScrapes bounds the scrapes under way, which need no login. Further ones get 503.
-const mostScrapes = 4
+const (
+	// mostScrapes bounds the scrapes under way, which need no login. Further ones get 503.
+	mostScrapes = 4
+	// scrapeTime bounds a scrape, so that a client that does not read frees its place.
+	scrapeTime = 2 * healthTime
+)
 
 func (s *server) newMetricsHandler() http.Handler {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collector{s}, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	// A compressor takes a megabyte outside the budget.
-	return promhttp.HandlerFor(r, promhttp.HandlerOpts{MaxRequestsInFlight: mostScrapes, DisableCompression: true})
+	scrape := promhttp.HandlerFor(r, promhttp.HandlerOpts{MaxRequestsInFlight: mostScrapes, DisableCompression: true})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		control := http.NewResponseController(w)
+		_ = control.SetWriteDeadline(time.Now().Add(scrapeTime))
+		scrape.ServeHTTP(w, r)
+		_ = control.Flush()
+		_ = control.SetWriteDeadline(time.Time{}) // for the next request of the connection
+	})
 }
 
 // collector reads the counters and the daemon's state for each scrape.

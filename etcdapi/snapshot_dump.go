@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/codes"
@@ -27,7 +28,7 @@ type dumping struct {
 	view  *semaphore.Weighted
 	files *semaphore.Weighted // see mostSnapshots
 
-	failureLog logLimit
+	failureLog, staleLog logLimit
 }
 
 func newDumping() *dumping {
@@ -64,7 +65,10 @@ func (s *server) askDump(ctx context.Context) (*dataserver.Call, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &dataserver.Call{Do: dataserver.CallDump, Need: dataserver.NeedAdmin, Stale: s.status.Load().Err != nil}
+	c := &dataserver.Call{Do: dataserver.CallDump, Need: dataserver.NeedAdmin, Stale: s.status.Load().isCutOff}
+	if c.Stale && s.dumping.staleLog.allows(time.Second) {
+		s.log.Warn("the port for etcd's clients has no majority, so its snapshots and hashes can lack the last writes")
+	}
 	c.Pass, err = s.authorize(ctx, access.Read) // the client can have lost its rights during a wait
 	if err != nil {
 		return nil, err

@@ -70,6 +70,7 @@ func importAny(ctx context.Context, t data.Target, in io.Reader, o data.ImportOp
 	if !file.IsSnapshot() {
 		return data.Import(ctx, t, file, o, out)
 	}
+	file.WithoutUsers = o.WithoutUsers
 	wasRead := false
 	err := file.ReadSnapshot(ctx, o.Edited, func(s *frometcd.Snapshot) error {
 		wasRead = true

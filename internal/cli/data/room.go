@@ -7,13 +7,15 @@ import (
 	"context"
 
 	"evensong/internal/cli"
+	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 )
 
 // checkRoom refuses imports that cannot fit, before they write anything. Other programs can still take the room later.
 func checkRoom(ctx context.Context, t Target, all []*restore) error {
 	const mebibyte = float64(1 << 20)
-	var total, left int64
+	var total, left, ofStore int64
+	var shared *int
 	for _, r := range all {
 		a, err := t.Ask(ctx, datajson.Request{Do: datajson.DoExport, Space: r.name, Room: true})
 		switch {
@@ -26,6 +28,10 @@ func checkRoom(ctx context.Context, t Target, all []*restore) error {
 		growth := r.growth()
 		total += growth
 		left = int64(room.All)
+		shared = room.Others
+		if r.name == store.StoreSpace {
+			ofStore = growth
+		}
 		if growth > int64(room.Space) && room.Space < room.All {
 			return fail(cli.ExitRefused, "nothing was changed: the space %q would grow by %.5g MiB, but its limit "+
 				"leaves %.5g MiB; delete keys that are not needed, or see \"evensong help limits\"",
@@ -35,6 +41,11 @@ func checkRoom(ctx context.Context, t Target, all []*restore) error {
 	if total > left {
 		return fail(cli.ExitRefused, "nothing was changed: the import needs %.5g MiB, but DataLimit leaves %.5g MiB; "+
 			"raise DataLimit, or delete keys that are not needed", float64(total)/mebibyte, float64(left)/mebibyte)
+	}
+	others := total - ofStore
+	if shared != nil && others > 0 && others+ofStore/2 > int64(*shared) {
+		return fail(cli.ExitRefused, "nothing was changed: the other spaces would grow by %.5g MiB, but they get only half "+
+			"of the room that etcd's keys leave; raise DataLimit, or delete keys that are not needed", float64(others)/mebibyte)
 	}
 	return nil
 }

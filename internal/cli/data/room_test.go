@@ -39,4 +39,12 @@ func TestImportAboveLimit(t *testing.T) {
 			t.Errorf("%+v: %v", o, err)
 		}
 	}
+	// Beside a closed store, each of these spaces would fit alone.
+	c = newUsersCluster(t)
+	c.s.Apply(store.AppendLimit(nil, 1<<20))
+	c.s.Apply(store.Port{Name: "a", URL: "https://a", Guarded: true}.Append(nil))
+	err := load(ImportOptions{}, 3, "a", "one", "two")
+	if status(err) != cli.ExitRefused || c.changes > 0 {
+		t.Errorf("%v, after %d changes", err, c.changes)
+	}
 }

@@ -5,6 +5,7 @@ package data
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/server/password"
 )
 
 // etcd's users and roles travel as a whole. A mix of two sets could give a user the rights of another role with the
@@ -104,6 +106,13 @@ func (b *backup) planUsers(ctx context.Context, t Target, o ImportOptions) (user
 	refuse := func(why string) (usersPlan, error) {
 		return usersPlan{}, fail(cli.ExitRefused, "nothing was changed: %s\n"+
 			"to import only the keys, add --without-users", why)
+	}
+	for _, u := range file.Users {
+		err := password.Validate(u.Hash)
+		if errors.Is(err, password.ErrCost) {
+			return refuse(fmt.Sprintf("the user %.100q could not log in: %v; set its password again in etcd, "+
+				"with a lower --bcrypt-cost", u.Name, err))
+		}
 	}
 	present, a, err := askUsers(ctx, t, false)
 	conflicts := a.Hidden || present != nil && present.Exists()

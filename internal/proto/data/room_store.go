@@ -21,6 +21,15 @@ func (s *State) others() (bytes, limit int) {
 	return s.bytes - own, (s.limit - own) / 2
 }
 
+// RoomOfOthers returns the bytes by which the other spaces can grow together; nil: the store keeps no room.
+func (s *State) RoomOfOthers() *int {
+	if !s.keepsStoreRoom() {
+		return nil
+	}
+	bytes, limit := s.others()
+	return new(max(limit-bytes, 0))
+}
+
 // takesStoreRoom reports whether a space would take room from the store if it grew by n bytes.
 func (s *State) takesStoreRoom(space string, n int) bool {
 	if !s.keepsStoreRoom() || space == StoreSpace {

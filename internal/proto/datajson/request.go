@@ -179,6 +179,8 @@ type Answer struct {
 type Room struct {
 	All   int `json:"all"`
 	Space int `json:"space"`
+	// Others is the room of all spaces but that of a closed store together. It falls by half of that store's growth.
+	Others *int `json:"others,omitempty"`
 }
 
 // Status says whether updates take effect at a daemon.

@@ -46,7 +46,7 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 		return datajson.ExportUsers(g.state, r.sender.Pass.IsAdmin(g.state.Store()))
 	}
 	if r.Room {
-		room := &datajson.Room{All: max(g.state.Room(), 0), Space: g.state.RoomOf(r.Space)}
+		room := &datajson.Room{All: max(g.state.Room(), 0), Space: g.state.RoomOf(r.Space), Others: g.state.RoomOfOthers()}
 		return datajson.Answer{Outcome: datajson.Done, Room: room}
 	}
 	i := slices.IndexFunc(g.exports, func(e *export) bool { return e.from == r.sender.From })

@@ -40,7 +40,7 @@ func (d *database) get(bucket, key string) []byte {
 }
 
 // snapshot reads the present keys, the leases, the users and the roles.
-func (d *database) snapshot(ctx context.Context) (*Snapshot, error) {
+func (d *database) snapshot(ctx context.Context, withUsers bool) (*Snapshot, error) {
 	// etcd makes these at its first start. A damaged name must not pass for a bucket without rows.
 	for _, name := range []string{"key", "meta", "lease", "auth", "authUsers", "authRoles"} {
 		if d.tx.Bucket([]byte(name)) == nil {
@@ -56,7 +56,7 @@ func (d *database) snapshot(ctx context.Context) (*Snapshot, error) {
 	if err == nil {
 		err = d.readLeases(s)
 	}
-	if err == nil {
+	if err == nil && withUsers {
 		s.Auth, err = d.auth()
 	}
 	return s, err

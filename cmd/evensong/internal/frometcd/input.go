@@ -45,12 +45,14 @@ type Snapshot struct {
 
 // An Input is the file of an import, or its standard input.
 type Input struct {
+	// WithoutUsers leaves out the users and roles of a snapshot, also those that the daemons would refuse.
+	WithoutUsers bool
 	*bufio.Reader
 	from io.Reader
 }
 
 // NewInput returns an Input for r, which must be at its beginning.
-func NewInput(r io.Reader) *Input { return &Input{bufio.NewReader(r), r} }
+func NewInput(r io.Reader) *Input { return &Input{Reader: bufio.NewReader(r), from: r} }
 
 // IsSnapshot reports whether the input begins as a database of bbolt does.
 func (in *Input) IsSnapshot() bool {
@@ -74,7 +76,7 @@ func (in *Input) ReadSnapshot(ctx context.Context, ignoresChecksum bool, use fun
 		}
 	}
 	return readDatabase(ctx, f, ignoresChecksum, func(d *database) error {
-		s, err := d.snapshot(ctx)
+		s, err := d.snapshot(ctx, !in.WithoutUsers)
 		if err != nil {
 			return err
 		}
