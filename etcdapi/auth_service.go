@@ -55,7 +55,7 @@ type authServer struct {
 // Authenticate checks a password, and returns a token for all daemons. While authentication is enabled, the store has
 // the users. Otherwise the password file has them.
 func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
-	c, err := s.newestStatus(ctx)
+	c, err := s.loginStatus(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -69,6 +69,7 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 		return nil, errNoPassword
 	default:
 		l.caller = u.Login()
+		l.enabledAt = c.Auth.EnabledAt()
 	}
 	hash := l.hash(a, c.Auth)
 	client, _ := s.identify(ctx) // admit has refused a client with an error
@@ -96,23 +97,19 @@ func whyNoLogin(auth *data.Auth) string {
 	return "AccessPasswordFile has no such user with this password"
 }
 
-// newestStatus returns the status after all earlier changes of users and roles, if the daemon has a majority.
-func (s *server) newestStatus(ctx context.Context) (*dataserver.Call, error) {
-	err := s.awaitStart(ctx)
-	if err != nil {
-		return nil, err
+// loginStatus returns a status that can answer a login. Without a majority, the daemon must not say that clients need
+// no login, or that their password is wrong: they would not try again.
+func (s *server) loginStatus(ctx context.Context) (*dataserver.Call, error) {
+	c, err := s.newestStatus(ctx)
+	if err != nil || s.Access().HasPasswords() || c.Auth.Enabled && c.Status.KnowsRights {
+		return c, err
 	}
-	s.refreshAuth(ctx, false)
-	c, err := s.askStatus(ctx)
-	if err == nil && c.Store == 0 && !s.Access().HasPasswords() { // the client must not conclude that it needs no login
-		err = clientError(c.Status.Err)
-	}
-	return c, err
+	return c, clientError(c.Status.Err)
 }
 
 // AuthStatus says whether clients can log in.
 func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
-	c, err := s.newestStatus(ctx)
+	c, err := s.loginStatus(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +140,7 @@ func (s *authServer) change(ctx context.Context, change data.AuthChange) (*pb.Re
 	if err != nil {
 		return nil, err
 	}
-	s.refreshAuth(ctx, true)
+	_, _ = s.askStatus(ctx) // the tokens of this daemon follow the change at once
 	return s.header(c), nil
 }
 

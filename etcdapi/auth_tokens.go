@@ -3,6 +3,7 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -27,9 +28,9 @@ import (
 // all daemons accept the token without an update, and it ends with the password. As in etcd, it expires at each daemon
 // where it has not been used for some time.
 //
-//	"2." · in base64: MAC 32 · seconds since 1970 8 · data.Caller.Since 8 · name
+//	"2." · in base64: MAC 32 · seconds since 1970 8 · data.Caller.Since 8 · data.Auth.EnabledAt 8 · name
 //
-// Release 0.2.0 knows only tokens without these two numbers and the prefix. They never expire. The port uses them while
+// Release 0.2.0 knows only tokens without these numbers and the prefix. They never expire. The port uses them while
 // the data has rules 2, because such a daemon can be in the ring.
 
 const (
@@ -40,9 +41,10 @@ const (
 
 // A login is the content of a token.
 type login struct {
-	name   string
-	caller data.Caller // data.Lapsed for a user of the password file: the roles need a login of their own
-	issued int64       // seconds since 1970; zero: the token never expires
+	name      string
+	caller    data.Caller // data.Lapsed for a user of the password file: the roles need a login of their own
+	issued    int64       // seconds since 1970; zero: the token never expires
+	enabledAt uint64
 
 	access atomic.Pointer[setup.EtcdAccess] // the settings with which the MAC was right
 	used   atomic.Int64                     // nanoseconds since 1970
@@ -55,7 +57,7 @@ func (l *login) hash(a *setup.EtcdAccess, auth *data.Auth) string {
 	switch u := auth.User(l.name); {
 	case l.isInFile() && !auth.Enabled:
 		return a.PasswordHash(l.name)
-	case auth.Enabled && u != nil && u.Login() == l.caller:
+	case auth.Enabled && auth.EnabledAt() == l.enabledAt && u != nil && u.Login() == l.caller:
 		return u.Hash
 	}
 	return ""
@@ -70,6 +72,7 @@ func (l *login) token(secret []byte, hash string) string {
 	}
 	body := binary.BigEndian.AppendUint64(nil, uint64(l.issued))
 	body = binary.BigEndian.AppendUint64(body, l.caller.Since)
+	body = binary.BigEndian.AppendUint64(body, l.enabledAt)
 	body = append(body, l.name...)
 	mac.Write(body)
 	return tokenPrefix + base64.RawURLEncoding.EncodeToString(append(mac.Sum(nil), body...))
@@ -86,10 +89,12 @@ func parseToken(token string) *login {
 	if !expires {
 		return &login{name: string(b), caller: data.Lapsed}
 	}
-	if len(b) <= 16 || binary.BigEndian.Uint64(b) == 0 {
+	const numberBytes = 24
+	if len(b) <= numberBytes || binary.BigEndian.Uint64(b) == 0 {
 		return nil
 	}
-	l := &login{name: string(b[16:]), caller: data.Lapsed, issued: int64(binary.BigEndian.Uint64(b))}
+	l := &login{name: string(b[numberBytes:]), caller: data.Lapsed, issued: int64(binary.BigEndian.Uint64(b))}
+	l.enabledAt = binary.BigEndian.Uint64(b[16:])
 	if since := binary.BigEndian.Uint64(b[8:]); since != data.Lapsed.Since {
 		l.caller = data.Caller{User: l.name, Since: since}
 	}
@@ -153,26 +158,24 @@ func (s *server) loginOf(ctx context.Context, a *setup.EtcdAccess) (*login, erro
 	if token == "" {
 		return nil, nil
 	}
-	now := time.Now()
+	err := s.awaitStart(ctx)
+	if err != nil {
+		return nil, err
+	}
 	known := s.logins.find(token)
 	l := known
 	if l == nil {
 		l = parseToken(token)
 	}
-	isValid := func() bool {
-		mayLast := l != nil && (l.issued != 0 || s.status.Load().Rules < 3)
-		return mayLast && l.isValid(token, a, s.auth.Load())
+	isValid, err := s.verify(ctx, token, l, a)
+	if err != nil {
+		return nil, err
 	}
-	// The login may come from a daemon whose data is newer. So try this daemon's data, and then the newest data.
-	for _, isStale := range []bool{true, false} {
-		if !isValid() && (isStale || l != nil) {
-			s.refreshAuth(ctx, isStale)
-		}
-	}
+	now := time.Now()
 	r := requestOf(ctx)
 	isWaiting := !r.method.ClientStreams && r.hasLoggedIn.Load() // a Lock can wait longer than its token lasts
 	switch {
-	case isValid() && (isWaiting || !l.hasExpired(now, a.TokenTime)):
+	case isValid && (isWaiting || !l.hasExpired(now, a.TokenTime)):
 	case a.HasPasswords() || s.auth.Load().Enabled:
 		return nil, data.ErrLapsed
 	default:
@@ -186,13 +189,42 @@ func (s *server) loginOf(ctx context.Context, a *setup.EtcdAccess) (*login, erro
 	return l, nil
 }
 
-// refreshAuth updates server.auth from this daemon's data, or from the newest data. Without a majority, it uses this
-// daemon's data, too.
-func (s *server) refreshAuth(ctx context.Context, isStale bool) {
-	if !isStale && s.status.Load().Err == nil {
-		_ = s.carryOut(ctx, &dataserver.Call{Do: dataserver.CallRead}, 0)
+// verify reports whether a token proves a login, which may be nil. The login can come from a daemon whose data is
+// newer. So the token of a user of the store is invalid only in the newest data.
+func (s *server) verify(ctx context.Context, token string, l *login, a *setup.EtcdAccess) (bool, error) {
+	isValid := func() bool {
+		hasForm := l != nil && (l.issued != 0 || s.status.Load().Rules < 3)
+		return hasForm && l.isValid(token, a, s.auth.Load())
 	}
-	_, _ = s.askStatus(ctx)
+	if isValid() {
+		return true, nil
+	}
+	_, err := s.askStatus(ctx) // it updates server.auth
+	if err != nil || isValid() || l == nil || l.isInFile() {
+		return isValid(), err
+	}
+	c, err := s.newestStatus(ctx)
+	if err != nil || isValid() {
+		return err == nil, err
+	}
+	return false, clientError(c.Status.Err)
+}
+
+// newestStatus returns the status after all earlier changes of users and roles, unless the status has an error.
+func (s *server) newestStatus(ctx context.Context) (*dataserver.Call, error) {
+	err := s.awaitStart(ctx)
+	if err != nil {
+		return nil, err
+	}
+	lag := dataserver.ErrNoMajority
+	if !s.status.Load().isCutOff {
+		lag = s.carryOut(ctx, &dataserver.Call{Do: dataserver.CallRead}, 0)
+	}
+	c, err := s.askStatus(ctx)
+	if err == nil {
+		c.Status.Err = cmp.Or(c.Status.Err, lag)
+	}
+	return c, err
 }
 
 // tokenOf returns the token of a request in gRPC, or the header Authorization of one in JSON.

@@ -6,12 +6,18 @@ package etcdapi
 
 import (
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
+	native "evensong/client"
+	"evensong/internal/proto/data"
 	"evensong/internal/testing/testcert"
 )
 
@@ -120,6 +126,26 @@ func (s *site) awaitMembers(g *guest, n int) {
 			return
 		}
 		sleep(ctx, trimPause)
+	}
+}
+
+// A daemon that has lost its data cannot know the users. It must let their programs try again.
+func TestLoginsWaitForUsers(t *testing.T) {
+	s := newSite(t, nil, threeVoters+networkPort)
+	token := (&login{name: "ann", caller: data.Caller{User: "ann", Since: 1}, issued: 1}).token(nil, "hash")
+	c := s.dial(0, nil)
+	ann := &guest{at: "native", user: "ann"}
+	_, err := native.Dial(s.ctx, ann.address(s), ann.options()...)
+	if !errors.Is(err, native.ErrQuota) {
+		t.Errorf("at the native port: %v", err)
+	}
+	for _, err := range []error{
+		errorOf(pb.NewAuthClient(c).Authenticate(s.ctx, &pb.AuthenticateRequest{Name: "ann"})),
+		errorOf(watchKey(metadata.AppendToOutgoingContext(s.ctx, "token", token), c)),
+	} {
+		if status.Code(err) != codes.Unavailable {
+			t.Errorf("at etcd's port: %v", err)
+		}
 	}
 }
 

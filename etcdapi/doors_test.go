@@ -153,6 +153,10 @@ func (g *guest) watch(ctx context.Context, s *site) (pb.Watch_WatchClient, error
 	if err != nil {
 		return nil, err
 	}
+	return watchKey(ctx, c)
+}
+
+func watchKey(ctx context.Context, c *grpc.ClientConn) (pb.Watch_WatchClient, error) {
 	w, err := pb.NewWatchClient(c).Watch(ctx)
 	if err != nil {
 		return nil, err

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/dataserver"
@@ -133,6 +135,9 @@ func (w *watchStream) give(c *dataserver.Call, ended func()) bool {
 func (w *watchStream) ask(r *dataserver.WatchRequest, taken func()) bool {
 	if r.Do == dataserver.WatchCreate {
 		r.Pass, r.Refusal = w.authorize(w.ctx, access.Read)
+	}
+	if status.Code(r.Refusal) == codes.Unavailable { // the client tries a stream again, but no canceled watcher
+		w.end(r.Refusal)
 	}
 	return w.give(&dataserver.Call{Do: dataserver.CallWatch, Stream: w.id, Watch: r}, taken)
 }

@@ -35,7 +35,12 @@ type Auth struct {
 	Revision uint64 // counts the changes, from 1
 	Users    []User // sorted by name
 	Roles    []Role // sorted by name
+
+	enabledAt uint64
 }
+
+// EnabledAt returns the version from which authentication has been enabled without a break. Older tokens are invalid.
+func (a *Auth) EnabledAt() uint64 { return a.enabledAt }
 
 // A User can log in, and has the rights of its roles.
 type User struct {
@@ -230,6 +235,7 @@ func (r *storeReader) grant() Grant {
 
 func (w *writer) auth(a *Auth) {
 	w.string(string(a.Append(nil)))
+	w.uint64(a.enabledAt)
 	for i := range a.Users {
 		w.uint64(a.Users[i].since)
 	}
@@ -240,6 +246,7 @@ func (r *joined) auth(st *Store) bool {
 	if err != nil {
 		return false
 	}
+	a.enabledAt = r.uvarint()
 	for i := range a.Users {
 		a.Users[i].since = r.uvarint()
 	}

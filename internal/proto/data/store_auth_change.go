@@ -31,7 +31,7 @@ type AuthVerb uint8
 // The verbs, with the fields of AuthChange that they use.
 const (
 	AuthEnable      AuthVerb = iota + 1
-	AuthDisable              // ends all logins
+	AuthDisable              // ends all tokens
 	AuthAddUser              // User, Hash, NoPassword
 	AuthDeleteUser           // User
 	AuthSetPassword          // User, Hash; ends the user's logins
@@ -83,9 +83,10 @@ var errUnchanged = errors.New("unchanged")
 // changeAuth applies a change to a copy of the users and roles.
 func (s *State) changeAuth(c *AuthChange) error {
 	old := s.store.Auth()
-	a := &Auth{
-		Enabled: old.Enabled, Revision: old.Revision + 1, Users: slices.Clone(old.Users), Roles: slices.Clone(old.Roles),
-	}
+	a := new(*old)
+	a.Revision++
+	a.Users = slices.Clone(old.Users)
+	a.Roles = slices.Clone(old.Roles)
 	var err error
 	switch c.Do {
 	case AuthEnable:
@@ -131,9 +132,7 @@ func (a *Auth) enable(at uint64) error {
 	}
 	a.Enabled = true
 	a.Revision-- // as in etcd
-	for i := range a.Users {
-		a.Users[i].since = at
-	}
+	a.enabledAt = at
 	return nil
 }
 
@@ -148,11 +147,15 @@ func (a *Auth) disable() error {
 // succeed lets imported users and roles follow the old ones. A login stays valid if its password stays.
 func (a *Auth) succeed(old *Auth, at uint64) {
 	a.Revision = max(a.Revision, old.Revision+1)
+	a.enabledAt = at
+	if old.Enabled {
+		a.enabledAt = old.enabledAt
+	}
 	for i := range a.Users {
 		u := &a.Users[i]
 		u.since = at
 		was := old.User(u.Name)
-		if old.Enabled && was != nil && was.Hash == u.Hash {
+		if was != nil && was.Hash == u.Hash {
 			u.since = was.since
 		}
 	}

@@ -224,9 +224,8 @@ func TestRightsModel(t *testing.T) {
 func TestLoginsLapse(t *testing.T) {
 	put := StoreUpdate{Do: StoreTxn, Txn: Txn{Then: []Op{putOp("k", 1)}}}
 	for name, changes := range map[string][]AuthChange{
-		"password":  {{Do: AuthSetPassword, User: "ann", Hash: "h"}},
-		"new user":  {{Do: AuthDeleteUser, User: "ann"}, {Do: AuthAddUser, User: "ann", Hash: "h"}},
-		"new start": {{Do: AuthDisable}, {Do: AuthEnable}},
+		"password": {{Do: AuthSetPassword, User: "ann", Hash: "h"}},
+		"new user": {{Do: AuthDeleteUser, User: "ann"}, {Do: AuthAddUser, User: "ann", Hash: "h"}},
 	} {
 		c := withUsers(t)
 		old := c.s.store.Auth().User("ann").Login()
@@ -241,6 +240,18 @@ func TestLoginsLapse(t *testing.T) {
 				t.Errorf("LOGIN: %s: %+v gets %v, want %v", name, caller, err, want)
 			}
 		}
+	}
+}
+
+// A native program has no token that it could renew. So its login outlasts a break of authentication.
+func TestLoginOutlastsBreak(t *testing.T) {
+	c := withUsers(t)
+	before := c.s.store.Auth()
+	_ = c.changeAuth(AuthChange{Do: AuthDisable})
+	_ = c.changeAuth(AuthChange{Do: AuthEnable})
+	after := restored(t, c.s).store.Auth()
+	if err := after.RightsOf(before.User("ann").Login()).Login(); err != nil || after.EnabledAt() <= before.EnabledAt() {
+		t.Errorf("got %v, and tokens from %d on", err, after.EnabledAt())
 	}
 }
 

@@ -105,16 +105,24 @@ func (r *jsonRequest) refusal(s *data.State) string {
 	if r.Do == datajson.DoSpaces { // its answer has only the permitted ones
 		return ""
 	}
-	switch ok, by := r.askRules(r.point(), r.Space); {
-	case ok && r.isGuarded(s, r.point()):
-		return GuardText(r.point())
+	if r.Auth != nil { // the client could give itself a name that may read
+		return cmp.Or(r.refusalAt(s, access.Change), r.refusalAt(s, access.Read))
+	}
+	return r.refusalAt(s, r.point())
+}
+
+// refusalAt is refusal for one right.
+func (r *jsonRequest) refusalAt(s *data.State, at access.Point) string {
+	switch ok, by := r.askRules(at, r.Space); {
+	case ok && r.isGuarded(s, at):
+		return GuardText(at)
 	case ok:
 		return ""
 	case by != nil:
-		return fmt.Sprintf("an access rule does not permit this client to %v the space %q: %v", r.point(), r.Space, by)
+		return fmt.Sprintf("an access rule does not permit this client to %v the space %q: %v", at, r.Space, by)
 	}
 	return fmt.Sprintf("no access rule permits this client to %v the space %q; an operator can add the rule: "+
-		"allow %[1]v space=%[3]s", r.point(), r.Space, r.Space)
+		"allow %[1]v space=%[3]s", at, r.Space, r.Space)
 }
 
 // point returns the right that the request needs.

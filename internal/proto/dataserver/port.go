@@ -15,18 +15,19 @@ import (
 
 // PortStatus describes the store at one daemon.
 type PortStatus struct {
-	Err       error       // why the daemon cannot serve the newest state; nil: it can
-	Ports     []data.Port // of the connected daemons and of all voters
-	Leader    string      // the first connected daemon with a port; empty: updates wait
-	Bytes     int         // of the keys and their history
-	Limit     int         // Bytes and the room for further keys. It follows the history, which takes none of that room
-	Untrimmed int64       // see data.Store.Untrimmed
-	Index     data.Position
-	Guards    []string // the daemons whose ports demand credentials, or have demanded them
-	Rules     uint64   // of the data; zero: there is none
-	HasCopy   bool     // the daemon has the store, however old
-	Full      string   // why writes that need room fail, with advice; empty: they do not
-	Pending   int      // writes of this daemon without an outcome
+	Err         error       // why the daemon cannot serve the newest state; nil: it can
+	Ports       []data.Port // of the connected daemons and of all voters
+	Leader      string      // the first connected daemon with a port; empty: updates wait
+	Bytes       int         // of the keys and their history
+	Limit       int         // Bytes and the room for further keys. It follows the history, which takes none of that room
+	Untrimmed   int64       // see data.Store.Untrimmed
+	Index       data.Position
+	KnowsRights bool     // see Input.RightsKnown
+	Guards      []string // the daemons whose ports demand credentials, or have demanded them
+	Rules       uint64   // of the data; zero: there is none
+	HasCopy     bool     // the daemon has the store, however old
+	Full        string   // why writes that need room fail, with advice; empty: they do not
+	Pending     int      // writes of this daemon without an outcome
 }
 
 // announcing is a daemon's state about its port.
@@ -76,6 +77,7 @@ func (m *Machine) answerStatus(c *Call, fx *Effects) {
 	}
 	if st := m.state.Store(); st != nil {
 		s.HasCopy = true
+		s.KnowsRights = m.gateway.knowsRights()
 		s.Full = m.whyFull(c.DisksFull)
 		s.Pending = m.gateway.waiting.len() + m.gateway.open.len() - m.gateway.abandoned
 		s.Bytes = max(m.state.Size(data.StoreSpace)+st.HistoryBytes(), 1) // etcdctl divides by it

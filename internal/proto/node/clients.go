@@ -222,7 +222,7 @@ func (m *Machine) perform(now time.Duration, c *conn, fx *Effects) {
 		case session.OpName:
 			m.decideName(now, c, op.Name)
 		case session.OpLogin:
-			fx.Logins = append(fx.Logins, Login{Login: m.withStoreHash(c, *op.Login), Session: c.id, From: c.session.Peer()})
+			m.askLogin(now, c, *op.Login, fx)
 		case session.OpEstablished:
 			c.open = true
 			m.greets--

@@ -184,9 +184,8 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 		fx.Notes = append(fx.Notes, evs.Note{Level: evs.Warn, Text: "a program has used a feature that needs rules 2, so " +
 			"the replicated data follows them; you cannot go back to a release that knows only rules 1"})
 	}
-	hadUsers := m.hasStoreUsers()
 	m.data.deadline, m.data.usage, m.data.progress = out.Deadline, out.Usage, out.Progress
-	if m.hasStoreUsers() != hadUsers {
+	if m.takesGuests() != m.offersGuests {
 		m.sessions = m.sessionConfig()
 	}
 	m.noteSize(now, done)

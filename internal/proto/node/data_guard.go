@@ -35,7 +35,7 @@ func (m *Machine) passOf(c *conn) *dataserver.Pass {
 		Changes:  isOperator || cfg.Rules.Admits(*p, access.Change, data.StoreSpace, cfg.EtcdDemands),
 		OwnGuard: cfg.EtcdDemands.Any(),
 	}
-	c.pass.IsRoot = isOperator && c.pass.User == "" // an operator that logs in wants the rights of that user
+	c.pass.IsRoot = isOperator && c.login.User == "" // an operator that logs in as etcd's user wants that user's rights
 	return c.pass
 }
 

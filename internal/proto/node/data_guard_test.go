@@ -11,6 +11,7 @@ import (
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/session"
@@ -193,5 +194,18 @@ func TestGuardAtUnixSocket(t *testing.T) {
 	c.setAccess(0, &access.Rules{List: []access.Rule{{Points: access.SpacePoints}}}, session.Null())
 	if ask(0, export) {
 		t.Error("ROOT: a rule does not refuse root")
+	}
+}
+
+// A client that could import users could log in as a name that may read.
+func TestImportOfUsersNeedsBothRights(t *testing.T) {
+	c := dataCluster(t, "a")
+	c.setAccess(0, &access.Rules{List: []access.Rule{{Allow: true, Points: access.PointsOf(access.Change)}}}, session.Null())
+	k := c.connect(0, "x", false)
+	r := datajson.Request{Do: datajson.DoImport, Space: data.StoreSpace, Auth: (&data.Auth{}).Append(nil)}
+	c.askPlain(k, "#x#a", string(r.Encode()))
+	c.Pass(50 * time.Millisecond)
+	if got := fmt.Sprint(c.answers(k, "#!data#a")); !strings.Contains(got, "permits this client to read") {
+		t.Error(got)
 	}
 }

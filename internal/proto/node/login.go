@@ -3,6 +3,7 @@
 package node
 
 import (
+	"errors"
 	"net/netip"
 	"time"
 
@@ -30,32 +31,41 @@ func (m *Machine) HandleLogin(now time.Duration, id uint64, right bool, err erro
 	m.finish(now, fx)
 }
 
-// withStoreHash returns a login with the hash of etcd's user, if the password file does not know the name.
-func (m *Machine) withStoreHash(c *conn, l session.Login) session.Login {
-	if l.Hash != "" || !m.hasStoreUsers() {
-		return l
+var errUsersUnknown = errors.New("the daemon has not loaded etcd's users yet; try again")
+
+// askLogin passes a login to the shell. A name that the password file does not know can be one of etcd's users.
+func (m *Machine) askLogin(now time.Duration, c *conn, l session.Login, fx *Effects) {
+	isGuest := l.Hash == "" && m.takesGuests() && c.session.TakeAsGuest()
+	if isGuest && m.lacksUsers() { // a client that has a wrong password does not try again
+		c.session.LoginDecided(now, false, errUsersUnknown, &m.sfx)
+		return
 	}
-	u := m.data.usage.Auth.User(l.User)
-	if u == nil {
-		return l
-	}
-	isGuest := c.session.TakeAsGuest()
 	if isGuest {
-		l.Hash = u.Hash
-		c.login = u.Login() // the session opens only if the password is right
+		u := m.data.usage.Auth.User(l.User)
+		if u != nil {
+			l.Hash = u.Hash
+			c.login = u.Login() // the session opens only if the password is right
+		}
 	}
-	return l
+	fx.Logins = append(fx.Logins, Login{Login: l, Session: c.id, From: c.session.Peer()})
 }
 
-// hasStoreUsers reports whether etcd's users can log in.
-func (m *Machine) hasStoreUsers() bool {
+// lacksUsers reports whether a daemon with the port for etcd's clients may be still to learn their users.
+func (m *Machine) lacksUsers() bool {
+	d := &m.data
+	return m.cfg.EtcdPort && (d.usage.Auth == nil || d.progress.Index < d.guard.rights)
+}
+
+// takesGuests reports whether etcd's users may be able to log in.
+func (m *Machine) takesGuests() bool {
 	auth := m.data.usage.Auth
-	return auth != nil && auth.Enabled
+	return m.lacksUsers() || auth != nil && auth.Enabled
 }
 
 // sessionConfig returns the configuration for new sessions.
 func (m *Machine) sessionConfig() *session.Config {
-	if m.hasStoreUsers() {
+	m.offersGuests = m.takesGuests()
+	if m.offersGuests {
 		return m.cfg.Session.WithGuests()
 	}
 	return new(m.cfg.Session)

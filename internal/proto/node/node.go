@@ -219,20 +219,21 @@ type Machine struct {
 	conf   *evs.Configuration // in which the order's present messages were sent
 	stores map[uint64]uint64  // ring sequence by store under way
 
-	conns    map[uint64]*conn
-	names    map[string]uint64 // user parts in use, until the disconnect is ordered
-	departed map[uint64]string // user parts of sessions whose disconnect is not ordered yet
-	lastID   uint64
-	stalled  []*conn // their input waits for room
-	greeting []*conn // accepted and perhaps not open yet, the oldest first
-	greets   int     // connections that are neither open nor closing
-	timers   timers
-	sessions *session.Config // for new sessions; never changed, only replaced
-	pool     buf.Pool
-	arena    *session.Arena
-	stats    Stats
-	changes  []Change // configurations installed, the last maxChanges
-	changed  int      // configurations installed
+	conns        map[uint64]*conn
+	names        map[string]uint64 // user parts in use, until the disconnect is ordered
+	departed     map[uint64]string // user parts of sessions whose disconnect is not ordered yet
+	lastID       uint64
+	stalled      []*conn // their input waits for room
+	greeting     []*conn // accepted and perhaps not open yet, the oldest first
+	greets       int     // connections that are neither open nor closing
+	timers       timers
+	sessions     *session.Config // for new sessions; never changed, only replaced
+	offersGuests bool            // sessions takes the logins of etcd's users
+	pool         buf.Pool
+	arena        *session.Arena
+	stats        Stats
+	changes      []Change // configurations installed, the last maxChanges
+	changed      int      // configurations installed
 
 	pressure     PressureStats // all but Memory and Blocked
 	blockedSince time.Duration // the others wait since then, while blocking
@@ -318,7 +319,7 @@ func New(cfg Config, rnd *rand.Rand, now time.Duration) (*Machine, error) {
 	m.stats.Closed = map[session.Reason]uint64{}
 	m.pool.Overwrite = cfg.Trace // simulations check that no effect refers to free memory
 	m.cfg.Session.Buffers = &m.pool
-	m.sessions = new(m.cfg.Session)
+	m.sessions = m.sessionConfig()
 	m.announced = cutListeners(cfg.Listeners)
 	m.dataName = frame.PrivateName(evs.DataUser, cfg.Me.Name)
 	m.replica = replica.New(replica.Config{
