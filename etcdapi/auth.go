@@ -174,8 +174,7 @@ func (s *server) callError(ctx context.Context, c *dataserver.Call, err error) e
 
 // noteGuard warns when the port of another daemon begins to demand credentials, and this one demands none.
 func (m *majority) noteGuard(st *dataserver.PortStatus) {
-	me := m.Host.Config().Name
-	others := slices.DeleteFunc(slices.Clone(st.Guards), func(name string) bool { return name == me })
+	others := slices.DeleteFunc(slices.Clone(st.Guards), func(name string) bool { return idOf(name) == m.memberID })
 	isOpen := len(others) > 0 && !m.Access().Guarded
 	if isOpen && !m.loggedGuard {
 		m.log.Warn("the port for etcd's clients demands no credentials here, unlike the port of another daemon; it serves "+

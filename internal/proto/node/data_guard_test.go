@@ -202,7 +202,7 @@ func TestImportOfUsersNeedsBothRights(t *testing.T) {
 	c := dataCluster(t, "a")
 	c.setAccess(0, &access.Rules{List: []access.Rule{{Allow: true, Points: access.PointsOf(access.Change)}}}, session.Null())
 	k := c.connect(0, "x", false)
-	r := datajson.Request{Do: datajson.DoImport, Space: data.StoreSpace, Auth: (&data.Auth{}).Append(nil)}
+	r := datajson.Request{Do: datajson.DoImport, Space: data.StoreSpace, Map: data.StoreMap, Auth: (&data.Auth{}).Append(nil)}
 	c.askPlain(k, "#x#a", string(r.Encode()))
 	c.Pass(50 * time.Millisecond)
 	if got := fmt.Sprint(c.answers(k, "#!data#a")); !strings.Contains(got, "permits this client to read") {
