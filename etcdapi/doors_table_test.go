@@ -131,7 +131,11 @@ func (s *site) awaitMembers(g *guest, n int) {
 
 // A daemon that has lost its data cannot know the users. It must let their programs try again.
 func TestLoginsWaitForUsers(t *testing.T) {
-	s := newSite(t, nil, threeVoters+networkPort)
+	s := newSite(t, nil, threeVoters+networkPort, threeVoters, threeVoters)
+	for _, d := range s.daemons {
+		s.check(d.Close())
+	}
+	s.start(0)
 	token := (&login{name: "ann", caller: data.Caller{User: "ann", Since: 1}, issued: 1}).token(nil, "hash")
 	c := s.dial(0, nil)
 	ann := &guest{at: "native", user: "ann"}

@@ -8,4 +8,6 @@ type Door struct {
 	Next string `json:"next"` // how to close the door
 	// PassesRoles says that the door stays open while etcd's authentication is enabled.
 	PassesRoles bool `json:"passes_roles,omitempty"`
+	// SparesKeys says that it leads only to groups and other spaces.
+	SparesKeys bool `json:"spares_keys,omitempty"`
 }

@@ -227,7 +227,7 @@ func authHint(said *client.Error, o Options) string {
 func closedHint(err error, said *client.Error) string {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return "a program accepts connections at this address but does not answer; check that the address is the client address of a daemon"
+		return "a program accepts connections at this address but does not answer; check that the address is the client address of a daemon, usually with port 4803"
 	case isWithoutTLS(err):
 		return "without TLS, connect to HOST:PORT or evensong://HOST:PORT, and omit --tls, --ca, --cert and --key"
 	case said != nil && said.Reason != "" && said.Reason != "other-protocol":

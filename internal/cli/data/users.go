@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
@@ -109,6 +110,9 @@ func (b *backup) planUsers(ctx context.Context, t Target, o ImportOptions) (user
 	}
 	for _, u := range file.Users {
 		err := password.Validate(u.Hash)
+		if o.Edited && u.Hash != "" && !strings.HasPrefix(u.Hash, "$2") {
+			return refuse(fmt.Sprintf("the hash of the user %.100q must begin with $2, without a name before it", u.Name))
+		}
 		if errors.Is(err, password.ErrCost) {
 			return refuse(fmt.Sprintf("the user %.100q could not log in: %v; set its password again in etcd, "+
 				"with a lower --bcrypt-cost", u.Name, err))

@@ -91,6 +91,7 @@ func TestImportBesideUsers(t *testing.T) {
 		{off, ImportOptions{Exact: true}, "nothing was changed: the file would turn authentication off", "first"},
 		{other + `{"user":"cert"}` + "\n", ImportOptions{Replace: true}, `changed: the user "cert"`, "first"},
 		{`{"user":"ann"}` + "\n", ImportOptions{Replace: true}, `changed: users and roles need exactly`, "first"},
+		{strings.Replace(userLines, "$2a", "root:$2a", 1), ImportOptions{Replace: true}, "must begin with $2", "first"},
 		{strings.Replace(userLines, "$2a$10$first", "$2a$15$"+strings.Repeat("x", 53), 1), ImportOptions{Replace: true},
 			`nothing was changed: the user "root" could not log in`, "first"},
 	} {

@@ -65,7 +65,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 			add(f)
 		}
 		if t := s.TLS; t != nil && !t.Expires.IsZero() && t.Expires.Sub(now) < certificateTime {
-			find("replace the certificate, and run: evensong monitor reload",
+			find("replace the certificate's files; the daemon reads them by itself",
 				"the certificate %q ends on %s", t.Certificate, t.Expires.Format(time.DateOnly))
 		}
 		version := cmp.Or(s.Version, "?")

@@ -391,13 +391,13 @@ func expiryNote(t *admin.TLSState, now time.Time) string {
 	case t == nil || t.Expires.IsZero() || now.Add(config.ExpirySoon).Before(t.Expires):
 		return ""
 	case now.After(t.Expires):
-		return "has expired, and clients refuse it: renew the certificate, then reload"
+		return "has expired, and clients refuse it: renew the certificate"
 	}
 	left := t.Expires.Sub(now)
 	if days := int(left.Hours() / 24); days > 0 {
-		return "expires in " + amount.Of(days, "day") + ": renew the certificate, then reload"
+		return "expires in " + amount.Of(days, "day") + ": renew the certificate"
 	}
-	return "expires in " + admin.Duration(left).String() + ": renew the certificate, then reload"
+	return "expires in " + admin.Duration(left).String() + ": renew the certificate"
 }
 
 // groupText says whether the daemons use the group address, and why not.
@@ -603,6 +603,12 @@ func writeHost(row rowFunc, s *admin.Status) {
 		strings.Join(s.Host.Listen, " "), s.Host.Datagrams)
 	if url := s.Host.EtcdURL; url != "" {
 		row("etcd", "clients at %s%s", url, etcdCounts(s))
+	}
+	switch {
+	case s.Data.AuthEnabled:
+		row("etcd access", "authentication is enabled, so clients need a role")
+	case s.Data.Guarded:
+		row("etcd access", "a port demands credentials, so all daemons guard the keys; authentication is not enabled")
 	}
 }
 

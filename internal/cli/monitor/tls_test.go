@@ -27,12 +27,12 @@ func TestStatusTLS(t *testing.T) {
 		{nil, 0, "", ""},
 		{state(false, "none"), 15 * 24 * time.Hour, "enabled for TCP clients, without client certificates" + counts + until, ""},
 		{state(true, "required"), 15 * 24 * time.Hour, "required for TCP clients, client certificates required" + counts + until, ""},
-		{state(false, "optional"), 13*24*time.Hour + time.Hour, "enabled for TCP clients, client certificates optional" + counts + until + "; the certificate expires in 13 days: renew the certificate, then reload",
-			"TLS certificate expires in 13 days: renew the certificate, then reload"},
-		{state(false, "none"), 90 * time.Minute, "enabled for TCP clients, without client certificates" + counts + until + "; the certificate expires in 1h30m0s: renew the certificate, then reload",
-			"TLS certificate expires in 1h30m0s: renew the certificate, then reload"},
-		{state(false, "none"), -time.Second, "enabled for TCP clients, without client certificates" + counts + until + "; the certificate has expired, and clients refuse it: renew the certificate, then reload",
-			"TLS certificate has expired, and clients refuse it: renew the certificate, then reload"},
+		{state(false, "optional"), 13*24*time.Hour + time.Hour, "enabled for TCP clients, client certificates optional" + counts + until + "; the certificate expires in 13 days: renew the certificate",
+			"TLS certificate expires in 13 days: renew the certificate"},
+		{state(false, "none"), 90 * time.Minute, "enabled for TCP clients, without client certificates" + counts + until + "; the certificate expires in 1h30m0s: renew the certificate",
+			"TLS certificate expires in 1h30m0s: renew the certificate"},
+		{state(false, "none"), -time.Second, "enabled for TCP clients, without client certificates" + counts + until + "; the certificate has expired, and clients refuse it: renew the certificate",
+			"TLS certificate has expired, and clients refuse it: renew the certificate"},
 		{&admin.TLSState{ClientCertificates: "none"}, 0, "enabled for TCP clients, without client certificates" + counts, ""},
 	} {
 		s := &admin.Status{TLS: x.tls, Clients: admin.Clients{TLSConnections: 3, TLSHandshakes: 9, TLSFailures: 2}}

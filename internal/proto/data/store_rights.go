@@ -326,7 +326,8 @@ func DenialText(why error) string {
 	if errors.Is(why, ErrNoUser) || errors.Is(why, ErrLapsed) {
 		return head + why.Error() + "; log in as one of etcd's users, with its password or its certificate"
 	}
-	return head + ErrDenied.Error() + `; see "etcdctl user get" and "etcdctl role get"`
+	return head + ErrDenied.Error() + `. The user is the login, or else the name in the certificate; ` +
+		`see "etcdctl user get" and "etcdctl role get"`
 }
 
 // ChangesRights reports whether an entry of the log can take the right to the store from a client.

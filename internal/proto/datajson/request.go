@@ -455,6 +455,9 @@ func checkName(name string) error {
 }
 
 func (r *Request) needsKey() error {
+	if r.Map == "" && r.Space == data.StoreSpace {
+		return fmt.Errorf(`%s needs a "map" and a "key"; etcd's keys are in the map %s, as in %[2]s//registry/x`, r.Do, data.StoreMap)
+	}
 	if r.Map == "" || r.Key == "" && len(r.KeyBytes) == 0 {
 		return fmt.Errorf(`%s needs a "map" and a "key"`, r.Do)
 	}

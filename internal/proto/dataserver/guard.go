@@ -80,9 +80,9 @@ func (p *Pass) appendCaller(b []byte, s *data.State) []byte {
 
 // GuardText says why the guard refuses a request, and how a client passes it.
 func GuardText(at access.Point) string {
-	return fmt.Sprintf("a port for etcd's clients demands credentials, and so does the space %q; connect with the "+
-		"certificate or password for this daemon's port, or as root through its Unix socket. For the right to %v, "+
-		`see "evensong help security"`, data.StoreSpace, at)
+	return fmt.Sprintf("a port for etcd's clients demands credentials, and so does the space %q; to %v it, "+
+		"connect as root through the Unix socket, or with all that this daemon's port demands. With TLSClientCA, that is "+
+		`a certificate, also beside a password. See "evensong help security"`, data.StoreSpace, at)
 }
 
 // rightsUnknown is the text for a read that Gateway.knowsRights refuses.

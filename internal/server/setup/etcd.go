@@ -267,6 +267,15 @@ func (p *parts) etcdWarnings(c *config.Config, self int) (out []config.Problem) 
 	if slices.ContainsFunc(list, takesOwnPort) {
 		warn("EtcdListen has the TCP port of the daemon's other clients", "use another port, such as 2379")
 	}
+	written, _ := config.ParseEtcdListen(c.Etcd.Listen) // etcdAddresses has checked it
+	hasPeersOutside := len(c.Daemons) > 1 && !c.Daemons[self].Addr.Addr().IsLoopback()
+	for i, a := range written {
+		if a.Host == "" && list[i].IsLoopback() && hasPeersOutside {
+			a.Host = "0.0.0.0"
+			warn("the daemon's interface for clients is a loopback address, so other machines cannot reach "+list[i].URL(),
+				"to serve etcd's clients of other machines, write "+a.URL()+" in EtcdListen")
+		}
+	}
 	guarded := p.node.Session.EtcdDemands.Any()
 	if guarded {
 		out = append(out, p.guardProblems(c, self)...)

@@ -50,7 +50,7 @@ func (p *parts) etcdDoors(c *config.Config, self int) (doors []admin.Door) {
 			})
 		}
 	}
-	return doors
+	return append(doors, otherDoors(c, self)...)
 }
 
 // openRules returns a door for each rule that gives etcd's keys to a client without credentials.
@@ -77,14 +77,11 @@ func openRules(c *config.Config, rules *access.Rules) (doors []admin.Door) {
 // strangers returns clients without credentials, one from each place that a rule can fit.
 func strangers(c *config.Config, rule *access.Rule) (list []access.Principal) {
 	methods := []string{"NULL", "IP"}
-	hasSocket := c.Local.UnixSockets == nil || len(c.Local.UnixSockets) > 0
-	isForAll := c.Local.UnixMode == 0 || c.Local.UnixMode&0o002 != 0
-	if hasSocket && isForAll {
+	if hasOpenSocket(c) {
 		list = append(list, access.Principal{Methods: methods})
 	}
 	addrs := []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1})}
-	needsCertificate := c.TLS.Required && c.TLS.ClientCAFile != "" && c.TLS.ClientAuth != "optional"
-	if !needsCertificate {
+	if !needsCertificates(c) {
 		addrs = append(addrs, netip.AddrFrom4([4]byte{192, 0, 2, 1}))
 		for _, from := range rule.From {
 			addrs = append(addrs, from.Net.Addr())
@@ -100,6 +97,38 @@ func strangers(c *config.Config, rule *access.Rule) (list []access.Principal) {
 	return list
 }
 
+// needsCertificates reports whether all clients of the native port need a certificate.
+func needsCertificates(c *config.Config) bool {
+	return c.TLS.Required && c.TLS.ClientCAFile != "" && c.TLS.ClientAuth != "optional"
+}
+
+// hasOpenSocket reports whether each local user can connect to a Unix socket.
+func hasOpenSocket(c *config.Config) bool {
+	hasSocket := c.Local.UnixSockets == nil || len(c.Local.UnixSockets) > 0
+	return hasSocket && (c.Local.UnixMode == 0 || c.Local.UnixMode&0o002 != 0)
+}
+
+// otherDoors returns the doors to groups and other spaces, for a daemon without rules and without passwords.
+func otherDoors(c *config.Config, self int) (doors []admin.Door) {
+	listen, _ := listenAddrs(c, c.Daemons[self])
+	isReached, _ := reachOf(listen)
+	if isReached && !needsCertificates(c) {
+		doors = append(doors, admin.Door{
+			Text:        fmt.Sprintf("at %s, other machines can use groups and all spaces but etcd's without credentials", ports(listen)),
+			Next:        "if they must not, set TLSClientCA and TLSRequired = true",
+			PassesRoles: true, SparesKeys: true,
+		})
+	}
+	if hasOpenSocket(c) {
+		doors = append(doors, admin.Door{
+			Text:        "at the Unix socket, each local user can use groups and all spaces but etcd's",
+			Next:        "if they must not, set UnixSocketMode = 0600",
+			PassesRoles: true, SparesKeys: true,
+		})
+	}
+	return doors
+}
+
 func hasPlainAddress(c *config.Config) bool {
 	list, _ := config.ParseEtcdListen(c.Etcd.Listen)
 	return slices.ContainsFunc(list, func(a config.EtcdAddress) bool { return !a.TLS })
@@ -108,19 +137,14 @@ func hasPlainAddress(c *config.Config) bool {
 // guardProblems returns the warnings and notices for a daemon whose own port demands credentials.
 func (p *parts) guardProblems(c *config.Config, self int) (out []config.Problem) {
 	for _, door := range p.etcdDoors(c, self) {
-		out = append(out, config.Problem{Severity: config.Warning, Text: door.Text, Hint: door.Next})
+		problem := config.Problem{Severity: config.Warning, Text: door.Text, Hint: door.Next}
+		if door.SparesKeys {
+			problem.Severity = config.Notice
+		}
+		out = append(out, problem)
 	}
 	rules := p.access.Rules
 	if rules.Empty() {
-		listen, _ := listenAddrs(c, c.Daemons[self])
-		isReached, _ := reachOf(listen)
-		if isReached && !p.node.Session.EtcdDemands.Password && !c.TLS.Required {
-			out = append(out, config.Problem{
-				Severity: config.Notice, Hint: "to close it, set TLSRequired = true",
-				Text: fmt.Sprintf("at %s, groups and all spaces but etcd's stay open to clients without a certificate",
-					ports(listen)),
-			})
-		}
 		return out
 	}
 	for i := range rules.List {

@@ -13,7 +13,7 @@ func TestOpenDoors(t *testing.T) {
 		twoHosts = "Spread_Segment unicast { a 10.0.0.1; b 10.0.0.2 }; EtcdListen = :2379; "
 		open     = "a rule gives etcd's keys to clients without credentials"
 	)
-	texts := []string{open, "user= opens", "no cluster key"}
+	texts := []string{open, "user= opens", "no cluster key", "cannot reach"}
 	for settings, want := range map[string]string{
 		byRule + "}": "",
 		byRule + "allow read,change from=unix uid=0; }":              "",
@@ -24,7 +24,8 @@ func TestOpenDoors(t *testing.T) {
 		byRule + "deny open from=unix; allow change from=unix; }":    "",
 		byRule + "allow read,change user=patroni; }":                 "user= opens",
 		twoHosts: "",
-		twoHosts + "AllowedAuthMethods = PWORD; AccessPasswordFile = USERS": "no cluster key",
+		strings.Replace(twoHosts, "10.0.0.1", "10.0.0.1 {; D 10.0.0.1; C 127.0.0.1; }", 1): "cannot reach",
+		twoHosts + "AllowedAuthMethods = PWORD; AccessPasswordFile = USERS":                "no cluster key",
 	} {
 		var got strings.Builder
 		for _, p := range etcdPreflight(etcdConfig(t, settings), 0) {

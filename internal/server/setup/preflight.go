@@ -29,7 +29,7 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 	if err != nil {
 		add(config.Warning, "", "%v", err)
 	}
-	if open, how := reachOf(listen); open {
+	if open, how := reachOf(listen); open && !needsCertificates(c) {
 		add(config.Notice, how, "programs on other machines can connect to %s of daemon %q", ports(listen), d.Name)
 	}
 	out = append(out, etcdPreflight(c, max(self, 0))...)
@@ -79,10 +79,12 @@ const (
 func unreadableFiles(c *config.Config) (out []config.Problem) {
 	name := c.Local.User
 	effect := "so reloads and renewals fail"
+	severity := config.Warning
 	source, _ := filepath.Abs(c.Source)
 	if source == packageFile {
 		name = packageUser
 		effect = "so the service does not start"
+		severity = config.Error
 	}
 	if name == "" || os.Geteuid() != 0 {
 		return nil
@@ -94,7 +96,7 @@ func unreadableFiles(c *config.Config) (out []config.Problem) {
 	for _, path := range append(c.Files(), c.Admin.TokenFile, c.Admin.CertFile, c.Admin.KeyFile) {
 		if path != "" && rights.cannotRead(path, source == packageFile) {
 			out = append(out, config.Problem{
-				File: path, Severity: config.Warning, Text: fmt.Sprintf("the user %s cannot read this file, %s", name, effect),
+				File: path, Severity: severity, Text: fmt.Sprintf("the user %s cannot read this file, %s", name, effect),
 				Hint: "make that user the owner of the file or of a copy, in a directory that the user can enter",
 			})
 		}
