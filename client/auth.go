@@ -61,6 +61,9 @@ func passwordExchange(user, password string, long bool) func(io.ReadWriter) erro
 		if _, err := io.ReadFull(rw, answer[:]); err != nil {
 			return err
 		}
+		if Code(answer[0]) == ErrQuota {
+			return &Error{Code: ErrQuota, Detail: "the daemon cannot check the password now; try again"}
+		}
 		if answer[0] != 1 {
 			return errors.New("wrong user or password")
 		}

@@ -196,7 +196,11 @@ func (h *handshake) authenticate(methods []Auth, offered []string) error {
 		if m.Exchange == nil {
 			continue
 		}
-		if err := m.Exchange(h); err != nil {
+		err := m.Exchange(h)
+		if errors.Is(err, ErrQuota) {
+			return err
+		}
+		if err != nil {
 			return &Error{Code: ErrAuth, Detail: "method " + m.Name, Err: err}
 		}
 	}

@@ -112,7 +112,7 @@ func TestDebian(t *testing.T) {
 		}
 		h.run(`cd /etc/evensong; evensong config key key; echo "ClusterKeyFile = $PWD/key" >>evensong.conf
 			! systemctl restart evensong`) // only root can read the key
-		h.expect(`evensong config check`, "the user evensong cannot read this file")
+		h.expect(`! evensong config check`, "the user evensong cannot read this file")
 		h.expect(`sleep 3; systemctl show -p SubState evensong; systemctl show -p NRestarts evensong`, "=failed\nNRestarts=0")
 		h.run(h.run(`journalctl -u evensong | grep -o -m 1 'chown .* chmod 640 /etc/evensong/key'`))
 		h.run(`systemctl restart evensong`)

@@ -149,6 +149,9 @@ func (f *configFlags) report(cmd *cobra.Command, opts config.TextOptions, check 
 	}
 	if err == nil && check {
 		preflight(&c)
+		if slices.ContainsFunc(c.Warnings, func(p config.Problem) bool { return p.Severity == config.Error }) {
+			err = config.Problems(c.Warnings)
+		}
 	}
 	report := config.NewReport(&c, err)
 	if opts.All && err == nil {

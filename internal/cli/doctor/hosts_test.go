@@ -26,7 +26,7 @@ func TestJudgeHosts(t *testing.T) {
 		"b|shop.example:4803 has no address|DNS":                      func(s *admin.Status) { s.Missing = []admin.Member{{Name: "c", Address: "shop.example:4803"}} },
 		"b|does not list daemon x|add it":                             func(s *admin.Status) { s.Others = []admin.Member{{Name: "x"}} },
 		"a|its file differs from that of b: Port|copy the right file": func(s *admin.Status) { s.Members[0].Differs = []string{"Port"} },
-		"b|ends on 2001-09-1|reload":                                  func(s *admin.Status) { s.TLS.Expires = now.Add(48 * time.Hour) },
+		"b|ends on 2001-09-1|replace":                                 func(s *admin.Status) { s.TLS.Expires = now.Add(48 * time.Hour) },
 		"all|a 1.0, b 1.1|upgrade":                                    func(s *admin.Status) { s.Version = "1.1" },
 	} {
 		b := fine()
