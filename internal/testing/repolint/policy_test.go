@@ -82,7 +82,7 @@ var policy = []struct{ name, dir, may string }{
 	{"evensongtest", "evensongtest", "sim replicated"},
 
 	{"scratch", "internal/shared/scratch", ""},
-	{"docs", "docs", ""}, // the manual's pages, for the program
+	{"docs", "docs", ""},                                           // the manual's pages, for the program
 	{"interop", "internal/testing/interop", "client daemon check"}, // daemons and histories for those tests
 	{"clients", "clients", ""},                                     // clients in other languages, with their manuals and tests
 	{"cli", "internal/cli", everything},
