@@ -145,7 +145,7 @@ var surfaceTables = []struct{ file, rx, kind string }{
 	{"internal/server/config/rules.go", `(?m)^\t\w+Keyword += "(\w+)"`, "directive"},
 	{"internal/admin/metrics.go", `(?m)^\t\{"(evensong_\w+)", ".*?", (\w+), "(\w*)"`, "metric"},
 	{"internal/admin/handler.go", `"(/(?:v1|debug)/[^"]*|/metrics|/livez|/readyz)"`, "route"},
-	{"internal/admin/api.go", `(?m)^\tCode\w+ += "([\w-]+)"`, "error code"},
+	{"internal/admin/api_errors.go", `(?m)^\tCode\w+ += "([\w-]+)"`, "error code"},
 	{"internal/server/logging/types.go", `(?m)^\t\w+ += "([A-Z_]+)"`, "log event"},
 	{"internal/cli/cli.go", `(?m)^\t(Exit\w+) += (\d+)`, "exit status"},
 }
@@ -164,7 +164,7 @@ func listDirectives(t *testing.T, root string, add func(string, ...any)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rx := regexp.MustCompile(`(?s)\n\t\{"[^"]*", "(\w*)",.*?(?: nil\}|func\(c \*Config\) field \{\s+return (\w+)([^\n]*))`)
+	rx := regexp.MustCompile(`(?s)\n\t\{"[^"]*", "(\w*)",.*?(?: nil\}|func\(c \*Config\) field \{(?:\s+show := [^\n]*)?\s+return (\w+)([^\n]*))`)
 	for _, row := range rx.FindAllStringSubmatch(string(b), -1) {
 		form := directiveForms[row[2]]
 		if strings.Contains(row[3], `"auto", "on", "off"`) {

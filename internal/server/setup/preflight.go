@@ -94,7 +94,8 @@ func unreadableFiles(c *config.Config) (out []config.Problem) {
 		return nil
 	}
 	for _, path := range append(c.Files(), c.Admin.TokenFile, c.Admin.CertFile, c.Admin.KeyFile) {
-		if path != "" && rights.cannotRead(path, source == packageFile) {
+		_, err := os.Stat(path) // other checks report a missing file
+		if err == nil && rights.cannotRead(path, source == packageFile) {
 			out = append(out, config.Problem{
 				File: path, Severity: severity, Text: fmt.Sprintf("the user %s cannot read this file, %s", name, effect),
 				Hint: "make that user the owner of the file or of a copy, in a directory that the user can enter",
