@@ -188,7 +188,7 @@ func (m *Machine) joinOf(kind packet.Kind, slots []int, rows int) *packet.Join {
 	level := m.overload.level
 	j := &packet.Join{
 		State: m.rows[0].state, Accelerated: m.cfg.Accelerated,
-		TokenTimeout: m.timeoutMillis(level), ProbeInterval: millis(m.sized(m.cfg.ProbeInterval)) << level,
+		TokenTimeout: m.timeoutMillis(level), ProbeInterval: millis(m.timers.toldProbe) << level,
 		Proposal: bitsOf(proposal), Listed: bitsOf(listed), Procs: make([]packet.ProcInfo, rows),
 	}
 	for i, s := range slots[:rows] {

@@ -93,6 +93,6 @@ func (m *Machine) summaryOf(now time.Duration, r *row) summary {
 	return summary{
 		state: r.state, ringSeq: r.ringSeq, ring: r.ring, heard: r.heard, proposal: r.proposal, listed: r.listed,
 		proposed: r.proposed, refused: r.refused, lossy: r.loss.vetoed || r.loss.poor >= poorScore,
-		stale: r.rowAt < m.since || m.state == StateGather && now-r.rowAt > m.gatherWindow(),
+		stale: r.rowAt < m.since || m.state == StateGather && now-r.rowAt > m.timers.gather,
 	}
 }

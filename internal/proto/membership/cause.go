@@ -101,7 +101,7 @@ func (m *Machine) whyGone(now time.Duration, r *row) Reason {
 	}
 	// A daemon is alive if it continues to gather, or is in a newer ring: it may have given up waiting for this one
 	// sooner.
-	if moved := r.ring.Seq > m.prevRing.Seq; !moved && (r.rowAt < m.gatheredAt || now-r.rowAt > m.gatherWindow()) {
+	if moved := r.ring.Seq > m.prevRing.Seq; !moved && (r.rowAt < m.gatheredAt || now-r.rowAt > m.timers.gather) {
 		return ReasonVanished
 	}
 	var alone set

@@ -67,7 +67,7 @@ func (m *Machine) armForming(now time.Duration) {
 	m.tickAt = now + m.copyInterval()
 	m.probeAt = m.tickAt
 	if m.isLarge() {
-		m.probeAt = m.sentAt + m.slowed(m.scaled(m.sized(m.cfg.ConsensusTimeout)))/2
+		m.probeAt = m.sentAt + m.timers.formingProbe
 	}
 }
 
@@ -263,7 +263,7 @@ func (m *Machine) tickForming(now time.Duration, fx *Effects) {
 		m.forward(fx)
 	}
 	if now >= m.probeAt {
-		m.probeAt = now + m.jitter(m.probeInterval())
+		m.probeAt = now + m.jitter(m.timers.probe)
 		m.sendNow(now, fx)
 	}
 }

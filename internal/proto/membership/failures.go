@@ -28,7 +28,7 @@ func (m *Machine) countFailure(now time.Duration, c set, suspect *row, fx *Effec
 	}
 	m.raiseBackoff(now, suspect)
 	// Turbulence looks like a bad link too, so this veto stays short. The back-off limits the merges that follow.
-	suspect.vetoUntil = min(suspect.backoffUntil, now+max(2*m.cfg.BackoffMin, m.leastVeto()))
+	suspect.vetoUntil = min(suspect.backoffUntil, now+max(2*m.cfg.BackoffMin, m.timers.leastVeto))
 	fx.Notes = append(fx.Notes, Note{Kind: NoteSuspect, Reason: ReasonCommitTimeout, Peer: suspect.id})
 }
 
@@ -44,7 +44,7 @@ func (m *Machine) failedLink(a *attempt) *row {
 	// All members before the failed link miss the second rotation. If each of them gave up a link, a large ring would
 	// lose a quarter of its members. The rows show where the first rotation has stopped.
 	switch {
-	case next.state == packet.StateGather && next.ringSeq < a.ring.Seq && next.rowAt > m.waitFrom+m.repeatInterval():
+	case next.state == packet.StateGather && next.ringSeq < a.ring.Seq && next.rowAt > m.waitFrom+m.timers.join:
 		return next
 	case a.me == 0 && before.ringSeq >= a.ring.Seq:
 		return before

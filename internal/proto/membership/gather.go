@@ -96,7 +96,7 @@ func (m *Machine) candidates(now time.Duration) set {
 			continue
 		}
 		if !m.settled && m.expected.has(s) ||
-			m.settled && (r.state == packet.StateGather || m.isAhead(r)) && now-r.rowAt <= m.gatherWindow() {
+			m.settled && (r.state == packet.StateGather || m.isAhead(r)) && now-r.rowAt <= m.timers.gather {
 			c.add(s)
 		}
 	}
@@ -182,7 +182,7 @@ func (m *Machine) isCourted(now time.Duration) bool {
 	for _, s := range m.order {
 		r := m.rows[s]
 		busy := r.state == packet.StateForming || r.state == packet.StateOperational && r.ringAt >= m.gatheredAt
-		if s != 0 && m.core.has(s) && busy && now-r.rowAt <= m.gatherWindow() && m.hears(now, r) {
+		if s != 0 && m.core.has(s) && busy && now-r.rowAt <= m.timers.gather && m.hears(now, r) {
 			return true
 		}
 		if r.state != packet.StateOperational || done.has(s) || s == 0 || now-r.rowAt > m.windowOf(r) || !m.hears(now, r) || r.rowAt < m.gatheredAt {
@@ -226,7 +226,7 @@ func (m *Machine) mayStartEarly(now time.Duration) bool {
 func (m *Machine) tickGather(now time.Duration, fx *Effects) {
 	m.tickAt = now + m.joinInterval()
 	if m.outside() {
-		m.tickAt = now + m.scaled(m.cfg.ProbeInterval) // only so that no daemon waits for me
+		m.tickAt = now + m.timers.quickProbe // only so that no daemon waits for me
 	}
 	if m.agreedAt != never && m.lowest(m.proposal) != 0 && now-m.agreedAt > m.commitTimeout(m.proposal.len()) {
 		// All agreed, and the Commit token did not reach me.

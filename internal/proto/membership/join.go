@@ -225,7 +225,7 @@ func (m *Machine) review(now time.Duration, r *row, hearing bool, fx *Effects) {
 		}
 		if hearing {
 			// The others must know which daemons I hear before they can tell that we are mutual.
-			m.sendSoon(now, m.probeInterval()/8, fx)
+			m.sendSoon(now, m.timers.probe/8, fx)
 		}
 	default:
 		panic("membership: unknown state")

@@ -68,7 +68,7 @@ func (m *Machine) refreshLists(now time.Duration) {
 		if r.unlistedAt == never {
 			r.unlistedAt = now
 		}
-		r.kept = m.state != StateOperational || !m.confSet.has(s) || now-r.unlistedAt >= removeAfter*m.scaled(m.cfg.ProbeInterval)
+		r.kept = m.state != StateOperational || !m.confSet.has(s) || now-r.unlistedAt >= removeAfter*m.timers.quickProbe
 	}
 }
 
@@ -124,39 +124,5 @@ func (m *Machine) noteLists(r *row, j *packet.Join, slots []int, fx *Effects) {
 			fx.Notes = append(fx.Notes, Note{Kind: NoteNotListed, Peer: r.id})
 		}
 		r.toldMe = !j.Listed.Has(i)
-	}
-}
-
-// Pace holds the extremes of the token timeouts of the living daemons, as each reports its own. They differ while an
-// operator changes the files. Then each daemon waits as long as the slowest and sends as often as the quickest. So no
-// daemon counts as dead because its file differs.
-type Pace struct {
-	Slowest, Quickest time.Duration
-	// Wait stretches the token timeout for the number of daemons. Repeat stretches the time between retransmissions
-	// for that, and for overload. Both are at least 1.
-	Wait, Repeat float64
-}
-
-// maxStretch bounds how much slower or quicker than its own configuration a daemon becomes for the sake of others.
-// Where they differ more, the ring may break; a note says that they differ.
-const maxStretch = 32
-
-// Pace is the present pace; order applies it to its rings.
-func (m *Machine) Pace() Pace { return m.pace }
-
-// keepPace computes the pace again.
-func (m *Machine) keepPace(now time.Duration) {
-	t := m.cfg.TokenTimeout
-	sized := m.sizedTimeout()
-	m.pace = Pace{t << m.overload.level, t, float64(sized) / float64(t), float64(m.slowed(sized)) / float64(t)}
-	for _, s := range m.order {
-		r := m.rows[s]
-		if (r.refused || r.heardAt == never) && m.isMyTimeout(millis(r.timeout)) {
-			continue // the overload of a daemon that is gone must not delay the others
-		}
-		if s != 0 && r.timeout != 0 && r.usable() && !r.kept && now-r.rowAt <= m.windowOf(r) {
-			m.pace.Slowest = max(m.pace.Slowest, min(r.timeout, maxStretch*t))
-			m.pace.Quickest = min(m.pace.Quickest, max(r.timeout, t/maxStretch))
-		}
 	}
 }

@@ -86,9 +86,9 @@ func (m *Machine) HandleStall(now time.Duration) {
 		return // the token is probably only slow
 	}
 	if m.soonAt == 0 && (m.state == StateOperational || m.state == StateRecover) {
-		m.soonAt = now + m.scaled(m.cfg.JoinInterval)
+		m.soonAt = now + m.timers.announce
 		if m.isLarge() { // a slow token makes all members retransmit, and their probes would slow it further
-			m.soonAt = max(m.soonAt, m.sentAt+m.probeInterval()/2)
+			m.soonAt = max(m.soonAt, m.sentAt+m.timers.probe/2)
 		}
 	}
 }
@@ -132,7 +132,7 @@ func (m *Machine) noteFailedLinks(now time.Duration, q *row) {
 	}
 	for _, s := range m.order {
 		r := m.rows[s]
-		if unheard.has(s) && r.usable() && (s == 0 || now-r.spokeAt <= m.gatherWindow()) {
+		if unheard.has(s) && r.usable() && (s == 0 || now-r.spokeAt <= m.timers.gather) {
 			m.doubt(now, q)
 			m.doubt(now, r)
 		}
@@ -160,7 +160,7 @@ func (m *Machine) forgiveLoss(now time.Duration) {
 	if !vetoes || m.seesMajority(now) {
 		m.helpedAt = now
 	}
-	if now-m.helpedAt < lossPatience*m.cfg.TokenTimeout+m.leastVeto() {
+	if now-m.helpedAt < lossPatience*m.cfg.TokenTimeout+m.timers.leastVeto {
 		return
 	}
 	for _, s := range m.order {

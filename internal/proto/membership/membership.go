@@ -29,102 +29,6 @@ const (
 	maxBackoffSteps = 16  // doublings, far above the limit that the back-off's maximum sets
 )
 
-// Machine agrees on configurations. Methods must not be called concurrently.
-type Machine struct {
-	cfg    Config
-	sealer *packet.Sealer
-	rnd    *rand.Rand
-	state  State
-
-	// Where we are. ring is zero until the first configuration; known is never below ring.Seq and only grows.
-	ring       evs.RingID    // installed last
-	confSet    set           // members of the configuration installed last
-	prevConf   set           // members of the previous one
-	prevRing   evs.RingID    // its ring
-	known      uint64        // highest ring sequence promised to or stored: a number once attempted counts (EVS-8)
-	stored     uint64        // highest ring sequence on stable storage
-	storeID    uint64        // number of the last Store
-	stores     []Store       // under way
-	storeFails bool          // the last Store failed
-	since      time.Duration // when the configuration was installed
-
-	// Known daemons.
-	rows     []*row                   // by slot, nil: free; 0 is me
-	byInc    map[evs.Incarnation]*row // every row
-	byNamed  map[evs.Incarnation]int  // slots by the part of the incarnation in a brief packet
-	order    []int                    // slots in ProcID order
-	ownAddrs []netip.AddrPort         // configured addresses that turned out to be mine
-	name     claim                    // mine
-	here     netip.AddrPort           // where others reach me, by their own word; invalid: not known
-	rivals   []rival                  // second daemons of a name
-	living   int                      // daemons alive at the last tick, at least largeAt
-	pace     Pace                     // token timeouts among them
-	overload overload
-	relayAt  int // selects the next daemons that get all rows (brief.go); zero: none has yet
-
-	// Gather.
-	core       set           // the members when the gather began, and the partners of an intended merge
-	expected   set           // candidates until settled: core and newcomers
-	proposal   set           // the membership that I would agree to; contains me
-	sought     set           // all daemons expected or proposed in this gather or attempt
-	settled    bool          // the consensus timer has run out: only daemons that gather are candidates
-	courtUntil time.Duration // until then a settled proposal gives way to a configuration that could take us in
-	hold       bool          // first gather of this incarnation: wait for the configured peers
-	holdPeers  int           // the most daemons that this one has heard during that wait
-	refusing   bool          // in no ring until stable storage takes a ring number again
-	unstoredAt time.Duration // since when I am in no ring because my number is not stored; never: I am not
-	cause      Reason        // why the last configuration was left, as it seemed at first
-	causedBy   evs.ProcID    // and the daemon that caused it, if any
-	lastCauses []Cause       // why it was left, as it turned out, for reports to operators
-	deaf       set           // members suspected since the last configuration because they cannot receive
-	isolated   bool          // I am the failing member: alone in the next configuration
-	gatheredAt time.Duration // when the gather began
-	agreedAt   time.Duration // since when all agree and the Commit token is waited for; never: not agreed
-
-	myVerdict  verdict    // my verdict on my configuration
-	votes      []Vote     // and those of the others; replaced, never changed
-	pastVoters [][]string // lists of voters that count besides the one of the configuration (primary.go)
-
-	attempt     *attempt // set in Commit and Recover
-	lastFailed  set      // membership of the last attempt that failed
-	failedTimes int      // how often in sequence
-
-	components map[string]int // of an operator's partition; nil: there is none
-	healed     time.Duration  // Joins and probes say until then that an operator has ended a partition
-	kept       time.Duration  // the same: has renewed a partition
-	missedIn   evs.RingID     // the configuration whose missing daemons were noted
-	missed     []string       // the daemons missing then
-	listedAt   time.Duration  // when the list of expected daemons last changed
-
-	toldHigh bool // noted that ring numbers are near their end
-
-	apart      []apart       // pairs of members out of reach of each other
-	lossyUntil time.Duration // a link to a member was bad: until then poor links are given up, too (loss.go)
-	tolerant   bool          // all links are lossy, and vetoes were of no use (loss.go)
-	helpedAt   time.Duration // until then the vetoes of lossy links were of use (loss.go)
-
-	// Timers; zero: not set.
-	limitAt        time.Duration // the time limit of the state
-	waitFrom       time.Duration // in Gather and Commit: when the wait for that limit began
-	tickAt         time.Duration // the next periodic packet
-	soonAt         time.Duration // a packet that is wanted at once but would follow the previous one too closely
-	probeAt        time.Duration // in Commit and Recover: the next probe
-	sentAt         time.Duration // when the last Join or probe to all went out
-	silentProbedAt time.Duration // when silent addresses last got a probe
-	byes           int           // good-byes still to send
-
-	slotScratch   []int
-	joinScratch   []int
-	addrScratch   map[netip.AddrPort]struct{}
-	mutualScratch [maxRows]set
-}
-
-// apart is a pair of members, by slot, that have not been mutual since then.
-type apart struct {
-	a, b  int
-	since time.Duration
-}
-
 // New returns a machine that does nothing until Start. The machine uses sealer and rnd from then on. Other machines of
 // the same loop may share the sealer. now is the time since the daemon's start.
 func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (*Machine, error) {
@@ -134,15 +38,21 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 	cfg = cfg.WithDefaults()
 	cfg.unshare()
 	me := &row{mine: true, unlistedAt: never, id: cfg.Me, rowAt: now, heardAt: now, spokeAt: now, admittedAt: never, version: 1}
-	return &Machine{
+	m := &Machine{
 		cfg: cfg, sealer: sealer, rnd: rnd, state: StateStarting,
-		known: cfg.StoredRingSeq, stored: cfg.StoredRingSeq,
-		rows: []*row{me}, byInc: map[evs.Incarnation]*row{cfg.Me.Inc: me}, order: []int{0}, living: largeAt,
-		byNamed:  map[evs.Incarnation]int{cfg.Me.Inc & packet.NamedMask: 0},
-		pace:     Pace{cfg.TokenTimeout, cfg.TokenTimeout, 1, 1},
-		overload: overload{lateAt: never, slowAt: never, starvedAt: never}, silentProbedAt: never,
-		agreedAt: never, sentAt: never, unstoredAt: never, addrScratch: map[netip.AddrPort]struct{}{},
-	}, nil
+		storage: storage{known: cfg.StoredRingSeq, stored: cfg.StoredRingSeq, unstoredAt: never},
+		table: table{
+			rows: []*row{me}, order: []int{0}, byInc: map[evs.Incarnation]*row{cfg.Me.Inc: me},
+			byNamed: map[evs.Incarnation]int{cfg.Me.Inc & packet.NamedMask: 0},
+		},
+		gathering: gathering{agreedAt: never},
+		deadlines: deadlines{sentAt: never, silentProbedAt: never},
+		scratch:   scratch{addrScratch: map[netip.AddrPort]struct{}{}},
+		timers:    timers{conditions: conditions{living: largeAt}},
+		overload:  overload{lateAt: never, slowAt: never, starvedAt: never},
+	}
+	m.keepPace(now)
+	return m, nil
 }
 
 func unmap(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr().Unmap(), a.Port()) }
@@ -247,7 +157,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 			}
 		}
 		if m.isolated { // the others must install their ring first, or they never hold this daemon back (LIVE-6)
-			r.vetoUntil = max(r.vetoUntil, now+m.gatherWindow())
+			r.vetoUntil = max(r.vetoUntil, now+m.timers.gather)
 		}
 		// Earlier packets do not count: a merge needs news from after the change.
 		r.heardAt = never
@@ -263,7 +173,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	m.expected, m.proposal, m.sought, m.apart = set{}, set{}, set{}, nil
 	m.keepPace(now)
 	m.transition(now, StateOperational, ReasonInstalled, evs.ProcID{}, fx)
-	m.tickAt = now + m.jitter(m.scaled(m.cfg.ProbeInterval))
+	m.tickAt = now + m.jitter(m.timers.quickProbe)
 	if m.isLarge() { // not all members at once, and not before they have exchanged their groups
 		m.tickAt = now + (m.tickAt-now)/3
 		return
@@ -273,7 +183,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 
 func (m *Machine) raiseBackoff(now time.Duration, r *row) {
 	d := m.cfg.BackoffMin << min(r.backoffStep, maxBackoffSteps)
-	r.backoffUntil = now + m.jitter(max(min(d, m.cfg.BackoffMax), m.leastVeto()))
+	r.backoffUntil = now + m.jitter(max(min(d, m.cfg.BackoffMax), m.timers.leastVeto))
 	r.backoffStep++
 }
 
@@ -299,7 +209,7 @@ func (m *Machine) tickLeaving(now time.Duration, fx *Effects) {
 	}
 	m.byes--
 	m.sendRows(now, packet.KindJoin, fx)
-	m.tickAt = now + min(m.brisk(m.cfg.JoinInterval), goodbyeInterval)
+	m.tickAt = now + m.timers.goodbye
 }
 
 // Advance runs every timer that is due.
@@ -367,9 +277,9 @@ func (m *Machine) waitEnd() time.Duration {
 	case m.state != StateGather || m.outside():
 		return 0
 	case m.hold:
-		return m.waitFrom + m.stretchWait(m.scaled(m.sized(m.cfg.StartHold)))
+		return m.waitFrom + m.timers.startHold
 	}
-	return m.waitFrom + m.gatherWindow()
+	return m.waitFrom + m.timers.gather
 }
 
 // Deadline is when Advance must be called next; zero if never.
@@ -413,7 +323,7 @@ func (m *Machine) takeCensus(now time.Duration) {
 			n++
 		}
 	}
-	m.living = max(n, largeAt)
+	m.timers.living = max(n, largeAt)
 	m.keepPace(now)
 	m.forgetTheDead(now)
 }

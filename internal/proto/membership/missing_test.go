@@ -88,10 +88,10 @@ func TestPeerProbing(t *testing.T) {
 		}
 	}
 	for range 20 {
-		c.Pass(m.probeInterval() / 4)
+		c.Pass(m.timers.probe / 4)
 		check(true)
 	}
 	c.kill(1)
-	c.Pass(3 * m.probeInterval())
+	c.Pass(3 * m.timers.probe)
 	check(false)
 }

@@ -31,7 +31,7 @@ func (m *Machine) tickOperational(now time.Duration, fx *Effects) {
 		m.enterGather(now, ReasonPrimaryRule, m.cfg.Me, set{}, nil, fx)
 		return
 	}
-	m.tickAt = now + m.jitter(m.probeInterval())
+	m.tickAt = now + m.jitter(m.timers.probe)
 	m.sendNow(now, fx)
 	m.noteMissing(now, fx)
 	m.maybeMerge(now, nil, fx)
@@ -44,7 +44,7 @@ func (m *Machine) Awake(now time.Duration, fx *Effects) {
 	if m.confSet.len() > largeAt {
 		return // so many probes at once would hold up the token
 	}
-	if m.state != StateOperational || m.tickAt == 0 || now < m.tickAt-m.scaled(m.cfg.ProbeInterval)*2/5 {
+	if m.state != StateOperational || m.tickAt == 0 || now < m.tickAt-m.timers.quickProbe*2/5 {
 		return
 	}
 	early := max(m.tickAt-now, 0)
@@ -76,7 +76,7 @@ func (m *Machine) outOfReach(now time.Duration) (a, b int, found bool) {
 					break
 				}
 			}
-			if now-since > m.stretchWait(m.scaled(m.sized(m.cfg.ReachTimeout))) && !found {
+			if now-since > m.timers.reach && !found {
 				a, b, found = s, t, true
 			}
 			if len(next) < maxApart {

@@ -21,15 +21,15 @@ func TestAwake(t *testing.T) {
 	probes := 0
 	for end := d.now + 60*interval; d.now < end; d.now += interval / 10 {
 		d.join(d.says(packet.StateOperational)) // the other member lives
-		m.living = largeAt + 1                  // or so it was
-		due, slack := m.tickAt, m.scaled(interval)*2/5
+		m.timers.living = largeAt + 1           // or so it was
+		due, slack := m.tickAt, m.timers.quickProbe*2/5
 		d.do(m.Awake)
 		for _, s := range d.fx.Sends {
 			if s.Kind == packet.KindProbe {
 				probes++
 			}
 		}
-		early, census := due-d.now, m.living == largeAt
+		early, census := due-d.now, m.timers.living == largeAt
 		if soon := early <= slack; soon != census || soon != (len(d.fx.Sends) > 0) {
 			t.Fatalf("%v before something is due: %d packets sent, census taken %v", early, len(d.fx.Sends), census)
 		}

@@ -35,7 +35,7 @@ type overload struct {
 func (m *Machine) HandleLate(now, delay time.Duration) {
 	o := &m.overload
 	o.delay += (min(delay, m.cfg.TokenTimeout) - o.delay) / 4
-	if delay < m.sizedTimeout()/lateParts || now-delay <= o.lateAt { // one pause can make several timers late
+	if delay < m.timers.token/lateParts || now-delay <= o.lateAt { // one pause can make several timers late
 		return
 	}
 	again := now-delay-o.lateAt < calmTime*m.cfg.TokenTimeout
@@ -44,9 +44,9 @@ func (m *Machine) HandleLate(now, delay time.Duration) {
 		return
 	}
 	o.starvedAt = now
-	if delay >= m.sizedTimeout()<<o.level/lateParts {
+	if delay >= m.timers.token<<o.level/lateParts {
 		m.slowDown(now)
-	} else if delay >= m.sizedTimeout()<<o.level/(2*lateParts) {
+	} else if delay >= m.timers.token<<o.level/(2*lateParts) {
 		o.changedAt = now // half of these timers would be too short
 	}
 }
@@ -75,7 +75,7 @@ func (m *Machine) isOverloaded(now time.Duration, c set) bool {
 // HandleOverdue reports that more than half of the token timeout has passed without the token. If each member waits for
 // a processor as long as this one, the token may only be slow.
 func (m *Machine) HandleOverdue(now time.Duration) {
-	if m.isLarge() && m.overload.delay*time.Duration(m.living) >= m.sizedTimeout()/2 {
+	if m.isLarge() && m.overload.delay*time.Duration(m.timers.living) >= m.timers.token/2 {
 		m.slowDown(now)
 	}
 }
@@ -98,7 +98,7 @@ func (m *Machine) slowDown(now time.Duration) bool {
 // announceSoon sends the next packet to all early, so that the others learn the new timers.
 func (m *Machine) announceSoon(now time.Duration) {
 	if m.state == StateOperational && m.soonAt == 0 {
-		m.soonAt = max(now, m.sentAt+m.scaled(m.cfg.JoinInterval), 1)
+		m.soonAt = max(now, m.sentAt+m.timers.announce, 1)
 	}
 }
 
@@ -135,7 +135,7 @@ func (m *Machine) maybeSpeedUp(now time.Duration) {
 	m.overload.changedAt = now
 	m.keepPace(now)
 	// All members get here at about the same time, so they spread their announcements.
-	m.tickAt = min(m.tickAt, now+1+time.Duration(m.rnd.Int64N(int64(m.scaled(m.cfg.ProbeInterval)))))
+	m.tickAt = min(m.tickAt, now+1+time.Duration(m.rnd.Int64N(int64(m.timers.quickProbe))))
 }
 
 // timeoutMillis returns the token timeout in a Join of a daemon at a level of overload. The level is added, so that

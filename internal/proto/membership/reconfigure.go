@@ -52,18 +52,18 @@ func (m *Machine) Reconfigure(now time.Duration, cfg Config, fx *Effects) {
 	m.refreshSelf(now)
 	switch m.state {
 	case StateGather:
-		m.tickAt = min(m.tickAt, now+m.repeatInterval())
+		m.tickAt = min(m.tickAt, now+m.timers.join)
 	case StateCommit, StateRecover:
 		m.tickAt = min(m.tickAt, now+m.copyInterval())
-		m.probeAt = min(m.probeAt, now+m.scaled(cfg.ProbeInterval))
+		m.probeAt = min(m.probeAt, now+m.timers.quickProbe)
 	case StateOperational:
-		m.tickAt = min(m.tickAt, now+m.scaled(cfg.ProbeInterval))
+		m.tickAt = min(m.tickAt, now+m.timers.quickProbe)
 	case StateStarting, StateLeaving, StateLeft:
 		return // nothing to send
 	default:
 		panic("membership: unknown state")
 	}
-	m.sendSoon(now, m.scaled(cfg.JoinInterval)/4, fx)
+	m.sendSoon(now, m.timers.announce/4, fx)
 }
 
 // unshare copies the slices, so that the caller may change its own. It also makes peer addresses comparable.

@@ -319,7 +319,7 @@ func (m *Machine) hears(now time.Duration, r *row) bool {
 	window := m.windowOf(r)
 	// This is longer than a row counts as news among candidates. A dead daemon must cease to be a candidate before the
 	// first of us ceases to hear it. Otherwise the cliques that it seems to be in would tear us apart.
-	if short := m.gatherWindow() * 3 / 2; r.state == packet.StateGather && now-r.gatherAt >= short {
+	if short := m.timers.gather * 3 / 2; r.state == packet.StateGather && now-r.gatherAt >= short {
 		window = short
 	}
 	return now-r.heardAt <= window

@@ -63,8 +63,8 @@ func (m *Machine) Overloaded(now time.Duration) (names []string) {
 
 // TokenTimeoutFor returns the default token timeout of so many daemons; zero if they are too few to stretch it.
 func TokenTimeoutFor(daemons int) time.Duration {
-	m := Machine{cfg: Config{}.WithDefaults(), living: daemons}
-	if t := m.sizedTimeout(); t > m.cfg.TokenTimeout {
+	c := conditions{living: daemons}
+	if t := c.scale(defaultTokenTimeout, byRotation); t > defaultTokenTimeout {
 		return t
 	}
 	return 0

@@ -9,66 +9,115 @@ import (
 	"evensong/internal/proto/evs"
 )
 
-// The timers of Config suit up to largeAt daemons with equal files and enough processor time. With N living daemons,
-// these factors adapt them:
-//
-//	scaled       N/16, at least 1                    each daemon receives packets at a bounded rate
-//	sized        N/32, at least 1                    a rotation takes longer; with scaled, the rate of the whole
-//	                                                 cluster is bounded, which matters where daemons share processors
-//	slowed       1, 2 or 4                           this daemon has announced overload (overload.go)
-//	stretchWait  slowest token timeout to the own    this daemon waits for the slowest one (Pace)
-//	brisk        quickest token timeout to the own   the quickest one waits for this daemon
-//
-// With Config.FixedTimers, sized and slowed are 1.
+// timers has the times in force. Those of Config suit up to largeAt daemons with equal files and enough processor time.
+// keepPace computes the table again whenever one of these conditions changes.
+type timers struct {
+	conditions
+
+	token        time.Duration // the token timeout for the number of daemons
+	join         time.Duration // between two Joins
+	announce     time.Duration // at least between a packet to all and an additional probe
+	goodbye      time.Duration // between two good-byes
+	startHold    time.Duration // a starting daemon waits so long for the configured peers
+	gather       time.Duration // a daemon that sends Joins may be silent so long, and still is a candidate
+	firstCopy    time.Duration // until the first copy of the Commit token
+	laterCopy    time.Duration // between its later copies
+	formingProbe time.Duration // from the last Join until the first probe of an attempt in a large cluster
+	probe        time.Duration // between the probes of a working ring
+	quickProbe   time.Duration // the same without the factors for slow rotations and overload
+	toldProbe    time.Duration // the probe interval that packets announce; receivers apply byTraffic
+	reach        time.Duration // two members may be out of each other's reach so long
+	leastVeto    time.Duration // a large cluster needs so long to agree on a ring that respects a veto
+}
+
+// conditions are what the timers follow.
+type conditions struct {
+	living            int           // daemons alive at the last tick, at least largeAt
+	slowdown          uint8         // doublings for overload that this daemon has announced (overload.go)
+	own               time.Duration // the token timeout of this daemon's file
+	slowest, quickest time.Duration // see Pace
+	fixed             bool          // Config.FixedTimers
+}
+
+// factors says which conditions a timer follows. N is the number of living daemons.
+type factors uint8
+
+const (
+	// byRotation is N/32, at least 1, because a rotation takes longer. With byTraffic, it bounds the rate of the whole
+	// cluster, which matters where daemons share processors. Fixed timers do not follow it.
+	byRotation factors = 1 << iota
+	// byTraffic is N/16, so that each daemon receives packets at a bounded rate.
+	byTraffic
+	// bySlowest is the slowest token timeout to the own one: this daemon waits for the slowest.
+	bySlowest
+	// byQuickest is the quickest token timeout to the own one: the quickest daemon waits for this one.
+	byQuickest
+	// byOverload is 1, 2 or 4.
+	byOverload
+)
+
+func newTimers(cfg *Config, c conditions) timers {
+	const bySize = byRotation | byTraffic
+	t := timers{
+		conditions:   c,
+		token:        c.scale(cfg.TokenTimeout, byRotation),
+		join:         c.scale(cfg.JoinInterval, bySize|byQuickest|byOverload),
+		announce:     c.scale(cfg.JoinInterval, byTraffic),
+		goodbye:      min(c.scale(cfg.JoinInterval, byQuickest), goodbyeInterval),
+		startHold:    c.scale(cfg.StartHold, bySize|bySlowest),
+		gather:       c.scale(cfg.ConsensusTimeout, bySize|bySlowest),
+		firstCopy:    c.scale(cfg.JoinInterval, byQuickest|byOverload),
+		laterCopy:    c.scale(cfg.JoinInterval, c.unlessFixed(byTraffic)|byQuickest|byOverload),
+		formingProbe: c.scale(cfg.ConsensusTimeout, bySize|byOverload) / 2,
+		probe:        c.scale(cfg.ProbeInterval, bySize|byOverload),
+		quickProbe:   c.scale(cfg.ProbeInterval, byTraffic),
+		toldProbe:    c.scale(cfg.ProbeInterval, byRotation),
+		reach:        c.scale(cfg.ReachTimeout, bySize|bySlowest),
+	}
+	if c.living > largeAt {
+		t.leastVeto = t.gather
+	}
+	return t
+}
+
+// scale multiplies a time by some factors.
+func (c *conditions) scale(d time.Duration, by factors) time.Duration {
+	if by&c.unlessFixed(byRotation) != 0 {
+		d = max(d, d*time.Duration(c.living)/largeAt/2)
+	}
+	if by&byTraffic != 0 {
+		d = d * time.Duration(c.living) / largeAt
+	}
+	if by&bySlowest != 0 && c.slowest != c.own {
+		d = time.Duration(float64(d) * (float64(c.slowest) / float64(c.own)))
+	}
+	if by&byQuickest != 0 && c.quickest != c.own {
+		d = time.Duration(float64(d) * (float64(c.quickest) / float64(c.own)))
+	}
+	if by&byOverload != 0 {
+		d <<= c.slowdown
+	}
+	return d
+}
+
+func (c *conditions) unlessFixed(by factors) factors {
+	if c.fixed {
+		return 0
+	}
+	return by
+}
 
 // isLarge reports whether so many daemons live that the timers follow their number.
-func (m *Machine) isLarge() bool { return m.living > largeAt }
-
-func (m *Machine) scaled(d time.Duration) time.Duration { return d * time.Duration(m.living) / largeAt }
-
-func (m *Machine) sized(d time.Duration) time.Duration {
-	if m.cfg.FixedTimers {
-		return d
-	}
-	return max(d, m.scaled(d)/2)
-}
-
-func (m *Machine) slowed(d time.Duration) time.Duration {
-	return d << min(m.overload.level, m.overload.announced)
-}
-
-func (m *Machine) stretchWait(d time.Duration) time.Duration {
-	return stretch(d, m.pace.Slowest, m.cfg.TokenTimeout)
-}
-
-func (m *Machine) brisk(d time.Duration) time.Duration {
-	return stretch(d, m.pace.Quickest, m.cfg.TokenTimeout)
-}
-
-// stretch is d times a/b, for times of the same magnitude as those in a Config.
-func stretch(d, a, b time.Duration) time.Duration {
-	if a == b {
-		return d
-	}
-	return time.Duration(float64(d) * (float64(a) / float64(b)))
-}
+func (m *Machine) isLarge() bool { return m.timers.living > largeAt }
 
 // jitter spreads d by a quarter to both sides, so that daemons do not fall into step.
 func (m *Machine) jitter(d time.Duration) time.Duration {
 	return d - d/4 + time.Duration(m.rnd.Int64N(int64(d/2)+1))
 }
 
-// sizedTimeout is the token timeout for the number of living daemons.
-func (m *Machine) sizedTimeout() time.Duration { return m.sized(m.cfg.TokenTimeout) }
-
-// repeatInterval is the time between two Joins.
-func (m *Machine) repeatInterval() time.Duration {
-	return m.slowed(m.brisk(m.scaled(m.sized(m.cfg.JoinInterval))))
-}
-
-// joinInterval is repeatInterval, or up to an eighth less.
+// joinInterval is the time between two Joins, or up to an eighth less.
 func (m *Machine) joinInterval() time.Duration {
-	d := m.repeatInterval()
+	d := m.timers.join
 	return d - d/8 + time.Duration(m.rnd.Int64N(int64(d/8)+1))
 }
 
@@ -79,65 +128,51 @@ func (m *Machine) changeGap() time.Duration {
 	case !m.isLarge():
 		return m.cfg.JoinInterval / 4
 	case m.hold:
-		return m.repeatInterval()
+		return m.timers.join
 	}
-	return m.repeatInterval() / 2
-}
-
-// gatherWindow is how long a daemon that sends Joins may be silent and still count as a candidate.
-func (m *Machine) gatherWindow() time.Duration {
-	return m.stretchWait(m.scaled(m.sized(m.cfg.ConsensusTimeout)))
-}
-
-// leastVeto is how long a veto lasts at least, so that a large cluster can agree on a ring that respects it.
-func (m *Machine) leastVeto() time.Duration {
-	if !m.isLarge() {
-		return 0
-	}
-	return m.gatherWindow()
+	return m.timers.join / 2
 }
 
 // commitTimeout is the time for both rotations of the Commit token. The Joins of a large cluster delay it.
 func (m *Machine) commitTimeout(members int) time.Duration {
-	base := m.cfg.CommitTimeout
-	if !m.cfg.FixedTimers {
-		base = m.scaled(base)
-	}
-	return m.stretchWait(base + time.Duration(members)*m.cfg.TokenTimeout/25)
+	return m.timers.commitTimeout(&m.cfg, members)
+}
+
+func (c *conditions) commitTimeout(cfg *Config, members int) time.Duration {
+	base := c.scale(cfg.CommitTimeout, c.unlessFixed(byTraffic))
+	return c.scale(base+time.Duration(members)*cfg.TokenTimeout/25, bySlowest)
 }
 
 // copyInterval is the time until the next copy of the Commit token. The first one comes soon, because a long rotation
 // may lose the token many times. Later ones follow the size of the cluster, if all members wait longer for that: those
-// of older releases do not, nor do those with fixed timers.
+// of older releases do not.
 func (m *Machine) copyInterval() time.Duration {
 	older := slices.ContainsFunc(m.order, func(s int) bool {
 		return s != 0 && m.attempt.set.has(s) && !m.rows[s].features.Has(evs.FeatureBrief)
 	})
-	if m.attempt.copies == 0 || older || m.cfg.FixedTimers {
-		return m.slowed(m.brisk(m.cfg.JoinInterval))
+	if m.attempt.copies == 0 || older {
+		return m.timers.firstCopy
 	}
-	return m.slowed(m.brisk(m.scaled(m.cfg.JoinInterval)))
-}
-
-// probeInterval is the time between the probes of a working ring.
-func (m *Machine) probeInterval() time.Duration {
-	return m.slowed(m.scaled(m.sized(m.cfg.ProbeInterval)))
+	return m.timers.laterCopy
 }
 
 // windowOf is how long r, which sends probes, may be silent and still count as heard. A slower pace of r extends it.
 func (m *Machine) windowOf(r *row) time.Duration {
-	return longProbes * m.scaled(max(m.sized(m.cfg.ProbeInterval), min(r.probe, maxStretch*m.cfg.ProbeInterval)))
+	interval := max(m.timers.toldProbe, min(r.probe, maxStretch*m.cfg.ProbeInterval))
+	return longProbes * m.timers.scale(interval, byTraffic)
 }
 
 // Pause returns the longest time for which the ring is expected to stand still when a member hangs. The others miss the
 // token, wait for that member to gather, and form the next ring. It follows the timers of the slowest daemon.
 func (m *Machine) Pause() time.Duration {
-	gather := m.stretchWait(m.sizedTimeout()) + m.gatherWindow()
+	c, cfg := &m.timers.conditions, &m.cfg
+	pause := c.scale(cfg.TokenTimeout, byRotation|bySlowest)
+	pause += c.scale(cfg.ConsensusTimeout, byRotation|byTraffic|bySlowest)
 	if !m.isLarge() {
-		return gather + m.stretchWait(m.cfg.CommitTimeout)
+		return pause + c.scale(cfg.CommitTimeout, bySlowest)
 	}
-	pause := gather + m.commitTimeout(m.living)
-	if !m.cfg.FixedTimers && m.pace.Slowest == m.cfg.TokenTimeout {
+	pause += c.commitTimeout(cfg, c.living)
+	if !c.fixed && c.slowest == c.own {
 		pause *= 2 // an attempt may fail, and the daemons then slow down
 	}
 	return pause
