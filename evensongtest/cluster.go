@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/proto/membership"
 	"evensong/replicated"
 )
 
@@ -32,6 +33,8 @@ type Config struct {
 	// Seed chooses the delays in the network and all other random numbers of the daemons. Zero is a seed like any
 	// other: without Seed, a test does the same in each run.
 	Seed uint64
+
+	rollCall membership.RollCall // for the tests of this package
 }
 
 // Cluster is a set of daemons on a simulated network, each on a machine of its own. Its methods end the test if they
@@ -41,6 +44,7 @@ type Cluster struct {
 	seed uint64
 
 	tokenTimeout time.Duration
+	rollCall     membership.RollCall
 
 	mu      sync.Mutex // guards everything below, also in daemons and connections
 	clock              // of the simulation
@@ -73,6 +77,7 @@ func (cfg Config) start(t testing.TB, tokenTimeout time.Duration, daemons []stri
 		t.Fatal("evensongtest needs virtual time: call Start in a function that synctest.Test of testing/synctest runs")
 	}
 	c := &Cluster{t: t, seed: cfg.Seed, tokenTimeout: tokenTimeout, rnd: rand.New(rand.NewPCG(cfg.Seed, 0))}
+	c.rollCall = cfg.rollCall
 	for i, name := range daemons {
 		if err := checkName(name); err != nil {
 			t.Fatalf("start daemon %q: %v", name, err)

@@ -90,6 +90,7 @@ func (d *daemon) start() {
 		cfg.Peers, cfg.Listed = append(cfg.Peers, virtual.Address(o.i)), append(cfg.Listed, o.name)
 	}
 	cfg.Ring.TokenTimeout, cfg.Membership.TokenTimeout = c.tokenTimeout, c.tokenTimeout
+	cfg.Membership.RollCall = c.rollCall
 	cfg.Daemons, cfg.Voters, cfg.DataVoters = cfg.Listed, cfg.Listed, replica.DefaultVoters(cfg.Listed)
 	n, err := node.New(cfg, rand.New(rand.NewPCG(c.rnd.Uint64(), c.rnd.Uint64())), d.clock())
 	if err != nil {
@@ -324,7 +325,7 @@ func (c *Cluster) send(from *daemon, s *packet.Send) {
 		to := c.daemons[i]
 		b := append([]byte(nil), s.Bytes...)
 		link := &c.links[from.i*len(c.daemons)+to.i]
-		*link = max(*link+1, c.now()+c.delay()) // a link keeps the order
+		*link = max(*link+1, c.now()+c.delay()+from.faults.far+to.faults.far) // a link keeps the order
 		c.after(*link-c.now(), func() { to.receive(virtual.Address(from.i), b) })
 	}
 }

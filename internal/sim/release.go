@@ -13,9 +13,9 @@ import (
 // an operator upgraded or downgraded the daemon. In every configuration all members use exactly the features that all
 // of them offer: rule FEATURES.
 
-// tried are bits without a meaning, which daemons offer at random. So wrong decisions show even if there are no
-// features.
-const tried evs.Features = 0x1800
+// tried are the bits that daemons offer at random. One has no meaning, so that wrong decisions about later features
+// show.
+const tried = evs.FeatureRollCall | 0x1000
 
 // mixedRing counts configurations of daemons that offer features and daemons that offer none.
 const mixedRing = "configurations with older daemons"
@@ -33,7 +33,7 @@ func (w *World) offer(h *host) evs.Features {
 		return evs.FeatureDataChecks - 1 // the features before it
 	case w.mixed:
 		random := w.releases.Uint32()
-		offer := evs.AllFeatures | evs.Features(random)&tried
+		offer := evs.AllFeatures&^tried | evs.Features(random)&tried
 		if random>>29 == 0 { // it keeps data, but only through the order
 			offer &^= evs.FeatureDirect
 		}

@@ -43,6 +43,8 @@ const (
 	// FeatureDataRecovery: replicas resume copies, and never replace used data without an operator's command. They know
 	// rules 3 of the replicated data.
 	FeatureDataRecovery
+	// FeatureRollCall: Joins and probes have their sender's condition, and members answer roll calls.
+	FeatureRollCall
 )
 
 // InPlace is not a feature. In a Join or probe it says that the sender is at the address that its configuration gives
@@ -62,7 +64,7 @@ const Said = InPlace | Healed | Kept
 
 // AllFeatures are the features that a daemon of this version offers.
 const AllFeatures = FeatureGroupDigests | FeatureRingLimit | FeatureParts | FeatureOneName | FeatureData | FeatureAcks |
-	FeatureAdmin | FeatureDataChecks | FeatureBrief | FeatureDirect | FeatureDataRecovery
+	FeatureAdmin | FeatureDataChecks | FeatureBrief | FeatureDirect | FeatureDataRecovery | FeatureRollCall
 
 // features are the names and texts for operators, by bit.
 var features = [...]struct{ name, text string }{
@@ -77,6 +79,7 @@ var features = [...]struct{ name, text string }{
 	{"brief", "in a large cluster, daemons send each other much shorter packets about the membership"},
 	{"direct", "reads of the replicated data, and confirmations of writes to disk, do not wait for the token"},
 	{"data-recovery", "copies of the replicated data resume, and used data is never replaced without a command"},
+	{"roll-call", "daemons find a hung daemon before the token timeout, and one that flaps stays out"},
 }
 
 // Has reports whether all features of g are in f.

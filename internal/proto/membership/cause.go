@@ -53,6 +53,8 @@ func (m *Machine) causes(now time.Duration, members set) (out []Cause) {
 	gone := m.prevConf.minus(members)
 	restarted := map[string]bool{}
 	switch {
+	case m.flapping.staysOut && !gone.empty():
+		add(ReasonFlapping, m.cfg.Me)
 	case m.isolated && !gone.empty():
 		add(ReasonFailedToReceive, m.cfg.Me)
 	default:
@@ -94,6 +96,8 @@ func (m *Machine) whyGone(now time.Duration, r *row) Reason {
 		return ReasonRestarted
 	case r.refused:
 		return ReasonVanished
+	case r.condition&packet.StaysOut != 0:
+		return ReasonFlapping
 	case m.deaf.has(r.slot):
 		return ReasonFailedToReceive
 	case r.kept:

@@ -20,6 +20,7 @@ type Config struct {
 	Accelerated   bool             // the ring variant if I am representative
 	TokenTimeout  time.Duration    // zero means 250ms; at least 12ms. All other timers derive from it.
 	FixedTimers   bool             // an operator has set timers; timers.go says which factors still apply
+	RollCall      RollCall         // whether rings with this daemon call the roll (silent.go)
 	StoredRingSeq uint64           // highest ring sequence known to stable storage
 	Stable        bool             // write ring sequences to stable storage (Stores, HandleStored); else assume it
 	StoreAhead    int              // ring numbers stored ahead of need; zero means 64, negative none

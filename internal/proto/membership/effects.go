@@ -5,6 +5,7 @@ package membership
 import (
 	"fmt"
 	"net/netip"
+	"time"
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
@@ -151,6 +152,8 @@ const (
 	ReasonDataDropped
 	// ReasonFailedToReceive: a member did not receive messages that the others have.
 	ReasonFailedToReceive
+	// ReasonFlapping: a member stalls again and again, and stays out until it is steady.
+	ReasonFlapping
 	// ReasonRecoveryFailed: recovery on the new ring gave up.
 	ReasonRecoveryFailed
 	// ReasonChangedMind: a member proposes another membership before it got the Commit token.
@@ -219,6 +222,7 @@ var reasonTexts = [...]string{
 	ReasonPrimaryRule:     "the list of daemons for PrimaryRule has changed",
 	ReasonDataDropped:     "the replicated data needs more memory",
 	ReasonFailedToReceive: "member could not receive a packet",
+	ReasonFlapping:        "member stalls again and again",
 	ReasonRecoveryFailed:  "recovery failed",
 	ReasonChangedMind:     "member proposed a different membership",
 	ReasonCommitTimeout:   "commit token was lost",
@@ -299,6 +303,14 @@ const (
 	// NoteOverloaded: this daemon has stretched its timers (overload.go). NoteOverloadEnded: they are normal again.
 	NoteOverloaded
 	NoteOverloadEnded
+	// NoteSilent: Peer has not answered the roll call of Ring for Silence, and is excluded until it speaks.
+	NoteSilent
+	// NoteStaysOut: this daemon stalls again and again, and stays out (flapping.go). NotePeerStaysOut: Peer does.
+	NoteStaysOut
+	NotePeerStaysOut
+	// NoteSteady: this daemon returns because it is steady. NoteNeeded: it returns because the majority needs it.
+	NoteSteady
+	NoteNeeded
 )
 
 // Note reports an event and its reason to the shell. Kind decides which fields are set.
@@ -313,5 +325,6 @@ type Note struct {
 	Missing       []string
 	Causes        []Cause // NoteInstalled; may be kept
 	Facts         []byte  // NoteFactsDiffer: the peer's; may be kept
+	Silence       time.Duration
 	Err           error
 }

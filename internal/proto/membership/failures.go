@@ -12,8 +12,9 @@ import (
 // countFailure counts failed attempts with one membership, and gives up a link when they repeat (recovery.md, step 7:
 // the next attempt must differ). suspect is the neighbor whose link has probably failed; nil: both links have worked.
 func (m *Machine) countFailure(now time.Duration, c set, suspect *row, fx *Effects) {
-	overloaded := m.isOverloaded(now, c)
-	if (m.isLarge() || overloaded) && m.slowDown(now) {
+	minority := m.hasStarvedMinority(now, c)
+	overloaded := minority || m.isOverloaded(now, c)
+	if (m.isLarge() || overloaded) && !minority && m.slowDown(now) {
 		return // the daemons may only need more time
 	}
 	if c != m.lastFailed {

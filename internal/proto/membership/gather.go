@@ -14,6 +14,7 @@ import (
 // enterGather leaves the ring, or abandons the attempt, and looks for the next membership. extra are daemons to expect
 // besides the present members. trigger, if any, is the daemon whose Join led here; that Join counts in this gather.
 func (m *Machine) enterGather(now time.Duration, why Reason, who evs.ProcID, extra set, trigger *row, fx *Effects) {
+	m.countStall(now, fx)
 	expected := m.confSet
 	if a := m.attempt; a != nil {
 		expected = a.set // do not wait again for daemons lost before the attempt
@@ -46,6 +47,10 @@ func (m *Machine) beginGather(now time.Duration, expected set, trigger *row, fx 
 		m.limitAt = now + m.cfg.StoreRetry
 		m.sendNow(now, fx)
 		return
+	}
+	if m.flapping.staysOut { // the others must not wait for this daemon
+		m.proposal.add(0)
+		m.sendNow(now, fx)
 	}
 	m.waitFrom = now
 	m.limitAt = m.waitEnd()
@@ -87,7 +92,7 @@ func (m *Machine) widen(r *row) {
 func (m *Machine) candidates(now time.Duration) set {
 	var c set
 	c.add(0)
-	if m.isolated {
+	if m.isolated || m.flapping.staysOut {
 		return c
 	}
 	for _, s := range m.order {

@@ -80,6 +80,7 @@ func (m *Machine) takeJoin(now time.Duration, r *row, from netip.AddrPort, probe
 	}
 	m.compare(r, j, fx)
 	m.takeLists(r, j, &slots)
+	r.noteFlapping(fx)
 	return slots.list
 }
 
@@ -110,7 +111,7 @@ func (m *Machine) senderOf(now time.Duration, from netip.AddrPort, j *packet.Joi
 		return nil
 	}
 	if !m.Starved(now) || self.Version == r.directVersion+1 { // its own socket may drop the packets of a starved daemon
-		r.noteVersion(self.Version, j.Count())
+		m.measureLoss(now, r, self.Version, j.Count())
 	}
 	if self.Version <= r.directVersion {
 		m.drop(ReasonStale, self.ID, fx)

@@ -35,7 +35,9 @@ func (m *Machine) takeLists(r *row, j *packet.Join, slots *slotMap) {
 	r.listed = slots.of(j.Listed)
 	r.features, r.placed = j.Features&^evs.Said, j.Features.Has(evs.InPlace)
 	timeout, probe := time.Duration(j.TokenTimeout)*time.Millisecond, time.Duration(j.ProbeInterval)*time.Millisecond
-	if timeout != r.timeout || probe != r.probe {
+	starving := (r.condition^j.Condition)&packet.Starved != 0
+	r.condition = j.Condition
+	if timeout != r.timeout || probe != r.probe || starving {
 		r.timeout, r.probe = timeout, probe
 		m.keepPace(r.heardAt)
 	}

@@ -79,6 +79,17 @@ func (r *row) noteVersion(version uint64, rows int) {
 	}
 }
 
+// measureLoss is noteVersion. It also remembers a gap in the packets of a member, unless a stall of this daemon
+// explains it.
+func (m *Machine) measureLoss(now time.Duration, r *row, version uint64, rows int) {
+	before := r.loss.poor
+	r.noteVersion(version, rows)
+	gap := r.loss.poor > before || r.loss.poor == maxPoor
+	if gap && m.confSet.has(r.slot) && now-m.overload.lateAt > m.cfg.TokenTimeout {
+		m.lossAt = now
+	}
+}
+
 // HandleStall: the ring has retransmitted its token. An additional probe lets the others measure the loss while it
 // matters. The probe waits a little, so that it does not share the fate of the token in a short burst.
 func (m *Machine) HandleStall(now time.Duration) {

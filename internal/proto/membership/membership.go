@@ -50,6 +50,8 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 		scratch:   scratch{addrScratch: map[netip.AddrPort]struct{}{}},
 		timers:    timers{conditions: conditions{living: largeAt}},
 		overload:  overload{lateAt: never, slowAt: never, starvedAt: never},
+		flapping:  flapping{countedAt: never, backAt: never},
+		links:     links{lossAt: never},
 	}
 	m.keepPace(now)
 	return m, nil
@@ -141,7 +143,8 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 			}
 			continue
 		}
-		if r.usable() && (m.sought.has(s) || gone.has(s) && r.spokeAt >= m.gatheredAt) {
+		excused := m.wasSilent(now, r) || r.condition&packet.StaysOut != 0 // flapping.go bounds their returns
+		if r.usable() && !excused && (m.sought.has(s) || gone.has(s) && r.spokeAt >= m.gatheredAt) {
 			// This daemon was expected, or still sends, and yet the ring could not keep it. A silent member that left
 			// gets no back-off: it returns only if the situation changes.
 			if r.admittedAt != never && now-r.admittedAt > forgiveAfter*m.cfg.TokenTimeout {
@@ -194,6 +197,7 @@ func (m *Machine) Leave(now time.Duration, fx *Effects) {
 		return
 	}
 	m.attempt = nil
+	m.flapping.watchAt = 0
 	m.transition(now, StateLeaving, ReasonLeave, evs.ProcID{}, fx)
 	if m.byes = goodbyes; m.claims() && !m.established() {
 		m.byes = 0 // no daemon knows this one
@@ -247,6 +251,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 	}
 	m.advanceClaim(now, fx)
 	m.maybeSpeedUp(now)
+	m.maybeReturn(now, fx)
 	if m.soonAt != 0 && now >= m.soonAt {
 		m.sendNow(now, fx)
 	}
@@ -285,7 +290,7 @@ func (m *Machine) waitEnd() time.Duration {
 // Deadline is when Advance must be called next; zero if never.
 func (m *Machine) Deadline() time.Duration {
 	var d time.Duration
-	for _, t := range [...]time.Duration{m.limitAt, m.tickAt, m.soonAt, m.name.at, m.calmAt()} {
+	for _, t := range [...]time.Duration{m.limitAt, m.tickAt, m.soonAt, m.name.at, m.calmAt(), m.flapping.watchAt} {
 		if t != 0 && (d == 0 || t < d) {
 			d = t
 		}
@@ -312,6 +317,7 @@ func (m *Machine) sendNow(now time.Duration, fx *Effects) {
 		kind = packet.KindJoin
 	}
 	m.sendRows(now, kind, fx)
+	m.toldCondition = m.condition(now)
 	m.noteAnnounced(now, fx)
 }
 

@@ -2,11 +2,16 @@
 
 package membership
 
-import "time"
+import (
+	"time"
+
+	"evensong/internal/proto/packet"
+)
 
 // A daemon with too little processor time answers late. Its peers take that for a failure, and gather. That makes more
 // work, and the next attempt fails too. So an overloaded daemon slows down instead: it sends less often, and waits
-// longer. The timers in its Joins and probes say so, and the others wait for the slowest (Pace).
+// longer. The timers in its Joins and probes say so, and the others wait for the slowest (Pace). They do not
+// wait for starved daemons while they are a sound majority themselves.
 //
 // Timers that run late again and again show overload. Among more than largeAt daemons, so do a failed attempt, and
 // tokens that nearly come too late. A single late timer or token does not: a host was paused, or a datagram was lost.
@@ -29,10 +34,11 @@ type overload struct {
 	lateAt    time.Duration // when a timer last ran late
 	slowAt    time.Duration // when the token last came late
 	starvedAt time.Duration // when a timer last ran late soon after another late timer
+	ignored   set           // starved daemons whose timers do not count, because the others are a sound majority
 }
 
 // HandleLate reports that a timer of this daemon has run after its time, by a delay.
-func (m *Machine) HandleLate(now, delay time.Duration) {
+func (m *Machine) HandleLate(now, delay time.Duration, fx *Effects) {
 	o := &m.overload
 	o.delay += (min(delay, m.cfg.TokenTimeout) - o.delay) / 4
 	if delay < m.timers.token/lateParts || now-delay <= o.lateAt { // one pause can make several timers late
@@ -40,10 +46,19 @@ func (m *Machine) HandleLate(now, delay time.Duration) {
 	}
 	again := now-delay-o.lateAt < calmTime*m.cfg.TokenTimeout
 	o.lateAt = now
-	if !again {
-		return
+	if again {
+		m.starve(now, delay)
 	}
+	m.stalledInChange(now, fx)
+}
+
+// starve handles a timer that has run late soon after another one.
+func (m *Machine) starve(now, delay time.Duration) {
+	o := &m.overload
 	o.starvedAt = now
+	if m.toldCondition&packet.Starved == 0 {
+		m.announceSoon(now)
+	}
 	if delay >= m.timers.token<<o.level/lateParts {
 		m.slowDown(now)
 	} else if delay >= m.timers.token<<o.level/(2*lateParts) {
@@ -54,7 +69,7 @@ func (m *Machine) HandleLate(now, delay time.Duration) {
 // HandleTokenWait reports that the token has come after a wait, and the timeout that was in force for it.
 func (m *Machine) HandleTokenWait(now, wait, timeout time.Duration) {
 	o := &m.overload
-	if wait <= timeout/4 {
+	if wait <= timeout/4 || m.hasStarvedMinority(now, m.confSet) {
 		return
 	}
 	o.changedAt = now // with half of the timeout, the token would be slow
@@ -70,6 +85,19 @@ func (m *Machine) HandleTokenWait(now, wait, timeout time.Duration) {
 // isOverloaded reports whether this daemon, or another one of a small set, has too little processor time.
 func (m *Machine) isOverloaded(now time.Duration, c set) bool {
 	return m.Starved(now) || !m.isLarge() && m.hasSlowed(c)
+}
+
+// hasStarvedMinority reports whether starved daemons explain the trouble of a set, while this daemon belongs to a sound
+// majority.
+func (m *Machine) hasStarvedMinority(now time.Duration, c set) bool {
+	return !m.overload.ignored.and(c).empty() && !m.isStarved(now)
+}
+
+// isStarved reports whether this daemon cannot be part of a sound majority. In a large cluster, that is so if the usual
+// delay of its timers at each member would take a quarter of the token timeout.
+func (m *Machine) isStarved(now time.Duration) bool {
+	crowded := m.isLarge() && m.overload.delay*time.Duration(m.timers.living) >= m.timers.token/lateParts
+	return crowded || m.Starved(now) || m.flapping.staysOut
 }
 
 // HandleOverdue reports that more than half of the token timeout has passed without the token. If each member waits for
@@ -157,11 +185,17 @@ func (m *Machine) isMyTimeout(ms uint32) bool {
 // hasSlowed reports whether another daemon of a set has announced overload.
 func (m *Machine) hasSlowed(c set) bool {
 	for _, s := range m.order {
-		if ms := millis(m.rows[s].timeout); s != 0 && c.has(s) && ms != m.timeoutMillis(0) && m.isMyTimeout(ms) {
+		if s != 0 && c.has(s) && m.hasSlowedDown(m.rows[s]) {
 			return true
 		}
 	}
 	return false
+}
+
+// hasSlowedDown reports whether r has announced overload.
+func (m *Machine) hasSlowedDown(r *row) bool {
+	ms := millis(r.timeout)
+	return ms != m.timeoutMillis(0) && m.isMyTimeout(ms)
 }
 
 // Starved reports whether this daemon has lately had too little processor time. Lost and late packets then say nothing

@@ -26,22 +26,49 @@ func (m *Machine) keepPace(now time.Duration) {
 	t := m.cfg.TokenTimeout
 	c := conditions{
 		living: m.timers.living, slowdown: min(m.overload.level, m.overload.announced), fixed: m.cfg.FixedTimers,
-		own: t, slowest: t << m.overload.level, quickest: t,
+		own: t, slowest: t, quickest: t,
 	}
 	m.timers = newTimers(&m.cfg, c) // for windowOf
+	m.overload.ignored = m.starvedMinority(now)
 	for _, s := range m.order {
 		r := m.rows[s]
-		if (r.refused || r.heardAt == never) && m.isMyTimeout(millis(r.timeout)) {
-			continue // the overload of a daemon that is gone must not delay the others
+		gone := r.refused || r.heardAt == never
+		if (gone || m.overload.ignored.has(s)) && m.isMyTimeout(millis(r.timeout)) {
+			continue // its overload must not delay the others
 		}
 		if s != 0 && r.timeout != 0 && r.usable() && !r.kept && now-r.rowAt <= m.windowOf(r) {
 			c.slowest = max(c.slowest, min(r.timeout, maxStretch*t))
 			c.quickest = min(c.quickest, max(r.timeout, t/maxStretch))
 		}
 	}
+	c.shared = c.slowest
+	c.slowest = max(c.slowest, t<<m.overload.level)
+	if !m.overload.ignored.has(0) {
+		c.shared = c.slowest
+	}
 	m.timers = newTimers(&m.cfg, c)
 	m.pace = Pace{
 		Slowest: c.slowest, Quickest: c.quickest,
 		Wait: float64(m.timers.token) / float64(t), Repeat: float64(m.timers.token<<c.slowdown) / float64(t),
 	}
+}
+
+// starvedMinority returns the starved daemons, if the others are a sound majority.
+func (m *Machine) starvedMinority(now time.Duration) (starved set) {
+	for _, s := range m.order {
+		if s == 0 && m.isStarved(now) || s != 0 && m.isStarvedPeer(m.rows[s]) {
+			starved.add(s)
+		}
+	}
+	if starved.empty() {
+		return set{}
+	}
+	sound := m.soundOthers()
+	if !starved.has(0) {
+		sound.add(0)
+	}
+	if !m.haveMajority(sound) {
+		return set{}
+	}
+	return starved
 }

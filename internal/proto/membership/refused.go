@@ -43,6 +43,7 @@ func (m *Machine) HandleRefused(now time.Duration, at netip.AddrPort, fx *Effect
 
 // speaks records that a packet of r has arrived.
 func (r *row) speaks() {
-	r.misjudged = r.misjudged || r.refused
+	r.misjudged = r.misjudged || r.refused && !r.silent
+	r.silent = false
 	r.refused, r.refusals = false, 0
 }

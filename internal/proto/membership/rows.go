@@ -3,6 +3,7 @@
 package membership
 
 import (
+	"iter"
 	"math/bits"
 	"net/netip"
 	"slices"
@@ -114,6 +115,12 @@ type row struct {
 	refusals  int  // packets in a row
 	refused   bool // its process has probably ended
 	misjudged bool // it has sent a packet after that
+
+	// From its last packet, and from roll calls (silent.go, flapping.go).
+	condition    packet.Condition
+	silent       bool          // refused is the verdict of a roll call
+	silentAt     time.Duration // of the last such verdict; zero: there was none
+	toldFlapping bool
 
 	// A merge with it waits for stable storage (stores.go).
 	needs      uint64        // the ring number to store
@@ -310,7 +317,7 @@ func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots *slo
 // hears reports whether I count r as heard. The limit of silence depends on how often r sends.
 func (m *Machine) hears(now time.Duration, r *row) bool {
 	if !r.usable() || r.refused || r.kept || now < r.vetoUntil || r.loss.vetoed ||
-		m.isolated || r.barred || m.awaitsStore(now, r) {
+		m.isolated || m.flapping.staysOut || r.barred || m.awaitsStore(now, r) {
 		return false
 	}
 	if now-r.heardAt <= min(m.cfg.ConsensusTimeout, m.cfg.ProbeInterval) { // the usual case: below both windows
@@ -384,27 +391,38 @@ func (m *Machine) mutual(cand set) *[maxRows]set {
 	return mu
 }
 
-// clique cuts cand into mutual cliques, greedily and in ProcID order, and returns the one with me. Equal rows and
-// candidates give equal cuts everywhere.
+// cliques cuts cand into mutual cliques, greedily and in ProcID order. Equal rows and candidates give equal cuts
+// everywhere. The caller must not call mutual meanwhile.
+func (m *Machine) cliques(cand set) iter.Seq[set] {
+	return func(yield func(set) bool) {
+		mu := m.mutual(cand)
+		var done set
+		for i, s := range m.order {
+			if !cand.has(s) || done.has(s) {
+				continue
+			}
+			var c set
+			c.add(s)
+			for _, t := range m.order[i+1:] {
+				if cand.has(t) && !done.has(t) && c.subsetOf(mu[t]) {
+					c.add(t)
+				}
+			}
+			if !yield(c) {
+				return
+			}
+			done = done.union(c)
+		}
+	}
+}
+
+// clique returns the clique of cand that has me.
 func (m *Machine) clique(cand set) set {
 	cand.add(0)
-	mu := m.mutual(cand)
-	var done set
-	for i, s := range m.order {
-		if !cand.has(s) || done.has(s) {
-			continue
-		}
-		var c set
-		c.add(s)
-		for _, t := range m.order[i+1:] {
-			if cand.has(t) && !done.has(t) && c.subsetOf(mu[t]) {
-				c.add(t)
-			}
-		}
+	for c := range m.cliques(cand) {
 		if c.has(0) {
 			return c
 		}
-		done = done.union(c)
 	}
 	panic("membership: not a candidate myself")
 }

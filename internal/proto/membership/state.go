@@ -34,6 +34,10 @@ type Machine struct {
 	timers   timers
 	pace     Pace
 	overload overload
+	flapping flapping
+	audience audience
+
+	toldCondition packet.Condition // in the last packet to all
 }
 
 // installed has the configuration that was installed last, and the one before it.
@@ -109,12 +113,14 @@ type primary struct {
 	myVerdict  verdict
 	votes      []Vote     // of the others; replaced, never changed
 	pastVoters [][]string // lists of voters that count besides the one of the configuration
+	dataVoters []string   // no part of the verdict, but of a majority that can spare a daemon (flapping.go)
 }
 
 // links has what this daemon knows about failing links (operational.go, loss.go).
 type links struct {
 	apart      []apart       // pairs of members out of reach of each other
 	lossyUntil time.Duration // a link to a member was bad: until then poor links are given up, too
+	lossAt     time.Duration // when a packet of a member was last missing
 	tolerant   bool          // all links are lossy, and vetoes were of no use
 	helpedAt   time.Duration // until then the vetoes of lossy links were of use
 }

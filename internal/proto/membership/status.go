@@ -53,8 +53,7 @@ func (m *Machine) TokenTimeout() time.Duration {
 func (m *Machine) Overloaded(now time.Duration) (names []string) {
 	for _, s := range m.order {
 		r := m.rows[s]
-		if ms := millis(r.timeout); s != 0 && ms != m.timeoutMillis(0) && m.isMyTimeout(ms) && r.usable() &&
-			now-r.spokeAt <= m.windowOf(r) {
+		if s != 0 && m.hasSlowedDown(r) && r.usable() && now-r.spokeAt <= m.windowOf(r) {
 			names = append(names, r.id.Name)
 		}
 	}

@@ -36,6 +36,7 @@ type conditions struct {
 	slowdown          uint8         // doublings for overload that this daemon has announced (overload.go)
 	own               time.Duration // the token timeout of this daemon's file
 	slowest, quickest time.Duration // see Pace
+	shared            time.Duration // slowest, without an overload of this daemon that the majority ignores
 	fixed             bool          // Config.FixedTimers
 }
 
@@ -163,9 +164,10 @@ func (m *Machine) windowOf(r *row) time.Duration {
 }
 
 // Pause returns the longest time for which the ring is expected to stand still when a member hangs. The others miss the
-// token, wait for that member to gather, and form the next ring. It follows the timers of the slowest daemon.
+// token, wait for that member to gather, and form the next ring. It follows the timers of the majority.
 func (m *Machine) Pause() time.Duration {
-	c, cfg := &m.timers.conditions, &m.cfg
+	c, cfg := m.timers.conditions, &m.cfg
+	c.slowest = c.shared
 	pause := c.scale(cfg.TokenTimeout, byRotation|bySlowest)
 	pause += c.scale(cfg.ConsensusTimeout, byRotation|byTraffic|bySlowest)
 	if !m.isLarge() {

@@ -232,12 +232,14 @@ func (m *Machine) perform(now time.Duration, c *conn, fx *Effects) {
 				m.welcome(now, c, op.Info, fx)
 				version = op.Info.Program
 			}
+			m.countSession(c)
 			attrs := []evs.Attr{{Key: "session", Value: op.Info.Private}, {Key: "version", Value: version}, {Key: "name", Value: c.session.Proved()}}
 			if cert, secure := c.session.TLS(); secure {
 				attrs = append(attrs, evs.Attr{Key: "certificate", Value: cert})
 			}
 			fx.Notes = append(fx.Notes, evs.Note{Level: evs.Debug, Text: "client connected", Attrs: attrs})
 		case session.OpJoin:
+			m.countMessaging(c)
 			p, buf := m.order.Begin(c.id, evs.Agreed)
 			m.order.End(p, groups.AppendJoinRequest(buf, change(c, op)))
 			m.wake = true
@@ -290,6 +292,7 @@ func change(c *conn, op *session.Op) *groups.Change {
 
 // multicast hands a client's message to the order.
 func (m *Machine) multicast(c *conn, op *session.Op) {
+	m.countMessaging(c)
 	m.scope = m.scope[:0]
 	for _, g := range op.Groups.All() {
 		m.scope = append(m.scope, g)
@@ -336,6 +339,7 @@ func (m *Machine) close(now time.Duration, c *conn, why session.Reason, fx *Effe
 	name := c.session.Info().Private
 	if c.open {
 		m.groups.Close(c.id)
+		m.uncountSession(c)
 		p, buf := m.order.Begin(c.id, evs.Agreed)
 		m.order.End(p, groups.AppendDisconnect(buf, c.id, c.user, why.Cause()))
 		m.order.CloseLane(c.id)

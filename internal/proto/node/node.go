@@ -241,6 +241,7 @@ type Machine struct {
 	// shown has private names of senders by short names: those that clients of the Spread protocol have seen since the
 	// last configuration.
 	shown       map[string]string
+	audience    audience
 	natives     int            // open sessions of the Evensong protocol
 	unfinished  int            // memory of messages that have arrived in part
 	lookAt      time.Duration  // no look for sessions that hold parts of frames before this
@@ -293,6 +294,8 @@ type conn struct {
 	timer   time.Duration
 	login   data.Caller      // the user of the store whose password it has proved; zero: none
 	pass    *dataserver.Pass // nil: see passOf
+
+	messaging bool // it counts in audience.messaging
 
 	unhandled  int            // its part of Machine.unhandled
 	unfinished int            // its part of Machine.unfinished
@@ -452,6 +455,7 @@ func (m *Machine) Deliver(now time.Duration, fx *Effects) bool {
 // finish passes events of the order upwards and their results downwards, until nothing is left or Deliver must
 // continue.
 func (m *Machine) finish(now time.Duration, fx *Effects) {
+	m.tellAudience(now)
 	m.handleOrderEffects(now, fx)
 	for m.wake && !m.order.More() {
 		m.wake = false
@@ -545,6 +549,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 	m.tellDaemons(now, fx)
 	m.watchOverload(now)
 	if m.data.changed {
+		m.tellVoters()
 		m.data.timer.commit(now, m.replica.Committed(), m.replica.Len())
 		m.checkMemory(now, fx)
 		m.feedData(fx)

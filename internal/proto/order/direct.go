@@ -21,14 +21,18 @@ func (m *Machine) SendDirect(to int, d evs.Direct, fx *Effects) {
 // Retransmit is the time after which a datagram of the current ring counts as lost.
 func (m *Machine) Retransmit() time.Duration { return m.ring.Retransmit() }
 
-// handleDirect passes a direct packet of a member to the owner.
-func (m *Machine) handleDirect(h *packet.Header, body []byte, fx *Effects) {
+// handleDirect takes a direct packet of a member. Those of replicas go to the owner.
+func (m *Machine) handleDirect(now time.Duration, h *packet.Header, body []byte, fx *Effects) {
 	d, err := packet.ParseDirect(body)
 	if err != nil {
 		m.drop(DropPacket)
 		return
 	}
-	if m.ringOf(d.Ring, int(d.Sender), h.Sender) != nil {
+	switch {
+	case m.ringOf(d.Ring, int(d.Sender), h.Sender) == nil:
+	case d.Verb == evs.VerbCall || d.Verb == evs.VerbHere:
+		m.handleRoll(now, d, fx)
+	default:
 		fx.Directs = append(fx.Directs, d)
 	}
 }

@@ -103,6 +103,7 @@ type Stats struct {
 	Obligations  uint64 // installs in which the obligation set was larger than the transitional set
 	Installs     uint64
 	Attempts     uint64
+	Silences     uint64 // members that a roll call has excluded
 	Rotations    uint64
 	Retried      uint64 // retransmissions of packets and tokens
 	TokenRepeats uint64 // of Retried: tokens

@@ -19,7 +19,8 @@
 // recovery messages.
 //
 // Reconfigure changes windows, timers and peers in every state, and ends no ring (reconfigure.go). Operators can
-// partition the cluster to test programs: the daemon then ignores packets on arrival (partition.go).
+// partition the cluster to test programs: the daemon then ignores packets on arrival (partition.go). While
+// messages wait, members look for a silent one (rollcall.go).
 //
 // Sources: Totem (TOCS 1995), sections 5 to 7; Extended Virtual Synchrony (ICDCS 1994), section 3. The step numbers in
 // comments are those of docs/protocol.
@@ -73,6 +74,9 @@ type Machine struct {
 
 	reassembly packet.Parts
 	shortPaths []string // daemons that packets of the usual length do not reach, as in the last note
+
+	roll     rollCall
+	lateness lateness
 
 	more bool // there may be something to deliver: Deliver
 
@@ -176,7 +180,7 @@ func (m *Machine) HandleDatagram(now time.Duration, from netip.AddrPort, b []byt
 	case packet.KindAck:
 		m.handleAck(&h, body, fx)
 	case packet.KindDirect:
-		m.handleDirect(&h, body, fx)
+		m.handleDirect(now, &h, body, fx)
 	case packet.KindJoin, packet.KindProbe:
 		j := &m.join
 		switch {
@@ -186,6 +190,7 @@ func (m *Machine) HandleDatagram(now time.Duration, from netip.AddrPort, b []byt
 			m.drop(DropImpostor)
 		default:
 			j.Features, j.Length = h.Features, len(b)
+			j.Condition = h.Condition
 			m.membership.HandleJoin(now, from, h.Kind == packet.KindProbe, j, &m.mfx)
 		}
 	case packet.KindPart:
@@ -285,6 +290,7 @@ func (m *Machine) finish(now time.Duration, fx *Effects) {
 		m.applyRing(now)
 	}
 	m.maybeLeave(now, fx)
+	m.watchRoll(now)
 }
 
 func (m *Machine) step(now time.Duration, s *membership.Step, fx *Effects) {
@@ -351,6 +357,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 			m.visit(now, r, fx)
 		}
 	}
+	m.advanceRoll(now, fx)
 	m.finish(now, fx)
 	if d := m.membership.Deadline(); d != 0 && now >= d {
 		m.membership.Advance(now, &m.mfx)
@@ -362,7 +369,8 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 func (m *Machine) checkLateness(now time.Duration, fx *Effects) {
 	due := m.Deadline()
 	if due != 0 && now >= due {
-		m.membership.HandleLate(now, now-due)
+		m.membership.HandleLate(now, now-due, &m.mfx)
+		m.lateness.note(now, now-due, lateSpan*m.cfg.Ring.TokenTimeout)
 		m.finish(now, fx) // longer timers count before the present ones run out
 	}
 }
@@ -384,6 +392,7 @@ func (m *Machine) Deadline() time.Duration {
 		}
 		add(r.Deadline())
 	}
+	add(m.roll.at)
 	if m.leaving && !m.leaveAnnounced {
 		add(m.leaveAt)
 	}

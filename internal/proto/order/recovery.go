@@ -277,6 +277,7 @@ func (m *Machine) install(now time.Duration, fx *Effects) {
 	old := m.ring
 	m.cursor.dropAll()
 	m.conf, m.ring, m.cursor = &a.conf, a.ring, a.cursor
+	m.roll = newRollCall(m.conf)
 	m.next = nil
 	old.Drop()
 	m.cursor.dropAll()

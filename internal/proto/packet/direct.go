@@ -26,7 +26,7 @@ func AppendDirect(b []byte, d evs.Direct) []byte {
 
 // ParseDirect reads a direct packet's body.
 func ParseDirect(body []byte) (evs.Direct, error) {
-	if len(body) != DirectSize || evs.Verb(body[26]) < evs.VerbHold || evs.Verb(body[26]) > evs.VerbConfirm {
+	if len(body) != DirectSize || evs.Verb(body[26]) < evs.VerbHold || evs.Verb(body[26]) > evs.VerbHere {
 		return evs.Direct{}, ErrBody
 	}
 	le := binary.LittleEndian

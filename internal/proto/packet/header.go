@@ -19,6 +19,8 @@
 // The flags are features (evs.Features). A Join or probe has the features that the sender offers. A Commit token has
 // those that all members offer that it has passed in its first rotation. Other packets have zero.
 //
+// No daemon reads the tag. A Join or probe that offers evs.FeatureRollCall has its sender's Condition in that place.
+//
 // If daemons have a key, the shell seals whole packets, with their headers (internal/server/seal, decision 0010). This
 // package does not notice. It refuses other key epochs, which are reserved for a sealed body after this header.
 //
@@ -76,7 +78,7 @@ const (
 	KindClaim
 	// KindAck acknowledges packets of a ring. Only daemons that offer evs.FeatureAcks take it.
 	KindAck
-	// KindDirect goes from one replica to another. Only daemons that offer evs.FeatureDirect take it.
+	// KindDirect goes from one member to another. Only daemons that offer evs.FeatureDirect take it.
 	KindDirect
 
 	kindEnd
@@ -115,7 +117,23 @@ type Header struct {
 	Counter uint64
 	// Features are those of a Join, probe or Commit token. Daemons of releases without features send zero.
 	Features evs.Features
+	// Condition is that of the sender of a Join or probe; zero without evs.FeatureRollCall.
+	Condition Condition
 }
+
+// Condition is what a daemon says about itself in each Join and probe. Receivers ignore unknown bits.
+type Condition uint16
+
+const (
+	// Starved says that the daemon's timers run late.
+	Starved Condition = 1 << iota
+	// StaysOut says that the daemon stalls again and again, and joins no ring until it is steady.
+	StaysOut
+	// CallsRoll says that the daemon takes part in roll calls.
+	CallsRoll
+	// Accusable says that a roll call may exclude the daemon.
+	Accusable
+)
 
 // ClusterID turns a cluster's name into the number that packets carry.
 func ClusterID(name string) uint64 {
@@ -146,12 +164,23 @@ func NewSealer(cluster string, me evs.ProcID) *Sealer {
 func (s *Sealer) Seal(b []byte, kind Kind) { s.SealWith(b, kind, 0) }
 
 // SealWith is Seal for a packet that speaks of features.
-func (s *Sealer) SealWith(b []byte, kind Kind, f evs.Features) {
+func (s *Sealer) SealWith(b []byte, kind Kind, f evs.Features) { s.seal(b, kind, f, s.tag) }
+
+// SealJoin is SealWith for a Join or probe.
+func (s *Sealer) SealJoin(b []byte, kind Kind, f evs.Features, c Condition) {
+	tag := s.tag
+	if f.Has(evs.FeatureRollCall) {
+		tag = uint16(c)
+	}
+	s.seal(b, kind, f, tag)
+}
+
+func (s *Sealer) seal(b []byte, kind Kind, f evs.Features, tag uint16) {
 	s.counter++
 	b[0], b[1], b[2], b[3] = 'E', 'V', Version, byte(kind)
 	le := binary.LittleEndian
 	le.PutUint16(b[4:], uint16(f))
-	le.PutUint16(b[6:], s.tag)
+	le.PutUint16(b[6:], tag)
 	le.PutUint64(b[8:], s.cluster)
 	le.PutUint64(b[16:], uint64(s.sender))
 	le.PutUint64(b[24:], s.counter)
@@ -191,5 +220,8 @@ func Open(cluster uint64, b []byte) (Header, []byte, error) {
 		return Header{}, nil, ErrChecksum
 	}
 	h := Header{Kind: k, Sender: evs.Incarnation(le.Uint64(b[16:])), Counter: le.Uint64(b[24:]), Features: evs.Features(le.Uint16(b[4:]))}
+	if (k == KindJoin || k == KindProbe) && h.Features.Has(evs.FeatureRollCall) {
+		h.Condition = Condition(le.Uint16(b[6:]))
+	}
 	return h, b[HeaderSize:], nil
 }

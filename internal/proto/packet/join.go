@@ -84,6 +84,7 @@ type Join struct {
 	Named         []evs.Incarnation // of a brief packet: the daemons after Procs[0] to which the bits refer; see NamedMask
 	Facts         []byte
 	Features      evs.Features // offered by the sender; travels in the outer header
+	Condition     Condition    // of the sender; travels in the outer header
 	Length        int          // of the packet that it came in, in bytes; not sent
 }
 

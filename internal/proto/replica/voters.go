@@ -51,6 +51,16 @@ func (l List) count() (n int) {
 	return n
 }
 
+// Counting returns the names of the voters that count.
+func (l List) Counting() (names []string) {
+	for _, v := range l.Voters {
+		if v.ID != vacant {
+			names = append(names, v.Name)
+		}
+	}
+	return names
+}
+
 // voters returns the list in force; before the data begins, the configured one.
 func (m *Machine) voters() List {
 	if len(m.lists) == 0 {

@@ -21,5 +21,11 @@ func (m *Machine) SendDirect(to int, d evs.Direct, fx *Effects) {
 	fx.Sends = append(fx.Sends, packet.Send{To: addrs, Bytes: b, Kind: packet.KindDirect})
 }
 
+// Me is the index of this member.
+func (m *Machine) Me() int { return m.me }
+
+// Rotation is how long the token takes for a rotation in which no member holds it; zero: unknown.
+func (m *Machine) Rotation() time.Duration { return max(m.away.shortest, m.away.busyRotation) }
+
 // Retransmit is the time after which a member considers a datagram lost.
 func (m *Machine) Retransmit() time.Duration { return m.cfg.TokenRetransmit }

@@ -1,0 +1,230 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package evensongtest
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"evensong/client"
+	"evensong/internal/proto/membership"
+	"evensong/internal/testing/testseed"
+	"evensong/replicated"
+)
+
+// The pauses that LIVE-14 promises for a daemon that hangs.
+const (
+	maxHang       = 45 * ms
+	maxHangLeased = 120 * ms // a program at that daemon has a read lease
+)
+
+// TestRollCallEndsPause lets each daemon hang, in a cluster of its own.
+func TestRollCallEndsPause(t *testing.T) {
+	t.Parallel()
+	for _, limit := range []time.Duration{maxHang, maxHangLeased} {
+		var worst time.Duration
+		for seed := range testseed.Of(t, 1, 20) {
+			for k := range 3 + 5 {
+				daemons, i := 5, k
+				if k >= 5 {
+					daemons, i = 3, k-5
+				}
+				onStage(t, Config{Seed: seed<<3 | uint64(k)}, daemons, func(s *stage) {
+					victim := s.daemons[i]
+					m := s.numbers(s.other(victim))
+					if limit == maxHangLeased {
+						s.readLatest(victim, 1200*ms)
+					}
+					s.stall(victim, 100*ms+s.within(100*ms), 700*ms)
+					pause := s.update(m, 5*ms, 1300*ms).longest()
+					worst = max(worst, pause)
+					if pause > limit || s.members(victim) != daemons {
+						t.Errorf("seed %d, daemon %d of %d: LIVE-14: updates pause for %v, and it returns to %d daemons",
+							seed, i, daemons, pause, s.members(victim))
+					}
+				})
+			}
+		}
+		t.Logf("the longest pause is %v of %v", worst, limit)
+	}
+}
+
+// readLatest keeps a read lease at a daemon for some time.
+func (s *stage) readLatest(at *daemon, length time.Duration) {
+	m := s.numbers(at, replicated.WithLatest())
+	go func() {
+		for end := time.Now().Add(length); time.Now().Before(end); time.Sleep(5 * ms) {
+			_, _ = m.Get(s.t.Context(), "k")
+		}
+	}()
+}
+
+// TestRollCallWithRepeatedStalls lets one daemon stall for a time in each period.
+func TestRollCallWithRepeatedStalls(t *testing.T) {
+	for _, row := range [][2]time.Duration{{50, 500}, {200, 1000}, {500, 2000}, {1000, 1500}, {2000, 5000}} {
+		t.Run(fmt.Sprintf("%d in %d", row[0], row[1]), func(t *testing.T) {
+			t.Parallel()
+			prompt, longest := 100.0, time.Duration(0)
+			for seed := range testseed.Of(t, 1, 20) {
+				daemons := 3 + 2*int(seed/5%2)
+				onStage(t, Config{Seed: seed}, daemons, func(s *stage) {
+					victim := s.daemons[int(seed)%daemons]
+					m := s.numbers(s.other(victim))
+					s.flap(row[0]*ms, row[1]*ms, victim)
+					took := s.update(m, 5*ms, 20*time.Second)
+					prompt = min(prompt, took.prompt())
+					longest = max(longest, took.longest())
+				})
+			}
+			t.Logf("at least %.1f %% prompt, the longest wait is %v", prompt, longest)
+			if prompt < 96 {
+				t.Errorf("LIVE-14: only %.1f %% of the updates are prompt", prompt)
+			}
+		})
+	}
+}
+
+// TestRollCallAccusesNoSoundDaemon: neither loss nor distance makes a daemon seem silent. The side without a majority
+// accuses nobody, and the majority excludes no daemon that it needs.
+func TestRollCallAccusesNoSoundDaemon(t *testing.T) {
+	everywhere := func(share float64) func(s *stage) {
+		return func(s *stage) {
+			for _, d := range s.daemons {
+				lossy(share, true, false)(d)
+			}
+		}
+	}
+	for name, begin := range map[string]func(s *stage){
+		"10 % loss":    everywhere(0.1),
+		"25 % loss":    everywhere(0.25),
+		"far":          func(s *stage) { s.moveAway(s.daemons[1], 20*ms) },
+		"one cut link": func(s *stage) { s.daemons[0].faults.drops = between(s.daemons[0], s.daemons[2]) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for seed := range testseed.Of(t, 4, 40) {
+				onStage(t, Config{Seed: seed}, 3+2*int(seed%2), func(s *stage) {
+					m := s.numbers(s.daemons[0])
+					s.locked(func() { begin(s) })
+					s.update(m, 20*ms, 10*time.Second)
+					if n := s.verdicts(); n > 0 {
+						t.Errorf("seed %d: LIVE-14: %d verdicts against daemons that answer", seed, n)
+					}
+				})
+			}
+		})
+	}
+}
+
+func between(a, b *daemon) func(from, to *daemon) bool {
+	return func(from, to *daemon) bool { return from == a && to == b || from == b && to == a }
+}
+
+// moveAway lengthens the way to a daemon within a second.
+func (s *stage) moveAway(d *daemon, far time.Duration) {
+	for i := range time.Duration(20) {
+		s.after(50*ms*i, func() { d.faults.far = far * (i + 1) / 20 })
+	}
+}
+
+// TestRollCallKeepsMajority: with three of five daemons left, a short stall must not end the majority.
+func TestRollCallKeepsMajority(t *testing.T) {
+	onStage(t, Config{}, 5, func(s *stage) {
+		m := s.numbers(s.daemons[0])
+		s.Crash("d03", "d04")
+		time.Sleep(time.Second)
+		before := s.changes(s.daemons[0])
+		s.stall(s.daemons[1], 100*ms, 150*ms)
+		s.update(m, 5*ms, time.Second)
+		if n := s.changes(s.daemons[0]) - before; n > 0 {
+			t.Errorf("LIVE-14: a stall of a daemon that the majority needs causes %d changes", n)
+		}
+	})
+}
+
+// TestRollCallIsUnseen: by default, programs get the same events as without roll calls.
+func TestRollCallIsUnseen(t *testing.T) {
+	programs := map[string]func(s *stage, here, there *daemon) *client.Conn{
+		"a member there": func(s *stage, here, there *daemon) *client.Conn {
+			s.join(s.Dial(there.name))
+			return s.join(s.Dial(here.name))
+		},
+		"a receiver there": func(s *stage, here, there *daemon) *client.Conn {
+			receiver, sender := s.Dial(there.name), s.Dial(here.name)
+			go func() {
+				for range 30 {
+					time.Sleep(30 * ms)
+					_ = sender.Send(s.t.Context(), receiver.PrivateGroup(), []byte("hello"))
+				}
+			}()
+			return receiver
+		},
+		"members elsewhere": func(s *stage, here, _ *daemon) *client.Conn { return s.join(s.Dial(here.name)) },
+		"the primary mark": func(s *stage, here, _ *daemon) *client.Conn {
+			return s.join(s.Dial(here.name, client.WithPrimary()))
+		},
+	}
+	for name, open := range programs {
+		for seed := range testseed.Of(t, 2, 20) {
+			auto, verdicts := eventsBesideStall(t, Config{Seed: seed}, open)
+			off, _ := eventsBesideStall(t, Config{Seed: seed, rollCall: membership.RollCallOff}, open)
+			if len(off) == 0 || !slices.Equal(auto, off) {
+				t.Errorf("%s, seed %d: LIVE-14: the program gets\n%q\nand without roll calls\n%q", name, seed, auto, off)
+			}
+			if (verdicts > 0) != (name == "members elsewhere") {
+				t.Errorf("%s, seed %d: LIVE-14: %d verdicts", name, seed, verdicts)
+			}
+		}
+	}
+}
+
+// With RollCallOn, a daemon with group members is excluded too.
+func TestRollCallOn(t *testing.T) {
+	events, verdicts := eventsBesideStall(t, Config{rollCall: membership.RollCallOn},
+		func(s *stage, here, there *daemon) *client.Conn {
+			s.join(s.Dial(there.name))
+			return s.join(s.Dial(here.name))
+		})
+	if verdicts == 0 || !slices.Contains(events, "view of 1") {
+		t.Errorf("%d verdicts, and the events %q", verdicts, events)
+	}
+}
+
+func (s *stage) join(c *client.Conn) *client.Conn {
+	if err := c.Join(s.t.Context(), "g"); err != nil {
+		s.t.Fatal(err)
+	}
+	time.Sleep(10 * ms)
+	return c
+}
+
+// eventsBesideStall returns the events of a program while a daemon stalls for less than the token timeout.
+func eventsBesideStall(t *testing.T, cfg Config, open func(s *stage, here, there *daemon) *client.Conn) (
+	events []string, verdicts int,
+) {
+	var mu sync.Mutex
+	onStage(t, cfg, 3, func(s *stage) {
+		there := s.daemons[cfg.Seed%3]
+		here := s.other(there)
+		m := s.numbers(here)
+		c := open(s, here, there)
+		go func() {
+			for e := range c.Events(s.t.Context()) {
+				text := fmt.Sprintf("%T", e)
+				if v, ok := e.(*client.View); ok {
+					text = fmt.Sprintf("view of %d", len(v.Members))
+				}
+				mu.Lock()
+				events = append(events, text)
+				mu.Unlock()
+			}
+		}()
+		s.stall(there, ms, 150*ms)
+		s.update(m, 5*ms, time.Second)
+		verdicts = s.verdicts()
+	})
+	return events, verdicts
+}

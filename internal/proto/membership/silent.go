@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+)
+
+// Package order finds silent members by roll call. This file says when a ring may do that, and takes the verdict. Each
+// daemon says in its Joins and probes whether it takes part, and whether the others may accuse it (LIVE-14).
+
+// RollCall is the setting for roll calls.
+type RollCall uint8
+
+const (
+	// RollCallAuto calls the roll only with the default timers, and only where no program would notice (Audience).
+	RollCallAuto RollCall = iota
+	// RollCallOn calls the roll whatever programs notice.
+	RollCallOn
+	// RollCallOff keeps each ring with this daemon from calling the roll.
+	RollCallOff
+)
+
+// Rings of so many daemons call the roll. Two cannot tell which of them is silent.
+const (
+	MinRollCall = 3
+	MaxRollCall = largeAt
+)
+
+// Audience says which programs at this daemon would notice a short exclusion.
+type Audience struct {
+	OfThis bool // of this daemon: they use groups or messages
+	OfAny  bool // of any daemon: they ask for the primary mark, or many groups make each change slow
+}
+
+// audience has the programs that notice exclusions. They count for calmTime longer, so that short sessions do not cause
+// a packet each.
+type audience struct {
+	Audience
+	ofThisUntil, ofAnyUntil time.Duration
+}
+
+// SetAudience takes a change of the audience. The other daemons learn of a new one at once.
+func (m *Machine) SetAudience(now time.Duration, a Audience, fx *Effects) {
+	was := &m.audience
+	if was.OfThis {
+		was.ofThisUntil = now + calmTime*m.cfg.TokenTimeout
+	}
+	if was.OfAny {
+		was.ofAnyUntil = now + calmTime*m.cfg.TokenTimeout
+	}
+	was.Audience = a
+	withdrawn := m.toldCondition &^ m.condition(now) & (packet.CallsRoll | packet.Accusable)
+	if withdrawn != 0 && m.state != StateLeaving && m.state != StateLeft {
+		m.sendNow(now, fx)
+	}
+}
+
+// condition returns what Joins and probes say about this daemon.
+func (m *Machine) condition(now time.Duration) (c packet.Condition) {
+	if m.isStarved(now) {
+		c |= packet.Starved
+	}
+	if m.flapping.staysOut {
+		c |= packet.StaysOut
+	}
+	if m.isLarge() || max(len(m.cfg.Listed), len(m.cfg.Peers)) > MaxRollCall || m.cfg.RollCall == RollCallOff {
+		return c
+	}
+	a := &m.audience
+	usualTimers := !m.cfg.FixedTimers && m.cfg.TokenTimeout == defaultTokenTimeout
+	switch {
+	case m.cfg.RollCall == RollCallOn:
+	case !usualTimers || a.OfAny || now < a.ofAnyUntil:
+		return c
+	case a.OfThis || now < a.ofThisUntil:
+		return c | packet.CallsRoll
+	}
+	return c | packet.CallsRoll | packet.Accusable
+}
+
+// Accusable returns the other members that a roll call may exclude now, as bits in ring order. There are none unless
+// all members take part. There are none after recent loss either, because silence then proves nothing.
+func (m *Machine) Accusable(now time.Duration) (members uint16) {
+	if m.condition(now)&packet.CallsRoll == 0 || now-m.lossAt < forgiveAfter*m.cfg.TokenTimeout {
+		return 0
+	}
+	i := 0
+	for _, s := range m.order {
+		if !m.confSet.has(s) {
+			continue
+		}
+		c := m.rows[s].condition
+		if s != 0 && c&packet.CallsRoll == 0 {
+			return 0
+		}
+		if c&packet.Accusable != 0 {
+			members |= 1 << i
+		}
+		i++
+	}
+	return members
+}
+
+// HandleSilent reports that members have not answered the roll call of all others for some time. They count as ended
+// processes do, until they speak. If the majority needs them, the ring waits for the token timeout.
+func (m *Machine) HandleSilent(now time.Duration, who []evs.ProcID, silence time.Duration, fx *Effects) {
+	silent, known := m.setOf(who)
+	if !known || !m.isMajority(m.confSet.minus(silent)) {
+		return
+	}
+	var last *row
+	for _, id := range who {
+		r := m.lookup(id.Inc)
+		if r.refused {
+			continue
+		}
+		r.refused = true
+		r.silent = true
+		r.silentAt = now
+		last = r
+		fx.Notes = append(fx.Notes, Note{Kind: NoteSilent, Peer: id, Ring: m.ring, Silence: silence})
+	}
+	if last != nil {
+		m.refreshSelf(now)
+		m.review(now, last, false, fx)
+	}
+}
+
+// wasSilent reports whether a roll call has lately excluded r. Only a packet of its own then begins a merge, because it
+// may be silent again.
+func (m *Machine) wasSilent(now time.Duration, r *row) bool {
+	return r.silentAt != 0 && now-r.silentAt < forgiveAfter*m.cfg.TokenTimeout
+}

@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"slices"
+	"time"
+
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/replica"
+)
+
+// manyGroups make a membership change take several milliseconds, so that a short exclusion gains little.
+const manyGroups = 2000
+
+// audience counts the sessions that would notice a roll call's verdict.
+type audience struct {
+	messaging int // sessions that use groups or messages
+	primary   int // sessions that ask for the primary mark
+	told      membership.Audience
+	voters    []replica.Voter // of the data, as the membership knows them
+}
+
+// countSession counts an accepted session. Each one that does not ask for replicated data may wait for messages.
+func (m *Machine) countSession(c *conn) {
+	if !c.data {
+		m.countMessaging(c)
+	}
+	if wantsPrimary(c) {
+		m.audience.primary++
+	}
+}
+
+// countMessaging counts a session that uses groups or messages.
+func (m *Machine) countMessaging(c *conn) {
+	if !c.messaging {
+		c.messaging = true
+		m.audience.messaging++
+	}
+}
+
+// uncountSession follows the end of an accepted session.
+func (m *Machine) uncountSession(c *conn) {
+	if c.messaging {
+		m.audience.messaging--
+	}
+	if wantsPrimary(c) {
+		m.audience.primary--
+	}
+}
+
+// tellAudience tells the order when the audience changes.
+func (m *Machine) tellAudience(now time.Duration) {
+	a := &m.audience
+	present := membership.Audience{OfThis: a.messaging > 0, OfAny: a.primary > 0 || m.groups.Count() > manyGroups}
+	if present != a.told {
+		a.told = present
+		m.order.SetAudience(now, present, &m.ofx)
+	}
+}
+
+// tellVoters tells the membership when the voters of the data change. It excludes no daemon that their majority needs.
+func (m *Machine) tellVoters() {
+	voters := m.replica.VoterList().Voters
+	if slices.Equal(voters, m.audience.voters) {
+		return
+	}
+	m.audience.voters = slices.Clone(voters)
+	m.order.Membership().SetDataVoters(m.replica.VoterList().Counting())
+}

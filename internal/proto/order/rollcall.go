@@ -1,0 +1,249 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"math/bits"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/ring"
+	"evensong/internal/proto/seq"
+)
+
+// A roll call finds a silent member long before the token timeout (LIVE-14). A member whose messages wait calls all
+// others directly, once in each step. A repeated call makes its receivers call, too. A round counts only if a majority
+// has answered it, so a daemon that is cut off accuses nobody. When all other members accuse the same minority, the
+// membership excludes it.
+
+const (
+	// stepParts divides the token timeout into the shortest step: 5 ms by default.
+	stepParts = 50
+	// waitSteps pass without a delivery before the first round.
+	waitSteps = 2
+	// missedRounds that count accuse a member.
+	missedRounds = 4
+	// maxVainCalls bounds how often the wait doubles while all members answer, and messages still wait.
+	maxVainCalls = 4
+	// lateSpan is how many token timeouts a late timer lengthens the step at least. It does so at most twice as long.
+	lateSpan = 20
+)
+
+// The number in a call has the accused members in its low bits, then the flag callRepeated, then the round.
+const (
+	callRepeated = 1 << membership.MaxRollCall
+	roundShift   = membership.MaxRollCall + 1
+)
+
+// rollCall is the state of the roll calls on one ring. Sets of members are bits in ring order.
+type rollCall struct {
+	possible  bool          // the ring has the feature, and a suitable size
+	at        time.Duration // the next step; zero: nothing waits
+	delivered seq.Num       // when the wait began
+	vainCalls uint8         // in a row
+	round     uint64
+
+	calling   bool
+	began     time.Duration
+	accusable uint16
+	answered  uint16                        // in this round, with this member
+	missed    [membership.MaxRollCall]uint8 // rounds in a row that have counted
+	accused   uint16
+	calls     [membership.MaxRollCall]lastCall
+}
+
+// lastCall is the last call of another member.
+type lastCall struct {
+	accused uint16
+	at      time.Duration
+}
+
+func newRollCall(conf *evs.Configuration) rollCall {
+	n := len(conf.Members)
+	suits := membership.MinRollCall <= n && n <= membership.MaxRollCall
+	return rollCall{possible: suits && conf.Features.Has(evs.FeatureRollCall|evs.FeatureDirect)}
+}
+
+// lateness has the greatest delays of this daemon's timers, in the present span of time and in the one before it.
+type lateness struct {
+	until           time.Duration // the end of the present span
+	present, before time.Duration
+}
+
+// note takes a delay, and returns the greatest recent one.
+func (l *lateness) note(now, delay, span time.Duration) time.Duration {
+	switch {
+	case now >= l.until+span:
+		*l = lateness{until: now + span}
+	case now >= l.until:
+		*l = lateness{until: l.until + span, before: l.present}
+	}
+	l.present = max(l.present, delay)
+	return max(l.present, l.before)
+}
+
+// rollStep is the time between two rounds. It grows on a host that is late itself, because the other hosts are probably
+// no better. It grows on a slow network, too, where answers take as long as a rotation.
+func (m *Machine) rollStep(now time.Duration) time.Duration {
+	t := m.cfg.Ring.TokenTimeout
+	return max(t/stepParts, m.lateness.note(now, 0, lateSpan*t), m.ring.Rotation())
+}
+
+// watchRoll starts the timer when messages begin to wait, and again after each delivery.
+func (m *Machine) watchRoll(now time.Duration) {
+	c := &m.roll
+	if !c.possible {
+		return
+	}
+	if m.banned || m.leaving {
+		c.calling = false
+		c.at = 0
+		return
+	}
+	progress := c.delivered != m.cursor.pos
+	operational := m.ring.Phase() == ring.Operational
+	switch {
+	case c.calling:
+	case !operational || m.backlog.Pending() == 0 && m.cursor.pos >= m.ring.High():
+		c.at = 0
+	case c.at == 0 || progress:
+		c.at = now + waitSteps*m.cfg.Ring.TokenTimeout/stepParts
+		c.delivered = m.cursor.pos
+		c.began = now
+		c.vainCalls = 0
+	}
+}
+
+// advanceRoll begins a roll call, or its next round.
+func (m *Machine) advanceRoll(now time.Duration, fx *Effects) {
+	c := &m.roll
+	m.watchRoll(now)
+	if c.at == 0 || now < c.at {
+		return
+	}
+	due := c.began + waitSteps*m.rollStep(now)
+	switch {
+	case !c.calling && now < due:
+		c.at = due
+	case !c.calling:
+		m.beginRoll(now, fx)
+	case now-c.began > m.cfg.Ring.TokenTimeout:
+		m.endRoll(now)
+	default:
+		c.countRound(len(m.conf.Members))
+		m.call(now, callRepeated, fx)
+		m.judgeRoll(now)
+	}
+}
+
+// countRound counts the missing answers of the round that ends, if a majority of n members has answered.
+func (c *rollCall) countRound(n int) {
+	if 2*bits.OnesCount16(c.answered) <= n {
+		return
+	}
+	for i := range n {
+		if c.accusable&^c.answered&(1<<i) == 0 {
+			continue
+		}
+		c.missed[i] = min(c.missed[i]+1, missedRounds)
+		if c.missed[i] == missedRounds {
+			c.accused |= 1 << i
+		}
+	}
+}
+
+func (m *Machine) beginRoll(now time.Duration, fx *Effects) {
+	c := &m.roll
+	c.accusable = m.membership.Accusable(now)
+	if c.accusable == 0 {
+		m.endRoll(now)
+		return
+	}
+	c.calling = true
+	c.began = now
+	c.accused = 0
+	clear(c.missed[:])
+	m.call(now, 0, fx)
+}
+
+// endRoll ends a roll call without a verdict. While messages still wait, the next one follows ever later.
+func (m *Machine) endRoll(now time.Duration) {
+	c := &m.roll
+	c.calling = false
+	c.vainCalls = min(c.vainCalls+1, maxVainCalls)
+	c.delivered = m.cursor.pos
+	c.at = now + waitSteps*m.rollStep(now)<<c.vainCalls
+}
+
+// call begins a round.
+func (m *Machine) call(now time.Duration, flag uint64, fx *Effects) {
+	c := &m.roll
+	c.round++
+	c.answered = 1 << m.ring.Me()
+	c.at = now + m.rollStep(now)
+	number := c.round<<roundShift | flag | uint64(c.accused)
+	m.SendDirect(-1, evs.Direct{Ring: m.conf.ID.New, Verb: evs.VerbCall, Number: number}, fx)
+}
+
+// handleRoll takes a call or an answer of a member.
+func (m *Machine) handleRoll(now time.Duration, d evs.Direct, fx *Effects) {
+	c := &m.roll
+	if !c.possible || d.Ring != m.conf.ID.New {
+		return
+	}
+	m.watchRoll(now)
+	c.missed[d.Sender] = 0
+	c.accused &^= 1 << d.Sender
+	if d.Verb == evs.VerbCall {
+		m.handleCall(now, d, fx)
+		return
+	}
+	if !c.calling || d.Number != c.round {
+		return
+	}
+	c.answered |= 1 << d.Sender
+	if c.accusable&^c.answered == 0 {
+		m.endRoll(now)
+	}
+}
+
+func (m *Machine) handleCall(now time.Duration, d evs.Direct, fx *Effects) {
+	c := &m.roll
+	m.SendDirect(int(d.Sender), evs.Direct{Ring: d.Ring, Verb: evs.VerbHere, Number: d.Number >> roundShift}, fx)
+	accused := uint16(d.Number)
+	c.calls[d.Sender] = lastCall{accused, now}
+	if accused&(1<<m.ring.Me()) != 0 {
+		m.lateness = lateness{} // a majority has answered in time, so only this host was late
+	}
+	mayBegin := !c.calling && !m.banned && !m.leaving && m.ring.Phase() == ring.Operational
+	if mayBegin && d.Number&callRepeated != 0 {
+		m.beginRoll(now, fx)
+	}
+	m.judgeRoll(now)
+}
+
+// judgeRoll reports the accused to the membership if all other members accuse exactly the same.
+func (m *Machine) judgeRoll(now time.Duration) {
+	c := &m.roll
+	if !c.calling || c.accused == 0 || c.accused&^m.membership.Accusable(now) != 0 {
+		return
+	}
+	var silent []evs.ProcID
+	for i, id := range m.conf.Members {
+		agrees := i == m.ring.Me() || c.calls[i].accused == c.accused && c.calls[i].at >= c.began
+		if c.accused&(1<<i) != 0 {
+			silent = append(silent, id)
+		} else if !agrees {
+			return
+		}
+	}
+	m.membership.HandleSilent(now, silent, now-c.began, &m.mfx)
+}
+
+// SetAudience says which programs at this daemon would notice a short exclusion.
+func (m *Machine) SetAudience(now time.Duration, a membership.Audience, fx *Effects) {
+	m.now = now
+	m.membership.SetAudience(now, a, &m.mfx)
+	m.finish(now, fx)
+}
