@@ -213,6 +213,9 @@ func eventsBesideStall(t *testing.T, cfg Config, open func(s *stage, here, there
 		c := open(s, here, there)
 		go func() {
 			for e := range c.Events(s.t.Context()) {
+				if _, hint := e.(*client.Peers); hint { // the addresses of the connected daemons do change
+					continue
+				}
 				text := fmt.Sprintf("%T", e)
 				if v, ok := e.(*client.View); ok {
 					text = fmt.Sprintf("view of %d", len(v.Members))

@@ -206,6 +206,7 @@ func (h *host) config() node.Config {
 		cfg.DataVoters = h.dataVoters
 	}
 	cfg.Session.Rules = h.rules
+	cfg.Membership.RollCall = w.rollCall
 	cfg.Membership.Placed = w.placed && !h.guest
 	return cfg
 }

@@ -105,16 +105,12 @@ func (w *World) checkOverload(p *Profile) {
 	for _, h := range w.hosts {
 		h.throttle = throttle{}
 	}
+	limit = w.now + boundOverload*w.ring.TokenTimeout
 	w.checkTimersReturn()
-}
-
-// checkRingStays requires that no daemon installs another configuration.
-func (w *World) checkRingStays() bool {
-	installs := w.stats.Installs
-	if w.runUntil(w.now + boundKeep*w.ring.TokenTimeout); w.stats.Installs != installs {
-		w.complain("LIVE-12", "the daemons do not keep their ring although they have enough processor time")
+	back := len(w.live) == 0 && w.converge("LIVE-12", make([]int, len(w.hosts)))
+	if back && w.now > limit {
+		w.complain("LIVE-12", "the overload is over, and the daemons are connected %v too late", w.now-limit)
 	}
-	return w.failure == nil && len(w.live) == 0
 }
 
 // checkCrash lets a daemon crash or hang. The others must form one ring, and leave no other daemon out on the way.
@@ -127,6 +123,9 @@ func (w *World) checkCrash() bool {
 	}
 	others := slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return h == victim })
 	ok := w.await(func() string {
+		if w.goesOnWithoutStarved(victim) {
+			return ""
+		}
 		for _, h := range others {
 			if len(h.conf) != len(others) || slices.Contains(h.conf, victim.me) || h.confID != others[0].confID {
 				return fmt.Sprintf("%s has failed, and %s (%s) is in %v", victim.name, h.name, h.doing(), h.conf)

@@ -12,6 +12,7 @@ import (
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/membership"
 	"evensong/internal/proto/session"
 	"evensong/internal/sim/check"
 	"evensong/internal/sim/virtual"
@@ -66,6 +67,9 @@ func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 	w := newWorld(seed)
 	clear(a.history)
 	w.history, w.events, w.unchecked = a.history[:0], a.events, a.Unchecked
+	if seed%3 == 0 { // by default, the groups of the clients would spare most daemons
+		w.rollCall = membership.RollCallOn
+	}
 	end := w.build(&p)
 	w.disturbDisks(end)
 	w.net.free = a.free

@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/ring"
@@ -69,6 +70,7 @@ type World struct {
 	over      bool // the faults have ended
 	forgetful bool // it keeps no history, because its test checks other results
 	offers    map[evs.Incarnation]evs.Features
+	rollCall  membership.RollCall
 	placed    bool // daemons are at the addresses that their files give them
 	debts     map[debt]int
 	ids       uint64 // messages made so far

@@ -215,6 +215,6 @@ func (m *Machine) seal(now time.Duration, kind packet.Kind, j *packet.Join) []by
 	if now < m.kept {
 		says |= evs.Kept
 	}
-	m.sealer.SealJoin(b, kind, says, m.condition(now))
+	m.sealer.SealJoin(b, kind, says, m.Condition(now))
 	return b
 }

@@ -47,7 +47,7 @@ func (m *Machine) countStall(now time.Duration, fx *Effects) bool {
 	f.failures++
 	f.countedAt = stalledAt
 	f.backAt = now
-	if f.failures < flapFailures || m.isNeeded() {
+	if f.failures < flapFailures || !m.cfg.Features.Has(evs.FeatureRollCall) || m.isNeeded() {
 		return false
 	}
 	f.staysOut = true

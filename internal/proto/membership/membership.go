@@ -317,7 +317,7 @@ func (m *Machine) sendNow(now time.Duration, fx *Effects) {
 		kind = packet.KindJoin
 	}
 	m.sendRows(now, kind, fx)
-	m.toldCondition = m.condition(now)
+	m.toldCondition = m.Condition(now)
 	m.noteAnnounced(now, fx)
 }
 

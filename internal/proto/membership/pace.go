@@ -2,7 +2,12 @@
 
 package membership
 
-import "time"
+import (
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+)
 
 // Pace holds the extremes of the token timeouts of the living daemons, as each reports its own. They differ while an
 // operator changes the files. Then each daemon waits as long as the slowest and sends as often as the quickest. So no
@@ -53,14 +58,15 @@ func (m *Machine) keepPace(now time.Duration) {
 	}
 }
 
-// starvedMinority returns the starved daemons, if the others are a sound majority.
+// starvedMinority returns the starved daemons, if the others are a sound majority. Daemons of older releases are
+// not among them: they do not stay out, so their rings would fail again and again.
 func (m *Machine) starvedMinority(now time.Duration) (starved set) {
 	for _, s := range m.order {
-		if s == 0 && m.isStarved(now) || s != 0 && m.isStarvedPeer(m.rows[s]) {
+		if s == 0 && m.isStarved(now) || m.rows[s].condition&packet.Starved != 0 {
 			starved.add(s)
 		}
 	}
-	if starved.empty() {
+	if starved.empty() || !m.cfg.Features.Has(evs.FeatureRollCall) {
 		return set{}
 	}
 	sound := m.soundOthers()

@@ -53,14 +53,14 @@ func (m *Machine) SetAudience(now time.Duration, a Audience, fx *Effects) {
 		was.ofAnyUntil = now + calmTime*m.cfg.TokenTimeout
 	}
 	was.Audience = a
-	withdrawn := m.toldCondition &^ m.condition(now) & (packet.CallsRoll | packet.Accusable)
+	withdrawn := m.toldCondition &^ m.Condition(now) & (packet.CallsRoll | packet.Accusable)
 	if withdrawn != 0 && m.state != StateLeaving && m.state != StateLeft {
 		m.sendNow(now, fx)
 	}
 }
 
-// condition returns what Joins and probes say about this daemon.
-func (m *Machine) condition(now time.Duration) (c packet.Condition) {
+// Condition returns what Joins and probes say about this daemon.
+func (m *Machine) Condition(now time.Duration) (c packet.Condition) {
 	if m.isStarved(now) {
 		c |= packet.Starved
 	}
@@ -85,7 +85,7 @@ func (m *Machine) condition(now time.Duration) (c packet.Condition) {
 // Accusable returns the other members that a roll call may exclude now, as bits in ring order. There are none unless
 // all members take part. There are none after recent loss either, because silence then proves nothing.
 func (m *Machine) Accusable(now time.Duration) (members uint16) {
-	if m.condition(now)&packet.CallsRoll == 0 || now-m.lossAt < forgiveAfter*m.cfg.TokenTimeout {
+	if m.Condition(now)&packet.CallsRoll == 0 || now-m.lossAt < forgiveAfter*m.cfg.TokenTimeout {
 		return 0
 	}
 	i := 0
