@@ -11,8 +11,11 @@ import (
 	"evensong/internal/testing/testseed"
 )
 
-// maxReturn is how long after its last stall a daemon is back (LIVE-13).
-const maxReturn = 10 * time.Second
+// The times of LIVE-13.
+const (
+	maxReturn      = 10 * time.Second // from the last stall of a daemon
+	maxPauseNeeded = 3 * time.Second  // of updates that need a daemon which stays out
+)
 
 // TestFlapping lets a minority stall again and again. The others keep their locks and their timers.
 func TestFlapping(t *testing.T) {
@@ -101,22 +104,86 @@ func (s *stage) flappingAt(d *daemon) (names []string) {
 	return names
 }
 
-// TestFlappingDaemonIsNeeded: a daemon that stays out returns when another one fails.
+// TestFlappingDaemonIsNeeded: a daemon that stays out returns when another one fails, or cannot vote.
 func TestFlappingDaemonIsNeeded(t *testing.T) {
-	for seed := range testseed.Of(t, 4, 40) {
-		onStage(t, Config{Seed: seed}, 3, func(s *stage) {
-			flapping, sound, failing := s.daemons[seed%3], s.daemons[(seed+1)%3], s.daemons[(seed+2)%3]
-			m := s.numbers(sound)
-			s.flap(400*ms, time.Second, flapping)
-			s.update(m, 20*ms, 6*time.Second)
-			for _, d := range []*daemon{sound, flapping} {
-				if got := s.flappingAt(d); !slices.Equal(got, []string{flapping.name}) {
-					t.Errorf("seed %d: LIVE-13: %s says that %q flap", seed, d.name, got)
-				}
+	for name, row := range map[string]struct {
+		fail     func(*daemon)
+		maxPause time.Duration
+	}{
+		"hung":      {hang, maxPause},
+		"crashed":   {(*daemon).crash, maxPause},
+		"full disk": {func(d *daemon) { d.faults.fullDisk = true }, maxPauseNeeded},
+		"empty disk": {func(d *daemon) {
+			d.crash()
+			d.durable = nil
+			d.snapshot = nil
+			d.faults.replaced++
+			d.start()
+		}, maxPauseNeeded},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for seed := range testseed.Of(t, 2, 40) {
+				onStage(t, Config{Seed: seed}, 3, func(s *stage) {
+					flapping, sound, failing := s.daemons[seed%3], s.daemons[(seed+1)%3], s.daemons[(seed+2)%3]
+					m := s.numbers(sound)
+					s.flap(400*ms, time.Second, flapping)
+					s.update(m, 20*ms, 6*time.Second)
+					for _, d := range []*daemon{sound, flapping} {
+						if got := s.flappingAt(d); !slices.Equal(got, []string{flapping.name}) {
+							t.Errorf("seed %d: LIVE-13: %s says that %q flap", seed, d.name, got)
+						}
+					}
+					s.locked(func() { row.fail(failing) })
+					if pause := s.update(m, 50*ms, 8*time.Second).longest(); pause > row.maxPause {
+						t.Errorf("seed %d: LIVE-13: updates pause for %v, although two daemons can vote", seed, pause)
+					}
+				})
 			}
-			s.locked(func() { []func(*daemon){hang, (*daemon).crash}[seed%2](failing) })
-			if pause := s.update(m, 20*ms, 5*time.Second).longest(); pause > maxPause {
-				t.Errorf("seed %d: LIVE-13: updates pause for %v, although two daemons run", seed, pause)
+		})
+	}
+}
+
+// TestShortStallsAreNoFailures: stalls that end no ring keep no daemon out, whatever else changes the ring.
+func TestShortStallsAreNoFailures(t *testing.T) {
+	for name, mode := range rollCalls {
+		for seed := range testseed.Of(t, 1, 20) {
+			onStage(t, Config{Seed: seed, rollCall: mode}, 5, func(s *stage) {
+				sound, stalling, restarting := s.daemons[0], s.daemons[1], s.daemons[4]
+				m := s.numbers(sound)
+				s.flap(90*ms, 500*ms, stalling)
+				for range 3 {
+					s.locked(restarting.crash)
+					s.update(m, 10*ms, time.Second)
+					s.locked(restarting.start)
+					s.update(m, 10*ms, time.Second)
+					if got := s.flappingAt(sound); got != nil {
+						t.Fatalf("%s, seed %d: LIVE-13: %q stay out", name, seed, got)
+					}
+				}
+			})
+		}
+	}
+}
+
+// TestQuickVerdictsAreBounded: a daemon stays out if roll calls exclude it several times a second. It returns for a
+// program that uses groups.
+func TestQuickVerdictsAreBounded(t *testing.T) {
+	for seed := range testseed.Of(t, 1, 20) {
+		onStage(t, Config{Seed: seed}, 3, func(s *stage) {
+			stalling := s.daemons[seed%3]
+			sound := s.other(stalling)
+			m := s.numbers(sound)
+			before := s.changes(sound)
+			s.flap(50*ms, 150*ms, stalling)
+			s.update(m, 10*ms, 12*time.Second)
+			if n := s.changes(sound) - before; n > 24 {
+				t.Errorf("seed %d: LIVE-13: %d changes in 12 s", seed, n)
+			}
+			s.join(s.Dial(stalling.name))
+			s.update(m, 10*ms, time.Second)
+			if n := s.members(sound); n != 3 {
+				t.Errorf("seed %d: LIVE-14: a group member is kept out; %d daemons are connected", seed, n)
 			}
 		})
 	}

@@ -181,6 +181,27 @@ func TestRollCallIsUnseen(t *testing.T) {
 	}
 }
 
+// TestVerdictExcludesNoOtherDaemon: a daemon with a group member stalls during the changes that a roll call causes.
+func TestVerdictExcludesNoOtherDaemon(t *testing.T) {
+	for at := 120 * ms; at < 165*ms; at += 1300 * time.Microsecond {
+		onStage(t, Config{Seed: 1}, 5, func(s *stage) {
+			sound, silent, spared := s.daemons[0], s.daemons[1], s.daemons[3]
+			m := s.numbers(sound)
+			s.join(s.Dial(spared.name))
+			s.stall(silent, 100*ms, 60*ms)
+			s.stall(spared, at, 160*ms)
+			s.update(m, 5*ms, 600*ms)
+			s.locked(func() {
+				for _, c := range sound.node.ChangesAfter(0) {
+					if slices.Contains(c.Gone, spared.me) {
+						t.Errorf("LIVE-14: a stall of 160 ms, from %v on, excludes a daemon with a group member", at)
+					}
+				}
+			})
+		})
+	}
+}
+
 // With RollCallOn, a daemon with group members is excluded too.
 func TestRollCallOn(t *testing.T) {
 	events, verdicts := eventsBesideStall(t, Config{rollCall: membership.RollCallOn},

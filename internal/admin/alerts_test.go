@@ -129,6 +129,7 @@ var alertCases = []struct {
 	{"NotReady", series{"ready{}": "1x9 0x30"}},
 	{"DaemonMissing", series{`daemon_missing{peer="b"}`: "1x40", `data_voter_incomplete{peer="b"}`: "1x40"}},
 	{"MembershipUnstable", series{"configuration_changes_total{}": "0+2x40"}},
+	{"DaemonFlaps", series{`daemon_flapping{peer="b"}`: "1x40"}},
 	{"Stalls", series{"stalls_total{}": "0+1x40"}},
 	{"PacketLoss", series{`packets_retransmitted_total{to="one"}`: "0+600x40"}},
 	{"ReceiveBufferFull", series{"datagram_receive_drops_total{}": "0+1x40"}},

@@ -98,8 +98,10 @@ type Status struct {
 	Features []Feature `json:"features"`
 	Members  []Member  `json:"members"`
 	Missing  []Member  `json:"missing"` // in the file or, without a file, a voter, but not a member
-	Others   []Member  `json:"others"`  // neither in the file nor a member; usually kept out
-	Changes  []Change  `json:"changes"` // the last membership changes, newest first
+	// Flapping are the daemons that stay out because they stall again and again, this one included.
+	Flapping []string `json:"flapping,omitempty"`
+	Others   []Member `json:"others"`  // neither in the file nor a member; usually kept out
+	Changes  []Change `json:"changes"` // the last membership changes, newest first
 	// LastEvent is the ID of the newest event in the daemon's history. Zero: none.
 	LastEvent uint64    `json:"last_event"`
 	Order     Order     `json:"order"`
@@ -197,6 +199,7 @@ type Order struct {
 	Stable            uint64 `json:"stable"`  // this daemon knows that all have received up to here
 	Rounds            uint64 `json:"rounds"`  // rotations of the token
 	TokenRepeats      uint64 `json:"token_repeats"`
+	FastExclusions    uint64 `json:"fast_exclusions"`    // daemons that did not answer a roll call
 	MembershipChanges uint64 `json:"membership_changes"` // since the daemon's start
 	Attempts          uint64 `json:"attempts"`           // recoveries started, also unfinished ones
 	Recovered         uint64 `json:"recovered_packets"`  // packets received only through recovery

@@ -85,6 +85,14 @@ var metrics = []metric{
 			add(1, m.Name)
 		}
 	}},
+	{"evensong_daemon_flapping", "1 for each daemon that stays out because it stalls again and again.", gauge, "peer",
+		func(s *Status, add func(float64, string)) {
+			for _, name := range s.Flapping {
+				add(1, name)
+			}
+		}},
+	{"evensong_fast_exclusions_total", "Daemons excluded because they did not answer a roll call.", counter, "",
+		one(func(s *Status) uint64 { return s.Order.FastExclusions })},
 	{"evensong_configuration_segments", "Segments with members.", gauge, "", one(func(s *Status) int { return s.Segments })},
 	{"evensong_primary", "1 while the membership is primary.", gauge, "", truth(func(s *Status) bool { return s.Primary == "yes" })},
 	{"evensong_configuration_older_members", "Members whose release lacks a protocol feature that other members have.", gauge, "", one(func(s *Status) int { return len(OlderMembers(s.Features)) })},

@@ -60,6 +60,7 @@ func (w *World) watchStarved(length time.Duration, seen map[*host]bool) {
 		for _, h := range w.starvedMinority(nil) {
 			seen[h] = true
 		}
+		w.checkSoundTogether()
 		w.runUntil(min(end, w.now+w.ring.TokenTimeout/5))
 	}
 }
@@ -87,4 +88,16 @@ func (w *World) checkRingStays() bool {
 		}
 	}
 	return w.failure == nil && len(w.live) == 0
+}
+
+// checkSoundTogether requires that daemons with a whole core stay in one configuration.
+func (w *World) checkSoundTogether() {
+	for _, h := range w.hosts {
+		for _, o := range w.hosts {
+			sound := h.throttle.period == 0 && o.throttle.period == 0
+			if sound && !slices.Contains(h.conf, o.me) && len(w.live) == 0 {
+				w.complain("LIVE-12", "%s goes on without %s, and both have enough processor time", h.name, o.name)
+			}
+		}
+	}
 }

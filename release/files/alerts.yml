@@ -41,6 +41,15 @@ groups:
           summary: >-
             The membership of {{ $labels.instance }} keeps changing. Run "evensong explain" there for the cause.
 
+      - alert: EvensongDaemonFlaps
+        expr: evensong_daemon_flapping == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.peer }} stalls again and again, and stays out of the membership. Check whether its host swaps,
+            or limits its processor time.
+
       - alert: EvensongStalls
         expr: increase(evensong_stalls_total[15m]) > 3
         for: 5m

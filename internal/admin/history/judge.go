@@ -77,11 +77,15 @@ func (j *inquiry) membership() (out []Finding) {
 			for _, peer := range c.Daemons {
 				out = add(out, j.joined(peer))
 			}
+		case c.Reason == membership.ReasonFlapping.String():
+			for _, who := range c.Daemons {
+				out = add(out, j.flapping(who))
+			}
 		case len(change.Gone) > 0:
 			for _, peer := range change.Gone {
 				// If one of the two could not receive, all others have left.
 				if slices.Contains(c.Daemons, peer) || slices.Contains(c.Daemons, daemon) {
-					out = add(out, j.gone(peer, c.Reason))
+					out = add(out, j.withSilence(peer, j.gone(peer, c.Reason)))
 				}
 			}
 		case len(change.Members) == 1 && j.started(daemon, near) != nil:
@@ -140,7 +144,11 @@ func (j *inquiry) gone(peer, reason string) Finding {
 	case membership.ReasonRemoved.String():
 		return Finding{Kind: CauseOperator, Daemons: []string{peer}, Certain: true, Text: "no daemon's file lists " + peer, Evidence: j.commands(j.me, "reload")}
 	}
-	for _, cause := range []func(string) *Finding{j.terminated, j.paused, j.crashed, j.pausedHere, j.starved, j.refused, j.tooLong, j.stuck, j.separated} {
+	causes := []func(string) *Finding{
+		j.terminated, j.paused, j.crashed, j.pausedHere, j.starved, j.refused, j.tooLong, j.stuck, j.silentBriefly,
+		j.separated,
+	}
+	for _, cause := range causes {
 		if f := cause(peer); f != nil {
 			return *f
 		}

@@ -47,6 +47,9 @@ function describe({ name, answer, error, unasked }, own) {
     if (own.missing?.some((m) => m.name === name && m.overloaded)) {
       Object.assign(d, { text: `not connected; heard lately, but probably with ${starved}`, starved: true });
     }
+    if (own.flapping?.includes(name)) {
+      Object.assign(d, { text: "stalls again and again, and stays out until it is steady", starved: true });
+    }
     if (own.partition && (own.partition.components[name] ?? 0) !== own.partition.component) d.text = "cut off by the partition";
   }
   return d;

@@ -170,6 +170,9 @@ func judgeTimers(s *admin.Status, find func(next, format string, args ...any)) {
 	const remove = "remove all timers from the file, so that they follow the number of daemons and their load"
 	h := &s.Host
 	switch {
+	case slices.Contains(s.Flapping, s.Name):
+		find("check whether its host swaps, or limits its processor time",
+			"stalls again and again, and stays out until it is steady")
 	case h.Starved && h.FixedTimers:
 		find(moreProcessor+". Also "+remove, "too little processor time")
 	case h.Starved:

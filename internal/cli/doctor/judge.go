@@ -175,7 +175,9 @@ func (d *Daemon) isSlow() bool {
 // isOverloaded reports whether a missing daemon is heard, but has slowed down.
 func (d *Daemon) isOverloaded(name string) bool {
 	return d != nil && d.status != nil &&
-		slices.ContainsFunc(d.status.Missing, func(m admin.Member) bool { return m.Name == name && m.Overloaded })
+		slices.ContainsFunc(d.status.Missing, func(m admin.Member) bool {
+			return m.Name == name && (m.Overloaded || slices.Contains(d.status.Flapping, name))
+		})
 }
 
 // blameOverload replaces the advice about lost pings, and about silent daemons that are heard, if a daemon on the path

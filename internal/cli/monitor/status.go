@@ -477,6 +477,10 @@ func writeMemberTroubles(row rowFunc, s *admin.Status, list lister) {
 	if text := overloadText(&s.Host); text != "" {
 		row("overload", "%s", text)
 	}
+	if len(s.Flapping) > 0 {
+		row("flapping", "%s: stalls again and again, and stays out until it is steady; check whether its host swaps, "+
+			"or limits its processor time", list.join(s.Flapping))
+	}
 	for i, line := range olderRelease(s.Features) {
 		row([]string{"older release", ""}[min(i, 1)], "%s", line)
 	}
@@ -507,19 +511,27 @@ func writeMemberTroubles(row rowFunc, s *admin.Status, list lister) {
 
 // writeMissing prints the missing daemons. Under overload they probably run, so it does not advise to start them.
 func writeMissing(row rowFunc, s *admin.Status, missing []admin.Member, list lister) {
-	var heard, silent []string
+	var flapping, heard, silent []string
 	for _, m := range missing {
-		if m.Overloaded {
+		switch {
+		case slices.Contains(s.Flapping, m.Name):
+			flapping = append(flapping, m.Name)
+		case m.Overloaded:
 			heard = append(heard, m.Name)
-		} else {
+		default:
 			silent = append(silent, m.Name)
 		}
+	}
+	if len(flapping) > 0 {
+		row("missing", "%s; flapping", list.join(flapping))
 	}
 	if len(heard) > 0 {
 		row("missing", "%s; heard lately, but probably with too little processor time", list.join(heard))
 	}
 	switch {
 	case len(silent) == 0:
+	case slices.Contains(s.Flapping, s.Name):
+		row("missing", "%s; they go on without this daemon", list.join(silent))
 	case s.Host.Starved:
 		row("missing", "%s; the overload can be the cause", list.join(silent))
 	default:

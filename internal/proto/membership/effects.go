@@ -308,7 +308,7 @@ const (
 	// NoteStaysOut: this daemon stalls again and again, and stays out (flapping.go). NotePeerStaysOut: Peer does.
 	NoteStaysOut
 	NotePeerStaysOut
-	// NoteSteady: this daemon returns because it is steady. NoteNeeded: it returns because the majority needs it.
+	// NoteSteady: this daemon returns because it is steady. NoteNeeded: the majority or its clients need it.
 	NoteSteady
 	NoteNeeded
 )

@@ -23,29 +23,43 @@ const (
 	steadyDoublings = 2
 	// watchParts divides the token timeout. A daemon that stays out sets a timer after each part, to notice stalls.
 	watchParts = 8
+	// quickVerdicts is a time in halves of the token timeout: 375 ms by default.
+	quickVerdicts = 3
 )
 
-// flapping counts the failures of this daemon. A failure is a stall that has ended a ring, or has delayed a change.
+// flapping counts the failures of this daemon. A failure is a stall of a whole token timeout, or a shorter one after
+// which a timer of the others has run out. So roll calls do not change which stalls count. Only verdicts that follow
+// each other within quickVerdicts count as well, to bound the changes that they cause.
 type flapping struct {
 	failures  int
 	countedAt time.Duration // the end of the last stall that has counted
 	backAt    time.Duration // the last failure, or the return after it
+	accusedAt time.Duration // when a roll call last accused this daemon
+	accusedIn evs.RingID    // and on which ring
+	byVerdict bool          // the last failure was such a verdict
 	staysOut  bool
 	watchAt   time.Duration // the next timer while it stays out; zero: none
 }
 
-// countStall counts a stall that has just ended as a failure. It reports whether this daemon begins to stay out.
+// countStall counts the last stall as a failure, if it has just ended. It reports whether this daemon begins to stay
+// out.
 func (m *Machine) countStall(now time.Duration, fx *Effects) bool {
-	f, t := &m.flapping, m.cfg.TokenTimeout
-	stalledAt := m.overload.lateAt
-	if f.staysOut || stalledAt == f.countedAt || now-stalledAt > t {
+	f, stalledAt := &m.flapping, m.overload.lateAt
+	if f.staysOut || stalledAt == f.countedAt || now-stalledAt > m.timers.token {
 		return false
 	}
+	f.countedAt = stalledAt
+	f.byVerdict = false
+	return m.countOwnFailure(now, fx)
+}
+
+// countOwnFailure reports whether this daemon begins to stay out after a failure.
+func (m *Machine) countOwnFailure(now time.Duration, fx *Effects) bool {
+	f, t := &m.flapping, m.cfg.TokenTimeout
 	if now-f.backAt > forgiveAfter*t {
 		f.failures = 0
 	}
 	f.failures++
-	f.countedAt = stalledAt
 	f.backAt = now
 	if f.failures < flapFailures || !m.cfg.Features.Has(evs.FeatureRollCall) || m.isNeeded() {
 		return false
@@ -56,31 +70,67 @@ func (m *Machine) countStall(now time.Duration, fx *Effects) bool {
 	return true
 }
 
-// stalledInChange handles a stall between two configurations, for which the other daemons have waited.
-func (m *Machine) stalledInChange(now time.Duration, fx *Effects) {
-	forming := m.state == StateCommit || m.state == StateRecover
-	if !forming && m.state != StateGather {
+// blameStall counts the last stall, because the others have waited in vain.
+func (m *Machine) blameStall(now time.Duration, fx *Effects) {
+	if !m.isWithOthers() {
 		return
 	}
 	out := m.countStall(now, fx)
-	switch {
-	case !out:
-	case forming:
-		m.enterGather(now, ReasonFlapping, m.cfg.Me, set{}, nil, fx)
-	default:
-		m.beginGather(now, set{}, nil, fx)
+	if out {
+		m.withdraw(now, fx)
 	}
 }
 
-// maybeReturn ends the time out of the ring if this daemon is steady or needed.
+// HandleAccused reports that a roll call on the present ring accuses this daemon.
+func (m *Machine) HandleAccused(now time.Duration, fx *Effects) {
+	f := &m.flapping
+	if f.staysOut || f.accusedIn == m.ring || !m.isWithOthers() {
+		return
+	}
+	quick := now-f.accusedAt < m.cfg.TokenTimeout*quickVerdicts/2
+	f.accusedAt = now
+	f.accusedIn = m.ring
+	if !quick || now-f.countedAt <= m.cfg.TokenTimeout/watchParts { // one stall counts once
+		return
+	}
+	f.byVerdict = true
+	out := m.countOwnFailure(now, fx)
+	if out {
+		m.withdraw(now, fx)
+	}
+}
+
+// isWithOthers reports whether other daemons may wait for this one.
+func (m *Machine) isWithOthers() bool {
+	changing := m.state == StateGather || m.state == StateCommit || m.state == StateRecover
+	return changing || m.state == StateOperational && m.confSet.len() > 1
+}
+
+// withdraw leaves the ring or the change for a ring of this daemon alone.
+func (m *Machine) withdraw(now time.Duration, fx *Effects) {
+	if m.state == StateGather {
+		m.beginGather(now, set{}, nil, fx)
+		return
+	}
+	m.enterGather(now, ReasonFlapping, m.cfg.Me, set{}, nil, fx)
+}
+
+// maybeReturn ends the time out of the ring if this daemon is steady or needed. If only verdicts keep it out, it also
+// returns when roll calls may no longer accuse it.
 func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 	f, t := &m.flapping, m.cfg.TokenTimeout
 	if f.watchAt == 0 || now < f.watchAt {
 		return
 	}
 	f.watchAt = now + t/watchParts
-	steady := now-m.overload.lateAt >= steadyTime*t<<min(f.failures-flapFailures, steadyDoublings)
-	if !steady && !m.isNeeded() {
+	calm := now - max(m.overload.lateAt, f.backAt)
+	kind := NoteSteady
+	switch {
+	case calm >= steadyTime*t<<min(f.failures-flapFailures, steadyDoublings):
+	case f.byVerdict && m.Condition(now)&packet.Accusable == 0, m.isNeeded():
+		kind = NoteNeeded
+		f.failures = 0
+	default:
 		return
 	}
 	f.staysOut = false
@@ -90,16 +140,19 @@ func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 		r := m.rows[s]
 		r.backoffUntil, r.vetoUntil, r.backoffStep = 0, 0, 0
 	}
-	kind := NoteNeeded
-	if steady {
-		kind = NoteSteady
-	}
 	fx.Notes = append(fx.Notes, Note{Kind: kind})
 	m.sendSoon(now, 0, fx)
 }
 
-// isNeeded reports whether the other daemons are no sound majority.
-func (m *Machine) isNeeded() bool { return !m.haveMajority(m.soundOthers()) }
+// isNeeded reports whether the other daemons are no sound majority, or lack this voter. Their voters can have a full
+// disk or no copy.
+func (m *Machine) isNeeded() bool {
+	sound := m.soundOthers()
+	lacking := slices.ContainsFunc(m.order, func(s int) bool {
+		return sound.has(s) && m.rows[s].condition&packet.LacksVoters != 0
+	})
+	return lacking && slices.Contains(m.dataVoters, m.cfg.Me.Name) || !m.haveMajority(sound)
+}
 
 // soundOthers returns the other daemons that take part and are not starved. Their age counts from the newest row,
 // because all rows seem old after a stall of this daemon.
@@ -150,7 +203,7 @@ func (m *Machine) isMajority(c set) bool {
 	if m.cfg.Listed == nil && 2*c.len() <= known {
 		return false
 	}
-	for _, names := range [...][]string{m.cfg.Listed, m.cfg.Voters, m.dataVoters} {
+	for _, names := range append([][]string{m.cfg.Listed, m.cfg.Voters, m.dataVoters}, m.pastVoters...) {
 		present := 0
 		for _, s := range m.order {
 			if c.has(s) && slices.Contains(names, m.rows[s].id.Name) {
@@ -167,6 +220,9 @@ func (m *Machine) isMajority(c set) bool {
 // SetDataVoters names the voters of the replicated data, of which a majority needs more than half. The machine keeps
 // the slice.
 func (m *Machine) SetDataVoters(names []string) { m.dataVoters = names }
+
+// SetLacksVoters says whether updates of the replicated data wait while voters are absent.
+func (m *Machine) SetLacksVoters(lacks bool) { m.lacksVoters = lacks }
 
 // noteFlapping notes when r begins to stay out.
 func (r *row) noteFlapping(fx *Effects) {

@@ -14,7 +14,11 @@ import (
 // enterGather leaves the ring, or abandons the attempt, and looks for the next membership. extra are daemons to expect
 // besides the present members. trigger, if any, is the daemon whose Join led here; that Join counts in this gather.
 func (m *Machine) enterGather(now time.Duration, why Reason, who evs.ProcID, extra set, trigger *row, fx *Effects) {
-	m.countStall(now, fx)
+	timeout := why == ReasonTokenLost || why == ReasonCommitTimeout || why == ReasonRecoverTimeout
+	if timeout {
+		m.timedOut = true
+		m.countStall(now, fx)
+	}
 	expected := m.confSet
 	if a := m.attempt; a != nil {
 		expected = a.set // do not wait again for daemons lost before the attempt
@@ -22,6 +26,7 @@ func (m *Machine) enterGather(now time.Duration, why Reason, who evs.ProcID, ext
 	}
 	if m.state == StateOperational {
 		m.cause, m.causedBy = why, who
+		m.choosePatience(now, trigger)
 	}
 	m.transition(now, StateGather, why, who, fx)
 	m.attempt = nil

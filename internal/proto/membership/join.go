@@ -29,6 +29,9 @@ func (m *Machine) HandleJoin(now time.Duration, from netip.AddrPort, probe bool,
 	}
 	before, isNew := m.rows[0].heard, r.spokeAt == never
 	slots := m.takeJoin(now, r, from, probe, j, fx)
+	if j.Condition&packet.TimedOut != 0 && (m.confSet.has(r.slot) || m.sought.has(r.slot)) {
+		m.blameStall(now, fx)
+	}
 	if repeats && !was.lossy && !was.stale && m.summaryOf(now, r) == was {
 		return
 	}

@@ -50,7 +50,7 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 		scratch:   scratch{addrScratch: map[netip.AddrPort]struct{}{}},
 		timers:    timers{conditions: conditions{living: largeAt}},
 		overload:  overload{lateAt: never, slowAt: never, starvedAt: never},
-		flapping:  flapping{countedAt: never, backAt: never},
+		flapping:  flapping{countedAt: never, backAt: never, accusedAt: never},
 		links:     links{lossAt: never},
 	}
 	m.keepPace(now)
@@ -143,7 +143,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 			}
 			continue
 		}
-		excused := m.wasSilent(now, r) || r.condition&packet.StaysOut != 0 // flapping.go bounds their returns
+		excused := m.wasSilent(now, r) || r.condition&packet.StaysOut != 0 // it keeps itself out if need be
 		if r.usable() && !excused && (m.sought.has(s) || gone.has(s) && r.spokeAt >= m.gatheredAt) {
 			// This daemon was expected, or still sends, and yet the ring could not keep it. A silent member that left
 			// gets no back-off: it returns only if the situation changes.
@@ -173,6 +173,8 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	}
 	m.attempt, m.lastFailed, m.failedTimes = nil, set{}, 0
 	m.isolated, m.hold = false, false
+	m.timedOut = false
+	m.patient = false
 	m.expected, m.proposal, m.sought, m.apart = set{}, set{}, set{}, nil
 	m.keepPace(now)
 	m.transition(now, StateOperational, ReasonInstalled, evs.ProcID{}, fx)
@@ -234,6 +236,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 			case m.name.waiting: // until the name is free
 			default:
 				m.settled, m.courtUntil = true, now+m.commitTimeout(m.core.len())
+				m.timedOut = m.timedOut || !m.hold
 				m.propose(now, fx)
 			}
 		case StateCommit:

@@ -37,8 +37,9 @@ type overload struct {
 	ignored   set           // starved daemons whose timers do not count, because the others are a sound majority
 }
 
-// HandleLate reports that a timer of this daemon has run after its time, by a delay.
-func (m *Machine) HandleLate(now, delay time.Duration, fx *Effects) {
+// HandleLate reports that a timer of this daemon has run after its time, by a delay. absence is the time since the
+// daemon's last input.
+func (m *Machine) HandleLate(now, delay, absence time.Duration, fx *Effects) {
 	o := &m.overload
 	o.delay += (min(delay, m.cfg.TokenTimeout) - o.delay) / 4
 	if delay < m.timers.token/lateParts || now-delay <= o.lateAt { // one pause can make several timers late
@@ -49,7 +50,9 @@ func (m *Machine) HandleLate(now, delay time.Duration, fx *Effects) {
 	if again {
 		m.starve(now, delay)
 	}
-	m.stalledInChange(now, fx)
+	if absence >= m.timers.token {
+		m.blameStall(now, fx)
+	}
 }
 
 // starve handles a timer that has run late soon after another one.

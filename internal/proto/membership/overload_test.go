@@ -24,7 +24,7 @@ func startedCluster(t *testing.T, n int, tweak func(int, *Config)) *cluster {
 
 func (d *daemon) runLate(delay time.Duration) {
 	d.c.Pass(delay + time.Millisecond)
-	d.input(func(now time.Duration, fx *Effects) { d.m.HandleLate(now, delay, fx) })
+	d.input(func(now time.Duration, fx *Effects) { d.m.HandleLate(now, delay, delay, fx) })
 }
 
 // Late timers stretch the timers of all daemons, unless it is only one. Calm brings them back.

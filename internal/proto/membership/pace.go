@@ -51,11 +51,14 @@ func (m *Machine) keepPace(now time.Duration) {
 	if !m.overload.ignored.has(0) {
 		c.shared = c.slowest
 	}
-	m.timers = newTimers(&m.cfg, c)
 	m.pace = Pace{
 		Slowest: c.slowest, Quickest: c.quickest,
 		Wait: float64(m.timers.token) / float64(t), Repeat: float64(m.timers.token<<c.slowdown) / float64(t),
 	}
+	if m.patient { // the wait for consensus then lasts a token timeout longer
+		c.slowest = max(c.slowest, t*7/2)
+	}
+	m.timers = newTimers(&m.cfg, c)
 }
 
 // starvedMinority returns the starved daemons, if the others are a sound majority. Daemons of older releases are

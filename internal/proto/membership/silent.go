@@ -67,6 +67,12 @@ func (m *Machine) Condition(now time.Duration) (c packet.Condition) {
 	if m.flapping.staysOut {
 		c |= packet.StaysOut
 	}
+	if m.timedOut {
+		c |= packet.TimedOut
+	}
+	if m.lacksVoters {
+		c |= packet.LacksVoters
+	}
 	if m.isLarge() || max(len(m.cfg.Listed), len(m.cfg.Peers)) > MaxRollCall || m.cfg.RollCall == RollCallOff {
 		return c
 	}
@@ -134,4 +140,22 @@ func (m *Machine) HandleSilent(now time.Duration, who []evs.ProcID, silence time
 // may be silent again.
 func (m *Machine) wasSilent(now time.Duration, r *row) bool {
 	return r.silentAt != 0 && now-r.silentAt < forgiveAfter*m.cfg.TokenTimeout
+}
+
+// choosePatience follows the end of a ring. A change that a verdict or the return after it causes must not exclude a
+// member that roll calls spare. So it waits as long as that member may stall in a working ring. trigger may be nil.
+func (m *Machine) choosePatience(now time.Duration, trigger *row) {
+	if m.timedOut || trigger != nil && trigger.condition&packet.TimedOut != 0 {
+		return
+	}
+	verdict, spared := false, false
+	for _, s := range m.order {
+		r := m.rows[s]
+		verdict = verdict || m.wasSilent(now, r)
+		spared = spared || s != 0 && m.confSet.has(s) && r.condition&packet.Accusable == 0
+	}
+	if verdict && spared {
+		m.patient = true
+		m.keepPace(now)
+	}
 }

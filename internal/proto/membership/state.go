@@ -37,6 +37,9 @@ type Machine struct {
 	flapping flapping
 	audience audience
 
+	dataVoters  []string // see SetDataVoters
+	lacksVoters bool     // see SetLacksVoters
+
 	toldCondition packet.Condition // in the last packet to all
 }
 
@@ -89,6 +92,8 @@ type gathering struct {
 	hold       bool          // first gather of this incarnation: wait for the configured peers
 	holdPeers  int           // the most daemons that this one has heard during that wait
 	isolated   bool          // I am the failing member: alone in the next configuration
+	timedOut   bool          // a timer has run out since the last configuration
+	patient    bool          // a roll call has caused this change, which must exclude no other member (silent.go)
 	gatheredAt time.Duration // when the gather began
 	agreedAt   time.Duration // since when all agree and the Commit token is waited for; never: not agreed
 }
@@ -113,7 +118,6 @@ type primary struct {
 	myVerdict  verdict
 	votes      []Vote     // of the others; replaced, never changed
 	pastVoters [][]string // lists of voters that count besides the one of the configuration
-	dataVoters []string   // no part of the verdict, but of a majority that can spare a daemon (flapping.go)
 }
 
 // links has what this daemon knows about failing links (operational.go, loss.go).

@@ -3,11 +3,9 @@
 package node
 
 import (
-	"slices"
 	"time"
 
 	"evensong/internal/proto/membership"
-	"evensong/internal/proto/replica"
 )
 
 // manyGroups make a membership change take several milliseconds, so that a short exclusion gains little.
@@ -18,7 +16,6 @@ type audience struct {
 	messaging int // sessions that use groups or messages
 	primary   int // sessions that ask for the primary mark
 	told      membership.Audience
-	voters    []replica.Voter // of the data, as the membership knows them
 }
 
 // countSession counts an accepted session. Each one that does not ask for replicated data may wait for messages.
@@ -57,14 +54,4 @@ func (m *Machine) tellAudience(now time.Duration) {
 		a.told = present
 		m.order.SetAudience(now, present, &m.ofx)
 	}
-}
-
-// tellVoters tells the membership when the voters of the data change. It excludes no daemon that their majority needs.
-func (m *Machine) tellVoters() {
-	voters := m.replica.VoterList().Voters
-	if slices.Equal(voters, m.audience.voters) {
-		return
-	}
-	m.audience.voters = slices.Clone(voters)
-	m.order.Membership().SetDataVoters(m.replica.VoterList().Counting())
 }

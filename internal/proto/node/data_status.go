@@ -62,7 +62,10 @@ func (m *Machine) watchOverload(now time.Duration) {
 	if now < o.at {
 		return
 	}
-	starved, others := m.order.Membership().Starved(now), m.order.Membership().Overloaded(now)
+	m.watchVoters(now)
+	flapping := m.order.Membership().Flapping(now)
+	starved := m.order.Membership().Starved(now) || slices.Contains(flapping, m.cfg.Me.Name)
+	others := m.order.Membership().Overloaded(now)
 	if !m.data.status.Commits && (starved != o.starved || !slices.Equal(others, o.others)) {
 		m.data.changed = true
 	}

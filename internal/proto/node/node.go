@@ -256,7 +256,8 @@ type Machine struct {
 	disk    *persist.Machine // nil without Config.Disk
 	dfx     persist.Effects
 
-	data dataFeed
+	data       dataFeed
+	voterWatch voterWatch
 
 	// With Config.Trace: entries before traced of tracedEpoch are written down, and the state at tracedState.
 	traced       data.Position

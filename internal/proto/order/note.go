@@ -89,23 +89,28 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 	case membership.NoteSilent:
 		m.stats.Silences++
 		out.Text = "a daemon did not answer the roll call; excluding it until it answers"
+		out.Topic = evs.TopicSilent
 		out.Level = evs.Warn
 		peer()
 		add("ring", n.Ring.String())
-		add("silence", n.Silence)
+		add("silence", n.Silence.Round(time.Millisecond))
 	case membership.NoteStaysOut:
+		out.Topic = evs.TopicFlapping
 		out.Text = "this daemon stalls again and again, so it stays out of the membership until it is steady; " +
 			"check whether its host swaps, or limits its processor time"
 		out.Level = evs.Warn
 	case membership.NotePeerStaysOut:
+		out.Topic = evs.TopicFlapping
 		out.Text = "a daemon stalls again and again, so it stays out of the membership until it is steady; " +
 			"check whether its host swaps, or limits its processor time"
 		out.Level = evs.Warn
 		peer()
 	case membership.NoteSteady:
+		out.Topic = evs.TopicReturns
 		out.Text = "this daemon is steady again, and returns to the membership"
 	case membership.NoteNeeded:
-		out.Text = "this daemon returns to the membership although it stalls, because the majority needs it"
+		out.Topic = evs.TopicReturns
+		out.Text = "this daemon returns to the membership although it stalls, because the majority or its clients need it"
 		out.Level = evs.Warn
 	case membership.NoteVariantDiffers:
 		out.Text, out.Level = "a daemon uses a different value for AcceleratedRing; set the same value in all files", evs.Warn

@@ -369,7 +369,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 func (m *Machine) checkLateness(now time.Duration, fx *Effects) {
 	due := m.Deadline()
 	if due != 0 && now >= due {
-		m.membership.HandleLate(now, now-due, &m.mfx)
+		m.membership.HandleLate(now, now-due, now-m.now, &m.mfx)
 		m.lateness.note(now, now-due, lateSpan*m.cfg.Ring.TokenTimeout)
 		m.finish(now, fx) // longer timers count before the present ones run out
 	}

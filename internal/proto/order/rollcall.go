@@ -215,6 +215,7 @@ func (m *Machine) handleCall(now time.Duration, d evs.Direct, fx *Effects) {
 	c.calls[d.Sender] = lastCall{accused, now}
 	if accused&(1<<m.ring.Me()) != 0 {
 		m.lateness = lateness{} // a majority has answered in time, so only this host was late
+		m.membership.HandleAccused(now, &m.mfx)
 	}
 	mayBegin := !c.calling && !m.banned && !m.leaving && m.ring.Phase() == ring.Operational
 	if mayBegin && d.Number&callRepeated != 0 {

@@ -133,6 +133,10 @@ const (
 	CallsRoll
 	// Accusable says that a roll call may exclude the daemon.
 	Accusable
+	// TimedOut says that a timer has run out in the daemon's present change of the membership.
+	TimedOut
+	// LacksVoters says that updates of the replicated data wait at the daemon, and voters are absent.
+	LacksVoters
 )
 
 // ClusterID turns a cluster's name into the number that packets carry.

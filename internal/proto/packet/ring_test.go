@@ -197,7 +197,7 @@ func TestDirect(t *testing.T) {
 		"short":        b[:DirectSize-1],
 		"long":         append(bytes.Clone(b), 0),
 		"no verb":      AppendDirect(nil, evs.Direct{}),
-		"unknown verb": AppendDirect(nil, evs.Direct{Verb: evs.VerbConfirm + 1}),
+		"unknown verb": AppendDirect(nil, evs.Direct{Verb: evs.VerbHere + 1}),
 	} {
 		if _, err := ParseDirect(b); !errors.Is(err, ErrBody) {
 			t.Errorf("%s: %v, want %v", name, err, ErrBody)

@@ -330,6 +330,8 @@ func (c *Config) WideTimers() bool {
 type Timers struct {
 	// Profile chooses the defaults of the others. It should be the same on all daemons, as the timers are.
 	Profile Profile
+	// FastExclusion says when a roll call excludes a silent daemon before the token timeout.
+	FastExclusion Tristate
 	// TokenTimeout: no token and no packet of the ring for this long means that the ring is lost.
 	TokenTimeout time.Duration
 	// Hurry: the representative sends the token again when it did not come round. Less than TokenTimeout.

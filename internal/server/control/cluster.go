@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"evensong/internal/admin"
@@ -196,6 +197,8 @@ func (o others) gone(ctx context.Context, name string) error {
 		return e
 	case !listed && !heard:
 		return &admin.Error{Code: admin.CodeNotFound, Text: fmt.Sprintf("there is no daemon %.64q", name), Next: "\"evensong members\" lists all daemons"}
+	case slices.Contains(st.Flapping, name) || slices.Contains(st.Flapping, st.Me.Name):
+		e.Next = "check whether the host of " + strings.Join(st.Flapping, ", ") + " swaps, or limits the processor time"
 	case st.Starved || slices.Contains(st.Overloaded, name):
 		e.Next = "the daemons get too little processor time; give them more"
 	}

@@ -78,6 +78,7 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 		out.Clients.Etcd = new(c.host.EtcdClients().Summary())
 		out.Clients.RefusedRequests["etcd"] = out.Clients.Etcd.Refused
 	}
+	out.Flapping = st.Flapping
 	out.Host.Starved, out.Host.Slowdown = st.Starved, st.Slowdown
 	out.Host.TokenTimeout, out.Host.FixedTimers = admin.Duration(st.Timeout), st.FixedTimers
 	if a.Level != nil {
@@ -124,7 +125,7 @@ func orderOf(st *state) admin.Order {
 	o := &st.Stats.Order
 	return admin.Order{
 		MyARU: uint64(st.Ring.ARU), ARU: uint64(st.Ring.TokenARU), Highest: uint64(st.Ring.High), Stable: uint64(st.Ring.Stable),
-		Rounds: o.Rotations, TokenRepeats: o.TokenRepeats, MembershipChanges: o.Installs,
+		Rounds: o.Rotations, TokenRepeats: o.TokenRepeats, MembershipChanges: o.Installs, FastExclusions: o.Silences,
 		Attempts: o.Attempts, Recovered: o.Recovered, Withheld: o.Withheld,
 		DeliveredMessages: o.Delivered, DeliveredPackets: o.Packets,
 	}

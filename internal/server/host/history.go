@@ -201,22 +201,41 @@ func (h *recorder) note(now time.Duration, n *evs.Note) {
 	case evs.TopicRingLeft:
 		h.leave(n)
 		e.Kind, e.Ring, e.Reason = history.RingLeft, text("ring"), text("reason")
-		peer := text("peer")
-		if i := strings.LastIndexByte(peer, '/'); i > 0 {
-			peer = peer[:i]
-		}
+		peer := nameOf(text("peer"))
 		if peer != "" {
 			e.Daemons = []string{peer}
 		}
 		e.Text = faultText(peer, e.Reason)
 	case evs.TopicShortPath, evs.TopicLongPath:
 		e.Kind, e.Daemons, e.Over = history.PacketSize, strings.Fields(text("peers")), n.Topic == evs.TopicLongPath
+	case evs.TopicSilent:
+		peer := nameOf(text("peer"))
+		silence, _ := time.ParseDuration(text("silence")) // the order has formatted it
+		e = &history.Event{
+			Kind: history.Silence, Ring: text("ring"), Daemons: []string{peer}, Seconds: silence.Seconds(),
+			Text: fmt.Sprintf("%s did not answer the roll call for %v", peer, silence),
+		}
+	case evs.TopicFlapping, evs.TopicReturns:
+		e.Kind = history.Flapping
+		e.Over = n.Topic == evs.TopicReturns
+		if peer := nameOf(text("peer")); peer != "" {
+			e.Daemons = []string{peer}
+			e.Text = "daemon " + peer + " stalls again and again, and stays out until it is steady"
+		}
 	case evs.TopicExpired:
 		e.Kind, e.Over = history.Operator, true
 	default:
 		panic("a note with an unknown topic: " + n.Text)
 	}
 	h.add(e)
+}
+
+// nameOf returns the name in the text of a ProcID.
+func nameOf(id string) string {
+	if i := strings.LastIndexByte(id, '/'); i > 0 {
+		return id[:i]
+	}
+	return id
 }
 
 // faultText describes why the daemon gives up its ring. It names the member that the reason is about, because the

@@ -400,6 +400,10 @@ func largerPackets(c *config.Config, segments bool, usual int) (n int, cut bool)
 	return cutPackets * usual, true
 }
 
+var rollCalls = [...]membership.RollCall{
+	config.Auto: membership.RollCallAuto, config.On: membership.RollCallOn, config.Off: membership.RollCallOff,
+}
+
 // MembershipConfig returns the settings of the membership. Spread has nine timers, and fewer are enough here, because
 // gathering has one stage. Missing timers derive from the token timeout. A daemon must start with every file that
 // Spread accepts. So if timers of a file do not fit each other here, the intervals become shorter.
@@ -409,6 +413,7 @@ func MembershipConfig(c *config.Config) membership.Config {
 	d := m.WithDefaults()
 	set := c.Timers
 	m.FixedTimers = max(set.TokenTimeout, set.Hurry, set.Join, set.Gather, set.Form, set.Lookup) != 0
+	m.RollCall = rollCalls[set.FastExclusion]
 	m.JoinInterval = min(d.JoinInterval, d.ConsensusTimeout/4, d.CommitTimeout/2)
 	m.ReachTimeout = max(d.ReachTimeout, 3*d.ProbeInterval)
 	return m
