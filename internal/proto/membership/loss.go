@@ -15,8 +15,8 @@ import (
 // so daemons of the release respect it.
 //
 // A faulty host usually spoils all its links. If only some were given up, the cliques could divide the sound daemons.
-// So a daemon that finds a bad link gives up its merely poor links, too. A failed link between other members is weaker
-// evidence. It has that effect only on the links to its ends, and only in a ring without a majority.
+// So a daemon that finds a bad link gives up its merely poor links, too. A failed link between other daemons is weaker
+// evidence. It has that effect only on the links to its ends. In a ring with a majority, one of those must be sound.
 
 const (
 	// outageMisses in a row are an outage, which says nothing about the link.
@@ -44,6 +44,7 @@ type loss struct {
 	oneRow    bool          // the last packet had one row, and so perhaps an older version (brief.go)
 	lasting   bool          // a score has reached its maximum, so the veto outlasts the doubt
 	doubted   time.Duration // a link of this daemon has failed, by the row of a member; that counts until then
+	blamed    time.Duration // the same, and the link from the other end to here is sound
 }
 
 // note takes a packet, and the number of packets that are missing before it. For a packet that a later one has
@@ -115,7 +116,7 @@ func (m *Machine) vetoLossy(now time.Duration, trigger *row, fx *Effects) bool {
 	var member *row
 	for _, s := range m.order {
 		r := m.rows[s]
-		doubted := now < m.lossyUntil || minority && now < max(r.loss.doubted, m.rows[0].loss.doubted)
+		doubted := now < max(m.lossyUntil, r.loss.blamed) || minority && now < max(r.loss.doubted, m.rows[0].loss.doubted)
 		r.loss.vetoed = r.loss.vetoed && (doubted || r.loss.lasting)
 		if s == 0 || r.loss.vetoed || !r.usable() || r.loss.bad < badScore && (!doubted || r.loss.poor < poorScore) {
 			continue
@@ -135,23 +136,30 @@ func (m *Machine) vetoLossy(now time.Duration, trigger *row, fx *Effects) bool {
 	return member != nil
 }
 
-// noteFailedLinks doubts both ends of each link on which the member q does not hear a member that is alive.
+// noteFailedLinks doubts both ends of each link on which q does not hear a member that is alive. q is a member, or a
+// foreign daemon that hears this one: then that link may keep a majority apart.
 func (m *Machine) noteFailedLinks(now time.Duration, q *row) {
 	unheard := m.confSet.minus(q.heard)
-	if !m.confSet.has(q.slot) || q.ring != m.ring || unheard.empty() {
+	member := m.confSet.has(q.slot) && q.ring == m.ring
+	foreign := !m.confSet.has(q.slot) && q.heard.has(0)
+	if !member && !foreign || unheard.empty() {
 		return
 	}
 	for _, s := range m.order {
 		r := m.rows[s]
 		if unheard.has(s) && r.usable() && (s == 0 || now-r.spokeAt <= m.timers.gather) {
-			m.doubt(now, q)
-			m.doubt(now, r)
+			m.doubt(now, q, r)
+			m.doubt(now, r, q)
 		}
 	}
 }
 
-func (m *Machine) doubt(now time.Duration, r *row) {
+// doubt doubts r, whose link to another daemon has failed.
+func (m *Machine) doubt(now time.Duration, r, other *row) {
 	r.loss.doubted = now + doubtTime*m.cfg.TokenTimeout
+	if other.slot != 0 && other.loss.poor == 0 {
+		r.loss.blamed = r.loss.doubted
+	}
 }
 
 // isMinority reports whether some daemons are at most half of those in the file.
