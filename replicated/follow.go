@@ -161,7 +161,9 @@ func (f *machineCopy) spawn(work func()) {
 func (f *machineCopy) advance(e *logEntry) error {
 	f.mu.Lock()
 	fx, err := f.replay.apply(e)
-	f.born.Store(f.replay.born)
+	if err == nil { // otherwise the position can be that of the next state machine
+		f.born.Store(f.replay.born)
+	}
 	f.mu.Unlock()
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrStopped, err)
