@@ -110,14 +110,15 @@ func TestLongestWait(t *testing.T) {
 	for _, c := range []struct {
 		acked []int64
 		want  time.Duration
+		sum   time.Duration
 	}{
-		{[]int64{100, 990, 1300, 5600, 1010, 5590}, 4290},
-		{[]int64{900, 3000, 5600}, 2600},
-		{[]int64{900, 1010, 7000}, 4980}, // updates wait until the end
-		{nil, 4990},
+		{[]int64{100, 990, 1300, 5600, 1010, 5590}, 4290, 4970},
+		{[]int64{900, 3000, 5600}, 2600, 4990},
+		{[]int64{900, 1010, 7000}, 4980, 4980}, // updates wait until the end
+		{nil, 4990, 4990},
 	} {
-		if got := longestWait(c.acked, 1000); got != c.want*time.Millisecond {
-			t.Errorf("%v: got %v, want %d ms", c.acked, got, c.want)
+		if got, sum := waits(c.acked, 1000); got != c.want*time.Millisecond || sum != c.sum*time.Millisecond {
+			t.Errorf("%v: got %v and %v, want %d and %d ms", c.acked, got, sum, c.want, c.sum)
 		}
 	}
 }

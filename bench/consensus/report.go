@@ -169,7 +169,7 @@ func (r *result) tables() (out []run.Table) {
 		out = append(out, r.medians(unit, loads), r.ratios(unit))
 	}
 	var rows []load
-	for _, f := range faults {
+	for _, f := range slices.Concat(faults...) {
 		rows = append(rows, load{what: f.what})
 	}
 	return slices.DeleteFunc(append(out, r.medians(waiting, rows)), func(t run.Table) bool { return len(t) == 1 })

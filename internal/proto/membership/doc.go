@@ -59,6 +59,7 @@
 //	TokenLost     ignore     ignore           ignore (no ring)    gather            gather          ignore
 //	Suspect       ignore     veto             veto, gather        veto, gather      veto, gather    ignore
 //	Refused       ignore     propose          gather              gather            gather          ignore
+//	Silent        impossible propose          impossible          impossible        gather          ignore
 //	Token         ignore     ignore           ignore              it went through   ignore          ignore
 //	Installed     impossible impossible       impossible          operational       impossible      ignore
 //	Leave         left       good-bye         good-bye            good-bye          good-bye        ignore
@@ -70,7 +71,7 @@
 // All derive from the token timeout T, 250 ms unless configured: Joins every T/12, consensus after 2T/5, a probe every
 // 4T/5. With more than 16 daemons these grow, so that the traffic stays bounded. The Commit timeout is 2T/5 and T/25
 // per member. Silence means deafness after six probe intervals; if the peer is known to gather, after one and a half
-// consensus timeouts. timers.go has the factors for size and overload.
+// consensus timeouts. timers.go has the table of the times in force.
 //
 // The consensus timeout is below the token timeout, against the warning of P-23. It is safe here: a Join of any member
 // makes all others gather at once, so no member notices the loss a token timeout later.
@@ -83,5 +84,6 @@
 // case (recovery.md, step 7). Some daemons keep sending, but a ring could not keep them. The next merge with them waits
 // for a back-off, which doubles each time except the first. Silence in between ends the back-off, because the
 // circumstances have changed. The back-off delays the daemon that starts a merge, not an invited one. A ring without a
-// majority excuses one more failure. loss.go keeps daemons on lossy links out.
+// majority excuses one more failure. loss.go keeps daemons on lossy links out. A daemon that stalls again and again
+// keeps itself out (flapping.go). silent.go takes the verdicts of roll calls.
 package membership
