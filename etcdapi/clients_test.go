@@ -60,7 +60,7 @@ func (s *site) dialAt(listener int, secure *tls.Config) *grpc.ClientConn {
 func TestSeveralListeners(t *testing.T) {
 	ca := testcert.New(t)
 	const two = withCertificate + "EtcdListen = https://127.0.0.1:0,http://127.0.0.1:0"
-	s := newSite(t, tlsFiles(ca), two+",http://:0")
+	s := newSite(t, tlsFiles(ca), two+",http://:0,http://0.0.0.0:0")
 	secure := s.dialAt(0, clientTLS(ca, nil))
 	local := s.dialAt(1, nil)
 	network := s.dialAt(2, nil)
@@ -71,9 +71,11 @@ func TestSeveralListeners(t *testing.T) {
 	s.reload(0)
 	s.want(nil, getting(s.ctx, secure))
 	s.want(nil, getting(s.ctx, local))
-	err := getting(s.ctx, network)()
-	if !errors.Is(err, rpctypes.ErrGRPCPermissionDenied) {
-		t.Errorf("LISTENER: a plain listener for the network answers %v", err)
+	for _, c := range []*grpc.ClientConn{network, s.dialAt(3, nil)} {
+		err := getting(s.ctx, c)()
+		if !errors.Is(err, rpctypes.ErrGRPCPermissionDenied) {
+			t.Errorf("LISTENER: a plain listener for the network answers %v", err)
+		}
 	}
 }
 
