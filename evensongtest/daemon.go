@@ -38,7 +38,8 @@ type daemon struct {
 	name string
 	part int // the daemon reaches the daemons of the same part
 
-	faults faults
+	faults  faults
+	directs int // packets outside the order that the machine has sent
 
 	// The process.
 	node     *node.Machine // nil: there is none
@@ -317,6 +318,9 @@ func (d *daemon) settled() bool {
 
 // send transmits a datagram.
 func (c *Cluster) send(from *daemon, s *packet.Send) {
+	if s.Kind == packet.KindDirect {
+		from.directs++
+	}
 	for _, addr := range s.To {
 		i := virtual.Index(addr, len(c.daemons))
 		if i < 0 || i == from.i || c.daemons[i].part != from.part || loses(from, c.daemons[i]) {

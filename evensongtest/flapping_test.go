@@ -146,8 +146,8 @@ func TestFlappingDaemonIsNeeded(t *testing.T) {
 
 // TestShortStallsAreNoFailures: stalls that end no ring keep no daemon out, whatever else changes the ring.
 func TestShortStallsAreNoFailures(t *testing.T) {
-	for name, mode := range rollCalls {
-		for seed := range testseed.Of(t, 1, 20) {
+	for seed := range testseed.Of(t, 2, 20) {
+		for name, mode := range rollCalls {
 			onStage(t, Config{Seed: seed, rollCall: mode}, 5, func(s *stage) {
 				sound, stalling, restarting := s.daemons[0], s.daemons[1], s.daemons[4]
 				m := s.numbers(sound)

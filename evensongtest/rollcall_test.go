@@ -109,11 +109,33 @@ func TestRollCallAccusesNoSoundDaemon(t *testing.T) {
 				onStage(t, Config{Seed: seed}, 3+2*int(seed%2), func(s *stage) {
 					m := s.numbers(s.daemons[0])
 					s.locked(func() { begin(s) })
-					s.update(m, 20*ms, 10*time.Second)
+					s.update(m, 20*ms, 8*time.Second)
+					s.update(m, 700*ms, 4*time.Second) // each roll call begins on an idle ring
 					if n := s.verdicts(); n > 0 {
 						t.Errorf("seed %d: LIVE-14: %d verdicts against daemons that answer", seed, n)
 					}
 				})
+			}
+		})
+	}
+}
+
+// TestIdleRingCallsNoRoll: calls end when nothing waits, also if answers have suddenly become slow.
+func TestIdleRingCallsNoRoll(t *testing.T) {
+	for seed := range testseed.Of(t, 2, 20) {
+		onStage(t, Config{Seed: seed}, 3, func(s *stage) {
+			m := s.numbers(s.daemons[0])
+			s.locked(func() { s.daemons[1].faults.far = 6 * ms })
+			s.update(m, 20*ms, 100*ms)
+			time.Sleep(time.Second)
+			sent := func() (n int) {
+				s.locked(func() { n = s.daemons[0].directs + s.daemons[1].directs + s.daemons[2].directs })
+				return n
+			}
+			before := sent()
+			time.Sleep(5 * time.Second)
+			if n := sent() - before; n > 0 {
+				t.Errorf("seed %d: LIVE-14: an idle ring sends %d direct packets", seed, n)
 			}
 		})
 	}
@@ -167,8 +189,8 @@ func TestRollCallIsUnseen(t *testing.T) {
 			return s.join(s.Dial(here.name, client.WithPrimary()))
 		},
 	}
-	for name, open := range programs {
-		for seed := range testseed.Of(t, 2, 20) {
+	for seed := range testseed.Of(t, 2, 20) {
+		for name, open := range programs {
 			auto, verdicts := eventsBesideStall(t, Config{Seed: seed}, open)
 			off, _ := eventsBesideStall(t, Config{Seed: seed, rollCall: membership.RollCallOff}, open)
 			if len(off) == 0 || !slices.Equal(auto, off) {

@@ -13,7 +13,7 @@ import (
 )
 
 // A roll call finds a silent member long before the token timeout (LIVE-14). A member whose messages wait calls all
-// others directly, once in each step. A repeated call makes its receivers call, too. A round counts only if a majority
+// others directly, once in each step. Its repeated calls make the receivers call, too. A round counts only if a majority
 // has answered it, so a daemon that is cut off accuses nobody. When all other members accuse the same minority, the
 // membership excludes it.
 
@@ -45,6 +45,7 @@ type rollCall struct {
 	round     uint64
 
 	calling   bool
+	repeated  uint64 // callRepeated if messages wait here; otherwise calls could keep each other going
 	began     time.Duration
 	accusable uint16
 	answered  uint16                        // in this round, with this member
@@ -127,12 +128,12 @@ func (m *Machine) advanceRoll(now time.Duration, fx *Effects) {
 	case !c.calling && now < due:
 		c.at = due
 	case !c.calling:
-		m.beginRoll(now, fx)
+		m.beginRoll(now, callRepeated, fx)
 	case now-c.began > m.cfg.Ring.TokenTimeout:
 		m.endRoll(now)
 	default:
 		c.countRound(len(m.conf.Members))
-		m.call(now, callRepeated, fx)
+		m.call(now, c.repeated, fx)
 		m.judgeRoll(now)
 	}
 }
@@ -153,7 +154,7 @@ func (c *rollCall) countRound(n int) {
 	}
 }
 
-func (m *Machine) beginRoll(now time.Duration, fx *Effects) {
+func (m *Machine) beginRoll(now time.Duration, repeated uint64, fx *Effects) {
 	c := &m.roll
 	c.accusable = m.membership.Accusable(now)
 	if c.accusable == 0 {
@@ -161,6 +162,7 @@ func (m *Machine) beginRoll(now time.Duration, fx *Effects) {
 		return
 	}
 	c.calling = true
+	c.repeated = repeated
 	c.began = now
 	c.accused = 0
 	clear(c.missed[:])
@@ -219,7 +221,7 @@ func (m *Machine) handleCall(now time.Duration, d evs.Direct, fx *Effects) {
 	}
 	mayBegin := !c.calling && !m.banned && !m.leaving && m.ring.Phase() == ring.Operational
 	if mayBegin && d.Number&callRepeated != 0 {
-		m.beginRoll(now, fx)
+		m.beginRoll(now, 0, fx)
 	}
 	m.judgeRoll(now)
 }
