@@ -166,6 +166,27 @@ func TestShortStallsAreNoFailures(t *testing.T) {
 	}
 }
 
+// TestCommonPausesKeepNoDaemonOut: all daemons pause together, as on one hypervisor.
+func TestCommonPausesKeepNoDaemonOut(t *testing.T) {
+	for seed := range testseed.Of(t, 2, 20) {
+		onStage(t, Config{Seed: seed}, 3+2*int(seed%2), func(s *stage) {
+			for range 5 {
+				for _, d := range s.daemons {
+					s.stall(d, 0, 400*ms)
+				}
+				time.Sleep(3 * time.Second)
+			}
+			s.locked(func() {
+				for _, c := range s.daemons[0].node.ChangesAfter(0) {
+					if len(c.Gone) > 0 {
+						t.Errorf("seed %d: LIVE-13: a pause of all daemons splits them: %v", seed, c.Causes)
+					}
+				}
+			})
+		})
+	}
+}
+
 // TestQuickVerdictsAreBounded: a daemon stays out if roll calls exclude it several times a second. It returns for a
 // program that uses groups.
 func TestQuickVerdictsAreBounded(t *testing.T) {

@@ -42,7 +42,7 @@ func TestRollCallEndsPause(t *testing.T) {
 					pause := s.update(m, 5*ms, 1300*ms).longest()
 					worst = max(worst, pause)
 					if pause > limit || s.members(victim) != daemons {
-						t.Errorf("seed %d, daemon %d of %d: LIVE-14: updates pause for %v, and it returns to %d daemons",
+						t.Errorf("seed %d, daemon %d of %d: LIVE-14: a pause of %v, then %d members",
 							seed, i, daemons, pause, s.members(victim))
 					}
 				})
@@ -216,7 +216,7 @@ func TestVerdictExcludesNoOtherDaemon(t *testing.T) {
 			s.locked(func() {
 				for _, c := range sound.node.ChangesAfter(0) {
 					if slices.Contains(c.Gone, spared.me) {
-						t.Errorf("LIVE-14: a stall of 160 ms, from %v on, excludes a daemon with a group member", at)
+						t.Errorf("LIVE-14: a short stall at %v excludes a daemon with a group member", at)
 					}
 				}
 			})

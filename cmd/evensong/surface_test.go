@@ -164,7 +164,8 @@ func listDirectives(t *testing.T, root string, add func(string, ...any)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rx := regexp.MustCompile(`(?s)\n\t\{"[^"]*", "(\w*)",.*?(?: nil\}|func\(c \*Config\) field \{(?:\s+show := [^\n]*)?\s+return (\w+)([^\n]*))`)
+	rx := regexp.MustCompile(`(?s)\n\t\{"[^"]*", "(\w*)",.*?` +
+		`(?: nil\}|func\(c \*Config\) field \{(?:\s+show := [^\n]*)?\s+return (\w+)([^\n]*))`)
 	for _, row := range rx.FindAllStringSubmatch(string(b), -1) {
 		form := directiveForms[row[2]]
 		if strings.Contains(row[3], `"auto", "on", "off"`) {

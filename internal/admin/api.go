@@ -100,8 +100,10 @@ type Status struct {
 	Missing  []Member  `json:"missing"` // in the file or, without a file, a voter, but not a member
 	// Flapping are the daemons that stay out because they stall again and again, this one included.
 	Flapping []string `json:"flapping,omitempty"`
-	Others   []Member `json:"others"`  // neither in the file nor a member; usually kept out
-	Changes  []Change `json:"changes"` // the last membership changes, newest first
+	// FastExclusion are the members that a roll call may exclude now, if they hang.
+	FastExclusion []string `json:"fast_exclusion,omitempty"`
+	Others        []Member `json:"others"`  // neither in the file nor a member; usually kept out
+	Changes       []Change `json:"changes"` // the last membership changes, newest first
 	// LastEvent is the ID of the newest event in the daemon's history. Zero: none.
 	LastEvent uint64    `json:"last_event"`
 	Order     Order     `json:"order"`

@@ -58,6 +58,9 @@ type Arena struct {
 	rooms   buf.Pool
 }
 
+// rollCalls are the settings of the schedules, in turn. By default, the groups of the clients spare most daemons.
+var rollCalls = [...]membership.RollCall{membership.RollCallOn, membership.RollCallAuto, membership.RollCallOff}
+
 // Run is the function Run with reused memory.
 func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 	p, err := profileByName(profile)
@@ -67,9 +70,7 @@ func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 	w := newWorld(seed)
 	clear(a.history)
 	w.history, w.events, w.unchecked = a.history[:0], a.events, a.Unchecked
-	if seed%3 == 0 { // by default, the groups of the clients would spare most daemons
-		w.rollCall = membership.RollCallOn
-	}
+	w.rollCall = rollCalls[seed%3]
 	end := w.build(&p)
 	w.disturbDisks(end)
 	w.net.free = a.free

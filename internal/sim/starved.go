@@ -45,7 +45,8 @@ func (w *World) starvedMinority(failed *host) (starved []*host) {
 // configuration. A failed daemon may be nil.
 func (w *World) goesOnWithoutStarved(failed *host) bool {
 	out := slices.DeleteFunc(w.starvedMinority(failed), func(h *host) bool { return !h.says(packet.StaysOut) })
-	rest := slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return h == failed || slices.Contains(out, h) })
+	isAway := func(h *host) bool { return h == failed || slices.Contains(out, h) }
+	rest := slices.DeleteFunc(slices.Clone(w.hosts), isAway)
 	for _, h := range rest {
 		if len(h.conf) != len(rest) || h.confID != rest[0].confID {
 			return false

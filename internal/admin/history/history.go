@@ -21,7 +21,7 @@ const (
 	Stall      Kind = "stall"       // the process got no processor time for Seconds
 	Overload   Kind = "overload"    // the daemon gets too little processor time. Over: it gets enough again
 	Silence    Kind = "silence"     // Daemons did not answer the roll call of Ring for Seconds
-	Flapping   Kind = "flapping"    // Daemons, or this one, stay out because they stall again and again. Over: it returns
+	Flapping   Kind = "flapping"    // Daemons, or this one, stall and stay out. Over: this one returns
 	PacketSize Kind = "packet-size" // long packets do not reach Daemons, or reach them again
 	Network    Kind = "network"     // the operating system refuses or loses datagrams, or has stopped doing so
 	Damage     Kind = "damage"      // files of the replicated data are damaged. Reason. Over: they are repaired

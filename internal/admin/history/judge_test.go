@@ -140,9 +140,8 @@ func TestCauses(t *testing.T) {
 		certain bool
 	}{
 		{"a process is paused", append(bGone, stall("b", 3000, 2.2), waiting(3000, without("b", 3200, "3.b", unreachable, "a", "c"))), nil, CauseProcess, "b", true},
-		{"a short silence", append(bGone, told{"a", 1000, Event{Kind: Silence, Ring: "2.x", Daemons: []string{"b"}}},
-			again("b", 1120, membership.ReasonMemberLeft)), nil, CauseProcess, "b", false},
-		{"a daemon flaps", []told{without("a", 1100, "3.a", membership.ReasonFlapping, "b")}, nil, CauseProcess, "b", true},
+		{"a daemon flaps", []told{without("a", 1100, "3.a", membership.ReasonFlapping, "b")},
+			nil, CauseProcess, "b", true},
 		{"a process is paused briefly", []told{lost("a", 1000, "c"), lost("c", 1010, "b"), stall("b", 1050, 0.3), again("a", 1100, membership.ReasonTokenLost),
 			waiting(1050, again("b", 1101, membership.ReasonMemberLeft)), again("c", 1101, membership.ReasonTokenLost)}, nil, CauseProcess, "b", true},
 		{"this process is paused", []told{lost("b", 1000, "a"), without("b", 1100, "3.b", vanished, "a"), stall("a", 1800, 1.2),

@@ -18,24 +18,40 @@ func (j *inquiry) silence(peer string) *Record {
 	return nil
 }
 
-// withSilence adds to a finding about a daemon that it did not answer the roll call.
+// withSilence adds to a finding about a daemon that it did not answer the roll call, and that it then stayed out.
 func (j *inquiry) withSilence(peer string, f Finding) Finding {
 	e := j.silence(peer)
 	if e != nil {
 		f.Text += ". " + e.Text
 		f.Evidence = append(f.Evidence, *e)
 	}
+	for _, e := range j.find(j.me, j.change.Time, j.returned(peer), func(e *Event) bool { return e.Kind == Flapping }) {
+		if slices.Contains(e.Daemons, peer) {
+			f.Text += ". It stalls again and again, and so stays out until it is steady"
+			f.Evidence = append(f.Evidence, e)
+			break
+		}
+	}
 	return f
+}
+
+// returned is the time at which a daemon that has left came back, or a time far ahead.
+func (j *inquiry) returned(peer string) time.Time {
+	for _, e := range j.of[j.me] {
+		if e.Kind == Membership && e.ID > j.change.ID && slices.Contains(e.Members, peer) {
+			return e.Time
+		}
+	}
+	return j.change.Time.Add(24 * time.Hour)
 }
 
 // silentBriefly finds a silence that was too short for the daemon to record it as a stall.
 func (j *inquiry) silentBriefly(peer string) *Finding {
 	e := j.silence(peer)
-	_, next := j.stay(peer)
-	if e == nil || next == nil || !slices.Contains(next.Members, j.me) || next.Time.Sub(e.Time) > soon {
+	if e == nil || j.returned(peer).Sub(e.Time) > 2*soon {
 		return nil
 	}
-	return &Finding{Kind: CauseProcess, Daemons: []string{peer}, Evidence: []Record{{peer, *next}},
+	return &Finding{Kind: CauseProcess, Daemons: []string{peer},
 		Text: fmt.Sprintf("the process or the network of %s paused for a moment", peer)}
 }
 

@@ -173,6 +173,9 @@ func judgeTimers(s *admin.Status, find func(next, format string, args ...any)) {
 	case slices.Contains(s.Flapping, s.Name):
 		find("check whether its host swaps, or limits its processor time",
 			"stalls again and again, and stays out until it is steady")
+	case len(s.Flapping) > 0:
+		find("check whether their hosts swap, or limit the processor time",
+			"goes on without daemons that stall again and again: %s", strings.Join(s.Flapping, " "))
 	case h.Starved && h.FixedTimers:
 		find(moreProcessor+". Also "+remove, "too little processor time")
 	case h.Starved:

@@ -305,6 +305,9 @@ func warnings(s *admin.Status, now time.Time, list lister) (parts []string) {
 	if text := overloadText(&s.Host); text != "" {
 		parts = append(parts, text)
 	}
+	if len(s.Flapping) > 0 {
+		parts = append(parts, "flapping "+list.join(s.Flapping))
+	}
 	if s.Data.Disk != "" {
 		parts = append(parts, s.Data.Disk)
 	}
@@ -478,8 +481,8 @@ func writeMemberTroubles(row rowFunc, s *admin.Status, list lister) {
 		row("overload", "%s", text)
 	}
 	if len(s.Flapping) > 0 {
-		row("flapping", "%s: stalls again and again, and stays out until it is steady; check whether its host swaps, "+
-			"or limits its processor time", list.join(s.Flapping))
+		row("flapping", "%s. A daemon that stalls again and again stays out until it is steady. "+
+			"Check whether its host swaps, or limits its processor time", list.join(s.Flapping))
 	}
 	for i, line := range olderRelease(s.Features) {
 		row([]string{"older release", ""}[min(i, 1)], "%s", line)
@@ -540,6 +543,9 @@ func writeMissing(row rowFunc, s *admin.Status, missing []admin.Member, list lis
 }
 
 func writeTraffic(row rowFunc, s *admin.Status) {
+	if len(s.FastExclusion) > 0 {
+		row("roll call", "may exclude %s; exclusions %d", strings.Join(s.FastExclusion, " "), s.Order.FastExclusions)
+	}
 	row("token", "rotations %d, token retransmissions %d, membership changes %d", s.Order.Rounds, s.Order.TokenRepeats, s.Order.MembershipChanges)
 	row("packets", "sent %d, received %d, retransmitted %d (to one %d, segment %d, all %d)", s.Packets.Sent, s.Packets.Received,
 		s.Packets.Retransmitted, s.Packets.RetransmittedToOne, s.Packets.RetransmittedToSegment, s.Packets.RetransmittedToAll)

@@ -39,7 +39,7 @@ const (
 	TopicRingEnded                   // ring, token, pass: this daemon left the ring after another one, or for a merge
 	TopicSilent                      // ring, peer, silence: a daemon did not answer the roll call
 	TopicFlapping                    // peer: a daemon stays out; without peer: this one does
-	TopicReturns                     // this daemon ends that
+	TopicReturns                     // this daemon returns after staying out
 )
 
 // Note is an event of a machine for the shell to log and count. Text is constant for a kind of note. If a text repeats

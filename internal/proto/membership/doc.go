@@ -60,6 +60,7 @@
 //	Suspect       ignore     veto             veto, gather        veto, gather      veto, gather    ignore
 //	Refused       ignore     propose          gather              gather            gather          ignore
 //	Silent        impossible propose          impossible          impossible        gather          ignore
+//	Late, Accused count a failure; gather if this daemon then stays out (flapping.go)
 //	Token         ignore     ignore           ignore              it went through   ignore          ignore
 //	Installed     impossible impossible       impossible          operational       impossible      ignore
 //	Leave         left       good-bye         good-bye            good-bye          good-bye        ignore

@@ -3,7 +3,6 @@
 package membership
 
 import (
-	"slices"
 	"time"
 
 	"evensong/internal/proto/evs"
@@ -23,22 +22,22 @@ const (
 	steadyDoublings = 2
 	// watchParts divides the token timeout. A daemon that stays out sets a timer after each part, to notice stalls.
 	watchParts = 8
-	// quickVerdicts is a time in halves of the token timeout: 375 ms by default.
+	// quickVerdicts is the longest gap, in half token timeouts, at which a second accusation counts as a failure.
 	quickVerdicts = 3
 )
 
-// flapping counts the failures of this daemon. A failure is a stall of a whole token timeout, or a shorter one after
-// which a timer of the others has run out. So roll calls do not change which stalls count. Only verdicts that follow
-// each other within quickVerdicts count as well, to bound the changes that they cause.
+// flapping counts the failures of this daemon. A failure is a stall of a token timeout, or a shorter stall that a
+// timeout follows. So roll calls do not change which stalls count. An accusation soon after the previous one also
+// counts, to bound the changes that roll calls cause.
 type flapping struct {
-	failures  int
-	countedAt time.Duration // the end of the last stall that has counted
-	backAt    time.Duration // the last failure, or the return after it
-	accusedAt time.Duration // when a roll call last accused this daemon
-	accusedIn evs.RingID    // and on which ring
-	byVerdict bool          // the last failure was such a verdict
-	staysOut  bool
-	watchAt   time.Duration // the next timer while it stays out; zero: none
+	failures     int
+	countedAt    time.Duration // the end of the last stall that has counted
+	backAt       time.Duration // the last failure, or the return after it
+	accusedAt    time.Duration // when a roll call last accused this daemon
+	accusedIn    evs.RingID    // and on which ring
+	byAccusation bool          // the last failure was such an accusation
+	staysOut     bool
+	watchAt      time.Duration // the next timer while it stays out; zero: none
 }
 
 // countStall counts the last stall as a failure, if it has just ended. It reports whether this daemon begins to stay
@@ -49,7 +48,7 @@ func (m *Machine) countStall(now time.Duration, fx *Effects) bool {
 		return false
 	}
 	f.countedAt = stalledAt
-	f.byVerdict = false
+	f.byAccusation = false
 	return m.countOwnFailure(now, fx)
 }
 
@@ -68,6 +67,12 @@ func (m *Machine) countOwnFailure(now time.Duration, fx *Effects) bool {
 	f.watchAt = now + t/watchParts
 	fx.Notes = append(fx.Notes, Note{Kind: NoteStaysOut})
 	return true
+}
+
+// isFailing reports whether the next failure would make this daemon stay out.
+func (m *Machine) isFailing(now time.Duration) bool {
+	f := &m.flapping
+	return f.failures >= flapFailures-1 && now-f.backAt <= forgiveAfter*m.cfg.TokenTimeout
 }
 
 // blameStall counts the last stall, because the others have waited in vain.
@@ -93,7 +98,8 @@ func (m *Machine) HandleAccused(now time.Duration, fx *Effects) {
 	if !quick || now-f.countedAt <= m.cfg.TokenTimeout/watchParts { // one stall counts once
 		return
 	}
-	f.byVerdict = true
+	f.countedAt = m.overload.lateAt
+	f.byAccusation = true
 	out := m.countOwnFailure(now, fx)
 	if out {
 		m.withdraw(now, fx)
@@ -103,7 +109,8 @@ func (m *Machine) HandleAccused(now time.Duration, fx *Effects) {
 // isWithOthers reports whether other daemons may wait for this one.
 func (m *Machine) isWithOthers() bool {
 	changing := m.state == StateGather || m.state == StateCommit || m.state == StateRecover
-	return changing || m.state == StateOperational && m.confSet.len() > 1
+	inRing := m.state == StateOperational && m.confSet.len() > 1
+	return (changing || inRing) && !m.outside()
 }
 
 // withdraw leaves the ring or the change for a ring of this daemon alone.
@@ -115,7 +122,7 @@ func (m *Machine) withdraw(now time.Duration, fx *Effects) {
 	m.enterGather(now, ReasonFlapping, m.cfg.Me, set{}, nil, fx)
 }
 
-// maybeReturn ends the time out of the ring if this daemon is steady or needed. If only verdicts keep it out, it also
+// maybeReturn ends the time out of the ring if this daemon is steady or needed. If accusations keep it out, it also
 // returns when roll calls may no longer accuse it.
 func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 	f, t := &m.flapping, m.cfg.TokenTimeout
@@ -124,10 +131,11 @@ func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 	}
 	f.watchAt = now + t/watchParts
 	calm := now - max(m.overload.lateAt, f.backAt)
+	spared := f.byAccusation && m.Condition(now)&packet.Accusable == 0
 	kind := NoteSteady
 	switch {
 	case calm >= steadyTime*t<<min(f.failures-flapFailures, steadyDoublings):
-	case f.byVerdict && m.Condition(now)&packet.Accusable == 0, m.isNeeded():
+	case spared || m.isNeeded():
 		kind = NoteNeeded
 		f.failures = 0
 	default:
@@ -137,92 +145,11 @@ func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 	f.watchAt = 0
 	f.backAt = now
 	for _, s := range m.order { // the failures were this daemon's own
-		r := m.rows[s]
-		r.backoffUntil, r.vetoUntil, r.backoffStep = 0, 0, 0
+		m.rows[s].forgive()
 	}
 	fx.Notes = append(fx.Notes, Note{Kind: kind})
 	m.sendSoon(now, 0, fx)
 }
-
-// isNeeded reports whether the other daemons are no sound majority, or lack this voter. Their voters can have a full
-// disk or no copy.
-func (m *Machine) isNeeded() bool {
-	sound := m.soundOthers()
-	lacking := slices.ContainsFunc(m.order, func(s int) bool {
-		return sound.has(s) && m.rows[s].condition&packet.LacksVoters != 0
-	})
-	return lacking && slices.Contains(m.dataVoters, m.cfg.Me.Name) || !m.haveMajority(sound)
-}
-
-// soundOthers returns the other daemons that take part and are not starved. Their age counts from the newest row,
-// because all rows seem old after a stall of this daemon.
-func (m *Machine) soundOthers() (sound set) {
-	newest := never
-	for _, s := range m.order {
-		if s != 0 {
-			newest = max(newest, m.rows[s].rowAt)
-		}
-	}
-	for _, s := range m.order {
-		r := m.rows[s]
-		takesPart := s != 0 && r.usable() && !r.refused && !r.kept && newest-r.rowAt <= m.windowOf(r)
-		if takesPart && !m.isStarvedPeer(r) {
-			sound.add(s)
-		}
-	}
-	return sound
-}
-
-// isStarvedPeer reports whether r says that it is starved. Daemons of older releases say that only by their timers.
-func (m *Machine) isStarvedPeer(r *row) bool {
-	if r.features.Has(evs.FeatureRollCall) {
-		return r.condition&packet.Starved != 0
-	}
-	return m.hasSlowedDown(r)
-}
-
-// haveMajority reports whether some daemons would form a ring with a majority.
-func (m *Machine) haveMajority(cand set) bool {
-	for c := range m.cliques(cand) {
-		if m.isMajority(c) {
-			return true
-		}
-	}
-	return false
-}
-
-// isMajority reports whether c has more than half of the listed daemons, and of each list of voters. Without a list of
-// daemons, all known ones count.
-func (m *Machine) isMajority(c set) bool {
-	known := 0
-	for _, s := range m.order {
-		if m.rows[s].usable() {
-			known++
-		}
-	}
-	if m.cfg.Listed == nil && 2*c.len() <= known {
-		return false
-	}
-	for _, names := range append([][]string{m.cfg.Listed, m.cfg.Voters, m.dataVoters}, m.pastVoters...) {
-		present := 0
-		for _, s := range m.order {
-			if c.has(s) && slices.Contains(names, m.rows[s].id.Name) {
-				present++
-			}
-		}
-		if len(names) > 0 && 2*present <= len(names) {
-			return false
-		}
-	}
-	return true
-}
-
-// SetDataVoters names the voters of the replicated data, of which a majority needs more than half. The machine keeps
-// the slice.
-func (m *Machine) SetDataVoters(names []string) { m.dataVoters = names }
-
-// SetLacksVoters says whether updates of the replicated data wait while voters are absent.
-func (m *Machine) SetLacksVoters(lacks bool) { m.lacksVoters = lacks }
 
 // noteFlapping notes when r begins to stay out.
 func (r *row) noteFlapping(fx *Effects) {

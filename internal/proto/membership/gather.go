@@ -171,7 +171,10 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 	if m.hold && !m.settled && !m.mayStartEarly(now) {
 		return
 	}
-	if m.settled && now < m.courtUntil && m.isCourted(now) {
+	// Among slow daemons, the partners of a merge can install a ring meanwhile, and forget for a moment whom they hear.
+	lacksPartner := !m.settled && m.pace.Slowest > m.cfg.TokenTimeout && !m.core.subsetOf(m.proposal)
+	mayWait := lacksPartner || m.settled && now < m.courtUntil
+	if mayWait && m.isCourted(now) {
 		return
 	}
 	if m.agreedAt == never {

@@ -29,7 +29,8 @@ func (m *Machine) HandleJoin(now time.Duration, from netip.AddrPort, probe bool,
 	}
 	before, isNew := m.rows[0].heard, r.spokeAt == never
 	slots := m.takeJoin(now, r, from, probe, j, fx)
-	if j.Condition&packet.TimedOut != 0 && (m.confSet.has(r.slot) || m.sought.has(r.slot)) {
+	waitsForMe := m.confSet.has(r.slot) || m.sought.has(r.slot)
+	if waitsForMe && j.Condition&packet.TimedOut != 0 {
 		m.blameStall(now, fx)
 	}
 	if repeats && !was.lossy && !was.stale && m.summaryOf(now, r) == was {
@@ -53,7 +54,7 @@ func (m *Machine) HandleJoin(now time.Duration, from netip.AddrPort, probe bool,
 // takeJoin puts a Join or probe of r into the table. It returns the slots of the packet's daemons, as slotsOf does.
 func (m *Machine) takeJoin(now time.Duration, r *row, from netip.AddrPort, probe bool, j *packet.Join, fx *Effects) []int {
 	if now-r.spokeAt > m.windowOf(r) {
-		r.backoffUntil, r.vetoUntil, r.backoffStep = 0, 0, 0 // a link that was away counts as a new link
+		r.forgive() // a link that was away counts as a new link
 	}
 	silence := time.Duration(0)
 	if r.spokeAt != never {

@@ -77,7 +77,7 @@ func (m *Machine) refreshLists(now time.Duration) {
 // welcome ends the exclusion of r. Earlier failures with it no longer count.
 func (r *row) welcome() {
 	if r.kept {
-		r.backoffUntil, r.vetoUntil, r.backoffStep = 0, 0, 0
+		r.forgive()
 	}
 	r.unlistedAt, r.kept = never, false
 }

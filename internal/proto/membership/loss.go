@@ -16,7 +16,8 @@ import (
 //
 // A faulty host usually spoils all its links. If only some were given up, the cliques could divide the sound daemons.
 // So a daemon that finds a bad link gives up its merely poor links, too. A failed link between other daemons is weaker
-// evidence. It has that effect only on the links to its ends. In a ring with a majority, one of those must be sound.
+// evidence. It has that effect only on the links to its ends. In a majority ring, a daemon doubts one end only if
+// its own link from the other end is sound.
 
 const (
 	// outageMisses in a row are an outage, which says nothing about the link.
@@ -44,7 +45,7 @@ type loss struct {
 	oneRow    bool          // the last packet had one row, and so perhaps an older version (brief.go)
 	lasting   bool          // a score has reached its maximum, so the veto outlasts the doubt
 	doubted   time.Duration // a link of this daemon has failed, by the row of a member; that counts until then
-	blamed    time.Duration // the same, and the link from the other end to here is sound
+	blamed    time.Duration // like doubted, but the link's other end reaches this daemon without loss
 }
 
 // note takes a packet, and the number of packets that are missing before it. For a packet that a later one has
@@ -116,7 +117,8 @@ func (m *Machine) vetoLossy(now time.Duration, trigger *row, fx *Effects) bool {
 	var member *row
 	for _, s := range m.order {
 		r := m.rows[s]
-		doubted := now < max(m.lossyUntil, r.loss.blamed) || minority && now < max(r.loss.doubted, m.rows[0].loss.doubted)
+		weakly := minority && now < max(r.loss.doubted, m.rows[0].loss.doubted)
+		doubted := weakly || now < max(m.lossyUntil, r.loss.blamed)
 		r.loss.vetoed = r.loss.vetoed && (doubted || r.loss.lasting)
 		if s == 0 || r.loss.vetoed || !r.usable() || r.loss.bad < badScore && (!doubted || r.loss.poor < poorScore) {
 			continue
@@ -137,11 +139,11 @@ func (m *Machine) vetoLossy(now time.Duration, trigger *row, fx *Effects) bool {
 }
 
 // noteFailedLinks doubts both ends of each link on which q does not hear a member that is alive. q is a member, or a
-// foreign daemon that hears this one: then that link may keep a majority apart.
+// foreign daemon that hears this one while it lacks a majority: that link may keep a majority apart.
 func (m *Machine) noteFailedLinks(now time.Duration, q *row) {
 	unheard := m.confSet.minus(q.heard)
 	member := m.confSet.has(q.slot) && q.ring == m.ring
-	foreign := !m.confSet.has(q.slot) && q.heard.has(0)
+	foreign := m.isMinority(m.confSet) && !m.confSet.has(q.slot) && q.heard.has(0)
 	if !member && !foreign || unheard.empty() {
 		return
 	}

@@ -175,6 +175,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	m.isolated, m.hold = false, false
 	m.timedOut = false
 	m.patient = false
+	m.lacksVoters = false
 	m.expected, m.proposal, m.sought, m.apart = set{}, set{}, set{}, nil
 	m.keepPace(now)
 	m.transition(now, StateOperational, ReasonInstalled, evs.ProcID{}, fx)

@@ -44,11 +44,15 @@ func (m *Machine) missing() (names []string) {
 // noteMissing notes the missing daemons once for each configuration, if they have changed since the last note, also
 // when none is missing. During a partition the operator knows why.
 func (m *Machine) noteMissing(now time.Duration, fx *Effects) {
+	if m.flapping.staysOut {
+		return // the daemon has noted that
+	}
 	if m.components != nil || m.missedIn == m.ring || now-max(m.since, m.listedAt) < missingAfter {
 		return
 	}
 	m.missedIn = m.ring
-	names := m.missing()
+	flapping := m.Flapping(now) // they have notes of their own
+	names := slices.DeleteFunc(m.missing(), func(name string) bool { return slices.Contains(flapping, name) })
 	if slices.Equal(names, m.missed) {
 		return
 	}

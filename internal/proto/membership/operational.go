@@ -133,7 +133,11 @@ func (m *Machine) maybeMerge(now time.Duration, trigger *row, fx *Effects) bool 
 // membersSpoke reports whether each member has sent its row since the configuration was installed. With the install, a
 // member forgets which foreign daemons it heard. A merge before it hears them again would exclude it.
 func (m *Machine) membersSpoke() bool {
-	return !slices.ContainsFunc(m.order, func(s int) bool { return s != 0 && m.confSet.has(s) && m.rows[s].rowAt < m.since })
+	return !slices.ContainsFunc(m.order, func(s int) bool {
+		r := m.rows[s]
+		old := r.rowAt < m.since || r.ring != m.ring // a slow member installs later than this daemon
+		return s != 0 && m.confSet.has(s) && old
+	})
 }
 
 // foreign reports whether r is alive outside of my configuration, by news from after its install.

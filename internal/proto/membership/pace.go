@@ -23,6 +23,10 @@ type Pace struct {
 // Where they differ more, the ring may break; a note says that they differ.
 const maxStretch = 32
 
+// patientHalves is the factor, in halves, for the timers of a patient change. The wait for consensus then lasts a token
+// timeout longer.
+const patientHalves = 7
+
 // Pace is the present pace; order applies it to its rings.
 func (m *Machine) Pace() Pace { return m.pace }
 
@@ -55,8 +59,8 @@ func (m *Machine) keepPace(now time.Duration) {
 		Slowest: c.slowest, Quickest: c.quickest,
 		Wait: float64(m.timers.token) / float64(t), Repeat: float64(m.timers.token<<c.slowdown) / float64(t),
 	}
-	if m.patient { // the wait for consensus then lasts a token timeout longer
-		c.slowest = max(c.slowest, t*7/2)
+	if m.patient {
+		c.slowest = max(c.slowest, t*patientHalves/2)
 	}
 	m.timers = newTimers(&m.cfg, c)
 }

@@ -156,6 +156,13 @@ type row struct {
 // usable reports whether the daemon could be in a ring to come.
 func (r *row) usable() bool { return !r.dead && r.state != packet.StateLeaving }
 
+// forgive ends the veto and the back-off against the daemon.
+func (r *row) forgive() {
+	r.backoffUntil = 0
+	r.vetoUntil = 0
+	r.backoffStep = 0
+}
+
 // lookup returns the row of inc, or nil.
 func (m *Machine) lookup(inc evs.Incarnation) *row { return m.byInc[inc] }
 

@@ -3,6 +3,7 @@
 package membership
 
 import (
+	"slices"
 	"time"
 
 	"evensong/internal/proto/evs"
@@ -70,7 +71,10 @@ func (m *Machine) Condition(now time.Duration) (c packet.Condition) {
 	if m.timedOut {
 		c |= packet.TimedOut
 	}
-	if m.lacksVoters {
+	if m.isFailing(now) {
+		c |= packet.Failing
+	}
+	if m.lacksVoters && m.isMajority(m.confSet) {
 		c |= packet.LacksVoters
 	}
 	if m.isLarge() || max(len(m.cfg.Listed), len(m.cfg.Peers)) > MaxRollCall || m.cfg.RollCall == RollCallOff {
@@ -88,10 +92,19 @@ func (m *Machine) Condition(now time.Duration) (c packet.Condition) {
 	return c | packet.CallsRoll | packet.Accusable
 }
 
-// Accusable returns the other members that a roll call may exclude now, as bits in ring order. There are none unless
-// all members take part. There are none after recent loss either, because silence then proves nothing.
-func (m *Machine) Accusable(now time.Duration) (members uint16) {
+// mayCallRoll reports whether all members take part in roll calls. After recent loss, silence proves nothing.
+func (m *Machine) mayCallRoll(now time.Duration) bool {
 	if m.Condition(now)&packet.CallsRoll == 0 || now-m.lossAt < forgiveAfter*m.cfg.TokenTimeout {
+		return false
+	}
+	return !slices.ContainsFunc(m.order, func(s int) bool {
+		return s != 0 && m.confSet.has(s) && m.rows[s].condition&packet.CallsRoll == 0
+	})
+}
+
+// Accusable returns the other members that a roll call may accuse now, as bits in ring order.
+func (m *Machine) Accusable(now time.Duration) (members uint16) {
+	if !m.mayCallRoll(now) {
 		return 0
 	}
 	i := 0
@@ -99,16 +112,32 @@ func (m *Machine) Accusable(now time.Duration) (members uint16) {
 		if !m.confSet.has(s) {
 			continue
 		}
-		c := m.rows[s].condition
-		if s != 0 && c&packet.CallsRoll == 0 {
-			return 0
-		}
-		if c&packet.Accusable != 0 {
+		if m.rows[s].condition&packet.Accusable != 0 {
 			members |= 1 << i
 		}
 		i++
 	}
 	return members
+}
+
+// Excludable returns the names of the members that a roll call may exclude now, this daemon included.
+func (m *Machine) Excludable(now time.Duration) (names []string) {
+	n := m.confSet.len()
+	if n < MinRollCall || n > MaxRollCall || !m.mayCallRoll(now) {
+		return nil
+	}
+	for _, s := range m.order {
+		c := m.rows[s].condition
+		if s == 0 {
+			c = m.Condition(now)
+		}
+		rest := m.confSet
+		rest.del(s)
+		if m.confSet.has(s) && c&packet.Accusable != 0 && m.isMajority(rest) {
+			names = append(names, m.rows[s].id.Name)
+		}
+	}
+	return names
 }
 
 // HandleSilent reports that members have not answered the roll call of all others for some time. They count as ended
@@ -142,13 +171,13 @@ func (m *Machine) wasSilent(now time.Duration, r *row) bool {
 	return r.silentAt != 0 && now-r.silentAt < forgiveAfter*m.cfg.TokenTimeout
 }
 
-// choosePatience follows the end of a ring. A change that a verdict or the return after it causes must not exclude a
-// member that roll calls spare. So it waits as long as that member may stall in a working ring. trigger may be nil.
+// choosePatience lengthens the timers of a change soon after a verdict. Otherwise the change could exclude a stalled
+// member that is not accusable. trigger may be nil.
 func (m *Machine) choosePatience(now time.Duration, trigger *row) {
 	if m.timedOut || trigger != nil && trigger.condition&packet.TimedOut != 0 {
 		return
 	}
-	verdict, spared := false, false
+	var verdict, spared bool
 	for _, s := range m.order {
 		r := m.rows[s]
 		verdict = verdict || m.wasSilent(now, r)

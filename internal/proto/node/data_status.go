@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
 	"evensong/internal/proto/replica"
 )
 
@@ -51,9 +52,10 @@ const overloadInterval = 100 * time.Millisecond
 
 // overload has the signs of overload at the last check.
 type overload struct {
-	at      time.Duration // time of the next check
-	starved bool          // this daemon gets too little processor time
-	others  []string      // daemons that are heard, and have slowed down
+	at       time.Duration // time of the next check
+	starved  bool          // this daemon gets too little processor time
+	staysOut bool          // it stalls again and again
+	others   []string      // daemons that are heard, and have slowed down
 }
 
 // watchOverload checks for overload, so that programs get a new status when it begins or ends.
@@ -63,13 +65,13 @@ func (m *Machine) watchOverload(now time.Duration) {
 		return
 	}
 	m.watchVoters(now)
-	flapping := m.order.Membership().Flapping(now)
-	starved := m.order.Membership().Starved(now) || slices.Contains(flapping, m.cfg.Me.Name)
-	others := m.order.Membership().Overloaded(now)
-	if !m.data.status.Commits && (starved != o.starved || !slices.Equal(others, o.others)) {
+	starved, others := m.order.Membership().Starved(now), m.order.Membership().Overloaded(now)
+	staysOut := m.order.Membership().Condition(now)&packet.StaysOut != 0
+	differs := starved != o.starved || staysOut != o.staysOut || !slices.Equal(others, o.others)
+	if !m.data.status.Commits && differs {
 		m.data.changed = true
 	}
-	*o = overload{now + overloadInterval, starved, others}
+	*o = overload{now + overloadInterval, starved, staysOut, others}
 }
 
 // overloadText says that overload keeps the voters apart. They probably run, so an operator must neither start them nor
@@ -82,6 +84,8 @@ func (m *Machine) overloadText() string {
 	}
 	slow := slices.DeleteFunc(slices.Clone(absent), func(name string) bool { return !slices.Contains(o.others, name) })
 	switch {
+	case o.staysOut:
+		return "this daemon stalls again and again, and stays out until it is steady; use another daemon"
 	case len(absent) > 0 && o.starved:
 		return "too few voters are connected (missing: " + strings.Join(absent, ", ") + "), and this daemon gets " + advice
 	case len(slow) > 0:

@@ -12,7 +12,7 @@ import (
 	"evensong/internal/proto/replica"
 )
 
-// The membership leaves out no daemon that the majority of the data needs. This file tells it who these are.
+// The membership leaves out no daemon that the majority of the data needs. This file tells it those voters.
 
 // lackTime is for how many token timeouts updates wait on one ring until its absent voters are needed.
 const lackTime = 3

@@ -45,6 +45,7 @@ type Status struct {
 	Starved     bool           // its timers have lately run late again and again
 	Overloaded  []string       // other daemons that are heard, and have stretched their timers
 	Flapping    []string       // daemons that stay out because they stall again and again, this one included
+	Excludable  []string       // members that a roll call may exclude
 	Timeout     time.Duration  // token timeout in force
 	FixedTimers bool           // the file sets timers, so they do not stretch
 	Offers      []evs.Features // of the members of Conf
@@ -72,6 +73,7 @@ func (m *Machine) Status(now time.Duration) Status {
 	s.Slowdown, s.Starved = m.order.Membership().Slowdown(), m.order.Membership().Starved(now)
 	s.Overloaded, s.Timeout = m.order.Membership().Overloaded(now), m.order.Membership().TokenTimeout()
 	s.Flapping = m.order.Membership().Flapping(now)
+	s.Excludable = m.order.Membership().Excludable(now)
 	s.FixedTimers = m.cfg.Membership.FixedTimers
 	s.Stats.Closed = make(map[session.Reason]uint64, len(m.stats.Closed))
 	for why, n := range m.stats.Closed {
@@ -148,8 +150,8 @@ func detailOf(causes []membership.Cause) evs.Detail {
 			d = evs.DetailGoodbye
 		case membership.ReasonVanished, membership.ReasonCutOff, membership.ReasonRestarted:
 			d = evs.DetailVanished
-		case membership.ReasonUnreachable, membership.ReasonHearsNobody, membership.ReasonFailedToReceive, membership.ReasonRemoved,
-			membership.ReasonFlapping:
+		case membership.ReasonUnreachable, membership.ReasonHearsNobody, membership.ReasonFailedToReceive,
+			membership.ReasonRemoved, membership.ReasonFlapping:
 			d = evs.DetailLeftOut
 		case membership.ReasonMerge, membership.ReasonStart:
 			d = evs.DetailMet

@@ -110,7 +110,8 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		out.Text = "this daemon is steady again, and returns to the membership"
 	case membership.NoteNeeded:
 		out.Topic = evs.TopicReturns
-		out.Text = "this daemon returns to the membership although it stalls, because the majority or its clients need it"
+		out.Text = "this daemon returns to the membership although it stalls, " +
+			"because the majority or its clients need it"
 		out.Level = evs.Warn
 	case membership.NoteVariantDiffers:
 		out.Text, out.Level = "a daemon uses a different value for AcceleratedRing; set the same value in all files", evs.Warn

@@ -13,9 +13,9 @@ import (
 )
 
 // A roll call finds a silent member long before the token timeout (LIVE-14). A member whose messages wait calls all
-// others directly, once in each step. Its repeated calls make the receivers call, too. A round counts only if a majority
-// has answered it, so a daemon that is cut off accuses nobody. When all other members accuse the same minority, the
-// membership excludes it.
+// others directly, once in each step. Its repeated calls make the receivers call, too. A round counts only if a
+// majority has answered it, so a daemon that is cut off accuses nobody. When all other members accuse the same
+// minority, the membership excludes it.
 
 const (
 	// stepParts divides the token timeout into the shortest step: 5 ms by default.
@@ -45,7 +45,6 @@ type rollCall struct {
 	round     uint64
 
 	calling   bool
-	repeated  uint64 // callRepeated if messages wait here; otherwise calls could keep each other going
 	began     time.Duration
 	accusable uint16
 	answered  uint16                        // in this round, with this member
@@ -91,6 +90,8 @@ func (m *Machine) rollStep(now time.Duration) time.Duration {
 	return max(t/stepParts, m.lateness.note(now, 0, lateSpan*t), m.ring.Rotation())
 }
 
+func (m *Machine) messagesWait() bool { return m.backlog.Pending() > 0 || m.cursor.pos < m.ring.High() }
+
 // watchRoll starts the timer when messages begin to wait, and again after each delivery.
 func (m *Machine) watchRoll(now time.Duration) {
 	c := &m.roll
@@ -106,7 +107,7 @@ func (m *Machine) watchRoll(now time.Duration) {
 	operational := m.ring.Phase() == ring.Operational
 	switch {
 	case c.calling:
-	case !operational || m.backlog.Pending() == 0 && m.cursor.pos >= m.ring.High():
+	case !operational || !m.messagesWait():
 		c.at = 0
 	case c.at == 0 || progress:
 		c.at = now + waitSteps*m.cfg.Ring.TokenTimeout/stepParts
@@ -128,12 +129,16 @@ func (m *Machine) advanceRoll(now time.Duration, fx *Effects) {
 	case !c.calling && now < due:
 		c.at = due
 	case !c.calling:
-		m.beginRoll(now, callRepeated, fx)
+		m.beginRoll(now, fx)
 	case now-c.began > m.cfg.Ring.TokenTimeout:
 		m.endRoll(now)
 	default:
 		c.countRound(len(m.conf.Members))
-		m.call(now, c.repeated, fx)
+		flag := uint64(0)
+		if m.messagesWait() { // otherwise calls could keep each other going
+			flag = callRepeated
+		}
+		m.call(now, flag, fx)
 		m.judgeRoll(now)
 	}
 }
@@ -154,7 +159,7 @@ func (c *rollCall) countRound(n int) {
 	}
 }
 
-func (m *Machine) beginRoll(now time.Duration, repeated uint64, fx *Effects) {
+func (m *Machine) beginRoll(now time.Duration, fx *Effects) {
 	c := &m.roll
 	c.accusable = m.membership.Accusable(now)
 	if c.accusable == 0 {
@@ -162,7 +167,6 @@ func (m *Machine) beginRoll(now time.Duration, repeated uint64, fx *Effects) {
 		return
 	}
 	c.calling = true
-	c.repeated = repeated
 	c.began = now
 	c.accused = 0
 	clear(c.missed[:])
@@ -221,7 +225,7 @@ func (m *Machine) handleCall(now time.Duration, d evs.Direct, fx *Effects) {
 	}
 	mayBegin := !c.calling && !m.banned && !m.leaving && m.ring.Phase() == ring.Operational
 	if mayBegin && d.Number&callRepeated != 0 {
-		m.beginRoll(now, 0, fx)
+		m.beginRoll(now, fx)
 	}
 	m.judgeRoll(now)
 }

@@ -137,6 +137,8 @@ const (
 	TimedOut
 	// LacksVoters says that updates of the replicated data wait at the daemon, and voters are absent.
 	LacksVoters
+	// Failing says that the daemon's next failure would make it stay out.
+	Failing
 )
 
 // ClusterID turns a cluster's name into the number that packets carry.

@@ -137,8 +137,8 @@ var settings = []Setting{
 		"Time without a token after which the daemons assume a failure. Raise it if healthy daemons leave the membership. Should be the same on all daemons.",
 		func(c *Config) field { return duration(&c.Timers.TokenTimeout, time.Millisecond) }},
 	{"Timers", "FastExclusion", "fast-exclusion", "WORD", "auto", OnReload,
-		"Exclude a hung daemon after about 35 ms, in clusters of 3 to 16: auto, on or off. auto does so only where no " +
-			"program notices it. Should be the same on all daemons.",
+		"Exclude a hung daemon long before TokenTimeout, in clusters of 3 to 16: auto, on or off. " +
+			"auto does so only where no program notices it. off at one daemon turns it off for all.",
 		func(c *Config) field { return choice(&c.Timers.FastExclusion, "auto", "on", "off") }},
 	{"Timers", "TimerProfile", "timer-profile", "PROFILE", "auto", OnReload,
 		"Timer defaults for one local network (LAN) or several networks (WAN). auto selects WAN if the daemons are in different networks.",

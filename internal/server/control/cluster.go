@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"slices"
-	"strings"
 	"time"
 
 	"evensong/internal/admin"
@@ -197,8 +196,10 @@ func (o others) gone(ctx context.Context, name string) error {
 		return e
 	case !listed && !heard:
 		return &admin.Error{Code: admin.CodeNotFound, Text: fmt.Sprintf("there is no daemon %.64q", name), Next: "\"evensong members\" lists all daemons"}
-	case slices.Contains(st.Flapping, name) || slices.Contains(st.Flapping, st.Me.Name):
-		e.Next = "check whether the host of " + strings.Join(st.Flapping, ", ") + " swaps, or limits the processor time"
+	case slices.Contains(st.Flapping, name):
+		return flapping(e, name)
+	case slices.Contains(st.Flapping, st.Me.Name):
+		return flapping(e, st.Me.Name)
 	case st.Starved || slices.Contains(st.Overloaded, name):
 		e.Next = "the daemons get too little processor time; give them more"
 	}
@@ -210,5 +211,12 @@ func (o others) gone(ctx context.Context, name string) error {
 			}
 		}
 	}
+	return e
+}
+
+// flapping adds to the error about a missing daemon that it, or this daemon, stays out.
+func flapping(e *admin.Error, who string) *admin.Error {
+	e.Text += ": " + who + " stalls again and again, and stays out until it is steady"
+	e.Next = "check whether the host of " + who + " swaps, or limits its processor time"
 	return e
 }

@@ -79,6 +79,7 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 		out.Clients.RefusedRequests["etcd"] = out.Clients.Etcd.Refused
 	}
 	out.Flapping = st.Flapping
+	out.FastExclusion = st.Excludable
 	out.Host.Starved, out.Host.Slowdown = st.Starved, st.Slowdown
 	out.Host.TokenTimeout, out.Host.FixedTimers = admin.Duration(st.Timeout), st.FixedTimers
 	if a.Level != nil {

@@ -145,7 +145,9 @@ func changeText(e *history.Event) string {
 			continue
 		}
 		what := some(c.Daemons) + " left"
-		if !slices.Contains(e.Gone, c.Daemons[0]) {
+		if c.Reason == membership.ReasonFlapping.String() {
+			what = some(c.Daemons) + " stays out"
+		} else if !slices.Contains(e.Gone, c.Daemons[0]) {
 			what += " the ring and returned"
 			if slices.Contains(e.Joined, c.Daemons[0]) {
 				came, stayed := history.Sides(e.Members, c.Daemons)

@@ -168,7 +168,8 @@ func TestAlerts(t *testing.T) {
 	p.start()
 
 	// A busy machine can cause the alerts about processor time, disk speed and lost packets with good reason.
-	const alerts = `ALERTS{alertname!~"Evensong(Stalls|DaemonFlaps|MembershipUnstable|CommitsSlow|PacketLoss|ReceiveBufferFull)"}`
+	const alerts = `ALERTS{alertname!~"Evensong(Stalls|DaemonFlaps|MembershipUnstable|` +
+		`CommitsSlow|PacketLoss|ReceiveBufferFull)"}`
 	p.await(time.Minute, fmt.Sprintf("count(evensong_ready == 1) == %d", len(p.targets)), "")
 	p.await(time.Minute, alerts)
 	healthy.showLocks(p)
