@@ -203,6 +203,7 @@ func (d *daemon) Receive(host int, b []byte) {
 			d.c.t.Fatal("bad join", err)
 		}
 		j.Features, j.Length = h.Features, len(b)
+		j.Condition = h.Condition
 		d.input(func(now time.Duration, fx *Effects) { d.m.HandleJoin(now, from, h.Kind == packet.KindProbe, j, fx) })
 	case packet.KindClaim:
 		p, err := packet.ParseClaim(body)

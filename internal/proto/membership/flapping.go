@@ -129,7 +129,11 @@ func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 	if f.watchAt == 0 || now < f.watchAt {
 		return
 	}
+	stalled := now-f.watchAt > t
 	f.watchAt = now + t/watchParts
+	if stalled {
+		return // the packets that have waited meanwhile come first
+	}
 	calm := now - max(m.overload.lateAt, f.backAt)
 	spared := f.byAccusation && m.Condition(now)&packet.Accusable == 0
 	kind := NoteSteady

@@ -24,10 +24,11 @@ func startedCluster(t *testing.T, n int, tweak func(int, *Config)) *cluster {
 
 func (d *daemon) runLate(delay time.Duration) {
 	d.c.Pass(delay + time.Millisecond)
-	d.input(func(now time.Duration, fx *Effects) { d.m.HandleLate(now, delay, delay, fx) })
+	d.input(func(now time.Duration, fx *Effects) { d.m.HandleLate(now, delay, 0, fx) })
 }
 
-// Late timers stretch the timers of all daemons, unless it is only one. Calm brings them back.
+// Late timers stretch the timers of a daemon, unless it is only one. The others follow unless they are a sound
+// majority. Calm brings the timers back.
 func TestSlowdown(t *testing.T) {
 	c := startedCluster(t, 3, nil)
 	d, peer := c.nodes[0], c.nodes[1]
@@ -36,6 +37,12 @@ func TestSlowdown(t *testing.T) {
 		d.runLate(300 * time.Millisecond)
 		seen = append(seen, d.m.Slowdown())
 	}
+	if slowest := peer.m.Pace().Slowest; slowest != defaultTokenTimeout {
+		t.Errorf("a sound majority waits for %v", slowest)
+	}
+	c.nodes[2].runLate(100 * time.Millisecond)
+	c.nodes[2].runLate(100 * time.Millisecond)
+	c.Pass(50 * time.Millisecond)
 	if !slices.Equal(seen, []int{1, 2, 4, 4}) || peer.m.Pace().Slowest < time.Second {
 		t.Errorf("the slowdowns are %v, and a peer waits for %v", seen, peer.m.Pace().Slowest)
 	}

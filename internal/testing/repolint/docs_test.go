@@ -236,7 +236,7 @@ func checkHeadings(t *tree) []problem {
 // checkerRow is a row of the table under "Rules and tests": a package below internal, and the rules that it checks,
 // with ranges such as "VS-1 to VS-9".
 var (
-	checkerRow = regexp.MustCompile("^\\| `(internal/[a-z/]+|replicated)` \\| ([^|]+) \\|$")
+	checkerRow = regexp.MustCompile("^\\| `(internal/[a-z/]+|replicated|evensongtest)` \\| ([^|]+) \\|$")
 	ruleRange  = regexp.MustCompile(`^([A-Z]+)-(\d+) to ([A-Z]+)-(\d+)$`)
 	ruleName   = regexp.MustCompile(`^[A-Z]+(?:-\d+)?$`)
 	ruleOfPage = regexp.MustCompile(`(?m)^\*\*((?:EVS|GRP|VS|PC|DATA|LIVE)-\d+)\b`)
