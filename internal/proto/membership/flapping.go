@@ -37,6 +37,7 @@ type flapping struct {
 	accusedIn    evs.RingID    // and on which ring
 	byAccusation bool          // the last failure was such an accusation
 	staysOut     bool
+	soundAt      time.Duration // when the others last were a sound majority, while it stays out
 	watchAt      time.Duration // the next timer while it stays out; zero: none
 }
 
@@ -60,10 +61,14 @@ func (m *Machine) countOwnFailure(now time.Duration, fx *Effects) bool {
 	}
 	f.failures++
 	f.backAt = now
-	if f.failures < flapFailures || !m.cfg.Features.Has(evs.FeatureRollCall) || m.isNeeded() {
+	if f.failures < flapFailures || !m.cfg.Features.Has(evs.FeatureRollCall) {
+		return false
+	}
+	if m.isNeeded() || !m.othersAreSound() {
 		return false
 	}
 	f.staysOut = true
+	f.soundAt = now
 	f.watchAt = now + t/watchParts
 	fx.Notes = append(fx.Notes, Note{Kind: NoteStaysOut})
 	return true
@@ -136,10 +141,14 @@ func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 	}
 	calm := now - max(m.overload.lateAt, f.backAt)
 	spared := f.byAccusation && m.Condition(now)&packet.Accusable == 0
+	if m.othersAreSound() {
+		f.soundAt = now
+	}
+	allStarve := now-f.soundAt > 2*calmTime*t // a change alone can starve the others for calmTime
 	kind := NoteSteady
 	switch {
 	case calm >= steadyTime*t<<min(f.failures-flapFailures, steadyDoublings):
-	case spared || m.isNeeded():
+	case spared || allStarve || m.isNeeded():
 		kind = NoteNeeded
 		f.failures = 0
 	default:

@@ -116,8 +116,12 @@ func (m *Machine) candidates(now time.Duration) set {
 // isAhead reports whether r has probably taken the Commit token for which this daemon waits. Among slow daemons, r says
 // so before the token arrives here. A proposal without r would make the representative give up, in each attempt.
 func (m *Machine) isAhead(r *row) bool {
-	return r.state == packet.StateForming && m.proposal.has(r.slot) && r.proposal == m.proposal &&
-		m.pace.Slowest > m.cfg.TokenTimeout
+	return r.state == packet.StateForming && m.proposal.has(r.slot) && r.proposal == m.proposal && m.hasSlowPartners()
+}
+
+// hasSlowPartners reports whether the timers are stretched, or this gather has starved daemons.
+func (m *Machine) hasSlowPartners() bool {
+	return m.pace.Slowest > m.cfg.TokenTimeout || !m.overload.ignored.and(m.proposal).empty()
 }
 
 // best is the proposal that follows from the table. Until settled, newcomers are added to a clique of the previous
@@ -172,7 +176,7 @@ func (m *Machine) maybeCommit(now time.Duration, fx *Effects) {
 		return
 	}
 	// Among slow daemons, the partners of a merge can install a ring meanwhile, and forget for a moment whom they hear.
-	lacksPartner := !m.settled && m.pace.Slowest > m.cfg.TokenTimeout && !m.core.subsetOf(m.proposal)
+	lacksPartner := !m.settled && m.hasSlowPartners() && !m.core.subsetOf(m.proposal)
 	mayWait := lacksPartner || m.settled && now < m.courtUntil
 	if mayWait && m.isCourted(now) {
 		return

@@ -12,25 +12,23 @@ import (
 // A sound majority can go on without some daemons: it has more than half of all daemons and voters, and none of its
 // daemons is starved.
 
-// isNeeded reports whether the others lack a sound majority, or need this daemon's vote to commit updates. Daemons that
-// fail as this one does are not sound: all of them may have paused together.
+// isNeeded reports whether the others have no majority without this daemon, or need its vote to commit updates.
 func (m *Machine) isNeeded() bool {
-	sound := m.soundOthers()
-	votersLack := false
-	for _, s := range m.order {
-		c := m.rows[s].condition
-		if c&packet.Failing != 0 {
-			sound.del(s)
-		}
-		votersLack = votersLack || sound.has(s) && c&packet.LacksVoters != 0
-	}
-	voteNeeded := votersLack && slices.Contains(m.dataVoters, m.cfg.Me.Name)
-	return voteNeeded || !m.haveMajority(sound)
+	others := m.others(func(r *row) bool { return r.condition&packet.StaysOut == 0 })
+	lacking := m.others(func(r *row) bool { return r.condition&packet.LacksVoters != 0 })
+	voteNeeded := !lacking.empty() && slices.Contains(m.dataVoters, m.cfg.Me.Name)
+	return voteNeeded || !m.haveMajority(others)
 }
 
-// soundOthers returns the other daemons that take part and are not starved. Their age counts from the newest row,
-// because all rows seem old after a stall of this daemon.
-func (m *Machine) soundOthers() (sound set) {
+// othersAreSound reports whether the others are a sound majority. Daemons that fail as this one does are not sound: all
+// of them may have paused together.
+func (m *Machine) othersAreSound() bool {
+	return m.haveMajority(m.others(func(r *row) bool { return !m.isStarvedPeer(r) && r.condition&packet.Failing == 0 }))
+}
+
+// others returns the other daemons that take part and match. Their age counts from the newest row, because all rows
+// seem old after a stall of this daemon.
+func (m *Machine) others(match func(*row) bool) (found set) {
 	newest := never
 	for _, s := range m.order {
 		if s != 0 {
@@ -40,11 +38,11 @@ func (m *Machine) soundOthers() (sound set) {
 	for _, s := range m.order {
 		r := m.rows[s]
 		takesPart := s != 0 && r.usable() && !r.refused && !r.kept && newest-r.rowAt <= m.windowOf(r)
-		if takesPart && !m.isStarvedPeer(r) {
-			sound.add(s)
+		if takesPart && match(r) {
+			found.add(s)
 		}
 	}
-	return sound
+	return found
 }
 
 // isStarvedPeer reports whether r says that it is starved. Daemons of older releases say that only by their timers.

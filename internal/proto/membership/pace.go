@@ -76,7 +76,7 @@ func (m *Machine) starvedMinority(now time.Duration) (starved set) {
 	if starved.empty() || !m.cfg.Features.Has(evs.FeatureRollCall) {
 		return set{}
 	}
-	sound := m.soundOthers()
+	sound := m.others(func(r *row) bool { return !m.isStarvedPeer(r) })
 	if !starved.has(0) {
 		sound.add(0)
 	}
