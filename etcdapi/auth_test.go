@@ -80,7 +80,10 @@ func (s *site) check(err error) {
 }
 
 func (s *site) write(name, text string) {
-	s.check(os.WriteFile(filepath.Join(s.dir, name), []byte(strings.ReplaceAll(text, "DIR", s.dir)), 0o600))
+	if !strings.Contains(text, "-----BEGIN") { // the random letters of PEM can spell the word
+		text = strings.ReplaceAll(text, "DIR", s.dir)
+	}
+	s.check(os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600))
 }
 
 func (s *site) configure(i int, text string) {

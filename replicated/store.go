@@ -25,7 +25,7 @@ func (f *machineCopy) claim() {
 	}
 	// run writes the snapshot when it comes to the entry, unless that has ended with a session.
 	if f.reach(f.space.ctx) == nil && !f.isWriter() {
-		f.settled(nil)
+		f.stopStoring() // a failed snapshot ends the entry too, and its error must stay
 	}
 }
 
@@ -48,6 +48,10 @@ func (f *machineCopy) settled(err error) {
 			f.space.insist(f.writes(at), []data.Write{f.entry(data.WriteDelete, data.WriterKey, nil), f.dropPieces(at + 1)})
 		}
 	}
+	f.stopStoring()
+}
+
+func (f *machineCopy) stopStoring() {
 	f.storing.Store(false)
 	f.move()
 }

@@ -48,7 +48,8 @@ var (
 	daemonFlagGroups = []flagGroup{
 		{"Daemon and cluster", strings.Fields("name cluster peer primary-rule state-dir user group")},
 		{"Traffic between daemons", strings.Fields("bind cluster-key-file packet-bytes datagram-path")},
-		{"Ring", strings.Fields("token-timeout timer-profile lookup-timeout accelerated-ring window personal-window accelerated-window")},
+		{"Ring", strings.Fields("token-timeout fast-exclusion timer-profile lookup-timeout accelerated-ring window " +
+			"personal-window accelerated-window")},
 		{"Replicated data", strings.Fields("data-voters data-durability data-limit etcd-listen etcd-advertise etcd-reads " +
 			"etcd-progress-interval etcd-token-timeout")},
 		{"Addresses for clients", strings.Fields("listen unix-socket unix-mode unix-group runtime-dir")},
