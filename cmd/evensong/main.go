@@ -99,10 +99,13 @@ func newRootCommand() *cobra.Command {
 	v := thisVersion()
 	root := &cobra.Command{
 		Use:     "evensong",
-		Short:   "Group communication: ordered messages and memberships for programs on several machines",
+		Short:   "Ordered group messages, replicated data and etcd's API for programs on several machines",
 		Version: v.Version,
 		Long: `Evensong gives programs on several machines one agreed order of events. All members of a group receive the same
-messages and the same changes of membership in the same order, also while machines crash and networks split.`,
+messages and the same changes of membership in the same order, also while machines crash and networks split.
+
+The daemons also keep replicated maps, counters and locks. With --etcd-listen, they serve etcd's API v3 to etcdctl and
+other clients of etcd.`,
 		Example: `  evensong dev          # run three daemons on this machine
   evensong join demo    # in a second terminal: talk in a group
   evensong status       # show the state of the daemons`,
