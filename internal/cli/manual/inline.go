@@ -102,7 +102,7 @@ func (r renderer) spans(text string) string {
 var topicFiles = strings.NewReplacer("../../docs/", "", "../clients/c/README.md", "client-c.md",
 	"../clients/python/README.md", "client-python.md")
 
-// link returns a link's text with the command that shows its page.
+// link returns a link's text with the command that shows its page. For a page about protocols, it names the file.
 func (r renderer) link(text, to string) string {
 	shown := r.spans(text)
 	file, _, _ := strings.Cut(to, "#")
@@ -116,6 +116,9 @@ func (r renderer) link(text, to string) string {
 		return shown + " (" + to + ")"
 	}
 	name, isPage := strings.CutSuffix(topicFiles.Replace(path.Clean(file)), ".md")
+	if strings.HasPrefix(name, "wire/") || strings.HasPrefix(name, "protocol/") {
+		return shown + " (docs/" + file + " in the source)"
+	}
 	if !isPage || strings.Contains(name, "/") || name == "README" {
 		return shown // in the source only
 	}

@@ -15,7 +15,7 @@ func TestRender(t *testing.T) {
 		{"paragraph", "one two three four five six seven eight nine ten\neleven", "    one two three four five six seven\n    eight nine ten eleven\n"},
 		{"marks", "**Set** `x  y`, a\\*b &lt; &amp; <b>5</b><br>6 <https://a.b/c>", "    Set x y, a*b < & 5 6 https://a.b/c\n"},
 		{"command stays on its line", "a word or two more, and `evensong help x`", "    a word or two more, and\n    evensong help x\n"},
-		{"links", "[b](b.md#c) [b.md](b.md) [d](#e)\n[f](protocol/g.md) [h](https://i)\n", "    b (evensong help b) evensong help b d\n    f h (https://i)\n"},
+		{"links", "[b](b.md#c) [b.md](b.md) [d](#e)\n[f](protocol/g.md) [h](https://i)\n", "    b (evensong help b) evensong help b d\n    f (docs/protocol/g.md in the source) h\n    (https://i)\n"},
 		{"links between folders", "[p](../clients/python/README.md) [i](../../docs/i.md#c) [r](../README.md)\n",
 			"    p (evensong help client-python) i\n    (evensong help i) r\n"},
 		{"picture", "![three daemons](a.svg)\n\n```mermaid\naccTitle: One order\nA --> B\n```\n", "    [picture: three daemons]\n\n    [picture: One order]\n"},
