@@ -49,6 +49,7 @@ var policy = []struct{ name, dir, may string }{
 	{"termsafe", "internal/shared/termsafe", ""},
 	{"errno", "internal/shared/errno", ""},
 	{"secret", "internal/shared/secret", ""},
+	{"textfile", "internal/shared/textfile", ""},
 	{"version", "internal/shared/version", ""},
 	{"longname", "internal/admin/longname", ""},
 	{"shm", "internal/shared/shm", ""},
@@ -60,10 +61,10 @@ var policy = []struct{ name, dir, may string }{
 	{"simui", "internal/admin/simui", ""}, // it has the simulator as a file, and imports none of it
 	{"history", "internal/admin/history", "membership"},
 	{"ping", "internal/admin/ping", "packet"},
-	{"admin", "internal/admin", "errno evs history web ping simui secret longname datajson budget"},
+	{"admin", "internal/admin", "errno evs history web ping simui secret textfile longname datajson budget"},
 	{"password", "internal/server/password", ""},
 	{"seal", "internal/server/seal", ""},
-	{"config", "internal/server/config", "node password seal secret"},
+	{"config", "internal/server/config", "node password seal secret textfile"},
 	{"virtual", "internal/sim/virtual", "packet"},
 	{"sim", "internal/sim", "check virtual disk"},
 	{"transport", "internal/server/transport", "packet errno"},
@@ -94,6 +95,7 @@ var policy = []struct{ name, dir, may string }{
 	{"repolint", "internal/testing/repolint", ""},
 	{"testcert", "internal/testing/testcert", ""},               // certificates for tests
 	{"testwait", "internal/testing/testwait", ""},               // waits for conditions in tests
+	{"testtext", "internal/testing/testtext", ""},               // texts in the encodings of editors
 	{"testport", "internal/testing/testport", ""},               // reserves ports for tests
 	{"testseed", "internal/testing/testseed", ""},               // chooses the seeds of random tests
 	{"testmutant", "internal/testing/testmutant", ""},           // plants errors in the source of a package under test
