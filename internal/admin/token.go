@@ -3,8 +3,6 @@
 package admin
 
 import (
-	"bufio"
-	"bytes"
 	"crypto/sha256"
 	"crypto/subtle"
 	"errors"
@@ -13,8 +11,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"evensong/internal/shared/secret"
+	"evensong/internal/shared/textfile"
 )
 
 // Bounds of a token file.
@@ -27,6 +27,9 @@ const (
 // Tokens are the secrets that admit clients over TCP, each with the name of its holder. Do not modify them after
 // ReadTokens.
 type Tokens struct {
+	// Warnings name the lines that are valid, but probably mean something else to their author.
+	Warnings []string
+
 	names  []string
 	hashes [][sha256.Size]byte
 	rights []rights
@@ -110,36 +113,66 @@ func ReadTokens(path string) (*Tokens, error) {
 		return nil, err
 	}
 	t := &Tokens{}
-	lines := bufio.NewScanner(bytes.NewReader(text))
-	for n := 1; lines.Scan(); n++ {
-		name, token, words, err := fieldsOf(lines.Text())
-		if err != nil {
-			return nil, fmt.Errorf("%s:%d: %w", path, n, err)
+	for i, line := range linesOf(text) {
+		err = t.add(line)
+		doubt := doubtOf(line)
+		switch {
+		case err != nil && doubt != "":
+			return nil, fmt.Errorf("%s:%d: %s. Otherwise: %w", path, i+1, doubt, err)
+		case err != nil:
+			return nil, fmt.Errorf("%s:%d: %w", path, i+1, err)
+		case doubt != "":
+			t.Warnings = append(t.Warnings, fmt.Sprintf("%s:%d: %s", path, i+1, doubt))
 		}
-		if token == "" {
-			continue
-		}
-		rights, ok := parseRights(words)
-		if !ok {
-			return nil, fmt.Errorf("%s:%d: expected a token, or a name, a token, and rights such as operate, read=SPACE or change=SPACE", path, n)
-		}
-		if len(token) < minToken || len(token) > maxToken || len(name) > 64 {
-			return nil, fmt.Errorf("%s:%d: a token needs %d to %d characters, and its name can have at most 64. Create one with: openssl rand -hex 32", path, n, minToken, maxToken)
-		}
-		if len(t.names) == maxTokens {
-			return nil, fmt.Errorf("%s:%d: more than %d tokens", path, n, maxTokens)
-		}
-		t.names = append(t.names, name)
-		t.hashes = append(t.hashes, sha256.Sum256([]byte(token)))
-		t.rights = append(t.rights, rights)
-	}
-	if err := lines.Err(); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if len(t.names) == 0 {
 		return nil, fmt.Errorf("%s: the file has no token; create one with: openssl rand -hex 32", path)
 	}
 	return t, nil
+}
+
+// linesOf returns the lines of a token file.
+func linesOf(data []byte) []string {
+	text, _ := textfile.Lines(data) // doubtOf reports zero bytes
+	return strings.Split(string(text), "\n")
+}
+
+// doubtOf names a comment in another syntax, or another encoding, in a line. It never repeats the line.
+func doubtOf(line string) string {
+	line, _, _ = strings.Cut(line, "#")
+	marker, _ := textfile.FindMarker(line)
+	switch {
+	case strings.Contains(line, "\x00"):
+		return textfile.ErrZeroBytes.Error() + "; " + textfile.SaveAsUTF8
+	case marker != "":
+		cause, advice := textfile.NoComment(marker)
+		return cause + "; " + advice
+	case !utf8.ValidString(line):
+		return "the line is " + textfile.NotUTF8 + "; " + textfile.SaveAsUTF8
+	}
+	return ""
+}
+
+// add adds the token of a line, if it has one.
+func (t *Tokens) add(line string) error {
+	name, token, words, err := fieldsOf(line)
+	if err != nil || token == "" {
+		return err
+	}
+	rights, ok := parseRights(words)
+	switch {
+	case !ok:
+		return errors.New("expected a token, or a name, a token, and rights such as operate, read=SPACE or change=SPACE")
+	case len(token) < minToken || len(token) > maxToken || len(name) > 64:
+		return fmt.Errorf("a token needs %d to %d characters, and its name can have at most 64. "+
+			"Create one with: openssl rand -hex 32", minToken, maxToken)
+	case len(t.names) == maxTokens:
+		return fmt.Errorf("more than %d tokens", maxTokens)
+	}
+	t.names = append(t.names, name)
+	t.hashes = append(t.hashes, sha256.Sum256([]byte(token)))
+	t.rights = append(t.rights, rights)
+	return nil
 }
 
 // FirstToken returns the first token of a token file, for a client.
@@ -148,8 +181,13 @@ func FirstToken(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	for i, line := range strings.Split(string(text), "\n") {
+	for i, line := range linesOf(text) {
 		_, token, _, err := fieldsOf(line)
+		doubt := doubtOf(line)
+		isUsable := len(token) >= minToken && !strings.Contains(token, "\x00")
+		if doubt != "" && !isUsable {
+			return "", fmt.Errorf("%s:%d: %s", path, i+1, doubt)
+		}
 		if err != nil {
 			return "", fmt.Errorf("%s:%d: %w", path, i+1, err)
 		}
@@ -166,6 +204,7 @@ func (t *Tokens) holder(token string) (name string, r rights) {
 	if t == nil || len(token) > maxToken {
 		return "", r
 	}
+	token = strings.TrimPrefix(token, textfile.Mark) // the commands of 0.2.0 send the mark of their file
 	hash := sha256.Sum256([]byte(token))
 	for i := range t.hashes {
 		if subtle.ConstantTimeCompare(hash[:], t.hashes[i][:]) == 1 {

@@ -78,7 +78,7 @@ func (t *TLS) Config() (*tls.Config, error) {
 		}
 	}
 	if t.Cert != "" {
-		pair, err := tls.LoadX509KeyPair(t.Cert, t.Key)
+		pair, err := config.LoadKeyPair(t.Cert, t.Key)
 		if err != nil {
 			return wrong("set --cert to a certificate and --key to its key, both in PEM", "--cert %s, --key %s: %w", t.Cert, t.Key, err)
 		}
@@ -88,13 +88,24 @@ func (t *TLS) Config() (*tls.Config, error) {
 	return secure, nil
 }
 
+// skippedIn returns a sentence about the first part of a bundle that the command could not use. Empty: there is none.
+func skippedIn(file string) string {
+	data, _ := os.ReadFile(file) // Config has reported a file that it cannot read
+	_, skipped := config.ReadAuthorities(file, data)
+	if len(skipped) == 0 {
+		return ""
+	}
+	return ". Also check " + skipped[0].String()
+}
+
 // tlsHint returns the next step after an error that has to do with TLS, or an empty text.
 func tlsHint(err error, t *TLS) string {
 	said, _ := errors.AsType[*client.Error](err)
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 			if t.CA != "" {
-				return "none of the authorities in " + t.CA + " (--ca, EVENSONG_CA) has signed the daemon's certificate; ask the daemon's operator for the right file"
+				return "none of the authorities in " + t.CA + " (--ca, EVENSONG_CA) has signed the daemon's certificate; " +
+					"ask the daemon's operator for the right file" + skippedIn(t.CA)
 			}
 			return "set --ca FILE (or EVENSONG_CA) to the certificate authority that signed the daemon's certificate"
 		}

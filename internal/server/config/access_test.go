@@ -129,7 +129,7 @@ func FuzzAccessFiles(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		list, problems := parseNetworks("f", data)
 		users, more := parsePasswords("f", data)
-		lines := strings.Count(string(plainText(data)), "\n") + 1
+		lines := strings.Count(plainText(data), "\n") + 1
 		for _, p := range append(problems, more...) {
 			if p.Line < 0 || p.Line > lines || p.Text == "" || strings.Contains(p.String(), "\n") {
 				t.Errorf("problem %q", p)

@@ -4,9 +4,13 @@ package config
 
 import (
 	"bytes"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"os"
 	"strings"
+
+	"evensong/internal/shared/textfile"
 )
 
 // Go's decoder skips the parts of a PEM file that it cannot read, and reports nothing. This file reports each of them.
@@ -16,10 +20,28 @@ const addedLineEnd = " \t \n"
 
 var pemBegin = []byte("-----BEGIN")
 
-// mendPEM undoes the two accidents of joining files: a byte order mark before a block, and a missing line end.
+// mendPEM converts UTF-16, and undoes the two accidents of joining files: a byte order mark before a block, and a
+// missing line end.
 func mendPEM(data []byte) []byte {
-	data = bytes.ReplaceAll(data, []byte("\ufeff"), nil)
+	isMixed := bytes.Contains(data, pemBegin) && bytes.IndexByte(data, 0) >= 0
+	if !isMixed { // of a mixed file, only the blocks in ASCII count, and readBundle warns
+		data, _ = textfile.Lines(data)
+	}
+	data = bytes.ReplaceAll(data, []byte(textfile.Mark), nil)
 	return bytes.ReplaceAll(data, []byte("----------BEGIN"), []byte("-----"+addedLineEnd+"-----BEGIN"))
+}
+
+// LoadKeyPair reads a certificate and its key, in each form that TLSCertificate and TLSKey may have.
+func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, err := os.ReadFile(certFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := os.ReadFile(keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(mendPEM(cert), mendPEM(key))
 }
 
 // ReadAuthorities returns the certificates of a bundle in PEM; nil: it has none. It warns of each part that it skips.
@@ -41,12 +63,17 @@ func readBundle(file string, data []byte) (certificates []*x509.Certificate, ski
 		skipped = append(skipped, p)
 	}
 	const again = "copy the whole certificate again, from -----BEGIN to -----END, without indentation"
-	parts := bytes.Split(mendPEM(data), pemBegin)
+	data = mendPEM(data)
+	parts := bytes.Split(data, pemBegin)
 	line := 1
+	inComment := false // between /* and */, which mean nothing in PEM
 	for i, part := range parts[1:] {
 		before := parts[i]
 		line += bytes.Count(before, []byte("\n")) - bytes.Count(before, []byte(addedLineEnd))
 		startsLine := i == 0 && len(before) == 0 || bytes.HasSuffix(before, []byte("\n"))
+		opened := bytes.LastIndex(append([]byte("\n"), before...), []byte("\n/*"))
+		closed := bytes.LastIndex(before, []byte("*/"))
+		inComment = opened > closed || inComment && closed < 0
 		block, _ := pem.Decode(append(bytes.Clone(pemBegin), part...))
 		switch {
 		case block == nil || !startsLine || len(block.Headers) > 0 && block.Type == "CERTIFICATE":
@@ -62,13 +89,17 @@ func readBundle(file string, data []byte) (certificates []*x509.Certificate, ski
 				continue
 			}
 			certificates = append(certificates, c)
+			if inComment {
+				cause, _ := textfile.NoComment("/*")
+				skip(line, cause+", so the daemon uses this certificate after /*", "remove the certificate, or the /*")
+			}
 		}
 	}
 	if bytes.Count(data, []byte("-----END")) >= len(parts) {
 		skip(0, "a block has no line -----BEGIN, so the daemon does not use it", again)
 	}
 	if bytes.IndexByte(data, 0) >= 0 {
-		skip(0, "the file has binary data, such as DER or UTF-16, which the daemon does not use",
+		skip(0, "the file has binary data, such as DER or a part in UTF-16, which the daemon does not use",
 			"write each certificate in PEM, as ASCII; convert DER with: openssl x509 -inform der -in FILE")
 	}
 	return certificates, skipped

@@ -34,7 +34,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil && (!isProblems || problems.Errors() == 0) {
 			t.Fatalf("error without an error: %#v", err)
 		}
-		lines := strings.Split(string(plainText(data)), "\n")
+		lines := strings.Split(plainText(data), "\n")
 		for _, p := range append(problems, c.Warnings...) {
 			if p.Line == 0 {
 				continue

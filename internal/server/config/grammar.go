@@ -24,6 +24,10 @@ type reader struct {
 	open     []token // unclosed braces around the next token
 	unclosed int     // braces reported as not closed: as many later } are no mistake
 
+	hasMarkers    bool // a token begins like a comment in another syntax
+	skipsComments bool // such a token is an error, and begins a comment
+	doubted       int  // the last line with a warning of doubt
+
 	segments    [][]segmentAddr // the addresses of each segment
 	padded      int             // addresses with leading zeros
 	firstPadded Problem         // about the first of them

@@ -11,6 +11,7 @@ import (
 
 	"evensong/internal/proto/frame"
 	"evensong/internal/server/password"
+	"evensong/internal/shared/textfile"
 )
 
 // passwords are the users of the method PWORD and their hashes.
@@ -88,6 +89,14 @@ func (r *passwordsReader) entry(text string, col int) {
 		return
 	}
 	r.users[user] = hash
+	marker := textfile.Marker(user)
+	if marker != "" {
+		cause, advice := textfile.NoComment(marker)
+		r.report(Warning, col, "for a comment, "+advice, "%s, so the line admits the user %s", cause, shown(user))
+	}
+	if !utf8.ValidString(user) {
+		r.report(Warning, col, textfile.SaveAsUTF8, "user %s is %s", shown(user), textfile.NotUTF8)
+	}
 	if password.IsWeak(hash) {
 		r.weak = append(r.weak, user)
 	}

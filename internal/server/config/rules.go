@@ -51,13 +51,12 @@ func ParseRules(name string, data []byte, deny bool) (*access.Rules, error) {
 
 // parseRules reads a file that holds nothing but rules.
 func parseRules(file string, data []byte) ([]access.Rule, Problems) {
-	r := &reader{file: file, seen: make(map[string]place)}
-	data, wrong := textOf(data)
+	data, wrong, hint := textOf(data, "a file of access rules")
 	if wrong != "" {
-		r.errorf(place{1, 1}, "check that the path names a file of access rules", "%s", wrong)
-		return nil, r.problems
+		return nil, Problems{{File: file, Line: 1, Col: 1, Severity: Error, Text: wrong, Hint: hint}}
 	}
-	rules := r.rules(r.lex(data))
+	var rules []access.Rule
+	r := withComments(file, func(r *reader) { rules = r.rules(r.lex(data)) })
 	r.countRules(rules, place{1, 1})
 	r.limit("check that this is a file of access rules; then correct these errors first")
 	return rules, r.problems.sorted()

@@ -196,7 +196,7 @@ func FuzzRules(f *testing.F) {
 			return // keeps the fuzzer fast
 		}
 		rules, problems := parseRules("f", data)
-		lines := strings.Count(string(plainText(data)), "\n") + 1
+		lines := strings.Count(plainText(data), "\n") + 1
 		for _, p := range problems {
 			if p.Line < 0 || p.Line > lines || p.Text == "" || strings.Contains(p.String(), "\n") {
 				t.Errorf("problem %q", p)

@@ -139,17 +139,23 @@ func (c *Config) HasPeers() bool { return c.Origin("peer").Kind > FromFile }
 //
 // With an error of type Problems, the Config has all readable settings. Commands show it, but no daemon uses it.
 func Parse(name string, data []byte) (Config, error) {
-	r := &reader{file: name, seen: make(map[string]place)}
-	r.cfg = Config{Source: name, Ranked: true, origins: make(map[string]Origin), where: places{file: name}}
-	data, wrong := textOf(data)
-	hint := "check that the path names a spread.conf"
+	r := withComments(name, func(r *reader) { r.configuration(data) })
+	var err error
+	r.cfg.Warnings, err = r.problems.split()
+	return r.cfg, err
+}
+
+// configuration reads a whole file in the format of spread.conf.
+func (r *reader) configuration(data []byte) {
+	r.cfg = Config{Source: r.file, Ranked: true, origins: make(map[string]Origin), where: places{file: r.file}}
+	data, wrong, hint := textOf(data, "a spread.conf")
 	if looksLikeTOML(data) {
 		wrong = "the file looks like TOML, which Evensong cannot read"
 		hint = "use the format of spread.conf, or flags and EVENSONG_* variables"
 	}
 	if wrong != "" {
 		r.errorf(place{1, 1}, hint, "%s", wrong)
-		return r.cfg, r.problems
+		return
 	}
 	r.tokens = r.lex(data)
 	r.statements()
@@ -158,9 +164,6 @@ func Parse(name string, data []byte) (Config, error) {
 	}
 	r.finish()
 	r.limit("check that this is a spread.conf; then correct these errors first")
-	var err error
-	r.cfg.Warnings, err = r.problems.split()
-	return r.cfg, err
 }
 
 var (

@@ -14,6 +14,16 @@ type place struct{ line, col int }
 
 func (p place) before(q place) bool { return p.line < q.line || p.line == q.line && p.col < q.col }
 
+// after returns the place behind a text that begins at p.
+func (p place) after(text string) place {
+	last := strings.LastIndexByte(text, '\n')
+	if last >= 0 {
+		p = place{p.line + strings.Count(text, "\n"), 1}
+	}
+	p.col += utf8.RuneCountInString(text[last+1:])
+	return p
+}
+
 type tokenKind uint8
 
 const (
@@ -91,19 +101,25 @@ const virtualKeyword = "VirtualID"
 // addresses of a segment it skips commas and semicolons, and in a segment it skips VirtualID = NUMBER.
 func (r *reader) lex(data []byte) []token {
 	var out []token
+	var before token
 	separators, depth := "", 0 // depth counts the open braces of a segment
 	r.end = place{1, 1}
 	for s := string(data); s != ""; {
 		kind, n := scan(s, separators)
 		afterEqual := len(out) > 0 && out[len(out)-1].value == "="
-		if strings.HasPrefix(s, "//") && !afterEqual { // a value may be the path of a network share
-			r.errorf(r.end, "write # in place of //", "comments begin with #")
-			kind, n = tokenEnd, lineLength(s)
+		if !afterEqual { // a value may be the path of a network share
+			comment := r.foreignComment(s, separators != "")
+			if comment > 0 {
+				kind = tokenEnd
+				n = comment
+			}
 		}
 		t := token{r.end, kind, s[:n]}
 		s = s[n:]
-		if r.end.col += utf8.RuneCountInString(t.value); t.value == "\n" {
-			r.end = place{r.end.line + 1, 1}
+		r.end = r.end.after(t.value)
+		if kind != tokenEnd {
+			r.doubt(before, t, s)
+			before = t
 		}
 		last := len(out) - 1
 		switch {

@@ -141,6 +141,7 @@ func (c *Control) Open(h *host.Host) (err error) {
 		if sc.Tokens, err = admin.ReadTokens(a.TokenFile); err != nil {
 			return fmt.Errorf("%w: admin token file: %w", host.ErrConfig, err)
 		}
+		c.warnOf(sc.Tokens)
 	}
 	if a.CertFile != "" {
 		_, err := c.RenewCertificate()
@@ -174,7 +175,7 @@ func (c *Control) Open(h *host.Host) (err error) {
 // RenewCertificate reads the certificate for TCP, and describes it if it is new. After an error, the old one stays.
 func (c *Control) RenewCertificate() (text string, err error) {
 	a := c.cfg.Load()
-	pair, err := tls.LoadX509KeyPair(a.CertFile, a.KeyFile)
+	pair, err := config.LoadKeyPair(a.CertFile, a.KeyFile)
 	if err != nil {
 		return "", fmt.Errorf("cannot load the admin certificate %s and its key %s: %w. Both files must be PEM",
 			a.CertFile, a.KeyFile, err)
@@ -189,7 +190,21 @@ func (c *Control) RenewCertificate() (text string, err error) {
 // ReloadTokens reads a token file, and reports whether its tokens are new. After an error, the old tokens stay.
 func (c *Control) ReloadTokens(path string) (changed bool, err error) {
 	tokens, err := admin.ReadTokens(path)
-	return err == nil && c.server.SetTokens(tokens), err
+	if err != nil {
+		return false, err
+	}
+	changed = c.server.SetTokens(tokens)
+	if changed {
+		c.warnOf(tokens)
+	}
+	return changed, nil
+}
+
+// warnOf logs the warnings of a token file.
+func (c *Control) warnOf(tokens *admin.Tokens) {
+	for _, warning := range tokens.Warnings {
+		c.log().Warn("a line of the admin token file probably has a mistake", "reason", warning)
+	}
 }
 
 // openSocket makes the Unix socket.

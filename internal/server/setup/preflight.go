@@ -52,9 +52,13 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 		}
 	}
 	if c.Admin.TokenFile != "" {
-		_, err := admin.ReadTokens(c.Admin.TokenFile)
+		tokens, err := admin.ReadTokens(c.Admin.TokenFile)
 		if err != nil {
 			add(config.Warning, "the daemon does not start with this file", "AdminTokenFile: %v", err)
+		} else {
+			for _, warning := range tokens.Warnings {
+				add(config.Warning, "until then, the token of this line is valid", "AdminTokenFile: %s", warning)
+			}
 		}
 	}
 	out = append(out, unreadableFiles(c)...)

@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package admin
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"evensong/internal/testing/testtext"
+)
+
+// The daemon and its clients read a token file in each encoding, and name a comment in another syntax.
+func TestSavedTokenFiles(t *testing.T) {
+	const token = "0123456789abcdef0123"
+	type row struct{ file, refusal, warning string }
+	rows := []row{
+		{file: "# K\xf6ln\n" + token},
+		{file: testtext.Forms("# tokens\n")["UTF-16LE with mark"] + token + "\n"},
+		{file: "; a note\n" + token, refusal: "f:1: comments begin with #"},
+		{file: "// tokens\n" + token, refusal: "f:1: comments begin with #"},
+		{file: "/*\n" + token + "\n*/", refusal: "f:1: comments begin with #"},
+		{file: token + " -- for Ann", refusal: "f:1: comments begin with #"},
+		{file: "# tokens\n" + testtext.Forms(token + "\n")["UTF-16LE without mark"], refusal: "UTF-16"},
+		{file: "; " + token, warning: "f:1: comments begin with #"},
+		{file: "//ann " + token, warning: "f:1: comments begin with #"},
+		{file: "j\xfcrgen " + token, warning: "Latin-1"},
+	}
+	for _, form := range testtext.Forms(token + "\n") {
+		rows = append(rows, row{file: form})
+	}
+	path := filepath.Join(t.TempDir(), "f")
+	for _, c := range rows {
+		err := os.WriteFile(path, []byte(c.file), 0o600)
+		if err != nil {
+			t.Fatal(err)
+		}
+		tokens, ofDaemon := ReadTokens(path)
+		first, ofClient := FirstToken(path)
+		if c.refusal != "" {
+			for _, err := range []error{ofDaemon, ofClient} {
+				if err == nil || !strings.Contains(err.Error(), c.refusal) {
+					t.Errorf("%q: %v; want %s", c.file, err, c.refusal)
+				}
+			}
+			continue
+		}
+		name, _ := tokens.holder(token)
+		marked, _ := tokens.holder("\ufeff" + token)
+		if name == "" || marked == "" || first != token {
+			t.Errorf("%q: holder %q, %v; first token %q, %v", c.file, name, ofDaemon, first, ofClient)
+			continue
+		}
+		said := strings.Join(tokens.Warnings, "\n")
+		if !strings.Contains(said, c.warning) || (said == "") != (c.warning == "") {
+			t.Errorf("%q: warnings %q; want %q", c.file, said, c.warning)
+		}
+	}
+}

@@ -1,0 +1,154 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package config
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/internal/shared/textfile"
+	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testtext"
+)
+
+const (
+	savedSegment = "Spread_Segment 10.1.1.255 {\n alpha 10.1.1.3%s\n}\n"
+	savedKey     = "b97a1c5ed4c97977b9a790aeb300ba29c6132dec6ccddbcd80d019dbbc4c471c"
+	savedHash    = "$2b$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy"
+)
+
+// plainText returns the text to which the places of problems refer.
+func plainText(data []byte) string {
+	text, _ := textfile.Lines(data)
+	return string(text)
+}
+
+// savedFiles has a parser for each kind of file. It returns the number of entries, and the problems.
+var savedFiles = map[string]func(data []byte) (int, Problems){
+	"configuration": func(data []byte) (int, Problems) {
+		c, err := Parse("f", data)
+		problems, failed := errors.AsType[Problems](err)
+		if failed {
+			return 0, problems
+		}
+		return len(c.Daemons), c.Warnings
+	},
+	"rules": func(data []byte) (int, Problems) {
+		list, problems := parseRules("f", data)
+		return len(list), problems
+	},
+	"addresses": func(data []byte) (int, Problems) {
+		list, problems := parseNetworks("f", data)
+		return len(list), problems
+	},
+	"passwords": func(data []byte) (int, Problems) {
+		users, problems := parsePasswords("f", data)
+		return len(users), problems
+	},
+	"keys": func(data []byte) (int, Problems) {
+		keys, problems := parseKeys("f", data)
+		if keys == nil {
+			return 0, problems
+		}
+		return len(keys.IDs()), problems
+	},
+	"authorities": func(data []byte) (int, Problems) {
+		list, problems := readBundle("f", data)
+		return len(list), problems
+	},
+}
+
+// Each kind of file has the same meaning in each encoding, and names a comment in another syntax.
+func TestSavedFiles(t *testing.T) {
+	for kind, text := range map[string]string{
+		"configuration": fmt.Sprintf(savedSegment, ""), "rules": "allow join group=chat\n", "addresses": "10.0.0.1\n",
+		"passwords": "alice:" + savedHash + "\n", "keys": savedKey + "\n", "authorities": string(testcert.New(t).PEM),
+	} {
+		forms := testtext.Forms(text)
+		forms["Latin-1 in a comment"] = "# K\xf6ln\n" + text
+		forms["joined files"] = "# one\n\ufeff" + text
+		for name, form := range forms {
+			n, problems := savedFiles[kind]([]byte(form))
+			if n != 1 || len(problems) > 0 {
+				t.Errorf("%s, %s: %d entries, %v", kind, name, n, problems)
+			}
+		}
+		_, problems := savedFiles[kind]([]byte(text + forms["UTF-16LE without mark"]))
+		if !strings.Contains(problems.Error(), "UTF-16") {
+			t.Errorf("%s with a part in UTF-16: %v", kind, problems)
+		}
+		if kind == "authorities" {
+			continue // PEM allows any text between its blocks
+		}
+		for _, comment := range []string{"; a note", "// a note", "/* it's a note */", "-- a note", ";note"} {
+			files := []string{comment + "\n" + text, text + comment, strings.TrimSpace(text) + " " + comment + "\n"}
+			for _, file := range files {
+				_, problems := savedFiles[kind]([]byte(file))
+				isQuick := len(problems) == 1 || kind == "configuration" && len(problems) == 2
+				if !isQuick || !strings.Contains(problems.Error(), "write #") {
+					t.Errorf("%s, %q: %v", kind, file, problems)
+				}
+			}
+		}
+	}
+}
+
+// A file that a release has accepted keeps its entries, with a warning if it probably means something else.
+func TestSavedFilesKeepTheirMeaning(t *testing.T) {
+	segment := func(rest string) string { return fmt.Sprintf(savedSegment, rest) }
+	for _, c := range []struct {
+		kind, file string
+		entries    int
+		warning    string // empty: none
+	}{
+		{"configuration", segment(" ; first host"), 3, "comments begin with #"},
+		{"configuration", segment("; primary"), 2, "comments begin with #"},
+		{"configuration", segment("\n;beta 10.1.1.4"), 2, "comments begin with #"},
+		{"configuration", segment("\n--beta 10.1.1.4"), 2, "comments begin with #"},
+		{"configuration", segment("; beta 10.1.1.4;"), 2, ""},
+		{"configuration", segment(" ; # a note"), 1, ""},
+		{"configuration", segment("") + "EventLogFile = //host/log\n", 1, ""},
+		{"configuration", segment("") + "EventLogFile = log;old\n", 1, "comments begin with #"},
+		{"configuration", segment("") + "EventLogFile = K\xf6ln\n", 1, "Latin-1"},
+		{"rules", "deny join group=secret;\n", 1, "comments begin with #"},
+		{"rules", "deny join group=\"a;b\" space=/*\n", 1, "needs the operation"},
+		{"rules", "deny join user=j\xfcrgen\n", 1, "Latin-1"},
+		{"passwords", ";alice:" + savedHash, 1, "comments begin with #"},
+		{"passwords", "j\xfcrgen:" + savedHash, 1, "Latin-1"},
+		{"keys", "//" + strings.Repeat("Ab3", 13) + "xA=", 1, ""},
+		{"authorities", testtext.Forms("#\n")["UTF-16BE with mark"] + string(testcert.New(t).PEM), 1, "UTF-16"},
+		{"authorities", "/*\n" + string(testcert.New(t).PEM) + "*/\n", 1, "comments begin with #"},
+	} {
+		n, problems := savedFiles[c.kind]([]byte(c.file))
+		isNamed := strings.Contains(problems.Error(), c.warning) && (c.warning == "") == (len(problems) == 0)
+		if n != c.entries || problems.Errors() > 0 || !isNamed {
+			t.Errorf("%s, %q: %d entries, %v; want %d, %q", c.kind, c.file, n, problems, c.entries, c.warning)
+		}
+	}
+}
+
+func TestSavedKeyPairs(t *testing.T) {
+	pair := testcert.New(t).Named("alpha")
+	keys := testtext.Forms(string(pair.Key))
+	c := &Config{}
+	c.TLS.CertFile = filepath.Join(t.TempDir(), "cert")
+	c.TLS.KeyFile = filepath.Join(t.TempDir(), "key")
+	for name, cert := range testtext.Forms(string(pair.Cert)) {
+		for path, text := range map[string]string{c.TLS.CertFile: cert, c.TLS.KeyFile: keys[name]} {
+			err := os.WriteFile(path, []byte(text), 0o600)
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		_, ofDaemon := LoadTLS(c, time.Now())
+		_, ofOthers := LoadKeyPair(c.TLS.CertFile, c.TLS.KeyFile)
+		if ofDaemon != nil || ofOthers != nil {
+			t.Errorf("%s: %v, %v", name, ofDaemon, ofOthers)
+		}
+	}
+}
