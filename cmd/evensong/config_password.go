@@ -8,12 +8,14 @@ import (
 	"io"
 	"os"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
 	"evensong/internal/cli"
 	"evensong/internal/server/config"
+	"evensong/internal/shared/textfile"
 )
 
 // newConfigPasswordCommand prints a line for the password file.
@@ -49,7 +51,11 @@ Exit status: 0 success, 2 wrong usage, or a user or password that clients cannot
 func readPassword(in io.Reader, prompts io.Writer) (string, error) {
 	file, isFile := in.(*os.File)
 	if !isFile || !term.IsTerminal(int(file.Fd())) {
-		text, err := io.ReadAll(io.LimitReader(in, 4096))
+		text, err := io.ReadAll(io.LimitReader(textfile.NewReader(in), 4096))
+		if !utf8.Valid(text) {
+			fmt.Fprintf(prompts, "warning: the password is %s, so clients must send the same bytes; otherwise %s\n",
+				textfile.NotUTF8, textfile.SaveAsUTF8)
+		}
 		return strings.TrimRight(string(text), "\r\n"), err
 	}
 	var typed [2]string

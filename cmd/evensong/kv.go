@@ -230,15 +230,20 @@ majority does not count. Another put with --ttl renews the key, and any other pu
 			if ttl > 0 {
 				r.TTL = new(datajson.SecondsOf(ttl))
 			}
-			if exact || datajson.IsStore(r.Space, r.Map) {
+			if raw || datajson.IsStore(r.Space, r.Map) {
 				r.Bytes = value
 				return s.Do(ctx, r, f.out(cmd))
 			}
-			r.Value, r.Bytes = datajson.ParseValue(value)
+			if exact {
+				r.Bytes = value
+			} else {
+				r.Value, r.Bytes = datajson.ParseValue(value)
+			}
 			if err := s.Do(ctx, r, f.out(cmd)); err != nil {
 				return err
 			}
-			if text := kv.Warning(value); text != "" {
+			text := kv.Warning(value, exact)
+			if text != "" {
 				fmt.Fprintln(cmd.ErrOrStderr(), text)
 			}
 			return nil

@@ -5,16 +5,20 @@ package data
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"evensong/internal/proto/datajson"
+	"evensong/internal/shared/textfile"
 )
 
 // A backup is text. The first line has the format, each further one an entry (datajson.Line), and the last one a
@@ -138,7 +142,11 @@ func entryOf(l *datajson.Line) entry { return entry{l.Map + l.Counter, l.Key} }
 // read reads a whole backup, and checks it. An edited one may lack its last line, or have a wrong one.
 func read(r io.Reader, edited bool) (*backup, error) {
 	b := &backup{named: map[string]bool{}}
-	err := b.readLines(bufio.NewReaderSize(r, 64<<10), edited)
+	text := textfile.NewReader(r)
+	err := b.readLines(bufio.NewReaderSize(text, 64<<10), edited)
+	if errors.Is(err, errChecksum) && text.IsUTF16() {
+		return nil, fmt.Errorf("%w. It is in UTF-16, and PowerShell's > can change characters; export with -f FILE", err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -163,9 +171,6 @@ func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
 	b.cut = edited
 	for n := 1; ; n++ {
 		line, err = readLine(in, line[:0])
-		if n == 1 && edited {
-			line = bytes.TrimPrefix(line, []byte(datajson.ByteOrderMark))
-		}
 		isEnd := false
 		switch {
 		case errors.Is(err, io.EOF) && b.format == "":
@@ -173,18 +178,18 @@ func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
 		case err == io.EOF && edited:
 			return nil
 		case err == io.EOF:
-			return errors.New("the file is truncated: the last line is missing")
+			return errors.New("the file is truncated: the last line is missing; if you have cut it, add --edited")
 		case err != nil:
 			return fmt.Errorf("line %d: %w", n, err)
 		case edited && len(bytes.TrimSpace(line)) == 0:
 		case b.format == "":
-			err = b.begin(line)
+			err = b.begin(line, n)
 		default:
 			isEnd, err = b.add(line)
 			if err != nil && !edited && line[len(line)-1] != '\n' {
 				err = fmt.Errorf("the file is truncated: line %d is not complete", n)
 			} else if err != nil {
-				err = fmt.Errorf("line %d: %w", n, err)
+				err = fmt.Errorf("line %d: %w", n, cmp.Or(causeIn(line), err))
 			}
 		}
 		switch {
@@ -288,20 +293,54 @@ func readLine(r *bufio.Reader, b []byte) ([]byte, error) {
 	}
 }
 
-// begin reads the first line.
-func (b *backup) begin(line []byte) error {
+// causeIn returns the reason why a line is not JSON, if an editor or a shell is the probable cause.
+func causeIn(line []byte) error {
+	comment := textfile.CommentInJSON(line)
 	switch {
-	case bytes.HasPrefix(line, []byte("\x1f\x8b")):
+	case bytes.IndexByte(line, 0) >= 0:
+		return fmt.Errorf("%w; %s", textfile.ErrZeroBytes, textfile.SaveAsUTF8)
+	case comment >= 0 && (json.Valid(line[:comment]) || len(bytes.TrimSpace(line[:comment])) == 0):
+		return errors.New("an export has no comments; remove this one")
+	case !utf8.Valid(line):
+		return fmt.Errorf("the line is %s; %s", textfile.NotUTF8, textfile.SaveAsUTF8)
+	case bytes.HasPrefix(line, []byte(textfile.Mark)):
+		return errors.New("the line begins with a byte order mark, as a joined file does; remove the mark")
+	}
+	return nil
+}
+
+// laterLine matches the lines of an export after the first one, also a part of such a line.
+var laterLine = regexp.MustCompile(`"(map|counter|machine|key|value|text|bytes|space|entries|lease|auth|user|role)":`)
+
+// noHeader returns the error for line n, which stands in the place of the first line of an export.
+func noHeader(line []byte, n int) error {
+	cause := causeIn(line)
+	switch {
+	case len(bytes.TrimSpace(line)) == 0:
+		return fmt.Errorf("line %d is blank; if you have edited the file, add --edited", n)
+	case textfile.HasControls(line):
+		return errNoBackup
+	case laterLine.Match(line) && !bytes.Contains(line, []byte(formatKind)):
+		return errors.New(`the file lacks the first line of an export, which has "format"; ` +
+			"put that line before whole lines of the export, and add --edited")
+	case cause != nil && utf8.Valid(line):
+		return fmt.Errorf("line %d: %w", n, cause)
+	}
+	return errNoBackup
+}
+
+// begin reads the first line that is not blank, which has the number n.
+func (b *backup) begin(line []byte, n int) error {
+	if bytes.HasPrefix(line, []byte("\x1f\x8b")) {
 		return errors.New(`the file is not from "evensong data export", but from gzip; pipe it through gunzip`)
-	case bytes.HasPrefix(line, []byte("\xff\xfe")), bytes.HasPrefix(line, []byte("\xfe\xff")):
-		return errors.New("the file is in UTF-16; save it as UTF-8, and add --edited")
-	case bytes.HasPrefix(line, []byte(datajson.ByteOrderMark)):
-		return errors.New("an editor has added a byte order mark to the file; add --edited")
 	}
 	var h struct{ Format, Space string } // the other fields are for people
 	err := json.Unmarshal(line, &h)
 	if err != nil || !strings.HasPrefix(h.Format, formatKind) {
-		return errNoBackup
+		return noHeader(line, n)
+	}
+	if !utf8.Valid(line) && strings.ContainsRune(h.Space, utf8.RuneError) {
+		return fmt.Errorf("line %d: %w", n, causeIn(line))
 	}
 	b.format = h.Format
 	switch {
@@ -318,6 +357,8 @@ func (b *backup) begin(line []byte) error {
 
 var errNoBackup = errors.New(`the file is not from "evensong data export", and is no snapshot of etcd`)
 
+var errChecksum = errors.New("the file is damaged: its checksum is wrong; if you have edited it, add --edited")
+
 // parseEnd reads the last line.
 func parseEnd(line []byte) (e end, err error) {
 	if json.Unmarshal(line, &e) != nil {
@@ -333,7 +374,7 @@ func (b *backup) finish(line []byte, sum string) error {
 		return err
 	}
 	if e.Entries != b.entries || e.Sum != sum {
-		return errors.New("the file is damaged: its checksum is wrong; if you have edited it, add --edited")
+		return errChecksum
 	}
 	return nil
 }

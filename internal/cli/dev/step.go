@@ -10,6 +10,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"evensong/internal/shared/textfile"
 )
 
 // keyLine lists the keys. shortKeyLine is for a narrow screen.
@@ -117,7 +119,7 @@ func read(ctx context.Context, in io.Reader, lines chan<- string, p *printer) {
 		}
 	}
 	if p.screen == nil {
-		for s := bufio.NewScanner(in); s.Scan(); {
+		for s := bufio.NewScanner(textfile.NewReader(in)); s.Scan(); {
 			if strings.TrimSpace(s.Text()) != "" && !pass(s.Text()) {
 				return
 			}

@@ -20,6 +20,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/shared/termsafe"
+	"evensong/internal/shared/textfile"
 )
 
 // Transaction is a request for several changes at once. Requests have conditions about versions only. So this package
@@ -37,14 +38,19 @@ type expected struct {
 	bytes []byte
 }
 
+// maxStepsBytes bounds the input of a transaction. ReadSteps refuses a larger one.
+const maxStepsBytes = 2 * data.MaxUpdate
+
 // ReadSteps reads the steps of a transaction from an input: one on each line. Lines that begin with # are comments. A
 // transaction in JSON is one step.
 func ReadSteps(in io.Reader) ([]string, error) {
-	text, err := io.ReadAll(io.LimitReader(in, 2*data.MaxUpdate))
+	text, err := io.ReadAll(io.LimitReader(textfile.NewReader(in), maxStepsBytes+1))
 	if err != nil {
 		return nil, err
 	}
-	text = bytes.TrimPrefix(text, []byte(datajson.ByteOrderMark))
+	if len(text) > maxStepsBytes {
+		return nil, cli.Exit(cli.ExitUsage, fmt.Errorf("the input is larger than %d bytes; split it", maxStepsBytes))
+	}
 	if isJSON(string(text)) {
 		return []string{string(text)}, nil
 	}
@@ -66,16 +72,63 @@ func ParseTransaction(space string, steps []string) (*Transaction, error) {
 	var err error
 	if len(steps) == 1 && isJSON(steps[0]) {
 		if t.Request, err = datajson.ParseTransaction(space, []byte(steps[0])); err != nil {
+			if textfile.CommentInJSON([]byte(steps[0])) >= 0 {
+				err = fmt.Errorf("%w; JSON has no comments, so remove them", err)
+			}
 			return nil, cli.Exit(cli.ExitUsage, err)
 		}
 		return t, nil
 	}
 	for _, step := range steps {
 		if err := t.add(step); err != nil {
-			return nil, cli.Exit(cli.ExitUsage, fmt.Errorf("%.100q: %w", step, err))
+			return nil, cli.Exit(cli.ExitUsage, fmt.Errorf("%.100q: %w", step, causeIn(step, err)))
 		}
 	}
 	return t, nil
+}
+
+const ownLine = "a comment needs its own line, which begins with #"
+
+// causeIn adds the probable cause to the error of a step: its encoding, or a comment.
+func causeIn(step string, err error) error {
+	marker := textfile.Marker(strings.TrimSpace(step))
+	switch {
+	case strings.Contains(step, "\x00"):
+		return fmt.Errorf("%w; %s", textfile.ErrZeroBytes, textfile.SaveAsUTF8)
+	case strings.HasPrefix(step, textfile.Mark):
+		return errors.New("the step begins with a byte order mark, as a joined file does; remove the mark")
+	case marker != "":
+		cause, advice := textfile.NoComment(marker)
+		return errors.New(cause + "; " + advice)
+	case hasComment(step):
+		return fmt.Errorf("%w; %s", err, ownLine)
+	}
+	return err
+}
+
+// hasComment reports whether a word after the first one is the marker of a comment.
+func hasComment(text string) bool {
+	words := strings.Fields(text)
+	isMarker := func(word string) bool { return word == "#" || word == textfile.Marker(word) }
+	return len(words) > 1 && slices.ContainsFunc(words[1:], isMarker)
+}
+
+// doubt warns of a value that has a comment, further steps, or another encoding in it.
+func (t *Transaction) doubt(name, value string) {
+	encoding := textfile.OtherEncoding([]byte(value))
+	problem := ""
+	switch {
+	case encoding != "":
+		problem = "is " + encoding + "; " + textfile.SaveAsUTF8
+	case json.Valid([]byte(value)):
+	case strings.Contains(value, "\r") && !strings.Contains(value, "\n"):
+		problem = "includes a carriage return and the text after it; end each step with a newline"
+	case hasComment(value):
+		problem = "includes the rest of the line; " + ownLine
+	}
+	if problem != "" {
+		t.warnings = append(t.warnings, fmt.Sprintf("warning: the value of %s %s", termsafe.Name(name), problem))
+	}
 }
 
 // add adds a step.
@@ -92,6 +145,7 @@ func (t *Transaction) add(step string) error {
 	n := Name("", name)
 	switch verb {
 	case "if":
+		t.doubt(name, strings.TrimPrefix(rest, "= "))
 		return t.addCondition(n, rest)
 	case datajson.DoPut, datajson.DoDelete:
 		if n.Key == "" {
@@ -103,6 +157,7 @@ func (t *Transaction) add(step string) error {
 				return errors.New("put needs a value after MAP/KEY")
 			}
 			s.Value, s.Bytes = datajson.ParseValueFor(t.Space, n.Map, []byte(rest))
+			t.doubt(name, rest)
 			if strayTTL.MatchString(rest) && !json.Valid([]byte(rest)) {
 				t.warnings = append(t.warnings, fmt.Sprintf("warning: --ttl is a part of the value of %s; "+
 					"for a time to live, write: put --ttl 30s MAP/KEY VALUE", termsafe.Name(name)))

@@ -7,13 +7,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"evensong/internal/cli"
 	"evensong/internal/proto/data"
-	"evensong/internal/proto/datajson"
+	"evensong/internal/shared/textfile"
 )
 
 // ReadValue reads a value from an input. A raw value keeps all its bytes, and so does a binary one: exact is true then.
@@ -33,24 +34,44 @@ func ReadValue(in io.Reader, raw bool) (value []byte, exact bool, err error) {
 
 // isBinary reports whether a value is not UTF-8, or has control characters other than tab, CR and LF.
 func isBinary(value []byte) bool {
-	control := func(c rune) bool { return c < ' ' && !strings.ContainsRune("\t\r\n", c) || c == 0x7f }
-	return !utf8.Valid(value) || bytes.ContainsFunc(value, control) && !json.Valid(value)
+	return !utf8.Valid(value) || textfile.HasControls(value) && !json.Valid(value)
 }
 
-// Warning returns a warning for the user who stores this value: it begins like JSON, but is a string. Empty: no
-// warning.
-func Warning(value []byte) string {
-	value = bytes.TrimSpace(bytes.TrimPrefix(value, []byte(datajson.ByteOrderMark)))
-	if len(value) == 0 || strings.IndexByte("{[\"", value[0]) < 0 || !utf8.Valid(value) {
+// Warning returns a warning for the user who stores this value: it is text in another encoding, or looks like JSON but
+// is a string. exact is the result of ReadValue. Empty: no warning.
+func Warning(value []byte, exact bool) string {
+	encoding := textfile.OtherEncoding(value)
+	if encoding != "" {
+		return fmt.Sprintf("warning: the value is stored as bytes, because it is %s; "+
+			"%s, or keep the bytes with --raw", encoding, textfile.SaveAsUTF8)
+	}
+	text, hasMark := bytes.CutPrefix(value, []byte(textfile.Mark))
+	text = bytes.TrimSpace(text)
+	if exact || !utf8.Valid(value) || json.Valid(text) {
 		return ""
 	}
-	var v any
-	err := json.Unmarshal(value, &v)
-	if err == nil {
-		return ""
+	beginsLikeJSON := len(text) > 0 && strings.IndexByte("{[\"", text[0]) >= 0
+	comment := textfile.CommentInJSON(text)
+	switch {
+	case beginsLikeJSON && comment >= 0, comment == 0 && endsInJSON(text):
+		return "warning: the value is stored as a string, because JSON has no comments; remove them"
+	case beginsLikeJSON:
+		var v any
+		err := json.Unmarshal(text, &v)
+		return fmt.Sprintf("warning: the value begins like JSON, but is stored as a string: %v", err)
+	case hasMark:
+		return "warning: the stored string begins with a byte order mark; save the text as UTF-8 without one"
 	}
-	return fmt.Sprintf("warning: the value begins like JSON, but is stored as a string: %v", err)
+	return ""
 }
+
+// endsInJSON reports whether an object or an array follows the first lines, or the first block comment, of a text.
+func endsInJSON(text []byte) bool {
+	start := startOfJSON.FindIndex(text)
+	return start != nil && json.Valid(text[start[1]-1:])
+}
+
+var startOfJSON = regexp.MustCompile(`(\n|\*/)\s*[{[]`)
 
 // ParseDelta returns the number that add adds, in JSON.
 func ParseDelta(text string) (json.RawMessage, error) {

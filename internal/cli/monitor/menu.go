@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/shared/textfile"
 )
 
 // Times of the menu. It renews its partition well within the lease, so the partition ends soon after the menu.
@@ -43,7 +44,7 @@ func Menu(ctx context.Context, r Reach, o MenuOptions, in io.Reader, w io.Writer
 	}
 	go func() {
 		defer close(m.lines)
-		s := bufio.NewScanner(in)
+		s := bufio.NewScanner(textfile.NewReader(in))
 		for s.Scan() {
 			select {
 			case m.lines <- s.Text():

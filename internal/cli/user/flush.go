@@ -29,7 +29,7 @@ func FlushMain(ctx context.Context, o cli.Options, receive bool, in io.Reader, o
 		return cli.Explain(err, o)
 	}
 	fmt.Fprintf(out, "connected to %s as %s, with view synchrony\n", o.Address, vs.PrivateGroup())
-	scr, restore, err := newScreen(in, out, errOut)
+	scr, restore, err := newCommandScreen(in, out, errOut)
 	if err != nil {
 		vs.Close()
 		return err

@@ -81,6 +81,7 @@ func converse(ctx context.Context, conn Conn, c Conversation, scr screen) (err e
 		return err
 	}
 	s.receiveOn(ctx)
+	encoding := encodingWarner{warn: scr.complain}
 	for {
 		text, err := s.ask(ctx, prompt)
 		switch {
@@ -110,7 +111,9 @@ func converse(ctx context.Context, conn Conn, c Conversation, scr screen) (err e
 		if text == "" && scr.interactive() {
 			continue
 		}
-		switch err := conn.Multicast(ctx, c.Service, 0, []byte(text), c.Group); {
+		message := []byte(text)
+		encoding.check(message)
+		switch err := conn.Multicast(ctx, c.Service, 0, message, c.Group); {
 		case err == nil:
 			t.sent++
 			if scr.interactive() {

@@ -32,7 +32,7 @@ type Publication struct {
 	Repeat int
 	// Rate is the maximum number of messages per second. Zero means no limit.
 	Rate float64
-	// Notices, if not nil, gets a line when the session moves to another daemon.
+	// Notices, if not nil, gets warnings, and a line when the session moves to another daemon.
 	Notices io.Writer
 }
 
@@ -180,15 +180,26 @@ func (p *Publication) sendAll(ctx context.Context, conn Conn) (sent int, err err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	encoding := encodingWarner{warn: p.warn}
 	for l := range readMessages(ctx, p.Lines, largest(conn, len(p.Groups))) {
 		if l.err != nil {
 			return sent, l.err
 		}
-		if err := send([]byte(l.text)); err != nil {
+		message := []byte(l.text)
+		encoding.check(message)
+		err = send(message)
+		if err != nil {
 			return sent, err
 		}
 	}
 	return sent, ctx.Err()
+}
+
+// warn writes a line to Notices.
+func (p *Publication) warn(text string) {
+	if p.Notices != nil {
+		fmt.Fprintln(p.Notices, text)
+	}
 }
 
 // largest is the maximum size of a message to this number of groups.

@@ -4,6 +4,7 @@ package user
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"io"
 	"os"
@@ -11,6 +12,8 @@ import (
 	"sync"
 
 	"golang.org/x/term"
+
+	"evensong/internal/shared/textfile"
 )
 
 // screen reads lines and prints text. print may be called while readLine waits.
@@ -61,6 +64,36 @@ var errLineTooLong = errors.New("the line is longer than 102400 bytes")
 
 func newPlainScreen(in io.Reader, out, errOut io.Writer) *plainScreen {
 	return &plainScreen{in: bufio.NewReaderSize(in, maxLineBytes+2), out: out, errOut: errOut}
+}
+
+// newCommandScreen is newScreen for commands. A script of commands may be in UTF-16, or have a byte order mark.
+func newCommandScreen(in io.Reader, out, errOut io.Writer) (scr screen, restore func(), err error) {
+	scr, restore, err = newScreen(in, out, errOut)
+	plain, isPlain := scr.(*plainScreen)
+	if isPlain {
+		plain.in.Reset(textfile.NewReader(in))
+	}
+	return scr, restore, err
+}
+
+// encodingWarner warns of the first line of messages that is text in another encoding. Messages keep all their bytes.
+type encodingWarner struct {
+	warn   func(text string)
+	warned bool
+}
+
+func (w *encodingWarner) check(line []byte) {
+	if w.warned {
+		return
+	}
+	encoding := textfile.OtherEncoding(line)
+	if encoding == "" && bytes.HasPrefix(line, []byte(textfile.Mark)) {
+		encoding = "text with a byte order mark"
+	}
+	if encoding != "" {
+		w.warned = true
+		w.warn("warning: the input is " + encoding + "; it is sent unchanged. For text, use plain UTF-8")
+	}
 }
 
 func (p *plainScreen) setPrompt(string)  {}

@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kv
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/testing/testtext"
+)
+
+// put keeps each byte of text in another encoding, and warns of it.
+func TestSavedValues(t *testing.T) {
+	const town = `{"town":"Köln"}` + "\n"
+	warnings := map[string]string{
+		town: "", "\ufeff" + town: "", "plain; text": "", "// a path": "", "\x89PNG\r\n\x1a\n": "", "\xff\xfd\xfc": "",
+		"\x01\x00\x02\x00":       "",
+		"{\"town\":\"K\xf6ln\"}": "Latin-1",
+		"K\xf6ln\n":              "Latin-1",
+		"\ufeffplain":            "byte order mark",
+		"// a note\n" + town:     "JSON has no comments",
+		"# a note\n" + town:      "JSON has no comments",
+		"/* a\nnote */ " + town:  "JSON has no comments",
+		"{\n-- a note\n}":        "JSON has no comments",
+		"[1] ; a note":           "JSON has no comments",
+	}
+	for name, form := range testtext.Forms(town) {
+		if strings.Contains(name, "UTF-16") {
+			warnings[form] = "UTF-16"
+		}
+	}
+	for input, want := range warnings {
+		value, exact, err := ReadValue(strings.NewReader(input), false)
+		if err != nil || exact && string(value) != input {
+			t.Errorf("%q: read as %q, %v", input, value, err)
+		}
+		got := Warning(value, exact)
+		if !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%q: warning %q; want %q", input, got, want)
+		}
+	}
+}
+
+func TestSavedSteps(t *testing.T) {
+	for name, form := range testtext.Forms("# a note\nput m/k Köln\nadd n\n") {
+		steps, err := ReadSteps(strings.NewReader(form))
+		if err != nil || !slices.Equal(steps, []string{"put m/k Köln", "add n"}) {
+			t.Errorf("%s: %q, %v", name, steps, err)
+		}
+	}
+	for _, c := range []struct{ input, refusal, warning string }{
+		{input: "put m/k \"a ; b\"\nput m/l http://a;b"},
+		{input: "; a note\nadd n", refusal: "comments begin with #"},
+		{input: "/* a note */\nadd n", refusal: "comments begin with #"},
+		{input: "add n 1 -- a note", refusal: "a comment needs its own line"},
+		{input: "delete m/k # a note", refusal: "a comment needs its own line"},
+		{input: "{\n// a note\n\"then\":[]}", refusal: "JSON has no comments"},
+		{input: "add n\n" + testtext.Forms("add m\n")["UTF-16LE without mark"], refusal: "UTF-16"},
+		{input: strings.Repeat("# a note\n", data.MaxUpdate/4) + "add n", refusal: "larger than"},
+		{input: "put m/k 5 // a note", warning: "a comment needs its own line"},
+		{input: "if m/k = 5 # a note", warning: "a comment needs its own line"},
+		{input: "put m/k K\xf6ln", warning: "Latin-1"},
+		{input: "put m/k 1\rput m/l 2\r", warning: "carriage return"},
+	} {
+		tr := &Transaction{}
+		steps, err := ReadSteps(strings.NewReader(c.input))
+		if err == nil {
+			tr, err = ParseTransaction("main", steps)
+		}
+		if err != nil {
+			if c.refusal == "" || !strings.Contains(err.Error(), c.refusal) {
+				t.Errorf("%.60q: %v; want %q", c.input, err, c.refusal)
+			}
+			continue
+		}
+		said := strings.Join(tr.warnings, "\n")
+		isNamed := strings.Contains(said, c.warning) && (said == "") == (c.warning == "")
+		if c.refusal != "" || !isNamed {
+			t.Errorf("%.60q: accepted with %q; want %q", c.input, said, c.refusal+c.warning)
+		}
+	}
+}
