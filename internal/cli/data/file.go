@@ -323,7 +323,7 @@ func noHeader(line []byte, n int) error {
 	case laterLine.Match(line) && !bytes.Contains(line, []byte(formatKind)):
 		return errors.New(`the file lacks the first line of an export, which has "format"; ` +
 			"put that line before whole lines of the export, and add --edited")
-	case cause != nil && utf8.Valid(line):
+	case cause != nil && (utf8.Valid(line) || textfile.CommentInJSON(line) == 0):
 		return fmt.Errorf("line %d: %w", n, cause)
 	}
 	return errNoBackup

@@ -44,6 +44,7 @@ func TestCausesInExports(t *testing.T) {
 		{head + entry + "\n", false, "if you have cut it, add --edited"},
 		{"\n" + head + entry, false, "line 1 is blank"},
 		{"# a note\n" + head, true, "line 1: an export has no comments"},
+		{"# K\xf6ln\n" + head, true, "line 1: an export has no comments"},
 		{head + "; a note\n", true, "line 2: an export has no comments"},
 		{head + "/* a note */\n", false, "line 2: an export has no comments"},
 		{head + entry + " // a note\n", true, "line 2: an export has no comments"},

@@ -4,6 +4,7 @@ package config
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"unicode/utf8"
 
@@ -74,6 +75,9 @@ func (r *reader) doubt(before, t token, rest string) {
 	case t.kind == tokenString:
 	case strings.Contains(t.value, ";"):
 		marker = ";"
+	case gluedMarker.MatchString(t.value):
+		found := gluedMarker.FindStringSubmatch(t.value)
+		marker = found[1] + found[2]
 	case before.value != "=": // a value may be a path or a pattern
 		marker = textfile.Marker(t.value)
 	}
@@ -83,6 +87,9 @@ func (r *reader) doubt(before, t token, rest string) {
 		r.report(Warning, t.place, "for a comment, "+advice, "%s, so Evensong reads the text after %s", cause, marker)
 	}
 }
+
+// gluedMarker matches a marker without a space before it: after a number or an address, or at the end of a word.
+var gluedMarker = regexp.MustCompile(`^[0-9][0-9.:]*(//|/\*|--)|.(//|--)$`)
 
 // isLikeComment reports whether a semicolon in a segment looks like the start of a comment. Such a semicolon has text
 // after it, and either stands apart, or leads from a daemon with an address to a word without one.

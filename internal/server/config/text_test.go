@@ -132,6 +132,15 @@ func TestSavedFilesKeepTheirMeaning(t *testing.T) {
 	}
 }
 
+func TestCommentsWithoutSpace(t *testing.T) {
+	for _, rest := range []string{"// a", "//a", "/*a*/", "-- a", "}\nWindow = 5// a", "}\nWindow = 5;a", " b-- a"} {
+		_, problems := savedFiles["configuration"](fmt.Appendf(nil, savedSegment, rest))
+		if !strings.Contains(problems.Error(), "comments begin with #") {
+			t.Errorf("%q: %v", rest, problems)
+		}
+	}
+}
+
 func TestSavedKeyPairs(t *testing.T) {
 	pair := testcert.New(t).Named("alpha")
 	keys := testtext.Forms(string(pair.Key))
