@@ -6,14 +6,10 @@
 //	go run -C bench ./data -part updates            # updates beside Safe messages
 //	go run -C bench ./data -part rolling            # all daemons restart, one after the other
 //	go run -C bench ./data -part kills -kills 200   # daemons are killed, one after the other
-//	go run -C bench ./data -part join -mib 250      # a program opens a large map
-//	go run -C bench ./data -part beside -mib 250    # ordinary messages beside a large map
-//	go run -C bench ./data -part flood              # ordinary messages beside a flood, compared with 0.1.0
 //	go run -C bench ./data -part sessions -sessions 10000
 //	go run -C bench ./data -part expiry             # updates while a million times to live end
 //	go run -C bench ./data -part ask                # a search by two programs, compared with one
 //	go run -C bench ./data -part latest             # reads of the newest value: a round trip to the daemon, a Go map
-//	go run -C bench ./data -part idle -pairs 21     # ordinary messages, compared with an earlier commit
 //	go run -C bench ./data -o markdown              # the figures as a table in Markdown
 //
 // Part updates: one program at each daemon. All put values of -bytes into a map as fast as they can, and each has a
@@ -23,24 +19,12 @@
 // Parts rolling and kills: the programs add to counters, and check that no counter lacks an acknowledged update. The
 // next daemon ends when all voters are complete.
 //
-// Part join: programs update a small map by schedule, with -rate updates a second in all. A process of low priority
-// opens a large map of the same space.
-//
-// Part beside: programs send ordinary messages and update a small map, both by schedule. One ring of daemons has a
-// large map, the other has none. Each run takes ten times -time, so that daemons collect garbage in it.
-//
-// Part flood: programs send ordinary messages by schedule, and others put values as fast as they can. One ring has the
-// daemons of commit -before.
-//
 // Part sessions: two processes hold all sessions. Each session has a copy of a small map, and waits for changes.
 //
 // Part expiry: the times of -entries small entries end together, -ttl after the first put. Meanwhile a program at
 // another daemon has one put under way at a time. For comparison, it does the same before they end.
 //
 // Part ask: the state machine has -texts texts of 16 bytes.
-//
-// Part idle: "evensong bench" loads daemons of this checkout and of commit -before in turn. Nobody uses replicated
-// data.
 package main
 
 import (
@@ -61,52 +45,42 @@ type options struct {
 	load       time.Duration
 	rolls      int
 	kills      int
-	mib        int
-	rate       int
 	sessions   int
 	texts      int
 	entries    int
 	ttl        time.Duration
-	before     string
 	durability string
 }
 
 func main() {
 	run.Main("data", &options{}, map[string]run.Role{
-		"member": run.EvensongMember, "program": {Args: 3, Run: runProgram}, "joiner": {Args: 2, Run: runJoiner},
+		"member": run.EvensongMember, "program": {Args: 3, Run: runProgram},
 		"holder": {Args: 2, Run: runHolder}, "searcher": {Args: 3, Run: runSearcher},
 	})
 }
 
 func (o *options) Flags(f *flag.FlagSet) {
-	run.List(f, &o.parts, "part", "updates,rolling,kills,join,beside,flood,sessions,ask,latest,idle,expiry",
-		"`PARTS` to measure",
-		run.OneOf("updates", "rolling", "kills", "join", "beside", "flood", "sessions", "ask", "latest", "idle", "expiry"))
+	run.List(f, &o.parts, "part", "updates,rolling,kills,sessions,ask,latest,expiry", "`PARTS` to measure",
+		run.OneOf("updates", "rolling", "kills", "sessions", "ask", "latest", "expiry"))
 	run.List(f, &o.daemons, "daemons", "3,4", "`NUMBERS` of daemons; parts other than updates use the first", run.Between(1, 7))
 	f.IntVar(&o.bytes, "bytes", 100, "`BYTES` of a value, and of a message")
-	f.IntVar(&o.pairs, "pairs", 9, "updates, join, beside, flood, ask, latest, idle: `PAIRS` of runs")
+	f.IntVar(&o.pairs, "pairs", 9, "updates, ask, latest: `PAIRS` of runs")
 	f.DurationVar(&o.load, "time", time.Second, "`TIME` of each load")
 	f.IntVar(&o.rolls, "rolls", 3, "rolling: all daemons restart `N` times")
 	f.IntVar(&o.kills, "kills", 20, "kills: kill `N` daemons")
-	f.IntVar(&o.mib, "mib", 64, "join, beside: `SIZE` of the map in MiB, up to 250")
-	f.IntVar(&o.rate, "rate", 5000, "join, beside: `UPDATES` per second; flood: messages")
 	f.IntVar(&o.sessions, "sessions", 2000, "sessions: `SESSIONS` with one daemon")
 	f.IntVar(&o.texts, "texts", 10_000_000, "ask: `TEXTS` to search")
 	f.IntVar(&o.entries, "entries", 1_000_000, "expiry: `ENTRIES` with a time to live")
 	f.DurationVar(&o.ttl, "ttl", time.Minute, "expiry: `TIME` from the first put until all entries end")
-	f.StringVar(&o.before, "before", "", "idle, flood: `COMMIT` to compare with (default: releases 0.0.1 and 0.1.0)")
 	f.StringVar(&o.durability, "durability", "memory", "where daemons keep the data: `memory or disk`")
 }
 
 func (o *options) Check() error {
 	switch {
-	case o.pairs < 1 || o.load <= 0 || o.rolls < 1 || o.kills < 1 || o.rate < 1 || o.sessions < holders || o.texts < 1,
-		o.entries < 1 || o.ttl <= 0:
+	case min(o.pairs, o.rolls, o.kills, o.texts, o.entries) < 1, min(o.load, o.ttl) <= 0, o.sessions < holders:
 		return errors.New("numbers and times must be positive")
 	case o.bytes < run.MinPayload || o.bytes > 100_000:
 		return fmt.Errorf("-bytes %d: want %d to 100000", o.bytes, run.MinPayload)
-	case o.mib < 1 || o.mib > 250:
-		return fmt.Errorf("-mib %d: want 1 to 250", o.mib)
 	case o.durability != "memory" && o.durability != "disk":
 		return fmt.Errorf("-durability %s: want memory or disk", o.durability)
 	}
@@ -124,9 +98,8 @@ func (o *options) Measure(ctx context.Context, rb *run.Bench) (run.Result, error
 	b := &bench{rb, o, run.Figures{Origin: rb.Origin}}
 	n := o.daemons[0]
 	parts := map[string]func(context.Context) error{
-		"updates": b.updates, "rolling": b.on(n, b.rolling), "kills": b.on(n, b.kills), "join": b.on(n, b.join), "beside": b.beside,
-		"flood":    b.flood,
-		"sessions": b.on(n, b.sessions), "ask": b.on(2, b.ask), "latest": b.on(n, b.latest), "idle": b.idle,
+		"updates": b.updates, "rolling": b.on(n, b.rolling), "kills": b.on(n, b.kills),
+		"sessions": b.on(n, b.sessions), "ask": b.on(2, b.ask), "latest": b.on(n, b.latest),
 		"expiry": b.on(n, b.expiry),
 	}
 	for _, name := range o.parts {

@@ -13,9 +13,8 @@ import (
 func TestFlags(t *testing.T) {
 	for args, want := range map[string]string{ // want: part of the error
 		"-part updates -daemons 3": "",
-		"-part join,idle":          "",
-		"-mib 256":                 "-mib 256: want 1 to 250",
-		"-part slow":               "want some of updates,rolling,kills,join,beside,flood,sessions,ask,latest,idle,expiry",
+		"-part ask,latest":         "",
+		"-part slow":               "want some of updates,rolling,kills,sessions,ask,latest,expiry",
 		"-daemons 3,8":             "want numbers from 1 to 7",
 		"-bytes 7":                 "-bytes 7: want 88 to 100000",
 		"-pairs 0":                 "numbers and times must be positive",

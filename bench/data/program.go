@@ -15,7 +15,6 @@ import (
 
 	"evensong/bench/run"
 	"evensong/internal/cli/latency"
-	"evensong/internal/cli/load"
 	"evensong/replicated"
 )
 
@@ -43,7 +42,6 @@ type report struct {
 //
 //	flood BYTES         put values without waiting, as many as the library accepts
 //	one BYTES           put one value at a time
-//	pace BYTES RATE     put RATE values per second by schedule. Latencies count from the time when a value was due
 //	count GOROUTINES    each goroutine adds 1 to a counter of its own, one update at a time, and checks the sum
 //	mark                reset the measurement
 //	report              a report as JSON
@@ -97,8 +95,6 @@ func (p *program) command(ctx context.Context, words []string) (string, error) {
 		begin(func() { p.flood(ctx, make([]byte, n[0])) })
 	case "one":
 		begin(func() { p.one(ctx, make([]byte, n[0])) })
-	case "pace":
-		begin(func() { p.pace(ctx, make([]byte, n[0]), float64(n[1])) })
 	case "count":
 		begin(func() {
 			for i := range n[0] {
@@ -186,20 +182,6 @@ func (p *program) one(ctx context.Context, value []byte) {
 			p.ended(time.Since(start), err)
 		}
 	}
-}
-
-func (p *program) pace(ctx context.Context, value []byte, perSecond float64) {
-	keys, i := run.Keys(p.me, entries), 0
-	ended := load.Until(p.running.Done())
-	_ = load.Schedule(ended, time.Now(), perSecond, func(due time.Time) error { // the callback never fails
-		key := keys[i%entries]
-		i++
-		p.work.Go(func() {
-			err := p.values.Put(ctx, key, value)
-			p.ended(time.Since(due), err)
-		})
-		return nil
-	})
 }
 
 // count adds to one counter, which only this goroutine changes. So each result must be one more than the last one, plus

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Peers compares Evensong with other systems that multicast, on one Linux machine, as root: with corosync's closed
-// process groups, with NATS, which orders the messages of one sender only, and with plain sockets. Each figure is a
-// ratio of two systems that had turns in the same run, so it does not depend on the state of the machine.
+// process groups, and with plain sockets. Each figure is a ratio of two systems that had turns in the same run, so it
+// does not depend on the state of the machine.
 //
-//	apt-get install corosync libcpg-dev nats-server gcc iproute2
+//	apt-get install corosync libcpg-dev gcc iproute2
 //	go run -C bench ./peers -against corosync-knet,corosync-udpu           # 4 nodes, 100 bytes
 //	go run -C bench ./peers -what evensong+safe -against evensong -bytes 100,1350
 //	go run -C bench ./peers -against corosync -bytes 100,1350,8192,65000   # the best of a sweep over its settings
@@ -13,14 +13,13 @@
 //	go run -C bench ./peers -against corosync-udpu -measure load,ping,low,half
 //	# two versions
 //	go run -C bench ./peers -what evensong+client=c -against evensong+client=baseline+binary=OLD -measure half,most
-//	go run -C bench ./peers -against nats -nodes 1 -members 2 -one-sender
 //	go run -C bench ./peers -what evensong+causal -against raw-multicast -o markdown
 //	go run -C bench ./peers -against raw-multicast,raw-segment -bytes 1350   # a call for each datagram; for many
 //
 // Each node is a network namespace. Cables connect the nodes to one bridge, which carries multicast. Each system has a
 // network of its own, and both systems of a pair run all the time, one of them idle. Each node has a daemon and a
-// member: a process that sends to all members, itself included, and counts what it receives. Members of Evensong and
-// NATS are this program, with the Go clients. Members of other systems are in the folder c. They do the same.
+// member: a process that sends to all members, itself included, and counts what it receives. Members of Evensong are
+// this program, with the Go client. Members of other systems are in the folder c. They do the same.
 package main
 
 import (
@@ -83,7 +82,7 @@ const (
 const defaultSweep = "default,window_size=100+max_messages=50,window_size=300+max_messages=100,window_size=300+max_messages=100+netmtu=8000"
 
 func main() {
-	run.Main("peers", &options{}, map[string]run.Role{"member": run.EvensongMember, "nats": {Args: 3, Run: natsMember}})
+	run.Main("peers", &options{}, map[string]run.Role{"member": run.EvensongMember})
 }
 
 // systemsHelp explains the flags -what and -against.

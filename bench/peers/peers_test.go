@@ -25,7 +25,7 @@ func TestFlags(t *testing.T) {
 		"-against corosync-udpu": "",
 		"-what evensong+safe,evensong+unicast+--window=100 -against evensong,raw-multicast -nodes 1,8 -measure low,half -serve --token-timeout=1s": "",
 		"-sweep default,window_size=100+netmtu=8000 -time 2s":                                          "",
-		"-against nats -nodes 1 -members 2 -one-sender":                                                "",
+		"-against evensong -nodes 1 -members 2 -one-sender":                                            "",
 		"-what evensong+loss=0.01 -against evensong":                                                   "",
 		"-against evensong-best+safe -sweep-windows tuned,80 -sweep-packets 1472,8192 -sweep-rounds 2": "",
 		"-scale -nodes 4,8":                                               "",
@@ -34,7 +34,7 @@ func TestFlags(t *testing.T) {
 		"-scale -nodes 4,8 -measure ping,low":                             "-scale: the verdict is about deliveries under load; add load to -measure",
 		"-bytes 100,1350,0100":                                            "0100 is there twice",
 		"-what evensong+safe,evensong,evensong+safe":                      "evensong+safe is there twice",
-		"-against raw-unix,raw-unix":                                      "raw-unix is there twice",
+		"-against raw-multicast,raw-multicast":                            "raw-multicast is there twice",
 		"-measure ping,ping":                                              "ping is there twice",
 		"-sweep default,default":                                          "default is there twice",
 		"-scale -nodes 4,8 -against evensong":                             "-scale: each of -what is compared with itself; leave -against out",
@@ -49,18 +49,18 @@ func TestFlags(t *testing.T) {
 		"-sweep-packets 100":                                              "want default and numbers from 512 to 65507",
 		"-sweep-rounds 0":                                                 "numbers and times must be positive",
 		"-what evensong+loss=1":                                           "evensong+loss=1: loss=1: want a share, at least 0 and below 1",
-		"-against nats+loss=0.1":                                          `nats+loss=0.1: nats has no option "loss=0.1"`,
-		"-against raw-unix -members 2":                                    "-members 2: raw-unix has one on each node",
-		"-against raw-unix -scale -nodes 1,2 -what raw-unix -members 2":   "-members 2: raw-unix has one on each node",
-		"-members 9":                                                      "-members 9: want at most 8",
-		"-what corosync":                                                  "-what corosync: the best of a sweep can only be on the other side",
-		"-against spread":                                                 "spread: want one of",
-		"-against raw-unix+safe":                                          `raw-unix+safe: raw-unix has no option "safe"`,
-		"-sweep window_size":                                              `corosync-knet+window_size: corosync-knet has no option "window_size"`,
-		"-measure rest":                                                   "want some of load,ping",
-		"-nodes 9":                                                        "want numbers from 1 to 8",
-		"-bytes 80":                                                       "want numbers from 88 to 65000",
-		"-pairs 0":                                                        "numbers and times must be positive",
+		"-against raw-segment+loss=0.1":                                   `raw-segment+loss=0.1: raw-segment has no option "loss=0.1"`,
+		"-against raw-multicast -members 2":                               "-members 2: raw-multicast has one on each node",
+		"-against raw-multicast -scale -nodes 1,2 -what raw-multicast -members 2": "-members 2: raw-multicast has one on each node",
+		"-members 9":                  "-members 9: want at most 8",
+		"-what corosync":              "-what corosync: the best of a sweep can only be on the other side",
+		"-against spread":             "spread: want one of",
+		"-against raw-multicast+safe": `raw-multicast+safe: raw-multicast has no option "safe"`,
+		"-sweep window_size":          `corosync-knet+window_size: corosync-knet has no option "window_size"`,
+		"-measure rest":               "want some of load,ping",
+		"-nodes 9":                    "want numbers from 1 to 8",
+		"-bytes 80":                   "want numbers from 88 to 65000",
+		"-pairs 0":                    "numbers and times must be positive",
 	} {
 		_, err := parse(strings.Fields(args)...)
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
@@ -212,7 +212,7 @@ func TestSweepFails(t *testing.T) {
 
 // TestInterrupt: an interrupt costs the pair that is measured, and no other.
 func TestInterrupt(t *testing.T) {
-	twos := []string{"-what", "evensong", "-against", "raw-unix,nats", "-pairs", "9", "-bytes", "100,1350"}
+	twos := []string{"-what", "evensong", "-against", "raw-multicast,raw-segment", "-pairs", "9", "-bytes", "100,1350"}
 	for _, c := range []struct {
 		args  []string
 		after int // runs that are complete
@@ -220,9 +220,9 @@ func TestInterrupt(t *testing.T) {
 		not   []string
 	}{
 		{twos, 1, nil, []string{"nodes"}}, // not one pair
-		{twos, 7, []string{" 2.00 to 2.00 (3 of 9 pairs, interrupted)", "messages/s-per-receiver=2.00(3-of-9)", interrupted}, []string{"1350", "nats"}},
-		{twos, 18 + 4, []string{" (9)", "1350", " (2 of 9 pairs, interrupted)", interrupted}, []string{"nats"}},
-		{twos, 4 * 18, []string{" (9)", "1350", "nats"}, []string{"of 9", interrupted}},
+		{twos, 7, []string{" 2.00 to 2.00 (3 of 9 pairs, interrupted)", "messages/s-per-receiver=2.00(3-of-9)", interrupted}, []string{"1350", "raw-segment"}},
+		{twos, 18 + 4, []string{" (9)", "1350", " (2 of 9 pairs, interrupted)", interrupted}, []string{"raw-segment"}},
+		{twos, 4 * 18, []string{" (9)", "1350", "raw-segment"}, []string{"of 9", interrupted}},
 		{[]string{"-scale", "-nodes", "4,8", "-pairs", "3"}, 5, []string{"verdict", "deliveries/s, 2·T(8)/T(4)", " (2 of 3 pairs, interrupted)", interrupted}, nil},
 		{
 			[]string{"-against", "evensong-best", "-sweep-windows", "tuned,40", "-sweep-packets", "8192", "-sweep-rounds", "2"}, 7,

@@ -35,11 +35,8 @@ const (
 	evensong     = "evensong"
 	evensongBest = "evensong-best" // the best of a sweep over windows and packet sizes
 	corosync     = "corosync"      // the best of a sweep
-	nats         = "nats"          // no order among senders
 	rawMulticast = "raw-multicast"
 	rawSegment   = "raw-segment" // multicast with segmentation offload, as daemons use it; at most 1,472 bytes
-	rawUnicast   = "raw-unicast"
-	rawUnix      = "raw-unix"
 )
 
 var transports = []string{"knet", "udp", "udpu"}
@@ -50,7 +47,7 @@ func names() []string {
 	for _, t := range transports {
 		all = append(all, corosync+"-"+t)
 	}
-	return append(all, nats, rawMulticast, rawSegment, rawUnicast, rawUnix)
+	return append(all, rawMulticast, rawSegment)
 }
 
 func parseSystem(text string) (system, error) {
@@ -156,8 +153,6 @@ func (b *bench) startOnce(ctx context.Context, s system, n int) (c *cluster, err
 		err = b.startEvensong(ctx, c, s, n)
 	case strings.HasPrefix(s.name, corosync+"-"):
 		err = b.startCorosync(ctx, c, s, n)
-	case s.name == nats:
-		err = b.startNats(c, n)
 	default:
 		err = b.startRaw(ctx, c, s, n)
 	}
@@ -316,32 +311,6 @@ func corosyncConf(s system, i, n int) string {
 		t.String(), nodes.String(), rr, sys.String())
 }
 
-// startNats starts a cluster of servers, each with a route to all others.
-func (b *bench) startNats(c *cluster, n int) error {
-	for i := range n {
-		args := []string{"nats-server", "-a", address(i), "-p", "4222", "-n", fmt.Sprintf("d%d", i+1)}
-		if n > 1 {
-			var routes []string
-			for k := range n {
-				if k != i {
-					routes = append(routes, "nats://"+address(k)+":6222")
-				}
-			}
-			args = append(args, "--cluster_name", "bench", "--cluster", "nats://"+address(i)+":6222", "--routes", strings.Join(routes, ","))
-		}
-		if err := b.daemon(c, i, nil, args...); err != nil {
-			return err
-		}
-	}
-	for i := range b.members(n) {
-		args := c.net.in(i%n, run.Self(), "nats", "nats://"+address(i%n)+":4222", fmt.Sprint(i), fmt.Sprint(b.members(n)))
-		if err := b.member(c, args...); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func (b *bench) startRaw(ctx context.Context, c *cluster, s system, n int) error {
 	member, err := b.compile(ctx, "raw", "raw")
 	if err != nil {
@@ -349,9 +318,6 @@ func (b *bench) startRaw(ctx context.Context, c *cluster, s system, n int) error
 	}
 	for i := range n {
 		args := []string{member, strings.TrimPrefix(s.name, "raw-"), "239.192.9.1", "7000", fmt.Sprint(i)}
-		if s.name == rawUnix {
-			args[2] = c.dir
-		}
 		if err := b.member(c, c.net.in(i, append(args, addresses(n)...)...)...); err != nil {
 			return err
 		}
