@@ -74,7 +74,8 @@ func (t *TLS) Config() (*tls.Config, error) {
 		}
 		secure.RootCAs, _ = config.ReadAuthorities(t.CA, data) // the handshake reports a missing authority
 		if secure.RootCAs == nil {
-			return wrong("choose a PEM file with certificates, each with -----BEGIN CERTIFICATE-----", "--ca %s: the file has no certificate", t.CA)
+			return wrong("choose a PEM file with certificates, each with -----BEGIN CERTIFICATE-----",
+				"--ca %s: the file has no certificate%s", t.CA, config.DamageInPEM(data))
 		}
 	}
 	if t.Cert != "" {

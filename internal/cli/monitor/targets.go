@@ -98,7 +98,7 @@ func (r *Reach) options() (o admin.DialOptions, err error) {
 		}
 		o.TLS.RootCAs, _ = config.ReadAuthorities(r.CAFile, pem) // the handshake reports a missing authority
 		if o.TLS.RootCAs == nil {
-			return o, fmt.Errorf("%s has no PEM certificate", r.CAFile)
+			return o, fmt.Errorf("%s has no PEM certificate%s", r.CAFile, config.DamageInPEM(pem))
 		}
 	}
 	return o, nil

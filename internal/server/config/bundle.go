@@ -4,9 +4,11 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"fmt"
 	"os"
 	"strings"
 
@@ -41,7 +43,33 @@ func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	return tls.X509KeyPair(mendPEM(cert), mendPEM(key))
+	pair, err := tls.X509KeyPair(mendPEM(cert), mendPEM(key))
+	if err != nil {
+		return pair, fmt.Errorf("%w%s", err, cmp.Or(DamageInPEM(cert), DamageInPEM(key)))
+	}
+	return pair, nil
+}
+
+// DamageInPEM says why a file has no block in PEM, as the end of an error text. Empty: the file has a block, or is
+// another kind of text.
+func DamageInPEM(data []byte) string {
+	data = mendPEM(data)
+	block, _ := pem.Decode(data)
+	begins := bytes.Contains(data, pemBegin)
+	ends := bytes.Contains(data, []byte("-----END"))
+	switch {
+	case block != nil:
+		return ""
+	case bytes.IndexByte(data, 0) >= 0:
+		return ": the file has binary data, such as DER or UTF-32"
+	case begins && ends:
+		return ": the block is damaged; it must have no comments, no indentation and only ASCII"
+	case begins:
+		return ": the line -----END is missing"
+	case ends:
+		return ": the line -----BEGIN is missing"
+	}
+	return ""
 }
 
 // ReadAuthorities returns the certificates of a bundle in PEM; nil: it has none. It warns of each part that it skips.

@@ -75,11 +75,13 @@ func (r *reader) doubt(before, t token, rest string) {
 	case t.kind == tokenString:
 	case strings.Contains(t.value, ";"):
 		marker = ";"
+	case strings.HasPrefix(t.value, "<!--"):
+		marker = "<!--"
 	case gluedMarker.MatchString(t.value):
 		found := gluedMarker.FindStringSubmatch(t.value)
 		marker = found[1] + found[2]
 	case before.value != "=": // a value may be a path or a pattern
-		marker = textfile.Marker(t.value)
+		marker = textfile.Marker(t.value + rest[:min(len(rest), 1)])
 	}
 	if marker != "" {
 		r.doubted = t.line

@@ -85,7 +85,9 @@ func TestSavedFiles(t *testing.T) {
 		if kind == "authorities" {
 			continue // PEM allows any text between its blocks
 		}
-		for _, comment := range []string{"; a note", "// a note", "/* it's a note */", "-- a note", ";note"} {
+		for _, comment := range []string{
+			"; a note", "// a note", "/* it's a note */", "-- a note", ";note", "<!-- a note -->", "REM a note", "% a note",
+		} {
 			files := []string{comment + "\n" + text, text + comment, strings.TrimSpace(text) + " " + comment + "\n"}
 			for _, file := range files {
 				_, problems := savedFiles[kind]([]byte(file))
@@ -110,6 +112,7 @@ func TestSavedFilesKeepTheirMeaning(t *testing.T) {
 		{"configuration", segment("; primary"), 2, "comments begin with #"},
 		{"configuration", segment("\n;beta 10.1.1.4"), 2, "comments begin with #"},
 		{"configuration", segment("\n--beta 10.1.1.4"), 2, "comments begin with #"},
+		{"configuration", segment("\nREM beta"), 3, "comments begin with #"},
 		{"configuration", segment("; beta 10.1.1.4;"), 2, ""},
 		{"configuration", segment(" ; # a note"), 1, ""},
 		{"configuration", segment("") + "EventLogFile = //host/log\n", 1, ""},
@@ -158,6 +161,40 @@ func TestSavedKeyPairs(t *testing.T) {
 		_, ofOthers := LoadKeyPair(c.TLS.CertFile, c.TLS.KeyFile)
 		if ofDaemon != nil || ofOthers != nil {
 			t.Errorf("%s: %v, %v", name, ofDaemon, ofOthers)
+		}
+	}
+}
+
+// A certificate, key or authority without a usable block gets an error that names the cause.
+func TestDamagedPEM(t *testing.T) {
+	replace := func(from, to string) func(string) string {
+		return func(text string) string { return strings.Replace(text, from, to, 1) }
+	}
+	pair := testcert.New(t).Named("alpha")
+	for cause, damage := range map[string]func(string) string{
+		"no comments":           replace("-----\n", "----- ; a note\n"),
+		"only ASCII":            replace("-----\n", "-----\xa0\n"),
+		"UTF-32":                func(text string) string { return strings.ReplaceAll(text, "", "\x00\x00\x00") },
+		"-----BEGIN is missing": replace("-----BEGIN", ""),
+		"-----END is missing":   replace("-----END", ""),
+	} {
+		c := &Config{}
+		for _, file := range []*string{&c.TLS.CertFile, &c.TLS.KeyFile, &c.TLS.ClientCAFile} {
+			c.TLS.CertFile, c.TLS.KeyFile = pair.Files(t, t.TempDir(), "alpha")
+			c.TLS.ClientCAFile = testcert.New(t).File(t.TempDir())
+			text, err := os.ReadFile(*file)
+			err = errors.Join(err, os.WriteFile(*file, []byte(damage(string(text))), 0o600))
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, err = LoadTLS(c, time.Now())
+			if !strings.Contains(fmt.Sprint(err), cause) {
+				t.Errorf("LoadTLS, %s: %v; want %q", filepath.Base(*file), err, cause)
+			}
+			_, err = LoadKeyPair(c.TLS.CertFile, c.TLS.KeyFile)
+			if file != &c.TLS.ClientCAFile && !strings.Contains(fmt.Sprint(err), cause) {
+				t.Errorf("LoadKeyPair, %s: %v; want %q", filepath.Base(*file), err, cause)
+			}
 		}
 	}
 }

@@ -139,7 +139,9 @@ func LoadTLS(c *Config, now time.Time) (*Certificate, error) {
 				out.TLS.ClientAuth = tls.VerifyClientCertIfGiven
 			}
 			if pool == nil {
-				problems = append(problems, Problem{File: t.ClientCAFile, Severity: Error, Text: "the file has no certificate authority", Hint: "add certificates in PEM, each with -----BEGIN CERTIFICATE-----"})
+				problems = append(problems, Problem{File: t.ClientCAFile, Severity: Error,
+					Text: "the file has no certificate authority" + DamageInPEM(data),
+					Hint: "add certificates in PEM, each with -----BEGIN CERTIFICATE-----"})
 			}
 			sum := sha256.Sum256(data)
 			out.Text += fmt.Sprintf("; client authorities, SHA-256 %x", sum[:4])
@@ -164,6 +166,9 @@ func pairProblem(t *TLS, cert, key []byte, err error) Problem {
 		p.File, p.Text, p.Hint = t.KeyFile, "the key has a passphrase, but the daemon needs a key without one", "remove the passphrase: openssl pkey -in "+t.KeyFile+" -out FILE. Let only the daemon's user read FILE"
 	case strings.Contains(err.Error(), "key"):
 		p.File, p.Hint = t.KeyFile, "write the key in PEM, without a passphrase: -----BEGIN PRIVATE KEY-----"
+		p.Text += DamageInPEM(key)
+	default:
+		p.Text += DamageInPEM(cert)
 	}
 	return p
 }

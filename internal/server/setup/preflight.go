@@ -61,6 +61,12 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 			}
 		}
 	}
+	if c.Admin.CertFile != "" && c.Admin.KeyFile != "" {
+		_, err := config.LoadKeyPair(c.Admin.CertFile, c.Admin.KeyFile)
+		if err != nil {
+			add(config.Warning, "the daemon does not start with these files", "AdminCertificate, AdminKey: %v", err)
+		}
+	}
 	out = append(out, unreadableFiles(c)...)
 	if c.Local.User == "" {
 		return out

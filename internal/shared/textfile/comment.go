@@ -5,13 +5,22 @@ package textfile
 import "strings"
 
 // foreignMarkers begin or end comments in other formats. The files of Evensong have only #.
-var foreignMarkers = []string{";", "//", "/*", "*/", "--"}
+var foreignMarkers = []string{";", "//", "/*", "*/", "--", "<!--"}
+
+// foreignWords begin comments in other formats only before a space, because names and values can begin like them.
+var foreignWords = []string{"REM", "rem", "%"}
 
 // Marker returns the marker of a foreign comment with which text begins. Empty: there is none.
 func Marker(text string) string {
 	for _, marker := range foreignMarkers {
 		if strings.HasPrefix(text, marker) {
 			return marker
+		}
+	}
+	for _, word := range foreignWords {
+		rest, found := strings.CutPrefix(text, word)
+		if found && strings.HasPrefix(rest, " ") {
+			return word
 		}
 	}
 	return ""
@@ -40,7 +49,7 @@ func CommentInJSON(text []byte) int {
 		case c == '"':
 			quoted = !quoted
 		case quoted:
-		case c == '#' || Marker(string(text[i:min(i+2, len(text))])) != "":
+		case c == '#' || Marker(string(text[i:min(i+len("<!--"), len(text))])) != "":
 			return i
 		}
 	}
@@ -51,6 +60,9 @@ func CommentInJSON(text []byte) int {
 func NoComment(marker string) (cause, advice string) {
 	if marker == "/*" || marker == "*/" {
 		return "comments begin with #", "write # before each line of the comment, in place of /* and */"
+	}
+	if marker == "<!--" {
+		return "comments begin with #", "write # before each line of the comment, in place of <!-- and -->"
 	}
 	return "comments begin with #", "write # in place of " + marker
 }

@@ -61,6 +61,7 @@ func TestReaderDoesNotWait(t *testing.T) {
 func TestFindMarker(t *testing.T) {
 	for line, want := range map[string]string{
 		"; a": ";", "a;b": ";", "a // b": "//", "a\t/* b */": "/*", "*/": "*/", "--a": "--",
+		"<!-- a -->": "<!--", "REM a": "REM", "a % b": "%", "remote a": "", "%h.log": "", "5% a": "",
 		"http://a": "", "a/*": "", "a--b": "", "-1": "", "": "",
 	} {
 		got, _ := FindMarker(line)

@@ -1,0 +1,30 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package setup
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"evensong/internal/testing/testcert"
+)
+
+func TestPreflightReadsAdminCertificate(t *testing.T) {
+	c := etcdConfig(t, oneDaemon)
+	pair := testcert.New(t).Named("a")
+	c.Admin.CertFile, c.Admin.KeyFile = pair.Files(t, t.TempDir(), "admin")
+	problems := fmt.Sprint(Preflight(c, 0))
+	if strings.Contains(problems, "AdminKey") {
+		t.Errorf("with a whole key: %s", problems)
+	}
+	err := os.WriteFile(c.Admin.KeyFile, pair.Key[:len(pair.Key)/2], 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	problems = fmt.Sprint(Preflight(c, 0))
+	if !strings.Contains(problems, "-----END is missing") {
+		t.Errorf("with half a key: %s", problems)
+	}
+}
