@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
+	"time"
 
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/evs"
@@ -113,6 +114,7 @@ func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 	}
 	if w.failure == nil && len(w.live) == 0 {
 		w.runUntil(max(w.now, p.least))
+		w.landMessages()
 	}
 	r := w.judge()
 	r.Seed, r.Profile = seed, profile
@@ -127,6 +129,29 @@ func (a *Arena) Run(seed uint64, profile string) (*Result, error) {
 	}
 	a.history, a.events, a.free, a.buffers = w.history, w.events, w.net.free, w.buffers
 	return r, nil
+}
+
+// landMessages runs until the last message has had time to arrive. Daemons send of their own accord, for example after
+// a snapshot, and the checker expects each message at all members.
+func (w *World) landMessages() {
+	const mostRounds = 10
+	for range mostRounds {
+		landed := w.lastSend() + w.ring.TokenTimeout
+		if w.failure != nil || landed <= w.now {
+			return
+		}
+		w.runUntil(landed)
+	}
+}
+
+// lastSend returns when a daemon last sent a message.
+func (w *World) lastSend() time.Duration {
+	for i := len(w.history) - 1; i >= 0; i-- {
+		if w.history[i].Kind == evs.TraceSend {
+			return time.Duration(w.history[i].At)
+		}
+	}
+	return 0
 }
 
 // judge checks the history.
