@@ -26,6 +26,7 @@ import (
 	"evensong/internal/server/config"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testport"
 	"evensong/replicated"
 )
 
@@ -57,10 +58,8 @@ func newSiteWith(t *testing.T, isHost bool, files map[string]string, settings ..
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	s := &site{t: t, ctx: ctx, dir: t.TempDir(), daemons: make([]*setup.Daemon, len(settings)), isHost: isHost}
-	ports, err := setup.FreePorts(len(settings))
-	s.check(err)
-	for i, port := range ports {
-		s.segment += fmt.Sprintf("Spread_Segment unicast:%d { d%d 127.0.0.1 }\n", port, i)
+	for i := range settings {
+		s.segment += fmt.Sprintf("Spread_Segment unicast:%d { d%d 127.0.0.1 }\n", testport.Reserve(t), i)
 	}
 	for name, text := range files {
 		s.write(name, text)

@@ -9,23 +9,19 @@ import (
 	"time"
 
 	"evensong/daemon"
-	"evensong/internal/server/setup"
+	"evensong/internal/testing/testport"
 )
 
 // Cluster starts n daemons that know each other and waits until they are one configuration. It returns their addresses
 // for clients.
 func Cluster(t testing.TB, n int) ([]*daemon.Daemon, []string) {
 	t.Helper()
-	ports, err := setup.FreePorts(n)
-	if err != nil {
-		t.Fatal(err)
-	}
 	var peers []netip.AddrPort
 	var ds []*daemon.Daemon
 	var addrs, names []string
 	for i := range n {
 		names = append(names, fmt.Sprintf("d%d", i))
-		peers = append(peers, netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), ports[i]))
+		peers = append(peers, testport.Addr(t))
 	}
 	for i := range n {
 		// A busy machine must not look like a broken ring. The lease of sessions grows with the timeout: it is

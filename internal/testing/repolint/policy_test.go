@@ -83,9 +83,9 @@ var policy = []struct{ name, dir, may string }{
 	{"evensongtest", "evensongtest", "sim replicated"},
 
 	{"scratch", "internal/shared/scratch", ""},
-	{"docs", "docs", ""},                                           // the manual's pages, for the program
-	{"interop", "internal/testing/interop", "client daemon check"}, // daemons and histories for those tests
-	{"clients", "clients", ""},                                     // clients in other languages, with their manuals and tests
+	{"docs", "docs", ""},                                                    // the manual's pages, for the program
+	{"interop", "internal/testing/interop", "client daemon check testport"}, // daemons and histories for those tests
+	{"clients", "clients", ""},                                              // clients in other languages, with their manuals and tests
 	{"cli", "internal/cli", everything},
 	{"etcdapi", "etcdapi", everything}, // below cli: the root module must not import it
 	{"cmd", "cmd", everything},
@@ -104,7 +104,7 @@ var policy = []struct{ name, dir, may string }{
 	{"conformance", "internal/testing/conformance", ""},         // its tests start daemons, and speak to them without our codec
 	{"e2e", "internal/testing/e2e", everything},
 	{"examples", "examples", "client vsync replicated daemon evensongtest"},
-	{"release", "release", "simui source"}, // builds archives and packages
+	{"release", "release", "simui source version"}, // builds archives and packages
 }
 
 // forbidden pairs stay forbidden through any number of steps, independent of the table above.
