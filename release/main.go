@@ -6,8 +6,8 @@
 //	go run ./release
 //
 // The files are in dist afterwards. They depend only on the commit, the version of Go and the C compiler: neither the
-// time nor the directory changes a byte. The version comes from the commit's tag, such as v0.1.0, unless -version names
-// another. With -module HOST/PATH, it only makes a tagged copy of the source, which go get can fetch under that path.
+// time nor the directory changes a byte. The version is that of the source, unless -version names another.
+// With -module HOST/PATH, it only makes a tagged copy of the source, which go get can fetch under that path.
 package main
 
 import (
@@ -30,23 +30,24 @@ import (
 	"time"
 
 	"evensong/internal/admin/simui"
+	"evensong/internal/shared/version"
 	"evensong/release/source"
 )
 
 func main() {
 	dir := flag.String("o", "", "write to `DIR`, in place of an earlier release (default: dist in the repository)")
 	only := flag.String("only", "", "build for these `SYSTEMS` only, such as linux/amd64,darwin/arm64")
-	version := flag.String("version", "", "call the release `VERSION`, such as 0.1.0 (default: by the commit's tag)")
+	number := flag.String("version", version.Number, "call the release `VERSION`, such as 1.0.0-rc1")
 	module := flag.String("module", "", "build nothing, but make a git repository of the source as the module `HOST/PATH`")
 	flag.Parse()
 	var err error
 	switch {
 	case *module == "":
-		err = release(*dir, *only, *version)
+		err = release(*dir, *only, *number)
 	case *only != "":
 		err = errors.New("-module builds no program: leave out -only")
 	default:
-		err = moduleCopy(*dir, *module, *version)
+		err = moduleCopy(*dir, *module, *number)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "release:", err)
@@ -89,7 +90,7 @@ func (t target) environment() []string {
 type build struct {
 	commit  string
 	time    time.Time // of the commit: every file in an archive has it
-	version string    // without v, as packages want it: 0.1.0, or 0.1.0+5.g1234567 for the fifth commit after that tag
+	version string    // without v, as packages want it: 0.1.0 or 0.1.0~rc1
 	source  string    // directory with the files of the commit
 	out     string    // temporary directory for the files of the release
 	dist    string    // directory that gets them at the end
@@ -98,7 +99,7 @@ type build struct {
 
 // prepare writes the source of the commit, with its version, to the directory work.
 func prepare(work, dist, version string) (*build, error) {
-	if version != "" && !plainVersion.MatchString(version) {
+	if !plainVersion.MatchString(version) {
 		return nil, fmt.Errorf("version %q: write it like 0.1.0 or 0.1.0-rc1", version)
 	}
 	root, err := output("", "git", "rev-parse", "--show-toplevel")
@@ -113,11 +114,8 @@ func prepare(work, dist, version string) (*build, error) {
 	if err := source.Export(root, b.commit, b.source); err != nil {
 		return nil, err
 	}
-	if version == "" {
-		return b, nil
-	}
-	b.version = versionOf(version, b.commit, b.time)
-	text := "v" + version + " " + b.commit + "\n" // as git archive writes it for a tag
+	b.version = strings.ReplaceAll(version, "-", "~") // packagers sort 0.1.0~rc1 below 0.1.0
+	text := "v" + version + " " + b.commit + "\n"
 	return b, write(filepath.Join(b.source, "internal", "shared", "version", "version.txt"), []byte(text), 0o644)
 }
 
@@ -200,11 +198,6 @@ func (b *build) read(root string) (err error) {
 		return err
 	}
 	b.time = time.Unix(n, 0).UTC()
-	tag, err := output(root, "git", "describe", "--tags", "--match=v[0-9]*", "HEAD")
-	if err != nil {
-		tag = "" // there is none
-	}
-	b.version = versionOf(tag, b.commit, b.time)
 	if changes, err := output(root, "git", "status", "--porcelain"); err == nil && changes != "" {
 		fmt.Fprintln(os.Stderr, "release: changes that are not committed are left out")
 	}
@@ -212,18 +205,6 @@ func (b *build) read(root string) (err error) {
 }
 
 var plainVersion = regexp.MustCompile(`^[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.]+)?$`)
-
-var afterTag = regexp.MustCompile(`-([0-9]+)-(g[0-9a-f]+)$`)
-
-// versionOf turns what "git describe" says of a commit into the version of a package. A commit without a tag before it
-// gets a version below all releases.
-func versionOf(described, commit string, at time.Time) string {
-	if described == "" {
-		return "0.0.0~" + at.Format("20060102150405") + ".g" + commit[:7]
-	}
-	version := afterTag.ReplaceAllString(strings.TrimPrefix(described, "v"), "+$1.$2")
-	return strings.ReplaceAll(version, "-", "~") // packagers sort 0.1.0~rc1 below 0.1.0
-}
 
 // compile builds the program for t. It is static, and the same in each directory.
 func (b *build) compile(t target, program string) error {

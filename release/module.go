@@ -48,7 +48,7 @@ func moduleCopy(out, module, version string) error {
 		return err
 	}
 	tag := "v" + strings.ReplaceAll(b.version, "~", "-")
-	if !moduleTag.MatchString(tag) || strings.HasPrefix(tag, "v0.0.0-") {
+	if !moduleTag.MatchString(tag) {
 		return fmt.Errorf("%s is no version for a module: name one below 2.0.0, such as -version 0.2.0", tag)
 	}
 	repository := filepath.Join(b.dist, "evensong-"+tag+".git")

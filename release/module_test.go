@@ -185,7 +185,7 @@ func TestModuleCopyMistakes(t *testing.T) {
 		{"evensong", "0.2.0", "write it like example.org"},
 		{"https://example.org/a", "0.2.0", "without https://"},
 		{"example.org/a/", "0.2.0", "write it like example.org"},
-		{"example.org/a", "", "such as -version"},
+		{"example.org/a", "", "write it like 0.1.0"},
 		{"example.org/a", "2.0.0", "below 2.0.0"},
 		{"example.org/a", "0.02.0", "no version for a module"},
 		{"example.org/a", "0.2", "write it like 0.1.0"},

@@ -1,20 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package version knows the version of this build. Commands, status, log and metrics all use it.
+// Package version knows the version of this build. Commands, status, log, metrics and packages all use it.
 package version
 
 import (
-	"cmp"
 	_ "embed"
 	"runtime/debug"
 	"strings"
 	"sync"
 )
 
+//go:generate go test -run TestOneVersion -update
+
+// Number is the version of this source. go generate writes it into the Python client, the C library and the manual.
+const Number = "0.3.0"
+
 const (
 	module  = "evensong"
 	program = module + "/cmd/evensong" // a module of its own
-	unknown = "development"
 )
 
 // A Build describes the source of a program.
@@ -24,26 +27,11 @@ type Build struct {
 	Modified bool   // the checkout had changes
 }
 
-// exported names the version and the commit in an archive made by "git archive", which fills in its format.
+// exported names the commit in an archive made by "git archive", which fills in its format. The command release can
+// write another version before the commit.
 //
 //go:embed version.txt
 var exported string
-
-// parse reads exported. Both results are empty in a checkout, and version is empty if the history has no tag.
-func parse(exported string) (version, revision string) {
-	if strings.Contains(exported, "$") {
-		return "", ""
-	}
-	fields := strings.Fields(exported)
-	if len(fields) == 0 {
-		return "", ""
-	}
-	revision = fields[len(fields)-1]
-	if len(fields) == 2 && !strings.HasPrefix(fields[0], "%") { // git before 2.32 leaves this part as it is
-		version = fields[0]
-	}
-	return version, revision
-}
 
 // This returns the build of Evensong in this program.
 func This() Build { return this() }
@@ -53,20 +41,19 @@ var this = sync.OnceValue(func() Build {
 	return buildOf(exported, info)
 })
 
-func isOurs(m *debug.Module) bool { return m.Path == module || m.Path == program }
-
 // buildOf prefers exported: the go command may have found another repository around an unpacked archive.
 func buildOf(exported string, info *debug.BuildInfo) Build {
-	if version, revision := parse(exported); revision != "" || info == nil {
-		return Build{Version: cmp.Or(version, unknown), Revision: revision}
-	}
-	b := Build{Version: unknown}
-	for _, m := range append([]*debug.Module{&info.Main}, info.Deps...) {
-		if isOurs(m) && m.Replace == nil && m.Version != "" && m.Version != "(devel)" {
-			b.Version = m.Version
+	b := Build{Version: "v" + Number}
+	fields := strings.Fields(exported)
+	isCheckout := len(fields) == 0 || strings.Contains(exported, "$")
+	if !isCheckout {
+		b.Revision = fields[len(fields)-1]
+		if len(fields) == 2 {
+			b.Version = fields[0]
 		}
+		return b
 	}
-	if !isOurs(&info.Main) {
+	if info == nil || (info.Main.Path != module && info.Main.Path != program) {
 		return b // the commit is that of a program that embeds a daemon
 	}
 	for _, s := range info.Settings {

@@ -3,48 +3,73 @@
 package version
 
 import (
+	"bytes"
+	"flag"
+	"os"
+	"path/filepath"
+	"regexp"
 	"runtime/debug"
 	"testing"
 )
 
-// TestVersionOfArchive: a program that was built from an archive of git names the version of the archive.
-func TestVersionOfArchive(t *testing.T) {
-	const commit = "2c9308f0cb3a6e8c5b8a0d9f8b7e6d5c4b3a2910"
-	for _, c := range []struct{ name, text, version, revision string }{
-		{"checkout", "$Format:%(describe:tags,match=v[0-9]*) %H$\n", "", ""},
-		{"tag", "v0.1.0 " + commit + "\n", "v0.1.0", commit},
-		{"after a tag", "v0.1.0-5-g2c9308f " + commit + "\n", "v0.1.0-5-g2c9308f", commit},
-		{"no tag", " " + commit + "\n", "", commit},
-		{"old git", "%(describe:tags,match=v[0-9]*) " + commit + "\n", "", commit},
-		{"empty", "", "", ""},
-	} {
-		if version, revision := parse(c.text); version != c.version || revision != c.revision {
-			t.Errorf("%s: version %q, revision %q", c.name, version, revision)
-		}
-	}
-}
+var update = flag.Bool("update", false, "write Number into the files that repeat it")
 
 func TestBuilds(t *testing.T) {
-	const checkout = "$Format:%H$"
-	git := []debug.BuildSetting{{Key: "vcs.revision", Value: "abc"}}
-	ours, theirs := debug.Module{Path: module, Version: "v0.2.0"}, debug.Module{Path: "shop", Version: "v7.0.0"}
+	const checkout = "$Format:%H$\n"
+	const ours = "v" + Number
+	built := func(main string) *debug.BuildInfo {
+		git := []debug.BuildSetting{{Key: "vcs.revision", Value: "abc"}, {Key: "vcs.modified", Value: "true"}}
+		return &debug.BuildInfo{Main: debug.Module{Path: main, Version: "v7.0.0"}, Settings: git}
+	}
 	for _, c := range []struct {
 		name, exported string
 		info           *debug.BuildInfo
 		want           Build
 	}{
-		{"release", "v0.1.0 def", &debug.BuildInfo{Main: theirs, Settings: git}, Build{"v0.1.0", "def", false}},
-		{"clone", checkout, &debug.BuildInfo{Main: ours, Settings: git}, Build{"v0.2.0", "abc", false}},
-		{"program in a clone", checkout, &debug.BuildInfo{
-			Main: debug.Module{Path: "evensong/cmd/evensong", Version: "v0.2.0"},
-			Deps: []*debug.Module{{Path: module, Version: "(devel)"}}, Settings: git,
-		}, Build{"v0.2.0", "abc", false}},
-		{"embedded", checkout, &debug.BuildInfo{Main: theirs, Deps: []*debug.Module{&ours}, Settings: git},
-			Build{Version: "v0.2.0"}},
-		{"no information", checkout, nil, Build{Version: unknown}},
+		{"release with another version", "v0.1.0-rc1 def\n", built("shop"), Build{"v0.1.0-rc1", "def", false}},
+		{"archive", "def\n", built(program), Build{ours, "def", false}},
+		{"clone", checkout, built(program), Build{ours, "abc", true}},
+		{"embedded", checkout, built("shop"), Build{Version: ours}},
+		{"no information", "", nil, Build{Version: ours}},
 	} {
 		if got := buildOf(c.exported, c.info); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
+		}
+	}
+}
+
+// Python and C are built without Go, so they repeat the number. So do the manual's commands.
+func TestOneVersion(t *testing.T) {
+	for name, before := range map[string]string{
+		"CHANGELOG.md":                        `\A# Changelog\s+## `,
+		"CONTRIBUTING.md":                     "[`/]v",
+		"clients/c/include/evensong/sp.h":     `EVENSONG_VERSION "`,
+		"clients/python/evensong/_version.py": `__version__ = "`,
+		"docs/client-go.md":                   `(?:git|client)@v`,
+		"docs/install.md":                     `evensong(?:-c)?[-_]`,
+		"docs/operate.md":                     `, version v`,
+		"docs/upgrade.md":                     `evensong_`,
+	} {
+		path := filepath.Join("../../..", name)
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		mention := regexp.MustCompile(`(` + before + `)\d+\.\d+\.\d+`)
+		want := mention.ReplaceAll(text, []byte("${1}"+Number))
+		switch {
+		case !mention.Match(text):
+			t.Errorf("%s names no version", name)
+		case bytes.Equal(text, want):
+		case name == "CHANGELOG.md":
+			t.Errorf("%s: begin it with a section for %s", name, Number)
+		case !*update:
+			t.Errorf("%s names another version than %s: run go generate ./internal/shared/version", name, Number)
+		default:
+			err = os.WriteFile(path, want, 0o644)
+			if err != nil {
+				t.Error(err)
+			}
 		}
 	}
 }

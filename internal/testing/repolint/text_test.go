@@ -69,6 +69,8 @@ const (
 	readmeWords = 600
 	pageWords   = 2800  // each of docs/*.md
 	manualWords = 32000 // their sum
+
+	releaseWords = 600 // each section of the changelog
 )
 
 // markup matches comments, and the fences of code with their language.
@@ -108,6 +110,31 @@ func longPages(t *tree) []problem {
 	return out
 }
 
+// checkChangelog requires each release to begin with its warnings and highlights, and to be short.
+func checkChangelog(t *tree) []problem {
+	const name = "CHANGELOG.md"
+	opening := regexp.MustCompile(`\A.*\n\n### Before you upgrade\n[^#]*(?:\S#[^#]*)*### Highlights\n`)
+	var out []problem
+	for _, f := range t.markdown() {
+		if f.path != name {
+			continue
+		}
+		releases := strings.Split(string(f.data), "\n## ")[1:]
+		for i, text := range releases {
+			version, _, _ := strings.Cut(text, "\n")
+			n := countWords([]byte(text))
+			if n > releaseWords {
+				out = append(out, problem{name, 0, fmt.Sprintf("%s has %d words, want at most %d", version, n, releaseWords)})
+			}
+			isFirstRelease := i == len(releases)-1
+			if !isFirstRelease && !opening.MatchString(text) {
+				out = append(out, problem{name, 0, version + ` must begin with "Before you upgrade" and "Highlights"`})
+			}
+		}
+	}
+	return out
+}
+
 // checkPackageTable requires each package to be in the table of ARCHITECTURE.md, and only existing packages there.
 func checkPackageTable(t *tree) []problem {
 	const doc = "ARCHITECTURE.md"
@@ -144,6 +171,7 @@ func checkPackageTable(t *tree) []problem {
 func TestColumns(t *testing.T)      { report(t, checkColumns(repository(t))) }
 func TestComments(t *testing.T)     { report(t, checkComments(repository(t))) }
 func TestPackageTable(t *testing.T) { report(t, checkPackageTable(repository(t))) }
+func TestChangelog(t *testing.T)    { report(t, checkChangelog(repository(t))) }
 func TestPageLength(t *testing.T)   { report(t, longPages(repository(t))) }
 
 func TestTextChecksObject(t *testing.T) {
@@ -178,6 +206,13 @@ func TestTextChecksObject(t *testing.T) {
 		{"sum", manual(1201), []string{"32001 words, want at most 32000"}},
 		{"readme", made("README.md", words(601)), []string{"601 words, want at most 600"}},
 		{"page", made("docs/a.md", words(2801)), []string{"2801 words, want at most 2800"}},
+	})
+	changelog := func(release string) *tree { return made("CHANGELOG.md", "# C\n\n## 2\n\n"+release+"\n## 1\n") }
+	const opening = "### Before you upgrade\n\n[a](b#c)\n\n### Highlights\n\n"
+	object(t, checkChangelog, []row{
+		{"at the limit", changelog(opening + words(594)), nil},
+		{"long", changelog(opening + words(595)), []string{"2 has 601 words"}},
+		{"no warnings", changelog("### Highlights\n"), []string{"2 must begin"}},
 	})
 	object(t, checkPackageTable, []row{
 		{"fine", made("ARCHITECTURE.md", "| `a`, `b` | x |\n", "a/c/a.go", "package c\n", "b/b.go", "package b\n"), nil},
