@@ -7,26 +7,58 @@ on:
     - cron: "17 2 * * *"
 permissions:
   contents: read
+env:
+  LANE: >-
+    ${{ github.event_name == 'schedule' && 'nightly' ||
+    (github.event_name == 'pull_request' || github.ref_name == 'main') && 'full' || 'quick' }}
+  RESULTS: /tmp/results
 jobs:
-  lane:
+  plan:
     runs-on: ubuntu-latest
-    timeout-minutes: 300
+    outputs:
+      steps: ${{ steps.list.outputs.steps }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        run: echo "steps=$(.ci/run steps "$LANE" | jq -Rc 'split(" ")')" >>"$GITHUB_OUTPUT"
+  step:
+    needs: plan
+    strategy:
+      fail-fast: false
+      matrix:
+        step: ${{ fromJSON(needs.plan.outputs.steps) }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
     container: # Debian, as root, with the right to make network namespaces
       image: golang:1.26-bookworm
       options: --privileged --init
-    env:
-      LANE: >-
-        ${{ github.event_name == 'schedule' && 'nightly' ||
-        (github.event_name == 'pull_request' || github.ref_name == 'main') && 'full' || 'quick' }}
     steps:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # tests build the releases from the history
       - run: git config --global --add safe.directory '*'
       - uses: mamba-org/setup-micromamba@v2
-      - run: .ci/run "$LANE"
-      - if: failure()
-        run: git ls-files --others '*/testdata/fuzz/*' | xargs -r tail -v -n +1
+      - run: .ci/run ${{ matrix.step }}
+      - name: Print the failing seeds and inputs
+        if: failure()
+        run: |
+          git diff internal/sim/testdata/seeds
+          git ls-files --others '*/testdata/fuzz/*' | xargs -r tail -v -n +1
+      - uses: actions/upload-artifact@v4
+        with:
+          name: results-${{ matrix.step }}
+          path: ${{ env.RESULTS }}
+          if-no-files-found: ignore
+  skips:
+    needs: step
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          path: ${{ env.RESULTS }}
+          merge-multiple: true
+      - run: .ci/run skips "$LANE"
   vulnerabilities:
     runs-on: ubuntu-latest
     steps:

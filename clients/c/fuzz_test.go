@@ -40,7 +40,10 @@ func TestFuzz(t *testing.T) {
 		command(t, dir, []string{"SPREAD=" + port}, checks, "views", "services_and_types", "many_groups", "scatter_both_ways", "short_buffers", "drop_recv", "flush_layer")
 	})
 	fuzz := compile(t, dir, []string{"test/fuzz.c"}, sanitized(t, dir, "address,undefined")...)
-	seed := time.Now().UnixNano()
+	seed := int64(1)
+	if os.Getenv("EVENSONG_C_FUZZ") != "" {
+		seed = time.Now().UnixNano()
+	}
 	args := append([]string{number(t), fmt.Sprint(seed), fmt.Sprint(int(fuzzTime(t).Seconds()))}, streams...)
 	t.Log(command(t, dir, []string{"ASAN_OPTIONS=max_allocation_size_mb=64"}, fuzz, args...))
 }

@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -143,13 +142,7 @@ const segment = 25
 func TestRandomFaults(t *testing.T) {
 	enabled(t)
 	cycles := number(t, "EVENSONG_E2E_CYCLES", 10)
-	seed := uint64(time.Now().UnixNano()) % 1000000
-	if s := os.Getenv("EVENSONG_E2E_SEED"); s != "" {
-		var err error
-		if seed, err = strconv.ParseUint(s, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
+	seed := uint64(number(t, "EVENSONG_E2E_SEED", 1))
 	t.Logf("EVENSONG_E2E_SEED=%d (the faults repeat; what they meet does not)", seed)
 	var settle samples
 	records := 0

@@ -63,8 +63,7 @@ func TestReplicatedHistories(t *testing.T) {
 	}
 	answered, unknown := 0, 0
 	for h := range number(t, "EVENSONG_E2E_HISTORIES", 5) {
-		seed := uint64(time.Now().UnixNano()) % 1000000
-		r := rand.New(rand.NewPCG(seed, 1))
+		r := rand.New(rand.NewPCG(uint64(number(t, "EVENSONG_E2E_SEED", 1)), uint64(h)))
 		a, u := c.judgeEntries(ctx, maps, h, r, func() string { return c.briefFaults(ctx, r) })
 		answered, unknown = answered+a, unknown+u
 		if t.Failed() {

@@ -157,7 +157,7 @@ func TestLargeRingKills(t *testing.T) {
 		addresses := "unix:" + c.daemons[i].socket() + ",unix:" + c.daemons[i+1].socket()
 		maps = append(maps, openHistories(ctx, t, addresses, nil))
 	}
-	r := rand.New(rand.NewPCG(rand.Uint64(), 1))
+	r := rand.New(rand.NewPCG(uint64(number(t, "EVENSONG_E2E_SEED", 1)), 1))
 	stop := c.traffic(r)
 	answered := 0
 	for k := range number(t, "EVENSONG_E2E_KILLS", 4) {
@@ -308,7 +308,7 @@ func TestLargeRingUpgrade(t *testing.T) {
 		d.bin = programs[i%len(programs)]
 	}
 	c.startLarge()
-	stop := c.traffic(rand.New(rand.NewPCG(rand.Uint64(), 1)))
+	stop := c.traffic(rand.New(rand.NewPCG(uint64(number(t, "EVENSONG_E2E_SEED", 1)), 1)))
 	var times []string
 	for i, d := range c.daemons {
 		if d.bin == "" {
