@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Picture draws the README's comparison with etcd, Raft and Corosync. It takes the figures from the tables of the
+// manual, whose pages name the commands that measure them. From the root of the repository:
+//
+//	go run -C bench ./picture
+package main
+
+import (
+	"fmt"
+	"log"
+	"os"
+	"strconv"
+	"strings"
+)
+
+const (
+	messagesPage = "docs/performance.md"
+	dataPage     = "docs/data-performance.md"
+	picturePath  = "docs/pictures/compared.svg"
+)
+
+// A table is found by its page and the heading above it.
+type table struct{ page, heading string }
+
+var (
+	fullLoad = table{messagesPage, "Full load"}
+	reads    = table{dataPage, "Reads"}
+	updates  = table{dataPage, "Updates"}
+	port     = table{dataPage, "etcd's clients"}
+	pauses   = table{dataPage, "When a member fails"}
+)
+
+// A comparison divides two columns of a row, so that more than 1 is better for Evensong. Columns count from 0, which
+// has the row's name. Without a divisor, the column is a ratio already.
+type comparison struct {
+	label string
+	table
+	row               string
+	dividend, divisor int
+}
+
+type peer struct {
+	title string
+	rows  []comparison
+}
+
+var peers = []peer{
+	{"etcd 3.7, with the same client", []comparison{
+		{"puts on disk", port, "put, 64 callers", 1, 2},
+		{"linearizable reads", port, "linearizable read, 64 callers", 1, 2},
+		{"watch events", port, "watch event", 1, 2},
+		{"lease renewals", port, "lease renewal", 1, 2},
+		{"pause when the leader dies", pauses, "the leader's process dies", 4, 2},
+		{"pause when a follower hangs", pauses, "a member hangs for 1 s", 4, 2},
+	}},
+	{"Raft (hashicorp/raft), in Go programs", []comparison{
+		{"updates in memory", updates, "256 callers", 1, 2},
+		{"the same, if Raft's callers batch", updates, "256 callers", 1, 3},
+		{"updates on disk", updates, "on disk, 256 callers", 1, 2},
+		{"linearizable reads", reads, "linearizable, 256 callers", 1, 2},
+		{"the same, with one caller", reads, "linearizable, 1 caller", 1, 2},
+		{"pause when the leader dies", pauses, "the leader's process dies", 3, 1},
+		{"pause when a follower hangs", pauses, "a member hangs for 1 s", 3, 1},
+	}},
+	{"Corosync, with ordered messages", []comparison{
+		{"messages of 100 bytes", fullLoad, "100 bytes", 4, 0},
+		{"messages of 65,000 bytes", fullLoad, "65,000 bytes", 4, 0},
+	}},
+}
+
+func main() {
+	log.SetFlags(0)
+	svg, err := draw(os.DirFS(".."))
+	if err != nil {
+		log.Fatal(err)
+	}
+	err = os.WriteFile("../"+picturePath, []byte(svg), 0o644)
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// ratio returns how many times as good Evensong is. text is that of the table's page.
+func (c comparison) ratio(text string) (float64, error) {
+	_, section, _ := strings.Cut(text, "\n## "+c.heading+"\n")
+	section, _, _ = strings.Cut(section, "\n#")
+	_, row, found := strings.Cut(section, "\n| "+c.row)
+	if !found {
+		return 0, fmt.Errorf("%s has no row %q below %q", c.page, c.row, c.heading)
+	}
+	row, _, _ = strings.Cut(row, "\n")
+	cells := strings.Split(row, "|")
+	dividend, err := figure(cells, c.dividend)
+	if err != nil || c.divisor == 0 {
+		return dividend, err
+	}
+	divisor, err := figure(cells, c.divisor)
+	return dividend / divisor, err
+}
+
+var ornaments = strings.NewReplacer("*", "", ",", "", "×", "", " ", "")
+
+func figure(cells []string, column int) (float64, error) {
+	if column < len(cells) {
+		n, err := strconv.ParseFloat(ornaments.Replace(cells[column]), 64)
+		if err == nil && n > 0 {
+			return n, nil
+		}
+	}
+	return 0, fmt.Errorf("column %d of the row %q has no positive figure", column, strings.Join(cells, "|"))
+}

@@ -1,0 +1,36 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"os"
+	"testing"
+)
+
+func TestPictureShowsTheManualsFigures(t *testing.T) {
+	want, err := draw(os.DirFS("../.."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := os.ReadFile("../../" + picturePath)
+	if err != nil || string(got) != want {
+		t.Errorf("%s is out of date (%v): run go run -C bench ./picture", picturePath, err)
+	}
+}
+
+func TestRatio(t *testing.T) {
+	const page = "# P\n## Reads\n| a | 1 | 1 |\n## Updates\n| a, b | **1,000** | 250 | 6.5 × | – |\n## Other\n| c | 1 |\n"
+	for _, c := range []struct {
+		row               string
+		dividend, divisor int
+		want              float64 // 0: an error
+	}{{"a", 1, 2, 4}, {"a", 2, 1, 0.25}, {"a", 3, 0, 6.5}, {"a", 1, 4, 0}, {"a", 9, 1, 0}, {"c", 1, 0, 0}} {
+		got, err := comparison{"", updates, c.row, c.dividend, c.divisor}.ratio(page)
+		if err != nil {
+			got = 0
+		}
+		if got != c.want {
+			t.Errorf("%+v: %v, %v", c, got, err)
+		}
+	}
+}
