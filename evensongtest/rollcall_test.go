@@ -224,6 +224,26 @@ func TestVerdictExcludesNoOtherDaemon(t *testing.T) {
 	}
 }
 
+// TestRollCallSparesBusyDaemon: a daemon that its own clients delay stays in the ring. Later it is excluded again.
+func TestRollCallSparesBusyDaemon(t *testing.T) {
+	onStage(t, Config{}, 3, func(s *stage) {
+		m := s.numbers(s.daemons[0])
+		busy := s.daemons[1]
+		s.locked(func() {
+			busy.node.HandleBusy(busy.clock(), &busy.fx)
+			busy.perform()
+		})
+		for _, want := range []bool{false, true} {
+			s.stall(busy, 5*ms, 100*ms)
+			s.update(m, 5*ms, time.Second)
+			if n := s.verdicts(); (n > 0) != want {
+				t.Errorf("LIVE-14: %d verdicts, want some: %v", n, want)
+			}
+			time.Sleep(8 * time.Second)
+		}
+	})
+}
+
 // With RollCallOn, a daemon with group members is excluded too.
 func TestRollCallOn(t *testing.T) {
 	events, verdicts := eventsBesideStall(t, Config{rollCall: membership.RollCallOn},

@@ -42,6 +42,7 @@ type Audience struct {
 type audience struct {
 	Audience
 	ofThisUntil, ofAnyUntil time.Duration
+	busyUntil               time.Duration // see HandleBusy
 }
 
 // SetAudience takes a change of the audience. The other daemons learn of a new one at once.
@@ -54,6 +55,18 @@ func (m *Machine) SetAudience(now time.Duration, a Audience, fx *Effects) {
 		was.ofAnyUntil = now + calmTime*m.cfg.TokenTimeout
 	}
 	was.Audience = a
+	m.tellWithdrawal(now, fx)
+}
+
+// HandleBusy reports that this daemon's own work has delayed it. Its silence then proves nothing for a while. Otherwise
+// greedy clients could get their daemon excluded.
+func (m *Machine) HandleBusy(now time.Duration, fx *Effects) {
+	m.audience.busyUntil = now + forgiveAfter*m.cfg.TokenTimeout
+	m.tellWithdrawal(now, fx)
+}
+
+// tellWithdrawal tells the other daemons at once if this one no longer calls the roll, or may no longer be accused.
+func (m *Machine) tellWithdrawal(now time.Duration, fx *Effects) {
 	withdrawn := m.toldCondition &^ m.Condition(now) & (packet.CallsRoll | packet.Accusable)
 	if withdrawn != 0 && m.state != StateLeaving && m.state != StateLeft {
 		m.sendNow(now, fx)
@@ -86,7 +99,7 @@ func (m *Machine) Condition(now time.Duration) (c packet.Condition) {
 	case m.cfg.RollCall == RollCallOn:
 	case !usualTimers || a.OfAny || now < a.ofAnyUntil:
 		return c
-	case a.OfThis || now < a.ofThisUntil:
+	case a.OfThis || now < a.ofThisUntil || now < a.busyUntil:
 		return c | packet.CallsRoll
 	}
 	return c | packet.CallsRoll | packet.Accusable

@@ -55,3 +55,9 @@ func (m *Machine) tellAudience(now time.Duration) {
 		m.order.SetAudience(now, present, &m.ofx)
 	}
 }
+
+// HandleBusy reports that the daemon's own work has delayed its loop. Roll calls then spare it.
+func (m *Machine) HandleBusy(now time.Duration, fx *Effects) {
+	m.order.HandleBusy(now, &m.ofx)
+	m.finish(now, fx)
+}

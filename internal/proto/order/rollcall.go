@@ -254,3 +254,10 @@ func (m *Machine) SetAudience(now time.Duration, a membership.Audience, fx *Effe
 	m.membership.SetAudience(now, a, &m.mfx)
 	m.finish(now, fx)
 }
+
+// HandleBusy reports that this daemon's own work has delayed it.
+func (m *Machine) HandleBusy(now time.Duration, fx *Effects) {
+	m.now = now
+	m.membership.HandleBusy(now, &m.mfx)
+	m.finish(now, fx)
+}
