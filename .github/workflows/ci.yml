@@ -39,20 +39,23 @@ jobs:
       - run: git config --global --add safe.directory '*'
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run ${{ matrix.step }}
-      - name: Print the failing seeds and inputs
+      - name: Keep the failing seeds and inputs as a patch
         if: failure()
         run: |
-          git diff internal/sim/testdata/seeds
-          git ls-files --others '*/testdata/fuzz/*' | xargs -r tail -v -n +1
+          git ls-files --others '*/testdata/fuzz/*' | xargs -r git add --intent-to-add
+          git diff | tee "$RESULTS/${{ matrix.step }}.patch"
       - uses: actions/upload-artifact@v4
+        if: always()
         with:
           name: results-${{ matrix.step }}
           path: ${{ env.RESULTS }}
           if-no-files-found: ignore
   skips:
     needs: step
+    if: always() # a skipped job would count as passed
     runs-on: ubuntu-latest
     steps:
+      - run: test "${{ needs.step.result }}" = success
       - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
         with:

@@ -42,7 +42,7 @@ type Audience struct {
 type audience struct {
 	Audience
 	ofThisUntil, ofAnyUntil time.Duration
-	busyUntil               time.Duration // see HandleBusy
+	busyUntil               time.Duration // until then, the daemon's own work can explain its silence
 }
 
 // SetAudience takes a change of the audience. The other daemons learn of a new one at once.
@@ -58,7 +58,7 @@ func (m *Machine) SetAudience(now time.Duration, a Audience, fx *Effects) {
 	m.tellWithdrawal(now, fx)
 }
 
-// HandleBusy reports that this daemon's own work has delayed it. Its silence then proves nothing for a while. Otherwise
+// HandleBusy reports that this daemon's own work can delay it. Its silence then proves nothing for a while. Otherwise
 // greedy clients could get their daemon excluded.
 func (m *Machine) HandleBusy(now time.Duration, fx *Effects) {
 	m.audience.busyUntil = now + forgiveAfter*m.cfg.TokenTimeout

@@ -56,8 +56,9 @@ func (m *Machine) tellAudience(now time.Duration) {
 	}
 }
 
-// HandleBusy reports that the daemon's own work has delayed its loop. Roll calls then spare it.
+// HandleBusy reports that the daemon's process does work that can delay its loop. Roll calls then spare it.
 func (m *Machine) HandleBusy(now time.Duration, fx *Effects) {
+	m.begin()
 	m.order.HandleBusy(now, &m.ofx)
 	m.finish(now, fx)
 }

@@ -255,7 +255,7 @@ func (m *Machine) SetAudience(now time.Duration, a membership.Audience, fx *Effe
 	m.finish(now, fx)
 }
 
-// HandleBusy reports that this daemon's own work has delayed it.
+// HandleBusy reports that this daemon's own work can delay it.
 func (m *Machine) HandleBusy(now time.Duration, fx *Effects) {
 	m.now = now
 	m.membership.HandleBusy(now, &m.mfx)

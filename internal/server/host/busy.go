@@ -3,53 +3,45 @@
 package host
 
 import (
-	"context"
 	"time"
 
 	"evensong/internal/proto/node"
 )
 
-const (
-	// While the process uses one part in activeShare of a core, the loop's delay is measured after each activePause.
-	// Otherwise its use is checked after each idlePause.
-	activeShare = 10
-	activePause = 50 * time.Millisecond
-	idlePause   = 500 * time.Millisecond
-	// busyDelay is two steps of a roll call with the default timers.
-	busyDelay = 10 * time.Millisecond
-)
+// busyGap is two steps of a roll call with the default timers.
+const busyGap = 10 * time.Millisecond
 
-// isBusy reports whether the process's own work has delayed the loop. A process that hangs uses no processor time.
-func isBusy(delay, used time.Duration) bool { return delay >= busyDelay && used >= delay/2 }
-
-// followWork tells the machine when large calls or the garbage collector delay the loop. It ends with the loop.
-func (h *Host) followWork() {
-	pause := idlePause
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
-	for {
-		before := ProcessCPU()
-		timer.Reset(pause)
-		select {
-		case <-timer.C:
-		case <-h.over:
-			return
-		}
-		if ProcessCPU()-before < pause/activeShare {
-			pause = idlePause
-			continue
-		}
-		pause = activePause
-		h.measureDelay()
-	}
+// A workMeter finds out whether the process works while its loop makes no turn, as it does for a large list or in the
+// garbage collector. Such work can delay the loop. A process that hangs uses no processor time.
+type workMeter struct {
+	lastTurn  time.Duration
+	sampledAt time.Duration
+	used      time.Duration // by the process until sampledAt
 }
 
-func (h *Host) measureDelay() {
-	began := time.Now()
-	before := ProcessCPU()
-	_ = h.Change(context.Background(), func(m *node.Machine, now time.Duration, fx *Effects) { // it fails only at the end
-		if isBusy(time.Since(began), ProcessCPU()-before) {
-			m.HandleBusy(now, fx)
-		}
-	})
+// isBusy takes a turn of the loop. It calls processCPU at most twice in busyGap, because that is a system call.
+func (w *workMeter) isBusy(now time.Duration, processCPU func() time.Duration) bool {
+	gap := now - w.lastTurn
+	w.lastTurn = now
+	span := now - w.sampledAt
+	if span < busyGap/2 {
+		return false
+	}
+	before := w.used
+	isFirst := w.sampledAt == 0
+	w.used = processCPU()
+	w.sampledAt = now
+	return !isFirst && gap >= busyGap && w.used-before >= span/2
+}
+
+// noteWork tells a daemon's machine when its process is busy, so that roll calls spare it.
+func (c *core) noteWork() {
+	if c.stopped || !c.work.isBusy(c.now, ProcessCPU) {
+		return
+	}
+	m, isNode := c.m.(*node.Machine)
+	if isNode {
+		m.HandleBusy(c.now, &c.fx)
+		c.perform()
+	}
 }

@@ -7,18 +7,30 @@ import (
 	"time"
 )
 
+// The loop turns once a millisecond, with a whole core. Then comes one longer gap.
 func TestOnlyOwnWorkIsBusy(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {
-		name        string
-		delay, used time.Duration
-		want        bool
+		name      string
+		gap, used time.Duration
+		want      bool
 	}{
-		{"prompt at full load", ms, 2 * ms, false},
-		{"stopped", 200 * ms, ms, false},
-		{"collects garbage", 20 * ms, 15 * ms, true},
+		{"full load", 2 * ms, 4 * ms, false},
+		{"stopped", 35 * ms, ms, false},
+		{"a large list", 20 * ms, 15 * ms, true},
 	} {
-		if isBusy(c.delay, c.used) != c.want {
+		var w workMeter
+		now, used := 20*ms, time.Second
+		processCPU := func() time.Duration { return used }
+		for range 99 {
+			now += ms
+			used += ms
+			if w.isBusy(now, processCPU) {
+				t.Fatalf("busy at %v, although the loop is prompt", now)
+			}
+		}
+		used += c.used
+		if w.isBusy(now+c.gap, processCPU) != c.want {
 			t.Errorf("%s: want %v", c.name, c.want)
 		}
 	}

@@ -93,6 +93,7 @@ type core struct {
 
 	ownPage    ownPage
 	endedCalls int // calls of etcd's clients that have ended since the loop has slept
+	work       workMeter
 }
 
 // tick reads the clock.
@@ -374,8 +375,9 @@ func (c *core) beginCloses() {
 	}
 }
 
-// timers runs the machine's timers if they are due.
+// timers runs the machine's timers if they are due. The loops call it in each turn.
 func (c *core) timers() {
+	c.noteWork()
 	if d := c.m.Deadline(); d != 0 && d <= c.now && !c.stopped {
 		c.stats.Timers.Add(1)
 		c.m.Advance(c.now, &c.fx)

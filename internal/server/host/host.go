@@ -367,9 +367,6 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	}
 	h.run(l)
 	_, isNode := c.m.(*node.Machine)
-	if isNode {
-		go h.followWork()
-	}
 	if isNode && cfg.Alone && cfg.Memory.By != "" {
 		go h.followPressure(cfg.Memory.Bytes)
 	}

@@ -84,6 +84,7 @@ var policy = []struct{ name, dir, may string }{
 
 	{"scratch", "internal/shared/scratch", ""},
 	{"docs", "docs", ""},                                                    // the manual's pages, for the program
+	{"testport", "internal/testing/testport", ""},                           // reserves ports for tests
 	{"interop", "internal/testing/interop", "client daemon check testport"}, // daemons and histories for those tests
 	{"clients", "clients", ""},                                              // clients in other languages, with their manuals and tests
 	{"cli", "internal/cli", everything},
@@ -96,7 +97,6 @@ var policy = []struct{ name, dir, may string }{
 	{"testcert", "internal/testing/testcert", ""},               // certificates for tests
 	{"testwait", "internal/testing/testwait", ""},               // waits for conditions in tests
 	{"testtext", "internal/testing/testtext", ""},               // texts in the encodings of editors
-	{"testport", "internal/testing/testport", ""},               // reserves ports for tests
 	{"testseed", "internal/testing/testseed", ""},               // chooses the seeds of random tests
 	{"testmutant", "internal/testing/testmutant", ""},           // plants errors in the source of a package under test
 	{"testrelease", "internal/testing/testrelease", "source"},   // source of the release for tests
