@@ -18,8 +18,8 @@ import (
 	"evensong/internal/testing/testwait"
 )
 
+// Its many calls must end within the daemon's patience, so it does not run beside the tests that flood a daemon.
 func TestLockWaiters(t *testing.T) {
-	t.Parallel()
 	r := newRig(t)
 	locks, name := lockpb.NewLockClient(r.conn), []byte("l")
 	lock := func(ctx context.Context, lease int64) (*lockpb.LockResponse, error) {

@@ -228,9 +228,12 @@ func (c *Call) finish(g *Gateway, a data.Answer, result *data.Result, fx *Effect
 }
 
 func (c *Call) fail(g *Gateway, f failure, fx *Effects) {
-	if f.unknown {
+	switch {
+	case f.unknown:
 		fx.end(c, g.state, ErrUnknown)
-	} else {
+	case f.busy:
+		fx.end(c, g.state, ErrBusy)
+	default:
 		fx.end(c, g.state, fmt.Errorf("%w: %s", ErrNoMajority, f.text))
 	}
 }

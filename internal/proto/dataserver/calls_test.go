@@ -413,3 +413,16 @@ func TestCallAllocations(t *testing.T) {
 		t.Errorf("%v allocations for %d updates", n, len(fx.Updates))
 	}
 }
+
+// A daemon with a majority must not say that it lacks one.
+func TestReadBehindLargeReadsIsBusy(t *testing.T) {
+	w := openPorter(t)
+	w.put("a")
+	var last *Call
+	for range 100 {
+		last = &Call{Do: CallLeases}
+		w.input(Input{Kind: InputCall, Call: last, Position: 1})
+	}
+	w.wait(patience)
+	w.wantError(last, ErrBusy)
+}
