@@ -37,6 +37,9 @@ type group struct {
 // groupPatience is the delay before operators learn about missing answers, in token timeouts.
 const groupPatience = 20
 
+// groupWait is the longest time between two questions, in token timeouts. LIVE-10 then holds although a few are lost.
+const groupWait = 12
+
 // Reach is the state of the group address.
 type Reach uint8
 
@@ -100,6 +103,7 @@ func (m *Machine) visitGroup(now time.Duration, operational bool, fx *Effects) {
 	}
 	if !g.open && now >= g.askAt {
 		m.ask(now, &g.questions, packet.HeaderSize+packet.QuestionSize, packet.Send{To: g.to, Kind: packet.KindReach, Ring: true}, fx)
+		g.every = min(g.every, groupWait*m.cfg.TokenTimeout)
 	}
 	switch {
 	case !g.ready:
