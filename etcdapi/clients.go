@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -47,6 +48,9 @@ type client struct {
 	listOnce sync.Once
 	listed   host.EtcdClient // see server.list
 
+	pacer  pacer
+	opened atomic.Int32 // streams and lasting calls since the last Read
+
 	account    *budget.Account
 	unread     unreadList
 	turns      *semaphore.Weighted // see mostTurns
@@ -69,6 +73,11 @@ func (c *client) Read(b []byte) (n int, err error) {
 		n = copy(b, c.first)
 		c.first = c.first[n:]
 		return n, nil
+	}
+	opened := c.opened.Swap(0)
+	isBurst := opened > 0 && c.pacer.pass(int(opened))
+	if isBurst {
+		b = b[:min(len(b), burstBytes)]
 	}
 	return c.Conn.Read(b)
 }
@@ -168,6 +177,7 @@ func (s *server) acceptAt(l *setup.EtcdListener, slots chan struct{}, forGRPC, f
 func (s *server) serveConn(socket net.Conn, l *setup.EtcdListener, forGRPC, forJSON *queue) {
 	c := &client{Conn: socket, socket: socket, turns: semaphore.NewWeighted(mostTurns), scans: semaphore.NewWeighted(1)}
 	c.listener = l
+	c.pacer.runnable = runnableGoroutines
 	c.spans = semaphore.NewWeighted(s.spanRoom())
 	c.longResult = semaphore.NewWeighted(1)
 	c.open, c.cancel = context.WithCancel(s.running)

@@ -100,6 +100,7 @@ func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err e
 	case needsMajority && st.isCutOff:
 		return rpctypes.ErrGRPCNoLeader
 	case m.lasts:
+		r.client.opened.Add(1)
 		ctx, end := context.WithCancelCause(r.ctx)
 		defer end(nil)
 		defer context.AfterFunc(s.open, func() { end(rpctypes.ErrGRPCStopped) })()
