@@ -81,6 +81,7 @@ var kinds = []struct{ prefix, event string }{
 	{"access", ACM},
 	{"admin ", Security},
 	{"the admin API", Security},
+	{"a line of the admin token file", Security},
 	{"authentication", Security},
 	{"rights", Security},
 	{"the daemon keeps a copy of the damaged files", Status},

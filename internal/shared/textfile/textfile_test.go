@@ -5,6 +5,7 @@ package textfile
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"io"
 	"strings"
 	"testing"
@@ -40,7 +41,7 @@ func TestLines(t *testing.T) {
 		{"UTF-32", "\xff\xfe\x00\x00a\x00\x00\x00", "\x00a\x00", ErrZeroBytes},
 	} {
 		got, err := Lines([]byte(c.data))
-		if string(got) != c.want || err != c.err {
+		if string(got) != c.want || !errors.Is(err, c.err) {
 			t.Errorf("%s: %q, %v; want %q, %v", c.name, got, err, c.want, c.err)
 		}
 	}
