@@ -97,6 +97,7 @@ var policy = []struct{ name, dir, may string }{
 	{"testcert", "internal/testing/testcert", ""},               // certificates for tests
 	{"testwait", "internal/testing/testwait", ""},               // waits for conditions in tests
 	{"testtext", "internal/testing/testtext", ""},               // texts in the encodings of editors
+	{"testcluster", "internal/testing/testcluster", "testport"}, // starts the processes of tests and benchmarks
 	{"testseed", "internal/testing/testseed", ""},               // chooses the seeds of random tests
 	{"testmutant", "internal/testing/testmutant", ""},           // plants errors in the source of a package under test
 	{"testrelease", "internal/testing/testrelease", "source"},   // source of the release for tests

@@ -5,6 +5,8 @@
 package testport
 
 import (
+	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -21,24 +23,31 @@ const (
 // Reserve returns the first of three consecutive ports that are free for TCP and UDP until the test ends.
 func Reserve(t testing.TB) int {
 	t.Helper()
-	var err error
+	first, guard, err := Claim()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { guard.Close() })
+	return first
+}
+
+// Claim is [Reserve] for programs. Closing guard ends the reservation.
+func Claim() (first int, guard io.Closer, err error) {
 	for range 100 {
-		first := lowest + blockSize*rand.IntN(blocks)
-		var guard net.Listener
-		if guard, err = net.Listen("tcp4", loopback(first+blockSize-1).String()); err != nil {
+		first = lowest + blockSize*rand.IntN(blocks)
+		guard, err = net.Listen("tcp4", loopback(first+blockSize-1).String())
+		if err != nil {
 			continue
 		}
 		for port := first; port < first+blockSize-1 && err == nil; port++ {
 			err = probe(port)
 		}
 		if err == nil {
-			t.Cleanup(func() { guard.Close() })
-			return first
+			return first, guard, nil
 		}
 		guard.Close()
 	}
-	t.Fatal("no free port: ", err)
-	return 0
+	return 0, nil, fmt.Errorf("no free port: %w", err)
 }
 
 // Addr returns a reserved port with the address 127.0.0.1.
