@@ -5,7 +5,6 @@ package replicated_test
 import (
 	"context"
 	"errors"
-	"os"
 	"path/filepath"
 	"runtime"
 	"strconv"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"evensong/daemon"
+	"evensong/internal/testing/testcluster"
 	"evensong/replicated"
 )
 
@@ -25,11 +25,7 @@ func TestWithLatest(t *testing.T) {
 		testLatest(t, daemons, func(i int) string { return daemons[i].ListenAddrs()[0].String() })
 	})
 	t.Run("Unix", func(t *testing.T) { // with the memory of the daemon, if the system has that
-		dir, err := os.MkdirTemp("", "ev")
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { os.RemoveAll(dir) })
+		dir := testcluster.ShortDir(t)
 		daemons := startDaemonsIn(t, dir)
 		testLatest(t, daemons, func(i int) string { return "unix:" + filepath.Join(dir, string(rune('a'+i))) })
 	})

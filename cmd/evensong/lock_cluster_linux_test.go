@@ -3,18 +3,16 @@
 package main
 
 import (
-	"bufio"
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testwait"
 )
 
@@ -31,51 +29,22 @@ func newJobCluster(t *testing.T) *jobCluster {
 	const network = `ip link set lo up && nft 'add table inet t
 		add chain inet t tcp_in { type filter hook input priority 0; }; add rule inet t tcp_in meta l4proto tcp drop
 		add chain inet t cut { type filter hook input priority 0; }' && echo ready && exec sleep infinity`
-	owner := exec.Command("unshare", "--net", "sh", "-c", network)
-	out, err := owner.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if startForTest(t, owner) != nil || !bufio.NewScanner(out).Scan() {
+	owner := testcluster.Launch(t, exec.Command("sh", "-c", `exec unshare --net sh -c "$0"`, network))
+	isReady := func() bool { return strings.HasSuffix(owner.Output(), "ready\n") }
+	testwait.Until(t, func() bool { return isReady() || !owner.Running() }, "a network namespace")
+	if !isReady() {
 		t.Log("only one daemon: partitions between daemons need root, ip and nft")
 		return &jobCluster{t: t, addrs: []string{jobDaemon(t, 0)}}
 	}
-	c := &jobCluster{t: t, enter: []string{"nsenter", "--net", "--target", fmt.Sprint(owner.Process.Pid)}}
-	for i := 1; i <= 3; i++ {
-		socket := shortPath(t)
-		c.addrs = append(c.addrs, "unix:"+socket)
-		d := c.command("evensong", "serve", "--name", fmt.Sprint("d", i), "--bind", fmt.Sprint("127.0.0.", i),
-			"--peer", "d1=127.0.0.1,d2=127.0.0.2,d3=127.0.0.3", "--data-voters", "d1,d2,d3",
-			"--state-dir", socket+".state", "--unix-socket", socket, "--admin-socket", "none")
-		if err := startForTest(t, d); err != nil {
-			t.Fatal(err)
-		}
+	c := &jobCluster{t: t, enter: []string{"nsenter", "--net", "--target", fmt.Sprint(owner.PID())}}
+	for i, d := range testcluster.New(t, "evensong", "d1", "d2", "d3").Daemons {
+		c.addrs = append(c.addrs, "unix:"+d.Socket)
+		d.Args = slices.Concat(c.enter, d.Args, []string{"--bind", fmt.Sprint("127.0.0.", i+1),
+			"--peer", "d1=127.0.0.1,d2=127.0.0.2,d3=127.0.0.3", "--data-voters", "d1,d2,d3"})
+		d.Start()
 	}
 	c.awaitMajority()
 	return c
-}
-
-// startForTest starts a process that ends with the test.
-func startForTest(t *testing.T, c *exec.Cmd) error {
-	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	err := c.Start()
-	if err == nil {
-		t.Cleanup(func() {
-			_ = c.Process.Kill()
-			_ = c.Wait()
-		})
-	}
-	return err
-}
-
-// shortPath returns a path for a Unix socket. Those of t.TempDir are too long.
-func shortPath(t *testing.T) string {
-	dir, err := os.MkdirTemp("", "job")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	return filepath.Join(dir, "socket")
 }
 
 func (c *jobCluster) command(args ...string) *exec.Cmd {
@@ -129,7 +98,7 @@ func (c *jobCluster) cuttable(daemon int) (string, func()) {
 	if isUnix {
 		network = "unix"
 	}
-	l, err := net.Listen("unix", shortPath(c.t))
+	l, err := net.Listen("unix", filepath.Join(testcluster.ShortDir(c.t), "socket"))
 	if err != nil {
 		c.t.Fatal(err)
 	}

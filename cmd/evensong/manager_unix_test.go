@@ -8,10 +8,11 @@ import (
 	"context"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
+
+	"evensong/internal/testing/testcluster"
 )
 
 // scripted is a daemon that ends after a number of checks.
@@ -49,11 +50,7 @@ func TestHangEndsSignsOfLife(t *testing.T) {
 		{"hung data", scripted{data: func(int) (uint64, bool) { return 7, true }}, dataChecks},
 		{"hung loop", scripted{data: idle, loop: context.DeadlineExceeded}, 0},
 	} {
-		dir, err := os.MkdirTemp("", "evensong") // the paths of t.TempDir are too long for sockets
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer os.RemoveAll(dir)
+		dir := testcluster.ShortDir(t)
 		said, err := net.ListenPacket("unixgram", filepath.Join(dir, "notify"))
 		if err != nil {
 			t.Fatal(err)

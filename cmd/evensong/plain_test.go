@@ -10,7 +10,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -22,6 +21,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/admin"
 	"evensong/internal/admin/history"
+	"evensong/internal/testing/testcluster"
 )
 
 // What names and messages can have to harm a terminal or a page: marks for the direction of text, HTML, terminal codes.
@@ -143,11 +143,7 @@ func hostileAnswer[T any]() *T {
 
 // TestTextsOfDaemonsStayText: the daemon that operators ask answers with hostile texts.
 func TestTextsOfDaemonsStayText(t *testing.T) {
-	dir, err := os.MkdirTemp("", "plain") // shorter than a test's own, for the path of a socket
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(dir)
+	dir := testcluster.ShortDir(t)
 	sessions, groups := hostileAnswer[admin.SessionPage](), hostileAnswer[admin.GroupPage]()
 	sessions.Next, groups.Next = 0, ""
 	events := hostileAnswer[history.Page]()

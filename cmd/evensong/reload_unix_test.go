@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testwait"
 )
 
@@ -37,11 +38,7 @@ func (s *safeBuffer) String() string {
 // TestHangupReloads: SIGHUP makes a daemon read its file again, from any directory. A bad file is refused, and the
 // daemon continues.
 func TestHangupReloads(t *testing.T) {
-	dir, err := os.MkdirTemp("", "evensong") // the paths of t.TempDir are too long for sockets
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(dir)
+	dir := testcluster.ShortDir(t)
 	t.Chdir(dir)
 	write := func(more string) {
 		if err := os.WriteFile("spread.conf", []byte("Spread_Segment unicast { a 127.0.0.1 }\n"+more), 0o644); err != nil {

@@ -21,6 +21,7 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/server/host"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
@@ -44,11 +45,7 @@ func serveInside(t *testing.T, log io.Writer, args ...string) (cancel func(), en
 // TestServiceManager runs a daemon like a service manager, which learns when the daemon is ready, that it is alive, and
 // that it stops. The log is the one of the file, and is opened again at SIGHUP.
 func TestServiceManager(t *testing.T) {
-	dir, err := os.MkdirTemp("", "evensong") // the paths of t.TempDir are too long for sockets
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(dir)
+	dir := testcluster.ShortDir(t)
 	said, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(dir, "notify"), Net: "unixgram"})
 	if err != nil {
 		t.Fatal(err)
@@ -179,11 +176,7 @@ func TestServeRefused(t *testing.T) {
 // TestOnlyByAddress: commands choose the method IP by themselves where a daemon offers no other, and the daemon
 // decides.
 func TestOnlyByAddress(t *testing.T) {
-	dir, err := os.MkdirTemp("", "evensong") // the paths of t.TempDir are too long for sockets
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(dir)
+	dir := testcluster.ShortDir(t)
 	conf, networks, socket := filepath.Join(dir, "spread.conf"), filepath.Join(dir, "networks"), filepath.Join(dir, "s")
 	for _, row := range []struct {
 		networks string

@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"io"
-	"os"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
@@ -35,21 +35,10 @@ func onTerminal(t *testing.T, args ...string) string {
 
 // TestStatusOnTerminal: a terminal gets a summary of three real daemons. A pipe and -v get all fields.
 func TestStatusOnTerminal(t *testing.T) {
-	dir, err := os.MkdirTemp("", "evensong") // the paths of t.TempDir are too long for sockets
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(dir)
-	t.Setenv(envRuntimeDir, dir)
+	t.Setenv(envRuntimeDir, testcluster.ShortDir(t))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	dev := exec.CommandContext(ctx, "evensong", "dev", "--port", strconv.Itoa(testport.Reserve(t)))
-	if err := dev.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		cancel()
-		_ = dev.Wait() // it was killed
-	}()
+	defer cancel()
+	testcluster.Launch(t, exec.Command("evensong", "dev", "--port", strconv.Itoa(testport.Reserve(t))))
 	for _, args := range [][]string{{"status", "--admin", "a"}, {"status", "--all"}} {
 		text := ""
 		for !strings.Contains(text, "; complete at a b c") {
@@ -82,23 +71,12 @@ func TestStatusOnTerminal(t *testing.T) {
 func TestLongNamesOnTerminal(t *testing.T) {
 	const long = "production-evensong-0"
 	short := config.ShortName(long)
-	dir, err := os.MkdirTemp("", "evensong") // the paths of t.TempDir are too long for sockets
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(dir)
-	t.Setenv(envRuntimeDir, dir)
+	t.Setenv(envRuntimeDir, testcluster.ShortDir(t))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
 	addr := "127.0.0.1:" + strconv.Itoa(testport.Reserve(t))
-	serve := exec.CommandContext(ctx, "evensong", "serve", "--name", long, "--bind", addr, "--listen", addr,
-		"--unix-socket", "none")
-	if err := serve.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		cancel()
-		_ = serve.Wait() // it was killed
-	}()
+	testcluster.Launch(t, exec.Command("evensong", "serve", "--name", long, "--bind", addr, "--listen", addr,
+		"--unix-socket", "none"))
 	for !strings.Contains(onTerminal(t, "members"), long) {
 		if ctx.Err() != nil {
 			t.Fatalf("no long name in\n%s", onTerminal(t, "members"))

@@ -13,15 +13,12 @@ import (
 	"testing"
 
 	"evensong/internal/cli"
+	"evensong/internal/testing/testcluster"
 )
 
 // TestGroupNames sends requests to two daemons, one of which does not answer.
 func TestGroupNames(t *testing.T) {
-	dir, err := os.MkdirTemp("", "groups") // shorter than a test's own, for the path of a socket
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(dir)
+	dir := testcluster.ShortDir(t)
 	ln, err := net.Listen("unix", filepath.Join(dir, "a-4803.admin"))
 	if err != nil {
 		t.Skip("no Unix sockets: ", err)

@@ -11,7 +11,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -26,6 +25,7 @@ import (
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testwait"
 )
 
@@ -55,11 +55,7 @@ func (c *cluster) start(i int) error {
 }
 
 func newCluster(t *testing.T) *cluster {
-	dir, err := os.MkdirTemp("", "ex") // paths of sockets are short
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
+	dir := testcluster.ShortDir(t)
 	c := &cluster{t: t, dir: dir, hosts: map[string]*setup.Daemon{}}
 	t.Cleanup(c.stop)
 	for try := 0; ; try++ {
@@ -77,7 +73,7 @@ func newCluster(t *testing.T) *cluster {
 			c.conf.Segments = append(c.conf.Segments, config.Segment{Addr: at, Kind: config.Unicast, Daemons: []int{i}})
 			free.Close()
 		}
-		err = errors.Join(c.start(0), c.start(1), c.start(2))
+		err := errors.Join(c.start(0), c.start(1), c.start(2))
 		if err == nil {
 			return c
 		}

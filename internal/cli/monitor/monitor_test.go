@@ -28,6 +28,7 @@ import (
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testwait"
 )
 
@@ -75,11 +76,7 @@ func newRing(t *testing.T, dangerous bool, names ...string) *ring {
 func startRing(t *testing.T, r *ring, dangerous bool) *ring {
 	t.Helper()
 	// Paths of sockets are short.
-	dir, err := os.MkdirTemp("", "mon")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
+	dir := testcluster.ShortDir(t)
 	r.t, r.dir, r.hosts, r.log = t, dir, map[string]*setup.Daemon{}, &lines{}
 	for try := 0; ; try++ {
 		if err := r.start(dangerous); err == nil {

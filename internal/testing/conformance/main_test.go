@@ -19,6 +19,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/server/host"
+	"evensong/internal/testing/testcluster"
 )
 
 // workers is how many cases run at a time; they wait for answers most of the time.
@@ -84,12 +85,7 @@ func startServer(name, dir string, set func(*host.Config, *node.Config)) (*serve
 // start starts a daemon for one test.
 func start(t *testing.T, name string, set func(*host.Config, *node.Config)) *server {
 	t.Helper()
-	// Paths of Unix sockets are short, so not t.TempDir, which holds the test's name.
-	dir, err := os.MkdirTemp("", "conf")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
+	dir := testcluster.ShortDir(t)
 	s, err := startServer(name, dir, set)
 	if err != nil {
 		t.Fatal(err)
