@@ -35,27 +35,8 @@ func (d *daemon) usage() usage {
 	if err != nil {
 		d.c.t.Fatal(err)
 	}
-	b, err := os.ReadFile(proc + "/status")
-	if err != nil {
-		d.c.t.Fatal(err)
-	}
-	u := usage{files: len(fds)}
-	for l := range strings.Lines(string(b)) {
-		f := strings.Fields(l)
-		if len(f) < 2 {
-			continue
-		}
-		n, _ := strconv.Atoi(f[1])
-		switch f[0] {
-		case "VmRSS:":
-			u.rss = n << 10
-		case "VmHWM:":
-			u.peak = n << 10
-		case "Threads:":
-			u.threads = n
-		}
-	}
-	return u
+	s := d.status()
+	return usage{files: len(fds), threads: s["Threads"], rss: s["VmRSS"], peak: s["VmHWM"]}
 }
 
 func (u usage) String() string {
@@ -258,7 +239,7 @@ func TestLargeGroup(t *testing.T) {
 			return
 		}
 		text := fmt.Sprintf("%d of %d clients got the last view within %v, %d lost their session", full.Load(), clients, took, lost.Load())
-		t.Logf("%s\nend of the log:\n%s", text, tail(d.log()))
+		t.Logf("%s\nend of the log:\n%s", text, d.proc.Tail())
 		if attempt > 0 {
 			t.Error(text)
 		}

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
 	"evensong/replicated"
 )
@@ -82,14 +83,7 @@ func (p *prometheus) start() {
 	p.addr = fmt.Sprint("127.0.0.1:", testport.Reserve(p.t))
 	cmd := exec.Command("prometheus", "--config.file", p.write("prometheus.yml", config), "--log.level", "error",
 		"--storage.tsdb.path", filepath.Join(p.dir, "data"), "--web.listen-address", p.addr)
-	cmd.Stderr, cmd.SysProcAttr = p.t.Output(), &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		p.t.Fatal(err)
-	}
-	p.t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait() // it was killed
-	})
+	testcluster.Launch(p.t, cmd)
 }
 
 // query returns the series of an expression as sorted texts: cluster, daemon, and the name of an alert.

@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"runtime"
 	"slices"
 	"strconv"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/testing/testcluster"
 )
 
 // The promised times for five daemons with default timers, from the fault to the last client.
@@ -168,27 +168,14 @@ func TestCalmBesideBusyLoops(t *testing.T) {
 		}
 	}
 	c.started()
-	var loops []*exec.Cmd
-	stop := func() {
-		for _, l := range loops {
-			_ = l.Process.Kill()
-			_ = l.Wait()
-		}
-		loops = nil
-	}
-	defer stop()
+	var loops []*testcluster.Process
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for range runtime.NumCPU() {
-		l := exec.Command(self)
-		l.Env = append(os.Environ(), "EVENSONG_E2E_SPIN=1")
-		l.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-		if err := l.Start(); err != nil {
-			t.Fatal(err)
-		}
-		loops = append(loops, l)
+		loop := testcluster.Command([]string{self}, "EVENSONG_E2E_SPIN=1")
+		loops = append(loops, testcluster.Launch(t, loop))
 	}
 	const attempts = 3
 	for attempt := range attempts {
@@ -241,7 +228,9 @@ func TestCalmBesideBusyLoops(t *testing.T) {
 		}
 		break
 	}
-	stop()
+	for _, l := range loops {
+		l.Kill()
+	}
 	c.quiesce(20 * time.Second)
 	c.judge(true)
 }

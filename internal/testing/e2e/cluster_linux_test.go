@@ -7,10 +7,8 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -22,14 +20,12 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/sim/check"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
 )
 
 // tokenTimeout is the default of the daemons, which all tests use.
 const tokenTimeout = 250 * time.Millisecond
-
-// clusters numbers the clusters of this process, for names.
-var clusters atomic.Int64
 
 // cluster is some daemons and their clients. Its methods belong to the goroutine of the test, except where noted.
 type cluster struct {
@@ -52,16 +48,13 @@ type daemon struct {
 	i    int
 	name string
 	port int
-	life atomic.Uint64 // counts starts
-	cmd  *exec.Cmd
-	gone chan struct{} // closed when the process has ended
-	err  error         // how it ended; readable once gone is closed
-	held bool          // by SIGSTOP
-	conf string        // path of its own file; empty: that of the cluster
-	env  []string      // further variables
-	as   string        // name that it is started with; empty: its own
-	bin  string        // program of its next start; empty: the one under test
-	root string        // root directory of its host, with a file; empty: this machine's
+	life atomic.Uint64        // counts starts
+	proc *testcluster.Process // of its last start; nil: none
+	conf string               // path of its own file; empty: that of the cluster
+	env  []string             // further variables
+	as   string               // name that it is started with; empty: its own
+	bin  string               // program of its next start; empty: the one under test
+	root string               // root directory of its host, with a file; empty: this machine's
 }
 
 // newCluster makes everything but starts nothing. Daemons get namespaces if there are any.
@@ -73,9 +66,8 @@ func newCluster(t *testing.T, daemons int) *cluster {
 func makeCluster(t *testing.T, daemons int, cabled bool) *cluster {
 	t.Helper()
 	enabled(t)
-	name := prefix + strconv.Itoa(os.Getpid()) + "-" + strconv.FormatInt(clusters.Add(1), 10)
 	// Not t.TempDir: its paths hold the name of the test, and a Unix socket's path has 103 bytes.
-	dir := filepath.Join(os.TempDir(), name)
+	dir := filepath.Join(os.TempDir(), testcluster.NewName())
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +75,7 @@ func makeCluster(t *testing.T, daemons int, cabled bool) *cluster {
 	c.history.start = time.Now()
 	t.Cleanup(func() { c.keep() })
 	if cabled {
-		c.net = newNetwork(t, name, daemons)
+		c.net = newNetwork(t, daemons)
 	}
 	for i := range daemons {
 		d := &daemon{c: c, i: i, name: "d" + strconv.Itoa(i+1), port: 4803}
@@ -160,31 +152,17 @@ func (d *daemon) start() {
 		return
 	}
 	d.life.Add(1)
-	args := d.command()
-	log, err := os.Create(d.log())
+	cmd := testcluster.Command(d.command(), d.env...)
+	if d.root != "" {
+		cmd.Env = append(d.hostEnv(), d.env...)
+	}
+	cmd.Dir = d.c.dir
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	p, err := testcluster.Start(cmd, d.log())
 	if err != nil {
 		d.c.t.Fatal(err)
 	}
-	defer log.Close()
-	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Dir = d.c.dir
-	cmd.Stdout, cmd.Stderr = log, log
-	// Without variables that would change its configuration.
-	cmd.Env = slices.DeleteFunc(os.Environ(), func(s string) bool { return strings.HasPrefix(s, "EVENSONG_") })
-	if d.root != "" {
-		cmd.Env = d.hostEnv()
-	}
-	cmd.Env = append(cmd.Env, d.env...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
-	if err := cmd.Start(); err != nil {
-		d.c.t.Fatal(err)
-	}
-	gone := make(chan struct{})
-	d.cmd, d.gone, d.held = cmd, gone, false
-	go func() {
-		d.err = cmd.Wait()
-		close(gone)
-	}()
+	d.proc = p
 }
 
 // command is what starts the daemon.
@@ -196,7 +174,7 @@ func (d *daemon) command() []string {
 	for i, p := range d.c.daemons {
 		peers[i] = fmt.Sprintf("%s=%s:%d", p.name, p.addr(), p.port)
 	}
-	args := []string{cmp.Or(d.bin, setup.binary), "serve", "--name", cmp.Or(d.as, d.name), "--unix-socket", d.socket(), "--state-dir", d.path(".state"), "--admin-socket", d.path(".admin")}
+	args, _ := testcluster.Serve(cmp.Or(d.bin, setup.binary), cmp.Or(d.as, d.name), d.path(""))
 	if conf := cmp.Or(d.conf, d.c.conf); conf != "" {
 		args = append(args, "-c", conf)
 	} else {
@@ -209,62 +187,43 @@ func (d *daemon) command() []string {
 		args = append(args, "--cluster-key-file", key)
 	}
 	if d.c.net != nil {
-		args = append([]string{"ip", "netns", "exec", d.c.net.ns(d.i)}, args...)
+		args = d.c.net.In(d.i, args...)
 	}
 	return args
 }
 
-func (d *daemon) running() bool {
-	if d.cmd == nil {
-		return false
-	}
-	select {
-	case <-d.gone:
-		return false
-	default:
-		return true
-	}
-}
-
-func (d *daemon) pid() int { return d.cmd.Process.Pid }
+func (d *daemon) running() bool { return d.proc.Running() }
+func (d *daemon) pid() int      { return d.proc.PID() }
+func (d *daemon) kill()         { d.proc.Kill() }
+func (d *daemon) hold()         { d.signal(syscall.SIGSTOP) }
+func (d *daemon) resume()       { d.signal(syscall.SIGCONT) }
 
 func (d *daemon) signal(s os.Signal) {
-	if d.running() {
-		// It may end at this moment.
-		if err := d.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
-			d.c.t.Error(err)
-		}
+	if err := d.proc.Signal(s); err != nil {
+		d.c.t.Error(err)
 	}
 }
 
-// kill is kill -9, and waits.
-func (d *daemon) kill() {
-	if d.cmd != nil {
-		d.signal(syscall.SIGKILL)
-		<-d.gone
-		d.held = false
+// status returns the numbers that Linux has about the daemon's process.
+func (d *daemon) status() map[string]int {
+	d.c.t.Helper()
+	numbers, err := d.proc.Status()
+	if err != nil {
+		d.c.t.Fatal(err)
 	}
+	return numbers
 }
 
 // await waits for the orderly end of a daemon that got SIGTERM. It is a failure if that takes long or the daemon says
 // that something was wrong.
 func (d *daemon) await() {
 	d.c.t.Helper()
-	select {
-	case <-d.gone:
-		if d.err != nil {
-			d.c.t.Errorf("%s after SIGTERM: %v", d.name, d.err)
-		}
-	case <-time.After(10 * time.Second):
+	if !d.proc.EndsWithin(10 * time.Second) {
 		d.c.t.Errorf("%s runs 10 s after SIGTERM", d.name)
 		d.kill()
+	} else if !d.proc.Cmd.ProcessState.Success() {
+		d.c.t.Errorf("%s after SIGTERM: %v", d.name, d.proc.Cmd.ProcessState)
 	}
-}
-
-func (d *daemon) hold() { d.signal(syscall.SIGSTOP); d.held = true }
-func (d *daemon) resume() {
-	d.signal(syscall.SIGCONT)
-	d.held = false
 }
 
 // started starts all daemons and gives each one client that is a member of room. It waits for the common view.
@@ -285,8 +244,8 @@ func (c *cluster) started() {
 func (c *cluster) alive() {
 	c.t.Helper()
 	for _, d := range c.daemons {
-		if d.cmd != nil && !d.running() {
-			c.t.Fatalf("%s has ended by itself: %v\n%s", d.name, d.err, tail(d.log()))
+		if d.proc != nil && !d.running() {
+			c.t.Fatalf("%s has ended by itself: %v\n%s", d.name, d.proc.Cmd.ProcessState, d.proc.Tail())
 		}
 	}
 }
@@ -453,16 +412,6 @@ func (d *daemon) processor() (ran, waited time.Duration) {
 func (c *cluster) logTails() {
 	c.t.Helper()
 	for _, d := range c.daemons {
-		c.t.Logf("end of the log of %s:\n%s", d.name, tail(d.log()))
+		c.t.Logf("end of the log of %s:\n%s", d.name, d.proc.Tail())
 	}
-}
-
-// tail is the end of a file.
-func tail(path string) string {
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return err.Error()
-	}
-	lines := bytes.Split(bytes.TrimSpace(b), []byte("\n"))
-	return string(bytes.Join(lines[max(0, len(lines)-15):], []byte("\n")))
 }

@@ -86,7 +86,7 @@ func killAll(t *testing.T, durability string) {
 			}
 		}
 		for _, d := range c.daemons {
-			<-d.gone
+			<-d.proc.Ended
 		}
 		stop()
 		work.Wait()

@@ -4,114 +4,31 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
-	"runtime"
 	"slices"
 	"strconv"
 	"sync"
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"evensong/client"
 	"evensong/internal/cli/latency"
+	"evensong/internal/testing/testcluster"
 )
 
-// delay replaces the cables by links that carry each frame after d. The test carries the frames itself, so it needs no
-// kernel with netem.
+// delay replaces the cables by links that carry each frame after d.
 func (n *network) delay(d time.Duration) {
 	n.t.Helper()
-	ends := make([]*os.File, n.n)
-	for i := range ends {
-		n.must("", "ip", "-n", n.ns(i), "link", "del", "e0")
-		var err error
-		if ends[i], err = openLink("/run/netns/"+n.ns(i), unix.IFF_TAP); err != nil {
-			n.t.Skip("NOT RUN: needs a device for frames: ", err)
-		}
-		n.t.Cleanup(func() { ends[i].Close() })
-		text := fmt.Sprintf("link set e0 address %s\naddr add %s/24 dev e0\nlink set e0 up\n", mac(i), n.addr(i))
-		for k := range n.n {
-			if k != i {
-				text += fmt.Sprintf("neigh replace %s lladdr %s dev e0 nud permanent\n", n.addr(k), mac(k))
-			}
-		}
-		n.must(text, "ip", "-n", n.ns(i), "-batch", "-")
+	for _, host := range n.Hosts {
+		n.check(testcluster.IP(host, "link del e0\n"))
 	}
-	type frame struct {
-		at    time.Time
-		bytes []byte
+	err := n.Delay(d, latency.Nap)
+	if errors.Is(err, testcluster.ErrNoDevice) {
+		n.t.Skip("NOT RUN: ", err)
 	}
-	for _, from := range ends {
-		way := make(chan frame, 4096)
-		go func() {
-			defer close(way)
-			for {
-				b := make([]byte, 2048)
-				k, err := from.Read(b)
-				if err != nil {
-					return
-				}
-				way <- frame{time.Now().Add(d), b[:k]}
-			}
-		}()
-		go func() {
-			for f := range way {
-				latency.Nap(time.Until(f.at))
-				if to := int(f.bytes[5]) - 1; f.bytes[0] == 2 && to < len(ends) {
-					_, _ = ends[to].Write(f.bytes) // the daemon may be gone
-				}
-			}
-		}()
-	}
-}
-
-// openLink makes the device e0 in a namespace and returns its other end.
-func openLink(namespace string, flags uint16) (end *os.File, err error) {
-	err = inside(namespace, func() error {
-		fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
-		if err != nil {
-			return err
-		}
-		name, err := unix.NewIfreq("e0")
-		if err != nil {
-			return err
-		}
-		name.SetUint16(flags | unix.IFF_NO_PI)
-		if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, name); err != nil {
-			unix.Close(fd)
-			return err
-		}
-		end = os.NewFile(uintptr(fd), "e0")
-		return nil
-	})
-	return end, err
-}
-
-// inside calls f in a network namespace. What f opens stays there.
-func inside(namespace string, f func() error) error {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	own, err := unix.Open("/proc/thread-self/ns/net", unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return err
-	}
-	defer unix.Close(own)
-	ns, err := unix.Open(namespace, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return err
-	}
-	defer unix.Close(ns)
-	if err := unix.Setns(ns, unix.CLONE_NEWNET); err != nil {
-		return err
-	}
-	defer func() {
-		if err := unix.Setns(own, unix.CLONE_NEWNET); err != nil {
-			panic(err) // the thread would stay in the namespace
-		}
-	}()
-	return f()
+	n.check(err)
 }
 
 // barSafe is how much longer a lone Safe message may take than an Agreed one if the round trip takes 2 ms.

@@ -37,7 +37,7 @@
 //
 // # Namespaces and processes
 //
-// Every namespace is named evse2e-<process>-<cluster>-<daemon>, and the switch between them is a pair of bridges in a
+// Every namespace is named evstest-<process>-<number>-<daemon>, and the switch between them is a pair of bridges in a
 // separate namespace. So nothing appears in the system's own namespace. Daemons are children that die with the test
 // process. After a killed run, the next one removes the remains.
 package e2e

@@ -122,7 +122,7 @@ func stopByCommand(what string, quick bool, command func(context.Context, *admin
 	return injected{kind: history.CauseOperator, what: "an operator " + what + " d3", about: names(2), quick: quick, begin: func(c *cluster) {
 		d := c.daemons[2]
 		d.operate(command)
-		<-d.gone
+		<-d.proc.Ended
 	}, end: func(c *cluster) { c.daemons[2].start() }}
 }
 

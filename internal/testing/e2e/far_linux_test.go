@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"evensong/internal/cli/latency"
+	"evensong/internal/testing/testcluster"
 )
 
 // distance is the time that a datagram takes from one site to another, one way.
@@ -45,7 +46,7 @@ Spread_Segment 239.77.0.3:4803 { d7 %[7]s  d8 %[8]s  d9 %[9]s }
 	for _, d := range w.daemons {
 		d.env = []string{"EVENSONG_LOSS=0.001"}
 	}
-	link, err := openLink("/run/netns/"+w.net.sw, unix.IFF_TUN|unix.IFF_VNET_HDR)
+	link, err := testcluster.OpenLink(w.net.sw, unix.IFF_TUN|unix.IFF_VNET_HDR)
 	if err != nil {
 		t.Skip("NOT RUN: needs a device for packets: ", err)
 	}

@@ -21,6 +21,7 @@ import (
 	"evensong/client"
 	"evensong/internal/admin"
 	"evensong/internal/server/seal"
+	"evensong/internal/testing/testcluster"
 )
 
 // newHosts creates hosts that share only a network: each has its own root directory, with the program and the same
@@ -67,7 +68,7 @@ func (d *daemon) write(path, text string) {
 
 // onHost is the program on the daemon's host.
 func (d *daemon) onHost(args ...string) []string {
-	return append([]string{"ip", "netns", "exec", d.c.net.ns(d.i), "chroot", d.root, "/evensong"}, args...)
+	return d.c.net.In(d.i, append([]string{"chroot", d.root, "/evensong"}, args...)...)
 }
 
 // hostEnv returns the environment of the packages' service.
@@ -167,7 +168,7 @@ func page(t *testing.T, c *cluster) {
 	t.Helper()
 	browser := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
 		DialContext: func(_ context.Context, network, addr string) (conn net.Conn, err error) {
-			err = inside("/run/netns/"+c.net.ns(1), func() (err error) {
+			err = testcluster.Inside(c.net.ns(1), func() (err error) {
 				conn, err = net.Dial(network, addr)
 				return err
 			})

@@ -6,8 +6,6 @@ import (
 	"bytes"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strconv"
@@ -15,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"evensong/internal/testing/testcluster"
 )
 
 // setup is what all tests share; it is complete before the first one runs.
@@ -22,7 +22,6 @@ var setup struct {
 	off    string // not empty: why nothing runs
 	noNet  string // not empty: the reason for missing namespaces
 	binary string
-	dir    string // holds the binary
 }
 
 var spins uint64 // by a busy loop
@@ -38,7 +37,7 @@ func TestMain(m *testing.M) {
 		carry(os.NewFile(3, "link"))
 		return
 	}
-	os.Exit(prepare(m))
+	os.Exit(testcluster.Main(func() int { return prepare(m) }))
 }
 
 func prepare(m *testing.M) int {
@@ -58,45 +57,16 @@ func prepare(m *testing.M) int {
 	}
 	if setup.noNet != "" {
 		fmt.Fprintln(os.Stderr, "ONLY A PART OF THE END-TO-END TESTS RUNS, on the loopback interface: "+setup.noNet)
-	} else {
-		sweep()
 	}
-	sweepBinaries()
-	dir, err := os.MkdirTemp("", prefix+strconv.Itoa(os.Getpid())+binarySuffix)
+	var err error
+	setup.binary, err = testcluster.Program()
 	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
+		fmt.Fprintln(os.Stderr, "build the daemon:", err)
 		return 1
-	}
-	defer os.RemoveAll(dir)
-	setup.dir = dir
-	if setup.binary = os.Getenv("EVENSONG_E2E_BIN"); setup.binary == "" {
-		setup.binary = filepath.Join(dir, "evensong")
-		build := exec.Command("go", "build", "-o", setup.binary, "evensong/cmd/evensong")
-		build.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := build.CombinedOutput(); err != nil {
-			fmt.Fprintf(os.Stderr, "build the daemon: %v\n%s", err, out)
-			return 1
-		}
 	}
 	code := m.Run()
 	figures.print()
 	return code
-}
-
-// binarySuffix is in the names of directories that hold only a daemon built for a run.
-const binarySuffix = "-bin-"
-
-// sweepBinaries removes the binaries of killed runs. It keeps their logs.
-func sweepBinaries() {
-	dirs, err := filepath.Glob(filepath.Join(os.TempDir(), prefix+"*"+binarySuffix+"*"))
-	if err != nil {
-		return
-	}
-	for _, dir := range dirs {
-		if abandoned(filepath.Base(dir)) {
-			os.RemoveAll(dir)
-		}
-	}
 }
 
 // enabled skips a test that was not requested.

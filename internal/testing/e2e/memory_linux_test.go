@@ -6,8 +6,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -70,15 +68,6 @@ func TestMemoryLimit(t *testing.T) {
 // mostMemory is the most memory that the daemon's process ever had, without pages of files.
 func (d *daemon) mostMemory() int {
 	d.c.t.Helper()
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", d.pid()))
-	if err != nil {
-		d.c.t.Fatal(err)
-	}
-	fields := map[string]int{}
-	for line := range strings.Lines(string(b)) {
-		if f := strings.Fields(line); len(f) == 3 {
-			fields[f[0]], _ = strconv.Atoi(f[1])
-		}
-	}
-	return (fields["VmHWM:"] - fields["RssFile:"]) << 10
+	s := d.status()
+	return s["VmHWM"] - s["RssFile"]
 }

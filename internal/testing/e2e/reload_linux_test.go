@@ -168,7 +168,7 @@ func TestReloadUnderLoad(t *testing.T) {
 	c.members = slices.DeleteFunc(c.members, func(m *member) bool { return m == leaver })
 	removed.signal(syscall.SIGTERM)
 	removed.await()
-	removed.cmd = nil // no other part of the test needs it
+	removed.proc = nil // no other part of the test needs it
 	c.quiesce(20 * time.Second)
 	c.countAll(stay, calm)
 	t.Logf("%d messages in %v", sent.Load(), time.Since(begin).Round(time.Millisecond))

@@ -24,16 +24,13 @@ func TestRightsOfRoot(t *testing.T) {
 	if err := os.Chmod(c.dir, fs.ModeSticky|0o777); err != nil { // as /tmp is
 		t.Fatal(err)
 	}
-	c.conf = filepath.Join(c.dir, "spread.conf")
 	key := filepath.Join(c.dir, "cluster.key")
 	if err := os.WriteFile(key, []byte(strings.Repeat("0123456789abcdef", 4)+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	conf := fmt.Sprintf("Spread_Segment unicast:%d { d1 127.0.0.1 }\nSpread_Segment unicast:%d { d2 127.0.0.1 }\nDaemonUser = nobody\nEventLogFile = \"%s/events-%%h.log\"\nClusterKeyFile = \"%s\"\n",
 		c.daemons[0].port, c.daemons[1].port, c.dir, key)
-	if err := os.WriteFile(c.conf, []byte(conf), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	c.configured(conf)
 	c.started()
 	c.talk(3)
 	for _, d := range c.daemons {

@@ -13,34 +13,28 @@ import (
 
 	"evensong/client"
 	"evensong/internal/server/seal"
+	"evensong/internal/testing/testcluster"
 )
 
 // newSites makes networks that a router joins, each with some daemons: site s is 10.<100+s>.0.0/24. The router is the
 // namespace of the bridges. It forwards no multicast and no broadcast, as routers do not.
-func newSites(t *testing.T, name string, sizes ...int) *network {
-	n := &network{t: t, name: name, sw: name + "-sw"}
-	t.Cleanup(func() {
-		for i := range n.n {
-			removeNamespace(n.ns(i))
-		}
-		removeNamespace(n.sw)
-	})
-	n.must("", "ip", "netns", "add", n.sw)
+func newSites(t *testing.T, daemons int, sizes ...int) *network {
+	n := newNamespaces(t, daemons)
 	n.must("", "ip", "netns", "exec", n.sw, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward")
 	for site, size := range sizes {
 		net := fmt.Sprintf("10.%d.0.", 100+site)
 		bridge := "br" + strconv.Itoa(site)
-		var b strings.Builder
-		fmt.Fprintf(&b, "link add %s type bridge stp_state 0 forward_delay 0 mcast_snooping 0\nlink set %s up\naddr add %s254/24 dev %s\n", bridge, bridge, net, bridge)
+		var hosts []int
 		for k := range size {
-			i := n.n
-			n.n++
+			hosts = append(hosts, len(n.addrs))
 			n.addrs = append(n.addrs, net+strconv.Itoa(k+1))
-			n.must("", "ip", "netns", "add", n.ns(i))
-			fmt.Fprintf(&b, "link add %s type veth peer name e0 netns %s\nlink set %s master %s\nlink set %s up\n", port(i), n.ns(i), port(i), bridge, port(i))
-			defer n.must(fmt.Sprintf("link set lo up\naddr add %s/24 brd + dev e0\nlink set e0 up\nroute add default via %s254\n", n.addr(i), net), "ip", "-n", n.ns(i), "-batch", "-")
 		}
-		n.must(b.String(), "ip", "-n", n.sw, "-batch", "-")
+		n.check(n.Bridge(bridge, hosts...))
+		n.check(testcluster.IP(n.sw, fmt.Sprintf("addr add %s254/24 dev %s\n", net, bridge)))
+		for _, i := range hosts {
+			const script = "link set lo up\naddr add %s/24 brd + dev e0\nlink set e0 up\nroute add default via %s254\n"
+			n.check(testcluster.IP(n.ns(i), fmt.Sprintf(script, n.addr(i), net)))
+		}
 	}
 	return n
 }
@@ -88,16 +82,13 @@ func sited(t *testing.T, conf string, sizes ...int) *cluster {
 		total += s
 	}
 	c := makeCluster(t, total, false)
-	c.net = newSites(t, filepath.Base(c.dir), sizes...)
+	c.net = newSites(t, total, sizes...)
 	var addrs []any
 	for i, d := range c.daemons {
 		d.port = 4803
 		addrs = append(addrs, c.net.addr(i))
 	}
-	c.conf = filepath.Join(c.dir, "spread.conf")
-	if err := os.WriteFile(c.conf, fmt.Appendf(nil, conf, addrs...), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	c.configured(fmt.Sprintf(conf, addrs...))
 	return c
 }
 

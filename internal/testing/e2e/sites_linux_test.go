@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"evensong/internal/testing/testcluster"
 )
 
 // configured gives the daemons of a cluster a file.
@@ -25,7 +27,7 @@ func (c *cluster) configured(text string) {
 
 // reaches reports whether a client in the namespace of daemon from can send by an address.
 func (c *cluster) reaches(from int, addr string) bool {
-	return command("", "ip", "netns", "exec", c.net.ns(from), setup.binary, "pub", "-s", "4803@"+addr, room, "hello") == nil
+	return testcluster.Run("", c.net.In(from, setup.binary, "pub", "-s", "4803@"+addr, room, "hello")...) == nil
 }
 
 // TestSampleFile: a daemon with the line "localhost 127.0.0.1", as in the usual sample, serves clients of other hosts.
@@ -43,7 +45,7 @@ func TestSampleFile(t *testing.T) {
 		d.start()
 		c.until("a daemon that is ready", func() bool { return d.says("ready") > 0 })
 		if got := c.reaches(1, c.net.addr(0)); got != r.others {
-			t.Errorf("%s: a client of another host is served: %v\n%s", r.line, got, tail(d.log()))
+			t.Errorf("%s: a client of another host is served: %v\n%s", r.line, got, d.proc.Tail())
 		}
 		for _, addr := range []string{"127.0.0.1", "127.0.1.1", "::1", c.net.addr(0)} {
 			if got, want := c.reaches(0, addr), r.others || addr == "127.0.0.1"; got != want {
@@ -126,30 +128,22 @@ func TestStuckLog(t *testing.T) {
 		at := "127.0.0.1:" + strconv.Itoa(d.port)
 		cmd := exec.Command(setup.binary, "serve", "--name", d.name, "--bind", at, "--listen", at, "--unix-socket", d.socket(), "--admin-socket", d.path(".admin"), "--log-level", "debug")
 		cmd.Stderr = write
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
+		p := testcluster.Launch(t, cmd)
 		write.Close()
 		for i := range 30 { // each is a line or more, and 4 KB are full soon
 			if out, err := exec.Command(setup.binary, "pub", "-s", strconv.Itoa(d.port)+"@127.0.0.1", room, "hello").CombinedOutput(); err != nil && i > 10 {
 				t.Fatalf("after %d messages: %v %s", i, err, out)
 			}
 		}
-		gone := make(chan error, 1)
-		go func() { gone <- cmd.Wait() }()
 		for range signals {
-			_ = cmd.Process.Signal(syscall.SIGTERM)
+			_ = p.Signal(syscall.SIGTERM)
 			time.Sleep(50 * time.Millisecond)
 		}
-		select {
-		case err := <-gone:
-			if err != nil && signals == 1 {
-				t.Error(err)
-			}
-		case <-time.After(8 * time.Second):
+		if !p.EndsWithin(8 * time.Second) {
 			t.Errorf("it runs 8 s after %d signals", signals)
-			_ = cmd.Process.Kill()
-			<-gone
+			p.Kill()
+		} else if signals == 1 && !cmd.ProcessState.Success() {
+			t.Error(cmd.ProcessState)
 		}
 	}
 }

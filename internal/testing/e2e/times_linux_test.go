@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
@@ -99,10 +100,7 @@ func newStage(t *testing.T, daemons int, settings string, prepare func(*daemon))
 	for _, d := range s.daemons {
 		conf += d.name + " " + d.addr() + "\n"
 	}
-	s.conf = s.dir + "/spread.conf"
-	if err := os.WriteFile(s.conf, []byte(conf+"}\n"+settings), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	s.configured(conf + "}\n" + settings)
 	if prepare != nil {
 		prepare(s.daemons[0])
 	}
@@ -111,7 +109,7 @@ func newStage(t *testing.T, daemons int, settings string, prepare func(*daemon))
 	}
 	for _, d := range s.daemons {
 		testwait.Until(t, func() bool {
-			return command("", setup.binary, "kv", "add", "-s", "unix:"+d.socket(), "started") == nil
+			return testcluster.Run("", setup.binary, "kv", "add", "-s", "unix:"+d.socket(), "started") == nil
 		}, "the data at ", d.name)
 	}
 	return s
@@ -157,7 +155,7 @@ func (s stage) job(host int, at *daemon, verb, name string) *pulse {
 // inGo runs a program that updates or watches, in this process.
 func (s stage) inGo(at *daemon, role string) *pulse {
 	dial := func(ctx context.Context, network, address string) (nc net.Conn, err error) {
-		err = inside("/run/netns/"+s.net.ns(s.near), func() error {
+		err = testcluster.Inside(s.net.ns(s.near), func() error {
 			nc, err = new(net.Dialer).DialContext(ctx, network, address)
 			return err
 		})
@@ -223,10 +221,10 @@ func mountState(d *daemon, args ...string) {
 	if err := os.Mkdir(d.path(".state"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := command("", append(append([]string{"mount"}, args...), d.path(".state"))...); err != nil {
+	if err := testcluster.Run("", append(append([]string{"mount"}, args...), d.path(".state"))...); err != nil {
 		t.Skip("NOT RUN: ", err)
 	}
-	t.Cleanup(func() { _ = command("", "umount", "--lazy", d.path(".state")) })
+	t.Cleanup(func() { _ = testcluster.Run("", "umount", "--lazy", d.path(".state")) })
 	if err := os.Chmod(d.path(".state"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -275,7 +273,7 @@ var timesFaults = []timesFault{
 			mountState(d, "-o", "loop", d.path(".disk"))
 		},
 		begin: func(s stage, d *daemon) {
-			s.t.Cleanup(func() { _ = command("", "fsfreeze", "--unfreeze", d.path(".state")) })
+			s.t.Cleanup(func() { _ = testcluster.Run("", "fsfreeze", "--unfreeze", d.path(".state")) })
 			s.net.must("", "fsfreeze", "--freeze", d.path(".state"))
 		}},
 }

@@ -40,10 +40,7 @@ func twin(t *testing.T, key bool) {
 		}
 		fmt.Fprintf(&b, "ClusterKeyFile = %s\n", file)
 	}
-	c.conf = filepath.Join(c.dir, "spread.conf")
-	if err := os.WriteFile(c.conf, []byte(b.String()), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	c.configured(b.String())
 	c.started()
 
 	// said finds a daemon's log line with both addresses.

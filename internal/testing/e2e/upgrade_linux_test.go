@@ -5,6 +5,7 @@ package e2e
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"os"
@@ -22,6 +23,7 @@ import (
 	"evensong/client"
 	"evensong/internal/admin"
 	"evensong/internal/proto/evs"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testrelease"
 )
 
@@ -42,16 +44,11 @@ func init() {
 }
 
 func buildRelease(commit string) releaseBuild {
-	dir := filepath.Join(setup.dir, "release-"+commit[:7])
+	dir := filepath.Join(testcluster.BuildDir, "release-"+commit[:7])
 	if err := testrelease.Source(commit, dir); err != nil {
 		return releaseBuild{missing: err}
 	}
-	build := exec.Command("go", "build", "-o", "evensong", "./cmd/evensong")
-	build.Dir, build.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		return releaseBuild{err: fmt.Errorf("%w: %s", err, out)}
-	}
-	return releaseBuild{dir: dir}
+	return releaseBuild{dir: dir, err: testcluster.Build(context.Background(), dir, "evensong", "./cmd/evensong")}
 }
 
 // released is the path of a release's program. Its directory has the source.
@@ -151,7 +148,7 @@ func rollingUpgrade(t *testing.T, old string, offers evs.Features) {
 // writes a ring number while the Commit token waits. On a busy disk that takes too long, and the members separate.
 func (d *daemon) stateInMemory() {
 	t := d.c.t
-	dir, err := os.MkdirTemp("/dev/shm", prefix)
+	dir, err := os.MkdirTemp("/dev/shm", testcluster.NewName())
 	if err != nil {
 		t.Logf("the state of %s stays on disk: %v", d.name, err)
 		return

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testrelease"
 )
 
@@ -57,10 +58,8 @@ func callersDuringUpgrade(t *testing.T, commit string) {
 func buildCrowd(t *testing.T, dir string) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "crowd")
-	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", program)
-	build.Dir, build.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	if err := testcluster.Build(t.Context(), dir, program, "-buildvcs=false"); err != nil {
+		t.Fatal(err)
 	}
 	return program
 }

@@ -6,12 +6,12 @@ import (
 	"context"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
 
 	"evensong/client"
+	"evensong/internal/testing/testcluster"
 )
 
 // TestClientVanishes: the cable of a client's host is pulled. The others see that client go within ClientTimeout,
@@ -29,10 +29,7 @@ func TestClientVanishes(t *testing.T) {
 			c := newCluster(t, 2)
 			d := c.daemons[0]
 			c.daemons = c.daemons[:1] // the second host has clients only
-			c.conf = filepath.Join(c.dir, "spread.conf")
-			if err := os.WriteFile(c.conf, []byte("Spread_Segment "+d.addr()+" { d1 "+d.addr()+" }\nClientTimeout = 5000\n"), 0o644); err != nil {
-				t.Fatal(err)
-			}
+			c.configured("Spread_Segment " + d.addr() + " { d1 " + d.addr() + " }\nClientTimeout = 5000\n")
 			d.start()
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()
@@ -106,13 +103,5 @@ func (d *daemon) dial(ctx context.Context) *client.Conn {
 func (c *cluster) subscribe(user, group string, i int) *os.Process {
 	c.t.Helper()
 	sub := exec.Command("ip", "netns", "exec", c.net.ns(i), setup.binary, "sub", group, "-o", "raw", "-u", user, "-s", "4803@"+c.daemons[0].addr())
-	sub.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := sub.Start(); err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() {
-		_ = sub.Process.Kill()
-		_ = sub.Wait()
-	})
-	return sub.Process
+	return testcluster.Launch(c.t, sub).Cmd.Process
 }
