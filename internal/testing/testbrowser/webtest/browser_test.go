@@ -23,10 +23,11 @@ import (
 	"evensong/client"
 	"evensong/internal/admin"
 	"evensong/internal/testing/testbrowser"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
 )
 
-func TestMain(m *testing.M) { os.Exit(testbrowser.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(testcluster.Main(func() int { return testbrowser.Main(m) })) }
 
 // named checks that a screen reader has a name for each control, and returns the names.
 func named(t *testing.T, p *testbrowser.Page) (names []string) {
@@ -142,7 +143,7 @@ func TestPage(t *testing.T) {
 func TestDev(t *testing.T) {
 	t.Parallel()
 	b := testbrowser.Start(t)
-	dev := newCluster(t).command("dev", "--port", strconv.Itoa(testport.Reserve(t)))
+	dev := newCluster(t).Command("dev", "--port", strconv.Itoa(testport.Reserve(t)))
 	in, err := dev.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -151,14 +152,7 @@ func TestDev(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := dev.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		in.Close()
-		_ = dev.Process.Kill()
-		_ = dev.Wait()
-	}()
+	testcluster.Launch(t, dev)
 	lines := bufio.NewScanner(out)
 	address := ""
 	for address == "" && lines.Scan() {

@@ -182,7 +182,7 @@ func seeLocks(c *cluster, p *testbrowser.Page) {
 	for i, s := range []*replicated.Space{holder, first, second} {
 		programs.Go(func() { _ = s.Lock(c.t.Context(), "backup", hold) })
 		testwait.Until(c.t, func() bool {
-			out, _ := c.command("kv", "list", "lock:backup", "-s", c.daemons["a"].clients).Output()
+			out, _ := c.Command("kv", "list", "lock:backup", "-s", c.daemons["a"].clients).Output()
 			return strings.Count(string(out), "@") > i
 		}, "program", i, "has asked for the lock")
 	}
