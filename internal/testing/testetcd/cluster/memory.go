@@ -3,20 +3,21 @@
 package cluster
 
 import (
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"testing"
+
+	"evensong/internal/testing/testcluster"
 )
 
 // newMemoryGroup makes a control group with a memory limit, as a child of this process's group. It needs root.
-func (c *Cluster) newMemoryGroup(name string, mib int) string {
+func newMemoryGroup(t testing.TB, mib int) string {
 	own, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
-		c.t.Fatal(err)
+		t.Fatal(err)
 	}
 	parent := "/sys/fs/cgroup" // in version 2, only a group without processes can have children with limits
 	limit := "memory.max"
@@ -27,20 +28,19 @@ func (c *Cluster) newMemoryGroup(name string, mib int) string {
 			limit = "memory.limit_in_bytes"
 		}
 	}
-	group := filepath.Join(parent, fmt.Sprint(filepath.Base(c.Dir), "-", name))
+	group := filepath.Join(parent, testcluster.NewName())
 	err = os.Mkdir(group, 0o755)
 	if err == nil {
-		c.t.Cleanup(func() { _ = os.Remove(group) })
+		t.Cleanup(func() { _ = os.Remove(group) })
 		err = os.WriteFile(filepath.Join(group, limit), []byte(strconv.Itoa(mib<<20)), 0o644)
 	}
 	if err != nil {
-		c.t.Fatalf("a limit of the memory needs root and a control group: %v", err)
+		t.Fatalf("a limit of the memory needs root and a control group: %v", err)
 	}
 	return group
 }
 
-// runIn changes a command so that its process joins a control group first.
-func runIn(group string, cmd *exec.Cmd) {
-	cmd.Args = append([]string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, group}, cmd.Args...)
-	cmd.Path = "/bin/sh"
+// inGroup returns a command line whose process joins a control group first.
+func inGroup(group string, line []string) []string {
+	return append([]string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, group}, line...)
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testetcd/cluster"
 	"evensong/internal/testing/testetcd/outside"
 )
@@ -64,7 +65,7 @@ func TestSections(t *testing.T) {
 func home(t *testing.T) string {
 	dir := t.TempDir()
 	outside.Check(t, os.Mkdir(dir+"/bin", 0o755))
-	programs := map[string]string{"evensong": cluster.Binary(t)}
+	programs := map[string]string{"evensong": testcluster.MustProgram(t)}
 	for name, tool := range map[string]string{"etcd": "server", "etcdctl": "etcdctl", "etcdutl": "etcdutl"} {
 		build := exec.Command("go", "tool", "-n", tool)
 		build.Stderr = t.Output()

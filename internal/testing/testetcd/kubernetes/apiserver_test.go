@@ -69,7 +69,7 @@ func startAPIServer(t *testing.T, ca *testcert.Authority, flags ...string) *apiS
 		if ready == http.StatusOK && found == ready {
 			return s
 		}
-		if s.Ended() || time.Now().After(deadline) {
+		if !s.Running() || time.Now().After(deadline) {
 			t.Fatalf("kube-apiserver is not ready: %s %v", text, err)
 		}
 	}

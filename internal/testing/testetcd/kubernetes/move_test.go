@@ -44,7 +44,7 @@ func TestMoveAndKill(t *testing.T) {
 	file := filepath.Join(dir, "export")
 	outside.Run(t, c.Command("data", "export", "--etcd", etcd.URL, "-f", file))
 	etcd.Stop()
-	outside.Run(t, c.Command("data", "import", "--server", c.Daemons[0].Client, file))
+	outside.Run(t, c.Command("data", "import", "--server", c.Daemons[0].Addr, file))
 	for _, d := range c.Daemons { // from here on, the port demands a certificate
 		d.Args = append(d.Args, "--tls-client-ca", ca.File(dir))
 	}

@@ -86,7 +86,7 @@ func TestRoundTrip(t *testing.T) {
 		TLS:   r.as("root", "").TLS,
 	})
 	cert, key = r.ca.Named("root").Files(t, r.dir, "root")
-	t.Log(outside.Run(t, c.Command("data", "import", "--server", c.Daemons[0].Client,
+	t.Log(outside.Run(t, c.Command("data", "import", "--server", c.Daemons[0].Addr,
 		"--tls", "--ca", r.ca.File(r.dir), "--cert", cert, "--key", key, file)))
 	realetcd.Compare(t, "the cluster", r.content(c.Daemons[1].URL), want)
 	r.serve("the cluster", 500, c.URLs()...)

@@ -120,7 +120,7 @@ var abuses = []struct {
 		})
 	}},
 	{"exports", func(ctx context.Context, m *mix, _ *rand.Rand) error {
-		cmd := m.c.Command("data", "export", "-s", m.d.Client, "--space", "etcd")
+		cmd := m.c.Command("data", "export", "-s", m.d.Addr, "--space", "etcd")
 		err := cmd.Start()
 		if err != nil {
 			return err

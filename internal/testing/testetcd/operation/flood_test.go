@@ -40,10 +40,10 @@ func TestFlood(t *testing.T) {
 		return err
 	})
 	ctx := testwait.Context(t)
-	sender, err := client.Dial(ctx, d.Client)
+	sender, err := client.Dial(ctx, d.Addr)
 	outside.Check(t, err)
 	defer sender.Close()
-	receiver, err := client.Dial(ctx, c.Daemons[2].Client)
+	receiver, err := client.Dial(ctx, c.Daemons[2].Addr)
 	outside.Check(t, err)
 	defer receiver.Close()
 	outside.Check(t, receiver.Join(ctx, "beside"))
@@ -51,7 +51,7 @@ func TestFlood(t *testing.T) {
 	outside.Check(t, err)
 	changes := func() (n int) {
 		for _, d := range c.Daemons {
-			n += strings.Count(d.Log(), "membership changed")
+			n += strings.Count(d.Output(), "membership changed")
 		}
 		return n
 	}

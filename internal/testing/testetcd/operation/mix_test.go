@@ -102,7 +102,7 @@ func runMix(t *testing.T, mib int, length time.Duration, seed uint64) {
 
 func (m *mix) logged(text string) (n int) {
 	for _, d := range m.c.Daemons {
-		n += strings.Count(d.Log(), text)
+		n += strings.Count(d.Output(), text)
 	}
 	return n
 }

@@ -63,7 +63,7 @@ func TestStalledDisk(t *testing.T) {
 		script := `fsfreeze --freeze "$0" && { sleep 5; fsfreeze --unfreeze "$0"; }`
 		freeze := outside.Start(t, exec.Command("sh", "-c", script, disks[i]))
 		var blocked time.Duration
-		for !freeze.Ended() {
+		for freeze.Running() {
 			began := time.Now()
 			if time.Sleep(100 * time.Millisecond); isBlocked(d) {
 				blocked += time.Since(began)

@@ -7,7 +7,6 @@ package outside
 import (
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -16,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testetcd/cluster"
 	"evensong/internal/testing/testwait"
 )
@@ -57,35 +57,14 @@ func KillInTurn(c *cluster.Cluster, during func()) {
 
 // A Process is a program that ends with the test at the latest. A failed test shows the end of its output.
 type Process struct {
-	t    testing.TB
-	cmd  *exec.Cmd
-	log  string
-	gone chan struct{}
+	*testcluster.Process
+	t testing.TB
 }
 
 // Start starts a program.
 func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	t.Helper()
-	p := &Process{t: t, cmd: cmd, log: filepath.Join(t.TempDir(), "log"), gone: make(chan struct{})}
-	log, err := os.Create(p.log)
-	Check(t, err)
-	defer log.Close()
-	if cmd.SysProcAttr == nil {
-		cmd.SysProcAttr = &syscall.SysProcAttr{}
-	}
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr.Pdeathsig = log, log, syscall.SIGKILL
-	Check(t, cmd.Start())
-	go func() {
-		_ = cmd.Wait() // the state is in cmd
-		close(p.gone)
-	}()
-	t.Cleanup(func() {
-		p.Stop(syscall.SIGKILL)
-		if out := p.Output(); t.Failed() {
-			t.Logf("end of the output of %.200s:\n%s", cmd, out[max(0, len(out)-4000):])
-		}
-	})
-	return p
+	return &Process{testcluster.Launch(t, cmd), t}
 }
 
 // Run runs a program that must succeed, and returns its output.
@@ -101,42 +80,24 @@ func Run(t testing.TB, cmd *exec.Cmd) string {
 // Wait waits for the end of the program, and returns its exit status.
 func (p *Process) Wait() int {
 	p.t.Helper()
-	select {
-	case <-p.gone:
-	case <-time.After(3 * time.Minute):
-		p.t.Fatalf("%.200s does not end", p.cmd)
+	if !p.EndsWithin(3 * time.Minute) {
+		p.t.Fatalf("%.200s does not end", p.Cmd)
 	}
-	return p.cmd.ProcessState.ExitCode()
+	return p.Cmd.ProcessState.ExitCode()
 }
 
 // Stop sends a signal, and waits for the end of the program.
 func (p *Process) Stop(s syscall.Signal) {
 	p.t.Helper()
-	_ = p.cmd.Process.Signal(s) // it may have ended
+	_ = p.Signal(s) // Wait reports a program that goes on
 	p.Wait()
-}
-
-// Ended reports whether the program has ended.
-func (p *Process) Ended() bool {
-	select {
-	case <-p.gone:
-		return true
-	default:
-		return false
-	}
-}
-
-// Output returns all that the program has printed.
-func (p *Process) Output() string {
-	b, _ := os.ReadFile(p.log) // Start has created it
-	return string(b)
 }
 
 // Await returns once the program has printed a text.
 func (p *Process) Await(text string) {
 	p.t.Helper()
-	testwait.Until(p.t, func() bool { return p.Ended() || strings.Contains(p.Output(), text) }, "no output ", text)
+	testwait.Until(p.t, func() bool { return !p.Running() || strings.Contains(p.Output(), text) }, "no output ", text)
 	if !strings.Contains(p.Output(), text) {
-		p.t.Fatalf("%.200s has ended without the output %q", p.cmd, text)
+		p.t.Fatalf("%.200s has ended without the output %q", p.Cmd, text)
 	}
 }

@@ -109,7 +109,7 @@ func (r *run) forceSnapshots(daemons ...int) {
 	r.t.Helper()
 	const keys, valueBytes = 32, 128 << 10
 	ctx := testwait.Context(r.t)
-	s, err := replicated.Open(ctx, r.Daemons[daemons[0]].Client, "ballast", replicated.WithCodec(replicated.Raw{}))
+	s, err := replicated.Open(ctx, r.Daemons[daemons[0]].Addr, "ballast", replicated.WithCodec(replicated.Raw{}))
 	r.must(err)
 	defer s.Close()
 	ballast, err := replicated.OpenMap[[]byte](ctx, s, "values")

@@ -86,7 +86,7 @@ func TestRoundTrip(t *testing.T) {
 		if i > 0 {
 			c = cluster.Start(t, options)
 		}
-		outside.Run(t, c.Command(append([]string{"data", "import", "--server", c.Daemons[0].Client}, args...)...))
+		outside.Run(t, c.Command(append([]string{"data", "import", "--server", c.Daemons[0].Addr}, args...)...))
 		root = realetcd.Dial(t, loginAt(c.Daemons[0].URL, "root"))
 		realetcd.Compare(t, fmt.Sprint("the import of ", args), realetcd.Content(t, root), want)
 		checkRights(t, c.Daemons[0].URL)
