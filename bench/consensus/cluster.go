@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"evensong/bench/run"
+	"evensong/internal/testing/testcluster"
 )
 
 // member is a program, which is a member of a Raft cluster or has a server of its own.
@@ -34,11 +35,7 @@ func programs(members []member) (list []*run.Child) {
 // signal reaches all processes of the member that have not ended.
 func (m member) signal(s syscall.Signal) {
 	for _, p := range m {
-		select {
-		case <-p.Ended:
-		default:
-			_ = syscall.Kill(p.PID(), s) // it may end now
-		}
+		_ = p.Signal(s) // a later answer shows a failure
 	}
 }
 
@@ -51,8 +48,17 @@ type cluster struct {
 	first   int // the leader; without leaders, any member
 }
 
+// host is the address of a member. Without a network, it is on loopback.
+func host(w *testcluster.Network, member int) string {
+	if w == nil {
+		return fmt.Sprintf("127.9.%d.%d", os.Getpid()%250, member+1) // so that the ports are free
+	}
+	return testcluster.Address(member)
+}
+
 // startCluster starts the members. After an error the cluster must still be stopped.
-func (b *bench) startCluster(ctx context.Context, system system, s setting, w *network) (c *cluster, err error) {
+func (b *bench) startCluster(ctx context.Context, system system, s setting, w *testcluster.Network) (
+	c *cluster, err error) {
 	b.clusters++
 	c = &cluster{system: system}
 	if c.Cluster, err = b.NewCluster(); err != nil {
@@ -68,8 +74,8 @@ func (b *bench) startCluster(ctx context.Context, system system, s setting, w *n
 	}
 	var peers, clients []string // addresses
 	for i := range s.Members {
-		peers = append(peers, fmt.Sprintf("%s:%d", w.host(i), 7000+2*b.clusters))
-		clients = append(clients, fmt.Sprintf("%s:%d", w.host(i), 7001+2*b.clusters))
+		peers = append(peers, fmt.Sprintf("%s:%d", host(w, i), 7000+2*b.clusters))
+		clients = append(clients, fmt.Sprintf("%s:%d", host(w, i), 7001+2*b.clusters))
 	}
 	if c.hasDaemons() {
 		place := func(d *run.Daemon) {
@@ -80,7 +86,7 @@ func (b *bench) startCluster(ctx context.Context, system system, s setting, w *n
 			if c.kind == leasedPortName {
 				d.Args = append(d.Args, "--etcd-reads", "lease")
 			}
-			d.TCP, d.Args = peers[d.Index], w.in(d.Index, d.Args...)
+			d.TCP, d.Args = peers[d.Index], w.In(d.Index, d.Args...)
 		}
 		if err := c.StartVoters(ctx, s.Members, durability, place); err != nil {
 			return c, err
@@ -98,7 +104,7 @@ func (b *bench) startCluster(ctx context.Context, system system, s setting, w *n
 		case portName, leasedPortName:
 			m = append(m, c.Daemons[i].Child)
 		case etcdName:
-			server, err := c.StartProgram("etcd", w.in(i, etcdServer(c.server, dir, i, peers, clients)...)...)
+			server, err := c.StartProgram("etcd", w.In(i, etcdServer(c.server, dir, i, peers, clients)...)...)
 			if err != nil {
 				return c, err
 			}
@@ -109,7 +115,7 @@ func (b *bench) startCluster(ctx context.Context, system system, s setting, w *n
 				dir = ""
 			}
 		}
-		args := w.in(i, c.program, "program", c.kind, strconv.Itoa(i), address, dir)
+		args := w.In(i, c.program, "program", c.kind, strconv.Itoa(i), address, dir)
 		if m[0], err = c.StartProgram("program", args...); err != nil {
 			return c, err
 		}

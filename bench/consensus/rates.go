@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"evensong/bench/run"
+	"evensong/internal/cli/latency"
+	"evensong/internal/testing/testcluster"
 )
 
 // load is what programs do in one measurement. It is a row of the tables.
@@ -77,12 +79,15 @@ func (o *options) shows(l load, s setting) bool {
 
 // rates compares the systems under load.
 func (b *bench) rates(ctx context.Context, s setting) error {
-	var w *network
+	var w *testcluster.Network
 	if s.Trip > 0 {
 		var err error
-		w, err = newNetwork(s.Members, s.Trip/2)
-		defer w.remove()
+		w, err = testcluster.NewNetwork(s.Members)
 		if err != nil {
+			return err
+		}
+		defer w.Remove()
+		if err := w.Delay(s.Trip/2, latency.Nap); err != nil {
 			return err
 		}
 	}
@@ -94,7 +99,7 @@ func (b *bench) rates(ctx context.Context, s setting) error {
 }
 
 // rounds runs the loads with so many keys. All clusters run beside each other, one of them with a load.
-func (b *bench) rounds(ctx context.Context, s setting, w *network, keys int) error {
+func (b *bench) rounds(ctx context.Context, s setting, w *testcluster.Network, keys int) error {
 	runs := func(l load, kind string) bool { return l.keys == keys && b.o.runs(l, kind, s) }
 	var clusters []*cluster
 	for _, system := range b.o.systems {

@@ -4,13 +4,16 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 
 	"evensong/bench/run"
+	"evensong/internal/testing/testcluster"
 )
 
 // The kinds of systems.
@@ -64,7 +67,7 @@ func (b *bench) build(ctx context.Context, s *system) error {
 		return nil
 	}
 	b.Say("building %s", s.name)
-	top, err := run.Source(ctx)
+	top, err := testcluster.Checkout()
 	if err != nil {
 		return err
 	}
@@ -85,17 +88,38 @@ func (b *bench) build(ctx context.Context, s *system) error {
 		return err
 	}
 	s.server, s.program = filepath.Join(dir, "evensong"), filepath.Join(dir, "consensus")
+	if err := testcluster.Build(ctx, s.path, s.server, "./cmd/evensong"); err != nil {
+		return err
+	}
 	// The program has the loads of this checkout, and the library of the other one.
 	module, work := filepath.Join(top, "bench"), filepath.Join(dir, "go.mod")
+	overlay := filepath.Join(dir, "overlay.json")
+	if err := lendLauncher(top, s.path, overlay); err != nil {
+		return err
+	}
 	for _, step := range [][]string{
-		{s.path, "go", "build", "-o", s.server, "./cmd/evensong"},
 		{module, "cp", "go.mod", "go.sum", dir},
 		{module, "go", "mod", "edit", "-replace", "evensong=" + s.path, work},
-		{module, "env", "GOWORK=off", "go", "build", "-modfile", work, "-o", s.program, "./consensus"},
+		{module, "env", "GOWORK=off", "go", "build", "-modfile", work, "-overlay", overlay,
+			"-o", s.program, "./consensus"},
 	} {
 		if err := run.Command(ctx, step[0], step[1:]...); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// lendLauncher writes an overlay for "go build" that gives another checkout the packages with which this one starts
+// processes. The releases lack them.
+func lendLauncher(top, other, overlay string) error {
+	replace := map[string]string{}
+	for _, name := range []string{"testcluster", "testport"} {
+		files, _ := fs.Glob(os.DirFS(top), "internal/testing/"+name+"/*.go") // the pattern is valid
+		for _, file := range files {
+			replace[filepath.Join(other, file)] = filepath.Join(top, file)
+		}
+	}
+	text, _ := json.Marshal(map[string]any{"Replace": replace}) // has only strings
+	return os.WriteFile(overlay, text, 0o644)
 }

@@ -191,7 +191,6 @@ func (o *options) Measure(ctx context.Context, rb *run.Bench) (run.Result, error
 	if os.Geteuid() != 0 {
 		return nil, errors.New("network namespaces need root, on Linux")
 	}
-	sweepUp()
 	b := &bench{Bench: rb, o: o, r: result{Origin: rb.Origin}, once: (*duel).once}
 	return b.end(ctx, b.all(ctx))
 }

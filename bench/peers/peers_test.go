@@ -282,11 +282,3 @@ func TestVerdicts(t *testing.T) {
 		t.Errorf("a verdict has changed its row: %+v", rows[0])
 	}
 }
-
-func TestAbandoned(t *testing.T) {
-	for name, want := range map[string]bool{"evspeer-1-1-sw": false, "evspeer-999999999-1-1": true, "other-999999999-1": false, "evspeer-x": false} {
-		if got := abandoned(name); got != want {
-			t.Errorf("%s: %v, want %v", name, got, want)
-		}
-	}
-}

@@ -17,6 +17,7 @@ import (
 
 	"evensong/bench/run"
 	"evensong/internal/server/setup"
+	"evensong/internal/testing/testcluster"
 )
 
 // system is one side of a comparison. In a flag, it is a name and options, joined by "+".
@@ -112,10 +113,19 @@ func (s *system) option(w string) error {
 
 // cluster is a system that runs: its network, its daemons, and the members that send and receive.
 type cluster struct {
-	net              *network
+	net              *testcluster.Network
 	dir              string
 	daemons, members []*run.Child
 	primed           int // the largest size that it has carried for primeTime
+}
+
+func address(i int) string { return testcluster.Address(i) }
+
+func addresses(n int) (a []string) {
+	for i := range n {
+		a = append(a, address(i))
+	}
+	return a
 }
 
 // starts is how often another system may fail to start. corosync with large windows and packets sometimes fails an
@@ -145,7 +155,11 @@ func (b *bench) startOnce(ctx context.Context, s system, n int) (c *cluster, err
 	if err := os.MkdirAll(c.dir, 0o755); err != nil {
 		return c, err
 	}
-	if c.net, err = newNetwork(ctx, name, n); err != nil {
+	c.net, err = testcluster.NewNetwork(n)
+	if err == nil {
+		err = c.net.Connect()
+	}
+	if err != nil {
 		return c, err
 	}
 	switch {
@@ -169,14 +183,12 @@ func (c *cluster) stop() {
 	}
 	run.Stop(c.members)
 	run.Stop(c.daemons)
-	if c.net != nil {
-		c.net.remove()
-	}
+	c.net.Remove()
 }
 
 // daemon starts a daemon on node i.
 func (b *bench) daemon(c *cluster, i int, env []string, args ...string) error {
-	d, err := b.Start(c.dir, fmt.Sprint("daemon", i+1), env, c.net.in(i, args...)...)
+	d, err := b.Start(c.dir, fmt.Sprint("daemon", i+1), env, c.net.In(i, args...)...)
 	if err == nil {
 		c.daemons = append(c.daemons, d)
 	}
@@ -318,7 +330,7 @@ func (b *bench) startRaw(ctx context.Context, c *cluster, s system, n int) error
 	}
 	for i := range n {
 		args := []string{member, strings.TrimPrefix(s.name, "raw-"), "239.192.9.1", "7000", fmt.Sprint(i)}
-		if err := b.member(c, c.net.in(i, append(args, addresses(n)...)...)...); err != nil {
+		if err := b.member(c, c.net.In(i, append(args, addresses(n)...)...)...); err != nil {
 			return err
 		}
 	}
@@ -330,7 +342,7 @@ var sources embed.FS
 
 // compileClient makes a member that is a client in C, with our library or with c/baseline.c.
 func (b *bench) compileClient(ctx context.Context, library string) (string, error) {
-	top, err := run.Source(ctx)
+	top, err := testcluster.Checkout()
 	if err != nil {
 		return "", err
 	}

@@ -15,7 +15,6 @@ import (
 	"evensong/bench/run"
 	"evensong/internal/admin"
 	"evensong/internal/server/seal"
-	"evensong/internal/server/setup"
 )
 
 const (
@@ -74,18 +73,15 @@ func (r *ring) measure(ctx context.Context) (values map[string]float64, err erro
 
 // configure writes the key and the file. The addresses follow from the process number, so two programs can run at once.
 func (r *ring) configure() error {
-	ports, err := setup.FreePorts(1)
+	port, err := r.bench.Port()
 	if err != nil {
 		return err
 	}
 	key, file := filepath.Join(r.dir, "key"), filepath.Join(r.dir, "spread.conf")
-	conf := fmt.Sprintf("ClusterKeyFile = %q\nSpread_Segment unicast:%d {\n", key, ports[0])
+	conf := fmt.Sprintf("ClusterKeyFile = %q\nSpread_Segment unicast:%d {\n", key, port)
 	for i := range r.size {
-		d := &run.Daemon{Name: fmt.Sprintf("d%03d", i+1), Index: i}
-		d.Unix = filepath.Join(r.dir, d.Name)
-		d.Admin = admin.NewClient("unix:"+d.Unix+".admin", admin.DialOptions{})
-		d.Args = []string{r.program, "serve", "-c", file, "--name", d.Name, "--state-dir", d.Unix + ".state",
-			"--unix-socket", d.Unix, "--admin-socket", d.Unix + ".admin"}
+		d := r.bench.NewDaemon(r.program, r.dir, fmt.Sprintf("d%03d", i+1), i)
+		d.Args = append(d.Args, "-c", file)
 		r.daemons = append(r.daemons, d)
 		conf += fmt.Sprintf("    %s 127.%d.%d.%d\n", d.Name, 1+os.Getpid()/256%250, os.Getpid()%256, i+1)
 	}
@@ -154,15 +150,13 @@ func (r *ring) awaitRing(ctx context.Context) (installed time.Time, representati
 
 // calm waits until each daemon runs and has a client, and calmTime has passed without a view or a load.
 func (r *ring) calm(ctx context.Context) error {
-	select {
-	case <-r.daemons[r.victim].Ended:
+	if !r.daemons[r.victim].Running() {
 		if err := r.start(r.daemons[r.victim]); err != nil {
 			return err
 		}
 		if _, _, err := r.awaitRing(ctx); err != nil {
 			return err
 		}
-	default:
 	}
 	if err := r.group.connect(ctx, r.daemons); err != nil {
 		return err

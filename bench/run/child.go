@@ -11,13 +11,14 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
+
+	"evensong/internal/testing/testcluster"
 )
 
 const (
@@ -27,11 +28,9 @@ const (
 
 // Child is a process that a measuring program started.
 type Child struct {
-	Name  string
-	Log   string        // file with its standard error
-	Ended chan struct{} // closed when the process has ended
+	*testcluster.Process // its log has the standard error
+	Name                 string
 
-	cmd   *exec.Cmd
 	in    io.WriteCloser
 	lines chan string // of its standard output; closed at the end
 }
@@ -48,56 +47,38 @@ func Self() string {
 // Start runs a command with its log in dir. Its environment is that of this process, without variables that would
 // configure a daemon, and env.
 func (b *Bench) Start(dir, name string, env []string, args ...string) (*Child, error) {
-	c := &Child{Name: name, cmd: exec.Command(args[0], args[1:]...), lines: make(chan string, 4), Ended: make(chan struct{})}
-	c.Log = filepath.Join(dir, name+".log")
-	log, err := os.Create(c.Log)
-	if err != nil {
-		return nil, err
-	}
-	defer log.Close()
-	c.cmd.Stderr, c.cmd.Env = log, append(Environment(), env...)
+	cmd := testcluster.Command(args, env...)
 	if b.profile != "" {
 		file := name + ".pprof"
 		if dir != b.Dir {
 			file = filepath.Base(dir) + "-" + file
 		}
-		c.cmd.Env = append(c.cmd.Env, profileVariable+"="+filepath.Join(b.profile, file))
+		cmd.Env = append(cmd.Env, profileVariable+"="+filepath.Join(b.profile, file))
 	}
-	out, err := c.cmd.StdoutPipe()
+	out, childOut, err := os.Pipe() // the end of the child would close a StdoutPipe, with unread lines
 	if err != nil {
 		return nil, err
 	}
-	if c.in, err = c.cmd.StdinPipe(); err != nil {
-		return nil, err
-	}
-	if err := c.cmd.Start(); err != nil {
-		return nil, err
-	}
+	defer childOut.Close()
+	cmd.Stdout = childOut
+	c := &Child{Name: name, lines: make(chan string, 4)}
 	go func() {
-		s := bufio.NewScanner(out)
-		for s.Scan() {
+		defer out.Close()
+		for s := bufio.NewScanner(out); s.Scan(); {
 			c.lines <- s.Text()
 		}
 		close(c.lines)
-		_ = c.cmd.Wait() // the log says how it ended
-		close(c.Ended)
 	}()
+	c.in, err = cmd.StdinPipe()
+	if err != nil {
+		return nil, err
+	}
+	c.Process, err = testcluster.Start(cmd, filepath.Join(dir, name+".log"))
+	if err != nil {
+		return nil, err
+	}
 	return c, nil
 }
-
-// Environment is that of this process, without the variables that would configure a daemon.
-func Environment() []string {
-	var env []string
-	for _, e := range os.Environ() {
-		if !strings.HasPrefix(e, "EVENSONG_") {
-			env = append(env, e)
-		}
-	}
-	return env
-}
-
-// PID is the number of the process.
-func (c *Child) PID() int { return c.cmd.Process.Pid }
 
 // Ask writes a command, unless it is empty, and returns the next line of the child.
 func (c *Child) Ask(ctx context.Context, command string) (string, error) {
@@ -166,25 +147,18 @@ func Reports[T any](ctx context.Context, children []*Child, command string) ([]T
 
 // Problem is an error with the end of the child's log. It is ErrChanged if the child ended for this reason.
 func (c *Child) Problem(what string) error {
-	select {
-	case <-c.Ended:
-		if c.cmd.ProcessState.ExitCode() == exitChanged {
-			return fmt.Errorf("%s: %w", c.Name, ErrChanged)
-		}
-	case <-time.After(time.Second): // it runs, or it has closed its output and is about to end
+	// A child that has closed its output is about to end.
+	if c.EndsWithin(time.Second) && c.Cmd.ProcessState.ExitCode() == exitChanged {
+		return fmt.Errorf("%s: %w", c.Name, ErrChanged)
 	}
-	b, _ := os.ReadFile(c.Log)
-	if len(b) > 2000 {
-		b = b[len(b)-2000:]
-	}
-	return fmt.Errorf("%s: %s\n%s", c.Name, what, bytes.TrimSpace(b))
+	return fmt.Errorf("%s: %s\n%s", c.Name, what, c.Tail())
 }
 
 // Stop asks the child to end, by the end of its input and by a signal, and waits. Nil is no child.
 func (c *Child) Stop() {
 	if c != nil {
 		c.in.Close()
-		_ = c.cmd.Process.Signal(syscall.SIGTERM)
+		_ = c.Signal(syscall.SIGTERM)
 		c.wait(endTime)
 	}
 }
@@ -198,14 +172,8 @@ func (c *Child) wait(limit time.Duration) {
 		for range c.lines { // no other goroutine reads them
 		}
 	}()
-	if limit > 0 {
-		select {
-		case <-c.Ended:
-		case <-time.After(limit):
-		}
-	}
-	_ = c.cmd.Process.Kill()
-	<-c.Ended
+	c.EndsWithin(limit)
+	c.Process.Kill()
 }
 
 // process is a Child or a Daemon.
@@ -241,8 +209,7 @@ func (c *Child) lastLine() string {
 	if c == nil {
 		return ""
 	}
-	b, _ := os.ReadFile(c.Log)
-	text := strings.TrimSpace(string(b))
+	text := c.Tail()
 	if text == "" {
 		return ""
 	}
@@ -269,17 +236,6 @@ func CPU[P process](list []P) (sum time.Duration) {
 
 // Memory is the resident memory of the process in bytes, and its peak. Both are zero without /proc.
 func (c *Child) Memory() (now, peak float64) {
-	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.PID()))
-	for line := range strings.Lines(string(b)) {
-		if f := strings.Fields(line); len(f) == 3 {
-			kib, _ := strconv.ParseFloat(f[1], 64)
-			switch f[0] {
-			case "VmRSS:":
-				now = kib * 1024
-			case "VmHWM:":
-				peak = kib * 1024
-			}
-		}
-	}
-	return now, peak
+	s, _ := c.Status()
+	return float64(s["VmRSS"]), float64(s["VmHWM"])
 }

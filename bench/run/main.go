@@ -27,6 +27,8 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/bench"
 	"evensong/internal/cli/load"
+	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testport"
 )
 
 // A Program measures something. Main calls the methods in this order.
@@ -54,7 +56,8 @@ type Bench struct {
 	Origin Origin
 
 	output, binary, profile string
-	rings                   int // started so far
+	rings                   int         // started so far
+	ports                   []io.Closer // the reservations last until the program ends
 }
 
 // Main is the main function of a measuring program. It ends the process with status 2 for wrong arguments, and 1 for
@@ -155,59 +158,25 @@ func (b *Bench) Binary(ctx context.Context) (string, error) {
 		return b.binary, nil
 	}
 	b.Say("building evensong")
-	top, err := Source(ctx)
-	if err != nil {
-		return "", err
+	program, err := testcluster.BuildCheckout(ctx, b.Dir)
+	if err == nil {
+		b.binary = program
 	}
-	program := filepath.Join(b.Dir, "evensong")
-	// In its own workspace, so that it has the versions of modules that Evensong names.
-	if err := Command(ctx, top, "go", "build", "-o", program, "./cmd/evensong"); err != nil {
-		return "", err
-	}
-	b.binary = program
-	return program, nil
+	return program, err
 }
 
-// Source is the directory of the module evensong.
-func Source(ctx context.Context) (string, error) {
-	top, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "evensong").Output()
-	if err != nil {
-		return "", fmt.Errorf("find the source of evensong: %w", err)
-	}
-	return strings.TrimSpace(string(top)), nil
+// Port reserves a port of the loopback interface for a daemon.
+func (b *Bench) Port() (int, error) {
+	port, guard, err := testport.Claim()
+	b.ports = append(b.ports, guard)
+	return port, err
 }
 
 // Command runs a program in a directory until it ends. An error has its output.
 func Command(ctx context.Context, dir string, args ...string) error {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = dir
-	return finish(cmd)
-}
-
-// IP runs the program ip with an input.
-func IP(ctx context.Context, input string, args ...string) error {
-	cmd := exec.CommandContext(ctx, "ip", args...)
-	cmd.Stdin = strings.NewReader(input)
-	return finish(cmd)
-}
-
-// ConfigureNamespace starts the network devices of node i of n. The node needs no ARP to find the others.
-func ConfigureNamespace(ctx context.Context, namespace string, i, n int, ip, mac func(node int) string) error {
-	text := fmt.Sprintf("link set lo up\nlink set e0 address %s\naddr add %s/24 dev e0\nlink set e0 up\n", mac(i), ip(i))
-	for k := range n {
-		if k != i {
-			text += fmt.Sprintf("neigh replace %s lladdr %s dev e0 nud permanent\n", ip(k), mac(k))
-		}
-	}
-	return IP(ctx, text, "-n", namespace, "-batch", "-")
-}
-
-// finish runs a command until it ends. An error has its output.
-func finish(cmd *exec.Cmd) error {
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w\n%s", strings.Join(cmd.Args, " "), err, strings.TrimSpace(string(out)))
-	}
-	return nil
+	return testcluster.Finish(cmd)
 }
 
 // List declares a flag with values between commas. parse reads one of them.

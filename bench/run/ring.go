@@ -15,7 +15,7 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/cli/bench"
-	"evensong/internal/server/setup"
+	"evensong/internal/testing/testcluster"
 )
 
 // readyTime bounds the wait for a state of a daemon.
@@ -30,9 +30,17 @@ type Daemon struct {
 	Args, Env []string
 	Admin     *admin.Client
 
-	bench  *Bench
-	dir    string
-	starts int
+	bench    *Bench
+	dir      string
+	stateDir string
+	starts   int
+}
+
+// NewDaemon returns a daemon that has its files in dir. Its command has no addresses.
+func (b *Bench) NewDaemon(program, dir, name string, index int) *Daemon {
+	args, files := testcluster.Serve(program, name, filepath.Join(dir, name))
+	return &Daemon{Name: name, Index: index, Unix: files.Socket, Args: args, bench: b, dir: dir,
+		stateDir: files.StateDir, Admin: admin.NewClient("unix:"+files.Admin, admin.DialOptions{})}
 }
 
 // Ring starts n daemons on loopback, named d1, d2 and so on, and waits until they are connected. edit, unless it is
@@ -47,16 +55,14 @@ func (b *Bench) Ring(ctx context.Context, n int, edit func(d *Daemon)) (ring []*
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return nil, err
 	}
-	ports, err := setup.FreePorts(n)
-	if err != nil {
-		return nil, err
-	}
 	for i := range n {
-		d := &Daemon{Name: fmt.Sprint("d", i+1), Index: i, TCP: fmt.Sprint("127.0.0.1:", ports[i]), bench: b, dir: dir}
-		d.Unix = filepath.Join(dir, d.Name)
-		d.Admin = admin.NewClient("unix:"+d.Unix+".admin", admin.DialOptions{})
-		d.Args = []string{program, "serve", "--name", d.Name, "--cluster", fmt.Sprintf("bench-%d-%d", os.Getpid(), b.rings),
-			"--unix-socket", d.Unix, "--admin-socket", d.Unix + ".admin", "--state-dir", d.Unix + ".state", "--log-level", "warn"}
+		port, err := b.Port()
+		if err != nil {
+			return nil, err
+		}
+		d := b.NewDaemon(program, dir, fmt.Sprint("d", i+1), i)
+		d.TCP = fmt.Sprint("127.0.0.1:", port)
+		d.Args = append(d.Args, "--cluster", fmt.Sprintf("bench-%d-%d", os.Getpid(), b.rings), "--log-level", "warn")
 		if edit != nil {
 			edit(d)
 		}
@@ -96,7 +102,7 @@ func Connected(n int) func(*admin.Status) string {
 // Start starts a daemon that has ended.
 func (d *Daemon) Start() (err error) {
 	d.starts++
-	if err := os.MkdirAll(d.Unix+".state", 0o755); err != nil {
+	if err := os.MkdirAll(d.stateDir, 0o755); err != nil {
 		return err
 	}
 	d.Child, err = d.bench.Start(d.dir, fmt.Sprintf("%s-%d", d.Name, d.starts), d.Env, d.Args...)
@@ -114,10 +120,8 @@ func (d *Daemon) Await(ctx context.Context, missing func(*admin.Status) string) 
 		} else if what = missing(&s); what == "" {
 			return s, nil
 		}
-		select {
-		case <-d.Ended:
+		if !d.Running() {
 			return s, d.Problem("it has ended")
-		default:
 		}
 		if Pause(ctx, 5*time.Millisecond) != nil {
 			return s, d.Problem(what)
@@ -147,7 +151,8 @@ func (b *Bench) Load(ctx context.Context, ring []*Daemon, rate string, args ...s
 	}
 	cmd := exec.CommandContext(ctx, program, args...)
 	var problem strings.Builder
-	cmd.Env, cmd.Stderr = Environment(), &problem
+	cmd.Env = testcluster.Environment()
+	cmd.Stderr = &problem
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("evensong bench: %w\n%s", err, problem.String())
