@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"evensong/internal/testing/testcluster"
 )
 
 // The test program starts itself in two further roles, which these variables select.
@@ -187,12 +189,10 @@ func directory(t *testing.T, uid, gid int, mode fs.FileMode) string {
 
 // container runs a daemon.
 type container struct {
-	t     *testing.T
-	spec  spec
-	addr  string // also the name of its network namespace
-	log   string
-	cmd   *exec.Cmd
-	ended chan struct{}
+	*testcluster.Process
+	t    *testing.T
+	spec spec
+	addr string // also the name of its network namespace
 
 	terminal bool // commands write to a terminal, as with "kubectl exec -t"
 }
@@ -202,7 +202,7 @@ func (n *network) run(s spec) *container {
 	t := n.t
 	t.Helper()
 	dir := t.TempDir()
-	c := &container{t: t, addr: n.plug(), log: dir + "/log", ended: make(chan struct{})}
+	c := &container{t: t, addr: n.plug()}
 	for name, text := range map[string]string{
 		"hosts":       "127.0.0.1 localhost\n" + c.addr + " " + s.Hostname + "\n",
 		"resolv.conf": "nameserver " + n.gateway + "\n" + n.resolver,
@@ -211,22 +211,8 @@ func (n *network) run(s spec) *container {
 		s.Mounts = append(s.Mounts, mount{filepath.Join(dir, name), "/etc/" + name, true})
 	}
 	c.spec = s
-	log, err := os.Create(c.log)
-	check(t, err)
-	defer log.Close()
-	c.cmd = c.command(context.Background(), s.Args)
-	c.cmd.Stdout, c.cmd.Stderr = log, log
-	check(t, c.cmd.Start())
-	go func() {
-		_ = c.cmd.Wait() // ProcessState has the result
-		close(c.ended)
-	}()
-	t.Cleanup(func() {
-		c.stop(syscall.SIGKILL)
-		if lines := strings.Split(read(t, c.log), "\n"); t.Failed() {
-			t.Logf("log of %s at %s:\n%s", s.Hostname, c.addr, strings.Join(lines[max(0, len(lines)-10):], "\n"))
-		}
-	})
+	c.Process = testcluster.Launch(t, c.command(context.Background(), s.Args))
+	t.Cleanup(func() { c.stop(syscall.SIGKILL) })
 	return c
 }
 
@@ -244,14 +230,12 @@ func (c *container) command(ctx context.Context, args []string) *exec.Cmd {
 // stop ends the container by a signal, and removes its address. After SIGTERM, the daemon must end with status 0.
 func (c *container) stop(signal syscall.Signal) {
 	c.t.Helper()
-	running := c.cmd.Process.Signal(signal) == nil
-	select {
-	case <-c.ended:
-	case <-time.After(30 * time.Second): // the grace period of Kubernetes
+	running := c.Cmd.Process.Signal(signal) == nil
+	if !c.EndsWithin(30 * time.Second) { // the grace period of Kubernetes
 		c.t.Fatalf("%s ignores the signal %v", c.spec.Hostname, signal)
 	}
-	if signal == syscall.SIGTERM && (!running || !c.cmd.ProcessState.Success()) {
-		c.t.Errorf("%s has ended with %v", c.spec.Hostname, c.cmd.ProcessState)
+	if signal == syscall.SIGTERM && (!running || !c.Cmd.ProcessState.Success()) {
+		c.t.Errorf("%s has ended with %v", c.spec.Hostname, c.Cmd.ProcessState)
 	}
 	_ = ip("", "netns del "+c.addr) // fails if the container has stopped before
 }

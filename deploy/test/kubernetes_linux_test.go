@@ -183,12 +183,12 @@ func TestEmptySecret(t *testing.T) {
 		k.start(0)
 		pod := k.pods[0]
 		select {
-		case <-pod.ended:
+		case <-pod.Ended:
 		case <-time.After(patience):
 			t.Fatalf("the daemon runs without %s", key)
 		}
-		if log := read(t, pod.log); pod.cmd.ProcessState.ExitCode() != 3 || !strings.Contains(log, "/"+key) {
-			t.Errorf("without %s: %v\n%s", key, pod.cmd.ProcessState, log)
+		if log := read(t, pod.Log); pod.Cmd.ProcessState.ExitCode() != 3 || !strings.Contains(log, "/"+key) {
+			t.Errorf("without %s: %v\n%s", key, pod.Cmd.ProcessState, log)
 		}
 	}
 }

@@ -6,26 +6,23 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os/exec"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
 	dns "golang.org/x/net/dns/dnsmessage"
+
+	"evensong/internal/testing/testcluster"
 )
 
 // ip runs commands of the program ip, in a network namespace or, without a name, in that of the tests.
 func ip(namespace string, lines ...string) error {
-	cmd := exec.Command("ip", "-batch", "-")
-	if namespace != "" {
-		cmd = exec.Command("ip", "-n", namespace, "-batch", "-")
+	script := strings.Join(lines, "\n")
+	if namespace == "" {
+		return testcluster.Run(script, "ip", "-batch", "-")
 	}
-	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n"))
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("ip %q: %w: %s", lines, err, out)
-	}
-	return nil
+	return testcluster.IP(namespace, script)
 }
 
 var networks atomic.Int32
