@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/windows"
 
+	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
 	"evensong/replicated"
 )
@@ -28,19 +29,17 @@ type cluster struct {
 	program string
 	dir     string
 	address map[string]string
-	running map[string]*exec.Cmd
+	running map[string]*testcluster.Process
 }
 
 func newCluster(t *testing.T, names ...string) *cluster {
-	c := &cluster{t, os.Getenv("EVENSONG_E2E_BIN"), t.TempDir(), map[string]string{}, map[string]*exec.Cmd{}}
+	c := &cluster{t, os.Getenv(testcluster.ProgramVariable), t.TempDir(), map[string]string{},
+		map[string]*testcluster.Process{}}
 	if c.program == "" {
 		t.Skip("set EVENSONG_E2E_BIN to the program")
 	}
 	c.configure(names...)
 	t.Cleanup(func() {
-		for name := range c.running {
-			c.kill(name)
-		}
 		for _, name := range names {
 			if log := c.log(name); t.Failed() {
 				t.Logf("log of %s:\n%s", name, log[max(0, len(log)-3000):])
@@ -99,24 +98,21 @@ func (c *cluster) start(names ...string) {
 	for _, name := range names {
 		cmd := exec.Command(c.program, append(c.args(name), "--log-file", c.path(name+".log"))...)
 		cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: windows.CREATE_NO_WINDOW} // a console of its own
-		c.must(cmd.Start())
-		c.running[name] = cmd
+		c.running[name] = testcluster.Launch(c.t, cmd)
 	}
 }
 
 func (c *cluster) kill(names ...string) {
 	for _, name := range names {
-		c.running[name].Process.Kill()
-		c.running[name].Wait()
-		delete(c.running, name)
+		c.running[name].Kill()
 	}
 }
 
 // closeConsole tells a daemon that its console closes, in the way of the console itself: by a thread in its process.
 func (c *cluster) closeConsole(name string) {
 	c.t.Helper()
-	cmd, kernel := c.running[name], windows.NewLazySystemDLL("kernel32.dll")
-	c.must(cmd.Process.WithHandle(func(process uintptr) {
+	p, kernel := c.running[name], windows.NewLazySystemDLL("kernel32.dll")
+	c.must(p.Cmd.Process.WithHandle(func(process uintptr) {
 		routine := kernel.NewProc("CtrlRoutine").Addr()
 		thread, _, err := kernel.NewProc("CreateRemoteThread").Call(process, 0, 0, routine, windows.CTRL_CLOSE_EVENT, 0, 0)
 		if thread == 0 {
@@ -124,9 +120,12 @@ func (c *cluster) closeConsole(name string) {
 		}
 		windows.CloseHandle(windows.Handle(thread))
 	}))
-	defer time.AfterFunc(patience, func() { cmd.Process.Kill() }).Stop()
-	delete(c.running, name)
-	c.must(cmd.Wait())
+	if !p.EndsWithin(patience) {
+		c.t.Fatal(name, " runs after its console has closed")
+	}
+	if !p.Cmd.ProcessState.Success() {
+		c.t.Fatalf("%s has ended with %v", name, p.Cmd.ProcessState)
+	}
 }
 
 // use calls f with a map of a daemon.
