@@ -48,8 +48,9 @@ type client struct {
 	listOnce sync.Once
 	listed   host.EtcdClient // see server.list
 
-	pacer  pacer
-	opened atomic.Int32 // streams and lasting calls since the last Read
+	opened  atomic.Int32 // streams and lasting calls since the last Read
+	opening pacer
+	ending  pacer // apart from opening, so that Read never waits behind streams that end
 
 	account    *budget.Account
 	unread     unreadList
@@ -75,7 +76,7 @@ func (c *client) Read(b []byte) (n int, err error) {
 		return n, nil
 	}
 	opened := c.opened.Swap(0)
-	isBurst := opened > 0 && c.pacer.pass(int(opened))
+	isBurst := opened > 0 && c.opening.pass(int(opened))
 	if isBurst {
 		b = b[:min(len(b), burstBytes)]
 	}
@@ -177,7 +178,8 @@ func (s *server) acceptAt(l *setup.EtcdListener, slots chan struct{}, forGRPC, f
 func (s *server) serveConn(socket net.Conn, l *setup.EtcdListener, forGRPC, forJSON *queue) {
 	c := &client{Conn: socket, socket: socket, turns: semaphore.NewWeighted(mostTurns), scans: semaphore.NewWeighted(1)}
 	c.listener = l
-	c.pacer.runnable = runnableGoroutines
+	c.opening.runnable = runnableGoroutines
+	c.ending.runnable = runnableGoroutines
 	c.spans = semaphore.NewWeighted(s.spanRoom())
 	c.longResult = semaphore.NewWeighted(1)
 	c.open, c.cancel = context.WithCancel(s.running)

@@ -86,6 +86,9 @@ func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err e
 		s.countEnd(r, start, err)
 	}()
 	s.countStart(r)
+	if m.lasts {
+		r.client.opened.Add(1)
+	}
 	if err := s.admit(r.ctx); err != nil {
 		return err
 	}
@@ -100,7 +103,6 @@ func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err e
 	case needsMajority && st.isCutOff:
 		return rpctypes.ErrGRPCNoLeader
 	case m.lasts:
-		r.client.opened.Add(1)
 		ctx, end := context.WithCancelCause(r.ctx)
 		defer end(nil)
 		defer context.AfterFunc(s.open, func() { end(rpctypes.ErrGRPCStopped) })()

@@ -43,6 +43,7 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 		c, err := w.next()
 		if err != nil {
 			w.end(err)
+			w.request.client.ending.pass(1)
 			w.awaitClient()
 			return clientError(err)
 		}

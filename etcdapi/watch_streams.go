@@ -148,7 +148,6 @@ func (w *watchStream) next() (*dataserver.Call, error) {
 		select {
 		case <-w.wake:
 		case <-w.ctx.Done():
-			requestOf(w.ctx).client.pacer.pass(1)
 			return nil, context.Cause(w.ctx)
 		}
 		isPolled := w.isPolled.Swap(false)
