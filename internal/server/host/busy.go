@@ -17,6 +17,7 @@ type workMeter struct {
 	lastTurn  time.Duration
 	sampledAt time.Duration
 	used      time.Duration // by the process until sampledAt
+	cores     float64       // that it used on average, between the last two samples
 }
 
 // isBusy takes a turn of the loop. It calls processCPU at most twice in busyGap, because that is a system call.
@@ -31,7 +32,12 @@ func (w *workMeter) isBusy(now time.Duration, processCPU func() time.Duration) b
 	isFirst := w.sampledAt == 0
 	w.used = processCPU()
 	w.sampledAt = now
-	return !isFirst && gap >= busyGap && w.used-before >= span/2
+	used := w.used - before
+	beforeGap := time.Duration(w.cores * float64(span-gap)) // an estimate; many cores can use much in that time
+	if !isFirst {
+		w.cores = float64(used) / float64(span)
+	}
+	return !isFirst && gap >= busyGap && used-beforeGap >= gap/2
 }
 
 // noteWork tells a daemon's machine when its process is busy, so that roll calls spare it.

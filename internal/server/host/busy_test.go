@@ -7,24 +7,26 @@ import (
 	"time"
 )
 
-// The loop turns once a millisecond, with a whole core. Then comes one longer gap.
+// The loop turns once a millisecond, in a process that uses some whole cores. Then comes one longer gap.
 func TestOnlyOwnWorkIsBusy(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {
 		name      string
+		cores     time.Duration
 		gap, used time.Duration
 		want      bool
 	}{
-		{"full load", 2 * ms, 4 * ms, false},
-		{"stopped", 35 * ms, ms, false},
-		{"a large list", 20 * ms, 15 * ms, true},
+		{"full load", 1, 2 * ms, 4 * ms, false},
+		{"stopped", 1, 35 * ms, ms, false},
+		{"stopped at a high load", 16, 35 * ms, ms, false},
+		{"a large list", 1, 20 * ms, 15 * ms, true},
 	} {
 		var w workMeter
 		now, used := 20*ms, time.Second
 		processCPU := func() time.Duration { return used }
 		for range 99 {
 			now += ms
-			used += ms
+			used += c.cores * ms
 			if w.isBusy(now, processCPU) {
 				t.Fatalf("busy at %v, although the loop is prompt", now)
 			}
