@@ -18,7 +18,7 @@ import (
 	"evensong/internal/testing/testwait"
 )
 
-// Its many calls must end within the daemon's patience, so it does not run beside the tests that flood a daemon.
+// This test is not parallel: beside the tests that flood a daemon, its many calls would time out.
 func TestLockWaiters(t *testing.T) {
 	r := newRig(t)
 	locks, name := lockpb.NewLockClient(r.conn), []byte("l")

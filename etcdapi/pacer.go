@@ -11,7 +11,7 @@ import (
 const (
 	// A pacer looks at Go's scheduler after each streamBurst streams.
 	streamBurst = 16
-	// It then waits until at most fewRunnable goroutines wait for a processor, but for no more than mostNaps.
+	// It then waits until at most fewRunnable goroutines wait for a processor, but sleeps at most mostNaps times.
 	fewRunnable = 32
 	mostNaps    = 20
 	napTime     = time.Millisecond
@@ -19,9 +19,9 @@ const (
 	burstBytes = 4 << 10
 )
 
-// A pacer slows a connection that opens or ends thousands of streams at once. Each stream has goroutines, and during a
-// collection each of these must first help the collector. The daemon's loop would wait behind all of them for Go's
-// scheduler, and would miss the token.
+// A pacer slows a connection that opens or ends thousands of streams at once. Each stream has goroutines, which must
+// assist a running garbage collection. The daemon's loop would wait behind all of them for Go's scheduler, and would
+// miss the token.
 type pacer struct {
 	runnable func() uint64
 

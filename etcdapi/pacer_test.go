@@ -31,7 +31,8 @@ func TestPacer(t *testing.T) {
 			for range c.streams {
 				p.pass(1)
 			}
-			if got := time.Since(start); got != c.want {
+			got := time.Since(start)
+			if got != c.want {
 				t.Errorf("%s: waited %v, want %v", c.name, got, c.want)
 			}
 		})
@@ -40,7 +41,8 @@ func TestPacer(t *testing.T) {
 
 // Value.Uint64 panics if a release of Go drops the metric.
 func TestRunnableGoroutines(t *testing.T) {
-	if n := runnableGoroutines(); n > 1_000_000 {
+	n := runnableGoroutines()
+	if n > 1_000_000 {
 		t.Errorf("%d goroutines are runnable", n)
 	}
 }

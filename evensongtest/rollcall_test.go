@@ -224,7 +224,7 @@ func TestVerdictExcludesNoOtherDaemon(t *testing.T) {
 	}
 }
 
-// TestRollCallSparesBusyDaemon: a daemon that its own clients delay stays in the ring. Later it is excluded again.
+// TestRollCallSparesBusyDaemon: a daemon that its own clients delay stays in the ring. A later stall excludes it.
 func TestRollCallSparesBusyDaemon(t *testing.T) {
 	onStage(t, Config{}, 3, func(s *stage) {
 		m := s.numbers(s.daemons[0])
@@ -236,7 +236,8 @@ func TestRollCallSparesBusyDaemon(t *testing.T) {
 		for _, want := range []bool{false, true} {
 			s.stall(busy, 5*ms, 100*ms)
 			s.update(m, 5*ms, time.Second)
-			if n := s.verdicts(); (n > 0) != want {
+			n := s.verdicts()
+			if (n > 0) != want {
 				t.Errorf("LIVE-14: %d verdicts, want some: %v", n, want)
 			}
 			time.Sleep(8 * time.Second)

@@ -69,7 +69,8 @@ func TestFetch(t *testing.T) {
 	commitAll(t, source, "..")
 	t.Chdir(source)
 	script(t, source, `git tag "$1"; git tag "etcdapi/$1"`, "v"+version)
-	if err := moduleCopy(dist, host+"/copy.git", version); err != nil {
+	err = moduleCopy(dist, host+"/copy.git", version)
+	if err != nil {
 		t.Fatal(err)
 	}
 	script(t, forge, `git init -q --bare copy; git -C "$1"/*.git push -q --tags "$PWD/copy"`, dist)

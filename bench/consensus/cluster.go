@@ -86,7 +86,8 @@ func (b *bench) startCluster(ctx context.Context, system system, s setting, w *t
 			if c.kind == leasedPortName {
 				d.Args = append(d.Args, "--etcd-reads", "lease")
 			}
-			d.TCP, d.Args = peers[d.Index], w.In(d.Index, d.Args...)
+			d.TCP = peers[d.Index]
+			d.Args = w.In(d.Index, d.Args...)
 		}
 		if err := c.StartVoters(ctx, s.Members, durability, place); err != nil {
 			return c, err

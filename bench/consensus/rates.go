@@ -87,7 +87,8 @@ func (b *bench) rates(ctx context.Context, s setting) error {
 			return err
 		}
 		defer w.Remove()
-		if err := w.Delay(s.Trip/2, latency.Nap); err != nil {
+		err = w.Delay(s.Trip/2, latency.Nap)
+		if err != nil {
 			return err
 		}
 	}

@@ -88,13 +88,15 @@ func (b *bench) build(ctx context.Context, s *system) error {
 		return err
 	}
 	s.server, s.program = filepath.Join(dir, "evensong"), filepath.Join(dir, "consensus")
-	if err := testcluster.Build(ctx, s.path, s.server, "./cmd/evensong"); err != nil {
+	err = testcluster.Build(ctx, s.path, s.server, "./cmd/evensong")
+	if err != nil {
 		return err
 	}
 	// The program has the loads of this checkout, and the library of the other one.
 	module, work := filepath.Join(top, "bench"), filepath.Join(dir, "go.mod")
 	overlay := filepath.Join(dir, "overlay.json")
-	if err := lendLauncher(top, s.path, overlay); err != nil {
+	err = lendLauncher(top, s.path, overlay)
+	if err != nil {
 		return err
 	}
 	for _, step := range [][]string{
@@ -110,8 +112,8 @@ func (b *bench) build(ctx context.Context, s *system) error {
 	return nil
 }
 
-// lendLauncher writes an overlay for "go build" that gives another checkout the packages with which this one starts
-// processes. The releases lack them.
+// lendLauncher writes an overlay for "go build" that adds this checkout's testcluster and testport to another
+// checkout. The releases lack these packages.
 func lendLauncher(top, other, overlay string) error {
 	replace := map[string]string{}
 	for _, name := range []string{"testcluster", "testport"} {

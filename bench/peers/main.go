@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Peers compares Evensong with other systems that multicast, on one Linux machine, as root: with corosync's closed
-// process groups, and with plain sockets. Each figure is a ratio of two systems that had turns in the same run, so it
+// process groups, and with plain sockets. Each figure is a ratio of two systems that alternate in the same run, so it
 // does not depend on the state of the machine.
 //
 //	apt-get install corosync libcpg-dev gcc iproute2

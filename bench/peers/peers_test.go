@@ -49,9 +49,13 @@ func TestFlags(t *testing.T) {
 		"-sweep-packets 100":                                              "want default and numbers from 512 to 65507",
 		"-sweep-rounds 0":                                                 "numbers and times must be positive",
 		"-what evensong+loss=1":                                           "evensong+loss=1: loss=1: want a share, at least 0 and below 1",
-		"-against raw-segment+loss=0.1":                                   `raw-segment+loss=0.1: raw-segment has no option "loss=0.1"`,
-		"-against raw-multicast -members 2":                               "-members 2: raw-multicast has one on each node",
-		"-against raw-multicast -scale -nodes 1,2 -what raw-multicast -members 2": "-members 2: raw-multicast has one on each node",
+
+		"-against raw-segment+loss=0.1":     `raw-segment+loss=0.1: raw-segment has no option "loss=0.1"`,
+		"-against raw-multicast -members 2": "-members 2: raw-multicast has one on each node",
+
+		"-against raw-multicast -scale -nodes 1,2 -what raw-multicast -members 2": "-members 2: " +
+			"raw-multicast has one on each node",
+
 		"-members 9":                  "-members 9: want at most 8",
 		"-what corosync":              "-what corosync: the best of a sweep can only be on the other side",
 		"-against spread":             "spread: want one of",
@@ -220,7 +224,8 @@ func TestInterrupt(t *testing.T) {
 		not   []string
 	}{
 		{twos, 1, nil, []string{"nodes"}}, // not one pair
-		{twos, 7, []string{" 2.00 to 2.00 (3 of 9 pairs, interrupted)", "messages/s-per-receiver=2.00(3-of-9)", interrupted}, []string{"1350", "raw-segment"}},
+		{twos, 7, []string{" 2.00 to 2.00 (3 of 9 pairs, interrupted)", "messages/s-per-receiver=2.00(3-of-9)",
+			interrupted}, []string{"1350", "raw-segment"}},
 		{twos, 18 + 4, []string{" (9)", "1350", " (2 of 9 pairs, interrupted)", interrupted}, []string{"raw-segment"}},
 		{twos, 4 * 18, []string{" (9)", "1350", "raw-segment"}, []string{"of 9", interrupted}},
 		{[]string{"-scale", "-nodes", "4,8", "-pairs", "3"}, 5, []string{"verdict", "deliveries/s, 2·T(8)/T(4)", " (2 of 3 pairs, interrupted)", interrupted}, nil},

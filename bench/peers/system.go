@@ -330,7 +330,9 @@ func (b *bench) startRaw(ctx context.Context, c *cluster, s system, n int) error
 	}
 	for i := range n {
 		args := []string{member, strings.TrimPrefix(s.name, "raw-"), "239.192.9.1", "7000", fmt.Sprint(i)}
-		if err := b.member(c, c.net.In(i, append(args, addresses(n)...)...)...); err != nil {
+		args = append(args, addresses(n)...)
+		err = b.member(c, c.net.In(i, args...)...)
+		if err != nil {
 			return err
 		}
 	}

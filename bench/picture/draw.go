@@ -14,8 +14,8 @@ import (
 const (
 	width     = 740
 	rowHeight = 22
-	axis      = 400 // where both are equal
-	tenfold   = 140
+	axis      = 400 // the x at which both systems are equal
+	tenfold   = 140 // the length of a bar for a ratio of 10
 )
 
 const head = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %[1]d %[2]d" width="%[1]d" height="%[2]d" role="img">
@@ -33,7 +33,7 @@ const head = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %[1]d %[2]d" 
   <path class="axis" d="M%[3]d 10V%[2]d"/>
 `
 
-// draw returns the picture for the manual of a repository.
+// draw returns the picture as SVG, with the figures of the repository's manual.
 func draw(repository fs.FS) (string, error) {
 	var body strings.Builder
 	y := rowHeight

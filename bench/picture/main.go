@@ -31,8 +31,8 @@ var (
 	pauses   = table{dataPage, "When a member fails"}
 )
 
-// A comparison divides two columns of a row, so that more than 1 is better for Evensong. Columns count from 0, which
-// has the row's name. Without a divisor, the column is a ratio already.
+// A comparison divides two columns of a row, so that more than 1 is better for Evensong. Column 0 has the row's
+// name. Without a divisor, the column is a ratio already.
 type comparison struct {
 	label string
 	table
@@ -81,7 +81,7 @@ func main() {
 	}
 }
 
-// ratio returns how many times as good Evensong is. text is that of the table's page.
+// ratio returns how many times as good Evensong is. text is the page that has the table.
 func (c comparison) ratio(text string) (float64, error) {
 	_, section, _ := strings.Cut(text, "\n## "+c.heading+"\n")
 	section, _, _ = strings.Cut(section, "\n#")

@@ -19,7 +19,8 @@ func TestPictureShowsTheManualsFigures(t *testing.T) {
 }
 
 func TestRatio(t *testing.T) {
-	const page = "# P\n## Reads\n| a | 1 | 1 |\n## Updates\n| a, b | **1,000** | 250 | 6.5 × | – |\n## Other\n| c | 1 |\n"
+	const page = "# P\n## Reads\n| a | 1 | 1 |\n## Updates\n| a, b | **1,000** | 250 | 6.5 × | – |\n" +
+		"## Other\n| c | 1 |\n"
 	for _, c := range []struct {
 		row               string
 		dividend, divisor int

@@ -55,7 +55,7 @@ func (b *Bench) Start(dir, name string, env []string, args ...string) (*Child, e
 		}
 		cmd.Env = append(cmd.Env, profileVariable+"="+filepath.Join(b.profile, file))
 	}
-	out, childOut, err := os.Pipe() // the end of the child would close a StdoutPipe, with unread lines
+	out, childOut, err := os.Pipe() // Wait would close a StdoutPipe, and lose unread lines
 	if err != nil {
 		return nil, err
 	}

@@ -102,7 +102,8 @@ func Connected(n int) func(*admin.Status) string {
 // Start starts a daemon that has ended.
 func (d *Daemon) Start() (err error) {
 	d.starts++
-	if err := os.MkdirAll(d.stateDir, 0o755); err != nil {
+	err = os.MkdirAll(d.stateDir, 0o755)
+	if err != nil {
 		return err
 	}
 	d.Child, err = d.bench.Start(d.dir, fmt.Sprintf("%s-%d", d.Name, d.starts), d.Env, d.Args...)

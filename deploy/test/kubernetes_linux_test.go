@@ -187,7 +187,8 @@ func TestEmptySecret(t *testing.T) {
 		case <-time.After(patience):
 			t.Fatalf("the daemon runs without %s", key)
 		}
-		if log := read(t, pod.Log); pod.Cmd.ProcessState.ExitCode() != 3 || !strings.Contains(log, "/"+key) {
+		log := read(t, pod.Log)
+		if pod.Cmd.ProcessState.ExitCode() != 3 || !strings.Contains(log, "/"+key) {
 			t.Errorf("without %s: %v\n%s", key, pod.Cmd.ProcessState, log)
 		}
 	}

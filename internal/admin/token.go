@@ -137,7 +137,8 @@ func linesOf(data []byte) []string {
 	return strings.Split(string(text), "\n")
 }
 
-// doubtOf names a comment in another syntax, or another encoding, in a line. It never repeats the line.
+// doubtOf describes a probable mistake in a line: a comment in another syntax, or another encoding. It never quotes
+// the line, which can have a token.
 func doubtOf(line string) string {
 	line, _, _ = strings.Cut(line, "#")
 	marker, _ := textfile.FindMarker(line)
@@ -162,7 +163,8 @@ func (t *Tokens) add(line string) error {
 	rights, ok := parseRights(words)
 	switch {
 	case !ok:
-		return errors.New("expected a token, or a name, a token, and rights such as operate, read=SPACE or change=SPACE")
+		return errors.New("expected a token, or a name, a token, " +
+			"and rights such as operate, read=SPACE or change=SPACE")
 	case len(token) < minToken || len(token) > maxToken || len(name) > 64:
 		return fmt.Errorf("a token needs %d to %d characters, and its name can have at most 64. "+
 			"Create one with: openssl rand -hex 32", minToken, maxToken)
@@ -204,7 +206,7 @@ func (t *Tokens) holder(token string) (name string, r rights) {
 	if t == nil || len(token) > maxToken {
 		return "", r
 	}
-	token = strings.TrimPrefix(token, textfile.Mark) // the commands of 0.2.0 send the mark of their file
+	token = strings.TrimPrefix(token, textfile.Mark) // commands of 0.2.0 send their file's byte order mark
 	hash := sha256.Sum256([]byte(token))
 	for i := range t.hashes {
 		if subtle.ConstantTimeCompare(hash[:], t.hashes[i][:]) == 1 {

@@ -105,8 +105,8 @@ func tlsHint(err error, t *TLS) string {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 			if t.CA != "" {
-				return "none of the authorities in " + t.CA + " (--ca, EVENSONG_CA) has signed the daemon's certificate; " +
-					"ask the daemon's operator for the right file" + skippedIn(t.CA)
+				return "none of the authorities in " + t.CA + " (--ca, EVENSONG_CA) has signed " +
+					"the daemon's certificate; ask the daemon's operator for the right file" + skippedIn(t.CA)
 			}
 			return "set --ca FILE (or EVENSONG_CA) to the certificate authority that signed the daemon's certificate"
 		}

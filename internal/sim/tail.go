@@ -24,8 +24,8 @@ const (
 	boundDeliver  = 12
 	boundAsym     = 120 // how long the last asymmetric partition stays
 	boundReceive  = 60  // until a daemon that cannot receive is excluded
-	// boundReach is the time until daemons know whether a group address reaches all: the time of several
-	// questions, because some are lost.
+	// boundReach is the time until daemons know whether a group address reaches all members. It allows for
+	// several questions, because the network loses some.
 	boundReach = 60
 	boundEcho  = 5 // a partition that is over may still have effects: the reach timeout of 4, and a probe interval
 	quiet      = 2 // time without changes at the end

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// A member of nothing: what the sockets carry, one call for each message, without order or repair.
+// This member uses plain sockets: one call for each message, without ordering or retransmission.
 //
 //	raw multicast GROUP PORT ME ADDRESS...   UDP, one send to a group
 //	raw segment GROUP PORT ME ADDRESS...     the same, but many datagrams in one call (UDP_SEGMENT, UDP_GRO)
 //
-// The addresses are those of all members, in order. Each also sends to itself.
+// The addresses are those of all members, in order. Each member also sends to itself.
 
 #define _GNU_SOURCE
 #include "load.h"
@@ -109,6 +109,7 @@ static void udp(char **argv, int me) {
 
 int main(int argc, char **argv) {
 	if (argc < 6 || argc - 5 > MAX_MEMBERS) die(2, "arguments: multicast|segment GROUP PORT ME ADDRESS...");
+	if (strcmp(argv[1], "multicast") != 0 && strcmp(argv[1], "segment") != 0) die(2, "the mode is multicast or segment");
 	int me = atoi(argv[4]), n = argc - 5;
 	struct link l = {.lossy = true, .send = udp_send, .receive = udp_receive};
 	udp(argv, me);

@@ -145,7 +145,8 @@ func read(r io.Reader, edited bool) (*backup, error) {
 	text := textfile.NewReader(r)
 	err := b.readLines(bufio.NewReaderSize(text, 64<<10), edited)
 	if errors.Is(err, errChecksum) && text.IsUTF16() {
-		return nil, fmt.Errorf("%w. It is in UTF-16, and PowerShell's > can change characters; export with -f FILE", err)
+		return nil, fmt.Errorf("%w. It is in UTF-16, and PowerShell's > can change characters; "+
+			"export with -f FILE", err)
 	}
 	if err != nil {
 		return nil, err
@@ -296,10 +297,11 @@ func readLine(r *bufio.Reader, b []byte) ([]byte, error) {
 // causeIn returns the reason why a line is not JSON, if an editor or a shell is the probable cause.
 func causeIn(line []byte) error {
 	comment := textfile.CommentInJSON(line)
+	endsInComment := comment >= 0 && (json.Valid(line[:comment]) || len(bytes.TrimSpace(line[:comment])) == 0)
 	switch {
 	case bytes.IndexByte(line, 0) >= 0:
 		return fmt.Errorf("%w; %s", textfile.ErrZeroBytes, textfile.SaveAsUTF8)
-	case comment >= 0 && (json.Valid(line[:comment]) || len(bytes.TrimSpace(line[:comment])) == 0):
+	case endsInComment:
 		return errors.New("an export has no comments; remove this one")
 	case !utf8.Valid(line):
 		return fmt.Errorf("the line is %s; %s", textfile.NotUTF8, textfile.SaveAsUTF8)

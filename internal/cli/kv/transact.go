@@ -113,7 +113,7 @@ func hasComment(text string) bool {
 	return len(words) > 1 && slices.ContainsFunc(words[1:], isMarker)
 }
 
-// doubt warns of a value that has a comment, further steps, or another encoding in it.
+// doubt warns of a value that contains a comment or further steps, or is in another encoding.
 func (t *Transaction) doubt(name, value string) {
 	encoding := textfile.OtherEncoding([]byte(value))
 	problem := ""

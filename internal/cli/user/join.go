@@ -113,7 +113,8 @@ func converse(ctx context.Context, conn Conn, c Conversation, scr screen) (err e
 		}
 		message := []byte(text)
 		encoding.check(message)
-		switch err := conn.Multicast(ctx, c.Service, 0, message, c.Group); {
+		err = conn.Multicast(ctx, c.Service, 0, message, c.Group)
+		switch {
 		case err == nil:
 			t.sent++
 			if scr.interactive() {

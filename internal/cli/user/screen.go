@@ -76,7 +76,7 @@ func newCommandScreen(in io.Reader, out, errOut io.Writer) (scr screen, restore 
 	return scr, restore, err
 }
 
-// encodingWarner warns of the first line of messages that is text in another encoding. Messages keep all their bytes.
+// encodingWarner warns once if a message is text in another encoding. Messages keep all their bytes.
 type encodingWarner struct {
 	warn   func(text string)
 	warned bool

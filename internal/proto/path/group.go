@@ -37,7 +37,8 @@ type group struct {
 // groupPatience is the delay before operators learn about missing answers, in token timeouts.
 const groupPatience = 20
 
-// groupWait is the longest time between two questions, in token timeouts. LIVE-10 then holds although a few are lost.
+// groupWait is the longest time between two questions, in token timeouts. LIVE-10 then holds even if the network loses
+// a few questions.
 const groupWait = 12
 
 // Reach is the state of the group address.

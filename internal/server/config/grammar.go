@@ -25,8 +25,8 @@ type reader struct {
 	unclosed int     // braces reported as not closed: as many later } are no mistake
 
 	hasMarkers    bool // a token begins like a comment in another syntax
-	skipsComments bool // such a token is an error, and begins a comment
-	doubted       int  // the last line with a warning of doubt
+	skipsComments bool // lex reports such a token as an error, and skips its comment
+	doubted       int  // the last line for which the method doubt has warned
 
 	segments    [][]segmentAddr // the addresses of each segment
 	padded      int             // addresses with leading zeros

@@ -37,8 +37,8 @@ func withComments(file string, read func(*reader)) *reader {
 	return r
 }
 
-// foreignComment reports a comment in another syntax with which s begins, and returns its length. Zero: s begins
-// with a token. Between the daemons of a segment, a semicolon is a separator.
+// foreignComment reports an error if s begins with a comment in another syntax, and returns its length. Zero: s
+// begins with a token. Between the daemons of a segment, a semicolon is a separator.
 func (r *reader) foreignComment(s string, inSegment bool) int {
 	marker := textfile.Marker(s)
 	if marker == "" || marker == ";" && inSegment {
@@ -94,7 +94,7 @@ func (r *reader) doubt(before, t token, rest string) {
 var gluedMarker = regexp.MustCompile(`^[0-9][0-9.:]*(//|/\*|--)|.(//|--)$`)
 
 // isLikeComment reports whether a semicolon in a segment looks like the start of a comment. Such a semicolon has text
-// after it, and either stands apart, or leads from a daemon with an address to a word without one.
+// after it. It stands apart from the previous token, or between a daemon's address and a word without an address.
 func isLikeComment(before, semicolon token, rest string) bool {
 	rest = rest[:min(len(rest), maxDoubted)]
 	rest, _, _ = strings.Cut(rest, "\n")

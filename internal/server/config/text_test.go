@@ -86,7 +86,8 @@ func TestSavedFiles(t *testing.T) {
 			continue // PEM allows any text between its blocks
 		}
 		for _, comment := range []string{
-			"; a note", "// a note", "/* it's a note */", "-- a note", ";note", "<!-- a note -->", "REM a note", "% a note",
+			"; a note", "// a note", "/* it's a note */", "-- a note", ";note",
+			"<!-- a note -->", "REM a note", "% a note",
 		} {
 			files := []string{comment + "\n" + text, text + comment, strings.TrimSpace(text) + " " + comment + "\n"}
 			for _, file := range files {

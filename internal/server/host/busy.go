@@ -8,19 +8,20 @@ import (
 	"evensong/internal/proto/node"
 )
 
-// busyGap is two steps of a roll call with the default timers.
+// busyGap is the shortest pause of the loop that can count as busy: two steps of a roll call with the default timers.
 const busyGap = 10 * time.Millisecond
 
-// A workMeter finds out whether the process works while its loop makes no turn, as it does for a large list or in the
-// garbage collector. Such work can delay the loop. A process that hangs uses no processor time.
+// A workMeter detects that the process uses the processor while its loop is delayed, such as for a large list or a
+// garbage collection. A process that hangs uses no processor time.
 type workMeter struct {
 	lastTurn  time.Duration
 	sampledAt time.Duration
-	used      time.Duration // by the process until sampledAt
-	cores     float64       // that it used on average, between the last two samples
+	used      time.Duration // the process's processor time at sampledAt
+	cores     float64       // its average load between the last two samples
 }
 
-// isBusy takes a turn of the loop. It calls processCPU at most twice in busyGap, because that is a system call.
+// isBusy records a turn of the loop, and reports whether the process's own work has delayed it. It calls processCPU at
+// most twice in busyGap, because that is a system call.
 func (w *workMeter) isBusy(now time.Duration, processCPU func() time.Duration) bool {
 	gap := now - w.lastTurn
 	w.lastTurn = now

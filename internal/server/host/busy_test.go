@@ -22,7 +22,8 @@ func TestOnlyOwnWorkIsBusy(t *testing.T) {
 		{"a large list", 1, 20 * ms, 15 * ms, true},
 	} {
 		var w workMeter
-		now, used := 20*ms, time.Second
+		now := 20 * ms
+		used := time.Second
 		processCPU := func() time.Duration { return used }
 		for range 99 {
 			now += ms

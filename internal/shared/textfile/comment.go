@@ -43,7 +43,8 @@ func FindMarker(line string) (marker string, at int) {
 func CommentInJSON(text []byte) int {
 	quoted := false
 	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
+		c := text[i]
+		switch {
 		case c == '\\' && quoted:
 			i++
 		case c == '"':

@@ -3,8 +3,8 @@
 // Package textfile reads text as editors and shells save it. Each command that reads a file or an input uses it.
 //
 // It converts UTF-16 and removes byte order marks, because their meaning is certain. It does not convert Latin-1: the
-// same bytes are other characters in other code pages. It also finds comments in the syntax of other formats. For those
-// two, it has the texts that name the cause.
+// same bytes are other characters in other code pages. It also finds comments in the syntax of other formats. It has
+// the texts of the messages about Latin-1 and such comments.
 package textfile
 
 import (
@@ -20,7 +20,7 @@ import (
 // Mark is the byte order mark in UTF-8.
 const Mark = "\ufeff"
 
-// NotUTF8 describes text with bytes that are not UTF-8. It follows "is".
+// NotUTF8 describes text with bytes that are not UTF-8. Messages put it after the word "is".
 const NotUTF8 = "not UTF-8, but perhaps Latin-1"
 
 // SaveAsUTF8 is the advice for each problem of an encoding.
@@ -145,7 +145,7 @@ func (r *Reader) decode() error {
 // Decode returns data as a Reader does. It also keeps lines in UTF-8 that a shell has appended to a file in UTF-16.
 func Decode(data []byte) []byte {
 	appended := appendedTo(data)
-	text, _ := io.ReadAll(NewReader(bytes.NewReader(data[:len(data)-len(appended)]))) // memory does not fail
+	text, _ := io.ReadAll(NewReader(bytes.NewReader(data[:len(data)-len(appended)]))) // a bytes.Reader cannot fail
 	return append(text, appended...)
 }
 
@@ -181,8 +181,8 @@ func Lines(data []byte) ([]byte, error) {
 	return text, nil
 }
 
-// OtherEncoding describes data that looks like text, but is not in UTF-8. The result follows "is". It is empty for
-// UTF-8 and for binary data. Commands that must keep each byte use it for a warning.
+// OtherEncoding describes data that looks like text, but is not in UTF-8. Messages put the result after the word "is".
+// It is empty for UTF-8 and for binary data. Commands that must keep each byte use it for a warning.
 func OtherEncoding(data []byte) string {
 	if orderOf(data) != nil && !HasControls(Decode(data)) {
 		return "in UTF-16"

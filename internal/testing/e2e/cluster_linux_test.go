@@ -199,7 +199,8 @@ func (d *daemon) hold()         { d.signal(syscall.SIGSTOP) }
 func (d *daemon) resume()       { d.signal(syscall.SIGCONT) }
 
 func (d *daemon) signal(s os.Signal) {
-	if err := d.proc.Signal(s); err != nil {
+	err := d.proc.Signal(s)
+	if err != nil {
 		d.c.t.Error(err)
 	}
 }

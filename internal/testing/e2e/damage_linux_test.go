@@ -66,7 +66,8 @@ func harm(t *testing.T, r *rand.Rand, how, path string, older []byte) bool {
 // choices. Several clusters share the rounds, because a running daemon reads its files only every 10 s.
 func TestDamagedFiles(t *testing.T) {
 	t.Parallel()
-	rounds, seed := number(t, "EVENSONG_E2E_DAMAGES", 6), number(t, "EVENSONG_E2E_SEED", 1)
+	rounds := number(t, "EVENSONG_E2E_DAMAGES", 6)
+	seed := number(t, "EVENSONG_E2E_SEED", 1)
 	clusters := min(rounds, 2+rounds/40, 6)
 	var all sync.WaitGroup
 	for i := range clusters {
@@ -172,7 +173,8 @@ func (k *keepers) restartAll() {
 func TestNoEmptyData(t *testing.T) {
 	enabled(t) // the names of the subtests differ from run to run
 	t.Parallel()
-	rounds, seed := number(t, "EVENSONG_E2E_LOSSES", 1), number(t, "EVENSONG_E2E_SEED", 1)
+	rounds := number(t, "EVENSONG_E2E_LOSSES", 1)
+	seed := number(t, "EVENSONG_E2E_SEED", 1)
 	r := rand.New(rand.NewPCG(uint64(seed), 0))
 	for round := range rounds {
 		for _, c := range []struct{ daemons, damaged int }{{1, 1}, {2, 1}, {2, 2}, {3, 3}} {

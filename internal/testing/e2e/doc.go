@@ -29,7 +29,7 @@
 //	EVENSONG_E2E_DAEMONS how many daemons a large ring has; at most 32 with those of the releases (default 20)
 //	EVENSONG_E2E_KILLS   how many daemons of a large ring are killed and restarted (default 4)
 //	EVENSONG_E2E_ALERTS  firing: wait until the alerts of Prometheus fire, not only until they are pending
-//	EVENSONG_E2E_SEED    of the random faults (default 1)
+//	EVENSONG_E2E_SEED    the seed of the random faults (default 1)
 //	EVENSONG_E2E_LOG     log level of the daemons
 //	EVENSONG_E2E_KEY     a file with a cluster's key: all daemons seal their datagrams
 //	EVENSONG_E2E_BIN     a program to test in place of one built from this source

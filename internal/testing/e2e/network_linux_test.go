@@ -31,8 +31,8 @@ func probeNamespaces() string {
 	return ""
 }
 
-// network is a switch with one cable to each daemon's namespace. There are two bridges, so that a partition is a matter
-// of which one a port belongs to. Daemons count from 0.
+// network is a switch with one cable to each daemon's namespace. The switch has two bridges, and a partition moves
+// ports to the second one. Daemons count from 0.
 type network struct {
 	*testcluster.Network
 	t  *testing.T

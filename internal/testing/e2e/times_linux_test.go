@@ -221,7 +221,8 @@ func mountState(d *daemon, args ...string) {
 	if err := os.Mkdir(d.path(".state"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := testcluster.Run("", append(append([]string{"mount"}, args...), d.path(".state"))...); err != nil {
+	err := testcluster.Run("", append(append([]string{"mount"}, args...), d.path(".state"))...)
+	if err != nil {
 		t.Skip("NOT RUN: ", err)
 	}
 	t.Cleanup(func() { _ = testcluster.Run("", "umount", "--lazy", d.path(".state")) })

@@ -58,7 +58,8 @@ func callersDuringUpgrade(t *testing.T, commit string) {
 func buildCrowd(t *testing.T, dir string) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "crowd")
-	if err := testcluster.Build(t.Context(), dir, program, "-buildvcs=false"); err != nil {
+	err := testcluster.Build(t.Context(), dir, program, "-buildvcs=false")
+	if err != nil {
 		t.Fatal(err)
 	}
 	return program

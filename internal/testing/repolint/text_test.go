@@ -124,7 +124,8 @@ func checkChangelog(t *tree) []problem {
 			version, _, _ := strings.Cut(text, "\n")
 			n := countWords([]byte(text))
 			if n > releaseWords {
-				out = append(out, problem{name, 0, fmt.Sprintf("%s has %d words, want at most %d", version, n, releaseWords)})
+				tooLong := fmt.Sprintf("%s has %d words, want at most %d", version, n, releaseWords)
+				out = append(out, problem{name, 0, tooLong})
 			}
 			isFirstRelease := i == len(releases)-1
 			if !isFirstRelease && !opening.MatchString(text) {

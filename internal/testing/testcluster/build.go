@@ -41,7 +41,8 @@ func Main(run func() int) int {
 
 // Program returns the path of the evensong program under test. The first call builds it.
 var Program = sync.OnceValues(func() (string, error) {
-	if path := os.Getenv(ProgramVariable); path != "" {
+	path := os.Getenv(ProgramVariable)
+	if path != "" {
 		return path, nil
 	}
 	if BuildDir == "" {
@@ -69,7 +70,7 @@ func BuildCheckout(ctx context.Context, dir string, flags ...string) (string, er
 }
 
 // Build runs "go build" with args in the directory source, and writes the program to path. Like a release, the program
-// has no cgo, and the versions of modules that the workspace of source names.
+// has no cgo. The workspace of source selects the versions of modules.
 func Build(ctx context.Context, source, path string, args ...string) error {
 	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-o", path}, args...)...)
 	cmd.Dir = source
@@ -84,7 +85,8 @@ func Checkout() (string, error) {
 		return "", err
 	}
 	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if _, err := os.Stat(filepath.Join(dir, "cmd", "evensong", "go.mod")); err == nil {
+		_, err := os.Stat(filepath.Join(dir, "cmd", "evensong", "go.mod"))
+		if err == nil {
 			return dir, nil
 		}
 	}

@@ -16,9 +16,9 @@ import (
 // ErrNoDevice means that the kernel gives this process no device for frames or packets.
 var ErrNoDevice = errors.New("no TUN or TAP device")
 
-// Delay joins hosts without cables by links that carry each frame after a delay, and gives them their addresses. The
-// frames pass through this process, because not every kernel can delay them. sleep must be more precise than Go's
-// timers.
+// Delay connects the hosts by links that delay each frame, and gives them their addresses. The hosts must have no
+// cables. The frames pass through this process, because not every kernel can delay them. sleep must be more precise
+// than Go's timers.
 func (n *Network) Delay(delay time.Duration, sleep func(time.Duration)) error {
 	for _, host := range n.Hosts {
 		link, err := OpenLink(host, unix.IFF_TAP)
@@ -33,7 +33,7 @@ func (n *Network) Delay(delay time.Duration, sleep func(time.Duration)) error {
 	return n.configure()
 }
 
-// carry takes the frames of one host to the others, until its link closes.
+// carry forwards the frames of one host to the others, until its link closes.
 func (n *Network) carry(from *os.File, delay time.Duration, sleep func(time.Duration)) {
 	type frame struct {
 		due   time.Time
@@ -74,7 +74,8 @@ func OpenLink(namespace string, flags uint16) (end *os.File, err error) {
 		if err != nil {
 			return err
 		}
-		if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, request); err != nil {
+		err = unix.IoctlIfreq(fd, unix.TUNSETIFF, request)
+		if err != nil {
 			unix.Close(fd)
 			return err
 		}
@@ -101,11 +102,13 @@ func Inside(namespace string, f func() error) error {
 		return err
 	}
 	defer other.Close()
-	if err := unix.Setns(int(other.Fd()), unix.CLONE_NEWNET); err != nil {
+	err = unix.Setns(int(other.Fd()), unix.CLONE_NEWNET)
+	if err != nil {
 		return err
 	}
 	defer func() {
-		if err := unix.Setns(int(own.Fd()), unix.CLONE_NEWNET); err != nil {
+		err := unix.Setns(int(own.Fd()), unix.CLONE_NEWNET)
+		if err != nil {
 			panic(err) // the thread would stay in the namespace
 		}
 	}()

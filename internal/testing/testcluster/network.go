@@ -46,8 +46,8 @@ func signal(pid string, s syscall.Signal) error {
 // A Network is a network namespace for each host, and one for their switch. Hosts count from 0, and each has one
 // device, e0. Nothing appears in the system's own namespace. It needs Linux, root and iproute2.
 type Network struct {
-	Switch string   // the name of its namespace
-	Hosts  []string // the names of theirs
+	Switch string   // the name of the switch's namespace
+	Hosts  []string // the names of the hosts' namespaces
 
 	links []*os.File // the other ends of delayed devices
 }
@@ -58,7 +58,7 @@ func Address(host int) string { return fmt.Sprint("10.99.0.", host+1) }
 // Port returns the device of the switch that leads to a host.
 func Port(host int) string { return fmt.Sprint("p", host+1) }
 
-// mac ends with the number of the host, by which a delayed link finds it.
+// mac returns the MAC address of a host. Its last byte is the host's number plus 1, by which carry forwards frames.
 func mac(host int) string { return fmt.Sprintf("02:00:0a:63:00:%02x", host+1) }
 
 // sweep removes the namespaces of killed runs.
@@ -81,7 +81,8 @@ func NewNetwork(hosts int) (*Network, error) {
 		n.Hosts = append(n.Hosts, fmt.Sprint(name, "-", i+1))
 		script += "netns add " + n.Hosts[i] + "\n"
 	}
-	if err := Run(script, "ip", "-batch", "-"); err != nil {
+	err := Run(script, "ip", "-batch", "-")
+	if err != nil {
 		n.Remove()
 		return nil, fmt.Errorf("network namespaces need root and iproute2: %w", err)
 	}
@@ -107,7 +108,8 @@ func (n *Network) Connect() error {
 	for i := range n.Hosts {
 		all = append(all, i)
 	}
-	if err := n.Bridge("br0", all...); err != nil {
+	err := n.Bridge("br0", all...)
+	if err != nil {
 		return err
 	}
 	return n.configure()
@@ -124,7 +126,8 @@ func (n *Network) configure() error {
 				script += fmt.Sprintf("neigh replace %s lladdr %s dev e0 nud permanent\n", Address(k), mac(k))
 			}
 		}
-		if err := IP(host, script); err != nil {
+		err := IP(host, script)
+		if err != nil {
 			return err
 		}
 	}
@@ -139,7 +142,7 @@ func (n *Network) In(host int, line ...string) []string {
 	return append([]string{"ip", "netns", "exec", n.Hosts[host]}, line...)
 }
 
-// Remove kills the processes in the namespaces, and removes these.
+// Remove kills the processes in the namespaces, and removes the namespaces.
 func (n *Network) Remove() {
 	if n == nil {
 		return

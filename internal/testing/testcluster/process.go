@@ -17,15 +17,15 @@ import (
 // tailBytes bounds the part of a log that explains a failure.
 const tailBytes = 4000
 
-// A Process is a started program. A nil Process has never run: it has no output, and ignores signals.
+// A Process is a started program. A nil Process has never run. It takes Running, Signal, Kill, Output and Tail.
 type Process struct {
 	Cmd   *exec.Cmd     // its ProcessState is valid after the end
 	Log   string        // path
 	Ended chan struct{} // closed at the end
 }
 
-// Environment is that of this process, without the variables that would configure a daemon. Only the switch of a
-// planted fault passes.
+// Environment returns this process's environment, without the variables that would configure a daemon. It keeps
+// EVENSONG_MUTANT, which selects a planted bug.
 func Environment() []string {
 	return slices.DeleteFunc(os.Environ(), func(s string) bool {
 		return strings.HasPrefix(s, "EVENSONG_") && !strings.HasPrefix(s, "EVENSONG_MUTANT=")
@@ -54,7 +54,8 @@ func Start(cmd *exec.Cmd, log string) (*Process, error) {
 		cmd.Stderr = file
 	}
 	dieWithParent(cmd)
-	if err := cmd.Start(); err != nil {
+	err = cmd.Start()
+	if err != nil {
 		return nil, err
 	}
 	p := &Process{Cmd: cmd, Log: log, Ended: make(chan struct{})}
@@ -145,7 +146,8 @@ func (p *Process) Status() (map[string]int, error) {
 func Run(input string, line ...string) error {
 	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Stdin = strings.NewReader(input)
-	if err := Finish(cmd); err != nil {
+	err := Finish(cmd)
+	if err != nil {
 		return fmt.Errorf("%w %s", err, input)
 	}
 	return nil
@@ -153,7 +155,8 @@ func Run(input string, line ...string) error {
 
 // Finish runs a command until it ends. An error has the output.
 func Finish(cmd *exec.Cmd) error {
-	if out, err := cmd.CombinedOutput(); err != nil {
+	out, err := cmd.CombinedOutput()
+	if err != nil {
 		return fmt.Errorf("%s: %w\n%s", strings.Join(cmd.Args, " "), err, bytes.TrimSpace(out))
 	}
 	return nil

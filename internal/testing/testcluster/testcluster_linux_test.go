@@ -13,13 +13,14 @@ func TestAbandoned(t *testing.T) {
 		NewName(): false, "evstest-1-1-sw": false, "evstest-999999999-1-1": true, "other-999999999-1": false,
 		"evstest-x": false,
 	} {
-		if got := abandoned(name); got != want {
+		got := abandoned(name)
+		if got != want {
 			t.Errorf("%s: %v, want %v", name, got, want)
 		}
 	}
 }
 
-// The bars on memory would hold for any daemon if Status returned zeros, or kilobytes.
+// The tests of memory limits would pass for any daemon if Status returned zeros, or kilobytes.
 func TestStatus(t *testing.T) {
 	self := &Process{Cmd: &exec.Cmd{Process: &os.Process{Pid: os.Getpid()}}}
 	s, err := self.Status()

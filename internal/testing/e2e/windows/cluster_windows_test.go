@@ -111,7 +111,8 @@ func (c *cluster) kill(names ...string) {
 // closeConsole tells a daemon that its console closes, in the way of the console itself: by a thread in its process.
 func (c *cluster) closeConsole(name string) {
 	c.t.Helper()
-	p, kernel := c.running[name], windows.NewLazySystemDLL("kernel32.dll")
+	p := c.running[name]
+	kernel := windows.NewLazySystemDLL("kernel32.dll")
 	c.must(p.Cmd.Process.WithHandle(func(process uintptr) {
 		routine := kernel.NewProc("CtrlRoutine").Addr()
 		thread, _, err := kernel.NewProc("CreateRemoteThread").Call(process, 0, 0, routine, windows.CTRL_CLOSE_EVENT, 0, 0)

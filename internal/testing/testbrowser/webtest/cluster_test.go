@@ -34,7 +34,7 @@ type cluster struct {
 
 type daemon struct {
 	*testcluster.Daemon
-	clients string   // address for them
+	clients string   // address for clients
 	page    string   // address of the page
 	usual   []string // command line
 }
@@ -54,7 +54,8 @@ func newCluster(t *testing.T, names ...string) *cluster {
 	}
 	tokens := fmt.Sprintf("admin %s operate read=* change=*\n%s\nshop %s read=shop\n", c.token, operatorToken, shopToken)
 	for file, text := range map[string]string{"conf": conf, "token": tokens} {
-		if err := os.WriteFile(filepath.Join(c.Dir, file), []byte(text), 0o600); err != nil {
+		err := os.WriteFile(filepath.Join(c.Dir, file), []byte(text), 0o600)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -84,7 +85,8 @@ func (c *cluster) crash(name string) { c.daemons[name].Kill() }
 
 func (c *cluster) signal(name string, s syscall.Signal) {
 	c.t.Helper()
-	if err := c.daemons[name].Cmd.Process.Signal(s); err != nil {
+	err := c.daemons[name].Cmd.Process.Signal(s)
+	if err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -92,7 +94,8 @@ func (c *cluster) signal(name string, s syscall.Signal) {
 // run runs a command of an operator.
 func (c *cluster) run(args ...string) {
 	c.t.Helper()
-	if err := testcluster.Finish(c.Command(args...)); err != nil {
+	err := testcluster.Finish(c.Command(args...))
+	if err != nil {
 		c.t.Fatal(err)
 	}
 }

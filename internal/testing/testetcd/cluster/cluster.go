@@ -43,7 +43,7 @@ type Daemon struct {
 func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	var names, peers []string
-	groups := map[string]string{} // made first, so that they are removed after the end of the daemons
+	groups := map[string]string{} // control groups; made first, so that cleanup removes them after the daemons
 	for i := range cmp.Or(o.Daemons, 3) {
 		names = append(names, string(rune('a'+i)))
 		if o.MiB > 0 {
