@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 
 	"evensong/client"
 	"evensong/daemon"
+	"evensong/internal/testing/testport"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -454,14 +454,7 @@ func TestDialAndWrap(t *testing.T) {
 // stops.
 func TestTwoDaemons(t *testing.T) {
 	here := netip.MustParseAddrPort("127.0.0.1:0")
-	var peers []netip.AddrPort
-	for range 2 {
-		c, err := net.ListenPacket("udp4", "127.0.0.1:0")
-		must(t, err)
-		peers = append(peers, c.LocalAddr().(*net.UDPAddr).AddrPort())
-		defer c.Close()
-		c.Close()
-	}
+	peers := []netip.AddrPort{testport.Addr(t), testport.Addr(t)}
 	var ds []*daemon.Daemon
 	for i, at := range peers {
 		// Nothing here waits for the token timeout. It is long, so that a busy machine does not break the ring.

@@ -85,7 +85,7 @@ func main() {
 func (c comparison) ratio(text string) (float64, error) {
 	_, section, _ := strings.Cut(text, "\n## "+c.heading+"\n")
 	section, _, _ = strings.Cut(section, "\n#")
-	_, row, found := strings.Cut(section, "\n| "+c.row)
+	_, row, found := strings.Cut("\n"+section, "\n| "+c.row)
 	if !found {
 		return 0, fmt.Errorf("%s has no row %q below %q", c.page, c.row, c.heading)
 	}

@@ -9,8 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"net/netip"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,9 +21,9 @@ import (
 	"evensong/internal/admin/history"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/server/config"
-	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
 
@@ -58,30 +56,20 @@ func newCluster(t *testing.T) *cluster {
 	dir := testcluster.ShortDir(t)
 	c := &cluster{t: t, dir: dir, hosts: map[string]*setup.Daemon{}}
 	t.Cleanup(c.stop)
-	for try := 0; ; try++ {
-		c.conf = config.Config{Cluster: dir, Ranked: true, DangerousMonitor: true}
-		c.conf.Local.UnixSockets, c.conf.Local.Listen = []string{}, []string{"127.0.0.1:0"}
-		c.conf.Timers.TokenTimeout = 3 * time.Second // a token that a busy machine loses would be the last change
-		for i, name := range []string{"a", "b", "c"} {
-			free, err := net.ListenPacket("udp4", "127.0.0.1:0")
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer free.Close()
-			at := netip.MustParseAddrPort(free.LocalAddr().String())
-			c.conf.Daemons = append(c.conf.Daemons, config.Daemon{Name: name, Addr: at, Segment: i})
-			c.conf.Segments = append(c.conf.Segments, config.Segment{Addr: at, Kind: config.Unicast, Daemons: []int{i}})
-			free.Close()
-		}
-		err := errors.Join(c.start(0), c.start(1), c.start(2))
-		if err == nil {
-			return c
-		}
-		if !errors.Is(err, host.ErrBind) || try == 5 {
-			t.Fatal(err)
-		}
-		c.stop()
+	c.conf = config.Config{Cluster: dir, Ranked: true, DangerousMonitor: true}
+	c.conf.Local.UnixSockets = []string{}
+	c.conf.Local.Listen = []string{"127.0.0.1:0"}
+	c.conf.Timers.TokenTimeout = 3 * time.Second // a token that a busy machine loses would be the last change
+	for i, name := range []string{"a", "b", "c"} {
+		at := testport.Addr(t)
+		c.conf.Daemons = append(c.conf.Daemons, config.Daemon{Name: name, Addr: at, Segment: i})
+		c.conf.Segments = append(c.conf.Segments, config.Segment{Addr: at, Kind: config.Unicast, Daemons: []int{i}})
 	}
+	err := errors.Join(c.start(0), c.start(1), c.start(2))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
 }
 
 func (c *cluster) stop() {

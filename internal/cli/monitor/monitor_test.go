@@ -12,7 +12,6 @@ import (
 	"log/slog"
 	"maps"
 	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -29,6 +28,7 @@ import (
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
 
@@ -78,15 +78,11 @@ func startRing(t *testing.T, r *ring, dangerous bool) *ring {
 	// Paths of sockets are short.
 	dir := testcluster.ShortDir(t)
 	r.t, r.dir, r.hosts, r.log = t, dir, map[string]*setup.Daemon{}, &lines{}
-	for try := 0; ; try++ {
-		if err := r.start(dangerous); err == nil {
-			break
-		} else if !errors.Is(err, host.ErrBind) || try == 5 {
-			t.Fatal(err)
-		}
-		r.stop()
-	}
 	t.Cleanup(r.stop)
+	err := r.start(dangerous)
+	if err != nil {
+		t.Fatal(err)
+	}
 	r.wait("together", func() bool { return r.views() == strings.Repeat(fmt.Sprint(r.names), len(r.names)) })
 	r.wait("ready", r.ready)
 	return r
@@ -109,16 +105,9 @@ func (r *ring) start(dangerous bool) error {
 	c := config.Config{Cluster: "monitor " + r.dir, Ranked: true, Ring: config.Ring{Accelerated: true}, DangerousMonitor: dangerous}
 	c.Timers.TokenTimeout, c.Timers.Lookup = testwait.TokenTimeout, 200*time.Millisecond
 	for i, name := range r.names {
-		u, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-		if err != nil {
-			return err
-		}
-		addr := u.LocalAddr().(*net.UDPAddr).AddrPort()
-		defer u.Close()
-		addr = netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port())
+		addr := testport.Addr(r.t)
 		c.Daemons = append(c.Daemons, config.Daemon{Name: name, Addr: addr, Segment: i})
 		c.Segments = append(c.Segments, config.Segment{Addr: addr, Kind: config.Unicast, Daemons: []int{i}})
-		u.Close()
 	}
 	c.Local.UnixSockets, c.Local.Listen, c.Local.RuntimeDir = []string{}, []string{"127.0.0.1:0"}, r.dir
 	r.conf = c
@@ -143,7 +132,10 @@ func (r *ring) begin(i int) error {
 	}
 	hc.Admin.UseDefaultSocket(&c, i)
 	hc.Admin.Level = level
-	r.hosts[name], err = setup.Start(hc, build)
+	h, err := setup.Start(hc, build)
+	if err == nil {
+		r.hosts[name] = h
+	}
 	return err
 }
 

@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"net/netip"
 	"strings"
 	"testing"
@@ -16,6 +15,7 @@ import (
 
 	"evensong/daemon"
 	"evensong/internal/cli"
+	"evensong/internal/testing/testport"
 )
 
 // TestRefusedByADaemon: in a pipe refusals are errors in both client protocols and with view synchrony, also if the
@@ -61,12 +61,7 @@ func TestRefusedByADaemon(t *testing.T) {
 // TestAnotherDaemon: in the Evensong protocol a subscription to everything reports daemons that come and go, and
 // continues.
 func TestAnotherDaemon(t *testing.T) {
-	free, err := net.ListenPacket("udp4", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	other := free.LocalAddr().(*net.UDPAddr).AddrPort()
-	free.Close()
+	other := testport.Addr(t)
 	loopback := netip.MustParseAddrPort("127.0.0.1:0")
 	start := func(name string, bind netip.AddrPort, peers ...netip.AddrPort) *daemon.Daemon {
 		d, err := daemon.Start(t.Context(), daemon.Config{Name: name, Cluster: t.Name(), Bind: bind, Peers: peers, Listen: []netip.AddrPort{loopback}})

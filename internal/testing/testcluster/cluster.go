@@ -58,7 +58,8 @@ func New(t testing.TB, program string, names ...string) *Cluster {
 	for _, name := range names {
 		d := &Daemon{Name: name, Port: testport.Reserve(t), c: c}
 		d.Addr = fmt.Sprint("127.0.0.1:", d.Port)
-		d.Args, d.Files = Serve(program, name, filepath.Join(c.Dir, name))
+		base := filepath.Join(c.Dir, fmt.Sprint(name, "-", d.Port)) // commands look for admin sockets with such names
+		d.Args, d.Files = Serve(program, name, base)
 		c.Daemons = append(c.Daemons, d)
 	}
 	t.Cleanup(func() {
