@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -248,21 +247,5 @@ func TestLongBodyGetsItsError(t *testing.T) {
 		if err != nil || !strings.Contains(string(answer), "request is too large") {
 			t.Errorf("%.17s: %v, %q", rest, err, answer)
 		}
-	}
-}
-
-// BenchmarkCounting measures what the metrics add to a put.
-func BenchmarkCounting(b *testing.B) {
-	s := &server{began: time.Now()}
-	r := &request{method: &method{}, client: &client{}, counts: &s.counts}
-	r.client.listOnce.Do(func() {})
-	answer := &outgoing{own: [][]byte{make([]byte, 30)}}
-	b.ReportAllocs()
-	for b.Loop() {
-		start := time.Since(s.began)
-		s.countStart(r)
-		r.counts.received.Add(100)
-		r.countSent(answer)
-		s.countEnd(r, start, nil)
 	}
 }

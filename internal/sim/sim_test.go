@@ -185,15 +185,3 @@ func FuzzSim(f *testing.F) {
 		}
 	})
 }
-
-func BenchmarkMixed(b *testing.B) {
-	b.ReportAllocs()
-	seed := uint64(1)
-	var a Arena
-	for b.Loop() {
-		if _, err := a.Run(seed, "mixed"); err != nil {
-			b.Fatal(err)
-		}
-		seed++
-	}
-}

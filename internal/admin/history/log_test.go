@@ -141,13 +141,3 @@ func TestOtherFormat(t *testing.T) {
 		t.Errorf("%q, %v", b, err)
 	}
 }
-
-// The cost of an event, with its share of the repeated rewriting of the file.
-func BenchmarkStore(b *testing.B) {
-	l := Open("a", filepath.Join(b.TempDir(), FileName), slog.New(slog.DiscardHandler))
-	defer l.disk.close()
-	b.ReportAllocs()
-	for b.Loop() {
-		l.store(&Event{Kind: Group, Group: "chat", Client: "#alice#a", Reason: "join", Size: 17, Text: "#alice#a joined; 17 members"})
-	}
-}

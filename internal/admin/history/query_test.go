@@ -41,25 +41,3 @@ func TestPages(t *testing.T) {
 		t.Errorf("events of clients: %.20q", got)
 	}
 }
-
-// full is a log at its limit.
-func full() *Log {
-	l := Open("a", "", nil)
-	for i := range 20_000 {
-		l.store(&Event{Kind: []Kind{Group, Stall}[i%2], Group: "chat", Client: "#alice#a", Reason: "join", Size: i, Text: "#alice#a joined; 17 members"})
-	}
-	return l
-}
-
-// The cost of a request with a full log: for the newest events, and for those of a group without any.
-func BenchmarkPage(b *testing.B) {
-	l := full()
-	for name, q := range map[string]Query{"newest": {Limit: 100}, "group": {Limit: 100, Group: "none"}} {
-		b.Run(name, func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				l.Page(q)
-			}
-		})
-	}
-}

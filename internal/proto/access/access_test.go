@@ -335,19 +335,3 @@ func manyRules() *Rules {
 	}
 	return r
 }
-
-func BenchmarkMay(b *testing.B) {
-	group := []byte("nothing-of-them")
-	for name, j := range map[string]*Judge{
-		"permit":    nil,
-		"1 rule":    (&Rules{List: []Rule{{Points: PointsOf(Multicast), Group: []Pattern{"chat*"}}}}).For(someone),
-		"100 rules": manyRules().For(someone),
-	} {
-		b.Run(name, func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				j.May(Multicast, group)
-			}
-		})
-	}
-}

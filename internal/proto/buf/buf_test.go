@@ -118,10 +118,3 @@ func TestCharge(t *testing.T) {
 		t.Errorf("%d bytes charged for free buffers", p.Charged())
 	}
 }
-
-func BenchmarkGet(b *testing.B) {
-	var p Pool
-	for b.Loop() {
-		p.Get(1350).Release()
-	}
-}

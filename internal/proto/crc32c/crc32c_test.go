@@ -5,7 +5,6 @@ package crc32c
 import (
 	"bytes"
 	"encoding/hex"
-	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
 	"strings"
@@ -181,26 +180,4 @@ func FuzzUpdate(f *testing.F) {
 			}
 		}
 	})
-}
-
-// BenchmarkSum compares the ways at the lengths of tokens, small packets, packets and slots.
-func BenchmarkSum(b *testing.B) {
-	ways, restore := ways()
-	defer restore()
-	for _, n := range []int{100, 300, 1472, 65_000} {
-		p := random(n)
-		for _, w := range ways {
-			b.Run(fmt.Sprintf("%d/%s", n, w.name), func(b *testing.B) {
-				if !w.has {
-					b.Skip("not on this processor")
-				}
-				w.use()
-				b.ReportAllocs()
-				b.SetBytes(int64(n))
-				for b.Loop() {
-					Sum(p)
-				}
-			})
-		}
-	}
 }

@@ -153,16 +153,3 @@ func TestMemory(t *testing.T) {
 		runtime.KeepAlive(s)
 	}
 }
-
-func BenchmarkSnapshot(b *testing.B) {
-	s := New(1000)
-	c := enter(s, 1)
-	for i := 0; s.Bytes() < 250<<20; i++ {
-		s.Apply(c.next("m").AppendPut(nil, fmt.Sprintf("%010d", i*7919%10_000_019), make([]byte, 1000)))
-		c.Confirmed = c.Number
-	}
-	b.ReportAllocs()
-	for b.Loop() {
-		s.Snapshot()
-	}
-}

@@ -263,25 +263,3 @@ func FuzzExactStep(f *testing.F) {
 		}
 	})
 }
-
-// BenchmarkExactCommit replaces a million small entries. Other updates wait meanwhile.
-func BenchmarkExactCommit(b *testing.B) {
-	c := enter(begun(1000, 3), 1)
-	const batches, each = 1000, 1000
-	for b.Loop() {
-		b.StopTimer()
-		c.exact(ExactStep{Do: ExactBegin, ID: 1, Size: SpaceBytes})
-		for i := range batches {
-			entries := make([]ExactEntry, each)
-			for k := range entries {
-				entries[k] = exactEntry(Map, "m", fmt.Sprintf("key-%07d", i*each+k), strings.Repeat("v", 100))
-			}
-			c.exact(ExactStep{Do: ExactAdd, ID: 1, Batches: i, Entries: batchOf(entries...)})
-		}
-		b.StartTimer()
-		got := c.exact(ExactStep{Do: ExactCommit, ID: 1, Batches: batches}).Answer.Outcome
-		if got != Done {
-			b.Fatal(got)
-		}
-	}
-}

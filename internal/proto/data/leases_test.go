@@ -94,29 +94,3 @@ func TestPrefixEnd(t *testing.T) {
 		}
 	}
 }
-
-// BenchmarkMillionLeases reports the longest update while a million entries with a time to live go.
-func BenchmarkMillionLeases(b *testing.B) {
-	for name, step := range map[string]func(*session){
-		"end":    func(c *session) { c.s.Apply(AppendTick(nil, 1, c.s.Clock().Now)) },
-		"delete": func(c *session) { c.transact(nil, DeletePrefix("m", "")) },
-	} {
-		b.Run(name, func(b *testing.B) {
-			var longest time.Duration
-			for b.Loop() {
-				b.StopTimer()
-				s, c := withLeases(1_000_000, time.Second)
-				if s.Len("main", "m") != 1_000_000 {
-					b.Fatalf("%d entries fit", s.Len("main", "m"))
-				}
-				b.StartTimer()
-				for s.Bytes() > 0 {
-					began := time.Now()
-					step(c)
-					longest = max(longest, time.Since(began))
-				}
-			}
-			b.ReportMetric(longest.Seconds()*1000, "ms/longest")
-		})
-	}
-}

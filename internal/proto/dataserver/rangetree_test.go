@@ -8,7 +8,6 @@ import (
 	"slices"
 	"testing"
 
-	"evensong/internal/proto/data"
 	"evensong/internal/testing/testseed"
 )
 
@@ -49,23 +48,5 @@ func TestRangeTree(t *testing.T) {
 				t.Fatalf("seed %d: %d ranges touch %q, want %v", seed, len(got), keys, want)
 			}
 		}
-	}
-}
-
-// BenchmarkRangeTree finds the one of many prefixes that a key has.
-func BenchmarkRangeTree(b *testing.B) {
-	for _, n := range []int{1, 1000, 100000} {
-		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			var tree rangeTree[int]
-			for i := range n {
-				prefix := fmt.Sprintf("%06d/", i)
-				tree.add(rangeID{keyRange: keyRange{prefix, data.PrefixEnd(prefix)}})
-			}
-			key := fmt.Appendf(nil, "%06d/key", n/2)
-			var found []*int
-			for b.Loop() {
-				found = tree.containing(found[:0], key)
-			}
-		})
 	}
 }

@@ -548,17 +548,3 @@ func FuzzHandshake(f *testing.F) {
 		}
 	})
 }
-
-func BenchmarkAppendRegular(b *testing.B) {
-	for _, size := range []int{100, 1350, 8192, 65000} {
-		b.Run(fmt.Sprint(size), func(b *testing.B) {
-			groups, data := [][]byte{[]byte("group")}, make([]byte, size)
-			out := make([]byte, 0, MulticastSize(len(groups), size))
-			b.SetBytes(int64(size))
-			b.ReportAllocs()
-			for b.Loop() {
-				AppendRegular(out, TypeAgreed, "#alice#localhost", Hint{}, groups, data)
-			}
-		})
-	}
-}

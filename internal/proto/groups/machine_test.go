@@ -331,35 +331,3 @@ func TestLargeTable(t *testing.T) {
 		t.Fatalf("%d groups and %d daemons with sessions are left", len(m.groups), len(m.rosters))
 	}
 }
-
-func BenchmarkRoute(b *testing.B) {
-	for _, n := range []int{1, 100, 1000} {
-		b.Run(fmt.Sprint(n, " local"), func(b *testing.B) {
-			me, other := evs.ProcID{Name: "d", Inc: 1}, evs.ProcID{Name: "e", Inc: 2}
-			m := New(Config{Me: me})
-			var fx Effects
-			m.HandleRegular(&evs.Configuration{ID: evs.RegularID(evs.RingID{Seq: 1}), Members: []evs.ProcID{me}, Origins: make([]evs.RingID, 1)}, evs.DetailDaemons, &fx)
-			m.HandleMessage(me, evs.Agreed, fx.Submits[0].Payload, &fx)
-			for i := range uint64(n) {
-				m.Open(i, fmt.Sprint("u", i), true)
-				m.HandleMessage(me, evs.Agreed, appendJoin(nil, i, fmt.Sprint("u", i), "g"), &fx)
-			}
-			fx.Reset()
-			p := mcast(1, "b", strings.Repeat("x", 1350), 0x10, "g")
-			b.ReportAllocs()
-			for b.Loop() {
-				m.HandleMessage(other, evs.Agreed, p, &fx)
-				fx.Reset()
-			}
-		})
-	}
-}
-
-func BenchmarkAppendData(b *testing.B) {
-	d := Data{Session: 1, Sender: "user", Groups: [][]byte{[]byte("group")}, Body: make([]byte, 1350)}
-	var buf []byte
-	b.ReportAllocs()
-	for b.Loop() {
-		buf = AppendData(buf[:0], &d)
-	}
-}

@@ -20,10 +20,3 @@ func TestNothingChanges(t *testing.T) {
 		}
 	}
 }
-
-func BenchmarkRead(b *testing.B) {
-	p := make([]byte, 1472)
-	for b.Loop() {
-		Read(p)
-	}
-}

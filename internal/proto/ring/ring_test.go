@@ -822,27 +822,3 @@ func TestNoAllocationPerPacket(t *testing.T) {
 		t.Errorf("%v allocations per visit of 30 packets, want none", n)
 	}
 }
-
-func BenchmarkVisit(b *testing.B) {
-	cfg := Config{}.WithDefaults()
-	me := evs.ProcID{Name: "a", Inc: 1}
-	pool := NewPool(nil)
-	m := New(cfg, evs.RingID{Seq: 1, Rep: 1}, []evs.ProcID{me, {Name: "b", Inc: 2}}, make([]netip.AddrPort, 2), 0, true, packet.NewSealer("t", me), pool, 0)
-	m.Operational()
-	m.Start(0)
-	src := script{waiting: 30}
-	fx := Effects{}
-	m.Visit(1, &src, &fx)
-	tok := packet.Token{Ring: m.id, TokenSeq: 2, Sender: 1, ARUID: packet.NoMember}
-	b.ReportAllocs()
-	for b.Loop() {
-		pool.Settle()
-		fx.Sends = fx.Sends[:0]
-		tok.Seq, tok.ARU = m.token.Seq, m.token.Seq
-		src.waiting = 30
-		m.Accept(2, &tok)
-		m.Visit(2, &src, &fx)
-		m.Discard(m.Stable())
-		tok.TokenSeq += 2
-	}
-}

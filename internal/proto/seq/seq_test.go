@@ -95,17 +95,3 @@ func TestDiscardAboveARUPanics(t *testing.T) {
 	}()
 	w.Discard(2, nil)
 }
-
-func BenchmarkPutDiscard(b *testing.B) {
-	var w Window[*int]
-	v := new(int)
-	n := Num(0)
-	b.ReportAllocs()
-	for b.Loop() {
-		n++
-		w.Put(n, v)
-		if n > 100 {
-			w.Discard(n-100, nil)
-		}
-	}
-}

@@ -788,22 +788,3 @@ func TestRandomStreams(t *testing.T) {
 		}
 	}
 }
-
-func BenchmarkHandleInput(b *testing.B) {
-	for _, size := range []int{100, 1350, 8192, 65000} {
-		b.Run(fmt.Sprint(size), func(b *testing.B) {
-			m := New(config(Null()), netip.Addr{}, 0)
-			var fx Effects
-			m.HandleInput(0, []byte(connect("u")), unlimited, &fx)
-			m.NameDecided(0, "u", 0, &fx)
-			m.HandleInput(0, []byte(choice("NULL")), unlimited, &fx)
-			msg := frame.AppendMulticast(nil, "#u#d", frame.TypeOf(evs.Agreed), 0, []string{"g"}, make([]byte, size))
-			b.SetBytes(int64(size))
-			b.ReportAllocs()
-			for b.Loop() {
-				fx.Reset()
-				m.HandleInput(0, msg, unlimited, &fx)
-			}
-		})
-	}
-}

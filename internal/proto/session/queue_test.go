@@ -4,7 +4,6 @@ package session
 
 import (
 	"bytes"
-	"fmt"
 	"math/rand/v2"
 	"testing"
 
@@ -349,37 +348,6 @@ func TestQueueSteadyState(t *testing.T) {
 			if n := testing.AllocsPerRun(2000, one); n != 0 {
 				t.Errorf("size %d, backlog %d: %v allocations", size, backlog, n)
 			}
-		}
-	}
-}
-
-func BenchmarkDeliver(b *testing.B) {
-	for _, size := range []int{100, 1350, 8192, 65000} {
-		for _, members := range []int{1, 10} {
-			b.Run(fmt.Sprintf("%d/%d", size, members), func(b *testing.B) {
-				pool := new(buf.Pool)
-				a, msg, vec := NewArena(pool), make([]byte, size), make([][]byte, 0, 64)
-				qs := make([]*Queue, members)
-				for i := range qs {
-					qs[i] = NewQueue(pool, Limits{})
-				}
-				b.SetBytes(int64(size))
-				b.ReportAllocs()
-				i := 0
-				for b.Loop() {
-					e := a.End(append(a.Begin(size), msg...))
-					for _, q := range qs {
-						q.Push(e)
-					}
-					if i++; i%16 != 0 {
-						continue
-					}
-					for _, q := range qs {
-						vec = q.Vec(vec[:0], 64)
-						q.Written(q.inFlight)
-					}
-				}
-			})
 		}
 	}
 }

@@ -41,13 +41,3 @@ func TestHistoryOfFault(t *testing.T) {
 		t.Errorf("%s", p.Events)
 	}
 }
-
-// Cost of a group change in the loop, with thousands in a second.
-func BenchmarkHistoryOfCrowds(b *testing.B) {
-	h := recorder{log: history.Open("a", "", nil)}
-	n := &evs.Note{Topic: evs.TopicView, Attrs: []evs.Attr{{Key: "group", Value: "g"}, {Key: "members", Value: 1}}}
-	b.ReportAllocs()
-	for b.Loop() {
-		h.note(0, n)
-	}
-}

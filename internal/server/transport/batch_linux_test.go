@@ -152,50 +152,6 @@ func TestBatchDoesNotAllocate(t *testing.T) {
 	}
 }
 
-func BenchmarkBatch(b *testing.B) {
-	for _, path := range paths() {
-		b.Run(path.String(), func(b *testing.B) { benchmarkPath(b, path) })
-	}
-}
-
-func benchmarkPath(b *testing.B, path Path) {
-	for _, size := range []int{100, 1350, 8192, 65000} {
-		b.Run(sizeName(size), func(b *testing.B) {
-			x, y := openBatch(b, on(path, "127.0.0.1:0")), openBatch(b, on(path, "127.0.0.1:0"))
-			p := make([]byte, size)
-			sends := make([]packet.Send, 16)
-			for i := range sends {
-				sends[i] = packet.Send{To: []netip.AddrPort{y.LocalAddr()}, Bytes: p}
-			}
-			b.ReportAllocs()
-			b.SetBytes(int64(size * len(sends)))
-			for b.Loop() {
-				x.Send(sends)
-				for got := 0; got < len(sends); {
-					ds, err := y.Receive(0)
-					if err != nil || len(ds) == 0 {
-						b.Fatal("lost on loopback", err)
-					}
-					got += len(ds)
-				}
-			}
-			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*len(sends)), "ns/datagram")
-		})
-	}
-}
-
-func sizeName(n int) string {
-	switch n {
-	case 100:
-		return "100B"
-	case 1350:
-		return "1350B"
-	case 8192:
-		return "8KiB"
-	}
-	return "65000B"
-}
-
 // TestCountDrops: datagrams that the system drops for lack of buffer space are counted.
 func TestCountDrops(t *testing.T) {
 	open := func() *Batch {

@@ -226,30 +226,3 @@ func TestValuesThatComeBack(t *testing.T) {
 		wantError(t, i, r.err, r.want)
 	}
 }
-
-// BenchmarkEncode compares Encode with the codec alone.
-func BenchmarkEncode(b *testing.B) {
-	type order struct {
-		Customer string
-		Items    []string
-		Prices   map[string]int
-		Placed   time.Time
-	}
-	benchmarkEncode(b, "string", strings.Repeat("v", 100))
-	benchmarkEncode(b, "struct", order{"ada", []string{"tea", "cup"}, map[string]int{"tea": 3, "cup": 5}, time.Now()})
-}
-
-func benchmarkEncode[V any](b *testing.B, name string, value V) {
-	b.Run(name+"/checked", func(b *testing.B) {
-		b.ReportAllocs()
-		for b.Loop() {
-			_, _ = Encode(JSON{}, value)
-		}
-	})
-	b.Run(name+"/alone", func(b *testing.B) {
-		b.ReportAllocs()
-		for b.Loop() {
-			_, _ = JSON{}.Marshal(value)
-		}
-	})
-}

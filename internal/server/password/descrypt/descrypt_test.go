@@ -53,10 +53,3 @@ func TestCheck(t *testing.T) {
 		}
 	}
 }
-
-func BenchmarkMatch(b *testing.B) {
-	b.ReportAllocs()
-	for b.Loop() {
-		Match("abJnggxhB/yWI", []byte("password"))
-	}
-}

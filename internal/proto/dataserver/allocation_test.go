@@ -87,32 +87,3 @@ func TestPutsDoNotAllocate(t *testing.T) {
 		}
 	}
 }
-
-// BenchmarkChange applies updates of an object that a client has a copy of. The time includes their encoding.
-func BenchmarkChange(b *testing.B) {
-	for _, x := range []struct {
-		name         string
-		kind         data.Kind
-		keys, writes int
-	}{
-		{"put", data.Map, 300, 0}, {"put-many-keys", data.Map, 90000, 0},
-		{"ten", data.Map, 300, 10}, {"ten-many-keys", data.Map, 90000, 10},
-		{"append", data.Log, 1, 1},
-	} {
-		b.Run(x.name, func(b *testing.B) {
-			w := newPutter(x.kind, x.keys, x.writes)
-			values := together * max(x.writes, 1)
-			for range 3 * x.keys / values {
-				w.run()
-			}
-			b.ReportAllocs()
-			for b.Loop() {
-				w.run()
-				if w.m.state.Bytes() > 16<<20 && x.kind == data.Log {
-					w = newPutter(x.kind, x.keys, x.writes)
-				}
-			}
-			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*values), "ns/value")
-		})
-	}
-}

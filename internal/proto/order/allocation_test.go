@@ -4,7 +4,6 @@ package order
 
 import (
 	"bytes"
-	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -94,29 +93,6 @@ func TestAloneAllocs(t *testing.T) {
 					t.Errorf("%v, %d bytes, %d at once: delivered %d of %d messages", service, size, burst, delivered, want)
 				}
 			}
-		}
-	}
-}
-
-// BenchmarkAlone is the cost of ordering and delivering a message without a network: in one second about all that one
-// core could do.
-func BenchmarkAlone(b *testing.B) {
-	for _, size := range payloads {
-		for _, burst := range []int{1, 25} {
-			b.Run(fmt.Sprintf("%d/burst=%d", size, burst), func(b *testing.B) {
-				a := newAlone(b)
-				payload := bytes.Repeat([]byte{'x'}, size)
-				b.SetBytes(int64(size))
-				b.ReportAllocs()
-				// One iteration is one message, so that figures of different bursts compare.
-				left := 0
-				for b.Loop() {
-					if left--; left <= 0 {
-						a.submit(evs.Agreed, payload, burst)
-						left = burst
-					}
-				}
-			})
 		}
 	}
 }
