@@ -34,6 +34,18 @@ var (
 	errNoKey     = status.Error(codes.Unknown, `"leader" field must be provided`)
 )
 
+var lockServices = []string{lockpb.Lock_ServiceDesc.ServiceName, electionpb.Election_ServiceDesc.ServiceName}
+
+// lockError gives a refusal the code Unknown, as etcd does: its locks and elections pass on only the text of an error.
+func lockError(err error) error {
+	switch refusal := status.Convert(err); refusal.Code() {
+	case codes.PermissionDenied, codes.Unauthenticated, codes.InvalidArgument:
+		return status.Error(codes.Unknown, refusal.Message())
+	default:
+		return err
+	}
+}
+
 func lineOf(name []byte) data.Keys {
 	return data.Keys{Key: fmt.Appendf(nil, "%s/", name), End: fmt.Appendf(nil, "%s%c", name, '/'+1)}
 }

@@ -39,6 +39,7 @@ const (
 type method struct {
 	grpc.StreamDesc                 // its handler needs no service
 	lasts           bool            // a call can wait for any time
+	isLock          bool            // it belongs to locks or elections: see lockError
 	need            dataserver.Need // see needs
 	counts          methodCounts
 }
@@ -50,6 +51,7 @@ func (s *server) RegisterService(service *grpc.ServiceDesc, impl any) {
 		name := "/" + service.ServiceName + "/" + d.StreamName
 		m := &method{StreamDesc: d, lasts: d.ServerStreams || d.StreamName == "Lock" || d.StreamName == "Campaign"}
 		m.need = needs[name]
+		m.isLock = slices.Contains(lockServices, service.ServiceName)
 		s.methods[name] = m
 		d.Handler = func(_ any, stream grpc.ServerStream) error { return s.handle(name, m, stream) }
 		desc.Streams = append(desc.Streams, d)
@@ -120,6 +122,9 @@ func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err e
 	err = m.Handler(nil, r)
 	if status.Code(err) == codes.Unimplemented && strings.HasSuffix(err.Error(), " not implemented") {
 		return unserved(name) // instead of the text of the generated code
+	}
+	if m.isLock {
+		return lockError(err)
 	}
 	return err
 }

@@ -42,6 +42,7 @@ var exceptions = []struct {
 	{reason: "etcd's size limit includes some bytes of its own. putLarge keeps a distance from the limit."},
 	{reason: "etcd also applies that limit to a nested Txn without writes. txnRequest and longTxn stay below it."},
 	{reason: "etcd changes only a role's first range with a key, and adds the others again. grantKeys makes one."},
+	{reason: "etcd's rights to a reversed range depend on the shape of its search tree. keyRange makes none for users."},
 	{reason: "Evensong refuses keys above 65,535 bytes, and more than 8,192 items in a whole Txn. None is sent."},
 }
 

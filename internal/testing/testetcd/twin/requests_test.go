@@ -23,6 +23,7 @@ type generator struct {
 	*rand.Rand
 	keys                [][]byte // sorted
 	revision, compacted int64    // of both servers
+	hasUsers            bool     // the streams have no watchers then
 }
 
 // newGenerator chooses keys that begin each other, and that have the bytes with a meaning in ranges and encodings.
@@ -71,7 +72,9 @@ func (g *generator) keyRange(ranges int) (key, end []byte) {
 	case 1:
 		return key, []byte{0}
 	case 2:
-		return key, other // may be empty or reversed
+		if !g.hasUsers {
+			return key, other // may be empty or reversed
+		}
 	case 3:
 		return key, append(slices.Clip(key), pick[byte](g.Rand, 0, 0xff))
 	}

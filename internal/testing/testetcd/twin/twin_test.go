@@ -93,7 +93,6 @@ type twins struct {
 	generator
 	t        *testing.T
 	conns    [2]*grpc.ClientConn
-	hasUsers bool      // the streams have no watchers then
 	tokens   [2]string // for the next requests
 	streams  []*watchStream
 	requests int
