@@ -55,6 +55,9 @@ func (m *Machine) isStarvedPeer(r *row) bool {
 
 // haveMajority reports whether some daemons would form a ring with a majority.
 func (m *Machine) haveMajority(cand set) bool {
+	if m.isMinority(cand) {
+		return false
+	}
 	for c := range m.cliques(cand) {
 		if m.isMajority(c) {
 			return true
@@ -64,12 +67,17 @@ func (m *Machine) haveMajority(cand set) bool {
 }
 
 // isMajority reports whether c has more than half of the listed daemons, and of each list of voters. Without a list of
-// daemons, all known ones count.
+// daemons, all known ones count. Its time must be linear: in an overloaded ring, most probes lead here.
 func (m *Machine) isMajority(c set) bool {
 	known := 0
+	members := m.nameScratch
+	clear(members)
 	for _, s := range m.order {
 		if m.rows[s].usable() {
 			known++
+		}
+		if c.has(s) {
+			members[m.rows[s].id.Name] = true
 		}
 	}
 	if m.cfg.Listed == nil && 2*c.len() <= known {
@@ -77,8 +85,8 @@ func (m *Machine) isMajority(c set) bool {
 	}
 	for _, names := range append([][]string{m.cfg.Listed, m.cfg.Voters, m.dataVoters}, m.pastVoters...) {
 		present := 0
-		for _, s := range m.order {
-			if c.has(s) && slices.Contains(names, m.rows[s].id.Name) {
+		for _, name := range names {
+			if members[name] {
 				present++
 			}
 		}

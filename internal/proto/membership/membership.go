@@ -47,7 +47,7 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 		},
 		gathering: gathering{agreedAt: never},
 		deadlines: deadlines{sentAt: never, silentProbedAt: never},
-		scratch:   scratch{addrScratch: map[netip.AddrPort]struct{}{}},
+		scratch:   scratch{addrScratch: map[netip.AddrPort]struct{}{}, nameScratch: map[string]bool{}},
 		timers:    timers{conditions: conditions{living: largeAt}},
 		overload:  overload{lateAt: never, slowAt: never, starvedAt: never},
 		flapping:  flapping{countedAt: never, backAt: never, accusedAt: never},

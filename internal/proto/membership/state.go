@@ -156,6 +156,7 @@ type scratch struct {
 	slotScratch   []int
 	joinScratch   []int
 	addrScratch   map[netip.AddrPort]struct{}
+	nameScratch   map[string]bool
 	mutualScratch [maxRows]set
 }
 
