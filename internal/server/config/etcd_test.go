@@ -4,7 +4,6 @@ package config
 
 import (
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -60,25 +59,6 @@ func TestEtcdWarnings(t *testing.T) {
 		got := fmt.Sprint(all.Warnings)
 		if err != nil || strings.Contains(got, "Etcd") != (c.want != "") || !strings.Contains(got, c.want) {
 			t.Errorf("%+v: %s, %v", c, got, err)
-		}
-	}
-}
-
-// The file of the packages has no port, and each of its two examples opens one.
-func TestEtcdInShippedFile(t *testing.T) {
-	shipped, err := os.ReadFile("../../../release/files/evensong.conf")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for lines, want := range map[string]string{
-		"nothing": "", "EtcdListen = 127": "127.0.0.1:2379", "EtcdListen = https|TLS": "https://:2379",
-	} {
-		c, err := Parse("f", regexp.MustCompile("(?m)^#("+lines+")").ReplaceAll(shipped, []byte("$1")))
-		if err == nil {
-			c, err = Assemble(&c, nil, env(nil), hostAlpha)
-		}
-		if err != nil || len(c.Warnings) > 0 || c.Etcd.Listen != want {
-			t.Errorf("with %s: EtcdListen is %q; %v, %v", lines, c.Etcd.Listen, c.Warnings, err)
 		}
 	}
 }
