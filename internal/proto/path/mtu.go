@@ -133,7 +133,8 @@ func (m *Machine) visitMTU(now time.Duration, fx *Effects) {
 		return
 	case p.tries < maxTries && (first || reached < p.lengths[len(p.lengths)-1]):
 	case first && !p.further && p.limit > 0 && reached >= p.limit:
-		m.endSearch(now, p.limit, fx) // as before
+		p.above = p.limit + 1 // as before
+		m.endSearch(now, p.limit, fx)
 		return
 	case !first && reached == 0:
 		// A member acknowledges no probe, so the length is not the reason.
