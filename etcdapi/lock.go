@@ -36,10 +36,12 @@ var (
 
 var lockServices = []string{lockpb.Lock_ServiceDesc.ServiceName, electionpb.Election_ServiceDesc.ServiceName}
 
-// lockError gives a refusal the code Unknown, as etcd does: its locks and elections pass on only the text of an error.
-func lockError(err error) error {
+// lockError gives the code Unknown to an error about rights, tokens or arguments. etcd's locks and elections pass on
+// only the text of an error.
+func (s *server) lockError(r *request, err error) error {
 	switch refusal := status.Convert(err); refusal.Code() {
 	case codes.PermissionDenied, codes.Unauthenticated, codes.InvalidArgument:
+		s.countRefusal(&r.client.listed, err) // countEnd needs the code
 		return status.Error(codes.Unknown, refusal.Message())
 	default:
 		return err

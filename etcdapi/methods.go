@@ -124,7 +124,7 @@ func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err e
 		return unserved(name) // instead of the text of the generated code
 	}
 	if m.isLock {
-		return lockError(err)
+		return s.lockError(r, err)
 	}
 	return err
 }

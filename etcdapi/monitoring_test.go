@@ -87,6 +87,16 @@ func TestProbesNeedNoRule(t *testing.T) {
 	}
 }
 
+func TestRefusedLockCounts(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, func(c *daemon.Config) { c.AccessRules = "deny change" })
+	wantAnswer(t, r.request("POST", "/v3/lock/unlock", strings.NewReader(`{"key":"aw=="}`)), 500, "permission denied")
+	refused := must(r.admin().Status(r.ctx)).Clients.Etcd.Refused
+	if refused != 1 {
+		t.Errorf("one refusal counts %d times", refused)
+	}
+}
+
 func TestHealthPaths(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -133,7 +133,7 @@ func (m *Machine) visitMTU(now time.Duration, fx *Effects) {
 		return
 	case p.tries < maxTries && (first || reached < p.lengths[len(p.lengths)-1]):
 	case first && !p.further && p.limit > 0 && reached >= p.limit:
-		p.above = p.limit + 1 // as before
+		p.above = p.limit + 1 // the known limit still holds, and TooLong needs this bound
 		m.endSearch(now, p.limit, fx)
 		return
 	case !first && reached == 0:

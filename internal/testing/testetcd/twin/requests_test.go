@@ -23,7 +23,7 @@ type generator struct {
 	*rand.Rand
 	keys                [][]byte // sorted
 	revision, compacted int64    // of both servers
-	hasUsers            bool     // the streams have no watchers then
+	hasUsers            bool     // then the streams have no watchers, and no range is reversed
 }
 
 // newGenerator chooses keys that begin each other, and that have the bytes with a meaning in ranges and encodings.
