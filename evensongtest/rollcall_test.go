@@ -52,6 +52,21 @@ func TestRollCallEndsPause(t *testing.T) {
 	}
 }
 
+// TestHangDuringTick: a daemon hangs while it asks for a read lease. The others deliver its tick only with the change.
+func TestHangDuringTick(t *testing.T) {
+	for at := time.Duration(0); at < 2*ms; at += 100 * time.Microsecond {
+		onStage(t, Config{Seed: 1}, 5, func(s *stage) {
+			m := s.numbers(s.daemons[0])
+			s.readLatest(s.daemons[2], ms)
+			s.stall(s.daemons[2], at, 200*ms)
+			pause := s.update(m, 5*ms, 250*ms).longest()
+			if pause > maxHangLeased {
+				t.Errorf("LIVE-14: a hang %v after a read pauses updates for %v", at, pause)
+			}
+		})
+	}
+}
+
 // readLatest keeps a read lease at a daemon for some time.
 func (s *stage) readLatest(at *daemon, length time.Duration) {
 	m := s.numbers(at, replicated.WithLatest())

@@ -23,7 +23,7 @@ func (m *Machine) handleReplica(now time.Duration, msg *order.Message) {
 		m.replica.HandleHole()
 	}
 	from, length := m.conf.Members[msg.Sender].Name, m.replica.Delivered()
-	if m.replica.HandleMessage(now, from, msg.Payload, &m.rfx) != nil {
+	if m.replica.HandleMessage(now, msg.ArrivedBy, from, msg.Payload, &m.rfx) != nil {
 		m.stats.GroupDrops++
 	}
 	if m.replica.State() == replica.StateCopying {

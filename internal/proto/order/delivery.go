@@ -4,6 +4,7 @@ package order
 
 import (
 	"encoding/binary"
+	"time"
 
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/evs"
@@ -23,6 +24,8 @@ type cursor struct {
 	pool  *buf.Pool
 	// By sender, for delivery after holes: the count of its last packet that the cursor has passed.
 	counts []uint64
+	// By sender: when its last new packet arrived, also through recovery.
+	arrivals []time.Duration
 
 	preview preview
 }
@@ -36,7 +39,7 @@ type part struct {
 func newCursor(r *ring.Machine, members int, pool *buf.Pool) cursor {
 	return cursor{
 		r: r, pool: pool, parts: map[uint32]part{}, counts: make([]uint64, members),
-		preview: preview{parts: map[uint32]previewPart{}},
+		arrivals: make([]time.Duration, members), preview: preview{parts: map[uint32]previewPart{}},
 	}
 }
 
@@ -104,6 +107,7 @@ func (m *Machine) message(p *ring.Packet, index uint32, service evs.Service, pay
 	e.Kind = Deliver
 	msg := &e.Message
 	msg.Sender, msg.Seq, msg.Index, msg.Service, msg.Payload, msg.Buffer = int(p.Sender), p.Seq, index, service, payload, in
+	msg.ArrivedBy = m.cursor.arrivals[p.Sender]
 	if m.cfg.Trace {
 		m.traceDeliver(msg, fx)
 	}

@@ -3,6 +3,8 @@
 package order
 
 import (
+	"time"
+
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
@@ -17,6 +19,9 @@ type Message struct {
 	Index   uint32
 	Service evs.Service
 	Payload []byte
+	// ArrivedBy is a time at which the message of another member had already arrived. A Safe message can wait long
+	// after that. The field has no meaning for the messages of this member.
+	ArrivedBy time.Duration
 	// BehindHole: an earlier message is missing at all members that stay together.
 	BehindHole bool
 	// Buffer has exactly the payload, if the message arrived in parts; else nil. Retain it to keep the payload.

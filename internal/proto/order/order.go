@@ -240,6 +240,7 @@ func (m *Machine) handleData(now time.Duration, b, body []byte, room *buf.Buffer
 			return
 		}
 		m.stats.Received++
+		m.next.cursor.arrivals[d.Sender] = now
 		m.deliver(&m.next.cursor, 0, fx)
 	case m.ring != nil && d.Ring == m.conf.ID.New:
 		if m.banned {
@@ -251,6 +252,7 @@ func (m *Machine) handleData(now time.Duration, b, body []byte, room *buf.Buffer
 			return
 		}
 		m.stats.Received++
+		m.cursor.arrivals[d.Sender] = now
 		m.more = m.more || d.Seq <= m.ring.ARU()
 		if m.ring.Owes() {
 			m.acknowledge(fx)

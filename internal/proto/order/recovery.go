@@ -233,6 +233,7 @@ func (m *Machine) unwrap(b []byte, fx *Effects) {
 		m.pool.Put(&p)
 		return
 	}
+	m.cursor.arrivals[d.Sender] = m.now
 	m.stats.Recovered++
 }
 

@@ -183,7 +183,7 @@ func (x *copyTest) tick() {
 	for _, m := range x.all {
 		var fx Effects
 		if len(x.queue) > 0 {
-			err := m.HandleMessage(x.time, x.queue[0].from.cfg.Me, x.queue[0].payload, &fx)
+			err := m.HandleMessage(x.time, x.time, x.queue[0].from.cfg.Me, x.queue[0].payload, &fx)
 			if err != nil {
 				x.t.Fatal(err)
 			}

@@ -32,7 +32,7 @@ func TestLateFounder(t *testing.T) {
 			queue = queue[1:]
 			for _, name := range to {
 				var out Effects
-				if err := all[name].HandleMessage(0, s.from, s.b, &out); err != nil {
+				if err := all[name].HandleMessage(0, 0, s.from, s.b, &out); err != nil {
 					t.Fatal(err)
 				}
 				add(name, &out)

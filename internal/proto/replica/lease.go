@@ -118,14 +118,15 @@ func (m *Machine) Page(now time.Duration, received, delivered uint64) Page {
 }
 
 // takeTick begins the lease of this daemon, or notes the lease of another one. It notes leases after the signal, too:
-// the other daemon may have got its tick before.
-func (m *Machine) takeTick(from string, p *message) {
+// the other daemon may have got its tick before. That lease counts from the tick's arrival, because the delivery of a
+// hung daemon's last tick waits for the next configuration (LIVE-14).
+func (m *Machine) takeTick(from string, arrivedBy time.Duration, p *message) {
 	if p.ring != m.ring {
 		return
 	}
 	if from != m.cfg.Me {
 		if i := slices.Index(m.members, from); i >= 0 {
-			m.leases[m.procs[i].Inc] = m.now + waitTime
+			m.leases[m.procs[i].Inc] = arrivedBy + waitTime
 		}
 	} else if m.state == StateStarted {
 		m.until = p.at + leaseTime

@@ -49,6 +49,16 @@ func newTiming(r *rand.Rand, daemons int) timing {
 
 func (w *world) clock(d int) time.Duration { return w.now * w.rates[d] / 10 }
 
+// arrival returns when a message has reached daemon d. A tick arrives at once, which makes the wait for its lease
+// shortest.
+func (w *world) arrival(d int, m *sent) time.Duration {
+	p, err := parse(m.b)
+	if err != nil || p.kind != kindTick {
+		return w.clock(d)
+	}
+	return min(w.clock(d), (p.at+1)*w.rates[d]/w.rates[m.from])
+}
+
 // moment is the time for a round of messages.
 func (w *world) moment() time.Duration {
 	if !w.leased {
@@ -228,7 +238,7 @@ func TestMessageBeforeTimer(t *testing.T) {
 	}
 	var fx Effects
 	b.HandleNotice(true, &fx)
-	if err := a.HandleMessage(due, "b", fx.Sends[0].Payload, &Effects{}); err != nil {
+	if err := a.HandleMessage(due, due, "b", fx.Sends[0].Payload, &Effects{}); err != nil {
 		t.Fatal(err)
 	}
 	if a.Deadline() != 0 {

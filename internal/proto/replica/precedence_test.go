@@ -250,7 +250,7 @@ func (w *meeting) recover(members []*Machine, before []holding) {
 		w.ring.order(members[0], &fx)
 	} else {
 		for _, m := range members {
-			err := m.HandleMessage(w.ring.now(), members[0].cfg.Me, fx.Sends[0].Payload, &Effects{})
+			err := m.HandleMessage(w.ring.now(), w.ring.now(), members[0].cfg.Me, fx.Sends[0].Payload, &Effects{})
 			if err != nil {
 				w.t.Fatal(err)
 			}
@@ -363,7 +363,7 @@ func TestChoiceOutlastsItsDonor(t *testing.T) {
 	var fx Effects
 	err := b.Recover("a", 1e6, &fx)
 	for _, m := range r.all {
-		err = errors.Join(err, m.HandleMessage(r.now(), "b", fx.Sends[0].Payload, &Effects{}))
+		err = errors.Join(err, m.HandleMessage(r.now(), r.now(), "b", fx.Sends[0].Payload, &Effects{}))
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -66,7 +66,7 @@ func (r *ringOf) order(from *Machine, fx *Effects) {
 	for _, s := range fx.Sends {
 		for _, m := range r.all {
 			var out Effects
-			if err := m.HandleMessage(r.now(), from.cfg.Me, s.Payload, &out); err != nil {
+			if err := m.HandleMessage(r.now(), r.now(), from.cfg.Me, s.Payload, &out); err != nil {
 				r.t.Fatal(err)
 			}
 			defer r.order(m, &out)

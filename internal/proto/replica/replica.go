@@ -212,8 +212,8 @@ func (m *Machine) HandleSignal(fx *Effects) {
 func (m *Machine) HandleHole() { m.transition(StateIdle) }
 
 // HandleMessage takes an ordered message between replicas. b is only borrowed. Malformed ones are an error and change
-// nothing.
-func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Effects) error {
+// nothing. A message of another daemon arrived no later than arrivedBy.
+func (m *Machine) HandleMessage(now, arrivedBy time.Duration, from string, b []byte, fx *Effects) error {
 	p, err := parse(b)
 	if err != nil {
 		return err
@@ -224,7 +224,7 @@ func (m *Machine) HandleMessage(now time.Duration, from string, b []byte, fx *Ef
 		return nil
 	}
 	if p.kind == kindTick {
-		m.takeTick(from, &p)
+		m.takeTick(from, arrivedBy, &p)
 		return nil
 	}
 	if p.kind == kindUpdate || p.kind == kindList {

@@ -412,7 +412,7 @@ func (w *world) step(d int) bool {
 		dm.read++
 		m.HandleDelivered(uint64(dm.read), &fx)
 	default:
-		if err := m.HandleMessage(w.clock(d), w.names[e.m.from], e.m.b, &fx); err != nil {
+		if err := m.HandleMessage(w.clock(d), w.arrival(d, e.m), w.names[e.m.from], e.m.b, &fx); err != nil {
 			w.fail("MESSAGE: %v", err)
 		}
 		dm.read++
