@@ -146,7 +146,7 @@ func TestFlappingDaemonIsNeeded(t *testing.T) {
 
 // TestShortStallsAreNoFailures: stalls that end no ring keep no daemon out, whatever else changes the ring.
 func TestShortStallsAreNoFailures(t *testing.T) {
-	for seed := range testseed.Of(t, 2, 20) {
+	for seed := range testseed.Of(t, 4, 20) { // with seed 4, the stalls meet the timeouts of the crashes
 		for name, mode := range rollCalls {
 			onStage(t, Config{Seed: seed, rollCall: mode}, 5, func(s *stage) {
 				sound, stalling, restarting := s.daemons[0], s.daemons[1], s.daemons[4]
@@ -164,6 +164,26 @@ func TestShortStallsAreNoFailures(t *testing.T) {
 			})
 		}
 	}
+}
+
+// TestStallsBeforeMergesAreNoFailures: a change without a timeout follows each short stall.
+func TestStallsBeforeMergesAreNoFailures(t *testing.T) {
+	onStage(t, Config{Seed: 1, rollCall: rollCalls["off"]}, 5, func(s *stage) {
+		sound, restarting := s.daemons[0], s.daemons[4]
+		m := s.numbers(sound)
+		for range 5 {
+			s.locked(restarting.crash)
+			s.update(m, 10*ms, time.Second)
+			s.stall(s.daemons[1], 0, 200*ms)
+			time.Sleep(200 * ms)
+			s.locked(restarting.start)
+			s.update(m, 10*ms, 500*ms)
+			got := s.flappingAt(sound)
+			if got != nil {
+				t.Fatalf("LIVE-13: %q stay out", got)
+			}
+		}
+	})
 }
 
 // TestCommonPausesKeepNoDaemonOut: all daemons pause together, as on one hypervisor.

@@ -3,6 +3,7 @@
 package membership
 
 import (
+	"slices"
 	"time"
 
 	"evensong/internal/proto/evs"
@@ -36,6 +37,8 @@ type flapping struct {
 	accusedAt    time.Duration // when a roll call last accused this daemon
 	accusedIn    evs.RingID    // and on which ring
 	byAccusation bool          // the last failure was such an accusation
+	excusable    bool          // the last failure was a short stall, and the change has not ended yet
+	backBefore   time.Duration // backAt without the last failure
 	staysOut     bool
 	soundAt      time.Duration // when the others last were a sound majority, while it stays out
 	watchAt      time.Duration // the next timer while it stays out; zero: none
@@ -50,7 +53,21 @@ func (m *Machine) countStall(now time.Duration, fx *Effects) bool {
 	}
 	f.countedAt = stalledAt
 	f.byAccusation = false
-	return m.countOwnFailure(now, fx)
+	out := m.countOwnFailure(now, fx)
+	f.excusable = !out && m.overload.absence < m.timers.token
+	return out
+}
+
+// maybeExcuseStall runs at an install. It takes back the failure for a short stall if the majority has kept this
+// daemon, and has lost a member that was silent in the last gather. The silent member explains the timeout.
+func (m *Machine) maybeExcuseStall(gone set) {
+	f := &m.flapping
+	isSilent := func(s int) bool { return gone.has(s) && m.rows[s].spokeAt < m.gatheredAt }
+	if f.excusable && slices.ContainsFunc(m.order, isSilent) && m.isMajority(m.confSet) {
+		f.failures--
+		f.backAt = f.backBefore
+	}
+	f.excusable = false
 }
 
 // countOwnFailure reports whether this daemon begins to stay out after a failure.
@@ -60,6 +77,8 @@ func (m *Machine) countOwnFailure(now time.Duration, fx *Effects) bool {
 		f.failures = 0
 	}
 	f.failures++
+	f.excusable = false
+	f.backBefore = f.backAt
 	f.backAt = now
 	if f.failures < flapFailures || !m.cfg.Features.Has(evs.FeatureRollCall) {
 		return false

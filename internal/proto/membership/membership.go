@@ -132,6 +132,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	gone := m.prevConf.minus(members)
 	m.lastCauses, m.deaf = m.causes(now, members), set{}
 	m.ring, m.confSet, m.since = conf.ID.New, members, now
+	m.maybeExcuseStall(gone)
 	for _, s := range m.order {
 		r := m.rows[s]
 		if s == 0 {

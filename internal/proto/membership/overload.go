@@ -32,6 +32,7 @@ type overload struct {
 	announced uint8         // level in its last packet to all
 	changedAt time.Duration // when the level last rose or fell, or a sign has confirmed it
 	lateAt    time.Duration // when a timer last ran late
+	absence   time.Duration // how long the daemon had no input before lateAt
 	slowAt    time.Duration // when the token last came late
 	starvedAt time.Duration // when a timer last ran late soon after another late timer
 	ignored   set           // starved daemons whose timers do not count, because the others are a sound majority
@@ -47,6 +48,7 @@ func (m *Machine) HandleLate(now, delay, absence time.Duration, fx *Effects) {
 	}
 	again := now-delay-o.lateAt < calmTime*m.cfg.TokenTimeout
 	o.lateAt = now
+	o.absence = absence
 	if again {
 		m.starve(now, delay)
 	}
