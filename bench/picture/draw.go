@@ -12,7 +12,8 @@ import (
 
 // Lengths are in pixels. Bars have a logarithmic scale.
 const (
-	width     = 740
+	minWidth  = 740
+	labelRoom = 60 // after the longest bar
 	rowHeight = 22
 	axis      = 400 // the x at which both systems are equal
 	tenfold   = 140 // the length of a bar for a ratio of 10
@@ -37,6 +38,7 @@ const head = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %[1]d %[2]d" 
 func draw(repository fs.FS) (string, error) {
 	var body strings.Builder
 	y := rowHeight
+	width := minWidth
 	writeText(&body, "worse strong end", axis-8, y, "Evensong is worse")
 	writeText(&body, "better strong", axis+8, y, "Evensong is better (logarithmic scale)")
 	for _, p := range peers {
@@ -54,15 +56,18 @@ func draw(repository fs.FS) (string, error) {
 			y += rowHeight
 			writeText(&body, "", 20, y, c.label)
 			writeBar(&body, y, ratio)
+			width = max(width, axis+barLength(ratio)+labelRoom)
 		}
 	}
 	return fmt.Sprintf(head, width, y+rowHeight/2, axis) + body.String() + "</svg>\n", nil
 }
 
+func barLength(ratio float64) int { return int(math.Round(tenfold * math.Log10(ratio))) }
+
 func writeBar(w *strings.Builder, y int, ratio float64) {
 	const bar = `  <rect class="%s" x="%d" y="%d" width="%d" height="14"/>` + "\n"
 	times := max(ratio, 1/ratio)
-	length := int(math.Round(tenfold * math.Log10(times)))
+	length := barLength(times)
 	label := fmt.Sprintf("%.1f ×", times)
 	if times >= 10 {
 		label = fmt.Sprintf("%.0f ×", times)
