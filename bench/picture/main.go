@@ -51,7 +51,7 @@ var peers = []peer{
 		{"linearizable reads", port, "linearizable read, 64 callers", 1, 2},
 		{"watch events", port, "watch event", 1, 2},
 		{"lease renewals", port, "lease renewal", 1, 2},
-		{"pause when the leader dies", pauses, "the leader's process dies", 4, 2},
+		{"pause when its leader dies", pauses, "the leader's process dies", 4, 2},
 		{"pause when a follower hangs", pauses, "a member hangs for 1 s", 4, 2},
 	}},
 	{"Raft (hashicorp/raft), in Go programs", []comparison{
@@ -60,7 +60,7 @@ var peers = []peer{
 		{"updates on disk", updates, "on disk, 256 callers", 1, 2},
 		{"linearizable reads", reads, "linearizable, 256 callers", 1, 2},
 		{"the same, with one caller", reads, "linearizable, 1 caller", 1, 2},
-		{"pause when the leader dies", pauses, "the leader's process dies", 3, 1},
+		{"pause when its leader dies", pauses, "the leader's process dies", 3, 1},
 		{"pause when a follower hangs", pauses, "a member hangs for 1 s", 3, 1},
 	}},
 	{"Corosync, with ordered messages", []comparison{
