@@ -113,10 +113,10 @@ func (m *Machine) candidates(now time.Duration) set {
 	return c
 }
 
-// isAhead reports whether r has probably taken the Commit token for which this daemon waits. Among slow daemons, r says
-// so before the token arrives here. A proposal without r would make the representative give up, in each attempt.
+// isAhead reports whether r has probably taken the Commit token for which this daemon waits. If the token is slow or lost,
+// r says so before it arrives here. A proposal without r would make the representative give up, in each attempt.
 func (m *Machine) isAhead(r *row) bool {
-	return r.state == packet.StateForming && m.proposal.has(r.slot) && r.proposal == m.proposal && m.hasSlowPartners()
+	return r.state == packet.StateForming && m.proposal.has(r.slot) && r.proposal == m.proposal
 }
 
 // hasSlowPartners reports whether the timers are stretched, or this gather has starved daemons.

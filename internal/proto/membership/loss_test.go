@@ -161,3 +161,16 @@ func TestToleranceEnds(t *testing.T) {
 	m.tolerant = true
 	c.within(10*time.Second, "LOSSY: vetoes again", func() bool { return m.rows[1].loss.vetoed && m.rows[2].loss.vetoed })
 }
+
+// A member has crashed, and the network loses Commit tokens. The members that wait for a copy keep the earlier holders
+// in their proposals. Otherwise attempts would fail until the daemons give up sound links.
+func TestLostCommitTokensSplitNoRing(t *testing.T) {
+	c := seeded(t, 44, 15)
+	c.Loss = 0.05
+	c.startAll(100 * time.Millisecond)
+	together := func() bool { return c.together(c.all()...) }
+	c.within(8*time.Second, "start", together)
+	c.Pass(time.Second)
+	c.kill(0)
+	c.within(700*time.Millisecond, "LIVE-1", together)
+}
