@@ -94,6 +94,24 @@ func (s *stage) besideFlapping(n int, length, period time.Duration) time.Duratio
 	return pause
 }
 
+// TestRecoveredDaemonSetsNoPace: a daemon has slowed down, and is sound again before its ring has been calm for long.
+func TestRecoveredDaemonSetsNoPace(t *testing.T) {
+	onStage(t, Config{Seed: 1}, 5, func(s *stage) {
+		sound := s.daemons[0]
+		usual := s.tokenTimeoutAt(sound)
+		s.stall(s.daemons[1], 0, 600*ms)
+		s.stall(s.daemons[1], time.Second, 600*ms)
+		s.locked(func() { s.after(3*time.Second, s.daemons[4].crash) })
+		for range 70 {
+			time.Sleep(100 * ms)
+			got := s.tokenTimeoutAt(sound)
+			if got != usual {
+				t.Fatalf("LIVE-13: the token timeout of a sound daemon has grown from %v to %v", usual, got)
+			}
+		}
+	})
+}
+
 func (s *stage) tokenTimeoutAt(d *daemon) (timeout time.Duration) {
 	s.locked(func() { timeout, _ = d.node.Pace(d.clock()) })
 	return timeout

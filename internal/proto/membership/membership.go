@@ -316,6 +316,9 @@ func (m *Machine) sendSoon(now, gap time.Duration, fx *Effects) {
 
 // sendNow sends the packet that fits the state: a Join while gathering, otherwise a probe.
 func (m *Machine) sendNow(now time.Duration, fx *Effects) {
+	if m.hasRecovered(now) {
+		m.keepPace(now)
+	}
 	m.soonAt, m.sentAt = 0, now
 	kind := packet.KindProbe
 	if m.state == StateGather {

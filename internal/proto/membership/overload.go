@@ -36,6 +36,8 @@ type overload struct {
 	slowAt    time.Duration // when the token last came late
 	starvedAt time.Duration // when a timer last ran late soon after another late timer
 	ignored   set           // starved daemons whose timers do not count, because the others are a sound majority
+
+	inMinority bool // a sound majority has ignored the timers of this daemon since it last slowed down
 }
 
 // HandleLate reports that a timer of this daemon has run after its time, by a delay. absence is the time since the
@@ -117,6 +119,7 @@ func (m *Machine) HandleOverdue(now time.Duration) {
 func (m *Machine) slowDown(now time.Duration) bool {
 	o := &m.overload
 	o.changedAt = now
+	o.inMinority = o.inMinority && o.ignored.has(0)
 	if m.cfg.FixedTimers || o.level == maxSlowdown {
 		return false
 	}
@@ -169,6 +172,12 @@ func (m *Machine) maybeSpeedUp(now time.Duration) {
 	m.keepPace(now)
 	// All members get here at about the same time, so they spread their announcements.
 	m.tickAt = min(m.tickAt, now+1+time.Duration(m.rnd.Int64N(int64(m.timers.quickProbe))))
+}
+
+// hasRecovered reports whether this daemon has slowed down as part of a starved minority, and is sound again. Its
+// timers must be normal before it says that it is sound. Otherwise the majority would adopt them (LIVE-13).
+func (m *Machine) hasRecovered(now time.Duration) bool {
+	return m.overload.inMinority && !m.isStarved(now)
 }
 
 // timeoutMillis returns the token timeout in a Join of a daemon at a level of overload. The level is added, so that

@@ -32,6 +32,9 @@ func (m *Machine) Pace() Pace { return m.pace }
 
 // keepPace computes the pace and the timers again.
 func (m *Machine) keepPace(now time.Duration) {
+	if m.hasRecovered(now) {
+		m.overload.level = 0
+	}
 	t := m.cfg.TokenTimeout
 	c := conditions{
 		living: m.timers.living, slowdown: min(m.overload.level, m.overload.announced), fixed: m.cfg.FixedTimers,
@@ -52,9 +55,11 @@ func (m *Machine) keepPace(now time.Duration) {
 	}
 	c.shared = c.slowest
 	c.slowest = max(c.slowest, t<<m.overload.level)
-	if !m.overload.ignored.has(0) {
+	isIgnored := m.overload.ignored.has(0)
+	if !isIgnored {
 		c.shared = c.slowest
 	}
+	m.overload.inMinority = m.overload.level > 0 && (m.overload.inMinority || isIgnored)
 	m.pace = Pace{
 		Slowest: c.slowest, Quickest: c.quickest,
 		Wait: float64(m.timers.token) / float64(t), Repeat: float64(m.timers.token<<c.slowdown) / float64(t),
