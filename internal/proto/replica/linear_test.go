@@ -92,6 +92,16 @@ func newLinear(seed uint64, verbose bool) *linear {
 	return l
 }
 
+// judgedLog has all committed entries of an epoch. No replica may have them: recovered data can begin with a snapshot.
+type judgedLog struct {
+	epoch   data.Epoch
+	entries [][]byte
+}
+
+func (j judgedLog) Epoch() data.Epoch { return j.epoch }
+
+func (j judgedLog) Update(p data.Position) []byte { return updateOf(j.entries[p]) }
+
 // station stores the committed updates of a daemon.
 func (l *linear) station(d int) *station {
 	m, s := l.w.daemons[d].replica, l.stations[d]
@@ -104,7 +114,7 @@ func (l *linear) station(d int) *station {
 		s.notedEpoch, s.noted = m.Epoch(), 0
 	}
 	for ; s.noted < m.Committed(); s.noted++ {
-		l.history.Commit(m, s.noted)
+		l.history.Commit(judgedLog{m.Epoch(), l.w.committed[m.Epoch()]}, s.noted)
 	}
 	return s
 }
@@ -301,8 +311,16 @@ func (l *linear) frames(u *user) {
 
 // finish lets the programs read everything after the faults.
 func (l *linear) finish() {
+	l.w.heal()
+	l.runPrograms()
+}
+
+// runPrograms lets the programs work without faults, and read everything.
+func (l *linear) runPrograms() {
 	w := l.w
-	w.heal()
+	if w.healed && w.recoveries > 0 {
+		l.deleteInherited()
+	}
 	for i := range 24 {
 		for _, u := range l.users {
 			for range 4 {
@@ -320,6 +338,34 @@ func (l *linear) finish() {
 		for d := range w.daemons {
 			l.serve(d)
 		}
+	}
+}
+
+// deleteInherited deletes the programs' space after a recovery, before they continue. Package testlinear expects each
+// epoch to begin empty. The judge of operator_test.go checks the inherited entries.
+func (l *linear) deleteInherited() {
+	const id = 1 << 62 // no other client registers with it
+	w := l.w
+	d := slices.IndexFunc(w.daemons, func(dm daemon) bool { return dm.epoch.IsRecovered() })
+	dm := &w.daemons[d]
+	commit := func() {
+		for range 10 {
+			w.pass(retransmit) // direct acknowledgments can be lost
+			w.settle(dm.c, 2)
+		}
+	}
+	w.send(d, data.AppendRules(nil, 2)) // rules 1 cannot delete a space
+	w.send(d, data.AppendRegister(nil, id))
+	commit()
+	o := data.Operation{Client: dm.state.Registration(id), Number: 1, Space: "linear"}
+	trim := data.Write{Do: data.WriteTrim, Kind: data.Log, Object: "s", End: "~"}
+	w.send(d, o.AppendTransact(nil, nil, []data.Write{trim})) // a state machine protects its space
+	o.Number++
+	w.send(d, o.AppendTransact(nil, nil, []data.Write{data.DeleteSpace()}))
+	commit()
+	outcome := dm.state.Answer(o.Client, o.Number).Outcome
+	if outcome != data.Done {
+		w.fail("LIVE: the delete of the inherited space has the outcome %q", outcome)
 	}
 }
 
@@ -391,5 +437,32 @@ func TestLinear(t *testing.T) {
 	t.Logf("%d operations joined a shared update, %d were refused", joined.Load(), refused.Load())
 	if testseed.Several() && (ended.Load() == 0 || joined.Load() == 0 || latest.Load() == 0 || pages.Load() == 0) {
 		t.Error("the programs did nothing")
+	}
+}
+
+// Programs go on after all voters but one have lost their data, and an operator has recovered it. The remaining
+// log begins with a snapshot.
+func TestLinearAfterRecovery(t *testing.T) {
+	var recoveries atomic.Uint64
+	testseed.Each(t, 10, 200, func(seed uint64) string {
+		l := newLinear(seed, false)
+		w := l.w
+		l.runPrograms()
+		w.compact(0)
+		for d := 1; d < len(w.daemons); d++ {
+			w.daemons[d].disk = nil
+			w.crash(d)
+		}
+		w.settleRivals(w.regroup(1<<len(w.daemons) - 1))
+		recoveries.Add(uint64(w.recoveries))
+		l.runPrograms()
+		err := l.history.Check()
+		if err != nil {
+			w.fail("%v", err)
+		}
+		return w.bad
+	})
+	if testseed.Several() && recoveries.Load() == 0 {
+		t.Error("no operator has recovered data")
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/bits"
 	"slices"
+	"strings"
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
@@ -119,6 +120,34 @@ func (w *world) settleRivals(c *conf) {
 		w.settle(c, 10)
 	}
 	w.mustCommit(c)
+}
+
+// stranded returns the members that have given up their logs for an operator's choice, which no member has brought.
+// They do not count for their old data: see TestChoiceOutlastsItsDonor.
+func (w *world) stranded(c *conf) (set uint8) {
+	if c.members&(w.older|w.released) != 0 {
+		return 0
+	}
+	brought := slices.Collect(maps.Values(c.brought))
+	for d := range c.brought {
+		epoch := w.daemons[d].replica.boundTo
+		_, chosen := w.chosen[epoch]
+		if chosen && !slices.Contains(brought, epoch) {
+			set |= 1 << d
+		}
+	}
+	return set
+}
+
+// settleStranded requires that waiting replicas name the absent choice, and that updates commit after another one.
+func (w *world) settleStranded(c *conf) {
+	w.settle(c, 20)
+	m := w.daemons[bits.TrailingZeros8(c.members)].replica
+	why := m.WhyWaiting()
+	if m.State() == StateWaiting && !strings.Contains(why, "has chosen the data of a daemon that is not connected") {
+		w.fail("LIVE: the chosen data is absent, and the replicas say %q", why)
+	}
+	w.settleRivals(c)
 }
 
 // inherit starts the data that an operator has chosen. The updates in the copy of the chosen daemon count as committed.

@@ -373,8 +373,11 @@ func (m *Machine) Entry(p data.Position) (update []byte, ok bool) {
 
 // Update returns the update that package data applies for the entry at a position; nil: there is none. The bytes stay
 // valid, and must not be changed.
-func (m *Machine) Update(p data.Position) []byte {
-	switch e := m.log.at(p); kind(e[0]) {
+func (m *Machine) Update(p data.Position) []byte { return updateOf(m.log.at(p)) }
+
+// updateOf returns the update that package data applies for an entry; nil: there is none.
+func updateOf(e []byte) []byte {
+	switch kind(e[0]) {
 	case kindUpdate:
 		return e[1:]
 	case kindBegin:

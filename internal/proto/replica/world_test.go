@@ -836,6 +836,12 @@ func (w *world) heal() {
 		}
 		for w.step(d) {
 		}
+	}
+	stranded := w.stranded(c)
+	for d := range w.daemons {
+		if (set&^stranded)&(1<<d) == 0 {
+			continue
+		}
 		m := w.daemons[d].replica
 		e := m.logSummary()
 		here[Voter{Name: w.names[d]}], updates = true, updates || !e.blank || !m.checks && e.length > 1
@@ -889,6 +895,10 @@ func (w *world) heal() {
 	}
 	if w.isContested(set, &best) {
 		return // only an operator may give up one of the two
+	}
+	if stranded != 0 && count(best.list.Voters, voting) < best.list.need() {
+		w.settleStranded(c)
+		return
 	}
 	var first, last []Voter
 	for _, name := range w.voters {
