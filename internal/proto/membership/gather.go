@@ -105,18 +105,22 @@ func (m *Machine) candidates(now time.Duration) set {
 		if s == 0 || !r.usable() || r.refused || r.kept || now < r.vetoUntil || r.loss.vetoed || r.barred {
 			continue
 		}
-		if !m.settled && m.expected.has(s) ||
-			m.settled && (r.state == packet.StateGather || m.isAhead(r)) && now-r.rowAt <= m.timers.gather {
+		counts := m.expected.has(s)
+		if m.settled {
+			counts = (r.state == packet.StateGather || m.isAhead(now, r)) && now-r.rowAt <= m.timers.gather
+		}
+		if counts {
 			c.add(s)
 		}
 	}
 	return c
 }
 
-// isAhead reports whether r has probably taken the Commit token for which this daemon waits. If the token is slow or lost,
-// r says so before it arrives here. A proposal without r would make the representative give up, in each attempt.
-func (m *Machine) isAhead(r *row) bool {
-	return r.state == packet.StateForming && m.proposal.has(r.slot) && r.proposal == m.proposal
+// isAhead reports whether r has probably taken the Commit token for which this daemon waits. If the token is slow or
+// lost, the probe of r arrives first. A proposal without r would make the representative give up, in each attempt.
+func (m *Machine) isAhead(now time.Duration, r *row) bool {
+	mayWait := now < m.courtUntil || m.hasSlowPartners()
+	return r.state == packet.StateForming && m.proposal.has(r.slot) && r.proposal == m.proposal && mayWait
 }
 
 // hasSlowPartners reports whether the timers are stretched, or this gather has starved daemons.

@@ -37,7 +37,13 @@ type overload struct {
 	starvedAt time.Duration // when a timer last ran late soon after another late timer
 	ignored   set           // starved daemons whose timers do not count, because the others are a sound majority
 
-	inMinority bool // a sound majority has ignored the timers of this daemon since it last slowed down
+	inMinority bool // this daemon has stalled, and a sound majority has ignored its longer timers
+}
+
+// confirm takes a sign that the longer timers are needed. Without a sound majority, the whole ring needs them.
+func (o *overload) confirm(now time.Duration) {
+	o.changedAt = now
+	o.inMinority = o.inMinority && o.ignored.has(0)
 }
 
 // HandleLate reports that a timer of this daemon has run after its time, by a delay. absence is the time since the
@@ -69,7 +75,7 @@ func (m *Machine) starve(now, delay time.Duration) {
 	if delay >= m.timers.token<<o.level/lateParts {
 		m.slowDown(now)
 	} else if delay >= m.timers.token<<o.level/(2*lateParts) {
-		o.changedAt = now // half of these timers would be too short
+		o.confirm(now) // half of these timers would be too short
 	}
 }
 
@@ -79,7 +85,7 @@ func (m *Machine) HandleTokenWait(now, wait, timeout time.Duration) {
 	if wait <= timeout/4 || m.hasStarvedMinority(now, m.confSet) {
 		return
 	}
-	o.changedAt = now // with half of the timeout, the token would be slow
+	o.confirm(now) // with half of the timeout, the token would be slow
 	if wait <= timeout/2 {
 		return
 	}
@@ -118,12 +124,11 @@ func (m *Machine) HandleOverdue(now time.Duration) {
 // slowDown doubles the timers, and reports whether they could grow.
 func (m *Machine) slowDown(now time.Duration) bool {
 	o := &m.overload
-	o.changedAt = now
-	o.inMinority = o.inMinority && o.ignored.has(0)
+	o.confirm(now)
 	if m.cfg.FixedTimers || o.level == maxSlowdown {
 		return false
 	}
-	if o.level == o.announced { // the others must follow each step
+	if o.level <= o.announced { // the others must follow each step
 		o.level++
 		m.keepPace(now)
 		m.announceSoon(now)
@@ -174,8 +179,8 @@ func (m *Machine) maybeSpeedUp(now time.Duration) {
 	m.tickAt = min(m.tickAt, now+1+time.Duration(m.rnd.Int64N(int64(m.timers.quickProbe))))
 }
 
-// hasRecovered reports whether this daemon has slowed down as part of a starved minority, and is sound again. Its
-// timers must be normal before it says that it is sound. Otherwise the majority would adopt them (LIVE-13).
+// hasRecovered reports whether this daemon has stalled beside a sound majority, and is sound again. Its timers must be
+// normal before it says that it is sound. Otherwise the majority would adopt them (LIVE-13).
 func (m *Machine) hasRecovered(now time.Duration) bool {
 	return m.overload.inMinority && !m.isStarved(now)
 }

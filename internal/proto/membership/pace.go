@@ -59,7 +59,8 @@ func (m *Machine) keepPace(now time.Duration) {
 	if !isIgnored {
 		c.shared = c.slowest
 	}
-	m.overload.inMinority = m.overload.level > 0 && (m.overload.inMinority || isIgnored)
+	stalledAlone := isIgnored && now-m.overload.lateAt < calmTime*t
+	m.overload.inMinority = m.overload.level > 0 && (m.overload.inMinority || stalledAlone)
 	m.pace = Pace{
 		Slowest: c.slowest, Quickest: c.quickest,
 		Wait: float64(m.timers.token) / float64(t), Repeat: float64(m.timers.token<<c.slowdown) / float64(t),
