@@ -55,6 +55,7 @@ func (m *Machine) HandleJoin(now time.Duration, from netip.AddrPort, probe bool,
 func (m *Machine) takeJoin(now time.Duration, r *row, from netip.AddrPort, probe bool, j *packet.Join, fx *Effects) []int {
 	if now-r.spokeAt > m.windowOf(r) {
 		r.forgive() // a link that was away counts as a new link
+		r.loss.since = now
 	}
 	silence := time.Duration(0)
 	if r.spokeAt != never {

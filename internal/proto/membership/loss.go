@@ -17,7 +17,7 @@ import (
 // A faulty host usually spoils all its links. If only some were given up, the cliques could divide the sound daemons.
 // So a daemon that finds a bad link gives up its merely poor links, too. A failed link between other daemons is weaker
 // evidence. It has that effect only on the links to its ends. In a majority ring, a daemon doubts one end only if
-// its own link from the other end is sound.
+// its own link from the other end is sound, and few links lose packets.
 
 const (
 	// outageMisses in a row are an outage, which says nothing about the link.
@@ -30,6 +30,8 @@ const (
 	maxPoor = 36
 	// doubtTime is for how many token timeouts after the failure of a link the poor links of its ends are given up.
 	doubtTime = 4
+	// maxFaultyHosts is how many daemons can lose packets before the network is the likelier cause.
+	maxFaultyHosts = 2
 	// soundRun packets without a gap end a veto.
 	soundRun = 8
 	// lossPatience is how many token timeouts the vetoes may leave all daemons without a majority. With 4, a lossy
@@ -44,6 +46,7 @@ type loss struct {
 	vetoed    bool
 	oneRow    bool          // the last packet had one row, and so perhaps an older version (brief.go)
 	lasting   bool          // a score has reached its maximum, so the veto outlasts the doubt
+	since     time.Duration // the first packet after a long silence
 	doubted   time.Duration // a link of this daemon has failed, by the row of a member; that counts until then
 	blamed    time.Duration // like doubted, but the link's other end reaches this daemon without loss
 }
@@ -143,25 +146,47 @@ func (m *Machine) vetoLossy(now time.Duration, trigger *row, fx *Effects) bool {
 func (m *Machine) noteFailedLinks(now time.Duration, q *row) {
 	unheard := m.confSet.minus(q.heard)
 	member := m.confSet.has(q.slot) && q.ring == m.ring
-	foreign := m.isMinority(m.confSet) && !m.confSet.has(q.slot) && q.heard.has(0)
+	isNew := now-q.loss.since < doubtTime*m.cfg.TokenTimeout // after a split, q hears the members only one by one
+	foreign := m.isMinority(m.confSet) && !m.confSet.has(q.slot) && q.heard.has(0) && !isNew
 	if !member && !foreign || unheard.empty() {
 		return
 	}
+	mayBlame := !m.isLossWidespread(now)
 	for _, s := range m.order {
 		r := m.rows[s]
-		if unheard.has(s) && r.usable() && (s == 0 || now-r.spokeAt <= m.timers.gather) {
-			m.doubt(now, q, r)
-			m.doubt(now, r, q)
+		isAlive := r.usable() && (s == 0 || now-r.spokeAt <= m.timers.gather)
+		if !unheard.has(s) || !isAlive {
+			continue
+		}
+		if mayBlame {
+			m.maybeBlame(now, q, r)
+			m.maybeBlame(now, r, q)
+		}
+		if member {
+			q.loss.doubted = now + doubtTime*m.cfg.TokenTimeout
+			r.loss.doubted = q.loss.doubted
 		}
 	}
 }
 
-// doubt doubts r, whose link to another daemon has failed.
-func (m *Machine) doubt(now time.Duration, r, other *row) {
-	r.loss.doubted = now + doubtTime*m.cfg.TokenTimeout
+// maybeBlame blames r for its failed link to another daemon, if that one reaches this daemon without loss.
+func (m *Machine) maybeBlame(now time.Duration, r, other *row) {
 	if other.slot != 0 && other.loss.poor == 0 {
-		r.loss.blamed = r.loss.doubted
+		r.loss.blamed = now + doubtTime*m.cfg.TokenTimeout
 	}
+}
+
+// isLossWidespread reports whether the packets of many living daemons get lost. Many links are then poor by chance, and
+// each veto would be the evidence for several further ones.
+func (m *Machine) isLossWidespread(now time.Duration) bool {
+	lossy := 0
+	for _, s := range m.order {
+		r := m.rows[s]
+		if r.loss.poor > 0 && r.usable() && now-r.spokeAt <= m.windowOf(r) {
+			lossy++
+		}
+	}
+	return lossy > maxFaultyHosts
 }
 
 // isMinority reports whether some daemons are at most half of those in the file.

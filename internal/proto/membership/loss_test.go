@@ -3,6 +3,7 @@
 package membership
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -173,4 +174,46 @@ func TestLostCommitTokensSplitNoRing(t *testing.T) {
 	c.Pass(time.Second)
 	c.kill(0)
 	c.within(700*time.Millisecond, "LIVE-1", together)
+}
+
+// lightlyLossy returns a ring of listed daemons, with 10 % loss on all links. Some links seem poor at any moment.
+func lightlyLossy(t *testing.T, seed uint64, daemons int) *cluster {
+	var names []string
+	for i := range daemons {
+		names = append(names, fmt.Sprintf("d%02d", i))
+	}
+	c := newCluster(t, seed, daemons)
+	c.quiet = true
+	c.allOffer()
+	c.tweak = func(_ int, cfg *Config) { cfg.Listed = names }
+	c.startAll(100 * time.Millisecond)
+	c.Pass(time.Second)
+	c.Loss = 0.1
+	c.Pass(5 * time.Second)
+	return c
+}
+
+func TestSplitHealsDespiteLightLoss(t *testing.T) {
+	for seed := range testseed.Of(t, 2, 20) {
+		for _, daemons := range []int{5, 14} {
+			c := lightlyLossy(t, seed, daemons)
+			c.Cut = halves(daemons / 2)
+			c.Pass(4 * time.Second)
+			c.Cut = nil
+			c.within(4*time.Second, "LOSSY", func() bool { return c.together(c.all()...) })
+		}
+	}
+}
+
+// One failed link must not begin a chain of vetoes.
+func TestFailedLinkBesideLightLoss(t *testing.T) {
+	for seed := range testseed.Of(t, 2, 10) {
+		c := lightlyLossy(t, seed, 14)
+		c.Cut = func(from, to int) bool { return from == 3 && to == 9 }
+		c.Pass(6 * time.Second)
+		n := c.vetoes()
+		if n > 0 {
+			t.Errorf("seed %d: LOSSY: %d vetoes of links that are as good as all others", seed, n)
+		}
+	}
 }
