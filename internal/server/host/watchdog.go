@@ -29,6 +29,7 @@ type watchdog struct {
 	stats *Stats
 
 	mu      sync.Mutex // guards the figures of stalls
+	endedAt time.Time  // of the last stall
 	resting atomic.Bool
 	up      chan struct{}
 }
@@ -82,7 +83,9 @@ func (w *watchdog) overslept(over time.Duration) {
 	if int64(over) > w.stats.longestStall.Load() {
 		w.stats.longestStall.Store(int64(over))
 	}
-	if over > w.limit() {
+	isNew := time.Since(w.endedAt) > w.limit() // the loop and the watchdog can notice the same stall
+	if over > w.limit() && isNew {
+		w.endedAt = time.Now()
 		w.stats.stalls.Add(1)
 		w.stats.lastStall.Store(int64(over))
 		w.late(over)
