@@ -24,6 +24,9 @@ func (j *inquiry) advice(f *Finding) string {
 			if j.of[peer] == nil {
 				return "start " + peer + " or repair its network, and ask again: its own events often decide"
 			}
+			if j.silence(peer) != nil {
+				return "check whether the process of " + peer + " has paused, and ask again; otherwise " + network
+			}
 		}
 		return network
 	}

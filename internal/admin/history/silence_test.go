@@ -34,3 +34,14 @@ func TestSilence(t *testing.T) {
 		}
 	}
 }
+
+// A daemon that has just woken up can answer before it has recorded its stall.
+func TestAdviceAfterSilence(t *testing.T) {
+	got := causesOfLast([]told{
+		{"a", 1000, Event{Kind: Silence, Ring: "2.x", Daemons: []string{"c"}}},
+		without("a", 1001, "3.a", membership.ReasonVanished, "c"),
+	}, nil)
+	if len(got) != 1 || !strings.Contains(got[0].Advice, "the process of c") {
+		t.Errorf("got %+v, want advice about the process of c", got)
+	}
+}
