@@ -34,8 +34,9 @@ type flapping struct {
 	failures     int
 	countedAt    time.Duration // the end of the last stall that has counted
 	backAt       time.Duration // the last failure, or the return after it
-	accusedAt    time.Duration // when a roll call last accused this daemon
-	accusedIn    evs.RingID    // and on which ring
+	accusedAt    time.Duration // when a roll call last accused this daemon, or its prompt return after that
+	accusedIn    evs.RingID    // the ring of that accusation
+	isReturning  bool          // the daemon has installed no ring with others since then
 	byAccusation bool          // the last failure was such an accusation
 	excusable    bool          // the last failure was a short stall, and the change has not ended yet
 	backBefore   time.Duration // backAt without the last failure
@@ -119,6 +120,7 @@ func (m *Machine) HandleAccused(now time.Duration, fx *Effects) {
 	quick := now-f.accusedAt < m.cfg.TokenTimeout*quickVerdicts/2
 	f.accusedAt = now
 	f.accusedIn = m.ring
+	f.isReturning = true
 	if !quick || now-f.countedAt <= m.cfg.TokenTimeout/watchParts { // one stall counts once
 		return
 	}
@@ -127,6 +129,19 @@ func (m *Machine) HandleAccused(now time.Duration, fx *Effects) {
 	out := m.countOwnFailure(now, fx)
 	if out {
 		m.withdraw(now, fx)
+	}
+}
+
+// noteReturn runs at an install. The gap to the next accusation counts from the return, because a starved daemon can
+// need most of that gap to merge (LIVE-12).
+func (m *Machine) noteReturn(now time.Duration) {
+	f := &m.flapping
+	if !f.isReturning || m.confSet.len() == 1 {
+		return
+	}
+	f.isReturning = false
+	if now-f.accusedAt < calmTime*m.cfg.TokenTimeout {
+		f.accusedAt = now
 	}
 }
 

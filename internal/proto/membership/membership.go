@@ -133,6 +133,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	m.lastCauses, m.deaf = m.causes(now, members), set{}
 	m.ring, m.confSet, m.since = conf.ID.New, members, now
 	m.maybeExcuseStall(gone)
+	m.noteReturn(now)
 	for _, s := range m.order {
 		r := m.rows[s]
 		if s == 0 {
