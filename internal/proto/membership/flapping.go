@@ -36,7 +36,7 @@ type flapping struct {
 	backAt       time.Duration // the last failure, or the return after it
 	accusedAt    time.Duration // when a roll call last accused this daemon, or its prompt return after that
 	accusedIn    evs.RingID    // the ring of that accusation
-	isReturning  bool          // the daemon has installed no ring with others since then
+	isReturning  bool          // the daemon has installed no majority ring since then
 	byAccusation bool          // the last failure was such an accusation
 	excusable    bool          // the last failure was a short stall, and the change has not ended yet
 	backBefore   time.Duration // backAt without the last failure
@@ -136,7 +136,7 @@ func (m *Machine) HandleAccused(now time.Duration, fx *Effects) {
 // need most of that gap to merge (LIVE-12).
 func (m *Machine) noteReturn(now time.Duration) {
 	f := &m.flapping
-	if !f.isReturning || m.confSet.len() == 1 {
+	if !f.isReturning || !m.isMajority(m.confSet) {
 		return
 	}
 	f.isReturning = false
