@@ -34,7 +34,7 @@ type flapping struct {
 	failures     int
 	countedAt    time.Duration // the end of the last stall that has counted
 	backAt       time.Duration // the last failure, or the return after it
-	accusedAt    time.Duration // when a roll call last accused this daemon, or its prompt return after that
+	accusedAt    time.Duration // the last accusation by a roll call, or the return if that followed within calmTime
 	accusedIn    evs.RingID    // the ring of that accusation
 	isReturning  bool          // the daemon has installed no majority ring since then
 	byAccusation bool          // the last failure was such an accusation

@@ -16,8 +16,8 @@ import (
 //
 // A faulty host usually spoils all its links. If only some were given up, the cliques could divide the sound daemons.
 // So a daemon that finds a bad link gives up its merely poor links, too. A failed link between other daemons is weaker
-// evidence. It has that effect only on the links to its ends. In a majority ring, a daemon doubts one end only if
-// its own link from the other end is sound, and few links lose packets.
+// evidence. It has that effect only on the links to its ends. A minority ring doubts both ends of a failed link between
+// its members. Otherwise a daemon blames one end only if the other reaches it without loss, and few links lose packets.
 
 const (
 	// outageMisses in a row are an outage, which says nothing about the link.
@@ -46,7 +46,7 @@ type loss struct {
 	vetoed    bool
 	oneRow    bool          // the last packet had one row, and so perhaps an older version (brief.go)
 	lasting   bool          // a score has reached its maximum, so the veto outlasts the doubt
-	since     time.Duration // the first packet after a long silence
+	since     time.Duration // when the first packet after a long silence arrived
 	doubted   time.Duration // a link of this daemon has failed, by the row of a member; that counts until then
 	blamed    time.Duration // like doubted, but the link's other end reaches this daemon without loss
 }
@@ -141,7 +141,7 @@ func (m *Machine) vetoLossy(now time.Duration, trigger *row, fx *Effects) bool {
 	return member != nil
 }
 
-// noteFailedLinks doubts both ends of each link on which q does not hear a member that is alive. q is a member, or a
+// noteFailedLinks judges both ends of each link on which q does not hear a member that is alive. q is a member, or a
 // foreign daemon that hears this one while it lacks a majority: that link may keep a majority apart.
 func (m *Machine) noteFailedLinks(now time.Duration, q *row) {
 	unheard := m.confSet.minus(q.heard)
@@ -169,7 +169,7 @@ func (m *Machine) noteFailedLinks(now time.Duration, q *row) {
 	}
 }
 
-// maybeBlame blames r for its failed link to another daemon, if that one reaches this daemon without loss.
+// maybeBlame blames r for its failed link to other, if this daemon receives the packets of other without loss.
 func (m *Machine) maybeBlame(now time.Duration, r, other *row) {
 	if other.slot != 0 && other.loss.poor == 0 {
 		r.loss.blamed = now + doubtTime*m.cfg.TokenTimeout

@@ -37,13 +37,13 @@ type overload struct {
 	starvedAt time.Duration // when a timer last ran late soon after another late timer
 	ignored   set           // starved daemons whose timers do not count, because the others are a sound majority
 
-	inMinority bool // this daemon has stalled, and a sound majority has ignored its longer timers
+	wasIgnored bool // this daemon has stalled, and a sound majority has ignored its longer timers
 }
 
-// confirm takes a sign that the longer timers are needed. Without a sound majority, the whole ring needs them.
+// confirm records that the longer timers are still needed. Without a sound majority, it cancels their early reset.
 func (o *overload) confirm(now time.Duration) {
 	o.changedAt = now
-	o.inMinority = o.inMinority && o.ignored.has(0)
+	o.wasIgnored = o.wasIgnored && o.ignored.has(0)
 }
 
 // HandleLate reports that a timer of this daemon has run after its time, by a delay. absence is the time since the
@@ -182,7 +182,7 @@ func (m *Machine) maybeSpeedUp(now time.Duration) {
 // hasRecovered reports whether this daemon has stalled beside a sound majority, and is sound again. Its timers must be
 // normal before it says that it is sound. Otherwise the majority would adopt them (LIVE-13).
 func (m *Machine) hasRecovered(now time.Duration) bool {
-	return m.overload.inMinority && !m.isStarved(now)
+	return m.overload.wasIgnored && !m.isStarved(now)
 }
 
 // timeoutMillis returns the token timeout in a Join of a daemon at a level of overload. The level is added, so that

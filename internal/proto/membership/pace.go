@@ -60,7 +60,7 @@ func (m *Machine) keepPace(now time.Duration) {
 		c.shared = c.slowest
 	}
 	stalledAlone := isIgnored && now-m.overload.lateAt < calmTime*t
-	m.overload.inMinority = m.overload.level > 0 && (m.overload.inMinority || stalledAlone)
+	m.overload.wasIgnored = m.overload.level > 0 && (m.overload.wasIgnored || stalledAlone)
 	m.pace = Pace{
 		Slowest: c.slowest, Quickest: c.quickest,
 		Wait: float64(m.timers.token) / float64(t), Repeat: float64(m.timers.token<<c.slowdown) / float64(t),

@@ -88,7 +88,7 @@ type gathering struct {
 	proposal   set           // the membership that I would agree to; contains me
 	sought     set           // all daemons expected or proposed in this gather or attempt
 	settled    bool          // the consensus timer has run out: only daemons that gather are candidates
-	courtUntil time.Duration // until then a settled proposal gives way to a configuration that could take us in
+	courtUntil time.Duration // until then a settled proposal waits for other daemons: see isCourted and isAhead
 	hold       bool          // first gather of this incarnation: wait for the configured peers
 	holdPeers  int           // the most daemons that this one has heard during that wait
 	isolated   bool          // I am the failing member: alone in the next configuration

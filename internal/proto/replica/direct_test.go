@@ -203,7 +203,8 @@ func TestDirectRead(t *testing.T) {
 	var late, out Effects
 	d.Advance(d.Deadline(), &late)
 	wantSends(t, "a late answer", &late, 1, 0)
-	if err := d.HandleMessage(r.now(), r.now(), "d", late.Sends[0].Payload, &out); err != nil || len(out.ReadIndexes) != 1 || d.Reading() {
+	err := d.HandleMessage(r.now(), r.now(), "d", late.Sends[0].Payload, &out)
+	if err != nil || len(out.ReadIndexes) != 1 || d.Reading() {
 		t.Errorf("the ordered read gets %v, %v", out.ReadIndexes, err)
 	}
 }
@@ -236,7 +237,8 @@ func (r *ringOf) orderedIndex(m *Machine) data.Position {
 	if len(read.Sends) != 1 || read.Sends[0].Service != evs.Safe {
 		r.t.Fatalf("DATA-2: the read sends %+v", read)
 	}
-	if err := m.HandleMessage(r.now(), r.now(), m.cfg.Me, read.Sends[0].Payload, &out); err != nil || len(out.ReadIndexes) != 1 {
+	err := m.HandleMessage(r.now(), r.now(), m.cfg.Me, read.Sends[0].Payload, &out)
+	if err != nil || len(out.ReadIndexes) != 1 {
 		r.t.Fatalf("the read gets %v, %v", out.ReadIndexes, err)
 	}
 	return out.ReadIndexes[0].Position

@@ -92,7 +92,7 @@ func newLinear(seed uint64, verbose bool) *linear {
 	return l
 }
 
-// judgedLog has all committed entries of an epoch. No replica may have them: recovered data can begin with a snapshot.
+// judgedLog has all committed entries of an epoch. A replica can lack some: recovered data can begin with a snapshot.
 type judgedLog struct {
 	epoch   data.Epoch
 	entries [][]byte

@@ -139,7 +139,7 @@ func (w *world) stranded(c *conf) (set uint8) {
 	return set
 }
 
-// settleStranded requires that waiting replicas name the absent choice, and that updates commit after another one.
+// settleStranded requires that waiting replicas name the absent choice, and that updates commit after a new choice.
 func (w *world) settleStranded(c *conf) {
 	w.settle(c, 20)
 	m := w.daemons[bits.TrailingZeros8(c.members)].replica

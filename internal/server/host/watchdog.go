@@ -29,7 +29,7 @@ type watchdog struct {
 	stats *Stats
 
 	mu      sync.Mutex // guards the figures of stalls
-	endedAt time.Time  // of the last stall
+	endedAt time.Time  // when the last counted stall ended
 	resting atomic.Bool
 	up      chan struct{}
 }

@@ -13,7 +13,8 @@ func TestStallCountsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var stats Stats
 		reports := 0
-		w := newWatchdog(func() time.Duration { return 100 * time.Millisecond }, &stats, func(time.Duration) { reports++ })
+		limit := func() time.Duration { return 100 * time.Millisecond }
+		w := newWatchdog(limit, &stats, func(time.Duration) { reports++ })
 		for range 2 {
 			time.Sleep(time.Second)
 			w.overslept(900 * time.Millisecond)
