@@ -107,9 +107,12 @@ func TestStableStorage(t *testing.T) {
 		})
 		// A failing disk is reported, not hidden.
 		if os.Getuid() == 0 {
-			os.RemoveAll(dir)
+			err = os.Rename(dir, dir+".gone") // a removal would race with the daemon's other files
 		} else {
-			os.Chmod(dir, 0o500)
+			err = os.Chmod(dir, 0o500)
+		}
+		if err != nil {
+			t.Fatal(err)
 		}
 		u.Write([]byte("store"))
 		eventually(t, h, "failed", func() bool { return m.stored[6] != nil })
