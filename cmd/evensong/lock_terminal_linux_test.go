@@ -63,8 +63,10 @@ var dialogs = []dialog{
 	{name: "shell", lines: []string{
 		"$W env PS1=inner bash --norc\n", "inner", worker + "\n", "ready", ctrlC, "inner", "exit 3\n", prompt,
 		status, "status 3"}},
+	// The job polls for its trap: if the signal comes just before read blocks, dash runs the trap only after the input.
 	{name: "Ctrl-C survived", own: true, lines: []string{
-		`$W sh -c 'trap "echo caught" INT; echo ready; until read a; do :; done; exit $a'` + "\n", "ready",
+		`$W sh -c 'trap c=caught INT; c=; echo ready; until [ $c ]; do sleep 0.05; done; echo $c; ` +
+			`until read a; do :; done; exit $a'` + "\n", "ready",
 		ctrlC, "caught", "3\n", prompt, status, "status 3"}},
 }
 
