@@ -11,7 +11,7 @@ import (
 
 func TestMutantsMatch(t *testing.T) { testmutant.Match(t) }
 
-func TestMutants(t *testing.T) { testmutant.Run(t, "Test(Far|Large).*") }
+func TestMutants(t *testing.T) { testmutant.Run(t, "Test(Far|Large|DeadPath).*") }
 
 // farNet returns an idle ring of four members with the settings of a wide area, and a given rotation time.
 func farNet(t *testing.T, rotation time.Duration, tuneFar int) *net {

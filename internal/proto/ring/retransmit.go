@@ -21,7 +21,8 @@ func (m *Machine) answer(t *packet.Token, fx *Effects) int {
 	}
 	sent := 0 // units
 	var left []packet.Range
-	tries := 0 // retransmissions that may be in vain
+	failed := 0 // packets that are requested after two answers of this member
+	tries := 0  // retransmissions that may be in vain
 	if m.accepted/uint64(m.n)%vainVisits == 0 {
 		tries = 1
 	}
@@ -31,9 +32,16 @@ func (m *Machine) answer(t *packet.Token, fx *Effects) int {
 			if n <= m.line.stable {
 				continue // every member has it, and may have forgotten it
 			}
+			if m.repair.answered[n].times > 1 {
+				failed++
+			}
 			p := m.Packet(n)
 			vain := m.stuck.rotations >= vainRotations || !m.cfg.Parts && m.repair.answered[n].times > 1
 			if p == nil || sent >= m.cfg.GlobalWindow || m.restsFrom(n) || vain && tries == 0 {
+				left = addRange(left, n)
+				continue
+			}
+			if m.yield(n) {
 				left = addRange(left, n)
 				continue
 			}
@@ -46,6 +54,9 @@ func (m *Machine) answer(t *packet.Token, fx *Effects) int {
 			sent += m.units(len(p.Buf))
 			fx.Retried++
 		}
+	}
+	if failed >= deadPathPackets && m.n > 2 {
+		m.repair.yieldsUntil = m.accepted + yieldRotations*uint64(m.n)
 	}
 	t.RTR = append(t.RTR[:0], left...)
 	return sent
@@ -62,9 +73,17 @@ const (
 // longestRest bounds the pause between retransmissions of one packet: at most two to this power rotations.
 const longestRest = 3
 
+// A member probably has a dead path if one token requests deadPathPackets that it has retransmitted twice. It then
+// yields for yieldRotations.
+const (
+	deadPathPackets = 8
+	yieldRotations  = 100
+)
+
 // repair is the state of retransmissions.
 type repair struct {
-	answered     map[seq.Num]reply // packets that this member retransmitted (P-11)
+	answered     map[seq.Num]reply // packets that this member retransmitted or yielded (P-11)
+	yieldsUntil  uint64            // a token sequence, see yield
 	sinceReorder int               // visits since the network reordered packets, up to reorderVisits
 	sinceLoss    int               // visits since a sign of loss, up to lossVisits
 }
@@ -82,6 +101,18 @@ type reply struct {
 func (m *Machine) restsFrom(n seq.Num) bool {
 	r, ok := m.repair.answered[n]
 	return ok && m.n > 2 && m.accepted < r.visit+uint64(m.n)<<r.times
+}
+
+// yield leaves the first request for n to the others if this member probably has a dead path, and reports that.
+// Otherwise each such member would retransmit every packet twice in vain (LIVE-9). If nobody else answers, this member
+// does so one rotation later.
+func (m *Machine) yield(n seq.Num) bool {
+	_, isKnown := m.repair.answered[n]
+	if isKnown || m.accepted >= m.repair.yieldsUntil {
+		return false
+	}
+	m.repair.answered[n] = reply{visit: m.accepted}
+	return true
 }
 
 // resend retransmits p for the times-th time. The second time, the group address or the length may be the reason for

@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package ring
+
+import (
+	"testing"
+	"time"
+
+	"evensong/internal/proto/packet"
+)
+
+// LIVE-9: members with dead paths do not retransmit each packet in vain. Member 3 sends. It cannot reach member 5, and
+// neither can members 0 and 1, which see the requests first.
+func TestDeadPathYields(t *testing.T) {
+	const packets = 5000
+	w := newNet(t, 1, 6, Config{Parts: true}, true)
+	w.start()
+	w.Run(100 * time.Millisecond)
+	for _, i := range []int{0, 1, 3} {
+		w.members[i].mute[5] = true
+	}
+	w.submit(3, packets)
+	w.Pass(time.Second)
+	w.wantAll(packets)
+	datagrams := func(i int) int { return w.members[i].sent[packet.KindData][0] }
+	vain := datagrams(0) + datagrams(1)
+	needed := datagrams(2)
+	if vain > needed/2 {
+		t.Errorf("dead-path: %d retransmissions are in vain, and %d needed", vain, needed)
+	}
+}
+
+// A member that yields still answers if nobody else does.
+func TestDeadPathAtAllMembers(t *testing.T) {
+	w := newNet(t, 1, 4, Config{Parts: true}, true)
+	w.start()
+	w.Run(100 * time.Millisecond)
+	for _, m := range w.members {
+		m.m.repair.yieldsUntil = 1 << 62
+	}
+	w.members[0].mute[2] = true
+	w.submit(0, 50)
+	w.Pass(time.Second)
+	w.wantAll(50)
+}
