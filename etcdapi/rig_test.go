@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/goleak"
@@ -42,6 +43,10 @@ func TestMain(m *testing.M) {
 
 const smallMemory = 192 << 20
 
+// testTime bounds all calls of a test together. Some tests move 100 MB, which takes minutes with the race detector on a
+// busy machine.
+const testTime = 5 * time.Minute
+
 // budgets has the budget of each port by its URL.
 var budgets sync.Map
 
@@ -71,7 +76,9 @@ type rig struct {
 // newRig starts the daemon "a". Without a change of its configuration, it is the only voter.
 func newRig(t testing.TB, changes ...func(*daemon.Config)) *rig {
 	t.Helper()
-	r := &rig{t: t, ctx: testwait.Context(t), web: &http.Client{Transport: &http.Transport{}}}
+	ctx, cancel := context.WithTimeout(t.Context(), testTime)
+	t.Cleanup(cancel)
+	r := &rig{t: t, ctx: ctx, web: &http.Client{Transport: &http.Transport{}}}
 	cfg := daemon.Config{
 		Name: "a", Voters: []string{"a"}, Bind: netip.MustParseAddrPort("127.0.0.1:0"), EtcdListen: "127.0.0.1:0",
 		TokenTimeout: testwait.TokenTimeout, Logger: slog.New(slog.NewTextHandler(r, nil)),
