@@ -41,7 +41,7 @@ func (m *Machine) answer(t *packet.Token, fx *Effects) int {
 				left = addRange(left, n)
 				continue
 			}
-			if m.yield(n) {
+			if m.maybeYield(n) {
 				left = addRange(left, n)
 				continue
 			}
@@ -73,17 +73,18 @@ const (
 // longestRest bounds the pause between retransmissions of one packet: at most two to this power rotations.
 const longestRest = 3
 
-// A member probably has a dead path if one token requests deadPathPackets that it has retransmitted twice. It then
-// yields for yieldRotations.
+// A member probably has a dead path if it has retransmitted deadPathPackets twice, and one token requests them all
+// again. The member then yields for yieldRotations, except while the aru has stood still for urgentRotations.
 const (
 	deadPathPackets = 8
 	yieldRotations  = 100
+	urgentRotations = 2
 )
 
 // repair is the state of retransmissions.
 type repair struct {
 	answered     map[seq.Num]reply // packets that this member retransmitted or yielded (P-11)
-	yieldsUntil  uint64            // a token sequence, see yield
+	yieldsUntil  uint64            // a token sequence, see maybeYield
 	sinceReorder int               // visits since the network reordered packets, up to reorderVisits
 	sinceLoss    int               // visits since a sign of loss, up to lossVisits
 }
@@ -91,7 +92,7 @@ type repair struct {
 // reply notes the last retransmission of a packet.
 type reply struct {
 	visit uint64
-	times uint8
+	times uint8 // zero if this member has only yielded
 }
 
 // restsFrom reports whether this member leaves a request for n to others. It has retransmitted the packet, and the
@@ -103,12 +104,13 @@ func (m *Machine) restsFrom(n seq.Num) bool {
 	return ok && m.n > 2 && m.accepted < r.visit+uint64(m.n)<<r.times
 }
 
-// yield leaves the first request for n to the others if this member probably has a dead path, and reports that.
-// Otherwise each such member would retransmit every packet twice in vain (LIVE-9). If nobody else answers, this member
-// does so one rotation later.
-func (m *Machine) yield(n seq.Num) bool {
+// maybeYield leaves the first request for n to the others if this member probably has a dead path. Otherwise each such
+// member would retransmit every packet twice in vain (LIVE-9). It reports whether it yields. If the request returns,
+// this member may answer at its next visit.
+func (m *Machine) maybeYield(n seq.Num) bool {
 	_, isKnown := m.repair.answered[n]
-	if isKnown || m.accepted >= m.repair.yieldsUntil {
+	isUrgent := m.stuck.rotations >= urgentRotations // the others may all have dead paths, and take each later request
+	if isKnown || isUrgent || m.accepted >= m.repair.yieldsUntil {
 		return false
 	}
 	m.repair.answered[n] = reply{visit: m.accepted}

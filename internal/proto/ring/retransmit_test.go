@@ -3,6 +3,7 @@
 package ring
 
 import (
+	"math"
 	"testing"
 	"time"
 
@@ -25,21 +26,26 @@ func TestDeadPathYields(t *testing.T) {
 	datagrams := func(i int) int { return w.members[i].sent[packet.KindData][0] }
 	vain := datagrams(0) + datagrams(1)
 	needed := datagrams(2)
-	if vain > needed/2 {
+	if vain >= needed/2 {
 		t.Errorf("dead-path: %d retransmissions are in vain, and %d needed", vain, needed)
 	}
 }
 
-// A member that yields still answers if nobody else does.
-func TestDeadPathAtAllMembers(t *testing.T) {
-	w := newNet(t, 1, 4, Config{Parts: true}, true)
-	w.start()
-	w.Run(100 * time.Millisecond)
-	for _, m := range w.members {
-		m.m.repair.yieldsUntil = 1 << 62
+// Member 3 has the only working path to member 4, and yields for an earlier reason. Three members see requests first.
+func TestDeadPathBeforeYieldingMember(t *testing.T) {
+	for _, parts := range []bool{true, false} {
+		w := newNet(t, 1, 5, Config{Parts: parts}, true)
+		w.start()
+		w.Run(100 * time.Millisecond)
+		for _, m := range w.members[:3] {
+			m.mute[4] = true
+		}
+		w.members[3].m.repair.yieldsUntil = math.MaxUint64
+		w.submit(0, 1)
+		w.Pass(time.Second)
+		if len(w.lost) > 0 {
+			t.Fatalf("dead-path: the ring ends: %v", w.lost)
+		}
+		w.wantAll(1)
 	}
-	w.members[0].mute[2] = true
-	w.submit(0, 50)
-	w.Pass(time.Second)
-	w.wantAll(50)
 }
