@@ -14,7 +14,8 @@ import (
 func (m *Machine) countFailure(now time.Duration, c set, suspect *row, fx *Effects) {
 	minority := m.hasStarvedMinority(now, c)
 	overloaded := minority || m.isOverloaded(now, c)
-	if (m.isLarge() || overloaded) && !minority && m.slowDown(now) {
+	explained := minority || c != m.lastFailed && m.hasSilentMinority(now, c)
+	if (m.isLarge() || overloaded) && !explained && m.slowDown(now) {
 		return // the daemons may only need more time
 	}
 	if c != m.lastFailed {
@@ -31,6 +32,18 @@ func (m *Machine) countFailure(now time.Duration, c set, suspect *row, fx *Effec
 	// Turbulence looks like a bad link too, so this veto stays short. The back-off limits the merges that follow.
 	suspect.vetoUntil = min(suspect.backoffUntil, now+max(2*m.cfg.BackoffMin, m.timers.leastVeto))
 	fx.Notes = append(fx.Notes, Note{Kind: NoteSuspect, Reason: ReasonCommitTimeout, Peer: suspect.id})
+}
+
+// hasSilentMinority reports whether members of a large attempt have hung after their last Join, while the others are a
+// sound majority. A daemon in its first stall cannot have said that it is starved (LIVE-13).
+func (m *Machine) hasSilentMinority(now time.Duration, c set) bool {
+	if !m.isLarge() || m.isStarved(now) {
+		return false
+	}
+	limit := m.timers.gather - m.timers.join // the first daemon that gives a member up may have missed its last Join
+	silent := m.others(func(r *row) bool { return r.state == packet.StateGather && now-r.rowAt > limit }).and(c)
+	sound := c.minus(silent).minus(m.others(m.isStarvedPeer))
+	return !silent.empty() && m.isMajority(sound)
 }
 
 // failedLink returns the neighbor whose link has probably made an attempt fail, or nil.

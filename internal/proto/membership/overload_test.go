@@ -70,6 +70,44 @@ func TestOverdueToken(t *testing.T) {
 	}
 }
 
+// A daemon of a large cluster that waits for the processor sends no additional probes while the token is away.
+func TestCrowdedDaemonAddsNoProbes(t *testing.T) {
+	for delay, want := range map[time.Duration]bool{time.Millisecond: true, 5 * time.Millisecond: false} {
+		d := startedCluster(t, 24, nil).nodes[0]
+		for range 5 {
+			d.runLate(delay)
+		}
+		d.input(func(now time.Duration, _ *Effects) { d.m.HandleStall(now) })
+		probes := d.m.soonAt != 0
+		if probes != want {
+			t.Errorf("LIVE-12: with timers that are %v late, an additional probe is due: %t", delay, probes)
+		}
+	}
+}
+
+// A member that hangs during an attempt of a large cluster does not slow the others down.
+func TestHangDuringAttempt(t *testing.T) {
+	for _, row := range []struct {
+		victim, witness int // the victim hangs when the witness reaches the state
+		state           State
+	}{
+		{12, 0, StateCommit}, {22, 0, StateCommit}, {12, 14, StateCommit}, {0, 14, StateCommit}, {12, 14, StateRecover},
+	} {
+		c := startedCluster(t, 24, nil)
+		c.kill(23)
+		for end := c.Now + time.Second; c.nodes[row.witness].m.State() != row.state; c.Pass(100 * time.Microsecond) {
+			if c.Now > end {
+				t.Fatalf("%+v: no attempt has begun", row)
+			}
+		}
+		c.kill(row.victim)
+		c.within(2*time.Second, "the change", func() bool { return c.together(c.all()...) })
+		if slices.ContainsFunc(c.nodes, func(d *daemon) bool { return d.m.Slowdown() > 1 }) {
+			t.Errorf("%+v: LIVE-13: a sound daemon has slowed down", row)
+		}
+	}
+}
+
 // A file with twice the timeout is no overload.
 func TestOtherTimeoutIsNoSlowdown(t *testing.T) {
 	c := startedCluster(t, 2, func(i int, cfg *Config) { cfg.TokenTimeout = defaultTokenTimeout << i })

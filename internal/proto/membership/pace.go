@@ -44,6 +44,9 @@ func (m *Machine) keepPace(now time.Duration) {
 	m.overload.ignored = m.starvedMinority(now)
 	for _, s := range m.order {
 		r := m.rows[s]
+		if r.timeout == t {
+			continue
+		}
 		gone := r.refused || r.heardAt == never
 		if (gone || m.overload.ignored.has(s)) && m.isMyTimeout(millis(r.timeout)) {
 			continue // its overload must not delay the others
