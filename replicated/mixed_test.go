@@ -71,6 +71,7 @@ func buildContender(t *testing.T, dir string) string {
 	program := filepath.Join(t.TempDir(), "contender.exe") // Windows needs the suffix
 	cmd := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-buildvcs=false", "-o", program)
 	cmd.Dir = dir
+	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0") // shares the build cache with the daemons of the release
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
