@@ -14,8 +14,12 @@ import (
 func (m *Machine) countFailure(now time.Duration, c set, suspect *row, fx *Effects) {
 	minority := m.hasStarvedMinority(now, c)
 	overloaded := minority || m.isOverloaded(now, c)
-	explained := minority || c != m.lastFailed && m.hasSilentMinority(now, c)
-	if (m.isLarge() || overloaded) && !explained && m.slowDown(now) {
+	if !minority && now >= m.overload.strictUntil && m.hasSilentMinority(now, c) {
+		// A hang explains this failure. Loss and slow links can look the same, so the next failures count.
+		m.overload.strictUntil = now + forgiveAfter*m.cfg.TokenTimeout
+		return
+	}
+	if (m.isLarge() || overloaded) && !minority && m.slowDown(now) {
 		return // the daemons may only need more time
 	}
 	if c != m.lastFailed {
@@ -40,7 +44,8 @@ func (m *Machine) hasSilentMinority(now time.Duration, c set) bool {
 	if !m.isLarge() || m.isStarved(now) {
 		return false
 	}
-	limit := m.timers.gather - m.timers.join // the first daemon that gives a member up may have missed its last Join
+	// Another daemon may have missed the last Join, and so ends the attempt one interval earlier.
+	limit := m.timers.gather - m.timers.join
 	silent := m.others(func(r *row) bool { return r.state == packet.StateGather && now-r.rowAt > limit }).and(c)
 	sound := c.minus(silent).minus(m.others(m.isStarvedPeer))
 	return !silent.empty() && m.isMajority(sound)

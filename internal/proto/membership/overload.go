@@ -38,6 +38,8 @@ type overload struct {
 	ignored   set           // starved daemons whose timers do not count, because the others are a sound majority
 
 	wasIgnored bool // this daemon has stalled, and a sound majority has ignored its longer timers
+
+	strictUntil time.Duration // until then, a failed attempt counts even if it has a silent member
 }
 
 // confirm records that the longer timers are still needed. Without a sound majority, it cancels their early reset.

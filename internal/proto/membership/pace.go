@@ -45,7 +45,7 @@ func (m *Machine) keepPace(now time.Duration) {
 	for _, s := range m.order {
 		r := m.rows[s]
 		if r.timeout == t {
-			continue
+			continue // it changes neither extreme
 		}
 		gone := r.refused || r.heardAt == never
 		if (gone || m.overload.ignored.has(s)) && m.isMyTimeout(millis(r.timeout)) {
