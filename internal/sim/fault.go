@@ -209,7 +209,7 @@ func (w *World) pauseFor(on *host, d time.Duration) {
 	on.pause()
 	life := on.life
 	w.after(d, func() {
-		if on.life == life {
+		if on.life == life && !on.held {
 			on.resume()
 		}
 	})

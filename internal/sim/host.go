@@ -44,6 +44,7 @@ type host struct {
 	died    time.Duration // end of the last
 	mumbles time.Duration // until then all its packets are late
 	paused  bool
+	held    bool          // a check has paused it, so the end of an earlier pause does not resume it
 	leaves  bool          // it got the signal to leave while it was paused
 	hangs   time.Duration // it pauses for so long after its next packets, before it delivers any message
 	page    *shown        // of this life

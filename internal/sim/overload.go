@@ -120,6 +120,7 @@ func (w *World) checkCrash() bool {
 		victim.crash()
 	} else {
 		victim.pause()
+		victim.held = true
 	}
 	others := slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return h == victim })
 	ok := w.await(func() string {
