@@ -118,3 +118,16 @@ func TestLargeClusterVeto(t *testing.T) {
 		t.Errorf("LIVE-6: the next ring has %d members", members)
 	}
 }
+
+// A member stays heard although its first probes in a new ring are lost.
+func TestLostProbeAfterInstall(t *testing.T) {
+	c := startedCluster(t, 24, nil)
+	sender, receiver := c.nodes[3], c.nodes[9]
+	c.Cut = func(from, to int) bool { return from == sender.i && to == receiver.i && sender.m.State() != StateGather }
+	c.kill(23)
+	c.within(2*time.Second, "the change", func() bool { return c.together(c.all()...) })
+	m := receiver.m
+	if !m.hears(receiver.local()+m.timers.probe, m.lookup(sender.id.Inc)) {
+		t.Error("LIVE-12: a member counts as unheard before its second probe")
+	}
+}

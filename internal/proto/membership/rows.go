@@ -333,10 +333,18 @@ func (m *Machine) hears(now time.Duration, r *row) bool {
 	window := m.windowOf(r)
 	// This is longer than a row counts as news among candidates. A dead daemon must cease to be a candidate before the
 	// first of us ceases to hear it. Otherwise the cliques that it seems to be in would tear us apart.
-	if short := m.timers.gather * 3 / 2; r.state == packet.StateGather && now-r.gatherAt >= short {
+	short := m.timers.gather * 3 / 2
+	if m.sendsJoins(r) && now-r.gatherAt >= short {
 		window = short
 	}
 	return now-r.heardAt <= window
+}
+
+// sendsJoins reports whether r gathers. A member of a large ring probes so rarely that one lost probe leaves its last
+// Join as its row for long. That Join is older than the ring, and does not count.
+func (m *Machine) sendsJoins(r *row) bool {
+	isOutdated := m.isLarge() && m.confSet.has(r.slot) && r.ringSeq < m.ring.Seq
+	return r.state == packet.StateGather && !isOutdated
 }
 
 // refreshSelf updates my own row.
