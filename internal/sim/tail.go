@@ -151,6 +151,7 @@ func (w *World) repair(h *host) {
 	if h.data.size > 0 {
 		h.data.size = roomyDisk
 	}
+	h.held = false
 	if h.paused {
 		h.resume()
 	}

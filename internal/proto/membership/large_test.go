@@ -127,7 +127,13 @@ func TestLostProbeAfterInstall(t *testing.T) {
 	c.kill(23)
 	c.within(2*time.Second, "the change", func() bool { return c.together(c.all()...) })
 	m := receiver.m
-	if !m.hears(receiver.local()+m.timers.probe, m.lookup(sender.id.Inc)) {
+	r := m.lookup(sender.id.Inc)
+	later := receiver.local() + m.timers.probe
+	if !m.hears(later, r) {
 		t.Error("LIVE-12: a member counts as unheard before its second probe")
+	}
+	m.take(later, r, &packet.ProcInfo{Version: r.version + 1, State: packet.StateGather, RingSeq: m.known}, &slotMap{})
+	if !m.hears(later, r) {
+		t.Error("LIVE-12: a member counts as unheard as soon as another one reports its new gather")
 	}
 }

@@ -45,7 +45,7 @@ func (m *Machine) keepPace(now time.Duration) {
 	for _, s := range m.order {
 		r := m.rows[s]
 		if r.timeout == t {
-			continue // it changes neither extreme
+			continue // it changes neither the slowest nor the quickest timeout
 		}
 		gone := r.refused || r.heardAt == never
 		if (gone || m.overload.ignored.has(s)) && m.isMyTimeout(millis(r.timeout)) {

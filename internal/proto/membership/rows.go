@@ -307,7 +307,7 @@ func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots *slo
 	if p.Version <= r.version {
 		return false
 	}
-	if p.State == packet.StateGather && (r.state != packet.StateGather || r.version == 0) {
+	if p.State == packet.StateGather && (!m.sendsJoins(r) || r.version == 0) {
 		r.gatherAt = now
 	}
 	if p.State != packet.StateGather {
@@ -340,8 +340,8 @@ func (m *Machine) hears(now time.Duration, r *row) bool {
 	return now-r.heardAt <= window
 }
 
-// sendsJoins reports whether r gathers. A member of a large ring probes so rarely that one lost probe leaves its last
-// Join as its row for long. That Join is older than the ring, and does not count.
+// sendsJoins reports whether r gathers. In a large ring, a member's Join from before the ring does not count. Probes
+// are rare there, so after one lost probe that Join can be the newest row for seconds.
 func (m *Machine) sendsJoins(r *row) bool {
 	isOutdated := m.isLarge() && m.confSet.has(r.slot) && r.ringSeq < m.ring.Seq
 	return r.state == packet.StateGather && !isOutdated
