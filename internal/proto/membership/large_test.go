@@ -123,7 +123,9 @@ func TestLargeClusterVeto(t *testing.T) {
 func TestLostProbeAfterInstall(t *testing.T) {
 	c := startedCluster(t, 24, nil)
 	sender, receiver := c.nodes[3], c.nodes[9]
-	c.Cut = func(from, to int) bool { return from == sender.i && to == receiver.i && sender.m.State() != StateGather }
+	c.Cut = func(from, to int) bool {
+		return from == sender.i && to == receiver.i && sender.m.State() != StateGather
+	}
 	c.kill(23)
 	c.within(2*time.Second, "the change", func() bool { return c.together(c.all()...) })
 	m := receiver.m
