@@ -241,11 +241,6 @@ func (w *meeting) recover(members []*Machine, before []holding) {
 	if members[0].Recover(from, w.ring.clock(), &fx) != nil {
 		return
 	}
-	proposal, _ := parse(fx.Sends[0].Payload)
-	_, taken := w.families[proposal.epoch]
-	if taken { // with clocks that are behind, two recoveries of one log can get the same epoch
-		return
-	}
 	if w.rnd.IntN(2) == 0 {
 		w.ring.order(members[0], &fx)
 	} else {
@@ -286,6 +281,27 @@ func TestPrecedence(t *testing.T) {
 	t.Log(counts)
 	if testseed.Several() && len(counts) < 4 {
 		t.Errorf("the model did little: %v", counts)
+	}
+}
+
+// Two voters with equal logs are each recovered alone, with clocks that are behind.
+func TestRecoveriesWithLateClocks(t *testing.T) {
+	r := &ringOf{t: t, checks: true, rules3: true}
+	a := replicaOf("a", 1)
+	b := replicaOf("b", 2)
+	r.form(a, b, replicaOf("c", 3))
+	r.update(a)
+	for _, m := range []*Machine{a, b} {
+		r.form(m)
+		var fx Effects
+		err := m.Recover(m.cfg.Me, 1, &fx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.order(m, &fx)
+	}
+	if familyOf(a) == familyOf(b) {
+		t.Errorf("REPLACED: the data of both recoveries passes for the family %d", familyOf(a))
 	}
 }
 

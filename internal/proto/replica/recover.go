@@ -5,6 +5,7 @@ package replica
 import (
 	"cmp"
 	"errors"
+	"hash/crc32"
 	"slices"
 
 	"evensong/internal/proto/data"
@@ -42,11 +43,7 @@ func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 	case from != "" && m.stateOf(from) == nil:
 		return ErrNoCopy
 	}
-	epoch, here := data.Epoch(clock), false
-	for i := range m.states {
-		s := &m.states[i]
-		epoch = max(epoch, s.epochAfter())
-	}
+	here := false
 	var list List
 	for _, voter := range m.cfg.Voters {
 		v := Voter{voter, vacant}
@@ -58,8 +55,28 @@ func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 	if !here {
 		return ErrNoSeat
 	}
-	fx.send(evs.Safe, appendRecover(nil, m.ring, epoch|1, from, list))
+	fx.send(evs.Safe, appendRecover(nil, m.ring, m.recoveryEpoch(clock), from, list))
 	return nil
+}
+
+// epochSpread is the range of the offset in recoveryEpoch: a second.
+const epochSpread = 1_000_000
+
+// recoveryEpoch returns the epoch for an operator's choice: the clock, unless that is behind a log.
+//
+// In another partition, a recovery or a conflict may take the least epoch after the same log. Two families with one
+// epoch would pass for one. An offset from the clock and the ring makes such a collision unlikely.
+func (m *Machine) recoveryEpoch(clock uint64) data.Epoch {
+	var least data.Epoch
+	for i := range m.states {
+		least = max(least, m.states[i].epochAfter())
+	}
+	epoch := data.Epoch(clock)
+	if epoch < least {
+		offset := crc32.ChecksumIEEE(appendTerm(nil, clock, least, m.ring)) % epochSpread
+		epoch = least + data.Epoch(offset)
+	}
+	return epoch | 1
 }
 
 // stateOf returns the state of a daemon that has a copy of the data; nil: it has none.
