@@ -135,15 +135,7 @@ func (m *Machine) best(now time.Duration) set {
 	if m.settled {
 		return m.clique(cand)
 	}
-	c := m.clique(cand.and(m.core))
-	all := cand.minus(m.core).union(c)
-	mu := m.mutual(all)
-	for _, s := range m.order {
-		if all.has(s) && !c.has(s) && c.subsetOf(mu[s]) {
-			c.add(s)
-		}
-	}
-	return c
+	return m.extend(m.clique(cand.and(m.core)), cand.minus(m.core))
 }
 
 // propose computes my proposal, sends it if it has changed, and commits if all agree.

@@ -26,6 +26,7 @@ const (
 	goodbyeInterval = 10 * time.Millisecond
 	deadMemory      = 240 // token timeouts for which a replaced incarnation is remembered
 	forgiveAfter    = 32  // token timeouts in one configuration that clear a daemon's back-off
+	strictTime      = 32  // commit timeouts after an ignored attempt in which each failed one counts
 	maxBackoffSteps = 16  // doublings, far above the limit that the back-off's maximum sets
 )
 

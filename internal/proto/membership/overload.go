@@ -117,8 +117,16 @@ func (m *Machine) isStarved(now time.Duration) bool {
 
 // HandleOverdue reports that more than half of the token timeout has passed without the token. If each member waits for
 // a processor as long as this one, the token may only be slow.
+//
+// Stretched timers grow only if such a rotation would exceed them. Each announcement of longer timers delays the others
+// a little. So one hung member would otherwise make all daemons double their timers twice.
 func (m *Machine) HandleOverdue(now time.Duration) {
-	if m.isLarge() && m.overload.delay*time.Duration(m.timers.living) >= m.timers.token/2 {
+	rotation := m.overload.delay * time.Duration(m.timers.living)
+	limit := m.timers.token / 2
+	if m.pace.Slowest > m.cfg.TokenTimeout {
+		limit = m.timers.scale(m.timers.token, bySlowest)
+	}
+	if m.isLarge() && rotation >= limit {
 		m.slowDown(now)
 	}
 }

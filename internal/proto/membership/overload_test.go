@@ -70,6 +70,24 @@ func TestOverdueToken(t *testing.T) {
 	}
 }
 
+// After one daemon has doubled the timers, another one follows only if its delay would exceed them.
+func TestOverdueTokenWithStretchedTimers(t *testing.T) {
+	for delay, want := range map[time.Duration]int{20 * time.Millisecond: 1, 40 * time.Millisecond: 2} {
+		d := startedCluster(t, 24, nil).nodes[0]
+		for range 5 {
+			d.runLate(delay)
+		}
+		d.input(func(now time.Duration, _ *Effects) {
+			d.m.rows[1].timeout = time.Duration(d.m.timeoutMillis(1)) * time.Millisecond
+			d.m.keepPace(now)
+			d.m.HandleOverdue(now)
+		})
+		if d.m.Slowdown() != want {
+			t.Errorf("OVERLOAD: with timers that are %v late, the slowdown is %d", delay, d.m.Slowdown())
+		}
+	}
+}
+
 // A daemon of a large cluster that waits for the processor sends no additional probes while the token is away.
 func TestCrowdedDaemonAddsNoProbes(t *testing.T) {
 	for delay, want := range map[time.Duration]bool{time.Millisecond: true, 5 * time.Millisecond: false} {

@@ -77,12 +77,15 @@ func (m *Machine) keepPace(now time.Duration) {
 // starvedMinority returns the starved daemons, if the others are a sound majority. Daemons of older releases are
 // not among them: they do not stay out, so their rings would fail again and again.
 func (m *Machine) starvedMinority(now time.Duration) (starved set) {
+	var rest set
 	for _, s := range m.order {
 		if s == 0 && m.isStarved(now) || m.rows[s].condition&packet.Starved != 0 {
 			starved.add(s)
+		} else {
+			rest.add(s)
 		}
 	}
-	if starved.empty() || !m.cfg.Features.Has(evs.FeatureRollCall) {
+	if starved.empty() || m.isMinority(rest) || !m.cfg.Features.Has(evs.FeatureRollCall) {
 		return set{}
 	}
 	sound := m.others(func(r *row) bool { return !m.isStarvedPeer(r) })

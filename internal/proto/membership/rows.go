@@ -327,7 +327,7 @@ func (m *Machine) hears(now time.Duration, r *row) bool {
 		m.isolated || m.flapping.staysOut || r.barred || m.awaitsStore(now, r) {
 		return false
 	}
-	if now-r.heardAt <= min(m.cfg.ConsensusTimeout, m.cfg.ProbeInterval) { // the usual case: below both windows
+	if now-r.heardAt <= min(m.timers.gather, m.timers.window) { // the usual case: below both windows
 		return true
 	}
 	window := m.windowOf(r)
@@ -406,27 +406,32 @@ func (m *Machine) mutual(cand set) *[maxRows]set {
 	return mu
 }
 
-// cliques cuts cand into mutual cliques, greedily and in ProcID order. Equal rows and candidates give equal cuts
-// everywhere. The caller must not call mutual meanwhile.
+// extend adds candidates to the clique c, greedily and in ProcID order.
+func (m *Machine) extend(c, cand set) set {
+	cand = cand.minus(c)
+	for _, s := range m.order {
+		if c.has(s) && !cand.empty() {
+			cand = cand.and(m.rows[s].heard)
+		}
+	}
+	for _, s := range m.order { // all of c hear those that are left in cand
+		if cand.has(s) && c.subsetOf(m.rows[s].heard) {
+			c.add(s)
+			cand = cand.and(m.rows[s].heard)
+		}
+	}
+	return c
+}
+
+// cliques cuts cand into mutual cliques. Equal rows and candidates give equal cuts everywhere.
 func (m *Machine) cliques(cand set) iter.Seq[set] {
 	return func(yield func(set) bool) {
-		mu := m.mutual(cand)
-		var done set
-		for i, s := range m.order {
-			if !cand.has(s) || done.has(s) {
-				continue
-			}
-			var c set
-			c.add(s)
-			for _, t := range m.order[i+1:] {
-				if cand.has(t) && !done.has(t) && c.subsetOf(mu[t]) {
-					c.add(t)
-				}
-			}
-			if !yield(c) {
+		for rest := cand; ; {
+			c := m.extend(set{}, rest)
+			if c.empty() || !yield(c) {
 				return
 			}
-			done = done.union(c)
+			rest = rest.minus(c)
 		}
 	}
 }

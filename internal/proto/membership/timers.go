@@ -26,6 +26,7 @@ type timers struct {
 	probe        time.Duration // between the probes of a working ring
 	quickProbe   time.Duration // the same without the factors for slow rotations and overload
 	toldProbe    time.Duration // the probe interval that packets announce; receivers apply byTraffic
+	window       time.Duration // a daemon that sends probes at this pace may be silent so long
 	reach        time.Duration // two members may be out of each other's reach so long
 	leastVeto    time.Duration // a large cluster needs so long to agree on a ring that respects a veto
 }
@@ -75,6 +76,7 @@ func newTimers(cfg *Config, c conditions) timers {
 		toldProbe:    c.scale(cfg.ProbeInterval, byRotation),
 		reach:        c.scale(cfg.ReachTimeout, bySize|bySlowest),
 	}
+	t.window = longProbes * c.scale(t.toldProbe, byTraffic)
 	if c.living > largeAt {
 		t.leastVeto = t.gather
 	}
@@ -159,6 +161,9 @@ func (m *Machine) copyInterval() time.Duration {
 
 // windowOf is how long r, which sends probes, may be silent and still count as heard. A slower pace of r extends it.
 func (m *Machine) windowOf(r *row) time.Duration {
+	if r.probe <= m.timers.toldProbe {
+		return m.timers.window
+	}
 	interval := max(m.timers.toldProbe, min(r.probe, maxStretch*m.cfg.ProbeInterval))
 	return longProbes * m.timers.scale(interval, byTraffic)
 }
