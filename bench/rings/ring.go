@@ -97,12 +97,15 @@ func (r *ring) start(d *run.Daemon) (err error) {
 	return err
 }
 
-// stop kills all daemons at once, because each orderly end would make the others form a ring.
+// stop kills all daemons at once, because each orderly end would make the others form a ring. Only an orderly end
+// writes a profile.
 func (r *ring) stop() {
 	var all sync.WaitGroup
 	for _, d := range r.daemons {
 		d.Admin.Close()
-		if d.Child != nil {
+		if r.bench.IsProfiling() {
+			all.Go(d.Child.Stop)
+		} else if d.Child != nil {
 			all.Go(d.Kill)
 		}
 	}

@@ -82,6 +82,9 @@ func Main(name string, p Program, roles map[string]Role) {
 // profileVariable names the file for the CPU profile of a role. "evensong serve" has the same variable.
 const profileVariable = "EVENSONG_CPUPROFILE"
 
+// IsProfiling reports whether the children write CPU profiles.
+func (b *Bench) IsProfiling() bool { return b.profile != "" }
+
 // play is the life of a child. It returns the exit status.
 func play(name string, r Role) int {
 	signal.Ignore(syscall.SIGTERM) // Child.Stop also ends the input
