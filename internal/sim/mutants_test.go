@@ -18,7 +18,7 @@ import (
 //	schedules N               within so many schedules,
 //	from SEED                 of which this is the first: where it is known to be found soon
 func TestMutantsMatch(t *testing.T) {
-	testmutant.Match(t, "script", "profile", "schedules", "from")
+	testmutant.Match(t, "script", "profile", "schedules")
 }
 
 func TestMutants(t *testing.T) { testmutant.Run(t, "TestPlanted") }
@@ -36,20 +36,13 @@ func TestPlanted(t *testing.T) {
 		}
 		return
 	}
-	number := func(word string) uint64 {
-		n, err := strconv.ParseUint(m.Words[word], 10, 64)
-		if err != nil {
-			t.Fatalf("%s: %v", word, err)
-		}
-		return n
-	}
-	first, count := uint64(1), number("schedules")
-	if m.Words["from"] != "" {
-		first = number("from")
+	count, err := strconv.ParseUint(m.Words["schedules"], 10, 64)
+	if err != nil {
+		t.Fatalf("schedules: %v", err)
 	}
 	var others []string
 	a := Arena{Unchecked: true}
-	for seed := first; seed < first+count; seed++ {
+	for seed := m.From; seed < m.From+count; seed++ {
 		r, err := a.Run(seed, m.Words["profile"])
 		if err != nil {
 			t.Fatal(err)

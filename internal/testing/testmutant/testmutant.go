@@ -6,6 +6,7 @@
 //	# description of the error
 //	killed by RULE ...        the test must name one of these rules
 //	test NAME                 finds it; without this line the package's usual test
+//	from SEED                 the first seed to try; a seed that finds the error saves the search
 //	WORD VALUE                for the test, which reads it with Planted
 //	file PATH                 from the directory of the package; from here on once for each change
 //	--- old                   text that occurs exactly once
@@ -23,6 +24,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -32,6 +34,7 @@ type Mutant struct {
 	Name  string
 	Rules []string          // one of them must find it
 	Words map[string]string // for the test
+	From  uint64            // the first seed to try
 	test  string
 	edits []edit
 }
@@ -40,7 +43,7 @@ type Mutant struct {
 type edit struct{ file, old, new string }
 
 func parse(name, text string) (*Mutant, error) {
-	m := &Mutant{Name: name, Words: map[string]string{}}
+	m := &Mutant{Name: name, Words: map[string]string{}, From: 1}
 	var file string
 	var into *string
 	for line := range strings.Lines(strings.ReplaceAll(text, "\r\n", "\n")) {
@@ -61,6 +64,12 @@ func parse(name, text string) (*Mutant, error) {
 			m.Rules = f[2:]
 		case f[0] == "test" && len(f) == 2:
 			m.test = f[1]
+		case f[0] == "from" && len(f) == 2:
+			seed, err := strconv.ParseUint(f[1], 10, 64)
+			if err != nil {
+				return nil, fmt.Errorf("%s: from: %w", name, err)
+			}
+			m.From = seed
 		case f[0] == "file" && len(f) == 2:
 			file = f[1]
 		case len(f) == 2:
@@ -158,7 +167,8 @@ func RunBuilt(t *testing.T, usual string, compile func(overlay string) (program 
 			t.Parallel()
 			cmd := exec.Command(program, "-test.run=^"+cmp.Or(m.test, usual)+"$", "-test.timeout=10m")
 			// Some errors show in one of thousands of runs only.
-			cmd.Env = append(os.Environ(), planted+"="+m.Name, "EVENSONG_SEEDS=40000")
+			seeds := fmt.Sprintf("EVENSONG_SEEDS=%d-%d", m.From, m.From+40_000-1)
+			cmd.Env = append(os.Environ(), planted+"="+m.Name, seeds)
 			cmd.Env = append(cmd.Env, env...)
 			out, err := cmd.CombinedOutput()
 			if err == nil {
