@@ -122,11 +122,12 @@ func (m *Machine) isStarved(now time.Duration) bool {
 // a little. So one hung member would otherwise make all daemons double their timers twice.
 func (m *Machine) HandleOverdue(now time.Duration) {
 	rotation := m.overload.delay * time.Duration(m.timers.living)
-	limit := m.timers.token / 2
-	if m.pace.Slowest > m.cfg.TokenTimeout {
-		limit = m.timers.scale(m.timers.token, bySlowest)
+	if !m.isLarge() || rotation < m.timers.token/2 {
+		return
 	}
-	if m.isLarge() && rotation >= limit {
+	m.overload.confirm(now)
+	isStretched := m.pace.Slowest >= 2*m.cfg.TokenTimeout
+	if !isStretched || rotation >= m.timers.scale(m.timers.token, bySlowest) {
 		m.slowDown(now)
 	}
 }

@@ -83,7 +83,7 @@ func TestOverdueTokenWithStretchedTimers(t *testing.T) {
 			d.m.HandleOverdue(now)
 		})
 		if d.m.Slowdown() != want {
-			t.Errorf("OVERLOAD: with timers that are %v late, the slowdown is %d", delay, d.m.Slowdown())
+			t.Errorf("OVERLOAD: with timers that are %v late, the slowdown is %d, want %d", delay, d.m.Slowdown(), want)
 		}
 	}
 }
