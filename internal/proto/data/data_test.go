@@ -286,6 +286,9 @@ func FuzzUpdate(f *testing.F) {
 		appendKeys(make([][]byte, 0, 2), b, "m")
 		Work(b)
 		a := s.Apply(b)
+		if a.Lost && a.Answer.Outcome == Gone { // it has confirmed an answer that it cannot have: its registration ends
+			before = strings.Replace(before, fmt.Sprintf("%x at 0 since 0, 0 ephemerals\n", uint64(c.Client)), "", 1)
+		}
 		if a.Number > 0 && a.Answer.Outcome != Done && (show(s) != before || len(a.Changes) > 0) {
 			t.Errorf("%v, but it has changed\n%s\nto\n%s", a.Answer.Outcome, before, show(s))
 		}
