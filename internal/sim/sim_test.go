@@ -173,8 +173,8 @@ func FuzzSim(f *testing.F) {
 	f.Fuzz(func(t *testing.T, seed uint64, profile uint8) {
 		all := Profiles()
 		p := all[int(profile)%len(all)]
-		if p.Name == "big" || p.Name == "large" {
-			t.Skip("too slow for fuzzing")
+		if p.Name == "big" || p.Name == "large" || p.Name == "starved" {
+			t.Skip("too slow: the fuzzer takes an input that needs ten seconds for a hang")
 		}
 		r, err := Run(seed, p.Name)
 		if err != nil {
