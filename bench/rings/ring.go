@@ -97,8 +97,8 @@ func (r *ring) start(d *run.Daemon) (err error) {
 	return err
 }
 
-// stop kills all daemons at once, because each orderly end would make the others form a ring. Only an orderly end
-// writes a profile.
+// stop kills all daemons at once, because each orderly end would make the others form a ring. With -profile, it
+// stops them by SIGTERM, because a killed daemon writes no profile.
 func (r *ring) stop() {
 	var all sync.WaitGroup
 	for _, d := range r.daemons {

@@ -174,7 +174,7 @@ func FuzzSim(f *testing.F) {
 		all := Profiles()
 		p := all[int(profile)%len(all)]
 		if p.Name == "big" || p.Name == "large" || p.Name == "starved" {
-			t.Skip("too slow: the fuzzer takes an input that needs ten seconds for a hang")
+			t.Skip("too slow: the fuzzer allows ten seconds for each input")
 		}
 		r, err := Run(seed, p.Name)
 		if err != nil {

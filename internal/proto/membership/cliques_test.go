@@ -10,7 +10,7 @@ import (
 	"evensong/internal/testing/testseed"
 )
 
-// Daemons of all releases must cut alike: each candidate, in ring order, joins the first clique that it is mutual with.
+// All releases must compute the same cliques. Each candidate, in ring order, joins the first clique that fits.
 func TestCliquesAreFirstFit(t *testing.T) {
 	for seed := range testseed.Of(t, 300, 10_000) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
