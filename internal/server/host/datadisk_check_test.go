@@ -33,6 +33,7 @@ func (k *keeper) run(durability string) {
 func (k *keeper) crash() {
 	k.host.Stop()
 	<-k.host.done
+	<-k.host.core.store.done // on a busy machine, the last write can outlast the host
 }
 
 // filled returns a running daemon with three records of updates in its log.

@@ -4,6 +4,7 @@ package host
 
 import (
 	"fmt"
+	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -77,4 +78,29 @@ func TestSnapshotThatHangs(t *testing.T) {
 		k.confirmed()
 		return disk.Bytes(k.dir) < 100<<10 && len(k.files("data/snapshot-*")) == 1
 	}, "one snapshot in place of the log")
+}
+
+// A host that stops does not wait for a write that hangs. That write keeps the next daemon out of the directory.
+func TestLastWriteKeepsLock(t *testing.T) {
+	k := &keeper{t: t, dir: t.TempDir(), dataLog: 100 << 10}
+	k.run("disk")
+	k.confirmed()
+	k.snap.Lock()
+	release := sync.OnceFunc(k.snap.Unlock)
+	defer release()
+	committed := k.commit(make([]byte, 200<<10))
+	testwait.Until(t, func() bool { return k.waiting.Load() > 0 }, "a snapshot")
+	k.host.Stop()
+	<-k.host.Done()
+	lock, err := lockFile(filepath.Join(k.dir, "lock"))
+	if err == nil {
+		_ = lock.Close()
+		t.Error("the directory is free, although the stopped daemon still writes a snapshot")
+	}
+	release()
+	<-k.host.core.store.done
+	k.run("disk")
+	if k.confirmed() <= committed {
+		t.Error("the next daemon has lost entries")
+	}
 }

@@ -237,8 +237,7 @@ func TestFullDisk(t *testing.T) {
 	if s := k.await("room on the disk", func(s *admin.DataState) bool { return s.Commits && s.Voters[0].Disk == "" }); s.Disk != "" {
 		t.Errorf("status when the disk has room again: %+v", s)
 	}
-	k.host.Stop()
-	<-k.host.done
+	k.crash()
 	for _, want := range []string{"cannot write replicated data to disk", "no space left on device", "the daemon can write replicated data to disk again"} {
 		if !strings.Contains(k.log.String(), want) {
 			t.Errorf("the log does not say %q:\n%s", want, k.log.String())
@@ -297,8 +296,7 @@ func TestLongLog(t *testing.T) {
 		}
 		testwait.Until(t, func() bool { return !slices.Equal(old, log("snapshot-*[0-9a-f]")) }, "a new snapshot")
 		update([]byte{1})
-		k.host.Stop()
-		<-k.host.done
+		k.crash()
 		if k.stored() < n {
 			t.Errorf("%d of %d entries are on disk", k.stored(), n)
 		}
@@ -334,8 +332,7 @@ func TestDataInMemory(t *testing.T) {
 		k.update()
 		k.commits(x.want)
 		if x.crash {
-			k.host.Stop()
-			<-k.host.done
+			k.crash()
 		} else if err := k.host.Close(); err != nil {
 			t.Fatal(err)
 		}

@@ -483,11 +483,13 @@ func (h *Host) run(l loop) {
 		if c.data != nil {
 			c.data.close()
 		}
+		writers := []<-chan struct{}{c.history.log.Done()}
 		if c.disk != nil {
 			c.disk.close(h.err == nil && c.stopped, h.quit)
+			writers = append(writers, c.disk.done)
 		}
 		if c.store != nil {
-			c.store.close() // its lock keeps the next daemon away from the last writes
+			c.store.close(writers...) // its lock keeps the next daemon away from the last writes
 		}
 		c.logins.close()
 		side.Wait()

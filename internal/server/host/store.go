@@ -184,6 +184,8 @@ type store struct {
 	queue  []storeJob // at most the machine's unfinished stores
 	closed bool
 	done   chan struct{}
+	// writers are closed when the other writers in the directory have ended. It is set with closed.
+	writers []<-chan struct{}
 
 	last uint64 // content of the file; owned by run
 }
@@ -279,7 +281,7 @@ func (s *store) put(st storeJob) {
 // never decreases.
 func (s *store) run() {
 	defer close(s.done)
-	defer s.lock.Close()
+	defer s.unlock()
 	for {
 		s.mu.Lock()
 		for len(s.queue) == 0 && !s.closed {
@@ -316,14 +318,23 @@ func (s *store) run() {
 	}
 }
 
+// unlock frees the directory for the next daemon, once nothing writes to it.
+func (s *store) unlock() {
+	for _, ended := range s.writers {
+		<-ended
+	}
+	_ = s.lock.Close() // the file is empty
+}
+
 // storeEnd is how long the end of a daemon waits for its last write. A blocked disk must not delay the end of the
 // process.
 const storeEnd = time.Second
 
 // close finishes the queued writes and ends run, which must have been started. A write that takes longer than storeEnd
-// continues without its daemon, and keeps the lock until it ends.
-func (s *store) close() {
+// continues without its daemon, and keeps the lock until it ends. The same holds for the other writers.
+func (s *store) close(writers ...<-chan struct{}) {
 	s.mu.Lock()
+	s.writers = writers
 	s.queue, s.closed = append(s.queue, storeJob{Check: true}), true
 	s.wake.Signal()
 	s.mu.Unlock()
