@@ -118,7 +118,7 @@ func (m *Machine) isStarved(now time.Duration) bool {
 // HandleOverdue reports that more than half of the token timeout has passed without the token. If each member waits for
 // a processor as long as this one, the token may only be slow.
 //
-// Stretched timers grow only if such a rotation would exceed them. Each announcement of longer timers delays the others
+// Doubled timers grow only if such a rotation would exceed them. Each announcement of longer timers delays the others
 // a little. So one hung member would otherwise make all daemons double their timers twice.
 func (m *Machine) HandleOverdue(now time.Duration) {
 	rotation := m.overload.delay * time.Duration(m.timers.living)
@@ -127,7 +127,8 @@ func (m *Machine) HandleOverdue(now time.Duration) {
 	}
 	m.overload.confirm(now)
 	isStretched := m.pace.Slowest >= 2*m.cfg.TokenTimeout
-	if !isStretched || rotation >= m.timers.scale(m.timers.token, bySlowest) {
+	ringTimeout := time.Duration(m.pace.Wait * float64(m.pace.Slowest))
+	if !isStretched || rotation >= ringTimeout {
 		m.slowDown(now)
 	}
 }

@@ -72,15 +72,42 @@ func TestOverdueToken(t *testing.T) {
 
 // After one daemon has doubled the timers, another one follows only if its delay would exceed them.
 func TestOverdueTokenWithStretchedTimers(t *testing.T) {
-	for delay, want := range map[time.Duration]int{20 * time.Millisecond: 1, 40 * time.Millisecond: 2} {
+	for _, row := range []struct {
+		delay    time.Duration
+		patient  bool // it stretches the timers of a change, but not the token timeout
+		slowdown int
+	}{{20 * time.Millisecond, false, 1}, {40 * time.Millisecond, false, 2}, {40 * time.Millisecond, true, 2}} {
 		d := startedCluster(t, 24, nil).nodes[0]
+		for range 5 {
+			d.runLate(row.delay)
+		}
+		d.input(func(now time.Duration, _ *Effects) {
+			d.m.patient = row.patient
+			d.m.rows[1].timeout = time.Duration(d.m.timeoutMillis(1)) * time.Millisecond
+			d.m.keepPace(now)
+			d.m.HandleOverdue(now)
+		})
+		if d.m.Slowdown() != row.slowdown {
+			t.Errorf("OVERLOAD: %+v: the slowdown is %d", row, d.m.Slowdown())
+		}
+	}
+}
+
+// An overdue token keeps a daemon's doubled timers from halving. They double again only if its delay would exceed them.
+func TestOverdueTokenWithOwnStretchedTimers(t *testing.T) {
+	for delay, want := range map[time.Duration]int{20 * time.Millisecond: 2, 40 * time.Millisecond: 4} {
+		c := startedCluster(t, 24, nil)
+		d := c.nodes[0]
+		d.input(func(now time.Duration, _ *Effects) { d.m.slowDown(now) })
+		c.Pass(d.m.cfg.TokenTimeout) // it announces the timers
 		for range 5 {
 			d.runLate(delay)
 		}
 		d.input(func(now time.Duration, _ *Effects) {
-			d.m.rows[1].timeout = time.Duration(d.m.timeoutMillis(1)) * time.Millisecond
-			d.m.keepPace(now)
 			d.m.HandleOverdue(now)
+			if d.m.overload.changedAt != now {
+				t.Errorf("OVERLOAD: with timers that are %v late, the overdue token is no sign of overload", delay)
+			}
 		})
 		if d.m.Slowdown() != want {
 			t.Errorf("OVERLOAD: with timers that are %v late, the slowdown is %d, want %d", delay, d.m.Slowdown(), want)
