@@ -80,7 +80,7 @@ func TestSnapshotThatHangs(t *testing.T) {
 	}, "one snapshot in place of the log")
 }
 
-// A host that stops does not wait for a write that hangs. That write keeps the next daemon out of the directory.
+// Stop waits at most storeEnd for a write that hangs. That write keeps the next daemon out of the directory.
 func TestLastWriteKeepsLock(t *testing.T) {
 	k := &keeper{t: t, dir: t.TempDir(), dataLog: 100 << 10}
 	k.run("disk")

@@ -539,7 +539,7 @@ func (h *Host) Close() error {
 	return h.err
 }
 
-// Done is closed when the host has ended and released everything.
+// Done is closed when the host has ended. Only a write that hangs can keep the state directory locked after that.
 func (h *Host) Done() <-chan struct{} { return h.done }
 
 // Err is nil while the host runs and after an orderly exit, otherwise the error that ended it.

@@ -184,7 +184,7 @@ type store struct {
 	queue  []storeJob // at most the machine's unfinished stores
 	closed bool
 	done   chan struct{}
-	// writers are closed when the other writers in the directory have ended. It is set with closed.
+	// writers has a channel for each other writer in the directory, closed when that writer ends.
 	writers []<-chan struct{}
 
 	last uint64 // content of the file; owned by run
@@ -318,12 +318,12 @@ func (s *store) run() {
 	}
 }
 
-// unlock frees the directory for the next daemon, once nothing writes to it.
+// unlock frees the directory for the next daemon, once the other writers have ended.
 func (s *store) unlock() {
 	for _, ended := range s.writers {
 		<-ended
 	}
-	_ = s.lock.Close() // the file is empty
+	_ = s.lock.Close() // the file is empty, so an error loses no data
 }
 
 // storeEnd is how long the end of a daemon waits for its last write. A blocked disk must not delay the end of the
