@@ -126,9 +126,8 @@ func (m *Machine) HandleOverdue(now time.Duration) {
 		return
 	}
 	m.overload.confirm(now)
-	isStretched := m.pace.Slowest >= 2*m.cfg.TokenTimeout
-	ringTimeout := time.Duration(m.pace.Wait * float64(m.pace.Slowest))
-	if !isStretched || rotation >= ringTimeout {
+	isDoubled := m.pace.Slowest >= 2*m.cfg.TokenTimeout
+	if !isDoubled || rotation >= m.TokenTimeout() {
 		m.slowDown(now)
 	}
 }
