@@ -7,9 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	electionpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	lockpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc/codes"
@@ -25,6 +27,9 @@ import (
 
 // defaultTTL is for the lease of a request that names none, in seconds.
 const defaultTTL = 60
+
+// busyPause is the time after which a waiter repeats a read that a busy daemon has refused.
+const busyPause = 100 * time.Millisecond
 
 // Clients match these texts. The errors are permanent, and have the code that etcd gives them.
 var (
@@ -137,6 +142,10 @@ func (s *server) awaitTurn(ctx context.Context, line data.Keys, me *electionpb.L
 			},
 		}}})
 		switch {
+		case errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) && ctx.Err() == nil: // the waiter keeps its place
+			requestOf(ctx).releaseAnswer()
+			time.Sleep(busyPause)
+			continue
 		case err != nil:
 			return nil, err
 		case !out.Succeeded:

@@ -15,6 +15,7 @@ import (
 	electionpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	lockpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 
+	"evensong/internal/server/setup"
 	"evensong/internal/testing/testwait"
 )
 
@@ -25,7 +26,12 @@ func TestLockWaiters(t *testing.T) {
 	lock := func(ctx context.Context, lease int64) (*lockpb.LockResponse, error) {
 		return locks.Lock(ctx, &lockpb.LockRequest{Name: name, Lease: lease})
 	}
-	awaitKeys := func(n int64) { testwait.Until(t, func() bool { return r.count() == n }, n, "keys") }
+	count := everything()
+	count.CountOnly = true
+	count.Serializable = true // it does not queue behind the reads of the waiters
+	awaitKeys := func(n int64) {
+		testwait.Until(t, func() bool { return must(r.Range(r.ctx, count)).Count == n }, n, "keys")
+	}
 	lease := r.lease()
 	first := must(lock(r.ctx, lease))
 	if again := must(lock(r.ctx, lease)); string(again.Key) != fmt.Sprintf("l/%x", lease) {
@@ -67,6 +73,32 @@ func TestLockWaiters(t *testing.T) {
 		t.Error("a waiter has the lock too early")
 	}
 	must(locks.Unlock(r.ctx, &lockpb.UnlockRequest{Key: first.Key}))
+	all.Wait()
+}
+
+// A slow daemon refuses reads that have waited for 5 s behind others. That must not cost a waiter its place.
+func TestLockWaitersAtSlowDaemon(t *testing.T) {
+	r := newRig(t)
+	locks := lockpb.NewLockClient(r.conn)
+	r.fill("l/older", 1000, 1)
+	port, _ := ports.Load(r.EtcdURL())
+	var all sync.WaitGroup
+	var failures atomic.Int32
+	for range 500 {
+		all.Go(func() {
+			held, err := locks.Lock(r.ctx, &lockpb.LockRequest{Name: []byte("l"), Lease: r.lease()})
+			if err == nil {
+				_, err = locks.Unlock(r.ctx, &lockpb.UnlockRequest{Key: held.Key})
+			}
+			if err != nil && failures.Add(1) == 1 {
+				t.Error(err)
+			}
+		})
+	}
+	for range 40 {
+		must(0, port.(*setup.EtcdPort).Host.Do(r.ctx, func(time.Duration) { time.Sleep(200 * time.Millisecond) }))
+	}
+	r.deletePrefix("l/older")
 	all.Wait()
 }
 
