@@ -173,7 +173,9 @@ func (t *talk) tell(ev client.Event) string {
 		t.mu.Unlock()
 	case *client.Moved:
 		t.mu.Lock()
-		t.me, t.now, t.over = ev.PrivateGroup, nil, make(chan struct{})
+		t.me = ev.PrivateGroup
+		t.now = nil
+		t.renewOver()
 		t.mu.Unlock()
 	case *client.Peers:
 		return "" // a list of daemons does not concern the group; its views name lost members
@@ -191,6 +193,15 @@ func (t *talk) tell(ev client.Event) string {
 		t.back.Add(1)
 	}
 	return paint(t.color, colorOf(ev), t.narrator.tell(ev))
+}
+
+// renewOver replaces the channel of a lost session. The caller holds the lock.
+func (t *talk) renewOver() {
+	select {
+	case <-t.over:
+		t.over = make(chan struct{})
+	default:
+	}
 }
 
 // patienceWithLines is the time after which the user learns that no line comes back.
@@ -231,6 +242,10 @@ func (t *talk) unconfirmed() error {
 // not wait if the session is lost, because a new session is not in the group.
 func (t *talk) leave(ctx context.Context, s *session, c Conversation) error {
 	t.mu.Lock()
+	roamer, roams := s.conn.(interface{ Conn() *client.Conn })
+	if roams && roamer.Conn() != nil { // a new session takes messages before the receiver has handled its Moved
+		t.renewOver()
+	}
 	over := t.over
 	t.mu.Unlock()
 	if err := s.conn.Leave(ctx, c.Group); err != nil {

@@ -207,3 +207,49 @@ func TestConversationMoves(t *testing.T) {
 		}
 	}
 }
+
+// slowMove calls a function before it returns the event Moved.
+type slowMove struct {
+	*roaming
+	before func(ctx context.Context)
+}
+
+func (s slowMove) Next(ctx context.Context) (client.Event, error) {
+	ev, err := s.roaming.Next(ctx)
+	_, isMove := ev.(*client.Moved)
+	if isMove {
+		s.before(ctx)
+	}
+	return ev, err
+}
+
+// The last line can go to a new session before the receiver has handled Moved. The command still waits for that line.
+func TestConversationEndsDuringMove(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	a, first := alone(t, "a")
+	_, second := alone(t, "b")
+	options := cli.Options{Address: first + "," + second, Timeout: 20 * time.Second}
+	conn, err := watch(ctx, &options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines, input := io.Pipe()
+	slow := slowMove{conn.(*roaming), func(ctx context.Context) {
+		_, _ = io.WriteString(input, "hello\n")
+		_ = input.Close()
+		_ = cli.Pause(ctx, 200*time.Millisecond)
+	}}
+	var out strings.Builder
+	done := make(chan error, 1)
+	go func() {
+		c := Conversation{Options: options, Group: "chat", Service: client.Agreed}
+		done <- converse(ctx, slow, c, newPlainScreen(lines, &out, io.Discard))
+	}()
+	meet(ctx, t, first, "chat")
+	_ = a.Close()
+	err = <-done
+	if err != nil || !strings.Contains(out.String(), "(you): hello") {
+		t.Errorf("%v\n%s", err, &out)
+	}
+}
