@@ -28,6 +28,8 @@ func (*largeValues) Data(context.Context, datajson.Request) (datajson.Answer, er
 }
 
 // Clients that do not send or read keep neither the memory nor the connections that another client needs.
+//
+// The cases are not parallel: the large answers of one would slow the sweep of another, whose client waits only 5 s.
 func TestPausedClients(t *testing.T) {
 	const memory = 192 << 20
 	for name, request := range map[string]string{
@@ -36,7 +38,6 @@ func TestPausedClients(t *testing.T) {
 		"streams": "GET /v1/events HTTP/1.1\r\nHost: evensong\r\nAccept: text/event-stream\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			b := budget.New(memory)
 			s := NewServer(Config{Budget: b, Events: history.Open("a", "", slog.New(slog.DiscardHandler))}, &largeValues{})
 			path := filepath.Join(t.TempDir(), "s")
