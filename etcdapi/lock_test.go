@@ -95,7 +95,7 @@ func TestLockWaitersAtSlowDaemon(t *testing.T) {
 			}
 		})
 	}
-	for range 40 {
+	for range 40 { // the daemon has a real clock, so it must be slow for more than those 5 s
 		must(0, port.(*setup.EtcdPort).Host.Do(r.ctx, func(time.Duration) { time.Sleep(200 * time.Millisecond) }))
 	}
 	r.deletePrefix("l/older")
