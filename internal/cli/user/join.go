@@ -87,6 +87,7 @@ func converse(ctx context.Context, conn Conn, c Conversation, scr screen) (err e
 		switch {
 		case err == nil:
 		case errors.Is(err, errLineTooLong):
+			t.unsent++
 			scr.print(err.Error())
 			continue
 		case errors.Is(err, io.EOF) && !errors.Is(err, client.ErrConnectionClosed):
@@ -121,6 +122,7 @@ func converse(ctx context.Context, conn Conn, c Conversation, scr screen) (err e
 				t.expect(scr)
 			}
 		case isMistake(err):
+			t.unsent++
 			scr.print(err.Error())
 		default:
 			return err
@@ -135,10 +137,11 @@ type talk struct {
 	left  chan struct{} // closed when the daemons have ordered the own leave
 	lost  chan error    // ends the conversation
 
-	sent  int          // messages of this user; belongs to the loop
-	back  atomic.Int64 // of these, the ones that were delivered or refused
-	late  *time.Timer  // see expect; belongs to the loop
-	moved bool         // to another daemon, at least once; belongs to the receiver
+	sent   int          // messages of this user; belongs to the loop
+	unsent int          // lines that could not be sent; belongs to the loop
+	back   atomic.Int64 // of these, the ones that were delivered or refused
+	late   *time.Timer  // see expect; belongs to the loop
+	moved  bool         // to another daemon, at least once; belongs to the receiver
 
 	mu   sync.Mutex
 	now  []string      // the members, in order
@@ -230,16 +233,19 @@ func (t *talk) members() string {
 	return amount.Of(len(t.now), "member") + ": " + memberList(t.now, t.me)
 }
 
-// unconfirmed is an error if messages were lost with a session, or may have been. The receiver must have ended.
+// unconfirmed is an error if lines were not sent, or may have been lost with a session. The receiver must have ended.
 func (t *talk) unconfirmed() error {
 	if n := t.sent - int(t.back.Load()); t.moved && n > 0 {
 		return cli.Exit(cli.ExitFailure, fmt.Errorf("a session was lost, and %s may not have been delivered", amount.Of(n, "message")))
+	}
+	if t.unsent > 0 {
+		return cli.Exit(cli.ExitFailure, fmt.Errorf("could not send %s, as printed above", amount.Of(t.unsent, "line")))
 	}
 	return nil
 }
 
 // leave leaves the group, and waits until the daemon confirms it. By then, all earlier messages have come back. It does
-// not wait if the session is lost, because a new session is not in the group.
+// not wait while it has no session, because a session that begins after the leave does not join the group.
 func (t *talk) leave(ctx context.Context, s *session, c Conversation) error {
 	t.mu.Lock()
 	roamer, roams := s.conn.(interface{ Conn() *client.Conn })

@@ -238,7 +238,7 @@ func TestConversationEndsDuringMove(t *testing.T) {
 	slow := slowMove{conn.(*roaming), func(ctx context.Context) {
 		_, _ = io.WriteString(input, "hello\n")
 		_ = input.Close()
-		_ = cli.Pause(ctx, 200*time.Millisecond)
+		_ = cli.Pause(ctx, 200*time.Millisecond) // no event shows that the command has begun to wait
 	}}
 	var out strings.Builder
 	done := make(chan error, 1)

@@ -366,6 +366,21 @@ func TestConverseRefusedMessage(t *testing.T) {
 	}
 }
 
+// In a pipe, a line that is too long to be sent is an error. The later lines are still sent.
+func TestConverseLongLine(t *testing.T) {
+	f := newFakeConn()
+	input := strings.NewReader(strings.Repeat("x", maxLineBytes+2) + "\nhi\n")
+	c := Conversation{Group: "chat", Service: client.Agreed}
+	err := converse(t.Context(), leaver{f}, c, newPlainScreen(input, io.Discard, io.Discard))
+	exit, isExit := errors.AsType[*cli.ExitError](err)
+	if !isExit || exit.Code != cli.ExitFailure || !strings.Contains(err.Error(), "could not send 1 line") {
+		t.Errorf("the error is %v, want one about the long line", err)
+	}
+	if !strings.Contains(strings.Join(f.calls, "\n"), `"hi"`) {
+		t.Errorf("the second line was not sent: %q", f.calls)
+	}
+}
+
 // TestConverseLost: in a pipe, lines that did not come back before the session moved are an error. The command need not
 // leave the group, because the session that was a member has ended.
 func TestConverseLost(t *testing.T) {
