@@ -90,7 +90,7 @@ func (m *Machine) Condition(now time.Duration) (c packet.Condition) {
 	if m.lacksVoters && m.isMajority(m.confSet) {
 		c |= packet.LacksVoters
 	}
-	if m.isLarge() || max(len(m.cfg.Listed), len(m.cfg.Peers)) > MaxRollCall || m.cfg.RollCall == RollCallOff {
+	if m.isLarge() || !m.AllowsRollCall() {
 		return c
 	}
 	a := &m.audience
@@ -103,6 +103,11 @@ func (m *Machine) Condition(now time.Duration) (c packet.Condition) {
 		return c | packet.CallsRoll
 	}
 	return c | packet.CallsRoll | packet.Accusable
+}
+
+// AllowsRollCall reports whether the setting and the number of listed daemons allow roll calls.
+func (m *Machine) AllowsRollCall() bool {
+	return max(len(m.cfg.Listed), len(m.cfg.Peers)) <= MaxRollCall && m.cfg.RollCall != RollCallOff
 }
 
 // mayCallRoll reports whether all members take part in roll calls. After recent loss, silence proves nothing.

@@ -255,6 +255,9 @@ func (m *Machine) SetAudience(now time.Duration, a membership.Audience, fx *Effe
 	m.finish(now, fx)
 }
 
+// AllowsRollCall reports whether the configuration allows roll calls.
+func (m *Machine) AllowsRollCall() bool { return m.membership.AllowsRollCall() }
+
 // HandleBusy reports that this daemon's own work can delay it.
 func (m *Machine) HandleBusy(now time.Duration, fx *Effects) {
 	m.now = now

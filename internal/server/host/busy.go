@@ -41,13 +41,14 @@ func (w *workMeter) isBusy(now time.Duration, processCPU func() time.Duration) b
 	return !isFirst && gap >= busyGap && used-beforeGap >= gap/2
 }
 
-// noteWork tells a daemon's machine when its process is busy, so that roll calls spare it.
+// noteWork tells a daemon's machine when its process is busy, so that roll calls spare it. Without roll calls it
+// measures nothing, because in a large ring most turns of the loop would need a system call.
 func (c *core) noteWork() {
-	if c.stopped || !c.work.isBusy(c.now, ProcessCPU) {
+	m, isNode := c.m.(*node.Machine)
+	if c.stopped || !isNode || !m.AllowsRollCall() {
 		return
 	}
-	m, isNode := c.m.(*node.Machine)
-	if isNode {
+	if c.work.isBusy(c.now, ProcessCPU) {
 		m.HandleBusy(c.now, &c.fx)
 		c.perform()
 	}
