@@ -138,8 +138,8 @@ type talk struct {
 	lost  chan error    // ends the conversation
 
 	sent   int          // messages of this user; belongs to the loop
-	unsent int          // lines that could not be sent; belongs to the loop
 	back   atomic.Int64 // of these, the ones that were delivered or refused
+	unsent int          // lines that could not be sent; belongs to the loop
 	late   *time.Timer  // see expect; belongs to the loop
 	moved  bool         // to another daemon, at least once; belongs to the receiver
 

@@ -41,11 +41,12 @@ func (w *workMeter) isBusy(now time.Duration, processCPU func() time.Duration) b
 	return !isFirst && gap >= busyGap && used-beforeGap >= gap/2
 }
 
-// noteWork tells a daemon's machine when its process is busy, so that roll calls spare it. Without roll calls it
-// measures nothing, because in a large ring most turns of the loop would need a system call.
+// noteWork tells a daemon's machine when its process is busy, so that roll calls spare it. Without roll calls, it
+// skips the measurement to save system calls.
 func (c *core) noteWork() {
 	m, isNode := c.m.(*node.Machine)
 	if c.stopped || !isNode || !m.AllowsRollCall() {
+		c.work = workMeter{} // after a reload, this time must not count as one long pause
 		return
 	}
 	if c.work.isBusy(c.now, ProcessCPU) {
