@@ -3,8 +3,13 @@
 package host
 
 import (
+	"math/rand/v2"
 	"testing"
 	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/node"
 )
 
 // The loop turns once a millisecond, in a process that uses some whole cores. Then comes one longer gap.
@@ -35,6 +40,27 @@ func TestOnlyOwnWorkIsBusy(t *testing.T) {
 		used += c.used
 		if w.isBusy(now+c.gap, processCPU) != c.want {
 			t.Errorf("%s: want %v", c.name, c.want)
+		}
+	}
+}
+
+// Without roll calls, the meter also forgets its last sample. After a reload, that would look like one long pause.
+func TestWorkIsMeasuredOnlyForRollCalls(t *testing.T) {
+	const now = time.Second
+	for setting, want := range map[membership.RollCall]time.Duration{
+		membership.RollCallAuto: now,
+		membership.RollCallOff:  0,
+	} {
+		cfg := node.Config{Me: evs.ProcID{Name: "a", Inc: 1}}
+		cfg.Membership.RollCall = setting
+		m, err := node.New(cfg, rand.New(rand.NewPCG(1, 1)), 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := &core{m: m, now: now, work: workMeter{lastTurn: now, sampledAt: now - busyGap}}
+		c.noteWork()
+		if c.work.sampledAt != want {
+			t.Errorf("setting %v: the last sample is from %v, want %v", setting, c.work.sampledAt, want)
 		}
 	}
 }
