@@ -3,6 +3,7 @@
 package membership
 
 import (
+	"slices"
 	"time"
 
 	"evensong/internal/proto/evs"
@@ -18,6 +19,7 @@ import (
 // So a daemon that finds a bad link gives up its merely poor links, too. A failed link between other daemons is weaker
 // evidence. It has that effect only on the links to its ends. A minority ring doubts both ends of a failed link between
 // its members. Otherwise a daemon blames one end only if the other reaches it without loss, and few links lose packets.
+// A daemon also gives up its poor links if its own veto divides a majority.
 
 const (
 	// outageMisses in a row are an outage, which says nothing about the link.
@@ -116,6 +118,9 @@ func (m *Machine) vetoLossy(now time.Duration, trigger *row, fx *Effects) bool {
 		return false
 	}
 	m.noteFailedLinks(now, trigger)
+	if m.dividesMajority(now) {
+		m.lossyUntil = now + doubtTime*m.cfg.TokenTimeout
+	}
 	minority := m.isMinority(m.confSet)
 	var member *row
 	for _, s := range m.order {
@@ -167,6 +172,39 @@ func (m *Machine) noteFailedLinks(now time.Duration, q *row) {
 			r.loss.doubted = q.loss.doubted
 		}
 	}
+}
+
+// dividesMajority reports whether this daemon's incoming loss keeps its partners from a majority. That is so if they
+// could merge with the ring of a vetoed daemon, and the links from all these daemons are poor.
+func (m *Machine) dividesMajority(now time.Duration) bool {
+	if !slices.ContainsFunc(m.order, func(s int) bool { return m.rows[s].loss.vetoed }) {
+		return false
+	}
+	members := m.confSet
+	if m.attempt != nil {
+		members = m.attempt.set
+	}
+	partners := members
+	partners.del(0)
+	poor := m.others(func(r *row) bool {
+		isPresent := now-r.spokeAt <= m.windowOf(r) && !r.barred && r.heard.has(0)
+		return isPresent && r.loss.poor >= poorScore
+	})
+	if partners.empty() || !partners.subsetOf(poor) || m.isMajority(partners) {
+		return false
+	}
+	lasting := m.others(func(r *row) bool { return r.loss.lasting })
+	mayEndMajority := partners.subsetOf(lasting) && !m.isNeeded() && m.othersAreSound()
+	if m.isMajority(members) && !mayEndMajority {
+		return false
+	}
+	return slices.ContainsFunc(m.order, func(s int) bool {
+		if !m.rows[s].loss.vetoed || !lasting.has(s) {
+			return false
+		}
+		merged := partners.union(m.configurationOf(now, m.rows[s]))
+		return merged.subsetOf(poor) && m.isClique(merged) && m.isMajority(merged)
+	})
 }
 
 // maybeBlame blames r for its failed link to other, if this daemon receives the packets of other without loss.

@@ -48,14 +48,7 @@ func TestLossEverywhere(t *testing.T) {
 	c.startAll(100 * time.Millisecond)
 	c.within(2*time.Second, "start", func() bool { return c.together(c.all()...) })
 	// Each third Join or probe is lost, so a veto never ends by itself.
-	sent := map[[2]int]int{}
-	c.Drop = func(from, to int, s *packet.Send) bool {
-		if s.Kind != packet.KindJoin && s.Kind != packet.KindProbe {
-			return false
-		}
-		sent[[2]int{from, to}]++
-		return sent[[2]int{from, to}]%3 == 0
-	}
+	c.dropProbes(func(int, int) int { return 3 })
 	for _, d := range c.nodes {
 		for _, r := range d.m.rows[1:] {
 			r.loss.vetoed, r.loss.lasting = true, true
@@ -64,6 +57,7 @@ func TestLossEverywhere(t *testing.T) {
 	c.within(3*time.Second, "apart", func() bool { return c.together(0) && c.together(1) && c.together(2) })
 	c.within(10*time.Second, "LOSSY: together again", func() bool { return c.together(c.all()...) })
 	// Each second probe is lost, which would make a single link bad.
+	sent := map[[2]int]int{}
 	c.Drop = func(from, to int, s *packet.Send) bool {
 		if s.Kind != packet.KindProbe {
 			return false
@@ -176,8 +170,8 @@ func TestLostCommitTokensSplitNoRing(t *testing.T) {
 	c.within(700*time.Millisecond, "LIVE-1", together)
 }
 
-// lightlyLossy returns a ring of listed daemons, with 10 % loss on all links. Some links seem poor at any moment.
-func lightlyLossy(t *testing.T, seed uint64, daemons int) *cluster {
+// listedRing returns a ring of daemons that all files list.
+func listedRing(t *testing.T, seed uint64, daemons int) *cluster {
 	var names []string
 	for i := range daemons {
 		names = append(names, fmt.Sprintf("d%02d", i))
@@ -188,6 +182,12 @@ func lightlyLossy(t *testing.T, seed uint64, daemons int) *cluster {
 	c.tweak = func(_ int, cfg *Config) { cfg.Listed = names }
 	c.startAll(100 * time.Millisecond)
 	c.Pass(time.Second)
+	return c
+}
+
+// lightlyLossy returns a ring of listed daemons, with 10 % loss on all links. Some links seem poor at any moment.
+func lightlyLossy(t *testing.T, seed uint64, daemons int) *cluster {
+	c := listedRing(t, seed, daemons)
 	c.Loss = 0.1
 	c.Pass(5 * time.Second)
 	return c
@@ -214,6 +214,77 @@ func TestFailedLinkBesideLightLoss(t *testing.T) {
 		n := c.vetoes()
 		if n > 0 {
 			t.Errorf("seed %d: LOSSY: %d vetoes of links that are as good as all others", seed, n)
+		}
+	}
+}
+
+// dropProbes drops every nth Join or probe on a link. A link for which nth returns 0 loses nothing.
+func (c *cluster) dropProbes(nth func(from, to int) int) {
+	sent := map[[2]int]int{}
+	c.Drop = func(from, to int, s *packet.Send) bool {
+		isMeasured := s.Kind == packet.KindJoin || s.Kind == packet.KindProbe
+		n := nth(from, to)
+		if n == 0 || !isMeasured {
+			return false
+		}
+		sent[[2]int{from, to}]++
+		return sent[[2]int{from, to}]%n == 0
+	}
+}
+
+// Daemon 0 has vetoed the last daemon, which is in another ring. It loses every third packet of some peers. Those links
+// are poor, but never bad.
+func TestLossyReceiverDividesNoMajority(t *testing.T) {
+	cases := []struct {
+		name            string
+		listed, running int
+		ring            int   // how many of the first daemons begin in one ring
+		poor            []int // the peers whose packets daemon 0 loses
+		apart           bool  // daemon 1 never hears the last daemon
+		want            []int
+	}{
+		{"a bare majority", 3, 3, 2, []int{1, 2}, false, []int{1, 2}},
+		{"two minorities", 5, 4, 2, []int{1, 2, 3}, false, []int{1, 2, 3}},
+		{"one lossy link", 3, 3, 2, []int{2}, false, []int{0, 1}},
+		{"the rings cannot merge", 5, 5, 3, []int{1, 2, 3, 4}, true, []int{0, 1, 2}},
+		{"the others are too few", 5, 3, 2, []int{1, 2}, false, []int{0, 1}},
+		{"the partners are a majority", 5, 5, 4, []int{1, 2, 3, 4}, false, []int{0, 1, 2, 3}},
+	}
+	for seed := range testseed.Of(t, 3, 30) {
+		for _, x := range cases {
+			c := listedRing(t, seed, x.listed)
+			for i := x.running; i < x.listed; i++ {
+				c.kill(i)
+			}
+			last := x.running - 1
+			c.Cut = func(from, to int) bool { return (from < x.ring) != (to < x.ring) }
+			c.Pass(5 * time.Second)
+			c.Cut = func(from, to int) bool { return from == last && to == 1 }
+			c.Pass(5 * time.Second)
+			c.dropProbes(func(from, to int) int {
+				if to == 0 && slices.Contains(x.poor, from) {
+					return 3
+				}
+				return 0
+			})
+			c.Pass(10 * time.Second)
+			c.within(0, x.name+": divided", func() bool { return c.together(c.all()[:x.ring]...) })
+
+			link := &c.nodes[0].m.lookup(c.nodes[last].m.cfg.Me.Inc).loss
+			link.vetoed = true
+			link.lasting = true
+			c.Pass(time.Second)
+			if !x.apart {
+				c.Cut = nil
+			}
+			c.Pass(1500 * time.Millisecond)
+			c.within(0, "LOSSY: "+x.name, func() bool { return c.together(x.want...) })
+			since := c.Now
+			c.Pass(10 * time.Second)
+			n := c.installsSince(1, since)
+			if n > 0 {
+				t.Fatalf("seed %d: LOSSY: %s: %d more configurations", seed, x.name, n)
+			}
 		}
 	}
 }
