@@ -10,6 +10,8 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"runtime"
+	"syscall"
 	"testing"
 )
 
@@ -62,6 +64,12 @@ func loopback(port int) netip.AddrPort {
 
 // probe returns an error if another program uses the port.
 func probe(port int) error {
+	// A child that is forked now would keep these sockets until its exec. On some other systems, net takes this lock
+	// itself, and a second read lock can deadlock.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
 	l, err := net.Listen("tcp4", loopback(port).String())
 	if err != nil {
 		return err
