@@ -13,7 +13,11 @@ func TestPortIsFreeWhileProcessesStart(t *testing.T) {
 	t.Cleanup(starting.Wait)
 	starting.Go(func() {
 		for t.Context().Err() == nil {
-			_ = exec.CommandContext(t.Context(), "true").Run() // only the fork matters
+			err := exec.CommandContext(t.Context(), "true").Run()
+			if err != nil && t.Context().Err() == nil {
+				t.Error(err)
+				return
+			}
 		}
 	})
 	for range 500 {

@@ -10,7 +10,9 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"os"
 	"runtime"
+	"sync"
 	"syscall"
 	"testing"
 )
@@ -62,11 +64,20 @@ func loopback(port int) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(port))
 }
 
+// checkPidfd makes the package os test its support for pidfd. That test runs once, and forks without syscall.ForkLock.
+var checkPidfd = sync.OnceFunc(func() {
+	self, err := os.FindProcess(os.Getpid())
+	if err == nil {
+		_ = self.Release() // it cannot fail on Linux
+	}
+})
+
 // probe returns an error if another program uses the port.
 func probe(port int) error {
 	// A child that is forked now would keep these sockets until its exec. On some other systems, net takes this lock
 	// itself, and a second read lock can deadlock.
 	if runtime.GOOS == "linux" {
+		checkPidfd()
 		syscall.ForkLock.RLock()
 		defer syscall.ForkLock.RUnlock()
 	}
