@@ -174,8 +174,8 @@ func (m *Machine) noteFailedLinks(now time.Duration, q *row) {
 	}
 }
 
-// dividesMajority reports whether this daemon's incoming loss keeps its partners from a majority. That is so if they
-// could merge with the ring of a vetoed daemon, and the links from all these daemons are poor.
+// dividesMajority reports whether this daemon's incoming loss keeps the other members from a majority. That is so if
+// they could merge with the ring of a vetoed daemon, and the links from all these daemons are poor.
 func (m *Machine) dividesMajority(now time.Duration) bool {
 	if !slices.ContainsFunc(m.order, func(s int) bool { return m.rows[s].loss.vetoed }) {
 		return false

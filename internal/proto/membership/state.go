@@ -123,7 +123,7 @@ type primary struct {
 // links has what this daemon knows about failing links (operational.go, loss.go).
 type links struct {
 	apart      []apart       // pairs of members out of reach of each other
-	lossyUntil time.Duration // a bad link or a divided majority: until then poor links are given up, too
+	lossyUntil time.Duration // until then, this daemon also vetoes poor links (vetoLossy)
 	lossAt     time.Duration // when a packet of a member was last missing
 	tolerant   bool          // all links are lossy, and vetoes were of no use
 	helpedAt   time.Duration // until then the vetoes of lossy links were of use

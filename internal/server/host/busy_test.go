@@ -44,7 +44,7 @@ func TestOnlyOwnWorkIsBusy(t *testing.T) {
 	}
 }
 
-// Without roll calls, the meter also forgets its last sample. After a reload, that would look like one long pause.
+// Without roll calls, the meter forgets its last sample. Otherwise it would see one long pause after a reload.
 func TestWorkIsMeasuredOnlyForRollCalls(t *testing.T) {
 	const now = time.Second
 	for setting, want := range map[membership.RollCall]time.Duration{
