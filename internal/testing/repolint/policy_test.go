@@ -99,6 +99,7 @@ var policy = []struct{ name, dir, may string }{
 	{"testtext", "internal/testing/testtext", ""},               // texts in the encodings of editors
 	{"testcluster", "internal/testing/testcluster", "testport"}, // starts the processes of tests and benchmarks
 	{"testseed", "internal/testing/testseed", ""},               // chooses the seeds of random tests
+	{"testlong", "internal/testing/testlong", ""},               // marks the tests that a plain go test skips
 	{"testmutant", "internal/testing/testmutant", ""},           // plants errors in the source of a package under test
 	{"testrelease", "internal/testing/testrelease", "source"},   // source of the release for tests
 	{"testlinear", "internal/testing/testlinear", "frame data"}, // programs whose calls must be linearizable
