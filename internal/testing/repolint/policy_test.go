@@ -101,9 +101,9 @@ var policy = []struct{ name, dir, may string }{
 	{"testseed", "internal/testing/testseed", ""},               // chooses the seeds of random tests
 	{"testlong", "internal/testing/testlong", ""},               // marks the tests that a plain go test skips
 	{"testmutant", "internal/testing/testmutant", ""},           // plants errors in the source of a package under test
-	{"testrelease", "internal/testing/testrelease", "source"},   // source of the release for tests
 	{"testlinear", "internal/testing/testlinear", "frame data"}, // programs whose calls must be linearizable
 	{"conformance", "internal/testing/conformance", ""},         // its tests start daemons, and speak to them without our codec
+	{"testrelease", "internal/testing/testrelease", "source testcluster"},
 	{"e2e", "internal/testing/e2e", everything},
 	{"examples", "examples", "client vsync replicated daemon evensongtest"},
 	{"release", "release", "simui source version"}, // builds archives and packages
