@@ -5,6 +5,7 @@
 //
 //	all     runs the long tests and cases beside the short ones
 //	only    also skips the short cases of [Case], because another step of CI has run them
+//	small   is like all, but [Size] gives the short form; the race detector finds the same goroutines there
 //
 // CI finds the long tests by the word "testlong." in the body of a test function. So call this package there, and not
 // in a helper. A long test that CI misses turns the lane red, because no step runs it.
@@ -12,6 +13,7 @@ package testlong
 
 import (
 	"os"
+	"slices"
 	"testing"
 )
 
@@ -36,20 +38,23 @@ func Case(t testing.TB, isLong bool, need string) {
 }
 
 // Size returns the size of a test that has a short and a long form, and says which form runs.
-func Size[T any](t testing.TB, short, long T) T {
+func Size[T comparable](t testing.TB, short, long T) T {
 	t.Helper()
-	if selected(t) != "" {
+	mode := selected(t)
+	if mode == "all" || mode == "only" {
 		return long
 	}
-	t.Logf("This is the short form, with %v. Set %s=all to run it with %v.", short, variable, long)
+	if short != long {
+		t.Logf("This is the short form, with %v. Set %s=all to run it with %v.", short, variable, long)
+	}
 	return short
 }
 
 func selected(t testing.TB) string {
 	t.Helper()
 	mode := os.Getenv(variable)
-	if mode != "" && mode != "all" && mode != "only" {
-		t.Fatalf("unknown %s=%s: use all or only", variable, mode)
+	if !slices.Contains([]string{"", "all", "only", "small"}, mode) {
+		t.Fatalf("unknown %s=%s: use all, only or small", variable, mode)
 	}
 	return mode
 }

@@ -21,7 +21,8 @@ func TestModes(t *testing.T) {
 		{"", "run", "skip", 1},
 		{"all", "run", "run", 100},
 		{"only", "skip", "run", 100},
-		{"yes", "fail", "fail", 100},
+		{"small", "run", "run", 1},
+		{"yes", "fail", "fail", 1},
 	} {
 		t.Setenv(variable, row.mode)
 		short := &outcome{t, "run"}
