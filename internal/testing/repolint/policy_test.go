@@ -100,7 +100,8 @@ var policy = []struct{ name, dir, may string }{
 	{"testcluster", "internal/testing/testcluster", "testport"}, // starts the processes of tests and benchmarks
 	{"testseed", "internal/testing/testseed", ""},               // chooses the seeds of random tests
 	{"testlong", "internal/testing/testlong", ""},               // marks the tests that a plain go test skips
-	{"testmutant", "internal/testing/testmutant", ""},           // plants errors in the source of a package under test
+	{"testcache", "internal/testing/testcache", ""},             // tells Go's test cache the inputs of child processes
+	{"testmutant", "internal/testing/testmutant", "testcache"},  // plants errors in the source of a package under test
 	{"testlinear", "internal/testing/testlinear", "frame data"}, // programs whose calls must be linearizable
 	{"conformance", "internal/testing/conformance", ""},         // its tests start daemons, and speak to them without our codec
 	{"testrelease", "internal/testing/testrelease", "source testcluster"},

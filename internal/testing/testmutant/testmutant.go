@@ -27,6 +27,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testcache"
 )
 
 // Mutant is one planted error.
@@ -160,6 +162,7 @@ func RunBuilt(t *testing.T, usual string, compile func(overlay string) (program 
 	if part == "all" {
 		part = ""
 	}
+	testcache.DependOnSource(t)
 	all := readAll(t, part)
 	program, env := compile(writeOverlay(t, all))
 	for _, m := range all {
@@ -168,7 +171,7 @@ func RunBuilt(t *testing.T, usual string, compile func(overlay string) (program 
 			cmd := exec.Command(program, "-test.run=^"+cmp.Or(m.test, usual)+"$", "-test.timeout=10m")
 			// Some errors show in one of thousands of runs only.
 			seeds := fmt.Sprintf("EVENSONG_SEEDS=%d-%d", m.From, m.From+40_000-1)
-			cmd.Env = append(os.Environ(), planted+"="+m.Name, seeds)
+			cmd.Env = append(os.Environ(), planted+"="+m.Name, seeds, "EVENSONG_LONG=all")
 			cmd.Env = append(cmd.Env, env...)
 			out, err := cmd.CombinedOutput()
 			if err == nil {
