@@ -72,7 +72,7 @@ func TestCaptures(t *testing.T) {
 		{"address", "05", []session.AuthMethod{session.Null(), nobody}},
 		{"flush", "23 24 25 26", nil},
 	} {
-		for _, w := range ways(1) {
+		for _, w := range ways() {
 			if w.socket == "portable" {
 				continue // the daemon is one for this test
 			}

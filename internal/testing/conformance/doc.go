@@ -11,8 +11,7 @@
 // runs once with all bytes in one write, and once with one write per byte. While cases run at a daemon, a witness sends
 // messages to itself through it. No case may prevent it from receiving exactly its own messages.
 //
-// "go test" runs each case over TCP in one write and in one other way, another one for each case. All ways, and a group
-// whose notices are larger than any of Spread's, take some seconds more:
+// A group whose notices are larger than any of Spread's takes some seconds more:
 //
-//	EVENSONG_CONFORMANCE=all go test ./internal/testing/conformance
+//	EVENSONG_LONG=all go test ./internal/testing/conformance
 package conformance

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"evensong/internal/testing/testlong"
 )
 
 // largeMembers is more than notices of Spread can hold. That is some 4400 names for a join, leave or disconnect, and
@@ -16,11 +18,7 @@ const largeMembers = 4600
 
 // TestLargeNotices: client-protocol 5.3, 5.7; features G33, W9. No notice is too large for the daemon.
 func TestLargeNotices(t *testing.T) {
-	members := largeMembers
-	if !allWays() {
-		members = 300 // with more it takes seconds
-		t.Logf("with %d members; EVENSONG_CONFORMANCE=all has %d", members, largeMembers)
-	}
+	members := testlong.Size(t, 300, largeMembers)
 	t.Parallel()
 	c := newCluster(t)
 	g := c.group("g")

@@ -144,19 +144,13 @@ func runAll(m *testing.M) (status int, err error) {
 	return m.Run(), nil
 }
 
-// allWays reports whether each case runs in all ways, and with large numbers.
-func allWays() bool { return os.Getenv("EVENSONG_CONFORMANCE") == "all" }
-
-// ways are the ways in which case number i runs.
-func ways(i int) []way {
+// ways are the ways in which each case runs.
+func ways() []way {
 	all := []way{{"tcp", false}, {"tcp", true}, {"unix", false}, {"unix", true}, {"portable", false}, {"portable", true}}
 	if shared.noIPv6 == nil {
 		all = append(all, way{"tcp6", false}, way{"tcp6", true})
 	}
-	if allWays() {
-		return all
-	}
-	return []way{all[0], all[1+i%(len(all)-1)]}
+	return all
 }
 
 // run runs cases in several ways each, several at a time.
@@ -165,12 +159,12 @@ func run(t *testing.T, cases []testCase) {
 	seen := map[string]bool{}
 	var wg sync.WaitGroup
 	turns := make(chan struct{}, workers)
-	for i, tc := range cases {
+	for _, tc := range cases {
 		if seen[tc.name] || tc.cites == "" {
 			t.Errorf("%s: two cases of this name, or no place cited", tc.name)
 		}
 		seen[tc.name] = true
-		for _, w := range ways(i) {
+		for _, w := range ways() {
 			turns <- struct{}{}
 			wg.Go(func() {
 				defer func() { <-turns }()
