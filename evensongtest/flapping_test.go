@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -37,6 +38,7 @@ func TestFlapping(t *testing.T) {
 			}
 			t.Run(fmt.Sprintf("%d of %d, %v in %v, %s", row.flapping, row.daemons, row.length, row.period, name),
 				func(t *testing.T) {
+					testlong.Case(t, row.daemons > 16, "a long simulation")
 					t.Parallel()
 					var worst time.Duration
 					for seed := range testseed.Of(t, 1, 20) {
@@ -164,6 +166,7 @@ func TestFlappingDaemonIsNeeded(t *testing.T) {
 
 // TestShortStallsAreNoFailures: stalls that end no ring keep no daemon out, whatever else changes the ring.
 func TestShortStallsAreNoFailures(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for seed := range testseed.Of(t, 4, 20) { // with seed 4, the stalls meet the timeouts of the crashes
 		for name, mode := range rollCalls {
 			onStage(t, Config{Seed: seed, rollCall: mode}, 5, func(s *stage) {

@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -36,52 +38,62 @@ func failed(t *testing.T, r *Result) {
 // must occur, so that the checkers test the rules for them.
 func TestSchedules(t *testing.T) {
 	for _, x := range []struct {
-		profile  string
-		few, all uint64
-		steps    []string
+		profile string
+		// The numbers of schedules: in a plain go test, among the long tests, and with all seeds.
+		short, long, all uint64
+		steps            []string
 	}{
-		{"mixed", 2, 60, []string{mixedRing}},
-		{"calm", 2, 15, nil},
-		{"partition", 2, 25, nil},
-		{"restart", 2, 25, nil},
-		{"asym", 2, 10, nil},
-		{"churn", 2, 15, nil},
-		{"reload", 2, 25, nil},
-		{"primary", 2, 25, nil},
+		{"mixed", 2, 2000, 60, []string{mixedRing}},
+		{"calm", 2, 2, 15, nil},
+		{"partition", 2, 2, 25, nil},
+		{"restart", 2, 2, 25, nil},
+		{"asym", 2, 2, 10, nil},
+		{"churn", 2, 2, 15, nil},
+		{"reload", 2, 2, 25, nil},
+		{"primary", 2, 2, 25, nil},
 		// All possible events of a slow reader, above all for GRP-16.
-		{"pressure", 27, 72, []string{"readers over their budgets", "messages left out", "waits for a reader", "closed: stalled", "closed: waited", "closed: slow-bytes", "closed: crowded"}},
+		{"pressure", 2, 27, 72, []string{
+			"readers over their budgets", "messages left out", "waits for a reader", "closed: stalled",
+			"closed: waited", "closed: slow-bytes", "closed: crowded",
+		}},
 		// Daemons that use the group address, and daemons that know not to.
-		{"group", 5, 37, []string{"group address known: true", "group address known: false"}},
-		{"strangers", 2, 25, nil},
-		{"table", 2, 20, []string{slicedWork, learnedTables}},
-		{"path", 2, 25, nil},
-		{"damage", 2, 60, []string{damaged, unnoticed, lostKept, lagged}},
-		{"disk", 30, 60, []string{
+		{"group", 5, 5, 37, []string{"group address known: true", "group address known: false"}},
+		{"strangers", 2, 2, 25, nil},
+		{"table", 2, 2, 20, []string{slicedWork, learnedTables}},
+		{"path", 2, 2, 25, nil},
+		{"damage", 2, 250, 60, []string{damaged, unnoticed, lostKept, lagged}},
+		{"disk", 2, 400, 60, []string{
 			tornWrites, tornSnapshots, powerLosses, snapshotsBeside, compactions, fillerWrites, tightWrites, shortWrites,
 			fullWrites, discards, repairs, reopened, recovered, killedTails, doubtedTails,
 		}},
-		{"etcd", 4, 60, []string{
+		{"recovery", 2, 150, 25, nil},
+		{"etcd", 2, 200, 60, []string{
 			storeWrites, storeReads, storeLong, storeEvents, storeCanceled, storeProgress, storeExpired, storeLifts,
 			storeReplaced, storeTerms, storeBatches, storeTogether, storeShared, storeSpans, storePaged,
 		}},
-		{"wide", 4, 10, nil},
-		{"starved", 5, 25, []string{overloaded, slowedDown}},
-		{"big", 0, 1, nil}, // as slow as ten others
-		{"large", 0, 2, []string{overloaded}},
+		{"wide", 2, 100, 10, nil},
+		{"starved", 1, 50, 25, []string{overloaded, slowedDown}},
+		{"big", 0, 0, 1, nil}, // as slow as ten others
+		{"large", 0, 6, 2, []string{overloaded}},
 	} {
 		t.Run(x.profile, func(t *testing.T) {
+			few := testlong.Size(t, x.short, x.long)
+			testlong.Case(t, few > x.short, "many schedules") // no step of CI repeats the short schedules alone
 			t.Parallel()
-			first, n := testseed.Range(t, x.few, x.all)
-			s, err := RunBatch(context.Background(), Batch{Seed: first, Schedules: n, Profile: x.profile, Each: func(r *Result) {
+			first, n := testseed.Range(t, few, x.all)
+			isSample := uint64(n) == x.short && x.short < x.long // too few schedules for rare steps
+			batch := Batch{Seed: first, Schedules: n, Profile: x.profile, Workers: runtime.GOMAXPROCS(0)}
+			batch.Each = func(r *Result) {
 				if r.Failed() {
 					failed(t, r)
 				}
-			}})
+			}
+			s, err := RunBatch(context.Background(), batch)
 			if err != nil {
 				t.Fatal(err)
 			}
 			for _, what := range x.steps {
-				if testseed.Several() && s.Steps[what] == 0 {
+				if testseed.Several() && !isSample && s.Steps[what] == 0 {
 					t.Errorf("no %s in %d schedules: %v", what, n, s.Steps)
 				}
 			}

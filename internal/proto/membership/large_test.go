@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testmutant"
 )
 
@@ -17,6 +18,7 @@ func TestMutants(t *testing.T) { testmutant.Run(t, "TestLargeClusterJoins") }
 // While 64 daemons wait for a silent member, their Joins stay below a rate that two cores can read. Nearly all of them
 // are one datagram, whatever the length of the facts.
 func TestLargeClusterJoins(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	const n, perSecond = 64, 40_000
 	c := startedCluster(t, n, func(_ int, cfg *Config) { cfg.Facts = make([]byte, packet.MaxFacts) })
 	var joins, parts int
@@ -61,6 +63,7 @@ func TestLargeClusterWithDeafMember(t *testing.T) {
 
 // The first attempt succeeds although every eighth daemon loses each new Commit token.
 func TestLargeClusterLosesCommit(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	c := startedCluster(t, 64, nil)
 	type hop struct {
 		from   int
@@ -88,6 +91,7 @@ func TestLargeClusterLosesCommit(t *testing.T) {
 
 // One link passes only Joins and probes. The ring forms without one of its ends (LIVE-7).
 func TestLargeClusterLinkWithoutTokens(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	const n = 24
 	for _, sender := range []int{12, n - 1} {
 		c := startedCluster(t, n, nil)

@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
+	"evensong/internal/testing/testlong"
 )
 
 // startedCluster returns n daemons with all features in one ring.
@@ -238,6 +239,7 @@ func TestBriefPackets(t *testing.T) {
 // A large cluster first takes failures for overload. It still gives up a link that is cut, and a daemon that loses
 // much.
 func TestBadLinksInLargeCluster(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	const n, bad = 24, 23
 	for name, lost := range map[string]func(c *cluster, from, to int) bool{
 		"cut one way":     func(_ *cluster, from, to int) bool { return from == 5 && to == bad },
@@ -281,6 +283,7 @@ func TestStarvedDaemonEndsVeto(t *testing.T) {
 // The timers of a large cluster are normal soon after the overload, also if the slow daemon has ended. One slow token
 // is no overload.
 func TestLargeClusterCalmsDown(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	c := startedCluster(t, 48, nil)
 	peer := c.nodes[0]
 	calm := func() bool { return peer.m.Pace().Slowest == defaultTokenTimeout && c.together(c.all()...) }

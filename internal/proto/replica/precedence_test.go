@@ -13,6 +13,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -265,7 +266,7 @@ func (w *meeting) recover(members []*Machine, before []holding) {
 // TestPrecedence plays random schedules of the model.
 func TestPrecedence(t *testing.T) {
 	counts := map[string]int{}
-	for seed := range testseed.Of(t, 2000, 100_000) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 100, 2000), 100_000) {
 		func() {
 			defer func() {
 				if t.Failed() {
