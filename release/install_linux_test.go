@@ -30,7 +30,11 @@ func TestDebian(t *testing.T) {
 	dir := t.TempDir()
 	base, packages := filepath.Join(dir, "base"), filepath.Join(dir, "packages")
 	shell(t, `mmdebstrap --variant=minbase --include=systemd-sysv,nftables bookworm "$1"`, base)
-	releases := map[string]string{"0.1.0": testrelease.WithData, "0.2.0": testrelease.WithEtcd}
+	releases := map[string]string{
+		"0.1.0": testrelease.WithData,
+		"0.2.0": testrelease.WithEtcd,
+		"0.3.0": testrelease.WithUsers,
+	}
 	for version, commit := range releases {
 		shell(t, `git clone -q .. "$1"; cd "$1"; git checkout -q $3; go run ./release -only linux/amd64 -version $4 -o "$2"`,
 			filepath.Join(dir, version), filepath.Join(packages, version), commit, version)

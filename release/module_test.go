@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"evensong/daemon"
+	"evensong/internal/testing/testlong"
 )
 
 // script runs shell commands in dir, and returns their output.
@@ -36,6 +37,10 @@ func script(t *testing.T, dir, commands string, args ...string) string {
 // commitAll makes dir a repository with the files of source, committed or not. The user's settings of git do not apply.
 func commitAll(t *testing.T, dir, source string) {
 	t.Helper()
+	_, err := exec.LookPath("git")
+	if err != nil {
+		t.Skip("It needs git: ", err)
+	}
 	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
 	t.Setenv("GIT_CONFIG_SYSTEM", os.DevNull)
 	script(t, source, `git init -q "$1"; git --git-dir="$1/.git" --work-tree=. add -A; cd "$1"
@@ -45,6 +50,9 @@ func commitAll(t *testing.T, dir, source string) {
 // TestFetch: a module outside the checkout gets Evensong by the commands of the manual, in both ways, and runs the
 // counter. The forge is a directory, and the proxy for other modules is the module cache.
 func TestFetch(t *testing.T) {
+	if os.Getenv("EVENSONG_FETCH") != "all" {
+		testlong.Test(t, "git, and long builds")
+	}
 	const host, version = "forge.test/team", "0.2.0"
 	page, err := os.ReadFile("../docs/client-go.md")
 	if err != nil {

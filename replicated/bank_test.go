@@ -14,6 +14,7 @@ import (
 
 	"evensong/client"
 	"evensong/evensongtest"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
@@ -139,6 +140,7 @@ func (p *teller) ends(ctx context.Context) <-chan string {
 // Three programs at three daemons move money all the time. The sum is right in each copy at each moment. The programs
 // also see which of them run.
 func TestBankOfDaemons(t *testing.T) {
+	testlong.Test(t, "20 s of load at real daemons")
 	t.Parallel() // it waits for the end of a session
 	daemons := startDaemons(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

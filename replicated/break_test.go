@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -15,6 +14,7 @@ import (
 
 	"evensong/evensongtest"
 	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testrelease"
 	"evensong/replicated"
 )
@@ -87,20 +87,14 @@ func TestBreakLead(t *testing.T) {
 
 // The holder of a release stops, and its waiter waits for that. That holds for 0.1.0 too, which knows no stand-in.
 func TestBreakWithRelease(t *testing.T) {
+	testlong.Test(t, "releases from the history")
 	t.Parallel()
 	testrelease.Run(t, testrelease.Since(testrelease.WithData), breakWithRelease)
 }
 
 func breakWithRelease(t *testing.T, commit string) {
 	t.Parallel() // it waits for seconds
-	source := t.TempDir()
-	if err := testrelease.Source(commit, source); err != nil {
-		t.Skip("the source of the release is missing: ", err)
-	}
-	if err := os.CopyFS(filepath.Join(source, "broken"), os.DirFS("testdata/broken")); err != nil {
-		t.Fatal(err)
-	}
-	released := buildContender(t, filepath.Join(source, "broken"))
+	released := testrelease.Program(t, commit, "testdata/broken")
 	_, addrs := interop.Cluster(t, 2)
 	for _, cut := range []bool{false, true} {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

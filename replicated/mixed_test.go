@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testrelease"
 	"evensong/replicated"
 )
@@ -22,18 +22,14 @@ import (
 // TestLockWithRelease: a program of a release and a program of this source take turns at a lock and at an election.
 // Each asks while the other one holds. They never hold at once, and the tokens rise.
 func TestLockWithRelease(t *testing.T) {
-	testrelease.Run(t, testrelease.Since(testrelease.WithData), lockWithRelease)
+	testlong.Test(t, "releases from the history")
+	today := testrelease.Build(t, "./replicated/testdata/contender")
+	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
+		lockWithRelease(t, testrelease.Program(t, commit, "testdata/contender"), today)
+	})
 }
 
-func lockWithRelease(t *testing.T, commit string) {
-	source := t.TempDir()
-	if err := testrelease.Source(commit, source); err != nil {
-		t.Skip("the source of the release is missing: ", err)
-	}
-	if err := os.CopyFS(filepath.Join(source, "contender"), os.DirFS("testdata/contender")); err != nil {
-		t.Fatal(err)
-	}
-	released, today := buildContender(t, filepath.Join(source, "contender")), buildContender(t, "testdata/contender")
+func lockWithRelease(t *testing.T, released, today string) {
 	_, addrs := interop.Cluster(t, 2)
 	for _, kind := range []string{"lock", "lead"} {
 		t.Run(kind, func(t *testing.T) {
@@ -63,19 +59,6 @@ func lockWithRelease(t *testing.T, commit string) {
 			}
 		})
 	}
-}
-
-// buildContender builds the program in dir with the module around dir, and returns its path.
-func buildContender(t *testing.T, dir string) string {
-	t.Helper()
-	program := filepath.Join(t.TempDir(), "contender.exe") // Windows needs the suffix
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-buildvcs=false", "-o", program)
-	cmd.Dir = dir
-	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0") // shares the build cache with the daemons of the release
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return program
 }
 
 // followQueue watches the map of a lock. Each call of awaitEntry waits until one more caller has entered the map.

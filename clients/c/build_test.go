@@ -17,23 +17,22 @@ import (
 	"testing"
 
 	"evensong/daemon"
+	"evensong/internal/testing/interop"
 )
 
-// all runs everything: each way to link over each socket, optimized code, and the sanitizers. Without it, "go test" is
-// quick.
-var all = os.Getenv("EVENSONG_C") == "all"
-
-// needs skips a test on machines that lack one of the programs. A run of everything fails there.
+// needs skips a test on machines that lack one of the programs. A run of long tests fails there.
 func needs(t *testing.T, programs ...string) {
 	t.Helper()
 	if runtime.GOOS == "windows" {
 		t.Skip("the C library needs a Unix system")
 	}
 	for _, p := range programs {
-		if _, err := exec.LookPath(p); err != nil && all {
+		_, err := exec.LookPath(p)
+		if err != nil && os.Getenv("EVENSONG_LONG") == "" {
+			t.Skipf("It needs %s: %v", p, err)
+		}
+		if err != nil {
 			t.Fatal(err)
-		} else if err != nil {
-			t.Skipf("this machine lacks %s: %v", p, err)
 		}
 	}
 }
@@ -41,7 +40,7 @@ func needs(t *testing.T, programs ...string) {
 // command runs a program in a folder and returns its output. It must succeed.
 func command(t *testing.T, dir string, env []string, name string, args ...string) string {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), name, args...)
+	cmd := interop.Command(t, name, args...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -68,7 +67,7 @@ func TestMain(m *testing.M) {
 // build returns the folder of the library.
 func build(t *testing.T) string {
 	t.Helper()
-	needs(t, "make", "cc")
+	needs(t, "make", "cc", "ar", "ranlib")
 	library.Lock()
 	defer library.Unlock()
 	if library.dir != "" {
@@ -92,22 +91,22 @@ func build(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
-	args := []string{"WARNINGS=-Wall -Wextra -Wpedantic -Wshadow -Wconversion -Werror"}
-	if !all {
-		args = append(args, "CFLAGS=-O0") // the compiler takes half as long
-	}
-	command(t, dir, nil, "make", args...)
+	command(t, dir, nil, "make", "WARNINGS=-Wall -Wextra -Wpedantic -Wshadow -Wconversion -Werror")
 	library.dir = dir
 	return dir
 }
 
-// sanitized returns arguments for compile that link the library under sanitizers, such as "address,undefined". They end
-// a program at the first finding.
+// sanitizers returns the flags for sanitizers, such as "address,undefined". They end a program at the first finding.
+func sanitizers(kinds string) []string {
+	return []string{"-fsanitize=" + kinds, "-fno-sanitize-recover=all"}
+}
+
+// sanitized returns arguments for compile that link the library under sanitizers.
 func sanitized(t *testing.T, dir, kinds string) []string {
 	t.Helper()
 	library.Lock()
 	defer library.Unlock()
-	archive, flags := filepath.Join(dir, kinds, "libevensong.a"), []string{"-fsanitize=" + kinds, "-fno-sanitize-recover=all"}
+	archive, flags := filepath.Join(dir, kinds, "libevensong.a"), sanitizers(kinds)
 	if _, err := os.Stat(archive); err != nil {
 		if err := os.Mkdir(filepath.Dir(archive), 0o755); err != nil {
 			t.Fatal(err)
@@ -117,34 +116,30 @@ func sanitized(t *testing.T, dir, kinds string) []string {
 	return append(flags, archive)
 }
 
-// objects compiles the files of a pattern, such as test/checks*.c, and returns the object files. Programs share them.
-func objects(t *testing.T, dir, pattern string) []string {
+// objects compiles the files of a pattern, such as test/checks*.c, and returns the object files. Programs with the same
+// flags share them.
+func objects(t *testing.T, dir, pattern string, flags ...string) []string {
 	t.Helper()
 	library.Lock()
 	defer library.Unlock()
-	if library.objects[pattern] == nil {
+	line := "cc " + strings.Join(slices.Concat(cflags, flags), " ") + " -I../include/evensong -c ../" + pattern
+	if library.objects[line] == nil {
 		made, err := os.MkdirTemp(dir, "objects-")
 		if err != nil {
 			t.Fatal(err)
 		}
-		command(t, made, nil, "sh", "-c", "cc "+strings.Join(cflags, " ")+" -I../include/evensong -c ../"+pattern)
+		command(t, made, nil, "sh", "-c", line)
 		found, err := filepath.Glob(filepath.Join(made, "*.o"))
 		if err != nil || len(found) == 0 {
 			t.Fatalf("no object files: %v", err)
 		}
-		library.objects[pattern] = found
+		library.objects[line] = found
 	}
-	return slices.Clone(library.objects[pattern])
+	return slices.Clone(library.objects[line])
 }
 
 // cflags are for programs, not for the library.
-var cflags = []string{"-std=gnu11", "-Wall", "-Wextra", "-Werror", "-pthread"}
-
-func init() {
-	if all {
-		cflags = append(cflags, "-O1", "-g")
-	}
-}
+var cflags = []string{"-std=gnu11", "-Wall", "-Wextra", "-Werror", "-pthread", "-O1", "-g"}
 
 // compile makes a program of files in the library's folder, and returns its path. The headers are the library's, unless
 // an argument names others.

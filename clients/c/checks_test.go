@@ -9,10 +9,14 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testlong"
 )
 
 // TestChecks runs the cases of test/checks.c with each way to link, and under the sanitizers.
 func TestChecks(t *testing.T) {
+	testlong.Test(t, "the sanitizers of the C compiler")
 	dir := build(t)
 	lib := filepath.Join(dir, "build")
 	for i, way := range []struct {
@@ -24,9 +28,6 @@ func TestChecks(t *testing.T) {
 		{"address", func(t *testing.T) []string { return sanitized(t, dir, "address,undefined") }},
 		{"thread", func(t *testing.T) []string { return sanitized(t, dir, "thread") }},
 	} {
-		if i > 1 && !all {
-			break
-		}
 		t.Run(way.name, func(t *testing.T) {
 			t.Parallel()
 			var program string
@@ -36,10 +37,7 @@ func TestChecks(t *testing.T) {
 				program = compile(t, dir, nil, append(objects(t, dir, "test/checks*.c"), way.args(t)...)...)
 			}
 			unix, tcp := start(t)
-			for k, server := range []string{unix, tcp} {
-				if !all && k != i { // half of it is enough
-					continue
-				}
+			for _, server := range []string{unix, tcp} {
 				t.Logf("%s\n%s", server, command(t, dir, []string{"SPREAD=" + server}, program))
 			}
 		})
@@ -48,10 +46,12 @@ func TestChecks(t *testing.T) {
 
 // TestArm64 runs the cases in an emulator.
 func TestArm64(t *testing.T) {
+	testlong.Test(t, "a compiler and an emulator for arm64")
 	const compiler, emulator = "aarch64-linux-gnu-gcc", "qemu-aarch64"
 	for _, p := range []string{compiler, emulator} {
-		if _, err := exec.LookPath(p); err != nil || !all {
-			t.Skipf("this needs %s, and EVENSONG_C=all: %v", p, err)
+		_, err := exec.LookPath(p)
+		if err != nil {
+			t.Skipf("It needs %s: %v", p, err)
 		}
 	}
 	t.Parallel()
@@ -66,6 +66,7 @@ func TestArm64(t *testing.T) {
 // TestLinks: a program that was linked with a library of the Spread toolkit runs unchanged, and its source compiles
 // with the toolkit's file names.
 func TestLinks(t *testing.T) {
+	testlong.Test(t, "many runs of the C compiler")
 	if runtime.GOOS != "linux" {
 		t.Skip("shared libraries have other names here")
 	}
@@ -75,9 +76,6 @@ func TestLinks(t *testing.T) {
 	command(t, dir, nil, "make", "links", "DIR="+links)
 	_, tcp := start(t)
 	names, sources := []string{"libspread", "libspread-core", "libtspread-core"}, "test/checks*.c"
-	if !all {
-		names, sources = names[:1], "test/checks.c"
-	}
 	// The headers are the library's, so the object files would be the same.
 	command(t, dir, nil, "sh", "-c", "cc -fsyntax-only "+strings.Join(cflags, " ")+" -I"+filepath.Join(links, "include")+" "+sources)
 	link := func(args ...string) string {
@@ -124,7 +122,7 @@ func TestLinksOfMovedLibrary(t *testing.T) {
 		t.Fatal(err)
 	}
 	none := filepath.Join(root, "none")
-	out, err := exec.CommandContext(t.Context(), program, none).CombinedOutput()
+	out, err := interop.Command(t, program, none).CombinedOutput()
 	if _, made := os.Stat(none); err == nil || made == nil || !strings.Contains(string(out), "sp.h is missing") {
 		t.Errorf("without headers: %v, %s", err, out)
 	}

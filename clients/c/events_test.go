@@ -2,18 +2,20 @@
 
 package c_test
 
-import "testing"
+import (
+	"path/filepath"
+	"testing"
 
-// TestEventLoop runs the event loop without a daemon, and in a run of everything with sanitizers.
+	"evensong/internal/testing/testlong"
+)
+
+// TestEventLoop runs the event loop without a daemon: as make builds it, and with sanitizers.
 func TestEventLoop(t *testing.T) {
+	testlong.Test(t, "the sanitizers of the C compiler")
 	t.Parallel()
 	dir := build(t)
-	for _, kind := range []string{"address,undefined", "thread"} {
-		if all {
-			command(t, dir, nil, compile(t, dir, []string{"test/events_loop.c", "src/events*.c"}, "-fsanitize="+kind, "-fno-sanitize-recover=all"))
-		}
-	}
-	if !all {
-		command(t, dir, nil, linked(t, dir, "test/events_loop.c"))
+	plain := []string{filepath.Join(dir, "build", "libevensong.a")}
+	for _, args := range [][]string{plain, sanitized(t, dir, "address,undefined"), sanitized(t, dir, "thread")} {
+		command(t, dir, nil, compile(t, dir, []string{"test/events_loop.c"}, args...))
 	}
 }

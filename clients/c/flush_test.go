@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -22,20 +21,22 @@ import (
 	"evensong/client"
 	"evensong/internal/proto/evs"
 	"evensong/internal/sim/check"
+	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testlong"
 	"evensong/vsync"
 )
 
-// linked makes a program with the library. In a run of everything, sanitizers end it at the first undefined behavior.
+// linked makes a program with the library. Sanitizers end it at the first undefined behavior.
 func linked(t *testing.T, dir, file string, args ...string) string {
 	t.Helper()
-	if !all {
-		return compile(t, dir, nil, slices.Concat(objects(t, dir, file), args, []string{filepath.Join(dir, "build", "libevensong.a")})...)
-	}
-	return compile(t, dir, []string{file}, append(sanitized(t, dir, "address,undefined"), args...)...)
+	const kinds = "address,undefined"
+	own := objects(t, dir, file, sanitizers(kinds)...)
+	return compile(t, dir, nil, slices.Concat(own, sanitized(t, dir, kinds), args)...)
 }
 
 // TestFlushMachine runs the scripts of our Go package with the C library's state machine: both must do the same.
 func TestFlushMachine(t *testing.T) {
+	testlong.Test(t, "the sanitizers of the C compiler")
 	t.Parallel()
 	scripts, err := filepath.Abs("../../internal/proto/flush/testdata")
 	if err != nil {
@@ -48,6 +49,7 @@ func TestFlushMachine(t *testing.T) {
 
 // TestFlushCalls calls the functions with one daemon.
 func TestFlushCalls(t *testing.T) {
+	testlong.Test(t, "the sanitizers of the C compiler")
 	t.Parallel()
 	dir := build(t)
 	unix, tcp := start(t)
@@ -58,20 +60,20 @@ func TestFlushCalls(t *testing.T) {
 	program := linked(t, dir, "test/flush_calls.c", wrap...)
 	command(t, dir, nil, program, unix)
 	command(t, dir, nil, program, tcp)
-	if all {
-		command(t, dir, nil, compile(t, dir, []string{"test/flush_calls.c"}, append(sanitized(t, dir, "thread"), wrap...)...), tcp)
-	}
+	threaded := compile(t, dir, []string{"test/flush_calls.c"}, append(sanitized(t, dir, "thread"), wrap...)...)
+	command(t, dir, nil, threaded, tcp)
 }
 
 // The scripts notice errors in the state machine.
 func TestFlushMutants(t *testing.T) {
+	testlong.Test(t, "many runs of the C compiler")
 	t.Parallel()
 	scripts, err := filepath.Abs("../../internal/proto/flush/testdata")
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := build(t)
-	machine, tried := objects(t, dir, "test/flush_machine.c"), ""
+	machine := objects(t, dir, "test/flush_machine.c")
 	for _, m := range []struct{ file, old, new string }{
 		{"flush_change.c", "view->unflushed == 0", "view->unflushed <= 1"},
 		{"flush_change.c", "ev_queue_move(&flush->ready, &waiting)", "ev_queue_clear(&waiting)"},
@@ -82,10 +84,6 @@ func TestFlushMutants(t *testing.T) {
 		{"flush_request.c", "g->state == EV_AGREE || ", ""},
 		{"flush_request.c", "g->state != EV_STEADY && ", ""},
 	} {
-		if m.file == tried && !all {
-			continue
-		}
-		tried = m.file
 		source, err := os.ReadFile(filepath.Join(dir, "src", m.file))
 		if err != nil {
 			t.Fatal(err)
@@ -100,7 +98,8 @@ func TestFlushMutants(t *testing.T) {
 		// It takes the place of the library's own file.
 		program := compile(t, dir, nil, append(slices.Clone(machine), mutant, filepath.Join(dir, "build", "libevensong.a"),
 			"-I"+filepath.Join(dir, "src"), "-I"+filepath.Join(dir, "include", "evensong"))...)
-		if out, err := exec.CommandContext(t.Context(), program, scripts).CombinedOutput(); err == nil {
+		out, err := interop.Command(t, program, scripts).CombinedOutput()
+		if err == nil {
 			t.Errorf("no script notices %q instead of %q in %s: %s", m.new, m.old, m.file, out)
 		}
 	}
@@ -131,13 +130,11 @@ func mixed(t *testing.T, program string, daemons []string, seed uint64, steps in
 
 // TestMixedGroups judges the groups of C and Go programs at one daemon.
 func TestMixedGroups(t *testing.T) {
+	testlong.Test(t, "the sanitizers of the C compiler")
 	t.Parallel()
-	steps, seeds := 1500, uint64(1)
-	if all {
-		steps, seeds = 10000, 5
-	}
+	const steps, seeds = 10000, 5
 	program := linked(t, build(t), "test/flush_member.c")
-	for seed := range seeds {
+	for seed := range uint64(seeds) {
 		_, tcp := start(t)
 		judge(t, mixed(t, program, []string{tcp, tcp}, seed, steps))
 	}

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"evensong/internal/testing/testlong"
 )
 
 // fuzzTime is how long the fuzzer runs. Longer: EVENSONG_C_FUZZ=10m.
@@ -29,14 +31,15 @@ func fuzzTime(t *testing.T) time.Duration {
 // TestFuzz records the daemon's output to the clients of some cases. A program changes these streams at random, and
 // reads them with the library under the address sanitizer.
 func TestFuzz(t *testing.T) {
-	if !all && os.Getenv("EVENSONG_C_FUZZ") == "" {
-		t.Skip("set EVENSONG_C=all")
+	if os.Getenv("EVENSONG_C_FUZZ") == "" {
+		testlong.Test(t, "the sanitizers of the C compiler")
 	}
 	t.Parallel()
 	dir := build(t)
 	unix, _ := start(t)
 	streams := record(t, unix, func(port string) {
-		checks := compile(t, dir, []string{"test/checks*.c"}, filepath.Join(dir, "build", "libevensong.a"))
+		archive := filepath.Join(dir, "build", "libevensong.a")
+		checks := compile(t, dir, nil, append(objects(t, dir, "test/checks*.c"), archive)...)
 		command(t, dir, []string{"SPREAD=" + port}, checks, "views", "services_and_types", "many_groups", "scatter_both_ways", "short_buffers", "drop_recv", "flush_layer")
 	})
 	fuzz := compile(t, dir, []string{"test/fuzz.c"}, sanitized(t, dir, "address,undefined")...)

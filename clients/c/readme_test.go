@@ -4,14 +4,14 @@ package c_test
 
 import (
 	"bufio"
-	"context"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"evensong/internal/testing/interop"
 )
 
 // example compiles the program of the README that includes a header. It connects to the daemon at the address.
@@ -35,8 +35,7 @@ func example(t *testing.T, header, daemon string) string {
 // run starts a program for at most a minute. It returns the program's input and output.
 func run(t *testing.T, program string) (io.Writer, *bufio.Reader) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	cmd := exec.CommandContext(ctx, program)
+	cmd := interop.Command(t, program)
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -48,8 +47,9 @@ func run(t *testing.T, program string) (io.Writer, *bufio.Reader) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+	limit := time.AfterFunc(time.Minute, func() { _ = cmd.Process.Kill() })
 	t.Cleanup(func() {
-		cancel()
+		limit.Stop()
 		_ = cmd.Wait()
 	})
 	return in, bufio.NewReader(out)

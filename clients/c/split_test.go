@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/netip"
 	"os"
-	"os/exec"
 	"sync"
 	"syscall"
 	"testing"
@@ -17,13 +16,13 @@ import (
 
 	"evensong/daemon"
 	"evensong/internal/proto/evs"
+	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testlong"
 )
 
 // TestMixedGroupsSplit judges groups of C and Go programs while two daemons split and merge.
 func TestMixedGroupsSplit(t *testing.T) {
-	if !all {
-		t.Skip("set EVENSONG_C=all")
-	}
+	testlong.Test(t, "the sanitizers of the C compiler")
 	t.Parallel()
 	program := linked(t, build(t), "test/flush_member.c")
 	first, udp, _ := startProcess(t, "one", "")
@@ -57,7 +56,8 @@ func TestMixedGroupsSplit(t *testing.T) {
 // startProcess starts a daemon in a process of its own. It returns the addresses for clients and for other daemons.
 func startProcess(t *testing.T, name, peer string) (tcp, udp string, process *os.Process) {
 	t.Helper()
-	cmd := exec.Command(os.Args[0], "-test.run=^TestDaemonProcess$")
+	cmd := interop.Command(t, os.Args[0], "-test.run=^TestDaemonProcess$")
+	cmd.Cancel = nil // it must stop in order
 	cmd.Env = append(os.Environ(), "EVENSONG_C_DAEMON="+name, "EVENSONG_C_PEER="+peer)
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()

@@ -9,23 +9,22 @@ import (
 	"testing"
 
 	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testrelease"
 )
 
 // TestTogether has C and Go members in the same groups.
-func TestTogether(t *testing.T) { together(t, build(t), all) }
+func TestTogether(t *testing.T) {
+	testlong.Test(t, "the C compiler, and two clusters")
+	together(t, build(t), true)
+}
 
-// TestTogetherWithRelease has members with the library of the newest release. 0.1.0 has the same, and 0.0.1 has none.
+// TestTogetherWithRelease has members with the library of the newest release. 0.1.0 and 0.2.0 have the same code,
+// and 0.0.1 has no library.
 func TestTogetherWithRelease(t *testing.T) {
+	testlong.Test(t, "a release from the history")
 	needs(t, "make", "cc")
-	if !all {
-		t.Skip("set EVENSONG_C=all")
-	}
-	source := t.TempDir()
-	err := testrelease.Source(testrelease.WithEtcd, source, "clients/c")
-	if err != nil {
-		t.Skip("the source of the release is missing: ", err)
-	}
+	source := testrelease.Source(t, testrelease.WithUsers, "clients/c")
 	dir := filepath.Join(source, "clients", "c")
 	command(t, dir, nil, "make", "CFLAGS=-O0", "build/libevensong.a")
 	together(t, dir, false)
@@ -39,6 +38,6 @@ func together(t *testing.T, dir string, all bool) {
 			t.Fatal(err)
 		}
 		args[0] = port + "@" + host
-		return exec.CommandContext(t.Context(), member, args...)
+		return interop.Command(t, member, args...)
 	})
 }

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"syscall"
@@ -18,15 +17,14 @@ import (
 	"time"
 
 	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
 // TestGunicorn: a server connects, and then forks workers again and again. Each request gets its own value, the lock
 // excludes the other workers, and a worker that ends takes nothing from the master.
 func TestGunicorn(t *testing.T) {
-	if !all {
-		t.Skip("set EVENSONG_PYTHON=all")
-	}
+	testlong.Test(t, "gunicorn")
 	const users, visits = 8, 30
 	_, addrs := interop.Cluster(t, 1)
 	url, stop := gunicorn(t, addrs[0])
@@ -90,7 +88,7 @@ func gunicorn(t *testing.T, daemon string) (url string, stop func() error) {
 		t.Fatal(err)
 	}
 	defer socket.Close()
-	cmd := exec.Command("gunicorn", "--preload", "--workers", "4", "--max-requests", "25", "--bind", "fd://3",
+	cmd := interop.Command(t, "gunicorn", "--preload", "--workers", "4", "--max-requests", "25", "--bind", "fd://3",
 		"--pythonpath", "testdata", "webapp:app")
 	cmd.Env = append(os.Environ(), "EVENSONG_SERVER="+daemon, "PYTHONDONTWRITEBYTECODE=1")
 	cmd.ExtraFiles = []*os.File{socket}

@@ -11,12 +11,13 @@ import (
 	"testing"
 
 	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testlong"
 )
 
 // command runs a program and returns its output. It must succeed.
 func command(t *testing.T, name string, args ...string) string {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput()
+	out, err := interop.Command(t, name, args...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s %q: %v\n%s", name, args, err, out)
 	}
@@ -52,9 +53,7 @@ func checkout(t *testing.T) string {
 // TestInstall: pip installs the package from a git URL into a fresh environment, without a package index. Then the
 // example runs with it.
 func TestInstall(t *testing.T) {
-	if !all {
-		t.Skip("set EVENSONG_PYTHON=all")
-	}
+	testlong.Test(t, "pip and git")
 	py := interpreter(t)
 	for _, args := range [][]string{{py, "-c", "import pip, venv"}, {"git", "--version"}} {
 		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
@@ -84,7 +83,7 @@ func TestInstall(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, addrs := interop.Cluster(t, 1)
-	cmd := exec.CommandContext(t.Context(), inside, alone, addrs[0])
+	cmd := interop.Command(t, inside, alone, addrs[0])
 	cmd.Stdin = strings.NewReader("good evening\n")
 	if out, err := cmd.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("good evening")) {
 		t.Errorf("%v\n%s", err, out)

@@ -6,31 +6,31 @@ import (
 	"bufio"
 	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 
 	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testrelease"
 )
 
 // TestMixed has this client take turns with the client of a release, and use the daemon of that release. The release's
 // own tests of replicated data run at daemons of this source.
 func TestMixed(t *testing.T) {
+	testlong.Test(t, "releases from the history")
 	interpreter(t)
 	releases := map[string]struct{ module, atOldDaemon, ownTests string }{
-		testrelease.WithData: {"evensong.py", "mixed.TestOldDaemon", "test_evensong.TestData"},
-		testrelease.WithEtcd: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
+		testrelease.WithData:  {"evensong.py", "mixed.TestOldDaemon", "test_evensong.TestData"},
+		testrelease.WithEtcd:  {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
+		testrelease.WithUsers: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
 	}
 	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
 		t.Parallel()
-		r, source := releases[commit], t.TempDir()
-		err := testrelease.Source(commit, source)
-		if err != nil {
-			t.Skip("the source of the release is missing: ", err)
-		}
+		r := releases[commit]
+		source := testrelease.Source(t, commit)
+		lone := testrelease.Program(t, commit, "testdata/lone")
 		_, addrs := interop.Cluster(t, 1)
 		unittest := func(dir, address, tests string) {
 			cmd := python(t, append([]string{"-m", "unittest", "-v"}, strings.Fields(tests)...)...)
@@ -42,10 +42,9 @@ func TestMixed(t *testing.T) {
 			}
 		}
 		client, whole := filepath.Join(source, "clients/python"), filepath.Join(source, "clients/whole")
-		err = errors.Join(
+		err := errors.Join(
 			os.CopyFS(whole, os.DirFS(client)),
 			os.Rename(filepath.Join(client, r.module), filepath.Join(source, "released"+filepath.Ext(r.module))),
-			os.CopyFS(filepath.Join(source, "lone"), os.DirFS("testdata/lone")),
 		)
 		if err != nil {
 			t.Fatal(err)
@@ -53,20 +52,16 @@ func TestMixed(t *testing.T) {
 		var running sync.WaitGroup // the programs mostly wait
 		defer running.Wait()
 		running.Go(func() { unittest(".", addrs[0], "mixed.TestOldClient") })
-		if all {
-			_, others := interop.Cluster(t, 1)
-			running.Go(func() { unittest(whole, others[0], r.ownTests) })
-		}
-		unittest(".", startLone(t, source), r.atOldDaemon)
+		_, others := interop.Cluster(t, 1)
+		running.Go(func() { unittest(whole, others[0], r.ownTests) })
+		unittest(".", startLone(t, lone), r.atOldDaemon)
 	})
 }
 
-// startLone builds the command lone in a source tree, starts it, and returns the address of its daemon.
-func startLone(t *testing.T, source string) string {
+// startLone starts the program of testdata/lone, and returns the address of its daemon.
+func startLone(t *testing.T, program string) string {
 	t.Helper()
-	program := filepath.Join(t.TempDir(), "lone.exe")
-	command(t, "go", "build", "-C", source, "-o", program, "./lone")
-	cmd := exec.CommandContext(t.Context(), program)
+	cmd := interop.Command(t, program)
 	if _, err := cmd.StdinPipe(); err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,6 @@ package python_test
 import (
 	"bytes"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -20,26 +19,25 @@ import (
 	"evensong/daemon"
 	"evensong/internal/testing/interop"
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testlong"
 )
-
-// all runs everything, also with a single daemon. Without it, "go test" is quick.
-var all = os.Getenv("EVENSONG_PYTHON") == "all"
 
 // executable is the interpreter itself. The python3 of a version manager is a script that looks for it each time.
 var executable = sync.OnceValues(func() (string, error) {
-	out, err := exec.Command("python3", "-c", "import sys; print(sys.executable)").Output()
+	const script = "import sys; assert sys.version_info >= (3, 9), 'too old'; print(sys.executable)"
+	out, err := exec.Command("python3", "-c", script).Output()
 	return strings.TrimSpace(string(out)), err
 })
 
-// interpreter returns the path of Python. It skips the test on machines without one. A run of everything fails there.
+// interpreter returns the path of Python. It skips the test on machines without one. A run of long tests fails there.
 func interpreter(t testing.TB) string {
 	t.Helper()
 	path, err := executable()
-	if errors.Is(err, exec.ErrNotFound) && !all {
-		t.Skip("there is no python3 here: ", err)
+	if err != nil && os.Getenv("EVENSONG_LONG") == "" {
+		t.Skip("It needs python3, version 3.9 or later: ", err)
 	}
 	if err != nil {
-		t.Fatal(err)
+		t.Fatal("find python3, version 3.9 or later: ", err)
 	}
 	return path
 }
@@ -48,12 +46,12 @@ func interpreter(t testing.TB) string {
 // machine (-S), because the client needs only the standard library.
 func python(t testing.TB, args ...string) *exec.Cmd {
 	t.Helper()
-	return exec.CommandContext(t.Context(), interpreter(t), append([]string{"-B", "-S"}, args...)...)
+	return interop.Command(t, interpreter(t), append([]string{"-B", "-S"}, args...)...)
 }
 
-// TestUnits runs the client's own tests: captures, made-up daemons, and sessions at three real daemons. In a run of
-// everything, also at one.
+// TestUnits runs the client's own tests: captures, made-up daemons, and sessions at three real daemons and at one.
 func TestUnits(t *testing.T) {
+	testlong.Test(t, "many Python processes")
 	ca, dir := testcert.New(t), t.TempDir()
 	ca.File(dir)
 	ca.Named("alice").Files(t, dir, "alice")
@@ -84,13 +82,9 @@ func TestUnits(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatal("no tests: ", err)
 	}
-	sizes := []int{3}
-	if all {
-		sizes = append(sizes, 1)
-	}
 	// The programs mostly wait, so all run at once. With t.Parallel, only as many would run as there are processors.
 	var started []func()
-	for _, daemons := range sizes {
+	for _, daemons := range []int{3, 1} {
 		_, addrs := interop.Cluster(t, daemons)
 		for _, file := range files {
 			module := strings.TrimSuffix(file, ".py")
@@ -120,8 +114,9 @@ func TestUnits(t *testing.T) {
 
 // TestTogether has Python and Go members in one group.
 func TestTogether(t *testing.T) {
+	testlong.Test(t, "many Python processes")
 	interpreter(t) // it may skip this test, but not from inside a subtest
-	interop.Run(t, all, func(args ...string) *exec.Cmd { return python(t, append([]string{"member.py"}, args...)...) })
+	interop.Run(t, true, func(args ...string) *exec.Cmd { return python(t, append([]string{"member.py"}, args...)...) })
 }
 
 // TestSimple runs the simplest program.

@@ -17,8 +17,8 @@ import (
 //	git show 2c9308f:clients/python/evensong.py | python3 testdata/surface.py | sort >testdata/2c9308f.txt
 //	git archive 83c48666 evensong | tar -xO | python3 testdata/surface.py | sort >testdata/83c48666.txt
 //
-// The list of 9a6e7e61 omits two lines that only the package itself can use: the constructor of Lock, whose parameters
-// have private types, and the bases of Transaction.
+// Later releases take the second command. The list of 9a6e7e61 omits two lines that only the package itself can use:
+// the constructor of Lock, whose parameters have private types, and the bases of Transaction.
 func TestReleasedSurface(t *testing.T) {
 	files, err := filepath.Glob("evensong/*.py")
 	if err != nil {
@@ -43,7 +43,7 @@ func TestReleasedSurface(t *testing.T) {
 		today = append(today, options.ReplaceAllString(line, ")"))
 	}
 	exported := strings.Fields(command(t, interpreter(t), "-B", "-S", "-c", "import evensong; print(*dir(evensong))"))
-	for _, release := range []string{"2c9308f", "9a6e7e61", "83c48666"} {
+	for _, release := range []string{"2c9308f", "9a6e7e61", "83c48666", "2de819a7"} {
 		released, err := os.ReadFile("testdata/" + release + ".txt")
 		if err != nil {
 			t.Fatal(err)

@@ -7,7 +7,7 @@ against real ones.
     EVENSONG_TLS=DIR,HOST:PORT,HOST:PORT ...                     against one with TLS, and one that requires it, with alice's certificate;
                                                                  DIR has ca.crt, alice.crt, alice.key, mallory.crt, mallory.key
 
-"EVENSONG_PYTHON=all go test ./clients/python" runs all of it with daemons of its own."""
+"EVENSONG_LONG=all go test ./clients/python" runs all of it with daemons of its own."""
 
 from __future__ import annotations
 

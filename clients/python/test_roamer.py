@@ -22,7 +22,7 @@ import evensong
 from evensong import Code, Error, Lost, Message, Moved, RoamerEvent, Service, View
 from test_evensong import DAEMONS, NOWHERE, WAIT, Sessions
 
-STEP = 1 if os.environ.get("EVENSONG_PYTHON") == "all" else 5  # bytes between two places where a connection ends
+STEP = 1 if os.environ.get("EVENSONG_LONG") else 5  # bytes between two places where a connection ends
 ACCEPT = b"\x01\x04\x04\x00\x04#x#d"
 
 

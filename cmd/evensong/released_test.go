@@ -17,9 +17,10 @@ import (
 
 // releasedSurfaces has, for each release, the file with what surface lists for its source.
 var releasedSurfaces = map[string]string{
-	testrelease.First:    "testdata/2c9308f.txt",
-	testrelease.WithData: "testdata/9a6e7e61.txt",
-	testrelease.WithEtcd: "testdata/83c48666.txt",
+	testrelease.First:     "testdata/2c9308f.txt",
+	testrelease.WithData:  "testdata/9a6e7e61.txt",
+	testrelease.WithEtcd:  "testdata/83c48666.txt",
+	testrelease.WithUsers: "testdata/2de819a7.txt",
 }
 
 // moved gives the names of today to the packages that the lists of the releases name.
@@ -74,12 +75,11 @@ func checkReleasedSurface(t *testing.T, commit, releasedSurface string, today []
 // recordReleasedSurface runs the surface_test.go of a release. The first release lacks that file, and takes it from
 // the second one.
 func recordReleasedSurface(t *testing.T, commit, releasedSurface string) {
-	dir := t.TempDir()
-	if err := testrelease.Source(commit, dir); err != nil {
-		t.Fatal(err)
-	}
+	dir := testrelease.Source(t, commit)
 	if commit == testrelease.First {
-		err := testrelease.Source(testrelease.WithData, dir, "cmd/evensong/surface_test.go")
+		const lister = "cmd/evensong/surface_test.go"
+		second := testrelease.Source(t, testrelease.WithData, lister)
+		err := os.Rename(filepath.Join(second, lister), filepath.Join(dir, lister))
 		if err != nil {
 			t.Fatal(err)
 		}

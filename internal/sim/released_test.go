@@ -23,7 +23,8 @@ var releasedProfiles = map[string][]string{
 	testrelease.First: {
 		"mixed", "partition", "restart", "asym", "churn", "reload", "primary", "pressure", "group", "table", "strangers",
 	},
-	testrelease.WithEtcd: {"mixed", "restart", "damage", "disk", "recovery"},
+	testrelease.WithEtcd:  {"mixed", "restart", "damage", "disk", "recovery"},
+	testrelease.WithUsers: {"mixed", "disk", "recovery"},
 }
 
 // TestReleasedDaemons simulates rings in which the older daemons run the protocols of a release, taken from the
@@ -72,26 +73,30 @@ func TestReleasedDaemons(t *testing.T) {
 }
 
 // copyHooks let the simulator count the snapshots that a released replica gives and takes.
-var copyHooks = []string{
-	"func (m *Machine) giveSnapshot(to string, p *message, fx *Effects) {",
-	"var Gives func(to string)\n\nfunc (m *Machine) giveSnapshot(to string, p *message, fx *Effects) {\nGives(to)",
-	"b := appendTransfer(nil, kindWant,", "Asks(m.cfg.Me, donor)\nb := appendTransfer(nil, kindWant,",
-	"// install replaces the log by", "var Asks func(me, donor string)\nvar Installs func(me string)\n\n//",
-	"m.install(m.copiedFrom)", "Installs(m.cfg.Me)\nm.install(m.copiedFrom)",
+var copyHooks = map[string][]string{
+	testrelease.WithEtcd: {
+		"func (m *Machine) giveSnapshot(to string, p *message, fx *Effects) {",
+		"var Gives func(to string)\n\nfunc (m *Machine) giveSnapshot(to string, p *message, fx *Effects) {\nGives(to)",
+		"b := appendTransfer(nil, kindWant,", "Asks(m.cfg.Me, donor)\nb := appendTransfer(nil, kindWant,",
+		"// install replaces the log by", "var Asks func(me, donor string)\nvar Installs func(me string)\n\n//",
+		"m.install(m.copiedFrom)", "Installs(m.cfg.Me)\nm.install(m.copiedFrom)",
+	},
+	testrelease.WithUsers: {
+		"func (m *Machine) giveSnapshot(r *request, fx *Effects) {",
+		"var Gives func(to string)\n\nfunc (m *Machine) giveSnapshot(r *request, fx *Effects) {\nGives(r.sender)",
+		"// install replaces the log by", "var Asks func(me, donor string)\nvar Installs func(me string)\n\n//",
+		"m.install(d.snapshot)", "Asks(m.cfg.Me, m.fetching.donor)\nInstalls(m.cfg.Me)\nm.install(d.snapshot)",
+	},
 }
 
 // buildReleased builds the simulator with the packages of a release below internal/released, and returns its path.
 func buildReleased(t *testing.T, commit string) string {
-	source, build := t.TempDir(), t.TempDir()
+	source, build := testrelease.Source(t, commit, "internal"), t.TempDir()
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	err := testrelease.Source(commit, source, "internal")
-	if err != nil {
-		t.Skip("NOT RUN: ", err)
 	}
 	root, err := filepath.Abs("../..")
 	must(err)
@@ -105,13 +110,14 @@ func buildReleased(t *testing.T, commit string) string {
 	}
 	// The release has its own window, but shares the type of positions with package evs.
 	rewrites := []string{"type Num uint64", "import shared \"evensong/internal/proto/seq\"\n\ntype Num = shared.Num"}
-	rewrites = append(rewrites, copyHooks...)
+	rewrites = append(rewrites, copyHooks[commit]...)
 	packages := strings.Fields(`proto/seq proto/packet proto/frame proto/binfmt proto/ring proto/membership proto/path
-		proto/order proto/groups proto/access proto/session proto/node proto/data proto/dataserver proto/replica server/wal`)
+		proto/order proto/groups proto/access proto/session proto/node proto/data proto/dataserver proto/replica
+		proto/datajson proto/persist server/wal`)
 	for _, p := range append(packages, "proto/prefetch") {
 		rewrites = append(rewrites, `"evensong/internal/`+p+`"`, `"evensong/internal/released/`+path.Base(p)+`"`)
 	}
-	for _, p := range packages { // the first release lacks some
+	for _, p := range packages { // older releases lack some
 		files, err := filepath.Glob(filepath.Join(source, "internal", p, "*.go"))
 		must(err)
 		for _, f := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
@@ -120,17 +126,20 @@ func buildReleased(t *testing.T, commit string) string {
 	}
 	add("internal/released/prefetch/none.go", "testdata/released/prefetch.go.txt")
 	add("internal/sim/releasedmachine.go", "testdata/released/machine.go.txt")
+	if commit != testrelease.First {
+		add("internal/sim/releasedkeeper.go", "testdata/released/keeper.go.txt")
+	}
+	if commit == testrelease.WithUsers {
+		// This file of the release's tests has the inputs for the keeper's loop.
+		add("internal/released/node/inputs.go", filepath.Join(source, "internal/proto/node/data_disk_test.go"), rewrites...)
+		// The release resumes copies, so their checks read its replicas too.
+		add("internal/sim/recovery_copy.go", "recovery_copy.go", "presentReplica(h)", "replicaOf(h).(copier)")
+	}
 	add("internal/sim/releasedversion.go", "testdata/released/"+commit[:8]+".go.txt")
 	add("internal/sim/releaseddriver/driver.go", "testdata/released/driver.go.txt")
 	overlay, err := json.Marshal(map[string]any{"Replace": replace})
 	must(err)
 	must(os.WriteFile(filepath.Join(build, "overlay.json"), overlay, 0o644))
-	program := filepath.Join(build, "driver.exe")
-	cmd := exec.Command("go", "build", "-overlay", filepath.Join(build, "overlay.json"), "-o", program, "./internal/sim/releaseddriver")
-	cmd.Dir = root
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("the simulator with daemons of the release does not build: %v\n%s", err, out)
-	}
-	return program
+	// The overlay's files count by their text, so Go's build cache has the packages of an earlier run.
+	return testrelease.Build(t, "-overlay", filepath.Join(build, "overlay.json"), "./internal/sim/releaseddriver")
 }

@@ -97,6 +97,7 @@ func TestBreak(t *testing.T) {
 		"stopped": setup.binary,
 		"0.1.0":   released(t, testrelease.WithData),
 		"0.2.0":   released(t, testrelease.WithEtcd),
+		"0.3.0":   released(t, testrelease.WithUsers),
 	}
 	o := newOperator(t, 3, "")
 	a, b := o.daemons[0], o.daemons[1]

@@ -14,7 +14,7 @@ import (
 )
 
 // Daemons of a release and of this source take turns on the same directories, and no daemon reports damage. From 0.2.0
-// on, etcd's clients work too.
+// on, etcd's clients work too. From 0.3.0 on, etcd's users stay.
 func TestDataOfRelease(t *testing.T) {
 	t.Parallel()
 	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
@@ -24,10 +24,21 @@ func TestDataOfRelease(t *testing.T) {
 			t.Parallel()
 			k := newKeepers(t, 3)
 			k.withEtcd = commit != testrelease.WithData
-			return k.operate(old)
+			o := k.operate(old)
+			if hasUsers(commit) {
+				o.addEtcdUser()
+			}
+			return o
 		}
 		t.Run("one by one", func(t *testing.T) { replaceOneByOne(t, begin(t), commit) })
-		t.Run("all at once", func(t *testing.T) { replaceAllAtOnce(begin(t), old) })
+		t.Run("all at once", func(t *testing.T) {
+			o := begin(t)
+			replaceAllAtOnce(o, old)
+			if hasUsers(commit) {
+				o.begin()
+				o.wantEtcdUser()
+			}
+		})
 	})
 }
 
@@ -64,9 +75,11 @@ func replaceAllAtOnce(o *operator, old string) {
 	}
 }
 
-// replaceOneByOne replaces the daemons while programs of both releases work. Then an operator upgrades the data.
+// replaceOneByOne replaces the daemons while programs of both releases work. Then an operator upgrades the data, if
+// the release lacks the newest rules.
 func replaceOneByOne(t *testing.T, o *operator, commit string) {
 	old, store := released(t, commit), etcdUser{operator: o}
+	hasNewestRules := commit == testrelease.WithUsers
 	a, c := o.daemons[0], o.daemons[2]
 	value := filepath.Join(o.dir, "value")
 	if err := os.WriteFile(value, []byte(strings.Repeat("x", 900_000)), 0o600); err != nil {
@@ -103,7 +116,7 @@ func replaceOneByOne(t *testing.T, o *operator, commit string) {
 			}
 		}
 		replace(a, bin)
-		if bin == "" {
+		if bin == "" && !hasNewestRules {
 			o.until(a, "older release", "data upgrade --yes")
 		}
 		if bin == "" && commit == testrelease.WithData {
@@ -119,12 +132,20 @@ func replaceOneByOne(t *testing.T, o *operator, commit string) {
 		replace(o.daemons[1], bin)
 		replace(c, bin)
 	}
+	rules := "you can go back"
+	if hasNewestRules {
+		rules = "data rules 3:"
+	}
 	for _, d := range o.daemons {
-		out := o.until(d, "you can go back", "status")
+		out := o.until(d, rules, "status")
 		if strings.Contains(out, "LOST") || strings.Contains(out, "damage") {
 			t.Errorf("%s says:\n%s", d.name, out)
 		}
 		o.wantNoDamage(d)
+	}
+	if hasNewestRules {
+		o.wantEtcdUser()
+		return
 	}
 
 	backup := filepath.Join(o.dir, "backup")

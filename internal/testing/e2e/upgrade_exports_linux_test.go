@@ -32,6 +32,7 @@ var exportKinds = []exportKind{
 		}
 	}},
 	{"etcd", testrelease.WithEtcd, "--space etcd", (*operator).wantEtcdKey},
+	{"users", testrelease.WithUsers, "--space etcd", (*operator).wantEtcdUser},
 }
 
 // Exports move between a release and this source. In each direction, the command and the daemon that write the file
@@ -52,6 +53,9 @@ func TestExportsOfRelease(t *testing.T) {
 				t.Run(fmt.Sprintf("%s command at %s daemon", names[command], names[daemon]), func(t *testing.T) {
 					from := lone(t, programs[daemon])
 					from.putAllKinds()
+					if hasUsers(commit) {
+						from.addEtcdUser()
+					}
 					from.bin = programs[command]
 					for _, kind := range exportKinds {
 						if !slices.Contains(testrelease.Since(kind.since), commit) {
@@ -100,5 +104,29 @@ func (o *operator) wantEtcdKey() {
 	kvs := o.callEtcd(o.daemons[0], "kv/range", map[string]any{"key": []byte("\xff")}).KVs
 	if len(kvs) != 1 || string(kvs[0].Value) != "binary" {
 		o.t.Errorf("etcd's key: %+v", kvs)
+	}
+}
+
+// hasUsers reports whether a release knows etcd's users and roles.
+func hasUsers(commit string) bool {
+	return slices.Contains(testrelease.Since(testrelease.WithUsers), commit)
+}
+
+var etcdRoot = map[string]any{"name": "root", "password": "secret"}
+
+// addEtcdUser adds the user root with its role, and leaves authentication off.
+func (o *operator) addEtcdUser() {
+	o.t.Helper()
+	o.callEtcd(o.daemons[0], "auth/user/add", etcdRoot)
+	o.callEtcd(o.daemons[0], "auth/user/grant", map[string]any{"user": "root", "role": "root"})
+}
+
+// wantEtcdUser switches authentication on, which needs the user and the role of addEtcdUser. Then that user logs in at
+// each daemon.
+func (o *operator) wantEtcdUser() {
+	o.t.Helper()
+	o.callEtcd(o.daemons[0], "auth/enable", map[string]any{})
+	for _, d := range o.daemons {
+		o.callEtcd(d, "auth/authenticate", etcdRoot)
 	}
 }

@@ -5,7 +5,6 @@ package e2e
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"os"
@@ -27,42 +26,11 @@ import (
 	"evensong/internal/testing/testrelease"
 )
 
-// releaseBuild is the outcome of building the program of a release.
-type releaseBuild struct {
-	dir     string // has the source and the program
-	missing error  // the history of the repository lacks the release
-	err     error  // the compiler has failed
-}
-
-// builds has, for each release, the function that builds its program once.
-var builds = map[string]func() releaseBuild{}
-
-func init() {
-	for _, commit := range testrelease.All {
-		builds[commit] = sync.OnceValue(func() releaseBuild { return buildRelease(commit) })
-	}
-}
-
-func buildRelease(commit string) releaseBuild {
-	dir := filepath.Join(testcluster.BuildDir, "release-"+commit[:7])
-	if err := testrelease.Source(commit, dir); err != nil {
-		return releaseBuild{missing: err}
-	}
-	return releaseBuild{dir: dir, err: testcluster.Build(context.Background(), dir, "evensong", "./cmd/evensong")}
-}
-
-// released is the path of a release's program. Its directory has the source.
+// released is the path of a release's program.
 func released(t *testing.T, commit string) string {
 	t.Helper()
 	enabled(t)
-	b := builds[commit]()
-	if b.missing != nil {
-		t.Skip("NOT RUN: needs the source of the release: ", b.missing)
-	}
-	if b.err != nil {
-		t.Fatal("build the release: ", b.err)
-	}
-	return filepath.Join(b.dir, "evensong")
+	return testrelease.Program(t, commit, testrelease.Daemon)
 }
 
 // Three daemons are replaced one by one, by those of this source and then by those of the release again, in a busy
@@ -71,8 +39,9 @@ func released(t *testing.T, commit string) string {
 // replaced.
 func TestRollingUpgrade(t *testing.T) {
 	firstLacking := map[string]evs.Features{
-		testrelease.First:    evs.FeatureGroupDigests,
-		testrelease.WithEtcd: evs.FeatureDataRecovery,
+		testrelease.First:     evs.FeatureGroupDigests,
+		testrelease.WithEtcd:  evs.FeatureDataRecovery,
+		testrelease.WithUsers: evs.FeatureRollCall << 1,
 	}
 	testrelease.Run(t, slices.Sorted(maps.Keys(firstLacking)), func(t *testing.T, commit string) {
 		rollingUpgrade(t, released(t, commit), firstLacking[commit]-1)
@@ -300,7 +269,7 @@ func clientsOfBothReleases(t *testing.T, commit string) {
 	if err != nil {
 		t.Skip("NOT RUN: the Python client: ", err)
 	}
-	for _, source := range []string{filepath.Dir(old), filepath.Join("..", "..", "..")} {
+	for _, source := range []string{testrelease.Source(t, commit), filepath.Join("..", "..", "..")} {
 		cmd := exec.Command(python, "-m", "unittest", "test_evensong.TestSessions")
 		cmd.Dir = filepath.Join(source, "clients", "python")
 		cmd.Env = append(os.Environ(), "PYTHONDONTWRITEBYTECODE=1", "EVENSONG_DAEMONS=unix:"+c.daemons[0].socket()+",unix:"+c.daemons[1].socket())

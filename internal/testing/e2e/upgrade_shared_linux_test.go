@@ -6,13 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
-	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testrelease"
 )
 
@@ -20,17 +17,17 @@ import (
 // the ring has had all eight mixtures of the two releases. No update is lost or doubled.
 func TestConcurrentCallersDuringUpgrade(t *testing.T) {
 	t.Parallel()
-	testrelease.Run(t, testrelease.Since(testrelease.WithData), callersDuringUpgrade)
+	enabled(t)
+	today := testrelease.Build(t, "./internal/testing/e2e/testdata/crowd")
+	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
+		callersDuringUpgrade(t, commit, today)
+	})
 }
 
 // callersDuringUpgrade keeps the processors busy, so the releases take turns.
-func callersDuringUpgrade(t *testing.T, commit string) {
+func callersDuringUpgrade(t *testing.T, commit, today string) {
 	old := released(t, commit)
-	source := filepath.Join(filepath.Dir(old), "crowd")
-	if err := errors.Join(os.RemoveAll(source), os.CopyFS(source, os.DirFS("testdata/crowd"))); err != nil {
-		t.Fatal(err)
-	}
-	programs := []string{buildCrowd(t, source), buildCrowd(t, "testdata/crowd")}
+	programs := []string{testrelease.Program(t, commit, "testdata/crowd"), today}
 	o := newOperator(t, 3, old)
 	var crowds []func()
 	for i := range o.daemons {
@@ -52,17 +49,6 @@ func callersDuringUpgrade(t *testing.T, commit string) {
 		o.whole()
 		proceed()
 	}
-}
-
-// buildCrowd builds the program in dir with the module around dir, and returns its path.
-func buildCrowd(t *testing.T, dir string) string {
-	t.Helper()
-	program := filepath.Join(t.TempDir(), "crowd")
-	err := testcluster.Build(t.Context(), dir, program, "-buildvcs=false")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return program
 }
 
 // startCrowd starts a program that prefers daemon number first. proceed waits until all its callers have made progress.

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package testrelease gives tests the source of the releases that this source must work with.
+// Package testrelease gives tests the source and the programs of the releases that this source must work with.
 package testrelease
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -15,13 +16,14 @@ import (
 
 // The releases. Their daemons, and those of this source, form one ring.
 const (
-	First    = "2c9308f97e7f8d5d6be0ca74b9efecc53ca1ae55" // 0.0.1
-	WithData = "9a6e7e613e1d4c12364d403c8b3824ee431a025c" // 0.1.0, the first one with replicated data
-	WithEtcd = "83c4866687cef02c0b61ccb1d94d12d08a132b1f" // 0.2.0, the first one with etcd's API
+	First     = "2c9308f97e7f8d5d6be0ca74b9efecc53ca1ae55" // 0.0.1
+	WithData  = "9a6e7e613e1d4c12364d403c8b3824ee431a025c" // 0.1.0, the first one with replicated data
+	WithEtcd  = "83c4866687cef02c0b61ccb1d94d12d08a132b1f" // 0.2.0, the first one with etcd's API
+	WithUsers = "2de819a7056cdfb2c468594cabdd8b172dce5a99" // 0.3.0, the first one with etcd's users
 )
 
 // All has the commits of all releases, the oldest first.
-var All = []string{First, WithData, WithEtcd}
+var All = []string{First, WithData, WithEtcd, WithUsers}
 
 // Since returns the commits of a release and of all later ones.
 func Since(commit string) []string { return All[slices.Index(All, commit):] }
@@ -34,9 +36,22 @@ func Run(t *testing.T, commits []string, test func(t *testing.T, commit string))
 	}
 }
 
-// Source writes a release's files into dir, or only those below the given paths. It takes them from the history of
-// the repository of the test. The error says why that is impossible, for example in a shallow clone.
-func Source(commit, dir string, paths ...string) error {
+// Source returns a temporary directory with a release's files, or only those below the given paths. It takes them
+// from the history of the repository. Without that history it skips the test, or fails it if EVENSONG_LONG is set.
+func Source(t testing.TB, commit string, paths ...string) string {
+	t.Helper()
+	dir := t.TempDir()
+	err := export(commit, dir, paths)
+	if err != nil && os.Getenv("EVENSONG_LONG") == "" {
+		t.Skip("It needs the source of a release: ", err)
+	}
+	if err != nil {
+		t.Fatal("get the source of a release: ", err)
+	}
+	return dir
+}
+
+func export(commit, dir string, paths []string) error {
 	root, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
 	if err != nil {
 		return fmt.Errorf("there is no repository here: %w", err)
