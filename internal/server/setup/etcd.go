@@ -110,7 +110,11 @@ func (d *Daemon) openEtcd(c *config.Config) error {
 }
 
 func (d *Daemon) listenEtcd(a config.EtcdAddress) (EtcdListener, error) {
-	l, err := net.Listen("tcp", net.JoinHostPort(a.Host, strconv.Itoa(int(a.Port))))
+	listen := d.cfg.ListenEtcd
+	if listen == nil {
+		listen = net.Listen
+	}
+	l, err := listen("tcp", net.JoinHostPort(a.Host, strconv.Itoa(int(a.Port))))
 	if err != nil {
 		advice := "Correct EtcdListen (--etcd-listen)"
 		if errno.Is(err, syscall.EADDRINUSE) {

@@ -7,6 +7,7 @@ package setup
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"slices"
@@ -33,9 +34,27 @@ type Config struct {
 	Reread func(context.Context) (config.Config, error)
 	// Reloadables are the parts of the program that a reload also changes.
 	Reloadables []Reloadable
+	// ListenEtcd, if not nil, replaces net.Listen for etcd's port. Listeners and connections need TCP addresses.
+	ListenEtcd func(network, address string) (net.Listener, error)
 
 	start *config.Config // for Assemble; nil without it
 	parts parts
+}
+
+type editKey struct{}
+
+// WithEdit returns a context with which daemon.Start lets edit change the assembled settings. Tests use it to replace
+// the sockets of an embedded daemon, which can then run in virtual time.
+func WithEdit(ctx context.Context, edit func(*Config)) context.Context {
+	return context.WithValue(ctx, editKey{}, edit)
+}
+
+// Edit calls the function that WithEdit has put into ctx, if there is one.
+func (c *Config) Edit(ctx context.Context) {
+	edit, found := ctx.Value(editKey{}).(func(*Config))
+	if found {
+		edit(c)
+	}
 }
 
 // Daemon is a running daemon. Its methods may be called concurrently.
