@@ -30,6 +30,7 @@ import (
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/server/budget"
 	"evensong/internal/server/setup"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -47,8 +48,11 @@ func (r *rig) askWithoutReading(q *pb.RangeRequest, ranges int, bytes int64) *gr
 }
 
 func TestClientThatDoesNotReadDelaysOnlyItself(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, withSmallMemory)
+	synctest.Test(t, clientThatDoesNotReadDelaysOnlyItself)
+}
+
+func clientThatDoesNotReadDelaysOnlyItself(t *testing.T) {
+	r := newVirtualRig(t, withSmallMemory)
 	r.fill("k", 1, 1<<20)
 	r.askWithoutReading(everything(), 500, 10<<20)
 	for range 2 * smallMemory >> 22 { // together more than any part: their memory must come back
@@ -61,8 +65,12 @@ func TestClientThatDoesNotReadDelaysOnlyItself(t *testing.T) {
 }
 
 func TestStalledListGivesWayToAnother(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, withSmallMemory)
+	testlong.Test(t, "40 MiB of data")
+	synctest.Test(t, stalledListGivesWayToAnother)
+}
+
+func stalledListGivesWayToAnother(t *testing.T) {
+	r := newVirtualRig(t, withSmallMemory)
 	n := r.fill("k", 40, 1<<20)
 	r.fill("s", 5000, 1)
 	stalled := r.askWithoutReading(everything(), 1, 40<<20)
@@ -77,9 +85,10 @@ func TestStalledListGivesWayToAnother(t *testing.T) {
 	testwait.Until(t, func() bool { return failure(pb.NewKVClient(stalled).Range(r.ctx, everything())) == nil }, "a read")
 }
 
-func TestAnswerThatNeverFits(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, withSmallMemory)
+func TestAnswerThatNeverFits(t *testing.T) { synctest.Test(t, answerThatNeverFits) }
+
+func answerThatNeverFits(t *testing.T) {
+	r := newVirtualRig(t, withSmallMemory)
 	r.fill("k", 12, 1<<20)
 	all := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: everything()}}
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("p")}}}
@@ -104,8 +113,11 @@ func TestAnswerThatNeverFits(t *testing.T) {
 }
 
 func TestStreamsStopBeforeTheMemoryEnds(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, withSmallMemory)
+	synctest.Test(t, streamsStopBeforeTheMemoryEnds)
+}
+
+func streamsStopBeforeTheMemoryEnds(t *testing.T) {
+	r := newVirtualRig(t, withSmallMemory)
 	create := &pb.WatchCreateRequest{Key: []byte("k")}
 	var err error
 	for streams := 0; err == nil; streams++ {
@@ -159,8 +171,12 @@ func TestCompressedRequests(t *testing.T) {
 
 // More calls come at once than the daemon's table has room for, and more long reads than may run.
 func TestCallsWaitForTheirTurn(t *testing.T) {
-	t.Parallel()
-	r := newRig(t)
+	testlong.Test(t, "6,000 calls at once")
+	synctest.Test(t, callsWaitForTheirTurn)
+}
+
+func callsWaitForTheirTurn(t *testing.T) {
+	r := newVirtualRig(t)
 	n := r.fill("k", 5000, 1)
 	var all sync.WaitGroup
 	for range 12 {
@@ -176,6 +192,8 @@ func TestCallsWaitForTheirTurn(t *testing.T) {
 			})
 		}
 	}
+	// All calls arrive while the loop sleeps.
+	must(0, r.server().Host.Do(r.ctx, func(time.Duration) { time.Sleep(time.Second) }))
 	all.Wait()
 }
 
@@ -220,20 +238,26 @@ func TestPanicEndsOnlyItsCall(t *testing.T) {
 
 // The watcher holds the encoded revision, and then needs several times that for JSON.
 func TestWatcherInJSONDoesNotWaitForItself(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, withSmallMemory)
+	synctest.Test(t, watcherInJSONDoesNotWaitForItself)
+}
+
+func watcherInJSONDoesNotWaitForItself(t *testing.T) {
+	r := newVirtualRig(t, withSmallMemory)
 	r.fill("k", 128, 64<<10)
 	const create = `{"create_request":{"key":"aw==","range_end":"bA==","prev_kv":true}}`
 	lines := bufio.NewReader(r.request(http.MethodPost, "/v3/watch", strings.NewReader(create)).Body)
 	must(lines.ReadString('\n'))
+	start := time.Now()
 	r.deletePrefix("k")
 	line := must(lines.ReadString('\n'))
-	if !strings.Contains(line, "too large for this watcher") {
-		t.Errorf("the watcher gets %.200s", line)
+	waited := time.Since(start)
+	if !strings.Contains(line, "too large for this watcher") || waited >= spanPatience {
+		t.Errorf("after %v, the watcher gets %.200s", waited, line)
 	}
 }
 
-// gRPC drops the answer to a call that is canceled at a certain moment, and does not free it.
+// gRPC drops the answer to a call that is canceled at a certain moment, and does not free it. Only a real clock can
+// cancel a call at that moment.
 func TestCanceledCallsReturnTheirMemory(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withSmallMemory)
@@ -252,9 +276,10 @@ func TestCanceledCallsReturnTheirMemory(t *testing.T) {
 	testwait.Until(t, func() bool { return r.budget().Used() == connectionBytes }, "the return of all answers")
 }
 
-func TestCompressedStreamCostsLittle(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, withSmallMemory)
+func TestCompressedStreamCostsLittle(t *testing.T) { synctest.Test(t, compressedStreamCostsLittle) }
+
+func compressedStreamCostsLittle(t *testing.T) {
+	r := newVirtualRig(t, withSmallMemory)
 	w := must(pb.NewWatchClient(r.conn).Watch(r.ctx, grpc.UseCompressor(gzip.Name)))
 	_ = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: watchOfPrefix("k")}})
 	must(w.Recv())

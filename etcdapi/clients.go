@@ -178,8 +178,8 @@ func (s *server) acceptAt(l *setup.EtcdListener, slots chan struct{}, forGRPC, f
 func (s *server) serveConn(socket net.Conn, l *setup.EtcdListener, forGRPC, forJSON *queue) {
 	c := &client{Conn: socket, socket: socket, turns: semaphore.NewWeighted(mostTurns), scans: semaphore.NewWeighted(1)}
 	c.listener = l
-	c.opening.runnable = runnableGoroutines
-	c.ending.runnable = runnableGoroutines
+	c.opening.runnable = s.runnable
+	c.ending.runnable = s.runnable
 	c.spans = semaphore.NewWeighted(s.spanRoom())
 	c.longResult = semaphore.NewWeighted(1)
 	c.open, c.cancel = context.WithCancel(s.running)

@@ -38,6 +38,7 @@ type portCounts struct {
 	received, sent atomic.Uint64 // bytes of messages
 	failedUpdates  atomic.Uint64 // that did not commit in time
 	leaderChanges  atomic.Uint64
+	repeatedReads  atomic.Uint64 // of waiters for a lock, after a refusal; only tests read it
 }
 
 // countStart counts a request.

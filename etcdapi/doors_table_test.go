@@ -6,6 +6,7 @@ package etcdapi
 
 import (
 	"crypto/tls"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"testing"
@@ -171,6 +172,18 @@ func TestDoorsAtFirstStart(t *testing.T) {
 		expectation{&guest{name: "root", at: "unix"}, "rw", "ROOT"})
 }
 
+// cheapHashes has hashes of passwordOf, with the least cost of bcrypt. Each daemon checks a password after each start,
+// which takes 64 times as long with a hash that a daemon has made.
+var cheapHashes = map[string]string{
+	"root":   "$2a$04$1jkT/O8ZfnvONovW5JjtaORFT4ltzx3wpZC8dedY2FywXi4yDse0K",
+	"writer": "$2a$04$HPq10m.gFF..qTYz5qN/uODMhBWej37Wq54PtHOn5CYXADdlXJ756",
+	"reader": "$2a$04$1QSWmazYhb6Sk.DMq2F67eibpRTUK77LUfNOI0FNLm4h31/LRKi6m",
+}
+
+func cheapHash(user string) string {
+	return base64.StdEncoding.EncodeToString([]byte(cheapHashes[user]))
+}
+
 // Daemon 0 has certificates, daemon 1 no setting for security, and daemon 2 a rule that lets clients only read.
 func TestDoorsWithRoles(t *testing.T) {
 	ca := testcert.New(t)
@@ -204,7 +217,11 @@ func TestDoorsWithRoles(t *testing.T) {
 		"stranger": authpb.Permission_READWRITE,
 	} {
 		prefix := map[bool]string{true: "bank", false: "shop"}[name == "stranger"]
-		do("UserAdd", &pb.AuthUserAddRequest{Name: name, Password: passwordOf(name)})
+		user := &pb.AuthUserAddRequest{Name: name, HashedPassword: cheapHash(name)}
+		if user.HashedPassword == "" { // the daemon makes this user's hash
+			user.Password = passwordOf(name)
+		}
+		do("UserAdd", user)
 		do("RoleAdd", &pb.AuthRoleAddRequest{Name: name})
 		do("RoleGrantPermission", &pb.AuthRoleGrantPermissionRequest{Name: name, Perm: &authpb.Permission{
 			PermType: kind, Key: fmt.Append(nil, prefix, "/"), RangeEnd: fmt.Append(nil, prefix, "0"),
@@ -237,7 +254,7 @@ func TestDoorsWithRoles(t *testing.T) {
 	}
 	do("UserChangePassword", &pb.AuthUserChangePasswordRequest{Name: "writer", Password: "new"})
 	revoke(func(g *guest) bool { return g.user == "writer" }, "NEW-PASSWORD")
-	do("UserChangePassword", &pb.AuthUserChangePasswordRequest{Name: "writer", Password: passwordOf("writer")})
+	do("UserChangePassword", &pb.AuthUserChangePasswordRequest{Name: "writer", HashedPassword: cheapHash("writer")})
 	do("UserRevokeRole", &pb.AuthUserRevokeRoleRequest{Name: "writer", Role: "writer"})
 	do("RoleDelete", &pb.AuthRoleDeleteRequest{Role: "reader"})
 	revoke(func(g *guest) bool { return g.user != "" || g.secure != nil }, "REVOCATION")

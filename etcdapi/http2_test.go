@@ -14,45 +14,52 @@ import (
 	"net/http/httptrace"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"evensong/daemon"
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
-// newRigWithBoth returns a rig with TLS and little memory, whose clients offer both h2 and http/1.1.
-func newRigWithBoth(t *testing.T) *rig {
-	t.Parallel()
+// newRigWithBoth returns a rig with TLS and little memory, whose clients offer both h2 and http/1.1. start is newRig or
+// newVirtualRig.
+func newRigWithBoth(t testing.TB, start func(testing.TB, ...func(*daemon.Config)) *rig) *rig {
 	ca := testcert.New(t)
-	r := newRig(t, withSmallMemory, func(c *daemon.Config) {
+	r := start(t, withSmallMemory, func(c *daemon.Config) {
 		c.EtcdListen = "https://127.0.0.1:0"
 		c.TLS = &tls.Config{Certificates: []tls.Certificate{ca.Sign(nil).TLS}}
 	})
-	both := &tls.Dialer{Config: &tls.Config{RootCAs: ca.Pool, NextProtos: []string{"http/1.1", "h2"}}}
-	dial := func(ctx context.Context, address string) (net.Conn, error) {
-		return both.DialContext(ctx, "tcp", address)
+	r.web.Transport = &http.Transport{
+		DialContext: r.connect, TLSClientConfig: &tls.Config{RootCAs: ca.Pool}, ForceAttemptHTTP2: true,
 	}
-	r.conn = must(grpc.NewClient(strings.TrimPrefix(r.EtcdURL(), "https://"), grpc.WithContextDialer(dial),
-		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30))))
-	t.Cleanup(func() { _ = r.conn.Close() })
+	plain := r.connect
+	r.connect = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := plain(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		both := &tls.Config{RootCAs: ca.Pool, ServerName: "127.0.0.1", NextProtos: []string{"http/1.1", "h2"}}
+		secure := tls.Client(conn, both)
+		return secure, secure.HandshakeContext(ctx)
+	}
+	r.conn = r.dial(grpc.WithStaticStreamWindowSize(64 << 10))
 	r.KVClient = pb.NewKVClient(r.conn)
 	r.LeaseClient = pb.NewLeaseClient(r.conn)
-	r.web.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: ca.Pool}, ForceAttemptHTTP2: true}
 	return r
 }
 
 func TestGRPCWithBothProtocols(t *testing.T) {
-	r := newRigWithBoth(t)
+	t.Parallel()
+	r := newRigWithBoth(t, newRig)
 	w := r.watch(r.ctx, &pb.WatchCreateRequest{Key: []byte("k")})
 	for _, length := range []int{1, 1 << 20, 1} {
 		value := bytes.Repeat([]byte("v"), length)
@@ -77,7 +84,8 @@ func TestGRPCWithBothProtocols(t *testing.T) {
 }
 
 func TestJSONAndGRPCOnOneConnection(t *testing.T) {
-	r := newRigWithBoth(t)
+	t.Parallel()
+	r := newRigWithBoth(t, newRig)
 	connections := map[net.Conn]bool{}
 	r.ctx = httptrace.WithClientTrace(r.ctx, &httptrace.ClientTrace{
 		GotConn: func(c httptrace.GotConnInfo) { connections[c.Conn] = true },
@@ -106,6 +114,7 @@ func TestJSONAndGRPCOnOneConnection(t *testing.T) {
 
 // In HTTP/2, a client that does not read blocks only its stream. The budget must still see its debt.
 func TestStalledClientWithBothProtocolsGivesWay(t *testing.T) {
+	testlong.Test(t, "80 MiB of data")
 	for name, stall := range map[string]func(r *rig){
 		"gRPC": func(r *rig) {
 			_ = must(r.conn.NewStream(r.ctx, &grpc.StreamDesc{}, pb.KV_Range_FullMethodName)).SendMsg(everything())
@@ -115,29 +124,33 @@ func TestStalledClientWithBothProtocolsGivesWay(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRigWithBoth(t)
-			r.fill("k", 40, 1<<20)
-			stall(r)
-			testwait.Until(t, func() bool { return r.budget().Used() >= 40<<20 }, "the unread answer")
-			other := &http.Client{Transport: r.web.Transport.(*http.Transport).Clone()}
-			defer other.CloseIdleConnections()
-			answer := must(other.Post(r.EtcdURL()+"/v3/kv/range", "", strings.NewReader(
-				`{"key":"aw==","range_end":"AA==","limit":6}`)))
-			defer answer.Body.Close()
-			length := must(io.Copy(io.Discard, answer.Body))
-			if length < 6<<20 || r.logged(closesClient) != 1 {
-				t.Errorf("got %d bytes, and the log %s", length, &r.log)
-			}
+			synctest.Test(t, func(t *testing.T) { stalledClientGivesWay(t, stall) })
 		})
 	}
 }
 
+func stalledClientGivesWay(t *testing.T, stall func(*rig)) {
+	r := newRigWithBoth(t, newVirtualRig)
+	r.fill("k", 40, 1<<20)
+	stall(r)
+	testwait.Until(t, func() bool { return r.budget().Used() >= 40<<20 }, "the unread answer")
+	other := &http.Client{Transport: r.web.Transport.(*http.Transport).Clone()}
+	defer other.CloseIdleConnections()
+	answer := must(other.Post(r.EtcdURL()+"/v3/kv/range", "", strings.NewReader(
+		`{"key":"aw==","range_end":"AA==","limit":6}`)))
+	defer answer.Body.Close()
+	length := must(io.Copy(io.Discard, answer.Body))
+	if length < 6<<20 || r.logged(closesClient) != 1 {
+		t.Errorf("got %d bytes, and the log %s", length, &r.log)
+	}
+}
+
 // A small answer waits in a buffer of net/http. The budget must count it while its client grants no window.
-func TestUnreadSmallAnswersCount(t *testing.T) {
-	r := newRigWithBoth(t)
-	settings := r.web.Transport.(*http.Transport).TLSClientConfig.Clone()
-	settings.NextProtos = []string{"http/1.1", "h2"}
-	conn := must((&tls.Dialer{Config: settings}).DialContext(r.ctx, "tcp", strings.TrimPrefix(r.EtcdURL(), "https://")))
+func TestUnreadSmallAnswersCount(t *testing.T) { synctest.Test(t, unreadSmallAnswersCount) }
+
+func unreadSmallAnswersCount(t *testing.T) {
+	r := newRigWithBoth(t, newVirtualRig)
+	conn := must(r.connect(r.ctx, "tcp", r.address()))
 	defer conn.Close()
 	frame := func(kind, flags byte, stream uint32, body ...byte) {
 		head := binary.BigEndian.AppendUint32([]byte{0, 0, byte(len(body)), kind, flags}, stream)

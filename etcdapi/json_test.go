@@ -107,6 +107,7 @@ func TestLongEventIsOneChunk(t *testing.T) {
 	}
 }
 
+// The answer waits in the buffers of the kernel, so this test needs real sockets.
 func TestStalledListInJSONGivesWay(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withSmallMemory)

@@ -143,6 +143,7 @@ func (s *server) awaitTurn(ctx context.Context, line data.Keys, me *electionpb.L
 		}}})
 		switch {
 		case errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) && ctx.Err() == nil: // the waiter keeps its place
+			s.counts.repeatedReads.Add(1)
 			requestOf(ctx).releaseAnswer()
 			time.Sleep(busyPause)
 			continue

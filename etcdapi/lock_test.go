@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -15,13 +16,18 @@ import (
 	electionpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	lockpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 
-	"evensong/internal/server/setup"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
-// This test is not parallel: beside the tests that flood a daemon, its many calls would time out.
 func TestLockWaiters(t *testing.T) {
-	r := newRig(t)
+	// The long form has more waiters than the short calls that a connection may have under way.
+	waiters := testlong.Size[int64](t, 100, mostTurns+50)
+	synctest.Test(t, func(t *testing.T) { lockWaiters(t, waiters) })
+}
+
+func lockWaiters(t *testing.T, waiters int64) {
+	r := newVirtualRig(t)
 	locks, name := lockpb.NewLockClient(r.conn), []byte("l")
 	lock := func(ctx context.Context, lease int64) (*lockpb.LockResponse, error) {
 		return locks.Lock(ctx, &lockpb.LockRequest{Name: name, Lease: lease})
@@ -52,8 +58,6 @@ func TestLockWaiters(t *testing.T) {
 	must(r.LeaseRevoke(r.ctx, &pb.LeaseRevokeRequest{ID: other}))
 	wantError(t, <-failed, errExpired)
 
-	// They are more than the short calls that a connection may have under way.
-	const waiters = mostTurns + 50
 	var all sync.WaitGroup
 	var holders, last atomic.Int64
 	for range waiters {
@@ -77,11 +81,13 @@ func TestLockWaiters(t *testing.T) {
 }
 
 // A slow daemon refuses reads that have waited for 5 s behind others. That must not cost a waiter its place.
-func TestLockWaitersAtSlowDaemon(t *testing.T) {
-	r := newRig(t)
+func TestLockWaitersAtSlowDaemon(t *testing.T) { synctest.Test(t, lockWaitersAtSlowDaemon) }
+
+func lockWaitersAtSlowDaemon(t *testing.T) {
+	r := newVirtualRig(t)
 	locks := lockpb.NewLockClient(r.conn)
 	r.fill("l/older", 1000, 1)
-	port, _ := ports.Load(r.EtcdURL())
+	s := r.server()
 	var all sync.WaitGroup
 	var failures atomic.Int32
 	for range 500 {
@@ -95,8 +101,17 @@ func TestLockWaitersAtSlowDaemon(t *testing.T) {
 			}
 		})
 	}
-	for range 40 { // the daemon has a real clock, so it must be slow for more than those 5 s
-		must(0, port.(*setup.EtcdPort).Host.Do(r.ctx, func(time.Duration) { time.Sleep(200 * time.Millisecond) }))
+	var delays sync.WaitGroup
+	for range 2 { // while one delay holds the daemon's loop, the other one waits for the next turn
+		delays.Go(func() {
+			for range 40 {
+				must(0, s.Host.Do(r.ctx, func(time.Duration) { time.Sleep(200 * time.Millisecond) }))
+			}
+		})
+	}
+	delays.Wait()
+	if s.counts.repeatedReads.Load() == 0 {
+		t.Error("the daemon has refused no read of a waiter")
 	}
 	r.deletePrefix("l/older")
 	all.Wait()

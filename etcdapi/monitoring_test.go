@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -21,7 +22,6 @@ import (
 
 	"evensong/daemon"
 	"evensong/internal/admin"
-	"evensong/internal/server/setup"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
@@ -50,10 +50,7 @@ func (r *rig) wantMetric(want float64, parts ...string) {
 }
 
 // admin returns the daemon as its operators see it.
-func (r *rig) admin() admin.Daemon {
-	p, _ := ports.Load(r.EtcdURL())
-	return p.(*setup.EtcdPort).Admin
-}
+func (r *rig) admin() admin.Daemon { return r.server().Admin }
 
 // withFile gives the daemon of a rig a configuration file with further settings.
 func withFile(t *testing.T, name, settings string) func(*daemon.Config) {
@@ -118,9 +115,10 @@ func TestHealthPaths(t *testing.T) {
 	}
 }
 
-func TestWithoutCopy(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, func(c *daemon.Config) { c.Voters = []string{"a", "b", "c"} })
+func TestWithoutCopy(t *testing.T) { synctest.Test(t, withoutCopy) }
+
+func withoutCopy(t *testing.T) {
+	r := newVirtualRig(t, func(c *daemon.Config) { c.Voters = []string{"a", "b", "c"} })
 	for _, path := range []string{"/readyz", "/readyz?exclude=linearizable_read", "/health", "/health?serializable=true"} {
 		wantAnswer(t, r.request("GET", path, nil), 503, "no copy of the keys")
 	}

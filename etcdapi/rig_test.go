@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -23,6 +24,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/server/budget"
 	"evensong/internal/server/setup"
+	"evensong/internal/server/transport"
 	"evensong/internal/testing/testwait"
 )
 
@@ -33,12 +35,16 @@ func TestMain(m *testing.M) {
 		if p.Host.Config().Name == "small" {
 			b = budget.New(smallMemory)
 		}
-		ports.Store(p.URL, p)
-		defer ports.CompareAndDelete(p.URL, p)
-		budgets.Store(p.URL, b)
-		serve(ctx, p, b)
+		s := newServer(ctx, p, b)
+		_, isVirtual := p.Listeners[0].Listener.(*memoryListener)
+		if isVirtual { // otherwise the load of the machine would advance the virtual clock
+			s.runnable = func() uint64 { return 0 }
+		}
+		servers.Store(p.URL, s)
+		s.serve()
 	}
-	goleak.VerifyTestMain(m)
+	// After an unread body, net/http sleeps 500 ms before it closes the connection. goleak does not wait as long.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
 }
 
 const smallMemory = 192 << 20
@@ -47,11 +53,8 @@ const smallMemory = 192 << 20
 // busy machine.
 const testTime = 5 * time.Minute
 
-// budgets has the budget of each port by its URL.
-var budgets sync.Map
-
-// ports has each port by its URL.
-var ports sync.Map
+// servers has the server of each port by its URL.
+var servers sync.Map
 
 // withSmallMemory gives the port of a rig the budget of a daemon with smallMemory.
 func withSmallMemory(c *daemon.Config) {
@@ -69,16 +72,52 @@ type rig struct {
 	conn *grpc.ClientConn
 	web  *http.Client
 
+	// connect opens a connection to the port.
+	connect func(ctx context.Context, network, address string) (net.Conn, error)
+
 	mu  sync.Mutex
 	log strings.Builder
 }
 
-// newRig starts the daemon "a". Without a change of its configuration, it is the only voter.
+// newRig starts the daemon "a" on real sockets. Without a change of its configuration, it is the only voter.
 func newRig(t testing.TB, changes ...func(*daemon.Config)) *rig {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testTime)
+	r := &rig{t: t, connect: new(net.Dialer).DialContext}
+	r.start(context.Background(), changes)
+	return r
+}
+
+// newVirtualRig is newRig for a test in synctest.Test. The daemon has no sockets, and so it uses the portable loop.
+//
+// The clock advances only while all goroutines wait. So no deadline depends on the machine, but a timer cannot fire in
+// the middle of a computation. A test that needs such a race, or the buffers of the kernel, must use newRig.
+func newVirtualRig(t testing.TB, changes ...func(*daemon.Config)) *rig {
+	t.Helper()
+	return newVirtualRigWith(t, func(*setup.Config) {}, changes...)
+}
+
+// newVirtualRigWith also lets edit change the settings that daemon.Config does not have.
+func newVirtualRigWith(t testing.TB, edit func(*setup.Config), changes ...func(*daemon.Config)) *rig {
+	t.Helper()
+	// The clock stops with the test, and the budget's sweep may still sleep then.
+	t.Cleanup(func() { time.Sleep(time.Second) })
+	l := newMemoryListener()
+	r := &rig{t: t, connect: l.dial}
+	r.start(setup.WithEdit(context.Background(), func(c *setup.Config) {
+		c.Conn = must(new(transport.Mem).Open(netip.MustParseAddrPort("127.0.0.1:4803")))
+		c.ListenEtcd = func(string, string) (net.Listener, error) { return l, nil }
+		edit(c)
+	}), changes)
+	return r
+}
+
+func (r *rig) start(ctx context.Context, changes []func(*daemon.Config)) {
+	t := r.t
+	t.Helper()
+	var cancel func()
+	r.ctx, cancel = context.WithTimeout(t.Context(), testTime)
 	t.Cleanup(cancel)
-	r := &rig{t: t, ctx: ctx, web: &http.Client{Transport: &http.Transport{}}}
+	r.web = &http.Client{Transport: &http.Transport{DialContext: r.connect}}
 	cfg := daemon.Config{
 		Name: "a", Voters: []string{"a"}, Bind: netip.MustParseAddrPort("127.0.0.1:0"), EtcdListen: "127.0.0.1:0",
 		TokenTimeout: testwait.TokenTimeout, Logger: slog.New(slog.NewTextHandler(r, nil)),
@@ -86,12 +125,11 @@ func newRig(t testing.TB, changes ...func(*daemon.Config)) *rig {
 	for _, change := range changes {
 		change(&cfg)
 	}
-	r.Daemon = must(daemon.Start(context.Background(), cfg))
+	r.Daemon = must(daemon.Start(ctx, cfg))
 	t.Cleanup(func() {
 		r.web.CloseIdleConnections()
-		testwait.Until(t, func() bool { return r.budget() != nil }, "the port")
 		b := r.budget()
-		budgets.Delete(r.EtcdURL())
+		servers.Delete(r.EtcdURL())
 		if err := r.Close(); err != nil {
 			t.Error(err)
 		}
@@ -99,7 +137,6 @@ func newRig(t testing.TB, changes ...func(*daemon.Config)) *rig {
 	})
 	r.conn = r.dial()
 	r.KVClient, r.LeaseClient = pb.NewKVClient(r.conn), pb.NewLeaseClient(r.conn)
-	return r
 }
 
 func (r *rig) Write(line []byte) (int, error) {
@@ -115,15 +152,25 @@ func (r *rig) logged(text string) int {
 	return strings.Count(r.log.String(), text)
 }
 
-func (r *rig) budget() *budget.Budget {
-	found, _ := budgets.Load(r.EtcdURL())
-	b, _ := found.(*budget.Budget)
-	return b
+func (r *rig) server() (s *server) {
+	testwait.Until(r.t, func() bool {
+		found, _ := servers.Load(r.EtcdURL())
+		s, _ = found.(*server)
+		return s != nil
+	}, "the port")
+	return s
 }
 
-func (r *rig) address() string { return strings.TrimPrefix(r.EtcdURL(), "http://") }
+func (r *rig) budget() *budget.Budget { return r.server().budget }
+
+func (r *rig) address() string {
+	_, address, _ := strings.Cut(r.EtcdURL(), "://")
+	return address
+}
 
 func (r *rig) dial(options ...grpc.DialOption) *grpc.ClientConn {
+	connect := func(ctx context.Context, address string) (net.Conn, error) { return r.connect(ctx, "tcp", address) }
+	options = append(options, grpc.WithContextDialer(connect))
 	conn := must(grpc.NewClient(r.address(), append(options, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))...))
 	r.t.Cleanup(func() { _ = conn.Close() })

@@ -35,7 +35,7 @@ import (
 )
 
 func init() {
-	setup.ServeEtcd = func(ctx context.Context, p *setup.EtcdPort) { serve(ctx, p, p.Host.Budget()) }
+	setup.ServeEtcd = func(ctx context.Context, p *setup.EtcdPort) { newServer(ctx, p, p.Host.Budget()).serve() }
 }
 
 const (
@@ -72,6 +72,7 @@ type server struct {
 	shared                *budget.Account     // for events that many connections share
 	reads, updates, scans *semaphore.Weighted // see calls.go
 	waiters               sync.Pool
+	runnable              func() uint64 // for the pacers; tests in virtual time replace it
 
 	status     atomic.Pointer[portStatus] // the last one; see status.go
 	isTrimming atomic.Bool                // see trim.go
@@ -90,22 +91,29 @@ func (l *logLimit) allows(pause time.Duration) bool {
 	return (last == nil || now.Sub(*last) > pause) && l.last.CompareAndSwap(last, &now)
 }
 
-// serve implements setup.ServeEtcd, within a budget.
-func serve(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) {
-	if p.Host.Config().Alone && os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" {
-		// The gateway reports each bad request, which would let any client fill the daemon's log.
-		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
-	}
+// newServer returns the server of a port, which keeps within a budget. ctx ends with the daemon.
+func newServer(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) *server {
 	s := &server{
 		EtcdPort: p, log: p.Host.Config().Logger, memberID: idOf(p.Host.Config().Name), methods: map[string]*method{},
 		budget: b, shared: b.Shared(), started: make(chan struct{}), running: ctx,
 		reads: semaphore.NewWeighted(mostReads), updates: semaphore.NewWeighted(allUpdateBytes),
 		scans:    semaphore.NewWeighted(mostScans),
 		watching: newWatching(), began: time.Now(),
-		dumping: newDumping(),
+		dumping: newDumping(), runnable: runnableGoroutines,
 	}
 	s.waiters.New = newWaiter
 	s.auth.Store(&data.Auth{})
+	return s
+}
+
+// serve implements setup.ServeEtcd.
+func (s *server) serve() {
+	ctx := s.running
+	p := s.EtcdPort
+	if p.Host.Config().Alone && os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" {
+		// The gateway reports each bad request, which would let any client fill the daemon's log.
+		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
+	}
 	gone, fail := context.WithCancelCause(ctx)
 	open, closePort := context.WithCancel(ctx)
 	s.gone = gone

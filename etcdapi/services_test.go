@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/testing/testlong"
 )
 
 func TestKeysAndTheirErrors(t *testing.T) {
@@ -113,6 +114,7 @@ func TestOtherServices(t *testing.T) {
 }
 
 func TestHugeRevisionAndLongRange(t *testing.T) {
+	testlong.Test(t, "10,000 keys")
 	t.Parallel()
 	r, all := newRig(t), everything()
 	n := r.fill("k", 10000, 400)

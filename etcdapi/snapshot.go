@@ -31,7 +31,7 @@ const (
 )
 
 // snapshotPatience is how long a client may read nothing. Then the daemon drops the file, which blocks other snapshots.
-var snapshotPatience = time.Minute
+const snapshotPatience = time.Minute
 
 // Snapshot sends the keys, leases, users and roles as a snapshot of etcd.
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) error {

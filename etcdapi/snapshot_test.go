@@ -17,6 +17,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -31,6 +32,7 @@ import (
 
 	"evensong/daemon"
 	"evensong/internal/server/disk"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -120,9 +122,13 @@ func TestSnapshotRows(t *testing.T) {
 }
 
 func TestManySnapshotsBesideWrites(t *testing.T) {
-	t.Parallel()
+	testlong.Test(t, "many snapshots on disk")
+	synctest.Test(t, manySnapshotsBesideWrites)
+}
+
+func manySnapshotsBesideWrites(t *testing.T) {
 	dir := t.TempDir()
-	r := newRig(t, withSmallMemory, withStateDir(dir))
+	r := newVirtualRig(t, withSmallMemory, withStateDir(dir))
 	keys := r.fill("k", 3000, 1000)
 	var saves sync.WaitGroup
 	for i := range 3 * mostSnapshots {
@@ -150,10 +156,11 @@ func (r *rig) stallSnapshots(ctx context.Context) (streams []pb.Maintenance_Snap
 	return streams
 }
 
-func TestSnapshotOfClientThatLeaves(t *testing.T) {
-	t.Parallel()
+func TestSnapshotOfClientThatLeaves(t *testing.T) { synctest.Test(t, snapshotOfClientThatLeaves) }
+
+func snapshotOfClientThatLeaves(t *testing.T) {
 	dir := t.TempDir()
-	r := newRig(t, withStateDir(dir))
+	r := newVirtualRig(t, withStateDir(dir))
 	ctx, leave := context.WithCancel(r.ctx)
 	r.stallSnapshots(ctx)
 	named := must(filepath.Glob(filepath.Join(dir, ".evensong-*")))
@@ -166,13 +173,19 @@ func TestSnapshotOfClientThatLeaves(t *testing.T) {
 	r.savedRows()
 }
 
-func TestStalledSnapshotLosesItsTurn(t *testing.T) {
-	defer func(old time.Duration) { snapshotPatience = old }(snapshotPatience)
-	snapshotPatience = 100 * time.Millisecond
+func TestStalledSnapshotLosesItsTurn(t *testing.T) { synctest.Test(t, stalledSnapshotLosesItsTurn) }
+
+func stalledSnapshotLosesItsTurn(t *testing.T) {
 	dir := t.TempDir()
-	r := newRig(t, withStateDir(dir))
+	r := newVirtualRig(t, withStateDir(dir))
 	stalled := r.stallSnapshots(r.ctx)
+	start := time.Now()
 	must(beginSnapshot(r.ctx, r.conn).Recv())
+	waited := time.Since(start)
+	if waited != snapshotPatience {
+		t.Errorf("the next client gets its turn after %v", waited)
+	}
+	time.Sleep(snapshotPatience) // that client stalls too
 	testwait.Until(t, func() bool { return openFiles(dir) == 0 }, "the end of the files")
 	codesSeen := []codes.Code{status.Code(failure(receive(stalled[0]))), status.Code(failure(receive(stalled[1])))}
 	if !slices.Contains(codesSeen, codes.Aborted) {

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -17,6 +18,7 @@ func TestFullStoreRunbook(t *testing.T) {
 	const limit, size = 2 << 20, 16 << 10
 	for _, way := range []string{"physical", "defragment", "wait"} {
 		t.Run(way, func(t *testing.T) {
+			testlong.Case(t, way != "physical", "a further full store")
 			s := newSite(t, nil, plainPort+"DataLimit = 2MiB")
 			conn := s.dial(0, nil)
 			r := &rig{KVClient: pb.NewKVClient(conn), ctx: s.ctx}

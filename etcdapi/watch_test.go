@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	lockpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
@@ -16,6 +17,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"evensong/internal/server/host"
+	"evensong/internal/server/setup"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -45,9 +49,11 @@ func watchOfPrefix(prefix string) *pb.WatchCreateRequest {
 }
 
 // Paused streams hold one copy of a large revision. They delay no other stream, and lose nothing.
-func TestPausedStreamsShareRevision(t *testing.T) {
+func TestPausedStreamsShareRevision(t *testing.T) { synctest.Test(t, pausedStreamsShareRevision) }
+
+func pausedStreamsShareRevision(t *testing.T) {
 	const revisionBytes = 4 << 20
-	r := newRig(t, withSmallMemory)
+	r := newVirtualRig(t, withSmallMemory)
 	n := r.fill("k", 4096, revisionBytes/4096)
 	var paused []pb.Watch_WatchClient
 	for range 20 {
@@ -77,7 +83,12 @@ func TestPausedStreamsShareRevision(t *testing.T) {
 
 // A paused connection encodes only a few large revisions, however many ranges it watches.
 func TestPausedConnectionTakesLittle(t *testing.T) {
-	r := newRig(t, withSmallMemory)
+	testlong.Test(t, "100 MiB of events")
+	synctest.Test(t, pausedConnectionTakesLittle)
+}
+
+func pausedConnectionTakesLittle(t *testing.T) {
+	r := newVirtualRig(t, withSmallMemory)
 	n := r.fill("k", 8, 1<<20)
 	conn := r.dialPausing()
 	const streams = 12 // together they need more than the budget
@@ -107,7 +118,12 @@ func TestPausedConnectionTakesLittle(t *testing.T) {
 
 // A revision that can never fit cancels its watchers with the reason, and no other watcher of their stream.
 func TestRevisionIsTooLarge(t *testing.T) {
-	r := newRig(t, withSmallMemory)
+	testlong.Test(t, "78 MiB of data")
+	synctest.Test(t, revisionIsTooLarge)
+}
+
+func revisionIsTooLarge(t *testing.T) {
+	r := newVirtualRig(t, withSmallMemory)
 	r.fill("j", 12, 1<<20)
 	n := r.fill("k", 66, 1<<20)
 	w := r.watch(r.ctx, watchOfPrefix("k"))
@@ -149,8 +165,11 @@ func TestRevisionIsTooLarge(t *testing.T) {
 }
 
 // A waiter for a lock finds the end of the holder's key in a revision that is a span.
-func TestLockWaitsThroughSpan(t *testing.T) {
-	r := newRig(t)
+func TestLockWaitsThroughSpan(t *testing.T) { synctest.Test(t, lockWaitsThroughSpan) }
+
+func lockWaitsThroughSpan(t *testing.T) {
+	// With the usual memory, a batch has room for the delete of the longest key.
+	r := newVirtualRigWith(t, func(c *setup.Config) { c.Memory = host.Memory{Bytes: smallMemory, By: "the test"} })
 	locks := lockpb.NewLockClient(r.conn)
 	name := []byte(strings.Repeat("n", 60<<10))
 	holder := must(locks.Lock(r.ctx, &lockpb.LockRequest{Name: name, Lease: r.lease()}))
@@ -181,9 +200,11 @@ func TestProgressInterval(t *testing.T) {
 }
 
 // Streams of one range get each event once and in order, at whatever pace they read, and while others end.
-func TestStreamsAtDifferentPaces(t *testing.T) {
+func TestStreamsAtDifferentPaces(t *testing.T) { synctest.Test(t, streamsAtDifferentPaces) }
+
+func streamsAtDifferentPaces(t *testing.T) {
 	const streams, puts = 30, 300
-	r := newRig(t)
+	r := newVirtualRig(t)
 	conn := r.dialPausing()
 	first := r.put("other", "") + 1
 	written := make(chan struct{})
@@ -221,7 +242,11 @@ func TestStreamsAtDifferentPaces(t *testing.T) {
 
 // A stream that ends with unread events keeps its place in the budget, because gRPC keeps these events.
 func TestEndedStreamCountsUntilItIsRead(t *testing.T) {
-	r := newRig(t)
+	synctest.Test(t, endedStreamCountsUntilItIsRead)
+}
+
+func endedStreamCountsUntilItIsRead(t *testing.T) {
+	r := newVirtualRig(t)
 	w := watchOn(r.ctx, r.dialPausing(), watchOfPrefix("k"))
 	healthy := r.watch(r.ctx, watchOfPrefix("k"))
 	r.put("k", strings.Repeat("v", 100<<10))
@@ -232,6 +257,7 @@ func TestEndedStreamCountsUntilItIsRead(t *testing.T) {
 	for range 20 {
 		r.put("other", "")
 	}
+	synctest.Wait()
 	used := r.budget().Used()
 	if used <= before-streamBytes {
 		t.Errorf("the budget counts %d bytes, and %d before the end", used, before)
