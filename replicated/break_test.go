@@ -89,11 +89,10 @@ func TestBreakLead(t *testing.T) {
 func TestBreakWithRelease(t *testing.T) {
 	testlong.Test(t, "releases from the history")
 	t.Parallel()
-	testrelease.Run(t, testrelease.Since(testrelease.WithData), breakWithRelease)
+	testrelease.RunAtOnce(t, testrelease.Since(testrelease.WithData), breakWithRelease)
 }
 
 func breakWithRelease(t *testing.T, commit string) {
-	t.Parallel() // it waits for seconds
 	released := testrelease.Program(t, commit, "testdata/broken")
 	_, addrs := interop.Cluster(t, 2)
 	for _, cut := range []bool{false, true} {

@@ -26,8 +26,7 @@ func TestMixed(t *testing.T) {
 		testrelease.WithEtcd:  {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
 		testrelease.WithUsers: {"evensong", "test_space.TestSpace test_ranges", "test_space test_ranges test_etcd"},
 	}
-	testrelease.Run(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
-		t.Parallel()
+	testrelease.RunAtOnce(t, testrelease.Since(testrelease.WithData), func(t *testing.T, commit string) {
 		r := releases[commit]
 		source := testrelease.Source(t, commit)
 		lone := testrelease.Program(t, commit, "testdata/lone")
