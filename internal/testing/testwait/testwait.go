@@ -28,6 +28,9 @@ func Context(t testing.TB) context.Context {
 	return ctx
 }
 
+// Deadline returns the time at which a wait that begins now has hung. It is for connections and loops.
+func Deadline() time.Time { return time.Now().Add(patience) }
+
 // Until returns once ok returns true. If that does not happen within a minute, it fails t and prints missing. Functions
 // in missing return text.
 func Until(t testing.TB, ok func() bool, missing ...any) {
