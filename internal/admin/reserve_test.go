@@ -8,9 +8,12 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"evensong/internal/admin/history"
 	"evensong/internal/proto/datajson"
@@ -27,57 +30,116 @@ func (*largeValues) Data(context.Context, datajson.Request) (datajson.Answer, er
 	return datajson.Answer{Outcome: datajson.Done, Bytes: largeValue}, nil
 }
 
-// Clients that do not send or read keep neither the memory nor the connections that another client needs.
-//
-// The cases are not parallel: the large answers of one would slow the sweep of another, whose client waits only 5 s.
+// Clients that do not send or read keep neither the memory nor the connections that another client needs. The server
+// lets that client wait for at most 5 s, which pass in virtual time.
 func TestPausedClients(t *testing.T) {
-	const memory = 192 << 20
+	const head = " HTTP/1.1\r\nHost: evensong\r\nAuthorization: Bearer " + testToken + "\r\n"
 	for name, request := range map[string]string{
-		"readers": "GET /v1/kv/main/m/k HTTP/1.1\r\nHost: evensong\r\n\r\n",
-		"senders": fmt.Sprintf("PUT /v1/kv/main/m/k HTTP/1.1\r\nHost: evensong\r\nContent-Length: %d\r\n\r\n", 100000),
-		"streams": "GET /v1/events HTTP/1.1\r\nHost: evensong\r\nAccept: text/event-stream\r\n\r\n",
+		"readers": "GET /v1/kv/main/m/k" + head + "\r\n",
+		"senders": "PUT /v1/kv/main/m/k" + head + "Content-Length: 100000\r\n\r\n",
+		"streams": "GET /v1/events" + head + "Accept: text/event-stream\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := budget.New(memory)
-			s := NewServer(Config{Budget: b, Events: history.Open("a", "", slog.New(slog.DiscardHandler))}, &largeValues{})
-			path := filepath.Join(t.TempDir(), "s")
-			l, err := net.Listen("unix", path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			err = s.Serve(l)
-			if err != nil {
-				t.Fatal(err)
-			}
-			dial := func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", path) }
-			var paused []net.Conn
-			for range maxConns {
-				c, err := dial(t.Context(), "", "")
-				if err != nil {
-					t.Fatal(err)
-				}
-				paused = append(paused, c)
-				fmt.Fprint(c, request)
-			}
-			testwait.Until(t, s.local.waitsForClients, "requests that wait for their clients")
-			used := b.Used()
-			if used > memory/2 || (used == 0) != (name == "streams") {
-				t.Errorf("%d bytes are reserved", used)
-			}
-			client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
-			a, err := client.Post("http://evensong/v1/kv/main", "", strings.NewReader(addition))
-			if err != nil || a.StatusCode != http.StatusOK {
-				t.Fatalf("another client gets %v, %v", a, err)
-			}
-			a.Body.Close()
-			for _, c := range paused {
-				c.Close()
-			}
-			testwait.Until(t, func() bool { return b.Used() == 0 }, "the end of all reservations")
-			s.Close()
+			synctest.Test(t, func(t *testing.T) { testPausedClients(t, request, name != "streams") })
 		})
 	}
 }
+
+// testPausedClients takes all connections with a request. reserves says whether the request needs memory.
+func testPausedClients(t *testing.T, request string, reserves bool) {
+	const memory = 192 << 20
+	b := budget.New(memory)
+	events := history.Open("a", "", slog.New(slog.DiscardHandler))
+	s := NewServer(Config{Budget: b, Events: events, Tokens: writerTokens(t)}, &largeValues{})
+	l := &pipeListener{accepted: make(chan net.Conn), closed: make(chan struct{})}
+	if err := s.Serve(l); err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	var paused []net.Conn
+	for range maxConns {
+		c := l.dial()
+		paused = append(paused, c)
+		fmt.Fprint(c, request)
+	}
+	synctest.Wait()
+	if !s.local.waitsForClients() {
+		t.Error("no request waits for its client")
+	}
+	used := b.Used()
+	if used > memory/2 || (used != 0) != reserves {
+		t.Errorf("%d bytes are reserved", used)
+	}
+	if err := postAddition(t.Context(), l); err != nil {
+		t.Error("another client: ", err)
+	}
+	for _, c := range paused {
+		c.Close()
+	}
+	testwait.Until(t, func() bool { return b.Used() == 0 }, "the end of all reservations")
+	time.Sleep(time.Second) // the sweep of the budget ends in its next round
+}
+
+// writerTokens returns testToken with all rights. A pipe has no user, so its client needs a token.
+func writerTokens(t *testing.T) *Tokens {
+	path := filepath.Join(t.TempDir(), "tokens")
+	if err := os.WriteFile(path, []byte("alice "+testToken+" operate read=* change=*\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	tokens, err := ReadTokens(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return tokens
+}
+
+// postAddition changes data on a connection of its own.
+func postAddition(ctx context.Context, l *pipeListener) error {
+	r, err := http.NewRequestWithContext(ctx, "POST", "http://evensong/v1/kv/main", strings.NewReader(addition))
+	if err != nil {
+		return err
+	}
+	r.Header.Set("Authorization", "Bearer "+testToken)
+	dial := func(context.Context, string, string) (net.Conn, error) { return l.dial(), nil }
+	client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
+	a, err := client.Do(r)
+	if err != nil {
+		return err
+	}
+	defer a.Body.Close()
+	if a.StatusCode != http.StatusOK {
+		return fmt.Errorf("status %s", a.Status)
+	}
+	return nil
+}
+
+// A pipeListener stands for the Unix socket. A goroutine that waits for a real socket would stop virtual time.
+type pipeListener struct {
+	accepted chan net.Conn
+	closed   chan struct{}
+}
+
+func (l *pipeListener) dial() net.Conn {
+	near, far := net.Pipe()
+	l.accepted <- far
+	return near
+}
+
+func (l *pipeListener) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.accepted:
+		return c, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (l *pipeListener) Close() error {
+	close(l.closed)
+	return nil
+}
+
+func (*pipeListener) Addr() net.Addr { return &net.UnixAddr{Net: "unix", Name: "pipe"} }
 
 // waitsForClients reports whether all connections have requests, and some of these wait for their clients.
 func (l *limiter) waitsForClients() (some bool) {
