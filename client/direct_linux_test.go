@@ -8,7 +8,8 @@ import (
 	"os"
 	"syscall"
 	"testing"
-	"time"
+
+	"evensong/internal/testing/testwait"
 )
 
 // A program receives the first file of a message, and closes all others.
@@ -37,7 +38,7 @@ func TestReadFile(t *testing.T) {
 	if n != 1 || err != nil || taken != 1 {
 		t.Errorf("read %d bytes and %d files: %v", n, taken, err)
 	}
-	_ = r.SetReadDeadline(time.Now().Add(10 * time.Second))
+	_ = r.SetReadDeadline(testwait.Deadline())
 	if _, err := r.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("a file stays open: %v", err)
 	}

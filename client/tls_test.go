@@ -15,6 +15,10 @@ import (
 
 	"evensong/client"
 	"evensong/daemon"
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/node"
+	"evensong/internal/proto/session"
+	"evensong/internal/server/host"
 	"evensong/internal/testing/testcert"
 )
 
@@ -66,15 +70,44 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// TestTLSErrors: each error names the problem and the solution.
+// startPatientDaemon starts a daemon that gives clients an hour for their handshakes. It heeds only the settings of TLS
+// and MaxSessions.
+func startPatientDaemon(t *testing.T, cfg daemon.Config) string {
+	t.Helper()
+	loopback := netip.MustParseAddrPort("127.0.0.1:0")
+	inc, random, err := host.NewIdentity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	machine := node.Config{
+		Me: evs.ProcID{Name: "d", Inc: inc}, Cluster: t.Name(), MaxSessions: cfg.MaxSessions,
+		Session: session.Config{TLSRequired: cfg.TLSRequired, ConnectTimeout: time.Hour, AuthTimeout: time.Hour},
+	}
+	shell := host.Config{Listen: []netip.AddrPort{loopback}, TLS: cfg.TLS, MaxSessions: cfg.MaxSessions}
+	shell.Transport.Bind = loopback
+	h, err := host.Start(shell, func(host.Boot) (host.Machine, error) { return node.New(machine, random, 0) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { h.Close() })
+	return h.ListenAddrs()[0].String()
+}
+
+// TestTLSErrors: each error names the problem and the solution. It comes at once: a refusal that waits for a timeout of
+// the patient daemon or of the client does not come within the test.
 func TestTLSErrors(t *testing.T) {
+	t.Run("usual", func(t *testing.T) { testTLSErrors(t, startDaemonWith) })
+	t.Run("patient", func(t *testing.T) { testTLSErrors(t, startPatientDaemon) })
+}
+
+func testTLSErrors(t *testing.T, startWith func(*testing.T, daemon.Config) string) {
 	ca, other := testcert.New(t), testcert.New(t)
 	pair := func(edit func(*x509.Certificate)) *tls.Config {
 		return &tls.Config{Certificates: []tls.Certificate{ca.Sign(edit).TLS}, ClientCAs: ca.Pool}
 	}
 	good, wanting := pair(nil), pair(nil)
 	wanting.ClientAuth = tls.RequireAndVerifyClientCert
-	start := func(cfg daemon.Config) string { return startDaemonWith(t, cfg) }
+	start := func(cfg daemon.Config) string { return startWith(t, cfg) }
 	fine, required, picky, plain := start(daemon.Config{TLS: good}), start(daemon.Config{TLS: good, TLSRequired: true}), start(daemon.Config{TLS: wanting}), start(daemon.Config{})
 	expired := start(daemon.Config{TLS: pair(func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) })})
 	elsewhere := start(daemon.Config{TLS: pair(func(c *x509.Certificate) { c.DNSNames, c.IPAddresses = []string{"db1.example.org"}, nil })})
@@ -118,14 +151,12 @@ func TestTLSErrors(t *testing.T) {
 		{"plain", required, nil, client.ErrAuth, "TLS"},
 	} {
 		for _, scheme := range []string{"", "evensong://"} {
-			// The refusal comes at once, not after a timeout of the daemon. On a busy machine one attempt can be slow.
-			var c *client.Conn
-			var err error
-			took := time.Hour
-			for try := 0; try < 5 && took > 3*time.Second; try++ {
-				began := time.Now()
-				c, err = client.Dial(within(t), scheme+tc.addr, append(tc.opts, client.WithName("x"))...)
-				took = time.Since(began)
+			ctx := within(t)
+			opts := append(tc.opts, client.WithName("x"), client.WithConnectTimeout(time.Hour),
+				client.WithCloseTimeout(time.Hour))
+			c, err := client.Dial(ctx, scheme+tc.addr, opts...)
+			if ctx.Err() != nil {
+				t.Fatalf("%s: %sthe refusal waits for a timeout: %v", tc.what, scheme, err)
 			}
 			if err == nil {
 				t.Errorf("%s: %sconnected", tc.what, scheme)
@@ -134,9 +165,6 @@ func TestTLSErrors(t *testing.T) {
 			}
 			if !errors.Is(err, tc.code) || !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("%s: %sgot %v; want %v with %q", tc.what, scheme, err, tc.code, tc.want)
-			}
-			if took > 3*time.Second {
-				t.Errorf("%s: each of five attempts took more than three seconds, the last one %v", tc.what, took)
 			}
 		}
 	}
