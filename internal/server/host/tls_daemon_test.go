@@ -3,7 +3,6 @@
 package host_test
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -15,12 +14,14 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"evensong/client"
 	"evensong/internal/admin"
+	"evensong/internal/proto/node"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
@@ -143,6 +144,54 @@ func TestTLSOfARealDaemon(t *testing.T) {
 	})
 }
 
+// connectTime is how long a daemon waits until a client has identified itself.
+const connectTime = 5 * time.Second
+
+// punctual is a machine for clients that never identify themselves. It checks their ends by the time that the loop
+// passes in, so a late loop does not count. Its timers wait until running is true.
+type punctual struct {
+	*node.Machine
+	t       *testing.T
+	running bool
+	due     map[uint64]time.Duration // when each open session must end
+}
+
+func (m *punctual) HandleAccept(now time.Duration, local bool, remote netip.AddrPort, fx *host.Effects) uint64 {
+	id := m.Machine.HandleAccept(now, local, remote, fx)
+	m.due[id] = now + connectTime
+	return id
+}
+
+func (m *punctual) Deadline() time.Duration {
+	if !m.running {
+		return 0
+	}
+	at := m.Machine.Deadline()
+	for id, due := range m.due {
+		if at == 0 || at > due {
+			m.t.Errorf("session %d must end at %v, but the next timer is at %v", id, due, at)
+			delete(m.due, id)
+		}
+	}
+	return at
+}
+
+func (m *punctual) Advance(now time.Duration, fx *host.Effects) {
+	if !m.running {
+		return
+	}
+	m.Machine.Advance(now, fx)
+	for id, due := range m.due {
+		ends := slices.ContainsFunc(fx.Closes, func(c host.Close) bool { return c.Session == id })
+		if ends != (now >= due) {
+			m.t.Errorf("session %d must end at %v; it ends at %v: %t", id, due, now, ends)
+		}
+		if ends || now >= due {
+			delete(m.due, id)
+		}
+	}
+}
+
 // TestTLSHandshakeHasADeadline: a client that starts a handshake and stops is ended by the deadline for all clients
 // that have not identified themselves.
 func TestTLSHandshakeHasADeadline(t *testing.T) {
@@ -151,27 +200,44 @@ func TestTLSHandshakeHasADeadline(t *testing.T) {
 	cert, key := ca.Sign(nil).Files(t, t.TempDir(), "daemon")
 	eachLoop(t, func(t *testing.T, loop host.LoopKind) {
 		t.Parallel()
-		s := serveTLS(t, loop, fmt.Sprintf("TLSCertificate = %q\nTLSKey = %q\n", cert, key))
+		m := &punctual{t: t, due: map[uint64]time.Duration{}}
+		text := segment("a", testport.Addr(t)) + fmt.Sprintf("TLSCertificate = %q\nTLSKey = %q\n", cert, key)
+		f := startChanged(t, "a", text, func(c *setup.Config) {
+			c.Loop = loop
+			c.Admin.Level.Set(slog.LevelDebug)
+		}, func(n *node.Machine) host.Machine {
+			m.Machine = n
+			return m
+		})
+		addr := f.host.ListenAddrs()[0].String()
 		began := time.Now() // before the daemon starts its timers, so that a slow test cannot make them look short
 		// It is silent after its handshake.
-		idle := tls.Client(dialTCP(t, s.tcp), &tls.Config{RootCAs: ca.Pool, ServerName: "localhost"})
+		idle := tls.Client(dialTCP(t, addr), &tls.Config{RootCAs: ca.Pool, ServerName: "localhost"})
 		if err := idle.Handshake(); err != nil {
 			t.Fatal(err)
 		}
-		nc := dialTCP(t, s.tcp)
+		nc := dialTCP(t, addr)
 		nc.Write([]byte{0x16, 3, 1})
+		f.look(func(*node.Machine) { m.running = true })
 		for _, c := range []net.Conn{nc, idle} {
-			if err := c.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+			if err := c.SetReadDeadline(testwait.Deadline()); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := io.Copy(io.Discard, c); err != nil {
 				t.Error(err)
 			}
 		}
-		if d := time.Since(began); d < 4*time.Second || d > 12*time.Second {
-			t.Errorf("ended after %v", d)
+		took := time.Since(began)
+		if took < connectTime {
+			t.Errorf("ended after %v", took)
 		}
-		s.logged(t, "the client did not complete its connect message in time")
+		f.look(func(*node.Machine) {
+			if len(m.due) > 0 {
+				t.Errorf("sessions have ended without their timers: %v", m.due)
+			}
+		})
+		const reason = "the client did not complete its connect message in time"
+		testwait.Until(t, func() bool { return strings.Contains(f.log.String(), reason) }, reason, " in\n", f.log)
 	})
 }
 
@@ -215,8 +281,7 @@ func TestReloadOfTLS(t *testing.T) {
 	}
 	addr := "evensongs://" + f.host.ListenAddrs()[0].String()
 	try := func(pool *x509.CertPool) error {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-		defer cancel()
+		ctx := testwait.Context(t)
 		c, err := client.Dial(ctx, addr, client.WithTLS(&tls.Config{RootCAs: pool}))
 		if err == nil {
 			c.Close()
