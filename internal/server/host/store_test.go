@@ -110,6 +110,7 @@ func TestStableStorage(t *testing.T) {
 			err = os.Rename(dir, dir+".gone") // a removal would race with the daemon's other files
 		} else {
 			err = os.Chmod(dir, 0o500)
+			t.Cleanup(func() { _ = os.Chmod(dir, 0o700) }) // otherwise the removal of the directory fails
 		}
 		if err != nil {
 			t.Fatal(err)
