@@ -31,6 +31,7 @@ import (
 	"evensong/docs"
 	"evensong/internal/testing/repolint/docscript"
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
@@ -41,8 +42,7 @@ import (
 // gets free addresses instead of those of its file, and EVENSONG_ADMIN leads operators to it.
 //
 // A document for readers with a checkout runs in a copy of it, starts its own daemons, and gets free ports instead of
-// its numbers. Building takes long, and so does the simulator. The CI step docs sets EVENSONG_DOCUMENTS=all, without
-// which such documents are skipped.
+// its numbers. Building takes long, and so does the simulator. So such documents are long cases.
 func TestDocuments(t *testing.T) {
 	root := filepath.Join("..", "..")
 	documents := []string{filepath.Join(root, "README.md")}
@@ -70,9 +70,7 @@ func TestDocuments(t *testing.T) {
 		}
 		name, _ := filepath.Rel(root, path)
 		t.Run(name, func(t *testing.T) {
-			if os.Getenv("EVENSONG_DOCUMENTS") != "all" && slices.ContainsFunc(found, takesLong) {
-				t.Skip("set EVENSONG_DOCUMENTS=all")
-			}
+			testlong.Case(t, slices.ContainsFunc(found, takesLong), "to build programs or to simulate clusters")
 			t.Parallel()
 			runDocument(t, found)
 		})

@@ -35,6 +35,10 @@ import (
 
 const doorSpace = "doors"
 
+// doorTimeout replaces the default of 5 s for a connection. "evensong kv" connects for each of its hundreds of calls,
+// so a stall of the machine would often meet one of them.
+const doorTimeout = time.Minute
+
 // A door is a way to the replicated data.
 type door interface {
 	fmt.Stringer
@@ -135,9 +139,9 @@ func parseDoorAnswer(c doorCall, answer []byte) doorResult {
 }
 
 // openDoors starts a daemon, and returns its doors. The first one can carry each put, and can list the space.
-func openDoors(t *testing.T) []door {
-	if _, err := exec.LookPath("python3"); err != nil {
-		t.Skip("there is no python3 here: ", err)
+func openDoors(t *testing.T, withPython bool) []door {
+	if withPython {
+		needPrograms(t, "python3")
 	}
 	dir, err := os.MkdirTemp("", "doors") // the paths of t.TempDir are too long for sockets
 	if err != nil {
@@ -157,9 +161,22 @@ func openDoors(t *testing.T) []door {
 		code, _, _ := evensong("kv", "list", "-s", address)
 		return code == 0
 	}, "the daemon serves no data")
-	return []door{
+	doors := []door{
 		openMessageDoor(t, cli.NativeAddress(address), false), openMessageDoor(t, address, true), openGoDoor(t, address),
-		openPythonDoor(t, "Space", address), openPythonDoor(t, "Data", address), kvDoor(address), openHTTPDoor(t, admin),
+	}
+	if withPython {
+		doors = append(doors, openPythonDoor(t, "Space", address), openPythonDoor(t, "Data", address))
+	}
+	return append(doors, kvDoor(address), openHTTPDoor(t, admin))
+}
+
+// needPrograms skips a test if a program is missing.
+func needPrograms(t *testing.T, programs ...string) {
+	t.Helper()
+	for _, program := range programs {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skip("It needs another program: ", err)
+		}
 	}
 }
 
@@ -171,7 +188,7 @@ type messageDoor struct {
 }
 
 func openMessageDoor(t *testing.T, address string, spread bool) door {
-	conn, err := client.Dial(t.Context(), address, client.WithMembership(false))
+	conn, err := client.Dial(t.Context(), address, client.WithMembership(false), client.WithConnectTimeout(doorTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -230,6 +247,7 @@ func (sameBytes) Unmarshal(data []byte, v any) error {
 
 func openGoDoor(t *testing.T, address string) door {
 	open := func(opts ...replicated.Option) *replicated.Space {
+		opts = append(opts, replicated.WithClient(client.WithConnectTimeout(doorTimeout)))
 		s, err := replicated.Open(t.Context(), address, doorSpace, opts...)
 		if err != nil {
 			t.Fatal(err)
@@ -369,7 +387,7 @@ func (d kvDoor) call(c doorCall) doorResult {
 		flags += fmt.Sprintf(" --ttl %ds", c.TTL)
 	}
 	words := strings.Fields("evensong kv " + strings.TrimSuffix(c.Do, " prefix") + " " + flags)
-	words = append(words, "--space", doorSpace, "-s", string(d), "--")
+	words = append(words, "--space", doorSpace, "-s", string(d), "--timeout", doorTimeout.String(), "--")
 	var out, errs bytes.Buffer
 	switch code := run(append(words, args...), strings.NewReader(input), &out, &errs); {
 	case code == cli.ExitUsage:

@@ -13,10 +13,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
+	"evensong/internal/testing/testwait"
 )
 
 // The limits that the manual promises.
@@ -43,9 +46,12 @@ var doorJSON = []string{
 // TestDoors: a key and a value that go in at one door come out at each door unchanged, or all doors refuse them. The
 // method cannot of each door states the inputs that it cannot carry.
 func TestDoors(t *testing.T) {
-	doors := openDoors(t)
+	const all = "all doors"
+	doors := openDoors(t, testlong.Size(t, "the doors that need no Python", all) == all)
+	stalls := watchStalls(t.Context())
 	t.Run("edges", func(t *testing.T) {
-		d := &doorTest{T: t, doors: doors, random: rand.New(rand.NewPCG(0, 0))}
+		testlong.Test(t, "7,000 calls, and values of 1 MiB")
+		d := &doorTest{T: t, doors: doors, stalls: stalls, random: rand.New(rand.NewPCG(0, 0))}
 		long := strings.Repeat
 		for _, key := range append([]string{
 			"", long("k", doorMaxKey), long("k", doorMaxKey+1), long("é", doorMaxKey/2), long("é", doorMaxKey/2) + "k",
@@ -76,7 +82,7 @@ func TestDoors(t *testing.T) {
 	})
 	t.Run("random", func(t *testing.T) {
 		for seed := range testseed.Of(t, 20, 2000) {
-			d := &doorTest{T: t, doors: doors, random: rand.New(rand.NewPCG(seed, 0)), allPairs: true}
+			d := &doorTest{T: t, doors: doors, stalls: stalls, random: rand.New(rand.NewPCG(seed, 0)), allPairs: true}
 			name, key := d.text(2), d.text(5)
 			if d.random.IntN(2) == 0 { // many random names are refused
 				name = "m"
@@ -92,6 +98,7 @@ func TestDoors(t *testing.T) {
 type doorTest struct {
 	*testing.T
 	doors    []door
+	stalls   *stallWatch
 	random   *rand.Rand
 	allPairs bool // each door reads the put of each door. Otherwise each door reads one put, which is quicker
 }
@@ -130,11 +137,27 @@ func (d *doorTest) able(c doorCall) []door {
 
 // call makes a call that the door must refuse unless it is valid.
 func (d *doorTest) call(at door, c doorCall, valid bool) doorResult {
-	r := at.call(c)
+	r := d.outlastStalls(at, c)
 	if r.Failed != "" || valid != (r.Refused == "") {
 		d.Errorf("%v: %v, valid %v: refused %.200q, failed %.200q", at, c, valid, r.Refused, r.Failed)
 	}
 	return r
+}
+
+// outlastStalls repeats a call that has failed during a stall of the machine, unless it may have changed the data. The
+// daemon has a fixed time for a handshake, and Python's Space has one for a read.
+func (d *doorTest) outlastStalls(at door, c doorCall) doorResult {
+	deadline := testwait.Deadline()
+	for {
+		before := d.stalls.count()
+		r := at.call(c)
+		isSpoiled := r.Failed != "" && d.stalls.count() != before
+		changedNothing := c.Do == "get" || c.Do == "list" || strings.HasPrefix(r.Failed, "evensong: dial ")
+		if !isSpoiled || !changedNothing || time.Now().After(deadline) {
+			return r
+		}
+		d.Logf("%v: a stall has spoiled %v: %.200q", at, c, r.Failed)
+	}
 }
 
 // entry puts an entry at each door, reads it at the others, and deletes it.

@@ -14,7 +14,9 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -60,17 +62,20 @@ var (
 )
 
 // No process of a job is left when the next job has the lock. The kernel is the judge: each job takes a file lock
-// without waiting, and all its processes inherit that. EVENSONG_HANDOVERS=500 is the long form.
+// without waiting, and all its processes inherit that. EVENSONG_HANDOVERS=500 makes more hand-overs.
 func TestLockHandOvers(t *testing.T) {
+	testlong.Test(t, "bash, flock and seven clusters")
+	needJobShell(t)
 	t.Parallel()
 	total, err := strconv.Atoi(os.Getenv("EVENSONG_HANDOVERS"))
 	if err != nil {
 		total = quickHandOvers
 	}
 	var count handOverCounts
+	stalls := watchStalls(t.Context())
 	// Each slow ending begins a chain of jobs, with daemons of its own.
 	together(t, slowEndings, func(e ending) string { return e.name }, func(t *testing.T, first ending) {
-		runChain(t, first, total, &count)
+		runChain(t, first, total, &count, stalls)
 	})
 	all, worked := count.all.Load(), count.worked.Load()
 	t.Logf("%d hand-overs, %d between working jobs; of those, %d by partitions of daemons and %d by cut connections",
@@ -87,7 +92,10 @@ const quickHandOvers = 21
 type handOverCounts struct{ all, worked, splits, cuts atomic.Int64 }
 
 // runChain makes its share of the hand-overs. Each job waits at another daemon than its predecessor.
-func runChain(t *testing.T, first ending, total int, count *handOverCounts) {
+//
+// A stall of the machine can take the lock from a job before its ending. Such a hand-over says nothing about the
+// program, so the chain repeats that ending and counts only the repetition.
+func runChain(t *testing.T, first ending, total int, count *handOverCounts, stalls *stallWatch) {
 	c, slow := newJobCluster(t), slowEndings
 	if c.enter == nil {
 		if first.split {
@@ -98,13 +106,24 @@ func runChain(t *testing.T, first ending, total int, count *handOverCounts) {
 	chain := slices.Index(slowEndings, first)
 	random := rand.New(rand.NewPCG(uint64(total), uint64(chain)))
 	file := filepath.Join(t.TempDir(), "work")
+	stallsBeforeHolder := stalls.count()
 	holder := startHandOverJob(c, chain%len(c.addrs), file, first, random)
 	holder.awaitWork(t, nil)
-	for i := chain; i < total; i += len(slowEndings) {
+	var missed []ending
+	isPlanned := chain < total // the hand-over from the holder belongs to the share
+	deadline := testwait.Deadline()
+	for i := chain; isPlanned || len(missed) > 0; i += len(slowEndings) {
 		end := quickEndings[random.IntN(len(quickEndings))]
 		if random.IntN(4) == 0 && total > quickHandOvers {
 			end = slow[random.IntN(len(slow))]
 		}
+		isNextPlanned := i+len(slowEndings) < total
+		if len(missed) > 0 && !isNextPlanned {
+			end = missed[0]
+			missed = missed[1:]
+			isNextPlanned = true
+		}
+		stallsBeforeNext := stalls.count()
 		next := startHandOverJob(c, (holder.daemon+1+random.IntN(2))%len(c.addrs), file, end, random)
 		testwait.Until(t, func() bool {
 			waiters := c.list(next.daemon, "lock:work")
@@ -113,12 +132,25 @@ func runChain(t *testing.T, first ending, total int, count *handOverCounts) {
 		working := holder.has("ready") && !holder.lost()
 		holder.end(c)
 		next.awaitWork(t, holder)
-		count.add(holder.ending, working && next.has("ready"))
+		worked := working && next.has("ready")
+		switch {
+		case !isPlanned: // it only leads to a repetition
+		case worked || stalls.count() == stallsBeforeHolder:
+			count.add(holder.ending, worked)
+			deadline = testwait.Deadline()
+		case time.Now().Before(deadline):
+			t.Logf("a stall has spoiled the ending %q", holder.ending.name)
+			missed = append(missed, holder.ending)
+		default:
+			t.Fatalf("stalls have spoiled each hand-over for a minute:%s%s", holder.describe(), next.describe())
+		}
 		if holder.ending.split {
 			c.heal()
 		}
 		holder.close()
 		holder = next
+		isPlanned = isNextPlanned
+		stallsBeforeHolder = stallsBeforeNext
 	}
 }
 
@@ -157,7 +189,7 @@ func startHandOverJob(c *jobCluster, daemon int, file string, e ending, random *
 	addr, cut := c.cuttable(daemon)
 	j.cut = cut
 	j.Cmd = jobShell(t, addr, "", slices.Concat([]string{"-c", `ulimit -c 0; exec "$@" 2>errors`, "-"}, c.enter,
-		[]string{"evensong", "lock", "work", "--", "sh", "-c", j.script, "-", file})...)
+		[]string{"evensong", "lock", "--timeout", "1m", "work", "--", "sh", "-c", j.script, "-", file})...)
 	j.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the system does not stop the group of a session's leader
 	if err := j.Start(); err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/daemon"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -143,6 +144,15 @@ func jobDaemon(t *testing.T, tokenTimeout time.Duration) string {
 	return addr
 }
 
+// needJobShell skips a test unless the machine has the programs of jobShell, of most jobs, and the further ones.
+func needJobShell(t *testing.T, further ...string) {
+	t.Helper()
+	needPrograms(t, append(further, "bash", "flock", "setsid", "timeout")...)
+	if err := exec.Command("env", "--default-signal", "true").Run(); err != nil {
+		t.Skip("It needs GNU's env --default-signal: ", err)
+	}
+}
+
 // jobShell returns bash in a session and directory of its own, with the default action for all signals. $W is the
 // wrapper: "evensong", "flock" or "env". The file lib has jobLibrary, whose functions are also programs.
 func jobShell(t *testing.T, addr, wrapper string, args ...string) *exec.Cmd {
@@ -173,6 +183,8 @@ func jobShell(t *testing.T, addr, wrapper string, args ...string) *exec.Cmd {
 
 // A job gives the same status and output as under flock, or its form has the reason for the difference.
 func TestLockBesideFlock(t *testing.T) {
+	testlong.Test(t, "bash, flock and hundreds of processes")
+	needJobShell(t)
 	t.Parallel()
 	addr := jobDaemon(t, testwait.TokenTimeout)
 	together(t, jobForms(), func(f jobForm) string { return f.name }, func(t *testing.T, f jobForm) {
@@ -202,6 +214,8 @@ func (f jobForm) run(t *testing.T, addr, wrapper string) {
 // As process 1, this program leaves no dead process, and forwards signals. With the /proc of another namespace, it runs
 // without helpers: the parent of the command is process 1.
 func TestLockAsFirstProcess(t *testing.T) {
+	testlong.Test(t, "bash and the right to make namespaces")
+	needJobShell(t)
 	t.Parallel()
 	if err := exec.Command("unshare", "--pid", "--fork", "--mount-proc", "true").Run(); err != nil {
 		t.Skip("no right to make a process namespace: ", err)
@@ -215,6 +229,8 @@ func TestLockAsFirstProcess(t *testing.T) {
 
 // Signals and the end of the lock also reach processes that /proc hides. It hides those with an unreadable program.
 func TestLockHiddenCommand(t *testing.T) {
+	testlong.Test(t, "bash and the right to make namespaces")
+	needJobShell(t, "mount", "setpriv")
 	t.Parallel()
 	if err := exec.Command("unshare", "--pid", "--fork", "--mount-proc", "true").Run(); err != nil {
 		t.Skip("no right to make a process namespace: ", err)

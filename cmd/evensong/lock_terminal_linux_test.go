@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -72,6 +73,8 @@ var dialogs = []dialog{
 
 // On a terminal, a job behaves as under flock.
 func TestLockOnTerminal(t *testing.T) {
+	testlong.Test(t, "bash and flock")
+	needJobShell(t)
 	t.Parallel()
 	patient := jobDaemon(t, testwait.TokenTimeout)
 	together(t, dialogs, func(d dialog) string { return d.name }, func(t *testing.T, d dialog) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testwait"
 )
 
 // scripted is a daemon that ends after a number of checks.
@@ -63,7 +64,7 @@ func TestHangEndsSignsOfLife(t *testing.T) {
 			m.watch(&c.daemon, time.Millisecond)
 			m.stopping()
 		}()
-		said.SetReadDeadline(time.Now().Add(30 * time.Second))
+		said.SetReadDeadline(testwait.Deadline())
 		alive := 0
 		for b := make([]byte, 100); ; alive++ {
 			if n, _, err := said.ReadFrom(b); err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"evensong/daemon"
+	"evensong/internal/testing/testwait"
 )
 
 // TestMain makes scripts able to run this program as a separate process, under each of its names.
@@ -78,7 +79,8 @@ func TestScripts(t *testing.T) {
 // startDaemon starts a daemon "d" on loopback and returns its address for clients. cleanup gets the function that stops
 // it.
 func startDaemon(cleanup func(func())) (addr string, err error) {
-	return startDaemonWith(cleanup, daemon.Config{Voters: []string{"d"}})
+	// With this token timeout, the lease of a lock outlasts the stalls of a busy machine.
+	return startDaemonWith(cleanup, daemon.Config{Voters: []string{"d"}, TokenTimeout: testwait.TokenTimeout})
 }
 
 // startDaemonWith is startDaemon with further settings.
@@ -104,7 +106,7 @@ var commands = map[string]func(ts *testscript.TestScript, neg bool, args []strin
 		}
 		n, err := strconv.Atoi(args[0])
 		ts.Check(err)
-		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+		ctx, cancel := context.WithDeadline(context.Background(), testwait.Deadline())
 		defer cancel()
 		ts.Check(awaitMembers(ctx, ts.Getenv(envServer), args[1], n))
 	},

@@ -55,7 +55,7 @@ func TestServiceManager(t *testing.T) {
 	t.Setenv("WATCHDOG_USEC", "100000")
 	hear := func() string {
 		b := make([]byte, 100)
-		said.SetReadDeadline(time.Now().Add(20 * time.Second))
+		said.SetReadDeadline(testwait.Deadline())
 		n, err := said.Read(b)
 		if err != nil {
 			t.Fatal(err)
@@ -111,8 +111,7 @@ DebugFlags = { PRINT EXIT STATUS }
 // TestDevIntoHead: when no program reads its output, dev ends in order and removes its sockets.
 func TestDevIntoHead(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "run")
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
+	ctx := testwait.Context(t)
 	cmd := exec.CommandContext(ctx, "evensong", "dev", "--port", strconv.Itoa(testport.Reserve(t)))
 	cmd.Env = append(os.Environ(), envRuntimeDir+"="+dir)
 	out, err := cmd.StdoutPipe()

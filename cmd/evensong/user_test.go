@@ -13,7 +13,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -22,6 +21,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/bench"
 	"evensong/internal/proto/frame"
+	"evensong/internal/testing/testwait"
 )
 
 func TestParseSpuser(t *testing.T) {
@@ -223,8 +223,7 @@ func TestFloodWaits(t *testing.T) {
 
 // TestFloodAsksDaemons: with --for, the report has the daemons' figures, like that of bench.
 func TestFloodAsksDaemons(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
+	ctx := testwait.Context(t)
 	ring, err := bench.StartRing(ctx, 1, "", func() *exec.Cmd { return exec.Command("evensong", "bench", ringDaemonName) })
 	if err != nil {
 		t.Fatal(err)

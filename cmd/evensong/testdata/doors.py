@@ -37,7 +37,10 @@ def carry_out(data: evensong.Data, call: dict[str, Any]) -> dict[str, Any]:
 
 
 def main(door: str, address: str, space: str) -> None:
-    data = evensong.Space(address, space) if door == "Space" else evensong.Data(evensong.connect(address), space)
+    if door == "Space":  # the timeouts are doorTimeout
+        data: evensong.Data = evensong.Space(address, space, timeout=60)
+    else:
+        data = evensong.Data(evensong.connect(address, timeout=60), space)
     for line in sys.stdin:
         try:
             result = carry_out(data, json.loads(line))
