@@ -94,8 +94,7 @@ func serveClients(t *testing.T, ds []*Daemon) {
 	for _, d := range ds {
 		waitMembers(t, d, "d0", "d1", "d2")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
+	ctx := testwait.Context(t)
 	var cs []*client.Conn
 	for i, d := range ds {
 		c, err := client.Dial(ctx, d.ListenAddrs()[0].String(), client.WithName(fmt.Sprintf("c%d", i)))
@@ -179,8 +178,7 @@ func TestGarbage(t *testing.T) {
 		c.Write(noise(i))
 		c.Close()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
+	ctx := testwait.Context(t)
 	c, err := client.Dial(ctx, d.ListenAddrs()[0].String())
 	if err != nil {
 		t.Fatal(err)
@@ -211,7 +209,7 @@ func TestEndOfContext(t *testing.T) {
 	cancel()
 	select {
 	case <-d.Done():
-	case <-time.After(10 * time.Second):
+	case <-testwait.Context(t).Done():
 		t.Fatal("still running")
 	}
 	if err := errors.Join(d.Err(), d.Close()); err != nil {

@@ -28,6 +28,7 @@ import (
 	"evensong/internal/cli/latency"
 	"evensong/internal/cli/load"
 	"evensong/internal/cli/monitor"
+	"evensong/internal/testing/testwait"
 )
 
 // ringDaemon in the environment has this program be a daemon of a temporary ring.
@@ -59,11 +60,7 @@ func serve(t *testing.T) string {
 	return d.ListenAddrs()[0].String()
 }
 
-func limited(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	t.Cleanup(cancel)
-	return ctx
-}
+func limited(t *testing.T) context.Context { return testwait.Context(t) }
 
 // TestLoads: every service with every size at every rate, several senders, receivers and groups.
 func TestLoads(t *testing.T) {

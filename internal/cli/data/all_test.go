@@ -18,6 +18,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
@@ -86,6 +87,7 @@ func exportAll(t *testing.T, s Session) string {
 // Programs change three spaces during the export. In each, a round changes the state machine, then the counter, and
 // then a key. So the three numbers of one moment follow each other.
 func TestAllUnderLoad(t *testing.T) {
+	testlong.Test(t, "state machines with megabytes of operations")
 	d, s := newDaemon(t)
 	names := []string{"main", "billing", "é x"}
 	ctx, stop := context.WithCancel(t.Context())

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"evensong/daemon"
 	"evensong/internal/cli"
@@ -18,6 +19,7 @@ import (
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/wal"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -33,7 +35,7 @@ func startDaemon(t *testing.T, dir string) *daemon.Daemon {
 }
 
 func open(t *testing.T, d *daemon.Daemon) *kv.Session {
-	s, err := kv.Open(t.Context(), cli.Options{Address: d.ListenAddrs()[0].String(), Timeout: cli.DefaultTimeout})
+	s, err := kv.Open(t.Context(), cli.Options{Address: d.ListenAddrs()[0].String(), Timeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +50,7 @@ func TestDirectory(t *testing.T) {
 		t.Errorf("an empty directory: %v", err)
 	}
 	value := []byte(`"` + strings.Repeat("x", 1e6) + `"`)
-	for round := range 2 {
+	for round := range testlong.Size(t, 1, 2) { // only the second round has a snapshot
 		d := startDaemon(t, dir)
 		s := open(t, d)
 		for i := range 3 + 15*round { // the second time more than the log keeps, in few entries

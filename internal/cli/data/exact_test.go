@@ -15,6 +15,7 @@ import (
 	"evensong/internal/cli/kv"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
@@ -73,6 +74,7 @@ func (k *killed) Ask(ctx context.Context, r datajson.Request) (datajson.Answer, 
 
 // Wherever the command is killed, the space has its old data. Repeating it needs no room beside the abandoned import.
 func TestExactImportIsKilledAtEachStep(t *testing.T) {
+	testlong.Test(t, "an import of 1 MB for each step")
 	for steps := 0; ; steps++ {
 		c, file, want := changedSince(t)
 		c.s.Apply(store.AppendLimit(nil, uint64(2*c.s.Bytes())))
@@ -278,7 +280,7 @@ func TestReadersBesideExactImports(t *testing.T) {
 			}
 		})
 	}
-	for i := range 12 {
+	for i := range testlong.Size(t, 2, 12) {
 		must(importExact(t, s, files[2-i%2]))(t)
 	}
 }

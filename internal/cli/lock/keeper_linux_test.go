@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"syscall"
 	"testing"
@@ -87,6 +88,7 @@ func TestStoppedKeeper(t *testing.T) {
 
 // A command that works on after a signal ends by itself, so its detached server stays. A slow shutdown is different.
 func TestServerAfterSignal(t *testing.T) {
+	needDefaultSignals(t, "setsid")
 	// The server answers a line of input. The command ends 2 s after the signal.
 	const script = `trap "sleep 2; exit" INT TERM; exec 3<&0
 		setsid sh -c 'echo ready; read line <&3 && echo alive' & wait`
@@ -116,6 +118,19 @@ func TestServerAfterSignal(t *testing.T) {
 		lines.Scan()
 		if err != nil || lines.Err() != nil || lines.Text() != c.want {
 			t.Errorf("%+v: the server says %q; %v, %v", c, lines.Text(), err, lines.Err())
+		}
+	}
+}
+
+// needDefaultSignals skips a test unless env can reset the actions for signals, and the programs exist.
+func needDefaultSignals(t *testing.T, programs ...string) {
+	t.Helper()
+	if err := exec.Command("env", "--default-signal", "true").Run(); err != nil {
+		t.Skip("It needs GNU's env --default-signal: ", err)
+	}
+	for _, program := range programs {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skip("It needs another program: ", err)
 		}
 	}
 }
@@ -155,6 +170,7 @@ func TestProcessGroup(t *testing.T) {
 
 // A server that survives SIGHUP or SIGQUIT gets SIGTERM when it loses the lead, and starts again.
 func TestElectAfterReload(t *testing.T) {
+	needDefaultSignals(t)
 	const server = `[ $` + TokenVariable + ` = 2 ] && exit
 		trap "echo reloaded" HUP QUIT; echo ready; while :; do sleep .02; done`
 	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGQUIT} {

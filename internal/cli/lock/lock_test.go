@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"evensong/internal/cli"
+	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
 
@@ -57,7 +58,7 @@ func TestMain(m *testing.M) {
 	case "ignore":
 		signal.Ignore(syscall.SIGTERM)
 		fmt.Println("ready")
-		time.Sleep(time.Minute)
+		time.Sleep(3 * time.Minute) // longer than a test waits for its end
 	case "holder": // holder of a lock, runs a script
 		j := Job{Command: []string{os.Args[0], "script"}, Stdout: os.Stdout, Stderr: os.Stderr}
 		_ = j.Run(context.Background(), &space{})
@@ -236,7 +237,7 @@ func TestGroup(t *testing.T) {
 			t.Error(how, status, err)
 		}
 		w.Close()
-		_ = r.SetReadDeadline(time.Now().Add(30 * time.Second)) // the program would live for a minute
+		_ = r.SetReadDeadline(testwait.Deadline()) // the program would live longer
 		if _, err := io.Copy(io.Discard, r); err != nil {
 			t.Errorf("%s: a program works on without the lock: %v", how, err)
 		}
@@ -269,7 +270,7 @@ func TestKilled(t *testing.T) {
 	}
 	_ = holder.Process.Kill()
 	_ = holder.Wait()
-	_ = r.SetReadDeadline(time.Now().Add(30 * time.Second))
+	_ = r.SetReadDeadline(testwait.Deadline())
 	if _, err := io.Copy(io.Discard, r); err != nil {
 		t.Errorf("a program works on without the lock: %v", err)
 	}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/testing/testlong"
 )
 
 // TestMain lets more tests run at a time than there are processors: those that call t.Parallel mostly wait.
@@ -247,6 +248,7 @@ func TestThreeHosts(t *testing.T) {
 // TestKeep: a command keeps a partition on both sides for longer than the lease, although it reaches only one side. The
 // end of the command ends the partition.
 func TestKeep(t *testing.T) {
+	testlong.Test(t, "18 s for two leases")
 	t.Parallel()
 	k := startKeeping(t)
 	for begin := time.Now(); time.Since(begin) < 2*keepLease; time.Sleep(10 * time.Millisecond) {

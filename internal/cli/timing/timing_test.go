@@ -15,6 +15,7 @@ import (
 
 	"evensong/daemon"
 	"evensong/internal/cli"
+	"evensong/internal/testing/testwait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -30,11 +31,7 @@ func serve(t *testing.T) string {
 	return d.ListenAddrs()[0].String()
 }
 
-func limited(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	t.Cleanup(cancel)
-	return ctx
-}
+func limited(t *testing.T) context.Context { return testwait.Context(t) }
 
 func TestAllInOne(t *testing.T) {
 	steps := 0

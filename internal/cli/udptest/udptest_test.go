@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"evensong/internal/testing/testwait"
 )
 
 var loopback = netip.MustParseAddr("127.0.0.1")
@@ -24,8 +26,7 @@ func receive(t *testing.T, r Receiving) (to netip.AddrPort, result <-chan *Recei
 	at := make(chan net.Addr, 1)
 	done := make(chan *Received, 1)
 	r.Listening = func(a net.Addr) { at <- a }
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	t.Cleanup(cancel)
+	ctx := testwait.Context(t)
 	go func() {
 		res, err := r.Run(ctx)
 		if err != nil {
@@ -43,7 +44,8 @@ func receive(t *testing.T, r Receiving) (to netip.AddrPort, result <-chan *Recei
 
 func TestSendAndReceive(t *testing.T) {
 	numbers := uint64(0)
-	to, done := receive(t, Receiving{Idle: 10 * time.Second, Packet: func(_ netip.AddrPort, n, total uint64, bytes int) { numbers += n }})
+	add := func(_ netip.AddrPort, n, _ uint64, _ int) { numbers += n }
+	to, done := receive(t, Receiving{Idle: time.Hour, Packet: add})
 	bursts := 0
 	s := Sending{To: to, From: loopback, Count: 25, Bytes: 100, Burst: 10, Interval: time.Millisecond, Progress: func(int) { bursts++ }}
 	sent, err := s.Run(t.Context())

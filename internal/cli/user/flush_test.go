@@ -3,17 +3,16 @@
 package user
 
 import (
-	"context"
 	"errors"
 	"io"
 	"net/netip"
 	"strings"
 	"testing"
-	"time"
 
 	"evensong/client"
 	"evensong/daemon"
 	"evensong/internal/cli"
+	"evensong/internal/testing/testwait"
 	"evensong/vsync"
 )
 
@@ -27,8 +26,7 @@ func TestFlush(t *testing.T) {
 	}
 	defer d.Close()
 	addr := d.ListenAddrs()[0].String()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
+	ctx := testwait.Context(t)
 	in, write := io.Pipe()
 	out := newWatchedBuffer()
 	done := make(chan error, 1)

@@ -8,9 +8,9 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"evensong/internal/cli"
+	"evensong/internal/testing/testwait"
 )
 
 // TestDialWatchingEarlierDaemon: if a daemon does not know the capability, the client tries again without it.
@@ -28,7 +28,7 @@ func TestDialWatchingEarlierDaemon(t *testing.T) {
 			if err != nil {
 				return
 			}
-			_ = c.SetDeadline(time.Now().Add(10 * time.Second))
+			_ = c.SetDeadline(testwait.Deadline())
 			head := make([]byte, 8)
 			if _, err := io.ReadFull(c, head); err != nil {
 				return

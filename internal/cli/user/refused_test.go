@@ -11,11 +11,11 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"time"
 
 	"evensong/daemon"
 	"evensong/internal/cli"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testwait"
 )
 
 // TestRefusedByADaemon: in a pipe refusals are errors in both client protocols and with view synchrony, also if the
@@ -28,8 +28,7 @@ func TestRefusedByADaemon(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer d.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
+	ctx := testwait.Context(t)
 	for _, prefix := range []string{"", "evensong://"} {
 		for _, name := range []string{"alice", "mute"} {
 			for what, run := range map[string]func(o cli.Options, in string, out, errOut *bytes.Buffer) error{
@@ -72,7 +71,7 @@ func TestAnotherDaemon(t *testing.T) {
 		return d
 	}
 	d := start("d", loopback, other)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithCancel(testwait.Context(t))
 	defer cancel()
 	shown, out := io.Pipe()
 	done := make(chan error, 1)

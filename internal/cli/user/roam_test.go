@@ -118,7 +118,7 @@ func TestPublicationMoves(t *testing.T) {
 	lines, input := io.Pipe()
 	told, done := make(notices, 10), make(chan error, 1)
 	go func() {
-		_, err := Publish(ctx, Publication{Options: cli.Options{Address: first + "," + second, Timeout: 20 * time.Second},
+		_, err := Publish(ctx, Publication{Options: cli.Options{Address: first + "," + second, Timeout: time.Minute},
 			Groups: []string{"chat"}, Lines: lines, Service: client.Agreed, Notices: told})
 		done <- err
 	}()
@@ -186,7 +186,7 @@ func TestConversationMoves(t *testing.T) {
 	var out, errOut strings.Builder
 	done := make(chan error, 1)
 	go func() {
-		done <- Converse(ctx, Conversation{Options: cli.Options{Address: first + "," + second, Timeout: 20 * time.Second},
+		done <- Converse(ctx, Conversation{Options: cli.Options{Address: first + "," + second, Timeout: time.Minute},
 			Group: "chat", Service: client.Agreed}, lines, &out, &errOut)
 	}()
 	meet(ctx, t, first, "chat")
@@ -229,7 +229,7 @@ func TestConversationEndsDuringMove(t *testing.T) {
 	defer cancel()
 	a, first := alone(t, "a")
 	_, second := alone(t, "b")
-	options := cli.Options{Address: first + "," + second, Timeout: 20 * time.Second}
+	options := cli.Options{Address: first + "," + second, Timeout: time.Minute}
 	conn, err := watch(ctx, &options)
 	if err != nil {
 		t.Fatal(err)

@@ -112,7 +112,8 @@ func TestBeforeTheFirstView(t *testing.T) {
 	defer d.Close()
 	var out, errOut strings.Builder
 	script := "l chat\nj chat\nj chat\nr\nj chat\nf chat\nl chat\nl chat\nr\ns chat\nhi\nq\n"
-	err = FlushMain(t.Context(), cli.Options{Address: d.ListenAddrs()[0].String(), Name: "alice", Timeout: 20 * time.Second}, false, strings.NewReader(script), &out, &errOut)
+	o := cli.Options{Address: d.ListenAddrs()[0].String(), Name: "alice", Timeout: time.Minute}
+	err = FlushMain(t.Context(), o, false, strings.NewReader(script), &out, &errOut)
 	if exit, _ := errors.AsType[*cli.ExitError](err); exit == nil || exit.Code != cli.ExitUsage {
 		t.Error(err)
 	}

@@ -17,13 +17,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"go.uber.org/goleak"
 
 	"evensong/client"
 	"evensong/internal/cli"
 	"evensong/internal/cli/amount"
+	"evensong/internal/testing/testwait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -102,8 +102,7 @@ func (a answering) Multicast(ctx context.Context, s client.Service, t int16, dat
 // play runs the program on a script and returns its output.
 func play(t *testing.T, f *fakeConn, script string) (string, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
+	ctx := testwait.Context(t)
 	var out bytes.Buffer
 	err := Run(ctx, answering{f}, strings.NewReader(script), &out, io.Discard)
 	if !f.closed {
@@ -386,13 +385,13 @@ func (w *watchedBuffer) Write(p []byte) (int, error) {
 func (w *watchedBuffer) waitFor(t *testing.T, part string) {
 	t.Helper()
 	late := false
-	stop := time.AfterFunc(5*time.Second, func() {
+	stop := context.AfterFunc(testwait.Context(t), func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		late = true
 		w.cond.Broadcast()
 	})
-	defer stop.Stop()
+	defer stop()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for !strings.Contains(w.text.String(), part) {

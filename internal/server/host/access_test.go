@@ -4,7 +4,6 @@ package host_test
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,13 +15,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"evensong/client"
 	"evensong/internal/admin"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
+	"evensong/internal/testing/testwait"
 )
 
 // logBuffer is a log that may be read while the daemon writes.
@@ -75,8 +74,7 @@ func serve(t *testing.T, directives string) (tcp, unix string, log *logBuffer, s
 
 func dial(t *testing.T, addr string, opts ...client.Option) (*client.Conn, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
+	ctx := testwait.Context(t)
 	c, err := client.Dial(ctx, addr, opts...)
 	if err == nil {
 		t.Cleanup(func() { c.Close() })
@@ -192,8 +190,7 @@ AccessRules {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
+	ctx := testwait.Context(t)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

@@ -9,9 +9,9 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"evensong/client"
+	"evensong/internal/testing/testwait"
 )
 
 // TestDataByHTTP: the admin API and messages read and change the same data of a real daemon.
@@ -48,8 +48,7 @@ func TestDataByHTTP(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
+	ctx := testwait.Context(t)
 	name := "#!data" + c.PrivateGroup()[strings.LastIndexByte(c.PrivateGroup(), '#'):]
 	if err := c.Multicast(ctx, client.Agreed, 0, []byte(`{"do":"delete","map":"limits","key":"eu"}`), name); err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/sim"
+	"evensong/internal/testing/testlong"
 )
 
 const (
@@ -320,7 +321,8 @@ func (x *trial) lasts(f *simFault, until time.Duration) bool {
 // Random faults, close together: no cause is called certain unless it is one.
 func TestNoWrongCauseIsCertain(t *testing.T) {
 	t.Parallel()
-	runs, _ := strconv.ParseUint(cmp.Or(os.Getenv("EVENSONG_CAUSES_RUNS"), "100"), 10, 64)
+	usual := testlong.Size(t, "20", "100")
+	runs, _ := strconv.ParseUint(cmp.Or(os.Getenv("EVENSONG_CAUSES_RUNS"), usual), 10, 64)
 	certain, judged := map[string]int{}, map[string]int{}
 	for seed := uint64(1); seed <= runs; seed++ {
 		r := rand.New(rand.NewPCG(seed, 0xca05e))

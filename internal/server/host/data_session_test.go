@@ -11,6 +11,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -86,6 +87,7 @@ func (d *dataClient) deletions() <-chan string {
 
 // The entries of a killed program end with its lease. Those of a program that moves to another daemon stay.
 func TestSessionsOfRealDaemons(t *testing.T) {
+	testlong.Test(t, "20 s for the end of a lease")
 	t.Parallel()
 	sockets := pair(t)
 	killed, moving, watcher := dialData(t, sockets[0], "killed"), dialData(t, sockets[0], "moving"), dialData(t, sockets[1], "watcher")

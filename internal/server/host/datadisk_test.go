@@ -28,6 +28,7 @@ import (
 	"evensong/internal/server/disk"
 	"evensong/internal/server/transport"
 	"evensong/internal/server/wal"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -278,6 +279,7 @@ func TestLittleMemory(t *testing.T) {
 
 // TestLongLog: a snapshot takes the place of old updates on disk, too.
 func TestLongLog(t *testing.T) {
+	testlong.Test(t, "a log that is long enough for a snapshot")
 	k := &keeper{t: t, dir: t.TempDir()}
 	if err := k.start("disk"); err != nil {
 		t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -234,6 +235,7 @@ func TestTokenNear(t *testing.T) {
 // TestWaitEndsForTheCollector: a loop that keeps its processor while it waits releases it when all processors are
 // needed. A loop that shares its process keeps none.
 func TestWaitEndsForTheCollector(t *testing.T) {
+	testlong.Test(t, "40 collections, which take half a minute on a busy machine")
 	if runtime.GOMAXPROCS(0) < 2 {
 		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	}
@@ -325,7 +327,7 @@ func TestCalmSendsComeLater(t *testing.T) {
 		for range 3 { // with and without a requested token
 			b := make([]byte, 100)
 			u.Write([]byte("calm"))
-			u.SetReadDeadline(time.Now().Add(10 * time.Second))
+			u.SetReadDeadline(testwait.Deadline())
 			if n, err := u.Read(b); err != nil || string(b[:n]) != "answer" {
 				t.Fatalf("%q, %v", b[:n], err)
 			}

@@ -387,7 +387,7 @@ func dial(t testing.TB, h *Host) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(20 * time.Second))
+	c.SetDeadline(testwait.Deadline())
 	return c
 }
 
@@ -428,7 +428,7 @@ func TestEchoOnEveryKindOfSocket(t *testing.T) {
 					return
 				}
 				defer c.Close()
-				c.SetDeadline(time.Now().Add(20 * time.Second))
+				c.SetDeadline(testwait.Deadline())
 				for _, n := range []int{1, 100, 70000, 5, 400000} {
 					want := pattern(n + i)
 					go c.Write(want)
@@ -615,7 +615,7 @@ func TestManyShortConnectionsLeaveNothingBehind(t *testing.T) {
 						t.Error(err)
 						return
 					}
-					c.SetDeadline(time.Now().Add(20 * time.Second))
+					c.SetDeadline(testwait.Deadline())
 					switch (w + i) % 4 {
 					case 0: // says nothing
 					case 1:
@@ -666,7 +666,7 @@ func TestDatagramsWhileAClientFloods(t *testing.T) {
 		b := make([]byte, 100)
 		for i := range 200 {
 			fmt.Fprintf(u, "p%d", i)
-			u.SetDeadline(time.Now().Add(5 * time.Second))
+			u.SetDeadline(testwait.Deadline())
 			n, err := u.Read(b)
 			if err != nil || string(b[:n]) != fmt.Sprintf("q%d", i) {
 				t.Errorf("ping %d: %q, %v", i, b[:n], err)

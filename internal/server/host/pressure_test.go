@@ -23,6 +23,7 @@ import (
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -40,7 +41,7 @@ func dialRaw(t *testing.T, path, user string) *rawClient {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
+	_ = conn.SetDeadline(testwait.Deadline())
 	c := &rawClient{t: t, conn: conn, private: frame.PrivateName(user, "a")}
 	hello := frame.Connect{Version: frame.Ours, User: user}
 	c.write(hello.Append(nil))
@@ -241,6 +242,7 @@ func TestSlowReaderPolicies(t *testing.T) {
 // TestIdleClientMemory measures the daemon's memory for a silent client that has sent and received much, with both
 // loops. The other ends of the connections are in this process, too.
 func TestIdleClientMemory(t *testing.T) {
+	testlong.Test(t, "100 clients with large messages")
 	if runtime.GOOS == "windows" {
 		t.Skip("no Unix sockets with buffers of a known size")
 	}

@@ -13,6 +13,7 @@ import (
 	"evensong/client"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/path"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
@@ -33,6 +34,7 @@ func TestGroupAddress(t *testing.T) {
 			"the multicast or broadcast address does not reach all daemons"},
 	} {
 		t.Run(r.addr, func(t *testing.T) {
+			testlong.Case(t, r.silent > 0, "20 s of traffic")
 			t.Parallel()
 			text := fmt.Sprintf("Spread_Segment %s:%d { a 127.0.0.1  b 127.0.0.2  c 127.0.0.3 }\n", r.addr, testport.Addr(t).Port())
 			text += "TokenTimeout = 1000\nLookupTimeout = 80\n" // the log waits for 20 token timeouts

@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"evensong/client"
 	"evensong/internal/admin"
@@ -259,7 +258,7 @@ func TestOutsider(t *testing.T) {
 	a.until("alpha-bravo")
 	buf := make([]byte, 1<<16)
 	var heard [][]byte
-	outside.SetReadDeadline(time.Now().Add(20 * time.Second))
+	outside.SetReadDeadline(testwait.Deadline())
 	for len(heard) < 5 {
 		n, err := outside.Read(buf)
 		if err != nil {

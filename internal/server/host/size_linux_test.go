@@ -3,16 +3,15 @@
 package host_test
 
 import (
-	"context"
 	"fmt"
 	"testing"
-	"time"
 
 	"evensong/client"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/path"
 	"evensong/internal/proto/ring"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testwait"
 )
 
 // TestLargerPackets: three real daemons on loopback, which carries 64 KB in one piece. Under load their packets grow.
@@ -39,8 +38,7 @@ func TestLargerPackets(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-			defer cancel()
+			ctx := testwait.Context(t)
 			if _, err := c.JoinAcked(ctx, "room"); err != nil {
 				t.Fatal(err)
 			}

@@ -9,6 +9,8 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"evensong/internal/testing/testwait"
 )
 
 func TestFault(t *testing.T) {
@@ -26,8 +28,7 @@ func TestFault(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		return
 	}
-	long, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
+	long := testwait.Context(t)
 	for _, from := range []netip.Addr{{}, netip.IPv4Unspecified(), netip.IPv6Unspecified(), to.Addr()} {
 		if got := Fault(long, from, to, []byte("x")); got != FaultRefused {
 			t.Errorf("a closed port, asked from %v: %q", from, got)

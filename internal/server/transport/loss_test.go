@@ -7,9 +7,9 @@ import (
 	"runtime"
 	"slices"
 	"testing"
-	"time"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/testing/testwait"
 )
 
 // Loss drops its share of the datagrams, each independently, also within runs, and counts them. Two receivers lose
@@ -23,7 +23,7 @@ func TestLoss(t *testing.T) {
 		const blocks, each = 40, 50 // so few at once that they fit any buffer
 		var kept [2][]byte
 		var whole [2]int // blocks that are lost or left as a whole
-		deadline := time.After(20 * time.Second)
+		deadline := testwait.Context(t).Done()
 		for block := range blocks {
 			var sends []packet.Send
 			for i := range each {

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/testing/testwait"
 )
 
 // TestRefused: the kernel reports which address has refused a datagram, and others still get theirs.
@@ -32,7 +33,8 @@ func TestRefused(t *testing.T) {
 		for n := range 3 {
 			a.Send([]packet.Send{{To: []netip.AddrPort{closed}, Bytes: []byte("x")}})
 			fds := []unix.PollFd{{Fd: int32(a.FDs()[0]), Events: unix.POLLIN}}
-			if _, err := unix.Poll(fds, 5000); err != nil || fds[0].Revents&unix.POLLERR == 0 {
+			patience := int(time.Until(testwait.Deadline()).Milliseconds())
+			if _, err := unix.Poll(fds, patience); err != nil || fds[0].Revents&unix.POLLERR == 0 {
 				t.Fatalf("%s: poll: %v, events %x", addr, err, fds[0].Revents)
 			}
 			a.Send([]packet.Send{{To: []netip.AddrPort{to(lives)}, Bytes: []byte("y")}})
@@ -44,7 +46,7 @@ func TestRefused(t *testing.T) {
 			}
 		}
 		got := 0
-		for end := time.Now().Add(5 * time.Second); got < 3 && time.Now().Before(end); {
+		for end := testwait.Deadline(); got < 3 && time.Now().Before(end); {
 			fds := []unix.PollFd{{Fd: int32(lives.FDs()[0]), Events: unix.POLLIN}}
 			_, _ = unix.Poll(fds, 100)
 			ds, err := lives.Receive(0)

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/testing/testwait"
 )
 
 // openSegment opens a transport that sends runs, or skips the test where there is none.
@@ -423,7 +424,7 @@ func TestMulticastThroughBridge(t *testing.T) {
 			probes = append(probes, c)
 		}
 		for i, c := range probes[1:] {
-			for end := time.Now().Add(20 * time.Second); ; {
+			for end := testwait.Deadline(); ; {
 				_, _ = probes[0].WriteToUDPAddrPort([]byte("probe"), c.LocalAddr().(*net.UDPAddr).AddrPort())
 				_ = c.SetReadDeadline(time.Now().Add(5 * time.Millisecond))
 				if _, err := c.Read(make([]byte, 10)); err == nil {
@@ -467,7 +468,7 @@ func TestMulticastThroughBridge(t *testing.T) {
 				}
 				for _, e := range ends[1:] {
 					var got [][]byte
-					for end := time.Now().Add(5 * time.Second); len(got) < len(sends) && time.Now().Before(end); {
+					for end := testwait.Deadline(); len(got) < len(sends) && time.Now().Before(end); {
 						got = append(got, all(t, e)...) // the bridge may take a moment
 					}
 					if len(got) != len(sends) {

@@ -14,6 +14,7 @@ import (
 
 	"evensong/internal/proto/packet"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testwait"
 )
 
 // end is a transport under test, with its way to receive.
@@ -36,7 +37,7 @@ func (o opened) wait(t *testing.T) Datagram {
 	select {
 	case d := <-o.in:
 		return d
-	case <-time.After(5 * time.Second):
+	case <-testwait.Context(t).Done():
 		t.Fatal("no datagram")
 	}
 	panic("unreachable")

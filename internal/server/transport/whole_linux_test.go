@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/testing/testwait"
 )
 
 // longLoopback skips a test where the loopback interface does not carry datagrams of n bytes in one packet.
@@ -257,7 +258,7 @@ link set p1 up
 		// arrives sends until the expected datagrams arrive: new devices drop early datagrams, and a router reports an
 		// MTU only after a loss.
 		arrives := func(want [2]int, sends []packet.Send) (got [][2]int) {
-			for end := time.Now().Add(20 * time.Second); time.Now().Before(end); {
+			for end := testwait.Deadline(); time.Now().Before(end); {
 				a.Send(sends)
 				if err := readable(b.fds[0]); err != nil {
 					continue
