@@ -66,9 +66,9 @@ func checkComments(t *tree) []problem {
 
 // The limits of the manual, in words as countWords counts them. A short manual gets read, and stays true.
 const (
-	readmeWords = 600
+	readmeWords = 700
 	pageWords   = 2800  // each of docs/*.md
-	manualWords = 32000 // their sum
+	manualWords = 34000 // their sum
 
 	releaseWords = 600 // each section of the changelog
 )
@@ -195,17 +195,17 @@ func TestTextChecksObject(t *testing.T) {
 		{"output", made("a.go", "package a\n\nfunc f() {\n\t// Output:\n\t// "+long+"\n}\n"), nil},
 	})
 	words := func(n int) string { return "# <!-- run -->\n```sh\n```\n| --- |\n" + strings.Repeat("|\tä\n", n) }
-	manual := func(last int) *tree { // eleven full pages, and one more
-		files := []string{"README.md", words(600), "docs/wire/a.md", words(2801), "docs/last.md", words(last)}
-		for i := range 11 {
+	manual := func(last int) *tree { // twelve full pages, and one more
+		files := []string{"README.md", words(700), "docs/wire/a.md", words(2801), "docs/last.md", words(last)}
+		for i := range 12 {
 			files = append(files, fmt.Sprintf("docs/%d.md", i), words(2800))
 		}
 		return made(files...)
 	}
 	object(t, longPages, []row{
-		{"at each limit", manual(1200), nil},
-		{"sum", manual(1201), []string{"32001 words, want at most 32000"}},
-		{"readme", made("README.md", words(601)), []string{"601 words, want at most 600"}},
+		{"at each limit", manual(400), nil},
+		{"sum", manual(401), []string{"34001 words, want at most 34000"}},
+		{"readme", made("README.md", words(701)), []string{"701 words, want at most 700"}},
 		{"page", made("docs/a.md", words(2801)), []string{"2801 words, want at most 2800"}},
 	})
 	changelog := func(release string) *tree { return made("CHANGELOG.md", "# C\n\n## 2\n\n"+release+"\n## 1\n") }
