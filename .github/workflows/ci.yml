@@ -38,6 +38,15 @@ jobs:
           fetch-depth: 0 # tests build the releases from the history
       - run: git config --global --add safe.directory '*'
       - uses: mamba-org/setup-micromamba@v2
+      - name: Keep modules, compiled packages, results of deterministic tests, linters and released programs
+        uses: actions/cache@v4
+        with:
+          path: |
+            /go/pkg/mod
+            ~/.cache/go-build
+            ~/.cache/evensong
+          key: ${{ matrix.step }}-${{ github.sha }}
+          restore-keys: ${{ matrix.step }}-
       - run: .ci/run ${{ matrix.step }}
       - name: Keep the failing seeds and inputs as a patch
         if: failure()

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"testing"
 
+	"evensong/internal/testing/testcache"
 	"evensong/internal/testing/testrelease"
 )
 
@@ -35,6 +36,7 @@ func TestReleasedDaemons(t *testing.T) {
 	if seeds == "" {
 		t.Skip("EVENSONG_RELEASED is not set")
 	}
+	testcache.DependOnSource(t)
 	testrelease.Run(t, slices.Sorted(maps.Keys(releasedProfiles)), func(t *testing.T, commit string) {
 		program := buildReleased(t, commit)
 		var mu sync.Mutex
