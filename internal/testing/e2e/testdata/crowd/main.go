@@ -84,8 +84,12 @@ func main() {
 		}()
 	}
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
+		before := make([]int64, len(steps))
 		for i := range steps {
-			for want := steps[i].Load() + 2; steps[i].Load() < want; {
+			before[i] = steps[i].Load()
+		}
+		for i := range steps {
+			for steps[i].Load() < before[i]+progress {
 				time.Sleep(pause)
 			}
 		}
@@ -94,4 +98,7 @@ func main() {
 	}
 }
 
-const pause = 5 * time.Millisecond
+const (
+	pause    = 5 * time.Millisecond
+	progress = 15 // the steps that each caller takes after a line of input
+)
