@@ -54,6 +54,7 @@ func (k threeKinds) round(ctx context.Context) (int, error) {
 
 // A cluster is exported under load, destroyed and imported. It begins with the release that cannot export machines.
 func TestBackupOfEverything(t *testing.T) {
+	t.Parallel()
 	const before = 120 // rounds, with two snapshots
 	spaces := []string{"main", "billing", "jobs"}
 	o := newOperator(t, 3, released(t, testrelease.WithData))

@@ -140,6 +140,7 @@ const segment = 25
 // Random faults, one or two at a time, while clients send, come and go; sometimes the next one strikes before the
 // cluster has settled. In the end everything heals, and the histories must keep every promise.
 func TestRandomFaults(t *testing.T) {
+	t.Parallel()
 	enabled(t)
 	cycles := number(t, "EVENSONG_E2E_CYCLES", 10)
 	seed := uint64(number(t, "EVENSONG_E2E_SEED", 1))

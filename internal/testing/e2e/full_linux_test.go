@@ -183,6 +183,7 @@ func beyondMemory(t *testing.T, durability string) {
 
 // The files shrink after deletes while other updates keep the disk busy.
 func TestRoomAfterDeletes(t *testing.T) {
+	t.Parallel()
 	v := newLoneVoter(t)
 	v.restart()
 	s, cache := v.cache()

@@ -42,6 +42,7 @@ var entries = porcupine.Model{
 // TestReplicatedHistories lets programs read and change entries while daemons are killed and paused, and cables cut.
 // One order of all calls must explain their answers: the data are linearizable.
 func TestReplicatedHistories(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3)
 	for _, d := range c.daemons {
 		d.env = []string{"EVENSONG_DATA_VOTERS=d1,d2,d3"}

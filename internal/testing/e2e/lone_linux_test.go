@@ -41,6 +41,7 @@ func newIdleOperator(t *testing.T) *operator {
 
 // Each daemon first runs alone. Then the operator joins them, and follows the messages.
 func TestLoneDaemonsJoin(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name, as        string
 		users           int // daemons with a key
@@ -122,6 +123,7 @@ func (o *operator) awaitProbe(d *daemon, path string, status int, text string) {
 }
 
 func TestReadyWithData(t *testing.T) {
+	t.Parallel()
 	const path = "/readyz?data=true"
 	o := newIdleOperator(t)
 	a, b, c := o.daemons[0], o.daemons[1], o.daemons[2]

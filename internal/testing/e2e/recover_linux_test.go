@@ -17,6 +17,7 @@ import (
 // TestDataRecovered: two of three voters lose their state directories, and an operator continues with the data of the
 // third. Then a single one is replaced, and votes again without an operator.
 func TestDataRecovered(t *testing.T) {
+	t.Parallel()
 	c := makeCluster(t, 3, false)
 	sockets := ""
 	for _, d := range c.daemons {

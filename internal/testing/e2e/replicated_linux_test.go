@@ -20,6 +20,7 @@ import (
 // TestReplicatedKills kills one daemon after the other while programs update replicated data. The next one is killed
 // once its predecessor has the data again. No acknowledged update is lost, and none counts twice.
 func TestReplicatedKills(t *testing.T) {
+	t.Parallel()
 	for _, durability := range []string{"disk", "memory"} {
 		t.Run(durability, func(t *testing.T) { killInTurn(t, durability) })
 	}

@@ -27,6 +27,7 @@ func (o *operator) remount(d *daemon) {
 
 // Programs have only read the empty data. The operator follows the status, and needs no recovery.
 func TestEmptyDataYields(t *testing.T) {
+	t.Parallel()
 	o := withoutVolumes(t)
 	a, b, c := o.daemons[0], o.daemons[1], o.daemons[2]
 	o.until(c, "does not exist", "kv get orders/1")
@@ -39,6 +40,7 @@ func TestEmptyDataYields(t *testing.T) {
 
 // A program has written to the empty data. Neither is replaced before the command, and the loser keeps its data.
 func TestUsedDataWaitsForCommand(t *testing.T) {
+	t.Parallel()
 	o := withoutVolumes(t)
 	a, c := o.daemons[0], o.daemons[2]
 	o.until(c, "", "kv put notes/1 hello")

@@ -14,6 +14,7 @@ import (
 // TestStateDirectoryGone: the state directory of d1 is missing while d2 restarts. Then d1 can join no configuration, so
 // it disconnects its clients and refuses new ones. When the directory is back, it serves them again without help.
 func TestStateDirectoryGone(t *testing.T) {
+	t.Parallel()
 	enabled(t)
 	c := newCluster(t, 2)
 	a, b := c.daemons[0], c.daemons[1]

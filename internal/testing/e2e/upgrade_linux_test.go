@@ -205,6 +205,7 @@ func (c *cluster) statusOfUpgrade(old string, offers evs.Features) {
 // Clients of both releases work at daemons of both, in one ring: the Go client by the commands pub and sub, the Python
 // client by its own tests.
 func TestClientsOfBothReleases(t *testing.T) {
+	t.Parallel()
 	testrelease.Run(t, testrelease.All, clientsOfBothReleases)
 }
 
