@@ -18,6 +18,7 @@ import (
 
 	"evensong/daemon"
 	"evensong/internal/testing/interop"
+	"evensong/internal/testing/testlong"
 )
 
 // needs skips a test on machines that lack one of the programs. A run of long tests fails there.
@@ -28,12 +29,7 @@ func needs(t *testing.T, programs ...string) {
 	}
 	for _, p := range programs {
 		_, err := exec.LookPath(p)
-		if err != nil && os.Getenv("EVENSONG_LONG") == "" {
-			t.Skipf("It needs %s: %v", p, err)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testlong.Need(t, p, err)
 	}
 }
 
@@ -91,7 +87,11 @@ func build(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
-	command(t, dir, nil, "make", "WARNINGS=-Wall -Wextra -Wpedantic -Wshadow -Wconversion -Werror")
+	warnings := "-Wall -Wextra -Wpedantic -Wshadow -Wconversion"
+	if testlong.Enabled(t) { // a new warning of a stranger's compiler must not fail a plain go test
+		warnings += " -Werror"
+	}
+	command(t, dir, nil, "make", "WARNINGS="+warnings)
 	library.dir = dir
 	return dir
 }

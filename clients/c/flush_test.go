@@ -34,6 +34,13 @@ func linked(t *testing.T, dir, file string, args ...string) string {
 	return compile(t, dir, nil, slices.Concat(own, sanitized(t, dir, kinds), args)...)
 }
 
+// linkedPlainly makes a program with the library as make builds it.
+func linkedPlainly(t *testing.T, dir, file string, args ...string) string {
+	t.Helper()
+	archive := []string{filepath.Join(dir, "build", "libevensong.a")}
+	return compile(t, dir, nil, slices.Concat(objects(t, dir, file), args, archive)...)
+}
+
 // TestFlushMachine runs the scripts of our Go package with the C library's state machine: both must do the same.
 func TestFlushMachine(t *testing.T) {
 	testlong.Test(t, "the sanitizers of the C compiler")
@@ -45,6 +52,7 @@ func TestFlushMachine(t *testing.T) {
 	dir := build(t)
 	program := linked(t, dir, "test/flush_machine.c")
 	t.Log(command(t, dir, nil, program, scripts))
+	command(t, dir, nil, linkedPlainly(t, dir, "test/flush_machine.c"), scripts)
 }
 
 // TestFlushCalls calls the functions with one daemon.
@@ -57,10 +65,12 @@ func TestFlushCalls(t *testing.T) {
 	if runtime.GOOS == "linux" { // the program makes allocations fail
 		wrap = []string{"-Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc"}
 	}
-	program := linked(t, dir, "test/flush_calls.c", wrap...)
-	command(t, dir, nil, program, unix)
-	command(t, dir, nil, program, tcp)
-	threaded := compile(t, dir, []string{"test/flush_calls.c"}, append(sanitized(t, dir, "thread"), wrap...)...)
+	const source = "test/flush_calls.c"
+	for _, program := range []string{linkedPlainly(t, dir, source, wrap...), linked(t, dir, source, wrap...)} {
+		command(t, dir, nil, program, unix)
+		command(t, dir, nil, program, tcp)
+	}
+	threaded := compile(t, dir, []string{source}, append(sanitized(t, dir, "thread"), wrap...)...)
 	command(t, dir, nil, threaded, tcp)
 }
 
@@ -138,6 +148,8 @@ func TestMixedGroups(t *testing.T) {
 		_, tcp := start(t)
 		judge(t, mixed(t, program, []string{tcp, tcp}, seed, steps))
 	}
+	_, tcp := start(t)
+	judge(t, mixed(t, linkedPlainly(t, build(t), "test/flush_member.c"), []string{tcp, tcp}, 0, 1500))
 }
 
 func judge(t *testing.T, history *check.History) {

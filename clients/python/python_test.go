@@ -33,12 +33,7 @@ var executable = sync.OnceValues(func() (string, error) {
 func interpreter(t testing.TB) string {
 	t.Helper()
 	path, err := executable()
-	if err != nil && os.Getenv("EVENSONG_LONG") == "" {
-		t.Skip("It needs python3, version 3.9 or later: ", err)
-	}
-	if err != nil {
-		t.Fatal("find python3, version 3.9 or later: ", err)
-	}
+	testlong.Need(t, "python3, version 3.9 or later", err)
 	return path
 }
 

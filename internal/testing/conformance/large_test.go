@@ -18,7 +18,13 @@ const largeMembers = 4600
 
 // TestLargeNotices: client-protocol 5.3, 5.7; features G33, W9. No notice is too large for the daemon.
 func TestLargeNotices(t *testing.T) {
-	members := testlong.Size(t, 300, largeMembers)
+	testlong.Test(t, "4,600 clients")
+	noticesOfGroup(t, largeMembers)
+}
+
+func TestNoticesOfManyMembers(t *testing.T) { noticesOfGroup(t, 300) }
+
+func noticesOfGroup(t *testing.T, members int) {
 	t.Parallel()
 	c := newCluster(t)
 	g := c.group("g")

@@ -104,7 +104,7 @@ var policy = []struct{ name, dir, may string }{
 	{"testmutant", "internal/testing/testmutant", "testcache"},  // plants errors in the source of a package under test
 	{"testlinear", "internal/testing/testlinear", "frame data"}, // programs whose calls must be linearizable
 	{"conformance", "internal/testing/conformance", ""},         // its tests start daemons, and speak to them without our codec
-	{"testrelease", "internal/testing/testrelease", "source testcluster"},
+	{"testrelease", "internal/testing/testrelease", "source testcluster testlong"},
 	{"e2e", "internal/testing/e2e", everything},
 	{"examples", "examples", "client vsync replicated daemon evensongtest"},
 	{"release", "release", "simui source version"}, // builds archives and packages

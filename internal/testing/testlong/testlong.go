@@ -5,15 +5,13 @@
 //
 //	all     runs the long tests and cases beside the short ones
 //	only    also skips the short cases of [Case], because another step of CI has run them
-//	small   is like all, but [Size] gives the short form; the race detector finds the same goroutines there
 //
-// CI finds the long tests by the word "testlong." in the body of a test function. So call this package there, and not
-// in a helper. A long test that CI misses turns the lane red, because no step runs it.
+// CI finds the long tests by their calls of [Test], [Case] and [Size]. These calls must stand in the body of a test
+// function. A call in a helper turns the lane red.
 package testlong
 
 import (
 	"os"
-	"slices"
 	"testing"
 )
 
@@ -40,8 +38,7 @@ func Case(t testing.TB, isLong bool, need string) {
 // Size returns the size of a test that has a short and a long form, and says which form runs.
 func Size[T comparable](t testing.TB, short, long T) T {
 	t.Helper()
-	mode := selected(t)
-	if mode == "all" || mode == "only" {
+	if Enabled(t) {
 		return long
 	}
 	if short != long {
@@ -50,11 +47,29 @@ func Size[T comparable](t testing.TB, short, long T) T {
 	return short
 }
 
+// Need ends the test if err says that the machine lacks something. A plain go test skips it. A run of long tests fails.
+func Need(t testing.TB, need string, err error) {
+	t.Helper()
+	switch {
+	case err == nil:
+	case Enabled(t):
+		t.Fatalf("It needs %s: %v", need, err)
+	default:
+		t.Skipf("It needs %s: %v", need, err)
+	}
+}
+
+// Enabled reports whether the long tests run.
+func Enabled(t testing.TB) bool {
+	t.Helper()
+	return selected(t) != ""
+}
+
 func selected(t testing.TB) string {
 	t.Helper()
 	mode := os.Getenv(variable)
-	if !slices.Contains([]string{"", "all", "only", "small"}, mode) {
-		t.Fatalf("unknown %s=%s: use all, only or small", variable, mode)
+	if mode != "" && mode != "all" && mode != "only" {
+		t.Fatalf("unknown %s=%s: use all or only", variable, mode)
 	}
 	return mode
 }

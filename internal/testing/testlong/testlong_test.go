@@ -2,7 +2,10 @@
 
 package testlong
 
-import "testing"
+import (
+	"os"
+	"testing"
+)
 
 // outcome records how a test would end.
 type outcome struct {
@@ -15,23 +18,28 @@ func (o *outcome) Fatalf(string, ...any) { o.end = "fail" }
 
 func TestModes(t *testing.T) {
 	for _, row := range []struct {
-		mode, short, long string
-		size              int
+		mode, short, long, lacking string
+		size                       int
 	}{
-		{"", "run", "skip", 1},
-		{"all", "run", "run", 100},
-		{"only", "skip", "run", 100},
-		{"small", "run", "run", 1},
-		{"yes", "fail", "fail", 1},
+		{"", "run", "skip", "skip", 1},
+		{"all", "run", "run", "fail", 100},
+		{"only", "skip", "run", "fail", 100},
+		{"yes", "fail", "fail", "fail", 100},
 	} {
 		t.Setenv(variable, row.mode)
 		short := &outcome{t, "run"}
 		long := &outcome{t, "run"}
+		lacking := &outcome{t, "run"}
 		Case(short, false, "nothing")
 		Test(long, "a release")
-		size := Size(&outcome{TB: t}, 1, 100)
-		if short.end != row.short || long.end != row.long || size != row.size {
-			t.Errorf("got %s, %s and size %d, want %+v", short.end, long.end, size, row)
+		Need(lacking, "a program", os.ErrNotExist)
+		got := row
+		got.short = short.end
+		got.long = long.end
+		got.lacking = lacking.end
+		got.size = Size(&outcome{TB: t}, 1, 100)
+		if got != row {
+			t.Errorf("got %+v, want %+v", got, row)
 		}
 	}
 }

@@ -95,7 +95,7 @@ func cached(t testing.TB, cache, entry string, write func(output string)) string
 	}
 	// The linker of a killed build may still write, so each build has a directory of its own.
 	unfinished := filepath.Join(cache, "unfinished")
-	_ = os.RemoveAll(unfinished) // remains only take space
+	_ = os.RemoveAll(unfinished) // leftover files only waste space
 	must(t, os.MkdirAll(unfinished, 0o755))
 	dir, err := os.MkdirTemp(unfinished, "")
 	must(t, err)

@@ -5,13 +5,13 @@ package testrelease
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 
+	"evensong/internal/testing/testlong"
 	"evensong/release/source"
 )
 
@@ -51,13 +51,7 @@ func RunAtOnce(t *testing.T, commits []string, test func(t *testing.T, commit st
 func Source(t testing.TB, commit string, paths ...string) string {
 	t.Helper()
 	dir := t.TempDir()
-	err := export(commit, dir, paths)
-	if err != nil && os.Getenv("EVENSONG_LONG") == "" {
-		t.Skip("It needs the source of a release: ", err)
-	}
-	if err != nil {
-		t.Fatal("get the source of a release: ", err)
-	}
+	testlong.Need(t, "the source of a release", export(commit, dir, paths))
 	return dir
 }
 
