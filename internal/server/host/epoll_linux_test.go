@@ -327,7 +327,7 @@ func TestCalmSendsComeLater(t *testing.T) {
 		for range 3 { // with and without a requested token
 			b := make([]byte, 100)
 			u.Write([]byte("calm"))
-			u.SetReadDeadline(testwait.Deadline())
+			_ = u.SetReadDeadline(testwait.Deadline())
 			if n, err := u.Read(b); err != nil || string(b[:n]) != "answer" {
 				t.Fatalf("%q, %v", b[:n], err)
 			}

@@ -387,7 +387,7 @@ func dial(t testing.TB, h *Host) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	c.SetDeadline(testwait.Deadline())
+	_ = c.SetDeadline(testwait.Deadline())
 	return c
 }
 
@@ -428,7 +428,7 @@ func TestEchoOnEveryKindOfSocket(t *testing.T) {
 					return
 				}
 				defer c.Close()
-				c.SetDeadline(testwait.Deadline())
+				_ = c.SetDeadline(testwait.Deadline())
 				for _, n := range []int{1, 100, 70000, 5, 400000} {
 					want := pattern(n + i)
 					go c.Write(want)
@@ -615,7 +615,7 @@ func TestManyShortConnectionsLeaveNothingBehind(t *testing.T) {
 						t.Error(err)
 						return
 					}
-					c.SetDeadline(testwait.Deadline())
+					_ = c.SetDeadline(testwait.Deadline())
 					switch (w + i) % 4 {
 					case 0: // says nothing
 					case 1:
@@ -641,10 +641,13 @@ func TestManyShortConnectionsLeaveNothingBehind(t *testing.T) {
 }
 
 func TestDatagramsWhileAClientFloods(t *testing.T) {
+	// The flood is the test's clock, because it slows down with the machine. A loop needs seconds to read this much.
+	const mostBytesPerPing = 4 << 30
 	forEachLoop(t, func(t *testing.T, cfg Config) {
 		m := &echo{swallow: true}
 		h := start(t, cfg, m)
 		var stop atomic.Bool
+		var flooded atomic.Int64
 		var wg sync.WaitGroup
 		for range 2 {
 			c := dial(t, h)
@@ -655,6 +658,7 @@ func TestDatagramsWhileAClientFloods(t *testing.T) {
 						t.Error(err)
 						return
 					}
+					flooded.Add(int64(len(b)))
 				}
 			})
 		}
@@ -666,10 +670,12 @@ func TestDatagramsWhileAClientFloods(t *testing.T) {
 		b := make([]byte, 100)
 		for i := range 200 {
 			fmt.Fprintf(u, "p%d", i)
-			u.SetDeadline(testwait.Deadline())
+			before := flooded.Load()
+			_ = u.SetDeadline(testwait.Deadline())
 			n, err := u.Read(b)
-			if err != nil || string(b[:n]) != fmt.Sprintf("q%d", i) {
-				t.Errorf("ping %d: %q, %v", i, b[:n], err)
+			overtook := flooded.Load() - before
+			if err != nil || string(b[:n]) != fmt.Sprintf("q%d", i) || overtook > mostBytesPerPing {
+				t.Errorf("ping %d, after %d bytes of the flood: %q, %v", i, overtook, b[:n], err)
 				break
 			}
 		}

@@ -258,7 +258,7 @@ func TestOutsider(t *testing.T) {
 	a.until("alpha-bravo")
 	buf := make([]byte, 1<<16)
 	var heard [][]byte
-	outside.SetReadDeadline(testwait.Deadline())
+	_ = outside.SetReadDeadline(testwait.Deadline())
 	for len(heard) < 5 {
 		n, err := outside.Read(buf)
 		if err != nil {
