@@ -12,6 +12,11 @@ env:
     ${{ github.event_name == 'schedule' && 'nightly' ||
     (github.event_name == 'pull_request' || github.ref_name == 'main') && 'full' || 'quick' }}
   RESULTS: /tmp/results
+  # Modules; compiled packages and results of deterministic tests; linters and released programs.
+  CACHES: |
+    /go/pkg/mod
+    ~/.cache/go-build
+    ~/.cache/evensong
 jobs:
   plan:
     runs-on: ubuntu-latest
@@ -38,16 +43,17 @@ jobs:
           fetch-depth: 0 # tests build the releases from the history
       - run: git config --global --add safe.directory '*'
       - uses: mamba-org/setup-micromamba@v2
-      - name: Keep modules, compiled packages, results of deterministic tests, linters and released programs
-        uses: actions/cache@v4
+      - uses: actions/cache/restore@v4
         with:
-          path: |
-            /go/pkg/mod
-            ~/.cache/go-build
-            ~/.cache/evensong
+          path: ${{ env.CACHES }}
           key: ${{ matrix.step }}-${{ github.sha }}
           restore-keys: ${{ matrix.step }}-
       - run: .ci/run ${{ matrix.step }}
+      - uses: actions/cache/save@v4
+        if: github.event_name == 'push' && github.ref_name == 'main' # more copies would evict each other
+        with:
+          path: ${{ env.CACHES }}
+          key: ${{ matrix.step }}-${{ github.sha }}
       - name: Keep the failing seeds and inputs as a patch
         if: failure()
         run: |
