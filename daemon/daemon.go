@@ -169,7 +169,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	case cfg.MaxProcs > 0:
 		h.MaxProcs = cfg.MaxProcs
 	}
-	h.Edit(ctx)
+	h.Edit(ctx) // tests replace the sockets here
 	d := &Daemon{name: h.Name}
 	if d.host, err = setup.Start(h, build); err != nil {
 		return nil, err

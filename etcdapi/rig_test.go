@@ -41,6 +41,7 @@ func TestMain(m *testing.M) {
 			s.runnable = func() uint64 { return 0 }
 		}
 		servers.Store(p.URL, s)
+		defer servers.CompareAndDelete(p.URL, s)
 		s.serve()
 	}
 	// After an unread body, net/http sleeps 500 ms before it closes the connection. goleak does not wait as long.
@@ -129,7 +130,6 @@ func (r *rig) start(ctx context.Context, changes []func(*daemon.Config)) {
 	t.Cleanup(func() {
 		r.web.CloseIdleConnections()
 		b := r.budget()
-		servers.Delete(r.EtcdURL())
 		if err := r.Close(); err != nil {
 			t.Error(err)
 		}

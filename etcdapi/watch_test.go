@@ -168,7 +168,7 @@ func revisionIsTooLarge(t *testing.T) {
 func TestLockWaitsThroughSpan(t *testing.T) { synctest.Test(t, lockWaitsThroughSpan) }
 
 func lockWaitsThroughSpan(t *testing.T) {
-	// With the usual memory, a batch has room for the delete of the longest key.
+	// Small memory forces a span. With the usual memory, the delete of the longest key fits into a batch.
 	r := newVirtualRigWith(t, func(c *setup.Config) { c.Memory = host.Memory{Bytes: smallMemory, By: "the test"} })
 	locks := lockpb.NewLockClient(r.conn)
 	name := []byte(strings.Repeat("n", 60<<10))

@@ -46,8 +46,8 @@ var doorJSON = []string{
 // TestDoors: a key and a value that go in at one door come out at each door unchanged, or all doors refuse them. The
 // method cannot of each door states the inputs that it cannot carry.
 func TestDoors(t *testing.T) {
-	const all = "all doors"
-	doors := openDoors(t, testlong.Size(t, "the doors that need no Python", all) == all)
+	withPython := testlong.Size(t, false, true)
+	doors := openDoors(t, withPython)
 	stalls := watchStalls(t.Context())
 	t.Run("edges", func(t *testing.T) {
 		testlong.Test(t, "7,000 calls, and values of 1 MiB")

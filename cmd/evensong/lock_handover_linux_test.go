@@ -134,7 +134,7 @@ func runChain(t *testing.T, first ending, total int, count *handOverCounts, stal
 		next.awaitWork(t, holder)
 		worked := working && next.has("ready")
 		switch {
-		case !isPlanned: // it only leads to a repetition
+		case !isPlanned: // this hand-over only starts the job for a repetition
 		case worked || stalls.count() == stallsBeforeHolder:
 			count.add(holder.ending, worked)
 			deadline = testwait.Deadline()

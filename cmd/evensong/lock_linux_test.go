@@ -144,7 +144,7 @@ func jobDaemon(t *testing.T, tokenTimeout time.Duration) string {
 	return addr
 }
 
-// needJobShell skips a test unless the machine has the programs of jobShell, of most jobs, and the further ones.
+// needJobShell skips the test unless bash, flock, setsid, timeout and the further programs exist.
 func needJobShell(t *testing.T, further ...string) {
 	t.Helper()
 	needPrograms(t, append(further, "bash", "flock", "setsid", "timeout")...)

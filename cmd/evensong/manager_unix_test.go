@@ -64,7 +64,7 @@ func TestHangEndsSignsOfLife(t *testing.T) {
 			m.watch(&c.daemon, time.Millisecond)
 			m.stopping()
 		}()
-		said.SetReadDeadline(testwait.Deadline())
+		_ = said.SetReadDeadline(testwait.Deadline())
 		alive := 0
 		for b := make([]byte, 100); ; alive++ {
 			if n, _, err := said.ReadFrom(b); err != nil {

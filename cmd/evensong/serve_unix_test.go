@@ -55,7 +55,7 @@ func TestServiceManager(t *testing.T) {
 	t.Setenv("WATCHDOG_USEC", "100000")
 	hear := func() string {
 		b := make([]byte, 100)
-		said.SetReadDeadline(testwait.Deadline())
+		_ = said.SetReadDeadline(testwait.Deadline())
 		n, err := said.Read(b)
 		if err != nil {
 			t.Fatal(err)

@@ -37,7 +37,7 @@ func watchStalls(ctx context.Context) *stallWatch {
 	return w
 }
 
-// count returns the number of stalls, with one that has just ended.
+// count returns the number of stalls, including a stall that has just ended.
 func (w *stallWatch) count() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -79,8 +79,9 @@ func again(t testing.TB, seed uint64) string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		path = strings.TrimSuffix(info.Path, ".test")
 	}
-	name := strings.ReplaceAll(t.Name(), "'", ".") // for the shell
-	return fmt.Sprintf("to repeat: %s=%d-%d go test -run '^%s$' %s", variable, seed, seed, name, path)
+	name := strings.ReplaceAll(t.Name(), "'", ".")                                // for the shell
+	const format = "to repeat: EVENSONG_LONG=all %s=%d-%d go test -run '^%s$' %s" // the test may be a long one
+	return fmt.Sprintf(format, variable, seed, seed, name, path)
 }
 
 // Of returns the seeds from 1 to few, or to all. It ends with the first seed that fails, and says how to repeat it.
