@@ -127,9 +127,9 @@ func (r *rig) start(ctx context.Context, changes []func(*daemon.Config)) {
 		change(&cfg)
 	}
 	r.Daemon = must(daemon.Start(ctx, cfg))
+	b := r.budget() // a test may stop the daemon, which removes its server
 	t.Cleanup(func() {
 		r.web.CloseIdleConnections()
-		b := r.budget()
 		if err := r.Close(); err != nil {
 			t.Error(err)
 		}

@@ -80,7 +80,7 @@ func TestEndsWithTheFirstFailure(t *testing.T) {
 		}
 		return "is wrong"
 	})
-	if !strings.Contains(r.said, ": is wrong\nto repeat: EVENSONG_SEEDS=10") {
+	if !strings.Contains(r.said, ": is wrong\nto repeat: EVENSONG_LONG=all EVENSONG_SEEDS=10") {
 		t.Errorf("it says %q", r.said)
 	}
 }
