@@ -45,6 +45,8 @@ const (
 	FeatureDataRecovery
 	// FeatureRollCall: Joins and probes have their sender's condition, and members answer roll calls.
 	FeatureRollCall
+	// FeatureRules4: replicas know rules 4 of the replicated data, and tell each other when users last changed it.
+	FeatureRules4
 )
 
 // InPlace is not a feature. In a Join or probe it says that the sender is at the address that its configuration gives
@@ -64,7 +66,8 @@ const Said = InPlace | Healed | Kept
 
 // AllFeatures are the features that a daemon of this version offers.
 const AllFeatures = FeatureGroupDigests | FeatureRingLimit | FeatureParts | FeatureOneName | FeatureData | FeatureAcks |
-	FeatureAdmin | FeatureDataChecks | FeatureBrief | FeatureDirect | FeatureDataRecovery | FeatureRollCall
+	FeatureAdmin | FeatureDataChecks | FeatureBrief | FeatureDirect | FeatureDataRecovery | FeatureRollCall |
+	FeatureRules4
 
 // features are the names and texts for operators, by bit.
 var features = [...]struct{ name, text string }{
@@ -80,6 +83,7 @@ var features = [...]struct{ name, text string }{
 	{"direct", "reads of the replicated data, and confirmations of writes to disk, do not wait for the token"},
 	{"data-recovery", "copies of the replicated data resume, and used data is never replaced without a command"},
 	{"roll-call", "daemons find a hung daemon before the token timeout, and one that flaps stays out"},
+	{"rules-4", "a recovery never replaces data that programs have changed since, and the data can follow rules 4"},
 }
 
 // Has reports whether all features of g are in f.

@@ -94,14 +94,15 @@ func clusterOffering(t *testing.T, features evs.Features) *cluster {
 	}, "a", "b", "c")
 }
 
-// The features of the releases that know rules 1 and rules 2.
+// The features of the releases that know rules 1, 2 and 3.
 const (
 	featuresOfRules1 = evs.FeatureDataChecks - 1
 	featuresOfRules2 = evs.FeatureDataRecovery - 1
+	featuresOfRules3 = evs.FeatureRules4 - 1
 )
 
 func TestRulesOfNewData(t *testing.T) {
-	for i, features := range []evs.Features{featuresOfRules1, featuresOfRules2, evs.AllFeatures} {
+	for i, features := range []evs.Features{featuresOfRules1, featuresOfRules2, featuresOfRules3, evs.AllFeatures} {
 		c := clusterOffering(t, features)
 		c.Pass(time.Second)
 		got := c.nodes[0].m.DataRules()
@@ -115,7 +116,7 @@ func TestRulesOfNewData(t *testing.T) {
 func TestUpgradeStepByStep(t *testing.T) {
 	c := clusterOffering(t, featuresOfRules1)
 	a := c.nodes[0]
-	for i, next := range []evs.Features{featuresOfRules2, evs.AllFeatures} {
+	for i, next := range []evs.Features{featuresOfRules2, featuresOfRules3, evs.AllFeatures} {
 		_, err := a.m.UpgradeData(c.Now, &a.fx)
 		if err == nil || !strings.Contains(err.Error(), "upgrade c first") {
 			t.Fatalf("with rules %d, the error is %v", i+1, err)
@@ -135,7 +136,7 @@ func TestUpgradeStepByStep(t *testing.T) {
 
 // A write that needs rules 2 gets these, whether or not the daemons know later ones.
 func TestAutomaticUpgradeEndsAtRules2(t *testing.T) {
-	for _, next := range []evs.Features{featuresOfRules2, evs.AllFeatures} {
+	for _, next := range []evs.Features{featuresOfRules2, featuresOfRules3, evs.AllFeatures} {
 		c := clusterOffering(t, featuresOfRules1)
 		c.restartWith(2, func(cfg *Config) { cfg.Membership.Features = next })
 		c.Pass(5 * time.Second)

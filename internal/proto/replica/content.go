@@ -133,7 +133,12 @@ func firstUpdate(rules uint64) []byte { return data.AppendRules([]byte{byte(kind
 
 // isFirstUpdate reports whether an entry gives data its rules.
 func isFirstUpdate(entry []byte) bool {
-	return bytes.Equal(entry, firstUpdate(2)) || bytes.Equal(entry, firstUpdate(3))
+	for rules := uint64(2); rules <= data.Rules; rules++ {
+		if bytes.Equal(entry, firstUpdate(rules)) {
+			return true
+		}
+	}
+	return false
 }
 
 // RulesOf returns the newest rules of the data that daemons with these features know.
@@ -143,8 +148,10 @@ func RulesOf(features evs.Features) uint64 {
 		return 1
 	case !features.Has(evs.FeatureDataRecovery):
 		return 2
+	case !features.Has(evs.FeatureRules4):
+		return 3
 	}
-	return 3
+	return 4
 }
 
 // isBlank reports whether the data can begin again without a loss: the replicas themselves have made all entries, or

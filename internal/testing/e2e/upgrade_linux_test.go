@@ -41,7 +41,7 @@ func TestRollingUpgrade(t *testing.T) {
 	firstLacking := map[string]evs.Features{
 		testrelease.First:     evs.FeatureGroupDigests,
 		testrelease.WithEtcd:  evs.FeatureDataRecovery,
-		testrelease.WithUsers: evs.FeatureRollCall << 1,
+		testrelease.WithUsers: evs.FeatureRules4,
 	}
 	testrelease.Run(t, slices.Sorted(maps.Keys(firstLacking)), func(t *testing.T, commit string) {
 		rollingUpgrade(t, released(t, commit), firstLacking[commit]-1)
