@@ -9,6 +9,8 @@
 //  2. It ends at once if the password has matched the same hash recently.
 //  3. It waits for one of a few slots, and computes the hash there. Addresses take turns at the slots.
 //
+// A wrong password that the same address has sent recently takes none of these stages. It only pauses its sender.
+//
 // No failure locks a user out. Only a client that shares both the address and the name with a guessing one waits for
 // its pauses.
 package password
@@ -35,13 +37,14 @@ const (
 type Checker struct {
 	lanes    lanes
 	verified *verified
+	refused  *refused
 	slots    slots
 	match    func(hash, password string) bool // tests replace it
 }
 
 // NewChecker returns a Checker.
 func NewChecker() *Checker {
-	c := &Checker{verified: newVerified(), match: match}
+	c := &Checker{verified: newVerified(), refused: newRefused(), match: match}
 	c.slots.free = max(1, runtime.GOMAXPROCS(0)/processorsPerSlot)
 	return c
 }
@@ -55,12 +58,24 @@ func (c *Checker) Check(ctx context.Context, from netip.Addr, user, hash, passwo
 		return false, err
 	}
 	source := sourceOf(from)
+	d := c.refused.digest(source, user, hash, password)
+	if known := c.refused.find(d); known != nil {
+		return false, c.refused.pause(ctx, known)
+	}
 	l, err := c.lanes.enter(ctx, source, user)
 	if err != nil {
 		return false, err
 	}
+	if known := c.refused.find(d); known != nil { // an earlier call in the lane has had the same password
+		c.lanes.leave(l, false)
+		return false, c.refused.pause(ctx, known)
+	}
 	ok, err := c.verify(ctx, source, hash, password)
-	c.lanes.leave(l, !ok && err == nil)
+	isWrong := !ok && err == nil
+	if isWrong {
+		c.refused.add(d)
+	}
+	c.lanes.leave(l, isWrong)
 	return ok, err
 }
 

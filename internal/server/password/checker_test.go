@@ -80,14 +80,24 @@ func inBench(t *testing.T, f func(b *bench)) {
 	})
 }
 
-// guess runs clients that try wrong passwords until the function that it returns is called.
+// guess runs clients that try ever new wrong passwords until the function that it returns is called.
 func (b *bench) guess(clients int, from netip.Addr, user func(client int) string) (stop func()) {
+	var guesses atomic.Int64
+	return b.try(clients, from, user, func() string { return fmt.Sprint(guesses.Add(1)) })
+}
+
+// repeat runs clients that have an old password.
+func (b *bench) repeat(clients int) (stop func()) {
+	return b.try(clients, here, alice, func() string { return "old" })
+}
+
+func (b *bench) try(clients int, from netip.Addr, user func(client int) string, password func() string) (stop func()) {
 	ctx, cancel := context.WithCancel(b.t.Context())
 	var all sync.WaitGroup
 	for i := range clients {
 		all.Go(func() {
 			for ctx.Err() == nil {
-				if ok, _ := b.Check(ctx, from, user(i), "right", "wrong"); ok {
+				if ok, _ := b.Check(ctx, from, user(i), "right", password()); ok {
 					b.t.Error("a wrong password has passed")
 				}
 			}
@@ -153,6 +163,65 @@ func TestNoLockOut(t *testing.T) {
 	}
 }
 
+func TestOldPasswordDelaysNoLogin(t *testing.T) {
+	for _, clients := range []int{1, 5, 200} {
+		inBench(t, func(b *bench) {
+			defer b.repeat(clients)()
+			time.Sleep(time.Second)
+			for range 20 {
+				b.logIn(here, "alice", "right", checkTime)
+				time.Sleep(700 * time.Millisecond)
+			}
+			if n := b.computed.Load(); n != 2 {
+				t.Errorf("REPEATED: %d hashes for two passwords", n)
+			}
+		})
+	}
+}
+
+// The times of the answers are the same for a user and for an unknown name.
+func TestRepeatedPasswordPausesItsSender(t *testing.T) {
+	for _, hash := range []string{"right", ""} {
+		inBench(t, func(b *bench) {
+			var took []time.Duration
+			for range 9 {
+				began := time.Now()
+				_, _ = b.Check(b.t.Context(), here, "alice", hash, "old")
+				took = append(took, time.Since(began))
+			}
+			if got := fmt.Sprint(took); got != "[60ms 50ms 100ms 200ms 400ms 800ms 1.6s 2s 2s]" {
+				t.Errorf("PAUSE: with the hash %q, the answers take %s", hash, got)
+			}
+		})
+	}
+}
+
+func TestWhichPasswordIsRepeated(t *testing.T) {
+	inBench(t, func(b *bench) {
+		computes := func(from netip.Addr, user, hash, password string) bool {
+			before := b.computed.Load()
+			_, _ = b.Check(b.t.Context(), from, user, hash, password)
+			return b.computed.Load() > before
+		}
+		for i, isRight := range []bool{
+			computes(here, "alice", "right", "next"),
+			!computes(here, "alice", "right", "next"),
+			computes(there, "alice", "right", "next"),
+			computes(here, "bob", "right", "next"),
+			computes(here, "alice", "rightn", "ext"),
+			computes(here, "alice", "next", "next"), // the password has become the right one
+		} {
+			if !isRight {
+				t.Errorf("DIGEST: check %d", i)
+			}
+		}
+		time.Sleep(refusedFor)
+		if !computes(here, "alice", "right", "next") {
+			t.Errorf("a password is remembered after %v", refusedFor)
+		}
+	})
+}
+
 func TestManyClientsOfOneUserCostOneHash(t *testing.T) {
 	inBench(t, func(b *bench) {
 		var all sync.WaitGroup
@@ -193,12 +262,23 @@ func TestBounds(t *testing.T) {
 			t.Errorf("in a full lane: %v", err)
 		}
 		stop()
+		stop = b.repeat(mostWaiting)
+		time.Sleep(10 * time.Second)
+		synctest.Wait()
+		_, err = b.Check(b.t.Context(), here, "alice", "right", "old")
+		if !errors.Is(err, ErrBusy) {
+			t.Errorf("beside many paused clients: %v", err)
+		}
+		stop()
 		for i := range mostFailed + 10 {
 			_, _ = b.Check(b.t.Context(), here, fmt.Sprint(i), "right", "wrong")
 			_, _ = b.Check(b.t.Context(), there, "bob", fmt.Sprint(i), fmt.Sprint(i))
 		}
 		if len(b.lanes.failed) > mostFailed || len(b.verified.byHash) > mostVerified {
 			t.Errorf("%d failures and %d hashes are remembered", len(b.lanes.failed), len(b.verified.byHash))
+		}
+		if len(b.refused.byDigest) > mostRefused {
+			t.Errorf("%d wrong passwords are remembered", len(b.refused.byDigest))
 		}
 	})
 }

@@ -37,10 +37,18 @@ type lane struct {
 	waiting queue
 }
 
-// failure describes the last failure in a lane.
+// failure describes the last failure in a lane, or of one password. The zero value means none.
 type failure struct {
 	at    time.Time
 	pause time.Duration
+}
+
+// next returns the failure that follows f at this moment.
+func (f failure) next() failure {
+	if time.Since(f.at) >= forgetAfter {
+		return failure{at: time.Now(), pause: firstPause}
+	}
+	return failure{at: time.Now(), pause: min(2*f.pause, longestPause)}
 }
 
 // enter waits until the lane is free. After nil, the caller must call leave.
@@ -78,11 +86,7 @@ func (ls *lanes) leave(l *lane, failed bool) {
 
 // recordFailure returns the pause for a failure. A success does not shorten the pauses: it may be another client's.
 func (ls *lanes) recordFailure(key laneKey) time.Duration {
-	last, known := ls.failed[key]
-	next := failure{at: time.Now(), pause: firstPause}
-	if known && next.at.Sub(last.at) < forgetAfter {
-		next.pause = min(2*last.pause, longestPause)
-	}
+	next := ls.failed[key].next()
 	putBounded(ls.failed, key, next, mostFailed)
 	return next.pause
 }
