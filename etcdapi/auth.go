@@ -80,7 +80,7 @@ func (s *server) passOf(ctx context.Context, at access.Point) (dataserver.Pass, 
 	if err != nil {
 		return dataserver.Pass{}, c, err
 	}
-	caller := data.Caller{User: c.Cert}
+	caller := data.Caller{User: c.Cert.User()}
 	if l != nil {
 		caller = l.caller
 		c.Name = l.name

@@ -108,7 +108,8 @@ func (s *server) list(c *client, isJSON bool) *host.EtcdClient {
 		}
 		if c.tls != nil {
 			l.TLS = true
-			l.Certificate, _ = host.CertName(c.tls.VerifiedChains)
+			name, _ := host.CertName(c.tls.VerifiedChains)
+			l.Certificate = name.Text
 		}
 		l.Close = func() { _ = c.Close() }
 		context.AfterFunc(c.open, s.Host.EtcdClients().Add(l))

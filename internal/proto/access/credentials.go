@@ -4,6 +4,20 @@ package access
 
 import "slices"
 
+// A CertName is the name in a client's verified certificate. The zero value means none.
+type CertName struct {
+	Text     string // for Principal.Cert
+	IsCommon bool   // it is the common name, and no alternative name
+}
+
+// User returns the name for etcd's roles. As in etcd, only a common name counts: a host's name is no user.
+func (c CertName) User() string {
+	if !c.IsCommon {
+		return ""
+	}
+	return c.Text
+}
+
 // ForAnyName returns rules for a client that has passed a method with an unknown name. They permit everything that r
 // permits for at least one name. The receiver may be nil.
 func (r *Rules) ForAnyName() *Rules {

@@ -326,7 +326,7 @@ func DenialText(why error) string {
 	if errors.Is(why, ErrNoUser) || errors.Is(why, ErrLapsed) {
 		return head + why.Error() + "; log in as one of etcd's users, with its password or its certificate"
 	}
-	return head + ErrDenied.Error() + `. The user is the login, or else the name in the certificate; ` +
+	return head + ErrDenied.Error() + `. The user is the login, or else the certificate's common name; ` +
 		`see "etcdctl user get" and "etcdctl role get"`
 }
 

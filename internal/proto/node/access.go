@@ -25,7 +25,7 @@ func (m *Machine) HandleUser(id uint64, uid uint32) {
 
 // HandleTLS notes that a connection uses TLS, and the name in the client's certificate, if there is one. Call it before
 // the connection's first HandleInput.
-func (m *Machine) HandleTLS(id uint64, cert string) {
+func (m *Machine) HandleTLS(id uint64, cert access.CertName) {
 	if c := m.conns[id]; c != nil && !c.closing {
 		c.session.HandleTLS(cert)
 	}

@@ -235,7 +235,7 @@ func (m *Machine) perform(now time.Duration, c *conn, fx *Effects) {
 			m.countSession(c)
 			attrs := []evs.Attr{{Key: "session", Value: op.Info.Private}, {Key: "version", Value: version}, {Key: "name", Value: c.session.Proved()}}
 			if cert, secure := c.session.TLS(); secure {
-				attrs = append(attrs, evs.Attr{Key: "certificate", Value: cert})
+				attrs = append(attrs, evs.Attr{Key: "certificate", Value: cert.Text})
 			}
 			fx.Notes = append(fx.Notes, evs.Note{Level: evs.Debug, Text: "client connected", Attrs: attrs})
 		case session.OpJoin:

@@ -28,9 +28,10 @@ func (m *Machine) passOf(c *conn) *dataserver.Pass {
 	}
 	cfg := m.sessions
 	p := c.session.Principal()
+	cert, _ := c.session.TLS()
 	isOperator := p.HasUID && (p.UID == 0 || p.UID == cfg.OwnerUID)
 	c.pass = &dataserver.Pass{
-		Caller:   cmp.Or(c.login, data.Caller{User: cmp.Or(p.Name, p.Cert)}),
+		Caller:   cmp.Or(c.login, data.Caller{User: cmp.Or(p.Name, cert.User())}),
 		Reads:    isOperator || cfg.Rules.Admits(*p, access.Read, data.StoreSpace, cfg.EtcdDemands),
 		Changes:  isOperator || cfg.Rules.Admits(*p, access.Change, data.StoreSpace, cfg.EtcdDemands),
 		OwnGuard: cfg.EtcdDemands.Any(),

@@ -55,7 +55,9 @@ func (m *Machine) sessionStatus(c *conn) SessionStatus {
 		QueuedBytes: c.queue.Bytes(), QueuedMessages: c.queue.Messages(), HighBytes: c.queue.High(), PinnedBytes: c.queue.Pinned(),
 		WrittenBytes: c.queue.Wrote(), Dropped: c.dropped, InputBytes: m.order.Queued(c.id), InputStalled: c.stalled,
 	}
-	s.Cert, s.TLS = c.session.TLS()
+	cert, isSecure := c.session.TLS()
+	s.Cert = cert.Text
+	s.TLS = isSecure
 	if s.QueuedBytes > 0 {
 		s.StalledSince = c.moved
 	}

@@ -15,9 +15,9 @@ import (
 // bytes. Otherwise the access rules do not know the user.
 func (m *Machine) HandleUser(uid uint32) { m.uid, m.hasUID = uid, true }
 
-// HandleTLS says that the client's bytes come through TLS. cert is the name in the client's certificate. It is empty
-// without a certificate or without a name in it. Call HandleTLS before the client's first bytes.
-func (m *Machine) HandleTLS(cert string) { m.secure, m.cert = true, cert }
+// HandleTLS says that the client's bytes come through TLS. cert is the name in the client's certificate, if there
+// is one. Call HandleTLS before the client's first bytes.
+func (m *Machine) HandleTLS(cert access.CertName) { m.secure, m.cert = true, cert }
 
 // RefuseTLS ends a session whose TLS handshake failed. why is the reason for the log. The session writes nothing to the
 // client, because the TLS handshake has sent an alert.
@@ -29,7 +29,7 @@ func (m *Machine) RefuseTLS(now time.Duration, why string, fx *Effects) {
 }
 
 // TLS reports whether the client's bytes come through TLS, and the name in its certificate.
-func (m *Machine) TLS() (cert string, secure bool) { return m.cert, m.secure }
+func (m *Machine) TLS() (cert access.CertName, secure bool) { return m.cert, m.secure }
 
 // exposed reports whether the daemon requires TLS and the client connects over a network without it.
 func (m *Machine) exposed() bool {
@@ -44,7 +44,9 @@ func (m *Machine) Peer() netip.Addr { return m.peer }
 
 // Principal returns the facts about the client that access rules can match.
 func (m *Machine) Principal() *access.Principal {
-	p := &access.Principal{User: m.info.User, Addr: m.peer, Name: m.proved, Cert: m.cert, UID: m.uid, HasUID: m.hasUID}
+	p := &access.Principal{
+		User: m.info.User, Addr: m.peer, Name: m.proved, Cert: m.cert.Text, UID: m.uid, HasUID: m.hasUID,
+	}
 	if m.peer == netip.IPv4Unspecified() {
 		p.Addr = netip.Addr{}
 	}

@@ -246,7 +246,7 @@ func TestTLSOfClients(t *testing.T) {
 		cfg.Rules = &access.Rules{List: []access.Rule{{Points: access.AllPoints, Cert: []access.Pattern{"mal*"}}}}
 		d := &driver{t: t, m: New(cfg, row.peer, 0)}
 		if row.secure {
-			d.m.HandleTLS(row.cert)
+			d.m.HandleTLS(access.CertName{Text: row.cert})
 		}
 		d.feed([]byte(row.in), unlimited)
 		if d.close != row.close || !strings.HasPrefix(string(d.out), row.out) {
@@ -255,8 +255,8 @@ func TestTLSOfClients(t *testing.T) {
 		if row.what == "plain, Evensong protocol" && !strings.Contains(string(d.out), "connect to evensongs://") {
 			t.Errorf("%s: told %q", row.what, d.out)
 		}
-		if cert, secure := d.m.TLS(); cert != row.cert || secure != row.secure {
-			t.Errorf("%s: TLS() = %q, %v", row.what, cert, secure)
+		if cert, secure := d.m.TLS(); cert.Text != row.cert || secure != row.secure {
+			t.Errorf("%s: TLS() = %q, %v", row.what, cert.Text, secure)
 		}
 	}
 

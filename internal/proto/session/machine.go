@@ -197,8 +197,8 @@ type Machine struct {
 	judge  *access.Judge
 	uid    uint32
 	hasUID bool
-	secure bool   // through TLS
-	cert   string // the name in its certificate
+	secure bool // through TLS
+	cert   access.CertName
 
 	// body holds the received part of the body whose header is in small. It is nil until the first byte arrives,
 	// because a complete body can be used without a copy. In the Evensong protocol it holds the hello or frame with its

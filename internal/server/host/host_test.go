@@ -25,6 +25,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"evensong/internal/proto/access"
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/order"
@@ -163,9 +164,9 @@ func (e *echo) HandleUser(id uint64, uid uint32) {
 	e.users = append(e.users, uid)
 }
 
-func (e *echo) HandleTLS(id uint64, cert string) {
+func (e *echo) HandleTLS(id uint64, cert access.CertName) {
 	if e.sessions[id] != nil {
-		e.certs = append(e.certs, cert)
+		e.certs = append(e.certs, cert.Text)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"time"
 
+	"evensong/internal/proto/access"
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
@@ -43,7 +44,7 @@ type Machine interface {
 	HandleUser(id uint64, uid uint32)
 	// HandleTLS reports that a session uses TLS, and the name in the client's certificate if there is one, before its
 	// first HandleInput.
-	HandleTLS(id uint64, cert string)
+	HandleTLS(id uint64, cert access.CertName)
 	// RefuseTLS ends a session whose TLS handshake has failed, before its first HandleInput; why is for users.
 	RefuseTLS(now time.Duration, id uint64, why string, fx *Effects)
 	// HandleInput offers bytes of a session and returns how many the machine accepted. If it did not accept all, the

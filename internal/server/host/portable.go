@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"evensong/internal/proto/access"
 	"evensong/internal/server/transport"
 )
 
@@ -55,7 +56,7 @@ type event struct {
 	err   error
 	local bool
 	nc    net.Conn
-	cert  string
+	cert  access.CertName
 }
 
 func newPortableLoop(c *core, ls []*Listener) (loop, error) {

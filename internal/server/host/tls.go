@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"evensong/internal/proto/access"
 	"evensong/internal/shared/errno"
 )
 
@@ -95,7 +96,7 @@ func (s *tlsSide) server(c net.Conn, config *tls.Config) (*tls.Conn, *gated) {
 
 // handshake runs the server's side of the handshake on c, and returns the name in the client's certificate. It ends
 // with the connection.
-func (s *tlsSide) handshake(c *tls.Conn, g *gated) (cert string, err error) {
+func (s *tlsSide) handshake(c *tls.Conn, g *gated) (cert access.CertName, err error) {
 	s.stats.TLSHandshakes.Add(1)
 	g.enter()
 	err = c.Handshake()
@@ -105,7 +106,7 @@ func (s *tlsSide) handshake(c *tls.Conn, g *gated) (cert string, err error) {
 	}
 	if err != nil {
 		s.stats.TLSFailures.Add(1)
-		return "", err
+		return access.CertName{}, err
 	}
 	return cert, nil
 }
@@ -113,9 +114,9 @@ func (s *tlsSide) handshake(c *tls.Conn, g *gated) (cert string, err error) {
 // CertName returns the name in a client's certificate: its common name, or else the first DNS name or URI among its
 // alternative names; empty if there is no certificate or no name in it. A certificate without a verified authority has
 // no name: a program may accept one, but any client can write any name into it.
-func CertName(verified [][]*x509.Certificate) (string, error) {
+func CertName(verified [][]*x509.Certificate) (access.CertName, error) {
 	if len(verified) == 0 {
-		return "", nil
+		return access.CertName{}, nil
 	}
 	c := verified[0][0] // each chain begins with it
 	name := c.Subject.CommonName
@@ -127,9 +128,10 @@ func CertName(verified [][]*x509.Certificate) (string, error) {
 		name = c.URIs[0].String()
 	}
 	if len(name) > maxCertName {
-		return "", fmt.Errorf("the name in the client's certificate has %d bytes, more than %d", len(name), maxCertName)
+		return access.CertName{}, fmt.Errorf("the name in the client's certificate has %d bytes, more than %d",
+			len(name), maxCertName)
 	}
-	return name, nil
+	return access.CertName{Text: name, IsCommon: c.Subject.CommonName != ""}, nil
 }
 
 // handshakeText explains a failed handshake, with advice.

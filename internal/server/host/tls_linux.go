@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"evensong/internal/proto/access"
 )
 
 // terminal handles TLS for a connection: goroutines with crypto/tls between the client and a pair of sockets. The loop
@@ -25,7 +27,7 @@ type terminal struct {
 	gate   *gated
 	// secured and failed report the result of the handshake to the loop. secured returns when the loop has it; false:
 	// the loop has ended.
-	secured func(cert string) bool
+	secured func(cert access.CertName) bool
 	failed  func(why string)
 	over    atomic.Bool // the loop has closed its end
 }
@@ -53,7 +55,7 @@ func (l *epollLoop) terminate(c *client, config *tls.Config) {
 		return
 	}
 	id := c.id
-	t.secured = func(cert string) bool {
+	t.secured = func(cert access.CertName) bool {
 		told := make(chan struct{})
 		if !l.mail.post(func() {
 			l.m.HandleTLS(id, cert)

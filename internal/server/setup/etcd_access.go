@@ -26,7 +26,7 @@ var (
 // An EtcdClient is the sender of a call.
 type EtcdClient struct {
 	Addr     netip.Addr
-	Cert     string // the name in its verified certificate
+	Cert     access.CertName
 	Name     string // the user whose password it has proved
 	IsInFile bool   // Name is a user of the password file, and not of the store
 	HasUsers bool   // the store has users that can log in
@@ -153,7 +153,7 @@ func (a *EtcdAccess) judge(rules *access.Rules, c EtcdClient, name string, at ac
 	if err != nil || rules.Empty() {
 		return err
 	}
-	j := rules.For(&access.Principal{User: name, Addr: c.Addr, Methods: passed, Name: name, Cert: c.Cert})
+	j := rules.For(&access.Principal{User: name, Addr: c.Addr, Methods: passed, Name: name, Cert: c.Cert.Text})
 	for _, point := range []access.Point{access.Open, at} {
 		switch ok, by := j.May(point, []byte(data.StoreSpace)); {
 		case ok:
