@@ -13,7 +13,7 @@ import (
 // PutTTL sets the value of a key for a time to live. After that time the daemons delete the entry, whether this program
 // runs or not. ttl must be above zero.
 //
-// The entry never ends early. It ends up to about 1 s and 1 % late, and time without a majority of the daemons does not
+// The entry never ends early. It ends up to about 1 s late, and time without a majority of the daemons does not
 // count. Another PutTTL of the key begins a new time. Put and Update make the entry permanent, also in a transaction.
 // To change a value and keep it from becoming permanent, use [TxMap.PutTTL].
 //

@@ -214,7 +214,7 @@ func kvPut() *cobra.Command {
 its input. Text loses its last newline, and binary input keeps all bytes. To keep every byte of any file, use --raw here and
 with get. The map "keys" of the space "etcd" belongs to etcd's clients, and gets each value unchanged.
 
-With --ttl, the daemons delete the key after that time: never early, and up to about 1 s and 1 % late. Time without a
+With --ttl, the daemons delete the key after that time: never early, and up to about 1 s late. Time without a
 majority does not count. Another put with --ttl renews the key, and any other put makes it permanent.`,
 		"  evensong kv put limits/eu '{\"PerSecond\":100}'\n  evensong kv put names/boss Ada\n  evensong kv put files/logo - <logo.png\n  evensong kv put --if-version 0 owners/report alice\n"+
 			"  evensong kv put --ttl 30s online/web1 true",

@@ -163,7 +163,7 @@ func (h *host) performDisk(fx *node.Effects) {
 	for _, job := range fx.Writes {
 		d.writing = &job
 		h.countWrite(&job)
-		took := h.diskDelay + time.Duration(h.w.disks.Int64N(int64(h.diskDelay)))
+		took := h.writeTime()
 		h.soon(took, func() {
 			result := h.write()
 			result.Took = took
@@ -185,6 +185,11 @@ func (h *host) performDisk(fx *node.Effects) {
 	if d.onWork != nil && len(fx.Writes)+len(fx.Snapshots) > 0 {
 		d.onWork()
 	}
+}
+
+// writeTime draws the time of a write that begins now.
+func (h *host) writeTime() time.Duration {
+	return max(h.diskHangsUntil-h.w.now, 0) + h.diskDelay + time.Duration(h.w.disks.Int64N(int64(h.diskDelay)))
 }
 
 // snapshotTime draws a time in which up to hundreds of writes can end.

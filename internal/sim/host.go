@@ -65,6 +65,8 @@ type host struct {
 	diskDelay  time.Duration
 	diskFails  bool
 
+	diskHangsUntil time.Duration // writes of the data that begin before end after it
+
 	// file is the daemon's configuration file. A script or fault may change it while the daemon runs.
 	file   file
 	unread bool // it changed while the process did not run

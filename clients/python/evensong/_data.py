@@ -266,7 +266,7 @@ class Data:
         means that the key does not exist. Otherwise the outcome of the DataError is "conflict".
 
         With ttl, in seconds or as a timedelta, the daemons delete the entry after that time: never early, and up to
-        about 1 s and 1 % late. Time without a majority does not count. Another put with ttl renews the entry. Any other
+        about 1 s late. Time without a majority does not count. Another put with ttl renews the entry. Any other
         put or update makes it permanent."""
         return int(self._ask(do="put", map=map, key=key, version=version, **_stored(value), **_ttl(ttl))["version"])
 

@@ -7,44 +7,102 @@ import (
 	"time"
 )
 
-// The state has a clock of its own, so that leases end at one position for all daemons. Only ticks move it. A daemon
-// proposes a tick when TickTime has passed since it applied the last one. So the clock is never ahead of the fastest
-// daemon's clock, and it stands still while updates do not commit.
+// The state has a clock of its own, so that leases end at one position for all daemons. Only ticks move it, and it
+// stands still while updates do not commit. Package dataserver decides when a tick is due.
+//
+// A tick can be under way when a lease begins. So the lease counts from the highest time that the next tick can give
+// the clock: the clock plus the stride. Before rules 4, each tick moves the clock by TickTime, which is the stride.
+// With rules 4, a tick names its step, and how long commits take. The stride grows with that time, so that the clock
+// can keep up with slow commits.
 
 const (
-	// TickTime is the step of the clock.
+	// TickTime is the usual step of the clock.
 	TickTime   = 500 * time.Millisecond
 	tickMillis = uint64(TickTime / time.Millisecond)
+	// With rules 4, the stride has leastStride milliseconds and strideCommits commits: the tick's own one, that of the
+	// tick before it, and a spare one.
+	leastStride   = tickMillis * 3 / 2
+	strideCommits = 3
+	// maxCommitMillis bounds the time of a commit in a tick.
+	maxCommitMillis = 10_000
 	// tickEntries bounds the entries that one tick ends, because other updates wait meanwhile. The entries of one
 	// lease end together.
 	tickEntries = 1000
 )
 
-// Clock describes the clock of the state.
+// Clock describes the clock of the state. Its times are milliseconds.
 type Clock struct {
-	Now     uint64 // milliseconds
-	Leases  bool   // leases or exact imports exist, so the clock needs ticks
-	Overdue bool   // leases are due that the last tick has left for the next one
+	Now    uint64
+	Leases bool   // leases or exact imports exist, so the clock needs ticks
+	Due    uint64 // the first deadline of a lease; zero: there is none
+	Commit uint64 // see Tick
+	// Lag is how far the clock may lag behind the time that the daemons have counted. They count no further time.
+	Lag uint64
 }
+
+// IsOverdue reports whether leases are due that the last tick has left for the next one.
+func (c Clock) IsOverdue() bool { return c.Due != 0 && c.Due <= c.Now }
 
 // Clock returns the clock of the state.
 func (s *State) Clock() Clock {
-	_, due := s.firstDue()
-	return Clock{Now: s.clock, Leases: s.needsTicks(), Overdue: due}
+	return Clock{Now: s.clock, Leases: s.needsTicks(), Due: s.firstDeadline(), Commit: s.commitMillis, Lag: s.lag()}
 }
 
 func (s *State) needsTicks() bool { return s.due.count > 0 || len(s.stagings) > 0 }
 
-// AppendTick appends a tick of a daemon. It moves the clock if that still shows seen, so duplicates do no harm. Each
-// tick ends some leases that are due. With rules 1 it changes nothing.
+// stride returns the longest step of the next tick.
+func (s *State) stride() uint64 {
+	if s.rules < 4 {
+		return tickMillis
+	}
+	return leastStride + strideCommits*s.commitMillis
+}
+
+// lag returns Clock.Lag. Before rules 4, the next tick can be due while one is under way.
+func (s *State) lag() uint64 {
+	if s.rules < 4 {
+		return 2 * tickMillis
+	}
+	return s.stride()
+}
+
+// deadline returns the end of a time to live that begins with the present update.
+func (s *State) deadline(ttl uint64) uint64 {
+	s.leasesFrom = s.clock + s.stride()
+	return s.leasesFrom + ttl
+}
+
+// A Tick moves the clock if that still shows Seen, so duplicates do no harm. Each tick ends some leases that are due.
+// Its times are milliseconds.
+type Tick struct {
+	Daemon, Seen uint64
+	Step         uint64 // the stride bounds it
+	Commit       uint64 // how long the commit of a tick takes at present
+}
+
+// Append appends the tick. It needs rules 4.
+func (t Tick) Append(b []byte) []byte {
+	return appendNumbers(b, verbTimedTick, t.Daemon, t.Seen, t.Step, t.Commit)
+}
+
+// AppendTick appends a Tick with the step TickTime, for all rules. With rules 1 it changes nothing.
 func AppendTick(b []byte, daemon, seen uint64) []byte {
 	return appendNumbers(b, verbTick, daemon, seen)
 }
 
+// tickOf returns the tick in an update.
+func tickOf(u *update) Tick {
+	if u.verb == verbTick {
+		return Tick{Daemon: u.id, Seen: u.version, Step: tickMillis}
+	}
+	return Tick{Daemon: u.id, Seen: u.version, Step: u.number, Commit: u.confirmed}
+}
+
 // tick applies a tick, and reports whether it has changed anything.
-func (s *State) tick(seen uint64) (changed bool) {
-	if seen == s.clock && s.needsTicks() {
-		s.clock += tickMillis
+func (s *State) tick(t Tick) (changed bool) {
+	if t.Seen == s.clock && t.Step > 0 && s.needsTicks() {
+		s.clock += min(t.Step, s.stride())
+		s.commitMillis = min(t.Commit, maxCommitMillis)
 		s.dropStagings(func(g *staging) bool { return g.deadline <= s.clock })
 		changed = true
 	}
@@ -76,4 +134,12 @@ func (s *State) firstDue() (r leaseRef, due bool) {
 		return false
 	})
 	return r, due
+}
+
+// firstDeadline returns the earliest deadline of a lease; zero: there is no lease.
+func (s *State) firstDeadline() uint64 {
+	if s.due.count == 0 {
+		return 0
+	}
+	return binary.BigEndian.Uint64(s.due.leaves[0].key(0))
 }

@@ -108,6 +108,7 @@ type Applied struct {
 	Unlisted *Range       // the update has deleted this range, with too many keys for Changes
 	Result   *Result      // of an update of the store, when it is applied for the first time
 	Ticker   uint64       // the daemon whose tick has moved the clock, or has ended leases
+	Begun    uint64       // the clock from which leases count that the update has begun or renewed; zero: there are none
 	Clock    uint64       // of a keepalive
 	Owner    Owner        // the owner that has got a session, has sent a keepalive, or is lost
 	Report   Report       // of a daemon
@@ -158,10 +159,12 @@ type State struct {
 	locks         Locks
 	sessionLease  SessionLease // zero: the shortest one
 
-	clock     uint64     // in milliseconds: see clock.go
-	lastLease leaseID    // the newest one
-	due       entries    // the leases of all spaces: see leases.go
-	detached  []leaseRef // leases that the present update may leave without entries
+	clock        uint64     // in milliseconds: see clock.go
+	commitMillis uint64     // see Tick.Commit
+	leasesFrom   uint64     // see Applied.Begun
+	lastLease    leaseID    // the newest one
+	due          entries    // the leases of all spaces: see leases.go
+	detached     []leaseRef // leases that the present update may leave without entries
 
 	store    *Store     // nil: it has not begun
 	stagings []*staging // exact imports under way, the oldest first
@@ -245,6 +248,7 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 		s.changes = nil
 	}
 	s.changes, s.unlisted = s.changes[:0], nil
+	s.leasesFrom = 0
 	if s.store != nil {
 		s.trimHistory()
 	}
@@ -256,7 +260,11 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	if len(s.detached) > 0 {
 		s.dropUnusedLeases()
 	}
+	if s.commitMillis != 0 && !s.needsTicks() { // without ticks, it would become stale
+		s.commitMillis = 0
+	}
 	a.Changes, a.Unlisted = s.changes, s.unlisted
+	a.Begun = s.leasesFrom
 	switch { // these texts are no part of the state or its sum
 	case a.Answer.Outcome == Full && a.Answer.Value == nil:
 		a.Answer.Value = s.whyFull(&u)
@@ -301,8 +309,8 @@ func (s *State) apply(u *update, a *Applied) {
 		s.settle(u.id)
 	case verbRaise:
 		s.raise(u.id)
-	case verbTick:
-		if s.tick(u.version) {
+	case verbTick, verbTimedTick:
+		if s.tick(tickOf(u)) {
 			a.Ticker = u.id
 		}
 	case verbPort:

@@ -90,9 +90,6 @@ func (s *State) grant(sp *space, ttl uint64) leaseID {
 	return s.lastLease
 }
 
-// deadline returns the end of a time to live that begins now. The next tick can come at once, so it does not count.
-func (s *State) deadline(ttl uint64) uint64 { return s.clock + tickMillis + ttl }
-
 func (s *State) addLease(sp *space, id leaseID, l lease) {
 	row := [leaseBytes]byte{16: flags(l.granted)}
 	binary.BigEndian.PutUint64(row[:], l.ttl)
@@ -207,7 +204,7 @@ func (s *State) endLease(sp *space, id leaseID) (n int) {
 	return n
 }
 
-// TTL returns how long an entry of a map lives at least, rounded up to a tick; zero: it has no time to live.
+// TTL returns the time that an entry of a map has left, rounded up to a stride; zero: it has no time to live.
 func (s *State) TTL(space, object, key string) time.Duration {
 	o := s.named(space, object)
 	if o == nil || o.space.leases.count == 0 {

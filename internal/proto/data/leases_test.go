@@ -43,11 +43,11 @@ func advanceClock(s *State, d time.Duration) (changes []int) {
 func TestTickIsBounded(t *testing.T) {
 	s, _ := withLeases(2500, time.Second)
 	changes := advanceClock(s, time.Second+TickTime)
-	for s.Clock().Overdue {
+	for s.Clock().IsOverdue() {
 		changes = append(changes, len(s.Apply(AppendTick(nil, 1, math.MaxUint64)).Changes))
 	}
 	want := []int{0, 0, 1000, 1000, 500}
-	if !slices.Equal(changes, want) || s.Clock() != (Clock{Now: 1500}) || s.Bytes() != 0 {
+	if !slices.Equal(changes, want) || s.Clock() != (Clock{Now: 1500, Lag: 1000}) || s.Bytes() != 0 {
 		t.Errorf("TTL: ticks ended %v entries, want %v; %+v, %d bytes are left", changes, want, s.Clock(), s.Bytes())
 	}
 }

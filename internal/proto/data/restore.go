@@ -31,6 +31,9 @@ func Restore(pieces [][]byte) (*State, error) {
 		r.sessionLease(s)
 		s.ceiling, s.clock, s.lastLease = int(r.uvarint()), r.uvarint(), leaseID(r.uvarint())
 	}
+	if s.rules >= 4 {
+		s.commitMillis = min(r.uvarint(), maxCommitMillis)
+	}
 	s.unsummed = cursor{r.string(), r.string(), r.string()}
 	for range r.count() {
 		s.owners[Owner(r.uvarint())] = &owner{aliveAt: r.uvarint()}

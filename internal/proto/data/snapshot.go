@@ -25,6 +25,9 @@ func (s *State) Snapshot() [][]byte {
 		w.uint64(s.clock)
 		w.uint64(uint64(s.lastLease))
 	}
+	if s.rules >= 4 {
+		w.uint64(s.commitMillis)
+	}
 	w.string(s.unsummed.space)
 	w.string(s.unsummed.object)
 	w.string(s.unsummed.key)

@@ -21,8 +21,9 @@ type LeaseInfo struct {
 // Lease returns a lease.
 func (s *State) Lease(id int64) LeaseInfo {
 	l := s.store.keys.space.lease(leaseID(id))
-	left := max(l.deadline, s.clock+tickMillis) - s.clock - tickMillis // the next tick can come at once
-	left = min(left, max(l.ttl, 1)-1)                                  // and some time has passed since the renewal
+	counted := s.clock + s.lag() // the daemons may have counted this time already
+	left := max(l.deadline, counted) - counted
+	left = min(left, max(l.ttl, 1)-1) // and some time has passed since the renewal
 	return LeaseInfo{ID: id, TTL: time.Duration(l.ttl) * time.Millisecond, Left: time.Duration(left) * time.Millisecond}
 }
 

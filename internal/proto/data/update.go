@@ -26,6 +26,7 @@ import (
 //	lease   verb 1 · milliseconds 8         the length of the lease of sessions: see sessions_lease.go
 //	settle  verb 1 · since 8                longer leases from before have run out
 //	tick    verb 1 · daemon 8 · seen 8      moves the clock of leases: see clock.go
+//	timed   verb 1 · daemon 8 · seen 8 · step 8 · commit 8      a tick of rules 4
 //	port    verb 1 · daemon · URL · guarded 1   a port for etcd's clients: see store.go
 //	others  verb 1 · client 8 · number 8 · confirmed 8 · space · object · arguments
 //	        space, object: length 1, bytes
@@ -74,6 +75,7 @@ const (
 	verbStore
 	verbExact
 	verbAs
+	verbTimedTick
 
 	verbInvalid verb = 255 // an operation whose arguments are malformed; never sent
 )
@@ -98,10 +100,15 @@ func (v verb) needsRules() uint64 {
 		return 2
 	case verbExact:
 		return 3
+	case verbTimedTick:
+		return 4
 	default:
 		return 1
 	}
 }
+
+// isUnbounded reports whether the verb can remove any number of keys.
+func (v verb) isUnbounded() bool { return v == verbTick || v == verbTimedTick || v == verbExact }
 
 // deletes reports whether the verb makes nothing.
 func (v verb) deletes() bool { return v == verbDelete || v == verbRemove || v == verbDrop }
@@ -110,8 +117,8 @@ type update struct {
 	verb          verb
 	id            uint64 // the only number of a verb; attach, keepalive, lost: owner; sum, tick: daemon
 	client        Registration
-	number        uint64 // sum: the sum
-	confirmed     uint64 // the client has the answers up to this number
+	number        uint64 // sum: the sum; timed: step
+	confirmed     uint64 // the client has the answers up to this number; timed: commit
 	space, object []byte
 	delta         int64
 	key           []byte
@@ -240,6 +247,9 @@ func (u *update) parse(b []byte) error {
 		u.client, u.id = Registration(r.Uint64()), r.Uint64()
 	case verbKeepalive, verbLost, verbTick:
 		u.id, u.version = r.Uint64(), r.Uint64()
+	case verbTimedTick:
+		u.id, u.version = r.Uint64(), r.Uint64()
+		u.number, u.confirmed = r.Uint64(), r.Uint64()
 	case verbPart:
 		u.client, u.version = Registration(r.Uint64()), r.Uint64()
 	case verbPort:
@@ -315,7 +325,7 @@ func IsUpkeep(update []byte) bool {
 func Work(update []byte) int {
 	const unbounded = MaxChecks + MaxWrites + 1
 	_, update = splitCaller(update)
-	if len(update) > 0 && (verb(update[0]) == verbTick || verb(update[0]) == verbExact) {
+	if len(update) > 0 && verb(update[0]).isUnbounded() {
 		return unbounded
 	}
 	if len(update) == 0 || verb(update[0]) != verbTransact && verb(update[0]) != verbStore {

@@ -130,6 +130,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	switch in.Kind {
 	case InputEntries:
 		m.fanOut = 0
+		m.countTime(in.Now)
 		for rest := in.Entries; len(rest) > 0; {
 			n := m.state.Preload(rest)
 			for _, e := range rest[:n] {
@@ -297,8 +298,8 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	if a.Unlisted != nil {
 		m.copyAgain(fx, func(c *copying) bool { return c.overlaps(a.Unlisted) })
 	}
-	if a.Ticker != 0 {
-		m.observeTick(now, a.Ticker)
+	if a.Ticker != 0 || a.Begun != 0 {
+		m.observeClock(now, &a)
 	}
 	if a.Answer.Outcome == data.Invalid && data.NeedsRules(entry) > m.state.Rules() {
 		a.Answer.Value = []byte(whyNoRules(m.gateway.noUpgrade))

@@ -11,64 +11,125 @@ import (
 
 // While entries have a time to live, the daemons move the clock of the state with ticks. The sender of the last
 // effective tick proposes the next one. The others wait a little longer, so usually only one daemon sends ticks.
+//
+// Each daemon counts the time that the clock may show, from an origin on its own clock. So the commit of a tick costs
+// no time, and neither does another sender. The origin moves only for these reasons:
+//
+//   - A lease begins. It counts from a time on the clock, and the daemon must not have counted more. With rules 4 that
+//     time allows for the commit of a tick. With older rules, a lease that begins beside a tick costs up to a commit.
+//   - Updates do not commit, or the clock lags by more than data.Clock.Lag. That time does not count.
+//   - Another daemon has counted more.
 
 const (
 	// standbyTime is how much longer the other daemons wait at least. Each adds up to as much again.
 	standbyTime = 100 * time.Millisecond
+	// shortestStep is the least time between two ticks with rules 4, which aim at the first deadline.
+	shortestStep = data.TickTime / 2
+	// commitDecay is the number of ticks in which the estimate of a commit falls to about a third.
+	commitDecay = 8
 	// noClock is a time that the clock never shows. A tick with it only ends leases that are due.
 	noClock = math.MaxUint64
 )
 
 // ticking proposes the ticks of one daemon.
 type ticking struct {
-	running  bool          // the state has leases, and the times below are valid
-	clock    uint64        // of the state
-	movedAt  time.Duration // when this daemon has first seen that clock
-	tickedAt time.Duration // when it has seen the last tick that changed anything
-	leads    bool          // that tick was its own
-	retry    time.Duration // its own tick is under way until then
-	due      time.Duration // of its next tick; zero: none
+	running   bool          // the state has leases, and the times below are valid
+	origin    time.Duration // the clock may show the time that has passed since then
+	countedAt time.Duration // the last call of countTime
+	commits   bool          // updates have committed since then
+	clock     uint64        // of the state after the last tick
+	leads     bool          // the last tick that changed anything was this daemon's
+	sentAt    time.Duration // when this daemon first proposed to move that clock; zero: it has not
+	took      time.Duration // from then until the clock moved, the last time
+	commit    time.Duration // the shorter one of the last two such times: a single pause is no slow commit
+	retry     time.Duration // its own tick is under way until then
+	due       time.Duration // of its next tick; zero: none
 }
 
-// observeTick notes a tick that has changed the state.
-func (m *Machine) observeTick(now time.Duration, daemon uint64) {
+func millis(n uint64) time.Duration {
+	return time.Duration(min(n, uint64(data.MaxTTL/time.Millisecond))) * time.Millisecond
+}
+
+// countTime brings the origin up to date, and returns the clock of the state.
+func (m *Machine) countTime(now time.Duration) (c data.Clock) {
 	t := &m.ticks
-	t.tickedAt, t.leads, t.retry = now, daemon == uint64(m.leases.owner), 0
+	if m.state != nil {
+		c = m.state.Clock()
+	}
+	shown := now - millis(c.Now) // the origin at which the clock has no lag
+	if !t.running {
+		*t = ticking{origin: shown, clock: c.Now, leads: t.leads}
+	} else if !t.commits {
+		t.origin += now - t.countedAt
+		t.sentAt = 0
+	}
+	t.origin = min(max(t.origin, shown-millis(c.Lag)), shown)
+	t.running = c.Leases
+	t.countedAt = now
+	t.commits = m.status.Commits
+	return c
+}
+
+// observeClock notes a lease that has begun, or a tick that has changed the state.
+func (m *Machine) observeClock(now time.Duration, a *data.Applied) {
+	t := &m.ticks
+	if a.Begun != 0 {
+		t.origin = max(t.origin, now-millis(a.Begun))
+		return
+	}
+	t.leads = a.Ticker == uint64(m.leases.owner)
+	t.retry = 0
+	c := m.state.Clock()
+	if c.Now == t.clock {
+		return
+	}
+	took := time.Duration(0)
+	if t.sentAt != 0 {
+		took = min(now-t.sentAt, millis(c.Lag))
+	}
+	t.commit, t.took = min(took, t.took), took
+	t.clock, t.sentAt = c.Now, 0
 }
 
 // proposeTick sends a tick if the state needs one, and it is time.
 func (m *Machine) proposeTick(now time.Duration, fx *Effects) {
 	t := &m.ticks
+	c := m.countTime(now)
 	t.due = 0
-	var c data.Clock
-	if m.state != nil {
-		c = m.state.Clock()
-	}
-	if !t.running || c.Now != t.clock {
-		t.clock, t.movedAt, t.tickedAt, t.retry = c.Now, now, now, 0
-	}
-	t.running = c.Leases
-	if !t.running || !m.status.Commits {
+	if !t.running || !t.commits {
 		return
 	}
-	next := t.movedAt + data.TickTime
+	isTimed := m.state.Rules() >= 4
+	step := data.TickTime
+	if isTimed && c.Due > c.Now {
+		step = min(max(millis(c.Due-c.Now), shortestStep), step)
+	}
+	shownAt := t.origin + millis(c.Now)
+	roundTrip := 2 * millis(c.Commit)
 	switch {
 	case !t.leads:
-		t.due = t.tickedAt + data.TickTime + standbyTime + time.Duration(uint64(m.leases.owner)%uint64(standbyTime))
-	case c.Overdue:
+		t.due = shownAt + step + roundTrip + standbyTime + time.Duration(uint64(m.leases.owner)%uint64(standbyTime))
+	case c.IsOverdue():
 		t.due = now
 	default:
-		t.due = next
+		t.due = shownAt + step
 	}
 	t.due = max(t.due, t.retry)
 	if now < t.due {
 		return
 	}
-	seen := c.Now
-	if now < next {
-		seen = noClock
+	tick := data.Tick{Daemon: uint64(m.leases.owner), Seen: c.Now, Step: uint64((now - shownAt).Milliseconds())}
+	tick.Commit = max(uint64(t.commit.Milliseconds()), c.Commit*(commitDecay-1)/commitDecay)
+	if now < shownAt+step {
+		tick.Seen = noClock
+	} else if t.sentAt == 0 {
+		t.sentAt = now
 	}
-	fx.Updates = append(fx.Updates, data.AppendTick(nil, uint64(m.leases.owner), seen))
-	t.retry = now + data.TickTime
+	if isTimed {
+		fx.Updates = append(fx.Updates, tick.Append(nil))
+	} else {
+		fx.Updates = append(fx.Updates, data.AppendTick(nil, tick.Daemon, tick.Seen))
+	}
+	t.retry = now + data.TickTime + roundTrip
 	t.due = t.retry
 }

@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"testing"
+	"time"
+
+	"evensong/internal/proto/data"
+)
+
+// ticker is a daemon whose updates commit when the test says so.
+type ticker struct {
+	*Machine
+	now      time.Duration
+	put      data.Operation
+	underWay [][]byte
+}
+
+// newTicker returns a daemon whose clock has run for 2 s, because of a long time to live.
+func newTicker(rules uint64) *ticker {
+	w := &ticker{Machine: New(1 << 32), now: time.Second}
+	w.setCommits(true)
+	w.apply(data.AppendRules(nil, rules), data.AppendRegister(nil, 1))
+	w.put = data.Operation{Client: w.state.Registration(1), Space: "main"}
+	w.putTTL("long", time.Hour)
+	w.run(2 * time.Second)
+	return w
+}
+
+func (w *ticker) input(in Input) {
+	var fx Effects
+	in.Now = w.now
+	w.HandleInput(&in, &fx)
+	w.underWay = append(w.underWay, fx.Updates...)
+}
+
+func (w *ticker) setCommits(commits bool) {
+	w.input(Input{Kind: InputStatus, Status: Status{Commits: commits}, Epoch: 1000})
+}
+
+func (w *ticker) apply(updates ...[]byte) { w.input(Input{Kind: InputEntries, Entries: updates}) }
+
+func (w *ticker) putTTL(key string, ttl time.Duration) {
+	w.put.Number++
+	write := data.Write{Do: data.WriteExpiring, Kind: data.Map, Object: "m", Key: key, TTL: ttl}
+	w.apply(w.put.AppendTransact(nil, nil, []data.Write{write}))
+}
+
+// pass lets time pass, and commits nothing.
+func (w *ticker) pass(d time.Duration) {
+	w.now += d
+	w.input(Input{Kind: InputTime})
+}
+
+// run lets time pass. Each update commits within 10 ms.
+func (w *ticker) run(d time.Duration) {
+	for end := w.now + d; w.now < end; {
+		updates := w.underWay
+		w.underWay = nil
+		w.apply(updates...)
+		w.pass(10 * time.Millisecond)
+	}
+}
+
+// wantLife runs until the entry "k" has ended.
+func (w *ticker) wantLife(t *testing.T, least, most time.Duration) {
+	t.Helper()
+	start := w.now
+	for w.state.TTL("main", "m", "k") > 0 && w.now-start <= most {
+		w.run(10 * time.Millisecond)
+	}
+	if life := w.now - start; life < least || life > most {
+		t.Errorf("rules %d: DATA-11: the entry has lived for %v, want %v to %v", w.state.Rules(), life, least, most)
+	}
+}
+
+// A put can commit just before a tick that has waited through an outage. The entry ends neither early nor late.
+func TestPutBesideLateTick(t *testing.T) {
+	for rules := uint64(2); rules <= data.Rules; rules++ {
+		for _, isBefore := range []bool{true, false} {
+			w := newTicker(rules)
+			w.pass(data.TickTime)
+			w.pass(time.Minute)
+			if !isBefore {
+				w.run(time.Second)
+			}
+			w.putTTL("k", 2*time.Second)
+			w.wantLife(t, 2*time.Second, 3*time.Second)
+		}
+	}
+}
+
+// Short outages add up to no time, and the time between them counts fully.
+func TestRepeatedOutages(t *testing.T) {
+	for rules := uint64(2); rules <= data.Rules; rules++ {
+		w := newTicker(rules)
+		w.putTTL("k", 10*time.Second)
+		for range 20 {
+			w.run(300 * time.Millisecond)
+			w.setCommits(false)
+			w.pass(time.Second)
+			w.setCommits(true)
+		}
+		w.wantLife(t, 4*time.Second, 5*time.Second)
+	}
+}

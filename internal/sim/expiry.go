@@ -1,0 +1,240 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/dataserver"
+)
+
+// These schedules check how long times to live last, with slow disks, distant hosts and one fault at a time. Probes
+// are puts that measure the time of a commit, and the time for which a fault delays updates.
+
+const (
+	// A mortal ends at most 1 s and so many commits late. As much of an outage may count.
+	fewCommits = 4
+	// longestLife bounds the times to live.
+	longestLife = 30 * time.Second
+	outageTime  = 60 * time.Second
+	// probePause is the longest time between two probes.
+	probePause = 500 * time.Millisecond
+)
+
+// timing is one of these schedules.
+type timing struct {
+	*expiry
+	renews    bool                     // each probe renews an entry with a time to live
+	probes    map[uint64]time.Duration // when those without a reply were sent
+	commit    time.Duration            // the longest time of a probe without faults
+	disturbed time.Duration            // the last fault, or change of a ring. It is in the future during an outage
+	answered  time.Duration            // when the newest probe that has succeeded was sent
+	resumed   time.Duration            // when updates began to commit after the last fault
+	installs  int                      // Counters.Installs at the last look
+}
+
+// RunExpiry runs one schedule. It returns how many entries and leases have ended.
+func RunExpiry(seed uint64) (ended int, bad string) {
+	r := rand.New(rand.NewPCG(seed, 0x772))
+	w := newSlowWorld(seed, r)
+	x := &timing{expiry: newExpiry(w, r), probes: map[uint64]time.Duration{}}
+	w.replied = x.takeReply
+	x.probe()
+	x.judge()
+	for x.commit == 0 && w.failure == nil {
+		w.runUntil(w.now + time.Second)
+		if w.now > time.Minute {
+			w.fail("DATA-1", "no update commits")
+		}
+	}
+	if w.failure != nil {
+		return x.result()
+	}
+	x.plan()
+	lives := func(e *mortal) bool { return e.version != 0 && !e.ended }
+	w.runUntil(w.now + longestLife/2)
+	for end := w.now + 5*outageTime; w.failure == nil && slices.ContainsFunc(x.mortals, lives); {
+		w.runUntil(w.now + time.Second)
+		if w.now > end {
+			w.fail("DATA-11", "entries or leases never end")
+		}
+	}
+	return x.result()
+}
+
+// newSlowWorld returns a cluster whose commits take from a millisecond to more than a second.
+func newSlowWorld(seed uint64, r *rand.Rand) *World {
+	w := newWorld(seed)
+	w.forgetful = true
+	w.stalls = 0
+	w.dataLog = 1000 + r.IntN(10000)
+	w.ring = ringDefaults(time.Second)
+	distance := []time.Duration{time.Millisecond, 5 * time.Millisecond, 40 * time.Millisecond}[r.IntN(3)]
+	sync := []time.Duration{1, 10, 50, 150, 400}[r.IntN(5)] * time.Millisecond
+	n := []int{1, 3, 3, 3, 4}[r.IntN(5)]
+	w.net = newNetwork(n, Quality{Delay: distance, Jitter: distance / 4})
+	for i := range n {
+		h := w.addHost("d"+strconv.Itoa(i), true)
+		h.data.durable = true
+		h.diskDelay = sync
+		w.after(0, h.start)
+		if i < 3 {
+			w.voters = append(w.voters, h.name)
+		}
+	}
+	return w
+}
+
+// hasOldRules reports whether the clock of the data moves only in steps of data.TickTime.
+func (x *timing) hasOldRules() bool { return compiled != nil || x.w.hosts[0].chosen != 0 }
+
+// plan plans puts, leases, renewals and faults.
+func (x *timing) plan() {
+	w := x.w
+	x.renews = !x.hasOldRules() || x.r.IntN(4) == 0
+	for _, h := range w.hosts {
+		h.call(&dataserver.Call{Do: dataserver.CallStatus, Port: data.Port{URL: h.name}}, func() {})
+	}
+	x.put(x.someHost(), longestLife)
+	for range 4 {
+		ttl := time.Millisecond + x.delay(longestLife>>x.r.IntN(6)).Truncate(time.Millisecond)
+		w.after(x.delay(longestLife/3), func() { x.put(x.someHost(), ttl) })
+	}
+	w.after(x.delay(longestLife/6), func() {
+		e := x.grant(x.someHost(), 10*time.Second)
+		for range 3 {
+			w.after(x.delay(e.ttl), func() { x.renew(x.someHost(), e) })
+		}
+	})
+	w.after(x.delay(longestLife/3), func() { x.disturb(x.r.IntN(4)) })
+}
+
+// disturb lets some faults happen, one after the other. Those of a single daemon change the sender of the ticks.
+func (x *timing) disturb(faults int) {
+	if faults == 0 {
+		return
+	}
+	w, h := x.w, x.someHost()
+	length := x.delay(3 * time.Second)
+	switch kind := x.r.IntN(8); {
+	case kind < 3:
+		length = outageTime
+		x.beginOutage(kind)
+	case kind < 6:
+		w.pauseFor(h, length)
+	default:
+		x.restart(h, length)
+	}
+	x.noteFault()
+	w.after(length, x.noteFault)
+	w.after(length+x.delay(5*time.Second), func() { x.disturb(faults - 1) })
+}
+
+// restart restarts a daemon. If there is no other one, the time since the last tick is lost.
+func (x *timing) restart(h *host, after time.Duration) {
+	x.w.restart(h, after)
+	if len(x.w.hosts) > 1 {
+		return
+	}
+	for _, e := range x.mortals {
+		e.excused += data.TickTime
+	}
+}
+
+// beginOutage stops all commits: by cuts, by disks that hang, or by a pause of all daemons. A tick can be under way.
+func (x *timing) beginOutage(kind int) {
+	w := x.w
+	switch {
+	case kind == 0 && len(w.hosts) > 1:
+		w.net.partition(w.now, []int{0, 1, 2, 3})
+		w.after(outageTime, func() { w.net.heal(w.now) })
+	case kind == 1:
+		for _, h := range w.hosts {
+			h.diskHangsUntil = w.now + outageTime
+		}
+	default:
+		for _, h := range w.hosts {
+			w.pauseFor(h, outageTime)
+		}
+	}
+	x.disturbed = w.now + outageTime
+	for _, e := range x.mortals {
+		if e.version != 0 && e.earliest > w.now+x.tolerance() {
+			e.earliest += outageTime - x.tolerance()
+		}
+	}
+}
+
+// noteFault excuses the time until an update commits again.
+func (x *timing) noteFault() {
+	x.disturbed = max(x.disturbed, x.w.now)
+	for _, h := range x.w.hosts {
+		x.sendProbe(h)
+	}
+}
+
+func (x *timing) probe() {
+	x.sendProbe(x.someHost())
+	x.w.after(x.delay(probePause), x.probe)
+}
+
+func (x *timing) sendProbe(h *host) {
+	if x.w.now < x.disturbed {
+		return
+	}
+	q := &datajson.Request{Do: datajson.DoPut, Map: "probes", Key: "k", Bytes: []byte{}}
+	if x.renews {
+		q.TTL = new(datajson.SecondsOf(time.Hour))
+	}
+	x.probes[h.request(q)] = x.w.now
+}
+
+func (x *timing) takeReply(reply *dataserver.JSONReply) {
+	sent, isProbe := x.probes[reply.To]
+	delete(x.probes, reply.To)
+	a, err := datajson.ParseAnswer(reply.Body)
+	if !isProbe || err != nil || a.Outcome != datajson.Done {
+		return
+	}
+	if x.isDisturbed() {
+		x.resumed = x.w.now
+	}
+	if sent > x.resumed { // an earlier probe may have waited for a registration
+		x.commit = max(x.commit, x.w.now-sent)
+	}
+	x.answered = max(x.answered, sent)
+}
+
+func (x *timing) isDisturbed() bool { return x.answered < x.disturbed }
+
+// tolerance is how late a mortal may end.
+func (x *timing) tolerance() time.Duration { return time.Second + fewCommits*x.commit + 2*lookPause }
+
+// judge fails if a mortal lives too long. The time of the world is that of the slowest clock.
+func (x *timing) judge() {
+	w := x.w
+	if w.stats.Installs != x.installs {
+		x.installs = w.stats.Installs
+		x.noteFault()
+	}
+	// Under older rules, each put or renewal can cost a commit, and the clock cannot keep up with commits above a tick.
+	keepsUp := !x.hasOldRules() || (!x.renews && x.commit < data.TickTime)
+	for _, e := range x.mortals {
+		if e.version == 0 || e.ended {
+			continue
+		}
+		if x.isDisturbed() {
+			e.excused += lookPause
+		}
+		late := w.now - e.begun - e.ttl - e.excused
+		if keepsUp && !e.renewing && late > x.tolerance() {
+			w.fail(e.rule(), "%s is %v late, beside %v of faults; a commit takes at most %v", e, late, e.excused, x.commit)
+		}
+	}
+	w.after(lookPause, x.judge)
+}

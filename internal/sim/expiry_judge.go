@@ -1,0 +1,197 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"math/rand/v2"
+	"strconv"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/node"
+)
+
+// lookPause is the time between two looks at the states.
+const lookPause = 10 * time.Millisecond
+
+// A mortal is an entry with a time to live, or a lease of the store.
+type mortal struct {
+	key      string
+	lease    int64 // zero: it is an entry
+	ttl      time.Duration
+	earliest time.Duration // by the fastest clock, its time is over then
+	epoch    data.Epoch    // of the first state that had it
+	version  uint64        // a state had it at this position; zero: none has had it
+	begun    time.Duration // when its put or its last renewal had committed
+	excused  time.Duration // since then: time in which faults have delayed updates
+	renewing bool          // a renewal has no answer
+	ended    bool
+}
+
+// expiry checks at all daemons that no mortal ends early: DATA-11 and DATA-16.
+type expiry struct {
+	w       *World
+	r       *rand.Rand
+	fastest int64 // rate of the fastest clock, as host.rate
+	mortals []*mortal
+}
+
+// newExpiry gives the hosts clocks of different rates. In some schedules, one daemon keeps the data at rules 2 or 3.
+func newExpiry(w *World, r *rand.Rand) *expiry {
+	x := &expiry{w: w, r: r}
+	spread := []int64{1, 101}[r.IntN(2)] // a fast clock hides a late end
+	for _, h := range w.hosts {
+		h.rate = r.Int64N(spread)
+		x.fastest = max(x.fastest, h.rate)
+	}
+	older := []evs.Features{evs.FeatureDataRecovery - 1, evs.FeatureRules4 - 1, 0, 0, 0}[r.IntN(5)]
+	if compiled == nil {
+		w.hosts[0].chosen = older
+	}
+	w.replied = func(*dataserver.JSONReply) {}
+	w.after(0, x.look)
+	return x
+}
+
+func (x *expiry) delay(most time.Duration) time.Duration {
+	return time.Duration(x.r.Int64N(int64(most)))
+}
+
+func (x *expiry) someHost() *host { return x.w.hosts[x.r.IntN(len(x.w.hosts))] }
+
+// request sends a request in JSON to a daemon, if it runs. It returns the address of the reply.
+func (h *host) request(q *datajson.Request) (from uint64) {
+	h.deliver()
+	if k, ok := h.node.(keeper); ok && !h.paused && h.w.failure == nil {
+		h.w.changes++
+		from = node.Outside + h.w.changes
+		k.HandleJSONRequest(h.clock(), &dataserver.JSONRequest{From: from, Body: q.Encode(), Most: 1000}, &h.fx)
+		h.perform()
+	}
+	return from
+}
+
+// call gives a call to a daemon of this source, if it runs. It reports whether the daemon has taken the call.
+func (h *host) call(c *dataserver.Call, ended func()) bool {
+	h.deliver()
+	n, ok := h.node.(present)
+	if !ok || h.paused || h.w.failure != nil {
+		return false
+	}
+	c.Owner = ended
+	n.HandleCalls(h.clock(), []*dataserver.Call{c}, &h.fx)
+	h.perform()
+	return true
+}
+
+// end returns when a time that begins now is over by the fastest clock.
+func (x *expiry) end(ttl time.Duration) time.Duration {
+	return x.w.now + ttl*1000/time.Duration(1000+x.fastest)
+}
+
+func (x *expiry) add(ttl time.Duration) *mortal {
+	e := &mortal{key: strconv.Itoa(len(x.mortals)), ttl: ttl, earliest: x.end(ttl)}
+	x.mortals = append(x.mortals, e)
+	return e
+}
+
+func (x *expiry) put(h *host, ttl time.Duration) *mortal {
+	e := x.add(ttl)
+	h.request(&datajson.Request{
+		Do: datajson.DoPut, Map: "m", Key: e.key, Bytes: []byte{}, TTL: new(datajson.SecondsOf(ttl)),
+	})
+	return e
+}
+
+func (x *expiry) grant(h *host, ttl time.Duration) *mortal {
+	e := x.add(ttl)
+	e.lease = int64(len(x.mortals))
+	grant := data.StoreUpdate{Do: data.StoreGrant, Lease: e.lease, TTL: ttl}
+	h.call(&dataserver.Call{Do: dataserver.CallUpdate, Update: grant}, func() {})
+	return e
+}
+
+// renew renews a lease. After an error, the renewal can still commit, so only the lower bound of its end is known.
+func (x *expiry) renew(h *host, e *mortal) {
+	if e.version == 0 || e.ended || e.renewing {
+		return
+	}
+	earliest := x.end(e.ttl)
+	c := &dataserver.Call{Do: dataserver.CallUpdate}
+	c.Update = data.StoreUpdate{Do: data.StoreRenew, Leases: []int64{e.lease}}
+	e.renewing = h.call(c, func() {
+		if c.Err != nil || c.Leases[0].TTL == 0 {
+			return
+		}
+		e.earliest = max(e.earliest, earliest)
+		e.begun, e.excused = x.w.now, 0
+		e.renewing = false
+		if e.ended && x.w.now < e.earliest {
+			x.w.fail(e.rule(), "%s renews %s until %v, but it has ended", h.name, e, e.earliest)
+		}
+	})
+}
+
+func (e *mortal) rule() string {
+	if e.lease != 0 {
+		return "DATA-16"
+	}
+	return "DATA-11"
+}
+
+func (e *mortal) String() string {
+	if e.lease != 0 {
+		return "lease " + e.key + " of " + e.ttl.String()
+	}
+	return "entry " + e.key + " of " + e.ttl.String()
+}
+
+func (e *mortal) isIn(s *data.State) bool {
+	if e.lease != 0 {
+		return s.Store() != nil && s.Lease(e.lease).TTL != 0
+	}
+	_, version := s.Value(datajson.DefaultSpace, "m", e.key)
+	return version != 0
+}
+
+// look compares the state of each daemon with the mortals.
+func (x *expiry) look() {
+	for _, h := range x.w.hosts {
+		if h.node == nil || h.applier.State() == nil {
+			continue
+		}
+		s := h.applier.State()
+		for _, e := range x.mortals {
+			switch {
+			case e.ended:
+			case e.isIn(s):
+				if e.version == 0 || s.Epoch() != e.epoch {
+					e.epoch, e.version = s.Epoch(), s.At()
+					e.begun, e.excused = x.w.now, 0
+				}
+			case e.version == 0 || s.Epoch() != e.epoch || s.At() < e.version:
+			case x.w.now < e.earliest:
+				x.w.fail(e.rule(), "%s has ended %s at %v, before %v", h.name, e, x.w.now, e.earliest)
+			default:
+				e.ended = true
+			}
+		}
+	}
+	x.w.after(lookPause, x.look)
+}
+
+// result returns how many mortals have ended, and the violation.
+func (x *expiry) result() (ended int, bad string) {
+	for _, e := range x.mortals {
+		if e.ended {
+			ended++
+		}
+	}
+	if x.w.failure != nil {
+		return ended, x.w.failure.String()
+	}
+	return ended, ""
+}
