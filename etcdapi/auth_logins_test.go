@@ -13,9 +13,12 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	native "evensong/client"
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
 
@@ -61,4 +64,78 @@ func TestOnlyCommonNameIsUser(t *testing.T) {
 	s.want(nil, getting(s.login(c, "root", rootPassword), c))
 	s.want(nil, getting(s.ctx, s.dial(0, user)))
 	s.check(open(user))
+}
+
+func authenticating(s *site, c *grpc.ClientConn, name, password string) error {
+	return errorOf(pb.NewAuthClient(c).Authenticate(s.ctx, &pb.AuthenticateRequest{Name: name, Password: password}))
+}
+
+// cutOff stops the second of two voters, and waits until the port of the first one has noticed it.
+func (s *site) cutOff() {
+	s.check(s.daemons[1].Close())
+	port, _ := servers.Load(s.daemons[0].EtcdPort().URL)
+	testwait.Until(s.t, func() bool { return port.(*server).status.Load().isCutOff }, "the loss of the majority")
+}
+
+const twoVoters = "DataVoters = { d0 d1 }; "
+
+func TestLoginsWithoutMajority(t *testing.T) {
+	s := newSite(t, nil, twoVoters+plainPort, twoVoters)
+	c := s.dial(0, nil)
+	s.enableRoot(c)
+	root := s.login(c, "root", rootPassword)
+	s.cutOff()
+	for _, try := range [][2]string{{"root", rootPassword}, {"root", "newer"}, {"new", "secret"}} {
+		if err := authenticating(s, c, try[0], try[1]); status.Code(err) != codes.Unavailable {
+			t.Errorf("MAJORITY: %q: %v", try, err)
+		}
+	}
+	s.check(errorOf(pb.NewKVClient(c).Range(root, &pb.RangeRequest{Key: []byte("k"), Serializable: true})))
+}
+
+// The other daemons may have enabled authentication, so no password is wrong.
+func TestPasswordFileWithoutMajority(t *testing.T) {
+	s := newSite(t, map[string]string{"users": aliceSecret}, twoVoters+passwordsOnly, twoVoters)
+	c := s.dial(0, nil)
+	s.want(nil, putting(s.login(c, "alice", "secret"), c, false))
+	s.cutOff()
+	s.check(authenticating(s, c, "alice", "secret"))
+	if err := authenticating(s, c, "root", rootPassword); status.Code(err) != codes.Unavailable {
+		t.Errorf("MAJORITY: %v", err)
+	}
+}
+
+// A daemon without data cannot know whether a login would pass its rules.
+func TestRuleForNamesBeforeUsersAreKnown(t *testing.T) {
+	s := newSite(t, nil, twoVoters+plainPort+"AccessControlPolicy = DENY; AccessRules {; allow open name=*; }",
+		twoVoters)
+	s.check(s.daemons[1].Close())
+	s.check(s.daemons[0].Close())
+	s.start(0)
+	_, err := pb.NewAuthClient(s.dial(0, nil)).UserList(s.ctx, &pb.AuthUserListRequest{})
+	if err == nil {
+		t.Error("a client without a login passes")
+	}
+	if err := authenticating(s, s.dial(0, nil), "root", rootPassword); status.Code(err) != codes.Unavailable {
+		t.Errorf("MAJORITY: %v", err)
+	}
+}
+
+func TestReloadEndsRemovedUser(t *testing.T) {
+	s := newSite(t, map[string]string{"users": aliceSecret + bobSecret}, passwordsOnly)
+	address := "evensong://" + s.daemons[0].ListenAddrs()[0].String()
+	bob, err := native.Dial(s.ctx, address, native.WithAuth(native.AuthPassword("bob", "secret")))
+	s.check(err)
+	defer bob.Abort()
+	s.write("users", "bob\n")
+	if errorOf(s.daemons[0].Reload(s.ctx)) == nil {
+		t.Fatal("the daemon takes a damaged file")
+	}
+	s.check(errorOf(bob.Groups(s.ctx)))
+	s.write("users", aliceSecret)
+	s.reload(0)
+	for err == nil {
+		_, err = bob.Next(s.ctx)
+	}
+	s.contains(err.Error(), "removed the session's user")
 }

@@ -3,6 +3,7 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -22,6 +23,9 @@ import (
 
 // errNoPassword has etcd's text and code. The error is permanent.
 var errNoPassword = status.Error(codes.Unknown, "auth: authentication failed, password was given for no password user")
+
+// errUserChanged has a code after which clients try again.
+var errUserChanged = status.Error(codes.Unavailable, "the user has changed during the check of its password; try again")
 
 // authErrors has the errors about users and roles, for clientErrors.
 var authErrors = []errorPair{
@@ -54,14 +58,20 @@ type authServer struct {
 
 // Authenticate checks a password, and returns a token for all daemons. While authentication is enabled, the store has
 // the users. Otherwise the password file has them.
+//
+// Without a majority, only a right password of the file gets an answer. The users may have changed, and a client does
+// not try again after it has heard that it needs no login, or that its password is wrong.
 func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
-	c, err := s.loginStatus(ctx)
+	c, err := s.newestStatus(ctx)
 	if err != nil {
 		return nil, err
 	}
 	a := s.Access()
 	l := &login{name: r.Name, caller: data.Lapsed}
+	usesFile := !c.Auth.Enabled && a.HasPasswords()
 	switch u := c.Auth.User(r.Name); {
+	case c.Status.Err != nil && !usesFile:
+		return nil, clientError(c.Status.Err)
 	case !c.Auth.Enabled && !a.HasPasswords():
 		return nil, rpctypes.ErrGRPCAuthNotEnabled
 	case !c.Auth.Enabled || u == nil:
@@ -82,7 +92,15 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 			s.log.Warn("authentication of a client of etcd's port failed", "peer", clientOf(ctx).RemoteAddr().String(),
 				"reason", whyNoLogin(c.Auth))
 		}
-		return nil, rpctypes.ErrGRPCAuthFailed
+		return nil, clientError(cmp.Or(c.Status.Err, rpctypes.ErrGRPCAuthFailed))
+	}
+	c, err = s.askStatus(ctx) // the check may have waited for long
+	if err != nil {
+		return nil, err
+	}
+	a = s.Access()
+	if l.hash(a, c.Auth) != hash {
+		return nil, errUserChanged
 	}
 	if c.Status.Rules >= 3 {
 		l.issued = time.Now().Unix()
@@ -97,21 +115,15 @@ func whyNoLogin(auth *data.Auth) string {
 	return "AccessPasswordFile has no such user with this password"
 }
 
-// loginStatus returns a status that can answer a login. Without a majority, the daemon must not say that clients need
-// no login, or that their password is wrong: they would not try again.
-func (s *server) loginStatus(ctx context.Context) (*dataserver.Call, error) {
-	c, err := s.newestStatus(ctx)
-	if err != nil || s.Access().HasPasswords() || c.Auth.Enabled && c.Status.KnowsRights {
-		return c, err
-	}
-	return c, clientError(c.Status.Err)
-}
-
-// AuthStatus says whether clients can log in.
+// AuthStatus says whether clients can log in. Without a majority, it never says that they cannot.
 func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
-	c, err := s.loginStatus(ctx)
+	c, err := s.newestStatus(ctx)
 	if err != nil {
 		return nil, err
+	}
+	hasLogins := s.Access().HasPasswords() || (c.Auth.Enabled && c.Status.KnowsRights)
+	if c.Status.Err != nil && !hasLogins {
+		return nil, clientError(c.Status.Err)
 	}
 	_, err = s.loginOf(ctx, s.Access())
 	if err != nil && c.Auth.Enabled {

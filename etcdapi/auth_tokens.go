@@ -192,19 +192,22 @@ func (s *server) loginOf(ctx context.Context, a *setup.EtcdAccess) (*login, erro
 // verify reports whether a token proves a login, which may be nil. The login can come from a daemon whose data is
 // newer. So the token of a user of the store is invalid only in the newest data.
 func (s *server) verify(ctx context.Context, token string, l *login, a *setup.EtcdAccess) (bool, error) {
-	isValid := func() bool {
+	isValid := func(auth *data.Auth) bool {
 		hasForm := l != nil && (l.issued != 0 || s.status.Load().Rules < 3)
-		return hasForm && l.isValid(token, a, s.auth.Load())
+		return hasForm && l.isValid(token, a, auth)
 	}
-	if isValid() {
+	if isValid(s.auth.Load()) {
 		return true, nil
 	}
-	_, err := s.askStatus(ctx) // it updates server.auth
-	if err != nil || isValid() || l == nil || l.isInFile() {
-		return isValid(), err
+	c, err := s.askStatus(ctx) // a concurrent call can put an older status into server.auth
+	if err != nil {
+		return false, err
 	}
-	c, err := s.newestStatus(ctx)
-	if err != nil || isValid() {
+	if isValid(c.Auth) || l == nil || l.isInFile() {
+		return isValid(c.Auth), nil
+	}
+	c, err = s.newestStatus(ctx)
+	if err != nil || isValid(c.Auth) {
 		return err == nil, err
 	}
 	return false, clientError(c.Status.Err)

@@ -30,6 +30,9 @@ func (m *Machine) HandleAccept(now time.Duration, local bool, remote netip.AddrP
 	if local {
 		peer = netip.Addr{}
 	}
+	if m.takesGuests() != m.offersGuests {
+		m.sessions = m.sessionConfig()
+	}
 	c := &conn{
 		id:      m.lastID,
 		session: session.New(m.sessions, peer, now),

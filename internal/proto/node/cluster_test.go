@@ -51,6 +51,7 @@ type testNode struct {
 	serve  *dataserver.Machine
 	handed []dataserver.Input
 	next   []func() // inputs that follow from effects
+	logins []Login  // that wait for their check
 }
 
 // testConn is a client's end of a connection.
@@ -176,6 +177,7 @@ func (c *cluster) perform(i int) {
 		}
 		n.hung = nil
 	}
+	n.logins = append(n.logins, n.fx.Logins...)
 	n.handed = append(n.handed, n.fx.Data...)
 	if len(n.fx.Data) > 0 && !c.lags {
 		n.next = append(n.next, n.apply)

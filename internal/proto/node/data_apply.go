@@ -185,15 +185,14 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 			"the replicated data follows them; you cannot go back to a release that knows only rules 1"})
 	}
 	m.data.deadline, m.data.usage, m.data.progress = out.Deadline, out.Usage, out.Progress
-	if m.takesGuests() != m.offersGuests {
-		m.sessions = m.sessionConfig()
-	}
 	m.noteSize(now, done)
 	m.noteCaughtUp()
 	for i := range out.Replies {
 		m.reply(now, &out.Replies[i], fx)
 	}
-	fx.Calls = append(fx.Calls, out.Calls...)
+	for _, call := range out.Calls {
+		m.endCall(now, call, fx)
+	}
 	for i := range out.Frames {
 		f := &out.Frames[i]
 		var e session.Extent

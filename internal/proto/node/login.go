@@ -4,11 +4,19 @@ package node
 
 import (
 	"errors"
+	"maps"
 	"net/netip"
+	"slices"
 	"time"
 
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/session"
 )
+
+// A login follows the present users. A name in the password file needs no other daemon. Any other name can be one of
+// etcd's users, a guest: its login first reads the newest state, and so needs a majority. A client does not try again
+// after a refusal. So the node postpones each login whose verdict may be out of date.
 
 // A Login asks the shell to check a client's password outside the loop. HandleLogin answers. The shell may drop the
 // check when Effects.Closes lists the session.
@@ -18,6 +26,49 @@ type Login struct {
 	From    netip.Addr // 0.0.0.0 for a Unix socket
 }
 
+// pendingLogin is the login of a session until its verdict.
+type pendingLogin struct {
+	Login
+	isGuest bool
+}
+
+// askLogin takes the password of a client.
+func (m *Machine) askLogin(now time.Duration, c *conn, l session.Login, fx *Effects) {
+	p := &pendingLogin{Login: Login{Login: l, Session: c.id, From: c.session.Peer()}}
+	c.pending = p
+	p.Hash = m.presentHash(p) // a reload can come in the middle of a handshake
+	p.isGuest = p.Hash == "" && m.mayHaveUsers() && c.session.TakeAsGuest()
+	if !p.isGuest {
+		fx.Logins = append(fx.Logins, p.Login)
+		return
+	}
+	status := m.DataStatus()
+	isInChange := status.Text == dataserver.Synchronizing && m.data.usage.Auth != nil // the read waits for its end
+	if !status.Commits && !isInChange {
+		c.session.PostponeLogin(now, "a login of etcd's users needs a majority: "+status.Text, &m.sfx)
+		return
+	}
+	m.queueInput(c, dataserver.Input{Kind: dataserver.InputCall, Call: &dataserver.Call{Do: dataserver.CallRead, Owner: p}})
+}
+
+// endCall passes a call that has ended to the shell, or continues the login that has waited for it.
+func (m *Machine) endCall(now time.Duration, call *dataserver.Call, fx *Effects) {
+	p, isLogin := call.Owner.(*pendingLogin)
+	if !isLogin {
+		fx.Calls = append(fx.Calls, call)
+		return
+	}
+	switch c := m.conns[p.Session]; {
+	case c == nil || c.closing:
+	case call.Err != nil && !errors.Is(call.Err, dataserver.ErrFailed): // a failed store still has the newest users
+		c.session.PostponeLogin(now, "a login of etcd's users needs the newest data: "+call.Err.Error(), &m.sfx)
+		m.perform(now, c, fx)
+	default:
+		p.Hash = m.presentHash(p)
+		fx.Logins = append(fx.Logins, p.Login)
+	}
+}
+
 // HandleLogin takes the verdict on a Login. If err is not nil, the shell could not check the password.
 func (m *Machine) HandleLogin(now time.Duration, id uint64, right bool, err error, fx *Effects) {
 	m.begin()
@@ -25,41 +76,76 @@ func (m *Machine) HandleLogin(now time.Duration, id uint64, right bool, err erro
 	if c == nil || c.closing {
 		return
 	}
-	c.session.LoginDecided(now, right, err, &m.sfx)
+	p := c.pending
+	c.pending = nil
+	if u := m.storeUser(p.User); p.isGuest && u != nil {
+		c.login = u.Login() // the session opens only if the password is right
+	}
+	if m.presentHash(p) == p.Hash {
+		c.session.LoginDecided(now, right, err, &m.sfx)
+	} else {
+		c.session.PostponeLogin(now, "the user has changed during the check", &m.sfx)
+	}
 	m.perform(now, c, fx)
 	m.arm(c, c.session.Deadline())
 	m.finish(now, fx)
 }
 
-var errUsersUnknown = errors.New("the daemon has not loaded etcd's users yet; try again")
-
-// askLogin passes a login to the shell. A name that the password file does not know can be one of etcd's users.
-func (m *Machine) askLogin(now time.Duration, c *conn, l session.Login, fx *Effects) {
-	isGuest := l.Hash == "" && m.takesGuests() && c.session.TakeAsGuest()
-	if isGuest && m.lacksUsers() { // a client that has a wrong password does not try again
-		c.session.LoginDecided(now, false, errUsersUnknown, &m.sfx)
-		return
+// presentHash returns the hash that the user of a login has now; empty: there is no such user.
+func (m *Machine) presentHash(p *pendingLogin) string {
+	if p.isGuest {
+		if u := m.storeUser(p.User); u != nil {
+			return u.Hash
+		}
+		return ""
 	}
-	if isGuest {
-		u := m.data.usage.Auth.User(l.User)
-		if u != nil {
-			l.Hash = u.Hash
-			c.login = u.Login() // the session opens only if the password is right
+	if hash, hasFile := m.sessions.FileHash(p.User); hasFile {
+		return hash
+	}
+	return p.Hash
+}
+
+// storeUser returns one of etcd's users; nil: none with this name can log in.
+func (m *Machine) storeUser(name string) *data.User {
+	auth := m.data.usage.Auth
+	if auth == nil || !auth.Enabled {
+		return nil
+	}
+	return auth.User(name)
+}
+
+// endRemovedUsers ends the sessions whose users have left the password file.
+func (m *Machine) endRemovedUsers(now time.Duration, fx *Effects) {
+	for _, id := range slices.Sorted(maps.Keys(m.conns)) {
+		c := m.conns[id]
+		if c.closing || c.session.Proved() == "" {
+			continue
+		}
+		hash, hasFile := m.sessions.FileHash(c.session.Proved())
+		if hasFile && hash == "" {
+			c.session.Close(now, session.ReasonUserRemoved, &m.sfx)
+			m.perform(now, c, fx)
 		}
 	}
-	fx.Logins = append(fx.Logins, Login{Login: l, Session: c.id, From: c.session.Peer()})
 }
 
-// lacksUsers reports whether a daemon with the port for etcd's clients may be still to learn their users.
-func (m *Machine) lacksUsers() bool {
+// mayHaveUsers reports whether the daemon has a sign that the data may have etcd's users.
+func (m *Machine) mayHaveUsers() bool {
 	d := &m.data
-	return m.cfg.EtcdPort && (d.usage.Auth == nil || d.progress.Index < d.guard.rights)
+	if m.cfg.EtcdPort || d.progress.Index < d.guard.rights {
+		return true
+	}
+	if d.usage.Auth == nil {
+		return m.replica != nil && m.replica.Snapshot() != nil // the state is still to load it
+	}
+	return d.usage.Auth.Exists()
 }
 
-// takesGuests reports whether etcd's users may be able to log in.
+// takesGuests reports whether etcd's users may be able to log in. An old state cannot show that authentication is off.
 func (m *Machine) takesGuests() bool {
 	auth := m.data.usage.Auth
-	return m.lacksUsers() || auth != nil && auth.Enabled
+	isOff := auth != nil && !auth.Enabled && m.data.guard.knows
+	return m.mayHaveUsers() && !isOff
 }
 
 // sessionConfig returns the configuration for new sessions.

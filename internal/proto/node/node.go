@@ -294,6 +294,7 @@ type conn struct {
 	over    bool              // over its budget, and not caught up since
 	timer   time.Duration
 	login   data.Caller      // the user of the store whose password it has proved; zero: none
+	pending *pendingLogin    // nil: no password waits for its verdict
 	pass    *dataserver.Pass // nil: see passOf
 
 	messaging bool // it counts in audience.messaging

@@ -25,7 +25,8 @@ import (
 //   - DataLimit, which goes into the log if it has changed
 //   - DataVoters, for data that has not begun, or has begun with one voter
 //   - Session: the access rules for all clients; authentication methods for clients that have not authenticated yet;
-//     the rest of it, and MessageBytes, SessionBytes, SessionHardBytes and SessionQueue, for new clients
+//     the rest of it, and MessageBytes, SessionBytes, SessionHardBytes and SessionQueue, for new clients. The sessions
+//     of a user that has left the password file end
 //
 // Other fields keep their value from the start: Me, because the others must see the same daemon; Cluster;
 // Ring.PacketBytes, the size of the buffers; Stable and StoredRingSeq; the other Data fields; EtcdPort;
@@ -61,6 +62,7 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	m.data.changed = true
 	m.setSessions(m.sessionConfig())
 	m.pressureChanged(now, blocked)
+	m.endRemovedUsers(now, fx)
 	m.finish(now, fx)
 	return nil
 }

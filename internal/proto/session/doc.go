@@ -28,7 +28,7 @@
 // In Connect, the session waits for the connect message. In Name, it waits for the node's decision about the private
 // name. In Auth, the client chooses authentication methods. In Credentials, it sends what a method requires. Open is an
 // accepted session. Some cells say "ignore", because an input can arrive after a close. Login interrupts Credentials
-// while the daemon checks a password (login.go). It takes no input, and ends with LoginDecided.
+// while the daemon checks a password (login.go). It takes no input, and ends with LoginDecided or PostponeLogin.
 //
 // The handshake accepts bytes in any pieces, and bytes that follow a block. A Spread daemon does not. The answers are
 // the same (client-protocol 2.1).

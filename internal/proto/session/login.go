@@ -13,6 +13,17 @@ import (
 // A Login is a password that waits for its check. Hash is empty for an unknown user.
 type Login struct{ User, Password, Hash string }
 
+// FileHash returns the hash of a user in the password file, or nothing for an unknown user. hasFile is false if the
+// daemon has read no such file.
+func (c *Config) FileHash(user string) (hash string, hasFile bool) {
+	for i := range c.Methods {
+		if a := &c.Methods[i]; a.HasFile {
+			return a.Hash(user), true
+		}
+	}
+	return "", false
+}
+
 // login is the state of the method with passwords, from the client's choice to the verdict.
 type login struct {
 	long bool   // the client has chosen frame.AuthLongPassword
@@ -84,8 +95,7 @@ func (m *Machine) LoginDecided(now time.Duration, right bool, err error, fx *Eff
 	isGuest := m.login.isGuest
 	m.login = nil
 	if err != nil {
-		m.refusal = err.Error()
-		m.Close(now, ReasonQuota, fx)
+		m.closeUnchecked(now, ReasonQuota, err.Error(), fx)
 		return
 	}
 	passed := m.passed
@@ -95,4 +105,22 @@ func (m *Machine) LoginDecided(now time.Duration, right bool, err error, fx *Eff
 		m.proved = ""
 	}
 	m.runMethods(now, fx)
+}
+
+// PostponeLogin answers OpLogin without a verdict. It ends the session with a code after which clients try again. why
+// is for the log.
+func (m *Machine) PostponeLogin(now time.Duration, why string, fx *Effects) {
+	if m.state == StateLogin {
+		m.closeUnchecked(now, ReasonLoginLater, why, fx)
+	}
+}
+
+// closeUnchecked ends a session whose password has no verdict. Libraries for the Spread protocol take each answer but 1
+// for a wrong password, and give up. So the method answers 1, and the code follows in place of the acceptance.
+func (m *Machine) closeUnchecked(now time.Duration, reason Reason, why string, fx *Effects) {
+	if m.native == nil && m.cfg.Methods[m.run[0]].Answer {
+		fx.Out = append(fx.Out, 1)
+	}
+	m.refusal = why
+	m.Close(now, reason, fx)
 }

@@ -51,13 +51,14 @@ func TestLoginWaitsForItsVerdict(t *testing.T) {
 	}
 	m, fx = inLogin(t, "PWORD", "alice", "password")
 	m.LoginDecided(0, false, errors.New("busy"), fx)
-	if fx.Close != ReasonQuota || m.Detail() != "busy" {
-		t.Errorf("not checked: %v, %q", fx.Close, m.Detail())
+	later := string([]byte{1, frame.ErrRejectQuota.Byte()})
+	if fx.Close != ReasonQuota || m.Detail() != "busy" || string(fx.Out) != later {
+		t.Errorf("not checked: %v, %q, answer %v", fx.Close, m.Detail(), fx.Out)
 	}
 	m, fx = inLogin(t, "PWORD", "alice", "password")
 	m.Advance(m.Deadline(), fx)
 	m.LoginDecided(DefaultAuthTimeout, true, nil, fx)
-	if fx.Close != ReasonAuthTimeout || m.State() != StateClosed {
-		t.Errorf("too late: %v, %v", fx.Close, m.State())
+	if fx.Close != ReasonLoginLater || m.State() != StateClosed || string(fx.Out) != later {
+		t.Errorf("too late: %v, %v, answer %v", fx.Close, m.State(), fx.Out)
 	}
 }

@@ -69,6 +69,8 @@ type AuthMethod struct {
 	// Hash returns the hash of a user's password, or nothing for an unknown user. Only PWORD may have it. Then the
 	// session offers frame.AuthLongPassword too, and emits OpLogin in place of Check.
 	Hash func(user string) string
+	// HasFile says that the daemon has read the file of Hash. Without it, Hash does not show that a user is gone.
+	HasFile bool
 }
 
 // Null returns the method NULL, which accepts every client.
@@ -321,8 +323,10 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 			return
 		}
 		m.Close(now, ReasonSilent, fx)
-	case StateAuth, StateCredentials, StateLogin:
+	case StateAuth, StateCredentials:
 		m.Close(now, ReasonAuthTimeout, fx)
+	case StateLogin: // the daemon is late, and not the client
+		m.PostponeLogin(now, "the check has taken too long", fx)
 	case StateOpen:
 		m.advanceNative(now, fx)
 	case StateName, StateClosed:

@@ -64,6 +64,8 @@ const (
 	ReasonStorage      // the daemon cannot write its state, so it joins no ring
 	ReasonName         // another daemon has the same name, so this one joins no ring
 	ReasonWriteFailed  // the shell could not write to the connection
+	ReasonLoginLater   // the daemon cannot decide about a password at this moment
+	ReasonUserRemoved  // the session's user has left the password file
 )
 
 var reasonTexts = [...]struct {
@@ -110,6 +112,11 @@ var reasonTexts = [...]struct {
 	ReasonStorage:       {"storage", "the daemon cannot write to its state directory and has left the membership; connect to another daemon", frame.ErrRejectQuota},
 	ReasonName:          {"name-taken", "another daemon uses this daemon's name, so this daemon is excluded from the membership; connect to another daemon", frame.ErrRejectQuota},
 	ReasonWriteFailed:   {"write-failed", "the daemon could not write to the client", 0},
+
+	ReasonLoginLater: {
+		"login-later", "the daemon cannot check the password now; try again, or use another daemon", frame.ErrRejectQuota,
+	},
+	ReasonUserRemoved: {"user-removed", "an operator removed the session's user from the password file", 0},
 }
 
 // String returns a short name for logs and metrics, such as "not-unique".
@@ -161,7 +168,7 @@ func (r Reason) Cause() evs.Detail {
 		return evs.DetailSlow
 	case ReasonUnresponsive:
 		return evs.DetailSilent
-	case ReasonEvicted:
+	case ReasonEvicted, ReasonUserRemoved:
 		return evs.DetailEvicted
 	case ReasonShutdown, ReasonStorage, ReasonName:
 		return evs.DetailShutdown

@@ -102,6 +102,7 @@ func LoadAccess(c *Config) (*Access, error) {
 			m.CredentialBytes = frame.PasswordCredentials(false)
 			m.Answer = true
 			m.Hash = a.PasswordHash
+			m.HasFile = a.PasswordsFile != ""
 			m.Check = func(netip.Addr, []byte) bool { return false } // only a check of the hash admits a client
 		}
 		a.Methods = append(a.Methods, m)

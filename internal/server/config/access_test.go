@@ -210,6 +210,10 @@ func TestLoadAccess(t *testing.T) {
 		t.Errorf("without files: %v", err)
 	}
 
+	if a, err := load(`AllowedAuthMethods = "NULL PWORD"`); err != nil || a.Methods[1].HasFile {
+		t.Errorf("a missing password file would end the sessions of its users: %+v, %v", a, err)
+	}
+
 	// An optional method without its file refuses all clients. The daemon still starts.
 	if a, err := load(`AllowedAuthMethods = "NULL IP PWORD"`); err != nil || names(a.Methods) != "NULL IP PWORD" || len(a.Warnings) != 2 ||
 		a.Methods[1].Check(netip.MustParseAddr("127.0.0.1"), nil) || a.Methods[2].Hash("alice") != "" {

@@ -252,7 +252,7 @@ var settings = []Setting{
 		"Networks for the method IP.",
 		func(c *Config) field { return path(&c.Auth.NetworksFile) }},
 	{"Access", "AccessPasswordFile", "access-pword", "FILE", "spread.access_pword in the working directory, else in /etc", ForNewClients,
-		"Users and password hashes for the method PWORD.",
+		"Users and password hashes for the method PWORD. A removed user loses its sessions.",
 		func(c *Config) field { return path(&c.Auth.PasswordsFile) }},
 	{"Access", "AccessRules", "", "", "none", OnReload,
 		"Permissions of clients: one rule per line, in braces.", nil},

@@ -29,7 +29,7 @@ type EtcdClient struct {
 	Cert     access.CertName
 	Name     string // the user whose password it has proved
 	IsInFile bool   // Name is a user of the password file, and not of the store
-	HasUsers bool   // the store has users that can log in
+	HasUsers bool   // the store may have users that can log in
 
 	Secure   bool // its listener has TLS
 	Loopback bool // its listener is plain, and the operator has given it a loopback address
