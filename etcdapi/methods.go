@@ -88,6 +88,7 @@ func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err e
 		s.countEnd(r, start, err)
 	}()
 	s.countStart(r)
+	s.checkWire(r)
 	if m.lasts {
 		r.client.opened.Add(1)
 	}

@@ -12,6 +12,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/encoding/gzip"
@@ -43,6 +44,18 @@ type wireStream interface {
 	Read(n int) (mem.BufferSlice, error)
 	RecvCompress() string
 	HeaderWireLength() int
+}
+
+// checkWire logs once that the version of gRPC in this program has no wireStream. The port then works without reserving.
+func (s *server) checkWire(r *request) {
+	if r.wire != nil || r.pipe != nil {
+		return
+	}
+	s.wireLog.Do(func() {
+		s.log.Error("the port for etcd's clients cannot reserve memory for requests, so large ones can exhaust it; "+
+			"build the program with the version of google.golang.org/grpc that the module etcdapi requires",
+			"reason", "the streams of gRPC "+grpc.Version+" lack ReadMessageHeader, Read, RecvCompress or HeaderWireLength")
+	})
 }
 
 // RecvMsg implements grpc.ServerStream.

@@ -3,7 +3,10 @@
 package etcdapi
 
 import (
+	"net/http"
+	"strings"
 	"testing"
+	"testing/synctest"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
@@ -52,6 +55,24 @@ func FuzzRequests(f *testing.F) {
 		u := data.StoreUpdate{Do: data.StoreTxn, Txn: txn}
 		if n := len(u.Append(nil)); len(b) <= data.MaxStoreValue && n > data.MaxStoreUpdate {
 			t.Fatalf("a request of %d bytes is an update of %d", len(b), n)
+		}
+	})
+}
+
+func TestGRPCWithoutWireStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const line = "cannot reserve memory for requests"
+		r := newVirtualRig(t)
+		r.put("k", "v")
+		r.request(http.MethodPost, "/v3/kv/range", strings.NewReader(rangeOfK))
+		if r.logged(line) != 0 {
+			t.Error("the port reports an error with this version of gRPC")
+		}
+		for range 2 {
+			r.server().checkWire(&request{})
+		}
+		if n := r.logged(line); n != 1 {
+			t.Errorf("%d errors in the log, want 1", n)
 		}
 	})
 }

@@ -65,6 +65,8 @@ type server struct {
 
 	acceptLog, loginLog, refusalLog, fullLog logLimit
 
+	wireLog sync.Once
+
 	counts portCounts
 	began  time.Time // durations since then need only the monotonic clock
 
