@@ -103,9 +103,11 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 		return nil, errUserChanged
 	}
 	if c.Status.Rules >= 3 {
-		l.issued = time.Now().Unix()
+		l.issued = s.wallClock().Unix()
 	}
-	return &pb.AuthenticateResponse{Header: s.header(c), Token: l.token(a.Secrets[0], hash)}, nil
+	token := l.token(a.Secrets[0], hash)
+	s.remember(token, l, 0)
+	return &pb.AuthenticateResponse{Header: s.header(c), Token: token}, nil
 }
 
 func whyNoLogin(auth *data.Auth) string {

@@ -26,7 +26,8 @@ import (
 
 // A token is a login with its MAC. The key comes from the password's hash and from the cluster key, if there is one. So
 // all daemons accept the token without an update, and it ends with the password. As in etcd, it expires at each daemon
-// where it has not been used for some time.
+// where it has not been used for some time. The monotonic clock measures that time. The wall clock counts only once,
+// when a daemon first sees a token that it has not issued.
 //
 //	"2." · in base64: MAC 32 · seconds since 1970 8 · data.Caller.Since 8 · data.Auth.EnabledAt 8 · name
 //
@@ -47,7 +48,7 @@ type login struct {
 	enabledAt uint64
 
 	access atomic.Pointer[setup.EtcdAccess] // the settings with which the MAC was right
-	used   atomic.Int64                     // nanoseconds since 1970
+	used   atomic.Int64                     // the time of the last use, from server.began
 }
 
 func (l *login) isInFile() bool { return l.caller == data.Lapsed }
@@ -116,18 +117,23 @@ func (l *login) isValid(token string, a *setup.EtcdAccess, auth *data.Auth) bool
 	return isSigned
 }
 
-// hasExpired reports whether the login has been unused for too long.
-func (l *login) hasExpired(now time.Time, after time.Duration) bool {
+// age returns the time since the login by the wall clock, which is the only clock that daemons share.
+func (l *login) age(wall time.Time) time.Duration {
 	const rounding = time.Second // of the time in a token
-	isNew := now.Sub(time.Unix(l.issued, 0)).Abs() <= after+rounding
-	return l.issued != 0 && !isNew && now.Sub(time.Unix(0, l.used.Load())) > after
+	return max(wall.Sub(time.Unix(l.issued, 0)).Abs()-rounding, 0)
 }
 
-// logins has the valid tokens that clients have used.
+// hasExpired reports whether the login has been unused for too long. now counts from server.began.
+func (l *login) hasExpired(now, after time.Duration) bool {
+	return l.issued != 0 && time.Duration(l.used.Load()) < now-after
+}
+
+// logins has the tokens that the port has issued or verified. It keeps expired ones while it has room: a step of the
+// wall clock could make a forgotten token look new.
 type logins struct {
 	mu      sync.RWMutex
 	byToken map[string]*login
-	swept   time.Time
+	swept   time.Duration
 }
 
 func (ls *logins) find(token string) *login {
@@ -136,11 +142,11 @@ func (ls *logins) find(token string) *login {
 	return ls.byToken[token]
 }
 
-// add remembers a login, and forgets the expired ones from time to time.
-func (ls *logins) add(token string, l *login, now time.Time, after time.Duration) {
+// add remembers a login. In a full table, it forgets the expired ones from time to time.
+func (ls *logins) add(token string, l *login, now, after time.Duration) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if now.Sub(ls.swept) > after {
+	if len(ls.byToken) >= mostTokens && now-ls.swept > after {
 		ls.swept = now
 		maps.DeleteFunc(ls.byToken, func(_ string, l *login) bool { return l.hasExpired(now, after) })
 	}
@@ -150,6 +156,13 @@ func (ls *logins) add(token string, l *login, now time.Time, after time.Duration
 	if len(ls.byToken) < mostTokens {
 		ls.byToken[strings.Clone(token)] = l
 	}
+}
+
+// remember starts to count the idle time of a login that has been unused for some time already.
+func (s *server) remember(token string, l *login, idle time.Duration) {
+	now := time.Since(s.began)
+	l.used.Store(int64(now - idle))
+	s.logins.add(token, l, now, s.Access().TokenTime)
 }
 
 // loginOf returns the login of a request; nil: it has none. As in etcd, a token is harmless where none is needed.
@@ -171,7 +184,10 @@ func (s *server) loginOf(ctx context.Context, a *setup.EtcdAccess) (*login, erro
 	if err != nil {
 		return nil, err
 	}
-	now := time.Now()
+	if isValid && known == nil {
+		s.remember(token, l, l.age(s.wallClock()))
+	}
+	now := time.Since(s.began)
 	r := requestOf(ctx)
 	isWaiting := !r.method.ClientStreams && r.hasLoggedIn.Load() // a Lock can wait longer than its token lasts
 	switch {
@@ -182,10 +198,7 @@ func (s *server) loginOf(ctx context.Context, a *setup.EtcdAccess) (*login, erro
 		return nil, nil
 	}
 	r.hasLoggedIn.Store(true)
-	l.used.Store(now.UnixNano())
-	if known == nil {
-		s.logins.add(token, l, now, a.TokenTime)
-	}
+	l.used.Store(int64(now))
 	return l, nil
 }
 

@@ -3,13 +3,19 @@
 package etcdapi
 
 import (
+	"context"
+	"errors"
+	"strconv"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/server/config"
 	"evensong/internal/server/setup"
 )
 
@@ -58,15 +64,66 @@ func FuzzToken(f *testing.F) {
 	})
 }
 
-func TestUseKeepsTokenValid(t *testing.T) {
-	l := &login{issued: 1000}
-	at := func(seconds int64) time.Time { return time.Unix(seconds, 0) }
-	if l.hasExpired(at(1300), 5*time.Minute) || !l.hasExpired(at(1302), 5*time.Minute) {
-		t.Error("an unused token does not last 5 minutes")
+func TestTokensIgnoreStepsOfWallClock(t *testing.T) {
+	const timeout = config.DefaultEtcdTokenTime
+	for _, step := range []time.Duration{0, -time.Hour, -2 * timeout, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newVirtualRig(t)
+			s := &site{t: t, ctx: t.Context()}
+			s.enableRoot(r.conn)
+			var offset atomic.Int64
+			r.server().wallClock = func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }
+			logIn := func() context.Context {
+				time.Sleep(time.Second) // tokens of the same second are equal
+				return s.login(r.conn, "root", rootPassword)
+			}
+			want := func(ctx context.Context, name string, want error) {
+				if err := getting(ctx, r.conn)(); !errors.Is(err, want) {
+					t.Errorf("CLOCK: after a step of %v, the %s token gets %v, want %v", step, name, err, want)
+				}
+			}
+			unused := logIn()
+			idle := logIn()
+			want(idle, "idle", nil)
+			busy := logIn()
+			offset.Store(int64(step))
+			for range 2 {
+				time.Sleep(timeout - time.Second)
+				want(busy, "busy", nil)
+				want(logIn(), "new", nil)
+			}
+			want(idle, "idle", rpctypes.ErrGRPCInvalidAuthToken)
+			want(unused, "unused", rpctypes.ErrGRPCInvalidAuthToken)
+		})
 	}
-	l.used.Store(at(1200).UnixNano())
-	if l.hasExpired(at(1500), 5*time.Minute) || !l.hasExpired(at(1501), 5*time.Minute) {
+}
+
+func TestUseKeepsTokenValid(t *testing.T) {
+	const timeout = 5 * time.Minute
+	l := &login{issued: 1000}
+	for wall, want := range map[int64]bool{698: true, 700: false, 1300: false, 1302: true} {
+		l.used.Store(int64(-l.age(time.Unix(wall, 0))))
+		if l.hasExpired(0, timeout) != want {
+			t.Errorf("a token of another daemon, first seen at %d: expired is not %v", wall, want)
+		}
+	}
+	l.used.Store(int64(200 * time.Second))
+	if l.hasExpired(500*time.Second, timeout) || !l.hasExpired(501*time.Second, timeout) {
 		t.Error("a token does not last 5 minutes from its last use")
+	}
+}
+
+func TestFullTableForgetsExpiredTokens(t *testing.T) {
+	var ls logins
+	for i := range mostTokens + 1 {
+		ls.add(strconv.Itoa(i), alice, time.Minute, time.Minute)
+	}
+	if len(ls.byToken) != mostTokens {
+		t.Errorf("%d tokens are remembered", len(ls.byToken))
+	}
+	ls.add("new", alice, 2*time.Minute, time.Minute)
+	if len(ls.byToken) != 1 || ls.find("new") == nil {
+		t.Errorf("%d tokens are remembered after they have expired", len(ls.byToken))
 	}
 }
 

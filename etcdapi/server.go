@@ -67,8 +67,9 @@ type server struct {
 
 	wireLog sync.Once
 
-	counts portCounts
-	began  time.Time // durations since then need only the monotonic clock
+	counts    portCounts
+	began     time.Time        // durations since then need only the monotonic clock
+	wallClock func() time.Time // for the time in tokens; tests let it jump
 
 	budget                *budget.Budget
 	shared                *budget.Account     // for events that many connections share
@@ -100,7 +101,7 @@ func newServer(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) *server
 		budget: b, shared: b.Shared(), started: make(chan struct{}), running: ctx,
 		reads: semaphore.NewWeighted(mostReads), updates: semaphore.NewWeighted(allUpdateBytes),
 		scans:    semaphore.NewWeighted(mostScans),
-		watching: newWatching(), began: time.Now(),
+		watching: newWatching(), began: time.Now(), wallClock: time.Now,
 		dumping: newDumping(), runnable: runnableGoroutines,
 	}
 	s.waiters.New = newWaiter
