@@ -46,7 +46,7 @@ type wireStream interface {
 	HeaderWireLength() int
 }
 
-// checkWire logs once that the version of gRPC in this program has no wireStream. The port then works without reserving.
+// checkWire logs once that the gRPC of this program has no wireStream. The port then works without reserving.
 func (s *server) checkWire(r *request) {
 	if r.wire != nil || r.pipe != nil {
 		return
