@@ -54,7 +54,7 @@ func (s *server) checkWire(r *request) {
 	s.wireLog.Do(func() {
 		s.log.Error("the port for etcd's clients cannot reserve memory for requests, so large ones can exhaust it; "+
 			"build the program with the version of google.golang.org/grpc that the module etcdapi requires",
-			"reason", "the streams of gRPC "+grpc.Version+" lack ReadMessageHeader, Read, RecvCompress or HeaderWireLength")
+			"reason", "gRPC "+grpc.Version+" lacks ReadMessageHeader, Read, RecvCompress or HeaderWireLength")
 	})
 }
 

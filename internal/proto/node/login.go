@@ -48,7 +48,8 @@ func (m *Machine) askLogin(now time.Duration, c *conn, l session.Login, fx *Effe
 		c.session.PostponeLogin(now, "a login of etcd's users needs a majority: "+status.Text, &m.sfx)
 		return
 	}
-	m.queueInput(c, dataserver.Input{Kind: dataserver.InputCall, Call: &dataserver.Call{Do: dataserver.CallRead, Owner: p}})
+	read := &dataserver.Call{Do: dataserver.CallRead, Owner: p}
+	m.queueInput(c, dataserver.Input{Kind: dataserver.InputCall, Call: read})
 }
 
 // endCall passes a call that has ended to the shell, or continues the login that has waited for it.
