@@ -21,7 +21,7 @@ import (
 type inMemory struct{ *server }
 
 func (c inMemory) Invoke(ctx context.Context, name string, request, answer any, _ ...grpc.CallOption) error {
-	stream, err := c.NewStream(ctx, nil, name)
+	stream, err := c.NewStream(ctx, &grpc.StreamDesc{}, name)
 	if err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func (c inMemory) Invoke(ctx context.Context, name string, request, answer any, 
 	return stream.RecvMsg(answer)
 }
 
-func (c inMemory) NewStream(ctx context.Context, _ *grpc.StreamDesc, name string, _ ...grpc.CallOption) (
+func (c inMemory) NewStream(ctx context.Context, kind *grpc.StreamDesc, name string, _ ...grpc.CallOption) (
 	grpc.ClientStream, error,
 ) {
 	m := c.methods[name]
@@ -45,7 +45,7 @@ func (c inMemory) NewStream(ctx context.Context, _ *grpc.StreamDesc, name string
 		p.err = c.handle(name, m, p)
 		close(p.ended)
 	}()
-	return &pipeEnd{pipe: p}, nil
+	return &pipeEnd{pipe: p, hasOneRequest: !kind.ClientStreams}, nil
 }
 
 // A pipe is a stream in memory, as its method sees it.
@@ -109,7 +109,8 @@ func assign(to any, from proto.Message) {
 // A pipeEnd is a pipe as the gateway sees it.
 type pipeEnd struct {
 	*pipe
-	written func() // releases the memory of the last answer
+	hasOneRequest bool
+	written       func() // releases the memory of the last answer
 }
 
 func (*pipeEnd) Header() (metadata.MD, error) { return nil, nil }
@@ -125,6 +126,9 @@ func (e *pipeEnd) SendMsg(m any) error {
 	case e.requests <- m.(proto.Message):
 		return nil
 	case <-e.ended:
+		if e.hasOneRequest { // as in gRPC: after an error here, the caller would not ask RecvMsg for the reason
+			return nil
+		}
 		return io.EOF
 	}
 }
