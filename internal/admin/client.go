@@ -35,6 +35,7 @@ type Client struct {
 	http  *http.Client
 
 	longNames bool
+	silence   error // see NoteSilence
 }
 
 // DialOptions are the options of a client.
@@ -70,6 +71,27 @@ func NewClient(address string, o DialOptions) *Client {
 
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
+
+// NoteSilence takes the error of a call. If the daemon has not answered in time, all further calls fail at once with
+// that error. No other call may be under way.
+func (c *Client) NoteSilence(err error) {
+	e, isAnswer := errors.AsType[*Error](err)
+	isSilentInRing := isAnswer && e.Code == CodeUnavailable && strings.Contains(e.Text, silentInRing)
+	if isSilentInRing || errors.Is(err, context.DeadlineExceeded) {
+		c.silence = err
+	}
+}
+
+// IsAbandoned reports whether no daemon listens at the client's address, which must be a Unix socket. It sends no
+// request, so it does not wait for a daemon that hangs.
+func (c *Client) IsAbandoned(ctx context.Context) bool {
+	conn, err := new(net.Dialer).DialContext(ctx, "unix", strings.TrimPrefix(c.at, "unix:"))
+	if err != nil {
+		return (&UnreachableError{c.at, err}).Refused()
+	}
+	_ = conn.Close()
+	return false
+}
 
 // Address returns the daemon's address, as given.
 func (c *Client) Address() string { return c.at }
@@ -128,6 +150,9 @@ func (e *UnreachableError) Unwrap() error { return e.Err }
 
 // call sends one request. Without in, the body is empty; without out, the answer is ignored. Refusals are *Error.
 func (c *Client) call(ctx context.Context, method, path string, in, out any) error {
+	if c.silence != nil {
+		return c.silence
+	}
 	var body io.Reader
 	if in != nil {
 		b, err := json.Marshal(in)

@@ -25,6 +25,9 @@ const (
 	ringTime = 5 * time.Second
 )
 
+// silentInRing is in the error about a daemon that has used up ringTime, also in the error of a released daemon.
+const silentInRing = "did not answer within"
+
 // Others are the other daemons of the cluster. They take requests over the ring, as the bytes of HTTP/1.1.
 type Others interface {
 	// Name is the name of this daemon.
@@ -180,7 +183,8 @@ func (s *Server) ask(here http.Handler, outer *http.Request, p *peer, name, path
 	}
 	answer, err := s.cfg.Others.Ask(ctx, name, b.Bytes())
 	if errors.Is(err, context.DeadlineExceeded) {
-		return nil, &Error{Code: CodeUnavailable, Text: fmt.Sprintf("daemon %s did not answer within %v", name, ringTime), Next: "try again, or read the log of that daemon"}
+		text := fmt.Sprintf("daemon %s %s %v", name, silentInRing, ringTime)
+		return nil, &Error{Code: CodeUnavailable, Text: text, Next: "try again, or read the log of that daemon"}
 	}
 	if err != nil {
 		return nil, err

@@ -219,6 +219,9 @@ func (s *Server) askEvents(here http.Handler, r *http.Request, p *peer, names []
 // position is empty, and continues with each later event. It calls f with each portion and the position after it. It
 // returns the reason for the end of the stream.
 func (c *Client) Follow(ctx context.Context, all bool, position string, limit int, group string, f func(list []history.Record, position string) error) error {
+	if c.silence != nil {
+		return c.silence
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	path := "/v1/events?"

@@ -40,7 +40,11 @@ func (c *Choice) wants(e *history.Record) bool { return c.Since == 0 || time.Sin
 // Events prints the events of daemons, oldest first.
 func Events(ctx context.Context, r monitor.Reach, c Choice, asJSON bool, w io.Writer) error {
 	r.All = r.All || len(r.Admin) == 0
-	hs, err := ask(ctx, r, c)
+	targets, err := r.Targets(ctx)
+	if err != nil {
+		return err
+	}
+	hs, err := ask(ctx, r, targets, c)
 	if hs == nil && err != nil {
 		return err
 	}
@@ -115,12 +119,8 @@ func words(e *history.Record) string {
 	return line(text)
 }
 
-// ask collects the histories of all daemons that r reaches. The error says which others did not answer.
-func ask(ctx context.Context, r monitor.Reach, c Choice) (hs []history.History, err error) {
-	targets, err := r.Targets(ctx)
-	if err != nil {
-		return nil, err
-	}
+// ask collects the histories of the targets. The error says which ones did not answer. A silent one is not asked again.
+func ask(ctx context.Context, r monitor.Reach, targets []monitor.Target, c Choice) (hs []history.History, err error) {
 	pages := make([]history.Page, len(targets))
 	errs := make([]error, len(targets))
 	admin.Each(len(targets), func(i int) {
@@ -129,6 +129,7 @@ func ask(ctx context.Context, r monitor.Reach, c Choice) (hs []history.History, 
 		pages[i], errs[i] = targets[i].Client.Events(limited, history.Query{Limit: c.Limit, Group: c.Group, About: c.about})
 	})
 	for i, p := range pages {
+		targets[i].Client.NoteSilence(errs[i])
 		if errs[i] == nil {
 			hs = append(hs, history.History{Daemon: p.Daemon, Events: p.Events})
 		} else if slices.ContainsFunc(errs[:i], func(err error) bool { return err != nil && err.Error() == errs[i].Error() }) {

@@ -52,15 +52,19 @@ func number(ring string) string {
 // explains. If subject is empty, it explains the last change of the membership. A summary omits repeated causes.
 func Explain(ctx context.Context, r monitor.Reach, subject string, asJSON, summary bool, w io.Writer) error {
 	r.All = true // evidence can be anywhere
-	hs, missing := ask(ctx, r, Choice{Limit: admin.MaxPage, about: history.AboutDaemons})
+	targets, err := r.Targets(ctx)
+	if err != nil {
+		return err
+	}
+	hs, missing := ask(ctx, r, targets, Choice{Limit: admin.MaxPage, about: history.AboutDaemons})
 	if hs == nil && missing != nil {
 		return missing
 	}
 	found := membershipChange(hs, subject)
 	if found == nil && subject != "" { // groups change too often to list their changes each time
-		list, _ := ask(ctx, r, Choice{Limit: 100, Group: subject})
+		list, _ := ask(ctx, r, targets, Choice{Limit: 100, Group: subject})
 		if found = groupChange(list, subject); found != nil {
-			clients, _ := ask(ctx, r, Choice{Limit: admin.MaxPage, about: history.AboutClients})
+			clients, _ := ask(ctx, r, targets, Choice{Limit: admin.MaxPage, about: history.AboutClients})
 			hs = join(hs, list, clients)
 		}
 	}

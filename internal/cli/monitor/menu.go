@@ -181,9 +181,9 @@ func (m *menu) targets() []Target {
 		if ts[i].Name != "" {
 			continue
 		}
-		if s, err := request(m.ctx, m.reach.timeout(), ts[i].Client.Status); err == nil {
-			ts[i].Name = s.Name
-		}
+		s, err := request(m.ctx, m.reach.timeout(), ts[i].Client.Status)
+		ts[i].Client.NoteSilence(err)
+		ts[i].Name = s.Name
 	}
 	return ts
 }

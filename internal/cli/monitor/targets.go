@@ -13,7 +13,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"evensong/internal/admin"
@@ -56,6 +55,11 @@ type Target struct {
 	via    *admin.Client // client of the daemon that forwards requests to it; nil: none does
 }
 
+// isAt reports whether the daemon itself has this admin address.
+func (t *Target) isAt(address string) bool {
+	return t.via == nil && strings.TrimPrefix(t.At, "unix:") == strings.TrimPrefix(address, "unix:")
+}
+
 func (r *Reach) dir() string { return cmp.Or(r.Dir, admin.Dir("")) }
 
 func (r *Reach) timeout() time.Duration { return cmp.Or(r.Timeout, 5*time.Second) }
@@ -70,6 +74,26 @@ func request[T any](ctx context.Context, timeout time.Duration, call func(contex
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return call(ctx)
+}
+
+// statuses asks all targets for their status. A daemon that stays silent is not asked again: its client fails at once.
+func (r *Reach) statuses(ctx context.Context, ts []Target) ([]admin.Status, []error) {
+	all := make([]admin.Status, len(ts))
+	errs := make([]error, len(ts))
+	admin.Each(len(ts), func(i int) { all[i], errs[i] = request(ctx, r.timeout(), ts[i].Client.Status) })
+	for i, t := range ts {
+		t.Client.NoteSilence(errs[i])
+	}
+	return all, errs
+}
+
+// direct returns the daemon with an admin address. Each socket on this machine has one client, which notes its silence.
+func direct(at string, here []Target, o admin.DialOptions) Target {
+	i := slices.IndexFunc(here, func(t Target) bool { return t.isAt(at) })
+	if i < 0 {
+		return Target{At: at, Client: admin.NewClient(at, o)}
+	}
+	return Target{At: at, Client: here[i].Client}
 }
 
 // local returns the daemons with these sockets.
@@ -111,13 +135,14 @@ func (r *Reach) Targets(ctx context.Context) ([]Target, error) {
 		return nil, err
 	}
 	sockets := admin.Sockets(r.dir())
+	here := local(sockets, o)
 	var out []Target
 	for _, a := range r.Admin {
 		switch {
 		case strings.ContainsAny(a, `/\`) || strings.HasPrefix(a, "unix:"), strings.Contains(a, ":") && !isName(sockets, a):
-			out = append(out, Target{At: a, Client: admin.NewClient(a, o)})
+			out = append(out, direct(a, here, o))
 		default:
-			same := slices.DeleteFunc(local(sockets, o), func(t Target) bool { return t.Name != config.ShortName(a) })
+			same := slices.DeleteFunc(slices.Clone(here), func(t Target) bool { return t.Name != config.ShortName(a) })
 			// Daemons of different clusters can have the same name. A command for one must not reach another.
 			if living := alive(ctx, same); len(living) > 1 {
 				return nil, usage("several daemons on this machine are named %q; choose one by its socket: --admin %s", a, strings.Join(places(living), ", or --admin "))
@@ -125,7 +150,8 @@ func (r *Reach) Targets(ctx context.Context) ([]Target, error) {
 				same = living
 			}
 			if len(same) == 0 { // it may be on another machine
-				if same = r.member(ctx, a, local(sockets, o)); len(same) > 1 {
+				same = r.member(ctx, a, here)
+				if len(same) > 1 {
 					return nil, usage("daemons of %d clusters on this machine know a daemon %q; choose one on its own host", len(same), a)
 				}
 			}
@@ -139,13 +165,13 @@ func (r *Reach) Targets(ctx context.Context) ([]Target, error) {
 		}
 	}
 	if len(r.Admin) == 0 {
-		out = alive(ctx, local(sockets, o))
+		out = alive(ctx, slices.Clone(here))
 		if len(out) == 0 {
 			return nil, admin.Missing(r.Dir)
 		}
 	}
 	if r.All {
-		return r.widen(ctx, out, o), nil
+		return r.widen(ctx, out, here, o), nil
 	}
 	return out, nil
 }
@@ -166,10 +192,10 @@ func (r *Reach) ofOneCluster(ctx context.Context) ([]Target, error) {
 		return nil, err
 	}
 	places := map[string]string{}
-	for _, t := range ts {
-		s, err := request(ctx, r.timeout(), t.Client.Status)
-		if err == nil {
-			places[s.Cluster] = t.At
+	all, errs := r.statuses(ctx, ts)
+	for i, t := range ts {
+		if errs[i] == nil {
+			places[all[i].Cluster] = t.At
 		}
 	}
 	if len(places) < 2 {
@@ -203,36 +229,18 @@ func alive(ctx context.Context, ts []Target) []Target {
 	if len(ts) < 2 {
 		return ts
 	}
-	return answering(ctx, ts)
+	return listening(ctx, ts)
 }
 
-// answering returns the targets with a running daemon, in their order. It tests all at once, for at most a second.
-func answering(ctx context.Context, ts []Target) []Target {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	there := make([]bool, len(ts))
-	var wg sync.WaitGroup
-	for i, t := range ts {
-		wg.Go(func() {
-			_, err := t.Client.Members(ctx)
-			u, unreachable := errors.AsType[*admin.UnreachableError](err)
-			there[i] = !unreachable || !u.Refused()
-		})
-	}
-	wg.Wait()
-	var out []Target
-	for i, t := range ts {
-		if there[i] {
-			out = append(out, t)
-		}
-	}
-	return out
+// listening returns the targets on this machine that have a running daemon, in their order.
+func listening(ctx context.Context, ts []Target) []Target {
+	return slices.DeleteFunc(slices.Clone(ts), func(t Target) bool { return t.Client.IsAbandoned(ctx) })
 }
 
 // Choices returns the values of --admin for the running daemons with a socket in dir: names, or paths of sockets if
 // daemons have the same name.
 func Choices(ctx context.Context, dir string) []string {
-	ts := answering(ctx, local(admin.Sockets(dir), admin.DialOptions{}))
+	ts := listening(ctx, local(admin.Sockets(dir), admin.DialOptions{}))
 	named := map[string]int{}
 	for _, t := range ts {
 		named[t.Name]++
@@ -250,13 +258,13 @@ func Choices(ctx context.Context, dir string) []string {
 }
 
 // widen adds the daemons that the targets can reach.
-func (r *Reach) widen(ctx context.Context, ts []Target, o admin.DialOptions) []Target {
+func (r *Reach) widen(ctx context.Context, ts, here []Target, o admin.DialOptions) []Target {
 	have := map[string]bool{}
-	all := make([]admin.Status, len(ts))
-	for i := range ts {
-		s, err := request(ctx, r.timeout(), ts[i].Client.Status)
-		if err == nil {
-			all[i], ts[i].Name, have[s.Name] = s, s.Name, true
+	all, errs := r.statuses(ctx, ts)
+	for i, s := range all {
+		if errs[i] == nil {
+			ts[i].Name = s.Name
+			have[s.Name] = true
 		}
 	}
 	sockets := admin.Sockets(r.dir())
@@ -272,11 +280,16 @@ func (r *Reach) widen(ctx context.Context, ts []Target, o admin.DialOptions) []T
 				}
 			}
 			member := slices.ContainsFunc(s.Members, func(m admin.Member) bool { return m.Name == x.Name })
+			asked := slices.IndexFunc(ts[:len(all)], func(t Target) bool { return t.isAt(at) })
 			switch {
+			case asked >= 0 && errs[asked] != nil: // it has not told its name
+				ts[asked].Name = x.Name
 			case !strings.ContainsAny(at, `/\`) && answers(&s) && (member && !older(&s, x.Name) || at == "" && r.missing):
 				ts = append(ts, through(ts[i], x.Name))
 			case at != "":
-				ts = append(ts, Target{Name: x.Name, At: at, Client: admin.NewClient(at, o)})
+				t := direct(at, here, o)
+				t.Name = x.Name
+				ts = append(ts, t)
 			default:
 				continue
 			}
@@ -307,11 +320,12 @@ func older(s *admin.Status, name string) bool {
 // member finds a daemon by its name through the daemons with sockets on this machine.
 func (r *Reach) member(ctx context.Context, name string, sockets []Target) (found []Target) {
 	clusters := map[string]bool{}
-	for _, t := range answering(ctx, sockets) {
-		s, err := request(ctx, r.timeout(), t.Client.Status)
-		if shown, known := shownName(&s, name); err == nil && !clusters[s.Cluster] && known {
+	all, errs := r.statuses(ctx, sockets)
+	for i, s := range all {
+		shown, known := shownName(&s, name)
+		if errs[i] == nil && !clusters[s.Cluster] && known {
 			clusters[s.Cluster] = true
-			found = append(found, through(t, shown))
+			found = append(found, through(sockets[i], shown))
 		}
 	}
 	return found
@@ -339,8 +353,9 @@ func (r *Reach) One(ctx context.Context, reading bool) (Target, error) {
 	}
 	cluster, same := "", true
 	var closed error
-	for i, t := range ts {
-		s, err := request(ctx, r.timeout(), t.Client.Status)
+	all, errs := r.statuses(ctx, ts)
+	for i, s := range all {
+		err := errs[i]
 		if err != nil {
 			if same = false; errors.Is(err, admin.ErrNotOwner) {
 				closed = err

@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package explain
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"evensong/internal/admin"
+	"evensong/internal/cli"
+	"evensong/internal/cli/monitor"
+	"evensong/internal/testing/testcluster"
+)
+
+// serveSocket serves the admin socket of a daemon.
+func serveSocket(t *testing.T, dir, name string, handle http.HandlerFunc) string {
+	path := filepath.Join(dir, name+"-4803.admin")
+	l, err := net.Listen("unix", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &http.Server{Handler: handle, ReadHeaderTimeout: time.Minute}
+	go func() { _ = s.Serve(l) }()
+	t.Cleanup(func() { _ = s.Close() })
+	return path
+}
+
+// The daemon b hangs. Each command sends it one request at most, however the operator has selected the daemons.
+func TestSilentDaemonIsAskedOnce(t *testing.T) {
+	t.Parallel()
+	var o monitor.Output
+	for name, command := range map[string]func(context.Context, monitor.Reach) error{
+		"explain": func(ctx context.Context, r monitor.Reach) error {
+			return Explain(ctx, r, "group", false, false, io.Discard)
+		},
+		"events": func(ctx context.Context, r monitor.Reach) error { return Events(ctx, r, Choice{}, false, io.Discard) },
+		"reload": func(ctx context.Context, r monitor.Reach) error { return monitor.Reload(ctx, r, o, io.Discard) },
+		"heal":   func(ctx context.Context, r monitor.Reach) error { return monitor.Heal(ctx, r, o, io.Discard) },
+	} {
+		for _, selected := range [][]string{nil, {"a"}, {"a", "PATH"}, {"far"}} {
+			dir := testcluster.ShortDir(t)
+			status := admin.Status{Name: "a", Members: []admin.Member{{Name: "a"}, {Name: "far"}},
+				Missing: []admin.Member{{Name: "b", Address: "127.0.0.2:4803"}}}
+			serveSocket(t, dir, "a", func(w http.ResponseWriter, _ *http.Request) { _ = cli.WriteJSON(w, status) })
+			var asked atomic.Int32
+			path := serveSocket(t, dir, "b", func(_ http.ResponseWriter, r *http.Request) {
+				asked.Add(1)
+				<-r.Context().Done()
+			})
+			title := fmt.Sprint(name, selected)
+			if len(selected) == 2 {
+				selected[1] = path
+			}
+			t.Run(title, func(t *testing.T) {
+				t.Parallel()
+				err := command(t.Context(), monitor.Reach{Admin: selected, Dir: dir, All: true, Timeout: 100 * time.Millisecond})
+				if err == nil || asked.Load() > 1 {
+					t.Errorf("%d requests, and the error %v", asked.Load(), err)
+				}
+			})
+		}
+	}
+}
