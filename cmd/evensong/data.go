@@ -208,8 +208,10 @@ ordinary puts. The store's revision always jumps above the file's and the clock,
 
 The file can also be a snapshot of etcd 3.4 to 3.7: from "etcdctl snapshot save", or member/snap/db of a stopped etcd.
 
-etcd's users and roles come last, and as a whole. If the cluster has other ones, the command needs root, and --replace,
+etcd's users and roles come as a whole. If the cluster has other ones, the command needs root, and --replace,
 --exact or --keep. An import never turns authentication off, and a file without users leaves the users as they are.
+If the file has authentication on, its users come before the first key. After an interruption, the keys stay closed to
+clients without a login. Repeat the command as root at a daemon's Unix socket, or with --login root.
 
 ` + kvHelp,
 		Example: `  evensong data import all.backup

@@ -58,6 +58,10 @@ type DataState struct {
 	// Guarded says that a port for etcd's clients demands credentials, and AuthEnabled that etcd's roles count.
 	Guarded     bool `json:"guarded,omitempty"`
 	AuthEnabled bool `json:"auth_enabled,omitempty"`
+	// UnfinishedImport says that an import has closed etcd's keys, and has not written all of them yet.
+	UnfinishedImport bool `json:"unfinished_import,omitempty"`
+	// AmbiguousUsers are the names that both etcd's users and this daemon's password file have.
+	AmbiguousUsers []string `json:"ambiguous_users,omitempty"`
 
 	Locks       int `json:"locks"`        // locks that programs hold, in the whole cluster
 	LockWaiters int `json:"lock_waiters"` // requests that wait for one of them

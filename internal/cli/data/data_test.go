@@ -31,6 +31,7 @@ type cluster struct {
 	changes int
 	clock   uint64 // of the daemon
 	most    int    // bytes of an answer
+	from    uint64 // the session
 	pass    dataserver.Pass
 	before  func(n int) error // is called before the change n, and can fail it; 0: before a read
 }
@@ -49,7 +50,7 @@ func newCluster(t *testing.T) *cluster {
 
 func (c *cluster) ask(r datajson.Request) datajson.Answer {
 	c.g.Advance(time.Second, &c.fx)
-	request := &dataserver.JSONRequest{Body: r.Encode(), Most: c.most, Clock: c.clock, Pass: c.pass}
+	request := &dataserver.JSONRequest{From: c.from, Body: r.Encode(), Most: c.most, Clock: c.clock, Pass: c.pass}
 	c.g.HandleJSONRequest(time.Second, request, &c.fx)
 	for len(c.fx.Updates)+len(c.fx.ReadIndexes) > 0 {
 		if finds := c.fx.ReadIndexes; len(finds) > 0 {

@@ -34,10 +34,11 @@ type exact struct {
 	contents string // for the summary
 	entries  []store.ExactEntry
 	begin    store.ExactStep
+	isLast   bool // it stays behind the other spaces, even if it shrinks
 }
 
 // importExact replaces the spaces of the file, one after the other. It checks the room for all of them first.
-func (b *backup) importExact(ctx context.Context, t Target, out io.Writer) error {
+func (b *backup) importExact(ctx context.Context, t Target, users *usersPlan, out io.Writer) error {
 	var all []*exact
 	for _, s := range b.spaces {
 		x, err := s.exact(ctx, t)
@@ -45,6 +46,7 @@ func (b *backup) importExact(ctx context.Context, t Target, out io.Writer) error
 			return unchanged(err)
 		}
 		x.begin.Machines = b.all
+		x.isLast = users.closesStore && s.name == store.StoreSpace
 		all = append(all, x)
 	}
 	others, err := checkExact(ctx, t, all)
@@ -52,7 +54,7 @@ func (b *backup) importExact(ctx context.Context, t Target, out io.Writer) error
 		return unchanged(err)
 	}
 	for i, x := range all {
-		revision, err := x.run(ctx, t)
+		revision, err := x.run(ctx, t, users)
 		if err != nil {
 			if i > 0 {
 				err = fmt.Errorf("%w\n%d of %s are restored", err, i, amount.Of(len(all), "space"))
@@ -215,7 +217,13 @@ func checkExact(ctx context.Context, t Target, all []*exact) (others []string, e
 	}
 	// Spaces that shrink go first, and make room for the others.
 	growthOf := func(x *exact) int64 { return x.begin.Size - sizes[x.name] }
-	slices.SortStableFunc(all, func(a, b *exact) int { return cmp.Compare(min(growthOf(a), 0), min(growthOf(b), 0)) })
+	rankOf := func(x *exact) int64 {
+		if x.isLast {
+			return 1
+		}
+		return min(growthOf(x), 0)
+	}
+	slices.SortStableFunc(all, func(a, b *exact) int { return cmp.Compare(rankOf(a), rankOf(b)) })
 	growth := int64(0)
 	for _, x := range all {
 		check := x.begin
@@ -236,13 +244,16 @@ func checkExact(ctx context.Context, t Target, all []*exact) (others []string, e
 func needDone(_ *datajson.Request, a *datajson.Answer) error { return kv.Outcome(a) }
 
 // run replaces the space, and returns the revision of its store.
-func (x *exact) run(ctx context.Context, t Target) (revision int64, err error) {
+func (x *exact) run(ctx context.Context, t Target, users *usersPlan) (revision int64, err error) {
 	commit := store.ExactStep{Do: store.ExactCommit, ID: x.begin.ID}
 	err = t.AskAll(ctx, x.steps(&commit.Batches), needDone)
+	if err == nil { // no client sees the batches, so an interruption before this point leaves the users, too
+		err = users.begin(ctx, t, x.name)
+	}
 	if err != nil {
 		x.cancel(ctx, t)
 		code := exitCode(err)
-		if code == cli.ExitUnknown { // only a batch is in doubt
+		if code == cli.ExitUnknown { // the commit is not in doubt
 			code = cli.ExitFailure
 		}
 		return 0, fail(code, "%w\nthe space %q has its old data; repeat the command", err, x.name)

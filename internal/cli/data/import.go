@@ -96,7 +96,7 @@ func Unreadable(file string, err error) error {
 	return fail(cli.ExitFailure, "cannot import %s, so nothing was changed: %w", file, err)
 }
 
-// restore imports the spaces. Users and roles come last, because they can take the importer's rights away.
+// restore imports the spaces, with etcd's users and roles.
 func (b *backup) restore(ctx context.Context, t Target, o ImportOptions, out io.Writer) error {
 	err := b.choose(o.Space)
 	for i := 0; err == nil && i < len(b.spaces); i++ {
@@ -118,14 +118,14 @@ func (b *backup) restore(ctx context.Context, t Target, o ImportOptions, out io.
 	}
 	var incomplete error
 	if o.Exact {
-		err = b.importExact(ctx, t, out)
+		err = b.importExact(ctx, t, users, out)
 	} else {
-		incomplete, err = b.merge(ctx, t, o, out)
+		incomplete, err = b.merge(ctx, t, users, o, out)
 	}
 	if err == nil {
-		err = users.write(ctx, t, out)
+		err = users.finish(ctx, t, out)
 	}
-	return cmp.Or(err, incomplete)
+	return cmp.Or(users.explain(err), incomplete)
 }
 
 // plan compares all spaces with the file, and returns the imports that can succeed.
@@ -160,13 +160,19 @@ func (b *backup) plan(ctx context.Context, t Target, o ImportOptions) (all []*re
 }
 
 // merge adds the entries of the file to the spaces. incomplete names the entries that other programs have changed.
-func (b *backup) merge(ctx context.Context, t Target, o ImportOptions, out io.Writer) (incomplete, err error) {
+func (b *backup) merge(ctx context.Context, t Target, users *usersPlan, o ImportOptions, out io.Writer) (
+	incomplete, err error,
+) {
 	all, err := b.plan(ctx, t, o)
 	if err != nil {
 		return nil, err
 	}
 	for _, r := range all {
-		machines, err := r.writeMachines(ctx, t)
+		machines := 0
+		err = users.begin(ctx, t, r.name)
+		if err == nil {
+			machines, err = r.writeMachines(ctx, t)
+		}
 		if err == nil {
 			err = r.writeStore(ctx, t, o.Replace)
 		}

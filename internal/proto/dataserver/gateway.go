@@ -127,6 +127,8 @@ type Gateway struct {
 	abandoned   int               // counts the oldest open writes, whose senders have given up
 	retry       backoff           // of the updates under way
 
+	importer importer
+
 	reads   readQueue
 	lift    lifting
 	exports []*export

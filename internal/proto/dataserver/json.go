@@ -76,6 +76,7 @@ func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effec
 		r.reply(datajson.Mistake(err), fx)
 		return
 	}
+	g.importer.promote(r, g.state)
 	isLocal := r.Do == datajson.DoSpaces || (r.Stale && !r.Changes()) // the present state answers it
 	isNextPage := r.Do == datajson.DoExport && r.Page > 1
 	l := loadOf(max(r.size, len(r.Value)+len(r.Bytes)), !r.Changes())
@@ -261,6 +262,10 @@ func (r *jsonRequest) finish(g *Gateway, a data.Answer, result *data.Result, fx 
 	if why != "" {
 		r.refuse(datajson.Refused, why, fx)
 		return
+	}
+	hasReplacedUsers := r.Auth != nil && result != nil && result.Err == nil
+	if hasReplacedUsers {
+		g.importer.note(r, g.state)
 	}
 	r.reply(r.Outcome(g.state, a, result), fx)
 }

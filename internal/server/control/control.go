@@ -19,6 +19,7 @@ import (
 	"evensong/internal/admin"
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/groups"
 	"evensong/internal/proto/membership"
@@ -43,6 +44,7 @@ type state struct {
 	cfg  host.Config
 	slow []admin.Session
 	data admin.DataState
+	auth *data.Auth // nil: there is no data
 	// targets are the other daemons with their present addresses.
 	targets []ping.Target
 }
@@ -50,7 +52,8 @@ type state struct {
 // read asks the loop.
 func (c *Control) read(ctx context.Context) (st state, err error) {
 	err = c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
-		st = state{m.Status(now), now, *c.host.Config(), []admin.Session{}, c.host.DataState(m), c.host.Targets()}
+		st = state{m.Status(now), now, *c.host.Config(), []admin.Session{}, c.host.DataState(m), nil, c.host.Targets()}
+		st.auth = m.DataUsage().Auth
 		st.data.Unready = m.DataUnready(now)
 		for _, s := range m.SlowSessions(slowShown) {
 			st.slow = append(st.slow, sessionOf(m, &s, now))
@@ -67,6 +70,8 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 	}
 	st.data.DiskBytes = disk.Bytes(st.cfg.StateDir)
 	a := c.cfg.Load()
+	st.data.UnfinishedImport = st.auth.HasImportMark()
+	st.data.AmbiguousUsers = ambiguousUsers(st.auth, a.Access)
 	out := admin.Status{
 		Name: st.Me.Name, ID: st.Me.String(), Cluster: st.cfg.Cluster, Version: host.Version(), Uptime: admin.Duration(st.now),
 		State: st.Membership.String(), GroupState: st.GroupState.String(),
@@ -120,6 +125,19 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 	}
 	out.Ready = out.NotReady == ""
 	return out, nil
+}
+
+// ambiguousUsers returns the users of etcd that the password file has, too. Both arguments may be nil.
+func ambiguousUsers(auth *data.Auth, file *config.Access) (names []string) {
+	if auth == nil || file == nil {
+		return nil
+	}
+	for _, u := range auth.Users {
+		if file.PasswordHash(u.Name) != "" {
+			names = append(names, u.Name)
+		}
+	}
+	return names
 }
 
 func orderOf(st *state) admin.Order {

@@ -41,8 +41,9 @@ type Config struct {
 	// Daemons are the daemons of the configuration. Foreign: this machine does not have the daemon's address.
 	Daemons []admin.Member
 	Foreign bool
-	// EtcdDoors are for the status.
+	// EtcdDoors and the password file of Access are for the status. Access may be nil.
 	EtcdDoors []admin.Door
+	Access    *config.Access
 	// NoFile means that no file lists the daemons. The voters then say which daemons are missing.
 	NoFile bool
 	// Names are the long names of daemons. Nil: there are none.
@@ -266,6 +267,7 @@ func (c *Control) Update(next *Config) {
 	cfg := *c.cfg.Load()
 	cfg.Daemons, cfg.Dangerous = next.Daemons, next.Dangerous
 	cfg.EtcdDoors = next.EtcdDoors
+	cfg.Access = next.Access
 	c.cfg.Store(&cfg)
 	c.server.SetDangerous(cfg.Dangerous)
 }

@@ -215,7 +215,7 @@ func announced(listen []netip.AddrPort, self netip.Addr) (list []string) {
 func (p *parts) controlConfig(c *config.Config, self int) control.Config {
 	a := control.Config{
 		Listen: c.Admin.Listen, TokenFile: c.Admin.TokenFile, CertFile: c.Admin.CertFile, KeyFile: c.Admin.KeyFile,
-		Dangerous: c.DangerousMonitor, NoFile: !c.Ranked, EtcdDoors: p.etcdDoors(c, self),
+		Dangerous: c.DangerousMonitor, NoFile: !c.Ranked, EtcdDoors: p.etcdDoors(c, self), Access: p.access,
 	}
 	if c.Admin.Socket != config.NoSocket {
 		a.Socket = c.Admin.Socket

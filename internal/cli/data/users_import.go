@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"evensong/internal/cli"
+	store "evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/dataserver"
+	"evensong/internal/server/password"
+)
+
+// Users with authentication on come before the first key, with store.ImportMark. The daemon then lets this session act
+// as root, until the last step removes the mark. Other users come last: they protect no key, and would keep a client
+// without a login from repeating the import.
+
+// usersPlan has the steps of an import for the users and roles. The zero value does nothing.
+type usersPlan struct {
+	first, last *store.Auth // to write before and after the keys; nil: none
+	closesStore bool        // first enables authentication
+	keepsMark   bool        // the file is an export of an unfinished import
+	summary     string
+
+	isMarked bool // the store has the mark
+}
+
+// planUsers compares the users and roles of the file with those of the cluster.
+func (b *backup) planUsers(ctx context.Context, t Target, o ImportOptions) (*usersPlan, error) {
+	i := slices.IndexFunc(b.spaces, func(s *space) bool { return s.users != nil })
+	if i < 0 {
+		return &usersPlan{}, nil
+	}
+	s := b.spaces[i]
+	file := &s.users.Auth
+	contents := usersAndRoles(len(file.Users), len(file.Roles))
+	if o.WithoutUsers || s.name != store.StoreSpace {
+		return &usersPlan{summary: "left out " + contents}, nil
+	}
+	why := whyBadHashes(file, o.Edited)
+	if why != "" {
+		return nil, refuseUsers(why)
+	}
+	present, a, err := askUsers(ctx, t, false)
+	conflicts := a.Hidden || (present != nil && present.Exists())
+	p := &usersPlan{isMarked: present.HasImportMark(), keepsMark: file.HasImportMark()}
+	switch {
+	case err != nil:
+		return nil, unchanged(err)
+	case present != nil && isSameAuth(present, file):
+		p.summary = contents + " did not differ"
+		return p, nil
+	case conflicts && o.Keep:
+		p.summary = "kept the users and roles of the cluster, and left out " + contents
+		return p, nil
+	case a.Hidden:
+		return nil, refuseUsers("the cluster has users or roles, and " + OnlyRoot)
+	case present == nil:
+		return nil, refuseUsers(dataserver.ErrOldRules.Error())
+	case conflicts && !o.Replace && !o.Exact:
+		return nil, refuseUsers("the cluster has other users or roles than the file\n" +
+			"to replace all of them, add --replace")
+	case present.Enabled && !file.Enabled:
+		return nil, refuseUsers("the file would turn authentication off\n" +
+			"if you want that, run \"etcdctl auth disable\" first")
+	}
+	p.summary = "imported " + contents + "; authentication is off"
+	if file.Enabled {
+		p.summary = "imported " + contents + "; authentication is on"
+	}
+	hasData := len(s.lines)+len(s.leases)+len(s.machines) > 0
+	if !file.Enabled || !hasData {
+		p.last = file
+		return p, nil
+	}
+	p.first = file.WithImportMark()
+	if p.first.Check() != nil {
+		return nil, refuseUsers(store.ErrAuthFull.Error())
+	}
+	p.closesStore = !present.Enabled
+	if p.closesStore { // a closed store limits the room of the other spaces, so they go first
+		b.spaces = append(slices.Delete(b.spaces, i, i+1), s)
+	}
+	return p, nil
+}
+
+func refuseUsers(why string) error {
+	return fail(cli.ExitRefused, "nothing was changed: %s\nto import only the keys, add --without-users", why)
+}
+
+// whyBadHashes returns why a user of the file could not log in; empty: all can.
+func whyBadHashes(file *store.Auth, isEdited bool) string {
+	for _, u := range file.Users {
+		err := password.Validate(u.Hash)
+		if isEdited && u.Hash != "" && !strings.HasPrefix(u.Hash, "$2") {
+			return fmt.Sprintf("the hash of the user %.100q must begin with $2, without a name before it", u.Name)
+		}
+		if errors.Is(err, password.ErrCost) {
+			return fmt.Sprintf("the user %.100q could not log in: %v; set its password again in etcd, "+
+				"with a lower --bcrypt-cost", u.Name, err)
+		}
+	}
+	return ""
+}
+
+// isSameAuth reports whether two sets of users and roles are equal, apart from their revisions and the mark.
+func isSameAuth(a, b *store.Auth) bool {
+	a = a.WithoutImportMark()
+	b = b.WithoutImportMark()
+	a.Revision = b.Revision
+	return bytes.Equal(a.Append(nil), b.Append(nil))
+}
+
+func replaceUsers(ctx context.Context, t Target, auth *store.Auth) error {
+	q := datajson.Request{Do: datajson.DoImport, Space: store.StoreSpace, Map: store.StoreMap}
+	q.Auth = auth.Append(nil)
+	_, err := t.Ask(ctx, q)
+	return err
+}
+
+// begin must precede the first change that the clients of a space can see.
+func (p *usersPlan) begin(ctx context.Context, t Target, space string) error {
+	if p.first == nil || space != store.StoreSpace {
+		return nil
+	}
+	err := replaceUsers(ctx, t, p.first)
+	if err == nil {
+		p.isMarked = true
+	} else if exitCode(err) == cli.ExitUnknown {
+		return fail(cli.ExitUnknown, "%w\netcd's keys may be closed to clients without a login; if they are, %s",
+			err, store.WhoFinishesImport)
+	}
+	return err
+}
+
+// finish follows the last key.
+func (p *usersPlan) finish(ctx context.Context, t Target, out io.Writer) error {
+	var err error
+	if p.last != nil {
+		err = replaceUsers(ctx, t, p.last)
+	} else if p.isMarked && !p.keepsMark {
+		err = removeMark(ctx, t)
+	}
+	if err != nil {
+		return fail(exitCode(err), "%w\nthe entries are imported, but the last step for the users and roles "+
+			"may be missing; repeat the command", err)
+	}
+	p.isMarked = false
+	if p.summary == "" {
+		return nil
+	}
+	_, err = fmt.Fprintln(out, p.summary)
+	return err
+}
+
+// removeMark reads the users and roles again, so that it undoes no change that an operator has made during the import.
+func removeMark(ctx context.Context, t Target) error {
+	present, _, err := askUsers(ctx, t, false)
+	if err != nil || present == nil {
+		return err
+	}
+	return replaceUsers(ctx, t, present.WithoutImportMark())
+}
+
+// explain adds the state of the store to the error of an import. err may be nil.
+func (p *usersPlan) explain(err error) error {
+	if err == nil || !p.isMarked {
+		return err
+	}
+	return fail(exitCode(err), "%w\netcd's keys are closed to clients without a login, and the import is unfinished; %s",
+		err, store.WhoFinishesImport)
+}
