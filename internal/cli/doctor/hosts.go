@@ -24,7 +24,7 @@ type Finding struct {
 	Daemon string `json:"daemon"` // several with commas, or "all"
 	Text   string `json:"text"`
 	Next   string `json:"next"`
-	// Failure is true if the replicated data takes no updates, cannot be written, is damaged, or has lost updates.
+	// Failure is true if the replicated data takes no updates, cannot be written, is damaged, or lacks updates.
 	Failure bool `json:"failure,omitempty"`
 }
 
@@ -61,7 +61,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 		}
 		judgeTimers(s, find)
 		judgeBuffer(&s.Host, find)
-		for _, f := range slices.Concat(judgeData(s), judgeDoors(s)) {
+		for _, f := range slices.Concat(judgeData(s), judgeVoters(s), judgeDoors(s), judgeUsers(s)) {
 			add(f)
 		}
 		if t := s.TLS; t != nil && !t.Expires.IsZero() && t.Expires.Sub(now) < certificateTime {
@@ -74,6 +74,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 	}
 	out = append(out, judgeFiles(daemons, format)...)
 	out = append(out, judgeOldDoors(daemons)...)
+	out = append(out, judgeURLs(daemons)...)
 	if len(versions) > 1 {
 		if format == Summary {
 			list = nil

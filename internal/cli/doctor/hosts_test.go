@@ -79,10 +79,12 @@ func TestJudgeData(t *testing.T) {
 		{"no space", true, func(s *admin.Status) { s.Data.Disk = "no space" }},
 		{"updates may be lost", true, func(s *admin.Status) { s.Data.Notices = []admin.DataNotice{{}} }},
 		{"evensong data upgrade", false, func(s *admin.Status) { s.Data.KnownRules = 3 }},
+		{"--login root", true, func(s *admin.Status) { s.Data.UnfinishedImport = true }},
+		{"have these users: ann, root", false, func(s *admin.Status) { s.Data.AmbiguousUsers = []string{"ann", "root"} }},
 		{"nearly full", false, func(s *admin.Status) { s.Data.Bytes = 99 }},
 		{"replaced damaged files", false, func(s *admin.Status) { s.Data.Repairs = 1 }},
 	} {
-		s := &admin.Status{Features: []admin.Feature{{Name: "data", Used: true}},
+		s := &admin.Status{Members: []admin.Member{{Name: "a"}}, Features: []admin.Feature{{Name: "data", Used: true}},
 			Data: admin.DataState{Commits: true, Rules: 2, KnownRules: 2, Limit: 100, Voters: []admin.DataVoter{{Name: "a"}}}}
 		c.change(s)
 		var out strings.Builder

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"evensong/internal/admin"
+	"evensong/internal/cli/amount"
+)
+
+// judgeVoters reports the voters that are gone, and a single voter among several daemons. Only a daemon at which
+// updates commit knows the present voters. For the others, judgeData says why updates wait.
+func judgeVoters(s *admin.Status) []Finding {
+	voters := s.Data.Voters
+	if !s.Data.Commits {
+		return nil
+	}
+	var gone, spare []string
+	for _, v := range voters {
+		if !slices.ContainsFunc(s.Members, func(m admin.Member) bool { return m.Name == v.Name }) {
+			gone = append(gone, v.Name)
+		}
+	}
+	for _, m := range s.Members {
+		if !slices.ContainsFunc(voters, func(v admin.DataVoter) bool { return v.Name == m.Name }) {
+			spare = append(spare, m.Name)
+		}
+	}
+	if len(gone) > 0 {
+		text := fmt.Sprintf("voters that are gone: %s. Connected voters: %d of %d",
+			strings.Join(gone, ", "), len(voters)-len(gone), len(voters))
+		next := "start each of them that can return. Replace the others: " +
+			voterCommands("remove", gone) + "; " + addVoters(spare, len(gone))
+		return []Finding{{Text: text, Next: next}}
+	}
+	if len(voters) == 1 && len(s.Members)+len(s.Missing) > 1 {
+		text := voters[0].Name + " is the only voter among several daemons, so updates wait when it stops"
+		return []Finding{{Text: text, Next: "use three voters: " + addVoters(spare, 2)}}
+	}
+	return nil
+}
+
+// addVoters says how to get n more voters. spare are the connected daemons without a vote.
+func addVoters(spare []string, n int) string {
+	if len(spare) < n {
+		return "connect " + amount.Of(n-len(spare), "more daemon") +
+			", and run for each new voter: evensong data voters add DAEMON"
+	}
+	return voterCommands("add", spare[:n])
+}
+
+func voterCommands(verb string, names []string) string {
+	var commands []string
+	for _, name := range names {
+		commands = append(commands, "evensong data voters "+verb+" "+name)
+	}
+	return strings.Join(commands, "; ")
+}
