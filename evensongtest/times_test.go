@@ -26,8 +26,11 @@ const (
 	maxBlind    = 5 * time.Second         // of a watch
 	maxQuiet    = 3500 * time.Millisecond // until a dead holder is replaced
 	maxChanging = 4500 * time.Millisecond // the same beside changes of the ring
-	hangTime    = 10 * time.Second        // for which a program that hangs keeps its lock
+	hangTime    = 10 * time.Second        // for which a program that hangs at a working daemon keeps its lock
 )
+
+// moveTime is enough for a program to continue its session on a new connection.
+const moveTime = 100 * time.Millisecond
 
 // A minorityFault happens to each daemon of a minority. The caller holds the mutex of the cluster.
 type minorityFault struct {
@@ -103,6 +106,7 @@ type program struct {
 
 	mu      sync.Mutex
 	conns   []net.Conn
+	dialed  time.Time     // when the last of them began
 	running chan struct{} // closed unless the program hangs
 	dead    bool
 }
@@ -153,6 +157,7 @@ func (p *program) dial(ctx context.Context, network, address string) (net.Conn, 
 		return nil, errors.New("the program has crashed")
 	}
 	p.conns = append(p.conns, nc)
+	p.dialed = time.Now()
 	return hangable{nc, p}, nil
 }
 
@@ -193,6 +198,19 @@ func (p *program) hang() {
 		p.crash()
 		close(running)
 	})
+}
+
+// home returns the daemon that has the program's session; nil: the program is on its way to another daemon.
+func (p *program) home() *daemon {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.c.mu.Lock()
+	defer p.c.mu.Unlock()
+	last := p.conns[len(p.conns)-1].(*conn)
+	if last.closed || last.over || time.Since(p.dialed) < moveTime {
+		return nil
+	}
+	return last.to
 }
 
 // term is the time in which a program has a lock.
@@ -299,13 +317,16 @@ func TestTimes(t *testing.T) {
 			for seed := range testseed.Of(t, 1, 4) {
 				synctest.Test(t, func(t *testing.T) { worst.add(runTimes(t, f, seed, 3+2*int((seed+uint64(i))%2))) })
 			}
-			t.Logf("%s: at worst, %v", f.name, worst)
+			t.Logf("%s: at worst, %v; %d hung holders had no sound daemon", f.name, worst, worst.homeless)
 		})
 	}
 }
 
 // times are the longest ones of a run.
-type times struct{ pause, blind, replaced time.Duration }
+type times struct {
+	pause, blind, replaced time.Duration
+	homeless               int // runs in which the hung holder had no sound daemon
+}
 
 func (a times) String() string {
 	return fmt.Sprintf("updates pause for %.2f s, a watch for %.2f s, a holder is replaced after %.2f s",
@@ -313,7 +334,7 @@ func (a times) String() string {
 }
 
 func (a *times) add(b times) {
-	*a = times{max(a.pause, b.pause), max(a.blind, b.blind), max(a.replaced, b.replaced)}
+	*a = times{max(a.pause, b.pause), max(a.blind, b.blind), max(a.replaced, b.replaced), a.homeless + b.homeless}
 }
 
 func runTimes(t *testing.T, f minorityFault, seed uint64, daemons int) (got times) {
@@ -343,6 +364,7 @@ func runTimes(t *testing.T, f minorityFault, seed uint64, daemons int) (got time
 	crashed.holder.crash()
 	cut.holder.cutOff()
 	hung.holder.hang()
+	home := hung.holder.home()
 	time.Sleep(hangTime + 2*time.Second)
 
 	for at, h := range holders {
@@ -360,6 +382,11 @@ func runTimes(t *testing.T, f minorityFault, seed uint64, daemons int) (got time
 		t.Errorf("seed %d: TIMES: %v", seed, got)
 	}
 	least := hangTime - time.Second // the 10 s count from the last KEEP
+	hasSoundHome := home != nil && (home.i-first+daemons)%daemons >= daemons/2
+	if !hasSoundHome && !f.steady {
+		least = 0 // it keeps the rest of its lease: took demands that its context ends first
+		got.homeless = 1
+	}
 	if took := hung.took(t, failed); took < least || took > hangTime+maxPause {
 		t.Errorf("seed %d: HANGS: a program that hangs has kept its lock for %v", seed, took)
 	}
