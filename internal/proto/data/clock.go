@@ -141,5 +141,5 @@ func (s *State) firstDeadline() uint64 {
 	if s.due.count == 0 {
 		return 0
 	}
-	return binary.BigEndian.Uint64(s.due.leaves[0].key(0))
+	return binary.BigEndian.Uint64(s.due.firstKey())
 }

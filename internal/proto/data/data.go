@@ -163,7 +163,7 @@ type State struct {
 	commitMillis uint64     // see Tick.Commit
 	leasesFrom   uint64     // see Applied.Begun
 	lastLease    leaseID    // the newest one
-	due          entries    // the leases of all spaces: see leases.go
+	due          entries    // the first deadline of each space: see leases.go
 	detached     []leaseRef // leases that the present update may leave without entries
 
 	store    *Store     // nil: it has not begun

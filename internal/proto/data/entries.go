@@ -278,6 +278,14 @@ func (e *entries) end() place {
 	return place{k: k, i: len(e.leaves[k].ends)}
 }
 
+// firstKey returns the lowest key; nil: there is none.
+func (e *entries) firstKey() []byte {
+	if len(e.leaves) == 0 {
+		return nil
+	}
+	return e.leaves[0].key(0)
+}
+
 // findLast is find for a key that is probably above all others.
 func (e *entries) findLast(key []byte) place {
 	if p := e.end(); p.i > 0 && bytes.Compare(e.leaves[p.k].key(p.i-1), key) < 0 {
@@ -297,6 +305,32 @@ func (e *entries) removeIf(snapshots uint64, gone func(entry) bool) {
 		}
 	}
 	*e = kept
+}
+
+// merge takes the entries of another table, which has none of its keys. It moves whole leaves where it can.
+func (e *entries) merge(other *entries, snapshots uint64) {
+	var merged entries
+	a, b := e.leaves, other.leaves
+	i, j := 0, 0 // the next entries in the first leaves of a and b
+	for len(a)+len(b) > 0 {
+		if len(a) == 0 || (len(b) > 0 && bytes.Compare(b[0].key(j), a[0].key(i)) < 0) {
+			a, b = b, a
+			i, j = j, i
+		}
+		l := a[0]
+		if i == 0 && (len(b) == 0 || bytes.Compare(l.key(len(l.ends)-1), b[0].key(j)) < 0) {
+			merged.leaves = append(merged.leaves, l)
+			merged.count += len(l.ends)
+			a = a[1:]
+			continue
+		}
+		merged.put(merged.end(), l.buf[l.start(i):l.ends[i]], snapshots)
+		i++
+		if i == len(l.ends) {
+			a, i = a[1:], 0
+		}
+	}
+	*e, *other = merged, entries{}
 }
 
 // cut removes the entries from a key up to another one. An empty end is no end.

@@ -13,7 +13,8 @@ import (
 // An exact import gives a space the entries of a file, and no others. It needs rules 3. Its batches wait beside the
 // space, where no client sees them, and one update then replaces the space. So the data needs room for both meanwhile.
 //
-//	exact.go  the steps before the commit    exact_commit.go  the commit    exact_update.go  their encoding
+//	exact.go         the steps before the commit    exact_commit.go  the commit
+//	exact_update.go  their encoding                 exact_leases.go  prepares the leases for the commit
 
 const (
 	// ExactPatience is how long an exact import keeps its room without a further step.
@@ -31,6 +32,7 @@ type staging struct {
 	machines bool
 	deadline uint64 // by the clock of the state
 	batches  []batch
+	prepared stagedLeases
 	tally
 }
 
@@ -89,7 +91,7 @@ func (s *State) applyExact(u *update) Outcome {
 		}
 		return s.commitExact(g)
 	}
-	if !g.add(batch{s.at, bytes.Clone(x.Entries)}) {
+	if !s.stage(g, batch{s.at, bytes.Clone(x.Entries)}) {
 		return Invalid
 	}
 	g.deadline = s.deadline(uint64(ExactPatience.Milliseconds()))
@@ -172,8 +174,8 @@ func (s *State) stagedText(skipped *staging) string {
 	return ""
 }
 
-// add adds a batch if all its entries are valid, in order, and within the reserved room. So the commit cannot fail.
-func (g *staging) add(b batch) bool {
+// stage adds a batch if all its entries are valid, in order, and within the reserved room. So the commit cannot fail.
+func (s *State) stage(g *staging, b batch) bool {
 	t := g.tally
 	for e := range b.all() {
 		if e == nil || !t.follows(e) || !g.isValid(e, t.leases) {
@@ -186,6 +188,9 @@ func (g *staging) add(b batch) bool {
 	}
 	g.tally = t
 	g.batches = append(g.batches, b)
+	for e := range b.all() {
+		s.prepareLease(g, e)
+	}
 	return true
 }
 
@@ -253,7 +258,7 @@ func (r *joined) stagings(s *State) bool {
 		g := s.staging(space)
 		g.deadline = r.uvarint()
 		for range r.count() {
-			if !g.add(batch{r.uvarint(), bytes.Clone(r.take(r.count()))}) {
+			if !s.stage(g, batch{r.uvarint(), bytes.Clone(r.take(r.count()))}) {
 				return false
 			}
 		}

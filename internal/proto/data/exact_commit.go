@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"slices"
 )
 
 // An exact import replaces all that its file could have. The rest stays: entries that end with a session, so that a
@@ -27,11 +26,12 @@ func (s *State) whyInUse(g *staging) string {
 		return s.StoreObstacle()
 	}
 	sp := s.spaces[g.space]
-	for _, id := range g.leases {
-		row := sp.firstLeased(id)
-		if row != nil && isOfRoster(row) {
-			return "a broken lock uses the ID of an imported lease; try again when the lock has passed on"
-		}
+	isTaken := false
+	sp.rosterLeases(func(_ *object, e *entry) {
+		isTaken = isTaken || (g.grants(e.lease) && isOfRoster(sp.firstLeased(e.lease)))
+	})
+	if isTaken {
+		return "a broken lock uses the ID of an imported lease; try again when the lock has passed on"
 	}
 	checked := ""
 	for _, b := range g.batches {
@@ -106,8 +106,17 @@ func (s *State) commitExact(g *staging) (outcome Outcome) {
 		st.restart(max(st.revision+2, g.revision, int64(min(s.epoch.Plus(s.at), MaxLift))))
 		s.mix(uint64(st.revision))
 	}
+	ids, expiring := s.freeIDs(g), leaseID(0)
 	for i, b := range g.batches {
 		for e := range b.all() {
+			if e.Kind == 0 {
+				continue
+			}
+			if e.TTL > 0 {
+				expiring++
+				s.lastLease = ids.nth(expiring)
+				e.Lease = int64(s.lastLease)
+			}
 			s.putExact(g.space, e, b.at, &old)
 		}
 		g.batches[i] = batch{} // frees its memory
@@ -115,6 +124,7 @@ func (s *State) commitExact(g *staging) (outcome Outcome) {
 	sp := s.spaces[g.space]
 	if sp != nil {
 		sp.imported = s.at
+		s.installLeases(sp, &g.prepared, ids)
 	}
 	return Done
 }
@@ -125,7 +135,7 @@ func (s *State) emptySpace(g *staging) {
 	if sp == nil {
 		return
 	}
-	s.emptyLeases(sp)
+	s.emptyLeases(sp, g)
 	for _, o := range s.objectsIn(&Range{Space: g.space}) {
 		if o.kind == Log && !g.machines {
 			continue
@@ -144,38 +154,8 @@ func (s *State) emptySpace(g *staging) {
 	}
 }
 
-// emptyLeases deletes the leases of a space, except for those of rosters. It leaves their entries to the caller.
-func (s *State) emptyLeases(sp *space) {
-	var kept []leaseID // sorted
-	sp.leased.removeIf(s.snapshots, func(row entry) bool {
-		if !isOfRoster(row.key) {
-			return true
-		}
-		kept = append(kept, leaseIn(row.key))
-		return false
-	})
-	ends := func(key []byte) bool {
-		_, found := slices.BinarySearch(kept, leaseIn(key))
-		return !found
-	}
-	s.due.removeIf(s.snapshots, func(row entry) bool { return string(row.key[16:]) == sp.name && ends(row.key[8:]) })
-	sp.leases.removeIf(s.snapshots, func(row entry) bool {
-		if readLease(row.value).granted {
-			s.grow(sp, -leaseCost)
-		}
-		return ends(row.key)
-	})
-}
-
-// putExact adds an entry of the batch with a version. old has the keys of the store before the import.
+// putExact adds an entry of the batch with a version, but not its lease. old has the store's keys before the import.
 func (s *State) putExact(space string, x *ExactEntry, version uint64, old *entries) {
-	ttl := uint64(x.TTL.Milliseconds())
-	if x.Kind == 0 {
-		sp := s.spaces[space]
-		s.grow(sp, leaseCost)
-		s.addLease(sp, leaseID(x.Lease), lease{ttl: uint64(x.Granted.Milliseconds()), deadline: s.deadline(ttl), granted: true})
-		return
-	}
 	o := s.lastObject
 	if o == nil || o.name != x.Object || o.space.name != space {
 		o, _ = s.find([]byte(space), []byte(x.Object), x.Kind)
@@ -189,9 +169,6 @@ func (s *State) putExact(space string, x *ExactEntry, version uint64, old *entri
 		e.key = []byte(x.Object)
 	case x.Kind == Log && string(x.Key) == PositionKey(version):
 		e.version = version
-	case ttl > 0:
-		e.lease = s.grant(o.space, ttl)
-		s.detached = s.detached[:0] // the put cannot fail
 	}
 	if o.store != nil {
 		e.revisions = o.store.importedNumbers(x, old)
@@ -205,9 +182,6 @@ func (s *State) putExact(space string, x *ExactEntry, version uint64, old *entri
 	s.grow(o.space, o.sizeOf(&e))
 	s.entry = appendEntry(s.entry[:0], &e)
 	o.entries.put(p, s.entry, s.snapshots)
-	if e.lease != 0 {
-		s.attachEntry(o, &e)
-	}
 	s.countLock(o)
 }
 

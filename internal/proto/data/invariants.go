@@ -71,14 +71,14 @@ func (s *State) checkLocks() error {
 
 // checkLeases checks that the tables of leases agree with each other, and with the entries.
 func (s *State) checkLeases() error {
-	leases := 0
+	listed := 0
 	for sp := range s.names.from("") {
 		leased, missing := 0, 0
 		for o := range sp.names.from("") {
 			o.entries.from(nil, func(e entry) bool {
 				if e.lease != 0 && o.frozen == "" {
 					leased++
-					if !sp.leased.find(leasedKey(o, &e)).found {
+					if !sp.leased.find(leasedKey(o.name, &e)).found {
 						missing++
 					}
 				}
@@ -86,7 +86,7 @@ func (s *State) checkLeases() error {
 			})
 		}
 		sp.leases.from(nil, func(row entry) bool {
-			if !s.due.find(dueKey(sp, leaseIn(row.key), readLease(row.value))).found {
+			if !sp.due.find(dueKey(leaseIn(row.key), readLease(row.value))).found {
 				missing++
 			}
 			return true
@@ -95,10 +95,20 @@ func (s *State) checkLeases() error {
 			return fmt.Errorf("space %q: %d entries have leases, but the tables list %d entries and %d leases, and lack %d rows",
 				sp.name, leased, sp.leased.count, sp.leases.count, missing)
 		}
-		leases += sp.leases.count
+		if sp.leases.count != sp.due.count {
+			return fmt.Errorf("space %q has %d leases, but %d deadlines", sp.name, sp.leases.count, sp.due.count)
+		}
+		if sp.due.count == 0 {
+			continue
+		}
+		listed++
+		first := slices.Concat(sp.due.firstKey(), []byte(sp.name))
+		if !bytes.Equal(first, sp.firstDue) || !s.due.find(first).found {
+			return fmt.Errorf("the state does not list the first deadline of space %q", sp.name)
+		}
 	}
-	if leases != s.due.count {
-		return fmt.Errorf("the spaces have %d leases, but %d have a deadline", leases, s.due.count)
+	if listed != s.due.count {
+		return fmt.Errorf("%d spaces have leases, but the state lists %d deadlines", listed, s.due.count)
 	}
 	return nil
 }

@@ -14,11 +14,12 @@ import (
 // An entry with a time to live has a lease. The lease belongs to the entry's space, and ends its entries when the
 // clock of the state reaches its deadline: see clock.go. A lease that a put has made ends with its last entry.
 //
-// Three sorted tables have the leases. Snapshots have only the first one, from which Restore makes the others.
+// Four sorted tables have the leases. Snapshots have only the first one, from which Restore makes the others.
 //
 //	space.leases   id 8                         time to live 8 · deadline 8, in milliseconds · granted 1
 //	space.leased   id 8 · object, name · key
-//	State.due      deadline 8 · id 8 · space
+//	space.due      deadline 8 · id 8
+//	State.due      deadline 8 · id 8 · space, only for the first row of each space.due
 
 // MaxTTL is the longest time to live: 285 years.
 const MaxTTL = 9_000_000_000 * time.Second
@@ -33,6 +34,9 @@ func (id leaseID) key() []byte { return binary.BigEndian.AppendUint64(nil, uint6
 
 // leaseIn returns the id with which a key of a table begins.
 func leaseIn(key []byte) leaseID { return leaseID(binary.BigEndian.Uint64(key)) }
+
+// leaseTables are the tables of one space.
+type leaseTables struct{ leases, leased, due entries }
 
 // lease is a row of space.leases.
 type lease struct {
@@ -50,8 +54,8 @@ type leaseRef struct {
 }
 
 // lease returns a lease of the space; zero: there is none.
-func (sp *space) lease(id leaseID) lease {
-	row := sp.leases.get(sp.leases.find(id.key()))
+func (t *leaseTables) lease(id leaseID) lease {
+	row := t.leases.get(t.leases.find(id.key()))
 	if row.version == 0 {
 		return lease{}
 	}
@@ -62,14 +66,14 @@ func readLease(b []byte) lease {
 	return lease{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:]), b[16] != 0}
 }
 
-func dueKey(sp *space, id leaseID, l lease) []byte {
-	key := binary.BigEndian.AppendUint64(make([]byte, 0, 16+len(sp.name)), l.deadline)
-	return append(binary.BigEndian.AppendUint64(key, uint64(id)), sp.name...)
+func dueKey(id leaseID, l lease) []byte {
+	key := binary.BigEndian.AppendUint64(make([]byte, 0, 16), l.deadline)
+	return binary.BigEndian.AppendUint64(key, uint64(id))
 }
 
-func leasedKey(o *object, e *entry) []byte {
-	key := binary.BigEndian.AppendUint64(make([]byte, 0, 9+len(o.name)+len(e.key)), uint64(e.lease))
-	return append(binfmt.AppendName(key, o.name), e.key...)
+func leasedKey(object string, e *entry) []byte {
+	key := binary.BigEndian.AppendUint64(make([]byte, 0, 9+len(object)+len(e.key)), uint64(e.lease))
+	return append(binfmt.AppendName(key, object), e.key...)
 }
 
 // leasedEntry returns the names in a key of space.leased.
@@ -91,11 +95,32 @@ func (s *State) grant(sp *space, ttl uint64) leaseID {
 }
 
 func (s *State) addLease(sp *space, id leaseID, l lease) {
+	s.putLease(&sp.leaseTables, id, l)
+	s.listFirstDue(sp)
+}
+
+func (s *State) putLease(t *leaseTables, id leaseID, l lease) {
 	row := [leaseBytes]byte{16: flags(l.granted)}
 	binary.BigEndian.PutUint64(row[:], l.ttl)
 	binary.BigEndian.PutUint64(row[8:], l.deadline)
-	s.setRow(&sp.leases, id.key(), row[:])
-	s.setRow(&s.due, dueKey(sp, id, l), nil)
+	s.setRow(&t.leases, id.key(), row[:])
+	s.setRow(&t.due, dueKey(id, l), nil)
+}
+
+// listFirstDue updates State.due after a change of space.due.
+func (s *State) listFirstDue(sp *space) {
+	old, first := sp.firstDue, sp.due.firstKey()
+	if first != nil && bytes.HasPrefix(old, first) {
+		return
+	}
+	sp.firstDue = nil
+	if first != nil {
+		sp.firstDue = slices.Concat(first, []byte(sp.name))
+		s.setRow(&s.due, sp.firstDue, nil)
+	}
+	if old != nil {
+		s.deleteRow(&s.due, old)
+	}
 }
 
 // setRow stores a row in a table.
@@ -115,14 +140,14 @@ func (s *State) deleteRow(table *entries, key []byte) {
 // attachEntry lets an entry end with its lease. The entries of a frozen object never end.
 func (s *State) attachEntry(o *object, e *entry) {
 	if o.frozen == "" {
-		s.setRow(&o.space.leased, leasedKey(o, e), nil)
+		s.setRow(&o.space.leased, leasedKey(o.name, e), nil)
 	}
 }
 
 // detachEntry takes an entry off its lease. The lease stays until dropUnusedLeases: a transaction may put the entry
 // back.
 func (s *State) detachEntry(o *object, e *entry) {
-	s.deleteRow(&o.space.leased, leasedKey(o, e))
+	s.deleteRow(&o.space.leased, leasedKey(o.name, e))
 	s.detached = append(s.detached, leaseRef{o.space, e.lease})
 }
 
@@ -155,7 +180,8 @@ func (s *State) dropUnusedLeases() {
 
 func (s *State) dropLease(sp *space, id leaseID, l lease) {
 	s.deleteRow(&sp.leases, id.key())
-	s.deleteRow(&s.due, dueKey(sp, id, l))
+	s.deleteRow(&sp.due, dueKey(id, l))
+	s.listFirstDue(sp)
 }
 
 // firstLeased returns the first row of space.leased for a lease; nil: the lease has no entries.
@@ -183,7 +209,8 @@ func (s *State) dropLeasesIn(sp *space, r *Range) {
 		_, found := slices.BinarySearch(used, leaseIn(key))
 		return !found && (sp.name != StoreSpace || !sp.lease(leaseIn(key)).granted)
 	}
-	s.due.removeIf(s.snapshots, func(row entry) bool { return string(row.key[16:]) == sp.name && unused(row.key[8:]) })
+	sp.due.removeIf(s.snapshots, func(row entry) bool { return unused(row.key[8:]) })
+	s.listFirstDue(sp)
 	sp.leases.removeIf(s.snapshots, func(row entry) bool { return unused(row.key) })
 }
 

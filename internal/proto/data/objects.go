@@ -29,8 +29,9 @@ type space struct {
 	objects map[string]*object
 	names   keys[*object]
 
-	leases, leased entries // see leases.go
-	imported       uint64  // see State.Imported
+	leaseTables
+	firstDue []byte // the key of its row in State.due; nil: it has no leases
+	imported uint64 // see State.Imported
 }
 
 // object is a map or a log. All counters of a space are entries of one object without a name: the name of a counter is

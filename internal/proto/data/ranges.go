@@ -101,7 +101,7 @@ func (s *State) deleteRange(r *Range, present **object) Answer {
 	if listed > s.listedLimit {
 		s.unlisted = r
 	}
-	inOnePass := s.unlisted != nil && leased > s.due.count/passGain
+	inOnePass := s.unlisted != nil && leased > 0 && leased > s.spaces[r.Space].leases.count/passGain
 	if inOnePass {
 		s.dropLeasesIn(s.spaces[r.Space], r)
 	}

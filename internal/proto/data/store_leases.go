@@ -71,7 +71,7 @@ func (s *State) renewLease(id leaseID) {
 	sp := s.store.keys.space
 	l := sp.lease(id)
 	if l != (lease{}) && l.deadline != s.deadline(l.ttl) {
-		s.deleteRow(&s.due, dueKey(sp, id, l))
+		s.deleteRow(&sp.due, dueKey(id, l))
 		l.deadline = s.deadline(l.ttl)
 		s.addLease(sp, id, l)
 	}
