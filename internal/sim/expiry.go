@@ -215,6 +215,9 @@ func (x *timing) isDisturbed() bool { return x.answered < x.disturbed }
 // tolerance is how late a mortal may end.
 func (x *timing) tolerance() time.Duration { return time.Second + fewCommits*x.commit + 2*lookPause }
 
+// keepsTime reports whether a daemon of this source runs. With only released ones, the clock loses each commit.
+func (h *host) keepsTime() bool { return h.node != nil && !h.paused && !h.isReleased() }
+
 // judge fails if a mortal lives too long. The time of the world is that of the slowest clock.
 func (x *timing) judge() {
 	w := x.w
@@ -228,12 +231,13 @@ func (x *timing) judge() {
 		if e.version == 0 || e.ended {
 			continue
 		}
-		if x.isDisturbed() {
+		if x.isDisturbed() || !slices.ContainsFunc(w.hosts, (*host).keepsTime) {
 			e.excused += lookPause
 		}
 		late := w.now - e.begun - e.ttl - e.excused
 		if keepsUp && !e.renewing && late > x.tolerance() {
-			w.fail(e.rule(), "%s is %v late, beside %v of faults; a commit takes at most %v", e, late, e.excused, x.commit)
+			const format = "%s is %v late, beside %v of faults; a commit takes at most %v"
+			w.fail(e.rule(), format, e, late, e.excused, x.commit)
 		}
 	}
 	w.after(lookPause, x.judge)
