@@ -5,6 +5,7 @@
 package etcdapi
 
 import (
+	"context"
 	"crypto/tls"
 	"encoding/base64"
 	"errors"
@@ -34,24 +35,39 @@ func withName(ca *testcert.Authority, name string) *tls.Config {
 }
 
 // withoutMajority tries the stale doors of a daemon's guests when the other daemons have gone. Then it tries them after
-// a restart of that daemon alone.
+// a restart of that daemon alone. etcd's users cannot log in then.
 func (s *site) withoutMajority(rows []expectation) {
-	rowsOf := func(daemon int) (list []expectation) {
+	try := func(phase string, daemon int) {
+		var others []expectation
 		for _, row := range rows {
-			if row.daemon == daemon {
-				list = append(list, row)
+			switch {
+			case row.daemon != daemon:
+			case row.user == "" || row.user == "alice": // alice is in the password file
+				others = append(others, row)
+			default:
+				s.wantLoginLater(phase, row.guest)
 			}
 		}
-		return list
+		s.tryDoors(phase, true, others...)
 	}
 	s.check(s.daemons[0].Close())
 	s.check(s.daemons[2].Close())
-	s.tryDoors("cut off", true, rowsOf(1)...)
+	try("cut off", 1)
 	s.check(s.daemons[1].Close())
 	for i := range s.daemons {
 		s.start(i)
-		s.tryDoors("started alone", true, rowsOf(i)...)
+		try("started alone", i)
 		s.check(s.daemons[i].Close())
+	}
+}
+
+// wantLoginLater checks that a guest's login fails with an error after which clients try again.
+func (s *site) wantLoginLater(phase string, g *guest) {
+	ctx, cancel := context.WithCancel(s.ctx)
+	defer cancel()
+	err := g.doors()[0].try(ctx, s, g)
+	if !errors.Is(err, native.ErrQuota) && status.Code(err) != codes.Unavailable {
+		s.t.Errorf("MAJORITY: %s, %s: got %v", phase, g.name, err)
 	}
 }
 
