@@ -68,3 +68,22 @@ func TestSilentDaemonIsAskedOnce(t *testing.T) {
 		}
 	}
 }
+
+// A daemon that hangs after the start of its drain has not stopped.
+func TestDrainOfSilentDaemon(t *testing.T) {
+	t.Parallel()
+	var drains atomic.Bool
+	path := serveSocket(t, testcluster.ShortDir(t), "a", func(w http.ResponseWriter, r *http.Request) {
+		if drains.Load() {
+			<-r.Context().Done()
+			return
+		}
+		drains.Store(r.Method != http.MethodGet)
+		_ = cli.WriteJSON(w, admin.Status{Name: "a"})
+	})
+	reach := monitor.Reach{Admin: []string{path}, Timeout: time.Second}
+	err := monitor.Drain(t.Context(), reach, monitor.Output{}, monitor.DrainOptions{}, io.Discard)
+	if err == nil || !drains.Load() {
+		t.Errorf("the drain has begun: %v; the error is %v", drains.Load(), err)
+	}
+}

@@ -544,6 +544,9 @@ func Drain(ctx context.Context, r Reach, o Output, d DrainOptions, w io.Writer) 
 		if ctx.Err() != nil {
 			return fmt.Errorf("stopped waiting; the drain continues: %w", ctx.Err())
 		}
+		if errors.Is(err, context.DeadlineExceeded) { // a daemon that hangs has not stopped
+			return exit(err)
+		}
 		if u, ok := errors.AsType[*admin.UnreachableError](err); ok && u.Err != nil {
 			x.Text = text
 			return o.outcomes(w, []Outcome{x})
