@@ -87,6 +87,7 @@ func (d *daemon) start() {
 		DataID:  uint64(d.i+1) + d.faults.replaced<<32, DataDurable: true, DataDurableState: d.durable,
 		Disk: &persist.Config{Durable: true, Stored: d.durable != nil, Space: endless},
 	}
+	cfg.NewCluster = d.life == 1
 	for _, o := range c.daemons {
 		cfg.Peers, cfg.Listed = append(cfg.Peers, virtual.Address(o.i)), append(cfg.Listed, o.name)
 	}

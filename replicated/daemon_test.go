@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/daemon"
+	"evensong/internal/server/setup"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
@@ -35,7 +36,7 @@ func startDaemonsIn(t testing.TB, dir string) []*daemon.Daemon {
 		if dir != "" {
 			sockets = []string{filepath.Join(dir, name)}
 		}
-		d, err := daemon.Start(t.Context(), daemon.Config{
+		d, err := daemon.Start(setup.WithNewCluster(t.Context()), daemon.Config{
 			Unix: sockets, Name: name, Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback}, Peers: peers,
 			Voters: []string{"a", "b", "c"}, TokenTimeout: testwait.TokenTimeout,
 		})

@@ -67,6 +67,9 @@ type DataState struct {
 	LockWaiters int `json:"lock_waiters"` // requests that wait for one of them
 	// Lease is how long a lock outlasts the connection of its holder. Zero: unknown, or there is no data.
 	Lease Duration `json:"lease,omitempty"`
+	// LockWait is how much longer the daemon gives no lock, because a lease of earlier data may last. Zero: it gives
+	// them.
+	LockWait Duration `json:"lock_wait,omitempty"`
 	// CommitTimes is about the updates that this daemon has submitted. Only the metrics show it.
 	CommitTimes Histogram `json:"-"`
 	// LogWriteTimes is about the writes that append to the log on disk. Only the metrics of etcd's port show it.
@@ -114,6 +117,8 @@ type DataVoter struct {
 	Disk string `json:"disk,omitempty"`
 	// Outdated says that its release cannot apply the rules of the data. It is never complete then.
 	Outdated bool `json:"outdated,omitempty"`
+	// Unconfirmed says that this daemon cannot know the present voters. Its list is from its file, or from earlier.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
 
 // DataTransfer is the progress of a daemon that copies the replicated data.

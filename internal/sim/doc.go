@@ -20,7 +20,8 @@
 //	disk.go     replicated data in the files of package wal; folder.go holds these files in memory
 //	apply.go    the goroutine that applies updates, and its lag
 //	damage.go   disks that lose replicated data; damage_judge.go the rules about them
-//	recovery.go episodes with copies (recovery_copy.go), and with unrelated data (recovery_choice.go)
+//	recovery.go episodes with copies (recovery_copy.go), with unrelated data (recovery_choice.go,
+//	            recovery_standoff.go), and with locks across new data (recovery_lock.go)
 //	store.go    clients of etcd's API; store_watch.go their watchers
 //	strangers.go daemons and datagrams that do not belong to the cluster, and the rules about them
 //	tail.go     the quiet end, and its conditions

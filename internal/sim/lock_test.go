@@ -35,7 +35,7 @@ type office struct {
 // check checks the programs when one of them holds the lock.
 func (o *office) check(p *locker) {
 	for _, other := range o.programs {
-		if other != p && other.began == p.began && other.holds() {
+		if other != p && other.holds() {
 			o.w.fail("LOCK", "%s holds the lock with version %d until %v, and %s with %d until %v; their clocks show %v and %v",
 				p.name, p.mine, p.until, other.name, other.mine, other.until, p.clock(), other.clock())
 		}

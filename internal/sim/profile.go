@@ -98,7 +98,7 @@ func Profiles() []Profile {
 			hosts: [2]int{3, 5}, clients: [2]int{2, 4}, messages: [2]int{10, 20}, faults: [2]int{1, 5},
 			length: 10 * time.Second, kinds: 1, damage: true,
 			weights: [faultEnd]int{faultPartition: 3, faultHeal: 5, faultCrashQuick: 4, faultCrashAll: 1, faultLeave: 2, faultPause: 2, faultDiskSlow: 2, faultDiskFails: 1, faultTrap: 1}},
-		{Name: "recovery", Text: "daemons copy the data beside writes and restarts, and unrelated data meets",
+		{Name: "recovery", Text: "daemons copy the data or recover it, beside writes, locks, stalls and restarts",
 			hosts: [2]int{4, 5}, clients: [2]int{2, 4}, messages: [2]int{10, 20}, faults: [2]int{1, 3},
 			length: 3 * time.Second, kinds: 1, recovery: true, calm: true,
 			weights: [faultEnd]int{faultPartition: 3, faultHeal: 5, faultCrashQuick: 4, faultCrashAll: 1, faultLeave: 2, faultPause: 2, faultDiskSlow: 2}},

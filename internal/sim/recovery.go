@@ -18,7 +18,7 @@ import (
 
 // After its random faults, a schedule of the profile "recovery" plays episodes with a known right outcome.
 // recovery_copy.go lets a daemon copy the data beside writes and restarts (DATA-18). recovery_choice.go lets unrelated
-// data meet (DATA-19).
+// data meet, and recovery_standoff.go adds stalls and restarts (DATA-19). recovery_lock.go has locks (DATA-8).
 
 // healTime bounds how long connected daemons may need to agree on small data.
 const healTime = 20 * time.Second
@@ -65,6 +65,9 @@ func (r *recoveryRun) play() {
 		return
 	}
 	choices := []func(){r.startWithoutVolumes, r.chooseBehindCut, r.joinNewcomer}
+	if r.rnd.IntN(2) == 0 {
+		choices = []func(){r.chooseBesideFaults, r.chooseBesideFaults, r.lockAcrossNewData}
+	}
 	episodes := []func(){r.copyBesideWrites, choices[r.rnd.IntN(len(choices))]}
 	if compiled != nil && r.rnd.IntN(2) == 0 {
 		episodes[0] = r.copyAcrossDowngrade
@@ -148,7 +151,8 @@ func isComplete(hosts ...*host) bool {
 		}
 		m := replicaOf(h)
 		state := h.applier.State()
-		return !m.Complete() || state == nil || state.Index() != m.Len()
+		isApplied := state != nil && state.Index() == m.Len()
+		return !m.Complete() || !isApplied || m.Len() != replicaOf(hosts[0]).Len()
 	})
 }
 

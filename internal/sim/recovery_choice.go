@@ -2,12 +2,7 @@
 
 package sim
 
-import (
-	"slices"
-	"time"
-
-	"evensong/internal/proto/replica"
-)
+import "time"
 
 // Counts in the summary.
 const (
@@ -69,11 +64,7 @@ func (r *recoveryRun) chooseBehindCut() {
 		lonely.start()
 		from = ""
 	}
-	isAlone := func() bool { return len(lonely.conf) == 1 && replicaOf(lonely).State() == replica.StateWaiting }
-	if !r.await("LIVE-3", lonely.name+" does not notice the cut", healTime, isAlone) {
-		return
-	}
-	if !r.recover(lonely, from) || !r.await("DATA-1", "the recovery does not end", healTime, func() bool { return isComplete(lonely) }) {
+	if !r.recoverAlone(lonely, from) {
 		return
 	}
 	var others []string
@@ -93,6 +84,17 @@ func (r *recoveryRun) chooseBehindCut() {
 	default:
 		r.yields()
 	}
+}
+
+// recoverAlone runs the operator's command at a daemon that is cut off, and waits for its end.
+func (r *recoveryRun) recoverAlone(h *host, from string) bool {
+	if !r.await("LIVE-3", h.name+" does not notice the cut", healTime, func() bool { return allWait(h) }) {
+		return false
+	}
+	if !r.recover(h, from) {
+		return false
+	}
+	return r.await("DATA-1", "the recovery does not end", healTime, func() bool { return isComplete(h) })
 }
 
 // joinNewcomer lets a daemon without a vote run alone with an empty disk, and take a put there.
@@ -132,11 +134,7 @@ func (r *recoveryRun) yields() bool {
 // must keep its keys.
 func (r *recoveryRun) contest(winner, loser *host, keys []string) {
 	w := r.w
-	waits := func() bool {
-		return !slices.ContainsFunc(w.hosts, func(h *host) bool {
-			return len(h.conf) != len(w.hosts) || replicaOf(h).State() != replica.StateWaiting
-		})
-	}
+	waits := func() bool { return allWait(w.hosts...) }
 	if !r.await("DATA-19", "used data does not wait for an operator", healTime, waits) {
 		return
 	}

@@ -20,7 +20,7 @@ func (r *recoveryRun) copyAcrossDowngrade() {
 	if !r.write(w.hosts[0], copyValues, copyValueBytes, &r.keys) || !r.heals("DATA-1") {
 		return
 	}
-	released := slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return !h.isReleased() })
+	released := r.releasedHosts()
 	if w.hosts[0].applier.State().Rules() > replica.RulesOf(compiled.offers) || !r.replace(released, evs.AllFeatures) {
 		return
 	}
@@ -51,6 +51,16 @@ func (r *recoveryRun) copyAcrossDowngrade() {
 	if r.heals("DATA-1") {
 		r.replace(released, compiled.offers)
 	}
+}
+
+func (r *recoveryRun) releasedHosts() []*host {
+	return slices.DeleteFunc(slices.Clone(r.w.hosts), func(h *host) bool { return !h.isReleased() })
+}
+
+// upgradeAll replaces the released daemons for the rest of the schedule. Their data and their files stay.
+func (r *recoveryRun) upgradeAll() bool {
+	r.w.upgraded = true
+	return r.replace(r.releasedHosts(), evs.AllFeatures)
 }
 
 // replace restarts one daemon after the other with some features. It reports whether the cluster has healed each time.

@@ -13,9 +13,8 @@ import (
 // an operator upgraded or downgraded the daemon. In every configuration all members use exactly the features that all
 // of them offer: rule FEATURES.
 
-// tried are the bits that daemons offer at random. One has no meaning, so that wrong decisions about later features
-// show.
-const tried = evs.FeatureRollCall | 0x1000
+// tried are the features that daemons offer at random.
+const tried = evs.FeatureRollCall | evs.FeatureRules4
 
 // mixedRing counts configurations of daemons that offer features and daemons that offer none.
 const mixedRing = "configurations with older daemons"
@@ -25,6 +24,8 @@ func (w *World) offer(h *host) evs.Features {
 	switch {
 	case h.chosen != 0:
 		return h.chosen
+	case w.upgraded:
+		return evs.AllFeatures
 	case !h.old && w.drawsReleaseWithData(h):
 		return compiled.offers
 	case h.old, w.mixed && w.releases.IntN(4) == 0 && (!w.rarelyOld || w.releases.IntN(8) == 0):

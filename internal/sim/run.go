@@ -201,6 +201,7 @@ func (w *World) liveness(found []check.Violation) []check.RuleReport {
 		{Rule: "DATA-5", Title: "daemons and programs agree after they have met", Antecedents: int64(w.stats.Steps[damaged])},
 		{Rule: "DATA-6", Title: "no acknowledged update is lost in silence", Antecedents: int64(w.stats.Steps[damaged])},
 		{Rule: "DATA-7", Title: "fencing tokens do not fall", Antecedents: int64(w.stats.Steps[damaged])},
+		{Rule: "DATA-8", Title: "one holder across new data", Antecedents: int64(w.stats.Steps[locksAcross])},
 		{Rule: "DATA-12", Title: "revisions have no gaps and one meaning", Antecedents: int64(w.stats.Steps[storeWrites])},
 		{Rule: "DATA-13", Title: "reads of the store are linearizable", Antecedents: int64(w.stats.Steps[storeReads])},
 		{Rule: "DATA-14", Title: "watchers get each change once, in order", Antecedents: int64(w.stats.Steps[storeEvents])},

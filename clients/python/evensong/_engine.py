@@ -61,6 +61,7 @@ from ._native import (
     _MESSAGE,
     _MORE,
     _MULTICAST,
+    _NO_LEASE,
     _OPEN,
     _PING,
     _PONG,
@@ -155,6 +156,7 @@ class _Engine:
         self._due = 0.0  # when to ask next
         self._lease = 0.0  # that the last answer gave
         self.until = 0.0  # ephemeral entries stay at least so long
+        self.withheld = 0.0  # when the daemon has last withheld the lease, because the data is new; 0: it gives leases
 
         self._handlers: dict[int, Callable[[_Fields], None]] = {
             _PING: self._on_ping,
@@ -679,6 +681,9 @@ class _Engine:
         asked, self._asked = self._asked, None
         if duration == 0:
             self._register_again()
+            return
+        self.withheld = time.monotonic() if duration == _NO_LEASE else 0.0
+        if self.withheld:
             return
         now, lease, rosters = time.monotonic(), duration / 1000, list(self.rosters.values())
         if now >= self.until:

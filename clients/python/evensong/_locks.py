@@ -88,7 +88,8 @@ class _Claim:
     async def take(self, timeout: Optional[float]) -> Lock:
         """Waits until the entry is the first one. A timeout of about 0 does not end the attempt at a free lock."""
         engine, until = self._engine, _until(timeout)
-        grace = time.monotonic() + _UNSENT if timeout is not None and timeout < _INSTANT else until
+        once = timeout is not None and timeout < _INSTANT
+        grace = time.monotonic() + _UNSENT if once else until
         with engine.mutex:
             self._join()
         while True:
@@ -105,6 +106,8 @@ class _Claim:
                     self._taken = True
                     return Lock(self, engine.epoch + self._roster.versions[self._key])
                 now = time.monotonic()
+                if once and grace is not None and engine.withheld:  # the attempt waits out the leases of earlier data
+                    grace = max(grace, engine.withheld + _UNSENT)
                 if until is not None and grace is not None and now >= (until if self._is_blocked() else grace):
                     raise TimeoutError(self._obstacle())
                 if self._is_gone():
@@ -214,6 +217,8 @@ class _Claim:
         held = "another program " + ("holds the lock" if self._kind == "lock" else "leads")
         if self._engine.stalls():
             return "no majority of the daemons is reachable"
+        if self._engine.withheld and not self._is_blocked():
+            return "the data is new, and the daemons give no lock until the leases of earlier data are over"
         return held if self._is_blocked() else held + ", or no majority of the daemons is connected"
 
     def _is_settled(self) -> bool:

@@ -42,6 +42,8 @@ func Voters(ctx context.Context, r monitor.Reach, o monitor.Output, w io.Writer)
 			switch {
 			case v.Complete:
 				complete = "yes"
+			case v.Unconfirmed:
+				complete = "no: unconfirmed; this daemon cannot know the voters until it accepts updates"
 			case v.Outdated:
 				complete = "no: its release cannot apply the data's rules; upgrade it"
 			}

@@ -16,7 +16,7 @@ import (
 // cluster has the three daemons, and the effects of the user's steps.
 type cluster struct {
 	dir  string // has the page's token and the daemons' state; removed at the end
-	boot func(i int, listen, unix []string) (*setup.Daemon, error)
+	boot func(i int, listen, unix []string, isFirst bool) (*setup.Daemon, error)
 	page *page
 	// quiet suppresses warnings during a step and while its damage lasts, because the results say the same.
 	quiet atomic.Bool
@@ -232,7 +232,7 @@ func (c *cluster) keep(ctx context.Context, i int, after time.Duration, p *print
 			case <-soon:
 			case <-s.start:
 			}
-			h, err := c.boot(i, listen, s.unix)
+			h, err := c.boot(i, listen, s.unix, false)
 			if err == nil {
 				c.mu.Lock()
 				s.host, s.killed, s.resume = h, false, nil

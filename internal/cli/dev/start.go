@@ -50,7 +50,7 @@ func tryStart(o Options) (*cluster, error) {
 		c.close()
 		return nil, err
 	}
-	c.boot = func(i int, listen, unix []string) (*setup.Daemon, error) {
+	c.boot = func(i int, listen, unix []string, isFirst bool) (*setup.Daemon, error) {
 		conf := base
 		conf.Local.Listen, conf.Local.UnixSockets = listen, unix
 		conf.Etcd.Listen = c.etcdListen(cmp.Or(o.EtcdPort, etcdPort), i)
@@ -70,6 +70,7 @@ func tryStart(o Options) (*cluster, error) {
 		if o.RuntimeDir != "" {
 			hc.Admin.Socket = admin.SocketPath(o.RuntimeDir, names[i], base.Daemons[i].Addr.Port())
 		}
+		hc.NewCluster = isFirst
 		// Users of dev may try every command.
 		hc.Admin.Dangerous = true
 		hc.Admin.Listen, hc.Admin.TokenFile = []string{"127.0.0.1:0"}, c.page.tokenFile // for the page and for cuts
@@ -83,7 +84,7 @@ func tryStart(o Options) (*cluster, error) {
 		listen, unix, err := listeners(o.Port, i)
 		var h *setup.Daemon
 		if err == nil {
-			h, err = c.boot(i, listen, unix)
+			h, err = c.boot(i, listen, unix, true)
 		}
 		if err != nil {
 			c.close()

@@ -38,6 +38,12 @@ func dataText(d *admin.DataState) string {
 	if len(other) > 0 {
 		text += "; not complete at " + strings.Join(other, " ")
 	}
+	if d.Voters[0].Unconfirmed {
+		text += "; no majority has confirmed these voters"
+	}
+	if d.Commits && d.LockWait > 0 {
+		text += "; " + lockWaitText(d)
+	}
 	for _, v := range d.Voters {
 		if d.Commits && v.Disk != "" { // else the reason names it
 			text += "; the disk of " + v.Name + " " + v.Disk
@@ -55,6 +61,12 @@ func dataText(d *admin.DataState) string {
 		text += "; " + warning
 	}
 	return text
+}
+
+// lockWaitText says why the daemon gives no locks, and for how long.
+func lockWaitText(d *admin.DataState) string {
+	seconds := (time.Duration(d.LockWait) + time.Second - 1).Truncate(time.Second)
+	return fmt.Sprintf("locks wait for %v more, because a program may still hold one of earlier data", seconds)
 }
 
 // fullness says how close the data is to its limit; empty: it has room.
@@ -91,6 +103,9 @@ func dataRemark(d *admin.DataState) string {
 	}
 	if full := fullness(d); full != "" {
 		parts = append(parts, "the data is "+full)
+	}
+	if d.Commits && d.LockWait > 0 {
+		parts = append(parts, lockWaitText(d))
 	}
 	for _, t := range d.Transfers {
 		if t.Trouble != "" {
@@ -165,6 +180,8 @@ func rulesRows(d *admin.DataState) (rows [][2]string) {
 		text = "1: you can go back to release 0.1.0"
 	case 2:
 		text = "2: you can go back to release 0.2.0"
+	case 3:
+		text = "3: you can go back to release 0.3.0"
 	}
 	if d.CanUpgrade() {
 		text += ". For the newer rules: evensong data upgrade"

@@ -14,6 +14,7 @@
 //	compare.go  finds out whether this daemon has wrong data
 //	status.go   whether updates commit, and the epoch
 //	sessions_owners.go, sessions_length.go  lost daemons, and the length of leases
+//	sessions_wait.go  no leases while those of earlier data may last
 //	ticks.go    moves the clock for entries with a time to live
 //	rangetree.go  finds the copies that have a key
 //	fanout.go   bounds the changes for many copies; memory.go has the sizes
@@ -44,18 +45,17 @@ const (
 
 // Machine has the state of the data at one daemon. Methods must not be called concurrently.
 type Machine struct {
-	state       *data.State   // nil: there is no data yet
-	epoch       data.Epoch    // epoch of the log
-	clientEpoch data.Epoch    // the epoch that clients were told last
-	epochStart  data.Position // position from which the state has the epoch for clients; zero: it has it already
-	reported    Status        // the status that the node has reported
-	status      Status        // the status in force; it can differ until the state has its epoch
-	gateway     *Gateway
-	announced   frame.NativeDataInfo // the last DATA to all connections
-	conns       map[ConnID]*connection
-	all         connSet
-	pending     []*connection // connections with frames in their field out
-	buffers     [][]byte      // spare buffers for that field
+	state      *data.State   // nil: there is no data yet
+	epoch      data.Epoch    // epoch of the log
+	epochStart data.Position // position from which the state has the epoch for clients; zero: it has it already
+	reported   Status        // the status that the node has reported
+	status     Status        // the status in force; it can differ until the state has its epoch
+	gateway    *Gateway
+	announced  frame.NativeDataInfo // the last DATA to all connections
+	conns      map[ConnID]*connection
+	all        connSet
+	pending    []*connection // connections with frames in their field out
+	buffers    [][]byte      // spare buffers for that field
 
 	// Connections that get the answers, by registration, and by the id of a registration under way.
 	clients     map[data.Registration]*connection
@@ -197,6 +197,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	if m.state != nil {
 		fx.Usage.Bytes, fx.Usage.Limit, fx.Usage.Locks = m.state.Bytes(), m.state.Limit(), m.state.Locks()
 		fx.Usage.Lease, fx.Usage.History = m.leaseOfLocks(), m.state.Store().HistoryBytes()
+		fx.Usage.LocksFrom = m.leases.wait.end()
 		fx.Usage.Guarded = m.rights.isGuarded
 		fx.Usage.Auth = m.rights.auth
 		fx.Usage.Full = m.fullness.isFull(m.state)
@@ -323,6 +324,9 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 // setState continues with other data, or with a later state of the same data.
 func (m *Machine) setState(in *Input, fx *Effects) {
 	same := m.state != nil && m.epoch == in.Epoch
+	if m.state != nil {
+		m.leases.wait.earlier = m.state.SessionLease().Longest
+	}
 	m.state, m.epoch = nil, in.Epoch
 	m.leases.otherState()
 	m.ticks = ticking{}

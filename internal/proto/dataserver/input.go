@@ -197,6 +197,7 @@ type Usage struct {
 	Watchers     int  // of etcd's clients
 	Locks        data.Locks
 	Lease        time.Duration // of locks; zero: there is no state
+	LocksFrom    time.Duration // locks wait until then: see sessions_wait.go
 	Guarded      bool          // see guard.go
 	Auth         *data.Auth    // nil: there is no state
 }

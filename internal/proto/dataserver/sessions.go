@@ -62,8 +62,8 @@ type leases struct {
 	length  time.Duration // of the lease that this keepalive gives
 	sent    time.Duration // when it sent the last keepalive
 	next    time.Duration // when to send the next one
-	quiet   time.Duration // a keepalive from before gives no lease: see Machine.outlastLeases
 	lengths lengths
+	wait    lockWait
 
 	paused   bool          // updates do not commit
 	pausedAt time.Duration // when that pause began
@@ -237,9 +237,6 @@ func (m *Machine) answerKeepalives(now time.Duration, c *lease, fx *Effects) {
 		}
 		return
 	}
-	if l.quiet != 0 && l.began < l.quiet {
-		return
-	}
 	for len(c.keepalives) > 0 && l.isFresh(l.began, c.keepalives[0].at) && now < l.began+l.length {
 		if c.keepalives[0].conn.awaitsLock() {
 			return
@@ -247,7 +244,15 @@ func (m *Machine) answerKeepalives(now time.Duration, c *lease, fx *Effects) {
 		// The client counts from the time when it sent the KEEP, which was before the KEEP arrived.
 		asked := c.keepalives[0].at
 		left := l.length - max(asked-l.began, 0)
+		waits := l.wait.lasts(now)
+		if waits && now < asked+expiredDelay {
+			l.wait.answerAt = evs.Sooner(l.wait.answerAt, asked+expiredDelay)
+			return
+		}
 		c.until = max(c.until, asked+later(left))
+		if waits {
+			left = expiredLease
+		}
 		m.answerKeepalive(c, left)
 	}
 }
@@ -347,6 +352,10 @@ func (l *leases) otherState() {
 func (m *Machine) advanceLeases(now time.Duration, fx *Effects) {
 	l := &m.leases
 	m.renew(now, fx)
+	if l.wait.answerAt != 0 && now >= l.wait.answerAt {
+		l.wait.answerAt = 0
+		l.news = true
+	}
 	for len(l.checks) > 0 && l.checks[0].at <= now {
 		due := heap.Pop(&l.checks).(check)
 		if c := l.clients[due.client]; c != nil && c.check == due.at {
@@ -414,7 +423,7 @@ func (m *Machine) releaseLease(conn *connection, client data.Registration) {
 
 // deadline is when advanceLeases must be called next; zero: never.
 func (l *leases) deadline(commits bool) time.Duration {
-	at := evs.Sooner(l.lookAt, l.lengths.due)
+	at := evs.Sooner(evs.Sooner(l.lookAt, l.lengths.due), l.wait.deadline())
 	if l.connected > 0 && commits {
 		at = evs.Sooner(at, max(l.next, 1))
 	}

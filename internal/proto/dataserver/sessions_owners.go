@@ -31,6 +31,7 @@ func (m *Machine) watch(now time.Duration, fx *Effects) {
 		m.look(now, fx)
 	}
 	m.proposeLength(now, fx)
+	m.watchLockWait(now, fx)
 }
 
 // look looks for owners that are lost.

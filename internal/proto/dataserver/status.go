@@ -36,6 +36,7 @@ func (m *Machine) setStatus(in *Input, fx *Effects) {
 	m.reported, m.epochStart = in.Status, in.EpochStart
 	m.limit.set(in, in.Epoch != m.epoch)
 	m.leases.lengths.set(in.Lease)
+	m.leases.wait.retry = 0
 	m.gateway.noUpgrade, m.ticks.retry = in.NoUpgrade, 0 // a tick under way may be lost
 	m.gateway.current = in.Current
 	m.gateway.rightsKnown = in.RightsKnown
@@ -66,7 +67,7 @@ func (m *Machine) announce(now time.Duration, fx *Effects) {
 			m.status = Status{Text: Synchronizing}
 		}
 	}
-	m.outlastLeases(now, data.Epoch(info.Epoch))
+	m.noteClientEpoch(now, data.Epoch(info.Epoch))
 	m.gateway.HandleStatus(now, m.status, fx)
 	m.setLeaseStatus(now, fx)
 	m.watch(now, fx)
@@ -82,18 +83,6 @@ func (m *Machine) announce(now time.Duration, fx *Effects) {
 		fx.frame(m.all.list(), frame.AppendNativeData(nil, &info))
 	}
 	m.limit.propose(m, fx)
-}
-
-// outlastLeases gives no lease for some time after the epoch has changed. That ends all sessions at once, and a
-// program that is cut off still counts on its own.
-func (m *Machine) outlastLeases(now time.Duration, clientEpoch data.Epoch) {
-	if clientEpoch == 0 {
-		return
-	}
-	if m.clientEpoch != 0 && m.clientEpoch != clientEpoch {
-		m.leases.quiet = now + later(m.state.SessionLease().Longest)
-	}
-	m.clientEpoch = clientEpoch
 }
 
 // startOver makes a client open all its copies again, because it has seen an update that the daemons have lost.

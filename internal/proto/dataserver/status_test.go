@@ -5,7 +5,6 @@ package dataserver
 import (
 	"bytes"
 	"testing"
-	"time"
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
@@ -54,39 +53,5 @@ func TestStartOver(t *testing.T) {
 		if fx.Lost != x.lost || bytes.HasSuffix(got, want) != x.lost {
 			t.Errorf("%s: lost is %t, and the frames are %q", name, fx.Lost, got)
 		}
-	}
-}
-
-// After the data is renamed, no program gets a lease while one from before can last.
-func TestLeaseAfterRenaming(t *testing.T) {
-	m := New(1 << 32)
-	now, kept := time.Second, time.Duration(0)
-	var do func(in Input)
-	do = func(in Input) {
-		var fx Effects
-		in.Now = now
-		m.HandleInput(&in, &fx)
-		for _, f := range fx.Frames {
-			if h, _ := frame.ParseNativeHeader(f.Bytes); h.Type == frame.NativeKept && kept == 0 {
-				kept = now
-			}
-		}
-		if len(fx.Updates) > 0 {
-			do(Input{Kind: InputEntries, Entries: fx.Updates})
-		}
-	}
-	first := data.AppendBegin(nil, 1000)
-	do(Input{Kind: InputStatus, Epoch: 1000, Status: Status{Commits: true}})
-	do(Input{Kind: InputEntries, Entries: [][]byte{first}})
-	do(Input{Kind: InputStatus, Epoch: 9000, Status: Status{Commits: true}, EpochStart: 2})
-	do(Input{Kind: InputEntries, Entries: [][]byte{first, data.AppendBegin(nil, 9000), data.AppendRegister(nil, 7)}})
-	renamed := now
-	do(Input{Kind: InputConnOpened, Conn: 1})
-	do(Input{Kind: InputKeepalive, Conn: 1, Request: 1, Client: m.State().Registration(7)})
-	for ; kept == 0 && now < time.Minute; now += 10 * time.Millisecond {
-		do(Input{Kind: InputTime})
-	}
-	if took := kept - renamed; took < later(SessionTime) || took > 2*SessionTime {
-		t.Errorf("the first lease comes %v after the renaming", took)
 	}
 }

@@ -86,7 +86,7 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 // drops it. The client retransmits its unanswered operations when a DATA frame says that updates commit.
 func (m *Machine) update(now time.Duration, c *conn, update []byte, fx *Effects) {
 	u, err := data.Inspect(update)
-	if err != nil {
+	if err != nil || data.SetsLockWait(update) {
 		c.session.Close(now, session.ReasonMalformed, &m.sfx)
 		return
 	}

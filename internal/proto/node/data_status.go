@@ -17,6 +17,11 @@ import (
 // DataUsage returns the durable state and disk use of the replicated data.
 func (m *Machine) DataUsage() dataserver.Usage { return m.data.usage }
 
+// LockWait returns how much longer the daemon gives no lock, because the data is new; zero: it gives locks.
+func (m *Machine) LockWait(now time.Duration) time.Duration {
+	return max(m.data.usage.LocksFrom-now, 0)
+}
+
 // DataStatus says whether updates commit, and if not, why and what to do.
 func (m *Machine) DataStatus() dataserver.Status {
 	switch {

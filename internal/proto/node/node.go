@@ -86,6 +86,7 @@ type Config struct {
 	Disk             *persist.Config       // the disk that has this state; nil: the data has none
 	DataLog          int                   // bytes of entries that the log keeps at least; zero: a useful value
 	DataPart         int                   // see replica.Config.PartBytes
+	NewCluster       bool                  // see replica.Config
 	DataNeeds        int64                 // memory for the data on disk, which the owner has not loaded; zero: it has loaded them
 	Memory           int64                 // bytes that the daemon may use (data_memory.go); zero: unknown
 
@@ -329,7 +330,7 @@ func New(cfg Config, rnd *rand.Rand, now time.Duration) (*Machine, error) {
 	m.dataName = frame.PrivateName(evs.DataUser, cfg.Me.Name)
 	m.replica = replica.New(replica.Config{
 		Me: cfg.Me.Name, Daemons: len(cfg.Listed), ID: cfg.DataID, Voters: cfg.DataVoters, Durable: cfg.DataDurable,
-		PartBytes: cfg.DataPart, Now: now,
+		PartBytes: cfg.DataPart, NewCluster: cfg.NewCluster, Now: now,
 	}, cfg.DataDurableState)
 	m.cfg.DataDurableState = nil // the replica frees it with the next snapshot
 	m.data.changed, m.data.started, m.data.searching = true, cfg.Started, now
@@ -473,6 +474,7 @@ func (m *Machine) finish(now time.Duration, fx *Effects) {
 		}
 		m.resume(now, fx)
 	}
+	m.replica.HandleClock(m.wallClock(now))
 	news := m.feedDisk(now, fx)
 	if news {
 		m.finish(now, fx)

@@ -106,6 +106,7 @@ func (m *Machine) hasBest() bool {
 func (m *Machine) clear() (base data.Position) {
 	base = m.base()
 	m.committed, m.content, m.cleared = 0, content{}, m.version+1
+	m.use = lastUse{}
 	return base
 }
 

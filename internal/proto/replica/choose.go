@@ -192,12 +192,16 @@ func (m *Machine) begin(from logSummary, epoch data.Epoch, list List) {
 }
 
 // open makes the choice of a log final. The term continues it with the first entries, the one that names the
-// term, and the updates of this configuration.
+// term, and the updates of this configuration. With first entries, an epoch begins, and locks must wait.
 func (m *Machine) open(best logSummary, epoch, family data.Epoch, first ...[]byte) {
 	m.transition(StateCopying)
 	m.best, m.nextEpoch, m.family = best, epoch, family
+	begins := len(first) > 0
 	if m.checks {
 		first = append(first, appendTerm(nil, m.clock(best.list), family, m.ring))
+	}
+	if m.dated && begins && !m.isFirstData(best, epoch) {
+		first = append(first, data.AppendLockWait([]byte{byte(kindUpdate)}))
 	}
 	next := newLog(best.length)
 	for _, e := range first {
@@ -207,6 +211,12 @@ func (m *Machine) open(best logSummary, epoch, family data.Epoch, first ...[]byt
 		next.append(e)
 	}
 	m.waiting = next
+}
+
+// isFirstData reports whether no data can have existed before an epoch that begins with this log.
+func (m *Machine) isFirstData(best logSummary, epoch data.Epoch) bool {
+	hasRunBefore := func(s stateOf) bool { return !s.newCluster }
+	return best.length == 0 && !epoch.IsRecovered() && !slices.ContainsFunc(m.states, hasRunBefore)
 }
 
 // clock returns the median of the wall clocks of the connected voters. Among three, one wrong clock is harmless.

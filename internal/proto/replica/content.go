@@ -160,7 +160,12 @@ func (c *content) isBlank() bool {
 	if c.hasFirstVoter() {
 		return c.isUnused()
 	}
-	return c.hasOnly(isFirstUpdate)
+	locksWait := false
+	return c.hasOnly(func(e []byte) bool {
+		update := updateOf(e)
+		locksWait = locksWait || data.SetsLockWait(update)
+		return isFirstUpdate(e) || (locksWait && data.ConcernsLockWait(update))
+	})
 }
 
 // hasFirstVoter reports whether the data has one voter, and has had no other.

@@ -144,7 +144,8 @@ func TestNotices(t *testing.T) {
 func FuzzMessage(f *testing.F) {
 	e := &logSummary{votes: true, lineage: Lineage{7, 2, []origin{{2, 9}, {40, 8}}}, list: List{1, []Voter{{"a", 1}}}}
 	f.Add(appendCheckedState(nil, kindCheckedState, e.lastTerm, e))
-	f.Add(appendFullState(nil, e.lastTerm, e))
+	f.Add(appendFullState(nil, kindFullState, e.lastTerm, e))
+	f.Add(appendFullState(nil, kindDatedState, e.lastTerm, e))
 	f.Add(appendFetch(nil, &message{kind: kindFetch, to: "a", until: 9, parts: 2}))
 	f.Add(e.lineage.Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -232,7 +233,7 @@ func TestDamageAfterRecovery(t *testing.T) {
 	r.form(a, x)
 	r.recover(a)
 	chosen := a.Epoch()
-	x = New(x.cfg, &DurableState{x.epoch, x.lastTerm, x.base(), Damaged, contentOf(x.snapshot)})
+	x = New(x.cfg, &DurableState{x.epoch, x.lastTerm, x.base(), Damaged, Protection{}, contentOf(x.snapshot)})
 	r.form(a, x)
 	r.form(b, c)
 	r.form(a, b, c, x)

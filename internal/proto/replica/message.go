@@ -30,6 +30,7 @@ const Op = 65
 //	checked state      as state, then health 1 · blank 1 · committed 8 · Lineage · previous: since 8 · voters
 //	                                                     with FeatureDataChecks
 //	full state         as checked state, then used through 8 · stray 1 · bound to 8 · base 8; with FeatureDataRecovery
+//	dated state        as full state, then used at 8 · resisted 8 · new cluster 1; with FeatureRules4
 //	hold    ring · disk error 1 · through 8   with a DiskError, it says only that the sender cannot write to disk
 //	want    ring · from 8 · donor · snapshot 8 · offset 8      at which position, and how much of it is here
 //	fetch   as want, then until 8 · parts 1 · verify 1 · checksum 4     with FeatureDataRecovery; no parts: the end
@@ -65,6 +66,7 @@ const (
 	kindShared                   // several entries for the log, delivered Safe: see shared.go
 	kindFullState                // a checked state with the facts for precedence.go
 	kindFetch                    // a want for a batch of parts: see fetch.go
+	kindDatedState               // a full state with the facts of use.go
 	kinds
 )
 
@@ -117,6 +119,10 @@ type logSummary struct {
 	stray       bool          // see Machine.isStray
 	boundTo     data.Epoch    // see Machine
 	base        data.Position // position of the snapshot
+
+	// Only a dated state has these fields.
+	Protection
+	newCluster bool // see Config
 }
 
 // family is the first epoch of the data. The replicas begin another epoch after a conflict.
@@ -197,12 +203,19 @@ func appendCheckedState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte
 	return e.previous.Append(e.lineage.Append(binary.BigEndian.AppendUint64(b, uint64(e.committed))))
 }
 
-func appendFullState(b []byte, ring evs.RingID, e *logSummary) []byte {
-	b = appendCheckedState(b, kindFullState, ring, e)
+// appendFullState appends a full state or a dated one.
+func appendFullState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
+	b = appendCheckedState(b, k, ring, e)
 	b = binary.BigEndian.AppendUint64(b, uint64(e.usedThrough))
 	b = append(b, flag(e.stray))
 	b = binary.BigEndian.AppendUint64(b, uint64(e.boundTo))
-	return binary.BigEndian.AppendUint64(b, uint64(e.base))
+	b = binary.BigEndian.AppendUint64(b, uint64(e.base))
+	if k == kindFullState {
+		return b
+	}
+	b = binary.BigEndian.AppendUint64(b, e.UsedAt)
+	b = binary.BigEndian.AppendUint64(b, uint64(e.Resisted))
+	return append(b, flag(e.newCluster))
 }
 
 // appendFetch appends a want or a fetch.
@@ -277,7 +290,7 @@ func parse(b []byte) (m message, err error) {
 		m.ring = r.ring()
 	}
 	switch m.kind {
-	case kindState, kindCheckedState, kindFullState:
+	case kindState, kindCheckedState, kindFullState, kindDatedState:
 		m.id, m.daemons, m.votes = r.Uint64(), r.Uint64(), r.Byte() == 1
 		m.clock, m.epoch, m.lastTerm, m.length = r.Uint64(), data.Epoch(r.Uint64()), r.ring(), data.Position(r.Uint64())
 		m.wait = min(time.Duration(r.Uint32())*time.Microsecond, waitTime)
@@ -287,13 +300,18 @@ func parse(b []byte) (m message, err error) {
 			m.lineage = readLineage(&r.Reader)
 			m.previous = r.list()
 		}
-		if m.kind == kindFullState {
+		if m.kind == kindFullState || m.kind == kindDatedState {
 			m.usedThrough = data.Position(r.Uint64())
 			m.stray = r.Byte() == 1
 			m.boundTo = data.Epoch(r.Uint64())
 			m.base = data.Position(r.Uint64())
 		} else if !m.blank {
 			m.usedThrough = m.length
+		}
+		if m.kind == kindDatedState {
+			m.UsedAt = r.Uint64()
+			m.Resisted = data.Epoch(r.Uint64())
+			m.newCluster = r.Byte() == 1
 		}
 	case kindTick:
 		m.at = time.Duration(r.Uint64())

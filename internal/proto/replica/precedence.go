@@ -14,7 +14,7 @@ import (
 //
 //  1. Unused data yields to used data, unless an operator has chosen it in place of that data.
 //  2. Stray data yields to other data: see isStray.
-//  3. Data that an operator has chosen replaces older data that has no majority.
+//  3. Data that an operator has chosen replaces older data that has no majority, and has not gone on: see isDeadFor.
 //  4. It yields to older data with a majority if that has all its users' updates.
 //  5. Of two unused families, either yields. Of two used ones, neither does.
 
@@ -24,17 +24,44 @@ type dataSet struct {
 	best   *logSummary // the log to continue; nil: the family has no majority
 	family data.Epoch
 	used   bool // see stateOf.mayBeUsed
+
+	dated    bool       // the states have their Protection
+	resisted data.Epoch // the newest Protection.Resisted of all members
 }
+
+// clockMargin is by how much an update must precede a choice, in microseconds. It covers errors of the clocks.
+const clockMargin = 2_000_000
 
 // decideByPrecedence chooses the family that goes on, and reports whether there is one.
 func (m *Machine) decideByPrecedence(fx *Effects) bool {
-	for _, heir := range heirsOf(m.dataSets()) {
+	sets := m.dataSets()
+	m.noteResistance(sets)
+	for _, heir := range heirsOf(sets) {
 		if heir.best != nil {
 			m.join(heir.best, heir.logs, fx)
 			return true
 		}
 	}
 	return false
+}
+
+// noteResistance records each choice to which used data does not yield. That data then stays when its daemons stall or
+// restart.
+func (m *Machine) noteResistance(sets []*dataSet) {
+	for _, choice := range sets {
+		resists := func(d *dataSet) bool { return d.used && choice.supersedes(d) && !d.yieldsTo(choice) }
+		if slices.ContainsFunc(sets, resists) {
+			m.resisted = max(m.resisted, choice.family)
+		}
+	}
+}
+
+// newestResisted returns the newest choice that a member has seen resisted.
+func (m *Machine) newestResisted() (newest data.Epoch) {
+	for i := range m.states {
+		newest = max(newest, m.states[i].Resisted)
+	}
+	return newest
 }
 
 // isBound reports whether a member has delivered an operator's choice, and has not adopted the chosen log yet. It has
@@ -55,7 +82,7 @@ func (s *stateOf) mayBeUsed() bool { return s.usedThrough > 0 || s.health == Dam
 // dataSets returns the families of the members, the newest first.
 func (m *Machine) dataSets() (sets []*dataSet) {
 	for _, logs := range slices.Backward(m.families()) {
-		set := &dataSet{family: logs[0].family()}
+		set := &dataSet{family: logs[0].family(), dated: m.dated, resisted: m.newestResisted()}
 		set.logs = slices.DeleteFunc(logs, (*stateOf).isBound)
 		if len(set.logs) == 0 {
 			continue
@@ -95,7 +122,7 @@ func (d *dataSet) yieldsTo(other *dataSet) bool {
 	case d.logs[0].stray != other.logs[0].stray:
 		return d.logs[0].stray
 	case otherChosen:
-		return d.best == nil
+		return d.best == nil && d.isDeadFor(other)
 	case chosen:
 		return d.isContainedIn(other)
 	}
@@ -107,13 +134,43 @@ func (d *dataSet) supersedes(other *dataSet) bool {
 	return d.family.IsRecovered() && d.family > other.family
 }
 
+// isDeadFor reports whether d loses only updates that an operator has given up by a choice. Each of its logs must be
+// part of the chosen one, or older than the choice. Beside a release, all members assume that, as the release does.
+func (d *dataSet) isDeadFor(choice *dataSet) bool {
+	if !d.dated || !d.used {
+		return true
+	}
+	if choice.family <= d.resisted {
+		return false
+	}
+	mayHaveGoneOn := func(s *stateOf) bool { return !s.isContainedIn(choice) && !s.precedes(choice) }
+	return !slices.ContainsFunc(d.logs, mayHaveGoneOn)
+}
+
+// precedes reports whether the last update of a user is older than a choice. If a clock of the chosen data is ahead of
+// the clock of this log, the update counts as that much later.
+func (s *stateOf) precedes(choice *dataSet) bool {
+	var clock uint64
+	for _, o := range choice.logs {
+		clock = max(clock, o.clock)
+	}
+	chosenAt := uint64(choice.family)
+	isKnown := s.UsedAt != 0 && chosenAt <= clock // a later epoch comes from a log, not from a clock
+	ahead := clock - min(clock, s.clock)
+	return isKnown && s.UsedAt+ahead+clockMargin < chosenAt
+}
+
 // isContainedIn reports whether other data has each update that a user has made in d.
 func (d *dataSet) isContainedIn(other *dataSet) bool {
+	return !slices.ContainsFunc(d.logs, func(s *stateOf) bool { return !s.isContainedIn(other) })
+}
+
+func (s *stateOf) isContainedIn(other *dataSet) bool {
 	whole := &other.logs[0].logSummary
 	if other.best != nil {
 		whole = other.best
 	}
-	return !slices.ContainsFunc(d.logs, func(s *stateOf) bool { return s.health == Damaged || s.hasMoreThan(whole) })
+	return s.health != Damaged && !s.hasMoreThan(whole)
 }
 
 // hasMoreThan reports whether e may have an update of a user that f lacks.

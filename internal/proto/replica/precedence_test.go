@@ -74,6 +74,7 @@ func putsOf(m *Machine) (puts []string) {
 func newMeeting(t *testing.T, seed uint64, counts map[string]int) *meeting {
 	w := &meeting{t: t, rnd: rand.New(rand.NewPCG(seed, 19)), families: map[data.Epoch]history{}, counts: counts}
 	w.ring = &ringOf{t: t, checks: true, rules3: true, clock: func() uint64 { return w.rnd.Uint64N(1 << 40) }}
+	w.ring.rules4 = seed%2 == 0
 	names := []string{"a", "b", "c", "d", "e"}[:3+w.rnd.IntN(3)]
 	w.voters = names[:[]int{1, 3, 3, len(names)}[w.rnd.IntN(4)]]
 	for i, name := range names {
@@ -185,7 +186,8 @@ func hasMajority(epoch data.Epoch, all []holding) bool {
 
 func (w *meeting) isStray(h holding) bool {
 	single := len(h.list.Voters) == 1
-	return single && w.families[h.epoch].alone && !slices.Equal(w.voters, []string{h.list.Voters[0].Name})
+	begunAlone := w.families[h.epoch].alone && !w.families[h.epoch].chosen
+	return single && begunAlone && !slices.Equal(w.voters, []string{h.list.Voters[0].Name})
 }
 
 func (w *meeting) judgeLosses(members []*Machine, before []holding, marks []Mark) {

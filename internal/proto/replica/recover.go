@@ -14,7 +14,7 @@ import (
 
 // When a majority of the voters has lost its durable state, or is gone forever, no replica can know which updates were
 // committed. An operator then chooses a replica. New data begins with its log, and with the configured voters that are
-// connected. The absent ones get vacant seats.
+// connected. The absent ones get vacant seats. If all are absent, the chosen replica becomes the only voter.
 //
 // Absent daemons may come back with the old data, even with a majority of its voters. So the epoch of the new data says
 // that an operator has chosen it. precedence.go decides between the two.
@@ -52,8 +52,11 @@ func (m *Machine) Recover(from string, clock uint64, fx *Effects) error {
 		}
 		list.Voters = append(list.Voters, v)
 	}
-	if !here {
+	if !here && from == "" {
 		return ErrNoSeat
+	}
+	if !here { // such as the second of two hosts
+		list.Voters = []Voter{m.voter(from)}
 	}
 	fx.send(evs.Safe, appendRecover(nil, m.ring, m.recoveryEpoch(clock), from, list))
 	return nil
@@ -67,7 +70,7 @@ const epochSpread = 1_000_000
 // In another partition, a recovery or a conflict may take the least epoch after the same log. Two families with one
 // epoch would pass for one. An offset from the clock and the ring makes such a collision unlikely.
 func (m *Machine) recoveryEpoch(clock uint64) data.Epoch {
-	var least data.Epoch
+	least := m.newestResisted() + 1 // this choice ends those conflicts
 	for i := range m.states {
 		least = max(least, m.states[i].epochAfter())
 	}

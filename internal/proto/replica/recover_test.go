@@ -22,8 +22,10 @@ type ringOf struct {
 	checks bool // the replicas offer FeatureDataChecks
 	direct bool // and FeatureDirect
 	rules3 bool // and FeatureDataRecovery
+	rules4 bool // and FeatureRules4
 
-	clock func() uint64 // the wall clock of a replica; nil: it follows the configurations
+	clock   func() uint64            // the wall clock of a replica; nil: it follows the configurations
+	clockOf func(name string) uint64 // takes the place of clock
 }
 
 // form begins a configuration of the replicas.
@@ -46,9 +48,15 @@ func (r *ringOf) form(all ...*Machine) {
 		if r.rules3 {
 			conf.Features |= evs.FeatureDataRecovery
 		}
+		if r.rules4 {
+			conf.Features |= evs.FeatureRules4
+		}
 		clock := 1000 * r.n
 		if r.clock != nil {
 			clock = r.clock()
+		}
+		if r.clockOf != nil {
+			clock = r.clockOf(m.cfg.Me)
 		}
 		m.HandleConfiguration(r.now(), conf, clock, &out[i])
 	}
@@ -116,7 +124,7 @@ func TestRecover(t *testing.T) {
 	}
 	r.form(d, replicaOf("e", 5))
 	refused(d, "e", ErrNoCopy)
-	refused(d, "d", ErrNoSeat)
+	refused(d, "", ErrNoSeat)
 
 	r.form(c, d)
 	var fx Effects

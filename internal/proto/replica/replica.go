@@ -26,7 +26,7 @@
 //	direct.go   writes before the delivery, and holds outside the order
 //	diskerror.go  disks that cannot write
 //	shared.go     several updates in one message
-//	precedence.go which data goes on if members bring several
+//	precedence.go which data goes on if members bring several; use.go has the stored facts for that
 //	download.go   the pieces of a copy     fetch.go    how a replica asks for them
 //	donor.go      how replicas give them, and keep their snapshots meanwhile
 //	status.go, advice.go  facts for operators; why updates wait, and what to do
@@ -49,6 +49,10 @@ type Config struct {
 	Daemons int      // in the cluster; zero: unknown. The data begins only when more than half of them are connected
 	Durable bool     // the owner writes the durable state to disk, and reports that with HandleWritten
 
+	// NewCluster: the cluster has never run before this process. If all members say so, locks need not wait for the
+	// first data. Only tests and demonstrations can know that.
+	NewCluster bool
+
 	PartBytes int // of a log or snapshot in one message of a copy; zero: 128 KiB
 
 	Now time.Duration // when New is called, on the clock of all inputs
@@ -66,6 +70,8 @@ type Machine struct {
 	health   Health     // health of the durable state that was read from disk; Sound after adopting a log
 	epoch    data.Epoch // identifies the data
 	lastTerm evs.RingID // the newest term whose updates the log has
+	use      lastUse
+	resisted data.Epoch // see Protection
 	content
 
 	attempt // state of the present configuration
@@ -125,6 +131,7 @@ func New(cfg Config, durable *DurableState) *Machine {
 		m.leases[unknown] = cfg.Now + waitTime
 		m.votes, m.epoch, m.lastTerm, m.committed = durable.Epoch != 0, durable.Epoch, durable.LastTerm, durable.Committed
 		m.health, m.content = durable.Health, durable.clone()
+		m.restoreProtection(durable.Protection)
 	}
 	if m.isOutgrown() {
 		m.votes, m.epoch, m.lastTerm, m.committed, m.content = false, 0, evs.RingID{}, 0, content{}
@@ -138,6 +145,7 @@ type DurableState struct {
 	LastTerm  evs.RingID    // newest term whose order the log has
 	Committed data.Position // entries before this position are committed
 	Health    Health        // the owner sets it after it has read the disk
+	Protection
 	content
 }
 
@@ -147,7 +155,7 @@ func (m *Machine) DurableState() (durable *DurableState, version uint64, length 
 	if !m.votes {
 		return nil, m.version, m.log.length
 	}
-	return &DurableState{m.epoch, m.lastTerm, m.committed, m.health, m.clone()}, m.version, m.log.length
+	return &DurableState{m.epoch, m.lastTerm, m.committed, m.health, m.protection(), m.clone()}, m.version, m.log.length
 }
 
 // AppendUpdate appends the payload of a message that carries an update. It must be sent as a Safe message.
@@ -163,11 +171,13 @@ func AppendUpdate(b, update []byte) []byte {
 // data from old, and keeps fencing tokens from falling.
 func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration, clock uint64, fx *Effects) {
 	m.now = now
+	m.HandleClock(clock)
 	m.endReads(fx)
 	m.transition(StateComparing)
 	m.suspendDownload()
 	m.attempt = attempt{ring: conf.ID.New, procs: conf.Members, checks: conf.Features.Has(evs.FeatureDataChecks)}
 	m.recovery = m.checks && conf.Features.Has(evs.FeatureDataRecovery)
+	m.dated = m.recovery && conf.Features.Has(evs.FeatureRules4)
 	m.rules = RulesOf(conf.Features)
 	m.directReads = conf.Features.Has(evs.FeatureDirect)
 	m.directHolds = m.directReads && len(conf.Members) <= directMembers
@@ -182,7 +192,9 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 		e.stray = m.isStray()
 		e.boundTo = m.boundTo
 		e.base = m.base()
-		fx.send(evs.Agreed, appendFullState(nil, m.ring, e))
+		e.Protection = m.protection()
+		e.newCluster = m.cfg.NewCluster
+		fx.send(evs.Agreed, appendFullState(nil, m.fullStateKind(), m.ring, e))
 	case m.checks:
 		fx.send(evs.Agreed, appendCheckedState(nil, kindCheckedState, m.ring, e))
 	default:
@@ -195,6 +207,14 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 	if m.notice {
 		m.tellNotice(fx)
 	}
+}
+
+// fullStateKind returns the longest kind of state that all members know.
+func (m *Machine) fullStateKind() kind {
+	if m.dated {
+		return kindDatedState
+	}
+	return kindFullState
 }
 
 // HandleSignal handles the transitional signal, which ends the configuration. Other daemons may lack later messages.
@@ -239,7 +259,7 @@ func (m *Machine) HandleMessage(now, arrivedBy time.Duration, from string, b []b
 		return nil // it speaks of an earlier configuration
 	}
 	switch p.kind {
-	case kindState, kindCheckedState, kindFullState:
+	case kindState, kindCheckedState, kindFullState, kindDatedState:
 		m.takeState(from, &p.logSummary, fx)
 	case kindRecover:
 		m.takeRecover(&p, fx)

@@ -116,7 +116,8 @@ func (m *Machine) OnDisk() bool {
 
 // Errors of AddVoter and RemoveVoter.
 var (
-	ErrNotStarted = errors.New("no majority of the voters holds the data; try again when `evensong status` shows one")
+	ErrNotStarted = errors.New("this daemon has no majority of the voters, and cannot know their list; try again when `evensong status` shows one")
+	ErrCopying    = errors.New("this daemon still copies the data, and cannot know the voters; try again later, or at another daemon")
 	ErrChanging   = errors.New("the last change of the voters is not committed yet; try again")
 	ErrNoMajority = errors.New("most of the new voters do not hold the data yet; wait until they are complete")
 	ErrAway       = errors.New("this daemon is not connected; start it, then try again")
@@ -130,6 +131,8 @@ func (m *Machine) AddVoter(name string, fx *Effects) error {
 	now := m.voters()
 	i, found := slices.BinarySearchFunc(now.Voters, Voter{Name: name}, compareVoters)
 	switch {
+	case m.state != StateStarted:
+		return m.whyNotStarted()
 	case found && m.wasOffered(name): // a script that grows a cluster adds these voters itself
 		return nil
 	case found:
@@ -144,10 +147,21 @@ func (m *Machine) AddVoter(name string, fx *Effects) error {
 func (m *Machine) RemoveVoter(name string, fx *Effects) error {
 	now := m.voters()
 	i, found := slices.BinarySearchFunc(now.Voters, Voter{Name: name}, compareVoters)
+	if m.state != StateStarted {
+		return m.whyNotStarted()
+	}
 	if !found {
 		return ErrNoVoter
 	}
 	return m.propose(slices.Delete(slices.Clone(now.Voters), i, i+1), fx)
+}
+
+// whyNotStarted returns the error for a change of the voters while this replica cannot know the present ones.
+func (m *Machine) whyNotStarted() error {
+	if m.state == StateCopying {
+		return ErrCopying
+	}
+	return ErrNotStarted
 }
 
 // propose sends a list of voters in which at most one daemon counts that did not, or does not count that did. So each

@@ -21,6 +21,7 @@ type Mark struct {
 	epoch     data.Epoch
 	committed data.Position
 	snapshot  data.Position // position of the log's first entry
+	resisted  data.Epoch
 }
 
 // Change is the difference between one durable state and a later one.
@@ -32,6 +33,8 @@ type Change struct {
 	From      data.Position    // the log keeps the entries before this position,
 	Entries   iter.Seq[[]byte] // and continues with these, which have at least one byte each
 	Replaces  bool             // other data replaces updates. The owner must keep the old log, perhaps their only copy
+
+	Protection // as in DurableState
 
 	// Whole: the change has the whole durable state, and nothing on the disk counts after it. Epoch can be the same as
 	// before, with an earlier snapshot or none.
@@ -60,7 +63,7 @@ func (m *Machine) Stored() Mark {
 	if !m.votes || m.health == Damaged {
 		return Mark{}
 	}
-	return Mark{m.version, m.log.length, m.epoch, m.committed, m.base()}
+	return Mark{m.version, m.log.length, m.epoch, m.committed, m.base(), m.resisted}
 }
 
 // Since returns the change of the durable state since a mark, and the mark of the present moment. The change is nil if
@@ -70,7 +73,7 @@ func (m *Machine) Since(mark Mark) (*Change, Mark) {
 	if !m.votes || m.health != Sound {
 		return nil, mark
 	}
-	now := Mark{m.version, m.log.length, m.epoch, m.committed, m.base()}
+	now := Mark{m.version, m.log.length, m.epoch, m.committed, m.base(), m.resisted}
 	whole := m.epoch != mark.epoch || m.cleared > mark.Version
 	from := mark.Length
 	var snapshot *Snapshot
@@ -86,7 +89,7 @@ func (m *Machine) Since(mark Mark) (*Change, Mark) {
 		from = 0
 	case m.version != mark.Version:
 		from = mark.committed // another log, which has all committed entries unchanged
-	case from == m.log.length && snapshot == nil:
+	case from == m.log.length && snapshot == nil && m.resisted == mark.resisted:
 		return nil, now
 	}
 	from = max(from, m.base())
@@ -94,6 +97,7 @@ func (m *Machine) Since(mark Mark) (*Change, Mark) {
 		Epoch: m.epoch, LastTerm: m.lastTerm, Committed: m.committed, Snapshot: snapshot, From: from, Entries: m.log.from(from),
 		Replaces: m.replaced > max(mark.Version, m.written), Whole: whole, Unconfirmed: m.unconfirmed > max(mark.Version, m.written),
 	}
+	c.Protection = m.protection()
 	if m.dropping > mark.Version {
 		c.Dropped = slices.Clip(m.dropped)
 	}
@@ -150,6 +154,7 @@ func (durable *DurableState) Apply(c *Change) error {
 		durable.append(e)
 	}
 	durable.Epoch, durable.LastTerm, durable.Committed, durable.Health = c.Epoch, c.LastTerm, c.Committed, Sound
+	durable.Protection = c.Protection
 	return nil
 }
 

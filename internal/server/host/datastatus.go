@@ -24,6 +24,7 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	out.AuthEnabled = u.Auth != nil && u.Auth.Enabled
 	out.LogWriteTimes = histogramOf(h.core.logWrites)
 	out.Lease = admin.Duration(u.Lease)
+	out.LockWait = admin.Duration(m.LockWait(h.core.now))
 	out.Writes, out.WriteTime = h.stats.DataWrites.Load(), admin.Duration(h.stats.DataWriteTime.Load())
 	if s.Disk || !s.Commits && h.core.cfg.DataOnDisk {
 		out.Durability = "disk"
@@ -38,7 +39,10 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 		out.Checks = conf.Features.Has(evs.FeatureDataChecks)
 	}
 	for _, v := range m.DataVoters() {
-		out.Voters = append(out.Voters, admin.DataVoter{Name: v.Name, Complete: v.Complete, Disk: v.Disk, Outdated: v.Outdated})
+		out.Voters = append(out.Voters, admin.DataVoter{
+			Name: v.Name, Complete: v.Complete, Disk: v.Disk, Outdated: v.Outdated,
+			Unconfirmed: r.State() != replica.StateStarted,
+		})
 	}
 	for _, t := range r.Transfers() {
 		out.Transfers = append(out.Transfers, admin.DataTransfer{

@@ -197,6 +197,8 @@ type Config struct {
 	Alone bool
 	// Memory is the memory that the process may use. Zero: unknown.
 	Memory Memory
+	// NewCluster says that no daemon of the cluster has run before: see replica.Config.
+	NewCluster bool
 	// DataOnDisk says that updates of replicated data wait for the disk.
 	DataOnDisk bool
 
@@ -248,6 +250,8 @@ type Boot struct {
 	Disk *persist.Config
 	// DataNeeds is the memory for data that the host has not loaded; zero: it has loaded them.
 	DataNeeds int64
+	// NewCluster is from Config.
+	NewCluster bool
 }
 
 // Configure completes the configuration of a daemon's machine.
@@ -255,6 +259,7 @@ func (b *Boot) Configure(n *node.Config) {
 	n.Stable, n.StoredRingSeq, n.DataID, n.DataDurableState = b.Stable, b.RingSeq, b.DataID, b.DataDurableState
 	n.Disk = b.Disk
 	n.DataNeeds = b.DataNeeds
+	n.NewCluster = b.NewCluster
 }
 
 // Host is a running machine. Its methods may be called concurrently.
@@ -407,6 +412,7 @@ func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
 		c.cfg.Logger.Warn("cannot use the multicast or broadcast address; the daemon sends each packet to every daemon separately", "reason", groupErr.Error())
 	}
 	boot := Boot{Addr: h.addr, Stable: c.store != nil, NoGroup: groupErr != nil, Listen: h.tcp, Segments: c.stats.Transport.Path() == transport.PathSegment}
+	boot.NewCluster = c.cfg.NewCluster
 	if c.store != nil {
 		boot.RingSeq, boot.DataNeeds = c.store.last, c.needs
 	}

@@ -264,7 +264,9 @@ func (r *reading) apply(rec *record) bool {
 	if r.badSnapshot != nil && rec.lastTerm != r.durable.LastTerm && rec.from > r.durable.Committed {
 		return false // the record continues the snapshot of another daemon, not the entries here
 	}
-	return r.durable.Apply(rec.change(r.start.at)) == nil
+	c := rec.change(r.start.at)
+	c.Protection = rec.protection()
+	return r.durable.Apply(c) == nil
 }
 
 // errHeader is the error of a damaged header.

@@ -8,11 +8,15 @@
 //
 //	header   "evensong data 1\n" · daemon 8 · marker 8 · first record 8 · checksum of these 4
 //	record   marker 8 · number 8 · epoch 8 · last term 16 · committed 8 · base 8 · from 8 · length of the entries 8 ·
-//	         checksum of the entries 4 · checksum of the fields before this one 4 · entries
+//	         checksum of the entries 4 · checksum of the fields before this one 4 · entries · trailer
 //	entry    length 4 · bytes
+//	trailer  2³² − 1 in 4 bytes · used at 8 · resisted 8
 //
 // The digit in the first line is the version of this format. The marker is a random number of the segment: no client
 // knows it, so no client can send an update that looks like a record.
+//
+// The trailer has the replica.Protection, and counts as part of the entries. Releases up to 0.3.0 write none. They skip
+// it, because no entry can have its length.
 //
 // The last record names the epoch and the start of the log: base is the position of a snapshot that replaces the
 // entries before it, and zero without one. Records of older epochs, and entries before the base, do not matter.
@@ -55,6 +59,7 @@
 //
 //	wal.go      writes         read.go    reads               check.go  finds later damage
 //	file.go     whole files    stored.go  reads for tools     dir.go    the directory
+//	trailer.go  the end of a record
 package wal
 
 import (
@@ -134,10 +139,11 @@ type Log struct {
 	killed bool     // a killed process has left the tail. Any other tail has made the durable state Doubtful
 	last   bounds   // the last record that this process has written; zero: none
 
-	limit  uint64        // length from which on another segment begins
-	file   *summed       // the last segment; nil: the next record begins another one
-	buf    *bufio.Writer // after an error, all writes fail until the next segment
-	prefix [4]byte       // of an entry
+	limit   uint64        // length from which on another segment begins
+	file    *summed       // the last segment; nil: the next record begins another one
+	buf     *bufio.Writer // after an error, all writes fail until the next segment
+	prefix  [4]byte       // of an entry
+	trailer [trailerBytes]byte
 
 	filling bool   // see SetFilling
 	filled  uint64 // where the latest filler of the last segment ends; zero: it has had none
@@ -190,6 +196,9 @@ func (l *Log) write(c *replica.Change) error {
 		h.sum = crc32.Update(crc32.Update(h.sum, castagnoli, l.lengthOf(e)), castagnoli, e)
 		h.length += 4 + uint64(len(e))
 	}
+	trailer := l.trailerOf(c)
+	h.sum = crc32.Update(h.sum, castagnoli, trailer)
+	h.length += uint64(len(trailer))
 	// Damaged filler behind a record without an epoch would look like lost data.
 	if l.file == nil || l.file.size >= l.limit || c.Whole || c.Epoch == 0 || l.supersedes(&h) {
 		err = l.startSegment(&h, c)
@@ -350,6 +359,7 @@ func (l *Log) bufferRecord(h *recordHeader, c *replica.Change, marker uint64) {
 		l.buffer(l.lengthOf(e))
 		l.buffer(e)
 	}
+	l.buffer(l.trailerOf(c))
 }
 
 func (l *Log) flush() error {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/daemon"
+	"evensong/internal/server/setup"
 	"evensong/internal/testing/testport"
 )
 
@@ -26,7 +27,7 @@ func Cluster(t testing.TB, n int) ([]*daemon.Daemon, []string) {
 	for i := range n {
 		// A busy machine must not look like a broken ring. The lease of sessions grows with the timeout: it is
 		// 11 s, and the Python tests wait at most 20 s.
-		d, err := daemon.Start(t.Context(), daemon.Config{
+		d, err := daemon.Start(setup.WithNewCluster(t.Context()), daemon.Config{
 			Name: names[i], Voters: names, Cluster: t.Name(), Bind: peers[i], Peers: peers,
 			TokenTimeout: 2 * time.Second, Listen: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")},
 		})

@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import "bytes"
+
+// A new epoch ends all sessions at once, but a program that is cut off still counts on its lease. So the replicas begin
+// each epoch with a mark, and daemons give no lease until one of them has waited and removed it.
+//
+// The mark is a registration with a reserved id. So the rules and the snapshots of all releases keep it.
+
+// lockWaitID is that id.
+const lockWaitID = 0x6c6f636b77616974 // "lockwait"
+
+// AppendLockWait appends the update that sets the mark. AppendLeave removes it.
+func AppendLockWait(b []byte) []byte { return AppendRegister(b, lockWaitID) }
+
+// LockWait returns the mark, which differs in each epoch; zero: there is none.
+func (s *State) LockWait() Registration { return s.Registration(lockWaitID) }
+
+// SetsLockWait reports whether an update sets the mark. A client must not send it.
+func SetsLockWait(update []byte) bool {
+	var mark [9]byte
+	return bytes.Equal(update, AppendLockWait(mark[:0]))
+}
+
+// ConcernsLockWait reports whether an update may be one of those that daemons send for the wait.
+func ConcernsLockWait(update []byte) bool {
+	u, err := parse(update)
+	ofWait := u.verb == verbLeave || u.verb == verbSessionLease || u.verb == verbSettle
+	return (err == nil && ofWait) || SetsLockWait(update)
+}

@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
+)
+
+// After data has begun or was recovered, a program that is cut off may still hold a lock of the earlier data. So the
+// daemons give no lease until the longest earlier one is over (DATA-8). The log has a mark for that wait: see
+// data.State.LockWait. Each daemon that sees the mark waits by its own clock, and then removes it.
+//
+// Meanwhile a KEEP gets a lease that has run out when it arrives. The client holds no lock with it, but keeps its
+// session, and learns that updates commit.
+
+const (
+	// expiredLease is the length of that lease. Zero would end the registration.
+	expiredLease = time.Millisecond
+	// expiredDelay is how long a KEEP waits for that answer. It is far longer than expiredLease by any clock.
+	expiredDelay = 100 * time.Millisecond
+)
+
+// lockWait is one daemon's part of the wait.
+type lockWait struct {
+	mark   data.Registration // in the state; zero: none
+	seenAt time.Duration     // when this daemon has first seen that mark
+	length time.Duration     // of the longest earlier lease that it knows
+	retry  time.Duration     // no further proposal before
+	due    time.Duration     // of the next proposal; zero: none
+
+	earlier     time.Duration // the longest lease of the state that this daemon has given up last
+	unmarked    time.Duration // the end of a wait without a mark: see Machine.noteClientEpoch
+	answerAt    time.Duration // when a KEEP has waited for expiredDelay; zero: none waits
+	clientEpoch data.Epoch    // the epoch that clients were told last
+}
+
+// lasts reports whether the daemon must give no lease.
+func (w *lockWait) lasts(now time.Duration) bool { return w.mark != 0 || now < w.unmarked }
+
+// end returns when the wait should end.
+func (w *lockWait) end() time.Duration {
+	if w.mark == 0 {
+		return w.unmarked
+	}
+	return max(w.unmarked, w.seenAt+later(w.length))
+}
+
+// deadline is when advanceLeases must be called next; zero: never.
+func (w *lockWait) deadline() time.Duration { return evs.Sooner(w.due, w.answerAt) }
+
+// noteClientEpoch begins a wait of this daemon alone when the epoch changes. Beside a released daemon, an epoch begins
+// without the mark.
+func (m *Machine) noteClientEpoch(now time.Duration, epoch data.Epoch) {
+	w := &m.leases.wait
+	if epoch == 0 {
+		return
+	}
+	if w.clientEpoch != 0 && w.clientEpoch != epoch {
+		w.unmarked = now + later(m.state.SessionLease().Longest)
+	}
+	w.clientEpoch = epoch
+}
+
+// watchLockWait follows the mark, and removes it when the wait is over. If this daemon knows a longer lease than the
+// log, it tells the others.
+func (m *Machine) watchLockWait(now time.Duration, fx *Effects) {
+	w := &m.leases.wait
+	w.due = 0
+	var mark data.Registration
+	if m.state != nil {
+		mark = m.state.LockWait()
+	}
+	if mark != w.mark {
+		w.mark = mark
+		w.seenAt = now
+		w.length = 0
+		w.retry = 0
+		m.leases.news = true
+	}
+	if mark == 0 {
+		return
+	}
+	inLog := m.state.SessionLease().Longest
+	w.length = max(w.length, inLog, w.earlier, m.leases.lengths.wanted)
+	if !m.status.Commits {
+		return
+	}
+	over := w.seenAt + later(w.length)
+	knowsLonger := w.length > inLog && m.state.Rules() >= 2
+	w.due = max(w.retry, over)
+	if knowsLonger {
+		w.due = max(w.retry, now)
+	}
+	if now < w.due {
+		return
+	}
+	if now < over {
+		fx.Updates = append(fx.Updates, data.AppendSessionLease(nil, w.length))
+	} else {
+		fx.Updates = append(fx.Updates, data.AppendLeave(nil, mark))
+	}
+	w.retry = now + retryTime
+	w.due = w.retry
+}

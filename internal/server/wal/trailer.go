@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package wal
+
+import (
+	"encoding/binary"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/replica"
+)
+
+const (
+	trailerMark  = 1<<32 - 1 // in place of the length of an entry
+	trailerBytes = 20
+)
+
+// trailerOf returns the trailer of a change, which is empty for the zero Protection. It is valid until the next call.
+func (l *Log) trailerOf(c *replica.Change) []byte {
+	if c.Protection == (replica.Protection{}) {
+		return nil
+	}
+	b := binary.BigEndian.AppendUint32(l.trailer[:0], trailerMark)
+	b = binary.BigEndian.AppendUint64(b, c.UsedAt)
+	return binary.BigEndian.AppendUint64(b, uint64(c.Resisted))
+}
+
+// protection returns the content of the trailer; zero: the record has none. A later release may extend the trailer.
+func (r *record) protection() replica.Protection {
+	for b := r.entries; len(b) >= trailerBytes; {
+		length := binary.BigEndian.Uint32(b)
+		if length == trailerMark {
+			usedAt := binary.BigEndian.Uint64(b[4:])
+			return replica.Protection{UsedAt: usedAt, Resisted: data.Epoch(binary.BigEndian.Uint64(b[12:]))}
+		}
+		b = b[min(4+uint64(length), uint64(len(b))):]
+	}
+	return replica.Protection{}
+}

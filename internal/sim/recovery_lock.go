@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"slices"
+	"strconv"
+	"time"
+)
+
+// A program holds a lock, and its network fails. Then the daemons begin empty, or an operator recovers. The next holder
+// must wait for the lease of the first one (DATA-8).
+
+// locksAcross counts such episodes without a released daemon.
+const locksAcross = "locks across new data"
+
+// lockAcrossNewData plays the episode.
+func (r *recoveryRun) lockAcrossNewData() {
+	w := r.w
+	if r.rnd.IntN(2) == 0 && !r.upgradeAll() {
+		return
+	}
+	isJudged := compiled == nil || w.upgraded // a released daemon may give the lock at once
+	var programs []*locker
+	defer func() {
+		for _, p := range programs {
+			p.retire()
+		}
+	}()
+	judge := func(p *locker) {
+		i := slices.IndexFunc(programs, func(other *locker) bool { return other != p && other.holds() })
+		if i >= 0 && isJudged {
+			first := programs[i]
+			w.fail("DATA-8", "%s gets the lock in the data %d, while %s holds it in the data %d until %v",
+				p.name, p.began, first.name, first.began, first.until)
+		}
+	}
+	holder := r.startLocker(r.anyOf(w.hosts), judge)
+	programs = append(programs, holder)
+	if !r.await("DATA-8", "no program gets the lock", healTime, holder.holds) {
+		return
+	}
+	holder.retire()
+	for _, h := range w.hosts {
+		programs = append(programs, r.startLocker(h, judge))
+	}
+	if !r.beginNewData() {
+		return
+	}
+	r.restartSome()
+	nextHolds := func() bool { return slices.ContainsFunc(programs[1:], (*locker).holds) }
+	if r.await("DATA-8", "no program gets the lock in the new data", healTime, nextHolds) && isJudged {
+		w.stats.Steps[locksAcross]++
+	}
+	r.heals("DATA-1")
+}
+
+// startLocker starts a program that takes the lock at one daemon, and keeps it. judge runs while it holds the lock.
+func (r *recoveryRun) startLocker(h *host, judge func(*locker)) *locker {
+	w := r.w
+	name := "lock" + strconv.Itoa(len(w.clients))
+	p := &locker{r: r.rnd, c: w.addClient(name, h.i), name: name, wants: func() bool { return true }}
+	p.holding = func() { judge(p) }
+	p.c.loyal = true
+	p.connect()
+	p.c.dialLater(0)
+	var tick func()
+	tick = func() {
+		if !p.c.retired {
+			p.do(p.act)
+			w.after(50*time.Millisecond, tick)
+		}
+	}
+	w.after(0, tick)
+	return p
+}
+
+// retire cuts a program off for good. It holds its lock until the lease ends.
+func (p *locker) retire() {
+	p.c.retired = true
+	p.c.hang(true)
+}
+
+// beginNewData replaces the disks of all daemons. Or one voter keeps its disk, and an operator recovers.
+func (r *recoveryRun) beginNewData() bool {
+	w := r.w
+	var survivor *host
+	if r.rnd.IntN(3) > 0 {
+		survivor = w.hosts[r.rnd.IntN(len(w.voters))]
+	}
+	for _, h := range w.hosts {
+		if h != survivor {
+			h.crash()
+			h.swapVolume(nil)
+			h.start()
+		}
+	}
+	from := ""
+	if survivor != nil && r.rnd.IntN(2) == 0 {
+		from = survivor.name
+	} else {
+		r.keys = nil
+	}
+	if survivor != nil {
+		waits := r.await("DATA-1", "empty daemons do not wait", healTime, func() bool { return allWait(w.hosts...) })
+		if !waits || !r.recover(r.anyOf(w.hosts), from) {
+			return false
+		}
+	}
+	return r.await("DATA-1", "new data does not begin", healTime, func() bool { return isComplete(w.hosts...) })
+}
+
+// restartSome restarts no daemon, one or all, soon after the data has begun.
+func (r *recoveryRun) restartSome() {
+	w := r.w
+	w.runUntil(w.now + r.between(0, time.Second/2))
+	choices := [][]*host{nil, {r.anyOf(w.hosts)}, w.hosts}
+	for _, h := range choices[r.rnd.IntN(len(choices))] {
+		h.crash()
+		h.start()
+	}
+}
