@@ -10,7 +10,6 @@ func (s *State) View(name string) *State {
 	s.snapshots++
 	v := New(s.epoch)
 	v.at, v.clock = s.at, s.clock
-	v.rules, v.commitMillis = s.rules, s.commitMillis
 	from := s.spaces[name]
 	if from == nil {
 		return v
