@@ -20,12 +20,13 @@ import (
 )
 
 // releasedProfiles has the profiles that run with each release. Those of the groups need only the oldest one.
+// The name expiry stands for RunExpiry.
 var releasedProfiles = map[string][]string{
 	testrelease.First: {
 		"mixed", "partition", "restart", "asym", "churn", "reload", "primary", "pressure", "group", "table", "strangers",
 	},
-	testrelease.WithEtcd:  {"mixed", "restart", "damage", "disk", "recovery"},
-	testrelease.WithUsers: {"mixed", "disk", "recovery"},
+	testrelease.WithEtcd:  {"mixed", "restart", "damage", "disk", "recovery", "expiry"},
+	testrelease.WithUsers: {"mixed", "disk", "recovery", "expiry"},
 }
 
 // TestReleasedDaemons simulates rings in which the older daemons run the protocols of a release, taken from the

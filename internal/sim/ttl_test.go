@@ -4,16 +4,12 @@ package sim
 
 import (
 	"math/rand/v2"
-	"os"
-	"os/exec"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/replica"
-	"evensong/internal/testing/testcache"
-	"evensong/internal/testing/testrelease"
 	"evensong/internal/testing/testseed"
 )
 
@@ -57,18 +53,3 @@ func TestExpiry(t *testing.T) { eachExpiry(t, 4, 10, runExpiryWithFaults) }
 
 // TestExpiryTimes lets entries and leases end with slow commits, outages and changes of the ticks' sender.
 func TestExpiryTimes(t *testing.T) { eachExpiry(t, 10, 300, RunExpiry) }
-
-// TestReleasedDaemonsExpiry is TestExpiryTimes with the daemons of the releases that have times to live.
-func TestReleasedDaemonsExpiry(t *testing.T) {
-	seeds := os.Getenv("EVENSONG_RELEASED")
-	if seeds == "" {
-		t.Skip("EVENSONG_RELEASED is not set")
-	}
-	testcache.DependOnSource(t)
-	testrelease.Run(t, []string{testrelease.WithEtcd, testrelease.WithUsers}, func(t *testing.T, commit string) {
-		out, err := exec.Command(buildReleased(t, commit), "expiry", seeds).CombinedOutput()
-		if err != nil {
-			t.Errorf("%v\n%.4000s", err, out)
-		}
-	})
-}

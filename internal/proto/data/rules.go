@@ -19,6 +19,8 @@ import "evensong/internal/proto/binfmt"
 // They put the term into the snapshot (versions.go), and add exact imports (exact.go).
 // They end each lease in a revision of its own (clock.go), and let a compaction free its revision (store_compact.go).
 // They add etcd's users and roles (store_auth.go), and keep room for a closed store (room_store.go).
+//
+// Rules 4 let a tick name its step and the time of a commit, for which deadlines allow (clock.go).
 const Rules = 4
 
 // AppendRules appends an update. The updates after it follow the rules of this version.

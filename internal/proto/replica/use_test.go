@@ -160,7 +160,8 @@ func (w *orderModel) meet(meeting string) {
 	meetsChoice := len(old) > 0 && len(old) < len(names)
 	yields := meetsChoice && !w.isOld(old[0])
 	resists := meetsChoice && !yields && hasMajority(chosen, brought)
-	mayResist := sawConflict || w.mayHaveSeen || len(old) > 1 || len(w.late) > 0 || w.skew > 0
+	seemsAlive := len(old) > 1 || len(w.late) > 0 || w.skew > 0
+	mayResist := sawConflict || w.mayHaveSeen || seemsAlive
 	switch {
 	case yields && len(w.late) > 0:
 		w.t.Fatalf("LATE: %+v: at %q, %v give up %v", w.plot, meeting, old, w.late)

@@ -75,11 +75,9 @@ func replaceAllAtOnce(o *operator, old string) {
 	}
 }
 
-// replaceOneByOne replaces the daemons while programs of both releases work. Then an operator upgrades the data, if
-// the release lacks the newest rules.
+// replaceOneByOne replaces the daemons while programs of both releases work. Then an operator upgrades the data.
 func replaceOneByOne(t *testing.T, o *operator, commit string) {
 	old, store := released(t, commit), etcdUser{operator: o}
-	hasNewestRules := commit == testrelease.WithUsers
 	a, c := o.daemons[0], o.daemons[2]
 	value := filepath.Join(o.dir, "value")
 	if err := os.WriteFile(value, []byte(strings.Repeat("x", 900_000)), 0o600); err != nil {
@@ -116,7 +114,7 @@ func replaceOneByOne(t *testing.T, o *operator, commit string) {
 			}
 		}
 		replace(a, bin)
-		if bin == "" && !hasNewestRules {
+		if bin == "" {
 			o.until(a, "older release", "data upgrade --yes")
 		}
 		if bin == "" && commit == testrelease.WithData {
@@ -132,33 +130,28 @@ func replaceOneByOne(t *testing.T, o *operator, commit string) {
 		replace(o.daemons[1], bin)
 		replace(c, bin)
 	}
-	rules := "you can go back"
-	if hasNewestRules {
-		rules = "data rules 3:"
-	}
 	for _, d := range o.daemons {
-		out := o.until(d, rules, "status")
+		out := o.until(d, "you can go back", "status")
 		if strings.Contains(out, "LOST") || strings.Contains(out, "damage") {
 			t.Errorf("%s says:\n%s", d.name, out)
 		}
 		o.wantNoDamage(d)
-	}
-	if hasNewestRules {
-		o.wantEtcdUser()
-		return
 	}
 
 	backup := filepath.Join(o.dir, "backup")
 	o.bin = old
 	o.until(a, "", "data export -f "+backup)
 	o.bin = setup.binary
-	o.until(a, "rules 3", "data upgrade --yes")
+	o.until(a, "rules 4", "data upgrade --yes")
 	o.until(c, "you cannot go back", "status")
 	o.until(a, "", "data import --space again "+backup)
 	if got := o.until(c, "", "kv get --space again visits"); got != strconv.Itoa(visits) {
 		t.Errorf("the backup has %s visits, want %d", got, visits)
 	}
 	replace(a, "") // with raised versions
+	if commit == testrelease.WithUsers {
+		o.wantEtcdUser()
+	}
 	o.stop(c)
 	c.bin = old
 	c.start()
