@@ -19,8 +19,8 @@ const (
 	ErrIllegalAddress Code = -1
 	// ErrCouldNotConnect (-2): no daemon listens at the address.
 	ErrCouldNotConnect Code = -2
-	// ErrQuota (-3): the daemon accepts no more sessions, because it is full or cut off from the other daemons. Or it
-	// cannot check the password now. Try again, or dial another daemon.
+	// ErrQuota (-3): the daemon accepts no more sessions, because it is full or cut off from the other daemons. A
+	// daemon that cannot check the password now sends this code, too. Try again, or dial another daemon.
 	ErrQuota Code = -3
 	// ErrNoName (-4): the daemon requires a private name. See WithName.
 	ErrNoName Code = -4

@@ -134,7 +134,8 @@ func (s *server) identify(ctx context.Context) (c setup.EtcdClient, err error) {
 	c.Addr = conn.socket.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
 	c.Secure = conn.listener.TLS != nil
 	c.Loopback = conn.listener.Loopback
-	c.HasUsers = s.status.Load().Err != nil || s.auth.Load().Enabled // an old state cannot show that there are none
+	mayBeStale := s.status.Load().Err != nil // a stale state can lack the users
+	c.HasUsers = mayBeStale || s.auth.Load().Enabled
 	if conn.tls != nil {
 		c.Cert, err = host.CertName(conn.tls.VerifiedChains)
 	}

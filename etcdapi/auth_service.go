@@ -24,7 +24,7 @@ import (
 // errNoPassword has etcd's text and code. The error is permanent.
 var errNoPassword = status.Error(codes.Unknown, "auth: authentication failed, password was given for no password user")
 
-// errUserChanged has a code after which clients try again.
+// errUserChanged has a code that clients retry.
 var errUserChanged = status.Error(codes.Unavailable, "the user has changed during the check of its password; try again")
 
 // authErrors has the errors about users and roles, for clientErrors.
@@ -59,8 +59,8 @@ type authServer struct {
 // Authenticate checks a password, and returns a token for all daemons. While authentication is enabled, the store has
 // the users. Otherwise the password file has them.
 //
-// Without a majority, only a right password of the file gets an answer. The users may have changed, and a client does
-// not try again after it has heard that it needs no login, or that its password is wrong.
+// Without a majority, only a right password from the file gets a token. All other logins get Unavailable, because the
+// users may have changed. A client would not retry after "no login needed" or "wrong password".
 func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	c, err := s.newestStatus(ctx)
 	if err != nil {
@@ -94,7 +94,7 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 		}
 		return nil, clientError(cmp.Or(c.Status.Err, rpctypes.ErrGRPCAuthFailed))
 	}
-	c, err = s.askStatus(ctx) // the check may have waited for long
+	c, err = s.askStatus(ctx) // the user may have changed during a long check
 	if err != nil {
 		return nil, err
 	}

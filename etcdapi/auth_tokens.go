@@ -48,7 +48,7 @@ type login struct {
 	enabledAt uint64
 
 	access atomic.Pointer[setup.EtcdAccess] // the settings with which the MAC was right
-	used   atomic.Int64                     // the time of the last use, from server.began
+	used   atomic.Int64                     // time of the last use, since server.began
 }
 
 func (l *login) isInFile() bool { return l.caller == data.Lapsed }
@@ -158,7 +158,7 @@ func (ls *logins) add(token string, l *login, now, after time.Duration) {
 	}
 }
 
-// remember starts to count the idle time of a login that has been unused for some time already.
+// remember adds a login to the table. idle is how long the login has been unused.
 func (s *server) remember(token string, l *login, idle time.Duration) {
 	now := time.Since(s.began)
 	l.used.Store(int64(now - idle))

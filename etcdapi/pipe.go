@@ -109,7 +109,7 @@ func assign(to any, from proto.Message) {
 // A pipeEnd is a pipe as the gateway sees it.
 type pipeEnd struct {
 	*pipe
-	hasOneRequest bool
+	hasOneRequest bool   // the method takes no stream of requests
 	written       func() // releases the memory of the last answer
 }
 

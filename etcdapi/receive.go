@@ -46,7 +46,7 @@ type wireStream interface {
 	HeaderWireLength() int
 }
 
-// checkWire logs once that the gRPC of this program has no wireStream. The port then works without reserving.
+// checkWire logs one error if this program's version of gRPC has no wireStream. The port then reserves no memory.
 func (s *server) checkWire(r *request) {
 	if r.wire != nil || r.pipe != nil {
 		return

@@ -65,7 +65,7 @@ type server struct {
 
 	acceptLog, loginLog, refusalLog, fullLog logLimit
 
-	wireLog sync.Once
+	wireLog sync.Once // see checkWire
 
 	counts    portCounts
 	began     time.Time        // durations since then need only the monotonic clock

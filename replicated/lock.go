@@ -29,7 +29,8 @@ func (s *Space) Lock(ctx context.Context, name string, f func(ctx context.Contex
 // TryLock is like [Space.Lock], but does not wait for a holder. If another call holds the lock or is next in line, the
 // error matches [ErrHeld]. Without a majority of the daemons, it matches [ErrNoMajority] after 5 s.
 //
-// After the data has begun or was recovered, the daemons give no lock for one lease. TryLock waits for that, too.
+// In new or recovered data, the daemons give no lock for the length of one lease. TryLock waits until that time is
+// over.
 func (s *Space) TryLock(ctx context.Context, name string, f func(ctx context.Context, token Token) error) error {
 	return s.lock(ctx, claim{kind: "lock", name: name, try: true}, f)
 }
@@ -139,7 +140,7 @@ func (s *Space) joinEmpty(ctx context.Context, name string, value []byte) (*entr
 
 // waitFirst waits until the entry is the first one. If the entry ends before, the error is ErrLost. With try, it waits
 // only for the lease of the session, and as long as other calls wait for a majority. In new data, the daemons first
-// give leases that have run out. Each shows that a majority works, so the call goes on waiting.
+// give expired leases. Each one shows that a majority works, so the call keeps waiting.
 func (m *entrant) waitFirst(ctx context.Context, try bool) (s standing, token Token, err error) {
 	const patience = timeoutTicks * tickTime
 	var limit time.Time

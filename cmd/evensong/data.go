@@ -210,8 +210,8 @@ The file can also be a snapshot of etcd 3.4 to 3.7: from "etcdctl snapshot save"
 
 etcd's users and roles come as a whole. If the cluster has other ones, the command needs root, and --replace,
 --exact or --keep. An import never turns authentication off, and a file without users leaves the users as they are.
-If the file has authentication on, its users come before the first key. After an interruption, the keys stay closed to
-clients without a login. Repeat the command as root at a daemon's Unix socket, or with --login root.
+If the file has authentication on, the command writes its users before the first key. After an interruption, the keys
+stay closed to clients without a login. Repeat the command as root at a daemon's Unix socket, or with --login root.
 
 ` + kvHelp,
 		Example: `  evensong data import all.backup

@@ -32,8 +32,9 @@ With -c, the command tests from this host before its daemon starts, with the dae
 
 ` + reachHelp + `
 
-Exit status: 0 all daemons reach each other, 1 some do not, no daemon answers, or the replicated data waits, is damaged, has lost
-updates or an unfinished import, 2 wrong usage, 3 the configuration cannot be used, 5 refused by a daemon.`,
+Exit status: 0 all daemons reach each other, 1 some do not, or no daemon answers, 2 wrong usage, 3 the configuration
+cannot be used, 5 refused by a daemon. The status is also 1 if the replicated data waits, is damaged, has lost updates
+or has an unfinished import.`,
 		Example:           "  evensong doctor\n  evensong doctor -c /etc/spread.conf",
 		Args:              arguments(0, 0),
 		ValidArgsFunction: cobra.NoFileCompletions,

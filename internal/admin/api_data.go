@@ -68,7 +68,7 @@ type DataState struct {
 	// Lease is how long a lock outlasts the connection of its holder. Zero: unknown, or there is no data.
 	Lease Duration `json:"lease,omitempty"`
 	// LockWait is how much longer the daemon gives no lock, because a lease of earlier data may last. Zero: it gives
-	// them.
+	// locks.
 	LockWait Duration `json:"lock_wait,omitempty"`
 	// CommitTimes is about the updates that this daemon has submitted. Only the metrics show it.
 	CommitTimes Histogram `json:"-"`
@@ -117,7 +117,8 @@ type DataVoter struct {
 	Disk string `json:"disk,omitempty"`
 	// Outdated says that its release cannot apply the rules of the data. It is never complete then.
 	Outdated bool `json:"outdated,omitempty"`
-	// Unconfirmed says that this daemon cannot know the present voters. Its list is from its file, or from earlier.
+	// Unconfirmed says that this daemon cannot know the present voters. It shows the voters of its file, or the last
+	// ones that it knew.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
 

@@ -25,7 +25,7 @@ const (
 	ringTime = 5 * time.Second
 )
 
-// silentInRing is in the error about a daemon that has used up ringTime, also in the error of a released daemon.
+// silentInRing is part of the error text after a timeout of ringTime. Released daemons use the same words.
 const silentInRing = "did not answer within"
 
 // Others are the other daemons of the cluster. They take requests over the ring, as the bytes of HTTP/1.1.

@@ -17,7 +17,7 @@ import (
 // are puts that measure the time of a commit, and the time for which a fault delays updates.
 
 const (
-	// A mortal ends at most 1 s and so many commits late. As much of an outage may count.
+	// An entry or lease ends at most 1 s plus fewCommits commits late. The clock may count the same time of an outage.
 	fewCommits = 4
 	// longestLife bounds the times to live.
 	longestLife = 30 * time.Second
@@ -26,11 +26,11 @@ const (
 	probePause = 500 * time.Millisecond
 )
 
-// timing is one of these schedules.
+// timing is the state of one schedule of RunExpiry.
 type timing struct {
 	*expiry
 	renews    bool                     // each probe renews an entry with a time to live
-	probes    map[uint64]time.Duration // when those without a reply were sent
+	probes    map[uint64]time.Duration // when each probe without a reply was sent
 	commit    time.Duration            // the longest time of a probe without faults
 	disturbed time.Duration            // the last fault, or change of a ring. It is in the future during an outage
 	answered  time.Duration            // when the newest probe that has succeeded was sent
@@ -56,9 +56,9 @@ func RunExpiry(seed uint64) (ended int, bad string) {
 		return x.result()
 	}
 	x.plan()
-	lives := func(e *mortal) bool { return e.version != 0 && !e.ended }
+	lives := func(e *expirable) bool { return e.version != 0 && !e.ended }
 	w.runUntil(w.now + longestLife/2)
-	for end := w.now + 5*outageTime; w.failure == nil && slices.ContainsFunc(x.mortals, lives); {
+	for end := w.now + 5*outageTime; w.failure == nil && slices.ContainsFunc(x.expirables, lives); {
 		w.runUntil(w.now + time.Second)
 		if w.now > end {
 			w.fail("DATA-11", "entries or leases never end")
@@ -114,12 +114,13 @@ func (x *timing) plan() {
 	w.after(x.delay(longestLife/3), func() { x.disturb(x.r.IntN(4)) })
 }
 
-// disturb lets some faults happen, one after the other. Those of a single daemon change the sender of the ticks.
+// disturb lets some faults happen, one after the other. A fault of one daemon changes the ticks' sender.
 func (x *timing) disturb(faults int) {
 	if faults == 0 {
 		return
 	}
-	w, h := x.w, x.someHost()
+	w := x.w
+	h := x.someHost()
 	length := x.delay(3 * time.Second)
 	switch kind := x.r.IntN(8); {
 	case kind < 3:
@@ -135,13 +136,13 @@ func (x *timing) disturb(faults int) {
 	w.after(length+x.delay(5*time.Second), func() { x.disturb(faults - 1) })
 }
 
-// restart restarts a daemon. If there is no other one, the time since the last tick is lost.
+// restart restarts a daemon. In a cluster of one daemon, the time since the last tick is lost.
 func (x *timing) restart(h *host, after time.Duration) {
 	x.w.restart(h, after)
 	if len(x.w.hosts) > 1 {
 		return
 	}
-	for _, e := range x.mortals {
+	for _, e := range x.expirables {
 		e.excused += data.TickTime
 	}
 }
@@ -163,7 +164,7 @@ func (x *timing) beginOutage(kind int) {
 		}
 	}
 	x.disturbed = w.now + outageTime
-	for _, e := range x.mortals {
+	for _, e := range x.expirables {
 		if e.version != 0 && e.earliest > w.now+x.tolerance() {
 			e.earliest += outageTime - x.tolerance()
 		}
@@ -212,13 +213,13 @@ func (x *timing) takeReply(reply *dataserver.JSONReply) {
 
 func (x *timing) isDisturbed() bool { return x.answered < x.disturbed }
 
-// tolerance is how late a mortal may end.
+// tolerance is how late an entry or lease may end.
 func (x *timing) tolerance() time.Duration { return time.Second + fewCommits*x.commit + 2*lookPause }
 
 // keepsTime reports whether a daemon of this source runs. With only released ones, the clock loses each commit.
 func (h *host) keepsTime() bool { return h.node != nil && !h.paused && !h.isReleased() }
 
-// judge fails if a mortal lives too long. The time of the world is that of the slowest clock.
+// judge fails if an entry or lease lives too long. The world's time follows the slowest clock.
 func (x *timing) judge() {
 	w := x.w
 	if w.stats.Installs != x.installs {
@@ -227,7 +228,7 @@ func (x *timing) judge() {
 	}
 	// Under older rules, each put or renewal can cost a commit, and the clock cannot keep up with commits above a tick.
 	keepsUp := !x.hasOldRules() || (!x.renews && x.commit < data.TickTime)
-	for _, e := range x.mortals {
+	for _, e := range x.expirables {
 		if e.version == 0 || e.ended {
 			continue
 		}

@@ -17,26 +17,26 @@ import (
 // lookPause is the time between two looks at the states.
 const lookPause = 10 * time.Millisecond
 
-// A mortal is an entry with a time to live, or a lease of the store.
-type mortal struct {
+// An expirable is an entry with a time to live, or a lease of the store.
+type expirable struct {
 	key      string
 	lease    int64 // zero: it is an entry
 	ttl      time.Duration
-	earliest time.Duration // by the fastest clock, its time is over then
+	earliest time.Duration // when its time is over by the fastest clock
 	epoch    data.Epoch    // of the first state that had it
 	version  uint64        // a state had it at this position; zero: none has had it
 	begun    time.Duration // when its put or its last renewal had committed
-	excused  time.Duration // since then: time in which faults have delayed updates
+	excused  time.Duration // time since begun in which faults have delayed updates
 	renewing bool          // a renewal has no answer
 	ended    bool
 }
 
-// expiry checks at all daemons that no mortal ends early: DATA-11 and DATA-16.
+// expiry checks at all daemons that no entry or lease ends early: DATA-11 and DATA-16.
 type expiry struct {
-	w       *World
-	r       *rand.Rand
-	fastest int64 // rate of the fastest clock, as host.rate
-	mortals []*mortal
+	w          *World
+	r          *rand.Rand
+	fastest    int64 // rate of the fastest clock, as host.rate
+	expirables []*expirable
 }
 
 // newExpiry gives the hosts clocks of different rates. In some schedules, one daemon keeps the data at rules 2 or 3.
@@ -92,13 +92,13 @@ func (x *expiry) end(ttl time.Duration) time.Duration {
 	return x.w.now + ttl*1000/time.Duration(1000+x.fastest)
 }
 
-func (x *expiry) add(ttl time.Duration) *mortal {
-	e := &mortal{key: strconv.Itoa(len(x.mortals)), ttl: ttl, earliest: x.end(ttl)}
-	x.mortals = append(x.mortals, e)
+func (x *expiry) add(ttl time.Duration) *expirable {
+	e := &expirable{key: strconv.Itoa(len(x.expirables)), ttl: ttl, earliest: x.end(ttl)}
+	x.expirables = append(x.expirables, e)
 	return e
 }
 
-func (x *expiry) put(h *host, ttl time.Duration) *mortal {
+func (x *expiry) put(h *host, ttl time.Duration) *expirable {
 	e := x.add(ttl)
 	h.request(&datajson.Request{
 		Do: datajson.DoPut, Map: "m", Key: e.key, Bytes: []byte{}, TTL: new(datajson.SecondsOf(ttl)),
@@ -106,16 +106,16 @@ func (x *expiry) put(h *host, ttl time.Duration) *mortal {
 	return e
 }
 
-func (x *expiry) grant(h *host, ttl time.Duration) *mortal {
+func (x *expiry) grant(h *host, ttl time.Duration) *expirable {
 	e := x.add(ttl)
-	e.lease = int64(len(x.mortals))
+	e.lease = int64(len(x.expirables))
 	grant := data.StoreUpdate{Do: data.StoreGrant, Lease: e.lease, TTL: ttl}
 	h.call(&dataserver.Call{Do: dataserver.CallUpdate, Update: grant}, func() {})
 	return e
 }
 
 // renew renews a lease. After an error, the renewal can still commit, so only the lower bound of its end is known.
-func (x *expiry) renew(h *host, e *mortal) {
+func (x *expiry) renew(h *host, e *expirable) {
 	if e.version == 0 || e.ended || e.renewing {
 		return
 	}
@@ -127,7 +127,8 @@ func (x *expiry) renew(h *host, e *mortal) {
 			return
 		}
 		e.earliest = max(e.earliest, earliest)
-		e.begun, e.excused = x.w.now, 0
+		e.begun = x.w.now
+		e.excused = 0
 		e.renewing = false
 		if e.ended && x.w.now < e.earliest {
 			x.w.fail(e.rule(), "%s renews %s until %v, but it has ended", h.name, e, e.earliest)
@@ -135,21 +136,21 @@ func (x *expiry) renew(h *host, e *mortal) {
 	})
 }
 
-func (e *mortal) rule() string {
+func (e *expirable) rule() string {
 	if e.lease != 0 {
 		return "DATA-16"
 	}
 	return "DATA-11"
 }
 
-func (e *mortal) String() string {
+func (e *expirable) String() string {
 	if e.lease != 0 {
 		return "lease " + e.key + " of " + e.ttl.String()
 	}
 	return "entry " + e.key + " of " + e.ttl.String()
 }
 
-func (e *mortal) isIn(s *data.State) bool {
+func (e *expirable) isIn(s *data.State) bool {
 	if e.lease != 0 {
 		return s.Store() != nil && s.Lease(e.lease).TTL != 0
 	}
@@ -157,20 +158,22 @@ func (e *mortal) isIn(s *data.State) bool {
 	return version != 0
 }
 
-// look compares the state of each daemon with the mortals.
+// look compares the state of each daemon with the entries and leases of the schedule.
 func (x *expiry) look() {
 	for _, h := range x.w.hosts {
 		if h.node == nil || h.applier.State() == nil {
 			continue
 		}
 		s := h.applier.State()
-		for _, e := range x.mortals {
+		for _, e := range x.expirables {
 			switch {
 			case e.ended:
 			case e.isIn(s):
 				if e.version == 0 || s.Epoch() != e.epoch {
-					e.epoch, e.version = s.Epoch(), s.At()
-					e.begun, e.excused = x.w.now, 0
+					e.epoch = s.Epoch()
+					e.version = s.At()
+					e.begun = x.w.now
+					e.excused = 0
 				}
 			case e.version == 0 || s.Epoch() != e.epoch || s.At() < e.version:
 			case x.w.now < e.earliest:
@@ -183,9 +186,9 @@ func (x *expiry) look() {
 	x.w.after(lookPause, x.look)
 }
 
-// result returns how many mortals have ended, and the violation.
+// result returns how many entries and leases have ended, and the violation.
 func (x *expiry) result() (ended int, bad string) {
-	for _, e := range x.mortals {
+	for _, e := range x.expirables {
 		if e.ended {
 			ended++
 		}

@@ -65,7 +65,7 @@ type host struct {
 	diskDelay  time.Duration
 	diskFails  bool
 
-	diskHangsUntil time.Duration // writes of the data that begin before end after it
+	diskHangsUntil time.Duration // no write of the data ends before this time
 
 	// file is the daemon's configuration file. A script or fault may change it while the daemon runs.
 	file   file

@@ -11,10 +11,10 @@ import (
 // A program holds a lock, and its network fails. Then the daemons begin empty, or an operator recovers. The next holder
 // must wait for the lease of the first one (DATA-8).
 
-// locksAcross counts such episodes without a released daemon.
+// locksAcross counts the runs of lockAcrossNewData without a released daemon.
 const locksAcross = "locks across new data"
 
-// lockAcrossNewData plays the episode.
+// lockAcrossNewData replaces the data while a program that is cut off holds a lock.
 func (r *recoveryRun) lockAcrossNewData() {
 	w := r.w
 	if r.rnd.IntN(2) == 0 && !r.upgradeAll() {
@@ -81,7 +81,7 @@ func (p *locker) retire() {
 	p.c.hang(true)
 }
 
-// beginNewData replaces the disks of all daemons. Or one voter keeps its disk, and an operator recovers.
+// beginNewData replaces the disks of the daemons. If one voter keeps its disk, an operator then recovers.
 func (r *recoveryRun) beginNewData() bool {
 	w := r.w
 	var survivor *host

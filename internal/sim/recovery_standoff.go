@@ -28,7 +28,7 @@ const (
 	storeTime = 50 * time.Millisecond
 )
 
-// standoff is the state of such an episode.
+// standoff is the state of an episode in which old data meets an operator's choice.
 type standoff struct {
 	*recoveryRun
 	lonely    *host
@@ -39,7 +39,7 @@ type standoff struct {
 	promised  map[*host]bool       // its status has said at the last look that no data is replaced
 }
 
-// chooseBesideFaults plays the episode.
+// chooseBesideFaults cuts off one voter, recovers there, and lets both sides meet.
 func (r *recoveryRun) chooseBesideFaults() {
 	w := r.w
 	if !r.upgradeAll() || !r.write(w.hosts[0], 1, 10, &r.keys) || !r.heals("DATA-1") {

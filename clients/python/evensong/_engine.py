@@ -156,7 +156,7 @@ class _Engine:
         self._due = 0.0  # when to ask next
         self._lease = 0.0  # that the last answer gave
         self.until = 0.0  # ephemeral entries stay at least so long
-        self.withheld = 0.0  # when the daemon has last withheld the lease, because the data is new; 0: it gives leases
+        self.withheld = 0.0  # when the daemon last withheld the lease because the data is new; 0: it gives leases
 
         self._handlers: dict[int, Callable[[_Fields], None]] = {
             _PING: self._on_ping,

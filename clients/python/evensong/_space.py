@@ -100,8 +100,8 @@ class Space(Data):
         """Waits until the program holds the lock of this name, and holds it until the end of the with block. Programs
         get it in the order in which they asked. It is the same lock as in Go and in "evensong lock". Raises
         TimeoutError after timeout seconds. With 0, it takes a free lock and does not wait for a holder. That attempt
-        gives up after about 2 s if the daemon is silent, and after 5 s without a majority. After the data has begun or was
-        recovered, the daemons give no lock for one lease. The attempt waits for that.
+        gives up after about 2 s if the daemon is silent, and after 5 s without a majority. In new or recovered data,
+        the daemons give no lock for the length of one lease. The attempt waits until that time is over.
 
         If the program has no connection to a majority of the daemons for a lease, another program can get the lock.
         So call held in long work, and use the token. If the lock is lost before the block ends, the end raises

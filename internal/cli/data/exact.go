@@ -34,7 +34,7 @@ type exact struct {
 	contents string // for the summary
 	entries  []store.ExactEntry
 	begin    store.ExactStep
-	isLast   bool // it stays behind the other spaces, even if it shrinks
+	isLast   bool // the import replaces this space last, even if it shrinks
 }
 
 // importExact replaces the spaces of the file, one after the other. It checks the room for all of them first.
@@ -247,7 +247,7 @@ func needDone(_ *datajson.Request, a *datajson.Answer) error { return kv.Outcome
 func (x *exact) run(ctx context.Context, t Target, users *usersPlan) (revision int64, err error) {
 	commit := store.ExactStep{Do: store.ExactCommit, ID: x.begin.ID}
 	err = t.AskAll(ctx, x.steps(&commit.Batches), needDone)
-	if err == nil { // no client sees the batches, so an interruption before this point leaves the users, too
+	if err == nil { // no client sees the batches, so the old users can stay until here
 		err = users.begin(ctx, t, x.name)
 	}
 	if err != nil {

@@ -18,14 +18,14 @@ import (
 	"evensong/internal/server/password"
 )
 
-// Users with authentication on come before the first key, with store.ImportMark. The daemon then lets this session act
-// as root, until the last step removes the mark. Other users come last: they protect no key, and would keep a client
-// without a login from repeating the import.
+// If the file has authentication on, the import writes its users before the first key, with store.ImportMark. The
+// daemon then lets this session act as root, until the last step removes the mark. Otherwise the import writes the
+// users last. They protect no key, and would keep a client without a login from repeating the import.
 
 // usersPlan has the steps of an import for the users and roles. The zero value does nothing.
 type usersPlan struct {
 	first, last *store.Auth // to write before and after the keys; nil: none
-	closesStore bool        // first enables authentication
+	closesStore bool        // writing first turns authentication on
 	keepsMark   bool        // the file is an export of an unfinished import
 	summary     string
 
@@ -125,7 +125,7 @@ func replaceUsers(ctx context.Context, t Target, auth *store.Auth) error {
 	return err
 }
 
-// begin must precede the first change that the clients of a space can see.
+// begin writes the users that precede the keys. Call it before the first change that the clients of a space can see.
 func (p *usersPlan) begin(ctx context.Context, t Target, space string) error {
 	if p.first == nil || space != store.StoreSpace {
 		return nil
@@ -135,12 +135,12 @@ func (p *usersPlan) begin(ctx context.Context, t Target, space string) error {
 		p.isMarked = true
 	} else if exitCode(err) == cli.ExitUnknown {
 		return fail(cli.ExitUnknown, "%w\netcd's keys may be closed to clients without a login; if they are, %s",
-			err, store.WhoFinishesImport)
+			err, store.FinishImportAdvice)
 	}
 	return err
 }
 
-// finish follows the last key.
+// finish writes the users that follow the keys, or removes the mark. Call it after the last key.
 func (p *usersPlan) finish(ctx context.Context, t Target, out io.Writer) error {
 	var err error
 	if p.last != nil {
@@ -160,7 +160,7 @@ func (p *usersPlan) finish(ctx context.Context, t Target, out io.Writer) error {
 	return err
 }
 
-// removeMark reads the users and roles again, so that it undoes no change that an operator has made during the import.
+// removeMark removes store.ImportMark. It reads the users and roles again, because an operator may have changed them.
 func removeMark(ctx context.Context, t Target) error {
 	present, _, err := askUsers(ctx, t, false)
 	if err != nil || present == nil {
@@ -174,6 +174,6 @@ func (p *usersPlan) explain(err error) error {
 	if err == nil || !p.isMarked {
 		return err
 	}
-	return fail(exitCode(err), "%w\netcd's keys are closed to clients without a login, and the import is unfinished; %s",
-		err, store.WhoFinishesImport)
+	return fail(exitCode(err), "%w\netcd's keys are closed to clients without a login, "+
+		"and the import is unfinished; %s", err, store.FinishImportAdvice)
 }

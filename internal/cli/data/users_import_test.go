@@ -43,11 +43,18 @@ func (s stepper) AskAll(ctx context.Context, requests iter.Seq[datajson.Request]
 	})
 }
 
+// useSession sets the sender of the further requests.
+func (c *cluster) useSession(from uint64, pass dataserver.Pass) {
+	c.from = from
+	c.pass = pass
+}
+
 // exportAs returns the space of the store as another session exports it; empty: the daemon refuses that.
 func (c *cluster) exportAs(pass dataserver.Pass) string {
-	from, own := c.from, c.pass
-	c.from, c.pass = 1000, pass
-	defer func() { c.from, c.pass = from, own }()
+	from := c.from
+	own := c.pass
+	c.useSession(1000, pass)
+	defer c.useSession(from, own)
 	var file strings.Builder
 	_, _ = Export(c.t.Context(), c, store.StoreSpace, ExportOptions{WithoutUsers: true}, &file)
 	return file.String()
@@ -140,7 +147,8 @@ func TestInterruptionSaysWhoFinishes(t *testing.T) {
 	}
 	for range 2 {
 		err = importSecrets(t, c, ImportOptions{})
-		saysAll := strings.Contains(fmt.Sprint(err), "are closed") && strings.HasSuffix(err.Error(), store.WhoFinishesImport)
+		text := fmt.Sprint(err)
+		saysAll := strings.Contains(text, "are closed") && strings.HasSuffix(text, store.FinishImportAdvice)
 		if !saysAll || !c.s.Store().Auth().HasImportMark() {
 			t.Errorf("%v\n%s", err, c.users())
 		}
@@ -174,7 +182,7 @@ func TestImporterLosesItsRight(t *testing.T) {
 	c.before = func(int) error { return nil }
 	c.putKey("b", "the importer may write")
 
-	c.from, c.pass = 1, dataserver.RootPass
+	c.useSession(1, dataserver.RootPass)
 	changed := new(*c.s.Store().Auth())
 	changed.Users = slices.Clone(changed.Users[1:])
 	err := errors.Join(replaceUsers(t.Context(), c, changed), importSecrets(t, c, ImportOptions{Keep: true}))
@@ -182,7 +190,7 @@ func TestImporterLosesItsRight(t *testing.T) {
 	if err != nil || auth.HasImportMark() || auth.User("cert") != nil {
 		t.Errorf("%v\n%s", err, c.users())
 	}
-	c.from, c.pass = 0, dataserver.Pass{}
+	c.useSession(0, dataserver.Pass{})
 	if c.ask(datajson.Request{Do: datajson.DoGet, Space: "etcd", Map: "keys", Key: "a"}).Outcome != datajson.Refused {
 		t.Error("the first importer still reads")
 	}

@@ -13,8 +13,8 @@ import (
 	"evensong/internal/shared/termsafe"
 )
 
-// judgeUsers reports an import that has closed etcd's keys, and names that stand for two users. A daemon at which
-// updates wait can have old users.
+// judgeUsers reports an unfinished import, and names that both etcd and the password file have. It skips a daemon at
+// which updates wait, because its users can be stale.
 func judgeUsers(s *admin.Status) (out []Finding) {
 	d := &s.Data
 	if !d.Commits {
@@ -22,8 +22,8 @@ func judgeUsers(s *admin.Status) (out []Finding) {
 	}
 	if d.UnfinishedImport {
 		out = append(out, Finding{
-			Text: "an import has closed etcd's keys to clients without a login, and is unfinished, so keys can be missing",
-			Next: "unless it still runs, " + data.WhoFinishesImport +
+			Text: "an unfinished import has closed etcd's keys to clients without a login. Keys can be missing",
+			Next: "unless the import still runs, " + data.FinishImportAdvice +
 				". To keep the keys as they are, run: etcdctl --user root role delete " + data.ImportMark,
 			Failure: true,
 		})

@@ -80,7 +80,9 @@ func TestJudgeData(t *testing.T) {
 		{"updates may be lost", true, func(s *admin.Status) { s.Data.Notices = []admin.DataNotice{{}} }},
 		{"evensong data upgrade", false, func(s *admin.Status) { s.Data.KnownRules = 3 }},
 		{"--login root", true, func(s *admin.Status) { s.Data.UnfinishedImport = true }},
-		{"have these users: ann, root", false, func(s *admin.Status) { s.Data.AmbiguousUsers = []string{"ann", "root"} }},
+		{"have these users: ann, root", false, func(s *admin.Status) {
+			s.Data.AmbiguousUsers = []string{"ann", "root"}
+		}},
 		{"nearly full", false, func(s *admin.Status) { s.Data.Bytes = 99 }},
 		{"replaced damaged files", false, func(s *admin.Status) { s.Data.Repairs = 1 }},
 	} {

@@ -12,7 +12,7 @@ import (
 )
 
 // judgeVoters reports the voters that are gone, and a single voter among several daemons. Only a daemon at which
-// updates commit knows the present voters. For the others, judgeData says why updates wait.
+// updates commit knows the present voters. For other daemons, judgeData says why updates wait.
 func judgeVoters(s *admin.Status) []Finding {
 	voters := s.Data.Voters
 	if !s.Data.Commits {

@@ -40,7 +40,9 @@ func TestSilentDaemonIsAskedOnce(t *testing.T) {
 		"explain": func(ctx context.Context, r monitor.Reach) error {
 			return Explain(ctx, r, "group", false, false, io.Discard)
 		},
-		"events": func(ctx context.Context, r monitor.Reach) error { return Events(ctx, r, Choice{}, false, io.Discard) },
+		"events": func(ctx context.Context, r monitor.Reach) error {
+			return Events(ctx, r, Choice{}, false, io.Discard)
+		},
 		"reload": func(ctx context.Context, r monitor.Reach) error { return monitor.Reload(ctx, r, o, io.Discard) },
 		"heal":   func(ctx context.Context, r monitor.Reach) error { return monitor.Heal(ctx, r, o, io.Discard) },
 	} {
@@ -60,7 +62,8 @@ func TestSilentDaemonIsAskedOnce(t *testing.T) {
 			}
 			t.Run(title, func(t *testing.T) {
 				t.Parallel()
-				err := command(t.Context(), monitor.Reach{Admin: selected, Dir: dir, All: true, Timeout: 100 * time.Millisecond})
+				reach := monitor.Reach{Admin: selected, Dir: dir, All: true, Timeout: 100 * time.Millisecond}
+				err := command(t.Context(), reach)
 				if err == nil || asked.Load() > 1 {
 					t.Errorf("%d requests, and the error %v", asked.Load(), err)
 				}

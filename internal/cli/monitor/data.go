@@ -66,7 +66,7 @@ func dataText(d *admin.DataState) string {
 // lockWaitText says why the daemon gives no locks, and for how long.
 func lockWaitText(d *admin.DataState) string {
 	seconds := (time.Duration(d.LockWait) + time.Second - 1).Truncate(time.Second)
-	return fmt.Sprintf("locks wait for %v more, because a program may still hold one of earlier data", seconds)
+	return fmt.Sprintf("locks wait for %v more, because a program may still hold a lock of earlier data", seconds)
 }
 
 // fullness says how close the data is to its limit; empty: it has room.

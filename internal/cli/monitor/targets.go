@@ -87,7 +87,8 @@ func (r *Reach) statuses(ctx context.Context, ts []Target) ([]admin.Status, []er
 	return all, errs
 }
 
-// direct returns the daemon with an admin address. Each socket on this machine has one client, which notes its silence.
+// direct returns the target for an admin address. here has the daemons on this machine. direct reuses their clients,
+// so that a command waits only once for a silent daemon.
 func direct(at string, here []Target, o admin.DialOptions) Target {
 	i := slices.IndexFunc(here, func(t Target) bool { return t.isAt(at) })
 	if i < 0 {
@@ -282,7 +283,7 @@ func (r *Reach) widen(ctx context.Context, ts, here []Target, o admin.DialOption
 			member := slices.ContainsFunc(s.Members, func(m admin.Member) bool { return m.Name == x.Name })
 			asked := slices.IndexFunc(ts[:len(all)], func(t Target) bool { return t.isAt(at) })
 			switch {
-			case asked >= 0 && errs[asked] != nil: // it has not told its name
+			case asked >= 0 && errs[asked] != nil: // the target did not answer, so its name is missing
 				ts[asked].Name = x.Name
 			case !strings.ContainsAny(at, `/\`) && answers(&s) && (member && !older(&s, x.Name) || at == "" && r.missing):
 				ts = append(ts, through(ts[i], x.Name))

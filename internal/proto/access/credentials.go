@@ -7,7 +7,7 @@ import "slices"
 // A CertName is the name in a client's verified certificate. The zero value means none.
 type CertName struct {
 	Text     string // for Principal.Cert
-	IsCommon bool   // it is the common name, and no alternative name
+	IsCommon bool   // Text is the common name, not an alternative name
 }
 
 // User returns the name for etcd's roles. As in etcd, only a common name counts: a host's name is no user.

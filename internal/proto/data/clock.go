@@ -19,8 +19,8 @@ const (
 	// TickTime is the usual step of the clock.
 	TickTime   = 500 * time.Millisecond
 	tickMillis = uint64(TickTime / time.Millisecond)
-	// With rules 4, the stride has leastStride milliseconds and strideCommits commits: the tick's own one, that of the
-	// tick before it, and a spare one.
+	// With rules 4, the stride is leastStride milliseconds plus the time of strideCommits commits. These are the commit
+	// of the tick, the commit of the previous tick, and a spare one.
 	leastStride   = tickMillis * 3 / 2
 	strideCommits = 3
 	// maxCommitMillis bounds the time of a commit in a tick.
@@ -76,7 +76,7 @@ func (s *State) deadline(ttl uint64) uint64 {
 // Its times are milliseconds.
 type Tick struct {
 	Daemon, Seen uint64
-	Step         uint64 // the stride bounds it
+	Step         uint64 // how far the clock moves; at most the stride
 	Commit       uint64 // how long the commit of a tick takes at present
 }
 

@@ -108,7 +108,7 @@ type Applied struct {
 	Unlisted *Range       // the update has deleted this range, with too many keys for Changes
 	Result   *Result      // of an update of the store, when it is applied for the first time
 	Ticker   uint64       // the daemon whose tick has moved the clock, or has ended leases
-	Begun    uint64       // the clock from which leases count that the update has begun or renewed; zero: there are none
+	Begun    uint64       // the clock from which the update's new or renewed leases count; zero: it has none
 	Clock    uint64       // of a keepalive
 	Owner    Owner        // the owner that has got a session, has sent a keepalive, or is lost
 	Report   Report       // of a daemon
@@ -260,7 +260,7 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	if len(s.detached) > 0 {
 		s.dropUnusedLeases()
 	}
-	if s.commitMillis != 0 && !s.needsTicks() { // without ticks, it would become stale
+	if s.commitMillis != 0 && !s.needsTicks() { // without ticks, the estimate would become stale
 		s.commitMillis = 0
 	}
 	a.Changes, a.Unlisted = s.changes, s.unlisted

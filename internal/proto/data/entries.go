@@ -307,18 +307,21 @@ func (e *entries) removeIf(snapshots uint64, gone func(entry) bool) {
 	*e = kept
 }
 
-// merge takes the entries of another table, which has none of its keys. It moves whole leaves where it can.
+// merge moves all entries of other into e, as whole leaves where it can. The tables must have no key in common.
 func (e *entries) merge(other *entries, snapshots uint64) {
 	var merged entries
-	a, b := e.leaves, other.leaves
-	i, j := 0, 0 // the next entries in the first leaves of a and b
+	a := e.leaves
+	b := other.leaves
+	var i, j int // the next entries in the first leaves of a and b
 	for len(a)+len(b) > 0 {
-		if len(a) == 0 || (len(b) > 0 && bytes.Compare(b[0].key(j), a[0].key(i)) < 0) {
+		nextIsInB := len(a) == 0 || (len(b) > 0 && bytes.Compare(b[0].key(j), a[0].key(i)) < 0)
+		if nextIsInB {
 			a, b = b, a
 			i, j = j, i
 		}
 		l := a[0]
-		if i == 0 && (len(b) == 0 || bytes.Compare(l.key(len(l.ends)-1), b[0].key(j)) < 0) {
+		movesWhole := i == 0 && (len(b) == 0 || bytes.Compare(l.key(len(l.ends)-1), b[0].key(j)) < 0)
+		if movesWhole {
 			merged.leaves = append(merged.leaves, l)
 			merged.count += len(l.ends)
 			a = a[1:]
@@ -327,10 +330,12 @@ func (e *entries) merge(other *entries, snapshots uint64) {
 		merged.put(merged.end(), l.buf[l.start(i):l.ends[i]], snapshots)
 		i++
 		if i == len(l.ends) {
-			a, i = a[1:], 0
+			a = a[1:]
+			i = 0
 		}
 	}
-	*e, *other = merged, entries{}
+	*e = merged
+	*other = entries{}
 }
 
 // cut removes the entries from a key up to another one. An empty end is no end.

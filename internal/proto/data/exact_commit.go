@@ -106,7 +106,8 @@ func (s *State) commitExact(g *staging) (outcome Outcome) {
 		st.restart(max(st.revision+2, g.revision, int64(min(s.epoch.Plus(s.at), MaxLift))))
 		s.mix(uint64(st.revision))
 	}
-	ids, expiring := s.freeIDs(g), leaseID(0)
+	ids := s.freeIDs(g)
+	var expiring leaseID // counts the entries with a time to live
 	for i, b := range g.batches {
 		for e := range b.all() {
 			if e.Kind == 0 {

@@ -15,13 +15,14 @@ import (
 // stagedLeases are the leases of an exact import. Their deadlines count from zero.
 type stagedLeases struct {
 	granted leaseTables // the leases of the store
-	own     leaseTables // those of entries with a time to live. Their IDs count from 1
+	own     leaseTables // the leases of entries with a time to live. Their IDs count from 1
 }
 
 // prepareLease adds the lease of an entry to the tables, if it has one.
 func (s *State) prepareLease(g *staging, x *ExactEntry) {
 	ttl := uint64(x.TTL.Milliseconds())
-	tables, id := &g.prepared.granted, leaseID(x.Lease)
+	tables := &g.prepared.granted
+	id := leaseID(x.Lease)
 	switch {
 	case x.Kind == 0:
 		s.putLease(tables, id, lease{ttl: uint64(x.Granted.Milliseconds()), deadline: ttl, granted: true})
@@ -38,7 +39,7 @@ func (s *State) prepareLease(g *staging, x *ExactEntry) {
 
 // freeIDs are the IDs that grant would choose, one after the other.
 type freeIDs struct {
-	last   leaseID   // before the first one
+	last   leaseID   // the ID before the first free one
 	before []leaseID // for each taken ID above last: the number of free IDs before it
 }
 
@@ -53,7 +54,7 @@ func (s *State) freeIDs(g *staging) freeIDs {
 	return f
 }
 
-// nth returns an ID. The first one has the number 1.
+// nth returns the nth free ID, counted from 1.
 func (f freeIDs) nth(n leaseID) leaseID {
 	skipped, _ := slices.BinarySearch(f.before, n)
 	return f.last + n + leaseID(skipped)
@@ -100,7 +101,8 @@ func (t *leaseTables) renumber(start uint64, newID func(leaseID) leaseID) {
 	}
 }
 
-// rosterLeases calls yield for the entries of a space that stand in for broken ones. They outlast an import.
+// rosterLeases calls yield for each entry of a roster that has a lease. Such an entry stands in for a broken lock, and
+// outlasts an import.
 func (sp *space) rosterLeases(yield func(o *object, e *entry)) {
 	for o := range sp.names.from("") {
 		if !IsRoster(o.name) {

@@ -109,7 +109,8 @@ func (s *State) putLease(t *leaseTables, id leaseID, l lease) {
 
 // listFirstDue updates State.due after a change of space.due.
 func (s *State) listFirstDue(sp *space) {
-	old, first := sp.firstDue, sp.due.firstKey()
+	old := sp.firstDue
+	first := sp.due.firstKey()
 	if first != nil && bytes.HasPrefix(old, first) {
 		return
 	}

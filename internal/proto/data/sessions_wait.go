@@ -5,11 +5,11 @@ package data
 import "bytes"
 
 // A new epoch ends all sessions at once, but a program that is cut off still counts on its lease. So the replicas begin
-// each epoch with a mark, and daemons give no lease until one of them has waited and removed it.
+// each epoch with a mark, and daemons give no lease while the mark exists. A daemon removes it after the wait.
 //
 // The mark is a registration with a reserved id. So the rules and the snapshots of all releases keep it.
 
-// lockWaitID is that id.
+// lockWaitID is the reserved id of the mark.
 const lockWaitID = 0x6c6f636b77616974 // "lockwait"
 
 // AppendLockWait appends the update that sets the mark. AppendLeave removes it.
@@ -24,7 +24,7 @@ func SetsLockWait(update []byte) bool {
 	return bytes.Equal(update, AppendLockWait(mark[:0]))
 }
 
-// ConcernsLockWait reports whether an update may be one of those that daemons send for the wait.
+// ConcernsLockWait reports whether an update is of a kind that daemons send during the wait for earlier leases.
 func ConcernsLockWait(update []byte) bool {
 	u, err := parse(update)
 	ofWait := u.verb == verbLeave || u.verb == verbSessionLease || u.verb == verbSettle

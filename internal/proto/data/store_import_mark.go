@@ -10,8 +10,8 @@ import "slices"
 // ImportMark is the name of that role.
 const ImportMark = "evensong-unfinished-import"
 
-// WhoFinishesImport is the advice about a store with the mark.
-const WhoFinishesImport = "repeat the import as root on a daemon's host, at its Unix socket. " +
+// FinishImportAdvice tells an operator how to finish an import that has left the mark.
+const FinishImportAdvice = "repeat the import as root on a daemon's host, at its Unix socket. " +
 	"From elsewhere, add --login root, with the password that etcd's user root has in the file"
 
 // HasImportMark reports whether an import has closed the store, and has not finished. The receiver may be nil.

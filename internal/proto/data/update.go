@@ -248,8 +248,10 @@ func (u *update) parse(b []byte) error {
 	case verbKeepalive, verbLost, verbTick:
 		u.id, u.version = r.Uint64(), r.Uint64()
 	case verbTimedTick:
-		u.id, u.version = r.Uint64(), r.Uint64()
-		u.number, u.confirmed = r.Uint64(), r.Uint64()
+		u.id = r.Uint64()
+		u.version = r.Uint64()
+		u.number = r.Uint64()
+		u.confirmed = r.Uint64()
 	case verbPart:
 		u.client, u.version = Registration(r.Uint64()), r.Uint64()
 	case verbPort:

@@ -9,10 +9,10 @@ import "evensong/internal/proto/data"
 // it has just chosen root's password.
 type importer struct {
 	from uint64     // see JSONRequest.From
-	auth *data.Auth // that it has written; nil: there is no importer
+	auth *data.Auth // the users and roles that it has written; nil: there is no importer
 }
 
-// note takes the sender of a request that has just replaced the users and roles.
+// note follows a request that has replaced the users and roles. If they have the mark, its sender becomes the importer.
 func (im *importer) note(r *jsonRequest, s *data.State) {
 	auth := s.Store().Auth()
 	if auth.HasImportMark() {
@@ -20,7 +20,7 @@ func (im *importer) note(r *jsonRequest, s *data.State) {
 	}
 }
 
-// promote gives a request of the importer its caller.
+// promote makes the user root the caller of a request, if the importer has sent it.
 func (im *importer) promote(r *jsonRequest, s *data.State) {
 	isImporter := r.sender.From == im.from && im.auth == s.Store().Auth()
 	if isImporter && !r.sender.Pass.IsRoot {

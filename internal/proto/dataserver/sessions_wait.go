@@ -17,21 +17,21 @@ import (
 // session, and learns that updates commit.
 
 const (
-	// expiredLease is the length of that lease. Zero would end the registration.
+	// expiredLease is the length of the lease that a KEEP gets during the wait. Zero would end the registration.
 	expiredLease = time.Millisecond
-	// expiredDelay is how long a KEEP waits for that answer. It is far longer than expiredLease by any clock.
+	// expiredDelay is how long the daemon delays such an answer. It is far longer than expiredLease by any clock.
 	expiredDelay = 100 * time.Millisecond
 )
 
-// lockWait is one daemon's part of the wait.
+// lockWait is one daemon's state of the wait for the leases of earlier data.
 type lockWait struct {
 	mark   data.Registration // in the state; zero: none
 	seenAt time.Duration     // when this daemon has first seen that mark
-	length time.Duration     // of the longest earlier lease that it knows
-	retry  time.Duration     // no further proposal before
-	due    time.Duration     // of the next proposal; zero: none
+	length time.Duration     // the longest earlier lease that this daemon knows
+	retry  time.Duration     // the daemon proposes nothing before this time
+	due    time.Duration     // when the next proposal is due; zero: never
 
-	earlier     time.Duration // the longest lease of the state that this daemon has given up last
+	earlier     time.Duration // the longest lease in this daemon's previous state
 	unmarked    time.Duration // the end of a wait without a mark: see Machine.noteClientEpoch
 	answerAt    time.Duration // when a KEEP has waited for expiredDelay; zero: none waits
 	clientEpoch data.Epoch    // the epoch that clients were told last
@@ -51,8 +51,8 @@ func (w *lockWait) end() time.Duration {
 // deadline is when advanceLeases must be called next; zero: never.
 func (w *lockWait) deadline() time.Duration { return evs.Sooner(w.due, w.answerAt) }
 
-// noteClientEpoch begins a wait of this daemon alone when the epoch changes. Beside a released daemon, an epoch begins
-// without the mark.
+// noteClientEpoch starts a local wait when the epoch changes. Beside a released daemon, an epoch begins without the
+// mark, so only this wait protects the earlier leases.
 func (m *Machine) noteClientEpoch(now time.Duration, epoch data.Epoch) {
 	w := &m.leases.wait
 	if epoch == 0 {

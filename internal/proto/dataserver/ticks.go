@@ -12,8 +12,8 @@ import (
 // While entries have a time to live, the daemons move the clock of the state with ticks. The sender of the last
 // effective tick proposes the next one. The others wait a little longer, so usually only one daemon sends ticks.
 //
-// Each daemon counts the time that the clock may show, from an origin on its own clock. So the commit of a tick costs
-// no time, and neither does another sender. The origin moves only for these reasons:
+// Each daemon measures the time that the state's clock may show, from an origin on its own clock. So the state's clock
+// loses no time while a tick commits, or when the sender changes. The origin moves only for these reasons:
 //
 //   - A lease begins. It counts from a time on the clock, and the daemon must not have counted more. With rules 4 that
 //     time allows for the commit of a tick. With older rules, a lease that begins beside a tick costs up to a commit.
@@ -34,14 +34,14 @@ const (
 // ticking proposes the ticks of one daemon.
 type ticking struct {
 	running   bool          // the state has leases, and the times below are valid
-	origin    time.Duration // the clock may show the time that has passed since then
+	origin    time.Duration // the state's clock may show the time that has passed since origin
 	countedAt time.Duration // the last call of countTime
-	commits   bool          // updates have committed since then
+	commits   bool          // updates have committed since countedAt
 	clock     uint64        // of the state after the last tick
 	leads     bool          // the last tick that changed anything was this daemon's
 	sentAt    time.Duration // when this daemon first proposed to move that clock; zero: it has not
-	took      time.Duration // from then until the clock moved, the last time
-	commit    time.Duration // the shorter one of the last two such times: a single pause is no slow commit
+	took      time.Duration // how long its last tick took to move the clock
+	commit    time.Duration // the shorter of the last two values of took: one pause is not a slow commit
 	retry     time.Duration // its own tick is under way until then
 	due       time.Duration // of its next tick; zero: none
 }
@@ -87,8 +87,10 @@ func (m *Machine) observeClock(now time.Duration, a *data.Applied) {
 	if t.sentAt != 0 {
 		took = min(now-t.sentAt, millis(c.Lag))
 	}
-	t.commit, t.took = min(took, t.took), took
-	t.clock, t.sentAt = c.Now, 0
+	t.commit = min(took, t.took)
+	t.took = took
+	t.clock = c.Now
+	t.sentAt = 0
 }
 
 // proposeTick sends a tick if the state needs one, and it is time.

@@ -14,9 +14,9 @@ import (
 	"evensong/internal/proto/session"
 )
 
-// A login follows the present users. A name in the password file needs no other daemon. Any other name can be one of
-// etcd's users, a guest: its login first reads the newest state, and so needs a majority. A client does not try again
-// after a refusal. So the node postpones each login whose verdict may be out of date.
+// A login follows the present users. A name in the password file needs no other daemon. Any other name can be a
+// guest, which is one of etcd's users. A guest's login first reads the newest state, and so needs a majority. A client
+// does not retry after a refusal. So the node postpones each login whose verdict may be stale.
 
 // A Login asks the shell to check a client's password outside the loop. HandleLogin answers. The shell may drop the
 // check when Effects.Closes lists the session.
@@ -43,8 +43,8 @@ func (m *Machine) askLogin(now time.Duration, c *conn, l session.Login, fx *Effe
 		return
 	}
 	status := m.DataStatus()
-	isInChange := status.Text == dataserver.Synchronizing && m.data.usage.Auth != nil // the read waits for its end
-	if !status.Commits && !isInChange {
+	isSyncing := status.Text == dataserver.Synchronizing && m.data.usage.Auth != nil // the read waits for the sync
+	if !status.Commits && !isSyncing {
 		c.session.PostponeLogin(now, "a login of etcd's users needs a majority: "+status.Text, &m.sfx)
 		return
 	}
@@ -130,19 +130,19 @@ func (m *Machine) endRemovedUsers(now time.Duration, fx *Effects) {
 	}
 }
 
-// mayHaveUsers reports whether the daemon has a sign that the data may have etcd's users.
+// mayHaveUsers reports whether the data may have etcd's users, as far as this daemon knows.
 func (m *Machine) mayHaveUsers() bool {
 	d := &m.data
 	if m.cfg.EtcdPort || d.progress.Index < d.guard.rights {
 		return true
 	}
 	if d.usage.Auth == nil {
-		return m.replica != nil && m.replica.Snapshot() != nil // the state is still to load it
+		return m.replica != nil && m.replica.Snapshot() != nil // the snapshot is not loaded yet
 	}
 	return d.usage.Auth.Exists()
 }
 
-// takesGuests reports whether etcd's users may be able to log in. An old state cannot show that authentication is off.
+// takesGuests reports whether etcd's users may be able to log in. A stale state cannot show that authentication is off.
 func (m *Machine) takesGuests() bool {
 	auth := m.data.usage.Auth
 	isOff := auth != nil && !auth.Enabled && m.data.guard.knows

@@ -137,7 +137,8 @@ func TestLoginWaitsForLaggingState(t *testing.T) {
 	c.changeUsers(enableUsers)
 	c.lags = true
 	c.changeUsers(newPassword)
-	old, present := c.logIn(2, "root", "one"), c.logIn(2, "root", "two")
+	old := c.logIn(2, "root", "one")
+	present := c.logIn(2, "root", "two")
 	c.wantSession("NEWEST", old, "login")
 	c.lags = false
 	c.nodes[2].apply()
@@ -155,7 +156,8 @@ func TestUserChangesDuringLogin(t *testing.T) {
 	c.wantSession("CHANGED", k, "login-later")
 
 	c.setPasswords(1, map[string]string{"alice": "secret"})
-	early, checked := c.beginLogin(1), c.logIn(1, "alice", "secret")
+	early := c.beginLogin(1)
+	checked := c.logIn(1, "alice", "secret")
 	c.setPasswords(1, map[string]string{})
 	c.wantSession("CHANGED", checked, "login-later")
 	c.wantSession("CHANGED", c.sendPassword(early, "alice", "secret"), "auth")
@@ -165,8 +167,10 @@ func TestUserLeavesPasswordFile(t *testing.T) {
 	c := usersCluster(t)
 	c.changeUsers(enableUsers)
 	c.setPasswords(0, map[string]string{"alice": "secret", "bob": "secret"})
-	alice, bob := c.logIn(0, "alice", "secret"), c.logIn(0, "bob", "secret")
-	guest, anonymous := c.logIn(0, "root", "one"), c.beginLogin(0)
+	alice := c.logIn(0, "alice", "secret")
+	bob := c.logIn(0, "bob", "secret")
+	guest := c.logIn(0, "root", "one")
+	anonymous := c.beginLogin(0)
 	choice, _ := frame.AppendAuthChoice(nil, frame.AuthNull)
 	c.send(anonymous, choice)
 	c.wantSession("REMOVED", bob, "open")

@@ -107,8 +107,8 @@ func (m *Machine) LoginDecided(now time.Duration, right bool, err error, fx *Eff
 	m.runMethods(now, fx)
 }
 
-// PostponeLogin answers OpLogin without a verdict. It ends the session with a code after which clients try again. why
-// is for the log.
+// PostponeLogin answers OpLogin without a verdict. It ends the session with a code that clients retry. why is for
+// the log.
 func (m *Machine) PostponeLogin(now time.Duration, why string, fx *Effects) {
 	if m.state == StateLogin {
 		m.closeUnchecked(now, ReasonLoginLater, why, fx)

@@ -69,7 +69,7 @@ type AuthMethod struct {
 	// Hash returns the hash of a user's password, or nothing for an unknown user. Only PWORD may have it. Then the
 	// session offers frame.AuthLongPassword too, and emits OpLogin in place of Check.
 	Hash func(user string) string
-	// HasFile says that the daemon has read the file of Hash. Without it, Hash does not show that a user is gone.
+	// HasFile says that the daemon has read the password file. Otherwise an empty Hash does not mean a removed user.
 	HasFile bool
 }
 
@@ -325,7 +325,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 		m.Close(now, ReasonSilent, fx)
 	case StateAuth, StateCredentials:
 		m.Close(now, ReasonAuthTimeout, fx)
-	case StateLogin: // the daemon is late, and not the client
+	case StateLogin: // the daemon is late, not the client
 		m.PostponeLogin(now, "the check has taken too long", fx)
 	case StateOpen:
 		m.advanceNative(now, fx)

@@ -41,7 +41,7 @@ type Config struct {
 	// Daemons are the daemons of the configuration. Foreign: this machine does not have the daemon's address.
 	Daemons []admin.Member
 	Foreign bool
-	// EtcdDoors and the password file of Access are for the status. Access may be nil.
+	// EtcdDoors and Access are for the status, which reads the users of the password file. Access may be nil.
 	EtcdDoors []admin.Door
 	Access    *config.Access
 	// NoFile means that no file lists the daemons. The voters then say which daemons are missing.

@@ -9,7 +9,7 @@
 //  2. It ends at once if the password has matched the same hash recently.
 //  3. It waits for one of a few slots, and computes the hash there. Addresses take turns at the slots.
 //
-// A wrong password that the same address has sent recently takes none of these stages. It only pauses its sender.
+// A wrong password that the same address has sent recently skips these stages. It only pauses its sender.
 //
 // No failure locks a user out. Only a client that shares both the address and the name with a guessing one waits for
 // its pauses.
@@ -66,7 +66,7 @@ func (c *Checker) Check(ctx context.Context, from netip.Addr, user, hash, passwo
 	if err != nil {
 		return false, err
 	}
-	if known := c.refused.find(d); known != nil { // an earlier call in the lane has had the same password
+	if known := c.refused.find(d); known != nil { // an earlier call in the lane sent the same password
 		c.lanes.leave(l, false)
 		return false, c.refused.pause(ctx, known)
 	}

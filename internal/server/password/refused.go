@@ -31,8 +31,8 @@ type refused struct {
 type digest [sha256.Size]byte
 
 type refusal struct {
-	last    failure // its time is that of the answer, so it is in the future during a pause
-	pausing int     // calls; at most mostWaiting
+	last    failure // at is the time of the answer, which is in the future during a pause
+	pausing int     // calls that pause now; at most mostWaiting
 }
 
 func newRefused() *refused {

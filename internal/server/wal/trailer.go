@@ -14,7 +14,7 @@ const (
 	trailerBytes = 20
 )
 
-// trailerOf returns the trailer of a change, which is empty for the zero Protection. It is valid until the next call.
+// trailerOf returns the trailer of a change, or nil for the zero Protection. The next call overwrites the bytes.
 func (l *Log) trailerOf(c *replica.Change) []byte {
 	if c.Protection == (replica.Protection{}) {
 		return nil
