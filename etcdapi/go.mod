@@ -11,6 +11,8 @@ require (
 	google.golang.org/grpc v1.83.2
 )
 
+require golang.org/x/term v0.48.0 // indirect
+
 require (
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect

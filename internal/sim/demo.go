@@ -151,6 +151,7 @@ func NewDemo(seed uint64, actions []DemoAction) (*Demo, error) {
 		tokens: map[evs.RingID]uint64{}, rings: map[evs.RingID]bool{}, lost: map[loss]bool{}, views: map[evs.ViewID]bool{},
 	}
 	w.ring = ringDefaults(demoTimeout)
+	w.isDemo = true
 	w.net = newNetwork(n, Quality{Delay: demoDelay, Jitter: demoJitter})
 	w.net.watch, w.net.dropIf = d.flight, d.lose
 	w.groups = []string{"demo"}

@@ -205,6 +205,7 @@ func (h *host) config() node.Config {
 	cfg.Membership.StoreAhead, cfg.Membership.Features = h.storeAhead, w.offers[h.me.Inc]
 	cfg.DataID, cfg.DataVoters, cfg.DataLog, cfg.Started = uint64(h.i+1), w.voters, w.dataLog, uint64(h.born/time.Microsecond)
 	cfg.DataPart = w.dataPart
+	cfg.NewCluster = w.isDemo && h.life == 1
 	if h.dataVoters != nil {
 		cfg.DataVoters = h.dataVoters
 	}

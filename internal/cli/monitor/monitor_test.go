@@ -34,6 +34,8 @@ import (
 
 // ring is a few real daemons of one process, each with an admin socket in dir.
 type ring struct {
+	hasRun bool // all daemons have started once
+
 	t     *testing.T
 	dir   string
 	names []string
@@ -116,6 +118,7 @@ func (r *ring) start(dangerous bool) error {
 			return err
 		}
 	}
+	r.hasRun = true
 	return nil
 }
 
@@ -132,6 +135,7 @@ func (r *ring) begin(i int) error {
 	}
 	hc.Admin.UseDefaultSocket(&c, i)
 	hc.Admin.Level = level
+	hc.NewCluster = !r.hasRun
 	h, err := setup.Start(hc, build)
 	if err == nil {
 		r.hosts[name] = h

@@ -93,6 +93,7 @@ type Input struct {
 	Lease        time.Duration // length that the timers of the ring need: see LeaseFor
 	NoUpgrade    string        // why the data cannot get newer rules, and what to do; empty: it can
 	Names        *Names
+	NoLockWait   bool // a member runs a release, so a new epoch has no mark: see sessions_wait.go
 }
 
 // Names has names of daemons.

@@ -237,6 +237,9 @@ func (m *Machine) answerKeepalives(now time.Duration, c *lease, fx *Effects) {
 		}
 		return
 	}
+	if now < l.wait.unmarked {
+		return
+	}
 	for len(c.keepalives) > 0 && l.isFresh(l.began, c.keepalives[0].at) && now < l.began+l.length {
 		if c.keepalives[0].conn.awaitsLock() {
 			return
@@ -244,7 +247,7 @@ func (m *Machine) answerKeepalives(now time.Duration, c *lease, fx *Effects) {
 		// The client counts from the time when it sent the KEEP, which was before the KEEP arrived.
 		asked := c.keepalives[0].at
 		left := l.length - max(asked-l.began, 0)
-		waits := l.wait.lasts(now)
+		waits := l.wait.mark != 0
 		if waits && now < asked+expiredDelay {
 			l.wait.answerAt = evs.Sooner(l.wait.answerAt, asked+expiredDelay)
 			return

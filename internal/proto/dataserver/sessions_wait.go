@@ -35,10 +35,8 @@ type lockWait struct {
 	unmarked    time.Duration // the end of a wait without a mark: see Machine.noteClientEpoch
 	answerAt    time.Duration // when a KEEP has waited for expiredDelay; zero: none waits
 	clientEpoch data.Epoch    // the epoch that clients were told last
+	lacksMarks  bool          // see Input.NoLockWait
 }
-
-// lasts reports whether the daemon must give no lease.
-func (w *lockWait) lasts(now time.Duration) bool { return w.mark != 0 || now < w.unmarked }
 
 // end returns when the wait should end.
 func (w *lockWait) end() time.Duration {
@@ -51,14 +49,14 @@ func (w *lockWait) end() time.Duration {
 // deadline is when advanceLeases must be called next; zero: never.
 func (w *lockWait) deadline() time.Duration { return evs.Sooner(w.due, w.answerAt) }
 
-// noteClientEpoch starts a local wait when the epoch changes. Beside a released daemon, an epoch begins without the
-// mark, so only this wait protects the earlier leases.
+// noteClientEpoch starts a local wait when the epoch changes beside a released daemon, because that epoch has no mark.
+// Other daemons may give leases meanwhile. So this one answers no KEEP, and its clients move to them.
 func (m *Machine) noteClientEpoch(now time.Duration, epoch data.Epoch) {
 	w := &m.leases.wait
 	if epoch == 0 {
 		return
 	}
-	if w.clientEpoch != 0 && w.clientEpoch != epoch {
+	if w.clientEpoch != 0 && w.clientEpoch != epoch && w.lacksMarks {
 		w.unmarked = now + later(m.state.SessionLease().Longest)
 	}
 	w.clientEpoch = epoch

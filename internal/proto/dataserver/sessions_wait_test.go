@@ -22,6 +22,8 @@ type waitRig struct {
 	asked   time.Duration
 	expired int           // answers with a lease that has run out
 	leaseAt time.Duration // of the first other answer
+
+	released bool // a member runs a release
 }
 
 func newWaitRig(t *testing.T, timers time.Duration) *waitRig {
@@ -64,7 +66,10 @@ func (r *waitRig) commit(updates ...[]byte) {
 // begin gives the daemon a log of an epoch. If the log has an earlier epoch, start is the position after the change.
 func (r *waitRig) begin(epoch data.Epoch, start data.Position, log ...[]byte) {
 	r.log = nil
-	r.do(Input{Kind: InputStatus, Epoch: epoch, Status: Status{Commits: true}, EpochStart: start, Lease: r.timers})
+	r.do(Input{
+		Kind: InputStatus, Epoch: epoch, Status: Status{Commits: true}, EpochStart: start, Lease: r.timers,
+		NoLockWait: r.released,
+	})
 	r.commit(log...)
 }
 
@@ -94,7 +99,11 @@ func (r *waitRig) wantLeaseAfter(want time.Duration) {
 		}
 	}
 	took := r.leaseAt - began
-	if took < want || took > want+time.Second || r.expired < int(want/(time.Second/2)) {
+	isAnswered := r.expired >= int(want/(time.Second/2))
+	if r.released {
+		isAnswered = r.expired == 0 // or the client would stay at this daemon
+	}
+	if took < want || took > want+time.Second || !isAnswered {
 		r.t.Errorf("WAIT: the first lease comes after %v and %d other answers, want %v", took, r.expired, want)
 	}
 }
@@ -136,8 +145,15 @@ func TestLockWait(t *testing.T) {
 		other.begin(9001, 0, r.log...)
 		other.wantLeaseAfter(later(long))
 	})
+	t.Run("return after the wait", func(t *testing.T) {
+		r := newWaitRig(t, 0)
+		r.begin(1000, 0, old[0])
+		r.begin(9000, 2, old[0], data.AppendBegin(nil, 9000))
+		r.wantLeaseAfter(0)
+	})
 	t.Run("no mark beside a release", func(t *testing.T) {
 		r := newWaitRig(t, 0)
+		r.released = true
 		r.begin(1000, 0, old[0])
 		r.begin(9000, 2, old[0], data.AppendBegin(nil, 9000))
 		r.wantLeaseAfter(later(SessionTime))

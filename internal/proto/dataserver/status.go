@@ -37,6 +37,7 @@ func (m *Machine) setStatus(in *Input, fx *Effects) {
 	m.limit.set(in, in.Epoch != m.epoch)
 	m.leases.lengths.set(in.Lease)
 	m.leases.wait.retry = 0
+	m.leases.wait.lacksMarks = in.NoLockWait
 	m.gateway.noUpgrade, m.ticks.retry = in.NoUpgrade, 0 // a tick under way may be lost
 	m.gateway.current = in.Current
 	m.gateway.rightsKnown = in.RightsKnown

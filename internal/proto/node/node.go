@@ -474,7 +474,7 @@ func (m *Machine) finish(now time.Duration, fx *Effects) {
 		}
 		m.resume(now, fx)
 	}
-	m.replica.HandleClock(m.wallClock(now))
+	m.replica.HandleClock(now, m.wallClock(now))
 	news := m.feedDisk(now, fx)
 	if news {
 		m.finish(now, fx)

@@ -56,6 +56,13 @@ func (m *Machine) rivalryText() string {
 		return ""
 	}
 	heirs := heirsOf(sets)
+	choiceHasAll := len(sets) == 2 && sets[0].supersedes(sets[1]) && sets[1].isContainedIn(sets[0])
+	if len(heirs) == 0 && choiceHasAll {
+		chosen := sets[0].logs[0].name
+		return "the data of " + strings.Join(sets[1].names(), ", ") + " is from before an operator's choice, and has " +
+			"resisted it. None of it is replaced. The data of " + chosen + " has all its updates. To go on with that: " +
+			"evensong data recover --from " + chosen + " --yes"
+	}
 	if len(heirs) == 0 {
 		var groups []string
 		for _, set := range sets {

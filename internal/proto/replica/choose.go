@@ -200,7 +200,8 @@ func (m *Machine) open(best logSummary, epoch, family data.Epoch, first ...[]byt
 	if m.checks {
 		first = append(first, appendTerm(nil, m.clock(best.list), family, m.ring))
 	}
-	if m.dated && begins && !m.isFirstData(best, epoch) {
+	followsOtherData := begins && !m.isFirstData(best, epoch)
+	if m.dated && followsOtherData {
 		first = append(first, data.AppendLockWait([]byte{byte(kindUpdate)}))
 	}
 	next := newLog(best.length)

@@ -46,17 +46,21 @@ func (m *Machine) decideByPrecedence(fx *Effects) bool {
 }
 
 // noteResistance records each choice to which used data does not yield. That data then stays when its daemons stall or
-// restart.
+// restart. A damaged log resists again after each start, so it leaves no record that would stop sound logs from
+// yielding.
 func (m *Machine) noteResistance(sets []*dataSet) {
 	for _, choice := range sets {
-		resists := func(d *dataSet) bool { return d.used && choice.supersedes(d) && !d.yieldsTo(choice) }
+		resists := func(d *dataSet) bool {
+			hasSoundLog := slices.ContainsFunc(d.logs, func(s *stateOf) bool { return s.health != Damaged })
+			return d.used && hasSoundLog && choice.supersedes(d) && !d.yieldsTo(choice)
+		}
 		if slices.ContainsFunc(sets, resists) {
 			m.resisted = max(m.resisted, choice.family)
 		}
 	}
 }
 
-// newestResisted returns the newest choice that a member has seen resisted.
+// newestResisted returns the greatest Protection.Resisted of the members.
 func (m *Machine) newestResisted() (newest data.Epoch) {
 	for i := range m.states {
 		newest = max(newest, m.states[i].Resisted)
@@ -135,7 +139,7 @@ func (d *dataSet) supersedes(other *dataSet) bool {
 }
 
 // isDeadFor reports whether d loses only updates that an operator has given up by a choice. Each of its logs must be
-// part of the chosen one, or older than the choice. Beside a release, all members assume that, as the release does.
+// part of the chosen one, or older than the choice. Beside a released daemon, all members assume that, as it does.
 func (d *dataSet) isDeadFor(choice *dataSet) bool {
 	if !d.dated || !d.used {
 		return true

@@ -171,7 +171,7 @@ func AppendUpdate(b, update []byte) []byte {
 // data from old, and keeps fencing tokens from falling.
 func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration, clock uint64, fx *Effects) {
 	m.now = now
-	m.HandleClock(clock)
+	m.HandleClock(now, clock)
 	m.endReads(fx)
 	m.transition(StateComparing)
 	m.suspendDownload()
@@ -291,6 +291,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 	if now >= m.repeatAt {
 		m.repeatHold(fx)
 	}
+	m.advanceUse(now)
 	m.orderLateQuestions(fx)
 	m.advanceFetching(fx)
 	m.advanceDonor(fx)
@@ -300,6 +301,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 func (m *Machine) Deadline() time.Duration {
 	d := evs.Sooner(m.startDeadline(), m.repeatAt)
 	d = evs.Sooner(d, evs.Sooner(m.fetching.nextAt, m.donorDeadline()))
+	d = evs.Sooner(d, m.use.storeAt)
 	for i := range m.pending {
 		d = evs.Sooner(d, m.pending[i].orderAt)
 	}

@@ -24,7 +24,7 @@ type attempt struct {
 	members  []string // names of procs
 	checks   bool     // all members offer FeatureDataChecks
 	recovery bool     // all members also offer FeatureDataRecovery
-	dated    bool     // and FeatureRules4
+	dated    bool     // all members also offer FeatureRules4, so their states have a Protection
 	rules    uint64   // the newest rules of the data that all members know
 
 	states    []stateOf  // of the members, in the order of arrival

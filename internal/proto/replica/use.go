@@ -2,17 +2,25 @@
 
 package replica
 
-import "evensong/internal/proto/data"
+import (
+	"time"
 
-// An operator can choose other data while this replica is away. The replica stores two facts, so that precedence.go can
-// tell data that was dead during that choice from data that has gone on.
+	"evensong/internal/proto/data"
+)
 
-// Protection has these facts.
+// An operator can choose other data while this replica is away. So the replica stores when users last changed its data,
+// and which choice that data has resisted. precedence.go decides by both.
+
+// commitDelay is how long the disk may lack the fact that a user's update has committed. Usually the next update's
+// write carries it.
+const commitDelay = time.Second
+
+// Protection has the stored facts that keep an operator's choice from replacing data that is in use.
 type Protection struct {
 	// UsedAt is a time of this daemon's wall clock, in microseconds. No user's update in the log is later. Zero:
 	// unknown.
 	UsedAt uint64
-	// Resisted is the newest choice that has met used data beside this daemon, and has not replaced it; zero: none.
+	// Resisted is the newest choice to which used data did not yield, as far as this daemon has seen; zero: none.
 	Resisted data.Epoch
 }
 
@@ -21,20 +29,41 @@ type lastUse struct {
 	at        uint64        // see Protection.UsedAt
 	through   data.Position // content.usedThrough at that time
 	committed data.Position // at the last HandleClock
+
+	storeAt time.Duration // when the disk must learn that updates have committed; zero: none has since the last time
+	due     data.Position // the disk must say that the entries before this position are committed
 }
 
 // HandleClock takes the wall clock in microseconds. The owner calls it after each input, before it calls Since.
 //
 // An update that is not committed can commit at any moment of a term, so its time follows the clock until then. A log
 // without a stored time gets the time of the first call.
-func (m *Machine) HandleClock(clock uint64) {
-	through := m.usedThrough()
-	mayCommit := m.isInTerm() && through > m.use.committed
-	if m.use.at == 0 || through != m.use.through || mayCommit {
-		m.use.at = clock
+func (m *Machine) HandleClock(now time.Duration, clock uint64) {
+	u, through := &m.use, m.usedThrough()
+	wasOpen := through > u.committed
+	if u.at == 0 || through != u.through || (wasOpen && m.isInTerm()) {
+		u.at = clock
 	}
-	m.use.through = through
-	m.use.committed = m.committed
+	u.through = through
+	u.committed = m.committed
+	if wasOpen && through <= m.committed && m.cfg.Durable {
+		u.storeAt = now + commitDelay
+	}
+}
+
+// advanceUse lets the next write say that the last update of a user has committed, if it is time. A restarted daemon
+// applies only committed entries, so an export of its own data would lack that update.
+func (m *Machine) advanceUse(now time.Duration) {
+	if m.use.storeAt != 0 && now >= m.use.storeAt {
+		m.use.storeAt = 0
+		m.use.due = m.use.through
+	}
+}
+
+// isStale reports whether the disk lacks facts of this file, although it has all entries.
+func (m *Machine) isStale(mark *Mark) bool {
+	hasCommittedLate := mark.usedAt != 0 && m.use.at > mark.usedAt+clockMargin/2
+	return hasCommittedLate || m.resisted != mark.resisted || min(m.use.due, m.committed) > mark.committed
 }
 
 // protection returns the facts for the present log.
@@ -50,6 +79,6 @@ func (m *Machine) protection() Protection {
 func (m *Machine) restoreProtection(p Protection) {
 	m.resisted = p.Resisted
 	if m.health != Damaged {
-		m.use = lastUse{p.UsedAt, m.usedThrough(), m.committed}
+		m.use = lastUse{at: p.UsedAt, through: m.usedThrough(), committed: m.committed}
 	}
 }

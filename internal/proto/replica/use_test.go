@@ -72,10 +72,13 @@ func (w *orderModel) clockOf(name string) uint64 {
 // store writes the changes of all daemons, as an owner does after each input.
 func (w *orderModel) store() {
 	for name, m := range w.daemons {
-		m.HandleClock(w.clockOf(name))
+		m.HandleClock(w.ring.now(), w.clockOf(name))
 		change, mark := m.Since(w.marks[name])
+		if change == nil {
+			continue
+		}
 		w.marks[name] = mark
-		if change != nil && w.disks[name].Apply(change) != nil {
+		if w.disks[name].Apply(change) != nil {
 			w.t.Fatalf("%+v: %s cannot store its change", w.plot, name)
 		}
 	}
@@ -273,6 +276,70 @@ func TestPutThatCommitsLate(t *testing.T) {
 	w.form("ac")
 	if !w.isOld("a") {
 		t.Error("LATE: a gives up the put")
+	}
+}
+
+// durable gives the daemons disks, and returns a function with which some of them finish their writes.
+func (w *orderModel) durable() (written func(names string)) {
+	for name, m := range w.daemons {
+		cfg := m.cfg
+		cfg.Durable = true
+		w.daemons[name] = New(cfg, nil)
+	}
+	return func(names string) {
+		for _, name := range strings.Split(names, "") {
+			var fx Effects
+			w.daemons[name].HandleWritten(w.ring.now(), w.marks[name].Version, w.marks[name].Length, &fx)
+			w.ring.order(w.daemons[name], &fx)
+		}
+		w.store()
+	}
+}
+
+// The sync of b hangs, so a put commits long after it has reached the disk of a. No further entry follows.
+func TestDiskLearnsOfCommit(t *testing.T) {
+	for _, syncTime := range []time.Duration{time.Millisecond, time.Minute} {
+		w := newOrderModel(t, plot{})
+		written := w.durable()
+		w.form("abc")
+		written("abc")
+		a := w.form("ab")
+		written("ab")
+		w.put(a)
+		written("a")
+		w.time += syncTime
+		written("b")
+		if w.disks["a"].UsedAt+clockMargin/2 < w.clockOf("a") {
+			t.Errorf("LATE: after a sync of %v, the disk has the time of the put's arrival", syncTime)
+		}
+		a.Advance(a.Deadline(), &Effects{})
+		w.store()
+		if w.disks["a"].Committed != a.Len() || a.Deadline() != 0 {
+			t.Errorf("after a sync of %v, the disk has %d of %d entries as committed", syncTime, w.disks["a"].Committed, a.Len())
+		}
+	}
+}
+
+// A damaged log resists a choice. After an operator has wiped it, a sound daemon that was dead still yields.
+func TestDamageLeavesNoConflict(t *testing.T) {
+	w := newOrderModel(t, plot{missed: time.Minute, meetings: []string{"c+"}, skew: time.Microsecond})
+	w.play()
+	w.disks["a"].Health = Damaged
+	w.restartAll()
+	w.form("ac")
+	w.form("bc")
+	if w.isOld("b") {
+		t.Errorf("DEAD: %s", w.daemons["b"].WhyWaiting())
+	}
+}
+
+// Dead daemons return together. The advice says that nothing is lost, and names the command.
+func TestAdviceForReturnedMajority(t *testing.T) {
+	w := newOrderModel(t, plot{meetings: []string{"c+", "abc"}, skew: time.Microsecond})
+	w.play()
+	why := w.daemons["a"].WhyWaiting()
+	if !strings.HasSuffix(why, "has all its updates. To go on with that: evensong data recover --from c --yes") {
+		t.Errorf("ADVICE: %s", why)
 	}
 }
 

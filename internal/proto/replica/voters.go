@@ -116,8 +116,8 @@ func (m *Machine) OnDisk() bool {
 
 // Errors of AddVoter and RemoveVoter.
 var (
-	ErrNotStarted = errors.New("this daemon has no majority of the voters, and cannot know their list; try again when `evensong status` shows one")
-	ErrCopying    = errors.New("this daemon still copies the data, and cannot know the voters; try again later, or at another daemon")
+	ErrNotStarted = errors.New("this daemon has no majority, and cannot know the voters; try again when it has one")
+	ErrCopying    = errors.New("this daemon still copies the data, and cannot know the voters; try another daemon")
 	ErrChanging   = errors.New("the last change of the voters is not committed yet; try again")
 	ErrNoMajority = errors.New("most of the new voters do not hold the data yet; wait until they are complete")
 	ErrAway       = errors.New("this daemon is not connected; start it, then try again")

@@ -22,6 +22,7 @@ type Mark struct {
 	committed data.Position
 	snapshot  data.Position // position of the log's first entry
 	resisted  data.Epoch
+	usedAt    uint64
 }
 
 // Change is the difference between one durable state and a later one.
@@ -63,7 +64,7 @@ func (m *Machine) Stored() Mark {
 	if !m.votes || m.health == Damaged {
 		return Mark{}
 	}
-	return Mark{m.version, m.log.length, m.epoch, m.committed, m.base(), m.resisted}
+	return Mark{m.version, m.log.length, m.epoch, m.committed, m.base(), m.resisted, m.use.at}
 }
 
 // Since returns the change of the durable state since a mark, and the mark of the present moment. The change is nil if
@@ -73,7 +74,7 @@ func (m *Machine) Since(mark Mark) (*Change, Mark) {
 	if !m.votes || m.health != Sound {
 		return nil, mark
 	}
-	now := Mark{m.version, m.log.length, m.epoch, m.committed, m.base(), m.resisted}
+	now := Mark{m.version, m.log.length, m.epoch, m.committed, m.base(), m.resisted, m.use.at}
 	whole := m.epoch != mark.epoch || m.cleared > mark.Version
 	from := mark.Length
 	var snapshot *Snapshot
@@ -89,7 +90,7 @@ func (m *Machine) Since(mark Mark) (*Change, Mark) {
 		from = 0
 	case m.version != mark.Version:
 		from = mark.committed // another log, which has all committed entries unchanged
-	case from == m.log.length && snapshot == nil && m.resisted == mark.resisted:
+	case from == m.log.length && snapshot == nil && !m.isStale(&mark):
 		return nil, now
 	}
 	from = max(from, m.base())

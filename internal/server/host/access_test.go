@@ -59,6 +59,7 @@ func serve(t *testing.T, directives string) (tcp, unix string, log *logBuffer, s
 	if err != nil {
 		t.Fatal(err)
 	}
+	h.NewCluster = true
 	d, err := setup.Start(h, build)
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/server/setup"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
@@ -23,7 +24,7 @@ func pair(t *testing.T) (sockets []string) {
 	var peers []netip.AddrPort
 	for _, name := range []string{"a", "b"} {
 		path := filepath.Join(t.TempDir(), "s")
-		d, err := daemon.Start(t.Context(), daemon.Config{
+		d, err := daemon.Start(setup.WithNewCluster(t.Context()), daemon.Config{
 			Name: name, Cluster: t.Name(), Bind: bind, Peers: peers, Voters: []string{"a", "b"}, Unix: []string{path},
 			TokenTimeout: testwait.TokenTimeout,
 		})
