@@ -13,8 +13,11 @@ import (
 // PutTTL sets the value of a key for a time to live. After that time the daemons delete the entry, whether this program
 // runs or not. ttl must be above zero.
 //
-// The entry never ends early. It ends up to about 1 s late, and time without a majority of the daemons does not
-// count. Another PutTTL of the key begins a new time. Put and Update make the entry permanent, also in a transaction.
+// The entry never ends early. With rules 4, it ends at most 1 s plus a few commits late. With older rules, each PutTTL
+// or renewal can delay all entries by a commit, and commits above 500 ms slow their clock. Time without a majority of
+// the daemons does not count.
+//
+// Another PutTTL of the key begins a new time. Put and Update make the entry permanent, also in a transaction.
 // To change a value and keep it from becoming permanent, use [TxMap.PutTTL].
 //
 // Only the daemons end entries. So [Map.Peek] can show an ended entry while the program has no connection.

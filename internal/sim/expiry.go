@@ -24,6 +24,8 @@ const (
 	outageTime  = 60 * time.Second
 	// probePause is the longest time between two probes.
 	probePause = 500 * time.Millisecond
+	// burstTime is the length of a burst of slow commits, and of each pause in a series.
+	burstTime = 15 * time.Second
 )
 
 // timing is the state of one schedule of RunExpiry.
@@ -36,6 +38,7 @@ type timing struct {
 	answered  time.Duration            // when the newest probe that has succeeded was sent
 	resumed   time.Duration            // when updates began to commit after the last fault
 	installs  int                      // Counters.Installs at the last look
+	slow      time.Duration            // bounds the time of a commit in the present burst; zero: there is none
 }
 
 // RunExpiry runs one schedule. It returns how many entries and leases have ended.
@@ -55,7 +58,7 @@ func RunExpiry(seed uint64) (ended int, bad string) {
 	if w.failure != nil {
 		return x.result()
 	}
-	x.plan()
+	x.plan(seed)
 	lives := func(e *expirable) bool { return e.version != 0 && !e.ended }
 	w.runUntil(w.now + longestLife/2)
 	for end := w.now + 5*outageTime; w.failure == nil && slices.ContainsFunc(x.expirables, lives); {
@@ -94,7 +97,7 @@ func newSlowWorld(seed uint64, r *rand.Rand) *World {
 func (x *timing) hasOldRules() bool { return compiled != nil || x.w.hosts[0].chosen != 0 }
 
 // plan plans puts, leases, renewals and faults.
-func (x *timing) plan() {
+func (x *timing) plan(seed uint64) {
 	w := x.w
 	x.renews = !x.hasOldRules() || x.r.IntN(4) == 0
 	for _, h := range w.hosts {
@@ -111,7 +114,65 @@ func (x *timing) plan() {
 			w.after(x.delay(e.ttl), func() { x.renew(x.someHost(), e) })
 		}
 	})
-	w.after(x.delay(longestLife/3), func() { x.disturb(x.r.IntN(4)) })
+	disturb := func() { x.disturb(x.r.IntN(4)) }
+	w.after(x.delay(longestLife/3), func() {
+		switch seed % 4 {
+		case 2:
+			x.slowDown(disturb)
+		case 3:
+			x.pauseOften(6, disturb)
+		default:
+			disturb()
+		}
+	})
+}
+
+// slowDown makes all disks slow for some time. That must not delay an entry that is put soon afterwards.
+func (x *timing) slowDown(next func()) {
+	w := x.w
+	usual := w.hosts[0].diskDelay
+	slow := usual + x.delay(time.Second)
+	setDisks := func(delay time.Duration) {
+		for _, h := range w.hosts {
+			h.diskDelay = delay
+		}
+	}
+	setDisks(slow)
+	x.slow = x.commit + 4*slow // a commit waits for two writes, each of up to twice the delay
+	x.disturbed = w.now + burstTime
+	w.after(burstTime, func() {
+		setDisks(usual)
+		x.noteFault()
+		x.whenCalm(func() {
+			x.slow = 0
+			x.put(x.someHost(), 2*time.Second)
+			w.after(5*time.Second, next)
+		})
+	})
+}
+
+// whenCalm calls f when updates have committed for a few commits after the last fault.
+func (x *timing) whenCalm(f func()) {
+	if x.isDisturbed() || x.w.now < x.resumed+fewCommits*x.commit {
+		x.w.after(lookPause, func() { x.whenCalm(f) })
+		return
+	}
+	f()
+}
+
+// pauseOften pauses all daemons several times. They run so briefly in between that a tick is often under way.
+func (x *timing) pauseOften(pauses int, next func()) {
+	w := x.w
+	if pauses == 0 {
+		x.whenCalm(next)
+		return
+	}
+	for _, h := range w.hosts {
+		w.pauseFor(h, burstTime)
+	}
+	x.noteOutage(burstTime)
+	w.after(burstTime, x.noteFault)
+	w.after(burstTime+1+x.delay(x.commit), func() { x.pauseOften(pauses-1, next) })
 }
 
 // disturb lets some faults happen, one after the other. A fault of one daemon changes the ticks' sender.
@@ -163,10 +224,15 @@ func (x *timing) beginOutage(kind int) {
 			w.pauseFor(h, outageTime)
 		}
 	}
-	x.disturbed = w.now + outageTime
+	x.noteOutage(outageTime)
+}
+
+// noteOutage demands that an outage which begins now does not count.
+func (x *timing) noteOutage(length time.Duration) {
+	x.disturbed = x.w.now + length
 	for _, e := range x.expirables {
-		if e.version != 0 && e.earliest > w.now+x.tolerance() {
-			e.earliest += outageTime - x.tolerance()
+		if e.version != 0 && e.earliest > x.w.now+x.tolerance() {
+			e.earliest += length - x.tolerance()
 		}
 	}
 }
@@ -235,7 +301,10 @@ func (x *timing) judge() {
 		if x.isDisturbed() || !slices.ContainsFunc(w.hosts, (*host).keepsTime) {
 			e.excused += lookPause
 		}
-		late := w.now - e.begun - e.ttl - e.excused
+		if w.now-e.begun <= lookPause { // the promise names the commits at the time of the put
+			e.slow = x.slow
+		}
+		late := w.now - e.begun - e.ttl - e.excused - fewCommits*e.slow
 		if keepsUp && !e.renewing && late > x.tolerance() {
 			const format = "%s is %v late, beside %v of faults; a commit takes at most %v"
 			w.fail(e.rule(), format, e, late, e.excused, x.commit)

@@ -27,6 +27,7 @@ type expirable struct {
 	version  uint64        // a state had it at this position; zero: none has had it
 	begun    time.Duration // when its put or its last renewal had committed
 	excused  time.Duration // time since begun in which faults have delayed updates
+	slow     time.Duration // timing.slow at begun
 	renewing bool          // a renewal has no answer
 	ended    bool
 }

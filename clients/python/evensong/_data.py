@@ -265,9 +265,11 @@ class Data:
         """Sets a key, and returns its new version. With version, it does so only if the key has this version. Zero
         means that the key does not exist. Otherwise the outcome of the DataError is "conflict".
 
-        With ttl, in seconds or as a timedelta, the daemons delete the entry after that time: never early, and up to
-        about 1 s late. Time without a majority does not count. Another put with ttl renews the entry. Any other
-        put or update makes it permanent."""
+        With ttl, in seconds or as a timedelta, the daemons delete the entry after that time: never early. With
+        rules 4, it ends at most 1 s plus a few commits late. With older rules, each put with ttl can delay all entries
+        by a commit, and commits above 500 ms slow their clock. Time without a majority does not count.
+
+        Another put with ttl renews the entry. Any other put or update makes it permanent."""
         return int(self._ask(do="put", map=map, key=key, version=version, **_stored(value), **_ttl(ttl))["version"])
 
     def delete(self, map: str, key: str, version: Optional[int] = None) -> None:

@@ -18,6 +18,7 @@ import (
 //   - A lease begins. It counts from a time on the clock, and the daemon must not have counted more. With rules 4 that
 //     time allows for the commit of a tick. With older rules, a lease that begins beside a tick costs up to a commit.
 //   - Updates do not commit, or the clock lags by more than data.Clock.Lag. That time does not count.
+//   - The daemon has paused. That time does not count either, and is no part of a commit.
 //   - Another daemon has counted more.
 
 const (
@@ -25,7 +26,9 @@ const (
 	standbyTime = 100 * time.Millisecond
 	// shortestStep is the least time between two ticks with rules 4, which aim at the first deadline.
 	shortestStep = data.TickTime / 2
-	// commitDecay is the number of ticks in which the estimate of a commit falls to about a third.
+	// pauseTime is how late a daemon must wake up to conclude that it has paused.
+	pauseTime = data.TickTime
+	// commitDecay is the number of ticks in which the estimate of a commit falls to about a third, at the slowest.
 	commitDecay = 8
 	// noClock is a time that the clock never shows. A tick with it only ends leases that are due.
 	noClock = math.MaxUint64
@@ -40,8 +43,8 @@ type ticking struct {
 	clock     uint64        // of the state after the last tick
 	leads     bool          // the last tick that changed anything was this daemon's
 	sentAt    time.Duration // when this daemon first proposed to move that clock; zero: it has not
-	took      time.Duration // how long its last tick took to move the clock
-	commit    time.Duration // the shorter of the last two values of took: one pause is not a slow commit
+	took      time.Duration // how long its last tick took to move the clock; zero: unknown
+	commit    time.Duration // the shorter of the last two values of took: one outage is not a slow commit
 	retry     time.Duration // its own tick is under way until then
 	due       time.Duration // of its next tick; zero: none
 }
@@ -57,12 +60,17 @@ func (m *Machine) countTime(now time.Duration) (c data.Clock) {
 		c = m.state.Clock()
 	}
 	shown := now - millis(c.Now) // the origin at which the clock has no lag
-	if !t.running {
+	hasPaused := t.due != 0 && now > t.due+pauseTime
+	switch {
+	case !t.running:
 		*t = ticking{origin: shown, clock: c.Now, leads: t.leads}
-	} else if !t.commits {
+	case !t.commits, hasPaused && t.sentAt != 0:
 		t.origin += now - t.countedAt
 		t.sentAt = 0
+	case hasPaused:
+		t.origin += now - t.due
 	}
+	t.due = 0
 	t.origin = min(max(t.origin, shown-millis(c.Lag)), shown)
 	t.running = c.Leases
 	t.countedAt = now
@@ -85,7 +93,7 @@ func (m *Machine) observeClock(now time.Duration, a *data.Applied) {
 	}
 	took := time.Duration(0)
 	if t.sentAt != 0 {
-		took = min(now-t.sentAt, millis(c.Lag))
+		took = min(max(now-t.sentAt, 1), millis(c.Lag))
 	}
 	t.commit = min(took, t.took)
 	t.took = took
@@ -93,11 +101,20 @@ func (m *Machine) observeClock(now time.Duration, a *data.Applied) {
 	t.sentAt = 0
 }
 
+// estimate returns data.Tick.Commit for the next tick. It falls slowly while commits vary, and at once when they have
+// become much faster.
+func (t *ticking) estimate(c data.Clock) time.Duration {
+	earlier := millis(c.Commit * (commitDecay - 1) / commitDecay)
+	if t.leads && t.took != 0 {
+		earlier = min(earlier, 2*t.took)
+	}
+	return max(t.commit, earlier)
+}
+
 // proposeTick sends a tick if the state needs one, and it is time.
 func (m *Machine) proposeTick(now time.Duration, fx *Effects) {
 	t := &m.ticks
 	c := m.countTime(now)
-	t.due = 0
 	if !t.running || !t.commits {
 		return
 	}
@@ -105,6 +122,13 @@ func (m *Machine) proposeTick(now time.Duration, fx *Effects) {
 	step := data.TickTime
 	if isTimed && c.Due > c.Now {
 		step = min(max(millis(c.Due-c.Now), shortestStep), step)
+	}
+	commit := t.estimate(c)
+	// New leases get the stride. So a tick follows at once to measure after a slow commit, or to report a sharp fall.
+	wasSlow := t.took > data.TickTime
+	hasFallen := millis(c.Commit) > 2*commit+standbyTime
+	if isTimed && t.leads && (wasSlow || hasFallen) {
+		step = time.Millisecond
 	}
 	shownAt := t.origin + millis(c.Now)
 	roundTrip := 2 * millis(c.Commit)
@@ -121,7 +145,7 @@ func (m *Machine) proposeTick(now time.Duration, fx *Effects) {
 		return
 	}
 	tick := data.Tick{Daemon: uint64(m.leases.owner), Seen: c.Now, Step: uint64((now - shownAt).Milliseconds())}
-	tick.Commit = max(uint64(t.commit.Milliseconds()), c.Commit*(commitDecay-1)/commitDecay)
+	tick.Commit = uint64(commit.Milliseconds())
 	if now < shownAt+step {
 		tick.Seen = noClock
 	} else if t.sentAt == 0 {

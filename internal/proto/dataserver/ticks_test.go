@@ -63,6 +63,24 @@ func (w *ticker) run(d time.Duration) {
 	}
 }
 
+// stall lets time pass. The daemon runs, but nothing commits.
+func (w *ticker) stall(d time.Duration) {
+	for end := w.now + d; w.now < end; {
+		w.pass(10 * time.Millisecond)
+	}
+}
+
+// delayTick waits for the next tick, and commits it after wait has let d pass.
+func (w *ticker) delayTick(wait func(time.Duration), d time.Duration) {
+	for len(w.underWay) == 0 {
+		w.pass(10 * time.Millisecond)
+	}
+	wait(d)
+	updates := w.underWay
+	w.underWay = nil
+	w.apply(updates...)
+}
+
 // wantLife runs until the entry "k" has ended.
 func (w *ticker) wantLife(t *testing.T, least, most time.Duration) {
 	t.Helper()
@@ -81,7 +99,7 @@ func TestPutBesideLateTick(t *testing.T) {
 		for _, isBefore := range []bool{true, false} {
 			w := newTicker(rules)
 			w.pass(data.TickTime)
-			w.pass(time.Minute)
+			w.stall(time.Minute)
 			if !isBefore {
 				w.run(time.Second)
 			}
@@ -103,5 +121,41 @@ func TestRepeatedOutages(t *testing.T) {
 			w.setCommits(true)
 		}
 		w.wantLife(t, 4*time.Second, 5*time.Second)
+	}
+}
+
+// Slow commits do not delay an entry that is put shortly after them.
+func TestPutAfterSlowCommits(t *testing.T) {
+	for slow := range 8 {
+		for _, calm := range []time.Duration{50 * time.Millisecond, time.Second} {
+			w := newTicker(4)
+			for range slow {
+				w.delayTick(w.stall, 3*time.Second)
+			}
+			w.run(calm)
+			w.putTTL("k", 2*time.Second)
+			w.wantLife(t, 2*time.Second, 3*time.Second)
+		}
+	}
+}
+
+// One tick that waits through an outage is not a slow commit.
+func TestPutAfterOneSlowCommit(t *testing.T) {
+	w := newTicker(4)
+	w.delayTick(w.stall, time.Minute)
+	w.run(10 * time.Millisecond)
+	w.putTTL("k", 2*time.Second)
+	w.wantLife(t, 2*time.Second, 3*time.Second)
+}
+
+// Pauses of the sender beside its ticks do not count. It runs for 500 ms before each one.
+func TestRepeatedPauses(t *testing.T) {
+	for rules := uint64(2); rules <= data.Rules; rules++ {
+		w := newTicker(rules)
+		w.putTTL("k", 10*time.Second)
+		for range 10 {
+			w.delayTick(w.pass, time.Minute)
+		}
+		w.wantLife(t, 5*time.Second, 6*time.Second)
 	}
 }
