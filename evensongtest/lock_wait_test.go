@@ -21,7 +21,13 @@ func TestTryLockInNewData(t *testing.T) {
 			t.Helper()
 			s := c.Open("a", "demo")
 			began := time.Now()
+			waits := make(chan bool, 1)
+			look := time.AfterFunc(most/3, func() { waits <- s.Status().LocksWait })
 			err := s.TryLock(t.Context(), "l", func(context.Context, replicated.Token) error { return nil })
+			saidWait := !look.Stop() && <-waits
+			if saidWait != (least > 0) || s.Status().LocksWait {
+				t.Errorf("LocksWait is %v during the call, and %v after it", saidWait, s.Status().LocksWait)
+			}
 			took := time.Since(began)
 			if err != nil || took < least || took > most {
 				t.Errorf("TryLock returns %v after %v, want %v to %v", err, took, least, most)

@@ -16,6 +16,9 @@ import (
 // keepaliveTicks is the time between two KEEPs. Of the shortest lease, over 2 s are always left for a failure.
 const keepaliveTicks = 2
 
+// expiredLeaseMillis is the lease in a KEPT while the daemons give no lock in new data.
+const expiredLeaseMillis = 1
+
 // keepalive is the state of a space's session. The lock of the space guards it.
 type keepalive struct {
 	users   int           // parts of the program that need the session
@@ -25,6 +28,8 @@ type keepalive struct {
 	until   time.Time     // the session holds at least so long; zero: perhaps there is none
 	lease   time.Duration // that the last KEPT gave
 	changed chan struct{} // closed when until or the registration changes; nil: no caller waits
+
+	withheld bool // the last KEPT gave an expired lease, and the program still needs the session
 }
 
 // keepSession keeps the program's session until stop is called.
@@ -93,6 +98,7 @@ func (s *Space) handleKept(r frame.NativeKeptInfo) {
 	s.position = max(s.position, r.Position) // a later copy shows a lock that was broken before this lease
 	asked := k.asked
 	k.asked = time.Time{}
+	k.withheld = r.Time == expiredLeaseMillis
 	if r.Time == 0 {
 		s.registerAgain()
 		return
@@ -141,6 +147,7 @@ func (s *Space) tellSession() {
 // lock.
 func (s *Space) advanceKeepalive() bool {
 	if !s.needsSession() {
+		s.keepalive.withheld = false
 		s.dropOwnCopies(nil)
 		s.untrackPuts()
 		return false

@@ -210,13 +210,18 @@ type Status struct {
 	Flushed bool
 	// Advice says why updates wait, and what to do. It is empty while Majority is true.
 	Advice string
+	// LocksWait means that the daemons give no lock for the length of one lease, because the data is new or recovered.
+	// The program learns that only while it asks for a lock, an election or a share, or has ephemeral entries.
+	LocksWait bool
 }
 
 // Status returns the daemon's last report. It does not wait.
 func (s *Space) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.status
+	status := s.status
+	status.LocksWait = status.Majority && s.keepalive.withheld
+	return status
 }
 
 // Close waits for all asynchronous updates, as [Space.Flush] does, and closes the connection. It returns the errors

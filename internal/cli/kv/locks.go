@@ -35,6 +35,7 @@ type lockInfo struct {
 	Kind    string    `json:"kind"` // "lock" or "election"
 	Name    string    `json:"name"`
 	State   string    `json:"state"`
+	Waits   bool      `json:"lock_wait,omitempty"` // the holder cannot start yet, because the data is new
 	Holder  entrant   `json:"holder"`
 	Waiters []entrant `json:"waiters"` // in the order of their turns
 }
@@ -145,6 +146,12 @@ func (s *Session) Locks(ctx context.Context, space string, o Output) error {
 			}
 		}
 	}
+	if len(locks) > 0 {
+		status, _ := s.Ask(ctx, datajson.Request{Do: datajson.DoStatus}) // the list is of use without it
+		for _, l := range locks {
+			l.Waits = status.LockWait && l.State == stateHeld
+		}
+	}
 	if o.JSON {
 		return o.json(locks)
 	}
@@ -159,6 +166,9 @@ func lockTable(locks []*lockInfo, now time.Time) []byte {
 	for _, l := range locks {
 		name := cmp.Or(termsafe.Name(l.Name), `""`) // Python allows an empty name
 		host, age, state := "-", "-", l.State
+		if l.Waits {
+			state += "; starts after the wait for new data"
+		}
 		if l.Holder.Host != "" {
 			host = termsafe.Name(l.Holder.Host)
 		}

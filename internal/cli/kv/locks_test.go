@@ -117,3 +117,20 @@ func TestTimeLeft(t *testing.T) {
 		}
 	}
 }
+
+// In new data, the first program in line does not run yet.
+func TestLocksInNewData(t *testing.T) {
+	f := newFake(t)
+	f.enter(data.WriteEphemeral, "main", "lock:report/A", `"db1 process 7"`)
+	f.s.Apply(data.AppendLockWait(nil))
+	for isJSON, want := range map[bool]string{
+		false: "held; starts after the wait for new data\n",
+		true:  `"state":"held","lock_wait":true,`,
+	} {
+		var out strings.Builder
+		err := newSession(f, cli.Options{}).Locks(t.Context(), "main", Output{Writer: &out, JSON: isJSON})
+		if err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("%v: %s", err, &out)
+		}
+	}
+}

@@ -32,6 +32,9 @@ const (
 // TokenVariable has the fencing token in the environment of the command.
 const TokenVariable = "EVENSONG_TOKEN"
 
+// newData is the reason for [replicated.Status.LocksWait].
+const newData = "the data is new or recovered, so the daemons give no lock for one lease"
+
 const (
 	// lostTime is the time between SIGTERM and SIGKILL for a command that has lost its lock. SIGTERM comes when the
 	// lease of the program ends. The daemons wait for another 10 % of the lease, of which nearly all was left at the
@@ -39,7 +42,7 @@ const (
 	lostTime = dataserver.SessionTime / 30
 	// killTime is the same time for processes that are left when their command ends. The program still has the lock.
 	killTime = 5 * time.Second
-	// tellTime is the time between two checks of a waiting job whether there is a majority. Without one, it prints the
+	// tellTime is the time between two checks of a waiting job whether the daemons give locks. If not, it prints the
 	// reason once.
 	tellTime = 3 * time.Second
 	// lookTime is the time between two checks of a job whether they have ended.
@@ -121,6 +124,11 @@ func (j Job) Run(ctx context.Context, s Space) error {
 	case r.late && !r.status.Majority:
 		return cli.Exit(cli.ExitRefused,
 			fmt.Errorf("%q did not start within %v: %w: %s", j.Command[0], j.Wait, replicated.ErrNoMajority, r.status.Advice))
+	case r.late && r.status.LocksWait && !j.Once:
+		return &cli.ExitError{
+			Code: cli.ExitConflict, Err: fmt.Errorf("%q did not start within %v: %s", j.Command[0], j.Wait, newData),
+			Hint: "try again after that time, or use a longer --wait",
+		}
 	case r.late:
 		what, list := "the lock %q was not free within %v", "evensong locks"
 		if j.Elect {
@@ -155,7 +163,12 @@ func (r *runner) acquire(ctx context.Context) error {
 		// The first attempt may take longer than Wait, so that a free lock never counts as taken.
 		limit := time.Now().Add(r.Wait)
 		defer time.AfterFunc(r.Wait, r.needMajority).Stop()
+		attempt, endAttempt := context.WithCancel(ctx)
+		if !r.Once {
+			go r.limitNewData(attempt)
+		}
 		err := try(ctx, r.Name, r.start)
+		endAttempt()
 		switch {
 		case r.mayPass(err):
 			if !time.Now().Before(limit) {
@@ -193,6 +206,22 @@ func (r *runner) needMajority() {
 	}
 }
 
+// limitNewData gives up if the first attempt waits for new data after Wait. The program can learn that at any time.
+func (r *runner) limitNewData(ctx context.Context) {
+	for pause := r.Wait; cli.Pause(ctx, pause) == nil && !r.hasStarted(); pause = lookTime {
+		if r.space.Status().LocksWait {
+			r.timeOut()
+			return
+		}
+	}
+}
+
+func (r *runner) hasStarted() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.started
+}
+
 // timeOut gives up unless the command has started.
 func (r *runner) timeOut() {
 	r.mu.Lock()
@@ -203,9 +232,10 @@ func (r *runner) timeOut() {
 	}
 }
 
-// tell reports that the command waits because there is no majority.
+// tell reports that the command waits because there is no majority, or because the data is new.
 func (r *runner) tell(ctx context.Context) {
 	told := false
+	toldNew := false
 	for tick := time.Tick(r.tellTime); ; {
 		select {
 		case <-ctx.Done():
@@ -217,6 +247,10 @@ func (r *runner) tell(ctx context.Context) {
 		if told = told && !s.Majority; r.command == nil && !s.Majority && !told {
 			told = true
 			fmt.Fprintf(r.Stderr, "evensong: waiting: %v: %s\n", replicated.ErrNoMajority, s.Advice)
+		}
+		if r.command == nil && s.LocksWait && !toldNew {
+			toldNew = true
+			fmt.Fprintln(r.Stderr, "evensong: waiting:", newData)
 		}
 		r.mu.Unlock()
 	}

@@ -82,9 +82,14 @@ type space struct {
 	wait   bool          // another program has the lock
 	delay  time.Duration // of the first attempt
 	cancel context.CancelFunc
+	newAt  time.Time // the status shows new data from then on; zero: never
 }
 
-func (s *space) Status() replicated.Status { return s.status }
+func (s *space) Status() replicated.Status {
+	status := s.status
+	status.LocksWait = !s.newAt.IsZero() && !time.Now().Before(s.newAt)
+	return status
+}
 
 func (s *space) Lock(ctx context.Context, _ string, f func(context.Context, replicated.Token) error) error {
 	if s.wait {
@@ -339,5 +344,32 @@ func TestElectAgainAfterWait(t *testing.T) {
 	o := output{ready: func() { s.cancel() }}
 	if status, err := o.run(t, s, Job{Elect: true, Once: true}, "third"); err != nil || s.calls != 3 {
 		t.Error(status, err, s.calls)
+	}
+}
+
+// In new data, a positive wait keeps its limit, also if the program learns the reason later. A job names it once.
+func TestNewData(t *testing.T) {
+	const learned = 2 * time.Second
+	for wait, want := range map[time.Duration]string{
+		time.Second:      "",
+		10 * time.Second: "evensong: waiting: " + newData + "\n",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var said bytes.Buffer
+			began := time.Now()
+			s := &space{status: replicated.Status{Majority: true}, delay: time.Minute, newAt: began.Add(learned)}
+			status, err := new(output).run(t, s, Job{Wait: wait, Stderr: &said}, "print")
+			late := time.Since(began) - max(wait, learned)
+			if status != cli.ExitConflict || !strings.Contains(err.Error(), newData) || late < 0 || late > lookTime {
+				t.Errorf("wait %v: status %d, %v, %v late", wait, status, err, late)
+			}
+			if said.String() != want {
+				t.Errorf("wait %v: said %q", wait, &said)
+			}
+		})
+	}
+	s := &space{status: replicated.Status{Majority: true}, delay: 5 * lookTime, newAt: time.Now()}
+	if status, err := new(output).run(t, s, Job{Once: true}, "print"); err != nil {
+		t.Errorf("a single attempt does not outlast the wait: %d, %v", status, err)
 	}
 }

@@ -162,6 +162,8 @@ type Answer struct {
 	Revision int64 `json:"revision,omitempty"`
 	// Imported is the version of the space's last exact import, in a list. Pages of one list must agree in it.
 	Imported uint64 `json:"imported,omitempty"`
+	// LockWait says that the daemons give no lock yet, because the data is new. It is in the answer to status.
+	LockWait bool `json:"lock_wait,omitempty"`
 	// Clock is the wall clock of the daemon in microseconds, in the answer to status.
 	Clock uint64 `json:"clock,omitempty"`
 	// Skipped counts the binary keys that this page of a list leaves out.

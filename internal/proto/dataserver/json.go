@@ -83,7 +83,8 @@ func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effec
 	l.sender = sender(a.From + 1)
 	switch refusal := r.refusal(g.state); {
 	case r.Do == datajson.DoStatus:
-		r.reply(datajson.Answer{Outcome: datajson.Done, Status: new(g.status), Clock: a.Clock}, fx)
+		waits := g.state != nil && g.state.LockWait() != 0
+		r.reply(datajson.Answer{Outcome: datajson.Done, Status: new(g.status), Clock: a.Clock, LockWait: waits}, fx)
 	case refusal != "":
 		r.refuse(datajson.Refused, refusal, fx)
 	case g.isBusy(l, r.Changes()):
