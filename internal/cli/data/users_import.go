@@ -5,6 +5,7 @@ package data
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -26,10 +27,25 @@ import (
 type usersPlan struct {
 	first, last *store.Auth // to write before and after the keys; nil: none
 	closesStore bool        // writing first turns authentication on
-	keepsMark   bool        // the file is an export of an unfinished import
+	own         string      // the mark that first adds
+	marks       []string    // that the store has, to remove after the keys
+	otherMarks  []string    // of the unfinished imports of other files; they stay
 	summary     string
 
-	isMarked bool // the store has the mark
+	hasWrittenFirst bool
+}
+
+// mark returns the role that marks an unfinished import of these keys. It depends only on their names.
+func (s *space) mark() string {
+	sum := sha256.New()
+	for i := range s.lines {
+		l := &s.lines[i]
+		fmt.Fprintf(sum, "%q%q%q", l.Map, l.Key, l.Counter)
+	}
+	for _, m := range s.machines {
+		fmt.Fprintf(sum, "%q", m.name)
+	}
+	return fmt.Sprintf("%s-%.6x", store.ImportMark, sum.Sum(nil))
 }
 
 // planUsers compares the users and roles of the file with those of the cluster.
@@ -50,7 +66,16 @@ func (b *backup) planUsers(ctx context.Context, t Target, o ImportOptions) (*use
 	}
 	present, a, err := askUsers(ctx, t, false)
 	conflicts := a.Hidden || (present != nil && present.Exists())
-	p := &usersPlan{isMarked: present.HasImportMark(), keepsMark: file.HasImportMark()}
+	p := &usersPlan{}
+	own := s.mark()
+	endsAll := o.Exact && !file.HasImportMark() // no key of another import remains
+	for _, mark := range present.ImportMarks() {
+		if mark == own || endsAll {
+			p.marks = append(p.marks, mark)
+		} else {
+			p.otherMarks = append(p.otherMarks, mark)
+		}
+	}
 	switch {
 	case err != nil:
 		return nil, unchanged(err)
@@ -77,10 +102,11 @@ func (b *backup) planUsers(ctx context.Context, t Target, o ImportOptions) (*use
 	}
 	hasData := len(s.lines)+len(s.leases)+len(s.machines) > 0
 	if !file.Enabled || !hasData {
-		p.last = file
+		p.last = file.WithImportMarks(p.otherMarks...)
 		return p, nil
 	}
-	p.first = file.WithImportMark()
+	p.own = own
+	p.first = file.WithImportMarks(slices.Concat(p.marks, p.otherMarks, []string{own})...)
 	if p.first.Check() != nil {
 		return nil, refuseUsers(store.ErrAuthFull.Error())
 	}
@@ -110,10 +136,10 @@ func whyBadHashes(file *store.Auth, isEdited bool) string {
 	return ""
 }
 
-// isSameAuth reports whether two sets of users and roles are equal, apart from their revisions and the mark.
+// isSameAuth reports whether two sets of users and roles are equal, apart from their revisions and marks.
 func isSameAuth(a, b *store.Auth) bool {
-	a = a.WithoutImportMark()
-	b = b.WithoutImportMark()
+	a = a.WithoutImportMarks(a.ImportMarks()...)
+	b = b.WithoutImportMarks(b.ImportMarks()...)
 	a.Revision = b.Revision
 	return bytes.Equal(a.Append(nil), b.Append(nil))
 }
@@ -132,7 +158,8 @@ func (p *usersPlan) begin(ctx context.Context, t Target, space string) error {
 	}
 	err := replaceUsers(ctx, t, p.first)
 	if err == nil {
-		p.isMarked = true
+		p.hasWrittenFirst = true
+		p.marks = append(slices.DeleteFunc(p.marks, func(mark string) bool { return mark == p.own }), p.own)
 	} else if exitCode(err) == cli.ExitUnknown {
 		return fail(cli.ExitUnknown, "%w\netcd's keys may be closed to clients without a login; if they are, %s",
 			err, store.FinishImportAdvice)
@@ -140,39 +167,54 @@ func (p *usersPlan) begin(ctx context.Context, t Target, space string) error {
 	return err
 }
 
-// finish writes the users that follow the keys, or removes the mark. Call it after the last key.
+// finish writes the users that follow the keys, or removes the marks. Call it after the last key.
 func (p *usersPlan) finish(ctx context.Context, t Target, out io.Writer) error {
 	var err error
 	if p.last != nil {
 		err = replaceUsers(ctx, t, p.last)
-	} else if p.isMarked && !p.keepsMark {
-		err = removeMark(ctx, t)
+	}
+	for i := 0; p.last == nil && err == nil && i < len(p.marks); i++ {
+		err = removeMark(ctx, t, p.marks[i])
 	}
 	if err != nil {
 		return fail(exitCode(err), "%w\nthe entries are imported, but the last step for the users and roles "+
 			"may be missing; repeat the command", err)
 	}
-	p.isMarked = false
+	p.marks = nil
 	if p.summary == "" {
 		return nil
+	}
+	if len(p.otherMarks) > 0 {
+		p.summary += "\nthe import of another file is unfinished; \"evensong doctor\" says what to do"
 	}
 	_, err = fmt.Fprintln(out, p.summary)
 	return err
 }
 
-// removeMark removes store.ImportMark. It reads the users and roles again, because an operator may have changed them.
-func removeMark(ctx context.Context, t Target) error {
-	present, _, err := askUsers(ctx, t, false)
-	if err != nil || present == nil {
+// removeMark deletes one role, and so keeps each change that an operator has made meanwhile.
+func removeMark(ctx context.Context, t Target, mark string) error {
+	q := datajson.Request{Do: datajson.DoImport, Space: store.StoreSpace, Map: store.StoreMap, Unmark: mark}
+	a, err := t.Ask(ctx, q)
+	if a.Reason != datajson.ReasonUnsupported {
 		return err
 	}
-	return replaceUsers(ctx, t, present.WithoutImportMark())
+	present, _, err := askUsers(ctx, t, false) // a daemon of 0.3.0 can only replace all users and roles
+	if err != nil {
+		return err
+	}
+	if present == nil {
+		return fail(cli.ExitRefused, "the users and roles are hidden; %s", OnlyRoot)
+	}
+	return replaceUsers(ctx, t, present.WithoutImportMarks(mark))
 }
 
 // explain adds the state of the store to the error of an import. err may be nil.
 func (p *usersPlan) explain(err error) error {
-	if err == nil || !p.isMarked {
+	if err == nil || len(p.marks) == 0 {
 		return err
+	}
+	if p.hasWrittenFirst {
+		err = fail(exitCode(err), "%w\nthe cluster has the users and roles of the file already", err)
 	}
 	return fail(exitCode(err), "%w\netcd's keys are closed to clients without a login, "+
 		"and the import is unfinished; %s", err, store.FinishImportAdvice)

@@ -24,7 +24,8 @@ func judgeUsers(s *admin.Status) (out []Finding) {
 		out = append(out, Finding{
 			Text: "an unfinished import has closed etcd's keys to clients without a login. Keys can be missing",
 			Next: "unless the import still runs, " + data.FinishImportAdvice +
-				". To keep the keys as they are, run: etcdctl --user root role delete " + data.ImportMark,
+				". To keep the keys as they are, find the role " + data.ImportMark + "-* with " +
+				`"etcdctl --user root role list", and run: etcdctl --user root role delete ROLE`,
 			Failure: true,
 		})
 	}

@@ -284,7 +284,7 @@ func (s *State) denial(u *update) error {
 	if !s.store.Auth().Enabled || string(u.space) != StoreSpace {
 		return nil
 	}
-	r := s.store.auth.RightsOf(u.caller)
+	r := s.rightsOf(u.caller)
 	keys := NativeKeys(string(u.object), Keys{Key: u.key})
 	switch u.verb {
 	case verbPut, verbDelete, verbDrop:

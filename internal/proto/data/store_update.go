@@ -326,7 +326,7 @@ func (s *State) applyStore(arguments []byte, caller Caller, a *Applied) {
 	}
 	s.inTransaction = true // the verbs check the limit before they write
 	out := &Result{}
-	rights := st.Auth().RightsOf(caller)
+	rights := s.rightsOf(caller)
 	out.Err = st.checkUpdate(rights, &u)
 	if out.Err == nil {
 		out.Err = s.updateStore(&u, rights, out)

@@ -70,7 +70,8 @@ func (r *Request) importOutcome(s *data.State, a data.Answer, result *data.Resul
 		return Answer{Outcome: Unknown, Text: "the outcome is unknown, and the change may have taken effect"}
 	case errors.Is(result.Err, data.ErrFull):
 		return Answer{Outcome: Full, Text: s.WhyFull(r.Space)}
-	case result.Err != nil && r.Auth != nil:
+	case errors.Is(result.Err, data.ErrUnknownRole): // the mark is gone already
+	case result.Err != nil && (r.Auth != nil || r.Unmark != ""):
 		return Answer{Outcome: Refused, Text: result.Err.Error()}
 	case result.Err != nil:
 		return Answer{Outcome: Refused, Text: "a key with a time to live uses the ID of an imported lease; " +

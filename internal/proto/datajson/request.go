@@ -134,6 +134,8 @@ type Request struct {
 	// Users makes export return etcd's users and roles, instead of entries. Auth makes import replace them.
 	Users bool   `json:"users,omitempty"`
 	Auth  []byte `json:"auth,omitempty"`
+	// Unmark makes import delete one role, which must be a mark: see data.ImportMark.
+	Unmark string `json:"unmark,omitempty"`
 	// Room makes export return the room for an import, instead of entries.
 	Room bool `json:"room,omitempty"`
 
@@ -326,7 +328,7 @@ func (r *Request) prepare(rest []byte) error {
 		return err
 	case r.Exact != nil:
 		return r.checkExact(bytes.TrimSpace(rest))
-	case r.Auth != nil:
+	case r.Auth != nil || r.Unmark != "":
 		return r.readAuth(bytes.TrimSpace(rest))
 	}
 	return r.readImport(rest)

@@ -14,8 +14,12 @@ import (
 // checkUsers finds the mistakes in the fields for users and roles.
 func (r *Request) checkUsers() error {
 	switch {
-	case !r.Users && r.Auth == nil:
+	case !r.Users && r.Auth == nil && r.Unmark == "":
 		return nil
+	case r.Unmark != "" && (r.Do != DoImport || r.Exact != nil || r.Auth != nil):
+		return errors.New(`"unmark" is only for an import without "exact" and "auth"`)
+	case r.Unmark != "" && !data.IsImportMark(r.Unmark):
+		return fmt.Errorf(`"unmark" takes only a role that begins with %q`, data.ImportMark)
 	case r.Users && (r.Do != DoExport || r.Page != 0):
 		return errors.New(`"users" is only for export, and has no pages`)
 	case r.Auth != nil && (r.Do != DoImport || r.Exact != nil):
@@ -26,17 +30,21 @@ func (r *Request) checkUsers() error {
 	return nil
 }
 
-// readAuth turns the users and roles of an import into an update of the store.
-func (r *Request) readAuth(lines []byte) error {
+// readAuth turns an import's change of the users and roles into an update of the store.
+func (r *Request) readAuth(lines []byte) (err error) {
 	hasMore := r.Map != data.StoreMap || r.Revision != 0 || r.Replace || len(lines) > 0
 	if hasMore {
-		return fmt.Errorf(`an import with "auth" takes only the "space" and the "map" %q`, data.StoreMap)
+		return fmt.Errorf(`an import with "auth" or "unmark" takes only the "space" and the "map" %q`, data.StoreMap)
 	}
-	all, err := data.ReadAuth(r.Auth)
+	change := &data.AuthChange{Do: data.AuthDeleteRole, Role: r.Unmark}
+	if r.Auth != nil {
+		change.Do = data.AuthReplace
+		change.All, err = data.ReadAuth(r.Auth)
+	}
 	if err != nil {
 		return err
 	}
-	u := data.StoreUpdate{Do: data.StoreAuth, Auth: &data.AuthChange{Do: data.AuthReplace, All: all}}
+	u := data.StoreUpdate{Do: data.StoreAuth, Auth: change}
 	r.imported = u.Append(nil)
 	return nil
 }

@@ -5,8 +5,11 @@ package dataserver
 import "evensong/internal/proto/data"
 
 // An importer is the session that has closed the store for an import: see data.ImportMark. The imported users can take
-// its rights away, so it acts as their user root until users or roles change again. That gives it no new power, because
-// it has just chosen root's password.
+// its rights away, so it has all rights until users or roles change again. That gives it no new power, because it has
+// just chosen root's password.
+//
+// Rules 4 check that when an update applies. Under rules 3 the importer acts as the user root, and its updates under
+// way outlast each change except that of root's password. So it never replaces the users by this right.
 type importer struct {
 	from uint64     // see JSONRequest.From
 	auth *data.Auth // the users and roles that it has written; nil: there is no importer
@@ -20,10 +23,24 @@ func (im *importer) note(r *jsonRequest, s *data.State) {
 	}
 }
 
-// promote makes the user root the caller of a request, if the importer has sent it.
-func (im *importer) promote(r *jsonRequest, s *data.State) {
+// promotes reports whether the importer has sent a request, and needs more rights than those of its own login.
+func (im *importer) promotes(r *jsonRequest, s *data.State) bool {
 	isImporter := r.sender.From == im.from && im.auth == s.Store().Auth()
-	if isImporter && !r.sender.Pass.IsRoot {
-		r.sender.Pass.Caller = im.auth.User(data.RootName).Login()
+	return isImporter && r.Auth == nil && !r.sender.Pass.IsAdmin(s.Store())
+}
+
+// root returns the login of the imported user root.
+func (im *importer) root() data.Caller { return im.auth.User(data.RootName).Login() }
+
+// passOf returns the pass for the update of a request.
+func (im *importer) passOf(r *jsonRequest, s *data.State) Pass {
+	pass := r.sender.Pass
+	switch {
+	case !im.promotes(r, s):
+	case s.Rules() >= 4:
+		pass.Caller = im.auth.Importer()
+	default:
+		pass.Caller = im.root()
 	}
+	return pass
 }

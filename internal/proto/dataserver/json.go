@@ -76,7 +76,6 @@ func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effec
 		r.reply(datajson.Mistake(err), fx)
 		return
 	}
-	g.importer.promote(r, g.state)
 	isLocal := r.Do == datajson.DoSpaces || (r.Stale && !r.Changes()) // the present state answers it
 	isNextPage := r.Do == datajson.DoExport && r.Page > 1
 	l := loadOf(max(r.size, len(r.Value)+len(r.Bytes)), !r.Changes())
@@ -186,6 +185,9 @@ func (r *jsonRequest) isQuick(g *Gateway) bool {
 }
 
 func (r *jsonRequest) read(g *Gateway, now time.Duration, fx *Effects) (cost int) {
+	if g.importer.promotes(r, g.state) {
+		r.sender.Pass.Caller = g.importer.root()
+	}
 	hidden := r.whyHidden(g.state, r.Space)
 	isUnsure := !g.knowsRights() && !r.sender.Pass.IsRoot
 	switch {
@@ -214,6 +216,9 @@ func (r *jsonRequest) judge(g *Gateway, fx *Effects) verdict {
 		return postponed
 	}
 	why := r.importObstacle(g) // such data would never answer the update
+	if why == "" && r.Auth != nil {
+		why = commitObstacle(g.state)
+	}
 	if r.isGuarded(g.state, access.Change) {
 		why = GuardText(access.Change)
 	}
@@ -222,6 +227,16 @@ func (r *jsonRequest) judge(g *Gateway, fx *Effects) verdict {
 	}
 	r.refuse(datajson.Refused, why, fx)
 	return refused
+}
+
+// commitObstacle returns why the store's exact import cannot commit; empty: it can, or there is none. That import
+// replaces the users just before its commit, and must not do so in vain.
+func commitObstacle(s *data.State) string {
+	outcome, why := s.ExactObstacle(data.StoreSpace, &data.ExactStep{Do: data.ExactCommit})
+	if outcome != data.Refused {
+		return ""
+	}
+	return why
 }
 
 // importObstacle returns why the state cannot take an import. It is empty if the state can, and for other requests.
@@ -243,7 +258,8 @@ func (r *jsonRequest) encode(g *Gateway, o data.Operation) []byte {
 	if r.Space != data.StoreSpace {
 		return r.AppendUpdate(nil, &o)
 	}
-	return r.AppendUpdate(r.sender.Pass.appendCaller(nil, g.state), &o)
+	pass := g.importer.passOf(r, g.state)
+	return r.AppendUpdate(pass.appendCaller(nil, g.state), &o)
 }
 
 func (r *jsonRequest) finish(g *Gateway, a data.Answer, result *data.Result, fx *Effects) {
