@@ -81,6 +81,9 @@ func (s *Session) send(ctx context.Context, r *datajson.Request) (size int, err 
 	r.ID = strconv.Itoa(s.asked)
 	body := r.Encode()
 	if err := s.conn.Multicast(ctx, client.FIFO, 0, body, s.daemon); err != nil {
+		if errors.Is(err, context.Canceled) {
+			return 0, s.unanswered(false, err)
+		}
 		return 0, cli.Explain(err, s.o)
 	}
 	return len(body), nil

@@ -5,6 +5,7 @@ package kv
 import (
 	"context"
 	"iter"
+	"time"
 
 	"evensong/internal/proto/datajson"
 )
@@ -15,6 +16,9 @@ const (
 	manyBytes    = 2 << 20
 )
 
+// lastAnswersTime is how long an interrupted AskAll waits for its open requests, so that its caller can count them.
+const lastAnswersTime = 2 * time.Second
+
 // AskAll sends many requests without waiting for each answer. It calls done for each request with its answer, also
 // after a failure. An error of done ends the call. After any other error, requests without an answer are perhaps done.
 func (s *Session) AskAll(ctx context.Context, requests iter.Seq[datajson.Request], done func(*datajson.Request, *datajson.Answer) error) error {
@@ -23,7 +27,7 @@ func (s *Session) AskAll(ctx context.Context, requests iter.Seq[datajson.Request
 		size int
 	}
 	open, bytes := map[string]*sent{}, 0
-	one := func() error {
+	one := func(ctx context.Context) error {
 		wait, cancel := context.WithTimeout(ctx, answerTime)
 		defer cancel()
 		a, err := s.answer(wait, false)
@@ -38,9 +42,19 @@ func (s *Session) AskAll(ctx context.Context, requests iter.Seq[datajson.Request
 		bytes -= r.size
 		return done(&r.Request, &a)
 	}
+	defer func() {
+		if ctx.Err() == nil {
+			return
+		}
+		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastAnswersTime)
+		defer cancel()
+		for err := error(nil); err == nil && len(open) > 0; {
+			err = one(last)
+		}
+	}()
 	for r := range requests {
 		for len(open) >= manyRequests || len(open) > 0 && bytes >= manyBytes {
-			if err := one(); err != nil {
+			if err := one(ctx); err != nil {
 				return err
 			}
 		}
@@ -52,7 +66,7 @@ func (s *Session) AskAll(ctx context.Context, requests iter.Seq[datajson.Request
 		bytes += size
 	}
 	for len(open) > 0 {
-		if err := one(); err != nil {
+		if err := one(ctx); err != nil {
 			return err
 		}
 	}
