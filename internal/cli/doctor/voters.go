@@ -11,8 +11,11 @@ import (
 	"evensong/internal/cli/amount"
 )
 
-// judgeVoters reports the voters that are gone, and a single voter among several daemons. Only a daemon at which
-// updates commit knows the present voters. For other daemons, judgeData says why updates wait.
+// oneByOne is the advice for daemons that are away. A majority of old voters could go on with the old data.
+const oneByOne = `after "evensong data recover", start the old voters one by one. `
+
+// judgeVoters reports the voters that are gone, two voters, and a single voter among several daemons. Only a daemon at
+// which updates commit knows the present voters. For other daemons, judgeData says why updates wait.
 func judgeVoters(s *admin.Status) []Finding {
 	voters := s.Data.Voters
 	if !s.Data.Commits {
@@ -32,13 +35,21 @@ func judgeVoters(s *admin.Status) []Finding {
 	if len(gone) > 0 {
 		text := fmt.Sprintf("voters that are gone: %s. Connected voters: %d of %d",
 			strings.Join(gone, ", "), len(voters)-len(gone), len(voters))
-		next := "start each of them that can return. Replace the others: " +
+		next := "start each of them that can return; " + oneByOne + "Replace the others: " +
 			voterCommands("remove", gone) + "; " + addVoters(spare, len(gone))
 		return []Finding{{Text: text, Next: next}}
 	}
 	if len(voters) == 1 && len(s.Members)+len(s.Missing) > 1 {
 		text := voters[0].Name + " is the only voter among several daemons, so updates wait when it stops"
-		return []Finding{{Text: text, Next: "use three voters: " + addVoters(spare, 2)}}
+		next := "use three voters: "
+		if len(s.Missing) > 0 {
+			next = oneByOne + "Use three voters: "
+		}
+		return []Finding{{Text: text, Next: next + addVoters(spare, 2)}}
+	}
+	if len(voters) == 2 {
+		text := voters[0].Name + " and " + voters[1].Name + " are the only voters, so updates wait when either stops"
+		return []Finding{{Text: text, Next: "use three voters: " + addVoters(spare, 1)}}
 	}
 	return nil
 }
