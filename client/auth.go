@@ -62,7 +62,7 @@ func passwordExchange(user, password string, long bool) func(io.ReadWriter) erro
 			return err
 		}
 		if Code(answer[0]) == ErrQuota {
-			return &Error{Code: ErrQuota, Detail: "the daemon cannot check the password now; try again"}
+			return loginLater()
 		}
 		if answer[0] != 1 {
 			return errors.New("wrong user or password")

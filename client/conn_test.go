@@ -837,3 +837,19 @@ func TestNobodyThere(t *testing.T) {
 		}
 	}
 }
+
+// The Spread protocol has no reasons. But a daemon that is full refuses before it takes a password.
+func TestPostponedLogin(t *testing.T) {
+	addr := listen(t, "tcp", func(p *peer) {
+		_, _ = io.ReadFull(p.nc, make([]byte, 5))
+		p.send([]byte("\x06PWORD "))
+		choice, _ := frame.AppendAuthChoice(nil, frame.AuthPassword)
+		_, _ = io.ReadFull(p.nc, make([]byte, len(choice)+frame.PasswordCredentials(false)))
+		p.send([]byte{1, frame.ErrRejectQuota.Byte()})
+	})
+	_, err := Dial(testContext(t), addr, WithAuth(AuthPassword("ann", "secret")))
+	e, _ := errors.AsType[*Error](err)
+	if !errors.Is(err, ErrQuota) || e.Reason != "login-later" || !strings.Contains(e.Detail, "majority") {
+		t.Error(err)
+	}
+}

@@ -156,10 +156,16 @@ func (h *handshake) run(o *options) error {
 			return err
 		}
 	}
-	return h.expect(func(b []byte) (n int, code frame.Code) {
+	err = h.expect(func(b []byte) (n int, code frame.Code) {
 		h.daemon, h.private, n, code = frame.ParseAccept(b, connect.Version)
 		return n, code
 	})
+	isPassword := func(a Auth) bool { return a.Name == frame.AuthPassword }
+	hasSentPassword := len(offered) > 0 && slices.ContainsFunc(o.auth, isPassword)
+	if hasSentPassword && errors.Is(err, ErrQuota) { // a full daemon refuses earlier
+		return loginLater()
+	}
+	return err
 }
 
 // notOffered returns the error for a method that the daemon does not offer. list has the offered ones as text.

@@ -78,6 +78,7 @@ type Error struct {
 	//	before-auth     the daemon has refused before it offered methods, perhaps because it requires TLS
 	//	no-password     the daemon does not offer the method PWORD
 	//	wants-password  it offers PWORD, but not the chosen method
+	//	login-later     it cannot check the password now
 	//	wants-ip        it offers IP, but neither NULL nor PWORD
 	Reason string
 	// Detail explains the error in a sentence. It can be empty.
@@ -144,4 +145,13 @@ func refusedWith(code Code) *Error {
 	default:
 	}
 	return e
+}
+
+// loginLater returns the error for a password that a daemon has not checked, in the Spread protocol.
+func loginLater() *Error {
+	return &Error{
+		Code: ErrQuota, Reason: "login-later",
+		Detail: "the daemon cannot check the password now, usually for lack of a majority; " +
+			"try again, or use another daemon",
+	}
 }

@@ -159,6 +159,9 @@ func Explain(err error, o Options) error {
 	case client.ErrQuota:
 		e.Code = ExitRefused
 		e.Hint = "connect to another daemon with -s. \"evensong status\" shows why this daemon accepts no more sessions"
+		if isPostponed(said) {
+			e.Hint = "choose another daemon with -s. \"evensong status\" shows whether this daemon has a majority"
+		}
 	case client.ErrAuth:
 		e.Code = ExitRefused
 		e.Hint = cmp.Or(tlsHint(err, &o.TLS), authHint(said, o))

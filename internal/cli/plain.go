@@ -57,6 +57,9 @@ func Sentence(e *client.Error) string {
 		}
 	default:
 	}
+	if isPostponed(e) {
+		code = "" // the daemon is not full
+	}
 	if e.Code == client.ErrIllegalName && strings.HasPrefix(detail, `"`) {
 		detail = "the name " + detail
 	}
@@ -82,3 +85,6 @@ func causeOf(e *client.Error) string {
 	}
 	return strings.TrimSuffix(plainly(e.Err), ": "+e.Code.Error())
 }
+
+// isPostponed reports whether the daemon could not check a password. The error's detail has the advice. e may be nil.
+func isPostponed(e *client.Error) bool { return e != nil && e.Reason == "login-later" }

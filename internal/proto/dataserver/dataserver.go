@@ -199,6 +199,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 		fx.Usage.Lease, fx.Usage.History = m.leaseOfLocks(), m.state.Store().HistoryBytes()
 		fx.Usage.LocksFrom = m.leases.wait.end()
 		fx.Usage.Guarded = m.rights.isGuarded
+		fx.Usage.HasStore = m.state.Store() != nil
 		fx.Usage.Auth = m.rights.auth
 		fx.Usage.Full = m.fullness.isFull(m.state)
 		if !m.state.Known() {

@@ -200,6 +200,7 @@ type Usage struct {
 	Lease        time.Duration // of locks; zero: there is no state
 	LocksFrom    time.Duration // locks wait until then: see sessions_wait.go
 	Guarded      bool          // see guard.go
+	HasStore     bool          // a daemon has had a port for etcd's clients, or an import has brought etcd's data
 	Auth         *data.Auth    // nil: there is no state
 }
 

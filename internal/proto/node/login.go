@@ -17,6 +17,9 @@ import (
 // A login follows the present users. A name in the password file needs no other daemon. Any other name can be a
 // guest, which is one of etcd's users. A guest's login first reads the newest state, and so needs a majority. A client
 // does not retry after a refusal. So the node postpones each login whose verdict may be stale.
+//
+// A refusal must not reveal the names in the password file. So a wrong password for such a name reads the newest state,
+// too, and a guest's password goes to the checker even if the read has failed.
 
 // A Login asks the shell to check a client's password outside the loop. HandleLogin answers. The shell may drop the
 // check when Effects.Closes lists the session.
@@ -29,7 +32,9 @@ type Login struct {
 // pendingLogin is the login of a session until its verdict.
 type pendingLogin struct {
 	Login
-	isGuest bool
+	isGuest  bool
+	isWrong  bool   // the name is in the password file, and the check has failed
+	whyLater string // why the read of the newest state has failed
 }
 
 // askLogin takes the password of a client.
@@ -42,10 +47,17 @@ func (m *Machine) askLogin(now time.Duration, c *conn, l session.Login, fx *Effe
 		fx.Logins = append(fx.Logins, p.Login)
 		return
 	}
+	m.readUsers(now, c, fx)
+}
+
+// readUsers lets a login wait for the newest state.
+func (m *Machine) readUsers(now time.Duration, c *conn, fx *Effects) {
+	p := c.pending
 	status := m.DataStatus()
 	isSyncing := status.Text == dataserver.Synchronizing && m.data.usage.Auth != nil // the read waits for the sync
 	if !status.Commits && !isSyncing {
-		c.session.PostponeLogin(now, "a login of etcd's users needs a majority: "+status.Text, &m.sfx)
+		p.whyLater = "a login of etcd's users needs a majority: " + status.Text
+		m.continueLogin(now, c, fx)
 		return
 	}
 	read := &dataserver.Call{Do: dataserver.CallRead, Owner: p}
@@ -59,15 +71,31 @@ func (m *Machine) endCall(now time.Duration, call *dataserver.Call, fx *Effects)
 		fx.Calls = append(fx.Calls, call)
 		return
 	}
-	switch c := m.conns[p.Session]; {
-	case c == nil || c.closing:
-	case call.Err != nil && !errors.Is(call.Err, dataserver.ErrFailed): // a failed store still has the newest users
-		c.session.PostponeLogin(now, "a login of etcd's users needs the newest data: "+call.Err.Error(), &m.sfx)
-		m.perform(now, c, fx)
-	default:
-		p.Hash = m.presentHash(p)
-		fx.Logins = append(fx.Logins, p.Login)
+	c := m.conns[p.Session]
+	if c == nil || c.closing {
+		return
 	}
+	if call.Err != nil && !errors.Is(call.Err, dataserver.ErrFailed) { // a failed store still has the newest users
+		p.whyLater = "a login of etcd's users needs the newest data: " + call.Err.Error()
+	}
+	m.continueLogin(now, c, fx)
+	if p.isWrong {
+		m.perform(now, c, fx)
+		m.arm(c, c.session.Deadline())
+	}
+}
+
+// continueLogin takes the next step after the read of the newest state.
+func (m *Machine) continueLogin(now time.Duration, c *conn, fx *Effects) {
+	p := c.pending
+	if p.isWrong {
+		m.decideLogin(now, c, false, nil)
+		return
+	}
+	if p.whyLater == "" { // a stale hash could tell an old password by the time of its check
+		p.Hash = m.presentHash(p)
+	}
+	fx.Logins = append(fx.Logins, p.Login)
 }
 
 // HandleLogin takes the verdict on a Login. If err is not nil, the shell could not check the password.
@@ -78,18 +106,32 @@ func (m *Machine) HandleLogin(now time.Duration, id uint64, right bool, err erro
 		return
 	}
 	p := c.pending
-	c.pending = nil
-	if u := m.storeUser(p.User); p.isGuest && u != nil {
-		c.login = u.Login() // the session opens only if the password is right
-	}
-	if m.presentHash(p) == p.Hash {
-		c.session.LoginDecided(now, right, err, &m.sfx)
+	p.isWrong = !right && err == nil && !p.isGuest
+	if p.isWrong && m.mayHaveUsers() && c.session.AcceptsGuests() {
+		m.readUsers(now, c, fx)
 	} else {
-		c.session.PostponeLogin(now, "the user has changed during the check", &m.sfx)
+		m.decideLogin(now, c, right, err)
 	}
 	m.perform(now, c, fx)
 	m.arm(c, c.session.Deadline())
 	m.finish(now, fx)
+}
+
+// decideLogin ends a login with the result of its check, unless that may be stale.
+func (m *Machine) decideLogin(now time.Duration, c *conn, right bool, err error) {
+	p := c.pending
+	c.pending = nil
+	if u := m.storeUser(p.User); p.isGuest && u != nil {
+		c.login = u.Login() // the session opens only if the password is right
+	}
+	switch {
+	case p.whyLater != "":
+		c.session.PostponeLogin(now, p.whyLater, &m.sfx)
+	case m.presentHash(p) == p.Hash:
+		c.session.LoginDecided(now, right, err, &m.sfx)
+	default:
+		c.session.PostponeLogin(now, "the user has changed during the check", &m.sfx)
+	}
 }
 
 // presentHash returns the hash that the user of a login has now; empty: there is no such user.
@@ -139,7 +181,8 @@ func (m *Machine) mayHaveUsers() bool {
 	if d.usage.Auth == nil {
 		return m.replica != nil && m.replica.Snapshot() != nil // the snapshot is not loaded yet
 	}
-	return d.usage.Auth.Exists()
+	mayHaveMissed := d.usage.HasStore && !d.guard.knows // a cluster that has never served etcd keeps its handshake
+	return d.usage.Auth.Exists() || mayHaveMissed
 }
 
 // takesGuests reports whether etcd's users may be able to log in. A stale state cannot show that authentication is off.

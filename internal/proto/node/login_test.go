@@ -115,7 +115,6 @@ func TestLoginNeedsMajority(t *testing.T) {
 	}
 	c.wantSession("MAJORITY", earlier, "open")
 	c.wantSession("FILE", c.logIn(2, "alice", "secret"), "open")
-	c.wantSession("FILE", c.logIn(2, "alice", "wrong"), "auth")
 	c.side[2] = 0
 	c.Pass(2 * time.Second)
 	c.wantSession("MAJORITY", c.logIn(2, "root", "one"), "auth")
@@ -180,5 +179,55 @@ func TestUserLeavesPasswordFile(t *testing.T) {
 	c.wantSession("REMOVED", bob, "user-removed")
 	for _, k := range []*testConn{alice, guest, anonymous} {
 		c.wantSession("REMOVED", k, "open")
+	}
+}
+
+// A wrong password takes the same steps and has the same end, whether or not the password file has the name.
+func TestWrongPasswordHidesNames(t *testing.T) {
+	c := usersCluster(t)
+	c.changeUsers(enableUsers)
+	c.setPasswords(2, map[string]string{"alice": "secret"})
+	try := func(wait time.Duration, want string) {
+		t.Helper()
+		keys := []*testConn{c.logIn(2, "alice", "wrong"), c.logIn(2, "nobody", "wrong")}
+		checks := len(c.nodes[2].logins)
+		c.wantSession("NAMES", keys[0], "login")
+		c.Pass(wait)
+		checks += len(c.nodes[2].logins)
+		for _, k := range keys {
+			c.wantSession("NAMES", k, want)
+		}
+		if checks != 2 {
+			t.Errorf("NAMES: %d checks of 2 passwords", checks)
+		}
+	}
+	try(50*time.Millisecond, "auth")
+	c.side[2] = 1
+	try(6*time.Second, "login-later") // the daemon does not know of the cut yet
+	keys := []*testConn{c.logIn(2, "alice", "wrong"), c.logIn(2, "nobody", "wrong")}
+	if len(c.nodes[2].logins) != 2 {
+		t.Error("NAMES: without a majority, a password skips the check")
+	}
+	for _, k := range keys {
+		c.wantSession("NAMES", k, "login-later")
+	}
+}
+
+// Another daemon's port can have added users. A cluster without the store keeps its handshake.
+func TestLoginAtDaemonWithoutPort(t *testing.T) {
+	for _, hasStore := range []bool{false, true} {
+		c := newTunedCluster(t, func(cfg *Config) {
+			cfg.DataVoters = []string{"a", "b", "c"}
+			cfg.Membership.Features = evs.AllFeatures
+		}, "a", "b", "c")
+		want := "auth"
+		if hasStore {
+			c.announcePort(0, false)
+			want = "login-later"
+		}
+		c.wantSession("OFFER", c.logIn(2, "root", "one"), "auth")
+		c.side[2] = 1
+		c.Pass(2 * time.Second)
+		c.wantSession("OFFER", c.logIn(2, "root", "one"), want)
 	}
 }

@@ -38,6 +38,9 @@ func (m *Machine) TakeAsGuest() bool {
 	if m.state != StateLogin {
 		return false
 	}
-	m.login.isGuest = m.cfg.guestMethod() >= 0
+	m.login.isGuest = m.AcceptsGuests()
 	return m.login.isGuest
 }
+
+// AcceptsGuests reports whether the session's methods permit a guest login.
+func (m *Machine) AcceptsGuests() bool { return m.cfg.guestMethod() >= 0 }

@@ -114,7 +114,8 @@ var reasonTexts = [...]struct {
 	ReasonWriteFailed:   {"write-failed", "the daemon could not write to the client", 0},
 
 	ReasonLoginLater: {
-		"login-later", "the daemon cannot check the password now; try again, or use another daemon",
+		"login-later",
+		"the daemon cannot check the password now, usually for lack of a majority; try again, or use another daemon",
 		frame.ErrRejectQuota,
 	},
 	ReasonUserRemoved: {"user-removed", "an operator removed the session's user from the password file", 0},
