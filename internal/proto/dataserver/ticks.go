@@ -124,10 +124,10 @@ func (m *Machine) proposeTick(now time.Duration, fx *Effects) {
 		step = min(max(millis(c.Due-c.Now), shortestStep), step)
 	}
 	commit := t.estimate(c)
-	// New leases get the stride. So a tick follows at once to measure after a slow commit, or to report a sharp fall.
-	wasSlow := t.took > data.TickTime
+	// New leases get the stride. So a tick follows at once to measure slow commits again, or to report a fall.
+	isSlow := millis(c.Commit) > data.TickTime
 	hasFallen := millis(c.Commit) > 2*commit+standbyTime
-	if isTimed && t.leads && (wasSlow || hasFallen) {
+	if isTimed && t.leads && (isSlow || hasFallen) {
 		step = time.Millisecond
 	}
 	shownAt := t.origin + millis(c.Now)
