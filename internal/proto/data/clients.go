@@ -146,13 +146,18 @@ func (t *table) touch(c *client) {
 }
 
 // nextToEvict returns the client to drop while the table is too large; nil: it is not. It never returns c. Clients with
-// ephemeral entries come last, because daemons may have promised them more time.
-func (t *table) nextToEvict(c *client) *client {
+// ephemeral entries come last, because daemons may have promised them more time. With rules 4, it never returns the
+// mark of the wait for earlier leases.
+func (t *table) nextToEvict(c *client, rules uint64) *client {
 	if len(t.rows) <= MaxClients && t.answers <= MaxAnswers {
 		return nil
 	}
 	for _, ring := range []*client{&t.ring, &t.holders} {
-		if o := ring.newer; o != nil && o != ring && o != c {
+		o := ring.newer
+		if rules >= 4 && o != nil && o.id == lockWaitID {
+			o = o.newer
+		}
+		if o != nil && o != ring && o != c {
 			return o
 		}
 	}

@@ -118,7 +118,7 @@ func (s *State) remove(c *client) {
 // touch notes that a client is alive, and drops others while the table is too large.
 func (s *State) touch(c *client) {
 	s.table.touch(c)
-	for o := s.table.nextToEvict(c); o != nil; o = s.table.nextToEvict(c) {
+	for o := s.table.nextToEvict(c, s.rules); o != nil; o = s.table.nextToEvict(c, s.rules) {
 		s.remove(o)
 	}
 }
