@@ -21,6 +21,7 @@ import "evensong/internal/proto/binfmt"
 // They add etcd's users and roles (store_auth.go), and keep room for a closed store (room_store.go).
 //
 // Rules 4 let a tick name its step and the time of a commit, for which deadlines allow (clock.go).
+// They keep the mark for which locks wait (sessions_wait.go), and check an importer's right when it writes.
 const Rules = 4
 
 // AppendRules appends an update. The updates after it follow the rules of this version.
