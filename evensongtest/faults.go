@@ -12,6 +12,7 @@ type faults struct {
 	drops    func(from, to *daemon) bool // whether a datagram from or to this machine is lost; nil: none is
 	slowDisk time.Duration               // added to each write
 	fullDisk bool
+	over     bool          // a fault that repeats has ended
 	replaced uint64        // how often the machine has got an empty disk
 	far      time.Duration // added to the way of each datagram from or to this machine
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -57,6 +58,9 @@ func apart(in, out bool) func(*daemon) {
 func every2s(length time.Duration, stop, start func(*daemon)) func(*daemon) {
 	var again func(d *daemon)
 	again = func(d *daemon) {
+		if d.faults.over {
+			return
+		}
 		stop(d)
 		d.c.after(length, func() { start(d) })
 		d.c.after(2*time.Second, func() { again(d) })
@@ -307,88 +311,106 @@ func (s *succession) took(t *testing.T, since time.Time) time.Duration {
 	return began.Sub(since)
 }
 
-// TestTimes: no fault of a minority costs a program its lock, or makes it wait longer than the manual says. The
-// programs begin at a daemon with the fault, and at a sound one.
+// TestTimes: no fault of a minority costs a program its lock, or makes it wait longer than the manual says. It is a
+// sample of TestScoreboard, whose rates judge a change of the membership.
 func TestTimes(t *testing.T) {
 	for i, f := range minorityFaults {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
-			var worst times
 			for seed := range testseed.Of(t, 1, 4) {
-				synctest.Test(t, func(t *testing.T) { worst.add(runTimes(t, f, seed, 3+2*int((seed+uint64(i))%2))) })
+				synctest.Test(t, func(t *testing.T) {
+					for _, miss := range newTrial(t, f, seed, 3+2*int((seed+uint64(i))%2)).run().misses {
+						t.Errorf("seed %d: %s", seed, miss)
+					}
+				})
 			}
-			t.Logf("%s: at worst, %v; %d hung holders had no sound daemon", f.name, worst, worst.homeless)
 		})
 	}
 }
 
-// times are the longest ones of a run.
-type times struct {
-	pause, blind, replaced time.Duration
-	homeless               int // runs in which the hung holder had no sound daemon
+// A trial is a cluster with programs at a daemon that gets a fault, and at a sound one.
+type trial struct {
+	*Cluster
+	t     *testing.T
+	rnd   *rand.Rand
+	fault minorityFault
+
+	faulty  []*daemon
+	sound   *daemon
+	holders []*term
+	updates []*gaps
+	watches []*gaps
+
+	crashed, cut, hung *succession
 }
 
-func (a times) String() string {
-	return fmt.Sprintf("updates pause for %.2f s, a watch for %.2f s, a holder is replaced after %.2f s",
-		a.pause.Seconds(), a.blind.Seconds(), a.replaced.Seconds())
+// outcome is the result of a trial.
+type outcome struct {
+	pause  time.Duration // the longest one of updates
+	misses []string      // promises of the manual that did not hold
 }
 
-func (a *times) add(b times) {
-	*a = times{max(a.pause, b.pause), max(a.blind, b.blind), max(a.replaced, b.replaced), a.homeless + b.homeless}
-}
-
-func runTimes(t *testing.T, f minorityFault, seed uint64, daemons int) (got times) {
-	r := rand.New(rand.NewPCG(seed, 1))
+func newTrial(t *testing.T, f minorityFault, seed uint64, daemons int) *trial {
 	c := Config{Seed: seed}.Start(t, strings.Fields("a b c d e")[:daemons]...)
-	first := r.IntN(daemons)
-	nth := func(i int) *daemon { return c.daemons[(first+i)%daemons] }
-	faulty, sound := nth(0), nth(daemons-1)
-	holders, updates, watches := map[string]*term{}, map[string]*gaps{}, map[string]*gaps{}
-	for _, d := range []*daemon{faulty, sound} {
-		holders[d.name] = newProgram(t, c, d).hold(d.name)
-		updates[d.name] = newProgram(t, c, d).update(t, d.name)
-		watches[d.name] = newProgram(t, c, d).watch(t)
-	}
-	crashed, cut := newSuccession(t, c, "crashed", sound, faulty), newSuccession(t, c, "cut", sound, faulty)
-	hung := newSuccession(t, c, "hung", sound, sound)
-	time.Sleep(time.Second + time.Duration(r.Int64N(int64(2*time.Second))))
-
-	c.mu.Lock()
-	c.history.add("", fmt.Sprintf("%s, from %s on", f.name, faulty.name))
+	x := &trial{Cluster: c, t: t, rnd: rand.New(rand.NewPCG(seed, 1)), fault: f}
+	first := x.rnd.IntN(daemons)
 	for i := range daemons / 2 {
-		f.begin(nth(i))
+		x.faulty = append(x.faulty, c.daemons[(first+i)%daemons])
 	}
-	c.mu.Unlock()
-	time.Sleep(time.Duration(r.Int64N(int64(2 * time.Second))))
+	x.sound = c.daemons[(first+daemons-1)%daemons]
+	for _, d := range []*daemon{x.faulty[0], x.sound} {
+		x.holders = append(x.holders, newProgram(t, c, d).hold(d.name))
+		x.updates = append(x.updates, newProgram(t, c, d).update(t, d.name))
+		x.watches = append(x.watches, newProgram(t, c, d).watch(t))
+	}
+	x.crashed = newSuccession(t, c, "crashed", x.sound, x.faulty[0])
+	x.cut = newSuccession(t, c, "cut", x.sound, x.faulty[0])
+	x.hung = newSuccession(t, c, "hung", x.sound, x.sound)
+	time.Sleep(time.Second + time.Duration(x.rnd.Int64N(int64(2*time.Second))))
+	return x
+}
+
+// run begins the fault, lets three holders of locks fail beside it, and judges the times.
+func (x *trial) run() (got outcome) {
+	x.mu.Lock()
+	x.history.add("", fmt.Sprintf("%s, from %s on", x.fault.name, x.faulty[0].name))
+	for _, d := range x.faulty {
+		x.fault.begin(d)
+	}
+	x.mu.Unlock()
+	time.Sleep(time.Duration(x.rnd.Int64N(int64(2 * time.Second))))
 	failed := time.Now()
-	crashed.holder.crash()
-	cut.holder.cutOff()
-	hung.holder.hang()
-	home := hung.holder.home()
+	x.crashed.holder.crash()
+	x.cut.holder.cutOff()
+	x.hung.holder.hang()
+	home := x.hung.holder.home()
 	time.Sleep(hangTime + 2*time.Second)
 
-	for at, h := range holders {
+	miss := func(format string, args ...any) { got.misses = append(got.misses, fmt.Sprintf(format, args...)) }
+	var blind time.Duration
+	for i, h := range x.holders {
 		if h.began.Load() == nil || h.lost.Load() != nil {
-			t.Errorf("seed %d: KEPT: the program of %s has lost its lock", seed, at)
+			miss("KEPT: program %d has lost its lock", i)
 		}
-		got.add(times{pause: updates[at].note(), blind: watches[at].note()})
+		got.pause = max(got.pause, x.updates[i].note())
+		blind = max(blind, x.watches[i].note())
 	}
-	got.replaced = max(crashed.took(t, failed), cut.took(t, failed))
+	replaced := max(x.crashed.took(x.t, failed), x.cut.took(x.t, failed))
 	limit := maxChanging
-	if f.steady {
+	if x.fault.steady {
 		limit = maxQuiet
 	}
-	if got.pause > maxPause || got.blind > maxBlind || got.replaced > limit {
-		t.Errorf("seed %d: TIMES: %v", seed, got)
+	if got.pause > maxPause || blind > maxBlind || replaced > limit {
+		miss("TIMES: updates pause for %v, a watch for %v, a holder is replaced after %v", got.pause, blind, replaced)
 	}
 	least := hangTime - time.Second // the 10 s count from the last KEEP
-	hasSoundHome := home != nil && (home.i-first+daemons)%daemons >= daemons/2
-	if !hasSoundHome && !f.steady {
+	hasSoundHome := home != nil && !slices.Contains(x.faulty, home)
+	if !hasSoundHome && !x.fault.steady {
 		least = 0 // it keeps the rest of its lease: took demands that its context ends first
-		got.homeless = 1
 	}
-	if took := hung.took(t, failed); took < least || took > hangTime+maxPause {
-		t.Errorf("seed %d: HANGS: a program that hangs has kept its lock for %v", seed, took)
+	took := x.hung.took(x.t, failed)
+	if took < least || took > hangTime+maxPause {
+		miss("HANGS: a program that hangs has kept its lock for %v", took)
 	}
 	return got
 }

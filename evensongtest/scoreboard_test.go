@@ -1,0 +1,241 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package evensongtest
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"evensong/client"
+	"evensong/internal/proto/replica"
+)
+
+// The scoreboard judges the timing of the membership. Each row is a fault, and each trial has a seed of its own.
+
+// A row has a fault of a minority, or of all daemons.
+type row struct {
+	minorityFault
+	ofAll bool
+}
+
+// stalling lets a daemon stall in each period, give or take a tenth of the time between two stalls.
+func stalling(length, period time.Duration) func(*daemon) {
+	var again func(d *daemon)
+	again = func(d *daemon) {
+		if d.faults.over {
+			return
+		}
+		hang(d)
+		d.c.after(length, d.resume)
+		runs := period - length
+		d.c.after(length+runs*9/10+time.Duration(d.c.rnd.Int64N(int64(runs/5))), func() { again(d) })
+	}
+	return func(d *daemon) { d.c.after(time.Duration(d.c.rnd.Int64N(int64(period))), func() { again(d) }) }
+}
+
+func scoreboardRows() (rows []row) {
+	for _, f := range minorityFaults {
+		rows = append(rows, row{f, false})
+	}
+	add := func(name string, ofAll bool, begin func(*daemon)) {
+		rows = append(rows, row{minorityFault{name: name, begin: begin}, ofAll})
+	}
+	for _, x := range [][2]time.Duration{{50, 150}, {50, 500}, {300, 400}, {400, 3000}} {
+		add(fmt.Sprintf("stalls for %d of %d ms", x[0], x[1]), false, stalling(x[0]*time.Millisecond, x[1]*time.Millisecond))
+	}
+	starved := stalling(98*time.Millisecond, 100*time.Millisecond)
+	add("starved", false, starved)
+	add("all are starved", true, starved)
+	for _, percent := range []float64{10, 20, 30} {
+		add(fmt.Sprintf("all lose %v %%", percent), true, lossy(percent/100, true, false))
+	}
+	return rows
+}
+
+// score is the result of one trial on the scoreboard.
+type score struct {
+	outcome
+	leaderless time.Duration // no ring had a majority
+	soundOut   time.Duration // the longest time for which a daemon without a fault was outside the majority's ring
+	faultyOut  time.Duration // the same for a running daemon during its fault
+	views      int           // of a group with a member at each daemon; -1: the trial has no group
+}
+
+// sampleTime is the time between two looks at the rings.
+const sampleTime = 5 * time.Millisecond
+
+// sample adds up the times outside a majority, until the cluster stops. The caller holds the mutex.
+func (x *trial) sample(got *score, out map[*daemon]*[2]time.Duration) {
+	isIn := func(d *daemon) bool {
+		return d.node != nil && !d.paused && d.node.Replica().State() == replica.StateStarted
+	}
+	x.after(sampleTime, func() { x.sample(got, out) })
+	if !slices.ContainsFunc(x.daemons, isIn) {
+		got.leaderless += sampleTime
+		return
+	}
+	for _, d := range x.daemons {
+		switch {
+		case d.node == nil || d.paused || isIn(d):
+		case slices.Contains(x.faulty, d) && !d.faults.over:
+			out[d][0] += sampleTime
+			got.faultyOut = max(got.faultyOut, out[d][0])
+		default:
+			out[d][1] += sampleTime
+			got.soundOut = max(got.soundOut, out[d][1])
+		}
+	}
+}
+
+// joinGroup gives a group a member at each daemon, and counts the views at the sound one.
+func (x *trial) joinGroup() *atomic.Int32 {
+	views := new(atomic.Int32)
+	for _, d := range x.daemons {
+		c := x.Dial(d.name)
+		err := c.Join(x.t.Context(), "g")
+		if err != nil {
+			x.t.Fatal(err)
+		}
+		go func() {
+			for e := range c.Events(x.t.Context()) {
+				_, isView := e.(*client.View)
+				if isView && d == x.sound {
+					views.Add(1)
+				}
+			}
+		}()
+	}
+	time.Sleep(10 * time.Millisecond)
+	views.Store(0)
+	return views
+}
+
+// repair ends all faults, and waits until the daemons are together.
+func (x *trial) repair() {
+	x.mu.Lock()
+	for _, d := range x.daemons {
+		d.faults = faults{over: true}
+		d.part = 0
+	}
+	x.mu.Unlock()
+	time.Sleep(time.Second) // a fault that repeats ends its last turn
+	x.change("repair", []string{x.faulty[0].name, x.faulty[len(x.faulty)-1].name}, func(d *daemon) {
+		if d.node == nil {
+			d.start()
+		}
+		if d.paused {
+			d.resume()
+		}
+	})
+}
+
+// play runs one trial. Half of the trials have a group, because roll calls spare the daemons of its members.
+func play(t *testing.T, r row, seed uint64) (got score) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newTrial(t, r.minorityFault, seed, 3+2*int(seed%2))
+		if r.ofAll {
+			x.faulty = x.daemons
+		}
+		var views *atomic.Int32
+		if seed/2%2 == 0 {
+			views = x.joinGroup()
+		}
+		out := map[*daemon]*[2]time.Duration{}
+		for _, d := range x.daemons {
+			out[d] = new([2]time.Duration)
+		}
+		x.mu.Lock()
+		x.sample(&got, out)
+		x.mu.Unlock()
+		result := x.run()
+		x.repair()
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		got.outcome = result
+		got.views = -1
+		if views != nil {
+			got.views = int(views.Load())
+		}
+	})
+	return got
+}
+
+const scoreboardHead = "fault                        missed  pause p99  longest  no majority  sound out  faulty out  views"
+
+// summarize returns the line of a row. All columns after the pauses are means.
+func summarize(name string, scores []score) string {
+	var missed, groups, views float64
+	var leaderless, soundOut, faultyOut time.Duration
+	var pauses []time.Duration
+	for _, s := range scores {
+		missed += float64(min(len(s.misses), 1))
+		pauses = append(pauses, s.pause)
+		leaderless += s.leaderless
+		soundOut += s.soundOut
+		faultyOut += s.faultyOut
+		if s.views >= 0 {
+			groups++
+			views += float64(s.views)
+		}
+	}
+	slices.Sort(pauses)
+	n := float64(len(scores))
+	p99 := pauses[(len(pauses)*99+99)/100-1]
+	return fmt.Sprintf("%-27s %5.1f %% %8.2f s %6.2f s %10.2f s %8.2f s %9.2f s %6.1f", name, 100*missed/n, p99.Seconds(),
+		pauses[len(pauses)-1].Seconds(), leaderless.Seconds()/n, soundOut.Seconds()/n, faultyOut.Seconds()/n,
+		views/max(groups, 1))
+}
+
+// scoreboardSeeds returns the seeds that EVENSONG_SCOREBOARD names: a number of them, or a range such as 301-600.
+func scoreboardSeeds(t *testing.T) (first, last uint64) {
+	text := os.Getenv("EVENSONG_SCOREBOARD")
+	if text == "" {
+		t.Skip("EVENSONG_SCOREBOARD is not set")
+	}
+	from, to, isRange := strings.Cut(text, "-")
+	if !isRange {
+		from, to = "1", from
+	}
+	first, _ = strconv.ParseUint(from, 10, 32)
+	last, _ = strconv.ParseUint(to, 10, 32)
+	if first == 0 || last < first {
+		t.Fatalf("EVENSONG_SCOREBOARD=%s: use a number of seeds, or a range such as 301-600", text)
+	}
+	return first, last
+}
+
+// TestScoreboard prints the table. It fails only if two programs hold one lock, or the daemons never meet again.
+func TestScoreboard(t *testing.T) {
+	first, last := scoreboardSeeds(t)
+	rows := scoreboardRows()
+	lines := make([]string, len(rows))
+	var mu sync.Mutex
+	t.Cleanup(func() {
+		lines = slices.DeleteFunc(lines, func(line string) bool { return line == "" })
+		fmt.Println(scoreboardHead + "\n" + strings.Join(lines, "\n"))
+	})
+	for i, r := range rows {
+		t.Run(r.name, func(t *testing.T) {
+			t.Parallel()
+			var scores []score
+			for seed := first; seed <= last; seed++ {
+				s := play(t, r, seed)
+				for _, miss := range s.misses {
+					t.Logf("seed %d: %s", seed, miss)
+				}
+				scores = append(scores, s)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			lines[i] = summarize(r.name, scores)
+		})
+	}
+}
