@@ -18,12 +18,13 @@ const maxTime = 6 * time.Hour
 // goroutines wait. So each event finds the programs at rest, and events never run side by side. That makes a run
 // repeatable. The mutex of the cluster guards the clock.
 type clock struct {
-	begin  time.Time
-	events virtual.Queue[func()]
-	timer  *time.Timer
-	armed  time.Duration // when the timer ends
-	busy   bool          // an event is under way, or the clock has stopped
-	done   chan struct{} // closed when run has ended
+	begin   time.Time
+	events  virtual.Queue[func()]
+	timer   *time.Timer
+	armed   time.Duration // when the timer ends
+	eventAt time.Duration // the time of the events under way; zero: none is
+	busy    bool          // an event is under way, or the clock has stopped
+	done    chan struct{} // closed when run has ended
 }
 
 func (c *clock) init() {
@@ -43,7 +44,12 @@ func (c *clock) run(step func() bool) {
 }
 
 // now is the time since the start of the cluster.
-func (c *clock) now() time.Duration { return time.Since(c.begin) }
+func (c *clock) now() time.Duration {
+	if c.eventAt != 0 {
+		return c.eventAt // time stands still during an event, and reading it is slow
+	}
+	return time.Since(c.begin)
+}
 
 // after schedules an event.
 func (c *clock) after(d time.Duration, do func()) {
@@ -63,7 +69,8 @@ func (c *clock) arm() {
 // advance performs all events that are due.
 func (c *clock) advance() {
 	c.armed, c.busy = virtual.Never, true
-	for c.events.Next() <= c.now() {
+	c.eventAt = c.now()
+	for c.events.Next() <= c.eventAt {
 		_, do := c.events.Pop()
 		do()
 	}
@@ -73,6 +80,7 @@ func (c *clock) advance() {
 		panic(fmt.Sprintf("evensongtest: the test has run for %v of virtual time; probably a call waits for ever. All goroutines:\n\n%s", maxTime, stacks[:runtime.Stack(stacks, true)]))
 	}
 	c.arm()
+	c.eventAt = 0
 }
 
 // stop ends the clock. Scheduled events never happen.

@@ -5,6 +5,7 @@ package evensongtest
 import (
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -62,7 +63,7 @@ func (s *stage) besideFlapping(n int, length, period time.Duration) time.Duratio
 	s.rnd.Shuffle(len(daemons), func(i, j int) { daemons[i], daemons[j] = daemons[j], daemons[i] })
 	flapping, sound := daemons[:n], daemons[n]
 	holder := newProgram(s.t, s.Cluster, sound).hold("job")
-	updates := newProgram(s.t, s.Cluster, sound).update(s.t, "k")
+	updates := newProgram(s.t, s.Cluster, sound).update(s.t, "k", new(atomic.Bool))
 	time.Sleep(500 * ms)
 	usual := s.tokenTimeoutAt(sound)
 	s.flap(length, period, flapping...)

@@ -5,6 +5,7 @@ package evensongtest
 import (
 	"fmt"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -69,8 +70,12 @@ type score struct {
 	views      int           // of a group with a member at each daemon; -1: the trial has no group
 }
 
-// sampleTime is the time between two looks at the rings.
-const sampleTime = 5 * time.Millisecond
+const (
+	// sampleTime is the time between two looks at the rings.
+	sampleTime = 10 * time.Millisecond
+	// busyTime is how long programs send many updates after a fault has begun. Updates are most of a trial's cost.
+	busyTime = 3 * time.Second
+)
 
 // sample adds up the times outside a majority, until the cluster stops. The caller holds the mutex.
 func (x *trial) sample(got *score, out map[*daemon]*[2]time.Duration) {
@@ -140,7 +145,7 @@ func (x *trial) repair() {
 // play runs one trial. Half of the trials have a group, because roll calls spare the daemons of its members.
 func play(t *testing.T, r row, seed uint64) (got score) {
 	synctest.Test(t, func(t *testing.T) {
-		x := newTrial(t, r.minorityFault, seed, 3+2*int(seed%2))
+		x := newTrial(t, r.minorityFault, seed, 3+2*int(seed%2), true)
 		if r.ofAll {
 			x.faulty = x.daemons
 		}
@@ -154,6 +159,8 @@ func play(t *testing.T, r row, seed uint64) (got score) {
 		}
 		x.mu.Lock()
 		x.sample(&got, out)
+		x.calm.Store(false)
+		x.after(busyTime, func() { x.calm.Store(true) })
 		x.mu.Unlock()
 		result := x.run()
 		x.repair()
@@ -215,6 +222,8 @@ func scoreboardSeeds(t *testing.T) (first, last uint64) {
 // TestScoreboard prints the table. It fails only if two programs hold one lock, or the daemons never meet again.
 func TestScoreboard(t *testing.T) {
 	first, last := scoreboardSeeds(t)
+	usual := debug.SetGCPercent(800)
+	t.Cleanup(func() { debug.SetGCPercent(usual) })
 	rows := scoreboardRows()
 	lines := make([]string, len(rows))
 	var mu sync.Mutex

@@ -30,6 +30,12 @@ const (
 	hangTime    = 10 * time.Second        // for which a program that hangs at a working daemon keeps its lock
 )
 
+// The rests between two updates of a program.
+const (
+	updateInterval = 50 * time.Millisecond
+	calmInterval   = 400 * time.Millisecond
+)
+
 // moveTime is enough for a program to continue its session on a new connection.
 const moveTime = 100 * time.Millisecond
 
@@ -250,16 +256,28 @@ func (g *gaps) note() time.Duration {
 	return g.longest
 }
 
-// update changes a key again and again, and notes each success.
-func (p *program) update(t *testing.T, key string) *gaps {
+// skip leaves a time out of the present gap.
+func (g *gaps) skip(d time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.last = g.last.Add(d)
+}
+
+// update changes a key again and again, and notes each success. While calm is set, it rests longer.
+func (p *program) update(t *testing.T, key string, calm *atomic.Bool) *gaps {
 	m, g := p.limits(t), &gaps{}
 	go func() {
 		for i := 0; t.Context().Err() == nil; i++ {
 			if m.Put(t.Context(), key, i) == nil {
 				g.note()
 			}
+			rest := updateInterval
+			if calm.Load() {
+				rest = calmInterval
+				g.skip(calmInterval - updateInterval)
+			}
 			select {
-			case <-time.After(50 * time.Millisecond):
+			case <-time.After(rest):
 			case <-t.Context().Done():
 			}
 		}
@@ -319,7 +337,7 @@ func TestTimes(t *testing.T) {
 			t.Parallel()
 			for seed := range testseed.Of(t, 1, 4) {
 				synctest.Test(t, func(t *testing.T) {
-					for _, miss := range newTrial(t, f, seed, 3+2*int((seed+uint64(i))%2)).run().misses {
+					for _, miss := range newTrial(t, f, seed, 3+2*int((seed+uint64(i))%2), false).run().misses {
 						t.Errorf("seed %d: %s", seed, miss)
 					}
 				})
@@ -334,6 +352,7 @@ type trial struct {
 	t     *testing.T
 	rnd   *rand.Rand
 	fault minorityFault
+	calm  atomic.Bool // the programs send few updates
 
 	faulty  []*daemon
 	sound   *daemon
@@ -350,9 +369,10 @@ type outcome struct {
 	misses []string      // promises of the manual that did not hold
 }
 
-func newTrial(t *testing.T, f minorityFault, seed uint64, daemons int) *trial {
+func newTrial(t *testing.T, f minorityFault, seed uint64, daemons int, calm bool) *trial {
 	c := Config{Seed: seed}.Start(t, strings.Fields("a b c d e")[:daemons]...)
 	x := &trial{Cluster: c, t: t, rnd: rand.New(rand.NewPCG(seed, 1)), fault: f}
+	x.calm.Store(calm)
 	first := x.rnd.IntN(daemons)
 	for i := range daemons / 2 {
 		x.faulty = append(x.faulty, c.daemons[(first+i)%daemons])
@@ -360,7 +380,7 @@ func newTrial(t *testing.T, f minorityFault, seed uint64, daemons int) *trial {
 	x.sound = c.daemons[(first+daemons-1)%daemons]
 	for _, d := range []*daemon{x.faulty[0], x.sound} {
 		x.holders = append(x.holders, newProgram(t, c, d).hold(d.name))
-		x.updates = append(x.updates, newProgram(t, c, d).update(t, d.name))
+		x.updates = append(x.updates, newProgram(t, c, d).update(t, d.name, &x.calm))
 		x.watches = append(x.watches, newProgram(t, c, d).watch(t))
 	}
 	x.crashed = newSuccession(t, c, "crashed", x.sound, x.faulty[0])
