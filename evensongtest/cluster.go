@@ -34,7 +34,9 @@ type Config struct {
 	// other: without Seed, a test does the same in each run.
 	Seed uint64
 
-	rollCall membership.RollCall // for the tests of this package
+	// For the tests of this package.
+	rollCall membership.RollCall
+	voters   string // separated by spaces; empty: the usual ones
 }
 
 // Cluster is a set of daemons on a simulated network, each on a machine of its own. Its methods end the test if they
@@ -45,6 +47,7 @@ type Cluster struct {
 
 	tokenTimeout time.Duration
 	rollCall     membership.RollCall
+	voters       []string
 
 	mu      sync.Mutex // guards everything below, also in daemons and connections
 	clock              // of the simulation
@@ -78,6 +81,7 @@ func (cfg Config) start(t testing.TB, tokenTimeout time.Duration, daemons []stri
 	}
 	c := &Cluster{t: t, seed: cfg.Seed, tokenTimeout: tokenTimeout, rnd: rand.New(rand.NewPCG(cfg.Seed, 0))}
 	c.rollCall = cfg.rollCall
+	c.voters = strings.Fields(cfg.voters)
 	for i, name := range daemons {
 		if err := checkName(name); err != nil {
 			t.Fatalf("start daemon %q: %v", name, err)

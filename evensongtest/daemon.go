@@ -94,6 +94,9 @@ func (d *daemon) start() {
 	cfg.Ring.TokenTimeout, cfg.Membership.TokenTimeout = c.tokenTimeout, c.tokenTimeout
 	cfg.Membership.RollCall = c.rollCall
 	cfg.Daemons, cfg.Voters, cfg.DataVoters = cfg.Listed, cfg.Listed, replica.DefaultVoters(cfg.Listed)
+	if len(c.voters) > 0 {
+		cfg.DataVoters = c.voters
+	}
 	n, err := node.New(cfg, rand.New(rand.NewPCG(c.rnd.Uint64(), c.rnd.Uint64())), d.clock())
 	if err != nil {
 		panic("evensongtest: " + err.Error())

@@ -65,7 +65,7 @@ func (m *Machine) introduce(now time.Duration, fx *Effects) {
 		}
 		// An older version than the last: a receiver that passes this row on must not hide from others which daemons I
 		// hear.
-		b := m.encode(now, packet.KindProbe, []int{0, s}, m.rows[0].version-1, nil)
+		b := m.encode(now, packet.KindProbe, []int{0, s}, m.rows[0].version-1)
 		if len(b) > r.credit {
 			continue
 		}
@@ -124,8 +124,7 @@ func (m *Machine) sendRows(now time.Duration, kind packet.Kind, fx *Effects) {
 	if to := m.targets(); len(to) > largeAt && m.cfg.Features.Has(evs.FeatureBrief) {
 		m.sendBrief(now, kind, to, fx)
 	} else if len(to) > 0 {
-		b := m.encode(now, kind, m.fresh(now), m.rows[0].version, m.cfg.Facts)
-		m.sendLong(now, to, b, kind, fx)
+		m.sendJoin(now, to, kind, m.wholeJoin(kind, m.fresh(now)), fx)
 	}
 	m.introduce(now, fx)
 }
@@ -136,7 +135,7 @@ func (m *Machine) fresh(now time.Duration) []int {
 	slots := append(m.slotScratch[:0], 0)
 	// Reserve space for the fixed fields and facts. A row costs its bytes and a bit in the rows of all others.
 	room := packet.MaxDatagram - packet.SealRoom - packet.HeaderSize - 1024 - len(m.cfg.Facts)
-	const fixed = 68 + maxRows/8
+	const fixed = 72 + maxRows/8
 	for _, s := range m.order {
 		r := m.rows[s]
 		// Rows of replaced incarnations stay at home: others learn of the new one from itself. A row without a version
@@ -154,10 +153,45 @@ func (m *Machine) fresh(now time.Duration) []int {
 	return slots
 }
 
-// encode makes a Join or probe of the rows in slots. The first is mine, and has that version.
-func (m *Machine) encode(now time.Duration, kind packet.Kind, slots []int, version uint64, facts []byte) []byte {
+// sendJoin sends a Join or probe. Only daemons that are known to offer evs.FeatureRules4 get its extension.
+func (m *Machine) sendJoin(now time.Duration, to []netip.AddrPort, kind packet.Kind, j *packet.Join, fx *Effects) {
+	clear(m.addrScratch)
+	for _, s := range m.order {
+		r := m.rows[s]
+		if j.Poor != nil && r.usable() && (r.lists != 0 || r.features.Has(evs.FeatureRules4)) {
+			m.addrScratch[r.addr] = struct{}{}
+		}
+	}
+	var extended, plain []netip.AddrPort
+	for _, a := range to {
+		_, knows := m.addrScratch[a]
+		if knows {
+			extended = append(extended, a)
+		} else {
+			plain = append(plain, a)
+		}
+	}
+	if len(extended) > 0 {
+		m.sendLong(now, extended, m.seal(now, kind, j), kind, fx)
+	}
+	if len(plain) > 0 {
+		j.Poor = nil
+		m.sendLong(now, plain, m.seal(now, kind, j), kind, fx)
+	}
+}
+
+// wholeJoin returns a Join or probe of the rows in slots. The first is mine.
+func (m *Machine) wholeJoin(kind packet.Kind, slots []int) *packet.Join {
 	j := m.joinOf(kind, slots, len(slots))
-	j.Procs[0].Version, j.Facts = version, facts
+	j.Facts = m.cfg.Facts
+	return j
+}
+
+// encode makes a probe of a few rows, without facts and extension. The first row is mine, and has that version.
+func (m *Machine) encode(now time.Duration, kind packet.Kind, slots []int, version uint64) []byte {
+	j := m.joinOf(kind, slots, len(slots))
+	j.Procs[0].Version = version
+	j.Poor = nil
 	return m.seal(now, kind, j)
 }
 
@@ -185,7 +219,7 @@ func (m *Machine) joinOf(kind packet.Kind, slots []int, rows int) *packet.Join {
 			listed.add(s)
 		}
 	}
-	level := m.overload.level
+	level := m.health.Level()
 	j := &packet.Join{
 		State: m.rows[0].state, Accelerated: m.cfg.Accelerated,
 		TokenTimeout: m.timeoutMillis(level), ProbeInterval: millis(m.timers.toldProbe) << level,
@@ -195,9 +229,13 @@ func (m *Machine) joinOf(kind packet.Kind, slots []int, rows int) *packet.Join {
 		r := m.rows[s]
 		j.Procs[i] = packet.ProcInfo{
 			ID: r.id, State: r.state, Addr: r.addr, Version: r.version, RingSeq: r.ringSeq, Ring: r.ring, Heard: bitsOf(r.heard),
+			Lists: r.lists,
 		}
 	}
 	j.Procs[0].Addr = netip.AddrPort{}
+	if m.cfg.Features.Has(evs.FeatureRules4) {
+		j.Poor = bitsOf(m.poorLinks())
+	}
 	return j
 }
 

@@ -40,22 +40,22 @@ func (m *Machine) sendBrief(now time.Duration, kind packet.Kind, to []netip.Addr
 	}
 	m.relayAt += relayTargets
 	if len(brief) > 0 {
-		m.sendLong(now, brief, m.encodeBrief(now, kind, slots), kind, fx)
+		m.sendJoin(now, brief, kind, m.briefJoin(kind, slots), fx)
 	}
 	if len(whole) > 0 {
-		m.sendLong(now, whole, m.encode(now, kind, slots, version, m.cfg.Facts), kind, fx)
+		m.sendJoin(now, whole, kind, m.wholeJoin(kind, slots), fx)
 	}
 	// An address from which nothing has come gets only a probe of one row, and not more often than in an idle ring. A
 	// daemon that starts there sends its own.
 	if len(silent) > 0 && now-m.silentProbedAt >= m.cfg.ProbeInterval/2 {
 		m.silentProbedAt = now
-		b := m.encode(now, packet.KindProbe, []int{0}, version-1, nil) // for the version, see introduce
+		b := m.encode(now, packet.KindProbe, []int{0}, version-1) // for the version, see introduce
 		fx.Sends = append(fx.Sends, packet.Send{To: silent, Bytes: b, Kind: packet.KindProbe})
 	}
 }
 
-// encodeBrief makes a Join or probe with my row alone. The other slots give its bits their meaning.
-func (m *Machine) encodeBrief(now time.Duration, kind packet.Kind, slots []int) []byte {
+// briefJoin returns a Join or probe with my row alone. The other slots give its bits their meaning.
+func (m *Machine) briefJoin(kind packet.Kind, slots []int) *packet.Join {
 	j := m.joinOf(kind, slots, 1)
 	if m.state == StateOperational { // facts would double the length, and have no part in forming a ring
 		j.Facts = m.cfg.Facts
@@ -64,7 +64,7 @@ func (m *Machine) encodeBrief(now time.Duration, kind packet.Kind, slots []int) 
 	for i, s := range slots[1:] {
 		j.Named[i] = m.rows[s].id.Inc
 	}
-	return m.seal(now, kind, j)
+	return j
 }
 
 // appendNamed appends the slots of the daemons that a brief packet names; -1: unknown.
@@ -85,6 +85,7 @@ type summary struct {
 	ringSeq                 uint64
 	ring                    evs.RingID
 	heard, proposal, listed set
+	lists                   packet.Lists
 	proposed, refused       bool
 	lossy, stale            bool
 }
@@ -92,7 +93,7 @@ type summary struct {
 func (m *Machine) summaryOf(now time.Duration, r *row) summary {
 	return summary{
 		state: r.state, ringSeq: r.ringSeq, ring: r.ring, heard: r.heard, proposal: r.proposal, listed: r.listed,
-		proposed: r.proposed, refused: r.refused, lossy: r.loss.vetoed || r.loss.poor >= poorScore,
+		proposed: r.proposed, refused: r.refused, lists: r.lists, lossy: r.loss.IsPoor() || r.loss.isPoorThere,
 		stale: r.rowAt < m.since || m.state == StateGather && now-r.rowAt > m.timers.gather,
 	}
 }

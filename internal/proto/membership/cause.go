@@ -53,8 +53,8 @@ func (m *Machine) causes(now time.Duration, members set) (out []Cause) {
 	gone := m.prevConf.minus(members)
 	restarted := map[string]bool{}
 	switch {
-	case m.flapping.staysOut && !gone.empty():
-		add(ReasonFlapping, m.cfg.Me)
+	case m.health.StaysOut() && !gone.empty():
+		add(whyOut(m.Condition(now)), m.cfg.Me)
 	case m.isolated && !gone.empty():
 		add(ReasonFailedToReceive, m.cfg.Me)
 	default:
@@ -97,7 +97,7 @@ func (m *Machine) whyGone(now time.Duration, r *row) Reason {
 	case r.refused:
 		return ReasonVanished
 	case r.condition&packet.StaysOut != 0:
-		return ReasonFlapping
+		return whyOut(r.condition)
 	case m.deaf.has(r.slot):
 		return ReasonFailedToReceive
 	case r.kept:

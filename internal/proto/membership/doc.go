@@ -60,7 +60,7 @@
 //	Suspect       ignore     veto             veto, gather        veto, gather      veto, gather    ignore
 //	Refused       ignore     propose          gather              gather            gather          ignore
 //	Silent        impossible propose          impossible          impossible        gather          ignore
-//	Late, Accused count a failure; gather if this daemon then stays out (flapping.go)
+//	Late, Accused count a failure; gather if this daemon then stays out (unsound.go)
 //	Token         ignore     ignore           ignore              it went through   ignore          ignore
 //	Installed     impossible impossible       impossible          operational       impossible      ignore
 //	Leave         left       good-bye         good-bye            good-bye          good-bye        ignore
@@ -86,5 +86,5 @@
 // for a back-off, which doubles each time except the first. Silence in between ends the back-off, because the
 // circumstances have changed. The back-off delays the daemon that starts a merge, not an invited one. A ring without a
 // majority excuses one more failure. loss.go keeps daemons on lossy links out. A daemon that stalls again and again
-// keeps itself out (flapping.go). silent.go takes the verdicts of roll calls.
+// keeps itself out (unsound.go). silent.go takes the verdicts of roll calls.
 package membership

@@ -305,7 +305,7 @@ const (
 	NoteOverloadEnded
 	// NoteSilent: Peer has not answered the roll call of Ring for Silence, and is excluded until it speaks.
 	NoteSilent
-	// NoteStaysOut: this daemon stalls again and again, and stays out (flapping.go). NotePeerStaysOut: Peer does.
+	// NoteStaysOut: this daemon stalls again and again, and stays out (unsound.go). NotePeerStaysOut: Peer does.
 	NoteStaysOut
 	NotePeerStaysOut
 	// NoteSteady: this daemon returns because it is steady. NoteNeeded: the majority or its clients need it.

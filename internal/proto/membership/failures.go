@@ -14,9 +14,9 @@ import (
 func (m *Machine) countFailure(now time.Duration, c set, suspect *row, fx *Effects) {
 	minority := m.hasStarvedMinority(now, c)
 	overloaded := minority || m.isOverloaded(now, c)
-	if !minority && now >= m.overload.strictUntil && m.hasSilentMinority(now, c) {
+	if !minority && now >= m.strictUntil && m.hasSilentMinority(now, c) {
 		// A hang explains this failure. Loss and slow links can look the same, so the next failures count.
-		m.overload.strictUntil = now + strictTime*m.commitTimeout(c.len())
+		m.strictUntil = now + strictTime*m.commitTimeout(c.len())
 		return
 	}
 	if (m.isLarge() || overloaded) && !minority && m.slowDown(now) {

@@ -14,10 +14,18 @@ import (
 // enterGather leaves the ring, or abandons the attempt, and looks for the next membership. extra are daemons to expect
 // besides the present members. trigger, if any, is the daemon whose Join led here; that Join counts in this gather.
 func (m *Machine) enterGather(now time.Duration, why Reason, who evs.ProcID, extra set, trigger *row, fx *Effects) {
+	expected := m.leaveRing(now, why, who, trigger, fx)
+	m.beginGather(now, expected.union(extra), trigger, fx)
+}
+
+// leaveRing is the first half of enterGather. It returns the members of the ring or the attempt.
+func (m *Machine) leaveRing(now time.Duration, why Reason, who evs.ProcID, trigger *row, fx *Effects) set {
 	timeout := why == ReasonTokenLost || why == ReasonCommitTimeout || why == ReasonRecoverTimeout
 	if timeout {
 		m.timedOut = true
-		m.countStall(now, fx)
+		if m.health.Waited(m.healthTime(now)) {
+			m.maybeStayOut(now, fx)
+		}
 	}
 	expected := m.confSet
 	if a := m.attempt; a != nil {
@@ -31,7 +39,7 @@ func (m *Machine) enterGather(now time.Duration, why Reason, who evs.ProcID, ext
 	m.transition(now, StateGather, why, who, fx)
 	m.attempt = nil
 	fx.Steps = append(fx.Steps, Step{Kind: StepGather, Reason: why})
-	m.beginGather(now, expected.union(extra), trigger, fx)
+	return expected
 }
 
 // beginGather starts over within Gather.
@@ -53,7 +61,7 @@ func (m *Machine) beginGather(now time.Duration, expected set, trigger *row, fx 
 		m.sendNow(now, fx)
 		return
 	}
-	if m.flapping.staysOut { // the others must not wait for this daemon
+	if m.health.StaysOut() { // the others must not wait for this daemon
 		m.proposal.add(0)
 		m.sendNow(now, fx)
 	}
@@ -97,7 +105,7 @@ func (m *Machine) widen(r *row) {
 func (m *Machine) candidates(now time.Duration) set {
 	var c set
 	c.add(0)
-	if m.isolated || m.flapping.staysOut {
+	if m.isolated || m.health.StaysOut() {
 		return c
 	}
 	for _, s := range m.order {
@@ -125,7 +133,7 @@ func (m *Machine) isAhead(now time.Duration, r *row) bool {
 
 // hasSlowPartners reports whether the timers are stretched, or this gather has starved daemons.
 func (m *Machine) hasSlowPartners() bool {
-	return m.pace.Slowest > m.cfg.TokenTimeout || !m.overload.ignored.and(m.proposal).empty()
+	return m.pace.Slowest > m.cfg.TokenTimeout || !m.ignored.and(m.proposal).empty()
 }
 
 // best is the proposal that follows from the table. Until settled, newcomers are added to a clique of the previous

@@ -42,7 +42,10 @@ func (m *Machine) CheckInvariants() error {
 	if name != "" {
 		return bad("two incarnations of %q together", name)
 	}
-	return nil
+	if m.health.StaysOut() && m.state == StateGather && m.proposal.len() > 1 {
+		return bad("I stay out, and propose a ring with others")
+	}
+	return m.health.CheckInvariants()
 }
 
 // twice returns a name that two daemons of a set have; empty: there is none.

@@ -46,7 +46,7 @@ func (m *Machine) HandleJoin(now time.Duration, from netip.AddrPort, probe bool,
 	if !before.has(r.slot) {
 		m.prepareMerge(now, r, fx)
 	}
-	if !m.vetoLossy(now, r, fx) {
+	if !m.judgeLinks(now, r, fx) {
 		m.review(now, r, m.rows[0].heard != before, fx)
 	}
 }
@@ -55,7 +55,6 @@ func (m *Machine) HandleJoin(now time.Duration, from netip.AddrPort, probe bool,
 func (m *Machine) takeJoin(now time.Duration, r *row, from netip.AddrPort, probe bool, j *packet.Join, fx *Effects) []int {
 	if now-r.spokeAt > m.windowOf(r) {
 		r.forgive() // a link that was away counts as a new link
-		r.loss.since = now
 	}
 	silence := time.Duration(0)
 	if r.spokeAt != never {
@@ -84,8 +83,11 @@ func (m *Machine) takeJoin(now time.Duration, r *row, from netip.AddrPort, probe
 		}
 	}
 	m.compare(r, j, fx)
-	m.takeLists(r, j, &slots)
-	r.noteFlapping(fx)
+	m.takeLists(r, j, &slots, fx)
+	if j.Poor != nil {
+		poor := slots.of(j.Poor)
+		r.loss.isPoorThere = poor.has(0)
+	}
 	return slots.list
 }
 
@@ -226,7 +228,7 @@ func (m *Machine) review(now time.Duration, r *row, hearing bool, fx *Effects) {
 			m.enterGather(now, why, who.id, m.invited(r), r, fx)
 			return
 		}
-		if m.maybeMerge(now, r, fx) {
+		if m.maybeMerge(now, r, fx) || m.maybeRegroup(now, r, fx) {
 			return
 		}
 		if hearing {

@@ -31,12 +31,12 @@ func (m *Machine) lists(name string) bool {
 }
 
 // takeLists takes what j says about its sender's configuration.
-func (m *Machine) takeLists(r *row, j *packet.Join, slots *slotMap) {
+func (m *Machine) takeLists(r *row, j *packet.Join, slots *slotMap, fx *Effects) {
 	r.listed = slots.of(j.Listed)
 	r.features, r.placed = j.Features&^evs.Said, j.Features.Has(evs.InPlace)
 	timeout, probe := time.Duration(j.TokenTimeout)*time.Millisecond, time.Duration(j.ProbeInterval)*time.Millisecond
 	starving := (r.condition^j.Condition)&packet.Starved != 0
-	r.condition = j.Condition
+	r.takeCondition(j.Condition, fx)
 	if timeout != r.timeout || probe != r.probe || starving {
 		r.timeout, r.probe = timeout, probe
 		m.keepPace(r.heardAt)

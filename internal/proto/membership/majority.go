@@ -4,26 +4,90 @@ package membership
 
 import (
 	"slices"
-
-	"evensong/internal/proto/evs"
-	"evensong/internal/proto/packet"
+	"time"
 )
 
-// A sound majority can go on without some daemons: it has more than half of all daemons and voters, and none of its
-// daemons is starved.
+// A quorum is more than half of one list of names. This file has all majorities that the membership knows:
+//
+//   - A configuration is primary with a quorum of each list in primary.go.
+//   - A majority has a quorum of the listed daemons, and of each list of voters. It can go on without the others.
+//   - Rings are ranked by their quorums of the listed daemons and of the data's voters (prefer.go).
 
-// isNeeded reports whether the others have no majority without this daemon, or need its vote to commit updates.
-func (m *Machine) isNeeded() bool {
-	others := m.others(func(r *row) bool { return r.condition&packet.StaysOut == 0 })
-	lacking := m.others(func(r *row) bool { return r.condition&packet.LacksVoters != 0 })
-	voteNeeded := !lacking.empty() && slices.Contains(m.dataVoters, m.cfg.Me.Name)
-	return voteNeeded || !m.haveMajority(others)
+// quorum says how many of some slots are needed. The zero quorum needs none.
+type quorum struct {
+	of   set
+	need int
 }
 
-// othersAreSound reports whether the others are a sound majority. Daemons that fail as this one does are not sound: all
-// of them may have paused together.
-func (m *Machine) othersAreSound() bool {
-	return m.haveMajority(m.others(func(r *row) bool { return !m.isStarvedPeer(r) && r.condition&packet.Failing == 0 }))
+func (q quorum) isIn(c set) bool { return c.and(q.of).len() >= q.need }
+
+// moreThanHalf returns the size of a quorum of so many names. An empty list needs none.
+func moreThanHalf(names int) int { return min(names/2+1, names) }
+
+// quorumOf returns the quorum of a list. Its time must be linear: in an overloaded ring, most probes lead here.
+func (m *Machine) quorumOf(names []string) quorum {
+	q := quorum{need: moreThanHalf(len(names))}
+	if len(names) == 0 {
+		return q
+	}
+	clear(m.nameScratch)
+	for _, name := range names {
+		m.nameScratch[name] = true
+	}
+	for _, s := range m.order {
+		if m.nameScratch[m.rows[s].id.Name] {
+			q.of.add(s)
+		}
+	}
+	return q
+}
+
+// isMajority reports whether c has a quorum of the listed daemons, and of each list of voters. Without a list of
+// daemons, all known ones count.
+func (m *Machine) isMajority(c set) bool {
+	need := moreThanHalf(len(m.cfg.Listed))
+	if m.cfg.Listed == nil {
+		known := 0
+		for _, s := range m.order {
+			if m.rows[s].usable() {
+				known++
+			}
+		}
+		need = moreThanHalf(known)
+	}
+	if c.len() < need {
+		return false
+	}
+	lists := append([][]string{m.cfg.Listed, m.cfg.Voters, m.dataVoters}, m.pastVoters...)
+	return !slices.ContainsFunc(lists, func(names []string) bool { return !m.quorumOf(names).isIn(c) })
+}
+
+// IsMajority reports whether some members of the ring are a majority. members has a bit for each, in ring order.
+func (m *Machine) IsMajority(members uint16) bool {
+	var c set
+	for _, s := range m.order {
+		if !m.confSet.has(s) {
+			continue
+		}
+		if members&1 != 0 {
+			c.add(s)
+		}
+		members >>= 1
+	}
+	return m.isMajority(c)
+}
+
+// haveMajority reports whether some daemons would form a ring with a majority.
+func (m *Machine) haveMajority(cand set) bool {
+	if cand.len() < moreThanHalf(len(m.cfg.Listed)) {
+		return false
+	}
+	for c := range m.cliques(cand) {
+		if m.isMajority(c) {
+			return true
+		}
+	}
+	return false
 }
 
 // others returns the other daemons that take part and match. Their age counts from the newest row, because all rows
@@ -37,69 +101,29 @@ func (m *Machine) others(match func(*row) bool) (found set) {
 	}
 	for _, s := range m.order {
 		r := m.rows[s]
-		takesPart := s != 0 && r.usable() && !r.refused && !r.kept && newest-r.rowAt <= m.windowOf(r)
-		if takesPart && match(r) {
+		if s != 0 && m.takesPart(newest, r) && match(r) {
 			found.add(s)
 		}
 	}
 	return found
 }
 
-// isStarvedPeer reports whether r says that it is starved. Daemons of older releases say that only by their timers.
-func (m *Machine) isStarvedPeer(r *row) bool {
-	if r.features.Has(evs.FeatureRollCall) {
-		return r.condition&packet.Starved != 0
-	}
-	return m.hasSlowedDown(r)
+// takesPart reports whether r runs and belongs to the cluster, by its own packets or those of others.
+func (m *Machine) takesPart(now time.Duration, r *row) bool {
+	return r.usable() && !r.refused && !r.kept && now-r.rowAt <= m.windowOf(r)
 }
 
-// haveMajority reports whether some daemons would form a ring with a majority.
-func (m *Machine) haveMajority(cand set) bool {
-	if m.isMinority(cand) {
-		return false
-	}
-	for c := range m.cliques(cand) {
-		if m.isMajority(c) {
-			return true
-		}
-	}
-	return false
+// SetDataVoters names the voters of the replicated data, and says whether programs have used the data. The machine
+// keeps the slice.
+func (m *Machine) SetDataVoters(names []string, isUsed bool) {
+	m.dataVoters = names
+	m.describeLists(isUsed)
 }
-
-// isMajority reports whether c has more than half of the listed daemons, and of each list of voters. Without a list of
-// daemons, all known ones count. Its time must be linear: in an overloaded ring, most probes lead here.
-func (m *Machine) isMajority(c set) bool {
-	known := 0
-	members := m.nameScratch
-	clear(members)
-	for _, s := range m.order {
-		if m.rows[s].usable() {
-			known++
-		}
-		if c.has(s) {
-			members[m.rows[s].id.Name] = true
-		}
-	}
-	if m.cfg.Listed == nil && 2*c.len() <= known {
-		return false
-	}
-	for _, names := range append([][]string{m.cfg.Listed, m.cfg.Voters, m.dataVoters}, m.pastVoters...) {
-		present := 0
-		for _, name := range names {
-			if members[name] {
-				present++
-			}
-		}
-		if len(names) > 0 && 2*present <= len(names) {
-			return false
-		}
-	}
-	return true
-}
-
-// SetDataVoters names the voters of the replicated data, of which a majority needs more than half. The machine keeps
-// the slice.
-func (m *Machine) SetDataVoters(names []string) { m.dataVoters = names }
 
 // SetLacksVoters says whether updates of the replicated data wait while voters are absent.
-func (m *Machine) SetLacksVoters(lacks bool) { m.lacksVoters = lacks }
+func (m *Machine) SetLacksVoters(lacks bool) {
+	if lacks && !m.lacksVoters {
+		m.forgetLoss()
+	}
+	m.lacksVoters = lacks
+}

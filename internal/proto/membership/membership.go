@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/health"
 	"evensong/internal/proto/packet"
 )
 
@@ -25,7 +26,6 @@ const (
 	// not delay an exit.
 	goodbyeInterval = 10 * time.Millisecond
 	deadMemory      = 240 // token timeouts for which a replaced incarnation is remembered
-	forgiveAfter    = 32  // token timeouts in one configuration that clear a daemon's back-off
 	strictTime      = 32  // commit timeouts after an ignored attempt in which each failed one counts
 	maxBackoffSteps = 16  // doublings, far above the limit that the back-off's maximum sets
 )
@@ -50,10 +50,10 @@ func New(cfg Config, sealer *packet.Sealer, rnd *rand.Rand, now time.Duration) (
 		deadlines: deadlines{sentAt: never, silentProbedAt: never},
 		scratch:   scratch{addrScratch: map[netip.AddrPort]struct{}{}, nameScratch: map[string]bool{}},
 		timers:    timers{conditions: conditions{living: largeAt}},
-		overload:  overload{lateAt: never, slowAt: never, starvedAt: never},
-		flapping:  flapping{countedAt: never, backAt: never, accusedAt: never},
+		health:    health.New(),
 		links:     links{lossAt: never},
 	}
+	m.describeLists(false)
 	m.keepPace(now)
 	return m, nil
 }
@@ -133,8 +133,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	gone := m.prevConf.minus(members)
 	m.lastCauses, m.deaf = m.causes(now, members), set{}
 	m.ring, m.confSet, m.since = conf.ID.New, members, now
-	m.maybeExcuseStall(gone)
-	m.noteReturn(now)
+	m.tellInstalled(now, gone)
 	for _, s := range m.order {
 		r := m.rows[s]
 		if s == 0 {
@@ -150,13 +149,13 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 		if r.usable() && !excused && (m.sought.has(s) || gone.has(s) && r.spokeAt >= m.gatheredAt) {
 			// This daemon was expected, or still sends, and yet the ring could not keep it. A silent member that left
 			// gets no back-off: it returns only if the situation changes.
-			if r.admittedAt != never && now-r.admittedAt > forgiveAfter*m.cfg.TokenTimeout {
+			if r.admittedAt != never && now-r.admittedAt > health.Memory*m.cfg.TokenTimeout {
 				r.backoffStep = 0
 			}
 			switch {
 			case r.backoffStep == 0:
 				r.backoffStep, r.excused = 1, false // once may be chance
-			case !r.excused && m.isMinority(members):
+			case !r.excused && members.len() < moreThanHalf(len(m.cfg.Listed)):
 				r.excused = true // a third daemon may have spoiled the first attempt, and a majority may need this one
 			default:
 				m.raiseBackoff(now, r)
@@ -203,7 +202,6 @@ func (m *Machine) Leave(now time.Duration, fx *Effects) {
 		return
 	}
 	m.attempt = nil
-	m.flapping.watchAt = 0
 	m.transition(now, StateLeaving, ReasonLeave, evs.ProcID{}, fx)
 	if m.byes = goodbyes; m.claims() && !m.established() {
 		m.byes = 0 // no daemon knows this one
@@ -297,7 +295,7 @@ func (m *Machine) waitEnd() time.Duration {
 // Deadline is when Advance must be called next; zero if never.
 func (m *Machine) Deadline() time.Duration {
 	var d time.Duration
-	for _, t := range [...]time.Duration{m.limitAt, m.tickAt, m.soonAt, m.name.at, m.calmAt(), m.flapping.watchAt} {
+	for _, t := range [...]time.Duration{m.limitAt, m.tickAt, m.soonAt, m.name.at, m.calmAt(), m.watchAt()} {
 		if t != 0 && (d == 0 || t < d) {
 			d = t
 		}

@@ -44,7 +44,7 @@ func (m *Machine) missing() (names []string) {
 // noteMissing notes the missing daemons once for each configuration, if they have changed since the last note, also
 // when none is missing. During a partition the operator knows why.
 func (m *Machine) noteMissing(now time.Duration, fx *Effects) {
-	if m.flapping.staysOut {
+	if m.health.StaysOut() {
 		return // the daemon has noted that
 	}
 	if m.components != nil || m.missedIn == m.ring || now-max(m.since, m.listedAt) < missingAfter {

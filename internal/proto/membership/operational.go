@@ -14,7 +14,6 @@ import (
 // daemons could join. It also checks whether the files still agree with the verdict on the primary configuration.
 func (m *Machine) tickOperational(now time.Duration, fx *Effects) {
 	m.refreshSelf(now)
-	m.forgiveLoss(now)
 	if r := m.unwelcome(); r != nil {
 		m.enterGather(now, ReasonRemoved, r.id, set{}, nil, fx)
 		return
@@ -34,7 +33,9 @@ func (m *Machine) tickOperational(now time.Duration, fx *Effects) {
 	m.tickAt = now + m.jitter(m.timers.probe)
 	m.sendNow(now, fx)
 	m.noteMissing(now, fx)
-	m.maybeMerge(now, nil, fx)
+	if !m.maybeMerge(now, nil, fx) {
+		m.maybeRegroup(now, nil, fx)
+	}
 }
 
 // Awake says that the token of an idle ring has woken this daemon, and soon wakes all others. Work that is due soon is

@@ -33,22 +33,22 @@ func (m *Machine) Pace() Pace { return m.pace }
 // keepPace computes the pace and the timers again.
 func (m *Machine) keepPace(now time.Duration) {
 	if m.hasRecovered(now) {
-		m.overload.level = 0
+		m.health.ResetLevel()
 	}
 	t := m.cfg.TokenTimeout
 	c := conditions{
-		living: m.timers.living, slowdown: min(m.overload.level, m.overload.announced), fixed: m.cfg.FixedTimers,
+		living: m.timers.living, slowdown: m.health.SharedLevel(), fixed: m.cfg.FixedTimers,
 		own: t, slowest: t, quickest: t,
 	}
 	m.timers = newTimers(&m.cfg, c) // for windowOf
-	m.overload.ignored = m.starvedMinority(now)
+	m.ignored = m.starvedMinority(now)
 	for _, s := range m.order {
 		r := m.rows[s]
 		if r.timeout == t {
 			continue // it changes neither the slowest nor the quickest timeout
 		}
 		gone := r.refused || r.heardAt == never
-		if (gone || m.overload.ignored.has(s)) && m.isMyTimeout(millis(r.timeout)) {
+		if (gone || m.ignored.has(s)) && m.isMyTimeout(millis(r.timeout)) {
 			continue // its overload must not delay the others
 		}
 		if s != 0 && r.timeout != 0 && r.usable() && !r.kept && now-r.rowAt <= m.windowOf(r) {
@@ -57,13 +57,12 @@ func (m *Machine) keepPace(now time.Duration) {
 		}
 	}
 	c.shared = c.slowest
-	c.slowest = max(c.slowest, t<<m.overload.level)
-	isIgnored := m.overload.ignored.has(0)
-	if !isIgnored {
+	c.slowest = max(c.slowest, t<<m.health.Level())
+	if m.ignored.has(0) {
+		m.health.Ignored(m.healthTime(now))
+	} else {
 		c.shared = c.slowest
 	}
-	stalledAlone := isIgnored && now-m.overload.lateAt < calmTime*t
-	m.overload.wasIgnored = m.overload.level > 0 && (m.overload.wasIgnored || stalledAlone)
 	m.pace = Pace{
 		Slowest: c.slowest, Quickest: c.quickest,
 		Wait: float64(m.timers.token) / float64(t), Repeat: float64(m.timers.token<<c.slowdown) / float64(t),
@@ -77,15 +76,13 @@ func (m *Machine) keepPace(now time.Duration) {
 // starvedMinority returns the starved daemons, if the others are a sound majority. Daemons of older releases are
 // not among them: they do not stay out, so their rings would fail again and again.
 func (m *Machine) starvedMinority(now time.Duration) (starved set) {
-	var rest set
 	for _, s := range m.order {
 		if s == 0 && m.isStarved(now) || m.rows[s].condition&packet.Starved != 0 {
 			starved.add(s)
-		} else {
-			rest.add(s)
 		}
 	}
-	if starved.empty() || m.isMinority(rest) || !m.cfg.Features.Has(evs.FeatureRollCall) {
+	areTooMany := len(m.order)-starved.len() < moreThanHalf(len(m.cfg.Listed))
+	if starved.empty() || areTooMany || !m.cfg.Features.Has(evs.FeatureRollCall) {
 		return set{}
 	}
 	sound := m.others(func(r *row) bool { return !m.isStarvedPeer(r) })

@@ -73,12 +73,12 @@ func (b *Ballot) Reason() string {
 	switch {
 	case b.Changed:
 		return "this daemon has reloaded its file; its PrimaryRule and list of daemons take effect at the next membership change, which starts automatically"
-	case b.Voters > 0 && b.Here <= b.Voters/2:
+	case b.Here < moreThanHalf(b.Voters):
 		verb := "are"
 		if b.Here == 1 {
 			verb = "is"
 		}
-		return fmt.Sprintf("%d of %d configured daemons %s connected; a majority needs %d", b.Here, b.Voters, verb, b.Voters/2+1)
+		return fmt.Sprintf("%d of %d configured daemons %s connected; a majority needs %d", b.Here, b.Voters, verb, moreThanHalf(b.Voters))
 	case b.Past != nil:
 		return "the list of daemons from before the reload also counts, and most of its daemons are missing. Start more of these daemons: " + strings.Join(b.Past, " ")
 	}
@@ -123,7 +123,7 @@ func present(voters []string, members []evs.ProcID) int {
 
 // majority reports whether more than half of voters are among members.
 func majority(voters []string, members []evs.ProcID) bool {
-	return present(voters, members) > len(voters)/2
+	return present(voters, members) >= moreThanHalf(len(voters))
 }
 
 // MajoritiesMeet reports whether each majority of the names a has a name in common with each majority of b.
@@ -134,7 +134,7 @@ func MajoritiesMeet(a, b []string) bool {
 			union++
 		}
 	}
-	return len(a)/2+1+len(b)/2+1 > union
+	return moreThanHalf(len(a))+moreThanHalf(len(b)) > union
 }
 
 // judge returns this daemon's verdict on a configuration.

@@ -46,8 +46,9 @@ func (m *Machine) Reconfigure(now time.Duration, cfg Config, fx *Effects) {
 		r.tellFacts = r.tellFacts || !bytes.Equal(cfg.Facts, old.Facts)
 	}
 	if cfg.FixedTimers {
-		m.overload.level = 0
+		m.health.ResetLevel()
 	}
+	m.describeLists(m.rows[0].lists.IsUsed())
 	m.keepPace(now)
 	m.refreshSelf(now)
 	switch m.state {

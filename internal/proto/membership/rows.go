@@ -3,6 +3,7 @@
 package membership
 
 import (
+	"cmp"
 	"iter"
 	"math/bits"
 	"net/netip"
@@ -88,6 +89,7 @@ type row struct {
 	ringSeq  uint64
 	ring     evs.RingID
 	heard    set
+	lists    packet.Lists  // zero: unknown, or the daemon runs a release (prefer.go)
 	rowAt    time.Duration // when the newest version arrived
 	gatherAt time.Duration // since when the row says that the daemon gathers; meaningful in that state only
 	ringAt   time.Duration // since when the row names this ring
@@ -116,11 +118,10 @@ type row struct {
 	refused   bool // its process has probably ended
 	misjudged bool // it has sent a packet after that
 
-	// From its last packet, and from roll calls (silent.go, flapping.go).
-	condition    packet.Condition
-	silent       bool          // refused is the verdict of a roll call
-	silentAt     time.Duration // of the last such verdict; zero: there was none
-	toldFlapping bool
+	// From its last packet, and from roll calls (silent.go, unsound.go).
+	condition packet.Condition
+	silent    bool          // refused is the verdict of a roll call
+	silentAt  time.Duration // of the last such verdict; zero: there was none
 
 	// A merge with it waits for stable storage (stores.go).
 	needs      uint64        // the ring number to store
@@ -318,13 +319,14 @@ func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots *slo
 	}
 	r.version, r.state, r.ringSeq, r.ring, r.rowAt = p.Version, p.State, p.RingSeq, p.Ring, now
 	r.heard = slots.of(p.Heard)
+	r.lists = cmp.Or(p.Lists, r.lists)
 	return true
 }
 
 // hears reports whether I count r as heard. The limit of silence depends on how often r sends.
 func (m *Machine) hears(now time.Duration, r *row) bool {
 	if !r.usable() || r.refused || r.kept || now < r.vetoUntil || r.loss.vetoed ||
-		m.isolated || m.flapping.staysOut || r.barred || m.awaitsStore(now, r) {
+		m.isolated || m.health.StaysOut() || r.barred || m.awaitsStore(now, r) {
 		return false
 	}
 	if now-r.heardAt <= min(m.timers.gather, m.timers.window) { // the usual case: below both windows
@@ -423,11 +425,19 @@ func (m *Machine) extend(c, cand set) set {
 	return c
 }
 
-// cliques cuts cand into mutual cliques. Equal rows and candidates give equal cuts everywhere.
+// cliques cuts cand into mutual cliques, the preferred ones first. Equal rows and candidates give equal cuts everywhere.
 func (m *Machine) cliques(cand set) iter.Seq[set] {
 	return func(yield func(set) bool) {
+		var goals []goal
 		for rest := cand; ; {
 			c := m.extend(set{}, rest)
+			if rest == cand && c != cand {
+				goals = m.goals(cand)
+			}
+			better := m.preferred(goals, rest)
+			if !better.empty() {
+				c = better
+			}
 			if c.empty() || !yield(c) {
 				return
 			}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/health"
 	"evensong/internal/proto/packet"
 )
 
@@ -37,7 +38,7 @@ type Audience struct {
 	OfAny  bool // of any daemon: they ask for the primary mark, or many groups make each change slow
 }
 
-// audience has the programs that notice exclusions. They count for calmTime longer, so that short sessions do not cause
+// audience has the programs that notice exclusions. They count for health.CalmTime longer, so that short sessions do not cause
 // a packet each.
 type audience struct {
 	Audience
@@ -49,10 +50,10 @@ type audience struct {
 func (m *Machine) SetAudience(now time.Duration, a Audience, fx *Effects) {
 	was := &m.audience
 	if was.OfThis {
-		was.ofThisUntil = now + calmTime*m.cfg.TokenTimeout
+		was.ofThisUntil = now + health.CalmTime*m.cfg.TokenTimeout
 	}
 	if was.OfAny {
-		was.ofAnyUntil = now + calmTime*m.cfg.TokenTimeout
+		was.ofAnyUntil = now + health.CalmTime*m.cfg.TokenTimeout
 	}
 	was.Audience = a
 	m.tellWithdrawal(now, fx)
@@ -61,7 +62,7 @@ func (m *Machine) SetAudience(now time.Duration, a Audience, fx *Effects) {
 // HandleBusy reports that this daemon's own work can delay it. Its silence then proves nothing for a while. Otherwise
 // greedy clients could get their daemon excluded.
 func (m *Machine) HandleBusy(now time.Duration, fx *Effects) {
-	m.audience.busyUntil = now + forgiveAfter*m.cfg.TokenTimeout
+	m.audience.busyUntil = now + health.Memory*m.cfg.TokenTimeout
 	m.tellWithdrawal(now, fx)
 }
 
@@ -78,14 +79,17 @@ func (m *Machine) Condition(now time.Duration) (c packet.Condition) {
 	if m.isStarved(now) {
 		c |= packet.Starved
 	}
-	if m.flapping.staysOut {
+	if m.health.StaysOut() {
 		c |= packet.StaysOut
 	}
 	if m.timedOut {
 		c |= packet.TimedOut
 	}
-	if m.isFailing(now) {
+	if m.health.IsFailing(m.healthTime(now)) {
 		c |= packet.Failing
+	}
+	if m.health.IsLossy() {
+		c |= packet.Lossy
 	}
 	if m.lacksVoters && m.isMajority(m.confSet) {
 		c |= packet.LacksVoters
@@ -112,7 +116,7 @@ func (m *Machine) AllowsRollCall() bool {
 
 // mayCallRoll reports whether all members take part in roll calls. After recent loss, silence proves nothing.
 func (m *Machine) mayCallRoll(now time.Duration) bool {
-	if m.Condition(now)&packet.CallsRoll == 0 || now-m.lossAt < forgiveAfter*m.cfg.TokenTimeout {
+	if m.Condition(now)&packet.CallsRoll == 0 || now-m.lossAt < health.Memory*m.cfg.TokenTimeout {
 		return false
 	}
 	return !slices.ContainsFunc(m.order, func(s int) bool {
@@ -159,10 +163,10 @@ func (m *Machine) Excludable(now time.Duration) (names []string) {
 }
 
 // HandleSilent reports that members have not answered the roll call of all others for some time. They count as ended
-// processes do, until they speak. If the majority needs them, the ring waits for the token timeout.
+// processes do, until they speak.
 func (m *Machine) HandleSilent(now time.Duration, who []evs.ProcID, silence time.Duration, fx *Effects) {
-	silent, known := m.setOf(who)
-	if !known || !m.isMajority(m.confSet.minus(silent)) {
+	_, known := m.setOf(who)
+	if !known {
 		return
 	}
 	var last *row
@@ -186,7 +190,7 @@ func (m *Machine) HandleSilent(now time.Duration, who []evs.ProcID, silence time
 // wasSilent reports whether a roll call has lately excluded r. Only a packet of its own then begins a merge, because it
 // may be silent again.
 func (m *Machine) wasSilent(now time.Duration, r *row) bool {
-	return r.silentAt != 0 && now-r.silentAt < forgiveAfter*m.cfg.TokenTimeout
+	return r.silentAt != 0 && now-r.silentAt < health.Memory*m.cfg.TokenTimeout
 }
 
 // choosePatience lengthens the timers of a change soon after a verdict. Otherwise the change could exclude a stalled

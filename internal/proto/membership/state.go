@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/health"
 	"evensong/internal/proto/packet"
 )
 
@@ -33,9 +34,11 @@ type Machine struct {
 
 	timers   timers
 	pace     Pace
-	overload overload
-	flapping flapping
+	health   health.Monitor
 	audience audience
+
+	ignored   set        // starved daemons whose timers do not count, because the others are a sound majority
+	accusedIn evs.RingID // the last ring in which a roll call has accused this daemon
 
 	dataVoters  []string // see SetDataVoters
 	lacksVoters bool     // see SetLacksVoters
@@ -103,6 +106,8 @@ type attempts struct {
 	attempt     *attempt // set in Commit and Recover
 	lastFailed  set      // membership of the last attempt that failed
 	failedTimes int      // how often in sequence
+
+	strictUntil time.Duration // until then, a failed attempt counts even if it has a silent member
 }
 
 // explanation says why the last configuration was left (cause.go).
@@ -122,11 +127,8 @@ type primary struct {
 
 // links has what this daemon knows about failing links (operational.go, loss.go).
 type links struct {
-	apart      []apart       // pairs of members out of reach of each other
-	lossyUntil time.Duration // until then, this daemon also vetoes poor links (vetoLossy)
-	lossAt     time.Duration // when a packet of a member was last missing
-	tolerant   bool          // all links are lossy, and vetoes were of no use
-	helpedAt   time.Duration // until then the vetoes of lossy links were of use
+	apart  []apart       // pairs of members out of reach of each other
+	lossAt time.Duration // when a packet of a member was last missing
 }
 
 // absences has an operator's partition, and the notes about missing daemons (missing.go).

@@ -20,19 +20,22 @@ const lackTime = 3
 // voterWatch has what the membership knows about the voters.
 type voterWatch struct {
 	voters    []replica.Voter
+	isUsed    bool
 	ring      evs.RingID
 	committed data.Position
 	movedAt   time.Duration // when the ring or the position last changed, or no update waited
 }
 
-// tellVoters tells the membership when the list of voters changes.
+// tellVoters tells the membership when the list of voters changes, or programs begin to use the data.
 func (m *Machine) tellVoters() {
 	list := m.replica.VoterList()
-	if slices.Equal(list.Voters, m.voterWatch.voters) {
+	isUsed := m.replica.IsUsed()
+	if slices.Equal(list.Voters, m.voterWatch.voters) && isUsed == m.voterWatch.isUsed {
 		return
 	}
 	m.voterWatch.voters = slices.Clone(list.Voters)
-	m.order.Membership().SetDataVoters(list.Counting())
+	m.voterWatch.isUsed = isUsed
+	m.order.Membership().SetDataVoters(list.Counting(), isUsed)
 }
 
 // watchVoters tells the membership whether updates wait while voters are absent. The voters that are present may have

@@ -96,13 +96,11 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		add("silence", n.Silence.Round(time.Millisecond))
 	case membership.NoteStaysOut:
 		out.Topic = evs.TopicFlapping
-		out.Text = "this daemon stalls again and again, so it stays out of the membership until it is steady; " +
-			"check whether its host swaps, or limits its processor time"
+		out.Text = "this daemon " + whyOut(n.Reason)
 		out.Level = evs.Warn
 	case membership.NotePeerStaysOut:
 		out.Topic = evs.TopicFlapping
-		out.Text = "a daemon stalls again and again, so it stays out of the membership until it is steady; " +
-			"check whether its host swaps, or limits its processor time"
+		out.Text = "a daemon " + whyOut(n.Reason)
 		out.Level = evs.Warn
 		peer()
 	case membership.NoteSteady:
@@ -110,7 +108,7 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		out.Text = "this daemon is steady again, and returns to the membership"
 	case membership.NoteNeeded:
 		out.Topic = evs.TopicReturns
-		out.Text = "this daemon returns to the membership although it stalls, " +
+		out.Text = "this daemon returns to the membership although it stalls or loses packets, " +
 			"because the majority or its clients need it"
 		out.Level = evs.Warn
 	case membership.NoteVariantDiffers:
@@ -197,4 +195,14 @@ func causesText(causes []membership.Cause) string {
 		}
 	}
 	return strings.Join(parts, "; ")
+}
+
+// whyOut says why a daemon stays out of the membership, and what to do.
+func whyOut(why membership.Reason) string {
+	if why == membership.ReasonFlapping {
+		return "stalls again and again, so it stays out of the membership until it is steady; " +
+			"check whether its host swaps, or limits its processor time"
+	}
+	return "loses packets on most of its links, so it stays out of the membership until they work; " +
+		"check the network of its host"
 }

@@ -3,7 +3,6 @@
 package order
 
 import (
-	"math/bits"
 	"time"
 
 	"evensong/internal/proto/evs"
@@ -133,7 +132,9 @@ func (m *Machine) advanceRoll(now time.Duration, fx *Effects) {
 	case now-c.began > m.cfg.Ring.TokenTimeout:
 		m.endRoll(now)
 	default:
-		c.countRound(len(m.conf.Members))
+		if m.membership.IsMajority(c.answered) {
+			c.countRound(len(m.conf.Members))
+		}
 		flag := uint64(0)
 		if m.messagesWait() { // otherwise calls could keep each other going
 			flag = callRepeated
@@ -143,11 +144,8 @@ func (m *Machine) advanceRoll(now time.Duration, fx *Effects) {
 	}
 }
 
-// countRound counts the missing answers of the round that ends, if a majority of n members has answered.
+// countRound counts the missing answers of the round that ends, among n members.
 func (c *rollCall) countRound(n int) {
-	if 2*bits.OnesCount16(c.answered) <= n {
-		return
-	}
 	for i := range n {
 		if c.accusable&^c.answered&(1<<i) == 0 {
 			continue

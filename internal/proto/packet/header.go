@@ -127,7 +127,7 @@ type Condition uint16
 const (
 	// Starved says that the daemon's timers run late.
 	Starved Condition = 1 << iota
-	// StaysOut says that the daemon stalls again and again, and joins no ring until it is steady.
+	// StaysOut says that the daemon is unsound, and joins no ring until it is steady.
 	StaysOut
 	// CallsRoll says that the daemon takes part in roll calls.
 	CallsRoll
@@ -137,8 +137,10 @@ const (
 	TimedOut
 	// LacksVoters says that updates of the replicated data wait at the daemon, and voters are absent.
 	LacksVoters
-	// Failing says that the daemon's next failure would make it stay out.
+	// Failing says that the daemon is unsound, or that its next failure would make it so.
 	Failing
+	// Lossy says that most links of the daemon lose packets.
+	Lossy
 )
 
 // ClusterID turns a cluster's name into the number that packets carry.

@@ -39,7 +39,27 @@ type ProcInfo struct {
 	RingSeq uint64         // highest ring sequence number that ID knew of, attempted ones included
 	Ring    evs.RingID     // ring that ID has installed
 	Heard   Bits           // daemons that ID hears, as indices into Join.Procs
+	Lists   Lists          // only in an extended Join
 }
+
+// Lists stands for the listed daemons and the voters that a daemon knows. Its lowest bit says whether programs have used
+// the replicated data. Zero: unknown.
+type Lists uint32
+
+// NewLists returns the Lists for a hash of the names.
+func NewLists(hash uint32, isUsed bool) Lists {
+	l := Lists(hash)&^1 | 2
+	if isUsed {
+		l |= 1
+	}
+	return l
+}
+
+// Digest is equal for equal names.
+func (l Lists) Digest() uint32 { return uint32(l >> 1) }
+
+// IsUsed reports whether programs have used the replicated data.
+func (l Lists) IsUsed() bool { return l&1 != 0 }
 
 // JoinState is the state of a Join's sender.
 type JoinState uint8
@@ -66,10 +86,11 @@ const (
 //	    procs: rank 2 · state 1 · incarnation 8 · version 8 · ring seq 8 · ring 16 · name length 1, name
 //	           · address length 1 (0, 4, 16), address, port 2 · heard ⌈n/8⌉
 //	    facts: length 2, bytes
+//	    extension: poor ⌈n/8⌉ · lists 4 for each whole proc
 //
 // Flag 1 of the parameters: the ring is accelerated. Flag 2: the packet is brief (evs.FeatureBrief). Then all procs but
 // the first have only the low 6 bytes of their incarnation. So the packet of 128 daemons fits a BaseDatagram, if it has
-// no facts.
+// no facts. Flag 4: the packet has the extension (evs.FeatureRules4).
 //
 // The state of Procs[0] is that of the Join. Facts describe the sender's configuration. The shell compares them with
 // its own, and reports differences by name.
@@ -80,6 +101,7 @@ type Join struct {
 	ProbeInterval uint32 // milliseconds: how often the sender probes at least
 	Proposal      Bits
 	Listed        Bits // daemons in the sender's configuration, as indices into Procs; all if it accepts every daemon
+	Poor          Bits // daemons whose packets the sender loses, likewise; nil: the packet has no extension
 	Procs         []ProcInfo
 	Named         []evs.Incarnation // of a brief packet: the daemons after Procs[0] to which the bits refer; see NamedMask
 	Facts         []byte
@@ -92,6 +114,7 @@ type Join struct {
 const (
 	joinAccelerated = 1
 	joinBrief       = 2
+	joinExtended    = 4
 )
 
 // NamedMask has the bits of an incarnation that a brief packet carries.
@@ -116,6 +139,9 @@ func AppendJoin(b []byte, j *Join) []byte {
 	if len(j.Named) > 0 {
 		flags |= joinBrief
 	}
+	if j.Poor != nil {
+		flags |= joinExtended
+	}
 	b = append(b, byte(j.State), flags)
 	b = le.AppendUint16(b, uint16(j.Count()))
 	b = le.AppendUint32(b, j.TokenTimeout)
@@ -139,7 +165,15 @@ func AppendJoin(b []byte, j *Join) []byte {
 		b = le.AppendUint16(le.AppendUint32(b, uint32(inc)), uint16(inc>>32))
 	}
 	b = le.AppendUint16(b, uint16(len(j.Facts)))
-	return append(b, j.Facts...)
+	b = append(b, j.Facts...)
+	if j.Poor == nil {
+		return b
+	}
+	b = append(b, j.Poor...)
+	for i := range j.Procs {
+		b = le.AppendUint32(b, uint32(j.Procs[i].Lists))
+	}
+	return b
 }
 
 // ParseJoin reads the body of a Join or probe. Names are copied; Heard, Proposal, Listed and Facts alias body.
@@ -169,7 +203,7 @@ func ReadJoin(body []byte, j *Join) error {
 	state, flags := JoinState(r.u8()), r.u8()
 	n := int(r.u16())
 	timeout, probe := r.u32(), r.u32()
-	if r.bad || state == 0 || state >= stateEnd || flags > joinAccelerated|joinBrief || n == 0 || n > MaxProcs ||
+	if r.bad || state == 0 || state >= stateEnd || flags >= 2*joinExtended || n == 0 || n > MaxProcs ||
 		leastJoin(flags, n) > len(body) || flags&joinBrief != 0 && n == 1 {
 		return ErrBody
 	}
@@ -197,6 +231,7 @@ func ReadJoin(body []byte, j *Join) error {
 		}
 		p.Addr = r.addr()
 		p.Heard = r.bytes((n + 7) / 8)
+		p.Lists = 0
 		if r.bad || p.ID.Inc == 0 || p.ID.Name == "" || p.State == 0 || p.State >= stateEnd || i == 0 && p.State != state {
 			return ErrBody
 		}
@@ -209,6 +244,12 @@ func ReadJoin(body []byte, j *Join) error {
 		return ErrBody
 	}
 	j.Facts = r.bytes(k)
+	if flags&joinExtended != 0 {
+		j.Poor = r.bytes((n + 7) / 8)
+		for i := range j.Procs {
+			j.Procs[i].Lists = Lists(r.u32())
+		}
+	}
 	if r.bad || len(r.b) != 0 {
 		return ErrBody
 	}

@@ -66,6 +66,9 @@ func (m *Machine) isStale(mark *Mark) bool {
 	return hasCommittedLate || m.resisted != mark.resisted || min(m.use.due, m.committed) > mark.committed
 }
 
+// IsUsed reports whether the log may have an update of a user, as of the last HandleClock.
+func (m *Machine) IsUsed() bool { return m.use.through > 0 }
+
 // protection returns the facts for the present log.
 func (m *Machine) protection() Protection {
 	p := Protection{Resisted: m.resisted}

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package health says whether a daemon is unhealthy, and what it does then. It has one rule:
+//
+// Each daemon keeps a score of the trouble that it causes. With a high score it is unsound, and stays out of the ring
+// until the score has decayed. It stays out only while the sound daemons have a majority without it. If most daemons
+// are starved, all stay in and slow down.
+//
+// A daemon judges only itself, because only it sees all its stalls. The package knows no other daemon: package
+// membership sums them up in Others, and acts on the results.
+//
+//	input        when                                    effect
+//	Late         a timer has run late                    a stall; two within 8T starve the daemon, which slows down
+//	Waited       the others have waited for it in vain   the last stall, or loss on most links, weighs T
+//	Accused      a roll call accuses it                  weighs T if the last accusation was less than 1.5T ago
+//	Links        a packet has changed a Link             a failed link beside loss on most links reaches the limit
+//	Installed    a change of the ring has ended          takes a short stall back if a silent member explains the wait
+//	MaybeLeave   the score has reached the limit         it stays out if the others are sound
+//	Watch        at Deadline                             it returns if the score has decayed, or the others need it
+//	TokenWait, Overdue, SlowDown                         longer timers, if the ring is overloaded
+//	SpeedUp      the ring has been calm for 8T           shorter timers
+//
+// T is the token timeout. score.go has the score, load.go the timers under overload, and link.go the loss on one link.
+package health
+
+import (
+	"errors"
+	"fmt"
+	"time"
+)
+
+// never is a moment before all others.
+const never = time.Duration(-1 << 62)
+
+const (
+	// CalmTime is how many token timeouts without a sign of trouble count as calm.
+	CalmTime = 8
+	// Memory is for how many token timeouts an event counts.
+	Memory = 32
+)
+
+// Time is the present time, with the token timeouts that the rules follow.
+type Time struct {
+	Now     time.Duration
+	Timeout time.Duration // of the daemon's file
+	Token   time.Duration // the same, stretched for the number of daemons
+}
+
+// within reports whether a moment is less than so many token timeouts ago.
+func (t Time) within(timeouts, moment time.Duration) bool { return t.Now-moment < timeouts*t.Timeout }
+
+// Others sums up the other daemons.
+type Others struct {
+	Sound bool // the sound ones would form a ring with a majority, and none of them is starved
+	Need  bool // the sound ones have no such ring, or updates wait for this daemon's vote
+}
+
+// Monitor has the health of one daemon. Methods must not be called concurrently.
+type Monitor struct {
+	score
+	load
+}
+
+// New returns the monitor of a daemon that has caused no trouble.
+func New() Monitor {
+	return Monitor{
+		score: score{raisedAt: never, countedAt: never, accusedAt: never},
+		load:  load{lateAt: never, slowAt: never, starvedAt: never},
+	}
+}
+
+// CheckInvariants checks the conditions that must hold between inputs.
+func (m *Monitor) CheckInvariants() error {
+	switch {
+	case m.weight < 0 || m.weight > maxWeight:
+		return fmt.Errorf("health: the score is %d", m.weight)
+	case m.StaysOut() && m.weight < limit:
+		return fmt.Errorf("health: the daemon stays out with the score %d", m.weight)
+	case m.StaysOut() && m.raisedBefore != 0:
+		return errors.New("health: the daemon stays out, and could still take its last stall back")
+	case m.level > MaxLevel || m.level > m.announced+1:
+		return fmt.Errorf("health: the timers are doubled %d times, of which the others know %d", m.level, m.announced)
+	case m.wasIgnored && m.level == 0:
+		return errors.New("health: the majority ignores longer timers that the daemon does not have")
+	case m.starvedAt > m.lateAt || m.countedAt > m.lateAt:
+		return errors.New("health: a stall counts before it has happened")
+	}
+	return nil
+}

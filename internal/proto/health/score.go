@@ -1,0 +1,175 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import "time"
+
+// The score counts the pauses of the ring that the daemon has caused, in token timeouts. The others wait for a hung
+// daemon for one timeout, however long it hangs. A failed link slows the ring for several.
+
+const (
+	// limit is the score at which a daemon is unsound.
+	limit = 3
+	// maxWeight bounds the score. At the limit, it decays after CalmTime. Each further point doubles that time.
+	maxWeight = limit + 2
+	// watchParts divides the token timeout. A daemon that stays out sets a timer after each part, to notice stalls.
+	watchParts = 8
+)
+
+type score struct {
+	weight       int
+	raisedAt     time.Duration // of the last event, or of the return after it
+	raisedBefore time.Duration // raisedAt without the last event, while Installed may take that back; zero: it may not
+	countedAt    time.Duration // the end of the last stall that has counted
+	isLossy      bool          // most links of the daemon lose packets
+
+	accusedAt    time.Duration // of the last accusation, or of the return if that followed within CalmTime
+	isReturning  bool          // the daemon has been in no ring with a majority since that accusation
+	byAccusation bool          // the last event was an accusation
+
+	watchAt time.Duration // the next timer while the daemon stays out; zero: it does not stay out
+	soundAt time.Duration // when the others were last sound, while it stays out
+}
+
+// StaysOut reports whether the daemon joins no ring with others.
+func (m *Monitor) StaysOut() bool { return m.watchAt != 0 }
+
+// IsLossy reports whether most links of the daemon lose packets.
+func (m *Monitor) IsLossy() bool { return m.isLossy }
+
+// IsFailing reports whether the daemon is unsound, or one event away from that. The others do not count on it then:
+// all daemons may have paused together, or the whole network may lose packets.
+func (m *Monitor) IsFailing(t Time) bool { return m.isLossy || m.weightAt(t) >= limit-1 }
+
+// weightAt returns the score. It is gone after Memory without an event.
+func (m *Monitor) weightAt(t Time) int {
+	if t.Now-m.raisedAt > Memory*t.Timeout && !m.StaysOut() {
+		return 0
+	}
+	return m.weight
+}
+
+// raise sets the score after an event, and reports whether the daemon is unsound.
+func (m *Monitor) raise(t Time, weight int) bool {
+	m.weight = min(weight, maxWeight)
+	m.raisedAt = t.Now
+	m.raisedBefore = 0
+	m.byAccusation = false
+	return m.weight >= limit
+}
+
+// Waited takes a timeout in a ring or a change with other daemons. It counts if a stall of this daemon has just ended,
+// and each stall counts once. Waited reports whether the daemon is unsound.
+func (m *Monitor) Waited(t Time) bool {
+	isNew := m.lateAt != m.countedAt && t.Now-m.lateAt <= t.Token
+	if m.StaysOut() || !isNew {
+		return false
+	}
+	m.countedAt = m.lateAt
+	before := m.raisedAt
+	isUnsound := m.raise(t, m.weightAt(t)+1)
+	if m.absence < t.Token {
+		m.raisedBefore = before
+	}
+	return isUnsound
+}
+
+// Accused takes the first accusation of a roll call on a ring, and reports whether the daemon is unsound. One verdict
+// costs the ring far less than a timeout. So only an accusation soon after the last one counts.
+func (m *Monitor) Accused(t Time) bool {
+	if m.StaysOut() {
+		return false
+	}
+	isQuick := t.Now-m.accusedAt < t.Timeout*3/2
+	m.accusedAt = t.Now
+	m.isReturning = true
+	isCounted := t.Now-m.countedAt <= t.Timeout/watchParts
+	if !isQuick || isCounted {
+		return false
+	}
+	m.countedAt = m.lateAt
+	isUnsound := m.raise(t, m.weightAt(t)+1)
+	m.byAccusation = true
+	return isUnsound
+}
+
+// Links takes the number of the daemon's links, how many of them are poor in either direction, and whether one of these
+// has failed. It reports whether the daemon is unsound. One bad link is no fault of a host.
+func (m *Monitor) Links(t Time, links, poor int, hasFailed bool) bool {
+	m.isLossy = links > 1 && 2*poor > links
+	if m.StaysOut() || !m.isLossy || !hasFailed {
+		return false
+	}
+	return m.raise(t, max(m.weightAt(t), limit))
+}
+
+// Installed takes the end of a change. hasMajority says that the new ring has one, and lostSilent that it lacks a member
+// which was silent during the change.
+func (m *Monitor) Installed(t Time, hasMajority, lostSilent bool) {
+	if m.raisedBefore != 0 && hasMajority && lostSilent {
+		m.weight--
+		m.raisedAt = m.raisedBefore
+	}
+	m.raisedBefore = 0
+	if !m.isReturning || !hasMajority {
+		return
+	}
+	m.isReturning = false
+	if t.within(CalmTime, m.accusedAt) { // a starved daemon can need most of the gap to merge (LIVE-12)
+		m.accusedAt = t.Now
+	}
+}
+
+// MaybeLeave follows an input that has found the daemon unsound. It reports whether the daemon begins to stay out.
+func (m *Monitor) MaybeLeave(t Time, o Others) bool {
+	if o.Need || !o.Sound {
+		return false
+	}
+	m.raisedBefore = 0
+	m.soundAt = t.Now
+	m.watchAt = t.Now + t.Timeout/watchParts
+	return true
+}
+
+// Deadline is when Watch must be called; zero: never.
+func (m *Monitor) Deadline() time.Duration { return m.watchAt }
+
+// Return is the reason why a daemon no longer stays out.
+type Return uint8
+
+const (
+	// NoReturn: the daemon goes on staying out.
+	NoReturn Return = iota
+	// Steady: its score has decayed.
+	Steady
+	// Needed: the others cannot do without it. It forgets its score.
+	Needed
+)
+
+// Watch ends the time out of the ring when that is right. isAccusable says whether roll calls may still accuse the
+// daemon. Otherwise accusations are no reason to stay out.
+func (m *Monitor) Watch(t Time, o Others, isAccusable bool) Return {
+	hasStalled := t.Now-m.watchAt > t.Timeout
+	m.watchAt = t.Now + t.Timeout/watchParts
+	if hasStalled {
+		return NoReturn // the packets that have waited meanwhile come first
+	}
+	if o.Sound {
+		m.soundAt = t.Now
+	}
+	hasDecayed := !m.isLossy && !t.within(CalmTime<<(m.weight-limit), max(m.lateAt, m.raisedAt))
+	isSpared := m.byAccusation && !isAccusable
+	allStarve := t.Now-m.soundAt > 2*CalmTime*t.Timeout // a change alone can starve the others for CalmTime
+	why := Steady
+	switch {
+	case hasDecayed:
+	case o.Need || isSpared || allStarve:
+		why = Needed
+		m.weight = 0
+	default:
+		return NoReturn
+	}
+	m.watchAt = 0
+	m.raisedAt = t.Now
+	return why
+}

@@ -1,0 +1,149 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"slices"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/health"
+	"evensong/internal/proto/packet"
+)
+
+// Package health says when this daemon is unsound and stays out (LIVE-13). This file gives it the inputs, and acts on
+// its results. The row of a daemon that stays out says that it hears no daemon, which all releases respect.
+
+// healthTime returns the time for an input of package health.
+func (m *Machine) healthTime(now time.Duration) health.Time {
+	return health.Time{Now: now, Timeout: m.cfg.TokenTimeout, Token: m.timers.token}
+}
+
+// describeOthers sums up the other daemons for package health.
+func (m *Machine) describeOthers() health.Others {
+	able := m.others(func(r *row) bool { return r.condition&(packet.StaysOut|packet.Failing) == 0 })
+	lacking := m.others(func(r *row) bool { return r.condition&packet.LacksVoters != 0 })
+	isVoteNeeded := !lacking.empty() && slices.Contains(m.dataVoters, m.cfg.Me.Name)
+	return health.Others{
+		Sound: m.haveMajority(able.minus(m.others(m.isStarvedPeer))),
+		Need:  isVoteNeeded || !m.haveMajority(able),
+	}
+}
+
+// maybeStayOut follows an input that has found this daemon unsound. It reports whether the daemon begins to stay out.
+func (m *Machine) maybeStayOut(now time.Duration, fx *Effects) bool {
+	if !m.cfg.Features.Has(evs.FeatureRollCall) || !m.health.MaybeLeave(m.healthTime(now), m.describeOthers()) {
+		return false
+	}
+	fx.Notes = append(fx.Notes, Note{Kind: NoteStaysOut, Reason: whyOut(m.Condition(now))})
+	return true
+}
+
+// whyOut returns the reason why a daemon with a condition stays out.
+func whyOut(c packet.Condition) Reason {
+	if c&packet.Lossy != 0 {
+		return ReasonUnreachable
+	}
+	return ReasonFlapping
+}
+
+// maybeWithdraw is maybeStayOut. It also leaves the ring or the change for a ring of this daemon alone.
+func (m *Machine) maybeWithdraw(now time.Duration, fx *Effects) bool {
+	if !m.maybeStayOut(now, fx) {
+		return false
+	}
+	switch {
+	case !m.isWithOthers():
+	case m.state == StateGather:
+		m.beginGather(now, set{}, nil, fx)
+	default:
+		m.enterGather(now, whyOut(m.Condition(now)), m.cfg.Me, set{}, nil, fx)
+	}
+	return true
+}
+
+// isWithOthers reports whether other daemons may wait for this one.
+func (m *Machine) isWithOthers() bool {
+	changing := m.state == StateGather || m.state == StateCommit || m.state == StateRecover
+	inRing := m.state == StateOperational && m.confSet.len() > 1
+	return (changing || inRing) && !m.outside()
+}
+
+// blameStall counts the last stall, because the others have waited in vain.
+func (m *Machine) blameStall(now time.Duration, fx *Effects) {
+	if m.isWithOthers() && m.health.Waited(m.healthTime(now)) {
+		m.maybeWithdraw(now, fx)
+	}
+}
+
+// HandleAccused reports that a roll call on the present ring accuses this daemon.
+func (m *Machine) HandleAccused(now time.Duration, fx *Effects) {
+	if m.accusedIn == m.ring || !m.isWithOthers() {
+		return
+	}
+	m.accusedIn = m.ring
+	if m.health.Accused(m.healthTime(now)) {
+		m.maybeWithdraw(now, fx)
+	}
+}
+
+// tellInstalled tells package health of a new configuration, which lacks some members.
+func (m *Machine) tellInstalled(now time.Duration, gone set) {
+	wasSilent := func(s int) bool { return gone.has(s) && m.rows[s].spokeAt < m.gatheredAt }
+	m.health.Installed(m.healthTime(now), m.isMajority(m.confSet), slices.ContainsFunc(m.order, wasSilent))
+}
+
+// watchAt returns when maybeReturn must be called; zero: never.
+func (m *Machine) watchAt() time.Duration {
+	if m.state == StateLeaving || m.state == StateLeft {
+		return 0
+	}
+	return m.health.Deadline()
+}
+
+// maybeReturn ends the time out of the ring if this daemon is steady or needed.
+func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
+	if m.watchAt() == 0 || now < m.watchAt() {
+		return
+	}
+	why := m.health.Watch(m.healthTime(now), m.describeOthers(), m.Condition(now)&packet.Accusable != 0)
+	if why == health.NoReturn {
+		return
+	}
+	for _, s := range m.order { // the failures were this daemon's own
+		m.rows[s].forgive()
+	}
+	kind := NoteSteady
+	if why == health.Needed {
+		kind = NoteNeeded
+		m.forgetLoss()
+	}
+	fx.Notes = append(fx.Notes, Note{Kind: kind})
+	m.sendSoon(now, 0, fx)
+}
+
+// takeCondition takes the condition in a packet of r, and notes when r begins to stay out.
+func (r *row) takeCondition(c packet.Condition, fx *Effects) {
+	if c&^r.condition&packet.StaysOut != 0 {
+		fx.Notes = append(fx.Notes, Note{Kind: NotePeerStaysOut, Peer: r.id, Reason: whyOut(c)})
+	}
+	r.condition = c
+}
+
+// Flapping returns the names of the daemons that stay out because they stall again and again, this one included.
+func (m *Machine) Flapping(now time.Duration) (names []string) {
+	for _, s := range m.order {
+		r := m.rows[s]
+		c := r.condition
+		memory := max(m.windowOf(r), health.Memory*m.cfg.TokenTimeout) // it may be in a long stall
+		isAlive := r.usable() && !r.refused && now-r.spokeAt <= memory
+		if s == 0 {
+			c = m.Condition(now)
+			isAlive = true
+		}
+		if isAlive && c&packet.StaysOut != 0 && whyOut(c) == ReasonFlapping {
+			names = append(names, r.id.Name)
+		}
+	}
+	return names
+}
