@@ -180,3 +180,9 @@ func TestRandomCuts(t *testing.T) {
 		})
 	}
 }
+
+// Of five voters, one is cut off, and two rings of two stand. Then three of these daemons reach each other.
+func TestMinoritiesRegroup(t *testing.T) {
+	const pairs, three = 0b1111_011_11_0, 0b1111_001_01_0
+	judgeCuts(t, 1, []int{0, 1, 2, 3, 4}, cutsOf(5, pairs), cutsOf(5, three))
+}

@@ -41,30 +41,12 @@ func TestLossyDaemon(t *testing.T) {
 	}
 }
 
-// Vetoes that leave no ring with a majority end.
+// Each second probe is lost on all links, which would make a single link fail. A slow ring is better than none.
 func TestLossEverywhere(t *testing.T) {
-	c := newCluster(t, 1, 3)
-	c.quiet = true
-	c.startAll(100 * time.Millisecond)
-	c.within(2*time.Second, "start", func() bool { return c.together(c.all()...) })
-	// Each third Join or probe is lost, so a veto never ends by itself.
-	c.dropProbes(func(int, int) int { return 3 })
-	for _, d := range c.nodes {
-		for _, r := range d.m.rows[1:] {
-			r.loss.vetoed, r.loss.lasting = true, true
-		}
-	}
-	c.within(3*time.Second, "apart", func() bool { return c.together(0) && c.together(1) && c.together(2) })
-	c.within(10*time.Second, "LOSSY: together again", func() bool { return c.together(c.all()...) })
-	// Each second probe is lost, which would make a single link bad.
-	sent := map[[2]int]int{}
-	c.Drop = func(from, to int, s *packet.Send) bool {
-		if s.Kind != packet.KindProbe {
-			return false
-		}
-		sent[[2]int{from, to}]++
-		return sent[[2]int{from, to}]%2 == 0
-	}
+	c := listedRing(t, 1, 3)
+	c.dropProbes(func(int, int) int { return 2 })
+	c.Pass(20 * time.Second)
+	c.within(0, "LOSSY: together", func() bool { return c.together(c.all()...) })
 	since := c.Now
 	c.Pass(time.Minute)
 	if n := c.installsSince(0, since); n > 0 {
@@ -89,7 +71,7 @@ func TestLossEstimate(t *testing.T) {
 			r.noteVersion(v, 3)
 			r.directVersion = max(r.directVersion, v)
 		}
-		if bad := r.loss.bad == badScore; bad != x.bad {
+		if bad := r.loss.HasFailed(); bad != x.bad {
 			t.Errorf("%s: %+v", x.name, r.loss)
 		}
 	}
@@ -133,28 +115,13 @@ func TestLossBetweenTwo(t *testing.T) {
 	}
 }
 
-// A daemon that took its own loss for that of the network vetoes again when the others have a majority without it.
-func TestToleranceEnds(t *testing.T) {
-	c := newCluster(t, 1, 3)
-	c.tweak = func(_ int, cfg *Config) { cfg.Listed = []string{"d00", "d01", "d02"} }
-	c.quiet = true
-	c.startAll(100 * time.Millisecond)
-	c.within(2*time.Second, "start", func() bool { return c.together(c.all()...) })
-	sent := map[int]int{}
-	c.Drop = func(from, to int, s *packet.Send) bool {
-		if to != 0 || s.Kind != packet.KindJoin && s.Kind != packet.KindProbe {
-			return to == 0
-		}
-		sent[from]++
-		return sent[from]%3 != 0
-	}
-	c.Pass(10 * time.Second)
-	m := c.nodes[0].m
-	for _, r := range m.rows[1:] {
-		r.loss = loss{poor: maxPoor}
-	}
-	m.tolerant = true
-	c.within(10*time.Second, "LOSSY: vetoes again", func() bool { return m.rows[1].loss.vetoed && m.rows[2].loss.vetoed })
+// A daemon that stays in while all links lose packets leaves when only its own links do.
+func TestLossEndsAtTheOthers(t *testing.T) {
+	c := listedRing(t, 1, 3)
+	c.dropProbes(func(int, int) int { return 2 })
+	c.Pass(20 * time.Second)
+	c.dropProbes(func(_, to int) int { return []int{2, 0, 0}[to] })
+	c.within(10*time.Second, "LOSSY: the lossy daemon leaves", func() bool { return c.together(1, 2) })
 }
 
 // A member has crashed, and the network loses Commit tokens. The members that wait for a copy keep the earlier holders
@@ -232,52 +199,41 @@ func (c *cluster) dropProbes(nth func(from, to int) int) {
 	}
 }
 
-// Daemon 0 has vetoed the last daemon, which is in another ring. It loses every third packet of some peers. Those links
-// are poor, but never bad.
-func TestLossyReceiverDividesNoMajority(t *testing.T) {
+// Daemon 0 loses every second packet from some peers, or to them. It leaves only if the others can do without it.
+func TestLossyDaemonDividesNoMajority(t *testing.T) {
 	cases := []struct {
 		name            string
 		listed, running int
-		ring            int   // how many of the first daemons begin in one ring
-		poor            []int // the peers whose packets daemon 0 loses
-		apart           bool  // daemon 1 never hears the last daemon
+		lossy           []int
+		apart           bool // daemon 1 does not hear daemon 2
 		want            []int
 	}{
-		{"a bare majority", 3, 3, 2, []int{1, 2}, false, []int{1, 2}},
-		{"two minorities", 5, 4, 2, []int{1, 2, 3}, false, []int{1, 2, 3}},
-		{"one lossy link", 3, 3, 2, []int{2}, false, []int{0, 1}},
-		{"the rings cannot merge", 5, 5, 3, []int{1, 2, 3, 4}, true, []int{0, 1, 2}},
-		{"the others are too few", 5, 3, 2, []int{1, 2}, false, []int{0, 1}},
-		{"the partners are a majority", 5, 5, 4, []int{1, 2, 3, 4}, false, []int{0, 1, 2, 3}},
+		{"a bare majority", 3, 3, []int{1, 2}, false, []int{1, 2}},
+		{"one daemon is down", 5, 4, []int{1, 2, 3}, false, []int{1, 2, 3}},
+		{"most of its links", 5, 5, []int{1, 2, 3}, false, []int{1, 2, 3, 4}},
+		{"one lossy link", 3, 3, []int{2}, false, []int{0, 1}},
+		{"the majority needs that link", 5, 3, []int{2}, false, []int{0, 1, 2}},
+		{"the others are too few", 5, 3, []int{1, 2}, false, []int{0, 1, 2}},
+		{"the others have no ring", 3, 3, []int{1, 2}, true, []int{0, 1}},
 	}
-	for seed := range testseed.Of(t, 3, 30) {
+	for seed := range testseed.Of(t, 2, 30) {
 		for _, x := range cases {
 			c := listedRing(t, seed, x.listed)
 			for i := x.running; i < x.listed; i++ {
 				c.kill(i)
 			}
-			last := x.running - 1
-			c.Cut = func(from, to int) bool { return (from < x.ring) != (to < x.ring) }
-			c.Pass(5 * time.Second)
-			c.Cut = func(from, to int) bool { return from == last && to == 1 }
+			c.Cut = func(from, to int) bool { return x.apart && from == 2 && to == 1 }
 			c.Pass(5 * time.Second)
 			c.dropProbes(func(from, to int) int {
-				if to == 0 && slices.Contains(x.poor, from) {
-					return 3
+				if seed%2 == 0 {
+					from, to = to, from
+				}
+				if to == 0 && slices.Contains(x.lossy, from) {
+					return 2
 				}
 				return 0
 			})
-			c.Pass(10 * time.Second)
-			c.within(0, x.name+": divided", func() bool { return c.together(c.all()[:x.ring]...) })
-
-			link := &c.nodes[0].m.lookup(c.nodes[last].m.cfg.Me.Inc).loss
-			link.vetoed = true
-			link.lasting = true
-			c.Pass(time.Second)
-			if !x.apart {
-				c.Cut = nil
-			}
-			c.Pass(1500 * time.Millisecond)
+			c.Pass(20 * time.Second)
 			c.within(0, "LOSSY: "+x.name, func() bool { return c.together(x.want...) })
 			since := c.Now
 			c.Pass(10 * time.Second)
@@ -287,4 +243,23 @@ func TestLossyReceiverDividesNoMajority(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Updates wait for the vote of a lossy daemon, because another voter's disk is full. The daemon returns at once.
+func TestLossyVoterIsNeeded(t *testing.T) {
+	c := listedRing(t, 1, 3)
+	for _, d := range c.nodes {
+		d.m.SetDataVoters([]string{"d00", "d01", "d02"}, true)
+	}
+	c.dropProbes(func(from, to int) int {
+		if from == 0 || to == 0 {
+			return 2
+		}
+		return 0
+	})
+	c.within(30*time.Second, "LOSSY: out", func() bool { return c.together(1, 2) && c.nodes[0].m.health.StaysOut() })
+	c.Pass(5 * time.Second)
+	c.nodes[1].m.SetLacksVoters(true)
+	c.nodes[2].m.SetLacksVoters(true)
+	c.within(2*time.Second, "LOSSY: needed", func() bool { return c.together(c.all()...) })
 }

@@ -120,8 +120,10 @@ func (m *Machine) SetDataVoters(names []string, isUsed bool) {
 	m.describeLists(isUsed)
 }
 
-// SetLacksVoters says whether updates of the replicated data wait while voters are absent.
+// SetLacksVoters says whether updates of the replicated data wait while voters are absent. That counts in a
+// ring with a majority.
 func (m *Machine) SetLacksVoters(lacks bool) {
+	lacks = lacks && m.isMajority(m.confSet)
 	if lacks && !m.lacksVoters {
 		m.forgetLoss()
 	}

@@ -106,7 +106,7 @@ func TestOverdueTokenWithOwnStretchedTimers(t *testing.T) {
 		}
 		d.input(func(now time.Duration, _ *Effects) {
 			d.m.HandleOverdue(now)
-			if d.m.overload.changedAt != now {
+			if d.m.health.CalmAt(0, 0) != now {
 				t.Errorf("OVERLOAD: with timers that are %v late, the overdue token is no sign of overload", delay)
 			}
 		})
@@ -163,7 +163,9 @@ func TestIgnoredAttemptsAreBounded(t *testing.T) {
 	}{{1, 1, 0, 1}, {1, 2, 0, 2}, {12, 1, 0, 2}, {1, 1, 5 * time.Millisecond, 2}} {
 		d := startedCluster(t, 24, nil).nodes[0]
 		m := d.m
-		m.overload.delay = row.delay
+		for range 20 {
+			m.health.Late(m.healthTime(d.local()), row.delay, 0)
+		}
 		for _, r := range m.rows[1 : 1+row.silent] {
 			r.state = packet.StateGather
 			r.rowAt = d.local() - m.timers.gather
@@ -269,7 +271,7 @@ func TestStarvedDaemonEndsVeto(t *testing.T) {
 	c := startedCluster(t, 5, nil)
 	c.Drop = func(from, to int, _ *packet.Send) bool { return from == 4 && to == 0 && c.Rand.IntN(2) == 0 }
 	d := c.nodes[0]
-	c.within(time.Minute, "veto", func() bool { return d.m.lookup(c.nodes[4].id.Inc).loss.lasting && !c.together(c.all()...) })
+	c.within(time.Minute, "veto", func() bool { return d.m.lookup(c.nodes[4].id.Inc).loss.HasFailed() && !c.together(c.all()...) })
 	c.Drop = nil
 	for range 20 {
 		d.runLate(70 * time.Millisecond)

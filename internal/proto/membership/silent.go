@@ -91,7 +91,7 @@ func (m *Machine) Condition(now time.Duration) (c packet.Condition) {
 	if m.health.IsLossy() {
 		c |= packet.Lossy
 	}
-	if m.lacksVoters && m.isMajority(m.confSet) {
+	if m.lacksVoters {
 		c |= packet.LacksVoters
 	}
 	if m.isLarge() || !m.AllowsRollCall() {

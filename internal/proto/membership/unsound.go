@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/health"
 	"evensong/internal/proto/packet"
 )
@@ -32,7 +31,7 @@ func (m *Machine) describeOthers() health.Others {
 
 // maybeStayOut follows an input that has found this daemon unsound. It reports whether the daemon begins to stay out.
 func (m *Machine) maybeStayOut(now time.Duration, fx *Effects) bool {
-	if !m.cfg.Features.Has(evs.FeatureRollCall) || !m.health.MaybeLeave(m.healthTime(now), m.describeOthers()) {
+	if !m.health.MaybeLeave(m.healthTime(now), m.describeOthers()) {
 		return false
 	}
 	fx.Notes = append(fx.Notes, Note{Kind: NoteStaysOut, Reason: whyOut(m.Condition(now))})

@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"fmt"
+	"math/bits"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+	"evensong/internal/testing/testseed"
+)
+
+// matrixOf returns a machine that knows some daemons with equal lists, and the set of all. Each is in a ring of its own.
+func matrixOf(daemons int, voters []int, isUsed bool, hears func(i, k int) bool) (m *Machine, all set) {
+	m = &Machine{scratch: scratch{nameScratch: map[string]bool{}}}
+	for i := range daemons {
+		r := &row{id: evs.ProcID{Name: fmt.Sprint("d", i)}, ring: evs.RingID{Seq: uint64(i)}, lists: packet.NewLists(8, isUsed)}
+		for k := range daemons {
+			if i == k || hears(i, k) {
+				r.heard.add(k)
+			}
+		}
+		m.rows = append(m.rows, r)
+		m.order = append(m.order, i)
+		m.cfg.Listed = append(m.cfg.Listed, r.id.Name)
+		all.add(i)
+	}
+	for _, i := range voters {
+		m.dataVoters = append(m.dataVoters, m.rows[i].id.Name)
+	}
+	return m, all
+}
+
+func firstClique(m *Machine, cand set) set { return slices.Collect(m.cliques(cand))[0] }
+
+// The first ring is the best one of all sets of daemons: by rank, then a standing one, then by the order of the file.
+func TestPreferredRing(t *testing.T) {
+	for seed := range testseed.Of(t, 500, 20_000) {
+		rnd := rand.New(rand.NewPCG(seed, 1))
+		daemons := 2 + rnd.IntN(8)
+		voters := rnd.Perm(daemons)[:1+rnd.IntN(min(daemons, 7))]
+		isUsed, gaps := rnd.IntN(2) == 0, 3+rnd.IntN(10)
+		m, all := matrixOf(daemons, voters, isUsed, func(_, _ int) bool { return rnd.IntN(gaps) > 0 })
+		standing := set{rnd.Uint64N(1 << daemons)}
+		var voterBits uint64
+		for i, r := range m.rows {
+			if standing.has(i) {
+				r.ring.Seq = 100
+			}
+			if slices.Contains(voters, i) {
+				voterBits |= 1 << i
+			}
+		}
+		worth := func(c set) int {
+			ofVoters, ofListed := 2*bits.OnesCount64(c[0]&voterBits) > len(voters), 2*c.len() > daemons
+			switch {
+			case !m.isClique(c):
+				return -1
+			case ofVoters && ofListed:
+				return 3
+			case ofVoters && isUsed:
+				return 2
+			case ofListed:
+				return 1
+			}
+			return 0
+		}
+		var want set
+		for members := range uint64(1) << daemons {
+			c := set{members}
+			isEarlier := bits.Reverse64(members) > bits.Reverse64(want[0])
+			if worth(c) > worth(want) || (worth(c) == worth(want) && isEarlier) {
+				want = c
+			}
+		}
+		rings := []set{standing}
+		for i := range daemons {
+			if !standing.has(i) {
+				rings = append(rings, set{1 << i})
+			}
+		}
+		for _, ring := range rings {
+			if worth(want) > 0 && worth(ring) == worth(want) {
+				want = m.extend(ring, all)
+			}
+		}
+		got := firstClique(m, all)
+		if got != want {
+			t.Fatalf("LIVE-15: the first ring is %b, want %b", got[0], want[0])
+		}
+	}
+}
+
+// Among many daemons with many cuts, the search still finds the majority of the voters.
+func TestSearchIsExactForVoters(t *testing.T) {
+	for seed := range testseed.Of(t, 20, 1000) {
+		rnd := rand.New(rand.NewPCG(seed, 2))
+		voters := []int{57, 58, 59, 60, 61, 62, 63}
+		var majority set
+		for _, i := range rnd.Perm(len(voters))[:4] {
+			majority.add(voters[i])
+		}
+		m, all := matrixOf(64, voters, true, func(i, k int) bool {
+			return (majority.has(i) && majority.has(k)) || rnd.IntN(10) > 0
+		})
+		if !m.quorumOf(m.dataVoters).isIn(firstClique(m, all)) {
+			t.Errorf("seed %d: LIVE-15: the first ring has no majority of the voters", seed)
+		}
+	}
+}
+
+// The first daemon reaches only the second one. Beside other lists or a release, the order of the file decides.
+func TestPreferenceNeedsEqualLists(t *testing.T) {
+	for lists, want := range map[packet.Lists]set{
+		packet.NewLists(8, false): {0b1110}, packet.NewLists(16, true): {0b0011}, 0: {0b0011},
+	} {
+		m, all := matrixOf(4, []int{0, 1, 2, 3}, true, func(i, k int) bool { return min(i, k) > 0 || i+k == 1 })
+		m.rows[3].lists = lists
+		got := firstClique(m, all)
+		if got != want {
+			t.Errorf("LIVE-15: with the lists %d, the first ring is %b", lists, got[0])
+		}
+	}
+}
