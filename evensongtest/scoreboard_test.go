@@ -167,8 +167,6 @@ func play(t *testing.T, r row, seed uint64) (got score) {
 		x.mu.Lock()
 		defer x.mu.Unlock()
 		got.outcome = result
-		if debugFail {
-			t.Fail()
 		got.views = -1
 		if views != nil {
 			got.views = int(views.Load())

@@ -4,7 +4,6 @@ package membership
 
 import (
 	"slices"
-	"time"
 )
 
 // A quorum is more than half of one list of names. This file has all majorities that the membership knows:
@@ -101,16 +100,12 @@ func (m *Machine) others(match func(*row) bool) (found set) {
 	}
 	for _, s := range m.order {
 		r := m.rows[s]
-		if s != 0 && m.takesPart(newest, r) && match(r) {
+		takesPart := s != 0 && r.usable() && !r.refused && !r.kept && newest-r.rowAt <= m.windowOf(r)
+		if takesPart && match(r) {
 			found.add(s)
 		}
 	}
 	return found
-}
-
-// takesPart reports whether r runs and belongs to the cluster, by its own packets or those of others.
-func (m *Machine) takesPart(now time.Duration, r *row) bool {
-	return r.usable() && !r.refused && !r.kept && now-r.rowAt <= m.windowOf(r)
 }
 
 // SetDataVoters names the voters of the replicated data, and says whether programs have used the data. The machine

@@ -151,6 +151,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 			// gets no back-off: it returns only if the situation changes.
 			if r.admittedAt != never && now-r.admittedAt > health.Memory*m.cfg.TokenTimeout {
 				r.backoffStep = 0
+				r.admittedAt = never // merges that fail from here on count
 			}
 			switch {
 			case r.backoffStep == 0:

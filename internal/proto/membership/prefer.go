@@ -172,9 +172,10 @@ func (m *Machine) maybeRegroup(now time.Duration, trigger *row, fx *Effects) boo
 	if m.rows[0].heard.subsetOf(m.confSet) || !m.membersSpoke() {
 		return false
 	}
-	var living set
+	var living set // by the rows alone: a daemon that this one keeps out can be a member of the better ring
 	for _, s := range m.order {
-		if s == 0 || (m.takesPart(now, m.rows[s]) && !m.rows[s].barred) {
+		r := m.rows[s]
+		if s == 0 || (r.usable() && now-r.rowAt <= m.windowOf(r)) {
 			living.add(s)
 		}
 	}

@@ -332,6 +332,9 @@ func (m *Machine) hears(now time.Duration, r *row) bool {
 	if now-r.heardAt <= min(m.timers.gather, m.timers.window) { // the usual case: below both windows
 		return true
 	}
+	if r.version >= r.directVersion+longProbes && !m.Starved(now) { // others report packets that have not come here
+		return false
+	}
 	window := m.windowOf(r)
 	// This is longer than a row counts as news among candidates. A dead daemon must cease to be a candidate before the
 	// first of us ceases to hear it. Otherwise the cliques that it seems to be in would tear us apart.

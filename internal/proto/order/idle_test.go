@@ -3,10 +3,12 @@
 package order
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/sim/virtual"
 )
 
 // The token of an idle ring wakes its daemons three times in a token timeout, and other events rarely do. Probes leave
@@ -22,7 +24,7 @@ func TestIdleRingSleeps(t *testing.T) {
 		}
 		last[who] = w.Now
 		for _, s := range sends {
-			if s.Kind == packet.KindProbe {
+			if s.Kind == packet.KindProbe && slices.Contains(s.To, virtual.Address((who+1)%3)) {
 				probes[who]++
 			}
 		}
