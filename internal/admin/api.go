@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"evensong/internal/proto/evs"
 )
 
 // Bounds of the API.
@@ -100,6 +102,10 @@ type Status struct {
 	Missing  []Member  `json:"missing"` // in the file or, without a file, a voter, but not a member
 	// Flapping are the daemons that stay out because they stall again and again, this one included.
 	Flapping []string `json:"flapping,omitempty"`
+	// Lossy are the daemons that stay out because most of their links lose packets, this one included.
+	Lossy []string `json:"lossy,omitempty"`
+	// CutLinks carry no packets, although the daemons at both ends run.
+	CutLinks []evs.Link `json:"cut_links,omitempty"`
 	// FastExclusion are the members that a roll call may exclude now, if they hang.
 	FastExclusion []string `json:"fast_exclusion,omitempty"`
 	Others        []Member `json:"others"`  // neither in the file nor a member; usually kept out
@@ -162,6 +168,18 @@ type Member struct {
 	Admin   string   `json:"admin,omitempty"` // address of its admin API, if known
 	// Overloaded is true for a missing daemon that is heard, and whose timers overload has stretched.
 	Overloaded bool `json:"overloaded,omitempty"`
+	// Running is true for a missing daemon that is heard, directly or through other daemons.
+	Running bool `json:"running,omitempty"`
+}
+
+// IsRunningApart reports whether a daemon is missing, although it runs.
+func (s *Status) IsRunningApart(name string) bool {
+	for _, m := range s.Missing {
+		if m.Name == name {
+			return m.Running
+		}
+	}
+	return false
 }
 
 // Members is the membership, with the missing daemons.

@@ -7,6 +7,8 @@ package history
 import (
 	"slices"
 	"time"
+
+	"evensong/internal/proto/evs"
 )
 
 // Kind is the kind of an event.
@@ -22,6 +24,8 @@ const (
 	Overload   Kind = "overload"    // the daemon gets too little processor time. Over: it gets enough again
 	Silence    Kind = "silence"     // Daemons did not answer the roll call of Ring for Seconds
 	Flapping   Kind = "flapping"    // Daemons, or this one, stall and stay out. Over: this one returns
+	Lossy      Kind = "lossy"       // Daemons, or this one, lose packets on most links and stay out
+	Cut        Kind = "cut"         // Links carry no packets, and Daemons run outside the ring. Over: no cut is known
 	PacketSize Kind = "packet-size" // long packets do not reach Daemons, or reach them again
 	Network    Kind = "network"     // the operating system refuses or loses datagrams, or has stopped doing so
 	Damage     Kind = "damage"      // files of the replicated data are damaged. Reason. Over: they are repaired
@@ -45,6 +49,8 @@ type Event struct {
 	Gone    []string `json:"gone,omitempty"`
 	Causes  []Cause  `json:"causes,omitempty"`
 	Daemons []string `json:"daemons,omitempty"` // the other daemons concerned
+	// Links carry no packets, although the daemons at both ends run.
+	Links []evs.Link `json:"links,omitempty"`
 	// Token is when the daemon last had the token of the previous ring. A process that was paused finds the token
 	// waiting.
 	Token time.Time `json:"token,omitzero"`

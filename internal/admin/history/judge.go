@@ -145,13 +145,16 @@ func (j *inquiry) gone(peer, reason string) Finding {
 		return Finding{Kind: CauseOperator, Daemons: []string{peer}, Certain: true, Text: "no daemon's file lists " + peer, Evidence: j.commands(j.me, "reload")}
 	}
 	causes := []func(string) *Finding{
-		j.terminated, j.paused, j.crashed, j.pausedHere, j.starved, j.refused, j.tooLong, j.stuck, j.silentBriefly,
-		j.separated,
+		j.terminated, j.paused, j.crashed, j.lossy, j.pausedHere, j.starved, j.refused, j.tooLong, j.stuck,
+		j.cut, j.silentBriefly, j.separated,
 	}
 	for _, cause := range causes {
 		if f := cause(peer); f != nil {
 			return *f
 		}
+	}
+	if j.of[peer] == nil && reason == membership.ReasonUnreachable.String() {
+		return Finding{Kind: CauseLink, Daemons: []string{peer}, Text: peer + " was running, but did not reach all daemons"}
 	}
 	f := Finding{Kind: CauseUnknown, Daemons: []string{peer}, Text: "unknown: no daemon has recorded why " + peer + " left"}
 	if j.of[peer] == nil {

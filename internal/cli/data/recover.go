@@ -32,6 +32,9 @@ func Recover(ctx context.Context, r monitor.Reach, o RecoverOptions, w io.Writer
 			if err != nil {
 				return err
 			}
+			if err := checkApart(&s); err != nil {
+				return err
+			}
 			return preview(w, &s.Data, &o.Recovery)
 		}
 		done, err := c.RecoverData(ctx, o.Recovery)
@@ -40,6 +43,15 @@ func Recover(ctx context.Context, r monitor.Reach, o RecoverOptions, w io.Writer
 		}
 		return err
 	})
+}
+
+// checkApart fails if updates wait while missing voters run. A recovery would split the data.
+func checkApart(s *admin.Status) error {
+	isApart := func(v admin.DataVoter) bool { return s.IsRunningApart(v.Name) }
+	if s.Data.Commits || !slices.ContainsFunc(s.Data.Voters, isApart) {
+		return nil
+	}
+	return fmt.Errorf("do not recover while missing voters run: %s", s.Data.Reason)
 }
 
 // preview shows the losses of a recovery.

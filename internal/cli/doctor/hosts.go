@@ -59,6 +59,7 @@ func JudgeHosts(daemons []Daemon, now time.Time, format Format) (out []Finding) 
 			find("add it to the file of all hosts, and run there: evensong monitor reload. If it does not belong to this cluster, stop it",
 				"the file does not list daemon %s, which wants to join", m.Name)
 		}
+		judgeLinks(s, find)
 		judgeTimers(s, find)
 		judgeBuffer(&s.Host, find)
 		for _, f := range slices.Concat(judgeData(s), judgeVoters(s), judgeDoors(s), judgeUsers(s)) {
@@ -161,6 +162,17 @@ func judgeFiles(daemons []Daemon, format Format) (out []Finding) {
 		maps.DeleteFunc(pairs, func(p pair, _ string) bool { return p.seen == odd || p.by == odd })
 	}
 	return out
+}
+
+// judgeLinks reports the links that the daemons themselves have found cut or lossy.
+func judgeLinks(s *admin.Status, find func(next, format string, args ...any)) {
+	if len(s.CutLinks) > 0 {
+		find("repair these links, or open their firewalls for the daemons' UDP ports", "%s", evs.CutText(s.CutLinks))
+	}
+	if len(s.Lossy) > 0 {
+		find("check the network of their hosts", "daemons stay out, because most of their links lose packets: %s",
+			evs.Some(s.Lossy, " "))
+	}
 }
 
 // moreProcessor is the advice about overload.

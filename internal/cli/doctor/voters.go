@@ -21,9 +21,11 @@ func judgeVoters(s *admin.Status) []Finding {
 	if !s.Data.Commits {
 		return nil
 	}
-	var gone, spare []string
+	var gone, apart, spare []string
 	for _, v := range voters {
-		if !slices.ContainsFunc(s.Members, func(m admin.Member) bool { return m.Name == v.Name }) {
+		if s.IsRunningApart(v.Name) {
+			apart = append(apart, v.Name)
+		} else if !slices.ContainsFunc(s.Members, func(m admin.Member) bool { return m.Name == v.Name }) {
 			gone = append(gone, v.Name)
 		}
 	}
@@ -32,12 +34,19 @@ func judgeVoters(s *admin.Status) []Finding {
 			spare = append(spare, m.Name)
 		}
 	}
+	var out []Finding
+	connected := len(voters) - len(gone) - len(apart)
+	if len(apart) > 0 {
+		text := fmt.Sprintf("voters that run, but are not connected: %s. Connected voters: %d of %d",
+			strings.Join(apart, ", "), connected, len(voters))
+		out = append(out, Finding{Text: text, Next: "repair the cause, and they return by themselves: evensong explain"})
+	}
 	if len(gone) > 0 {
 		text := fmt.Sprintf("voters that are gone: %s. Connected voters: %d of %d",
-			strings.Join(gone, ", "), len(voters)-len(gone), len(voters))
+			strings.Join(gone, ", "), connected, len(voters))
 		next := "start each of them that can return; " + oneByOne + "Replace the others: " +
 			voterCommands("remove", gone) + "; " + addVoters(spare, len(gone))
-		return []Finding{{Text: text, Next: next}}
+		return append(out, Finding{Text: text, Next: next})
 	}
 	if len(voters) == 1 && len(s.Members)+len(s.Missing) > 1 {
 		text := voters[0].Name + " is the only voter among several daemons, so updates wait when it stops"
@@ -45,13 +54,13 @@ func judgeVoters(s *admin.Status) []Finding {
 		if len(s.Missing) > 0 {
 			next = oneByOne + "Use three voters: "
 		}
-		return []Finding{{Text: text, Next: next + addVoters(spare, 2)}}
+		out = append(out, Finding{Text: text, Next: next + addVoters(spare, 2)})
 	}
 	if len(voters) == 2 {
 		text := voters[0].Name + " and " + voters[1].Name + " are the only voters, so updates wait when either stops"
-		return []Finding{{Text: text, Next: "use three voters: " + addVoters(spare, 1)}}
+		out = append(out, Finding{Text: text, Next: "use three voters: " + addVoters(spare, 1)})
 	}
-	return nil
+	return out
 }
 
 // addVoters says how to get n more voters. spare are the connected daemons without a vote.

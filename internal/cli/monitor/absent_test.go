@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/proto/evs"
 )
 
 // A status names missing and excluded daemons, different configuration files and foreign addresses, with advice. The
@@ -125,5 +126,20 @@ func TestFailedNamesAll(t *testing.T) {
 	}
 	if err := failed(rs); err == nil || !strings.HasSuffix(err.Error(), names) {
 		t.Errorf("got %v", err)
+	}
+}
+
+// A status does not advise to start a daemon that runs.
+func TestStatusNamesCutLinks(t *testing.T) {
+	s := &admin.Status{Name: "a", Missing: []admin.Member{{Name: "b", Running: true}, {Name: "c", Running: true}},
+		Lossy: []string{"c"}, CutLinks: []evs.Link{{From: "a", To: "b"}}}
+	var b strings.Builder
+	if err := writeStatus(&b, 1000, &Report{Status: s}); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"packets do not pass from a to b", "b c; running, but", "c. A daemon that loses packets"} {
+		if !strings.Contains(b.String(), want) || strings.Contains(b.String(), "start them") {
+			t.Errorf("want %q, and no start, in\n%s", want, b.String())
+		}
 	}
 }

@@ -139,6 +139,9 @@ func warnings(s *admin.Status, now time.Time, list lister) (parts []string) {
 	if len(s.Flapping) > 0 {
 		parts = append(parts, "flapping "+list.join(s.Flapping))
 	}
+	if len(s.Lossy) > 0 {
+		parts = append(parts, "lossy "+list.join(s.Lossy))
+	}
 	if s.Data.Disk != "" {
 		parts = append(parts, s.Data.Disk)
 	}
@@ -315,6 +318,13 @@ func writeMemberTroubles(row rowFunc, s *admin.Status, list lister) {
 		row("flapping", "%s. A daemon that stalls again and again stays out until it is steady. "+
 			"Check whether its host swaps, or limits its processor time", list.join(s.Flapping))
 	}
+	if len(s.Lossy) > 0 {
+		row("lossy", "%s. A daemon that loses packets on most of its links stays out until they work. "+
+			"Check the network of its host", list.join(s.Lossy))
+	}
+	if len(s.CutLinks) > 0 {
+		row("cut", "%s", evs.CutText(s.CutLinks))
+	}
 	for i, line := range olderRelease(s.Features) {
 		row([]string{"older release", ""}[min(i, 1)], "%s", line)
 	}
@@ -343,15 +353,17 @@ func writeMemberTroubles(row rowFunc, s *admin.Status, list lister) {
 	}
 }
 
-// writeMissing prints the missing daemons. Under overload they probably run, so it does not advise to start them.
+// writeMissing prints the missing daemons. It does not advise to start those that probably run.
 func writeMissing(row rowFunc, s *admin.Status, missing []admin.Member, list lister) {
-	var flapping, heard, silent []string
+	var flapping, heard, running, silent []string
 	for _, m := range missing {
 		switch {
 		case slices.Contains(s.Flapping, m.Name):
 			flapping = append(flapping, m.Name)
 		case m.Overloaded:
 			heard = append(heard, m.Name)
+		case m.Running:
+			running = append(running, m.Name)
 		default:
 			silent = append(silent, m.Name)
 		}
@@ -362,14 +374,18 @@ func writeMissing(row rowFunc, s *admin.Status, missing []admin.Member, list lis
 	if len(heard) > 0 {
 		row("missing", "%s; heard lately, but probably with too little processor time", list.join(heard))
 	}
+	if len(running) > 0 {
+		row("missing", "%s; running, but not connected. Test the network: evensong doctor", list.join(running))
+	}
 	switch {
 	case len(silent) == 0:
-	case slices.Contains(s.Flapping, s.Name):
+	case slices.Contains(s.Flapping, s.Name), slices.Contains(s.Lossy, s.Name):
 		row("missing", "%s; they go on without this daemon", list.join(silent))
 	case s.Host.Starved:
 		row("missing", "%s; the overload can be the cause", list.join(silent))
 	default:
 		row("missing", "%s; start them, or read their logs. See: evensong help troubleshooting", list.join(silent))
+		row("", "this daemon cannot tell whether they are stopped or cut off")
 	}
 }
 

@@ -39,6 +39,7 @@ const (
 	TopicRingEnded                   // ring, token, pass: this daemon left the ring after another one, or for a merge
 	TopicSilent                      // ring, peer, silence: a daemon did not answer the roll call
 	TopicFlapping                    // peer: a daemon stays out; without peer: this one does
+	TopicLossy                       // as TopicFlapping, because most links of the daemon lose packets
 	TopicReturns                     // this daemon returns after staying out
 )
 

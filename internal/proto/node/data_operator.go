@@ -5,6 +5,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -63,6 +64,11 @@ func (m *Machine) whyNoUpgrade(rules uint64) string {
 		return fmt.Sprintf("a connected daemon runs an older release; upgrade %s first", strings.Join(older, ", "))
 	}
 	absent := m.replica.Absent()
+	for _, name := range absent {
+		if slices.Contains(m.reach.Running, name) {
+			return fmt.Sprintf("voter %s is not connected, and may run an older release; %s", name, replica.CheckNetwork)
+		}
+	}
 	if len(absent) > 0 {
 		return fmt.Sprintf("start %s first: an absent voter may run an older release", strings.Join(absent, ", "))
 	}

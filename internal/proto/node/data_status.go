@@ -49,7 +49,11 @@ func (m *Machine) DataStatus() dataserver.Status {
 		return dataserver.Status{Text: "this daemon has no list of voters, so it keeps no data; start all daemons " +
 			"with the same configuration file, or with --data-voters"}
 	}
-	return dataserver.Status{Text: cmp.Or(m.overloadText(), m.replica.WhyWaiting(), dataserver.Synchronizing)}
+	why := m.replica.WhyWaiting()
+	if why != "" {
+		why = cmp.Or(m.apartText(), why)
+	}
+	return dataserver.Status{Text: cmp.Or(m.overloadText(), why, dataserver.Synchronizing)}
 }
 
 // overloadInterval is the time between two checks for overload.
@@ -59,36 +63,42 @@ const overloadInterval = 100 * time.Millisecond
 type overload struct {
 	at       time.Duration // time of the next check
 	starved  bool          // this daemon gets too little processor time
-	staysOut bool          // it stalls again and again
+	staysOut bool          // it is unsound
+	lossy    bool          // most of its links lose packets
 	others   []string      // daemons that are heard, and have slowed down
 }
 
 // watchOverload checks for overload, so that programs get a new status when it begins or ends.
 func (m *Machine) watchOverload(now time.Duration) {
 	o := &m.data.overload
+	if now >= o.at || (m.conf != nil && m.conf.ID.New != m.reach.ring) {
+		m.watchReach(now)
+	}
 	if now < o.at {
 		return
 	}
 	m.watchVoters(now)
 	starved, others := m.order.Membership().Starved(now), m.order.Membership().Overloaded(now)
-	staysOut := m.order.Membership().Condition(now)&packet.StaysOut != 0
-	differs := starved != o.starved || staysOut != o.staysOut || !slices.Equal(others, o.others)
+	condition := m.order.Membership().Condition(now)
+	staysOut := condition&packet.StaysOut != 0
+	lossy := condition&packet.Lossy != 0
+	differs := starved != o.starved || staysOut != o.staysOut || lossy != o.lossy || !slices.Equal(others, o.others)
 	if !m.data.status.Commits && differs {
 		m.data.changed = true
 	}
-	*o = overload{now + overloadInterval, starved, staysOut, others}
+	*o = overload{now + overloadInterval, starved, staysOut, lossy, others}
 }
 
 // overloadText says that overload keeps the voters apart. They probably run, so an operator must neither start them nor
 // recover the data. It is empty without overload, or if no voter is missing.
 func (m *Machine) overloadText() string {
 	const advice = "too little processor time; give the daemons more. Updates resume when the voters are connected"
-	o, absent := &m.data.overload, m.replica.Absent()
-	if undecided, _ := m.replica.Undecided(); len(absent) == 0 && undecided && m.replica.Few() {
-		absent = m.replica.Unconnected()
-	}
+	o, absent := &m.data.overload, m.neededDaemons()
 	slow := slices.DeleteFunc(slices.Clone(absent), func(name string) bool { return !slices.Contains(o.others, name) })
 	switch {
+	case o.staysOut && o.lossy:
+		return "this daemon loses packets on most of its links, and stays out until they work; use another daemon, " +
+			"and check the network of this host"
 	case o.staysOut:
 		return "this daemon stalls again and again, and stays out until it is steady; use another daemon"
 	case len(absent) > 0 && o.starved:

@@ -41,7 +41,7 @@ func TestDataWaitsUnderOverload(t *testing.T) {
 			c.Hosts[i] = c.nodes[i]
 		}
 		c.Pass(20 * time.Second)
-		if got := last(); !strings.Contains(got, "start b, c") {
+		if got := last(); !strings.Contains(got, "Use another daemon (b, c)") {
 			t.Errorf("%s, after the overload: %q", name, got)
 		}
 	}

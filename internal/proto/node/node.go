@@ -259,6 +259,7 @@ type Machine struct {
 
 	data       dataFeed
 	voterWatch voterWatch
+	reach      reachWatch
 
 	// With Config.Trace: entries before traced of tracedEpoch are written down, and the state at tracedState.
 	traced       data.Position

@@ -41,10 +41,12 @@ type Status struct {
 	Stalled     int // clients whose input waits for the token
 	Waiting     int // bytes of clients that wait for the token
 	Peers       []membership.Peer
-	Slowdown    int            // factor by which overload has stretched this daemon's timers
-	Starved     bool           // its timers have lately run late again and again
-	Overloaded  []string       // other daemons that are heard, and have stretched their timers
-	Flapping    []string       // daemons that stay out because they stall again and again, this one included
+	Slowdown    int      // factor by which overload has stretched this daemon's timers
+	Starved     bool     // its timers have lately run late again and again
+	Overloaded  []string // other daemons that are heard, and have stretched their timers
+	Flapping    []string // daemons that stay out because they stall again and again, this one included
+	Lossy       []string // daemons that stay out because most of their links lose packets, this one included
+	Reach       Reach
 	Excludable  []string       // members that a roll call may exclude
 	Timeout     time.Duration  // token timeout in force
 	FixedTimers bool           // the file sets timers, so they do not stretch
@@ -73,6 +75,8 @@ func (m *Machine) Status(now time.Duration) Status {
 	s.Slowdown, s.Starved = m.order.Membership().Slowdown(), m.order.Membership().Starved(now)
 	s.Overloaded, s.Timeout = m.order.Membership().Overloaded(now), m.order.Membership().TokenTimeout()
 	s.Flapping = m.order.Membership().Flapping(now)
+	s.Lossy = m.order.Membership().Lossy(now)
+	s.Reach = m.reach.Reach
 	s.Excludable = m.order.Membership().Excludable(now)
 	s.FixedTimers = m.cfg.Membership.FixedTimers
 	s.Stats.Closed = make(map[session.Reason]uint64, len(m.stats.Closed))

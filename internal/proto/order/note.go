@@ -95,11 +95,11 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		add("ring", n.Ring.String())
 		add("silence", n.Silence.Round(time.Millisecond))
 	case membership.NoteStaysOut:
-		out.Topic = evs.TopicFlapping
+		out.Topic = topicOut(n.Reason)
 		out.Text = "this daemon " + whyOut(n.Reason)
 		out.Level = evs.Warn
 	case membership.NotePeerStaysOut:
-		out.Topic = evs.TopicFlapping
+		out.Topic = topicOut(n.Reason)
 		out.Text = "a daemon " + whyOut(n.Reason)
 		out.Level = evs.Warn
 		peer()
@@ -146,6 +146,11 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		}
 		out.Text, out.Level = "configured daemons are missing; start them, or read their logs. See: evensong help troubleshooting", evs.Warn
 		add("missing", strings.Join(n.Missing, " "))
+		isOther := func(name string) bool { return !slices.Contains(n.Missing, name) }
+		if running := slices.DeleteFunc(m.membership.Running(now), isOther); len(running) > 0 {
+			out.Text = "configured daemons are missing, and at least one of them runs. For the cause, see: evensong status"
+			add("running", strings.Join(running, " "))
+		}
 	case membership.NoteNumberRefused:
 		out.Text, out.Level = "excluding a daemon whose ring number is near the end of the range. Stop it, remove the file \"ring\" from its state directory, and start it again", evs.Error
 		peer()
@@ -195,6 +200,14 @@ func causesText(causes []membership.Cause) string {
 		}
 	}
 	return strings.Join(parts, "; ")
+}
+
+// topicOut returns the topic of a note that a daemon stays out.
+func topicOut(why membership.Reason) evs.Topic {
+	if why == membership.ReasonFlapping {
+		return evs.TopicFlapping
+	}
+	return evs.TopicLossy
 }
 
 // whyOut says why a daemon stays out of the membership, and what to do.

@@ -19,7 +19,7 @@ func (m *Machine) WhyWaiting() string {
 	lone := m.Lone()
 	switch {
 	case undecided && m.lacksChosenData():
-		return "an operator has chosen the data of a daemon that is not connected; start it, or " + checkNetwork +
+		return "an operator has chosen the data of a daemon that is not connected; start it, or " + orCutOff +
 			". Only if its data is permanently lost, choose again: evensong data recover"
 	case len(lone) > 0:
 		return loneText(lone, m.Unconnected())
@@ -27,26 +27,37 @@ func (m *Machine) WhyWaiting() string {
 		return rivalry
 	case distrust != "":
 		return distrust
+	case !undecided && m.IsMajority(m.members):
+		return ""
 	case len(absent) > 0:
 		return absentText(absent)
 	case lost:
 		return "most voters have lost the data. Choose the copy to continue with: evensong data recover"
 	case undecided && m.Few():
 		return "the cluster has not created its data yet, because most daemons in the file are not connected and may " +
-			"have older data; start them, or " + checkNetwork + ". Only if none of them has data: evensong data recover --empty"
+			"have older data; start them, or " + orCutOff + ". Only if none of them has data: evensong data recover --empty"
 	case undecided:
 		return "the daemons have different lists of voters; start all with the same configuration file, or the same --data-voters"
 	}
 	return ""
 }
 
-// checkNetwork is the advice that comes before a recovery: a daemon that seems lost is more often cut off.
-const checkNetwork = "check the network and its firewalls with evensong doctor"
+// CheckNetwork is the advice that comes before a recovery: a daemon that seems lost is more often cut off.
+const CheckNetwork = "check the network and its firewalls with evensong doctor"
+
+// orCutOff follows the advice to start daemons that are silent.
+const orCutOff = CheckNetwork + ". This daemon cannot tell a stopped daemon from one that is cut off"
 
 // absentText says what to do about voters that are not connected.
 func absentText(absent []string) string {
-	return "too few of the voters that have the data are connected; start " + strings.Join(absent, ", ") + ", or " +
-		checkNetwork + ". Only if their data is permanently lost, choose a copy: evensong data recover"
+	return "too few of the voters that have the data are connected, and this daemon cannot tell whether the others are " +
+		"stopped or cut off; start " + strings.Join(absent, ", ") + ", or " + CheckNetwork +
+		". Only if their data is permanently lost, choose a copy: evensong data recover"
+}
+
+// IsMajority reports whether the daemons with these names are a majority of the voters.
+func (m *Machine) IsMajority(names []string) bool {
+	return m.voters().majority(func(v Voter) bool { return slices.Contains(names, v.Name) })
 }
 
 // rivalryText says what to do if the members have data of several families. It is empty if they have one.
@@ -101,7 +112,7 @@ func loneText(lone, absent []string) string {
 	switch {
 	case len(absent) > 0:
 		return "the data of " + names + " has begun with other voters. Start " + strings.Join(absent, ", ") +
-			", which may have data, too, or " + checkNetwork + ". To go on without them: evensong data recover"
+			", which may have data, too, or " + orCutOff + ". To go on without them: evensong data recover"
 	case len(lone) == 1:
 		return names + " has data from the time when it ran alone. To carry it into this cluster, run: " +
 			"evensong data recover --from " + names + " --yes"
@@ -141,7 +152,7 @@ func (m *Machine) distrustText() string {
 	text := strings.Join(causes, ", and ") + "; "
 	if absent := m.Absent(); len(absent) > 0 {
 		names := strings.Join(absent, ", ")
-		return text + "start " + names + ", which may have more updates, or " + checkNetwork + ". To go on without " + names +
+		return text + "start " + names + ", which may have more updates, or " + orCutOff + ". To go on without " + names +
 			": evensong data recover"
 	}
 	return text + "too few voters have a whole copy. Choose the copy to continue with: evensong data recover"

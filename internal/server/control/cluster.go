@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"evensong/internal/admin"
+	"evensong/internal/admin/history"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
+	"evensong/internal/proto/replica"
 	"evensong/internal/server/host"
 )
 
@@ -200,8 +202,18 @@ func (o others) gone(ctx context.Context, name string) error {
 		return flapping(e, name)
 	case slices.Contains(st.Flapping, st.Me.Name):
 		return flapping(e, st.Me.Name)
+	case slices.Contains(st.Lossy, name):
+		return lossy(e, name)
+	case slices.Contains(st.Lossy, st.Me.Name):
+		return lossy(e, st.Me.Name)
+	case slices.Contains(st.Reach.Running, name) && len(st.Reach.Cuts) > 0:
+		e.Text += ", although it runs: " + evs.CutText(st.Reach.Cuts)
+		e.Next = replica.CheckNetwork
+		return e
 	case st.Starved || slices.Contains(st.Overloaded, name):
 		e.Next = "the daemons get too little processor time; give them more"
+	case slices.Contains(st.Reach.Running, name):
+		e.Next = "it runs; " + replica.CheckNetwork
 	}
 	for _, change := range slices.Backward(st.Changes) {
 		for _, cause := range change.Causes {
@@ -211,6 +223,13 @@ func (o others) gone(ctx context.Context, name string) error {
 			}
 		}
 	}
+	return e
+}
+
+// lossy is as flapping, for a daemon whose links lose packets.
+func lossy(e *admin.Error, who string) *admin.Error {
+	e.Text += ": " + who + " " + history.LossyText
+	e.Next = "check the network of the host of " + who
 	return e
 }
 

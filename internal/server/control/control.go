@@ -84,6 +84,8 @@ func (c *Control) Status(ctx context.Context) (admin.Status, error) {
 		out.Clients.RefusedRequests["etcd"] = out.Clients.Etcd.Refused
 	}
 	out.Flapping = st.Flapping
+	out.Lossy = st.Lossy
+	out.CutLinks = st.Reach.Cuts
 	out.FastExclusion = st.Excludable
 	out.Host.Starved, out.Host.Slowdown = st.Starved, st.Slowdown
 	out.Host.TokenTimeout, out.Host.FixedTimers = admin.Duration(st.Timeout), st.FixedTimers
@@ -254,6 +256,7 @@ func (c *Control) absent(st *state, out *admin.Status) {
 		if d.Name != "" && !here(d.Name) {
 			m := c.member(st, d.Name)
 			m.Overloaded = slices.Contains(st.Overloaded, d.Name)
+			m.Running = slices.Contains(st.Reach.Running, d.Name)
 			out.Missing = append(out.Missing, m)
 		}
 	}

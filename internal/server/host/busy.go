@@ -18,6 +18,7 @@ type workMeter struct {
 	sampledAt time.Duration
 	used      time.Duration // the process's processor time at sampledAt
 	cores     float64       // its average load between the last two samples
+	wasOff    bool          // the configuration has allowed no roll calls since the last sample
 }
 
 // isBusy records a turn of the loop, and reports whether the process's own work has delayed it. It calls processCPU at
@@ -31,12 +32,17 @@ func (w *workMeter) isBusy(now time.Duration, processCPU func() time.Duration) b
 	}
 	before := w.used
 	isFirst := w.sampledAt == 0
+	wasOff := w.wasOff
+	w.wasOff = false
 	w.used = processCPU()
 	w.sampledAt = now
 	used := w.used - before
 	beforeGap := time.Duration(w.cores * float64(span-gap)) // an estimate; many cores can use much in that time
 	if !isFirst {
 		w.cores = float64(used) / float64(span)
+	}
+	if wasOff {
+		return true // the meter has not seen the recent work, so the daemon counts as busy
 	}
 	return !isFirst && gap >= busyGap && used-beforeGap >= gap/2
 }
@@ -46,7 +52,7 @@ func (w *workMeter) isBusy(now time.Duration, processCPU func() time.Duration) b
 func (c *core) noteWork() {
 	m, isNode := c.m.(*node.Machine)
 	if c.stopped || !isNode || !m.AllowsRollCall() {
-		c.work = workMeter{} // after a reload, this time must not count as one long pause
+		c.work = workMeter{wasOff: true} // after a reload, this time must not count as one long pause
 		return
 	}
 	if c.work.isBusy(c.now, ProcessCPU) {

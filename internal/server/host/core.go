@@ -209,7 +209,7 @@ func (c *core) performOne() {
 	}
 }
 
-// followPace gives the watchdog the token timeout in force, and records overload.
+// followPace gives the watchdog the token timeout in force, and records overload and cut links.
 func (c *core) followPace() {
 	m, ok := c.m.(*node.Machine)
 	if !ok {
@@ -220,6 +220,7 @@ func (c *core) followPace() {
 		c.stall.Store(limit)
 	}
 	c.history.overload(starved)
+	c.history.cuts(m.Reach())
 }
 
 func (c *core) note(level slog.Level, text string, attrs ...slog.Attr) {

@@ -40,6 +40,8 @@ type recorder struct {
 	held     bool      // and whether the daemon had held it
 	starved  bool      // of the last event about overload
 
+	reach node.Reach // of the last event about cut links
+
 	crowd   int // recent events of groups and clients; falls by one in each crowdPause
 	crowdAt time.Duration
 	omitted int
@@ -224,6 +226,12 @@ func (h *recorder) note(now time.Duration, n *evs.Note) {
 			e.Daemons = []string{peer}
 			e.Text = "daemon " + peer + " stalls again and again, and stays out until it is steady"
 		}
+	case evs.TopicLossy:
+		e.Kind = history.Lossy
+		if peer := nameOf(text("peer")); peer != "" {
+			e.Daemons = []string{peer}
+			e.Text = "daemon " + peer + " " + history.LossyText
+		}
 	case evs.TopicExpired:
 		e.Kind, e.Over = history.Operator, true
 	default:
@@ -313,6 +321,20 @@ func (h *recorder) overload(starved bool) {
 		e.Text = "the daemon gets enough processor time again"
 	}
 	h.add(e)
+}
+
+// cuts records that other links are cut, or that the same cuts keep other daemons away.
+func (h *recorder) cuts(r *node.Reach) {
+	isSame := slices.Equal(r.Cuts, h.reach.Cuts) && (len(r.Cuts) == 0 || slices.Equal(r.Running, h.reach.Running))
+	if isSame {
+		return
+	}
+	h.reach = *r
+	if len(r.Cuts) == 0 {
+		h.add(&history.Event{Kind: history.Cut, Over: true, Text: "the daemon knows of no cut link any more"})
+		return
+	}
+	h.add(&history.Event{Kind: history.Cut, Daemons: r.Running, Links: r.Cuts, Text: evs.CutText(r.Cuts)})
 }
 
 // damage records that the files of the replicated data are damaged.

@@ -50,6 +50,8 @@ var kinds = []struct{ prefix, event string }{
 	{"a daemon did not answer the roll call", Membership},
 	{"a daemon stalls again and again", Membership},
 	{"this daemon stalls again and again", Membership},
+	{"a daemon loses packets on most", Membership},
+	{"this daemon loses packets on most", Membership},
 	{"this daemon is steady again", Membership},
 	{"this daemon returns to the membership", Membership},
 	{"two daemons use the same name", Membership},

@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"slices"
+	"time"
+)
+
+// LossyText follows the name of a daemon that stays out because of its links.
+const LossyText = "loses packets on most of its links, and stays out until they work"
+
+// cutDelay is how long after a change a daemon may record the cut that has caused it.
+const cutDelay = 10 * time.Second
+
+// cut finds the cut links that keep a running daemon away. Of several events, it takes the one with most links.
+func (j *inquiry) cut(peer string) *Finding {
+	until := j.change.Time.Add(cutDelay)
+	if back := j.returned(peer); back.Before(until) {
+		until = back
+	}
+	var found *Record
+	for _, e := range j.find(j.me, j.change.Time, until, func(e *Event) bool { return e.Kind == Cut }) {
+		if slices.Contains(e.Daemons, peer) && (found == nil || len(e.Links) >= len(found.Links)) {
+			found = &e
+		}
+	}
+	if found == nil {
+		return nil
+	}
+	return &Finding{Kind: CauseLink, Daemons: found.Daemons, Evidence: []Record{*found},
+		Text: found.Text + "; the daemons were running"}
+}
+
+// lossy finds out whether a daemon that has left, or this one, stays out because of its links.
+func (j *inquiry) lossy(peer string) *Finding {
+	isLossy := func(e *Event) bool { return e.Kind == Lossy }
+	for _, e := range j.find(j.me, j.change.Time.Add(-near), j.change.Time.Add(near), isLossy) {
+		who := j.me
+		if len(e.Daemons) > 0 {
+			who = e.Daemons[0]
+		}
+		if who == peer || who == j.me {
+			return &Finding{Kind: CauseLink, Daemons: []string{who}, Evidence: []Record{e}, Text: who + " " + LossyText}
+		}
+	}
+	return nil
+}

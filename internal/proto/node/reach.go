@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/replica"
+)
+
+// Reach is what a daemon knows about the daemons outside its ring. Its lists must not be changed.
+type Reach struct {
+	Running  []string   // outside the ring, and heard directly or through other daemons
+	Cuts     []evs.Link // between running daemons
+	Majority []string   // the members of another ring that has a majority of the voters
+}
+
+// Equal reports whether r and o say the same.
+func (r *Reach) Equal(o *Reach) bool {
+	return slices.Equal(r.Running, o.Running) && slices.Equal(r.Cuts, o.Cuts) && slices.Equal(r.Majority, o.Majority)
+}
+
+// reachWatch smooths the rows of the membership, which are incomplete for a moment after each change of any ring.
+type reachWatch struct {
+	Reach
+	ring       evs.RingID    // of the last check
+	cuts       []evs.Link    // at the last check
+	cutsAt     time.Duration // since when they are the same
+	majorityAt time.Duration // when the rows last showed a majority
+}
+
+// Reach returns the result of the last check.
+func (m *Machine) Reach() *Reach { return &m.reach.Reach }
+
+// watchReach reads the rows, so that programs get a new status when a link fails or returns.
+func (m *Machine) watchReach(now time.Duration) {
+	w, rows := &m.reach, m.order.Membership()
+	if m.conf == nil {
+		return
+	}
+	isNewRing := w.ring != m.conf.ID.New
+	if !isNewRing && rows.State() != membership.StateOperational {
+		return
+	}
+	before := w.Reach
+	w.ring = m.conf.ID.New
+	w.Running = rows.Running(now)
+	w.noteCuts(now, rows.Cuts(now), rows.CutTime())
+
+	rings := rows.OtherRings(now)
+	hasEnded := func(name string) bool { return !slices.Contains(w.Running, name) }
+	if i := slices.IndexFunc(rings, m.replica.IsMajority); i >= 0 {
+		w.Majority = rings[i]
+		w.majorityAt = now
+	} else if now-w.majorityAt > rows.CutTime()/2 || slices.ContainsFunc(w.Majority, hasEnded) {
+		w.Majority = nil
+	}
+	if !m.data.status.Commits && !before.Equal(&w.Reach) {
+		m.data.changed = true
+	}
+}
+
+// noteCuts takes the links that seem cut. A new one counts when the list has lasted. One that works ends at once.
+func (w *reachWatch) noteCuts(now time.Duration, cuts []evs.Link, wait time.Duration) {
+	if !slices.Equal(cuts, w.cuts) {
+		w.cuts = cuts
+		w.cutsAt = now
+		w.Cuts = slices.DeleteFunc(slices.Clone(w.Cuts), func(l evs.Link) bool { return !slices.Contains(cuts, l) })
+	}
+	if now-w.cutsAt >= wait {
+		w.Cuts = cuts
+	}
+}
+
+// apartText says why updates wait although missing voters run. An operator must neither start them nor recover the
+// data. It is empty if this daemon hears of none of them.
+func (m *Machine) apartText() string {
+	r := &m.reach
+	var running, silent []string
+	for _, name := range m.neededDaemons() {
+		if slices.Contains(r.Running, name) {
+			running = append(running, name)
+		} else {
+			silent = append(silent, name)
+		}
+	}
+	if len(running) == 0 {
+		return ""
+	}
+	cause := ""
+	if len(r.Cuts) > 0 {
+		cause = ": " + evs.CutText(r.Cuts)
+	}
+	if len(r.Majority) > 0 {
+		return "a majority of the voters works without this daemon" + cause + ". Use another daemon (" +
+			evs.Some(r.Majority, ", ") + "), or " + replica.CheckNetwork
+	}
+	text := "too few of the voters are connected, although this daemon hears of " + evs.Some(running, ", ") + cause +
+		"; " + replica.CheckNetwork
+	if len(silent) > 0 {
+		text += ". This daemon hears nothing of " + strings.Join(silent, ", ") + ", and cannot tell whether they are " +
+			"stopped or cut off; start those that are stopped"
+	}
+	return text
+}
+
+// neededDaemons returns the voters that are not connected. While the first data waits for more daemons, these are the
+// voters of the file.
+func (m *Machine) neededDaemons() []string {
+	absent := m.replica.Absent()
+	if undecided, _ := m.replica.Undecided(); len(absent) == 0 && undecided && m.replica.Few() {
+		return m.replica.Unconnected()
+	}
+	return absent
+}
