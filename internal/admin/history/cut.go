@@ -19,8 +19,12 @@ func (j *inquiry) cut(peer string) *Finding {
 	if back := j.returned(peer); back.Before(until) {
 		until = back
 	}
-	var found *Record
-	for _, e := range j.find(j.me, j.change.Time, until, func(e *Event) bool { return e.Kind == Cut }) {
+	isCut := func(e *Event) bool { return e.Kind == Cut }
+	found := j.troubleUntil(j.me, j.change.Time, isCut)
+	if found != nil && !slices.Contains(found.Daemons, peer) {
+		found = nil
+	}
+	for _, e := range j.find(j.me, j.change.Time, until, isCut) {
 		if slices.Contains(e.Daemons, peer) && (found == nil || len(e.Links) >= len(found.Links)) {
 			found = &e
 		}
@@ -30,6 +34,14 @@ func (j *inquiry) cut(peer string) *Finding {
 	}
 	return &Finding{Kind: CauseLink, Daemons: found.Daemons, Evidence: []Record{*found},
 		Text: found.Text + "; the daemons were running"}
+}
+
+// failedMerge finds out why a merge with a running daemon has left the members as they were.
+func (j *inquiry) failedMerge(peer string) Finding {
+	if f := j.cut(peer); f != nil {
+		return *f
+	}
+	return Finding{Kind: CauseLink, Daemons: []string{peer}, Text: peer + " was running, but the merge with it failed"}
 }
 
 // lossy finds out whether a daemon that has left, or this one, stays out because of its links.

@@ -24,3 +24,18 @@ func TestRunningDaemonThatDoesNotAnswer(t *testing.T) {
 		}
 	}
 }
+
+// The last change of a daemon beside a cut is often a merge that fails.
+func TestFailedMergeNamesCut(t *testing.T) {
+	b := []string{"b"}
+	merge := Event{Kind: Membership, Ring: "4.a", Members: []string{"a"}, Causes: []Cause{{membership.ReasonMerge.String(), b}}}
+	hs := histories([]told{
+		without("a", 5000, "3.a", membership.ReasonUnreachable, "b", "c"),
+		{"a", 5020, merge},
+		{"a", 6700, Event{Kind: Cut, Daemons: b, Text: "packets do not pass from a to c"}},
+	}, "b", "c")
+	got := Causes(hs, "a", &hs[0].Events[3])
+	if len(got) != 1 || !strings.Contains(got[0].Text, "from a to c") || strings.Contains(got[0].Advice, "start") {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -457,6 +457,9 @@ func (j *inquiry) again(c Cause) Finding {
 	}) {
 		return *o
 	}
+	if c.Reason == membership.ReasonMerge.String() && len(c.Daemons) > 0 {
+		return j.failedMerge(c.Daemons[0])
+	}
 	if from, to := j.gap(); from != "" {
 		f.Kind, f.Daemons = CauseToken, []string{from, to}
 		f.Text = fmt.Sprintf("the token was lost between %s and %s; both daemons were running", from, to)

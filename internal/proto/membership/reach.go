@@ -19,7 +19,8 @@ const maxCuts = 256
 func (m *Machine) runningOutside(now time.Duration) (found set) {
 	for _, s := range m.order {
 		r := m.rows[s]
-		if s == 0 || m.confSet.has(s) || !r.usable() || r.kept || now-r.rowAt > m.windowOf(r) {
+		isFresh := r.usable() && now-r.rowAt <= m.windowOf(r)
+		if s == 0 || m.confSet.has(s) || r.kept || !isFresh {
 			continue
 		}
 		// The row of a crashed daemon stays fresh for a while.

@@ -64,7 +64,7 @@ type overload struct {
 	at       time.Duration // time of the next check
 	starved  bool          // this daemon gets too little processor time
 	staysOut bool          // it is unsound
-	lossy    bool          // most of its links lose packets
+	lossy    bool          // it stays out because most of its links have lost packets
 	others   []string      // daemons that are heard, and have slowed down
 }
 
@@ -81,7 +81,7 @@ func (m *Machine) watchOverload(now time.Duration) {
 	starved, others := m.order.Membership().Starved(now), m.order.Membership().Overloaded(now)
 	condition := m.order.Membership().Condition(now)
 	staysOut := condition&packet.StaysOut != 0
-	lossy := condition&packet.Lossy != 0
+	lossy := staysOut && (o.lossy || condition&packet.Lossy != 0) // it stays out for a while after the loss
 	differs := starved != o.starved || staysOut != o.staysOut || lossy != o.lossy || !slices.Equal(others, o.others)
 	if !m.data.status.Commits && differs {
 		m.data.changed = true
