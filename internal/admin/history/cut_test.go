@@ -28,7 +28,8 @@ func TestRunningDaemonThatDoesNotAnswer(t *testing.T) {
 // The last change of a daemon beside a cut is often a merge that fails.
 func TestFailedMergeNamesCut(t *testing.T) {
 	b := []string{"b"}
-	merge := Event{Kind: Membership, Ring: "4.a", Members: []string{"a"}, Causes: []Cause{{membership.ReasonMerge.String(), b}}}
+	merge := Event{Kind: Membership, Ring: "4.a", Members: []string{"a"},
+		Causes: []Cause{{membership.ReasonMerge.String(), b}}}
 	hs := histories([]told{
 		without("a", 5000, "3.a", membership.ReasonUnreachable, "b", "c"),
 		{"a", 5020, merge},

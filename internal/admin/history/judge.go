@@ -154,7 +154,8 @@ func (j *inquiry) gone(peer, reason string) Finding {
 		}
 	}
 	if j.of[peer] == nil && reason == membership.ReasonUnreachable.String() {
-		return Finding{Kind: CauseLink, Daemons: []string{peer}, Text: peer + " was running, but did not reach all daemons"}
+		return Finding{Kind: CauseLink, Daemons: []string{peer},
+			Text: peer + " was running, but did not reach all daemons"}
 	}
 	f := Finding{Kind: CauseUnknown, Daemons: []string{peer}, Text: "unknown: no daemon has recorded why " + peer + " left"}
 	if j.of[peer] == nil {

@@ -59,7 +59,8 @@ func TestJudgeURLs(t *testing.T) {
 
 // A voter that runs needs neither a start nor a replacement.
 func TestVoterThatRunsApart(t *testing.T) {
-	s := &admin.Status{Members: []admin.Member{{Name: "a"}, {Name: "b"}}, Missing: []admin.Member{{Name: "c", Running: true}}}
+	s := &admin.Status{Members: []admin.Member{{Name: "a"}, {Name: "b"}},
+		Missing: []admin.Member{{Name: "c", Running: true}}}
 	s.Data = admin.DataState{Commits: true, Voters: []admin.DataVoter{{Name: "a"}, {Name: "b"}, {Name: "c"}}}
 	got := judgeVoters(s)
 	if len(got) != 1 || got[0].Text != "voters that run, but are not connected: c. Connected voters: 2 of 3" {

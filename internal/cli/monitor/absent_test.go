@@ -137,7 +137,7 @@ func TestStatusNamesCutLinks(t *testing.T) {
 	if err := writeStatus(&b, 1000, &Report{Status: s}); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"packets do not pass from a to b", "b c; running, but", "c. A daemon that loses packets"} {
+	for _, want := range []string{"not pass from a to b", "b c; running, but", "c. A daemon that loses packets"} {
 		if !strings.Contains(b.String(), want) || strings.Contains(b.String(), "start them") {
 			t.Errorf("want %q, and no start, in\n%s", want, b.String())
 		}

@@ -36,12 +36,15 @@ func TestStatusNamesCutLinks(t *testing.T) {
 		want                         []string
 	}{
 		{"outside a majority", "a b c d e", "e", "ac ca ad da", []string{
-			"a majority of the voters works without this daemon: packets do not pass between a and c, nor between a and d.",
+			"a majority of the voters works without this daemon: packets do not pass " +
+				"between a and c, nor between a and d.",
 			"Use another daemon (b, c, d)"}},
-		{"one direction", "a b c", "", "ab ac", []string{"pass from a to b, nor from a to c. Use another daemon (b, c)"}},
+		{"one direction", "a b c", "", "ab ac", []string{
+			"pass from a to b, nor from a to c. Use another daemon (b, c)"}},
 		{"no majority", "a b c d", "", "ac ca bd db", []string{
 			"too few of the voters are connected, although", "between a and c, nor between b and d; check"}},
-		{"a mix", "a b c", "c", "ab", []string{"hears of b: packets do not pass from a to b;", "nothing of c, and cannot tell"}},
+		{"a mix", "a b c", "c", "ab", []string{
+			"hears of b: packets do not pass from a to b;", "nothing of c, and cannot tell"}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			c := dataCluster(t, strings.Fields(row.daemons)...)

@@ -148,7 +148,7 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		add("missing", strings.Join(n.Missing, " "))
 		isOther := func(name string) bool { return !slices.Contains(n.Missing, name) }
 		if running := slices.DeleteFunc(m.membership.Running(now), isOther); len(running) > 0 {
-			out.Text = "configured daemons are missing, and at least one of them runs. For the cause, see: evensong status"
+			out.Text = "configured daemons are missing, and at least one of them runs. See: evensong status"
 			add("running", strings.Join(running, " "))
 		}
 	case membership.NoteNumberRefused:

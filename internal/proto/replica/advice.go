@@ -35,7 +35,8 @@ func (m *Machine) WhyWaiting() string {
 		return "most voters have lost the data. Choose the copy to continue with: evensong data recover"
 	case undecided && m.Few():
 		return "the cluster has not created its data yet, because most daemons in the file are not connected and may " +
-			"have older data; start them, or " + orCutOff + ". Only if none of them has data: evensong data recover --empty"
+			"have older data; start them, or " + orCutOff +
+			". Only if none of them has data: evensong data recover --empty"
 	case undecided:
 		return "the daemons have different lists of voters; start all with the same configuration file, or the same --data-voters"
 	}
@@ -50,8 +51,8 @@ const orCutOff = CheckNetwork + ". This daemon cannot tell a stopped daemon from
 
 // absentText says what to do about voters that are not connected.
 func absentText(absent []string) string {
-	return "too few of the voters that have the data are connected, and this daemon cannot tell whether the others are " +
-		"stopped or cut off; start " + strings.Join(absent, ", ") + ", or " + CheckNetwork +
+	return "too few of the voters that have the data are connected, and this daemon cannot tell whether the " +
+		"others are stopped or cut off; start " + strings.Join(absent, ", ") + ", or " + CheckNetwork +
 		". Only if their data is permanently lost, choose a copy: evensong data recover"
 }
 
@@ -152,8 +153,8 @@ func (m *Machine) distrustText() string {
 	text := strings.Join(causes, ", and ") + "; "
 	if absent := m.Absent(); len(absent) > 0 {
 		names := strings.Join(absent, ", ")
-		return text + "start " + names + ", which may have more updates, or " + orCutOff + ". To go on without " + names +
-			": evensong data recover"
+		return text + "start " + names + ", which may have more updates, or " + orCutOff +
+			". To go on without " + names + ": evensong data recover"
 	}
 	return text + "too few voters have a whole copy. Choose the copy to continue with: evensong data recover"
 }
