@@ -11,7 +11,7 @@
 //
 //	input        when                                    effect
 //	Late         a timer has run late                    a stall; two within 8T starve the daemon, which slows down
-//	Waited       the others have waited for it in vain   the last stall, or loss on most links, weighs T
+//	Waited       the others have waited for it in vain   the last stall weighs T
 //	Accused      a roll call accuses it                  weighs T if the last accusation was less than 1.5T ago
 //	Links        a packet has changed a Link             a failed link beside loss on most links reaches the limit
 //	Installed    a change of the ring has ended          takes a short stall back if a silent member explains the wait

@@ -8,9 +8,18 @@ package health
 
 const (
 	// The sum for a failed link grows above a loss of 40 %.
-	badMiss, badHit, badMisses, badSum = 3, 2, 4, 24
+	badMiss   = 3
+	badHit    = 2
+	badMisses = 4
+	badSum    = 24
+
 	// The sum for a poor link grows above 18 %. At 10 %, it stays below poorSum for 99 % of the time.
-	poorMiss, poorHit, poorMisses, poorSum, maxPoorSum = 9, 2, 3, 45, 72
+	poorMiss   = 9
+	poorHit    = 2
+	poorMisses = 3
+	poorSum    = 45
+	maxPoorSum = 72
+
 	// soundRun packets without a gap make a link sound again.
 	soundRun = 8
 )

@@ -16,16 +16,25 @@ const (
 	watchParts = 8
 )
 
+// cause is the kind of an event that has raised the score.
+type cause uint8
+
+const (
+	byStall cause = iota
+	byAccusation
+	byLoss
+)
+
 type score struct {
 	weight       int
+	cause        cause         // of the last event
 	raisedAt     time.Duration // of the last event, or of the return after it
 	raisedBefore time.Duration // raisedAt without the last event, while Installed may take that back; zero: it may not
 	countedAt    time.Duration // the end of the last stall that has counted
 	isLossy      bool          // most links of the daemon lose packets
 
-	accusedAt    time.Duration // of the last accusation, or of the return if that followed within CalmTime
-	isReturning  bool          // the daemon has been in no ring with a majority since that accusation
-	byAccusation bool          // the last event was an accusation
+	accusedAt   time.Duration // of the last accusation, or of the return if that followed within CalmTime
+	isReturning bool          // the daemon has been in no ring with a majority since that accusation
 
 	watchAt time.Duration // the next timer while the daemon stays out; zero: it does not stay out
 	soundAt time.Duration // when the others were last sound, while it stays out
@@ -36,6 +45,9 @@ func (m *Monitor) StaysOut() bool { return m.watchAt != 0 }
 
 // IsLossy reports whether most links of the daemon lose packets.
 func (m *Monitor) IsLossy() bool { return m.isLossy }
+
+// BlamesLoss reports whether the daemon is lossy, or still stays out because it was.
+func (m *Monitor) BlamesLoss() bool { return m.isLossy || (m.StaysOut() && m.cause == byLoss) }
 
 // IsFailing reports whether the daemon is unsound, or one event away from that. The others do not count on it then:
 // all daemons may have paused together, or the whole network may lose packets.
@@ -50,11 +62,11 @@ func (m *Monitor) weightAt(t Time) int {
 }
 
 // raise sets the score after an event, and reports whether the daemon is unsound.
-func (m *Monitor) raise(t Time, weight int) bool {
+func (m *Monitor) raise(t Time, why cause, weight int) bool {
 	m.weight = min(weight, maxWeight)
 	m.raisedAt = t.Now
 	m.raisedBefore = 0
-	m.byAccusation = false
+	m.cause = why
 	return m.weight >= limit
 }
 
@@ -67,7 +79,7 @@ func (m *Monitor) Waited(t Time) bool {
 	}
 	m.countedAt = m.lateAt
 	before := m.raisedAt
-	isUnsound := m.raise(t, m.weightAt(t)+1)
+	isUnsound := m.raise(t, byStall, m.weightAt(t)+1)
 	if m.absence < t.Token {
 		m.raisedBefore = before
 	}
@@ -88,9 +100,7 @@ func (m *Monitor) Accused(t Time) bool {
 		return false
 	}
 	m.countedAt = m.lateAt
-	isUnsound := m.raise(t, m.weightAt(t)+1)
-	m.byAccusation = true
-	return isUnsound
+	return m.raise(t, byAccusation, m.weightAt(t)+1)
 }
 
 // Links takes the number of the daemon's links, how many of them are poor in either direction, and whether one of these
@@ -100,11 +110,11 @@ func (m *Monitor) Links(t Time, links, poor int, hasFailed bool) bool {
 	if m.StaysOut() || !m.isLossy || !hasFailed {
 		return false
 	}
-	return m.raise(t, max(m.weightAt(t), limit))
+	return m.raise(t, byLoss, max(m.weightAt(t), limit))
 }
 
-// Installed takes the end of a change. hasMajority says that the new ring has one, and lostSilent that it lacks a member
-// which was silent during the change.
+// Installed takes the end of a change. hasMajority says that the new ring has one, and lostSilent that it lacks a
+// member which was silent during the change.
 func (m *Monitor) Installed(t Time, hasMajority, lostSilent bool) {
 	if m.raisedBefore != 0 && hasMajority && lostSilent {
 		m.weight--
@@ -158,7 +168,7 @@ func (m *Monitor) Watch(t Time, o Others, isAccusable bool) Return {
 		m.soundAt = t.Now
 	}
 	hasDecayed := !m.isLossy && !t.within(CalmTime<<(m.weight-limit), max(m.lateAt, m.raisedAt))
-	isSpared := m.byAccusation && !isAccusable
+	isSpared := m.cause == byAccusation && !isAccusable
 	allStarve := t.Now-m.soundAt > 2*CalmTime*t.Timeout // a change alone can starve the others for CalmTime
 	why := Steady
 	switch {

@@ -15,10 +15,11 @@
 // are mutual if each one's row lists the other. In a large cluster, most packets have only one row (brief.go).
 //
 // Deviation: SRP95 agrees on two sets, proc and fail, that only grow. With one-way or non-transitive reachability that
-// ends in configurations that never settle (LIVE-5). Here each daemon cuts all candidates into mutual cliques, greedily
-// and in ProcID order. It proposes the clique that contains itself, so equal matrices give equal proposals. A daemon
-// expresses every local veto (a suspected member, a bad link, a superseded incarnation) as "I do not hear it" in its
-// own row. So the matrix is the only input, and the others see the veto.
+// ends in configurations that never settle (LIVE-5). Here each daemon cuts all candidates into mutual cliques: first
+// one with a majority (prefer.go), then greedily and in ProcID order. It proposes the clique that contains itself, so
+// equal matrices give equal proposals. A daemon expresses every local veto (a suspected member, a bad link, a
+// superseded incarnation) as "I do not hear it" in its own row. So the matrix is the only input, and the others see the
+// veto.
 //
 // The first candidates are the expected daemons: the members of the ring that ends, and the partners of an intended
 // merge. If all of them agree, there is consensus without waiting for a timer. After the consensus timer has run out,
@@ -85,6 +86,6 @@
 // case (recovery.md, step 7). Some daemons keep sending, but a ring could not keep them. The next merge with them waits
 // for a back-off, which doubles each time except the first. Silence in between ends the back-off, because the
 // circumstances have changed. The back-off delays the daemon that starts a merge, not an invited one. A ring without a
-// majority excuses one more failure. loss.go keeps daemons on lossy links out. A daemon that stalls again and again
+// majority excuses one more failure. loss.go gives up single lossy links. A daemon that package health finds unsound
 // keeps itself out (unsound.go). silent.go takes the verdicts of roll calls.
 package membership

@@ -100,8 +100,8 @@ func (m *Machine) others(match func(*row) bool) (found set) {
 	}
 	for _, s := range m.order {
 		r := m.rows[s]
-		takesPart := s != 0 && r.usable() && !r.refused && !r.kept && newest-r.rowAt <= m.windowOf(r)
-		if takesPart && match(r) {
+		takesPart := s != 0 && r.usable() && !r.refused && !r.kept
+		if takesPart && newest-r.rowAt <= m.windowOf(r) && match(r) {
 			found.add(s)
 		}
 	}

@@ -14,7 +14,8 @@ import (
 	"evensong/internal/testing/testseed"
 )
 
-// matrixOf returns a machine that knows some daemons with equal lists, and the set of all. Each is in a ring of its own.
+// matrixOf returns a machine that knows some daemons with equal lists, and the set of all. Each is in a ring of its
+// own.
 func matrixOf(daemons int, voters []int, isUsed bool, hears func(i, k int) bool) (m *Machine, all set) {
 	m = &Machine{scratch: scratch{nameScratch: map[string]bool{}}}
 	for i := range daemons {

@@ -325,8 +325,10 @@ func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots *slo
 
 // hears reports whether I count r as heard. The limit of silence depends on how often r sends.
 func (m *Machine) hears(now time.Duration, r *row) bool {
-	if !r.usable() || r.refused || r.kept || now < r.vetoUntil || r.loss.vetoed ||
-		m.isolated || m.health.StaysOut() || r.barred || m.awaitsStore(now, r) {
+	isKeptOut := !r.usable() || r.refused || r.kept || r.barred
+	isVetoed := now < r.vetoUntil || r.loss.vetoed
+	staysAlone := m.isolated || m.health.StaysOut()
+	if isKeptOut || isVetoed || staysAlone || m.awaitsStore(now, r) {
 		return false
 	}
 	if now-r.heardAt <= min(m.timers.gather, m.timers.window) { // the usual case: below both windows
@@ -428,7 +430,8 @@ func (m *Machine) extend(c, cand set) set {
 	return c
 }
 
-// cliques cuts cand into mutual cliques, the preferred ones first. Equal rows and candidates give equal cuts everywhere.
+// cliques cuts cand into mutual cliques, the preferred ones first. Equal rows and candidates give equal cuts
+// everywhere.
 func (m *Machine) cliques(cand set) iter.Seq[set] {
 	return func(yield func(set) bool) {
 		var goals []goal

@@ -38,8 +38,8 @@ type Audience struct {
 	OfAny  bool // of any daemon: they ask for the primary mark, or many groups make each change slow
 }
 
-// audience has the programs that notice exclusions. They count for health.CalmTime longer, so that short sessions do not cause
-// a packet each.
+// audience has the programs that notice exclusions. They count for health.CalmTime longer, so that short sessions do
+// not cause a packet each.
 type audience struct {
 	Audience
 	ofThisUntil, ofAnyUntil time.Duration
@@ -88,7 +88,7 @@ func (m *Machine) Condition(now time.Duration) (c packet.Condition) {
 	if m.health.IsFailing(m.healthTime(now)) {
 		c |= packet.Failing
 	}
-	if m.health.IsLossy() {
+	if m.health.BlamesLoss() {
 		c |= packet.Lossy
 	}
 	if m.lacksVoters {

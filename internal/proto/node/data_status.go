@@ -81,7 +81,7 @@ func (m *Machine) watchOverload(now time.Duration) {
 	starved, others := m.order.Membership().Starved(now), m.order.Membership().Overloaded(now)
 	condition := m.order.Membership().Condition(now)
 	staysOut := condition&packet.StaysOut != 0
-	lossy := staysOut && (o.lossy || condition&packet.Lossy != 0) // it stays out for a while after the loss
+	lossy := staysOut && condition&packet.Lossy != 0
 	differs := starved != o.starved || staysOut != o.staysOut || lossy != o.lossy || !slices.Equal(others, o.others)
 	if !m.data.status.Commits && differs {
 		m.data.changed = true

@@ -139,7 +139,7 @@ const (
 	LacksVoters
 	// Failing says that the daemon is unsound, or that its next failure would make it so.
 	Failing
-	// Lossy says that most links of the daemon lose packets.
+	// Lossy says that most links of the daemon lose packets, or that it still stays out for that reason.
 	Lossy
 )
 

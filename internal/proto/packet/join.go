@@ -42,8 +42,8 @@ type ProcInfo struct {
 	Lists   Lists          // only in an extended Join
 }
 
-// Lists stands for the listed daemons and the voters that a daemon knows. Its lowest bit says whether programs have used
-// the replicated data. Zero: unknown.
+// Lists stands for the listed daemons and the voters that a daemon knows. Its lowest bit says whether programs have
+// used the replicated data. Zero: unknown.
 type Lists uint32
 
 // NewLists returns the Lists for a hash of the names.
@@ -203,8 +203,9 @@ func ReadJoin(body []byte, j *Join) error {
 	state, flags := JoinState(r.u8()), r.u8()
 	n := int(r.u16())
 	timeout, probe := r.u32(), r.u32()
-	if r.bad || state == 0 || state >= stateEnd || flags >= 2*joinExtended || n == 0 || n > MaxProcs ||
-		leastJoin(flags, n) > len(body) || flags&joinBrief != 0 && n == 1 {
+	isKnown := state != 0 && state < stateEnd && flags < 2*joinExtended
+	hasProcs := n <= MaxProcs && (n > 1 || (n == 1 && flags&joinBrief == 0))
+	if r.bad || !isKnown || !hasProcs || leastJoin(flags, n) > len(body) {
 		return ErrBody
 	}
 	rows := n
