@@ -68,16 +68,27 @@ func (h *host) storedRules() uint64 {
 }
 
 // isBrief reports whether a packet is a Join or probe with only the row of its sender.
-func isBrief(s *packet.Send) bool {
-	const flags, brief = packet.HeaderSize + 1, 2 // see packet.Join
-	return (s.Kind == packet.KindJoin || s.Kind == packet.KindProbe) && s.Bytes[flags]&brief != 0
+// joinFlags returns the flags of a Join or probe (see packet.Join), and zero for other packets.
+func joinFlags(s *packet.Send) byte {
+	if s.Kind != packet.KindJoin && s.Kind != packet.KindProbe {
+		return 0
+	}
+	return s.Bytes[packet.HeaderSize+1]
 }
 
-// sendOffered checks that no brief or direct packet goes to a host whose daemons have never offered that feature.
+func isBrief(s *packet.Send) bool    { return joinFlags(s)&2 != 0 }
+func isExtended(s *packet.Send) bool { return joinFlags(s)&4 != 0 }
+
+// sendOffered checks that no brief, extended or direct packet goes to a host whose daemons have never offered that
+// feature.
 func (w *World) sendOffered(from, to int, s *packet.Send) bool {
 	h := w.host(to)
 	if s.Kind == packet.KindDirect && !h.offered.Has(evs.FeatureDirect) {
 		w.fail("FEATURES", "%s sends a direct packet to %s, which does not offer that feature", w.host(from).name, h.name)
+		return false
+	}
+	if isExtended(s) && !h.offered.Has(evs.FeatureRules4) {
+		w.fail("FEATURES", "%s sends an extended %v to %s, which does not offer rules 4", w.host(from).name, s.Kind, h.name)
 		return false
 	}
 	if isBrief(s) && !h.offered.Has(evs.FeatureBrief) {

@@ -41,6 +41,34 @@ func randomJoin(rnd *rand.Rand, n int) *Join {
 	return j
 }
 
+// extendedJoin is randomJoin with the extension.
+func extendedJoin(rnd *rand.Rand, n int) *Join {
+	j := randomJoin(rnd, n)
+	j.Poor = j.Listed
+	for i := range j.Procs {
+		j.Procs[i].Lists = NewLists(rnd.Uint32(), i%2 == 0)
+	}
+	return j
+}
+
+func TestExtendedJoin(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 1))
+	var got Join // as in a daemon, it has the last packet
+	for _, n := range []int{1, 8, 9, MaxProcs} {
+		for _, j := range []*Join{extendedJoin(rnd, n), randomJoin(rnd, n)} {
+			b := AppendJoin(nil, j)
+			err := ReadJoin(b, &got)
+			if err != nil || !reflect.DeepEqual(got.Poor, j.Poor) || !reflect.DeepEqual(got.Procs, j.Procs) {
+				t.Fatalf("%d procs: %v: got %+v, want %+v", n, err, got, j)
+			}
+			_, err = ParseJoin(b[:len(b)-1])
+			if err == nil {
+				t.Errorf("%d procs: a short packet is accepted", n)
+			}
+		}
+	}
+}
+
 func TestJoinRoundTrip(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	for _, n := range []int{1, 2, 7, 8, 9, 64, 200, MaxProcs} {
@@ -188,6 +216,7 @@ func FuzzJoin(f *testing.F) {
 	for _, n := range []int{1, 3, 20} {
 		f.Add(AppendJoin(nil, randomJoin(rnd, n)))
 		f.Add(AppendJoin(nil, briefJoin(rnd, n)))
+		f.Add(AppendJoin(nil, extendedJoin(rnd, n)))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		j, err := ParseJoin(b)
