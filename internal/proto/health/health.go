@@ -13,9 +13,9 @@
 //	Late         a timer has run late                    a stall; two within 8T starve the daemon, which slows down
 //	Waited       the others have waited for it in vain   the last stall weighs T
 //	Accused      a roll call accuses it                  weighs T if the last accusation was less than 1.5T ago
-//	Links        a packet has changed a Link             a failed link beside loss on most links reaches the limit
+//	Links        a packet has changed a Link             a failed link beside loss on most links makes it unsound
 //	Installed    a change of the ring has ended          takes a short stall back if a silent member explains the wait
-//	MaybeLeave   the score has reached the limit         it stays out if the others are sound
+//	MaybeLeave   an input has found it unsound           it stays out if the others are sound
 //	Watch        at Deadline                             it returns if the score has decayed, or the others need it
 //	TokenWait, Overdue, SlowDown                         longer timers, if the ring is overloaded
 //	SpeedUp      the ring has been calm for 8T           shorter timers

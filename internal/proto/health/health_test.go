@@ -68,7 +68,7 @@ func (d *daemon) accusations(count int, gap time.Duration) {
 }
 
 func (d *daemon) links(links, poor int, hasFailed bool) {
-	d.judge(d.Links(d.time(), links, poor, hasFailed))
+	d.judge(d.Links(links, poor, hasFailed))
 }
 
 func TestInputs(t *testing.T) {
@@ -107,6 +107,7 @@ func TestInputs(t *testing.T) {
 		{"loss on half of the links", steps{func(d *daemon) { d.links(4, 2, true) }}, false},
 		{"loss on the only link", steps{func(d *daemon) { d.links(1, 1, true) }}, false},
 		{"loss ends", steps{loses, wait(time.Minute), func(d *daemon) { d.links(4, 2, true) }, wait(timeout / 4)}, false},
+		{"loss at all daemons", steps{beside(Others{}), loses, beside(Others{Sound: true}), func(d *daemon) { d.stalls(1, 0) }}, false},
 		{"the others starve later", steps{loses, beside(Others{}), wait(5 * time.Second)}, false},
 	} {
 		d := newDaemon(t)

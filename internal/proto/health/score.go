@@ -105,12 +105,9 @@ func (m *Monitor) Accused(t Time) bool {
 
 // Links takes the number of the daemon's links, how many of them are poor in either direction, and whether one of these
 // has failed. It reports whether the daemon is unsound. One bad link is no fault of a host.
-func (m *Monitor) Links(t Time, links, poor int, hasFailed bool) bool {
+func (m *Monitor) Links(links, poor int, hasFailed bool) bool {
 	m.isLossy = links > 1 && 2*poor > links
-	if m.StaysOut() || !m.isLossy || !hasFailed {
-		return false
-	}
-	return m.raise(t, byLoss, max(m.weightAt(t), limit))
+	return m.isLossy && hasFailed && !m.StaysOut()
 }
 
 // Installed takes the end of a change. hasMajority says that the new ring has one, and lostSilent that it lacks a
@@ -134,6 +131,9 @@ func (m *Monitor) Installed(t Time, hasMajority, lostSilent bool) {
 func (m *Monitor) MaybeLeave(t Time, o Others) bool {
 	if o.Need || !o.Sound {
 		return false
+	}
+	if m.isLossy { // only now, because the loss is not its fault if the others are lossy too
+		m.raise(t, byLoss, max(m.weightAt(t), limit))
 	}
 	m.raisedBefore = 0
 	m.soundAt = t.Now

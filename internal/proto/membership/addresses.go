@@ -158,7 +158,8 @@ func (m *Machine) sendJoin(now time.Duration, to []netip.AddrPort, kind packet.K
 	clear(m.addrScratch)
 	for _, s := range m.order {
 		r := m.rows[s]
-		if j.Poor != nil && r.usable() && (r.lists != 0 || r.features.Has(evs.FeatureRules4)) {
+		isPresent := r.usable() && now-r.rowAt <= m.windowOf(r) // another daemon can take the address of a silent one
+		if j.Poor != nil && isPresent && (r.lists != 0 || r.features.Has(evs.FeatureRules4)) {
 			m.addrScratch[r.addr] = struct{}{}
 		}
 	}

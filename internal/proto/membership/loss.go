@@ -85,7 +85,7 @@ func (m *Machine) judgeLinks(now time.Duration, trigger *row, fx *Effects) bool 
 		}
 		hasFailed = hasFailed || r.loss.HasFailed() || (r.loss.isPoorThere && !r.heard.has(0))
 	}
-	if m.health.Links(m.healthTime(now), peers.len(), poor.len(), hasFailed) && m.maybeWithdraw(now, fx) {
+	if m.health.Links(peers.len(), poor.len(), hasFailed) && m.maybeWithdraw(now, fx) {
 		return true
 	}
 	if !failed.empty() && !m.mayVeto(peers, failed) {
@@ -98,11 +98,22 @@ func (m *Machine) judgeLinks(now time.Duration, trigger *row, fx *Effects) bool 
 	return member != nil
 }
 
-// mayVeto reports whether this daemon gives up its failed links. It does not if most of its links are poor, or if a
-// majority needs these links. A slow ring is better than none.
+// mayVeto reports whether this daemon gives up its failed links. It does not if most of its links are poor, or if the
+// best ring needs these links. A slow ring is better than none.
 func (m *Machine) mayVeto(peers, failed set) bool {
+	if m.health.IsLossy() {
+		return false
+	}
 	peers.add(0)
-	return !m.health.IsLossy() && (m.haveMajority(peers.minus(failed)) || !m.isMajority(peers))
+	me := m.rows[0]
+	heard := me.heard
+	me.heard = heard.minus(failed) // judge the rings that the veto would give
+	defer func() { me.heard = heard }()
+	if m.isMajority(peers) {
+		return m.haveMajority(peers)
+	}
+	goals := m.goals(peers)
+	return rank(goals, m.preferred(goals, peers)) == rank(goals, peers)
 }
 
 // veto gives up exactly the links from some daemons. It returns a member of the ring or the attempt whose link it has

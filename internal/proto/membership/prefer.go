@@ -172,10 +172,10 @@ func (m *Machine) maybeRegroup(now time.Duration, trigger *row, fx *Effects) boo
 	if m.rows[0].heard.subsetOf(m.confSet) || !m.membersSpoke() {
 		return false
 	}
-	var living set // by the rows alone: a daemon that this one keeps out can be a member of the better ring
+	var living set // by the rows alone: a daemon that this one does not hear can be a member of the better ring
 	for _, s := range m.order {
 		r := m.rows[s]
-		if s == 0 || (r.usable() && now-r.rowAt <= m.windowOf(r)) {
+		if s == 0 || (r.usable() && !r.kept && now-r.rowAt <= m.windowOf(r)) {
 			living.add(s)
 		}
 	}

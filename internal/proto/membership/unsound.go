@@ -20,11 +20,12 @@ func (m *Machine) healthTime(now time.Duration) health.Time {
 
 // describeOthers sums up the other daemons for package health.
 func (m *Machine) describeOthers() health.Others {
-	able := m.others(func(r *row) bool { return r.condition&(packet.StaysOut|packet.Failing) == 0 })
+	able := m.others(func(r *row) bool { return r.condition&(packet.StaysOut|packet.Lossy) == 0 })
+	weak := m.others(func(r *row) bool { return r.condition&packet.Failing != 0 || m.isStarvedPeer(r) })
 	lacking := m.others(func(r *row) bool { return r.condition&packet.LacksVoters != 0 })
 	isVoteNeeded := !lacking.empty() && slices.Contains(m.dataVoters, m.cfg.Me.Name)
 	return health.Others{
-		Sound: m.haveMajority(able.minus(m.others(m.isStarvedPeer))),
+		Sound: m.haveMajority(able.minus(weak)),
 		Need:  isVoteNeeded || !m.haveMajority(able),
 	}
 }

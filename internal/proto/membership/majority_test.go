@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package membership
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
+)
+
+const (
+	withRules4    = (evs.FeatureRules4<<1 - 1) &^ evs.Said
+	withoutRules4 = withRules4 &^ evs.FeatureRules4
+)
+
+// listedCluster has daemons whose files list the first ones. A daemon beyond those lists all.
+func listedCluster(t *testing.T, daemons, listed int, released ...int) *cluster {
+	c := newCluster(t, 1, daemons)
+	c.quiet = true
+	c.offers = func(i int) evs.Features {
+		if slices.Contains(released, i) {
+			return withoutRules4
+		}
+		return withRules4
+	}
+	c.tweak = func(i int, cfg *Config) {
+		if i < listed {
+			cfg.Peers = cfg.Peers[:listed]
+		}
+		for k := range cfg.Peers {
+			cfg.Listed = append(cfg.Listed, fmt.Sprintf("d%02d", k))
+		}
+	}
+	return c
+}
+
+// loseHalf drops each second Join and probe on some links.
+func (c *cluster) loseHalf(isLossy func(from, to int) bool) {
+	sent := map[[2]int]int{}
+	c.Drop = func(from, to int, s *packet.Send) bool {
+		if !isLossy(from, to) || (s.Kind != packet.KindProbe && s.Kind != packet.KindJoin) {
+			return false
+		}
+		sent[[2]int{from, to}]++
+		return sent[[2]int{from, to}]%2 == 0
+	}
+}
+
+// Each veto alone would leave a ring that can commit. Together, or in the order of the file, they leave none.
+func TestVetoesKeepTheBestRing(t *testing.T) {
+	for _, row := range []struct {
+		name     string
+		daemons  int
+		released []int
+		running  []int
+		voters   []string
+		isLossy  func(from, to int) bool
+		need     int // of the running daemons in one ring
+	}{
+		{"released", 4, []int{0}, []int{0, 1, 2, 3}, nil, func(from, to int) bool { return from == 0 && to >= 2 }, 3},
+		{"circle", 5, nil, []int{0, 1, 2, 3, 4}, nil, func(from, to int) bool { return to == (from+1)%5 }, 3},
+		{"voters", 7, nil, []int{0, 1, 3}, []string{"d00", "d01", "d02"}, func(from, to int) bool { return from == 1 && to == 0 }, 3},
+	} {
+		c := listedCluster(t, row.daemons, row.daemons, row.released...)
+		for _, i := range row.running {
+			c.start(i)
+			c.nodes[i].m.SetDataVoters(row.voters, true)
+		}
+		c.Pass(3 * time.Second)
+		c.loseHalf(row.isLossy)
+		c.Pass(15 * time.Second)
+		isInRing := func(i int) bool {
+			return c.nodes[i].m.State() == StateOperational && len(c.nodes[i].members) >= row.need
+		}
+		percent := 0
+		for range 100 {
+			c.Pass(200 * time.Millisecond)
+			if slices.ContainsFunc(row.running, isInRing) {
+				percent++
+			}
+		}
+		if percent < 95 {
+			t.Errorf("%s: LOSSY: a ring of %d daemons exists for %d %% of the time", row.name, row.need, percent)
+		}
+	}
+}
+
+// A daemon that no other file lists has another digest. That does not end the preference.
+func TestPreferenceIgnoresRemovedDaemon(t *testing.T) {
+	c := listedCluster(t, 5, 4)
+	c.Cut = func(from, to int) bool { return max(from, to) < 4 && from/2 != to/2 }
+	c.startAll(0)
+	c.Pass(5 * time.Second)
+	c.Cut = func(from, to int) bool { return min(from, to) == 0 && max(from, to) > 1 && max(from, to) < 4 }
+	c.Pass(3 * time.Second)
+	if len(c.nodes[1].members) != 3 {
+		t.Errorf("LIVE-15: the ring is %v", c.nodes[1].members)
+	}
+}
+
+// A released daemon refuses extended packets. It may start at the address of another daemon, which has crashed.
+func TestReleasedDaemonInheritsAddress(t *testing.T) {
+	c := newCluster(t, 1, 3)
+	c.quiet = true
+	c.offers = func(int) evs.Features { return withRules4 }
+	c.startAll(100 * time.Millisecond)
+	c.Pass(3 * time.Second)
+	c.kill(2)
+	c.twinOf = map[int]int{2: 7}
+	c.offers = func(int) evs.Features { return withoutRules4 }
+	c.Drop = func(_, to int, s *packet.Send) bool {
+		isJoin := s.Kind == packet.KindProbe || s.Kind == packet.KindJoin
+		return to == 2 && isJoin && s.Bytes[packet.HeaderSize+1]&4 != 0
+	}
+	c.start(2)
+	c.Pass(10 * time.Second)
+	if len(c.nodes[2].members) != 3 {
+		t.Errorf("the ring is %v", c.nodes[2].members)
+	}
+}
