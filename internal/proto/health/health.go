@@ -1,24 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package health says whether a daemon is unhealthy, and what it does then. It has one rule:
+// Package health decides whether a daemon stays out of the ring, or slows down. It has one rule:
 //
 // Each daemon keeps a score of the trouble that it causes. With a high score it is unsound, and stays out of the ring
 // until the score has decayed. It stays out only while the sound daemons have a majority without it. If most daemons
 // are starved, all stay in and slow down.
 //
 // A daemon judges only itself, because only it sees all its stalls. The package knows no other daemon: package
-// membership sums them up in Others, and acts on the results.
+// membership summarizes them in Others, and acts on the results.
 //
 //	input        when                                    effect
 //	Late         a timer has run late                    a stall; two within 8T starve the daemon, which slows down
-//	Waited       the others have waited for it in vain   the last stall weighs T
-//	Accused      a roll call accuses it                  weighs T if the last accusation was less than 1.5T ago
+//	Waited       the others have timed out on it         the last stall adds 1 to the score
+//	Accused      a roll call accuses it                  adds 1 if the last accusation was less than 1.5T ago
 //	Links        a packet has changed a Link             a failed link beside loss on most links makes it unsound
-//	Installed    a change of the ring has ended          takes a short stall back if a silent member explains the wait
+//	Installed    a change of the ring has ended          excuses a short stall if a silent member explains the wait
 //	MaybeLeave   an input has found it unsound           it stays out if the others are sound
 //	Watch        at Deadline                             it returns if the score has decayed, or the others need it
-//	TokenWait, Overdue, SlowDown                         longer timers, if the ring is overloaded
-//	SpeedUp      the ring has been calm for 8T           shorter timers
+//	SlowToken    the token has come late                 two within 8T are a sign of overload
+//	SlowDown     the ring is overloaded                  it doubles its timers
+//	Confirm      the longer timers are still needed      the 8T of calm begin again
+//	Announced    a packet has told its timers to all     it may double them again
+//	Ignored      a sound majority ignores its timers     they become normal as soon as it is sound
+//	SpeedUp      the ring has been calm for 8T           it halves its timers
 //
 // T is the token timeout. score.go has the score, load.go the timers under overload, and link.go the loss on one link.
 package health
@@ -46,10 +50,10 @@ type Time struct {
 	Token   time.Duration // the same, stretched for the number of daemons
 }
 
-// within reports whether a moment is less than so many token timeouts ago.
+// within reports whether a moment is less than a number of token timeouts ago.
 func (t Time) within(timeouts, moment time.Duration) bool { return t.Now-moment < timeouts*t.Timeout }
 
-// Others sums up the other daemons.
+// Others summarizes the other daemons.
 type Others struct {
 	Sound bool // the sound ones would form a ring with a majority, and none of them is starved
 	Need  bool // the sound ones have no such ring, or updates wait for this daemon's vote
@@ -77,7 +81,7 @@ func (m *Monitor) CheckInvariants() error {
 	case m.StaysOut() && m.weight < limit:
 		return fmt.Errorf("health: the daemon stays out with the score %d", m.weight)
 	case m.StaysOut() && m.raisedBefore != 0:
-		return errors.New("health: the daemon stays out, and could still take its last stall back")
+		return errors.New("health: the daemon stays out, but its last stall could still be excused")
 	case m.level > MaxLevel || m.level > m.announced+1:
 		return fmt.Errorf("health: the timers are doubled %d times, of which the others know %d", m.level, m.announced)
 	case m.wasIgnored && m.level == 0:

@@ -74,6 +74,8 @@ func (d *daemon) links(links, poor int, hasFailed bool) {
 func TestInputs(t *testing.T) {
 	flaps := func(d *daemon) { d.stalls(3, time.Second) }
 	loses := func(d *daemon) { d.links(4, 3, true) }
+	losesOnHalf := func(d *daemon) { d.links(4, 2, true) }
+	stallsOnce := func(d *daemon) { d.stalls(1, 0) }
 	wait := func(length time.Duration) func(*daemon) { return func(d *daemon) { d.pass(length) } }
 	beside := func(o Others) func(*daemon) { return func(d *daemon) { d.others = o } }
 	shortStall := func(isExplained bool) func(*daemon) {
@@ -104,10 +106,10 @@ func TestInputs(t *testing.T) {
 		{"most are starved", steps{beside(Others{}), flaps}, false},
 		{"loss on most links", steps{loses, wait(time.Minute)}, true},
 		{"loss without a failed link", steps{func(d *daemon) { d.links(4, 4, false) }}, false},
-		{"loss on half of the links", steps{func(d *daemon) { d.links(4, 2, true) }}, false},
+		{"loss on half of the links", steps{losesOnHalf}, false},
 		{"loss on the only link", steps{func(d *daemon) { d.links(1, 1, true) }}, false},
-		{"loss ends", steps{loses, wait(time.Minute), func(d *daemon) { d.links(4, 2, true) }, wait(timeout / 4)}, false},
-		{"loss at all daemons", steps{beside(Others{}), loses, beside(Others{Sound: true}), func(d *daemon) { d.stalls(1, 0) }}, false},
+		{"loss ends", steps{loses, wait(time.Minute), losesOnHalf, wait(timeout / 4)}, false},
+		{"loss at all daemons", steps{beside(Others{}), loses, beside(Others{Sound: true}), stallsOnce}, false},
 		{"the others starve later", steps{loses, beside(Others{}), wait(5 * time.Second)}, false},
 	} {
 		d := newDaemon(t)
@@ -155,7 +157,7 @@ func TestRandomInputs(t *testing.T) {
 	}
 }
 
-// A loss of 10 % lets no link fail in a day of probes, and a link is seldom poor then. At 50 %, it is poor first.
+// A loss of 10 % lets no link fail in a day of probes, and a link is seldom poor then. At 50 %, it nearly always fails.
 func TestLink(t *testing.T) {
 	const probes = 5 * 60 * 60 * 24
 	for _, row := range []struct{ loss, leastPoor, mostPoor, leastFailed, mostFailed float64 }{
@@ -177,8 +179,11 @@ func TestLink(t *testing.T) {
 				failed += 1.0 / probes
 			}
 		}
-		if poor < row.leastPoor || poor > row.mostPoor || failed < row.leastFailed || failed > row.mostFailed {
-			t.Errorf("with a loss of %v, the link is poor for %v of the time, and has failed for %v", row.loss, poor, failed)
+		isPoorInRange := poor >= row.leastPoor && poor <= row.mostPoor
+		isFailedInRange := failed >= row.leastFailed && failed <= row.mostFailed
+		if !isPoorInRange || !isFailedInRange {
+			t.Errorf("with a loss of %v, the link is poor for %v of the time, and has failed for %v",
+				row.loss, poor, failed)
 		}
 	}
 }

@@ -3,17 +3,17 @@
 package health
 
 // A ring is as slow as its worst link. With a member that loses half of its datagrams, it hardly delivers and hardly
-// recovers, although each timer sees a packet just in time. Two sums of missing and arrived packets judge a link. Only
-// the first misses of a gap count, so that a single burst decides nothing.
+// recovers, although each timer sees a packet just in time. Two sums judge a link. Each missing packet raises them, and
+// each received packet lowers them. Only the first misses of a gap count, so that a single burst decides nothing.
 
 const (
-	// The sum for a failed link grows above a loss of 40 %.
-	badMiss   = 3
-	badHit    = 2
-	badMisses = 4
-	badSum    = 24
+	// The sum for a failed link grows when the loss exceeds 40 %.
+	failedMiss   = 3
+	failedHit    = 2
+	failedMisses = 4
+	failedSum    = 24
 
-	// The sum for a poor link grows above 18 %. At 10 %, it stays below poorSum for 99 % of the time.
+	// The sum for a poor link grows when the loss exceeds 18 %. At 10 %, it stays below poorSum for 99 % of the time.
 	poorMiss   = 9
 	poorHit    = 2
 	poorMisses = 3
@@ -26,21 +26,21 @@ const (
 
 // Link estimates the loss on the link from one daemon. The zero Link loses nothing.
 type Link struct {
-	bad, poor int // the sums
-	run       int // packets since the last gap, up to soundRun
-	hasFailed bool
+	failed, poor int // the sums
+	run          int // packets since the last gap, up to soundRun
+	hasFailed    bool
 }
 
-// Note takes a packet, and the number of packets that are missing before it. For a packet that a later one has
-// overtaken, that is -1: it has counted as missing.
+// Note records a received packet, and the number of packets that are missing before it. For a reordered packet, that
+// number is -1, because an earlier call has counted it as missing.
 func (l *Link) Note(missing int) {
-	l.bad = min(max(l.bad+min(missing, badMisses)*badMiss-badHit, 0), badSum)
+	l.failed = min(max(l.failed+min(missing, failedMisses)*failedMiss-failedHit, 0), failedSum)
 	l.poor = min(max(l.poor+min(missing, poorMisses)*poorMiss-poorHit, 0), maxPoorSum)
 	l.run = min(l.run+1, soundRun)
 	if missing > 0 {
 		l.run = 0
 	}
-	l.hasFailed = l.hasFailed || l.bad == badSum
+	l.hasFailed = l.hasFailed || l.failed == failedSum
 	if l.run == soundRun {
 		l.hasFailed = false
 		l.poor = min(l.poor, poorSum-1)

@@ -18,8 +18,9 @@ const (
 	lateParts = 4
 )
 
+// load is the state of a daemon's back-off under overload.
 type load struct {
-	level     uint8         // the daemon's timers are doubled so often
+	level     uint8         // how often the daemon has doubled its timers
 	announced uint8         // level in its last packet to all
 	changedAt time.Duration // when the level last rose or fell, or a sign has confirmed it
 	delay     time.Duration // by which its timers have lately run late, as a moving mean
@@ -31,15 +32,15 @@ type load struct {
 	wasIgnored bool // this daemon has stalled, and a sound majority has ignored its longer timers
 }
 
-// Lateness is what a late timer means.
+// Lateness describes a late timer.
 type Lateness struct {
-	Hung    bool // the daemon had no input for a whole token timeout, so the others have waited in vain
-	Starved bool // it is the second late timer within CalmTime
-	Tight   bool // the present timers are too short for this delay
-	Close   bool // half of them would be
+	Hung         bool // the daemon had no input for a whole token timeout, so the others have timed out
+	Starved      bool // it is the second late timer within CalmTime
+	TooShort     bool // the present timers are too short for this delay
+	HalfTooShort bool // timers of half the length would be too short
 }
 
-// Late takes a timer that has run after its time, by a delay. absence is the time since the daemon's last input.
+// Late records a timer that has run after its time, by a delay. absence is the time since the daemon's last input.
 func (m *Monitor) Late(t Time, delay, absence time.Duration) (l Lateness) {
 	m.delay += (min(delay, t.Timeout) - m.delay) / 4
 	if delay < t.Token/lateParts || t.Now-delay <= m.lateAt { // one pause can make several timers late
@@ -51,8 +52,8 @@ func (m *Monitor) Late(t Time, delay, absence time.Duration) (l Lateness) {
 	m.absence = absence
 	if l.Starved {
 		m.starvedAt = t.Now
-		l.Tight = delay >= t.Token<<m.level/lateParts
-		l.Close = delay >= t.Token<<m.level/(2*lateParts)
+		l.TooShort = delay >= t.Token<<m.level/lateParts
+		l.HalfTooShort = delay >= t.Token<<m.level/(2*lateParts)
 	}
 	return l
 }
@@ -64,16 +65,16 @@ func (m *Monitor) HasStalled(t Time) bool { return t.Now-m.lateAt <= t.Timeout }
 // nothing about the links.
 func (m *Monitor) IsLate(t Time) bool { return t.within(CalmTime, m.starvedAt) }
 
-// Rotation returns how long a token would wait for processors if so many daemons had the delay of this one.
+// Rotation returns how long a token would wait for processors if each of the daemons had the delay of this one.
 func (m *Monitor) Rotation(daemons int) time.Duration { return m.delay * time.Duration(daemons) }
 
-// IsStarved reports whether the daemon cannot be part of a sound majority. crowd is the number of daemons in a large
-// cluster, and otherwise zero. There it is enough that such a rotation takes a quarter of the token timeout.
-func (m *Monitor) IsStarved(t Time, crowd int) bool {
-	return m.Rotation(crowd) >= t.Token/lateParts || m.IsLate(t) || m.StaysOut()
+// IsStarved reports whether the daemon cannot be part of a sound majority. largeSize is the number of daemons in a
+// large cluster, and otherwise zero. There, a Rotation of a quarter of the token timeout also starves the daemon.
+func (m *Monitor) IsStarved(t Time, largeSize int) bool {
+	return m.Rotation(largeSize) >= t.Token/lateParts || m.IsLate(t) || m.StaysOut()
 }
 
-// SlowToken takes a token that has come after half of its timeout, and reports whether it is the second one within
+// SlowToken records a token that has come after half of its timeout. It reports whether that is the second one within
 // CalmTime.
 func (m *Monitor) SlowToken(t Time) bool {
 	again := t.within(CalmTime, m.slowAt)
@@ -87,21 +88,21 @@ func (m *Monitor) Level() uint8 { return m.level }
 // SharedLevel returns the part of Level that the other daemons know. A daemon sends less often only by that much.
 func (m *Monitor) SharedLevel() uint8 { return min(m.level, m.announced) }
 
-// Announced follows a packet that has told Level to all daemons. It returns the level of the packet before.
+// Announced records that a packet has told Level to all daemons. It returns the level in the previous packet.
 func (m *Monitor) Announced() (before uint8) {
 	before = m.announced
 	m.announced = m.level
 	return before
 }
 
-// Confirm takes a sign that the longer timers are still needed. Unless a sound majority ignores them, they then stay
+// Confirm records a sign that the longer timers are still needed. Unless a sound majority ignores them, they then stay
 // until the ring is calm.
 func (m *Monitor) Confirm(t Time, isIgnored bool) {
 	m.changedAt = t.Now
 	m.wasIgnored = m.wasIgnored && isIgnored
 }
 
-// SlowDown doubles the timers, and reports whether it has. The others must follow each step before the next one.
+// SlowDown doubles the timers, and reports whether they grew. The others must follow each step before the next one.
 func (m *Monitor) SlowDown() bool {
 	if m.level == MaxLevel || m.level > m.announced {
 		return false
@@ -110,14 +111,16 @@ func (m *Monitor) SlowDown() bool {
 	return true
 }
 
-// Ignored says that a sound majority ignores the timers of this daemon.
+// Ignored records that a sound majority ignores the timers of this daemon.
 func (m *Monitor) Ignored(t Time) {
 	m.wasIgnored = m.wasIgnored || (m.level > 0 && t.within(CalmTime, m.lateAt))
 }
 
 // HasRecovered reports whether the daemon has stalled beside a sound majority, and is sound again. Its timers must be
 // normal before it says that it is sound. Otherwise the majority would adopt them (LIVE-13).
-func (m *Monitor) HasRecovered(t Time, crowd int) bool { return m.wasIgnored && !m.IsStarved(t, crowd) }
+func (m *Monitor) HasRecovered(t Time, largeSize int) bool {
+	return m.wasIgnored && !m.IsStarved(t, largeSize)
+}
 
 // ResetLevel makes the timers normal.
 func (m *Monitor) ResetLevel() {
@@ -125,7 +128,7 @@ func (m *Monitor) ResetLevel() {
 	m.wasIgnored = false
 }
 
-// CalmAt returns when a ring that was installed at a time has been calm for long enough; zero: the timers are normal.
+// CalmAt returns when SpeedUp is due; zero: the timers are normal. installed is when the ring last changed.
 func (m *Monitor) CalmAt(installed, timeout time.Duration) time.Duration {
 	if m.level == 0 {
 		return 0

@@ -25,11 +25,12 @@ const (
 	byLoss
 )
 
+// score has the events that count against the daemon, and the timers of a daemon that stays out.
 type score struct {
-	weight       int
+	weight       int           // the score, from 0 to maxWeight
 	cause        cause         // of the last event
 	raisedAt     time.Duration // of the last event, or of the return after it
-	raisedBefore time.Duration // raisedAt without the last event, while Installed may take that back; zero: it may not
+	raisedBefore time.Duration // raisedAt without the last event, while Installed may excuse it; zero: it may not
 	countedAt    time.Duration // the end of the last stall that has counted
 	isLossy      bool          // most links of the daemon lose packets
 
@@ -46,7 +47,7 @@ func (m *Monitor) StaysOut() bool { return m.watchAt != 0 }
 // IsLossy reports whether most links of the daemon lose packets.
 func (m *Monitor) IsLossy() bool { return m.isLossy }
 
-// BlamesLoss reports whether the daemon is lossy, or still stays out because it was.
+// BlamesLoss reports whether the daemon is lossy, or still stays out because of earlier loss.
 func (m *Monitor) BlamesLoss() bool { return m.isLossy || (m.StaysOut() && m.cause == byLoss) }
 
 // IsFailing reports whether the daemon is unsound, or one event away from that. The others do not count on it then:
@@ -70,8 +71,8 @@ func (m *Monitor) raise(t Time, why cause, weight int) bool {
 	return m.weight >= limit
 }
 
-// Waited takes a timeout in a ring or a change with other daemons. It counts if a stall of this daemon has just ended,
-// and each stall counts once. Waited reports whether the daemon is unsound.
+// Waited records a timeout in a ring or a change with other daemons. It counts if a stall of this daemon has just
+// ended, and each stall counts once. Waited reports whether the daemon is unsound.
 func (m *Monitor) Waited(t Time) bool {
 	isNew := m.lateAt != m.countedAt && t.Now-m.lateAt <= t.Token
 	if m.StaysOut() || !isNew {
@@ -86,7 +87,7 @@ func (m *Monitor) Waited(t Time) bool {
 	return isUnsound
 }
 
-// Accused takes the first accusation of a roll call on a ring, and reports whether the daemon is unsound. One verdict
+// Accused records the first accusation of a roll call on a ring, and reports whether the daemon is unsound. One verdict
 // costs the ring far less than a timeout. So only an accusation soon after the last one counts.
 func (m *Monitor) Accused(t Time) bool {
 	if m.StaysOut() {
@@ -103,15 +104,15 @@ func (m *Monitor) Accused(t Time) bool {
 	return m.raise(t, byAccusation, m.weightAt(t)+1)
 }
 
-// Links takes the number of the daemon's links, how many of them are poor in either direction, and whether one of these
+// Links records how many links the daemon has, how many of them are poor in either direction, and whether one of these
 // has failed. It reports whether the daemon is unsound. One bad link is no fault of a host.
 func (m *Monitor) Links(links, poor int, hasFailed bool) bool {
 	m.isLossy = links > 1 && 2*poor > links
 	return m.isLossy && hasFailed && !m.StaysOut()
 }
 
-// Installed takes the end of a change. hasMajority says that the new ring has one, and lostSilent that it lacks a
-// member which was silent during the change.
+// Installed records the end of a change. hasMajority says that the new ring has a majority. lostSilent says that it
+// lacks a member which was silent during the change.
 func (m *Monitor) Installed(t Time, hasMajority, lostSilent bool) {
 	if m.raisedBefore != 0 && hasMajority && lostSilent {
 		m.weight--
@@ -122,17 +123,17 @@ func (m *Monitor) Installed(t Time, hasMajority, lostSilent bool) {
 		return
 	}
 	m.isReturning = false
-	if t.within(CalmTime, m.accusedAt) { // a starved daemon can need most of the gap to merge (LIVE-12)
+	if t.within(CalmTime, m.accusedAt) { // the merge of a starved daemon can take most of the 1.5T (LIVE-12)
 		m.accusedAt = t.Now
 	}
 }
 
-// MaybeLeave follows an input that has found the daemon unsound. It reports whether the daemon begins to stay out.
+// MaybeLeave runs after an input that has found the daemon unsound. It reports whether the daemon begins to stay out.
 func (m *Monitor) MaybeLeave(t Time, o Others) bool {
 	if o.Need || !o.Sound {
 		return false
 	}
-	if m.isLossy { // only now, because the loss is not its fault if the others are lossy too
+	if m.isLossy { // loss counts only here, because it is not this daemon's fault if the others are lossy too
 		m.raise(t, byLoss, max(m.weightAt(t), limit))
 	}
 	m.raisedBefore = 0
@@ -144,20 +145,20 @@ func (m *Monitor) MaybeLeave(t Time, o Others) bool {
 // Deadline is when Watch must be called; zero: never.
 func (m *Monitor) Deadline() time.Duration { return m.watchAt }
 
-// Return is the reason why a daemon no longer stays out.
+// Return is the reason why a daemon returns to the ring.
 type Return uint8
 
 const (
-	// NoReturn: the daemon goes on staying out.
+	// NoReturn: the daemon still stays out.
 	NoReturn Return = iota
 	// Steady: its score has decayed.
 	Steady
-	// Needed: the others cannot do without it. It forgets its score.
+	// Needed: the others need it, or staying out is of no use. It forgets its score.
 	Needed
 )
 
-// Watch ends the time out of the ring when that is right. isAccusable says whether roll calls may still accuse the
-// daemon. Otherwise accusations are no reason to stay out.
+// Watch decides whether a daemon that stays out returns. isAccusable says whether roll calls may still accuse the
+// daemon. If they may not, accusations are no reason to stay out.
 func (m *Monitor) Watch(t Time, o Others, isAccusable bool) Return {
 	hasStalled := t.Now-m.watchAt > t.Timeout
 	m.watchAt = t.Now + t.Timeout/watchParts

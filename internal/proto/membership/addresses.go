@@ -65,7 +65,7 @@ func (m *Machine) introduce(now time.Duration, fx *Effects) {
 		}
 		// An older version than the last: a receiver that passes this row on must not hide from others which daemons I
 		// hear.
-		b := m.encode(now, packet.KindProbe, []int{0, s}, m.rows[0].version-1)
+		b := m.encodeProbe(now, []int{0, s}, m.rows[0].version-1)
 		if len(b) > r.credit {
 			continue
 		}
@@ -165,8 +165,8 @@ func (m *Machine) sendJoin(now time.Duration, to []netip.AddrPort, kind packet.K
 	}
 	var extended, plain []netip.AddrPort
 	for _, a := range to {
-		_, knows := m.addrScratch[a]
-		if knows {
+		_, offersRules4 := m.addrScratch[a]
+		if offersRules4 {
 			extended = append(extended, a)
 		} else {
 			plain = append(plain, a)
@@ -188,12 +188,12 @@ func (m *Machine) wholeJoin(kind packet.Kind, slots []int) *packet.Join {
 	return j
 }
 
-// encode makes a probe of a few rows, without facts and extension. The first row is mine, and has that version.
-func (m *Machine) encode(now time.Duration, kind packet.Kind, slots []int, version uint64) []byte {
-	j := m.joinOf(kind, slots, len(slots))
+// encodeProbe makes a probe of a few rows, without facts and extension. The first row is mine, and has that version.
+func (m *Machine) encodeProbe(now time.Duration, slots []int, version uint64) []byte {
+	j := m.joinOf(packet.KindProbe, slots, len(slots))
 	j.Procs[0].Version = version
 	j.Poor = nil
-	return m.seal(now, kind, j)
+	return m.seal(now, packet.KindProbe, j)
 }
 
 // joinOf returns a Join or probe whose bits refer to slots. It has the rows of the first ones.

@@ -49,7 +49,7 @@ func (m *Machine) sendBrief(now time.Duration, kind packet.Kind, to []netip.Addr
 	// daemon that starts there sends its own.
 	if len(silent) > 0 && now-m.silentProbedAt >= m.cfg.ProbeInterval/2 {
 		m.silentProbedAt = now
-		b := m.encode(now, packet.KindProbe, []int{0}, version-1) // for the version, see introduce
+		b := m.encodeProbe(now, []int{0}, version-1) // for the version, see introduce
 		fx.Sends = append(fx.Sends, packet.Send{To: silent, Bytes: b, Kind: packet.KindProbe})
 	}
 }

@@ -86,6 +86,6 @@
 // case (recovery.md, step 7). Some daemons keep sending, but a ring could not keep them. The next merge with them waits
 // for a back-off, which doubles each time except the first. Silence in between ends the back-off, because the
 // circumstances have changed. The back-off delays the daemon that starts a merge, not an invited one. A ring without a
-// majority excuses one more failure. loss.go gives up single lossy links. A daemon that package health finds unsound
+// majority excuses one more failure. loss.go vetoes single lossy links. A daemon that package health finds unsound
 // keeps itself out (unsound.go). silent.go takes the verdicts of roll calls.
 package membership

@@ -139,7 +139,8 @@ const (
 	ReasonHearsNobody
 	// ReasonMerge: foreign daemons are in mutual reach of all of us.
 	ReasonMerge
-	// ReasonUnreachable: two members have not heard each other for longer than the reach timeout.
+	// ReasonUnreachable: two members have not heard each other for longer than the reach timeout. It is also the
+	// reason of a daemon that stays out because its links lose packets.
 	ReasonUnreachable
 	// ReasonLossy: too many packets of a daemon get lost on their way here.
 	ReasonLossy
@@ -305,7 +306,7 @@ const (
 	NoteOverloadEnded
 	// NoteSilent: Peer has not answered the roll call of Ring for Silence, and is excluded until it speaks.
 	NoteSilent
-	// NoteStaysOut: this daemon stalls again and again, and stays out (unsound.go). NotePeerStaysOut: Peer does.
+	// NoteStaysOut: this daemon is unsound for Reason, and stays out (unsound.go). NotePeerStaysOut: Peer does.
 	NoteStaysOut
 	NotePeerStaysOut
 	// NoteSteady: this daemon returns because it is steady. NoteNeeded: the majority or its clients need it.

@@ -19,14 +19,14 @@ const outageMisses = 12
 // loss has the links between another daemon and this one.
 type loss struct {
 	health.Link      // from that daemon
-	isPoorThere bool // it says that the link from this daemon is poor
+	isPoorThere bool // that daemon reports that the link from this one is poor
 	vetoed      bool
 	oneRow      bool // the last packet had one row, and so perhaps an older version (brief.go)
 }
 
-// noteVersion measures the loss by the version of a packet that came from r itself, with so many rows. It reports
-// whether packets are missing. A packet with one or two rows shows no loss. Either it is an introduction, which skips
-// versions (addresses.go), or only two daemons are left, and they need each other.
+// noteVersion measures the loss by the version of a packet that came from r itself, with a number of rows. It
+// reports whether packets are missing. A packet with one or two rows shows no loss. Either it is an introduction, which
+// skips versions (addresses.go), or only two daemons are left, and they need each other.
 func (r *row) noteVersion(version uint64, rows int) (hasGap bool) {
 	afterOneRow := r.loss.oneRow
 	r.loss.oneRow = rows == 1
@@ -66,14 +66,14 @@ func (m *Machine) HandleStall(now time.Duration) {
 	}
 }
 
-// judgeLinks runs after a packet of trigger. It ends a ring or an attempt that this daemon or one of its links spoils,
-// and reports that.
+// judgeLinks runs after a packet of trigger. It ends the ring or the attempt if this daemon begins to stay out, or
+// vetoes a member. It reports whether one of the two has happened.
 func (m *Machine) judgeLinks(now time.Duration, trigger *row, fx *Effects) bool {
 	var peers, poor, failed set
 	hasFailed := false
 	for _, s := range m.order {
 		r := m.rows[s]
-		if s == 0 || !r.usable() || r.kept || now-r.rowAt > m.windowOf(r) {
+		if s == 0 || !m.isLiving(now, r) {
 			continue
 		}
 		peers.add(s)
@@ -98,7 +98,7 @@ func (m *Machine) judgeLinks(now time.Duration, trigger *row, fx *Effects) bool 
 	return member != nil
 }
 
-// mayVeto reports whether this daemon gives up its failed links. It does not if most of its links are poor, or if the
+// mayVeto reports whether this daemon vetoes its failed links. It does not if most of its links are poor, or if the
 // best ring needs these links. A slow ring is better than none.
 func (m *Machine) mayVeto(peers, failed set) bool {
 	if m.health.IsLossy() {
@@ -116,8 +116,8 @@ func (m *Machine) mayVeto(peers, failed set) bool {
 	return rank(goals, m.preferred(goals, peers)) == rank(goals, peers)
 }
 
-// veto gives up exactly the links from some daemons. It returns a member of the ring or the attempt whose link it has
-// used until now; nil: there is none.
+// veto vetoes the links from the daemons in failed, and ends all other vetoes for loss. It returns a newly vetoed
+// member of the ring or the attempt; nil: there is none.
 func (m *Machine) veto(failed set, fx *Effects) (member *row) {
 	for _, s := range m.order {
 		r := m.rows[s]
@@ -145,7 +145,7 @@ func (m *Machine) poorLinks() (poor set) {
 	return poor
 }
 
-// forgetLoss gives all links a new chance, because updates may need the daemons behind them.
+// forgetLoss resets the estimates and vetoes of all links, because updates may need the daemons behind them.
 func (m *Machine) forgetLoss() {
 	for _, s := range m.order {
 		m.rows[s].loss = loss{}

@@ -2,11 +2,9 @@
 
 package membership
 
-import (
-	"slices"
-)
+import "slices"
 
-// A quorum is more than half of one list of names. This file has all majorities that the membership knows:
+// A quorum is more than half of one list of names. These are all majorities that the membership knows:
 //
 //   - A configuration is primary with a quorum of each list in primary.go.
 //   - A majority has a quorum of the listed daemons, and of each list of voters. It can go on without the others.
@@ -20,7 +18,7 @@ type quorum struct {
 
 func (q quorum) isIn(c set) bool { return c.and(q.of).len() >= q.need }
 
-// moreThanHalf returns the size of a quorum of so many names. An empty list needs none.
+// moreThanHalf returns the size of a quorum among a number of names. An empty list needs none.
 func moreThanHalf(names int) int { return min(names/2+1, names) }
 
 // quorumOf returns the quorum of a list. Its time must be linear: in an overloaded ring, most probes lead here.
@@ -115,7 +113,7 @@ func (m *Machine) SetDataVoters(names []string, isUsed bool) {
 	m.describeLists(isUsed)
 }
 
-// SetLacksVoters says whether updates of the replicated data wait while voters are absent. That counts in a
+// SetLacksVoters says whether updates of the replicated data wait while voters are absent. That counts only in a
 // ring with a majority.
 func (m *Machine) SetLacksVoters(lacks bool) {
 	lacks = lacks && m.isMajority(m.confSet)

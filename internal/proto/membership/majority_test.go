@@ -63,7 +63,8 @@ func TestVetoesKeepTheBestRing(t *testing.T) {
 	}{
 		{"released", 4, []int{0}, []int{0, 1, 2, 3}, nil, func(from, to int) bool { return from == 0 && to >= 2 }, 3},
 		{"circle", 5, nil, []int{0, 1, 2, 3, 4}, nil, func(from, to int) bool { return to == (from+1)%5 }, 3},
-		{"voters", 7, nil, []int{0, 1, 3}, []string{"d00", "d01", "d02"}, func(from, to int) bool { return from == 1 && to == 0 }, 3},
+		{"voters", 7, nil, []int{0, 1, 3}, []string{"d00", "d01", "d02"},
+			func(from, to int) bool { return from == 1 && to == 0 }, 3},
 	} {
 		c := listedCluster(t, row.daemons, row.daemons, row.released...)
 		for _, i := range row.running {
@@ -102,7 +103,7 @@ func TestPreferenceIgnoresRemovedDaemon(t *testing.T) {
 	}
 }
 
-// A released daemon refuses extended packets. It may start at the address of another daemon, which has crashed.
+// A daemon of an older release refuses extended packets. It may start at the address of a crashed daemon.
 func TestReleasedDaemonInheritsAddress(t *testing.T) {
 	c := newCluster(t, 1, 3)
 	c.quiet = true

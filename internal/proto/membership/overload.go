@@ -22,9 +22,9 @@ func (m *Machine) HandleLate(now, delay, absence time.Duration, fx *Effects) {
 	if late.Starved && m.toldCondition&packet.Starved == 0 {
 		m.announceSoon(now)
 	}
-	if late.Tight {
+	if late.TooShort {
 		m.slowDown(now)
-	} else if late.Close {
+	} else if late.HalfTooShort {
 		m.confirmSlowdown(now)
 	}
 	if late.Hung {
@@ -58,7 +58,7 @@ func (m *Machine) HandleTokenWait(now, wait, timeout time.Duration) {
 // Doubled timers grow only if such a rotation would exceed them. Each announcement of longer timers delays the others
 // a little. So one hung member would otherwise make all daemons double their timers twice.
 func (m *Machine) HandleOverdue(now time.Duration) {
-	rotation := m.health.Rotation(m.crowd())
+	rotation := m.health.Rotation(m.largeSize())
 	if rotation < m.timers.token/2 {
 		return
 	}
@@ -69,8 +69,8 @@ func (m *Machine) HandleOverdue(now time.Duration) {
 	}
 }
 
-// crowd returns the number of daemons in a large cluster, and otherwise zero.
-func (m *Machine) crowd() int {
+// largeSize returns the number of daemons in a large cluster, and otherwise zero.
+func (m *Machine) largeSize() int {
 	if m.isLarge() {
 		return m.timers.living
 	}
@@ -83,7 +83,7 @@ func (m *Machine) Starved(now time.Duration) bool { return m.health.IsLate(m.hea
 
 // isStarved reports whether this daemon cannot be part of a sound majority.
 func (m *Machine) isStarved(now time.Duration) bool {
-	return m.health.IsStarved(m.healthTime(now), m.crowd())
+	return m.health.IsStarved(m.healthTime(now), m.largeSize())
 }
 
 // isStarvedPeer reports whether r says that it is starved. Daemons of older releases say that only by their timers.
@@ -170,8 +170,9 @@ func (m *Machine) maybeSpeedUp(now time.Duration) {
 	m.tickAt = min(m.tickAt, now+1+time.Duration(m.rnd.Int64N(int64(m.timers.quickProbe))))
 }
 
+// hasRecovered reports whether this daemon has stalled beside a sound majority, and is sound again.
 func (m *Machine) hasRecovered(now time.Duration) bool {
-	return m.health.HasRecovered(m.healthTime(now), m.crowd())
+	return m.health.HasRecovered(m.healthTime(now), m.largeSize())
 }
 
 // timeoutMillis returns the token timeout in a Join of a daemon at a level of overload. The level is added, so that

@@ -271,7 +271,9 @@ func TestStarvedDaemonEndsVeto(t *testing.T) {
 	c := startedCluster(t, 5, nil)
 	c.Drop = func(from, to int, _ *packet.Send) bool { return from == 4 && to == 0 && c.Rand.IntN(2) == 0 }
 	d := c.nodes[0]
-	c.within(time.Minute, "veto", func() bool { return d.m.lookup(c.nodes[4].id.Inc).loss.HasFailed() && !c.together(c.all()...) })
+	c.within(time.Minute, "veto", func() bool {
+		return d.m.lookup(c.nodes[4].id.Inc).loss.HasFailed() && !c.together(c.all()...)
+	})
 	c.Drop = nil
 	for range 20 {
 		d.runLate(70 * time.Millisecond)

@@ -21,7 +21,7 @@ import (
 // Among equals, a standing ring stays. Otherwise the order of the file decides. All daemons must choose alike, so each
 // row carries a digest of its daemon's lists. If the digests differ, or a daemon sends none, no ring is preferred.
 
-// searchSteps bounds how often a search takes back a daemon that is no voter.
+// searchSteps bounds how often a search backtracks over a daemon that is not a voter.
 const searchSteps = 500
 
 // describeLists puts the digest of this daemon's lists into its row.
@@ -77,8 +77,8 @@ func rank(goals []goal, c set) int {
 	return len(goals)
 }
 
-// preferred returns the clique of cand that meets the best goal; empty: none meets any. It takes each further candidate
-// that reaches all its members.
+// preferred returns the clique of cand that meets the best goal; empty: no clique meets a goal. The clique takes each
+// further candidate that reaches all its members.
 func (m *Machine) preferred(goals []goal, cand set) set {
 	for i := range goals {
 		g := &goals[i]
@@ -133,7 +133,7 @@ func (m *Machine) search(g *goal, cand set) set {
 type cliqueSearch struct {
 	goal   *goal
 	mutual *[maxRows]set
-	steps  int // that are left
+	steps  int // backtracking steps that are left
 }
 
 // grow adds candidates to the clique c until it meets the goal. It returns the empty set if they are too few.
@@ -174,8 +174,7 @@ func (m *Machine) maybeRegroup(now time.Duration, trigger *row, fx *Effects) boo
 	}
 	var living set // by the rows alone: a daemon that this one does not hear can be a member of the better ring
 	for _, s := range m.order {
-		r := m.rows[s]
-		if s == 0 || (r.usable() && !r.kept && now-r.rowAt <= m.windowOf(r)) {
+		if s == 0 || m.isLiving(now, m.rows[s]) {
 			living.add(s)
 		}
 	}

@@ -19,7 +19,8 @@ import (
 func matrixOf(daemons int, voters []int, isUsed bool, hears func(i, k int) bool) (m *Machine, all set) {
 	m = &Machine{scratch: scratch{nameScratch: map[string]bool{}}}
 	for i := range daemons {
-		r := &row{id: evs.ProcID{Name: fmt.Sprint("d", i)}, ring: evs.RingID{Seq: uint64(i)}, lists: packet.NewLists(8, isUsed)}
+		r := &row{id: evs.ProcID{Name: fmt.Sprint("d", i)}, ring: evs.RingID{Seq: uint64(i)}}
+		r.lists = packet.NewLists(8, isUsed)
 		for k := range daemons {
 			if i == k || hears(i, k) {
 				r.heard.add(k)
@@ -44,7 +45,8 @@ func TestPreferredRing(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		daemons := 2 + rnd.IntN(8)
 		voters := rnd.Perm(daemons)[:1+rnd.IntN(min(daemons, 7))]
-		isUsed, gaps := rnd.IntN(2) == 0, 3+rnd.IntN(10)
+		isUsed := rnd.IntN(2) == 0
+		gaps := 3 + rnd.IntN(10)
 		m, all := matrixOf(daemons, voters, isUsed, func(_, _ int) bool { return rnd.IntN(gaps) > 0 })
 		standing := set{rnd.Uint64N(1 << daemons)}
 		var voterBits uint64
@@ -57,7 +59,8 @@ func TestPreferredRing(t *testing.T) {
 			}
 		}
 		worth := func(c set) int {
-			ofVoters, ofListed := 2*bits.OnesCount64(c[0]&voterBits) > len(voters), 2*c.len() > daemons
+			ofVoters := 2*bits.OnesCount64(c[0]&voterBits) > len(voters)
+			ofListed := 2*c.len() > daemons
 			switch {
 			case !m.isClique(c):
 				return -1
@@ -114,7 +117,7 @@ func TestSearchIsExactForVoters(t *testing.T) {
 	}
 }
 
-// The first daemon reaches only the second one. Beside other lists or a release, the order of the file decides.
+// The first daemon reaches only the second one. With other lists or an older release, the order of the file decides.
 func TestPreferenceNeedsEqualLists(t *testing.T) {
 	for lists, want := range map[packet.Lists]set{
 		packet.NewLists(8, false): {0b1110}, packet.NewLists(16, true): {0b0011}, 0: {0b0011},

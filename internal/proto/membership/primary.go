@@ -78,7 +78,8 @@ func (b *Ballot) Reason() string {
 		if b.Here == 1 {
 			verb = "is"
 		}
-		return fmt.Sprintf("%d of %d configured daemons %s connected; a majority needs %d", b.Here, b.Voters, verb, moreThanHalf(b.Voters))
+		return fmt.Sprintf("%d of %d configured daemons %s connected; a majority needs %d",
+			b.Here, b.Voters, verb, moreThanHalf(b.Voters))
 	case b.Past != nil:
 		return "the list of daemons from before the reload also counts, and most of its daemons are missing. Start more of these daemons: " + strings.Join(b.Past, " ")
 	}

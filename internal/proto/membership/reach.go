@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/health"
 	"evensong/internal/proto/packet"
 )
 
@@ -59,7 +60,7 @@ func (m *Machine) OtherRings(now time.Duration) (rings [][]string) {
 }
 
 // Cuts returns the links between running daemons whose receivers do not hear their senders. Each daemon forgets the
-// foreign ones when it installs a ring, so a link is cut only if it stays in the result for CutTime.
+// foreign daemons when it installs a ring, so a link is cut only if it stays in the result for CutTime.
 func (m *Machine) Cuts(now time.Duration) (cuts []evs.Link) {
 	outside := m.runningOutside(now)
 	if outside.empty() {
@@ -82,7 +83,7 @@ func (m *Machine) Cuts(now time.Duration) (cuts []evs.Link) {
 	return cuts
 }
 
-// CutTime is how long a link must seem cut. A sender that has crashed has an old row by then.
+// CutTime is how long a link must seem cut before it counts. By then, the row of a crashed sender is old.
 func (m *Machine) CutTime() time.Duration { return m.timers.window * 5 / 4 }
 
 // conditionOf returns the last condition of a daemon; none if its row is old.
@@ -103,6 +104,24 @@ func (m *Machine) Lossy(now time.Duration) (names []string) {
 	for _, s := range m.order {
 		if m.conditionOf(now, s)&both == both {
 			names = append(names, m.rows[s].id.Name)
+		}
+	}
+	return names
+}
+
+// Flapping returns the names of the daemons that stay out because they stall again and again, this one included.
+func (m *Machine) Flapping(now time.Duration) (names []string) {
+	for _, s := range m.order {
+		r := m.rows[s]
+		c := r.condition
+		memory := max(m.windowOf(r), health.Memory*m.cfg.TokenTimeout) // it may be in a long stall
+		isAlive := r.usable() && !r.refused && now-r.spokeAt <= memory
+		if s == 0 {
+			c = m.Condition(now)
+			isAlive = true
+		}
+		if isAlive && c&packet.StaysOut != 0 && whyOut(c) == ReasonFlapping {
+			names = append(names, r.id.Name)
 		}
 	}
 	return names

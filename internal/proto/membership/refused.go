@@ -30,7 +30,7 @@ func (m *Machine) HandleRefused(now time.Duration, at netip.AddrPort, fx *Effect
 		}
 		if r.refusals++; r.refusals < refusalsOfDead {
 			m.refreshSelf(now)
-			b := m.encode(now, packet.KindProbe, []int{0, s}, m.rows[0].version-1)
+			b := m.encodeProbe(now, []int{0, s}, m.rows[0].version-1)
 			fx.Sends = append(fx.Sends, packet.Send{To: []netip.AddrPort{r.addr}, Bytes: b, Kind: packet.KindProbe})
 			return
 		}

@@ -89,7 +89,7 @@ type row struct {
 	ringSeq  uint64
 	ring     evs.RingID
 	heard    set
-	lists    packet.Lists  // zero: unknown, or the daemon runs a release (prefer.go)
+	lists    packet.Lists  // zero: unknown, or the daemon runs an older release (prefer.go)
 	rowAt    time.Duration // when the newest version arrived
 	gatherAt time.Duration // since when the row says that the daemon gathers; meaningful in that state only
 	ringAt   time.Duration // since when the row names this ring
@@ -323,6 +323,11 @@ func (m *Machine) take(now time.Duration, r *row, p *packet.ProcInfo, slots *slo
 	return true
 }
 
+// isLiving reports whether r's row is recent, and its daemon may be in a ring with this one.
+func (m *Machine) isLiving(now time.Duration, r *row) bool {
+	return r.usable() && !r.kept && now-r.rowAt <= m.windowOf(r)
+}
+
 // hears reports whether I count r as heard. The limit of silence depends on how often r sends.
 func (m *Machine) hears(now time.Duration, r *row) bool {
 	isKeptOut := !r.usable() || r.refused || r.kept || r.barred
@@ -334,7 +339,8 @@ func (m *Machine) hears(now time.Duration, r *row) bool {
 	if now-r.heardAt <= min(m.timers.gather, m.timers.window) { // the usual case: below both windows
 		return true
 	}
-	if r.version >= r.directVersion+longProbes && !m.Starved(now) { // others report packets that have not come here
+	hasMissedPackets := r.version >= r.directVersion+longProbes // other daemons relay newer rows than r has sent here
+	if hasMissedPackets && !m.Starved(now) {
 		return false
 	}
 	window := m.windowOf(r)

@@ -18,7 +18,7 @@ func (m *Machine) healthTime(now time.Duration) health.Time {
 	return health.Time{Now: now, Timeout: m.cfg.TokenTimeout, Token: m.timers.token}
 }
 
-// describeOthers sums up the other daemons for package health.
+// describeOthers summarizes the other daemons for package health.
 func (m *Machine) describeOthers() health.Others {
 	able := m.others(func(r *row) bool { return r.condition&(packet.StaysOut|packet.Lossy) == 0 })
 	weak := m.others(func(r *row) bool { return r.condition&packet.Failing != 0 || m.isStarvedPeer(r) })
@@ -30,7 +30,7 @@ func (m *Machine) describeOthers() health.Others {
 	}
 }
 
-// maybeStayOut follows an input that has found this daemon unsound. It reports whether the daemon begins to stay out.
+// maybeStayOut runs after an input that has found this daemon unsound. It reports whether it begins to stay out.
 func (m *Machine) maybeStayOut(now time.Duration, fx *Effects) bool {
 	if !m.health.MaybeLeave(m.healthTime(now), m.describeOthers()) {
 		return false
@@ -69,7 +69,7 @@ func (m *Machine) isWithOthers() bool {
 	return (changing || inRing) && !m.outside()
 }
 
-// blameStall counts the last stall, because the others have waited in vain.
+// blameStall counts the last stall, because the others have timed out on this daemon.
 func (m *Machine) blameStall(now time.Duration, fx *Effects) {
 	if m.isWithOthers() && m.health.Waited(m.healthTime(now)) {
 		m.maybeWithdraw(now, fx)
@@ -101,7 +101,7 @@ func (m *Machine) watchAt() time.Duration {
 	return m.health.Deadline()
 }
 
-// maybeReturn ends the time out of the ring if this daemon is steady or needed.
+// maybeReturn lets this daemon return to the ring if it is steady or needed.
 func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 	if m.watchAt() == 0 || now < m.watchAt() {
 		return
@@ -124,26 +124,9 @@ func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 
 // takeCondition takes the condition in a packet of r, and notes when r begins to stay out.
 func (r *row) takeCondition(c packet.Condition, fx *Effects) {
-	if c&^r.condition&packet.StaysOut != 0 {
+	newFlags := c &^ r.condition
+	if newFlags&packet.StaysOut != 0 {
 		fx.Notes = append(fx.Notes, Note{Kind: NotePeerStaysOut, Peer: r.id, Reason: whyOut(c)})
 	}
 	r.condition = c
-}
-
-// Flapping returns the names of the daemons that stay out because they stall again and again, this one included.
-func (m *Machine) Flapping(now time.Duration) (names []string) {
-	for _, s := range m.order {
-		r := m.rows[s]
-		c := r.condition
-		memory := max(m.windowOf(r), health.Memory*m.cfg.TokenTimeout) // it may be in a long stall
-		isAlive := r.usable() && !r.refused && now-r.spokeAt <= memory
-		if s == 0 {
-			c = m.Condition(now)
-			isAlive = true
-		}
-		if isAlive && c&packet.StaysOut != 0 && whyOut(c) == ReasonFlapping {
-			names = append(names, r.id.Name)
-		}
-	}
-	return names
 }
