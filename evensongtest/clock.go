@@ -22,7 +22,7 @@ type clock struct {
 	events  virtual.Queue[func()]
 	timer   *time.Timer
 	armed   time.Duration // when the timer ends
-	eventAt time.Duration // the time of the events under way; zero: none is
+	eventAt time.Duration // the time of the running events; zero: no event runs
 	busy    bool          // an event is under way, or the clock has stopped
 	done    chan struct{} // closed when run has ended
 }
@@ -46,7 +46,7 @@ func (c *clock) run(step func() bool) {
 // now is the time since the start of the cluster.
 func (c *clock) now() time.Duration {
 	if c.eventAt != 0 {
-		return c.eventAt // time stands still during an event, and reading it is slow
+		return c.eventAt // time stands still during an event, and time.Since is slow
 	}
 	return time.Since(c.begin)
 }

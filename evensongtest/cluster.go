@@ -34,9 +34,9 @@ type Config struct {
 	// other: without Seed, a test does the same in each run.
 	Seed uint64
 
-	// For the tests of this package.
+	// Only the tests of this package set these fields.
 	rollCall membership.RollCall
-	voters   string // separated by spaces; empty: the usual ones
+	voters   string // separated by spaces; empty: the default voters
 }
 
 // Cluster is a set of daemons on a simulated network, each on a machine of its own. Its methods end the test if they

@@ -14,7 +14,7 @@ import (
 	"evensong/internal/testing/testseed"
 )
 
-// The times of LIVE-15.
+// These are the times of LIVE-15.
 const (
 	maxRegroup      = 3 * time.Second
 	maxRegroupLarge = 5 * time.Second // among more than 16 daemons
@@ -141,7 +141,13 @@ func TestEachCut(t *testing.T) {
 	for _, row := range []struct {
 		daemons int
 		voters  []int
-	}{{3, []int{0, 1, 2}}, {4, []int{0, 1, 2, 3}}, {4, []int{1, 2, 3}}, {5, []int{0, 1, 2, 3, 4}}, {5, []int{0, 3, 4}}} {
+	}{
+		{3, []int{0, 1, 2}},
+		{4, []int{0, 1, 2, 3}},
+		{4, []int{1, 2, 3}},
+		{5, []int{0, 1, 2, 3, 4}},
+		{5, []int{0, 3, 4}},
+	} {
 		t.Run(fmt.Sprintf("%d of %d", len(row.voters), row.daemons), func(t *testing.T) {
 			t.Parallel()
 			patterns := uint64(1) << (row.daemons * (row.daemons - 1) / 2)
@@ -183,6 +189,7 @@ func TestRandomCuts(t *testing.T) {
 
 // Of five voters, one is cut off, and two rings of two stand. Then three of these daemons reach each other.
 func TestMinoritiesRegroup(t *testing.T) {
-	const pairs, three = 0b1111_011_11_0, 0b1111_001_01_0
+	const pairs = 0b1111_011_11_0
+	const three = 0b1111_001_01_0
 	judgeCuts(t, 1, []int{0, 1, 2, 3, 4}, cutsOf(5, pairs), cutsOf(5, three))
 }

@@ -50,7 +50,8 @@ func scoreboardRows() (rows []row) {
 		rows = append(rows, row{minorityFault{name: name, begin: begin}, ofAll})
 	}
 	for _, x := range [][2]time.Duration{{50, 150}, {50, 500}, {300, 400}, {400, 3000}} {
-		add(fmt.Sprintf("stalls for %d of %d ms", x[0], x[1]), false, stalling(x[0]*time.Millisecond, x[1]*time.Millisecond))
+		name := fmt.Sprintf("stalls for %d of %d ms", x[0], x[1])
+		add(name, false, stalling(x[0]*time.Millisecond, x[1]*time.Millisecond))
 	}
 	starved := stalling(98*time.Millisecond, 100*time.Millisecond)
 	add("starved", false, starved)
@@ -64,38 +65,41 @@ func scoreboardRows() (rows []row) {
 // score is the result of one trial on the scoreboard.
 type score struct {
 	outcome
-	leaderless time.Duration // no ring had a majority
+	noMajority time.Duration // no ring had a majority
 	soundOut   time.Duration // the longest time for which a daemon without a fault was outside the majority's ring
 	faultyOut  time.Duration // the same for a running daemon during its fault
 	views      int           // of a group with a member at each daemon; -1: the trial has no group
 }
 
 const (
-	// sampleTime is the time between two looks at the rings.
+	// sampleTime is the time between two samples of the rings.
 	sampleTime = 10 * time.Millisecond
 	// busyTime is how long programs send many updates after a fault has begun. Updates are most of a trial's cost.
 	busyTime = 3 * time.Second
 )
 
+// timeOutside is how long a running daemon was outside the majority's ring, during its fault and without one.
+type timeOutside struct{ faulty, sound time.Duration }
+
 // sample adds up the times outside a majority, until the cluster stops. The caller holds the mutex.
-func (x *trial) sample(got *score, out map[*daemon]*[2]time.Duration) {
+func (x *trial) sample(got *score, out map[*daemon]*timeOutside) {
 	isIn := func(d *daemon) bool {
 		return d.node != nil && !d.paused && d.node.Replica().State() == replica.StateStarted
 	}
 	x.after(sampleTime, func() { x.sample(got, out) })
 	if !slices.ContainsFunc(x.daemons, isIn) {
-		got.leaderless += sampleTime
+		got.noMajority += sampleTime
 		return
 	}
 	for _, d := range x.daemons {
 		switch {
 		case d.node == nil || d.paused || isIn(d):
 		case slices.Contains(x.faulty, d) && !d.faults.over:
-			out[d][0] += sampleTime
-			got.faultyOut = max(got.faultyOut, out[d][0])
+			out[d].faulty += sampleTime
+			got.faultyOut = max(got.faultyOut, out[d].faulty)
 		default:
-			out[d][1] += sampleTime
-			got.soundOut = max(got.soundOut, out[d][1])
+			out[d].sound += sampleTime
+			got.soundOut = max(got.soundOut, out[d].sound)
 		}
 	}
 }
@@ -153,9 +157,9 @@ func play(t *testing.T, r row, seed uint64) (got score) {
 		if seed/2%2 == 0 {
 			views = x.joinGroup()
 		}
-		out := map[*daemon]*[2]time.Duration{}
+		out := map[*daemon]*timeOutside{}
 		for _, d := range x.daemons {
-			out[d] = new([2]time.Duration)
+			out[d] = new(timeOutside)
 		}
 		x.mu.Lock()
 		x.sample(&got, out)
@@ -175,17 +179,18 @@ func play(t *testing.T, r row, seed uint64) (got score) {
 	return got
 }
 
-const scoreboardHead = "fault                        missed  pause p99  longest  no majority  sound out  faulty out  views"
+const scoreboardHead = "fault                        missed  pause p99  longest  " +
+	"no majority  sound out  faulty out  views"
 
 // summarize returns the line of a row. All columns after the pauses are means.
 func summarize(name string, scores []score) string {
 	var missed, groups, views float64
-	var leaderless, soundOut, faultyOut time.Duration
+	var noMajority, soundOut, faultyOut time.Duration
 	var pauses []time.Duration
 	for _, s := range scores {
 		missed += float64(min(len(s.misses), 1))
 		pauses = append(pauses, s.pause)
-		leaderless += s.leaderless
+		noMajority += s.noMajority
 		soundOut += s.soundOut
 		faultyOut += s.faultyOut
 		if s.views >= 0 {
@@ -196,9 +201,9 @@ func summarize(name string, scores []score) string {
 	slices.Sort(pauses)
 	n := float64(len(scores))
 	p99 := pauses[(len(pauses)*99+99)/100-1]
-	return fmt.Sprintf("%-27s %5.1f %% %8.2f s %6.2f s %10.2f s %8.2f s %9.2f s %6.1f", name, 100*missed/n, p99.Seconds(),
-		pauses[len(pauses)-1].Seconds(), leaderless.Seconds()/n, soundOut.Seconds()/n, faultyOut.Seconds()/n,
-		views/max(groups, 1))
+	return fmt.Sprintf("%-27s %5.1f %% %8.2f s %6.2f s %10.2f s %8.2f s %9.2f s %6.1f",
+		name, 100*missed/n, p99.Seconds(), pauses[len(pauses)-1].Seconds(),
+		noMajority.Seconds()/n, soundOut.Seconds()/n, faultyOut.Seconds()/n, views/max(groups, 1))
 }
 
 // scoreboardSeeds returns the seeds that EVENSONG_SCOREBOARD names: a number of them, or a range such as 301-600.

@@ -30,7 +30,7 @@ const (
 	hangTime    = 10 * time.Second        // for which a program that hangs at a working daemon keeps its lock
 )
 
-// The rests between two updates of a program.
+// A program waits for one of these intervals between two updates.
 const (
 	updateInterval = 50 * time.Millisecond
 	calmInterval   = 400 * time.Millisecond
@@ -263,7 +263,7 @@ func (g *gaps) skip(d time.Duration) {
 	g.last = g.last.Add(d)
 }
 
-// update changes a key again and again, and notes each success. While calm is set, it rests longer.
+// update changes a key again and again, and notes each success. While calm is set, it waits for calmInterval.
 func (p *program) update(t *testing.T, key string, calm *atomic.Bool) *gaps {
 	m, g := p.limits(t), &gaps{}
 	go func() {
@@ -365,7 +365,7 @@ type trial struct {
 
 // outcome is the result of a trial.
 type outcome struct {
-	pause  time.Duration // the longest one of updates
+	pause  time.Duration // the longest pause of updates
 	misses []string      // promises of the manual that did not hold
 }
 

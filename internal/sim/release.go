@@ -67,7 +67,6 @@ func (h *host) storedRules() uint64 {
 	return state.Rules()
 }
 
-// isBrief reports whether a packet is a Join or probe with only the row of its sender.
 // joinFlags returns the flags of a Join or probe (see packet.Join), and zero for other packets.
 func joinFlags(s *packet.Send) byte {
 	if s.Kind != packet.KindJoin && s.Kind != packet.KindProbe {
@@ -76,8 +75,17 @@ func joinFlags(s *packet.Send) byte {
 	return s.Bytes[packet.HeaderSize+1]
 }
 
-func isBrief(s *packet.Send) bool    { return joinFlags(s)&2 != 0 }
-func isExtended(s *packet.Send) bool { return joinFlags(s)&4 != 0 }
+// These are flags of a Join or probe.
+const (
+	joinBrief    = 2
+	joinExtended = 4
+)
+
+// isBrief reports whether a packet is a Join or probe with only the row of its sender.
+func isBrief(s *packet.Send) bool { return joinFlags(s)&joinBrief != 0 }
+
+// isExtended reports whether a packet is a Join or probe with the extension of evs.FeatureRules4.
+func isExtended(s *packet.Send) bool { return joinFlags(s)&joinExtended != 0 }
 
 // sendOffered checks that no brief, extended or direct packet goes to a host whose daemons have never offered that
 // feature.
@@ -88,7 +96,8 @@ func (w *World) sendOffered(from, to int, s *packet.Send) bool {
 		return false
 	}
 	if isExtended(s) && !h.offered.Has(evs.FeatureRules4) {
-		w.fail("FEATURES", "%s sends an extended %v to %s, which does not offer rules 4", w.host(from).name, s.Kind, h.name)
+		w.fail("FEATURES", "%s sends an extended %v to %s, which does not offer rules 4",
+			w.host(from).name, s.Kind, h.name)
 		return false
 	}
 	if isBrief(s) && !h.offered.Has(evs.FeatureBrief) {

@@ -48,12 +48,13 @@ func (j *inquiry) failedMerge(peer string) Finding {
 func (j *inquiry) lossy(peer string) *Finding {
 	isLossy := func(e *Event) bool { return e.Kind == Lossy }
 	for _, e := range j.find(j.me, j.change.Time.Add(-near), j.change.Time.Add(near), isLossy) {
-		who := j.me
+		name := j.me
 		if len(e.Daemons) > 0 {
-			who = e.Daemons[0]
+			name = e.Daemons[0]
 		}
-		if who == peer || who == j.me {
-			return &Finding{Kind: CauseLink, Daemons: []string{who}, Evidence: []Record{e}, Text: who + " " + LossyText}
+		if name == peer || name == j.me {
+			return &Finding{Kind: CauseLink, Daemons: []string{name}, Evidence: []Record{e},
+				Text: name + " " + LossyText}
 		}
 	}
 	return nil

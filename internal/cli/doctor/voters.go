@@ -39,7 +39,8 @@ func judgeVoters(s *admin.Status) []Finding {
 	if len(apart) > 0 {
 		text := fmt.Sprintf("voters that run, but are not connected: %s. Connected voters: %d of %d",
 			strings.Join(apart, ", "), connected, len(voters))
-		out = append(out, Finding{Text: text, Next: "repair the cause, and they return by themselves: evensong explain"})
+		next := "repair the cause, and they return by themselves: evensong explain"
+		out = append(out, Finding{Text: text, Next: next})
 	}
 	if len(gone) > 0 {
 		text := fmt.Sprintf("voters that are gone: %s. Connected voters: %d of %d",

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// mostLinks is the length of the longest list of links that a text for people has in full.
+// mostLinks is the longest list of links that CutText prints in full.
 const mostLinks = 6
 
 // A Link is one direction between two daemons.

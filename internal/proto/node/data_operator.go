@@ -66,7 +66,8 @@ func (m *Machine) whyNoUpgrade(rules uint64) string {
 	absent := m.replica.Absent()
 	for _, name := range absent {
 		if slices.Contains(m.reach.Running, name) {
-			return fmt.Sprintf("voter %s is not connected, and may run an older release; %s", name, replica.CheckNetwork)
+			return fmt.Sprintf("voter %s is not connected, and may run an older release; %s",
+				name, replica.CheckNetwork)
 		}
 	}
 	if len(absent) > 0 {

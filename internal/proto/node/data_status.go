@@ -68,7 +68,7 @@ type overload struct {
 	others   []string      // daemons that are heard, and have slowed down
 }
 
-// watchOverload checks for overload, so that programs get a new status when it begins or ends.
+// watchOverload checks for overload and cut links, so that programs get a new status when they begin or end.
 func (m *Machine) watchOverload(now time.Duration) {
 	o := &m.data.overload
 	if now >= o.at || (m.conf != nil && m.conf.ID.New != m.reach.ring) {
@@ -93,7 +93,8 @@ func (m *Machine) watchOverload(now time.Duration) {
 // recover the data. It is empty without overload, or if no voter is missing.
 func (m *Machine) overloadText() string {
 	const advice = "too little processor time; give the daemons more. Updates resume when the voters are connected"
-	o, absent := &m.data.overload, m.neededDaemons()
+	o := &m.data.overload
+	absent := m.neededDaemons()
 	slow := slices.DeleteFunc(slices.Clone(absent), func(name string) bool { return !slices.Contains(o.others, name) })
 	switch {
 	case o.staysOut && o.lossy:

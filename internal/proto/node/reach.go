@@ -19,7 +19,7 @@ type Reach struct {
 	Majority []string   // the members of another ring that has a majority of the voters
 }
 
-// Equal reports whether r and o say the same.
+// Equal reports whether r and o have equal lists.
 func (r *Reach) Equal(o *Reach) bool {
 	return slices.Equal(r.Running, o.Running) && slices.Equal(r.Cuts, o.Cuts) && slices.Equal(r.Majority, o.Majority)
 }
@@ -29,7 +29,7 @@ type reachWatch struct {
 	Reach
 	ring       evs.RingID    // of the last check
 	cuts       []evs.Link    // at the last check
-	cutsAt     time.Duration // since when they are the same
+	cutsAt     time.Duration // when cuts last changed
 	majorityAt time.Duration // when the rows last showed a majority
 }
 
@@ -38,7 +38,8 @@ func (m *Machine) Reach() *Reach { return &m.reach.Reach }
 
 // watchReach reads the rows, so that programs get a new status when a link fails or returns.
 func (m *Machine) watchReach(now time.Duration) {
-	w, rows := &m.reach, m.order.Membership()
+	w := &m.reach
+	rows := m.order.Membership()
 	if m.conf == nil {
 		return
 	}
@@ -64,7 +65,8 @@ func (m *Machine) watchReach(now time.Duration) {
 	}
 }
 
-// noteCuts takes the links that seem cut. A new one counts when the list has lasted. One that works ends at once.
+// noteCuts takes the links that seem cut. A new cut counts when the list has not changed for the time wait. A cut
+// ends as soon as its link works.
 func (w *reachWatch) noteCuts(now time.Duration, cuts []evs.Link, wait time.Duration) {
 	if !slices.Equal(cuts, w.cuts) {
 		w.cuts = cuts

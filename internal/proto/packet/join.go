@@ -42,7 +42,7 @@ type ProcInfo struct {
 	Lists   Lists          // only in an extended Join
 }
 
-// Lists stands for the listed daemons and the voters that a daemon knows. Its lowest bit says whether programs have
+// Lists is a digest of the listed daemons and the voters that a daemon knows. Its lowest bit says whether programs have
 // used the replicated data. Zero: unknown.
 type Lists uint32
 
@@ -55,7 +55,7 @@ func NewLists(hash uint32, isUsed bool) Lists {
 	return l
 }
 
-// Digest is equal for equal names.
+// Digest returns the part that is equal for equal lists of names.
 func (l Lists) Digest() uint32 { return uint32(l >> 1) }
 
 // IsUsed reports whether programs have used the replicated data.
@@ -176,7 +176,7 @@ func AppendJoin(b []byte, j *Join) []byte {
 	return b
 }
 
-// ParseJoin reads the body of a Join or probe. Names are copied; Heard, Proposal, Listed and Facts alias body.
+// ParseJoin reads the body of a Join or probe. Names are copied; Heard, Proposal, Listed, Poor and Facts alias body.
 func ParseJoin(body []byte) (*Join, error) {
 	if len(body) < 8 || len(body) < leastJoin(body[1], int(binary.LittleEndian.Uint16(body[2:]))) {
 		return nil, ErrBody // before anything is allocated

@@ -226,7 +226,7 @@ func (o others) gone(ctx context.Context, name string) error {
 	return e
 }
 
-// lossy is as flapping, for a daemon whose links lose packets.
+// lossy adds to the error about a missing daemon that it, or this daemon, stays out because its links lose packets.
 func lossy(e *admin.Error, who string) *admin.Error {
 	e.Text += ": " + who + " " + history.LossyText
 	e.Next = "check the network of the host of " + who

@@ -18,7 +18,7 @@ type workMeter struct {
 	sampledAt time.Duration
 	used      time.Duration // the process's processor time at sampledAt
 	cores     float64       // its average load between the last two samples
-	wasOff    bool          // the configuration has allowed no roll calls since the last sample
+	wasOff    bool          // roll calls were off after the last sample, so the meter has missed some work
 }
 
 // isBusy records a turn of the loop, and reports whether the process's own work has delayed it. It calls processCPU at

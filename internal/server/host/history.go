@@ -323,7 +323,7 @@ func (h *recorder) overload(starved bool) {
 	h.add(e)
 }
 
-// cuts records that other links are cut, or that the same cuts keep other daemons away.
+// cuts records that the cut links have changed, or that the same cuts keep other daemons away.
 func (h *recorder) cuts(r *node.Reach) {
 	isSame := slices.Equal(r.Cuts, h.reach.Cuts) && (len(r.Cuts) == 0 || slices.Equal(r.Running, h.reach.Running))
 	if isSame {
@@ -331,7 +331,7 @@ func (h *recorder) cuts(r *node.Reach) {
 	}
 	h.reach = *r
 	if len(r.Cuts) == 0 {
-		h.add(&history.Event{Kind: history.Cut, Over: true, Text: "the daemon knows of no cut link any more"})
+		h.add(&history.Event{Kind: history.Cut, Over: true, Text: "the daemon finds no cut link"})
 		return
 	}
 	h.add(&history.Event{Kind: history.Cut, Daemons: r.Running, Links: r.Cuts, Text: evs.CutText(r.Cuts)})
