@@ -46,7 +46,7 @@ func (j *inquiry) failedMerge(peer string) Finding {
 
 // lossy finds out whether a daemon that has left, or this one, stays out because of its links.
 func (j *inquiry) lossy(peer string) *Finding {
-	isLossy := func(e *Event) bool { return e.Kind == Lossy }
+	isLossy := func(e *Event) bool { return e.Kind == Lossy && !e.Over }
 	for _, e := range j.find(j.me, j.change.Time.Add(-near), j.change.Time.Add(near), isLossy) {
 		name := j.me
 		if len(e.Daemons) > 0 {

@@ -384,8 +384,8 @@ func writeMissing(row rowFunc, s *admin.Status, missing []admin.Member, list lis
 	case s.Host.Starved:
 		row("missing", "%s; the overload can be the cause", list.join(silent))
 	default:
-		row("missing", "%s; start them, or read their logs. See: evensong help troubleshooting", list.join(silent))
-		row("", "this daemon cannot tell whether they are stopped or cut off")
+		row("missing", "%s; start them if they are stopped, or read their logs", list.join(silent))
+		row("", "this daemon cannot tell whether they are stopped or cut off. See: evensong help troubleshooting")
 	}
 }
 

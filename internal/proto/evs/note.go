@@ -41,6 +41,7 @@ const (
 	TopicFlapping                    // peer: a daemon stays out; without peer: this one does
 	TopicLossy                       // as TopicFlapping, because most links of the daemon lose packets
 	TopicReturns                     // this daemon returns after staying out
+	TopicLossEnds                    // as TopicReturns, after TopicLossy
 )
 
 // Note is an event of a machine for the shell to log and count. Text is constant for a kind of note. If a text repeats

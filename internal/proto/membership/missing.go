@@ -51,8 +51,8 @@ func (m *Machine) noteMissing(now time.Duration, fx *Effects) {
 		return
 	}
 	m.missedIn = m.ring
-	flapping := m.Flapping(now) // they have notes of their own
-	names := slices.DeleteFunc(m.missing(), func(name string) bool { return slices.Contains(flapping, name) })
+	unsound := append(m.Flapping(now), m.Lossy(now)...) // they have notes of their own
+	names := slices.DeleteFunc(m.missing(), func(name string) bool { return slices.Contains(unsound, name) })
 	if slices.Equal(names, m.missed) {
 		return
 	}

@@ -106,7 +106,8 @@ func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 	if m.watchAt() == 0 || now < m.watchAt() {
 		return
 	}
-	why := m.health.Watch(m.healthTime(now), m.describeOthers(), m.Condition(now)&packet.Accusable != 0)
+	condition := m.Condition(now)
+	why := m.health.Watch(m.healthTime(now), m.describeOthers(), condition&packet.Accusable != 0)
 	if why == health.NoReturn {
 		return
 	}
@@ -118,7 +119,7 @@ func (m *Machine) maybeReturn(now time.Duration, fx *Effects) {
 		kind = NoteNeeded
 		m.forgetLoss()
 	}
-	fx.Notes = append(fx.Notes, Note{Kind: kind})
+	fx.Notes = append(fx.Notes, Note{Kind: kind, Reason: whyOut(condition)})
 	m.sendSoon(now, 0, fx)
 }
 

@@ -104,12 +104,12 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		out.Level = evs.Warn
 		peer()
 	case membership.NoteSteady:
-		out.Topic = evs.TopicReturns
+		out.Topic = topicBack(n.Reason)
 		out.Text = "this daemon is steady again, and returns to the membership"
 	case membership.NoteNeeded:
-		out.Topic = evs.TopicReturns
+		out.Topic = topicBack(n.Reason)
 		out.Text = "this daemon returns to the membership although it stalls or loses packets, " +
-			"because the majority or its clients need it"
+			"because the majority or its clients need it, or the others lack processor time too"
 		out.Level = evs.Warn
 	case membership.NoteVariantDiffers:
 		out.Text, out.Level = "a daemon uses a different value for AcceleratedRing; set the same value in all files", evs.Warn
@@ -144,7 +144,9 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 			out.Text = "all configured daemons are connected"
 			break
 		}
-		out.Text, out.Level = "configured daemons are missing; start them, or read their logs. See: evensong help troubleshooting", evs.Warn
+		out.Text = "configured daemons are missing; start them if they are stopped, or read their logs. " +
+			"See: evensong help troubleshooting"
+		out.Level = evs.Warn
 		add("missing", strings.Join(n.Missing, " "))
 		isOther := func(name string) bool { return !slices.Contains(n.Missing, name) }
 		if running := slices.DeleteFunc(m.membership.Running(now), isOther); len(running) > 0 {
@@ -208,6 +210,14 @@ func topicOut(why membership.Reason) evs.Topic {
 		return evs.TopicFlapping
 	}
 	return evs.TopicLossy
+}
+
+// topicBack returns the topic of a note that this daemon returns.
+func topicBack(why membership.Reason) evs.Topic {
+	if why == membership.ReasonFlapping {
+		return evs.TopicReturns
+	}
+	return evs.TopicLossEnds
 }
 
 // whyOut says why a daemon stays out of the membership, and what to do.

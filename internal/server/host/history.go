@@ -226,8 +226,9 @@ func (h *recorder) note(now time.Duration, n *evs.Note) {
 			e.Daemons = []string{peer}
 			e.Text = "daemon " + peer + " stalls again and again, and stays out until it is steady"
 		}
-	case evs.TopicLossy:
+	case evs.TopicLossy, evs.TopicLossEnds:
 		e.Kind = history.Lossy
+		e.Over = n.Topic == evs.TopicLossEnds
 		if peer := nameOf(text("peer")); peer != "" {
 			e.Daemons = []string{peer}
 			e.Text = "daemon " + peer + " " + history.LossyText

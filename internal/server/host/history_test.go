@@ -41,3 +41,18 @@ func TestHistoryOfFault(t *testing.T) {
 		t.Errorf("%s", p.Events)
 	}
 }
+
+// The event that ends a time out of the ring has the kind of the one that began it.
+func TestHistoryOfReturn(t *testing.T) {
+	for topic, kind := range map[evs.Topic]history.Kind{evs.TopicReturns: history.Flapping, evs.TopicLossEnds: history.Lossy} {
+		h := recorder{log: history.Open("a", "", nil)}
+		h.note(0, &evs.Note{Topic: topic})
+		go h.log.Run()
+		h.log.Close()
+		p, _ := h.log.Page(history.Query{Limit: 1})
+		got := fmt.Sprintf("%s", p.Events)
+		if !strings.Contains(got, `"`+string(kind)+`"`) || !strings.Contains(got, `"over":true`) {
+			t.Errorf("%s: %s", kind, got)
+		}
+	}
+}
