@@ -29,11 +29,29 @@ func (j *inquiry) cut(peer string) *Finding {
 			found = &e
 		}
 	}
-	if found == nil {
+	return cutFinding(found)
+}
+
+// nearCut finds a cut that was recorded near the change. While the rings form anew, a cut also separates daemons whose
+// own link works.
+func (j *inquiry) nearCut() *Finding {
+	var found *Record
+	isCut := func(e *Event) bool { return e.Kind == Cut && !e.Over }
+	for _, e := range j.find(j.me, j.change.Time.Add(-near), j.change.Time.Add(near), isCut) {
+		if found == nil || len(e.Links) >= len(found.Links) {
+			found = &e
+		}
+	}
+	return cutFinding(found)
+}
+
+// cutFinding blames the links of an event. Without an event, it returns nil.
+func cutFinding(e *Record) *Finding {
+	if e == nil {
 		return nil
 	}
-	return &Finding{Kind: CauseLink, Daemons: found.Daemons, Evidence: []Record{*found},
-		Text: found.Text + "; the daemons were running"}
+	return &Finding{Kind: CauseLink, Daemons: e.Daemons, Evidence: []Record{*e},
+		Text: e.Text + "; the daemons were running"}
 }
 
 // failedMerge finds out why a merge with a running daemon has left the members as they were.

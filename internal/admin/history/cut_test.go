@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 )
 
@@ -38,5 +39,40 @@ func TestFailedMergeNamesCut(t *testing.T) {
 	got := Causes(hs, "a", &hs[0].Events[3])
 	if len(got) != 1 || !strings.Contains(got[0].Text, "from a to c") || strings.Contains(got[0].Advice, "start") {
 		t.Errorf("got %+v", got)
+	}
+}
+
+// A process that ends does not record the end of its cuts.
+func TestRestartEndsCut(t *testing.T) {
+	c := []string{"c"}
+	hs := histories([]told{
+		{"a", 1000, Event{Kind: Cut, Daemons: c, Links: make([]evs.Link, 2), Text: "old"}},
+		{"a", 2000, Event{Kind: Start}},
+		without("a", 9000, "3.a", membership.ReasonUnreachable, "c"),
+		{"a", 10700, Event{Kind: Cut, Daemons: c, Links: make([]evs.Link, 1), Text: "new"}},
+	}, "c")
+	if got := Causes(hs, "a", &hs[0].Events[4]); len(got) != 1 || !strings.HasPrefix(got[0].Text, "new") {
+		t.Errorf("got %+v", got)
+	}
+}
+
+// A cut also separates daemons with a sound link for a moment. A much later cut explains nothing.
+func TestCutExplainsShortSeparation(t *testing.T) {
+	const cut = "packets do not pass between a and c"
+	b := []string{"b"}
+	for millis, want := range map[int]string{21700: cut, 29000: "did not carry packets between a and b"} {
+		hs := histories([]told{
+			without("a", 20000, "3.a", membership.ReasonUnreachable, "b", "c"),
+			without("b", 20000, "3.b", membership.ReasonUnreachable, "a", "c"),
+			{"a", 20050, Event{Kind: Membership, Ring: "4.a", Members: []string{"a", "b"}, Joined: b,
+				Causes: []Cause{{membership.ReasonMerge.String(), b}}}},
+			{"a", millis, Event{Kind: Cut, Daemons: []string{"c"}, Text: cut}},
+		}, "c")
+		for _, change := range hs[0].Events[2:4] {
+			got := Causes(hs, "a", &change)
+			if !strings.Contains(got[0].Text, want) || (want == cut && len(got) != 1) {
+				t.Errorf("cut at %d, ring %s: got %+v", millis, change.Ring, got)
+			}
+		}
 	}
 }

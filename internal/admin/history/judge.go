@@ -237,8 +237,8 @@ func (j *inquiry) starved(peer string) *Finding {
 func (j *inquiry) overload() *Finding {
 	f := &Finding{Kind: CauseProcess}
 	for _, h := range j.hs {
-		e := j.troubleUntil(h.Daemon, j.change.Time, func(e *Event) bool { return e.Kind == Overload || e.Kind == Start })
-		if e != nil && e.Kind == Overload {
+		e := j.troubleUntil(h.Daemon, j.change.Time, func(e *Event) bool { return e.Kind == Overload })
+		if e != nil {
 			f.Daemons, f.Evidence = append(f.Daemons, h.Daemon), append(f.Evidence, *e)
 		}
 	}
@@ -332,24 +332,29 @@ func (j *inquiry) trouble(daemon string, match func(*Event) bool) *Record {
 	return j.troubleUntil(daemon, j.change.Time.Add(near), match)
 }
 
-// troubleUntil is trouble for the events up to a time.
+// troubleUntil is trouble for the events up to a time. A start before the change ends the trouble of earlier processes.
 func (j *inquiry) troubleUntil(daemon string, until time.Time, match func(*Event) bool) *Record {
-	list := j.find(daemon, time.Time{}, until, match)
+	list := j.find(daemon, time.Time{}, until, func(e *Event) bool {
+		return match(e) || (e.Kind == Start && !e.Time.After(j.change.Time))
+	})
 	if len(list) == 0 {
 		return nil
 	}
 	last := list[len(list)-1]
-	if last.Over && last.Time.Before(j.lost("")) {
+	if last.Kind == Start || (last.Over && last.Time.Before(j.lost(""))) {
 		return nil
 	}
 	return &last
 }
 
-// separated finds out whether a daemon continued without this one.
+// separated finds out whether a daemon continued without this one. It blames their link only if no cut is known.
 func (j *inquiry) separated(peer string) *Finding {
 	_, next := j.stay(peer)
 	if next == nil || next.Kind != Membership {
 		return nil
+	}
+	if f := j.nearCut(); f != nil {
+		return f
 	}
 	return &Finding{Kind: CauseLink, Daemons: []string{peer}, Evidence: []Record{{peer, *next}},
 		Text: fmt.Sprintf("the network did not carry packets between %s and %s; both daemons were running", j.me, peer)}
@@ -377,6 +382,9 @@ func (j *inquiry) joined(peer string) Finding {
 		return f
 	}
 	switch before := newInquiry(j.hs, j.me, left).gone(peer, why); {
+	case len(before.Evidence) > 0 && before.Evidence[0].Kind == Cut: // their own link may have worked all the time
+		f.Text = j.me + " and " + peer + " are connected again. A cut probably separated them: " +
+			before.Evidence[0].Text
 	case before.Certain:
 		f.Text += ". Before, " + before.Text
 	case before.Kind != CauseUnknown:
