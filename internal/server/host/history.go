@@ -146,15 +146,23 @@ func changeText(e *history.Event) string {
 			parts = append(parts, c.Reason)
 			continue
 		}
-		what := some(c.Daemons) + " left"
-		if c.Reason == membership.ReasonFlapping.String() {
-			what = some(c.Daemons) + " stays out"
-		} else if !slices.Contains(e.Gone, c.Daemons[0]) {
-			what += " the ring and returned"
-			if slices.Contains(e.Joined, c.Daemons[0]) {
-				came, stayed := history.Sides(e.Members, c.Daemons)
-				what = some(came) + " joined " + some(stayed)
-			}
+		what := some(c.Daemons)
+		switch first := c.Daemons[0]; {
+		case c.Reason == membership.ReasonFlapping.String():
+			what += " stays out"
+		case slices.Contains(e.Gone, first):
+			what += " left"
+		case slices.Contains(e.Joined, first):
+			came, stayed := history.Sides(e.Members, c.Daemons)
+			what = some(came) + " joined " + some(stayed)
+		case !slices.Contains(e.Members, first):
+			what += " did not join"
+		case len(e.Gone) > 0: // the cause names this daemon
+			what += " lost contact with " + some(e.Gone)
+		case len(e.Members) == 1:
+			what += " stays alone"
+		default:
+			what += " left the ring and returned"
 		}
 		parts = append(parts, fmt.Sprintf("%s (%s)", what, c.Reason))
 	}

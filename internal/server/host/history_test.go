@@ -56,3 +56,20 @@ func TestHistoryOfReturn(t *testing.T) {
 		}
 	}
 }
+
+// A daemon has returned only if the ring has the same members as before.
+func TestChangeText(t *testing.T) {
+	for _, row := range []struct{ members, gone, named, want string }{
+		{"a b", "", "b", "b left the ring and returned"},
+		{"a", "", "b", "b did not join"},
+		{"d", "a b c", "d", "d lost contact with a b c"},
+		{"d", "", "d", "d stays alone"},
+		{"a", "b", "b", "b left"},
+	} {
+		e := &history.Event{Members: strings.Fields(row.members), Gone: strings.Fields(row.gone),
+			Causes: []history.Cause{{Reason: "why", Daemons: []string{row.named}}}}
+		if got := changeText(e); got != row.want+" (why); connected: "+row.members {
+			t.Errorf("%+v: got %q", row, got)
+		}
+	}
+}
