@@ -364,6 +364,10 @@ func judgeSilence(from *Daemon, p *ping.Path, other *Daemon, runs string) Line {
 	case p.Heard:
 	case p.Fault == transport.FaultPort, runs != "":
 		return l.find(Failure, in)
+	case p.Fault == "" && from.status != nil && from.status.IsRunningApart(p.To):
+		in.text = "no answer from {of} to {at}. A firewall is closed, or the network is cut; known to run: {of}"
+		in.next = "on the host of {of}, run: evensong doctor"
+		return l.find(Failure, in)
 	default:
 		out.from = ""
 		out.text, out.next = judgeFault(from, p)

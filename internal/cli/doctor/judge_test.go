@@ -132,3 +132,16 @@ func TestNoMTUAdviceUnderLoad(t *testing.T) {
 		}
 	}
 }
+
+// The status can show that a silent daemon runs. The table cannot show in which direction its link is cut.
+func TestSilentDaemonThatRuns(t *testing.T) {
+	d := Daemon{Name: "d1", Paths: []ping.Path{path("d2", silent(nil))},
+		status: &admin.Status{Missing: []admin.Member{{Name: "d2", Running: true}}}}
+	var out strings.Builder
+	err := Write(&out, []Daemon{d}, Text)
+	got := out.String()
+	if err == nil || strings.Contains(got, "is stopped") || !strings.Contains(got, "known to run: d2") ||
+		!strings.Contains(got, "its answer") {
+		t.Errorf("%v:\n%s", err, got)
+	}
+}

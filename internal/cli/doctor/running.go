@@ -167,6 +167,9 @@ func Write(w io.Writer, daemons []Daemon, format Format) error {
 	} else if mute == nil {
 		fmt.Fprintln(w, "there is no other daemon to test")
 	}
+	if slices.ContainsFunc(r.Paths, func(l Line) bool { return l.Verdict == Failure && l.cause.of == l.To }) {
+		fmt.Fprintln(w, "a ping also counts as lost if only its answer is lost, so the fault can be from TO to FROM")
+	}
 	if sent := leastSent(r.Paths); sent < ping.Counted {
 		fmt.Fprintf(w, "loss is a sample: with %d daemons, a path gets only %d pings\n", len(daemons), sent)
 	}

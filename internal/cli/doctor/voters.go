@@ -11,8 +11,9 @@ import (
 	"evensong/internal/cli/amount"
 )
 
-// oneByOne is the advice for daemons that are away. A majority of old voters could go on with the old data.
-const oneByOne = `after "evensong data recover", start the old voters one by one. `
+// oneByOne is the advice for daemons that are away. A majority of old voters could go on with the old data. It
+// names no command, because updates work and the operator must not recover.
+const oneByOne = "if the data was recovered earlier, start the old voters one by one. "
 
 // judgeVoters reports the voters that are gone, two voters, and a single voter among several daemons. Only a daemon at
 // which updates commit knows the present voters. For other daemons, judgeData says why updates wait.

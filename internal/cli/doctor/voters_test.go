@@ -16,9 +16,9 @@ func TestJudgeVoters(t *testing.T) {
 		{"abc", "abcd", "e", ""},
 		{"abc", "cde", "", "gone: a, b. Connected voters: 1 of 3|remove a; evensong data voters remove b; " +
 			"evensong data voters add d; evensong data voters add e"},
-		{"abc", "ab", "c", "gone: c.|start|remove c; connect 1 more daemon,|one by one"},
+		{"abc", "ab", "c", "gone: c.|start|remove c; connect 1 more daemon,|if the data was recovered|one by one"},
 		{"a", "abcd", "", "a is the only voter|add b; evensong data voters add c false"},
-		{"a", "a", "b", "a is the only voter|connect 2 more daemons|one by one"},
+		{"a", "a", "b", "a is the only voter|connect 2 more daemons|if the data was recovered|one by one"},
 		{"ab", "ab", "", "a and b are the only voters|either|connect 1 more daemon,"},
 		{"ab", "abc", "", "a and b are the only voters|add c false"},
 	} {
