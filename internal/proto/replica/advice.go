@@ -81,8 +81,9 @@ func (m *Machine) rivalryText() string {
 			groups = append(groups, strings.Join(set.names(), ", "))
 		}
 		return "programs have changed different data: that of " + strings.Join(groups, ", and that of ") + ". None of it is " +
-			"replaced. Save each with evensong data export --all --stale. Then stop a daemon that has the wrong state " +
-			"directory, or choose a copy: evensong data recover"
+			"replaced. Save each with evensong data export --all --stale. If a daemon has the wrong state directory, " +
+			"stop it. Otherwise, as after a recovery at a daemon that was cut off, choose a copy: " +
+			"evensong data recover --from DAEMON"
 	}
 	heir := heirs[0]
 	owners := heir.names()

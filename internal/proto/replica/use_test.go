@@ -343,6 +343,16 @@ func TestAdviceForReturnedMajority(t *testing.T) {
 	}
 }
 
+// Programs have changed the data on both sides of a forced recovery. The advice names that cause, and the command.
+func TestAdviceForRivals(t *testing.T) {
+	w := newOrderModel(t, plot{meetings: []string{"c+", "ab+", "abc"}, skew: time.Microsecond})
+	w.play()
+	why := w.daemons["a"].WhyWaiting()
+	if !strings.Contains(why, "was cut off") || !strings.HasSuffix(why, "evensong data recover --from DAEMON") {
+		t.Errorf("ADVICE: %s", why)
+	}
+}
+
 // The first of two hosts is lost. The second one has a copy, but no vote.
 func TestRecoverAtDaemonWithoutVote(t *testing.T) {
 	r := &ringOf{t: t, checks: true, rules3: true, rules4: true}
