@@ -36,9 +36,11 @@ func (j *inquiry) cut(peer string) *Finding {
 // own link works.
 func (j *inquiry) nearCut() *Finding {
 	var found *Record
-	isCut := func(e *Event) bool { return e.Kind == Cut && !e.Over }
+	isCut := func(e *Event) bool { return e.Kind == Cut }
 	for _, e := range j.find(j.me, j.change.Time.Add(-near), j.change.Time.Add(near), isCut) {
-		if found == nil || len(e.Links) >= len(found.Links) {
+		if e.Over && e.Time.Before(j.lost("")) {
+			found = nil
+		} else if !e.Over && (found == nil || len(e.Links) >= len(found.Links)) {
 			found = &e
 		}
 	}

@@ -76,3 +76,16 @@ func TestCutExplainsShortSeparation(t *testing.T) {
 		}
 	}
 }
+
+// A cut that was repaired before the ring failed explains nothing, even if it is recent.
+func TestRepairedCutExplainsNoSeparation(t *testing.T) {
+	hs := histories([]told{
+		{"a", 18000, Event{Kind: Cut, Daemons: []string{"c"}, Text: "old"}},
+		{"a", 19000, Event{Kind: Cut, Over: true}},
+		without("a", 20000, "3.a", membership.ReasonUnreachable, "b"),
+		without("b", 20000, "3.b", membership.ReasonUnreachable, "a", "c"),
+	}, "c")
+	if got := Causes(hs, "a", &hs[0].Events[4]); len(got) != 1 || !strings.Contains(got[0].Text, "between a and b") {
+		t.Errorf("got %+v", got)
+	}
+}
