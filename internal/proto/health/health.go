@@ -56,7 +56,8 @@ func (t Time) within(timeouts, moment time.Duration) bool { return t.Now-moment 
 // Others summarizes the other daemons.
 type Others struct {
 	Sound bool // the sound ones would form a ring with a majority, and none of them is starved
-	Need  bool // the sound ones have no such ring, or updates wait for this daemon's vote
+	Need  bool // they are too few for a majority, or updates wait for this daemon's vote
+	Apart bool // their links allow no ring with a majority. During a change, that is so for moments.
 }
 
 // Monitor has the health of one daemon. Methods must not be called concurrently.

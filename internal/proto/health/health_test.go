@@ -103,6 +103,8 @@ func TestInputs(t *testing.T) {
 		{"rare accusations", steps{func(d *daemon) { d.accusations(50, 2*timeout) }}, false},
 		{"needed before", steps{beside(Others{Sound: true, Need: true}), flaps}, false},
 		{"needed later", steps{flaps, beside(Others{Need: true}), wait(timeout / 4)}, false},
+		{"the others change their ring", steps{loses, beside(Others{Apart: true}), wait(timeout)}, true},
+		{"the others stay apart", steps{loses, beside(Others{Apart: true}), wait(3 * timeout)}, false},
 		{"most are starved", steps{beside(Others{}), flaps}, false},
 		{"loss on most links", steps{loses, wait(time.Minute)}, true},
 		{"loss without a failed link", steps{func(d *daemon) { d.links(4, 4, false) }}, false},

@@ -26,7 +26,8 @@ func (m *Machine) describeOthers() health.Others {
 	isVoteNeeded := !lacking.empty() && slices.Contains(m.dataVoters, m.cfg.Me.Name)
 	return health.Others{
 		Sound: m.haveMajority(able.minus(weak)),
-		Need:  isVoteNeeded || !m.haveMajority(able),
+		Need:  isVoteNeeded || !m.isMajority(able),
+		Apart: !m.haveMajority(able),
 	}
 }
 
