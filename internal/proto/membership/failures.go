@@ -32,6 +32,10 @@ func (m *Machine) countFailure(now time.Duration, c set, suspect *row, fx *Effec
 	if suspect == nil {
 		suspect = m.neighbor(c, -1)
 	}
+	poor := m.poorLinks().and(c)
+	if !poor.empty() && !poor.has(suspect.slot) { // the token was probably lost before it reached the neighbor
+		suspect = m.rows[m.lowest(poor)]
+	}
 	m.raiseBackoff(now, suspect)
 	// Turbulence looks like a bad link too, so this veto stays short. The back-off limits the merges that follow.
 	suspect.vetoUntil = min(suspect.backoffUntil, now+max(2*m.cfg.BackoffMin, m.timers.leastVeto))

@@ -4,6 +4,7 @@ package membership
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -121,5 +122,22 @@ func TestReleasedDaemonInheritsAddress(t *testing.T) {
 	c.Pass(10 * time.Second)
 	if len(c.nodes[2].members) != 3 {
 		t.Errorf("the ring is %v", c.nodes[2].members)
+	}
+}
+
+// A member with a poor link explains failed attempts better than the sound predecessor.
+func TestFailuresBlamePoorLink(t *testing.T) {
+	m, all := matrixOf(5, nil, false, func(int, int) bool { return true })
+	m.rnd = rand.New(rand.NewPCG(1, 1))
+	before := m.neighbor(all, -1)
+	lossy := m.neighbor(all, 1)
+	for range 3 {
+		lossy.loss.Note(3)
+	}
+	for range vetoAfter {
+		m.countFailure(time.Minute, all, before, &Effects{})
+	}
+	if before.vetoUntil != 0 || lossy.vetoUntil == 0 {
+		t.Errorf("the vetoes end at %v for the predecessor, and at %v for the lossy member", before.vetoUntil, lossy.vetoUntil)
 	}
 }
