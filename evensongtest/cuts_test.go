@@ -170,22 +170,30 @@ func TestRandomCuts(t *testing.T) {
 			testlong.Case(t, daemons > 16, "a long simulation")
 			t.Parallel()
 			for seed := range testseed.Of(t, 2, 100) {
-				rnd := rand.New(rand.NewPCG(seed, 5))
-				voters := rnd.Perm(daemons)[:3+2*rnd.IntN(3)]
-				connected := voters[:len(voters)/2+1]
-				share := []float64{0.02, 0.1, 0.3, 0.6}[rnd.IntN(4)]
-				c := newCuts(daemons)
-				for i := range daemons {
-					for k := range daemons {
-						isSpared := i == k || (slices.Contains(connected, i) && slices.Contains(connected, k))
-						c[i][k] = !isSpared && rnd.Float64() < share
-					}
-				}
-				judgeCuts(t, seed, voters, nil, c)
+				judgeRandomCuts(t, seed, daemons)
 			}
 		})
 	}
 }
+
+func judgeRandomCuts(t *testing.T, seed uint64, daemons int) {
+	rnd := rand.New(rand.NewPCG(seed, 5))
+	voters := rnd.Perm(daemons)[:3+2*rnd.IntN(3)]
+	connected := voters[:len(voters)/2+1]
+	share := []float64{0.02, 0.1, 0.3, 0.6}[rnd.IntN(4)]
+	c := newCuts(daemons)
+	for i := range daemons {
+		for k := range daemons {
+			isSpared := i == k || (slices.Contains(connected, i) && slices.Contains(connected, k))
+			c[i][k] = !isSpared && rnd.Float64() < share
+		}
+	}
+	judgeCuts(t, seed, voters, nil, c)
+}
+
+// The majority's ring still has a member with a cut link. A daemon outside waits until it has left, because failed
+// merges would earn it a back-off.
+func TestRegroupSplitsNoEqualRing(t *testing.T) { judgeRandomCuts(t, 68, 7) }
 
 // Of five voters, one is cut off, and two rings of two stand. Then three of these daemons reach each other.
 func TestMinoritiesRegroup(t *testing.T) {

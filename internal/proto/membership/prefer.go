@@ -189,10 +189,15 @@ func (m *Machine) maybeRegroup(now time.Duration, trigger *row, fx *Effects) boo
 		return false
 	}
 	isInvited := trigger != nil && next.has(trigger.slot) && !m.invited(trigger).empty()
+	wouldStay := func(r *row) bool { // it leaves members of its ring behind only for a better one
+		ring := m.configurationOf(now, r)
+		return r.state == packet.StateOperational && !ring.subsetOf(next) && rank(goals, ring) <= rank(goals, next)
+	}
 	mustWait := func(s int) bool {
 		r := m.rows[s]
 		isHeldBack := !isInvited && (now < r.backoffUntil || (r != trigger && m.wasSilent(now, r)))
-		return newcomers.has(s) && (!m.foreign(now, r) || r.state == packet.StateForming || isHeldBack)
+		isBusy := !m.foreign(now, r) || r.state == packet.StateForming
+		return newcomers.has(s) && (isBusy || isHeldBack || wouldStay(r))
 	}
 	if slices.ContainsFunc(m.order, mustWait) {
 		return false
