@@ -128,9 +128,11 @@ func TestLockWait(t *testing.T) {
 		}
 	})
 	t.Run("own timers", func(t *testing.T) {
-		r := newWaitRig(t, long)
-		r.begin(1000, 0, newData(1000, data.Rules)...)
-		r.wantLeaseAfter(later(long))
+		for rules := uint64(1); rules <= data.Rules; rules++ {
+			r := newWaitRig(t, long)
+			r.begin(1000, 0, newData(1000, rules)...)
+			r.wantLeaseAfter(later(long))
+		}
 	})
 	t.Run("lease of the chosen log", func(t *testing.T) {
 		r := newWaitRig(t, 0)

@@ -141,11 +141,13 @@ func TestPutAfterSlowCommits(t *testing.T) {
 
 // One tick that waits through an outage is not a slow commit.
 func TestPutAfterOneSlowCommit(t *testing.T) {
-	w := newTicker(4)
-	w.delayTick(w.stall, time.Minute)
-	w.run(10 * time.Millisecond)
-	w.putTTL("k", 2*time.Second)
-	w.wantLife(t, 2*time.Second, 3*time.Second)
+	for after := 10 * time.Millisecond; after < time.Second; after += 50 * time.Millisecond {
+		w := newTicker(4)
+		w.delayTick(w.stall, time.Minute)
+		w.run(after)
+		w.putTTL("k", 2*time.Second)
+		w.wantLife(t, 2*time.Second, 3*time.Second)
+	}
 }
 
 // Pauses of the sender beside its ticks do not count. It runs for 500 ms before each one.
