@@ -168,6 +168,6 @@ func TestHandleAck(t *testing.T) {
 	m.GiveUp()
 	m.line.stable, m.line.shown = 0, 0
 	if ack(1, 3, 3) || m.Stable() != 0 {
-		t.Error("an acknowledgment counts after the ring was given up")
+		t.Error("EVS-10: an acknowledgment counts after the ring was given up")
 	}
 }

@@ -116,6 +116,20 @@ func TestSilentMemberSetsNoLimit(t *testing.T) {
 	}
 }
 
+// Without parts, a member probes its paths when its retransmission of another member's packet gets lost. The originator
+// may see no request.
+func TestHelperDoubtsItsPath(t *testing.T) {
+	w := paths(t, 3, Config{}, anyLength)
+	w.Pass(time.Second)
+	probes := func() int { return w.members[0].probes + w.members[1].probes + w.members[2].probes }
+	before := probes()
+	w.members[0].m.resend(&Packet{Sender: 1, Buf: make([]byte, 1400)}, 2, &Effects{})
+	w.Pass(time.Second)
+	if probes() == before {
+		t.Error("LIVE-2: no probe follows")
+	}
+}
+
 // If a member does not reassemble parts, the ring ends for the length, before any member counts as unable to receive.
 func TestTooLongWithoutParts(t *testing.T) {
 	most := 1 << 16
