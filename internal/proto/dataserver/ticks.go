@@ -43,6 +43,7 @@ type ticking struct {
 	clock     uint64        // of the state after the last tick
 	leads     bool          // the last tick that changed anything was this daemon's
 	sentAt    time.Duration // when this daemon first proposed to move that clock; zero: it has not
+	isBroken  bool          // a tick from before an outage or a pause may move it, so sentAt measures no commit
 	took      time.Duration // how long its last tick took to move the clock; zero: unknown
 	commit    time.Duration // the shorter of the last two values of took: one outage is not a slow commit
 	retry     time.Duration // its own tick is under way until then
@@ -66,6 +67,7 @@ func (m *Machine) countTime(now time.Duration) (c data.Clock) {
 		*t = ticking{origin: shown, clock: c.Now, leads: t.leads}
 	case !t.commits, hasPaused && t.sentAt != 0:
 		t.origin += now - t.countedAt
+		t.isBroken = t.isBroken || t.sentAt != 0
 		t.sentAt = 0
 	case hasPaused:
 		t.origin += now - t.due
@@ -92,13 +94,14 @@ func (m *Machine) observeClock(now time.Duration, a *data.Applied) {
 		return
 	}
 	took := time.Duration(0)
-	if t.sentAt != 0 {
+	if t.sentAt != 0 && !t.isBroken {
 		took = min(max(now-t.sentAt, 1), millis(c.Lag))
 	}
 	t.commit = min(took, t.took)
 	t.took = took
 	t.clock = c.Now
 	t.sentAt = 0
+	t.isBroken = false
 }
 
 // estimate returns data.Tick.Commit for the next tick. It falls slowly while commits vary, and at once when they have

@@ -150,6 +150,22 @@ func TestPutAfterOneSlowCommit(t *testing.T) {
 	}
 }
 
+// A tick from before a short outage commits just after its copy was sent. That is no fast commit.
+func TestOutageKeepsCommitTime(t *testing.T) {
+	w := newTicker(4)
+	for range 5 {
+		w.delayTick(w.stall, time.Second)
+	}
+	w.setCommits(false)
+	w.stall(3 * time.Second)
+	w.setCommits(true)
+	w.run(20 * time.Millisecond)
+	commit := millis(w.state.Clock().Commit)
+	if commit < 500*time.Millisecond {
+		t.Errorf("DATA-11: the state expects commits of %v", commit)
+	}
+}
+
 // Pauses of the sender beside its ticks do not count. It runs for 500 ms before each one.
 func TestRepeatedPauses(t *testing.T) {
 	for rules := uint64(2); rules <= data.Rules; rules++ {
