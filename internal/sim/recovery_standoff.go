@@ -35,6 +35,7 @@ type standoff struct {
 	old       []*host
 	oldEpoch  data.Epoch
 	newKeys   []string             // of the chosen data; recoveryRun.keys has those of the old data
+	isWritten bool                 // a program has changed the chosen data
 	protected map[*host]data.Epoch // the data that each host must keep until an operator's next command
 	promised  map[*host]bool       // its status has said at the last look that no data is replaced
 }
@@ -77,6 +78,7 @@ func (s *standoff) choose() bool {
 	if s.rnd.IntN(3) == 0 {
 		return true
 	}
+	s.isWritten = true
 	s.protected[s.lonely] = replicaOf(s.lonely).Epoch()
 	return s.write(s.lonely, 1, 10, &s.newKeys)
 }
@@ -235,6 +237,10 @@ func (s *standoff) endConflict(winner *host) bool {
 	w := s.w
 	away := w.hosts[len(w.hosts)-1]
 	others := w.hosts[:len(w.hosts)-1]
+	if !s.isWritten && replicaOf(away).Epoch() != s.oldEpoch {
+		// A snapshot counts as used to its end. Without this copy, the chosen data may rightly yield.
+		return s.recover(s.anyOf(others), winner.name)
+	}
 	if !s.stop(away) {
 		return false
 	}
