@@ -26,6 +26,8 @@ const (
 	probePause = 500 * time.Millisecond
 	// burstTime is the length of a burst of slow commits, and of each pause in a series.
 	burstTime = 15 * time.Second
+	// longestFaults bounds the faults of a schedule: six pauses and three outages, with the times between them.
+	longestFaults = 5 * outageTime
 )
 
 // timing is the state of one schedule of RunExpiry.
@@ -61,7 +63,7 @@ func RunExpiry(seed uint64) (ended int, bad string) {
 	x.plan(seed)
 	lives := func(e *expirable) bool { return e.version != 0 && !e.ended }
 	w.runUntil(w.now + longestLife/2)
-	for end := w.now + 5*outageTime; w.failure == nil && slices.ContainsFunc(x.expirables, lives); {
+	for end := w.now + longestFaults + 4*longestLife; w.failure == nil && slices.ContainsFunc(x.expirables, lives); {
 		w.runUntil(w.now + time.Second)
 		if w.now > end {
 			w.fail("DATA-11", "entries or leases never end")

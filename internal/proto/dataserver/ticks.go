@@ -108,8 +108,8 @@ func (m *Machine) observeClock(now time.Duration, a *data.Applied) {
 // become much faster.
 func (t *ticking) estimate(c data.Clock) time.Duration {
 	earlier := millis(c.Commit * (commitDecay - 1) / commitDecay)
-	if t.leads && t.took != 0 {
-		earlier = min(earlier, 2*t.took)
+	if t.leads && t.took != 0 && 2*t.took < earlier {
+		earlier = t.took
 	}
 	return max(t.commit, earlier)
 }

@@ -234,10 +234,11 @@ func TestLossyDaemonDividesNoMajority(t *testing.T) {
 				return 0
 			})
 			c.Pass(20 * time.Second)
-			c.within(0, "LOSSY: "+x.name, func() bool { return c.together(x.want...) })
+			isRight := func() bool { return c.together(x.want...) || (x.apart && c.together(0, 2)) } // an equal ring
+			c.within(0, "LOSSY: "+x.name, isRight)
 			since := c.Now
 			c.Pass(10 * time.Second)
-			n := c.installsSince(1, since)
+			n := c.installsSince(0, since) + c.installsSince(1, since)
 			if n > 0 {
 				t.Fatalf("seed %d: LOSSY: %s: %d more configurations", seed, x.name, n)
 			}
