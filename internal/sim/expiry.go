@@ -153,9 +153,10 @@ func (x *timing) slowDown(next func()) {
 	})
 }
 
-// whenCalm calls f when updates have committed for a few commits after the last fault.
+// whenCalm calls f when updates have committed for a tick and a few commits after the last fault. Only a tick tells the
+// state how long commits take.
 func (x *timing) whenCalm(f func()) {
-	if x.isDisturbed() || x.w.now < x.resumed+fewCommits*x.commit {
+	if x.isDisturbed() || x.w.now < x.resumed+data.TickTime+fewCommits*x.commit {
 		x.w.after(lookPause, func() { x.whenCalm(f) })
 		return
 	}
@@ -247,6 +248,24 @@ func (x *timing) noteFault() {
 	}
 }
 
+// excuseChange excuses the time before a new ring in which a probe has already waited.
+func (x *timing) excuseChange() {
+	if x.isDisturbed() {
+		return
+	}
+	waitsSince := x.w.now
+	for _, sent := range x.probes {
+		if sent > x.answered {
+			waitsSince = min(waitsSince, sent)
+		}
+	}
+	for _, e := range x.expirables {
+		if e.version != 0 {
+			e.excused += x.w.now - max(waitsSince, e.begun)
+		}
+	}
+}
+
 func (x *timing) probe() {
 	x.sendProbe(x.someHost())
 	x.w.after(x.delay(probePause), x.probe)
@@ -292,6 +311,7 @@ func (x *timing) judge() {
 	w := x.w
 	if w.stats.Installs != x.installs {
 		x.installs = w.stats.Installs
+		x.excuseChange()
 		x.noteFault()
 	}
 	// Under older rules, each put or renewal can cost a commit, and the clock cannot keep up with commits above a tick.
