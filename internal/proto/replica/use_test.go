@@ -164,7 +164,8 @@ func (w *orderModel) meet(meeting string) {
 	yields := meetsChoice && !w.isOld(old[0])
 	resists := meetsChoice && !yields && hasMajority(chosen, brought)
 	seemsAlive := len(old) > 1 || len(w.late) > 0 || w.skew > 0
-	mayResist := sawConflict || w.mayHaveSeen || seemsAlive
+	isUndated := w.skew < 0 && !strings.Contains(names, "c") // by each present clock, the choice is in the future
+	mayResist := sawConflict || w.mayHaveSeen || seemsAlive || isUndated
 	switch {
 	case yields && len(w.late) > 0:
 		w.t.Fatalf("LATE: %+v: at %q, %v give up %v", w.plot, meeting, old, w.late)

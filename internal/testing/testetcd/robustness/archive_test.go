@@ -85,6 +85,9 @@ func glob(pattern ...string) []string {
 	return paths
 }
 
+// trailerMark stands in place of the length of an entry, after the last one.
+const trailerMark = 1<<32 - 1
+
 // A record continues a log at the position from. A snapshot replaces the entries before base.
 type record struct {
 	term                  [16]byte
@@ -107,7 +110,7 @@ func parseSegment(b []byte) (records []record) {
 			break
 		}
 		rec := record{term: [16]byte(head[24:]), committed: position(40), base: position(48), from: position(56)}
-		for len(body) > 0 {
+		for len(body) > 0 && binary.BigEndian.Uint32(body) != trailerMark {
 			end := 4 + binary.BigEndian.Uint32(body)
 			rec.entries = append(rec.entries, body[4:end])
 			body = body[end:]
