@@ -17,6 +17,7 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/wal"
+	"strings"
 )
 
 // Each put of a schedule with damage writes a key of its own. So the keys of a state show which updates it has.
@@ -214,7 +215,8 @@ func (d *damage) recover() {
 }
 
 // isChoiceUnwritten reports whether voters have restarted before they could write an operator's choice, and leave no
-// sound majority with it. The operator must repeat the choice then.
+// sound majority with it. The operator must repeat the choice then. That also holds if any such daemon keeps data
+// which may have changed after the choice (DATA-19).
 func (d *damage) isChoiceUnwritten(unsound int) bool {
 	voters := d.w.hosts[:len(d.w.voters)]
 	newest := data.Epoch(0)
@@ -227,7 +229,12 @@ func (d *damage) isChoiceUnwritten(unsound int) bool {
 			behind++
 		}
 	}
-	return d.chosen && behind > 0 && 2*(behind+unsound) >= len(voters)
+	resists := func(h *host) bool {
+		epoch := h.data.expected.written.epoch
+		return epoch != 0 && epoch < newest && strings.Contains(h.node.(keeper).DataStatus().Text, "changed different data")
+	}
+	lacksMajority := behind > 0 && 2*(behind+unsound) >= len(voters)
+	return d.chosen && (lacksMajority || slices.ContainsFunc(d.w.hosts, resists))
 }
 
 func snapshotOf(h *host) []byte { return slices.Concat(h.applier.State().Snapshot()...) }
