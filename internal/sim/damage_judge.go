@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"strconv"
 	"time"
 
@@ -17,7 +18,6 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/wal"
-	"strings"
 )
 
 // Each put of a schedule with damage writes a key of its own. So the keys of a state show which updates it has.

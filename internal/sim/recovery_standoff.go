@@ -238,7 +238,7 @@ func (s *standoff) endConflict(winner *host) bool {
 	away := w.hosts[len(w.hosts)-1]
 	others := w.hosts[:len(w.hosts)-1]
 	if !s.isWritten && replicaOf(away).Epoch() != s.oldEpoch {
-		// A snapshot counts as used to its end. Without this copy, the chosen data may rightly yield.
+		// A replica assumes that its snapshot has updates of users. Without this replica, the chosen data may yield.
 		return s.recover(s.anyOf(others), winner.name)
 	}
 	if !s.stop(away) {

@@ -43,7 +43,7 @@ type ticking struct {
 	clock     uint64        // of the state after the last tick
 	leads     bool          // the last tick that changed anything was this daemon's
 	sentAt    time.Duration // when this daemon first proposed to move that clock; zero: it has not
-	isBroken  bool          // a tick from before an outage or a pause may move it, so sentAt measures no commit
+	isBroken  bool          // a tick from before an outage or a pause is under way, so sentAt measures nothing
 	took      time.Duration // how long its last tick took to move the clock; zero: unknown
 	commit    time.Duration // the shorter of the last two values of took: one outage is not a slow commit
 	retry     time.Duration // its own tick is under way until then

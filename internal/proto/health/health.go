@@ -57,7 +57,7 @@ func (t Time) within(timeouts, moment time.Duration) bool { return t.Now-moment 
 type Others struct {
 	Sound bool // the sound ones would form a ring with a majority, and none of them is starved
 	Need  bool // they are too few for a majority, or updates wait for this daemon's vote
-	Apart bool // their links allow no ring with a majority. During a change, that is so for moments.
+	Apart bool // their links allow no ring with a majority. A ring change also causes that briefly
 }
 
 // Monitor has the health of one daemon. Methods must not be called concurrently.
