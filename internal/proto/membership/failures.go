@@ -9,6 +9,9 @@ import (
 	"evensong/internal/proto/packet"
 )
 
+// poorTurns is how often failed attempts count against a poor link before they count against a neighbor.
+const poorTurns = 2
+
 // countFailure counts failed attempts with one membership, and gives up a link when they repeat (recovery.md, step 7:
 // the next attempt must differ). suspect is the neighbor whose link has probably failed; nil: both links have worked.
 func (m *Machine) countFailure(now time.Duration, c set, suspect *row, fx *Effects) {
@@ -32,14 +35,27 @@ func (m *Machine) countFailure(now time.Duration, c set, suspect *row, fx *Effec
 	if suspect == nil {
 		suspect = m.neighbor(c, -1)
 	}
-	poor := m.poorLinks().and(c)
-	if !poor.empty() && !poor.has(suspect.slot) { // the token was probably lost before it reached the neighbor
-		suspect = m.rows[m.lowest(poor)]
-	}
+	suspect = m.likelierSuspect(c, suspect)
 	m.raiseBackoff(now, suspect)
 	// Turbulence looks like a bad link too, so this veto stays short. The back-off limits the merges that follow.
 	suspect.vetoUntil = min(suspect.backoffUntil, now+max(2*m.cfg.BackoffMin, m.timers.leastVeto))
 	fx.Notes = append(fx.Notes, Note{Kind: NoteSuspect, Reason: ReasonCommitTimeout, Peer: suspect.id})
+}
+
+// likelierSuspect returns a member with a poor link in place of a sound suspect, because the token was probably lost
+// before it reached the neighbor. Each such member has few turns, so that it cannot hide another fault. In a large
+// ring, some link seems poor at most times.
+func (m *Machine) likelierSuspect(c set, suspect *row) *row {
+	if m.isLarge() || suspect.loss.IsPoor() {
+		return suspect
+	}
+	for _, s := range m.order {
+		r := m.rows[s]
+		if c.has(s) && r.loss.IsPoor() && r.backoffStep < poorTurns {
+			return r
+		}
+	}
+	return suspect
 }
 
 // hasSilentMinority reports whether members of a large attempt have hung after their last Join, while the others are a

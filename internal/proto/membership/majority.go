@@ -2,13 +2,19 @@
 
 package membership
 
-import "slices"
+import (
+	"slices"
+
+	"evensong/internal/proto/evs"
+)
 
 // A quorum is more than half of one list of names. These are all majorities that the membership knows:
 //
 //   - A configuration is primary with a quorum of each list in primary.go.
 //   - A majority has a quorum of the listed daemons, and of each list of voters. It can go on without the others.
 //   - Rings are ranked by their quorums of the listed daemons and of the data's voters (prefer.go).
+//
+// Package replica counts the votes for updates itself, because these belong to copies of the data, and not to names.
 
 // quorum says how many of some slots are needed. The zero quorum needs none.
 type quorum struct {
@@ -20,6 +26,33 @@ func (q quorum) isIn(c set) bool { return c.and(q.of).len() >= q.need }
 
 // moreThanHalf returns the size of a quorum among a number of names. An empty list needs none.
 func moreThanHalf(names int) int { return min(names/2+1, names) }
+
+// present counts the voters among members.
+func present(voters []string, members []evs.ProcID) int {
+	n := 0
+	for _, v := range voters {
+		if slices.ContainsFunc(members, func(p evs.ProcID) bool { return p.Name == v }) {
+			n++
+		}
+	}
+	return n
+}
+
+// majority reports whether more than half of voters are among members.
+func majority(voters []string, members []evs.ProcID) bool {
+	return present(voters, members) >= moreThanHalf(len(voters))
+}
+
+// MajoritiesMeet reports whether each majority of the names a has a name in common with each majority of b.
+func MajoritiesMeet(a, b []string) bool {
+	union := len(a)
+	for _, n := range b {
+		if !slices.Contains(a, n) {
+			union++
+		}
+	}
+	return moreThanHalf(len(a))+moreThanHalf(len(b)) > union
+}
 
 // quorumOf returns the quorum of a list. Its time must be linear: in an overloaded ring, most probes lead here.
 func (m *Machine) quorumOf(names []string) quorum {

@@ -140,4 +140,21 @@ func TestFailuresBlamePoorLink(t *testing.T) {
 	if before.vetoUntil != 0 || lossy.vetoUntil == 0 {
 		t.Errorf("the vetoes end at %v for the predecessor, and at %v for the lossy member", before.vetoUntil, lossy.vetoUntil)
 	}
+	for range poorTurns {
+		m.countFailure(time.Minute, all, before, &Effects{})
+	}
+	if before.vetoUntil == 0 {
+		t.Error("the poor link hides the fault of the predecessor's link for good")
+	}
+}
+
+// Beside a released daemon, the order of the file decides. A failing daemon then takes one of the sound ones.
+func TestOthersApartAreNotSound(t *testing.T) {
+	m, _ := matrixOf(5, nil, false, func(i, k int) bool { return (i != 1 && k != 1) || i+k == 3 })
+	m.rows[4].lists = 0
+	m.rows[1].condition = packet.Failing
+	got := m.describeOthers()
+	if got.Sound || !got.Apart {
+		t.Errorf("LIVE-13: the others are %+v, although their rings have no majority", got)
+	}
 }

@@ -111,33 +111,6 @@ func list(names []string) string {
 	return strings.Join(names, "")
 }
 
-// present counts the voters among members.
-func present(voters []string, members []evs.ProcID) int {
-	n := 0
-	for _, v := range voters {
-		if slices.ContainsFunc(members, func(p evs.ProcID) bool { return p.Name == v }) {
-			n++
-		}
-	}
-	return n
-}
-
-// majority reports whether more than half of voters are among members.
-func majority(voters []string, members []evs.ProcID) bool {
-	return present(voters, members) >= moreThanHalf(len(voters))
-}
-
-// MajoritiesMeet reports whether each majority of the names a has a name in common with each majority of b.
-func MajoritiesMeet(a, b []string) bool {
-	union := len(a)
-	for _, n := range b {
-		if !slices.Contains(a, n) {
-			union++
-		}
-	}
-	return moreThanHalf(len(a))+moreThanHalf(len(b)) > union
-}
-
 // judge returns this daemon's verdict on a configuration.
 func (m *Machine) judge(members []evs.ProcID) verdict {
 	if m.cfg.Voters == nil {

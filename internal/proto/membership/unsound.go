@@ -24,10 +24,11 @@ func (m *Machine) describeOthers() health.Others {
 	weak := m.others(func(r *row) bool { return r.condition&packet.Failing != 0 || m.isStarvedPeer(r) })
 	lacking := m.others(func(r *row) bool { return r.condition&packet.LacksVoters != 0 })
 	isVoteNeeded := !lacking.empty() && slices.Contains(m.dataVoters, m.cfg.Me.Name)
+	areApart := !m.haveMajority(able) // beside a released daemon, one weak daemon can divide the sound ones
 	return health.Others{
-		Sound: m.haveMajority(able.minus(weak)),
+		Sound: !areApart && m.haveMajority(able.minus(weak)),
 		Need:  isVoteNeeded || !m.isMajority(able),
-		Apart: !m.haveMajority(able),
+		Apart: areApart,
 	}
 }
 
