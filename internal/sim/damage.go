@@ -38,6 +38,7 @@ type damage struct {
 	count     int
 	unnoticed bool // a daemon has lost entries, and takes its disk for sound. No other damage follows
 	chosen    bool // an operator has chosen a copy
+	chosenAt  time.Duration
 	backups   map[*host][]backup
 	ledger
 }

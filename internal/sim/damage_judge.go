@@ -204,6 +204,9 @@ func (d *damage) recover() {
 	if r.State() != replica.StateWaiting || !noSoundMajority && !d.isChoiceUnwritten(unsound) {
 		return
 	}
+	if !d.chosen {
+		d.chosenAt = d.w.now
+	}
 	d.chosen = true
 	copies := r.Copies()
 	newest := copies[slices.IndexFunc(copies, func(c replica.Copy) bool { return c.Newest })]
@@ -231,7 +234,8 @@ func (d *damage) isChoiceUnwritten(unsound int) bool {
 	}
 	resists := func(h *host) bool {
 		epoch := h.data.expected.written.epoch
-		return epoch != 0 && epoch < newest && strings.Contains(h.node.(keeper).DataStatus().Text, "changed different data")
+		mayBeNewer := epoch != 0 && epoch < newest && h.data.expected.at > d.chosenAt-clearlyBefore
+		return mayBeNewer && strings.Contains(h.node.(keeper).DataStatus().Text, "changed different data")
 	}
 	lacksMajority := behind > 0 && 2*(behind+unsound) >= len(voters)
 	return d.chosen && (lacksMajority || slices.ContainsFunc(d.w.hosts, resists))

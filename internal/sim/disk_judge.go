@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
@@ -49,11 +50,12 @@ func endOfChange(c *replica.Change) logEnd {
 
 // expected says what the files of a host may have.
 type expected struct {
-	written  logEnd   // by the last write that has succeeded
-	attempts []logEnd // of later writes
-	unknown  bool     // since then, a fault has changed the files, or the daemon has discarded them
-	rebooted bool     // since then, the host has lost its power
-	erred    bool     // the process of that write, or a later one, has had an error of the disk
+	written  logEnd        // by the last write that has succeeded
+	at       time.Duration // of that write
+	attempts []logEnd      // of later writes
+	unknown  bool          // since then, a fault has changed the files, or the daemon has discarded them
+	rebooted bool          // since then, the host has lost its power
+	erred    bool          // the process of that write, or a later one, has had an error of the disk
 }
 
 // expectChangedFiles notices files that have changed while no daemon ran.
@@ -76,7 +78,7 @@ func (h *host) judgeWritten(job *persist.Write, r *persist.Result) {
 		d.expected.unknown = d.expected.unknown || job.Discard
 		return
 	}
-	d.expected = expected{written: endOfChange(job.Change)}
+	d.expected = expected{written: endOfChange(job.Change), at: h.w.now}
 	if job.Change.Whole {
 		d.flipped = nil
 	}
