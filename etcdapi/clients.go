@@ -57,7 +57,7 @@ type client struct {
 	turns      *semaphore.Weighted // see mostTurns
 	scans      *semaphore.Weighted // one at a time, so that the connections take turns
 	longResult *semaphore.Weighted // held by the one update whose long result waits for memory
-	spans      *semaphore.Weighted // see spanShare
+	spans      *semaphore.Weighted // see spanRoom
 }
 
 // clientOf returns the connection on which the request of a context has come, in gRPC or in JSON.

@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/shares"
 	"evensong/internal/server/budget"
 )
 
@@ -20,9 +21,6 @@ import (
 const (
 	// spanReaders bounds the pieces that exist at a time.
 	spanReaders = 2
-	// spanShare is the part of the daemon's memory for the spans that one connection has encoded and not read. A single
-	// span may be larger. So a paused client soon takes no more memory.
-	spanShare = 16
 	// spanLinger is how long the bytes of a span wait for the next watcher.
 	spanLinger = 100 * time.Millisecond
 	// spanPatience is how long a stream in JSON waits for memory while it holds a span.
@@ -179,7 +177,9 @@ func (w *watchSender) encodeSpan(p *span, s *dataserver.Span) (room int64, err e
 	return room, err
 }
 
-func (s *server) spanRoom() int64 { return s.budget.Memory() / spanShare }
+// spanRoom returns the memory for the spans that one connection has encoded and not read. A single span may be larger.
+// So a paused client soon takes no more memory.
+func (s *server) spanRoom() int64 { return shares.Spans.Of(s.budget.Memory()) }
 
 // inTurn runs a step when no other stream reads the span, unless it is encoded by then.
 func (p *span) inTurn(ctx context.Context, step func() error) error {

@@ -8,6 +8,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/shares"
 	"evensong/internal/sim/check"
 )
 
@@ -21,7 +22,7 @@ type storeStream struct {
 }
 
 // watcherMemories are so small that a revision often exceeds a batch, and recent batches are soon gone.
-var watcherMemories = []int{32 << 10, 128 << 10, 512 << 10, dataserver.WatcherBytes}
+var watcherMemories = []int{32 << 10, 128 << 10, 512 << 10, shares.Watchers.Int(shares.Usual)}
 
 // commonRanges let watchers share a feed.
 var commonRanges = []data.Keys{{Key: []byte("a"), End: []byte("z")}, {Key: []byte("c"), End: []byte("f")}}

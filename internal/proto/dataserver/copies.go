@@ -10,6 +10,7 @@ import (
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/shares"
 )
 
 // A copy begins with its parts, and the client sets the pace. Changes continue meanwhile. Each part has the state of
@@ -155,7 +156,7 @@ func (m *Machine) open(conn *connection, in *Input, fx *Effects) {
 	}
 	c := &copying{conn: conn, id: o.Copy, object: object{o.Space, o.Object}, kind: data.Kind(o.Kind), epoch: o.Epoch, at: o.Position}
 	c.keys, c.marks = keyRange{o.From, o.End}, o.Marks
-	most := m.gateway.memory.forCopies()
+	most := shares.Copies.Of(m.gateway.memory)
 	if len(conn.copies) >= fewCopies {
 		most -= most / 4
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/shares"
 )
 
 // An export has all entries of a space at one position of the order, except for entries that end with a session. It
@@ -88,7 +89,7 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 		g.exports = slices.Delete(g.exports, i, i+1)
 		return datajson.Answer{Outcome: datajson.Busy, Text: fmt.Sprintf("the daemon was short of memory, and updates had "+
 			"replaced more than %d MiB of this export, so it has ended; export again when there are fewer updates, read "+
-			"the pages faster, or give the daemon more memory", g.memory.forExport()>>20)}
+			"the pages faster, or give the daemon more memory", shares.Export.Of(g.memory)>>20)}
 	}
 	a := datajson.Answer{ID: r.ID, Outcome: datajson.Done, Version: e.lines.At(), More: true, Format: format}
 	most := r.sender.Most - len(a.Encode(math.MaxInt)) - 1
@@ -109,7 +110,7 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 // endCostlyExports ends the exports that keep much old data, because the daemon is about to run out of memory.
 func (g *Gateway) endCostlyExports() {
 	for _, e := range g.exports {
-		if e.lines != nil && int64(e.lines.Replaced(g.state)) > g.memory.forExport() {
+		if e.lines != nil && int64(e.lines.Replaced(g.state)) > shares.Export.Of(g.memory) {
 			e.lines = nil
 		}
 	}

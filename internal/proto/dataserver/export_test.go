@@ -184,7 +184,7 @@ func TestLongExport(t *testing.T) {
 // When memory is short, an export ends if updates have replaced much of it. Others go on.
 func TestCostlyExport(t *testing.T) {
 	w := newWorld(1)
-	w.g.memory = leastMemory
+	w.g.memory = smallMemory
 	rewrite := func(space string, keys int) {
 		for i := range keys {
 			value := make([]byte, 200000)

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/shares"
 )
 
 // Each audience gets its own frames. So a large update for thousands of audiences could fill the memory before the
@@ -27,7 +28,7 @@ func changeCost(c *data.Change) int { return targetCost + len(c.Key) + len(c.Val
 // findTargets sets m.targets for the changes of an update. It returns false as soon as they cost too much.
 func (m *Machine) findTargets(list []data.Change) bool {
 	cost := 0
-	most := m.gateway.memory.forChanges() - m.fanOut
+	most := shares.Changes.Int(m.gateway.memory) - m.fanOut
 	m.targets = m.targets[:0]
 	for i := range list {
 		c := &list[i]

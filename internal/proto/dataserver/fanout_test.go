@@ -9,7 +9,10 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/shares"
 )
+
+const smallMemory = 128 << 20
 
 // smallSite returns a daemon with little memory, and the programs 1 and 2. The first one is registered.
 func smallSite(t *testing.T) *site {
@@ -20,7 +23,7 @@ func smallSite(t *testing.T) *site {
 	}
 	w.begin()
 	w.commit(len(w.late))
-	w.m.gateway.memory = leastMemory
+	w.m.gateway.memory = smallMemory
 	return w
 }
 
@@ -49,7 +52,7 @@ func TestCostlyChanges(t *testing.T) {
 			w.late = append(w.late, o.AppendPut(nil, fmt.Sprint(i), make([]byte, 50000/puts)))
 		}
 		w.commit(len(w.late))
-		most := w.m.gateway.memory.forChanges()
+		most := shares.Changes.Int(w.m.gateway.memory)
 		if w.m.fanOut > most+most/8 {
 			t.Errorf("%s: the changes cost %d bytes", name, w.m.fanOut)
 		}
@@ -74,7 +77,7 @@ func TestMemoryForCopies(t *testing.T) {
 		fx.Reset()
 		m.HandleInput(&in, &fx)
 	}
-	input(Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000, Memory: leastMemory})
+	input(Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000, Memory: smallMemory})
 	long := strings.Repeat("k", data.MaxKey)
 	open := func(conn ConnID, number uint32) {
 		input(Input{Kind: InputOpen, Conn: conn, Open: &Open{

@@ -134,8 +134,8 @@ type Gateway struct {
 	exports []*export
 	pending load           // the sum of all waiting requests
 	senders map[sender]int // the number of waiting requests of each sender
-	memory  memory
-	scratch []byte // for the arguments of a call
+	memory  int64          // of the daemon: see package shares
+	scratch []byte         // for the arguments of a call
 }
 
 // backoff is a timer for retransmissions.

@@ -41,7 +41,7 @@ func (m *Machine) setStatus(in *Input, fx *Effects) {
 	m.gateway.noUpgrade, m.ticks.retry = in.NoUpgrade, 0 // a tick under way may be lost
 	m.gateway.current = in.Current
 	m.gateway.rightsKnown = in.RightsKnown
-	m.gateway.memory = memory(in.Memory)
+	m.gateway.memory = in.Memory
 	m.port.set(in)
 	m.compare.begin(in.Daemons)
 	if in.Snapshot != nil || in.Epoch != m.epoch {

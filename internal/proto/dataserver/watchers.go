@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/shares"
 )
 
 // A watcher of the store is a cursor into its history, and has no queue. A change only marks the watchers of its key as
@@ -16,15 +17,16 @@ import (
 // watch_feeds.go finds the watchers of a change, and watch_batches.go reads their events.
 
 const (
-	// WatcherBytes is the default memory of all watchers: 200,000 of few ranges, or 80,000 of different short keys. A
-	// further one is refused.
-	WatcherBytes = 64 << 20
-	watcherCost  = 320
+	// With watcherCost, 64 MiB hold 200,000 watchers of few ranges, or 80,000 of different short keys.
+	watcherCost = 320
 	// pollLength bounds the notices and the batches of a poll.
 	pollLength = 128
 	// AnyWatcher is the ID of a notice for a whole stream.
 	AnyWatcher = -1
 )
+
+// usualWatcherBytes is the default memory of all watchers. A further one is refused.
+var usualWatcherBytes = shares.Watchers.Int(shares.Usual)
 
 // watchers has all watchers of a daemon.
 type watchers struct {
@@ -82,7 +84,7 @@ func newWatchers() watchers {
 	return watchers{
 		streams: map[uint64]*watchStream{},
 		batches: batches{recent: map[batchKey]*Batch{}},
-		memory:  WatcherBytes,
+		memory:  usualWatcherBytes,
 		work:    data.ShortWork,
 	}
 }
@@ -189,7 +191,7 @@ func (ws *watchers) markReady(s *watchStream) {
 }
 
 // turnWork is the work of one turn: data.ShortWork with the default memory.
-func (ws *watchers) turnWork() int { return ws.memory / (WatcherBytes / data.ShortWork) }
+func (ws *watchers) turnWork() int { return ws.memory / (usualWatcherBytes / data.ShortWork) }
 
 // serve answers the polls of streams that have notices. It reports whether it needs a new turn for more of them.
 func (ws *watchers) serve(state *data.State, isNewTurn bool, fx *Effects) bool {

@@ -9,6 +9,7 @@ import (
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/shares"
 )
 
 // While a daemon copies the data, new updates wait in its memory, and in the logs of the daemons that keep their
@@ -21,9 +22,9 @@ const backlogLogs = 8
 func (m *Machine) backlogLimit(snapshot int) int {
 	limit := max(backlogLogs*int64(cmp.Or(m.cfg.DataLog, logBytes)), 2*int64(snapshot))
 	memory := m.cfg.Memory
-	if memory != 0 {
-		besideState := Usable(memory) - 2*int64(snapshot)
-		limit = min(limit, memory/DataFactor, max(besideState/2, 0))
+	if shares.IsKnown(memory) {
+		besideState := shares.Loading.Of(memory) - 2*int64(snapshot)
+		limit = min(limit, shares.Backlog.Of(memory), max(besideState/2, 0))
 	}
 	return int(min(limit, 1<<31-1))
 }

@@ -12,27 +12,22 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/shares"
 )
 
 // The replicated data must fit into the memory of the daemon, or the system would kill the daemon, and end its groups.
 // The default limit ensures that for voters. A daemon that meets larger data all the same continues without them. Its
 // files stay as they are, and its replica neither votes nor lets new data begin.
 
-// DataFactor is how much memory a daemon can need for its replicated data, in multiples of their size.
-const DataFactor = 4
-
-// Usable returns the part of a daemon's memory that it can use while it loads data.
-func Usable(memory int64) int64 { return memory / 8 * 7 }
-
 // CanLoad reports whether a daemon with some memory can load a log. For a moment, it has the log and the state that
-// the log makes. Zero memory is unknown.
+// the log makes.
 func CanLoad(memory int64, s replica.Size) bool {
 	snapshot, entries := int64(s.Snapshot), int64(s.Entries)
-	return memory == 0 || snapshot+entries+max(snapshot, entries) <= Usable(memory)
+	return !shares.IsKnown(memory) || snapshot+entries+max(snapshot, entries) <= shares.Loading.Of(memory)
 }
 
 // MemoryFor returns the memory with which a daemon loads a log, and can work with the data.
-func MemoryFor(s replica.Size) int64 { return DataFactor * (int64(s.Snapshot) + int64(s.Entries)) }
+func MemoryFor(s replica.Size) int64 { return shares.Data.Needs(int64(s.Snapshot) + int64(s.Entries)) }
 
 // memoryState is a node's state about the memory for its data.
 type memoryState struct {
@@ -85,7 +80,7 @@ func (m *Machine) memoryDeadline() time.Duration {
 // lacksMemory returns the memory that the data need if the daemon cannot hold them; else zero.
 func (m *Machine) lacksMemory() int64 {
 	memory := m.cfg.Memory
-	if memory == 0 {
+	if !shares.IsKnown(memory) {
 		return 0
 	}
 	copying := m.replica.State() == replica.StateCopying && !m.replica.Restarts()
@@ -93,13 +88,13 @@ func (m *Machine) lacksMemory() int64 {
 		return MemoryFor(m.replica.Downloaded())
 	}
 	bytes := int64(m.data.usage.Size())
-	if bytes <= memory/DataFactor+data.ReserveBytes {
+	if bytes <= shares.Data.Of(memory)+data.ReserveBytes {
 		return 0
 	}
 	// The data have outgrown the daemon when state and log leave no room for garbage. Small entries count more bytes
 	// than they take, but a state is no larger than its log.
 	s := m.replica.Size()
-	if min(bytes, int64(s.Snapshot+s.Entries))+int64(s.Entries) <= memory/4*3 {
+	if min(bytes, int64(s.Snapshot+s.Entries))+int64(s.Entries) <= shares.Outgrown.Of(memory) {
 		return 0
 	}
 	if m.isVoter() && !m.cfg.DataDurable {
@@ -152,7 +147,7 @@ func (m *Machine) defaultLimit(newRing bool) (_ *dataserver.DefaultLimit, change
 	}
 	s.handed, s.bytes, s.since = nil, m.cfg.Memory, list.Since
 	if m.isVoter() {
-		share := int(min(m.cfg.Memory/DataFactor, data.DefaultBytes))
+		share := int(min(shares.Data.Of(m.cfg.Memory), data.DefaultBytes))
 		s.handed = &dataserver.DefaultLimit{Limit: data.Default(data.MarkOf(m.cfg.Me.Name), share), All: len(m.replica.Absent()) == 0}
 		for _, v := range list.Voters {
 			s.handed.Voters = append(s.handed.Voters, data.MarkOf(v.Name))

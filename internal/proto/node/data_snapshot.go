@@ -8,6 +8,7 @@ import (
 
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/shares"
 )
 
 // A snapshot takes the place of the log when the log has grown, and when the data has shrunk. Until then, deleted
@@ -113,9 +114,6 @@ func (m *Machine) advanceShrinking(now time.Duration) {
 // log would save memory, but disks would have to write snapshots more often.
 func (m *Machine) isLogLong() bool {
 	size := m.replica.Size()
-	least := cmp.Or(m.cfg.DataLog, logBytes)
-	if m.cfg.Memory != 0 {
-		least = int(min(int64(least), m.cfg.Memory/DataFactor/2))
-	}
+	least := min(cmp.Or(m.cfg.DataLog, logBytes), shares.Log.Int(m.cfg.Memory))
 	return size.Entries > max(least, size.Snapshot/2)
 }

@@ -22,9 +22,6 @@ import (
 // requests with answers, queries, the encoding of deliveries, and a final message before the end.
 
 const (
-	// DefaultUnfinishedMemory bounds what all sessions together may hold of messages that have arrived only in part.
-	// Beyond it the session ends whose messages have made no progress for longest (session.ReasonUnfinished).
-	DefaultUnfinishedMemory = 256 << 20
 	// progressBytes of a message are progress. A client that sends single bytes makes none.
 	progressBytes = 64 << 10
 	// framePatience is how long a session may hold a part of one frame without regard to memory. Many clients that send

@@ -43,6 +43,7 @@ import (
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/ring"
 	"evensong/internal/proto/session"
+	"evensong/internal/proto/shares"
 )
 
 // Config is everything a daemon's protocols need to know. Zero fields mean their defaults.
@@ -88,7 +89,7 @@ type Config struct {
 	DataPart         int                   // see replica.Config.PartBytes
 	NewCluster       bool                  // see replica.Config
 	DataNeeds        int64                 // memory for the data on disk, which the owner has not loaded; zero: it has loaded them
-	Memory           int64                 // bytes that the daemon may use (data_memory.go); zero: unknown
+	Memory           int64                 // bytes that the daemon may use: see package shares
 
 	// Clients that read more slowly than they are sent to: see pressure.go for what happens at each bound.
 	SlowPolicy       session.Policy // while a session is over its budget
@@ -97,9 +98,9 @@ type Config struct {
 	SessionQueue     int            // messages at which it is closed; zero: only bytes count
 	SessionStall     time.Duration  // over its budget, it is closed after this time without progress; default 10s
 	SessionWait      time.Duration  // under PolicyBlock it is closed after this time over its budget; default 10s
-	QueueMemory      int            // bytes that may wait for all clients, shared ones once; default 512 MiB
-	InputMemory      int            // bytes of all clients that may wait for the token; default 64 MiB
-	UnfinishedMemory int            // bytes of messages of all clients that have arrived only in part; default 256 MiB
+	QueueMemory      int            // bytes that may wait for all clients, shared ones once; default shares.Queues
+	InputMemory      int            // bytes of all clients that may wait for the token; default shares.Input
+	UnfinishedMemory int            // bytes of all clients' incomplete messages; default shares.Unfinished
 }
 
 // WithDefaults returns c with the defaults of New in its zero fields.
@@ -113,9 +114,9 @@ func (c Config) WithDefaults() Config {
 	def(&c.InputBytes, 256<<10)
 	def(&c.SessionBytes, session.DefaultQueueBytes)
 	def(&c.SessionHardBytes, session.HardFactor*c.SessionBytes)
-	def(&c.QueueMemory, DefaultQueueMemory)
-	def(&c.InputMemory, DefaultInputMemory)
-	def(&c.UnfinishedMemory, DefaultUnfinishedMemory)
+	def(&c.QueueMemory, shares.Queues.Int(c.Memory))
+	def(&c.InputMemory, shares.Input.Int(c.Memory))
+	def(&c.UnfinishedMemory, shares.Unfinished.Int(c.Memory))
 	c.SessionStall = cmp.Or(c.SessionStall, DefaultSessionStall)
 	c.SessionWait = cmp.Or(c.SessionWait, DefaultSessionWait)
 	def(&c.MessageBytes, frame.DefaultNativeMessage)
@@ -135,9 +136,6 @@ func (c Config) WithDefaults() Config {
 	c.Membership.Facts = c.Facts
 	return c
 }
-
-// DefaultInputMemory bounds what all clients together may have waiting for the token.
-const DefaultInputMemory = 64 << 20
 
 // Close asks the owner to close a connection: write the rest of Output as far as possible within a short time, shut
 // down the sending side, drain briefly, close. HandleClosed is optional then.

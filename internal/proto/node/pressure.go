@@ -19,8 +19,6 @@ const (
 	DefaultSessionStall = 10 * time.Second
 	// DefaultSessionWait is how long the others wait for one member under PolicyBlock.
 	DefaultSessionWait = 10 * time.Second
-	// DefaultQueueMemory is what all that waits for clients may take together.
-	DefaultQueueMemory = 512 << 20
 	// leastQueueMemory holds one delivery of the largest size, and the chunk that is being filled.
 	leastQueueMemory = 256 << 10
 	// A session over its budget may send one such portion in each such time: 3 MiB a second. Otherwise a client that

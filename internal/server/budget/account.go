@@ -6,6 +6,8 @@ import (
 	"context"
 	"math"
 	"sync/atomic"
+
+	"evensong/internal/proto/shares"
 )
 
 // One account can take these fractions of the parts, or one message of any size.
@@ -55,7 +57,7 @@ func (b *Budget) Open(bytes int, evict func()) *Account {
 	a := &Account{budget: b, evict: evict, bytes: int64(bytes)}
 	a.pools[requests].size = b.pools[requests].size / requestShares
 	a.pools[small].size = b.pools[small].size / smallShares
-	a.pools[large].size = answerUnits * b.unit / largeShares
+	a.pools[large].size = shares.Answers.Of(b.memory) / largeShares
 	b.accounts[a] = struct{}{}
 	return a
 }
@@ -89,7 +91,7 @@ func (a *Account) Begin(bytes int, lasts bool) bool {
 		own = &a.streams
 	}
 	// Beyond the level for many calls, a connection may have as much as it leaves free. So the busiest ones stop first.
-	isModest := *own < overheadUnits*b.unit-b.overhead
+	isModest := *own < b.mostOverhead-b.overhead
 	var level int64
 	switch hasFew := *own < fewBytes; {
 	case !lasts && (hasFew || isModest):
@@ -124,7 +126,7 @@ func (a *Account) End(bytes int, lasts bool) {
 // addOverhead reserves overhead up to a level, and reports success. It ignores large messages, which may belong to slow
 // clients. If overhead and large messages together exceed the budget, the sweep closes those clients.
 func (b *Budget) addOverhead(bytes, level int64) bool {
-	if b.overhead+bytes > overheadUnits*b.unit/16*level {
+	if b.overhead+bytes > b.mostOverhead/16*level {
 		return false
 	}
 	b.overhead += bytes

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package budget bounds the memory that a daemon spends on the clients of its ports for etcd and HTTP. A caller
-// reserves memory before it uses it. All sizes follow the memory of the daemon.
+// reserves memory before it uses it. Package shares has the sizes.
 //
 // The budget has four parts, so that no kind of use can starve another:
 //
-//	part       share of the memory   holds                                   when it is full
-//	overhead   12/64                 connections, calls and streams          further ones are refused
-//	requests    3/64                 requests, at their decoded size         they wait
-//	small       3/64                 answers and events up to smallBytes     they use free room of "large", or wait
-//	large      21/64 less overhead   larger answers and events               they wait, events first
+//	part       holds                                   when it is full
+//	overhead   connections, calls and streams          further ones are refused
+//	requests   requests, at their decoded size         they wait
+//	small      answers and events up to smallBytes     they use free room of "large", or wait
+//	large      larger answers and events               they wait, events first
 //
 // Each connection has an Account, which can take only a fraction of each part. So a client that does not read soon
 // waits for itself. If many such clients fill a part, and other clients wait, the budget closes them: see sweep.go.
@@ -19,27 +19,14 @@
 package budget
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"sync"
+
+	"evensong/internal/proto/shares"
 )
 
 const (
-	// The parts are multiples of a unit, which is this fraction of the memory.
-	units         = 64
-	overheadUnits = 12
-	requestUnits  = 3
-	smallUnits    = 3
-	largeUnits    = 21
-	// answerUnits of the large part are for answers: a little more than the default DataLimit. Events can use all.
-	answerUnits = 17
-
-	// leastMemory makes each part large enough for the longest request and value.
-	leastMemory = 192 << 20
-	// usualMemory stands for a memory of unknown size.
-	usualMemory = 2 << 30
-
 	// smallBytes has room for the longest value, and for a page of keys.
 	smallBytes = 2 << 20
 	// mostBytes bounds any message, because gRPC has 32 bits for its length.
@@ -71,8 +58,8 @@ const (
 
 // A Budget is the memory for the clients of one daemon.
 type Budget struct {
-	memory int64 // of the daemon
-	unit   int64
+	memory       int64 // of the daemon
+	mostOverhead int64
 
 	mu       sync.Mutex
 	overhead int64
@@ -86,22 +73,19 @@ type Budget struct {
 
 // New returns the budget for a daemon's memory, in bytes. Zero and math.MaxInt64 stand for an unknown size.
 func New(memory int64) *Budget {
-	if memory == math.MaxInt64 {
-		memory = 0
-	}
-	b := &Budget{memory: cmp.Or(memory, usualMemory), accounts: map[*Account]struct{}{}}
+	b := &Budget{memory: shares.Assumed(memory), accounts: map[*Account]struct{}{}}
 	b.short = make(chan struct{}, 1)
-	b.unit = max(b.memory, leastMemory) / units
-	b.pools[requests].size = requestUnits * b.unit
-	b.pools[small].size = smallUnits * b.unit
+	b.mostOverhead = shares.Overhead.Of(memory)
+	b.pools[requests].size = shares.Requests.Of(memory)
+	b.pools[small].size = shares.Small.Of(memory)
 	return b
 }
 
 // most returns the limit of the large part for a kind.
 func (b *Budget) most(kind Kind) int64 {
-	most := largeUnits*b.unit - b.overhead
+	most := shares.Large.Of(b.memory) - b.overhead
 	if kind == Answer {
-		return min(most, answerUnits*b.unit)
+		return min(most, shares.Answers.Of(b.memory))
 	}
 	return most
 }

@@ -2,20 +2,18 @@
 
 package budget
 
-import "math"
+import (
+	"math"
+
+	"evensong/internal/proto/shares"
+)
 
 // The parts leave room for the data in its usual size. But while updates rewrite a full store, the daemon also has the
 // old data of its last snapshot. Native clients need memory, too. So the budget follows the measured heap, and gives
-// large messages and new streams only the memory that is left.
+// large messages and new streams only the memory that is left below their levels in package shares.
 const (
-	// An answer may begin while answerLiveUnits are in use, and an event or a stream while eventLiveUnits are. The
-	// runtime's soft limit lies between them. The rest is for garbage, and for the buffers of the system.
-	answerLiveUnits = 49
-	eventLiveUnits  = 52
-	// A large message that is the only one may use more. The sweep closes its client if that is slow.
-	aloneLiveUnits = 54
-	// While the overhead is below leastStreamUnits, a new stream needs no free memory.
-	leastStreamUnits = 2
+	// While the overhead is below one part in leastStreamShare of its limit, a new stream needs no free memory.
+	leastStreamShare = 6
 	// While a message waits for free memory, the sweep asks for relief after each reliefRounds. After shortRounds, the
 	// message gets an error.
 	reliefRounds = 30
@@ -48,16 +46,16 @@ func (b *Budget) askRelief() {
 // free returns the bytes that the large part may have for a kind, beside all other uses of the memory.
 func (b *Budget) free(kind Kind) int64 {
 	if kind == Answer {
-		return b.freeBelow(answerLiveUnits)
+		return b.freeBelow(shares.NoAnswers)
 	}
-	return b.freeBelow(eventLiveUnits)
+	return b.freeBelow(shares.NoEvents)
 }
 
-func (b *Budget) freeBelow(liveUnits int64) int64 {
+func (b *Budget) freeBelow(level shares.Share) int64 {
 	if b.others == 0 {
 		return math.MaxInt64
 	}
-	return max(liveUnits*b.unit-b.others-b.overhead-b.pools[requests].used-b.pools[small].used, 0)
+	return max(level.Of(b.memory)-b.others-b.overhead-b.pools[requests].used-b.pools[small].used, 0)
 }
 
 // room returns the present size of the large part for a kind.
@@ -66,14 +64,14 @@ func (b *Budget) room(kind Kind) int64 { return min(b.most(kind), b.free(kind)) 
 // fitsLarge reports whether a message that is not too large fits into the large part beside so many bytes.
 func (b *Budget) fitsLarge(h *Hold, used int64) bool {
 	if used == 0 {
-		return h.bytes <= b.freeBelow(aloneLiveUnits)
+		return h.bytes <= b.freeBelow(shares.NoMessage)
 	}
 	return used+h.bytes <= b.room(h.kind)
 }
 
 // hasFreeForStream reports whether the process has memory for a further stream.
 func (b *Budget) hasFreeForStream(bytes int64) bool {
-	if b.overhead < leastStreamUnits*b.unit || b.free(Event) >= bytes {
+	if b.overhead < b.mostOverhead/leastStreamShare || b.free(Event) >= bytes {
 		return true
 	}
 	b.askRelief()
@@ -94,7 +92,7 @@ func (b *Budget) ageLarge() {
 			w.shortRounds = 0
 		}
 		if w.shortRounds >= shortRounds {
-			p.end(w, &TooLargeError{Bytes: h.bytes, Most: b.freeBelow(aloneLiveUnits), Memory: b.memory})
+			p.end(w, &TooLargeError{Bytes: h.bytes, Most: b.freeBelow(shares.NoMessage), Memory: b.memory})
 		}
 	}
 	if isShort && b.rounds%reliefRounds == 0 {

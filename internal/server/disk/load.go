@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/shares"
 )
 
 // A daemon that loads more data than it can hold would be killed at each start, and could not serve its groups. So it
@@ -33,7 +34,8 @@ func FilesNeed(state string, memory int64) int64 {
 		}
 	}
 	least := replica.Size{Snapshot: all.Snapshot, Entries: all.Entries - first}
-	if node.CanLoad(memory, least) && (memory == 0 || int64(all.Snapshot)+int64(all.Entries) <= node.Usable(memory)) {
+	canRead := !shares.IsKnown(memory) || int64(all.Snapshot)+int64(all.Entries) <= shares.Loading.Of(memory)
+	if canRead && node.CanLoad(memory, least) {
 		return 0
 	}
 	return node.MemoryFor(all)

@@ -16,11 +16,8 @@ const (
 	usualPercent = 100
 	largePercent = 30
 	// Each call of etcd's clients leaves kilobytes of garbage, so a small heap would be collected many times a second.
-	// While collections are less than busyPause apart, the garbage in a small heap may grow to busyGarbage. That is at
-	// most one part in garbageShare of the daemon's memory.
-	busyGarbage  = 32 << 20
-	garbageShare = 16
-	busyPause    = 2 * time.Second
+	// While collections are less than busyPause apart, the garbage in a small heap may grow to shares.Garbage.
+	busyPause = 2 * time.Second
 	// leastHeap is the runtime's least heap goal at 100 percent. It grows with the percentage.
 	leastHeap = 4 << 20
 )
@@ -31,14 +28,6 @@ type collector struct {
 
 	mu      sync.Mutex // the loop never waits for it
 	percent int        // the last setting; zero: none
-}
-
-// garbageFor returns the garbage that a busy daemon may have in a small heap.
-func garbageFor(m Memory) int64 {
-	if m.Bytes == 0 {
-		return busyGarbage
-	}
-	return min(busyGarbage, m.Bytes/garbageShare)
 }
 
 // gcPercent returns the percentage that lets a heap grow by its usual share, or by at most garbage bytes.

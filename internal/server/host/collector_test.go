@@ -9,6 +9,7 @@ import (
 	"runtime/metrics"
 	"testing"
 
+	"evensong/internal/proto/shares"
 	"evensong/internal/testing/testwait"
 )
 
@@ -27,7 +28,7 @@ func TestGCPercent(t *testing.T) {
 		{false, 32 * MiB, MiB, 100},
 		{true, 0, 100 * MiB, 30},
 	} {
-		got := gcPercent(c.large, c.live, garbageFor(Memory{Bytes: c.memory}))
+		got := gcPercent(c.large, c.live, shares.Garbage.Of(c.memory))
 		if got != c.want {
 			t.Errorf("%+v: got %d", c, got)
 		}

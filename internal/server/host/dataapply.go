@@ -13,6 +13,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/shares"
 )
 
 // dataMachine is a Machine with replicated data.
@@ -63,7 +64,7 @@ func newApplier(c *core, m dataMachine) *applier {
 	d := &applier{core: c, m: m, server: dataserver.New(rand.Uint64()), inFlight: make(chan struct{}, maxInFlight),
 		spare: make(chan *dataserver.Effects, maxInFlight), done: make(chan struct{})}
 	d.filled.L = &d.mu
-	d.server.SetWatcherBytes(c.cfg.Memory.Share(dataserver.WatcherBytes))
+	d.server.SetWatcherBytes(shares.Watchers.Int(c.cfg.Memory.Bytes))
 	return d
 }
 

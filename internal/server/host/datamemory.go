@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/dataserver"
-	"evensong/internal/proto/node"
+	"evensong/internal/proto/shares"
 )
 
 // From largeData on, the garbage collector runs more often: see largePercent.
@@ -45,7 +45,7 @@ func (m *dataMemory) follow(c *core, out *dataserver.Effects) {
 	}
 	if len(out.Calls) > 0 && !m.hasCalls {
 		m.hasCalls = true
-		go m.collector.followCollections(garbageFor(c.cfg.Memory), c.over)
+		go m.collector.followCollections(shares.Garbage.Of(c.cfg.Memory.Bytes), c.over)
 	}
 	wasLarge := m.collector.large.Load()
 	large := bytes > largeData || wasLarge && bytes > largeData/2
@@ -58,7 +58,8 @@ func (m *dataMemory) follow(c *core, out *dataserver.Effects) {
 // warn logs once that the data, within their limit, and the history are larger than this daemon's default limit.
 func (m *dataMemory) warn(c *core, u dataserver.Usage) {
 	memory := c.cfg.Memory
-	if m.warned || memory.Bytes == 0 || int64(min(u.Bytes, u.Limit)+u.History) <= memory.Bytes/node.DataFactor {
+	fits := int64(min(u.Bytes, u.Limit))+int64(u.History) <= shares.Data.Of(memory.Bytes)
+	if m.warned || !shares.IsKnown(memory.Bytes) || fits {
 		return
 	}
 	m.warned = true

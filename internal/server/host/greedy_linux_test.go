@@ -5,6 +5,8 @@ package host
 import (
 	"testing"
 	"time"
+
+	"evensong/internal/proto/shares"
 )
 
 // GRP-17: while a modest client is active, the loop reads the input of other clients in small pieces. This includes a
@@ -40,6 +42,6 @@ func TestModestClientsKeepOthersReadsShort(t *testing.T) {
 	want(flood, readBufferBytes) // the modest client was silent
 	read(modest, 200)
 	want(flood, modestReadBytes)
-	l.restTotal = restBytes + 1
+	l.restTotal = shares.Unread.Int(0) + 1
 	want(flood, shortReadBytes)
 }

@@ -57,9 +57,7 @@ import (
 const (
 	// readBufferBytes is the buffer for one read of a client.
 	readBufferBytes = 256 << 10
-	// restBytes of refused input may be kept for all clients together before reads become short (shortReadBytes each);
-	// less if memory is limited.
-	restBytes      = 64 << 20
+	// shortReadBytes is the size of a read while the refused input of all clients exceeds shares.Unread.
 	shortReadBytes = 16 << 10
 	// lingerTime is how long the peer of a closing connection may take to read its last bytes and to close its side.
 	// Then the host cuts the connection. It reads and discards lingerBytes of further input.

@@ -11,13 +11,9 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"evensong/internal/proto/shares"
 	"evensong/internal/server/budget"
 )
-
-// fullMemory is the memory from which a daemon uses its default budgets. With less, each budget is smaller in
-// proportion. All of them together are less than half: the rest is for the garbage collector, the ring and the system's
-// buffers.
-const fullMemory = 2 << 30
 
 // softShare is the runtime's soft limit as a share of a container's limit. The system's socket buffers count in the
 // container, too.
@@ -52,19 +48,8 @@ func (m *Memory) lower(bytes int64, by string) {
 	}
 }
 
-// leastBudget is the minimum of a budget: enough for a few large messages.
-const leastBudget = 1 << 20
-
-// Limited reports whether budgets are smaller than their defaults.
-func (m Memory) Limited() bool { return 0 < m.Bytes && m.Bytes < fullMemory }
-
-// Share returns the part of m for a budget with this default.
-func (m Memory) Share(usual int) int {
-	if !m.Limited() {
-		return usual
-	}
-	return max(int(float64(usual)*float64(m.Bytes)/fullMemory), leastBudget)
-}
+// Limited reports whether the shares of native clients are smaller than usual.
+func (m Memory) Limited() bool { return shares.Assumed(m.Bytes) < shares.Usual }
 
 // Budget returns the memory for the clients of the ports for etcd and HTTP.
 func (h *Host) Budget() *budget.Budget { return h.budget }

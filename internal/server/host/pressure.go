@@ -9,16 +9,13 @@ import (
 	"time"
 
 	"evensong/internal/proto/node"
+	"evensong/internal/proto/shares"
 )
 
 const (
-	// The daemon frees old data when its use outside the budget exceeds tightShare of its memory.
-	tightShare = 0.6
-	// Above shortShare, the daemon also ends costly exports, at most once in collectionPause.
-	shortShare = 0.7
 	// reliefPause is the least time between two snapshots that free memory.
 	reliefPause = 2 * time.Second
-	// collectionPause is the least time between two forced collections.
+	// collectionPause is the least time between two forced collections, and between two ends of exports.
 	collectionPause = 200 * time.Millisecond
 )
 
@@ -64,12 +61,12 @@ func (h *Host) followPressure(memory int64) {
 			runtime.GC()
 			forced = time.Now()
 		}
-		share := float64(h.budget.Measure(liveBytes())) / float64(memory)
-		if share > shortShare && time.Since(ended) >= collectionPause {
+		outside := h.budget.Measure(liveBytes()) // the use outside the budget
+		if outside > shares.Shortage.Of(memory) && time.Since(ended) >= collectionPause {
 			ended = time.Now()
 			_ = h.Change(context.Background(), (*node.Machine).HandleMemoryShortage) // it fails only at the end
 		}
-		isTight := share > tightShare
+		isTight := outside > shares.Pressure.Of(memory)
 		if (isShort || isTight) && time.Since(relieved) >= reliefPause {
 			relieved = time.Now()
 			_ = h.Change(context.Background(), (*node.Machine).HandleMemoryPressure) // it fails only at the end

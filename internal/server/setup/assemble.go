@@ -82,7 +82,9 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 	}
 	n := p.node
 	if h.Memory.Limited() {
-		log.Info("memory for clients is reduced, because this daemon can use less than 2 GiB", "reason", h.Memory.By, "limit", h.Memory.Bytes, "queues", n.QueueMemory, "input", n.InputMemory)
+		reduced := n.WithDefaults()
+		log.Info("memory for clients is reduced, because this daemon can use less than 2 GiB", "reason", h.Memory.By,
+			"limit", h.Memory.Bytes, "queues", reduced.QueueMemory, "input", reduced.InputMemory)
 	}
 	n.Me.Inc = inc
 	n.Membership.Placed = c.Ranked && (bind.Addr().IsUnspecified() || bind == d.Addr) && isHere(d.Addr.Addr())
@@ -263,15 +265,6 @@ func isForeign(a netip.Addr) bool {
 	return err == nil && len(here.Addrs) > 0 && !slices.ContainsFunc(here.Addrs, func(b netip.Addr) bool { return b.WithZone("") == a.Unmap().WithZone("") })
 }
 
-// budget gives n the memory that fits m, as far as c leaves it open.
-func budget(m host.Memory, c *config.Config, n *node.Config) {
-	n.InputMemory, n.UnfinishedMemory = m.Share(node.DefaultInputMemory), m.Share(node.DefaultUnfinishedMemory)
-	n.Memory = m.Bytes
-	if c.Sessions.TotalBytes == 0 {
-		n.QueueMemory = m.Share(node.DefaultQueueMemory)
-	}
-}
-
 // nodeConfig returns the settings of the machine, except for those that only a start decides. The function compares the
 // settings of another daemon with these.
 func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config, func([]byte, []string) []string, error) {
@@ -300,6 +293,7 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 		SessionStall:     c.Sessions.Stall,
 		SessionWait:      c.Sessions.Wait,
 		QueueMemory:      int(c.Sessions.TotalBytes),
+		Memory:           host.FindMemory().Bytes,
 		MessageBytes:     int(c.Sessions.MessageBytes),
 		Program:          "evensong " + host.Version(),
 	}
@@ -310,7 +304,6 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	for _, short := range slices.Sorted(maps.Keys(long)) {
 		n.LongNames = append(n.LongNames, short, long[short])
 	}
-	budget(host.FindMemory(), c, &n)
 	for i, p := range c.Daemons {
 		if p.Name != "" && !neverMeet(c, self, i) {
 			n.Daemons = append(n.Daemons, p.Name)

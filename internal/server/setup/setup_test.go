@@ -117,8 +117,7 @@ func TestBudgets(t *testing.T) {
 		{200 << 20, 300 << 20, 300 << 20, 6400 << 10},
 		{100, 0, 1 << 20, 1 << 20},
 	} {
-		n := node.Config{QueueMemory: int(r.given)}
-		budget(host.Memory{Bytes: r.bytes}, &config.Config{Sessions: config.Sessions{TotalBytes: r.given}}, &n)
+		n := node.Config{Memory: r.bytes, QueueMemory: int(r.given)}.WithDefaults()
 		if n.QueueMemory != r.queue || n.InputMemory != r.input {
 			t.Errorf("with %d bytes: %d for queues and %d for input, want %d and %d", r.bytes, n.QueueMemory, n.InputMemory, r.queue, r.input)
 		}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/admin"
-	"evensong/internal/proto/node"
+	"evensong/internal/proto/shares"
 )
 
 const (
@@ -283,7 +283,7 @@ func (c *copiers) checkMemory(d *daemon) (peak int) {
 	c.t.Helper()
 	peak = d.mostMemory()
 	backlog := min(int(c.writers.written.Load()), max(2*c.size, leastBacklog))
-	bound := node.DataFactor*max(c.size, leastSizeForMemory) + backlog
+	bound := int(shares.Data.Needs(int64(max(c.size, leastSizeForMemory)))) + backlog
 	if peak > bound {
 		c.t.Errorf("%s has taken %d MB of memory, and may take %d MB", d.name, peak/1e6, bound/1e6)
 	}

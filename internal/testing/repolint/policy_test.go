@@ -24,6 +24,7 @@ const everything = "everything above"
 // Tests are free, except that the language forbids cycles: a test of the client may start a daemon.
 var policy = []struct{ name, dir, may string }{
 	{"prefetch", "internal/proto/prefetch", ""},
+	{"shares", "internal/proto/shares", ""},
 	{"buf", "internal/proto/buf", ""},
 	{"seq", "internal/proto/seq", ""},
 	{"evs", "internal/proto/evs", "seq"},
@@ -43,7 +44,7 @@ var policy = []struct{ name, dir, may string }{
 	{"data", "internal/proto/data", "binfmt"},
 	{"replica", "internal/proto/replica", "evs data binfmt"},
 	{"datajson", "internal/proto/datajson", "data"},
-	{"dataserver", "internal/proto/dataserver", "frame datajson access"},
+	{"dataserver", "internal/proto/dataserver", "frame datajson access shares"},
 	{"persist", "internal/proto/persist", "replica"},
 	{"node", "internal/proto/node", "order groups session frame persist dataserver"},
 
@@ -57,7 +58,7 @@ var policy = []struct{ name, dir, may string }{
 	{"wal", "internal/server/wal", "replica"},
 	{"disk", "internal/server/disk", "node wal errno"},
 	{"check", "internal/sim/check", "evs"},
-	{"budget", "internal/server/budget", ""},
+	{"budget", "internal/server/budget", "shares"},
 	{"web", "internal/admin/web", ""},
 	{"simui", "internal/admin/simui", ""}, // it has the simulator as a file, and imports none of it
 	{"history", "internal/admin/history", "membership"},
