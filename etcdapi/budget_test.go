@@ -256,6 +256,38 @@ func watcherInJSONDoesNotWaitForItself(t *testing.T) {
 	}
 }
 
+// The test takes the place of the gateway, and needs a long time to turn each fragment into JSON. Meanwhile the next
+// fragment waits for the memory of its connection.
+func TestSlowEncodingCancelsNoWatcher(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newVirtualRig(t, withSmallMemory)
+		s := r.server()
+		c := &client{
+			socket: must(r.connect(r.ctx, "", "")), listener: &s.Listeners[0], open: r.ctx,
+			account: s.budget.Open(0, func() {}), spans: semaphore.NewWeighted(s.spanRoom()),
+		}
+		c.Conn = c.socket
+		c.ending.runnable = s.runnable
+		defer c.socket.Close()
+		ctx, cancel := context.WithCancel(peer.NewContext(r.ctx, &peer.Peer{AuthInfo: c}))
+		defer cancel()
+		w := must(pb.NewWatchClient(inMemory{s}).Watch(ctx))
+		keys := r.fill("k", 3, 1<<20)
+		create := &pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true, Fragment: true}
+		_ = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+		must(w.Recv())
+		r.deletePrefix("k")
+		for keys > 0 {
+			answer := must(w.Recv())
+			if answer.Canceled {
+				t.Fatalf("OWN-DELAY: %s", answer.CancelReason)
+			}
+			keys -= len(answer.Events)
+			time.Sleep(2 * spanPatience)
+		}
+	})
+}
+
 // gRPC drops the answer to a call that is canceled at a certain moment, and does not free it. Only a real clock can
 // cancel a call at that moment.
 func TestCanceledCallsReturnTheirMemory(t *testing.T) {

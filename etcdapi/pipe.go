@@ -5,6 +5,7 @@ package etcdapi
 import (
 	"context"
 	"io"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -39,7 +40,7 @@ func (c inMemory) NewStream(ctx context.Context, kind *grpc.StreamDesc, name str
 	md, _ := metadata.FromOutgoingContext(ctx)
 	p := &pipe{
 		ctx: metadata.NewIncomingContext(ctx, md), requests: make(chan proto.Message), answers: make(chan pipeAnswer),
-		ended: make(chan struct{}),
+		ended: make(chan struct{}), encoding: &c.encoding,
 	}
 	go func() {
 		p.err = c.handle(name, m, p)
@@ -55,12 +56,25 @@ type pipe struct {
 	answers  chan pipeAnswer
 	received bool
 	ended    chan struct{}
-	err      error // of the method, when it has ended
+	err      error         // of the method, when it has ended
+	encoding *atomic.Int32 // see server.encoding
 }
 
 type pipeAnswer struct {
 	message []byte // in the wire format
-	hold    *budget.Hold
+	release func() // returns its memory; nil: the next answer has it
+}
+
+// releaseOf returns the function that releases the memory of an answer. Until then, a large one counts as encoding.
+func (p *pipe) releaseOf(hold *budget.Hold) func() {
+	if hold.Bytes() <= 2*chunkBytes { // small answers can follow each other forever
+		return hold.Release
+	}
+	p.encoding.Add(1)
+	return func() {
+		hold.Release()
+		p.encoding.Add(-1)
+	}
 }
 
 func (p *pipe) Context() context.Context   { return p.ctx }
@@ -74,7 +88,9 @@ func (p *pipe) send(a pipeAnswer) error {
 	case p.answers <- a:
 		return nil
 	case <-p.ctx.Done():
-		a.hold.Release()
+		if a.release != nil {
+			a.release()
+		}
 		return clientError(p.ctx.Err())
 	}
 }
@@ -141,11 +157,11 @@ func (e *pipeEnd) RecvMsg(m any) error {
 	}
 	select {
 	case a := <-e.answers:
-		if a.hold != nil {
-			stop := context.AfterFunc(e.ctx, a.hold.Release)
+		if a.release != nil {
+			stop := context.AfterFunc(e.ctx, a.release)
 			e.written = func() {
 				if stop() {
-					a.hold.Release()
+					a.release()
 				}
 			}
 		}

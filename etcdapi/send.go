@@ -109,26 +109,39 @@ func (r *request) sendEncoded(own []byte, shared [][]byte, done func()) error {
 }
 
 // takeEvent waits for the memory of an event. A stream in JSON needs much of it while it holds a span. Such streams
-// could wait for each other forever, so they give up after spanPatience, unless their own client is the reason.
+// could wait for each other forever, so they give up after spanPatience.
 func (r *request) takeEvent(bytes int) (*budget.Hold, error) {
 	account := r.client.account
 	if r.pipe == nil || r.spanBytes == 0 {
 		return account.Take(r.ctx, budget.Event, bytes)
 	}
 	err := account.Check(budget.Event, r.spanBytes+bytes)
-	for err == nil {
-		ctx, cancel := context.WithTimeoutCause(r.ctx, spanPatience, errNoRoom)
-		var hold *budget.Hold
-		hold, err = account.Take(ctx, budget.Event, bytes)
-		cancel()
-		if !errors.Is(err, errNoRoom) {
-			return hold, err
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancelCause(r.ctx)
+	defer cancel(nil)
+	go func() {
+		r.spendPatience(ctx)
+		cancel(errNoRoom)
+	}()
+	return account.Take(ctx, budget.Event, bytes)
+}
+
+// spendPatience returns after spanPatience, or when ctx ends. The time does not count while memory is about to come
+// back: the stream's own client reads, or the daemon encodes a large message. It counts rounds, so a pause of the whole
+// daemon does not count either.
+func (r *request) spendPatience(ctx context.Context) {
+	const rounds = 50
+	for spent := 0; spent < rounds; {
+		goesOn := sleep(ctx, spanPatience/rounds)
+		if !goesOn {
+			return
 		}
-		if account.Owes() {
-			err = nil
+		if !r.client.account.Owes() && r.pipe.encoding.Load() == 0 {
+			spent++
 		}
 	}
-	return nil, err
 }
 
 // countFields returns the number of fields in a message whose fields are numbers, bytes or messages.
@@ -201,7 +214,7 @@ func (r *request) sendJSON(m *outgoing) error {
 	answer := pipeAnswer{message: slices.Concat(slices.Concat(m.own, m.shared)...)}
 	m.end()
 	if !m.continues {
-		answer.hold = r.answer
+		answer.release = r.pipe.releaseOf(r.answer)
 		r.answer = nil
 	}
 	return r.pipe.send(answer)

@@ -74,6 +74,7 @@ type server struct {
 	budget                *budget.Budget
 	shared                *budget.Account     // for events that many connections share
 	reads, updates, scans *semaphore.Weighted // see calls.go
+	encoding              atomic.Int32        // counts the spans that the daemon reads, and the large answers on their way into JSON
 	waiters               sync.Pool
 	runnable              func() uint64 // for the pacers; tests in virtual time replace it
 

@@ -213,6 +213,8 @@ func (w *watchStream) encode(p *span, s *dataserver.Span) error {
 	if err != nil {
 		return err
 	}
+	w.encoding.Add(1)
+	defer w.encoding.Add(-1)
 	var parts [][]byte
 	err = w.readSpan(s, func(events []data.Event) bool {
 		parts = appendParts(parts, events)
