@@ -200,7 +200,9 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 	known := slices.Concat(daemons.Members, daemons.Missing)
 	out := &pb.MemberListResponse{Header: s.header(c)}
 	for _, p := range c.Status.Ports {
-		out.Members = append(out.Members, memberOf(p, known))
+		m := memberOf(p, known)
+		m.IsLearner = slices.Contains(c.Status.Learners, p.Name)
+		out.Members = append(out.Members, m)
 	}
 	return out, nil
 }
@@ -244,6 +246,7 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 		Header: s.header(c), Version: version, StorageVersion: version, RaftTerm: c.Term,
 		RaftIndex: uint64(st.Index), RaftAppliedIndex: uint64(st.Index),
 		DbSize: int64(st.Bytes), DbSizeInUse: int64(st.Bytes), DbSizeQuota: int64(st.Limit),
+		IsLearner: slices.Contains(st.Learners, s.Host.Config().Name),
 	}
 	if st.Leader != "" {
 		out.Leader = idOf(st.Leader)

@@ -76,6 +76,8 @@ type Call struct {
 	Owner any
 	// DisksFull is set by the node for a CallStatus: the daemons refuse updates that need room on their disks.
 	DisksFull bool
+	// Voters is set by the node for a CallStatus: the daemons whose votes count.
+	Voters []string
 
 	Err      error
 	Store    uint64 // see data.Store.ID; zero: there is no store

@@ -426,3 +426,23 @@ func TestReadBehindLargeReadsIsBusy(t *testing.T) {
 	w.wait(patience)
 	w.wantError(last, ErrBusy)
 }
+
+// The daemons a and c are connected, and b is an absent voter.
+func TestLearnersAndLeader(t *testing.T) {
+	w := openPorter(t)
+	for _, name := range []string{"b", "c"} {
+		w.apply(data.Port{Name: name, URL: "http://" + name}.Append(nil))
+	}
+	for voters, want := range map[string]string{
+		"a b c": "a []",
+		"b c":   "c [a]",
+		"b x y": "a [a c]", // no connected voter has a port
+		"x":     "a []",
+	} {
+		s := w.do(&Call{Do: CallStatus, Port: portOfA, Voters: strings.Fields(voters)}).Status
+		got := fmt.Sprint(s.Leader, " ", s.Learners)
+		if got != want {
+			t.Errorf("with the voters %s, leader and learners are %s, want %s", voters, got, want)
+		}
+	}
+}

@@ -17,7 +17,8 @@ import (
 type PortStatus struct {
 	Err         error       // why the daemon cannot serve the newest state; nil: it can
 	Ports       []data.Port // of the connected daemons and of all voters
-	Leader      string      // the first connected daemon with a port; empty: updates wait
+	Leader      string      // the first connected daemon with a port, a voter if possible; empty: updates wait
+	Learners    []string    // the daemons in Ports without a vote; none if no voter has a port
 	Bytes       int         // of the keys and their history
 	Limit       int         // Bytes and the room for further keys. It follows the history, which takes none of that room
 	Untrimmed   int64       // see data.Store.Untrimmed
@@ -92,15 +93,32 @@ func (m *Machine) answerStatus(c *Call, fx *Effects) {
 			if p.URL == "" {
 				continue
 			}
-			connected := slices.Contains(a.connected, p.Name)
-			if connected && s.Leader == "" && s.Err == nil {
-				s.Leader = p.Name
-			}
-			if connected || slices.Contains(a.absent, p.Name) {
+			if slices.Contains(a.connected, p.Name) || slices.Contains(a.absent, p.Name) {
 				s.Ports = append(s.Ports, p)
 			}
 		}
+		s.setRoles(c.Voters, a.connected)
 	}
 	c.Status = s
 	fx.end(c, m.state, nil)
+}
+
+// setRoles chooses the learners and the leader among the ports. Clients avoid learners, so one port at least is none.
+func (s *PortStatus) setRoles(voters, connected []string) {
+	var voting, others []string
+	for _, p := range s.Ports {
+		if slices.Contains(voters, p.Name) {
+			voting = append(voting, p.Name)
+		} else {
+			others = append(others, p.Name)
+		}
+	}
+	if len(voting) > 0 {
+		s.Learners = others
+	}
+	candidates := slices.Concat(voting, others)
+	i := slices.IndexFunc(candidates, func(name string) bool { return slices.Contains(connected, name) })
+	if i >= 0 && s.Err == nil {
+		s.Leader = candidates[i]
+	}
 }

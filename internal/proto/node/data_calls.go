@@ -26,7 +26,10 @@ func (m *Machine) HandleCalls(now time.Duration, calls []*dataserver.Call, fx *E
 func (m *Machine) takeCall(now time.Duration, c *dataserver.Call, fx *Effects) {
 	d := &m.data
 	read := replica.Read{Conn: Outside + d.lastLeased}
-	c.DisksFull = c.Do == dataserver.CallStatus && m.replica.LacksRoom()
+	if c.Do == dataserver.CallStatus {
+		c.DisksFull = m.replica.LacksRoom()
+		c.Voters = m.replica.Voting()
+	}
 	switch {
 	case d.fault != dataserver.NoFault:
 		c.Err = fmt.Errorf("%w: %s", dataserver.ErrFailed, m.faultText())

@@ -29,6 +29,9 @@ func (m *Machine) VoterStates() []VoterState {
 	return out
 }
 
+// Voting returns the names of the voters, except for vacant seats.
+func (m *Machine) Voting() []string { return m.voters().Counting() }
+
 // Absent returns the names of the voters that are not in the present configuration, except for vacant seats.
 func (m *Machine) Absent() (names []string) {
 	for _, v := range m.voters().Voters {
