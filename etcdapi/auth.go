@@ -31,6 +31,10 @@ import (
 // authenticate before that.
 var errNewToken = status.Error(codes.Unavailable, rpctypes.ErrorDesc(rpctypes.ErrGRPCInvalidAuthToken))
 
+// errOnlyProbes answers each call at an address of EtcdMetricsListen.
+var errOnlyProbes = status.Error(codes.NotFound, "this address serves only GET /health, /livez, /readyz, /metrics "+
+	"and /version; send calls to an address of EtcdListen")
+
 // needs has the right that a method requires if it reports on the store, but names no keys.
 var needs = map[string]dataserver.Need{
 	"/etcdserverpb.Cluster/MemberList":     dataserver.NeedLogin,
@@ -44,6 +48,9 @@ var needs = map[string]dataserver.Need{
 
 // admit refuses a client that may not connect, whatever password it has. Every request must pass it.
 func (s *server) admit(ctx context.Context) error {
+	if clientOf(ctx).listener.OnlyProbes {
+		return errOnlyProbes
+	}
 	c, err := s.identify(ctx)
 	if err == nil {
 		err = s.Access().Admit(c)

@@ -5,14 +5,18 @@ package etcdapi
 import (
 	"errors"
 	"log/slog"
+	"net/http"
 	"net/netip"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -120,5 +124,53 @@ func TestTermInAnswers(t *testing.T) {
 		if got != term {
 			t.Errorf("%s has the term %d, and a put %d", name, got, term)
 		}
+	}
+}
+
+// Of two daemons, only one votes.
+func TestLearner(t *testing.T) {
+	const settings = "EtcdListen = 127.0.0.1:0; DataVoters = { d1 }"
+	s := newSite(t, nil, settings, settings)
+	conn := s.dial(0, nil)
+	s.want(nil, putting(s.ctx, conn, false))
+	var members []*pb.Member
+	testwait.Until(t, func() bool {
+		out, _ := pb.NewClusterClient(conn).MemberList(s.ctx, &pb.MemberListRequest{})
+		members = out.GetMembers()
+		return len(members) == 2
+	}, "both ports")
+	st := must(pb.NewMaintenanceClient(conn).Status(s.ctx, &pb.StatusRequest{}))
+	if !members[0].IsLearner || members[1].IsLearner {
+		t.Errorf("the members are %v", members)
+	}
+	if !st.IsLearner || st.Leader != members[1].ID {
+		t.Errorf("the status is %v", st)
+	}
+	ready := must(http.Get(s.daemons[0].EtcdPort().URL + "/readyz/non_learner"))
+	defer ready.Body.Close()
+	wantAnswer(t, ready, 200, "ok")
+}
+
+func TestAddressForProbes(t *testing.T) {
+	t.Parallel()
+	address := testport.Addr(t).String()
+	r := newRig(t, withFile(t, "a", "EtcdMetricsListen = "+address))
+	r.put("k", "v")
+	want := func(method, path string, code int, text string) {
+		q := must(http.NewRequestWithContext(r.ctx, method, "http://"+address+path, strings.NewReader(rangeOfK)))
+		answer := must(r.web.Do(q))
+		defer answer.Body.Close()
+		wantAnswer(t, answer, code, text)
+	}
+	want("GET", "/health", 200, `"health":"true"`)
+	want("GET", "/livez", 200, "ok")
+	want("GET", "/metrics", 200, "etcd_server_has_leader")
+	want("POST", "/v3/kv/range", 404, "an address of EtcdListen")
+	want("POST", "/v3beta/kv/range", 404, "an address of EtcdListen")
+	conn := must(grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials())))
+	defer conn.Close()
+	err := getting(r.ctx, conn)()
+	if status.Code(err) != codes.NotFound {
+		t.Errorf("PROBES-ONLY: a call in gRPC ends with %v", err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"net/url"
 	"strconv"
 	"strings"
 )
@@ -24,6 +25,8 @@ func parseEndpoint(s string) (endpoint, error) {
 	var e endpoint
 	host, port := s, ""
 	switch {
+	case strings.Contains(s, "://"):
+		return e, urlError(s)
 	case strings.HasPrefix(s, "["):
 		end := strings.IndexByte(s, ']')
 		if end < 0 {
@@ -59,6 +62,17 @@ func parseEndpoint(s string) (endpoint, error) {
 	}
 	e.host = host
 	return e, nil
+}
+
+// urlError explains a URL in place of an address, as etcd's --initial-cluster and --listen-peer-urls have it.
+func urlError(s string) error {
+	host := "HOST"
+	u, err := url.Parse(s)
+	if err == nil {
+		host = cmp.Or(u.Hostname(), host)
+	}
+	return fmt.Errorf("%s is a URL, as etcd takes it; write only %s, because daemons use UDP port %d",
+		shown(s), host, DefaultPort)
 }
 
 // parseAddr reads an address. Numbers of an IPv4 address may begin with zeros, as people write them to align a list:

@@ -140,5 +140,9 @@ func (r *reader) unknownKey(t token) {
 			hint = "did you mean " + h + "?"
 		}
 	}
+	advice := etcdVariableAdvice(t.value)
+	if advice != "" {
+		hint = "this is a variable of etcd: " + withDirectives(advice)
+	}
 	r.errorf(t.place, hint, "unknown directive %s", shown(t.value))
 }

@@ -17,9 +17,11 @@ import (
 
 // Etcd has the settings of the port for etcd's clients.
 type Etcd struct {
-	Listen    string // see ParseEtcdListen; empty: there is no port
-	Advertise string // URL in the list of members; empty: it follows from Listen
-	Reads     string // empty means EtcdByMajority
+	Listen string // see ParseEtcdListen; empty: there is no port
+	// MetricsListen has the form of Listen. Its addresses serve only health checks and metrics.
+	MetricsListen string
+	Advertise     string // URL in the list of members; empty: it follows from Listen
+	Reads         string // empty means EtcdByMajority
 	// Progress is the time between two notices for an idle watcher; zero means DefaultEtcdProgress.
 	Progress time.Duration
 	// TokenTime is how long an unused token stays valid; zero means DefaultEtcdTokenTime.
@@ -129,13 +131,17 @@ func isNotInHostName(r rune) bool {
 	return !strings.ContainsRune("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_", r)
 }
 
-func (e *Etcd) setListen(words []string) error {
-	text := strings.Join(words, ",")
-	_, err := ParseEtcdListen(text)
-	if err == nil {
-		e.Listen = text
+// etcdAddresses is a list for ParseEtcdListen.
+func etcdAddresses(p *string, example string) field {
+	set := func(words []string) error {
+		text := strings.Join(words, ",")
+		_, err := ParseEtcdListen(text)
+		if err == nil {
+			*p = text
+		}
+		return err
 	}
-	return err
+	return list(example, set, func() []string { return []string{*p} })
 }
 
 func checkEtcdAdvertise(s string) error {
@@ -177,9 +183,10 @@ func (c *Config) etcdProblems() (out []keyedProblem) {
 	add := func(s Severity, text, hint string, keys ...string) {
 		out = append(out, keyedProblem{Problem{Severity: s, Text: text, Hint: hint}, keys})
 	}
+	out = c.etcdMetricsProblems()
 	list, err := ParseEtcdListen(c.Etcd.Listen)
 	if err != nil { // there is no port
-		return nil
+		return out
 	}
 	hasTLS := slices.ContainsFunc(list, func(a EtcdAddress) bool { return a.TLS })
 	if hasTLS && c.TLS.CertFile == "" && c.Certificate == nil {
@@ -202,6 +209,31 @@ func (c *Config) etcdProblems() (out []keyedProblem) {
 		add(Warning, "EtcdAdvertise gives all daemons of this file one URL, so clients of the member list find only that",
 			"unless a load balancer has this URL, remove the line, or give each daemon its own --etcd-advertise",
 			"EtcdAdvertise")
+	}
+	return out
+}
+
+// etcdMetricsProblems checks EtcdMetricsListen. Its addresses serve no keys, so they need neither TLS nor credentials.
+func (c *Config) etcdMetricsProblems() (out []keyedProblem) {
+	add := func(text, hint, other string) {
+		problem := Problem{Severity: Error, Text: text, Hint: hint}
+		out = append(out, keyedProblem{problem, []string{"EtcdMetricsListen", other}})
+	}
+	list, _ := ParseEtcdListen(c.Etcd.MetricsListen)
+	forKeys, _ := ParseEtcdListen(c.Etcd.Listen)
+	if len(list) > 0 && len(forKeys) == 0 {
+		add("EtcdMetricsListen is set, but the daemon has no port for etcd's clients",
+			"set EtcdListen, or use AdminListen for the daemon's own checks and metrics", "EtcdListen")
+	}
+	for _, a := range list {
+		if a.TLS && c.TLS.CertFile == "" && c.Certificate == nil {
+			add("EtcdMetricsListen has https://, but the daemon has no certificate", "set TLSCertificate and TLSKey",
+				"TLSCertificate")
+		}
+		if slices.ContainsFunc(forKeys, func(o EtcdAddress) bool { return o.Port == a.Port && a.Port != 0 }) {
+			add("EtcdMetricsListen and EtcdListen both have the port "+strconv.Itoa(int(a.Port)),
+				"give EtcdMetricsListen another port, such as 2381", "EtcdListen")
+		}
 	}
 	return out
 }

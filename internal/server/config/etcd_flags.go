@@ -59,7 +59,7 @@ var etcdFlags = []struct{ names, advice string }{
 	{"auth-token-ttl", "use --etcd-token-timeout"},
 	{"auth-token bcrypt-cost", `omit it; tokens and hashes have one form, see "evensong help security"`},
 
-	{"listen-metrics-urls", "add a plain loopback URL to --etcd-listen, or use --admin-listen"},
+	{"listen-metrics-urls", "use --etcd-metrics-listen, whose addresses serve health checks and metrics, but no keys"},
 	{"metrics", `omit it; see "evensong help metrics"`},
 	{"log-level debug", "use --log-level"},
 	{"log-outputs", "use --log-file; without it, the log goes to standard error"},
@@ -88,14 +88,22 @@ func EtcdFlagAdvice(flag string) string {
 	return ""
 }
 
+// etcdVariableAdvice is EtcdFlagAdvice for the name of an environment variable.
+func etcdVariableAdvice(name string) string {
+	flag, isEtcd := strings.CutPrefix(name, "ETCD_")
+	if !isEtcd {
+		return ""
+	}
+	return EtcdFlagAdvice(strings.ToLower(strings.ReplaceAll(flag, "_", "-")))
+}
+
 // EtcdVariables warns of the environment variables that configure etcd's server. environ has the form of os.Environ.
 // They are no errors, because a host or a pod may have them for an etcd beside the daemon.
 func EtcdVariables(environ []string) (problems []Problem) {
 	for _, v := range environ {
 		name, value, _ := strings.Cut(v, "=")
-		flag, isEtcd := strings.CutPrefix(name, "ETCD_")
-		advice := EtcdFlagAdvice(strings.ToLower(strings.ReplaceAll(flag, "_", "-")))
-		if isEtcd && value != "" && advice != "" {
+		advice := etcdVariableAdvice(name)
+		if value != "" && advice != "" {
 			text := "Evensong ignores etcd's variables"
 			problems = append(problems, Problem{File: printable(name), Severity: Warning, Text: text, Hint: advice})
 		}

@@ -12,26 +12,32 @@ import (
 func TestEtcdSettings(t *testing.T) {
 	const certificate = " --tls-certificate=c --tls-key=k"
 	for args, want := range map[string]string{
-		"--etcd-listen=:2379":                                                            "",
-		"--etcd-listen=http://[::1]:2379/":                                               "",
-		"--etcd-listen=https://db1:2379" + certificate:                                   "",
-		"--etcd-listen=https://:2379":                                                    "set TLSCertificate",
-		"--etcd-listen=:2379 --tls-required=true" + certificate:                          "write https://",
-		"--etcd-listen=2379":                                                             "is not HOST:PORT",
-		"--etcd-listen=unix://etcd:2379":                                                 "neither http:// nor https://",
-		"--etcd-listen=http://a:2379,http://b:2379":                                      "",
-		"--etcd-listen=a:1 --etcd-listen=b:1 --etcd-listen=a:1":                          "http://a:1 and http://a:1 overlap",
-		"--etcd-listen=0.0.0.0:1,127.0.0.1:1":                                            "overlap",
-		"--etcd-listen=,":                                                                "no address",
-		"--etcd-listen=:1,https://:2":                                                    "set TLSCertificate",
-		"--etcd-advertise=http://a:2379,http://b:2379":                                   "is a list",
-		"--etcd-listen=https://:1,localhost:1,[::1]:2 --tls-required=true" + certificate: "",
-		"--etcd-listen=https://:1,10.0.0.1:2 --tls-required=true" + certificate:          "write https://",
-		"--etcd-listen=a:65536":                                                          "up to 65535",
-		"--etcd-listen=a/b:1":                                                            "neither a host name",
-		"--etcd-advertise=http://[::]:2379":                                              "cannot connect",
-		"--etcd-advertise=a:0":                                                           "cannot connect",
-		"--etcd-advertise=" + strings.Repeat("a", 250) + ":1":                            "too long",
+		"--etcd-listen=:2379":                                                                 "",
+		"--etcd-listen=http://[::1]:2379/":                                                    "",
+		"--etcd-listen=https://db1:2379" + certificate:                                        "",
+		"--etcd-listen=https://:2379":                                                         "set TLSCertificate",
+		"--etcd-listen=:2379 --tls-required=true" + certificate:                               "write https://",
+		"--etcd-listen=2379":                                                                  "is not HOST:PORT",
+		"--etcd-listen=unix://etcd:2379":                                                      "neither http:// nor https://",
+		"--etcd-listen=http://a:2379,http://b:2379":                                           "",
+		"--etcd-listen=a:1 --etcd-listen=b:1 --etcd-listen=a:1":                               "http://a:1 and http://a:1 overlap",
+		"--etcd-listen=0.0.0.0:1,127.0.0.1:1":                                                 "overlap",
+		"--etcd-listen=,":                                                                     "no address",
+		"--etcd-listen=:1,https://:2":                                                         "set TLSCertificate",
+		"--etcd-advertise=http://a:2379,http://b:2379":                                        "is a list",
+		"--etcd-listen=https://:1,localhost:1,[::1]:2 --tls-required=true" + certificate:      "",
+		"--etcd-listen=https://:1,10.0.0.1:2 --tls-required=true" + certificate:               "write https://",
+		"--etcd-listen=https://:1 --etcd-metrics-listen=:2 --tls-required=true" + certificate: "",
+		"--etcd-metrics-listen=:2":                                                            "set EtcdListen",
+		"--etcd-listen=:1 --etcd-metrics-listen=a:1":                                          "another port",
+		"--etcd-listen=:1 --etcd-metrics-listen=https://:2":                                   "set TLSCertificate",
+		"--peer=db1=http://host:2380":                                                         "write only host, because",
+		"--bind=https://[fd00::1]:2380":                                                       "write only fd00::1, because",
+		"--etcd-listen=a:65536":                                                               "up to 65535",
+		"--etcd-listen=a/b:1":                                                                 "neither a host name",
+		"--etcd-advertise=http://[::]:2379":                                                   "cannot connect",
+		"--etcd-advertise=a:0":                                                                "cannot connect",
+		"--etcd-advertise=" + strings.Repeat("a", 250) + ":1":                                 "too long",
 	} {
 		_, err := Assemble(nil, flags(t, strings.Fields(args)...), env(nil), hostAlpha)
 		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
@@ -48,6 +54,7 @@ func TestEtcdWarnings(t *testing.T) {
 	for _, c := range []struct{ settings, flag, want string }{
 		{authorities + "EtcdListen = https://:2379,http://127.0.0.1:2379", "", ""},
 		{authorities + `EtcdListen = "https://:2379, :2380"`, "", "refuses the clients of http://:2380"},
+		{authorities + "EtcdListen = https://:2379\nEtcdMetricsListen = http://:2381", "", ""},
 		{"EtcdListen = :2379\nEtcdAdvertise = a:2379", "", "EtcdAdvertise gives all daemons"},
 		{"EtcdListen = :2379\nEtcdAdvertise = a:2379", "--etcd-advertise=b:2379", ""},
 	} {
@@ -81,6 +88,29 @@ func TestEtcdVariables(t *testing.T) {
 	const want = "[ETCD_KEY_FILE: warning: Evensong ignores etcd's variables; use --tls-key]"
 	if fmt.Sprint(got) != want {
 		t.Errorf("got %v", got)
+	}
+}
+
+func TestFilesOfEtcd(t *testing.T) {
+	const guide = "evensong help coming-from-etcd"
+	for text, want := range map[string][]string{
+		"# ETCD_DEBUG=1\nexport ETCD_LISTEN_CLIENT_URLS=secret\n": {guide, "f:2:1", "use EtcdListen (--etcd-listen), whose"},
+		"[Service]\nEnvironment=\"ETCD_DATA_DIR=secret\"\n":       {guide, "--state-dir"},
+		"name: etcd\ncommand:\n- etcd\n- --key-file=secret\n":     {guide, "f:4:1", "TLSKey"},
+		"name: secret\nclient-transport-security:\n  key-file: k\npeer-transport-security:\n  cert-file: c\n": {
+			guide, "use --name", "TLSKey", "ClusterKeyFile",
+		},
+		`{"data-dir": "secret"}`:                                    {guide, "--state-dir"},
+		"Spread_Segment unicast { a 10.0.0.1 }\nETCD_NAME=secret\n": {"variable of etcd: use --name"},
+		"name: a\nlog-level: info\n":                                {"unknown directive"},
+	} {
+		_, err := Parse("f", []byte(text))
+		got := fmt.Sprint(err)
+		for _, part := range want {
+			if !strings.Contains(got, part) || strings.Contains(got, "secret") {
+				t.Errorf("%q: %s\nwant %q, and no value", text, got, part)
+			}
+		}
 	}
 }
 

@@ -24,6 +24,7 @@ func FuzzParse(f *testing.F) {
 	}
 	f.Add([]byte("Spread_Segment 10.0.0.255 { a 10.0.0.1 { C D M 1.1.1.1 } b=c } Window=1 DebugFlags={!ALL PRINT}RouteMatrix{{}}"))
 	f.Add([]byte("ActiveIPVersion = IPv6\rSpread_Segment 10.0.0.255, [ff02::1]:7;unicast { 10.0.0.1; a 010.0.0.2 VirtualID = 3;b { C 1.1.1.1 } [fd00::1] VirtualID=x }"))
+	f.Add([]byte("ETCD_NAME=a\nARGS=--data-dir=b\npeer-transport-security:\n  key-file: c\n"))
 	f.Add([]byte("\xff\xfeS\x00p\x00\n\x00"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if len(data) > 20_000 {

@@ -194,10 +194,10 @@ var settings = []Setting{
 		func(c *Config) field { return size(&c.Data.Limit, "1MiB", "64GiB") }},
 	{"Replicated data", "EtcdListen", "etcd-listen", "HOST:PORT", "none", OnRestart,
 		"Addresses for etcd's clients, such as :2379. Write https://:2379 for TLS.",
-		func(c *Config) field {
-			show := func() []string { return []string{c.Etcd.Listen} }
-			return list(`"https://:2379,http://127.0.0.1:2379"`, c.Etcd.setListen, show)
-		}},
+		func(c *Config) field { return etcdAddresses(&c.Etcd.Listen, `"https://:2379,http://127.0.0.1:2379"`) }},
+	{"Replicated data", "EtcdMetricsListen", "etcd-metrics-listen", "HOST:PORT", "none", OnRestart,
+		"Addresses that serve only etcd's health checks and metrics, such as :2381.",
+		func(c *Config) field { return etcdAddresses(&c.Etcd.MetricsListen, `"http://:2381"`) }},
 	{"Replicated data", "EtcdAdvertise", "etcd-advertise", "URL", "EtcdListen, with the daemon's address", OnRestart,
 		"This daemon's URL in etcd's member list.",
 		func(c *Config) field { return text(&c.Etcd.Advertise, checkEtcdAdvertise) }},

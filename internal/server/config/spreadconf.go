@@ -149,6 +149,10 @@ func Parse(name string, data []byte) (Config, error) {
 func (r *reader) configuration(data []byte) {
 	r.cfg = Config{Source: r.file, Ranked: true, origins: make(map[string]Origin), where: places{file: r.file}}
 	data, wrong, hint := textOf(data, "a spread.conf")
+	isForEtcd := wrong == "" && r.etcdFile(data)
+	if isForEtcd {
+		return
+	}
 	if looksLikeTOML(data) {
 		wrong = "the file looks like TOML, which Evensong cannot read"
 		hint = "use the format of spread.conf, or flags and EVENSONG_* variables"

@@ -27,7 +27,7 @@ import (
 type EtcdPort struct {
 	Host      *host.Host
 	Admin     admin.Daemon   // for the metrics and the member list
-	Listeners []EtcdListener // in the order of EtcdListen
+	Listeners []EtcdListener // in the order of EtcdListen, and then of EtcdMetricsListen
 	URL       string         // that the daemon announces
 	Leased    bool           // reads trust the clocks
 
@@ -42,6 +42,8 @@ type EtcdListener struct {
 	TLS func(*tls.ClientHelloInfo) (*tls.Config, error)
 	// Loopback says that the listener is plain, and that the operator has given it a loopback address.
 	Loopback bool
+	// OnlyProbes says that the listener serves health checks and metrics, but no calls.
+	OnlyProbes bool
 }
 
 // Close closes the listeners.
@@ -89,7 +91,7 @@ func (d *Daemon) openEtcd(c *config.Config) error {
 	written, _ := config.ParseEtcdListen(c.Etcd.Listen) // etcdAddresses has checked it
 	var bound []string
 	for i, a := range list {
-		l, err := d.listenEtcd(a)
+		l, err := d.listenEtcd(a, "EtcdListen (--etcd-listen)")
 		if err != nil {
 			return err
 		}
@@ -97,6 +99,10 @@ func (d *Daemon) openEtcd(c *config.Config) error {
 		d.etcd.Listeners = append(d.etcd.Listeners, l)
 		list[i].Port = uint16(l.Addr().(*net.TCPAddr).Port)
 		bound = append(bound, l.Addr().String())
+	}
+	err = d.openEtcdMetrics(c, self)
+	if err != nil {
+		return err
 	}
 	d.etcd.URL = etcdURL(c, self, list)
 	d.etcd.configure(c, &d.parts)
@@ -109,16 +115,38 @@ func (d *Daemon) openEtcd(c *config.Config) error {
 	return nil
 }
 
-func (d *Daemon) listenEtcd(a config.EtcdAddress) (EtcdListener, error) {
+// openEtcdMetrics binds the addresses of EtcdMetricsListen.
+func (d *Daemon) openEtcdMetrics(c *config.Config, self int) error {
+	if c.Etcd.MetricsListen == "" {
+		return nil
+	}
+	list, err := resolveEtcdListen(c, self, "EtcdMetricsListen", c.Etcd.MetricsListen)
+	if err != nil {
+		return fmt.Errorf("%w: %w", host.ErrConfig, err)
+	}
+	for _, a := range list {
+		l, err := d.listenEtcd(a, "EtcdMetricsListen (--etcd-metrics-listen)")
+		if err != nil {
+			return err
+		}
+		l.OnlyProbes = true
+		d.etcd.Listeners = append(d.etcd.Listeners, l)
+		d.Config().Logger.Info("the port for etcd's health checks and metrics is open", "address", l.Addr().String())
+	}
+	return nil
+}
+
+// listenEtcd binds an address. setting names its source, for errors.
+func (d *Daemon) listenEtcd(a config.EtcdAddress, setting string) (EtcdListener, error) {
 	listen := d.cfg.ListenEtcd
 	if listen == nil {
 		listen = net.Listen
 	}
 	l, err := listen("tcp", net.JoinHostPort(a.Host, strconv.Itoa(int(a.Port))))
 	if err != nil {
-		advice := "Correct EtcdListen (--etcd-listen)"
+		advice := "Correct " + setting
 		if errno.Is(err, syscall.EADDRINUSE) {
-			advice = "If etcd runs on this machine, stop it, or choose another port with EtcdListen (--etcd-listen)"
+			advice = "If etcd runs on this machine, stop it, or choose another port with " + setting
 		}
 		// Without the cause in the chain, the command adds no advice about its other ports.
 		return EtcdListener{}, fmt.Errorf("%w: the port for etcd's clients: %s. %s", host.ErrBind, err.Error(), advice)
@@ -172,7 +200,12 @@ func etcdAddresses(c *config.Config, self int) ([]config.EtcdAddress, error) {
 	if err != nil {
 		return nil, err
 	}
-	written, err := config.ParseEtcdListen(c.Etcd.Listen)
+	return resolveEtcdListen(c, self, "EtcdListen", c.Etcd.Listen)
+}
+
+// resolveEtcdListen returns the addresses in the value of a setting, with the hosts that daemon self binds.
+func resolveEtcdListen(c *config.Config, self int, setting, value string) ([]config.EtcdAddress, error) {
+	written, err := config.ParseEtcdListen(value)
 	if err != nil {
 		return nil, err
 	}
@@ -182,13 +215,13 @@ func etcdAddresses(c *config.Config, self int) ([]config.EtcdAddress, error) {
 			continue
 		}
 		samePort := func(o config.EtcdAddress) bool { return o.Port == a.Port && o.Host != "" && a.Port != 0 }
-		list[i].Host, err = etcdHost(c, self, slices.ContainsFunc(written, samePort))
+		list[i].Host, err = etcdHost(c, self, setting, slices.ContainsFunc(written, samePort))
 		if err != nil {
 			return nil, err
 		}
 		if slices.ContainsFunc(written, func(o config.EtcdAddress) bool { return samePort(o) && o.Host == list[i].Host }) {
-			return nil, fmt.Errorf("%s in EtcdListen means %s, and the list has that address too; "+
-				"write a host, or another port", a.URL(), list[i].URL())
+			return nil, fmt.Errorf("%s in %s means %s, and the list has that address too; "+
+				"write a host, or another port", a.URL(), setting, list[i].URL())
 		}
 	}
 	return list, nil
@@ -196,7 +229,7 @@ func etcdAddresses(c *config.Config, self int) ([]config.EtcdAddress, error) {
 
 // etcdHost returns the host that daemon self binds for an address without one. Empty means all addresses. isShared says
 // that another address of the list has the same port, so the daemon cannot bind all addresses.
-func etcdHost(c *config.Config, self int, isShared bool) (string, error) {
+func etcdHost(c *config.Config, self int, setting string, isShared bool) (string, error) {
 	d := c.Daemons[self]
 	own := d.Addr.Addr()
 	neighbor := func(o config.Daemon) bool { return o.Addr.Addr() != own && o.Addr.Addr().IsLoopback() }
@@ -204,7 +237,7 @@ func etcdHost(c *config.Config, self int, isShared bool) (string, error) {
 	case len(d.Interfaces) > 0:
 		i := slices.IndexFunc(d.Interfaces, func(in config.Interface) bool { return in.Client && in.Addr.IsValid() })
 		if i < 0 {
-			return "", fmt.Errorf("daemon %q has no interface for clients; add one, or write a host in EtcdListen", d.Name)
+			return "", fmt.Errorf("daemon %q has no interface for clients; add one, or write a host in %s", d.Name, setting)
 		}
 		return d.Interfaces[i].Addr.String(), nil
 	case own.IsLoopback() && slices.ContainsFunc(c.Daemons, neighbor):

@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package config
+
+import (
+	"bytes"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// An operator who comes from etcd may give its file to Evensong. The reader then names the counterpart of each setting,
+// in place of an error for each line. It never shows a value, which may be a secret.
+
+var (
+	etcdVariable = regexp.MustCompile(`\b(ETCD_[A-Z0-9_]+)=`)
+	commandFlag  = regexp.MustCompile(`(?:^|[\s"'=])--([a-z][a-z0-9-]*)`)
+	yamlKey      = regexp.MustCompile(`^([\s{]*)"?([a-z][a-z0-9-]*)"?\s*:`)
+)
+
+// An etcdSetting is a setting in a file of etcd.
+type etcdSetting struct {
+	line   int
+	name   string // as the file has it
+	advice string
+}
+
+// etcdFile reports whether a file configures etcd. If so, it has reported its settings.
+func (r *reader) etcdFile(data []byte) bool {
+	if bytes.Contains(data, []byte(segmentKeyword)) {
+		return false
+	}
+	list := etcdSettings(data)
+	isForeign := func(s etcdSetting) bool {
+		_, isOurs := settingOf(strings.TrimPrefix(s.name, "--"))
+		return !isOurs
+	}
+	if !slices.ContainsFunc(list, isForeign) {
+		return false
+	}
+	r.errorf(place{1, 1}, `write a new file with the counterparts below; see "evensong help coming-from-etcd"`,
+		"the file has settings of etcd, which Evensong cannot read")
+	for _, s := range list {
+		r.report(Notice, place{s.line, 1}, withDirectives(s.advice), "%s is a setting of etcd", shown(s.name))
+	}
+	return true
+}
+
+// etcdSettings returns etcd's variables and flags in a file such as /etc/default/etcd, a unit or a manifest. If it has
+// none, it returns the keys of etcd's YAML.
+func etcdSettings(data []byte) []etcdSetting {
+	var words, keys []etcdSetting
+	number := 0
+	section := ""
+	for line := range strings.Lines(string(data)) {
+		number++
+		line, _, _ = strings.Cut(line, "#")
+		for _, m := range etcdVariable.FindAllStringSubmatch(line, -1) {
+			words = append(words, etcdSetting{number, m[1], etcdVariableAdvice(m[1])})
+		}
+		for _, m := range commandFlag.FindAllStringSubmatch(line, -1) {
+			words = append(words, etcdSetting{number, "--" + m[1], EtcdFlagAdvice(m[1])})
+		}
+		m := yamlKey.FindStringSubmatch(line)
+		if m == nil {
+			continue
+		}
+		indent, key := m[1], m[2]
+		if indent == "" || strings.HasSuffix(key, "-transport-security") {
+			section = key
+		}
+		advice := EtcdFlagAdvice(key)
+		if section == "peer-transport-security" && EtcdFlagAdvice("peer-"+key) != "" {
+			advice = EtcdFlagAdvice("peer-" + key)
+		}
+		keys = append(keys, etcdSetting{number, key, advice})
+	}
+	isUnknown := func(s etcdSetting) bool { return s.advice == "" }
+	words = slices.DeleteFunc(words, isUnknown)
+	if len(words) > 0 {
+		return words
+	}
+	return slices.DeleteFunc(keys, isUnknown)
+}
+
+// withDirectives adds the directive to each flag in an advice that has one.
+func withDirectives(advice string) string {
+	words := strings.Split(advice, " ")
+	for i, word := range words {
+		flag := strings.TrimRight(word, ",;")
+		name, isFlag := strings.CutPrefix(flag, "--")
+		s, _ := settingOf(name)
+		if isFlag && s.Directive != "" {
+			words[i] = s.Directive + " (" + flag + ")" + word[len(flag):]
+		}
+	}
+	return strings.Join(words, " ")
+}
