@@ -183,7 +183,7 @@ func (s *State) canOverwrite(o *object, p place, key, value []byte) bool {
 	if !p.found || o.store != nil {
 		return false
 	}
-	l := o.entries.leaves[p.k]
+	l := p.leaf
 	b := l.buf[l.start(p.i)+numberBytes(len(key))+len(key) : l.ends[p.i]]
 	v, n := binary.Uvarint(b)
 	return l.snapshots == s.snapshots && v != 0 && v&1 == 0 && v>>1 != s.at &&
@@ -192,7 +192,7 @@ func (s *State) canOverwrite(o *object, p place, key, value []byte) bool {
 
 // overwrite is put for an entry that canOverwrite has accepted. Sizes, sessions and leases stay as they are.
 func (s *State) overwrite(o *object, p place, key, value []byte) {
-	l := o.entries.leaves[p.k]
+	l := p.leaf
 	b := l.buf[l.start(p.i)+numberBytes(len(key))+len(key) : l.ends[p.i]]
 	binary.PutUvarint(b, s.at<<1)
 	copy(b[len(b)-len(value):], value)
@@ -254,7 +254,7 @@ func (s *State) expire(o *object, key []byte) {
 // freeze stops an object that has failed. Its entries stay even when their sessions or leases end.
 func (s *State) freeze(o *object, reason any) {
 	o.frozen = fmt.Sprintf("update %d: %v", s.at, reason)
-	o.entries.repair()
+	o.entries.repair(s.snapshots)
 	s.countLock(o)
 	s.untrackEphemerals(o)
 	s.detachObject(o)

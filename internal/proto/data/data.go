@@ -191,6 +191,7 @@ type State struct {
 	positionKey [positionDigits]byte // the key of the last update's appends
 
 	snapshots uint64 // number of snapshots taken: see leaf
+	meter     meter
 }
 
 // New is the state before the first update. epoch is when the data began, in microseconds. Registrations depend on it,
@@ -223,6 +224,7 @@ func (s *State) grow(sp *space, n int) bool {
 	}
 	sp.bytes += n
 	s.bytes += n
+	s.meter.count()
 	return true
 }
 
@@ -250,7 +252,7 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	s.changes, s.unlisted = s.changes[:0], nil
 	s.leasesFrom = 0
 	if s.store != nil {
-		s.trimHistory()
+		s.trimHistory(len(encoded))
 	}
 	s.apply(&u, &a)
 	if s.store != nil && s.store.changes > 0 {

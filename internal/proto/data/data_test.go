@@ -109,7 +109,7 @@ func TestFrozen(t *testing.T) {
 			t.Errorf("%v %s", a.Answer.Outcome, a.Answer.Value)
 		}
 	}
-	if _, err := Restore(s.Snapshot()); err != nil {
+	if _, err := Restore(s.Snapshot(), nil); err != nil {
 		t.Errorf("with a frozen object: %v", err)
 	}
 	if a := s.Apply(c.next("good").AppendPut(nil, "k", nil)); a.Answer.Outcome != Done {
@@ -169,7 +169,7 @@ func TestLimit(t *testing.T) {
 	c.Space = "s0"
 	s.Apply(c.next("n").AppendAdd(nil, 1))
 	s.Apply(AppendLimit(nil, 1000))
-	if c, err := Restore(s.Snapshot()); err != nil || c.Limit() != 1000 || c.Bytes() != s.Bytes() {
+	if c, err := Restore(s.Snapshot(), nil); err != nil || c.Limit() != 1000 || c.Bytes() != s.Bytes() {
 		t.Errorf("restored: %v, limit %d, %d bytes instead of %d", err, c.Limit(), c.Bytes(), s.Bytes())
 	}
 	for _, x := range []struct {
@@ -234,7 +234,7 @@ func TestSnapshot(t *testing.T) {
 		s := New(1000)
 		random(s, rand.New(rand.NewPCG(seed, 1)), 100)
 		b := s.Snapshot()
-		c, err := Restore(b)
+		c, err := Restore(b, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -302,7 +302,7 @@ func FuzzUpdate(f *testing.F) {
 		if err != nil {
 			t.Error(err)
 		}
-		if r, err := Restore(s.Snapshot()); err != nil || s.Known() && show(r) != show(s) {
+		if r, err := Restore(s.Snapshot(), nil); err != nil || s.Known() && show(r) != show(s) {
 			t.Errorf("restored: %v", err)
 		}
 	})
@@ -318,8 +318,8 @@ func FuzzRestore(f *testing.F) {
 	f.Add(snapshotOf(usedStore().s))
 	f.Add(snapshotOf(stagedStore().s))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if s, err := Restore([][]byte{b[:len(b)/3], nil, b[len(b)/3:]}); err == nil {
-			if c, err := Restore(s.Snapshot()); err != nil || c.At() != s.At() {
+		if s, err := Restore([][]byte{b[:len(b)/3], nil, b[len(b)/3:]}, nil); err == nil {
+			if c, err := Restore(s.Snapshot(), nil); err != nil || c.At() != s.At() {
 				t.Errorf("a snapshot of a snapshot: %v", err)
 			}
 			readStore(s)

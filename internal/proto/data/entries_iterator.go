@@ -7,28 +7,39 @@ import "bytes"
 // An iterator is at an entry, or behind the last one. It is valid until the entries change.
 type iterator struct {
 	table *entries
+	run   []*leaf // leaf k, and some that follow it
 	k, i  int
 }
 
 // seek returns an iterator at the first entry whose key is not lower.
 func (e *entries) seek(key []byte) iterator {
 	p := e.find(key)
-	it := iterator{e, p.k, p.i - 1}
+	it := iterator{table: e, run: e.run(p.k), k: p.k, i: p.i - 1}
 	if it.isValid() {
 		it.next()
 	}
 	return it
 }
 
-func (it *iterator) isValid() bool { return it.k < len(it.table.leaves) }
-func (it *iterator) leaf() *leaf   { return it.table.leaves[it.k] }
+func (it *iterator) isValid() bool { return len(it.run) > 0 }
+func (it *iterator) leaf() *leaf   { return it.run[0] }
 func (it *iterator) key() []byte   { return it.leaf().key(it.i) }
 func (it *iterator) entry() entry  { return it.leaf().entry(it.i) }
 
 func (it *iterator) next() {
 	it.i++
 	if it.i == len(it.leaf().ends) {
-		it.k, it.i = it.k+1, 0
+		it.nextLeaf()
+	}
+}
+
+// nextLeaf moves to the first entry of the next leaf.
+func (it *iterator) nextLeaf() {
+	it.k++
+	it.i = 0
+	it.run = it.run[1:]
+	if len(it.run) == 0 {
+		it.run = it.table.run(it.k)
 	}
 }
 
@@ -43,29 +54,16 @@ func (it *iterator) skipTo(key []byte) {
 	}
 }
 
-// between counts the entries from a key up to another one, by their leaves. An empty end is no end.
-func (e *entries) between(from, end []byte) int {
-	p, q := e.find(from), e.end()
-	if len(end) > 0 {
-		q = e.find(end)
+// from yields the entries from a key on.
+func (e *entries) from(key []byte, yield func(entry) bool) {
+	it := e.seek(key)
+	for it.isValid() && yield(it.entry()) {
+		it.next()
 	}
-	if p.k > q.k {
-		return 0
-	}
-	sum := func(leaves []*leaf) (n int) {
-		for _, l := range leaves {
-			n += len(l.ends)
-		}
-		return n
-	}
-	if q.k-p.k > len(e.leaves)/2 {
-		return e.count - sum(e.leaves[:p.k]) - sum(e.leaves[q.k:]) + q.i - p.i
-	}
-	return max(sum(e.leaves[p.k:q.k])+q.i-p.i, 0)
 }
 
-// countUpTo counts entries as the method between does, but stops at most. So it visits few leaves.
-func (e *entries) countUpTo(from, end []byte, most int) int {
+// between counts the entries from a key up to another one. An empty end is no end.
+func (e *entries) between(from, end []byte) int {
 	p := e.find(from)
 	q := e.end()
 	if len(end) > 0 {
@@ -74,19 +72,5 @@ func (e *entries) countUpTo(from, end []byte, most int) int {
 	if p.k > q.k {
 		return 0
 	}
-	n := q.i - p.i
-	for k := p.k; k < q.k && n < most; k++ {
-		n += len(e.leaves[k].ends)
-	}
-	return min(max(n, 0), most)
-}
-
-// estimate approximates the number of entries between two keys. It does not visit the leaves between them.
-func (e *entries) estimate(from, end []byte) int {
-	p := e.find(from)
-	q := e.find(end)
-	if p.k >= q.k {
-		return max(q.i-p.i, 0)
-	}
-	return len(e.leaves[p.k].ends) - p.i + (q.k-p.k-1)*(e.count/len(e.leaves)) + q.i
+	return max(e.countIn(p.k, q.k)+q.i-p.i, 0)
 }

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 
 	"evensong/internal/testing/testseed"
@@ -23,6 +24,8 @@ func TestEntries(t *testing.T) {
 		var snapshots uint64
 		type shared struct{ was, is []byte }
 		var taken []shared
+		var view entries
+		var viewed []string
 		span, long := 1+r.IntN(4000), r.IntN(200)
 		for step := range 20000 {
 			key := fmt.Sprint(r.IntN(span))
@@ -42,8 +45,13 @@ func TestEntries(t *testing.T) {
 				e.put(e.find([]byte(key)), appendEntry(nil, &entry{key: []byte(key), value: []byte(value), version: uint64(step + 1)}), snapshots)
 			}
 			if step%1000 == 0 {
+				if !slices.Equal(keysIn(&view), viewed) {
+					t.Fatalf("seed %d, step %d: VIEW: a view has changed", seed, step)
+				}
+				view = e.clone()
+				viewed = keysIn(&e)
 				snapshots++
-				for _, l := range e.leaves {
+				for l := range e.allLeaves {
 					taken = append(taken, shared{bytes.Clone(l.buf), l.buf})
 				}
 			}
@@ -62,8 +70,19 @@ func TestEntries(t *testing.T) {
 			if !slices.Equal(got, keys[i:]) || e.count != len(keys) {
 				t.Fatalf("seed %d, step %d: %d keys from %q on, want %d; %d in all, want %d", seed, step, len(got), key, len(keys)-i, e.count, len(keys))
 			}
+			end := fmt.Sprint(r.IntN(span))
+			j, _ := slices.BinarySearch(keys, end)
+			if n := e.between([]byte(key), []byte(end)); n != max(j-i, 0) {
+				t.Fatalf("seed %d, step %d: %d keys from %q to %q, want %d", seed, step, n, key, end, max(j-i, 0))
+			}
+			if step%5000 == 0 && i < j {
+				e.cut([]byte(key), []byte(end), snapshots)
+				for _, gone := range keys[i:j] {
+					delete(want, gone)
+				}
+			}
 			size, room := 0, 0
-			for _, l := range e.leaves {
+			for l := range e.allLeaves {
 				if !l.isSound() || len(l.buf) > leafBytes && len(l.ends) > 1 {
 					t.Fatalf("seed %d, step %d: a leaf with %d entries in %d bytes", seed, step, len(l.ends), len(l.buf))
 				}
@@ -81,14 +100,27 @@ func TestEntries(t *testing.T) {
 	}
 }
 
-// Dividing a damaged leaf panics, which freezes its object. It must not take all memory.
-func TestJoinOfDamagedLeaf(t *testing.T) {
-	defer func() {
-		if recover() == nil {
-			t.Error("no panic")
+// A snapshot from damaged memory can have keys out of order. They load, unless one is there twice.
+func TestKeysOutOfOrder(t *testing.T) {
+	var b builder
+	for i, key := range []string{"b", "d", "a", "e", "c", "e", "b"} {
+		isNew := b.addAny([]byte(key), appendEntry(nil, &entry{key: []byte(key), version: 1}))
+		if isNew != (i < 5) {
+			t.Errorf("key %d, %s, is new: %v", i, key, isNew)
 		}
-	}()
-	new(entries).join(0, []byte{9, 'k'})
+	}
+	table := b.finish()
+	if got := strings.Join(keysIn(&table), ""); got != "abcde" {
+		t.Errorf("the keys are %s", got)
+	}
+}
+
+func keysIn(e *entries) (keys []string) {
+	e.from(nil, func(x entry) bool {
+		keys = append(keys, string(x.key))
+		return true
+	})
+	return keys
 }
 
 // The limits count at least the memory of the data, also of many small entries, maps, counters or spaces.

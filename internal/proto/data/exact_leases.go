@@ -82,18 +82,18 @@ func (s *State) installLeases(sp *space, p *stagedLeases, ids freeIDs) {
 func (t *leaseTables) renumber(start uint64, newID func(leaseID) leaseID) {
 	setID := func(b []byte) { binary.BigEndian.PutUint64(b, uint64(newID(leaseIn(b)))) }
 	setDeadline := func(b []byte) { binary.BigEndian.PutUint64(b, start+binary.BigEndian.Uint64(b)) }
-	for _, l := range t.leases.leaves {
+	for l := range t.leases.allLeaves {
 		for i, end := range l.ends {
 			setID(l.key(i))
 			setDeadline(l.buf[end-leaseBytes+8:])
 		}
 	}
-	for _, l := range t.leased.leaves {
+	for l := range t.leased.allLeaves {
 		for i := range l.ends {
 			setID(l.key(i))
 		}
 	}
-	for _, l := range t.due.leaves {
+	for l := range t.due.allLeaves {
 		for i := range l.ends {
 			setDeadline(l.key(i))
 			setID(l.key(i)[8:])
@@ -138,7 +138,7 @@ func (s *State) emptyLeases(sp *space, g *staging) {
 }
 
 func (t *leaseTables) grantedCount() (n int) {
-	for _, l := range t.leases.leaves {
+	for l := range t.leases.allLeaves {
 		for _, end := range l.ends {
 			n += int(l.buf[end-1])
 		}

@@ -5,6 +5,7 @@ package data
 import (
 	"bytes"
 	"encoding/binary"
+	"math"
 	"math/bits"
 )
 
@@ -44,24 +45,34 @@ func (b *bucket) index(tag uint16) (j int) {
 	return j
 }
 
-// has reports whether a hint is the place of any entry.
-func (e *entries) has(h hint) bool {
-	return int(h.k) < len(e.leaves) && int(h.i) < len(e.leaves[h.k].ends)
+// hinted returns the place of a hint. It is found if any entry is there.
+func (e *entries) hinted(h hint) place {
+	if int(h.k) >= e.width {
+		return place{}
+	}
+	l := e.leaf(int(h.k))
+	return place{leaf: l, k: int(h.k), i: int(h.i), found: int(h.i) < len(l.ends)}
 }
 
 // locate is find for updates, which often have the keys of earlier ones.
 func (e *entries) locate(key []byte) place {
+	if e.count < hintedKeys || e.width > math.MaxUint16 {
+		return e.find(key)
+	}
 	if e.hints == nil {
 		p := e.find(key)
-		if p.found && e.count >= hintedKeys {
+		if p.found {
 			e.hints = &hints{make([]bucket, e.count/newLoad)}
 		}
 		return p
 	}
 	b, tag := e.hints.of(key)
 	j := b.index(tag)
-	if h := b[j]; h.tag == tag && e.has(h) && bytes.Equal(e.leaves[h.k].key(int(h.i)), key) {
-		return place{int(h.k), int(h.i), true}
+	if b[j].tag == tag {
+		p := e.hinted(b[j])
+		if p.found && bytes.Equal(p.leaf.key(p.i), key) {
+			return p
+		}
 	}
 	p := e.find(key)
 	if p.found {
@@ -73,6 +84,9 @@ func (e *entries) locate(key []byte) place {
 
 // resized drops the hints if the number of keys has changed too much for them.
 func (e *entries) resized() {
+	if e.node == nil {
+		return
+	}
 	if t := e.hints; t != nil && (e.count < leastLoad*len(t.buckets) || e.count > mostLoad*len(t.buckets)) {
 		e.hints = nil
 	}

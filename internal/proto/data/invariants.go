@@ -192,9 +192,9 @@ func (s *State) checkSpace(sp *space) (ephemerals int, err error) {
 func (s *State) checkEntries(o *object) (size, ephemerals int, err error) {
 	var last []byte
 	count := 0
-	for k, l := range o.entries.leaves {
+	for l := range o.entries.allLeaves {
 		if l == nil || !l.isSound() {
-			return 0, 0, fmt.Errorf("leaf %d is damaged", k)
+			return 0, 0, fmt.Errorf("the leaf after the key %q is damaged", last)
 		}
 		for i := range l.ends {
 			e := l.entry(i)
@@ -215,7 +215,31 @@ func (s *State) checkEntries(o *object) (size, ephemerals int, err error) {
 	if count != o.entries.count {
 		return 0, 0, fmt.Errorf("it has %d entries, but counts %d", count, o.entries.count)
 	}
-	return size, ephemerals, nil
+	_, err = o.entries.checkNodes()
+	return size, ephemerals, err
+}
+
+// checkNodes checks the counts, degrees and depths in a tree, and returns its height.
+func (t *tree) checkNodes() (height int, err error) {
+	if *t == (tree{}) {
+		return 0, nil
+	}
+	want := treeOf(t.leaves, t.children, 0)
+	if t.width != want.width || t.count != want.count || t.degree() > fanout {
+		return 0, fmt.Errorf("a node of degree %d counts %d leaves and %d entries, but has %d and %d",
+			t.degree(), t.width, t.count, want.width, want.count)
+	}
+	for j := range t.children {
+		below, err := t.children[j].checkNodes()
+		if err != nil {
+			return 0, err
+		}
+		if t.children[j].width == 0 || (j > 0 && below+1 != height) {
+			return 0, fmt.Errorf("child %d of a node is empty, or has another height", j)
+		}
+		height = below + 1
+	}
+	return height, nil
 }
 
 // hasEphemeral reports whether a client exists and lists an ephemeral entry.

@@ -77,7 +77,7 @@ func TestFrozenLeases(t *testing.T) {
 	c.transact(nil, expiring("sound", "k", 2*time.Second))
 	s.spaces["main"].objects["m"].entries.leaves[0] = nil // the first tick that ends an entry panics
 	advanceClock(s, 3*time.Second)
-	again, err := Restore(s.Snapshot())
+	again, err := Restore(s.Snapshot(), nil)
 	if err != nil || s.CheckInvariants() != nil || s.Clock().Leases || again.Kind("main", "sound") != 0 {
 		t.Errorf("%v, %v, %+v:\n%s", err, s.CheckInvariants(), s.Clock(), show(s))
 	}

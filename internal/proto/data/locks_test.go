@@ -25,7 +25,7 @@ func TestLocks(t *testing.T) {
 		{func() { s.Apply(AppendBegin(nil, 2000)) }, Locks{}},
 	} {
 		step.do()
-		restored, err := Restore(s.Snapshot())
+		restored, err := Restore(s.Snapshot(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

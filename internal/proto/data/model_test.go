@@ -589,7 +589,7 @@ func TestModel(t *testing.T) {
 			if w.r.IntN(2) == 0 {
 				continue // and go on beside it
 			}
-			s, err := Restore(b)
+			s, err := Restore(b, nil)
 			if err != nil || s.Sum() != sum || !slices.Equal(slices.Concat(s.Snapshot()...), slices.Concat(b...)) {
 				t.Fatalf("seed %d, step %d: restored: %v", seed, step, err)
 			}

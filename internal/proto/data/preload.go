@@ -65,9 +65,8 @@ func (e *entries) preload(keys [][]byte) (loaded uint16) {
 		found[j] = b[b.index(found[j].tag)]
 	}
 	for _, h := range found[:len(keys)] {
-		if e.has(h) {
-			l := e.leaves[h.k]
-			b := l.buf[l.start(int(h.i)):l.ends[h.i]]
+		if p := e.hinted(h); p.found {
+			b := p.leaf.encoded(p.i)
 			loaded += uint16(b[0] + b[len(b)/2] + b[len(b)-1])
 		}
 	}

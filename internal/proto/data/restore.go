@@ -11,14 +11,15 @@ import (
 var ErrSnapshot = errors.New("data: damaged snapshot")
 
 // Restore reads a snapshot, which may be cut into other pieces. The state does not refer to them. A snapshot of a later
-// release gives an empty state that is not Known.
-func Restore(pieces [][]byte) (*State, error) {
-	r := joined{next: pieces}
+// release gives an empty state that is not Known. progress is for SetProgress, and Restore calls it, too.
+func Restore(pieces [][]byte, progress func()) (*State, error) {
+	r := joined{next: pieces, meter: meter{report: progress}}
 	for _, p := range pieces {
 		r.left += len(p)
 	}
 	rules := r.uvarint()
 	s := New(Epoch(r.uvarint()))
+	s.SetProgress(progress)
 	switch s.rules = rules; {
 	case rules == 0:
 		return nil, ErrSnapshot
@@ -120,15 +121,12 @@ func (r *joined) object(s *State, sp *space) bool {
 	}
 	sp.add(o)
 	o.frozen = r.string()
-	var encoded []byte
-	for n := range int(r.count()) {
+	for range r.count() {
 		e := r.entry()
 		if e.version == 0 || e.lease != 0 && (o.kind != Map || len(o.name) > MaxName) {
 			return false
 		}
-		encoded = appendEntry(encoded[:0], &e)
-		o.entries.put(o.entries.find(e.key), encoded, 0)
-		if o.kind == Counter && len(e.value) != 8 || o.entries.count != n+1 {
+		if (o.kind == Counter && len(e.value) != 8) || !r.add(&e) {
 			return false
 		}
 		if e.lease != 0 {
@@ -142,12 +140,20 @@ func (r *joined) object(s *State, sp *space) bool {
 			c.ephemerals = append(c.ephemerals, ephemeral{o, string(e.key)}) // in their order, as the snapshot has them
 		}
 	}
+	o.entries = r.table.finish()
 	s.countLock(o)
 	return true
 }
 
+// add adds an entry to the table under way, and reports whether its key is new.
+func (r *joined) add(e *entry) bool {
+	r.encoded = appendEntry(r.encoded[:0], e)
+	return r.table.addAny(e.key, r.encoded)
+}
+
 // entry reads an entry in the encoding of a leaf.
 func (r *joined) entry() entry {
+	r.meter.count()
 	e := entry{key: r.take(r.count())}
 	v := r.uvarint()
 	if v == 0 {
@@ -168,6 +174,10 @@ type joined struct {
 	next  [][]byte
 	left  int // bytes in all of them
 	short bool
+
+	table   builder
+	encoded []byte // reused memory for an entry
+	meter   meter
 }
 
 // take returns the next n bytes. They are valid as long as the pieces.

@@ -83,7 +83,7 @@ func TestReserveIsBounded(t *testing.T) {
 			t.Errorf("RESERVE: %+v: %d locks in %d bytes: %s", x, n, s.Bytes()-before, why)
 		}
 		s.Apply(AppendLimit(nil, uint64(x.lowered)))
-		s, err := Restore(s.Snapshot())
+		s, err := Restore(s.Snapshot(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -109,7 +109,7 @@ func TestReserveAfterUpgrade(t *testing.T) {
 		t.Errorf("with rules 1: %s", why)
 	}
 	s.Apply(c.next("cache").AppendDelete(nil, "1"))
-	restored, _ := Restore(s.Snapshot())
+	restored, _ := Restore(s.Snapshot(), nil)
 	s.Apply(AppendRules(nil, 2))
 	restored.Apply(AppendRules(nil, 2))
 	if !slices.Equal(slices.Concat(s.Snapshot()...), slices.Concat(restored.Snapshot()...)) {

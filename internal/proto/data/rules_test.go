@@ -21,7 +21,7 @@ func TestRules(t *testing.T) {
 	if a := s.Apply(c.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != 0 || s.At() != at || s.Known() {
 		t.Errorf("%v with unknown rules", a.Answer.Outcome)
 	}
-	r, err := Restore(append(s.Snapshot(), []byte("something new")))
+	r, err := Restore(append(s.Snapshot(), []byte("something new")), nil)
 	if err != nil || r.Known() {
 		t.Errorf("a snapshot of a later release: %v", err)
 	}

@@ -30,7 +30,7 @@ func TestLease(t *testing.T) {
 		if got := s.SessionLease(); got != step.want {
 			t.Errorf("update %d: %+v, want %+v", i+1, got, step.want)
 		}
-		again, err := Restore(s.Snapshot())
+		again, err := Restore(s.Snapshot(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -126,7 +126,7 @@ func (w *writer) object(o *object) {
 }
 
 func (w *writer) entries(e *entries) {
-	for _, l := range e.leaves {
+	for l := range e.allLeaves {
 		w.share(l.buf)
 	}
 }

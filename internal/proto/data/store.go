@@ -239,15 +239,8 @@ func (r *joined) store(s *State) bool {
 		st.ports = append(st.ports, readPort(&binfmt.Reader{Rest: r.take(r.count())}))
 	}
 	st.setPorts(st.ports)
-	for n := range int(r.count()) {
-		row := r.entry()
-		if !st.isRecord(&row) {
-			return false
-		}
-		s.addRecord(row.key, row.value)
-		if st.byKey.count != n+1 || st.byTime.count != n+1 {
-			return false
-		}
+	if !r.history(st) {
+		return false
 	}
 	st.requested.Revision = -1
 	if s.rules >= 3 {

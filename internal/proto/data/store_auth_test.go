@@ -209,7 +209,7 @@ func TestRightsModel(t *testing.T) {
 				return bad
 			}
 			if i%100 == 0 {
-				again, err := Restore(w.s.Snapshot())
+				again, err := Restore(w.s.Snapshot(), nil)
 				if err != nil || !bytes.Equal(snapshotOf(again), snapshotOf(w.s)) {
 					return fmt.Sprint("SNAPSHOT: it does not restore the state: ", err)
 				}

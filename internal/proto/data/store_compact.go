@@ -17,6 +17,12 @@ const (
 	// Each update removes compactedStep bytes of compacted records, and excessStep bytes of too large a history.
 	compactedStep = 4 << 10
 	excessStep    = 4 << 20
+	// With rules 4, the step for too large a history follows the size of the update, and begins at leastExcessStep. A
+	// record counts at most mostRecordCost against it, because a long value is removed as quickly as a short one.
+	leastExcessStep = 64 << 10
+	mostRecordCost  = 256
+	// historyGrowth is how many times its own size an update of many small keys can add to the history.
+	historyGrowth = 16
 	// allStripped as the index of Store.requested spares each later update a search.
 	allStripped = math.MaxUint32
 )
@@ -44,21 +50,35 @@ func (s *State) compact(revision int64) error {
 
 // trimHistory removes some compacted records, and compacts a history that is too large. It runs before an update, so
 // the answer to the previous update has already read its records. The newest revision always stays.
-func (s *State) trimHistory() {
+func (s *State) trimHistory(updateBytes int) {
 	st := s.store
 	left := compactedStep
 	for left > 0 && st.hasCompactedRecords() {
-		left -= s.removeRecord(place{})
+		left -= s.removeRecord(st.byTime.first())
 	}
 	for left > 0 && st.hasRequestedRecords() { // no older record is left
 		left -= s.stripRecord()
 	}
-	// One update can add more than excessStep. Removing half of the excess keeps up with any series of these.
 	excess := s.ExcessHistory()
-	for left := min(excess, max(excessStep, excess/2)); st.byTime.count > 0 && left > 0 && st.oldest() < st.revision; {
+	step, due := s.trimSteps(excess, updateBytes)
+	for excess > 0 && max(step, due) > 0 && st.byTime.count > 0 && st.oldest() < st.revision {
 		st.compacted = max(st.compacted, st.oldest()+1)
-		left -= s.removeRecord(place{})
+		size := s.removeRecord(st.byTime.first())
+		excess -= size
+		due -= size
+		step -= min(size, mostRecordCost)
 	}
+}
+
+// trimSteps returns the bounded step of an update through too large a history, and the bytes that it removes in any
+// case. A short update can add any number of bytes, and removing half of the excess keeps up with each series of these.
+// With rules 4, the history may first use the room that the data leaves, as the values of a large delete do.
+func (s *State) trimSteps(excess, updateBytes int) (step, due int) {
+	if s.rules < 4 {
+		return 0, max(excessStep, excess/2)
+	}
+	step = min(leastExcessStep+historyGrowth*updateBytes, excessStep+2*updateBytes)
+	return step, (max(excess, 0) - max(s.Room(), 0)) / 2
 }
 
 func (st *Store) hasCompactedRecords() bool { return st.byTime.count > 0 && st.oldest() < st.compacted }
@@ -83,7 +103,7 @@ func (s *State) stripRecord() int {
 	records := recordsOf(twin.value[1:])
 	first := st.byKey.seek(records)
 	row := st.byKey.get(st.byKey.find(append(records, twin.key...)))
-	size := recordCost + 2*len(row.key) + len(row.value)
+	size := recordSize(row.key, row.value)
 	if bytes.Equal(first.key(), row.key) {
 		st.historyBytes -= len(row.value) - 1
 		s.setRow(&st.byKey, row.key, row.value[:1])
@@ -103,4 +123,4 @@ func (st *Store) Untrimmed() int64 {
 func (s *State) ExcessHistory() int { return s.store.HistoryBytes() - s.limit/historyShare }
 
 // oldest returns the revision of the first record.
-func (st *Store) oldest() int64 { return momentOf(st.byTime.leaves[0].key(0)).Revision }
+func (st *Store) oldest() int64 { return momentOf(st.byTime.firstKey()).Revision }

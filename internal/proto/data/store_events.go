@@ -69,7 +69,7 @@ func (st *Store) changesOf(k Keys, from Moment, last int64, work int) (iter.Seq2
 		return st.changesOfKey(k.Key, from, last), 0
 	}
 	// Each call sorts all records of the range, but passes only work/rowWork of them. A scan passes each change once.
-	scan := st.byTime.estimate(from.append(nil), Moment{Revision: last + 1}.append(nil))
+	scan := st.byTime.between(from.append(nil), Moment{Revision: last + 1}.append(nil))
 	most := min(scan/rowWork, int(math.Sqrt(float64(scan)*float64(max(work, 0))))/rowWork, ShortWork)
 	rows, isFew := st.fewRecords(k, most)
 	if !isFew {
@@ -121,8 +121,8 @@ func (st *Store) fewRecords(k Keys, most int) (rows [][]byte, isFew bool) {
 		end = recordsOf(end)
 	}
 	begin = recordsOf(begin)
-	n := st.byKey.countUpTo(begin, end, most)
-	if n == most {
+	n := st.byKey.between(begin, end)
+	if n >= most {
 		return nil, false
 	}
 	rows = make([][]byte, 0, n)

@@ -96,8 +96,9 @@ func (st *Store) isRecord(row *entry) bool {
 		return false
 	}
 	at, e := momentOf(row.key), effect(row.value[0])
-	return bytes.Equal(at.append(recordsOf(keyOf(row.key))), row.key) && at.Revision > 0 && at.Revision <= st.revision &&
-		e >= created && e <= deleted
+	var room [rowBytes]byte
+	isEscaped := bytes.Equal(at.append(appendRecordsOf(room[:0], keyOf(row.key))), row.key)
+	return isEscaped && at.Revision > 0 && at.Revision <= st.revision && e >= created && e <= deleted
 }
 
 // recordPut gives the new entry of a key its revisions, and records the change. old is the entry that it replaces.
@@ -132,24 +133,66 @@ func (s *State) record(e effect, key []byte, old *entry) {
 func (s *State) addRecord(row, value []byte) {
 	st := s.store
 	s.setRow(&st.byKey, row, value)
+	s.entry = appendTwin(s.entry[:0], row, value)
+	st.byTime.put(st.byTime.findLast(row[len(row)-momentBytes:]), s.entry, s.snapshots)
+	st.historyBytes += recordSize(row, value)
+}
+
+// appendTwin appends the entry in byTime for a row of byKey.
+func appendTwin(b, row, value []byte) []byte {
 	var room [rowBytes]byte
 	twin := entry{key: row[len(row)-momentBytes:], value: append(append(room[:0], value[0]), keyOf(row)...), version: 1}
-	s.entry = appendEntry(s.entry[:0], &twin)
-	st.byTime.put(st.byTime.findLast(twin.key), s.entry, s.snapshots)
-	st.historyBytes += recordCost + 2*len(row) + len(value)
+	return appendEntry(b, &twin)
+}
+
+// recordSize returns the size of a record by its row in byKey.
+func recordSize(row, value []byte) int { return recordCost + 2*len(row) + len(value) }
+
+// history reads the table byKey of a snapshot, and makes byTime from it.
+func (r *joined) history(st *Store) bool {
+	type record struct {
+		at   Moment
+		leaf *leaf
+		i    int
+	}
+	for range r.count() {
+		row := r.entry()
+		if !st.isRecord(&row) || !r.add(&entry{key: row.key, value: row.value, version: 1}) {
+			return false
+		}
+		st.historyBytes += recordSize(row.key, row.value)
+	}
+	st.byKey = r.table.finish()
+	records := make([]record, 0, st.byKey.count)
+	for it := st.byKey.seek(nil); it.isValid(); it.next() {
+		records = append(records, record{momentOf(it.key()), it.leaf(), it.i})
+	}
+	slices.SortFunc(records, func(a, b record) int { return a.at.compare(b.at) })
+	for n, rec := range records {
+		if n > 0 && rec.at == records[n-1].at {
+			return false
+		}
+		row := rec.leaf.entry(rec.i)
+		r.encoded = appendTwin(r.encoded[:0], row.key, row.value)
+		r.table.add(r.encoded)
+		r.meter.count()
+	}
+	st.byTime = r.table.finish()
+	return true
 }
 
 // removeRecord removes the record at a place in byTime, and returns its size.
 func (s *State) removeRecord(p place) int {
 	st := s.store
-	twin := st.byTime.leaves[p.k].entry(p.i)
+	twin := p.leaf.entry(p.i)
 	var room [rowBytes]byte
 	q := st.byKey.find(append(appendRecordsOf(room[:0], twin.value[1:]), twin.key...))
 	row := st.byKey.get(q)
-	size := recordCost + 2*len(row.key) + len(row.value)
+	size := recordSize(row.key, row.value)
 	st.byKey.remove(q, s.snapshots)
 	st.byTime.remove(p, s.snapshots)
 	st.historyBytes -= size
+	s.meter.count()
 	return size
 }
 

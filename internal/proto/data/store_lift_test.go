@@ -22,7 +22,7 @@ func begun(epoch Epoch, rules uint64) *State {
 
 func restored(t *testing.T, s *State) *State {
 	t.Helper()
-	c, err := Restore(s.Snapshot())
+	c, err := Restore(s.Snapshot(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -51,7 +51,7 @@ func newStoreTest(t *testing.T, seed uint64, seen map[string]int) *storeTest {
 }
 
 func (w *storeTest) restored(s *State) *State {
-	r, err := Restore(s.Snapshot())
+	r, err := Restore(s.Snapshot(), nil)
 	if err != nil {
 		w.t.Fatalf("SNAPSHOT: %v", err)
 	}

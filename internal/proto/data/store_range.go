@@ -174,7 +174,7 @@ func (r *reader) get(key []byte, at Moment) *KeyValue {
 // scan yields the keys as they were before the change of a moment, each with the leaf of its value. It merges the
 // present entries with the history. It reports whether it has reached the end.
 func (r *reader) scan(k Keys, at Moment, yield func(KeyValue, *leaf) bool) bool {
-	present, past := r.keys.entries.seek(k.Key), iterator{table: &entries{}}
+	present, past := r.keys.entries.seek(k.Key), iterator{}
 	if at.compare(r.now()) < 0 {
 		past = r.byKey.seek(recordsOf(k.Key))
 	}

@@ -105,7 +105,7 @@ func FuzzStoreUpdate(f *testing.F) {
 		if o := a.Answer.Outcome; o == Frozen || o != Done && (readStore(s) != before || len(a.Changes) > 0) {
 			t.Errorf("%v %s, and the store has changed from\n%s\nto\n%s", o, a.Answer.Value, before, readStore(s))
 		}
-		r, err := Restore(s.Snapshot())
+		r, err := Restore(s.Snapshot(), nil)
 		if err = errors.Join(err, s.CheckInvariants()); err != nil || readStore(r) != readStore(s) {
 			t.Errorf("restored: %v", err)
 		}
@@ -208,7 +208,7 @@ func TestFrozenStore(t *testing.T) {
 		t.Errorf("a watcher at revision %d would go on: only %d is compacted", next, st.Compacted())
 	}
 	advanceClock(s, 2*time.Second)
-	r, err := Restore(s.Snapshot())
+	r, err := Restore(s.Snapshot(), nil)
 	if err = errors.Join(err, s.CheckInvariants()); err != nil || r.Store().Frozen() == "" || s.Clock().Leases {
 		t.Errorf("%v; leases exist: %t", err, s.Clock().Leases)
 	}

@@ -99,10 +99,10 @@ func (s *State) sumEntries() {
 // sum returns the checksum of the entries from a key on that begin in the first most bytes. next is the key after them;
 // nil: there is none. The result does not depend on the leaves.
 func (e *entries) sum(from []byte, most int) (sum uint32, n int, next []byte) {
-	p := e.find(from)
-	for k, i := p.k, p.i; k < len(e.leaves); k, i = k+1, 0 {
-		l := e.leaves[k]
-		if i < len(l.ends) && n >= most {
+	for it := e.seek(from); it.isValid(); it.nextLeaf() {
+		l := it.leaf()
+		i := it.i
+		if n >= most {
 			return sum, n, l.key(i)
 		}
 		start := l.start(i)

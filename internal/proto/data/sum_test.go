@@ -20,7 +20,7 @@ func TestSum(t *testing.T) {
 	}
 	b := s.Snapshot()
 	restored := func() *State {
-		r, err := Restore(b)
+		r, err := Restore(b, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -115,7 +115,7 @@ func TestTransactFrozen(t *testing.T) {
 		if again := s.Apply(c.AppendTransact(nil, nil, writes)); again.Answer.Outcome != Frozen || string(again.Answer.Value) != string(a.Answer.Value) {
 			t.Errorf("the answer to the repeated transaction: %v %s", again.Answer.Outcome, again.Answer.Value)
 		}
-		if _, err := Restore(s.Snapshot()); err != nil {
+		if _, err := Restore(s.Snapshot(), nil); err != nil {
 			t.Errorf("with a frozen object: %v", err)
 		}
 	}

@@ -2,8 +2,6 @@
 
 package data
 
-import "iter"
-
 // View returns a state with one space, and without clients. Later updates do not change it: s copies the entries that
 // they change. So a view of much data takes little time and memory.
 func (s *State) View(name string) *State {
@@ -33,34 +31,20 @@ func (s *State) View(name string) *State {
 
 // Replaced returns the bytes of the entries of a view that s has replaced or deleted. s may be nil.
 func (s *State) Replaced(view *State) (bytes int) {
-	shared := map[*byte]bool{}
-	for name := range view.spaces { // it has at most one
-		for l := range s.leaves(name) {
-			shared[&l.buf[0]] = true
-		}
-		for l := range view.leaves(name) {
-			if !shared[&l.buf[0]] {
-				bytes += cap(l.buf)
+	for name, sp := range view.spaces { // it has at most one
+		for old := range sp.names.from("") {
+			present := &entries{}
+			if s != nil && s.spaces[name] != nil && s.spaces[name].objects[old.name] != nil {
+				present = &s.spaces[name].objects[old.name].entries
 			}
-		}
-	}
-	return bytes
-}
-
-// leaves returns the leaves of all objects of a space. s may be nil.
-func (s *State) leaves(space string) iter.Seq[*leaf] {
-	return func(yield func(*leaf) bool) {
-		if s == nil || s.spaces[space] == nil {
-			return
-		}
-		for o := range s.spaces[space].names.from("") {
-			for _, l := range o.entries.leaves {
-				if !yield(l) {
-					return
+			for l := range old.entries.allLeaves {
+				if present.find(l.key(0)).leaf != l {
+					bytes += cap(l.buf)
 				}
 			}
 		}
 	}
+	return bytes
 }
 
 // Size returns the size of a space, as the limits count it.

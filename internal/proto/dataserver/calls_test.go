@@ -113,7 +113,7 @@ func (w *porter) wantError(c *Call, want error) {
 
 // skip lets another daemon apply the waiting updates. This one gets the result as a snapshot.
 func (w *porter) skip() {
-	other, err := data.Restore(w.m.state.Snapshot())
+	other, err := data.Restore(w.m.state.Snapshot(), nil)
 	if err != nil {
 		w.t.Fatal(err)
 	}

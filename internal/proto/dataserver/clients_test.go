@@ -378,7 +378,7 @@ func (w *site) step() {
 		}
 	case 14: // this daemon was away, and takes a snapshot of another one
 		if w.state != nil && w.r.IntN(5) == 0 {
-			s, err := data.Restore(w.m.State().Snapshot())
+			s, err := data.Restore(w.m.State().Snapshot(), nil)
 			if err != nil {
 				w.t.Fatal(err)
 			}

@@ -82,6 +82,8 @@ type Machine struct {
 	fullness fullness
 	watchers watchers
 	rights   rightsView // after the last update
+
+	onProgress func() // see SetProgress
 }
 
 // connection is one connection of a client. The session of the client can outlast it: see sessions.go.
@@ -113,6 +115,10 @@ func New(id uint64) *Machine {
 		watches: map[object]*watch{}, leases: newLeases(data.Owner(id + 1)), compare: comparing{daemon: id},
 		watchers: newWatchers()}
 }
+
+// SetProgress makes the machine call a function after each part of long work on the data, such as loading a snapshot.
+// Call it before the first input.
+func (m *Machine) SetProgress(report func()) { m.onProgress = report }
 
 // State returns the state of the data; nil if there is none.
 func (m *Machine) State() *data.State { return m.state }
@@ -333,7 +339,7 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 	m.ticks = ticking{}
 	switch {
 	case in.Snapshot != nil:
-		s, err := data.Restore(in.Snapshot)
+		s, err := data.Restore(in.Snapshot, m.onProgress)
 		if err != nil {
 			panic(err) // the replica has checked the snapshots of other daemons
 		}
@@ -343,6 +349,7 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 		}
 	case in.Epoch != 0:
 		m.state = data.New(in.Epoch)
+		m.state.SetProgress(m.onProgress)
 	}
 	m.observeRights()
 	m.watchers.observe(m.state.Store())

@@ -187,7 +187,7 @@ func TestOutcomes(t *testing.T) {
 				if r.IntN(2) == 0 {
 					w.s.Apply(data.AppendLeave(nil, w.g.client))
 				}
-				s, err := data.Restore(w.s.Snapshot())
+				s, err := data.Restore(w.s.Snapshot(), nil)
 				if err != nil {
 					t.Fatal(err)
 				}

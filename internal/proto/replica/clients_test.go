@@ -49,7 +49,7 @@ func (w *world) apply(d int) {
 		dm.state, dm.stateOf, dm.resets = data.New(m.epoch), m.epoch, m.Resets()
 	}
 	if at := m.base(); dm.state.Index() < at {
-		s, err := data.Restore(m.Snapshot().State)
+		s, err := data.Restore(m.Snapshot().State, nil)
 		if err != nil || s.Index() != at {
 			w.fail("SNAPSHOT: %v", err)
 			return

@@ -164,7 +164,7 @@ func Replay(durable *DurableState) (state *data.State, err error) {
 	m := New(Config{}, durable)
 	state = data.New(m.epoch)
 	if m.snapshot != nil {
-		if state, err = data.Restore(m.snapshot.State); err != nil {
+		if state, err = data.Restore(m.snapshot.State, nil); err != nil {
 			return nil, err
 		}
 	}

@@ -50,7 +50,7 @@ type applier struct {
 	// it stays locked.
 	using sync.Mutex
 
-	steps atomic.Uint64 // inputs that the goroutine has handled
+	steps atomic.Uint64 // inputs that the goroutine has handled, and finished parts of long ones
 
 	mu     sync.Mutex
 	filled sync.Cond // signaled when queue becomes non-empty
@@ -65,6 +65,7 @@ func newApplier(c *core, m dataMachine) *applier {
 		spare: make(chan *dataserver.Effects, maxInFlight), done: make(chan struct{})}
 	d.filled.L = &d.mu
 	d.server.SetWatcherBytes(shares.Watchers.Int(c.cfg.Memory.Bytes))
+	d.server.SetProgress(func() { d.steps.Add(1) })
 	return d
 }
 

@@ -1,0 +1,187 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math"
+	"math/bits"
+	"slices"
+
+	"evensong/internal/proto/binfmt"
+)
+
+const (
+	// leafBytes is the usual size of a leaf. A change moves half of it, and copies it if a snapshot has it.
+	leafBytes = 8 << 10
+	// copiedBytes is the size of the largest entry that keep copies.
+	copiedBytes = leafBytes / 8
+	// kept is the number of no snapshot: the next change of the leaf copies it.
+	kept = math.MaxUint64
+)
+
+// leaf has consecutive entries. One larger than leafBytes has a single entry.
+//
+//	entry   length of the key · key · extra · 2 * version, and 1 if it is ephemeral · client 8 if it is ephemeral ·
+//	        length of the value · value
+//	extra   nothing; or 0 · lease; or in the store 0 · 0 · lease · create · mod · puts
+//
+// The other numbers are uvarint. No version is zero.
+type leaf struct {
+	buf       []byte
+	ends      []uint32 // where each entry ends in buf
+	snapshots uint64   // State.snapshots when the leaf was made: later snapshots and views refer to it
+}
+
+func (l *leaf) start(i int) int {
+	if i == 0 {
+		return 0
+	}
+	return int(l.ends[i-1])
+}
+
+func (l *leaf) key(i int) []byte {
+	b := l.buf[l.start(i):]
+	if n := int(b[0]); n < 0x80 { // each step of a search comes here, and the compiler does not inline number
+		return b[1 : 1+n]
+	}
+	n, b := number(b)
+	return b[:n]
+}
+
+func (l *leaf) entry(i int) (e entry) {
+	b := l.buf[l.start(i):l.ends[i]]
+	n, b := number(b)
+	e.key, b = b[:n:n], b[n:]
+	v, b := number(b)
+	if v == 0 {
+		return l.longEntry(i)
+	}
+	e.version = v >> 1
+	if v&1 != 0 {
+		e.client, b = Registration(binary.BigEndian.Uint64(b)), b[8:]
+	}
+	n, b = number(b)
+	e.value = b[:n:n]
+	return e
+}
+
+// longEntry is entry for one with a lease or revisions.
+func (l *leaf) longEntry(i int) entry {
+	r := binfmt.Reader{Rest: l.buf[l.start(i):l.ends[i]]}
+	e := readEntry(&r)
+	if r.Short {
+		panic("a leaf is damaged")
+	}
+	return e
+}
+
+// number takes a number of variable length off the front of b.
+func number(b []byte) (n uint64, rest []byte) {
+	if b[0] < 0x80 { // the usual length
+		return uint64(b[0]), b[1:]
+	}
+	n, k := binary.Uvarint(b)
+	return n, b[k:]
+}
+
+// numberBytes returns the length of a number as a uvarint.
+func numberBytes[N int | uint64](n N) int { return (bits.Len64(uint64(n)|1) + 6) / 7 }
+
+// search returns the index of the entry with a key, or else the index where it belongs.
+func (l *leaf) search(key []byte) (i int, found bool) {
+	end := len(l.ends)
+	for i < end {
+		half := int(uint(i+end) / 2)
+		switch c := bytes.Compare(l.key(half), key); {
+		case c == 0:
+			return half, true
+		case c < 0:
+			i = half + 1
+		default:
+			end = half
+		}
+	}
+	return i, false
+}
+
+// encoded returns the bytes of an entry.
+func (l *leaf) encoded(i int) []byte { return l.buf[l.start(i):l.ends[i]:l.ends[i]] }
+
+func (l *leaf) lastKey() []byte { return l.key(len(l.ends) - 1) }
+
+// fits reports whether the leaf has room for another entry.
+func (l *leaf) fits(entry []byte) bool { return len(l.buf)+len(entry) <= leafBytes }
+
+// splice replaces the entries from i up to end by one entry, or by none. It returns a copy if a snapshot has the leaf.
+func (l *leaf) splice(i, end int, entry []byte, snapshots uint64) *leaf {
+	old := l.buf
+	from := l.start(i)
+	to := l.start(end)
+	growth := len(entry) - (to - from)
+	size := len(old) + growth
+	isShared := l.snapshots != snapshots
+	if isShared {
+		l = &leaf{ends: append(make([]uint32, 0, len(l.ends)+1), l.ends...), snapshots: snapshots}
+	}
+	if entry == nil {
+		l.ends = slices.Delete(l.ends, i, end)
+	} else if i == end {
+		l.ends = slices.Insert(l.ends, i, uint32(from))
+	}
+	for j := i; j < len(l.ends); j++ {
+		l.ends[j] += uint32(growth)
+	}
+	room := roomFor(size, len(l.ends))
+	isWasteful := growth < 0 && cap(old) > 2*room
+	if isShared || size > cap(old) || isWasteful {
+		l.buf = append(slices.Grow([]byte(nil), room), old[:from]...)
+		l.buf = append(append(l.buf, entry...), old[to:]...)
+		return l
+	}
+	l.buf = old[:size]
+	copy(l.buf[from+len(entry):], old[to:])
+	copy(l.buf[from:], entry)
+	return l
+}
+
+// roomFor returns the capacity of a leaf. A leaf with large entries gets no spare room.
+func roomFor(size, count int) int {
+	if size > copiedBytes*count {
+		return size
+	}
+	return min(size+size/4, max(size, leafBytes))
+}
+
+// part returns a new leaf with the entries from i up to end.
+func (l *leaf) part(i, end int, snapshots uint64) *leaf {
+	from := l.start(i)
+	b := l.buf[from:l.start(end)]
+	part := &leaf{ends: slices.Clone(l.ends[i:end]), snapshots: snapshots}
+	part.buf = append(slices.Grow(part.buf, roomFor(len(b), end-i)), b...)
+	for j := range part.ends {
+		part.ends[j] -= uint32(from)
+	}
+	return part
+}
+
+// join returns a new leaf with the entries of l, and then those of next.
+func (l *leaf) join(next *leaf, snapshots uint64) *leaf {
+	both := &leaf{buf: slices.Concat(l.buf, next.buf), ends: slices.Concat(l.ends, next.ends), snapshots: snapshots}
+	for j := len(l.ends); j < len(both.ends); j++ {
+		both.ends[j] += uint32(len(l.buf))
+	}
+	return both
+}
+
+func (l *leaf) isSound() bool {
+	r := binfmt.Reader{Rest: l.buf}
+	for _, end := range l.ends {
+		readEntry(&r)
+		if r.Short || len(l.buf)-len(r.Rest) != int(end) {
+			return false
+		}
+	}
+	return len(l.ends) > 0 && len(r.Rest) == 0
+}
