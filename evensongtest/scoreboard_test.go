@@ -27,6 +27,12 @@ type row struct {
 	ofAll bool
 }
 
+// hits reports whether d has the present fault of a faulty daemon. Both ends of a cut link have it.
+func (r *row) hits(faulty, d *daemon) bool {
+	isOtherEnd := strings.HasSuffix(r.name, "one peer") && d == peerOf(faulty)
+	return !faulty.faults.over && (d == faulty || isOtherEnd)
+}
+
 // stalling lets a daemon stall in each period, give or take a tenth of the time between two stalls.
 func stalling(length, period time.Duration) func(*daemon) {
 	var again func(d *daemon)
@@ -82,11 +88,11 @@ const (
 type timeOutside struct{ faulty, sound time.Duration }
 
 // sample adds up the times outside a majority, until the cluster stops. The caller holds the mutex.
-func (x *trial) sample(got *score, out map[*daemon]*timeOutside) {
+func (x *trial) sample(r *row, got *score, out map[*daemon]*timeOutside) {
 	isIn := func(d *daemon) bool {
 		return d.node != nil && !d.paused && d.node.Replica().State() == replica.StateStarted
 	}
-	x.after(sampleTime, func() { x.sample(got, out) })
+	x.after(sampleTime, func() { x.sample(r, got, out) })
 	if !slices.ContainsFunc(x.daemons, isIn) {
 		got.noMajority += sampleTime
 		return
@@ -94,7 +100,7 @@ func (x *trial) sample(got *score, out map[*daemon]*timeOutside) {
 	for _, d := range x.daemons {
 		switch {
 		case d.node == nil || d.paused || isIn(d):
-		case slices.Contains(x.faulty, d) && !d.faults.over:
+		case slices.ContainsFunc(x.faulty, func(f *daemon) bool { return r.hits(f, d) }):
 			out[d].faulty += sampleTime
 			got.faultyOut = max(got.faultyOut, out[d].faulty)
 		default:
@@ -162,7 +168,7 @@ func play(t *testing.T, r row, seed uint64) (got score) {
 			out[d] = new(timeOutside)
 		}
 		x.mu.Lock()
-		x.sample(&got, out)
+		x.sample(&r, &got, out)
 		x.calm.Store(false)
 		x.after(busyTime, func() { x.calm.Store(true) })
 		x.mu.Unlock()

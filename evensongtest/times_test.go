@@ -52,10 +52,13 @@ func lossy(share float64, in, out bool) func(*daemon) {
 	}
 }
 
-// apart cuts a daemon from the last one that has no fault.
+// peerOf returns the daemon at the other end of a faulty daemon's cut link.
+func peerOf(d *daemon) *daemon { return d.c.daemons[(d.i+len(d.c.daemons)/2)%len(d.c.daemons)] }
+
+// apart cuts a daemon from its peer.
 func apart(in, out bool) func(*daemon) {
 	return func(d *daemon) {
-		peer := d.c.daemons[(d.i+len(d.c.daemons)/2)%len(d.c.daemons)]
+		peer := peerOf(d)
 		d.faults.drops = func(from, to *daemon) bool { return in && from == peer || out && to == peer }
 	}
 }
