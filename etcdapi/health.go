@@ -17,8 +17,12 @@ import (
 	"evensong/internal/proto/dataserver"
 )
 
-// healthTime bounds the checks of one probe.
-const healthTime = 3 * time.Second
+const (
+	// healthTime bounds the checks of one probe.
+	healthTime = 3 * time.Second
+	// busyTime is how long a check that needs no majority waits for the state. Many probes give up after 1 s.
+	busyTime = 500 * time.Millisecond
+)
 
 // A check is one of the named checks of /livez or /readyz.
 type check struct {
@@ -116,17 +120,37 @@ func (s *server) checkLoop(ctx context.Context) error {
 
 // checkSound fails if the daemon has given up its data, or cannot apply updates to it.
 func (s *server) checkSound(ctx context.Context) error {
-	c, err := s.askStatus(ctx)
-	if err == nil && errors.Is(c.Status.Err, dataserver.ErrFailed) {
-		return c.Status.Err
+	st, err := s.recentStatus(ctx, s.askStatus)
+	if err == nil && errors.Is(st.Err, dataserver.ErrFailed) {
+		return st.Err
 	}
 	return err
 }
 
+// recentStatus asks for the status. While the state is busy with long work, it returns the last one: a restart would
+// only begin that work again.
+func (s *server) recentStatus(
+	ctx context.Context, ask func(context.Context) (*dataserver.Call, error),
+) (*dataserver.PortStatus, error) {
+	brief, cancel := context.WithTimeout(ctx, busyTime)
+	defer cancel()
+	c, err := ask(brief)
+	switch {
+	case err == nil:
+		return c.Status, nil
+	case brief.Err() == nil:
+		return nil, err
+	}
+	return s.status.Load().PortStatus, s.checkLoop(ctx)
+}
+
 // checkCopy fails unless the daemon has a copy of the store, however old.
 func (s *server) checkCopy(ctx context.Context) error {
-	_, err := s.askCopy(ctx)
-	return err
+	st, err := s.recentStatus(ctx, s.askStatus)
+	if err != nil {
+		return err
+	}
+	return whyNoCopy(st)
 }
 
 // checkMajority fails unless the daemon can read the newest state.

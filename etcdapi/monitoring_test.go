@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -22,6 +23,7 @@ import (
 
 	"evensong/daemon"
 	"evensong/internal/admin"
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
@@ -113,6 +115,22 @@ func TestHealthPaths(t *testing.T) {
 	} {
 		wantAnswer(t, r.request(row.method, row.path, nil), row.code, row.text)
 	}
+}
+
+// A check that needs no majority passes while the state is busy, and answers before a probe gives up.
+func TestCheckOfBusyState(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newVirtualRig(t)
+		r.put("k", "v")
+		began := time.Now()
+		st, err := r.server().recentStatus(r.ctx, func(ctx context.Context) (*dataserver.Call, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		})
+		if err != nil || !st.HasCopy || time.Since(began) >= time.Second {
+			t.Errorf("after %v, the status is %+v: %v", time.Since(began), st, err)
+		}
+	})
 }
 
 func TestWithoutCopy(t *testing.T) { synctest.Test(t, withoutCopy) }

@@ -55,10 +55,17 @@ func (s *server) askStatus(ctx context.Context) (*dataserver.Call, error) {
 // askCopy is askStatus for answers that need a copy of the store. Its error says why the daemon has none.
 func (s *server) askCopy(ctx context.Context) (*dataserver.Call, error) {
 	c, err := s.askStatus(ctx)
-	if err == nil && !c.Status.HasCopy {
-		err = status.Errorf(codes.Unavailable, "this daemon has no copy of the keys: %v", c.Status.Err)
+	if err == nil {
+		err = whyNoCopy(c.Status)
 	}
 	return c, err
+}
+
+func whyNoCopy(st *dataserver.PortStatus) error {
+	if st.HasCopy {
+		return nil
+	}
+	return status.Errorf(codes.Unavailable, "this daemon has no copy of the keys: %v", st.Err)
 }
 
 // awaitStart waits while the port is new and its store has not begun.

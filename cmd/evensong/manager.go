@@ -13,9 +13,13 @@ import (
 	"evensong/internal/server/setup"
 )
 
-// dataChecks is how many checks one step of the replicated data may last: a minute with the unit of the packages. The
-// longest step loads or writes a snapshot of all data.
-const dataChecks = 12
+const (
+	// dataChecks is how many checks the replicated data may go without progress: a minute with the unit of the
+	// packages. Long work, such as loading a snapshot, reports each of its parts.
+	dataChecks = 12
+	// extendStart gives the start 90 s from now, which is systemd's default for all of it.
+	extendStart = "EXTEND_TIMEOUT_USEC=90000000"
+)
 
 // manager informs the service manager, if there is one (systemd's notification socket), of the daemon's state: ready,
 // alive, stopping. It reports "alive" only while the loop answers, the token moves in a ring of several, and the daemon
@@ -24,6 +28,16 @@ type manager struct {
 	log  *slog.Logger
 	stop chan struct{}
 	end  sync.WaitGroup
+
+	extendedAt time.Time // of the last extendStart
+}
+
+// loading asks for more time to start, because the daemon has read another part of its data.
+func (m *manager) loading() {
+	if time.Since(m.extendedAt) >= time.Second {
+		m.extendedAt = time.Now()
+		m.say(extendStart)
+	}
 }
 
 // started reports "ready", and from then on "alive" at half the interval that the manager requires.

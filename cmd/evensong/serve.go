@@ -180,6 +180,7 @@ func serve(ctx context.Context, c config.Config, reread func() (config.Config, e
 	}
 	watch := &manager{log: log}
 	defer watch.stopping()
+	h.Loading = watch.loading
 	signals, stop := interrupts()
 	defer stop()
 	h.Reloadables = append(h.Reloadables, setup.Reloadable{

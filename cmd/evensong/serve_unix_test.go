@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -231,6 +232,43 @@ func TestProgress(t *testing.T) {
 	} {
 		if got := p.well(r.steps, r.moving); got != r.well {
 			t.Errorf("look %d: well is %v", i, got)
+		}
+	}
+}
+
+// A daemon that reads its data asks the service manager for more time to start.
+func TestLoadingExtendsStart(t *testing.T) {
+	dir := testcluster.ShortDir(t)
+	said, err := net.ListenPacket("unixgram", filepath.Join(dir, "notify"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer said.Close()
+	t.Setenv("NOTIFY_SOCKET", filepath.Join(dir, "notify"))
+	_ = said.SetReadDeadline(testwait.Deadline())
+	conf := filepath.Join(dir, "spread.conf")
+	if err := os.WriteFile(conf, []byte("Spread_Segment unicast { a 127.0.0.1 }"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range [][]string{{"READY=1", "STOPPING=1"}, {extendStart, "READY=1", "STOPPING=1"}} {
+		cancel, ended := serveInside(t, io.Discard, "-n", "a", "-c", conf, "--unix-socket", dir+"/s", "--state-dir", dir)
+		var heard []string
+		for b := make([]byte, 100); !slices.Contains(heard, "STOPPING=1"); {
+			n, _, err := said.ReadFrom(b)
+			if err != nil {
+				t.Fatal(err)
+			}
+			heard = append(heard, string(b[:n]))
+			if string(b[:n]) == "READY=1" {
+				testwait.Until(t, func() bool {
+					logs, _ := filepath.Glob(filepath.Join(dir, "data", "log-*"))
+					return len(logs) > 0
+				}, "the log of the data")
+				cancel()
+			}
+		}
+		if err := <-ended; err != nil || !slices.Equal(slices.Compact(heard), want) {
+			t.Errorf("the manager heard %q, want %q: %v", heard, want, err)
 		}
 	}
 }

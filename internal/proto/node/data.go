@@ -96,4 +96,5 @@ type dataFeed struct {
 	memory memoryState
 	shrink shrinking
 	timer  commitTimer
+	lag    lag
 }

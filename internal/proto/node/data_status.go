@@ -113,12 +113,14 @@ func (m *Machine) overloadText() string {
 // searchTime is how long an empty daemon looks for data at other daemons before its start counts as the first one.
 const searchTime = 5 * time.Second
 
-// DataUnready says why an operator must not stop the next daemon yet; empty: the copy of this daemon is complete, or
+// DataUnready says why an operator must not stop the next daemon yet; empty: this daemon has all updates, or
 // the cluster starts for the first time. Daemons that start one after the other would otherwise wait forever.
 func (m *Machine) DataUnready(now time.Duration) string {
 	s := m.DataStatus()
 	waiting, _ := m.replica.Undecided()
 	switch {
+	case s.Commits && m.data.lag.isTooLong(now):
+		return "this daemon has been applying old updates, or loading the data, for more than 5 s; use another daemon"
 	case s.Commits && m.replica.Complete():
 		return ""
 	case s.Commits:

@@ -551,6 +551,7 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 	g.Reset()
 	m.tellDaemons(now, fx)
 	m.watchOverload(now)
+	m.data.lag.follow(now, m.replica.Committed(), m.data.progress.Index)
 	if m.data.changed {
 		m.tellVoters()
 		m.data.timer.commit(now, m.replica.Committed(), m.replica.Len())

@@ -61,6 +61,19 @@ func (c *core) openData() error {
 // path is the directory of the log.
 func (d *dataDisk) path() string { return filepath.Join(d.core.cfg.StateDir, disk.DataDir) }
 
+// loadingFolder reports the progress of its reads during the start.
+type loadingFolder struct {
+	wal.Folder
+	progress func() // nil: the start has read its files
+}
+
+func (f *loadingFolder) Read(name string) ([]byte, error) {
+	if f.progress == nil {
+		return f.Folder.Read(name)
+	}
+	return f.ReadParts(name, f.progress)
+}
+
 func (d *dataDisk) open() error {
 	cfg := d.core.cfg
 	files := disk.Config{
@@ -68,6 +81,11 @@ func (d *dataDisk) open() error {
 		Volume:  &disk.StateDir{Path: cfg.StateDir, Copies: d.core.store.copies, Kept: d.noteCopy},
 		Durable: cfg.DataOnDisk, Memory: cfg.Memory.Bytes, Slack: persist.Slack,
 		Damaged: d.noteDamage, Repaired: d.noteRepair,
+	}
+	if cfg.Loading != nil {
+		folder := &loadingFolder{Folder: wal.Folder(d.path()), progress: cfg.Loading}
+		defer func() { folder.progress = nil }()
+		files.Files = folder
 	}
 	if cfg.editDisk != nil {
 		cfg.editDisk(&files)

@@ -199,6 +199,8 @@ type Config struct {
 	NewCluster bool
 	// DataOnDisk says that updates of replicated data wait for the disk.
 	DataOnDisk bool
+	// Loading is called, if not nil, after each part of the replicated data that Start has read from the disk.
+	Loading func()
 
 	ownMemory bool // Alone, and the user has not set GOGC
 	// ownProc says that the loop may keep a processor of the Go runtime while it waits: see epollLoop.block.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // Dir is a directory for a Log. Tests simulate losses of power with a directory of their own. The log never renames,
@@ -45,6 +46,31 @@ func (f Folder) Names() (names []string, err error) {
 
 // Read reads a file.
 func (f Folder) Read(name string) ([]byte, error) { return os.ReadFile(f.path(name)) }
+
+// partBytes is the size of a part of ReadParts.
+const partBytes = 4 << 20
+
+// ReadParts is Read for a file that does not change. It calls a function after each part.
+func (f Folder) ReadParts(name string, progress func()) ([]byte, error) {
+	file, err := os.Open(f.path(name))
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return nil, err
+	}
+	b := make([]byte, info.Size())
+	for part := range slices.Chunk(b, partBytes) {
+		_, err = io.ReadFull(file, part)
+		if err != nil {
+			return nil, err
+		}
+		progress()
+	}
+	return b, nil
+}
 
 // Create makes a file that only the daemon's user can read.
 func (f Folder) Create(name string) (File, error) {

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"testing"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/frame"
+)
+
+// Under steady load the state is always behind. Only the age of its oldest missing update counts.
+func TestLagUnderLoad(t *testing.T) {
+	const step = 10 * time.Millisecond
+	for behind, want := range map[time.Duration]bool{step: false, 4 * time.Second: false, mostLag: true, time.Minute: true} {
+		var l lag
+		for now := time.Duration(0); now < 3*time.Minute; now += step {
+			l.follow(now, data.Position(now/step), data.Position(max(now-behind-step, 0)/step))
+			if now > mostLag+step && l.isTooLong(now) != want || len(l.marks) > mostMarks {
+				t.Fatalf("%v behind: at %v, the lag is too long: %v, with %d marks", behind, now, !want, len(l.marks))
+			}
+		}
+	}
+}
+
+func TestUnreadyWhileBehind(t *testing.T) {
+	c := newTunedCluster(t, func(cfg *Config) {
+		cfg.DataVoters = []string{"a"}
+		cfg.Membership.Features = evs.AllFeatures
+	}, "a")
+	n := c.nodes[0]
+	x := c.dialData(0, "x")
+	c.lags = true
+	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, data.AppendRegister(nil, 77)))
+	for _, isReady := range []bool{true, false} {
+		c.Pass(3 * time.Second)
+		if why := n.m.DataUnready(c.Now); (why == "") != isReady {
+			t.Errorf("at %v, the reason is %q", c.Now, why)
+		}
+	}
+	for len(n.handed) > 0 {
+		n.apply()
+		c.after(0)
+	}
+	if why := n.m.DataUnready(c.Now); why != "" {
+		t.Errorf("the state has caught up, but %s", why)
+	}
+}
