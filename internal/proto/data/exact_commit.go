@@ -103,7 +103,7 @@ func (s *State) commitExact(g *staging) (outcome Outcome) {
 		st = s.store
 	}
 	if st != nil {
-		st.restart(max(st.revision+2, g.revision, int64(min(s.epoch.Plus(s.at), MaxLift))))
+		s.liftExact(g.revision)
 		s.mix(uint64(st.revision))
 	}
 	ids := s.freeIDs(g)

@@ -22,6 +22,7 @@ import "evensong/internal/proto/binfmt"
 //
 // Rules 4 let a tick name its step and the time of a commit, for which deadlines allow (clock.go).
 // They keep the mark for which locks wait (sessions_wait.go), and check an importer's right when it writes.
+// They keep a lifted revision below 10^14 (store_lift.go).
 const Rules = 4
 
 // AppendRules appends an update. The updates after it follow the rules of this version.

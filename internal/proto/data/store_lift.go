@@ -3,19 +3,38 @@
 package data
 
 // After a recovery or an import, clients may have seen revisions that the store has not reached. So these lift the
-// revision to the clock in microseconds, and compact the store there. A store makes less than one revision in a
-// microsecond, so no earlier revision is above the clock.
+// revision to the clock, and compact the store there. No earlier revision is above the clock, as long as the store
+// makes fewer revisions than the clock makes steps.
+//
+// With rules 4, a revision below LongRevision follows steps of 20 microseconds since 2026. These stay below it
+// until 2089. Other revisions follow microseconds since 1970, because a revision must never fall.
 
 const (
 	// RevisionLeap lifts a revision where the clock cannot: with rules 2, or if the revision is ahead of the clock.
+	// A leap that passed the clock without need would make two restores of one file repeat their revisions.
 	RevisionLeap = 1_000_000_000
+	// LongRevision is the lowest revision that Lua cannot write into JSON: it keeps 14 digits.
+	LongRevision = 100_000_000_000_000
 	// MaxLift bounds a lift, and so its clock: to the year 2255. Many programs compute with 53 bits, and a further 2^40
 	// updates fit into these.
 	MaxLift = 1<<53 - 1<<40
+
+	// The steps begin on 2026-01-01 at 0:00 UTC. Both numbers are microseconds.
+	firstStep  = 1_767_225_600_000_000
+	stepLength = 20
 )
 
-// Lifted returns the revision with which a store continues, when it may lack updates after a revision. It skips at
-// least one revision, so the cursor of each watcher is below the compaction.
+// ClockRevision returns the revision that a clock in microseconds stands for. highest is the highest revision of the
+// store and of an imported file.
+func ClockRevision(rules uint64, highest int64, clock uint64) uint64 {
+	if rules < 4 || highest >= LongRevision {
+		return clock
+	}
+	return (max(clock, firstStep) - firstStep) / stepLength
+}
+
+// Lifted returns the revision with which a store continues, when it may lack updates after a revision. clock is from
+// ClockRevision. It skips at least one revision, so the cursor of each watcher is below the compaction.
 func Lifted(revision int64, clock uint64) int64 {
 	if clock <= MaxLift && int64(clock) > revision+1 {
 		return int64(clock)
@@ -31,6 +50,18 @@ func (s *State) liftStore() {
 	case s.rules < 3:
 		st.restart(st.revision + RevisionLeap)
 	default:
-		st.restart(Lifted(st.revision, s.epoch.Plus(s.at)))
+		st.restart(Lifted(st.revision, ClockRevision(s.rules, st.revision, s.epoch.Plus(s.at))))
 	}
+}
+
+// liftExact lifts the revision for an exact import. asked is ExactStep.Revision. With rules 4, an importer that asks
+// for a revision has read the clock itself, or its operator wants no lift.
+func (s *State) liftExact(asked int64) {
+	st := s.store
+	least := max(st.revision+2, asked)
+	isChosen := s.rules >= 4 && asked != 0 && st.revision < LongRevision
+	if !isChosen {
+		least = max(least, int64(min(ClockRevision(s.rules, st.revision, s.epoch.Plus(s.at)), MaxLift)))
+	}
+	st.restart(least)
 }

@@ -138,3 +138,62 @@ func TestTermAfterUpgrade(t *testing.T) {
 		t.Errorf("the term %d has become %d at one daemon, and %d at another", before, s.Term(), c.Term())
 	}
 }
+
+// With rules 4, a recovery lifts a short revision to steps of 20 microseconds, and a long one to microseconds.
+func TestRecoveryKeepsRevisionShort(t *testing.T) {
+	const steps = (someClock - 1_767_225_600_000_000) / 20
+	for name, c := range map[string]struct {
+		rules, clock uint64
+		before, want int64
+	}{
+		"a low revision":       {4, someClock, 100, steps},
+		"a recent lift":        {4, someClock, steps - 50, steps},
+		"ahead of the clock":   {4, someClock, steps + 50, steps + 50 + RevisionLeap},
+		"a clock before 2026":  {4, 1_700_000_000_000_000, 100, 100 + RevisionLeap},
+		"the year 2088":        {4, 3_750_000_000_000_000, 100, 99_138_720_000_000},
+		"the lowest long one":  {4, someClock, LongRevision, someClock},
+		"a lift of rules 3":    {4, someClock, someClock - 5000, someClock},
+		"a low one of rules 3": {3, someClock, 100, someClock},
+	} {
+		s := begun(1000, c.rules)
+		announcePort(s)
+		s.Store().restart(c.before)
+		s.Apply(AppendBegin(nil, Epoch(c.clock)))
+		if s.Store().Revision() != c.want || s.Store().Compacted() != c.want {
+			t.Errorf("DATA-20: %s: revision %d follows %d, want %d", name, s.Store().Revision(), c.before, c.want)
+		}
+	}
+	s := begun(someClock+1, 4)
+	announcePort(s)
+	if s.Store().Revision() != steps {
+		t.Errorf("DATA-20: in empty recovered data, the store begins at %d, want %d", s.Store().Revision(), int64(steps))
+	}
+}
+
+// An exact import follows the clock, unless its importer has chosen a revision for a short store of rules 4.
+func TestExactImportKeepsRevisionShort(t *testing.T) {
+	for _, c := range []struct {
+		rules               uint64
+		before, asked, want int64
+	}{
+		{4, 1, 100, 100},
+		{4, 500, 100, 502},
+		{4, 1, 0, (someClock - firstStep) / stepLength},
+		{4, LongRevision, 100, someClock},
+		{3, 1, 100, someClock},
+	} {
+		s := begun(someClock, c.rules)
+		announcePort(s)
+		s.Store().restart(c.before)
+		client := enterStore(s, 1)
+		client.exact(ExactStep{Do: ExactBegin, ID: 1, Revision: c.asked})
+		client.exact(ExactStep{Do: ExactCommit, ID: 1})
+		updates := int64(0)
+		if c.want == someClock { // the clock of the state counts updates, too
+			updates = int64(s.At())
+		}
+		if s.Store().Revision() != c.want+updates {
+			t.Errorf("DATA-20: %+v: the store has revision %d", c, s.Store().Revision())
+		}
+	}
+}

@@ -168,6 +168,8 @@ type Answer struct {
 	LockWait bool `json:"lock_wait,omitempty"`
 	// Clock is the wall clock of the daemon in microseconds, in the answer to status.
 	Clock uint64 `json:"clock,omitempty"`
+	// Rules is the version of the data's rules, in the answer to status. Daemons up to 0.3.0 do not send it.
+	Rules uint64 `json:"rules,omitempty"`
 	// Skipped counts the binary keys that this page of a list leaves out.
 	Skipped int `json:"skipped,omitempty"`
 	// Auth has etcd's users and roles, in the encoding of data.Auth. It is missing in data before rules 3, and if

@@ -82,8 +82,12 @@ func (g *Gateway) HandleJSONRequest(now time.Duration, a *JSONRequest, fx *Effec
 	l.sender = sender(a.From + 1)
 	switch refusal := r.refusal(g.state); {
 	case r.Do == datajson.DoStatus:
-		waits := g.state != nil && g.state.LockWait() != 0
-		r.reply(datajson.Answer{Outcome: datajson.Done, Status: new(g.status), Clock: a.Clock, LockWait: waits}, fx)
+		out := datajson.Answer{Outcome: datajson.Done, Status: new(g.status), Clock: a.Clock}
+		if g.state != nil {
+			out.LockWait = g.state.LockWait() != 0
+			out.Rules = g.state.Rules()
+		}
+		r.reply(out, fx)
 	case refusal != "":
 		r.refuse(datajson.Refused, refusal, fx)
 	case g.isBusy(l, r.Changes()):

@@ -35,7 +35,8 @@ func (g *Gateway) proposeLift(now time.Duration, fx *Effects) {
 	if !isNewest || l.underWay || st.Frozen() != "" {
 		return
 	}
-	lift := &data.Import{Revision: data.Lifted(l.highest, g.state.Term())}
+	clock := data.ClockRevision(g.state.Rules(), l.highest, g.state.Term())
+	lift := &data.Import{Revision: data.Lifted(l.highest, clock)}
 	c := liftCall{&Call{Do: CallUpdate, Update: data.StoreUpdate{Do: data.StoreImport, Import: lift}}}
 	c.Pass = RootPass
 	l.underWay = true

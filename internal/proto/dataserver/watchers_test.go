@@ -440,21 +440,27 @@ func TestWatchOfOtherData(t *testing.T) {
 
 // Recovered data yields to the data from which it was copied. Its watchers are told, and its revision does not return.
 func TestWatchWhenRecoveredDataYields(t *testing.T) {
-	for _, rules := range []uint64{2, 3} {
+	const clock = 1_800_000_000_000_000 // in 2027
+	for _, rules := range []uint64{2, 3, 4} {
 		s := newListener(t)
 		s.apply(data.AppendRules(nil, rules))
 		s.put("a")
+		epoch := data.Epoch(5001)
+		if rules == 4 {
+			s.apply(data.AppendRaise(nil, clock))
+			epoch += clock
+		}
 		older := s.status
 		older.Snapshot = s.m.state.Snapshot()
 		older.Current = s.m.state.Index()
-		s.apply(data.AppendBegin(nil, 5001))
+		s.apply(data.AppendBegin(nil, epoch))
 		recovered := s.m.state.Store().Revision()
 		s.create(WatchRequest{}, fmt.Sprint("0 created at ", recovered))
 
 		s.input(older)
 		s.commit()
 		lifted := s.m.state.Store().Revision()
-		if lifted <= recovered+1 {
+		if lifted <= recovered+1 || lifted >= data.LongRevision {
 			t.Fatalf("with rules %d, revision %d follows %d", rules, lifted, recovered)
 		}
 		s.expect(fmt.Sprint("0 canceled below ", lifted))
