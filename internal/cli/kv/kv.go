@@ -14,11 +14,24 @@ import (
 	"evensong/client"
 	"evensong/internal/cli"
 	"evensong/internal/cli/user"
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 )
 
 // answerTime is how long the daemon may take to answer. It gives up itself after ten seconds.
 const answerTime = 15 * time.Second
+
+// commitTime replaces it for the commit of an exact import. A daemon answers nothing while it replaces a large space.
+const commitTime = 10 * time.Minute
+
+// answerTimeOf returns how long the daemon may take to answer a request.
+func answerTimeOf(r *datajson.Request) time.Duration {
+	step, isExact := data.ParseExactStep(r.Exact)
+	if isExact && step.Do == data.ExactCommit {
+		return commitTime
+	}
+	return answerTime
+}
 
 // Session sends requests to a daemon.
 type Session struct {
@@ -56,10 +69,11 @@ func (s *Session) Ask(ctx context.Context, r datajson.Request) (a datajson.Answe
 	if _, err := s.send(ctx, &r); err != nil {
 		return a, err
 	}
-	wait, cancel := context.WithTimeout(ctx, answerTime)
+	patience := answerTimeOf(&r)
+	wait, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	for {
-		a, err := s.answer(wait, r.Changes())
+		a, err := s.answer(wait, patience, r.Changes())
 		if err != nil {
 			return datajson.Answer{}, err
 		}
@@ -82,19 +96,19 @@ func (s *Session) send(ctx context.Context, r *datajson.Request) (size int, err 
 	body := r.Encode()
 	if err := s.conn.Multicast(ctx, client.FIFO, 0, body, s.daemon); err != nil {
 		if errors.Is(err, context.Canceled) {
-			return 0, s.unanswered(false, err)
+			return 0, s.unanswered(false, 0, err)
 		}
 		return 0, cli.Explain(err, s.o)
 	}
 	return len(body), nil
 }
 
-// answer receives the next answer. changes says that a request could change something, for the error.
-func (s *Session) answer(ctx context.Context, changes bool) (datajson.Answer, error) {
+// answer receives the next answer. The error names the patience of ctx, and whether a request could change something.
+func (s *Session) answer(ctx context.Context, patience time.Duration, changes bool) (datajson.Answer, error) {
 	for {
 		ev, err := s.conn.Next(ctx)
 		if err != nil {
-			return datajson.Answer{}, s.unanswered(changes, err)
+			return datajson.Answer{}, s.unanswered(changes, patience, err)
 		}
 		m, ok := ev.(*client.Message)
 		if !ok || m.Sender != s.daemon {
@@ -109,11 +123,11 @@ func (s *Session) answer(ctx context.Context, changes bool) (datajson.Answer, er
 }
 
 // unanswered explains a missing answer, and its meaning for a request that could change data.
-func (s *Session) unanswered(changes bool, err error) error {
+func (s *Session) unanswered(changes bool, patience time.Duration, err error) error {
 	text := "the request was interrupted"
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		text = fmt.Sprintf("the daemon did not answer within %v; its release may not support replicated data", answerTime)
+		text = fmt.Sprintf("the daemon did not answer within %v; its release may not support replicated data", patience)
 	case !errors.Is(err, context.Canceled):
 		if !changes {
 			return cli.Explain(err, s.o)

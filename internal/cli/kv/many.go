@@ -30,7 +30,7 @@ func (s *Session) AskAll(ctx context.Context, requests iter.Seq[datajson.Request
 	one := func(ctx context.Context) error {
 		wait, cancel := context.WithTimeout(ctx, answerTime)
 		defer cancel()
-		a, err := s.answer(wait, false)
+		a, err := s.answer(wait, answerTime, false)
 		if err != nil {
 			return err
 		}

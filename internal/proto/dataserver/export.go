@@ -21,8 +21,10 @@ const (
 	maxExports = 4
 	// exportTime is how long a program may take until it asks for the next page.
 	exportTime = time.Minute
-	// exportMost is how long a whole export may take. Until its end, it keeps what updates replace.
-	exportMost = time.Hour
+	// exportMost is how long a whole export may take, and again for each exportBytes of its space. Until its end, it
+	// keeps the entries that updates replace.
+	exportMost  = time.Hour
+	exportBytes = 512 << 20
 	// awayTime without a request means that the program has probably ended. Then another program may take its place.
 	awayTime = 5 * time.Second
 	// newFormat is the format of an export with times to live or revisions. An older command would lose these.
@@ -40,6 +42,9 @@ type export struct {
 	until time.Duration
 	end   time.Duration
 }
+
+// exportLimit returns how long the export of a space with this size may take.
+func exportLimit(bytes int) time.Duration { return exportMost * time.Duration(1+bytes/exportBytes) }
 
 // export answers a request for a page.
 func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
@@ -77,12 +82,13 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 		i = len(g.exports)
 		g.exports = append(g.exports, &export{
 			from: r.sender.From, space: r.Space, lines: datajson.NewExport(g.state, r.Request),
-			page: 1, end: now + exportMost,
+			page: 1, end: now + exportLimit(g.state.Size(r.Space)),
 		})
 	}
 	if i < 0 || g.exports[i].space != r.Space || g.exports[i].page != max(r.Page, 1) {
 		return datajson.Answer{Outcome: datajson.NotFound, Text: fmt.Sprintf("unknown or expired page; request the pages in order, "+
-			"each within %v and all within %v, and start again with page 1", exportTime, exportMost)}
+			"each within %v and all within %v, and start again with page 1",
+			exportTime, exportLimit(g.state.Size(r.Space)))}
 	}
 	e := g.exports[i]
 	if e.lines == nil {

@@ -209,3 +209,13 @@ func TestCostlyExport(t *testing.T) {
 		t.Errorf("%d exports are left, and the answer is %s: %s", len(w.g.exports), a.Outcome, a.Text)
 	}
 }
+
+// The time for an export grows with its space: 150 kB a second are enough for any size.
+func TestExportLimitFollowsSize(t *testing.T) {
+	for _, bytes := range []int{1, 511 << 20, 1 << 30, 1<<31 - 1} {
+		limit := exportLimit(bytes)
+		if limit < exportMost || float64(bytes)/limit.Seconds() > 150e3 {
+			t.Errorf("%d bytes get %v", bytes, limit)
+		}
+	}
+}
