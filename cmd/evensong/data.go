@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -119,6 +120,7 @@ For users and roles, it needs the role root, and room for a snapshot of that etc
 			}
 			defer s.Close()
 		}
+		o.Progress = exportProgress(cmd, file)
 		var x data.Exported
 		what := fmt.Sprintf("the space %q", space)
 		export := func(w io.Writer) (err error) {
@@ -142,6 +144,7 @@ For users and roles, it needs the role root, and room for a snapshot of that etc
 		default:
 			err = export(out)
 		}
+		o.Progress.Clear()
 		if err == nil && file != "-" {
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "exported %s of %s to %s\n", x.Contents(), what, file)
 		}
@@ -158,6 +161,32 @@ For users and roles, it needs the role root, and room for a snapshot of that etc
 		return err
 	}
 	return cmd
+}
+
+// exportProgress returns the progress of an export; nil: the standard error leads into the exported data.
+func exportProgress(cmd *cobra.Command, file string) *data.Progress {
+	target := infoOf(cmd.OutOrStdout())
+	if file != "-" {
+		target, _ = os.Stat(file) // a new file is not the standard error
+	}
+	if os.SameFile(target, infoOf(cmd.ErrOrStderr())) {
+		return nil
+	}
+	return newProgress(cmd)
+}
+
+func newProgress(cmd *cobra.Command) *data.Progress {
+	return data.NewProgress(cmd.ErrOrStderr(), isTerminal(cmd.ErrOrStderr()))
+}
+
+// infoOf describes the file of an input or output; nil: it has none.
+func infoOf(stream any) os.FileInfo {
+	f, isFile := fileOf(stream)
+	if !isFile {
+		return nil
+	}
+	info, _ := f.Stat() // nil after an error
+	return info
 }
 
 func dataSpaces() *cobra.Command {
@@ -198,13 +227,18 @@ have stay as they are. A time to live begins again at the import, with the time 
 
 The command reads the whole file first. If the file is damaged, or if an entry has another value in the cluster, the command
 changes nothing. If it is interrupted, repeat it: it goes on where it stopped. You need the rights to read and to change the space.
+Above 8 MiB, the command keeps the entries in a temporary file of about their size, in TMPDIR or else in /var/tmp.
 
 With --exact, each space gets the content of the file at one moment, and loses all else. Ephemeral entries and held
 locks stay. State machines stay unless the file is from "export --all". The data needs rules 3, and room for the old
 space beside the new one. An interrupted import leaves the space as it was; repeat it.
 
 The keys of etcd's clients keep their revisions with --exact, or if their map is empty. Otherwise the import makes
-ordinary puts. The store's revision always jumps above the file's and the clock, so watchers must list the keys again.
+ordinary puts. The store's revision jumps above the file's and the clock, so watchers must list the keys again.
+
+--revisions avoids that jump, in an empty store that has never had one. "keep" goes on just above the file's revision.
+"renumber" gives the keys low revisions in their old order: use it for clients in Lua, if the file has a revision of
+15 digits or more. With both, revisions can repeat: restart all clients of etcd, and make them forget their revisions.
 
 The file can also be a snapshot of etcd 3.4 to 3.7: from "etcdctl snapshot save", or member/snap/db of a stopped etcd.
 
@@ -227,9 +261,17 @@ stay closed to clients without a login. Repeat the command as root at a daemon's
 	cmd.Flags().BoolVar(&o.Exact, "exact", false, "replace each space of the file as a whole: delete what the file lacks")
 	cmd.Flags().BoolVar(&o.Edited, "edited", false, "accept a file that you have edited: ignore its checksum")
 	cmd.Flags().BoolVar(&o.WithoutUsers, "without-users", false, "leave etcd's users and roles as they are")
+	revisions := []string{string(data.LiftRevision), string(data.KeepRevision), string(data.RenumberKeys)}
+	cmd.Flags().StringVar((*string)(&o.Revisions), "revisions", revisions[0],
+		"`MODE` for the revisions of etcd's keys: lift, keep or renumber")
+	_ = cmd.RegisterFlagCompletionFunc("revisions",
+		cobra.FixedCompletions(revisions, cobra.ShellCompDirectiveNoFileComp))
 	completeNoFiles(cmd, "space")
 	open := dataSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !slices.Contains(revisions, string(o.Revisions)) {
+			return usage(fmt.Errorf("unknown --revisions %q: use lift, keep or renumber", o.Revisions))
+		}
 		if o.Keep && o.Replace {
 			return usage(errors.New("use either --keep or --replace"))
 		}
@@ -249,6 +291,14 @@ stay closed to clients without a login. Repeat the command as root at a daemon's
 		} else if isTerminal(in) {
 			return usage(errors.New("name the file to import, or pipe it in"))
 		}
+		info := infoOf(in)
+		switch {
+		case info == nil:
+		case info.IsDir() && len(args) > 0:
+			return data.DirectoryError(args[0])
+		case info.Mode().IsRegular():
+			o.FileBytes = info.Size()
+		}
 		ctx, stop := interruptible(cmd)
 		defer stop()
 		s, err := open(ctx)
@@ -256,6 +306,8 @@ stay closed to clients without a login. Repeat the command as root at a daemon's
 			return err
 		}
 		defer s.Close()
+		o.Progress = newProgress(cmd)
+		defer o.Progress.Clear()
 		return importAny(ctx, s, in, o, cmd.OutOrStdout())
 	}
 	return cmd

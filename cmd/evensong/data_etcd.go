@@ -56,6 +56,7 @@ func etcdSource(cmd *cobra.Command) func() (*frometcd.Options, error) {
 
 // exportEtcd writes an export of an etcd.
 func exportEtcd(ctx context.Context, from frometcd.Options, o data.ExportOptions, w io.Writer) (data.Exported, error) {
+	from.Progress = o.Progress
 	c, err := frometcd.Dial(ctx, from)
 	if err != nil {
 		return data.Exported{}, err
@@ -71,11 +72,13 @@ func importAny(ctx context.Context, t data.Target, in io.Reader, o data.ImportOp
 		return data.Import(ctx, t, file, o, out)
 	}
 	file.WithoutUsers = o.WithoutUsers
+	file.Progress = o.Progress
 	wasRead := false
 	err := file.ReadSnapshot(ctx, o.Edited, func(s *frometcd.Snapshot) error {
 		wasRead = true
 		if !s.HasChecksum {
-			fmt.Fprintf(o.Notes, "warning: %s has no checksum, so a damaged value would go unnoticed. "+
+			fmt.Fprintf(o.Progress.Writer(o.Notes), "warning: %s has no checksum, "+
+				"so a damaged value would go unnoticed. "+
 				"After a crash, the database of an etcd can also lack the last writes.\n", o.File)
 		}
 		return data.ImportSnapshot(ctx, t, &s.EtcdSnapshot, o, out)

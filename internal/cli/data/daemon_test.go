@@ -194,13 +194,15 @@ func TestWhileWritten(t *testing.T) {
 		if _, err := Export(t.Context(), reader, "main", ExportOptions{}, &out); err != nil {
 			t.Fatal(err)
 		}
-		b, err := read(&out, false)
+		b, err := read(t, &out, false)
 		if err != nil {
 			t.Fatal(err)
 		}
 		count := func(name string) int64 {
-			if i, ok := b.spaces[0].index[entry{object: name}]; ok {
-				return b.spaces[0].lines[i].Count
+			for c := b.spaces[0].cursor(t.Context(), ""); c.next(); {
+				if c.Counter == name {
+					return c.Count
+				}
 			}
 			return 0
 		}

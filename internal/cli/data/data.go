@@ -8,7 +8,10 @@
 //	dropped.go lists dropped updates            machine.go    restores state machines
 //	etcd.go    takes data of an etcd            store.go      restores the keys of etcd's clients
 //	exact.go   replaces whole spaces            users*.go     saves and restores etcd's users and roles
-//	room.go    checks that an import fits
+//	room.go    checks that an import fits       revisions.go  chooses the revisions of etcd's keys
+//	compare.go compares the file with a space   write.go      writes maps and counters
+//	space.go   keeps the entries of a file      table.go      sorts them, in a spool.go
+//	packed.go  names packed files               progress.go   reports the progress
 package data
 
 import (

@@ -336,7 +336,14 @@ func TestWriteFile(t *testing.T) {
 	}
 }
 
-// FuzzRead: no file makes the reader panic, and each accepted file can be written and read again.
+// read reads and checks a file.
+func read(t *testing.T, file io.Reader, edited bool) (*backup, error) {
+	b := newBackup(&ImportOptions{})
+	t.Cleanup(b.spool.close)
+	return b, b.read(t.Context(), file, edited)
+}
+
+// FuzzRead: no file makes the reader panic, and each accepted file has whole entries in ascending order.
 func FuzzRead(f *testing.F) {
 	f.Add([]byte(`{"format":"evensong data 1","space":"main","position":812,"time":"2026-12-23T19:40:00Z"}
 {"map":"limits","key":"eu","value":{"PerSecond":100}}
@@ -352,18 +359,24 @@ func FuzzRead(f *testing.F) {
 {"machine":"jobs:snapshot","key":"0000000000000001/000000","value":{}}
 `), true)
 	f.Fuzz(func(t *testing.T, file []byte, edited bool) {
-		b, err := read(bytes.NewReader(file), edited)
+		b, err := read(t, bytes.NewReader(file), edited)
 		if err != nil {
 			return
 		}
 		for _, s := range b.spaces {
-			if len(s.index) != len(s.lines) {
-				t.Errorf("%d entries in the index, want %d", len(s.index), len(s.lines))
-			}
-			for i := range s.lines {
-				if l := &s.lines[i]; s.index[entryOf(l)] != i || l.Counter == "" && (l.Map == "" || l.Key == "" || l.Value == nil) {
-					t.Errorf("entry %d: %+v", i, l)
+			var previous datajson.Line
+			entries := 0
+			err := s.each(t.Context(), "", func(l *datajson.Line) error {
+				lacksPart := l.Map == "" || l.Key == "" || l.Value == nil
+				if compareEntries(&previous, l) >= 0 || (l.Counter == "" && lacksPart) {
+					t.Errorf("entry %d: %+v", entries, l)
 				}
+				previous = *l
+				entries++
+				return nil
+			})
+			if err != nil || entries != s.records {
+				t.Errorf("%d entries of %d: %v", entries, s.records, err)
 			}
 		}
 	})

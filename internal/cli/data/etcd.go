@@ -48,48 +48,58 @@ type EtcdPage struct {
 type EtcdSnapshot struct {
 	Revision int64
 	Leases   []store.LeaseInfo
-	Keys     []store.KeyValue // sorted
 	Auth     *store.Auth
+	// History calls visit for each put and delete, from the oldest one on. The bytes are valid during that call.
+	History func(visit func(key *store.KeyValue, isDelete bool) error) error
 }
 
-// ImportSnapshot is Import for a snapshot of etcd. It copies no values, so they can be in a mapped file.
+// ImportSnapshot is Import for a snapshot of etcd.
 func ImportSnapshot(ctx context.Context, t Target, from *EtcdSnapshot, o ImportOptions, out io.Writer) error {
-	s := newSpace(store.StoreSpace)
-	s.revision = from.Revision
-	s.lines = make([]datajson.Line, 0, len(from.Keys))
-	if from.Auth.Exists() {
-		s.users = &usersFile{Auth: *from.Auth}
-	}
-	var err error
-	for i := 0; i < len(from.Leases) && err == nil; i++ {
-		err = s.add(datajson.LeaseLine(from.Leases[i]))
-	}
-	for i := 0; i < len(from.Keys) && err == nil; i++ {
-		key := &from.Keys[i]
-		if key.Value == nil {
-			key.Value = []byte{} // for a put, nil is no value
-		}
-		err = checkSize(key)
-		if err == nil {
-			err = s.add(datajson.KeyLine(&store.StoredKey{KeyValue: *key}))
-		}
-	}
+	b := newBackup(&o)
+	defer b.spool.close()
+	err := b.newSpace(store.StoreSpace).readSnapshot(ctx, from)
 	if err != nil {
 		return Unreadable(o.File, err)
 	}
-	from.Keys = nil
-	b := &backup{spaces: []*space{s}}
 	return b.restore(ctx, t, o, out)
 }
 
+func (s *space) readSnapshot(ctx context.Context, from *EtcdSnapshot) error {
+	s.revision = from.Revision
+	s.isHistory = true
+	if from.Auth.Exists() {
+		s.users = &usersFile{Auth: *from.Auth}
+	}
+	for _, l := range from.Leases {
+		err := s.storeFile.add(new(datajson.LeaseLine(l)))
+		if err != nil {
+			return err
+		}
+	}
+	err := from.History(func(key *store.KeyValue, isDelete bool) error {
+		l := datajson.KeyLine(&store.StoredKey{KeyValue: *key})
+		if isDelete {
+			return s.addRecord(recordOfDelete, &l, 0)
+		}
+		return s.addRecord(recordOfMap, &l, 0)
+	})
+	if err == nil {
+		err = s.finish()
+	}
+	if err != nil {
+		return err
+	}
+	return s.check(ctx)
+}
+
 // checkSize returns an error for a key that the store cannot take.
-func checkSize(kv *store.KeyValue) error {
-	if len(kv.Key) <= store.MaxStoreKey && len(kv.Value) <= store.MaxStoreValue {
+func checkSize(key string, valueBytes int) error {
+	if len(key) <= store.MaxStoreKey && valueBytes <= store.MaxStoreValue {
 		return nil
 	}
 	return fail(cli.ExitFailure, "the key %.100q has %d bytes, and its value %d; "+
 		"Evensong takes at most %d and %d. Delete the key in etcd, or make it smaller",
-		kv.Key, len(kv.Key), len(kv.Value), store.MaxStoreKey, store.MaxStoreValue)
+		key, len(key), valueBytes, store.MaxStoreKey, store.MaxStoreValue)
 }
 
 // etcdExport is an export from an etcd.
@@ -103,7 +113,7 @@ type etcdExport struct {
 
 // ExportEtcd writes the keys of an etcd at one revision, its leases, users and roles, as the space of the store.
 func ExportEtcd(ctx context.Context, c Etcd, o ExportOptions, w io.Writer) (Exported, error) {
-	x := &etcdExport{exporter: newExporter(nil, w), c: c, leases: map[int64]bool{}}
+	x := &etcdExport{exporter: newExporter(nil, o, w), c: c, leases: map[int64]bool{}}
 	// The keys come last, so that etcd has little time to compact their revision.
 	if !o.WithoutUsers {
 		auth, err := c.Auth(ctx)
@@ -114,10 +124,13 @@ func ExportEtcd(ctx context.Context, c Etcd, o ExportOptions, w io.Writer) (Expo
 		x.setUsers(auth)
 	}
 	leases, err := c.Leases(ctx)
+	x.progress.Begin("reading the leases", int64(len(leases)))
 	for i := 0; i < len(leases) && err == nil; i++ {
 		err = x.addLease(ctx, leases[i], false)
+		x.progress.Add(1)
 	}
 	if err == nil {
+		x.progress.Begin("exporting the keys", 0)
 		err = x.keys(ctx)
 	}
 	if err == nil {
@@ -207,7 +220,7 @@ func (x *etcdExport) write(ctx context.Context, p *EtcdPage, from []byte) error 
 		return fail(cli.ExitFailure, "the pages of %s do not advance; is this an etcd?", x.c)
 	}
 	for _, kv := range p.Keys {
-		err := checkSize(&kv)
+		err := checkSize(string(kv.Key), len(kv.Value))
 		if err == nil {
 			err = x.addLease(ctx, kv.Lease, true)
 		}
@@ -215,12 +228,9 @@ func (x *etcdExport) write(ctx context.Context, p *EtcdPage, from []byte) error 
 			return err
 		}
 		line := datajson.KeyLine(&store.StoredKey{KeyValue: kv})
-		x.text = line.Append(x.text)
+		x.text = line.AppendFor(x.text, store.StoreSpace)
 	}
-	err := x.count(store.StoreSpace, x.text)
-	if err == nil {
-		_, err = x.out.Write(x.text)
-	}
+	err := x.writeLines(store.StoreSpace, x.text)
 	x.text = x.text[:0]
 	return err
 }

@@ -94,12 +94,25 @@ func TestExportOfNoEtcd(t *testing.T) {
 	}
 }
 
+// historyOf returns the history of a snapshot. A key without numbers is a delete.
+func historyOf(keys ...store.KeyValue) func(func(*store.KeyValue, bool) error) error {
+	return func(visit func(*store.KeyValue, bool) error) (err error) {
+		for i := 0; i < len(keys) && err == nil; i++ {
+			err = visit(&keys[i], keys[i].Mod == 0)
+		}
+		return err
+	}
+}
+
 func TestImportSnapshot(t *testing.T) {
 	snapshot := func(last []byte) *EtcdSnapshot {
-		return &EtcdSnapshot{Revision: 9, Auth: &store.Auth{}, Keys: []store.KeyValue{
-			{Key: []byte("a"), Create: 2, Mod: 4, Version: 2},
-			{Key: []byte("z"), Value: last, Create: 5, Mod: 5, Version: 1},
-		}}
+		return &EtcdSnapshot{Revision: 9, Auth: &store.Auth{}, History: historyOf(
+			store.KeyValue{Key: []byte("a"), Value: make([]byte, store.MaxStoreValue+1), Create: 2, Mod: 2, Version: 1},
+			store.KeyValue{Key: []byte("gone"), Create: 3, Mod: 3, Version: 1},
+			store.KeyValue{Key: []byte("a"), Create: 2, Mod: 4, Version: 2},
+			store.KeyValue{Key: []byte("z"), Value: last, Create: 5, Mod: 5, Version: 1},
+			store.KeyValue{Key: []byte("gone")},
+		)}
 	}
 	for _, o := range []ImportOptions{{}, {Exact: true}, {Space: "copy"}} {
 		c := newUsersCluster(t)
@@ -114,7 +127,7 @@ func TestImportSnapshot(t *testing.T) {
 			space = o.Space
 			want = `"key":"a","text":""}`
 		}
-		if err != nil || !strings.Contains(c.file(space), want) {
+		if err != nil || !strings.Contains(c.file(space), want) || c.s.Len(space, "keys") != 2 {
 			t.Errorf("%+v: %v\n%s", o, err, c.file(space))
 		}
 	}

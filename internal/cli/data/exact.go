@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"iter"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -30,18 +29,16 @@ const cancelTime = 2 * time.Second
 
 // exact is the exact import of one space.
 type exact struct {
-	name     string
-	contents string // for the summary
-	entries  []store.ExactEntry
-	begin    store.ExactStep
-	isLast   bool // the import replaces this space last, even if it shrinks
+	*space
+	begin  store.ExactStep
+	isLast bool // the import replaces this space last, even if it shrinks
 }
 
 // importExact replaces the spaces of the file, one after the other. It checks the room for all of them first.
-func (b *backup) importExact(ctx context.Context, t Target, users *usersPlan, out io.Writer) error {
+func (b *backup) importExact(ctx context.Context, t Target, users *usersPlan, o ImportOptions, out io.Writer) error {
 	var all []*exact
 	for _, s := range b.spaces {
-		x, err := s.exact(ctx, t)
+		x, err := s.exact(ctx, t, o)
 		if err != nil {
 			return unchanged(err)
 		}
@@ -90,39 +87,57 @@ func exitCode(err error) int {
 	return e.Code
 }
 
-// exact puts the content of the space into the order of an exact import.
-func (s *space) exact(ctx context.Context, t Target) (*exact, error) {
-	revision, err := s.liftedRevision(ctx, t)
+// exact checks the content of the space for an exact import, and finds its size.
+func (s *space) exact(ctx context.Context, t Target, o ImportOptions) (*exact, error) {
+	revision, err := s.planRevision(ctx, t, o, false)
 	if err != nil {
 		return nil, err
 	}
-	x := &exact{name: s.name, contents: contents(len(s.lines), len(s.machines))}
-	x.entries = make([]store.ExactEntry, 0, len(s.leases)+len(s.lines))
-	kind := s.kinds[store.StoreMap]
-	if revision != 0 && kind != "" && kind != "map" {
+	if revision != 0 && s.storeMap != "" && s.storeMap != kindMap {
 		return nil, fail(cli.ExitFailure, "the file has the %s %q, but etcd's keys need this name; "+
-			"rename it in the file, and add --edited", kind, store.StoreMap)
+			"rename it in the file, and add --edited", s.storeMap, store.StoreMap)
 	}
-	for i := range s.leases {
-		x.entries = append(x.entries, exactEntry(&s.leases[i], false))
+	x := &exact{space: s, begin: store.ExactStep{Do: store.ExactBegin, ID: rand.Uint64() | 1, Revision: revision}}
+	x.begin.Size = store.ExactSize(s.name, func(yield func(store.ExactEntry) bool) {
+		err = s.eachExact(ctx, "measuring", func(e store.ExactEntry) error {
+			yield(e) // ExactSize takes all entries
+			return nil
+		})
+	})
+	return x, err
+}
+
+// eachExact calls visit for all entries, in the order of an exact import. A value is valid during that call.
+func (s *space) eachExact(ctx context.Context, stage string, visit func(store.ExactEntry) error) (err error) {
+	byID := func(a, b store.LeaseInfo) int { return cmp.Compare(uint64(a.ID), uint64(b.ID)) }
+	for _, l := range slices.SortedFunc(slices.Values(s.leases), byID) {
+		err = visit(exactEntry(new(datajson.LeaseLine(l)), false))
+		if err != nil {
+			return err
+		}
 	}
-	for i := range s.lines {
-		l := &s.lines[i]
+	var logs []store.ExactEntry
+	for _, m := range s.machines {
+		logs = m.appendExact(logs)
+	}
+	slices.SortStableFunc(logs, compareLogs)
+	err = s.each(ctx, stage, func(l *datajson.Line) error {
 		if l.TTL > 0 && store.IsRoster(l.Map) {
-			return nil, fail(cli.ExitFailure, "%s has a time to live, but its map belongs to a lock, "+
+			return fail(cli.ExitFailure, "%s has a time to live, but its map belongs to a lock, "+
 				"an election or a split; remove it from the file, and add --edited", name(l))
 		}
-		x.entries = append(x.entries, exactEntry(l, s.inStore(l)))
+		for ; len(logs) > 0 && logs[0].Object < objectOf(l); logs = logs[1:] {
+			err := visit(logs[0])
+			if err != nil {
+				return err
+			}
+		}
+		return visit(exactEntry(l, s.inStore(l)))
+	})
+	for i := 0; i < len(logs) && err == nil; i++ {
+		err = visit(logs[i])
 	}
-	for _, m := range s.machines {
-		x.entries = m.appendExact(x.entries)
-	}
-	slices.SortStableFunc(x.entries, compareExact)
-	x.begin = store.ExactStep{Do: store.ExactBegin, ID: rand.Uint64() | 1, Revision: revision}
-	x.begin.Size = store.ExactSize(s.name, x.entries)
-	s.lines = nil
-	s.index = nil
-	return x, nil
+	return err
 }
 
 func exactEntry(l *datajson.Line, inStore bool) store.ExactEntry {
@@ -175,13 +190,11 @@ func (m *machine) appendExact(entries []store.ExactEntry) []store.ExactEntry {
 
 func isOperation(e *store.ExactEntry) bool { return e.Kind == store.Log && len(e.Key) == 0 }
 
-// compareExact orders entries as an import needs them. Operations are equal, and follow the other entries of their log.
-func compareExact(a, b store.ExactEntry) int {
+// compareLogs orders the entries of state machines. Operations are equal, and follow the other entries of their log.
+func compareLogs(a, b store.ExactEntry) int {
 	switch {
 	case a.Object != b.Object:
 		return cmp.Compare(a.Object, b.Object)
-	case a.Kind == 0:
-		return cmp.Compare(uint64(a.Lease), uint64(b.Lease))
 	case isOperation(&a) != isOperation(&b):
 		return cmp.Compare(len(b.Key), len(a.Key))
 	}
@@ -246,7 +259,10 @@ func needDone(_ *datajson.Request, a *datajson.Answer) error { return kv.Outcome
 // run replaces the space, and returns the revision of its store.
 func (x *exact) run(ctx context.Context, t Target, users *usersPlan) (revision int64, err error) {
 	commit := store.ExactStep{Do: store.ExactCommit, ID: x.begin.ID}
-	err = t.AskAll(ctx, x.steps(&commit.Batches), needDone)
+	err = askEach(ctx, t, func(send func(datajson.Request) error) (err error) {
+		commit.Batches, err = x.sendBatches(ctx, send)
+		return err
+	}, needDone)
 	if err == nil { // no client sees the batches, so the old users can stay until here
 		err = users.begin(ctx, t, x.name)
 	}
@@ -258,10 +274,10 @@ func (x *exact) run(ctx context.Context, t Target, users *usersPlan) (revision i
 		}
 		return 0, fail(code, "%w\nthe space %q has its old data; repeat the command", err, x.name)
 	}
+	x.progress.Begin(fmt.Sprintf("replacing %.32q", x.name), 0)
 	a, err := t.Ask(ctx, x.request(&commit))
 	switch {
 	case err == nil:
-		x.entries = nil
 		return a.Revision, nil
 	case a.Outcome == "" || a.Outcome == datajson.Unknown:
 		return 0, fail(cli.ExitUnknown, "%w\nthe space %q has either its old data or that of the file; repeat the command",
@@ -278,38 +294,41 @@ func (x *exact) cancel(ctx context.Context, t Target) {
 	_, _ = t.Ask(ctx, x.request(&store.ExactStep{Do: store.ExactCancel, ID: x.begin.ID})) // the import ends by itself, too
 }
 
-// steps yields the requests before the commit, and counts the batches.
-func (x *exact) steps(batches *int) iter.Seq[datajson.Request] {
-	return func(yield func(datajson.Request) bool) {
-		more := yield(x.request(&x.begin))
-		for rest := x.entries; more && len(rest) > 0; *batches++ {
-			step := store.ExactStep{Do: store.ExactAdd, ID: x.begin.ID, Batches: *batches}
-			step.Entries, rest = nextBatch(rest)
-			more = yield(x.request(&step))
-		}
+// sendBatches sends the steps before the commit, and returns the number of batches.
+func (x *exact) sendBatches(ctx context.Context, send func(datajson.Request) error) (batches int, err error) {
+	err = send(x.request(&x.begin))
+	if err != nil {
+		return 0, err
 	}
-}
-
-// nextBatch encodes the first entries. An operation ends its batch, because it needs a position of its own.
-func nextBatch(entries []store.ExactEntry) (batch []byte, rest []store.ExactEntry) {
-	previous := ""
-	for i := range entries {
-		e := &entries[i]
-		if i > 0 && len(batch)+len(e.Key)+len(e.Value) > batchBytes {
-			return batch, entries[i:]
+	step := store.ExactStep{Do: store.ExactAdd, ID: x.begin.ID}
+	previous := ""   // object of the batch's last entry
+	isEnded := false // an operation ends its batch, because it needs a position of its own
+	flush := func() error {
+		q := x.request(&step)
+		step.Batches++
+		step.Entries = step.Entries[:0]
+		previous = ""
+		return send(q)
+	}
+	err = x.eachExact(ctx, "sending", func(e store.ExactEntry) (err error) {
+		isFull := len(step.Entries)+len(e.Key)+len(e.Value) > batchBytes
+		if len(step.Entries) > 0 && (isFull || isEnded) {
+			err = flush()
 		}
-		batch = store.AppendExactEntry(batch, e, previous)
+		step.Entries = store.AppendExactEntry(step.Entries, &e, previous)
 		previous = e.Object
-		if isOperation(e) {
-			return batch, entries[i+1:]
-		}
+		isEnded = isOperation(&e)
+		return err
+	})
+	if err == nil && len(step.Entries) > 0 {
+		err = flush()
 	}
-	return batch, nil
+	return step.Batches, err
 }
 
 // summary describes the space after the import.
 func (x *exact) summary(ctx context.Context, t Target, revision int64) string {
-	text := fmt.Sprintf("restored the space %q exactly, with %s", x.name, x.contents)
+	text := fmt.Sprintf("restored the space %q exactly, with %s", x.name, contents(x.entries, len(x.machines)))
 	if revision != 0 {
 		text += fmt.Sprintf("; the store has revision %d", revision)
 	}

@@ -52,6 +52,7 @@ type Exported struct {
 type ExportOptions struct {
 	Stale        bool // use the daemon's own copy, however old it is
 	WithoutUsers bool // leave out etcd's users and roles
+	Progress     *Progress
 }
 
 // exporter writes a backup.
@@ -62,17 +63,19 @@ type exporter struct {
 	sum   hash.Hash
 	lines int    // with entries, also those of state machines
 	users []byte // lines with etcd's users and roles
+
+	progress *Progress
 }
 
-func newExporter(s Session, w io.Writer) *exporter {
+func newExporter(s Session, o ExportOptions, w io.Writer) *exporter {
 	sum := sha256.New()
-	return &exporter{s: s, out: io.MultiWriter(w, sum), sum: sum}
+	return &exporter{s: s, out: io.MultiWriter(w, sum), sum: sum, progress: o.Progress}
 }
 
 // Export writes the maps and counters of a space, as they were at one position of the order. If there are none, it
 // fails.
 func Export(ctx context.Context, s Session, space string, o ExportOptions, w io.Writer) (Exported, error) {
-	x := newExporter(s, w)
+	x := newExporter(s, o, w)
 	if space == store.StoreSpace {
 		err := x.askUsers(ctx, o)
 		if err != nil {
@@ -144,7 +147,7 @@ func omitted(ctx context.Context, s Session, space string, machines []string) st
 
 // ExportAll writes all spaces with their state machines, each as it was at one position. If there are none, it fails.
 func ExportAll(ctx context.Context, s Session, o ExportOptions, w io.Writer) (Exported, error) {
-	x, done := newExporter(s, w), map[string]bool{}
+	x, done := newExporter(s, o, w), map[string]bool{}
 	err := x.askUsers(ctx, o)
 	if err != nil {
 		return x.Exported, err
@@ -191,6 +194,7 @@ func (x *exporter) section(space string, position uint64) error {
 // space writes the entries of a space, and calls begin before the first one.
 func (x *exporter) space(ctx context.Context, r datajson.Request, begin func(*datajson.Answer) error) error {
 	began := false
+	x.progress.Begin(fmt.Sprintf("exporting %.32q", r.Space), 0)
 	outcome, err := pages(ctx, x.s, r, func(a *datajson.Answer) error {
 		hasUsers := r.Space == store.StoreSpace && len(x.users) > 0
 		if !began && (len(a.Lines) > 0 || hasUsers) {
@@ -204,11 +208,7 @@ func (x *exporter) space(ctx context.Context, r datajson.Request, begin func(*da
 			began = true
 			x.Spaces++
 		}
-		err := x.count(r.Space, a.Lines)
-		if err == nil {
-			_, err = x.out.Write(a.Lines)
-		}
-		return err
+		return x.writeLines(r.Space, a.Lines)
 	})
 	switch {
 	case outcome == datajson.NoMajority:
@@ -217,6 +217,34 @@ func (x *exporter) space(ctx context.Context, r datajson.Request, begin func(*da
 		err = fail(cli.ExitFailure, "%w\nupgrade the daemon, or read its state directory with --dir", errOlder)
 	}
 	return err
+}
+
+// writeLines writes a page.
+func (x *exporter) writeLines(space string, lines []byte) error {
+	err := x.count(space, lines)
+	if err == nil && space == store.StoreSpace {
+		lines, err = withoutJSONValues(lines)
+	}
+	if err == nil {
+		_, err = x.out.Write(lines)
+	}
+	x.progress.Add(len(lines))
+	return err
+}
+
+// withoutJSONValues returns the lines of etcd's space with text in place of JSON, which daemons up to 0.3.0 send.
+func withoutJSONValues(lines []byte) (rewritten []byte, err error) {
+	if !bytes.Contains(lines, []byte(`,"value":`)) { // a text has a backslash before each quote
+		return lines, nil
+	}
+	for line := range bytes.Lines(lines) {
+		l, err := datajson.ParseLine(line)
+		if err != nil {
+			return nil, fail(cli.ExitFailure, "the daemon's answer is invalid: %w", err)
+		}
+		rewritten = l.AppendFor(rewritten, store.StoreSpace)
+	}
+	return rewritten, nil
 }
 
 func adviseStale(err error) error {

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -44,7 +45,7 @@ const (
 	// newestFormat is the newest format of the lines that a daemon writes.
 	newestFormat = 2
 	// maxLine is enough for the largest entry in any encoding.
-	maxLine = 8 << 20
+	maxLine = 32 << 20
 )
 
 type header struct {
@@ -79,94 +80,54 @@ type backup struct {
 	spaces  []*space
 	named   map[string]bool // of spaces
 	entries int             // lines with an entry
+
+	spool    *spool // of all spaces
+	progress *Progress
 }
 
-// space is the content of one space.
-type space struct {
-	name     string
-	lines    []datajson.Line   // of maps and counters
-	index    map[entry]int     // in lines
-	kinds    map[string]string // of its objects
-	stored   storedMachines
-	machines []*machine // made of stored, when the file has ended
-	storeFile
-	users *usersFile // nil: the file has none
+// newBackup returns an empty backup. Close its spool after the import.
+func newBackup(o *ImportOptions) *backup {
+	return &backup{named: map[string]bool{}, spool: newSpool(o), progress: o.Progress}
 }
-
-func newSpace(name string) *space {
-	return &space{
-		name: name, index: map[entry]int{}, kinds: map[string]string{}, stored: storedMachines{},
-		storeFile: storeFile{leaseAt: map[int64]int{}},
-	}
-}
-
-// kindOf returns the kind of the object that has an entry.
-func kindOf(l *datajson.Line) string {
-	switch {
-	case l.Counter != "":
-		return "counter"
-	case l.Machine:
-		return "state machine"
-	}
-	return "map"
-}
-
-// add adds an entry.
-func (s *space) add(l datajson.Line) error {
-	if !l.IsEntry() {
-		return s.storeFile.add(&l)
-	}
-	object, kind := l.Map+l.Counter, kindOf(&l)
-	old := s.kinds[object]
-	_, twice := s.index[entryOf(&l)]
-	switch {
-	case twice || l.Machine && s.stored[l.Map][l.Key] != nil:
-		return fmt.Errorf("duplicate entry: %s", name(&l))
-	case old != "" && old != kind:
-		return fmt.Errorf("%q is both a %s and a %s", object, max(old, kind), min(old, kind))
-	case l.Machine:
-		s.stored.add(&l)
-	default:
-		s.index[entryOf(&l)] = len(s.lines)
-		s.lines = append(s.lines, l)
-	}
-	s.kinds[object] = kind
-	return nil
-}
-
-// entry identifies an entry of the file. A counter has an empty key.
-type entry struct{ object, key string }
-
-func entryOf(l *datajson.Line) entry { return entry{l.Map + l.Counter, l.Key} }
 
 // read reads a whole backup, and checks it. An edited one may lack its last line, or have a wrong one.
-func read(r io.Reader, edited bool) (*backup, error) {
-	b := &backup{named: map[string]bool{}}
-	text := textfile.NewReader(r)
-	err := b.readLines(bufio.NewReaderSize(text, 64<<10), edited)
+func (b *backup) read(ctx context.Context, r io.Reader, edited bool) error {
+	raw := bufio.NewReaderSize(b.progress.Reader(r), 64<<10)
+	head, err := raw.Peek(packedHeadBytes)
+	if err == nil || err == io.EOF {
+		err = checkPacked(head)
+	}
+	if err != nil {
+		return err
+	}
+	text := textfile.NewReader(raw)
+	err = b.readLines(ctx, bufio.NewReaderSize(text, 64<<10), edited)
 	if errors.Is(err, errChecksum) && text.IsUTF16() {
-		return nil, fmt.Errorf("%w. It is in UTF-16, and PowerShell's > can change characters; "+
+		return fmt.Errorf("%w. It is in UTF-16, and PowerShell's > can change characters; "+
 			"export with -f FILE", err)
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for _, s := range b.spaces {
-		err = s.users.check()
+		err = cmp.Or(s.finish(), s.users.check())
+		if err == nil {
+			err = s.check(ctx)
+		}
 		if err != nil {
-			return nil, err
+			return err
 		}
 		s.machines, s.stored = s.stored.assemble(), nil
 		for _, m := range s.machines {
 			if m.damage != nil {
-				return nil, fmt.Errorf("the state machine %q of the space %q is damaged: %w", m.name, s.name, m.damage)
+				return fmt.Errorf("the state machine %q of the space %q is damaged: %w", m.name, s.name, m.damage)
 			}
 		}
 	}
-	return b, nil
+	return nil
 }
 
-func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
+func (b *backup) readLines(ctx context.Context, in *bufio.Reader, edited bool) (err error) {
 	sum := sha256.New()
 	var line []byte
 	b.cut = edited
@@ -174,6 +135,8 @@ func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
 		line, err = readLine(in, line[:0])
 		isEnd := false
 		switch {
+		case ctx.Err() != nil:
+			return errInterrupted
 		case errors.Is(err, io.EOF) && b.format == "":
 			return errors.New("the file is empty")
 		case err == io.EOF && edited:
@@ -186,7 +149,7 @@ func (b *backup) readLines(in *bufio.Reader, edited bool) (err error) {
 		case b.format == "":
 			err = b.begin(line, n)
 		default:
-			isEnd, err = b.add(line)
+			isEnd, err = b.add(line, n)
 			if err != nil && !edited && line[len(line)-1] != '\n' {
 				err = fmt.Errorf("the file is truncated: line %d is not complete", n)
 			} else if err != nil {
@@ -229,8 +192,8 @@ func kindOfLine(line []byte) (k lineKind) {
 	return k
 }
 
-// add reads any line after the first one. It only recognizes the last line.
-func (b *backup) add(line []byte) (isEnd bool, err error) {
+// add reads the line n, which is not the first one. It only recognizes the last line.
+func (b *backup) add(line []byte, n int) (isEnd bool, err error) {
 	l, err := datajson.ParseLine(line)
 	var kind lineKind
 	if err != nil {
@@ -254,7 +217,7 @@ func (b *backup) add(line []byte) (isEnd bool, err error) {
 	if isOfUsers {
 		return false, s.addUsers(line, kind)
 	}
-	return false, s.add(l)
+	return false, s.add(&l, n)
 }
 
 func (b *backup) addSpace(line []byte) error {
@@ -271,8 +234,12 @@ func (b *backup) addSpace(line []byte) error {
 	case b.named[s.Space]:
 		return fmt.Errorf("duplicate space %q", s.Space)
 	}
-	b.spaces, b.named[s.Space] = append(b.spaces, newSpace(s.Space)), true
-	return nil
+	if len(b.spaces) > 0 {
+		err = b.spaces[len(b.spaces)-1].finish()
+	}
+	b.newSpace(s.Space)
+	b.named[s.Space] = true
+	return err
 }
 
 // readLine appends the next line with its newline. The last line of an edited file may have none. It drops the
@@ -333,9 +300,6 @@ func noHeader(line []byte, n int) error {
 
 // begin reads the first line that is not blank, which has the number n.
 func (b *backup) begin(line []byte, n int) error {
-	if bytes.HasPrefix(line, []byte("\x1f\x8b")) {
-		return errors.New(`the file is not from "evensong data export", but from gzip; pipe it through gunzip`)
-	}
 	var h struct{ Format, Space string } // the other fields are for people
 	err := json.Unmarshal(line, &h)
 	if err != nil || !strings.HasPrefix(h.Format, formatKind) {
@@ -352,7 +316,7 @@ func (b *backup) begin(line []byte, n int) error {
 	case h.Format != formatOne && h.Space == "":
 		b.all = true
 	default:
-		b.spaces = []*space{newSpace(h.Space)}
+		b.newSpace(h.Space)
 	}
 	return nil
 }

@@ -3,7 +3,6 @@
 package data
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -11,12 +10,10 @@ import (
 	"io"
 	"iter"
 	"slices"
-	"strconv"
 	"strings"
 
 	"evensong/internal/cli"
 	"evensong/internal/cli/kv"
-	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/shared/termsafe"
 )
@@ -36,10 +33,15 @@ type ImportOptions struct {
 	Exact   bool   // replace whole spaces
 	Edited  bool   // the file was edited, so its checksum does not count
 
-	WithoutUsers bool // leave etcd's users and roles as they are
+	WithoutUsers bool      // leave etcd's users and roles as they are
+	Revisions    Revisions // of etcd's keys
 
 	EmptySpace bool      // the user has given an empty --space, probably from an unset variable
-	Notes      io.Writer // takes the warning about that
+	Notes      io.Writer // takes warnings; nil drops them
+	Progress   *Progress
+	FileBytes  int64 // for the progress; zero: unknown
+
+	spoolBytes int // zero: the constant of this name
 }
 
 // shownEntries is the most entries that a message names.
@@ -48,40 +50,26 @@ const shownEntries = 5
 // restore is the import of one space.
 type restore struct {
 	*space
-	present  []state        // of the lines
-	count    []int64        // of counters that are present
-	versions map[int]uint64 // of counters to write, by line
-	differ   []int          // lines whose entries are present with another value
-	onlyTTL  int            // how many of these differ only in having a time to live
-	same     int
+	comparison
 	written  int
 	replaced int
-	late     []string // entries that another program has changed meanwhile
-	kept     []string // entries and state machines that differ, and stay
-	freed    int64    // size of the entries that the import replaces
+	late     names // entries that another program has changed meanwhile
+	kept     names // entries and state machines that differ, and stay
 
-	older bool                // the daemon is of 0.1.0
-	found map[string]*machine // state machines of the space that the file has, too
+	older bool // the daemon is of 0.1.0
 
-	before  storeFound // see store.go
-	lifted  int64      // see liftedRevision; zero: the file has none of etcd's keys
-	after   int64      // revision of the store
-	granted int        // leases
+	lifted  int64 // see planRevision; zero: the file has none of etcd's keys
+	after   int64 // revision of the store
+	granted int   // leases
 }
-
-// state compares an entry of the space with the entry of the file.
-type state uint8
-
-const (
-	absent state = iota
-	same
-	different
-)
 
 // Import restores a backup by ordinary updates. It reads the whole file first, and compares it with the spaces. So it
 // can be repeated: present entries stay unchanged.
 func Import(ctx context.Context, t Target, in io.Reader, o ImportOptions, out io.Writer) error {
-	b, err := read(in, o.Edited)
+	b := newBackup(&o)
+	defer b.spool.close()
+	o.Progress.Begin("reading the file", o.FileBytes)
+	err := b.read(ctx, in, o.Edited)
 	if err == nil && o.Exact && b.cut {
 		err = errors.New(`the file may be truncated, and --exact would delete the rest; if it is whole, add the last line {"entries":0}`)
 	}
@@ -98,9 +86,14 @@ func Unreadable(file string, err error) error {
 
 // restore imports the spaces, with etcd's users and roles.
 func (b *backup) restore(ctx context.Context, t Target, o ImportOptions, out io.Writer) error {
+	o.Notes = o.Progress.Writer(cmp.Or(o.Notes, io.Discard))
+	out = o.Progress.Writer(out)
 	err := b.choose(o.Space)
 	for i := 0; err == nil && i < len(b.spaces); i++ {
 		err = b.spaces[i].fit()
+	}
+	if err == nil {
+		err = b.fitRevisions(ctx, o.Revisions)
 	}
 	if err != nil {
 		return Unreadable(o.File, err)
@@ -118,7 +111,7 @@ func (b *backup) restore(ctx context.Context, t Target, o ImportOptions, out io.
 	}
 	var incomplete error
 	if o.Exact {
-		err = b.importExact(ctx, t, users, out)
+		err = b.importExact(ctx, t, users, o, out)
 	} else {
 		incomplete, err = b.merge(ctx, t, users, o, out)
 	}
@@ -135,9 +128,8 @@ func (b *backup) plan(ctx context.Context, t Target, o ImportOptions) (all []*re
 		return nil, err
 	}
 	for _, s := range b.spaces {
-		n := len(s.lines)
-		r := &restore{space: s, present: make([]state, n), count: make([]int64, n), versions: map[int]uint64{}, older: older}
-		err := r.compare(ctx, t)
+		r := &restore{space: s, older: older}
+		err := r.compare(ctx, t, o.Keep)
 		switch {
 		case err != nil || o.Replace:
 		case o.Keep:
@@ -149,7 +141,7 @@ func (b *backup) plan(ctx context.Context, t Target, o ImportOptions) (all []*re
 			return nil, err
 		}
 		if s.hasKeys() {
-			r.lifted, err = s.liftedRevision(ctx, t)
+			r.lifted, err = s.planRevision(ctx, t, o, r.keepsNumbers())
 			if err != nil {
 				return nil, unchanged(err)
 			}
@@ -200,8 +192,7 @@ func (b *backup) checkDaemon(ctx context.Context, t Target) (older bool, err err
 		older, err = kv.IsOlder(ctx, t, b.spaces[0].name)
 	}
 	for _, s := range b.spaces {
-		expires := func(l datajson.Line) bool { return l.TTL > 0 }
-		if older && (s.revision != 0 || slices.ContainsFunc(s.lines, expires)) {
+		if older && (s.revision != 0 || s.hasTTL) {
 			return true, fail(cli.ExitRefused, "nothing was changed: this daemon runs an older release, "+
 				"which has no times to live and no keys of etcd; upgrade the daemons")
 		}
@@ -226,8 +217,10 @@ func (b *backup) choose(name string) error {
 
 // conflicts returns an error if the import would replace an entry or a state machine.
 func (r *restore) conflicts() error {
-	if len(r.differ) > 0 {
-		return fail(cli.ExitRefused, "nothing was changed: %s of the space %q would get %s: %s\nto replace them, add --replace\nto keep them and import the others, add --keep", Entries(len(r.differ)), r.name, r.difference(), r.names())
+	if r.differ.count > 0 {
+		return fail(cli.ExitRefused, "nothing was changed: %s of the space %q would get %s: %s\n"+
+			"to replace them, add --replace\nto keep them and import the others, add --keep",
+			Entries(r.differ.count), r.name, r.difference(), &r.differ)
 	}
 	for _, m := range r.machines {
 		if r.replaces(m) {
@@ -246,14 +239,10 @@ func (r *restore) replaces(m *machine) bool {
 
 // keep leaves out the entries and state machines that differ.
 func (r *restore) keep() {
-	r.freed = 0
-	for _, i := range r.differ {
-		r.present[i] = same
-		r.kept = append(r.kept, name(&r.lines[i]))
-	}
+	r.kept = names{slices.Clone(r.differ.first), r.differ.count}
 	r.machines = slices.DeleteFunc(r.machines, func(m *machine) bool {
 		if r.replaces(m) {
-			r.kept = append(r.kept, termsafe.Name(m.name))
+			r.kept.add(termsafe.Name(m.name))
 		}
 		return r.replaces(m)
 	})
@@ -268,68 +257,20 @@ func (r *restore) summary(machines int) string {
 	if r.same > 0 {
 		text += fmt.Sprintf("; %s did not differ", Entries(r.same))
 	}
-	if len(r.kept) > 0 {
-		text += fmt.Sprintf("; kept %d with %s: %s", len(r.kept), r.difference(), list(r.kept, len(r.kept)))
+	if r.kept.count > 0 {
+		text += fmt.Sprintf("; kept %d with %s: %s", r.kept.count, r.difference(), &r.kept)
 	}
 	return text + r.storeSummary()
 }
 
 // incomplete returns an error if the space differs from the backup after the import.
 func (r *restore) incomplete() error {
-	if len(r.late) == 0 {
+	if r.late.count == 0 {
 		return nil
 	}
-	return fmt.Errorf("other programs have changed %s meanwhile: %s\nto compare them with the backup, repeat the command; --replace sets them to its values", Entries(len(r.late)), list(r.late, len(r.late)))
-}
-
-// compare finds the entries of the file that are in the space.
-func (r *restore) compare(ctx context.Context, t Target) error {
-	stored := storedMachines{}
-	r.before.leases = map[int64]bool{}
-	q := datajson.Request{Space: r.name, Machines: len(r.machines) > 0}
-	outcome, err := pages(ctx, t, q, func(a *datajson.Answer) error {
-		for line := range bytes.Lines(a.Lines) {
-			l, err := datajson.ParseLine(line)
-			if err != nil {
-				return fail(cli.ExitFailure, "the daemon's answer is invalid: %w", err)
-			}
-			r.observe(&l)
-			object := l.Map + l.Counter
-			kind := r.kinds[object]
-			if kind != "" && kind != kindOf(&l) {
-				return fail(cli.ExitRefused, "nothing was changed: %q is a %s in the space %q, and a %s in the file", object, kindOf(&l), r.name, kind)
-			}
-			if l.Machine && kind != "" {
-				stored.add(&l)
-			}
-			i, ok := r.index[entryOf(&l)]
-			if !ok {
-				continue
-			}
-			r.count[i] = l.Count
-			// The time left always differs, so only its presence counts.
-			if f := &r.lines[i]; l.Count == f.Count && bytes.Equal(l.Value, f.Value) {
-				if (l.TTL > 0) == (f.TTL > 0) && l.Lease == f.Lease {
-					r.present[i] = same
-					r.same++
-					continue
-				}
-				r.onlyTTL++
-			}
-			r.present[i] = different
-			r.differ = append(r.differ, i)
-			r.freed += r.sizeOf(&l)
-		}
-		return nil
-	})
-	if outcome == datajson.Invalid && q.Machines {
-		return fail(cli.ExitFailure, "nothing was changed: %w; upgrade it", errOlder)
-	}
-	r.found = map[string]*machine{}
-	for _, m := range stored.assemble() {
-		r.found[m.name] = m
-	}
-	return err
+	return fmt.Errorf("other programs have changed %s meanwhile: %s\n"+
+		"to compare them with the backup, repeat the command; --replace sets them to its values",
+		Entries(r.late.count), &r.late)
 }
 
 // difference says how the entries differ, for users.
@@ -337,20 +278,26 @@ func (r *restore) difference() string {
 	switch {
 	case r.onlyTTL == 0:
 		return "another value"
-	case r.onlyTTL == len(r.differ) && len(r.kept) <= r.onlyTTL: // kept can also have state machines
+	case r.onlyTTL == r.differ.count && r.kept.count <= r.onlyTTL: // kept can also have state machines
 		return "another time to live"
 	}
 	return "another value or time to live"
 }
 
-// names lists the entries that differ, for users.
-func (r *restore) names() string {
-	var names []string
-	for _, i := range r.differ[:min(len(r.differ), shownEntries)] {
-		names = append(names, name(&r.lines[i]))
-	}
-	return list(names, len(r.differ))
+// names counts entries, and keeps the first ones for a message.
+type names struct {
+	first []string
+	count int
 }
+
+func (n *names) add(name string) {
+	if n.count < shownEntries {
+		n.first = append(n.first, name)
+	}
+	n.count++
+}
+
+func (n *names) String() string { return list(n.first, n.count) }
 
 func list(names []string, all int) string {
 	text := strings.Join(names[:min(len(names), shownEntries)], ", ")
@@ -360,101 +307,24 @@ func list(names []string, all int) string {
 	return text
 }
 
-// write writes the missing and the different entries.
-func (r *restore) write(ctx context.Context, t Target) error {
-	if err := t.AskAll(ctx, r.counters(), r.version); err != nil {
-		return err
-	}
-	return t.AskAll(ctx, r.requests(), func(q *datajson.Request, a *datajson.Answer) error {
-		l := datajson.Line{Map: q.Map, Key: q.Key}
-		if q.Do == datajson.DoTransact {
-			l = datajson.Line{Map: q.Then[0].Map, Key: q.Then[0].Key, Counter: q.Then[0].Counter}
-		}
-		switch i := r.index[entryOf(&l)]; {
-		case a.Outcome == datajson.Conflict: // a counter, or a key that was absent
-			r.late = append(r.late, name(&l))
-			return nil
-		case a.Outcome != datajson.Done:
-			return fmt.Errorf("%s: %w", name(&l), kv.Outcome(a))
-		case r.present[i] == different:
-			r.replaced++
-		}
-		r.written++
-		return nil
-	})
-}
+// errStopped ends the producer of askEach.
+var errStopped = errors.New("the session takes no further request")
 
-// counters gets the versions of the counters to write.
-func (r *restore) counters() iter.Seq[datajson.Request] {
-	return func(yield func(datajson.Request) bool) {
-		for i := range r.lines {
-			if l := &r.lines[i]; l.Counter != "" && r.present[i] != same && !yield(datajson.Request{Do: datajson.DoGet, Space: r.name, Counter: l.Counter}) {
-				return
-			}
-		}
-	}
-}
-
-// version stores the version of a counter, if the counter still has its former value.
-func (r *restore) version(q *datajson.Request, a *datajson.Answer) error {
-	l := datajson.Line{Counter: q.Counter}
-	i := r.index[entryOf(&l)]
-	switch now := cmp.Or(string(a.Value), "0"); {
-	case a.Outcome != datajson.Done && a.Outcome != datajson.NotFound:
-		return fmt.Errorf("%s: %w", name(&l), kv.Outcome(a))
-	case now != strconv.FormatInt(r.count[i], 10):
-		r.late = append(r.late, name(&l))
-	default:
-		r.versions[i] = a.Version
-	}
-	return nil
-}
-
-// requests returns the updates. An entry of a map that was absent is written only if it still is. A counter gets the
-// difference to the value of the backup, unless it has changed.
-func (r *restore) requests() iter.Seq[datajson.Request] {
-	return func(yield func(datajson.Request) bool) {
-		for i := range r.lines {
-			l := &r.lines[i]
-			version, unchanged := r.versions[i]
-			if r.present[i] == same || r.inStore(l) || l.Counter != "" && !unchanged {
-				continue
-			}
-			var q datajson.Request
-			if l.Counter != "" {
-				q = datajson.Request{
-					Do: datajson.DoTransact, Space: r.name, If: []datajson.Condition{{Counter: l.Counter, Version: &version}},
-					Then: []datajson.Step{{Do: datajson.DoAdd, Counter: l.Counter, Value: strconv.AppendInt(nil, l.Count-r.count[i], 10)}},
-				}
-			} else {
-				q = r.put(l, r.present[i] == absent)
-			}
+// askEach is AskAll for requests whose producer can fail.
+func askEach(ctx context.Context, t Target, produce func(send func(datajson.Request) error) error,
+	done func(*datajson.Request, *datajson.Answer) error,
+) error {
+	var failure error
+	requests := func(yield func(datajson.Request) bool) {
+		failure = produce(func(q datajson.Request) error {
 			if !yield(q) {
-				return
+				return errStopped
 			}
-		}
+			return nil
+		})
 	}
-}
-
-// put returns the update for the entry of a map.
-func (r *restore) put(l *datajson.Line, ifAbsent bool) datajson.Request {
-	q := datajson.Request{Do: datajson.DoPut, Space: r.name, Map: l.Map, Key: l.Key, Bytes: l.Value}
-	if ifAbsent {
-		q.Version = new(uint64)
-	}
-	if l.TTL > 0 {
-		q.TTL = new(datajson.SecondsOf(l.TTL))
-	}
-	if l.TTL > 0 || r.older || !store.IsRoster(l.Map) {
-		return q
-	}
-	// The map of a lock refuses a put, but an export of older data can have permanent entries there.
-	step := datajson.Step{Do: datajson.DoPut, Map: l.Map, Key: l.Key, Bytes: l.Value, Restore: true}
-	q = datajson.Request{Do: datajson.DoTransact, Space: r.name, Then: []datajson.Step{step}}
-	if ifAbsent {
-		q.If = []datajson.Condition{{Map: l.Map, Key: l.Key, Version: new(uint64)}}
-	}
-	return q
+	err := t.AskAll(ctx, requests, done)
+	return cmp.Or(err, failure)
 }
 
 // interrupted describes the progress of an interrupted import.
@@ -463,5 +333,6 @@ func (r *restore) interrupted(err error) error {
 	if e, ok := errors.AsType[*cli.ExitError](err); ok && e.Code == cli.ExitRefused {
 		code = cli.ExitRefused
 	}
-	return fail(code, "%w\n%d of %s are imported, possibly more; repeat the command to continue", err, r.written+r.same, Entries(len(r.lines)))
+	return fail(code, "%w\n%d of %s are imported, possibly more; repeat the command to continue",
+		err, r.written+r.same, Entries(r.entries))
 }

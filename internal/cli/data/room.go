@@ -25,7 +25,7 @@ func checkRoom(ctx context.Context, t Target, all []*restore) error {
 			return unchanged(err)
 		}
 		room := cmp.Or(a.Room, &datajson.Room{})
-		growth := r.growth()
+		growth := r.totalGrowth()
 		total += growth
 		left = int64(room.All)
 		shared = room.Others
@@ -50,17 +50,12 @@ func checkRoom(ctx context.Context, t Target, all []*restore) error {
 	return nil
 }
 
-// growth returns the bytes by which the import makes the space larger, at least.
-func (r *restore) growth() int64 {
-	bytes := -r.freed
-	for i := range r.lines {
-		if r.present[i] != same {
-			bytes += r.sizeOf(&r.lines[i])
-		}
-	}
-	for i := range r.leases {
-		if !r.before.leases[r.leases[i].Lease] {
-			bytes += r.sizeOf(&r.leases[i])
+// totalGrowth returns the bytes by which the import makes the space larger, at least.
+func (r *restore) totalGrowth() int64 {
+	bytes := r.growth
+	for _, l := range r.leases {
+		if !r.before.leases[l.ID] {
+			bytes += r.sizeOf(new(datajson.LeaseLine(l)))
 		}
 	}
 	for _, m := range r.machines {

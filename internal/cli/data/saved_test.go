@@ -55,7 +55,7 @@ func TestCausesInExports(t *testing.T) {
 		{head + testtext.Forms(entry)["UTF-16LE without mark"], true, "UTF-16"},
 		{testtext.Forms(head + entry + "\n" + last)["UTF-16LE with mark"], false, "PowerShell"},
 	} {
-		_, err := read(strings.NewReader(c.file), c.edited)
+		_, err := read(t, strings.NewReader(c.file), c.edited)
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%q: %v; want %s", c.file, err, c.want)
 		}

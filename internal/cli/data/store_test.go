@@ -24,9 +24,9 @@ const storeLines = `{"lease":"0000000000000007","granted":60,"ttl":60}
 {"counter":"c","value":1}
 {"map":"keys","key":"a","create_revision":2,"mod_revision":90,"puts":3,"text":"hello"}
 {"map":"keys","key":"b","create_revision":3,"mod_revision":3,"puts":1,"lease":"0000000000000007","text":""}
-{"map":"keys","key":"c","create_revision":4,"mod_revision":4,"puts":1,"ttl":30,"value":1}
+{"map":"keys","key":"c","create_revision":4,"mod_revision":4,"puts":1,"ttl":30,"text":"1"}
 {"map":"keys","key_bytes":"/w==","create_revision":5,"mod_revision":100,"puts":2,"bytes":"/w=="}
-{"map":"other","key":"a","value":2}
+{"map":"other","key":"a","text":"2"}
 `
 
 func revisionLine(n int64) string { return fmt.Sprintf(`{"revision":%d}`+"\n", n) }
@@ -129,7 +129,7 @@ func largeLines() string {
 	var b strings.Builder
 	const numbers = `"create_revision":2,"mod_revision":99,"puts":5`
 	for i := range 2500 {
-		fmt.Fprintf(&b, `{"map":"keys","key":"k%04d",%s,"value":%d}`+"\n", i, numbers, i)
+		fmt.Fprintf(&b, `{"map":"keys","key":"k%04d",%s,"text":"%d"}`+"\n", i, numbers, i)
 	}
 	ff := func(n int) string { return base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{0xff}, n)) }
 	fmt.Fprintf(&b, `{"map":"keys","key_bytes":%q,%s,"bytes":%q}`+"\n",
@@ -310,5 +310,34 @@ func TestRevisionsStayBelow53Bits(t *testing.T) {
 		} else if !strings.Contains(fmt.Sprint(err), test.says) || c.s.Store() != nil {
 			t.Errorf("%+v: %v", test, err)
 		}
+	}
+}
+
+// JSON tools would change a "value", so no export of etcd's space has one. Files with it stay valid.
+func TestValuesOfStoreAreText(t *testing.T) {
+	const asJSON = `{"counter":"c","value":1}
+{"map":"keys","key":"a","create_revision":2,"mod_revision":2,"puts":1,"value":7400000000123456789}
+{"map":"other","key":"a","value":{"value": 1.10}}
+`
+	const asText = `{"counter":"c","value":1}
+{"map":"keys","key":"a","create_revision":2,"mod_revision":2,"puts":1,"text":"7400000000123456789"}
+{"map":"other","key":"a","text":"{\"value\": 1.10}"}
+`
+	c := newStoreCluster(t)
+	must(c.importStore(asJSON, ImportOptions{}))(t)
+	ofDaemon := c.ask(datajson.Request{Do: datajson.DoExport, Space: "etcd", Format: newestFormat}).Lines
+	var ofOlderDaemon strings.Builder
+	must(0, newExporter(c, ExportOptions{}, &ofOlderDaemon).writeLines("etcd", []byte(asJSON)))(t)
+	for _, got := range []string{string(ofDaemon), ofOlderDaemon.String()} {
+		if !strings.HasSuffix(got, asText) {
+			t.Error(got)
+		}
+	}
+	// The escapes of the largest JSON value must not make its line too long for an answer.
+	c.most = store.MaxStoreValue/3*4 + 100_000
+	quotes := "[" + strings.Repeat(`"",`, store.MaxStoreValue/3-2) + `""]`
+	must(c.importStore(`{"map":"keys","key":"b","value":`+quotes+"}", ImportOptions{}))(t)
+	if !strings.Contains(c.export("etcd"), `"bytes":"WyIi`) {
+		t.Error("the large value is not in base64")
 	}
 }

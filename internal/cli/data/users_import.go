@@ -36,16 +36,16 @@ type usersPlan struct {
 }
 
 // mark returns the role that marks an unfinished import of these keys. It depends only on their names.
-func (s *space) mark() string {
+func (s *space) mark(ctx context.Context) (string, error) {
 	sum := sha256.New()
-	for i := range s.lines {
-		l := &s.lines[i]
+	err := s.each(ctx, "checking", func(l *datajson.Line) error {
 		fmt.Fprintf(sum, "%q%q%q", l.Map, l.Key, l.Counter)
-	}
+		return nil
+	})
 	for _, m := range s.machines {
 		fmt.Fprintf(sum, "%q", m.name)
 	}
-	return fmt.Sprintf("%s-%.6x", store.ImportMark, sum.Sum(nil))
+	return fmt.Sprintf("%s-%.6x", store.ImportMark, sum.Sum(nil)), err
 }
 
 // planUsers compares the users and roles of the file with those of the cluster.
@@ -64,10 +64,13 @@ func (b *backup) planUsers(ctx context.Context, t Target, o ImportOptions) (*use
 	if why != "" {
 		return nil, refuseUsers(why)
 	}
+	own, err := s.mark(ctx)
+	if err != nil {
+		return nil, unchanged(err)
+	}
 	present, a, err := askUsers(ctx, t, false)
 	conflicts := a.Hidden || (present != nil && present.Exists())
 	p := &usersPlan{}
-	own := s.mark()
 	endsAll := o.Exact && !file.HasImportMark() // no key of another import remains
 	for _, mark := range present.ImportMarks() {
 		if mark == own || endsAll {
@@ -100,7 +103,7 @@ func (b *backup) planUsers(ctx context.Context, t Target, o ImportOptions) (*use
 	if file.Enabled {
 		p.summary = "imported " + contents + "; authentication is on"
 	}
-	hasData := len(s.lines)+len(s.leases)+len(s.machines) > 0
+	hasData := s.entries+len(s.leases)+len(s.machines) > 0
 	if !file.Enabled || !hasData {
 		p.last = file.WithImportMarks(p.otherMarks...)
 		return p, nil

@@ -76,9 +76,9 @@ func importSecrets(t *testing.T, to Target, o ImportOptions) error {
 }
 
 func importSecretSnapshot(t *testing.T, to Target, o ImportOptions) error {
-	b := must(read(strings.NewReader(storeHeader+userLines), true))(t)
+	b := must(read(t, strings.NewReader(storeHeader+userLines), true))(t)
 	key := store.KeyValue{Key: []byte("a"), Value: []byte("secret"), Create: 2, Mod: 2, Version: 1}
-	from := &EtcdSnapshot{Revision: 100, Keys: []store.KeyValue{key}, Auth: &b.spaces[0].users.Auth}
+	from := &EtcdSnapshot{Revision: 100, History: historyOf(key), Auth: &b.spaces[0].users.Auth}
 	return ImportSnapshot(t.Context(), to, from, o, io.Discard)
 }
 

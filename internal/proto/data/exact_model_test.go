@@ -55,7 +55,7 @@ func (w *modelTest) exactStep(name string) (ExactStep, Outcome) {
 	case g == nil || w.r.IntN(30) == 0:
 		g = &modelImport{id: m.at, machines: w.r.IntN(2) == 0, ends: m.clock + 30500, space: modelSpace{}}
 		g.rest = w.file(g.machines)
-		step := ExactStep{Do: ExactBegin, ID: g.id, Size: ExactSize(name, g.rest), Machines: g.machines}
+		step := ExactStep{Do: ExactBegin, ID: g.id, Size: ExactSize(name, slices.Values(g.rest)), Machines: g.machines}
 		if step.Size > int64(m.room) {
 			return step, Full
 		}

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -44,7 +45,7 @@ func storeFile() []ExactEntry {
 
 // stage begins the import 1 with some entries.
 func (c *session) stage(entries ...ExactEntry) Outcome {
-	begin := ExactStep{Do: ExactBegin, ID: 1, Size: ExactSize(c.Space, entries), Machines: true}
+	begin := ExactStep{Do: ExactBegin, ID: 1, Size: ExactSize(c.Space, slices.Values(entries)), Machines: true}
 	if c.Space == StoreSpace {
 		begin.Revision = 100
 	}
@@ -89,8 +90,9 @@ func TestExactImportOfStore(t *testing.T) {
 		if st.Revision() < int64(s.Term()) || st.Compacted() != st.Revision() || st.HistoryBytes() > 0 {
 			t.Errorf("the store has revision %d, and is compacted at %d", st.Revision(), st.Compacted())
 		}
-		if int64(s.Bytes()) != ExactSize(StoreSpace, storeFile()) {
-			t.Errorf("the data has %d bytes, and the file %d", s.Bytes(), ExactSize(StoreSpace, storeFile()))
+		if int64(s.Bytes()) != ExactSize(StoreSpace, slices.Values(storeFile())) {
+			t.Errorf("the data has %d bytes, and the file %d", s.Bytes(),
+				ExactSize(StoreSpace, slices.Values(storeFile())))
 		}
 		advanceClock(s, 2*time.Second)
 		if s.Len(StoreSpace, StoreMap) != 1 || s.Len(StoreSpace, "m") != 0 {
@@ -105,7 +107,7 @@ func TestExactImportStartsStoreAboveLimit(t *testing.T) {
 	c.stage(storeFile()...)
 	c.s.Apply(AppendLimit(nil, 1))
 	outcome := c.exact(commitStep).Answer.Outcome
-	want := ExactSize(StoreSpace, storeFile())
+	want := ExactSize(StoreSpace, slices.Values(storeFile()))
 	if outcome != Done || int64(c.s.Bytes()) != want {
 		t.Errorf("the commit is %v, and the data has %d bytes, want %d", outcome, c.s.Bytes(), want)
 	}
@@ -117,7 +119,7 @@ func TestExactImportStartsNoStoreInMachine(t *testing.T) {
 	commit := func(begin ExactStep, entries ...ExactEntry) Outcome {
 		begin.Do = ExactBegin
 		begin.ID = 1
-		begin.Size = ExactSize(StoreSpace, entries)
+		begin.Size = ExactSize(StoreSpace, slices.Values(entries))
 		c.exact(begin)
 		c.exact(ExactStep{Do: ExactAdd, ID: 1, Entries: batchOf(entries...)})
 		return c.exact(commitStep).Answer.Outcome
@@ -180,7 +182,7 @@ func TestBadBatches(t *testing.T) {
 		}
 	}
 	c := enter(begun(1000, 3), 1)
-	c.exact(ExactStep{Do: ExactBegin, ID: 1, Size: ExactSize(c.Space, []ExactEntry{key}) - 1})
+	c.exact(ExactStep{Do: ExactBegin, ID: 1, Size: ExactSize(c.Space, slices.Values([]ExactEntry{key})) - 1})
 	got := c.exact(ExactStep{Do: ExactAdd, ID: 1, Entries: batchOf(key)}).Answer.Outcome
 	if got != Invalid {
 		t.Errorf("a batch above the reserved room is %v", got)

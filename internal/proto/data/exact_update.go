@@ -171,10 +171,10 @@ type tally struct {
 }
 
 // ExactSize returns the size of a space with these entries, as the limits count it.
-func ExactSize(space string, entries []ExactEntry) int64 {
+func ExactSize(space string, entries iter.Seq[ExactEntry]) int64 {
 	var t tally
-	for i := range entries {
-		t.add(space, &entries[i])
+	for e := range entries {
+		t.add(space, &e)
 	}
 	return t.size
 }

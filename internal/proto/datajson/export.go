@@ -40,7 +40,7 @@ func (e *Export) Next(most int) (lines []byte) {
 	e.done = true
 	add := func(l Line) bool {
 		n := len(lines)
-		lines = l.Append(lines)
+		lines = l.AppendFor(lines, e.space)
 		if n > 0 && len(lines) > most {
 			lines = lines[:n]
 			e.key = l.Key

@@ -23,6 +23,9 @@ import (
 //	{"map":"logins","key":"ann","ttl":29.5,"value":true}       with the seconds that it has left
 //	{"counter":"visits","value":17}
 //	{"machine":"jobs","key":"!born","text":""}                 in its stored form: see data.Envelope
+//
+// Tools such as jq round the numbers of a "value", and drop its spaces. To etcd's clients a value is bytes, so their
+// space has only "text" and "bytes".
 
 // Line is an exported entry of a map, or a counter. line_store.go has further kinds.
 type Line struct {
@@ -49,7 +52,10 @@ type lineJSON struct {
 }
 
 // Append appends the line with its newline.
-func (l *Line) Append(b []byte) []byte {
+func (l *Line) Append(b []byte) []byte { return l.AppendFor(b, "") }
+
+// AppendFor is Append for the export of a space.
+func (l *Line) AppendFor(b []byte, space string) []byte {
 	switch {
 	case l.Revision != 0:
 		return fmt.Appendf(b, `{"revision":%d}`+"\n", l.Revision)
@@ -73,24 +79,25 @@ func (l *Line) Append(b []byte) []byte {
 	if l.TTL > 0 {
 		b = append(appendSeconds(append(b, `"ttl":`...), l.TTL), ',')
 	}
-	return appendValue(b, l.Value)
+	if space != data.StoreSpace && isLine(l.Value) {
+		b = append(append(b, `"value":`...), l.Value...)
+		return append(b, "}\n"...)
+	}
+	return appendText(b, l.Value)
 }
 
 func appendSeconds(b []byte, d time.Duration) []byte {
 	return strconv.AppendFloat(b, d.Seconds(), 'f', -1, 64)
 }
 
-// appendValue ends a line with its value.
-func appendValue(b, value []byte) []byte {
-	if isLine(value) {
-		b = append(append(b, `"value":`...), value...)
-		return append(b, "}\n"...)
-	}
+// appendText ends a line with its value, as text or in base64.
+func appendText(b, value []byte) []byte {
+	const mostEscapes = 64 << 10 // bytes by which a text may exceed its base64, so that the line fits into an answer
 	if utf8.Valid(value) {
 		// Control characters have six bytes each. Where these prevail, base64 is shorter, and as easy to read.
 		before := len(b)
 		b = appendString(append(b, `"text":`...), string(value))
-		if len(b)-before < 2*len(value)+64 {
+		if len(b)-before < min(2*len(value)+64, len(value)/3*4+mostEscapes) {
 			return append(b, "}\n"...)
 		}
 		b = b[:before]

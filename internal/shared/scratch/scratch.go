@@ -7,7 +7,20 @@ import (
 	"crypto/rand"
 	"os"
 	"path/filepath"
+	"runtime"
 )
+
+// CreateLarge returns an empty file for gigabytes, in TMPDIR. Without that variable it prefers /var/tmp, because many
+// systems keep /tmp in memory.
+func CreateLarge() (*os.File, error) {
+	if runtime.GOOS != "windows" && os.Getenv("TMPDIR") == "" {
+		f, err := Create("/var/tmp")
+		if err == nil {
+			return f, nil
+		}
+	}
+	return Create(os.TempDir())
+}
 
 // createNamed creates a new file with further flags. Only its owner can open it.
 func createNamed(dir string, flags int) (*os.File, error) {

@@ -45,9 +45,9 @@ func TestKeysOfEtcd(t *testing.T) {
 			}
 		}
 	}
-	clock := time.Now().UnixMicro()
+	clock := revisionOfClock()
 	imported := lastNumber(t, o.until(a, "keep their revisions", "data import --edited", file), "has revision ")
-	if imported < clock {
+	if imported < clock || imported >= data.LongRevision {
 		t.Errorf("the import gives revision %d at the time %d", imported, clock)
 	}
 	exported := fmt.Sprintf(`{"revision":%d}`, imported+1)
@@ -71,13 +71,18 @@ func TestKeysOfEtcd(t *testing.T) {
 	o.move(a, ".state", ".lost")
 	o.move(b, ".state", ".lost")
 	o.start(a, b, c)
-	clock = time.Now().UnixMicro()
+	clock = revisionOfClock()
 	o.until(a, "recovered", "data recover --yes --from "+c.name)
 	out := o.until(b, `"mod_revision":9,"puts":3,"text":"hello"`, "data export --space etcd")
 	recovered := lastNumber(t, out, `{"revision":`)
-	if recovered < clock {
+	if recovered < max(clock, imported+2) || recovered >= data.LongRevision {
 		t.Errorf("the recovery gives revision %d at the time %d", recovered, clock)
 	}
+}
+
+// revisionOfClock returns the steps of 20 µs since 2026.
+func revisionOfClock() int64 {
+	return int64(time.Since(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)) / (20 * time.Microsecond))
 }
 
 // lastNumber returns the number after the last label in a text.

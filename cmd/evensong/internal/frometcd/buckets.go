@@ -3,11 +3,10 @@
 package frometcd
 
 import (
-	"bytes"
 	"context"
 	"encoding/binary"
-	"maps"
-	"slices"
+	"errors"
+	"io"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -39,7 +38,7 @@ func (d *database) get(bucket, key string) []byte {
 	return b.Get([]byte(key))
 }
 
-// snapshot reads the present keys, the leases, the users and the roles.
+// snapshot reads the revision, the leases, the users and the roles. The history follows on request.
 func (d *database) snapshot(ctx context.Context, withUsers bool) (*Snapshot, error) {
 	// etcd makes these at its first start. A damaged name must not pass for a bucket without rows.
 	for _, name := range []string{"key", "meta", "lease", "auth", "authUsers", "authRoles"} {
@@ -49,10 +48,8 @@ func (d *database) snapshot(ctx context.Context, withUsers bool) (*Snapshot, err
 	}
 	s := &Snapshot{HasChecksum: d.hasChecksum}
 	s.Revision = 1
-	err := d.readKeys(ctx, s)
-	if err == nil {
-		err = d.readCompaction(s)
-	}
+	s.History = func(visit func(*store.KeyValue, bool) error) error { return d.history(ctx, s.Leases, visit) }
+	err := d.readRevisions(s)
 	if err == nil {
 		err = d.readLeases(s)
 	}
@@ -72,42 +69,55 @@ func readRevision(b []byte) (revision int64, isDelete bool, err error) {
 	return int64(binary.BigEndian.Uint64(b)), isDelete, nil
 }
 
-// readKeys reads the present keys. It needs memory for the keys that exist at one time, but none for values or history.
-func (d *database) readKeys(ctx context.Context, s *Snapshot) error {
-	present := map[string]store.KeyValue{}
-	err := d.each("key", func(row, value []byte) error {
+// history implements data.EtcdSnapshot.History. A key whose lease is missing never ends in etcd, so it loses that
+// lease.
+func (d *database) history(ctx context.Context, leases []store.LeaseInfo,
+	visit func(*store.KeyValue, bool) error,
+) error {
+	granted := map[int64]bool{}
+	for _, l := range leases {
+		granted[l.ID] = true
+	}
+	var kv store.KeyValue
+	return d.eachUnmapped(ctx, "key", func(row, value []byte) error {
 		revision, isDelete, err := readRevision(row)
-		if err != nil {
+		if err != nil || len(value) == 0 { // as after "etcdutl snapshot restore --bump-revision"
 			return err
 		}
-		s.Revision = max(s.Revision, revision)
 		var m message
 		isValid := m.read(value)
-		kv := store.KeyValue{
+		kv = store.KeyValue{
 			Key: m.bytes[1], Create: m.numbers[2], Mod: m.numbers[3], Version: m.numbers[4], Value: m.bytes[5],
-			Lease: m.numbers[6],
+		}
+		if granted[m.numbers[6]] {
+			kv.Lease = m.numbers[6]
 		}
 		fits := len(kv.Key) > 0 && kv.Mod == revision && kv.Create >= 1 && kv.Create <= kv.Mod && kv.Version >= 1
-		switch {
-		case len(value) == 0: // it only raises the revision, as after "etcdutl snapshot restore --bump-revision"
-		case !isValid || !isDelete && !fits:
+		if !isValid || !isDelete && !fits {
 			return damaged("the key of revision %d is invalid", revision)
-		case isDelete:
-			delete(present, string(kv.Key))
-		default:
-			present[string(kv.Key)] = kv
 		}
-		return context.Cause(ctx)
+		return visit(&kv, isDelete)
 	})
-	s.Keys = slices.AppendSeq(make([]store.KeyValue, 0, len(present)), maps.Values(present))
-	slices.SortFunc(s.Keys, func(a, b store.KeyValue) int { return bytes.Compare(a.Key, b.Key) })
+}
+
+// eachUnmapped is each for a large bucket. The pages of bbolt's mapping would count as the command's memory.
+func (d *database) eachUnmapped(ctx context.Context, bucket string, visit func(key, value []byte) error) error {
+	root := uint64(d.tx.Bucket([]byte(bucket)).Root())
+	if root == 0 { // the bucket is inside a page of its parent
+		return d.each(bucket, visit)
+	}
+	d.progress.Begin("reading the snapshot", d.size)
+	err := walkPages(ctx, d.file, root, visit)
+	if errors.Is(err, io.EOF) || errors.Is(err, errTruncated) {
+		return errUnreadable
+	}
 	return err
 }
 
-// readCompaction raises the revision. A compaction can have removed the last rows, if they were deletes.
-func (d *database) readCompaction(s *Snapshot) error {
-	for _, name := range []string{"finishedCompactRev", "scheduledCompactRev"} {
-		value := d.get("meta", name)
+// readRevisions finds the revision of the store. A compaction can have removed the last rows, if they were deletes.
+func (d *database) readRevisions(s *Snapshot) error {
+	last, _ := d.tx.Bucket([]byte("key")).Cursor().Last()
+	for _, value := range [][]byte{last, d.get("meta", "finishedCompactRev"), d.get("meta", "scheduledCompactRev")} {
 		if value == nil {
 			continue
 		}
@@ -121,10 +131,9 @@ func (d *database) readCompaction(s *Snapshot) error {
 }
 
 // readLeases gives each lease the time that a restart of etcd would give it: all of it, or the rest at its last
-// checkpoint. A key whose lease is missing never ends in etcd, so it loses that lease.
+// checkpoint.
 func (d *database) readLeases(s *Snapshot) error {
-	granted := map[int64]bool{}
-	err := d.each("lease", func(row, value []byte) error {
+	return d.each("lease", func(row, value []byte) error {
 		var m message
 		isValid := m.read(value)
 		id := m.numbers[1]
@@ -136,18 +145,11 @@ func (d *database) readLeases(s *Snapshot) error {
 		if m.numbers[3] > 0 {
 			left = min(m.numbers[3], ttl)
 		}
-		granted[id] = true
 		s.Leases = append(s.Leases, store.LeaseInfo{
 			ID: id, TTL: time.Duration(ttl) * time.Second, Left: time.Duration(left) * time.Second,
 		})
 		return nil
 	})
-	for i := range s.Keys {
-		if !granted[s.Keys[i].Lease] {
-			s.Keys[i].Lease = 0
-		}
-	}
-	return err
 }
 
 // A message has the fields of a key or a lease in protobuf, by their numbers. The generated code would copy each value.

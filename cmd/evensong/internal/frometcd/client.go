@@ -15,7 +15,6 @@ import (
 	"io"
 	"net"
 	"net/url"
-	"os"
 	"strings"
 	"time"
 
@@ -38,8 +37,9 @@ import (
 
 const (
 	// callTime bounds a call, and the wait for each part of a snapshot.
-	callTime    = 2 * time.Minute
-	answerBytes = 256 << 20
+	callTime = 2 * time.Minute
+	// answerBytes bounds the memory for a page of keys. The largest value fits, and so do the IDs of 3 million leases.
+	answerBytes = 32 << 20
 )
 
 // Options say how to reach an etcd.
@@ -48,6 +48,7 @@ type Options struct {
 	TLS            cli.TLS
 	User, Password string
 	Timeout        time.Duration // of connecting
+	Progress       *data.Progress
 }
 
 // advice has the next steps after errors, by a part of their texts. The first match counts.
@@ -248,7 +249,7 @@ func (c *Client) Auth(ctx context.Context) (*store.Auth, error) {
 }
 
 func (c *Client) authOfSnapshot(ctx context.Context) (auth *store.Auth, err error) {
-	f, err := scratch.Create(os.TempDir())
+	f, err := scratch.CreateLarge()
 	if err != nil {
 		return nil, err
 	}
@@ -257,7 +258,7 @@ func (c *Client) authOfSnapshot(ctx context.Context) (auth *store.Auth, err erro
 	if err != nil {
 		return nil, err
 	}
-	err = readDatabase(ctx, f, false, func(d *database) (err error) {
+	err = readDatabase(ctx, f, false, c.Progress, func(d *database) (err error) {
 		auth, err = d.auth()
 		return err
 	})
@@ -268,6 +269,7 @@ func (c *Client) authOfSnapshot(ctx context.Context) (auth *store.Auth, err erro
 func (c *Client) download(ctx context.Context, w io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	c.Progress.Begin("taking a snapshot for the users and roles", 0)
 	stalled := time.AfterFunc(callTime, cancel)
 	defer stalled.Stop()
 	stream, err := pb.NewMaintenanceClient(c.conn).Snapshot(ctx, &pb.SnapshotRequest{})
@@ -276,6 +278,7 @@ func (c *Client) download(ctx context.Context, w io.Writer) error {
 		part, err = stream.Recv()
 		if err == nil {
 			stalled.Reset(callTime)
+			c.Progress.Add(len(part.Blob))
 			_, err = w.Write(part.Blob)
 		}
 	}

@@ -30,7 +30,10 @@ const (
 	lockTime = 200 * time.Millisecond
 )
 
-var errTruncated = errors.New("the snapshot is truncated")
+var (
+	errTruncated  = errors.New("the snapshot is truncated")
+	errUnreadable = errors.New("the snapshot has become unreadable: another program has shortened it, or its disk fails")
+)
 
 // damaged returns the error for a damaged snapshot.
 func damaged(format string, a ...any) error {
@@ -47,6 +50,7 @@ type Snapshot struct {
 type Input struct {
 	// WithoutUsers leaves out the users and roles of a snapshot, also those that the daemons would refuse.
 	WithoutUsers bool
+	Progress     *data.Progress
 	*bufio.Reader
 	from io.Reader
 }
@@ -60,22 +64,23 @@ func (in *Input) IsSnapshot() bool {
 	return err == nil && order.Uint32(head[pageHeaderBytes:]) == magic
 }
 
-// ReadSnapshot checks and reads a snapshot, and calls use. The keys and values stay in the file, so they are valid only
+// ReadSnapshot checks and reads a snapshot, and calls use. The history stays in the file, so it is available only
 // during that call, and only in its goroutine. It first copies a pipe to a temporary file.
 func (in *Input) ReadSnapshot(ctx context.Context, ignoresChecksum bool, use func(*Snapshot) error) error {
 	f, isFile := in.from.(*os.File)
 	if !isFile || !isRegular(f) {
 		var err error
-		f, err = scratch.Create(os.TempDir())
+		f, err = scratch.CreateLarge()
 		if err == nil {
 			defer f.Close()
-			_, err = io.Copy(f, interruptible{ctx, in.Reader})
+			in.Progress.Begin("copying the snapshot", 0)
+			_, err = io.Copy(f, interruptible{ctx, in.Progress.Reader(in.Reader)})
 		}
 		if err != nil {
 			return fmt.Errorf("copy the snapshot to a temporary file: %w; name a file, or set TMPDIR", err)
 		}
 	}
-	return readDatabase(ctx, f, ignoresChecksum, func(d *database) error {
+	return readDatabase(ctx, f, ignoresChecksum, in.Progress, func(d *database) error {
 		s, err := d.snapshot(ctx, !in.WithoutUsers)
 		if err != nil {
 			return err
@@ -104,12 +109,15 @@ func (r interruptible) Read(b []byte) (int, error) {
 
 // A database is a file whose pages are checked.
 type database struct {
+	file
 	tx          *bbolt.Tx
 	hasChecksum bool
 }
 
 // readDatabase checks a file, and calls use. It may close the file.
-func readDatabase(ctx context.Context, f *os.File, ignoresChecksum bool, use func(*database) error) (err error) {
+func readDatabase(ctx context.Context, f *os.File, ignoresChecksum bool, progress *data.Progress,
+	use func(*database) error,
+) (err error) {
 	info, err := f.Stat()
 	if err != nil {
 		return err
@@ -119,10 +127,10 @@ func readDatabase(ctx context.Context, f *os.File, ignoresChecksum bool, use fun
 	if rest != 0 && !d.hasChecksum {
 		return fmt.Errorf("%w, or has further bytes at its end", errTruncated)
 	}
-	size := info.Size() - rest
-	_, err = readMeta(f, size)
+	d.file = file{f, info.Size() - rest, progress}
+	_, err = readMeta(f, d.size)
 	if err == nil && d.hasChecksum && !ignoresChecksum {
-		err = checkSum(ctx, f, size)
+		err = checkSum(ctx, d.file)
 	}
 	if err != nil {
 		return err
@@ -137,7 +145,8 @@ func readDatabase(ctx context.Context, f *os.File, ignoresChecksum bool, use fun
 		return err
 	}
 	defer db.Close()
-	err = checkPages(ctx, f, size) // with the lock, no etcd changes them
+	progress.Begin("checking the snapshot", d.size)
+	err = checkPages(ctx, d.file) // with the lock, no etcd changes them
 	if err != nil {
 		return err
 	}
@@ -155,21 +164,22 @@ func catchFault(err *error) {
 	_, isFault := p.(interface{ Addr() uintptr })
 	switch {
 	case isFault:
-		*err = errors.New("the snapshot has become unreadable: another program has shortened it, or its disk fails")
+		*err = errUnreadable
 	case p != nil:
 		panic(p)
 	}
 }
 
-// checkSum verifies the checksum that follows a database of size bytes.
-func checkSum(ctx context.Context, f io.ReaderAt, size int64) error {
+// checkSum verifies the checksum that follows a database.
+func checkSum(ctx context.Context, f file) error {
+	f.progress.Begin("verifying the checksum", f.size)
 	sum := sha256.New()
-	_, err := io.Copy(sum, interruptible{ctx, io.NewSectionReader(f, 0, size)})
+	_, err := io.Copy(sum, interruptible{ctx, f.progress.Reader(io.NewSectionReader(f, 0, f.size))})
 	if err != nil {
 		return err
 	}
 	stored := make([]byte, sha256.Size)
-	_, err = f.ReadAt(stored, size)
+	_, err = f.ReadAt(stored, f.size)
 	if err == nil && !bytes.Equal(sum.Sum(nil), stored) {
 		return damaged("its checksum is wrong")
 	}

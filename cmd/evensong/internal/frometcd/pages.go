@@ -4,12 +4,16 @@ package frometcd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
+	"fmt"
 	"hash/fnv"
 	"io"
 
 	"go.etcd.io/bbolt"
+
+	"evensong/internal/cli/data"
 )
 
 // bbolt trusts its pages. A wrong offset makes it read other memory, and a cycle makes it allocate without end. Its own
@@ -43,6 +47,8 @@ const (
 	// usualPageBytes is what the checker reads at once. It skips long values.
 	usualPageBytes = 4 << 10
 	mostKeyBytes   = bbolt.MaxKeySize
+	// mostValueBytes bounds the memory for one row. It is far above the values that daemons take.
+	mostValueBytes = 256 << 20
 	// mostDepth bounds the depth of a page, counted through all enclosing buckets. Real databases stay far below it.
 	mostDepth = 64
 )
@@ -104,25 +110,37 @@ func readMetaAt(f io.ReaderAt, at int64) (meta, error) {
 // A checker walks the trees of a database. It reads each page once, so its time is linear in the file's size.
 type checker struct {
 	meta
-	ctx  context.Context
-	file io.ReaderAt
+	ctx context.Context
+	file
 	seen []bool // by page
+}
+
+// A file is a database without its checksum.
+type file struct {
+	io.ReaderAt
+	size     int64
+	progress *data.Progress // counts the bytes of the pages
 }
 
 // A tree is the state of the walk through one bucket.
 type tree struct {
 	last []byte // the highest key so far
 	next []byte // not nil: the next key of a leaf must not be lower
+
+	visit func(key, value []byte) error // not nil: it gets each row
 }
 
 // checkPages returns an error unless bbolt can read all buckets safely, and finds each key by a search.
-func checkPages(ctx context.Context, f io.ReaderAt, size int64) error {
-	m, err := readMeta(f, size)
+func checkPages(ctx context.Context, f file) error { return walkPages(ctx, f, 0, nil) }
+
+// walkPages checks the bucket with a root page, and calls visit for its rows. The root zero is that of the database.
+func walkPages(ctx context.Context, f file, root uint64, visit func(key, value []byte) error) error {
+	m, err := readMeta(f, f.size)
 	if err != nil {
 		return err
 	}
 	c := &checker{meta: m, ctx: ctx, file: f, seen: make([]bool, m.pages)}
-	return c.page(m.root, &tree{}, 0)
+	return c.page(cmp.Or(root, m.root), &tree{visit: visit}, 0)
 }
 
 // page checks a page with all pages below it.
@@ -148,6 +166,7 @@ func (c *checker) page(id uint64, t *tree, depth int) error {
 		}
 		c.seen[i] = true
 	}
+	c.progress.Add(int(min(int64(pages)*c.pageBytes, mostValueBytes)))
 	return c.node(id, io.NewSectionReader(c.file, at, int64(pages)*c.pageBytes), t, depth)
 }
 
@@ -198,8 +217,17 @@ func (c *checker) node(id uint64, page *io.SectionReader, t *tree, depth int) er
 		case e.flags&bucketFlag != 0:
 			t.last = key
 			err = c.bucket(id, io.NewSectionReader(page, at+e.keyBytes, e.valueBytes), depth+1)
+		case t.visit == nil:
+			t.last = key
+		case e.valueBytes > mostValueBytes:
+			return fmt.Errorf("the page %d has a value of %d bytes, which no daemon takes", id, e.valueBytes)
 		default:
 			t.last = key
+			var value []byte
+			value, err = part(at+e.keyBytes, e.valueBytes)
+			if err == nil {
+				err = t.visit(key, value)
+			}
 		}
 	}
 	return err

@@ -7,6 +7,7 @@ import (
 	"compress/gzip"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -16,6 +17,8 @@ import (
 	"testing"
 
 	"go.etcd.io/bbolt"
+
+	store "evensong/internal/proto/data"
 )
 
 func must[T any](v T, err error) T {
@@ -35,13 +38,24 @@ func sample(name string) []byte {
 func describe(t testing.TB, in io.Reader, ignoresChecksum bool) (string, error) {
 	var b strings.Builder
 	err := NewInput(in).ReadSnapshot(t.Context(), ignoresChecksum, func(s *Snapshot) error {
+		present := map[string]string{}
+		err := s.History(func(k *store.KeyValue, isDelete bool) error {
+			present[string(k.Key)] = fmt.Sprintf("%q %.3q %d, %d %d %d %v\n",
+				k.Key, k.Value, len(k.Value), k.Create, k.Mod, k.Version, k.Lease != 0)
+			if isDelete {
+				delete(present, string(k.Key))
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
 		fmt.Fprintf(&b, "revision %d\n", s.Revision)
 		for _, l := range s.Leases {
 			fmt.Fprintf(&b, "lease %v %v\n", l.TTL, l.Left)
 		}
-		for _, k := range s.Keys {
-			fmt.Fprintf(&b, "%q %.3q %d, %d %d %d %v\n",
-				k.Key, k.Value, len(k.Value), k.Create, k.Mod, k.Version, k.Lease != 0)
+		for _, key := range slices.Sorted(maps.Keys(present)) {
+			b.WriteString(present[key])
 		}
 		fmt.Fprintf(&b, "auth %v\n", s.Auth.Enabled)
 		for _, u := range s.Auth.Users {
@@ -189,9 +203,9 @@ func TestFileShrinksDuringImport(t *testing.T) {
 	path := writeFile(t, sample("db-3.7"))
 	err := NewInput(must(os.Open(path))).ReadSnapshot(t.Context(), false, func(s *Snapshot) error {
 		_ = os.Truncate(path, 0)
-		return fmt.Errorf("the value is %q", bytes.Clone(s.Keys[0].Value))
+		return s.History(func(*store.KeyValue, bool) error { return nil })
 	})
-	if !strings.Contains(err.Error(), "unreadable") {
+	if !strings.Contains(fmt.Sprint(err), "unreadable") {
 		t.Error(err)
 	}
 }
