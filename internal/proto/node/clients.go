@@ -103,6 +103,7 @@ func (m *Machine) HandleInput(now time.Duration, id uint64, b []byte, fx *Effect
 	}
 	taken := 0
 	for {
+		c.session.HoldPieces(!m.takesPieces(c))
 		n := c.session.HandleInput(now, b[taken:], m.roomNow(now, c), &m.sfx)
 		taken += n
 		m.pace(now, c, n)
@@ -112,7 +113,7 @@ func (m *Machine) HandleInput(now time.Duration, id uint64, b []byte, fx *Effect
 			m.refused = false
 			m.relieve(now, fx)
 		}
-		m.countUnfinished(now, c, fx)
+		m.countUnfinished(now, c)
 		// A name was decided, or a message made room necessary: continue while there is progress.
 		if c.closing || taken == len(b) || n == 0 && ops == 0 {
 			break
@@ -121,6 +122,7 @@ func (m *Machine) HandleInput(now time.Duration, id uint64, b []byte, fx *Effect
 	if c.closing {
 		taken = len(b)
 	}
+	c.unfinished.waits = taken < len(b)
 	if taken < len(b) && !c.stalled {
 		c.stalled = true
 		m.stalled = append(m.stalled, c)
@@ -142,10 +144,13 @@ func (m *Machine) room(c *conn) int {
 // resume lists the connections whose input has room again. Half the budget must be free: otherwise the owner would
 // start and stop reading with every message.
 func (m *Machine) resume(now time.Duration, fx *Effects) {
+	m.maybeChooseFinisher()
 	kept := m.stalled[:0]
 	for _, c := range m.stalled {
 		logsIn := c.session.State() == session.StateLogin
-		if !c.closing && (logsIn || m.room(c) < m.cfg.InputBytes/2 || c.paced(now)) {
+		lacksMemory := c.session.AwaitsPiece() && !m.takesPieces(c)
+		waits := logsIn || lacksMemory || m.room(c) < m.cfg.InputBytes/2 || c.paced(now)
+		if waits && !c.closing {
 			kept = append(kept, c)
 			continue
 		}
@@ -335,8 +340,7 @@ func (m *Machine) close(now time.Duration, c *conn, why session.Reason, fx *Effe
 		return
 	}
 	c.closing = true
-	m.unfinished -= c.unfinished // the session has let go of it
-	c.unfinished = 0
+	m.countUnfinished(now, c) // the session has released its memory
 	m.notOver(now, c)
 	m.stats.Closed[why]++
 	name := c.session.Info().Private

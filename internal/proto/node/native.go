@@ -3,7 +3,6 @@
 package node
 
 import (
-	"cmp"
 	"encoding/binary"
 	"fmt"
 	"hash/fnv"
@@ -20,15 +19,6 @@ import (
 
 // Sessions of the Evensong protocol (docs/wire/evensong-protocol.md) differ from others in a few points: the welcome,
 // requests with answers, queries, the encoding of deliveries, and a final message before the end.
-
-const (
-	// progressBytes of a message are progress. A client that sends single bytes makes none.
-	progressBytes = 64 << 10
-	// framePatience is how long a session may hold a part of one frame without regard to memory. Many clients that send
-	// at the same time are no reason to end one of them. The node checks every frameLook.
-	framePatience = 5 * time.Second
-	frameLook     = 100 * time.Millisecond
-)
 
 // nativeStream numbers the fragments of a daemon's messages. A daemon sends one body at a time.
 const nativeStream = 1
@@ -285,49 +275,6 @@ func originalNames(names [][]byte) [][]byte {
 		return out
 	}
 	return names
-}
-
-// countUnfinished keeps the books of what sessions hold of messages in pieces, after c has given input.
-func (m *Machine) countUnfinished(now time.Duration, c *conn, fx *Effects) {
-	n := c.session.Unfinished()
-	grew := n > c.unfinished
-	m.unfinished += n - c.unfinished
-	c.unfinished = n
-	if n < c.counted || n >= c.counted+progressBytes || c.counted == 0 {
-		c.counted, c.grownAt = n, now
-	}
-	for grew && m.unfinished > m.cfg.UnfinishedMemory && (now >= m.lookAt || c.session.InPieces()) {
-		x := m.leastProgress(now)
-		if x == nil {
-			m.lookAt = now + frameLook
-			return
-		}
-		x.session.Close(now, session.ReasonUnfinished, &m.sfx)
-		m.perform(now, x, fx)
-	}
-}
-
-// leastProgress returns the session whose unfinished messages have made no progress for longest. It is nil if all
-// sessions hold only parts of single frames that began a moment ago. A session whose input waits for room counts as
-// progressing, because the daemon itself delays it.
-func (m *Machine) leastProgress(now time.Duration) (worst *conn) {
-	var worstAt time.Duration
-	for _, c := range m.conns { // in any order: the choice is by time and number
-		if c.unfinished == 0 {
-			continue
-		}
-		at := c.grownAt
-		if c.stalled {
-			at = now
-		}
-		if now-at < framePatience && !c.session.InPieces() {
-			continue
-		}
-		if worst == nil || cmp.Or(cmp.Compare(at, worstAt), cmp.Compare(c.id, worst.id)) < 0 {
-			worst, worstAt = c, at
-		}
-	}
-	return worst
 }
 
 // farewell tells the clients whose protocol has a message for it that the daemon stops.

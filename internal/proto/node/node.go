@@ -236,14 +236,13 @@ type Machine struct {
 
 	pressure     PressureStats // all but Memory and Blocked
 	blockedSince time.Duration // the others wait since then, while blocking
+	unfinished   unfinishedState
 
 	// shown has private names of senders by short names: those that clients of the Spread protocol have seen since the
 	// last configuration.
 	shown       map[string]string
 	audience    audience
 	natives     int            // open sessions of the Evensong protocol
-	unfinished  int            // memory of messages that have arrived in part
-	lookAt      time.Duration  // no look for sessions that hold parts of frames before this
 	announced   []string       // where clients can connect here
 	daemons     []listeners    // and at the others, by ProcID
 	daemonsNews bool           // clients do not know a change yet
@@ -299,10 +298,8 @@ type conn struct {
 
 	messaging bool // it counts in audience.messaging
 
-	unhandled  int            // its part of Machine.unhandled
-	unfinished int            // its part of Machine.unfinished
-	counted    int            // unfinished when it last made progress,
-	grownAt    time.Duration  // and when that was
+	unhandled  int // its part of Machine.unhandled
+	unfinished unfinishedPart
 	lastWord   bool           // it has the reason for the end in its queue, and shall still get it
 	peer       netip.AddrPort // invalid for a Unix socket
 	since      time.Duration  // accepted
@@ -397,6 +394,7 @@ func (m *Machine) Advance(now time.Duration, fx *Effects) {
 		m.order.Advance(now, &m.ofx)
 	}
 	m.advanceSessions(now, fx)
+	m.advanceUnfinished(now, fx)
 	m.watchOutside(now, fx)
 	m.advanceReplica(now)
 	m.advanceData(now)
@@ -418,7 +416,10 @@ func (m *Machine) Deadline() time.Duration {
 	if len(m.timers) > 0 && (d == 0 || m.timers[0].at < d) {
 		d = m.timers[0].at
 	}
-	for _, at := range []time.Duration{m.outsideDeadline(), m.data.deadline, m.replica.Deadline(), m.memoryDeadline(), m.diskDeadline()} {
+	for _, at := range []time.Duration{
+		m.outsideDeadline(), m.data.deadline, m.replica.Deadline(), m.memoryDeadline(), m.diskDeadline(),
+		m.unfinished.roundAt,
+	} {
 		if at != 0 && (d == 0 || at < d) {
 			d = at
 		}
@@ -654,12 +655,11 @@ func (m *Machine) CheckInvariants() error {
 	if err := m.checkPressure(); err != nil {
 		return err
 	}
-	unfinished, greets := 0, 0
+	greets := 0
 	for _, c := range m.conns {
 		if err := c.session.CheckInvariants(); err != nil {
 			return fmt.Errorf("session %d: %w", c.id, err)
 		}
-		unfinished += c.unfinished
 		if !c.open && !c.closing {
 			greets++
 		}
@@ -667,10 +667,7 @@ func (m *Machine) CheckInvariants() error {
 	if greets != m.greets {
 		return fmt.Errorf("%d connections are in their handshakes, %d counted", greets, m.greets)
 	}
-	if unfinished != m.unfinished {
-		return fmt.Errorf("unfinished messages hold %d bytes, %d counted", unfinished, m.unfinished)
-	}
-	return nil
+	return m.checkUnfinished()
 }
 
 // timers is a heap of session deadlines; entries may be out of date.

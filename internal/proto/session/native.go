@@ -41,6 +41,9 @@ type native struct {
 	quiet int           // intervals since the last byte from the client
 	held  bool          // the node has left some input, so the client's silence means nothing
 
+	holdsPieces bool // see HoldPieces
+	awaitsPiece bool // the input has stopped at a piece, and the session has not taken it since
+
 	sentence string // details about the reason of the end
 }
 
@@ -71,6 +74,16 @@ func (m *Machine) Unfinished() int {
 
 // InPieces reports whether a message is incomplete that arrives in several frames.
 func (m *Machine) InPieces() bool { return m.native != nil && m.native.asm.Pending() }
+
+// HoldPieces decides whether HandleInput stops at the next piece of a message that arrives in several frames.
+func (m *Machine) HoldPieces(hold bool) {
+	if m.native != nil {
+		m.native.holdsPieces = hold
+	}
+}
+
+// AwaitsPiece reports whether the next input is a piece at which HoldPieces has stopped the session.
+func (m *Machine) AwaitsPiece() bool { return m.native != nil && m.native.awaitsPiece }
 
 // Detail explains the reason why the session ended. It can be empty.
 func (m *Machine) Detail() string {
@@ -253,6 +266,11 @@ func (m *Machine) readNative(now time.Duration, b []byte, room int, fx *Effects)
 			m.malformed(now, h.Type, fault, fx)
 			return len(b)
 		}
+		isPiece := h.Stream != 0 && m.state == StateOpen
+		if isPiece && m.native.holdsPieces && len(rest) > 0 {
+			m.native.awaitsPiece = true
+			return consumed
+		}
 		size := frame.NativeHeaderSize + h.Length
 		if len(src) < size {
 			if len(rest) == 0 {
@@ -267,6 +285,7 @@ func (m *Machine) readNative(now time.Duration, b []byte, room int, fx *Effects)
 		} else {
 			consumed += size
 		}
+		m.native.awaitsPiece = false
 		room -= m.nativeFrame(now, h, src[frame.NativeHeaderSize:size:size], fx)
 	}
 	return consumed
@@ -499,6 +518,7 @@ func (m *Machine) closeNative(now time.Duration, why Reason, sentence string, fx
 func (m *Machine) sayClose(why Reason, fx *Effects) {
 	o := m.native
 	o.asm.Drop()
+	o.awaitsPiece = false
 	switch why {
 	case ReasonGone, ReasonGoneEarly, ReasonGoneInMessage, ReasonWriteFailed:
 		return

@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"evensong/internal/proto/session"
+)
+
+// Incomplete messages share Config.UnfinishedMemory. While it is full, the node takes no further pieces of long
+// messages, and their senders wait. One of them, the finisher, may continue beyond the share until it has no incomplete
+// message. So one message can always finish, even if it is larger than the share.
+//
+// While the memory is full, the node also ends idle sessions that hold some of it. It counts idleness in rounds, and
+// only for sessions that do not wait. So the daemon's own delay never counts against a client.
+
+const (
+	// progressBytes of a message are progress. A client that sends single bytes makes none.
+	progressBytes = 64 << 10
+	// A session is idle after idleRounds without progress.
+	idleRounds = 50
+	roundTime  = 100 * time.Millisecond
+)
+
+// unfinishedState is a node's state about incomplete messages.
+type unfinishedState struct {
+	bytes    int           // of all sessions
+	finisher *conn         // nil: none
+	roundAt  time.Duration // zero: no round is planned
+}
+
+// unfinishedPart is the part of one session in it.
+type unfinishedPart struct {
+	bytes  int
+	mark   int  // bytes at the last progress
+	rounds int  // since the last progress
+	waits  bool // the node has refused some of its last input
+}
+
+// isUnfinishedFull reports whether the sessions other than the finisher fill the share.
+func (m *Machine) isUnfinishedFull() bool {
+	u := &m.unfinished
+	if u.finisher == nil {
+		return u.bytes >= m.cfg.UnfinishedMemory
+	}
+	return u.bytes-u.finisher.unfinished.bytes >= m.cfg.UnfinishedMemory
+}
+
+// takesPieces reports whether c may send pieces of long messages.
+func (m *Machine) takesPieces(c *conn) bool {
+	return c == m.unfinished.finisher || !m.isUnfinishedFull()
+}
+
+// countUnfinished keeps the books after c has given input, or has ended.
+func (m *Machine) countUnfinished(now time.Duration, c *conn) {
+	u, own := &m.unfinished, &c.unfinished
+	bytes := c.session.Unfinished()
+	if c.closing {
+		bytes = 0
+	}
+	u.bytes += bytes - own.bytes
+	own.bytes = bytes
+	if c == u.finisher && !c.session.InPieces() && !c.session.AwaitsPiece() {
+		u.finisher = nil
+	}
+	// Only growth is progress for the finisher. Otherwise it could keep its place by interleaving messages.
+	hasFinished := bytes < own.mark && c != u.finisher
+	if hasFinished || own.mark == 0 || bytes >= own.mark+progressBytes {
+		own.mark = bytes
+		own.rounds = 0
+	}
+	if u.roundAt == 0 && m.isUnfinishedFull() {
+		u.roundAt = now + roundTime
+	}
+}
+
+// maybeChooseFinisher chooses the waiting session that holds the most. Its end frees the most memory for the others.
+func (m *Machine) maybeChooseFinisher() {
+	u := &m.unfinished
+	if u.finisher != nil || !m.isUnfinishedFull() {
+		return
+	}
+	for _, c := range m.stalled {
+		holdsMore := u.finisher == nil || c.unfinished.bytes > u.finisher.unfinished.bytes
+		if c.session.AwaitsPiece() && holdsMore {
+			u.finisher = c
+		}
+	}
+}
+
+// advanceUnfinished counts a round. It ends idle sessions, the longest idle first, until the memory has room.
+func (m *Machine) advanceUnfinished(now time.Duration, fx *Effects) {
+	u := &m.unfinished
+	if u.roundAt == 0 || now < u.roundAt {
+		return
+	}
+	u.roundAt = 0
+	if !m.isUnfinishedFull() {
+		return
+	}
+	var idle []*conn
+	for _, c := range m.conns { // in any order: the sort decides
+		own := &c.unfinished
+		holds := own.bytes > 0 || c == u.finisher
+		if !holds || own.waits {
+			continue
+		}
+		own.rounds++
+		if own.rounds >= idleRounds {
+			idle = append(idle, c)
+		}
+	}
+	slices.SortFunc(idle, func(a, b *conn) int {
+		return cmp.Or(cmp.Compare(b.unfinished.rounds, a.unfinished.rounds), cmp.Compare(a.id, b.id))
+	})
+	for _, c := range idle {
+		if m.isUnfinishedFull() {
+			c.session.Close(now, session.ReasonUnfinished, &m.sfx)
+			m.perform(now, c, fx)
+		}
+	}
+	u.roundAt = now + roundTime
+}
+
+// checkUnfinished states what holds between inputs.
+func (m *Machine) checkUnfinished() error {
+	u := &m.unfinished
+	bytes := 0
+	for _, c := range m.conns {
+		bytes += c.unfinished.bytes
+	}
+	switch {
+	case bytes != u.bytes:
+		return fmt.Errorf("unfinished messages hold %d bytes, %d counted", bytes, u.bytes)
+	case u.finisher != nil && u.finisher.closing:
+		return fmt.Errorf("session %d has ended, and other senders still wait for its message", u.finisher.id)
+	}
+	return nil
+}

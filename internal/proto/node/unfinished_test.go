@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/frame"
+	"evensong/internal/proto/session"
+)
+
+const (
+	testShare = 1 << 20
+	piece     = frame.NativeHeaderSize + frame.NativeFragment
+	patience  = idleRounds * roundTime
+)
+
+func unfinishedCluster(t *testing.T) *cluster {
+	return newTunedCluster(t, func(cfg *Config) { cfg.UnfinishedMemory = testShare }, "a")
+}
+
+// A longSender has one long message, and asks for its receipt.
+type longSender struct {
+	*nativeConn
+	unsent []byte
+}
+
+func (c *cluster) longSender(name string, bytes int) *longSender {
+	return &longSender{c.dialNative(0, name), castNative(7, evs.Agreed, make([]byte, bytes), "g")}
+}
+
+// sendNext sends some bytes, unless the daemon makes the sender wait.
+func (c *cluster) sendNext(s *longSender, bytes int) {
+	if len(s.rest) > 0 || len(s.unsent) == 0 || s.closed {
+		return
+	}
+	n := min(bytes, len(s.unsent))
+	c.send(s.testConn, s.unsent[:n])
+	s.unsent = s.unsent[n:]
+}
+
+func (c *cluster) wantReceipt(s *longSender) {
+	c.t.Helper()
+	got := c.events(s.nativeConn, map[evs.ViewID]string{})
+	if !slices.Equal(got, []string{"receipt 7"}) {
+		c.t.Fatalf("UNFINISHED: session %d got %q, and has %d bytes to send", s.id, got, len(s.unsent)+len(s.rest))
+	}
+}
+
+// Busy senders wait for memory much longer than an idle one may. All messages finish, also one that exceeds the share.
+func TestBusySendersWait(t *testing.T) {
+	const longest = 3 * testShare
+	c := unfinishedCluster(t)
+	senders := []*longSender{c.longSender("long", longest)}
+	for i := range 20 {
+		senders = append(senders, c.longSender(fmt.Sprint("s", i), 500_000))
+	}
+	for range 150 {
+		for _, s := range senders {
+			c.sendNext(s, 100_000)
+			held := c.nodes[0].m.unfinished.bytes
+			if held > testShare+longest+2*piece {
+				t.Fatalf("UNFINISHED: incomplete messages hold %d bytes", held)
+			}
+		}
+		c.Pass(time.Second)
+	}
+	for _, s := range senders {
+		c.wantReceipt(s)
+	}
+}
+
+// fillUnfinished lets sessions fill the share with parts of long messages.
+func (c *cluster) fillUnfinished() (holders []*longSender) {
+	for i := 0; !c.nodes[0].m.isUnfinishedFull(); i++ {
+		s := c.longSender(fmt.Sprint("holder", i), 500_000)
+		c.sendNext(s, 2*piece)
+		holders = append(holders, s)
+	}
+	return holders
+}
+
+// Idle sessions stop neither long messages nor short ones. Only as many end as the memory needs.
+func TestIdleSendersEnd(t *testing.T) {
+	c := unfinishedCluster(t)
+	idle := c.fillUnfinished()
+	for _, bytes := range []int{900_000, 100} {
+		good := c.longSender(fmt.Sprint("good", bytes), bytes)
+		c.sendNext(good, len(good.unsent))
+		c.Pass(roundTime)
+		c.wantReceipt(good)
+	}
+	if idle[0].closed {
+		t.Error("UNFINISHED: a session ended after a short pause")
+	}
+	c.Pass(2 * patience)
+	if !idle[0].closed || idle[1].closed {
+		t.Fatalf("UNFINISHED: closed: the first idle session %t, the second %t", idle[0].closed, idle[1].closed)
+	}
+	c.want(idle[0].nativeConn, nil, "close -8 unfinished: "+session.ReasonUnfinished.Sentence())
+}
+
+// A finisher that sends single bytes, or only other messages, loses its session. The senders behind it keep theirs.
+func TestFinisherMakesProgress(t *testing.T) {
+	oneByte := append(frame.NativeHeader{Type: frame.NativePiece, Stream: nativeStream, Length: 1, More: true}.Append(nil), 0)
+	other := slices.Clone(castNative(0, evs.Agreed, make([]byte, 150_000), "g"))
+	other[6]++ // the stream of its two pieces
+	other[piece+6]++
+	for name, inputs := range map[string][][]byte{"bytes": {oneByte}, "messages": {other[:piece], other[piece:]}} {
+		c := unfinishedCluster(t)
+		holders := c.fillUnfinished()
+		slow := c.longSender("slow", 500_000)
+		c.sendNext(slow, piece)
+		for _, s := range holders {
+			c.sendNext(s, len(s.unsent))
+		}
+		for i := 0; i < 2*idleRounds && !slow.closed; i++ {
+			c.send(slow.testConn, inputs[i%len(inputs)])
+			c.Pass(roundTime)
+		}
+		if slow.reason != session.ReasonUnfinished.String() {
+			t.Errorf("UNFINISHED: %s: the finisher ended with %q", name, slow.reason)
+		}
+		c.Pass(time.Second)
+		for _, s := range holders {
+			c.wantReceipt(s)
+		}
+	}
+}
+
+// A pause of the daemon makes no sender idle.
+func TestUnfinishedAfterPause(t *testing.T) {
+	c := unfinishedCluster(t)
+	holders := c.fillUnfinished()
+	c.Now += 2 * patience
+	c.nodes[0].Advance()
+	for _, s := range holders {
+		c.sendNext(s, len(s.unsent))
+		c.Pass(time.Second)
+		c.wantReceipt(s)
+	}
+}
+
+// Parts of single frames count, too, in both client protocols. The daemon does not end sessions that send at the same
+// time, only those without progress.
+func TestUnfinishedFrames(t *testing.T) {
+	c := unfinishedCluster(t)
+	hold := func(i int) (k *testConn) {
+		if i%2 == 0 {
+			k = c.dialNative(0, fmt.Sprint("o", i)).testConn
+			c.send(k, castNative(0, evs.Agreed, make([]byte, 100_000), "g")[:90_000])
+			return k
+		}
+		k = c.connect(0, fmt.Sprint("x", i), false)
+		kind := frame.MulticastType(evs.Agreed, false)
+		c.send(k, frame.AppendMulticast(nil, fmt.Sprintf("#x%d#a", i), kind, 0, []string{"g"}, make([]byte, 100_000))[:90_000])
+		return k
+	}
+	var all []*testConn
+	for i := range 20 {
+		all = append(all, hold(i))
+	}
+	for _, k := range all {
+		if k.closed {
+			t.Fatal("a session ended while it was sending")
+		}
+	}
+	c.Pass(patience - roundTime)
+	last := hold(20)
+	c.Pass(2 * roundTime)
+	if c.nodes[0].m.isUnfinishedFull() || last.closed || all[19].closed {
+		t.Errorf("%d bytes are unfinished; closed: the last %t, the one before %t", c.nodes[0].m.unfinished.bytes,
+			last.closed, all[19].closed)
+	}
+	if !all[0].closed || !all[1].closed {
+		t.Error("the first sessions keep their memory")
+	}
+}
