@@ -4,6 +4,7 @@ package etcdapi
 
 import (
 	"context"
+	"math"
 	"net/http"
 	"strconv"
 	"strings"
@@ -78,7 +79,8 @@ func (c collector) collectStore(ctx context.Context, out series) {
 		uint64(st.Index))
 	out.gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the keys, the leases and the history.", st.Bytes)
 	out.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "The same size: the store has no holes.", st.Bytes)
-	out.gauge("etcd_server_quota_backend_bytes", "That size plus the room that DataLimit has left.", st.Limit)
+	out.gauge("etcd_server_quota_backend_bytes", "That size plus the room that DataLimit has left.",
+		int(min(st.Limit, math.MaxInt)))
 	out.labels = prometheus.Labels{"server_id": strconv.FormatUint(c.memberID, 16), "alarm_type": "NOSPACE"}
 	out.gauge("etcd_debugging_server_alarms", "1 while the store is full.", bit(st.Full != ""))
 }

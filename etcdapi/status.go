@@ -252,7 +252,7 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 	out := &pb.StatusResponse{
 		Header: s.header(c), Version: version, StorageVersion: version, RaftTerm: c.Term,
 		RaftIndex: uint64(st.Index), RaftAppliedIndex: uint64(st.Index),
-		DbSize: int64(st.Bytes), DbSizeInUse: int64(st.Bytes), DbSizeQuota: int64(st.Limit),
+		DbSize: int64(st.Bytes), DbSizeInUse: int64(st.Bytes), DbSizeQuota: st.Limit,
 		IsLearner: slices.Contains(st.Learners, s.Host.Config().Name),
 	}
 	if st.Leader != "" {

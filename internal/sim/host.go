@@ -74,6 +74,7 @@ type host struct {
 	// limits of this host's daemon, from the schedule; zero values are the defaults.
 	sessionBytes int
 	slow         slowLimits
+	size         memorySize
 	inputBytes   int
 	groups       groups.Config // with the bounds for steps of its work on groups
 	learns       bool          // its groups.State is Learning
@@ -205,6 +206,7 @@ func (h *host) config() node.Config {
 	cfg.Membership.StoreAhead, cfg.Membership.Features = h.storeAhead, w.offers[h.me.Inc]
 	cfg.DataID, cfg.DataVoters, cfg.DataLog, cfg.Started = uint64(h.i+1), w.voters, w.dataLog, uint64(h.born/time.Microsecond)
 	cfg.DataPart = w.dataPart
+	cfg.Memory = h.size.memory << 20
 	cfg.NewCluster = w.isDemo && h.life == 1
 	if h.dataVoters != nil {
 		cfg.DataVoters = h.dataVoters

@@ -19,6 +19,7 @@ import (
 // After its random faults, a schedule of the profile "recovery" plays episodes with a known right outcome.
 // recovery_copy.go lets a daemon copy the data beside writes and restarts (DATA-18). recovery_choice.go lets unrelated
 // data meet, and recovery_standoff.go adds stalls and restarts (DATA-19). recovery_lock.go has locks (DATA-8).
+// recovery_limit.go changes the memory of daemons (DATA-23).
 
 // healTime bounds how long connected daemons may need to agree on small data.
 const healTime = 20 * time.Second
@@ -78,6 +79,10 @@ func (r *recoveryRun) play() {
 			episode()
 			w.runUntil(w.now + time.Second) // its last puts must not reach the data of the next one
 		}
+	}
+	isSound := w.failure == nil && len(w.live) == 0
+	if isSound && compiled == nil && r.rnd.IntN(4) == 0 {
+		r.followMemory()
 	}
 }
 

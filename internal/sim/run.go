@@ -213,6 +213,7 @@ func (w *World) liveness(found []check.Violation) []check.RuleReport {
 		{Rule: "DATA-20", Title: "imports lift the revision", Antecedents: int64(w.stats.Steps[storeLifts])},
 		{Rule: "DATA-21", Title: "the term rises with each majority", Antecedents: int64(w.stats.Steps[storeTerms])},
 		{Rule: "DATA-22", Title: "exact imports are whole", Antecedents: int64(w.stats.Steps[storeReplaced])},
+		{Rule: "DATA-23", Title: "the limit follows the memory", Antecedents: int64(w.stats.Steps[limitsFollowed])},
 	}
 	for i := range rules {
 		r := &rules[i]

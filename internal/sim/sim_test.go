@@ -66,7 +66,7 @@ func TestSchedules(t *testing.T) {
 			tornWrites, tornSnapshots, powerLosses, snapshotsBeside, compactions, fillerWrites, tightWrites, shortWrites,
 			fullWrites, discards, repairs, reopened, recovered, killedTails, doubtedTails,
 		}},
-		{"recovery", 2, 200, 60, []string{lateWrites, seenConflicts, deadYields, locksAcross}},
+		{"recovery", 2, 200, 60, []string{lateWrites, seenConflicts, deadYields, locksAcross, limitsFollowed}},
 		{"etcd", 2, 200, 60, []string{
 			storeWrites, storeReads, storeLong, storeEvents, storeCanceled, storeProgress, storeExpired, storeLifts,
 			storeReplaced, storeTerms, storeBatches, storeTogether, storeShared, storeSpans, storePaged,

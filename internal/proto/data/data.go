@@ -146,8 +146,8 @@ type State struct {
 	epoch         Epoch
 	rules         uint64 // see Rules
 	at            uint64 // position after the last update
-	bytes         int    // size of all spaces
-	limit         int    // limit of the size of all spaces
+	bytes         int64  // size of all spaces
+	limit         int64  // limit of the size of all spaces
 	spaceLimit    int    // limit of the size of one space
 	listedLimit   int    // limit of the changes that the delete of a range lists
 	sum           uint64 // see Sum
@@ -169,7 +169,7 @@ type State struct {
 	store    *Store     // nil: it has not begun
 	stagings []*staging // exact imports under way, the oldest first
 
-	ceiling int // limit of the size, without the reserve: see room.go
+	ceiling int64 // limit of the size, without the reserve: see room.go
 
 	skipped uint64 // versions that belong to no update: see versions.go
 	gaps    []gap  // the last of them
@@ -208,14 +208,14 @@ func (s *State) Epoch() Epoch { return s.epoch }
 func (s *State) At() uint64 { return s.at }
 
 // Bytes is the size of all spaces, as the limits count it.
-func (s *State) Bytes() int { return s.bytes }
+func (s *State) Bytes() int { return clamp(s.bytes) }
 
 // Limit is the limit of Bytes. Updates that need more room are refused. After an update that lowers the limit, Bytes
 // can exceed it: then only updates that need no room succeed.
-func (s *State) Limit() int { return s.LimitInForce().Bytes }
+func (s *State) Limit() int { return clamp(s.LimitInForce().Bytes) }
 
 // Room is the number of bytes that updates can still add. It is negative after an update that lowers the limit.
-func (s *State) Room() int { return s.limit - s.bytes }
+func (s *State) Room() int { return clamp(s.limit - s.bytes) }
 
 // grow adds n bytes to a space, if there is room.
 func (s *State) grow(sp *space, n int) bool {
@@ -223,7 +223,7 @@ func (s *State) grow(sp *space, n int) bool {
 		return false
 	}
 	sp.bytes += n
-	s.bytes += n
+	s.bytes += int64(n)
 	s.meter.count()
 	return true
 }
@@ -302,7 +302,7 @@ func (s *State) apply(u *update, a *Applied) {
 	case verbSum:
 		*a = Applied{Report: Report{Daemon: u.id, At: Position(u.version), Sum: u.number}}
 	case verbLimit:
-		s.limit = int(min(u.id, math.MaxInt))
+		s.limit = int64(min(u.id, math.MaxInt64))
 	case verbBegin:
 		s.begin(u.id)
 	case verbSessionLease:

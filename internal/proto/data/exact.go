@@ -46,9 +46,9 @@ func (s *State) staging(space string) *staging {
 }
 
 // Staged returns the room that unfinished exact imports hold. Bytes includes it.
-func (s *State) Staged() (bytes int) {
+func (s *State) Staged() (bytes int64) {
 	for _, g := range s.stagings {
-		bytes += int(g.reserved)
+		bytes += g.reserved
 	}
 	return bytes
 }
@@ -103,7 +103,7 @@ func (s *State) beginExact(space string, x *ExactStep) {
 	g := &staging{space: space, id: x.ID, reserved: x.Size, revision: x.Revision, machines: x.Machines}
 	g.deadline = s.deadline(uint64(ExactPatience.Milliseconds()))
 	s.stagings = append(s.stagings, g)
-	s.bytes += int(g.reserved)
+	s.bytes += g.reserved
 }
 
 // dropStagings ends some imports, and frees their room.
@@ -138,17 +138,17 @@ func (s *State) ExactObstacle(space string, x *ExactStep) (outcome Outcome, why 
 
 // whyNoRoom returns why the data has no room for an import; empty: it has.
 func (s *State) whyNoRoom(space string, x *ExactStep) string {
-	if x.Revision == 0 && x.Size > int64(s.limitOf(space)) {
+	if x.Revision == 0 && x.Size > s.limitOf(space) {
 		return fmt.Sprintf("the file has %s for the space %q, but the limit of a space is %s; move entries to another space",
 			sizeText(x.Size), space, sizeText(s.limitOf(space)))
 	}
-	used := int64(s.bytes) + x.Growth
+	used := s.bytes + x.Growth
 	own := s.staging(space)
 	if own != nil {
 		used -= own.reserved
 	}
-	lacking := used + x.Size - int64(s.limit)
-	if s.takesStoreRoom(space, int(used+x.Size)-s.bytes) {
+	lacking := used + x.Size - s.limit
+	if s.takesStoreRoom(space, used+x.Size-s.bytes) {
 		return s.storeRoomText()
 	}
 	if lacking <= 0 {

@@ -26,11 +26,11 @@ func Restore(pieces [][]byte, progress func()) (*State, error) {
 	case !s.Known():
 		return s, nil
 	}
-	s.at, s.sum, s.limit = r.uvarint(), r.uvarint(), int(r.uvarint())
+	s.at, s.sum, s.limit = r.uvarint(), r.uvarint(), int64(r.uvarint())
 	if s.rules >= 2 {
 		r.versions(s)
 		r.sessionLease(s)
-		s.ceiling, s.clock, s.lastLease = int(r.uvarint()), r.uvarint(), leaseID(r.uvarint())
+		s.ceiling, s.clock, s.lastLease = int64(r.uvarint()), r.uvarint(), leaseID(r.uvarint())
 	}
 	if s.rules >= 4 {
 		s.commitMillis = min(r.uvarint(), maxCommitMillis)
@@ -44,8 +44,9 @@ func Restore(pieces [][]byte, progress func()) (*State, error) {
 	}
 	for range r.count() {
 		sp := newSpace(r.string())
-		sp.bytes = int(r.uvarint())
-		s.bytes += sp.bytes
+		bytes := int64(r.uvarint())
+		sp.bytes = clamp(bytes)
+		s.bytes += bytes
 		if s.spaces[sp.name] != nil {
 			return nil, ErrSnapshot
 		}

@@ -29,8 +29,9 @@ func (s *State) moveCeiling() {
 }
 
 // fits reports whether the limits permit a space to grow by n bytes.
-func (s *State) fits(sp *space, n int) bool {
-	return sp.bytes+n <= s.limitOf(sp.name) && s.bytes+n <= s.limit && !s.takesStoreRoom(sp.name, n)
+func (s *State) fits(sp *space, bytes int) bool {
+	n := int64(bytes)
+	return int64(sp.bytes)+n <= s.limitOf(sp.name) && s.bytes+n <= s.limit && !s.takesStoreRoom(sp.name, n)
 }
 
 // admits reports whether the limits permit a transaction that has made a space larger.
@@ -41,7 +42,8 @@ func (s *State) admits(u *update, sp *space) bool {
 	if s.exceedsOthersReserve(sp.name) {
 		return false
 	}
-	return s.rules >= 2 && sp.bytes-ReserveBytes <= s.limitOf(sp.name) && s.bytes-ReserveBytes <= s.ceiling && u.coordinates()
+	hasReserve := int64(sp.bytes)-ReserveBytes <= s.limitOf(sp.name) && s.bytes-ReserveBytes <= s.ceiling
+	return s.rules >= 2 && hasReserve && u.coordinates()
 }
 
 // coordinates reports whether an update adds only entries that may use the reserve.
@@ -74,17 +76,17 @@ func (w *write) coordinates() bool {
 
 // RoomOf returns the bytes by which the limits let a space grow.
 func (s *State) RoomOf(space string) int {
-	room := min(s.Room(), s.limitOf(space)-s.Size(space))
+	room := min(s.limit-s.bytes, s.limitOf(space)-int64(s.Size(space)))
 	if s.takesStoreRoom(space, room) {
 		bytes, limit := s.others()
 		room = limit - bytes
 	}
-	return max(room, 0)
+	return clamp(max(room, 0))
 }
 
 // WhyFull names the limit that leaves a space the least room, and says what to do. It explains the outcome Full.
 func (s *State) WhyFull(space string) string {
-	spaceRoom := s.limitOf(space) - s.Size(space)
+	spaceRoom := s.limitOf(space) - int64(s.Size(space))
 	if s.takesStoreRoom(space, min(spaceRoom, s.limit-s.bytes)) {
 		return s.storeRoomText()
 	}
@@ -93,7 +95,7 @@ func (s *State) WhyFull(space string) string {
 			"delete keys that are not needed, or use further spaces", space, sizeText(s.spaceLimit))
 	}
 	return fmt.Sprintf("all spaces together have reached DataLimit (%s); "+
-		"delete keys that are not needed, or raise DataLimit", sizeText(s.Limit())) + s.stagedText(nil)
+		"delete keys that are not needed, or raise DataLimit", sizeText(s.LimitInForce().Bytes)) + s.stagedText(nil)
 }
 
 // whyFull explains the outcome Full of an operation.

@@ -12,11 +12,11 @@ import "fmt"
 func (s *State) keepsStoreRoom() bool { return s.rules >= 3 && s.store.IsClosed() }
 
 // others returns the size of the other spaces together, and their limit. The store must have begun.
-func (s *State) others() (bytes, limit int) {
-	own := s.store.keys.space.bytes
+func (s *State) others() (bytes, limit int64) {
+	own := int64(s.store.keys.space.bytes)
 	importing := s.staging(StoreSpace)
 	if importing != nil {
-		own += int(importing.reserved)
+		own += importing.reserved
 	}
 	return s.bytes - own, (s.limit - own) / 2
 }
@@ -27,11 +27,11 @@ func (s *State) RoomOfOthers() *int {
 		return nil
 	}
 	bytes, limit := s.others()
-	return new(max(limit-bytes, 0))
+	return new(clamp(max(limit-bytes, 0)))
 }
 
 // takesStoreRoom reports whether a space would take room from the store if it grew by n bytes.
-func (s *State) takesStoreRoom(space string, n int) bool {
+func (s *State) takesStoreRoom(space string, n int64) bool {
 	if !s.keepsStoreRoom() || space == StoreSpace {
 		return false
 	}

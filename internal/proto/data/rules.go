@@ -23,6 +23,7 @@ import "evensong/internal/proto/binfmt"
 // Rules 4 let a tick name its step and the time of a commit, for which deadlines allow (clock.go).
 // They keep the mark for which locks wait (sessions_wait.go), and check an importer's right when it writes.
 // They keep a lifted revision below 10^14 (store_lift.go).
+// They let the default limit rise above the first one, with the same history (limit.go).
 const Rules = 4
 
 // AppendRules appends an update. The updates after it follow the rules of this version.
@@ -34,6 +35,9 @@ func (s *State) upgrade(version uint64) {
 		const ofNewData = 2 // the position after the entries for the epoch and the rules
 		s.recovered = s.Index() == ofNewData && s.epoch.IsRecovered()
 		s.term = s.epoch.Plus(s.at) // daemons may differ in the term of rules 2
+	}
+	if s.rules < 4 && version >= 4 {
+		s.markFirstLimit()
 	}
 	s.rules = max(s.rules, version)
 }

@@ -46,8 +46,8 @@ type Store struct {
 	auth      *Auth  // nil: see noAuth
 	isView    bool
 
-	isGuarded     bool // at least one port demands credentials
-	othersCeiling int  // see room_store.go
+	isGuarded     bool  // at least one port demands credentials
+	othersCeiling int64 // see room_store.go
 
 	byKey, byTime entries // see store_history.go
 	historyBytes  int
@@ -194,11 +194,11 @@ func (s *State) StoreView() *Store {
 }
 
 // limitOf returns the limit of a space. The limit of all data alone bounds the space of the store.
-func (s *State) limitOf(space string) int {
+func (s *State) limitOf(space string) int64 {
 	if s.store != nil && space == StoreSpace {
-		return max(s.limit, s.spaceLimit)
+		return max(s.limit, int64(s.spaceLimit))
 	}
-	return s.spaceLimit
+	return int64(s.spaceLimit)
 }
 
 // A snapshot has only one table of the history, from which Restore makes the other.
@@ -246,7 +246,7 @@ func (r *joined) store(s *State) bool {
 	if s.rules >= 3 {
 		st.requested.Revision = int64(r.uvarint()) - 1
 		st.requested.Index = uint32(r.uvarint())
-		st.othersCeiling = int(r.uvarint())
+		st.othersCeiling = int64(r.uvarint())
 		isValid := r.auth(st)
 		if !isValid {
 			return false

@@ -120,7 +120,7 @@ func (st *Store) Untrimmed() int64 {
 }
 
 // ExcessHistory returns the bytes by which the history exceeds its budget. The next updates remove them.
-func (s *State) ExcessHistory() int { return s.store.HistoryBytes() - s.limit/historyShare }
+func (s *State) ExcessHistory() int { return s.store.HistoryBytes() - clamp(s.historyLimit()) }
 
 // oldest returns the revision of the first record.
 func (st *Store) oldest() int64 { return momentOf(st.byTime.firstKey()).Revision }

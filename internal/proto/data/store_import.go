@@ -159,7 +159,7 @@ func (s *State) checkImport(m *Import) error {
 			growth += o.sizeOf(&e) - o.sizeOf(&old)
 		}
 	}
-	if growth > 0 && s.bytes+growth > s.limit {
+	if growth > 0 && growth > s.Room() {
 		return ErrFull
 	}
 	return nil

@@ -228,7 +228,7 @@ func (s *State) transactStore(t *Txn, out *Result) error {
 	if err != nil {
 		return err
 	}
-	if growth > 0 && s.bytes+growth > s.limit {
+	if growth > 0 && growth > s.Room() {
 		out.Needed = growth
 		return ErrFull
 	}

@@ -3,6 +3,7 @@
 package dataserver
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -205,7 +206,7 @@ type Usage struct {
 }
 
 // Size is the size of the state in memory and in snapshots.
-func (u Usage) Size() int { return u.Bytes + u.History }
+func (u Usage) Size() int { return int(min(int64(u.Bytes)+int64(u.History), math.MaxInt)) }
 
 // Snapshot is a state as bytes, in pieces.
 type Snapshot struct {

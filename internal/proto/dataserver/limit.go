@@ -13,6 +13,15 @@ type DefaultLimit struct {
 	Limit  data.Limit  // that fits its memory
 	Voters []data.Mark // all voters
 	All    bool        // they are connected
+
+	Capacities []int64 // of the daemons, with or without a vote, in rising order: see data.Capacity
+	MayRaise   bool    // each daemon has named a capacity, so none has a setting
+}
+
+// equal reports whether both lead to the same limit.
+func (d *DefaultLimit) equal(o *DefaultLimit) bool {
+	sameDaemons := slices.Equal(d.Voters, o.Voters) && slices.Equal(d.Capacities, o.Capacities)
+	return d.Limit == o.Limit && d.MayRaise == o.MayRaise && sameDaemons
 }
 
 // limiting brings the limit of all data into the log, where it counts for all daemons.
@@ -24,10 +33,13 @@ type DefaultLimit struct {
 // A voter without a setting lowers a default that does not fit its memory, unless the data is larger already. It raises
 // its own default when it has more memory, and the default of a daemon that has left the voters. Smaller voters then
 // lower that again. A daemon sends nothing unless the limit changes: only a log without updates can begin anew.
+//
+// With rules 4, the voters raise the default above DefaultBytes as far as the capacities of all daemons permit.
 type limiting struct {
-	setting  int          // zero: there is none
+	setting  int64        // zero: there is none
 	defaults DefaultLimit // zero: this daemon is no voter, or does not know its memory
 
+	raises   bool          // the state has rules 4
 	open     bool          // the setting or the memory is not compared with the log yet
 	accepted data.Limit    // needs no proposal
 	behind   data.Position // position that the state must reach before its limit counts
@@ -40,8 +52,8 @@ func (l *limiting) set(in *Input, fresh bool) {
 	if in.DefaultLimit != nil && in.Limit == 0 {
 		defaults = *in.DefaultLimit
 	}
-	setting := int(in.Limit)
-	if fresh || setting != l.setting || defaults.Limit != l.defaults.Limit || !slices.Equal(defaults.Voters, l.defaults.Voters) {
+	setting := int64(in.Limit)
+	if fresh || setting != l.setting || !defaults.equal(&l.defaults) {
 		l.open = true
 	}
 	l.setting, l.defaults, l.behind, l.proposed = setting, defaults, in.Committed, data.Limit{}
@@ -52,11 +64,16 @@ func (l *limiting) propose(m *Machine, fx *Effects) {
 	if l.proposed.Bytes != 0 || !m.status.Commits || m.state == nil || m.state.Index() < l.behind {
 		return
 	}
+	raises := m.state.Rules() >= 4
+	if raises != l.raises && l.setting == 0 {
+		l.open = true
+	}
+	l.raises = raises
 	now := m.state.LimitInForce()
 	if !l.open && now == l.accepted {
 		return
 	}
-	switch next := l.wanted(now, m.state.Bytes()); {
+	switch next := l.wanted(now, int64(m.state.Bytes())); {
 	case next == now:
 		l.open, l.accepted = false, now
 	case next.Voter != 0 && next.Bytes > now.Bytes && !l.defaults.All: // an absent voter may have less memory
@@ -67,18 +84,18 @@ func (l *limiting) propose(m *Machine, fx *Effects) {
 }
 
 // wanted returns the limit that this daemon wants for data of a size.
-func (l *limiting) wanted(now data.Limit, bytes int) data.Limit {
-	own, isDefault := l.defaults.Limit, now.Voter != 0
+func (l *limiting) wanted(now data.Limit, bytes int64) data.Limit {
+	own, isDefault := l.own(now, bytes), now.Voter != 0
 	switch {
 	case l.setting != 0 && (l.open || isDefault):
 		return data.Setting(l.setting)
 	case own.Bytes == 0:
 	case own.Bytes < now.Bytes:
-		// Data that was full under an equal default can exceed this one by the reserve.
-		if isDefault && bytes <= own.Bytes+data.ReserveBytes {
+		if isDefault && now != data.FirstLimit && holds(own.Bytes, bytes) {
 			return own
 		}
-		if l.open && now.Bytes == data.DefaultBytes && bytes <= own.Bytes {
+		mayBeFirst := now == data.FirstLimit || (!l.raises && now.Bytes == data.DefaultBytes)
+		if l.open && mayBeFirst && bytes <= own.Bytes {
 			return own
 		}
 	case own.Bytes > now.Bytes:
@@ -87,6 +104,29 @@ func (l *limiting) wanted(now data.Limit, bytes int) data.Limit {
 		}
 	}
 	return now
+}
+
+// holds reports whether a default has room for the data. Data that was full under an equal default can exceed it by
+// the reserve.
+func holds(limit, bytes int64) bool { return bytes <= limit+data.ReserveBytes }
+
+// own returns the default of this voter. With rules 4, a voter that holds DefaultBytes takes the least capacity of all
+// daemons instead. If the data has outgrown that, the next larger daemon still bounds the limit.
+func (l *limiting) own(now data.Limit, bytes int64) data.Limit {
+	own, capacities := l.defaults.Limit, l.defaults.Capacities
+	if !l.raises || own.Bytes != data.DefaultBytes {
+		return own
+	}
+	own.Bytes = max(now.Bytes, data.DefaultBytes)
+	if l.defaults.MayRaise && capacities[0] > own.Bytes {
+		own.Bytes = capacities[0]
+		return own
+	}
+	i := slices.IndexFunc(capacities, func(capacity int64) bool { return holds(capacity, bytes) })
+	if i >= 0 {
+		own.Bytes = min(own.Bytes, capacities[i])
+	}
+	return own
 }
 
 // observe notes after each update whether it was the proposal.

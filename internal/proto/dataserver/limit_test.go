@@ -57,3 +57,19 @@ func TestLimit(t *testing.T) {
 		}
 	}
 }
+
+// A small daemon that joins later lowers a raised default, unless the data has outgrown it.
+func TestLimitBesideSmallDaemon(t *testing.T) {
+	const mib = 1 << 20
+	l := limiting{raises: true, open: true, defaults: DefaultLimit{
+		Limit: data.Default(3, 4096*mib), Capacities: []int64{512 * mib, 896 * mib, 2048 * mib}, MayRaise: true,
+	}}
+	for _, r := range []struct{ now, data, want int64 }{
+		{2048, 100, 512}, {2048, 515, 512}, {2048, 600, 896}, {2048, 1000, 2048}, {700, 600, 700}, {256, 256, 512},
+	} {
+		got := l.wanted(data.Limit{Bytes: r.now * mib, Voter: 3}, r.data*mib).Bytes
+		if got != r.want*mib {
+			t.Errorf("LIMIT: %d MiB with %d MiB of data become %d MiB, want %d", r.now, r.data, got/mib, r.want)
+		}
+	}
+}

@@ -20,7 +20,7 @@ type PortStatus struct {
 	Leader      string      // the first connected daemon with a port, a voter if possible; empty: updates wait
 	Learners    []string    // the daemons in Ports without a vote; none if no voter has a port
 	Bytes       int         // of the keys and their history
-	Limit       int         // Bytes and the room for further keys. It follows the history, which takes none of that room
+	Limit       int64       // Bytes and the room for further keys. It follows the history, which takes none of that room
 	Untrimmed   int64       // see data.Store.Untrimmed
 	Index       data.Position
 	KnowsRights bool     // see Input.RightsKnown
@@ -82,7 +82,8 @@ func (m *Machine) answerStatus(c *Call, fx *Effects) {
 		s.Full = m.whyFull(c.DisksFull)
 		s.Pending = m.gateway.waiting.len() + m.gateway.open.len() - m.gateway.abandoned
 		s.Bytes = max(m.state.Size(data.StoreSpace)+st.HistoryBytes(), 1) // etcdctl divides by it
-		s.Limit = max(s.Bytes+m.state.Limit()-m.state.Bytes(), 1)         // for clients, zero means the default
+		room := m.state.LimitInForce().Bytes - int64(m.state.Bytes())
+		s.Limit = max(int64(s.Bytes)+room, 1) // for clients, zero means the default
 		s.Untrimmed = st.Untrimmed()
 		s.Index = m.state.Index()
 		s.Rules = m.state.Rules()

@@ -93,8 +93,9 @@ type dataFeed struct {
 	searching time.Duration // when the daemon began to look for other daemons
 	seen      bool          // a daemon with data was connected: see DataUnready
 
-	memory memoryState
-	shrink shrinking
-	timer  commitTimer
-	lag    lag
+	memory   memoryState
+	defaults limitState
+	shrink   shrinking
+	timer    commitTimer
+	lag      lag
 }

@@ -4,6 +4,7 @@ package node
 
 import (
 	"cmp"
+	"math"
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
@@ -26,7 +27,7 @@ func (m *Machine) backlogLimit(snapshot int) int {
 		besideState := shares.Loading.Of(memory) - 2*int64(snapshot)
 		limit = min(limit, shares.Backlog.Of(memory), max(besideState/2, 0))
 	}
-	return int(min(limit, 1<<31-1))
+	return int(min(limit, math.MaxInt))
 }
 
 // boundQueued drops the updates that wait for the end of this daemon's copy, if they are too many.

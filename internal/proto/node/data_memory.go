@@ -4,6 +4,7 @@ package node
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -16,14 +17,22 @@ import (
 )
 
 // The replicated data must fit into the memory of the daemon, or the system would kill the daemon, and end its groups.
-// The default limit ensures that for voters. A daemon that meets larger data all the same continues without them. Its
-// files stay as they are, and its replica neither votes nor lets new data begin.
+// The default limit ensures that (data_limit.go). A daemon that meets larger data all the same continues without them.
+// Its files stay as they are, and its replica neither votes nor lets new data begin.
+
+// mostCounted keeps the sizes of the data within an int on a 32-bit system, with room for the updates under way.
+const mostCounted = math.MaxInt / 8 * 7
 
 // CanLoad reports whether a daemon with some memory can load a log. For a moment, it has the log and the state that
 // the log makes.
 func CanLoad(memory int64, s replica.Size) bool {
 	snapshot, entries := int64(s.Snapshot), int64(s.Entries)
 	return !shares.IsKnown(memory) || snapshot+entries+max(snapshot, entries) <= shares.Loading.Of(memory)
+}
+
+// canCopy is CanLoad for a copy. On a 32-bit system, the replica cannot tell the size of a very large snapshot.
+func canCopy(memory int64, s replica.Size) bool {
+	return s.Snapshot < replica.MaxSnapshotBytes && CanLoad(memory, s)
 }
 
 // MemoryFor returns the memory with which a daemon loads a log, and can work with the data.
@@ -34,11 +43,6 @@ type memoryState struct {
 	needs  int64 // for the data that the daemon does not hold; zero: it holds them
 	told   bool  // the daemon has logged that it lacks this memory
 	reform bool  // the other replicas count on this one until the configuration ends
-
-	// The default limit that was handed over last, and what it depends on.
-	handed *dataserver.DefaultLimit
-	bytes  int64
-	since  data.Position
 }
 
 // checkMemory gives up data that do not fit.
@@ -80,14 +84,17 @@ func (m *Machine) memoryDeadline() time.Duration {
 // lacksMemory returns the memory that the data need if the daemon cannot hold them; else zero.
 func (m *Machine) lacksMemory() int64 {
 	memory := m.cfg.Memory
+	bytes := int64(m.data.usage.Size())
+	if bytes > mostCounted {
+		return shares.Data.Needs(bytes)
+	}
 	if !shares.IsKnown(memory) {
 		return 0
 	}
 	copying := m.replica.State() == replica.StateCopying && !m.replica.Restarts()
-	if copying && !CanLoad(memory, m.replica.Downloaded()) {
+	if copying && !canCopy(memory, m.replica.Downloaded()) {
 		return MemoryFor(m.replica.Downloaded())
 	}
-	bytes := int64(m.data.usage.Size())
 	if bytes <= shares.Data.Of(memory)+data.ReserveBytes {
 		return 0
 	}
@@ -132,26 +139,4 @@ func (m *Machine) faultText() string {
 	return fmt.Sprintf("the replicated data needs %d MiB of memory, and this daemon has %d MiB. "+
 		"It serves groups, and leaves its files as they are. Restart it with more memory",
 		(m.data.memory.needs+1<<20-1)>>20, m.cfg.Memory>>20)
-}
-
-// defaultLimit returns the default limit of this daemon; nil: it has none. changed says that the last call has returned
-// another one. newRing says that the configuration has changed since then.
-func (m *Machine) defaultLimit(newRing bool) (_ *dataserver.DefaultLimit, changed bool) {
-	s := &m.data.memory
-	if m.cfg.Memory == 0 || m.replica.Epoch() == 0 {
-		return nil, false
-	}
-	list := m.replica.VoterList()
-	if !newRing && list.Since == s.since && m.cfg.Memory == s.bytes {
-		return s.handed, false
-	}
-	s.handed, s.bytes, s.since = nil, m.cfg.Memory, list.Since
-	if m.isVoter() {
-		share := int(min(shares.Data.Of(m.cfg.Memory), data.DefaultBytes))
-		s.handed = &dataserver.DefaultLimit{Limit: data.Default(data.MarkOf(m.cfg.Me.Name), share), All: len(m.replica.Absent()) == 0}
-		for _, v := range list.Voters {
-			s.handed.Voters = append(s.handed.Voters, data.MarkOf(v.Name))
-		}
-	}
-	return s.handed, true
 }

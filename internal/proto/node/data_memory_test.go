@@ -68,12 +68,12 @@ func (c *cluster) writer() func(from, end int, put bool) {
 }
 
 // wantLimit also checks that the daemons have come to rest.
-func (c *cluster) wantLimit(when string, mebibytes int) {
+func (c *cluster) wantLimit(when string, mebibytes int64) {
 	c.t.Helper()
 	m := c.nodes[0].m
 	length := m.replica.Len()
 	c.Pass(time.Second)
-	if got := m.DataUsage().Limit; got != mebibytes<<20 || m.replica.Len() != length {
+	if got := c.nodes[0].serve.State().LimitInForce().Bytes; got != mebibytes<<20 || m.replica.Len() != length {
 		c.t.Errorf("LIMIT: %s: %d bytes, want %d MiB; %d more updates", when, got, mebibytes, m.replica.Len()-length)
 	}
 }
@@ -104,7 +104,7 @@ func TestDefaultLimit(t *testing.T) {
 
 // The setting of any daemon replaces the default, also if it equals the greatest default.
 func TestSettingReplacesDefault(t *testing.T) {
-	for _, setting := range []int{100, 512} {
+	for _, setting := range []int64{100, 512} {
 		c := memoryCluster(t, 2, 4096, 256)
 		c.reconfigure(0, func(next *Config) { next.DataLimit = uint64(setting) << 20 })
 		c.Pass(time.Second)

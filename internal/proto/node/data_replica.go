@@ -67,6 +67,7 @@ func (m *Machine) configureReplica(now time.Duration, conf *evs.Configuration) {
 		return
 	}
 	m.replica.SetRetransmit(m.order.Retransmit())
+	m.replica.SetCapacity(m.capacity())
 	m.replica.HandleConfiguration(now, conf, m.wallClock(now), &m.rfx)
 	if m.data.logDropped { // the others wait for its state, which says that it has no data
 		m.ignoreConfiguration()

@@ -310,7 +310,7 @@ func TestLargeMessages(t *testing.T) {
 			t.Fatalf("%d bytes: the client of the Spread protocol got %d messages", n, len(ms))
 		}
 	}
-	if n := c.nodes[0].m.unfinished; n != 0 {
+	if n := c.nodes[0].m.unfinished.bytes; n != 0 {
 		t.Errorf("%d bytes are unfinished", n)
 	}
 }

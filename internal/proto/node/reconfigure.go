@@ -60,6 +60,7 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	m.replica.SetVoters(next.DataVoters, &m.rfx)
 	m.sendReplica()
 	m.data.changed = true
+	m.data.defaults.isNew = true
 	m.setSessions(m.sessionConfig())
 	m.pressureChanged(now, blocked)
 	m.endRemovedUsers(now, fx)

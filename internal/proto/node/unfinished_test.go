@@ -106,7 +106,8 @@ func TestIdleSendersEnd(t *testing.T) {
 
 // A finisher that sends single bytes, or only other messages, loses its session. The senders behind it keep theirs.
 func TestFinisherMakesProgress(t *testing.T) {
-	oneByte := append(frame.NativeHeader{Type: frame.NativePiece, Stream: nativeStream, Length: 1, More: true}.Append(nil), 0)
+	header := frame.NativeHeader{Type: frame.NativePiece, Stream: nativeStream, Length: 1, More: true}
+	oneByte := append(header.Append(nil), 0)
 	other := slices.Clone(castNative(0, evs.Agreed, make([]byte, 150_000), "g"))
 	other[6]++ // the stream of its two pieces
 	other[piece+6]++

@@ -164,7 +164,7 @@ func (c *content) isBlank() bool {
 	return c.hasOnly(func(e []byte) bool {
 		update := updateOf(e)
 		locksWait = locksWait || data.SetsLockWait(update)
-		return isFirstUpdate(e) || (locksWait && data.ConcernsLockWait(update))
+		return isFirstUpdate(e) || data.SetsCapacity(update) || (locksWait && data.ConcernsLockWait(update))
 	})
 }
 

@@ -129,7 +129,7 @@ func (m *Machine) noteProgress(name string) *transfer {
 func (m *Machine) watchPart(p *message) {
 	t := m.noteProgress(p.to)
 	if p.kind == kindSnapshot {
-		t.Size = int(min(p.size, maxSnapshotBytes))
+		t.Size = int(min(p.size, MaxSnapshotBytes))
 		t.Entries = 0
 	}
 }
@@ -142,7 +142,7 @@ func (m *Machine) watchRequest(from string, p *message) {
 		t.Entries = uint64(max(p.until, p.from) - p.from)
 		return
 	}
-	bytes := int(min(p.offset, maxSnapshotBytes))
+	bytes := int(min(p.offset, MaxSnapshotBytes))
 	if t.snapshot != 0 && (t.snapshot != p.snapshot || bytes < t.Bytes) {
 		t.Restarts++
 	}

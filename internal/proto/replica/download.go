@@ -159,7 +159,7 @@ func (m *Machine) takeSnapshot(p *message, fx *Effects) {
 	if s == nil || s.At != p.from || p.offset != uint64(s.Length) {
 		return
 	}
-	d.size = int(min(p.size, maxSnapshotBytes)) // the snapshot of another donor may end differently
+	d.size = int(min(p.size, MaxSnapshotBytes)) // the snapshot of another donor may end differently
 	s.State = append(s.State, slices.Clone(p.entries))
 	s.Length += len(p.entries)
 	d.checksum = crc32.Update(d.checksum, castagnoli, p.entries)

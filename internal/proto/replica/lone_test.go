@@ -288,3 +288,17 @@ func TestModelGrows(t *testing.T) {
 		t.Error("no lone voter has offered seats")
 	}
 }
+
+// The voters raise the limit of new data by themselves, so that data can still begin again.
+func TestRaisedLimitIsBlank(t *testing.T) {
+	raised := data.Limit{Bytes: data.MaxDefaultBytes, Voter: 5}
+	for limit, want := range map[data.Limit]bool{raised: true, data.Setting(1 << 30): false} {
+		var c content
+		c.append(appendBegin(nil, 1000, List{Voters: []Voter{{Name: "a"}, {Name: "b"}}}))
+		c.append(firstUpdate(4))
+		c.append(limit.Append([]byte{byte(kindUpdate)}))
+		if c.isBlank() != want {
+			t.Errorf("with the limit %+v, blank is %t", limit, !want)
+		}
+	}
+}

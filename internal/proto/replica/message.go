@@ -30,7 +30,8 @@ const Op = 65
 //	checked state      as state, then health 1 · blank 1 · committed 8 · Lineage · previous: since 8 · voters
 //	                                                     with FeatureDataChecks
 //	full state         as checked state, then used through 8 · stray 1 · bound to 8 · base 8; with FeatureDataRecovery
-//	dated state        as full state, then used at 8 · resisted 8 · new cluster 1; with FeatureRules4
+//	dated state        as full state, then used at 8 · resisted 8 · new cluster 1 · capacity 8;
+//	                                                     with FeatureRules4
 //	hold    ring · disk error 1 · through 8   with a DiskError, it says only that the sender cannot write to disk
 //	want    ring · from 8 · donor · snapshot 8 · offset 8      at which position, and how much of it is here
 //	fetch   as want, then until 8 · parts 1 · verify 1 · checksum 4     with FeatureDataRecovery; no parts: the end
@@ -122,7 +123,8 @@ type logSummary struct {
 
 	// Only a dated state has these fields.
 	Protection
-	newCluster bool // see Config
+	newCluster bool  // see Config
+	capacity   int64 // see SetCapacity
 }
 
 // family is the first epoch of the data. The replicas begin another epoch after a conflict.
@@ -215,7 +217,8 @@ func appendFullState(b []byte, k kind, ring evs.RingID, e *logSummary) []byte {
 	}
 	b = binary.BigEndian.AppendUint64(b, e.UsedAt)
 	b = binary.BigEndian.AppendUint64(b, uint64(e.Resisted))
-	return append(b, flag(e.newCluster))
+	b = append(b, flag(e.newCluster))
+	return binary.BigEndian.AppendUint64(b, uint64(e.capacity))
 }
 
 // appendFetch appends a want or a fetch.
@@ -312,6 +315,7 @@ func parse(b []byte) (m message, err error) {
 			m.UsedAt = r.Uint64()
 			m.Resisted = data.Epoch(r.Uint64())
 			m.newCluster = r.Byte() == 1
+			m.capacity = int64(min(r.Uint64(), uint64(data.MaxDefaultBytes)))
 		}
 	case kindTick:
 		m.at = time.Duration(r.Uint64())

@@ -86,6 +86,7 @@ type Machine struct {
 	committed  data.Position // entries before this position are committed
 	now        time.Duration // time of the last input that has one
 	retransmit time.Duration // see SetRetransmit
+	capacity   int64         // see SetCapacity
 	diskError  DiskError     // the present error of this daemon's disk
 	lowSpace   bool          // the disk is low on space
 	notice     bool          // the owner has a notice of lost data that no operator has acknowledged
@@ -194,6 +195,7 @@ func (m *Machine) HandleConfiguration(now time.Duration, conf *evs.Configuration
 		e.base = m.base()
 		e.Protection = m.protection()
 		e.newCluster = m.cfg.NewCluster
+		e.capacity = m.capacity
 		fx.send(evs.Agreed, appendFullState(nil, m.fullStateKind(), m.ring, e))
 	case m.checks:
 		fx.send(evs.Agreed, appendCheckedState(nil, kindCheckedState, m.ring, e))

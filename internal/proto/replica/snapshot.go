@@ -13,8 +13,8 @@ import (
 // Each replica does so at a time of its own. If a donor has dropped entries that another replica lacks, it sends its
 // snapshot first.
 
-// maxSnapshotBytes bounds the sizes that other replicas report, so that sums of them do not overflow.
-const maxSnapshotBytes = math.MaxInt / 2
+// MaxSnapshotBytes bounds the sizes that other replicas report, so that sums of them do not overflow.
+const MaxSnapshotBytes = math.MaxInt / 2
 
 // Snapshot takes the place of the entries before a position.
 type Snapshot struct {

@@ -189,7 +189,7 @@ var settings = []Setting{
 	{"Replicated data", "DataDurability", "data-durability", "WORD", "disk with --state-dir, else memory", OnRestart,
 		"Where voters store updates: disk or memory. With disk, completed updates survive a power failure. memory is faster. Must be the same on all daemons.",
 		func(c *Config) field { return word(&c.Data.Durability, DataDisk, DataMemory) }},
-	{"Replicated data", "DataLimit", "data-limit", "BYTES", "the value of another daemon, or 1/4 of the smallest voter's memory, at most 512MiB", OnReload,
+	{"Replicated data", "DataLimit", "data-limit", "BYTES", "the value of another daemon, or up to 1/4 of the smallest memory, at most 2GiB", OnReload,
 		"Maximum size of all replicated data, 1MiB to 64GiB. Every daemon needs up to four times as much memory. The value that any daemon read last applies to all, so use the same everywhere.",
 		func(c *Config) field { return size(&c.Data.Limit, "1MiB", "64GiB") }},
 	{"Replicated data", "EtcdListen", "etcd-listen", "HOST:PORT", "none", OnRestart,

@@ -3,6 +3,7 @@
 package disk
 
 import (
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,28 +18,28 @@ import (
 
 // FilesNeed returns the memory that the data in a state directory need, if the daemon must not read them; else zero.
 func FilesNeed(state string, memory int64) int64 {
-	var all replica.Size
-	first := 0                                            // the oldest segment can have entries that the snapshot replaces
+	var snapshot, entries int64
+	first := int64(0)                                     // the oldest segment can have entries that the snapshot replaces
 	files, _ := os.ReadDir(filepath.Join(state, DataDir)) // sorted; the next reader reports errors
 	for _, f := range files {
 		info, err := f.Info()
 		switch {
 		case err != nil:
 		case strings.HasPrefix(f.Name(), "log-"):
-			if all.Entries == 0 {
-				first = int(info.Size())
+			if entries == 0 {
+				first = info.Size()
 			}
-			all.Entries += int(info.Size())
-		case strings.HasPrefix(f.Name(), "snapshot-") && filepath.Ext(f.Name()) == "" && all.Snapshot == 0:
-			all.Snapshot = int(info.Size()) // the oldest one stays until the log begins with the next
+			entries += info.Size()
+		case strings.HasPrefix(f.Name(), "snapshot-") && filepath.Ext(f.Name()) == "" && snapshot == 0:
+			snapshot = info.Size() // the oldest one stays until the log begins with the next
 		}
 	}
-	least := replica.Size{Snapshot: all.Snapshot, Entries: all.Entries - first}
-	canRead := !shares.IsKnown(memory) || int64(all.Snapshot)+int64(all.Entries) <= shares.Loading.Of(memory)
-	if canRead && node.CanLoad(memory, least) {
+	all := snapshot + entries
+	canRead := all <= math.MaxInt && (!shares.IsKnown(memory) || all <= shares.Loading.Of(memory))
+	if canRead && node.CanLoad(memory, replica.Size{Snapshot: int(snapshot), Entries: int(entries - first)}) {
 		return 0
 	}
-	return node.MemoryFor(all)
+	return shares.Data.Needs(all)
 }
 
 // Bytes returns the size of the replicated data in a state directory.

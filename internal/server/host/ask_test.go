@@ -16,7 +16,7 @@ import (
 
 // TestDataByHTTP: the admin API and messages read and change the same data of a real daemon.
 func TestDataByHTTP(t *testing.T) {
-	tcp, unix, _, stop := serve(t, "")
+	tcp, unix, _, stop := serve(t, "DataLimit = 64MiB") // a default takes a version only on some machines
 	defer stop()
 	socket := strings.TrimPrefix(unix, "unix:") + ".admin"
 	h := http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -39,9 +39,9 @@ func TestDataByHTTP(t *testing.T) {
 			t.Errorf("%s %s: %s %v, want %s", method, path, got, err, want)
 		}
 	}
-	do("PUT", "/limits/eu", `{"PerSecond":100}`, `200 {"outcome":"done","version":5}`)
-	do("PUT", "/limits/us", "a <text>", `200 {"outcome":"done","version":6}`)
-	do("PUT", "/limits/us?version=2", "other", `409 {"code":"conflict","error":"limits/us has version 6"}`)
+	do("PUT", "/limits/eu", `{"PerSecond":100}`, `200 {"outcome":"done","version":6}`)
+	do("PUT", "/limits/us", "a <text>", `200 {"outcome":"done","version":7}`)
+	do("PUT", "/limits/us?version=2", "other", `409 {"code":"conflict","error":"limits/us has version 7"}`)
 
 	c, err := client.Dial(t.Context(), tcp, client.WithName("alice"))
 	if err != nil {
@@ -58,11 +58,11 @@ func TestDataByHTTP(t *testing.T) {
 		t.Errorf("%v %v", ev, err)
 	}
 	do("GET", "/limits/eu", "", `404 {"code":"not-found","error":"limits/eu does not exist"}`)
-	do("GET", "/limits", "", `200 {"outcome":"done","entries":[{"key":"us","version":6,"value":"a <text>"}]}`)
+	do("GET", "/limits", "", `200 {"outcome":"done","entries":[{"key":"us","version":7,"value":"a <text>"}]}`)
 
-	do("POST", "", `{"if":[{"map":"limits","key":"us","version":6}],"then":[{"do":"delete","map":"limits","key":"us"},{"do":"add","counter":"n"}]}`,
-		`200 {"outcome":"done","version":9}`)
-	do("POST", "", `{"if":[{"map":"limits","key":"us","version":6}],"then":[{"do":"add","counter":"n"}]}`,
+	do("POST", "", `{"if":[{"map":"limits","key":"us","version":7}],"then":[{"do":"delete","map":"limits","key":"us"},{"do":"add","counter":"n"}]}`,
+		`200 {"outcome":"done","version":10}`)
+	do("POST", "", `{"if":[{"map":"limits","key":"us","version":7}],"then":[{"do":"add","counter":"n"}]}`,
 		`409 {"code":"conflict","error":"limits/us does not exist"}`)
 	do("POST", "", `{"space":"other","then":[{"do":"add","counter":"n"}]}`,
 		`400 {"code":"invalid","error":"omit \"do\" and \"space\" here: this is a transaction in the space \"main\""}`)

@@ -19,6 +19,9 @@ import (
 // container, too.
 const softShare = 0.8
 
+// addressSpace is the memory that Linux usually gives a 32-bit process.
+const addressSpace = 3 << 30
+
 // Memory is the memory that a process may use.
 type Memory struct {
 	Bytes int64  // no limit: math.MaxInt64; zero: unknown
@@ -32,6 +35,9 @@ var softLimit atomic.Int64
 func FindMemory() Memory {
 	m := Memory{math.MaxInt64, ""}
 	m.lower(machineMemory(), "this machine's memory")
+	if math.MaxInt == math.MaxInt32 && m.By != "" {
+		m.lower(addressSpace, "the address space of a 32-bit program")
+	}
 	if root := cgroupRoot(); root != nil {
 		m.lower(cgroupLimit(root), "the container's memory limit")
 	}

@@ -149,7 +149,7 @@ func beyondMemory(t *testing.T, durability string) {
 	if out := v.output(setup.binary, "kv", "add", "n"); strings.TrimSpace(out) != "1" {
 		t.Errorf("data above the default limit: %s", out)
 	}
-	warning := regexp.MustCompile(`may need more memory.*"limit":536870912`)
+	warning := regexp.MustCompile(`may need more memory.*"limit":939524096`) // 896 MiB, the default for 4 GiB
 	testwait.Until(t, func() bool { return warning.MatchString(v.logged()) }, "a warning")
 
 	v.stop()

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"math"
+	"slices"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/evs"
+)
+
+// listedCluster starts the voters a and b, and c and d without a vote, from one file. Each has 16 GiB.
+func listedCluster(t *testing.T, tune func(*Config)) *cluster {
+	names := []string{"a", "b", "c", "d"}
+	return newTunedCluster(t, func(cfg *Config) {
+		cfg.Listed = names
+		cfg.DataVoters = names[:2]
+		cfg.Membership.Features = evs.AllFeatures
+		cfg.Memory = 16 << 30
+		tune(cfg)
+	}, names...)
+}
+
+func (c *cluster) restartWithMemory(i int, mebibytes int64) {
+	c.restartWith(i, func(cfg *Config) { cfg.Memory = mebibytes << 20 })
+}
+
+// With rules 4, the default follows the smallest daemon. A daemon without a vote does not lower it below the first one.
+func TestRaisedLimit(t *testing.T) {
+	c := listedCluster(t, func(*Config) {})
+	c.wantLimit("at the start", 2048)
+	for _, step := range []struct{ memory, limit int64 }{{4096, 896}, {256, 512}, {8192, 1920}, {math.MaxInt64 >> 20, 2048}} {
+		c.restartWithMemory(3, step.memory)
+		c.wantLimit("a daemon without a vote has other memory", step.limit)
+	}
+	c.restartWith(3, func(cfg *Config) { cfg.Memory = math.MaxInt64 })
+	c.wantLimit("its memory is unknown", 512)
+	c.partition(map[string]int{"d": 1}, time.Minute)
+	c.Pass(5 * time.Second)
+	c.wantLimit("it is absent", 512)
+	for i := range 3 {
+		c.reconfigure(i, func(next *Config) { next.Listed = slices.Clone(next.Listed[:3]) })
+	}
+	c.Pass(time.Second)
+	c.wantLimit("it has left the file", 2048)
+}
+
+// Beside 0.3.0 the limit stays. The upgrade of the data raises it, but not if a daemon has a setting of the same size.
+func TestLimitAtUpgrade(t *testing.T) {
+	for setting, want := range map[uint64]int64{0: 2048, data.DefaultBytes: 512} {
+		c := listedCluster(t, func(cfg *Config) {
+			if cfg.Me.Name == "d" {
+				cfg.Membership.Features &^= evs.FeatureRules4
+				cfg.DataLimit = setting
+			}
+		})
+		c.writer()(0, 1, true)
+		c.wantLimit("beside 0.3.0", 512)
+		c.restartWith(3, func(cfg *Config) { cfg.Membership.Features = evs.AllFeatures })
+		c.wantLimit("before the upgrade", 512)
+		length := c.nodes[0].m.replica.Len()
+		c.update(data.AppendRules(nil, 4))
+		c.wantLimit("after the upgrade", want)
+		updates := c.nodes[0].m.replica.Len() - length
+		if setting != 0 && updates != 2 {
+			t.Errorf("LIMIT: %d updates, want only the rules and the setting", updates)
+		}
+		c.restartWith(3, func(cfg *Config) { cfg.DataLimit = 0 })
+		c.resize(1, 1024)
+		c.wantLimit("no daemon has the setting, and a voter is small", max(int64(setting>>20), 256))
+	}
+}
