@@ -138,20 +138,27 @@ var manyComparisons = sync.OnceValue(func() []byte {
 func (m *mix) abuse(ctx context.Context, r *rand.Rand) {
 	for ctx.Err() == nil {
 		a := abuses[r.IntN(len(abuses))]
-		limited, cancel := context.WithTimeout(ctx, time.Duration(2+r.IntN(18))*time.Second)
-		err := a.do(limited, m, rand.New(rand.NewPCG(r.Uint64(), 0)))
-		outcome := "done"
-		if limited.Err() != nil {
-			outcome = "went on until the end"
-		} else if err != nil {
-			outcome = fmt.Sprintf("%.24s", err)
-		}
-		cancel()
-		m.mu.Lock()
-		m.outcomes[a.name+": "+outcome]++
-		m.mu.Unlock()
-		time.Sleep(time.Duration(r.IntN(1000)) * time.Millisecond)
+		m.count(ctx, r, a.name, func(ctx context.Context) error {
+			return a.do(ctx, m, rand.New(rand.NewPCG(r.Uint64(), 0)))
+		})
 	}
+}
+
+// count runs a client for a random time, counts its outcome, and pauses.
+func (m *mix) count(ctx context.Context, r *rand.Rand, name string, do func(context.Context) error) {
+	limited, cancel := context.WithTimeout(ctx, time.Duration(2+r.IntN(18))*time.Second)
+	err := do(limited)
+	outcome := "done"
+	if limited.Err() != nil {
+		outcome = "went on until the end"
+	} else if err != nil {
+		outcome = fmt.Sprintf("%.24s", err)
+	}
+	cancel()
+	m.mu.Lock()
+	m.outcomes[name+": "+outcome]++
+	m.mu.Unlock()
+	time.Sleep(time.Duration(r.IntN(1000)) * time.Millisecond)
 }
 
 func somePrefix(r *rand.Rand) string {

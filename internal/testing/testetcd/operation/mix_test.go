@@ -30,12 +30,23 @@ import (
 // machine. EVENSONG_MIX_TIME sets its time for each size of memory, and EVENSONG_MIX_SEED its seed.
 func TestMix(t *testing.T) {
 	outside.Long(t)
+	runMixes(t, false, 256, 512, 2048)
+}
+
+// TestMixBesideNativeClients adds programs that copy the store, and senders of long messages. They keep the ring and
+// the processors busy, so the test reports the times of the healthy client without a bound.
+func TestMixBesideNativeClients(t *testing.T) {
+	outside.Long(t)
+	runMixes(t, true, 256, 512)
+}
+
+func runMixes(t *testing.T, hasNative bool, mebibytes ...int) {
 	length, err := time.ParseDuration(cmp.Or(os.Getenv("EVENSONG_MIX_TIME"), "1m"))
 	outside.Check(t, err)
 	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("EVENSONG_MIX_SEED"), "1"), 10, 64)
 	outside.Check(t, err)
-	for _, mib := range []int{256, 512, 2048} {
-		t.Run(fmt.Sprint(mib, "MiB"), func(t *testing.T) { runMix(t, mib, length, seed) })
+	for _, mib := range mebibytes {
+		t.Run(fmt.Sprint(mib, "MiB"), func(t *testing.T) { runMix(t, mib, hasNative, length, seed) })
 	}
 }
 
@@ -64,7 +75,7 @@ const (
 
 func mixKey(size, i int) string { return fmt.Sprintf("/k/%d/%08d", size, i) }
 
-func runMix(t *testing.T, mib int, length time.Duration, seed uint64) {
+func runMix(t *testing.T, mib int, hasNative bool, length time.Duration, seed uint64) {
 	c := cluster.Start(t, cluster.Options{MiB: mib})
 	m := &mix{t: t, c: c, d: c.Daemons[0], mib: mib, outcomes: map[string]int{}}
 	m.etcd = outside.Client(t, m.d.URL)
@@ -78,6 +89,9 @@ func runMix(t *testing.T, mib int, length time.Duration, seed uint64) {
 	for i := range uint64(abusers) {
 		running.Go(func() { m.abuse(ctx, rand.New(rand.NewPCG(seed, i))) })
 	}
+	if hasNative {
+		running.Go(func() { m.runNative(ctx, seed) })
+	}
 	reads, events := m.probe(ctx)
 	running.Wait()
 
@@ -85,8 +99,10 @@ func runMix(t *testing.T, mib int, length time.Duration, seed uint64) {
 		t.Logf("%6d %s", m.outcomes[outcome], outcome)
 	}
 	t.Logf("%d clients were closed as slow", m.logged("closes its connection"))
-	m.judge("reads", reads)
-	m.judge("events", events)
+	p99 := max(m.report("reads", reads), m.report("events", events))
+	if p99 >= time.Second && !hasNative {
+		t.Error("the reads or events of the healthy client take a second or more at p99")
+	}
 	n := m.logged("membership changed") - changes
 	if n > 0 {
 		t.Errorf("the daemons have logged %d changes of the membership", n)
@@ -107,16 +123,15 @@ func (m *mix) logged(text string) (n int) {
 	return n
 }
 
-func (m *mix) judge(what string, times []time.Duration) {
+// report logs the times of the healthy client, and returns their 99th percentile.
+func (m *mix) report(what string, times []time.Duration) time.Duration {
 	if len(times) == 0 {
 		m.t.Fatalf("the healthy client has had no %s", what)
 	}
 	slices.Sort(times)
 	p99 := times[len(times)*99/100]
 	m.t.Logf("%d %s: median %v, p99 %v, longest %v", len(times), what, times[len(times)/2], p99, times[len(times)-1])
-	if p99 >= time.Second {
-		m.t.Errorf("the %s of the healthy client take a second or more at p99", what)
-	}
+	return p99
 }
 
 // fill fills the store, but for the keys of churn.
