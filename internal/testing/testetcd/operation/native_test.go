@@ -83,7 +83,7 @@ func (m *mix) receive(ctx context.Context) error {
 	defer c.Abort()
 	err = c.Join(ctx, senderGroup)
 	for err == nil {
-		_, err = c.Receive(ctx)
+		_, err = c.Next(ctx)
 	}
 	return err
 }
