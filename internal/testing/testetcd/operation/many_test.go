@@ -17,7 +17,7 @@ import (
 )
 
 // parallel calls f with each number below n. An error ends the test.
-func parallel(t *testing.T, n, callers int, f func(i int) error) {
+func parallel(t testing.TB, n, callers int, f func(i int) error) {
 	t.Helper()
 	var running sync.WaitGroup
 	var next atomic.Int64

@@ -49,8 +49,10 @@ func putSaved(i int) clientv3.Op {
 	return clientv3.OpPut(fmt.Sprintf("%08d", i), string(value))
 }
 
-// underLoad overwrites random keys at a daemon while it calls do. It returns the number of puts, and the longest one.
-func underLoad(t testing.TB, d *cluster.Daemon, do func()) (puts int, longest time.Duration) {
+func overwriteSaved() clientv3.Op { return putSaved(mathrand.IntN(savedKeys)) }
+
+// underLoad makes puts at a daemon while it calls do. It returns the number of puts, and the longest one.
+func underLoad(t testing.TB, d *cluster.Daemon, put func() clientv3.Op, do func()) (puts int, longest time.Duration) {
 	etcd := outside.Client(t, d.URL)
 	ctx, stop := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
@@ -61,7 +63,7 @@ func underLoad(t testing.TB, d *cluster.Daemon, do func()) (puts int, longest ti
 		writers.Go(func() {
 			for ctx.Err() == nil {
 				began := time.Now()
-				_, err := etcd.Do(t.Context(), putSaved(mathrand.IntN(savedKeys)))
+				_, err := etcd.Do(t.Context(), put())
 				took := time.Since(began)
 				if err != nil {
 					t.Error(err)
@@ -99,7 +101,7 @@ func save(t testing.TB, d *cluster.Daemon) {
 func TestSavesUnderLoad(t *testing.T) {
 	outside.Long(t)
 	d := startSaving(t).Daemons[0]
-	puts, longest := underLoad(t, d, func() {
+	puts, longest := underLoad(t, d, overwriteSaved, func() {
 		var saves sync.WaitGroup
 		for range 4 {
 			saves.Go(func() { save(t, d) })
@@ -114,14 +116,14 @@ func BenchmarkSave(b *testing.B) {
 	outside.Long(b)
 	d := startSaving(b).Daemons[0]
 	// After the fill, the daemons compact their logs.
-	_, first := underLoad(b, d, func() { time.Sleep(15 * time.Second) })
+	_, first := underLoad(b, d, overwriteSaved, func() { time.Sleep(15 * time.Second) })
 	b.Logf("before the first snapshot: longest put %v", first)
 	var with, without, saving time.Duration
 	for b.Loop() {
 		began := time.Now()
-		puts, longest := underLoad(b, d, func() { save(b, d) })
+		puts, longest := underLoad(b, d, overwriteSaved, func() { save(b, d) })
 		took := time.Since(began)
-		idlePuts, idleLongest := underLoad(b, d, func() { time.Sleep(took) })
+		idlePuts, idleLongest := underLoad(b, d, overwriteSaved, func() { time.Sleep(took) })
 		b.Logf("%v: %d puts, longest %v; without a snapshot %d, longest %v", took, puts, longest, idlePuts, idleLongest)
 		with = max(with, longest)
 		without = max(without, idleLongest)
