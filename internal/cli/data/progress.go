@@ -18,11 +18,11 @@ const (
 // A Progress reports the stages of an import or an export. On a terminal it rewrites one line, and otherwise it writes
 // sparse lines. A nil Progress reports nothing. Methods must not be called concurrently.
 type Progress struct {
-	w           io.Writer
-	isTerminal  bool
-	next        time.Time // of the next report
-	hasReported bool
-	width       int // of the line on the terminal; zero: there is none
+	w          io.Writer
+	isTerminal bool
+	next       time.Time // of the next report
+	isSlow     bool      // Add has reported the present stage
+	width      int       // of the line on the terminal; zero: there is none
 
 	stage       string
 	done, total int64
@@ -43,9 +43,10 @@ func (p *Progress) Begin(stage string, total int64) {
 	p.stage = stage
 	p.done = 0
 	p.total = total
-	if p.hasReported { // the stage may be one long wait
+	if p.isSlow { // the stage after a slow one may be one long wait
 		p.report()
 	}
+	p.isSlow = false
 }
 
 // Add counts finished work.
@@ -56,6 +57,7 @@ func (p *Progress) Add(n int) {
 	p.done += int64(n)
 	if !time.Now().Before(p.next) {
 		p.report()
+		p.isSlow = true
 	}
 }
 
@@ -88,7 +90,6 @@ func (p *Progress) report() {
 	} else {
 		fmt.Fprintln(p.w, text)
 	}
-	p.hasReported = true
 	p.pause()
 }
 

@@ -120,7 +120,7 @@ func (r *restore) keepsNumbers() bool { return r.before.keys == r.before.importe
 
 // hasKeys reports whether the file has etcd's keys for the space, with or without their revision.
 func (s *space) hasKeys() bool {
-	return s.revision != 0 || s.name == store.StoreSpace && s.storeMap == kindMap
+	return s.revision != 0 || (s.name == store.StoreSpace && s.storeMap == kindMap)
 }
 
 // writeStore writes the leases and keys of etcd's clients.

@@ -39,7 +39,7 @@ func newStoreCluster(t *testing.T) *cluster {
 		if err := c.s.CheckInvariants(); err != nil {
 			t.Error(err)
 		}
-		if _, err := store.Restore(c.s.Snapshot()); err != nil {
+		if _, err := store.Restore(c.s.Snapshot(), nil); err != nil {
 			t.Error(err)
 		}
 	})

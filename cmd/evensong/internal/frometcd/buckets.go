@@ -93,7 +93,7 @@ func (d *database) history(ctx context.Context, leases []store.LeaseInfo,
 			kv.Lease = m.numbers[6]
 		}
 		fits := len(kv.Key) > 0 && kv.Mod == revision && kv.Create >= 1 && kv.Create <= kv.Mod && kv.Version >= 1
-		if !isValid || !isDelete && !fits {
+		if !isValid || (!isDelete && !fits) {
 			return damaged("the key of revision %d is invalid", revision)
 		}
 		return visit(&kv, isDelete)
