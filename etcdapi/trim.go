@@ -11,7 +11,7 @@ import (
 	"evensong/internal/proto/dataserver"
 )
 
-// Each update removes a few kilobytes of compacted history. So that an idle store frees its memory too, the port sends
+// Each update removes a little of the compacted history. So that an idle store frees its memory too, the port sends
 // empty updates while compacted history is left.
 
 const (
@@ -28,9 +28,9 @@ func needsTrim(st *dataserver.PortStatus, revision int64) bool {
 
 // maybeTrim takes the answer to a CallStatus, and begins to remove compacted history unless that is under way.
 func (s *server) maybeTrim(c *dataserver.Call) {
-	mustStart := needsTrim(c.Status, c.Revision) && s.isTrimming.CompareAndSwap(false, true)
+	mustStart := needsTrim(c.Status, c.Status.Compacted) && s.isTrimming.CompareAndSwap(false, true)
 	if mustStart {
-		go s.trim(c.Revision)
+		go s.trim(c.Status.Compacted)
 	}
 }
 
@@ -63,7 +63,7 @@ func (s *server) awaitTrim(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for revision := c.Revision; err == nil && needsTrim(c.Status, revision); {
+	for revision := c.Status.Compacted; err == nil && needsTrim(c.Status, revision); {
 		s.maybeTrim(c)
 		sleep(ctx, trimPause)
 		c, err = s.askStatus(ctx)

@@ -252,7 +252,7 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	s.changes, s.unlisted = s.changes[:0], nil
 	s.leasesFrom = 0
 	if s.store != nil {
-		s.trimHistory(len(encoded))
+		s.trimHistory(&u, encoded)
 	}
 	s.apply(&u, &a)
 	if s.store != nil && s.store.changes > 0 {

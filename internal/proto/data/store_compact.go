@@ -5,6 +5,8 @@ package data
 import (
 	"bytes"
 	"math"
+
+	"evensong/internal/proto/binfmt"
 )
 
 // A compaction only moves a number. Each later update removes some of the records before that revision, so none takes
@@ -17,12 +19,13 @@ const (
 	// Each update removes compactedStep bytes of compacted records, and excessStep bytes of too large a history.
 	compactedStep = 4 << 10
 	excessStep    = 4 << 20
-	// With rules 4, the step for too large a history follows the size of the update, and begins at leastExcessStep. A
-	// record counts at most mostRecordCost against it, because a long value is removed as quickly as a short one.
-	leastExcessStep = 64 << 10
-	mostRecordCost  = 256
-	// historyGrowth is how many times its own size an update of many small keys can add to the history.
-	historyGrowth = 16
+	// With rules 4, one step covers both: twice the update's size, and operationStep for each of its operations. That
+	// is more than the update adds, together with the later delete of its keys.
+	operationStep = 512
+	// emptyOperations is the number of operations for an update that only trims.
+	emptyOperations = 32
+	// mostRecordCost bounds what a record counts against that step. A long value goes as quickly as a short one.
+	mostRecordCost = 256
 	// allStripped as the index of Store.requested spares each later update a search.
 	allStripped = math.MaxUint32
 )
@@ -50,35 +53,58 @@ func (s *State) compact(revision int64) error {
 
 // trimHistory removes some compacted records, and compacts a history that is too large. It runs before an update, so
 // the answer to the previous update has already read its records. The newest revision always stays.
-func (s *State) trimHistory(updateBytes int) {
+func (s *State) trimHistory(u *update, encoded []byte) {
 	st := s.store
-	left := compactedStep
-	for left > 0 && st.hasCompactedRecords() {
-		left -= s.removeRecord(st.byTime.first())
+	hasWork := st.hasCompactedRecords() || st.hasRequestedRecords() || s.ExcessHistory() > 0
+	if !hasWork {
+		return
 	}
-	for left > 0 && st.hasRequestedRecords() { // no older record is left
-		left -= s.stripRecord()
+	step := compactedStep
+	mostCost := math.MaxInt
+	if s.rules >= 4 {
+		step = 2*len(encoded) + operationStep*operationsOf(u, encoded)
+		mostCost = mostRecordCost
+	}
+	for step > 0 && st.hasCompactedRecords() {
+		step -= min(s.removeRecord(st.byTime.first()), mostCost)
+	}
+	for step > 0 && st.hasRequestedRecords() { // no older record is left
+		step -= min(s.stripRecord(), mostCost)
 	}
 	excess := s.ExcessHistory()
-	step, due := s.trimSteps(excess, updateBytes)
+	due := s.dueExcess(excess)
 	for excess > 0 && max(step, due) > 0 && st.byTime.count > 0 && st.oldest() < st.revision {
 		st.compacted = max(st.compacted, st.oldest()+1)
 		size := s.removeRecord(st.byTime.first())
 		excess -= size
 		due -= size
-		step -= min(size, mostRecordCost)
+		step -= min(size, mostCost)
 	}
 }
 
-// trimSteps returns the bounded step of an update through too large a history, and the bytes that it removes in any
-// case. A short update can add any number of bytes, and removing half of the excess keeps up with each series of these.
-// With rules 4, the history may first use the room that the data leaves, as the values of a large delete do.
-func (s *State) trimSteps(excess, updateBytes int) (step, due int) {
+// dueExcess returns the bytes of too large a history that an update removes, whatever its step. A short update can add
+// any number of bytes, and removing half of the excess keeps up with each series of these. With rules 4, the history
+// may first use the room that the data leaves, as the values of a large delete do.
+func (s *State) dueExcess(excess int) int {
 	if s.rules < 4 {
-		return 0, max(excessStep, excess/2)
+		return max(excessStep, excess/2)
 	}
-	step = min(leastExcessStep+historyGrowth*updateBytes, excessStep+2*updateBytes)
-	return step, (max(excess, 0) - max(s.Room(), 0)) / 2
+	return (max(excess, 0) - max(s.Room(), 0)) / 2
+}
+
+// operationsOf counts the operations of an update, for its step through the history.
+func operationsOf(u *update, encoded []byte) int {
+	if u.verb != verbStore {
+		return Work(encoded)
+	}
+	r := storeReader{Reader: binfmt.Reader{Rest: u.value}, skims: true}
+	verb := StoreVerb(r.Byte())
+	if verb == StoreTxn {
+		r.txn(&Txn{}, 1)
+	} else if verb == StoreRenew && r.count() == 0 {
+		return emptyOperations
+	}
+	return max(r.items, 1)
 }
 
 func (st *Store) hasCompactedRecords() bool { return st.byTime.count > 0 && st.oldest() < st.compacted }

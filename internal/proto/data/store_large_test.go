@@ -69,15 +69,15 @@ func TestTrimIsBounded(t *testing.T) {
 	c.fill(t, "events", keys, 20)
 	c.storeOps(Op{Kind: OpDelete, Keys: prefixKeys("events")})
 	puts := 0
-	for ; c.s.ExcessHistory() > 0 && puts < keys; puts++ {
+	for ; c.s.ExcessHistory() > 0 && puts <= keys; puts++ {
 		records := st.byTime.count
 		c.storeOps(putOp("k", 1))
-		if gone := records - st.byTime.count; gone > 1000 {
+		if gone := records - st.byTime.count; gone > 10 {
 			t.Fatalf("STEP: put %d has removed %d records", puts, gone)
 		}
 	}
-	if puts < 10 || puts > keys/100 {
-		t.Errorf("the history is within its budget after %d puts", puts)
+	if puts > keys {
+		t.Errorf("the history exceeds its budget after %d puts", puts)
 	}
 }
 
@@ -85,7 +85,7 @@ func TestTrimIsBounded(t *testing.T) {
 func TestTrimKeepsUp(t *testing.T) {
 	const limit = 16 << 20
 	var tiny []Op
-	for i := range 2000 {
+	for i := range 5000 {
 		tiny = append(tiny, putOp(fmt.Sprint(i), 0))
 	}
 	again := putOp("k", 0)
@@ -94,16 +94,16 @@ func TestTrimKeepsUp(t *testing.T) {
 		ops  []Op
 		most int
 	}{
-		"tiny keys":   {tiny, 2000 * mostRecordCost},
+		"tiny keys":   {tiny, 5000 * mostRecordCost},
 		"long values": {[]Op{putOp("k", 1<<20)}, 2 << 20},
 		"kept values": {[]Op{again}, limit + 2<<20},
 	} {
 		c := storeOf(limit)
 		c.storeOps(putOp("k", 1<<20))
-		for range 20 { // many small records come first
+		for range 8 { // many small records come first
 			c.storeOps(tiny...)
 		}
-		for i := range 40 {
+		for i := range 30 {
 			c.storeOps(x.ops...)
 			if c.s.ExcessHistory() > x.most {
 				t.Fatalf("%s: EXCESS: after %d updates, the history has %d bytes too many", name, i, c.s.ExcessHistory())

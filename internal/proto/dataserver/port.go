@@ -22,6 +22,7 @@ type PortStatus struct {
 	Bytes       int         // of the keys and their history
 	Limit       int64       // Bytes and the room for further keys. It follows the history, which takes none of that room
 	Untrimmed   int64       // see data.Store.Untrimmed
+	Compacted   int64       // see data.Store.Compacted
 	Index       data.Position
 	KnowsRights bool     // see Input.RightsKnown
 	Guards      []string // the daemons whose ports demand credentials, or have demanded them
@@ -85,6 +86,7 @@ func (m *Machine) answerStatus(c *Call, fx *Effects) {
 		room := m.state.LimitInForce().Bytes - int64(m.state.Bytes())
 		s.Limit = max(int64(s.Bytes)+room, 1) // for clients, zero means the default
 		s.Untrimmed = st.Untrimmed()
+		s.Compacted = st.Compacted()
 		s.Index = m.state.Index()
 		s.Rules = m.state.Rules()
 		for _, p := range st.Ports() {
