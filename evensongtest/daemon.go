@@ -214,6 +214,11 @@ func (d *daemon) perform() {
 			d.after(time.Duration(d.c.rnd.Int64N(int64(applyTime))), d.apply)
 		}
 		d.inputs = append(d.inputs, fx.Data...)
+		for i := range fx.Data {
+			if fx.Data[i].Kind == dataserver.InputStatus {
+				d.c.history.data(d, &fx.Data[i].Status)
+			}
+		}
 		for i := range fx.Notes {
 			d.c.history.note(d, &fx.Notes[i])
 		}
@@ -248,7 +253,6 @@ func (d *daemon) perform() {
 			d.outputs = d.outputs[1:]
 		}
 	}
-	d.c.history.data(d)
 	d.arm()
 }
 

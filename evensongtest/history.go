@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 )
 
@@ -76,8 +77,7 @@ func (h *history) note(d *daemon, n *evs.Note) {
 }
 
 // data adds a line when updates of the replicated data begin to take effect or to wait.
-func (h *history) data(d *daemon) {
-	s := d.node.DataStatus()
+func (h *history) data(d *daemon, s *dataserver.Status) {
 	text := "updates of replicated data take effect"
 	if !s.Commits {
 		why, _, _ := strings.Cut(s.Text, ";") // advice for operators follows
