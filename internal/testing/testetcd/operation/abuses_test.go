@@ -85,7 +85,7 @@ var abuses = []struct {
 		m.churning.Lock()
 		defer m.churning.Unlock()
 		err := m.putChurn(ctx, 0)
-		_, deleteErr := m.etcd.Delete(m.t.Context(), "/churn/", clientv3.WithPrefix(), clientv3.WithPrevKV())
+		_, deleteErr := m.etcd.Delete(m.alive, "/churn/", clientv3.WithPrefix(), clientv3.WithPrevKV())
 		return errors.Join(err, deleteErr)
 	}},
 	{"revocations", func(ctx context.Context, m *mix, _ *rand.Rand) error {
@@ -96,7 +96,7 @@ var abuses = []struct {
 			return err
 		}
 		err = m.putChurn(ctx, lease.ID)
-		_, revokeErr := m.etcd.Revoke(m.t.Context(), lease.ID)
+		_, revokeErr := m.etcd.Revoke(m.alive, lease.ID)
 		return errors.Join(err, revokeErr)
 	}},
 	{"rewrites", func(ctx context.Context, m *mix, r *rand.Rand) (err error) {

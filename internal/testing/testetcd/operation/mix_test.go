@@ -52,12 +52,13 @@ func runMixes(t *testing.T, hasNative bool, mebibytes ...int) {
 
 // A mix has the clients of one daemon.
 type mix struct {
-	t    *testing.T
-	c    *cluster.Cluster
-	d    *cluster.Daemon
-	etcd *clientv3.Client
-	mib  int
-	keys []int // for each of valueSizes
+	t     *testing.T
+	c     *cluster.Cluster
+	d     *cluster.Daemon
+	etcd  *clientv3.Client
+	mib   int
+	alive context.Context // ends when a daemon dies
+	keys  []int           // for each of valueSizes
 
 	churning sync.Mutex // the store has room for one set of keys that come and go
 
@@ -83,7 +84,8 @@ func runMix(t *testing.T, mib int, hasNative bool, length time.Duration, seed ui
 	t.Logf("the store is full with %v keys; the daemon had at most %d MiB", m.keys, peakMiB(t, m.d))
 	changes := m.logged("membership changed")
 
-	ctx, stop := context.WithTimeout(t.Context(), length)
+	m.alive = m.watchDaemons()
+	ctx, stop := context.WithTimeout(m.alive, length)
 	defer stop()
 	var running sync.WaitGroup
 	for i := range uint64(abusers) {
@@ -94,6 +96,7 @@ func runMix(t *testing.T, mib int, hasNative bool, length time.Duration, seed ui
 	}
 	reads, events := m.probe(ctx)
 	running.Wait()
+	outside.Check(t, context.Cause(m.alive))
 
 	for _, outcome := range slices.Sorted(maps.Keys(m.outcomes)) {
 		t.Logf("%6d %s", m.outcomes[outcome], outcome)
@@ -114,6 +117,22 @@ func runMix(t *testing.T, mib int, hasNative bool, length time.Duration, seed ui
 	whole := m.connect()
 	defer whole.close()
 	outside.Check(t, whole.call(t.Context(), "KV/Range", prefixRange("/"), 0))
+}
+
+// watchDaemons returns a context that ends when a daemon dies. The clients would wait for that daemon forever.
+func (m *mix) watchDaemons() context.Context {
+	alive, end := context.WithCancelCause(m.t.Context())
+	go func() {
+		for ; alive.Err() == nil; time.Sleep(100 * time.Millisecond) {
+			for _, d := range m.c.Daemons {
+				if !d.Running() {
+					end(fmt.Errorf("daemon %s has died: %v", d.Name, d.Cmd.ProcessState))
+				}
+			}
+		}
+	}()
+	m.t.Cleanup(func() { end(nil) })
+	return alive
 }
 
 func (m *mix) logged(text string) (n int) {
@@ -192,7 +211,7 @@ func (m *mix) putChurn(ctx context.Context, lease clientv3.LeaseID) error {
 // The time of an event begins before its put.
 func (m *mix) probe(ctx context.Context) (reads, events []time.Duration) {
 	healthy := outside.Client(m.t, m.d.URL)
-	lasting, end := context.WithCancel(m.t.Context())
+	lasting, end := context.WithCancel(m.alive)
 	defer end()
 	changes := healthy.Watch(lasting, "/healthy", clientv3.WithCreatedNotify())
 	<-changes

@@ -31,7 +31,7 @@ func (m *mix) runNative(ctx context.Context, seed uint64) {
 	for range senders {
 		running.Go(func() {
 			err := m.send(ctx, message, &sent)
-			if ctx.Err() == nil {
+			if ctx.Err() == nil && m.d.Running() {
 				m.t.Errorf("a sender has lost its session: %v", err)
 			}
 		})
