@@ -82,6 +82,9 @@ func runMix(t *testing.T, mib int, hasNative bool, length time.Duration, seed ui
 	m.etcd = outside.Client(t, m.d.URL)
 	m.fill()
 	t.Logf("the store is full with %v keys; the daemon had at most %d MiB", m.keys, peakMiB(t, m.d))
+	if hasNative {
+		m.keepCopies()
+	}
 	changes := m.logged("membership changed")
 
 	m.alive = m.watchDaemons()

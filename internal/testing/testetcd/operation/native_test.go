@@ -4,52 +4,52 @@ package operation
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"evensong/client"
+	"evensong/internal/testing/testetcd/outside"
 	"evensong/replicated"
 )
 
 // The native clients of TestMixBesideNativeClients.
 
 const (
-	senders      = 100
-	messageBytes = 1_000_000
-	copiers      = 4
-	senderGroup  = "large"
+	senders       = 100
+	messageBytes  = 1_000_000
+	copiers       = 4
+	lastingCopies = 2
+	senderGroup   = "large"
 )
 
 // runNative runs the native clients until ctx ends. No sender may lose its session.
 func (m *mix) runNative(ctx context.Context, seed uint64) {
 	var running sync.WaitGroup
-	var sent atomic.Int64
+	var sent, lost atomic.Int64
 	message := make([]byte, messageBytes)
 	for range senders {
 		running.Go(func() {
 			err := m.send(ctx, message, &sent)
-			if ctx.Err() == nil && m.d.Running() {
+			if ctx.Err() == nil && lost.Add(1) == 1 {
 				m.t.Errorf("a sender has lost its session: %v", err)
 			}
 		})
 	}
-	clients := map[string]func(context.Context) error{"receiver": m.receive, "paused receiver": m.joinAndPause}
-	for i := range copiers {
-		clients[fmt.Sprint("copy ", i)] = m.copyStore
+	again := func(i uint64, name string, do func(context.Context) error) {
+		r := rand.New(rand.NewPCG(seed, abusers+i))
+		for ctx.Err() == nil {
+			m.count(ctx, r, name, do)
+		}
 	}
-	for name, do := range clients {
-		r := rand.New(rand.NewPCG(seed, uint64(name[len(name)-1])+uint64(len(name))<<8))
-		running.Go(func() {
-			for ctx.Err() == nil {
-				m.count(ctx, r, name, do)
-			}
-		})
+	for i := range uint64(copiers) {
+		running.Go(func() { again(i, "native copies", m.copyOnce) })
 	}
+	running.Go(func() { again(copiers, "receivers", m.receive) })
+	running.Go(func() { again(copiers+1, "paused receivers", m.joinAndPause) })
 	running.Wait()
-	m.t.Logf("%d senders have sent %d messages of %d bytes", senders, sent.Load(), messageBytes)
+	m.t.Logf("%d senders have sent %d messages, and lost %d sessions", senders, sent.Load(), lost.Load())
 	if sent.Load() < senders {
 		m.t.Error("the senders make no progress")
 	}
@@ -102,20 +102,32 @@ func (m *mix) joinAndPause(ctx context.Context) error {
 	return err
 }
 
-// copyStore copies all of etcd's keys, and follows their changes for some seconds.
-func (m *mix) copyStore(ctx context.Context) error {
+// openCopy copies all of etcd's keys. The copy follows their changes until its space is closed.
+func (m *mix) openCopy(ctx context.Context) (*replicated.Space, error) {
 	s, err := replicated.Open(ctx, m.d.Addr, "etcd", replicated.WithCodec(replicated.Raw{}))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer s.Close()
 	_, err = replicated.OpenMap[string](ctx, s, "keys")
+	if err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+func (m *mix) copyOnce(ctx context.Context) error {
+	s, err := m.openCopy(ctx)
 	if err != nil {
 		return err
 	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(3 * time.Second):
+	return s.Close()
+}
+
+// keepCopies opens copies that last for the whole test. A busy daemon can be too slow to complete a later one.
+func (m *mix) keepCopies() {
+	for range lastingCopies {
+		s, err := m.openCopy(m.t.Context())
+		outside.Check(m.t, err)
+		m.t.Cleanup(func() { _ = s.Close() })
 	}
-	return nil
 }
