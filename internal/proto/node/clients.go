@@ -138,7 +138,8 @@ func (m *Machine) room(c *conn) int {
 	if m.blocking() {
 		return 0
 	}
-	return min(m.cfg.InputBytes-m.order.Queued(c.id)-c.unhandled, m.cfg.InputMemory-m.order.QueuedAll()-m.unhandled)
+	ofAll := m.senderMemory(m.cfg.InputMemory) - m.order.QueuedAll() - m.unhandled
+	return min(m.cfg.InputBytes-m.order.Queued(c.id)-c.unhandled, ofAll)
 }
 
 // resume lists the connections whose input has room again. Half the budget must be free: otherwise the owner would

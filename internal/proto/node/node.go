@@ -237,6 +237,7 @@ type Machine struct {
 	pressure     PressureStats // all but Memory and Blocked
 	blockedSince time.Duration // the others wait since then, while blocking
 	unfinished   unfinishedState
+	shortage     shortage
 
 	// shown has private names of senders by short names: those that clients of the Spread protocol have seen since the
 	// last configuration.

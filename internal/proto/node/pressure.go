@@ -187,7 +187,7 @@ func (m *Machine) throttle() {
 // relieve ends sessions until the memory of all queues is within its bound. The queue of an ended session is released
 // like any other.
 func (m *Machine) relieve(now time.Duration, fx *Effects) {
-	for m.pool.Charged() > m.cfg.QueueMemory {
+	for m.pool.Charged() > m.queueMemory() {
 		worst := m.furthestBehind()
 		if worst == nil {
 			return

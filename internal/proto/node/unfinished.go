@@ -43,11 +43,11 @@ type unfinishedPart struct {
 
 // isUnfinishedFull reports whether the sessions other than the finisher fill the share.
 func (m *Machine) isUnfinishedFull() bool {
-	u := &m.unfinished
-	if u.finisher == nil {
-		return u.bytes >= m.cfg.UnfinishedMemory
+	bytes := m.unfinished.bytes
+	if m.unfinished.finisher != nil {
+		bytes -= m.unfinished.finisher.unfinished.bytes
 	}
-	return u.bytes-u.finisher.unfinished.bytes >= m.cfg.UnfinishedMemory
+	return bytes >= m.senderMemory(m.cfg.UnfinishedMemory)
 }
 
 // takesPieces reports whether c may send pieces of long messages.
@@ -73,8 +73,13 @@ func (m *Machine) countUnfinished(now time.Duration, c *conn) {
 		own.mark = bytes
 		own.rounds = 0
 	}
-	if u.roundAt == 0 && m.isUnfinishedFull() {
-		u.roundAt = now + roundTime
+	m.planRound(now)
+}
+
+// planRound lets the rounds begin if the memory is full.
+func (m *Machine) planRound(now time.Duration) {
+	if m.unfinished.roundAt == 0 && m.isUnfinishedFull() {
+		m.unfinished.roundAt = now + roundTime
 	}
 }
 
@@ -123,7 +128,7 @@ func (m *Machine) advanceUnfinished(now time.Duration, fx *Effects) {
 			m.perform(now, c, fx)
 		}
 	}
-	u.roundAt = now + roundTime
+	m.planRound(now)
 }
 
 // checkUnfinished states what holds between inputs.

@@ -73,10 +73,12 @@ var (
 
 // The levels of the memory in use, in rising order.
 var (
-	// Pressure makes the daemon free old data.
+	// Pressure makes the daemon free old data, and shrinks Input and Unfinished.
 	Pressure = Share{3, 5, 0, 0}
 	// Shortage ends costly exports.
 	Shortage = Share{7, 10, 0, 0}
+	// Crowded shrinks Queues as far as the memory in use requires.
+	Crowded = Share{3, 4, 0, 0}
 	// Outgrown makes the daemon give up its data, if they alone reach it.
 	Outgrown = Share{3, 4, 0, 0}
 	// NoAnswers makes long answers wait. The runtime's soft limit lies between this level and the next.

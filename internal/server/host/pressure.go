@@ -41,12 +41,13 @@ func liveBytes() (bytes int64) {
 	return bytes
 }
 
-// followPressure tells the budget how much memory is in use, and frees old data when memory is short. It is for a
-// process with only a daemon, and ends with the loop.
+// followPressure tells the budget and the node how much memory is in use, and frees old data when memory is short. It
+// is for a process with only a daemon, and ends with the loop.
 func (h *Host) followPressure(memory int64) {
 	collected := make(chan struct{}, 1)
 	notifyCollection(collected)
 	var relieved, forced, ended time.Time
+	wasHigh := false
 	for {
 		isShort := false
 		select {
@@ -61,7 +62,14 @@ func (h *Host) followPressure(memory int64) {
 			runtime.GC()
 			forced = time.Now()
 		}
-		outside := h.budget.Measure(liveBytes()) // the use outside the budget
+		used := liveBytes()
+		outside := h.budget.Measure(used) // the use outside the budget
+		isHigh := node.NeedsMemoryUse(memory, used)
+		if isHigh || wasHigh {
+			tell := func(m *node.Machine, now time.Duration, fx *node.Effects) { m.HandleMemoryUse(now, used, fx) }
+			_ = h.Change(context.Background(), tell) // it fails only at the end
+		}
+		wasHigh = isHigh
 		if outside > shares.Shortage.Of(memory) && time.Since(ended) >= collectionPause {
 			ended = time.Now()
 			_ = h.Change(context.Background(), (*node.Machine).HandleMemoryShortage) // it fails only at the end
