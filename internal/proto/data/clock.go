@@ -121,7 +121,7 @@ func (s *State) tick(t Tick) (changed bool) {
 		}
 	}
 	if hasRevisions {
-		s.boundChanges()
+		s.boundChanges(0)
 	}
 	return changed
 }

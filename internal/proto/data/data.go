@@ -257,7 +257,7 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	s.apply(&u, &a)
 	if s.store != nil && s.store.changes > 0 {
 		s.endRevision()
-		s.boundChanges()
+		s.boundChanges(len(encoded))
 	}
 	if len(s.detached) > 0 {
 		s.dropUnusedLeases()

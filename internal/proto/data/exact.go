@@ -66,7 +66,8 @@ func (s *State) Imported(space string) uint64 {
 func (s *State) applyExact(u *update) Outcome {
 	x, ok := ParseExactStep(u.value)
 	space := string(u.space)
-	if !ok || (x.Revision != 0 && space != StoreSpace) {
+	isTooLong := s.rules < 4 && len(u.value) > MaxStoreUpdate
+	if !ok || isTooLong || (x.Revision != 0 && space != StoreSpace) {
 		return Invalid
 	}
 	if x.Do == ExactCheck || x.Do == ExactBegin {
@@ -181,6 +182,9 @@ func (s *State) stage(g *staging, b batch) bool {
 		if e == nil || !t.follows(e) || !g.isValid(e, t.leases) {
 			return false
 		}
+		if s.rules < 4 && len(e.Value) > MaxStoreValue {
+			return false
+		}
 		t.add(g.space, e)
 	}
 	if t.size > g.reserved {
@@ -220,7 +224,7 @@ func (g *staging) isValid(e *ExactEntry, leases []leaseID) bool {
 func (g *staging) isValidInStore(e *ExactEntry, leases []leaseID) bool {
 	_, isGranted := slices.BinarySearch(leases, leaseID(e.Lease))
 	switch {
-	case e.Kind != Map, len(e.Key) == 0, len(e.Key) > MaxStoreKey, len(e.Value) > MaxStoreValue:
+	case e.Kind != Map, len(e.Key) == 0, len(e.Key) > MaxStoreKey, len(e.Value) > MaxLargeValue:
 		return false
 	case e.Lease != 0 && (!isGranted || e.TTL > 0):
 		return false

@@ -86,7 +86,7 @@ func ParseExactStep(b []byte) (x ExactStep, ok bool) {
 	x.Entries = r.Rest
 	r.demand(x.Do >= ExactCheck && x.Do <= ExactCancel)
 	r.demand((x.Do == ExactAdd) == (len(x.Entries) > 0))
-	return x, !r.Short && len(b) <= MaxStoreUpdate
+	return x, !r.Short && len(b) <= MaxLargeUpdate
 }
 
 // needsRoom reports whether full disks refuse the step.

@@ -30,8 +30,8 @@ const (
 // Limits of the store. Native writes to its map keep MaxKey and MaxValue.
 const (
 	MaxStoreKey   = 1<<16 - 1 // the frames of copies have two bytes for its length
-	MaxStoreValue = 3 << 19
-	maxPorts      = 1024 // a further port takes the place of the first one
+	MaxStoreValue = 3 << 19   // before rules 4: see store_large.go
+	maxPorts      = 1024      // a further port takes the place of the first one
 )
 
 // A Store is the map of etcd's clients with its history. It belongs to its State, unless it is a view.

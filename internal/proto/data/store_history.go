@@ -213,14 +213,15 @@ func (s *State) endRevision() {
 }
 
 // boundChanges ends an update that has changed keys of the store. Copies get too many changes as a new copy.
-func (s *State) boundChanges() {
+// They get all values that the update itself has, within its size.
+func (s *State) boundChanges(size int) {
 	keyBytes, valueBytes := 0, 0
 	for i := range s.changes {
 		if c := &s.changes[i]; c.InStore() {
 			keyBytes, valueBytes = keyBytes+listedCost+len(c.Key), valueBytes+len(c.Value)
 		}
 	}
-	if s.unlisted == nil && (keyBytes > s.listedLimit || valueBytes > MaxStoreUpdate) {
+	if s.unlisted == nil && (keyBytes > s.listedLimit || valueBytes > max(MaxStoreUpdate, size)) {
 		s.unlisted = &Range{Space: StoreSpace, Object: StoreMap}
 	}
 	if r := s.unlisted; r != nil && r.Space == StoreSpace {

@@ -53,8 +53,8 @@ func (m *Import) Check() error {
 	}
 	for i := range m.Keys {
 		switch k := &m.Keys[i]; {
-		case len(k.Key) == 0 || len(k.Key) > MaxStoreKey || len(k.Value) > MaxStoreValue:
-			return fmt.Errorf("a key has 1 to %d bytes, and a value at most %d", MaxStoreKey, MaxStoreValue)
+		case len(k.Key) == 0 || len(k.Key) > MaxStoreKey || len(k.Value) > MaxLargeValue:
+			return fmt.Errorf("a key has 1 to %d bytes, and a value at most %d", MaxStoreKey, MaxLargeValue)
 		case i > 0 && bytes.Compare(m.Keys[i-1].Key, k.Key) >= 0:
 			return fmt.Errorf("the key %.100q is out of order", k.Key)
 		case k.TTL < 0 || k.TTL > MaxTTL || k.TTL > 0 && k.Lease != 0:

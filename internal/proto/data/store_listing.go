@@ -30,7 +30,7 @@ type Size struct {
 }
 
 // mostNumberBytes bounds the lengths and numbers of a KeyValue as varints. Revisions are below 2^53.
-const mostNumberBytes = 2*3 + 3*8 + 10
+const mostNumberBytes = 3 + 4 + 3*8 + 10
 
 // size returns the bytes of kv in a Size.
 func (kv *KeyValue) size() int {

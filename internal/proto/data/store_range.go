@@ -214,6 +214,14 @@ func (r *reader) scan(k Keys, at Moment, yield func(KeyValue, *leaf) bool) bool 
 // undoes the later changes. A scan would make the pages of a long list quadratic.
 func (r *reader) count(k Keys, at Moment) int64 {
 	n := int64(r.keys.entries.between(k.Bounds()))
+	if r.isScanCheaper(k, at, n) {
+		n = 0
+		r.scan(k, at, func(KeyValue, *leaf) bool {
+			n++
+			return true
+		})
+		return n
+	}
 	r.byTime.from(at.append(nil), func(row entry) bool {
 		if e := effect(row.value[0]); e == created && k.Contains(row.value[1:]) {
 			n--
@@ -224,6 +232,17 @@ func (r *reader) count(k Keys, at Moment) int64 {
 		return r.left >= 0
 	})
 	return n
+}
+
+// isScanCheaper reports whether a range with so many present keys is small beside the changes from a moment on. Undoing
+// these for each count would make a long transaction quadratic.
+func (r *reader) isScanCheaper(k Keys, at Moment, present int64) bool {
+	most := min(r.byTime.between(at.append(nil), nil)/(2*rowWork), ShortWork)
+	if present >= int64(most) {
+		return false
+	}
+	_, isFew := r.fewRecords(k, most)
+	return isFew
 }
 
 // query fills the result of a range.

@@ -235,29 +235,37 @@ func (st *Store) CheckTxn(r Rights, t *Txn) error {
 	if r.all {
 		return nil
 	}
+	return st.checkTxn(r, t, map[int64]bool{})
+}
+
+// checkTxn is CheckTxn for a caller without all rights. It checks each lease once, and notes it in leases: that check
+// can visit all keys of the lease.
+func (st *Store) checkTxn(r Rights, t *Txn, leases map[int64]bool) error {
 	err := r.Valid()
 	for i := 0; i < len(t.If) && err == nil; i++ {
 		err = r.Read(t.If[i].Keys)
 	}
 	for _, ops := range [][]Op{t.Then, t.Else} {
 		for i := 0; i < len(ops) && err == nil; i++ {
-			err = st.checkOp(r, &ops[i])
+			err = st.checkOp(r, &ops[i], leases)
 		}
 	}
 	return err
 }
 
-func (st *Store) checkOp(r Rights, op *Op) error {
+func (st *Store) checkOp(r Rights, op *Op, leases map[int64]bool) error {
 	var err error
 	switch op.Kind {
 	case OpRange:
 		return r.Read(op.Keys)
 	case OpTxn:
-		return st.CheckTxn(r, op.Txn)
-	case OpPut:
-		err = cmp.Or(r.Write(op.Keys), st.CheckLease(r, op.Lease, true)) // else it could not revoke the lease
-	case OpDelete:
+		return st.checkTxn(r, op.Txn, leases)
+	case OpPut, OpDelete:
 		err = r.Write(op.Keys)
+	}
+	if err == nil && op.Lease != 0 && !leases[op.Lease] {
+		leases[op.Lease] = true
+		err = st.CheckLease(r, op.Lease, true) // else it could not revoke the lease
 	}
 	if err == nil && op.Previous {
 		err = r.Read(op.Keys)

@@ -248,7 +248,7 @@ func TestChangesBesideUnlistedRange(t *testing.T) {
 		s := c.s
 		s.changes, s.unlisted = nil, &unlisted
 		s.expire(s.store.keys, []byte("a"))
-		s.boundChanges()
+		s.boundChanges(0)
 		if len(s.changes) != 1 {
 			t.Errorf("beside %+v, copies get the changes %v", unlisted, s.changes)
 		}

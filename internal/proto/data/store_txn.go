@@ -106,10 +106,11 @@ func (t *Txn) Writes() bool {
 }
 
 // IsShort reports whether the transaction is about a few single keys, so that it takes little time in any store.
+// It puts no large value either.
 func (t *Txn) IsShort() bool {
 	return len(t.If)+len(t.Then)+len(t.Else) <= fewItems &&
 		!slices.ContainsFunc(t.If, func(c Compare) bool { return len(c.End) > 0 }) &&
-		!t.has(func(op *Op) bool { return len(op.End) > 0 || op.Kind == OpTxn })
+		!t.has(func(op *Op) bool { return len(op.End) > 0 || op.Kind == OpTxn || len(op.Value) > MaxStoreValue })
 }
 
 // Answer completes a result with the keys that it shows. Call it directly after the update of t, or on a view of that

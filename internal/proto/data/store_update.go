@@ -25,7 +25,7 @@ import (
 // a put or a delete returns the previous keys. Only the check of rights needs that.
 
 const (
-	// MaxStoreUpdate bounds an update of the store. A request of MaxStoreValue bytes in etcd's encoding fits.
+	// MaxStoreUpdate bounds an update of the store before rules 4. A request of MaxStoreValue bytes fits.
 	MaxStoreUpdate = 2 << 20
 	// maxNesting bounds the depth of transactions.
 	maxNesting = 256
@@ -211,7 +211,7 @@ func parseStoreUpdate(b []byte) (u StoreUpdate, ok bool) {
 	default:
 		return u, false
 	}
-	return u, r.Done() && len(b) <= MaxStoreUpdate
+	return u, r.Done() && len(b) <= MaxLargeUpdate
 }
 
 func (r *storeReader) txn(t *Txn, depth int) {
@@ -260,7 +260,7 @@ func (r *storeReader) op(depth int) (op Op) {
 		op.Key, op.Value, op.Lease = r.bytes(), r.bytes(), r.int()
 		set := r.Byte()
 		op.KeepValue, op.KeepLease = set&1 != 0, set&2 != 0
-		r.demand(len(op.Key) > 0 && len(op.Key) <= MaxStoreKey && len(op.Value) <= MaxStoreValue)
+		r.demand(len(op.Key) > 0 && len(op.Key) <= MaxStoreKey && len(op.Value) <= MaxLargeValue)
 	case OpDelete:
 		op.Keys = Keys{r.bytes(), r.bytes()}
 	case OpTxn:
@@ -301,7 +301,7 @@ func storeWork(arguments []byte) (work int, isShort bool) {
 func (s *State) applyStore(arguments []byte, caller Caller, a *Applied) {
 	u, ok := parseStoreUpdate(arguments)
 	needsRules3 := u.Do == StoreAuth || u.WithReads
-	ok = ok && (s.rules >= 3 || !needsRules3)
+	ok = ok && (s.rules >= 3 || !needsRules3) && s.fitsRules(&u, len(arguments))
 	imports := u.Do == StoreImport || u.Do == StoreAuth && u.Auth.Do == AuthReplace
 	if ok && imports && s.store == nil && s.StoreObstacle() == "" {
 		s.startStore()
