@@ -66,13 +66,24 @@ func (c *cursor) join(sender uint16, p *packet.Piece, fx *Effects) (whole []byte
 		c.drop(key)
 		return nil, nil, false
 	}
-	a.buf.Bytes = append(a.buf.Bytes, p.Bytes...)
+	a.buf.Bytes = appendPiece(a.buf.Bytes, p.Bytes, a.want)
 	if !p.Last {
 		return nil, nil, true
 	}
 	delete(c.parts, key)
 	fx.buffers = append(fx.buffers, a.buf)
 	return a.buf.Bytes, a.buf, len(a.buf.Bytes) == a.want
+}
+
+// appendPiece appends to a message that claims a length. A long one grows in a few steps, because the token waits while
+// its bytes move.
+func appendPiece(message, piece []byte, want int) []byte {
+	const factor = 8
+	n := len(message) + len(piece)
+	if n > cap(message) && n > buf.MaxPooled {
+		message = append(make([]byte, 0, min(factor*n, want)), message...)
+	}
+	return append(message, piece...)
 }
 
 // drop ends a message that has arrived in part.

@@ -72,7 +72,7 @@ func (c *cursor) previewPiece(op byte, sender uint16, piece *packet.Piece) []byt
 	if len(a.bytes)+len(rest) > a.want {
 		a = previewPart{}
 	} else {
-		a.bytes = append(a.bytes, rest...)
+		a.bytes = appendPiece(a.bytes, rest, a.want)
 	}
 	if !piece.Last {
 		c.preview.parts[key] = a

@@ -224,17 +224,21 @@ func (m *Machine) answerRequests(fx *Effects) {
 	})
 }
 
-// giveEntries sends a batch of entries.
+// giveEntries sends a batch of entries. A large one exceeds a whole batch, so the parts after it are empty.
 func (m *Machine) giveEntries(r *request, fx *Effects) {
 	next := r.from
 	until := min(r.until, m.log.length)
 	if next > until {
 		return
 	}
+	end := until
 	for range r.parts {
 		b := appendTransfer(nil, kindCopy, m.ring, next, r.sender)
-		for first := next; next < until && (next == first || len(b) < m.cfg.PartBytes); next++ {
+		for first := next; next < end && (next == first || len(b) < m.cfg.PartBytes); next++ {
 			e := m.log.at(next)
+			if len(e) > data.LargeBytes {
+				end = next + 1
+			}
 			b = append(binary.BigEndian.AppendUint32(b, uint32(len(e))), e...)
 		}
 		fx.send(evs.Agreed, b)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
 	"evensong/internal/testing/testseed"
 )
@@ -260,6 +261,30 @@ func TestCopyResumes(t *testing.T) {
 		x.until("a part", func() bool { return x.given >= more })
 	}
 	x.finish(x.c, donor, testSnapshot)
+}
+
+// Small entries let the batches grow, and large ones follow.
+func TestBatchHasOneLargeEntry(t *testing.T) {
+	x := newCopyTest(t)
+	x.change(x.a, x.b)
+	for range 4 * maxBatch {
+		x.put(testPart)
+	}
+	for range 3 {
+		x.put(data.LargeBytes)
+	}
+	x.until("the updates", func() bool { return len(x.queue) == 0 })
+	x.change(x.a, x.b, x.c)
+	x.until("the end of the copy", func() bool {
+		queued := 0
+		for _, q := range x.queue {
+			queued += len(q.payload)
+		}
+		if queued > 2*data.LargeBytes {
+			t.Fatalf("COPY: a batch has %d bytes", queued)
+		}
+		return x.c.isInTerm() && x.c.Len() == x.a.Len()
+	})
 }
 
 // copyHalfWithoutVote is copyHalf for d. So the voters keep their majority without the donor.

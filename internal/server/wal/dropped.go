@@ -22,7 +22,7 @@ const (
 	itemHead    = len(itemMark) + 21
 	itemExtra   = itemHead + 4
 	// droppedBytes bounds the file. The oldest items go first. If one write drops more, the file has its first items.
-	droppedBytes = 8 << 20
+	droppedBytes = data.MaxLargeUpdate + 1<<20
 )
 
 // Dropped is an update that has left the log, or a tail.
