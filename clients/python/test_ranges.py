@@ -99,6 +99,15 @@ class TestParts(unittest.TestCase):
         feed.part(3, 2, [])
         self.assertEqual((feed.fault, len(feed.changes)), (None, 20001))
 
+    def test_one_large_value_is_no_backlog(self) -> None:
+        """etcd's clients can write a value above 8 MiB."""
+        feed = _Feed("m", _Bell())
+        feed.part(3, 1, [])
+        feed.change("k", 2, bytes(10 << 20))
+        self.assertIsNone(feed.fault)
+        feed.change("k", 3, bytes(10 << 20))
+        self.assertIsNotNone(feed.fault)
+
 
 @unittest.skipUnless(DAEMONS, "EVENSONG_DAEMONS names no daemon")
 class TestPrefixes(Doors):

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 )
 
@@ -29,7 +30,7 @@ const (
 )
 
 // MaxDataAnswer is how many bytes an answer may have: the largest key and value fit in base64.
-const MaxDataAnswer = 2<<20 + 128<<10
+const MaxDataAnswer = data.MaxLargeValue/3*4 + 128<<10
 
 // dataQuery is a request for replicated data while the server reads it.
 type dataQuery struct{ datajson.Request }
@@ -69,7 +70,7 @@ func (s *Server) serveData(w http.ResponseWriter, r *http.Request, p *peer) {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(dataTime + time.Second))
 	ctx, cancel := context.WithTimeout(r.Context(), dataTime)
 	defer cancel()
-	a, err := s.daemon.Data(ctx, d.Request)
+	a, err := s.askData(ctx, &d.Request, res)
 	switch {
 	case err != nil:
 		reply(w, nil, err)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/server/budget"
 )
@@ -19,6 +20,8 @@ const (
 	dataCallBytes = 128 << 10
 	// bodyCopies counts the body, its value, its update, and the slack of their buffers.
 	bodyCopies = 4
+	// answerCopies counts a large value, and two buffers with its base64.
+	answerCopies = 4
 	// readBytes is the memory of a get or a list until its size is known: a page, and one more value.
 	readBytes = 2 << 20
 	// blockBytes is the step in which a client's progress counts.
@@ -63,6 +66,26 @@ func (s *Server) reserve(r *http.Request, p *peer, d *datajson.Request) (*reserv
 		return nil, errNoMemory
 	}
 	return res, nil
+}
+
+// askData carries out a request. For an answer with a large value it reserves more memory. If it must wait for that,
+// it drops the answer, and reads again.
+func (s *Server) askData(ctx context.Context, d *datajson.Request, res *reservation) (datajson.Answer, error) {
+	for {
+		a, err := s.daemon.Data(ctx, *d)
+		if err != nil || d.Changes() || a.Size() <= data.LargeBytes {
+			return a, err
+		}
+		bytes := answerCopies * a.Size()
+		isResized := res.hold.TryResize(bytes)
+		if isResized {
+			return a, nil
+		}
+		res.hold, err = res.account.Take(ctx, budget.Answer, bytes)
+		if err != nil {
+			return datajson.Answer{}, errNoMemory
+		}
+	}
 }
 
 // bodyLength returns the most bytes that the server reads of a body.

@@ -5,6 +5,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"evensong/internal/admin/history"
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/server/budget"
 	"evensong/internal/testing/testwait"
@@ -78,6 +80,29 @@ func testPausedClients(t *testing.T, request string, reserves bool) {
 	}
 	testwait.Until(t, func() bool { return b.Used() == 0 }, "the end of all reservations")
 	time.Sleep(time.Second) // the sweep of the budget ends in its next round
+}
+
+// The largest value of etcd's clients needs more memory than a read reserves at first.
+func TestLargestValueIsReserved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := budget.New(192 << 20)
+		daemon := &fake{data: datajson.Answer{Outcome: datajson.Done, Bytes: make([]byte, data.MaxLargeValue)}}
+		s := NewServer(Config{Budget: b, Tokens: writerTokens(t)}, daemon)
+		l := &pipeListener{accepted: make(chan net.Conn), closed: make(chan struct{})}
+		if err := s.Serve(l); err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		c := l.dial()
+		defer c.Close()
+		fmt.Fprint(c, "GET /v1/kv/etcd/keys/k HTTP/1.0\r\nHost: evensong\r\nAuthorization: Bearer "+testToken+"\r\n\r\n")
+		synctest.Wait()
+		used := b.Used()
+		n, _ := io.Copy(io.Discard, c)
+		if n < data.MaxLargeValue/3*4 || used < n {
+			t.Errorf("the answer has %d bytes, and %d are reserved", n, used)
+		}
+	})
 }
 
 // writerTokens returns testToken with all rights. A pipe has no user, so its client needs a token.

@@ -121,6 +121,7 @@ class _Feed(_Copy):
         if self.fault is None:
             self.changes.append((key, version, value))
             self._size += _cost(key, value)
+            self._allowance = max(self._allowance, _cost(key, value))  # a value of etcd's clients can exceed _BEHIND
             self.bell.ring()
 
     def take(self) -> tuple[str, int, Optional[bytes]]:

@@ -124,6 +124,12 @@ func (p *Pool) Get(n int) *Buffer {
 	return b
 }
 
+// Adopt returns a buffer with one reference, whose bytes are b. Nothing else may use their memory afterwards.
+func (p *Pool) Adopt(b []byte) *Buffer {
+	p.lent++
+	return &Buffer{Bytes: b, pool: p, refs: 1}
+}
+
 // Trim drops the free buffers that were not needed since the last Trim.
 func (p *Pool) Trim() {
 	for i := range p.classes {

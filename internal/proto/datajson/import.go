@@ -14,7 +14,7 @@ import (
 // JSON of the request, as they follow the answer to an export. Other maps need only ordinary puts.
 
 // maxImport has room for the longest line.
-const maxImport = 4 << 20
+const maxImport = 15 << 20
 
 // limitOf returns the most bytes that a request may have.
 func limitOf(request []byte) int {
@@ -52,12 +52,17 @@ func (r *Request) readImport(lines []byte) error {
 			m.Keys = append(m.Keys, data.StoredKey{KeyValue: kv, TTL: l.TTL})
 		}
 	}
-	r.imported = (&data.StoreUpdate{Do: data.StoreImport, Import: m}).Append(nil)
-	if len(r.imported) > data.MaxStoreUpdate {
-		return fmt.Errorf("the import has %d bytes; at most %d are allowed", len(r.imported), data.MaxStoreUpdate)
+	u := &data.StoreUpdate{Do: data.StoreImport, Import: m}
+	r.imported = u.Append(nil)
+	if len(r.imported) > data.MaxLargeUpdate {
+		return fmt.Errorf("the import has %d bytes; at most %d are allowed", len(r.imported), data.MaxLargeUpdate)
 	}
+	r.isLarge = u.IsLarge(len(r.imported))
 	return m.Check()
 }
+
+// IsLarge reports whether the request is an import that needs rules 4 for its bytes.
+func (r *Request) IsLarge() bool { return r.isLarge }
 
 // importOutcome returns the answer to an import.
 func (r *Request) importOutcome(s *data.State, a data.Answer, result *data.Result) Answer {

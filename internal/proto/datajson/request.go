@@ -141,6 +141,7 @@ type Request struct {
 
 	delta    int64  // of add
 	imported []byte // the arguments of an import's update
+	isLarge  bool   // see IsLarge
 }
 
 // Answer is the answer to a request.
@@ -187,6 +188,8 @@ type Room struct {
 	Space int `json:"space"`
 	// Others is the room of all spaces but that of a closed store together. It falls by half of that store's growth.
 	Others *int `json:"others,omitempty"`
+	// Value is the largest value of etcd's keys that the sender can import. A release sends none.
+	Value int `json:"value,omitempty"`
 }
 
 // Status says whether updates take effect at a daemon.

@@ -24,6 +24,8 @@ var (
 	ErrFailed     = errors.New("this daemon cannot serve the keys")
 	ErrOldRules   = errors.New(`users and roles need data of rules 3; when all daemons run this release, run ` +
 		`"evensong data upgrade"`)
+	ErrLargeForRules = errors.New(`a value above 1.5 MiB, and a write above 2 MiB or 8,192 operations, need data of ` +
+		`rules 4; when all daemons run this release, run "evensong data upgrade"`)
 )
 
 // CallVerb is the kind of a Call.
@@ -93,7 +95,8 @@ type Call struct {
 	Notices  []Notice
 	Events   []data.Event
 
-	view *data.Store // not nil: the result needs Finish
+	view    *data.Store // not nil: the result needs Finish
+	isLarge bool        // its update needs rules 4
 }
 
 // IsLong reports whether Finish has to read many keys.
@@ -160,11 +163,12 @@ func (g *Gateway) handleCall(now time.Duration, c *Call, position data.Position,
 	size := 0
 	if c.Do == CallUpdate {
 		size = len(g.arguments(c))
+		c.isLarge = c.Update.IsLarge(size) || c.Update.Txn.Items() > data.UsualTxnItems
 	}
 	switch {
 	case (c.Do == CallRead || c.Do == CallDump) && c.Stale:
 		c.read(g, now, fx)
-	case size > data.MaxStoreUpdate:
+	case size > data.MaxLargeUpdate:
 		fx.end(c, g.state, data.ErrTooMuch)
 	case g.isBusy(load{bytes: size}, c.Do == CallUpdate):
 		fx.end(c, g.state, ErrBusy)
@@ -208,6 +212,8 @@ func (c *Call) judge(g *Gateway, fx *Effects) verdict {
 		err = ErrGuarded
 	case c.Update.Do == data.StoreAuth && g.state.Rules() < 3:
 		err = ErrOldRules
+	case c.isLarge && g.state.Rules() < 4:
+		err = ErrLargeForRules
 	default:
 		return accepted
 	}

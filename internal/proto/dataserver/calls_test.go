@@ -354,7 +354,7 @@ func TestReadAt(t *testing.T) {
 	if !w.m.ReadAt(c, epoch, at) || c.Finish() != nil || c.Revision != 3 || c.Result.Results[0].KVs[0].Mod != 3 {
 		t.Fatalf("a state that is ahead has answered %+v", c)
 	}
-	w.fill(data.ShortWork)
+	w.fill(data.UsualTxnItems)
 	at = w.m.state.At()
 	for name, x := range map[string]struct {
 		keys     data.Keys

@@ -58,9 +58,10 @@ type copying struct {
 	whole  bool
 	credit int // parts that the client can take
 
-	scheduled bool // in Machine.scheduled
+	scheduled bool // in Machine.scheduled, or in Machine.crowded
+	lacks     int  // the room for which it waits in Machine.crowded; zero: none
 
-	before, after *copying // its neighbors in Machine.late or Machine.scheduled
+	before, after *copying // its neighbors in its list
 }
 
 // bytes returns the memory that the daemon needs for a copy, with its audience and its watch.
@@ -278,8 +279,16 @@ func (m *Machine) more(c *copying) {
 func (m *Machine) schedule(c *copying) {
 	if !c.scheduled && !c.whole && c.credit > 0 {
 		c.scheduled = true
-		m.scheduled.push(c)
+		m.listOf(c).push(c)
 	}
+}
+
+// listOf returns the list in which a copy waits for its next part.
+func (m *Machine) listOf(c *copying) *copyList {
+	if c.lacks > 0 {
+		return &m.crowded
+	}
+	return &m.scheduled
 }
 
 // advanceCopies sends the next parts, of each copy in turn.
@@ -294,7 +303,7 @@ func (m *Machine) advanceCopies(fx *Effects) {
 func (m *Machine) unschedule(c *copying) {
 	if c.scheduled {
 		c.scheduled = false
-		m.scheduled.remove(c)
+		m.listOf(c).remove(c)
 	}
 }
 
@@ -302,17 +311,30 @@ func (m *Machine) unschedule(c *copying) {
 func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool, fx *Effects) {
 	p := frame.NativeCopyPart{Copy: c.id, Flags: flags, Kind: uint8(c.kind), Epoch: uint64(m.state.Epoch()), Position: m.state.At(), Entries: m.part[:0]}
 	c.whole = entries
+	c.lacks = 0
 	m.state.Scan(c.object.space, c.object.name, c.next, func(key, value []byte, version uint64) bool {
 		if !entries || !endsAfter(c.keys.end, key) {
 			return false
 		}
-		if len(p.Entries) > 0 && len(p.Entries)+len(key)+len(value) > partBytes {
+		size := len(key) + len(value)
+		isFull := len(p.Entries) > 0 && len(p.Entries)+size > partBytes
+		if !isFull && size > data.LargeBytes {
+			hasRoom := flags == 0 && m.room.take(c.conn.id[0], size)
+			if !hasRoom {
+				c.lacks = size
+			}
+		}
+		if isFull || c.lacks > 0 {
 			c.next, c.whole = string(key), false
 			return false
 		}
 		p.Entries = p.Entries.Append(version, string(key), value)
 		return true
 	})
+	if c.lacks > 0 && flags == 0 {
+		m.awaitRoom(c)
+		return
+	}
 	if c.whole {
 		p.Flags |= frame.NativeCopyLast
 		m.leases.news = m.leases.news || c.conn.keepalives > 0 // see awaitsLock

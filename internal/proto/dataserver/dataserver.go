@@ -18,6 +18,7 @@
 //	ticks.go    moves the clock for entries with a time to live
 //	rangetree.go  finds the copies that have a key
 //	fanout.go   bounds the changes for many copies; memory.go has the sizes
+//	large.go    sends large values only into free room
 //	shared.go   one ANSWER for several operations
 //	calls.go, watch*.go, port.go  requests of etcd's clients
 //	lift.go     keeps their revision from falling
@@ -72,6 +73,9 @@ type Machine struct {
 	fanOut     int                 // cost of the changes of the last InputEntries: see fanout.go
 	late       copyList            // copies whose clients have seen a newer state than this one, or that must begin again
 	scheduled  copyList            // copies whose clients can take a part; the first one is next
+	crowded    copyList            // copies whose next parts wait for room: see large.go
+	room       *Room               // of the present input; nil: it has none
+	roomAt     time.Duration       // when the crowded copies need an InputTime with a Room; zero: never
 	part       frame.NativeEntries // memory for the entries of a part
 
 	limit    limiting
@@ -133,6 +137,7 @@ func (m *Machine) HandleInputs(now time.Duration, list []Input, fx *Effects) {
 
 // HandleInput takes the next input of the node.
 func (m *Machine) HandleInput(in *Input, fx *Effects) {
+	m.room = in.Room
 	switch in.Kind {
 	case InputEntries:
 		m.fanOut = 0
@@ -186,6 +191,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	default:
 		panic("dataserver: impossible input")
 	}
+	m.useRoom(in.Now, fx)
 	if m.leases.news {
 		m.answerAll(in.Now, fx)
 	}
@@ -195,11 +201,12 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	streamsWait := m.gateway.knowsRights() && m.watchers.serve(m.state, in.Kind == InputTime, fx)
 	m.flush(fx)
 	fx.Deadline = evs.Sooner(evs.Sooner(m.gateway.Deadline(), m.leases.deadline(m.status.Commits)), m.ticks.due)
+	fx.Deadline = evs.Sooner(fx.Deadline, m.roomAt)
 	if m.scheduled.len > 0 || streamsWait {
 		fx.Deadline = 1 // at once
 	}
 	fx.Progress = m.progress()
-	fx.Usage = Usage{Copies: m.copies, Watchers: m.watchers.count}
+	fx.Usage = Usage{Copies: m.copies, Watchers: m.watchers.count, WantsRoom: m.crowded.len > 0}
 	if m.state != nil {
 		fx.Usage.Bytes, fx.Usage.Limit, fx.Usage.Locks = m.state.Bytes(), m.state.Limit(), m.state.Locks()
 		fx.Usage.Lease, fx.Usage.History = m.leaseOfLocks(), m.state.Store().HistoryBytes()
@@ -301,6 +308,9 @@ func (m *Machine) apply(now time.Duration, entry []byte, fx *Effects) {
 	m.observeRights()
 	m.compare.take(a.Report)
 	m.gateway.HandleApplied(now, &a, fx)
+	if m.room != nil && len(entry) > data.LargeBytes {
+		m.makeRoom(a.Changes)
+	}
 	m.watchers.observe(m.state.Store())
 	m.sendChanges(a.Changes, fx)
 	if a.Unlisted != nil {

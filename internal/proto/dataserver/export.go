@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/shares"
 )
@@ -53,6 +54,7 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 	}
 	if r.Room {
 		room := &datajson.Room{All: max(g.state.Room(), 0), Space: g.state.RoomOf(r.Space), Others: g.state.RoomOfOthers()}
+		room.Value = g.mostImported(r.sender.Most)
 		return datajson.Answer{Outcome: datajson.Done, Room: room}
 	}
 	i := slices.IndexFunc(g.exports, func(e *export) bool { return e.from == r.sender.From })
@@ -102,7 +104,8 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 	a.Lines = e.lines.Next(min(most, pageBytes))
 	a.More = !e.lines.Done()
 	if len(a.Lines) > most {
-		a = datajson.Answer{Outcome: datajson.TooLarge, Text: fmt.Sprintf("an entry has %d bytes, more than this answer can carry; use the Evensong protocol", len(a.Lines))}
+		a = datajson.Answer{Outcome: datajson.TooLarge, Text: fmt.Sprintf("an entry has %d bytes, more than this answer "+
+			"can carry; use the Evensong protocol, and a daemon with the default --max-message and --client-bytes", len(a.Lines))}
 	}
 	g.exports = slices.Delete(g.exports, i, i+1)
 	if a.More {
@@ -111,6 +114,15 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 		g.exports = append(g.exports, e) // the one that waits longest is the first
 	}
 	return a
+}
+
+// mostImported returns the largest value of the store that the rules take, and a message of so many bytes carries.
+func (g *Gateway) mostImported(messageBytes int) int {
+	const restOfLine = 192 << 10 // its key, and escapes
+	if g.state.Rules() < 4 {
+		return data.MaxStoreValue
+	}
+	return min(max((messageBytes-restOfLine)/4*3, data.MaxStoreValue), data.MaxLargeValue)
 }
 
 // endCostlyExports ends the exports that keep much old data, because the daemon is about to run out of memory.

@@ -365,6 +365,14 @@ func (g *Gateway) resend(now time.Duration, n int, fx *Effects) {
 // underWay reports whether updates were sent, and have no answer.
 func (g *Gateway) underWay() bool { return g.registering || g.open.len() > 0 }
 
+// travelTime delays the retransmission of a large update. A slow link needs that time, and would only carry it twice.
+func (g *Gateway) travelTime() time.Duration {
+	if g.abandoned == g.open.len() {
+		return 0
+	}
+	return resendTime * time.Duration(g.open.all()[g.abandoned].load.bytes/(2*data.MaxStoreUpdate))
+}
+
 // Deadline is when Advance must be called next; zero: never.
 func (g *Gateway) Deadline() time.Duration {
 	at := g.reads.deadline(g.status.Commits)
@@ -378,7 +386,7 @@ func (g *Gateway) Deadline() time.Duration {
 		at = evs.Sooner(at, e.until)
 	}
 	if g.status.Commits && g.underWay() {
-		at = evs.Sooner(at, g.retry.due())
+		at = evs.Sooner(at, g.retry.due()+g.travelTime())
 	}
 	return at
 }
@@ -396,7 +404,7 @@ func (g *Gateway) Advance(now time.Duration, fx *Effects) {
 	for open := g.open.all(); g.abandoned < len(open) && open[g.abandoned].until <= now; g.abandoned++ {
 		g.abandon(&open[g.abandoned], fx)
 	}
-	if g.status.Commits && g.underWay() && g.retry.expire(now) {
+	if g.status.Commits && g.underWay() && g.retry.expire(now-g.travelTime()) {
 		n, bytes := 0, 0
 		for open := g.open.all(); n < len(open) && bytes < resendBytes; n++ {
 			bytes += open[n].load.bytes

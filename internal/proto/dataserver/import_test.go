@@ -39,7 +39,7 @@ func TestBadImports(t *testing.T) {
 	w := newStoreWorld()
 	key := func(name string) string { return `{"map":"keys","key":"` + name + `","text":""}` + "\n" }
 	large := func(name string) string {
-		return strings.Replace(key(name), `""`, `"`+strings.Repeat("x", data.MaxStoreValue)+`"`, 1)
+		return strings.Replace(key(name), `""`, `"`+strings.Repeat("x", data.MaxLargeUpdate/2)+`"`, 1)
 	}
 	for _, row := range [][2]string{
 		{`{"do":"import","map":"keys"}`, "only for the map"},

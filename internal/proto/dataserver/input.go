@@ -64,6 +64,7 @@ type Input struct {
 	Now  time.Duration // never goes back
 
 	Entries [][]byte // valid until the node has the effects; nil: an entry that is no update
+	Room    *Room    // comes with a large entry, and with an InputTime after Usage.WantsRoom
 
 	Conn     ConnID
 	Request  uint32 // number that the client gave its frame
@@ -196,6 +197,7 @@ type Usage struct {
 	Full         bool // see full.go
 	History      int  // bytes of the store's history, in addition
 	Copies       int  // at clients
+	WantsRoom    bool // some of them wait for a Room
 	Watchers     int  // of etcd's clients
 	Locks        data.Locks
 	Lease        time.Duration // of locks; zero: there is no state
@@ -215,7 +217,8 @@ type Snapshot struct {
 	State [][]byte
 }
 
-// Frame has one or more whole frames for some connections. Neither slice changes later.
+// Frame has one or more whole frames for some connections. Neither slice changes later. Bytes above
+// data.LargeBytes belong to the caller, because Reset does not keep them.
 type Frame struct {
 	Conns []ConnID // sorted
 	Bytes []byte   // valid until Effects.Reset; at most joinBytes, except for a single frame or body

@@ -31,9 +31,9 @@ func (m *Machine) CheckInvariants() error {
 	switch {
 	case len(m.all.ids) != len(m.conns):
 		return fmt.Errorf("%d connections are listed, %d open", len(m.all.ids), len(m.conns))
-	case copies != m.copies || late != m.late.len || scheduled != m.scheduled.len:
+	case copies != m.copies || late != m.late.len || scheduled != m.scheduled.len+m.crowded.len:
 		return fmt.Errorf("the connections have %d copies, %d late and %d scheduled; counted are %d, %d and %d",
-			copies, late, scheduled, m.copies, m.late.len, m.scheduled.len)
+			copies, late, scheduled, m.copies, m.late.len, m.scheduled.len+m.crowded.len)
 	case m.gateway.reads.indexing.len() > 0 && m.gateway.reads.id == 0:
 		return errors.New("reads wait for no read index")
 	case m.status.Commits && !m.hasEpoch():

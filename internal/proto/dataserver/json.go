@@ -32,6 +32,7 @@ type JSONReply struct {
 	Body   []byte
 	Answer *datajson.Answer // see JSONRequest.Parsed
 	Size   int              // bytes of the request's Body
+	Busy   []byte           // takes the place of a large Body if the queues of the clients have no room for that
 }
 
 // Bytes returns the size of the answer, roughly.
@@ -248,6 +249,8 @@ func (r *jsonRequest) importObstacle(g *Gateway) string {
 	switch {
 	case r.Do != datajson.DoImport:
 		return ""
+	case g.state.Rules() < 4 && r.IsLarge():
+		return ErrLargeForRules.Error()
 	case r.Exact == nil:
 		return g.storeObstacle()
 	case g.state.Rules() < 3:
@@ -313,6 +316,11 @@ func (r *jsonRequest) reply(a datajson.Answer, fx *Effects) {
 		reply.Answer = &a
 	} else {
 		reply.Body = a.Encode(r.sender.Most)
+	}
+	if len(reply.Body) > data.LargeBytes {
+		busy := datajson.Answer{ID: r.ID, Outcome: datajson.Busy, Text: "the daemon has no room for a large answer, " +
+			"because clients have not read earlier ones; try again, and read fewer large values at a time"}
+		reply.Busy = busy.Encode(r.sender.Most)
 	}
 	fx.Replies = append(fx.Replies, reply)
 }

@@ -117,6 +117,7 @@ func TestPagesOfBinaryKeys(t *testing.T) {
 
 func TestSkippingIsBounded(t *testing.T) {
 	w := newStoreWorld()
+	w.s.Apply(data.AppendRules(nil, 4)) // for so many keys at once
 	keys := []string{"a", "z"}
 	for i := range datajson.MaxSkipped + 1 {
 		keys = append(keys, fmt.Sprintf("k%05d\xff", i))

@@ -138,7 +138,8 @@ func (m *Machine) room(c *conn) int {
 	if m.blocking() {
 		return 0
 	}
-	ofAll := m.senderMemory(m.cfg.InputMemory) - m.order.QueuedAll() - m.unhandled
+	queued := m.order.QueuedAll() - m.order.Queued(largeLane)
+	ofAll := m.senderMemory(m.cfg.InputMemory) - queued - m.unhandled
 	return min(m.cfg.InputBytes-m.order.Queued(c.id)-c.unhandled, ofAll)
 }
 

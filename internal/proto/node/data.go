@@ -35,6 +35,7 @@ import (
 //	data_operator.go  commands of operators             data_committimes.go  the time from step 2 to the commit
 //	data_shared.go    several updates in one message    data_calls.go     calls of etcd's clients
 //	data_guard.go     refuses their space to other clients   data_copy.go  the memory that copies may take
+//	data_large.go     room for large values in the queues of clients
 
 const (
 	unappliedBytes   = 1 << 20  // limit of the entries that package dataserver has received and not applied
@@ -84,10 +85,11 @@ type dataFeed struct {
 	usage    dataserver.Usage
 	progress dataserver.Progress
 
-	fault      dataserver.Fault // why package dataserver has stopped
-	logDropped bool             // the replica has dropped its log after that fault: see maybeDropReplica
-	upgrading  bool             // this daemon has proposed newer rules for a program's update
-	full       bool             // too many entries wait for disks: see uncommittedBytes
+	fault       dataserver.Fault // why package dataserver has stopped
+	logDropped  bool             // the replica has dropped its log after that fault: see maybeDropReplica
+	upgrading   bool             // this daemon has proposed newer rules for a program's update
+	hasLentRoom bool             // an input with a Room is under way: see data_large.go
+	full        bool             // too many entries wait for disks: see uncommittedBytes
 
 	started   uint64        // see Config.Started
 	searching time.Duration // when the daemon began to look for other daemons

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/proto/buf"
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/session"
@@ -106,13 +108,25 @@ func (m *Machine) queueEntries() {
 			d.entries = make([][]byte, 0, cap(d.entries))
 		}
 		first, bytes := len(d.entries), 0
+		var room *dataserver.Room
 		for ; d.next < end && bytes < batchBytes; d.next++ {
 			e := m.replica.Update(d.next)
+			if len(e) > data.LargeBytes && d.hasLentRoom {
+				end = d.next // until that room is back
+				break
+			}
+			if len(e) > data.LargeBytes {
+				room = m.lendRoom()
+			}
 			d.entries = append(d.entries, e)
 			bytes += len(e) + entryCost
 		}
+		if bytes == 0 {
+			return
+		}
 		d.unapplied += bytes
-		d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputEntries, Entries: slices.Clip(d.entries[first:])})
+		entries := slices.Clip(d.entries[first:])
+		d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputEntries, Entries: entries, Room: room})
 	}
 }
 
@@ -146,6 +160,9 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 		for _, e := range in.Entries {
 			m.data.unapplied -= len(e) + entryCost
 		}
+		if in.Room != nil {
+			m.data.hasLentRoom = false
+		}
 		if in.Kind == dataserver.InputStatus {
 			m.data.statuses--
 		}
@@ -170,7 +187,7 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 		m.data.snapshotPending = false
 	}
 	for _, u := range out.Updates {
-		m.submitUpdate(now, replicaLane, u, 1)
+		m.submitUpdate(now, m.laneOf(u), u, 1)
 	}
 	for _, id := range out.Suspects {
 		fx.Suspects = append(fx.Suspects, uint64(id))
@@ -196,6 +213,7 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 	for i := range out.Frames {
 		f := &out.Frames[i]
 		var e session.Extent
+		var large *buf.Buffer
 		encoded := false
 		for _, id := range f.Conns {
 			c := m.conns[uint64(id)]
@@ -205,11 +223,14 @@ func (m *Machine) handleDataEffects(now time.Duration, done []dataserver.Input, 
 			if !encoded {
 				encoded = true
 				m.stats.Encoded++
-				e = m.arena.End(append(m.arena.Begin(len(f.Bytes)), f.Bytes...))
+				e, large = m.dataExtent(f.Bytes)
 			}
 			if m.push(now, c, e, fx) {
 				m.stats.Deliveries++
 			}
+		}
+		if large != nil {
+			large.Release()
 		}
 		m.endSlow(now, fx)
 	}

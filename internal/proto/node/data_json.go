@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
@@ -40,7 +41,7 @@ func (m *Machine) handJSONRequest(now time.Duration, c *conn, op *session.Op, he
 	a.Pass = *m.passOf(c)
 	a.Clock = m.wallClock(now)
 	if c.session.Native() {
-		a.Most = c.session.Info().MessageLimit
+		a.Most = min(c.session.Info().MessageLimit, max(m.mostLargeBytes(), data.LargeBytes))
 	}
 	c.unhandled += len(a.Body)
 	m.unhandled += len(a.Body)
@@ -78,7 +79,11 @@ func (m *Machine) HandleJSONRequest(now time.Duration, a *dataserver.JSONRequest
 func (m *Machine) advanceData(now time.Duration) {
 	if d := &m.data; d.deadline != 0 && now >= d.deadline {
 		d.deadline = 0
-		d.queue = append(d.queue, dataserver.Input{Kind: dataserver.InputTime})
+		in := dataserver.Input{Kind: dataserver.InputTime}
+		if d.usage.WantsRoom && !d.hasLentRoom {
+			in.Room = m.lendRoom()
+		}
+		d.queue = append(d.queue, in)
 		d.changed = true
 	}
 }
@@ -97,6 +102,9 @@ func (m *Machine) reply(now time.Duration, r *dataserver.JSONReply, fx *Effects)
 	c.unhandled -= r.Size
 	if c.closing {
 		return
+	}
+	if r.Busy != nil && !m.hasRoomFor(c, len(r.Body)) {
+		r.Body = r.Busy
 	}
 	to := [][]byte{[]byte(c.session.Info().Private)}
 	t, hint := frame.TypeOf(evs.FIFO), frame.NewHint(0, frame.LittleEndian)

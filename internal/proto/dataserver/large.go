@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
+)
+
+// A few large values would fill the queue of a client, or the queues of all clients. The node would then close
+// connections that have locks. So this package sends such a value only into room that the node has reported:
+//
+//   - The change of a large update needs room at once. Without it, the copies of that connection begin again.
+//   - A part with a large value waits for room. If the queues can never take it, that copy ends with an error.
+
+// roomTime is the time after which parts that wait ask for room again.
+const roomTime = 10 * time.Millisecond
+
+// Room is the room for large values in the queues of the clients. Only one input with a Room is under way at a time.
+type Room struct {
+	Most    int            // for the largest value, in empty queues
+	All     int            // in all queues together
+	Session int            // in an empty queue
+	Waiting map[ConnID]int // the bytes in each queue that is not empty
+}
+
+func (r *Room) fits(id ConnID, bytes int) bool {
+	return r != nil && bytes <= r.All && r.Waiting[id]+bytes <= r.Session
+}
+
+// take reserves room for the frame of one connection, and reports whether there was any. The receiver may be nil.
+func (r *Room) take(id ConnID, bytes int) bool {
+	if !r.fits(id, bytes) {
+		return false
+	}
+	r.All -= bytes
+	r.Waiting[id] += bytes
+	return true
+}
+
+// makeRoom suspends the connections that have no room for the changes of a large update.
+func (m *Machine) makeRoom(list []data.Change) {
+	var audiences []*audience
+	costs := map[*audience]int{}
+	for i := range list {
+		w := m.watchOf(&list[i])
+		if w == nil {
+			continue
+		}
+		m.audiences = w.audiences.containing(m.audiences[:0], list[i].Key)
+		for _, a := range m.audiences {
+			if costs[a] == 0 {
+				audiences = append(audiences, a)
+			}
+			costs[a] += len(list[i].Key) + len(list[i].Value)
+		}
+	}
+	for _, a := range audiences {
+		if costs[a] <= partBytes {
+			continue
+		}
+		for _, id := range slices.Clone(a.conns.ids) {
+			if m.room.fits(id, costs[a]) {
+				m.room.Waiting[id] += costs[a]
+			} else {
+				m.suspend(m.conns[id])
+			}
+		}
+		if len(a.conns.ids) > 0 { // they share the frame
+			m.room.All -= costs[a]
+		}
+	}
+}
+
+// useRoom ends an input. With a Room, it lets the waiting copies try their parts again, and sends a few.
+func (m *Machine) useRoom(now time.Duration, fx *Effects) {
+	if m.room != nil {
+		sent := 0
+		for n := m.crowded.len; n > 0 && sent < partsInRow; n-- {
+			c := m.crowded.first
+			credit := c.credit
+			m.unschedule(c)
+			m.sendPart(c, 0, true, fx)
+			sent += credit - c.credit
+		}
+	}
+	switch {
+	case m.crowded.len == 0:
+		m.roomAt = 0
+	case m.room != nil || m.roomAt == 0:
+		m.roomAt = now + roomTime
+	}
+	m.room = nil
+}
+
+// awaitRoom lets a copy wait for the room that it lacks, or ends it if its next value fits into no queue.
+func (m *Machine) awaitRoom(c *copying) {
+	if m.room == nil || c.lacks <= m.room.Most {
+		m.schedule(c)
+		return
+	}
+	const mebibyte = float64(1 << 20)
+	m.reject(c.conn, frame.ErrRejectQuota, frame.NativeOpen, c.id, fmt.Sprintf("the key %.100q has %.1f MiB, but "+
+		"this daemon queues at most %.1f MiB of one value; open a prefix without that key, or raise the daemon's "+
+		"--client-hard-bytes and --all-client-bytes to twice the size", c.next, float64(c.lacks)/mebibyte,
+		float64(m.room.Most)/mebibyte))
+	m.drop(c)
+}

@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"encoding/base64"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/datajson"
+)
+
+func largePut(bytes int) *Call {
+	return writeCall(data.Op{Kind: data.OpPut, Keys: data.Keys{Key: []byte("k")}, Value: make([]byte, bytes)})
+}
+
+func TestLargeWritesNeedRules4(t *testing.T) {
+	w := openPorter(t)
+	calls := func() []*Call {
+		many := slices.Repeat([]data.Op{{Kind: data.OpDelete, Keys: data.Keys{Key: []byte("none")}}}, data.MaxTxnOps)
+		return []*Call{largePut(data.MaxStoreValue + 1), largePut(data.MaxLargeValue), writeCall(many...)}
+	}
+	line := fmt.Sprintf(`{"map":"keys","key":"new","text":%q}`, strings.Repeat("v", data.MaxStoreValue+1))
+	entry := &data.ExactEntry{Kind: data.Map, Object: data.StoreMap}
+	entry.KeyValue = data.KeyValue{Key: []byte("k"), Value: make([]byte, data.MaxStoreValue+1)}
+	step := data.ExactStep{Do: data.ExactAdd, Entries: data.AppendExactEntry(nil, entry, "")}
+	imports := []string{
+		`{"do":"import","space":"etcd","map":"keys"}` + "\n" + line,
+		fmt.Sprintf(`{"do":"import","space":"etcd","exact":%q}`, base64.StdEncoding.EncodeToString(step.Append(nil))),
+	}
+	w.apply(data.AppendRules(nil, 3))
+	w.put("small")
+	for _, c := range calls() {
+		w.wantError(w.do(c), ErrLargeForRules)
+	}
+	for _, body := range imports {
+		var fx Effects
+		w.m.gateway.HandleJSONRequest(w.now, &JSONRequest{Body: []byte(body), Most: 1000, Pass: RootPass}, &fx)
+		if len(fx.Replies) == 0 {
+			t.Fatalf("no answer to %.50s", body)
+		}
+		got := string(fx.Replies[0].Body)
+		if !strings.Contains(got, datajson.Refused) || !strings.Contains(got, "rules 4") {
+			t.Errorf("%.50s: %s", body, got)
+		}
+	}
+	w.wantError(w.do(largePut(data.MaxStoreValue)), nil)
+	w.apply(data.AppendRules(nil, 4))
+	for _, c := range calls() {
+		w.wantError(w.do(c), nil)
+	}
+}
+
+func TestLargeWriteIsNotRepeatedEarly(t *testing.T) {
+	w := openPorter(t)
+	w.apply(data.AppendRules(nil, 4))
+	w.put("small")
+	w.begin(largePut(data.MaxLargeValue))
+	w.wait(2 * time.Second)
+	early := len(w.updates)
+	w.wait(time.Second)
+	if early != 1 || len(w.updates) != 2 {
+		t.Errorf("%d updates after 2 s, and %d after 3 s", early, len(w.updates))
+	}
+}
