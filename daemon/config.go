@@ -80,6 +80,8 @@ func (cfg *Config) resolved() (*config.Config, error) {
 		Admin:    config.Admin{Socket: config.NoSocket},
 		Etcd:     config.Etcd{Listen: cfg.EtcdListen, Advertise: cfg.EtcdAdvertise, Progress: cfg.EtcdProgressInterval},
 	}
+	c.Etcd.RequestBytes = int64(cfg.EtcdMaxRequestBytes)
+	c.Etcd.TxnOps = cfg.EtcdMaxTxnOps
 	if cfg.EtcdLeaseReads {
 		c.Etcd.Reads = config.EtcdByLease
 	}

@@ -76,6 +76,8 @@ func TestSameAsServe(t *testing.T) {
 		{"EtcdAdvertise", func(c *Config) { c.EtcdAdvertise = "http://db:80" }, "--etcd-advertise=http://db:80"},
 		{"EtcdLeaseReads", func(c *Config) { c.EtcdLeaseReads = true }, "--etcd-reads=lease"},
 		{"EtcdProgressInterval", func(c *Config) { c.EtcdProgressInterval = time.Minute }, "--etcd-progress-interval=1m"},
+		{"EtcdMaxRequestBytes", func(c *Config) { c.EtcdMaxRequestBytes = 2 << 20 }, "--etcd-max-request-bytes=2MiB"},
+		{"EtcdMaxTxnOps", func(c *Config) { c.EtcdMaxTxnOps = 1000 }, "--etcd-max-txn-ops=1000"},
 	} {
 		tested[r.field] = true
 		flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)

@@ -117,6 +117,10 @@ type Config struct {
 	// EtcdProgressInterval is the time between two progress notices for an idle watcher that asks for them, from 100 ms
 	// to 1 h. Zero means 5 s.
 	EtcdProgressInterval time.Duration
+	// EtcdMaxRequestBytes bounds a write of etcd's clients, from 1 KiB to 10 MiB. Zero means 1.5 MiB.
+	EtcdMaxRequestBytes int
+	// EtcdMaxTxnOps bounds each list of their transactions, up to 10,000. Zero means 128.
+	EtcdMaxTxnOps int
 
 	// ClusterKeyFile is a file with the key that encrypts and authenticates traffic between daemons. The command
 	// "evensong config key" writes it. All daemons need the same key. Only the file's owner may have access to it. If

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/server/budget"
 )
@@ -183,6 +184,9 @@ func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) er
 	isUpdate := c.Do == dataserver.CallUpdate
 	if isUpdate {
 		room, n = s.updates, int64(max(bytes, allUpdateBytes/mostUpdates))
+	}
+	if bytes > data.MaxStoreValue { // small writes and renewals must not wait behind a queue of large ones
+		room = s.largeUpdates
 	}
 	if c.Stale { // a stale read does not wait in the daemon
 		room = nil

@@ -19,9 +19,9 @@ const (
 	// blockBytes is the size of the blocks of a long answer. Each one is reused as soon as the client has read it.
 	blockBytes = 64 << 10
 	// keyValueBytes bounds what a KeyValue needs in an answer beside its key and value. Revisions are below 2^53.
-	keyValueBytes = 4 + 4 + 4 + 3*9 + 11
+	keyValueBytes = 5 + 4 + 5 + 3*9 + 11
 	// tagBytes bounds the bytes of a KeyValue that data.Size omits: the field numbers and the total length.
-	tagBytes = 7 + 3
+	tagBytes = 7 + 4
 	// resultBytes bounds what the result of an operation needs beside its keys.
 	resultBytes = 96
 )

@@ -16,16 +16,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	"evensong/internal/server/budget"
+	"evensong/internal/server/setup"
 )
 
-const (
-	// bodyBytes bounds the body of a request, also of a stream. It has room for the longest write in base64.
-	bodyBytes = 3 << 20
-	// discardBytes bounds the bytes that the port reads of a longer body before it refuses the request.
-	discardBytes = 64 << 20
-	// mostObjects bounds the objects in the body of a transaction. An operation has two.
-	mostObjects = 3 * maxAllOps
-)
+// discardBytes bounds the bytes that the port reads of too long a body before it refuses the request.
+const discardBytes = 64 << 20
 
 // Streams and the calls at lastingPaths can keep their requests indefinitely.
 var (
@@ -38,6 +33,8 @@ func (s *server) serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.
 	control := http.NewResponseController(w)
 	c := clientOf(r.Context())
 	isStream := slices.Contains(streamPaths, r.URL.Path)
+	limits := s.Limits()
+	bodyBytes := int64(limits.BodyBytes())
 	whole := r.Body
 	r.Body = http.MaxBytesReader(w, r.Body, bodyBytes)
 	switch {
@@ -62,7 +59,7 @@ func (s *server) serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.
 		gateway.ServeHTTP(w, r)
 		return
 	}
-	body, hold, err := readBody(c, r)
+	body, hold, err := readBody(c, r, limits)
 	defer hold.Release()
 	if errors.Is(err, rpctypes.ErrGRPCRequestTooLarge) {
 		hold.Release()
@@ -93,9 +90,10 @@ func (s *server) serveJSON(gateway http.Handler, w http.ResponseWriter, r *http.
 func discard(body io.Reader) { _, _ = io.CopyN(io.Discard, body, discardBytes) }
 
 // readBody returns the body of a request, and the memory for decoding it. Release the hold even after an error.
-func readBody(c *client, r *http.Request) (body []byte, hold *budget.Hold, err error) {
+func readBody(c *client, r *http.Request, limits setup.EtcdLimits) (body []byte, hold *budget.Hold, err error) {
 	isTxn := r.URL.Path == "/v3/kv/txn"
-	most := int(min(uint64(r.ContentLength), bodyBytes)) // -1 is an unknown size
+	most := int(min(uint64(r.ContentLength), uint64(limits.BodyBytes()))) // -1 is an unknown size
+	mostObjects := 3 * limits.AllOps()                                    // an operation has two
 	objects := 0
 	if most > smallBytes {
 		if isTxn {

@@ -46,7 +46,7 @@ func kvMethod[T any](name string, serve func(*request, *T) error) grpc.StreamDes
 func (s *server) transact(ctx context.Context, r proto.Message, t data.Txn, fresh bool) (*dataserver.Call, error) {
 	c := &dataserver.Call{Do: dataserver.CallRead, Stale: !fresh, Update: data.StoreUpdate{Do: data.StoreTxn, Txn: t}}
 	if t.Writes() {
-		if proto.Size(r) > data.MaxStoreValue {
+		if proto.Size(r) > s.Limits().WriteBytes {
 			return nil, rpctypes.ErrGRPCRequestTooLarge
 		}
 		c.Do = dataserver.CallUpdate
@@ -135,12 +135,12 @@ func (s *server) serveDelete(r *request, in *pb.DeleteRangeRequest) error {
 
 // serveTxn carries out a transaction.
 func (s *server) serveTxn(r *request, in *pb.TxnRequest) error {
-	var v converter
-	t, err := v.txn(in, maxOps)
+	v := converter{allOps: r.limits.AllOps()}
+	t, err := v.txn(in, r.limits.Ops, mostNesting)
 	if err != nil {
 		return err
 	}
-	if _, ok := writesOf(&t); !ok {
+	if writesTwice(&t) {
 		return rpctypes.ErrGRPCDuplicateKey
 	}
 	// Without a range, no part of the request asks for old data.

@@ -21,6 +21,7 @@ import (
 
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/server/budget"
+	"evensong/internal/server/setup"
 )
 
 // Each request passes through handle, in gRPC and in JSON. gRPC sees unary methods as streams too, because only then
@@ -87,6 +88,7 @@ func (s *server) handle(name string, m *method, stream grpc.ServerStream) (err e
 		}
 		s.countEnd(r, start, err)
 	}()
+	r.limits = s.Limits()
 	s.countStart(r)
 	s.checkWire(r)
 	if m.lasts {
@@ -138,9 +140,10 @@ type request struct {
 	method *method
 	client *client
 	counts *portCounts
-	wire   wireStream // nil: the request is in JSON
-	pipe   *pipe      // nil: it is in gRPC
-	prefix [5]byte    // of the message that is being received
+	limits setup.EtcdLimits // when it began
+	wire   wireStream       // nil: the request is in JSON
+	pipe   *pipe            // nil: it is in gRPC
+	prefix [5]byte          // of the message that is being received
 
 	bytes     int          // the length of the message of a short call
 	hasTurn   bool         // see mostTurns

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"evensong/internal/server/budget"
+	"evensong/internal/server/setup"
 )
 
 // Each request has its memory reserved before it is read, at the size that it has when it is decoded.
@@ -30,10 +31,7 @@ const (
 	// A request up to smallBytes, with up to fewOps operations, is a part of the overhead of its call.
 	smallBytes = 2 << 10
 	fewOps     = 4
-	// A request in gRPC needs grpcFactor times its length: as it comes, decoded, and as an update.
-	grpcFactor = 3
-	// opBytes is the memory for a comparison or an operation: decoded, converted, and with its result.
-	opBytes = 768
+	grpcFactor = setup.EtcdRequestFactor
 	// mostCompression is the highest ratio of gzip.
 	mostCompression = 1032
 )
@@ -87,14 +85,15 @@ func (r *request) receive(message proto.Message) error {
 		return err
 	}
 	length := binary.BigEndian.Uint32(r.prefix[1:])
-	if length > receiveBytes {
+	receiveBytes := r.limits.MessageBytes()
+	if int64(length) > int64(receiveBytes) {
 		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)",
 			length, receiveBytes)
 	}
 	isCompressed := r.prefix[0] != 0
 	most := int(length)
 	if isCompressed {
-		most = min(receiveBytes, most*mostCompression)
+		most = int(min(int64(receiveBytes), int64(most)*mostCompression))
 	}
 	_, isTxn := message.(*pb.TxnRequest)
 	if r.method.lasts && isCompressed { // only until keepRoom knows the size
@@ -143,7 +142,7 @@ func (r *request) makeRoom(length, most int, isTxn bool) (err error) {
 	}
 	ops := 0
 	if isTxn {
-		ops = opsBeforeReading(most, maxAllOps)
+		ops = opsBeforeReading(most, r.limits.AllOps())
 	}
 	r.asked, err = r.client.account.Take(r.ctx, budget.Request, requestCost(grpcFactor, most, ops))
 	return err
@@ -165,9 +164,9 @@ func (r *request) keepRoom(message []byte, isTxn bool) (err error) {
 	}
 	ops := 0
 	if isTxn {
-		ops = countOps(message, maxOps)
+		ops = countOps(message, mostNesting, r.limits.AllOps())
 	}
-	if ops > maxAllOps {
+	if ops > r.limits.AllOps() {
 		return rpctypes.ErrGRPCTooManyOps
 	}
 	r.bytes = len(message)
@@ -180,7 +179,7 @@ func requestCost(factor, length, ops int) int {
 	if length <= smallBytes && ops <= fewOps {
 		return 0
 	}
-	return factor*length + ops*opBytes
+	return factor*length + ops*setup.EtcdOpBytes
 }
 
 // fitRequest resizes the old hold of a request, or waits for a new hold if that fails.
@@ -228,10 +227,11 @@ func (r *request) decompress(compressed mem.BufferSlice) (mem.Buffer, error) {
 	}
 	in := compressed.Reader()
 	defer in.Close()
+	receiveBytes := r.limits.MessageBytes()
 	var out bytes.Buffer
 	plain, err := encoding.GetCompressor(gzip.Name).Decompress(in)
 	if err == nil {
-		_, err = out.ReadFrom(io.LimitReader(plain, receiveBytes+1))
+		_, err = out.ReadFrom(io.LimitReader(plain, int64(receiveBytes)+1))
 	}
 	switch {
 	case err != nil:
@@ -244,20 +244,20 @@ func (r *request) decompress(compressed mem.BufferSlice) (mem.Buffer, error) {
 }
 
 // countOps counts the comparisons and operations of an encoded TxnRequest, also the nested ones. It stops above
-// maxAllOps. A nesting beyond depth also gives a count above maxAllOps. The decoder reports faults in the encoding.
-func countOps(txn []byte, depth int) (ops int) {
+// most. A nesting beyond depth also gives a count above most. The decoder reports faults in the encoding.
+func countOps(txn []byte, depth, most int) (ops int) {
 	const compareField, nestedField = 1, 4
 	if depth < 0 {
-		return maxAllOps + 1
+		return most + 1
 	}
 	for field, item := range messagesIn(txn) {
 		ops++
 		for kind, nested := range messagesIn(item) {
-			if field != compareField && kind == nestedField && ops <= maxAllOps {
-				ops += countOps(nested, depth-1)
+			if field != compareField && kind == nestedField && ops <= most {
+				ops += countOps(nested, depth-1, most)
 			}
 		}
-		if ops > maxAllOps {
+		if ops > most {
 			break
 		}
 	}

@@ -3,8 +3,6 @@
 package etcdapi
 
 import (
-	"slices"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -15,12 +13,8 @@ import (
 
 // These functions check the requests about keys, and convert them into transactions of package data.
 
-const (
-	// maxOps bounds each list of a transaction. The longest list of a parent counts against a nested one.
-	maxOps = 128
-	// maxAllOps bounds all lists of a request together, because the search for duplicates is quadratic.
-	maxAllOps = 8192
-)
+// mostNesting bounds the transactions around a nested one.
+const mostNesting = 128
 
 var errLongKey = status.Errorf(codes.InvalidArgument, "the key is too long; use at most %d bytes", data.MaxStoreKey)
 
@@ -100,15 +94,16 @@ func compareOf(c *pb.Compare) data.Compare {
 
 // converter converts a transaction.
 type converter struct {
+	allOps      int // bounds ops
 	ops, ranges int
 	fresh       bool // a range is not serializable
 }
 
-// txn converts a transaction whose lists have at most so many items.
-func (v *converter) txn(r *pb.TxnRequest, most int) (t data.Txn, err error) {
+// txn converts a transaction whose lists have at most so many items, and in which depth further ones may nest.
+func (v *converter) txn(r *pb.TxnRequest, most, depth int) (t data.Txn, err error) {
 	longest := max(len(r.GetCompare()), len(r.GetSuccess()), len(r.GetFailure()))
 	v.ops += len(r.GetCompare()) + len(r.GetSuccess()) + len(r.GetFailure())
-	if longest > most || v.ops > maxAllOps {
+	if longest > most || v.ops > v.allOps || depth < 0 {
 		return t, rpctypes.ErrGRPCTooManyOps
 	}
 	for _, c := range r.GetCompare() {
@@ -117,14 +112,14 @@ func (v *converter) txn(r *pb.TxnRequest, most int) (t data.Txn, err error) {
 		}
 		t.If = append(t.If, compareOf(c))
 	}
-	t.Then, err = v.list(r.GetSuccess(), most-longest)
+	t.Then, err = v.list(r.GetSuccess(), most-longest, depth)
 	if err == nil {
-		t.Else, err = v.list(r.GetFailure(), most-longest)
+		t.Else, err = v.list(r.GetFailure(), most-longest, depth)
 	}
 	return t, err
 }
 
-func (v *converter) list(requests []*pb.RequestOp, most int) (ops []data.Op, err error) {
+func (v *converter) list(requests []*pb.RequestOp, most, depth int) (ops []data.Op, err error) {
 	ops = make([]data.Op, len(requests))
 	for i := 0; i < len(ops) && err == nil; i++ {
 		switch r := requests[i].GetRequest().(type) {
@@ -138,55 +133,10 @@ func (v *converter) list(requests []*pb.RequestOp, most int) (ops []data.Op, err
 			ops[i], err = deleteOp(r.RequestDeleteRange)
 		case *pb.RequestOp_RequestTxn:
 			ops[i] = data.Op{Kind: data.OpTxn, Txn: &data.Txn{}}
-			*ops[i].Txn, err = v.txn(r.RequestTxn, most)
+			*ops[i].Txn, err = v.txn(r.RequestTxn, most, depth-1)
 		default:
 			err = rpctypes.ErrGRPCKeyNotFound
 		}
 	}
 	return ops, err
-}
-
-// writes are the keys that operations may put, and the ranges that they may delete.
-type writes struct {
-	puts    []string
-	deletes []data.Keys
-}
-
-// writesOf returns the writes of both branches; ok is false if one branch writes a key twice.
-func writesOf(t *data.Txn) (w writes, ok bool) {
-	w, ok = writesOfList(t.Then)
-	other, otherOK := writesOfList(t.Else)
-	w.puts = slices.Compact(slices.Sorted(slices.Values(append(w.puts, other.puts...))))
-	w.deletes = append(w.deletes, other.deletes...)
-	return w, ok && otherOK
-}
-
-// writesOfList is writesOf for one branch. Like etcd, it permits a delete without an end. It also permits a delete in a
-// nested transaction after a put in an earlier one.
-func writesOfList(ops []data.Op) (w writes, ok bool) {
-	ok = true
-	put := func(key string) {
-		deletes := func(k data.Keys) bool { return string(k.End) != "\x00" && k.Contains([]byte(key)) }
-		ok = ok && !slices.Contains(w.puts, key) && !slices.ContainsFunc(w.deletes, deletes)
-		w.puts = append(w.puts, key)
-	}
-	for _, kind := range []data.OpKind{data.OpDelete, data.OpTxn, data.OpPut} {
-		for i := 0; i < len(ops) && ok; i++ {
-			switch op := &ops[i]; {
-			case op.Kind != kind:
-			case kind == data.OpDelete:
-				w.deletes = append(w.deletes, op.Keys)
-			case kind == data.OpPut:
-				put(string(op.Key))
-			default:
-				var nested writes
-				nested, ok = writesOf(op.Txn)
-				for _, key := range nested.puts {
-					put(key)
-				}
-				w.deletes = append(w.deletes, nested.deletes...)
-			}
-		}
-	}
-	return w, ok
 }

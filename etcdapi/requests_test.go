@@ -33,12 +33,12 @@ func FuzzRequests(f *testing.F) {
 	f.Add(must(proto.Marshal(&pb.TxnRequest{Success: []*pb.RequestOp{{}}})))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var r pb.TxnRequest
-		counted := countOps(b, maxOps)
+		counted := countOps(b, mostNesting, maxAllOps)
 		if proto.Unmarshal(b, &r) != nil {
 			return
 		}
-		var v converter
-		txn, err := v.txn(&r, maxOps)
+		v := converter{allOps: maxAllOps}
+		txn, err := v.txn(&r, maxOps, mostNesting)
 		if counted < min(v.ops, maxAllOps+1) {
 			t.Fatalf("%v has %d operations, not %d", &r, v.ops, counted)
 		}
@@ -49,6 +49,9 @@ func FuzzRequests(f *testing.F) {
 			return
 		}
 		w, ok := writesOf(&txn)
+		if writesTwice(&txn) == ok {
+			t.Fatalf("%v is valid: %t, but the port finds the opposite", &r, ok)
+		}
 		if ok && txn.Writes() != (len(w.puts)+len(w.deletes) > 0) {
 			t.Fatalf("%v has the writes %v", &r, w)
 		}

@@ -50,6 +50,14 @@ func TestMain(m *testing.M) {
 
 const smallMemory = 192 << 20
 
+// The default limits of a port.
+const (
+	maxOps       = 128
+	maxAllOps    = 8192
+	receiveBytes = 2 << 20
+	bodyBytes    = 3 << 20
+)
+
 // testTime bounds all calls of a test together. Some tests move 100 MB, which takes minutes with the race detector on a
 // busy machine.
 const testTime = 5 * time.Minute

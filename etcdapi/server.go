@@ -39,9 +39,7 @@ func init() {
 }
 
 const (
-	// receiveBytes is above the limit of a write, so that a large one gets etcd's error instead of gRPC's.
-	receiveBytes = 2 << 20
-	headerBytes  = 64 << 10
+	headerBytes = 64 << 10
 	// mostStreams bounds the calls and streams of one connection. Its client holds further ones back.
 	mostStreams = 1 << 14
 	// streamWindow bounds the bytes of a request that waits unread. Fixed windows also spare gRPC its pings.
@@ -74,6 +72,7 @@ type server struct {
 	budget                *budget.Budget
 	shared                *budget.Account     // for events that many connections share
 	reads, updates, scans *semaphore.Weighted // see calls.go
+	largeUpdates          *semaphore.Weighted // in place of updates, for those above etcd's default limit
 	encoding              atomic.Int32        // counts the spans that the daemon reads, and the large answers on their way into JSON
 	waiters               sync.Pool
 	runnable              func() uint64 // for the pacers; tests in virtual time replace it
@@ -101,8 +100,9 @@ func newServer(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) *server
 		EtcdPort: p, log: p.Host.Config().Logger, memberID: idOf(p.Host.Config().Name), methods: map[string]*method{},
 		budget: b, shared: b.Shared(), started: make(chan struct{}), running: ctx,
 		reads: semaphore.NewWeighted(mostReads), updates: semaphore.NewWeighted(allUpdateBytes),
-		scans:    semaphore.NewWeighted(mostScans),
-		watching: newWatching(), began: time.Now(), wallClock: time.Now,
+		largeUpdates: semaphore.NewWeighted(data.MaxLargeUpdate),
+		scans:        semaphore.NewWeighted(mostScans),
+		watching:     newWatching(), began: time.Now(), wallClock: time.Now,
 		dumping: newDumping(), runnable: runnableGoroutines,
 	}
 	s.waiters.New = newWaiter
@@ -162,7 +162,8 @@ func newGRPC() *grpc.Server {
 	// Clients may ping every 5 s, and a ping can come early.
 	pings := keepalive.EnforcementPolicy{MinTime: 4 * time.Second, PermitWithoutStream: true}
 	return grpc.NewServer(grpc.Creds(handshakeDone{insecure.NewCredentials()}), grpc.ConnectionTimeout(handshakeTime),
-		grpc.MaxRecvMsgSize(receiveBytes), grpc.MaxHeaderListSize(headerBytes), grpc.MaxConcurrentStreams(mostStreams),
+		grpc.MaxRecvMsgSize(data.MaxLargeUpdate), // the port checks its own limit first: see receive.go
+		grpc.MaxHeaderListSize(headerBytes), grpc.MaxConcurrentStreams(mostStreams),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
 		grpc.NumStreamWorkers(workers), grpc.ForceServerCodecV2(encoded{encoding.GetCodecV2("proto")}),
 		grpc.KeepaliveEnforcementPolicy(pings),
@@ -201,6 +202,7 @@ var clientErrors = append([]errorPair{
 	{data.ErrLeaseExists, rpctypes.ErrGRPCLeaseExist},
 	{data.ErrFull, rpctypes.ErrGRPCNoSpace},
 	withCode(data.ErrTooMuch, codes.ResourceExhausted),
+	withCode(dataserver.ErrLargeForRules, codes.FailedPrecondition),
 	{dataserver.ErrNoMajority, rpctypes.ErrGRPCNoLeader},
 	{dataserver.ErrUnknown, rpctypes.ErrGRPCTimeout},
 	{dataserver.ErrBusy, rpctypes.ErrGRPCRequestTooManyRequests},

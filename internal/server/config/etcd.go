@@ -26,7 +26,19 @@ type Etcd struct {
 	Progress time.Duration
 	// TokenTime is how long an unused token stays valid; zero means DefaultEtcdTokenTime.
 	TokenTime time.Duration
+	// RequestBytes bounds a write; zero means DefaultEtcdRequestBytes.
+	RequestBytes int64
+	// TxnOps bounds each list of a transaction; zero means DefaultEtcdTxnOps.
+	TxnOps int
 }
+
+// etcd's defaults for its two limits.
+const (
+	DefaultEtcdRequestBytes = data.MaxStoreValue
+	DefaultEtcdTxnOps       = 128
+)
+
+const leastEtcdRequest = 1 << 10
 
 // DefaultEtcdProgress is the time that Kubernetes' installers set for etcd.
 const DefaultEtcdProgress = 5 * time.Second
@@ -169,6 +181,14 @@ func (c *Config) CheckEtcd() error {
 	d := c.Etcd.Progress
 	if d != 0 && (d < leastEtcdProgress || d > maxTimer) {
 		return fmt.Errorf("EtcdProgressInterval: %v is out of range; choose %v to %v", d, leastEtcdProgress, maxTimer)
+	}
+	n := c.Etcd.RequestBytes
+	if n != 0 && (n < leastEtcdRequest || n > data.MaxLargeValue) {
+		return fmt.Errorf("EtcdMaxRequestBytes: %d is out of range; choose %d to %d", n, leastEtcdRequest,
+			data.MaxLargeValue)
+	}
+	if c.Etcd.TxnOps < 0 || c.Etcd.TxnOps > data.MaxTxnOps {
+		return fmt.Errorf("EtcdMaxTxnOps: %d is out of range; choose 1 to %d", c.Etcd.TxnOps, data.MaxTxnOps)
 	}
 	for _, p := range c.etcdProblems() {
 		if p.Severity == Error {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/session"
 )
@@ -210,6 +211,12 @@ var settings = []Setting{
 	{"Replicated data", "EtcdTokenTimeout", "etcd-token-timeout", "DURATION", "5 min", OnReload,
 		"Time after which the unused token of a login at etcd's port expires, 1 s to 7 days.",
 		func(c *Config) field { return durationUpTo(&c.Etcd.TokenTime, time.Second, longestEtcdToken) }},
+	{"Replicated data", "EtcdMaxRequestBytes", "etcd-max-request-bytes", "BYTES", "1.5 MiB", OnReload,
+		"Largest write at etcd's port, 1 KiB to 10 MiB.",
+		func(c *Config) field { return size(&c.Etcd.RequestBytes, "1KiB", "10MiB") }},
+	{"Replicated data", "EtcdMaxTxnOps", "etcd-max-txn-ops", "NUMBER", "128", OnReload,
+		"Most operations in each list of a transaction there, 1 to 10000.",
+		func(c *Config) field { return number(&c.Etcd.TxnOps, 1, data.MaxTxnOps) }},
 
 	{"Clients", "", "max-clients", "CLIENTS", "20000, or fewer if the limit of open files is lower", OnRestart,
 		"Maximum number of connected clients.",

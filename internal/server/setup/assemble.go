@@ -139,6 +139,10 @@ type parts struct {
 
 // load reads the files that c names, unless c has their content.
 func load(c *config.Config, self int) (p parts, err error) {
+	err = checkEtcdLimits(c, host.FindMemory())
+	if err != nil {
+		return p, err
+	}
 	if p.access = c.Access; p.access == nil {
 		if p.access, err = config.LoadAccess(c); err != nil {
 			return p, err
@@ -413,11 +417,11 @@ func MembershipConfig(c *config.Config) membership.Config {
 }
 
 // Check returns the errors with which a daemon would refuse a configuration that package config has accepted. These are
-// relations between settings of the protocols.
+// relations between settings of the protocols, and between settings and the memory of this machine.
 func Check(c *config.Config) error {
 	m := MembershipConfig(c)
 	m.Me = evs.ProcID{Name: "check", Inc: 1}
-	return errors.Join(RingConfig(c).Validate(), m.Validate())
+	return errors.Join(RingConfig(c).Validate(), m.Validate(), checkEtcdLimits(c, host.FindMemory()))
 }
 
 // bindAddrs returns the addresses at which daemon d receives datagrams. These are the addresses of --bind, or else the

@@ -32,6 +32,7 @@ type EtcdPort struct {
 	Leased    bool           // reads trust the clocks
 
 	access   atomic.Pointer[EtcdAccess]
+	limits   atomic.Pointer[EtcdLimits]
 	progress atomic.Int64
 }
 
@@ -64,6 +65,7 @@ func etcdProgress(c *config.Config) time.Duration {
 // configure puts the settings of a start or a reload in force.
 func (p *EtcdPort) configure(c *config.Config, from *parts) {
 	p.progress.Store(int64(etcdProgress(c)))
+	p.limits.Store(new(etcdLimits(c)))
 	p.setAccess(c, from)
 }
 

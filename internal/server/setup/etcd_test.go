@@ -113,3 +113,23 @@ func TestEtcdWarnings(t *testing.T) {
 		}
 	}
 }
+
+func TestEtcdLimitsNeedMemory(t *testing.T) {
+	for _, c := range []struct {
+		settings  string
+		mebibytes int64
+		want      string
+	}{
+		{"", 16, ""},
+		{"EtcdMaxRequestBytes = 10MiB", 0, ""}, // unknown
+		{"EtcdMaxRequestBytes = 10MiB", 671, "EtcdMaxRequestBytes = 10485760 needs 672 MiB"},
+		{"EtcdMaxRequestBytes = 10MiB; EtcdMaxTxnOps = 10000", 672, ""},
+		{"EtcdMaxTxnOps = 10000", 468, "EtcdMaxTxnOps = 10000 needs 469 MiB"},
+		{"EtcdMaxTxnOps = 10000", 469, ""},
+	} {
+		err := checkEtcdLimits(etcdConfig(t, oneDaemon+c.settings), host.Memory{Bytes: c.mebibytes << 20})
+		if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}

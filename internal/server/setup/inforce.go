@@ -45,6 +45,8 @@ func InForce(c *config.Config, self int) (map[string]string, error) {
 
 		"EtcdProgressInterval": short(etcdProgress(c)),
 		"EtcdTokenTimeout":     short(etcdTokenTime(c)),
+		"EtcdMaxRequestBytes":  fmt.Sprint(etcdLimits(c).WriteBytes),
+		"EtcdMaxTxnOps":        fmt.Sprint(etcdLimits(c).Ops),
 
 		"max-clients":       fmt.Sprint(host.SessionLimit(c.Sessions.Limit, c.TLS.CertFile != "")),
 		"ClientTimeout":     short(cmp.Or(c.Sessions.Timeout, host.DefaultClientTimeout)),
