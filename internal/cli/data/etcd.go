@@ -94,12 +94,12 @@ func (s *space) readSnapshot(ctx context.Context, from *EtcdSnapshot) error {
 
 // checkSize returns an error for a key that the store cannot take.
 func checkSize(key string, valueBytes int) error {
-	if len(key) <= store.MaxStoreKey && valueBytes <= store.MaxStoreValue {
+	if len(key) <= store.MaxStoreKey && valueBytes <= store.MaxLargeValue {
 		return nil
 	}
 	return fail(cli.ExitFailure, "the key %.100q has %d bytes, and its value %d; "+
 		"Evensong takes at most %d and %d. Delete the key in etcd, or make it smaller",
-		key, len(key), valueBytes, store.MaxStoreKey, store.MaxStoreValue)
+		key, len(key), valueBytes, store.MaxStoreKey, store.MaxLargeValue)
 }
 
 // etcdExport is an export from an etcd.

@@ -7,10 +7,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 
 	store "evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
 )
 
 // fakeEtcd has two leases, of which one has ended.
@@ -101,6 +103,29 @@ func historyOf(keys ...store.KeyValue) func(func(*store.KeyValue, bool) error) e
 			err = visit(&keys[i], keys[i].Mod == 0)
 		}
 		return err
+	}
+}
+
+func TestLargestValueMovesIn(t *testing.T) {
+	snapshot := func(bytes int) *EtcdSnapshot {
+		value := slices.Repeat([]byte(`"`), bytes) // as text, it would be twice as long
+		key := store.KeyValue{Key: []byte("a"), Value: value, Create: 2, Mod: 2, Version: 1}
+		return &EtcdSnapshot{Revision: 9, Auth: &store.Auth{}, History: historyOf(key)}
+	}
+	c := newClusterOf(t, 4, testClock)
+	for most, bytes := range map[int]int{4 << 20: 3 << 20, frame.DefaultNativeMessage: store.MaxLargeValue + 1} {
+		c.most = most
+		err := ImportSnapshot(t.Context(), c, snapshot(bytes), ImportOptions{}, io.Discard)
+		if err == nil || !strings.Contains(err.Error(), "at most") || c.changes > 0 {
+			t.Errorf("%d bytes in messages of %d: %.200v after %d changes", bytes, most, err, c.changes)
+		}
+	}
+	c.most = frame.DefaultNativeMessage
+	var notes strings.Builder
+	err := ImportSnapshot(t.Context(), c, snapshot(store.MaxLargeValue), ImportOptions{Notes: &notes}, io.Discard)
+	value, _ := c.s.Value("etcd", "keys", "a")
+	if err != nil || len(value) != store.MaxLargeValue || !strings.Contains(notes.String(), "EtcdMaxRequestBytes") {
+		t.Errorf("%d bytes: %.200v, %s", len(value), err, &notes)
 	}
 }
 

@@ -105,6 +105,10 @@ func (b *backup) restore(ctx context.Context, t Target, o ImportOptions, out io.
 		fmt.Fprintf(o.Notes, "warning: --space is empty, so the command uses the space %q of the file\n",
 			cmp.Or(b.spaces[0].name, datajson.DefaultSpace))
 	}
+	err = b.checkLargest(ctx, t, o.Notes)
+	if err != nil {
+		return err
+	}
 	users, err := b.planUsers(ctx, t, o)
 	if err != nil {
 		return err

@@ -5,6 +5,8 @@ package data
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"io"
 
 	"evensong/internal/cli"
 	store "evensong/internal/proto/data"
@@ -46,6 +48,28 @@ func checkRoom(ctx context.Context, t Target, all []*restore) error {
 	if shared != nil && others > 0 && others+ofStore/2 > int64(*shared) {
 		return fail(cli.ExitRefused, "nothing was changed: the other spaces would grow by %.5g MiB, but they get only half "+
 			"of the room that etcd's keys leave; raise DataLimit, or delete keys that are not needed", float64(others)/mebibyte)
+	}
+	return nil
+}
+
+// checkLargest refuses an import with a value that the daemon cannot take, before it writes anything.
+func (b *backup) checkLargest(ctx context.Context, t Target, notes io.Writer) error {
+	for _, s := range b.spaces {
+		if s.largestBytes <= store.MaxStoreValue {
+			continue
+		}
+		a, err := t.Ask(ctx, datajson.Request{Do: datajson.DoExport, Space: s.name, Room: true})
+		if err != nil && a.Reason != datajson.ReasonUnsupported {
+			return unchanged(err)
+		}
+		most := max(cmp.Or(a.Room, &datajson.Room{}).Value, store.MaxStoreValue)
+		if s.largestBytes > most {
+			return fail(cli.ExitRefused, "nothing was changed: %.100s has %d bytes, but this daemon takes at most %d. "+
+				"Larger values need data of rules 4: see \"evensong data upgrade\". They also need a daemon whose "+
+				"--max-message and limits for clients are not lowered", s.largest, s.largestBytes, most)
+		}
+		fmt.Fprintf(notes, "note: %.100s has %d bytes; etcd's clients can write such values only with a higher "+
+			"EtcdMaxRequestBytes\n", s.largest, s.largestBytes)
 	}
 	return nil
 }

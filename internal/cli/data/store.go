@@ -27,9 +27,11 @@ type storeFile struct {
 	leaseAt  map[int64]int // index in leases, by ID
 	numbers  *table        // new revisions: see renumber. nil: the keys have those of the file
 
-	hasTTL     bool                    // an entry has a time to live
-	needsStore string                  // names the first entry that no other map can take
-	leasesLeft map[int64]time.Duration // not nil: the space is not the store, and these become times to live
+	hasTTL       bool   // an entry has a time to live
+	needsStore   string // names the first entry that no other map can take
+	largest      string // names the entry with the largest value
+	largestBytes int
+	leasesLeft   map[int64]time.Duration // not nil: the space is not the store, and these become times to live
 }
 
 // storeFound describes the store before an import.
@@ -65,6 +67,10 @@ func (s *space) noteEntry(l *datajson.Line) error {
 		return fmt.Errorf(`the "mod_revision" of %.100s is above the "revision" of the file`, name(l))
 	case s.needsStore == "" && l.NeedsStore():
 		s.needsStore = name(l)
+	}
+	if len(l.Value) > s.largestBytes {
+		s.largest = name(l)
+		s.largestBytes = len(l.Value)
 	}
 	s.hasTTL = s.hasTTL || l.TTL > 0 || granted
 	if objectOf(l) == store.StoreMap {
