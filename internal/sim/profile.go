@@ -37,6 +37,7 @@ type Profile struct {
 	damage                           bool          // disks lose replicated data
 	disk                             bool          // disks are small, and daemons crash while they write
 	store                            bool          // clients of etcd
+	bulk                             bool          // some of their requests are as large as the rules allow
 	recovery                         bool          // long copies, and unrelated data that meets
 	cores                            int           // of the machine that all daemons share; zero: there is none
 	starved                          bool          // each daemon has a core, but may be throttled
@@ -107,6 +108,9 @@ func Profiles() []Profile {
 		{Name: "etcd", Text: "clients of etcd write, read, watch and hold leases, among all faults",
 			hosts: [2]int{3, 5}, clients: [2]int{2, 4}, messages: [2]int{10, 20}, faults: [2]int{5, 10},
 			length: 8 * time.Second, weights: everything, kinds: 3, store: true},
+		{Name: "bulk", Text: "the same, with values of up to 10 MiB and transactions of 10,000 operations",
+			hosts: [2]int{3, 3}, clients: [2]int{2, 4}, messages: [2]int{10, 20}, faults: [2]int{3, 6},
+			length: 8 * time.Second, weights: everything, kinds: 3, calm: true, store: true, bulk: true},
 		{Name: "disk", Text: "small disks get full, files get damaged, and daemons crash while they write",
 			hosts: [2]int{3, 5}, clients: [2]int{2, 4}, messages: [2]int{10, 20}, faults: [2]int{1, 5},
 			length: 8 * time.Second, kinds: 1, calm: true, disk: true,
@@ -195,6 +199,9 @@ func (w *World) build(p *Profile) time.Duration {
 		w.planRecovery(time.Second + p.length)
 	case p.store:
 		w.planStore(time.Second + p.length)
+		if p.bulk {
+			w.store.planBulk(time.Second + p.length)
+		}
 	default:
 		w.keep(time.Second + p.length)
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -71,6 +72,7 @@ func TestSchedules(t *testing.T) {
 			storeWrites, storeReads, storeLong, storeEvents, storeCanceled, storeProgress, storeExpired, storeLifts,
 			storeReplaced, storeTerms, storeBatches, storeTogether, storeShared, storeSpans, storePaged,
 		}},
+		{"bulk", 0, 2, 6, []string{storeLarge, storeWide}},
 		{"wide", 2, 100, 10, nil},
 		{"starved", 1, 50, 25, []string{overloaded, slowedDown}},
 		{"big", 0, 0, 1, nil}, // as slow as ten others
@@ -185,7 +187,7 @@ func FuzzSim(f *testing.F) {
 	f.Fuzz(func(t *testing.T, seed uint64, profile uint8) {
 		all := Profiles()
 		p := all[int(profile)%len(all)]
-		if p.Name == "big" || p.Name == "large" || p.Name == "starved" {
+		if slices.Contains([]string{"big", "large", "starved", "bulk"}, p.Name) {
 			t.Skip("too slow: the fuzzer allows ten seconds for each input")
 		}
 		r, err := Run(seed, p.Name)

@@ -325,9 +325,12 @@ func checkRange(st *check.Store, revision int64, k data.Keys, out *data.Result) 
 }
 
 // write makes a put, often in a transaction with a condition, a delete and ranges around them.
-func (p *storePort) write(lease int64) {
+func (p *storePort) write(lease int64) { p.writeWith(lease, "", nil) }
+
+// writeWith is write with an ending for the value, and further operations.
+func (p *storePort) writeWith(lease int64, ending string, more []data.Op) {
 	p.values++
-	value, k := strconv.Itoa(p.values), p.keys()
+	value, k := strconv.Itoa(p.values)+ending, p.keys()
 	put := data.Op{Kind: data.OpPut, Keys: data.Keys{Key: p.key()}, Value: []byte(value), Lease: lease}
 	if lease == 0 && p.r.IntN(4) == 0 {
 		put.Lease = p.recentLease()
@@ -340,16 +343,20 @@ func (p *storePort) write(lease int64) {
 	if p.r.IntN(8) == 0 {
 		t.Then = slices.Insert(t.Then, 1, data.Op{Kind: data.OpDelete, Keys: p.keys()})
 	}
+	t.Then = slices.Insert(t.Then, 1, more...)
 	c := &dataserver.Call{Do: dataserver.CallUpdate, Update: data.StoreUpdate{Do: data.StoreTxn, Txn: t}}
 	p.call(c, func(st *check.Store) {
 		switch {
 		case errors.Is(c.Err, dataserver.ErrUnknown):
 			p.w.stats.Steps[storeUnknown]++
 		case st == nil:
+		case errors.Is(c.Err, dataserver.ErrFailed):
+			p.w.fail("DATA-17", "%s refuses a valid write: %v", p.h.name, c.Err)
 		case c.Err != nil || !c.Result.Succeeded:
 			st.Refused(value)
 		default:
 			p.w.stats.Steps[storeWrites]++
+			p.countBulk(len(value), len(t.Then))
 			st.Wrote(value, c.Result.Revision)
 			checkRange(st, c.Result.Revision-1, k, &c.Result.Results[0])
 			checkRange(st, c.Result.Revision, k, &c.Result.Results[len(t.Then)-1])

@@ -21,9 +21,10 @@ import (
 // keepers is a cluster on the loopback interface that keeps replicated data on disk.
 type keepers struct {
 	*cluster
-	acked     int64 // additions to the counter
-	nonVoters int   // so many of the last daemons have no vote
-	withEtcd  bool  // the daemons have etcd's port
+	acked     int64    // additions to the counter
+	nonVoters int      // so many of the last daemons have no vote
+	withEtcd  bool     // the daemons have etcd's port
+	moreEnv   []string // further variables of the daemons
 }
 
 func newKeepers(t *testing.T, daemons int) *keepers {
@@ -44,6 +45,7 @@ func (k *keepers) begin() {
 	k.t.Helper()
 	for _, d := range k.daemons {
 		d.env = []string{"EVENSONG_DATA_VOTERS=" + strings.Join(k.voters(), ",")}
+		d.env = append(d.env, k.moreEnv...)
 		if k.withEtcd {
 			d.env = append(d.env, "EVENSONG_ETCD_LISTEN="+d.etcdAddr())
 		}

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/data"
+	"evensong/internal/testing/testrelease"
+)
+
+// largeReader is testdata/largereader in Python. The loop of a release ends with an error at a change above 8 MiB, or
+// in 0.1.0 at such a map. That program reads with get.
+const largeReader = `
+import os, sys, time, evensong
+with evensong.Space(sys.argv[1], "etcd", timeout=60) as space, space.lock(sys.argv[2]) as lock:
+    print("ready", flush=True)
+    try:
+        for entry in space.watch("keys"):
+            if entry.key == "large":
+                length = len(entry.value)
+            if entry.key == "over":
+                break
+    except evensong.DataError as e:
+        assert "8 MiB behind" in str(e) and os.path.isabs(os.environ["PYTHONPATH"]), e
+        while space.get("keys", "over") is None:
+            time.sleep(0.1)
+        length = len(space.get("keys", "large"))
+    assert lock.held()
+    print(length, flush=True)
+`
+
+// TestLargestRequestsOfEtcd: etcd's clients send the largest values and transactions. Programs of all releases hold
+// locks meanwhile, and get the value. The ring stays. A wiped daemon copies the value, and an export brings it back.
+func TestLargestRequestsOfEtcd(t *testing.T) {
+	enabled(t)
+	programs := [][]string{
+		{"", testrelease.Build(t, "./internal/testing/e2e/testdata/largereader")},
+		{"../../../clients/python", "python3", "-S", "-c", largeReader},
+	}
+	for _, commit := range testrelease.Since(testrelease.WithData) {
+		python := filepath.Join(testrelease.Source(t, commit, "clients/python"), "clients/python")
+		programs = append(programs, []string{"", testrelease.Program(t, commit, "testdata/largereader")},
+			[]string{python, "python3", "-S", "-c", largeReader})
+	}
+	k := newKeepers(t, 3)
+	k.withEtcd = true
+	k.moreEnv = []string{"EVENSONG_ETCD_MAX_REQUEST_BYTES=10MiB", "EVENSONG_ETCD_MAX_TXN_OPS=10000"}
+	o := k.operate("")
+	a, b := o.daemons[0], o.daemons[1]
+	c := o.daemons[2]
+	put := func(d *daemon, key string, length int) {
+		value := `"` + strings.Repeat("v", length) + `"` // programs read it as JSON
+		o.callEtcd(d, "kv/put", map[string]any{"key": []byte(key), "value": []byte(value)})
+	}
+	const length = data.MaxLargeValue - 100
+	var outputs []*bufio.Reader
+	for i, p := range programs {
+		outputs = append(outputs, o.startReader(o.daemons[i%3], fmt.Sprint("lock", i), p[0], p[1:]))
+	}
+
+	began := time.Now()
+	ops := make([]any, data.MaxTxnOps)
+	for i := range ops {
+		ops[i] = map[string]any{"request_put": map[string]any{"key": fmt.Append(nil, "k", i), "value": []byte(`""`)}}
+	}
+	put(b, "large", length)
+	o.callEtcd(c, "kv/txn", map[string]any{"success": ops})
+	put(a, "over", 0)
+	for i, p := range programs {
+		changed, _ := io.ReadAll(outputs[i])
+		copied, _ := io.ReadAll(o.startReader(a, "late", p[0], p[1:])) // its first copy has the value
+		if string(changed) != fmt.Sprintln(length) || string(copied) != fmt.Sprintln(length) {
+			t.Errorf("%s %s ends with %q, and then with %q", p[0], p[1], changed, copied)
+		}
+	}
+	for _, d := range o.daemons {
+		n, _ := d.installed(began)
+		if n > 0 && len(o.stalls(began)) == 0 {
+			t.Errorf("%s has installed %d configurations", d.name, n)
+		}
+	}
+
+	o.stop(c)
+	o.move(c, ".state", ".lost")
+	o.start(c)
+	o.whole()
+	file := filepath.Join(o.dir, "etcd.backup")
+	o.until(c, "", "data export --space etcd", "-f", file)
+	put(a, "large", 1)
+	o.until(a, "", "data import --exact", file)
+	kvs := o.callEtcd(c, "kv/range", map[string]any{"key": []byte("large")}).KVs
+	if len(kvs) != 1 || len(kvs[0].Value) != length+len(`""`) {
+		t.Error("the import has not brought the value back")
+	}
+}
+
+// startReader starts a command like testdata/largereader, and returns its output and errors after "ready".
+func (o *operator) startReader(d *daemon, lock, pythonPath string, command []string) *bufio.Reader {
+	o.t.Helper()
+	cmd := exec.CommandContext(o.ctx, command[0], append(command[1:], fmt.Sprint(d.addr(), ":", d.port), lock)...)
+	cmd.Env = append(os.Environ(), "PYTHONPATH="+pythonPath, "PYTHONDONTWRITEBYTECODE=1")
+	pipe, err := cmd.StdoutPipe()
+	cmd.Stderr = cmd.Stdout
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	o.t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	})
+	out := bufio.NewReader(pipe)
+	line, _ := out.ReadString('\n')
+	if line != "ready\n" {
+		rest, _ := io.ReadAll(out)
+		o.fatalf("%s %s says %s%s", pythonPath, command[0], line, rest)
+	}
+	return out
+}
