@@ -42,10 +42,10 @@ type DataState struct {
 	// KnownRules is the newest version that all connected daemons know. Releases up to 0.2.0 omit it.
 	KnownRules uint64 `json:"known_rules,omitempty"`
 
-	Bytes     int      `json:"bytes"`      // of all data, with 64 for each entry and more for names
-	Limit     int      `json:"limit"`      // of Bytes; further updates are refused
+	Bytes     int64    `json:"bytes"`      // of all data, with 64 for each entry and more for names
+	Limit     int64    `json:"limit"`      // of Bytes; further updates are refused
 	Copies    int      `json:"copies"`     // of maps and counters, at clients of this daemon
-	LogBytes  int      `json:"log_bytes"`  // updates in this daemon's memory, besides the data
+	LogBytes  int64    `json:"log_bytes"`  // updates in this daemon's memory, besides the data
 	DiskBytes int64    `json:"disk_bytes"` // files of this daemon
 	Writes    uint64   `json:"writes"`     // to disk; a write can have many updates
 	WriteTime Duration `json:"write_time"` // that they took together
@@ -53,8 +53,8 @@ type DataState struct {
 	// Full says that Limit leaves no room for an ordinary write, or for the last one that it refused to etcd's clients.
 	Full bool `json:"full,omitempty"`
 
-	HistoryBytes int `json:"history_bytes,omitempty"` // of etcd's keys, besides Bytes
-	Watchers     int `json:"watchers,omitempty"`      // of etcd's clients at this daemon
+	HistoryBytes int64 `json:"history_bytes,omitempty"` // of etcd's keys, besides Bytes
+	Watchers     int   `json:"watchers,omitempty"`      // of etcd's clients at this daemon
 	// Guarded says that a port for etcd's clients demands credentials, and AuthEnabled that etcd's roles count.
 	Guarded     bool `json:"guarded,omitempty"`
 	AuthEnabled bool `json:"auth_enabled,omitempty"`
@@ -126,8 +126,8 @@ type DataVoter struct {
 type DataTransfer struct {
 	Name     string `json:"name"`
 	Donor    string `json:"donor"`
-	Bytes    int    `json:"bytes"`    // of the snapshot that it has received
-	Size     int    `json:"size"`     // of the whole snapshot; zero: it needs none
+	Bytes    int64  `json:"bytes"`    // of the snapshot that it has received
+	Size     int64  `json:"size"`     // of the whole snapshot; zero: it needs none
 	Updates  uint64 `json:"updates"`  // that it asks for; zero while it gets the snapshot
 	Restarts int    `json:"restarts"` // how often the snapshot has begun again
 	// Trouble is "stalled" while the copy makes no progress. It is "outpaced" or "no room" if this daemon has released

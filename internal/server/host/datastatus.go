@@ -16,9 +16,10 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	s, r := m.DataStatus(), m.Replica()
 	out := admin.DataState{Commits: s.Commits, Reason: s.Text, Durability: "memory", Updates: uint64(r.Committed()), Voters: []admin.DataVoter{}}
 	u := m.DataUsage()
-	out.Bytes, out.Limit, out.Copies, out.LogBytes = u.Bytes, u.Limit, u.Copies, r.Bytes()
+	out.Bytes, out.Limit = int64(u.Bytes), int64(u.Limit)
+	out.Copies, out.LogBytes = u.Copies, int64(r.Bytes())
 	out.Locks, out.LockWaiters, out.CommitTimes = u.Locks.Held, u.Locks.Waiters, histogramOf(m.CommitTimes())
-	out.HistoryBytes, out.Watchers = u.History, u.Watchers
+	out.HistoryBytes, out.Watchers = int64(u.History), u.Watchers
 	out.Full = u.Full
 	out.Guarded = u.Guarded
 	out.AuthEnabled = u.Auth != nil && u.Auth.Enabled
@@ -46,7 +47,8 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	}
 	for _, t := range r.Transfers() {
 		out.Transfers = append(out.Transfers, admin.DataTransfer{
-			Name: t.Name, Donor: t.Donor, Bytes: t.Bytes, Size: t.Size, Updates: t.Entries, Restarts: t.Restarts,
+			Name: t.Name, Donor: t.Donor, Bytes: int64(t.Bytes), Size: int64(t.Size), Updates: t.Entries,
+			Restarts: t.Restarts,
 			Trouble: t.Trouble.String(),
 		})
 	}

@@ -179,7 +179,7 @@ func (c *copiers) lacks(d *daemon) string {
 		return err.Error()
 	case s.Data.Unready != "":
 		return d.name + ": " + s.Data.Unready
-	case s.Data.Bytes < len(c.writers.all)*c.writers.all[0].keys*valueBytes:
+	case s.Data.Bytes < int64(len(c.writers.all)*c.writers.all[0].keys*valueBytes):
 		return fmt.Sprintf("%s has %d bytes of data", d.name, s.Data.Bytes)
 	case incomplete:
 		return d.name + " is no complete voter"
