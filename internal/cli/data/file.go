@@ -94,7 +94,7 @@ func newBackup(o *ImportOptions) *backup {
 func (b *backup) read(ctx context.Context, r io.Reader, edited bool) error {
 	raw := bufio.NewReaderSize(b.progress.Reader(r), 64<<10)
 	head, err := raw.Peek(packedHeadBytes)
-	if err == nil || err == io.EOF {
+	if err == nil || errors.Is(err, io.EOF) {
 		err = checkPacked(head)
 	}
 	if err != nil {

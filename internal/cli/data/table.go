@@ -138,7 +138,7 @@ func (c *cursor) isRepeated() bool { return len(c.heads) > 0 && bytes.Equal(c.he
 // advance reads the next key of a run, if it has one.
 func (c *cursor) advance(h *head) bool {
 	keyBytes, err := binary.ReadUvarint(h.in)
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		return false
 	}
 	c.fail(err)
