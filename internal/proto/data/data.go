@@ -182,6 +182,7 @@ type State struct {
 	changes       []Change // changes of the last update
 	unlisted      *Range   // see Applied
 	entry         []byte   // reused buffer for encoding an entry
+	recorded      []byte   // likewise, for the value of a record
 	undo          []undo   // undo log of the present transaction
 	memory        []byte   // buffer for the old entries in undo
 	inTransaction bool     // a transaction is under way: only its end must respect the limits

@@ -119,11 +119,11 @@ func (s *State) recordPut(old, e *entry) {
 
 // record adds a change of the present update to the history.
 func (s *State) record(e effect, key []byte, old *entry) {
-	var room [512]byte // for the usual value
-	value := append(room[:0], byte(e))
+	value := append(s.recorded[:0], byte(e))
 	if e != created {
 		value = appendEntry(value, &entry{value: old.value, version: old.version, lease: old.lease, revisions: old.revisions})
 	}
+	s.recorded = value
 	var rowRoom [rowBytes]byte
 	s.addRecord(s.store.now().append(appendRecordsOf(rowRoom[:0], key)), value)
 	s.store.changes++
