@@ -18,7 +18,8 @@ func TestLimitInForce(t *testing.T) {
 		s := New(1000)
 		s.Apply(l.Append(nil))
 		got := s.LimitInForce()
-		if got != l || s.limit > l.Bytes || l.Voter != 0 && (l.Bytes < 1<<20 || l.Bytes > MaxDefaultBytes) {
+		isInRange := l.Voter == 0 || (l.Bytes >= 1<<20 && l.Bytes <= MaxDefaultBytes)
+		if got != l || s.limit > l.Bytes || !isInRange {
 			t.Fatalf("%+v is %+v, with %d bytes", l, got, s.limit)
 		}
 	}

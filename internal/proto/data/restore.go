@@ -26,11 +26,13 @@ func Restore(pieces [][]byte, progress func()) (*State, error) {
 	case !s.Known():
 		return s, nil
 	}
-	s.at, s.sum, s.limit = r.uvarint(), r.uvarint(), int64(r.uvarint())
+	s.at, s.sum = r.uvarint(), r.uvarint()
+	s.limit = int64(r.uvarint())
 	if s.rules >= 2 {
 		r.versions(s)
 		r.sessionLease(s)
-		s.ceiling, s.clock, s.lastLease = int64(r.uvarint()), r.uvarint(), leaseID(r.uvarint())
+		s.ceiling = int64(r.uvarint())
+		s.clock, s.lastLease = r.uvarint(), leaseID(r.uvarint())
 	}
 	if s.rules >= 4 {
 		s.commitMillis = min(r.uvarint(), maxCommitMillis)

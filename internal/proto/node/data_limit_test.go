@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/replica"
 )
 
 // listedCluster starts the voters a and b, and c and d without a vote, from one file. Each has 16 GiB.
@@ -71,5 +72,18 @@ func TestLimitAtUpgrade(t *testing.T) {
 		c.restartWith(3, func(cfg *Config) { cfg.DataLimit = 0 })
 		c.resize(1, 1024)
 		c.wantLimit("no daemon has the setting, and a voter is small", max(int64(setting>>20), 256))
+	}
+}
+
+// A daemon gives up data whose sizes would overflow its int, even as the only voter. Only a 32-bit system gets there.
+func TestDataBeyondInt(t *testing.T) {
+	m := memoryCluster(t, 1, 0).nodes[0].m
+	m.data.usage.Bytes = math.MaxInt / 4 * 3
+	if m.lacksMemory() != 0 {
+		t.Error("MEMORY: the daemon gives up data that it can count")
+	}
+	m.data.usage.History = math.MaxInt / 5
+	if m.lacksMemory() == 0 || canCopy(0, replica.Size{Snapshot: replica.MaxSnapshotBytes}) {
+		t.Error("MEMORY: the daemon keeps or copies data that it cannot count")
 	}
 }
