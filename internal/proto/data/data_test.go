@@ -302,7 +302,7 @@ func FuzzUpdate(f *testing.F) {
 		if err != nil {
 			t.Error(err)
 		}
-		if r, err := Restore(s.Snapshot(), nil); err != nil || s.Known() && show(r) != show(s) {
+		if r, err := Restore(s.Snapshot(), nil); err != nil || (s.Known() && show(r) != show(s)) {
 			t.Errorf("restored: %v", err)
 		}
 	})

@@ -98,7 +98,8 @@ func (st *Store) isRecord(row *entry) bool {
 	at, e := momentOf(row.key), effect(row.value[0])
 	var room [rowBytes]byte
 	isEscaped := bytes.Equal(at.append(appendRecordsOf(room[:0], keyOf(row.key))), row.key)
-	return isEscaped && at.Revision > 0 && at.Revision <= st.revision && e >= created && e <= deleted
+	isPast := at.Revision > 0 && at.Revision <= st.revision
+	return isEscaped && isPast && e >= created && e <= deleted
 }
 
 // recordPut gives the new entry of a key its revisions, and records the change. old is the entry that it replaces.

@@ -18,7 +18,7 @@ func TestLagUnderLoad(t *testing.T) {
 		var l lag
 		for now := time.Duration(0); now < 3*time.Minute; now += step {
 			l.follow(now, data.Position(now/step), data.Position(max(now-behind-step, 0)/step))
-			if now > mostLag+step && l.isTooLong(now) != want || len(l.marks) > mostMarks {
+			if (now > mostLag+step && l.isTooLong(now) != want) || len(l.marks) > mostMarks {
 				t.Fatalf("%v behind: at %v, the lag is too long: %v, with %d marks", behind, now, !want, len(l.marks))
 			}
 		}
