@@ -13,7 +13,8 @@ import (
 
 // Incomplete messages share Config.UnfinishedMemory. While it is full, the node takes no further pieces of long
 // messages, and their senders wait. One of them, the finisher, may continue beyond the share until it has no incomplete
-// message. So one message can always finish, even if it is larger than the share.
+// message. So one message can always finish, even if it is larger than the share. One slow finisher continues beside
+// the next ones, so that it does not delay all long messages.
 //
 // While the memory is full, the node also ends idle sessions that hold some of it. It counts idleness in rounds, and
 // only for sessions that do not wait. So the daemon's own delay never counts against a client.
@@ -23,6 +24,8 @@ const (
 	progressBytes = 64 << 10
 	// A session is idle after idleRounds without progress.
 	idleRounds = 50
+	// A finisher is slow after turnRounds in which it has not waited.
+	turnRounds = 5
 	roundTime  = 100 * time.Millisecond
 )
 
@@ -30,47 +33,58 @@ const (
 type unfinishedState struct {
 	bytes    int           // of all sessions
 	finisher *conn         // nil: none
+	turn     int           // its rounds
+	slow     *conn         // an earlier finisher that continues; nil: none
 	roundAt  time.Duration // zero: no round is planned
 }
 
 // unfinishedPart is the part of one session in it.
 type unfinishedPart struct {
 	bytes  int
-	mark   int  // bytes at the last progress
+	mark   int  // the received bytes at the last progress
 	rounds int  // since the last progress
 	waits  bool // the node has refused some of its last input
 }
 
-// isUnfinishedFull reports whether the sessions other than the finisher fill the share.
+// finishes reports whether c may continue beyond the share.
+func (u *unfinishedState) finishes(c *conn) bool { return c == u.finisher || c == u.slow }
+
+// isUnfinishedFull reports whether the sessions other than the finishers fill the share.
 func (m *Machine) isUnfinishedFull() bool {
 	bytes := m.unfinished.bytes
-	if m.unfinished.finisher != nil {
-		bytes -= m.unfinished.finisher.unfinished.bytes
+	for _, c := range [...]*conn{m.unfinished.finisher, m.unfinished.slow} {
+		if c != nil {
+			bytes -= c.unfinished.bytes
+		}
 	}
 	return bytes >= m.senderMemory(m.cfg.UnfinishedMemory)
 }
 
 // takesPieces reports whether c may send pieces of long messages.
 func (m *Machine) takesPieces(c *conn) bool {
-	return c == m.unfinished.finisher || !m.isUnfinishedFull()
+	return m.unfinished.finishes(c) || !m.isUnfinishedFull()
 }
 
 // countUnfinished keeps the books after c has given input, or has ended.
 func (m *Machine) countUnfinished(now time.Duration, c *conn) {
 	u, own := &m.unfinished, &c.unfinished
-	bytes := c.session.Unfinished()
+	bytes, received := c.session.Unfinished()
 	if c.closing {
 		bytes = 0
 	}
 	u.bytes += bytes - own.bytes
 	own.bytes = bytes
-	if c == u.finisher && !c.session.InPieces() && !c.session.AwaitsPiece() {
+	isDone := c.closing || (!c.session.InPieces() && !c.session.AwaitsPiece())
+	if isDone && c == u.finisher {
 		u.finisher = nil
 	}
-	// Only growth is progress for the finisher. Otherwise it could keep its place by interleaving messages.
-	hasFinished := bytes < own.mark && c != u.finisher
-	if hasFinished || own.mark == 0 || bytes >= own.mark+progressBytes {
-		own.mark = bytes
+	if isDone && c == u.slow {
+		u.slow = nil
+	}
+	// Only growth is progress for a finisher. Otherwise it could keep its place by interleaving messages.
+	hasFinished := received < own.mark && !u.finishes(c)
+	if hasFinished || own.mark == 0 || received >= own.mark+progressBytes {
+		own.mark = received
 		own.rounds = 0
 	}
 	m.planRound(now)
@@ -91,8 +105,9 @@ func (m *Machine) maybeChooseFinisher() {
 	}
 	for _, c := range m.stalled {
 		holdsMore := u.finisher == nil || c.unfinished.bytes > u.finisher.unfinished.bytes
-		if c.session.AwaitsPiece() && holdsMore {
+		if c.session.AwaitsPiece() && holdsMore && c != u.slow {
 			u.finisher = c
+			u.turn = 0
 		}
 	}
 }
@@ -107,10 +122,17 @@ func (m *Machine) advanceUnfinished(now time.Duration, fx *Effects) {
 	if !m.isUnfinishedFull() {
 		return
 	}
+	if u.finisher != nil && !u.finisher.unfinished.waits {
+		u.turn++
+	}
+	if u.turn >= turnRounds && u.slow == nil {
+		u.slow = u.finisher
+		u.finisher = nil
+	}
 	var idle []*conn
 	for _, c := range m.conns { // in any order: the sort decides
 		own := &c.unfinished
-		holds := own.bytes > 0 || c == u.finisher
+		holds := own.bytes > 0 || u.finishes(c)
 		if !holds || own.waits {
 			continue
 		}
@@ -138,11 +160,13 @@ func (m *Machine) checkUnfinished() error {
 	for _, c := range m.conns {
 		bytes += c.unfinished.bytes
 	}
-	switch {
-	case bytes != u.bytes:
+	if bytes != u.bytes {
 		return fmt.Errorf("unfinished messages hold %d bytes, %d counted", bytes, u.bytes)
-	case u.finisher != nil && u.finisher.closing:
-		return fmt.Errorf("session %d has ended, and other senders still wait for its message", u.finisher.id)
+	}
+	for _, c := range [...]*conn{u.finisher, u.slow} {
+		if c != nil && c.closing {
+			return fmt.Errorf("session %d has ended, and other senders still wait for its message", c.id)
+		}
 	}
 	return nil
 }

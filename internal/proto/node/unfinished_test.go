@@ -63,7 +63,7 @@ func TestBusySendersWait(t *testing.T) {
 		for _, s := range senders {
 			c.sendNext(s, 100_000)
 			held := c.nodes[0].m.unfinished.bytes
-			if held > testShare+longest+2*piece {
+			if held > testShare+longest+500_000+3*piece {
 				t.Fatalf("UNFINISHED: incomplete messages hold %d bytes", held)
 			}
 		}
@@ -114,12 +114,17 @@ func TestFinisherMakesProgress(t *testing.T) {
 	for name, inputs := range map[string][][]byte{"bytes": {oneByte}, "messages": {other[:piece], other[piece:]}} {
 		c := unfinishedCluster(t)
 		holders := c.fillUnfinished()
-		slow := c.longSender("slow", 500_000)
+		first, slow := c.longSender("first", 500_000), c.longSender("slow", 500_000)
+		c.sendNext(first, piece)
+		c.Pass((turnRounds + 1) * roundTime)
 		c.sendNext(slow, piece)
 		for _, s := range holders {
 			c.sendNext(s, len(s.unsent))
 		}
 		for i := 0; i < 2*idleRounds && !slow.closed; i++ {
+			if i%10 == 0 { // it keeps the place of the slow finisher
+				c.sendNext(first, progressBytes/2)
+			}
 			c.send(slow.testConn, inputs[i%len(inputs)])
 			c.Pass(roundTime)
 		}
@@ -130,6 +135,46 @@ func TestFinisherMakesProgress(t *testing.T) {
 		for _, s := range holders {
 			c.wantReceipt(s)
 		}
+	}
+}
+
+// A finisher on a slow link keeps its session, and does not delay the senders behind it.
+func TestSlowFinisher(t *testing.T) {
+	c := unfinishedCluster(t)
+	holders := c.fillUnfinished()
+	slow := c.longSender("slow", 600_000)
+	c.sendNext(slow, piece)
+	for _, s := range holders {
+		c.sendNext(s, len(s.unsent))
+	}
+	c.Pass(time.Second)
+	for _, s := range holders {
+		c.wantReceipt(s)
+	}
+	for i := range 30 {
+		for k := 0; !c.nodes[0].m.isUnfinishedFull(); k++ { // idle sessions keep the memory full
+			c.sendNext(c.longSender(fmt.Sprint("idle", i, "-", k), 500_000), 2*piece)
+		}
+		c.sendNext(slow, 20_000)
+		c.Pass(time.Second)
+	}
+	c.wantReceipt(slow)
+}
+
+// A finisher gives up its place with its message, also if one input has the start of the next one.
+func TestFinisherSendsOneMessage(t *testing.T) {
+	c := unfinishedCluster(t)
+	holders := c.fillUnfinished()
+	busy := c.longSender("busy", 260_000)
+	busy.unsent = slices.Repeat(busy.unsent, 3)
+	c.sendNext(busy, 200_000)
+	for _, s := range holders {
+		c.sendNext(s, len(s.unsent))
+	}
+	c.sendNext(busy, 200_000)
+	c.Pass(roundTime)
+	for _, s := range holders {
+		c.wantReceipt(s)
 	}
 }
 

@@ -63,13 +63,13 @@ func (m *Machine) Protocol() string {
 	return ""
 }
 
-// Unfinished returns the memory of incomplete messages, in bytes.
-func (m *Machine) Unfinished() int {
-	n := cap(m.received())
+// Unfinished returns the memory of incomplete messages, and their received bytes.
+func (m *Machine) Unfinished() (memory, received int) {
+	pieces := 0
 	if m.native != nil {
-		n += m.native.asm.Bytes()
+		pieces = m.native.asm.Bytes()
 	}
-	return n
+	return pieces + cap(m.received()), pieces + len(m.received())
 }
 
 // InPieces reports whether a message is incomplete that arrives in several frames.
@@ -287,6 +287,9 @@ func (m *Machine) readNative(now time.Duration, b []byte, room int, fx *Effects)
 		}
 		m.native.awaitsPiece = false
 		room -= m.nativeFrame(now, h, src[frame.NativeHeaderSize:size:size], fx)
+		if isPiece && !m.InPieces() {
+			break // HoldPieces decides anew for the next message
+		}
 	}
 	return consumed
 }

@@ -222,7 +222,8 @@ func TestNativeRequests(t *testing.T) {
 			for i := 0; ok && i < len(got); i++ {
 				ok = strings.HasPrefix(got[i], r.out[i])
 			}
-			if !ok || fmt.Sprint(d.ops) != fmt.Sprint(r.ops) || d.close != r.close || d.m.Unfinished() != 0 {
+			memory, _ := d.m.Unfinished()
+			if !ok || fmt.Sprint(d.ops) != fmt.Sprint(r.ops) || d.close != r.close || memory != 0 {
 				t.Errorf("%s (steps of %d): %q %q %v, want %q %q %v", r.what, step, got, d.ops, d.close, r.out, r.ops, r.close)
 			}
 			if d.close == ReasonMalformed && d.m.Detail() == "" {
