@@ -70,6 +70,9 @@ func (l *limiting) propose(m *Machine, fx *Effects) {
 	}
 	l.raises = raises
 	now := m.state.LimitInForce()
+	if now == data.FirstLimit && now != l.accepted && l.setting == 0 { // a voter's own mark can be that of FirstLimit
+		l.open = true
+	}
 	if !l.open && now == l.accepted {
 		return
 	}

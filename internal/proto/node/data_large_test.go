@@ -192,6 +192,29 @@ func TestLargeAnswersInJSON(t *testing.T) {
 	}
 }
 
+// A large put overtakes no earlier one, so each update enters the log once.
+func TestLargePutKeepsItsTurn(t *testing.T) {
+	c := newTunedCluster(t, func(cfg *Config) {
+		cfg.DataVoters = []string{"a", "b"}
+		cfg.Membership.Features = evs.AllFeatures
+		cfg.EtcdPort = true
+	}, "a", "b")
+	c.announcePort(0, false)
+	c.putLarge("a")
+	n := c.nodes[0]
+	before := n.m.replica.Committed()
+	var calls []*dataserver.Call
+	for _, bytes := range []int{1 << 20, 1 << 20, 1 << 20, 1 << 20, 1 << 20, data.LargeBytes} {
+		calls = append(calls, putCall('b', bytes))
+	}
+	n.m.HandleCalls(c.Now, calls, &n.fx)
+	c.after(0)
+	c.Pass(500 * time.Millisecond)
+	if entries := n.m.replica.Committed() - before; calls[5].Result == nil || int(entries) != len(calls) {
+		t.Errorf("%d puts have made %d entries; the last result is %v", len(calls), entries, calls[5].Result)
+	}
+}
+
 // While a large put waits for the token, a keepalive passes it, a later put does not, and sessions can send.
 func TestLargePutDelaysNoKeepalive(t *testing.T) {
 	c := newTunedCluster(t, func(cfg *Config) {
