@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/status"
@@ -62,13 +63,12 @@ func serveChecks(checks ...check) http.HandlerFunc {
 		ctx, cancel := context.WithTimeout(r.Context(), healthTime)
 		defer cancel()
 		query := r.URL.Query()
+		isExcluded := func(c check) bool { return slices.Contains(query["exclude"], c.name) }
+		chosen := slices.DeleteFunc(slices.Clone(checks), isExcluded)
 		var report strings.Builder
 		hasFailed := false
-		for _, c := range checks {
-			if slices.Contains(query["exclude"], c.name) {
-				continue
-			}
-			err := c.run(ctx)
+		for i, err := range runChecks(ctx, chosen) {
+			c := chosen[i]
 			if err != nil {
 				hasFailed = true
 				fmt.Fprintf(&report, "[-]%s failed: %s\n", c.name, status.Convert(err).Message())
@@ -85,6 +85,17 @@ func serveChecks(checks ...check) http.HandlerFunc {
 		}
 		_, _ = io.WriteString(w, report.String()+"ok\n")
 	}
+}
+
+// runChecks runs checks at the same time, so that one that waits takes no time from the others.
+func runChecks(ctx context.Context, checks []check) []error {
+	results := make([]error, len(checks))
+	var running sync.WaitGroup
+	for i, c := range checks {
+		running.Go(func() { results[i] = c.run(ctx) })
+	}
+	running.Wait()
+	return results
 }
 
 // serveHealth answers /health.
