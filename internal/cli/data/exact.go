@@ -89,7 +89,15 @@ func exitCode(err error) int {
 
 // exact checks the content of the space for an exact import, and finds its size.
 func (s *space) exact(ctx context.Context, t Target, o ImportOptions) (*exact, error) {
-	revision, err := s.planRevision(ctx, t, o, false)
+	earlier := &restore{space: s}
+	mayBeResumed := s.hasKeys() && !o.Revisions.lifts()
+	if mayBeResumed {
+		err := earlier.compare(ctx, t, false)
+		if err != nil {
+			return nil, err
+		}
+	}
+	revision, err := s.planRevision(ctx, t, o, mayBeResumed && earlier.keepsNumbers())
 	if err != nil {
 		return nil, err
 	}

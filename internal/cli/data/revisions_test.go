@@ -166,6 +166,21 @@ func TestRevisionsNeedUnusedStore(t *testing.T) {
 	}
 }
 
+func TestRepeatedExactImportWithoutLift(t *testing.T) {
+	file, _ := numbered(testSteps, 700, 900, 800, 800)
+	other, _ := numbered(testSteps, 700, 901, 800, 800)
+	c := newClusterOf(t, 4, testClock+second)
+	o := ImportOptions{Revisions: KeepRevision, Exact: true}
+	for range 2 {
+		if _, err := c.importFile(file, o); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := c.importFile(other, o); err == nil || !strings.Contains(err.Error(), "this one has keys") {
+		t.Errorf("the import of another file: %v", err)
+	}
+}
+
 // The keys of an interrupted import do not keep the same command from finishing it.
 func TestInterruptedImportWithoutLift(t *testing.T) {
 	var pairs, ranks []int64
