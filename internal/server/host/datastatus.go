@@ -49,7 +49,7 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 		out.Transfers = append(out.Transfers, admin.DataTransfer{
 			Name: t.Name, Donor: t.Donor, Bytes: int64(t.Bytes), Size: int64(t.Size), Updates: t.Entries,
 			Restarts: t.Restarts,
-			Trouble: t.Trouble.String(),
+			Trouble:  t.Trouble.String(),
 		})
 	}
 	if undecided, _ := r.Undecided(); undecided {
