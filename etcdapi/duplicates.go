@@ -36,7 +36,7 @@ type writeCounts struct {
 	hasDuplicate bool
 }
 
-// A keySpan has the keys with the indexes from first to before end.
+// A keySpan is the range [first, end) of indexes in writeCounts.keys.
 type keySpan struct{ first, end int }
 
 // collect adds the keys of all puts.
@@ -53,7 +53,7 @@ func (w *writeCounts) collect(t *data.Txn) {
 	}
 }
 
-// addTxn adds the writes of both branches. Those of the first one do not count during the second one.
+// addTxn adds the writes of both branches. The writes of Then do not count against Else.
 func (w *writeCounts) addTxn(t *data.Txn) {
 	before := len(w.writes)
 	w.addList(t.Then)

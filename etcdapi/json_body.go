@@ -19,7 +19,7 @@ import (
 	"evensong/internal/server/setup"
 )
 
-// discardBytes bounds the bytes that the port reads of too long a body before it refuses the request.
+// discardBytes bounds the bytes that the port reads of an oversized body before it refuses the request.
 const discardBytes = 64 << 20
 
 // Streams and the calls at lastingPaths can keep their requests indefinitely.

@@ -41,11 +41,13 @@ func TestLargestValue(t *testing.T) {
 	text := base64.StdEncoding.EncodeToString(value)
 	r.put("k", "")
 	inGRPC := r.watch(r.ctx, &pb.WatchCreateRequest{Key: key, PrevKv: true})
-	inJSON := bufio.NewReader(r.request("POST", "/v3/watch", strings.NewReader(`{"create_request":{"key":"aw=="}}`)).Body)
+	create := strings.NewReader(`{"create_request":{"key":"aw=="}}`)
+	inJSON := bufio.NewReader(r.request("POST", "/v3/watch", create).Body)
 	must(inJSON.ReadString('\n'))
 
 	first := must(r.Put(r.ctx, &pb.PutRequest{Key: key, Value: value})).Header.Revision
-	wantError(t, failure(r.Put(r.ctx, &pb.PutRequest{Key: []byte("kk"), Value: value})), rpctypes.ErrGRPCRequestTooLarge)
+	wantError(t, failure(r.Put(r.ctx, &pb.PutRequest{Key: []byte("kk"), Value: value})),
+		rpctypes.ErrGRPCRequestTooLarge)
 	body := strings.NewReader(`{"key":"aw==","value":"` + text + `"}`)
 	wantAnswer(t, r.request(http.MethodPost, "/v3/kv/put", body), 200, "revision")
 
@@ -106,7 +108,8 @@ func TestLimitsCountAtTheirPort(t *testing.T) {
 	txn := &pb.TxnRequest{Success: putOps(200)}
 	txn.Success[0].GetRequestPut().Value = make([]byte, 2<<20)
 	s.want(nil, func() error { return errorOf(other.Txn(s.ctx, txn)) })
-	if n := must(low.Range(s.ctx, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), CountOnly: true})).Count; n != 200 {
+	count := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), CountOnly: true}
+	if n := must(low.Range(s.ctx, count)).Count; n != 200 {
 		t.Errorf("the daemon with low limits has %d keys", n)
 	}
 	wantError(t, errorOf(low.Txn(s.ctx, &pb.TxnRequest{Success: putOps(2)})), rpctypes.ErrGRPCTooManyOps)

@@ -140,7 +140,7 @@ type request struct {
 	method *method
 	client *client
 	counts *portCounts
-	limits setup.EtcdLimits // when it began
+	limits setup.EtcdLimits // in force when the request began
 	wire   wireStream       // nil: the request is in JSON
 	pipe   *pipe            // nil: it is in gRPC
 	prefix [5]byte          // of the message that is being received

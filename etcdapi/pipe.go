@@ -62,7 +62,7 @@ type pipe struct {
 
 type pipeAnswer struct {
 	message []byte // in the wire format
-	release func() // returns its memory; nil: the next answer has it
+	release func() // releases its memory; nil: the next answer does that
 }
 
 // releaseOf returns the function that releases the memory of an answer. Until then, a large one counts as encoding.

@@ -99,7 +99,7 @@ type converter struct {
 	fresh       bool // a range is not serializable
 }
 
-// txn converts a transaction whose lists have at most so many items, and in which depth further ones may nest.
+// txn converts a transaction. most bounds the items of each list, and depth the levels of nested transactions.
 func (v *converter) txn(r *pb.TxnRequest, most, depth int) (t data.Txn, err error) {
 	longest := max(len(r.GetCompare()), len(r.GetSuccess()), len(r.GetFailure()))
 	v.ops += len(r.GetCompare()) + len(r.GetSuccess()) + len(r.GetFailure())

@@ -128,9 +128,9 @@ func (r *request) takeEvent(bytes int) (*budget.Hold, error) {
 	return account.Take(ctx, budget.Event, bytes)
 }
 
-// spendPatience returns after spanPatience, or when ctx ends. The time does not count while memory is about to come
-// back: the stream's own client reads, or the daemon encodes a large message. It counts rounds, so a pause of the whole
-// daemon does not count either.
+// spendPatience returns after spanPatience, or when ctx ends. The time does not count while the stream's own client
+// reads, or the daemon encodes a large message: both will free memory. The function counts rounds, so a pause of the
+// whole daemon does not count either.
 func (r *request) spendPatience(ctx context.Context) {
 	const rounds = 50
 	for spent := 0; spent < rounds; {

@@ -73,7 +73,7 @@ type server struct {
 	shared                *budget.Account     // for events that many connections share
 	reads, updates, scans *semaphore.Weighted // see calls.go
 	largeUpdates          *semaphore.Weighted // in place of updates, for those above etcd's default limit
-	encoding              atomic.Int32        // counts the spans that the daemon reads, and the large answers on their way into JSON
+	encoding              atomic.Int32        // counts the spans and large JSON answers that the daemon encodes
 	waiters               sync.Pool
 	runnable              func() uint64 // for the pacers; tests in virtual time replace it
 

@@ -163,7 +163,7 @@ For users and roles, it needs the role root, and room for a snapshot of that etc
 	return cmd
 }
 
-// exportProgress returns the progress of an export; nil: the standard error leads into the exported data.
+// exportProgress returns the progress of an export; nil: the standard error is the output file.
 func exportProgress(cmd *cobra.Command, file string) *data.Progress {
 	target := infoOf(cmd.OutOrStdout())
 	if file != "-" {
@@ -236,7 +236,7 @@ space beside the new one. An interrupted import leaves the space as it was; repe
 The keys of etcd's clients keep their revisions with --exact, or if their map is empty. Otherwise the import makes
 ordinary puts. The store's revision jumps above the file's and the clock, so watchers must list the keys again.
 
---revisions avoids that jump, in an empty store that has never had one. "keep" goes on just above the file's revision.
+--revisions avoids that jump, in an empty store that has never had one. "keep" continues just above the file's revision.
 "renumber" gives the keys low revisions in their old order: use it for clients in Lua, if the file has a revision of
 15 digits or more. With both, revisions can repeat: restart all clients of etcd, and make them forget their revisions.
 

@@ -251,7 +251,8 @@ func TestLoadingExtendsStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range [][]string{{"READY=1", "STOPPING=1"}, {extendStart, "READY=1", "STOPPING=1"}} {
-		cancel, ended := serveInside(t, io.Discard, "-n", "a", "-c", conf, "--unix-socket", dir+"/s", "--state-dir", dir)
+		cancel, ended := serveInside(t, io.Discard, "-n", "a", "-c", conf, "--unix-socket", dir+"/s",
+			"--state-dir", dir)
 		var heard []string
 		for b := make([]byte, 100); !slices.Contains(heard, "STOPPING=1"); {
 			n, _, err := said.ReadFrom(b)

@@ -95,7 +95,8 @@ func TestLargestValueIsReserved(t *testing.T) {
 		defer s.Close()
 		c := l.dial()
 		defer c.Close()
-		fmt.Fprint(c, "GET /v1/kv/etcd/keys/k HTTP/1.0\r\nHost: evensong\r\nAuthorization: Bearer "+testToken+"\r\n\r\n")
+		fmt.Fprint(c, "GET /v1/kv/etcd/keys/k HTTP/1.0\r\nHost: evensong\r\n"+
+			"Authorization: Bearer "+testToken+"\r\n\r\n")
 		synctest.Wait()
 		used := b.Used()
 		n, _ := io.Copy(io.Discard, c)

@@ -79,9 +79,8 @@ func limitAt(h *host) int64 {
 func (r *recoveryRun) judgeLimit() bool {
 	w := r.w
 	wanted := r.wantedLimit()
-	isReached := func() bool {
-		return isComplete(w.hosts...) && !slices.ContainsFunc(w.hosts, func(h *host) bool { return limitAt(h) != wanted })
-	}
+	differs := func(h *host) bool { return limitAt(h) != wanted }
+	isReached := func() bool { return isComplete(w.hosts...) && !slices.ContainsFunc(w.hosts, differs) }
 	if !r.await("DATA-23", fmt.Sprintf("the limit does not become %d MiB", wanted), healTime, isReached) {
 		return false
 	}
@@ -99,7 +98,8 @@ func (r *recoveryRun) keepsLimit() bool {
 	for end := w.now + time.Second; w.failure == nil && w.now < end; w.runUntil(w.now + 10*time.Millisecond) {
 		i := slices.IndexFunc(w.hosts, func(h *host) bool { return limitAt(h) > most })
 		if i >= 0 {
-			w.complain("DATA-23", "the limit rises from %d to %d MiB while a daemon restarts", most, limitAt(w.hosts[i]))
+			w.complain("DATA-23", "the limit rises from %d to %d MiB while a daemon restarts",
+				most, limitAt(w.hosts[i]))
 			return false
 		}
 	}

@@ -16,7 +16,7 @@ const (
 	storeWide  = "store: transactions of many operations"
 )
 
-// planBulk plans such requests among the other calls, and among the faults.
+// planBulk plans large requests among the other calls, and among the faults.
 func (x *storeRun) planBulk(end time.Duration) {
 	plan := func(write func(*storePort)) {
 		host := x.r.IntN(len(x.w.hosts))

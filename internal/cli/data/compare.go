@@ -15,7 +15,7 @@ import (
 
 // The daemon exports a space in the order of the file's table. So one pass through both compares them.
 
-// comparison is the result of that pass.
+// comparison is the result of comparing a file with a space.
 type comparison struct {
 	states  table // for each entry of the file: its state 1 · the value of a present counter, varint
 	differ  names // entries that are present with another value
@@ -28,7 +28,7 @@ type comparison struct {
 	keysToWrite, othersToWrite int // entries in the store, and in other objects
 }
 
-// state compares an entry of the space with the entry of the file.
+// state says whether the space has an entry of the file, and with which value.
 type state uint8
 
 const (
@@ -171,7 +171,7 @@ type change struct {
 	count int64 // of a counter in the space
 }
 
-// eachChange calls visit for each of these. The change is valid during that call.
+// eachChange calls visit for each entry that the import must write. The change is valid during that call.
 func (r *restore) eachChange(ctx context.Context, visit func(*change) error) error {
 	states := r.states.cursor()
 	var c change

@@ -10,8 +10,9 @@
 //	exact.go   replaces whole spaces            users*.go     saves and restores etcd's users and roles
 //	room.go    checks that an import fits       revisions.go  chooses the revisions of etcd's keys
 //	compare.go compares the file with a space   write.go      writes maps and counters
-//	space.go   keeps the entries of a file      table.go      sorts them, in a spool.go
-//	packed.go  names packed files               progress.go   reports the progress
+//	space.go   keeps the entries of a file      table.go      sorts these entries
+//	packed.go  recognizes compressed files      spool.go      keeps the sorted entries in a temporary file
+//	progress.go reports the progress
 package data
 
 import (

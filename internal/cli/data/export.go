@@ -147,7 +147,8 @@ func omitted(ctx context.Context, s Session, space string, machines []string) st
 
 // ExportAll writes all spaces with their state machines, each as it was at one position. If there are none, it fails.
 func ExportAll(ctx context.Context, s Session, o ExportOptions, w io.Writer) (Exported, error) {
-	x, done := newExporter(s, o, w), map[string]bool{}
+	x := newExporter(s, o, w)
+	done := map[string]bool{}
 	err := x.askUsers(ctx, o)
 	if err != nil {
 		return x.Exported, err
@@ -232,7 +233,8 @@ func (x *exporter) writeLines(space string, lines []byte) error {
 	return err
 }
 
-// withoutJSONValues returns the lines of etcd's space with text in place of JSON, which daemons up to 0.3.0 send.
+// withoutJSONValues returns the lines of etcd's space with "text" in place of each "value". Daemons up to 0.3.0 send
+// such values.
 func withoutJSONValues(lines []byte) (rewritten []byte, err error) {
 	if !bytes.Contains(lines, []byte(`,"value":`)) { // a text has a backslash before each quote
 		return lines, nil

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// A short command shows no progress: the first report comes after one of these times, as each further one does.
+// The pauses before each report. The first report waits, too, so a short command shows no progress.
 const (
 	terminalPause = 500 * time.Millisecond
 	logPause      = 10 * time.Second

@@ -16,14 +16,14 @@ import (
 	"evensong/internal/proto/datajson"
 )
 
-// Revisions says with which revisions etcd's store goes on after an import.
+// Revisions says with which revisions etcd's store continues after an import.
 type Revisions string
 
 // The values of --revisions. The zero value lifts, too.
 const (
 	// LiftRevision lifts the store's revision to the clock, so that no revision repeats.
 	LiftRevision Revisions = "lift"
-	// KeepRevision goes on just above the revision of the file.
+	// KeepRevision continues just above the revision of the file.
 	KeepRevision Revisions = "keep"
 	// RenumberKeys gives the keys the lowest revisions that keep their order.
 	RenumberKeys Revisions = "renumber"
@@ -113,7 +113,7 @@ func (s *space) planRevision(ctx context.Context, t Target, o ImportOptions, isR
 	if s.name != store.StoreSpace {
 		return 0, nil
 	}
-	// The list waits until the daemon has the newest data. Only then the status has the rules of new data.
+	// The list waits until the daemon has the newest data. Only then does the status have the rules of new data.
 	a, err := t.Ask(ctx, datajson.Request{Do: datajson.DoList, Space: s.name, Map: store.StoreMap, Limit: 1})
 	mayNotRead := a.Outcome == datajson.Refused && s.revision != 0 && o.Revisions.lifts()
 	isAnswered := err == nil || a.Revision != 0 || a.Outcome == datajson.WrongKind
@@ -167,7 +167,7 @@ func (st *storeStatus) whyLong(ofFile int64) string {
 	return fmt.Sprintf("the daemon's clock shows the year %d", time.UnixMicro(int64(st.clock)).Year())
 }
 
-// checkUnlifted returns an error unless the store can go on with the revision of the file. It may begin the store.
+// checkUnlifted returns an error unless the store can continue with the revision of the file. It may begin the store.
 func (s *space) checkUnlifted(ctx context.Context, t Target, st *storeStatus, o ImportOptions, isResumed bool) error {
 	refuse := func(why error) error {
 		return fail(cli.ExitRefused, "--revisions %s needs an empty store that was never lifted, but %w; "+
@@ -186,7 +186,7 @@ func (s *space) checkUnlifted(ctx context.Context, t Target, st *storeStatus, o 
 		st.revision = a.Revision
 	}
 	// A lift leaves at least RevisionLeap. An interrupted run of this import leaves the file's revision, and two more
-	// for each of its updates. It has fewer updates than lines, and one for each complete repetition.
+	// for each of its updates. A run has fewer updates than lines. Each repetition of a complete run adds one.
 	const repetitions = 100
 	ahead := st.revision - s.revision
 	isOfFile := ahead > 0 && ahead <= 2*int64(s.entries+len(s.leases)+repetitions)

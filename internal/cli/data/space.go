@@ -106,7 +106,7 @@ func (s *space) addRecord(kind byte, l *datajson.Line, n int) error {
 	return s.table.add(s.key, s.value)
 }
 
-// finish follows the last line of the space.
+// finish completes the table. Call it after the last line of the space.
 func (s *space) finish() error {
 	s.key = nil
 	s.value = nil

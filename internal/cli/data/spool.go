@@ -63,7 +63,7 @@ func (s *spool) ReadAt(b []byte, at int64) (int, error) {
 // close deletes the file.
 func (s *spool) close() {
 	if s.file != nil {
-		_ = s.file.Close() // the import needs its content no more
+		_ = s.file.Close() // the import has finished with its content
 	}
 }
 

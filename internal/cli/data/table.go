@@ -38,7 +38,7 @@ const (
 	runBufferBytes = 16 << 10
 )
 
-var errShortTable = errors.New("a temporary file has lost its end")
+var errShortTable = errors.New("a temporary file is truncated")
 
 // add adds a record, and keeps neither slice.
 func (t *table) add(key, value []byte) error {
@@ -80,7 +80,7 @@ func (t *table) writeRun() error {
 	return err
 }
 
-// finish follows the last add, and frees the memory.
+// finish writes the last run, and frees the memory. Call it after the last add.
 func (t *table) finish() error {
 	err := t.writeRun()
 	t.buffer = nil

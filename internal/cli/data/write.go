@@ -74,7 +74,7 @@ func (k *chunk) flush(ctx context.Context, t Target) error {
 	return err
 }
 
-// count takes the answer to an update.
+// count counts the outcome of an update.
 func (k *chunk) count(q *datajson.Request, a *datajson.Answer) error {
 	l := datajson.Line{Map: q.Map, Key: q.Key}
 	if q.Do == datajson.DoTransact {
@@ -93,7 +93,7 @@ func (k *chunk) count(q *datajson.Request, a *datajson.Answer) error {
 	return nil
 }
 
-// counters gets the versions of the counters to write.
+// counters returns the requests for the versions of the counters to write.
 func (k *chunk) counters() iter.Seq[datajson.Request] {
 	return func(yield func(datajson.Request) bool) {
 		for i := range k.changes {

@@ -21,7 +21,8 @@ import (
 // answerTime is how long the daemon may take to answer. It gives up itself after ten seconds.
 const answerTime = 15 * time.Second
 
-// commitTime replaces it for the commit of an exact import. A daemon answers nothing while it replaces a large space.
+// commitTime replaces answerTime for the commit of an exact import. A daemon answers nothing while it replaces a large
+// space.
 const commitTime = 10 * time.Minute
 
 // answerTimeOf returns how long the daemon may take to answer a request.
@@ -103,7 +104,8 @@ func (s *Session) send(ctx context.Context, r *datajson.Request) (size int, err 
 	return len(body), nil
 }
 
-// answer receives the next answer. The error names the patience of ctx, and whether a request could change something.
+// answer receives the next answer. For the error, patience is the timeout of ctx, and changes says that a request
+// could change data.
 func (s *Session) answer(ctx context.Context, patience time.Duration, changes bool) (datajson.Answer, error) {
 	for {
 		ev, err := s.conn.Next(ctx)

@@ -77,7 +77,7 @@ func (e *entries) put(p place, entry []byte, snapshots uint64) {
 		e.splice(p, p.i+1, entry, snapshots)
 		return
 	}
-	// A full leaf stays as it is. So keys that come in their order fill the leaves, and a large value is not copied.
+	// A full leaf stays as it is. So keys that come in sorted order fill the leaves, and a large value is not copied.
 	followsFullLeaf := p.leaf != nil && p.i == len(p.leaf.ends) && !p.leaf.fits(entry)
 	if followsFullLeaf {
 		p = place{k: p.k + 1}

@@ -23,8 +23,8 @@ func (b *builder) add(entry []byte) {
 	b.last.ends = append(b.last.ends, uint32(len(b.last.buf)))
 }
 
-// addAny is add for an entry of a snapshot, which damaged memory may have put out of order. It reports whether the key
-// is new.
+// addAny adds an entry of a snapshot, and reports whether its key is new. Damaged memory may have put the entry out of
+// order.
 func (b *builder) addAny(key, entry []byte) bool {
 	isNext := b.table.count == 0
 	if len(b.last.ends) > 0 {

@@ -32,7 +32,8 @@ func (r revisions) numbers() revisions {
 func (e *entry) readLong(next func() uint64) {
 	e.lease = leaseID(next())
 	if e.lease == 0 {
-		e.lease, e.revisions = leaseID(next()), revisions{int64(next()), int64(next()), int64(next())}
+		e.lease = leaseID(next())
+		e.revisions = revisions{int64(next()), int64(next()), int64(next())}
 	}
 }
 

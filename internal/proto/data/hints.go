@@ -45,7 +45,7 @@ func (b *bucket) index(tag uint16) (j int) {
 	return j
 }
 
-// hinted returns the place of a hint. It is found if any entry is there.
+// hinted returns the place of a hint. The place counts as found if it has an entry, whatever its key.
 func (e *entries) hinted(h hint) place {
 	if int(h.k) >= e.width {
 		return place{}

@@ -39,7 +39,8 @@ func (s *State) checkSpaces() error {
 		if err != nil {
 			return fmt.Errorf("space %q: %w", sp.name, err)
 		}
-		size, ephemerals = size+int64(sp.bytes), ephemerals+n
+		size += int64(sp.bytes)
+		ephemerals += n
 	}
 	if size != s.bytes {
 		return fmt.Errorf("the spaces have %d bytes, but the state counts %d", size, s.bytes)

@@ -17,7 +17,7 @@ const (
 	leafBytes = 8 << 10
 	// copiedBytes is the size of the largest entry that keep copies.
 	copiedBytes = leafBytes / 8
-	// kept is the number of no snapshot: the next change of the leaf copies it.
+	// kept is a value of leaf.snapshots that no state has. So the next change of the leaf copies it.
 	kept = math.MaxUint64
 )
 
@@ -53,21 +53,23 @@ func (l *leaf) key(i int) []byte {
 func (l *leaf) entry(i int) (e entry) {
 	b := l.buf[l.start(i):l.ends[i]]
 	n, b := number(b)
-	e.key, b = b[:n:n], b[n:]
+	e.key = b[:n:n]
+	b = b[n:]
 	v, b := number(b)
 	if v == 0 {
 		return l.longEntry(i)
 	}
 	e.version = v >> 1
 	if v&1 != 0 {
-		e.client, b = Registration(binary.BigEndian.Uint64(b)), b[8:]
+		e.client = Registration(binary.BigEndian.Uint64(b))
+		b = b[8:]
 	}
 	n, b = number(b)
 	e.value = b[:n:n]
 	return e
 }
 
-// longEntry is entry for one with a lease or revisions.
+// longEntry decodes an entry that has a lease or revisions.
 func (l *leaf) longEntry(i int) entry {
 	r := binfmt.Reader{Rest: l.buf[l.start(i):l.ends[i]]}
 	e := readEntry(&r)

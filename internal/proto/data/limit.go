@@ -21,7 +21,7 @@ const (
 
 	// MaxDefaultBytes is the greatest default with rules 4.
 	MaxDefaultBytes int64 = 2 << 30
-	// defaultHistory is the greatest history beside a default.
+	// defaultHistory bounds the history while the limit is a default.
 	defaultHistory = DefaultBytes / historyShare
 )
 

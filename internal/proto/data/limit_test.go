@@ -42,7 +42,8 @@ func TestHistoryLimit(t *testing.T) {
 		s.Apply(AppendRules(nil, r.rules))
 		s.Apply(r.limit.Append(nil))
 		if s.historyLimit() != r.want {
-			t.Errorf("LIMIT: rules %d, %+v: the history has %d bytes, want %d", r.rules, r.limit, s.historyLimit(), r.want)
+			t.Errorf("LIMIT: rules %d, %+v: the history has %d bytes, want %d",
+				r.rules, r.limit, s.historyLimit(), r.want)
 		}
 	}
 }

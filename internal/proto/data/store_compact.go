@@ -24,7 +24,7 @@ const (
 	operationStep = 512
 	// emptyOperations is the number of operations for an update that only trims.
 	emptyOperations = 32
-	// mostRecordCost bounds what a record counts against that step. A long value goes as quickly as a short one.
+	// mostRecordCost bounds what a record counts against that step. Removing a long value costs no extra time.
 	mostRecordCost = 256
 	// allStripped as the index of Store.requested spares each later update a search.
 	allStripped = math.MaxUint32
@@ -82,9 +82,9 @@ func (s *State) trimHistory(u *update, encoded []byte) {
 	}
 }
 
-// dueExcess returns the bytes of too large a history that an update removes, whatever its step. A short update can add
-// any number of bytes, and removing half of the excess keeps up with each series of these. With rules 4, the history
-// may first use the room that the data leaves, as the values of a large delete do.
+// dueExcess returns the bytes of excess history that an update removes, whatever its step. A short update can add any
+// number of bytes. Removing half of the excess keeps up with any series of such updates. With rules 4, the history may
+// first use the room that the data leaves, as the values of a large delete do.
 func (s *State) dueExcess(excess int) int {
 	if s.rules < 4 {
 		return max(excessStep, excess/2)

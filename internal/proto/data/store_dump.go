@@ -36,7 +36,8 @@ type dumpRow struct {
 // Dump returns a dump of the store. It takes as little time as a view.
 func (s *State) Dump() *Dump {
 	sp := s.store.keys.space
-	return &Dump{view: s.StoreView(), leases: sp.leases.clone(), bytes: sp.bytes, total: s.Bytes() + s.store.historyBytes}
+	total := s.Bytes() + s.store.historyBytes
+	return &Dump{view: s.StoreView(), leases: sp.leases.clone(), bytes: sp.bytes, total: total}
 }
 
 // Sizes returns the size of the store's space, and the size of all data with the history.

@@ -214,7 +214,7 @@ func (s *State) endRevision() {
 }
 
 // boundChanges ends an update that has changed keys of the store. Copies get too many changes as a new copy.
-// They get all values that the update itself has, within its size.
+// size is the length of the update: copies always get that many bytes of values.
 func (s *State) boundChanges(size int) {
 	keyBytes, valueBytes := 0, 0
 	for i := range s.changes {

@@ -18,7 +18,7 @@ const (
 	MaxTxnItems = 3 * MaxTxnOps
 	// UsualTxnItems is the most that daemons send with older rules.
 	UsualTxnItems = 8192
-	// LargeBytes is more than any update, part of a copy or answer in base64 has without a large value.
+	// Only a large value makes an update, a part of a copy or an answer in base64 exceed LargeBytes.
 	LargeBytes = MaxStoreUpdate + 192<<10
 )
 

@@ -106,7 +106,8 @@ func TestTrimKeepsUp(t *testing.T) {
 		for i := range 30 {
 			c.storeOps(x.ops...)
 			if c.s.ExcessHistory() > x.most {
-				t.Fatalf("%s: EXCESS: after %d updates, the history has %d bytes too many", name, i, c.s.ExcessHistory())
+				t.Fatalf("%s: EXCESS: after %d updates, the history has %d bytes too many",
+					name, i, c.s.ExcessHistory())
 			}
 		}
 	}

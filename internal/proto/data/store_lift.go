@@ -11,7 +11,7 @@ package data
 
 const (
 	// RevisionLeap lifts a revision where the clock cannot: with rules 2, or if the revision is ahead of the clock.
-	// A leap that passed the clock without need would make two restores of one file repeat their revisions.
+	// A needless leap past the clock would give two restores of one file the same revisions.
 	RevisionLeap = 1_000_000_000
 	// LongRevision is the lowest revision that Lua cannot write into JSON: it keeps 14 digits.
 	LongRevision = 100_000_000_000_000

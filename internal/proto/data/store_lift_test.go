@@ -166,7 +166,8 @@ func TestRecoveryKeepsRevisionShort(t *testing.T) {
 	s := begun(someClock+1, 4)
 	announcePort(s)
 	if s.Store().Revision() != steps {
-		t.Errorf("DATA-20: in empty recovered data, the store begins at %d, want %d", s.Store().Revision(), int64(steps))
+		t.Errorf("DATA-20: in empty recovered data, the store begins at %d, want %d",
+			s.Store().Revision(), int64(steps))
 	}
 }
 

@@ -174,7 +174,8 @@ func (r *reader) get(key []byte, at Moment) *KeyValue {
 // scan yields the keys as they were before the change of a moment, each with the leaf of its value. It merges the
 // present entries with the history. It reports whether it has reached the end.
 func (r *reader) scan(k Keys, at Moment, yield func(KeyValue, *leaf) bool) bool {
-	present, past := r.keys.entries.seek(k.Key), iterator{}
+	present := r.keys.entries.seek(k.Key)
+	past := iterator{}
 	if at.compare(r.now()) < 0 {
 		past = r.byKey.seek(recordsOf(k.Key))
 	}
@@ -234,8 +235,8 @@ func (r *reader) count(k Keys, at Moment) int64 {
 	return n
 }
 
-// isScanCheaper reports whether a range with so many present keys is small beside the changes from a moment on. Undoing
-// these for each count would make a long transaction quadratic.
+// isScanCheaper reports whether a range has few keys, compared with the changes from a moment on. Undoing these
+// changes for each count would make a long transaction quadratic.
 func (r *reader) isScanCheaper(k Keys, at Moment, present int64) bool {
 	most := min(r.byTime.between(at.append(nil), nil)/(2*rowWork), ShortWork)
 	if present >= int64(most) {

@@ -21,7 +21,7 @@ type tree struct {
 	count int // their entries
 }
 
-// A node has one of two lists.
+// A node has either leaves or children.
 type node struct {
 	leaves    []*leaf // at the lowest level; each has at least one entry
 	children  []tree  // above it
@@ -29,7 +29,7 @@ type node struct {
 	hints     *hints  // only of the root; nil: updates have found no key yet, or there are few
 }
 
-// treeOf returns a tree whose root owns one of the two lists.
+// treeOf returns a tree whose root takes over leaves or children. The other list must be empty.
 func treeOf(leaves []*leaf, children []tree, snapshots uint64) tree {
 	t := tree{node: &node{leaves: leaves, children: children, snapshots: snapshots}, width: len(leaves)}
 	for _, l := range leaves {
@@ -45,7 +45,7 @@ func treeOf(leaves []*leaf, children []tree, snapshots uint64) tree {
 // degree returns the number of leaves or children in the node itself.
 func (n *node) degree() int { return len(n.leaves) + len(n.children) }
 
-// child returns the index of the child with leaf k, and the index of the leaf in it. The last child has the end.
+// child returns the index of the child with leaf k, and the index of the leaf in it. The last child takes k == width.
 func (t *tree) child(k int) (j, within int) {
 	last := len(t.children) - 1
 	if rest := t.width - t.children[last].width; k >= rest { // most logs and histories change here
@@ -172,7 +172,7 @@ func (t *tree) own(snapshots uint64) {
 	}
 }
 
-// setLeaf replaces leaf k by one that has a number of entries more. It may be the same leaf.
+// setLeaf replaces leaf k by l, which may be the same leaf. more is the change in its number of entries.
 func (t *tree) setLeaf(k int, l *leaf, more int, snapshots uint64) {
 	t.own(snapshots)
 	t.count += more
@@ -238,7 +238,8 @@ func (t *tree) deleteLeaf(k int, snapshots uint64) {
 	}
 }
 
-// deleteBelow is deleteLeaf, but may leave the node itself with one child, or none. It returns the entries of the leaf.
+// deleteBelow is deleteLeaf, but may leave the node itself with one child, or none. It returns the number of
+// removed entries.
 func (t *tree) deleteBelow(k int, snapshots uint64) (count int) {
 	t.own(snapshots)
 	if t.children == nil {

@@ -13,7 +13,8 @@ func (s *State) View(name string) *State {
 		return v
 	}
 	sp := newSpace(name)
-	sp.bytes, v.bytes = from.bytes, int64(from.bytes)
+	sp.bytes = from.bytes
+	v.bytes = int64(from.bytes)
 	sp.leases = from.leases.clone()
 	v.add(sp)
 	for o := range from.names.from("") {

@@ -183,7 +183,8 @@ func ParseLine(b []byte) (l Line, err error) {
 	}
 	maxKey, maxValue := data.MaxKey, data.MaxValue
 	if j.Map == data.StoreMap && !l.Machine { // the importer knows the space, and asks NeedsStore
-		maxKey, maxValue = data.MaxStoreKey, data.MaxLargeValue
+		maxKey = data.MaxStoreKey
+		maxValue = data.MaxLargeValue
 	}
 	switch {
 	case j.Map == "" || l.Key == "":

@@ -188,7 +188,7 @@ type Room struct {
 	Space int `json:"space"`
 	// Others is the room of all spaces but that of a closed store together. It falls by half of that store's growth.
 	Others *int `json:"others,omitempty"`
-	// Value is the largest value of etcd's keys that the sender can import. A release sends none.
+	// Value is the largest value of etcd's keys that the sender can import. Daemons up to 0.3.0 do not send it.
 	Value int `json:"value,omitempty"`
 }
 

@@ -17,7 +17,7 @@
 //	sessions_wait.go  no leases while those of earlier data may last
 //	ticks.go    moves the clock for entries with a time to live
 //	rangetree.go  finds the copies that have a key
-//	fanout.go   bounds the changes for many copies; memory.go has the sizes
+//	fanout.go   bounds the changes for many copies
 //	large.go    sends large values only into free room
 //	shared.go   one ANSWER for several operations
 //	calls.go, watch*.go, port.go  requests of etcd's clients
@@ -74,7 +74,7 @@ type Machine struct {
 	late       copyList            // copies whose clients have seen a newer state than this one, or that must begin again
 	scheduled  copyList            // copies whose clients can take a part; the first one is next
 	crowded    copyList            // copies whose next parts wait for room: see large.go
-	room       *Room               // of the present input; nil: it has none
+	room       *Room               // of the present input; nil: the input has none
 	roomAt     time.Duration       // when the crowded copies need an InputTime with a Room; zero: never
 	part       frame.NativeEntries // memory for the entries of a part
 

@@ -22,7 +22,7 @@ const (
 	maxExports = 4
 	// exportTime is how long a program may take until it asks for the next page.
 	exportTime = time.Minute
-	// exportMost is how long a whole export may take, and again for each exportBytes of its space. Until its end, it
+	// exportMost is how long an export may take for each started exportBytes of its space. Until its end, the export
 	// keeps the entries that updates replace.
 	exportMost  = time.Hour
 	exportBytes = 512 << 20
@@ -104,8 +104,9 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 	a.Lines = e.lines.Next(min(most, pageBytes))
 	a.More = !e.lines.Done()
 	if len(a.Lines) > most {
-		a = datajson.Answer{Outcome: datajson.TooLarge, Text: fmt.Sprintf("an entry has %d bytes, more than this answer "+
-			"can carry; use the Evensong protocol, and a daemon with the default --max-message and --client-bytes", len(a.Lines))}
+		a = datajson.Answer{Outcome: datajson.TooLarge, Text: fmt.Sprintf("an entry has %d bytes, "+
+			"more than this answer can carry; use the Evensong protocol, "+
+			"and a daemon with the default --max-message and --client-bytes", len(a.Lines))}
 	}
 	g.exports = slices.Delete(g.exports, i, i+1)
 	if a.More {
@@ -116,7 +117,7 @@ func (g *Gateway) export(now time.Duration, r *jsonRequest) datajson.Answer {
 	return a
 }
 
-// mostImported returns the largest value of the store that the rules take, and a message of so many bytes carries.
+// mostImported returns the largest value of the store that the rules accept, and that fits into a message.
 func (g *Gateway) mostImported(messageBytes int) int {
 	const restOfLine = 192 << 10 // its key, and escapes
 	if g.state.Rules() < 4 {

@@ -370,7 +370,7 @@ func (g *Gateway) resend(now time.Duration, n int, fx *Effects) {
 // underWay reports whether updates were sent, and have no answer.
 func (g *Gateway) underWay() bool { return g.registering || g.open.len() > 0 }
 
-// travelTime delays the retransmission of a large update. A slow link needs that time, and would only carry it twice.
+// travelTime delays the retransmission of a large update. On a slow link, the first transmission needs that time.
 func (g *Gateway) travelTime() time.Duration {
 	if g.abandoned == g.open.len() {
 		return 0

@@ -32,7 +32,7 @@ type JSONReply struct {
 	Body   []byte
 	Answer *datajson.Answer // see JSONRequest.Parsed
 	Size   int              // bytes of the request's Body
-	Busy   []byte           // takes the place of a large Body if the queues of the clients have no room for that
+	Busy   []byte           // replaces a large Body for which the clients' queues have no room
 }
 
 // Bytes returns the size of the answer, roughly.

@@ -20,7 +20,7 @@ import (
 // roomTime is the time after which parts that wait ask for room again.
 const roomTime = 10 * time.Millisecond
 
-// Room is the room for large values in the queues of the clients. Only one input with a Room is under way at a time.
+// Room is the free space for large values in the clients' queues. Only one input with a Room is under way at a time.
 type Room struct {
 	Most    int            // for the largest value, in empty queues
 	All     int            // in all queues together

@@ -88,7 +88,8 @@ func (l *limiting) propose(m *Machine, fx *Effects) {
 
 // wanted returns the limit that this daemon wants for data of a size.
 func (l *limiting) wanted(now data.Limit, bytes int64) data.Limit {
-	own, isDefault := l.own(now, bytes), now.Voter != 0
+	own := l.own(now, bytes)
+	isDefault := now.Voter != 0
 	switch {
 	case l.setting != 0 && (l.open || isDefault):
 		return data.Setting(l.setting)
@@ -116,7 +117,8 @@ func holds(limit, bytes int64) bool { return bytes <= limit+data.ReserveBytes }
 // own returns the default of this voter. With rules 4, a voter that holds DefaultBytes takes the least capacity of all
 // daemons instead. If the data has outgrown that, the next larger daemon still bounds the limit.
 func (l *limiting) own(now data.Limit, bytes int64) data.Limit {
-	own, capacities := l.defaults.Limit, l.defaults.Capacities
+	own := l.defaults.Limit
+	capacities := l.defaults.Capacities
 	if !l.raises || own.Bytes != data.DefaultBytes {
 		return own
 	}

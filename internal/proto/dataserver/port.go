@@ -20,7 +20,7 @@ type PortStatus struct {
 	Leader      string      // the first connected daemon with a port, a voter if possible; empty: updates wait
 	Learners    []string    // the daemons in Ports without a vote; none if no voter has a port
 	Bytes       int         // of the keys and their history
-	Limit       int64       // Bytes and the room for further keys. It follows the history, which takes none of that room
+	Limit       int64       // Bytes and the room for further keys. The history takes none of that room
 	Untrimmed   int64       // see data.Store.Untrimmed
 	Compacted   int64       // see data.Store.Compacted
 	Index       data.Position
@@ -106,7 +106,8 @@ func (m *Machine) answerStatus(c *Call, fx *Effects) {
 	fx.end(c, m.state, nil)
 }
 
-// setRoles chooses the learners and the leader among the ports. Clients avoid learners, so one port at least is none.
+// setRoles chooses the learners and the leader among the ports. Clients avoid learners, so at least one port must
+// not be a learner.
 func (s *PortStatus) setRoles(voters, connected []string) {
 	var voting, others []string
 	for _, p := range s.Ports {

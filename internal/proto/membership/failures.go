@@ -43,8 +43,8 @@ func (m *Machine) countFailure(now time.Duration, c set, suspect *row, fx *Effec
 }
 
 // likelierSuspect returns a member with a poor link in place of a sound suspect, because the token was probably lost
-// before it reached the neighbor. Each such member has few turns, so that it cannot hide another fault. In a large
-// ring, some link seems poor at most times.
+// before it reached the neighbor. It blames each such member only poorTurns times, so that the member cannot hide
+// another fault. It keeps the suspect in a large ring, where some link seems poor most of the time.
 func (m *Machine) likelierSuspect(c set, suspect *row) *row {
 	if m.isLarge() || suspect.loss.IsPoor() {
 		return suspect

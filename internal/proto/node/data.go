@@ -36,6 +36,7 @@ import (
 //	data_shared.go    several updates in one message    data_calls.go     calls of etcd's clients
 //	data_guard.go     refuses their space to other clients   data_copy.go  the memory that copies may take
 //	data_large.go     room for large values in the queues of clients
+//	data_limit.go     the default limit of the data     data_lag.go       how far the state is behind the log
 
 const (
 	unappliedBytes   = 1 << 20  // limit of the entries that package dataserver has received and not applied

@@ -11,7 +11,8 @@ import (
 const (
 	// mostLag is how long the state may lack a committed update before the daemon is not ready.
 	mostLag = 5 * time.Second
-	// markTime separates two marks, and mostMarks bounds them. The last mark then takes all further updates.
+	// markTime separates two marks, and mostMarks bounds their number. At that bound, the last mark takes all further
+	// updates.
 	markTime  = mostLag / 10
 	mostMarks = 64
 )
@@ -19,7 +20,7 @@ const (
 // lag tells for how long the state has lacked committed updates. It has marks in the log, the oldest first.
 type lag struct{ marks []lagMark }
 
-// A lagMark stands for the updates before a position. The first of them has committed at its time.
+// A lagMark stands for the updates before a position. at is the time when the first of them committed.
 type lagMark struct {
 	end data.Position
 	at  time.Duration

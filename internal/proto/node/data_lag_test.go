@@ -14,7 +14,8 @@ import (
 // Under steady load the state is always behind. Only the age of its oldest missing update counts.
 func TestLagUnderLoad(t *testing.T) {
 	const step = 10 * time.Millisecond
-	for behind, want := range map[time.Duration]bool{step: false, 4 * time.Second: false, mostLag: true, time.Minute: true} {
+	isTooLong := map[time.Duration]bool{step: false, 4 * time.Second: false, mostLag: true, time.Minute: true}
+	for behind, want := range isTooLong {
 		var l lag
 		for now := time.Duration(0); now < 3*time.Minute; now += step {
 			l.follow(now, data.Position(now/step), data.Position(max(now-behind-step, 0)/step))

@@ -180,7 +180,8 @@ func TestLargeAnswersInJSON(t *testing.T) {
 	hint := frame.NewHint(0, frame.LittleEndian)
 	get := []byte(`{"do":"get","space":"etcd","map":"keys","key":"a"}`)
 	for range gets {
-		c.send(k.testConn, frame.AppendNativeMulticast(nil, 1, 0, frame.TypeOf(evs.FIFO), hint, []string{"#!data#a"}, get))
+		request := frame.AppendNativeMulticast(nil, 1, 0, frame.TypeOf(evs.FIFO), hint, []string{"#!data#a"}, get)
+		c.send(k.testConn, request)
 		c.Pass(20 * time.Millisecond)
 	}
 	k.deaf = false

@@ -17,9 +17,9 @@ import (
 
 // limitState is a node's state about the default limit.
 type limitState struct {
-	handed *dataserver.DefaultLimit // to package dataserver
-	isNew  bool                     // a reload may have changed it
-	since  data.Position            // of the voters that it names
+	handed *dataserver.DefaultLimit // the last default for package dataserver
+	isNew  bool                     // a reload may have changed the default
+	since  data.Position            // of the list of voters in handed
 
 	// capacities has the members, and former members that are still in the file. So the limit does not rise while a
 	// small daemon restarts. Zero: the daemon has a setting, or has named no capacity.
@@ -34,8 +34,8 @@ func (m *Machine) capacity() int64 {
 	return data.Capacity(shares.Data.Of(m.cfg.Memory))
 }
 
-// defaultLimit returns the default limit of this daemon; nil: it has none. changed says that the last call has returned
-// another one. newRing says that the configuration has changed since then.
+// defaultLimit returns the default limit of this daemon; nil: it has none. changed says that it may differ from the
+// last result. newRing says that the configuration has changed since the last call.
 func (m *Machine) defaultLimit(newRing bool) (_ *dataserver.DefaultLimit, changed bool) {
 	s := &m.data.defaults
 	if m.cfg.Memory == 0 || m.replica.Epoch() == 0 {

@@ -33,7 +33,8 @@ func (c *cluster) restartWithMemory(i int, mebibytes int64) {
 func TestRaisedLimit(t *testing.T) {
 	c := listedCluster(t, func(*Config) {})
 	c.wantLimit("at the start", 2048)
-	for _, step := range []struct{ memory, limit int64 }{{4096, 896}, {256, 512}, {8192, 1920}, {math.MaxInt64 >> 20, 2048}} {
+	steps := []struct{ memory, limit int64 }{{4096, 896}, {256, 512}, {8192, 1920}, {math.MaxInt64 >> 20, 2048}}
+	for _, step := range steps {
 		c.restartWithMemory(3, step.memory)
 		c.wantLimit("a daemon without a vote has other memory", step.limit)
 	}

@@ -26,13 +26,13 @@ type shortage struct {
 	queueCut int64 // bytes that the queues lack of their share
 }
 
-// NeedsMemoryUse reports whether a use of so many bytes can shrink a share. If it cannot, and the previous use could
-// not either, the owner need not call HandleMemoryUse.
+// NeedsMemoryUse reports whether the bytes in use can shrink a share. The owner may skip HandleMemoryUse if this is
+// false for both the present and the previous measurement.
 func NeedsMemoryUse(memory, used int64) bool {
 	return used > min(shares.Pressure.Of(memory), shares.Crowded.Of(memory)-shares.Queues.Of(memory))
 }
 
-// HandleMemoryUse takes the bytes that the process has in use, directly after a collection of garbage.
+// HandleMemoryUse takes the bytes that the process has in use, directly after a garbage collection.
 func (m *Machine) HandleMemoryUse(now time.Duration, used int64, fx *Effects) {
 	m.begin()
 	m.shortage = shortage{}

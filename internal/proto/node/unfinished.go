@@ -20,7 +20,7 @@ import (
 // only for sessions that do not wait. So the daemon's own delay never counts against a client.
 
 const (
-	// progressBytes of a message are progress. A client that sends single bytes makes none.
+	// A session makes progress with each progressBytes of a message. So single bytes do not keep it alive.
 	progressBytes = 64 << 10
 	// A session is idle after idleRounds without progress.
 	idleRounds = 50
@@ -33,12 +33,12 @@ const (
 type unfinishedState struct {
 	bytes    int           // of all sessions
 	finisher *conn         // nil: none
-	turn     int           // its rounds
+	turn     int           // rounds of the finisher
 	slow     *conn         // an earlier finisher that continues; nil: none
 	roundAt  time.Duration // zero: no round is planned
 }
 
-// unfinishedPart is the part of one session in it.
+// unfinishedPart is one session's state about incomplete messages.
 type unfinishedPart struct {
 	bytes  int
 	mark   int  // the received bytes at the last progress
@@ -65,9 +65,10 @@ func (m *Machine) takesPieces(c *conn) bool {
 	return m.unfinished.finishes(c) || !m.isUnfinishedFull()
 }
 
-// countUnfinished keeps the books after c has given input, or has ended.
+// countUnfinished updates the counts after c has given input, or has ended.
 func (m *Machine) countUnfinished(now time.Duration, c *conn) {
-	u, own := &m.unfinished, &c.unfinished
+	u := &m.unfinished
+	own := &c.unfinished
 	bytes, received := c.session.Unfinished()
 	if c.closing {
 		bytes = 0
@@ -153,7 +154,7 @@ func (m *Machine) advanceUnfinished(now time.Duration, fx *Effects) {
 	m.planRound(now)
 }
 
-// checkUnfinished states what holds between inputs.
+// checkUnfinished checks the invariants of incomplete messages.
 func (m *Machine) checkUnfinished() error {
 	u := &m.unfinished
 	bytes := 0

@@ -203,7 +203,8 @@ func TestUnfinishedFrames(t *testing.T) {
 		}
 		k = c.connect(0, fmt.Sprint("x", i), false)
 		kind := frame.MulticastType(evs.Agreed, false)
-		c.send(k, frame.AppendMulticast(nil, fmt.Sprintf("#x%d#a", i), kind, 0, []string{"g"}, make([]byte, 100_000))[:90_000])
+		whole := frame.AppendMulticast(nil, fmt.Sprintf("#x%d#a", i), kind, 0, []string{"g"}, make([]byte, 100_000))
+		c.send(k, whole[:90_000])
 		return k
 	}
 	var all []*testConn

@@ -75,8 +75,8 @@ func (c *cursor) join(sender uint16, p *packet.Piece, fx *Effects) (whole []byte
 	return a.buf.Bytes, a.buf, len(a.buf.Bytes) == a.want
 }
 
-// appendPiece appends to a message that claims a length. A long one grows in a few steps, because the token waits while
-// its bytes move.
+// appendPiece appends a piece to a message whose sender has announced the length want. A long message grows in a few
+// steps, because the token waits during each reallocation.
 func appendPiece(message, piece []byte, want int) []byte {
 	const factor = 8
 	n := len(message) + len(piece)

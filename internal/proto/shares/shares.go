@@ -111,8 +111,8 @@ func (s Share) Of(memory int64) int64 {
 	return bytes
 }
 
-// Int is Of for a share that is counted in an int.
+// Int is Of, limited to the range of an int.
 func (s Share) Int(memory int64) int { return int(min(s.Of(memory), math.MaxInt)) }
 
-// Needs returns the memory whose fraction has so many bytes. It ignores the bounds of the share.
+// Needs returns the memory at which the share reaches a size. It ignores the bounds of the share.
 func (s Share) Needs(bytes int64) int64 { return (bytes + s.parts - 1) / s.parts * s.whole }

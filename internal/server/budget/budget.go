@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	// smallBytes has room for the longest value, and for a page of keys.
+	// smallBytes has room for a value of etcd's default size, and for a page of keys.
 	smallBytes = 2 << 20
 	// mostBytes bounds any message, because gRPC has 32 bits for its length.
 	mostBytes = math.MaxInt32

@@ -362,7 +362,7 @@ type Sessions struct {
 	ByteBudget int64
 	// HardBytes closes a client with this many bytes waiting, even if it reads. Default: eight times the budget.
 	HardBytes int64
-	// TotalBytes is how many bytes may wait for all clients together. Default 512 MiB.
+	// TotalBytes is how many bytes may wait for all clients together. Zero means shares.Queues.
 	TotalBytes int64
 	// SlowPolicy is the policy for a slow client that still reads: close (at HardBytes), block, or drop. Empty: close.
 	SlowPolicy string

@@ -25,7 +25,7 @@ type etcdSetting struct {
 	advice string
 }
 
-// etcdFile reports whether a file configures etcd. If so, it has reported its settings.
+// etcdFile reports whether a file configures etcd. If so, it adds a notice for each setting.
 func (r *reader) etcdFile(data []byte) bool {
 	if bytes.Contains(data, []byte(segmentKeyword)) {
 		return false
@@ -65,7 +65,8 @@ func etcdSettings(data []byte) []etcdSetting {
 		if m == nil {
 			continue
 		}
-		indent, key := m[1], m[2]
+		indent := m[1]
+		key := m[2]
 		if indent == "" || strings.HasSuffix(key, "-transport-security") {
 			section = key
 		}
@@ -83,7 +84,7 @@ func etcdSettings(data []byte) []etcdSetting {
 	return slices.DeleteFunc(keys, isUnknown)
 }
 
-// withDirectives adds the directive to each flag in an advice that has one.
+// withDirectives rewrites each flag in an advice as "Directive (--flag)", if the flag has a directive.
 func withDirectives(advice string) string {
 	words := strings.Split(advice, " ")
 	for i, word := range words {

@@ -19,7 +19,8 @@ import (
 // FilesNeed returns the memory that the data in a state directory need, if the daemon must not read them; else zero.
 func FilesNeed(state string, memory int64) int64 {
 	var snapshot, entries int64
-	first := int64(0)                                     // the oldest segment can have entries that the snapshot replaces
+	// The oldest segment can have entries that the snapshot replaces.
+	first := int64(0)
 	files, _ := os.ReadDir(filepath.Join(state, DataDir)) // sorted; the next reader reports errors
 	for _, f := range files {
 		info, err := f.Info()

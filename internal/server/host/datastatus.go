@@ -16,10 +16,13 @@ func (h *Host) DataState(m *node.Machine) admin.DataState {
 	s, r := m.DataStatus(), m.Replica()
 	out := admin.DataState{Commits: s.Commits, Reason: s.Text, Durability: "memory", Updates: uint64(r.Committed()), Voters: []admin.DataVoter{}}
 	u := m.DataUsage()
-	out.Bytes, out.Limit = int64(u.Bytes), int64(u.Limit)
-	out.Copies, out.LogBytes = u.Copies, int64(r.Bytes())
+	out.Bytes = int64(u.Bytes)
+	out.Limit = int64(u.Limit)
+	out.Copies = u.Copies
+	out.LogBytes = int64(r.Bytes())
 	out.Locks, out.LockWaiters, out.CommitTimes = u.Locks.Held, u.Locks.Waiters, histogramOf(m.CommitTimes())
-	out.HistoryBytes, out.Watchers = int64(u.History), u.Watchers
+	out.HistoryBytes = int64(u.History)
+	out.Watchers = u.Watchers
 	out.Full = u.Full
 	out.Guarded = u.Guarded
 	out.AuthEnabled = u.Auth != nil && u.Auth.Enabled

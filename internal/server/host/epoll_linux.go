@@ -135,7 +135,10 @@ type client struct {
 }
 
 func newEpollLoop(c *core, ls []*Listener) (_ loop, err error) {
-	l := &epollLoop{clients: newClients[*client](c), procs: processors(), ep: -1, clientsEP: -1, event: -1, spare: -1, listeners: ls, buf: make([]byte, readBufferBytes)}
+	l := &epollLoop{
+		clients: newClients[*client](c), procs: processors(), ep: -1, clientsEP: -1, event: -1, spare: -1,
+		listeners: ls, buf: make([]byte, readBufferBytes),
+	}
 	l.restMost = shares.Unread.Int(c.cfg.Memory.Bytes)
 	l.loop = l
 	defer func() {

@@ -239,7 +239,8 @@ func etcdHost(c *config.Config, self int, setting string, isShared bool) (string
 	case len(d.Interfaces) > 0:
 		i := slices.IndexFunc(d.Interfaces, func(in config.Interface) bool { return in.Client && in.Addr.IsValid() })
 		if i < 0 {
-			return "", fmt.Errorf("daemon %q has no interface for clients; add one, or write a host in %s", d.Name, setting)
+			return "", fmt.Errorf("daemon %q has no interface for clients; add one, or write a host in %s",
+				d.Name, setting)
 		}
 		return d.Interfaces[i].Addr.String(), nil
 	case own.IsLoopback() && slices.ContainsFunc(c.Daemons, neighbor):

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// EtcdRequestFactor is how often a request in gRPC is in memory: as it comes, decoded, and as an update.
+	// EtcdRequestFactor counts the copies of a gRPC request in memory: as received, decoded, and as an update.
 	EtcdRequestFactor = 3
 	// EtcdOpBytes is the memory for a comparison or an operation: decoded, converted, and with its result.
 	EtcdOpBytes = 768
@@ -63,8 +63,9 @@ func checkEtcdLimits(c *config.Config, memory host.Memory) error {
 	} {
 		if x.bytes > shares.Requests.Int(memory.Bytes) {
 			needs := shares.Requests.Needs(int64(x.bytes))
-			return fmt.Errorf("%s = %d needs %d MiB of memory, but %s is %d MiB; lower the setting, or give the daemon "+
-				"more memory", x.setting, x.value, (needs-1)>>20+1, memory.By, memory.Bytes>>20)
+			return fmt.Errorf("%s = %d needs %d MiB of memory, but %s is %d MiB; "+
+				"lower the setting, or give the daemon more memory",
+				x.setting, x.value, (needs-1)>>20+1, memory.By, memory.Bytes>>20)
 		}
 	}
 	return nil

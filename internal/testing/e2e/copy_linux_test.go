@@ -278,7 +278,7 @@ func (c *copiers) awaitSnapshotsBeyond(stopped *daemon) {
 	}
 }
 
-// checkMemory compares the peak memory of a running daemon with the bounds of docs/limits.md.
+// checkMemory compares the peak memory of a running daemon with the bounds of docs/memory.md and docs/limits.md.
 func (c *copiers) checkMemory(d *daemon) (peak int) {
 	c.t.Helper()
 	peak = d.mostMemory()

@@ -55,7 +55,8 @@ func TestLargestRequestsOfEtcd(t *testing.T) {
 	k.withEtcd = true
 	k.moreEnv = []string{"EVENSONG_ETCD_MAX_REQUEST_BYTES=10MiB", "EVENSONG_ETCD_MAX_TXN_OPS=10000"}
 	o := k.operate("")
-	a, b := o.daemons[0], o.daemons[1]
+	a := o.daemons[0]
+	b := o.daemons[1]
 	c := o.daemons[2]
 	put := func(d *daemon, key string, length int) {
 		value := `"` + strings.Repeat("v", length) + `"` // programs read it as JSON

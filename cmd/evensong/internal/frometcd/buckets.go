@@ -100,7 +100,8 @@ func (d *database) history(ctx context.Context, leases []store.LeaseInfo,
 	})
 }
 
-// eachUnmapped is each for a large bucket. The pages of bbolt's mapping would count as the command's memory.
+// eachUnmapped visits the rows of a large bucket without bbolt's mapping, whose pages would count as the command's
+// memory.
 func (d *database) eachUnmapped(ctx context.Context, bucket string, visit func(key, value []byte) error) error {
 	root := uint64(d.tx.Bucket([]byte(bucket)).Root())
 	if root == 0 { // the bucket is inside a page of its parent

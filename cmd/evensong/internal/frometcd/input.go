@@ -32,7 +32,8 @@ const (
 
 var (
 	errTruncated  = errors.New("the snapshot is truncated")
-	errUnreadable = errors.New("the snapshot has become unreadable: another program has shortened it, or its disk fails")
+	errUnreadable = errors.New("the snapshot has become unreadable: another program has shortened it, " +
+		"or its disk fails")
 )
 
 // damaged returns the error for a damaged snapshot.

@@ -47,7 +47,7 @@ const (
 	// usualPageBytes is what the checker reads at once. It skips long values.
 	usualPageBytes = 4 << 10
 	mostKeyBytes   = bbolt.MaxKeySize
-	// mostValueBytes bounds the memory for one row. It is far above the values that daemons take.
+	// mostValueBytes bounds the memory for one row. It is far above the values that daemons accept.
 	mostValueBytes = 256 << 20
 	// mostDepth bounds the depth of a page, counted through all enclosing buckets. Real databases stay far below it.
 	mostDepth = 64
@@ -133,7 +133,7 @@ type tree struct {
 // checkPages returns an error unless bbolt can read all buckets safely, and finds each key by a search.
 func checkPages(ctx context.Context, f file) error { return walkPages(ctx, f, 0, nil) }
 
-// walkPages checks the bucket with a root page, and calls visit for its rows. The root zero is that of the database.
+// walkPages checks the bucket with a root page, and calls visit for its rows. Zero means the database's root.
 func walkPages(ctx context.Context, f file, root uint64, visit func(key, value []byte) error) error {
 	m, err := readMeta(f, f.size)
 	if err != nil {
@@ -220,7 +220,7 @@ func (c *checker) node(id uint64, page *io.SectionReader, t *tree, depth int) er
 		case t.visit == nil:
 			t.last = key
 		case e.valueBytes > mostValueBytes:
-			return fmt.Errorf("the page %d has a value of %d bytes, which no daemon takes", id, e.valueBytes)
+			return fmt.Errorf("the page %d has a value of %d bytes, which no daemon accepts", id, e.valueBytes)
 		default:
 			t.last = key
 			var value []byte

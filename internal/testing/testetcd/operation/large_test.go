@@ -163,9 +163,11 @@ func realStart(t testing.TB, s shape) func(int) time.Duration {
 	outside.Check(t, err)
 	url := "http://" + testport.Addr(t).String()
 	line := []string{
-		strings.TrimSpace(string(program)), "--data-dir", t.TempDir(), "--quota-backend-bytes", fmt.Sprint(int64(8 << 30)),
+		strings.TrimSpace(string(program)), "--data-dir", t.TempDir(),
+		"--quota-backend-bytes", fmt.Sprint(int64(8 << 30)),
 		"--listen-client-urls", url, "--advertise-client-urls", url, "--unsafe-no-fsync",
-		"--listen-peer-urls", "http://" + testport.Addr(t).String(), "--heartbeat-interval", "10", "--election-timeout", "100",
+		"--listen-peer-urls", "http://" + testport.Addr(t).String(),
+		"--heartbeat-interval", "10", "--election-timeout", "100",
 	}
 	p := outside.Start(t, testcluster.Command(line))
 	awaitKeys(t, url)
