@@ -48,7 +48,7 @@ type EtcdPage struct {
 type EtcdSnapshot struct {
 	Revision int64
 	Leases   []store.LeaseInfo
-	Auth     *store.Auth
+	Auth     *store.Auth // nil: the import leaves out the users and roles
 	// History calls visit for each put and delete, from the oldest one on. The bytes are valid during that call.
 	History func(visit func(key *store.KeyValue, isDelete bool) error) error
 }
@@ -67,7 +67,7 @@ func ImportSnapshot(ctx context.Context, t Target, from *EtcdSnapshot, o ImportO
 func (s *space) readSnapshot(ctx context.Context, from *EtcdSnapshot) error {
 	s.revision = from.Revision
 	s.isHistory = true
-	if from.Auth.Exists() {
+	if from.Auth != nil && from.Auth.Exists() {
 		s.users = &usersFile{Auth: *from.Auth}
 	}
 	for _, l := range from.Leases {

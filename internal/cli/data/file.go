@@ -287,6 +287,8 @@ func noHeader(line []byte, n int) error {
 	switch {
 	case len(bytes.TrimSpace(line)) == 0:
 		return fmt.Errorf("line %d is blank; if you have edited the file, add --edited", n)
+	case string(bytes.TrimSpace(line)) == "{":
+		return errors.New(`the file has JSON over several lines, but an export has one line for each entry; use "jq -c"`)
 	case textfile.HasControls(line):
 		return errNoBackup
 	case laterLine.Match(line) && !bytes.Contains(line, []byte(formatKind)):

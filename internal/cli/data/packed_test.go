@@ -28,6 +28,7 @@ func TestPackedFiles(t *testing.T) {
 		archive(tar.FormatUSTAR):     "tar -xvf",
 		archive(tar.FormatGNU):       "tar -xvf",
 		strings.Repeat("ustar", 200): "is no snapshot of etcd",
+		"{\n  \"format\": 1\n}\n":    "jq -c",
 	} {
 		_, err := read(t, strings.NewReader(head), false)
 		if !strings.Contains(fmt.Sprint(err), want) {

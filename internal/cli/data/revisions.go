@@ -140,7 +140,7 @@ func (s *space) planRevision(ctx context.Context, t Target, o ImportOptions, isR
 	if err == nil && max(revision, st.revision) >= store.LongRevision {
 		fmt.Fprintf(o.Notes, "warning: the revision of etcd's keys will have more than 14 digits, because %s. "+
 			"Clients in Lua, such as APISIX, round it, and then fail to write and miss changes. "+
-			"If you have such clients, import the file into new data of rules 4, with --revisions renumber.\n",
+			"If you have such clients, start daemons with new state directories, and import with --revisions renumber.\n",
 			st.whyLong(s.revision))
 	}
 	return revision, err
@@ -170,7 +170,7 @@ func (st *storeStatus) whyLong(ofFile int64) string {
 // checkUnlifted returns an error unless the store can continue with the revision of the file. It may begin the store.
 func (s *space) checkUnlifted(ctx context.Context, t Target, st *storeStatus, o ImportOptions, isResumed bool) error {
 	refuse := func(why error) error {
-		return fail(cli.ExitRefused, "--revisions %s needs an empty store that was never lifted, but %w; "+
+		return fail(cli.ExitRefused, "--revisions %s needs an empty store whose revision was never raised, but %w; "+
 			"import into daemons with new state directories, or omit the flag", o.Revisions, why)
 	}
 	switch {

@@ -142,7 +142,7 @@ func TestRevisionsNeedUnusedStore(t *testing.T) {
 		"recovered data without a store": {
 			func(c *cluster) { c.s.Apply(store.AppendBegin(nil, testClock+1)) }, "has the revision",
 		},
-		"its lifted import": {func(c *cluster) { must(c.importFile(file, ImportOptions{}))(t) }, "never lifted"},
+		"its lifted import": {func(c *cluster) { must(c.importFile(file, ImportOptions{}))(t) }, "never raised"},
 	} {
 		for _, o := range []ImportOptions{{Revisions: KeepRevision}, {Revisions: RenumberKeys, Exact: true}} {
 			to := newClusterOf(t, 4, testClock)

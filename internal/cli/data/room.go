@@ -68,8 +68,8 @@ func (b *backup) checkLargest(ctx context.Context, t Target, notes io.Writer) er
 				"Larger values need data of rules 4: see \"evensong data upgrade\". They also need a daemon whose "+
 				"--max-message and limits for clients are not lowered", s.largest, s.largestBytes, most)
 		}
-		fmt.Fprintf(notes, "note: %.100s has %d bytes; etcd's clients can write such values only with a higher "+
-			"EtcdMaxRequestBytes\n", s.largest, s.largestBytes)
+		fmt.Fprintf(notes, "note: %.100s has %d bytes; if etcd's clients write such values, check that "+
+			"EtcdMaxRequestBytes is higher\n", s.largest, s.largestBytes)
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ var etcdFlags = []struct{ names, advice string }{
 	{"heartbeat-interval election-timeout", "use --token-timeout, from which the other timers follow"},
 	{"pre-vote initial-election-tick-advance raft-*", "omit it; the daemons elect no leader"},
 
-	{"quota-backend-bytes", "use --data-limit; each daemon needs up to four times as much memory"},
+	{"quota-backend-bytes", "use --data-limit; each daemon needs up to five times as much memory"},
 	{"auto-compaction-* compaction-*", "omit it; the history compacts itself above a quarter of --data-limit"},
 	{"snapshot-count snapshot-catchup-entries max-snapshots max-wals",
 		"omit it; the daemon writes snapshots and shortens its log by itself"},

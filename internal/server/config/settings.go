@@ -192,7 +192,7 @@ var settings = []Setting{
 		func(c *Config) field { return word(&c.Data.Durability, DataDisk, DataMemory) }},
 	{"Replicated data", "DataLimit", "data-limit", "BYTES",
 		"the value of another daemon, or up to 1/4 of the smallest memory, at most 2GiB", OnReload,
-		"Maximum size of all replicated data, 1MiB to 64GiB. Every daemon needs up to four times as much memory. The value that any daemon read last applies to all, so use the same everywhere.",
+		"Maximum size of all replicated data, 1MiB to 64GiB. Every daemon needs up to five times as much memory. The value that any daemon read last applies to all, so use the same everywhere.",
 		func(c *Config) field { return size(&c.Data.Limit, "1MiB", "64GiB") }},
 	{"Replicated data", "EtcdListen", "etcd-listen", "HOST:PORT", "none", OnRestart,
 		"Addresses for etcd's clients, such as :2379. Write https://:2379 for TLS.",
