@@ -131,7 +131,7 @@ func TestLargestValueMovesIn(t *testing.T) {
 
 func TestImportSnapshot(t *testing.T) {
 	snapshot := func(last []byte) *EtcdSnapshot {
-		return &EtcdSnapshot{Revision: 9, Auth: &store.Auth{}, History: historyOf(
+		return &EtcdSnapshot{Revision: 9, History: historyOf( // without its users
 			store.KeyValue{Key: []byte("a"), Value: make([]byte, store.MaxStoreValue+1), Create: 2, Mod: 2, Version: 1},
 			store.KeyValue{Key: []byte("gone"), Create: 3, Mod: 3, Version: 1},
 			store.KeyValue{Key: []byte("a"), Create: 2, Mod: 4, Version: 2},

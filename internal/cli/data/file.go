@@ -287,7 +287,7 @@ func noHeader(line []byte, n int) error {
 	switch {
 	case len(bytes.TrimSpace(line)) == 0:
 		return fmt.Errorf("line %d is blank; if you have edited the file, add --edited", n)
-	case string(bytes.TrimSpace(line)) == "{":
+	case string(line) == "{\n":
 		return errors.New(`the file has JSON over several lines, but an export has one line for each entry; use "jq -c"`)
 	case textfile.HasControls(line):
 		return errNoBackup

@@ -24,7 +24,7 @@ import "evensong/internal/proto/binfmt"
 // They keep the mark for which locks wait (sessions_wait.go), and check an importer's right when it writes.
 // They keep a lifted revision below 10^14 (store_lift.go).
 // They let the default limit rise above the first one, with the same history (limit.go).
-// They allow larger values and transactions in the store (store_large.go).
+// They allow larger values and transactions in the store (store_ceilings.go).
 const Rules = 4
 
 // AppendRules appends an update. The updates after it follow the rules of this version.

@@ -30,7 +30,7 @@ const (
 // Limits of the store. Native writes to its map keep MaxKey and MaxValue.
 const (
 	MaxStoreKey   = 1<<16 - 1 // the frames of copies have two bytes for its length
-	MaxStoreValue = 3 << 19   // before rules 4: see store_large.go
+	MaxStoreValue = 3 << 19   // before rules 4: see store_ceilings.go
 	maxPorts      = 1024      // a further port takes the place of the first one
 )
 

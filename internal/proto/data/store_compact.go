@@ -73,7 +73,7 @@ func (s *State) trimHistory(u *update, encoded []byte) {
 	}
 	excess := s.ExcessHistory()
 	due := s.dueExcess(excess)
-	for excess > 0 && max(step, due) > 0 && st.byTime.count > 0 && st.oldest() < st.revision {
+	for excess > 0 && max(step, due) > 0 && st.hasOlderRecords() {
 		st.compacted = max(st.compacted, st.oldest()+1)
 		size := s.removeRecord(st.byTime.first())
 		excess -= size
@@ -106,6 +106,9 @@ func operationsOf(u *update, encoded []byte) int {
 	}
 	return max(r.items, 1)
 }
+
+// hasOlderRecords reports whether the history has more than the newest revision.
+func (st *Store) hasOlderRecords() bool { return st.byTime.count > 0 && st.oldest() < st.revision }
 
 func (st *Store) hasCompactedRecords() bool { return st.byTime.count > 0 && st.oldest() < st.compacted }
 

@@ -318,7 +318,7 @@ func (g *Gateway) sendWrites(now time.Duration, fx *Effects) {
 		g.send(now, data.AppendRegister(nil, g.id), fx)
 	}
 	for g.client != 0 && g.waiting.len() > 0 {
-		// A large update has a lane of its own. If it overtook earlier ones, all would have to be retransmitted.
+		// A large update can get a lane of its own. If it overtook earlier ones, all would have to be retransmitted.
 		isLarge := g.waiting.all()[0].load.bytes > data.MaxStoreUpdate
 		if isLarge && g.open.len() > 0 {
 			return

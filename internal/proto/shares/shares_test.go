@@ -23,7 +23,7 @@ var rows = map[string]Share{
 	"connections, calls and streams":                                     Overhead,
 	"decoded requests":                                                   Requests,
 	"answers and events up to 2 MiB":                                     Small,
-	"larger ones, with the first row":                                    Large,
+	"larger answers and events, together with connections":               Large,
 	"larger answers alone":                                               Answers,
 	"watchers":                                                           Watchers,
 	"unread large revisions of a connection":                             Spans,
@@ -37,7 +37,7 @@ var rows = map[string]Share{
 	"gives up its copy, if data and recent updates alone take that much": Outgrown,
 	"delays larger answers":                                              NoAnswers,
 	"delays larger events, and refuses streams":                          NoEvents,
-	"delays even a single one":                                           NoMessage,
+	"delays a large message even if it is the only one":                  NoMessage,
 	"does not load or copy the data":                                     Loading,
 }
 
