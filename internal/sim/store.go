@@ -62,6 +62,8 @@ type storeRun struct {
 	newest  int64              // revision of the last answer
 	files   [][]check.StoreKey // of exact imports
 	isQuiet bool               // the faults are over, and no client is slow
+
+	leastWatcherBytes int // see planBulk
 }
 
 // storePort is the port of one life of a daemon.
@@ -189,7 +191,7 @@ func (x *storeRun) port(i int) *storePort {
 	h := x.w.hosts[i]
 	if p := x.ports[i]; p == nil || p.life != h.life {
 		x.ports[i] = &storePort{storeRun: x, h: h, life: h.life, spans: map[dataserver.SpanID][]data.Event{}}
-		memory := watcherMemories[x.r.IntN(len(watcherMemories))]
+		memory := max(watcherMemories[x.r.IntN(len(watcherMemories))], x.leastWatcherBytes)
 		h.soon(0, func() { h.applier.SetWatcherBytes(memory) })
 		status := &dataserver.Call{Do: dataserver.CallStatus, Port: data.Port{URL: h.name}}
 		x.ports[i].call(status, func(*check.Store) {})

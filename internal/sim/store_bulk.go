@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/shares"
 )
 
 // Counts in the summary about requests near the ceilings of the rules.
@@ -18,6 +19,8 @@ const (
 
 // planBulk plans large requests among the other calls, and among the faults.
 func (x *storeRun) planBulk(end time.Duration) {
+	// With less memory than any real daemon has, a watcher needs over a thousand calls for one of these revisions.
+	x.leastWatcherBytes = shares.Watchers.Int(1)
 	plan := func(write func(*storePort)) {
 		host := x.r.IntN(len(x.w.hosts))
 		x.w.at(x.delay(end), func() { write(x.port(host)) })
