@@ -61,7 +61,9 @@ func checkReleasedSurface(t *testing.T, commit, releasedSurface string, today []
 	released := strings.Split(strings.TrimSpace(moved.Replace(string(b))), "\n")
 	slices.Sort(released)
 	for _, line := range released {
-		if _, found := slices.BinarySearch(today, line); !found {
+		_, found := slices.BinarySearch(today, line)
+		isWidened := strings.HasPrefix(line, "json ") && strings.HasSuffix(line, " int") && slices.Contains(today, line+"64")
+		if !found && !isWidened { // JSON has the same number for an int and an int64
 			t.Errorf("removed or changed: %s", line)
 		}
 	}

@@ -34,6 +34,7 @@ var kinds = []struct{ prefix, event string }{
 	{"the daemon shut down", Exit},
 	{"clients can connect from", Print},
 	{"the port for etcd's clients is open", Print},
+	{"the port for etcd's health checks and metrics is open", Print},
 	{"the port for etcd's clients is ready", Print},
 	{"the port for etcd's clients ", Status},
 	{"the store of etcd's clients ", Status},
