@@ -208,12 +208,14 @@ func BenchmarkLargeStore(b *testing.B) {
 			b.Logf("%d MiB of keys and values take at most %d MiB", s.keys*s.bytes>>20, peakMiB(b, large.Daemon))
 			compare(b, "start", large.start, small.start)
 			b.Logf("a start takes at most %d MiB", peakMiB(b, large.Daemon))
+			etcdStart := realStart(b, s)
+			compare(b, "start-to-etcd", large.start, etcdStart)
 			compare(b, "new-key", large.newKeys, small.newKeys)
 			compare(b, "deleted-key", large.deletedKeys, small.deletedKeys)
 			compare(b, "page", large.pages, small.pages)
 			compare(b, "put-after-delete", large.putsAfterDelete, small.putsAfterDelete)
 			b.Logf("all work takes at most %d MiB", peakMiB(b, large.Daemon))
-			b.Run("etcd", func(b *testing.B) { compare(b, "start", large.start, realStart(b, s)) })
+			compare(b, "long-log-to-etcd", large.start, etcdStart) // only the daemon has had the further writes
 		})
 	}
 }
