@@ -159,7 +159,8 @@ const vacant = 1<<64 - 1
 
 // is reports whether both are the same daemon. A daemon without a state directory has only its name.
 func (v Voter) is(o Voter) bool {
-	return v.Name == o.Name && v.ID != vacant && o.ID != vacant && (v.ID == o.ID || v.ID == 0 || o.ID == 0)
+	mayBeSame := v.ID == o.ID || v.ID == 0 || o.ID == 0 // first, because a large ring compares many pairs
+	return mayBeSame && v.ID != vacant && o.ID != vacant && v.Name == o.Name
 }
 
 // names reports whether the list identifies this very daemon. If the list has only the name, an earlier daemon of this
