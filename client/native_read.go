@@ -133,7 +133,8 @@ func (c *Conn) handle(t frame.NativeType, body []byte) (fault frame.NativeFault)
 		if _, fault = frame.ParseNativeToken(body); fault == frame.NativeFine && c.data != nil {
 			fault = c.dataFrame(t, body)
 		}
-	case frame.NativeData, frame.NativeAnswer, frame.NativeReady, frame.NativeCopy, frame.NativeChange, frame.NativeKept:
+	case frame.NativeData, frame.NativeAnswer, frame.NativeReady, frame.NativeCopy, frame.NativeChange, frame.NativeKept,
+		frame.NativeSecret:
 		fault = c.dataFrame(t, body)
 	case frame.NativeAck:
 		var a frame.NativeAckInfo

@@ -74,12 +74,14 @@ func (c *Counter) get(ctx context.Context) (int64, error) {
 	if err := c.check(); err != nil {
 		return 0, err
 	}
-	if err := s.latest(ctx, nil); err != nil {
-		return 0, err
-	}
-	// A copy for this call alone. The daemon gives one that is as new as the answer to latest.
+	// A copy for this call alone. The daemon gives one that is as new as all frames that the program has seen.
 	v := &count{}
 	o := &object{contents: v, kind: data.Counter, name: c.name}
+	if !s.isLatest(o, "") {
+		if err := s.askDaemon(ctx, nil); err != nil {
+			return 0, err
+		}
+	}
 	defer s.drop(o)
 	err := s.open(ctx, o)
 	return v.value.Load(), err

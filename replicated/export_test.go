@@ -9,7 +9,7 @@ import (
 )
 
 // IsLatest reports whether the program knows without its daemon that its copy of a map is as new as this call.
-func IsLatest[V any](s *Space, m *Map[V]) bool { return s.isLatest(m.object) }
+func IsLatest[V any](s *Space, m *Map[V]) bool { return s.isLatest(m.object, "") }
 
 // Break takes a lock or an election from its holder, as an operator does. name is that of its map.
 func Break(ctx context.Context, s *Space, name string) error {

@@ -6,13 +6,17 @@ import (
 	"sync/atomic"
 	"time"
 
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/frame"
+	"evensong/internal/proto/slots"
 	"evensong/internal/shared/datalink"
 	"evensong/internal/shared/shm"
 )
 
 // WithLatest needs clocks that never stop, and whose rates differ by at most 10 % between the daemons' hosts. With this
-// option, [Map.Get], [Map.All], [Counter.Get] and [Object.Read] ask only the program's daemon, and the daemon asks no
-// other host for them. They still include all updates, of any program, that ended before the call began.
+// option, [Map.Get], [Map.All], [Counter.Get], [Object.Read] and transactions without writes ask only the program's
+// daemon, and the daemon asks no other host for them. They still include all updates, of any program, that ended before
+// the call began.
 //
 // If a virtual machine is suspended, its clock can stop. Then a read can return an old value. Do not use this option
 // where that does harm. Without it, reads need no clock.
@@ -22,8 +26,8 @@ import (
 // [ErrNoMajority] or the error of their context, as without this option.
 //
 // On Linux, connect through the Unix socket of a daemon on the same host. The program then shares memory with the
-// daemon, and most reads of maps and state machines take less than a microsecond. The other reads ask the daemon, for
-// example those that begin while an update is under way.
+// daemon, and most reads of maps and state machines take less than a microsecond. A read asks the daemon if an update
+// is under way that may change its answer: for Get, one of the same key.
 func WithLatest() Option { return func(o *options) { o.leased = true } }
 
 // nearby has the shared page of a daemon on the program's host, and what the program needs to use it. With both, the
@@ -36,6 +40,13 @@ type nearby struct {
 	renewed atomic.Int64  // end of the last lease that the program has asked to renew
 	counts  atomic.Bool   // shm.CountsTicks
 	glance  atomic.Pointer[glance]
+	secret  atomic.Pointer[slots.Secret] // of the space; nil: reads need the position of all updates
+}
+
+// objectSlots has the slots of an object under one secret.
+type objectSlots struct {
+	slots.Object
+	secret *slots.Secret
 }
 
 // glance is the last reading of the clock at which a lease had more than spareTime left. For the next lookTicks, the
@@ -72,14 +83,29 @@ func (s *Space) takePage(conn datalink.Conn) {
 			return
 		}
 		s.wantsPage = false
-		if err == nil {
-			n := &nearby{page: p}
-			n.ahead.Store(unknownClock)
-			n.glance.Store(&glance{until: -1})
-			n.counts.Store(shm.CountsTicks())
-			s.nearby.Store(n)
+		if err != nil {
+			return
+		}
+		n := &nearby{page: p}
+		n.ahead.Store(unknownClock)
+		n.glance.Store(&glance{until: -1})
+		n.counts.Store(shm.CountsTicks())
+		s.nearby.Store(n)
+		if p.HasSlots() {
+			s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeSlots(b, s.name) })
 		}
 	})
+}
+
+// handleSecret takes the secret for the slots of the space.
+func (s *Space) handleSecret(secret slots.Secret) {
+	switch n := s.nearby.Load(); {
+	case n == nil || !n.page.HasSlots():
+	case secret == slots.Secret{}:
+		n.secret.Store(nil)
+	default:
+		n.secret.Store(&secret)
+	}
 }
 
 // compareClocks takes the daemon's clock from the answer to a READ. The daemon has read it after the program sent the
@@ -106,22 +132,42 @@ func (s *Space) noteShown() {
 	n.shown.Store(s.position)
 }
 
-// isLatest reports whether the program's copy of an object is as new as this call. If not, the caller asks the daemon.
-// If o is nil, the result is about the next copy that the daemon sends.
+// isLatest reports whether a key in the program's copy of an object is as new as this call. If not, the caller asks the
+// daemon. An empty key stands for all keys. For a counter, the result is about the next copy that the daemon sends.
 //
-// The order matters: first the page, then the state of the copy, then the clock. If the lease still holds at the end,
-// the position on the page covers every update that any program had seen when the call began.
-func (s *Space) isLatest(o *object) bool {
+// The order matters: first the position of the copies, then the secret and the state of the copy, and last the clock.
+// If the lease still holds at the end, the page covers every update that any program had seen when the call began.
+func (s *Space) isLatest(o *object, key string) bool {
 	n := s.nearby.Load()
 	if n == nil {
 		return false
 	}
+	epoch := n.epoch.Load()
+	shown := n.shown.Load()
 	v, ok := n.page.Read()
-	if !ok || n.epoch.Load() != v.Epoch || n.shown.Load() < v.Position || o != nil && !o.follows.Load() {
+	if !ok || shown < v.Position { // only then is the hash worth its time
+		v, ok = s.readSlots(n, o, key)
+	}
+	hasUpdates := ok && epoch == v.Epoch && shown >= v.Position
+	if !hasUpdates || !o.follows.Load() && o.kind != data.Counter {
 		return false
 	}
 	g := n.glance.Load()
 	return g.until == v.Until && shm.Ticks()-g.ticks < lookTicks || s.holds(n, v.Until)
+}
+
+// readSlots returns the page with the position that the read of a key needs.
+func (s *Space) readSlots(n *nearby, o *object, key string) (v shm.Values, ok bool) {
+	secret := n.secret.Load()
+	if secret == nil {
+		return v, false
+	}
+	at := o.slots.Load()
+	if at == nil || at.secret != secret {
+		at = &objectSlots{secret.Object(s.name, o.name), secret}
+		o.slots.Store(at)
+	}
+	return n.page.ReadSlots(at.Read(key))
 }
 
 // holds reads the clock, and reports whether the lease with this end still holds. Shortly before the end, it renews the

@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/slots"
 	"evensong/internal/shared/datalink"
 )
 
@@ -164,6 +165,11 @@ func (h *handler) Frame(t frame.NativeType, body []byte) (fault frame.NativeFaul
 		var k frame.NativeKeptInfo
 		if k, fault = frame.ParseNativeKept(body); fault == frame.NativeFine {
 			s.handleKept(k)
+		}
+	case frame.NativeSecret:
+		var secret slots.Secret
+		if secret, fault = frame.ParseNativeSecret(body); fault == frame.NativeFine {
+			s.handleSecret(secret)
 		}
 	default: // a pong
 	}

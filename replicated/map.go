@@ -140,8 +140,8 @@ func (m *Map[V]) Peek(key string) (V, error) { return m.table.peek(key) }
 // is no such key, the error matches [ErrNotFound].
 func (m *Map[V]) Get(ctx context.Context, key string) (V, error) {
 	err := checkInside(m.object.prefix, key)
-	if err == nil {
-		err = m.space.latest(ctx, m.object)
+	if err == nil && !m.space.isLatest(m.object, key) {
+		err = m.space.askDaemon(ctx, m.object)
 	}
 	if err == nil {
 		var v V

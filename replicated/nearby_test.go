@@ -3,9 +3,13 @@
 package replicated
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
 
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/slots"
 	"evensong/internal/shared/shm"
 )
 
@@ -38,19 +42,68 @@ func TestIsLatest(t *testing.T) {
 		s, o := &Space{}, &object{}
 		s.nearby.Store(n)
 		o.follows.Store(true)
-		w.Show(shm.Values{Until: clock() + ahead + time.Minute, Epoch: data, Position: position})
-		if s.isLatest(o) {
+		w.Show(shm.Values{Until: clock() + ahead + time.Minute, Epoch: data, Position: position}, slots.Effects{})
+		if s.isLatest(o, "k") {
 			t.Errorf("%s: the program does not know the daemon's clock", c.name)
 		}
 		n.ahead.Store(int64(ahead))
-		if !s.isLatest(o) {
+		if !s.isLatest(o, "k") {
 			t.Errorf("%s: not before either", c.name)
 		}
 		o.follows.Store(!c.old)
 		c.page.Until = clock() + ahead + c.left
-		w.Show(c.page)
-		if got := s.isLatest(o); got != c.want {
+		w.Show(c.page, slots.Effects{})
+		if got := s.isLatest(o, "k"); got != c.want {
 			t.Errorf("%s: got %v", c.name, got)
+		}
+	}
+}
+
+// updateLog is a log for a slots.Marker.
+type updateLog [][]byte
+
+func (l updateLog) Len() data.Position            { return data.Position(len(l)) }
+func (l updateLog) Update(p data.Position) []byte { return l[p] }
+
+// While a put is under way, only the reads of its key and of its whole map ask the daemon.
+func TestIsLatestBySlots(t *testing.T) {
+	var marker slots.Marker
+	var fx slots.Effects
+	secret := marker.AddReader(1, "shop", rand.New(rand.NewPCG(1, 2)))
+	put := data.Operation{Client: 1, Number: 1, Space: "shop", Object: "m"}
+	log := updateLog{nil, put.AppendPut(nil, "a", nil)}
+	marker.Follow(log[:0], 0, &fx)
+	marker.Follow(log, 0, &fx)
+	w := shm.NewWriter(make([]byte, shm.Size))
+	w.Show(shm.Values{Until: clock() + time.Hour, Position: 2}, fx)
+	n := &nearby{page: w.Reader()}
+	n.glance.Store(&glance{until: -1})
+	n.shown.Store(1)
+	s := &Space{name: "shop"}
+	s.nearby.Store(n)
+	m := &object{kind: data.Map, name: "m"}
+	m.follows.Store(true)
+	transaction := func(keys ...string) bool {
+		tx := &Tx{space: s, reads: map[place]read{}}
+		for _, key := range keys {
+			tx.reads[place{"m", key}] = read{object: m}
+		}
+		return tx.isLatest()
+	}
+	for _, c := range []struct {
+		secret slots.Secret
+		want   string
+	}{
+		{slots.Secret{1, 1}, "true true true true true true"}, // no daemon would leave the floor so low for it
+		{secret, "false true false true false true"},
+		{slots.Secret{}, "false false false false false false"},
+	} {
+		s.handleSecret(c.secret)
+		counter := &object{kind: data.Counter, name: "n"}
+		got := fmt.Sprint(s.isLatest(m, "a"), s.isLatest(m, "b"), s.isLatest(m, ""), s.isLatest(counter, ""),
+			transaction("b", "a", "c"), transaction("b", "c"))
+		if got != c.want {
+			t.Errorf("DATA-10: with the secret %v: got %s, want %s", c.secret, got, c.want)
 		}
 	}
 }

@@ -23,16 +23,17 @@ type object struct {
 	prefix       string // of the keys in the copy of a map
 	id           uint32 // names the copy in the session
 	state        copyState
-	follows      atomic.Bool // state is following. For reads without the lock
-	leaseSeen    time.Time   // end of the session's lease at the moment when the copy stopped following
-	shown        bool        // the program has a copy; while it is not following, the copy is old
-	key          mapKey      // in Space.maps; zero: the program does not share the object
-	users        int         // of a shared object; it ends with the last one
-	opening      []*call     // calls that wait for the first copy
-	awaitingCopy []*call     // calls that have their result, and wait until the copy includes it
-	changed      bool        // in Space.changed
-	progress     int         // tick of the last part
-	err          error       // why the object has ended; nil: it has not
+	follows      atomic.Bool                 // state is following. For reads without the lock
+	slots        atomic.Pointer[objectSlots] // nil: no read has needed them
+	leaseSeen    time.Time                   // end of the session's lease at the moment when the copy stopped following
+	shown        bool                        // the program has a copy; while it is not following, the copy is old
+	key          mapKey                      // in Space.maps; zero: the program does not share the object
+	users        int                         // of a shared object; it ends with the last one
+	opening      []*call                     // calls that wait for the first copy
+	awaitingCopy []*call                     // calls that have their result, and wait until the copy includes it
+	changed      bool                        // in Space.changed
+	progress     int                         // tick of the last part
+	err          error                       // why the object has ended; nil: it has not
 }
 
 // contents are the entries of an object. The goroutine that reads from the daemon calls begin, set and show, without

@@ -11,9 +11,14 @@ import (
 
 // latest waits until the program's copy of an object is as new as this call.
 func (s *Space) latest(ctx context.Context, o *object) error {
-	if s.leased && s.isLatest(o) {
+	if s.isLatest(o, "") {
 		return nil
 	}
+	return s.askDaemon(ctx, o)
+}
+
+// askDaemon is latest by a READ. If o is nil, the result is about the next copy that the daemon sends.
+func (s *Space) askDaemon(ctx context.Context, o *object) error {
 	s.mu.Lock()
 	if err := s.checkOpen(o); err != nil {
 		s.mu.Unlock()

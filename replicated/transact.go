@@ -254,6 +254,9 @@ func (tx *Tx) end(ctx context.Context, err error) error {
 
 // refresh waits until the copies that were read are as new as this call.
 func (tx *Tx) refresh(ctx context.Context) error {
+	if tx.isLatest() {
+		return nil
+	}
 	c := &call{since: tx.since}
 	for p := range tx.reads {
 		c.touch(p.object)
@@ -262,6 +265,16 @@ func (tx *Tx) refresh(ctx context.Context) error {
 		return tx.wrap(err)
 	}
 	return nil
+}
+
+// isLatest reports whether the shared page shows that all keys that were read are as new as this call.
+func (tx *Tx) isLatest() bool {
+	for p, r := range tx.reads {
+		if !tx.space.isLatest(r.object, p.key) {
+			return false
+		}
+	}
+	return true
 }
 
 // commit sends the transaction, unless other calls of this program are about to change an entry that it has read. A

@@ -40,13 +40,17 @@ func presentReplica(h *host) *replica.Machine { return h.node.(present).Machine.
 // shown is the page that programs on a host see. It stays when the daemon crashes.
 type shown struct {
 	replica.Page
-	h    *host
-	born time.Duration // start of the daemon
+	h     *host
+	born  time.Duration       // start of the daemon
+	share func(*node.Effects) // writes the memory that programs read; nil: they have not asked for it
 }
 
-// read returns the content of the page. ok is false if programs may not rely on it.
-func (s *shown) read() (data, position uint64, ok bool) {
-	return s.Epoch, s.Position, s.h.since(s.born) < s.Until && s.Position != replica.NoPosition
+// show takes the page from the effects of an input.
+func (s *shown) show(fx *node.Effects) {
+	s.Page = fx.Page
+	if s.share != nil {
+		s.share(fx)
+	}
 }
 
 // keep lets the daemons keep data in half of all schedules, and submits updates during the faults. It submits none in

@@ -517,7 +517,7 @@ func (h *host) perform() {
 func (h *host) performOne() bool {
 	w := h.w
 	fx := &h.fx
-	h.page.Page = fx.Page
+	h.page.show(fx)
 	w.stats.Inputs++
 	if m, ok := h.node.(interface{ Unstored() (is, unserved bool) }); ok {
 		if _, unserved := m.Unstored(); unserved {

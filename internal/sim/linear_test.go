@@ -13,8 +13,11 @@ import (
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/node"
 	"evensong/internal/proto/persist"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/slots"
+	"evensong/internal/shared/shm"
 	"evensong/internal/testing/testlinear"
 	"evensong/internal/testing/testseed"
 )
@@ -25,9 +28,38 @@ var linearProfiles = [...]string{"mixed", "partition", "restart", "primary"}
 // reader is a program with replicated data, at a client of the simulator.
 type reader struct {
 	*testlinear.Program
-	c    *client
-	conn *conn
-	page *shown // of the daemon that it is or was connected to
+	c     *client
+	conn  *conn
+	pages map[*shown]*sharedPage // of all readers
+
+	asksAtOnce bool // for the secret of its slots
+}
+
+// sharedPage is the memory that a daemon shares with programs.
+type sharedPage struct {
+	*shown
+	memory *shm.Reader
+}
+
+// pageOf returns the page of a host's daemon. As in a real daemon, the first program makes it.
+func (u *reader) pageOf(h *host) *sharedPage {
+	if u.pages[h.page] == nil {
+		w := shm.NewWriter(make([]byte, shm.Size))
+		h.page.share = func(fx *node.Effects) { w.Show(shm.Values(fx.Page), fx.Slots) }
+		u.pages[h.page] = &sharedPage{h.page, w.Reader()}
+	}
+	return u.pages[h.page]
+}
+
+func (p *sharedPage) Read() (epoch, position uint64, ok bool) { return p.judge(p.memory.Read()) }
+
+func (p *sharedPage) ReadSlots(of slots.Pair) (epoch, position uint64, ok bool) {
+	return p.judge(p.memory.ReadSlots(of))
+}
+
+// judge checks the lease on the clock of the host.
+func (p *sharedPage) judge(v shm.Values, isWhole bool) (epoch, position uint64, ok bool) {
+	return v.Epoch, v.Position, isWhole && p.h.since(p.born) < v.Until
 }
 
 // sync informs the program of a new session, or of the end of one.
@@ -37,8 +69,12 @@ func (u *reader) sync() {
 	}
 	u.Lose()
 	if u.conn = nil; u.c.state == clientOpen {
-		u.conn, u.page = u.c.conn, u.c.conn.h.page
+		u.conn = u.c.conn
+		u.Page = u.pageOf(u.conn.h)
 		u.Connect()
+		if u.asksAtOnce {
+			u.AskSecret()
+		}
 	}
 }
 
@@ -64,6 +100,7 @@ func newDataWorld(seed uint64, r *rand.Rand, length time.Duration) (w *World, en
 	p.clients, p.messages = [2]int{2, 4}, [2]int{10, 20}
 	p.length = cmp.Or(length, p.length)
 	w = newWorld(seed)
+	w.rollCall = rollCalls[seed%3]
 	end = w.build(&p)
 	w.voters, w.mixed, w.forgetful = nil, false, true
 	for _, h := range w.hosts[:1+r.IntN(min(len(w.hosts), 5))] {
@@ -125,7 +162,68 @@ func measured(h *host) persist.Space {
 }
 
 // linearCounts say what the programs have done.
-type linearCounts struct{ ended, paged, joined, refused atomic.Int64 }
+type linearCounts struct{ ended, paged, slotted, replaced, joined, refused atomic.Int64 }
+
+// addReader adds a program at any host.
+func (w *World) addReader(p *testlinear.Program, name string, r *rand.Rand, pages map[*shown]*sharedPage) *reader {
+	u := &reader{Program: p, c: w.addClient(name, r.IntN(len(w.hosts))), pages: pages}
+	u.Latest, u.c.native, u.c.stray = true, &nativeState{}, true
+	u.c.data = func(t frame.NativeType, body []byte) frame.NativeFault {
+		u.do(func() {
+			if err := u.Frame(t, body); err != nil {
+				w.fail("DATA-2", "%v", err)
+			}
+		})
+		return frame.NativeFine
+	}
+	u.c.dialLater(time.Duration(r.Int64N(int64(700 * time.Millisecond))))
+	return u
+}
+
+// keepLease lets a program renew the lease of its daemon, except in some pauses.
+func (w *World) keepLease(u *reader, r *rand.Rand, end time.Duration) {
+	for at := time.Duration(0); at < end; at += 60 * time.Millisecond {
+		if r.IntN(30) == 0 {
+			at += time.Duration(r.Int64N(int64(time.Second)))
+		}
+		w.at(at, func() {
+			if u.c.state == clientOpen {
+				u.do(u.Renew)
+			}
+		})
+	}
+}
+
+// addStranger lets any daemons submit the updates of a stranger. At about the same time, readers get or lose their
+// secrets.
+func (w *World) addStranger(x *testlinear.Stranger, users []*reader, r *rand.Rand, end time.Duration) {
+	for range 100 {
+		h := w.hosts[r.IntN(len(w.hosts))]
+		at := time.Duration(r.Int64N(int64(end)))
+		w.at(at, func() {
+			for _, update := range x.Updates() {
+				h.soon(0, func() {
+					h.node.(keeper).Update(h.clock(), update, &h.fx)
+					h.perform()
+				})
+			}
+		})
+		w.at(at+time.Duration(r.Int64N(int64(time.Millisecond))), func() {
+			switch u := users[r.IntN(len(users))]; r.IntN(8) {
+			case 0:
+				w.clientGone(u.c)
+			case 1:
+				u.c.slow = 20 * time.Millisecond
+				w.after(u.c.slow, u.c.hasten)
+				w.hosts[u.c.host].reload()
+			default:
+				for _, u := range users {
+					u.do(u.AskSecret)
+				}
+			}
+		})
+	}
+}
 
 // runLinear runs one schedule in which programs call the data.
 func runLinear(seed uint64, counts *linearCounts) (bad string) {
@@ -139,30 +237,32 @@ func runLinear(seed uint64, counts *linearCounts) (bad string) {
 		w.refuseOperations(r, end)
 	}
 	w.olderData = r.IntN(4) == 0
-	var h testlinear.History
-	w.committed = func(m *replica.Machine, position uint64) { h.Commit(m, data.Position(position)) }
+	h := testlinear.History{InStore: !refusals && r.IntN(3) == 0}
+	pages := map[*shown]*sharedPage{}
 	var users []*reader
 	for i := range 3 {
-		u := &reader{Program: testlinear.NewProgram(&h, r, i), c: w.addClient("linear"+strconv.Itoa(i), r.IntN(len(w.hosts)))}
-		u.Latest, u.Refusals, u.c.native, u.c.stray = true, refusals, &nativeState{}, true
-		u.Page = func() (data, position uint64, ok bool) {
-			if u.page == nil {
-				return 0, 0, false
-			}
-			return u.page.read()
-		}
-		u.c.data = func(t frame.NativeType, body []byte) frame.NativeFault {
-			u.do(func() {
-				if err := u.Frame(t, body); err != nil {
-					w.fail("DATA-2", "%v", err)
-				}
-			})
-			return frame.NativeFine
-		}
-		u.c.dialLater(time.Duration(r.Int64N(int64(700 * time.Millisecond))))
+		u := w.addReader(testlinear.NewProgram(&h, r, i), "linear"+strconv.Itoa(i), r, pages)
+		u.Refusals = refusals
 		users = append(users, u)
 		for range 150 {
 			w.at(time.Duration(r.Int64N(int64(end))), func() { u.do(u.Act) })
+		}
+		w.keepLease(u, r, end)
+	}
+	if !refusals { // it reads another space, so its daemon marks slots when the other readers there have left
+		other := testlinear.NewProgram(&testlinear.History{InStore: !h.InStore}, r, 0)
+		u := w.addReader(other, "bystander", r, pages)
+		u.c.home = users[0].c.home
+		u.asksAtOnce = true
+		w.keepLease(u, r, end)
+	}
+	w.addStranger(testlinear.NewStranger(&h, r), users, r, end)
+	w.committed = func(m *replica.Machine, position uint64) {
+		isFirst := h.Commit(m, data.Position(position))
+		if isFirst { // a stale read is most likely at this moment
+			for _, u := range users {
+				u.ReadLocally()
+			}
 		}
 	}
 	for range 60 {
@@ -175,8 +275,10 @@ func runLinear(seed uint64, counts *linearCounts) (bad string) {
 	}
 	w.runUntil(w.now + 4*w.ring.TokenTimeout)
 	counts.ended.Add(int64(h.Ended()))
+	counts.replaced.Add(int64(h.Replaced))
 	for _, u := range users {
 		counts.paged.Add(int64(u.Paged))
+		counts.slotted.Add(int64(u.Slotted))
 		counts.joined.Add(int64(u.Joined))
 		counts.refused.Add(int64(u.Refused))
 	}
@@ -193,9 +295,10 @@ func runLinear(seed uint64, counts *linearCounts) (bad string) {
 func TestLinear(t *testing.T) {
 	var n linearCounts
 	testseed.Each(t, 5, 50, func(seed uint64) string { return runLinear(seed, &n) })
-	t.Logf("%d calls ended, %d of them reads with a page; %d operations joined a shared update, %d were refused",
-		n.ended.Load(), n.paged.Load(), n.joined.Load(), n.refused.Load())
-	if testseed.Several() && min(n.ended.Load(), n.paged.Load(), n.joined.Load(), n.refused.Load()) == 0 {
+	t.Logf("%d calls ended, %d of them reads with a page, %d by its slots; %d changes were no calls",
+		n.ended.Load(), n.paged.Load(), n.slotted.Load(), n.replaced.Load())
+	t.Logf("%d operations joined a shared update, %d were refused", n.joined.Load(), n.refused.Load())
+	if testseed.Several() && min(n.slotted.Load(), n.replaced.Load(), n.joined.Load(), n.refused.Load()) == 0 {
 		t.Error("the programs did nothing")
 	}
 }

@@ -19,6 +19,7 @@
 //	locks.go     counts locks for metrics    rosters.go                the rule for the maps of locks
 //	ranges.go    deletes ranges of keys      leases.go, clock.go       entries with a time to live
 //	shared.go    several operations in a message   exact*.go   imports that replace a space
+//	forecast.go  what an update may change
 //	store*.go    the map of etcd's clients, with its history
 package data
 

@@ -142,7 +142,7 @@ func (w *modelTest) importStep(row Registration) error {
 	w.numbers[row]++
 	o := Operation{Client: row, Number: w.numbers[row], Confirmed: w.numbers[row] - 1, Space: fmt.Sprint("s", w.r.IntN(2))}
 	step, want := w.exactStep(o.Space)
-	a := w.s.Apply(o.AppendExact(nil, step.Append(nil)))
+	a := w.apply(o.AppendExact(nil, step.Append(nil)))
 	commits := step.Do == ExactCommit && want == Done
 	if a.Answer.Outcome != want || (a.Unlisted != nil) != commits || len(a.Changes) > 0 {
 		return fmt.Errorf("the step %+v is %v with %d changes, want %v", step, a.Answer.Outcome, len(a.Changes), want)

@@ -371,6 +371,9 @@ func (c copies) compare(m *model) error {
 
 // modelTest applies random updates to a state and to the model.
 type modelTest struct {
+	forecast Forecast
+	missed   error // by the forecast
+
 	r       *rand.Rand
 	s       *State
 	m       *model
@@ -462,7 +465,7 @@ func (w *modelTest) step() error {
 	clients := slices.Sorted(maps.Keys(m.clients))
 	owner := 1 + r.Uint64N(3)
 	if len(clients) == 0 || r.IntN(50) == 0 {
-		a := w.s.Apply(AppendRegister(nil, r.Uint64()))
+		a := w.apply(AppendRegister(nil, r.Uint64()))
 		m.clients[a.Client] = &modelClient{}
 		return w.c.apply(a.Changes, m.at)
 	}
@@ -474,28 +477,28 @@ func (w *modelTest) step() error {
 	var a Applied
 	switch r.IntN(20) {
 	case 0:
-		a = w.s.Apply(AppendLeave(nil, row))
+		a = w.apply(AppendLeave(nil, row))
 		m.endSession(row)
 		delete(m.clients, row)
 	case 1, 2:
-		a = w.s.Apply(AppendAttach(nil, row, Owner(owner)))
+		a = w.apply(AppendAttach(nil, row, Owner(owner)))
 		old := c.owner
 		c.owner, c.since, m.kept[owner] = owner, m.at, m.at
 		m.forget(old)
 	case 3:
-		a = w.s.Apply(AppendKeepalive(nil, Owner(owner), 5))
+		a = w.apply(AppendKeepalive(nil, Owner(owner), 5))
 		if m.kept[owner] != 0 {
 			m.kept[owner] = m.at
 		}
 	case 4:
 		since := c.since + r.Uint64N(2)
-		a = w.s.Apply(AppendPart(nil, row, since))
+		a = w.apply(AppendPart(nil, row, since))
 		if since == c.since {
 			m.endSession(row)
 		}
 	case 5:
 		aliveAt := m.kept[owner] + r.Uint64N(3) - 1
-		a = w.s.Apply(AppendLost(nil, Owner(owner), aliveAt))
+		a = w.apply(AppendLost(nil, Owner(owner), aliveAt))
 		if m.kept[owner] != 0 && m.kept[owner] <= aliveAt {
 			for id, c := range m.clients {
 				if c.owner == owner {
@@ -505,7 +508,7 @@ func (w *modelTest) step() error {
 		}
 	case 6, 7:
 		seen := m.clock - 500*r.Uint64N(2)
-		a = w.s.Apply(AppendTick(nil, owner, seen))
+		a = w.apply(AppendTick(nil, owner, seen))
 		m.tick(seen)
 	default:
 		checks, writes := w.transaction()
@@ -525,7 +528,7 @@ func (w *modelTest) step() error {
 				u = o.AppendAdd(nil, x.Delta)
 			}
 		}
-		a = w.s.Apply(u)
+		a = w.apply(u)
 		want := m.transact(row, o.Space, checks, writes)
 		w.ended[want]++
 		if a.Unlisted != nil {
@@ -577,7 +580,7 @@ func TestModel(t *testing.T) {
 		for step := range 600 {
 			err := w.step()
 			if err == nil {
-				err = cmp.Or(w.c.compare(w.m), w.list(), w.s.CheckInvariants())
+				err = cmp.Or(w.missed, w.c.compare(w.m), w.list(), w.s.CheckInvariants())
 			}
 			if got, want := show(w.s), w.m.String(); err != nil || got != want {
 				t.Fatalf("MODEL: seed %d, step %d: %v\n%s\nwant\n%s", seed, step, err, got, want)

@@ -17,6 +17,8 @@ import (
 
 // storeTest gives the same random updates to a state, to its model, and to a replica that no client reads.
 type storeTest struct {
+	forecast Forecast
+
 	t           *testing.T
 	r           *rand.Rand
 	s, replica  *State
@@ -152,7 +154,10 @@ func (w *storeTest) txn(depth int, writes bool) *Txn {
 func (w *storeTest) apply(update []byte, compacts bool) Applied {
 	excess, bytes := w.s.ExcessHistory(), w.s.Bytes()
 	w.replica.Apply(update)
-	a := w.s.Apply(update)
+	a, err := applyForeseen(&w.forecast, w.s, update)
+	if err != nil {
+		w.t.Fatal(err)
+	}
 	if c := w.s.store.Compacted(); excess > 0 && c > w.m.compacted && c <= w.m.revision && !compacts {
 		w.m.compacted = c
 		w.seen["self-compaction"]++

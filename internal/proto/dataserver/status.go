@@ -21,6 +21,7 @@ type Progress struct {
 	Epoch   data.Epoch    // as programs know it
 	Skipped uint64        // a position for programs is greater by this than the one in the log
 	Rules   uint64        // see data.Rules; zero: there is no data
+	Answers int           // see data.State.Answers
 }
 
 func (m *Machine) progress() Progress {
@@ -28,7 +29,7 @@ func (m *Machine) progress() Progress {
 	if s == nil {
 		return Progress{}
 	}
-	return Progress{s.Index(), s.Epoch(), s.At() - uint64(s.Index()), s.Rules()}
+	return Progress{s.Index(), s.Epoch(), s.At() - uint64(s.Index()), s.Rules(), s.Answers()}
 }
 
 // setStatus takes another status, and with it perhaps other data.

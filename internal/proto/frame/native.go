@@ -93,6 +93,7 @@ const (
 	NativeMore        NativeType = 28 // requests the next part of a copy
 	NativeDrop        NativeType = 29 // ends a copy
 	NativeKeep        NativeType = 30 // asks how long the client's session stays valid
+	NativeSlots       NativeType = 31 // requests the secret for the slots of a space
 	NativeMethods     NativeType = 64 // the offered authentication methods
 	NativeWelcome     NativeType = 65 // the session is accepted
 	NativeClose       NativeType = 66 // the reason why the connection ends, also in the handshake
@@ -113,6 +114,7 @@ const (
 	NativeCopy        NativeType = 81 // part of a copy
 	NativeChange      NativeType = 82 // change of an object that the client has opened
 	NativeKept        NativeType = 83 // answer to NativeKeep
+	NativeSecret      NativeType = 84 // answer to NativeSlots; a later one replaces it
 )
 
 var nativeTypeNames = map[NativeType]string{
@@ -123,7 +125,7 @@ var nativeTypeNames = map[NativeType]string{
 	NativeView: "VIEW", NativeTransition: "TRANSITION", NativeSelfLeave: "SELF_LEAVE", NativeDaemons: "DAEMONS",
 	NativePrimary: "PRIMARY", NativeUpdate: "UPDATE", NativeRead: "READ", NativeOpen: "OPEN", NativeMore: "MORE", NativeDrop: "DROP",
 	NativeData: "DATA", NativeAnswer: "ANSWER", NativeReady: "READY", NativeCopy: "COPY", NativeChange: "CHANGE",
-	NativeKeep: "KEEP", NativeKept: "KEPT",
+	NativeKeep: "KEEP", NativeKept: "KEPT", NativeSlots: "SLOTS", NativeSecret: "SECRET",
 }
 
 // String returns the name in the document, such as "SELF_LEAVE".
@@ -136,12 +138,12 @@ func (t NativeType) String() string {
 
 // FromClient reports whether clients may send frames of this type.
 func (t NativeType) FromClient() bool {
-	return t >= NativePiece && t <= NativePong || t >= NativeChoice && t <= NativeKeep
+	return t >= NativePiece && t <= NativePong || t >= NativeChoice && t <= NativeSlots
 }
 
 // FromDaemon reports whether daemons may send frames of this type.
 func (t NativeType) FromDaemon() bool {
-	return t >= NativePiece && t <= NativePong || t >= NativeMethods && t <= NativeKept
+	return t >= NativePiece && t <= NativePong || t >= NativeMethods && t <= NativeSecret
 }
 
 // NativeFault is a violation of the Evensong protocol. Zero means none.

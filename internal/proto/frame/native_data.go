@@ -523,3 +523,33 @@ func ParseNativeKept(body []byte) (i NativeKeptInfo, fault NativeFault) {
 	i.Request, i.Time, i.Position = r.u32(), r.u32(), r.u64()
 	return i, r.end()
 }
+
+// AppendNativeSlots writes the SLOTS frame. Only a daemon whose page has slots knows it.
+//
+//	space (length 1, bytes)
+func AppendNativeSlots(dst []byte, space string) []byte {
+	at := len(dst)
+	return endNative(appendText(beginNative(dst, NativeSlots), space), at, 0)
+}
+
+// ParseNativeSlots reads the body of a SLOTS frame. The result aliases it.
+func ParseNativeSlots(body []byte) (space []byte, fault NativeFault) {
+	r := reader{b: body}
+	space = r.name()
+	return space, r.end()
+}
+
+// AppendNativeSecret writes the SECRET frame. Zeros say that the client has no secret.
+//
+//	secret 16
+func AppendNativeSecret(dst []byte, secret [2]uint64) []byte {
+	at, le := len(dst), binary.LittleEndian
+	return endNative(le.AppendUint64(le.AppendUint64(beginNative(dst, NativeSecret), secret[0]), secret[1]), at, 0)
+}
+
+// ParseNativeSecret reads the body of a SECRET frame.
+func ParseNativeSecret(body []byte) (secret [2]uint64, fault NativeFault) {
+	r := reader{b: body}
+	secret = [2]uint64{r.u64(), r.u64()}
+	return secret, r.end()
+}

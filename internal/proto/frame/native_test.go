@@ -110,8 +110,16 @@ func nativeCases() []nativeCase {
 		{"CHANGE several", JoinNativeChange(AppendNativeChange(nil, 1, 4, false, &changed), 0, true, &deleted), change(81, true, &changed, &deleted)},
 		{"KEEP", AppendNativeKeep(nil, 6, 1<<50+7), [2]uint64{6, 1<<50 + 7}},
 		{"KEPT", AppendNativeKept(nil, NativeKeptInfo{6, 2400, 90}), NativeKeptInfo{6, 2400, 90}},
+		{"SLOTS", AppendNativeSlots(nil, "shop"), slotsOf("shop")},
+		{"SECRET", AppendNativeSecret(nil, [2]uint64{1<<60 + 5, 7}), secretOf{1<<60 + 5, 7}},
 	}
 }
+
+// These types tell the bodies of SLOTS and SECRET from others.
+type (
+	slotsOf  string
+	secretOf [2]uint64
+)
 
 func names(list ...string) (out NativeNames) {
 	for _, s := range list {
@@ -197,6 +205,12 @@ func parseNative(t NativeType, b []byte) (any, NativeFault) {
 		return [2]uint64{uint64(request), client}, fault
 	case NativeKept:
 		return two(ParseNativeKept(b))
+	case NativeSlots:
+		space, fault := ParseNativeSlots(b)
+		return slotsOf(space), fault
+	case NativeSecret:
+		secret, fault := ParseNativeSecret(b)
+		return secretOf(secret), fault
 	case NativePiece:
 	}
 	return nil, NativeFaultType
@@ -633,6 +647,10 @@ func checkRoundTrip(t *testing.T, typ NativeType, body []byte) {
 		got = AppendNativeKeep(nil, uint32(v[0]), v[1])
 	case NativeKeptInfo:
 		got = AppendNativeKept(nil, v)
+	case slotsOf:
+		got = AppendNativeSlots(nil, string(v))
+	case secretOf:
+		got = AppendNativeSecret(nil, v)
 	default:
 		return
 	}

@@ -362,6 +362,7 @@ func (m *Machine) close(now time.Duration, c *conn, why session.Reason, fx *Effe
 		}
 		if c.data {
 			m.queueInput(c, dataserver.Input{Kind: dataserver.InputConnClosed})
+			m.marker.RemoveReader(c.id)
 		}
 	} else {
 		m.greets--

@@ -37,6 +37,7 @@ import (
 //	data_guard.go     refuses their space to other clients   data_copy.go  the memory that copies may take
 //	data_large.go     room for large values in the queues of clients
 //	data_limit.go     the default limit of the data     data_lag.go       how far the state is behind the log
+//	data_slots.go     the slots of the shared page
 
 const (
 	unappliedBytes   = 1 << 20  // limit of the entries that package dataserver has received and not applied

@@ -28,7 +28,7 @@ func (m *Machine) page(now time.Duration) replica.Page {
 	if m.data.fault != dataserver.NoFault {
 		return replica.Page{}
 	}
-	p := m.replica.Page(now, uint64(m.order.Received()), uint64(m.order.Delivered()))
+	p := m.replica.Page(now, uint64(m.order.Received()), uint64(m.order.Previewed()))
 	if p.Until == 0 {
 		return p
 	}

@@ -47,9 +47,11 @@ func (m *Machine) handleDirects(now time.Duration) {
 	m.data.changed = m.data.changed || m.replica.Committed() != committed
 }
 
-// previewUpdates gives the replica the updates that wait for their delivery, so that the disk can write them.
-func (m *Machine) previewUpdates() {
-	if m.replica.WritesEarly() {
+// previewUpdates gives the replica the updates that wait for their delivery, so that the disk can write them, and the
+// page can show their positions. Only the page must have them before the token goes on.
+func (m *Machine) previewUpdates(now time.Duration) {
+	forDisk := m.replica.WritesEarly() && !m.order.More()
+	if forDisk || m.hasLocalReaders(now) {
 		m.order.Preview(replica.Op, m.replica.HandleReceived)
 	}
 }

@@ -63,6 +63,11 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 		in.Kind, in.Request = dataserver.InputKeepalive, op.Request
 		_, client, _ := frame.ParseNativeKeep(op.Data)
 		in.Client = data.Registration(client)
+	case frame.NativeSlots:
+		space, _ := frame.ParseNativeSlots(op.Data)
+		c.slotSpace = string(space)
+		m.sendSecret(now, c, fx)
+		return
 	case frame.NativeMore:
 		in.Kind, in.Copy = dataserver.InputMore, op.Request
 	case frame.NativeDrop:

@@ -44,6 +44,7 @@ import (
 	"evensong/internal/proto/ring"
 	"evensong/internal/proto/session"
 	"evensong/internal/proto/shares"
+	"evensong/internal/proto/slots"
 )
 
 // Config is everything a daemon's protocols need to know. Zero fields mean their defaults.
@@ -167,8 +168,9 @@ type Effects struct {
 	// Suspects are connections that were sent a ping in vain. Close those whose peers have not acknowledged its bytes.
 	Suspects []uint64
 
-	Page  replica.Page // the present one, which Reset keeps: programs on this host must see it before Sends and Outputs
-	Pages []uint64     // sessions that want to see it
+	Page  replica.Page  // the present one, which Reset keeps: programs on this host must see it before Sends and Outputs
+	Slots slots.Effects // they belong to Page
+	Pages []uint64      // sessions that want to see it
 }
 
 // Reset empties e and keeps its memory.
@@ -185,6 +187,7 @@ func (e *Effects) Reset() {
 	e.Stores, e.Trace, e.Notes, e.Data, e.Stopped = e.Stores[:0], e.Trace[:0], e.Notes[:0], e.Data[:0], false
 	e.Replies, e.Admin, e.Pages, e.Suspects = e.Replies[:0], e.Admin[:0], e.Pages[:0], e.Suspects[:0]
 	e.Calls = e.Calls[:0]
+	e.Slots.Marks = e.Slots.Marks[:0]
 	clear(e.Logins)
 	e.Logins = e.Logins[:0]
 	clear(e.Writes)
@@ -256,6 +259,7 @@ type Machine struct {
 	dfx     persist.Effects
 
 	data       dataFeed
+	marker     slots.Marker
 	voterWatch voterWatch
 	reach      reachWatch
 
@@ -297,7 +301,8 @@ type conn struct {
 	pending *pendingLogin    // nil: no password waits for its verdict
 	pass    *dataserver.Pass // nil: see passOf
 
-	messaging bool // it counts in audience.messaging
+	messaging bool   // it counts in audience.messaging
+	slotSpace string // the space of its last SLOTS frame
 
 	unhandled  int // its part of Machine.unhandled
 	unfinished unfinishedPart
@@ -449,6 +454,7 @@ func (m *Machine) Deliver(now time.Duration, fx *Effects) bool {
 	if !m.order.More() {
 		return false
 	}
+	m.previewUpdates(now) // a preview that falls behind copies the beginning of a long message again
 	for m.order.Deliver(&m.ofx) {
 		m.handleOrderEffects(now, fx)
 	}
@@ -466,8 +472,8 @@ func (m *Machine) finish(now time.Duration, fx *Effects) {
 		m.order.Kick(now, &m.ofx)
 		m.handleOrderEffects(now, fx)
 	}
+	m.previewUpdates(now)
 	if !m.order.More() {
-		m.previewUpdates()
 		m.throttle()
 		if fx.Stopped && !m.stopped {
 			m.stopped = true
@@ -483,6 +489,7 @@ func (m *Machine) finish(now time.Duration, fx *Effects) {
 	}
 	m.unlist(fx)
 	fx.Page = m.page(now)
+	m.markSlots(now, fx)
 }
 
 // unlist lets connections be listed again in the Effects after these.

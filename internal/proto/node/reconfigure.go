@@ -64,6 +64,7 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	m.setSessions(m.sessionConfig())
 	m.pressureChanged(now, blocked)
 	m.endRemovedUsers(now, fx)
+	m.renewSecrets(now, fx)
 	m.finish(now, fx)
 	return nil
 }

@@ -5,6 +5,7 @@ package order
 import (
 	"encoding/binary"
 
+	"evensong/internal/proto/buf"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/seq"
@@ -57,6 +58,9 @@ func (m *Machine) Preview(op byte, take func(payload []byte) bool) {
 	}
 }
 
+// Previewed returns the position up to which the events or the preview have shown all messages.
+func (m *Machine) Previewed() seq.Num { return max(m.cursor.pos, m.cursor.preview.pos) }
+
 // previewPiece returns the message that a piece completes; nil: there is none.
 func (c *cursor) previewPiece(op byte, sender uint16, piece *packet.Piece) []byte {
 	if piece.First && piece.Last {
@@ -90,5 +94,5 @@ func beginPreview(op byte, b []byte, want int) previewPart {
 	if len(b) > 0 && b[0] != op || want > packet.MaxMessage {
 		return previewPart{}
 	}
-	return previewPart{append([]byte(nil), b...), want}
+	return previewPart{append(make([]byte, 0, min(want, buf.MaxPooled)), b...), want}
 }

@@ -45,7 +45,7 @@ type directState struct {
 // SetRetransmit sets the time after which a direct datagram counts as lost.
 func (m *Machine) SetRetransmit(d time.Duration) { m.retransmit = d }
 
-// WritesEarly reports whether the owner should call HandleReceived.
+// WritesEarly reports whether the disk needs HandleReceived. The owner may also call that while HasLease is true.
 func (m *Machine) WritesEarly() bool { return m.directHolds && m.cfg.Durable && m.isInTerm() }
 
 // HandleReceived takes a Safe message between replicas before its delivery. The owner passes these messages in their

@@ -97,25 +97,29 @@ type Page struct {
 	Position uint64        // the copy must have all updates before this position
 }
 
-// NoPosition is the position while the daemon has received messages that are not delivered yet.
+// NoPosition is the position while the daemon has received messages that the replica has not seen yet.
 const NoPosition = 1<<64 - 1
 
-// Page returns the present page. received counts messages as in Read, and delivered as in HandleDelivered.
+// Page returns the present page. received counts messages as in Read. The replica has got all messages up to seen, by
+// HandleMessage or HandleReceived.
 //
 // The owner must show the page to programs after each input, before it sends anything. Its packets acknowledge messages
 // to other daemons, which may then let an update commit. From then on, the page must cover this update.
 //
 // If the daemon is paused or crashes, the page stays valid until the lease ends.
-func (m *Machine) Page(now time.Duration, received, delivered uint64) Page {
-	if m.state != StateStarted || now >= m.until {
+func (m *Machine) Page(now time.Duration, received, seen uint64) Page {
+	if !m.HasLease(now) {
 		return Page{}
 	}
 	p := Page{Until: m.until, Epoch: uint64(m.Epoch()), Position: uint64(m.log.length)}
-	if delivered < received {
+	if seen < received {
 		p.Position = NoPosition
 	}
 	return p
 }
+
+// HasLease reports whether this daemon has a lease.
+func (m *Machine) HasLease(now time.Duration) bool { return m.state == StateStarted && now < m.until }
 
 // takeTick begins the lease of this daemon, or notes the lease of another one. It notes leases after the signal, too:
 // the other daemon may have got its tick before. That lease counts from the tick's arrival, because the delivery of a

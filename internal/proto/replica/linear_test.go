@@ -60,6 +60,11 @@ type linear struct {
 	latest   int // reads that a lease has answered
 }
 
+// pageFunc is a page without slots.
+type pageFunc func() (epoch, position uint64, ok bool)
+
+func (f pageFunc) Read() (epoch, position uint64, ok bool) { return f() }
+
 func newLinear(seed uint64, verbose bool) *linear {
 	l := &linear{w: newWorld(seed, verbose), r: rand.New(rand.NewPCG(seed, 0x11ea))}
 	l.stations = make([]*station, len(l.w.daemons))
@@ -67,13 +72,13 @@ func newLinear(seed uint64, verbose bool) *linear {
 		l.users = append(l.users, &user{Program: testlinear.NewProgram(&l.history, l.r, i)})
 		u := l.users[i]
 		if u.Latest = l.w.leased; u.Latest {
-			u.Page = func() (epoch, position uint64, ok bool) {
+			u.Page = pageFunc(func() (epoch, position uint64, ok bool) {
 				if u.at == nil || !l.w.holds(u.at.page) {
 					return 0, 0, false
 				}
 				s := u.at
 				return uint64(s.state.Epoch), s.page.Position + s.state.Skipped, uint64(s.epoch) == s.page.Epoch && s.state.Index >= s.replica.TermStart()
-			}
+			})
 		}
 	}
 	l.w.ended, l.w.found, l.w.reader = l.handRead, l.found, l.race

@@ -424,7 +424,8 @@ func neededCapability(t frame.NativeType) string {
 		return frame.NativeCapEvict
 	case frame.NativeListGroups, frame.NativeListMembers:
 		return frame.NativeCapQuery
-	case frame.NativeUpdate, frame.NativeRead, frame.NativeOpen, frame.NativeMore, frame.NativeDrop, frame.NativeKeep:
+	case frame.NativeUpdate, frame.NativeRead, frame.NativeOpen, frame.NativeMore, frame.NativeDrop, frame.NativeKeep,
+		frame.NativeSlots:
 		return frame.NativeCapData
 	}
 	return ""
@@ -436,6 +437,8 @@ func dataRequest(t frame.NativeType, body []byte) (request uint32, fault frame.N
 	case frame.NativeUpdate:
 	case frame.NativeOpen:
 		_, fault = frame.ParseNativeOpen(body)
+	case frame.NativeSlots:
+		_, fault = frame.ParseNativeSlots(body)
 	case frame.NativeKeep:
 		request, _, fault = frame.ParseNativeKeep(body)
 	case frame.NativeRead:

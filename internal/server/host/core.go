@@ -134,7 +134,7 @@ func (c *core) sendAll() {
 func (c *core) performOne() {
 	fx := &c.fx
 	if c.page != nil { // before other daemons learn what this one has received
-		c.page.Show(shm.Values(fx.Page))
+		c.page.Show(shm.Values(fx.Page), fx.Slots)
 	}
 	c.ownPage.show(fx.Page)
 	c.sends = append(c.sends, fx.Sends...)

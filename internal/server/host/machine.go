@@ -94,11 +94,11 @@ var _ Machine = (*node.Machine)(nil)
 // NewIdentity returns a random incarnation for a daemon and the random numbers of its machine. By the incarnation,
 // other daemons notice that a daemon has crashed and started again (M-1).
 func NewIdentity() (evs.Incarnation, *rand.Rand, error) {
-	var b [24]byte
+	var b [8 + 32]byte
 	if _, err := crand.Read(b[:]); err != nil {
 		return 0, nil, fmt.Errorf("create an incarnation number: %w", err)
 	}
-	le := binary.LittleEndian
-	inc := evs.Incarnation(le.Uint64(b[:]) | 1) // zero means none
-	return inc, rand.New(rand.NewPCG(le.Uint64(b[8:]), le.Uint64(b[16:]))), nil
+	inc := evs.Incarnation(binary.LittleEndian.Uint64(b[:]) | 1) // zero means none
+	// The generator makes the secrets of package slots, so one result must not reveal others.
+	return inc, rand.New(rand.NewChaCha8([32]byte(b[8:]))), nil
 }

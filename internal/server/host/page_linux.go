@@ -76,7 +76,7 @@ func (l *epollLoop) passPage(id uint64) {
 			return
 		}
 		l.page = l.shared.Writer
-		l.page.Show(shm.Values(l.fx.Page))
+		l.page.Show(shm.Values(l.fx.Page), l.fx.Slots)
 	}
 	c.passes = true
 	c.pages++

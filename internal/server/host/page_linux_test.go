@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/replica"
+	"evensong/internal/proto/slots"
 	"evensong/internal/shared/shm"
 )
 
@@ -43,7 +44,7 @@ func TestSharedPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := shm.Values{Until: 1, Epoch: 2, Position: 3}
-	p.Show(want)
+	p.Show(want, slots.Effects{})
 	p.close()
 	if got, ok := r.Read(); got != want || !ok {
 		t.Errorf("got %v, %v, want %v", got, ok, want)

@@ -42,11 +42,12 @@ var policy = []struct{ name, dir, may string }{
 	{"flush", "internal/proto/flush", "evs"},
 	{"binfmt", "internal/proto/binfmt", ""},
 	{"data", "internal/proto/data", "binfmt"},
+	{"slots", "internal/proto/slots", "data"},
 	{"replica", "internal/proto/replica", "evs data binfmt"},
 	{"datajson", "internal/proto/datajson", "data"},
 	{"dataserver", "internal/proto/dataserver", "frame datajson access shares"},
 	{"persist", "internal/proto/persist", "replica"},
-	{"node", "internal/proto/node", "order groups session frame persist dataserver"},
+	{"node", "internal/proto/node", "order groups session frame persist dataserver slots"},
 
 	{"termsafe", "internal/shared/termsafe", ""},
 	{"errno", "internal/shared/errno", ""},
@@ -54,7 +55,7 @@ var policy = []struct{ name, dir, may string }{
 	{"textfile", "internal/shared/textfile", ""},
 	{"version", "internal/shared/version", ""},
 	{"longname", "internal/admin/longname", ""},
-	{"shm", "internal/shared/shm", ""},
+	{"shm", "internal/shared/shm", "slots"},
 	{"wal", "internal/server/wal", "replica"},
 	{"disk", "internal/server/disk", "node wal errno"},
 	{"check", "internal/sim/check", "evs"},
@@ -104,7 +105,7 @@ var policy = []struct{ name, dir, may string }{
 	{"testlong", "internal/testing/testlong", ""},               // marks the tests that a plain go test skips
 	{"testcache", "internal/testing/testcache", ""},             // tells Go's test cache the inputs of child processes
 	{"testmutant", "internal/testing/testmutant", "testcache"},  // plants errors in the source of a package under test
-	{"testlinear", "internal/testing/testlinear", "frame data"}, // programs whose calls must be linearizable
+	{"testlinear", "internal/testing/testlinear", "frame slots"}, // programs whose calls must be linearizable
 	{"conformance", "internal/testing/conformance", ""},         // its tests start daemons, and speak to them without our codec
 	{"testrelease", "internal/testing/testrelease", "source testcluster testlong"},
 	{"e2e", "internal/testing/e2e", everything},

@@ -9,6 +9,7 @@
 //
 //	history.go  calls, and their check     program.go  a client with copies     machine.go  its state machine
 //	log.go      calls in the log           model.go    which answers are right
+//	page.go     reads without the daemon   stranger.go updates that are no calls
 package testlinear
 
 import (
@@ -24,6 +25,9 @@ import (
 
 // History has the calls of all programs of a cluster. The zero History is empty.
 type History struct {
+	InStore  bool // the programs use the space of etcd's keys
+	Replaced int  // changes by updates that are no calls
+
 	now      int64 // counts begins and ends
 	names    uint64
 	together bool // there are transactions. Then all calls need one order
@@ -47,9 +51,10 @@ const (
 	operate  // on the state machine
 	readMachine
 	snapshot // replaces operations of the state machine
+	replace  // the change by an update that is no call
 )
 
-var verbs = [...]string{"add", "read counter", "put", "remove", "put if", "remove if", "read", "transact", "read all", "operate", "read machine", "snapshot"}
+var verbs = [...]string{"add", "read counter", "put", "remove", "put if", "remove if", "read", "transact", "read all", "operate", "read machine", "snapshot", "replace"}
 
 // call is one call of a program. A call without an outcome may take effect at any later time, or never: the log shows
 // it.
@@ -72,8 +77,9 @@ type call struct {
 	got        string       // readKey
 	sum        int64        // add, readCounter; operate, readMachine: the state; zero: not known
 
-	place int // in the order of all updates that took effect; zero: none of the log
-	rank  int // in the order that explains the answers; see arrange
+	committed int64 // when the first daemon has committed it
+	place     int   // in the order of all updates that took effect; zero: none of the log
+	rank      int   // in the order that explains the answers; see arrange
 
 	number uint64 // of the operation
 	sends  int
@@ -90,6 +96,13 @@ func (c *call) String() string {
 	}
 	return fmt.Sprintf("%4d-%-4s place %-3d data %d program %d: %s key=%q value=%q delta=%#x old=%q all=%q -> %v %q %#x",
 		c.begin, end, c.place, c.epoch, c.program, verbs[c.verb], c.key, c.value, c.delta, c.old, c.all, c.outcome, c.got, c.sum)
+}
+
+func (h *History) space() string {
+	if h.InStore {
+		return data.StoreSpace
+	}
+	return "linear"
 }
 
 func (h *History) tick() int64 {
@@ -171,9 +184,14 @@ func (h *History) Check() error {
 	return nil
 }
 
-// until is when a call has taken effect.
+// until is when a call has taken effect. For an update that is its commit: from then on, any program may have seen it.
 func (c *call) until() int64 {
-	if c.outcome == 0 {
+	switch {
+	case c.committed != 0 && c.outcome != 0:
+		return min(c.committed, c.end)
+	case c.committed != 0:
+		return c.committed
+	case c.outcome == 0:
 		return math.MaxInt64
 	}
 	return c.end

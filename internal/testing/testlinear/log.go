@@ -2,7 +2,12 @@
 
 package testlinear
 
-import "evensong/internal/proto/data"
+import (
+	"encoding/binary"
+	"slices"
+
+	"evensong/internal/proto/data"
+)
 
 // Log is the replica of a daemon.
 type Log interface {
@@ -12,9 +17,11 @@ type Log interface {
 
 // log finds the places of calls.
 type log struct {
-	states map[data.Epoch]*data.State
-	sent   map[operation]*call
-	places int
+	states  map[data.Epoch]*data.State
+	sent    map[operation]*call
+	places  int
+	newest  *data.State // that has applied the last commit
+	changed []string    // keys of the calls whose answers that commit has changed
 }
 
 // operation names an operation in the log.
@@ -32,35 +39,93 @@ func (l *log) send(client data.Registration, c *call) {
 	l.sent[operation{c.epoch, client, c.number}] = c
 }
 
-// Commit takes an entry that a daemon has committed. The test calls it for all entries of all daemons, when they
-// commit.
-func (l *log) Commit(r Log, position data.Position) {
+// Commit takes an entry that a daemon has committed, and reports whether it is the first one to do so. The test calls
+// it for all entries of all daemons, when they commit.
+func (h *History) Commit(r Log, position data.Position) (isFirst bool) {
 	epoch := r.Epoch()
-	s := l.states[epoch]
+	s := h.states[epoch]
 	if s == nil {
-		if l.states == nil {
-			l.states = map[data.Epoch]*data.State{}
+		if h.states == nil {
+			h.states = map[data.Epoch]*data.State{}
 		}
 		s = data.New(epoch)
-		l.states[epoch] = s
+		h.states[epoch] = s
 	}
 	switch {
 	case position < s.Index():
-		return // another daemon was faster
+		return false
 	case position > s.Index():
 		panic("testlinear: entries are missing")
 	}
+	h.newest = s
+	h.changed = h.changed[:0]
 	update := r.Update(position)
 	if update == nil {
 		s.Skip()
-		return
+		return true
 	}
+	before := h.contentsOf(s)
 	a := s.Apply(update)
-	c := l.sent[operation{s.Epoch(), a.Client, a.Number}]
-	if c != nil && c.place == 0 && (a.Answer.Outcome == data.Done || a.Answer.Outcome == data.Conflict) {
-		l.places++
-		c.place = l.places
+	after := h.contentsOf(s)
+	h.changed = after.changedKeys(h.changed, &before)
+	c := h.sent[operation{s.Epoch(), a.Client, a.Number}]
+	if c == nil || c.place != 0 || a.Answer.Outcome != data.Done && a.Answer.Outcome != data.Conflict {
+		h.addChanges(s.Epoch(), &after)
+		return true
 	}
+	h.place(c)
+	if c.verb == operate {
+		h.changed = append(h.changed, machineKey)
+	}
+	return true
+}
+
+// place gives an update the next place.
+func (h *History) place(c *call) {
+	h.places++
+	c.place = h.places
+	c.committed = h.tick()
+}
+
+// addChanges adds calls for the changes of an update that is no call, such as the end of a session.
+func (h *History) addChanges(epoch data.Epoch, now *contents) {
+	for _, key := range h.changed {
+		c := h.begin(&call{program: strangers, epoch: epoch, verb: replace, key: key, all: now.values, sum: now.sum})
+		if key != "" {
+			c.value = now.values[slices.Index(keys[:], key)]
+		}
+		h.place(c)
+		h.end(c, data.Done)
+		h.Replaced++
+	}
+}
+
+// strangers is the number of the program for updates that are no calls.
+const strangers = 9
+
+// contentsOf returns the map and the counter in a state.
+func (h *History) contentsOf(s *data.State) (c contents) {
+	for i, key := range keys {
+		value, _ := s.Value(h.space(), mapName, key)
+		c.values[i] = string(value)
+	}
+	if value, version := s.Value(h.space(), counterName, ""); version != 0 {
+		c.sum = int64(binary.BigEndian.Uint64(value))
+	}
+	return c
+}
+
+// changedKeys appends the keys of the calls that read other values than before. The counter has the empty key.
+func (c *contents) changedKeys(list []string, before *contents) []string {
+	for i, key := range keys {
+		if c.values[i] != before.values[i] {
+			list = append(list, key)
+		}
+	}
+	if c.sum != before.sum {
+		list = append(list, "")
+	}
+	return list
 }
 
 // consistent reports whether the outcome of a call agrees with the log.

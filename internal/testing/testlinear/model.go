@@ -81,6 +81,9 @@ var counter = porcupine.Model{
 		if c.verb == add {
 			sum += c.delta
 		}
+		if c.verb == replace {
+			sum = c.sum
+		}
 		return c.outcome == 0 || c.sum == sum, sum
 	},
 }
@@ -119,6 +122,8 @@ var everything = porcupine.Model{
 		switch {
 		case c.verb == readAll:
 			return now == contents{c.all, c.sum}, now
+		case c.verb == replace:
+			return true, contents{c.all, c.sum}
 		case c.verb == transact:
 			if fits := now.values == c.all; c.outcome != 0 && fits != (c.outcome == data.Done) {
 				return false, now

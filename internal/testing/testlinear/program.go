@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/slots"
 )
 
 // Limits of a program.
@@ -31,8 +32,13 @@ const (
 	copies      = machineCopy + 1
 )
 
+const (
+	counterName = "n"
+	mapName     = data.StoreMap
+)
+
 var (
-	objects = [...]string{counterCopy - 1: "n", mapCopy - 1: "m", machineCopy - 1: "s"}
+	objects = [...]string{counterCopy - 1: counterName, mapCopy - 1: mapName, machineCopy - 1: "s"}
 	keys    = [...]string{"a", "b"}
 )
 
@@ -42,10 +48,9 @@ type Program struct {
 	Out    []byte
 	Latest bool // half of the reads are latest ones
 
-	// Page returns the content of the page of the program's daemon. ok is false if the program may not rely on it. Nil:
-	// the program has no page. Paged counts the reads from the page.
-	Page  func() (data, position uint64, ok bool)
-	Paged int
+	Page    Page // of the daemon, from before Connect on; nil: the program has none
+	Paged   int  // reads that the page has answered
+	Slotted int  // those of them that needed the slots
 
 	Joined int // operations that have joined another one in a shared update
 
@@ -64,6 +69,8 @@ type Program struct {
 	epoch           uint64 // the newest epoch seen
 	position        uint64 // the newest position seen in that epoch
 	shown           uint64 // up to which the copies that are whole have all updates
+	secret          slots.Secret
+	hasAsked        bool // for the secret
 
 	id              uint64
 	client          data.Registration
@@ -111,6 +118,8 @@ func (p *Program) Connect() {
 	p.Out, p.in, p.asm = nil, nil, frame.NativeAssembly{Limit: frame.MaxNativeBody}
 	p.connected, p.usable, p.commits = true, false, false
 	p.copies, p.changes = [copies]copied{}, nil
+	p.secret = slots.Secret{}
+	p.hasAsked = false
 	for _, c := range p.ready { // the next session has other copies
 		p.ask(c)
 	}
@@ -165,12 +174,19 @@ func (p *Program) Frame(t frame.NativeType, body []byte) (err error) {
 	case frame.NativeReady:
 		var r frame.NativeReadyInfo
 		r, fault = frame.ParseNativeReady(body)
-		if c := p.reads[r.Request]; c != nil {
-			delete(p.reads, r.Request)
+		c := p.reads[r.Request]
+		if c != nil || r.Request == 0 && p.usable {
 			p.position = max(p.position, r.Position)
 			p.shown = p.position
+		}
+		if c != nil {
+			delete(p.reads, r.Request)
 			p.read(c)
 		}
+	case frame.NativeSecret:
+		var secret slots.Secret
+		secret, fault = frame.ParseNativeSecret(body)
+		p.takeSecret(secret)
 	case frame.NativeCopy:
 		var c frame.NativeCopyPart
 		c, fault = frame.ParseNativeCopy(body)
@@ -222,7 +238,7 @@ func (p *Program) status(d *frame.NativeDataInfo) {
 			}
 			p.copies[id] = copied{since: p.position}
 			p.Out = frame.AppendNativeOpen(p.Out, &frame.NativeOpenInfo{
-				Copy: id, Kind: uint8(id), Epoch: p.epoch, Position: p.position, Space: []byte("linear"), Object: []byte(name),
+				Copy: id, Kind: uint8(id), Epoch: p.epoch, Position: p.position, Space: []byte(p.h.space()), Object: []byte(name),
 			})
 		}
 	}
@@ -281,9 +297,9 @@ func (p *Program) pump() {
 func (p *Program) send(c *call) {
 	c.sends++
 	p.h.send(p.client, c)
-	o := data.Operation{Client: p.client, Number: c.number, Confirmed: p.confirmed, Space: "linear", Object: "m"}
+	o := data.Operation{Client: p.client, Number: c.number, Confirmed: p.confirmed, Space: p.h.space(), Object: mapName}
 	if c.verb == add {
-		o.Object = "n"
+		o.Object = counterName
 	}
 	var b []byte
 	switch {
@@ -304,9 +320,9 @@ func (p *Program) send(c *call) {
 	case c.verb == transact:
 		o.Object = ""
 		b = o.AppendTransact(nil, c.checks, []data.Write{
-			{Do: data.WritePut, Kind: data.Map, Object: "m", Key: keys[0], Value: []byte(c.value)},
-			{Do: data.WriteAdd, Kind: data.Counter, Object: "n", Delta: c.delta},
-			{Do: data.WritePut, Kind: data.Map, Object: "m", Key: keys[1], Value: []byte(c.value)},
+			{Do: data.WritePut, Kind: data.Map, Object: mapName, Key: keys[0], Value: []byte(c.value)},
+			{Do: data.WriteAdd, Kind: data.Counter, Object: counterName, Delta: c.delta},
+			{Do: data.WritePut, Kind: data.Map, Object: mapName, Key: keys[1], Value: []byte(c.value)},
 		})
 	default:
 		o.Object = ""
@@ -484,15 +500,6 @@ func (p *Program) whole() bool {
 	return p.copies[counterCopy].whole && p.copies[mapCopy].whole && (!p.h.machine || p.copies[machineCopy].whole)
 }
 
-// isLatest reports whether the page says that the copies are as new as this moment.
-func (p *Program) isLatest() bool {
-	if p.Page == nil || p.r.IntN(4) == 0 {
-		return false
-	}
-	data, position, ok := p.Page()
-	return ok && data == p.epoch && position <= p.shown && p.whole()
-}
-
 // ask sends a request for a read.
 func (p *Program) ask(c *call) {
 	p.request++
@@ -533,20 +540,10 @@ func (p *Program) ReadOne() {
 	if p.epoch == 0 || len(p.reads)+len(p.ready) >= maxReads {
 		return
 	}
-	c := &call{program: p.me, epoch: data.Epoch(p.epoch), verb: readCounter}
-	if p.h.together {
-		c.verb = readAll
-	} else if p.h.machine && p.r.IntN(2) == 0 {
-		c.verb, c.key = readMachine, machineKey
-	} else if p.r.IntN(3) > 0 {
-		c.verb, c.key = readKey, keys[p.r.IntN(len(keys))]
+	c := p.anyRead()
+	if p.r.IntN(4) == 0 || !p.readLocally(c) {
+		p.ask(p.h.begin(c))
 	}
-	if p.h.begin(c); p.isLatest() {
-		p.Paged++
-		p.read(c)
-		return
-	}
-	p.ask(c)
 }
 
 // Act does something that a program may do.
@@ -584,7 +581,7 @@ func (p *Program) transact() {
 		c.delta = 1 << n
 	}
 	for i, key := range keys {
-		check := data.Check{Kind: data.Map, Object: "m", Key: key}
+		check := data.Check{Kind: data.Map, Object: mapName, Key: key}
 		if e := p.copies[mapCopy].entries[key]; e.value != nil {
 			c.all[i], check.Version = string(e.value), e.at
 		}

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package data
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"evensong/internal/testing/testseed"
+)
+
+// applyForeseen applies an update. The error names a change that the forecast has missed.
+func applyForeseen(f *Forecast, s *State, update []byte) (Applied, error) {
+	targets, isBounded := f.Targets(update)
+	a := s.Apply(update)
+	// An empty object or key needs a target for all of them.
+	isForeseen := func(space, object string, key []byte) bool {
+		return !isBounded || slices.ContainsFunc(targets, func(t Target) bool {
+			hasObject := len(t.Object) == 0 || string(t.Object) == object
+			return string(t.Space) == space && hasObject && (len(t.Key) == 0 || string(t.Key) == string(key))
+		})
+	}
+	for _, c := range a.Changes {
+		if c.End != nil {
+			c.Key = nil
+		}
+		if !isForeseen(c.Space, c.Object, c.Key) {
+			return a, fmt.Errorf("DATA-10: the targets %q lack the change %+v", targets, c)
+		}
+	}
+	if r := a.Unlisted; r != nil && !isForeseen(r.Space, r.Object, nil) {
+		return a, fmt.Errorf("DATA-10: the targets %q lack the range %+v", targets, r)
+	}
+	return a, nil
+}
+
+func (w *modelTest) apply(update []byte) (a Applied) {
+	a, w.missed = applyForeseen(&w.forecast, w.s, update)
+	return a
+}
+
+// A client sends any numbers, and forecasts begin anywhere. They foresee each end of its session.
+func TestForecastOfNumbers(t *testing.T) {
+	ends := 0
+	for seed := range testseed.Of(t, 200, 2000) {
+		r := rand.New(rand.NewPCG(seed, 1))
+		s := New(1000)
+		s.Apply(AppendRules(nil, Rules))
+		c := enter(s, 7)
+		s.Apply(c.next("").AppendTransact(nil, nil, []Write{{Do: WriteEphemeral, Kind: Map, Object: "m", Key: "e"}}))
+		var f Forecast
+		for range 30 {
+			switch r.IntN(10) {
+			case 0:
+				f = Forecast{}
+			case 1:
+				c.Number = r.Uint64N(c.Number + 3)
+			case 2, 3, 4:
+				c.Confirmed = r.Uint64N(c.Number + 1)
+			}
+			a, err := applyForeseen(&f, s, c.next("m").AppendDelete(nil, "k"))
+			if err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
+			}
+			ends += len(a.Changes)
+		}
+	}
+	if testseed.Several() && ends == 0 {
+		t.Error("no session has ended")
+	}
+}
+
+// A client with many operations under way disturbs all readers only at first, and when its session ends.
+func TestForecastOfOpenOperations(t *testing.T) {
+	s := New(1000)
+	c := enter(s, 7)
+	s.Apply(c.next("").AppendTransact(nil, nil, []Write{{Do: WriteEphemeral, Kind: Map, Object: "m", Key: "e"}}))
+	for range 10 {
+		s.Apply(c.next("m").AppendDelete(nil, "k"))
+	}
+	var f, checked Forecast
+	unbounded := 0
+	for i := range 100 + MaxOpen {
+		if i < 100 {
+			c.Confirmed = c.Number - 5
+		}
+		update := c.next("m").AppendDelete(nil, "k")
+		if _, isBounded := f.Targets(update); !isBounded {
+			unbounded++
+		}
+		a, err := applyForeseen(&checked, s, update)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if a.Answer.Outcome == Gone {
+			if unbounded != 7 || len(a.Changes) != 1 {
+				t.Errorf("%d operations may change anything; the last one has the changes %v", unbounded, a.Changes)
+			}
+			return
+		}
+	}
+	t.Error("the session has not ended")
+}
+
+func FuzzForecast(f *testing.F) {
+	o := Operation{Client: registrationOf(7, 1002), Number: 1, Space: "main"}
+	f.Add(o.AppendTransact(nil, []Check{{Map, "m", "k", 0}}, []Write{{Do: WritePut, Kind: Map, Object: "m", Key: "k"}}))
+	f.Fuzz(func(t *testing.T, update []byte) {
+		s := New(1000)
+		s.Apply(AppendRules(nil, Rules))
+		if enter(s, 7).Client != o.Client {
+			t.Fatal("the seed names no client")
+		}
+		if _, err := applyForeseen(&Forecast{}, s, update); err != nil {
+			t.Error(err)
+		}
+	})
+}
