@@ -110,7 +110,7 @@ func (b *bench) startCluster(ctx context.Context, system system, s setting, w *t
 				return c, err
 			}
 			m = append(m, server)
-		case raftName, gatherName:
+		case raftName, gatherName, forwardName:
 			address = strings.Join(peers, ",")
 			if !s.Disk {
 				dir = ""

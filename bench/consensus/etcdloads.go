@@ -10,9 +10,6 @@ import (
 	"google.golang.org/grpc"
 )
 
-// A caller does one step of a load, and checks the answers. It returns the number of operations.
-type caller func() (int, error)
-
 // A scene is a load of etcd's clients that needs keys, streams or leases of its own. Opening and closing it is not
 // measured.
 type scene struct {

@@ -13,7 +13,7 @@ import (
 type song struct {
 	space   *replicated.Space
 	values  *replicated.Map[string]
-	leased  *replicated.Map[string] // another one, whose reads trust clocks
+	leased  *song                   // has only a space with WithLatest, and another map
 	json    *replicated.Map[string] // another one, with the default codec
 	machine *replicated.Object[*machine, operation, int]
 }
@@ -24,7 +24,9 @@ func openEvensong(ctx context.Context, address string) (store, error) {
 	if s.space, s.values, err = run.OpenMap[string](ctx, address, "", "values"); err != nil {
 		return nil, err
 	}
-	if _, s.leased, err = run.OpenMap[string](ctx, address, "", "leased", replicated.WithLatest()); err != nil {
+	s.leased = &song{}
+	s.leased.space, s.leased.values, err = run.OpenMap[string](ctx, address, "", "leased", replicated.WithLatest())
+	if err != nil {
 		return nil, err
 	}
 	usual, err := replicated.Open(ctx, address, "json")
@@ -72,10 +74,37 @@ func (s *song) peek(_ context.Context, key string) (int, error) {
 }
 
 // leads reports whether updates take effect.
-func (s *song) leads(ctx context.Context) bool { return s.leased.Put(ctx, "key", value) == nil }
+func (s *song) leads(ctx context.Context) bool { return s.values.Put(ctx, "key", value) == nil }
 
-// lease reads the newest value without a message to other members.
-func (s *song) lease(ctx context.Context, _ string) (int, error) {
-	v, err := s.leased.Get(ctx, "key")
-	return len(v), err
+func (s *song) withClocks() store { return s.leased }
+
+// underLock reads and writes each key while it holds a lock.
+func (s *song) underLock(ctx context.Context, keys []string) error {
+	return s.space.Lock(ctx, "section", func(ctx context.Context, _ replicated.Token) error {
+		for _, k := range keys {
+			v, err := s.values.Get(ctx, k)
+			if err != nil || len(v) != valueBytes {
+				return checkSize(k, len(v), err)
+			}
+			err = s.values.Put(ctx, k, value)
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// transact reads and writes each key in one transaction.
+func (s *song) transact(ctx context.Context, keys []string) error {
+	return s.space.Transact(ctx, func(tx *replicated.Tx) error {
+		for _, k := range keys {
+			v, err := s.values.In(tx).Get(k)
+			if err != nil || len(v) != valueBytes {
+				return checkSize(k, len(v), err)
+			}
+			s.values.In(tx).Put(k, value)
+		}
+		return nil
+	})
 }

@@ -23,7 +23,7 @@ type pack struct {
 	operations int           // of the state machine, in bytes
 	done       chan struct{} // closed when the fields below are set
 	err        error
-	response   any
+	results    []int
 }
 
 // Error waits for the end of the call, like the method of [raft.Future].
@@ -60,7 +60,7 @@ func (g *gatherer) join(add func(*pack)) *pack {
 	return g.open
 }
 
-// gatherMember is a member of Raft whose concurrent callers share a log entry, or a call of VerifyLeader.
+// gatherMember is a member of Raft whose concurrent callers share a log entry, or the confirmation of a read.
 type gatherMember struct {
 	*raftMember
 	updates, reads *gatherer
@@ -71,16 +71,19 @@ const packBytes = 8 << 10
 
 func newGatherMember(m *raftMember) *gatherMember {
 	propose := func(p *pack) {
+		if m.forwards() {
+			p.results, p.err = m.forwarder.forward(p.bytes)
+			close(p.done)
+			return
+		}
 		f := m.raft.Apply(p.bytes, patience)
 		go func() {
-			if p.err = f.Error(); p.err == nil {
-				p.response = f.Response()
-			}
+			p.results, p.err = results(f)
 			close(p.done)
 		}()
 	}
 	verify := func(p *pack) {
-		p.err = m.raft.VerifyLeader().Error()
+		p.err = m.confirm()
 		close(p.done)
 	}
 	return &gatherMember{m, newGatherer(propose), newGatherer(verify)}
@@ -116,8 +119,10 @@ func (g *gatherMember) do(_ context.Context, op operation) (int, error) {
 	if err := p.Error(); err != nil {
 		return 0, err
 	}
-	return p.response.([]int)[place], nil
+	return p.results[place], nil
 }
+
+func (g *gatherMember) withClocks() store { return unconfirmed{g, g.raftMember} }
 
 func (g *gatherMember) get(ctx context.Context, key string) (int, error) {
 	if err := g.reads.join(func(*pack) {}).Error(); err != nil {

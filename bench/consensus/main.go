@@ -4,6 +4,7 @@
 // builds from the Go module. It needs Linux, and for links with a delay also root and iproute2.
 //
 //	go run -C bench ./consensus -o markdown
+//	go run -C bench ./consensus -in 3 -rows mixes -systems evensong,raft-gather,raft-forward
 //	go run -C bench ./consensus -in 3 -rows put,get -systems evensong,raft -rounds 3
 //	go run -C bench ./consensus -in 3 -rows put1 -systems evensong,evensong=/path/of/another/checkout
 //	go run -C bench ./consensus -in 5,3-2ms,5-faults -systems evensong,raft,etcd -rounds 3
@@ -15,8 +16,12 @@
 //
 // All members run on this machine. Evensong has a daemon and a program for each member, etcd a server and a client.
 // With hashicorp/raft the program is the member. In "raft-gather", its concurrent callers share log entries and calls
-// of VerifyLeader. One system at a time has a load, in an order that changes with each round. Figures are medians of
-// the rounds. Ratios compare the first system with each other one, round by round.
+// of VerifyLeader. Both have all callers at the leader, as etcd has. "raft-forward" gathers too, but has callers at all
+// members, as Evensong has, and a lone caller at a follower. In the rows that rely on clocks, Evensong has WithLatest,
+// and Raft's leader does not confirm its reads.
+//
+// One system at a time has a load, in an order that changes with each round. Figures are medians of the rounds. Ratios
+// compare the first system with each other one, round by round.
 //
 // With "disk", a completed update is on the disks of a majority, in the folder of temporary files. Otherwise the data
 // is in memory, for etcd in a memory file system.
@@ -106,18 +111,19 @@ func main() {
 // These names select several rows.
 const (
 	usualRows = "usual" // the rows that matter in each setting
+	mixRows   = "mixes" // the rows with reads and puts
 	portRows  = "port"  // the rows that only etcd's clients have
 )
 
 func (o *options) Flags(f *flag.FlagSet) {
 	run.List(f, &o.in, "in", "3,3-disk",
 		"`SETTINGS`: members, then nothing, -disk, -faults or a round-trip time", parseSetting)
-	run.List(f, &o.systems, "systems", "evensong,raft,raft-gather,etcd",
+	run.List(f, &o.systems, "systems", "evensong,raft,raft-gather,raft-forward,etcd",
 		"`SYSTEMS`: "+strings.Join(allKinds, ", ")+"; evensong=PATH and port=PATH have another checkout or program",
 		parseSystem)
 	run.List(f, &o.rows, "rows", usualRows, "`ROWS`: "+strings.Join(loadNames(), ", ")+
-		"; "+usualRows+" is all in memory, and put1, put and txn on disk; "+portRows+" is get64 to renew",
-		run.OneOf(append(loadNames(), usualRows, portRows)...))
+		"; "+usualRows+" is all in memory, and put1, put and txn on disk; "+mixRows+" is all that begin with mix; "+
+		portRows+" is get64 to renew", run.OneOf(append(loadNames(), usualRows, mixRows, portRows)...))
 	f.IntVar(&o.rounds, "rounds", 9, "`ROUNDS` of each setting")
 	f.DurationVar(&o.load, "time", 400*time.Millisecond, "`TIME` of each load")
 }
@@ -158,5 +164,6 @@ func (o *options) Measure(ctx context.Context, rb *run.Bench) (run.Result, error
 			failed = append(failed, fmt.Errorf("%v: %w", s, err))
 		}
 	}
+	b.r.Tables = b.r.tables()
 	return b.r, errors.Join(failed...)
 }

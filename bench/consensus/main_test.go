@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"math"
 	"slices"
@@ -38,12 +39,14 @@ func TestFlags(t *testing.T) {
 type fake struct {
 	mu     sync.Mutex
 	values map[string]string
+	puts   int
 }
 
 func (f *fake) put(_ context.Context, keys []string, value string) error {
 	time.Sleep(time.Millisecond)
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.puts++
 	for _, k := range keys {
 		f.values[k] = value
 	}
@@ -65,13 +68,13 @@ func TestProgram(t *testing.T) {
 		f := &fake{values: map[string]string{}}
 		p := newProgram(f, 1)
 		do := func(command string) (string, error) { return p.command(t.Context(), strings.Fields(command)) }
-		if _, err := do("keys 100"); err != nil {
+		if _, err := do("keys get 100"); err != nil {
 			t.Fatal(err)
 		}
 		for _, c := range []struct {
 			command string
 			want    float64
-		}{{"get 4 1 1s", 4000}, {"put 8 10 1s", 80_000}, {"peek 1 1 1s", 1000}} {
+		}{{"run get 4 1s", 4000}, {"run txn 8 1s", 80_000}, {"run peek 1 1s", 1000}} {
 			answer, err := do(c.command)
 			var n count
 			_ = json.Unmarshal([]byte(answer), &n)
@@ -91,8 +94,109 @@ func TestProgram(t *testing.T) {
 	})
 }
 
+// TestMix: all programs use the same keys, and put as often as the row says.
+func TestMix(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fake{values: map[string]string{}}
+		l := loadNamed("mix5-85-get")
+		p, other := newProgram(f, 1), newProgram(f, 2)
+		err := errors.Join(p.fill(t.Context(), l, l.keys), other.fill(t.Context(), l, l.keys))
+		if err != nil || len(f.values) != mixKeys {
+			t.Fatalf("%d keys, %v", len(f.values), err)
+		}
+		f.puts = 0
+		n, err := p.rate(t.Context(), l, l.each, 350*time.Millisecond)
+		share := 100 * float64(f.puts) / float64(n.Total)
+		if err != nil || math.Abs(share-5) > 1 { // nine standard deviations
+			t.Errorf("%.1f %% of %d operations are puts, %v", share, n.Total, err)
+		}
+		clear(f.values)
+		_, err = p.rate(t.Context(), l, l.each, time.Millisecond)
+		if err == nil {
+			t.Error("reads of missing values count")
+		}
+	})
+}
+
+// uneven is a store in which each fourth read is slow.
+type uneven struct {
+	store
+	reads int
+}
+
+func (u *uneven) get(context.Context, string) (int, error) {
+	u.reads++
+	time.Sleep(slowRead)
+	if u.reads%4 == 0 {
+		time.Sleep(time.Microsecond)
+	}
+	return valueBytes, nil
+}
+
+func TestSample(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := &uneven{}
+		got, err := newProgram(u, 0).sample(t.Context(), u, time.Second, time.Sleep)
+		if err != nil || math.Abs(got-25) > 0.1 {
+			t.Errorf("%.2f %% are slow, %v; want 25", got, err)
+		}
+	})
+}
+
+func TestPaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		sent := 0
+		step := paced(20_000, func() error { sent++; return nil })
+		for begin := time.Now(); time.Since(begin) <= time.Second; {
+			_, _ = step()
+		}
+		if sent != 20_000 {
+			t.Errorf("%d calls in a second, want 20,000", sent)
+		}
+	})
+}
+
+func TestPlacesOfCallers(t *testing.T) {
+	members := []member{{{Name: "a"}}, {{Name: "b"}}, {{Name: "c"}}}
+	for _, c := range []struct{ kind, row, want string }{
+		{evensongName, "put", "abc"}, {evensongName, "put1", "c"}, {evensongName, "mix5-1-get", "abc"},
+		{forwardName, "put", "abc"}, {forwardName, "put1", "a"}, {forwardName, "mix5-1-get", "abc"},
+		{gatherName, "put", "c"}, {raftName, "put1", "c"}, {raftName, "mix5-1-lease", "c"},
+	} {
+		got := ""
+		leaderLast := cluster{system: system{kind: c.kind}, members: members, first: 2}
+		for _, m := range leaderLast.calling(loadNamed(c.row)) {
+			got += m.program().Name
+		}
+		if got != c.want {
+			t.Errorf("%s, %s: callers at %s, want %s", c.kind, c.row, got, c.want)
+		}
+	}
+}
+
+// TestContrasts: the best Raft is the fastest one with confirmed reads.
+func TestContrasts(t *testing.T) {
+	o := &options{}
+	err := new(run.Bench).Parse(o, strings.Fields("-in 3 -rows mixes"), io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &result{o: o}
+	for cell, rate := range map[string]float64{"evensong lease": 12, "evensong peek": 16, "evensong get": 9,
+		"raft get": 1, "raft-gather get": 3, "raft-forward get": 4, "etcd get": 8, "raft-gather lease": 20} {
+		system, way, _ := strings.Cut(cell, " ")
+		r.add(perSecond, loadNamed(mix{5, 85}.name(way)).what, o.in[0], system, rate)
+	}
+	const want = "| 3: 5 % puts, 85 at each member: WithLatest to Peek | 0.75 |\n" +
+		"| 3: 5 % puts, 85 at each member: WithLatest to the best Raft with confirmed reads | 3.00 |\n\n"
+	got := r.Markdown()
+	if !strings.Contains(got, want) {
+		t.Errorf("no %q in\n%s", want, got)
+	}
+}
+
 func TestRaftCopy(t *testing.T) {
-	m := &raftMember{values: map[string][]byte{}, machine: newMachine()}
+	m := newRaftMember()
 	old := strings.Repeat("o", valueBytes)
 	m.apply(encode([]string{"x", "long key"}, old))
 	op, _ := encodeOperation(operation{"k", "abc"})

@@ -6,10 +6,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"io"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -40,6 +37,8 @@ type library interface {
 	flush(ctx context.Context) error
 	// do sends an operation to the state machine as JSON, and returns its result.
 	do(ctx context.Context, op operation) (int, error)
+	// withClocks returns a store whose get relies on clocks, and asks no other member. It may have other data.
+	withClocks() store
 }
 
 // machine is the state machine of all libraries.
@@ -63,30 +62,30 @@ const (
 // program is the role "program": SYSTEM ME ADDRESS DIR. It says "ready", reads commands, and answers each with a line.
 // It ends with its input.
 //
-//	leads                    "true" if updates are fastest from here
-//	keys N                   use so many keys, and put them unless they exist
-//	put CALLERS BATCH TIME   counts updates. Each caller puts so many keys and waits for the end
-//	json CALLERS 1 TIME      the same with Evensong's default codec
-//	async 1 1 TIME           counts updates that do not wait
-//	do CALLERS 1 TIME        counts operations of the state machine
-//	get CALLERS 1 TIME       counts reads of the newest value
-//	lease CALLERS 1 TIME     the same with Evensong's WithLatest
-//	peek CALLERS 1 TIME      counts reads of the own copy
-//	open SCENE CALLERS       prepares a load of etcd's clients: see scenes
-//	SCENE CALLERS 1 TIME     counts its operations
-//	close                    ends its streams and leases
-//	try TIME                 put a value each few milliseconds, without waiting for earlier ones. The answer is
-//	                         when updates took effect, as JSON in Unix milliseconds
+//	leads                  "true" if updates are fastest from here
+//	keys ROW N             use so many keys in a load, and put them unless they exist
+//	open ROW CALLERS       prepares a load of etcd's clients: see scenes
+//	run ROW CALLERS TIME   counts the operations of a load
+//	sample ROW TIME        the percentage of slow reads
+//	close                  ends the streams and leases of a scene
+//	try TIME               put a value each few milliseconds, without waiting for earlier ones. The answer is
+//	                       when updates took effect, as JSON in Unix milliseconds
 type program struct {
 	store  store
 	me     int
 	keys   []string
-	filled bool   // all keys have a value
-	scene  *scene // the open one, or nil
+	filled map[dataset][]string // keys that have a value
+	scene  *scene               // the open one, or nil
+}
+
+// dataset names the keys of a load.
+type dataset struct {
+	owner, keys int
+	clocks      bool
 }
 
 func newProgram(s store, me int) *program {
-	return &program{store: s, me: me, keys: run.Keys(me, hotKeys)}
+	return &program{store: s, me: me, keys: run.Keys(me, hotKeys), filled: map[dataset][]string{}}
 }
 
 // count is the answer to a load, as JSON.
@@ -106,12 +105,8 @@ func runProgram(ctx context.Context, args []string, in io.Reader, out io.Writer)
 	switch args[0] {
 	case evensongName:
 		s, err = openEvensong(ctx, args[2])
-	case raftName, gatherName:
-		var m *raftMember
-		m, err = openRaft(args[3], me, strings.Split(args[2], ","))
-		if s = m; args[0] == gatherName {
-			s = newGatherMember(m)
-		}
+	case raftName, gatherName, forwardName:
+		s, err = openRaftKind(args[0], args[3], me, strings.Split(args[2], ","))
 	case etcdName, portName, leasedPortName:
 		s, err = openEtcd(args[2])
 	}
@@ -123,56 +118,73 @@ func runProgram(ctx context.Context, args []string, in io.Reader, out io.Writer)
 }
 
 func (p *program) command(ctx context.Context, words []string) (string, error) {
-	if words[0] == "leads" {
-		return strconv.FormatBool(p.store.leads(ctx)), nil
-	}
-	if words[0] == "keys" {
-		n, err := strconv.Atoi(words[1])
-		if err != nil {
-			return "", err
-		}
-		return "", p.fill(ctx, n)
-	}
-	if words[0] == "open" {
-		n, err := strconv.Atoi(words[2])
-		if err == nil {
-			p.scene, err = p.store.(*etcd).openScene(ctx, words[1], n)
-		}
-		return "", err
-	}
-	if words[0] == "close" {
-		err := p.scene.close()
-		p.scene = nil
-		return "", err
-	}
-	d, err := time.ParseDuration(words[len(words)-1])
+	answer, err := p.obey(ctx, words[0], words[1:])
 	if err != nil {
 		return "", err
 	}
-	if words[0] == "try" {
-		b, err := json.Marshal(p.try(ctx, d))
-		return string(b), err
-	}
-	callers, err1 := strconv.Atoi(words[1])
-	batch, err2 := strconv.Atoi(words[2])
-	if err := errors.Join(err1, err2); err != nil {
-		return "", err
-	}
-	n, err := p.rate(ctx, words[0], callers, batch, d)
-	if err != nil {
-		return "", err
-	}
-	b, err := json.Marshal(n)
+	b, err := json.Marshal(answer)
 	return string(b), err
 }
 
-// fill gives the program n keys, all with a value.
-func (p *program) fill(ctx context.Context, n int) error {
-	if p.filled && len(p.keys) == n {
+// obey carries out a command. Only this program writes commands, so their numbers are valid.
+func (p *program) obey(ctx context.Context, verb string, args []string) (answer any, err error) {
+	number := func(i int) int {
+		n, _ := strconv.Atoi(args[i])
+		return n
+	}
+	duration := func(i int) time.Duration {
+		d, _ := time.ParseDuration(args[i])
+		return d
+	}
+	switch verb {
+	case "leads":
+		return p.store.leads(ctx), nil
+	case "keys":
+		return nil, p.fill(ctx, loadNamed(args[0]), number(1))
+	case "open":
+		p.scene, err = p.store.(*etcd).openScene(ctx, loadNamed(args[0]).step, number(1))
+		return nil, err
+	case "run":
+		return p.rate(ctx, loadNamed(args[0]), number(1), duration(2))
+	case "sample":
+		return p.sample(ctx, p.storeFor(loadNamed(args[0]), 1), duration(1), spin)
+	case "close":
+		err = p.scene.close()
+		p.scene = nil
+		return nil, err
+	case "try":
+		return p.try(ctx, duration(0)), nil
+	}
+	panic("unknown command " + verb)
+}
+
+// storeFor returns the fastest store for so many callers of a load.
+func (p *program) storeFor(l load, callers int) store {
+	s := p.store
+	g, gathers := s.(*gatherMember)
+	isAlone := callers == 1 && l.step != "async"
+	if gathers && isAlone { // gathering would only cost a switch of goroutines
+		s = g.raftMember
+	}
+	if l.clocks {
+		return s.(library).withClocks()
+	}
+	return s
+}
+
+// fill gives the program n keys for a load, all with a value.
+func (p *program) fill(ctx context.Context, l load, n int) error {
+	set := dataset{p.me, n, l.clocks}
+	if l.putPercent > 0 {
+		set.owner = 0
+	}
+	p.keys = p.filled[set]
+	if p.keys != nil {
 		return nil
 	}
-	p.keys, p.filled = run.Keys(p.me, n), true
-	return putAll(ctx, p.store, p.keys)
+	p.keys = run.Keys(set.owner, n)
+	p.filled[set] = p.keys
+	return putAll(ctx, p.storeFor(l, 1), p.keys)
 }
 
 func putAll(ctx context.Context, s store, all []string) error {
@@ -188,77 +200,55 @@ func putAll(ctx context.Context, s store, all []string) error {
 // warm is how long a load is under way before it is measured.
 const warm = 150 * time.Millisecond
 
-// rate counts updates or reads.
-func (p *program) rate(ctx context.Context, kind string, callers, batch int, d time.Duration) (count, error) {
+// counter counts the operations of one caller. It has its own cache line, so that callers do not slow each other.
+type counter struct {
+	atomic.Int64
+	_ [56]byte
+}
+
+// rate counts the operations of a load.
+func (p *program) rate(ctx context.Context, l load, n int, d time.Duration) (count, error) {
+	s := p.storeFor(l, n)
+	var callers []caller
+	for i := range n {
+		callers = append(callers, p.newCaller(ctx, s, l, i))
+	}
+	if l.hasReader {
+		callers = append(callers, occasionalReader(ctx, s, p.keys[0]))
+	}
 	var ended atomic.Bool
-	var done atomic.Int64
-	failed := make(chan error, callers)
-	for g := range callers {
+	counters := make([]counter, len(callers))
+	done := func() (sum int64) {
+		for i := range counters {
+			sum += counters[i].Load()
+		}
+		return sum
+	}
+	failed := make(chan error, len(callers))
+	for i, step := range callers {
 		go func() {
 			var err error
-			for i := g * batch; err == nil && !ended.Load(); i += batch {
-				var n int
-				if p.scene != nil {
-					n, err = p.scene.callers[g]()
-				} else {
-					n, err = p.step(ctx, kind, i, batch)
-				}
-				done.Add(int64(n))
+			for err == nil && !ended.Load() {
+				var operations int
+				operations, err = step()
+				counters[i].Add(int64(operations))
 			}
 			failed <- err
 		}()
 	}
 	time.Sleep(warm)
-	before, start := done.Load(), time.Now()
+	before, start := done(), time.Now()
 	time.Sleep(d)
-	rate := float64(done.Load()-before) / time.Since(start).Seconds()
+	rate := float64(done()-before) / time.Since(start).Seconds()
 	ended.Store(true)
 	var errs []error
 	for range callers {
 		errs = append(errs, <-failed)
 	}
-	if kind == "async" {
-		errs = append(errs, p.store.(library).flush(ctx))
+	if l.step == "async" || l.step == "pace" {
+		errs = append(errs, s.(library).flush(ctx))
 	}
-	return count{rate, done.Load()}, cmp.Or(errs...)
-}
-
-// step is one step of a load. It returns the number of updates or reads.
-func (p *program) step(ctx context.Context, kind string, i, batch int) (int, error) {
-	if len(p.keys) > hotKeys { // at random, so that the processor's caches do not help
-		i = rand.IntN(len(p.keys)/batch) * batch
-	} else {
-		i %= hotKeys / batch * batch
-	}
-	read, n := p.store.get, 1
-	switch kind {
-	case "put":
-		return batch, p.store.put(ctx, p.keys[i:i+batch], value)
-	case "json":
-		return 1, p.store.(*song).json.Put(ctx, p.keys[i], value)
-	case "async":
-		return 1, p.store.(library).putAsync(ctx, p.keys[i], value)
-	case "do":
-		size, err := p.store.(library).do(ctx, operation{p.keys[i], value})
-		if err == nil && size != valueBytes {
-			err = fmt.Errorf("the operation on %s returned %d, want %d", p.keys[i], size, valueBytes)
-		}
-		return 1, err
-	case "lease":
-		read = p.store.(*song).lease
-	case "peek":
-		read, n = p.store.peek, 20 // so that counting costs nothing
-	}
-	for range n {
-		size, err := read(ctx, p.keys[i])
-		if err == nil && size != valueBytes {
-			err = fmt.Errorf("%s has %d bytes, want %d", p.keys[i], size, valueBytes)
-		}
-		if err != nil {
-			return 0, err
-		}
-	}
-	return n, nil
+	return count{rate, done()}, cmp.Or(errs...)
 }
 
 // tryInterval is how exactly try measures.

@@ -9,9 +9,11 @@ import (
 	"encoding/json"
 	"io"
 	"maps"
+	"net"
 	"os"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -20,11 +22,36 @@ import (
 
 // raftMember is a member of a cluster of hashicorp/raft with its TCP transport. It keeps a copy of all values.
 type raftMember struct {
-	raft    *raft.Raft
+	raft      *raft.Raft
+	log       signalingLog
+	forwarder *forwarder // nil if only the leader takes calls
+	window    window
+
 	mu      sync.RWMutex
 	values  map[string][]byte
-	machine *machine // not in snapshots: no member restores one while it is measured
-	window  window
+	machine *machine       // not in snapshots: no member restores one while it is measured
+	applied atomic.Uint64  // index of the last entry in the copy
+	early   map[uint64]any // responses of the entries that a forwarder has applied before the library
+}
+
+func newRaftMember() *raftMember {
+	return &raftMember{values: map[string][]byte{}, machine: newMachine(), early: map[uint64]any{}}
+}
+
+// openRaftKind starts member me of a system of the kinds in rafts.
+func openRaftKind(kind, dir string, me int, addresses []string) (store, error) {
+	m, err := openRaft(dir, me, addresses)
+	if err != nil || kind == raftName {
+		return m, err
+	}
+	if kind == forwardName {
+		l, err := net.Listen("tcp", forwardAddress(addresses[me]))
+		if err != nil {
+			return nil, err
+		}
+		m.startForwarding(l, len(addresses))
+	}
+	return newGatherMember(m), nil
 }
 
 // openRaft starts member me. Without a directory the log is in memory.
@@ -49,8 +76,10 @@ func openRaft(dir string, me int, addresses []string) (*raftMember, error) {
 			return nil, err
 		}
 	}
-	m := &raftMember{values: map[string][]byte{}, machine: newMachine()}
-	if m.raft, err = raft.NewRaft(c, m, logs, stable, raft.NewInmemSnapshotStore(), transport); err != nil {
+	m := newRaftMember()
+	m.log = signalingLog{logs, make(chan struct{}, 1)}
+	m.raft, err = raft.NewRaft(c, m, m.log, stable, raft.NewInmemSnapshotStore(), transport)
+	if err != nil {
 		return nil, err
 	}
 	if me == 0 {
@@ -70,8 +99,30 @@ const (
 	patience = 10 * time.Second
 )
 
+// forwards reports whether this member sends its updates to the leader.
+func (m *raftMember) forwards() bool { return m.forwarder != nil && m.raft.State() != raft.Leader }
+
+// propose returns the results of a proposal's operations, when the leader has applied it.
+func (m *raftMember) propose(proposal []byte) ([]int, error) {
+	if m.forwards() {
+		return m.forwarder.forward(proposal)
+	}
+	return results(m.raft.Apply(proposal, patience))
+}
+
+// results waits for a proposal, and returns the results of its operations.
+func results(f raft.ApplyFuture) ([]int, error) {
+	err := f.Error()
+	if err != nil {
+		return nil, err
+	}
+	list, _ := f.Response().([]int) // nil without operations
+	return list, nil
+}
+
 func (m *raftMember) put(_ context.Context, keys []string, value string) error {
-	return m.raft.Apply(encode(keys, value), patience).Error()
+	_, err := m.propose(encode(keys, value))
+	return err
 }
 
 func (m *raftMember) putAsync(_ context.Context, key, value string) error {
@@ -108,11 +159,11 @@ func (m *raftMember) do(_ context.Context, op operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	f := m.raft.Apply(b, patience)
-	if err := f.Error(); err != nil {
+	list, err := m.propose(b)
+	if err != nil {
 		return 0, err
 	}
-	return f.Response().([]int)[0], nil
+	return list[0], nil
 }
 
 // encodeOperation is a proposal for the state machine: a zero, the length in two bytes, and JSON.
@@ -140,17 +191,29 @@ func (m *raftMember) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l}
 func (m *raftMember) ApplyBatch(logs []*raft.Log) []any {
 	responses := make([]any, len(logs))
 	for i, l := range logs {
-		if l.Type == raft.LogCommand {
-			responses[i] = m.apply(l.Data)
-		}
+		m.mu.Lock()
+		responses[i] = m.applyEntry(l)
+		m.mu.Unlock()
 	}
 	return responses
 }
 
+// applyEntry applies an entry unless the copy has it, and returns its response. The caller holds the lock.
+func (m *raftMember) applyEntry(l *raft.Log) any {
+	if l.Index <= m.applied.Load() {
+		response := m.early[l.Index]
+		delete(m.early, l.Index)
+		return response
+	}
+	defer m.applied.Store(l.Index)
+	if l.Type != raft.LogCommand {
+		return nil
+	}
+	return m.apply(l.Data)
+}
+
 // apply applies proposals that follow each other. It returns the results of operations as []int, or nil.
 func (m *raftMember) apply(b []byte) any {
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	var results []int
 	for len(b) > 0 {
 		if b[0] == 0 {
@@ -170,12 +233,37 @@ func (m *raftMember) apply(b []byte) any {
 	return results
 }
 
-// get asks the other members whether this one still leads, as the documentation of VerifyLeader recommends.
+// confirm returns when the copy has all updates that ended before the call. If only the leader takes calls, it asks the
+// other members whether this one still leads, as the documentation of VerifyLeader recommends.
+func (m *raftMember) confirm() error {
+	if m.forwarder != nil {
+		return m.forwarder.awaitReadIndex()
+	}
+	return m.raft.VerifyLeader().Error()
+}
+
 func (m *raftMember) get(ctx context.Context, key string) (int, error) {
-	if err := m.raft.VerifyLeader().Error(); err != nil {
+	err := m.confirm()
+	if err != nil {
 		return 0, err
 	}
 	return m.peek(ctx, key)
+}
+
+func (m *raftMember) withClocks() store { return unconfirmed{m, m} }
+
+// unconfirmed is a leader that reads its copy without asking, as a lease would allow. The library has no lease, so
+// this leader neither renews one nor reads a clock.
+type unconfirmed struct {
+	store
+	member *raftMember
+}
+
+func (u unconfirmed) get(ctx context.Context, key string) (int, error) {
+	if !u.member.leads(ctx) {
+		return 0, raft.ErrNotLeader
+	}
+	return u.member.peek(ctx, key)
 }
 
 func (m *raftMember) peek(_ context.Context, key string) (int, error) {

@@ -13,70 +13,6 @@ import (
 	"evensong/internal/testing/testcluster"
 )
 
-// load is what programs do in one measurement. It is a row of the tables.
-type load struct {
-	name, what, command string
-	callers, batch      int      // without callers: one in each program that calls
-	keys                int      // of all programs; zero: hotKeys for each program that calls
-	kinds               []string // of the systems that run it
-	best                []string // systems other than Evensong show their best result of these rows
-	disk                bool     // it runs on disk, unless the flag -rows says otherwise
-}
-
-var (
-	allKinds  = []string{evensongName, raftName, gatherName, etcdName, portName, leasedPortName}
-	loneKinds = []string{evensongName, raftName, etcdName, portName, leasedPortName} // one caller has nothing to gather
-	libraries = []string{evensongName, raftName, gatherName}                         // etcd has no such call, or answers too late
-	grpcKinds = []string{etcdName, portName, leasedPortName}
-	ownKind   = []string{evensongName}
-)
-
-const manyKeys = 90_000
-
-var loads = []load{
-	{"peek", "reads of the own copy, 1 caller", "peek", 1, 1, 0, loneKinds, nil, false},
-	{"lease", "reads with WithLatest, 1 caller", "lease", 1, 1, 0, ownKind, []string{"get1"}, false},
-	{"get1", "linearizable reads, 1 caller", "get", 1, 1, 0, loneKinds, nil, false},
-	{"get", "linearizable reads, 256 callers", "get", 256, 1, 0, allKinds, nil, false},
-	{"get64", "linearizable reads, 64 callers", "get", 64, 1, 0, grpcKinds, nil, false},
-	{"put64", "updates, 64 callers", "put", 64, 1, 0, grpcKinds, nil, false},
-	{"write", "transactions with one condition, 64 callers", "write", 64, 1, 0, grpcKinds, nil, false},
-	{"watch", "watch events, 1,000 streams on 10 connections", "watch", 1, 1, 0, grpcKinds, nil, false},
-	{"page", "pages of 500 keys, 4 callers", "page", 4, 1, 0, grpcKinds, nil, false},
-	{"renew", "lease renewals, 64 streams", "renew", 64, 1, 0, grpcKinds, nil, false},
-	{"put1", "updates, 1 caller", "put", 1, 1, 0, loneKinds, nil, true},
-	{"put", "updates, 256 callers", "put", 256, 1, 0, allKinds, nil, true},
-	{"json", "updates, 256 callers, default codec", "json", 256, 1, 0, ownKind, []string{"put"}, false},
-	{"put4096", "updates, 4,096 callers", "put", 4096, 1, 0, libraries, nil, false},
-	{"async", "updates that do not wait", "async", 0, 1, 0, libraries, []string{"async", "put", "put4096"}, false},
-	{"txn", "values, 256 callers, ten in a transaction", "put", 256, 10, 0, allKinds, nil, true},
-	{"do", "state machine with JSON, 256 callers", "do", 256, 1, 0, libraries, nil, false},
-	{"keys", "updates, 256 callers, 90,000 keys", "put", 256, 1, manyKeys, allKinds, nil, false},
-}
-
-func loadNames() (names []string) {
-	for _, l := range loads {
-		names = append(names, l.name)
-	}
-	return names
-}
-
-// runs reports whether a system runs a load: for its own row, or for the best result in another row.
-func (o *options) runs(l load, kind string, s setting) bool {
-	return slices.Contains(l.kinds, kind) && slices.ContainsFunc(loads, func(row load) bool {
-		return o.shows(row, s) && (row.name == l.name || kind != evensongName && slices.Contains(row.best, l.name))
-	})
-}
-
-// shows reports whether the tables have a row in a setting.
-func (o *options) shows(l load, s setting) bool {
-	isForPort := slices.Equal(l.kinds, grpcKinds)
-	if slices.Contains(o.rows, usualRows) {
-		return (l.disk || !s.Disk) && !isForPort
-	}
-	return slices.Contains(o.rows, l.name) || isForPort && slices.Contains(o.rows, portRows)
-}
-
 // rates compares the systems under load.
 func (b *bench) rates(ctx context.Context, s setting) error {
 	var w *testcluster.Network
@@ -93,10 +29,13 @@ func (b *bench) rates(ctx context.Context, s setting) error {
 		}
 	}
 	// Many keys get new clusters, because a large heap changes the cost of the other rows.
-	if err := b.rounds(ctx, s, w, 0); err != nil {
-		return err
+	for _, keys := range []int{mixKeys, 0, manyKeys} {
+		err := b.rounds(ctx, s, w, keys)
+		if err != nil {
+			return err
+		}
 	}
-	return b.rounds(ctx, s, w, manyKeys)
+	return nil
 }
 
 // rounds runs the loads with so many keys. All clusters run beside each other, one of them with a load.
@@ -131,7 +70,8 @@ func (b *bench) rounds(ctx context.Context, s setting, w *testcluster.Network, k
 				if !runs(l, c.kind) {
 					continue
 				}
-				if err := b.rate(ctx, c, l, s); err != nil {
+				err := b.measure(ctx, c, l, s)
+				if err != nil {
 					return fmt.Errorf("%s: %w", l.what, c.explain(err))
 				}
 			}
@@ -140,22 +80,65 @@ func (b *bench) rounds(ctx context.Context, s setting, w *testcluster.Network, k
 	return nil
 }
 
-// rate measures a load. All callers are in the leader's program, so that no update is forwarded. Evensong has no
-// leader, and its programs share the callers.
+// measure adds one value to the series of a load.
+func (b *bench) measure(ctx context.Context, c *cluster, l load, s setting) error {
+	err := c.findLeader(ctx) // it can change on a busy machine
+	if err != nil {
+		return err
+	}
+	if l.isSampled {
+		return b.slowReads(ctx, c, l, s)
+	}
+	return b.rate(ctx, c, l, s)
+}
+
+// slowReads measures the share of slow reads in one program, while a program at another daemon writes.
+func (b *bench) slowReads(ctx context.Context, c *cluster, l load, s setting) error {
+	pair := programs(c.members[:2])
+	reader, writer := pair[0], pair[1]
+	_, err := run.Ask(ctx, pair, fmt.Sprint("keys ", l.name, " ", hotKeys))
+	if err != nil {
+		return err
+	}
+	err = writer.Tell(fmt.Sprintf("run %s %d %v", l.name, l.callers, b.o.load))
+	if err != nil {
+		return err
+	}
+	shares, err := run.Reports[float64](ctx, []*run.Child{reader}, fmt.Sprint("sample ", l.name, " ", b.o.load))
+	if err != nil {
+		return err
+	}
+	b.r.add(slowShare, l.what, s, c.name, shares[0])
+	_, err = writer.Ask(ctx, "")
+	return err
+}
+
+// calling returns the members whose programs have the callers of a load.
+func (c *cluster) calling(l load) []member {
+	callsEverywhere := c.kind == evensongName || c.kind == forwardName
+	switch {
+	case callsEverywhere && l.callers != 1:
+		return c.members
+	case c.kind == forwardName: // a follower
+		return c.members[(c.first+1)%len(c.members):][:1]
+	}
+	return c.members[c.first:][:1]
+}
+
+// rate measures the rate of a load, and its processor time.
 func (b *bench) rate(ctx context.Context, c *cluster, l load, s setting) error {
-	if err := c.findLeader(ctx); err != nil { // it can change on a busy machine
+	members := c.calling(l)
+	keys := max(hotKeys, l.keys/len(members))
+	if l.putPercent > 0 {
+		keys = l.keys
+	}
+	_, err := run.Ask(ctx, programs(members), fmt.Sprint("keys ", l.name, " ", keys))
+	if err != nil {
 		return err
 	}
-	members := c.members[c.first : c.first+1]
-	if c.kind == evensongName && l.callers != 1 {
-		members = c.members
-	}
-	if _, err := run.Ask(ctx, programs(members), fmt.Sprint("keys ", max(hotKeys, l.keys/len(members)))); err != nil {
-		return err
-	}
-	hasScene := scenes[l.command] != nil
+	hasScene := scenes[l.step] != nil
 	if hasScene {
-		_, err := run.Ask(ctx, programs(members), fmt.Sprint("open ", l.command, " ", l.callers))
+		_, err := run.Ask(ctx, programs(members), fmt.Sprint("open ", l.name, " ", l.callers))
 		if err != nil {
 			return err
 		}
@@ -164,8 +147,9 @@ func (b *bench) rate(ctx context.Context, c *cluster, l load, s setting) error {
 	before := c.times()
 	serverBefore := server.time()
 	for i, m := range members {
-		callers := max(1, (l.callers+i)/len(members))
-		if err := m.program().Tell(fmt.Sprintf("%s %d %d %v", l.command, callers, l.batch, b.o.load)); err != nil {
+		callers := max(1, (l.callers+l.each*s.Members+i)/len(members))
+		err := m.program().Tell(fmt.Sprintf("run %s %d %v", l.name, callers, b.o.load))
+		if err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,7 @@ package main
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -24,6 +25,7 @@ const (
 	called    = "µs of processor time, called server"
 	busiest   = "µs of processor time, busiest member"
 	processor = "µs of processor time, all members"
+	slowShare = "% of reads with WithLatest above 25 µs"
 	waiting   = "milliseconds without an update"
 )
 
@@ -39,6 +41,7 @@ func (s *series) cost() float64 {
 type result struct {
 	run.Origin
 	Series []*series
+	Tables []run.Table // for JSON, so that one run gives both the values and the tables
 
 	o *options
 }
@@ -76,6 +79,11 @@ func (r *result) shown(unit string, row load, in setting, of system) *series {
 			found = append(found, s)
 		}
 	}
+	return best(found)
+}
+
+// best returns the series with the best median, or nil without any.
+func best(found []*series) *series {
 	if found == nil {
 		return nil
 	}
@@ -85,7 +93,7 @@ func (r *result) shown(unit string, row load, in setting, of system) *series {
 // cell has the medians of all systems, the best of them in bold. It is empty if no system has one.
 func (r *result) cell(unit string, row load, in setting) string {
 	var cells []string
-	best, least := -1, math.Inf(1)
+	bold, least := -1, math.Inf(1)
 	for i, system := range r.o.systems {
 		s := r.shown(unit, row, in, system)
 		if s == nil {
@@ -94,13 +102,13 @@ func (r *result) cell(unit string, row load, in setting) string {
 		}
 		cells = append(cells, run.Number(run.Median(s.Values)))
 		if s.cost() < least {
-			best, least = i, s.cost()
+			bold, least = i, s.cost()
 		}
 	}
-	if best < 0 {
+	if bold < 0 {
 		return ""
 	}
-	cells[best] = "**" + cells[best] + "**"
+	cells[bold] = "**" + cells[bold] + "**"
 	return strings.Join(cells, " / ")
 }
 
@@ -164,7 +172,43 @@ func (r *result) ratios(unit string) run.Table {
 	return t
 }
 
-func (r *result) tables() (out []run.Table) {
+// contrast divides the first system's rate in one row by the best rate of some systems in another row.
+func (r *result) contrast(in setting, row, other string, systems []system) []string {
+	var found []*series
+	for _, system := range systems {
+		s := r.shown(perSecond, loadNamed(other), in, system)
+		if s != nil {
+			found = append(found, s)
+		}
+	}
+	own := r.shown(perSecond, loadNamed(row), in, r.o.systems[0])
+	if own == nil || found == nil {
+		return nil
+	}
+	f := run.NewFigure("", "", "", run.Ratios(own.Values, best(found).Values)...)
+	return []string{f.String()}
+}
+
+// contrasts compares rows with each other.
+func (r *result) contrasts() run.Table {
+	first := r.o.systems[:1]
+	peers := slices.DeleteFunc(slices.Clone(r.o.systems), func(s system) bool { return !slices.Contains(rafts, s.kind) })
+	t := run.Table{{"rates of " + first[0].name, "ratio"}}
+	for _, in := range r.o.in {
+		for _, m := range mixes {
+			add := func(what, row, other string, systems []system) {
+				t = addRow(t, fmt.Sprintf("%v: %v: %s", in, m, what), r.contrast(in, m.name(row), m.name(other), systems))
+			}
+			add("WithLatest to Peek", byLease, byPeek, first)
+			add("WithLatest to the best Raft with confirmed reads", byLease, byMajority, peers)
+		}
+		t = addRow(t, in.String()+": a transaction to a section under a lock", r.contrast(in, "transact", "lock", first))
+	}
+	return t
+}
+
+func (r *result) tables() []run.Table {
+	out := []run.Table{r.contrasts(), r.medians(slowShare, loads)}
 	for _, unit := range []string{perSecond, called, busiest, processor} {
 		out = append(out, r.medians(unit, loads), r.ratios(unit))
 	}

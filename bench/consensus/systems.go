@@ -21,6 +21,7 @@ const (
 	evensongName = "evensong"
 	raftName     = "raft"
 	gatherName   = "raft-gather"
+	forwardName  = "raft-forward"
 	etcdName     = "etcd"
 	// These are daemons of Evensong with etcd's clients. The second kind reads by lease.
 	portName       = "port"

@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+)
+
+// A caller does one step of a load, and checks the answers. It returns the number of operations.
+type caller func() (int, error)
+
+// localReads is the number of reads in a step that sends no request, so that counting costs nothing.
+const localReads = 20
+
+// newCaller returns caller number index of a load.
+func (p *program) newCaller(ctx context.Context, s store, l load, index int) caller {
+	if p.scene != nil {
+		return p.scene.callers[index]
+	}
+	batch := max(1, l.batch)
+	next := func() []string {
+		if len(p.keys) > hotKeys { // at random, so that the processor's caches do not help
+			return p.keys[rand.IntN(len(p.keys)/batch)*batch:][:batch]
+		}
+		index++
+		return p.keys[index%(hotKeys/batch)*batch:][:batch]
+	}
+	switch l.step {
+	case "put":
+		return func() (int, error) { return batch, s.put(ctx, next(), value) }
+	case "json":
+		return func() (int, error) { return 1, s.(*song).json.Put(ctx, next()[0], value) }
+	case "lock":
+		return func() (int, error) { return 1, s.(*song).underLock(ctx, next()) }
+	case "transact":
+		return func() (int, error) { return 1, s.(*song).transact(ctx, next()) }
+	case "async":
+		return func() (int, error) { return 1, s.(library).putAsync(ctx, next()[0], value) }
+	case "pace":
+		return paced(l.pace, func() error { return s.(library).putAsync(ctx, next()[0], value) })
+	case "do":
+		return func() (int, error) {
+			key := next()[0]
+			size, err := s.(library).do(ctx, operation{key, value})
+			return 1, checkSize(key, size, err)
+		}
+	}
+	return reader(ctx, s, l, next)
+}
+
+// reader returns a caller of the steps "get" and "peek".
+func reader(ctx context.Context, s store, l load, next func() []string) caller {
+	read := s.get
+	if l.step == "peek" {
+		read = s.peek
+	}
+	reads := 1
+	isLocal := l.clocks || l.step == "peek"
+	if isLocal && l.putPercent == 0 {
+		reads = localReads
+	}
+	return func() (int, error) {
+		keys := next()
+		if l.putPercent > 0 && rand.IntN(100) < l.putPercent {
+			return 1, s.put(ctx, keys, value)
+		}
+		for range reads {
+			size, err := read(ctx, keys[0])
+			if err != nil || size != valueBytes {
+				return 0, checkSize(keys[0], size, err)
+			}
+		}
+		return reads, nil
+	}
+}
+
+// checkSize returns the error of a call, or an error if its result is not the size of a value.
+func checkSize(key string, size int, err error) error {
+	if err == nil && size != valueBytes {
+		return fmt.Errorf("%s has %d bytes, want %d", key, size, valueBytes)
+	}
+	return err
+}
+
+// paced returns a caller that calls send so many times a second.
+func paced(perSecond int, send func() error) caller {
+	begin := time.Now()
+	sent := 0
+	return func() (int, error) {
+		if float64(sent) >= time.Since(begin).Seconds()*float64(perSecond) {
+			time.Sleep(100 * time.Microsecond)
+			return 0, nil
+		}
+		sent++
+		return 1, send()
+	}
+}
+
+// readerPeriod is short enough to keep the lease of a daemon.
+const readerPeriod = 10 * time.Millisecond
+
+// occasionalReader returns a caller that reads a key once in readerPeriod. Its reads do not count.
+func occasionalReader(ctx context.Context, s store, key string) caller {
+	return func() (int, error) {
+		time.Sleep(readerPeriod)
+		size, err := s.get(ctx, key)
+		return 0, checkSize(key, size, err)
+	}
+}
+
+const (
+	slowRead    = 25 * time.Microsecond  // a read that takes longer has probably left the program
+	longestRest = 600 * time.Microsecond // between two sampled reads
+)
+
+// sample reads at random times, and returns the percentage of slow reads after the warm-up. rest waits between reads.
+func (p *program) sample(ctx context.Context, s store, d time.Duration, rest func(time.Duration)) (float64, error) {
+	var all, slow float64
+	for begin := time.Now().Add(warm); all == 0 || time.Since(begin) < d; {
+		rest(rand.N(longestRest))
+		key := p.keys[rand.IntN(len(p.keys))]
+		start := time.Now()
+		size, err := s.get(ctx, key)
+		took := time.Since(start)
+		if err != nil || size != valueBytes {
+			return 0, checkSize(key, size, err)
+		}
+		if start.Before(begin) {
+			continue
+		}
+		all++
+		if took > slowRead {
+			slow++
+		}
+	}
+	return 100 * slow / all, nil
+}
+
+// spin waits without sleeping. A sleep would end together with that of a paced writer.
+func spin(d time.Duration) {
+	for begin := time.Now(); time.Since(begin) < d; {
+	}
+}

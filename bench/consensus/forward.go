@@ -1,0 +1,221 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"bufio"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// forwarder lets the followers of hashicorp/raft take updates and linearizable reads, which the library refuses.
+//
+// A request has the sender's term in eight bytes, the length of a proposal in four, and the proposal. Without a
+// proposal, it asks for a read index. An answer is a count and that many numbers, all as varints. They are the results
+// of the proposal's operations, or the read index. After an error the leader closes the connection.
+type forwarder struct {
+	*raftMember
+	members        int
+	updates, reads link // a read does not wait behind an update
+}
+
+const requestHead = 12
+
+// forwardAddress returns the address at which the member with this address of Raft takes requests.
+func forwardAddress(address string) string {
+	a := netip.MustParseAddrPort(address)
+	return netip.AddrPortFrom(a.Addr(), a.Port()+1).String()
+}
+
+// startForwarding answers the requests of followers until the listener closes.
+func (m *raftMember) startForwarding(l net.Listener, members int) {
+	m.forwarder = &forwarder{raftMember: m, members: members}
+	go func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			go m.forwarder.serve(conn)
+		}
+	}()
+}
+
+// serve answers the requests of a connection until the first error.
+func (f *forwarder) serve(conn net.Conn) {
+	defer conn.Close()
+	r := bufio.NewReaderSize(conn, 64<<10)
+	var head [requestHead]byte
+	for {
+		_, err := io.ReadFull(r, head[:])
+		if err != nil {
+			return
+		}
+		proposal := make([]byte, binary.BigEndian.Uint32(head[8:]))
+		_, err = io.ReadFull(r, proposal)
+		if err != nil {
+			return
+		}
+		numbers, err := f.answer(binary.BigEndian.Uint64(head[:]), proposal)
+		if err != nil {
+			return
+		}
+		b := binary.AppendUvarint(nil, uint64(len(numbers)))
+		for _, n := range numbers {
+			b = binary.AppendUvarint(b, uint64(n))
+		}
+		_, _ = conn.Write(b) // after an error the next read fails
+	}
+}
+
+func (f *forwarder) answer(term uint64, proposal []byte) ([]int, error) {
+	if len(proposal) > 0 {
+		return results(f.raft.Apply(proposal, patience))
+	}
+	// Of three members, the leader and the follower that asks in its term are a majority. They need no heartbeat.
+	index, err := f.readIndex(term, f.members > 3)
+	return []int{int(index)}, err
+}
+
+// readIndex returns the commit index, if this member leads in the term.
+func (f *forwarder) readIndex(term uint64, needsHeartbeat bool) (uint64, error) {
+	index := f.raft.CommitIndex()
+	if f.raft.State() != raft.Leader || f.raft.CurrentTerm() != term {
+		return 0, raft.ErrNotLeader
+	}
+	if needsHeartbeat {
+		return index, f.raft.VerifyLeader().Error()
+	}
+	return index, nil
+}
+
+// forward sends a proposal to the leader, and returns when the leader has applied it.
+func (f *forwarder) forward(proposal []byte) ([]int, error) {
+	return f.updates.ask(f.raft, 0, proposal)
+}
+
+// awaitReadIndex returns when this member's copy has all updates that were committed before the call. The leader waits
+// too, because a follower's copy can be ahead of the leader's.
+func (f *forwarder) awaitReadIndex() error {
+	term := f.raft.CurrentTerm()
+	if f.raft.State() == raft.Leader {
+		index, err := f.readIndex(term, true)
+		if err != nil {
+			return err
+		}
+		return f.catchUp(index, term)
+	}
+	numbers, err := f.reads.ask(f.raft, term, nil)
+	if err != nil {
+		return err
+	}
+	return f.catchUp(uint64(numbers[0]), term)
+}
+
+// catchUp applies this member's log up to an index that the leader of a term has committed. The library would tell a
+// follower of the commit only with the next entry, or after 50 ms. It has one caller at a time.
+func (f *forwarder) catchUp(index, term uint64) error {
+	var entry raft.Log
+	for f.log.GetLog(index, &entry) != nil {
+		select {
+		case <-f.log.stored:
+		case <-time.After(patience):
+			return fmt.Errorf("entry %d has not arrived after %v", index, patience)
+		}
+	}
+	if entry.Term != term { // else both logs are equal up to here, and the leader knows all earlier commits
+		return errors.New("the leader has changed")
+	}
+	if f.applied.Load() >= index {
+		return nil
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for i := f.applied.Load() + 1; i <= index; i++ {
+		err := f.log.GetLog(i, &entry)
+		if err != nil {
+			return err
+		}
+		response := f.applyEntry(&entry)
+		if response != nil {
+			f.early[i] = response
+		}
+	}
+	return nil
+}
+
+// signalingLog is a log for whose entries one goroutine can wait.
+type signalingLog struct {
+	raft.LogStore
+	stored chan struct{} // has room for one signal
+}
+
+// StoreLogs implements [raft.LogStore].
+func (l signalingLog) StoreLogs(entries []*raft.Log) error {
+	err := l.LogStore.StoreLogs(entries)
+	select {
+	case l.stored <- struct{}{}:
+	default:
+	}
+	return err
+}
+
+// IsMonotonic implements [raft.MonotonicLogStore], because raft-wal allows no gaps.
+func (signalingLog) IsMonotonic() bool { return true }
+
+// link is a connection to the leader, with one request at a time. Meanwhile the callers gather the next one.
+type link struct {
+	mu     sync.Mutex
+	leader raft.ServerAddress // empty without a working connection
+	conn   net.Conn
+	in     *bufio.Reader
+}
+
+// ask sends a request to the present leader, and returns the numbers of the answer.
+func (l *link) ask(r *raft.Raft, term uint64, proposal []byte) ([]int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	leader, _ := r.LeaderWithID()
+	if leader == "" {
+		return nil, raft.ErrNotLeader
+	}
+	if leader != l.leader {
+		conn, err := net.Dial("tcp", forwardAddress(string(leader)))
+		if err != nil {
+			return nil, err
+		}
+		if l.conn != nil {
+			l.conn.Close()
+		}
+		l.leader = leader
+		l.conn = conn
+		l.in = bufio.NewReader(conn)
+	}
+	numbers, err := l.exchange(term, proposal)
+	if err != nil {
+		l.leader = ""
+		return nil, fmt.Errorf("forward to %s: %w", leader, err)
+	}
+	return numbers, nil
+}
+
+func (l *link) exchange(term uint64, proposal []byte) ([]int, error) {
+	head := binary.BigEndian.AppendUint64(make([]byte, 0, requestHead), term)
+	request := net.Buffers{binary.BigEndian.AppendUint32(head, uint32(len(proposal))), proposal}
+	_, err := request.WriteTo(l.conn)
+	if err != nil {
+		return nil, err
+	}
+	count, err := binary.ReadUvarint(l.in)
+	numbers := make([]int, count)
+	for i := 0; i < len(numbers) && err == nil; i++ {
+		var n uint64
+		n, err = binary.ReadUvarint(l.in)
+		numbers[i] = int(n)
+	}
+	return numbers, err
+}

@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"evensong/internal/testing/testwait"
+)
+
+// startForwarders returns three members of Raft that forward, with the leader first.
+func startForwarders(t *testing.T) (members []*raftMember) {
+	addresses := []string{host(nil, 0) + ":7000", host(nil, 1) + ":7000", host(nil, 2) + ":7000"}
+	for i, address := range addresses {
+		m, err := openRaft("", i, addresses)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = m.raft.Shutdown().Error() })
+		l, err := net.Listen("tcp", forwardAddress(address))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { l.Close() })
+		m.startForwarding(l, len(addresses))
+		members = append(members, m)
+	}
+	for _, m := range members { // only the first member can be elected, because the others have no configuration
+		testwait.Until(t, func() bool { return m.applied.Load() > 0 && m.raft.CommitIndex() > 1 }, "a first commit")
+	}
+	return members
+}
+
+func TestForwarding(t *testing.T) {
+	members := startForwarders(t)
+	ctx := t.Context()
+	var stores []store
+	for _, m := range members {
+		stores = append(stores, m, newGatherMember(m))
+	}
+	t.Run("a read sees the last put of any member", func(t *testing.T) {
+		for i := range len(stores) * len(stores) {
+			writer, reader := i/len(stores), i%len(stores)
+			want := fmt.Sprintf("%0*d", valueBytes, i)
+			err := stores[writer].put(ctx, []string{"key"}, want)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, err = stores[reader].get(ctx, "key")
+			m := members[reader/2]
+			m.mu.RLock()
+			got := string(m.values["key"])
+			m.mu.RUnlock()
+			if err != nil || got != want {
+				t.Errorf("store %d has put %d, and store %d reads %s, %v", writer, i, reader, got, err)
+			}
+		}
+	})
+	t.Run("an operation has its result", func(t *testing.T) {
+		for i, s := range stores {
+			got, err := s.(library).do(ctx, operation{"key", strings.Repeat("v", 200+i)})
+			if err != nil || got != 200+i {
+				t.Errorf("store %d: %d, %v", i, got, err)
+			}
+		}
+	})
+	t.Run("only the leader of the term answers", func(t *testing.T) {
+		term := members[0].raft.CurrentTerm()
+		_, err := members[0].forwarder.answer(term+1, nil)
+		if !errors.Is(err, raft.ErrNotLeader) {
+			t.Errorf("read index for a later term: %v", err)
+		}
+		_, err = members[1].forwarder.answer(term, nil)
+		if !errors.Is(err, raft.ErrNotLeader) {
+			t.Errorf("read index from a follower: %v", err)
+		}
+		_, err = members[1].withClocks().get(ctx, "key")
+		if !errors.Is(err, raft.ErrNotLeader) {
+			t.Errorf("unconfirmed read at a follower: %v", err)
+		}
+	})
+}
+
+// TestCatchUp: the library does not apply an entry again that a read has applied, but it gets the response.
+func TestCatchUp(t *testing.T) {
+	op, _ := encodeOperation(operation{"k", "abc"})
+	entries := []*raft.Log{
+		{Index: 1, Term: 1, Data: encode([]string{"x"}, strings.Repeat("o", valueBytes))},
+		{Index: 2, Term: 1, Data: op},
+		{Index: 3, Term: 1, Data: encode([]string{"x"}, value)},
+	}
+	m := newRaftMember()
+	m.log = signalingLog{raft.NewInmemStore(), make(chan struct{}, 1)}
+	f := &forwarder{raftMember: m}
+	go func() { _ = m.log.StoreLogs(entries) }()
+	if f.catchUp(3, 2) == nil || len(m.values) > 0 {
+		t.Error("the entries of another leader are applied")
+	}
+	err := f.catchUp(3, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, _ := m.ApplyBatch(entries[:2])[1].([]int)
+	if !slices.Equal(got, []int{3}) || string(m.values["x"]) != value {
+		t.Errorf("results %v, and x is %q", got, m.values["x"])
+	}
+}
