@@ -17,17 +17,45 @@ import (
 )
 
 // forwarder lets the followers of hashicorp/raft take updates and linearizable reads, which the library refuses.
-//
-// A request has the sender's term in eight bytes, the length of a proposal in four, and the proposal. Without a
-// proposal, it asks for a read index. An answer is a count and that many numbers, all as varints. They are the results
-// of the proposal's operations, or the read index. After an error the leader closes the connection.
 type forwarder struct {
 	*raftMember
+	gathering      *gatherMember
 	members        int
 	updates, reads link // a read does not wait behind an update
 }
 
-const requestHead = 12
+// A request has a proposal, or asks for a read index. Its head has the term in eight bytes, then the number of
+// operations and the length of the proposal in four each. An answer is a count and that many numbers, all as varints:
+// the results of the operations, or the read index. After an error the leader closes the connection.
+type request struct {
+	term       uint64 // of a follower that asks for a read index
+	operations int
+	proposal   []byte
+}
+
+const requestHead = 16
+
+func (r request) write(w io.Writer) error {
+	head := binary.BigEndian.AppendUint64(make([]byte, 0, requestHead), r.term)
+	head = binary.BigEndian.AppendUint32(head, uint32(r.operations))
+	head = binary.BigEndian.AppendUint32(head, uint32(len(r.proposal)))
+	_, err := (&net.Buffers{head, r.proposal}).WriteTo(w)
+	return err
+}
+
+// readRequest trusts its input, which only this program writes.
+func readRequest(in io.Reader) (r request, err error) {
+	var head [requestHead]byte
+	_, err = io.ReadFull(in, head[:])
+	if err != nil {
+		return r, err
+	}
+	r.term = binary.BigEndian.Uint64(head[:])
+	r.operations = int(binary.BigEndian.Uint32(head[8:]))
+	r.proposal = make([]byte, binary.BigEndian.Uint32(head[12:]))
+	_, err = io.ReadFull(in, r.proposal)
+	return r, err
+}
 
 // forwardAddress returns the address at which the member with this address of Raft takes requests.
 func forwardAddress(address string) string {
@@ -36,11 +64,11 @@ func forwardAddress(address string) string {
 }
 
 // startForwarding answers the requests of followers until the listener closes.
-func (m *raftMember) startForwarding(l net.Listener, members int) {
-	m.forwarder = &forwarder{raftMember: m, members: members}
+func (g *gatherMember) startForwarding(l net.Listener, members int) {
+	g.forwarder = &forwarder{raftMember: g.raftMember, gathering: g, members: members}
 	go func() {
 		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
-			go m.forwarder.serve(conn)
+			go g.forwarder.serve(conn)
 		}
 	}()
 }
@@ -48,19 +76,12 @@ func (m *raftMember) startForwarding(l net.Listener, members int) {
 // serve answers the requests of a connection until the first error.
 func (f *forwarder) serve(conn net.Conn) {
 	defer conn.Close()
-	r := bufio.NewReaderSize(conn, 64<<10)
-	var head [requestHead]byte
-	for {
-		_, err := io.ReadFull(r, head[:])
+	for in := bufio.NewReaderSize(conn, 64<<10); ; {
+		r, err := readRequest(in)
 		if err != nil {
 			return
 		}
-		proposal := make([]byte, binary.BigEndian.Uint32(head[8:]))
-		_, err = io.ReadFull(r, proposal)
-		if err != nil {
-			return
-		}
-		numbers, err := f.answer(binary.BigEndian.Uint64(head[:]), proposal)
+		numbers, err := f.answer(r)
 		if err != nil {
 			return
 		}
@@ -72,13 +93,16 @@ func (f *forwarder) serve(conn net.Conn) {
 	}
 }
 
-func (f *forwarder) answer(term uint64, proposal []byte) ([]int, error) {
-	if len(proposal) > 0 {
-		return results(f.raft.Apply(proposal, patience))
+func (f *forwarder) answer(r request) ([]int, error) {
+	switch {
+	case len(r.proposal) == 0:
+		// Of three members, the leader and the follower that asks in its term are a majority. They need no heartbeat.
+		index, err := f.readIndex(r.term, f.members > 3)
+		return []int{int(index)}, err
+	case len(r.proposal) < 2*valueBytes: // a lone update would only wait for the goroutine that gathers
+		return f.propose(r.proposal, r.operations)
 	}
-	// Of three members, the leader and the follower that asks in its term are a majority. They need no heartbeat.
-	index, err := f.readIndex(term, f.members > 3)
-	return []int{int(index)}, err
+	return f.gathering.propose(r.proposal, r.operations)
 }
 
 // readIndex returns the commit index, if this member leads in the term.
@@ -93,11 +117,6 @@ func (f *forwarder) readIndex(term uint64, needsHeartbeat bool) (uint64, error) 
 	return index, nil
 }
 
-// forward sends a proposal to the leader, and returns when the leader has applied it.
-func (f *forwarder) forward(proposal []byte) ([]int, error) {
-	return f.updates.ask(f.raft, 0, proposal)
-}
-
 // awaitReadIndex returns when this member's copy has all updates that were committed before the call. The leader waits
 // too, because a follower's copy can be ahead of the leader's.
 func (f *forwarder) awaitReadIndex() error {
@@ -109,7 +128,7 @@ func (f *forwarder) awaitReadIndex() error {
 		}
 		return f.catchUp(index, term)
 	}
-	numbers, err := f.reads.ask(f.raft, term, nil)
+	numbers, err := f.reads.ask(f.raft, request{term: term})
 	if err != nil {
 		return err
 	}
@@ -176,10 +195,10 @@ type link struct {
 }
 
 // ask sends a request to the present leader, and returns the numbers of the answer.
-func (l *link) ask(r *raft.Raft, term uint64, proposal []byte) ([]int, error) {
+func (l *link) ask(member *raft.Raft, r request) ([]int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	leader, _ := r.LeaderWithID()
+	leader, _ := member.LeaderWithID()
 	if leader == "" {
 		return nil, raft.ErrNotLeader
 	}
@@ -195,7 +214,7 @@ func (l *link) ask(r *raft.Raft, term uint64, proposal []byte) ([]int, error) {
 		l.conn = conn
 		l.in = bufio.NewReader(conn)
 	}
-	numbers, err := l.exchange(term, proposal)
+	numbers, err := l.exchange(r)
 	if err != nil {
 		l.leader = ""
 		return nil, fmt.Errorf("forward to %s: %w", leader, err)
@@ -203,10 +222,8 @@ func (l *link) ask(r *raft.Raft, term uint64, proposal []byte) ([]int, error) {
 	return numbers, nil
 }
 
-func (l *link) exchange(term uint64, proposal []byte) ([]int, error) {
-	head := binary.BigEndian.AppendUint64(make([]byte, 0, requestHead), term)
-	request := net.Buffers{binary.BigEndian.AppendUint32(head, uint32(len(proposal))), proposal}
-	_, err := request.WriteTo(l.conn)
+func (l *link) exchange(r request) ([]int, error) {
+	err := r.write(l.conn)
 	if err != nil {
 		return nil, err
 	}

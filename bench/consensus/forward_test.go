@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -16,7 +17,7 @@ import (
 )
 
 // startForwarders returns three members of Raft that forward, with the leader first.
-func startForwarders(t *testing.T) (members []*raftMember) {
+func startForwarders(t *testing.T) (members []*gatherMember) {
 	addresses := []string{host(nil, 0) + ":7000", host(nil, 1) + ":7000", host(nil, 2) + ":7000"}
 	for i, address := range addresses {
 		m, err := openRaft("", i, addresses)
@@ -29,8 +30,9 @@ func startForwarders(t *testing.T) (members []*raftMember) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { l.Close() })
-		m.startForwarding(l, len(addresses))
-		members = append(members, m)
+		g := newGatherMember(m)
+		g.startForwarding(l, len(addresses))
+		members = append(members, g)
 	}
 	for _, m := range members { // only the first member can be elected, because the others have no configuration
 		testwait.Until(t, func() bool { return m.applied.Load() > 0 && m.raft.CommitIndex() > 1 }, "a first commit")
@@ -43,7 +45,7 @@ func TestForwarding(t *testing.T) {
 	ctx := t.Context()
 	var stores []store
 	for _, m := range members {
-		stores = append(stores, m, newGatherMember(m))
+		stores = append(stores, m.raftMember, m)
 	}
 	t.Run("a read sees the last put of any member", func(t *testing.T) {
 		for i := range len(stores) * len(stores) {
@@ -63,21 +65,25 @@ func TestForwarding(t *testing.T) {
 			}
 		}
 	})
-	t.Run("an operation has its result", func(t *testing.T) {
-		for i, s := range stores {
-			got, err := s.(library).do(ctx, operation{"key", strings.Repeat("v", 200+i)})
-			if err != nil || got != 200+i {
-				t.Errorf("store %d: %d, %v", i, got, err)
-			}
+	t.Run("each operation has its own result", func(t *testing.T) {
+		var all sync.WaitGroup
+		for size := range 300 {
+			all.Go(func() {
+				got, err := stores[size%len(stores)].(library).do(ctx, operation{"key", strings.Repeat("v", size)})
+				if err != nil || got != size {
+					t.Errorf("operation %d: %d, %v", size, got, err)
+				}
+			})
 		}
+		all.Wait()
 	})
 	t.Run("only the leader of the term answers", func(t *testing.T) {
 		term := members[0].raft.CurrentTerm()
-		_, err := members[0].forwarder.answer(term+1, nil)
+		_, err := members[0].forwarder.answer(request{term: term + 1})
 		if !errors.Is(err, raft.ErrNotLeader) {
 			t.Errorf("read index for a later term: %v", err)
 		}
-		_, err = members[1].forwarder.answer(term, nil)
+		_, err = members[1].forwarder.answer(request{term: term})
 		if !errors.Is(err, raft.ErrNotLeader) {
 			t.Errorf("read index from a follower: %v", err)
 		}

@@ -32,7 +32,7 @@ func (p *pack) Error() error {
 	return p.err
 }
 
-// newGatherer calls send for one pack at a time. send closes the pack's channel, at once or later.
+// newGatherer calls send for one pack at a time. Meanwhile callers gather the next one.
 func newGatherer(send func(*pack)) *gatherer {
 	g := &gatherer{wake: make(chan struct{}, 1)}
 	go func() {
@@ -43,6 +43,7 @@ func newGatherer(send func(*pack)) *gatherer {
 			g.open = nil
 			g.mu.Unlock()
 			send(p)
+			close(p.done)
 		}
 	}()
 	return g
@@ -70,23 +71,10 @@ type gatherMember struct {
 const packBytes = 8 << 10
 
 func newGatherMember(m *raftMember) *gatherMember {
-	propose := func(p *pack) {
-		if m.forwards() {
-			p.results, p.err = m.forwarder.forward(p.bytes)
-			close(p.done)
-			return
-		}
-		f := m.raft.Apply(p.bytes, patience)
-		go func() {
-			p.results, p.err = results(f)
-			close(p.done)
-		}()
-	}
-	verify := func(p *pack) {
-		p.err = m.confirm()
-		close(p.done)
-	}
-	return &gatherMember{m, newGatherer(propose), newGatherer(verify)}
+	// Several entries under way would be smaller, and cost a quarter more processor time for each update.
+	propose := func(p *pack) { p.results, p.err = m.propose(p.bytes, p.operations) }
+	confirm := func(p *pack) { p.err = m.confirm() }
+	return &gatherMember{m, newGatherer(propose), newGatherer(confirm)}
 }
 
 func (g *gatherMember) begin(keys []string, value string) raft.Future {
@@ -111,15 +99,25 @@ func (g *gatherMember) do(_ context.Context, op operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	var place int
-	p := g.updates.join(func(p *pack) {
-		p.bytes, place = append(p.bytes, b...), p.operations
-		p.operations++
-	})
-	if err := p.Error(); err != nil {
+	list, err := g.propose(b, 1)
+	if err != nil {
 		return 0, err
 	}
-	return p.results[place], nil
+	return list[0], nil
+}
+
+// propose adds a proposal with so many operations to the next entry, and returns their results.
+func (g *gatherMember) propose(proposal []byte, operations int) ([]int, error) {
+	var place int
+	p := g.updates.join(func(p *pack) {
+		p.bytes, place = append(p.bytes, proposal...), p.operations
+		p.operations += operations
+	})
+	err := p.Error()
+	if err != nil {
+		return nil, err
+	}
+	return p.results[place:][:operations], nil
 }
 
 func (g *gatherMember) withClocks() store { return unconfirmed{g, g.raftMember} }

@@ -230,10 +230,7 @@ func TestLongestWait(t *testing.T) {
 // TestGatherer: callers share a pack, but never one whose call has begun.
 func TestGatherer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGatherer(func(p *pack) {
-			time.Sleep(time.Second)
-			close(p.done)
-		})
+		g := newGatherer(func(*pack) { time.Sleep(time.Second) })
 		defer close(g.wake)
 		join := func() *pack { return g.join(func(p *pack) { p.operations++ }) }
 		first := join()

@@ -44,14 +44,15 @@ func openRaftKind(kind, dir string, me int, addresses []string) (store, error) {
 	if err != nil || kind == raftName {
 		return m, err
 	}
+	g := newGatherMember(m)
 	if kind == forwardName {
 		l, err := net.Listen("tcp", forwardAddress(addresses[me]))
 		if err != nil {
 			return nil, err
 		}
-		m.startForwarding(l, len(addresses))
+		g.startForwarding(l, len(addresses))
 	}
-	return newGatherMember(m), nil
+	return g, nil
 }
 
 // openRaft starts member me. Without a directory the log is in memory.
@@ -99,19 +100,12 @@ const (
 	patience = 10 * time.Second
 )
 
-// forwards reports whether this member sends its updates to the leader.
-func (m *raftMember) forwards() bool { return m.forwarder != nil && m.raft.State() != raft.Leader }
-
-// propose returns the results of a proposal's operations, when the leader has applied it.
-func (m *raftMember) propose(proposal []byte) ([]int, error) {
-	if m.forwards() {
-		return m.forwarder.forward(proposal)
+// propose returns the results of a proposal with so many operations, when the leader has applied it.
+func (m *raftMember) propose(proposal []byte, operations int) ([]int, error) {
+	if m.forwarder != nil && m.raft.State() != raft.Leader {
+		return m.forwarder.updates.ask(m.raft, request{operations: operations, proposal: proposal})
 	}
-	return results(m.raft.Apply(proposal, patience))
-}
-
-// results waits for a proposal, and returns the results of its operations.
-func results(f raft.ApplyFuture) ([]int, error) {
+	f := m.raft.Apply(proposal, patience)
 	err := f.Error()
 	if err != nil {
 		return nil, err
@@ -121,7 +115,7 @@ func results(f raft.ApplyFuture) ([]int, error) {
 }
 
 func (m *raftMember) put(_ context.Context, keys []string, value string) error {
-	_, err := m.propose(encode(keys, value))
+	_, err := m.propose(encode(keys, value), 0)
 	return err
 }
 
@@ -159,7 +153,7 @@ func (m *raftMember) do(_ context.Context, op operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	list, err := m.propose(b)
+	list, err := m.propose(b, 1)
 	if err != nil {
 		return 0, err
 	}
