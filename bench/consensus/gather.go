@@ -71,7 +71,7 @@ type gatherMember struct {
 const packBytes = 8 << 10
 
 func newGatherMember(m *raftMember) *gatherMember {
-	// Several entries under way would be smaller, and cost a quarter more processor time for each update.
+	// Several entries under way would be smaller, and an update would cost more processor time.
 	propose := func(p *pack) { p.results, p.err = m.propose(p.bytes, p.operations) }
 	confirm := func(p *pack) { p.err = m.confirm() }
 	return &gatherMember{m, newGatherer(propose), newGatherer(confirm)}

@@ -141,7 +141,8 @@ func loadNamed(name string) load { return loads[slices.Index(loadNames(), name)]
 // runs reports whether a system runs a load: for its own row, or for the best result in another row.
 func (o *options) runs(l load, kind string, s setting) bool {
 	return slices.Contains(l.kinds, kind) && slices.ContainsFunc(loads, func(row load) bool {
-		return o.shows(row, s) && (row.name == l.name || kind != evensongName && slices.Contains(row.best, l.name))
+		mayBeBest := kind != evensongName && slices.Contains(row.best, l.name)
+		return o.shows(row, s) && (row.name == l.name || mayBeBest)
 	})
 }
 

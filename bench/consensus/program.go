@@ -68,6 +68,7 @@ const (
 //	run ROW CALLERS TIME   counts the operations of a load
 //	sample ROW TIME        the percentage of slow reads
 //	close                  ends the streams and leases of a scene
+//	compact                lets Raft take a snapshot
 //	try TIME               put a value each few milliseconds, without waiting for earlier ones. The answer is
 //	                       when updates took effect, as JSON in Unix milliseconds
 type program struct {
@@ -152,6 +153,8 @@ func (p *program) obey(ctx context.Context, verb string, args []string) (answer 
 		err = p.scene.close()
 		p.scene = nil
 		return nil, err
+	case "compact":
+		return nil, p.store.(interface{ compact() error }).compact()
 	case "try":
 		return p.try(ctx, duration(0)), nil
 	}

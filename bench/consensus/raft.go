@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"io"
 	"maps"
+	"math"
 	"net"
 	"os"
 	"strconv"
@@ -61,6 +62,7 @@ func openRaft(dir string, me int, addresses []string) (*raftMember, error) {
 	c.LocalID, c.LogLevel, c.NoLegacyTelemetry = raft.ServerID(strconv.Itoa(me)), "ERROR", true
 	// Many updates share a message to the followers, and a write to the disk.
 	c.BatchApplyCh, c.MaxAppendEntries = true, raftBatch
+	c.SnapshotThreshold, c.TrailingLogs = math.MaxUint64, 2*raftBatch // only compact takes snapshots
 	transport, err := raft.NewTCPTransport(addresses[me], nil, len(addresses), patience, os.Stderr)
 	if err != nil {
 		return nil, err
@@ -267,6 +269,9 @@ func (m *raftMember) peek(_ context.Context, key string) (int, error) {
 }
 
 func (m *raftMember) leads(context.Context) bool { return m.raft.State() == raft.Leader }
+
+// compact drops old entries of the log, which would otherwise fill the memory.
+func (m *raftMember) compact() error { return m.raft.Snapshot().Error() }
 
 // Snapshot implements [raft.FSM].
 func (m *raftMember) Snapshot() (raft.FSMSnapshot, error) {

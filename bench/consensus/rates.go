@@ -76,6 +76,24 @@ func (b *bench) rounds(ctx context.Context, s setting, w *testcluster.Network, k
 				}
 			}
 		}
+		err := compactLogs(ctx, clusters)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compactLogs lets the members of Raft take their snapshots, which no load pays for.
+func compactLogs(ctx context.Context, clusters []*cluster) error {
+	for _, c := range clusters {
+		if !slices.Contains(rafts, c.kind) {
+			continue
+		}
+		_, err := run.Ask(ctx, programs(c.members), "compact")
+		if err != nil {
+			return c.explain(err)
+		}
 	}
 	return nil
 }

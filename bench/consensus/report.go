@@ -192,17 +192,20 @@ func (r *result) contrast(in setting, row, other string, systems []system) []str
 // contrasts compares rows with each other.
 func (r *result) contrasts() run.Table {
 	first := r.o.systems[:1]
-	peers := slices.DeleteFunc(slices.Clone(r.o.systems), func(s system) bool { return !slices.Contains(rafts, s.kind) })
+	isNoRaft := func(s system) bool { return !slices.Contains(rafts, s.kind) }
+	peers := slices.DeleteFunc(slices.Clone(r.o.systems), isNoRaft)
 	t := run.Table{{"rates of " + first[0].name, "ratio"}}
 	for _, in := range r.o.in {
 		for _, m := range mixes {
 			add := func(what, row, other string, systems []system) {
-				t = addRow(t, fmt.Sprintf("%v: %v: %s", in, m, what), r.contrast(in, m.name(row), m.name(other), systems))
+				title := fmt.Sprintf("%v: %v: %s", in, m, what)
+				t = addRow(t, title, r.contrast(in, m.name(row), m.name(other), systems))
 			}
 			add("WithLatest to Peek", byLease, byPeek, first)
 			add("WithLatest to the best Raft with confirmed reads", byLease, byMajority, peers)
 		}
-		t = addRow(t, in.String()+": a transaction to a section under a lock", r.contrast(in, "transact", "lock", first))
+		title := in.String() + ": a transaction to a section under a lock"
+		t = addRow(t, title, r.contrast(in, "transact", "lock", first))
 	}
 	return t
 }
