@@ -15,7 +15,7 @@ const (
 	minWidth  = 740
 	labelRoom = 60 // after the longest bar
 	rowHeight = 22
-	axis      = 400 // the x at which both systems are equal
+	axis      = 440 // the x at which both systems are equal
 	tenfold   = 140 // the length of a bar for a ratio of 10
 )
 

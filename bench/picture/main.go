@@ -25,20 +25,24 @@ type table struct{ page, heading string }
 
 var (
 	fullLoad = table{messagesPage, "Full load"}
+	mixes    = table{dataPage, "Reads and puts together"}
 	reads    = table{dataPage, "Reads"}
 	updates  = table{dataPage, "Updates"}
 	port     = table{dataPage, "etcd's clients"}
 	pauses   = table{dataPage, "When a member fails"}
 )
 
-// A comparison divides two columns of a row, so that more than 1 is better for Evensong. Column 0 has the row's
-// name. Without a divisor, the column is a ratio already.
+// A comparison divides a column of a row by the largest of some others, so that more than 1 is better for Evensong.
+// Column 0 has the row's name. Without a divisor, the column is a ratio already.
 type comparison struct {
 	label string
 	table
-	row               string
-	dividend, divisor int
+	row      string
+	dividend int
+	divisors []int
 }
+
+func by(columns ...int) []int { return columns }
 
 type peer struct {
 	title string
@@ -46,26 +50,36 @@ type peer struct {
 }
 
 var peers = []peer{
-	{"etcd 3.7, with the same client", []comparison{
-		{"puts on disk", port, "put, 64 callers", 1, 2},
-		{"linearizable reads", port, "linearizable read, 64 callers", 1, 2},
-		{"watch events", port, "watch event", 1, 2},
-		{"lease renewals", port, "lease renewal", 1, 2},
-		{"pause when its leader dies", pauses, "the leader's process dies", 4, 2},
-		{"pause when a follower hangs", pauses, "a member hangs for 1 s", 4, 2},
+	{"Raft (hashicorp/raft): 255 callers read and put", []comparison{
+		{"5 % puts; only Evensong trusts clocks", mixes, "5 % puts, 85", 1, by(4, 5, 6)},
+		{"1 % puts; only Evensong trusts clocks", mixes, "1 % puts, 85", 1, by(4, 5, 6)},
+		{"5 % puts; both trust clocks", mixes, "5 % puts, 85", 1, by(2)},
+		{"1 % puts; both trust clocks", mixes, "1 % puts, 85", 1, by(2)},
+		{"5 % puts; neither trusts clocks", mixes, "5 % puts, 85", 3, by(4, 5, 6)},
 	}},
-	{"Raft (hashicorp/raft), in Go programs", []comparison{
-		{"updates in memory", updates, "256 callers", 1, 2},
-		{"the same, if Raft's callers batch", updates, "256 callers", 1, 3},
-		{"updates on disk", updates, "on disk, 256 callers", 1, 2},
-		{"linearizable reads", reads, "linearizable, 256 callers", 1, 2},
-		{"the same, with one caller", reads, "linearizable, 1 caller", 1, 2},
-		{"pause when its leader dies", pauses, "the leader's process dies", 3, 1},
-		{"pause when a follower hangs", pauses, "a member hangs for 1 s", 3, 1},
+	{"Raft: only updates, or only reads", []comparison{
+		{"puts; the plain library", updates, "256 callers", 1, by(2)},
+		{"puts; Raft batches at all members", updates, "256 callers", 1, by(4)},
+		{"puts; Raft batches at its leader", updates, "256 callers", 1, by(3)},
+		{"puts on disk; the best Raft", updates, "on disk, 256 callers", 1, by(2, 3, 4)},
+		{"one writer; Raft's is at a follower", updates, "1 caller", 1, by(4)},
+		{"one writer; Raft's is at its leader", updates, "1 caller", 1, by(2)},
+		{"reads without clocks; the best Raft", reads, "linearizable, 256 callers", 1, by(2, 3, 4)},
+		{"the same, with one caller", reads, "linearizable, 1 caller", 1, by(2, 4)},
+		{"pause when its leader dies", pauses, "the leader's process dies", 3, by(1)},
+		{"pause when a follower hangs", pauses, "a member hangs for 1 s", 3, by(1)},
+	}},
+	{"etcd 3.7, with the same client", []comparison{
+		{"puts on disk", port, "put, 64 callers", 1, by(2)},
+		{"linearizable reads", port, "linearizable read, 64 callers", 1, by(2)},
+		{"watch events", port, "watch event", 1, by(2)},
+		{"lease renewals", port, "lease renewal", 1, by(2)},
+		{"pause when its leader dies", pauses, "the leader's process dies", 4, by(2)},
+		{"pause when a follower hangs", pauses, "a member hangs for 1 s", 4, by(2)},
 	}},
 	{"Corosync, with ordered messages", []comparison{
-		{"messages of 100 bytes", fullLoad, "100 bytes", 4, 0},
-		{"messages of 65,000 bytes", fullLoad, "65,000 bytes", 4, 0},
+		{"messages of 100 bytes", fullLoad, "100 bytes", 4, nil},
+		{"messages of 65,000 bytes", fullLoad, "65,000 bytes", 4, nil},
 	}},
 }
 
@@ -92,11 +106,18 @@ func (c comparison) ratio(text string) (float64, error) {
 	row, _, _ = strings.Cut(row, "\n")
 	cells := strings.Split(row, "|")
 	dividend, err := figure(cells, c.dividend)
-	if err != nil || c.divisor == 0 {
+	if err != nil || c.divisors == nil {
 		return dividend, err
 	}
-	divisor, err := figure(cells, c.divisor)
-	return dividend / divisor, err
+	var largest float64
+	for _, column := range c.divisors {
+		divisor, err := figure(cells, column)
+		if err != nil {
+			return 0, err
+		}
+		largest = max(largest, divisor)
+	}
+	return dividend / largest, nil
 }
 
 var ornaments = strings.NewReplacer("*", "", ",", "", "×", "", " ", "")

@@ -22,11 +22,15 @@ func TestRatio(t *testing.T) {
 	const page = "# P\n## Reads\n| a | 1 | 1 |\n## Updates\n| a, b | **1,000** | 250 | 6.5 × | – |\n" +
 		"## Other\n| c | 1 |\n"
 	for _, c := range []struct {
-		row               string
-		dividend, divisor int
-		want              float64 // 0: an error
-	}{{"a", 1, 2, 4}, {"a", 2, 1, 0.25}, {"a", 3, 0, 6.5}, {"a", 1, 4, 0}, {"a", 9, 1, 0}, {"c", 1, 0, 0}} {
-		got, err := comparison{"", updates, c.row, c.dividend, c.divisor}.ratio(page)
+		row      string
+		dividend int
+		divisors []int
+		want     float64 // 0: an error
+	}{
+		{"a", 1, by(2), 4}, {"a", 2, by(1), 0.25}, {"a", 2, by(3, 1, 2), 0.25}, {"a", 3, nil, 6.5},
+		{"a", 1, by(4), 0}, {"a", 1, by(2, 4), 0}, {"a", 9, by(1), 0}, {"c", 1, nil, 0},
+	} {
+		got, err := comparison{"", updates, c.row, c.dividend, c.divisors}.ratio(page)
 		if err != nil {
 			got = 0
 		}
