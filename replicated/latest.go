@@ -149,7 +149,8 @@ func (s *Space) isLatest(o *object, key string) bool {
 		v, ok = s.readSlots(n, o, key)
 	}
 	hasUpdates := ok && epoch == v.Epoch && shown >= v.Position
-	if !hasUpdates || !o.follows.Load() && o.kind != data.Counter {
+	isWhole := o.follows.Load() || o.kind == data.Counter
+	if !hasUpdates || !isWhole {
 		return false
 	}
 	g := n.glance.Load()

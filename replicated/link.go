@@ -168,7 +168,8 @@ func (h *handler) Frame(t frame.NativeType, body []byte) (fault frame.NativeFaul
 		}
 	case frame.NativeSecret:
 		var secret slots.Secret
-		if secret, fault = frame.ParseNativeSecret(body); fault == frame.NativeFine {
+		secret, fault = frame.ParseNativeSecret(body)
+		if fault == frame.NativeFine {
 			s.handleSecret(secret)
 		}
 	default: // a pong

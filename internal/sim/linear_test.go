@@ -167,7 +167,9 @@ type linearCounts struct{ ended, paged, slotted, replaced, joined, refused atomi
 // addReader adds a program at any host.
 func (w *World) addReader(p *testlinear.Program, name string, r *rand.Rand, pages map[*shown]*sharedPage) *reader {
 	u := &reader{Program: p, c: w.addClient(name, r.IntN(len(w.hosts))), pages: pages}
-	u.Latest, u.c.native, u.c.stray = true, &nativeState{}, true
+	u.Latest = true
+	u.c.native = &nativeState{}
+	u.c.stray = true
 	u.c.data = func(t frame.NativeType, body []byte) frame.NativeFault {
 		u.do(func() {
 			if err := u.Frame(t, body); err != nil {

@@ -138,12 +138,12 @@ func (t NativeType) String() string {
 
 // FromClient reports whether clients may send frames of this type.
 func (t NativeType) FromClient() bool {
-	return t >= NativePiece && t <= NativePong || t >= NativeChoice && t <= NativeSlots
+	return (t >= NativePiece && t <= NativePong) || (t >= NativeChoice && t <= NativeSlots)
 }
 
 // FromDaemon reports whether daemons may send frames of this type.
 func (t NativeType) FromDaemon() bool {
-	return t >= NativePiece && t <= NativePong || t >= NativeMethods && t <= NativeSecret
+	return (t >= NativePiece && t <= NativePong) || (t >= NativeMethods && t <= NativeSecret)
 }
 
 // NativeFault is a violation of the Evensong protocol. Zero means none.

@@ -69,7 +69,8 @@ func (h *History) Commit(r Log, position data.Position) (isFirst bool) {
 	after := h.contentsOf(s)
 	h.changed = after.changedKeys(h.changed, &before)
 	c := h.sent[operation{s.Epoch(), a.Client, a.Number}]
-	if c == nil || c.place != 0 || a.Answer.Outcome != data.Done && a.Answer.Outcome != data.Conflict {
+	hasEffect := a.Answer.Outcome == data.Done || a.Answer.Outcome == data.Conflict
+	if c == nil || c.place != 0 || !hasEffect {
 		h.addChanges(s.Epoch(), &after)
 		return true
 	}

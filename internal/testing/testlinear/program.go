@@ -175,7 +175,8 @@ func (p *Program) Frame(t frame.NativeType, body []byte) (err error) {
 		var r frame.NativeReadyInfo
 		r, fault = frame.ParseNativeReady(body)
 		c := p.reads[r.Request]
-		if c != nil || r.Request == 0 && p.usable {
+		isRenewal := r.Request == 0 && p.usable
+		if c != nil || isRenewal {
 			p.position = max(p.position, r.Position)
 			p.shown = p.position
 		}
