@@ -21,10 +21,10 @@ func (s dataConn) Push(encode func(buf []byte, stream func() uint16) []byte) {
 }
 
 // Extend implements [datalink.Conn].
-func (s dataConn) Extend(encode func(buf []byte, sent uint64) []byte) {
-	out := &s.c.out
-	out.push(func(buf []byte) []byte { return encode(buf, out.accepted-uint64(len(buf))) })
-}
+func (s dataConn) Extend(encode func(buf []byte, sent uint64) []byte) { s.c.out.extend(encode) }
+
+// Flush implements [datalink.Conn].
+func (s dataConn) Flush() { s.c.out.push(func(buf []byte) []byte { return buf }) }
 
 // TakeFile implements [datalink.Conn].
 func (s dataConn) TakeFile(take func(file int)) bool {

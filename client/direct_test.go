@@ -72,6 +72,25 @@ func TestDirectWrite(t *testing.T) {
 	}
 }
 
+// Frames of extend wait for the next push, which writes all of them itself.
+func TestExtendWaitsForPush(t *testing.T) {
+	var writes []string
+	var o outbox
+	o.init(1<<10, func(b []byte) int {
+		writes = append(writes, string(b))
+		return len(b)
+	})
+	o.idle = true
+	o.push(func(buf []byte) []byte { return buf }) // an empty buffer needs no write
+	for _, s := range []string{"ab", "cd"} {
+		o.extend(func(buf []byte, _ uint64) []byte { return append(buf, s...) })
+	}
+	o.push(func(buf []byte) []byte { return append(buf, "ef"...) })
+	if got := strings.Join(writes, "|"); got != "abcdef" || o.unwritten() || len(o.wake) > 0 {
+		t.Errorf("the writes are %q, with %d of %d bytes and %d wake-ups", got, o.written, o.accepted, len(o.wake))
+	}
+}
+
 func TestDirectWriteAllocatesNothing(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

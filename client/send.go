@@ -5,7 +5,6 @@ package client
 import (
 	"context"
 	"fmt"
-	"runtime"
 	"slices"
 	"strconv"
 	"sync"
@@ -199,8 +198,8 @@ type outbox struct {
 	// idle means that the writer waits for frames, pausedAt when it, or a sender, wrote last.
 	idle     bool
 	pausedAt time.Time
-	// pushed means that buf has frames of push.
-	pushed bool
+	// held is the number of bytes at the end of buf that extend has added. The writer was not woken for them.
+	held int
 	// finished means that the outbox accepts no more frames. The writer still writes the frames in buf.
 	finished bool
 	// err is the reason why the writer has stopped. It is set once.
@@ -265,15 +264,28 @@ func (o *outbox) push(f func(buf []byte) []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.refusal() == nil && o.accept(f(o.buf)) {
-		o.pushed = true
 		inbox.Wake(o.wake)
 	}
+}
+
+// extend is like push, but begins no write. f also gets the number of bytes before the buffer.
+func (o *outbox) extend(f func(buf []byte, sent uint64) []byte) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.refusal() != nil {
+		return
+	}
+	before := len(o.buf)
+	o.buf = f(o.buf, o.accepted-uint64(before))
+	o.accepted += uint64(len(o.buf) - before)
+	o.held += len(o.buf) - before
 }
 
 // accept stores the buffer with the appended frames. If the writer is idle, accept writes them itself. It reports
 // whether bytes remain for the writer. The caller holds the lock.
 func (o *outbox) accept(buf []byte) (left bool) {
-	alone := len(o.buf) == 0
+	alone := len(o.buf) == o.held && len(buf) > 0
+	o.held = 0
 	o.accepted += uint64(len(buf) - len(o.buf))
 	o.buf = buf
 	if alone && o.idle && o.direct != nil && time.Since(o.pausedAt) >= directPause {
@@ -404,19 +416,13 @@ func (o *outbox) take(previous []byte) ([]byte, bool) {
 		<-o.wake
 		o.mu.Lock()
 	}
-	if o.pushed {
-		// One answer often wakes many callers of package replicated. Let all of them push before the write.
-		o.mu.Unlock()
-		runtime.Gosched()
-		o.mu.Lock()
-		o.pushed = false
-	}
 	o.idle = false
 	if len(o.buf) == 0 || o.err != nil {
 		return nil, false
 	}
 	full := o.buf
 	o.buf = o.spare
+	o.held = 0
 	o.step() // there is space again
 	return full, true
 }

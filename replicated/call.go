@@ -16,6 +16,7 @@ type call struct {
 	reads       bool          // the call fails if that copy does not arrive
 	since       int           // tick at which the call began
 	manyCallers bool          // several callers wait, so done is closed instead
+	callers     int           // with manyCallers: those that still wait
 	finished    bool          // err is final
 	err         error         // before the call begins: why it cannot
 	done        chan struct{} // gets a value when the call has finished; nil: no caller waits for this call alone

@@ -101,7 +101,7 @@ func (s *Space) advanceCalls() bool {
 			return c.finished
 		})
 	}
-	if len(s.reading) == 0 && len(s.toRead) > 0 {
+	if s.isReadDue() {
 		s.sendRead()
 	}
 	s.unblockAsync()
@@ -210,7 +210,7 @@ func (s *Space) probe() {
 	// A change of the daemons' membership can drop a request.
 	switch {
 	case len(s.sent) > 0 && s.tick-s.sent[0].since >= probeTicks:
-		s.send(s.sent[0])
+		s.resend(s.sent[0])
 	case s.client == 0 && s.id != 0:
 		s.sendRegister()
 	}

@@ -48,11 +48,11 @@ type link struct {
 	joiner     func([]byte, uint64) []byte // joinUpdate, as a value that needs no allocation
 	woken      []*operation                // finished operations; their callers wake when the lock is free
 
-	reading     []*call                 // calls that wait for the answer to the last READ
-	toRead      []*call                 // calls that wait for the next READ
-	sharedReads map[*object]*sharedRead // calls in toRead that further reads of an object can join
-	request     uint32                  // number of the last READ
-	opening     []*call                 // calls of Open that wait until the daemon is usable
+	reading     []*call           // calls that wait for the answer to the last READ
+	toRead      []*call           // calls that wait for the next READ
+	sharedReads map[*object]*call // calls in toRead that further reads of an object can join
+	request     uint32            // number of the last READ
+	opening     []*call           // calls of Open that wait until the daemon is usable
 
 	askedAt   time.Duration          // when the last READ was sent first
 	wantsPage bool                   // see takePage
@@ -234,7 +234,7 @@ func (s *Space) handleData(d *frame.NativeDataInfo) {
 func (s *Space) sendAll() {
 	s.resent, s.resendDue = s.tick, false
 	for _, op := range s.sent {
-		s.send(op)
+		s.buffer(op)
 	}
 	if s.client == 0 && s.id != 0 {
 		s.sendRegister()
@@ -242,4 +242,5 @@ func (s *Space) sendAll() {
 	s.sendRead()
 	s.sendWaiting()
 	s.sendKeepalive()
+	s.flush()
 }

@@ -289,8 +289,10 @@ func (s *Space) finish(c *call, err error) {
 	case c.batch != nil:
 		s.endAsync(c.batch, err)
 	case c.manyCallers:
+		s.gather.expect(c.callers)
 		close(c.done)
 	case c.done != nil:
+		s.gather.expect(1)
 		c.done <- struct{}{}
 	}
 }

@@ -26,36 +26,41 @@ func (s *Space) askDaemon(ctx context.Context, o *object) error {
 	}
 	r := s.joinRead(o)
 	s.mu.Unlock()
-	if r.await(ctx) {
-		return r.err
+	if !r.await(ctx) {
+		if err := s.leaveRead(ctx, r); err != nil {
+			return err
+		}
 	}
+	s.gather.resume()
+	return r.err
+}
+
+// leaveRead takes a caller whose context has ended off a shared read, and returns its error. It returns nil if the read
+// has finished meanwhile.
+func (s *Space) leaveRead(ctx context.Context, r *call) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r.finished {
-		return r.err
+		return nil
 	}
 	err := s.contextError(ctx)
 	r.callers--
 	if r.callers == 0 {
-		s.finish(&r.call, err)
+		s.finish(r, err)
 	}
 	return err
 }
 
-// A sharedRead is one call for all reads of an object that wait for the same READ.
-type sharedRead struct {
-	call
-	callers int // that still wait
-}
-
-// joinRead adds a caller to the call that waits for the next READ. A READ that was sent may lack updates that have
-// ended meanwhile. A call of an earlier tick would time out too soon. The caller holds the lock.
-func (s *Space) joinRead(o *object) *sharedRead {
+// joinRead adds a caller to the call that all reads of an object share until the next READ. A READ that was sent may
+// lack updates that have ended meanwhile. A call of an earlier tick would time out too soon. The caller holds the lock.
+func (s *Space) joinRead(o *object) *call {
 	r := s.sharedReads[o]
 	if r == nil || r.finished || r.since != s.tick {
-		r = &sharedRead{call: call{object: o, manyCallers: true, done: make(chan struct{})}}
+		r = &call{object: o, manyCallers: true, done: make(chan struct{})}
 		s.sharedReads[o] = r
-		s.startRead(&r.call)
+		s.startRead(r)
+	} else {
+		s.flushOrGather()
 	}
 	r.callers++
 	return r
@@ -82,11 +87,16 @@ func (s *Space) read(ctx context.Context, c *call) error {
 func (s *Space) startRead(c *call) {
 	c.reads, c.since = true, cmp.Or(c.since, s.tick)
 	s.toRead = append(s.toRead, c)
-	if len(s.reading) == 0 {
-		s.sendRead()
+	if c.done == nil { // it renews a lease
+		s.flush()
+	} else {
+		s.flushOrGather()
 	}
 	s.startTicking()
 }
+
+// isReadDue reports whether reads wait, and no READ is under way. The caller holds the lock.
+func (s *Space) isReadDue() bool { return len(s.reading) == 0 && len(s.toRead) > 0 }
 
 // sendRead asks once for all reads that wait, or repeats the question. Reads that begin meanwhile need another one. The
 // caller holds the lock.
@@ -124,7 +134,5 @@ func (s *Space) endReads(err error) {
 		s.finishWhenVisible(c, err)
 	}
 	s.reading = nil
-	if len(s.toRead) > 0 {
-		s.sendRead()
-	}
+	s.flushOrGather()
 }

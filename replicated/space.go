@@ -43,6 +43,7 @@ type Space struct {
 
 	mu sync.Mutex
 	link
+	gather     gathering
 	maps       map[mapKey]openMap // so that opening a map again costs nothing
 	generation int                // how often the data began anew
 	closed     bool
@@ -82,11 +83,12 @@ func Open(ctx context.Context, address, space string, opts ...Option) (*Space, e
 	s := &Space{name: space, codec: o.codec, leased: o.leased, batch: &batch{}, maps: map[mapKey]openMap{}}
 	s.unnamed = unnamed
 	s.turns.limit = turnTime
+	s.gather.release = s.endGathering
 	s.tick = 1
 	s.holders.name = o.name
 	s.objects, s.named, s.awaited = map[uint32]*object{}, map[string][]*object{}, map[*object]bool{}
 	s.ephemerals, s.puts = map[place]ephemeral{}, map[place]puts{}
-	s.sharedReads = map[*object]*sharedRead{}
+	s.sharedReads = map[*object]*call{}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.dialOptions, s.route.given = o.client, addrs
 	c, err := s.connect(ctx)
@@ -134,6 +136,7 @@ func (s *Space) wait(ctx context.Context, c *call, giveUp func(error)) error {
 		s.mu.Unlock()
 		<-c.done // so that the channel is empty for the next operation
 	}
+	s.gather.resume()
 	return c.err
 }
 
@@ -253,6 +256,7 @@ func (s *Space) Close() error {
 		s.finish(c, errClosed)
 	}
 	s.unblockAsync()
+	s.gather.end()
 	if s.timer != nil {
 		s.timer.Stop()
 	}

@@ -16,11 +16,19 @@ import (
 // maxSent bounds the operations that were sent and not answered. The daemons keep 10,000 answers of a client.
 const maxSent = 4096
 
-// send sends an operation that has a number. The caller holds the lock.
-func (s *Space) send(op *operation) {
+// resend sends an operation again, at once. The caller holds the lock.
+func (s *Space) resend(op *operation) {
+	s.buffer(op)
+	s.flush()
+}
+
+// buffer puts an operation that has a number into the send buffer. A short one stays there until the next flush. The
+// caller holds the lock.
+func (s *Space) buffer(op *operation) {
 	op.sends++
 	s.scratch = op.encode(s.scratch[:0], s.client, s.confirmed, s.name)
-	if s.shares && s.conn != nil && len(s.scratch) < data.MaxSharedBytes {
+	if s.conn != nil && len(s.scratch) < data.MaxSharedBytes {
+		s.gather.bytes += len(s.scratch)
 		s.conn.Extend(s.joiner)
 		return
 	}
@@ -40,10 +48,11 @@ func (s *Space) send(op *operation) {
 type span struct{ from, to uint64 }
 
 // joinUpdate appends the operation in s.scratch to the send buffer. If the buffer ends with the operation before it,
-// both share one update. So operations gather only while the connection is busy, and none waits for another.
+// both share one update.
 func (s *Space) joinUpdate(b []byte, sent uint64) []byte {
 	last, joined := &s.lastUpdate, false
-	if last.from >= sent && last.to == sent+uint64(len(b)) && last.to > 0 {
+	endsBuffer := last.from >= sent && last.to == sent+uint64(len(b)) && last.to > 0
+	if s.shares && endsBuffer {
 		at := int(last.from - sent)
 		b, joined = data.Join(b, at+frame.NativeHeaderSize, s.scratch)
 		b = frame.EndNativeUpdate(b, at)
@@ -71,9 +80,10 @@ func (s *Space) sendWaiting() {
 		s.last++
 		op.number = s.last
 		s.sent = append(s.sent, op)
-		s.send(op)
+		s.buffer(op)
 	}
 	s.waiting = dropFirst(s.waiting, n)
+	s.flushOrGather()
 }
 
 // dropFirst removes the first n operations of a queue. An empty queue keeps its memory.
@@ -117,6 +127,7 @@ func (s *Space) handleAnswers(a *frame.NativeAnswerInfo, woken []*operation) []*
 	for more := true; more; more = a.Next() {
 		s.handleAnswer(a)
 	}
+	s.gather.expect(len(s.woken))
 	s.sendWaiting()
 	s.unblockAsync()
 	woken, s.woken = s.woken, nil
@@ -247,7 +258,7 @@ func (s *Space) handleReject(r *frame.NativeRejectInfo) {
 		}
 		s.finish(&op.call, op.wrap(err))
 		s.markCanceled(op)
-		s.send(op) // its successors need an operation with this number
+		s.resend(op) // its successors need an operation with this number
 	case frame.NativeRead:
 		if r.Request == s.request {
 			s.endReads(err)

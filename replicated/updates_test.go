@@ -145,8 +145,9 @@ type answering struct {
 
 func (a *answering) Extend(encode func([]byte, uint64) []byte) {
 	a.buf = encode(a.buf[:0], 0)
-	a.sent <- struct{}{}
 }
+
+func (a *answering) Flush() { a.sent <- struct{}{} }
 
 // constant is a codec that allocates nothing.
 type constant struct {

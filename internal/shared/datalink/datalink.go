@@ -13,8 +13,10 @@ type Conn interface {
 	// does nothing.
 	Push(encode func(buf []byte, stream func() uint16) []byte)
 	// Extend is like Push, but encode may also change frames that are still in the buffer. sent is the number of bytes
-	// of this connection before the buffer.
+	// of this connection before the buffer. The frames may stay in the buffer until the next Push or Flush.
 	Extend(encode func(buf []byte, sent uint64) []byte)
+	// Flush begins to send the frames of Extend. It does not wait.
+	Flush()
 	// TakeFile makes the session take one file that the daemon passes. take gets its descriptor, in the goroutine that
 	// reads from the daemon, before the frames that came with it. It returns false if the connection cannot pass files.
 	TakeFile(take func(file int)) bool

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// One answer often wakes many callers, and most of them call again at once. If the first one sent its call alone, the
+// daemons would handle a further message, and the other reads would wait for a second round trip. So the space counts
+// the callers that it wakes, and gathers new updates and reads until all of them have run.
+//
+// A woken caller needs only a processor, so the space never waits for a call that may not come. Keepalives, renewals of
+// a lease and retransmissions leave at once.
+
+// At each of these bounds, the space sends the gathered calls. A woken caller can compute for a long time, while
+// further ones wait for its processor.
+const (
+	maxGatherTime  = time.Millisecond
+	maxGatherBytes = 256 << 10
+)
+
+// gathering is the state of the calls that wait for woken callers. The lock of the space guards changes, except that
+// woken callers count themselves down without it.
+type gathering struct {
+	woken   atomic.Int32 // callers whose call has finished, and that have not run yet
+	active  atomic.Bool  // calls wait, and the timer runs
+	bytes   int          // of the updates that wait in the send buffer
+	timer   *time.Timer  // calls release after maxGatherTime
+	release func()       // Space.endGathering, as a value that needs no allocation
+}
+
+// expect counts callers before they wake. Each of them calls resume, also if its context has ended.
+func (g *gathering) expect(callers int) { g.woken.Add(int32(callers)) }
+
+// resume notes that a woken caller runs. The next call of the last one sends the gathered calls. That call may never
+// come, so a goroutine sends them otherwise. It usually runs when the caller blocks.
+func (g *gathering) resume() {
+	if g.woken.Add(-1) == 0 && g.active.Load() {
+		go g.release()
+	}
+}
+
+// begin reports whether new calls must wait. If so, release follows. The caller holds the lock.
+func (g *gathering) begin() bool {
+	if g.woken.Load() == 0 || g.bytes >= maxGatherBytes {
+		return false
+	}
+	if g.active.Load() {
+		return true
+	}
+	g.active.Store(true)
+	if g.timer == nil {
+		g.timer = time.AfterFunc(maxGatherTime, g.release)
+	} else {
+		g.timer.Reset(maxGatherTime)
+	}
+	return g.woken.Load() > 0 // the last caller may have run before it could see active
+}
+
+// end notes that no call waits. The caller holds the lock.
+func (g *gathering) end() {
+	g.bytes = 0
+	if g.active.Load() {
+		g.active.Store(false)
+		g.timer.Stop()
+	}
+}
+
+// flushOrGather sends the new updates and reads, unless woken callers may add theirs. The caller holds the lock.
+func (s *Space) flushOrGather() {
+	hasNew := s.gather.bytes > 0 || s.isReadDue()
+	if hasNew && !s.gather.begin() {
+		s.flush()
+	}
+}
+
+// flush sends the new updates and reads with one write. The caller holds the lock.
+func (s *Space) flush() {
+	s.gather.end()
+	if s.isReadDue() {
+		s.sendRead()
+	}
+	if s.conn != nil {
+		s.conn.Flush()
+	}
+}
+
+// endGathering sends the gathered calls, unless a later call has sent them, or the space has closed.
+func (s *Space) endGathering() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.gather.active.Load() {
+		s.flush()
+	}
+}
