@@ -59,6 +59,50 @@ func ExampleSpace_Lock() {
 	// a later holder has written
 }
 
+// Change many entries under a lock. Transact waits for the daemons once. Each Get and each Put waits by itself.
+func ExampleSpace_Lock_transact() {
+	address, stop := start()
+	defer stop()
+	ctx := context.Background()
+	s, err := replicated.Open(ctx, address, "demo")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer s.Close()
+	bills, err := replicated.OpenMap[int](ctx, s, "bills")
+	if err != nil {
+		log.Fatal(err)
+	}
+	customers := []string{"ada", "ben"}
+
+	slow := func(ctx context.Context, _ replicated.Token) error {
+		for _, name := range customers {
+			sum, err := bills.Get(ctx, name) // waits for the daemons
+			if err != nil && !errors.Is(err, replicated.ErrNotFound) {
+				return err
+			}
+			if err := bills.Put(ctx, name, sum+5); err != nil { // waits again
+				return err
+			}
+		}
+		return nil
+	}
+	fast := func(ctx context.Context, _ replicated.Token) error {
+		return s.Transact(ctx, func(tx *replicated.Tx) error { // waits once
+			for _, name := range customers {
+				sum, _ := bills.In(tx).Get(name) // instead of bills.Get(ctx, name)
+				bills.In(tx).Put(name, sum+5)    // instead of bills.Put(ctx, name, sum+5)
+			}
+			return nil
+		})
+	}
+	fmt.Println(s.Lock(ctx, "billing", slow), s.Lock(ctx, "billing", fast))
+	fmt.Println(bills.All(ctx))
+	// Output:
+	// <nil> <nil>
+	// map[ada:10 ben:10] <nil>
+}
+
 // newest is the report that counts: the one with the highest token.
 func newest(dir string) string {
 	reports, _ := filepath.Glob(filepath.Join(dir, "report.*"))

@@ -20,6 +20,9 @@ import (
 // If the machine of the program was paused, f can still write something in the moment before it checks its context.
 // To exclude that too, store the token with the data that the lock protects, and refuse lower ones: see [Token].
 //
+// To change several entries of maps, call [Space.Transact], with or without a lock. It waits for the daemons once,
+// while each [Map.Get] and [Map.Put] waits by itself.
+//
 // Lock waits for as long as necessary, also without a majority of the daemons. Use a context with a timeout to limit
 // that: the timeout also ends the context of f. A lock that ctx already has is an error.
 func (s *Space) Lock(ctx context.Context, name string, f func(ctx context.Context, token Token) error) error {
