@@ -23,6 +23,8 @@ type applier struct {
 	epoch data.Epoch // of the state after the last input
 	busy  bool       // the goroutine has taken inputs, or is about to
 
+	isStepwise bool // see dataserver.Machine.SetStepwise
+
 	released func() *data.State // returns the state of a released daemon, which applies its updates itself
 }
 
@@ -47,7 +49,13 @@ func (w *World) lag() time.Duration {
 	return time.Duration(w.lags.Int64N(int64(most)))
 }
 
-func newApplier(r *rand.Rand) applier { return applier{Machine: dataserver.New(r.Uint64())} }
+// newApplier lets half of all daemons apply each update with all its checks. The others take the short ways.
+func newApplier(r *rand.Rand) applier {
+	id := r.Uint64()
+	a := applier{Machine: dataserver.New(id), isStepwise: id%2 == 0}
+	a.SetStepwise(a.isStepwise)
+	return a
+}
 
 // applyInLoop begins to handle the waiting inputs of package dataserver. It reports whether the loop has done that
 // itself. The caller then performs the effects.

@@ -8,9 +8,8 @@ import (
 	"hash/crc32"
 )
 
-// change applies an operation to its object. A panic would happen in every daemon, at the same position. So it freezes
-// only this object.
-func (s *State) change(u *update) (a Answer) {
+// change applies an operation to its object, which it finds or creates.
+func (s *State) change(u *update) Answer {
 	o, outcome := s.find(u.space, u.object, u.verb.kind())
 	if o == nil && u.verb.deletes() { // it needs no room
 		if u.version != 0 {
@@ -24,6 +23,12 @@ func (s *State) change(u *update) (a Answer) {
 	if outcome != Done {
 		return Answer{Outcome: outcome, Value: s.frozen(u)}
 	}
+	return s.changeObject(o, u)
+}
+
+// changeObject applies an operation to an object that accepts it. A panic would happen in every daemon, at the same
+// position. So it freezes only this object.
+func (s *State) changeObject(o *object, u *update) (a Answer) {
 	defer func() {
 		if p := recover(); p != nil {
 			s.changes = s.changes[:0]

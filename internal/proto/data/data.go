@@ -20,6 +20,7 @@
 //	ranges.go    deletes ranges of keys      leases.go, clock.go       entries with a time to live
 //	shared.go    several operations in a message   exact*.go   imports that replace a space
 //	forecast.go  what an update may change
+//	run.go       consecutive puts            transact_puts.go          transactions without undo
 //	store*.go    the map of etcd's clients, with its history
 package data
 
@@ -188,6 +189,10 @@ type State struct {
 	memory        []byte   // buffer for the old entries in undo
 	inTransaction bool     // a transaction is under way: only its end must respect the limits
 
+	lastPut    uint64    // version of the last put that has taken effect
+	puts       plainPuts // reused memory for readPuts
+	isStepwise bool      // see SetStepwise
+
 	lastObject  *object              // the last result of find; nil: an object has gone since
 	preloaded   uint16               // see entries.preload
 	positionKey [positionDigits]byte // the key of the last update's appends
@@ -248,15 +253,26 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	if err != nil || isTooNew {
 		return Applied{}
 	}
+	s.prepare(&u, encoded)
+	s.apply(&u, &a)
+	s.conclude(&u, encoded, &a)
+	return a
+}
+
+// prepare does the work that precedes each update.
+func (s *State) prepare(u *update, encoded []byte) {
 	if cap(s.changes) > 2*MaxWrites {
 		s.changes = nil
 	}
 	s.changes, s.unlisted = s.changes[:0], nil
 	s.leasesFrom = 0
 	if s.store != nil {
-		s.trimHistory(&u, encoded)
+		s.trimHistory(u, encoded)
 	}
-	s.apply(&u, &a)
+}
+
+// conclude does the work that follows each update, and completes its effects.
+func (s *State) conclude(u *update, encoded []byte, a *Applied) {
 	if s.store != nil && s.store.changes > 0 {
 		s.endRevision()
 		s.boundChanges(len(encoded))
@@ -271,11 +287,10 @@ func (s *State) Apply(encoded []byte) (a Applied) {
 	a.Begun = s.leasesFrom
 	switch { // these texts are no part of the state or its sum
 	case a.Answer.Outcome == Full && a.Answer.Value == nil:
-		a.Answer.Value = s.whyFull(&u)
+		a.Answer.Value = s.whyFull(u)
 	case a.Answer.Outcome == Refused:
-		a.Answer.Value = []byte(s.whyRefused(&u))
+		a.Answer.Value = []byte(s.whyRefused(u))
 	}
-	return a
 }
 
 func (s *State) apply(u *update, a *Applied) {
@@ -362,12 +377,8 @@ func (s *State) applyOperation(u *update, a *Applied) {
 		a.Answer = Answer{Outcome: s.applyExact(u), Version: s.at}
 	case u.verb == verbInvalid:
 		a.Answer.Outcome = Invalid
-	case s.rules >= 2 && s.refusal(u) != "":
-		a.Answer.Outcome = Refused
-	case u.verb == verbTransact:
-		a.Answer = s.transact(u, c)
 	default:
-		a.Answer = s.change(u)
+		a.Answer = s.applyWrites(u, c)
 	}
 	s.table.add(c, a.Answer)
 	s.touch(c)
@@ -375,6 +386,23 @@ func (s *State) applyOperation(u *update, a *Applied) {
 	if u.refusal {
 		a.Answer = s.explainRefusal(c)
 	}
+}
+
+// applyWrites applies a valid operation on objects, unless it would disturb a lock or a state machine.
+func (s *State) applyWrites(u *update, c *client) Answer {
+	puts := s.readPuts(u)
+	if puts == nil && s.rules >= 2 && s.refusal(u) != "" {
+		return Answer{Outcome: Refused}
+	}
+	if u.verb == verbTransact {
+		defer clear(s.puts.list) // it refers to leaves
+		return s.transact(u, c, puts)
+	}
+	a := s.change(u)
+	if u.verb == verbPut && a.Outcome == Done {
+		s.lastPut = s.at
+	}
+	return a
 }
 
 // Registration returns the registration with the id that a client chose; zero: there is none.

@@ -101,3 +101,21 @@ func TestHintOfAnotherKey(t *testing.T) {
 		}
 	}
 }
+
+// Preload leaves a damaged leaf to the update, which freezes the map.
+func TestPreloadOfDamagedLeaf(t *testing.T) {
+	for _, damaged := range []*leaf{nil, {}, {ends: []uint32{7}}} {
+		s := New(1000)
+		c := enter(s, 1)
+		for i := range cachedKeys + 2 {
+			s.Apply(c.next("m").AppendPut(nil, fmt.Sprint(i%cachedKeys), nil))
+		}
+		s.Apply(c.next("m").AppendPut(nil, "0", nil)) // the key gets a hint
+		s.lastObject.entries.run(0)[0] = damaged
+		put := c.next("m").AppendPut(nil, "0", nil)
+		s.Preload([][]byte{put})
+		if damaged == nil && s.Apply(put).Answer.Outcome != Frozen {
+			t.Error("the map is not frozen")
+		}
+	}
+}

@@ -10,6 +10,7 @@ import "evensong/internal/proto/binfmt"
 
 const (
 	preloadKeys = 32      // keys that are loaded together
+	cacheLine   = 64      // bytes
 	cachedKeys  = 1 << 12 // a smaller map stays in the processor's caches
 )
 
@@ -17,7 +18,7 @@ const (
 // the map of the last update.
 func (s *State) Preload(updates [][]byte) (n int) {
 	o := s.lastObject
-	if o == nil || o.entries.count < cachedKeys || o.entries.hints == nil {
+	if o == nil || o.frozen != "" || o.entries.count < cachedKeys || o.entries.hints == nil {
 		return min(len(updates), preloadKeys)
 	}
 	keys := make([][]byte, 0, 2*preloadKeys)
@@ -48,12 +49,13 @@ func appendKeys(keys [][]byte, encoded []byte, object string) [][]byte {
 }
 
 // preload reads the memory that locate and overwrite need for some keys. The caller must store the result, or the
-// compiler would drop the loads.
+// compiler would drop the loads. It skips a damaged leaf, because only an update may freeze the object.
 func (e *entries) preload(keys [][]byte) (loaded uint16) {
-	defer func() { _ = recover() }() // a damaged leaf must freeze its object, which the update does
 	var (
 		buckets [2 * preloadKeys]*bucket
 		found   [2 * preloadKeys]hint
+		leaves  [2 * preloadKeys]*leaf
+		ends    [2 * preloadKeys]int
 	)
 	for j, key := range keys {
 		buckets[j], found[j].tag = e.hints.of(key)
@@ -64,10 +66,20 @@ func (e *entries) preload(keys [][]byte) (loaded uint16) {
 	for j, b := range buckets[:len(keys)] {
 		found[j] = b[b.index(found[j].tag)]
 	}
-	for _, h := range found[:len(keys)] {
-		if p := e.hinted(h); p.found {
-			b := p.leaf.encoded(p.i)
-			loaded += uint16(b[0] + b[len(b)/2] + b[len(b)-1])
+	for j, h := range found[:len(keys)] { // the walk mispredicts branches, so it stays apart from the slow loads
+		if int(h.k) < e.width {
+			leaves[j] = e.leaf(int(h.k))
+		}
+	}
+	for j, l := range leaves[:len(keys)] {
+		if l != nil && int(found[j].i) < len(l.ends) {
+			ends[j] = min(int(l.ends[found[j].i]), len(l.buf))
+		}
+	}
+	for j, end := range ends[:len(keys)] {
+		if end > 0 {
+			b := leaves[j].buf
+			loaded += uint16(b[end-1] + b[max(end-1-cacheLine, 0)] + b[max(end-1-2*cacheLine, 0)])
 		}
 	}
 	return loaded

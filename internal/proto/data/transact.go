@@ -20,8 +20,8 @@ type undo struct {
 }
 
 // transact makes all writes of a transaction if all of its checks hold. Otherwise it changes nothing. A panic freezes
-// the object that it comes from.
-func (s *State) transact(u *update, c *client) (a Answer) {
+// the object that it comes from. puts has the writes if they are plain, and is nil otherwise.
+func (s *State) transact(u *update, c *client, puts *plainPuts) (a Answer) {
 	var o *object // that a step works on
 	before, anyEphemeral := s.bytes, len(c.ephemerals) > 0
 	s.inTransaction = true
@@ -44,6 +44,9 @@ func (s *State) transact(u *update, c *client) (a Answer) {
 	}()
 	r := binfmt.Reader{Rest: u.value}
 	a = s.check(u, &r, &o)
+	if a.Outcome == Done && puts != nil && s.overwriteAll(u, puts, &o) {
+		return Answer{Outcome: Done, Version: s.at}
+	}
 	if a.Outcome == Done {
 		a = s.writeAll(u, &r, &o, c)
 	}

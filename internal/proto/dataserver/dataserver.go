@@ -20,6 +20,7 @@
 //	fanout.go   bounds the changes for many copies
 //	large.go    sends large values only into free room
 //	shared.go   one ANSWER for several operations
+//	run.go      consecutive puts
 //	calls.go, watch*.go, port.go  requests of etcd's clients
 //	lift.go     keeps their revision from falling
 //	guard.go    checks the rights to their space
@@ -88,6 +89,7 @@ type Machine struct {
 	rights   rightsView // after the last update
 
 	onProgress func() // see SetProgress
+	isStepwise bool   // see SetStepwise
 }
 
 // connection is one connection of a client. The session of the client can outlast it: see sessions.go.
@@ -124,6 +126,10 @@ func New(id uint64) *Machine {
 // Call it before the first input.
 func (m *Machine) SetProgress(report func()) { m.onProgress = report }
 
+// SetStepwise makes the machine apply each update with all its checks: see data.State.SetStepwise. Call it before the
+// first input.
+func (m *Machine) SetStepwise(on bool) { m.isStepwise = on }
+
 // State returns the state of the data; nil if there is none.
 func (m *Machine) State() *data.State { return m.state }
 
@@ -142,14 +148,7 @@ func (m *Machine) HandleInput(in *Input, fx *Effects) {
 	case InputEntries:
 		m.fanOut = 0
 		m.countTime(in.Now)
-		for rest := in.Entries; len(rest) > 0; {
-			n := m.state.Preload(rest)
-			for _, e := range rest[:n] {
-				m.apply(in.Now, e, fx)
-				m.compare.maybeSendSum(m, fx)
-			}
-			rest = rest[n:]
-		}
+		m.applyAll(in.Now, in.Entries, fx)
 		if m.epochStart != 0 && m.hasEpoch() {
 			m.announce(in.Now, fx)
 		}
@@ -360,6 +359,9 @@ func (m *Machine) setState(in *Input, fx *Effects) {
 	case in.Epoch != 0:
 		m.state = data.New(in.Epoch)
 		m.state.SetProgress(m.onProgress)
+	}
+	if m.state != nil {
+		m.state.SetStepwise(m.isStepwise)
 	}
 	m.observeRights()
 	m.watchers.observe(m.state.Store())

@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package dataserver
+
+import (
+	"time"
+
+	"evensong/internal/proto/data"
+)
+
+// applyAll applies the entries of an input. Consecutive puts take a short way.
+func (m *Machine) applyAll(now time.Duration, entries [][]byte, fx *Effects) {
+	var last []byte
+	for loaded := 0; len(entries) > 0; {
+		if loaded == 0 {
+			loaded = m.state.Preload(entries)
+		}
+		n := m.applyRun(last, entries[:loaded], fx)
+		if n == 0 {
+			m.apply(now, entries[0], fx)
+			m.compare.maybeSendSum(m, fx)
+			n = 1
+		}
+		last = entries[n-1]
+		entries = entries[n:]
+		loaded -= n
+	}
+}
+
+// applyRun applies the first of some entries if they continue the put last, and returns their number: see data.Run.
+// Such puts change no limit, right, clock or session. So it does only the rest of the work of apply.
+func (m *Machine) applyRun(last []byte, entries [][]byte, fx *Effects) int {
+	if last == nil {
+		return 0
+	}
+	var run data.Run
+	if !run.Begin(m.state, last) || run.Client() == m.gateway.client { // the gateway settles each of its updates
+		return 0
+	}
+	conn := m.clients[run.Client()]
+	var sole *audience
+	for n, entry := range entries {
+		a := run.Apply(entry)
+		if a == nil {
+			return n
+		}
+		m.fullness.observe(m.state, nil)
+		m.watchers.observe(m.state.Store())
+		if n == 0 {
+			sole = m.soleAudience(a.Changes)
+		}
+		if sole != nil && len(a.Changes) == 1 {
+			fx.change(sole.conns.list(), &a.Changes[0], sole, false)
+		} else {
+			m.sendChanges(a.Changes, fx)
+		}
+		m.answer(conn, a)
+	}
+	return len(entries)
+}
