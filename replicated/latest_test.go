@@ -66,10 +66,15 @@ func testLatest(t *testing.T, daemons []*daemon.Daemon, address func(i int) stri
 			t.Fatalf("DATA-10: the counter is %d, %v, want %d", n, err, want)
 		}
 	}
-	for nearby := runtime.GOOS == "linux" && strings.HasPrefix(address(1), "unix:"); nearby && !replicated.IsLatest(s, reader); {
-		if _, err := reader.Get(ctx, "k"); err != nil { // it asks the daemon
+	// With the page, the copy is new enough even after an update that the program never hears of.
+	for nearby := runtime.GOOS == "linux" && strings.HasPrefix(address(1), "unix:"); nearby; {
+		if _, err := reader.Get(ctx, "k"); err != nil { // it asks the daemon, if the lease has ended
 			t.Fatal(err)
 		}
+		if _, err := other.Counter("n").Add(ctx, 1); err != nil {
+			t.Fatal(err)
+		}
+		nearby = !replicated.IsLatest(s, reader)
 	}
 
 	for _, i := range []int{0, 2} { // the daemon of the reader stays without a majority

@@ -47,6 +47,9 @@ func (f *Forecast) Targets(encoded []byte) (_ []Target, isBounded bool) {
 	if u.verb == verbAttach || u.verb == verbKeepalive || u.verb == verbSum {
 		return nil, true
 	}
+	if u.verb == verbRules { // with rules 1, a confirmation proves nothing
+		*f = Forecast{}
+	}
 	isOperation := u.verb.isOperation() || u.verb == verbStore || u.verb == verbExact || u.verb == verbInvalid
 	if !isOperation || f.mayEndSession(&u) {
 		return nil, false
@@ -90,8 +93,9 @@ func (f *Forecast) mayEndSession(u *update) bool {
 	n := f.numberingOf(u.client)
 	mayEnd := u.confirmed > n.applied || u.number > u.confirmed+MaxOpen
 	n.applied = max(n.applied, u.confirmed)
-	if u.number != n.to+1 {
+	if u.number != n.to+1 { // the client may also have registered after its earlier operations
 		n.from = u.number
+		n.applied = u.confirmed
 	}
 	n.to = u.number
 	if n.from <= n.applied+1 { // none of these operations came too early

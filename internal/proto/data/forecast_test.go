@@ -104,6 +104,31 @@ func TestForecastOfOpenOperations(t *testing.T) {
 	t.Error("the session has not ended")
 }
 
+// The numbers of operations prove nothing before the registration, or with rules 1.
+func TestForecastOfOldNumbers(t *testing.T) {
+	for name, register := range map[string]uint64{"upgrade": 1001, "registration": 1004} {
+		client := registrationOf(7, register)
+		cancel := func(number, confirmed uint64) []byte {
+			o := Operation{Client: client, Number: number, Confirmed: confirmed, Space: "main", Object: "m"}
+			return o.AppendCancel(nil)
+		}
+		first := Operation{Client: client, Number: 1, Space: "main"}
+		put := first.AppendTransact(nil, nil, []Write{{Do: WriteEphemeral, Kind: Map, Object: "m", Key: "e"}})
+		updates := [][]byte{AppendRegister(nil, 7), put, cancel(6, 5), AppendRules(nil, 2), cancel(7, 5)}
+		if name == "registration" {
+			updates = [][]byte{AppendRules(nil, 2), cancel(1, 0), cancel(2, 0), AppendRegister(nil, 7), put, cancel(3, 2)}
+		}
+		s := New(1000)
+		var f Forecast
+		for i, update := range updates {
+			a, err := applyForeseen(&f, s, update)
+			if err != nil || (i == len(updates)-1 && len(a.Changes) != 1) {
+				t.Errorf("%s: update %d has the changes %v: %v", name, i, a.Changes, err)
+			}
+		}
+	}
+}
+
 func FuzzForecast(f *testing.F) {
 	o := Operation{Client: registrationOf(7, 1002), Number: 1, Space: "main"}
 	f.Add(o.AppendTransact(nil, []Check{{Map, "m", "k", 0}}, []Write{{Do: WritePut, Kind: Map, Object: "m", Key: "k"}}))

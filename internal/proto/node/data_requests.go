@@ -65,6 +65,10 @@ func (m *Machine) dataRequest(now time.Duration, c *conn, op *session.Op, fx *Ef
 		in.Client = data.Registration(client)
 	case frame.NativeSlots:
 		space, _ := frame.ParseNativeSlots(op.Data)
+		if c.slotSpace != "" && c.slotSpace != string(space) { // each change of readers delays the reads of others
+			c.session.Close(now, session.ReasonMalformed, &m.sfx)
+			return
+		}
 		c.slotSpace = string(space)
 		m.sendSecret(now, c, fx)
 		return

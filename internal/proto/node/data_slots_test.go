@@ -50,6 +50,10 @@ func TestSecretNeedsRight(t *testing.T) {
 	if got := c.secretOf(y); got == mail || got == (slots.Secret{}) {
 		t.Errorf("the other client must get a new secret, and has %v", got)
 	}
+	c.send(y.testConn, frame.AppendNativeSlots(nil, "shop"))
+	if !y.closed {
+		t.Error("a session can ask for a second space")
+	}
 }
 
 // A daemon keeps the slots only while it has a reader and a lease, and while no operation can evict another client.

@@ -302,7 +302,7 @@ type conn struct {
 	pass    *dataserver.Pass // nil: see passOf
 
 	messaging bool   // it counts in audience.messaging
-	slotSpace string // the space of its last SLOTS frame
+	slotSpace string // the space of its SLOTS frames
 
 	unhandled  int // its part of Machine.unhandled
 	unfinished unfinishedPart

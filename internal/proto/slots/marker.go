@@ -52,9 +52,11 @@ type Log interface {
 	Update(data.Position) []byte // nil: the entry is no update
 }
 
-// AddReader returns the secret of a space for a connection that may read it. A connection reads one space at a time.
+// AddReader returns the secret of a space for a connection that may read it. A connection reads only one space.
 func (m *Marker) AddReader(conn uint64, name string, rnd *rand.Rand) Secret {
-	m.RemoveReader(conn)
+	if sp := m.readers[conn]; sp != nil {
+		return sp.secret
+	}
 	if m.readers == nil {
 		m.readers = map[uint64]*space{}
 		m.spaces = map[string]*space{}

@@ -135,7 +135,14 @@ func TestSecrets(t *testing.T) {
 		t.Error("each space must have one secret of its own")
 	}
 	p.RemoveReader(1)
-	p.AddReader(2, "other", p.rnd)
+	p.add(nil)
+	floor := p.fx.Floor
+	p.AddReader(2, "shop", p.rnd)
+	p.add(nil)
+	if p.fx.Floor != floor {
+		t.Error("a repeated request has lifted the floor")
+	}
+	p.RemoveReader(2)
 	if p.AddReader(1, "shop", p.rnd) == first {
 		t.Error("the secret has outlasted its readers")
 	}
