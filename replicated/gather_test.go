@@ -145,7 +145,7 @@ func TestGatherWoken(t *testing.T) {
 func TestGatherUntilLastCallerRuns(t *testing.T) {
 	forEachCall(t, func(t *testing.T, p *tap, call func(context.Context) error) {
 		p.s.gather.expect(2)
-		go call(t.Context())
+		go func() { _ = call(t.Context()) }()
 		for i, want := range []int{0, 0, 1} {
 			if i > 0 {
 				p.s.gather.resume()
@@ -163,7 +163,7 @@ func TestGatherBoundsAge(t *testing.T) {
 		p.s.gather.expect(1)
 		for range 2 { // the first gathering makes the timer, and the second one reuses it
 			for range 2 {
-				go call(t.Context())
+				go func() { _ = call(t.Context()) }()
 				if n := p.count(); n != 0 {
 					t.Errorf("GATHER: %d messages before the bound", n)
 				}
