@@ -97,16 +97,16 @@ var policy = []struct{ name, dir, may string }{
 	// Not part of the program: this package, end-to-end tests, and small programs like those of users.
 	{"source", "release/source", ""}, // files of a commit
 	{"repolint", "internal/testing/repolint", ""},
-	{"testcert", "internal/testing/testcert", ""},               // certificates for tests
-	{"testwait", "internal/testing/testwait", ""},               // waits for conditions in tests
-	{"testtext", "internal/testing/testtext", ""},               // texts in the encodings of editors
-	{"testcluster", "internal/testing/testcluster", "testport"}, // starts the processes of tests and benchmarks
-	{"testseed", "internal/testing/testseed", ""},               // chooses the seeds of random tests
-	{"testlong", "internal/testing/testlong", ""},               // marks the tests that a plain go test skips
-	{"testcache", "internal/testing/testcache", ""},             // tells Go's test cache the inputs of child processes
-	{"testmutant", "internal/testing/testmutant", "testcache"},  // plants errors in the source of a package under test
+	{"testcert", "internal/testing/testcert", ""},                // certificates for tests
+	{"testwait", "internal/testing/testwait", ""},                // waits for conditions in tests
+	{"testtext", "internal/testing/testtext", ""},                // texts in the encodings of editors
+	{"testcluster", "internal/testing/testcluster", "testport"},  // starts the processes of tests and benchmarks
+	{"testseed", "internal/testing/testseed", ""},                // chooses the seeds of random tests
+	{"testlong", "internal/testing/testlong", ""},                // marks the tests that a plain go test skips
+	{"testcache", "internal/testing/testcache", ""},              // tells Go's test cache the inputs of child processes
+	{"testmutant", "internal/testing/testmutant", "testcache"},   // plants errors in the source of a package under test
 	{"testlinear", "internal/testing/testlinear", "frame slots"}, // programs whose calls must be linearizable
-	{"conformance", "internal/testing/conformance", ""},         // its tests start daemons, and speak to them without our codec
+	{"conformance", "internal/testing/conformance", ""},          // its tests start daemons, and speak to them without our codec
 	{"testrelease", "internal/testing/testrelease", "source testcluster testlong"},
 	{"e2e", "internal/testing/e2e", everything},
 	{"examples", "examples", "client vsync replicated daemon evensongtest"},
