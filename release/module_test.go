@@ -43,7 +43,7 @@ func commitAll(t *testing.T, dir, source string) {
 	}
 	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
 	t.Setenv("GIT_CONFIG_SYSTEM", os.DevNull)
-	script(t, source, `git init -q "$1"; git --git-dir="$1/.git" --work-tree=. add -A; cd "$1"
+	script(t, source, `git init -q -b main "$1"; git --git-dir="$1/.git" --work-tree=. add -A; cd "$1"
 		git -c user.name=test -c user.email=test@example.org commit -qm source; git reset -q --hard`, dir)
 }
 
@@ -60,7 +60,6 @@ func TestFetch(t *testing.T) {
 	}
 	_, section, _ := strings.Cut(string(page), "## Depend on Evensong")
 	section, _, _ = strings.Cut(section, "\n## ")
-	section = regexp.MustCompile(`@v0\.[1-9]\d*\.\d+`).ReplaceAllString(section, "@v"+version)
 	ways := regexp.MustCompile(`(?m)(^    .*\n)+`).FindAllString(strings.NewReplacer(
 		"HOST/PATH", host+"/copy.git", "HOST/evensong.git", host+"/evensong.git").Replace(section), -1)
 	if len(ways) != 2 {

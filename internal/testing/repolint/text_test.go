@@ -110,6 +110,21 @@ func longPages(t *tree) []problem {
 	return out
 }
 
+// oldRelease matches a release before this one, a version of the rules outside a quoted message, and a tag in a command.
+var oldRelease = regexp.MustCompile(`[ (]0\.(0\.1|[1-3]\.0)\b|\b[Rr]ules\s[1-9][^` + "`" + `\d]|@v0\.[1-9]`)
+
+// checkOldReleases requires the manual to describe the present. Only the page on upgrades names older releases.
+func checkOldReleases(t *tree) []problem {
+	var out []problem
+	for _, f := range t.markdown() {
+		isManual := path.Dir(f.path) == "docs" || path.Base(f.path) == "README.md"
+		if found := oldRelease.Find(f.data); isManual && f.path != "docs/upgrade.md" && found != nil {
+			out = append(out, problem{f.path, 0, fmt.Sprintf("%q belongs in docs/upgrade.md; link there", found)})
+		}
+	}
+	return out
+}
+
 // checkChangelog requires each release to begin with its warnings and highlights, and to be short.
 func checkChangelog(t *tree) []problem {
 	const name = "CHANGELOG.md"
@@ -173,6 +188,7 @@ func TestColumns(t *testing.T)      { report(t, checkColumns(repository(t))) }
 func TestComments(t *testing.T)     { report(t, checkComments(repository(t))) }
 func TestPackageTable(t *testing.T) { report(t, checkPackageTable(repository(t))) }
 func TestChangelog(t *testing.T)    { report(t, checkChangelog(repository(t))) }
+func TestOldReleases(t *testing.T)  { report(t, checkOldReleases(repository(t))) }
 func TestPageLength(t *testing.T)   { report(t, longPages(repository(t))) }
 
 func TestTextChecksObject(t *testing.T) {
@@ -207,6 +223,12 @@ func TestTextChecksObject(t *testing.T) {
 		{"sum", manual(401), []string{"34001 words, want at most 34000"}},
 		{"readme", made("README.md", words(701)), []string{"701 words, want at most 700"}},
 		{"page", made("docs/a.md", words(2801)), []string{"2801 words, want at most 2800"}},
+	})
+	object(t, checkOldReleases, []row{
+		{"fine", made("docs/a.md", "10.0.0.1 and `need rules 3`", "docs/upgrade.md", "since 0.2.0"), nil},
+		{"release", made("docs/a.md", "since 0.2.0"), []string{`" 0.2.0" belongs`}},
+		{"rules", made("README.md", "With rules\n4, it"), []string{"README.md"}},
+		{"tag", made("docs/a.md", "go get a@v0.4.0"), []string{"@v0.4"}},
 	})
 	changelog := func(release string) *tree { return made("CHANGELOG.md", "# C\n\n## 2\n\n"+release+"\n## 1\n") }
 	const opening = "### Before you upgrade\n\n[a](b#c)\n\n### Highlights\n\n"
