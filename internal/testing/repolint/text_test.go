@@ -110,7 +110,7 @@ func longPages(t *tree) []problem {
 	return out
 }
 
-// oldRelease matches a release before this one, a version of the rules outside a quoted message, and a tag in a command.
+// oldRelease matches an earlier release, a version of the rules outside a quoted message, and a tag in a command.
 var oldRelease = regexp.MustCompile(`[ (]0\.(0\.1|[1-3]\.0)\b|\b[Rr]ules\s[1-9][^` + "`" + `\d]|@v0\.[1-9]`)
 
 // checkOldReleases requires the manual to describe the present. Only the page on upgrades names older releases.
