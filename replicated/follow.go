@@ -3,6 +3,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -146,6 +147,36 @@ func (f *machineCopy) moves() <-chan struct{} {
 		}
 	}
 	return c
+}
+
+// waitUntil calls ready, with the state locked for reading, until it returns true.
+func (f *machineCopy) waitUntil(ctx context.Context, ready func() bool) error {
+	for {
+		moved := f.moves() // before the look, so that no change falls between the two
+		isReady, err := f.look(ctx, ready)
+		if isReady || err != nil {
+			return err
+		}
+		select {
+		case <-moved:
+		case <-f.ended:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// look calls ready once, unless ctx or the copy has ended.
+func (f *machineCopy) look(ctx context.Context, ready func() bool) (bool, error) {
+	err := f.rlock(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer f.mu.RUnlock()
+	err = cmp.Or(ctx.Err(), f.why())
+	if err != nil {
+		return false, err
+	}
+	return ready(), nil
 }
 
 // spawn starts work that the space waits for when it closes.

@@ -79,8 +79,10 @@ func (o *Object[M, Op, R]) base() *object { return o.object }
 
 // OpenMachine opens a state machine, and returns when the program has a copy of it. Opening it twice costs nothing.
 //
-// fresh returns the state before the first operation. Only the first program uses it, and later ones begin with the
-// stored state. So change the data by an operation, and not in fresh.
+// fresh returns the state before the first operation. Only the first program begins with that state, and later ones
+// begin with the stored state. So change the data by an operation, and not in fresh. Each program calls fresh more than
+// once, also after OpenMachine has returned: to check the type, and for each snapshot that it restores. So fresh must
+// return a new value each time, and have no other effect.
 //
 //	bank, err := replicated.OpenMachine(ctx, s, "bank", func() *Bank {
 //		return &Bank{Balance: map[string]int{"ada": 100}}
@@ -313,10 +315,42 @@ func (o *Object[M, Op, R]) Read(ctx context.Context, f func(M)) error {
 }
 
 // Peek calls f with the program's own copy of the state, at once. The copy includes all operations of this program that
-// have ended. Those of other programs arrive a moment later, and not at all while the connection is lost. The rules for
-// f are those of Read.
+// have ended. Those of other programs arrive a moment later, and not at all while the connection is lost. After
+// [Object.Done], Peek reads the last state of the copy. The rules for f are those of Read.
 func (o *Object[M, Op, R]) Peek(f func(M)) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	f(o.rules.machine)
+}
+
+// Wait returns nil as soon as ready returns true. It calls ready with the program's own copy of the state: at once, and
+// again after changes. Several operations can count as one change, so ready can miss a state that lasts only a moment.
+// The rules for ready are those of Read.
+//
+//	err := queue.Wait(ctx, func(q *Queue) bool { return len(q.Jobs) > 0 })
+//
+// The state can change again before Wait returns. So take the job with [Object.Do], and let Apply decide.
+//
+// Wait waits as long as ctx allows, also while there is no majority. It returns the error of ctx, or that of
+// [Object.Err] if the copy has stopped. It does so even if ready would return true.
+func (o *Object[M, Op, R]) Wait(ctx context.Context, ready func(M) bool) error {
+	err := o.waitUntil(ctx, func() bool { return ready(o.rules.machine) })
+	if err != nil {
+		return fmt.Errorf("wait for state machine %q: %w", o.name, err)
+	}
+	return nil
+}
+
+// Done returns a channel that closes when the copy has stopped for good, or the program has closed the space.
+// [Object.Err] then has the reason. A lost connection or majority does not stop a copy.
+func (o *Object[M, Op, R]) Done() <-chan struct{} { return o.ended }
+
+// Err returns nil until [Object.Done] is closed. Then the error matches [ErrStopped], [ErrSlow], or client.ErrClosed
+// after [Space.Close], unless the daemon has refused the copy. Its text says what to do. [OpenMachine] makes a new copy.
+func (o *Object[M, Op, R]) Err() error {
+	err := o.why()
+	if err != nil {
+		return fmt.Errorf("state machine %q: %w", o.name, err)
+	}
+	return nil
 }
