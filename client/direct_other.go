@@ -11,8 +11,8 @@ import (
 
 const takesFiles = false
 
-// directWriter returns nil: this system has no direct writes.
-func directWriter(net.Conn) func([]byte) int { return nil }
+// socketWriter returns nil: this system has no direct writes to sockets.
+func socketWriter(net.Conn) func([]byte) int { return nil }
 
 // directReader returns the normal read function.
 func directReader(nc net.Conn, _ *atomic.Pointer[func(int)]) func(b, more []byte) (int, error) {

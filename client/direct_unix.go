@@ -12,10 +12,8 @@ import (
 	"syscall"
 )
 
-// directWriter returns a function that writes as many bytes as nc accepts without waiting, and returns their number. It
-// is nil if nc is not a socket of the operating system. The function reports no error, because the next normal write
-// does.
-func directWriter(nc net.Conn) func([]byte) int {
+// socketWriter is directWriter for a socket of the operating system. It is nil for other connections.
+func socketWriter(nc net.Conn) func([]byte) int {
 	raw := rawConn(nc)
 	if raw == nil {
 		return nil

@@ -5,6 +5,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"strconv"
 	"sync"
@@ -425,6 +426,15 @@ func (o *outbox) take(previous []byte) ([]byte, bool) {
 	o.held = 0
 	o.step() // there is space again
 	return full, true
+}
+
+// directWriter returns a function that writes as many bytes as nc accepts without waiting, and returns their number. It
+// is nil if nc cannot do that. The function reports no error, because the next normal write does.
+func directWriter(nc net.Conn) func([]byte) int {
+	if pipe, ok := nc.(interface{ WriteNow([]byte) int }); ok { // to an embedded daemon
+		return pipe.WriteNow
+	}
+	return socketWriter(nc)
 }
 
 // writeLoop is the writer goroutine.

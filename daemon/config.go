@@ -43,6 +43,14 @@ func (cfg *Config) assemble(ctx context.Context) (h setup.Config, build func(hos
 	return h, build, nil
 }
 
+// hasVoters reports whether the daemon knows the voters with which replicated data begins.
+func (cfg *Config) hasVoters() bool {
+	if cfg.file != nil {
+		return len(cfg.file.config.DataVoters()) > 0
+	}
+	return len(cfg.Voters) > 0
+}
+
 // local sets what configuration files do not have.
 func (cfg *Config) local(c *config.Config) {
 	c.Local.Name = cmp.Or(cfg.Name, c.Local.Name)
@@ -97,6 +105,9 @@ func (cfg *Config) resolved() (*config.Config, error) {
 	if err := cfg.admission(c); err != nil {
 		return nil, err
 	}
+	if err := cfg.encryption(c); err != nil {
+		return nil, err
+	}
 	if cfg.Voters != nil {
 		if !slices.Contains(cfg.Voters, name) {
 			return nil, fmt.Errorf("this daemon, %q, is not in Voters; list the names of all daemons of the cluster", name)
@@ -125,6 +136,18 @@ func (cfg *Config) resolved() (*config.Config, error) {
 	}
 	c.SetDaemons(daemons)
 	return c, nil
+}
+
+// encryption sets the cluster's key, if cfg has it as text.
+func (cfg *Config) encryption(c *config.Config) (err error) {
+	switch {
+	case cfg.ClusterKey == "":
+	case cfg.ClusterKeyFile != "":
+		err = errors.New("both ClusterKey and ClusterKeyFile are set; set only one")
+	default:
+		c.Keys, err = config.ParseKeys("ClusterKey", cfg.ClusterKey)
+	}
+	return err
 }
 
 // admission sets which clients may connect and what they may do.

@@ -68,6 +68,7 @@ func TestSameAsServe(t *testing.T) {
 			"--tls-required=true --tls-certificate=c --tls-key=k"},
 		{"AccessRules", func(c *Config) { c.AccessRules = rules }, "--access-rules=" + file("rules", rules)},
 		{"AccessDeny", func(c *Config) { c.AccessDeny = true }, "--access-policy=DENY --access-rules=" + file("none", "")},
+		{"ClusterKey", func(c *Config) { c.ClusterKey = strings.Repeat("01", 31) + "02" }, "--cluster-key-file=" + key},
 		{"ClusterKeyFile", func(c *Config) { c.ClusterKeyFile = key }, "--cluster-key-file=" + key},
 		{"TokenTimeout", func(c *Config) { c.TokenTimeout = 3 * time.Second }, "--token-timeout=3s"},
 		{"PlainRing", func(c *Config) { c.PlainRing = true }, "--accelerated-ring=false"},

@@ -1,29 +1,45 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package daemon runs an Evensong daemon inside your own process.
+// Package daemon makes your program a member of an Evensong cluster, as a Raft library would. The daemon runs inside
+// your process, keeps the replicated data, and votes. It needs no configuration file and no socket for clients.
 //
-// Use it if you do not want a separate daemon beside your program, or in tests. An embedded daemon connects to other
-// daemons, embedded or not. Package client connects your program to it.
+// Start the same program on three machines, each with its own name:
 //
+//	members := []string{"db1", "db2", "db3"} // here, these are also the host names
 //	d, err := daemon.Start(ctx, daemon.Config{
-//		Name:   "here",
-//		Listen: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:4803")},
-//		Peers:  []netip.AddrPort{netip.MustParseAddrPort("10.0.0.2:4803")},
+//		Name: name, Voters: members, PeerHosts: members,
+//		StateDir: "/var/lib/shop", ClusterKey: os.Getenv("CLUSTER_KEY"),
 //	})
 //	if err != nil {
-//		log.Fatal(err)
+//		return err
 //	}
 //	defer d.Close()
-//	c, err := client.Dial(ctx, d.ListenAddrs()[0].String())
+//	s, err := d.Open(ctx, "shop") // waits for the other members
+//
+// Package replicated describes the maps, locks, leaders and state machines of the space s. [Daemon.Dial] opens a
+// session for groups and messages. Embedded daemons and those of "evensong serve" can form one cluster. Members talk
+// over UDP, by default at port 4803.
+//
+// # Stopping
+//
+// Give [Start] and [replicated.Space.Lead] the same context, such as that of signal.NotifyContext. When it ends, the
+// daemon stays until the leader's function has returned, and another member leads at once. The function may still
+// write, with another context. The daemon waits for at most one lease. Call [Daemon.Close] before the process exits.
+//
+// If your program needs the data for longer, for example while an HTTP server shuts down, give Start a context that
+// does not end. Close then stops the daemon in the same way.
 //
 // # Pitfalls
 //
 //   - If your program stops for longer than [Config.TokenTimeout], for example in a debugger, the other daemons
 //     continue without it. Its clients see that as a network split.
-//   - All daemons of a ring wait for the slowest one. Start therefore triples GOMAXPROCS while a daemon runs. See
-//     [Config.MaxProcs].
+//   - All daemons of a ring wait for the slowest one. Start therefore triples GOMAXPROCS while a daemon runs, and logs
+//     that. See [Config.MaxProcs]. It changes no other setting of the process, and handles no signal.
+//   - The daemon has all data in memory, and each open map is a further copy. The daemon derives its limits from the
+//     memory of the whole process: the least of the machine's, the container's and GOMEMLIMIT at the start. It does not
+//     know your program's share. In a container, set GOMEMLIMIT, because only "evensong serve" does that by itself.
 //   - By default anyone who can reach [Config.Bind] and knows the cluster's name can join the cluster, and read and
-//     forge messages. See [Config.ClusterKeyFile].
+//     forge messages and data. See [Config.ClusterKey].
 package daemon
 
 import (
@@ -71,12 +87,19 @@ type Config struct {
 	// that it cannot find.
 	PeerHosts []string
 
-	// Voters are the names of all daemons of the cluster, including this one. If set, clients can ask whether they
-	// are on the side with more than half of these daemons: see client.WithPrimary. All daemons must have the same
-	// list.
+	// Voters are the names of all daemons of the cluster, including this one. All daemons must have the same list.
+	//
+	// Replicated data needs the list. An update takes effect when more than half of the data's voters have it, so three
+	// voters tolerate one failure, and five tolerate two. Of two names, only the first in sorted order votes. Of more
+	// than seven, the first seven vote. The list counts only when the data begins, which needs all voters. Afterwards
+	// the data has its own list, and a change of this field does not change that one.
+	//
+	// Clients of groups can ask whether they are on the side with more than half of these daemons: see
+	// client.WithPrimary.
 	Voters []string
 
-	// Listen are the TCP addresses for clients. Port 0 selects a free port: see Daemon.ListenAddrs.
+	// Listen are the TCP addresses for clients in other processes. Port 0 selects a free port: see Daemon.ListenAddrs.
+	// Daemon.Open and Daemon.Dial need neither Listen nor Unix.
 	Listen []netip.AddrPort
 	// Unix are the paths of Unix sockets for clients. Clients look for "/tmp/4803" by default. UnixMode is the file
 	// mode of the sockets. Zero means 0666.
@@ -101,6 +124,7 @@ type Config struct {
 
 	// AccessRules are the permissions of clients, one rule on each line, such as "deny join group=secret*". The command
 	// "evensong help security" describes them. If no rule matches, the request is allowed, or refused with AccessDeny.
+	// With any rule, replicated data needs a rule that allows it, also for Daemon.Open: "allow read,change uid=1000".
 	AccessRules string
 	AccessDeny  bool
 
@@ -122,9 +146,13 @@ type Config struct {
 	// EtcdMaxTxnOps bounds each list of their transactions, up to 10,000. Zero means 128.
 	EtcdMaxTxnOps int
 
-	// ClusterKeyFile is a file with the key that encrypts and authenticates traffic between daemons. The command
-	// "evensong config key" writes it. All daemons need the same key. Only the file's owner may have access to it. If
-	// empty, traffic between daemons is neither encrypted nor authenticated.
+	// ClusterKey encrypts and authenticates traffic between daemons. It has 32 random bytes, as 64 hexadecimal digits
+	// or in base64: "openssl rand -hex 32" prints one. All daemons need the same key. While you replace a key, write
+	// each key on its own line: the first one encrypts, and all decrypt. If ClusterKey and ClusterKeyFile are empty,
+	// traffic between daemons is neither encrypted nor authenticated.
+	ClusterKey string
+	// ClusterKeyFile is a file with the same text, in place of ClusterKey. The command "evensong config key" writes it.
+	// Only the file's owner may have access to it.
 	ClusterKeyFile string
 
 	// TokenTimeout is how long the daemons wait for the ring's token before they form a new ring. It determines how
@@ -133,17 +161,20 @@ type Config struct {
 	// PlainRing makes the daemon send all its packets before it passes the token on. By default it sends some of them
 	// afterwards, which is faster.
 	PlainRing bool
-	// StateDir is a directory in which the daemon keeps its last ring number. If empty, the daemon stores nothing. Then
-	// view IDs can repeat after all daemons have restarted.
+	// StateDir is the directory in which the daemon keeps the replicated data, and its last ring number. Start creates
+	// it. Each daemon needs its own. An update is on the disks of a majority of the voters when its call returns.
+	//
+	// If empty, the daemon stores nothing. The data is then only in memory, and is lost if most voters stop at the same
+	// time. View IDs can repeat after all daemons have restarted.
 	StateDir string
 
 	// MaxProcs is the minimum of GOMAXPROCS while the daemon runs. It keeps the daemon responsive while goroutines of
 	// your program compute. Zero means three times the current value, enough for two busy goroutines for each
 	// processor. -1 leaves GOMAXPROCS unchanged. When the last daemon of the process has ended, GOMAXPROCS returns to
-	// its former value.
+	// its former value. Until then, Go does not adapt a raised value to changes of a container's processor limit.
 	MaxProcs int
 
-	// Logger receives the daemon's log. Nil means no log.
+	// Logger receives the daemon's log. Nil means no log. A slow handler loses lines, and does not delay the ring.
 	Logger *slog.Logger
 
 	file *file // of Load
@@ -151,14 +182,18 @@ type Config struct {
 
 // Daemon is a running daemon. All methods may be called concurrently.
 type Daemon struct {
-	host   *setup.Daemon
-	name   string
-	detach func() bool // from Start's context
+	host *setup.Daemon
+	exit exit
+
+	name, cluster string
+	hasVoters     bool // see Config.hasVoters
+	isLone        bool // the configuration names no other daemon
 }
 
 // Start starts a daemon. It returns when clients can connect. The daemon then looks for its peers.
 //
-// Call Close when you are done. If ctx is canceled, the daemon leaves its cluster. Call Close in this case, too.
+// Call Close when you are done. If ctx ends, the daemon stops as with [Daemon.Close]. It then also waits for the locks
+// and leaders of this process that use it through a socket. Call Close in this case, too.
 func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -174,11 +209,12 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 		h.MaxProcs = cfg.MaxProcs
 	}
 	h.Edit(ctx) // tests replace the sockets here
-	d := &Daemon{name: h.Name}
+	d := &Daemon{name: h.Name, cluster: h.Cluster, hasVoters: cfg.hasVoters()}
+	d.isLone = len(h.Peers.Fixed)+len(h.Peers.Names) == 0
 	if d.host, err = setup.Start(h, build); err != nil {
 		return nil, err
 	}
-	d.detach = context.AfterFunc(ctx, d.host.Leave)
+	d.watchExit(ctx)
 	return d, nil
 }
 
@@ -215,10 +251,3 @@ func (d *Daemon) Done() <-chan struct{} { return d.host.Done() }
 // Err returns nil while the daemon runs and after a graceful stop. Otherwise it returns the error that ended the
 // daemon. An internal fault ends the daemon, but not your program.
 func (d *Daemon) Err() error { return d.host.Err() }
-
-// Close makes the daemon leave its cluster and waits until it has ended, for a few seconds at most. It returns the
-// result of Err. It may be called more than once.
-func (d *Daemon) Close() error {
-	d.detach()
-	return d.host.Close()
-}

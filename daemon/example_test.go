@@ -7,26 +7,45 @@ import (
 	"fmt"
 	"log"
 	"net/netip"
+	"os"
 	"time"
 
 	"evensong/client"
 	"evensong/daemon"
 )
 
-// Run a daemon and a client of it in one process.
+// A member that keeps a counter on disk. This cluster has only one. For more, list all names in Voters and the hosts in
+// PeerHosts, set ClusterKey, and leave Bind out.
 func Example() {
 	ctx := context.Background()
+	dir, _ := os.MkdirTemp("", "shop")
+	defer os.RemoveAll(dir)
+
 	d, err := daemon.Start(ctx, daemon.Config{
-		Name:   "here",
-		Bind:   netip.MustParseAddrPort("127.0.0.1:0"),
-		Listen: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")},
+		Name: "a", Voters: []string{"a"}, StateDir: dir, Bind: netip.MustParseAddrPort("127.0.0.1:0"),
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer d.Close()
+	s, err := d.Open(ctx, "shop")
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(s.Counter("visits").Add(ctx, 1))
+	// Output: 1 <nil>
+}
 
-	c, err := client.Dial(ctx, d.ListenAddrs()[0].String(), client.WithName("alice"))
+// Send a message to a group, without a socket.
+func ExampleDaemon_Dial() {
+	ctx := context.Background()
+	d, err := daemon.Start(ctx, daemon.Config{Name: "here", Bind: netip.MustParseAddrPort("127.0.0.1:0")})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer d.Close()
+
+	c, err := d.Dial(ctx, client.WithName("alice"))
 	if err != nil {
 		log.Fatal(err)
 	}

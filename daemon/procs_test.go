@@ -3,8 +3,11 @@
 package daemon
 
 import (
+	"bytes"
+	"log/slog"
 	"net/netip"
 	"runtime"
+	"strings"
 	"testing"
 )
 
@@ -43,4 +46,17 @@ func TestMaxProcs(t *testing.T) {
 	d.Close()
 	want("after a change by the program", before+1)
 	runtime.GOMAXPROCS(before)
+}
+
+// The log tells that the daemon has changed GOMAXPROCS.
+func TestMaxProcsIsLogged(t *testing.T) {
+	for procs, want := range map[int]bool{0: true, -1: false} {
+		var log bytes.Buffer
+		logger := slog.New(slog.NewTextHandler(&log, nil))
+		d := must(Start(t.Context(), Config{Name: "x", Bind: loopback, MaxProcs: procs, Logger: logger}))
+		d.Close()
+		if strings.Contains(log.String(), "GOMAXPROCS is raised") != want {
+			t.Errorf("with MaxProcs %d, the log is:\n%s", procs, &log)
+		}
+	}
 }

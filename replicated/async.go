@@ -105,19 +105,8 @@ func (s *Space) unblockAsync() {
 // Flush waits for all updates that Async methods have started, and returns their errors. It includes updates for which
 // an earlier Flush stopped waiting. If ctx ends, the updates continue, and the next Flush waits for them.
 func (s *Space) Flush(ctx context.Context) error {
-	s.mu.Lock()
-	if s.batch.open > 0 || len(s.batch.failed) > 0 {
-		b := s.batch
-		b.done = make(chan struct{})
-		if b.open == 0 {
-			close(b.done)
-		}
-		s.batches, s.batch = append(s.batches, b), &batch{}
-	}
-	wait := slices.Clone(s.batches)
-	s.mu.Unlock()
 	var failed []error
-	for _, b := range wait {
+	for _, b := range s.sealBatches() {
 		select {
 		case <-b.done:
 		case <-ctx.Done():
@@ -133,4 +122,19 @@ func (s *Space) Flush(ctx context.Context) error {
 		s.mu.Unlock()
 	}
 	return errors.Join(failed...)
+}
+
+// sealBatches begins a new batch, and returns the earlier ones that no Flush has reported.
+func (s *Space) sealBatches() []*batch {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.batch.open > 0 || len(s.batch.failed) > 0 {
+		b := s.batch
+		b.done = make(chan struct{})
+		if b.open == 0 {
+			close(b.done)
+		}
+		s.batches, s.batch = append(s.batches, b), &batch{}
+	}
+	return slices.Clone(s.batches)
 }

@@ -29,6 +29,16 @@ func startDaemons(t testing.TB) []*daemon.Daemon {
 // startDaemonsIn lets each daemon have a Unix socket of its name in a directory, if that is not empty.
 func startDaemonsIn(t testing.TB, dir string) []*daemon.Daemon {
 	t.Helper()
+	return startEdited(t, dir, func(*setup.Config) {})
+}
+
+// startEdited also lets edit change the settings that daemon.Config does not have.
+func startEdited(t testing.TB, dir string, edit func(*setup.Config)) []*daemon.Daemon {
+	t.Helper()
+	ctx := setup.WithEdit(t.Context(), func(c *setup.Config) {
+		c.NewCluster = true
+		edit(c)
+	})
 	var all []*daemon.Daemon
 	var peers []netip.AddrPort
 	for _, name := range []string{"a", "b", "c"} {
@@ -36,7 +46,7 @@ func startDaemonsIn(t testing.TB, dir string) []*daemon.Daemon {
 		if dir != "" {
 			sockets = []string{filepath.Join(dir, name)}
 		}
-		d, err := daemon.Start(setup.WithNewCluster(t.Context()), daemon.Config{
+		d, err := daemon.Start(ctx, daemon.Config{
 			Unix: sockets, Name: name, Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{loopback}, Peers: peers,
 			Voters: []string{"a", "b", "c"}, TokenTimeout: testwait.TokenTimeout,
 		})

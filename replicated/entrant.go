@@ -3,6 +3,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"evensong/client"
 	"evensong/internal/proto/data"
 )
 
@@ -82,8 +84,12 @@ func (m *entrant) leave(ctx context.Context) {
 	m.close()
 	m.stop()
 	done := make(chan struct{})
+	release := s.keepDaemon()
+	s.holders.removals.Add(1)
 	s.work.Go(func() {
 		defer close(done)
+		defer s.holders.removals.Done()
+		defer release()
 		s.insist(nil, m.remove())
 	})
 	_, until, _ := s.sessionHolds()
@@ -175,13 +181,15 @@ func (m *entrant) run(ctx context.Context, s standing, valid func(*standing) boo
 }
 
 // holders are the calls of [Space.Lock], [Space.Lead] and [Space.Split] under way. The lock of the space guards all but
-// calls.
+// the wait groups.
 type holders struct {
 	name  string // of the program
 	calls sync.WaitGroup
-	ended bool
+	ended error           // why no call may begin; nil: they may
 	ends  context.Context // ends them; nil: there was none
-	end   context.CancelFunc
+	end   context.CancelCauseFunc
+
+	removals sync.WaitGroup // of their entries, which can outlast the calls
 }
 
 // hold begins a call that [Space.Close] ends and waits for. The caller calls end when it returns.
@@ -189,38 +197,43 @@ func (s *Space) hold(ctx context.Context) (_ context.Context, end func(), err er
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := &s.holders
-	if h.ended || s.closed {
-		return nil, nil, errClosed
+	if err := cmp.Or(h.ended, s.closedBy); err != nil {
+		return nil, nil, err
 	}
 	if h.ends == nil {
-		h.ends, h.end = context.WithCancel(s.ctx)
+		h.ends, h.end = context.WithCancelCause(context.Background())
 	}
 	h.calls.Add(1)
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(h.ends, func() { cancel(errClosed) })
+	stop := context.AfterFunc(h.ends, func() { cancel(context.Cause(h.ends)) })
+	release := s.keepDaemon()
 	return ctx, func() {
 		stop()
 		cancel(nil)
+		release()
 		h.calls.Done()
 	}, nil
 }
 
 // endHolders ends the contexts of all functions that hold a lock, lead or have a share, and waits until they have
 // returned.
-func (s *Space) endHolders() {
+func (s *Space) endHolders(reason error) {
 	s.mu.Lock()
 	h := &s.holders
-	h.ended = true
+	h.ended = cmp.Or(h.ended, reason)
 	if h.end != nil {
-		h.end()
+		h.end(h.ended)
 	}
 	s.mu.Unlock()
 	h.calls.Wait()
+	if s.embedded != nil {
+		s.awaitRemovals()
+	}
 }
 
 // why returns the reason why a context has ended.
 func (s *Space) why(ctx context.Context) error {
-	if err := context.Cause(ctx); errors.Is(err, errClosed) {
+	if err := context.Cause(ctx); errors.Is(err, client.ErrClosed) {
 		return err
 	}
 	s.mu.Lock()

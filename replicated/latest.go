@@ -25,9 +25,9 @@ import (
 // after a pause takes as long as without this option. A daemon that is cut off gets no lease. Then reads fail with
 // [ErrNoMajority] or the error of their context, as without this option.
 //
-// On Linux, connect through the Unix socket of a daemon on the same host. The program then shares memory with the
-// daemon, and most reads of maps and state machines take less than a microsecond. A read asks the daemon if an update
-// is under way that may change its answer: for Get, one of the same key.
+// Open the space on an embedded daemon, or on Linux through the Unix socket of a daemon on the same host. The program
+// then shares memory with the daemon, and most reads of maps and state machines take less than a microsecond. A read
+// asks the daemon if an update is under way that may change its answer: for Get, one of the same key.
 func WithLatest() Option { return func(o *options) { o.leased = true } }
 
 // nearby has the shared page of a daemon on the program's host, and what the program needs to use it. With both, the
@@ -75,6 +75,10 @@ func clock() time.Duration { return time.Since(started) }
 
 // takePage asks the daemon of a session for its page. The caller holds the lock.
 func (s *Space) takePage(conn datalink.Conn) {
+	if s.leased && s.embedded != nil {
+		s.usePage(s.embedded.page)
+		return
+	}
 	s.wantsPage = s.leased && conn.TakeFile(func(file int) {
 		p, err := shm.Open(file)
 		s.mu.Lock()
@@ -83,18 +87,22 @@ func (s *Space) takePage(conn datalink.Conn) {
 			return
 		}
 		s.wantsPage = false
-		if err != nil {
-			return
-		}
-		n := &nearby{page: p}
-		n.ahead.Store(unknownClock)
-		n.glance.Store(&glance{until: -1})
-		n.counts.Store(shm.CountsTicks())
-		s.nearby.Store(n)
-		if p.HasSlots() {
-			s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeSlots(b, s.name) })
+		if err == nil {
+			s.usePage(p)
 		}
 	})
+}
+
+// usePage begins to read by the page of the present session. The caller holds the lock.
+func (s *Space) usePage(p *shm.Reader) {
+	n := &nearby{page: p}
+	n.ahead.Store(unknownClock)
+	n.glance.Store(&glance{until: -1})
+	n.counts.Store(shm.CountsTicks())
+	s.nearby.Store(n)
+	if p.HasSlots() {
+		s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeSlots(b, s.name) })
+	}
 }
 
 // handleSecret takes the secret for the slots of the space.

@@ -8,11 +8,12 @@ import (
 	"path/filepath"
 	"runtime"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
 	"evensong/daemon"
+	"evensong/internal/server/host"
+	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcluster"
 	"evensong/replicated"
 )
@@ -22,20 +23,40 @@ func TestWithLatest(t *testing.T) {
 	t.Parallel() // it waits
 	t.Run("TCP", func(t *testing.T) {
 		daemons := startDaemons(t)
-		testLatest(t, daemons, func(i int) string { return daemons[i].ListenAddrs()[0].String() })
+		testLatest(t, daemons, false, dialing(func(i int) string { return daemons[i].ListenAddrs()[0].String() }))
 	})
 	t.Run("Unix", func(t *testing.T) { // with the memory of the daemon, if the system has that
 		dir := testcluster.ShortDir(t)
 		daemons := startDaemonsIn(t, dir)
-		testLatest(t, daemons, func(i int) string { return "unix:" + filepath.Join(dir, string(rune('a'+i))) })
+		address := func(i int) string { return "unix:" + filepath.Join(dir, string(rune('a'+i))) }
+		testLatest(t, daemons, runtime.GOOS == "linux", dialing(address))
 	})
+	for name, loop := range map[string]host.LoopKind{"embedded": host.LoopAuto, "embedded, portable": host.LoopPortable} {
+		t.Run(name, func(t *testing.T) {
+			daemons := startEdited(t, "", func(c *setup.Config) { c.Loop = loop })
+			testLatest(t, daemons, true, func(ctx context.Context, i int, opts ...replicated.Option) (
+				*replicated.Space, error) {
+				return daemons[i].Open(ctx, "", opts...)
+			})
+		})
+	}
 }
 
-func testLatest(t *testing.T, daemons []*daemon.Daemon, address func(i int) string) {
+// An opener opens a space at the daemon with an index.
+type opener func(ctx context.Context, i int, opts ...replicated.Option) (*replicated.Space, error)
+
+func dialing(address func(i int) string) opener {
+	return func(ctx context.Context, i int, opts ...replicated.Option) (*replicated.Space, error) {
+		return replicated.Open(ctx, address(i), "", opts...)
+	}
+}
+
+// testLatest also demands reads without a message, if the program is nearby.
+func testLatest(t *testing.T, daemons []*daemon.Daemon, nearby bool, openSpace opener) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	open := func(i int, opts ...replicated.Option) (*replicated.Space, *replicated.Map[string]) {
-		s, err := replicated.Open(ctx, address(i), "", opts...)
+		s, err := openSpace(ctx, i, opts...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -67,7 +88,7 @@ func testLatest(t *testing.T, daemons []*daemon.Daemon, address func(i int) stri
 		}
 	}
 	// With the page, the copy is new enough even after an update that the program never hears of.
-	for nearby := runtime.GOOS == "linux" && strings.HasPrefix(address(1), "unix:"); nearby; {
+	for nearby {
 		if _, err := reader.Get(ctx, "k"); err != nil { // it asks the daemon, if the lease has ended
 			t.Fatal(err)
 		}

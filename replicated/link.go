@@ -24,6 +24,7 @@ type link struct {
 	silent    int // ticks since the last frame
 
 	daemon    string // name of the present daemon
+	cluster   string // and of its cluster
 	route     route
 	endSearch context.CancelFunc // ends the search for a better daemon; nil: there is none
 	spare     *candidate         // the connection that will replace this one
@@ -95,6 +96,8 @@ func (s *Space) start(c *candidate) *handler {
 	s.conn, s.usable, s.commits, s.silent, s.idle = c.dataConn, false, false, 0, 0
 	s.shares, s.lastUpdate, s.joiner = false, span{}, s.joinUpdate
 	s.daemon, s.route.here = c.daemon(), c.address
+	session, _ := c.conn.Session()
+	s.cluster = session.Cluster
 	s.route.learn(c.conn.Peers())
 	s.takePage(c.dataConn)
 	return &handler{s: s, conn: c.dataConn}
@@ -219,6 +222,7 @@ func (s *Space) handleData(d *frame.NativeDataInfo) {
 	}
 	s.usable, s.commits = usable, commits
 	if commits {
+		s.embedded.noteMajority()
 		// While updates did not commit, the daemon may have dropped requests.
 		s.sendAll()
 		return

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/shared/inproc"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -20,6 +21,7 @@ type options struct {
 	client []client.Option
 	leased bool // see WithLatest
 	name   string
+	daemon *inproc.Daemon // nil: the space dials addresses
 }
 
 // Codec converts values to bytes and back. All programs of a space need the same codec. Its methods may be called

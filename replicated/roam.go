@@ -93,7 +93,7 @@ func (s *Space) noteRefusal(errs []error) {
 // seekBetter searches for a daemon with a majority, unless a search is under way, and moves there. The caller holds the
 // lock.
 func (s *Space) seekBetter() {
-	if s.endSearch != nil || s.spare != nil {
+	if s.endSearch != nil || s.spare != nil || s.route.fixed {
 		return
 	}
 	ctx, cancel := context.WithCancel(s.ctx)

@@ -21,6 +21,7 @@ const (
 // route has the addresses of the daemons. The mutex of the space guards it.
 type route struct {
 	given   []string
+	fixed   bool      // the space uses only its embedded daemon
 	learned []string  // from the last list of a daemon
 	former  []string  // from earlier lists, the newest first
 	listed  time.Time // when the last list came
@@ -29,6 +30,9 @@ type route struct {
 
 // learn takes a daemon's list of the other daemons.
 func (r *route) learn(list []client.Peer) {
+	if r.fixed {
+		return
+	}
 	scheme := "evensong://"
 	if strings.HasPrefix(r.here, "evensongs://") {
 		scheme = "evensongs://" // never continue without TLS

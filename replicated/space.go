@@ -24,7 +24,7 @@ const mainSpace = "main"
 // concurrently.
 //
 // If the daemon fails, the space reconnects to another daemon automatically, and repeats the calls that have no answer.
-// Each update takes effect only once.
+// Each update takes effect only once. A space that package daemon has opened stays with its embedded daemon.
 type Space struct {
 	name   string
 	codec  Codec
@@ -34,7 +34,8 @@ type Space struct {
 	work   sync.WaitGroup
 
 	dialOptions []client.Option
-	unnamed     bool // Open got an empty name
+	unnamed     bool       // Open got an empty name
+	embedded    *embedding // nil: the space uses sockets
 
 	view  view
 	turns turns // of Update and Transact
@@ -47,6 +48,7 @@ type Space struct {
 	maps       map[mapKey]openMap // so that opening a map again costs nothing
 	generation int                // how often the data began anew
 	closed     bool
+	closedBy   error // error of calls while closed is true
 	holders    holders
 
 	async   int           // updates under way that do not wait
@@ -91,12 +93,20 @@ func Open(ctx context.Context, address, space string, opts ...Option) (*Space, e
 	s.sharedReads = map[*object]*call{}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.dialOptions, s.route.given = o.client, addrs
+	if o.daemon != nil {
+		if err := s.embed(ctx, o.daemon); err != nil {
+			return nil, fmt.Errorf("%s: %w", op, err)
+		}
+	}
 	c, err := s.connect(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", op, explain(err))
 	}
 	s.adopt(c)
 	s.work.Go(func() { s.roam(c) })
+	if s.embedded != nil {
+		go s.followDaemon()
+	}
 	if err := s.waitReady(ctx); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("%s: %w", op, err)
@@ -114,10 +124,13 @@ func explain(err error) error {
 
 // waitReady waits until the daemon has the data.
 func (s *Space) waitReady(ctx context.Context) error {
+	if s.embedded != nil && s.embedded.Patient {
+		return s.waitMajority(ctx)
+	}
 	s.mu.Lock()
-	if s.usable {
-		s.mu.Unlock()
-		return nil
+	if s.usable || s.closed {
+		defer s.mu.Unlock()
+		return s.closedBy
 	}
 	c := &call{since: s.tick, done: make(chan struct{}, 1)}
 	s.opening = append(s.opening, c)
@@ -159,7 +172,7 @@ func (c *call) await(ctx context.Context) bool {
 func (s *Space) checkOpen(o *object) error {
 	switch {
 	case s.closed:
-		return errClosed
+		return s.closedBy
 	case o != nil:
 		return o.err
 	}
@@ -233,40 +246,50 @@ func (s *Space) Status() Status {
 // Before that, Close ends the contexts of functions that hold a lock, lead or have a share, and waits until they have
 // returned. So they must not call it.
 func (s *Space) Close() error {
-	s.endHolders()
+	release := s.keepDaemon()
+	defer release()
+	s.endHolders(errClosed)
 	err := s.Flush(context.Background())
+	if !s.shut(errClosed) {
+		return err
+	}
+	s.work.Wait()
+	if s.spare != nil {
+		s.spare.conn.Abort()
+	}
+	return err
+}
+
+// shut ends the session and all calls, and begins to close the connection. It returns false if that has happened.
+func (s *Space) shut(reason error) bool {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	if s.closed {
-		s.mu.Unlock()
-		return nil
+		return false
 	}
 	s.closed = true
+	s.closedBy = reason
 	if s.client != 0 {
 		s.push(func(b []byte, _ func() uint16) []byte {
 			return frame.AppendNativeUpdate(b, 0, data.AppendLeave(nil, s.client))
 		})
 	}
 	for _, id := range sortedKeys(s.objects) {
-		s.stop(s.objects[id], errClosed)
+		s.stop(s.objects[id], reason)
 	}
 	for _, op := range slices.Concat(s.sent, s.waiting) {
-		s.giveUp(op, errClosed)
+		s.giveUp(op, reason)
 	}
-	for _, c := range slices.Concat(s.reading, s.toRead) {
-		s.finish(c, errClosed)
+	for _, c := range slices.Concat(s.reading, s.toRead, s.opening) {
+		s.finish(c, reason)
 	}
 	s.unblockAsync()
 	s.gather.end()
 	if s.timer != nil {
 		s.timer.Stop()
 	}
-	s.mu.Unlock()
 	s.cancel()
-	s.work.Wait()
-	if s.spare != nil {
-		s.spare.conn.Abort()
-	}
-	return err
+	return true
 }
 
 // checkName checks the name of a space or an object. The slash separates map and key in commands.

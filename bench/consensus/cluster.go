@@ -99,7 +99,11 @@ func (b *bench) startCluster(ctx context.Context, system system, s setting, w *t
 			return c, err
 		}
 		address, m := clients[i], member{nil}
-		switch c.kind {
+		role := c.kind
+		if c.name == embeddedName {
+			role = embeddedName
+		}
+		switch role {
 		case evensongName:
 			address, m = "unix:"+c.Daemons[i].Unix, append(m, c.Daemons[i].Child)
 		case portName, leasedPortName:
@@ -110,13 +114,13 @@ func (b *bench) startCluster(ctx context.Context, system system, s setting, w *t
 				return c, err
 			}
 			m = append(m, server)
-		case raftName, gatherName, forwardName:
+		case raftName, gatherName, forwardName, embeddedName:
 			address = strings.Join(peers, ",")
 			if !s.Disk {
 				dir = ""
 			}
 		}
-		args := w.In(i, c.program, "program", c.kind, strconv.Itoa(i), address, dir)
+		args := w.In(i, c.program, "program", role, strconv.Itoa(i), address, dir)
 		if m[0], err = c.StartProgram("program", args...); err != nil {
 			return c, err
 		}
@@ -168,7 +172,7 @@ func (c *cluster) findLeader(ctx context.Context) error {
 // stop ends all processes and removes their data.
 func (c *cluster) stop() {
 	for _, m := range c.members {
-		if !c.hasDaemons() { // Evensong writes its profiles at an orderly stop
+		if !c.hasDaemons() && c.name != embeddedName { // Evensong writes its profiles at an orderly stop
 			m.signal(syscall.SIGKILL) // an orderly stop would wait for members that have ended
 		}
 	}

@@ -4,8 +4,11 @@ package main
 
 import (
 	"context"
+	"fmt"
+	"net/netip"
 
 	"evensong/bench/run"
+	"evensong/daemon"
 	"evensong/replicated"
 )
 
@@ -18,18 +21,51 @@ type song struct {
 	machine *replicated.Object[*machine, operation, int]
 }
 
-func openEvensong(ctx context.Context, address string) (store, error) {
-	var s song
-	var err error
-	if s.space, s.values, err = run.OpenMap[string](ctx, address, "", "values"); err != nil {
-		return nil, err
+// An opener opens a space at the daemon of a member.
+type opener func(ctx context.Context, space string, opts ...replicated.Option) (*replicated.Space, error)
+
+func dialing(address string) opener {
+	return func(ctx context.Context, space string, opts ...replicated.Option) (*replicated.Space, error) {
+		return replicated.Open(ctx, address, space, opts...)
 	}
-	s.leased = &song{}
-	s.leased.space, s.leased.values, err = run.OpenMap[string](ctx, address, "", "leased", replicated.WithLatest())
+}
+
+// openEmbedded starts a daemon in this process, with the defaults. Without a directory, the data is in memory.
+func openEmbedded(ctx context.Context, dir string, me int, peers []string) (store, error) {
+	cfg := daemon.Config{Cluster: peers[0], StateDir: dir}
+	for i, peer := range peers {
+		cfg.Voters = append(cfg.Voters, fmt.Sprint("d", i+1))
+		cfg.Peers = append(cfg.Peers, netip.MustParseAddrPort(peer))
+	}
+	cfg.Name = cfg.Voters[me]
+	cfg.Bind = cfg.Peers[me]
+	d, err := daemon.Start(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
-	usual, err := replicated.Open(ctx, address, "json")
+	return openEvensong(ctx, d.Open)
+}
+
+// openRaw opens a map whose values need no encoding.
+func openRaw(ctx context.Context, open opener, name string, opts ...replicated.Option) (s *song, err error) {
+	s = &song{}
+	s.space, err = open(ctx, "", append(opts, replicated.WithCodec(run.Raw{}))...)
+	if err == nil {
+		s.values, err = replicated.OpenMap[string](ctx, s.space, name)
+	}
+	return s, err
+}
+
+func openEvensong(ctx context.Context, open opener) (store, error) {
+	s, err := openRaw(ctx, open, "values")
+	if err != nil {
+		return nil, err
+	}
+	s.leased, err = openRaw(ctx, open, "leased", replicated.WithLatest())
+	if err != nil {
+		return nil, err
+	}
+	usual, err := open(ctx, "json")
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +73,7 @@ func openEvensong(ctx context.Context, address string) (store, error) {
 		return nil, err
 	}
 	s.machine, err = replicated.OpenMachine(ctx, usual, "machine", newMachine)
-	return &s, err
+	return s, err
 }
 
 // Apply implements [replicated.Machine].

@@ -5,6 +5,7 @@
 //
 //	go run -C bench ./consensus -o markdown
 //	go run -C bench ./consensus -in 3 -rows mixes -systems evensong,raft-gather,raft-forward
+//	go run -C bench ./consensus -systems embedded,evensong
 //	go run -C bench ./consensus -in 3 -rows put,get -systems evensong,raft -rounds 3
 //	go run -C bench ./consensus -in 3 -rows put1 -systems evensong,evensong=/path/of/another/checkout
 //	go run -C bench ./consensus -in 5,3-2ms,5-faults -systems evensong,raft,etcd -rounds 3
@@ -19,6 +20,8 @@
 // of VerifyLeader. Both have all callers at the leader, as etcd has. "raft-forward" gathers too, but has callers at all
 // members, as Evensong has, and a lone caller at a follower. In the rows that rely on clocks, Evensong has WithLatest,
 // and Raft's leader does not confirm its reads.
+//
+// The system "embedded" is Evensong with each daemon inside its program.
 //
 // One system at a time has a load, in an order that changes with each round. Figures are medians of the rounds. Ratios
 // compare the first system with each other one, round by round.
@@ -119,8 +122,8 @@ func (o *options) Flags(f *flag.FlagSet) {
 	run.List(f, &o.in, "in", "3,3-disk",
 		"`SETTINGS`: members, then nothing, -disk, -faults or a round-trip time", parseSetting)
 	run.List(f, &o.systems, "systems", "evensong,raft,raft-gather,raft-forward,etcd",
-		"`SYSTEMS`: "+strings.Join(allKinds, ", ")+"; evensong=PATH and port=PATH have another checkout or program",
-		parseSystem)
+		"`SYSTEMS`: "+strings.Join(allKinds, ", ")+", "+embeddedName+
+			"; evensong=PATH and port=PATH have another checkout or program", parseSystem)
 	run.List(f, &o.rows, "rows", usualRows, "`ROWS`: "+strings.Join(loadNames(), ", ")+
 		"; "+usualRows+" is all in memory, and put1, put and txn on disk; "+mixRows+" is all that begin with mix; "+
 		portRows+" is get64 to renew", run.OneOf(append(loadNames(), usualRows, mixRows, portRows)...))

@@ -28,6 +28,9 @@ const (
 	leasedPortName = "port-lease"
 )
 
+// embeddedName is a system of Evensong's kind, whose programs embed their daemons.
+const embeddedName = "embedded"
+
 const etcdPackage = "go.etcd.io/etcd/server/v3"
 
 // system is one side of a comparison.
@@ -38,14 +41,18 @@ type system struct {
 	server, program string
 }
 
-// hasDaemons reports whether the members are daemons of Evensong.
+// hasDaemons reports whether the members are separate daemons of Evensong.
 func (s *system) hasDaemons() bool {
-	return s.kind == evensongName || s.kind == portName || s.kind == leasedPortName
+	return s.name != embeddedName && (s.kind == evensongName || s.kind == portName || s.kind == leasedPortName)
 }
 
 // parseSystem reads a kind, or a kind with daemons and a path, as in "port=PATH".
 func parseSystem(text string) (s system, err error) {
 	s.name = text
+	if text == embeddedName {
+		s.kind = evensongName
+		return s, nil
+	}
 	s.kind, s.path, _ = strings.Cut(text, "=")
 	if _, err = run.OneOf(allKinds...)(s.kind); err != nil {
 		return s, err

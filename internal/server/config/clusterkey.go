@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 
 	"evensong/internal/proto/packet"
 	"evensong/internal/server/seal"
@@ -15,6 +16,7 @@ import (
 const (
 	keyFileKey = "ClusterKeyFile"
 	keyHint    = "create a key with \"evensong config key FILE\""
+	fipsHint   = "set GODEBUG=fips140=on instead of fips140=only (it uses the same certified module)"
 )
 
 // Unsealed warns about daemons that send each other unencrypted traffic beyond the loopback network. ok is false if
@@ -41,7 +43,7 @@ func LoadKeys(c *Config) (*seal.Keys, error) {
 	}
 	if err := seal.Permitted(); err != nil {
 		return nil, Problems{{File: c.origins[keyFileKey].Where, Severity: Error, Text: fmt.Sprintf("cannot encrypt traffic between daemons: %v", err),
-			Hint: "set GODEBUG=fips140=on instead of fips140=only (it uses the same certified module), or remove " + keyFileKey}}
+			Hint: fipsHint + ", or remove " + keyFileKey}}
 	}
 	keys, problems := readKeys(c.Local.KeyFile, c.origins[keyFileKey].Where)
 	if n := c.Ring.PacketBytes; n != 0 && n < minPacket+seal.Overhead {
@@ -62,6 +64,19 @@ func ReadKeys(path string) (*seal.Keys, error) {
 		return nil, problems
 	}
 	return keys, nil
+}
+
+// ParseKeys reads the text of a file of keys. name stands for the file in errors.
+func ParseKeys(name, text string) (*seal.Keys, error) {
+	if err := seal.Permitted(); err != nil {
+		return nil, fmt.Errorf("%s: cannot encrypt traffic between daemons: %w; %s", name, err, fipsHint)
+	}
+	keys, problems := parseKeys(name, []byte(text))
+	if problems.Errors() == 0 {
+		return keys, nil
+	}
+	return nil, fmt.Errorf("%s, line %d: %s. Use the output of \"openssl rand -hex 32\", the same at all daemons",
+		name, problems[0].Line, strings.Replace(problems[0].Text, "the file", "the text", 1))
 }
 
 // readKeys reads a file of keys. where is the setting that names the file.

@@ -88,7 +88,7 @@ type Config struct {
 
 	// Access is what Auth comes to, with its files read; nil before Read or LoadAccess.
 	Access *Access
-	// Keys has the content of Local.KeyFile; nil without one, and before Read or LoadKeys.
+	// Keys has the content of Local.KeyFile, or an embedded daemon's key; nil without one, and before Read or LoadKeys.
 	Keys *seal.Keys
 
 	// DangerousMonitor permits the operator's commands that disturb service: partitions, windows, terminate. Default

@@ -14,6 +14,7 @@ import (
 type clients[C connection] struct {
 	*core
 	loop     clientLoop[C]
+	pipes    *pipeLoop[C] // nil: no client has connected in memory
 	sessions map[uint64]C
 	count    int // connections, also those without a session
 
@@ -45,9 +46,18 @@ type clientLoop[C connection] interface {
 	breathe() error                 // checks the datagram sockets if it is time
 }
 
+// loopOf returns the code that moves the bytes of a connection.
+func (cs *clients[C]) loopOf(c C) clientLoop[C] {
+	if c.common().pipe != nil {
+		return cs.pipes
+	}
+	return cs.loop
+}
+
 // life is the state of a connection in both loops.
 type life struct {
 	id       uint64 // zero for connections that were refused
+	pipe     *piped // nil: the connection is a socket
 	state    clientState
 	dirty    bool // in clients.dirty
 	resuming bool // in clients.resumed
@@ -113,7 +123,7 @@ const servedFirst = 4
 func (cs *clients[C]) writeFirst() {
 	if len(cs.dirty) <= servedFirst {
 		for _, c := range cs.dirty {
-			cs.loop.write(c)
+			cs.loopOf(c).write(c)
 		}
 	}
 }
@@ -124,7 +134,7 @@ func (cs *clients[C]) join(c C, local bool, remote netip.AddrPort) {
 	if len(cs.sessions) >= cs.cfg.MaxSessions {
 		if silent, ok := cs.sessions[cs.m.MakeRoom(cs.now, &cs.fx)]; ok {
 			cs.perform()
-			cs.loop.lost(silent)
+			cs.loopOf(silent).lost(silent)
 		}
 	}
 	k := c.common()
@@ -132,16 +142,16 @@ func (cs *clients[C]) join(c C, local bool, remote netip.AddrPort) {
 		cs.stats.RejectsSessions.Add(1)
 		cs.note(slog.LevelWarn, "client refused: the daemon has reached its client limit; raise --max-clients", slog.String("reason", "too many clients"), slog.Int("sessions", cs.cfg.MaxSessions))
 		cs.linger(c)
-		cs.loop.refuse(c)
+		cs.loopOf(c).refuse(c)
 		if k.state < clientClosed && cs.count-len(cs.sessions) > refusedLinger {
-			cs.loop.cut(c)
+			cs.loopOf(c).cut(c)
 		}
 		return
 	}
 	if k.id = cs.m.HandleAccept(cs.now, local, remote, &cs.fx); k.id == 0 {
 		panic("a session numbered zero")
 	}
-	if uid, ok := cs.loop.user(c); ok {
+	if uid, ok := cs.loopOf(c).user(c); ok {
 		cs.m.HandleUser(k.id, uid)
 	}
 	cs.sessions[k.id] = c
@@ -155,12 +165,12 @@ func (cs *clients[C]) beginClose(c C) {
 		return
 	}
 	cs.linger(c)
-	cs.loop.stopInput(c)
+	cs.loopOf(c).stopInput(c)
 	if c.common().deaf {
-		cs.loop.cut(c)
+		cs.loopOf(c).cut(c)
 		return
 	}
-	cs.loop.write(c)
+	cs.loopOf(c).write(c)
 }
 
 // linger gives a connection time for its last bytes.
@@ -178,7 +188,7 @@ func (cs *clients[C]) expire() {
 			if c.common().deadline > cs.now {
 				return
 			}
-			cs.loop.cut(c)
+			cs.loopOf(c).cut(c)
 		}
 		clear(cs.closing[:1])
 		cs.closing = cs.closing[1:]
@@ -195,7 +205,7 @@ func (cs *clients[C]) settle() {
 	cs.resumed = nil
 	for _, c := range resumed {
 		c.common().resuming = false
-		cs.loop.resume(c)
+		cs.loopOf(c).resume(c)
 		_ = cs.loop.breathe() // the next turn reports errors of the sockets again
 	}
 	cs.beginCloses()
@@ -209,7 +219,7 @@ func (cs *clients[C]) flush() {
 	for i := range n {
 		c := cs.dirty[i]
 		c.common().dirty = false
-		cs.loop.write(c)
+		cs.loopOf(c).write(c)
 		_ = cs.loop.breathe()
 	}
 	// Further output waits for the next turn, in the same memory.

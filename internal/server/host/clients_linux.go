@@ -9,6 +9,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"evensong/internal/shared/inproc"
 )
 
 // unixBufferBytes is the size of the socket buffers of clients on Unix sockets, whose default holds only a few large
@@ -74,6 +76,11 @@ func (l *epollLoop) admit(fd int, local bool, sa unix.Sockaddr) {
 		return
 	}
 	l.join(c, local, sockaddr(sa))
+}
+
+// admitPipe implements shell.
+func (l *epollLoop) admitPipe(p *inproc.Pipe) uint64 {
+	return l.joinPipe(&client{fd: -1, local: true}, p)
 }
 
 // user implements clientLoop.

@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/packet"
 	"evensong/internal/server/transport"
+	"evensong/internal/shared/inproc"
 	"evensong/internal/shared/shm"
 )
 
@@ -39,7 +40,10 @@ type shell interface {
 	closeAll()              // the same for all sessions
 	connections() int       // including closing ones
 	passPage(id uint64)     // if the system can do that
+	sharePage()             // creates core.page in memory for other processes, if the system can do that
 	writeFirst()            // writes to clients that have output, if they are few; may call HandleWritten
+
+	admitPipe(p *inproc.Pipe) (id uint64) // see clients.joinPipe; calls the machine
 }
 
 // core owns the machine and has the common code of both loops. It belongs to the loop's goroutine.
@@ -92,7 +96,8 @@ type core struct {
 	farewell time.Duration // end of the time for clients to read their last bytes; zero before the machine has stopped
 
 	ownPage    ownPage
-	endedCalls int // calls of etcd's clients that have ended since the loop has slept
+	endedCalls int  // calls of etcd's clients that have ended since the loop has slept
+	wrotePipe  bool // the loop has written to a pipe since it has slept
 	work       workMeter
 }
 
@@ -233,7 +238,7 @@ func (c *core) noteOf(n *evs.Note) {
 		panic("a note without a level: " + n.Text)
 	}
 	level := [...]slog.Level{evs.Debug: slog.LevelDebug, evs.Info: slog.LevelInfo, evs.Warn: slog.LevelWarn, evs.Error: slog.LevelError}[n.Level]
-	if !c.notes.enabled(level) {
+	if !c.notes.enabled(c.now, level) {
 		return // before the attributes are built
 	}
 	attrs := make([]slog.Attr, 0, len(n.Attrs))

@@ -212,6 +212,7 @@ func (l *epollLoop) release() {
 		}
 	}
 	l.targets = nil
+	l.closePipes()
 	l.closeListeners()
 	l.tls.wg.Wait()
 	l.park.close()
@@ -303,6 +304,7 @@ func readNow(fd int, b []byte) (int, error) {
 // turn serves the ready descriptors: other goroutines, datagrams, timers, then clients. While clients wait for the
 // token, they come before datagrams, which may include the token, within the limits of breathe.
 func (l *epollLoop) turn(events []unix.EpollEvent) error {
+	l.mail.listens.Store(false)
 	datagrams := len(l.udp.FDs()) // the first socket with datagrams
 	clients := l.gated
 	for i := range events {
@@ -321,6 +323,7 @@ func (l *epollLoop) turn(events []unix.EpollEvent) error {
 	}
 	if l.gated && datagrams < len(l.udp.FDs()) {
 		clients = false
+		l.servePipes()
 		if err := l.serveClients(); err != nil {
 			return err
 		}
@@ -332,6 +335,7 @@ func (l *epollLoop) turn(events []unix.EpollEvent) error {
 	l.refusals(events)
 	l.timers()
 	l.flush() // send the output of the datagrams before reading new input
+	l.servePipes()
 	if clients {
 		if err := l.serveClients(); err != nil {
 			return err

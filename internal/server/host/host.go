@@ -307,6 +307,9 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	cfg.setDefaults()
 	h := &Host{quit: make(chan struct{}), over: make(chan struct{}), done: make(chan struct{}), releaseProcs: func() {}}
 	c := &core{cfg: &cfg, stats: &h.stats, notes: newNotes(cfg.Logger, &h.stats), mail: &h.mail, quit: h.quit, over: h.over, tls: newTLSSide(cfg.TLS, &h.stats)}
+	if !cfg.Alone {
+		c.notes.cacheLevels()
+	}
 	c.closing = make(chan struct{})
 	h.core = c
 	h.budget = budget.New(cfg.Memory.Bytes)
@@ -361,7 +364,12 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	}
 	if cfg.MaxProcs != 0 {
 		var keep bool
+		before := runtime.GOMAXPROCS(0)
 		keep, h.releaseProcs = raiseProcs(cfg.MaxProcs)
+		if now := runtime.GOMAXPROCS(0); now != before && !cfg.Alone {
+			cfg.Logger.Info("GOMAXPROCS is raised while the daemon runs; to keep it, set Config.MaxProcs to -1",
+				"from", before, "to", now)
+		}
 		cfg.ownProc = keep && interrupts(os.Getenv("GODEBUG"))
 		undo = append(undo, h.releaseProcs)
 	}

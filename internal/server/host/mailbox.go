@@ -4,6 +4,7 @@ package host
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/node"
@@ -16,6 +17,10 @@ type mailbox struct {
 	calls  []*dataserver.Call
 	woken  bool // the loop will read the mailbox without another wake-up
 	closed bool
+
+	pipes    []uint64    // sessions whose pipes want the loop
+	hasPipes atomic.Bool // saves the loop the lock
+	listens  atomic.Bool // the loop sleeps, and pipes may wake it
 
 	taken [node.MaxCalls]*dataserver.Call // memory for the result of take; it belongs to the loop
 
@@ -42,10 +47,42 @@ func (m *mailbox) postCall(c *dataserver.Call) {
 	}
 }
 
-// unlock unlocks the mailbox, and then wakes the loop if necessary. In the other order, the loop would wake up only to
-// wait for the lock.
-func (m *mailbox) unlock() {
-	if m.woken || len(m.queue)+len(m.calls) == 0 {
+// postPipe makes the loop serve the pipe of a session. A loop that is awake needs no wake-up, because it looks in each
+// turn.
+func (m *mailbox) postPipe(id uint64) {
+	m.mu.Lock()
+	m.pipes = append(m.pipes, id)
+	m.hasPipes.Store(true)
+	m.unlockAndWake(!m.closed && m.listens.Load())
+}
+
+// listen lets pipes wake the loop until takePipes. It returns false if one waits already.
+func (m *mailbox) listen() (maySleep bool) {
+	m.listens.Store(true)
+	return !m.hasPipes.Load()
+}
+
+// takePipes removes the sessions of postPipe. It reuses the memory of its last result.
+func (m *mailbox) takePipes(last []uint64) []uint64 {
+	m.listens.Store(false)
+	if !m.hasPipes.Load() {
+		return last[:0]
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	ids := m.pipes
+	m.pipes = last[:0]
+	m.hasPipes.Store(false)
+	return ids
+}
+
+// unlock unlocks the mailbox, and wakes the loop for functions and calls.
+func (m *mailbox) unlock() { m.unlockAndWake(len(m.queue)+len(m.calls) > 0) }
+
+// unlockAndWake unlocks the mailbox, and then wakes the loop if necessary. In the other order, the loop would wake up
+// only to wait for the lock.
+func (m *mailbox) unlockAndWake(due bool) {
+	if m.woken || !due {
 		m.mu.Unlock()
 		return
 	}

@@ -5,6 +5,7 @@ package host
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"time"
 )
 
@@ -20,6 +21,8 @@ const (
 	noteFarewell = time.Second
 	// noteQueue lines wait for a slow log. Further lines are lost and counted: a full pipe must not delay the token.
 	noteQueue = 1024
+	// levelsAge is how long the loop uses the cached levels of a log before it has them checked again.
+	levelsAge = time.Second
 )
 
 // notes writes log lines away from the loop. note belongs to the loop's goroutine.
@@ -29,6 +32,11 @@ type notes struct {
 	queue chan slog.Record
 	done  chan struct{}
 	texts map[string]*noteCount // by text; texts are constants, so there are few
+
+	// The handler of an embedded daemon's log is its program's code, which the loop must not run.
+	recheck   chan struct{} // makes run check the levels; nil: the loop asks the handler
+	least     atomic.Int64  // lowest level that the handler accepts
+	checkedAt time.Duration
 }
 
 type noteCount struct {
@@ -49,7 +57,14 @@ func (n *notes) run() {
 	defer close(n.done)
 	h := n.log.Handler()
 	told := uint64(0)
-	for r := range n.queue {
+	for {
+		r, ok := n.next()
+		if !ok {
+			return
+		}
+		if n.recheck != nil && !h.Enabled(context.Background(), r.Level) {
+			continue
+		}
 		// A log that fails has no place to report it.
 		_ = h.Handle(context.Background(), r)
 		if lost := n.stats.NotesLost.Load(); lost > told && len(n.queue) == 0 {
@@ -57,6 +72,33 @@ func (n *notes) run() {
 			told = lost
 		}
 	}
+}
+
+// next waits for a line. ok is false after close.
+func (n *notes) next() (r slog.Record, ok bool) {
+	for {
+		select {
+		case r, ok = <-n.queue:
+			return r, ok
+		case <-n.recheck:
+			n.checkLevels()
+		}
+	}
+}
+
+// cacheLevels makes enabled answer without the handler. Call it before run.
+func (n *notes) cacheLevels() {
+	n.recheck = make(chan struct{}, 1)
+	n.checkLevels()
+}
+
+// checkLevels asks the handler for its lowest level.
+func (n *notes) checkLevels() {
+	least := slog.LevelDebug
+	for least <= slog.LevelError && !n.log.Enabled(context.Background(), least) {
+		least += slog.LevelInfo - slog.LevelDebug
+	}
+	n.least.Store(int64(least))
 }
 
 // close ends run after it has written the queued lines. It does not wait long for a blocked log.
@@ -71,11 +113,23 @@ func (n *notes) close() {
 }
 
 // enabled reports whether the log accepts lines of this level.
-func (n *notes) enabled(level slog.Level) bool { return n.log.Enabled(context.Background(), level) }
+func (n *notes) enabled(now time.Duration, level slog.Level) bool {
+	if n.recheck == nil {
+		return n.log.Enabled(context.Background(), level)
+	}
+	if now-n.checkedAt >= levelsAge {
+		n.checkedAt = now
+		select {
+		case n.recheck <- struct{}{}:
+		default:
+		}
+	}
+	return int64(level) >= n.least.Load()
+}
 
 // note logs one line, unless its text was logged too often lately.
 func (n *notes) note(now time.Duration, level slog.Level, text string, attrs ...slog.Attr) {
-	if !n.enabled(level) {
+	if !n.enabled(now, level) {
 		return
 	}
 	c := n.texts[text]

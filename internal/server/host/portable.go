@@ -13,6 +13,7 @@ import (
 
 	"evensong/internal/proto/access"
 	"evensong/internal/server/transport"
+	"evensong/internal/shared/inproc"
 )
 
 // eventSlots bounds the clients' events that wait for the loop. At the bound readers wait, which is back-pressure.
@@ -95,6 +96,7 @@ func (l *portableLoop) release() {
 	close(l.over)
 	l.conn.Close()
 	closeListeners(l.listeners)
+	l.closePipes()
 	for _, c := range slices.AppendSeq(l.closing, maps.Values(l.sessions)) { // those that close may be in both
 		if c.state < clientClosed {
 			c.state = clientClosed
@@ -121,6 +123,12 @@ func (l *portableLoop) markSuspect(uint64) {}
 
 // passPage implements shell. Without a page, programs ask the daemon.
 func (l *portableLoop) passPage(uint64) {}
+
+// sharePage implements shell.
+func (l *portableLoop) sharePage() {}
+
+// admitPipe implements shell.
+func (l *portableLoop) admitPipe(p *inproc.Pipe) uint64 { return l.joinPipe(&pclient{}, p) }
 
 // post passes an event to the loop. False means that the loop has ended.
 func (l *portableLoop) post(ev event) bool {
@@ -152,7 +160,7 @@ func (l *portableLoop) run() error {
 			return err
 		}
 		until := l.next()
-		if l.queued() {
+		if !l.mail.listen() || l.queued() {
 			until = 0
 		}
 		l.tick()
@@ -173,6 +181,7 @@ func (l *portableLoop) run() error {
 		l.stats.Wakeups.Add(1)
 		l.drainDatagrams()
 		l.timers()
+		l.servePipes()
 	}
 }
 

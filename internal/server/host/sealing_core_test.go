@@ -35,6 +35,8 @@ func clusterKeys(t testing.TB, secrets ...byte) *seal.Keys {
 
 // sent is a shell that keeps the datagrams to send, or only reads them.
 type sent struct {
+	shell // nil: the tests call no further method
+
 	keep  bool
 	sends []packet.Send
 	calls [][]int // lengths

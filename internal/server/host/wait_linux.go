@@ -31,6 +31,9 @@ func (l *epollLoop) sleep() (int, error) {
 	l.tick()
 	l.gate()
 	l.yield()
+	if !l.gated && !l.mail.listen() {
+		until = 0
+	}
 	before := l.now
 	n, err := l.wait(until)
 	if err != 0 {
@@ -60,11 +63,12 @@ const turnTime = 8 * time.Millisecond
 //
 // The loop also yields to a lone caller that it has woken. Another thread takes that goroutine only after a sleep.
 func (l *epollLoop) yield() {
-	if l.endedCalls == 1 || l.slept < longSleep/8 && l.now-l.yielded >= turnTime {
+	if l.endedCalls == 1 || l.wrotePipe || l.slept < longSleep/8 && l.now-l.yielded >= turnTime {
 		l.yielded = l.now
 		runtime.Gosched()
 	}
 	l.endedCalls = 0
+	l.wrotePipe = false
 }
 
 // wait waits until an event or a given time, and returns the number of events.

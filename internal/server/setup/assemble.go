@@ -367,7 +367,7 @@ func RingConfig(c *config.Config) ring.Config {
 		r.WholeVisit = 1 // the operator's windows count at every visit
 	}
 	r = r.WithDefaults()
-	if c.Local.KeyFile != "" {
+	if c.Local.KeyFile != "" || c.Keys != nil {
 		r.Overhead = seal.Overhead
 		r.PacketBytes -= seal.Overhead // in a configuration, PacketBytes includes it
 	}

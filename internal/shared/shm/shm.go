@@ -56,7 +56,7 @@ type Writer struct {
 	epoch uint64 // of the positions in table
 }
 
-// NewWriter begins a page. The memory must be mapped, and have Size zeros.
+// NewWriter begins a page. The memory must have Size zeros.
 func NewWriter(memory []byte) *Writer {
 	w := &Writer{words: wordsOf(memory), table: tableOf(memory)}
 	w.words.format.Store(format)
@@ -98,13 +98,14 @@ func (w *Writer) showHead(v Values, floor uint64) {
 // Shown returns the values that programs see.
 func (w *Writer) Shown() Values { return w.shown }
 
-// Reader returns a reader in the same process, for tests.
-func (w *Writer) Reader() *Reader { return &Reader{w.words, w.table} }
+// Reader returns a reader in the same process.
+func (w *Writer) Reader() *Reader { return &Reader{w.words, w.table, w} }
 
 // Reader is a program's side of a page. [Open] returns it. All methods may be called concurrently.
 type Reader struct {
 	words *words
-	table *table // nil: the daemon has no slots
+	table *table  // nil: the daemon has no slots
+	owner *Writer // in the same process; its cleanup may unmap the memory
 }
 
 // HasSlots reports whether the daemon knows slots, and the frame that requests their secret.

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+
+	"evensong/client"
+	"evensong/internal/shared/inproc"
+	"evensong/replicated"
+)
+
+// setVoters is the advice for a daemon that cannot begin replicated data.
+const setVoters = "set Config.Voters to the names of all members, also if there is only one"
+
+// Open opens a space of replicated data on this daemon. The connection is in memory: see [Daemon.Dial]. With
+// [replicated.WithLatest], most reads need no message, on every system.
+//
+// Open returns when updates take effect. It waits for the other members as long as ctx lasts, so they may start in any
+// order. A new cluster needs all its voters once, and afterwards a majority. If ctx ends, the error says which voters
+// are missing. ctx limits Open only. A daemon without [Config.Voters] can use the data of other daemons, and waits for
+// it for 5 s only.
+//
+// The space never moves to another daemon. While this one is cut off from the majority, calls fail with
+// [replicated.ErrNoMajority] after 5 s, and a leader loses its lead. The space works again when the majority is back.
+// A program that wants to move passes addresses to [replicated.Open].
+//
+// The space closes when the daemon stops: see [Daemon.Close]. Its calls then fail with an error that matches
+// [client.ErrClosed]. If the context of [Start] has stopped the daemon, the error also matches that of the context.
+func (d *Daemon) Open(ctx context.Context, space string, opts ...replicated.Option) (*replicated.Space, error) {
+	if d.isLone && !d.hasVoters {
+		return nil, fmt.Errorf("open space %q: %w: replicated data needs voters; %s", space, ErrConfig, setVoters)
+	}
+	d.exit.spaces.Add(1)
+	own := &inproc.Daemon{
+		Dial:     d.connect,
+		Page:     d.host.Page,
+		Patient:  d.hasVoters,
+		Stopping: d.exit.stopping,
+		Ended:    d.exit.ended,
+		Closed:   sync.OnceFunc(func() { d.exit.spaces.Add(-1) }),
+	}
+	opts = append(slices.Clip(opts), inproc.Option[replicated.Option](own))
+	s, err := replicated.Open(ctx, inproc.Address, space, opts...)
+	if err == nil {
+		return s, nil
+	}
+	own.Closed()
+	switch {
+	case ctx.Err() == nil && d.exit.stopping.Err() != nil:
+		return nil, fmt.Errorf("open space %q: %w", space, context.Cause(d.exit.stopping))
+	case !d.hasVoters && errors.Is(err, replicated.ErrNoMajority):
+		return nil, fmt.Errorf("%w. In an embedded daemon, %s", err, setVoters)
+	}
+	return nil, err
+}
+
+// Dial opens a session with this daemon, in the Evensong protocol. The connection is in memory, so the daemon needs
+// neither [Config.Listen] nor [Config.Unix].
+//
+// The daemon treats the session like one at a Unix socket, with the user of this process. It counts against
+// [Config.MaxSessions], and [Config.AccessRules] apply. It needs no TLS. The session ends with the daemon.
+func (d *Daemon) Dial(ctx context.Context, opts ...client.Option) (*client.Conn, error) {
+	return client.Dial(ctx, inproc.Address, append(slices.Clip(opts), client.WithDialFunc(d.connect))...)
+}
+
+// connect is the [client.DialFunc] of connections in memory.
+func (d *Daemon) connect(ctx context.Context, _, _ string) (net.Conn, error) {
+	return d.host.Connect(ctx)
+}

@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"evensong/client"
+	"evensong/internal/server/setup"
+	"evensong/internal/server/transport"
+	"evensong/internal/shared/inproc"
+	"evensong/internal/testing/testmutant"
+	"evensong/replicated"
+)
+
+func TestMutantsMatch(t *testing.T) { testmutant.Match(t) }
+
+func TestMutants(t *testing.T) { testmutant.Run(t, "TestUsualShutdown") }
+
+var loopback = netip.MustParseAddrPort("127.0.0.1:0")
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// defaultLease is the lease of locks with default timers.
+const defaultLease = 3 * time.Second
+
+// trio has the members a, b and c, for a test in synctest.Test. They have no sockets, so they use the portable loop.
+type trio struct {
+	t   *testing.T
+	net transport.Mem
+}
+
+var trioNames = []string{"a", "b", "c"}
+
+func trioAddr(name string) netip.AddrPort {
+	return netip.AddrPortFrom(loopback.Addr(), uint16(1+slices.Index(trioNames, name)))
+}
+
+func (c *trio) start(ctx context.Context, name string) *Daemon {
+	ctx = setup.WithEdit(ctx, func(s *setup.Config) {
+		s.Conn = must(c.net.Open(trioAddr(name)))
+		s.NewCluster = true
+	})
+	d := must(Start(ctx, Config{
+		Name: name, Cluster: c.t.Name(), Voters: trioNames, Bind: trioAddr(name), MaxProcs: -1,
+		Peers: []netip.AddrPort{trioAddr("a"), trioAddr("b"), trioAddr("c")},
+	}))
+	c.t.Cleanup(func() { d.Close() })
+	return d
+}
+
+// startAll starts a with the context, and the others without an end.
+func (c *trio) startAll(ctx context.Context) (a, b *Daemon) {
+	c.start(context.Background(), "c")
+	return c.start(ctx, "a"), c.start(context.Background(), "b")
+}
+
+// openAsSocket opens a space of which the daemon knows as little as of one at a socket.
+func openAsSocket(ctx context.Context, d *Daemon) *replicated.Space {
+	return must(replicated.Open(ctx, inproc.Address, "", replicated.WithClient(client.WithDialFunc(d.connect))))
+}

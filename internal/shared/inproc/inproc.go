@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package inproc connects a daemon to the clients in its own process. Package replicated thus imports no daemon, and
+// needs no exported names for one.
+//
+//	inproc.go  what a space knows of its daemon     pipe.go    a connection in memory
+//	holders.go the spaces that a daemon waits for   stream.go  one direction of it
+package inproc
+
+import (
+	"context"
+	"net"
+
+	"evensong/internal/shared/shm"
+)
+
+// Address is what package client dials for a pipe. It appears in errors.
+const Address = "evensong://unix:in-memory"
+
+// Daemon is an embedded daemon, as one of its spaces sees it.
+type Daemon struct {
+	// Dial opens a connection. It ignores the network and the address.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Page returns the daemon's page for latest reads.
+	Page func(ctx context.Context) (*shm.Reader, error)
+	// Patient says that Open waits for a majority as long as its context lasts.
+	Patient bool
+
+	// Stopping ends when the daemon wants to stop, and at the latest with Ended. Its cause is the error for the calls
+	// of the space.
+	Stopping context.Context
+	// Ended ends when the daemon takes no more input.
+	Ended context.Context
+	// Closed tells the daemon that it need not wait for the space. It may be called more than once.
+	Closed func()
+}
+
+// Options are the options of package replicated. That package does not export their type.
+type Options interface {
+	// UseDaemon makes a space use only this daemon.
+	UseDaemon(d *Daemon)
+}
+
+// Option returns an option that calls UseDaemon. O is replicated.Option, which this package cannot import.
+func Option[O ~func(P), P Options](d *Daemon) O {
+	return func(o P) { o.UseDaemon(d) }
+}

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"evensong/client"
+	"evensong/internal/shared/inproc"
+	"evensong/internal/shared/shm"
+)
+
+// Package daemon opens a space on an embedded daemon. Such a space never moves to another daemon, and it closes when
+// its daemon stops.
+
+// handoverTime is how long such a space waits until the daemons have freed its locks, before it closes. A daemon that
+// is between two rings drops updates, and the space must then repeat them. Without a majority, waiting does not help.
+const handoverTime = time.Second
+
+// embedding is the state of a space on an embedded daemon.
+type embedding struct {
+	*inproc.Daemon
+	page     *shm.Reader   // nil without WithLatest
+	majority chan struct{} // closed when updates commit for the first time
+}
+
+// UseDaemon implements [inproc.Options].
+func (o *options) UseDaemon(d *inproc.Daemon) { o.daemon = d }
+
+// embed binds a space to a daemon, before its first connection.
+func (s *Space) embed(ctx context.Context, d *inproc.Daemon) (err error) {
+	s.embedded = &embedding{Daemon: d, majority: make(chan struct{})}
+	s.dialOptions = append(slices.Clip(s.dialOptions), client.WithDialFunc(d.Dial))
+	s.route.fixed = true
+	if s.leased {
+		s.embedded.page, err = d.Page(ctx)
+	}
+	return err
+}
+
+// noteMajority wakes Open. e may be nil. The caller holds the lock of the space.
+func (e *embedding) noteMajority() {
+	if e == nil {
+		return
+	}
+	select {
+	case <-e.majority:
+	default:
+		close(e.majority)
+	}
+}
+
+// waitMajority waits until updates commit. The other members of the cluster may start much later.
+func (s *Space) waitMajority(ctx context.Context) error {
+	select {
+	case <-s.embedded.majority:
+		return nil
+	case <-ctx.Done():
+	case <-s.ctx.Done():
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if ctx.Err() != nil {
+		return s.contextError(ctx)
+	}
+	return s.closedBy
+}
+
+// followDaemon closes the space when its daemon wants to stop. The daemon waits for that, but at most for one lease.
+func (s *Space) followDaemon() {
+	e := s.embedded
+	defer e.Closed()
+	// An end of the daemon must also end the calls of functions that have not returned yet.
+	forget := context.AfterFunc(e.Ended, func() { s.shut(context.Cause(e.Stopping)) })
+	defer forget()
+	select {
+	case <-e.Stopping.Done():
+	case <-s.ctx.Done():
+	}
+	reason := context.Cause(e.Stopping) // nil only if the program has closed the space
+	s.endHolders(reason)
+	for _, b := range s.sealBatches() { // their errors remain for Flush and Close
+		<-b.done
+	}
+	s.shut(reason)
+	s.work.Wait()
+}
+
+// awaitRemovals waits until the daemons have removed the entries of the holders, which have ended.
+func (s *Space) awaitRemovals() {
+	removed := make(chan struct{})
+	go func() {
+		s.holders.removals.Wait()
+		close(removed)
+	}()
+	late := time.NewTimer(handoverTime)
+	defer late.Stop()
+	select {
+	case <-removed:
+	case <-late.C:
+	}
+}
+
+// keepDaemon is for a space that uses a socket. If its daemon runs in this process, the end of that daemon's context
+// does not stop the daemon before release is called, or a lease has passed.
+func (s *Space) keepDaemon() (release func()) {
+	if s.embedded != nil {
+		return func() {}
+	}
+	return inproc.Hold(func() inproc.Name {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return inproc.Name{Cluster: s.cluster, Daemon: s.daemon}
+	})
+}
