@@ -269,7 +269,7 @@ func (o *outbox) push(f func(buf []byte) []byte) {
 	}
 }
 
-// extend is like push, but begins no write. f also gets the number of bytes before the buffer.
+// extend is like push, but starts no write. f also gets the number of bytes that have left the buffer.
 func (o *outbox) extend(f func(buf []byte, sent uint64) []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -309,6 +309,7 @@ func (o *outbox) hurry(f func(buf []byte, accepted uint64) []byte) uint64 {
 	before := len(o.buf)
 	o.buf = f(o.buf, o.accepted)
 	o.accepted += uint64(len(o.buf) - before)
+	o.held = 0
 	inbox.Wake(o.wake)
 	return o.accepted
 }

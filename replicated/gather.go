@@ -11,8 +11,8 @@ import (
 // daemons would handle a further message, and the other reads would wait for a second round trip. So the space counts
 // the callers that it wakes, and gathers new updates and reads until all of them have run.
 //
-// A woken caller needs only a processor, so the space never waits for a call that may not come. Keepalives, renewals of
-// a lease and retransmissions leave at once.
+// A woken caller needs only a processor, so the space never waits for a call that may not come. Keepalives and
+// retransmissions leave at once. So does the renewal of a read lease, unless a READ is under way.
 
 // At each of these bounds, the space sends the gathered calls. A woken caller can compute for a long time, while
 // further ones wait for its processor.

@@ -21,7 +21,7 @@ import (
 // To exclude that too, store the token with the data that the lock protects, and refuse lower ones: see [Token].
 //
 // To change several entries of maps, call [Space.Transact], with or without a lock. It waits for the daemons once,
-// while each [Map.Get] and [Map.Put] waits by itself.
+// while each [Map.Put], and each [Map.Get] without [WithLatest], waits separately.
 //
 // Lock waits for as long as necessary, also without a majority of the daemons. Use a context with a timeout to limit
 // that: the timeout also ends the context of f. A lock that ctx already has is an error.

@@ -17,7 +17,8 @@ func (s *Space) latest(ctx context.Context, o *object) error {
 	return s.askDaemon(ctx, o)
 }
 
-// askDaemon is latest by a READ. If o is nil, the result is about the next copy that the daemon sends.
+// askDaemon sends a READ, and waits until the copy of o is as new as this call. If o is nil, that holds for the next
+// copy that the daemon sends.
 func (s *Space) askDaemon(ctx context.Context, o *object) error {
 	s.mu.Lock()
 	if err := s.checkOpen(o); err != nil {

@@ -102,7 +102,7 @@ func TestHintOfAnotherKey(t *testing.T) {
 	}
 }
 
-// Preload leaves a damaged leaf to the update, which freezes the map.
+// Preload does not panic on a damaged leaf. If the leaf is missing, the update freezes the map.
 func TestPreloadOfDamagedLeaf(t *testing.T) {
 	for _, damaged := range []*leaf{nil, {}, {ends: []uint32{7}}} {
 		s := New(1000)

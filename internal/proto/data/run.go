@@ -18,11 +18,11 @@ type Run struct {
 	applied Applied
 }
 
-// SetStepwise switches runs off, and transactions without undo. That changes no result: tests compare both ways.
+// SetStepwise disables two fast paths: runs, and transactions without undo. Results stay the same; tests compare them.
 func (s *State) SetStepwise(on bool) { s.isStepwise = on }
 
-// Begin begins a run after the last update of a state, and reports whether that update can have one. The caller
-// passes the update again, and leaves it unchanged. A put that names its caller has no run: roles judge each key.
+// Begin starts a run, and reports whether it can. last must be the update that s has applied last, and must not change
+// during the run. A put that names its caller starts no run, because roles judge each key.
 func (r *Run) Begin(s *State, last []byte) bool {
 	if s.isStepwise || s.lastPut != s.at || len(last) == 0 || verb(last[0]) != verbPut {
 		return false

@@ -27,8 +27,8 @@ func (m *Machine) applyAll(now time.Duration, entries [][]byte, fx *Effects) {
 	}
 }
 
-// applyRun applies the first of some entries if they continue the put last, and returns their number: see data.Run.
-// Such puts change no limit, right, clock or session. So it does only the rest of the work of apply.
+// applyRun applies the leading entries that continue the put in last, and returns their count: see data.Run. These puts
+// change no limit, right or clock, and are smaller than data.LargeBytes. So applyRun skips those steps of apply.
 func (m *Machine) applyRun(last []byte, entries [][]byte, fx *Effects) int {
 	if last == nil {
 		return 0

@@ -454,7 +454,8 @@ func (m *Machine) Deliver(now time.Duration, fx *Effects) bool {
 	if !m.order.More() {
 		return false
 	}
-	m.previewUpdates(now) // a preview that falls behind copies the beginning of a long message again
+	// Preview before delivering. Otherwise the preview falls behind, and must copy the start of a long message again.
+	m.previewUpdates(now)
 	for m.order.Deliver(&m.ofx) {
 		m.handleOrderEffects(now, fx)
 	}
