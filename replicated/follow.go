@@ -298,7 +298,8 @@ func (f *machineCopy) append(ctx context.Context, number uint64, operation []byt
 	_, err = f.space.try(ctx, op)
 	f.space.recycle(op)
 	if errors.Is(err, errConflict) {
-		err = fmt.Errorf("%w: %w", ErrStopped, errDeleted)
+		// The state machine is gone, or another one. The copy finds out which, and stops.
+		err = cmp.Or(f.reach(ctx), fmt.Errorf("%w: %w", ErrStopped, errRestored))
 	}
 	return err
 }

@@ -97,7 +97,7 @@ func (o *Object[M, Op, R]) base() *object { return o.object }
 // programs, then set the field: a program that does not know a field of an operation stops.
 func OpenMachine[M Machine[Op, R], Op, R any](ctx context.Context, s *Space, name string, fresh func() M) (*Object[M, Op, R], error) {
 	o, err := openMachine(ctx, s, name, fresh)
-	for errors.Is(err, errOutdated) || errors.Is(err, errDeleted) {
+	for errors.Is(err, errOutdated) || errors.Is(err, errDeleted) || errors.Is(err, errRestored) {
 		o, err = openMachine(ctx, s, name, fresh)
 	}
 	if err != nil {

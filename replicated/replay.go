@@ -142,8 +142,12 @@ func (r *replay) apply(e *logEntry) (fx effects, err error) {
 				return fx, err
 			}
 		}
-		if born != 0 && r.born != born {
+		switch {
+		case born == 0 || r.born == born:
+		case r.born == 0:
 			return fx, errDeleted
+		default:
+			return fx, errRestored
 		}
 		fx.fetch = r.base.Position > r.at
 		return fx, nil
@@ -309,8 +313,14 @@ var errDiffers = errors.New("let Apply depend on nothing but the state, the oper
 // errDeleted means that another program has called DeleteMachine.
 var errDeleted = errors.New("the state machine was deleted; open it again to begin with a fresh state")
 
+// errRestored means that another state machine has the name. The copy does not continue by itself: its state would go
+// back unnoticed, while the program acts on results that are void.
+var errRestored = errors.New("the state machine was restored from a backup, or has begun anew; " +
+	"open it again to continue with the stored state")
+
 // errImporting means that "evensong data import" has written only a part of the state machine.
-var errImporting = errors.New("an import of the state machine is under way; try again later, or repeat the import")
+var errImporting = errors.New("an import is restoring the state machine; open it when the import has ended, " +
+	"or repeat the import")
 
 // compareState keeps the hash of the present state until the writer's snapshot is there.
 func (r *replay) compareState() {

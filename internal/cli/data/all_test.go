@@ -77,6 +77,14 @@ func readTally(t *testing.T, o *tallyObject) (state tally) {
 	return state
 }
 
+// wantRestored checks the error of a copy whose state machine an import has replaced.
+func wantRestored(t *testing.T, err error) {
+	t.Helper()
+	if !errors.Is(err, replicated.ErrStopped) || !strings.Contains(err.Error(), "restor") {
+		t.Errorf("a copy of the restored state machine: %v", err)
+	}
+}
+
 func exportAll(t *testing.T, s Session) string {
 	t.Helper()
 	var file bytes.Buffer
@@ -227,9 +235,8 @@ func TestMachineImport(t *testing.T) {
 	must(restore(s, file, ImportOptions{Replace: true}))(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if _, err = o.Do(ctx, "old copy"); !errors.Is(err, replicated.ErrStopped) {
-		t.Errorf("a copy of the replaced state machine: %v", err)
-	}
+	_, err = o.Do(ctx, "old copy")
+	wantRestored(t, err)
 	if got := readTally(t, must(openTally(t, openSpace(t, d, "main")))(t)); got != want {
 		t.Errorf("after --replace the state is %+v, want %+v", got, want)
 	}

@@ -218,9 +218,7 @@ func TestExactImportBesidePrograms(t *testing.T) {
 			t.Errorf("the import has disturbed a lock: %v", err)
 		}
 		_, err = o.Do(ctx, "old copy")
-		if !errors.Is(err, replicated.ErrStopped) {
-			t.Errorf("the old copy goes on: %v", err)
-		}
+		wantRestored(t, err)
 		o = must(openTally(t, openSpace(t, d, "main")))(t)
 		if readTally(t, o) != want || must(o.Do(ctx, ""))(t) != 26 {
 			t.Errorf("the state machine has %d operations, want %d", readTally(t, o).N, want.N)

@@ -132,13 +132,16 @@ func (m *machine) write(ctx context.Context, t Target, space string, replace boo
 		return kv.Outcome(a)
 	}
 
-	// Both requests travel together, so that a program has little time to begin a fresh state between them.
+	// The requests travel together, so that a program has little time to begin a fresh state between them.
 	var first []datajson.Request
+	mark := put(m.name, store.BaseKey, []byte(store.Importing))
 	if replace {
 		remove := datajson.Step{Do: datajson.DoDelete, Map: m.name, Machine: true}
-		first = append(first, datajson.Request{Do: datajson.DoTransact, Space: space, Then: []datajson.Step{remove}})
+		for _, step := range []datajson.Step{mark, remove} { // copies stop at the mark, and so report no deletion
+			first = append(first, datajson.Request{Do: datajson.DoTransact, Space: space, Then: []datajson.Step{step}})
+		}
 	}
-	first = append(first, transact(put(m.name, store.BornKey, nil), put(m.name, store.BaseKey, []byte(store.Importing))))
+	first = append(first, transact(put(m.name, store.BornKey, nil), mark))
 	err := t.AskAll(ctx, slices.Values(first), func(q *datajson.Request, a *datajson.Answer) error {
 		born = max(born, a.Version)
 		return done(q, a)
