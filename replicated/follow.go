@@ -5,7 +5,6 @@ package replicated
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -89,18 +88,23 @@ func (f *machineCopy) run() {
 		}
 		f.move()
 		f.mu.RLock()
-		_, here := f.replay.members[f.replay.self]
+		entry, here := f.replay.members[f.replay.self]
+		isCurrent := here && entry == f.replay.own()
 		f.mu.RUnlock()
 		f.announced = f.announced || here
-		if f.announced && !here && f.announcing.CompareAndSwap(false, true) {
-			f.spawn(func() { // the session was lost for some time
-				defer f.announcing.Store(false)
-				for f.why() == nil {
-					if err := f.announce(f.space.ctx); !errors.Is(err, ErrNoMajority) && !errors.Is(err, ErrUnknown) {
-						return
-					}
-				}
-			})
+		if f.announced && !isCurrent && f.announcing.CompareAndSwap(false, true) {
+			f.spawn(f.announceAgain)
+		}
+	}
+}
+
+// announceAgain renews the program's entry: after its session was lost for some time, or after an upgrade.
+func (f *machineCopy) announceAgain() {
+	defer f.announcing.Store(false)
+	for f.why() == nil {
+		err := f.announce(f.space.ctx)
+		if !errors.Is(err, ErrNoMajority) && !errors.Is(err, ErrUnknown) {
+			return
 		}
 	}
 }
@@ -236,18 +240,21 @@ func (f *machineCopy) entry(do data.WriteVerb, key string, value []byte) data.Wr
 
 // announce tells the other programs that this one has a copy.
 func (f *machineCopy) announce(ctx context.Context) error {
-	m, err := json.Marshal(program{f.replay.supported})
+	own, err := f.ownEntry()
 	if err != nil {
 		return err
 	}
 	same := f.same()
-	w := []data.Write{f.entry(data.WriteEphemeral, data.CopyKey+f.replay.self, m)}
+	w := []data.Write{own}
 	if same[0].Version == 0 { // this program is the first one
 		first, err := f.first()
 		if err != nil {
 			return err
 		}
 		w = append(append(w, f.entry(data.WritePut, data.BornKey, nil)), first...)
+		if f.replay.supported > 0 { // there is no earlier version to hold on to
+			w = append(w, f.permit())
+		}
 	}
 	_, err = f.space.transact(ctx, same, w)
 	return err
@@ -297,9 +304,14 @@ func (f *machineCopy) append(ctx context.Context, number uint64, operation []byt
 	op.checks, op.writes = append(op.checks, f.same()...), append(op.writes, f.entry(data.WriteAppend, "", value))
 	_, err = f.space.try(ctx, op)
 	f.space.recycle(op)
+	return f.explainConflict(ctx, err)
+}
+
+// explainConflict returns the error of a transaction whose only condition is same. After a conflict, the state machine
+// is gone, or another one. The copy finds out which, and stops.
+func (f *machineCopy) explainConflict(ctx context.Context, err error) error {
 	if errors.Is(err, errConflict) {
-		// The state machine is gone, or another one. The copy finds out which, and stops.
-		err = cmp.Or(f.reach(ctx), fmt.Errorf("%w: %w", ErrStopped, errRestored))
+		return cmp.Or(f.reach(ctx), fmt.Errorf("%w: %w", ErrStopped, errRestored))
 	}
 	return err
 }

@@ -63,7 +63,7 @@ import (
 //
 // To change the rules while programs run, write the method Version() int, and return a higher number than before. In
 // Apply, follow the rules of the version in [Moment]. That rises when all programs with a copy support the new version.
-// From then on, older programs cannot open the state machine.
+// From then on, older programs cannot open the state machine. To choose that moment yourself, use [WithHeldVersion].
 type Machine[Op, R any] interface {
 	Apply(at Moment, operation Op) R
 }
@@ -154,6 +154,7 @@ func (s *Space) DeleteMachine(ctx context.Context, name string) error {
 func newMachineCopy(s *Space, name string, r rules, version int, shape uint32) *machineCopy {
 	f := &machineCopy{space: s, name: name, queue: newQueue(), calls: map[uint64]chan result{}}
 	f.replay = newReplay(r, programName(), version, shape)
+	f.replay.holds = s.holdsVersions
 	f.sender = []byte(f.replay.self)
 	f.object = &object{contents: f, kind: data.Log, name: name}
 	return f
@@ -260,6 +261,18 @@ func (f *machineCopy) reach(ctx context.Context) error {
 	}
 }
 
+// rlockLatest locks the state for reading, when it is as new as this call.
+func (f *machineCopy) rlockLatest(ctx context.Context) error {
+	err := f.space.latest(ctx, f.object)
+	if err == nil {
+		err = f.reach(ctx)
+	}
+	if err == nil {
+		err = f.rlock(ctx)
+	}
+	return err
+}
+
 // Do performs an operation, and returns its result. A nil error means that the operation took effect, in all programs
 // at the same place of the order. A business "no", such as a lack of money, is a result.
 //
@@ -299,13 +312,7 @@ func (o *Object[M, Op, R]) perform(ctx context.Context, operation Op) (r R, err 
 // Read calls f with the state. It includes all operations, of any program, that ended before the call began. f must
 // neither change the state nor keep parts of it, and must not call methods of the object.
 func (o *Object[M, Op, R]) Read(ctx context.Context, f func(M)) error {
-	err := o.space.latest(ctx, o.object)
-	if err == nil {
-		err = o.reach(ctx)
-	}
-	if err == nil {
-		err = o.rlock(ctx)
-	}
+	err := o.rlockLatest(ctx)
 	if err != nil {
 		return fmt.Errorf("read state machine %q: %w", o.name, err)
 	}

@@ -22,6 +22,8 @@ type options struct {
 	leased bool // see WithLatest
 	name   string
 	daemon *inproc.Daemon // nil: the space dials addresses
+
+	holdsVersions bool // see WithHeldVersion
 }
 
 // Codec converts values to bytes and back. All programs of a space need the same codec. Its methods may be called

@@ -47,6 +47,7 @@ type replay struct {
 	rules
 	self      string // name of this program
 	supported int    // version of its rules
+	holds     bool   // see WithHeldVersion
 	shape     uint32 // of its types
 
 	born    uint64 // position of the entry under data.BornKey; zero: not known
@@ -63,11 +64,12 @@ type replay struct {
 	agreed uint64 // up to here, the copies have the same results
 	recent []sum  // from the last operation up to agreed
 
-	members   map[string]int  // programs with a copy: version of their rules
-	questions map[string]bool // names of those without all answers
-	wanted    bool            // a copy that has stopped needs a newer snapshot
-	writer    string          // program that writes a snapshot
-	written   uint64          // position of that
+	members   map[string]program // those with a copy
+	permitted int                // version under data.VersionKey
+	questions map[string]bool    // names of those without all answers
+	wanted    bool               // a copy that has stopped needs a newer snapshot
+	writer    string             // program that writes a snapshot
+	written   uint64             // position of that
 	base      data.SnapshotInfo
 	bytes     int    // of the operations behind base
 	claimed   int    // of them up to the position of the snapshot that writer writes
@@ -116,7 +118,8 @@ func newReplay(r rules, self string, supported int, shape uint32) *replay {
 // clear resets the fields that the entries of a new copy will set again.
 func (r *replay) clear() {
 	r.born, r.fresh, r.wanted = 0, false, false
-	r.members, r.questions, r.writer, r.hash = map[string]int{}, map[string]bool{}, "", ""
+	r.members, r.questions, r.writer, r.hash = map[string]program{}, map[string]bool{}, "", ""
+	r.permitted = 0
 	r.base, r.bytes, r.claimed, r.retry = data.SnapshotInfo{}, 0, 0, minLog
 }
 
@@ -193,7 +196,9 @@ func (r *replay) keep(e *logEntry, fx *effects) error {
 		if err := json.Unmarshal(e.value, &m); err != nil {
 			return err
 		}
-		r.members[name] = m.Version
+		r.members[name] = m
+	case e.key == data.VersionKey:
+		return json.Unmarshal(e.value, &r.permitted)
 	case e.key == data.WriterKey:
 		r.writer, r.hash, r.written, r.claimed = string(e.value), "", e.at, r.bytes
 		fx.write = r.fresh && r.writer == r.self
@@ -234,9 +239,6 @@ func (r *replay) drop(key string) error {
 	}
 	return nil
 }
-
-// program is the value of a program's entry.
-type program struct{ Version int }
 
 // operate applies an operation.
 func (r *replay) operate(e *logEntry, fx *effects) error {
@@ -355,21 +357,4 @@ func (r *replay) restore(i *data.SnapshotInfo, state io.Reader) error {
 	r.at, r.version = i.Position, i.Version
 	r.agreed, r.recent = i.Position, []sum{{at: i.Position, sum: r.sum}}
 	return nil
-}
-
-// knows returns an error if this program is too old for a version of the rules.
-func (r *replay) knows(version int) error {
-	if version > r.supported {
-		return fmt.Errorf("the programs follow version %d of the rules, and this program has version %d; update it", version, r.supported)
-	}
-	return nil
-}
-
-// proposal is the version of the rules for the next operation: the highest that all programs with a copy support.
-func (r *replay) proposal() int {
-	v := r.supported
-	for _, m := range r.members {
-		v = min(v, m)
-	}
-	return max(v, r.version)
 }

@@ -181,6 +181,9 @@ func (m *machine) appendExact(entries []store.ExactEntry) []store.ExactEntry {
 		entries = append(entries, e)
 	}
 	add(m.name, store.BornKey, nil)
+	if m.version != nil {
+		add(m.name, store.VersionKey, m.version)
+	}
 	if m.base == nil {
 		add(m.name, store.WantedKey, nil)
 	} else {

@@ -36,6 +36,7 @@ func (s storedMachines) add(l *datajson.Line) {
 type machine struct {
 	name       string
 	base       []byte // describes the snapshot; nil: no program has written one yet
+	version    []byte // the value of VersionKey; nil: there is none
 	pieces     [][]byte
 	operations [][]byte
 	damage     error // its entries make no state machine
@@ -50,7 +51,7 @@ func (s storedMachines) assemble() (all []*machine) {
 		if log[store.BornKey] == nil {
 			continue // it has the pieces of a snapshot
 		}
-		m := &machine{name: name, damage: errPartial}
+		m := &machine{name: name, version: log[store.VersionKey], damage: errPartial}
 		if string(log[store.BaseKey]) != store.Importing {
 			m.damage = errors.Join(m.readSnapshot(log[store.BaseKey], s[name+store.SnapshotSuffix]), m.readOperations(log))
 		}
@@ -171,6 +172,9 @@ func (m *machine) write(ctx context.Context, t Target, space string, replace boo
 	if m.base == nil {
 		unmark := datajson.Step{Do: datajson.DoDelete, Map: m.name, Machine: true, Key: store.BaseKey}
 		last = transact(unmark, put(m.name, store.WantedKey, nil))
+	}
+	if m.version != nil {
+		last.Then = append(last.Then, put(m.name, store.VersionKey, m.version))
 	}
 	return t.AskAll(ctx, slices.Values([]datajson.Request{last}), done)
 }

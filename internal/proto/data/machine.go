@@ -22,6 +22,10 @@ const (
 	CopyKey   = "!copy/"  // and the name of a program; ephemeral: the program has a copy
 )
 
+// VersionKey has a number in JSON: programs that hold versions of the rules back permit this one.
+// Released programs ignore the entry.
+const VersionKey = "!version"
+
 // Importing is the value of BaseKey until an import has written the whole state machine. No program can open it
 // meanwhile, because this is no SnapshotInfo.
 const Importing = `"importing"`

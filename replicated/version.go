@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strconv"
+
+	"evensong/internal/proto/data"
+)
+
+// The version of a state machine's rules rises with the first operation that has a higher one. Its sender chooses the
+// highest version that all programs with a copy offer. A program that holds versions back offers only the permitted
+// one. So released programs, which know no hold, take it for an older program and wait for it.
+
+// WithHeldVersion holds new versions of the program's state machines back until a program calls [Object.Upgrade].
+// Until then, older programs can start again. Without this option, the version rises as soon as the last older program
+// has stopped. See [Machine].
+//
+// The hold lasts while a program with this option has a copy, so give it to all programs. During the hold, snapshots
+// must keep a format that the older programs read. A new state machine begins with the version of its first program.
+func WithHeldVersion() Option { return func(o *options) { o.holdsVersions = true } }
+
+// Upgrade ends the hold of [WithHeldVersion] in all programs, for the version of this program. Later operations follow
+// the new rules, and from the first of them on, older programs cannot open the state machine.
+//
+// Upgrade changes nothing and returns an error while an older program has a copy. It is no error to repeat it.
+func (o *Object[M, Op, R]) Upgrade(ctx context.Context) error {
+	err := o.upgrade(ctx)
+	if err != nil {
+		return fmt.Errorf("upgrade state machine %q: %w", o.name, err)
+	}
+	return nil
+}
+
+func (f *machineCopy) upgrade(ctx context.Context) error {
+	err := f.rlockLatest(ctx)
+	if err != nil {
+		return err
+	}
+	isPermitted := f.replay.permitted >= f.replay.supported
+	err = f.replay.checkMembers()
+	f.mu.RUnlock()
+	if isPermitted || err != nil {
+		return err
+	}
+	_, err = f.space.transact(ctx, f.same(), []data.Write{f.permit()})
+	if err != nil {
+		return f.explainConflict(ctx, err)
+	}
+	_ = f.reach(ctx) // so that the next operation has the version; the update has taken effect in any case
+	return nil
+}
+
+// permit returns the write that permits the version of this program.
+func (f *machineCopy) permit() data.Write {
+	return f.entry(data.WritePut, data.VersionKey, []byte(strconv.Itoa(f.replay.supported)))
+}
+
+// program is the value of a program's entry.
+type program struct {
+	Version int // the highest one that it offers
+	Held    int `json:",omitempty"` // the version that it supports and holds back; zero: none
+}
+
+// own returns the entry that this program must have.
+func (r *replay) own() program {
+	if r.holds && r.permitted < r.supported {
+		return program{Version: r.permitted, Held: r.supported}
+	}
+	return program{Version: r.supported}
+}
+
+// ownEntry returns the write of that entry.
+func (f *machineCopy) ownEntry() (data.Write, error) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	value, err := json.Marshal(f.replay.own())
+	return f.entry(data.WriteEphemeral, data.CopyKey+f.replay.self, value), err
+}
+
+// proposal is the version of the rules for the next operation. It does not wait until the programs have renewed their
+// entries after an upgrade.
+func (r *replay) proposal() int {
+	v := r.own().Version
+	for _, m := range r.members {
+		v = min(v, max(m.Version, min(m.Held, r.permitted)))
+	}
+	return max(v, r.version)
+}
+
+// checkMembers returns an error if an older program has a copy.
+func (r *replay) checkMembers() error {
+	for _, name := range sortedKeys(r.members) {
+		m := r.members[name]
+		version := max(m.Version, m.Held)
+		if version < r.supported {
+			return fmt.Errorf("the program %s has version %d of the rules, and this one has version %d; "+
+				"update or stop it, and try again", name, version, r.supported)
+		}
+	}
+	return nil
+}
+
+// knows returns an error if this program is too old for a version of the rules.
+func (r *replay) knows(version int) error {
+	if version > r.supported {
+		return fmt.Errorf("the programs follow version %d of the rules, and this program has version %d; update it", version, r.supported)
+	}
+	return nil
+}
